@@ -1,6 +1,6 @@
 // Package advice recommends what to do about a group of failed messages (those that failed for the same reason):
-// replay, fix, roll back or wait. It also words the state of a plan, which is a replay or discard that the failure store
-// carries out. The console and the command line share it.
+// replay, fix, roll back or wait. It also words the state of a plan, which is a replay or discard that the failure
+// store carries out. The console and the command line share it.
 //
 // Start with [Advisor.ForGroup], and then read rules.go.
 package advice
@@ -17,7 +17,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// Advice recommends the next step for a group or an outage. Do is short enough for a row of a table, and Because names the facts.
+// Advice recommends the next step for a group or an outage. Do is short enough for a row of a table, and Because names
+// the facts.
 type Advice struct {
 	Do      string `json:"do"`
 	Because string `json:"because"`

@@ -30,7 +30,8 @@ func againstRollback(d *queuestate.Detail, release string, messages int64) strin
 		return "Most attempts failed before that release, so a rollback may be worse."
 	}
 	done, failed = sumAttempts(d.History[deployed+1:]) // the minute of the deploy has the work of both releases
-	// The successes count only if no other release runs, and they are more than acknowledgements, which also follow a failure.
+	// The successes count only if no other release runs, and they are more than acknowledgements, which also follow a
+	// failure.
 	areItsSuccesses := len(d.Releases) == 1 && !d.Acknowledged
 	mostlySucceeds := done > failed && done >= successesPerFailure*messages
 	if areItsSuccesses && d.State.Well() && mostlySucceeds {

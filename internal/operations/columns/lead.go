@@ -12,10 +12,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 )
 
-// A dead letter has no error text if a redrive policy or a plain reject has made it. A value that most such dead letters
-// share, such as the step "approval", then gives people a "lead" to the cause. But nobody has asked to see that value,
-// and people paste the output of commands into chats. So a lead shows only a plain word, from a field whose name is known
-// to be harmless. Start with [FindLead].
+// A dead letter has no error text if a redrive policy or a plain reject has made it. A value that most such dead
+// letters share, such as the step "approval", then gives people a "lead" to the cause. But nobody has asked to see that
+// value, and people paste the output of commands into chats. So a lead shows only a plain word, from a field whose name
+// is known to be harmless. Start with [FindLead].
 
 // LeadSample is how many of the newest messages a caller reads, if it needs them only for a lead.
 const LeadSample = 50
@@ -48,8 +48,8 @@ var (
 		shipment shipping sync transaction upload webhook workflow x`)
 )
 
-// wordPattern matches one word of a name in snake_case, camelCase or UPPER_CASE. A capital needs a second letter, so that
-// random mixes of both cases do not pass for words.
+// wordPattern matches one word of a name in snake_case, camelCase or UPPER_CASE. A capital needs a second letter, so
+// that random mixes of both cases do not pass for words.
 var wordPattern = regexp.MustCompile(`[A-Z]?[a-z]+|[A-Z]{2,}`)
 
 // wordsOf splits a name into its words, in lower case. It returns nil if there is anything else in it, such as a digit.
@@ -82,7 +82,8 @@ func isKindField(name string) bool {
 	})
 }
 
-// isPlainWord accepts approval, order.created and PaymentFailed. It refuses masks, numbers, addresses, ids and sentences.
+// isPlainWord accepts approval, order.created and PaymentFailed. It refuses masks, numbers, addresses, ids and
+// sentences.
 func isPlainWord(value string) bool {
 	if len(value) > maxLeadValueBytes || textfmt.IsCredentialName(value) {
 		return false

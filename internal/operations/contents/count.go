@@ -112,7 +112,8 @@ func (c *Counter) countSource(ctx context.Context, l queues.Listing, known map[s
 			count = c.addSampleOfHold(ctx, q, count)
 		}
 		if q.Role == queues.RoleHold && c.Holds.WasBusy(q.Name) {
-			// Another client has some of the messages, so the number would be too low. A person can ask again in a moment.
+			// Another client has some of the messages, so the number would be too low. A person can ask again in a
+			// moment.
 			count = QueueCount{Messages: Uncounted}
 		}
 		if q.Role == queues.RoleDead && count.Read < count.Messages && hasOtherSource(q, l.Source) {

@@ -28,8 +28,8 @@ const (
 
 // HoldCount says how to count the held messages of a queue.
 type HoldCount struct {
-	// Listed is the hold queue, with the numbers of RabbitMQ's management API if there are any. ListedAt is when those were
-	// fetched, or zero for a moment ago.
+	// Listed is the hold queue, with the numbers of RabbitMQ's management API if there are any. ListedAt is when those
+	// were fetched, or zero for a moment ago.
 	Listed   queues.FailureQueue
 	ListedAt time.Time
 
@@ -65,8 +65,8 @@ func (c *Counter) Held(ctx context.Context, source string, how HoldCount) Held {
 	hold := c.countHold(ctx, how)
 	held := Held{Messages: Uncounted, Failed: Failed(hold.Place(queues.RoleHold)), Example: hold.example, Err: hold.Err}
 	if isAbsent(hold.Err) {
-		// A missing queue is empty, unless the management API lists it: RabbitMQ also calls a queue missing while its node
-		// is down.
+		// A missing queue is empty, unless the management API lists it: RabbitMQ also calls a queue missing while its
+		// node is down.
 		held.Failed = queues.FailedCount{}
 		if how.Listed.Counted {
 			held.Failed = queues.CountFailed(Uncounted)
@@ -127,8 +127,8 @@ func (c *Counter) depthOfHold(ctx context.Context, how HoldCount) (q readcost.Qu
 		listed.Unacked = 0
 	}
 	q, busy, err := c.Holds.Inspect(ctx, listed.Name)
-	// A classic queue does not show that a consumer has some of its messages for a moment. If the depth is lower than the
-	// statistics say, that may be the reason, so ask again.
+	// A classic queue does not show that a consumer has some of its messages for a moment. If the depth is lower than
+	// the statistics say, that may be the reason, so ask again.
 	mayBeInSweep := !busy && c.Holds.Swept && q.Messages < listed.Messages
 	if err == nil && mayBeInSweep && wait.Sleep(ctx, sweepPoll) {
 		q, busy, err = c.Holds.Inspect(ctx, listed.Name)
@@ -179,7 +179,8 @@ func describeHold(ctx context.Context, q readcost.Queue, messages int, sample ho
 	return hold
 }
 
-// IsShort reports whether another reader may have hidden messages from the count of q, which Pub/Sub makes by pulling them.
+// IsShort reports whether another reader may have hidden messages from the count of q, which Pub/Sub makes by pulling
+// them.
 func IsShort(q readcost.Queue) bool {
 	count, knows := q.Source().(interface{ IsShort() bool })
 	return knows && count.IsShort()

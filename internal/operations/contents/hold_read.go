@@ -20,8 +20,8 @@ func HasFailed(held *broker.Stored) bool {
 	case c == nil:
 		return false
 	case c.Lap == 0:
-		// Lap counts a message's holds. It stays 0 if the consumer's brake, which acts when most messages fail, has held a
-		// message instead of parking it. The other two fields would show that the handler has asked for a wait.
+		// Lap counts a message's holds. It stays 0 if the consumer's brake, which acts when most messages fail, has
+		// held a message instead of parking it. The other two fields would show that the handler has asked for a wait.
 		return c.RefusedSince.IsZero() && c.Wait == 0
 	}
 	return c.Attempt > 1 || c.Exhausted // it is held after its last attempt
@@ -95,8 +95,8 @@ func (h *Holds) readOnce(ctx context.Context, q queues.FailureQueue, depth readc
 		}
 		return nil
 	})
-	// Where the depth is an estimate, a scan usually misses the messages that a consumer has. Count those as unread, and do
-	// not report the scan as disturbed.
+	// Where the depth is an estimate, a scan usually misses the messages that a consumer has. Count those as unread,
+	// and do not report the scan as disturbed.
 	if depth.Approximate && seen.Incomplete != "" {
 		found.Unread = max(found.Unread, depth.Messages-seen.Total, 1)
 		seen.Incomplete = ""

@@ -40,8 +40,8 @@ func (s holdSample) isCurrent(depth int) bool {
 	case depth == s.depth:
 		return time.Since(s.at) < holdSampleLifetime
 	case depth < s.read && s.depth > s.read:
-		// The sample covered a part of the queue, and now fewer messages are left than it had. A replay may have taken the
-		// failed ones, and left postponed messages that the sample has not seen.
+		// The sample covered a part of the queue, and now fewer messages are left than it had. A replay may have taken
+		// the failed ones, and left postponed messages that the sample has not seen.
 		return false
 	}
 	return time.Since(s.at) < time.Duration(s.read)*pausePerMessage

@@ -10,8 +10,8 @@ import (
 
 // On RabbitMQ, a consumer "sweeps" its hold queue for messages that are due: it takes a batch, and puts copies of the
 // others at the end. That disturbs a scan. The depth leaves the batch out, and a scan of as many messages as the depth
-// had ends before it reaches the copies. So a scan first waits for the sweep to end, and is repeated if one came between.
-// A sweep of a quorum queue can be seen, because that counts whoever has messages as a consumer.
+// had ends before it reaches the copies. So a scan first waits for the sweep to end, and is repeated if one came
+// between. A sweep of a quorum queue can be seen, because that counts whoever has messages as a consumer.
 
 const (
 	maxHoldScans = 3

@@ -105,7 +105,8 @@ func (h *Holds) remember(queue string, change func(*holdMemory)) {
 func (h *Holds) Lock(ctx context.Context, queue string) (unlock func(), err error) {
 	select {
 	case h.state(queue).lock <- struct{}{}:
-		// unlock refers to h on purpose. Otherwise h could be collected, and HoldsOf would hand out new, unlocked queues.
+		// unlock refers to h on purpose. Otherwise h could be collected, and HoldsOf would hand out new, unlocked
+		// queues.
 		return func() { <-h.state(queue).lock }, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()

@@ -122,8 +122,8 @@ func (k *Kept) backlogsOf(s *queuestate.Status) []Backlog {
 			all = append(all, b)
 		}
 	}
-	// Take a copied dead-letter queue as a whole. The broker's routes show that all its messages belong to s, even if they
-	// name one of its delay queues.
+	// Take a copied dead-letter queue as a whole. The broker's routes show that all its messages belong to s, even if
+	// they name one of its delay queues.
 	all = slices.DeleteFunc(all, func(b Backlog) bool { return k.hasCopyOf(s, b.Place) })
 	for _, place := range s.DeadLetterQueues {
 		if k.hasCopyOf(s, place) {

@@ -24,7 +24,8 @@ var (
 	publishBlockChecks = strings.Fields("HF040 HF042")
 )
 
-// brokerProblemCheck is the check that passes on what a broker other than RabbitMQ reports about a server, a topic or a stream.
+// brokerProblemCheck is the check that passes on what a broker other than RabbitMQ reports about a server, a topic or a
+// stream.
 const brokerProblemCheck = "HF134"
 
 // harm orders the findings of a queue, the worst first. Their severity cannot do that: a delay may be an error while a

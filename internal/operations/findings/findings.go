@@ -14,12 +14,12 @@ import (
 )
 
 var (
-	// shownByQueueState are the checks for what the monitoring server also detects, and shows as a queue's state. Examples
-	// are a missing consumer (HF020) and a stuck one (HF022).
+	// shownByQueueState are the checks for what the monitoring server also detects, and shows as a queue's state.
+	// Examples are a missing consumer (HF020) and a stuck one (HF022).
 	shownByQueueState = strings.Fields("HF020 HF022 HF037 HF038 HF045 HF120 HF130 HF135 HF137")
 
-	// aboutFailedMessages are the checks for failed messages that wait for a person, and for problems of the failure store.
-	// Those are shown elsewhere: as groups of errors, or as warnings of the store.
+	// aboutFailedMessages are the checks for failed messages that wait for a person, and for problems of the failure
+	// store. Those are shown elsewhere: as groups of errors, or as warnings of the store.
 	aboutFailedMessages = strings.Fields("HF027 HF128 HF138 HF140 HF141 HF142")
 
 	// acuteChecks find work that has stopped, or is being lost. The others find what may go wrong one day.

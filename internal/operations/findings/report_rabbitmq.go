@@ -19,8 +19,8 @@ const (
 	// minWatch is how far apart two snapshots must be for all the doctor's checks of traffic.
 	minWatch = 9 * time.Second
 
-	// RabbitMQ updates its statistics at different moments, so they may disagree a little. In a quiet queue, a difference
-	// of minSignificant messages is more than that explains.
+	// RabbitMQ updates its statistics at different moments, so they may disagree a little. In a quiet queue, a
+	// difference of minSignificant messages is more than that explains.
 	minSignificant = 10
 
 	maxListedBindings = 3
@@ -86,7 +86,8 @@ func deniedLists(s *management.Snapshot) (texts []string) {
 	for _, text := range s.Denied {
 		list, _, _ := strings.Cut(text, ":")
 		switch {
-		case strings.Contains(list, "permissions"), strings.Contains(list, "policies"): // only the checks of users and policies need these
+		case strings.Contains(list, "permissions"), strings.Contains(list, "policies"):
+			// Leave these out. Only the checks of users and policies need them.
 		case strings.HasSuffix(list, "may not be read"):
 			texts = append(texts, "the broker's alarms, and the clients of other users: give the user the tag monitoring")
 		default:
@@ -174,7 +175,8 @@ func (q rabbitQueue) describeLag(moved management.QueueTotals) (lines []string) 
 	return lines
 }
 
-// consumersHoard reports whether the consumers have taken every message, and far more than they finished during the watch.
+// consumersHoard reports whether the consumers have taken every message, and far more than they finished during the
+// watch.
 func (q rabbitQueue) consumersHoard(finished int64) bool {
 	return q.now.Ready == 0 && min(q.now.Unacked, q.before.Unacked) >= finished+minSignificant
 }
@@ -184,8 +186,9 @@ func (q rabbitQueue) consumersHoard(finished int64) bool {
 func (q rabbitQueue) describeBindings() string {
 	var bindings []string
 	for _, b := range q.facts.RabbitMQ.Bindings {
+		// Leave out the default exchange, and Holdfast's own exchanges, which are not "foreign".
 		isOwn := b.VHost == q.now.VHost && b.Destination == q.now.Name && !b.ToExchange
-		if isOwn && b.Source != "" && q.facts.Names.Role(b.Source) == doctor.RoleForeign { // neither the default exchange nor Holdfast's
+		if isOwn && b.Source != "" && q.facts.Names.Role(b.Source) == doctor.RoleForeign {
 			bindings = append(bindings, fmt.Sprintf("to exchange %q with the key %q", b.Source, b.Key))
 		}
 	}

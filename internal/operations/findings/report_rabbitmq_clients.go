@@ -95,8 +95,8 @@ func (all clients) describe(c management.Consumer) consumer {
 		return described
 	}
 	described.counts = []count{{n: channel.Unacked, what: "unacknowledged"}}
-	// This is a total, and not the growth during the watch. RabbitMQ samples a channel at other times than its queue, so
-	// the growths would not add up to the queue's.
+	// This is a total, and not the growth during the watch. RabbitMQ samples a channel at other times than its queue,
+	// so the growths would not add up to the queue's.
 	if len(all.consumers) > 1 {
 		described.counts = append(described.counts, count{n: channel.Acked, what: "acknowledged so far"})
 	}

@@ -66,13 +66,13 @@ func (q rabbitQueue) describeUndelivered() []string {
 	if whyUnknown != "" || !isWorkQueue {
 		return nil
 	}
-	// Publishers, consumers and the queue report at different moments, so some seconds of deliveries may be missing. Ignore
-	// a difference of that size.
+	// Publishers, consumers and the queue report at different moments, so some seconds of deliveries may be missing.
+	// Ignore a difference of that size.
 	deliveriesPerSecond := float64(deliveries(moved)) / q.watched().Seconds()
 	tolerance := int64(deliveriesPerSecond * minWatch.Seconds())
 
-	// There are two estimates for the watch, and the lower one counts. undelivered goes by Ready, which also falls when a
-	// requeued message is delivered again. The other goes by Messages, which does not.
+	// There are two estimates for the watch, and the lower one counts. undelivered goes by Ready, which also falls when
+	// a requeued message is delivered again. The other goes by Messages, which does not.
 	leftUnfinished := q.before.Messages + moved.Published - moved.Finished() - q.now.Messages
 	duringWatch := min(undelivered(q.now)-undelivered(q.before), leftUnfinished)
 	beforeWatch := min(undelivered(q.now), undelivered(q.before))

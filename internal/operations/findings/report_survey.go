@@ -56,7 +56,8 @@ func surveyReport(survey *broker.Survey, queue string) QueueReport {
 	return r
 }
 
-// mayStandStill reports whether messages wait in a queue that was only counted once, so that nothing shows if they move.
+// mayStandStill reports whether messages wait in a queue that was only counted once, so that nothing shows if they
+// move.
 func mayStandStill(s *broker.SourceSurvey) bool {
 	redelivers := s.AckWaitName != "" // then even a new message may be delivered again and again
 	allAreNew := s.Oldest > 0 && s.Oldest < newMessageAge && !redelivers

@@ -24,8 +24,8 @@ const HiddenFromTeams = "its consumers, the details of findings, and the doctor'
 func AddToQueues(queues []incident.Queue, r doctor.Report, vhost string) {
 	harmful := slices.DeleteFunc(slices.Clone(r.Findings), func(f doctor.Finding) bool { return harmOf(f) == harmNoneYet })
 	slices.SortStableFunc(harmful, worstFirst)
-	// Testing each finding against each queue would take too long, so first index them by the queues that they name. These
-	// two have positions in harmful.
+	// Testing each finding against each queue would take too long, so first index them by the queues that they name.
+	// These two have positions in harmful.
 	var ofAnyQueue []int
 	ofQueue := map[string][]int{}
 	for i, f := range harmful {
@@ -62,8 +62,8 @@ func FromRecord(stored []incident.ShortFinding) (all []doctor.Finding) {
 	return all
 }
 
-// FromIncidents returns the findings about a queue that the list of incidents has, the worst first.
-// The list keeps only the id and the summary of a finding, and only for warnings and errors. The result has no severities.
+// FromIncidents returns the findings about a queue that the list of incidents has, the worst first. The list keeps only
+// the id and the summary of a finding, and only for warnings and errors. The result has no severities.
 func FromIncidents(incidents []incident.Incident, queue incident.Source) []doctor.Finding {
 	var texts []string
 	for _, inc := range incidents {

@@ -1,6 +1,6 @@
-// Package masked prepares a failed message to be shown to people. It masks two things: the "hidden values" of the fields
-// and headers that the configuration names, and credentials, which it recognises by their shape. Errors often quote a
-// message, so it masks those values in the errors too. A message that is flagged as secret is hidden whole.
+// Package masked prepares a failed message to be shown to people. It masks two things: the "hidden values" of the
+// fields and headers that the configuration names, and credentials, which it recognises by their shape. Errors often
+// quote a message, so it masks those values in the errors too. A message that is flagged as secret is hidden whole.
 //
 // Start with [Of].
 package masked
@@ -146,8 +146,8 @@ func Entirely(stored *broker.Stored) *Message {
 func (m *Message) addHeaders(rules redact.Rules, from *broker.Message) map[string]any {
 	masks := map[string]any{}
 	for name, value := range from.Headers {
-		// A message has about twenty of Holdfast's failure headers. Only a rule for their name hides them, so save the work
-		// of reading their text.
+		// A message has about twenty of Holdfast's failure headers. Only a rule for their name hides them, so save the
+		// work of reading their text.
 		if broker.CaptureField(name) && !rules.Header(name, nil, "") {
 			continue
 		}

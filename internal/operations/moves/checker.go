@@ -12,7 +12,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// Config says what somebody wants to do, and where the facts come from.
+// Config says what somebody wants to do, and where the facts come from. A "move" is a replay, a discard, an import or a
+// similar operation. To move a message, it publishes a "copy" to the target queue, and then removes the message.
 type Config struct {
 	// Move needs its Kind. The caller may also set Paced, Expires, Ours and Accepted. The checker fills in the rest.
 	Move queues.Move
@@ -59,7 +60,7 @@ type Config struct {
 // Use a Checker from one goroutine.
 type Checker struct {
 	Config
-	inspect queues.InspectFunc // the driver's lookup for one message; may be nil
+	inspect queues.InspectFunc // asks the broker about a single message; nil if the driver cannot
 
 	targets       map[string]*target             // the queues that get copies, by name
 	failureQueues map[string]queues.FailureQueue // caches the results of Describe
@@ -172,6 +173,7 @@ func (c *Checker) AdmitMessage(ctx context.Context, m *broker.Stored, a broker.A
 	return c.admit(ctx, m, a, t, ignoreRisksOfMove)
 }
 
+// admit checks one message, and takes room for its copy. judgeMove decides about the risks of the whole move.
 func (c *Checker) admit(ctx context.Context, m *broker.Stored, a broker.Action, t *target, judgeMove func([]queues.Risk) error) (refusal string, err error) {
 	move, err := c.moveWithMessage(ctx, m, a, t)
 	if err != nil {
@@ -188,7 +190,7 @@ func (c *Checker) admit(ctx context.Context, m *broker.Stored, a broker.Action, 
 	refusal, err = c.room.Take(ctx, move, &t.Target)
 	if refusal == "" && err == nil {
 		c.duplicates.add(m, t)
-		for _, r := range c.room.TakeHeadroom(move.Message) {
+		for _, r := range c.room.TakeHeadroom(move.Message) { // the limits at which the broker may reject the copy
 			c.warn(r)
 		}
 	}

@@ -42,19 +42,19 @@ func newDuplicateTracker(c *Checker) *duplicateTracker {
 }
 
 // lookUp adds to facts whether a duplicate of m was sent already, and which other queues got one.
-func (ct *duplicateTracker) lookUp(ctx context.Context, m *broker.Stored, t *target, facts *queues.Message) error {
+func (dt *duplicateTracker) lookUp(ctx context.Context, m *broker.Stored, t *target, facts *queues.Message) error {
 	id, _ := originalOf(m)
 	if id == "" {
-		facts.SentFrom = cmp.Or(ct.sentFrom(contentID(m, t), m.Queue), facts.SentFrom)
+		facts.SentFrom = cmp.Or(dt.sentFrom(contentID(m, t), m.Queue), facts.SentFrom)
 		return nil
 	}
-	facts.SentFrom = cmp.Or(ct.sentFrom(id, m.Queue), facts.SentFrom)
+	facts.SentFrom = cmp.Or(dt.sentFrom(id, m.Queue), facts.SentFrom)
 	if m.DeadLettered == "" || facts.SentFrom != "" {
 		return nil
 	}
 	// The broker has dead-lettered m, so the source's dead-letter exchange may have put it into other queues too.
 	origin := triage.Origin(m)
-	source, err := ct.checker.target(ctx, origin.Queue)
+	source, err := dt.checker.target(ctx, origin.Queue)
 	if err != nil || source.DeadLettersByKey == nil {
 		return err
 	}
@@ -64,15 +64,15 @@ func (ct *duplicateTracker) lookUp(ctx context.Context, m *broker.Stored, t *tar
 	}
 	facts.AlsoIn = slices.DeleteFunc(slices.Clone(deadLetterQueues), func(q string) bool { return q == m.Queue || q == origin.Queue })
 	for _, queue := range facts.AlsoIn {
-		if !slices.Contains(ct.others[queue], origin.Queue) {
-			ct.others[queue] = append(ct.others[queue], origin.Queue)
+		if !slices.Contains(dt.others[queue], origin.Queue) {
+			dt.others[queue] = append(dt.others[queue], origin.Queue)
 		}
 	}
 	if t.Name != origin.Queue { // an earlier replay to the source is not repeated by a copy for another queue
 		return nil
 	}
-	facts.AbsentFrom, err = ct.findQueueWithout(ctx, id, m.Queue, origin.Queue, facts.AlsoIn)
-	if queuename.NamedAfter(facts.AbsentFrom, origin.Queue) {
+	facts.AbsentFrom, err = dt.findQueueWithout(ctx, id, m.Queue, origin.Queue, facts.AlsoIn)
+	if queuename.NamedAfter(facts.AbsentFrom, origin.Queue) { // GoneFrom refuses the message, and AbsentFrom only warns
 		facts.GoneFrom = facts.AbsentFrom
 	}
 	return err
@@ -81,17 +81,17 @@ func (ct *duplicateTracker) lookUp(ctx context.Context, m *broker.Stored, t *tar
 // findQueueWithout returns one of others that should still have a dead letter with this id, but has none. A replay may
 // have taken it from there. from is the queue of the dead letter at hand, and source is where it has failed. The result
 // is "" if there is no such queue.
-func (ct *duplicateTracker) findQueueWithout(ctx context.Context, id, from, source string, others []string) (string, error) {
+func (dt *duplicateTracker) findQueueWithout(ctx context.Context, id, from, source string, others []string) (string, error) {
 	namedAfterSource := slices.DeleteFunc(append([]string{from}, others...), func(q string) bool { return !queuename.NamedAfter(q, source) })
 	if len(namedAfterSource) == 1 { // that queue alone shows what was replayed
 		if namedAfterSource[0] == from {
 			return "", nil
 		}
 		others = namedAfterSource
-		ct.removeFrom[namedAfterSource[0]] = true
+		dt.removeFrom[namedAfterSource[0]] = true
 	}
 	for _, queue := range others {
-		t, err := ct.checker.target(ctx, queue)
+		t, err := dt.checker.target(ctx, queue)
 		if err != nil {
 			return "", err
 		}
@@ -99,7 +99,7 @@ func (ct *duplicateTracker) findQueueWithout(ctx context.Context, id, from, sour
 		if dropsMessages && len(namedAfterSource) != 1 { // an absence would prove nothing
 			continue
 		}
-		originals, err := ct.originalsIn(ctx, queue)
+		originals, err := dt.originalsIn(ctx, queue)
 		if err != nil {
 			return "", err
 		}
@@ -112,12 +112,12 @@ func (ct *duplicateTracker) findQueueWithout(ctx context.Context, id, from, sour
 
 // originalsIn browses a queue once, and returns the ids of the originals whose dead letters it has. It returns nil if
 // the queue may not be browsed.
-func (ct *duplicateTracker) originalsIn(ctx context.Context, queue string) (map[string]bool, error) {
-	if originals, known := ct.contents[queue]; known {
+func (dt *duplicateTracker) originalsIn(ctx context.Context, queue string) (map[string]bool, error) {
+	if originals, known := dt.contents[queue]; known {
 		return originals, nil
 	}
 	var originals map[string]bool
-	if s := ct.scannerIfAllowed(ctx, queue); s != nil {
+	if s := dt.scannerIfAllowed(ctx, queue); s != nil {
 		originals = map[string]bool{}
 		_, err := triage.List(ctx, s, triage.Place{Queue: queue}, triage.ListOptions{}, func(m *broker.Stored) error {
 			id, _ := originalOf(m)
@@ -130,26 +130,26 @@ func (ct *duplicateTracker) originalsIn(ctx context.Context, queue string) (map[
 			return nil, fmt.Errorf("looking for copies in %s: %w", queue, err)
 		}
 	}
-	ct.contents[queue] = originals
+	dt.contents[queue] = originals
 	return originals, nil
 }
 
 // scannerIfAllowed returns nil unless the queue should be searched for duplicates. Without a person's consent, it must
 // have no consumer, and browsing it must have no side effect. A replay from the failure store also skips a queue that
 // is drained into a store, because its messages are no longer on the broker.
-func (ct *duplicateTracker) scannerIfAllowed(ctx context.Context, queue string) broker.Sifter {
-	driver := ct.checker.Driver
+func (dt *duplicateTracker) scannerIfAllowed(ctx context.Context, queue string) broker.Sifter {
+	driver := dt.checker.Driver
 	q, err := readcost.Inspect(ctx, driver, queue)
 	if err != nil {
 		return nil
 	}
-	if !ct.consent[queue] {
+	if !dt.consent[queue] {
 		isHarmless := q.Consumers == 0 && q.Cost(ctx, readcost.AnyQueue).AllowsExtraRead()
 		if !isHarmless {
 			return nil
 		}
 	}
-	if drainer, can := driver.(broker.Drainer); can && ct.checker.Stored {
+	if drainer, can := driver.(broker.Drainer); can && dt.checker.Stored {
 		if drained, err := drainer.Drained(ctx, queue); drained || err != nil {
 			return nil
 		}
@@ -159,8 +159,8 @@ func (ct *duplicateTracker) scannerIfAllowed(ctx context.Context, queue string) 
 }
 
 // add records that a replay sends a copy of m to t.
-func (ct *duplicateTracker) add(m *broker.Stored, t *target) {
-	if ct.checker.Move.Kind != queues.Replay {
+func (dt *duplicateTracker) add(m *broker.Stored, t *target) {
+	if dt.checker.Move.Kind != queues.Replay {
 		return
 	}
 	id, topic := originalOf(m)
@@ -177,9 +177,9 @@ func (ct *duplicateTracker) add(m *broker.Stored, t *target) {
 	if topic != "" && missesOtherGroups {
 		return
 	}
-	ct.record(id, m.Queue, topic)
+	dt.record(id, m.Queue, topic)
 	if topic != "" {
-		ct.removeFrom[m.Queue] = true
+		dt.removeFrom[m.Queue] = true
 		t.reachedAllGroups = true
 	}
 }

@@ -35,7 +35,7 @@ func (c *Checker) MayRemoveCopies() bool {
 // RemoveCopies removes the other dead letters of the messages that were sent, and counts them by queue. Call it only
 // when each admitted copy is confirmed, or was reported to [Checker.Failed].
 func (c *Checker) RemoveCopies(ctx context.Context) (removed map[string]int, errs error) {
-	ct := c.duplicates
+	dt := c.duplicates
 	if !c.MayRemoveCopies() {
 		return nil, nil
 	}
@@ -44,14 +44,14 @@ func (c *Checker) RemoveCopies(ctx context.Context) (removed map[string]int, err
 	if err := c.checkAllGroupsWereReached(ctx); err != nil {
 		return nil, err
 	}
-	errs = ct.addDeadLetterTopics(ctx)
+	errs = dt.addDeadLetterTopics(ctx)
 	removed = map[string]int{}
-	for _, queue := range slices.Sorted(maps.Keys(ct.removeFrom)) {
-		s := ct.scannerIfAllowed(ctx, queue)
+	for _, queue := range slices.Sorted(maps.Keys(dt.removeFrom)) {
+		s := dt.scannerIfAllowed(ctx, queue)
 		if s == nil {
 			continue
 		}
-		scanned, err := s.Sift(ctx, queue, broker.SiftOptions{}, ct.dropIfDuplicate)
+		scanned, err := s.Sift(ctx, queue, broker.SiftOptions{}, dt.dropIfDuplicate)
 		if scanned.Dropped > 0 {
 			removed[queue] = scanned.Dropped
 		}
@@ -83,14 +83,14 @@ func (c *Checker) checkAllGroupsWereReached(ctx context.Context) error {
 
 // addDeadLetterTopics adds to removeFrom the dead-letter queues of each topic to which a copy was sent, because other
 // groups keep their dead letters there.
-func (ct *duplicateTracker) addDeadLetterTopics(ctx context.Context) (errs error) {
+func (dt *duplicateTracker) addDeadLetterTopics(ctx context.Context) (errs error) {
 	topics := map[string]bool{}
-	for _, s := range ct.sent {
+	for _, s := range dt.sent {
 		if s.topic != "" {
 			topics[s.topic] = true
 		}
 	}
-	finder, can := ct.checker.Driver.(broker.FailureQueueFinder)
+	finder, can := dt.checker.Driver.(broker.FailureQueueFinder)
 	if !can {
 		return nil
 	}
@@ -99,7 +99,7 @@ func (ct *duplicateTracker) addDeadLetterTopics(ctx context.Context) (errs error
 		errs = errors.Join(errs, err)
 		for _, q := range found {
 			if !q.Parked {
-				ct.removeFrom[q.Queue] = true
+				dt.removeFrom[q.Queue] = true
 			}
 		}
 	}
@@ -107,9 +107,9 @@ func (ct *duplicateTracker) addDeadLetterTopics(ctx context.Context) (errs error
 }
 
 // dropIfDuplicate is the callback of the scan that removes duplicates.
-func (ct *duplicateTracker) dropIfDuplicate(_ context.Context, m *broker.Stored) (broker.Action, error) {
+func (dt *duplicateTracker) dropIfDuplicate(_ context.Context, m *broker.Stored) (broker.Action, error) {
 	id, topic := originalOf(m)
-	sent := ct.sent[id]
+	sent := dt.sent[id]
 	keep := broker.Action{}
 	if sent == nil {
 		return keep, nil
@@ -129,9 +129,9 @@ func (ct *duplicateTracker) dropIfDuplicate(_ context.Context, m *broker.Stored)
 
 // willBeRemoved reports whether m is a dead letter of a Kafka or JetStream record that was sent, which
 // [Checker.RemoveCopies] then tries to remove.
-func (ct *duplicateTracker) willBeRemoved(m *broker.Stored) bool {
+func (dt *duplicateTracker) willBeRemoved(m *broker.Stored) bool {
 	id, topic := originalOf(m)
-	ct.mu.Lock()
-	defer ct.mu.Unlock()
-	return topic != "" && ct.sent[id] != nil
+	dt.mu.Lock()
+	defer dt.mu.Unlock()
+	return topic != "" && dt.sent[id] != nil
 }

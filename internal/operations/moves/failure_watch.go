@@ -28,12 +28,13 @@ const (
 // replay, it browses them, and counts the replay's own copies.
 type failureWatch struct {
 	polledAt   time.Time
-	sentAtPoll int64 // how many copies were sent by then
-	depths     map[string]depthHistory
+	sentAtPoll int64                   // how many copies were sent by then
+	depths     map[string]depthHistory // by watched queue
 
 	// These are two lower bounds for the number of new failures. risen sums how far a depth has risen between polls.
-	// That works for the queue from which the replay takes only on RabbitMQ, whose depth already leaves out what the
-	// scan has fetched. On other brokers, new failures only keep that depth from falling, and notFallen is by how much.
+	// That can miss failures that return to the very queue which the replay is emptying. On RabbitMQ it does not,
+	// because the depth already leaves out what the scan has fetched. On other brokers, such failures only slow the
+	// fall of the depth. notFallen is how much higher that depth is than it should be.
 	risen, notFallen int64
 
 	// found is how many of the replay's copies browsing has found. countAtSearch is the result of count at the last
@@ -76,6 +77,7 @@ func (w *failureWatch) poll(ctx context.Context, driver queues.Counter, t *targe
 		history.last = messages
 		w.depths[queue] = history
 		if queue == from && removes {
+			// The depth should have fallen by what was sent, apart from the messages whose removal it does not show yet.
 			lag := int64(maxScanLag)
 			depthIncludesFetched := depth.Consumers == 0 && history.first+history.sentAtFirst >= t.expected
 			if depthIncludesFetched {

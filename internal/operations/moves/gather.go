@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// This file gathers the arguments of [queues.Check]: the move so far, the queue from which a message is taken, and its
-// target. The checker caches what it learns about each queue.
+// This file gathers the arguments of [queues.Check]: the move (such as a replay) so far, the queue from which a message
+// is taken, and its target. The checker caches what it learns about each queue.
 
 // target returns the facts about a queue, and gathers them at its first use.
 func (c *Checker) target(ctx context.Context, queue string) (*target, error) {

@@ -100,8 +100,8 @@ func originalOf(m *broker.Stored) (id, topic string) {
 	if at.Topic == "" || at.Partition < 0 || at.Offset < 0 {
 		return triage.CopyID(m), ""
 	}
-	// The position is not enough. A topic that is created again reuses its offsets, so the key and the body count too. A
-	// replayed copy that fails again may still name the first position, so its replay id counts too.
+	// The position is not enough. A topic that is created again reuses its offsets, so the key and the body count too.
+	// A replayed copy that fails again may still name the first position, so its replay id counts too.
 	h := sha256.New()
 	fmt.Fprintf(h, "%q %d %d %q", at.Topic, at.Partition, at.Offset, m.Message.Origin.Key)
 	fmt.Fprintf(h, "%q", triage.ReplayID(m))

@@ -76,8 +76,8 @@ func (p Publisher) PublishMany(ctx context.Context) (broker.Send, func()) {
 }
 
 func (p Publisher) admit(ctx context.Context, to broker.Target, m *broker.Message) error {
-	// Holdfast was the last to handle m, so any failure headers of other libraries are out of date. The Reason makes the
-	// check treat m as parked by Holdfast, and ignore those headers.
+	// Holdfast was the last to handle m, so any failure headers of other libraries are out of date. The Reason makes
+	// the check treat m as parked by Holdfast, and ignore those headers.
 	stored := &broker.Stored{Message: m, Capture: &broker.Capture{Origin: m.Origin, Reason: broker.ReasonVerdict}}
 	why, err := p.checker.Admit(ctx, stored, broker.Action{Verb: broker.VerbCopy, Target: to, Fresh: true})
 	if why != "" {

@@ -59,8 +59,8 @@ func Readable(body []byte) []string {
 	return strings.Split(strings.TrimSuffix(string(body), "\n"), "\n")
 }
 
-// Indented indents a JSON body, and keeps its numbers as they are written. It returns any other body unchanged, and also one
-// that is so large or so deep that its indentation would fill the memory.
+// Indented indents a JSON body, and keeps its numbers as they are written. It returns any other body unchanged, and
+// also one that is so large or so deep that its indentation would fill the memory.
 func Indented(body []byte) (text []byte, isIndented bool) {
 	const mostBytes, mostDepth = 1 << 20, 24
 	if len(body) > mostBytes {

@@ -1,6 +1,7 @@
 // Package parking unblocks a consumer that does not use Holdfast, and that fails on the same message again and again.
 // It finds the messages that may be the cause (the "suspects"). At a person's request, it parks them: it moves them to
-// a queue of failed messages. The drivers do the search and the move. The command and the console both use this package.
+// a queue of failed messages. The drivers do the search and the move. The command and the console both use this
+// package.
 //
 // Start with [Parker.Preview] and [Parker.Park].
 package parking
@@ -32,7 +33,8 @@ const (
 	// through a proxy. To wait longer, the caller repeats its request.
 	stopWait = 20 * time.Second
 
-	// stopPoll is how often that is checked. It is short, to catch the moment between a consumer's crash and its restart.
+	// stopPoll is how often that is checked. It is short, to catch the moment between a consumer's crash and its
+	// restart.
 	stopPoll = 100 * time.Millisecond
 )
 

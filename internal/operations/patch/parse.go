@@ -31,8 +31,9 @@ type change struct {
 	header bool // Path is the name of a header, and not a path in the body
 }
 
-// Parse reads changes such as "set body.currency=EUR", "set body.qty:=1", "remove header.debug", "rename body.zip=postcode",
-// "convert body.qty=number" and "move body.zip=body.address.zip". The word set may be left out. Its errors quote no value.
+// Parse reads changes such as "set body.currency=EUR", "set body.qty:=1", "remove header.debug", "rename
+// body.zip=postcode", "convert body.qty=number" and "move body.zip=body.address.zip". The word set may be left out. Its
+// errors quote no value.
 func Parse(lines []string) (Patch, error) {
 	if len(lines) > maxChanges {
 		return nil, fmt.Errorf("an edit has at most %d changes, not %d", maxChanges, len(lines))
@@ -119,7 +120,8 @@ func (c *change) checkPath(path string) error {
 	return nil
 }
 
-// endsInOperator reports whether path, which must not be empty, ends in a wildcard, or in the first half of !=, <= or >=.
+// endsInOperator reports whether path, which must not be empty, ends in a wildcard, or in the first half of !=, <= or
+// >=.
 func endsInOperator(path string) bool { return strings.ContainsAny(path[len(path)-1:], "*!<>") }
 
 // readNewName reads the target of a rename, which may be the new name alone, or its whole path.

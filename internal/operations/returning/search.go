@@ -183,8 +183,8 @@ func (s *search) readQueues(ctx context.Context, source *Source, state string, n
 }
 
 func (s *search) readQueue(ctx context.Context, source *Source, state, name string) error {
-	if source.Listed != nil && !slices.Contains(source.Listed, name) { // RabbitMQ logs an error for each request about a missing queue
-		return nil
+	if source.Listed != nil && !slices.Contains(source.Listed, name) {
+		return nil // RabbitMQ logs an error for each request about a missing queue
 	}
 	unlock, err := contents.HoldsOf(source.Driver).Lock(ctx, name)
 	if err != nil {

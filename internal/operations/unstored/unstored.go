@@ -67,8 +67,8 @@ type Read struct {
 	MayLackHolds bool
 }
 
-// silenceMeansNoMatch reports whether no held message of s matches, given that the read does not mention s. Otherwise its
-// hold queue may not have been read. r may be nil.
+// silenceMeansNoMatch reports whether no held message of s matches, given that the read does not mention s. Otherwise
+// its hold queue may not have been read. r may be nil.
 func (r *Read) silenceMeansNoMatch(s *queuestate.Status, covered filter.Result) bool {
 	if r == nil || s.HeldAfterLastAttempt() < 0 {
 		return false

@@ -53,7 +53,7 @@ var countMutations = []mutation{
 	{
 		name: "count-reads-hold-at-a-cost", part: looks,
 		harm: "Each count brings held messages closer to a delivery limit.",
-		file: "internal/operations/contents/count_held.go",
+		file: "internal/operations/contents/hold_sample.go",
 		from: "q.Messages == 0, !q.AllowsSample(ctx):",
 		to:   "q.Messages == 0:",
 		pkg:  "internal/operations/contents", test: "TestCount_has_one_number_of_failed_messages",

@@ -14,8 +14,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 )
 
-// Mirror returns a mirror of the watched broker that does not run yet. Use it instead of [StoreService.Server].
-// Each name is a queue or its dead-letter queue. Without names, it finds the queues.
+// Mirror sets up `holdfast console`, which shows the primary broker's failed messages without moving them. It returns a
+// mirror, which does not run yet: a temporary copy of those messages, in svc's database. Use it instead of
+// [StoreService.Server].
+//
+// Each of names is a work queue, a topic or a failure queue. Without names, the mirror finds all failure queues.
+// acceptCharge allows a first read that has side effects, such as counting as a delivery.
 func (svc *StoreService) Mirror(ctx context.Context, names []string, acceptCharge bool, logger *slog.Logger) (*failures.Mirror, error) {
 	b := svc.Config.Watched()
 	existing := Config{URL: b.Config.URL, MustExist: true}
@@ -49,6 +53,7 @@ func (svc *StoreService) Mirror(ctx context.Context, names []string, acceptCharg
 	return m, err
 }
 
+// newWatch returns the watch that gives the queues their states, as serve's does.
 func (s *mirrorSources) newWatch(b console.Broker) *queueWatch {
 	w := newQueueWatch(b)
 	w.settings = s.served.watchSettings
@@ -60,18 +65,19 @@ func (s *mirrorSources) newWatch(b console.Broker) *queueWatch {
 		w.matches = s.isNamed
 	}
 	if s.served.catalog(s.broker, DefaultTimeout).CostlyList {
-		w.holdPause = minCostlyScanInterval
+		w.holdInterval = minCostlyScanInterval
 	}
 	return w
 }
 
-// WatchForMirror gives a mirror's console the states that serve would show, until ctx ends.
+// WatchForMirror polls the queues until ctx ends, so that `holdfast console` shows the same states as serve would. It
+// polls more often at first. Call [StoreService.Mirror] before.
 func (svc *StoreService) WatchForMirror(ctx context.Context, monitor *BrokerMonitor) error {
 	b := svc.Config.Watched()
 	b.watch.Look = func() console.Look { return monitor.consoleLook(b) }
 	for pause := time.Second; wait.Sleep(ctx, pause); pause = min(2*pause, queueWatchInterval) {
 		survey := surveyQueues(ctx, svc.store, []*queueWatch{b.watch}, nil)
-		_ = svc.store.SourceQueues().Record(ctx, survey) // the states then become unknown
+		_ = svc.store.SourceQueues().Record(ctx, survey) // if this keeps failing, the states become unknown
 	}
 	return nil
 }

@@ -7,7 +7,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
-// serveConfig returns a file for serve. It has no URL, because that may have a password.
+// serveConfig returns the output of `holdfast console --print-config`: a configuration file with which serve would move
+// the messages of the found queues into a store. whole says that no queue was named. The file has no URL, because that
+// may have a password.
 func (b *ServedBroker) serveConfig(found *mirrorListing, whole bool) string {
 	text := "# holdfast serve --config serve.yaml\n# It moves the messages of these queues into the store.\n" +
 		"# It takes the broker's URL from HOLDFAST_BROKER.\nstore:\n  url: sqlite:failures.db\nbrokers:\n  " + DefaultBroker + ":\n" +

@@ -14,37 +14,43 @@ import (
 )
 
 const (
-	// browseGrace is how long a consumer may be somebody who only looks, and browsePoll how often serve asks meanwhile.
+	// browseGrace is how long serve waits for another consumer of a queue to leave. A command that only browses the
+	// queue, such as peek, is a consumer for a moment.
 	browseGrace = 3 * time.Second
-	browsePoll  = 500 * time.Millisecond
+
+	// browsePoll is how often serve counts the consumers meanwhile.
+	browsePoll = 500 * time.Millisecond
 )
 
-// errUnknownConsumer says that a queue has a consumer that may be a service, or another serve. Either way it needs
-// no second one.
+// errUnknownConsumer says that a queue has a consumer that may be a service, or another serve. In both cases, this
+// serve can leave the queue to it for now.
 var errUnknownConsumer = errors.New("the queue has another consumer")
 
-// consumerWatch keeps serve from competing with a service for the messages of one queue.
+// consumerWatch checks the other consumers of a queue that serve drains, which means moving its messages into the
+// failure store. If a service consumes the queue, its messages are live work, and serve must not compete for them.
 type consumerWatch struct {
 	served *ServedBroker
 	driver failures.Driver
 	queue  string
-	api    *management.Client // nil without one
+	api    *management.Client // tells a service from another serve; only set for a dead-letter queue on RabbitMQ
 
-	deadLetters bool // it is not Holdfast's own, so a service may come back to it
-	off         bool // the broker shows no consumers, or the queue is unchecked
+	deadLetters bool // the queue is not one of Holdfast's parked queues, so a service may begin to consume it at any time
+	off         bool // nothing is checked: the broker shows no consumers, or the queue is under unchecked_dead_letters
 }
 
 func (g *drainGuard) watchConsumers(queue string) *consumerWatch {
 	b := g.served
 	w := &consumerWatch{served: b, driver: g.driver, queue: queue, deadLetters: b.isDeadLetters(queue), off: containsQueue(b.Unchecked, queue)}
 	if vhost := VHostOf(b.Config.URL); vhost != "" && w.deadLetters {
-		w.api, _ = management.New(management.Config{URL: b.Management, VHost: vhost}) // without it, the counts decide
+		w.api, _ = management.New(management.Config{URL: b.Management, VHost: vhost}) // without the API, other consumers stay unknown
 	}
 	return w
 }
 
+// beforeAttach checks the queue before serve begins to consume it.
 func (w *consumerWatch) beforeAttach(ctx context.Context) error { return w.awaitOthers(ctx, 0) }
 
+// beforeBatch checks a dead-letter queue again while serve is one of its consumers.
 func (w *consumerWatch) beforeBatch(ctx context.Context) error {
 	if !w.deadLetters {
 		return nil
@@ -52,48 +58,52 @@ func (w *consumerWatch) beforeBatch(ctx context.Context) error {
 	return w.awaitOthers(ctx, 1)
 }
 
-// awaitOthers gives other consumers time to leave, because a command such as peek is one for a moment.
-func (w *consumerWatch) awaitOthers(ctx context.Context, own int) error {
+// awaitOthers repeats checkOthers until it passes, for up to browseGrace.
+func (w *consumerWatch) awaitOthers(ctx context.Context, ownConsumers int) error {
 	deadline := time.Now().Add(browseGrace)
 	for {
-		err := w.look(ctx, own)
+		err := w.checkOthers(ctx, ownConsumers)
 		if err == nil || time.Now().After(deadline) || !wait.Sleep(ctx, browsePoll) {
 			return err
 		}
 	}
 }
 
-// standBy waits until an unknown consumer has gone, or has turned out to be a service or a serve. The jitter keeps two
-// serves from coming back together.
+// standBy waits until an unknown consumer has gone, or has turned out to be a service or a serve. The random pause
+// keeps two waiting serves from attaching at the same moment.
 func (w *consumerWatch) standBy(ctx context.Context) error {
 	for wait.Sleep(ctx, browsePoll+rand.N(browseGrace)) {
-		if err := w.look(ctx, 0); !errors.Is(err, errUnknownConsumer) {
+		if err := w.checkOthers(ctx, 0); !errors.Is(err, errUnknownConsumer) {
 			return err
 		}
 	}
 	return ctx.Err()
 }
 
-// look returns nil unless the queue has a consumer that may be a service.
-func (w *consumerWatch) look(ctx context.Context, own int) error {
+// checkOthers returns nil unless the queue has a consumer that may be a service. ownConsumers is how many of its
+// consumers belong to this serve: 0 or 1.
+func (w *consumerWatch) checkOthers(ctx context.Context, ownConsumers int) error {
 	if w.off {
 		return nil
 	}
 	depth, _ := w.driver.Depth(ctx, w.queue) // the drain itself reports an error
 	w.off = depth.Blind
-	if depth.Blind || depth.Consumers <= own {
+	if depth.Blind || depth.Consumers <= ownConsumers {
 		return nil
 	}
-	// A serve marks the queue before it consumes, so the mark is read last.
-	if marked, err := w.driver.Drained(ctx, w.queue); err == nil && !marked && own == 0 {
+	// A serve flags a queue as drained before it consumes it. The flag is read after the count, so without a flag, the
+	// consumer that was counted cannot be a serve.
+	if flagged, err := w.driver.Drained(ctx, w.queue); err == nil && !flagged && ownConsumers == 0 {
 		return w.refuse("somebody consumes it")
 	}
 	if !w.deadLetters {
-		return nil
+		return nil // several serves may share a parked queue
 	}
 	return w.identify(ctx, depth.Consumers)
 }
 
+// identify asks the management API who the queue's consumers are. It returns nil if the API lists as many as the broker
+// has counted, and each is a serve or a command of Holdfast.
 func (w *consumerWatch) identify(ctx context.Context, consumers int) error {
 	if w.api == nil {
 		return errUnknownConsumer
@@ -110,6 +120,7 @@ func (w *consumerWatch) identify(ctx context.Context, consumers int) error {
 	return nil
 }
 
+// refuse returns the error for a queue with live work.
 func (w *consumerWatch) refuse(why string) error {
 	return checkIngest(queues.FailureQueue{Broker: w.served.Name, Name: w.queue, Live: why}, true)
 }

@@ -22,32 +22,39 @@ const (
 	// answer.
 	topologyTimeout, topologyCacheTTL = 10 * time.Second, 30 * time.Second
 
-	// checkSampleSize is how many messages --check browses.
+	// checkSampleSize is how many messages of a queue `serve --check` browses.
 	checkSampleSize = 10
 
-	// nearSQSLimitBytes is the size in bytes from which SQS may have had no room for failure headers on a parked copy.
+	// nearSQSLimitBytes is the size of a body from which a parked copy on SQS may have had no room for the failure
+	// headers.
 	nearSQSLimitBytes = 250 << 10
 )
 
-// drainGuard keeps the failure store from taking live work out of the queues of one broker.
+// drainGuard keeps serve from taking live work out of the queues of one broker. To drain a queue is to move its
+// messages into the failure store. If the configuration named a work queue by mistake, a service would lose its
+// messages that way.
+//
+// So the guard wraps the driver's Drain, and checks three things: the queue's role in the topology (admit), its other
+// consumers (consumerWatch), and, unless the queue is known to hold failures, that each message has a record of a
+// failure (checkBatch).
 type drainGuard struct {
 	served *ServedBroker
 	broker Broker
-	driver failures.Driver
+	driver failures.Driver // the same value as broker
 	logger *slog.Logger
 
-	// stopped has an error for each queue that has shown a live message. It lasts as long as the process, because
-	// each new try would count towards that message's delivery limit.
+	// stopped maps the name of each queue that has shown a live message to the error. It lasts as long as the process,
+	// because each new try would count towards that message's delivery limit.
 	stopped *sync.Map
 
 	mu        sync.Mutex
-	known     *queues.Catalog
+	known     *queues.Catalog // cached for topologyCacheTTL
 	fetchedAt time.Time
 }
 
-// checkIngest returns the refusal of [queues.Check], with the way on.
-func checkIngest(q queues.FailureQueue, recorded bool) error {
-	if err := queues.CheckTaking(q, recorded); err != nil {
+// checkIngest fails, with advice, if a message of q seems to be live work and must not be moved into the store.
+func checkIngest(q queues.FailureQueue, hasFailureRecord bool) error {
+	if err := queues.CheckTaking(q, hasFailureRecord); err != nil {
 		return fmt.Errorf("%w: serve takes nothing out of %w. Check the name. "+
 			"If all its messages have failed, list it under unchecked_dead_letters", broker.ErrConfig, err)
 	}
@@ -58,10 +65,11 @@ func containsQueue(list []Named, queue string) bool {
 	return slices.ContainsFunc(list, func(q Named) bool { return q.Name == queue })
 }
 
-// drain is [failures.Broker.Drain].
+// drain implements [failures.Broker].Drain: it passes batches of the queue's messages to keep, until ctx ends or a
+// check fails. While the queue has a consumer that cannot be identified, drain waits.
 func (g *drainGuard) drain(ctx context.Context, queue string, most broker.Batch, keep func(context.Context, []*broker.Stored) error) error {
 	stopped, _ := g.stopped.Load(queue)
-	if err, is := stopped.(error); is && !containsQueue(g.served.Unchecked, queue) {
+	if err, ok := stopped.(error); ok && !containsQueue(g.served.Unchecked, queue) {
 		return err
 	}
 	others := g.watchConsumers(queue)
@@ -80,7 +88,7 @@ func (g *drainGuard) drain(ctx context.Context, queue string, most broker.Batch,
 	}
 }
 
-// refused returns the queues in which it has found live work, and that it would refuse again.
+// refused returns the queues in which the guard has found a live message, and that it would refuse again.
 func (g *drainGuard) refused() (names []string) {
 	for key := range g.stopped.Range {
 		if queue, _ := key.(string); !containsQueue(g.served.Unchecked, queue) {
@@ -91,14 +99,17 @@ func (g *drainGuard) refused() (names []string) {
 	return names
 }
 
-// drainChecked checks again before each batch, because a service may come back at any time.
+// drainChecked drains q, and checks each batch before it passes it to keep. It also checks the consumers again each
+// time, because a service may come back at any time.
 func (g *drainGuard) drainChecked(
 	ctx context.Context, q queues.FailureQueue, others *consumerWatch, most broker.Batch, keep func(context.Context, []*broker.Stored) error,
 ) error {
-	needsMark := true
+	// Drain first flags the queue on the broker, which tells commands that a store has its messages. If the queue then
+	// turns out to have live work, and nothing was ever stored from it, the flag is wrong and must be removed.
+	keepFlag := true
 	if q.Evidence.NeedsRecord() {
-		marked, unknown := g.driver.Drained(ctx, q.Name)
-		needsMark = marked || unknown != nil
+		wasFlagged, flagErr := g.driver.Drained(ctx, q.Name)
+		keepFlag = wasFlagged || flagErr != nil
 	}
 	var refusal error
 	err := g.driver.Drain(ctx, q.Name, most, func(ctx context.Context, batch []*broker.Stored) error {
@@ -106,15 +117,17 @@ func (g *drainGuard) drainChecked(
 		if refusal != nil {
 			return refusal
 		}
-		needsMark = true
+		keepFlag = true
 		return keep(ctx, batch)
 	})
-	if refusal != nil && !needsMark && !errors.Is(refusal, errUnknownConsumer) { // the mark would say that a store has its messages
+	if refusal != nil && !keepFlag && !errors.Is(refusal, errUnknownConsumer) {
 		err = errors.Join(err, g.driver.Undrain(ctx, q.Name))
 	}
 	return err
 }
 
+// checkBatch refuses a batch with a message that has no record of a failure, and then stops the queue for good. It
+// checks nothing if the queue is known to hold failures.
 func (g *drainGuard) checkBatch(q queues.FailureQueue, batch []*broker.Stored) error {
 	if !q.Evidence.NeedsRecord() {
 		return nil
@@ -128,7 +141,8 @@ func (g *drainGuard) checkBatch(q queues.FailureQueue, batch []*broker.Stored) e
 	return nil
 }
 
-// check is for --check. It browses messages only where that does not count as a delivery.
+// check makes the checks of drain for `serve --check`, and takes no message. It browses the first messages only where
+// that has no side effect, such as counting as a delivery.
 func (g *drainGuard) check(ctx context.Context, queue string, say func(string, ...any)) error {
 	q, err := g.admit(ctx, g.watchConsumers(queue))
 	if errors.Is(err, errUnknownConsumer) {
@@ -152,7 +166,8 @@ func (g *drainGuard) check(ctx context.Context, queue string, say func(string, .
 	return nil
 }
 
-// admit describes a queue, and fails if it has live work.
+// admit fails if the queue of others seems to have live work, by its role or its consumers. Otherwise it describes the
+// queue. Its Evidence says how sure it is that the queue holds failures: with EvidenceName, each message must prove it.
 func (g *drainGuard) admit(ctx context.Context, others *consumerWatch) (queues.FailureQueue, error) {
 	q := queues.FailureQueue{Broker: g.served.Name, Name: others.queue, Evidence: queues.EvidenceOurs}
 	switch {
@@ -163,9 +178,12 @@ func (g *drainGuard) admit(ctx context.Context, others *consumerWatch) (queues.F
 		q.Live = cmp.Or(q.Live, q.InUse)
 		q = q.Chosen()
 	case g.served.isMatched(q.Name):
-		q.Evidence = queues.EvidenceName // nobody has named it, and a work queue may be called cars.parked
+		// Only a pattern has found this parked queue, and a work queue may be called cars.parked too.
+		q.Evidence = queues.EvidenceName
 	case strings.HasSuffix(strings.TrimSuffix(q.Name, ".fifo"), "-parked"):
-		q.Evidence = queues.EvidenceName // SQS and Pub/Sub name parked queues so, and would not show a neighbour's consumers
+		// On SQS and Pub/Sub, parked queues have this ending. If somebody's work queue has it too, those brokers would
+		// not show its consumers.
+		q.Evidence = queues.EvidenceName
 	}
 	if err := checkIngest(q, true); err != nil {
 		return q, err
@@ -173,13 +191,14 @@ func (g *drainGuard) admit(ctx context.Context, others *consumerWatch) (queues.F
 	return q, others.beforeAttach(ctx)
 }
 
-// reportLeftOut is for --check. It names the failure queues of the served sources that serve does not drain.
+// reportLeftOut warns, for `serve --check`, of dead-letter queues that belong to a queue in the configuration, but are
+// not among drained. It returns their names.
 func (g *drainGuard) reportLeftOut(ctx context.Context, drained []string, say func(string, ...any)) (reported []string) {
 	for _, source := range g.served.Queues {
-		l := g.catalog().Of(ctx, source.Name)
-		g.catalog().Search(ctx, &l)
-		for _, q := range l.Kept() {
-			if l.Source != "" && q.Role == queues.RoleDead && !slices.Contains(drained, q.Name) && (!q.Doubtful() || g.catalog().HasOnlyFailures(ctx, q)) {
+		listing := g.catalog().Of(ctx, source.Name)
+		g.catalog().Search(ctx, &listing)
+		for _, q := range listing.Kept() {
+			if listing.Source != "" && q.Role == queues.RoleDead && !slices.Contains(drained, q.Name) && (!q.Doubtful() || g.catalog().HasOnlyFailures(ctx, q)) {
 				say("warning: serve leaves the dead letters of %s in %s: to take them, list that queue under dead_letters", source.Name, q.Name)
 				reported = append(reported, q.Name)
 			}
@@ -188,6 +207,7 @@ func (g *drainGuard) reportLeftOut(ctx context.Context, drained []string, say fu
 	return reported
 }
 
+// catalog returns the cached catalog of the broker's queues, or a new one if that is too old.
 func (g *drainGuard) catalog() *queues.Catalog {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -208,6 +228,7 @@ func (g *drainGuard) useCatalog(c *queues.Catalog) {
 	g.fetchedAt = time.Now()
 }
 
+// checkMessage fails if m has no record of a failure.
 func (g *drainGuard) checkMessage(q queues.FailureQueue, m *broker.Stored) error {
 	parked := !g.served.isDeadLetters(q.Name)
 	return checkIngest(q, HasFailureRecord(m) || parked && (m.Capture != nil || m.CaptureErr != nil || len(m.Message.Body) >= nearSQSLimitBytes))

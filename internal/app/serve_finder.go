@@ -15,38 +15,48 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// queueFinder sorts the failure queues of one broker into those that serve takes, and those that it leaves.
+// queueFinder lists the failure queues of one broker, and sorts them into two kinds. Serve takes the messages of some
+// into its failure store, because the configuration names them or a pattern matches them. It leaves the others on the
+// broker, and only counts their messages, for alarms and the console. Start at scan.
 type queueFinder struct {
 	served *ServedBroker
 	driver Broker
-	named  []string // the queues to drain that the configuration names
+	named  []string // the failure queues that serve takes because the configuration names them
 
-	// neighbours are the finders of all entries for the same virtual host, in the file's order. This one is among them.
+	// neighbours are the finders of all entries that see the same queues, in the file's order. This one is among them.
+	// See [ServeConfig.linkFinders].
 	neighbours []*queueFinder
 
 	latest atomic.Pointer[foundQueues] // nil before the first scan
 }
 
-// foundQueues is the result of a scan.
+// foundQueues is the result of a scan. A source is the work queue whose failures go to a failure queue.
 type foundQueues struct {
-	matched           map[string]matchedQueue // by name
-	deadLetterSources []string                // of the queues that it takes
-	failureSources                            // of all queues
-	listed            []queues.FailureQueue   // all, with those that a failed list lacks
-	left              []queues.FailureQueue   // all that it does not take
-	untaken           []console.Untaken       // only those with messages
-	counts            map[string]int64        // of those in left that could be counted
-	uncountedSince    map[string]time.Time    // of the others
-	countedAt         time.Time               // when the counting began
-	gone              map[string]bool         // those in left that no longer exist
-	namespaces        []string                // other than serve's, whose consumers park in a queue that it takes
-	unrouted          []unroutedRead
-	err               error // why queues or counts may be missing
-	listErr           error // why queues may be missing
-	noList            bool  // because of listErr, the scan has seen no queue
+	listed         []queues.FailureQueue // the failure queues; after an error, also some from earlier scans
+	failureSources                       // of listed
+
+	// These describe the queues that serve takes.
+	matched           map[string]matchedQueue // those that a pattern matches, by name
+	deadLetterSources []string                // the sources of the dead-letter queues among them
+	namespaces        []string                // the namespaces of the consumers that park there, except serve's own
+
+	// These describe the queues that serve leaves on the broker.
+	left           []queues.FailureQueue
+	untaken        []console.Untaken    // those that have messages
+	counts         map[string]int64     // messages, for each that could be counted
+	uncountedSince map[string]time.Time // for each that should be countable, but is not
+	countedAt      time.Time            // when the counting began
+	gone           map[string]bool      // those that no longer exist
+
+	unrouted []unroutedRead // retries that could not return to their queue
+
+	err     error // why queues or counts may be missing
+	listErr error // why queues may be missing
+	noList  bool  // the list has failed as a whole, and has shown no queue
 }
 
-// matchedQueue is a queue that serve takes because of a pattern. A dead-letter queue has no source.
+// matchedQueue is a queue that serve takes because of a pattern. For a parked queue, source is the work queue that has
+// matched a pattern under queues. For a match under dead_letters, it is empty.
 type matchedQueue struct{ source string }
 
 var errNotScanned = errors.New("serve has not listed them yet")
@@ -55,8 +65,10 @@ func (f *queueFinder) current() *foundQueues {
 	return cmp.Or(f.latest.Load(), &foundQueues{err: errNotScanned, noList: true})
 }
 
+// names returns the queues that patterns have matched, sorted.
 func (found *foundQueues) names() []string { return slices.Sorted(maps.Keys(found.matched)) }
 
+// sources returns the work queues whose parked queues patterns have matched, sorted.
 func (found *foundQueues) sources() (all []string) {
 	for _, q := range found.matched {
 		if q.source != "" {
@@ -76,6 +88,7 @@ func (f *queueFinder) scan(ctx context.Context, catalog *queues.Catalog, timeout
 	return found
 }
 
+// sortQueues lists the failure queues, and decides for each whether serve takes or leaves it.
 func (f *queueFinder) sortQueues(ctx context.Context, catalog *queues.Catalog, timeout time.Duration) *foundQueues {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -88,12 +101,12 @@ func (f *queueFinder) sortQueues(ctx context.Context, catalog *queues.Catalog, t
 		found.listed = append(found.listed, q)
 		found.addSourcesOf(q, f.driver)
 		taker, match := f.takerOf(ctx, catalog, q)
-		_, draining := found.matched[q.Name]
-		if q.Role == queues.RoleDead && (taker == f || draining) {
+		_, isStillTaken := found.matched[q.Name] // since an earlier scan
+		if q.Role == queues.RoleDead && (taker == f || isStillTaken) {
 			found.deadLetterSources = append(found.deadLetterSources, q.Sources...)
 		}
 		switch {
-		case taker == nil && !draining:
+		case taker == nil && !isStillTaken:
 			found.left = append(found.left, q)
 		case taker == f:
 			f.take(q, match, found)
@@ -109,7 +122,8 @@ func (f *queueFinder) sortQueues(ctx context.Context, catalog *queues.Catalog, t
 	return found
 }
 
-// leaveOutArchives keeps a failure from counting, and alarming, a second time in a queue that only gets copies.
+// leaveOutArchives drops the queues that only get copies of another queue's dead letters. Each failure would otherwise
+// be counted, and raise an alarm, twice.
 func (f *queueFinder) leaveOutArchives(found *foundQueues) {
 	listed := nameSet(found.listed)
 	isKnown := func(queue string) bool {
@@ -119,7 +133,8 @@ func (f *queueFinder) leaveOutArchives(found *foundQueues) {
 	found.left = slices.DeleteFunc(found.left, func(q queues.FailureQueue) bool { return q.IsArchiveOf(isKnown) })
 }
 
-// list asks about the named queues if serve watches only those, and the broker has no list.
+// list returns the broker's failure queues. If the broker has no list, and serve only watches the queues that the
+// configuration names, it looks up the failure queues of each of those.
 func (f *queueFinder) list(ctx context.Context, catalog *queues.Catalog) ([]queues.FailureQueue, error) {
 	listed, err := catalog.Known(ctx)
 	watchesByName := f.served.takesNothing && len(f.served.Queues) > 0 && !f.served.HasPatterns()
@@ -133,6 +148,7 @@ func (f *queueFinder) list(ctx context.Context, catalog *queues.Catalog) ([]queu
 	return catalog.KnownOf(ctx, sources)
 }
 
+// take records in found that serve takes q.
 func (f *queueFinder) take(q queues.FailureQueue, match matchedQueue, found *foundQueues) {
 	if !slices.Contains(f.named, q.Name) {
 		found.matched[q.Name] = match
@@ -142,22 +158,23 @@ func (f *queueFinder) take(q queues.FailureQueue, match matchedQueue, found *fou
 	}
 }
 
-// remember keeps the queues that an incomplete list lacks. A pattern takes none of them on old evidence.
+// remember adds the queues of the last scan that an incomplete list lacks, so that serve goes on counting them. It
+// matches none of them against a pattern, because what is known about them is old.
 func (f *queueFinder) remember(found *foundQueues) {
 	before := f.current()
 	isListed := nameSet(found.listed)
 	wasLeft := nameSet(before.left)
 	for _, q := range before.listed {
 		_, matched := found.matched[q.Name]
-		left := wasLeft[q.Name] && !before.gone[q.Name]
-		if isListed[q.Name] || !left && !matched && !slices.Contains(f.named, q.Name) {
+		staysLeft := wasLeft[q.Name] && !before.gone[q.Name]
+		if isListed[q.Name] || !staysLeft && !matched && !slices.Contains(f.named, q.Name) {
 			continue
 		}
 		q.Counted = false
 		q.Unacked = 0
 		found.listed = append(found.listed, q)
 		found.addSourcesOf(q, f.driver)
-		if left && !matched {
+		if staysLeft && !matched {
 			found.left = append(found.left, q)
 		}
 	}
@@ -171,8 +188,9 @@ func nameSet(all []queues.FailureQueue) map[string]bool {
 	return names
 }
 
-// completeSources adds the sources that the names of the queues suggest, and those of earlier scans. A list may be
-// incomplete, and the watch drops a queue that does not exist.
+// completeSources returns found.deadLetterSources with two additions: the source that each taken dead-letter queue is
+// named after, as orders.dlq is after orders, and the sources of the last scan if the list is incomplete. A wrong guess
+// does no harm, because the watch drops a queue that does not exist.
 func (f *queueFinder) completeSources(found *foundQueues) []string {
 	all := found.deadLetterSources
 	for _, name := range slices.Concat(f.named, found.names()) {
@@ -186,8 +204,9 @@ func (f *queueFinder) completeSources(found *foundQueues) []string {
 	return slices.Compact(slices.Sorted(slices.Values(all)))
 }
 
-// stillMatched returns the queues of the last scan, except those that are certainly gone or in use. A list may be
-// incomplete, and RabbitMQ's takes a dead-letter queue for a work queue while it is empty and consumed.
+// stillMatched returns the queues that patterns matched in the last scan, except those that are certainly gone or in
+// use. Matching them anew would lose some: a list may be incomplete, and RabbitMQ's shows a dead-letter queue as a work
+// queue while serve consumes it and keeps it empty.
 func (f *queueFinder) stillMatched(ctx context.Context, catalog *queues.Catalog) map[string]matchedQueue {
 	kept := map[string]matchedQueue{}
 	for name, match := range f.current().matched {
@@ -202,25 +221,28 @@ func (f *queueFinder) stillMatched(ctx context.Context, catalog *queues.Catalog)
 	return kept
 }
 
-// takerOf returns the finder whose entry takes q, or nil. A name counts more than a pattern.
+// takerOf returns the finder whose entry in the configuration takes q, or nil. An entry that names q wins over one with
+// a pattern. No pattern takes a queue that may have live work.
 func (f *queueFinder) takerOf(ctx context.Context, catalog *queues.Catalog, q queues.FailureQueue) (*queueFinder, matchedQueue) {
-	for _, n := range f.neighbours {
-		if slices.Contains(n.named, q.Name) {
-			return n, matchedQueue{}
+	for _, neighbour := range f.neighbours {
+		if slices.Contains(neighbour.named, q.Name) {
+			return neighbour, matchedQueue{}
 		}
 	}
-	consumed := slices.ContainsFunc(f.neighbours, func(n *queueFinder) bool { return n.served.consumes(q.Name) })
+	consumed := slices.ContainsFunc(f.neighbours, func(neighbour *queueFinder) bool { return neighbour.served.consumes(q.Name) })
 	if f.served.takesNothing || consumed || q.Doubtful() || q.Live != "" || q.InUse != "" || q.Forwards {
 		return nil, matchedQueue{}
 	}
-	for _, n := range f.neighbours {
-		if match, matches := n.match(ctx, catalog, q); matches {
-			return n, match
+	for _, neighbour := range f.neighbours {
+		if match, matches := neighbour.match(ctx, catalog, q); matches {
+			return neighbour, match
 		}
 	}
 	return nil, matchedQueue{}
 }
 
+// match reports whether a pattern of f's entry matches q. The patterns under queues are for work queues, and match q if
+// it is the parked queue of one. Those under dead_letters match q's own name.
 func (f *queueFinder) match(ctx context.Context, catalog *queues.Catalog, q queues.FailureQueue) (matchedQueue, bool) {
 	// On RabbitMQ a queue may have a * in its name. An entry that names such a queue means only that one.
 	matches := func(patterns []queuePattern, name string, queueOf func(string) string) bool {
@@ -242,7 +264,8 @@ func (f *queueFinder) parkedQueue(source string) string {
 	return parked
 }
 
-// addLiteralNames finds RabbitMQ's queues with a * in their names, for which serve needs no management API.
+// addLiteralNames handles a list that has failed. On RabbitMQ, an entry with a * may be the very name of a queue, and
+// serve can find such a queue over AMQP, without the management API.
 func (f *queueFinder) addLiteralNames(ctx context.Context, found *foundQueues) {
 	add := func(queue string, match matchedQueue) {
 		if _, err := f.driver.Depth(ctx, queue); err == nil {
@@ -260,7 +283,8 @@ func (f *queueFinder) addLiteralNames(ctx context.Context, found *foundQueues) {
 	}
 }
 
-// onlySource goes by the name unless the broker shows exactly one source.
+// onlySource returns the work queue whose failures go to q. Unless the broker shows exactly one, it guesses from q's
+// name, and may return "".
 func onlySource(q queues.FailureQueue) string {
 	if len(q.Sources) == 1 {
 		return q.Sources[0]
@@ -268,8 +292,8 @@ func onlySource(q queues.FailureQueue) string {
 	return queuename.Source(q.Name)
 }
 
-// linkFinders gives each finder its neighbours. Only on RabbitMQ do entries with different namespaces see the same
-// queues.
+// linkFinders tells each finder which entries see the same queues, so that only one of them takes or counts each queue.
+// That happens on RabbitMQ, if several entries name one virtual host with different namespaces.
 func (c *ServeConfig) linkFinders() {
 	for _, b := range c.Brokers {
 		for _, other := range c.Brokers {

@@ -14,18 +14,19 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// recount renews the numbers of the last scan, without its list.
+// recount counts the queues of the last scan again, without listing them anew.
 func (f *queueFinder) recount(ctx context.Context, timeout time.Duration) {
 	found := *f.current()
 	found.left = slices.Clone(found.left)
 	for i := range found.left {
-		found.left[i].Counted = false
+		found.left[i].Counted = false // the number from the list is outdated
 	}
 	f.count(ctx, &found, timeout)
 	f.latest.Store(&found)
 }
 
-// count counts the queues that serve leaves on the broker. Each has the whole timeout.
+// count counts the messages in the failure queues that serve leaves on the broker, and fills in the results in found.
+// Each queue has the whole timeout.
 func (f *queueFinder) count(ctx context.Context, found *foundQueues, timeout time.Duration) {
 	found.err = found.listErr
 	found.untaken = nil
@@ -33,20 +34,24 @@ func (f *queueFinder) count(ctx context.Context, found *foundQueues, timeout tim
 	found.countedAt = time.Now()
 	found.uncountedSince = map[string]time.Time{}
 	found.gone = map[string]bool{}
-	if f != f.neighbours[0] { // that one counts for all
+	if f != f.neighbours[0] { // of the entries that see the same queues, only the first counts them
 		return
 	}
 	counter := contents.Counter{Driver: f.driver}
-	for i, t := range counter.Places(ctx, found.left, timeout) {
+	for i, count := range counter.Places(ctx, found.left, timeout) {
 		q := found.left[i]
-		missing := errors.Is(t.Err, broker.ErrMissing)
+		missing := errors.Is(count.Err, broker.ErrMissing)
 		switch {
-		case t.Messages == contents.Uncounted, missing && found.noList: // RabbitMQ also calls a queue missing while its node is down
-			found.noteUncounted(q.Name, t.Err, f.current())
-		case q.Doubtful() && t.Consumers > 0: // such as a service that reads payment.failed
+		case count.Messages == contents.Uncounted, missing && found.noList:
+			// RabbitMQ also calls a queue missing while its node is down. Without a list, nothing confirms that it is
+			// gone.
+			found.noteUncounted(q.Name, count.Err, f.current())
+		case q.Doubtful() && count.Consumers > 0:
+			// Only its name suggests failures, and somebody consumes it. So it is taken for a work queue such as
+			// payment.failed, and gets no count.
 		default:
 			found.gone[q.Name] = missing
-			found.addCount(q, int64(t.Messages))
+			found.addCount(q, int64(count.Messages))
 		}
 	}
 }
@@ -58,7 +63,8 @@ func (found *foundQueues) addCount(q queues.FailureQueue, messages int64) {
 	}
 }
 
-// noteUncounted takes a queue that serve has never had the right to count for another team's.
+// noteUncounted records that a queue could not be counted, and since when. A queue that serve has never had the
+// permission to count gets no such time, which would raise a warning: it may be another team's.
 func (found *foundQueues) noteUncounted(queue string, err error, before *foundQueues) {
 	found.err = cmp.Or(found.err, fmt.Errorf("%s: %w", queue, err))
 	since, known := before.uncountedSince[queue]

@@ -95,7 +95,7 @@ func TestQueueWatch_asks_SQS_about_a_hold_once_in_five_minutes_and_never_reads_i
 	synctest.Test(t, func(t *testing.T) {
 		b := &billedBroker{listingBroker: newListingBroker(t)}
 		w := newQueueWatch(console.Broker{Name: "main", Driver: b, Queues: []string{"orders"}})
-		w.holdPause = minCostlyScanInterval
+		w.holdInterval = minCostlyScanInterval
 		const looks = 40
 		for range looks {
 			if q := w.poll(t.Context(), console.Look{}, storedQueues{})[0]; q.Held != 9 || q.HeldFailed.FailedText() != "at most 9" {

@@ -8,8 +8,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// unroutedLifetime is how long serve trusts a read of <namespace>.unrouted while its count stays the same. Each read hides
-// the messages from commands for a moment.
+// On RabbitMQ, a retry waits in a delay queue and then returns to its work queue by a binding. If it finds no way back,
+// it lands in the queue NAMESPACE.unrouted, and its work queue looks empty and healthy. So each scan reads that queue,
+// to warn in the state of the work queues concerned.
+
+// unroutedLifetime is how long serve reuses a read of an unrouted queue while its count stays the same. Reads should be
+// rare, because each hides the messages from commands for a moment.
 const unroutedLifetime = 5 * time.Minute
 
 type unroutedRead struct {
@@ -17,7 +21,7 @@ type unroutedRead struct {
 	at time.Time
 }
 
-// readUnrouted finds out whose retries could not return. Otherwise their queue would pass for empty.
+// readUnrouted returns a read of each unrouted queue that has messages, reusing those of the last scan where it can.
 func (f *queueFinder) readUnrouted(ctx context.Context, catalog *queues.Catalog, listed []queues.FailureQueue) (all []unroutedRead) {
 	before := f.current().unrouted
 	for _, q := range listed {
@@ -29,13 +33,14 @@ func (f *queueFinder) readUnrouted(ctx context.Context, catalog *queues.Catalog,
 			all = append(all, before[i])
 			continue
 		}
-		read, _ := catalog.ReadUnrouted(ctx, q) // after an error it says that the queue may have anybody's retries
+		read, _ := catalog.ReadUnrouted(ctx, q) // after an error, read says that any queue's retries may be there
 		all = append(all, unroutedRead{read, time.Now()})
 	}
 	return all
 }
 
-// unroutedRetriesOf returns a warning, or "". A mere doubt concerns only the queues that Holdfast's consumers read.
+// unroutedRetriesOf returns a warning if retries of the work queue source could not return, or "". If the read was
+// incomplete and showed none, it warns only for a queue that has a parked queue, and so has Holdfast's consumers.
 func (found *foundQueues) unroutedRetriesOf(source string) string {
 	for _, u := range found.unrouted {
 		if text := u.Describe(source); text != "" && (u.Has(source) || slices.Contains(found.parking, source)) {

@@ -14,12 +14,13 @@ import (
 // storeProbeTimeout is how long a database that hangs can delay the start of a serve that only watches.
 const storeProbeTimeout = 5 * time.Second
 
-// siteMirror is the temporary copy through which a serve that only watches shows and replays dead letters.
+// siteMirror lets the console of a serve that only watches show and replay dead letters. Such a serve stores no
+// messages, so it keeps a temporary copy of them, a mirror, in a SQLite file. The originals stay on the broker.
 type siteMirror struct {
 	*failures.Mirror
-	store  *failures.Store
-	db     Store
-	folder string
+	store  *failures.Store // the copy
+	db     Store           // its database
+	folder string          // of that database
 }
 
 func (m *siteMirror) close() {
@@ -32,7 +33,8 @@ func (m *siteMirror) close() {
 	_ = os.RemoveAll(m.folder) // the next start removes what is left
 }
 
-// openMirror does nothing if the store has messages to show. Without a copy, the alarms still work.
+// openMirror creates the mirror if serve only watches, and its store has no messages of its own to show. If that fails,
+// it only warns, because alarms work without a mirror.
 func (s *Site) openMirror(ctx context.Context, newFolder func() (string, error)) {
 	if !s.Service.Config.OnlyWatches() || newFolder == nil {
 		return
@@ -61,7 +63,9 @@ func (s *Site) openMirror(ctx context.Context, newFolder func() (string, error))
 
 var errStoreTakes = errors.New("another serve fills the store")
 
-// policyForCopy returns the rules in force, so that the copy hides what the store would. It fails if it cannot tell them.
+// policyForCopy returns the rules for the mirror: those of the file, or else those in serve's database. So the copy
+// hides the same values as the store would. It fails if the database does not answer, and with errStoreTakes if another
+// serve moves messages into it.
 func (svc *StoreService) policyForCopy(ctx context.Context) (*failures.Policy, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeProbeTimeout)
 	defer cancel()
@@ -73,13 +77,14 @@ func (svc *StoreService) policyForCopy(ctx context.Context) (*failures.Policy, e
 	switch {
 	case err != nil && !errors.Is(err, failures.ErrNoStore):
 		return nil, err
-	case len(status.Places) > 0:
+	case len(status.Places) > 0: // the queues from which the store has taken messages
 		return nil, errStoreTakes
 	}
 	return PolicyForCopy(cmp.Or(svc.Config.Policy, &status.Policy)), nil
 }
 
-// PolicyForCopy returns p without its limits on waiting messages, since a copy must not forget what its broker still has.
+// PolicyForCopy returns p without its retention limits for failed messages, for a temporary copy. A copy must not
+// forget messages that its broker still has.
 func PolicyForCopy(p *failures.Policy) *failures.Policy {
 	if p == nil {
 		return nil
@@ -104,7 +109,8 @@ func (s *Site) mirrorConfigs(policy *failures.Policy) (all []failures.MirrorConf
 	return all
 }
 
-// findForMirror asks the broker nothing, because serve lists and counts its queues anyway.
+// findForMirror returns the queues that the mirror should copy. It takes them from the last scan, and asks the broker
+// nothing.
 func (b *siteBroker) findForMirror(context.Context) (sources []failures.MirrorSource, err error) {
 	found := b.finder.current()
 	for _, q := range found.left {
@@ -118,6 +124,7 @@ func (b *siteBroker) findForMirror(context.Context) (sources []failures.MirrorSo
 	return sources, nil
 }
 
+// unlisted tells people why the mirror may lack messages.
 func (b *siteBroker) unlisted() (problems []string) {
 	found := b.finder.current()
 	if found.err != nil {

@@ -9,22 +9,25 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// queuePattern is an entry with a * under queues or dead_letters.
+// queuePattern is an entry of serve's file that matches queues: a glob such as orders.*, or one queue's name.
 type queuePattern struct {
 	Named
 	glob triage.Glob
 
-	// resolved is the name that the broker has for an entry without wildcards. Copies of the entry share it. It may be nil.
+	// A queue may have several spellings. For an entry without wildcards, resolved has the broker's own name for it,
+	// once [watchSettings.resolveNames] has looked that up. It is a pointer so that copies of the entry share the
+	// result, and it is nil for a glob.
 	resolved *atomic.Pointer[string]
 }
 
-// splitPatterns moves the patterns out of the broker's lists of names.
+// splitPatterns moves the entries with a * from b.Queues and b.DeadLetters to the lists of patterns. An entry stays a
+// name if it is under unchecked_dead_letters, or is no valid glob, as with a # in it.
 func (b *ServedBroker) splitPatterns() (mistakes error) {
 	split := func(entries []Named) (names []Named, patterns []queuePattern) {
 		for _, entry := range entries {
 			glob, err := triage.ParseGlob(entry.Name)
 			switch {
-			case !strings.Contains(entry.Name, "*") || containsQueue(b.Unchecked, entry.Name) || err != nil: // a name may have a #
+			case !strings.Contains(entry.Name, "*") || containsQueue(b.Unchecked, entry.Name) || err != nil:
 				names = append(names, entry)
 			case looksLikeURL(entry.Name):
 				mistakes = errors.Join(mistakes, entry.errorf("%w", errNoQueueName))
@@ -39,7 +42,7 @@ func (b *ServedBroker) splitPatterns() (mistakes error) {
 	return mistakes
 }
 
-// HasPatterns reports whether serve must find some of the broker's queues.
+// HasPatterns reports whether queues or dead_letters has a pattern, so that serve must list the broker's queues.
 func (b *ServedBroker) HasPatterns() bool { return len(b.queuePatterns)+len(b.deadLetterPatterns) > 0 }
 
 func matchesAny(patterns []queuePattern, name string) bool {
@@ -48,7 +51,7 @@ func matchesAny(patterns []queuePattern, name string) bool {
 
 func (p queuePattern) matches(name string) bool { return p.names(name) || p.glob.Match(name) }
 
-// names reports whether the entry is a spelling of the queue.
+// names reports whether the entry names exactly this queue, as it was written or as it was resolved.
 func (p queuePattern) names(queue string) bool { return p.Name == queue || p.queue() == queue }
 
 // queue returns the resolved name, or the entry itself until that is known.
@@ -59,6 +62,7 @@ func (p queuePattern) queue() string {
 	return *p.resolved.Load()
 }
 
+// matchOf looks queue up among those that patterns have matched in the last scan.
 func (b *ServedBroker) matchOf(queue string) (match matchedQueue, found bool) {
 	if b.finder != nil {
 		match, found = b.finder.current().matched[queue]
@@ -72,8 +76,8 @@ func (b *ServedBroker) isMatched(queue string) bool {
 	return found
 }
 
-// isDeadLetters reports whether serve takes queue as one of dead_letters. That also goes for a queue that a pattern no
-// longer matches and whose drain is about to end, so that it keeps the stricter checks.
+// isDeadLetters reports whether serve drains queue as a dead-letter queue, rather than as one of Holdfast's parked
+// queues. Dead-letter queues get stricter checks for live work.
 func (b *ServedBroker) isDeadLetters(queue string) bool {
 	if match, found := b.matchOf(queue); found {
 		return match.source == ""

@@ -17,20 +17,23 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// maxWatchedQueues holds for each broker.
+// This file decides which work queues of a broker serve watches for alarms. The list is made anew for each poll, from
+// the configuration, the broker's own list, and what the store remembers. Start at [queueWatch.choose].
+
+// maxWatchedQueues bounds the watched queues of each broker.
 const maxWatchedQueues = 2000
 
 // watchReason is why serve asks about a queue. A greater one outranks a smaller one.
 type watchReason int
 
 const (
-	mayHaveService watchReason = iota + 1 // so it counts only once it has had a consumer
-	hasService
-	usesHoldfast // from here on, it may have a hold
-	isNamed
+	mayHaveService watchReason = iota + 1 // no service is known to consume it, so it may be abandoned
+	hasService                            // a service consumes it, or has done so
+	usesHoldfast                          // its consumers use Holdfast, so it may have a hold queue, which is counted too
+	isNamed                               // the configuration names it; its hold queue is counted too
 )
 
-// watchList is the one list of queues for states and doctor.
+// watchList has the watched queues, each with the strongest reason to watch it.
 type watchList map[string]watchReason
 
 func (l watchList) add(why watchReason, names ...string) {
@@ -39,19 +42,21 @@ func (l watchList) add(why watchReason, names ...string) {
 	}
 }
 
-// ranked begins with the queues that matter most.
+// ranked returns the names, those with the strongest reason first.
 func (l watchList) ranked() []string {
 	return slices.SortedFunc(maps.Keys(l), func(a, b string) int { return cmp.Or(cmp.Compare(l[b], l[a]), cmp.Compare(a, b)) })
 }
 
-// failureSources are the queues that have a parked or a dead-letter queue.
+// failureSources are the work queues that a scan has found through their failure queues.
 type failureSources struct {
-	parking, deadLettering []string
-	deadLetterQueues       []string
-	byDeadLetterQueue      map[string][]string
+	parking       []string // those with a parked queue, whose consumers therefore use Holdfast
+	deadLettering []string // those with a dead-letter queue
+
+	deadLetterQueues  []string            // the dead-letter queues themselves, except those that may be work queues
+	byDeadLetterQueue map[string][]string // the work queues of each dead-letter queue
 }
 
-func (s *failureSources) addSourcesOf(q queues.FailureQueue, names Broker) {
+func (s *failureSources) addSourcesOf(q queues.FailureQueue, driver Broker) {
 	if q.Role == queues.RoleDead {
 		s.deadLettering = append(s.deadLettering, q.Sources...)
 		if s.byDeadLetterQueue == nil {
@@ -61,26 +66,27 @@ func (s *failureSources) addSourcesOf(q queues.FailureQueue, names Broker) {
 		if !q.Doubtful() {
 			s.deadLetterQueues = append(s.deadLetterQueues, q.Name)
 		}
-	} else if source := queues.ParkedSource(names, q.Name); source != "" {
+	} else if source := queues.ParkedSource(driver, q.Name); source != "" {
 		s.parking = append(s.parking, source)
 	} else if q.Role == queues.RoleParked {
 		s.parking = append(s.parking, q.Sources...)
 	}
 }
 
-// storedQueues is what the store knows of one broker's queues.
+// storedQueues is what serve's database knows about one broker's queues.
 type storedQueues struct {
-	failed  []string // their failures have reached it
-	steered []string // they report, or are paused
-	tracked []string
+	failed     []string // the store has failed messages of them
+	controlled []string // their consumers report to serve now, and so can be paused, or they are paused
+	tracked    []string // the work queues that have a state from earlier polls
+	reported   []string // their consumers have reported at some time
 
-	reported []string // they have reported at some time
-
-	// These are as in [queuestate.Track].
-	expected, unwell, keepDeadLetters []string
+	expected        []string // they would be missed if they vanished
+	unwell          []string // they may raise an alarm
+	keepDeadLetters []string // dead-letter queues that have a state of their own
 }
 
-// choose returns the queues that the file names or matches, those that report, and the sources of what serve takes.
+// choose returns the queues to watch: those that the configuration names or matches, those whose failures serve takes,
+// and those whose consumers report to serve.
 func (w *queueWatch) choose(ctx context.Context, view *brokerView, stored storedQueues) watchList {
 	watched := watchList{}
 	w.names.forgetFailure()
@@ -95,7 +101,7 @@ func (w *queueWatch) choose(ctx context.Context, view *brokerView, stored stored
 	}
 	watched.add(usesHoldfast, slices.Concat(view.Sources, stored.reported)...)
 	for _, name := range w.failureSources().parking {
-		if watched[name] != 0 { // however it came to be watched
+		if watched[name] != 0 { // a parked queue raises the reason of a watched queue, but adds no queue
 			watched.add(usesHoldfast, name)
 		}
 	}
@@ -103,11 +109,12 @@ func (w *queueWatch) choose(ctx context.Context, view *brokerView, stored stored
 		watched.add(isNamed, w.queuesMeantBy(ctx, name)...)
 	}
 	maps.DeleteFunc(watched, func(name string, _ watchReason) bool { return matchesAny(w.settings.ignored, name) })
-	watched.add(usesHoldfast, stored.steered...)
+	watched.add(usesHoldfast, stored.controlled...) // even if they are ignored, so that they can still be paused
 	return watched
 }
 
-// queuesMeantBy takes a topic in the file for its groups, because only those have a state.
+// queuesMeantBy returns the queues for a name in the configuration. A topic means its consumer groups, because only
+// those have a backlog to judge.
 func (w *queueWatch) queuesMeantBy(ctx context.Context, name string) []string {
 	queue := w.settings.resolvedName(name)
 	if groups := w.names.groupsOf(ctx, w.Driver, queue); len(groups) > 0 {
@@ -116,8 +123,12 @@ func (w *queueWatch) queuesMeantBy(ctx context.Context, name string) []string {
 	return []string{queue}
 }
 
+// addFailureSource adds name to the list, because serve takes or has stored its failed messages. name may also be a
+// topic, or something that is no work queue.
 func (w *queueWatch) addFailureSource(ctx context.Context, to watchList, name string, view *brokerView) {
 	if q := view.listed[name]; q != nil && !isConsumed(view.Facts, q) {
+		// It does not look like a work queue. But one with a TTL looks like a delay queue once its consumer has died,
+		// so it is still watched unless it is clearly something else.
 		if q.Type != "stream" && !view.Facts.RoleOf(q).Kept() && !view.leadsToService[name] {
 			to.add(mayHaveService, name)
 		}
@@ -126,14 +137,15 @@ func (w *queueWatch) addFailureSource(ctx context.Context, to watchList, name st
 	groups := w.names.groupsOf(ctx, w.Driver, name)
 	to.add(mayHaveService, groups...)
 	switch len(groups) {
-	case 0:
+	case 0: // it is no topic, or no group of it is known
 		to.add(hasService, name)
-	case 1:
+	case 1: // the failures must be that group's
 		to.add(hasService, groups...)
 	}
 }
 
-// discover returns all queues of the broker that may have a service. While it cannot list them, it keeps those that it had.
+// discover returns all queues of the broker that may have a service. While it cannot list them, it keeps those of
+// earlier polls.
 func (w *queueWatch) discover(ctx context.Context, view *brokerView, stored storedQueues) watchList {
 	all := watchList{}
 	if w.matches == nil {
@@ -150,24 +162,26 @@ func (w *queueWatch) discover(ctx context.Context, view *brokerView, stored stor
 	}
 	all.add(mayHaveService, w.names.current(ctx, w.Driver)...)
 	sources := w.failureSources()
-	if _, listsAll := w.Driver.(optional.QueueLister); listsAll {
+	if _, listsAll := w.Driver.(optional.QueueLister); listsAll { // as on SQS, whose list includes dead-letter queues
 		for _, name := range sources.deadLetterQueues {
 			delete(all, name)
 		}
 	}
 	all.add(usesHoldfast, sources.parking...)
-	if view.VHost == "" && !w.names.listable {
+	if view.VHost == "" && !w.names.listable { // without any list, work queues show only by their failure queues
 		all.add(mayHaveService, sources.deadLettering...)
 	}
 	all.add(mayHaveService, w.stillTracked(view, stored.tracked)...)
 	for _, name := range stored.expected {
-		if view.listed[name] == nil { // it may have vanished
+		if view.listed[name] == nil { // if it has vanished, the watch must notice that
 			all.add(mayHaveService, name)
 		}
 	}
 	return all
 }
 
+// stillTracked returns the queues of earlier polls that stay watched. While the list is incomplete, all do. Otherwise
+// those do that RabbitMQ still lists, unless they have turned out to be failure queues or delay queues.
 func (w *queueWatch) stillTracked(view *brokerView, tracked []string) []string {
 	if w.whyUnlisted(view) != nil {
 		return tracked
@@ -178,7 +192,8 @@ func (w *queueWatch) stillTracked(view *brokerView, tracked []string) []string {
 	})
 }
 
-// keepsFailures is false for a work queue such as payment.failed, which looks like dead letters once its consumer has died.
+// keepsFailures reports whether q is a failure queue. It disagrees with the doctor if only q's name says so, because a
+// work queue such as payment.failed looks like a dead-letter queue once its consumer has died.
 func (v *brokerView) keepsFailures(q *management.Queue) bool {
 	role := v.Facts.RoleOf(q)
 	exists := func(name string) bool { return v.listed[name] != nil }
@@ -188,7 +203,7 @@ func (v *brokerView) keepsFailures(q *management.Queue) bool {
 
 var errNoQueueList = errors.New("this broker does not list them: name them under queues, or let their consumers report")
 
-// whyUnlisted says why queues that match may be missing.
+// whyUnlisted says why the list of the broker's queues may be incomplete, or returns nil.
 func (w *queueWatch) whyUnlisted(view *brokerView) error {
 	switch {
 	case w.names.listable:
@@ -203,14 +218,16 @@ func (w *queueWatch) whyUnlisted(view *brokerView) error {
 	return nil
 }
 
-// queueNameCache has the queues of a broker whose driver lists them.
+// queueNameCache caches the list of a broker's queues for a minute, if its driver can list them.
 type queueNameCache struct {
-	listable bool
+	listable bool // the driver can list; set by the first call of current
 	queues   []string
-	err      error
-	at       time.Time
+	err      error     // of the last try
+	at       time.Time // of the last try
 }
 
+// current returns the queues, or nil if the driver cannot list them. After an error it keeps the old list, unless the
+// incomplete new one is longer.
 func (c *queueNameCache) current(ctx context.Context, driver any) []string {
 	var list func(context.Context) ([]string, error)
 	switch lister := driver.(type) {
@@ -236,20 +253,22 @@ func (c *queueNameCache) current(ctx context.Context, driver any) []string {
 	return c.queues
 }
 
-// forgetFailure lets a new look try again, if there has never been a list.
+// forgetFailure lets the next call of current try again at once, if it has failed and has no old list to offer.
 func (c *queueNameCache) forgetFailure() {
 	if c.err != nil && len(c.queues) == 0 {
 		c.at = time.Time{}
 	}
 }
 
-// readsFailures is true for a redrive job, which is no service that has stopped.
+// readsFailures reports whether a queue, or the topic of a TOPIC/GROUP, is named as a dead-letter queue. Its consumer
+// is then a job that redrives dead letters now and then, which must not be taken for a service that has stopped.
 func readsFailures(queue string) bool {
 	topic, _, _ := strings.Cut(queue, "/")
 	return queuename.Unmistakable(topic)
 }
 
-// groupsOf is for a broker on which queues are named TOPIC/GROUP.
+// groupsOf returns the queues TOPIC/GROUP of a topic. It returns nil if the broker has no topics, or the name already
+// has a group.
 func (c *queueNameCache) groupsOf(ctx context.Context, driver any, topic string) []string {
 	if !resolve.HasTopics(driver) || strings.Contains(topic, "/") {
 		return nil
@@ -257,14 +276,15 @@ func (c *queueNameCache) groupsOf(ctx context.Context, driver any, topic string)
 	return resolve.GroupsAmong(c.current(ctx, driver), topic)
 }
 
-// isConsumed is false for a queue whose messages seem meant to lie there. A work queue with a TTL looks like a delay
-// queue once its consumer has died.
+// isConsumed reports whether the doctor takes q for a queue that is meant to have a consumer, whether or not it has one
+// now. It is false for a stream, a failure queue and a delay queue, for example.
 func isConsumed(facts *doctor.Facts, q *management.Queue) bool {
 	role := facts.RoleOf(q)
 	return q.Type != "stream" && (role == doctor.RoleSource || role == doctor.RoleFetched || role == doctor.RoleLatest)
 }
 
-// deadLetterSources also asks the doctor's facts, because RabbitMQ's list leaves out an empty queue that serve consumes.
+// deadLetterSources returns the work queues whose dead letters serve takes. It adds those that the doctor's facts show
+// to the finder's, because RabbitMQ's list of failure queues leaves out an empty queue that serve consumes.
 func (b *siteBroker) deadLetterSources() []string {
 	found, look := b.finder.current(), b.consoleLook()
 	all := slices.Clone(found.deadLetterSources)

@@ -127,7 +127,7 @@ func TestQueueWatch_chooses_by_the_file_and_the_reports(t *testing.T) {
 
 func TestQueueWatch_keeps_an_ignored_queue_that_can_be_steered(t *testing.T) {
 	w := watchOf(t, `default: {ignore: [mail]}`, newListingBroker(t, "mail"))
-	if got := w.poll(t.Context(), console.Look{}, storedQueues{steered: []string{"mail"}}); len(got) != 1 || !got[0].Ignored {
+	if got := w.poll(t.Context(), console.Look{}, storedQueues{controlled: []string{"mail"}}); len(got) != 1 || !got[0].Ignored {
 		t.Errorf("%+v", got)
 	}
 }

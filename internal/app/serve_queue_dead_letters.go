@@ -9,12 +9,14 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// addDeadLetters gives each failure queue that nothing takes to the watched queue whose failures it has. If that is not
-// a single one, a serve that only watches gives it a state of its own, and returns it with the watched ones.
+// addDeadLetters lists the failure queues that serve leaves on the broker, with their counts, so that new dead letters
+// can raise an alarm. Each is attributed to the watched queue whose failures it gets. If there is not exactly one such
+// owner and serve only watches, the failure queue gets a state of its own: it is appended to watched, which is the
+// second result.
 func (w *queueWatch) addDeadLetters(watched []incident.Queue, stored storedQueues) (incident.Listing, []incident.Queue) {
 	found := w.deadLetters()
-	l := incident.Listing{Broker: w.Name, Complete: found.err == nil, OnlyWatched: w.onlyWatches, Sources: map[string][]string{}}
-	l.Refused = w.Look().Refused
+	listing := incident.Listing{Broker: w.Name, Complete: found.err == nil, OnlyWatched: w.onlyWatches, Sources: map[string][]string{}}
+	listing.Refused = w.Look().Refused
 	byTopic := watchedByTopic(watched)
 	for i, q := range watched {
 		watched[i].HasOtherGroups = hasOtherGroups(q.Queue, byTopic)
@@ -23,7 +25,7 @@ func (w *queueWatch) addDeadLetters(watched []incident.Queue, stored storedQueue
 	for _, q := range found.left {
 		count, counted := found.counts[q.Name]
 		source := onlySource(q)
-		isWatched := slices.Contains(byTopic[q.Name], q.Name) // its state says more
+		isWatched := slices.Contains(byTopic[q.Name], q.Name) // as if it were a work queue
 		hasOwnState := isWatched && w.onlyWatches
 		if !counted || hasOwnState || w.ignoresAny(q.Name, source) {
 			continue
@@ -34,20 +36,21 @@ func (w *queueWatch) addDeadLetters(watched []incident.Queue, stored storedQueue
 			source = owners[0]
 		case w.onlyWatches:
 			source = q.Name
-			l.Sources[q.Name] = owners
-			watched = append(watched, w.keeperOfDeadLetters(q.Name, 0))
+			listing.Sources[q.Name] = owners
+			watched = append(watched, w.entryForDeadLetterQueue(q.Name, 0))
 		}
-		l.Untaken = append(l.Untaken, incident.FailureQueue{Queue: q.Name, Source: source, Messages: count, MayBeLive: q.Doubtful()})
+		listing.Untaken = append(listing.Untaken, incident.FailureQueue{Queue: q.Name, Source: source, Messages: count, MayBeLive: q.Doubtful()})
 		if q.Full {
-			l.Full = append(l.Full, q.Name)
+			listing.Full = append(listing.Full, q.Name)
 		}
 	}
+	// A dead-letter queue with a state of its own keeps that state while it cannot be counted.
 	for _, name := range stored.keepDeadLetters {
-		if _, counted := found.counts[name]; !counted && !l.Complete && w.onlyWatches && byTopic[name] == nil {
-			watched = append(watched, w.keeperOfDeadLetters(name, incident.Unknown))
+		if _, counted := found.counts[name]; !counted && !listing.Complete && w.onlyWatches && byTopic[name] == nil {
+			watched = append(watched, w.entryForDeadLetterQueue(name, incident.Unknown))
 		}
 	}
-	return l, watched
+	return listing, watched
 }
 
 func (w *queueWatch) ignoresAny(names ...string) bool {
@@ -60,14 +63,16 @@ func hasOtherGroups(queue string, byTopic map[string][]string) bool {
 	return isGroup && slices.ContainsFunc(byTopic[topic], func(other string) bool { return other != queue && other != topic })
 }
 
-func (w *queueWatch) keeperOfDeadLetters(name string, ready int64) incident.Queue {
+// entryForDeadLetterQueue returns the entry by which a dead-letter queue is watched under its own name.
+func (w *queueWatch) entryForDeadLetterQueue(name string, ready int64) incident.Queue {
 	return incident.Queue{
 		Source: incident.Source{Broker: w.Name, Queue: name}, Ready: ready, Consumers: incident.Unknown, KeepsDeadLetters: true,
 		HeldFailed: &queues.FailedCount{},
 	}
 }
 
-// watchedByTopic has each queue under its name, and each TOPIC/GROUP also under its topic.
+// watchedByTopic indexes the watched queues by their names. A queue TOPIC/GROUP is also listed under its topic, because
+// the source of a failure queue may be known only as a topic.
 func watchedByTopic(watched []incident.Queue) map[string][]string {
 	byTopic := map[string][]string{}
 	for _, q := range watched {

@@ -18,32 +18,43 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-const (
-	queueWatchCalls = 4 // at a time
+// This file has one poll of a [queueWatch]: it gets the numbers of each watched queue. On RabbitMQ, most come from the
+// doctor's last snapshot of the management API. For the rest, the watch asks the driver about one queue at a time,
+// which is called a question here. It also asks about the hold queue of each queue that may have one, where Holdfast's
+// consumers keep messages while the service seems to be at fault. Questions are limited in number and time, so many
+// queues take turns.
 
-	// maxAskedQueues bounds the questions of one look. More queues take turns.
+const (
+	maxConcurrentQuestions = 4
+
+	// maxAskedQueues bounds the queues that one poll asks about.
 	maxAskedQueues = 200
 
-	// askingTime is how long a look begins new questions. Each has its own timeout, so none fails for having come last.
+	// askingTime is how long a poll goes on starting new questions. Each question has its own timeout, so that none
+	// fails only because it came last.
 	askingTime = 10 * time.Second
 
-	// missingQueuePause spares RabbitMQ's log, which gets an error for each question about a missing queue.
-	missingQueuePause = 2 * time.Minute
+	// missingQueueInterval is the time between two questions about a missing queue on RabbitMQ, which logs an error for
+	// each.
+	missingQueueInterval = 2 * time.Minute
 )
 
 // answer is what is kept of the last question about a queue.
 type answer struct {
 	at     time.Time
 	exists bool
-	held   *contents.Held // nil until its hold has been asked about
+	held   *contents.Held // the last count of its hold queue; nil before the first
 }
 
+// poll returns the watched queues with their numbers. look is the doctor's last poll. A queue whose turn has not come
+// has unknown numbers, and no Trouble.
 func (w *queueWatch) poll(ctx context.Context, look console.Look, stored storedQueues) []incident.Queue {
 	view := newBrokerView(look)
 	if w.counter == nil {
 		w.counter = &contents.Counter{Driver: w.Driver, Holds: contents.HoldsOf(w.Driver)}
 	}
-	maps.DeleteFunc(w.nextAt, func(name string, at time.Time) bool {
+	// Ask again about a skipped queue once its time has come, or as soon as the management API shows that it exists.
+	maps.DeleteFunc(w.skipUntil, func(name string, at time.Time) bool {
 		return time.Now().After(at) || view.listed[name] != nil && view.listed[name].State == "running"
 	})
 	watched := w.choose(ctx, view, stored)
@@ -61,8 +72,8 @@ func (w *queueWatch) poll(ctx context.Context, look console.Look, stored storedQ
 		q.MayHoldDelayedTasks = view.withDelayedTasks[name]
 		q.HeldFailed = w.lastFailedInHold(name, watched[name])
 		view.describe(q)
-		if w.lost {
-			q.Ready = incident.Unknown
+		if w.connectionLost {
+			q.Ready = incident.Unknown // the management API's number must not hide that, so the driver is asked
 		}
 		if q.Ready == incident.Unknown || watched[name] >= usesHoldfast {
 			toAsk = append(toAsk, q)
@@ -73,7 +84,7 @@ func (w *queueWatch) poll(ctx context.Context, look console.Look, stored storedQ
 	return all
 }
 
-// describe adds what the management API has said.
+// describe fills in the numbers of q that RabbitMQ's management API has given, if they can be trusted.
 func (v *brokerView) describe(q *incident.Queue) {
 	listed := v.listed[q.Queue]
 	if listed == nil || listed.State != "running" && listed.State != "idle" {
@@ -92,24 +103,26 @@ func (v *brokerView) describe(q *incident.Queue) {
 	}
 }
 
-// askingPace is how far the last look has got in which the broker answered.
+// askingPace is the speed of the last poll in which the broker was reachable.
 type askingPace struct {
-	queues int
+	queues int // how many queues one poll can ask about
 	took   time.Duration
 }
 
-// extraWait is how much longer than usual each of n queues waits for its question.
+// extraWait estimates how much longer than one interval each of n queues waits for its turn. It is 0 if one poll
+// reaches all of them.
 func (p askingPace) extraWait(n int) time.Duration {
-	skippedLooks := time.Duration((n - 1) / p.queues)
-	return skippedLooks * (queueWatchInterval + max(p.took, askingTime/2))
+	skippedPolls := time.Duration((n - 1) / p.queues)
+	return skippedPolls * (queueWatchInterval + max(p.took, askingTime/2))
 }
 
-// askInTurn begins with the queues that have waited longest for their question. Those that it does not reach stay as they are.
+// askInTurn asks the driver about as many of the queues as the limits allow, and fills in their numbers. It begins with
+// those that have waited longest for their turn, and leaves the rest unchanged.
 func (w *queueWatch) askInTurn(ctx context.Context, all []*incident.Queue, watched watchList, view *brokerView) {
 	slices.SortStableFunc(all, func(a, b *incident.Queue) int { return w.answers[a.Queue].at.Compare(w.answers[b.Queue].at) })
-	unlisted := slices.DeleteFunc(slices.Clone(all), func(q *incident.Queue) bool { return q.Ready != incident.Unknown })
-	names := slices.Collect(maps.Keys(view.listed))
-	semaphore := make(chan struct{}, queueWatchCalls)
+	withoutNumbers := slices.DeleteFunc(slices.Clone(all), func(q *incident.Queue) bool { return q.Ready != incident.Unknown })
+	allNames := slices.Collect(maps.Keys(view.listed))
+	semaphore := make(chan struct{}, maxConcurrentQuestions)
 	var asking sync.WaitGroup
 	began := time.Now()
 	reached := maxAskedQueues
@@ -125,7 +138,7 @@ func (w *queueWatch) askInTurn(ctx context.Context, all []*incident.Queue, watch
 			defer cancel()
 			w.askSource(ctx, q, watched[q.Queue], view)
 			if watched[q.Queue] >= usesHoldfast {
-				w.askHold(ctx, q, view, names)
+				w.askHold(ctx, q, view, allNames)
 			}
 		})
 	}
@@ -133,18 +146,22 @@ func (w *queueWatch) askInTurn(ctx context.Context, all []*incident.Queue, watch
 	if !slices.ContainsFunc(all, func(q *incident.Queue) bool { return q.Trouble == incident.Unreachable }) {
 		w.pace = askingPace{reached, time.Since(began)}
 	}
-	for _, q := range unlisted {
-		q.Every = w.pace.extraWait(len(all))
+	for _, q := range withoutNumbers {
+		q.Every = w.pace.extraWait(len(all)) // their numbers come only with their turn
 	}
 }
 
+// lacks reports whether RabbitMQ's management API has answered, and does not list queue.
 func (v *brokerView) lacks(queue string) bool {
 	return v.Err == nil && len(v.listed) > 0 && v.listed[queue] == nil
 }
 
+// askSource counts the work queue q, and records when it did so. It also decides whether a missing queue was deleted,
+// and so is no longer expected. One that the configuration names stays missing.
 func (w *queueWatch) askSource(ctx context.Context, q *incident.Queue, why watchReason, view *brokerView) {
 	listed := view.listed[q.Queue]
-	if listed == nil || !expires(listed) { // a question over AMQP would keep the queue from expiring
+	// A question over AMQP counts as a use, and would keep a queue with x-expires from expiring.
+	if listed == nil || !expires(listed) {
 		w.countSource(ctx, q)
 	}
 	// RabbitMQ also calls a queue missing while its node is down.
@@ -157,7 +174,8 @@ func (w *queueWatch) askSource(ctx context.Context, q *incident.Queue, why watch
 	w.answers[q.Queue] = answer{time.Now(), q.Trouble != incident.Deleted && q.Trouble != incident.Missing, w.answers[q.Queue].held}
 }
 
-// countSource leaves out the totals after an error. The queue is then judged by its depth.
+// countSource asks the driver for the queue's running totals if it has those, and for its depth unless the totals
+// include that. If the totals fail, the queue is judged by its depth alone.
 func (w *queueWatch) countSource(ctx context.Context, q *incident.Queue) {
 	if counter, can := w.Driver.(optional.TotalsCounter); can {
 		if totals, err := counter.Totals(ctx, q.Queue); err == nil {
@@ -175,20 +193,21 @@ func (w *queueWatch) countSource(ctx context.Context, q *incident.Queue) {
 	q.Trouble = counted.Trouble
 }
 
-// askHold repeats the last count of a hold that is seldom asked about.
-func (w *queueWatch) askHold(ctx context.Context, q *incident.Queue, view *brokerView, names []string) {
+// askHold counts the held messages of q. While the hold queue is skipped, it repeats the last count. allNames are the
+// queues that RabbitMQ lists.
+func (w *queueWatch) askHold(ctx context.Context, q *incident.Queue, view *brokerView, allNames []string) {
 	hold := w.Driver.HoldPlace(q.Queue)
 	w.mu.Lock()
 	held := w.answers[q.Queue].held
 	w.mu.Unlock()
-	if held == nil || !w.isPaused(hold) {
-		how := contents.HoldCount{QueueNames: names}
+	if held == nil || !w.isSkipped(hold) {
+		how := contents.HoldCount{QueueNames: allNames}
 		if listed := view.listed[hold]; listed != nil {
 			how.Listed = queues.FailureQueue{Messages: int(listed.Messages), Unacked: int(listed.Unacked), Counted: true}
 			how.ListedAt = view.Facts.RabbitMQ.AskedAt
 		}
 		held = new(w.counter.Held(ctx, q.Queue, how))
-		w.pauseAfter(hold, incident.TroubleOf(held.Err), w.holdPause)
+		w.scheduleNextQuestion(hold, incident.TroubleOf(held.Err), w.holdInterval)
 		w.keepHeld(q.Queue, held)
 	}
 	q.Held = held.Messages
@@ -207,7 +226,8 @@ func (w *queueWatch) keepHeld(queue string, held *contents.Held) {
 	w.answers[queue] = last
 }
 
-// lastFailedInHold is for a queue whose turn does not come in this look.
+// lastFailedInHold returns the last known number of failed messages in a queue's hold. It stays in use unless the
+// queue's turn comes in this poll.
 func (w *queueWatch) lastFailedInHold(queue string, why watchReason) *queues.FailedCount {
 	switch held := w.answers[queue].held; {
 	case why < usesHoldfast:
@@ -219,6 +239,7 @@ func (w *queueWatch) lastFailedInHold(queue string, why watchReason) *queues.Fai
 	}
 }
 
+// expires reports whether RabbitMQ deletes q once it has been unused for some time.
 func expires(q *management.Queue) bool {
 	_, has := q.InForce().Number(topology.ArgExpires)
 	return has
@@ -226,39 +247,41 @@ func expires(q *management.Queue) bool {
 
 var uncountedQueue = incident.Queue{Ready: incident.Unknown, Consumers: incident.Unknown, Held: incident.Unknown}
 
+// count asks the driver for a queue's depth, unless the queue is being skipped.
 func (w *queueWatch) count(ctx context.Context, queue string) incident.Queue {
 	q := uncountedQueue
-	if w.isPaused(queue) {
+	if w.isSkipped(queue) {
 		return q
 	}
 	depth, err := w.Driver.Depth(ctx, queue)
-	if depth.Retained { // a topic is nobody's queue
+	if depth.Retained { // the name is that of a topic, which keeps consumed messages and has no backlog of its own
 		err = broker.ErrMissing
 	}
 	q.Ready, q.Consumers = incident.Numbers(depth, err)
 	q.Trouble = incident.TroubleOf(err)
-	w.pauseAfter(queue, q.Trouble, 0)
+	w.scheduleNextQuestion(queue, q.Trouble, 0)
 	return q
 }
 
-func (w *queueWatch) isPaused(queue string) bool {
+func (w *queueWatch) isSkipped(queue string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	_, paused := w.nextAt[queue]
+	_, paused := w.skipUntil[queue]
 	return paused
 }
 
-// pauseAfter says when a queue is asked about again.
-func (w *queueWatch) pauseAfter(queue string, trouble incident.Trouble, pause time.Duration) {
+// scheduleNextQuestion has the next polls skip a queue for delay. The trouble of the last question can change that: an
+// unreachable broker is asked again at once, and a missing or uncountable queue less often.
+func (w *queueWatch) scheduleNextQuestion(queue string, trouble incident.Trouble, delay time.Duration) {
 	switch {
 	case trouble == incident.Unreachable:
 		return
 	case trouble == incident.Missing && w.Look().VHost != "":
-		pause = max(pause, missingQueuePause)
+		delay = max(delay, missingQueueInterval)
 	case trouble == incident.Uncounted:
-		pause = w.holdPause
+		delay = w.holdInterval
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.nextAt[queue] = time.Now().Add(pause)
+	w.skipUntil[queue] = time.Now().Add(delay)
 }

@@ -12,18 +12,25 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// maxTotalsAge is how old the doctor's snapshot may be. Older counters would hide a hang.
+// maxTotalsAge is how old the doctor's snapshot may be for its counters to be used. Older counters would hide a
+// consumer that has hung since.
 const maxTotalsAge = 90 * time.Second
 
-// brokerView is the doctor's last look. On RabbitMQ it has the counters of all queues, which cost the broker nothing more.
+// brokerView is the doctor's last poll of a broker, indexed for the watch. On RabbitMQ, that poll has the counters of
+// all queues, so the watch needs no further requests for them. On other brokers the maps are empty. All are keyed by
+// the queue's name.
 type brokerView struct {
 	console.Look
 	listed map[string]*management.Queue
-	totals map[string]*optional.Totals // empty if they are too old
 
-	// leadsToService has the delay queues of other libraries.
+	// totals has each queue's counters, including what its delay and hold queues show of its failures. It is empty if
+	// the poll is older than maxTotalsAge.
+	totals map[string]*optional.Totals
+
+	// leadsToService has the delay queues of other libraries, whose messages expire into a work queue.
 	leadsToService map[string]bool
 
+	// withDelayedTasks has the queues whose library, such as Celery, keeps a task unacknowledged until it is due.
 	withDelayedTasks map[string]bool
 }
 
@@ -35,11 +42,13 @@ func newBrokerView(look console.Look) *brokerView {
 	for name, q := range v.listed {
 		v.totals[name] = totalsOf(q)
 	}
+	// Add Holdfast's own delay queues (rungs) and hold queues to the totals of their work queue.
 	for _, q := range v.listed {
 		if source := v.totals[returnsTo(look.Facts, q)]; source != nil {
 			source.DelayedOrHeld += q.Messages
 			source.Overdue += q.DeadLetter
-			// Each held message is published again three times a minute, so only the growth of DelayedOrHeld shows a new hold.
+			// Each publish to a delay queue is a failure. That is not so for a hold queue, whose messages are published
+			// again up to three times a minute. There, only the growth of DelayedOrHeld shows new failures.
 			if look.Facts.RoleOf(q) == doctor.RoleRung {
 				source.Copies += q.Totals.Published
 			}
@@ -54,7 +63,8 @@ func newBrokerView(look console.Look) *brokerView {
 	return v
 }
 
-// totalsOf has no count of acknowledgements without one of deliveries: RabbitMQ counts neither for AMQP 1.0.
+// totalsOf returns the counters of q. Finished stays unknown until the queue has counted some delivery: RabbitMQ counts
+// neither deliveries nor acknowledgements for AMQP 1.0, so a zero would prove nothing.
 func totalsOf(q *management.Queue) *optional.Totals {
 	t := q.Totals
 	totals := &optional.Totals{Delivered: t.Delivered + t.Automatic, Redelivered: t.Redelivered, Unsettled: q.Unacked, Retrying: q.Delayed, Published: t.Published}
@@ -64,7 +74,8 @@ func totalsOf(q *management.Queue) *optional.Totals {
 	return totals
 }
 
-// addDelayQueue counts a queue of another library for the source into which its messages expire.
+// addDelayQueue adds q, a delay queue of another library, to the totals of the work queue into which its messages
+// expire.
 func (v *brokerView) addDelayQueue(q *management.Queue, delay delayQueue) {
 	v.leadsToService[q.Name] = true
 	totals := v.totals[delay.source]
@@ -82,7 +93,8 @@ func (v *brokerView) addDelayQueue(q *management.Queue, delay delayQueue) {
 	}
 }
 
-// returnsTo returns the source of a delay or hold queue, or "".
+// returnsTo returns the work queue to which the messages of one of Holdfast's delay or hold queues return, or "". It
+// goes by their names, which are NAMESPACE.retry.DELAY.QUEUE and QUEUE.hold.
 func returnsTo(facts *doctor.Facts, q *management.Queue) string {
 	switch facts.RoleOf(q) {
 	case doctor.RoleHold:

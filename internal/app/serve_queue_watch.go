@@ -24,55 +24,63 @@ import (
 )
 
 const (
-	queueWatchInterval = 15 * time.Second // as a server has it
-	queueWatchTimeout  = 15 * time.Second
+	queueWatchInterval = 15 * time.Second // the interval at which the failure store's server polls the watches
+	queueWatchTimeout  = 15 * time.Second // for the questions about one queue
 
-	// The limits of a queue decide whether it may be paused. For one that is only unwell, they add a sentence to its alarm.
+	// These say how often a queue's limits, such as its TTL, are looked up again. For a queue that can be paused, they
+	// decide whether a pause is safe. For one that may raise an alarm, they only add a sentence to that.
 	limitsLifetime       = time.Minute
 	unwellLimitsLifetime = 10 * time.Minute
 )
 
-// queueWatch asks one broker about its source queues, for their states.
+// queueWatch collects the numbers of one broker's work queues, such as their backlog and consumers. From those, the
+// failure store's server judges each queue's state, and raises alarms.
+//
+// [surveyQueues] has the steps of one poll. serve_queue_choice.go chooses the queues, serve_queue_poll.go counts them,
+// and serve_queue_dead_letters.go adds their dead letters.
 type queueWatch struct {
-	console.Broker
-	settings watchSettings
-	logger   *slog.Logger
+	console.Broker // its Look returns the doctor's last poll
+	settings       watchSettings
+	logger         *slog.Logger
 
-	// matches chooses among all queues of the broker. If it is nil, they are not listed.
-	matches        func(queue string) bool
-	drainedSources func() []string
-	failureSources func() failureSources
+	// matches chooses among all queues of the broker. If it is nil, serve does not discover queues by itself.
+	matches func(queue string) bool
 
-	deadLetters func() *foundQueues // the last count of the failure queues that nothing takes
+	// These give the results of the last scan for failure queues.
+	drainedSources func() []string       // the work queues whose dead letters are taken
+	failureSources func() failureSources // all work queues that have a failure queue
+	deadLetters    func() *foundQueues   // the failure queues that stay on the broker, with their counts
 
-	onlyWatches bool
-	host        string // for alarms
+	onlyWatches bool   // no message is moved into a store
+	host        string // how alarms name the broker
 
-	// present has all queues of the last complete list, or is nil.
-	present map[string]bool
+	// seen has the queues of earlier polls, to recognise new ones. It is nil until a list was complete.
+	seen map[string]bool
 
-	lost      bool          // the server cannot connect, whatever the management API says
-	holdPause time.Duration // between two questions about a hold, where those are costly
+	connectionLost bool          // the server cannot connect to the broker, whatever the management API says
+	holdInterval   time.Duration // between two counts of a hold queue, where those cost money; otherwise 0
 
 	pace     askingPace
-	counter  *contents.Counter // nil before the first look
+	counter  *contents.Counter // counts held messages; nil before the first poll
 	names    queueNameCache
-	limitsAt map[string]time.Time // by queue
+	limitsAt map[string]time.Time // when each queue's limits were looked up
 	latest   atomic.Pointer[watchCoverage]
 
-	unreachable atomic.Bool // at the last look
+	unreachable atomic.Bool // at the last poll
 
-	mu      sync.Mutex
-	nextAt  map[string]time.Time // by queue
-	answers map[string]answer    // by queue
+	mu        sync.Mutex           // guards these two while a poll's questions run concurrently
+	skipUntil map[string]time.Time // the queues that are not asked about for now
+	answers   map[string]answer    // by queue
 }
 
-// watchCoverage is what the last look has covered.
+// watchCoverage says what the last poll has covered.
 type watchCoverage struct {
-	examined []string // by the doctor
-	gaps     []string // for people
+	examined []string // the watched queues that are known to exist, which the doctor should examine
+	gaps     []string // sentences for people about what is not watched
 }
 
+// newQueueWatch returns a watch that knows no failure queues, and discovers no queues. The caller replaces those
+// defaults.
 func newQueueWatch(b console.Broker) *queueWatch {
 	if b.Look == nil {
 		b.Look = func() console.Look { return console.Look{} }
@@ -81,7 +89,7 @@ func newQueueWatch(b console.Broker) *queueWatch {
 		Broker: b, pace: askingPace{queues: maxAskedQueues}, logger: slog.New(slog.DiscardHandler),
 		drainedSources: func() []string { return nil }, failureSources: func() failureSources { return failureSources{} },
 		deadLetters: func() *foundQueues { return &foundQueues{err: errNotScanned} },
-		nextAt:      map[string]time.Time{}, limitsAt: map[string]time.Time{}, answers: map[string]answer{},
+		skipUntil:   map[string]time.Time{}, limitsAt: map[string]time.Time{}, answers: map[string]answer{},
 	}
 }
 
@@ -102,11 +110,11 @@ func (c *ServeConfig) newQueueWatch(b *ServedBroker, shown console.Broker) *queu
 
 func (w *queueWatch) current() *watchCoverage { return cmp.Or(w.latest.Load(), &watchCoverage{}) }
 
-// watchQueues has the server look at the queues of all brokers, whether or not a page is open.
+// watchQueues gives each broker a watch, and has the server poll them, whether or not anybody has the console open.
 func (s *Site) watchQueues() {
 	var watches []*queueWatch
 	for _, b := range s.brokers {
-		shown, _ := s.Service.Opened(b.Name) // the server has opened each
+		shown, _ := s.Service.Opened(b.Name) // StoreService.Server has opened all brokers
 		shown.Look = b.consoleLook
 		w := s.Service.Config.newQueueWatch(b.ServedBroker, shown)
 		w.logger = s.logger
@@ -114,14 +122,14 @@ func (s *Site) watchQueues() {
 		w.failureSources = func() failureSources { return b.finder.current().failureSources }
 		w.deadLetters = b.finder.current
 		if b.guard.newCatalog().CostlyList {
-			w.holdPause = minCostlyScanInterval
+			w.holdInterval = minCostlyScanInterval
 		}
 		b.watch = w
 		watches = append(watches, w)
 	}
 	s.Server.WatchQueues(func(ctx context.Context, failed []incident.Source) incident.Survey {
 		for _, w := range watches {
-			w.lost = hasLost(s.Server, w.Name)
+			w.connectionLost = hasLost(s.Server, w.Name)
 		}
 		survey := surveyQueues(ctx, s.Service.store, watches, failed)
 		for _, w := range watches {
@@ -129,19 +137,22 @@ func (s *Site) watchQueues() {
 				return q.Broker == w.Name && q.Ready != incident.Unknown && !q.KeepsDeadLetters
 			})
 			refused := slices.ContainsFunc(survey.Queues, func(q incident.Queue) bool { return q.Broker == w.Name && q.Trouble == incident.Refused })
-			survey.Unreachable[w.Name] = !answered && (w.lost || w.isBlind() || w.onlyWatches && refused)
+			survey.Unreachable[w.Name] = !answered && (w.connectionLost || w.cannotListQueues() || w.onlyWatches && refused)
 			w.unreachable.Store(survey.Unreachable[w.Name])
 		}
 		return survey
 	})
 }
 
-// isBlind is for a serve that has no drain to notice a lost broker.
-func (w *queueWatch) isBlind() bool {
+// cannotListQueues reports whether a serve that only watches has failed to list the broker's queues. Such a serve
+// drains no queue, so no failing drain would tell it that the broker is lost.
+func (w *queueWatch) cannotListQueues() bool {
 	look := w.Look()
 	return w.onlyWatches && (w.names.err != nil || look.VHost != "" && (look.Err != nil || look.Facts != nil && look.Facts.RabbitMQ == nil))
 }
 
+// surveyQueues polls all watches concurrently, and returns their queues together with the doctor's findings. failed are
+// the work queues of which the store has failed messages.
 func surveyQueues(ctx context.Context, store *failures.Store, watches []*queueWatch, failed []incident.Source) incident.Survey {
 	directory, _ := store.SourceQueues().Directory(ctx) // the server reports a database that fails
 	survey := incident.Survey{Findings: map[string][]incident.DoctorFinding{}, Unreachable: map[string]bool{}, Hosts: map[string]string{}}
@@ -171,7 +182,8 @@ func surveyQueues(ctx context.Context, store *failures.Store, watches []*queueWa
 	return survey
 }
 
-// findingsOf returns those that are acute, or that explain the state of a watched queue.
+// findingsOf returns the doctor's findings that matter for alarms: the acute ones, which are announced, and those that
+// explain the state of a watched queue. It leaves out those about ignored queues.
 func (w *queueWatch) findingsOf(look console.Look, watched []incident.Queue) []incident.DoctorFinding {
 	return slices.DeleteFunc(findings.Of(look.Report, look.VHost), func(f incident.DoctorFinding) bool {
 		isEvidence := f.OfState && slices.ContainsFunc(watched, func(q incident.Queue) bool { return q.Queue == f.Queue })
@@ -179,92 +191,97 @@ func (w *queueWatch) findingsOf(look console.Look, watched []incident.Queue) []i
 	})
 }
 
-// noteNew marks the queues that the last complete list lacked. Nobody can have abandoned those long ago.
+// noteNew sets IsNew on the queues that earlier polls have not seen. A backlog without a consumer raises no alarm if
+// its queue seems long abandoned, but that cannot be true of a new queue.
 func (w *queueWatch) noteNew(all []incident.Queue, look console.Look) {
 	for i, q := range all {
-		all[i].IsNew = w.present != nil && !w.present[q.Queue]
+		all[i].IsNew = w.seen != nil && !w.seen[q.Queue]
 	}
 	found := w.deadLetters()
 	isPartial := w.whyUnlisted(&brokerView{Look: look}) != nil || found.err != nil && len(found.left) == 0
-	if w.present == nil && isPartial {
-		return
+	if w.seen == nil && isPartial {
+		return // the queues that this list lacks would later seem new
 	}
-	if w.present == nil || len(w.present) > 10*maxWatchedQueues {
-		w.present = map[string]bool{}
+	if w.seen == nil || len(w.seen) > 10*maxWatchedQueues { // the limit bounds the memory for deleted queues
+		w.seen = map[string]bool{}
 	}
 	for _, q := range all {
-		w.present[q.Queue] = true
+		w.seen[q.Queue] = true
 	}
-	for name := range listedQueues(look) { // one may only get its role later
-		w.present[name] = true
+	for name := range listedQueues(look) { // also unwatched ones, which may be recognised as work queues later
+		w.seen[name] = true
 	}
 }
 
+// storedOn picks the queues of one broker out of what the database knows.
 func storedOn(brokerName string, directory queuestate.Directory, failed []incident.Source) (stored storedQueues) {
-	for _, in := range failed {
-		if in.Broker == brokerName {
-			stored.failed = append(stored.failed, in.Queue)
+	for _, source := range failed {
+		if source.Broker == brokerName {
+			stored.failed = append(stored.failed, source.Queue)
 		}
 	}
-	for in, l := range directory.Queues {
-		if in.Broker != brokerName {
+	for source, entry := range directory.Queues {
+		if source.Broker != brokerName {
 			continue
 		}
-		if l.KeepsDeadLetters {
-			stored.keepDeadLetters = append(stored.keepDeadLetters, in.Queue)
+		if entry.KeepsDeadLetters {
+			stored.keepDeadLetters = append(stored.keepDeadLetters, source.Queue)
 			continue
 		}
-		stored.tracked = append(stored.tracked, in.Queue)
-		if l.Expected {
-			stored.expected = append(stored.expected, in.Queue)
+		stored.tracked = append(stored.tracked, source.Queue)
+		if entry.Expected {
+			stored.expected = append(stored.expected, source.Queue)
 		}
-		if l.Unwell {
-			stored.unwell = append(stored.unwell, in.Queue)
+		if entry.Unwell {
+			stored.unwell = append(stored.unwell, source.Queue)
 		}
-		if l.HasReported {
-			stored.reported = append(stored.reported, in.Queue)
+		if entry.HasReported {
+			stored.reported = append(stored.reported, source.Queue)
 		}
-		if l.Replicas > 0 || l.Paused() {
-			stored.steered = append(stored.steered, in.Queue)
+		if entry.Replicas > 0 || entry.Paused() {
+			stored.controlled = append(stored.controlled, source.Queue)
 		}
 	}
 	return stored
 }
 
-// noteCoverage gives the doctor its queues, and tells people what is left out.
+// noteCoverage records which queues the doctor should examine, and what serve cannot watch. It logs a warning when
+// there are more such gaps than before. ranked has all queues that were chosen, also those beyond maxWatchedQueues.
 func (w *queueWatch) noteCoverage(ranked []string, view *brokerView) {
-	c := &watchCoverage{examined: slices.DeleteFunc(slices.Clone(ranked), func(name string) bool { return !w.answers[name].exists })}
+	coverage := &watchCoverage{examined: slices.DeleteFunc(slices.Clone(ranked), func(name string) bool { return !w.answers[name].exists })}
 	if n := len(ranked) - maxWatchedQueues; n > 0 {
-		c.gaps = append(c.gaps, fmt.Sprintf("Serve watches at most %d queues of %s. It leaves out %d, such as %.100q: list some under ignore", maxWatchedQueues, w.Name, n, ranked[maxWatchedQueues]))
+		coverage.gaps = append(coverage.gaps, fmt.Sprintf("Serve watches at most %d queues of %s. It leaves out %d, such as %.100q: list some under ignore", maxWatchedQueues, w.Name, n, ranked[maxWatchedQueues]))
 	}
-	if n := len(c.examined); n > maxAskedQueues && view.VHost == "" {
-		c.examined = c.examined[:maxAskedQueues]
-		c.gaps = append(c.gaps, fmt.Sprintf("The doctor examines only %d of the %d watched queues of %s", maxAskedQueues, n, w.Name))
+	if n := len(coverage.examined); n > maxAskedQueues && view.VHost == "" {
+		coverage.examined = coverage.examined[:maxAskedQueues]
+		coverage.gaps = append(coverage.gaps, fmt.Sprintf("The doctor examines only %d of the %d watched queues of %s", maxAskedQueues, n, w.Name))
 	}
 	if err := w.whyUnlisted(view); w.matches != nil && err != nil && !errors.Is(err, errNotScanned) && (w.onlyWatches || !errors.Is(err, errNoQueueList)) {
-		c.gaps = append(c.gaps, fmt.Sprintf("Some queues of %s may not be watched: %v", w.Name, err))
+		coverage.gaps = append(coverage.gaps, fmt.Sprintf("Some queues of %s may not be watched: %v", w.Name, err))
 	}
-	if lost := slices.Sorted(maps.Keys(w.deadLetters().uncountedSince)); len(lost) > 0 {
-		c.gaps = append(c.gaps, fmt.Sprintf("Serve cannot count the dead letters in %.100q on %s, so new ones raise no alarm", lost[0], w.Name))
+	if uncounted := slices.Sorted(maps.Keys(w.deadLetters().uncountedSince)); len(uncounted) > 0 {
+		coverage.gaps = append(coverage.gaps, fmt.Sprintf("Serve cannot count the dead letters in %.100q on %s, so new ones raise no alarm", uncounted[0], w.Name))
 	}
-	if len(c.gaps) > len(w.current().gaps) {
-		w.logger.Warn("holdfast: " + strings.Join(c.gaps, ". "))
+	if len(coverage.gaps) > len(w.current().gaps) {
+		w.logger.Warn("holdfast: " + strings.Join(coverage.gaps, ". "))
 	}
-	w.latest.Store(c)
+	w.latest.Store(coverage)
 }
 
-// addLimits looks up what a pause would risk, for a command that has only the database, and what the broker deletes in an incident.
+// addLimits looks up the limits, such as a TTL, of the queues that can be paused or may raise an alarm. They are
+// stored, so that a command with only the database can tell whether a pause would lose messages, and an alarm can say
+// what the broker will delete.
 func (w *queueWatch) addLimits(ctx context.Context, all []incident.Queue, stored storedQueues, look console.Look) {
 	ctx, cancel := context.WithTimeout(ctx, queueWatchTimeout/2)
 	defer cancel()
 	listed := listedQueues(look)
 	maps.DeleteFunc(w.limitsAt, func(name string, at time.Time) bool {
 		age := time.Since(at)
-		return age > unwellLimitsLifetime || age > max(limitsLifetime, w.holdPause) && slices.Contains(stored.steered, name)
+		return age > unwellLimitsLifetime || age > max(limitsLifetime, w.holdInterval) && slices.Contains(stored.controlled, name)
 	})
 	for i, q := range all {
 		keptAlive := listed[q.Queue] != nil && expires(listed[q.Queue]) // by the question
-		wanted := slices.Contains(stored.steered, q.Queue) || q.Ready != incident.Unknown && !keptAlive && slices.Contains(stored.unwell, q.Queue)
+		wanted := slices.Contains(stored.controlled, q.Queue) || q.Ready != incident.Unknown && !keptAlive && slices.Contains(stored.unwell, q.Queue)
 		if _, current := w.limitsAt[q.Queue]; current || q.Trouble == incident.Unreachable || !wanted {
 			continue
 		}
@@ -277,6 +294,7 @@ func (w *queueWatch) addLimits(ctx context.Context, all []incident.Queue, stored
 	}
 }
 
+// hasLost reports whether one of the server's tasks, such as a drain, cannot connect or log in to the broker.
 func hasLost(server *failures.Server, brokerName string) bool {
 	return slices.ContainsFunc(server.TaskErrors(), func(t failures.TaskError) bool {
 		return t.Broker == brokerName && (errors.Is(t.Err, broker.ErrUnreachable) || errors.Is(t.Err, broker.ErrCredentials))

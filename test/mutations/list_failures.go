@@ -77,8 +77,8 @@ var failureStoreMutations = []mutation{
 		name: "guard-acks-refused", part: store,
 		harm: "Serve acknowledges live work that it has refused to store.",
 		file: "internal/app/serve_drain_guard.go",
-		from: "return refusal\n\t\t}\n\t\tneedsMark",
-		to:   "return nil\n\t\t}\n\t\tneedsMark",
+		from: "return refusal\n\t\t}\n\t\tkeepFlag",
+		to:   "return nil\n\t\t}\n\t\tkeepFlag",
 		pkg:  "internal/app", test: "TestDrainGuard_leaves_what_was_not_stored",
 	},
 	{

@@ -5,13 +5,10 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"slices"
-	"time"
 
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app/embedded"
-	"github.com/holdfast-mq/holdfast/internal/base/wait"
 )
 
 // Mirror sets up `holdfast console`, which shows the primary broker's failed messages without moving them. It returns a
@@ -51,33 +48,4 @@ func (svc *StoreService) Mirror(ctx context.Context, names []string, acceptCharg
 	b.watch.deadLetters = func() *foundQueues { return sources.counted(m.Status()) }
 	svc.polledSources = func() []string { return sources.withHolds(m.Status()) }
 	return m, err
-}
-
-// newWatch returns the watch that gives the queues their states, as serve's does.
-func (s *mirrorSources) newWatch(b console.Broker) *queueWatch {
-	w := newQueueWatch(b)
-	w.settings = s.served.watchSettings
-	w.onlyWatches = true
-	w.failureSources = func() failureSources { return s.latest.Load().failureSources }
-	w.drainedSources = func() []string { return slices.Concat(w.failureSources().parking, w.failureSources().deadLettering) }
-	w.matches = s.served.watchesByPattern
-	if len(s.names) > 0 {
-		w.matches = s.isNamed
-	}
-	if s.served.catalog(s.broker, DefaultTimeout).CostlyList {
-		w.holdInterval = minCostlyScanInterval
-	}
-	return w
-}
-
-// WatchForMirror polls the queues until ctx ends, so that `holdfast console` shows the same states as serve would. It
-// polls more often at first. Call [StoreService.Mirror] before.
-func (svc *StoreService) WatchForMirror(ctx context.Context, monitor *BrokerMonitor) error {
-	b := svc.Config.Watched()
-	b.watch.Look = func() console.Look { return monitor.consoleLook(b) }
-	for pause := time.Second; wait.Sleep(ctx, pause); pause = min(2*pause, queueWatchInterval) {
-		survey := surveyQueues(ctx, svc.store, []*queueWatch{b.watch}, nil)
-		_ = svc.store.SourceQueues().Record(ctx, survey) // if this keeps failing, the states become unknown
-	}
-	return nil
 }

@@ -158,3 +158,7 @@ func (b *ServedBroker) Surveyed() (queues []string) {
 func (b *ServedBroker) consumes(queue string) bool {
 	return containsQueue(b.Queues, queue) || slices.ContainsFunc(b.Inboxes, func(in ServedInbox) bool { return in.Queue.Name == queue })
 }
+
+func containsQueue(list []Named, queue string) bool {
+	return slices.ContainsFunc(list, func(q Named) bool { return q.Name == queue })
+}

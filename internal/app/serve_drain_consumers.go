@@ -93,7 +93,9 @@ func (w *consumerWatch) checkOthers(ctx context.Context, ownConsumers int) error
 	}
 	// A serve flags a queue as drained before it consumes it. The flag is read after the count, so without a flag, the
 	// consumer that was counted cannot be a serve.
-	if flagged, err := w.driver.Drained(ctx, w.queue); err == nil && !flagged && ownConsumers == 0 {
+	flagged, err := w.driver.Drained(ctx, w.queue)
+	isNoServe := err == nil && !flagged
+	if isNoServe && ownConsumers == 0 {
 		return w.refuse("somebody consumes it")
 	}
 	if !w.deadLetters {
@@ -111,8 +113,9 @@ func (w *consumerWatch) identify(ctx context.Context, consumers int) error {
 	ctx, cancel := context.WithTimeout(ctx, browseGrace)
 	defer cancel()
 	listed, _ := w.api.Consumers(ctx, VHostOf(w.served.Config.URL), w.queue) // without an answer they stay unknown
+	isService := func(c management.Consumer) bool { return !c.Passing() }
 	switch {
-	case slices.ContainsFunc(listed, func(c management.Consumer) bool { return !c.Passing() }):
+	case slices.ContainsFunc(listed, isService):
 		return w.refuse("a service consumes it")
 	case len(listed) < consumers:
 		return errUnknownConsumer
@@ -122,5 +125,5 @@ func (w *consumerWatch) identify(ctx context.Context, consumers int) error {
 
 // refuse returns the error for a queue with live work.
 func (w *consumerWatch) refuse(why string) error {
-	return checkIngest(queues.FailureQueue{Broker: w.served.Name, Name: w.queue, Live: why}, true)
+	return checkQueueItself(queues.FailureQueue{Broker: w.served.Name, Name: w.queue, Live: why})
 }

@@ -52,19 +52,6 @@ type drainGuard struct {
 	fetchedAt time.Time
 }
 
-// checkIngest fails, with advice, if a message of q seems to be live work and must not be moved into the store.
-func checkIngest(q queues.FailureQueue, hasFailureRecord bool) error {
-	if err := queues.CheckTaking(q, hasFailureRecord); err != nil {
-		return fmt.Errorf("%w: serve takes nothing out of %w. Check the name. "+
-			"If all its messages have failed, list it under unchecked_dead_letters", broker.ErrConfig, err)
-	}
-	return nil
-}
-
-func containsQueue(list []Named, queue string) bool {
-	return slices.ContainsFunc(list, func(q Named) bool { return q.Name == queue })
-}
-
 // drain implements [failures.Broker].Drain: it passes batches of the queue's messages to keep, until ctx ends or a
 // check fails. While the queue has a consumer that cannot be identified, drain waits.
 func (g *drainGuard) drain(ctx context.Context, queue string, most broker.Batch, keep func(context.Context, []*broker.Stored) error) error {
@@ -88,15 +75,29 @@ func (g *drainGuard) drain(ctx context.Context, queue string, most broker.Batch,
 	}
 }
 
-// refused returns the queues in which the guard has found a live message, and that it would refuse again.
-func (g *drainGuard) refused() (names []string) {
-	for key := range g.stopped.Range {
-		if queue, _ := key.(string); !containsQueue(g.served.Unchecked, queue) {
-			names = append(names, queue)
-		}
+// admit fails if the queue of others seems to have live work, by its role or its consumers. Otherwise it describes the
+// queue. Its Evidence says how sure it is that the queue holds failures: with EvidenceName, each message must prove it.
+func (g *drainGuard) admit(ctx context.Context, others *consumerWatch) (queues.FailureQueue, error) {
+	q := queues.FailureQueue{Broker: g.served.Name, Name: others.queue, Evidence: queues.EvidenceOurs}
+	switch {
+	case containsQueue(g.served.Unchecked, q.Name):
+		q.Evidence = queues.EvidenceStated
+	case g.served.isDeadLetters(q.Name):
+		q = g.catalog().Describe(ctx, q.Name)
+		q.Live = cmp.Or(q.Live, q.InUse)
+		q = q.Chosen()
+	case g.served.isMatched(q.Name):
+		// Only a pattern has found this parked queue, and a work queue may be called cars.parked too.
+		q.Evidence = queues.EvidenceName
+	case strings.HasSuffix(strings.TrimSuffix(q.Name, ".fifo"), "-parked"):
+		// On SQS and Pub/Sub, parked queues have this ending. If somebody's work queue has it too, those brokers would
+		// not show its consumers.
+		q.Evidence = queues.EvidenceName
 	}
-	slices.Sort(names)
-	return names
+	if err := checkQueueItself(q); err != nil {
+		return q, err
+	}
+	return q, others.beforeAttach(ctx)
 }
 
 // drainChecked drains q, and checks each batch before it passes it to keep. It also checks the consumers again each
@@ -113,7 +114,9 @@ func (g *drainGuard) drainChecked(
 	}
 	var refusal error
 	err := g.driver.Drain(ctx, q.Name, most, func(ctx context.Context, batch []*broker.Stored) error {
-		refusal = cmp.Or(others.beforeBatch(ctx), g.checkBatch(q, batch))
+		consumerErr := others.beforeBatch(ctx)
+		batchErr := g.checkBatch(q, batch)
+		refusal = cmp.Or(consumerErr, batchErr)
 		if refusal != nil {
 			return refusal
 		}
@@ -141,6 +144,42 @@ func (g *drainGuard) checkBatch(q queues.FailureQueue, batch []*broker.Stored) e
 	return nil
 }
 
+// checkMessage fails if m has no record of a failure.
+func (g *drainGuard) checkMessage(q queues.FailureQueue, m *broker.Stored) error {
+	// In one of Holdfast's parked queues, any of its failure headers will do, even unreadable ones. So will a body that
+	// may have left no room for them.
+	isParkedQueue := !g.served.isDeadLetters(q.Name)
+	hasFailureHeaders := m.Capture != nil || m.CaptureErr != nil
+	seemsParked := isParkedQueue && (hasFailureHeaders || len(m.Message.Body) >= nearSQSLimitBytes)
+	return checkIngest(q, HasFailureRecord(m) || seemsParked)
+}
+
+// checkIngest fails, with advice, if a message of q seems to be live work and must not be moved into the store.
+func checkIngest(q queues.FailureQueue, hasFailureRecord bool) error {
+	if err := queues.CheckTaking(q, hasFailureRecord); err != nil {
+		return fmt.Errorf("%w: serve takes nothing out of %w. Check the name. "+
+			"If all its messages have failed, list it under unchecked_dead_letters", broker.ErrConfig, err)
+	}
+	return nil
+}
+
+// checkQueueItself fails if q has live work whatever its messages say.
+func checkQueueItself(q queues.FailureQueue) error {
+	const hasFailureRecord = true
+	return checkIngest(q, hasFailureRecord)
+}
+
+// refused returns the queues in which the guard has found a live message, and that it would refuse again.
+func (g *drainGuard) refused() (names []string) {
+	for key := range g.stopped.Range {
+		if queue, _ := key.(string); !containsQueue(g.served.Unchecked, queue) {
+			names = append(names, queue)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
 // check makes the checks of drain for `serve --check`, and takes no message. It browses the first messages only where
 // that has no side effect, such as counting as a delivery.
 func (g *drainGuard) check(ctx context.Context, queue string, say func(string, ...any)) error {
@@ -152,7 +191,9 @@ func (g *drainGuard) check(ctx context.Context, queue string, say func(string, .
 	if err != nil || !q.Evidence.NeedsRecord() {
 		return err
 	}
-	if depth, err := readcost.Inspect(ctx, g.driver, queue); err == nil && depth.Messages > 0 && depth.Cost(ctx, readcost.AnyQueue).LeavesNoTrace() {
+	depth, err := readcost.Inspect(ctx, g.driver, queue)
+	hasMessages := err == nil && depth.Messages > 0
+	if hasMessages && depth.Cost(ctx, readcost.AnyQueue).LeavesNoTrace() {
 		_, err := g.broker.Sift(ctx, queue, broker.SiftOptions{Limit: min(checkSampleSize, depth.Messages)}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
 			return broker.Action{}, g.checkMessage(q, m)
 		})
@@ -166,31 +207,6 @@ func (g *drainGuard) check(ctx context.Context, queue string, say func(string, .
 	return nil
 }
 
-// admit fails if the queue of others seems to have live work, by its role or its consumers. Otherwise it describes the
-// queue. Its Evidence says how sure it is that the queue holds failures: with EvidenceName, each message must prove it.
-func (g *drainGuard) admit(ctx context.Context, others *consumerWatch) (queues.FailureQueue, error) {
-	q := queues.FailureQueue{Broker: g.served.Name, Name: others.queue, Evidence: queues.EvidenceOurs}
-	switch {
-	case containsQueue(g.served.Unchecked, q.Name):
-		q.Evidence = queues.EvidenceStated
-	case g.served.isDeadLetters(q.Name):
-		q = g.catalog().Describe(ctx, q.Name)
-		q.Live = cmp.Or(q.Live, q.InUse)
-		q = q.Chosen()
-	case g.served.isMatched(q.Name):
-		// Only a pattern has found this parked queue, and a work queue may be called cars.parked too.
-		q.Evidence = queues.EvidenceName
-	case strings.HasSuffix(strings.TrimSuffix(q.Name, ".fifo"), "-parked"):
-		// On SQS and Pub/Sub, parked queues have this ending. If somebody's work queue has it too, those brokers would
-		// not show its consumers.
-		q.Evidence = queues.EvidenceName
-	}
-	if err := checkIngest(q, true); err != nil {
-		return q, err
-	}
-	return q, others.beforeAttach(ctx)
-}
-
 // reportLeftOut warns, for `serve --check`, of dead-letter queues that belong to a queue in the configuration, but are
 // not among drained. It returns their names.
 func (g *drainGuard) reportLeftOut(ctx context.Context, drained []string, say func(string, ...any)) (reported []string) {
@@ -198,7 +214,8 @@ func (g *drainGuard) reportLeftOut(ctx context.Context, drained []string, say fu
 		listing := g.catalog().Of(ctx, source.Name)
 		g.catalog().Search(ctx, &listing)
 		for _, q := range listing.Kept() {
-			if listing.Source != "" && q.Role == queues.RoleDead && !slices.Contains(drained, q.Name) && (!q.Doubtful() || g.catalog().HasOnlyFailures(ctx, q)) {
+			isLeftOut := listing.Source != "" && !slices.Contains(drained, q.Name)
+			if isLeftOut && hasDeadLetters(ctx, g.catalog(), q) {
 				say("warning: serve leaves the dead letters of %s in %s: to take them, list that queue under dead_letters", source.Name, q.Name)
 				reported = append(reported, q.Name)
 			}
@@ -226,10 +243,4 @@ func (g *drainGuard) useCatalog(c *queues.Catalog) {
 	defer g.mu.Unlock()
 	g.known = c
 	g.fetchedAt = time.Now()
-}
-
-// checkMessage fails if m has no record of a failure.
-func (g *drainGuard) checkMessage(q queues.FailureQueue, m *broker.Stored) error {
-	parked := !g.served.isDeadLetters(q.Name)
-	return checkIngest(q, HasFailureRecord(m) || parked && (m.Capture != nil || m.CaptureErr != nil || len(m.Message.Body) >= nearSQSLimitBytes))
 }

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 	"github.com/holdfast-mq/holdfast/internal/queues"
@@ -122,17 +121,6 @@ func (f *queueFinder) sortQueues(ctx context.Context, catalog *queues.Catalog, t
 	return found
 }
 
-// leaveOutArchives drops the queues that only get copies of another queue's dead letters. Each failure would otherwise
-// be counted, and raise an alarm, twice.
-func (f *queueFinder) leaveOutArchives(found *foundQueues) {
-	listed := nameSet(found.listed)
-	isKnown := func(queue string) bool {
-		_, isMatched := found.matched[queue]
-		return listed[queue] || isMatched || slices.Contains(f.named, queue)
-	}
-	found.left = slices.DeleteFunc(found.left, func(q queues.FailureQueue) bool { return q.IsArchiveOf(isKnown) })
-}
-
 // list returns the broker's failure queues. If the broker has no list, and serve only watches the queues that the
 // configuration names, it looks up the failure queues of each of those.
 func (f *queueFinder) list(ctx context.Context, catalog *queues.Catalog) ([]queues.FailureQueue, error) {
@@ -158,6 +146,17 @@ func (f *queueFinder) take(q queues.FailureQueue, match matchedQueue, found *fou
 	}
 }
 
+// leaveOutArchives drops the queues that only get copies of another queue's dead letters. Each failure would otherwise
+// be counted, and raise an alarm, twice.
+func (f *queueFinder) leaveOutArchives(found *foundQueues) {
+	listed := nameSet(found.listed)
+	isKnown := func(queue string) bool {
+		_, isMatched := found.matched[queue]
+		return listed[queue] || isMatched || slices.Contains(f.named, queue)
+	}
+	found.left = slices.DeleteFunc(found.left, func(q queues.FailureQueue) bool { return q.IsArchiveOf(isKnown) })
+}
+
 // remember adds the queues of the last scan that an incomplete list lacks, so that serve goes on counting them. It
 // matches none of them against a pattern, because what is known about them is old.
 func (f *queueFinder) remember(found *foundQueues) {
@@ -167,7 +166,8 @@ func (f *queueFinder) remember(found *foundQueues) {
 	for _, q := range before.listed {
 		_, matched := found.matched[q.Name]
 		staysLeft := wasLeft[q.Name] && !before.gone[q.Name]
-		if isListed[q.Name] || !staysLeft && !matched && !slices.Contains(f.named, q.Name) {
+		stillMatters := staysLeft || matched || slices.Contains(f.named, q.Name)
+		if isListed[q.Name] || !stillMatters {
 			continue
 		}
 		q.Counted = false
@@ -194,7 +194,11 @@ func nameSet(all []queues.FailureQueue) map[string]bool {
 func (f *queueFinder) completeSources(found *foundQueues) []string {
 	all := found.deadLetterSources
 	for _, name := range slices.Concat(f.named, found.names()) {
-		if source := queuename.Source(name); source != "" && source != name && queues.ParkedSource(f.driver, name) == "" {
+		source := queuename.Source(name)
+		if source == "" || source == name {
+			continue
+		}
+		if isParkedQueue := queues.ParkedSource(f.driver, name) != ""; !isParkedQueue {
 			all = append(all, source)
 		}
 	}
@@ -202,85 +206,6 @@ func (f *queueFinder) completeSources(found *foundQueues) []string {
 		all = append(all, f.current().deadLetterSources...)
 	}
 	return slices.Compact(slices.Sorted(slices.Values(all)))
-}
-
-// stillMatched returns the queues that patterns matched in the last scan, except those that are certainly gone or in
-// use. Matching them anew would lose some: a list may be incomplete, and RabbitMQ's shows a dead-letter queue as a work
-// queue while serve consumes it and keeps it empty.
-func (f *queueFinder) stillMatched(ctx context.Context, catalog *queues.Catalog) map[string]matchedQueue {
-	kept := map[string]matchedQueue{}
-	for name, match := range f.current().matched {
-		if q, listed := catalog.Listed(ctx, name); listed {
-			if q.Live == "" && q.InUse == "" && !q.Forwards {
-				kept[name] = match
-			}
-		} else if _, err := f.driver.Depth(ctx, name); !errors.Is(err, broker.ErrMissing) {
-			kept[name] = match
-		}
-	}
-	return kept
-}
-
-// takerOf returns the finder whose entry in the configuration takes q, or nil. An entry that names q wins over one with
-// a pattern. No pattern takes a queue that may have live work.
-func (f *queueFinder) takerOf(ctx context.Context, catalog *queues.Catalog, q queues.FailureQueue) (*queueFinder, matchedQueue) {
-	for _, neighbour := range f.neighbours {
-		if slices.Contains(neighbour.named, q.Name) {
-			return neighbour, matchedQueue{}
-		}
-	}
-	consumed := slices.ContainsFunc(f.neighbours, func(neighbour *queueFinder) bool { return neighbour.served.consumes(q.Name) })
-	if f.served.takesNothing || consumed || q.Doubtful() || q.Live != "" || q.InUse != "" || q.Forwards {
-		return nil, matchedQueue{}
-	}
-	for _, neighbour := range f.neighbours {
-		if match, matches := neighbour.match(ctx, catalog, q); matches {
-			return neighbour, match
-		}
-	}
-	return nil, matchedQueue{}
-}
-
-// match reports whether a pattern of f's entry matches q. The patterns under queues are for work queues, and match q if
-// it is the parked queue of one. Those under dead_letters match q's own name.
-func (f *queueFinder) match(ctx context.Context, catalog *queues.Catalog, q queues.FailureQueue) (matchedQueue, bool) {
-	// On RabbitMQ a queue may have a * in its name. An entry that names such a queue means only that one.
-	matches := func(patterns []queuePattern, name string, queueOf func(string) string) bool {
-		return matchesAny(slices.DeleteFunc(slices.Clone(patterns), func(p queuePattern) bool {
-			_, isName := catalog.Listed(ctx, queueOf(p.Name))
-			return isName && p.Name != name
-		}), name)
-	}
-	for _, source := range append([]string{queues.ParkedSource(f.driver, q.Name)}, q.Sources...) {
-		if source != "" && f.parkedQueue(source) == q.Name && matches(f.served.queuePatterns, source, f.parkedQueue) {
-			return matchedQueue{source}, true
-		}
-	}
-	return matchedQueue{}, q.Role == queues.RoleDead && matches(f.served.deadLetterPatterns, q.Name, func(name string) string { return name })
-}
-
-func (f *queueFinder) parkedQueue(source string) string {
-	parked, _ := f.driver.ParkedPlace(source)
-	return parked
-}
-
-// addLiteralNames handles a list that has failed. On RabbitMQ, an entry with a * may be the very name of a queue, and
-// serve can find such a queue over AMQP, without the management API.
-func (f *queueFinder) addLiteralNames(ctx context.Context, found *foundQueues) {
-	add := func(queue string, match matchedQueue) {
-		if _, err := f.driver.Depth(ctx, queue); err == nil {
-			found.matched[queue] = match
-		}
-	}
-	if VHostOf(f.served.Config.URL) == "" || f.served.Config.SharedParked || f.served.takesNothing {
-		return
-	}
-	for _, p := range f.served.queuePatterns {
-		add(f.parkedQueue(p.Name), matchedQueue{p.Name})
-	}
-	for _, p := range f.served.deadLetterPatterns {
-		add(p.Name, matchedQueue{})
-	}
 }
 
 // onlySource returns the work queue whose failures go to q. Unless the broker shows exactly one, it guesses from q's
@@ -292,15 +217,23 @@ func onlySource(q queues.FailureQueue) string {
 	return queuename.Source(q.Name)
 }
 
-// linkFinders tells each finder which entries see the same queues, so that only one of them takes or counts each queue.
-// That happens on RabbitMQ, if several entries name one virtual host with different namespaces.
-func (c *ServeConfig) linkFinders() {
-	for _, b := range c.Brokers {
-		for _, other := range c.Brokers {
-			same := other == b || VHostOf(b.Config.URL) != "" && BrokerIDOf(b.Config.URL).Match(BrokerIDOf(other.Config.URL)) == queues.SameBroker
-			if same && b.finder != nil && other.finder != nil {
-				b.finder.neighbours = append(b.finder.neighbours, other.finder)
-			}
+// failureSources are the work queues that a scan has found through their failure queues.
+type failureSources struct {
+	parking       []string // those with a parked queue, whose consumers therefore use Holdfast
+	deadLettering []string // those with a dead-letter queue
+
+	deadLetterQueues []string // the dead-letter queues themselves, except those that may be work queues
+}
+
+func (s *failureSources) addSourcesOf(q queues.FailureQueue, driver Broker) {
+	if q.Role == queues.RoleDead {
+		s.deadLettering = append(s.deadLettering, q.Sources...)
+		if !q.Doubtful() {
+			s.deadLetterQueues = append(s.deadLetterQueues, q.Name)
 		}
+	} else if source := queues.ParkedSource(driver, q.Name); source != "" {
+		s.parking = append(s.parking, source)
+	} else if q.Role == queues.RoleParked {
+		s.parking = append(s.parking, q.Sources...)
 	}
 }

@@ -29,7 +29,8 @@ func (f *queueFinder) readUnrouted(ctx context.Context, catalog *queues.Catalog,
 			continue
 		}
 		i := slices.IndexFunc(before, func(last unroutedRead) bool { return last.Queue == q.Name && last.Messages == q.Messages })
-		if i >= 0 && time.Since(before[i].at) < unroutedLifetime && !before[i].WasCutShort() {
+		isRecent := i >= 0 && time.Since(before[i].at) < unroutedLifetime
+		if isRecent && !before[i].WasCutShort() {
 			all = append(all, before[i])
 			continue
 		}
@@ -43,7 +44,9 @@ func (f *queueFinder) readUnrouted(ctx context.Context, catalog *queues.Catalog,
 // incomplete and showed none, it warns only for a queue that has a parked queue, and so has Holdfast's consumers.
 func (found *foundQueues) unroutedRetriesOf(source string) string {
 	for _, u := range found.unrouted {
-		if text := u.Describe(source); text != "" && (u.Has(source) || slices.Contains(found.parking, source)) {
+		text := u.Describe(source)
+		isConcerned := u.Has(source) || slices.Contains(found.parking, source)
+		if text != "" && isConcerned {
 			return u.Queue + " " + text
 		}
 	}

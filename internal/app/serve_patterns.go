@@ -82,5 +82,8 @@ func (b *ServedBroker) isDeadLetters(queue string) bool {
 	if match, found := b.matchOf(queue); found {
 		return match.source == ""
 	}
-	return containsQueue(b.DeadLetters, queue) || b.finder != nil && !slices.Contains(b.finder.named, queue)
+	// A queue that is neither matched nor named was matched earlier, and its drain is about to end. Its kind is no
+	// longer known, so it gets the stricter checks.
+	wasMatched := b.finder != nil && !slices.Contains(b.finder.named, queue)
+	return containsQueue(b.DeadLetters, queue) || wasMatched
 }

@@ -6,15 +6,11 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
-	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
-	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 // This file decides which work queues of a broker serve watches for alarms. The list is made anew for each poll, from
@@ -45,44 +41,6 @@ func (l watchList) add(why watchReason, names ...string) {
 // ranked returns the names, those with the strongest reason first.
 func (l watchList) ranked() []string {
 	return slices.SortedFunc(maps.Keys(l), func(a, b string) int { return cmp.Or(cmp.Compare(l[b], l[a]), cmp.Compare(a, b)) })
-}
-
-// failureSources are the work queues that a scan has found through their failure queues.
-type failureSources struct {
-	parking       []string // those with a parked queue, whose consumers therefore use Holdfast
-	deadLettering []string // those with a dead-letter queue
-
-	deadLetterQueues  []string            // the dead-letter queues themselves, except those that may be work queues
-	byDeadLetterQueue map[string][]string // the work queues of each dead-letter queue
-}
-
-func (s *failureSources) addSourcesOf(q queues.FailureQueue, driver Broker) {
-	if q.Role == queues.RoleDead {
-		s.deadLettering = append(s.deadLettering, q.Sources...)
-		if s.byDeadLetterQueue == nil {
-			s.byDeadLetterQueue = map[string][]string{}
-		}
-		s.byDeadLetterQueue[q.Name] = q.Sources
-		if !q.Doubtful() {
-			s.deadLetterQueues = append(s.deadLetterQueues, q.Name)
-		}
-	} else if source := queues.ParkedSource(driver, q.Name); source != "" {
-		s.parking = append(s.parking, source)
-	} else if q.Role == queues.RoleParked {
-		s.parking = append(s.parking, q.Sources...)
-	}
-}
-
-// storedQueues is what serve's database knows about one broker's queues.
-type storedQueues struct {
-	failed     []string // the store has failed messages of them
-	controlled []string // their consumers report to serve now, and so can be paused, or they are paused
-	tracked    []string // the work queues that have a state from earlier polls
-	reported   []string // their consumers have reported at some time
-
-	expected        []string // they would be missed if they vanished
-	unwell          []string // they may raise an alarm
-	keepDeadLetters []string // dead-letter queues that have a state of their own
 }
 
 // choose returns the queues to watch: those that the configuration names or matches, those whose failures serve takes,
@@ -152,11 +110,14 @@ func (w *queueWatch) discover(ctx context.Context, view *brokerView, stored stor
 		return all
 	}
 	for name, q := range view.listed {
-		switch {
-		case q.Exclusive, !isConsumed(view.Facts, q):
-		case q.Consumers > q.Passing, q.Totals.Finished() > q.Totals.Redelivered:
+		if q.Exclusive || !isConsumed(view.Facts, q) {
+			continue
+		}
+		hasConsumer := q.Consumers > q.Passing // other than Holdfast's own commands and serve
+		hadConsumer := q.Totals.Finished() > q.Totals.Redelivered
+		if hasConsumer || hadConsumer {
 			all.add(hasService, name)
-		default:
+		} else {
 			all.add(mayHaveService, name)
 		}
 	}
@@ -218,69 +179,12 @@ func (w *queueWatch) whyUnlisted(view *brokerView) error {
 	return nil
 }
 
-// queueNameCache caches the list of a broker's queues for a minute, if its driver can list them.
-type queueNameCache struct {
-	listable bool // the driver can list; set by the first call of current
-	queues   []string
-	err      error     // of the last try
-	at       time.Time // of the last try
-}
-
-// current returns the queues, or nil if the driver cannot list them. After an error it keeps the old list, unless the
-// incomplete new one is longer.
-func (c *queueNameCache) current(ctx context.Context, driver any) []string {
-	var list func(context.Context) ([]string, error)
-	switch lister := driver.(type) {
-	case optional.SourceLister:
-		list = lister.Sources
-	case optional.QueueLister:
-		list = lister.QueueNames
-	default:
-		return nil
-	}
-	c.listable = true
-	if time.Since(c.at) < time.Minute {
-		return c.queues
-	}
-	ctx, cancel := context.WithTimeout(ctx, queueWatchTimeout/2)
-	defer cancel()
-	found, err := list(ctx)
-	c.at = time.Now()
-	c.err = err
-	if err == nil || len(found) > len(c.queues) {
-		c.queues = slices.DeleteFunc(found, readsFailures)
-	}
-	return c.queues
-}
-
-// forgetFailure lets the next call of current try again at once, if it has failed and has no old list to offer.
-func (c *queueNameCache) forgetFailure() {
-	if c.err != nil && len(c.queues) == 0 {
-		c.at = time.Time{}
-	}
-}
-
-// readsFailures reports whether a queue, or the topic of a TOPIC/GROUP, is named as a dead-letter queue. Its consumer
-// is then a job that redrives dead letters now and then, which must not be taken for a service that has stopped.
-func readsFailures(queue string) bool {
-	topic, _, _ := strings.Cut(queue, "/")
-	return queuename.Unmistakable(topic)
-}
-
-// groupsOf returns the queues TOPIC/GROUP of a topic. It returns nil if the broker has no topics, or the name already
-// has a group.
-func (c *queueNameCache) groupsOf(ctx context.Context, driver any, topic string) []string {
-	if !resolve.HasTopics(driver) || strings.Contains(topic, "/") {
-		return nil
-	}
-	return resolve.GroupsAmong(c.current(ctx, driver), topic)
-}
-
 // isConsumed reports whether the doctor takes q for a queue that is meant to have a consumer, whether or not it has one
 // now. It is false for a stream, a failure queue and a delay queue, for example.
 func isConsumed(facts *doctor.Facts, q *management.Queue) bool {
 	role := facts.RoleOf(q)
-	return q.Type != "stream" && (role == doctor.RoleSource || role == doctor.RoleFetched || role == doctor.RoleLatest)
+	hasReaders := role == doctor.RoleSource || role == doctor.RoleFetched || role == doctor.RoleLatest
+	return hasReaders && q.Type != "stream"
 }
 
 // deadLetterSources returns the work queues whose dead letters serve takes. It adds those that the doctor's facts show

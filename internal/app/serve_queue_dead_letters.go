@@ -46,7 +46,9 @@ func (w *queueWatch) addDeadLetters(watched []incident.Queue, stored storedQueue
 	}
 	// A dead-letter queue with a state of its own keeps that state while it cannot be counted.
 	for _, name := range stored.keepDeadLetters {
-		if _, counted := found.counts[name]; !counted && !listing.Complete && w.onlyWatches && byTopic[name] == nil {
+		_, counted := found.counts[name]
+		mayStillExist := !counted && !listing.Complete
+		if mayStillExist && w.onlyWatches && byTopic[name] == nil {
 			watched = append(watched, w.entryForDeadLetterQueue(name, incident.Unknown))
 		}
 	}

@@ -2,7 +2,6 @@ package app
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -10,12 +9,9 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/console"
-	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
-	"github.com/holdfast-mq/holdfast/internal/queues"
-	"github.com/holdfast-mq/holdfast/topology"
 )
 
 // This file has one poll of a [queueWatch]: it gets the numbers of each watched queue. On RabbitMQ, most come from the
@@ -55,7 +51,8 @@ func (w *queueWatch) poll(ctx context.Context, look console.Look, stored storedQ
 	}
 	// Ask again about a skipped queue once its time has come, or as soon as the management API shows that it exists.
 	maps.DeleteFunc(w.skipUntil, func(name string, at time.Time) bool {
-		return time.Now().After(at) || view.listed[name] != nil && view.listed[name].State == "running"
+		isRunning := view.listed[name] != nil && view.listed[name].State == "running"
+		return time.Now().After(at) || isRunning
 	})
 	watched := w.choose(ctx, view, stored)
 	maps.DeleteFunc(w.answers, func(name string, _ answer) bool { return watched[name] == 0 })
@@ -63,7 +60,8 @@ func (w *queueWatch) poll(ctx context.Context, look console.Look, stored storedQ
 	all := make([]incident.Queue, min(len(ranked), maxWatchedQueues))
 	var toAsk []*incident.Queue
 	for i := range all {
-		q, name := &all[i], ranked[i]
+		name := ranked[i]
+		q := &all[i]
 		*q = uncountedQueue
 		q.Source = incident.Source{Broker: w.Name, Queue: name}
 		q.Guessed = watched[name] == mayHaveService
@@ -84,25 +82,6 @@ func (w *queueWatch) poll(ctx context.Context, look console.Look, stored storedQ
 	return all
 }
 
-// describe fills in the numbers of q that RabbitMQ's management API has given, if they can be trusted.
-func (v *brokerView) describe(q *incident.Queue) {
-	listed := v.listed[q.Queue]
-	if listed == nil || listed.State != "running" && listed.State != "idle" {
-		return
-	}
-	q.Totals = v.totals[q.Queue]
-	if q.Totals != nil {
-		q.TotalsAge = time.Since(v.Facts.RabbitMQ.AskedAt)
-	}
-	countsConsumers := !listed.Brief || v.Facts.RabbitMQ.ListsClients()
-	if v.Err == nil && (q.Totals != nil && countsConsumers || expires(listed)) {
-		q.Ready = listed.Ready
-		if countsConsumers {
-			q.Consumers = listed.Consumers
-		}
-	}
-}
-
 // askingPace is the speed of the last poll in which the broker was reachable.
 type askingPace struct {
 	queues int // how many queues one poll can ask about
@@ -113,7 +92,8 @@ type askingPace struct {
 // reaches all of them.
 func (p askingPace) extraWait(n int) time.Duration {
 	skippedPolls := time.Duration((n - 1) / p.queues)
-	return skippedPolls * (queueWatchInterval + max(p.took, askingTime/2))
+	timePerPoll := queueWatchInterval + max(p.took, askingTime/2)
+	return skippedPolls * timePerPoll
 }
 
 // askInTurn asks the driver about as many of the queues as the limits allow, and fills in their numbers. It begins with
@@ -144,16 +124,11 @@ func (w *queueWatch) askInTurn(ctx context.Context, all []*incident.Queue, watch
 	}
 	asking.Wait()
 	if !slices.ContainsFunc(all, func(q *incident.Queue) bool { return q.Trouble == incident.Unreachable }) {
-		w.pace = askingPace{reached, time.Since(began)}
+		w.pace = askingPace{queues: reached, took: time.Since(began)}
 	}
 	for _, q := range withoutNumbers {
 		q.Every = w.pace.extraWait(len(all)) // their numbers come only with their turn
 	}
-}
-
-// lacks reports whether RabbitMQ's management API has answered, and does not list queue.
-func (v *brokerView) lacks(queue string) bool {
-	return v.Err == nil && len(v.listed) > 0 && v.listed[queue] == nil
 }
 
 // askSource counts the work queue q, and records when it did so. It also decides whether a missing queue was deleted,
@@ -164,14 +139,20 @@ func (w *queueWatch) askSource(ctx context.Context, q *incident.Queue, why watch
 	if listed == nil || !expires(listed) {
 		w.countSource(ctx, q)
 	}
-	// RabbitMQ also calls a queue missing while its node is down.
-	gone := view.lacks(q.Queue) || listed == nil && (view.VHost == "" || why < usesHoldfast)
+	// RabbitMQ also calls a queue missing while its node is down. So a queue of Holdfast's consumers counts as gone
+	// there only if the management API confirms it. For any other, it is enough that no list shows it.
+	needsConfirmation := view.VHost != "" && why >= usesHoldfast
+	gone := listed == nil
+	if needsConfirmation {
+		gone = view.lacks(q.Queue)
+	}
 	if q.Trouble == incident.Missing && why != isNamed && gone {
 		q.Trouble = incident.Deleted
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.answers[q.Queue] = answer{time.Now(), q.Trouble != incident.Deleted && q.Trouble != incident.Missing, w.answers[q.Queue].held}
+	exists := q.Trouble != incident.Deleted && q.Trouble != incident.Missing
+	w.answers[q.Queue] = answer{at: time.Now(), exists: exists, held: w.answers[q.Queue].held}
 }
 
 // countSource asks the driver for the queue's running totals if it has those, and for its depth unless the totals
@@ -191,58 +172,6 @@ func (w *queueWatch) countSource(ctx context.Context, q *incident.Queue) {
 	q.Ready = counted.Ready
 	q.Consumers = counted.Consumers
 	q.Trouble = counted.Trouble
-}
-
-// askHold counts the held messages of q. While the hold queue is skipped, it repeats the last count. allNames are the
-// queues that RabbitMQ lists.
-func (w *queueWatch) askHold(ctx context.Context, q *incident.Queue, view *brokerView, allNames []string) {
-	hold := w.Driver.HoldPlace(q.Queue)
-	w.mu.Lock()
-	held := w.answers[q.Queue].held
-	w.mu.Unlock()
-	if held == nil || !w.isSkipped(hold) {
-		how := contents.HoldCount{QueueNames: allNames}
-		if listed := view.listed[hold]; listed != nil {
-			how.Listed = queues.FailureQueue{Messages: int(listed.Messages), Unacked: int(listed.Unacked), Counted: true}
-			how.ListedAt = view.Facts.RabbitMQ.AskedAt
-		}
-		held = new(w.counter.Held(ctx, q.Queue, how))
-		w.scheduleNextQuestion(hold, incident.TroubleOf(held.Err), w.holdInterval)
-		w.keepHeld(q.Queue, held)
-	}
-	q.Held = held.Messages
-	q.HeldIsGuess = held.IsGuess
-	q.HeldFailed = &held.Failed
-	if errors.Is(held.Err, broker.ErrMissing) && view.lacks(hold) {
-		q.Held = 0
-	}
-}
-
-func (w *queueWatch) keepHeld(queue string, held *contents.Held) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	last := w.answers[queue]
-	last.held = held
-	w.answers[queue] = last
-}
-
-// lastFailedInHold returns the last known number of failed messages in a queue's hold. It stays in use unless the
-// queue's turn comes in this poll.
-func (w *queueWatch) lastFailedInHold(queue string, why watchReason) *queues.FailedCount {
-	switch held := w.answers[queue].held; {
-	case why < usesHoldfast:
-		return &queues.FailedCount{}
-	case held == nil:
-		return new(queues.CountFailed(queues.Uncounted))
-	default:
-		return &held.Failed
-	}
-}
-
-// expires reports whether RabbitMQ deletes q once it has been unused for some time.
-func expires(q *management.Queue) bool {
-	_, has := q.InForce().Number(topology.ArgExpires)
-	return has
 }
 
 var uncountedQueue = incident.Queue{Ready: incident.Unknown, Consumers: incident.Unknown, Held: incident.Unknown}
@@ -276,7 +205,7 @@ func (w *queueWatch) scheduleNextQuestion(queue string, trouble incident.Trouble
 	switch {
 	case trouble == incident.Unreachable:
 		return
-	case trouble == incident.Missing && w.Look().VHost != "":
+	case trouble == incident.Missing && w.Look().VHost != "": // on RabbitMQ
 		delay = max(delay, missingQueueInterval)
 	case trouble == incident.Uncounted:
 		delay = w.holdInterval

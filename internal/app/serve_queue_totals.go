@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuerole"
 	"github.com/holdfast-mq/holdfast/topology"
 )
@@ -123,4 +124,40 @@ func queuesOf(facts *doctor.Facts, vhost string) map[string]*management.Queue {
 		}
 	}
 	return listed
+}
+
+// describe fills in the numbers of q that RabbitMQ's management API has given, if they can be trusted.
+func (v *brokerView) describe(q *incident.Queue) {
+	listed := v.listed[q.Queue]
+	if listed == nil {
+		return
+	}
+	if listed.State != "running" && listed.State != "idle" {
+		return
+	}
+	q.Totals = v.totals[q.Queue]
+	if q.Totals != nil {
+		q.TotalsAge = time.Since(v.Facts.RabbitMQ.AskedAt)
+	}
+	countsConsumers := !listed.Brief || v.Facts.RabbitMQ.ListsClients() // Brief means without statistics
+	isRecentAndComplete := q.Totals != nil && countsConsumers
+	// The driver is not asked about a queue that expires (see askSource), so there these numbers must do.
+	isUsable := isRecentAndComplete || expires(listed)
+	if v.Err == nil && isUsable {
+		q.Ready = listed.Ready
+		if countsConsumers {
+			q.Consumers = listed.Consumers
+		}
+	}
+}
+
+// lacks reports whether RabbitMQ's management API has answered, and does not list queue.
+func (v *brokerView) lacks(queue string) bool {
+	return v.Err == nil && len(v.listed) > 0 && v.listed[queue] == nil
+}
+
+// expires reports whether RabbitMQ deletes q once it has been unused for some time.
+func expires(q *management.Queue) bool {
+	_, has := q.InForce().Number(topology.ArgExpires)
+	return has
 }

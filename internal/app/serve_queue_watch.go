@@ -1,14 +1,11 @@
 package app
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,7 +17,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/operations/findings"
 	"github.com/holdfast-mq/holdfast/internal/queues"
-	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
 const (
@@ -73,12 +69,6 @@ type queueWatch struct {
 	answers   map[string]answer    // by queue
 }
 
-// watchCoverage says what the last poll has covered.
-type watchCoverage struct {
-	examined []string // the watched queues that are known to exist, which the doctor should examine
-	gaps     []string // sentences for people about what is not watched
-}
-
 // newQueueWatch returns a watch that knows no failure queues, and discovers no queues. The caller replaces those
 // defaults.
 func newQueueWatch(b console.Broker) *queueWatch {
@@ -108,8 +98,6 @@ func (c *ServeConfig) newQueueWatch(b *ServedBroker, shown console.Broker) *queu
 	return w
 }
 
-func (w *queueWatch) current() *watchCoverage { return cmp.Or(w.latest.Load(), &watchCoverage{}) }
-
 // watchQueues gives each broker a watch, and has the server poll them, whether or not anybody has the console open.
 func (s *Site) watchQueues() {
 	var watches []*queueWatch
@@ -133,22 +121,44 @@ func (s *Site) watchQueues() {
 		}
 		survey := surveyQueues(ctx, s.Service.store, watches, failed)
 		for _, w := range watches {
-			answered := slices.ContainsFunc(survey.Queues, func(q incident.Queue) bool {
-				return q.Broker == w.Name && q.Ready != incident.Unknown && !q.KeepsDeadLetters
-			})
-			refused := slices.ContainsFunc(survey.Queues, func(q incident.Queue) bool { return q.Broker == w.Name && q.Trouble == incident.Refused })
-			survey.Unreachable[w.Name] = !answered && (w.connectionLost || w.cannotListQueues() || w.onlyWatches && refused)
+			survey.Unreachable[w.Name] = w.isUnreachable(survey.Queues)
 			w.unreachable.Store(survey.Unreachable[w.Name])
 		}
 		return survey
 	})
 }
 
+// isUnreachable reports whether serve has lost sight of the broker: none of its work queues in polled has a number, and
+// something shows that the broker or the login fails.
+func (w *queueWatch) isUnreachable(polled []incident.Queue) bool {
+	answered := slices.ContainsFunc(polled, func(q incident.Queue) bool {
+		return q.Broker == w.Name && q.Ready != incident.Unknown && !q.KeepsDeadLetters
+	})
+	if answered {
+		return false
+	}
+	if w.connectionLost || w.cannotListQueues() {
+		return true
+	}
+	refused := slices.ContainsFunc(polled, func(q incident.Queue) bool { return q.Broker == w.Name && q.Trouble == incident.Refused })
+	return w.onlyWatches && refused
+}
+
 // cannotListQueues reports whether a serve that only watches has failed to list the broker's queues. Such a serve
 // drains no queue, so no failing drain would tell it that the broker is lost.
 func (w *queueWatch) cannotListQueues() bool {
 	look := w.Look()
-	return w.onlyWatches && (w.names.err != nil || look.VHost != "" && (look.Err != nil || look.Facts != nil && look.Facts.RabbitMQ == nil))
+	polledWithoutAPI := look.Facts != nil && look.Facts.RabbitMQ == nil
+	managementAPIFails := look.VHost != "" && (look.Err != nil || polledWithoutAPI)
+	listFails := w.names.err != nil || managementAPIFails
+	return w.onlyWatches && listFails
+}
+
+// hasLost reports whether one of the server's tasks, such as a drain, cannot connect or log in to the broker.
+func hasLost(server *failures.Server, brokerName string) bool {
+	return slices.ContainsFunc(server.TaskErrors(), func(t failures.TaskError) bool {
+		return t.Broker == brokerName && (errors.Is(t.Err, broker.ErrUnreachable) || errors.Is(t.Err, broker.ErrCredentials))
+	})
 }
 
 // surveyQueues polls all watches concurrently, and returns their queues together with the doctor's findings. failed are
@@ -187,7 +197,9 @@ func surveyQueues(ctx context.Context, store *failures.Store, watches []*queueWa
 func (w *queueWatch) findingsOf(look console.Look, watched []incident.Queue) []incident.DoctorFinding {
 	return slices.DeleteFunc(findings.Of(look.Report, look.VHost), func(f incident.DoctorFinding) bool {
 		isEvidence := f.OfState && slices.ContainsFunc(watched, func(q incident.Queue) bool { return q.Queue == f.Queue })
-		return !f.Acute && !isEvidence || f.Queue != "" && matchesAny(w.settings.ignored, f.Queue)
+		matters := f.Acute || isEvidence
+		isIgnored := f.Queue != "" && matchesAny(w.settings.ignored, f.Queue)
+		return !matters || isIgnored
 	})
 }
 
@@ -198,7 +210,8 @@ func (w *queueWatch) noteNew(all []incident.Queue, look console.Look) {
 		all[i].IsNew = w.seen != nil && !w.seen[q.Queue]
 	}
 	found := w.deadLetters()
-	isPartial := w.whyUnlisted(&brokerView{Look: look}) != nil || found.err != nil && len(found.left) == 0
+	lacksFailureQueues := found.err != nil && len(found.left) == 0
+	isPartial := w.whyUnlisted(&brokerView{Look: look}) != nil || lacksFailureQueues
 	if w.seen == nil && isPartial {
 		return // the queues that this list lacks would later seem new
 	}
@@ -213,61 +226,6 @@ func (w *queueWatch) noteNew(all []incident.Queue, look console.Look) {
 	}
 }
 
-// storedOn picks the queues of one broker out of what the database knows.
-func storedOn(brokerName string, directory queuestate.Directory, failed []incident.Source) (stored storedQueues) {
-	for _, source := range failed {
-		if source.Broker == brokerName {
-			stored.failed = append(stored.failed, source.Queue)
-		}
-	}
-	for source, entry := range directory.Queues {
-		if source.Broker != brokerName {
-			continue
-		}
-		if entry.KeepsDeadLetters {
-			stored.keepDeadLetters = append(stored.keepDeadLetters, source.Queue)
-			continue
-		}
-		stored.tracked = append(stored.tracked, source.Queue)
-		if entry.Expected {
-			stored.expected = append(stored.expected, source.Queue)
-		}
-		if entry.Unwell {
-			stored.unwell = append(stored.unwell, source.Queue)
-		}
-		if entry.HasReported {
-			stored.reported = append(stored.reported, source.Queue)
-		}
-		if entry.Replicas > 0 || entry.Paused() {
-			stored.controlled = append(stored.controlled, source.Queue)
-		}
-	}
-	return stored
-}
-
-// noteCoverage records which queues the doctor should examine, and what serve cannot watch. It logs a warning when
-// there are more such gaps than before. ranked has all queues that were chosen, also those beyond maxWatchedQueues.
-func (w *queueWatch) noteCoverage(ranked []string, view *brokerView) {
-	coverage := &watchCoverage{examined: slices.DeleteFunc(slices.Clone(ranked), func(name string) bool { return !w.answers[name].exists })}
-	if n := len(ranked) - maxWatchedQueues; n > 0 {
-		coverage.gaps = append(coverage.gaps, fmt.Sprintf("Serve watches at most %d queues of %s. It leaves out %d, such as %.100q: list some under ignore", maxWatchedQueues, w.Name, n, ranked[maxWatchedQueues]))
-	}
-	if n := len(coverage.examined); n > maxAskedQueues && view.VHost == "" {
-		coverage.examined = coverage.examined[:maxAskedQueues]
-		coverage.gaps = append(coverage.gaps, fmt.Sprintf("The doctor examines only %d of the %d watched queues of %s", maxAskedQueues, n, w.Name))
-	}
-	if err := w.whyUnlisted(view); w.matches != nil && err != nil && !errors.Is(err, errNotScanned) && (w.onlyWatches || !errors.Is(err, errNoQueueList)) {
-		coverage.gaps = append(coverage.gaps, fmt.Sprintf("Some queues of %s may not be watched: %v", w.Name, err))
-	}
-	if uncounted := slices.Sorted(maps.Keys(w.deadLetters().uncountedSince)); len(uncounted) > 0 {
-		coverage.gaps = append(coverage.gaps, fmt.Sprintf("Serve cannot count the dead letters in %.100q on %s, so new ones raise no alarm", uncounted[0], w.Name))
-	}
-	if len(coverage.gaps) > len(w.current().gaps) {
-		w.logger.Warn("holdfast: " + strings.Join(coverage.gaps, ". "))
-	}
-	w.latest.Store(coverage)
-}
-
 // addLimits looks up the limits, such as a TTL, of the queues that can be paused or may raise an alarm. They are
 // stored, so that a command with only the database can tell whether a pause would lose messages, and an alarm can say
 // what the broker will delete.
@@ -276,12 +234,17 @@ func (w *queueWatch) addLimits(ctx context.Context, all []incident.Queue, stored
 	defer cancel()
 	listed := listedQueues(look)
 	maps.DeleteFunc(w.limitsAt, func(name string, at time.Time) bool {
-		age := time.Since(at)
-		return age > unwellLimitsLifetime || age > max(limitsLifetime, w.holdInterval) && slices.Contains(stored.controlled, name)
+		lifetime := unwellLimitsLifetime
+		if slices.Contains(stored.controlled, name) {
+			lifetime = min(lifetime, max(limitsLifetime, w.holdInterval)) // less often where requests cost money
+		}
+		return time.Since(at) > lifetime
 	})
 	for i, q := range all {
-		keptAlive := listed[q.Queue] != nil && expires(listed[q.Queue]) // by the question
-		wanted := slices.Contains(stored.controlled, q.Queue) || q.Ready != incident.Unknown && !keptAlive && slices.Contains(stored.unwell, q.Queue)
+		// A lookup counts as a use, and would keep a queue with x-expires from expiring.
+		wouldBeKeptAlive := listed[q.Queue] != nil && expires(listed[q.Queue])
+		wantedForAlarm := slices.Contains(stored.unwell, q.Queue) && q.Ready != incident.Unknown && !wouldBeKeptAlive
+		wanted := slices.Contains(stored.controlled, q.Queue) || wantedForAlarm
 		if _, current := w.limitsAt[q.Queue]; current || q.Trouble == incident.Unreachable || !wanted {
 			continue
 		}
@@ -292,11 +255,4 @@ func (w *queueWatch) addLimits(ctx context.Context, all []incident.Queue, stored
 		all[i].Limits = limits
 		w.limitsAt[q.Queue] = time.Now()
 	}
-}
-
-// hasLost reports whether one of the server's tasks, such as a drain, cannot connect or log in to the broker.
-func hasLost(server *failures.Server, brokerName string) bool {
-	return slices.ContainsFunc(server.TaskErrors(), func(t failures.TaskError) bool {
-		return t.Broker == brokerName && (errors.Is(t.Err, broker.ErrUnreachable) || errors.Is(t.Err, broker.ErrCredentials))
-	})
 }

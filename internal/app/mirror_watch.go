@@ -1,0 +1,77 @@
+package app
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/console"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+)
+
+// `holdfast console` works on a mirror, a temporary copy of a broker's failed messages, and runs no serve. To show the
+// queues' states all the same, it polls them with serve's [queueWatch], and feeds that from the mirror.
+
+// WatchForMirror polls the queues until ctx ends, so that `holdfast console` shows the same states as serve would. It
+// polls more often at first. Call [StoreService.Mirror] before.
+func (svc *StoreService) WatchForMirror(ctx context.Context, monitor *BrokerMonitor) error {
+	b := svc.Config.Watched()
+	b.watch.Look = func() console.Look { return monitor.consoleLook(b) }
+	for pause := time.Second; wait.Sleep(ctx, pause); pause = min(2*pause, queueWatchInterval) {
+		survey := surveyQueues(ctx, svc.store, []*queueWatch{b.watch}, nil)
+		_ = svc.store.SourceQueues().Record(ctx, survey) // if this keeps failing, the states become unknown
+	}
+	return nil
+}
+
+// newWatch returns the watch that gives the queues their states, as serve's does.
+func (s *mirrorSources) newWatch(b console.Broker) *queueWatch {
+	w := newQueueWatch(b)
+	w.settings = s.served.watchSettings
+	w.onlyWatches = true
+	w.failureSources = func() failureSources { return s.latest.Load().failureSources }
+	w.drainedSources = func() []string { return slices.Concat(w.failureSources().parking, w.failureSources().deadLettering) }
+	w.matches = s.served.watchesByPattern
+	if len(s.names) > 0 {
+		w.matches = s.isNamed
+	}
+	if s.served.catalog(s.broker, DefaultTimeout).CostlyList {
+		w.holdInterval = minCostlyScanInterval
+	}
+	return w
+}
+
+// counted gives the watch the mirror's counts of the failure queues, in the form of a scan by serve. It has no counts
+// while the mirror is reading.
+func (s *mirrorSources) counted(status failures.MirrorStatus) *foundQueues {
+	if status.Reading {
+		return &foundQueues{err: errNotScanned}
+	}
+	found := &foundQueues{left: s.latest.Load().kept, counts: map[string]int64{}}
+	for _, q := range status.Queues {
+		found.counts[q.Queue] = int64(q.Messages + q.Newer)
+		if q.Live > 0 { // some messages may be live work, whose growth must not be taken for new dead letters
+			found.counts[q.Queue] = int64(q.Read)
+		}
+	}
+	for _, queue := range s.latest.Load().stored {
+		delete(found.counts, queue)
+		found.err = errStoreTakes
+	}
+	return found
+}
+
+// withHolds returns the work queues whose hold queues an open page of the console counts. Where each request is paid
+// for, those are only the queues with parked messages. For the others, pages show the count of the watch's last poll.
+func (s *mirrorSources) withHolds(status failures.MirrorStatus) []string {
+	found := s.latest.Load()
+	coverage := s.served.watch.latest.Load()
+	return slices.DeleteFunc(slices.Clone(found.parking), func(source string) bool {
+		parked, _ := s.broker.ParkedPlace(source)
+		hasParked := func(q failures.MirrorQueue) bool { return q.Queue == parked && q.Read > 0 }
+		isGone := coverage != nil && !slices.Contains(coverage.examined, source)
+		isNotWorthItsCost := found.costly && !slices.ContainsFunc(status.Queues, hasParked)
+		return isGone || s.served.leavesOut(source) || isNotWorthItsCost
+	})
+}

@@ -1,0 +1,61 @@
+package app
+
+import (
+	"context"
+	"errors"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/operations/contents"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+// While a service seems to be at fault, as after a bad deploy, Holdfast's consumers keep its failing messages in a hold
+// queue, and try them again later. The work queue then looks empty, so each poll of a [queueWatch] counts the hold
+// queue too.
+
+// askHold counts the held messages of q. While the hold queue is skipped, it repeats the last count. allNames are the
+// queues that RabbitMQ lists.
+func (w *queueWatch) askHold(ctx context.Context, q *incident.Queue, view *brokerView, allNames []string) {
+	hold := w.Driver.HoldPlace(q.Queue)
+	w.mu.Lock()
+	held := w.answers[q.Queue].held
+	w.mu.Unlock()
+	if held == nil || !w.isSkipped(hold) {
+		how := contents.HoldCount{QueueNames: allNames}
+		if listed := view.listed[hold]; listed != nil {
+			how.Listed = queues.FailureQueue{Messages: int(listed.Messages), Unacked: int(listed.Unacked), Counted: true}
+			how.ListedAt = view.Facts.RabbitMQ.AskedAt
+		}
+		held = new(w.counter.Held(ctx, q.Queue, how))
+		w.scheduleNextQuestion(hold, incident.TroubleOf(held.Err), w.holdInterval)
+		w.keepHeld(q.Queue, held)
+	}
+	q.Held = held.Messages
+	q.HeldIsGuess = held.IsGuess
+	q.HeldFailed = &held.Failed
+	if errors.Is(held.Err, broker.ErrMissing) && view.lacks(hold) {
+		q.Held = 0
+	}
+}
+
+func (w *queueWatch) keepHeld(queue string, held *contents.Held) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	last := w.answers[queue]
+	last.held = held
+	w.answers[queue] = last
+}
+
+// lastFailedInHold returns the last known number of failed messages in a queue's hold. It stays in use unless the
+// queue's turn comes in this poll.
+func (w *queueWatch) lastFailedInHold(queue string, why watchReason) *queues.FailedCount {
+	switch held := w.answers[queue].held; {
+	case why < usesHoldfast:
+		return &queues.FailedCount{}
+	case held == nil:
+		return new(queues.CountFailed(queues.Uncounted))
+	default:
+		return &held.Failed
+	}
+}

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
-// Act names the actor and the reason for the audit log. By is required. The store trusts it: the caller has to know
-// who the person is.
+// Act names the actor and the reason for the audit log. By is required. The store does not verify it, so the caller
+// must have authenticated the person.
 type Act struct {
 	By  string
 	Why string
@@ -48,7 +48,8 @@ func (a Act) transact(ctx context.Context, db database, operation string, fn fun
 	return db.write(ctx, operation, fn)
 }
 
-// eventKey names the setting with the queues that an event concerns. The log's table has no column for a broker.
+// eventKey names the setting that lists the queues which an event concerns, with their brokers. The log's table has no
+// column for a broker.
 func eventKey(number int64) string { return fmt.Sprint(failuredb.PrefixEvent, number) }
 
 // loadedEvent is an event with the queues that it concerns, if the store knows them.
@@ -57,7 +58,7 @@ type loadedEvent struct {
 	sources []Source
 }
 
-// auditFor logs an event that only those see who have one of these queues.
+// auditFor logs an event with the queues that it concerns. A scoped store shows the event only if it has one of them.
 func (a Act) auditFor(t *tx, sources []Source, e Event) {
 	a.audit(t, e)
 	if len(sources) > 0 {
@@ -71,8 +72,8 @@ func (a Act) audit(t *tx, e Event) {
 		t.NextID(failuredb.CounterAudit), microsOf(t.Now), a.By, e.Action, e.Plan, e.Group, sanitize(e.Queue, maxLine), e.Message, e.Count, sanitize(a.Why, maxNote), sanitize(e.Detail, maxNote))
 }
 
-// Record adds an event about something that the store does not do itself. Call it before you act. It sets the number, the time, the
-// actor and the reason.
+// Record logs an action that the caller takes outside the store. Call it before you act. It sets the event's number,
+// time, actor and reason.
 func (s *Store) Record(ctx context.Context, e Event, by Act) error {
 	return by.transact(ctx, s.db, "writing the audit log", func(t *tx) error {
 		var sources []Source
@@ -88,11 +89,12 @@ func (s *Store) Record(ctx context.Context, e Event, by Act) error {
 type AuditFilter struct {
 	Actor string
 	Plan  int64
-	Group string // also selects the plans that had messages of it
+	Group string // also selects the events of the plans that had messages of this group
 	Since time.Time
 }
 
-// A scoped store reads at most maxEventBatches of scopedEventBatch events for one page.
+// A scoped store filters events after it has read them. For one page it reads at most maxEventBatches batches, each of
+// at least scopedEventBatch events.
 const (
 	scopedEventBatch = 200
 	maxEventBatches  = 20
@@ -101,7 +103,8 @@ const (
 // Audit returns events, newest first.
 func (s *Store) Audit(ctx context.Context, f AuditFilter, p Paging) (page Page[Event], err error) {
 	db := s.db
-	if f.Plan == 0 && f.Group == "" { // a temporary copy knows its own
+	// A mirror forwards events to its server's log, but without their plans and groups. Only its own log has those.
+	if f.Plan == 0 && f.Group == "" {
 		db = db.lasting()
 	}
 	err = db.read(ctx, "reading the audit log", func(t *tx) error {
@@ -130,7 +133,7 @@ func (s *Store) Audit(ctx context.Context, f AuditFilter, p Paging) (page Page[E
 			found = append(found, eventsInScope(t, some)...)
 		}
 		page = pageFrom(found, p, func(e Event) int64 { return e.Number })
-		if more && page.Next == 0 { // the page is short, and still has a next one
+		if more && page.Next == 0 { // the batches ran out before the page was full
 			page.Next = below
 		}
 		return nil
@@ -138,7 +141,7 @@ func (s *Store) Audit(ctx context.Context, f AuditFilter, p Paging) (page Page[E
 	return page, err
 }
 
-// eventsInScope also fills in the brokers.
+// eventsInScope returns the events that the transaction's scope may see, and fills in their Broker.
 func eventsInScope(t *tx, events []Event) []Event {
 	var keys []string
 	for _, e := range events {
@@ -148,14 +151,14 @@ func eventsInScope(t *tx, events []Event) []Event {
 	}
 	stored := loadSettings[[]Source](t, keys...)
 	var own []Event
-	inScope := map[Event]bool{} // most events are about a few plans and groups
+	inScope := map[Event]bool{} // caches the answers by subject, since most events are about a few plans and groups
 	for _, e := range events {
 		sources := stored[eventKey(e.Number)]
 		if e.Queue != "" && len(sources) == 1 {
 			e.Broker = sources[0].Broker
 		}
 		subject := Event{Plan: e.Plan, Group: e.Group, Queue: e.Queue}
-		if len(sources) > 0 {
+		if len(sources) > 0 { // the answer then holds for this event alone
 			subject.Number = e.Number
 		}
 		if _, asked := inScope[subject]; !asked {
@@ -168,11 +171,12 @@ func eventsInScope(t *tx, events []Event) []Event {
 	return own
 }
 
+// queryEvents reads events, and masks the values in their texts that the caller may not see.
 func queryEvents(t *tx, where string, args ...any) (all []Event) {
 	var e Event
 	t.Each(`SELECT seq, at, actor, action, plan_id, group_id, queue, message, n, why, detail FROM {audit} WHERE `+where, args,
 		sqlArgs{&e.Number, (*micros)(&e.At), &e.Actor, &e.Action, &e.Plan, &e.Group, &e.Queue, &e.Message, &e.Count, &e.Why, &e.Detail}, func() {
-			if t.bodies != nil && e.Action == "export started" {
+			if t.bodies != nil && e.Action == "export started" { // Detail is a filter, which may compare values of bodies
 				e.Detail = filter.MaskValues(e.Detail)
 			}
 			all = append(all, e)

@@ -13,8 +13,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// WarnsOfOverflow reports whether [Plan.Warnings] knows all of the plan's queues, and names one that drops its oldest
-// messages when it is full. [Plan.Risks] says more.
+// This file keeps released names working. Most of it concerns a queue's limits, which are typed in [QueueRules].
+// Earlier releases store them as English sentences, and [Broker].Limits supplies such sentences. So both forms are
+// converted here.
+
+// WarnsOfOverflow reports whether a server has polled all queues of a replay, and one of them drops its oldest messages
+// when it is full. [Plan.Warnings] then names that queue. [Plan.Risks] says more.
 func (p *Plan) WarnsOfOverflow(s *Status) (warns bool) {
 	for _, t := range p.Targets {
 		if !p.Sighted(t, s) || t.Seen.Trouble != "" {
@@ -55,7 +59,7 @@ const (
 
 var dropsOldestSentence = regexp.MustCompile(`drops its oldest messages at (?:a length of (\d+)|(\d+) bytes)`)
 
-// rules also understands a sighting that has only sentences.
+// rules returns the queue's rules. If the sighting has its limits only as sentences, it parses those.
 func (s *Sighting) rules() QueueRules {
 	if s.Typed {
 		return s.Rules
@@ -67,9 +71,11 @@ func (s *Sighting) rules() QueueRules {
 	return rules
 }
 
-// stopsOnce reports whether a second start accepts an overflow, as [Broker].Limits promises.
+// stopsOnce reports whether a replay that may overflow this queue stops only once, so that a second start accepts the
+// risk. [Broker].Limits promises that for limits which come as sentences.
 func (s *Sighting) stopsOnce() bool { return !s.Typed }
 
+// readSentence adds the limit that a sentence describes to rules.
 func readSentence(rules *QueueRules, sentence string) {
 	number := func(text string) *int64 {
 		if n, err := strconv.ParseInt(text, 10, 64); err == nil {
@@ -89,17 +95,18 @@ func readSentence(rules *QueueRules, sentence string) {
 	}
 }
 
+// readAge parses the TTL in an ageSentence, such as "14 days" or "1h0m0s". It reports false for any other sentence.
 func readAge(sentence string) (time.Duration, bool) {
-	age, is := strings.CutPrefix(sentence, ageSentence)
+	age, isAgeSentence := strings.CutPrefix(sentence, ageSentence)
 	var days time.Duration
 	if _, err := fmt.Sscanf(age, "%d day", &days); err == nil {
-		return days * day, is
+		return days * day, isAgeSentence
 	}
 	ttl, err := time.ParseDuration(age)
-	return ttl, is && err == nil
+	return ttl, isAgeSentence && err == nil
 }
 
-// addSentences fills Limits.
+// addSentences fills Limits with the sentences of [Broker].Limits, if that is in use, and with one for each rule.
 func (s *Sighting) addSentences(ctx context.Context, b *Broker, queue string) {
 	s.Typed = b.Limits == nil || b.Rules != nil
 	if !s.Typed {
@@ -107,17 +114,17 @@ func (s *Sighting) addSentences(ctx context.Context, b *Broker, queue string) {
 	}
 	r := &s.Rules
 	s.Limits = append(s.Limits, r.Others...)
-	full := "drops its oldest messages"
+	whenFull := "drops its oldest messages"
 	if r.RefusesWhenFull {
-		full = "refuses new messages"
+		whenFull = "refuses new messages"
 	}
 	if r.MaxLength != nil {
-		s.Limits = append(s.Limits, fmt.Sprintf("the queue %s at a length of %d", full, *r.MaxLength))
+		s.Limits = append(s.Limits, fmt.Sprintf("the queue %s at a length of %d", whenFull, *r.MaxLength))
 	}
 	if r.MaxBytes != nil {
-		s.Limits = append(s.Limits, fmt.Sprintf("the queue %s at %d bytes", full, *r.MaxBytes))
+		s.Limits = append(s.Limits, fmt.Sprintf("the queue %s at %d bytes", whenFull, *r.MaxBytes))
 	}
-	if r.TTL != nil && (s.Typed || s.rules().TTL == nil) {
+	if r.TTL != nil && (s.Typed || s.rules().TTL == nil) { // unless Broker.Limits has stated a TTL already
 		s.Limits = append(s.Limits, ageSentence+r.TTL.String())
 	}
 	if r.DeliveryLimit != nil {

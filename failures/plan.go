@@ -10,6 +10,18 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// A plan is a bulk operation on stored messages, such as a replay. Its life, in the order in which to read:
+//
+//	plan_request.go     what a person asks for
+//	plan_builder.go     selects the messages, stores an item for each, and makes the preview
+//	plan_control.go     people start, approve, pause and cancel it
+//	plan_scheduler.go   a server takes a lease on it
+//	plan_executor.go    reserves and sends batches, with plan_lease.go and plan_publisher.go
+//	trial.go            a replay sends a few messages first, and stops if they fail again
+//	outcome.go          records what became of each copy
+//
+// This file has the plan as callers see it, and plan_record.go has the stored form.
+
 // Stage is how far a plan has come. The set is closed.
 type Stage string
 
@@ -32,15 +44,15 @@ func (s Stage) Active() bool { return s == Trying || s == Running }
 // Final reports whether a plan in this stage will never do anything again.
 func (s Stage) Final() bool { return s == Finished || s == Cancelled }
 
-// Plan does one thing with a set of messages. The set is fixed, unless the plan has a [Retry].
+// Plan is a bulk operation on stored messages, such as a replay or a discard. Its set of messages is fixed, unless it
+// has a [Retry].
 type Plan struct {
 	ID int64 `json:"id"`
 	Request
 
-	// Note says why the plan has stopped or was cancelled, or what it waits for.
 	Stage     Stage     `json:"stage"`
-	Note      string    `json:"note,omitempty"`
-	ChangedAt time.Time `json:"changed_at"` // of the stage
+	Note      string    `json:"note,omitempty"` // why the plan has stopped or was cancelled, or what it waits for
+	ChangedAt time.Time `json:"changed_at"`     // of the stage
 
 	Author   string    `json:"author"`
 	Why      string    `json:"why"`
@@ -48,11 +60,13 @@ type Plan struct {
 	Starter  string    `json:"started_by,omitempty"`
 	Approver string    `json:"approved_by,omitempty"`
 
-	// AwaitsRelease is true while it waits as [Plans.StartAfterRelease] says. Release is the one that has started it.
+	// AwaitsRelease is true while the plan waits for a new release of the consumers: see [Plans.StartAfterRelease].
+	// Release is the release that has started it.
 	AwaitsRelease bool   `json:"awaits_release,omitempty"`
 	Release       string `json:"release,omitempty"`
 
-	// Retry is set if it repeats its trial by itself. GaveUp counts the messages that it has left to a person meanwhile.
+	// Retry is set if the plan repeats its trial by itself: see [Plans.KeepTrying]. GaveUp counts the messages that
+	// such a plan no longer tries, and leaves to a person.
 	Retry  *Retry `json:"retry,omitempty"`
 	GaveUp int64  `json:"gave_up,omitempty"`
 
@@ -61,44 +75,50 @@ type Plan struct {
 
 	Held HeldPart `json:"held,omitzero"`
 
-	// Server carries the plan out, and has last shown that at SeenAt.
+	// Server names the server that carries the plan out. It has last renewed its lease at SeenAt.
 	Server string    `json:"server,omitempty"`
 	SeenAt time.Time `json:"seen_at,omitzero"`
 
-	// SideEffects says what it costs to browse the queues of the plan. Only the plans of a [Mirror] do that.
+	// SideEffects says what it costs to browse the plan's queues, such as a counted delivery. Only the plans of a
+	// [Mirror] have them, because they look for their messages on the broker.
 	SideEffects []string `json:"side_effects,omitempty"`
 
-	// KeepClosed replaces that of the [Policy] for its messages. It is only set in a store with teams.
+	// KeepClosed is the retention for the plan's messages, in place of [Policy].KeepClosed. It is only set in a store
+	// with teams.
 	KeepClosed time.Duration `json:"keep_closed_ns,omitempty"`
 
-	blocked bool // it waits for another plan
+	blocked bool // it waits for another plan, which sends to the same queue
 }
 
 // Preview describes what a plan will do.
 type Preview struct {
-	// Total is the number of its messages. Hash stands for them and for the request.
+	// Total is the number of the plan's messages. Hash covers them and the request, so that an approval is for exactly
+	// this plan.
 	Total int64  `json:"total"`
 	Hash  string `json:"hash"`
 
 	Targets []Target         `json:"targets,omitempty"`
-	Groups  map[string]int64 `json:"groups,omitempty"`
+	Groups  map[string]int64 `json:"groups,omitempty"` // messages by group id; after 20 groups, the rest are "others"
 
-	// Sources are the queues in which its messages have failed, and those that it has left out.
+	// Sources are the queues in which the matching messages have failed, including the messages that the plan leaves
+	// out.
 	Sources map[string]bool `json:"sources,omitempty"`
 
-	// Twins is how many of Total are duplicates of another one, or may be. That includes those that an earlier plan
-	// has left in doubt or without an outcome.
+	// Twins is how many of Total may reach their consumer twice. They seem to be duplicates of another message, or an
+	// earlier plan may have delivered them already.
 	Twins int64 `json:"twins,omitempty"`
 
-	// FromOriginals is how many of Total are edited copies that have failed. The plan starts from their originals.
-	// KeptEdits may be sent with an earlier edit, because the store cannot find their originals.
+	// FromOriginals is how many of Total are edited copies that have failed. The plan sends their unedited originals
+	// instead. KeptEdits is how many may still have an earlier edit, because the store cannot find their originals.
 	FromOriginals int64 `json:"from_originals,omitempty"`
 	KeptEdits     int64 `json:"kept_edits,omitempty"`
 
-	// MixedOrigins has some of the queues in which its messages have failed, if they differ and all go to one queue.
+	// MixedOrigins is set if the plan redirects messages that have failed in different queues to one queue. It names
+	// some of the queues in which they have failed.
 	MixedOrigins []string `json:"mixed_origins,omitempty"`
 
-	// PatienceChosen is true if a person has set Patience. The trial then does not outlast a service's own retries.
+	// PatienceChosen is true if a person has set [Request].Patience. The trial is then not lengthened to cover a
+	// service's own retries.
 	PatienceChosen bool `json:"patience_chosen,omitempty"`
 
 	// Wrappers is how many of Total are only sent because of [Request].AcceptWrappers.
@@ -107,9 +127,9 @@ type Preview struct {
 	// LargeHeaders is true if one of its messages has [triage.LargeHeaders].
 	LargeHeaders bool `json:"large_headers,omitempty"`
 
-	// These messages match the filter, but are not part of Total. Refused counts by reason, and
-	// Taken by the open plan that has them. Beyond did not fit within the limit. Newer have
-	// arrived since; only [Plans.Get] counts them.
+	// These count the messages that match the filter, but are not part of Total. Refused counts by reason, and Taken by
+	// the id of the open plan that has them. Beyond did not fit within the limit. Newer have arrived since the plan was
+	// made; only [Plans.Get] counts them.
 	Refused map[string]int64 `json:"refused,omitempty"`
 	Taken   map[int64]int64  `json:"taken,omitempty"`
 	Beyond  int64            `json:"beyond,omitempty"`
@@ -131,10 +151,12 @@ type Target struct {
 	// FailedIn is the release in which the newest of these messages has failed.
 	FailedIn string `json:"failed_in,omitempty"`
 
-	// Ours is true if a consumer of Holdfast has parked one of them from this queue.
+	// Ours is true if a consumer of Holdfast has parked or held one of the messages from this queue. Such a consumer
+	// reports what becomes of each copy.
 	Ours bool `json:"ours,omitempty"`
 
-	// Republisher is the [triage.Republisher] of one whose copy [triage.NeedsRetryPermission].
+	// Republisher names the consumer's library if it needs a further permission to retry a copy: see
+	// [triage.Republisher] and [triage.NeedsRetryPermission].
 	Republisher string `json:"republisher,omitempty"`
 
 	// Seen is the last polled status of the queue. Only [Plans.Get] sets it.
@@ -143,14 +165,15 @@ type Target struct {
 
 // Progress counts what a plan has done.
 type Progress struct {
-	// Fates counts the messages that it has dealt with, by their state. [Waiting] means undone.
+	// Fates counts the messages that the plan has dealt with, by their state. [Waiting] counts the discards that were
+	// undone.
 	Fates map[State]int64 `json:"fates"`
 
 	// Skipped counts, by reason, the messages for which no copy has arrived.
 	Skipped map[string]int64 `json:"skipped,omitempty"`
 
-	// InDoubt messages still wait, although a copy may have arrived. Repeated ones were in doubt
-	// and were sent again.
+	// InDoubt counts the messages that still wait in the store, although a copy may have arrived. Repeated counts those
+	// that were in doubt, and were sent again.
 	InDoubt  int64 `json:"in_doubt,omitempty"`
 	Repeated int64 `json:"repeated,omitempty"`
 
@@ -158,7 +181,8 @@ type Progress struct {
 	// their outcome yet. Their copies may have arrived.
 	Unconfirmed int64 `json:"unconfirmed,omitempty"`
 
-	// Quiet says that the copies without news have ended as [triage.EndTaken]. A later failure still counts.
+	// Quiet is true once the copies on which nobody has reported were consumed, and have not failed again in time: see
+	// [triage.EndTaken]. A later failure still counts.
 	Quiet bool `json:"quiet,omitempty"`
 
 	Trial Trial `json:"trial,omitzero"`
@@ -176,77 +200,90 @@ func sum[K comparable](counts map[K]int64) (all int64) {
 	return all
 }
 
-// countText counts a text, and keeps the map small whatever the texts are.
+// countText adds one to the count of a text: see [addCount].
 func countText(counts *map[string]int64, text string) { addCount(counts, text, 1) }
 
+// addCount adds n to the count of a text, and makes the map if it is nil. The texts may all differ, and the map is
+// stored, so those that no longer fit are counted as "others".
 func addCount(counts *map[string]int64, text string, n int64) {
-	const most = 20
+	const maxTexts = 20
 	if *counts == nil {
 		*counts = map[string]int64{}
 	}
-	if (*counts)[text] == 0 && len(*counts) >= most {
+	if (*counts)[text] == 0 && len(*counts) >= maxTexts {
 		text = "others"
 	}
 	(*counts)[text] += n
 }
 
-// planRecord is the stored record of a plan. The names of its fields are stored as JSON.
+// planRecord is a plan as it is stored: the public [Plan], and the state that servers need to carry it out. It is
+// stored as JSON, so its fields must keep their names.
 type planRecord struct {
 	Plan
 
-	// Secret is part of its replay ids, so that a stranger cannot report on its messages.
+	// Secret is part of each [replayID] of the plan, so that a stranger cannot forge a report on its messages.
 	Secret string
 
-	// Operators is false if the filter is from a release that read -acme as acme.
+	// Operators is false in a record from a release whose filters had no operators, so that -acme was a plain word. See
+	// [planRecord.UnmarshalJSON].
 	Operators bool
 
-	// It has dealt with its messages up to the number Cursor. Those up to Reserved may be in flight. Last is its last
-	// message, and Newest the last that it could have chosen.
+	// These are message numbers. The plan has dealt with its messages up to Cursor, and those from there up to Reserved
+	// may be in flight. Last is its last message. Newest is the newest message that it has considered, even if it has
+	// left that one out.
 	Cursor, Reserved, Last, Newest int64
 
-	// Again are the states from which it sends messages although they have left the store before.
+	// Again has the states, other than [Waiting], in which the plan takes a message: see [Request.Again].
 	Again []State `json:",omitempty"`
 
-	// Origins are Sources with their brokers. An older release leaves them out: see [planRecord.sources].
+	// Origins is [Preview].Sources with the brokers. An older release leaves it out: see [planRecord.sources].
 	Origins []Source `json:",omitempty"`
 
-	// Places has the ids of the queues in which its messages arrive if they fail again.
+	// Places has the ids of the parked and dead-letter queues in which the plan's copies arrive if they fail again.
 	Places map[int64]bool
 
-	// Ahead are the messages whose outcomes the trial does not count: those beyond Cursor that were already sent when
-	// it began, and those in doubt that it has counted as refused.
+	// Ahead has the numbers of messages beyond Cursor whose outcomes the current trial ignores. They were sent before
+	// it began, or they are in doubt and it has already counted a failed second send.
 	Ahead []int64 `json:",omitempty"`
 
-	// Retried counts the failed copies of the trial that their consumers try again. The plan waits for them until RetriedBy.
+	// Retried counts the trial's failed copies that their consumers are still retrying. The trial waits for those
+	// retries until RetriedBy.
 	Retried   int64     `json:",omitempty"`
 	RetriedBy time.Time `json:",omitzero"`
 
-	// Releases has an entry for each target, if it awaits a release.
+	// Releases has an entry for each target, if the plan was scheduled for a release.
 	Releases []releaseWatch `json:",omitempty"`
 
 	Followed followedMessages `json:",omitzero"`
 
-	// OverflowKnown is true once a person was told that its copies may push out live messages. RoomChecked is true if
-	// a server has checked its targets since the last start.
+	// OverflowKnown is true once a person was told that the copies may push live messages out of a full queue.
+	// RoomChecked is true if a server has checked the targets since the last start: see [planExecutor.checkTargets].
 	OverflowKnown, RoomChecked bool `json:",omitempty"`
 
-	// CopiesIn are the queues in which its filter has also selected copies of its messages.
+	// CopiesIn names the dead-letter queues in which the filter has also selected a duplicate of a message that is sent
+	// from another queue, as after a fanout. See [replayHistory].
 	CopiesIn map[string]bool `json:",omitempty"`
 
-	// Owners has the queue that its filter names for each dead-letter queue that only this one uses.
+	// Owners maps a dead-letter queue to the only queue that uses it, if the filter names that queue. Dead letters that
+	// do not say where they failed are sent there.
 	Owners map[string]string `json:",omitempty"`
 
-	// Of its held messages, HeldUnlogged are sent but not yet in the audit log, and HeldFailedAgain were parked since.
+	// These count held messages (see [HeldPart]). HeldUnlogged were sent, but are not yet in the audit log.
+	// HeldFailedAgain were sent, and then parked.
 	HeldUnlogged, HeldFailedAgain int64 `json:",omitempty"`
 
-	// HeldBody is the [FirstBody] until its start, if that message is held. It was masked when counterHideChanges was HeldBodyRules.
+	// HeldBody is the text of [FirstBody] if the first message is a held one, which the store does not have. It is
+	// dropped at the start. HeldBodyRules is the value of counterHideChanges when it was masked, and shows whether the
+	// rules for hidden values have changed since.
 	HeldBody      string `json:",omitempty"`
 	HeldBodyRules int64  `json:",omitempty"`
 
-	// Doubts is how many leases in a row have ended with unknown outcomes, and without progress.
+	// Doubts counts the leases in a row that have ended with messages in doubt, and without progress. The plan stops at
+	// [maxUnconfirmedLeases].
 	Doubts int
 
-	// The server with this Token carries it out, unless it stays silent Until then.
+	// Token is the fencing token of the server that has the lease on the plan. The lease ends at Until, unless that
+	// server renews it.
 	Token int64
 	Until time.Time
 }
@@ -267,16 +304,17 @@ func openPlans(t *tx) []*planRecord {
 	return queryPlans(t, `WHERE open ORDER BY id`)
 }
 
+// hasUnsettledItems reports whether a server has reserved messages, and has not yet recorded whether it has sent them.
 func (p *planRecord) hasUnsettledItems() bool { return p.Reserved > p.Cursor }
 
-// public returns the plan as callers see it.
+// public returns the plan as the caller may see it, with hidden values masked.
 func (p *planRecord) public(t *tx) Plan {
 	shown := p.retries().countedOnce()
 	if len(p.Changes) > 0 {
 		shown.Changes = p.parsedChanges().Lines(loadPolicy(t).Hide.rules(), t.bodies.hasPlan(t, p))
 	}
 	shown.Trial.Error = maskTrialError(t, p.ID, p.Trial.Error)
-	if p.Held.Total > 0 && t.mayHaveUnmaskedNotes(p.ID) { // they were masked by earlier rules
+	if p.Held.Total > 0 && t.mayHaveUnmaskedNotes(p.ID) { // the titles may show what newer rules hide
 		shown.Held.Titles = nil
 	}
 	shown.Note = maskStopReason(t, p.ID, p.Note)
@@ -296,7 +334,8 @@ func (p *planRecord) public(t *tx) Plan {
 	return shown
 }
 
-// enterStage changes the stage, and logs what has happened.
+// enterStage changes the stage, and writes an event to the audit log, such as "replay started" if happened is
+// "started". The caller saves the plan.
 func (p *planRecord) enterStage(t *tx, stage Stage, by Act, happened string) {
 	p.Stage = stage
 	p.ChangedAt = t.Now
@@ -333,10 +372,10 @@ func systemActf(format string, args ...any) Act {
 	return Act{By: systemAct.By, Why: fmt.Sprintf(format, args...)}
 }
 
-// countTransition notes that a message gets another state.
+// countTransition updates the counts of the plan and of its trial for a message that is about to get the state to.
 func (p *planRecord) countTransition(m messageState, to State, now time.Time) {
-	first := m.plan != p.ID
-	if !first {
+	isNewToPlan := m.plan != p.ID
+	if !isNewToPlan {
 		p.Fates[m.state]--
 		if p.Fates[m.state] == 0 {
 			delete(p.Fates, m.state)
@@ -346,25 +385,26 @@ func (p *planRecord) countTransition(m messageState, to State, now time.Time) {
 	if p.Kind != Replay || m.seq <= p.Trial.After || oneOf(m.seq, p.Ahead...) {
 		return
 	}
-	if first {
+	if isNewToPlan {
 		p.Trial.recordSent(now)
 	}
-	if (first || m.state == Sent || m.state == NoNews && !m.hadOutcome) && !oneOf(to, Sent, NoNews) {
+	if (isNewToPlan || m.state == Sent || m.state == NoNews && !m.hadOutcome) && !oneOf(to, Sent, NoNews) {
 		p.Trial.recordOutcome(to != Done)
 	}
 	p.trial().countRetry(m.state, to)
 }
 
-// mayTake reports whether the plan still has to deal with a message.
+// mayTake reports whether a message is in a state in which the plan acts on it, and the plan has not done so yet.
 func (p *planRecord) mayTake(m messageState) bool {
 	return m.plan != p.ID && (m.state == Waiting || oneOf(m.state, p.Again...))
 }
 
-// replayID names the copy of one message in one plan.
+// replayID names the copy of one message in one plan. It travels in a header of the copy, and comes back with the
+// report on it.
 type replayID struct {
 	plan   int64
 	secret string
-	seq    int64
+	seq    int64 // the message's number; negative for a [heldItem]
 }
 
 func (id replayID) String() string { return fmt.Sprintf("%d-%s.%d", id.plan, id.secret, id.seq) }
@@ -372,7 +412,7 @@ func (id replayID) String() string { return fmt.Sprintf("%d-%s.%d", id.plan, id.
 func parseReplayID(text string) (id replayID, ok bool) {
 	plan, rest, _ := strings.Cut(text, "-")
 	secret, seq, _ := strings.Cut(rest, ".")
-	id.plan, _ = strconv.ParseInt(plan, 10, 32) // the comparison notices an error
+	id.plan, _ = strconv.ParseInt(plan, 10, 32) // after an error in either number, the result does not print as text
 	id.seq, _ = strconv.ParseInt(seq, 10, 64)
 	id.secret = secret
 	return id, id.String() == text

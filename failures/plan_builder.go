@@ -24,6 +24,9 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// This file makes a plan. [planBuilder.build] selects the messages, stores the plan, and then adds the messages in
+// batches. plan_builder_items.go decides about each message, and counts it in the preview.
+
 // New makes a plan of the messages that match now, and returns it with its preview. It changes
 // no message before [Plans.Start]. It needs a reason. If it cannot take any of the messages, the
 // plan is [Cancelled], and its preview says why.
@@ -31,20 +34,20 @@ func (ps Plans) New(ctx context.Context, r Request, by Act) (Plan, error) {
 	return ps.newOf(ctx, r, nil, by)
 }
 
-// newOf takes the messages with these numbers, or with nil those that the filter selects.
+// newOf is [Plans.New] for the messages with these numbers. If numbers is nil, the filter selects them.
 func (ps Plans) newOf(ctx context.Context, r Request, numbers []int64, by Act) (Plan, error) {
 	if strings.TrimSpace(by.Why) == "" {
 		return Plan{}, errorf(ErrInvalid, "a plan needs a reason, for the audit log")
 	}
-	c, err := ps.builderFor(ctx, r, by)
+	pb, err := ps.builderFor(ctx, r, by)
 	if err != nil {
 		return Plan{}, err
 	}
-	c.numbers = numbers
-	if err := c.build(ctx, by); err != nil {
+	pb.numbers = numbers
+	if err := pb.build(ctx, by); err != nil {
 		return Plan{}, err
 	}
-	return ps.Get(ctx, c.ID)
+	return ps.Get(ctx, pb.ID)
 }
 
 func (ps Plans) builderFor(ctx context.Context, r Request, by Act) (*planBuilder, error) {
@@ -54,19 +57,20 @@ func (ps Plans) builderFor(ctx context.Context, r Request, by Act) (*planBuilder
 	if err := ps.checkRedirect(ctx, r); err != nil {
 		return nil, err
 	}
-	if r.Edit != nil && r.Edit.Key != "" && ps.db.scope != nil { // the broker may route a rejected copy by it
+	if r.Edit != nil && r.Edit.Key != "" && ps.db.scope != nil { // the broker may route a rejected copy by its key
 		return nil, errorf(ErrOutside, "another routing key may lead to queues that are not yours: to change it, you need all queues")
 	}
 	p := &planRecord{Plan: Plan{Request: r, Stage: Choosing, Author: by.By, Why: by.Why}, Secret: randomToken(), Operators: true, Again: r.Again(), Places: map[int64]bool{}}
-	c, err := newPlanBuilder(p)
+	pb, err := newPlanBuilder(p)
 	if err != nil {
 		return nil, err
 	}
-	c.db = ps.db
-	return c, nil
+	pb.db = ps.db
+	return pb, nil
 }
 
-// checkRedirect refuses a queue that is outside the scope on any broker from which the messages came.
+// checkRedirect refuses a plan that would redirect messages to a queue outside the caller's scope. The queue must be in
+// the scope on each broker from which the messages came.
 func (ps Plans) checkRedirect(ctx context.Context, r Request) error {
 	if r.Queue == "" || ps.db.scope.hasEverywhere(r.Queue) {
 		return nil
@@ -91,27 +95,28 @@ func errNotYours(queue string) error {
 	return errorf(ErrOutside, "queue %.60q is not one of yours", queue)
 }
 
-// planBuilder fills a plan, in short transactions. If its process dies, a server cancels the plan.
+// planBuilder adds messages to a plan, and computes its preview. It works in short transactions, while the plan's stage
+// is [Choosing]. If its process dies meanwhile, a server cancels the plan.
 type planBuilder struct {
 	*actionBuilder
 	db             database
-	numbers        []int64          // see [Plans.newOf]
-	brokerNames    map[int64]string // by queue id
-	targetIndexes  map[[2]string]int
-	hash           hash.Hash
-	seed           maphash.Seed
-	seenIdentities map[uint64]bool
-	copies         *replayHistory
-	origins        queues.Origins
-	patience       time.Duration
-	limit          int
-	tried          map[int64]changeResult // for the current batch
-	earlierEdits   []*planRecord          // nil until a message needs them
-	holds          []holdAnswer
-	dry            *dryRun // if it is set, nothing is written
+	numbers        []int64                // the messages to take; nil to go by the filter
+	brokerNames    map[int64]string       // by the id of a [Place]
+	targetIndexes  map[[2]string]int      // into Targets, by broker and queue
+	hash           hash.Hash              // becomes [Preview].Hash
+	seed           maphash.Seed           // for seenIdentities
+	seenIdentities map[uint64]bool        // see [planBuilder.recordIdentity]
+	copies         *replayHistory         // finds the dead letters that repeat one in another queue
+	origins        queues.Origins         // where the messages of a redirected replay have failed
+	patience       time.Duration          // the longest time that a message may take to fail again
+	limit          int                    // the most messages to take
+	tried          map[int64]changeResult // what Changes do to the current batch, by message number
+	earlierEdits   []*planRecord          // the other plans that edit; nil until a message needs them
+	holds          []holdAnswer           // the matching messages that are held on the broker
+	dry            *dryRun                // if it is set, nothing is written
 }
 
-// newPlanBuilder also continues a plan that has messages.
+// newPlanBuilder returns a builder for a new plan, or for one that already has messages and gets more.
 func newPlanBuilder(p *planRecord) (*planBuilder, error) {
 	actions, err := newActionBuilder(p)
 	pb := &planBuilder{
@@ -138,28 +143,30 @@ func (pb *planBuilder) loadFacts(t *tx) {
 	pb.loadRules(t)
 }
 
-// findHeld comes first, because only the holds show whether a group exists that the store does not know.
+// findHeld asks for the matching messages that are held on the broker, and reports whether there are any. It must run
+// before the store is searched: the filter may name a group that has only held messages, which the search would reject
+// as unknown.
 func (pb *planBuilder) findHeld(ctx context.Context) (matches bool, err error) {
 	pb.holds, err = findHeld(ctx, pb.db, holdRequest{Request: pb.Request})
-	for _, a := range pb.holds {
-		matches = matches || len(a.Messages)+len(a.Refused) > 0
-		pb.db.heldGroups = new(slices.Concat(pb.db.namedHeldGroups(), a.Named))
+	for _, answer := range pb.holds {
+		matches = matches || len(answer.Messages)+len(answer.Refused) > 0
+		pb.db.heldGroups = new(slices.Concat(pb.db.namedHeldGroups(), answer.Named))
 	}
 	return matches, err
 }
 
 func (pb *planBuilder) noMatchError() error {
-	var but []string
+	var caveats []string
 	if pb.Unchecked.Count > 0 {
-		but = append(but, pb.Unchecked.String())
+		caveats = append(caveats, pb.Unchecked.String())
 	}
 	for _, a := range pb.holds {
 		for _, left := range a.LeftOut {
-			but = append(but, "this leaves out "+left.String())
+			caveats = append(caveats, "this leaves out "+left.String())
 		}
 	}
-	if len(but) > 0 {
-		return errorf(ErrNotFound, "no message matches, but %s", strings.Join(but, "; "))
+	if len(caveats) > 0 {
+		return errorf(ErrNotFound, "no message matches, but %s", strings.Join(caveats, "; "))
 	}
 	return errorf(ErrNotFound, "no message matches, so there is nothing to %s", strings.ReplaceAll(string(pb.Kind), "-", " "))
 }
@@ -169,9 +176,9 @@ func (pb *planBuilder) build(ctx context.Context, by Act) error {
 	if err != nil {
 		return err
 	}
-	selecting, left := unchecked.Collect(ctx)
+	selecting, unjudged := unchecked.Collect(ctx)
 	seqs, beyond, err := pb.selectMessages(selecting)
-	pb.Unchecked = triage.Unchecked(left.Count())
+	pb.Unchecked = triage.Unchecked(unjudged.Count())
 	switch {
 	case err != nil:
 		return err
@@ -196,15 +203,17 @@ func (pb *planBuilder) build(ctx context.Context, by Act) error {
 	if err == nil {
 		return pb.updatePlan(ctx, func(t *tx) { pb.finish(t, by) })
 	}
-	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownGrace)
+	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownGrace)
 	defer cancel()
-	_ = pb.updatePlan(last, func(t *tx) { pb.enterStage(t, Cancelled, systemActf("%v", err), "cancelled") }) // or a server does it
+	_ = pb.updatePlan(cleanup, func(t *tx) { pb.enterStage(t, Cancelled, systemActf("%v", err), "cancelled") }) // if this fails, a server cancels it later
 	return err
 }
 
+// addAll adds messages until the plan has reached its limit, and counts the rest as Beyond.
 func (pb *planBuilder) addAll(ctx context.Context, seqs []int64) (err error) {
 	report := progressOf(ctx, min(len(seqs), pb.limit))
 	for err == nil && len(seqs) > 0 && int(pb.Total) < pb.limit {
+		// Some messages may be refused, so even a plan that lacks only a few reads a whole batch.
 		n := min(len(seqs), max(pb.limit-int(pb.Total), batchLimits.Messages))
 		err = forEachBatch(ctx, pb.db, seqs[:n], func(some []storedMessage) error {
 			report(len(some))
@@ -219,7 +228,8 @@ func (pb *planBuilder) addAll(ctx context.Context, seqs []int64) (err error) {
 	return err
 }
 
-// progressOf returns a function that counts messages for [WithProgress].
+// progressOf returns a function that counts the messages which were read, and reports the percentage as [WithProgress]
+// asks.
 func progressOf(ctx context.Context, total int) func(more int) {
 	done := 0
 	return func(more int) {
@@ -230,6 +240,8 @@ func progressOf(ctx context.Context, total int) func(more int) {
 	}
 }
 
+// open stores the plan, still without messages. A dry run only prepares it. first is the number of the first match, to
+// which an [Edit] applies.
 func (pb *planBuilder) open(ctx context.Context, first int64, by Act) error {
 	if pb.dry != nil {
 		return pb.db.read(ctx, dryRunOperation, func(t *tx) error { return pb.prepare(t, first) })
@@ -237,6 +249,7 @@ func (pb *planBuilder) open(ctx context.Context, first int64, by Act) error {
 	return by.transact(ctx, pb.db, "making a plan", func(t *tx) error { return pb.begin(t, first, by) })
 }
 
+// prepare initializes the preview, loads what the builder needs from the store, and checks an edit against its message.
 func (pb *planBuilder) prepare(t *tx, first int64) error {
 	if t.mirrored() && oneOf(pb.Kind, Answer, GiveBack) {
 		return errorf(ErrInvalid, "a temporary copy can only replay, edit and discard")
@@ -267,7 +280,9 @@ func (pb *planBuilder) begin(t *tx, first int64, by Act) error {
 	pb.ID = t.NextID("plans")
 	pb.hash.Write([]byte(t.EncodeRecord(pb.Request)))
 	if pb.edits() {
-		pb.hash.Write([]byte(rand.Text())) // or somebody could try out hidden values until the hash fits
+		// The edit may have values that a reader of the hash must not see. Without a salt, they could try out values until
+		// the hash fits.
+		pb.hash.Write([]byte(rand.Text()))
 	}
 	if e := pb.Edit; e != nil {
 		head := envelope.Append(nil, e.message())
@@ -282,7 +297,7 @@ func (pb *planBuilder) begin(t *tx, first int64, by Act) error {
 // updatePlan writes to the plan, unless somebody has cancelled it.
 func (pb *planBuilder) updatePlan(ctx context.Context, do func(*tx)) error {
 	return pb.db.write(ctx, "making a plan", func(t *tx) error {
-		if now, err := findPlan(t, pb.ID); err != nil || now.Stage != Choosing {
+		if stored, err := findPlan(t, pb.ID); err != nil || stored.Stage != Choosing {
 			return errorf(ErrConflict, "plan %d was cancelled before it was ready", pb.ID)
 		}
 		pb.ChangedAt = t.Now
@@ -308,7 +323,8 @@ func (pb *planBuilder) addMessages(t *tx, parsed []*parsedMessage) {
 	t.Insert("items", []string{"plan_id", "seq", "target", "weight", "mark", "note"}, rows)
 }
 
-// choose adds messages to the preview, and returns their items.
+// choose decides which messages of a batch the plan takes, and counts each in the preview. It returns items for those
+// that it takes, and for those that [planBuilder.newItem] refuses.
 func (pb *planBuilder) choose(t *tx, parsed []*parsedMessage) (items []planItem) {
 	if len(parsed) == 0 {
 		return nil
@@ -318,8 +334,8 @@ func (pb *planBuilder) choose(t *tx, parsed []*parsedMessage) (items []planItem)
 	roots, doubtful, edited := pb.linkGroups(t, messages), leftInDoubt(t, seqs), sentEdited(t, messages)
 	pb.loadRules(t)
 	for _, m := range messages {
-		r := bySeq[m.seq]
-		pb.addSource(Source{pb.brokerNames[r.queueID], sanitize(r.entry.OriginQueue, maxLine)})
+		message := bySeq[m.seq]
+		pb.addSource(Source{pb.brokerNames[message.queueID], sanitize(message.entry.OriginQueue, maxLine)})
 		switch {
 		case int(pb.Total) == pb.limit:
 			pb.Beyond++
@@ -327,12 +343,12 @@ func (pb *planBuilder) choose(t *tx, parsed []*parsedMessage) (items []planItem)
 			countText(&pb.Refused, "its state is "+string(m.state))
 		case edited[m.seq] && !pb.edits():
 			countText(&pb.Refused, "an edited copy was sent, and this plan would send the original: edit it again")
-		case taken[m.seq] != nil && taken[m.seq].Stage.Final(): // people would be told to cancel it again
+		case taken[m.seq] != nil && taken[m.seq].Stage.Final(): // for Taken, people are advised to cancel the other plan
 			countText(&pb.Refused, fmt.Sprintf("plan %d is cancelled, but a copy may be on its way: try again in a moment", taken[m.seq].ID))
 		case taken[m.seq] != nil:
 			pb.Taken[taken[m.seq].ID]++
 		default:
-			it := pb.newItem(t, r, roots[m.bin], pb.Kind != Discard && (m.state != Waiting || doubtful[m.seq]))
+			it := pb.newItem(t, message, roots[m.bin], pb.Kind != Discard && (m.state != Waiting || doubtful[m.seq]))
 			items = append(items, it)
 		}
 	}
@@ -346,7 +362,7 @@ func (pb *planBuilder) addSource(in Source) {
 	}
 }
 
-// sentEdited returns those of the messages whose last plan has sent an edited copy.
+// sentEdited reports, by message number, whether the last plan of a message has sent it with an edit.
 func sentEdited(t *tx, messages []messageState) map[int64]bool {
 	edited := map[int64]bool{}
 	var plans []int64
@@ -368,7 +384,8 @@ func sentEdited(t *tx, messages []messageState) map[int64]bool {
 	return edited
 }
 
-// linkGroups makes the plan part of the history of the messages' groups, and returns these by bin.
+// linkGroups records that the plan has messages of these groups, so that a group's audit log shows the plan. It returns
+// the id of the root group of each message's bin.
 func (pb *planBuilder) linkGroups(t *tx, messages []messageState) map[int64]string {
 	var bins []int64
 	for _, m := range messages {
@@ -383,17 +400,19 @@ func (pb *planBuilder) linkGroups(t *tx, messages []messageState) map[int64]stri
 	return roots
 }
 
-func (pb *planBuilder) newItem(t *tx, r *parsedMessage, group string, repeat bool) planItem {
-	it := planItem{seq: r.seq, storedBytes: r.storedBytes}
-	size := len(r.Message.Body)
-	a, refusal := pb.action(r.storedMessage)
-	it.storedBytes += max(pb.tried[r.seq].growth, len(r.unedited().Message.Body)-size, 0) // a limit in bytes counts the copy
-	refusal = cmp.Or(refusal, pb.tried[r.seq].refusal)
-	if _, known := pb.targetIndexes[[2]string{pb.brokerNames[r.queueID], sanitize(a.Target.Queue, maxLine)}]; !known && pb.Stage != Choosing {
+// newItem checks one message, and counts it in the preview. If the plan must not send it, the item has the mark
+// [Refused]. repeat says that an earlier plan may have delivered the message.
+func (pb *planBuilder) newItem(t *tx, m *parsedMessage, group string, repeat bool) planItem {
+	it := planItem{seq: m.seq, storedBytes: m.storedBytes}
+	size := len(m.Message.Body)
+	a, refusal := pb.action(m.storedMessage)
+	it.storedBytes += max(pb.tried[m.seq].growth, len(m.unedited().Message.Body)-size, 0) // a limit in bytes counts the copy
+	refusal = cmp.Or(refusal, pb.tried[m.seq].refusal)
+	if _, known := pb.targetIndexes[[2]string{pb.brokerNames[m.queueID], sanitize(a.Target.Queue, maxLine)}]; !known && pb.Stage != Choosing {
 		refusal = cmp.Or(refusal, "it would go to a queue that was not in the preview")
 	}
 	if refusal == "" && pb.Kind == Replay {
-		refusal = pb.checkMessage(t, r, a, repeat)
+		refusal = pb.checkMessage(t, m, a, repeat)
 	}
 	if refusal != "" {
 		it.mark = Refused
@@ -402,64 +421,68 @@ func (pb *planBuilder) newItem(t *tx, r *parsedMessage, group string, repeat boo
 		return it
 	}
 	pb.Total++
-	pb.countEarlierEdit(t, r)
-	pb.countAdopted(r)
-	pb.Last = max(pb.Last, r.seq)
-	pb.Places[r.queueID] = true
-	pb.hash.Write(binary.AppendVarint(nil, r.seq))
+	pb.countEarlierEdit(t, m)
+	pb.countAdopted(m)
+	pb.Last = max(pb.Last, m.seq)
+	pb.Places[m.queueID] = true
+	pb.hash.Write(binary.AppendVarint(nil, m.seq))
 	countText(&pb.Groups, group)
 	if pb.Kind != Discard {
-		it.target = pb.countTarget(pb.brokerNames[r.queueID], a, r)
+		it.target = pb.countTarget(pb.brokerNames[m.queueID], a, m)
 	}
 	if repeat {
 		it.note = sentBeforeNote
 	}
-	if pb.recordIdentity(r) || repeat || r.maybeDuplicate {
+	if pb.recordIdentity(m) || repeat || m.maybeDuplicate {
 		pb.Twins++
 	}
-	pb.patience = max(pb.patience, r.timeToFailAgain(!t.mirrored()))
+	pb.patience = max(pb.patience, m.timeToFailAgain(!t.mirrored()))
 	return it
 }
 
-// checkMessage finds the refusals that need no broker, so that the preview has them. A server checks again.
-func (pb *planBuilder) checkMessage(t *tx, r *parsedMessage, a broker.Action, repeat bool) (refusal string) {
-	m := pb.move()
-	m.Message = moves.FactsOf(r.Stored, a, pb.secrets)
+// checkMessage applies those checks of a replay that need no broker, so that the preview shows their refusals. A server
+// checks again before it sends.
+func (pb *planBuilder) checkMessage(t *tx, m *parsedMessage, a broker.Action, repeat bool) (refusal string) {
+	move := pb.move()
+	move.Message = moves.FactsOf(m.Stored, a, pb.secrets)
 	if pb.Edit == nil && !repeat {
-		m.Message.SentFrom = pb.copies.sentFrom(t, r)
+		move.Message.SentFrom = pb.copies.sentFrom(t, m)
 	}
-	if m.Message.SentFrom != "" {
-		pb.CopiesIn[r.Queue] = true
+	if move.Message.SentFrom != "" {
+		pb.CopiesIn[m.Queue] = true
 	}
-	if risk, refused := queues.Refusal(queues.Check(m, queues.FailureQueue{}, queues.Target{})); refused {
+	if risk, refused := queues.Refusal(queues.Check(move, queues.FailureQueue{}, queues.Target{})); refused {
 		return risk.String()
 	}
 	if pb.Queue != "" {
-		pb.origins.Add(m.Message.Origins, pb.Queue)
+		pb.origins.Add(move.Message.Origins, pb.Queue)
 	}
 	return ""
 }
 
-// recordIdentity records a message, and reports whether the plan has another copy of it. It does not matter how often
-// each was replayed: after a restore, an original waits beside its copy that failed again.
-func (pb *planBuilder) recordIdentity(r *parsedMessage) (duplicate bool) {
-	// A copy may have failure headers, and so an id, that its original lacks. Without a message id, the mark of a
-	// replay, a give-back or an import shows a copy. The first two have the number of the original. Another message
-	// with that number and the same body also counts: a needless warning is better than a missing one.
-	names := []string{r.id(), r.entry.MessageID}
-	if r.entry.MessageID == "" {
-		imported, _ := r.Message.Headers[broker.HeaderImported].(string)
-		names = []string{r.id(), fmt.Sprint("#", r.seq), imported, r.entry.ReplayID}
+// recordIdentity remembers a message, and reports whether the plan already has a duplicate of it: one with the same
+// body, the same source queue, and an id in common. It does not matter how often each was replayed, because after a
+// restore the store may have both an original and its copy that failed again.
+func (pb *planBuilder) recordIdentity(m *parsedMessage) (duplicate bool) {
+	// A message has several ids, because a copy may have gained failure headers, with an id that its original lacks.
+	//
+	// Without a message id, the header that a replay, a give-back or an import has added links the two. The first two
+	// contain the number of the original. So a copy from another store may be mistaken for a duplicate of the message
+	// with that number and the same body. A needless warning is better than a missing one.
+	names := []string{m.id(), m.entry.MessageID}
+	if m.entry.MessageID == "" {
+		imported, _ := m.Message.Headers[broker.HeaderImported].(string)
+		names = []string{m.id(), fmt.Sprint("#", m.seq), imported, m.entry.ReplayID}
 	}
-	body := maphash.Bytes(pb.seed, r.Message.Body)
+	body := maphash.Bytes(pb.seed, m.Message.Body)
 	var keys []uint64
 	for _, name := range names {
-		if id, ours := parseReplayID(name); ours {
+		if id, isOfPlan := parseReplayID(name); isOfPlan {
 			name = fmt.Sprint("#", id.seq)
-		} else if name == "" || name == r.entry.ReplayID { // all messages of a replay without a store share it
+		} else if name == "" || name == m.entry.ReplayID { // all copies of a replay without a plan share that id
 			continue
 		}
-		key := body ^ maphash.Comparable(pb.seed, [2]string{name, r.entry.OriginQueue})
+		key := body ^ maphash.Comparable(pb.seed, [2]string{name, m.entry.OriginQueue})
 		keys = append(keys, key)
 		duplicate = duplicate || pb.seenIdentities[key]
 	}
@@ -469,7 +492,7 @@ func (pb *planBuilder) recordIdentity(r *parsedMessage) (duplicate bool) {
 	return duplicate
 }
 
-// targetIndex adds the target if it is new.
+// targetIndex returns the index of a queue in Targets, and adds the queue if it is new.
 func (pb *planBuilder) targetIndex(brokerName, queue string) int {
 	key := [2]string{brokerName, queue}
 	i, there := pb.targetIndexes[key]
@@ -481,23 +504,25 @@ func (pb *planBuilder) targetIndex(brokerName, queue string) int {
 	return i
 }
 
-func (pb *planBuilder) countTarget(brokerName string, a broker.Action, r *parsedMessage) int {
+// countTarget adds a message to the counts of the queue to which it goes, and returns that target's index.
+func (pb *planBuilder) countTarget(brokerName string, a broker.Action, m *parsedMessage) int {
 	queue := sanitize(a.Target.Queue, maxLine)
 	i := pb.targetIndex(brokerName, queue)
 	pb.Targets[i].Count++
-	pb.Targets[i].Bytes += int64(len(r.Message.Body) + pb.tried[r.seq].growth)
-	pb.LargeHeaders = pb.LargeHeaders || pb.Kind != Answer && triage.LargeHeaders(r.Message, pb.Kind == Replay)
-	if r.entry.Reason != "" && r.entry.OriginQueue == queue {
+	pb.Targets[i].Bytes += int64(len(m.Message.Body) + pb.tried[m.seq].growth)
+	pb.LargeHeaders = pb.LargeHeaders || pb.Kind != Answer && triage.LargeHeaders(m.Message, pb.Kind == Replay)
+	if m.entry.Reason != "" && m.entry.OriginQueue == queue { // only Holdfast records a reason
 		pb.Targets[i].Ours = true
 	}
-	if r.entry.Library != "" && triage.NeedsRetryPermission(r.Stored, a) {
-		pb.Targets[i].Republisher = cmp.Or(pb.Targets[i].Republisher, triage.Republisher(r.Stored))
+	if m.entry.Library != "" && triage.NeedsRetryPermission(m.Stored, a) {
+		pb.Targets[i].Republisher = cmp.Or(pb.Targets[i].Republisher, triage.Republisher(m.Stored))
 	}
-	pb.Targets[i].FailedIn = sanitize(r.entry.Release, maxName)
+	pb.Targets[i].FailedIn = sanitize(m.entry.Release, maxName)
 	return i
 }
 
-// timeToFailAgain is how long the message may take to fail again: see [Request].
+// timeToFailAgain is how long a copy of the message may take to fail again: see [Request].Patience. receipts says
+// whether the store collects the reports of Holdfast's consumers.
 func (r *parsedMessage) timeToFailAgain(receipts bool) time.Duration {
 	e := &r.entry
 	reports := receipts && e.Reason != "" && e.ErrorType != queues.ParkedByHandType
@@ -506,8 +531,9 @@ func (r *parsedMessage) timeToFailAgain(receipts bool) time.Duration {
 	}.TimeToRepeat()
 }
 
-// followRedirect makes a trial listen where the failures of the chosen queue have last arrived,
-// if the store has seen any.
+// followRedirect corrects Places for a plan that sends its messages to another queue. A copy that fails there does not
+// come back through the failure queue of its original. So the trial must watch the one in which the target's failures
+// have last arrived, if the store has seen any.
 func (pb *planBuilder) followRedirect(t *tx) {
 	if pb.Queue == "" {
 		return
@@ -522,6 +548,7 @@ func (pb *planBuilder) followRedirect(t *tx) {
 	}
 }
 
+// finish completes the preview, and makes the plan [Ready]. It cancels a plan without messages.
 func (pb *planBuilder) finish(t *tx, by Act) {
 	pb.addHeld(t)
 	pb.Hash = hex.EncodeToString(pb.hash.Sum(nil)[:6])
@@ -540,6 +567,7 @@ func (pb *planBuilder) finish(t *tx, by Act) {
 	}
 }
 
+// noteMixedOrigins fills [Preview].MixedOrigins, unless all messages may have failed in the same queue.
 func (pb *planBuilder) noteMixedOrigins() {
 	if len(pb.origins.Common) == 0 {
 		pb.MixedOrigins = pb.origins.Seen

@@ -16,11 +16,12 @@ const dryRunOperation = "making a dry run"
 
 // DryRun says what a plan would do now.
 type DryRun struct {
-	// Moved is how many messages it would replay or discard. It is 0 if Refusal says why it would stop at its start.
+	// Moved is how many messages the plan would replay or discard. If it would stop at its start, Refusal says why, and
+	// Moved is 0.
 	Moved   int64  `json:"moved"`
 	Refusal string `json:"refusal,omitempty"`
 
-	// These are as in [Preview]. Refused includes the messages that a plan skips when it runs.
+	// These are as in [Preview]. Refused also includes the messages that a plan would only skip while it runs.
 	Refused   map[string]int64 `json:"refused,omitempty"`
 	Taken     map[int64]int64  `json:"taken,omitempty"`
 	Beyond    int64            `json:"beyond,omitempty"`
@@ -47,14 +48,14 @@ type DryRunBroker struct {
 	Rules  func(ctx context.Context, queue string) QueueRules
 }
 
-// DryRun selects and checks messages as a plan does, but stores no plan and sends nothing. It warns of each queue whose broker it
-// was not given, because it cannot check that.
+// DryRun selects and checks messages as a plan does, but stores no plan and sends nothing. It cannot check a queue
+// whose broker is not among brokers, and warns of each such queue.
 func (ps Plans) DryRun(ctx context.Context, r Request, brokers ...DryRunBroker) (DryRun, error) {
 	pb, err := ps.builderFor(ctx, r, Act{})
 	if err != nil {
 		return DryRun{}, err
 	}
-	pb.ID = -1 // no message names it as its plan
+	pb.ID = -1 // not 0, which is the plan id of each message that no plan has touched
 	d := &dryRun{builder: pb, storedBytes: map[int]int64{}, missing: map[int]bool{}}
 	d.publisher = &batchPublisher{
 		actionBuilder: pb.actionBuilder, sender: storeSender{}, db: ps.db, brokers: map[string]*Broker{}, checkers: map[string]*moves.Checker{},
@@ -78,13 +79,14 @@ func (ps Plans) DryRun(ctx context.Context, r Request, brokers ...DryRunBroker) 
 	return d.result, err
 }
 
-// dryRun takes the items of a [planBuilder] straight to the checks of a [batchPublisher].
+// dryRun passes the items of a [planBuilder] straight to the checks of a [batchPublisher], without storing or sending
+// them.
 type dryRun struct {
 	builder     *planBuilder
 	publisher   *batchPublisher
-	sample      []planItem
-	storedBytes map[int]int64 // by target
-	missing     map[int]bool  // by target
+	sample      []planItem    // the first few items
+	storedBytes map[int]int64 // the size of the messages with their headers, by target index
+	missing     map[int]bool  // whether the queue does not exist, by target index
 	result      DryRun
 }
 
@@ -117,6 +119,8 @@ func (d *dryRun) addHeld(t *tx) error {
 	return nil
 }
 
+// checkMessages checks each message as a server would before it sends, and moves the refused ones from Moved to
+// Refused.
 func (d *dryRun) checkMessages(ctx context.Context, items []planItem) error {
 	messages, err := d.publisher.load(ctx, items)
 	if err != nil {
@@ -124,27 +128,28 @@ func (d *dryRun) checkMessages(ctx context.Context, items []planItem) error {
 	}
 	for _, it := range items {
 		d.storedBytes[it.target] += int64(it.storedBytes)
-		name := d.builder.Targets[it.target].Broker
+		brokerName := d.builder.Targets[it.target].Broker
 		m, there := messages[it.seq]
-		if !there || d.publisher.brokers[name] == nil {
+		if !there || d.publisher.brokers[brokerName] == nil {
 			continue
 		}
-		_, _, err := d.publisher.checkedAction(ctx, name, m, m.Stored)
+		_, _, err := d.publisher.checkedAction(ctx, brokerName, m, m.Stored)
 		if err == nil {
 			err = d.checkExists(ctx, it.target)
 		}
 		if why, refused := errors.AsType[refusal](err); refused {
 			d.result.Moved--
 			countText(&d.builder.Refused, sanitize(why.Error(), maxLine))
-		} else if err != nil { // a plan would wait for it
+		} else if err != nil { // the broker has failed, which refuses nothing; it is not asked again
 			d.warn(sanitize(err.Error(), maxLine))
-			delete(d.publisher.brokers, name)
+			delete(d.publisher.brokers, brokerName)
 		}
 	}
 	return nil
 }
 
-// checkExists refuses what a plan would only learn from its first copy.
+// checkExists returns a [refusal] if the ith target does not exist. A real plan would learn that when it sends its
+// first copy.
 func (d *dryRun) checkExists(ctx context.Context, i int) error {
 	target := d.builder.Targets[i]
 	if _, asked := d.missing[i]; !asked {
@@ -157,6 +162,7 @@ func (d *dryRun) checkExists(ctx context.Context, i int) error {
 	return nil
 }
 
+// checkTargets polls each target queue, and records the warnings and the refusal that a plan would get at its start.
 func (d *dryRun) checkTargets(ctx context.Context) {
 	p := d.builder
 	for i, target := range p.Targets {
@@ -166,21 +172,22 @@ func (d *dryRun) checkTargets(ctx context.Context) {
 		} else {
 			d.warn(fmt.Sprintf("queue %s was not checked, because this dry run cannot reach the broker %s: a plan may refuse more", target.Queue, target.Broker))
 		}
-		if target.Seen.Rules.CountsHeaders {
+		if target.Seen.Rules.CountsHeaders { // towards the queue's limit in bytes, but Bytes has only the bodies
 			target.Bytes = d.storedBytes[i]
 		}
 		d.result.Warnings = append(d.result.Warnings, p.targetWarnings(target, p.MadeAt)...)
-		for _, r := range p.risksAt(target, target.Count) {
-			if r.Level == queues.Refuse && d.result.Refusal == "" {
-				d.result.Refusal = r.String()
+		for _, risk := range p.risksAt(target, target.Count) {
+			if risk.Level == queues.Refuse && d.result.Refusal == "" {
+				d.result.Refusal = risk.String()
 				d.result.Moved = 0
-			} else if r.Level > queues.Info && !r.OfMessage {
-				d.warn(r.String())
+			} else if risk.Level > queues.Info && !risk.OfMessage {
+				d.warn(risk.String())
 			}
 		}
 	}
 }
 
+// describe copies the preview into the result, and adds the sample.
 func (d *dryRun) describe(t *tx) error {
 	p := d.builder
 	d.result.Warnings = slices.Concat(p.wrapperWarnings(), p.earlierEditWarnings(), d.result.Warnings)

@@ -19,12 +19,12 @@ type Item struct {
 	Number int64  `json:"number"`
 	ID     string `json:"id,omitempty"`
 
-	// State is that of the message now, and ChangedBy the plan that has made it so.
+	// State is the message's present state, and ChangedBy the plan that has set it.
 	State     State `json:"state"`
 	ChangedBy int64 `json:"changed_by,omitempty"`
 
-	// Note explains the mark, or is the error with which the copy has failed. Again is the
-	// number with which it came back.
+	// Note explains the mark, or is the error with which the copy has failed. Again is the number under which that
+	// failed copy was stored.
 	Mark  Mark   `json:"mark,omitempty"`
 	Note  string `json:"note,omitempty"`
 	Again int64  `json:"again,omitempty"`
@@ -44,6 +44,7 @@ func (ps Plans) Items(ctx context.Context, id int64, troubled bool, p Paging) (p
 	return page, err
 }
 
+// itemsOf returns the items of one message in all plans, newest plan first. The minus in the query: see [negated].
 func itemsOf(t *tx, seq int64) []Item {
 	return describeItems(t, `-i.seq = $1 ORDER BY -i.plan_id`, -seq)
 }
@@ -57,10 +58,11 @@ func describeItems(t *tx, where string, args ...any) (all []Item) {
 	return all
 }
 
-// planItem is the stored part of an [Item]. Its row only changes if something special happens.
+// planItem is the stored part of an [Item]. An ordinary send does not write its row, because the plan's cursor and the
+// message's state record that.
 type planItem struct {
-	seq, failedAgainSeq int64
-	target, storedBytes int
+	seq, failedAgainSeq int64 // the numbers of the message, and of its failed copy or 0
+	target, storedBytes int   // an index into the plan's Targets, and the size that counts towards a batch's limit
 	mark                Mark
 	note                string
 }
@@ -70,13 +72,14 @@ func (p *planRecord) items(t *tx, where string, args ...any) []planItem {
 	return findItems(t, `plan_id = $1 AND `+where, append(sqlArgs{p.ID}, args...))
 }
 
-// itemsAt goes by the messages. PostgreSQL has no statistics on a new plan, and would read all
-// its items for each batch.
+// itemsAt returns the plan's items for these message numbers. The "+ 0" keeps the database from using the index by
+// plan: PostgreSQL has no statistics on a new plan, and would read all its items for each batch.
 func (p *planRecord) itemsAt(t *tx, seqs []int64) []planItem {
 	return findItems(t, `-seq = ANY($1) AND plan_id + 0 = $2`, sqlArgs{negated(seqs), p.ID})
 }
 
-// negated is for the index that finds the items of a message.
+// negated returns the numbers with the opposite sign. The index that finds the items of a message is on -seq, so a
+// query must compare that expression to use it.
 func negated(seqs []int64) []int64 {
 	keys := make([]int64, len(seqs))
 	for i, seq := range seqs {
@@ -92,27 +95,27 @@ func findItems(t *tx, where string, args sqlArgs) (all []planItem) {
 	return all
 }
 
-// itemsAfter returns the next n items that are part of Total.
+// itemsAfter returns the next n items after a message number, without the refused ones.
 func (p *planRecord) itemsAfter(t *tx, seq int64, n int) []planItem {
 	return p.items(t, `seq > $2 AND mark <> 'refused' ORDER BY seq LIMIT $3`, seq, n)
 }
 
-// updateItem replaces an item, and keeps the plan's counts of marks.
-func (p *planRecord) updateItem(t *tx, was, now planItem) {
-	if was == now {
+// updateItem stores the new mark and note of an item, and keeps the plan's counts of marks up to date.
+func (p *planRecord) updateItem(t *tx, before, after planItem) {
+	if before == after {
 		return
 	}
 	counts := map[Mark]*int64{InDoubt: &p.InDoubt, Repeated: &p.Repeated}
-	if n := counts[was.mark]; n != nil {
+	if n := counts[before.mark]; n != nil {
 		*n--
 	}
-	if n := counts[now.mark]; n != nil {
+	if n := counts[after.mark]; n != nil {
 		*n++
 	}
-	if now.mark == Skipped {
-		countText(&p.Skipped, now.note)
+	if after.mark == Skipped {
+		countText(&p.Skipped, after.note)
 	}
-	t.Exec(`UPDATE {items} SET mark = $1, note = $2, again = $3 WHERE plan_id = $4 AND seq = $5`, string(now.mark), now.note, now.failedAgainSeq, p.ID, now.seq)
+	t.Exec(`UPDATE {items} SET mark = $1, note = $2, again = $3 WHERE plan_id = $4 AND seq = $5`, string(after.mark), after.note, after.failedAgainSeq, p.ID, after.seq)
 }
 
 func (i planItem) withMark(mark Mark, note string) planItem {
@@ -127,6 +130,7 @@ type itemWithState struct {
 	message messageState
 }
 
+// withStates adds the states to items, and sorts them by number. It leaves out those whose message was removed.
 func withStates(t *tx, items []planItem) (all []itemWithState) {
 	if len(items) == 0 {
 		return nil
@@ -144,8 +148,8 @@ func withStates(t *tx, items []planItem) (all []itemWithState) {
 	return all
 }
 
-// owningPlans returns the open plan that has yet to deal with each of these messages. A message is in
-// one at most, and nobody else changes it meanwhile.
+// owningPlans returns, by message number, the open plan that has yet to deal with each of these messages. A message
+// belongs to at most one such plan, and no other plan takes it meanwhile.
 func owningPlans(t *tx, seqs []int64) map[int64]*planRecord {
 	taken := map[int64]*planRecord{}
 	for _, p := range openPlans(t) {
@@ -158,11 +162,11 @@ func owningPlans(t *tx, seqs []int64) map[int64]*planRecord {
 	return taken
 }
 
-// sentBeforeNote is the note of an item whose first copy is already a repeat. The mark [InDoubt] would
-// not do: it is about this plan's own copy, and may keep the plan from sending.
+// sentBeforeNote is the note of an item whose first copy in this plan must already have [broker.HeaderRepeat]. The mark
+// [InDoubt] cannot say that: it is about this plan's own copy, and may keep the plan from sending.
 const sentBeforeNote = "an earlier plan may have delivered it"
 
-// leftInDoubt returns those of the messages that some plan has in doubt.
+// leftInDoubt returns the set of those messages that some plan has marked [InDoubt].
 func leftInDoubt(t *tx, seqs []int64) map[int64]bool {
 	doubtful := map[int64]bool{}
 	for _, seq := range queryColumn[int64](t, `SELECT seq FROM {items} WHERE -seq = ANY($1) AND mark = 'in_doubt'`, negated(seqs)) {

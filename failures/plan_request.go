@@ -44,19 +44,19 @@ const (
 type Request struct {
 	Kind Kind `json:"kind"`
 
-	// Filter selects the messages. They must be waiting. A replay also takes those that are
-	// [NoNews] or [Returned], if the filter names that state.
-	// Limit takes only that many of the oldest; 0 means [MaxPlan].
+	// Filter selects the messages. They must be [Waiting]. A replay also takes those that are [NoNews] or [Returned],
+	// if the filter names that state. Limit takes only that many of the oldest; 0 means [MaxPlan].
 	Filter Filter `json:"filter"`
 	Limit  int    `json:"limit,omitempty"`
 
 	// IncludeHeld lets a replay also take the messages of Filter that are held on the broker after their last attempt.
-	// A [Server] must run to read them. A replay that edits or redirects only names them. See [HeldPart].
+	// A [Server] must run to read them. A replay that edits or redirects leaves them out, and says so. See [HeldPart].
 	IncludeHeld bool `json:"include_held,omitempty"`
 
-	// If Filter names a queue, the letters in its own dead-letter queue that name none go to it. That is one which is named
-	// after it, and has no other known source. AcceptWrappers also sends those of them that look like a wrapper around the
-	// real message. Set it only if a person sees the preview.
+	// AcceptWrappers concerns dead letters that do not say where they failed. If Filter names a queue, the plan sends
+	// it such dead letters from its own dead-letter queue: one that is named after it, and has no other known source.
+	// It refuses those that look like an error report around the real message, unless AcceptWrappers is set. Set it
+	// only if a person sees the preview.
 	AcceptWrappers bool `json:"accept_wrappers,omitempty"`
 
 	// Rate is the most messages in a second; 0 means no limit.
@@ -65,14 +65,14 @@ type Request struct {
 	// NoTrial sends all messages at once, and does not stop if they fail. See [Trial].
 	NoTrial bool `json:"no_trial,omitempty"`
 
-	// Patience is the timeout of a trial: how long it waits before it takes silence for success. With 0, it is as long
-	// as the messages took from their first failure to their last, but at least 30 seconds. If Holdfast has parked
-	// them, receipts are expected, and it is at least 5 minutes. It is also 5 minutes for messages that were retried
-	// and do not say for how long.
+	// Patience is the timeout of a trial: how long it waits for a report before it assumes success. With 0, it is as
+	// long as the messages took from their first failure to their last, but at least 30 seconds. It is at least 5
+	// minutes if Holdfast has parked them, because its consumers should report, or if they were retried and do not say
+	// for how long.
 	Patience time.Duration `json:"patience_ns,omitempty"`
 
-	// LeaveDoubtful lets a message wait for a person if nobody knows whether its copy has
-	// arrived. Otherwise it is sent again, marked with [broker.HeaderRepeat].
+	// LeaveDoubtful lets a message wait for a person if nobody knows whether its copy has arrived. Otherwise the plan
+	// sends it again, with the header [broker.HeaderRepeat].
 	LeaveDoubtful bool `json:"leave_doubtful,omitempty"`
 
 	// Queue replays all messages to this queue, wherever they have failed.
@@ -87,11 +87,12 @@ type Request struct {
 	// RetryPermitted also works as in [triage.ReplayOptions].
 	RetryPermitted bool `json:"retry_permitted,omitempty"`
 
-	// AcceptRisks has the codes of the risks for which the plan refuses nothing: see [Plan.Risks].
+	// AcceptRisks has the codes of the risks that a person accepts, so that the plan does not refuse because of them.
+	// See [Plan.Risks].
 	AcceptRisks []string `json:"accept_risks,omitempty"`
 
-	// Edit changes the copy in a replay, or is the reply of an answer. Filter must then match
-	// one message. In a plan, only [Plans.Get] sets more of it than What.
+	// Edit changes the copy in a replay, or is the reply of an answer. Filter must then match one message. In a plan
+	// that the store returns, the edit has only What, except from [Plans.Get].
 	Edit *Edit `json:"edit,omitempty"`
 
 	// Changes edit each copy of a replay, in order: "set body.currency=EUR", "set body.qty:=1" for JSON,
@@ -122,8 +123,9 @@ func checkRate(rate float64) error {
 	return nil
 }
 
-// Again returns the states beside [Waiting] from which the plan takes messages. state:all names none of them:
-// with consumers that send no receipts, each success ends as [NoNews].
+// Again returns the states, other than [Waiting], in which the plan takes messages. The filter must name them.
+// state:all does not count: with consumers that send no receipts, each success ends as [NoNews], and would be sent
+// again.
 func (r *Request) Again() (states []State) {
 	for _, s := range []State{NoNews, Returned} {
 		if r.Kind == Replay && oneOf(string(s), r.Filter.Values("state")...) {
@@ -156,7 +158,7 @@ func (r *Request) check() error {
 	return checkRate(r.Rate)
 }
 
-// check refuses an edit of m that is too long, that contradicts its encoding, or that breaks its JSON.
+// check refuses an edit of the stored message that is too long, that contradicts its encoding, or that breaks its JSON.
 func (e *Edit) check(stored *broker.Stored, kind Kind) error {
 	m := stored.Message
 	if len(e.Body) > MaxEdit && !bytes.Equal(e.Body, m.Body) {
@@ -186,13 +188,15 @@ func (e *Edit) check(stored *broker.Stored, kind Kind) error {
 type actionBuilder struct {
 	*planRecord
 	replay    triage.ReplayOptions
-	changes   patch.Patch
+	changes   patch.Patch // [Request].Changes, parsed
 	originals originalFinder
 
 	// These are read for each batch, because the policy may change after the preview.
-	secrets sensitive.Rule
-	hidden  redact.Rules
-	named   map[int64][]string // the queues of the filter with their resolved names, by drained queue; may be nil
+	secrets sensitive.Rule // the messages that no plan may send
+	hidden  redact.Rules   // the values that a change must not reveal
+
+	// named has the queues of the filter as the broker spells them, by the id of a [Place] on that broker. It may be nil.
+	named map[int64][]string
 }
 
 func (b *actionBuilder) loadRules(t *tx) {
@@ -204,26 +208,26 @@ func (b *actionBuilder) loadRules(t *tx) {
 }
 
 func newActionBuilder(p *planRecord) (*actionBuilder, error) {
-	r := &actionBuilder{planRecord: p, replay: triage.ReplayOptions{
+	b := &actionBuilder{planRecord: p, replay: triage.ReplayOptions{
 		Queue: p.Queue, Force: p.Queue != "", Malformed: p.Malformed || p.edits(), AcceptOrigin: p.AcceptOrigin, Expiration: p.Expiration,
 		Named: p.Filter.Values("queue"), RetryPermitted: p.RetryPermitted,
 	}}
 	var err error
-	if r.replay.RefuseKeys, err = triage.ParseRefusedKeys(p.RefuseKeys); err != nil {
+	if b.replay.RefuseKeys, err = triage.ParseRefusedKeys(p.RefuseKeys); err != nil {
 		return nil, errorf(ErrInvalid, "%v", err)
 	}
-	if r.changes, err = patch.Parse(p.Changes); err != nil {
+	if b.changes, err = patch.Parse(p.Changes); err != nil {
 		return nil, errorf(ErrInvalid, "%v", err)
 	}
-	return r, nil
+	return b, nil
 }
 
 func (b *actionBuilder) replayIDFor(m storedMessage) string {
 	return replayID{b.ID, b.Secret, m.seq}.String()
 }
 
-// action returns what to do with m, or why it is refused. Its target is always a queue. It
-// applies an edit to m.
+// action returns what to do with m, or why m is refused. A copy always goes to a queue, and not to its original
+// exchange. If the plan has an [Edit], action applies it to m in place.
 func (b *actionBuilder) action(m storedMessage) (a broker.Action, refusal string) {
 	switch {
 	case b.Kind == Discard:
@@ -249,25 +253,26 @@ func (b *actionBuilder) action(m storedMessage) (a broker.Action, refusal string
 	return a, refusal
 }
 
-// replayAction sends the original of an edited copy to the queue in which that copy has failed.
+// replayAction returns the action that replays m. If m is an edited copy that has failed, the action sends its unedited
+// original, but to the queue in which m has failed.
 func (b *actionBuilder) replayAction(m storedMessage) (a broker.Action, refusal string) {
-	o := b.replay
-	o.ID = b.replayIDFor(m)
-	o.Named = slices.Concat(o.Named, b.named[m.queueID])
-	if owner := b.Owners[m.Queue]; owner != "" && triage.Source(m.Stored) == "" {
-		o.Queue = owner
-		o.BelongsToQueue = b.adopts
+	options := b.replay
+	options.ID = b.replayIDFor(m)
+	options.Named = slices.Concat(options.Named, b.named[m.queueID])
+	if owner := b.Owners[m.Queue]; owner != "" && triage.Source(m.Stored) == "" { // see plan_own_letters.go
+		options.Queue = owner
+		options.BelongsToQueue = b.adopts
 	}
-	a, refusal = o.Copy(m.Stored)
+	a, refusal = options.Copy(m.Stored)
 	if refusal != "" || m.original == nil {
 		return a, refusal
 	}
 	if moves.IsSecret(b.secrets, m.original.Stored) {
 		return a, sensitive.Refusal
 	}
-	o.Queue = a.Target.Queue
-	o.Force = true
-	if a, refusal = o.Copy(m.original.Stored); refusal == "" {
+	options.Queue = a.Target.Queue
+	options.Force = true
+	if a, refusal = options.Copy(m.original.Stored); refusal == "" {
 		a.Stamp[broker.HeaderReplays] = triage.Replays(m.Stored) + 1
 	}
 	return a, refusal
@@ -281,12 +286,13 @@ func (b *actionBuilder) applyEdit(m *broker.Stored, a *broker.Action) {
 	a.Target.Key = cmp.Or(e.Key, a.Target.Key)
 }
 
-// message returns the form in which an edit is stored.
+// message returns all of the edit but its body as a message, so that it can be stored in an envelope.
 func (e *Edit) message() *broker.Stored {
 	return &broker.Stored{Message: &broker.Message{Headers: e.Headers, ContentType: e.ContentType, Origin: broker.Origin{Key: e.Key}}}
 }
 
-// loadEdit reads the rest of the plan's edit, unless retention has removed it with its message.
+// loadEdit fills in the fields of the plan's [Edit] that its record lacks. They stay empty if retention has removed the
+// edit along with its message.
 func (p *planRecord) loadEdit(t *tx) {
 	if e := p.Edit; e != nil {
 		var head []byte

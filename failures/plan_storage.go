@@ -8,17 +8,20 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
-// An older server on the same store knows neither changes nor retries, and drops them when it saves a receipt. So they
-// are also kept in a setting, and the stored plan names brokers that no server has, which keeps an older one from
-// carrying it out.
+// This file saves and loads plans, in a way that is safe while a server of an older release shares the store.
+//
+// Such a server does not know all fields of a plan, such as Changes and Retry. It would carry the plan out without them,
+// and it drops them whenever it saves the plan, as after a receipt. So a suffix is added to the broker of each stored
+// target, because a server leaves a plan alone if it lacks one of its brokers. And the fields are also kept in a setting.
 
+// newerBrokerSuffix marks a plan that has a [planBackup].
 const newerBrokerSuffix = " (for a newer holdfast serve)"
 
-// heldBrokerSuffix does the same for a plan with held messages, which the releases that know the other suffix would
-// count but not send. What they drop is counted again from the items.
+// heldBrokerSuffix marks a plan with held messages. Some releases know newerBrokerSuffix, but would not send held
+// messages. The counts that they drop need no backup: see [heldView.recount].
 const heldBrokerSuffix = " (for a holdfast serve that replays held messages)"
 
-// planBackup is what an older server would drop.
+// planBackup has the fields of a plan that an older server would drop.
 type planBackup struct {
 	Changes     []string
 	Retry       *Retry
@@ -50,7 +53,7 @@ func (p *planRecord) save(t *tx) {
 		t.SaveSetting(planBackupKey(p.ID), planBackup{p.Changes, p.Retry, p.Followed, p.Origins, p.AcceptRisks})
 		stored.Targets = withBrokerSuffix(stored.Targets, newerBrokerSuffix)
 	}
-	t.NextID(counterPlanSaves)
+	t.NextID(counterPlanSaves) // servers poll this counter
 	t.Upsert(failuredb.Row{Table: "plans", Key: "id", Replace: "open record"},
 		p.ID, !p.Stage.Final() || p.hasUnsettledItems(), t.EncodeRecord(&stored))
 }
@@ -73,12 +76,12 @@ func (p *planRecord) trimBrokerSuffix(suffix string) {
 	}
 }
 
-// queryPlans is the only way to read plans.
+// queryPlans is the only way to read plans. It undoes what save has done for older servers. rest is the SQL after FROM.
 func queryPlans(t *tx, rest string, args ...any) []*planRecord {
 	all := queryRecords[planRecord](t, `SELECT record FROM {plans} `+rest, args...)
 	for _, p := range all {
 		if p.hasBrokerSuffix(newerBrokerSuffix) {
-			p.restore(t)
+			p.restoreFromBackup(t)
 		}
 		if p.hasBrokerSuffix(heldBrokerSuffix) && p.Held.Total == 0 {
 			p.held().recount(t)
@@ -88,9 +91,10 @@ func queryPlans(t *tx, rest string, args ...any) []*planRecord {
 	return all
 }
 
-// restore leaves the suffix if the backup is gone, so that no server sends the messages unedited.
-func (p *planRecord) restore(t *tx) {
-	if !p.needsBackup() {
+// restoreFromBackup brings back the fields that an older server has dropped, and removes the suffix. If the backup is
+// gone, the suffix stays, so that no server sends the messages without their changes.
+func (p *planRecord) restoreFromBackup(t *tx) {
+	if !p.needsBackup() { // it needed one when the suffix was added, so its fields were dropped
 		found := queryRecords[planBackup](t, `SELECT value FROM {settings} WHERE name = $1`, planBackupKey(p.ID))
 		if len(found) == 0 {
 			return

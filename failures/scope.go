@@ -9,10 +9,12 @@ import (
 	"time"
 )
 
-// Within returns a view of the store that is scoped to some source queues on all brokers, for a person who may not see
-// the others. * and ? are wildcards. It has only their messages and groups, and the plans and events that concern no
-// other queue. Anything else is not found. Of a group that also occurs elsewhere, it can only change the notes of a
-// [Team] whose queues it has. Do not give it to a [Server].
+// Within returns a view of the store for a person who may see only some source queues, on all brokers. In their names,
+// * and ? are wildcards. Do not give the view to a [Server].
+//
+// The view has only the messages and groups of these queues, and the plans and events that concern no other queue.
+// Anything else is not found. If a group also occurs in other queues, the view cannot change it, except for the notes
+// of a [Team] whose queues it has.
 func (s *Store) Within(queues ...string) *Store {
 	if slices.Contains(queues, "*") {
 		return storeOn(s.db)
@@ -20,8 +22,8 @@ func (s *Store) Within(queues ...string) *Store {
 	return s.WithinSources(matchingQueues(queues))
 }
 
-// WithinSources is [Store.Within] for the queues that has accepts. It may be called concurrently. Given an empty
-// Broker, it must report whether it accepts the queue on every broker.
+// WithinSources is [Store.Within] for the queues that the function has accepts. That function may be called
+// concurrently. Given an empty Broker, it must report whether it accepts the queue on every broker.
 func (s *Store) WithinSources(has func(Source) bool) *Store {
 	db := s.db
 	db.scope = &queueScope{includes: has, outer: db.scope}
@@ -55,7 +57,7 @@ func compileWildcard(pattern string) *regexp.Regexp {
 // queueScope limits a store to some source queues. nil means all queues.
 type queueScope struct {
 	includes func(Source) bool
-	outer    *queueScope
+	outer    *queueScope // the scope of the view that this one narrows
 }
 
 func (s *queueScope) has(in Source) bool { return s == nil || s.includes(in) && s.outer.has(in) }
@@ -66,16 +68,17 @@ func (s *queueScope) hasAll(sources []Source) bool {
 	return !slices.ContainsFunc(sources, func(in Source) bool { return !s.has(in) })
 }
 
-// placedSource is a source queue, with a drained queue through which its failures have come.
+// placedSource is a source queue, with a parked or dead-letter queue through which its failures have reached the store.
 type placedSource struct {
 	Source
-	place int64
+	place int64 // the id of that [Place]
 }
 
-// sourceCache keeps the sources until the store gets another bin. It may outlast one that retention has removed.
+// sourceCache keeps the result of [tx.knownSources] across transactions. A new source needs a new [bin], so the list is
+// valid until the store gets another bin. It may still have a source whose bins retention has removed.
 type sourceCache struct {
 	mu      sync.Mutex
-	lastBin int64
+	lastBin int64 // the id of the newest bin when sources were read
 	sources []placedSource
 }
 
@@ -95,16 +98,17 @@ func (c *sourceCache) set(lastBin int64, sources []placedSource) {
 	c.sources = sources
 }
 
-// knownSources returns all that have a bin. Callers must not change the list.
+// knownSources returns the source queues that have a [bin], whatever the scope. Callers must not change the list.
 func (t *tx) knownSources() []placedSource {
-	cached := t.sources != nil && !t.mirrored()
-	if t.loadedSources == nil && cached {
+	usesCache := t.sources != nil && !t.mirrored()
+	if t.loadedSources == nil && usesCache {
 		t.loadedSources = t.sources.get(t.Counters["bins"])
 	}
 	if t.loadedSources != nil {
 		return t.loadedSources
 	}
-	// The last row proves that the query has not failed on the way, so that no part of the list is kept.
+	// The query ends with an extra row of place 0. Without that row it has failed midway, and the partial list must not
+	// get into the shared cache.
 	var s placedSource
 	complete := false
 	all := []placedSource{}
@@ -116,13 +120,15 @@ func (t *tx) knownSources() []placedSource {
 			}
 		})
 	t.loadedSources = all
-	if cached && complete {
+	if usesCache && complete {
 		t.sources.set(t.Counters["bins"], t.loadedSources)
 	}
 	return t.loadedSources
 }
 
-// sourcesNamed returns the queues that an old record may mean by a name. If there is none, it may mean any broker.
+// sourcesNamed finds the brokers for a record that names a queue without one, as older releases did. It returns the
+// known sources of that name which among accepts. If there is none, it returns one with an empty Broker, which means
+// any.
 func (t *tx) sourcesNamed(queue string, among func(placedSource) bool) (found []Source) {
 	for _, s := range t.knownSources() {
 		if s.Queue == queue && among(s) {
@@ -135,15 +141,16 @@ func (t *tx) sourcesNamed(queue string, among func(placedSource) bool) (found []
 	return found
 }
 
-// sources returns the queues that a plan concerns. An older release has stored only their names. Then every broker
-// counts that the plan may have touched.
+// sources returns the queues that a plan concerns: those in which its messages have failed, and the queue to which it
+// redirects them.
 func (p *planRecord) sources(t *tx) []Source {
 	all := slices.Clone(p.Origins)
-	if len(all) == 0 {
+	if len(all) == 0 { // an older release has stored only the names, so each broker counts that the plan may have touched
 		brokers := map[string]bool{}
 		for _, s := range t.knownSources() {
 			brokers[s.Broker] = brokers[s.Broker] || p.Places[s.place]
 		}
+		// Sources also has the queues of the messages that the plan has left out, but Places does not show their brokers.
 		leftSomeOut := len(p.Refused)+len(p.Taken) > 0 || p.Beyond > 0
 		for queue := range p.Sources {
 			all = append(all, t.sourcesNamed(queue, func(s placedSource) bool { return leftSomeOut || brokers[s.Broker] })...)
@@ -161,7 +168,7 @@ func (s *queueScope) hasPlan(t *tx, p *planRecord) bool {
 	return s == nil || len(p.Sources) > 0 && s.hasAll(p.sources(t))
 }
 
-// sourcesOf returns each source once, in order.
+// sourcesOf returns the source queues of the bins, sorted and without duplicates.
 func sourcesOf(bins []*namedBin) (all []Source) {
 	for _, b := range bins {
 		all = append(all, b.source())
@@ -187,6 +194,8 @@ func errSharedGroup(g *groupRecord) error {
 	return errorf(ErrOutside, "group %s also occurs in queues that are not yours, so you cannot change it", g.ID)
 }
 
+// hasEvent reports whether the scope may see an event of the audit log. That depends on the queues that were recorded
+// with the event, or else on the queue, plan or group that it names.
 func (s *queueScope) hasEvent(t *tx, e loadedEvent) bool {
 	switch {
 	case s == nil:
@@ -203,10 +212,13 @@ func (s *queueScope) hasEvent(t *tx, e loadedEvent) bool {
 	if err != nil || !t.hasTeams() {
 		return err == nil
 	}
+	// With teams, a change of a group is recorded with its queues. This event has none, so it is shown only where the
+	// group occurred before there were teams.
 	return slices.ContainsFunc(binsOfGroups(t, g.Root), func(b *namedBin) bool { return s.has(b.source()) && t.predatesTeams(b) })
 }
 
-// filterStatus removes from a status what is about other queues. The counters cover all of them.
+// filterStatus removes from a status what is about other queues. That includes the counters in Books, which cover the
+// whole store.
 func (s *queueScope) filterStatus(t *tx, status *Status) {
 	if s == nil {
 		return
@@ -221,22 +233,24 @@ func (s *queueScope) filterStatus(t *tx, status *Status) {
 	status.Policy = s.filterPolicy(t, status.Policy)
 }
 
-// hasPlace goes by the failures that have come through a drained queue, and by its name until there are some.
+// hasPlace reports whether a parked or dead-letter queue belongs to the scope. It does if failures of the scope have
+// come through it. If no failures have come through it at all, its own name decides.
 func (s *queueScope) hasPlace(t *tx, p Place) bool {
 	if s.hasEverywhere(p.Queue) {
 		return true
 	}
-	used := false
+	hasFailures := false
 	for _, known := range t.knownSources() {
 		if known.place == p.id && s.has(known.Source) {
 			return true
 		}
-		used = used || known.place == p.id
+		hasFailures = hasFailures || known.place == p.id
 	}
-	return !used && s.has(Source{p.Broker, p.Queue})
+	return !hasFailures && s.has(Source{p.Broker, p.Queue})
 }
 
-// filterPolicy names no teams. It has the shortest retention that applies in the scope.
+// filterPolicy returns the policy as the scope may see it: without the teams, and with the shortest retention that
+// applies to any of the scope's queues.
 func (s *queueScope) filterPolicy(t *tx, whole Policy) Policy {
 	var own []Source
 	if t.hasTeams() {

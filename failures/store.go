@@ -38,7 +38,7 @@ var (
 	ErrOutside = errors.New("outside your queues")
 )
 
-// classError is an error of a class, whose text does not repeat the class.
+// classError matches a sentinel such as [ErrInvalid] in errors.Is, but leaves the sentinel's words out of its text.
 type classError struct {
 	class error
 	text  string
@@ -66,7 +66,7 @@ type Store struct {
 	db database
 }
 
-// New returns the failure store in a database. It does not ask the database, which may be down.
+// New returns the failure store in a database. It does not contact the database, which may be down.
 func New(in Database) *Store {
 	return storeOn(database{DB: failuredb.New(in.FailureTables()), sources: &sourceCache{}})
 }
@@ -76,7 +76,7 @@ func storeOn(db database) *Store {
 }
 
 // Lasting returns the store that has the states of queues, the sign-ins and the audit log. That is s itself, unless s
-// comes from [Server.NewMirror].
+// is the temporary store of [Server.NewMirror]. Then it is the server's store, limited to the same queues as s.
 func (s *Store) Lasting() *Store {
 	if s.db.ofServer == nil {
 		return s
@@ -91,29 +91,29 @@ var migrations embed.FS
 // [ErrNoStore] or [store.ErrSchema].
 func (s *Store) Check(ctx context.Context) error { return s.db.Check(ctx) }
 
-// Migrate creates the store, or updates it to this version. Older servers keep running beside it. If the role may not
-// create tables, a store that exists stays as it is: see [Status].MigrationPending.
+// Migrate creates the store, or updates it to this version. Servers of older releases can keep running on it. If the
+// database role may not create tables, a store that exists stays as it is: see [Status].MigrationPending.
 func (s *Store) Migrate(ctx context.Context) error {
 	files, _ := fs.Sub(migrations, "migrations") // the name is valid
 	return s.db.Migrate(ctx, files)
 }
 
-// database is the part of the store that a caller may see.
+// database runs transactions for one view of the store. The view says which queues the caller may see.
 type database struct {
 	failuredb.DB
-	scope *queueScope
+	scope  *queueScope // the source queues whose messages the caller may see; nil for all
+	bodies *queueScope // the source queues whose bodies the caller may read: see [Store.WithBodiesOf]
 
-	bodies *queueScope // see [Store.WithBodiesOf]
-
-	// A filter may name heldGroups although the store does not know them. It is a pointer, which may be nil, because
-	// released programs may compare a Store.
+	// heldGroups are group ids that a filter may name although the store does not know them, because all their
+	// messages are still held on the broker. It may be nil. A slice would keep programs from comparing a Store with ==.
 	heldGroups *[]string
 
-	sources *sourceCache
+	sources *sourceCache // shared by all views
 
-	ofServer *database // see [Store.Lasting]
+	ofServer *database // in the temporary store of [Server.NewMirror], the server's own; otherwise nil
 }
 
+// lasting returns the database of [Store.Lasting].
 func (d database) lasting() database {
 	if d.ofServer == nil {
 		return d
@@ -124,6 +124,7 @@ func (d database) lasting() database {
 	return lasting
 }
 
+// scoped adapts fn to package failuredb, and passes this view's limits on to the transaction.
 func (d database) scoped(fn func(*tx) error) func(*failuredb.Tx) error {
 	return func(t *failuredb.Tx) error {
 		return fn(&tx{Tx: t, scope: d.scope, bodies: d.bodies, heldGroups: d.namedHeldGroups()})
@@ -131,12 +132,12 @@ func (d database) scoped(fn func(*tx) error) func(*failuredb.Tx) error {
 }
 
 func (d database) read(ctx context.Context, operation string, fn func(*tx) error) error {
-	collecting := func(t *tx) error {
+	prepareAndRun := func(t *tx) error {
 		t.unchecked = unchecked.In(ctx)
 		t.sources = d.sources
 		return fn(t)
 	}
-	return d.Read(ctx, operation, d.scoped(collecting))
+	return d.Read(ctx, operation, d.scoped(prepareAndRun))
 }
 
 func (d database) write(ctx context.Context, operation string, fn func(*tx) error) error {
@@ -147,16 +148,17 @@ func (d database) writeWithLock(ctx context.Context, lock, operation string, fn 
 	return d.Write(ctx, operation, lock, d.scoped(fn))
 }
 
-// The counters. The others hand out ids, and are named after their table.
+// The names of counters, which every transaction loads into Counters. A counter that hands out ids has the name of its
+// table, such as "plans".
 const (
 	counterArrived = failuredb.CounterArrived
 
-	counterGrouped       = "grouped"   // the number up to which messages have a group and a state
-	counterReread        = "reread"    // the number up to which they were read again
-	counterRereadTo      = "reread_to" // and up to which they should be
+	counterGrouped       = "grouped"   // the message number up to which all have a group and a state
+	counterReread        = "reread"    // when stored messages are parsed again, the number that is reached
+	counterRereadTo      = "reread_to" // the number at which that ends
 	counterRemoved       = "removed"   // how many messages retention has removed
 	counterExpiring      = "expiring"  // how many waiting messages it will remove soon
-	counterSparedTo      = "spared_to" // the time before which it removes none of them
+	counterSparedTo      = "spared_to" // the time before which it removes no waiting message
 	counterServedAt      = failuredb.CounterServedAt
 	counterPlanSaves     = "steps"          // how often a plan, or what is known of its queues, was saved
 	counterSourceChanges = "source_changes" // how often a source queue or a replica has changed its state
@@ -166,27 +168,31 @@ const (
 // tx is a transaction of a [database].
 type tx struct {
 	*failuredb.Tx
-	scope     *queueScope
-	bodies    *queueScope
-	unchecked *unchecked.Set // gets what a search cannot judge; may be nil
-	rescuing  bool           // in a damaged file, one wrong key could end a range early, without an error
+	scope     *queueScope    // as in [database]
+	bodies    *queueScope    // as in [database]
+	unchecked *unchecked.Set // collects the messages that a search cannot judge; may be nil
+	rescuing  bool           // [Store.Rescue] is reading a damaged file
 
 	heldGroups []string // as in [database]
 
+	// These cache what the transaction has read.
 	loadedRules   *storedRules   // see [tx.rules]
 	loadedNames   resolve.Table  // see [tx.queueNames]
 	loadedSources []placedSource // see [tx.knownSources]
-	sources       *sourceCache   // nil in a write, which may be rolled back
+	sources       *sourceCache   // outlasts the transaction, so it is nil in a write, which may be rolled back
 }
 
-// takesMessages is false for the store of a serve that has only ever watched.
+// takesMessages reports whether a failure queue was ever registered for taking its messages. It is false if the store's
+// servers have only watched queues.
 func (t *tx) takesMessages() bool { return t.Counters["places"] > 0 }
 
-// sqlArgs is the arguments of a statement, or the pointers for its columns.
+// sqlArgs is the arguments of a statement, or the pointers into which its columns are scanned.
 type sqlArgs = []any
 
-// seqIn returns the condition that seq is one of seqs, and appends its arguments. A batch mostly has consecutive
-// numbers, and a range spares the database a lookup for each.
+// seqIn returns the SQL condition that the column seq is one of seqs, and args with the condition's arguments appended.
+//
+// A batch mostly has consecutive numbers, and a range saves the database a lookup for each. A rescue uses no range: in
+// a damaged file, one wrong key could end it early, without an error.
 func (t *tx) seqIn(seqs []int64, args ...any) (string, sqlArgs) {
 	consecutive := !t.rescuing && len(seqs) > 1 && oneOf(seqs[1]-seqs[0], 1, -1)
 	for i := 2; i < len(seqs) && consecutive; i++ {
@@ -211,8 +217,8 @@ func queryValue[T any](t *tx, query string, args ...any) (v T) {
 	return v
 }
 
-// queryRecords returns the only column of a query, which is JSON. What no statement searches is
-// kept that way.
+// queryRecords decodes the only column of a query from JSON. The store keeps data in that form if no statement has to
+// search it.
 func queryRecords[T any](t *tx, query string, args ...any) (all []*T) {
 	for _, text := range queryColumn[string](t, query, args...) {
 		v := new(T)
@@ -225,7 +231,7 @@ func queryRecords[T any](t *tx, query string, args ...any) (all []*T) {
 	return all
 }
 
-// micros scans a time. 0 is none.
+// micros scans a time that is stored as microseconds since 1970. 0 is the zero time.
 type micros = failuredb.Micros
 
 func timeOf(micros int64) time.Time { return failuredb.TimeOf(micros) }
@@ -244,9 +250,9 @@ const (
 	maxNote = 4096
 )
 
-// sanitize makes untrusted text fit for a column.
-func sanitize(text string, most int) string {
-	return broker.CutText(store.Text(broker.CutText(text, most)), most)
+// sanitize turns untrusted text into valid text for a column, of at most maxBytes.
+func sanitize(text string, maxBytes int) string {
+	return broker.CutText(store.Text(broker.CutText(text, maxBytes)), maxBytes)
 }
 
 // randomToken returns a word that nobody can guess.

@@ -11,14 +11,15 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// This file has the warnings that the command line and the console share.
+// This file has the warnings about the store and about a plan, which the command line and the console share.
 
-// UnknownRelease is the release of a service that has not named one. Two of these are not the same release.
+// UnknownRelease is the release, or version, of a service that has not named one. Two messages with this value may come
+// from different releases.
 const UnknownRelease = "unknown"
 
 const noServerWarning = "no holdfast serve runs on this store"
 
-// WaitingIn returns how many waiting messages the store has taken from a queue.
+// WaitingIn counts the waiting messages that the store has taken from a parked or dead-letter queue.
 func (s *Status) WaitingIn(p Place) (n int64) {
 	for _, b := range s.Backlogs {
 		if b.Broker == p.Broker && b.Place == p.Queue {
@@ -30,12 +31,12 @@ func (s *Status) WaitingIn(p Place) (n int64) {
 
 // Troubles returns warnings that the store may be incomplete, or will lose something.
 func (s *Status) Troubles() (all []string) {
-	if s.mirrored { // see [Mirror.Status]
+	if s.mirrored { // a mirror reports its problems in [Mirror.Status]
 		return nil
 	}
 	add := func(format string, args ...any) { all = append(all, fmt.Sprintf(format, args...)) }
 	if !s.Served {
-		// On a full or locked database, a serve that runs cannot report either.
+		// A server that runs looks absent if a full or locked database refuses its heartbeat.
 		add("%s, or it cannot write to the database: new failures stay in their queues, and replays do not run", noServerWarning)
 	}
 	for _, p := range s.Places {
@@ -58,13 +59,13 @@ func (s *Status) Troubles() (all []string) {
 	return all
 }
 
-// Awaited returns how many copies have no final result yet.
+// Awaited returns how many of the copies that the plan has sent have no final result yet.
 func (p *Plan) Awaited() int64 { return p.Fates[Sent] + p.Fates[Retrying] }
 
 // Failed counts the messages whose copy has failed, whether or not its consumer still retries it.
 func (p *Plan) Failed() int64 { return p.Fates[FailedAgain] + p.Fates[Retrying] }
 
-// Sighted reports whether a server is polling one of the plan's queues, so that its status is current.
+// Sighted reports whether t.Seen is current, which means that a server is polling this target of the plan.
 func (p *Plan) Sighted(t Target, s *Status) bool {
 	return s.Served && !t.Seen.At.Before(p.MadeAt) && !p.Stage.Final() && p.Stage != Running
 }
@@ -78,6 +79,7 @@ func (p *Plan) Warnings(s *Status) (all []string) {
 	return all
 }
 
+// executionWarnings returns the warnings about carrying the plan out, as opposed to selecting its messages.
 func (p *Plan) executionWarnings(s *Status) (all []string) {
 	switch {
 	case p.Kind == Discard && !p.Stage.Active(), p.Stage.Final() && p.Awaited() == 0:
@@ -116,7 +118,7 @@ func (p *Plan) replayWarnings(s *Status) (all []string) {
 			all = append(all, fmt.Sprintf("no serve has looked at %s yet: check that one has the broker %s", t.Queue, t.Broker))
 		}
 	}
-	// The console shows only the first two, so routine ones come last.
+	// The console folds away all but the first two warnings, so grave risks come first, and routine ones last.
 	var grave, routine []string
 	for _, r := range p.Risks(s) {
 		switch r.Level {
@@ -131,7 +133,7 @@ func (p *Plan) replayWarnings(s *Status) (all []string) {
 	return slices.Concat(grave, all, routine)
 }
 
-// targetName adds the broker where two have a queue of that name.
+// targetName returns the name of a target queue. It adds the broker if the plan has that name on two brokers.
 func (p *Plan) targetName(t Target) string {
 	for _, other := range p.Targets {
 		if other.Queue == t.Queue && other.Broker != t.Broker {
@@ -142,12 +144,15 @@ func (p *Plan) targetName(t Target) string {
 }
 
 func (p *Plan) targetWarnings(t Target, now time.Time) []string {
-	if p.Retry != nil || len(p.Changes) > 0 { // it expects the release that has failed
+	// A plan that keeps trying, or that changes its messages, does not count on a new release of the consumer.
+	if p.Retry != nil || len(p.Changes) > 0 {
 		t.FailedIn = ""
 	}
 	return t.warnings(p.targetName(t), now)
 }
 
+// warnings says if the queue could not be polled, or if its consumer still runs the release in which the messages
+// failed.
 func (t *Target) warnings(queue string, now time.Time) (all []string) {
 	if t.Seen.Trouble != "" && t.Seen.Rules.Unread == "" {
 		return []string{fmt.Sprintf("queue %s cannot take messages now: %s", queue, t.Seen.Trouble)}

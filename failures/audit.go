@@ -121,7 +121,8 @@ func (s *Store) Audit(ctx context.Context, f AuditFilter, p Paging) (page Page[E
 			batch = max(batch, scopedEventBatch)
 		}
 		var found []Event
-		below, more := p.below(), true
+		below := p.below()
+		more := true
 		for round := 0; more && len(found) <= p.size() && round < maxEventBatches; round++ {
 			some := queryEvents(t, `seq < $1 AND at >= $2 AND $3 IN ('', actor) AND CAST($4 AS bigint) IN (0, plan_id)
 				AND ($5 = '' OR group_id = ANY($6) OR plan_id IN (SELECT plan_id FROM {plan_groups} WHERE group_id = ANY($6)))
@@ -145,7 +146,9 @@ func (s *Store) Audit(ctx context.Context, f AuditFilter, p Paging) (page Page[E
 func eventsInScope(t *tx, events []Event) []Event {
 	var keys []string
 	for _, e := range events {
-		if e.Queue != "" || e.Group != "" && t.scope != nil {
+		// The recorded queues give an event its broker, and decide who may see the change of a group.
+		isScopedGroupEvent := e.Group != "" && t.scope != nil
+		if e.Queue != "" || isScopedGroupEvent {
 			keys = append(keys, eventKey(e.Number))
 		}
 	}
@@ -187,4 +190,9 @@ func queryEvents(t *tx, where string, args ...any) (all []Event) {
 		}
 	}
 	return all
+}
+
+// systemActf is systemAct with a reason.
+func systemActf(format string, args ...any) Act {
+	return Act{By: systemAct.By, Why: fmt.Sprintf(format, args...)}
 }

@@ -96,7 +96,7 @@ func readSentence(rules *QueueRules, sentence string) {
 }
 
 // readAge parses the TTL in an ageSentence, such as "14 days" or "1h0m0s". It reports false for any other sentence.
-func readAge(sentence string) (time.Duration, bool) {
+func readAge(sentence string) (_ time.Duration, ok bool) {
 	age, isAgeSentence := strings.CutPrefix(sentence, ageSentence)
 	var days time.Duration
 	if _, err := fmt.Sscanf(age, "%d day", &days); err == nil {

@@ -220,6 +220,10 @@ type Sighting struct {
 	ReleaseAt time.Time `json:"release_at,omitzero"`
 }
 
+// pollFailed tells the two uses of Trouble apart. After a successful poll it repeats Rules.Unread, which says that the
+// queue's consumers would not get a replay.
+func (s *Sighting) pollFailed() bool { return s.Trouble != "" && s.Rules.Unread == "" }
+
 // withQueueStatus returns a copy of the targets with Seen.
 func withQueueStatus(t *tx, targets []Target) (seen []Target) {
 	var queues []string

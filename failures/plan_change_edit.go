@@ -65,11 +65,3 @@ func (p *planRecord) unfinishedMessages(t *tx) (seqs []int64) {
 	slices.Sort(seqs)
 	return seqs
 }
-
-// selectMessages is [oldestMatches] for the plan's request.
-func (pb *planBuilder) selectMessages(ctx context.Context) (seqs []int64, beyond int64, err error) {
-	if pb.numbers != nil {
-		return pb.numbers, 0, nil
-	}
-	return oldestMatches(ctx, pb.db, pb.Filter, MaxPlan)
-}

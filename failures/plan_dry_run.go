@@ -105,7 +105,8 @@ func (d *dryRun) addBatch(ctx context.Context, parsed []*parsedMessage) error {
 	if err != nil || len(items) == 0 {
 		return err
 	}
-	d.sample = append(d.sample, items[:min(len(items), Samples-len(d.sample))]...)
+	room := Samples - len(d.sample)
+	d.sample = append(d.sample, items[:min(len(items), room)]...)
 	d.result.Moved += int64(len(items))
 	if d.builder.Kind != Replay {
 		return nil

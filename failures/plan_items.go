@@ -154,7 +154,9 @@ func owningPlans(t *tx, seqs []int64) map[int64]*planRecord {
 	taken := map[int64]*planRecord{}
 	for _, p := range openPlans(t) {
 		for _, it := range p.itemsAt(t, seqs) {
-			if it.seq > p.Cursor && (!p.Stage.Final() || it.seq <= p.Reserved) && p.maySend(it) {
+			// A cancelled plan keeps only the messages that may be in flight.
+			isReleased := p.Stage.Final() && it.seq > p.Reserved
+			if it.seq > p.Cursor && !isReleased && p.maySend(it) {
 				taken[it.seq] = p
 			}
 		}
@@ -177,5 +179,8 @@ func leftInDoubt(t *tx, seqs []int64) map[int64]bool {
 
 // maySend reports whether the mark of an item lets the plan send it.
 func (p *planRecord) maySend(it planItem) bool {
-	return it.mark == "" || it.mark == InDoubt && !p.LeaveDoubtful
+	if it.mark == InDoubt {
+		return !p.LeaveDoubtful
+	}
+	return it.mark == ""
 }

@@ -54,8 +54,8 @@ func (p *planRecord) save(t *tx) {
 		stored.Targets = withBrokerSuffix(stored.Targets, newerBrokerSuffix)
 	}
 	t.NextID(counterPlanSaves) // servers poll this counter
-	t.Upsert(failuredb.Row{Table: "plans", Key: "id", Replace: "open record"},
-		p.ID, !p.Stage.Final() || p.hasUnsettledItems(), t.EncodeRecord(&stored))
+	isOpen := !p.Stage.Final() || p.hasUnsettledItems()
+	t.Upsert(failuredb.Row{Table: "plans", Key: "id", Replace: "open record"}, p.ID, isOpen, t.EncodeRecord(&stored))
 }
 
 func withBrokerSuffix(targets []Target, suffix string) []Target {
@@ -83,7 +83,7 @@ func queryPlans(t *tx, rest string, args ...any) []*planRecord {
 		if p.hasBrokerSuffix(newerBrokerSuffix) {
 			p.restoreFromBackup(t)
 		}
-		if p.hasBrokerSuffix(heldBrokerSuffix) && p.Held.Total == 0 {
+		if p.hasBrokerSuffix(heldBrokerSuffix) && p.Held.Total == 0 { // an older server has dropped the counts
 			p.held().recount(t)
 		}
 		p.trimBrokerSuffix(heldBrokerSuffix)

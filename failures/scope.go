@@ -1,11 +1,9 @@
 package failures
 
 import (
-	"cmp"
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 )
 
@@ -60,7 +58,12 @@ type queueScope struct {
 	outer    *queueScope // the scope of the view that this one narrows
 }
 
-func (s *queueScope) has(in Source) bool { return s == nil || s.includes(in) && s.outer.has(in) }
+func (s *queueScope) has(in Source) bool {
+	if s == nil {
+		return true
+	}
+	return s.includes(in) && s.outer.has(in)
+}
 
 func (s *queueScope) hasEverywhere(queue string) bool { return s.has(Source{Queue: queue}) }
 
@@ -68,113 +71,12 @@ func (s *queueScope) hasAll(sources []Source) bool {
 	return !slices.ContainsFunc(sources, func(in Source) bool { return !s.has(in) })
 }
 
-// placedSource is a source queue, with a parked or dead-letter queue through which its failures have reached the store.
-type placedSource struct {
-	Source
-	place int64 // the id of that [Place]
-}
-
-// sourceCache keeps the result of [tx.knownSources] across transactions. A new source needs a new [bin], so the list is
-// valid until the store gets another bin. It may still have a source whose bins retention has removed.
-type sourceCache struct {
-	mu      sync.Mutex
-	lastBin int64 // the id of the newest bin when sources were read
-	sources []placedSource
-}
-
-func (c *sourceCache) get(lastBin int64) []placedSource {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.lastBin != lastBin {
-		return nil
-	}
-	return c.sources
-}
-
-func (c *sourceCache) set(lastBin int64, sources []placedSource) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.lastBin = lastBin
-	c.sources = sources
-}
-
-// knownSources returns the source queues that have a [bin], whatever the scope. Callers must not change the list.
-func (t *tx) knownSources() []placedSource {
-	usesCache := t.sources != nil && !t.mirrored()
-	if t.loadedSources == nil && usesCache {
-		t.loadedSources = t.sources.get(t.Counters["bins"])
-	}
-	if t.loadedSources != nil {
-		return t.loadedSources
-	}
-	// The query ends with an extra row of place 0. Without that row it has failed midway, and the partial list must not
-	// get into the shared cache.
-	var s placedSource
-	complete := false
-	all := []placedSource{}
-	t.Each(`SELECT b.place, p.broker, b.queue FROM {bins} b JOIN {places} p ON p.id = b.place UNION SELECT 0, '', '' ORDER BY 1 DESC`, nil,
-		sqlArgs{&s.place, &s.Broker, &s.Queue}, func() {
-			complete = s.place == 0
-			if !complete {
-				all = append(all, s)
-			}
-		})
-	t.loadedSources = all
-	if usesCache && complete {
-		t.sources.set(t.Counters["bins"], t.loadedSources)
-	}
-	return t.loadedSources
-}
-
-// sourcesNamed finds the brokers for a record that names a queue without one, as older releases did. It returns the
-// known sources of that name which among accepts. If there is none, it returns one with an empty Broker, which means
-// any.
-func (t *tx) sourcesNamed(queue string, among func(placedSource) bool) (found []Source) {
-	for _, s := range t.knownSources() {
-		if s.Queue == queue && among(s) {
-			found = append(found, s.Source)
-		}
-	}
-	if len(found) == 0 {
-		return []Source{{Queue: queue}}
-	}
-	return found
-}
-
-// sources returns the queues that a plan concerns: those in which its messages have failed, and the queue to which it
-// redirects them.
-func (p *planRecord) sources(t *tx) []Source {
-	all := slices.Clone(p.Origins)
-	if len(all) == 0 { // an older release has stored only the names, so each broker counts that the plan may have touched
-		brokers := map[string]bool{}
-		for _, s := range t.knownSources() {
-			brokers[s.Broker] = brokers[s.Broker] || p.Places[s.place]
-		}
-		// Sources also has the queues of the messages that the plan has left out, but Places does not show their brokers.
-		leftSomeOut := len(p.Refused)+len(p.Taken) > 0 || p.Beyond > 0
-		for queue := range p.Sources {
-			all = append(all, t.sourcesNamed(queue, func(s placedSource) bool { return leftSomeOut || brokers[s.Broker] })...)
-		}
-	}
-	if p.Queue != "" {
-		for _, in := range slices.Clone(all) {
-			all = append(all, Source{in.Broker, p.Queue})
-		}
-	}
-	return all
-}
-
+// hasPlan reports whether all queues of a plan are in the scope. Only the whole store has a plan without any queue.
 func (s *queueScope) hasPlan(t *tx, p *planRecord) bool {
-	return s == nil || len(p.Sources) > 0 && s.hasAll(p.sources(t))
-}
-
-// sourcesOf returns the source queues of the bins, sorted and without duplicates.
-func sourcesOf(bins []*namedBin) (all []Source) {
-	for _, b := range bins {
-		all = append(all, b.source())
+	if s == nil {
+		return true
 	}
-	slices.SortFunc(all, func(a, b Source) int { return cmp.Or(cmp.Compare(a.Broker, b.Broker), cmp.Compare(a.Queue, b.Queue)) })
-	return slices.Compact(all)
+	return len(p.Sources) > 0 && s.hasAll(p.sources(t))
 }
 
 // hasGroup reports whether a group occurs in some queues of the scope.
@@ -209,8 +111,11 @@ func (s *queueScope) hasEvent(t *tx, e loadedEvent) bool {
 		return err == nil
 	}
 	g, err := findGroup(t, e.Group)
-	if err != nil || !t.hasTeams() {
-		return err == nil
+	if err != nil { // also for a group outside the scope
+		return false
+	}
+	if !t.hasTeams() {
+		return true
 	}
 	// With teams, a change of a group is recorded with its queues. This event has none, so it is shown only where the
 	// group occurred before there were teams.

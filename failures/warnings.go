@@ -67,7 +67,8 @@ func (p *Plan) Failed() int64 { return p.Fates[FailedAgain] + p.Fates[Retrying] 
 
 // Sighted reports whether t.Seen is current, which means that a server is polling this target of the plan.
 func (p *Plan) Sighted(t Target, s *Status) bool {
-	return s.Served && !t.Seen.At.Before(p.MadeAt) && !p.Stage.Final() && p.Stage != Running
+	isPolled := s.Served && !p.Stage.Final() && p.Stage != Running
+	return isPolled && !t.Seen.At.Before(p.MadeAt)
 }
 
 // Warnings says what may keep a plan from working. The plan must come from [Plans.Get].
@@ -81,8 +82,10 @@ func (p *Plan) Warnings(s *Status) (all []string) {
 
 // executionWarnings returns the warnings about carrying the plan out, as opposed to selecting its messages.
 func (p *Plan) executionWarnings(s *Status) (all []string) {
+	isIdleDiscard := p.Kind == Discard && !p.Stage.Active()
+	isOver := p.Stage.Final() && p.Awaited() == 0
 	switch {
-	case p.Kind == Discard && !p.Stage.Active(), p.Stage.Final() && p.Awaited() == 0:
+	case isIdleDiscard, isOver:
 		return nil
 	case p.Kind == GiveBack:
 		return []string{"only holdfast store give-back carries this plan out: if that has ended, run it again with the same filter, or cancel the plan"}
@@ -105,8 +108,10 @@ func (p *Plan) executionWarnings(s *Status) (all []string) {
 }
 
 func (p *Plan) replayWarnings(s *Status) (all []string) {
-	if quiet := min(s.At.Sub(p.SeenAt), s.At.Sub(p.ChangedAt)); s.Served && p.Stage.Active() && quiet > heartbeatTimeout && !p.blocked {
-		all = append(all, fmt.Sprintf("no serve has worked on this plan for %s: check that one has all its brokers, and that the database has room", textfmt.Age(quiet)))
+	shouldRun := s.Served && p.Stage.Active() && !p.blocked
+	idle := min(s.At.Sub(p.SeenAt), s.At.Sub(p.ChangedAt))
+	if shouldRun && idle > heartbeatTimeout {
+		all = append(all, fmt.Sprintf("no serve has worked on this plan for %s: check that one has all its brokers, and that the database has room", textfmt.Age(idle)))
 	}
 	if p.Twins > 0 {
 		all = append(all, fmt.Sprintf("%s of its messages may be second copies of others: their consumer gets both", textfmt.Number(p.Twins)))
@@ -154,7 +159,7 @@ func (p *Plan) targetWarnings(t Target, now time.Time) []string {
 // warnings says if the queue could not be polled, or if its consumer still runs the release in which the messages
 // failed.
 func (t *Target) warnings(queue string, now time.Time) (all []string) {
-	if t.Seen.Trouble != "" && t.Seen.Rules.Unread == "" {
+	if t.Seen.pollFailed() {
 		return []string{fmt.Sprintf("queue %s cannot take messages now: %s", queue, t.Seen.Trouble)}
 	}
 	if t.FailedIn != "" && t.FailedIn != UnknownRelease && t.FailedIn == t.Seen.Release {

@@ -148,7 +148,7 @@ var planMutations = []mutation{
 	{
 		name: "mirror-replay-drops", part: plans,
 		harm: "A replay in a console without a store removes its messages, and sends no copies.",
-		file: "failures/plan_request.go",
+		file: "failures/plan_action.go",
 		from: "case b.Kind == Discard:",
 		to:   "case b.Kind == Discard, b.Kind == Replay:",
 		pkg:  "test/failures", test: "TestMirror_removes_only_what_it_has_replayed",

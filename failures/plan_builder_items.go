@@ -1,0 +1,258 @@
+package failures
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"fmt"
+	"hash/maphash"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/operations/moves"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// This file decides, for each message that matches a new plan's filter, whether the plan takes it. It makes the
+// message's item, which is its row in the plan, and adds it to the counts of the [Preview]. Start with
+// [planBuilder.choose].
+
+func (pb *planBuilder) addBatch(ctx context.Context, parsed []*parsedMessage) error {
+	pb.tryChanges(parsed)
+	if pb.dry != nil {
+		return pb.dry.addBatch(ctx, parsed)
+	}
+	return pb.updatePlan(ctx, func(t *tx) { pb.addMessages(t, parsed) })
+}
+
+func (pb *planBuilder) addMessages(t *tx, parsed []*parsedMessage) {
+	var rows []sqlArgs
+	for _, it := range pb.choose(t, parsed) {
+		rows = append(rows, sqlArgs{pb.ID, it.seq, it.target, it.storedBytes, string(it.mark), it.note})
+	}
+	t.Insert("items", []string{"plan_id", "seq", "target", "weight", "mark", "note"}, rows)
+}
+
+// choose decides which messages of a batch the plan takes, and counts each in the preview. It returns items for those
+// that it takes, and for those that [planBuilder.newItem] refuses.
+func (pb *planBuilder) choose(t *tx, parsed []*parsedMessage) (items []planItem) {
+	if len(parsed) == 0 {
+		return nil
+	}
+	bySeq, seqs := indexBySeq(parsed)
+	taken := owningPlans(t, seqs)
+	messages := loadStates(t, seqs)
+	groupOfBin := pb.linkGroups(t, messages)
+	doubtful := leftInDoubt(t, seqs)
+	edited := sentEdited(t, messages)
+	pb.loadRules(t)
+	for _, m := range messages {
+		message := bySeq[m.seq]
+		pb.addSource(Source{pb.brokerNames[message.queueID], sanitize(message.entry.OriginQueue, maxLine)})
+		switch {
+		case int(pb.Total) == pb.limit:
+			pb.Beyond++
+		case !pb.mayTake(m):
+			countText(&pb.Refused, "its state is "+string(m.state))
+		case edited[m.seq] && !pb.edits():
+			countText(&pb.Refused, "an edited copy was sent, and this plan would send the original: edit it again")
+		case taken[m.seq] != nil && taken[m.seq].Stage.Final(): // for Taken, people are advised to cancel the other plan
+			countText(&pb.Refused, fmt.Sprintf("plan %d is cancelled, but a copy may be on its way: try again in a moment", taken[m.seq].ID))
+		case taken[m.seq] != nil:
+			pb.Taken[taken[m.seq].ID]++
+		default:
+			maybeSentBefore := m.state != Waiting || doubtful[m.seq]
+			repeat := maybeSentBefore && pb.Kind != Discard
+			items = append(items, pb.newItem(t, message, groupOfBin[m.bin], repeat))
+		}
+	}
+	return items
+}
+
+func (pb *planBuilder) addSource(in Source) {
+	pb.Sources[in.Queue] = true
+	if !oneOf(in, pb.Origins...) {
+		pb.Origins = append(pb.Origins, in)
+	}
+}
+
+// sentEdited reports, by message number, whether the last plan of a message has sent it with an edit.
+func sentEdited(t *tx, messages []messageState) map[int64]bool {
+	edited := map[int64]bool{}
+	var plans []int64
+	for _, m := range messages {
+		if !oneOf(m.state, Waiting, Answered) {
+			plans = append(plans, m.plan)
+		}
+	}
+	if len(plans) == 0 {
+		return edited
+	}
+	editing := map[int64]bool{}
+	for _, p := range queryPlans(t, `WHERE id = ANY($1)`, plans) {
+		editing[p.ID] = p.Kind == Replay && p.edits()
+	}
+	for _, m := range messages {
+		edited[m.seq] = editing[m.plan]
+	}
+	return edited
+}
+
+// linkGroups records that the plan has messages of these groups, so that a group's audit log shows the plan. It returns
+// the id of the root group of each message's bin.
+func (pb *planBuilder) linkGroups(t *tx, messages []messageState) map[int64]string {
+	var bins []int64
+	for _, m := range messages {
+		bins = append(bins, m.bin)
+	}
+	if pb.dry == nil {
+		t.InsertMissing(`INSERT INTO {plan_groups} (group_id, plan_id) SELECT group_id, CAST($1 AS integer) FROM {bins} WHERE id = ANY($2)`, pb.ID, bins)
+	}
+	roots := map[int64]string{}
+	var b namedBin
+	t.Each(`SELECT b.id, g.root FROM {bins} b JOIN {groups} g ON g.id = b.group_id WHERE b.id = ANY($1)`, sqlArgs{bins}, sqlArgs{&b.id, &b.root}, func() { roots[b.id] = b.root })
+	return roots
+}
+
+// newItem checks one message, and counts it in the preview. If the plan must not send it, the item has the mark
+// [Refused]. repeat says that an earlier plan may have delivered the message.
+func (pb *planBuilder) newItem(t *tx, m *parsedMessage, group string, repeat bool) planItem {
+	it := planItem{seq: m.seq, storedBytes: m.storedBytes}
+	storedBodySize := len(m.Message.Body) // before action applies an edit
+	a, refusal := pb.action(m.storedMessage)
+	refusal = cmp.Or(refusal, pb.tried[m.seq].refusal)
+
+	// A queue's limit in bytes counts the copy, which may be larger than the stored message.
+	sentBodySize := len(m.unedited().Message.Body)
+	it.storedBytes += max(pb.tried[m.seq].growth, sentBodySize-storedBodySize, 0)
+
+	// A plan that keeps trying gets more messages after its preview.
+	_, isKnownTarget := pb.targetIndexes[[2]string{pb.brokerNames[m.queueID], sanitize(a.Target.Queue, maxLine)}]
+	if !isKnownTarget && pb.Stage != Choosing {
+		refusal = cmp.Or(refusal, "it would go to a queue that was not in the preview")
+	}
+	if refusal == "" && pb.Kind == Replay {
+		refusal = pb.checkMessage(t, m, a, repeat)
+	}
+	if refusal != "" {
+		it.mark = Refused
+		it.note = sanitize(refusal, maxLine)
+		countText(&pb.Refused, it.note)
+		return it
+	}
+	pb.Total++
+	pb.countEarlierEdit(t, m)
+	pb.countAdopted(m)
+	pb.Last = max(pb.Last, m.seq)
+	pb.Places[m.queueID] = true
+	pb.hash.Write(binary.AppendVarint(nil, m.seq))
+	countText(&pb.Groups, group)
+	if pb.Kind != Discard {
+		it.target = pb.countTarget(pb.brokerNames[m.queueID], a, m)
+	}
+	if repeat {
+		it.note = sentBeforeNote
+	}
+	hasDuplicate := pb.recordIdentity(m)
+	if hasDuplicate || repeat || m.maybeDuplicate {
+		pb.Twins++
+	}
+	collectsReceipts := !t.mirrored()
+	pb.patience = max(pb.patience, m.timeToFailAgain(collectsReceipts))
+	return it
+}
+
+// checkMessage applies those checks of a replay that need no broker, so that the preview shows their refusals. A server
+// checks again before it sends.
+func (pb *planBuilder) checkMessage(t *tx, m *parsedMessage, a broker.Action, repeat bool) (refusal string) {
+	move := pb.move()
+	move.Message = moves.FactsOf(m.Stored, a, pb.secrets)
+	if pb.Edit == nil && !repeat {
+		move.Message.SentFrom = pb.copies.sentFrom(t, m)
+	}
+	if move.Message.SentFrom != "" {
+		pb.CopiesIn[m.Queue] = true
+	}
+	if risk, refused := queues.Refusal(queues.Check(move, queues.FailureQueue{}, queues.Target{})); refused {
+		return risk.String()
+	}
+	if pb.Queue != "" {
+		pb.origins.Add(move.Message.Origins, pb.Queue)
+	}
+	return ""
+}
+
+// recordIdentity remembers a message, and reports whether the plan already has a duplicate of it: one with the same
+// body, the same source queue, and an id in common. It does not matter how often each was replayed, because after a
+// restore the store may have both an original and its copy that failed again.
+func (pb *planBuilder) recordIdentity(m *parsedMessage) (duplicate bool) {
+	// A message has several ids, because a copy may have gained failure headers, with an id that its original lacks.
+	//
+	// Without a message id, the header that a replay, a give-back or an import has added links the two. The first two
+	// contain the number of the original. So a copy from another store may be mistaken for a duplicate of the message
+	// with that number and the same body. A needless warning is better than a missing one.
+	names := []string{m.id(), m.entry.MessageID}
+	if m.entry.MessageID == "" {
+		imported, _ := m.Message.Headers[broker.HeaderImported].(string)
+		names = []string{m.id(), fmt.Sprint("#", m.seq), imported, m.entry.ReplayID}
+	}
+	body := maphash.Bytes(pb.seed, m.Message.Body)
+	var keys []uint64
+	for _, name := range names {
+		if id, isOfPlan := parseReplayID(name); isOfPlan {
+			name = fmt.Sprint("#", id.seq)
+		} else if name == "" || name == m.entry.ReplayID { // all copies of a replay without a plan share that id
+			continue
+		}
+		key := body ^ maphash.Comparable(pb.seed, [2]string{name, m.entry.OriginQueue})
+		keys = append(keys, key)
+		duplicate = duplicate || pb.seenIdentities[key]
+	}
+	for _, key := range keys {
+		pb.seenIdentities[key] = true
+	}
+	return duplicate
+}
+
+// countTarget adds a message to the counts of the queue to which it goes, and returns that target's index.
+func (pb *planBuilder) countTarget(brokerName string, a broker.Action, m *parsedMessage) int {
+	queue := sanitize(a.Target.Queue, maxLine)
+	i := pb.targetIndex(brokerName, queue)
+	pb.Targets[i].Count++
+	pb.Targets[i].Bytes += int64(len(m.Message.Body) + pb.tried[m.seq].growth)
+	if !pb.LargeHeaders && pb.Kind != Answer {
+		pb.LargeHeaders = triage.LargeHeaders(m.Message, pb.Kind == Replay)
+	}
+	if m.entry.Reason != "" && m.entry.OriginQueue == queue { // only Holdfast records a reason
+		pb.Targets[i].Ours = true
+	}
+	if m.entry.Library != "" && triage.NeedsRetryPermission(m.Stored, a) {
+		pb.Targets[i].Republisher = cmp.Or(pb.Targets[i].Republisher, triage.Republisher(m.Stored))
+	}
+	pb.Targets[i].FailedIn = sanitize(m.entry.Release, maxName)
+	return i
+}
+
+// targetIndex returns the index of a queue in Targets, and adds the queue if it is new.
+func (pb *planBuilder) targetIndex(brokerName, queue string) int {
+	key := [2]string{brokerName, queue}
+	i, there := pb.targetIndexes[key]
+	if !there {
+		i = len(pb.Targets)
+		pb.targetIndexes[key] = i
+		pb.Targets = append(pb.Targets, Target{Broker: brokerName, Queue: queue})
+	}
+	return i
+}
+
+// timeToFailAgain is how long a copy of the message may take to fail again: see [Request].Patience. receipts says
+// whether the store collects the reports of Holdfast's consumers.
+func (r *parsedMessage) timeToFailAgain(receipts bool) time.Duration {
+	e := &r.entry
+	reports := receipts && e.Reason != "" && e.ErrorType != queues.ParkedByHandType
+	return outcome.Failure{
+		Began: cmp.Or(e.FirstFailedAt, e.Timestamp), Ended: r.failedAt, Attempts: e.Attempt, Replayed: e.Replays > 0, Reports: reports,
+	}.TimeToRepeat()
+}

@@ -14,14 +14,19 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// outcomeTracker finds out, for one broker, what becomes of replayed messages.
+// outcomeTracker is the part of a server that finds out what becomes of the messages that were replayed on one broker.
+// This file collects receipts: the messages in which Holdfast's consumers report on each copy. The tracker also reads
+// inboxes, polls the target queues, and watches for silence.
 type outcomeTracker struct {
 	*Broker
 	store *Store
 	tasks *periodicTasks
 
 	receiptQueue string
-	signalReady  func() // called once the receipt queue exists, or cannot be made now
+
+	// signalReady lets the server start plans. It is called once the receipt queue exists, or cannot be made for now.
+	// Further calls do nothing.
+	signalReady func()
 
 	silences map[int64]*silenceWatch // by plan; only watchSilence uses it
 }
@@ -30,6 +35,7 @@ func (o *outcomeTracker) collectTask() task {
 	return task{name: "collecting receipts on " + o.Name, broker: o.Name}
 }
 
+// collectReceipts records the receipts from the broker, until ctx ends or the broker fails.
 func (o *outcomeTracker) collectReceipts(ctx context.Context) error {
 	defer o.signalReady()
 	defer time.AfterFunc(periodic.MaxRetryDelay, o.signalReady).Stop()
@@ -45,15 +51,16 @@ func (o *outcomeTracker) collectReceipts(ctx context.Context) error {
 	})
 }
 
-// withResolvedNames adds a second receipt for each that spells its queue as the consumer's program does, such as
-// shop/orders. A plan knows the queue by its resolved name, unless its author has typed the target.
+// withResolvedNames adds a second receipt, with the driver's name of the queue, for each one that spells its queue in
+// another way, such as shop/orders. A receipt only counts if it names the plan's target. That is the driver's name,
+// unless the plan's author has typed the target, so both are kept.
 func (o *outcomeTracker) withResolvedNames(ctx context.Context, receipts []broker.News) ([]broker.News, error) {
 	all := slices.Clone(receipts)
 	resolved := map[string]string{}
 	for _, r := range receipts {
 		if _, isKnown := resolved[r.Queue]; !isKnown {
 			queue, err := resolve.Queue(ctx, o.Driver, r.Queue)
-			if errors.Is(err, broker.ErrUnreachable) { // no other error may hold up the receipts behind this one
+			if errors.Is(err, broker.ErrUnreachable) { // any other error could last, and would block all later receipts
 				return nil, err
 			}
 			resolved[r.Queue] = queue
@@ -80,9 +87,11 @@ func (o *outcomeTracker) recordReceipts(ctx context.Context, receipts []broker.N
 	})
 }
 
+// awaitingOutcome selects the replayed messages that have no final outcome yet.
 const awaitingOutcome Filter = "state:sent state:retrying"
 
-// perInboxFilters gives the queue of each inbox a filter of its own, so that a large plan elsewhere holds up no trial.
+// perInboxFilters returns a filter for the queue of each inbox. With one filter for all, a large plan in one queue
+// would hold up the trial in another.
 func (o *outcomeTracker) perInboxFilters() (filters []Filter) {
 	for _, in := range o.Inboxes {
 		filters = append(filters, awaitingOutcome.And("queue", in.Queue))
@@ -90,41 +99,44 @@ func (o *outcomeTracker) perInboxFilters() (filters []Filter) {
 	return filters
 }
 
-// inboxReader returns a task that asks the inboxes about the next page of each filter.
+// inboxReader returns a task for a server to repeat. Each run asks the inboxes about the next page of the messages of
+// each filter, and starts over after the last page.
 func (o *outcomeTracker) inboxReader(filters ...Filter) func(context.Context) error {
 	next := make([]int64, len(filters))
-	return func(ctx context.Context) (all error) {
+	return func(ctx context.Context) (errs error) {
 		for i, f := range filters {
 			page, err := o.store.Messages.List(ctx, f.And("broker", o.Name), Paging{next[i], batchLimits.Messages})
 			next[i] = page.Next
-			all = errors.Join(all, err)
+			errs = errors.Join(errs, err)
 			if len(page.Items) > 0 {
-				all = errors.Join(all, o.readInboxes(ctx, page.Items))
+				errs = errors.Join(errs, o.readInboxes(ctx, page.Items))
 			}
 		}
-		return all
+		return errs
 	}
 }
 
+// readInboxes looks up each message in the inbox of the queue to which it was replayed.
 func (o *outcomeTracker) readInboxes(ctx context.Context, messages []Summary) error {
-	ids := make([][]string, len(o.Inboxes))
-	all := o.store.db.read(ctx, "reading message ids", func(t *tx) error {
+	ids := make([][]string, len(o.Inboxes)) // the message ids to look up, for each inbox
+	errs := o.store.db.read(ctx, "reading message ids", func(t *tx) error {
 		sent := groupByTarget(t, messages)
-		for i, in := range o.Inboxes {
+		for i, inbox := range o.Inboxes {
 			var head []byte
-			t.Each(`SELECT envelope FROM {messages} WHERE seq = ANY($1)`, sqlArgs{sent[t.queueNames().Queue(o.Name, in.Queue)]}, sqlArgs{&head}, func() {
+			t.Each(`SELECT envelope FROM {messages} WHERE seq = ANY($1)`, sqlArgs{sent[t.queueNames().Queue(o.Name, inbox.Queue)]}, sqlArgs{&head}, func() {
 				ids[i] = append(ids[i], decodeEnvelope(head, nil).Message.ID)
 			})
 		}
 		return nil
 	})
-	for i, in := range o.Inboxes {
-		all = errors.Join(all, o.queryInbox(ctx, in, ids[i]))
+	for i, inbox := range o.Inboxes {
+		errs = errors.Join(errs, o.queryInbox(ctx, inbox, ids[i]))
 	}
-	return all
+	return errs
 }
 
-// groupByTarget sorts messages by the queue to which they were last replayed.
+// groupByTarget returns the numbers of the messages by the queue to which they were last replayed, in the driver's
+// spelling.
 func groupByTarget(t *tx, messages []Summary) map[string][]int64 {
 	var seqs []int64
 	for _, m := range messages {
@@ -146,21 +158,22 @@ func groupByTarget(t *tx, messages []Summary) map[string][]int64 {
 	return sent
 }
 
-func (o *outcomeTracker) queryInbox(ctx context.Context, in Inbox, ids []string) error {
+// queryInbox records a success for each message id that the inbox has from a replayed copy.
+func (o *outcomeTracker) queryInbox(ctx context.Context, inbox Inbox, ids []string) error {
 	var receipts []broker.News
 	for _, id := range ids {
-		record, err := in.Records.Handled(ctx, in.Consumer, store.Text(id))
+		record, err := inbox.Records.Handled(ctx, inbox.Consumer, store.Text(id))
 		if err != nil && !errors.Is(err, store.ErrNotFound) {
-			return fmt.Errorf("the inbox of %s: %w", in.Consumer, err)
+			return fmt.Errorf("the inbox of %s: %w", inbox.Consumer, err)
 		}
 		if record.Replay != "" {
-			receipts = append(receipts, broker.News{Copy: record.Replay, Queue: in.Queue, Fate: broker.FateDone.String()})
+			receipts = append(receipts, broker.News{Copy: record.Replay, Queue: inbox.Queue, Fate: broker.FateDone.String()})
 		}
 	}
 	return o.recordReceipts(ctx, receipts)
 }
 
-// pollTargetQueues polls the queues whose status a preview or a trial needs.
+// pollTargetQueues polls those queues of this broker whose status a preview or a trial needs, and stores the results.
 func (o *outcomeTracker) pollTargetQueues(ctx context.Context) error {
 	due := map[string]Target{}
 	var began time.Time
@@ -178,12 +191,12 @@ func (o *outcomeTracker) pollTargetQueues(ctx context.Context) error {
 	for _, target := range due {
 		seen, _ := o.pollQueue(ctx, target.Queue) // Trouble has the error
 		err = o.store.db.write(ctx, "recording a check of a queue", func(t *tx) error {
-			updateQueueStatus(t, target, func(s *Sighting) {
-				seen.At = began
-				seen.Release = s.Release
-				seen.ReleaseAt = s.ReleaseAt
-				seen.EmptyAt = seen.emptyAt(s.EmptyAt)
-				*s = seen
+			updateQueueStatus(t, target, func(stored *Sighting) {
+				seen.At = began               // by the database's clock, and no later than the poll
+				seen.Release = stored.Release // it comes from receipts, not from polls
+				seen.ReleaseAt = stored.ReleaseAt
+				seen.EmptyAt = seen.emptyAt(stored.EmptyAt)
+				*stored = seen
 			})
 			return nil
 		})
@@ -194,28 +207,33 @@ func (o *outcomeTracker) pollTargetQueues(ctx context.Context) error {
 	return err
 }
 
-func (p *planRecord) needsQueuePoll(t *tx, target int, last time.Time) bool {
+// needsQueuePoll reports whether the target with this index is due for a poll. A trial needs one after its last send,
+// and then each second. The preview of a plan that does not run needs one after each change of stage, and then each
+// minute.
+func (p *planRecord) needsQueuePoll(t *tx, target int, lastPoll time.Time) bool {
 	switch {
 	case p.Kind != Replay:
 		return false
 	case p.Stage == Trying, p.Stage == Running && p.Retry != nil && p.Cursor >= p.Last:
-		return p.Trial.Targets[target] && (!last.After(p.Trial.SentAt) || t.Now.Sub(last) > time.Second)
+		return p.Trial.Targets[target] && (!lastPoll.After(p.Trial.SentAt) || t.Now.Sub(lastPoll) > time.Second)
 	}
-	return oneOf(p.Stage, Ready, Asked, Paused, Stopped) && (last.Before(p.ChangedAt) || t.Now.Sub(last) > time.Minute)
+	return oneOf(p.Stage, Ready, Asked, Paused, Stopped) && (lastPoll.Before(p.ChangedAt) || t.Now.Sub(lastPoll) > time.Minute)
 }
 
+// pollQueue asks the broker for the counts and the rules of a queue. An error is also in the result's Trouble. The
+// caller sets At.
 func (b *Broker) pollQueue(ctx context.Context, queue string) (Sighting, error) {
 	ctx, cancel := context.WithTimeout(ctx, periodic.MaxRetryDelay)
 	defer cancel()
 	rules := b.Rules
-	if rules == nil && b.Limits != nil { // they are not unknown: addSentences has them
+	if rules == nil && b.Limits != nil { // nil would mean that the limits are unknown, but addSentences adds them
 		rules = func(context.Context, string) QueueRules { return QueueRules{} }
 	}
-	t, err := queues.Gather(ctx, b.unwrapped(), rules, queue)
+	facts, err := queues.Gather(ctx, b.unwrapped(), rules, queue)
 	if err != nil {
 		return Sighting{Trouble: sanitize(err.Error(), maxLine)}, err
 	}
-	seen := Sighting{Trouble: sanitize(t.Unread, maxLine), Consumers: t.Consumers, Ready: t.Ready, Detour: t.Detour, Redelivers: t.Redelivers, Rules: t.Rules}
+	seen := Sighting{Trouble: sanitize(facts.Unread, maxLine), Consumers: facts.Consumers, Ready: facts.Ready, Detour: facts.Detour, Redelivers: facts.Redelivers, Rules: facts.Rules}
 	seen.addSentences(ctx, b, queue)
 	return seen, nil
 }

@@ -9,36 +9,43 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// This file is about consumers that publish a failed copy themselves, without the headers of its replay.
+// Some consumers publish a failed message to their dead-letter queue themselves, and drop its headers. A replayed copy
+// then comes back "unmarked", without its replay id. This file recognises such a copy by its body if a plan has edited it
+// ([editedCopies]), and otherwise suspects such copies when a queue has unusually many failures.
 
 const (
 	// editMemory is how long after a plan a new failure may be one of its edited copies.
 	editMemory = 24 * time.Hour
 
-	// maxComparedCopies is how many copies of a plan are made again, to compare new failures with them.
+	// maxComparedCopies is how many of a plan's edited copies are rebuilt, to compare new failures with them.
 	maxComparedCopies = 100
 
-	// The usual rate of a queue is the median of usualMinutes, among the latest usualMessages of the store.
+	// A queue's usual failures in a minute are the median of the last usualMinutes. The count goes back at most
+	// usualMessages before the plan's newest message.
 	usualMinutes  = 9
 	usualMessages = 20_000
 )
 
-// mayHaveEditIn reports whether a failure in queue at that time may be an edited copy of which the plan has no news.
+// mayHaveEditIn reports whether a message that failed in queue at that time may be an edited copy of this plan, whose
+// outcome is still unknown.
 func (p *planRecord) mayHaveEditIn(queue string, at time.Time) bool {
 	unheard := p.Fates[Sent]+p.Fates[NoNews]+p.InDoubt > 0 || p.hasUnsettledItems()
 	recent := !at.Before(p.MadeAt) && (p.Stage.Active() || at.Sub(p.ChangedAt) < editMemory)
 	return p.Kind == Replay && p.edits() && unheard && recent && slices.ContainsFunc(p.Targets, func(t Target) bool { return t.Queue == queue })
 }
 
-// editedCopies has replay ids by queue and [outcome.Values]. The index has only the bodies of their originals.
+// editedCopies finds the replay id of an edited copy from its body. The search index cannot, because it has only the
+// body of the original. The keys are the target queue, and then the [outcome.Values] of the body. A queue's entry is
+// filled at its first use.
 type editedCopies map[string]map[string][]string
 
-// take returns the replay id of the copy that r is, or "". It gives each id once, because an edit can make copies equal.
-func (c editedCopies) take(t *tx, r *parsedMessage) string {
-	if outcome.Identity(r.Stored) == "" {
+// take returns the replay id of the edited copy that has the same body as a new failure, or "". It returns each id only
+// once, because an edit can make several copies equal.
+func (c editedCopies) take(t *tx, failed *parsedMessage) string {
+	if outcome.Identity(failed.Stored) == "" {
 		return ""
 	}
-	queue := r.entry.OriginQueue
+	queue := failed.entry.OriginQueue
 	if c[queue] == nil {
 		c[queue] = map[string][]string{}
 		for _, p := range queryPlans(t, `WHERE open OR id > (SELECT max(id) FROM {plans}) - $1 ORDER BY id DESC`, watchedPlans) {
@@ -50,7 +57,7 @@ func (c editedCopies) take(t *tx, r *parsedMessage) string {
 	if len(c[queue]) == 0 {
 		return ""
 	}
-	values := outcome.Values(triage.AsReplayed(r.Stored))
+	values := outcome.Values(triage.AsReplayed(failed.Stored))
 	ids := c[queue][values]
 	if len(ids) == 0 {
 		return ""
@@ -59,6 +66,7 @@ func (c editedCopies) take(t *tx, r *parsedMessage) string {
 	return ids[0]
 }
 
+// add rebuilds the copies that a plan has sent to queue since its trial began, and whose failure is not stored yet.
 func (c editedCopies) add(t *tx, p *planRecord, queue string) {
 	p.loadEdit(t)
 	b := &actionBuilder{planRecord: p}
@@ -76,13 +84,14 @@ func (c editedCopies) add(t *tx, p *planRecord, queue string) {
 	}
 }
 
-// mayKeepEdit reports whether m may be an edited copy of another plan, although its original is not known.
+// mayKeepEdit reports whether m may be an edited copy of another plan that came back unmarked. Its original is not
+// known then, so a replay would send that edit again.
 func (pb *planBuilder) mayKeepEdit(t *tx, m *parsedMessage) bool {
 	from := m.unedited()
 	if pb.Kind != Replay || !outcome.MayBeUnmarkedCopy(from.Stored) {
 		return false
 	}
-	if pb.earlierEdits == nil {
+	if pb.earlierEdits == nil { // the append makes it non-nil even if there are none, so the query runs once
 		pb.earlierEdits = append([]*planRecord{}, queryPlans(t, `WHERE id <> $1 AND (record LIKE $2 OR record LIKE $3)`, pb.ID, `%"changes":%`, `%"edit":%`)...)
 	}
 	return slices.ContainsFunc(pb.earlierEdits, func(p *planRecord) bool {
@@ -90,9 +99,12 @@ func (pb *planBuilder) mayKeepEdit(t *tx, m *parsedMessage) bool {
 	})
 }
 
+// failuresOfQueue ends a query for the messages that have failed in the queue $1, and have a number above $2.
 const failuresOfQueue = ` FROM {facts} f JOIN {states} s ON s.seq = f.seq JOIN {bins} b ON b.id = s.bin WHERE b.queue = $1 AND f.seq > $2`
 
-// unexplainedFailures returns a target that has had more new failures than usual, if they may be copies, and their number.
+// unexplainedFailures looks for copies that have failed without being recognised. It returns a target queue and the
+// number of its new failures, if those may be unmarked copies, and exceed the usual by enough to fail the trial.
+// Otherwise n is 0. It does not look if the trial has heard any outcome, or was waived.
 func (p trialView) unexplainedFailures(t *tx, since time.Time) (queue string, n int64) {
 	if p.Trial.Heard > 0 || p.Trial.Waived {
 		return "", 0
@@ -107,7 +119,7 @@ func (p trialView) unexplainedFailures(t *tx, since time.Time) (queue string, n 
 			continue
 		}
 		usual := p.usualPerMinute(t, target.Queue, since) * t.Now.Sub(since).Minutes()
-		excess := float64(len(seqs)) - usual - 2*math.Sqrt(usual) // two standard deviations are chance
+		excess := float64(len(seqs)) - usual - 2*math.Sqrt(usual) // up to two standard deviations may be chance
 		if excess*sentPerToleratedFailure > float64(p.Trial.Sent) {
 			return target.Queue, int64(len(seqs))
 		}
@@ -115,7 +127,8 @@ func (p trialView) unexplainedFailures(t *tx, since time.Time) (queue string, n 
 	return "", 0
 }
 
-// usualPerMinute takes the median, so that the burst that is being replayed does not count as usual.
+// usualPerMinute returns how many messages usually fail in a queue in a minute. It takes the median, so that the burst
+// which is being replayed does not count as usual.
 func (p trialView) usualPerMinute(t *tx, queue string, before time.Time) float64 {
 	start := microsOf(before.Add(-usualMinutes * time.Minute))
 	counts := make([]float64, usualMinutes)

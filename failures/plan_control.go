@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// Plans makes plans and starts, pauses or cancels them. A [Server] carries them out.
+// Plans makes plans, which are bulk operations on stored messages, and starts, pauses or cancels them. A [Server]
+// carries them out.
 type Plans struct{ db database }
 
 // Get returns a plan.
@@ -24,7 +25,8 @@ func (ps Plans) Get(ctx context.Context, id int64) (found Plan, err error) {
 			found.blocked = true
 			found.Note = fmt.Sprint("is scheduled after plan ", other.ID, ", which sends to the same queue")
 		}
-		if s, err := newSearch(t, p.Filter.Without("upto")); err == nil && p.Beyond == 0 { // retention may have removed its group
+		// upto: would hide the newer messages. The search fails if retention has removed a group that the filter names.
+		if s, err := newSearch(t, p.Filter.Without("upto")); err == nil && p.Beyond == 0 {
 			found.Newer = p.countNewer(t, s)
 		}
 		return nil
@@ -36,9 +38,9 @@ func (ps Plans) Get(ctx context.Context, id int64) (found Plan, err error) {
 func (ps Plans) List(ctx context.Context, p Paging) (page Page[Plan], err error) {
 	err = ps.db.read(ctx, "listing plans", func(t *tx) error {
 		var found []Plan
-		for below := p.below(); len(found) <= p.size() && below > 1; {
+		for below := p.below(); len(found) <= p.size() && below > 1; { // repeats, because the scope may hide some plans
 			some := queryPlans(t, `WHERE id < $1 ORDER BY id DESC LIMIT $2`, below, p.size()+1)
-			below = 0
+			below = 0 // ends the loop if there are no more
 			for _, record := range some {
 				below = record.ID
 				if t.scope.hasPlan(t, record) {
@@ -54,7 +56,8 @@ func (ps Plans) List(ctx context.Context, p Paging) (page Page[Plan], err error)
 
 var unfinishedStages = []Stage{Choosing, Ready, Asked, Trying, Running, Paused, Stopped}
 
-// change runs one action on a plan that is in one of these stages.
+// change applies do to a plan in one transaction, and saves the plan. The plan must be in one of these stages.
+// Otherwise the error says that one cannot verb it.
 func (ps Plans) change(ctx context.Context, id int64, by Act, verb string, stages []Stage, do func(*tx, *planRecord) error) error {
 	return by.transact(ctx, ps.db, "changing a plan", func(t *tx) error {
 		p, err := findPlanInScope(t, id)
@@ -71,11 +74,11 @@ func (ps Plans) change(ctx context.Context, id int64, by Act, verb string, stage
 	})
 }
 
-// Start starts a plan, or continues one that is paused or has stopped. A replay then begins
-// its trial again. If the [Policy] wants an approval, the plan is [Asked] instead.
+// Start starts a plan, or continues one that is paused or has stopped. A replay then begins its [Trial] again. If the
+// [Policy] demands an approval that the plan lacks, its stage becomes [Asked] instead.
 func (ps Plans) Start(ctx context.Context, id int64, by Act) error {
 	return ps.change(ctx, id, by, "start", []Stage{Ready, Asked, Paused, Stopped}, func(t *tx, p *planRecord) error {
-		if p.Stage == Asked && loadPolicy(t).Approval { // otherwise the policy has changed since
+		if p.Stage == Asked && loadPolicy(t).Approval { // if the policy no longer demands one, it may start
 			return errorf(ErrConflict, "you cannot start plan %d, because it needs the approval of a second person", id)
 		}
 		p.AwaitsRelease = false
@@ -93,6 +96,8 @@ func (ps Plans) Start(ctx context.Context, id int64, by Act) error {
 	})
 }
 
+// start moves a plan that needs no more approval to its trial, or straight to [Running] if it has none. A plan that
+// awaits a release is paused instead. happened is as in [planRecord.enterStage].
 func (p *planRecord) start(t *tx, by Act, happened string) {
 	if p.AwaitsRelease {
 		p.enterStage(t, Paused, by, happened)
@@ -109,7 +114,8 @@ func (p *planRecord) start(t *tx, by Act, happened string) {
 	p.enterStage(t, stage, by, happened)
 }
 
-// Approve starts a plan that waits for a second person. hash is the one that this person has seen.
+// Approve starts a plan that waits for the approval of a second person. hash is the [Preview].Hash that this person has
+// seen.
 func (ps Plans) Approve(ctx context.Context, id int64, hash string, by Act) error {
 	return ps.change(ctx, id, by, "approve", []Stage{Asked}, func(t *tx, p *planRecord) error {
 		switch {
@@ -124,10 +130,10 @@ func (ps Plans) Approve(ctx context.Context, id int64, hash string, by Act) erro
 	})
 }
 
-// Pause pauses a plan within a second. It keeps its messages.
+// Pause pauses a plan within a second. No other plan can take its messages meanwhile.
 func (ps Plans) Pause(ctx context.Context, id int64, by Act) error {
 	return ps.change(ctx, id, by, "pause", []Stage{Trying, Running, Paused}, func(t *tx, p *planRecord) error {
-		if p.Stage == Paused && !p.Waits() {
+		if p.Stage == Paused && !p.Waits() { // one that waits would go on by itself, so it can still be paused
 			return errorf(ErrConflict, "you cannot pause plan %d, because its stage is %q", id, p.Stage)
 		}
 		p.AwaitsRelease = false
@@ -136,7 +142,7 @@ func (ps Plans) Pause(ctx context.Context, id int64, by Act) error {
 	})
 }
 
-// Cancel ends a plan within a second. The messages that it has not reached are free for another.
+// Cancel ends a plan within a second. Another plan may then take the messages that it has not reached.
 func (ps Plans) Cancel(ctx context.Context, id int64, by Act) error {
 	return ps.change(ctx, id, by, "cancel", unfinishedStages, func(t *tx, p *planRecord) error {
 		p.enterStage(t, Cancelled, by, "cancelled")
@@ -153,12 +159,11 @@ func (ps Plans) SetRate(ctx context.Context, id int64, rate float64, by Act) err
 	})
 }
 
-// Undo makes the messages that a plan has discarded wait again, and returns their number. It
-// cancels the plan if that is still at work. It works until retention removes the messages.
-// If Undo is interrupted, call it again.
+// Undo returns the messages that a plan has discarded to the state [Waiting], and reports how many they are. It cancels
+// the plan if that has not ended. It works until retention removes the messages. If Undo is interrupted, call it again.
 func (ps Plans) Undo(ctx context.Context, id int64, by Act) (undone int64, err error) {
 	for after, more := int64(0), true; more; {
-		var back []messageState
+		var restored []messageState
 		err := ps.change(ctx, id, by, "undo", slices.Concat(unfinishedStages, []Stage{Finished, Cancelled}), func(t *tx, p *planRecord) error {
 			if t.mirrored() {
 				return errorf(ErrConflict, "a plan on a temporary copy cannot be undone")
@@ -174,19 +179,19 @@ func (ps Plans) Undo(ctx context.Context, id int64, by Act) (undone int64, err e
 			for _, it := range some {
 				after = it.seq
 				if it.message.plan == id && it.message.state == Discarded {
-					back = append(back, it.message)
+					restored = append(restored, it.message)
 				}
 			}
-			changeState(t, back, Waiting, p)
-			if len(back) > 0 {
-				by.audit(t, Event{Action: "discard undone", Plan: id, Count: int64(len(back))})
+			changeState(t, restored, Waiting, p)
+			if len(restored) > 0 {
+				by.audit(t, Event{Action: "discard undone", Plan: id, Count: int64(len(restored))})
 			}
 			return nil
 		})
 		if err != nil {
 			return undone, err
 		}
-		undone += int64(len(back))
+		undone += int64(len(restored))
 	}
 	return undone, nil
 }
@@ -202,7 +207,7 @@ func (ps Plans) ContinueDespiteFailures(ctx context.Context, id int64, by Act) e
 		p.Trial.Waived = true
 		p.RoomChecked = false
 		p.Retry = nil
-		if loadPolicy(t).Approval { // the earlier approval was for a replay that stops
+		if loadPolicy(t).Approval { // the earlier approval was for a replay that stops at failures
 			p.Approver = ""
 			p.enterStage(t, Asked, by, "needs approval to continue despite failures")
 			p.Note = "it will continue despite failures, without a trial"
@@ -213,16 +218,18 @@ func (ps Plans) ContinueDespiteFailures(ctx context.Context, id int64, by Act) e
 	})
 }
 
-// countNewer counts the matches that have arrived since the plan was made, without its own copies that failed again.
+// countNewer counts the messages that match s and have arrived since the plan was made. The plan's own copies that have
+// failed again do not count.
 func (p *planRecord) countNewer(t *tx, s *messageSearch) Count {
 	s.after = max(s.after, p.Newest)
-	own := *s
+	unused := *s // counting uses a search up
 	newer := s.count(t)
 	if newer.N == 0 || p.Fates[FailedAgain] == 0 {
 		return newer
 	}
 	copies := descending(queryColumn[int64](t, `SELECT again FROM {items} WHERE plan_id = $1 AND again > $2`, p.ID, s.after))
-	for matches := own.take(t, int(newer.N)); len(matches) > 0; matches = matches[1:] {
+	// Both lists are in descending order, so one pass finds the numbers that they share.
+	for matches := unused.take(t, int(newer.N)); len(matches) > 0; matches = matches[1:] {
 		for len(copies) > 0 && copies[0] > matches[0] {
 			copies = copies[1:]
 		}

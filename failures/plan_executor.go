@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// Two batches are in flight at once, so that the broker works while the database does. If a server is killed, that
-	// many messages are in doubt.
+	// Two batches are in flight at once, so that the broker works while the database does. If a server is killed,
+	// nobody knows whether their messages were sent.
 	maxBatchesInFlight = 2
 
 	// pollInterval is how often a server checks for plans that were started, paused or cancelled.
@@ -24,35 +24,37 @@ const (
 	// brokerRetryDelay is how long a plan waits after a broker has failed.
 	brokerRetryDelay = time.Second
 
-	// maxUnconfirmedLeases bounds the duplicates of a message whose confirm never comes, or is never recorded.
+	// maxUnconfirmedLeases is how many leases in a row may leave messages in doubt before the plan stops. It bounds the
+	// duplicates of a message whose confirm never comes, or is never recorded.
 	maxUnconfirmedLeases = 10
 )
 
 var errTakenOver = errors.New("another server has taken the plan over")
 
-// planExecutor carries out a plan under one lease. After any error it waits for the outcomes that are due, and ends.
-// The next lease begins at the cursor.
+// planExecutor carries out a plan under one lease. It alternates between a transaction, [planExecutor.step], and
+// waiting for its publisher's goroutine to finish a batch. After a failed send, it settles the batches in flight, and
+// ends. The next lease goes on from the plan's cursor.
 type planExecutor struct {
 	db        database
-	id, token int64
+	id, token int64 // the plan's id, and this lease's fencing token
 	lease     time.Duration
 	publisher *batchPublisher
 
-	uncheckedTargets []Target // for checkTargets
+	uncheckedTargets []Target // the queues to check before the first send; nil if that is done
 
-	// cancelPublishing closes the publishers after shutdownGrace. One whose broker is blocked would otherwise send its
-	// copies much later.
+	// cancelPublishing closes the connections for publishing after shutdownGrace. If a broker blocks its publishers,
+	// they would otherwise send their copies long after the plan was paused or cancelled.
 	cancelPublishing func()
 
 	inFlight []*reservedBatch // reserved and not settled, oldest first
 	held     *heldBacklog     // nil until it has sent the stored messages
-	stopErr  error            // why it reserves no more
-	finished bool
+	stopErr  error            // why it reserves no more; errUnsent for an orderly stop
+	finished bool             // it has released the lease
 
-	limiter wait.Limiter
+	limiter wait.Limiter // for the plan's rate
 
-	// connected is true once the first batch is confirmed. A rate counts from then, because that one waits for the
-	// connection.
+	// connected is true once the first batch is complete. The rate counts from then, because the first batch also waits
+	// for the connection, and the next copies would otherwise leave in a burst.
 	connected bool
 }
 
@@ -65,23 +67,24 @@ func (e *planExecutor) carryOut(ctx context.Context) error {
 	if err := e.checkTargets(ctx); err != nil && ctx.Err() == nil { // at a shutdown, the loop releases the lease
 		return err
 	}
-	wanted, cancelPublishing := context.WithCancel(ctx)
+	// After a stop, the copies in flight get some time for their confirms, and the database more time to record those.
+	publishing, cancelPublishing := context.WithCancel(ctx)
 	defer cancelPublishing()
 	e.cancelPublishing = cancelPublishing
-	confirms, stop := wait.GracePeriod(wanted, shutdownGrace)
-	defer stop()
-	records, stopRecords := wait.GracePeriod(ctx, 2*shutdownGrace)
-	defer stopRecords()
-	defer e.publisher.start(confirms)()
+	confirming, stopConfirming := wait.GracePeriod(publishing, shutdownGrace)
+	defer stopConfirming()
+	recording, stopRecording := wait.GracePeriod(ctx, 2*shutdownGrace)
+	defer stopRecording()
+	defer e.publisher.start(confirming)()
 	var completed *reservedBatch
 	for {
 		if ctx.Err() != nil {
 			e.stopErr = cmp.Or(e.stopErr, errUnsent)
 		}
 		var next *reservedBatch
-		var wait time.Duration
-		err := e.db.write(records, "carrying out a plan", func(t *tx) (err error) {
-			next, wait, err = e.step(t, completed)
+		var pause time.Duration
+		err := e.db.write(recording, "carrying out a plan", func(t *tx) (err error) {
+			next, pause, err = e.step(t, completed)
 			return err
 		})
 		if err != nil || e.finished {
@@ -91,37 +94,38 @@ func (e *planExecutor) carryOut(ctx context.Context) error {
 		if next != nil {
 			e.publisher.batches <- next
 		}
-		completed = e.awaitOldestBatch(wait)
+		completed = e.awaitOldestBatch(pause)
 	}
 }
 
-// awaitOldestBatch returns the oldest batch, if all its outcomes are known in time.
-func (e *planExecutor) awaitOldestBatch(wait time.Duration) (completed *reservedBatch) {
-	var known <-chan struct{}
+// awaitOldestBatch returns the oldest batch in flight once all its outcomes are known, or nil after the timeout.
+func (e *planExecutor) awaitOldestBatch(timeout time.Duration) (completed *reservedBatch) {
+	var oldestDone <-chan struct{}
 	if len(e.inFlight) > 0 {
-		known = e.inFlight[0].done
+		oldestDone = e.inFlight[0].done
 	}
 	select {
-	case <-known:
+	case <-oldestDone:
 		completed = e.inFlight[0]
 		e.inFlight = e.inFlight[1:]
 		if !e.connected {
 			e.connected = true
 			e.limiter.Restart()
 		}
-	case <-time.After(wait):
+	case <-time.After(timeout):
 	}
 	return completed
 }
 
-// step records a batch, renews the lease, and returns the next batch and the time until the next step.
-func (e *planExecutor) step(t *tx, completed *reservedBatch) (next *reservedBatch, wait time.Duration, err error) {
+// step is one transaction. It renews the lease, settles the completed batch if there is one, and advances the plan's
+// stage. It returns the next batch to send, if any, and the longest time to wait before the next step.
+func (e *planExecutor) step(t *tx, completed *reservedBatch) (next *reservedBatch, pause time.Duration, err error) {
 	p, err := findPlan(t, e.id)
 	if err != nil || p.Token != e.token {
 		return nil, 0, cmp.Or(err, errTakenOver)
 	}
 	defer p.save(t)
-	if !p.leased(t) { // this server was frozen, or had no database
+	if !p.leased(t) { // the lease has run out: this server was frozen, or had no database
 		p.Trial.resetSilence()
 	}
 	p.SeenAt, p.Until = t.Now, t.Now.Add(e.lease)
@@ -141,23 +145,23 @@ func (e *planExecutor) step(t *tx, completed *reservedBatch) (next *reservedBatc
 		}
 		return nil, pollInterval, nil
 	}
-	if p.Cursor >= p.Last && p.Held.ToGo > 0 {
-		next, wait = e.nextHeldBatch(t, p)
-		return next, wait, nil
+	if p.Cursor >= p.Last && p.Held.ToGo > 0 { // held messages come after the stored ones
+		next, pause = e.nextHeldBatch(t, p)
+		return next, pause, nil
 	}
-	n, wait := e.nextBatchSize(p)
+	n, pause := e.nextBatchSize(p)
 	if n == 0 {
-		return nil, wait, nil
+		return nil, pause, nil
 	}
 	next = p.reserve(t, e.publisher.sender.fitting(p.itemsAfter(t, p.Reserved, n)))
 	e.advanceRateLimit(p, next)
-	if p.Kind == Discard && e.publisher.sender.fromStore() { // in the same transaction, so that nothing is in doubt
+	if p.Kind == Discard && e.publisher.sender.fromStore() { // nothing is published, so this transaction can settle it
 		return nil, time.Millisecond, p.settleBatch(t, next)
 	}
-	t.RequireDurable() // without the reservation, its copies would be sent again without a mark
+	t.RequireDurable() // if a crash lost the reservation, the copies would be sent again, and not marked as repeats
 	e.inFlight = append(e.inFlight, next)
-	_, wait = e.nextBatchSize(p)
-	return next, wait, nil
+	_, pause = e.nextBatchSize(p)
+	return next, pause, nil
 }
 
 func (e *planExecutor) settle(t *tx, p *planRecord, completed *reservedBatch) {
@@ -172,29 +176,32 @@ func (e *planExecutor) settle(t *tx, p *planRecord, completed *reservedBatch) {
 }
 
 // nextBatchSize returns how many messages may be reserved now, or how long to wait.
-func (e *planExecutor) nextBatchSize(p *planRecord) (n int, wait time.Duration) {
+func (e *planExecutor) nextBatchSize(p *planRecord) (n int, pause time.Duration) {
 	return e.publisher.sender.batchSize(e, p)
 }
 
-// advanceRateLimit makes up for a small delay, but not for a pause.
+// advanceRateLimit counts a batch against the plan's rate. Later batches may catch up on a small delay, but not on a
+// long one.
 func (e *planExecutor) advanceRateLimit(p *planRecord, next *reservedBatch) {
 	e.limiter.Take(len(next.items), p.Rate, pollInterval)
 }
 
+// releaseLease ends the lease once nothing is in flight. Depending on stopErr, it stops the plan, or leaves it for
+// another try.
 func (e *planExecutor) releaseLease(t *tx, p *planRecord) {
 	p.held().logSent(t)
 	p.Reserved = p.Cursor
 	p.Server = ""
 	p.Until = time.Time{}
-	unknown := errors.Is(e.stopErr, broker.ErrUnknown)
-	if unknown {
+	inDoubt := errors.Is(e.stopErr, broker.ErrUnknown)
+	if inDoubt {
 		p.Doubts++
 	}
 	switch {
 	case !p.Stage.Active() || errors.Is(e.stopErr, errUnsent):
-	case unknown && p.Doubts >= maxUnconfirmedLeases:
+	case inDoubt && p.Doubts >= maxUnconfirmedLeases:
 		p.enterStage(t, Stopped, systemActf("copies got no confirm %d times in a row, and each time may have left duplicates: %v", p.Doubts, e.stopErr), "stopped")
-	case broker.Permanent(e.stopErr) && !unknown, !e.publisher.sender.fromStore(): // on the broker, each new try may count as a delivery
+	case broker.Permanent(e.stopErr) && !inDoubt, !e.publisher.sender.fromStore(): // on the broker, each new try may count as a delivery
 		p.enterStage(t, Stopped, systemActf("%v", e.stopErr), "stopped")
 	default:
 		p.Note = sanitize("needs the broker: "+e.stopErr.Error(), maxNote)

@@ -7,21 +7,23 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// This file has the state changes that a server makes while it carries out a plan. It reserves messages, sends them,
-// and then records the outcomes. Whoever finds reserved messages without a live server knows that exactly these are in
-// doubt.
+// This file has the changes that a server makes to a stored plan while it has the lease on it. The server reserves a batch
+// of messages, publishes their copies, and then settles the batch, by recording the broker's confirm or error for each.
+//
+// If the server dies in between, the next one finds the reservation. So it knows exactly which messages are "in doubt":
+// their copies may or may not have arrived.
 
 func (p *planRecord) leased(t *tx) bool { return t.Now.Before(p.Until) }
 
-// blockingPlan returns a plan that is sending to one of the same queues. Two at once would double the
+// blockingPlan returns another plan that is sending to one of the same queues, or nil. Two at once would exceed the
 // rate that a person has chosen.
 func (p *planRecord) blockingPlan(t *tx, open []*planRecord) *planRecord {
-	ours := map[[2]string]bool{}
+	ownTargets := map[[2]string]bool{}
 	for _, target := range p.Targets {
-		ours[[2]string{target.Broker, target.Queue}] = true
+		ownTargets[[2]string{target.Broker, target.Queue}] = true
 	}
 	for _, other := range open {
-		shared := slices.ContainsFunc(other.Targets, func(target Target) bool { return ours[[2]string{target.Broker, target.Queue}] })
+		shared := slices.ContainsFunc(other.Targets, func(target Target) bool { return ownTargets[[2]string{target.Broker, target.Queue}] })
 		if shared && other.ID != p.ID && other.Stage.Active() && other.leased(t) {
 			return other
 		}
@@ -29,13 +31,14 @@ func (p *planRecord) blockingPlan(t *tx, open []*planRecord) *planRecord {
 	return nil
 }
 
-// inFlightItems returns the reserved items that have no final outcome yet.
+// inFlightItems returns the reserved items that are not yet recorded as sent or skipped.
 func (p *planRecord) inFlightItems(t *tx) []itemWithState {
 	items := p.items(t, `seq > $2 AND seq <= $3`, p.Cursor, p.Reserved)
 	return slices.DeleteFunc(withStates(t, items), func(it itemWithState) bool { return !p.maySend(it.planItem) || !p.mayTake(it.message) })
 }
 
-// takeOver fences off the previous server, and marks what that may have sent.
+// takeOver gives the plan to a server. It fences off the previous one with a new token, and marks the messages that
+// were still reserved as [InDoubt].
 func (p *planRecord) takeOver(t *tx, server string) {
 	if doubtful := p.inFlightItems(t); len(doubtful) > 0 {
 		for _, it := range doubtful {
@@ -54,8 +57,9 @@ func (p *planRecord) takeOver(t *tx, server string) {
 	p.Trial.resetSilence()
 }
 
-// releaseAbandonedPlans ends the cancelled plans whose server has died with messages in flight. A server does that
-// too, but a discard and a give-back need none.
+// releaseAbandonedPlans frees the messages of cancelled plans whose server has died with some in flight. A running
+// server would do that too, but discards and give-backs work without one, and could otherwise never take these
+// messages.
 func releaseAbandonedPlans(t *tx, by Act) {
 	for _, p := range openPlans(t) {
 		if p.Stage.Final() && !p.leased(t) {
@@ -66,112 +70,116 @@ func releaseAbandonedPlans(t *tx, by Act) {
 	}
 }
 
-// reservedBatch is the messages that are reserved together: those that are due among the numbers after
-// one and up to another.
+// reservedBatch is the messages that a server reserves, sends and settles together.
 type reservedBatch struct {
-	after, upTo int64
-	items       []planItem
-	outcomes    []error // one for each item, once done is closed
+	after, upTo int64      // it covers the message numbers above after, up to and including upTo
+	items       []planItem // those in that range which are to be sent
+	outcomes    []error    // one for each item, once done is closed; nil is a confirm
 	done        chan struct{}
 
-	held *heldBatch // it has no items then
+	held *heldBatch // set instead of items for messages that are held on the broker
 }
 
-// batchSize weighs speed against the duplicates after a kill. A plan has one in a hundred of its messages in flight,
-// but at least 200 and at most 1,000.
+// batchSize weighs speed against the duplicates that a killed server leaves. A plan has a hundredth of its messages in
+// flight, but at least 200 and at most 1,000.
 func (p *planRecord) batchSize() int {
 	return int(min(max(p.Total/100, 200), 1000)) / maxBatchesInFlight
 }
 
-// reserve makes a batch of the next items.
+// reserve makes a batch of the next items, and moves Reserved to its end. Without items, the batch covers the rest of
+// the plan.
 func (p *planRecord) reserve(t *tx, items []planItem) *reservedBatch {
-	next := &reservedBatch{after: p.Reserved, upTo: p.Last, done: make(chan struct{})}
+	batch := &reservedBatch{after: p.Reserved, upTo: p.Last, done: make(chan struct{})}
 	if len(items) > 0 {
-		next.upTo = items[len(items)-1].seq
+		batch.upTo = items[len(items)-1].seq
 	}
 	for _, it := range withStates(t, items) {
 		switch {
-		case !p.maySend(it.planItem) || it.message.plan == p.ID:
-		case !p.mayTake(it.message): // a late outcome of an earlier plan
+		case !p.maySend(it.planItem) || it.message.plan == p.ID: // an earlier lease has dealt with it
+		case !p.mayTake(it.message): // a late outcome of an earlier plan has changed its state
 			p.updateItem(t, it.planItem, it.withMark(Skipped, "its state is "+string(it.message.state)))
 		default:
-			next.items = append(next.items, it.planItem)
+			batch.items = append(batch.items, it.planItem)
 			p.Trial.addTarget(it.target)
 		}
 	}
-	p.Reserved = next.upTo
-	next.outcomes = make([]error, len(next.items))
-	return next
+	p.Reserved = batch.upTo
+	batch.outcomes = make([]error, len(batch.items))
+	return batch
 }
 
-// errUnsent is the outcome of a message that nobody has tried to send.
+// errUnsent is the outcome of a message that nobody has tried to send, because the plan or its server is stopping.
 var errUnsent = errors.New("not sent")
 
-// refusal is the outcome of a message that must not be sent any more, as when its time is over.
+// refusal is the outcome of a message that a check does not let through, as when it has expired. The plan skips the
+// message, and its trial counts no failure.
 type refusal string
 
 func (r refusal) Error() string { return string(r) }
 
-// settleBatch records the outcomes of a batch. If some messages have to be tried again, it returns why.
-func (p *planRecord) settleBatch(t *tx, done *reservedBatch) (trouble error) {
-	outcomes, repeats := make(map[int64]error, len(done.items)), map[int64]bool{}
-	for i, it := range done.items {
-		outcomes[it.seq] = done.outcomes[i]
+// settleBatch records the outcomes of a batch, and moves the cursor past it. If some messages have to be tried again,
+// the cursor stays, and it returns why.
+func (p *planRecord) settleBatch(t *tx, batch *reservedBatch) (retryErr error) {
+	outcomes, wasInDoubt := make(map[int64]error, len(batch.items)), map[int64]bool{}
+	for i, it := range batch.items {
+		outcomes[it.seq] = batch.outcomes[i]
 		if it.mark == InDoubt {
-			repeats[it.seq] = true
+			wasInDoubt[it.seq] = true
 		}
 	}
 	var arrived []messageState
-	for _, it := range withStates(t, p.reloadItems(t, done)) {
+	for _, it := range withStates(t, p.reloadItems(t, batch)) {
 		err := outcomes[it.seq]
-		if err == nil && repeats[it.seq] {
+		if err == nil && wasInDoubt[it.seq] {
 			p.updateItem(t, it.planItem, it.withMark(Repeated, it.note))
 		}
 		switch {
-		case it.message.plan == p.ID: // its outcome was recorded first
+		case it.message.plan == p.ID: // its consumer's report was recorded before the confirm
 		case err == nil:
 			arrived = append(arrived, it.message)
-		case !p.recordSendFailure(t, it.planItem, err) && (trouble == nil || errors.Is(trouble, errUnsent)):
-			trouble = err
+		case !p.recordSendFailure(t, it.planItem, err) && (retryErr == nil || errors.Is(retryErr, errUnsent)):
+			retryErr = err
 		}
 	}
 	changeState(t, arrived, stateAfterKind[p.Kind], p)
-	if trouble == nil && p.Cursor == done.after {
-		p.Cursor = done.upTo
-		if len(done.items) > 0 || !p.LeaveDoubtful { // passing over messages in doubt is no progress
+	if retryErr == nil && p.Cursor == batch.after { // otherwise this batch or an earlier one is incomplete
+		p.Cursor = batch.upTo
+		if len(batch.items) > 0 || !p.LeaveDoubtful { // passing over messages in doubt is no progress
 			p.Doubts = 0
 		}
 	}
-	return trouble
+	return retryErr
 }
 
-// reloadItems returns the items of a batch. Outcomes may have changed those that were in doubt.
-func (p *planRecord) reloadItems(t *tx, done *reservedBatch) []planItem {
-	if !slices.ContainsFunc(done.items, func(it planItem) bool { return it.mark == InDoubt }) {
-		return done.items
+// reloadItems returns the items of a batch. It reads them again if some were in doubt, because a report on the earlier
+// copy may have removed that mark meanwhile.
+func (p *planRecord) reloadItems(t *tx, batch *reservedBatch) []planItem {
+	if !slices.ContainsFunc(batch.items, func(it planItem) bool { return it.mark == InDoubt }) {
+		return batch.items
 	}
 	var seqs []int64
-	for _, it := range done.items {
+	for _, it := range batch.items {
 		seqs = append(seqs, it.seq)
 	}
 	return p.itemsAt(t, seqs)
 }
 
-// recordSendFailure records that there is no confirm for a message. It reports whether the plan is done with it.
+// recordSendFailure records that a message has got err instead of a confirm. It reports whether the plan is done with
+// the message. Otherwise the next lease comes to it again.
 func (p *planRecord) recordSendFailure(t *tx, it planItem, err error) (final bool) {
 	_, refused := errors.AsType[refusal](err)
 	switch {
 	case errors.Is(err, broker.ErrUnknown):
 		p.updateItem(t, it, it.withMark(InDoubt, err.Error()))
 		return false
-	case !refused && !broker.OfOne(err), errors.Is(err, broker.ErrPermission): // a person can grant it, and continue
+	case !refused && !broker.OfOne(err), errors.Is(err, broker.ErrPermission):
 		return false
-	case it.mark != InDoubt: // otherwise its first copy may still have arrived
+	case it.mark != InDoubt: // one in doubt keeps that mark, because its first copy may have arrived
 		p.updateItem(t, it, it.withMark(Skipped, err.Error()))
 	}
 	if !refused && !oneOf(it.seq, p.Ahead...) {
 		p.Trial.recordUnsent(t.Now, err)
-		if it.mark == InDoubt { // the outcome of its first copy would count it again
+		if it.mark == InDoubt { // or a report on its first copy would count in the trial a second time
 			p.Ahead = append(p.Ahead, it.seq)
 		}
 	}

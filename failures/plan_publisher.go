@@ -13,22 +13,24 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 )
 
-// batchPublisher publishes batches in a goroutine of its own, so that a broker that blocks does not cost the lease.
+// batchPublisher publishes the batches of one [planExecutor]. It has a goroutine of its own, so that the executor can
+// renew its lease while a broker blocks.
 type batchPublisher struct {
 	*actionBuilder
 	sender       batchSender
 	db           database
 	brokers      map[string]*Broker
-	receiptQueue string
-	ownSecrets   sensitive.Rule // beside those of the store's policy
-	dryWarn      func(Risk)     // only a dry run has it
+	receiptQueue string         // where consumers report the outcomes of copies
+	ownSecrets   sensitive.Rule // applies in addition to the store's policy: see [planScheduler].secrets
+	dryWarn      func(Risk)     // gets the warnings in a dry run; otherwise nil
 
 	batches  chan *reservedBatch
-	halted   atomic.Bool
-	couriers map[string]broker.Courier
-	checkers map[string]*moves.Checker
+	halted   atomic.Bool               // the executor is stopping, so no further message may be sent
+	couriers map[string]broker.Courier // the open publishers, by broker name
+	checkers map[string]*moves.Checker // by broker name
 }
 
+// start runs the goroutine that sends batches, until ctx ends or stop is called.
 func (bp *batchPublisher) start(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	bp.batches = make(chan *reservedBatch, maxBatchesInFlight)
@@ -38,16 +40,16 @@ func (bp *batchPublisher) start(ctx context.Context) (stop func()) {
 	running.Go(func() {
 		for ctx.Err() == nil {
 			select {
-			case next := <-bp.batches:
-				bp.send(ctx, next)
+			case batch := <-bp.batches:
+				bp.send(ctx, batch)
 			case <-ctx.Done():
 			}
 		}
-		for _, publisher := range bp.couriers {
-			publisher.Close()
+		for _, courier := range bp.couriers {
+			courier.Close()
 		}
-		for next := range bp.batches {
-			bp.send(ctx, next) // reports that nothing was sent
+		for batch := range bp.batches {
+			bp.send(ctx, batch) // ctx has ended, so this only reports that nothing was sent
 		}
 	})
 	return func() {
@@ -57,29 +59,30 @@ func (bp *batchPublisher) start(ctx context.Context) (stop func()) {
 	}
 }
 
-func (bp *batchPublisher) send(ctx context.Context, next *reservedBatch) {
+func (bp *batchPublisher) send(ctx context.Context, batch *reservedBatch) {
 	switch {
-	case next == nil:
-	case next.held != nil:
-		bp.sendHeld(ctx, next.held)
-		close(next.done)
+	case batch == nil: // the channel was closed
+	case batch.held != nil:
+		bp.sendHeld(ctx, batch.held)
+		close(batch.done)
 	default:
-		bp.sender.send(ctx, bp, next)
+		bp.sender.send(ctx, bp, batch)
 	}
 }
 
-// sendOne calls done, and also returns its error if the broker cannot be reached.
+// sendOne checks and publishes one message. done gets its outcome, perhaps later. If the broker cannot be reached or
+// the check cannot be made, sendOne also returns that error, so that the caller sends no more.
 func (bp *batchPublisher) sendOne(ctx context.Context, it planItem, m storedMessage, done func(error)) error {
-	name := bp.Targets[it.target].Broker
-	if bp.couriers[name] == nil {
-		publisher, err := bp.brokers[name].Driver.OpenCourier(ctx)
+	brokerName := bp.Targets[it.target].Broker
+	if bp.couriers[brokerName] == nil {
+		courier, err := bp.brokers[brokerName].Driver.OpenCourier(ctx)
 		if err != nil {
 			done(err)
 			return err
 		}
-		bp.couriers[name] = publisher
+		bp.couriers[brokerName] = courier
 	}
-	a, out, err := bp.checkedAction(ctx, name, m, m.Stored)
+	a, out, err := bp.checkedAction(ctx, brokerName, m, m.Stored)
 	switch _, refused := errors.AsType[refusal](err); {
 	case refused:
 		done(err)
@@ -87,16 +90,16 @@ func (bp *batchPublisher) sendOne(ctx context.Context, it planItem, m storedMess
 		done(err)
 		return err
 	case bp.Kind == GiveBack:
-		bp.couriers[name].Return(m.Stored, bp.returnMark(m), done)
+		bp.couriers[brokerName].Return(m.Stored, bp.returnMark(m), done)
 	default:
 		if bp.Kind == Replay {
-			bp.sender.askForOutcome(ctx, bp, name, a)
+			bp.sender.askForOutcome(ctx, bp, brokerName, a)
 			if it.mark == InDoubt || it.note == sentBeforeNote {
 				a.Stamp[broker.HeaderRepeat] = "1"
 			}
 		}
-		checker := bp.checker(name)
-		bp.couriers[name].Send(out, a, func(err error) {
+		checker := bp.checker(brokerName)
+		bp.couriers[brokerName].Send(out, a, func(err error) {
 			if err != nil {
 				checker.Failed(m.Stored)
 			}
@@ -106,18 +109,19 @@ func (bp *batchPublisher) sendOne(ctx context.Context, it planItem, m storedMess
 	return nil
 }
 
-// batchSender has all in which a plan on the store differs from one on a [Mirror], whose messages are on the broker.
+// batchSender is what differs between two kinds of plan. A [storeSender] publishes the messages from the store. A
+// [mirrorSender] looks for them on the broker, because a [Mirror] has only copies.
 type batchSender interface {
 	// batchSize returns how many messages may be reserved now, or how long to wait.
 	batchSize(e *planExecutor, p *planRecord) (n int, wait time.Duration)
 
-	// fitting returns the first items, as many as it can have in memory.
+	// fitting returns the first items, as many as fit into memory together.
 	fitting(items []planItem) []planItem
 
-	// send closes the batch's done once it has all outcomes, which may be after it returns.
+	// send sends a batch. It closes batch.done once it has all outcomes, which may be after it returns.
 	send(ctx context.Context, bp *batchPublisher, batch *reservedBatch)
 
-	// askForOutcome stamps a copy, so that a consumer of Holdfast reports on it.
+	// askForOutcome adds the headers to a copy that make a consumer of Holdfast report on it.
 	askForOutcome(ctx context.Context, bp *batchPublisher, brokerName string, a broker.Action)
 
 	// hearsOutcomes reports whether such a report can arrive from a broker.
@@ -126,6 +130,7 @@ type batchSender interface {
 	// finish is called when a lease ends.
 	finish(ctx context.Context, bp *batchPublisher) error
 
+	// fromStore is true for a storeSender.
 	fromStore() bool
 }
 
@@ -144,6 +149,7 @@ func (storeSender) fitting(items []planItem) []planItem {
 	return items[:countFittingBatch(items, func(it planItem) int { return it.storedBytes })]
 }
 
+// finish removes from the broker the other dead letters of the originals that were sent, as after a fanout.
 func (storeSender) finish(ctx context.Context, bp *batchPublisher) (err error) {
 	for _, checker := range bp.checkers {
 		_, unfinished := checker.RemoveCopies(ctx)
@@ -152,45 +158,45 @@ func (storeSender) finish(ctx context.Context, bp *batchPublisher) (err error) {
 	return err
 }
 
-func (storeSender) batchSize(e *planExecutor, p *planRecord) (n int, wait time.Duration) {
+func (storeSender) batchSize(e *planExecutor, p *planRecord) (n int, pause time.Duration) {
 	allowed := p.trial().allowance()
-	for _, f := range e.inFlight {
-		allowed -= int64(len(f.items))
+	for _, batch := range e.inFlight {
+		allowed -= int64(len(batch.items))
 	}
 	connecting := p.Rate > 0 && !e.connected && len(e.inFlight) > 0
 	if connecting || len(e.inFlight) == maxBatchesInFlight || allowed <= 0 || p.Reserved >= p.Last {
 		return 0, pollInterval
 	}
-	wait = e.limiter.Delay(p.Rate)
-	if wait > 0 {
-		return 0, min(wait, pollInterval)
+	pause = e.limiter.Delay(p.Rate)
+	if pause > 0 {
+		return 0, min(pause, pollInterval)
 	}
 	n = int(min(allowed, int64(p.batchSize())))
-	if p.Rate > 0 {
+	if p.Rate > 0 { // a batch leaves at once, so it gets only a tenth of a second's worth
 		n = min(n, max(1, int(p.Rate/10)))
 	}
 	return n, 0
 }
 
-func (storeSender) send(ctx context.Context, bp *batchPublisher, next *reservedBatch) {
-	messages, err := bp.load(ctx, next.items)
-	var open atomic.Int64
-	open.Store(int64(len(next.items)) + 1)
-	known := func() {
-		if open.Add(-1) == 0 {
-			close(next.done)
+func (storeSender) send(ctx context.Context, bp *batchPublisher, batch *reservedBatch) {
+	messages, err := bp.load(ctx, batch.items)
+	var unfinished atomic.Int64
+	unfinished.Store(int64(len(batch.items)) + 1) // one for each message, and one for this function
+	finishOne := func() {
+		if unfinished.Add(-1) == 0 {
+			close(batch.done)
 		}
 	}
-	defer known()
-	for i, it := range next.items {
+	defer finishOne()
+	for i, it := range batch.items {
 		done := func(err error) {
-			next.outcomes[i] = err
-			known()
+			batch.outcomes[i] = err
+			finishOne()
 		}
 		switch m, there := messages[it.seq]; {
 		case bp.halted.Load() || ctx.Err() != nil:
 			done(errUnsent)
-		case err != nil || !there:
+		case err != nil || !there: // err is from loading, or from an earlier message
 			done(cmp.Or[error](err, refusal("it is no longer in the store")))
 		default:
 			err = bp.sendOne(ctx, it, m, done)
@@ -198,7 +204,10 @@ func (storeSender) send(ctx context.Context, bp *batchPublisher, next *reservedB
 	}
 }
 
-// load reads the messages of a batch, and tells the checkers which of their originals earlier plans have sent.
+// load reads the messages of a batch, by number.
+//
+// Several consumer groups may each have a dead letter of the same record. load tells the checkers which of those an
+// earlier plan has sent, so that the record is not published again.
 func (bp *batchPublisher) load(ctx context.Context, items []planItem) (map[int64]storedMessage, error) {
 	seqs := make([]int64, len(items))
 	for i, it := range items {

@@ -156,7 +156,7 @@ func (p retrySchedule) advance(t *tx) (decided bool) {
 		p.awaitNextTrial(t, systemActf("%d of %d failed again: %s", r.Failed, r.Sent, r.Error), "failed its trial")
 	case p.Cursor < p.Last:
 		return false
-	case r.Heard < r.Sent && !p.trial().silenceElapsed(t):
+	case r.Heard < r.Sent && !p.trial().trackSilence(t):
 	case p.Retry.AfterRelease:
 		return false
 	default:

@@ -12,15 +12,20 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// This file checks a replay as a whole against its target queues, as when its copies would overflow one. A preview
+// shows the risks, and a server stops the plan at its start if one is grave. The rules are in [queues.Check].
+
 // QueueRules say what a broker does with the messages of a queue, such as its limits.
 type QueueRules = queues.Rules
 
 // Risk is one way in which a plan may go wrong.
 type Risk = queues.Risk
 
-// moveKinds has the kinds of plans that the check knows. An answer copies no message.
+// moveKinds translates the kind of a plan for [queues.Check]. An answer copies no message, so it is checked as a
+// discard.
 var moveKinds = map[Kind]queues.Kind{Replay: queues.Replay, GiveBack: queues.GiveBack, Discard: queues.Discard, Answer: queues.Discard}
 
+// move describes the request for [queues.Check].
 func (r *Request) move() queues.Move {
 	m := queues.Move{Kind: moveKinds[r.Kind], Paced: r.Rate > 0, Expires: r.Expiration != "" && r.Expiration != triage.ExpirationDrop}
 	for _, code := range r.AcceptRisks {
@@ -29,21 +34,22 @@ func (r *Request) move() queues.Move {
 	return m
 }
 
-// risksAt checks what is left to send to a target.
+// risksAt returns the risks of sending left more messages to a target.
 func (p *Plan) risksAt(t Target, left int64) []Risk {
-	m := p.move()
-	m.Count = left
-	m.Size = t.Bytes / max(t.Count, 1)
-	m.Ours = t.Ours
-	m.Origins = queues.Origins{Seen: p.MixedOrigins}
-	m.Message.Republisher = t.Republisher
+	move := p.move()
+	move.Count = left
+	move.Size = t.Bytes / max(t.Count, 1)
+	move.Ours = t.Ours
+	move.Origins = queues.Origins{Seen: p.MixedOrigins}
+	move.Message.Republisher = t.Republisher
 	to := t.Seen.target(p.targetName(t))
-	if len(to.DeadLetters) > 1 && !t.Ours {
-		m.Message.AlsoIn = to.DeadLetters
+	if len(to.DeadLetters) > 1 && !t.Ours { // the broker puts a rejected message into each of these queues
+		move.Message.AlsoIn = to.DeadLetters
 	}
-	return queues.Check(m, queues.FailureQueue{}, to)
+	return queues.Check(move, queues.FailureQueue{}, to)
 }
 
+// target describes the polled queue for [queues.Check]. Without a successful poll, its counts are -1, for unknown.
 func (s *Sighting) target(name string) queues.Target {
 	if s.At.IsZero() || s.Trouble != "" && s.Rules.Unread == "" {
 		return queues.Target{Name: name, Ready: -1, Consumers: -1}
@@ -51,8 +57,8 @@ func (s *Sighting) target(name string) queues.Target {
 	return queues.Target{Name: name, Ready: s.Ready, Consumers: s.Consumers, Detour: s.Detour, Rules: s.rules()}
 }
 
-// Risks returns those of a replay, as far as a server has seen its queues, the gravest first. The plan must come from
-// [Plans.Get]. At each start a server looks again, and stops the plan at a refusal.
+// Risks returns the risks of a replay, as far as a server has polled its queues, the gravest first. The plan must come
+// from [Plans.Get]. At each start a server polls them again, and stops the plan if a risk amounts to a refusal.
 func (p *Plan) Risks(s *Status) (all []Risk) {
 	if p.Kind != Replay || p.Stage.Final() {
 		return nil
@@ -67,7 +73,8 @@ func (p *Plan) Risks(s *Status) (all []Risk) {
 	return all
 }
 
-// AcceptRisks adds to [Request].AcceptRisks of a plan that does not run.
+// AcceptRisks adds codes to [Request].AcceptRisks of a plan that is ready, paused or stopped. A new code voids the
+// plan's approval.
 func (ps Plans) AcceptRisks(ctx context.Context, id int64, codes []string, by Act) error {
 	if _, err := queues.ParseCodes(codes); err != nil {
 		return errorf(ErrInvalid, "%v", err)
@@ -79,7 +86,7 @@ func (ps Plans) AcceptRisks(ctx context.Context, id int64, codes []string, by Ac
 		for _, code := range codes {
 			if !slices.Contains(p.AcceptRisks, code) {
 				p.AcceptRisks = append(p.AcceptRisks, code)
-				p.Approver = "" // who has approved a plan without this risk
+				p.Approver = "" // the approval was for a plan without this risk
 				by.audit(t, Event{Action: "risk accepted", Plan: id, Detail: code})
 			}
 		}
@@ -91,8 +98,8 @@ func (p *planRecord) needsCheck() bool {
 	return oneOf(p.Kind, Replay, GiveBack) && p.Stage.Active() && !p.RoomChecked
 }
 
-// checkTargets stops a plan that the check refuses. It polls the queues itself, because a plan may start before the
-// first poll for its preview, or days after it.
+// checkTargets stops the plan if its target queues make it too risky. It polls the queues itself, because a plan may
+// start before the first poll for its preview, or days after it.
 func (e *planExecutor) checkTargets(ctx context.Context) error {
 	if len(e.uncheckedTargets) == 0 {
 		return nil
@@ -100,7 +107,7 @@ func (e *planExecutor) checkTargets(ctx context.Context) error {
 	targets := slices.Clone(e.uncheckedTargets)
 	for i, target := range targets {
 		seen, err := e.publisher.brokers[target.Broker].pollQueue(ctx, target.Queue)
-		if err != nil && !broker.Permanent(err) { // a copy might get through a moment later, unchecked
+		if err != nil && !broker.Permanent(err) { // the broker may be back in a moment, and no copy may go unchecked
 			e.stopErr = err
 			return nil
 		}
@@ -116,22 +123,24 @@ func (e *planExecutor) checkTargets(ctx context.Context) error {
 	})
 }
 
+// stopIfRefused stops the plan if a risk at one of the polled targets is a refusal, or is an overflow that nobody has
+// accepted.
 func (p *planRecord) stopIfRefused(t *tx, targets []Target) {
 	var reasons []string
-	accepted := p.OverflowKnown
+	overflowAccepted := p.OverflowKnown
 	p.RoomChecked = true
 	for i, target := range targets {
 		p.RoomChecked = p.RoomChecked && target.Seen.Trouble == "" // or the next lease asks again
 		target.Seen.At = t.Now
 		left := p.leftToSend(t, i, &target)
-		for _, r := range p.risksAt(target, left) {
+		for _, risk := range p.risksAt(target, left) {
 			// A server cannot ask, so copies that do not fit stop it even if they are paced.
-			overflows := r.Code == queues.Overflow && r.N > 0 && r.Level >= queues.Ask
-			if overflows && accepted || !overflows && r.Level != queues.Refuse {
+			overflows := risk.Code == queues.Overflow && risk.N > 0 && risk.Level >= queues.Ask
+			if overflows && overflowAccepted || !overflows && risk.Level != queues.Refuse {
 				continue
 			}
-			reasons = append(reasons, r.String())
-			p.OverflowKnown = p.OverflowKnown || overflows && (r.Level == queues.Ask || target.Seen.stopsOnce())
+			reasons = append(reasons, risk.String())
+			p.OverflowKnown = p.OverflowKnown || overflows && (risk.Level == queues.Ask || target.Seen.stopsOnce())
 		}
 	}
 	if len(reasons) > 0 {
@@ -139,7 +148,8 @@ func (p *planRecord) stopIfRefused(t *tx, targets []Target) {
 	}
 }
 
-// leftToSend counts the unsent messages of the ith target, and corrects its size, if it has a limit.
+// leftToSend returns how many messages the ith target has yet to get. It only counts them if the queue drops messages
+// when it is full, and otherwise returns the target's total. For such a queue it may also correct target.Bytes.
 func (p *planRecord) leftToSend(t *tx, i int, target *Target) (left int64) {
 	rules := target.Seen.rules()
 	if !rules.DropsOldest() {
@@ -157,12 +167,13 @@ func (p *planRecord) leftToSend(t *tx, i int, target *Target) (left int64) {
 	return left
 }
 
-// checker returns the check for the messages of one broker.
+// checker returns the checker for the messages of one broker, and makes it at the first call.
 func (bp *batchPublisher) checker(brokerName string) *moves.Checker {
 	if bp.checkers[brokerName] == nil {
 		b := bp.brokers[brokerName]
 		move := bp.move()
-		if bp.OverflowKnown && !move.Paced { // with a rate, the person relies on the service to make room
+		// Whoever sets a rate relies on the service to make room, and has not agreed to lose messages.
+		if bp.OverflowKnown && !move.Paced {
 			move.Accepted = append(move.Accepted, queues.Overflow)
 		}
 		bp.checkers[brokerName] = moves.New(moves.Config{
@@ -173,31 +184,34 @@ func (bp *batchPublisher) checker(brokerName string) *moves.Checker {
 	return bp.checkers[brokerName]
 }
 
-// checkedAction returns what to do with m, and the message to send. Its error is a [refusal] if only m has to stay.
-// An edit changes m. The checker judges checked.
+// checkedAction returns what to do with m, and the message to send, with the plan's changes. Its error is a [refusal]
+// if m must not be sent, but others may.
+//
+// An [Edit] changes m in place. checked is the message that the checker judges: m itself, or in a [Mirror] the original
+// from the scan.
 func (bp *batchPublisher) checkedAction(ctx context.Context, brokerName string, m storedMessage, checked *broker.Stored) (a broker.Action, out *broker.Stored, err error) {
-	a, why := bp.action(m)
-	if why == "" && bp.FromOriginals > 0 && bp.KeptEdits == 0 && bp.keepsEdit(m) {
-		why = "it has an earlier edit, and its original has left the store since the preview"
+	a, whyRefused := bp.action(m)
+	if whyRefused == "" && bp.FromOriginals > 0 && bp.KeptEdits == 0 && bp.keepsEdit(m) {
+		whyRefused = "it has an earlier edit, and its original has left the store since the preview"
 	}
 	m = m.unedited()
-	if why == "" {
-		out, why = bp.changed(m.Stored)
+	if whyRefused == "" {
+		out, whyRefused = bp.changed(m.Stored)
 	}
-	if why == "" && out != m.Stored {
+	if whyRefused == "" && out != m.Stored {
 		bp.changes.Stamp(m.Message, a, bp.Author)
 	}
-	if why == "" && bp.Kind != Answer {
+	if whyRefused == "" && bp.Kind != Answer {
 		bp.checker(brokerName).Measure(checked, out.Message)
-		why, err = bp.checker(brokerName).AdmitMessage(ctx, checked, a)
+		whyRefused, err = bp.checker(brokerName).AdmitMessage(ctx, checked, a)
 	}
-	if why != "" {
-		err = refusal(why)
+	if whyRefused != "" {
+		err = refusal(whyRefused)
 	}
 	return a, out, err
 }
 
-// unwrapped returns the driver with all its optional interfaces.
+// unwrapped returns the driver with all its optional interfaces, which a [scanOnlyDriver] would hide.
 func (b *Broker) unwrapped() queues.Counter {
 	if d, is := b.Driver.(scanOnlyDriver); is {
 		return d.Sifter

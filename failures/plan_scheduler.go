@@ -10,7 +10,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 )
 
-// planScheduler finds the plans that no server executes, and starts a planExecutor for each.
+// planScheduler is the part of a server that looks after plans. It takes the lease on each plan that needs a server,
+// and starts a [planExecutor] for it.
 type planScheduler struct {
 	db         database
 	serverName string
@@ -18,33 +19,36 @@ type planScheduler struct {
 	brokers    map[string]*Broker
 	executing  sync.Map // the ids of the plans that have an executor here
 
-	secrets sensitive.Rule // of the server's own policy, which a give-back does not store
+	// secrets is the rule of this server's configuration. A give-back runs without [Server.Run], so the store's policy
+	// may lack that rule.
+	secrets sensitive.Rule
 
-	newSender func() batchSender
+	newSender func() batchSender // a [Mirror] has its own
 }
 
+// startAll starts an executor for each plan that this server can claim, and adds it to running.
 func (s *planScheduler) startAll(ctx context.Context, tasks *periodicTasks, running *sync.WaitGroup) error {
-	var free []int64
+	var claimable []int64
 	err := s.db.read(ctx, "looking for plans", func(t *tx) error {
 		open := openPlans(t)
 		for _, p := range open {
-			// A server would take again what it gives back.
+			// A running server would store the returned messages again at once, so [Server.GiveBack] carries those plans out.
 			if s.canClaim(t, p, open) && (p.Kind != GiveBack || !p.Stage.Active()) {
-				free = append(free, p.ID)
+				claimable = append(claimable, p.ID)
 			}
 		}
 		return nil
 	})
-	for _, id := range free {
-		c, err := s.claim(ctx, id)
+	for _, id := range claimable {
+		executor, err := s.claim(ctx, id)
 		if err != nil {
 			return err
 		}
-		if c != nil {
+		if executor != nil {
 			s.executing.Store(id, true)
 			running.Go(func() {
 				defer s.executing.Delete(id)
-				if err := c.run(ctx); err != nil {
+				if err := executor.run(ctx); err != nil {
 					tasks.Logger.Warn("a plan was interrupted, and will continue", "plan", id, "error", err)
 					wait.Sleep(ctx, brokerRetryDelay)
 				}
@@ -54,8 +58,8 @@ func (s *planScheduler) startAll(ctx context.Context, tasks *periodicTasks, runn
 	return err
 }
 
-// canClaim reports whether a plan needs an executor, and whether this server can be it. It need not wait for the end
-// of its own lease.
+// canClaim reports whether a plan needs an executor, and whether this server can provide it. The server need not wait
+// for the end of its own lease.
 func (s *planScheduler) canClaim(t *tx, p *planRecord, open []*planRecord) bool {
 	if _, busy := s.executing.Load(p.ID); busy || p.leased(t) && p.Server != s.serverName {
 		return false
@@ -63,14 +67,14 @@ func (s *planScheduler) canClaim(t *tx, p *planRecord, open []*planRecord) bool 
 	if slices.ContainsFunc(p.Targets, func(target Target) bool { return s.brokers[target.Broker] == nil }) {
 		return false
 	}
-	if !p.Stage.Active() {
+	if !p.Stage.Active() { // it sends nothing more, but what was in flight must be marked as in doubt
 		return p.hasUnsettledItems()
 	}
 	return p.blockingPlan(t, open) == nil
 }
 
-// claim returns nil if the plan is not free.
-func (s *planScheduler) claim(ctx context.Context, id int64) (c *planExecutor, err error) {
+// claim takes the lease on a plan, and returns its executor. It returns nil if this server cannot claim the plan.
+func (s *planScheduler) claim(ctx context.Context, id int64) (executor *planExecutor, err error) {
 	err = s.db.write(ctx, "taking a plan", func(t *tx) error {
 		p, err := findPlan(t, id)
 		if err != nil || !s.canClaim(t, p, openPlans(t)) {
@@ -81,18 +85,18 @@ func (s *planScheduler) claim(ctx context.Context, id int64) (c *planExecutor, e
 		p.save(t)
 		p.loadEdit(t)
 		actions, err := newActionBuilder(p)
-		c = &planExecutor{db: s.db, id: id, token: p.Token, lease: s.lease, publisher: &batchPublisher{actionBuilder: actions, db: s.db, brokers: s.brokers, receiptQueue: receiptQueueName(t)}}
+		executor = &planExecutor{db: s.db, id: id, token: p.Token, lease: s.lease, publisher: &batchPublisher{actionBuilder: actions, db: s.db, brokers: s.brokers, receiptQueue: receiptQueueName(t)}}
 		if p.needsCheck() {
-			c.uncheckedTargets = p.Targets
+			executor.uncheckedTargets = p.Targets
 		}
 		if p.Kind == GiveBack {
-			c.publisher.ownSecrets = s.secrets
+			executor.publisher.ownSecrets = s.secrets
 		}
-		c.publisher.sender = s.newSender()
+		executor.publisher.sender = s.newSender()
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	return c, nil
+	return executor, nil
 }

@@ -10,32 +10,38 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 )
 
-// Trial is the state of a replay's gradual start, since it was last started. It sends one message, then five, then a
-// tenth of all, and waits for outcomes after each step. It stops if more than one in twenty have failed, even after
-// the last step. A copy that succeeds on its retry has not failed.
+// Trial is the state of a replay's gradual start, which keeps it from sending all its messages while the bug is still
+// there. The plan sends one message, then five, then a tenth of all, and waits for their outcomes after each step. It
+// stops if more than one in twenty have failed, even after the last step. A copy that succeeds on its retry has not
+// failed.
+//
+// A plan that is started again begins a new trial.
 type Trial struct {
 	Step int `json:"step"` // 1 to 3
 
-	// Of the Sent messages, Heard have a first outcome, and Failed have not succeeded. Error is the latest error.
+	// Of the Sent messages, Heard have had a first outcome, and Failed have failed and not succeeded since. Error is
+	// the latest error.
 	Sent   int64  `json:"sent"`
 	Heard  int64  `json:"heard"`
 	Failed int64  `json:"failed"`
 	Error  string `json:"error,omitempty"`
 
-	// Unsent of the Failed ones have not reached their queue.
+	// Unsent is how many of Failed could not be published. They count as Sent and Heard too.
 	Unsent int64 `json:"unsent,omitempty"`
 
-	// Assumed is true if it took silence for success.
+	// Assumed is true if the trial has heard nothing of some copies for long enough, and has taken that for success.
 	Assumed bool `json:"assumed,omitempty"`
 
 	// Waived is true if a person lets the plan continue despite failures.
 	Waived bool `json:"waived,omitempty"`
 
-	// Only messages with a number above After count. They went to these Targets.
+	// Only messages with a number above After count. Targets has the indexes, in the plan's Targets, of the queues to
+	// which they went.
 	After   int64        `json:"after,omitempty"`
 	Targets map[int]bool `json:"targets,omitempty"`
 
-	// SentAt is when the last one was sent. Since QuietAt, the store would have heard of a failure.
+	// SentAt is when the last message was sent. QuietAt is when the present silence began: since then, the store would
+	// have heard of a failure. It is zero while a failure could go unnoticed.
 	SentAt  time.Time `json:"sent_at,omitzero"`
 	QuietAt time.Time `json:"quiet_at,omitzero"`
 }
@@ -44,53 +50,56 @@ const (
 	trialSteps              = 3
 	sentPerToleratedFailure = 20
 
-	// retryTimeout covers three retries of the default schedule.
+	// retryTimeout is the longest that a trial waits for a consumer to retry a failed copy. It covers three retries of
+	// the default schedule.
 	retryTimeout = 50 * time.Second
 
+	// outcomeTimeout is how long a copy may lack a final outcome before its message gets the state [NoNews].
 	outcomeTimeout = outcome.Timeout
 )
 
-func (r *Trial) recordSent(now time.Time) {
-	r.Sent = r.Sent + 1
-	r.SentAt = now
-	r.QuietAt = time.Time{}
+func (tr *Trial) recordSent(now time.Time) {
+	tr.Sent = tr.Sent + 1
+	tr.SentAt = now
+	tr.QuietAt = time.Time{}
 }
 
-func (r *Trial) recordUnsent(now time.Time, err error) {
-	r.recordSent(now)
-	r.recordOutcome(true)
-	r.Unsent++
-	r.Error = sanitize(err.Error(), maxLine)
+func (tr *Trial) recordUnsent(now time.Time, err error) {
+	tr.recordSent(now)
+	tr.recordOutcome(true)
+	tr.Unsent++
+	tr.Error = sanitize(err.Error(), maxLine)
 }
 
-// resetSilence forgets the silence so far. While no server was at work, reports of failures stayed in the broker.
-func (r *Trial) resetSilence() { r.QuietAt = time.Time{} }
+// resetSilence restarts the wait for failures after a time in which no server was at work. Reports of failures stayed
+// in the broker meanwhile, so that silence proves nothing.
+func (tr *Trial) resetSilence() { tr.QuietAt = time.Time{} }
 
-func (r *Trial) recordOutcome(failed bool) {
-	r.Heard++
+func (tr *Trial) recordOutcome(failed bool) {
+	tr.Heard++
 	if failed {
-		r.Failed++
+		tr.Failed++
 	}
 }
 
 // failurePhrase says in which way its messages have failed.
-func (r *Trial) failurePhrase() string {
-	switch r.Unsent {
+func (tr *Trial) failurePhrase() string {
+	switch tr.Unsent {
 	case 0:
 		return "failed again"
-	case r.Failed:
+	case tr.Failed:
 		return "could not be sent"
 	}
 	return "failed again or could not be sent"
 }
 
-// trialView has the rules of a plan's trial, and of what its silence means. The state stays in the record, which is stored.
+// trialView groups the methods of a plan that concern its [Trial]. It has no state of its own.
 type trialView struct{ *planRecord }
 
 func (p *planRecord) trial() trialView { return trialView{p} }
 
-// sentAhead returns what the plan has sent of batches that it could not complete. The outcomes of these copies must
-// neither pass nor stop a new trial.
+// sentAhead returns the messages beyond the cursor that the plan has already sent, in batches that it could not
+// complete. Their outcomes must neither pass nor stop a new trial.
 func (p trialView) sentAhead(t *tx) (seqs []int64) {
 	for _, it := range withStates(t, p.itemsAfter(t, p.Cursor, maxBatchesInFlight*p.batchSize())) {
 		if it.message.plan == p.ID {
@@ -126,12 +135,13 @@ func (p *planRecord) advanceStage(t *tx) {
 	case p.trial().allowance() > 0:
 	case (r.Sent-r.Heard+r.Failed)*sentPerToleratedFailure <= r.Sent: // even if all others fail
 		p.trial().passStep(t)
-	case p.trial().silenceElapsed(t):
+	case p.trial().trackSilence(t):
 		p.trial().endSilence(t)
 	}
 }
 
-// endSilence passes the step, unless the copies may have failed without being recognised.
+// endSilence decides a step of the trial after the wait for failures has ended without one. The step passes, unless the
+// target has had unusually many new failures, which may be copies that were not recognised.
 func (p trialView) endSilence(t *tx) {
 	queue, n := p.unexplainedFailures(t, p.ChangedAt)
 	why := systemActf("%s had %s during the trial, more than usual: its consumer reports nothing, so check whether the copies have failed",
@@ -147,16 +157,18 @@ func (p trialView) endSilence(t *tx) {
 	}
 }
 
+// failed reports whether too many copies have failed for the plan to go on.
 func (p trialView) failed() bool {
 	return p.applies() && !p.Trial.Waived && p.Trial.Failed*sentPerToleratedFailure > p.Trial.Sent
 }
 
+// countRetry keeps Retried up to date when a message changes its state. A retry that succeeds takes its failure back.
 func (p trialView) countRetry(from, to State) {
 	switch {
 	case from == to:
 	case to == Retrying:
 		p.Retried++
-	case from == Retrying && p.Retried > 0: // an older server does not count them
+	case from == Retrying && p.Retried > 0: // it may be 0, because an older server does not count retries
 		p.Retried--
 		if to == Done {
 			p.Trial.Failed--
@@ -164,14 +176,16 @@ func (p trialView) countRetry(from, to State) {
 	}
 }
 
-// expectRetry is told each outcome. A hold takes too long to wait for.
+// expectRetry sets the deadline for [trialView.awaitRetries] when a consumer first reports that it will retry a copy
+// after a delay. It ignores a copy that is held instead, because a hold takes too long to wait for.
 func (p trialView) expectRetry(t *tx, was State, fate string) {
 	if was != Retrying && fate == broker.FateDelay.String() {
 		p.RetriedBy = t.Now.Add(min(p.Patience, retryTimeout))
 	}
 }
 
-// awaitRetries reports whether only copies that may still succeed would stop the plan. It says so in Note.
+// awaitRetries reports whether a failed trial should wait before it stops the plan, because retries that are under way
+// could still save it. If so, it explains the wait in Note.
 func (p trialView) awaitRetries(t *tx) bool {
 	finishes := p.reachedAll() && p.Retry == nil
 	lost := (p.Trial.Failed-p.Retried)*sentPerToleratedFailure > p.Trial.Sent
@@ -187,6 +201,7 @@ func (p trialView) assumeSuccess(t *tx) {
 	systemActf("no bad news within %v", p.silence(t)).audit(t, Event{Action: "silence taken for success", Plan: p.ID, Count: p.Trial.Sent - p.Trial.Heard})
 }
 
+// applies reports whether the plan has a trial at all.
 func (p trialView) applies() bool { return p.Kind == Replay && !p.NoTrial }
 
 func (p trialView) passStep(t *tx) {
@@ -201,8 +216,9 @@ func (p trialView) passStep(t *tx) {
 	}
 }
 
-// silenceElapsed also says in Note what the plan waits for.
-func (p trialView) silenceElapsed(t *tx) bool {
+// trackSilence starts, continues or resets the wait for failures, and reports whether it has lasted long enough to
+// assume success. It explains the wait in Note.
+func (p trialView) trackSilence(t *tx) bool {
 	r := &p.Trial
 	if why := p.whySilenceIsInconclusive(t); why != "" {
 		p.Note = "expects news: " + why
@@ -218,11 +234,14 @@ func (p trialView) silenceElapsed(t *tx) bool {
 	return t.Now.After(end) && (unread.IsZero() || unread.After(end)) && !p.mayBeRequeued(t)
 }
 
-// Silence is how long a trial waits without an outcome: its patience, plus the time that a broker needs to dead-letter
-// a copy, up to 30 minutes. While messages wait for a service's own retries on RabbitMQ, it also outlasts those. Holdfast's
-// consumers need neither.
+// Silence is how long a trial waits for an outcome before it assumes success. That is [Request].Patience, with two
+// additions for consumers that do not use Holdfast:
+//   - the time that the broker needs to dead-letter a copy, up to 30 minutes, is added
+//   - while messages wait for the service's own retries on RabbitMQ, it lasts at least as long as those, unless a
+//     person has chosen the patience
 func (p *Plan) Silence() time.Duration { return p.silenceFor(p.Targets) }
 
+// silence is [Plan.Silence] by the latest polls of the targets.
 func (p trialView) silence(t *tx) time.Duration {
 	return p.silenceFor(withQueueStatus(t, p.Targets))
 }
@@ -242,7 +261,8 @@ func (p *Plan) silenceFor(targets []Target) time.Duration {
 	return outcome.OutlastRetries(period, ownRetries)
 }
 
-// whySilenceIsInconclusive says why silence proves nothing now.
+// whySilenceIsInconclusive says why a copy could fail now without the store hearing of it, or has had no chance to fail
+// yet. Otherwise it returns "".
 func (p trialView) whySilenceIsInconclusive(t *tx) string {
 	r := &p.Trial
 	silence := outcome.Silence{SentAt: r.SentAt, QuietAt: r.QuietAt, TimeToFail: p.Patience, HasOutcome: r.Heard > 0}
@@ -251,18 +271,18 @@ func (p trialView) whySilenceIsInconclusive(t *tx) string {
 			return why
 		}
 	}
-	if place := p.undrainedPlace(t); place != "" {
+	if queue := p.undrainedFailureQueue(t); queue != "" {
 		if t.mirrored() {
-			return place + " has not been read again yet"
+			return queue + " has not been read again yet"
 		}
-		return fmt.Sprintf("nobody takes failures out of %s now, so a new one would go unnoticed", place)
+		return fmt.Sprintf("nobody takes failures out of %s now, so a new one would go unnoticed", queue)
 	}
 	return ""
 }
 
-func (r *Trial) addTarget(target int) {
-	if r.Targets == nil {
-		r.Targets = map[int]bool{}
+func (tr *Trial) addTarget(target int) {
+	if tr.Targets == nil {
+		tr.Targets = map[int]bool{}
 	}
-	r.Targets[target] = true
+	tr.Targets[target] = true
 }

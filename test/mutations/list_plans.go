@@ -133,8 +133,8 @@ var planMutations = []mutation{
 		name: "retry-is-done", part: plans,
 		harm: "A replayed message counts as done although its consumer has failed on it.",
 		file: "failures/outcome.go",
-		from: "moves[to] = append(moves[to], it.message)",
-		to:   "moves[Done] = append(moves[Done], it.message)",
+		from: "byNewState[to] = append(byNewState[to], it.message)",
+		to:   "byNewState[Done] = append(byNewState[Done], it.message)",
 		pkg:  "test/failures", test: "TestPlan_does_not_take_a_retry_for_success/sqlite",
 	},
 	{

@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"math"
 	"sync"
-	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 	"github.com/holdfast-mq/holdfast/internal/rules/searchindex"
@@ -43,11 +41,13 @@ func outcomesFromArrivals(t *tx, parsed []*parsedMessage) (all []replayOutcome) 
 	for _, m := range parsed {
 		entry := &m.entry
 		id := m.copyID()
-		if id == "" && entry.Reason == "" && oneOf(entry.OriginQueue, awaitedQueues()...) {
+		mayHaveLostID := id == "" && entry.Reason == "" // Holdfast's consumers record a reason, and keep the headers
+		if mayHaveLostID && oneOf(entry.OriginQueue, awaitedQueues()...) {
 			id = cmp.Or(edited.take(t, m), recoverReplayID(t, m))
 		}
 		if id != "" {
-			all = append(all, replayOutcome{broker.News{Copy: id, Queue: entry.OriginQueue, Fate: broker.FatePark.String(), Error: m.errorText}, m.seq})
+			parked := broker.News{Copy: id, Queue: entry.OriginQueue, Fate: broker.FatePark.String(), Error: m.errorText}
+			all = append(all, replayOutcome{News: parked, failedAgainSeq: m.seq})
 		}
 	}
 	return all
@@ -61,7 +61,8 @@ func recoverReplayID(t *tx, failed *parsedMessage) string {
 	if !ok {
 		return ""
 	}
-	seqs, _ := lookUpTerms(t, []searchindex.Term{term}, failed.seq, math.MaxInt32)
+	const allSegments = math.MaxInt32
+	seqs, _ := lookUpTerms(t, []searchindex.Term{term}, failed.seq, allSegments)
 	for _, m := range loadStates(t, seqs[:min(len(seqs), maxCandidateOriginals)]) {
 		if !oneOf(m.state, Sent, NoNews) {
 			continue
@@ -79,7 +80,7 @@ const maxCandidateOriginals = 1000
 // identityTerm returns the term under which the search index has the messages with the same [outcome.Identity]. It
 // reports false if the message has none. If the identity is a library's message id, it uses the field "id", which every
 // release has indexed.
-func (r *parsedMessage) identityTerm() (searchindex.Term, bool) {
+func (r *parsedMessage) identityTerm() (_ searchindex.Term, ok bool) {
 	id := outcome.Identity(r.Stored)
 	if id == r.libraryID {
 		return searchindex.Field("id", id), id != ""
@@ -125,7 +126,8 @@ func (p *planRecord) applyOutcomes(t *tx, bySeq map[int64][]replayOutcome) {
 	for seq := range bySeq {
 		seqs = append(seqs, seq)
 	}
-	byNewState, releases := map[State][]messageState{}, map[int]string{}
+	byNewState := map[State][]messageState{}
+	releases := map[int]string{} // by target index
 	items := withStates(t, p.itemsAt(t, seqs))
 	lines := p.errorLines(t, items, bySeq)
 	for _, it := range items {
@@ -175,8 +177,12 @@ func (p *planRecord) errorLines(t *tx, items []itemWithState, bySeq map[int64][]
 // mayHaveSent reports whether an outcome for an item is credible, because this plan was the last to send the message,
 // or may be sending it. An outcome can arrive before the broker's confirm is recorded.
 func (p *planRecord) mayHaveSent(it itemWithState) bool {
+	if it.message.plan == p.ID {
+		return true
+	}
 	inFlight := it.mark == "" && p.Cursor < it.seq && it.seq <= p.Reserved
-	return it.message.plan == p.ID || p.mayTake(it.message) && (inFlight || it.mark == InDoubt)
+	unconfirmed := inFlight || it.mark == InDoubt
+	return unconfirmed && p.mayTake(it.message)
 }
 
 // highestPriorityOutcome returns the outcome that counts for a copy, or the zero value. It ignores outcomes from other
@@ -204,64 +210,4 @@ func (i planItem) withOutcome(report replayOutcome, errorLine string) planItem {
 		return i.withMark(i.mark, "its consumer has dropped it: "+errorLine)
 	}
 	return i.withMark(i.mark, errorLine)
-}
-
-// Sighting is the last polled status of a queue to which a replay sends. A server polls it for the preview's warnings,
-// and during the trial.
-type Sighting struct {
-	// At is zero until the first poll. Trouble says why the poll has failed, or why the queue's consumers would not get
-	// a replay.
-	At      time.Time `json:"at,omitzero"`
-	Trouble string    `json:"trouble,omitempty"`
-
-	// Ready is how many messages wait for the Consumers. Each is -1 if the broker does not say.
-	Consumers int `json:"consumers"`
-	Ready     int `json:"ready"`
-
-	// EmptyAt is when the queue was last seen with neither messages nor consumers.
-	EmptyAt time.Time `json:"empty_at,omitzero"`
-
-	// Detour and Redelivers are as in [broker.Depth].
-	Detour     bool          `json:"detour,omitempty"`
-	Redelivers time.Duration `json:"redelivers_ns,omitempty"`
-
-	// Rules are the broker's rules that may drop or refuse copies. Limits has them as sentences. If Typed is false, the
-	// poll was made by an older release or with [Broker].Limits, and only Limits is complete.
-	Rules  QueueRules `json:"rules,omitzero"`
-	Typed  bool       `json:"typed,omitempty"`
-	Limits []string   `json:"limits,omitempty"`
-
-	// Release is the release that a consumer of the queue ran at ReleaseAt, according to its receipt.
-	Release   string    `json:"release,omitempty"`
-	ReleaseAt time.Time `json:"release_at,omitzero"`
-}
-
-// pollFailed tells the two uses of Trouble apart. After a successful poll it repeats Rules.Unread, which says that the
-// queue's consumers would not get a replay.
-func (s *Sighting) pollFailed() bool { return s.Trouble != "" && s.Rules.Unread == "" }
-
-// withQueueStatus returns a copy of the targets, in which Seen is the stored result of each queue's last poll.
-func withQueueStatus(t *tx, targets []Target) (seen []Target) {
-	var queues []string
-	for _, target := range targets {
-		queues = append(queues, target.Queue)
-	}
-	known := map[[2]string]Sighting{}
-	for _, target := range queryRecords[Target](t, `SELECT record FROM {queues} WHERE queue = ANY($1)`, queues) {
-		known[[2]string{target.Broker, target.Queue}] = target.Seen
-	}
-	for _, target := range targets {
-		target.Seen = known[[2]string{target.Broker, target.Queue}]
-		seen = append(seen, target)
-	}
-	return seen
-}
-
-// updateQueueStatus changes the stored [Sighting] of a target's queue, which all plans share.
-func updateQueueStatus(t *tx, of Target, change func(*Sighting)) {
-	target := withQueueStatus(t, []Target{{Broker: of.Broker, Queue: of.Queue}})[0]
-	change(&target.Seen)
-	t.NextID(counterPlanSaves) // announces the change to whoever polls the counters
-	t.Upsert(failuredb.Row{Table: "queues", Key: "queue broker", Replace: "record"},
-		target.Queue, target.Broker, t.EncodeRecord(target))
 }

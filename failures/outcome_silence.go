@@ -3,12 +3,10 @@ package failures
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
-	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // A consumer without Holdfast reports nothing, so the copies of a finished replay would stay without a result. This
@@ -20,58 +18,19 @@ const (
 	silenceInterval = 2 * time.Second // how often it checks them
 )
 
-// emptyAt returns the value of EmptyAt for a new poll, given that of the previous one.
-func (s *Sighting) emptyAt(previous time.Time) time.Time {
-	if s.Trouble == "" && s.Consumers == 0 && s.Ready == 0 {
-		return s.At
-	}
-	return previous
-}
-
-// observed describes a polled target for package outcome, which decides what silence means.
-func (p trialView) observed(target Target) outcome.Target {
-	seen := target.Seen
-	return outcome.Target{
-		Queue: target.Queue, At: seen.At, Trouble: seen.Trouble, Consumers: seen.Consumers, Ready: seen.Ready, EmptyAt: seen.EmptyAt,
-		ReportsOutcomes: target.Ours, OnlyHoldfastReads: seen.Detour, Unsettled: seen.Rules.Unsettled,
-		Expires: seen.rules().TTL != nil || p.Expiration != "" && p.Expiration != triage.ExpirationDrop,
-	}
-}
-
-// mayBeRequeued reports whether a target of the trial has no consumer, and may have ready messages. A worker may then
-// have died with a copy, which waits in the queue again.
-func (p trialView) mayBeRequeued(t *tx) bool {
-	for i, target := range withQueueStatus(t, p.Targets) {
-		if p.Trial.Targets[i] && target.Seen.Consumers == 0 && target.Seen.Ready != 0 {
-			return true
-		}
-	}
-	return false
-}
-
-// undrainedFailureQueue returns a parked or dead-letter queue in which a failed copy would go unnoticed, because no
-// server takes its messages now. It returns "" if there is none.
-func (p trialView) undrainedFailureQueue(t *tx) string {
-	for _, place := range loadDrainedQueues(t) {
-		if p.Places[place.id] && (!place.Drained || place.Trouble != "") {
-			return place.Queue
-		}
-	}
-	return ""
-}
-
 // awaitsSilence reports whether a replay has recently finished, and has copies on which nobody is going to report. It
 // is false if the copies were edited or redirected: their failure may not be recognised, so silence proves nothing.
 func (p trialView) awaitsSilence(now time.Time) bool {
-	reports := p.Fates[Done]+p.Fates[Retrying] > 0 || slices.ContainsFunc(p.Targets, func(t Target) bool { return t.Ours })
-	changed := p.edits() || p.redirects()
-	recent := p.Stage == Finished && now.Sub(p.ChangedAt) < 2*outcome.Timeout
-	return recent && p.applies() && !p.Quiet && p.Fates[Sent]+p.Fates[NoNews] > 0 && !reports && !changed
-}
-
-// redirects reports whether the plan sends any message to another queue than the one in which it has failed.
-func (p *planRecord) redirects() bool {
-	return p.Queue != "" && !maps.Equal(p.Sources, map[string]bool{p.Queue: true})
+	finishedRecently := p.Stage == Finished && now.Sub(p.ChangedAt) < 2*outcome.Timeout
+	if !finishedRecently || !p.applies() || p.Quiet {
+		return false
+	}
+	if p.edits() || p.redirects() {
+		return false
+	}
+	gotReports := p.Fates[Done]+p.Fates[Retrying] > 0
+	expectsReports := gotReports || slices.ContainsFunc(p.Targets, func(t Target) bool { return t.Ours })
+	return p.Fates[Sent]+p.Fates[NoNews] > 0 && !expectsReports
 }
 
 // silenceWatch is the wait for failures after one finished replay. It is not stored, because the wait must begin anew
@@ -101,10 +60,10 @@ func (o *outcomeTracker) watchSilence(ctx context.Context) error {
 	for _, p := range plans {
 		watch := earlier[p.ID]
 		if watch == nil {
-			watch = &silenceWatch{outcome.Silence{SentAt: time.Now(), TimeToFail: p.Patience}, map[string]time.Time{}}
+			watch = &silenceWatch{Silence: outcome.Silence{SentAt: time.Now(), TimeToFail: p.Patience}, emptyAt: map[string]time.Time{}}
 		}
 		o.silences[p.ID] = watch
-		if o.pollSilence(ctx, p, watch) {
+		if passed := o.pollSilence(ctx, p, watch); passed {
 			err = errors.Join(err, o.markQuiet(ctx, p.ID))
 		}
 	}

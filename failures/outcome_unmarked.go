@@ -29,9 +29,12 @@ const (
 // mayHaveEditIn reports whether a message that failed in queue at that time may be an edited copy of this plan, whose
 // outcome is still unknown.
 func (p *planRecord) mayHaveEditIn(queue string, at time.Time) bool {
-	unheard := p.Fates[Sent]+p.Fates[NoNews]+p.InDoubt > 0 || p.hasUnsettledItems()
-	recent := !at.Before(p.MadeAt) && (p.Stage.Active() || at.Sub(p.ChangedAt) < editMemory)
-	return p.Kind == Replay && p.edits() && unheard && recent && slices.ContainsFunc(p.Targets, func(t Target) bool { return t.Queue == queue })
+	if p.Kind != Replay || !p.edits() || at.Before(p.MadeAt) {
+		return false
+	}
+	lacksOutcomes := p.Fates[Sent]+p.Fates[NoNews]+p.InDoubt > 0 || p.hasUnsettledItems()
+	sentRecently := p.Stage.Active() || at.Sub(p.ChangedAt) < editMemory
+	return lacksOutcomes && sentRecently && slices.ContainsFunc(p.Targets, func(t Target) bool { return t.Queue == queue })
 }
 
 // editedCopies finds the replay id of an edited copy from its body. The search index cannot, because it has only the
@@ -92,10 +95,12 @@ func (pb *planBuilder) mayKeepEdit(t *tx, m *parsedMessage) bool {
 		return false
 	}
 	if pb.earlierEdits == nil { // the append makes it non-nil even if there are none, so the query runs once
-		pb.earlierEdits = append([]*planRecord{}, queryPlans(t, `WHERE id <> $1 AND (record LIKE $2 OR record LIKE $3)`, pb.ID, `%"changes":%`, `%"edit":%`)...)
+		editing := queryPlans(t, `WHERE id <> $1 AND (record LIKE $2 OR record LIKE $3)`, pb.ID, likePlanWithChanges, likePlanWithEdit)
+		pb.earlierEdits = append([]*planRecord{}, editing...)
 	}
 	return slices.ContainsFunc(pb.earlierEdits, func(p *planRecord) bool {
-		return pb.originals.unmarked[from.seq].plan == p.ID || p.mayHaveEditIn(m.entry.OriginQueue, from.arrivedAt)
+		isKnownCopy := pb.originals.unmarked[from.seq].plan == p.ID
+		return isKnownCopy || p.mayHaveEditIn(m.entry.OriginQueue, from.arrivedAt)
 	})
 }
 
@@ -133,7 +138,8 @@ func (p trialView) usualPerMinute(t *tx, queue string, before time.Time) float64
 	start := microsOf(before.Add(-usualMinutes * time.Minute))
 	counts := make([]float64, usualMinutes)
 	for _, at := range queryColumn[int64](t, `SELECT f.failed_at`+failuresOfQueue+` AND f.failed_at >= $3 AND f.failed_at < $4`, queue, p.Newest-usualMessages, start, microsOf(before)) {
-		counts[(at-start)/time.Minute.Microseconds()]++
+		minute := (at - start) / time.Minute.Microseconds()
+		counts[minute]++
 	}
 	slices.Sort(counts)
 	return counts[usualMinutes/2]

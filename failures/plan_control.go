@@ -67,10 +67,11 @@ func (ps Plans) change(ctx context.Context, id int64, by Act, verb string, stage
 		if !oneOf(p.Stage, stages...) {
 			return errorf(ErrConflict, "you cannot %s plan %d, because its stage is %q", verb, id, p.Stage)
 		}
-		if err = do(t, p); err == nil {
-			p.save(t)
+		if err := do(t, p); err != nil {
+			return err
 		}
-		return err
+		p.save(t)
+		return nil
 	})
 }
 
@@ -81,12 +82,17 @@ func (ps Plans) Start(ctx context.Context, id int64, by Act) error {
 		if p.Stage == Asked && loadPolicy(t).Approval { // if the policy no longer demands one, it may start
 			return errorf(ErrConflict, "you cannot start plan %d, because it needs the approval of a second person", id)
 		}
+		// A start by hand ends the wait for a release. A plan that keeps trying goes on doing so, unless its time is over.
 		p.AwaitsRelease = false
-		if p.Retry != nil && (p.Retry.AfterRelease || t.Now.After(p.Retry.Until)) {
-			p.Retry = nil
+		if p.Retry != nil {
+			if p.Retry.AfterRelease || t.Now.After(p.Retry.Until) {
+				p.Retry = nil
+			}
 		}
 		p.Starter = by.By
-		p.Trial.Waived = p.Trial.Waived && p.Stage == Asked
+		if p.Stage != Asked { // a waiver holds for one start, and an Asked plan has not had that yet
+			p.Trial.Waived = false
+		}
 		if loadPolicy(t).Approval && p.Approver == "" && p.Kind != GiveBack {
 			p.enterStage(t, Asked, by, "needs approval")
 		} else {
@@ -107,8 +113,11 @@ func (p *planRecord) start(t *tx, by Act, happened string) {
 	p.RoomChecked = false
 	p.Retried = 0
 	stage := Running
-	if waived := p.Stage == Asked && p.Trial.Waived; p.trial().applies() && !waived {
-		stage, p.Trial, p.Ahead = Trying, Trial{Step: 1, After: p.Cursor}, p.trial().sentAhead(t)
+	waived := p.Stage == Asked && p.Trial.Waived // see [Plans.ContinueDespiteFailures]
+	if p.trial().applies() && !waived {
+		stage = Trying
+		p.Ahead = p.trial().sentAhead(t)
+		p.Trial = Trial{Step: 1, After: p.Cursor}
 		p.held().beginTrial(t)
 	}
 	p.enterStage(t, stage, by, happened)
@@ -162,9 +171,11 @@ func (ps Plans) SetRate(ctx context.Context, id int64, rate float64, by Act) err
 // Undo returns the messages that a plan has discarded to the state [Waiting], and reports how many they are. It cancels
 // the plan if that has not ended. It works until retention removes the messages. If Undo is interrupted, call it again.
 func (ps Plans) Undo(ctx context.Context, id int64, by Act) (undone int64, err error) {
-	for after, more := int64(0), true; more; {
+	anyStage := slices.Concat(unfinishedStages, []Stage{Finished, Cancelled})
+	var after int64 // the last message number that was looked at
+	for more := true; more; {
 		var restored []messageState
-		err := ps.change(ctx, id, by, "undo", slices.Concat(unfinishedStages, []Stage{Finished, Cancelled}), func(t *tx, p *planRecord) error {
+		err := ps.change(ctx, id, by, "undo", anyStage, func(t *tx, p *planRecord) error {
 			if t.mirrored() {
 				return errorf(ErrConflict, "a plan on a temporary copy cannot be undone")
 			}

@@ -64,7 +64,7 @@ func (e *planExecutor) run(ctx context.Context) error {
 }
 
 func (e *planExecutor) carryOut(ctx context.Context) error {
-	if err := e.checkTargets(ctx); err != nil && ctx.Err() == nil { // at a shutdown, the loop releases the lease
+	if err := e.checkTargets(ctx); err != nil && ctx.Err() == nil { // at a shutdown, go on to release the lease
 		return err
 	}
 	// After a stop, the copies in flight get some time for their confirms, and the database more time to record those.
@@ -75,7 +75,8 @@ func (e *planExecutor) carryOut(ctx context.Context) error {
 	defer stopConfirming()
 	recording, stopRecording := wait.GracePeriod(ctx, 2*shutdownGrace)
 	defer stopRecording()
-	defer e.publisher.start(confirming)()
+	stopPublisher := e.publisher.start(confirming)
+	defer stopPublisher()
 	var completed *reservedBatch
 	for {
 		if ctx.Err() != nil {
@@ -128,7 +129,7 @@ func (e *planExecutor) step(t *tx, completed *reservedBatch) (next *reservedBatc
 	if !p.leased(t) { // the lease has run out: this server was frozen, or had no database
 		p.Trial.resetSilence()
 	}
-	p.SeenAt, p.Until = t.Now, t.Now.Add(e.lease)
+	p.renewLease(t, e.lease)
 	if completed != nil {
 		e.settle(t, p, completed)
 	}
@@ -165,11 +166,13 @@ func (e *planExecutor) step(t *tx, completed *reservedBatch) (next *reservedBatc
 }
 
 func (e *planExecutor) settle(t *tx, p *planRecord, completed *reservedBatch) {
+	var retryErr error
 	if completed.held != nil {
-		e.stopErr = cmp.Or(e.stopErr, p.held().settle(t, completed.held))
+		retryErr = p.held().settle(t, completed.held)
 	} else {
-		e.stopErr = cmp.Or(e.stopErr, p.settleBatch(t, completed))
+		retryErr = p.settleBatch(t, completed)
 	}
+	e.stopErr = cmp.Or(e.stopErr, retryErr)
 	if e.stopErr == nil && p.Stage.Active() {
 		p.Note = ""
 	}
@@ -197,14 +200,18 @@ func (e *planExecutor) releaseLease(t *tx, p *planRecord) {
 	if inDoubt {
 		p.Doubts++
 	}
+	if !p.Stage.Active() || errors.Is(e.stopErr, errUnsent) {
+		return
+	}
+	needsPerson := broker.Permanent(e.stopErr) && !inDoubt
+	scansBroker := !e.publisher.sender.fromStore() // each new scan may count as a delivery, so none is made unasked
 	switch {
-	case !p.Stage.Active() || errors.Is(e.stopErr, errUnsent):
 	case inDoubt && p.Doubts >= maxUnconfirmedLeases:
 		p.enterStage(t, Stopped, systemActf("copies got no confirm %d times in a row, and each time may have left duplicates: %v", p.Doubts, e.stopErr), "stopped")
-	case broker.Permanent(e.stopErr) && !inDoubt, !e.publisher.sender.fromStore(): // on the broker, each new try may count as a delivery
+	case needsPerson, scansBroker:
 		p.enterStage(t, Stopped, systemActf("%v", e.stopErr), "stopped")
 	default:
 		p.Note = sanitize("needs the broker: "+e.stopErr.Error(), maxNote)
-		p.Until = t.Now.Add(brokerRetryDelay)
+		p.Until = t.Now.Add(brokerRetryDelay) // other servers wait that long too
 	}
 }

@@ -3,6 +3,7 @@ package failures
 import (
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 )
@@ -15,6 +16,11 @@ import (
 
 func (p *planRecord) leased(t *tx) bool { return t.Now.Before(p.Until) }
 
+func (p *planRecord) renewLease(t *tx, lease time.Duration) {
+	p.SeenAt = t.Now
+	p.Until = t.Now.Add(lease)
+}
+
 // blockingPlan returns another plan that is sending to one of the same queues, or nil. Two at once would exceed the
 // rate that a person has chosen.
 func (p *planRecord) blockingPlan(t *tx, open []*planRecord) *planRecord {
@@ -24,7 +30,8 @@ func (p *planRecord) blockingPlan(t *tx, open []*planRecord) *planRecord {
 	}
 	for _, other := range open {
 		shared := slices.ContainsFunc(other.Targets, func(target Target) bool { return ownTargets[[2]string{target.Broker, target.Queue}] })
-		if shared && other.ID != p.ID && other.Stage.Active() && other.leased(t) {
+		isSending := other.Stage.Active() && other.leased(t)
+		if other.ID != p.ID && shared && isSending {
 			return other
 		}
 	}
@@ -51,7 +58,7 @@ func (p *planRecord) takeOver(t *tx, server string) {
 				"check the log of holdfast serve, and that the database has room", p.Doubts), "stopped")
 		}
 	}
-	p.Token = p.Token + 1
+	p.Token++
 	p.Server = server
 	p.Reserved = p.Cursor
 	p.Trial.resetSilence()
@@ -83,7 +90,8 @@ type reservedBatch struct {
 // batchSize weighs speed against the duplicates that a killed server leaves. A plan has a hundredth of its messages in
 // flight, but at least 200 and at most 1,000.
 func (p *planRecord) batchSize() int {
-	return int(min(max(p.Total/100, 200), 1000)) / maxBatchesInFlight
+	inFlight := min(max(p.Total/100, 200), 1000)
+	return int(inFlight) / maxBatchesInFlight
 }
 
 // reserve makes a batch of the next items, and moves Reserved to its end. Without items, the batch covers the rest of
@@ -117,10 +125,23 @@ type refusal string
 
 func (r refusal) Error() string { return string(r) }
 
+func isRefusal(err error) bool {
+	_, is := errors.AsType[refusal](err)
+	return is
+}
+
+// mayWorkLater reports whether a message that could not be sent should stay in its plan for another try. That is so if
+// the error is not about this message alone, or is a missing permission, which a person can grant.
+func mayWorkLater(err error) bool {
+	ofThisMessage := isRefusal(err) || broker.OfOne(err)
+	return !ofThisMessage || errors.Is(err, broker.ErrPermission)
+}
+
 // settleBatch records the outcomes of a batch, and moves the cursor past it. If some messages have to be tried again,
 // the cursor stays, and it returns why.
 func (p *planRecord) settleBatch(t *tx, batch *reservedBatch) (retryErr error) {
-	outcomes, wasInDoubt := make(map[int64]error, len(batch.items)), map[int64]bool{}
+	outcomes := make(map[int64]error, len(batch.items))
+	wasInDoubt := map[int64]bool{}
 	for i, it := range batch.items {
 		outcomes[it.seq] = batch.outcomes[i]
 		if it.mark == InDoubt {
@@ -137,8 +158,12 @@ func (p *planRecord) settleBatch(t *tx, batch *reservedBatch) (retryErr error) {
 		case it.message.plan == p.ID: // its consumer's report was recorded before the confirm
 		case err == nil:
 			arrived = append(arrived, it.message)
-		case !p.recordSendFailure(t, it.planItem, err) && (retryErr == nil || errors.Is(retryErr, errUnsent)):
-			retryErr = err
+		default:
+			final := p.recordSendFailure(t, it.planItem, err)
+			lacksCause := retryErr == nil || errors.Is(retryErr, errUnsent)
+			if !final && lacksCause {
+				retryErr = err
+			}
 		}
 	}
 	changeState(t, arrived, stateAfterKind[p.Kind], p)
@@ -167,17 +192,16 @@ func (p *planRecord) reloadItems(t *tx, batch *reservedBatch) []planItem {
 // recordSendFailure records that a message has got err instead of a confirm. It reports whether the plan is done with
 // the message. Otherwise the next lease comes to it again.
 func (p *planRecord) recordSendFailure(t *tx, it planItem, err error) (final bool) {
-	_, refused := errors.AsType[refusal](err)
 	switch {
 	case errors.Is(err, broker.ErrUnknown):
 		p.updateItem(t, it, it.withMark(InDoubt, err.Error()))
 		return false
-	case !refused && !broker.OfOne(err), errors.Is(err, broker.ErrPermission):
+	case mayWorkLater(err):
 		return false
 	case it.mark != InDoubt: // one in doubt keeps that mark, because its first copy may have arrived
 		p.updateItem(t, it, it.withMark(Skipped, err.Error()))
 	}
-	if !refused && !oneOf(it.seq, p.Ahead...) {
+	if !isRefusal(err) && !oneOf(it.seq, p.Ahead...) {
 		p.Trial.recordUnsent(t.Now, err)
 		if it.mark == InDoubt { // or a report on its first copy would count in the trial a second time
 			p.Ahead = append(p.Ahead, it.seq)

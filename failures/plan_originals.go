@@ -73,7 +73,7 @@ func (f *originalFinder) loadUnmarked(t *tx, upTo int64) {
 	var id replayID
 	var again int64
 	t.Each(`SELECT plan_id, seq, again FROM {items} WHERE again > 0 AND plan_id IN (SELECT id FROM {plans} WHERE record LIKE $1 OR record LIKE $2)`,
-		sqlArgs{`%"changes":%`, `%"edit":%`}, sqlArgs{&id.plan, &id.seq, &again}, func() { f.unmarked[again] = id })
+		sqlArgs{likePlanWithChanges, likePlanWithEdit}, sqlArgs{&id.plan, &id.seq, &again}, func() { f.unmarked[again] = id })
 }
 
 func (f *originalFinder) plan(t *tx, id int64) *planRecord {

@@ -83,8 +83,8 @@ func (bp *batchPublisher) sendOne(ctx context.Context, it planItem, m storedMess
 		bp.couriers[brokerName] = courier
 	}
 	a, out, err := bp.checkedAction(ctx, brokerName, m, m.Stored)
-	switch _, refused := errors.AsType[refusal](err); {
-	case refused:
+	switch {
+	case isRefusal(err):
 		done(err)
 	case err != nil:
 		done(err)
@@ -163,8 +163,9 @@ func (storeSender) batchSize(e *planExecutor, p *planRecord) (n int, pause time.
 	for _, batch := range e.inFlight {
 		allowed -= int64(len(batch.items))
 	}
-	connecting := p.Rate > 0 && !e.connected && len(e.inFlight) > 0
-	if connecting || len(e.inFlight) == maxBatchesInFlight || allowed <= 0 || p.Reserved >= p.Last {
+	connecting := p.Rate > 0 && !e.connected && len(e.inFlight) > 0 // see [planExecutor].connected
+	busy := connecting || len(e.inFlight) == maxBatchesInFlight
+	if busy || allowed <= 0 || p.Reserved >= p.Last {
 		return 0, pollInterval
 	}
 	pause = e.limiter.Delay(p.Rate)
@@ -193,7 +194,8 @@ func (storeSender) send(ctx context.Context, bp *batchPublisher, batch *reserved
 			batch.outcomes[i] = err
 			finishOne()
 		}
-		switch m, there := messages[it.seq]; {
+		m, there := messages[it.seq]
+		switch {
 		case bp.halted.Load() || ctx.Err() != nil:
 			done(errUnsent)
 		case err != nil || !there: // err is from loading, or from an earlier message

@@ -2,6 +2,7 @@ package failures
 
 import (
 	"fmt"
+	"maps"
 	"strconv"
 	"strings"
 	"time"
@@ -216,4 +217,9 @@ func parseReplayID(text string) (id replayID, ok bool) {
 	id.seq, _ = strconv.ParseInt(seq, 10, 64)
 	id.secret = secret
 	return id, id.String() == text
+}
+
+// redirects reports whether the plan sends any message to another queue than the one in which it has failed.
+func (p *planRecord) redirects() bool {
+	return p.Queue != "" && !maps.Equal(p.Sources, map[string]bool{p.Queue: true})
 }

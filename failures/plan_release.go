@@ -220,7 +220,7 @@ func (s *planScheduler) watchReleases(ctx context.Context) error {
 		if p.Retry != nil && p.Waits() {
 			err = errors.Join(err, s.tendWaiting(ctx, p.ID))
 		}
-		if p.AwaitsRelease && !slices.ContainsFunc(p.Targets, func(to Target) bool { return s.brokers[to.Broker] == nil }) {
+		if p.AwaitsRelease && s.hasBrokersOf(p) {
 			err = errors.Join(err, s.pollReleases(ctx, p))
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -27,11 +26,16 @@ var moveKinds = map[Kind]queues.Kind{Replay: queues.Replay, GiveBack: queues.Giv
 
 // move describes the request for [queues.Check].
 func (r *Request) move() queues.Move {
-	m := queues.Move{Kind: moveKinds[r.Kind], Paced: r.Rate > 0, Expires: r.Expiration != "" && r.Expiration != triage.ExpirationDrop}
+	m := queues.Move{Kind: moveKinds[r.Kind], Paced: r.Rate > 0, Expires: r.keepsExpiration()}
 	for _, code := range r.AcceptRisks {
 		m.Accepted = append(m.Accepted, queues.Code(code))
 	}
 	return m
+}
+
+// keepsExpiration reports whether a copy expires if its original had an expiration.
+func (r *Request) keepsExpiration() bool {
+	return r.Expiration != "" && r.Expiration != triage.ExpirationDrop
 }
 
 // risksAt returns the risks of sending left more messages to a target.
@@ -51,7 +55,7 @@ func (p *Plan) risksAt(t Target, left int64) []Risk {
 
 // target describes the polled queue for [queues.Check]. Without a successful poll, its counts are -1, for unknown.
 func (s *Sighting) target(name string) queues.Target {
-	if s.At.IsZero() || s.Trouble != "" && s.Rules.Unread == "" {
+	if s.At.IsZero() || s.pollFailed() {
 		return queues.Target{Name: name, Ready: -1, Consumers: -1}
 	}
 	return queues.Target{Name: name, Ready: s.Ready, Consumers: s.Consumers, Detour: s.Detour, Rules: s.rules()}
@@ -130,17 +134,24 @@ func (p *planRecord) stopIfRefused(t *tx, targets []Target) {
 	overflowAccepted := p.OverflowKnown
 	p.RoomChecked = true
 	for i, target := range targets {
-		p.RoomChecked = p.RoomChecked && target.Seen.Trouble == "" // or the next lease asks again
+		if target.Seen.Trouble != "" {
+			p.RoomChecked = false // so the next lease checks again
+		}
 		target.Seen.At = t.Now
 		left := p.leftToSend(t, i, &target)
 		for _, risk := range p.risksAt(target, left) {
-			// A server cannot ask, so copies that do not fit stop it even if they are paced.
 			overflows := risk.Code == queues.Overflow && risk.N > 0 && risk.Level >= queues.Ask
-			if overflows && overflowAccepted || !overflows && risk.Level != queues.Refuse {
-				continue
+			switch {
+			case overflows && !overflowAccepted:
+				reasons = append(reasons, risk.String())
+				// If the check only demands a yes, as with a rate, a server cannot ask for it. So it stops the plan, and
+				// takes the next start for that yes.
+				if risk.Level == queues.Ask || target.Seen.stopsOnce() {
+					p.OverflowKnown = true
+				}
+			case !overflows && risk.Level == queues.Refuse:
+				reasons = append(reasons, risk.String())
 			}
-			reasons = append(reasons, risk.String())
-			p.OverflowKnown = p.OverflowKnown || overflows && (risk.Level == queues.Ask || target.Seen.stopsOnce())
 		}
 	}
 	if len(reasons) > 0 {
@@ -155,66 +166,16 @@ func (p *planRecord) leftToSend(t *tx, i int, target *Target) (left int64) {
 	if !rules.DropsOldest() {
 		return target.Count
 	}
-	var stored int64
+	var storedBytes int64 // with headers, unlike target.Bytes
 	t.Each(`SELECT count(*), coalesce(sum(weight), 0) FROM {items} WHERE plan_id = $1 AND seq > $2 AND target = $3 AND mark <> $4`,
-		sqlArgs{p.ID, p.Cursor, i, string(Refused)}, sqlArgs{&left, &stored}, func() {})
-	if left > 0 && rules.CountsHeaders || target.Bytes == 0 { // plans of earlier releases have none
-		target.Bytes = stored / max(left, 1) * target.Count
+		sqlArgs{p.ID, p.Cursor, i, string(Refused)}, sqlArgs{&left, &storedBytes}, func() {})
+	headersCount := left > 0 && rules.CountsHeaders
+	if headersCount || target.Bytes == 0 { // plans of earlier releases have no Bytes
+		meanSize := storedBytes / max(left, 1)
+		target.Bytes = meanSize * target.Count
 	}
 	if p.Held.ToGo > 0 {
 		left += int64(len(p.held().items(t, `state = $2 AND target = $3`, string(Waiting), i)))
 	}
 	return left
-}
-
-// checker returns the checker for the messages of one broker, and makes it at the first call.
-func (bp *batchPublisher) checker(brokerName string) *moves.Checker {
-	if bp.checkers[brokerName] == nil {
-		b := bp.brokers[brokerName]
-		move := bp.move()
-		// Whoever sets a rate relies on the service to make room, and has not agreed to lose messages.
-		if bp.OverflowKnown && !move.Paced {
-			move.Accepted = append(move.Accepted, queues.Overflow)
-		}
-		bp.checkers[brokerName] = moves.New(moves.Config{
-			Move: move, Driver: b.unwrapped(), Rules: b.Rules, Secrets: bp.ownSecrets, Stored: bp.sender.fromStore(),
-			DryRun: bp.dryWarn != nil, Warn: bp.dryWarn,
-		})
-	}
-	return bp.checkers[brokerName]
-}
-
-// checkedAction returns what to do with m, and the message to send, with the plan's changes. Its error is a [refusal]
-// if m must not be sent, but others may.
-//
-// An [Edit] changes m in place. checked is the message that the checker judges: m itself, or in a [Mirror] the original
-// from the scan.
-func (bp *batchPublisher) checkedAction(ctx context.Context, brokerName string, m storedMessage, checked *broker.Stored) (a broker.Action, out *broker.Stored, err error) {
-	a, whyRefused := bp.action(m)
-	if whyRefused == "" && bp.FromOriginals > 0 && bp.KeptEdits == 0 && bp.keepsEdit(m) {
-		whyRefused = "it has an earlier edit, and its original has left the store since the preview"
-	}
-	m = m.unedited()
-	if whyRefused == "" {
-		out, whyRefused = bp.changed(m.Stored)
-	}
-	if whyRefused == "" && out != m.Stored {
-		bp.changes.Stamp(m.Message, a, bp.Author)
-	}
-	if whyRefused == "" && bp.Kind != Answer {
-		bp.checker(brokerName).Measure(checked, out.Message)
-		whyRefused, err = bp.checker(brokerName).AdmitMessage(ctx, checked, a)
-	}
-	if whyRefused != "" {
-		err = refusal(whyRefused)
-	}
-	return a, out, err
-}
-
-// unwrapped returns the driver with all its optional interfaces, which a [scanOnlyDriver] would hide.
-func (b *Broker) unwrapped() queues.Counter {
-	if d, is := b.Driver.(scanOnlyDriver); is {
-		return d.Sifter
-	}
-	return b.Driver
 }

@@ -33,7 +33,8 @@ func (s *planScheduler) startAll(ctx context.Context, tasks *periodicTasks, runn
 		open := openPlans(t)
 		for _, p := range open {
 			// A running server would store the returned messages again at once, so [Server.GiveBack] carries those plans out.
-			if s.canClaim(t, p, open) && (p.Kind != GiveBack || !p.Stage.Active()) {
+			isActiveGiveBack := p.Kind == GiveBack && p.Stage.Active()
+			if s.canClaim(t, p, open) && !isActiveGiveBack {
 				claimable = append(claimable, p.ID)
 			}
 		}
@@ -61,16 +62,19 @@ func (s *planScheduler) startAll(ctx context.Context, tasks *periodicTasks, runn
 // canClaim reports whether a plan needs an executor, and whether this server can provide it. The server need not wait
 // for the end of its own lease.
 func (s *planScheduler) canClaim(t *tx, p *planRecord, open []*planRecord) bool {
-	if _, busy := s.executing.Load(p.ID); busy || p.leased(t) && p.Server != s.serverName {
-		return false
-	}
-	if slices.ContainsFunc(p.Targets, func(target Target) bool { return s.brokers[target.Broker] == nil }) {
+	_, runsHere := s.executing.Load(p.ID)
+	runsElsewhere := p.leased(t) && p.Server != s.serverName
+	if runsHere || runsElsewhere || !s.hasBrokersOf(p) {
 		return false
 	}
 	if !p.Stage.Active() { // it sends nothing more, but what was in flight must be marked as in doubt
 		return p.hasUnsettledItems()
 	}
 	return p.blockingPlan(t, open) == nil
+}
+
+func (s *planScheduler) hasBrokersOf(p *planRecord) bool {
+	return !slices.ContainsFunc(p.Targets, func(target Target) bool { return s.brokers[target.Broker] == nil })
 }
 
 // claim takes the lease on a plan, and returns its executor. It returns nil if this server cannot claim the plan.
@@ -81,18 +85,19 @@ func (s *planScheduler) claim(ctx context.Context, id int64) (executor *planExec
 			return err
 		}
 		p.takeOver(t, s.serverName)
-		p.SeenAt, p.Until = t.Now, t.Now.Add(s.lease)
+		p.renewLease(t, s.lease)
 		p.save(t)
 		p.loadEdit(t)
 		actions, err := newActionBuilder(p)
-		executor = &planExecutor{db: s.db, id: id, token: p.Token, lease: s.lease, publisher: &batchPublisher{actionBuilder: actions, db: s.db, brokers: s.brokers, receiptQueue: receiptQueueName(t)}}
+		publisher := &batchPublisher{actionBuilder: actions, db: s.db, brokers: s.brokers, receiptQueue: receiptQueueName(t)}
+		executor = &planExecutor{db: s.db, id: id, token: p.Token, lease: s.lease, publisher: publisher}
 		if p.needsCheck() {
 			executor.uncheckedTargets = p.Targets
 		}
 		if p.Kind == GiveBack {
-			executor.publisher.ownSecrets = s.secrets
+			publisher.ownSecrets = s.secrets
 		}
-		executor.publisher.sender = s.newSender()
+		publisher.sender = s.newSender()
 		return err
 	})
 	if err != nil {

@@ -40,6 +40,12 @@ func planBackupKeys(ids []int64) []string {
 	return keys
 }
 
+// These are LIKE patterns for the stored JSON of a plan that edits its messages.
+const (
+	likePlanWithChanges = `%"changes":%`
+	likePlanWithEdit    = `%"edit":%`
+)
+
 func (p *planRecord) needsBackup() bool {
 	return len(p.Changes) > 0 || p.Retry != nil || p.Followed.UpTo > 0
 }

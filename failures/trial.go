@@ -59,14 +59,15 @@ const (
 )
 
 func (tr *Trial) recordSent(now time.Time) {
-	tr.Sent = tr.Sent + 1
+	tr.Sent++
 	tr.SentAt = now
 	tr.QuietAt = time.Time{}
 }
 
 func (tr *Trial) recordUnsent(now time.Time, err error) {
 	tr.recordSent(now)
-	tr.recordOutcome(true)
+	tr.Heard++
+	tr.Failed++
 	tr.Unsent++
 	tr.Error = sanitize(err.Error(), maxLine)
 }
@@ -81,6 +82,16 @@ func (tr *Trial) recordOutcome(failed bool) {
 		tr.Failed++
 	}
 }
+
+func (tr *Trial) addTarget(target int) {
+	if tr.Targets == nil {
+		tr.Targets = map[int]bool{}
+	}
+	tr.Targets[target] = true
+}
+
+// tolerates reports whether so many failures are few enough among the messages that were sent.
+func (tr *Trial) tolerates(failures int64) bool { return failures*sentPerToleratedFailure <= tr.Sent }
 
 // failurePhrase says in which way its messages have failed.
 func (tr *Trial) failurePhrase() string {
@@ -117,55 +128,53 @@ func (p trialView) allowance() int64 {
 	if p.Stage != Trying {
 		return math.MaxInt32
 	}
-	if p.held().trialIsOver() { // the messages that it has sent must pass first
+	if p.held().trialIsOver() { // the rest needs no trial, but the messages that were sent must pass theirs first
 		return 0
 	}
-	return [trialSteps]int64{1, 6, 6 + p.Total/10}[p.Trial.Step-1] - p.Trial.Sent
+	sentAfterStep := [trialSteps]int64{1, 1 + 5, 1 + 5 + p.Total/10}
+	return sentAfterStep[p.Trial.Step-1] - p.Trial.Sent
 }
 
-// advanceStage ends an active plan, stops it, or lets it take the next step. It is the only place that does.
+// advanceStage decides from the outcomes so far whether an active plan finishes, stops, or takes the next step of its
+// trial. The executor calls it in each of its transactions.
 func (p *planRecord) advanceStage(t *tx) {
-	r := &p.Trial
+	if !p.Stage.Active() {
+		return
+	}
+	if waits := p.trial().awaitRetries(t); waits {
+		return
+	}
+	if decided := p.retries().advance(t); decided {
+		return
+	}
+	tr := &p.Trial
+	unheard := tr.Sent - tr.Heard
 	switch {
-	case !p.Stage.Active(), p.trial().awaitRetries(t), p.retries().advance(t):
 	case p.reachedAll():
 		p.enterStage(t, Finished, systemAct, "finished")
 	case p.trial().failed():
-		p.enterStage(t, Stopped, systemActf("%d of %d %s: %s", r.Failed, r.Sent, r.failurePhrase(), r.Error), "stopped")
-	case p.trial().allowance() > 0:
-	case (r.Sent-r.Heard+r.Failed)*sentPerToleratedFailure <= r.Sent: // even if all others fail
+		p.enterStage(t, Stopped, systemActf("%d of %d %s: %s", tr.Failed, tr.Sent, tr.failurePhrase(), tr.Error), "stopped")
+	case p.trial().allowance() > 0: // it has more to send first
+	case tr.tolerates(tr.Failed + unheard): // the step passes even if all unheard copies fail
 		p.trial().passStep(t)
-	case p.trial().trackSilence(t):
-		p.trial().endSilence(t)
-	}
-}
-
-// endSilence decides a step of the trial after the wait for failures has ended without one. The step passes, unless the
-// target has had unusually many new failures, which may be copies that were not recognised.
-func (p trialView) endSilence(t *tx) {
-	queue, n := p.unexplainedFailures(t, p.ChangedAt)
-	why := systemActf("%s had %s during the trial, more than usual: its consumer reports nothing, so check whether the copies have failed",
-		queue, textfmt.Amount(n, "new failure"))
-	switch {
-	case n == 0:
-		p.assumeSuccess(t)
-		p.passStep(t)
-	case p.Retry != nil && !p.Retry.AfterRelease && !p.edits():
-		p.retries().awaitNextTrial(t, why, "failed its trial")
 	default:
-		p.enterStage(t, Stopped, why, "stopped")
+		if elapsed := p.trial().trackSilence(t); elapsed {
+			p.trial().endSilence(t)
+		}
 	}
 }
 
 // failed reports whether too many copies have failed for the plan to go on.
 func (p trialView) failed() bool {
-	return p.applies() && !p.Trial.Waived && p.Trial.Failed*sentPerToleratedFailure > p.Trial.Sent
+	return p.applies() && !p.Trial.Waived && !p.Trial.tolerates(p.Trial.Failed)
 }
 
 // countRetry keeps Retried up to date when a message changes its state. A retry that succeeds takes its failure back.
 func (p trialView) countRetry(from, to State) {
+	if from == to {
+		return
+	}
 	switch {
-	case from == to:
 	case to == Retrying:
 		p.Retried++
 	case from == Retrying && p.Retried > 0: // it may be 0, because an older server does not count retries
@@ -188,17 +197,12 @@ func (p trialView) expectRetry(t *tx, was State, fate string) {
 // could still save it. If so, it explains the wait in Note.
 func (p trialView) awaitRetries(t *tx) bool {
 	finishes := p.reachedAll() && p.Retry == nil
-	lost := (p.Trial.Failed-p.Retried)*sentPerToleratedFailure > p.Trial.Sent
-	if !p.failed() || lost || finishes || !t.Now.Before(p.RetriedBy) {
+	mayRecover := p.failed() && p.Trial.tolerates(p.Trial.Failed-p.Retried)
+	if !mayRecover || finishes || !t.Now.Before(p.RetriedBy) {
 		return false
 	}
 	p.Note = fmt.Sprintf("waits until %s UTC for the retries of %s", p.RetriedBy.Format(time.TimeOnly), textfmt.Amount(p.Retried, "message"))
 	return true
-}
-
-func (p trialView) assumeSuccess(t *tx) {
-	p.Trial.Assumed = true
-	systemActf("no bad news within %v", p.silence(t)).audit(t, Event{Action: "silence taken for success", Plan: p.ID, Count: p.Trial.Sent - p.Trial.Heard})
 }
 
 // applies reports whether the plan has a trial at all.
@@ -214,75 +218,4 @@ func (p trialView) passStep(t *tx) {
 	default:
 		p.enterStage(t, Running, systemAct, "passed its trial")
 	}
-}
-
-// trackSilence starts, continues or resets the wait for failures, and reports whether it has lasted long enough to
-// assume success. It explains the wait in Note.
-func (p trialView) trackSilence(t *tx) bool {
-	r := &p.Trial
-	if why := p.whySilenceIsInconclusive(t); why != "" {
-		p.Note = "expects news: " + why
-		r.QuietAt = time.Time{}
-		return false
-	}
-	if r.QuietAt.IsZero() {
-		r.QuietAt = t.Now
-	}
-	end := r.QuietAt.Add(p.silence(t))
-	p.Note = fmt.Sprintf("expects news; at %s UTC it takes silence for success", end.Format(time.TimeOnly))
-	unread := oldestUnread(t)
-	return t.Now.After(end) && (unread.IsZero() || unread.After(end)) && !p.mayBeRequeued(t)
-}
-
-// Silence is how long a trial waits for an outcome before it assumes success. That is [Request].Patience, with two
-// additions for consumers that do not use Holdfast:
-//   - the time that the broker needs to dead-letter a copy, up to 30 minutes, is added
-//   - while messages wait for the service's own retries on RabbitMQ, it lasts at least as long as those, unless a
-//     person has chosen the patience
-func (p *Plan) Silence() time.Duration { return p.silenceFor(p.Targets) }
-
-// silence is [Plan.Silence] by the latest polls of the targets.
-func (p trialView) silence(t *tx) time.Duration {
-	return p.silenceFor(withQueueStatus(t, p.Targets))
-}
-
-func (p *Plan) silenceFor(targets []Target) time.Duration {
-	var redelivers, ownRetries time.Duration
-	for _, target := range targets {
-		if !target.Ours {
-			redelivers = max(redelivers, target.Seen.Redelivers)
-			ownRetries = max(ownRetries, target.Seen.Rules.OwnRetries)
-		}
-	}
-	period := p.Patience + min(redelivers, outcomeTimeout)
-	if p.PatienceChosen {
-		return period
-	}
-	return outcome.OutlastRetries(period, ownRetries)
-}
-
-// whySilenceIsInconclusive says why a copy could fail now without the store hearing of it, or has had no chance to fail
-// yet. Otherwise it returns "".
-func (p trialView) whySilenceIsInconclusive(t *tx) string {
-	r := &p.Trial
-	silence := outcome.Silence{SentAt: r.SentAt, QuietAt: r.QuietAt, TimeToFail: p.Patience, HasOutcome: r.Heard > 0}
-	for i, target := range withQueueStatus(t, p.Targets) {
-		if why := silence.WhyInconclusive(p.observed(target)); r.Targets[i] && why != "" {
-			return why
-		}
-	}
-	if queue := p.undrainedFailureQueue(t); queue != "" {
-		if t.mirrored() {
-			return queue + " has not been read again yet"
-		}
-		return fmt.Sprintf("nobody takes failures out of %s now, so a new one would go unnoticed", queue)
-	}
-	return ""
-}
-
-func (tr *Trial) addTarget(target int) {
-	if tr.Targets == nil {
-		tr.Targets = map[int]bool{}
-	}
-	tr.Targets[target] = true
 }

@@ -5,7 +5,7 @@ var planMutations = []mutation{
 		name: "trial-never-stops", part: plans,
 		harm: "A replay goes on although the messages of its trial fail again.",
 		file: "failures/trial.go",
-		from: `p.enterStage(t, Stopped, systemActf("%d of %d %s: %s", r.Failed, r.Sent, r.failurePhrase(), r.Error), "stopped")`,
+		from: `p.enterStage(t, Stopped, systemActf("%d of %d %s: %s", tr.Failed, tr.Sent, tr.failurePhrase(), tr.Error), "stopped")`,
 		to:   `p.enterStage(t, Running, systemAct, "passed its trial")`,
 		pkg:  "test/failures", test: "TestPlan_stops_after_one_message_while_the_bug_remains/sqlite",
 	},

@@ -28,7 +28,7 @@ var successMutations = []mutation{
 	{
 		name: "trial-overlooks-own-retries", part: verbs,
 		harm: "A trial passes while its copy waits in the delay queue of a plain client.",
-		file: "failures/trial.go",
+		file: "failures/trial_silence.go",
 		from: "outcome.OutlastRetries(period, ownRetries)",
 		to:   "period",
 		pkg:  "failures", test: "TestATrialOutlastsTheRetriesOfAPlainClient",

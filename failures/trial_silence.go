@@ -1,0 +1,141 @@
+package failures
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
+)
+
+// A [Trial] waits for the outcomes of its first copies, but a consumer without Holdfast reports none. The store only
+// hears of a copy that fails, when that reaches a dead-letter queue. So the trial takes silence for success, once the
+// copies have had time to fail. This file decides when silence counts, and how long it must last.
+
+// trackSilence starts, continues or resets the wait for failures, and reports whether it has lasted long enough to
+// assume success. It explains the wait in Note.
+func (p trialView) trackSilence(t *tx) (elapsed bool) {
+	if why := p.whySilenceIsInconclusive(t); why != "" {
+		p.Note = "expects news: " + why
+		p.Trial.QuietAt = time.Time{}
+		return false
+	}
+	if p.Trial.QuietAt.IsZero() {
+		p.Trial.QuietAt = t.Now
+	}
+	end := p.Trial.QuietAt.Add(p.silence(t))
+	p.Note = fmt.Sprintf("expects news; at %s UTC it takes silence for success", end.Format(time.TimeOnly))
+
+	// A failed copy is only recognised when it is grouped, so all that has arrived during the wait must be grouped.
+	oldestUngrouped := oldestUnread(t)
+	allGrouped := oldestUngrouped.IsZero() || oldestUngrouped.After(end)
+	return t.Now.After(end) && allGrouped && !p.mayBeRequeued(t)
+}
+
+// endSilence decides a step of the trial after the wait for failures has ended without one. The step passes, unless the
+// target has had unusually many new failures, which may be copies that were not recognised.
+func (p trialView) endSilence(t *tx) {
+	queue, n := p.unexplainedFailures(t, p.ChangedAt)
+	why := systemActf("%s had %s during the trial, more than usual: its consumer reports nothing, so check whether the copies have failed",
+		queue, textfmt.Amount(n, "new failure"))
+	retriesAtIntervals := p.Retry != nil && !p.Retry.AfterRelease
+	switch {
+	case n == 0:
+		p.assumeSuccess(t)
+		p.passStep(t)
+	case retriesAtIntervals && !p.edits():
+		p.retries().awaitNextTrial(t, why, "failed its trial")
+	default:
+		p.enterStage(t, Stopped, why, "stopped")
+	}
+}
+
+func (p trialView) assumeSuccess(t *tx) {
+	p.Trial.Assumed = true
+	systemActf("no bad news within %v", p.silence(t)).audit(t, Event{Action: "silence taken for success", Plan: p.ID, Count: p.Trial.Sent - p.Trial.Heard})
+}
+
+// Silence is how long a trial waits for an outcome before it assumes success. That is [Request].Patience, with two
+// additions for consumers that do not use Holdfast:
+//   - the time that the broker needs to dead-letter a copy, up to 30 minutes, is added
+//   - while messages wait for the service's own retries on RabbitMQ, it lasts at least as long as those, unless a
+//     person has chosen the patience
+func (p *Plan) Silence() time.Duration { return p.silenceFor(p.Targets) }
+
+// silence is [Plan.Silence] by the latest polls of the targets.
+func (p trialView) silence(t *tx) time.Duration {
+	return p.silenceFor(withQueueStatus(t, p.Targets))
+}
+
+func (p *Plan) silenceFor(targets []Target) time.Duration {
+	var redelivers, ownRetries time.Duration
+	for _, target := range targets {
+		if !target.Ours {
+			redelivers = max(redelivers, target.Seen.Redelivers)
+			ownRetries = max(ownRetries, target.Seen.Rules.OwnRetries)
+		}
+	}
+	period := p.Patience + min(redelivers, outcomeTimeout)
+	if p.PatienceChosen {
+		return period
+	}
+	return outcome.OutlastRetries(period, ownRetries)
+}
+
+// whySilenceIsInconclusive says why a copy could fail now without the store hearing of it, or has had no chance to fail
+// yet. Otherwise it returns "".
+func (p trialView) whySilenceIsInconclusive(t *tx) string {
+	tr := &p.Trial
+	silence := outcome.Silence{SentAt: tr.SentAt, QuietAt: tr.QuietAt, TimeToFail: p.Patience, HasOutcome: tr.Heard > 0}
+	for i, target := range withQueueStatus(t, p.Targets) {
+		if why := silence.WhyInconclusive(p.observed(target)); tr.Targets[i] && why != "" {
+			return why
+		}
+	}
+	if queue := p.undrainedFailureQueue(t); queue != "" {
+		if t.mirrored() {
+			return queue + " has not been read again yet"
+		}
+		return fmt.Sprintf("nobody takes failures out of %s now, so a new one would go unnoticed", queue)
+	}
+	return ""
+}
+
+// observed describes a polled target for package outcome, which decides what silence means.
+func (p trialView) observed(target Target) outcome.Target {
+	seen := target.Seen
+	return outcome.Target{
+		Queue:             target.Queue,
+		At:                seen.At,
+		Trouble:           seen.Trouble,
+		Consumers:         seen.Consumers,
+		Ready:             seen.Ready,
+		EmptyAt:           seen.EmptyAt,
+		ReportsOutcomes:   target.Ours,
+		OnlyHoldfastReads: seen.Detour,
+		Unsettled:         seen.Rules.Unsettled,
+		Expires:           seen.rules().TTL != nil || p.keepsExpiration(),
+	}
+}
+
+// mayBeRequeued reports whether a target of the trial has no consumer, and may have ready messages. A worker may then
+// have died with a copy, which waits in the queue again.
+func (p trialView) mayBeRequeued(t *tx) bool {
+	for i, target := range withQueueStatus(t, p.Targets) {
+		if p.Trial.Targets[i] && target.Seen.Consumers == 0 && target.Seen.Ready != 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// undrainedFailureQueue returns a parked or dead-letter queue in which a failed copy would go unnoticed, because no
+// server takes its messages now. It returns "" if there is none.
+func (p trialView) undrainedFailureQueue(t *tx) string {
+	for _, place := range loadDrainedQueues(t) {
+		if p.Places[place.id] && (!place.Drained || place.Trouble != "") {
+			return place.Queue
+		}
+	}
+	return ""
+}

@@ -10,20 +10,21 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
 )
 
-// These keep the answer about one hold small, since it is one value in the database.
+// These bound the examples in a [holdAnswer], which a server returns as one value in the database.
 const (
 	maxDescribedGroups = 20
-	maxExampleRows     = 20
-	maxExampleRowBody  = 16 << 10
-	maxExampleError    = 8 << 10
+	maxExampleRows     = 20       // messages in Fields
+	maxExampleRowBody  = 16 << 10 // bytes; a message with a larger body is not in Fields
+	maxExampleError    = 8 << 10  // bytes
 )
 
-// HeldCount says how many held messages a replay would take now.
+// HeldCount says how many held messages a replay would take now. These wait on the broker after their last attempt, and
+// are not in the store.
 type HeldCount struct {
 	HeldPart
-	Groups map[string]int64
+	Groups map[string]int64 // messages by group id
 
-	// Examples has one for each queue in which a group has held messages.
+	// Examples has, by group id, an entry for each queue in which the group has held messages.
 	Examples map[string][]HeldExample
 }
 
@@ -40,25 +41,25 @@ type HeldExample struct {
 	Fields []map[string]string `json:",omitempty"`
 }
 
-// CountHeld has a server read the holds, as for a replay of f with [Request].IncludeHeld.
+// CountHeld has a server read the hold queues, as for a replay of f with [Request].IncludeHeld. It makes no plan.
 func (ps Plans) CountHeld(ctx context.Context, f Filter) (count HeldCount, err error) {
 	answers, err := findHeld(ctx, ps.db, holdRequest{Request: Request{Kind: Replay, Filter: f, IncludeHeld: true}, WantsExamples: true})
 	count = HeldCount{HeldPart: HeldPart{Titles: map[string]string{}}, Groups: map[string]int64{}, Examples: map[string][]HeldExample{}}
-	for _, a := range answers {
-		count.Total += int64(len(a.Messages))
-		if a.Unreported {
-			count.WithoutTrial += int64(len(a.Messages))
+	for _, answer := range answers {
+		count.Total += int64(len(answer.Messages))
+		if answer.Unreported {
+			count.WithoutTrial += int64(len(answer.Messages))
 		}
-		for _, why := range slices.Sorted(maps.Keys(a.Refused)) { // they have failed all the same
-			a.leaveOut(a.Refused[why], "a replay refuses them: "+why, false)
+		for _, why := range slices.Sorted(maps.Keys(answer.Refused)) { // a replay would not take them, but a count must still mention them
+			answer.leaveOut(answer.Refused[why], "a replay refuses them: "+why, false)
 		}
-		count.LeftOut = append(count.LeftOut, a.LeftOut...)
-		maps.Copy(count.Titles, a.Titles)
-		for _, m := range a.Messages {
+		count.LeftOut = append(count.LeftOut, answer.LeftOut...)
+		maps.Copy(count.Titles, answer.Titles)
+		for _, m := range answer.Messages {
 			count.Groups[m.Group]++
 		}
-		for group, example := range a.Examples {
-			if !ps.db.bodies.has(a.Source) {
+		for group, example := range answer.Examples {
+			if !ps.db.bodies.has(answer.Source) {
 				example.Body = ""
 				example.Fields = nil
 			}
@@ -68,21 +69,22 @@ func (ps Plans) CountHeld(ctx context.Context, f Filter) (count HeldCount, err e
 	return count, err
 }
 
+// addToExample adds a message to the example of its group. The group's first message provides the error and the body.
 func (a *holdAnswer) addToExample(group string, m *parsedMessage, rules redact.Rules) {
-	e := a.Examples[group]
-	if e == nil {
-		e = &HeldExample{Source: a.Source}
+	example := a.Examples[group]
+	if example == nil {
+		example = &HeldExample{Source: a.Source}
 		if len(a.Examples) < maxDescribedGroups {
-			e.Error = fingerprint.Shorten(masked.Of(rules, m.Stored).Failure(), maxExampleError)
-			e.Body = shownBody(rules, m.Stored)
+			example.Error = fingerprint.Shorten(masked.Of(rules, m.Stored).Failure(), maxExampleError)
+			example.Body = shownBody(rules, m.Stored)
 		}
-		a.Examples[group] = e
+		a.Examples[group] = example
 	}
-	e.Count++
+	example.Count++
 	release := sanitize(m.entry.Release, maxName)
-	e.Span = e.Span.extendedBy(&bin{firstAt: m.failedAt, lastAt: m.failedAt, firstRelease: release, lastRelease: release})
-	if e.Error != "" && len(e.Fields) < maxExampleRows && len(m.Message.Body) <= maxExampleRowBody {
+	example.Span = example.Span.extendedBy(&bin{firstAt: m.failedAt, lastAt: m.failedAt, firstRelease: release, lastRelease: release})
+	if example.Error != "" && len(example.Fields) < maxExampleRows && len(m.Message.Body) <= maxExampleRowBody {
 		row, _ := m.fieldValues(rules)
-		e.Fields = append(e.Fields, row)
+		example.Fields = append(example.Fields, row)
 	}
 }

@@ -19,7 +19,11 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// maxHeld is the most messages that a plan takes from one hold. An answer has them all in one value.
+// This file reads one hold queue, in which messages wait on the broker after their last attempt, and finds those that a
+// replay would take. It leaves them all where they are, and stores none. A server does this when it is asked: see
+// hold_request.go. Start with [planScheduler.readHold].
+
+// maxHeld is the most messages that a plan takes from one hold. The answer lists them all in one value in the database.
 const maxHeld = 100_000
 
 const postponedByHandler = "their handler has asked for the wait"
@@ -48,14 +52,15 @@ func newHeldSearch(t *tx, f Filter) (heldSearch, error) {
 	return heldSearch{s}, err
 }
 
-// judge also returns the filter's groups that have the message.
-func (s heldSearch) judge(r *parsedMessage, b *namedBin, rules redact.Rules) (result filter.Result, named []string) {
-	seen := s.visiblePart(r, b, rules)
+// judge applies the filter to a held message, which would be in the bin b if it were stored. named has the group ids in
+// the filter that match the message, and that the store does not know.
+func (s heldSearch) judge(m *parsedMessage, b *namedBin, rules redact.Rules) (result filter.Result, named []string) {
+	visible := s.visiblePart(m, b, rules)
 	result = s.root.Eval(func(c *filter.Node) filter.Result {
 		switch {
 		case c.Is("state"):
 			return filter.If(c.Matches("all", string(Waiting)))
-		case c.Is("upto"): // it keeps out later arrivals in the store
+		case c.Is("upto"): // it only bounds the stored messages
 			return filter.Yes
 		case c.Is("after", "number"):
 			return filter.No
@@ -63,7 +68,7 @@ func (s heldSearch) judge(r *parsedMessage, b *namedBin, rules redact.Rules) (re
 			named = append(named, c.Value)
 			return filter.Yes
 		}
-		return seen.Test(c)
+		return visible.Test(c)
 	})
 	return result, named
 }
@@ -73,28 +78,28 @@ type holdRead struct {
 	db      database
 	driver  holdDriver
 	request Request
-	source  Source
-	hold    string
+	source  Source // the queue in which the messages have failed
+	hold    string // the name of its hold queue
 
 	wantsExamples bool
 
-	batch      []storedMessage
+	batch      []storedMessage // read, and not judged yet
 	batchBytes int
-	err        error
+	err        error // the first error of flush
 
 	answer  holdAnswer
 	leftOut map[string]int64 // by reason
 }
 
 func (s *planScheduler) readHold(ctx context.Context, request holdRequest, in Source) holdAnswer {
-	driver := s.brokers[in.Broker].unwrapped().(holdDriver) // it offers no other broker
+	driver := s.brokers[in.Broker].unwrapped().(holdDriver) // a server offers to read only such brokers
 	r := &holdRead{db: s.db, driver: driver, request: request.Request, source: in, hold: driver.HoldPlace(in.Queue), wantsExamples: request.WantsExamples}
-	r.begin()
+	r.reset()
 	found, err := contents.HoldsOf(driver).Read(ctx, queues.FailureQueue{Name: r.hold, Role: queues.RoleHold, Sources: []string{in.Queue}}, contents.HoldQuery{
-		Begin: r.begin,
+		Begin: r.reset,
 		Takes: func(m *broker.Stored) bool {
 			r.add(ctx, m)
-			return false
+			return false // nothing is to move now
 		},
 	})
 	r.flush(ctx)
@@ -104,7 +109,7 @@ func (s *planScheduler) readHold(ctx context.Context, request holdRequest, in So
 	slices.SortFunc(r.answer.LeftOut, func(a, b HeldLeftOut) int { return strings.Compare(a.Why, b.Why) })
 	r.answer.leaveOut(int64(found.Unread), "they were not read, because their consumer has them or a read has side effects", false)
 	switch err = errors.Join(err, r.err); {
-	case errors.Is(err, broker.ErrMissing):
+	case errors.Is(err, broker.ErrMissing): // without a hold queue, nothing is held
 	case errors.Is(err, broker.ErrUnsupported):
 		r.answer.LeftOut = append(r.answer.LeftOut, HeldLeftOut{Broker: in.Broker, Queue: in.Queue, Why: "this broker does not show them"})
 	case err != nil:
@@ -115,7 +120,8 @@ func (s *planScheduler) readHold(ctx context.Context, request holdRequest, in So
 	return r.answer
 }
 
-func (r *holdRead) begin() {
+// reset forgets what was read so far. The read starts again if the consumer goes through its hold meanwhile.
+func (r *holdRead) reset() {
 	r.batch = nil
 	r.batchBytes = 0
 	r.answer = holdAnswer{Source: r.source, Titles: map[string]string{}, Examples: map[string]*HeldExample{}}
@@ -123,20 +129,21 @@ func (r *holdRead) begin() {
 }
 
 func (r *holdRead) add(ctx context.Context, m *broker.Stored) {
-	own := *m
-	own.Message = new(*m.Message)
-	own.Message.Broker = r.source.Broker // another broker's registry would give hidden fields other names
-	r.batch = append(r.batch, storedMessage{Stored: &own, arrivedAt: time.Now()})
+	copied := *m
+	copied.Message = new(*m.Message)
+	copied.Message.Broker = r.source.Broker // selects the schema registry; another one could give hidden fields other names
+	r.batch = append(r.batch, storedMessage{Stored: &copied, arrivedAt: time.Now()})
 	r.batchBytes += copySize(m)
 	if batchLimits.Full(len(r.batch), r.batchBytes) {
 		r.flush(ctx)
 	}
 }
 
-// errTrialGrouping rolls back what a grouping has written.
-var errTrialGrouping = errors.New("these messages are not stored")
+// errRollBackGrouping ends the transaction of flush, so that the groups which it has made are not stored.
+var errRollBackGrouping = errors.New("these messages are not stored")
 
-// flush gives the messages the groups that they would get in the store, where people may have split or joined some.
+// flush judges the batch. The filter may name a group, and people may have split or joined groups. So flush runs the
+// store's own grouping to learn the group of each message, and rolls that back.
 func (r *holdRead) flush(ctx context.Context) {
 	if len(r.batch) == 0 || r.err != nil {
 		return
@@ -144,34 +151,35 @@ func (r *holdRead) flush(ctx context.Context) {
 	parsed := parseMessages(r.batch)
 	r.batch = nil
 	r.batchBytes = 0
-	var c heldChooser
+	var chooser heldChooser
 	err := r.db.write(ctx, "grouping held messages", func(t *tx) (err error) {
 		secrets := secretnames.Widen(ctx, secretRule(t), r.driver)
-		c = heldChooser{holdRead: r, rules: loadPolicy(t).Hide.rules(), checker: moves.New(moves.Config{Secrets: secrets})}
-		if c.search, err = newHeldSearch(t, r.request.Filter); err != nil {
+		chooser = heldChooser{holdRead: r, rules: loadPolicy(t).Hide.rules(), checker: moves.New(moves.Config{Secrets: secrets})}
+		if chooser.search, err = newHeldSearch(t, r.request.Filter); err != nil {
 			return err
 		}
 		grouper := newMessageGrouper(t, parsed)
 		for _, m := range parsed {
-			c.groups = append(c.groups, grouper.followFieldSplits(grouper.groupFor(m, r.source), m))
+			chooser.groups = append(chooser.groups, grouper.followFieldSplits(grouper.groupFor(m, r.source), m))
 		}
-		return errTrialGrouping
+		return errRollBackGrouping
 	})
-	if errors.Is(err, errTrialGrouping) {
-		err = c.choose(parsed)
+	if errors.Is(err, errRollBackGrouping) {
+		err = chooser.choose(parsed)
 	}
 	r.err = err
 }
 
-// heldChooser has what the store says about one batch.
+// heldChooser decides about each message of one batch, with what flush has read from the store.
 type heldChooser struct {
 	*holdRead
 	search  heldSearch
-	rules   redact.Rules
+	rules   redact.Rules // the hidden values
 	checker *moves.Checker
 	groups  []*groupRecord // one for each message
 }
 
+// choose adds each message that matches to the answer, or counts why a replay would not take it.
 func (c heldChooser) choose(parsed []*parsedMessage) error {
 	actions, err := newActionBuilder(&planRecord{Plan: Plan{Request: c.request}})
 	if err != nil {
@@ -202,32 +210,35 @@ func (c heldChooser) choose(parsed []*parsedMessage) error {
 	return nil
 }
 
+// take adds a message to the answer. named is from [heldSearch.judge].
 func (c heldChooser) take(m *parsedMessage, group string, named []string) {
-	a := &c.answer
-	if len(a.Messages) == 0 {
-		a.Body = shownBody(c.rules, m.Stored)
+	answer := &c.answer
+	if len(answer.Messages) == 0 {
+		answer.Body = shownBody(c.rules, m.Stored)
 	}
-	if _, known := a.Titles[group]; !known {
+	if _, known := answer.Titles[group]; !known {
 		failure := masked.Of(c.rules, m.Stored).Failure()
-		a.Titles[group] = sanitize(fingerprint.Read(failure).Group(currentRules).Title, maxLine)
+		answer.Titles[group] = sanitize(fingerprint.Read(failure).Group(currentRules).Title, maxLine)
 	}
 	for _, value := range named {
-		if !oneOf(value, a.Named...) {
-			a.Named = append(a.Named, value)
+		if !oneOf(value, answer.Named...) {
+			answer.Named = append(answer.Named, value)
 		}
 	}
 	if c.wantsExamples {
-		a.addToExample(group, m, c.rules)
+		answer.addToExample(group, m, c.rules)
 	}
 	digest := digestOfHeld(m.Stored)
-	a.Messages = append(a.Messages, heldMessage{Digest: digest[:], Group: group, Size: len(m.Message.Body)})
-	a.Release = sanitize(m.entry.Release, maxName)
+	answer.Messages = append(answer.Messages, heldMessage{Digest: digest[:], Group: group, Size: len(m.Message.Body)})
+	answer.Release = sanitize(m.entry.Release, maxName)
 }
 
-// heldDigest is the key of a message in a [triage.Counted]. It stays the same when a consumer renews the hold, and a
-// replayed copy that fails gets another.
+// heldDigest identifies a held message. It is the key of a [triage.Counted]. It stays the same when a consumer renews
+// the hold, and a replayed copy that fails gets another.
 type heldDigest = [32]byte
 
+// digestOfHeld takes the key out of a [triage.Counted] with one message, because package triage does not export its
+// hash.
 func digestOfHeld(m *broker.Stored) (digest heldDigest) {
 	one := triage.Counted{}
 	one.Add(m)
@@ -237,6 +248,8 @@ func digestOfHeld(m *broker.Stored) (digest heldDigest) {
 	return digest
 }
 
+// heldOptions returns the options for replaying held messages to their queue. The replay id is a placeholder, which
+// [batchPublisher.sendHeld] replaces for each copy.
 func (b *actionBuilder) heldOptions(queue string) triage.ReplayOptions {
 	o := b.replay
 	o.Queue = queue

@@ -14,9 +14,10 @@ func (p *Plan) CanChangeEdit() bool {
 	return len(p.Changes) > 0 && !p.Stage.Active() && p.Stage != Choosing && p.ToGo()+p.Fates[FailedAgain]+sum(p.Refused) > 0
 }
 
-// ChangeEdit cancels a replay that does not run, and makes one with other [Request].Changes and a trial. That has the
-// messages that the old plan has not sent, and those that have failed again. It starts from their originals, and does
-// nothing before [Plans.Start]. Without a reason, it keeps the old one.
+// ChangeEdit corrects the [Request].Changes of a replay that does not run. It cancels that plan, and makes a new one
+// with a trial. The new plan has the messages that the old one has not sent, and those that have failed again, whose
+// unedited originals it uses. It does nothing before [Plans.Start]. If by has no reason, the new plan keeps the old
+// one's.
 func (ps Plans) ChangeEdit(ctx context.Context, id int64, changes []string, by Act) (Plan, error) {
 	if len(changes) == 0 {
 		return Plan{}, errorf(ErrInvalid, "what should change? Give all changes anew, such as set body.currency=EUR")
@@ -24,10 +25,10 @@ func (ps Plans) ChangeEdit(ctx context.Context, id int64, changes []string, by A
 	if _, err := patch.Parse(changes); err != nil {
 		return Plan{}, errorf(ErrInvalid, "%v", err)
 	}
-	var r Request
+	var request Request
 	var numbers []int64
 	err := ps.change(ctx, id, by, "change the edit of", []Stage{Ready, Asked, Paused, Stopped, Finished, Cancelled}, func(t *tx, p *planRecord) error {
-		r = p.Request
+		request = p.Request
 		numbers = p.unfinishedMessages(t)
 		by.Why = cmp.Or(strings.TrimSpace(by.Why), p.Why)
 		switch {
@@ -45,13 +46,15 @@ func (ps Plans) ChangeEdit(ctx context.Context, id int64, changes []string, by A
 	if err != nil {
 		return Plan{}, err
 	}
-	r.Edit = nil
-	r.Changes = changes
-	r.NoTrial = false
-	return ps.newOf(ctx, r, numbers, by)
+	request.Edit = nil
+	request.Changes = changes
+	request.NoTrial = false
+	return ps.newOf(ctx, request, numbers, by)
 }
 
-// unfinishedMessages does not go by the filter, because a failed copy has a new number, and often another group.
+// unfinishedMessages returns the numbers of the plan's messages that still need a replay: those that it has not sent,
+// and the stored copies of those that have failed again. The plan's filter might not find a failed copy, which has a
+// new number, and often another group.
 func (p *planRecord) unfinishedMessages(t *tx) (seqs []int64) {
 	states := []string{string(Waiting)}
 	for _, state := range p.Again {

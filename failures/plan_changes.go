@@ -10,19 +10,25 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// This file applies [Request].Changes, such as "set body.currency=EUR", to each message of a replay, and shows their
+// effect in the preview.
+
 func (r *Request) edits() bool { return r.Edit != nil || len(r.Changes) > 0 }
 
-// parsedChanges is for display. It is empty if an erasure has made them unreadable.
+// parsedChanges parses Changes, and ignores an error. The result is empty if [Store.Erase] has made them unreadable, so
+// the code that sends uses [actionBuilder].changes instead.
 func (r *Request) parsedChanges() patch.Patch {
 	changes, _ := patch.Parse(r.Changes)
 	return changes
 }
 
-// needsChanges is false for a copy that this plan has changed already, and that has failed again.
+// needsChanges reports whether the plan must apply its Changes to m. A plan that keeps trying sends its own failed
+// copies again, and those have the changes already.
 func (p *planRecord) needsChanges(m *broker.Stored) bool {
 	return len(p.Changes) > 0 && !p.hasSent(m)
 }
 
+// hasSent reports whether m is a copy that this plan has sent, according to its replay id.
 func (p *planRecord) hasSent(m *broker.Stored) bool {
 	id, _ := parseReplayID(triage.ReplayID(m))
 	return id.plan == p.ID && id.secret == p.Secret
@@ -42,23 +48,24 @@ func (b *actionBuilder) changed(m *broker.Stored) (_ *broker.Stored, refusal str
 
 // changeResult is what the changes do to one message.
 type changeResult struct {
-	refusal string
-	growth  int // of its body
+	refusal string // why they do not fit, or ""
+	growth  int    // of its body, in bytes; may be negative
 }
 
-// tryChanges needs no transaction, so that decoding holds no lock.
+// tryChanges applies the changes to a batch for the preview, and keeps the results in tried. It needs no transaction,
+// so that decoding the bodies need not hold a lock.
 func (pb *planBuilder) tryChanges(parsed []*parsedMessage) {
 	if len(pb.Changes) == 0 {
 		return
 	}
 	pb.tried = make(map[int64]changeResult, len(parsed))
-	for _, r := range parsed {
-		edited, refusal := pb.changed(r.unedited().Stored)
+	for _, m := range parsed {
+		edited, refusal := pb.changed(m.unedited().Stored)
 		result := changeResult{refusal: refusal}
 		if refusal == "" {
-			result.growth = len(edited.Message.Body) - len(r.Message.Body)
+			result.growth = len(edited.Message.Body) - len(m.Message.Body)
 		}
-		pb.tried[r.seq] = result
+		pb.tried[m.seq] = result
 	}
 }
 
@@ -75,6 +82,7 @@ func (ps Plans) SampleDiff(ctx context.Context, id int64) (lines []string, err e
 	return lines, err
 }
 
+// diffOf is [Plans.SampleDiff] for these items.
 func (p *planRecord) diffOf(t *tx, items []planItem) (lines []string) {
 	if len(p.Changes) == 0 || !t.bodies.hasPlan(t, p) {
 		return nil

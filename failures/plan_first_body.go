@@ -13,16 +13,17 @@ import (
 
 const maxShownBody = 4 << 10
 
-// FirstBody is the body of the first copy that a replay would send.
+// FirstBody is the body of the first copy that a replay would send. A preview shows it before the start.
 type FirstBody struct {
 	// Text is decoded, masked and cut to 4 KiB. It is empty for somebody who may not read the bodies of the plan.
 	Text string `json:"text,omitempty"`
 
-	// MayBeWrapper is true if it looks like a record of a failure around the real message.
+	// MayBeWrapper is true if the body looks like an error report that has the real message inside.
 	MayBeWrapper bool `json:"may_be_wrapper,omitempty"`
 }
 
-// Warnings takes the Wrappers of the plan, whose warning says the same.
+// Warnings warns if the body may be a wrapper. wrappers is [Preview].Wrappers. If that is not 0, the plan has such a
+// warning already, and this one is left out.
 func (b FirstBody) Warnings(wrappers int64) []string {
 	if !b.MayBeWrapper || wrappers > 0 {
 		return nil
@@ -30,7 +31,8 @@ func (b FirstBody) Warnings(wrappers int64) []string {
 	return []string{"the first body " + wrapperWarning}
 }
 
-// FirstBody returns nothing for a plan that has started, or that edits its messages: see [Plans.SampleDiff].
+// FirstBody returns the first body of a replay that has not started. It is empty for a plan that edits its messages:
+// see [Plans.SampleDiff].
 func (ps Plans) FirstBody(ctx context.Context, id int64) (first FirstBody, err error) {
 	err = ps.db.read(ctx, "reading a plan's first message", func(t *tx) error {
 		p, err := findPlanInScope(t, id)
@@ -42,6 +44,8 @@ func (ps Plans) FirstBody(ctx context.Context, id int64) (first FirstBody, err e
 	return first, err
 }
 
+// firstBody returns the body of the first of items. If there are none, the plan begins with a held message, whose body
+// is in its record.
 func (p *planRecord) firstBody(t *tx, items []planItem) (first FirstBody) {
 	switch {
 	case p.Kind != Replay || p.edits():
@@ -58,11 +62,11 @@ func (p *planRecord) firstBody(t *tx, items []planItem) (first FirstBody) {
 	return first
 }
 
-// shownBody is the body that the consumer would get.
+// shownBody returns the text of [FirstBody] for m: the body as its consumer would get it in a replay.
 func shownBody(rules redact.Rules, m *broker.Stored) string {
 	copied := *m
 	copied.Message = triage.AsReplayed(m)
-	copied.Message.Broker = m.Message.Broker
+	copied.Message.Broker = m.Message.Broker // it selects the schema registry for decoding
 	text := masked.Of(rules, &copied, m.Message).Body().Text
 	return strings.ToValidUTF8(strings.ReplaceAll(string(text[:min(len(text), maxShownBody)]), "\x00", "\uFFFD"), "\uFFFD")
 }

@@ -13,10 +13,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 )
 
-// GiveBack returns the waiting messages that match to the queues from which the store took them,
-// and returns the plans that did it. No server may drain these queues meanwhile. Queues with no
-// more waiting messages in the store lose their mark ([broker.Drainer]). If GiveBack is
-// interrupted, call it again.
+// A give-back undoes the store's intake: it puts messages back into the parked and dead-letter queues from which they
+// came, as when somebody stops using the store. It is a plan that the caller's own process carries out.
+
+// GiveBack returns the waiting messages that match to the queues from which the store took them, and returns the plans
+// that did it. No server may drain these queues meanwhile. A queue that has no more waiting messages in the store loses
+// its flag as drained: see [broker.Drainer]. If GiveBack is interrupted, call it again.
 func (s *Server) GiveBack(ctx context.Context, f Filter, by Act) (plans []Plan, err error) {
 	return s.GiveBackAccepting(ctx, f, nil, by)
 }
@@ -29,20 +31,21 @@ func (s *Server) GiveBackAccepting(ctx context.Context, f Filter, risks []string
 	for more := true; more; {
 		id, resumed, err := s.nextGiveBack(ctx, f, risks, by)
 		if err != nil || id == 0 {
-			return plans, cmp.Or(err, s.clearDrainMarks(ctx))
+			return plans, cmp.Or(err, s.clearDrainedFlags(ctx))
 		}
-		carried := s.Carry(ctx, id)
+		carryErr := s.Carry(ctx, id)
 		p, err := s.store.Plans.Get(context.WithoutCancel(ctx), id)
 		plans = append(plans, p)
-		if carried != nil || err != nil {
-			return plans, cmp.Or(carried, err)
+		if carryErr != nil || err != nil {
+			return plans, cmp.Or(carryErr, err)
 		}
 		more = p.Stage == Finished && (resumed || p.Beyond > 0 && len(p.Fates) > 0)
 	}
-	return plans, s.clearDrainMarks(ctx)
+	return plans, s.clearDrainedFlags(ctx)
 }
 
-// nextGiveBack starts a plan, or continues one that was interrupted. It returns 0 if no message matches.
+// nextGiveBack starts a plan, or continues one with the same filter that was interrupted. The id is 0 if there is
+// nothing to do.
 func (s *Server) nextGiveBack(ctx context.Context, f Filter, risks []string, by Act) (id int64, resumed bool, err error) {
 	status, err := s.store.Status(ctx)
 	if err != nil {
@@ -78,10 +81,11 @@ func (ps Plans) acceptAndStart(ctx context.Context, id int64, risks []string, by
 	return ps.Start(ctx, id, by)
 }
 
-// awaitUndrained reports whether messages match. It gives a server that has just left the time to count as gone.
+// awaitUndrained checks that no server drains the queues from which the matching messages came, and reports whether any
+// match. A server that has just stopped still counts as running for a moment, so it tries for a few seconds.
 func (s *Server) awaitUndrained(ctx context.Context, f Filter) (waiting bool, err error) {
 	for began := time.Now(); ; wait.Sleep(ctx, pollInterval) {
-		last := time.Since(began) > 2*heartbeatInterval // before the read, which may be slow
+		isLastTry := time.Since(began) > 2*heartbeatInterval // before the read, which may be slow
 		err = s.store.db.read(ctx, "looking for servers", func(t *tx) error {
 			found, err := newSearch(t, f)
 			if err != nil {
@@ -90,7 +94,7 @@ func (s *Server) awaitUndrained(ctx context.Context, f Filter) (waiting bool, er
 			waiting = len(found.bins) > 0
 			return s.checkGiveBack(t, found.bins)
 		})
-		if !errors.Is(err, ErrConflict) || last {
+		if !errors.Is(err, ErrConflict) || isLastTry {
 			return waiting, err
 		}
 	}
@@ -111,6 +115,7 @@ func (s *Store) PlacesOf(ctx context.Context, f Filter) (all []Place, err error)
 	return all, err
 }
 
+// drainedQueuesOf returns the parked and dead-letter queues from which the messages of these bins came.
 func drainedQueuesOf(t *tx, bins map[int64]*namedBin) []Place {
 	from := map[int64]bool{}
 	for _, b := range bins {
@@ -132,7 +137,9 @@ func (s *Server) checkGiveBack(t *tx, bins map[int64]*namedBin) error {
 	return nil
 }
 
-func (s *Server) clearDrainMarks(ctx context.Context) error {
+// clearDrainedFlags removes the broker's flag from each queue that no server drains, and that has no waiting messages
+// in the store.
+func (s *Server) clearDrainedFlags(ctx context.Context) error {
 	status, err := s.store.Status(ctx)
 	waiting := map[[2]string]bool{}
 	for _, b := range status.Backlogs {
@@ -148,7 +155,8 @@ func (s *Server) clearDrainMarks(ctx context.Context) error {
 	return err
 }
 
-// returnMark keeps the mark that a message already has, because an import that is run again looks for it.
+// returnMark returns the value of [broker.HeaderImported] for a message that is given back. If the message has one from
+// an import, that stays, because the import looks for it when it is run again, to avoid duplicates.
 func (b *actionBuilder) returnMark(m storedMessage) string {
 	if mark, _ := m.Message.Headers[broker.HeaderImported].(string); importMarkPattern.MatchString(mark) {
 		return mark
@@ -156,5 +164,6 @@ func (b *actionBuilder) returnMark(m storedMessage) string {
 	return b.replayIDFor(m)
 }
 
-// importMarkPattern is the form of the marks that imports and give-backs write.
+// importMarkPattern matches the two forms of [broker.HeaderImported]: an import's 16 hex digits, and a give-back's
+// [replayID].
 var importMarkPattern = regexp.MustCompile(`^([0-9a-f]{16}|\d{1,10}-\w{1,64}\.\d{1,19})$`)

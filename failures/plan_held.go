@@ -11,23 +11,31 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 )
 
-// HeldPart is about the messages of a replay that are held on the broker: see [Request].IncludeHeld. A plan sends them
-// after its stored ones. Its other counts include them.
+// When many messages fail, a consumer of Holdfast "holds" them after their last attempt: they wait in a hold queue on
+// the broker, and come back to it by themselves. They are not in the store. A replay can return them early, along with
+// its stored messages.
+//
+// This file keeps the state of each held message of a plan, as a [heldItem]. hold_request.go finds the messages,
+// plan_held_builder.go adds them to a plan, and plan_held_sender.go sends them.
+
+// HeldPart counts the messages of a replay that are held on the broker: see [Request].IncludeHeld. A plan sends them
+// after its stored ones. The plan's other counts include them.
 type HeldPart struct {
-	// Total is how many it has, and ToGo how many of those it has not reached.
+	// Total is how many held messages the plan has, and ToGo how many of those it has not reached.
 	Total int64 `json:"total,omitempty"`
 	ToGo  int64 `json:"to_go,omitempty"`
 
-	// Gone had left their hold when the plan came to them. Left stay in it, because the plan was scheduled.
-	// Their consumer returns both.
+	// Gone had already left their hold queue when the plan came to them. Left stay there, because the plan was told to
+	// keep trying or to wait for a release. Their consumer tries both kinds again by itself.
 	Gone int64 `json:"gone,omitempty"`
 	Left int64 `json:"left,omitempty"`
 
-	// WithoutTrial of Total are sent without a trial, after all others, because no report on them can come. That only
-	// happens in a [Mirror], on a broker whose driver is no [broker.Watcher] or may not watch.
+	// WithoutTrial is how many of Total are sent without a trial, after all others, because no report on them can come.
+	// That only happens in a [Mirror], on a broker whose driver is no [broker.Watcher] or lacks the permission to
+	// watch.
 	WithoutTrial int64 `json:"without_trial,omitempty"`
 
-	// Titles has those of their groups, which the store may not know.
+	// Titles has the titles of their groups, by id. The store may not know these groups.
 	Titles map[string]string `json:"titles,omitempty"`
 
 	// LeftOut are not part of Total.
@@ -41,7 +49,7 @@ type HeldLeftOut struct {
 	Count  int64  `json:"count,omitempty"` // 0 if it is not known
 	Why    string `json:"why"`
 
-	// Missed is true if the replay should have taken them.
+	// Missed is true if the replay should have taken them, but could not read them.
 	Missed bool `json:"missed,omitempty"`
 
 	// Postponed is true if their handler has asked for the wait. They have not failed.
@@ -61,36 +69,38 @@ func (h *HeldPart) Missed() bool {
 	return slices.ContainsFunc(h.LeftOut, func(l HeldLeftOut) bool { return l.Missed })
 }
 
-// A held item has one of these states, or that of a stored message.
+// A held item has one of these states, or one that a stored message can have. It begins as [Waiting].
 const (
-	heldGone    State = "gone"
-	heldLeft    State = "left"
-	heldSkipped State = "skipped"
-	heldInDoubt State = "in_doubt"
+	heldGone    State = "gone"     // see [HeldPart].Gone
+	heldLeft    State = "left"     // see [HeldPart].Left
+	heldSkipped State = "skipped"  // like the mark [Skipped]
+	heldInDoubt State = "in_doubt" // like the mark [InDoubt]
 )
 
-// heldItem is one held message in one plan. Its copy has the negated number in its replay id.
+// heldItem is one held message in one plan.
 type heldItem struct {
-	number  int64
-	target  int
+	number  int64 // counts from 1 in each plan; its [replayID] has it negated, to tell it from a stored message
+	target  int   // an index into the plan's Targets
 	state   State
-	onTrial bool // the current trial has counted it as sent
-	digest  heldDigest
+	onTrial bool       // the current trial has counted it as sent
+	digest  heldDigest // recognises the message in its hold queue
 }
 
-// heldView has the rules for a plan's held messages. The state stays in the record and in the items.
+// heldView groups the methods of a plan that concern its held messages. It has no state of its own.
 type heldView struct{ *planRecord }
 
 func (p *planRecord) held() heldView { return heldView{p} }
 
+// reachedAll reports whether the plan has dealt with all its messages, stored and held.
 func (p *planRecord) reachedAll() bool { return p.Cursor >= p.Last && p.Held.ToGo == 0 }
 
-// trialIsOver reports whether the plan has only messages left that need no trial. Those are the last ones that it sends.
-func (p heldView) trialIsOver() bool {
+// restNeedsNoTrial reports whether all that the plan has left to send are the messages of [HeldPart].WithoutTrial,
+// which come last.
+func (p heldView) restNeedsNoTrial() bool {
 	return p.Cursor >= p.Last && p.Held.ToGo > 0 && p.Held.ToGo <= p.Held.WithoutTrial
 }
 
-// items takes a condition whose parameters begin at $2.
+// items returns held items of the plan, in order. The condition's parameters begin at $2.
 func (p heldView) items(t *tx, where string, args ...any) (all []heldItem) {
 	var it heldItem
 	var digest []byte
@@ -102,23 +112,25 @@ func (p heldView) items(t *tx, where string, args ...any) (all []heldItem) {
 	return all
 }
 
-// change is the only way in which the state of a held item changes. The caller counts the skipped ones, and saves the plan.
+// change is the only way in which the state of a held item changes. It updates the counts of the plan and of its trial.
+// The caller counts skipped items by their reason, and saves the plan.
 func (p heldView) change(t *tx, items []heldItem, to State) {
-	byTrial := map[bool][]int64{}
+	numbersByOnTrial := map[bool][]int64{}
 	for _, it := range items {
 		p.count(it.state, -1)
 		p.count(to, 1)
-		if oneOf(to, States()...) {
+		if oneOf(to, States()...) { // it was sent, or has an outcome
 			it.onTrial = p.countForTrial(it, to, t.Now)
 		}
-		byTrial[it.onTrial] = append(byTrial[it.onTrial], it.number)
+		numbersByOnTrial[it.onTrial] = append(numbersByOnTrial[it.onTrial], it.number)
 	}
-	for onTrial, numbers := range byTrial {
+	for onTrial, numbers := range numbersByOnTrial {
 		t.Exec(`UPDATE {held_items} SET state = $1, on_trial = $2, changed_at = $3 WHERE plan_id = $4 AND number = ANY($5)`,
 			string(to), onTrial, microsOf(t.Now), p.ID, numbers)
 	}
 }
 
+// count adds n to the plan's count for a state.
 func (p heldView) count(s State, n int64) {
 	switch s {
 	case Waiting:
@@ -129,7 +141,7 @@ func (p heldView) count(s State, n int64) {
 		p.Held.Left += n
 	case heldInDoubt:
 		p.InDoubt += n
-	case heldSkipped:
+	case heldSkipped: // these are counted by their reason
 	default:
 		p.Fates[s] += n
 		if p.Fates[s] == 0 {
@@ -138,48 +150,51 @@ func (p heldView) count(s State, n int64) {
 	}
 }
 
-// countForTrial reports whether the current trial has the item. The outcome of an earlier trial's copy neither passes nor stops it.
+// countForTrial updates the trial for an item that gets the state to, and reports whether the item belongs to the
+// current trial. The outcome of a copy from an earlier trial neither passes nor stops this one.
 func (p heldView) countForTrial(it heldItem, to State, now time.Time) (onTrial bool) {
-	first := !oneOf(it.state, Sent, Retrying, Done, FailedAgain, NoNews)
-	if first {
+	isNewlySent := !oneOf(it.state, Sent, Retrying, Done, FailedAgain, NoNews)
+	if isNewlySent {
 		p.HeldUnlogged++
 		p.Trial.recordSent(now)
 	}
-	if !first && !it.onTrial {
+	if !isNewlySent && !it.onTrial {
 		return false
 	}
-	if (first || oneOf(it.state, Sent, NoNews)) && !oneOf(to, Sent, NoNews) {
+	if (isNewlySent || oneOf(it.state, Sent, NoNews)) && !oneOf(to, Sent, NoNews) {
 		p.Trial.recordOutcome(to != Done)
 	}
 	p.trial().countRetry(it.state, to)
 	return true
 }
 
+// beginTrial keeps the items that earlier trials have sent from counting in the new one.
 func (p heldView) beginTrial(t *tx) {
 	if p.Held.Total > 0 {
 		t.Exec(`UPDATE {held_items} SET on_trial = $1 WHERE plan_id = $2 AND on_trial`, false, p.ID)
 	}
 }
 
-// applyOutcomes also takes one for an item that is not recorded as sent, because it proves that a copy has arrived.
+// applyOutcomes is [planRecord.applyOutcomes] for held items. It also accepts an outcome for an item that is not
+// recorded as sent, because the outcome proves that a copy has arrived.
 func (p heldView) applyOutcomes(t *tx, bySeq map[int64][]replayOutcome) {
 	if p.Held.Total == 0 {
 		return
 	}
 	changes := map[State][]heldItem{}
 	for _, it := range p.items(t, `number = ANY($2) AND state <> $3`, negated(slices.Collect(maps.Keys(bySeq))), string(heldSkipped)) {
-		n := highestPriorityOutcome(t, bySeq[-it.number], p.Targets[it.target])
-		to := stateByFate[n.Fate]
+		report := highestPriorityOutcome(t, bySeq[-it.number], p.Targets[it.target])
+		to := stateByFate[report.Fate]
 		if to == "" || outcomePriority[to] < outcomePriority[it.state] {
 			continue
 		}
 		if to != Done {
-			p.Trial.Error = p.errorLine(t, n)
+			p.Trial.Error = p.errorLine(t, report)
 		}
 		if to == FailedAgain && it.state != FailedAgain {
 			p.HeldFailedAgain++
 		}
-		p.trial().expectRetry(t, it.state, n.Fate)
+		p.trial().expectRetry(t, it.state, report.Fate)
 		changes[to] = append(changes[to], it)
 	}
 	for to, items := range changes {
@@ -187,27 +202,31 @@ func (p heldView) applyOutcomes(t *tx, bySeq map[int64][]replayOutcome) {
 	}
 }
 
-// errorLine masks by the copy, if that was stored. Otherwise nothing says which values the error may quote.
-func (p heldView) errorLine(t *tx, n replayOutcome) string {
-	lines := map[int64]string{n.failedAgainSeq: textfmt.WithoutCredentials(fingerprint.Line(n.Error))}
+// errorLine returns one line of the error of a failed copy. An error may quote hidden values, and only the stored copy
+// shows what those are. So if values are hidden and the copy is not stored, the error is not shown.
+func (p heldView) errorLine(t *tx, report replayOutcome) string {
+	lines := map[int64]string{report.failedAgainSeq: textfmt.WithoutCredentials(fingerprint.Line(report.Error))}
 	maskNotes(t, p.ID, lines)
-	return sanitize(lines[n.failedAgainSeq], maxLine)
+	return sanitize(lines[report.failedAgainSeq], maxLine)
 }
 
-// leave is for a plan that goes on by itself. A consumer tries its held messages again, just as that plan would.
+// leave takes the unsent held messages out of a plan that is to go on by itself. Their consumer tries them again
+// anyway, just as that plan would.
 func (p heldView) leave(t *tx) {
 	if p.Held.ToGo > 0 {
 		p.change(t, p.items(t, `state = $2`, string(Waiting)), heldLeft)
 	}
 }
 
-// leaveIfScheduled is for a plan that an older release has scheduled.
+// leaveIfScheduled catches up on leave for a plan that an older release has scheduled, which does not know held
+// messages.
 func (p heldView) leaveIfScheduled(t *tx) {
 	if p.Retry != nil || p.Release != "" {
 		p.leave(t)
 	}
 }
 
+// checkSchedule refuses to schedule a plan that would have nothing to send after leave.
 func (p heldView) checkSchedule() error {
 	if p.Held.ToGo > 0 && p.Cursor >= p.Last {
 		return errorf(ErrConflict, "plan %d has only held messages left, which their consumer tries again by itself: start it now, or cancel it", p.ID)
@@ -215,6 +234,7 @@ func (p heldView) checkSchedule() error {
 	return nil
 }
 
+// logSent writes one event to the audit log for the held messages that were sent since the last one.
 func (p heldView) logSent(t *tx) {
 	if p.HeldUnlogged > 0 {
 		systemAct.audit(t, Event{Action: "held messages replayed", Plan: p.ID, Count: p.HeldUnlogged})
@@ -222,7 +242,8 @@ func (p heldView) logSent(t *tx) {
 	}
 }
 
-// recount is for a record that an older release has written.
+// recount rebuilds the counts of held messages from the items, after a server of an older release has saved the plan
+// without them.
 func (p heldView) recount(t *tx) {
 	var state string
 	var n int64
@@ -237,26 +258,27 @@ func (p heldView) recount(t *tx) {
 	})
 }
 
-// addHeld adds the held messages after the stored ones. Those that get no trial come last.
+// addHeld adds the held messages that the servers have found to the plan, after the stored ones. Those that get no
+// trial come last.
 func (pb *planBuilder) addHeld(t *tx) {
 	taken := heldInOpenPlans(t, pb.holds)
 	var rows []sqlArgs
-	for _, a := range reportedFirst(pb.holds) {
-		pb.Held.LeftOut = append(pb.Held.LeftOut, a.LeftOut...)
-		if len(a.Messages)+len(a.Refused)+len(a.LeftOut) > 0 {
-			pb.addSource(a.Source)
+	for _, answer := range reportedFirst(pb.holds) {
+		pb.Held.LeftOut = append(pb.Held.LeftOut, answer.LeftOut...)
+		if len(answer.Messages)+len(answer.Refused)+len(answer.LeftOut) > 0 {
+			pb.addSource(answer.Source)
 		}
-		for why, n := range a.Refused {
+		for why, n := range answer.Refused {
 			addCount(&pb.Refused, why, n)
 		}
-		for _, m := range a.Messages {
-			switch other := taken[heldDigest(m.Digest)]; {
+		for _, m := range answer.Messages {
+			switch otherPlan := taken[heldDigest(m.Digest)]; {
 			case int(pb.Total) == pb.limit:
 				pb.Beyond++
-			case other != 0:
-				pb.Taken[other]++
+			case otherPlan != 0:
+				pb.Taken[otherPlan]++
 			default:
-				target := pb.countHeld(t, &a, m)
+				target := pb.countHeld(t, &answer, m)
 				rows = append(rows, sqlArgs{pb.ID, pb.Held.Total, target, string(Waiting), false, microsOf(t.Now), m.Digest})
 			}
 		}
@@ -266,6 +288,7 @@ func (pb *planBuilder) addHeld(t *tx) {
 	}
 }
 
+// reportedFirst moves the answers that are [holdAnswer].Unreported to the end, and otherwise keeps their order.
 func reportedFirst(answers []holdAnswer) []holdAnswer {
 	var reported, unreported []holdAnswer
 	for _, a := range answers {
@@ -278,9 +301,10 @@ func reportedFirst(answers []holdAnswer) []holdAnswer {
 	return append(reported, unreported...)
 }
 
-func (pb *planBuilder) countHeld(t *tx, a *holdAnswer, m heldMessage) (target int) {
-	if pb.Total == 0 {
-		pb.HeldBody = a.Body
+// countHeld adds a held message to the preview, and returns the index of its target.
+func (pb *planBuilder) countHeld(t *tx, answer *holdAnswer, m heldMessage) (target int) {
+	if pb.Total == 0 { // it is the plan's first message
+		pb.HeldBody = answer.Body
 		pb.HeldBodyRules = t.Counters[counterHideChanges]
 	}
 	pb.Total++
@@ -288,15 +312,15 @@ func (pb *planBuilder) countHeld(t *tx, a *holdAnswer, m heldMessage) (target in
 	pb.Held.ToGo++
 	pb.hash.Write(m.Digest)
 	countText(&pb.Groups, m.Group)
-	if _, listed := pb.Groups[m.Group]; listed && pb.Held.Titles[m.Group] == "" {
-		pb.addHeldGroup(t, m.Group, a.Titles[m.Group])
+	if _, listed := pb.Groups[m.Group]; listed && pb.Held.Titles[m.Group] == "" { // it may have been counted under "others"
+		pb.addHeldGroup(t, m.Group, answer.Titles[m.Group])
 	}
-	target = pb.targetIndex(a.Source.Broker, a.Source.Queue)
+	target = pb.targetIndex(answer.Source.Broker, answer.Source.Queue)
 	pb.Targets[target].Count++
 	pb.Targets[target].Bytes += int64(m.Size)
 	pb.Targets[target].Ours = true
-	pb.Targets[target].FailedIn = a.Release
-	if a.Unreported {
+	pb.Targets[target].FailedIn = answer.Release
+	if answer.Unreported {
 		pb.Held.WithoutTrial++
 	} else {
 		pb.patience = max(pb.patience, outcome.Failure{Reports: true}.TimeToRepeat())
@@ -304,6 +328,8 @@ func (pb *planBuilder) countHeld(t *tx, a *holdAnswer, m heldMessage) (target in
 	return target
 }
 
+// addHeldGroup records the title of a group of held messages. If the store knows the group, its audit log will show the
+// plan.
 func (pb *planBuilder) addHeldGroup(t *tx, group, title string) {
 	if pb.Held.Titles == nil {
 		pb.Held.Titles = map[string]string{}
@@ -314,7 +340,7 @@ func (pb *planBuilder) addHeldGroup(t *tx, group, title string) {
 	}
 }
 
-// heldInOpenPlans returns the plan that has yet to send each message.
+// heldInOpenPlans returns, by digest, the id of the plan that has yet to send each held message.
 func heldInOpenPlans(t *tx, answers []holdAnswer) map[heldDigest]int64 {
 	taken := map[heldDigest]int64{}
 	if len(answers) == 0 {
@@ -330,7 +356,7 @@ func heldInOpenPlans(t *tx, answers []holdAnswer) map[heldDigest]int64 {
 	return taken
 }
 
-// expireHeldItems stops waiting for outcomes that are overdue.
+// expireHeldItems gives the state [NoNews] to the held items whose outcomes are overdue.
 func expireHeldItems(t *tx) {
 	if !t.HasHeldItems() {
 		return
@@ -343,7 +369,7 @@ func expireHeldItems(t *tx) {
 	}
 }
 
-// pruneHeldItems removes those of plans that have ended. The plans keep their counts.
+// pruneHeldItems removes the held items of closed plans after the policy's KeepClosed. The plans keep their counts.
 func pruneHeldItems(ctx context.Context, db database) error {
 	return db.write(ctx, "removing the held messages of old plans", func(t *tx) error {
 		if t.HasHeldItems() {

@@ -16,17 +16,21 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// A batch of held messages names none: a scan takes the first ones that the plan has, because any may have left. Nothing
-// is reserved. After a crash, the hold itself shows which are still to send.
+// This file sends the held messages of a plan (see plan_held.go), which wait in a hold queue on the broker. Any of them may
+// have left that queue by itself, so a batch does not name its messages. It is one scan of the queue, which takes the first
+// ones whose digests the plan has. Nothing is reserved: after a crash, the queue itself shows which are still to send.
+//
+// The steps are [planExecutor.nextHeldBatch], [batchPublisher.sendHeld] and [heldView.settle].
 
-// heldBacklog is the held messages that a plan has yet to send to one target. One lease keeps it across batches.
+// heldBacklog is the held messages that a plan has yet to send to one target. An executor keeps it from batch to batch.
 type heldBacklog struct {
-	target  int
-	numbers map[heldDigest][]int64
-	counted triage.Counted
-	count   int
+	target  int                    // an index into the plan's Targets
+	numbers map[heldDigest][]int64 // of the items; equal messages share a digest
+	counted triage.Counted         // the same digests, in the form that a scan needs
+	count   int                    // how many are left; at 0, the executor loads the next backlog
 }
 
+// loadBacklog returns the backlog of the target to which the next held message goes.
 func (p heldView) loadBacklog(t *tx) *heldBacklog {
 	b := &heldBacklog{numbers: map[heldDigest][]int64{}, counted: triage.Counted{}}
 	for i, it := range p.items(t, `state = $2`, string(Waiting)) {
@@ -42,25 +46,28 @@ func (p heldView) loadBacklog(t *tx) *heldBacklog {
 	return b
 }
 
-// heldBatch is one scan of a hold.
+// heldBatch is one scan of a hold queue.
 type heldBatch struct {
 	*heldBacklog
-	limit int
-	rate  float64
+	limit int     // the most messages to take
+	rate  float64 // as in [Request]
 
-	mu       sync.Mutex
-	picked   map[heldDigest][]int64 // handed to the driver, and not reported as refused or failed
-	last     int64                  // the latest of those
-	outcomes map[int64]error        // by number, once the batch is done
+	mu         sync.Mutex
+	picked     map[heldDigest][]int64 // the numbers that were handed to the driver, and not reported as refused or failed
+	lastPicked int64
+	outcomes   map[int64]error // by number, complete once the batch is done; nil is a confirm
 
-	// rest is set if the scan has found all that it could. It is the outcome of the remaining messages.
-	rest    error
-	trouble error
+	// restOutcome is set if the scan has ended before its limit. It is the outcome of the rest of the backlog, which the
+	// scan has not found.
+	restOutcome error
+
+	scanErr error // why the scan has failed
 }
 
 var errLeftHold = errors.New("it has left its hold")
 
-// nextHeldBatch returns nil and the time until the next step, if the plan has to wait.
+// nextHeldBatch returns the next scan, or nil if the plan has to wait. It also returns the time until the executor's
+// next step.
 func (e *planExecutor) nextHeldBatch(t *tx, p *planRecord) (*reservedBatch, time.Duration) {
 	allowed := min(p.trial().allowance(), scanSize(p))
 	if len(e.inFlight) > 0 || allowed <= 0 {
@@ -69,7 +76,7 @@ func (e *planExecutor) nextHeldBatch(t *tx, p *planRecord) (*reservedBatch, time
 	if wait := e.limiter.Delay(p.Rate); wait > 0 {
 		return nil, min(wait, pollInterval)
 	}
-	if p.Rate > 0 { // a scan hides messages from their consumer, so it lasts about a second
+	if p.Rate > 0 { // a scan hides messages from their consumer, so it takes only about a second's worth
 		allowed = min(allowed, max(1, int64(p.Rate)))
 	}
 	if e.held == nil || e.held.count == 0 {
@@ -82,28 +89,30 @@ func (e *planExecutor) nextHeldBatch(t *tx, p *planRecord) (*reservedBatch, time
 	return next, pollInterval
 }
 
+// sendHeld scans a hold queue, and returns messages of the backlog to their source queue. It records the results in b.
 func (bp *batchPublisher) sendHeld(ctx context.Context, b *heldBatch) {
 	b.picked = map[heldDigest][]int64{}
 	b.outcomes = map[int64]error{}
-	b.trouble = bp.db.read(ctx, "reading the policy", func(t *tx) error {
+	b.scanErr = bp.db.read(ctx, "reading the policy", func(t *tx) error {
 		bp.loadRules(t)
 		return nil
 	})
 	target := bp.Targets[b.target]
 	driver, can := bp.brokers[target.Broker].unwrapped().(holdDriver)
 	if !can {
-		b.trouble = errorf(broker.ErrUnsupported, "this server cannot read the holds of %s", target.Broker)
+		b.scanErr = errorf(broker.ErrUnsupported, "this server cannot read the holds of %s", target.Broker)
 	}
-	if b.trouble != nil {
+	if b.scanErr != nil {
 		return
 	}
 	checker := bp.heldChecker(target.Broker)
-	o := bp.heldOptions(target.Queue)
-	o.Limit = b.limit
-	o.Rate = b.rate
-	o.Refused = func(r triage.Refusal) { b.recordFailure(r.Message, refusal(r.Why)) }
-	o.Failed = b.recordFailure
-	o.Veto = func(m *broker.Stored, a broker.Action) (string, error) {
+	options := bp.heldOptions(target.Queue)
+	options.Limit = b.limit
+	options.Rate = b.rate
+	options.Refused = func(r triage.Refusal) { b.recordFailure(r.Message, refusal(r.Why)) }
+	options.Failed = b.recordFailure
+	// Veto is called before each copy is sent, so it is also the place to pick the item, and to add its replay id.
+	options.Veto = func(m *broker.Stored, a broker.Action) (string, error) {
 		if bp.halted.Load() {
 			return "", errUnsent
 		}
@@ -115,31 +124,33 @@ func (bp *batchPublisher) sendHeld(ctx context.Context, b *heldBatch) {
 		return "", nil
 	}
 	hold := contents.Hold{Queue: driver.HoldPlace(target.Queue), Source: target.Queue, Taken: b.counted, Count: b.count}
-	b.finish(checker.ReplayHeld(ctx, contents.HoldsOf(driver), hold, o))
+	b.finish(checker.ReplayHeld(ctx, contents.HoldsOf(driver), hold, options))
 }
 
-// heldChecker leaves it to the trial to notice copies that fail again.
+// heldChecker returns a checker for one scan. It does not refuse because copies fail again, since the plan's trial
+// decides that.
 func (bp *batchPublisher) heldChecker(brokerName string) *moves.Checker {
 	c := bp.checker(brokerName).Config
 	c.Move.Accepted = append(slices.Clone(c.Move.Accepted), queues.FailingAgain)
 	c.Secrets = bp.secrets
-	c.Stored = false
-	c.Yes = true
+	c.Stored = false // the messages are on the broker
+	c.Yes = true     // a person has started the plan
 	return moves.New(c)
 }
 
-// pick returns the number of a message that the scan has taken.
+// pick assigns an item to a message that the scan is about to send, and returns the item's number.
 func (b *heldBatch) pick(m *broker.Stored) int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	digest := digestOfHeld(m)
 	number := b.takeNumber(digest)
 	b.picked[digest] = append(b.picked[digest], number)
-	b.last = number
+	b.lastPicked = number
 	return number
 }
 
-// takeNumber finds one, because a scan passes on only the messages that counted has.
+// takeNumber takes an item with this digest out of the backlog. There is one, because a scan passes on only as many
+// equal messages as counted has.
 func (b *heldBatch) takeNumber(digest heldDigest) int64 {
 	number := b.numbers[digest][0]
 	b.numbers[digest] = b.numbers[digest][1:]
@@ -147,7 +158,7 @@ func (b *heldBatch) takeNumber(digest heldDigest) int64 {
 	return number
 }
 
-// recordFailure is for a message that stays in its hold. It may have been refused before it was picked.
+// recordFailure records why a message stays in its hold queue. It may have been refused before it was picked.
 func (b *heldBatch) recordFailure(m *broker.Stored, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -160,64 +171,67 @@ func (b *heldBatch) recordFailure(m *broker.Stored, err error) {
 	}
 }
 
-func (b *heldBatch) finish(sum triage.Outcome, err error) {
+// finish derives the outcomes of the picked messages, and of the rest, from the result of the scan.
+func (b *heldBatch) finish(result triage.Outcome, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	picked := slices.Concat(slices.Collect(maps.Values(b.picked))...)
-	if _, refused := errors.AsType[*moves.RefusedError](err); refused { // the checker is asked after a pick
-		picked = slices.DeleteFunc(picked, func(number int64) bool { return number == b.last })
+	if _, refused := errors.AsType[*moves.RefusedError](err); refused { // the checker is asked after a pick, so the last one was not sent
+		picked = slices.DeleteFunc(picked, func(number int64) bool { return number == b.lastPicked })
 	}
 	var outcome error
-	if sum.Moved != len(picked) { // the driver does not say which
-		outcome = errorf(broker.ErrUnknown, "%d of %d have left their hold: %v", sum.Moved, len(picked), err)
+	if result.Moved != len(picked) { // the driver does not say which have moved, so all are in doubt
+		outcome = errorf(broker.ErrUnknown, "%d of %d have left their hold: %v", result.Moved, len(picked), err)
 	}
 	for _, number := range picked {
 		b.outcomes[number] = outcome
 	}
 	switch {
 	case errors.Is(err, broker.ErrMissing) && len(picked) == 0:
-		b.rest = errLeftHold
+		b.restOutcome = errLeftHold
 	case err != nil:
-		b.trouble = err
-	case sum.Moved+sum.Failed >= b.limit:
-	case sum.Incomplete != "":
-		b.rest = refusal("it comes back when its hold ends: " + sum.Incomplete)
+		b.scanErr = err
+	case result.Moved+result.Failed >= b.limit: // the next scan looks for the rest
+	case result.Incomplete != "":
+		b.restOutcome = refusal("it comes back when its hold ends: " + result.Incomplete)
 	default:
-		b.rest = errLeftHold
+		b.restOutcome = errLeftHold
 	}
-	if b.rest != nil {
+	if b.restOutcome != nil {
 		b.count = 0
 	}
 }
 
 // settle records the outcomes of a batch. If some messages have to be tried again, it returns why.
-func (p heldView) settle(t *tx, b *heldBatch) (trouble error) {
-	trouble = b.trouble
+func (p heldView) settle(t *tx, b *heldBatch) (retryErr error) {
+	retryErr = b.scanErr
 	waiting := p.items(t, `state = $2 AND number = ANY($3)`, string(Waiting), slices.Collect(maps.Keys(b.outcomes)))
-	if b.rest != nil {
+	if b.restOutcome != nil {
 		waiting = p.items(t, `state = $2 AND target = $3`, string(Waiting), b.target)
 	}
 	changes := map[State][]heldItem{}
-	for _, it := range waiting { // an outcome may have been recorded first
+	for _, it := range waiting { // not those for which a consumer's report has come first
 		err, tried := b.outcomes[it.number]
 		if !tried {
-			err = b.rest
+			err = b.restOutcome
 		}
 		if to := p.stateAfterSend(t, err); to != Waiting {
 			changes[to] = append(changes[to], it)
 		} else {
-			trouble = cmp.Or(trouble, err)
+			retryErr = cmp.Or(retryErr, err)
 		}
 	}
 	for to, items := range changes {
 		p.change(t, items, to)
 	}
-	if refused, is := errors.AsType[*moves.RefusedError](trouble); is && p.Stage.Active() {
+	if refused, is := errors.AsType[*moves.RefusedError](retryErr); is && p.Stage.Active() {
 		p.enterStage(t, Stopped, systemActf("%s", refused.String()), "stopped")
 	}
-	return trouble
+	return retryErr
 }
 
+// stateAfterSend returns the state of a held item whose send had this outcome. [Waiting] means that it must be tried
+// again. It also counts a skipped item in the plan and in its trial.
 func (p heldView) stateAfterSend(t *tx, err error) State {
 	_, refused := errors.AsType[refusal](err)
 	switch {
@@ -225,7 +239,7 @@ func (p heldView) stateAfterSend(t *tx, err error) State {
 		return Sent
 	case errors.Is(err, errLeftHold):
 		return heldGone
-	case errors.Is(err, broker.ErrUnknown): // if its copy has not arrived, it comes back by itself
+	case errors.Is(err, broker.ErrUnknown): // it is not sent again: if it is still held, it comes back by itself
 		return heldInDoubt
 	case !refused && !broker.OfOne(err), errors.Is(err, broker.ErrPermission): // a person can grant it, and continue
 		return Waiting

@@ -9,50 +9,57 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// replayHistory tells [moves.Originals] what other plans have sent or will send.
+// One failure can leave several dead letters: an exchange may route it to several dead-letter queues, and several
+// consumer groups may fail on the same record. Replaying them all would deliver the message more than once. This file
+// finds which of them earlier plans have sent, and package moves decides whether another one would be a repeat.
+
+// replayHistory finds, for a new plan, the dead letters whose duplicate in another dead-letter queue is already sent or
+// planned.
 type replayHistory struct {
-	brokerNames map[int64]string // by queue id
-	seen        map[string]*moves.Originals
-	searched    map[[2]int64]bool // by queue id and second of failure
+	brokerNames map[int64]string            // by the id of a [Place]
+	seen        map[string]*moves.Originals // by broker name
+	searched    map[[2]int64]bool           // the arguments for which addReplayed has run: a place's id, and a second
 }
 
 func newReplayHistory(brokers map[int64]string) *replayHistory {
 	return &replayHistory{brokerNames: brokers, seen: map[string]*moves.Originals{}, searched: map[[2]int64]bool{}}
 }
 
-// sentFrom returns the other queue from which this plan or another has a copy of r, if any.
-func (f *replayHistory) sentFrom(t *tx, r *parsedMessage) string {
-	if len(f.brokerNames) < 2 || r.entry.Reason != "" {
+// sentFrom returns the other dead-letter queue from which this plan or another sends a duplicate of m. If there is
+// none, it returns "", and records that m is sent.
+func (h *replayHistory) sentFrom(t *tx, m *parsedMessage) string {
+	if len(h.brokerNames) < 2 || m.entry.Reason != "" { // there is no other queue, or Holdfast has parked m in just one
 		return ""
 	}
-	f.addReplayed(t, r)
-	return f.add(r.storedMessage)
+	h.addReplayed(t, m)
+	return h.add(m.storedMessage)
 }
 
-func (f *replayHistory) add(m storedMessage) (first string) {
-	name := f.brokerNames[m.queueID]
-	if f.seen[name] == nil {
-		f.seen[name] = &moves.Originals{}
+func (h *replayHistory) add(m storedMessage) (sentFrom string) {
+	brokerName := h.brokerNames[m.queueID]
+	if h.seen[brokerName] == nil {
+		h.seen[brokerName] = &moves.Originals{}
 	}
-	return f.seen[name].Plan(m.Stored)
+	return h.seen[brokerName].Plan(m.Stored)
 }
 
-// addReplayed adds the messages of other queues that failed in the same second as r, and that a plan has sent or will
-// send. A dedup key begins with that second.
-func (f *replayHistory) addReplayed(t *tx, r *parsedMessage) {
-	second := triage.FailedAt(r.Stored).Unix()
-	key := [2]int64{r.queueID, second}
-	if second <= 0 || f.searched[key] {
+// addReplayed records the possible duplicates of m that a plan has sent or will send: the messages of other dead-letter
+// queues that failed in the same second.
+func (h *replayHistory) addReplayed(t *tx, m *parsedMessage) {
+	second := triage.FailedAt(m.Stored).Unix()
+	key := [2]int64{m.queueID, second}
+	if second <= 0 || h.searched[key] {
 		return
 	}
-	f.searched[key] = true
-	others := queryColumn[int64](t, `SELECT seq FROM {messages} WHERE mark >= $1 AND mark < $2 AND place <> $3 ORDER BY seq`, second<<31, (second+1)<<31, r.queueID)
+	h.searched[key] = true
+	// The indexed column mark has the second of the failure above its lowest 31 bits: see [newIncomingMessage].
+	others := queryColumn[int64](t, `SELECT seq FROM {messages} WHERE mark >= $1 AND mark < $2 AND place <> $3 ORDER BY seq`, second<<31, (second+1)<<31, m.queueID)
 	for seqs := range slices.Chunk(others, batchLimits.Messages) {
 		for rest := replayedOrPlanned(t, seqs); len(rest) > 0; {
 			var some []storedMessage
 			some, rest = loadBatch(t, rest)
-			for _, m := range some {
-				f.add(m)
+			for _, other := range some {
+				h.add(other)
 			}
 		}
 	}
@@ -74,14 +81,14 @@ type sentLetter struct {
 	to Target
 }
 
-// sentForOtherGroups returns the replayed dead letters that have the id of m. On Kafka and JetStream that is the original's
-// position.
+// sentForOtherGroups returns the dead letters that other consumer groups have left for the same record as m, if a plan
+// has replayed them. They share its id, which on Kafka and JetStream is the position of the record.
 func sentForOtherGroups(t *tx, m storedMessage) (all []sentLetter) {
 	if !moves.SharedByGroups(m.Stored) {
 		return nil
 	}
 	seqs, _ := lookUpTerms(t, []searchindex.Term{searchindex.Field("id", triage.LibraryID(m.Stored))}, math.MaxInt64, math.MaxInt32)
-	if len(seqs) < 2 {
+	if len(seqs) < 2 { // one is m itself
 		return nil
 	}
 	for _, other := range loadStates(t, seqs) {
@@ -89,7 +96,7 @@ func sentForOtherGroups(t *tx, m storedMessage) (all []sentLetter) {
 			continue
 		}
 		p, err := findPlan(t, other.plan)
-		if err != nil { // retention has removed it
+		if err != nil { // retention has removed the plan
 			continue
 		}
 		for _, it := range p.itemsAt(t, []int64{other.seq}) {

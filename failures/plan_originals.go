@@ -13,17 +13,20 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// An edited copy that fails arrives as a new message, with the edit in it. A later replay of that message sends the
-// stored original, so that an edit that did not work changes nothing.
+// A replay may edit the copies that it sends. If such a copy fails, it is stored as a new message, with the edit in it. A
+// later replay of that message sends the stored original instead, so that a wrong edit does not stay in the message.
+// This file finds these originals. Start with [originalFinder.find].
 
 // maxEditChain bounds how many failed copies may lie between a message and its original.
 const maxEditChain = 200
 
 // originalFinder finds the originals of edited copies. It may be used across transactions.
 type originalFinder struct {
-	plans map[int64]*planRecord
+	plans map[int64]*planRecord // a cache, by id; nil for a plan that is gone
 
-	// unmarked has the failed copies of all edits up to a number, for consumers that drop the headers of a replay.
+	// Some consumers drop the headers of a replay. unmarked leads from the number of a failed copy to the plan and the
+	// message from which it was made, without the plan's secret. It has the copies of all plans that edit, up to the
+	// message number unmarkedUpTo.
 	unmarked     map[int64]replayID
 	unmarkedUpTo int64
 }
@@ -33,7 +36,7 @@ func isEdited(m *broker.Stored) bool {
 	return inner.Headers[broker.HeaderEdited] != nil
 }
 
-// mayBeEdited spares most batches a transaction.
+// mayBeEdited reports whether m may be an edited copy. It needs no query, so most batches can do without a transaction.
 func (f *originalFinder) mayBeEdited(m storedMessage) bool {
 	switch {
 	case triage.ReplayID(m.Stored) != "":
@@ -41,29 +44,31 @@ func (f *originalFinder) mayBeEdited(m storedMessage) bool {
 	case m.seq <= f.unmarkedUpTo:
 		return f.unmarked[m.seq].plan != 0
 	}
-	return outcome.Identity(m.Stored) != ""
+	return outcome.Identity(m.Stored) != "" // its consumer may have dropped the headers
 }
 
-// sentBy returns the plan that has sent m with an edit, or nil, and the message from which it made m.
+// sentBy returns the plan that has sent m with an edit, and the number of the message from which it made m. The plan is
+// nil if m is no such copy.
 func (f *originalFinder) sentBy(t *tx, m storedMessage) (_ *planRecord, from int64) {
 	if !f.mayBeEdited(m) {
 		return nil, 0
 	}
-	id, marked := parseReplayID(triage.ReplayID(m.Stored))
-	if !marked {
+	id, hasReplayID := parseReplayID(triage.ReplayID(m.Stored))
+	if !hasReplayID {
 		f.loadUnmarked(t, m.seq)
 		id = f.unmarked[m.seq]
 	}
-	if id.plan == 0 || id.seq >= m.seq {
+	if id.plan == 0 || id.seq >= m.seq { // an original is older than its copy
 		return nil, 0
 	}
 	p := f.plan(t, id.plan)
-	if p == nil || marked && p.Secret != id.secret {
+	if p == nil || hasReplayID && p.Secret != id.secret {
 		return nil, 0
 	}
 	return p, id.seq
 }
 
+// loadUnmarked loads unmarked anew, unless it covers the message number upTo.
 func (f *originalFinder) loadUnmarked(t *tx, upTo int64) {
 	if upTo <= f.unmarkedUpTo {
 		return
@@ -71,9 +76,9 @@ func (f *originalFinder) loadUnmarked(t *tx, upTo int64) {
 	f.unmarked = map[int64]replayID{}
 	f.unmarkedUpTo = t.Counters[counterGrouped]
 	var id replayID
-	var again int64
+	var failedCopy int64
 	t.Each(`SELECT plan_id, seq, again FROM {items} WHERE again > 0 AND plan_id IN (SELECT id FROM {plans} WHERE record LIKE $1 OR record LIKE $2)`,
-		sqlArgs{likePlanWithChanges, likePlanWithEdit}, sqlArgs{&id.plan, &id.seq, &again}, func() { f.unmarked[again] = id })
+		sqlArgs{likePlanWithChanges, likePlanWithEdit}, sqlArgs{&id.plan, &id.seq, &failedCopy}, func() { f.unmarked[failedCopy] = id })
 }
 
 func (f *originalFinder) plan(t *tx, id int64) *planRecord {
@@ -90,12 +95,15 @@ func (f *originalFinder) plan(t *tx, id int64) *planRecord {
 	return f.plans[id]
 }
 
-// find sets the original of each message that has one, unless the plan except has sent it. It reads one generation at a time.
-func (f *originalFinder) find(t *tx, messages []storedMessage, except int64, generations int) {
+// find sets the field original of each message that is an edited copy, unless the plan with the id exceptPlan has sent
+// it. The message from which a copy was made, its parent, may be an edited copy too. So find calls itself for the
+// parents, and goes back at most so many generations.
+func (f *originalFinder) find(t *tx, messages []storedMessage, exceptPlan int64, generations int) {
+	// Both are by index into messages.
 	senders := map[int]*planRecord{}
 	parentOf := map[int]int64{}
 	for i, m := range messages {
-		if p, from := f.sentBy(t, m); p != nil && p.ID != except {
+		if p, from := f.sentBy(t, m); p != nil && p.ID != exceptPlan {
 			senders[i] = p
 			parentOf[i] = from
 		}
@@ -113,11 +121,11 @@ func (f *originalFinder) find(t *tx, messages []storedMessage, except int64, gen
 	}
 }
 
-// hasMade reports whether m is the plan's copy of parent. Its headers alone do not prove that, because a handler may
-// pass them on to new messages.
+// hasMade reports whether m is the plan's copy of parent, by making that copy again and comparing the bodies. The
+// headers of m do not prove it, because a handler may pass them on to new messages.
 func (p *planRecord) hasMade(m *broker.Stored, parent storedMessage) bool {
 	got := outcome.ValuesWithoutNotes(triage.AsReplayed(m))
-	for _, from := range []*broker.Stored{parent.unedited().Stored, parent.Stored} { // earlier releases edited the copy
+	for _, from := range []*broker.Stored{parent.unedited().Stored, parent.Stored} { // earlier releases edited a failed copy, and not its original
 		if sent := p.copyOf(from); sent != nil && outcome.ValuesWithoutNotes(sent) == got {
 			return true
 		}
@@ -125,7 +133,8 @@ func (p *planRecord) hasMade(m *broker.Stored, parent storedMessage) bool {
 	return false
 }
 
-// copyOf returns what the consumer gets for m, or nil if the changes do not fit.
+// copyOf returns what a consumer gets when the plan replays m with its edit or its changes. It returns nil if the
+// changes do not fit.
 func (p *planRecord) copyOf(m *broker.Stored) *broker.Message {
 	sent, err := p.parsedChanges().Apply(m, redact.Rules{})
 	if err != nil {
@@ -138,7 +147,7 @@ func (p *planRecord) copyOf(m *broker.Stored) *broker.Message {
 	return triage.AsReplayed(sent)
 }
 
-// unedited returns the message from which a replay of m starts.
+// unedited returns the message from which a replay of m starts: its original if one was found, and otherwise m.
 func (m storedMessage) unedited() storedMessage {
 	if m.original != nil {
 		return *m.original
@@ -156,13 +165,15 @@ func originalNumber(t *tx, m storedMessage) int64 {
 	return found[0].original.seq
 }
 
-// findOriginals is for the messages that a plan is about to take.
+// findOriginals finds the originals for a replay. It skips the plan's own failed copies, which it sends again as they
+// are.
 func (b *actionBuilder) findOriginals(t *tx, messages []storedMessage) {
 	if b.Kind == Replay {
 		b.originals.find(t, messages, b.ID, maxEditChain)
 	}
 }
 
+// readOriginals is findOriginals in a transaction of its own, if any message needs one.
 func (pb *planBuilder) readOriginals(ctx context.Context, messages []storedMessage) error {
 	if pb.Kind != Replay || !slices.ContainsFunc(messages, pb.originals.mayBeEdited) {
 		return nil
@@ -173,7 +184,7 @@ func (pb *planBuilder) readOriginals(ctx context.Context, messages []storedMessa
 	})
 }
 
-// loadPlanned is [loadMessages] with the originals that the preview has announced.
+// loadPlanned loads messages of the plan, with their originals if the preview has found any.
 func (b *actionBuilder) loadPlanned(t *tx, seqs []int64) []storedMessage {
 	messages := loadMessages(t, seqs)
 	if b.FromOriginals > 0 {
@@ -182,7 +193,7 @@ func (b *actionBuilder) loadPlanned(t *tx, seqs []int64) []storedMessage {
 	return messages
 }
 
-// loadOriginals returns only those originals, by the numbers of their copies.
+// loadOriginals returns just the originals that loadPlanned would find, by the numbers of their copies.
 func (b *actionBuilder) loadOriginals(t *tx, seqs []int64) map[int64]*storedMessage {
 	originals := map[int64]*storedMessage{}
 	for b.FromOriginals > 0 && len(seqs) > 0 {
@@ -196,7 +207,7 @@ func (b *actionBuilder) loadOriginals(t *tx, seqs []int64) map[int64]*storedMess
 	return originals
 }
 
-// keepsEdit reports whether the copy of m would have an edit that is not this plan's.
+// keepsEdit reports whether a replay of m would send an edit of another plan, because no unedited original was found.
 func (p *planRecord) keepsEdit(m storedMessage) bool {
 	return p.Kind == Replay && isEdited(m.unedited().Stored) && !p.hasSent(m.Stored)
 }
@@ -221,11 +232,12 @@ func (p *Plan) earlierEditWarnings() (all []string) {
 	return all
 }
 
-// withoutNeededOriginals leaves out the messages whose edited copy has failed, and is still in the store.
+// withoutNeededOriginals takes the messages that retention is about to remove, and leaves out those that a replay may
+// still need: the originals of edited copies that have failed, and are still in the store.
 func withoutNeededOriginals(t *tx, messages []messageState) []messageState {
 	failed := slices.DeleteFunc(slices.Clone(messages), func(m messageState) bool { return m.state != FailedAgain })
 	edited := sentEdited(t, failed)
-	maps.DeleteFunc(edited, func(_ int64, is bool) bool { return !is })
+	maps.DeleteFunc(edited, func(_ int64, wasEdited bool) bool { return !wasEdited })
 	if len(edited) == 0 {
 		return messages
 	}

@@ -14,9 +14,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
-// A letter that names no queue goes to one that the filter names, if it is from that queue's own dead-letter queue.
+// Some dead letters do not say in which queue they have failed, so a replay does not know where to send them. If only one
+// queue uses their dead-letter queue, that queue is their "owner". A plan sends them to the owner if its filter names it.
 
-// namedQueues returns the queues that f asks for by their whole names, also as alternatives to other conditions.
+// namedQueues returns the queues that f names without a wildcard, in any of its alternatives. Negated ones do not
+// count.
 func (f Filter) namedQueues() (names []string) {
 	var visit func(parts []*filter.Node)
 	visit = func(parts []*filter.Node) {
@@ -33,6 +35,7 @@ func (f Filter) namedQueues() (names []string) {
 	return names
 }
 
+// findOwners fills [planRecord].Owners for a replay that does not redirect its messages.
 func (pb *planBuilder) findOwners(t *tx) {
 	if pb.Queue != "" || pb.Kind != Replay {
 		return
@@ -48,32 +51,36 @@ func (pb *planBuilder) findOwners(t *tx) {
 	}
 }
 
-// addOwners tells counts and buttons where a plan would send the letters that name no queue.
+// addOwners fills [Backlog].Owner, so that counts and buttons agree with where a plan would send such dead letters.
 func addOwners(t *tx, backlogs []Backlog) {
 	places := sync.OnceValue(func() []Place { return loadDrainedQueues(t) })
-	for i, b := range backlogs {
-		if b.Queue != "" {
+	for i, backlog := range backlogs {
+		if backlog.Queue != "" {
 			continue
 		}
-		candidates := []string{queuename.Source(b.Place)}
+		// The dead-letter queue is named after its owner. But if that is a consumer group of a topic, only the other dead
+		// letters show which group.
+		candidates := []string{queuename.Source(backlog.Place)}
 		for _, place := range places() {
-			if place.Broker == b.Broker && place.Queue == b.Place {
-				candidates = append(candidates, sourcesIn(t, place)...) // only they show the group of a topic
+			if place.Broker == backlog.Broker && place.Queue == backlog.Place {
+				candidates = append(candidates, sourcesIn(t, place)...)
 			}
 		}
 		for _, source := range candidates {
-			if ownsOnEveryBroker(t, places(), b.Place, source) {
+			if ownsOnEveryBroker(t, places(), backlog.Place, source) {
 				backlogs[i].Owner = source
 			}
 		}
 	}
 }
 
-// ownsOnEveryBroker is needed because a plan remembers only the name of a drained queue.
-func ownsOnEveryBroker(t *tx, places []Place, name, source string) bool {
-	return !slices.ContainsFunc(places, func(p Place) bool { return p.Queue == name && !isOwnQueue(t, p, source) })
+// ownsOnEveryBroker reports whether source owns the dead-letter queue on each broker that has one of that name. It must
+// hold on all, because [planRecord].Owners records no broker.
+func ownsOnEveryBroker(t *tx, places []Place, deadLetterQueue, source string) bool {
+	return !slices.ContainsFunc(places, func(p Place) bool { return p.Queue == deadLetterQueue && !isOwnQueue(t, p, source) })
 }
 
+// isOwnQueue reports whether source is in the caller's scope, and owns the dead letters of place that name no queue.
 func isOwnQueue(t *tx, place Place, source string) bool {
 	letters := contents.DeadLetters{
 		Queue:          queues.FailureQueue{Name: place.Queue, Role: queues.RoleDead},
@@ -83,7 +90,7 @@ func isOwnQueue(t *tx, place Place, source string) bool {
 	return t.scope.has(Source{place.Broker, source}) && letters.BelongTo(source)
 }
 
-// sourcesIn returns the queues that the letters of a place have ever named.
+// sourcesIn returns the queues in which the messages from a place have failed, as far as they say.
 func sourcesIn(t *tx, place Place) (names []string) {
 	for _, known := range t.knownSources() {
 		if known.place == place.id && known.Queue != "" {
@@ -93,29 +100,31 @@ func sourcesIn(t *tx, place Place) (names []string) {
 	return names
 }
 
-// hasOtherGroups reports whether a server watches several groups of the topic of a queue. Any may have written a letter.
-func hasOtherGroups(t *tx, of Source) bool {
-	topic, _, isGroup := strings.Cut(of.Queue, "/")
+// hasOtherGroups reports whether a server watches more than one consumer group of a topic. Any of them may then have
+// written a dead letter. source names the topic, or one group as "topic/group".
+func hasOtherGroups(t *tx, source Source) bool {
+	topic, _, isGroup := strings.Cut(source.Queue, "/")
 	others := 0
 	for in := range loadSources(t, t.Now) {
-		if in.Broker == of.Broker && in.Queue != of.Queue && strings.HasPrefix(in.Queue, topic+"/") {
+		if in.Broker == source.Broker && in.Queue != source.Queue && strings.HasPrefix(in.Queue, topic+"/") {
 			others++
 		}
 	}
 	return others > 1 || isGroup && others > 0
 }
 
-// adopts reports whether a letter that names no queue goes to the owner of its dead-letter queue.
+// adopts reports whether the plan sends a dead letter that names no queue to the owner of its dead-letter queue.
 func (p *planRecord) adopts(m *broker.Stored) bool {
 	return p.Owners[m.Queue] != "" && (p.AcceptWrappers || !moves.MayBeWrapper(m))
 }
 
-func (pb *planBuilder) countAdopted(r *parsedMessage) {
-	if r.entry.OriginQueue != "" || !pb.adopts(r.Stored) {
+// countAdopted records in the preview that a dead letter goes to the owner of its dead-letter queue, if it does.
+func (pb *planBuilder) countAdopted(m *parsedMessage) {
+	if m.entry.OriginQueue != "" || !pb.adopts(m.Stored) {
 		return
 	}
-	pb.addSource(Source{pb.brokerNames[r.queueID], pb.Owners[r.Queue]})
-	if moves.MayBeWrapper(r.Stored) {
+	pb.addSource(Source{pb.brokerNames[m.queueID], pb.Owners[m.Queue]})
+	if moves.MayBeWrapper(m.Stored) {
 		pb.Wrappers++
 	}
 }

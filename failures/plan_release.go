@@ -13,11 +13,15 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
-// memoReleased is the kind of the memos that name the plans whose result is reported.
+// This file lets a replay wait until the fix is deployed, which is when the consumers of its queues run a new release.
+// A server polls their releases where the broker shows them ([planScheduler.watchReleases]). Otherwise a deploy
+// announces its release ([Plans.AnnounceRelease]).
+
+// memoReleased is the kind of the memos that list the plans which have gone on by themselves, and have finished.
 const memoReleased = "released plan"
 
 // StartAfterRelease starts a replay when the consumers of all its queues run a new release. Until then it is [Paused].
-// If its trial fails with the same error, it waits for another release, for up to 30 days. If the [Policy] wants an
+// If its trial fails with the same error, it waits for another release, for up to 30 days. If the [Policy] demands an
 // approval, that comes first.
 func (ps Plans) StartAfterRelease(ctx context.Context, id int64, by Act) error {
 	return ps.change(ctx, id, by, "schedule", []Stage{Ready, Paused, Stopped}, func(t *tx, p *planRecord) error {
@@ -34,30 +38,31 @@ func (ps Plans) StartAfterRelease(ctx context.Context, id int64, by Act) error {
 	})
 }
 
+// retryAfterEachRelease gives the plan a [Retry] for further releases, if it has none and can keep trying.
 func (p retrySchedule) retryAfterEachRelease(t *tx) {
 	if p.Retry == nil && p.whyImpossible(t) == "" {
 		p.Retry = &Retry{RetryOptions: RetryOptions{For: maxRetryPeriod, Tries: defaultTries, AfterRelease: true}, Until: t.Now.Add(maxRetryPeriod)}
 	}
 }
 
-// awaitAnotherRelease follows a trial that has failed.
+// awaitAnotherRelease makes the plan wait again after a failed trial. All releases that it has seen now count as old.
 func (p retrySchedule) awaitAnotherRelease() {
 	p.AwaitsRelease = true
 	p.Note = "release " + p.Release + " fails in the same way, so it is scheduled for the next one"
 	for i := range p.Releases {
-		w := &p.Releases[i]
-		old := slices.Concat(w.Old, w.Running, []string{w.Announced, p.Targets[i].FailedIn})
+		watch := &p.Releases[i]
+		old := slices.Concat(watch.Old, watch.Running, []string{watch.Announced, p.Targets[i].FailedIn})
 		slices.Sort(old)
-		w.Old = slices.Compact(old)
-		w.Announced = ""
+		watch.Old = slices.Compact(old)
+		watch.Announced = ""
 	}
 }
 
 // PausedForRelease reports whether a release is all that the plan waits for. Its Note has the details.
 func (p *Plan) PausedForRelease() bool { return p.AwaitsRelease && p.Stage == Paused }
 
-// AnnounceRelease tells the plans that wait for the consumer of a queue that a release is deployed, and returns for how
-// many it is new. They still wait while a server sees the old release.
+// AnnounceRelease reports that a release of a queue's consumer is deployed, to the plans that wait for one. It returns
+// for how many plans that release is new. They keep waiting while a server sees a consumer with an old release.
 func (ps Plans) AnnounceRelease(ctx context.Context, queue, release string, by Act) (plans int64, err error) {
 	return ps.AnnounceReleaseIn(ctx, Source{Queue: queue}, release, by)
 }
@@ -71,15 +76,15 @@ func (ps Plans) AnnounceReleaseIn(ctx context.Context, in Source, release string
 	err = by.transact(ctx, ps.db, "announcing a release", func(t *tx) error {
 		plans = 0
 		names := t.queueNames()
-		meant := func(s Source) bool {
+		isAnnounced := func(s Source) bool {
 			return names.Means(s.Broker, in.Queue, s.Queue) && oneOf(in.Broker, "", s.Broker) && t.scope.has(s)
 		}
-		isOwnOn := func(p Place) bool { return meant(Source{p.Broker, names.Queue(p.Broker, in.Queue)}) }
-		if !t.scope.has(in) && !slices.ContainsFunc(loadDrainedQueues(t), isOwnOn) {
+		isInScopeOnBrokerOf := func(p Place) bool { return isAnnounced(Source{p.Broker, names.Queue(p.Broker, in.Queue)}) }
+		if !t.scope.has(in) && !slices.ContainsFunc(loadDrainedQueues(t), isInScopeOnBrokerOf) {
 			return errNotYours(in.Queue)
 		}
 		for _, p := range openPlans(t) {
-			if p.AwaitsRelease && p.retries().announce(meant, release) {
+			if p.AwaitsRelease && p.retries().announce(isAnnounced, release) {
 				plans++
 				by.audit(t, Event{Action: "release announced", Plan: p.ID, Detail: release + " for " + in.Queue})
 				p.save(t)
@@ -90,21 +95,24 @@ func (ps Plans) AnnounceReleaseIn(ctx context.Context, in Source, release string
 	return plans, err
 }
 
-func (p retrySchedule) announce(meant func(Source) bool, release string) (isNew bool) {
+// announce records the release for each target that isAnnounced accepts, unless it is an old one there. It reports
+// whether it has recorded any.
+func (p retrySchedule) announce(isAnnounced func(Source) bool, release string) (isNew bool) {
 	for i, target := range p.Targets {
-		if w := &p.Releases[i]; meant(Source{target.Broker, target.Queue}) && release != target.FailedIn && !slices.Contains(w.Old, release) {
-			w.Announced = release
+		if watch := &p.Releases[i]; isAnnounced(Source{target.Broker, target.Queue}) && release != target.FailedIn && !slices.Contains(watch.Old, release) {
+			watch.Announced = release
 			isNew = true
 		}
 	}
 	return isNew
 }
 
-// startIfReleased starts a waiting plan, or says in its note what it waits for.
+// startIfReleased starts a waiting plan if each of its targets has a new release. Otherwise it says in Note what the
+// plan waits for.
 func (p retrySchedule) startIfReleased(t *tx) {
 	var names []string
-	for i, w := range p.Releases {
-		release, waitsFor := w.verdict(p.Targets[i].Queue)
+	for i, watch := range p.Releases {
+		release, waitsFor := watch.verdict(p.Targets[i].Queue)
 		if release == "" {
 			p.Note = sanitize(waitsFor, maxNote)
 			return
@@ -115,20 +123,22 @@ func (p retrySchedule) startIfReleased(t *tx) {
 		p.Note = "needs the result of its last trial"
 		return
 	}
-	p.retryAfterEachRelease(t) // an older server may have scheduled it
+	p.retryAfterEachRelease(t) // an older release of Holdfast may have scheduled it without a Retry
 	slices.Sort(names)
 	p.AwaitsRelease = false
 	p.Release = sanitize(strings.Join(slices.Compact(names), ", "), maxName)
 	p.start(t, systemActf("release %s is deployed", p.Release), "started")
 }
 
-// rememberResult lets resultNotifications find a plan that is no longer open.
+// rememberResult lists a finished plan in a memo for a day, so that [resultNotifications] finds it although it is no
+// longer open.
 func (p retrySchedule) rememberResult(t *tx) {
 	t.Upsert(failuredb.Row{Table: "memos", Key: "kind name", Keep: "until_at value"},
 		memoReleased, strconv.FormatInt(p.ID, 10), microsOf(t.Now.Add(day)), "")
 }
 
-// resultNotifications reports on the plans that go on by themselves, because nobody watches those.
+// resultNotifications returns the notifications about plans that go on by themselves, which no person watches. One is
+// due if a plan has given up on messages, and one when it has finished and its outcomes are in or overdue.
 func resultNotifications(t *tx) (all []Notification) {
 	for _, p := range openPlans(t) {
 		if at := p.Followed.GaveUpAt; t.Now.Sub(at) < day {
@@ -139,14 +149,14 @@ func resultNotifications(t *tx) (all []Notification) {
 			all = append(all, n)
 		}
 	}
-	for _, m := range queryMemos(t, memoReleased, `ORDER BY until_at`) {
-		id, _ := strconv.ParseInt(m.Key, 10, 64) // there is no plan 0
+	for _, memo := range queryMemos(t, memoReleased, `ORDER BY until_at`) {
+		id, _ := strconv.ParseInt(memo.Key, 10, 64) // an error gives 0, for which no plan is found
 		p, err := findPlan(t, id)
 		if err != nil || p.Awaited() > 0 && t.Now.Sub(p.ChangedAt) < outcomeTimeout {
 			continue
 		}
 		n := p.stopNotification(t)
-		n.ID = "plan_finished/" + m.Key
+		n.ID = "plan_finished/" + memo.Key
 		n.Kind = "plan_finished"
 		when := "and no longer keeps trying"
 		if p.Release != "" {
@@ -160,17 +170,20 @@ func resultNotifications(t *tx) (all []Notification) {
 	return all
 }
 
-// releaseWatch is what a waiting plan knows of the consumers of one target.
+// releaseWatch is what a waiting plan knows about the releases that consume one of its targets. It is stored with the
+// plan.
 type releaseWatch struct {
-	Old       []string // nil before the first poll
-	Running   []string // "" is a consumer that names no release
-	Announced string
-	Trouble   string
+	Old       []string // the releases that do not count as the fix; nil before the first poll
+	Running   []string // at the last successful poll; "" is a consumer that names no release
+	Announced string   // from [Plans.AnnounceRelease]
+	Trouble   string   // the error of the last poll, in brackets, for the plan's Note
 }
 
+// observe records the result of a poll. The first successful one also decides which releases are old. failedIn is the
+// release in which the messages have failed.
 func (w *releaseWatch) observe(running []string, err error, failedIn string) {
 	w.Trouble = ""
-	if err != nil { // an old release is not gone just because nobody can see it
+	if err != nil { // Running stays, because an old release is not gone just because nobody can see it
 		w.Trouble = " (" + sanitize(err.Error(), maxName) + ")"
 		return
 	}
@@ -186,14 +199,15 @@ func (w *releaseWatch) observe(running []string, err error, failedIn string) {
 	if w.Old != nil {
 		return
 	}
-	// A release that runs beside the failed one is being deployed, so it is the next one.
+	// If the failed release still runs, any other one is being rolled out, and counts as new. Otherwise the plan waits for
+	// a release after those that run now, unless one of them was announced.
 	w.Old = []string{failedIn}
 	if !slices.Contains(w.Running, failedIn) {
 		w.Old = slices.DeleteFunc(append(w.Old, w.Running...), func(r string) bool { return r == w.Announced })
 	}
 }
 
-// verdict returns the new release, or what the plan waits for.
+// verdict returns the new release that consumes the queue. If there is none yet, waitsFor explains that to a person.
 func (w *releaseWatch) verdict(queue string) (release, waitsFor string) {
 	for _, r := range w.Running {
 		if r != "" && slices.Contains(w.Old, r) {
@@ -209,7 +223,7 @@ func (w *releaseWatch) verdict(queue string) (release, waitsFor string) {
 	return "", fmt.Sprintf("is scheduled for a release, but cannot see which one consumes %s%s. After the deploy, run: holdfast plan deployed QUEUE RELEASE", queue, w.Trouble)
 }
 
-// watchReleases looks after the plans that wait, for a release or for their next trial.
+// watchReleases is a server's periodic task for the plans that wait, for a release or for their next trial.
 func (s *planScheduler) watchReleases(ctx context.Context) error {
 	var open []*planRecord
 	err := s.db.read(ctx, "looking for scheduled plans", func(t *tx) error {
@@ -227,22 +241,24 @@ func (s *planScheduler) watchReleases(ctx context.Context) error {
 	return err
 }
 
-func (s *planScheduler) pollReleases(ctx context.Context, was *planRecord) error {
-	limited, cancel := context.WithTimeout(ctx, 10*time.Second)
+// pollReleases asks the brokers which releases consume a plan's targets, and starts the plan if they are new. It reads
+// the plan again after the polls, because it may have changed meanwhile.
+func (s *planScheduler) pollReleases(ctx context.Context, polled *planRecord) error {
+	polling, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	running, errs := make([][]string, len(was.Targets)), make([]error, len(was.Targets))
-	for i, target := range was.Targets {
+	running, errs := make([][]string, len(polled.Targets)), make([]error, len(polled.Targets))
+	for i, target := range polled.Targets {
 		if poll := s.brokers[target.Broker].Releases; poll != nil {
-			running[i], errs[i] = poll(limited, target.Queue)
+			running[i], errs[i] = poll(polling, target.Queue)
 		}
 	}
 	return s.db.write(ctx, "recording releases", func(t *tx) error {
-		p, err := findPlan(t, was.ID)
+		p, err := findPlan(t, polled.ID)
 		if err != nil || !p.AwaitsRelease {
 			return err
 		}
 		before := t.EncodeRecord(p)
-		for i, target := range was.Targets {
+		for i, target := range polled.Targets {
 			p.Releases[i].observe(running[i], errs[i], target.FailedIn)
 		}
 		if p.Stage == Paused {

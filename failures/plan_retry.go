@@ -12,9 +12,14 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 )
 
+// An ordinary replay stops when its [Trial] fails, and waits for a person. A replay with a [Retry] pauses instead, and
+// makes another trial later, as during an outage. Between two trials it takes on its own failed copies and newer
+// failures: see plan_retry_intake.go.
+
 // RetryOptions bound a replay that keeps trying.
 type RetryOptions struct {
-	// For is how long it goes on, up to 30 days. It takes no later message that first failed longer ago. 0 means a day.
+	// For is how long the plan goes on, up to 30 days. 0 means a day. A newer message does not join the plan if its
+	// first failure is longer ago than that.
 	For time.Duration `json:"for_ns"`
 
 	// Tries is how often one message may be replayed, up to 100. 0 means 10.
@@ -34,25 +39,27 @@ const (
 	maxTries         = 100
 	defaultTries     = 10
 
-	// returnTimeout is how long a trial waits for a failed copy to reach the store.
+	// returnTimeout is how long the trial of a new release waits for the failed copies of the previous trial to reach
+	// the store.
 	returnTimeout = time.Minute
 )
 
 // Retry is the state of a replay that repeats its trial by itself. Between two trials its stage is [Paused].
 type Retry struct {
 	RetryOptions
-	Until time.Time `json:"until"`
+	Until time.Time `json:"until"` // when it gives up
 
-	// TakesNewer is true if it also takes later messages that match its filter, in the queues that it has.
+	// TakesNewer is true if the plan also takes messages that fail later in its target queues, and match its filter.
 	TakesNewer bool `json:"takes_newer,omitempty"`
 
-	// FailedTrials counts those in a row. NextAt is set while it waits for anything but a release.
+	// FailedTrials counts the failed trials in a row, for the backoff. NextAt is the earliest time of the next trial.
+	// It is zero unless the plan is waiting out an interval.
 	FailedTrials int       `json:"failed_trials,omitempty"`
 	NextAt       time.Time `json:"next_at,omitzero"`
 }
 
-// Waits reports whether the plan is between two trials, or before its first, and goes on without a person. Its Note has
-// the details.
+// Waits reports whether the plan is paused, but will go on without a person: after an interval, or after a release. Its
+// Note has the details.
 func (p *Plan) Waits() bool {
 	return p.PausedForRelease() || p.Stage == Paused && p.Retry != nil && !p.Retry.NextAt.IsZero()
 }
@@ -72,9 +79,9 @@ func (o RetryOptions) withDefaults() (RetryOptions, error) {
 	return o, nil
 }
 
-// KeepTrying starts a replay that repeats its trial until that succeeds, and then sends the rest. It takes back the
-// copies that fail in the same way, and takes later messages that match. If the [Policy] wants an approval, it needs a
-// new one.
+// KeepTrying starts a replay that repeats its trial until that succeeds, and then sends the rest. Copies that fail in
+// the same way join the plan again, and so do later messages that match. If the [Policy] demands approvals, the plan
+// needs a new one.
 func (ps Plans) KeepTrying(ctx context.Context, id int64, o RetryOptions, by Act) error {
 	o, err := o.withDefaults()
 	if err != nil {
@@ -89,21 +96,22 @@ func (ps Plans) KeepTrying(ctx context.Context, id int64, o RetryOptions, by Act
 		}
 		p.Retry = &Retry{RetryOptions: o, Until: t.Now.Add(o.For), TakesNewer: p.Limit == 0 && p.Edit == nil && !p.Filter.Has("number")}
 		p.Approver = ""
-		p.Hash = fmt.Sprintf("%.6x", sha256.Sum256(fmt.Append(nil, p.Hash, o)))
+		p.Hash = fmt.Sprintf("%.6x", sha256.Sum256(fmt.Append(nil, p.Hash, o))) // an approval must cover the options too
 		by.audit(t, Event{Action: "told to keep trying", Plan: id, Detail: fmt.Sprintf("for %v, each message at most %d times", o.For, o.Tries)})
 		p.retries().schedule(t, o.AfterRelease, by)
 		return nil
 	})
 }
 
-// retrySchedule has the rules of a plan that goes on by itself, after a pause or a release. The state stays in the record.
+// retrySchedule groups the methods of a plan that goes on by itself, after an interval or a release. It has no state of
+// its own.
 type retrySchedule struct{ *planRecord }
 
 func (p *planRecord) retries() retrySchedule { return retrySchedule{p} }
 
-// whyImpossible refuses a plan that might not learn of a failure.
+// whyImpossible says why the plan cannot keep trying, or returns "". Such a plan must learn of each copy that fails.
 func (p retrySchedule) whyImpossible(t *tx) string {
-	reports := !slices.ContainsFunc(p.Targets, func(to Target) bool { return !to.Ours })
+	allReport := !slices.ContainsFunc(p.Targets, func(to Target) bool { return !to.Ours })
 	switch {
 	case t.mirrored() || p.Kind != Replay:
 		return "only a replay in the store of holdfast serve can"
@@ -111,7 +119,7 @@ func (p retrySchedule) whyImpossible(t *tx) string {
 		return "it has no trial"
 	case p.redirects():
 		return "it sends to another queue, whose failures may not reach the store"
-	case p.edits() && !reports:
+	case p.edits() && !allReport:
 		return "its consumer sends no receipts, and an edited copy that fails may not be recognised"
 	}
 	return ""
@@ -119,7 +127,8 @@ func (p retrySchedule) whyImpossible(t *tx) string {
 
 // schedule starts a plan that goes on by itself, or asks for its approval.
 func (p retrySchedule) schedule(t *tx, afterRelease bool, by Act) {
-	if len(p.Origins) == 0 && !p.redirects() { // later messages would make the list seem complete
+	// A plan from an older release has no Origins. Later messages would add theirs, and that part would pass for the whole.
+	if len(p.Origins) == 0 && !p.redirects() {
 		p.Origins = p.sources(t)
 	}
 	p.held().leave(t)
@@ -141,8 +150,9 @@ func (p retrySchedule) schedule(t *tx, afterRelease bool, by Act) {
 	p.start(t, by, happened)
 }
 
-// advance reports whether it has decided what an active plan does next. With a Retry, a plan does not finish before
-// it has its outcomes.
+// advance is the part of [planRecord.advanceStage] for a plan with a [Retry]. It reports false if the ordinary rules
+// decide what comes next. Unlike an ordinary plan, this one waits for its last outcomes, so that it can try the failed
+// copies again.
 func (p retrySchedule) advance(t *tx) (decided bool) {
 	r := &p.Trial
 	switch {
@@ -168,35 +178,38 @@ func (p retrySchedule) advance(t *tx) (decided bool) {
 	return true
 }
 
-// needsPerson is true if the broker has refused a copy, or if a release fails in a new way.
+// needsPerson reports whether a failed trial must stop the plan. That is so if a copy could not be sent, or if a new
+// release fails with another error than the original.
 func (p retrySchedule) needsPerson(t *tx) bool {
 	if p.Trial.Unsent > 0 || !p.Retry.AfterRelease {
 		return p.Trial.Unsent > 0
 	}
-	before := queryValue[string](t, `SELECT f.error FROM {items} i JOIN {facts} f ON f.seq = i.seq WHERE i.plan_id = $1 AND i.note = $2 LIMIT 1`, p.ID, p.Trial.Error)
-	return !outcome.SameCause(before, p.Trial.Error)
+	originalError := queryValue[string](t, `SELECT f.error FROM {items} i JOIN {facts} f ON f.seq = i.seq WHERE i.plan_id = $1 AND i.note = $2 LIMIT 1`, p.ID, p.Trial.Error)
+	return !outcome.SameCause(originalError, p.Trial.Error)
 }
 
+// awaitNextTrial pauses the plan until its next trial. by and happened are for [planRecord.enterStage].
 func (p retrySchedule) awaitNextTrial(t *tx, by Act, happened string) {
-	r := p.Retry
+	retry := p.Retry
 	if p.Trial.Heard > p.Trial.Failed || !p.trial().failed() {
-		r.FailedTrials = 0
+		retry.FailedTrials = 0
 	}
 	if p.trial().failed() {
-		r.FailedTrials++
+		retry.FailedTrials++
 	}
 	p.enterStage(t, Paused, by, happened)
-	if r.AfterRelease {
+	if retry.AfterRelease {
 		p.awaitAnotherRelease()
 		return
 	}
-	r.NextAt = t.Now.Add(r.pause())
+	retry.NextAt = t.Now.Add(retry.pause())
 	p.Note = p.waitingNote()
 }
 
+// pause returns the time until the next trial: Interval, doubled for each failed trial after the first.
 func (r *Retry) pause() time.Duration {
-	const enough = 12 // doublings from a second to an hour
-	return min(r.Interval<<min(max(r.FailedTrials-1, 0), enough), maxRetryInterval)
+	const maxDoublings = 12 // enough to get from a second to an hour
+	return min(r.Interval<<min(max(r.FailedTrials-1, 0), maxDoublings), maxRetryInterval)
 }
 
 func (p retrySchedule) waitingNote() string {
@@ -209,26 +222,27 @@ func (p retrySchedule) waitingNote() string {
 	return "has nothing to send, and watches for new failures"
 }
 
-// advanceWaiting ends a waiting plan, or starts its next trial.
+// advanceWaiting ends a plan that is between two trials, or starts its next trial if that is due.
 func (p retrySchedule) advanceWaiting(t *tx) {
-	r := p.Retry
-	idle := p.Cursor >= p.Last
+	retry := p.Retry
+	sentAll := p.Cursor >= p.Last
 	switch {
-	case t.Now.After(r.Until):
+	case t.Now.After(retry.Until):
 		p.end(t)
-	case idle && p.Awaited() == 0 && !p.awaitsCopies() && (r.AfterRelease || !r.TakesNewer):
+	case sentAll && p.Awaited() == 0 && !p.awaitsCopies() && (retry.AfterRelease || !retry.TakesNewer):
 		p.enterStage(t, Finished, systemAct, "finished")
-	case r.AfterRelease: // see startIfReleased
-	case idle || t.Now.Before(r.NextAt):
+	case retry.AfterRelease: // startIfReleased starts its trials
+	case sentAll || t.Now.Before(retry.NextAt):
 		p.Note = p.waitingNote()
-	case p.Approver == "" && loadPolicy(t).Approval: // the policy has changed
+	case p.Approver == "" && loadPolicy(t).Approval: // the policy has changed since its start
 		p.enterStage(t, Stopped, systemActf("plans need an approval now: start it again"), "stopped")
 	default:
 		p.start(t, systemAct, "tried again")
 	}
 }
 
-// end leaves an ordinary plan.
+// end is called when the time to keep trying is over. A plan with messages left stops, and becomes an ordinary one that
+// a person can start.
 func (p retrySchedule) end(t *tx) {
 	if p.Cursor >= p.Last {
 		p.enterStage(t, Finished, systemAct, "finished")

@@ -12,29 +12,35 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 )
 
-// This file adds messages to a plan that waits for its next trial. They have higher numbers than all that it has, so its
-// cursor reaches them, and each trial takes another message.
+// This file adds messages to a plan that keeps trying (see [Retry]), while it waits for its next trial. These are its own
+// copies that have failed again, and newer failures that match its filter. Both have arrived after all that the plan has,
+// so they join its end, and its cursor never goes back. Start with [planScheduler.tendWaiting].
 
 // followedMessages is what a plan with a [Retry] knows of the messages that have arrived since it was made.
 type followedMessages struct {
-	UpTo int64 // the last number that it has looked at
+	UpTo int64 // the last message number that the plan has looked at
 
-	// Returned counts its failed copies that have reached the store. Retaken of them are items again, so the stored
-	// Total and Fates count their messages once more.
+	// Returned counts the plan's failed copies that have reached the store. Retaken counts those that it has taken on
+	// as new items. The stored Total and Fates count such a message once more for each try: see
+	// [retrySchedule.countedOnce].
 	Returned, Retaken int64
 
-	// GaveUp counts those that it leaves to a person. GaveUpAt changes at most once a day.
+	// GaveUp counts the messages that the plan leaves to a person. Each value of GaveUpAt causes a notification, so it
+	// changes at most once a day.
 	GaveUp   int64
 	GaveUpAt time.Time
 }
 
+// awaitsCopies reports whether some copies of stored messages are known to have failed, but have not come back to the
+// plan yet.
 func (p retrySchedule) awaitsCopies() bool {
 	return p.Fates[FailedAgain]-p.HeldFailedAgain > p.Followed.Returned
 }
 
 func (p retrySchedule) followedUpTo() int64 { return max(p.Followed.UpTo, p.Newest) }
 
-// countedOnce returns the plan without the failures that it has taken back.
+// countedOnce returns the plan with the counts that people expect, in which a message counts once however often it was
+// tried.
 func (p retrySchedule) countedOnce() Plan {
 	shown := p.Plan
 	shown.GaveUp = p.Followed.GaveUp
@@ -47,53 +53,55 @@ func (p retrySchedule) countedOnce() Plan {
 	return shown
 }
 
+// mayGrow reports whether messages may be added now, because the plan waits and no server is working on it.
 func (p retrySchedule) mayGrow(t *tx) bool {
 	return p.Retry != nil && p.Waits() && !p.leased(t) && !p.hasUnsettledItems()
 }
 
-// planIntake is the next messages for a waiting plan, among the numbers after one and up to another.
+// planIntake is one batch of new messages for a waiting plan. It is read in one transaction, and applied in another.
 type planIntake struct {
-	after, upTo int64
+	after, upTo int64 // it covers the message numbers above after, up to and including upTo
 	messages    []*parsedMessage
-	originals   map[int64]int64 // of the plan's failed copies, by the number of the copy
-	more        bool
+	originals   map[int64]int64 // for the number of each failed copy of the plan, that of the message which was replayed
+	more        bool            // the store has messages beyond upTo
 }
 
-// tendWaiting gives a waiting plan its new messages, and then lets it take its next step. Several servers may do that at once.
+// tendWaiting gives a waiting plan its new messages, and then ends it or starts its next trial if that is due. Several
+// servers may do that at once.
 func (s *planScheduler) tendWaiting(ctx context.Context, id int64) error {
 	for {
-		var in *planIntake
+		var intake *planIntake
 		err := s.db.read(ctx, "looking for a plan's new messages", func(t *tx) error {
 			p, err := findPlan(t, id)
 			if err == nil && p.retries().mayGrow(t) {
-				in, err = p.retries().nextIntake(t)
+				intake, err = p.retries().nextIntake(t)
 			}
 			return err
 		})
-		if err != nil || in == nil {
+		if err != nil || intake == nil {
 			return err
 		}
-		err = s.db.write(ctx, "adding messages to a plan", func(t *tx) error { return in.apply(t, id) })
-		if err != nil || !in.more {
+		err = s.db.write(ctx, "adding messages to a plan", func(t *tx) error { return intake.apply(t, id) })
+		if err != nil || !intake.more {
 			return err
 		}
 	}
 }
 
 func (p retrySchedule) nextIntake(t *tx) (*planIntake, error) {
-	in := &planIntake{after: p.followedUpTo(), upTo: p.followedUpTo(), originals: map[int64]int64{}}
-	if t.Counters[counterGrouped] <= in.after || t.Now.After(p.Retry.Until) {
-		return in, nil
+	intake := &planIntake{after: p.followedUpTo(), upTo: p.followedUpTo(), originals: map[int64]int64{}}
+	if t.Counters[counterGrouped] <= intake.after || t.Now.After(p.Retry.Until) {
+		return intake, nil
 	}
-	in.upTo = min(t.Counters[counterGrouped], in.after+walkStep)
-	seqs, err := p.newerMatches(t, in.after, in.upTo)
+	intake.upTo = min(t.Counters[counterGrouped], intake.after+walkStep)
+	seqs, err := p.newerMatches(t, intake.after, intake.upTo)
 	if err != nil {
 		return nil, err
 	}
 	if p.awaitsCopies() {
 		for _, it := range p.items(t, `again > 0`) {
-			in.originals[it.failedAgainSeq] = it.seq
-			if it.failedAgainSeq > in.after && it.failedAgainSeq <= in.upTo {
+			intake.originals[it.failedAgainSeq] = it.seq
+			if it.failedAgainSeq > intake.after && it.failedAgainSeq <= intake.upTo {
 				seqs = append(seqs, it.failedAgainSeq)
 			}
 		}
@@ -102,16 +110,17 @@ func (p retrySchedule) nextIntake(t *tx) (*planIntake, error) {
 		slices.Sort(seqs)
 		some, rest := loadBatch(t, slices.Compact(seqs))
 		new(originalFinder).find(t, some, p.ID, maxEditChain)
-		in.messages = parseMessages(some)
-		if len(rest) > 0 {
-			in.upTo = rest[0] - 1
+		intake.messages = parseMessages(some)
+		if len(rest) > 0 { // they did not fit into the batch
+			intake.upTo = rest[0] - 1
 		}
 	}
-	in.more = in.upTo < t.Counters[counterGrouped]
-	return in, nil
+	intake.more = intake.upTo < t.Counters[counterGrouped]
+	return intake, nil
 }
 
-// newerMatches looks only in the plan's own queues: nobody has allowed it any other.
+// newerMatches returns the messages in a range of numbers that match the plan's filter. It searches only the plan's
+// target queues, because nobody has allowed the plan to send to any other.
 func (p retrySchedule) newerMatches(t *tx, after, upTo int64) (seqs []int64, err error) {
 	if !p.Retry.TakesNewer {
 		return nil, nil
@@ -120,8 +129,9 @@ func (p retrySchedule) newerMatches(t *tx, after, upTo int64) (seqs []int64, err
 	t.scope = &queueScope{includes: func(in Source) bool {
 		return slices.ContainsFunc(p.Targets, func(to Target) bool { return in == Source{to.Broker, to.Queue} })
 	}}
+	// An age in the filter still counts from when the plan was made.
 	s, err := newSearch(t, p.Filter.Without("upto").Pinned(p.MadeAt, upTo))
-	if errors.Is(err, ErrNotFound) { // retention has removed its group
+	if errors.Is(err, ErrNotFound) { // retention has removed a group that the filter names
 		return nil, nil
 	}
 	if err != nil {
@@ -134,22 +144,24 @@ func (p retrySchedule) newerMatches(t *tx, after, upTo int64) (seqs []int64, err
 	return seqs, nil
 }
 
-func (in *planIntake) apply(t *tx, id int64) error {
+// apply adds the messages to the plan, unless the plan has changed since they were read, as when another server was
+// faster.
+func (intake *planIntake) apply(t *tx, id int64) error {
 	p, err := findPlan(t, id)
-	if err != nil || !p.retries().mayGrow(t) || p.retries().followedUpTo() != in.after {
+	if err != nil || !p.retries().mayGrow(t) || p.retries().followedUpTo() != intake.after {
 		return err
 	}
 	before := t.EncodeRecord(p)
-	if len(in.messages) > 0 {
-		if err := in.addTo(t, p); err != nil {
+	if len(intake.messages) > 0 {
+		if err := intake.addTo(t, p); err != nil {
 			return err
 		}
 	}
-	p.Followed.UpTo = in.upTo
-	if p.Retry.TakesNewer && p.Newest == in.after {
-		p.Newest = in.upTo
+	p.Followed.UpTo = intake.upTo
+	if p.Retry.TakesNewer && p.Newest == intake.after { // so they are not shown as Newer, which a plan leaves out
+		p.Newest = intake.upTo
 	}
-	if !in.more {
+	if !intake.more {
 		p.retries().advanceWaiting(t)
 	}
 	if t.EncodeRecord(p) != before {
@@ -158,7 +170,7 @@ func (in *planIntake) apply(t *tx, id int64) error {
 	return nil
 }
 
-func (in *planIntake) addTo(t *tx, p *planRecord) error {
+func (intake *planIntake) addTo(t *tx, p *planRecord) error {
 	p.loadEdit(t)
 	pb, err := newPlanBuilder(p)
 	if err != nil {
@@ -166,36 +178,37 @@ func (in *planIntake) addTo(t *tx, p *planRecord) error {
 	}
 	pb.limit = MaxPlan
 	pb.loadFacts(t)
-	pb.tryChanges(in.messages)
-	wasIdle := p.Cursor >= p.Last
-	copies, newer := in.sort(t, p)
+	pb.tryChanges(intake.messages)
+	hadSentAll := p.Cursor >= p.Last
+	copies, newer := intake.partition(t, p)
 	pb.retake(t, copies)
-	total := p.Total
+	totalBefore := p.Total
 	pb.addMessages(t, newer)
-	if p.Total > total {
-		systemAct.audit(t, Event{Action: "newer messages added", Plan: p.ID, Count: p.Total - total})
+	if p.Total > totalBefore {
+		systemAct.audit(t, Event{Action: "newer messages added", Plan: p.ID, Count: p.Total - totalBefore})
 	}
-	if wasIdle && len(copies) == 0 && !p.Retry.AfterRelease { // they have only just failed
+	if hadSentAll && len(copies) == 0 && !p.Retry.AfterRelease { // the messages have only just failed, so it waits before it tries them
 		p.Retry.NextAt = t.Now.Add(p.Retry.pause())
 	}
 	return nil
 }
 
-// sort gives up on the messages that are beyond a bound, and returns the others.
-func (in *planIntake) sort(t *tx, p *planRecord) (copies, newer []*parsedMessage) {
+// partition returns the plan's own failed copies, and the newer messages. It leaves out those on which the plan gives
+// up, and counts and logs them.
+func (intake *planIntake) partition(t *tx, p *planRecord) (copies, newer []*parsedMessage) {
 	givenUp := map[string]int64{}
-	for _, r := range in.messages {
-		isCopy := in.originals[r.seq] != 0
+	for _, m := range intake.messages {
+		isCopy := intake.originals[m.seq] != 0
 		if isCopy {
 			p.Followed.Returned++
 		}
-		switch why := in.whyGiveUp(t, p.Retry, r); {
+		switch why := intake.whyGiveUp(t, p.Retry, m); {
 		case why != "":
 			givenUp[why]++
 		case isCopy:
-			copies = append(copies, r)
+			copies = append(copies, m)
 		default:
-			newer = append(newer, r)
+			newer = append(newer, m)
 		}
 	}
 	for why, n := range givenUp {
@@ -208,33 +221,36 @@ func (in *planIntake) sort(t *tx, p *planRecord) (copies, newer []*parsedMessage
 	return copies, newer
 }
 
-func (in *planIntake) whyGiveUp(t *tx, bounds *Retry, r *parsedMessage) string {
-	tries := 0 // a consumer may drop the header that counts replays
-	for seq := in.originals[r.seq]; seq != 0 && tries < maxTries; seq = in.originals[seq] {
+// whyGiveUp says why the plan must not try a message, or returns "".
+func (intake *planIntake) whyGiveUp(t *tx, bounds *Retry, m *parsedMessage) string {
+	// A consumer may drop the header that counts replays, so also count the plan's own chain of copies.
+	tries := 0
+	for seq := intake.originals[m.seq]; seq != 0 && tries < maxTries; seq = intake.originals[seq] {
 		tries++
 	}
 	switch {
-	case max(tries, int(r.entry.Replays)) >= bounds.Tries:
+	case max(tries, int(m.entry.Replays)) >= bounds.Tries:
 		return "they have had all their tries"
-	case tries == 0 && t.Now.Sub(cmp.Or(r.firstFailedAt(), r.failedAt)) > bounds.For:
+	case tries == 0 && t.Now.Sub(cmp.Or(m.firstFailedAt(), m.failedAt)) > bounds.For:
 		return "they first failed too long ago"
-	case tries == 0 || bounds.AfterRelease:
+	case tries == 0 || bounds.AfterRelease: // it is no copy, or needsPerson compares the errors
 		return ""
 	}
 	errorOf := func(seq int64) string { return queryValue[string](t, `SELECT error FROM {facts} WHERE seq = $1`, seq) }
-	if now := errorOf(r.seq); !outcome.SameCause(errorOf(in.originals[r.seq]), now) && !fingerprint.LooksTransient(now) {
+	if newError := errorOf(m.seq); !outcome.SameCause(errorOf(intake.originals[m.seq]), newError) && !fingerprint.LooksTransient(newError) {
 		return "they now fail with another error"
 	}
 	return ""
 }
 
-// retake adds the plan's failed copies. Its preview has counted their originals.
+// retake adds the plan's own failed copies as new items. The counts by group and by target stay as they are, because
+// they already have the originals.
 func (pb *planBuilder) retake(t *tx, copies []*parsedMessage) {
-	total := pb.Total
+	totalBefore := pb.Total
 	groups := maps.Clone(pb.Groups)
 	targets := slices.Clone(pb.Targets)
 	pb.addMessages(t, copies)
-	pb.Followed.Retaken += pb.Total - total
+	pb.Followed.Retaken += pb.Total - totalBefore
 	pb.Groups = groups
 	copy(pb.Targets, targets)
 }

@@ -128,7 +128,7 @@ func (p trialView) allowance() int64 {
 	if p.Stage != Trying {
 		return math.MaxInt32
 	}
-	if p.held().trialIsOver() { // the rest needs no trial, but the messages that were sent must pass theirs first
+	if p.held().restNeedsNoTrial() { // the rest needs no trial, but the messages that were sent must pass theirs first
 		return 0
 	}
 	sentAfterStep := [trialSteps]int64{1, 1 + 5, 1 + 5 + p.Total/10}
@@ -211,7 +211,7 @@ func (p trialView) applies() bool { return p.Kind == Replay && !p.NoTrial }
 func (p trialView) passStep(t *tx) {
 	p.Note = ""
 	switch {
-	case p.held().trialIsOver():
+	case p.held().restNeedsNoTrial():
 		p.enterStage(t, Running, systemAct, "went on to held messages without a trial")
 	case p.Trial.Step < trialSteps:
 		p.Trial.Step++

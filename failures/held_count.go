@@ -51,7 +51,7 @@ func (ps Plans) CountHeld(ctx context.Context, f Filter) (count HeldCount, err e
 			count.WithoutTrial += int64(len(answer.Messages))
 		}
 		for _, why := range slices.Sorted(maps.Keys(answer.Refused)) { // a replay would not take them, but a count must still mention them
-			answer.leaveOut(answer.Refused[why], "a replay refuses them: "+why, false)
+			answer.leaveOut(answer.Refused[why], "a replay refuses them: "+why)
 		}
 		count.LeftOut = append(count.LeftOut, answer.LeftOut...)
 		maps.Copy(count.Titles, answer.Titles)
@@ -83,7 +83,8 @@ func (a *holdAnswer) addToExample(group string, m *parsedMessage, rules redact.R
 	example.Count++
 	release := sanitize(m.entry.Release, maxName)
 	example.Span = example.Span.extendedBy(&bin{firstAt: m.failedAt, lastAt: m.failedAt, firstRelease: release, lastRelease: release})
-	if example.Error != "" && len(example.Fields) < maxExampleRows && len(m.Message.Body) <= maxExampleRowBody {
+	isDescribed := example.Error != ""
+	if isDescribed && len(example.Fields) < maxExampleRows && len(m.Message.Body) <= maxExampleRowBody {
 		row, _ := m.fieldValues(rules)
 		example.Fields = append(example.Fields, row)
 	}

@@ -39,7 +39,8 @@ type heldSearch struct{ *messageSearch }
 
 // newHeldSearch accepts a group that the store does not know, since all its messages may be held.
 func newHeldSearch(t *tx, f Filter) (heldSearch, error) {
-	defer func(before []string) { t.heldGroups = before }(t.heldGroups)
+	before := t.heldGroups
+	defer func() { t.heldGroups = before }()
 	t.heldGroups = nil
 	for _, part := range f.parts() {
 		for c := range part.Conditions() {
@@ -56,6 +57,9 @@ func newHeldSearch(t *tx, f Filter) (heldSearch, error) {
 // the filter that match the message, and that the store does not know.
 func (s heldSearch) judge(m *parsedMessage, b *namedBin, rules redact.Rules) (result filter.Result, named []string) {
 	visible := s.visiblePart(m, b, rules)
+	isInGroup := func(idPrefix string) bool {
+		return strings.HasPrefix(b.group, idPrefix) || strings.HasPrefix(b.root, idPrefix)
+	}
 	result = s.root.Eval(func(c *filter.Node) filter.Result {
 		switch {
 		case c.Is("state"):
@@ -64,7 +68,7 @@ func (s heldSearch) judge(m *parsedMessage, b *namedBin, rules redact.Rules) (re
 			return filter.Yes
 		case c.Is("after", "number"):
 			return filter.No
-		case c.Is("group") && len(s.groups[c.Value]) == 0 && (strings.HasPrefix(b.group, c.Value) || strings.HasPrefix(b.root, c.Value)):
+		case c.Is("group") && len(s.groups[c.Value]) == 0 && isInGroup(c.Value):
 			named = append(named, c.Value)
 			return filter.Yes
 		}
@@ -95,7 +99,8 @@ func (s *planScheduler) readHold(ctx context.Context, request holdRequest, in So
 	driver := s.brokers[in.Broker].unwrapped().(holdDriver) // a server offers to read only such brokers
 	r := &holdRead{db: s.db, driver: driver, request: request.Request, source: in, hold: driver.HoldPlace(in.Queue), wantsExamples: request.WantsExamples}
 	r.reset()
-	found, err := contents.HoldsOf(driver).Read(ctx, queues.FailureQueue{Name: r.hold, Role: queues.RoleHold, Sources: []string{in.Queue}}, contents.HoldQuery{
+	hold := queues.FailureQueue{Name: r.hold, Role: queues.RoleHold, Sources: []string{in.Queue}}
+	found, err := contents.HoldsOf(driver).Read(ctx, hold, contents.HoldQuery{
 		Begin: r.reset,
 		Takes: func(m *broker.Stored) bool {
 			r.add(ctx, m)
@@ -104,18 +109,19 @@ func (s *planScheduler) readHold(ctx context.Context, request holdRequest, in So
 	})
 	r.flush(ctx)
 	for why, n := range r.leftOut {
-		r.answer.leaveOut(n, why, false)
+		r.answer.leaveOut(n, why)
 	}
 	slices.SortFunc(r.answer.LeftOut, func(a, b HeldLeftOut) int { return strings.Compare(a.Why, b.Why) })
-	r.answer.leaveOut(int64(found.Unread), "they were not read, because their consumer has them or a read has side effects", false)
-	switch err = errors.Join(err, r.err); {
+	r.answer.leaveOut(int64(found.Unread), "they were not read, because their consumer has them or a read has side effects")
+	err = errors.Join(err, r.err)
+	switch {
 	case errors.Is(err, broker.ErrMissing): // without a hold queue, nothing is held
 	case errors.Is(err, broker.ErrUnsupported):
 		r.answer.LeftOut = append(r.answer.LeftOut, HeldLeftOut{Broker: in.Broker, Queue: in.Queue, Why: "this broker does not show them"})
 	case err != nil:
-		r.answer.leaveOut(0, "the hold could not be read: "+err.Error(), true)
+		r.answer.miss(0, "the hold could not be read: "+err.Error())
 	case found.Unsure:
-		r.answer.leaveOut(0, moves.HoldWasChanging, true)
+		r.answer.miss(0, moves.HoldWasChanging)
 	}
 	return r.answer
 }
@@ -155,7 +161,8 @@ func (r *holdRead) flush(ctx context.Context) {
 	err := r.db.write(ctx, "grouping held messages", func(t *tx) (err error) {
 		secrets := secretnames.Widen(ctx, secretRule(t), r.driver)
 		chooser = heldChooser{holdRead: r, rules: loadPolicy(t).Hide.rules(), checker: moves.New(moves.Config{Secrets: secrets})}
-		if chooser.search, err = newHeldSearch(t, r.request.Filter); err != nil {
+		chooser.search, err = newHeldSearch(t, r.request.Filter)
+		if err != nil {
 			return err
 		}
 		grouper := newMessageGrouper(t, parsed)
@@ -193,6 +200,7 @@ func (c heldChooser) choose(parsed []*parsedMessage) error {
 		_, refusal := options.Copy(m.Stored)
 		switch {
 		case matches == filter.No:
+			continue
 		case matches == filter.Unknown:
 			c.leftOut["the filter could not check them"]++
 		case !contents.HasFailed(m.Stored):

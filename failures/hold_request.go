@@ -5,15 +5,11 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
-	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
 // A replay can also take "held" messages, which wait in a hold queue on the broker after their last attempt. Whoever makes
@@ -69,115 +65,31 @@ type heldMessage struct {
 	Size   int // of its body
 }
 
-func (a *holdAnswer) leaveOut(count int64, why string, missed bool) {
-	if count > 0 || missed {
-		a.LeftOut = append(a.LeftOut, HeldLeftOut{
-			Broker: a.Source.Broker, Queue: a.Source.Queue, Count: count, Why: sanitize(why, maxLine), Missed: missed, Postponed: why == postponedByHandler,
-		})
+// leaveOut records held messages that a replay does not take, if there are any.
+func (a *holdAnswer) leaveOut(count int64, why string) {
+	if count > 0 {
+		a.LeftOut = append(a.LeftOut, a.describeLeftOut(count, why))
 	}
 }
 
-// holdSurvey says which holds may have messages of a filter, and who can read them.
-type holdSurvey struct {
-	counts  map[Source]int64  // the queues to ask about, with their held messages at a server's last count, or 0
-	readers map[string]string // the name of a server, by the broker whose holds it offers to read
+// miss records held messages that a replay should take, but cannot. count is 0 if it is not known.
+func (a *holdAnswer) miss(count int64, why string) {
+	missed := a.describeLeftOut(count, why)
+	missed.Missed = true
+	a.LeftOut = append(a.LeftOut, missed)
+}
 
-	whyNoReader string // what to tell a person about a broker that has none
+func (a *holdAnswer) describeLeftOut(count int64, why string) HeldLeftOut {
+	return HeldLeftOut{
+		Broker: a.Source.Broker, Queue: a.Source.Queue, Count: count, Why: sanitize(why, maxLine), Postponed: why == postponedByHandler,
+	}
 }
 
 // selectsHeld reports whether a filter can select held messages. They count as [Waiting], and have no number.
 func (f Filter) selectsHeld() bool {
 	states, err := f.States()
-	return err == nil && oneOf(Waiting, states...) && len(f.Values("number"))+len(f.Values("after")) == 0
-}
-
-// surveyHolds finds the queues whose holds may have messages of a filter. The servers count held messages, but those
-// counts are some seconds old. So it adds the queues that the filter names, and those from which Holdfast has parked
-// matching messages.
-func surveyHolds(ctx context.Context, db database, f Filter) (survey holdSurvey, err error) {
-	counts := map[Source]int64{}
-	err = db.lasting().read(ctx, "counting held messages", func(t *tx) error {
-		for in, q := range loadSources(t, t.Now) {
-			if held := max(q.Track.Held, q.Track.HeldFailed.Failed); held > 0 { // Pub/Sub gives only the second number
-				counts[Source(in)] = held
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		return survey, err
-	}
-	err = db.read(ctx, "looking for holds", func(t *tx) error {
-		survey = holdSurvey{counts: map[Source]int64{}, readers: loadHoldReaders(t), whyNoReader: whyNoHoldReader(t)}
-		search, err := newHeldSearch(t, f)
-		if err != nil {
-			return err
-		}
-		candidates := slices.Concat(parkingSources(t, f), survey.namedSources(f))
-		for in := range counts {
-			candidates = append(candidates, in)
-		}
-		for _, in := range candidates {
-			if t.scope.has(in) && search.mayMatchIn(in) {
-				survey.counts[in] = counts[in]
-				search.bins[int64(len(search.bins))] = &namedBin{bin: bin{binKey: binKey{queue: in.Queue}}, broker: in.Broker}
-			}
-		}
-		return search.checkBodyAccess(t)
-	})
-	return survey, err
-}
-
-// namedSources returns each queue that the filter names, on each broker that has a reader.
-func (s holdSurvey) namedSources(f Filter) (all []Source) {
-	for _, queue := range f.namedQueues() {
-		for brokerName := range s.readers {
-			all = append(all, Source{brokerName, queue})
-		}
-	}
-	return all
-}
-
-// parkingSources returns the queues in which a consumer of Holdfast has parked stored messages that may match the
-// filter.
-func parkingSources(t *tx, f Filter) (all []Source) {
-	s, err := newSearch(t, f)
-	if err != nil { // the filter may name a group that has only held messages
-		return nil
-	}
-	for _, b := range s.bins {
-		if broker.Reason(b.reason).Valid() && b.queue != "" {
-			all = append(all, b.source())
-		}
-	}
-	return all
-}
-
-// mayMatchIn reports whether the filter's conditions on queue, broker and team allow a message of this queue.
-func (s heldSearch) mayMatchIn(in Source) bool {
-	b := &namedBin{bin: bin{binKey: binKey{queue: in.Queue}}, broker: in.Broker}
-	return s.allows(func(c *filter.Node) bool { return s.binMatches(c, b) }, "queue", "broker", "team")
-}
-
-func loadHoldReaders(t *tx) map[string]string {
-	readers := map[string]string{}
-	for _, m := range queryMemos(t, memoHoldReader, `ORDER BY until_at`) { // the latest heartbeat wins
-		var brokers []string
-		t.noteDamage(memoHoldReader, json.Unmarshal([]byte(m.Value), &brokers))
-		for _, name := range brokers {
-			readers[name] = m.Key
-		}
-	}
-	return readers
-}
-
-// whyNoHoldReader says why no server offers to read the held messages of a broker. A server renews its offer with a write,
-// so the offer also lapses while the database is read-only.
-func whyNoHoldReader(t *tx) string {
-	if !t.HasHeldItems() {
-		return "the store's tables are too old for held messages: run holdfast store migrate"
-	}
-	return "only holdfast serve can read them, and none has offered to: check that it runs, can write to the database, and is up to date"
+	needsNumber := len(f.Values("number")) > 0 || len(f.Values("after")) > 0
+	return err == nil && oneOf(Waiting, states...) && !needsNumber
 }
 
 // findHeld returns an answer for each hold that may have messages of a replay, sorted by queue. For a hold that is not
@@ -194,11 +106,14 @@ func findHeld(ctx context.Context, db database, request holdRequest) (all []hold
 	byReader := map[string][]Source{}
 	for in, count := range survey.counts {
 		answer := holdAnswer{Source: in}
-		switch reader := survey.readers[in.Broker]; {
+		reader := survey.readers[in.Broker]
+		switch {
 		case r.edits() || r.Queue != "":
-			answer.leaveOut(count, "a plan does not change or redirect them", false)
+			answer.leaveOut(count, "a plan does not change or redirect them")
 		case reader == "":
-			answer.leaveOut(count, survey.whyNoReader, count > 0)
+			if count > 0 {
+				answer.miss(count, survey.whyNoReader)
+			}
 		default:
 			byReader[reader] = append(byReader[reader], in)
 			continue
@@ -222,16 +137,6 @@ func findHeld(ctx context.Context, db database, request holdRequest) (all []hold
 	return all, nil
 }
 
-// unread returns the answers for holds that a server has failed to read.
-func (s holdSurvey) unread(sources []Source, why error) (all []holdAnswer) {
-	for _, in := range sources {
-		a := holdAnswer{Source: in}
-		a.leaveOut(s.counts[in], "the hold could not be read: "+why.Error(), true)
-		all = append(all, a)
-	}
-	return all
-}
-
 var errNoHoldAnswer = errors.New("holdfast serve did not answer")
 
 // askHoldReader sends a request to the server named reader, and polls for its answer. It gives up when the request
@@ -243,7 +148,11 @@ func askHoldReader(ctx context.Context, db database, reader string, request hold
 		t.NextID(counterHoldRequests)
 		return nil
 	})
-	for answered := false; err == nil && !answered && wait.Sleep(ctx, holdAnswerInterval); {
+	answered := false
+	for err == nil && !answered {
+		if !wait.Sleep(ctx, holdAnswerInterval) {
+			break
+		}
 		err = db.read(ctx, "waiting for held messages", func(t *tx) error {
 			asked := len(queryMemos(t, memoHoldRequest, `AND name = $3`, key)) > 0
 			for _, m := range queryMemos(t, memoHoldAnswer, `AND name = $3`, key) {
@@ -268,65 +177,4 @@ func askHoldReader(ctx context.Context, db database, reader string, request hold
 
 func saveMemo(t *tx, kind, key, value string, lasts time.Duration) {
 	t.Upsert(failuredb.Row{Table: "memos", Key: "kind name", Replace: "until_at value"}, kind, key, microsOf(t.Now.Add(lasts)), value)
-}
-
-// offerHoldReads renews this server's offer to read holds, with each heartbeat. If the server is not staying, the offer
-// ends.
-func (s *planScheduler) offerHoldReads(t *tx, staying bool) {
-	var names []string
-	for name, b := range s.brokers {
-		if _, can := b.unwrapped().(holdDriver); can {
-			names = append(names, name)
-		}
-	}
-	lasts := heartbeatTimeout
-	if !staying {
-		lasts = 0
-	}
-	if len(names) > 0 && t.HasHeldItems() {
-		saveMemo(t, memoHoldReader, s.serverName, t.EncodeRecord(names), lasts)
-		t.SetCounter(counterHoldsReadAt, microsOf(t.Now))
-	}
-}
-
-// hasHoldReader reports whether any server has recently offered to read holds.
-func (t *tx) hasHoldReader() bool {
-	return t.Counters[counterHoldsReadAt] > microsOf(t.Now.Add(-heartbeatTimeout))
-}
-
-// answerHoldRequests answers the open requests to this server. It takes one at a time, because two reads of a hold
-// would hide messages from each other.
-func (s *planScheduler) answerHoldRequests(ctx context.Context) error {
-	var requests []Memo
-	err := s.db.read(ctx, "looking for requests for held messages", func(t *tx) error {
-		requests = queryMemos(t, memoHoldRequest, `AND name NOT IN (SELECT name FROM {memos} WHERE kind = $3) ORDER BY until_at`, memoHoldAnswer)
-		return nil
-	})
-	for _, m := range requests {
-		if strings.HasPrefix(m.Key, s.serverName+" ") {
-			err = errors.Join(err, s.answerHoldRequest(ctx, m))
-		}
-	}
-	return err
-}
-
-func (s *planScheduler) answerHoldRequest(ctx context.Context, memo Memo) error {
-	var request holdRequest
-	if err := json.Unmarshal([]byte(memo.Value), &request); err != nil {
-		return fmt.Errorf("a request for held messages: %w", err)
-	}
-	reading, cancel := context.WithTimeout(ctx, holdReadTimeout)
-	defer cancel()
-	var answers []holdAnswer
-	for _, in := range request.Sources {
-		answer := s.readHold(reading, request, in)
-		answer.Unreported = !s.newSender().hearsOutcomes(s.brokers[in.Broker])
-		answers = append(answers, answer)
-	}
-	return s.db.write(ctx, "answering with held messages", func(t *tx) error {
-		if len(queryMemos(t, memoHoldRequest, `AND name = $3`, memo.Key)) > 0 { // otherwise the asker has left, and would not remove the answer
-			saveMemo(t, memoHoldAnswer, memo.Key, t.EncodeRecord(answers), holdReadTimeout)
-		}
-		return nil
-	})
 }

@@ -11,7 +11,9 @@ import (
 
 // CanChangeEdit reports whether [Plans.ChangeEdit] may find something to do.
 func (p *Plan) CanChangeEdit() bool {
-	return len(p.Changes) > 0 && !p.Stage.Active() && p.Stage != Choosing && p.ToGo()+p.Fates[FailedAgain]+sum(p.Refused) > 0
+	isBusy := p.Stage.Active() || p.Stage == Choosing
+	unfinished := p.ToGo() + p.Fates[FailedAgain] + sum(p.Refused)
+	return len(p.Changes) > 0 && !isBusy && unfinished > 0
 }
 
 // ChangeEdit corrects the [Request].Changes of a replay that does not run. It cancels that plan, and makes a new one
@@ -38,7 +40,8 @@ func (ps Plans) ChangeEdit(ctx context.Context, id int64, changes []string, by A
 			return errorf(ErrConflict, "a copy of plan %d may be on its way: try again in a moment", id)
 		case len(numbers) == 0:
 			return errorf(ErrConflict, "no message of plan %d waits any more", id)
-		case !p.Stage.Final():
+		}
+		if !p.Stage.Final() {
 			p.enterStage(t, Cancelled, Act{By: by.By, Why: "its edit was changed, in a new plan"}, "cancelled")
 		}
 		return nil

@@ -90,10 +90,15 @@ func (p *planRecord) diffOf(t *tx, items []planItem) (lines []string) {
 	rules := loadPolicy(t).Hide.rules()
 	for _, it := range items {
 		for _, m := range (&actionBuilder{planRecord: p}).loadPlanned(t, []int64{it.seq}) {
-			if p.needsChanges(m.Stored) && (m.original == nil || len(seqsInScope(t, []int64{m.original.seq})) > 0) {
-				lines = append(lines, fmt.Sprintf("message %d:", m.seq))
-				lines = append(lines, p.parsedChanges().Diff(m.unedited().Stored, rules)...)
+			if !p.needsChanges(m.Stored) {
+				continue
 			}
+			// The diff would show the original, which may have failed in a queue that the caller may not see.
+			if m.original != nil && len(seqsInScope(t, []int64{m.original.seq})) == 0 {
+				continue
+			}
+			lines = append(lines, fmt.Sprintf("message %d:", m.seq))
+			lines = append(lines, p.parsedChanges().Diff(m.unedited().Stored, rules)...)
 		}
 	}
 	return lines

@@ -47,13 +47,16 @@ func (ps Plans) FirstBody(ctx context.Context, id int64) (first FirstBody, err e
 // firstBody returns the body of the first of items. If there are none, the plan begins with a held message, whose body
 // is in its record.
 func (p *planRecord) firstBody(t *tx, items []planItem) (first FirstBody) {
+	if p.Kind != Replay || p.edits() {
+		return first
+	}
 	switch {
-	case p.Kind != Replay || p.edits():
 	case len(items) > 0:
 		for _, m := range (&actionBuilder{planRecord: p}).loadPlanned(t, []int64{items[0].seq}) {
-			first = FirstBody{Text: shownBody(loadPolicy(t).Hide.rules(), m.unedited().Stored), MayBeWrapper: moves.MayBeWrapper(m.unedited().Stored)}
+			sent := m.unedited().Stored
+			first = FirstBody{Text: shownBody(loadPolicy(t).Hide.rules(), sent), MayBeWrapper: moves.MayBeWrapper(sent)}
 		}
-	case p.HeldBodyRules == t.Counters[counterHideChanges]:
+	case p.HeldBodyRules == t.Counters[counterHideChanges]: // otherwise it may show what is hidden now
 		first.Text = p.HeldBody
 	}
 	if !t.bodies.hasPlan(t, p) {
@@ -68,5 +71,6 @@ func shownBody(rules redact.Rules, m *broker.Stored) string {
 	copied.Message = triage.AsReplayed(m)
 	copied.Message.Broker = m.Message.Broker // it selects the schema registry for decoding
 	text := masked.Of(rules, &copied, m.Message).Body().Text
-	return strings.ToValidUTF8(strings.ReplaceAll(string(text[:min(len(text), maxShownBody)]), "\x00", "\uFFFD"), "\uFFFD")
+	start := string(text[:min(len(text), maxShownBody)])
+	return strings.ToValidUTF8(strings.ReplaceAll(start, "\x00", "\uFFFD"), "\uFFFD")
 }

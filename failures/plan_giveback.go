@@ -39,7 +39,11 @@ func (s *Server) GiveBackAccepting(ctx context.Context, f Filter, risks []string
 		if carryErr != nil || err != nil {
 			return plans, cmp.Or(carryErr, err)
 		}
-		more = p.Stage == Finished && (resumed || p.Beyond > 0 && len(p.Fates) > 0)
+		// An interrupted plan lacks the messages that have come since, and one plan takes at most MaxPlan.
+		madeProgress := len(p.Fates) > 0
+		hitLimit := p.Beyond > 0 && madeProgress
+		mayHaveMore := resumed || hitLimit
+		more = p.Stage == Finished && mayHaveMore
 	}
 	return plans, s.clearDrainedFlags(ctx)
 }
@@ -58,17 +62,23 @@ func (s *Server) nextGiveBack(ctx context.Context, f Filter, risks []string, by 
 			resumed = true
 		}
 	}
-	if p.Stage == Choosing {
-		resumed, err = false, s.store.Plans.Cancel(ctx, p.ID, by)
+	if p.Stage == Choosing { // it was interrupted before it had all its messages
+		if err := s.store.Plans.Cancel(ctx, p.ID, by); err != nil {
+			return 0, false, err
+		}
+		resumed = false
 	}
-	var waiting bool
-	if err == nil {
-		waiting, err = s.awaitUndrained(ctx, f)
+	waiting, err := s.awaitUndrained(ctx, f)
+	if err != nil {
+		return 0, false, err
 	}
-	if err == nil && waiting && !resumed {
+	if waiting && !resumed {
 		p, err = s.store.Plans.New(ctx, Request{Kind: GiveBack, Filter: f}, by)
+		if err != nil {
+			return 0, false, err
+		}
 	}
-	if err == nil && oneOf(p.Stage, Ready, Paused, Stopped) {
+	if oneOf(p.Stage, Ready, Paused, Stopped) {
 		err = s.store.Plans.acceptAndStart(ctx, p.ID, risks, by)
 	}
 	return p.ID, resumed, err

@@ -8,7 +8,6 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
-	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 )
 
 // When many messages fail, a consumer of Holdfast "holds" them after their last attempt: they wait in a hold queue on
@@ -153,7 +152,7 @@ func (p heldView) count(s State, n int64) {
 // countForTrial updates the trial for an item that gets the state to, and reports whether the item belongs to the
 // current trial. The outcome of a copy from an earlier trial neither passes nor stops this one.
 func (p heldView) countForTrial(it heldItem, to State, now time.Time) (onTrial bool) {
-	isNewlySent := !oneOf(it.state, Sent, Retrying, Done, FailedAgain, NoNews)
+	isNewlySent := !wasReplayed(it.state)
 	if isNewlySent {
 		p.HeldUnlogged++
 		p.Trial.recordSent(now)
@@ -161,7 +160,8 @@ func (p heldView) countForTrial(it heldItem, to State, now time.Time) (onTrial b
 	if !isNewlySent && !it.onTrial {
 		return false
 	}
-	if (isNewlySent || oneOf(it.state, Sent, NoNews)) && !oneOf(to, Sent, NoNews) {
+	lacksOutcome := isNewlySent || oneOf(it.state, Sent, NoNews)
+	if lacksOutcome && !oneOf(to, Sent, NoNews) {
 		p.Trial.recordOutcome(to != Done)
 	}
 	p.trial().countRetry(it.state, to)
@@ -182,7 +182,8 @@ func (p heldView) applyOutcomes(t *tx, bySeq map[int64][]replayOutcome) {
 		return
 	}
 	changes := map[State][]heldItem{}
-	for _, it := range p.items(t, `number = ANY($2) AND state <> $3`, negated(slices.Collect(maps.Keys(bySeq))), string(heldSkipped)) {
+	numbers := negated(slices.Collect(maps.Keys(bySeq))) // a replay id has the negated number of a held item
+	for _, it := range p.items(t, `number = ANY($2) AND state <> $3`, numbers, string(heldSkipped)) {
 		report := highestPriorityOutcome(t, bySeq[-it.number], p.Targets[it.target])
 		to := stateByFate[report.Fate]
 		if to == "" || outcomePriority[to] < outcomePriority[it.state] {
@@ -258,111 +259,14 @@ func (p heldView) recount(t *tx) {
 	})
 }
 
-// addHeld adds the held messages that the servers have found to the plan, after the stored ones. Those that get no
-// trial come last.
-func (pb *planBuilder) addHeld(t *tx) {
-	taken := heldInOpenPlans(t, pb.holds)
-	var rows []sqlArgs
-	for _, answer := range reportedFirst(pb.holds) {
-		pb.Held.LeftOut = append(pb.Held.LeftOut, answer.LeftOut...)
-		if len(answer.Messages)+len(answer.Refused)+len(answer.LeftOut) > 0 {
-			pb.addSource(answer.Source)
-		}
-		for why, n := range answer.Refused {
-			addCount(&pb.Refused, why, n)
-		}
-		for _, m := range answer.Messages {
-			switch otherPlan := taken[heldDigest(m.Digest)]; {
-			case int(pb.Total) == pb.limit:
-				pb.Beyond++
-			case otherPlan != 0:
-				pb.Taken[otherPlan]++
-			default:
-				target := pb.countHeld(t, &answer, m)
-				rows = append(rows, sqlArgs{pb.ID, pb.Held.Total, target, string(Waiting), false, microsOf(t.Now), m.Digest})
-			}
-		}
-	}
-	if pb.dry == nil {
-		insertRows(t, "held_items", "plan_id number target state on_trial changed_at digest", rows)
-	}
-}
-
-// reportedFirst moves the answers that are [holdAnswer].Unreported to the end, and otherwise keeps their order.
-func reportedFirst(answers []holdAnswer) []holdAnswer {
-	var reported, unreported []holdAnswer
-	for _, a := range answers {
-		if a.Unreported {
-			unreported = append(unreported, a)
-		} else {
-			reported = append(reported, a)
-		}
-	}
-	return append(reported, unreported...)
-}
-
-// countHeld adds a held message to the preview, and returns the index of its target.
-func (pb *planBuilder) countHeld(t *tx, answer *holdAnswer, m heldMessage) (target int) {
-	if pb.Total == 0 { // it is the plan's first message
-		pb.HeldBody = answer.Body
-		pb.HeldBodyRules = t.Counters[counterHideChanges]
-	}
-	pb.Total++
-	pb.Held.Total++
-	pb.Held.ToGo++
-	pb.hash.Write(m.Digest)
-	countText(&pb.Groups, m.Group)
-	if _, listed := pb.Groups[m.Group]; listed && pb.Held.Titles[m.Group] == "" { // it may have been counted under "others"
-		pb.addHeldGroup(t, m.Group, answer.Titles[m.Group])
-	}
-	target = pb.targetIndex(answer.Source.Broker, answer.Source.Queue)
-	pb.Targets[target].Count++
-	pb.Targets[target].Bytes += int64(m.Size)
-	pb.Targets[target].Ours = true
-	pb.Targets[target].FailedIn = answer.Release
-	if answer.Unreported {
-		pb.Held.WithoutTrial++
-	} else {
-		pb.patience = max(pb.patience, outcome.Failure{Reports: true}.TimeToRepeat())
-	}
-	return target
-}
-
-// addHeldGroup records the title of a group of held messages. If the store knows the group, its audit log will show the
-// plan.
-func (pb *planBuilder) addHeldGroup(t *tx, group, title string) {
-	if pb.Held.Titles == nil {
-		pb.Held.Titles = map[string]string{}
-	}
-	pb.Held.Titles[group] = title
-	if pb.dry == nil {
-		t.InsertMissing(`INSERT INTO {plan_groups} (group_id, plan_id) SELECT id, CAST($1 AS integer) FROM {groups} WHERE id = $2`, pb.ID, group)
-	}
-}
-
-// heldInOpenPlans returns, by digest, the id of the plan that has yet to send each held message.
-func heldInOpenPlans(t *tx, answers []holdAnswer) map[heldDigest]int64 {
-	taken := map[heldDigest]int64{}
-	if len(answers) == 0 {
-		return taken
-	}
-	for _, p := range openPlans(t) {
-		if p.Held.ToGo > 0 && !p.Stage.Final() {
-			for _, it := range p.held().items(t, `state = $2`, string(Waiting)) {
-				taken[it.digest] = p.ID
-			}
-		}
-	}
-	return taken
-}
-
 // expireHeldItems gives the state [NoNews] to the held items whose outcomes are overdue.
 func expireHeldItems(t *tx) {
 	if !t.HasHeldItems() {
 		return
 	}
 	const overdue = `state = ANY($2) AND changed_at < $3`
-	states, before := stateNames([]State{Sent, Retrying}), microsOf(t.Now.Add(-outcomeTimeout))
+	states := stateNames([]State{Sent, Retrying})
+	before := microsOf(t.Now.Add(-outcomeTimeout))
 	for _, p := range queryPlans(t, `WHERE id IN (SELECT plan_id FROM {held_items} WHERE state = ANY($1) AND changed_at < $2)`, states, before) {
 		p.held().change(t, p.held().items(t, overdue, states, before), NoNews)
 		p.save(t)

@@ -119,12 +119,14 @@ func (bp *batchPublisher) sendHeld(ctx context.Context, b *heldBatch) {
 		if !checker.TakesHeld(m) { // the policy may have changed since the preview
 			return "it matches sensitive_keys now, or its handler has asked for the wait", nil
 		}
-		a.Stamp[broker.HeaderReplayID] = replayID{bp.ID, bp.Secret, -b.pick(m)}.String()
+		number := b.pick(m)
+		a.Stamp[broker.HeaderReplayID] = replayID{bp.ID, bp.Secret, -number}.String()
 		bp.sender.askForOutcome(ctx, bp, target.Broker, a)
 		return "", nil
 	}
 	hold := contents.Hold{Queue: driver.HoldPlace(target.Queue), Source: target.Queue, Taken: b.counted, Count: b.count}
-	b.finish(checker.ReplayHeld(ctx, contents.HoldsOf(driver), hold, options))
+	result, err := checker.ReplayHeld(ctx, contents.HoldsOf(driver), hold, options)
+	b.finish(result, err)
 }
 
 // heldChecker returns a checker for one scan. It does not refuse because copies fail again, since the plan's trial
@@ -167,7 +169,8 @@ func (b *heldBatch) recordFailure(m *broker.Stored, err error) {
 		b.outcomes[picked[len(picked)-1]] = err
 		b.picked[digest] = picked[:len(picked)-1]
 	} else if len(b.numbers[digest]) > 0 {
-		b.outcomes[b.takeNumber(digest)] = err
+		number := b.takeNumber(digest)
+		b.outcomes[number] = err
 	}
 }
 
@@ -215,7 +218,8 @@ func (p heldView) settle(t *tx, b *heldBatch) (retryErr error) {
 		if !tried {
 			err = b.restOutcome
 		}
-		if to := p.stateAfterSend(t, err); to != Waiting {
+		to := p.recordSend(t, err)
+		if to != Waiting {
 			changes[to] = append(changes[to], it)
 		} else {
 			retryErr = cmp.Or(retryErr, err)
@@ -230,10 +234,9 @@ func (p heldView) settle(t *tx, b *heldBatch) (retryErr error) {
 	return retryErr
 }
 
-// stateAfterSend returns the state of a held item whose send had this outcome. [Waiting] means that it must be tried
-// again. It also counts a skipped item in the plan and in its trial.
-func (p heldView) stateAfterSend(t *tx, err error) State {
-	_, refused := errors.AsType[refusal](err)
+// recordSend returns the state of a held item whose send had this outcome. [Waiting] means that it must be tried again.
+// If the item is skipped, recordSend counts that in the plan, and a failed publish also in the trial.
+func (p heldView) recordSend(t *tx, err error) State {
 	switch {
 	case err == nil:
 		return Sent
@@ -241,9 +244,9 @@ func (p heldView) stateAfterSend(t *tx, err error) State {
 		return heldGone
 	case errors.Is(err, broker.ErrUnknown): // it is not sent again: if it is still held, it comes back by itself
 		return heldInDoubt
-	case !refused && !broker.OfOne(err), errors.Is(err, broker.ErrPermission): // a person can grant it, and continue
+	case mayWorkLater(err):
 		return Waiting
-	case !refused:
+	case !isRefusal(err):
 		p.Trial.recordUnsent(t.Now, err)
 	}
 	countText(&p.Skipped, sanitize(err.Error(), maxLine))

@@ -68,12 +68,15 @@ func (h *replayHistory) addReplayed(t *tx, m *parsedMessage) {
 func replayedOrPlanned(t *tx, seqs []int64) (found []int64) {
 	taken := owningPlans(t, seqs)
 	for _, m := range loadStates(t, seqs) {
-		if p := taken[m.seq]; p != nil && p.Kind == Replay || oneOf(m.state, Sent, Retrying, Done, FailedAgain, NoNews) {
+		isPlanned := taken[m.seq] != nil && taken[m.seq].Kind == Replay
+		if isPlanned || wasReplayed(m.state) {
 			found = append(found, m.seq)
 		}
 	}
 	return found
 }
+
+func wasReplayed(s State) bool { return oneOf(s, Sent, Retrying, Done, FailedAgain, NoNews) }
 
 // sentLetter is a message that a plan has replayed to a queue.
 type sentLetter struct {
@@ -87,12 +90,14 @@ func sentForOtherGroups(t *tx, m storedMessage) (all []sentLetter) {
 	if !moves.SharedByGroups(m.Stored) {
 		return nil
 	}
-	seqs, _ := lookUpTerms(t, []searchindex.Term{searchindex.Field("id", triage.LibraryID(m.Stored))}, math.MaxInt64, math.MaxInt32)
+	const anyNumber, allSegments = math.MaxInt64, math.MaxInt32
+	sameID := searchindex.Field("id", triage.LibraryID(m.Stored))
+	seqs, _ := lookUpTerms(t, []searchindex.Term{sameID}, anyNumber, allSegments)
 	if len(seqs) < 2 { // one is m itself
 		return nil
 	}
 	for _, other := range loadStates(t, seqs) {
-		if other.seq == m.seq || !oneOf(other.state, Sent, Retrying, Done, FailedAgain, NoNews) {
+		if other.seq == m.seq || !wasReplayed(other.state) {
 			continue
 		}
 		p, err := findPlan(t, other.plan)

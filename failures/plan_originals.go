@@ -20,6 +20,9 @@ import (
 // maxEditChain bounds how many failed copies may lie between a message and its original.
 const maxEditChain = 200
 
+// noPlan is an id that no plan has.
+const noPlan = 0
+
 // originalFinder finds the originals of edited copies. It may be used across transactions.
 type originalFinder struct {
 	plans map[int64]*planRecord // a cache, by id; nil for a plan that is gone
@@ -62,7 +65,10 @@ func (f *originalFinder) sentBy(t *tx, m storedMessage) (_ *planRecord, from int
 		return nil, 0
 	}
 	p := f.plan(t, id.plan)
-	if p == nil || hasReplayID && p.Secret != id.secret {
+	if p == nil {
+		return nil, 0
+	}
+	if hasReplayID && p.Secret != id.secret { // the id is forged, or from another store
 		return nil, 0
 	}
 	return p, id.seq
@@ -112,7 +118,7 @@ func (f *originalFinder) find(t *tx, messages []storedMessage, exceptPlan int64,
 		return
 	}
 	parents := loadMessages(t, slices.Compact(slices.Sorted(maps.Values(parentOf))))
-	f.find(t, parents, 0, generations-1)
+	f.find(t, parents, noPlan, generations-1)
 	for i, p := range senders {
 		at := slices.IndexFunc(parents, func(parent storedMessage) bool { return parent.seq == parentOf[i] })
 		if at >= 0 && p.hasMade(messages[i].Stored, parents[at]) {
@@ -158,7 +164,7 @@ func (m storedMessage) unedited() storedMessage {
 // originalNumber returns [Message].Original.
 func originalNumber(t *tx, m storedMessage) int64 {
 	found := []storedMessage{m}
-	new(originalFinder).find(t, found, 0, maxEditChain)
+	new(originalFinder).find(t, found, noPlan, maxEditChain)
 	if found[0].original == nil {
 		return 0
 	}

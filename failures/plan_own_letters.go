@@ -23,7 +23,8 @@ func (f Filter) namedQueues() (names []string) {
 	var visit func(parts []*filter.Node)
 	visit = func(parts []*filter.Node) {
 		for _, n := range parts {
-			if n.Is("queue") && !n.Wild() && n.Value != "" && !oneOf(n.Value, names...) {
+			namesQueue := n.Is("queue") && !n.Wild() && n.Value != ""
+			if namesQueue && !oneOf(n.Value, names...) {
 				names = append(names, n.Value)
 			}
 			if n.Kind != filter.Not {
@@ -110,7 +111,10 @@ func hasOtherGroups(t *tx, source Source) bool {
 			others++
 		}
 	}
-	return others > 1 || isGroup && others > 0
+	if isGroup {
+		return others > 0
+	}
+	return others > 1 // the name of a topic represents its only group
 }
 
 // adopts reports whether the plan sends a dead letter that names no queue to the owner of its dead-letter queue.

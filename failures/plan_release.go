@@ -5,20 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
-
-	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
-	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
 // This file lets a replay wait until the fix is deployed, which is when the consumers of its queues run a new release.
 // A server polls their releases where the broker shows them ([planScheduler.watchReleases]). Otherwise a deploy
 // announces its release ([Plans.AnnounceRelease]).
-
-// memoReleased is the kind of the memos that list the plans which have gone on by themselves, and have finished.
-const memoReleased = "released plan"
 
 // StartAfterRelease starts a replay when the consumers of all its queues run a new release. Until then it is [Paused].
 // If its trial fails with the same error, it waits for another release, for up to 30 days. If the [Policy] demands an
@@ -33,7 +26,8 @@ func (ps Plans) StartAfterRelease(ctx context.Context, id int64, by Act) error {
 		}
 		p.Retry = nil
 		p.retries().retryAfterEachRelease(t)
-		p.retries().schedule(t, true, by)
+		const afterRelease = true
+		p.retries().schedule(t, afterRelease, by)
 		return nil
 	})
 }
@@ -41,7 +35,8 @@ func (ps Plans) StartAfterRelease(ctx context.Context, id int64, by Act) error {
 // retryAfterEachRelease gives the plan a [Retry] for further releases, if it has none and can keep trying.
 func (p retrySchedule) retryAfterEachRelease(t *tx) {
 	if p.Retry == nil && p.whyImpossible(t) == "" {
-		p.Retry = &Retry{RetryOptions: RetryOptions{For: maxRetryPeriod, Tries: defaultTries, AfterRelease: true}, Until: t.Now.Add(maxRetryPeriod)}
+		options := RetryOptions{For: maxRetryPeriod, Tries: defaultTries, AfterRelease: true}
+		p.Retry = &Retry{RetryOptions: options, Until: t.Now.Add(maxRetryPeriod)}
 	}
 }
 
@@ -84,7 +79,10 @@ func (ps Plans) AnnounceReleaseIn(ctx context.Context, in Source, release string
 			return errNotYours(in.Queue)
 		}
 		for _, p := range openPlans(t) {
-			if p.AwaitsRelease && p.retries().announce(isAnnounced, release) {
+			if !p.AwaitsRelease {
+				continue
+			}
+			if isNew := p.retries().announce(isAnnounced, release); isNew {
 				plans++
 				by.audit(t, Event{Action: "release announced", Plan: p.ID, Detail: release + " for " + in.Queue})
 				p.save(t)
@@ -99,7 +97,9 @@ func (ps Plans) AnnounceReleaseIn(ctx context.Context, in Source, release string
 // whether it has recorded any.
 func (p retrySchedule) announce(isAnnounced func(Source) bool, release string) (isNew bool) {
 	for i, target := range p.Targets {
-		if watch := &p.Releases[i]; isAnnounced(Source{target.Broker, target.Queue}) && release != target.FailedIn && !slices.Contains(watch.Old, release) {
+		watch := &p.Releases[i]
+		isOld := release == target.FailedIn || slices.Contains(watch.Old, release)
+		if isAnnounced(Source{target.Broker, target.Queue}) && !isOld {
 			watch.Announced = release
 			isNew = true
 		}
@@ -119,7 +119,10 @@ func (p retrySchedule) startIfReleased(t *tx) {
 		}
 		names = append(names, release)
 	}
-	if p.Retry != nil && (p.Cursor >= p.Last || p.awaitsCopies() && t.Now.Sub(p.ChangedAt) < returnTimeout) {
+	sentAll := p.Cursor >= p.Last
+	copiesAreDue := p.awaitsCopies() && t.Now.Sub(p.ChangedAt) < returnTimeout
+	mustWait := sentAll || copiesAreDue
+	if p.Retry != nil && mustWait {
 		p.Note = "needs the result of its last trial"
 		return
 	}
@@ -128,46 +131,6 @@ func (p retrySchedule) startIfReleased(t *tx) {
 	p.AwaitsRelease = false
 	p.Release = sanitize(strings.Join(slices.Compact(names), ", "), maxName)
 	p.start(t, systemActf("release %s is deployed", p.Release), "started")
-}
-
-// rememberResult lists a finished plan in a memo for a day, so that [resultNotifications] finds it although it is no
-// longer open.
-func (p retrySchedule) rememberResult(t *tx) {
-	t.Upsert(failuredb.Row{Table: "memos", Key: "kind name", Keep: "until_at value"},
-		memoReleased, strconv.FormatInt(p.ID, 10), microsOf(t.Now.Add(day)), "")
-}
-
-// resultNotifications returns the notifications about plans that go on by themselves, which no person watches. One is
-// due if a plan has given up on messages, and one when it has finished and its outcomes are in or overdue.
-func resultNotifications(t *tx) (all []Notification) {
-	for _, p := range openPlans(t) {
-		if at := p.Followed.GaveUpAt; t.Now.Sub(at) < day {
-			n := p.stopNotification(t)
-			n.Kind = "gave_up"
-			n.ID = fmt.Sprintf("gave_up/%d/%d", p.ID, at.Unix())
-			n.Text = fmt.Sprintf("Plan %d has given up on %s, and keeps trying any others", p.ID, textfmt.Amount(p.Followed.GaveUp, "message"))
-			all = append(all, n)
-		}
-	}
-	for _, memo := range queryMemos(t, memoReleased, `ORDER BY until_at`) {
-		id, _ := strconv.ParseInt(memo.Key, 10, 64) // an error gives 0, for which no plan is found
-		p, err := findPlan(t, id)
-		if err != nil || p.Awaited() > 0 && t.Now.Sub(p.ChangedAt) < outcomeTimeout {
-			continue
-		}
-		n := p.stopNotification(t)
-		n.ID = "plan_finished/" + memo.Key
-		n.Kind = "plan_finished"
-		when := "and no longer keeps trying"
-		if p.Release != "" {
-			when = "after release " + p.Release
-		}
-		p.Plan = p.retries().countedOnce()
-		n.Text = fmt.Sprintf("Plan %d has finished %s. Of %s: %d done, %d failed again, %d without news, %d not sent",
-			id, when, textfmt.Amount(p.Total, "message"), p.Fates[Done], p.Failed(), p.Fates[Sent]+p.Fates[NoNews]+p.InDoubt, sum(p.Skipped))
-		all = append(all, n)
-	}
-	return all
 }
 
 // releaseWatch is what a waiting plan knows about the releases that consume one of its targets. It is stored with the
@@ -246,7 +209,8 @@ func (s *planScheduler) watchReleases(ctx context.Context) error {
 func (s *planScheduler) pollReleases(ctx context.Context, polled *planRecord) error {
 	polling, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	running, errs := make([][]string, len(polled.Targets)), make([]error, len(polled.Targets))
+	running := make([][]string, len(polled.Targets))
+	errs := make([]error, len(polled.Targets))
 	for i, target := range polled.Targets {
 		if poll := s.brokers[target.Broker].Releases; poll != nil {
 			running[i], errs[i] = poll(polling, target.Queue)

@@ -61,7 +61,8 @@ type Retry struct {
 // Waits reports whether the plan is paused, but will go on without a person: after an interval, or after a release. Its
 // Note has the details.
 func (p *Plan) Waits() bool {
-	return p.PausedForRelease() || p.Stage == Paused && p.Retry != nil && !p.Retry.NextAt.IsZero()
+	awaitsInterval := p.Stage == Paused && p.Retry != nil && !p.Retry.NextAt.IsZero()
+	return awaitsInterval || p.PausedForRelease()
 }
 
 func (o RetryOptions) withDefaults() (RetryOptions, error) {
@@ -94,7 +95,8 @@ func (ps Plans) KeepTrying(ctx context.Context, id int64, o RetryOptions, by Act
 		if err := p.held().checkSchedule(); err != nil {
 			return err
 		}
-		p.Retry = &Retry{RetryOptions: o, Until: t.Now.Add(o.For), TakesNewer: p.Limit == 0 && p.Edit == nil && !p.Filter.Has("number")}
+		hasFixedMessages := p.Limit != 0 || p.Edit != nil || p.Filter.Has("number")
+		p.Retry = &Retry{RetryOptions: o, Until: t.Now.Add(o.For), TakesNewer: !hasFixedMessages}
 		p.Approver = ""
 		p.Hash = fmt.Sprintf("%.6x", sha256.Sum256(fmt.Append(nil, p.Hash, o))) // an approval must cover the options too
 		by.audit(t, Event{Action: "told to keep trying", Plan: id, Detail: fmt.Sprintf("for %v, each message at most %d times", o.For, o.Tries)})
@@ -154,35 +156,47 @@ func (p retrySchedule) schedule(t *tx, afterRelease bool, by Act) {
 // decide what comes next. Unlike an ordinary plan, this one waits for its last outcomes, so that it can try the failed
 // copies again.
 func (p retrySchedule) advance(t *tx) (decided bool) {
-	r := &p.Trial
+	tr := &p.Trial
 	switch {
 	case p.Retry == nil:
 		return false
 	case t.Now.After(p.Retry.Until):
 		p.end(t)
+		return true
 	case p.trial().failed() && p.needsPerson(t):
 		return false
 	case p.trial().failed():
-		p.awaitNextTrial(t, systemActf("%d of %d failed again: %s", r.Failed, r.Sent, r.Error), "failed its trial")
+		p.awaitNextTrial(t, systemActf("%d of %d failed again: %s", tr.Failed, tr.Sent, tr.Error), "failed its trial")
+		return true
 	case p.Cursor < p.Last:
 		return false
-	case r.Heard < r.Sent && !p.trial().trackSilence(t):
-	case p.Retry.AfterRelease:
-		return false
-	default:
-		if r.Heard < r.Sent {
-			p.trial().assumeSuccess(t)
-		}
-		p.awaitNextTrial(t, systemAct, "has sent all")
 	}
+
+	// It has sent all that it has.
+	lacksOutcomes := tr.Heard < tr.Sent
+	if lacksOutcomes {
+		if elapsed := p.trial().trackSilence(t); !elapsed {
+			return true
+		}
+	}
+	if p.Retry.AfterRelease { // the release works, so the plan finishes
+		return false
+	}
+	if lacksOutcomes {
+		p.trial().assumeSuccess(t)
+	}
+	p.awaitNextTrial(t, systemAct, "has sent all")
 	return true
 }
 
 // needsPerson reports whether a failed trial must stop the plan. That is so if a copy could not be sent, or if a new
 // release fails with another error than the original.
 func (p retrySchedule) needsPerson(t *tx) bool {
-	if p.Trial.Unsent > 0 || !p.Retry.AfterRelease {
-		return p.Trial.Unsent > 0
+	if p.Trial.Unsent > 0 {
+		return true
+	}
+	if !p.Retry.AfterRelease {
+		return false
 	}
 	originalError := queryValue[string](t, `SELECT f.error FROM {items} i JOIN {facts} f ON f.seq = i.seq WHERE i.plan_id = $1 AND i.note = $2 LIMIT 1`, p.ID, p.Trial.Error)
 	return !outcome.SameCause(originalError, p.Trial.Error)
@@ -191,10 +205,12 @@ func (p retrySchedule) needsPerson(t *tx) bool {
 // awaitNextTrial pauses the plan until its next trial. by and happened are for [planRecord.enterStage].
 func (p retrySchedule) awaitNextTrial(t *tx, by Act, happened string) {
 	retry := p.Retry
-	if p.Trial.Heard > p.Trial.Failed || !p.trial().failed() {
+	switch {
+	case !p.trial().failed():
 		retry.FailedTrials = 0
-	}
-	if p.trial().failed() {
+	case p.Trial.Heard > p.Trial.Failed: // some copies have succeeded, so the backoff starts again
+		retry.FailedTrials = 1
+	default:
 		retry.FailedTrials++
 	}
 	p.enterStage(t, Paused, by, happened)
@@ -209,7 +225,8 @@ func (p retrySchedule) awaitNextTrial(t *tx, by Act, happened string) {
 // pause returns the time until the next trial: Interval, doubled for each failed trial after the first.
 func (r *Retry) pause() time.Duration {
 	const maxDoublings = 12 // enough to get from a second to an hour
-	return min(r.Interval<<min(max(r.FailedTrials-1, 0), maxDoublings), maxRetryInterval)
+	doublings := min(max(r.FailedTrials-1, 0), maxDoublings)
+	return min(r.Interval<<doublings, maxRetryInterval)
 }
 
 func (p retrySchedule) waitingNote() string {
@@ -226,10 +243,12 @@ func (p retrySchedule) waitingNote() string {
 func (p retrySchedule) advanceWaiting(t *tx) {
 	retry := p.Retry
 	sentAll := p.Cursor >= p.Last
+	heardAll := p.Awaited() == 0 && !p.awaitsCopies()
+	watchesForNewer := retry.TakesNewer && !retry.AfterRelease
 	switch {
 	case t.Now.After(retry.Until):
 		p.end(t)
-	case sentAll && p.Awaited() == 0 && !p.awaitsCopies() && (retry.AfterRelease || !retry.TakesNewer):
+	case sentAll && heardAll && !watchesForNewer:
 		p.enterStage(t, Finished, systemAct, "finished")
 	case retry.AfterRelease: // startIfReleased starts its trials
 	case sentAll || t.Now.Before(retry.NextAt):

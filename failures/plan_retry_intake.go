@@ -55,7 +55,8 @@ func (p retrySchedule) countedOnce() Plan {
 
 // mayGrow reports whether messages may be added now, because the plan waits and no server is working on it.
 func (p retrySchedule) mayGrow(t *tx) bool {
-	return p.Retry != nil && p.Waits() && !p.leased(t) && !p.hasUnsettledItems()
+	inUse := p.leased(t) || p.hasUnsettledItems()
+	return p.Retry != nil && p.Waits() && !inUse
 }
 
 // planIntake is one batch of new messages for a waiting plan. It is read in one transaction, and applied in another.
@@ -125,7 +126,8 @@ func (p retrySchedule) newerMatches(t *tx, after, upTo int64) (seqs []int64, err
 	if !p.Retry.TakesNewer {
 		return nil, nil
 	}
-	defer func(whole *queueScope) { t.scope = whole }(t.scope)
+	outerScope := t.scope
+	defer func() { t.scope = outerScope }()
 	t.scope = &queueScope{includes: func(in Source) bool {
 		return slices.ContainsFunc(p.Targets, func(to Target) bool { return in == Source{to.Broker, to.Queue} })
 	}}
@@ -202,7 +204,8 @@ func (intake *planIntake) partition(t *tx, p *planRecord) (copies, newer []*pars
 		if isCopy {
 			p.Followed.Returned++
 		}
-		switch why := intake.whyGiveUp(t, p.Retry, m); {
+		why := intake.whyGiveUp(t, p.Retry, m)
+		switch {
 		case why != "":
 			givenUp[why]++
 		case isCopy:
@@ -237,7 +240,9 @@ func (intake *planIntake) whyGiveUp(t *tx, bounds *Retry, m *parsedMessage) stri
 		return ""
 	}
 	errorOf := func(seq int64) string { return queryValue[string](t, `SELECT error FROM {facts} WHERE seq = $1`, seq) }
-	if newError := errorOf(m.seq); !outcome.SameCause(errorOf(intake.originals[m.seq]), newError) && !fingerprint.LooksTransient(newError) {
+	newError := errorOf(m.seq)
+	oldError := errorOf(intake.originals[m.seq])
+	if !outcome.SameCause(oldError, newError) && !fingerprint.LooksTransient(newError) {
 		return "they now fail with another error"
 	}
 	return ""

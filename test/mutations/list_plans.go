@@ -36,9 +36,9 @@ var planMutations = []mutation{
 	{
 		name: "held-of-another-team", part: plans,
 		harm: "A plan takes the held messages of a queue that is not the person's.",
-		file: "failures/hold_request.go",
-		from: `t.scope.has(in) && s.mayMatchIn(in)`,
-		to:   `s.mayMatchIn(in)`,
+		file: "failures/hold_survey.go",
+		from: `t.scope.has(in) && search.mayMatchIn(in)`,
+		to:   `search.mayMatchIn(in)`,
 		pkg:  "test/failures", test: "TestPlan_takes_no_held_message_of_another_team_or_for_another_queue/sqlite",
 	},
 	{

@@ -1,0 +1,74 @@
+package failures
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+)
+
+// This file is the server's side of hold_request.go. A server offers to read hold queues, in which messages wait on the
+// broker after their last attempt, and answers the requests of those who make a plan. Offers, requests and answers are
+// memos: records in the database that expire.
+
+// offerHoldReads renews this server's offer to read holds, with each heartbeat. If the server is not staying, the offer
+// ends.
+func (s *planScheduler) offerHoldReads(t *tx, staying bool) {
+	var names []string
+	for name, b := range s.brokers {
+		if _, can := b.unwrapped().(holdDriver); can {
+			names = append(names, name)
+		}
+	}
+	lasts := heartbeatTimeout
+	if !staying {
+		lasts = 0
+	}
+	if len(names) > 0 && t.HasHeldItems() {
+		saveMemo(t, memoHoldReader, s.serverName, t.EncodeRecord(names), lasts)
+		t.SetCounter(counterHoldsReadAt, microsOf(t.Now))
+	}
+}
+
+// hasHoldReader reports whether any server has recently offered to read holds.
+func (t *tx) hasHoldReader() bool {
+	return t.Counters[counterHoldsReadAt] > microsOf(t.Now.Add(-heartbeatTimeout))
+}
+
+// answerHoldRequests answers the open requests to this server. It takes one at a time, because two reads of a hold
+// would hide messages from each other.
+func (s *planScheduler) answerHoldRequests(ctx context.Context) error {
+	var requests []Memo
+	err := s.db.read(ctx, "looking for requests for held messages", func(t *tx) error {
+		requests = queryMemos(t, memoHoldRequest, `AND name NOT IN (SELECT name FROM {memos} WHERE kind = $3) ORDER BY until_at`, memoHoldAnswer)
+		return nil
+	})
+	for _, m := range requests {
+		if strings.HasPrefix(m.Key, s.serverName+" ") {
+			err = errors.Join(err, s.answerHoldRequest(ctx, m))
+		}
+	}
+	return err
+}
+
+func (s *planScheduler) answerHoldRequest(ctx context.Context, memo Memo) error {
+	var request holdRequest
+	if err := json.Unmarshal([]byte(memo.Value), &request); err != nil {
+		return fmt.Errorf("a request for held messages: %w", err)
+	}
+	reading, cancel := context.WithTimeout(ctx, holdReadTimeout)
+	defer cancel()
+	var answers []holdAnswer
+	for _, in := range request.Sources {
+		answer := s.readHold(reading, request, in)
+		answer.Unreported = !s.newSender().hearsOutcomes(s.brokers[in.Broker])
+		answers = append(answers, answer)
+	}
+	return s.db.write(ctx, "answering with held messages", func(t *tx) error {
+		if len(queryMemos(t, memoHoldRequest, `AND name = $3`, memo.Key)) > 0 { // otherwise the asker has left, and would not remove the answer
+			saveMemo(t, memoHoldAnswer, memo.Key, t.EncodeRecord(answers), holdReadTimeout)
+		}
+		return nil
+	})
+}

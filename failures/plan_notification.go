@@ -1,0 +1,55 @@
+package failures
+
+import (
+	"fmt"
+	"strconv"
+
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
+)
+
+// memoReleased is the kind of the memos that list the plans which have gone on by themselves, and have finished.
+const memoReleased = "released plan"
+
+// rememberResult lists a finished plan in a memo for a day, so that [resultNotifications] finds it although it is no
+// longer open.
+func (p retrySchedule) rememberResult(t *tx) {
+	t.Upsert(failuredb.Row{Table: "memos", Key: "kind name", Keep: "until_at value"},
+		memoReleased, strconv.FormatInt(p.ID, 10), microsOf(t.Now.Add(day)), "")
+}
+
+// resultNotifications returns the notifications about plans that go on by themselves, which no person watches. One is
+// due if a plan has given up on messages, and one when it has finished and its outcomes are in or overdue.
+func resultNotifications(t *tx) (all []Notification) {
+	for _, p := range openPlans(t) {
+		if at := p.Followed.GaveUpAt; t.Now.Sub(at) < day {
+			n := p.stopNotification(t)
+			n.Kind = "gave_up"
+			n.ID = fmt.Sprintf("gave_up/%d/%d", p.ID, at.Unix())
+			n.Text = fmt.Sprintf("Plan %d has given up on %s, and keeps trying any others", p.ID, textfmt.Amount(p.Followed.GaveUp, "message"))
+			all = append(all, n)
+		}
+	}
+	for _, memo := range queryMemos(t, memoReleased, `ORDER BY until_at`) {
+		id, _ := strconv.ParseInt(memo.Key, 10, 64) // an error gives 0, for which no plan is found
+		p, err := findPlan(t, id)
+		if err != nil {
+			continue
+		}
+		if p.Awaited() > 0 && t.Now.Sub(p.ChangedAt) < outcomeTimeout {
+			continue
+		}
+		n := p.stopNotification(t)
+		n.ID = "plan_finished/" + memo.Key
+		n.Kind = "plan_finished"
+		when := "and no longer keeps trying"
+		if p.Release != "" {
+			when = "after release " + p.Release
+		}
+		p.Plan = p.retries().countedOnce()
+		n.Text = fmt.Sprintf("Plan %d has finished %s. Of %s: %d done, %d failed again, %d without news, %d not sent",
+			id, when, textfmt.Amount(p.Total, "message"), p.Fates[Done], p.Failed(), p.Fates[Sent]+p.Fates[NoNews]+p.InDoubt, sum(p.Skipped))
+		all = append(all, n)
+	}
+	return all
+}

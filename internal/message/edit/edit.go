@@ -1,4 +1,5 @@
-// Package edit turns the replay of a message into that of its edited form, for the commands and the plans alike.
+// Package edit turns the replay of a failed message into the replay of its edited form. The commands and the failure
+// store's plans share it.
 package edit
 
 import (
@@ -11,65 +12,75 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
-// Apply returns m with another body and other headers, and adjusts a, the replay of m. The result keeps the records of
-// its failure, from which a driver learns its format and its partition.
-func Apply(m *broker.Stored, a *broker.Action, body []byte, headers map[string]any) *broker.Message {
-	was := letterOf(m)
-	foreign := m.Capture == nil || m.Capture.Reason == ""
+// Apply returns a copy of m's message with another body and other headers. It also adjusts replay, the action that
+// would have sent m unedited.
+//
+// The copy keeps the headers that the failure has added, even if headers lacks them, because a driver learns from them
+// the dead letter's format and its partition.
+func Apply(m *broker.Stored, replay *broker.Action, body []byte, headers map[string]any) *broker.Message {
+	was := deadLetterOf(m)
+	notParkedByHoldfast := m.Capture == nil || m.Capture.Reason == ""
 	added := dlqformat.AddedFields(was.Headers)
 	edited := *m.Message
 	edited.Body = body
 	edited.Headers = map[string]any{}
 	for name, value := range was.Headers {
-		if strings.HasPrefix(name, broker.HeaderPrefix) || broker.FailureField(name) || foreign && slices.Contains(added, name) {
+		if strings.HasPrefix(name, broker.HeaderPrefix) || broker.FailureField(name) || notParkedByHoldfast && slices.Contains(added, name) {
 			edited.Headers[name] = value
 		}
 	}
 	maps.Copy(edited.Headers, headers)
-	if foreign {
+	if notParkedByHoldfast {
 		now := was
 		now.Body = body
 		now.Headers = edited.Headers
-		followWrapper(was, now, a)
+		followWrapper(was, now, replay)
 	}
 	return &edited
 }
 
-// followWrapper updates what a replay takes from a wrapper. It may add to the headers of now.
-func followWrapper(was, now dlqformat.DeadLetter, a *broker.Action) {
+// followWrapper updates what the replay has taken from inside the dead letter. Some libraries wrap a failed message,
+// with its headers and key, in a new body, so an edit of that body can change them. was is the dead letter before the
+// edit, and now is the one after it. followWrapper may add to the headers of now.
+func followWrapper(was, now dlqformat.DeadLetter, replay *broker.Action) {
+	// replay.Stamp has the headers that the replay adds. Take those from the edited wrapper, except for one that the
+	// edit has set directly.
 	for name := range dlqformat.PayloadOf(was).Headers {
-		delete(a.Stamp, name)
+		delete(replay.Stamp, name)
 	}
 	for name, value := range dlqformat.PayloadOf(now).Headers {
-		if set, has := now.Headers[name]; !has || reflect.DeepEqual(set, was.Headers[name]) {
-			a.Stamp[name] = value
+		if edited, has := now.Headers[name]; !has || reflect.DeepEqual(edited, was.Headers[name]) {
+			replay.Stamp[name] = value
 		}
 	}
 	if !dlqformat.IsKafkaRecord(was.Headers) {
 		return
 	}
 	if key := dlqformat.Origin(now).Key; key != "" && key != dlqformat.Origin(was).Key {
-		a.Target.Key = key
+		replay.Target.Key = key
 	}
-	if home := was.KafkaSource().Home(); home != "" && now.KafkaSource().Home() == "" { // the bare message has replaced its wrapper
+	// The wrapper has said which topic and partition the record came from. If the edit has replaced it with the bare
+	// message, a header must tell the driver instead.
+	if home := was.KafkaSource().Home(); home != "" && now.KafkaSource().Home() == "" {
 		now.Headers[dlqformat.KafkaHomeHeader] = home
 	}
 }
 
-// Stamp makes the copy of m say what was changed, and by whom.
-func Stamp(m *broker.Message, a broker.Action, what, by string) {
+// Stamp has the replay of m add headers that say what was edited, and by whom. what is appended to the description of
+// earlier edits.
+func Stamp(m *broker.Message, replay broker.Action, what, by string) {
 	earlier, _ := m.Headers[broker.HeaderEdited].(string)
-	if raw, is := m.Headers[broker.HeaderEdited].([]byte); is {
+	if raw, ok := m.Headers[broker.HeaderEdited].([]byte); ok {
 		earlier = string(raw)
 	}
 	if earlier != "" {
 		what = earlier + "; " + what
 	}
-	a.Stamp[broker.HeaderEdited] = what
-	a.Stamp[broker.HeaderEditedBy] = by
+	replay.Stamp[broker.HeaderEdited] = what
+	replay.Stamp[broker.HeaderEditedBy] = by
 }
 
-func letterOf(m *broker.Stored) dlqformat.DeadLetter {
+func deadLetterOf(m *broker.Stored) dlqformat.DeadLetter {
 	return dlqformat.DeadLetter{
 		Queue: m.Queue, Type: m.Message.Type, Headers: m.Message.Headers, Body: m.Message.Body,
 		Key: m.Message.Origin.Key, DeadLettered: m.DeadLettered != "",

@@ -1,8 +1,9 @@
-// Package envelope writes everything of a stored message except its body as bytes, and reads
-// it back. Headers keep their types, and equal messages give equal bytes.
+// Package envelope encodes everything of a failed message except its body, for the failure store's database, and
+// decodes it again. Headers keep their types, and equal messages give equal bytes. [Append] gives the layout, and
+// value.go the encoding of single values.
 //
-// The JSON of package typed does the same for people. It takes twice the room, and the
-// failure store writes an envelope before the broker may forget a message.
+// Package typed writes the same as JSON, for people. That takes twice the room, which matters here: the failure store
+// must write the envelope before the broker may forget the message.
 package envelope
 
 import (
@@ -16,17 +17,22 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
+// version is the first byte of an envelope.
 const version = 1
 
-// The flags of an envelope.
+// The flags in the second byte of an envelope. A message's Capture is the parsed form of its failure headers.
 const (
+	// flagHearsay is [broker.Stored].Hearsay: the message's origin is untrusted.
 	flagHearsay = 1 << iota
 
-	// flagCaptureInHeaders avoids storing the failure headers twice. flagCaptureSeparate is set if the Capture differs from the
-	// headers, because the driver did not trust all of them.
+	// flagCaptureInHeaders means that the Capture can be parsed from the headers again, so it is not stored twice.
 	flagCaptureInHeaders
+
+	// flagCaptureSeparate means that the Capture is stored in a table of its own. It differs from the headers, because
+	// the driver did not trust all of them.
 	flagCaptureSeparate
 
+	// flagCaptureInvalid means that the envelope ends with the text of CaptureErr.
 	flagCaptureInvalid
 )
 
@@ -35,15 +41,15 @@ var ErrDamaged = errors.New("the stored form of its headers is damaged")
 
 // stringFields lists the strings of m in their stored order.
 func stringFields(m *broker.Stored) [12]*string {
-	c := m.Message
+	msg := m.Message
 	return [...]*string{
-		&c.ID, &c.CorrelationID, &c.ReplyTo, &c.ContentType, &c.ContentEncoding, &c.Type, &c.AppID,
-		&c.Origin.Exchange, &c.Origin.Key, &c.Origin.Queue, &m.Queue, &m.DeadLettered,
+		&msg.ID, &msg.CorrelationID, &msg.ReplyTo, &msg.ContentType, &msg.ContentEncoding, &msg.Type, &msg.AppID,
+		&msg.Origin.Exchange, &msg.Origin.Key, &msg.Origin.Queue, &m.Queue, &m.DeadLettered,
 	}
 }
 
-// Append adds the envelope of m to b. It leaves out what belongs to one delivery: the
-// position, the broker's reference, and whether m was redelivered.
+// Append adds the envelope of m to b. It leaves out what belongs to one read of the queue, such as the position, the
+// broker's reference, and whether m was redelivered.
 func Append(b []byte, m *broker.Stored) []byte {
 	flags := flagsOf(m)
 	b = append(b, version, flags)
@@ -85,10 +91,11 @@ func flagsOf(m *broker.Stored) (flags byte) {
 	return flags | flagCaptureSeparate
 }
 
+// readCapture parses failure headers, whichever queue they name.
 func readCapture(fields map[string]any) (*broker.Capture, error) {
 	return broker.ReadCapture(func(name string) (any, bool) {
-		v, there := fields[name]
-		return v, there
+		v, ok := fields[name]
+		return v, ok
 	}, "")
 }
 
@@ -111,7 +118,7 @@ func Read(envelope, body []byte) (*broker.Stored, error) {
 			name := r.text()
 			m.Native[name] = r.text()
 		}
-		dlqformat.RestoreSQSNumbers(m.Message.Headers, m.Native)
+		dlqformat.RestoreSQSNumbers(m.Message.Headers, m.Native) // an envelope stores SQS's Number attributes as strings
 	}
 	switch {
 	case flags&flagCaptureInHeaders != 0:

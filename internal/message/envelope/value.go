@@ -12,7 +12,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/typed"
 )
 
-// A value begins with one of these letters, or with its index in fixedSizeTypes. Both are stored: never change them.
+// This file encodes the parts of an envelope. Most integers, and all lengths, are varints. A text is its length and its
+// bytes, and a table or a list is its count and its entries. A header's value begins with a tag that gives its Go type.
+
+// A value's tag is one of these letters, or the index of its type in fixedSizeTypes. Both are stored: never change them.
 const (
 	tagNull  = 'n'
 	tagText  = 's'
@@ -25,7 +28,7 @@ const (
 	tagTable = 'T'
 )
 
-// fixedSizeTypes are the types that package binary can write.
+// fixedSizeTypes has a zero value of each type that is written with encoding/binary.
 var fixedSizeTypes = []any{false, int8(0), int16(0), int32(0), uint8(0), uint16(0), uint32(0), uint64(0), float32(0), float64(0), typed.Decimal{}}
 
 func appendText[T string | []byte](b []byte, text T) []byte {
@@ -38,7 +41,7 @@ func appendTime(b []byte, t time.Time) []byte {
 
 func appendTable(b []byte, table map[string]any) []byte {
 	names := slices.AppendSeq(make([]string, 0, len(table)), maps.Keys(table))
-	slices.Sort(names)
+	slices.Sort(names) // so that equal tables give equal bytes
 	b = binary.AppendVarint(b, int64(len(names)))
 	for _, name := range names {
 		b = appendValue(appendText(b, name), table[name])
@@ -72,15 +75,16 @@ func appendValue(b []byte, value any) []byte {
 		return b
 	default:
 		tag := slices.IndexFunc(fixedSizeTypes, func(zero any) bool { return reflect.TypeOf(zero) == reflect.TypeOf(v) })
-		if tag < 0 { // no broker has such a type
+		if tag < 0 { // no broker delivers such a type, so its text will do
 			return appendValue(b, fmt.Sprint(v))
 		}
-		b, _ = binary.Append(append(b, byte(tag)), binary.BigEndian, v) // it can write all of them
+		b, _ = binary.Append(append(b, byte(tag)), binary.BigEndian, v) // this cannot fail for a type of fixed size
 		return b
 	}
 }
 
-// reader decodes an envelope. After invalid input it returns zero values.
+// reader decodes an envelope. On invalid input it sets damaged, and from then on its results mean nothing. So the
+// caller checks damaged once, at the end.
 type reader struct {
 	rest    string
 	damaged bool
@@ -97,6 +101,7 @@ func (r *reader) take(n int) (text string) {
 	return text
 }
 
+// fail marks the envelope as damaged, by asking for more bytes than there can be.
 func (r *reader) fail() { r.take(math.MaxInt) }
 
 func (r *reader) byte() byte {
@@ -116,7 +121,8 @@ func (r *reader) varint() int64 {
 	return n
 }
 
-// length reads the count of items that each take at least a byte.
+// length reads a count of bytes or items. Each takes at least one byte, so a count beyond the rest of the envelope is
+// damage.
 func (r *reader) length() int {
 	n := r.varint()
 	if n < 0 || n > int64(len(r.rest)) {
@@ -132,7 +138,7 @@ func (r *reader) time() time.Time { return time.Unix(r.varint(), r.varint()).UTC
 
 func (r *reader) table() map[string]any {
 	n := r.length()
-	table := make(map[string]any, min(n, 32))
+	table := make(map[string]any, min(n, 32)) // n may be damaged, so it must not size a large allocation
 	for ; n > 0 && !r.damaged; n-- {
 		name := r.text()
 		table[name] = r.value()
@@ -169,6 +175,7 @@ func (r *reader) value() any {
 	}
 }
 
+// fixed reads a value of one of the fixedSizeTypes.
 func (r *reader) fixed(tag int) any {
 	if tag >= len(fixedSizeTypes) {
 		r.fail()

@@ -1,5 +1,8 @@
-// Package expiry tells the delay queue of a hand-built retry loop from a queue whose consumer was
-// too slow. RabbitMQ records an expiry in both in the same way.
+// Package expiry tells the delay queue of a hand-built retry loop from a work queue whose consumer was too slow.
+// RabbitMQ records an expiry in both in the same way, in x-death. The difference matters for a replay: a message that
+// is sent back to a delay queue never expires there, and blocks the retries behind it.
+//
+// The evidence is the queue's name, and its route: the queues to which it dead-letters expired messages.
 package expiry
 
 import (
@@ -11,18 +14,20 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
-// routeKey is a key of a stored message's Native map. Failure stores keep it.
+// routeKey is the key of the route in a stored message's Native map. Failure stores keep that map, so the key must not
+// change.
 const routeKey = "expires-to"
 
-// WithRoute returns a copy of native that names the queues to which the message's last expiry leads.
+// WithRoute returns a copy of a message's Native map that records a route: the queues that get the expired messages of
+// the queue in which it last expired. No queues remove the route.
 func WithRoute(native map[string]string, queues []string) map[string]string {
-	with := map[string]string{}
-	maps.Copy(with, native)
-	with[routeKey] = strings.Join(queues, "\n")
-	if len(queues) == 0 { // RabbitMQ strips line feeds from names
-		delete(with, routeKey)
+	copied := map[string]string{}
+	maps.Copy(copied, native)
+	copied[routeKey] = strings.Join(queues, "\n") // a safe separator, because RabbitMQ strips line feeds from names
+	if len(queues) == 0 {
+		delete(copied, routeKey)
 	}
-	return with
+	return copied
 }
 
 // Route returns the queues of [WithRoute], or none if they are not known.
@@ -31,22 +36,26 @@ func Route(native map[string]string) []string {
 }
 
 var (
+	// wordPattern splits a name into words, at punctuation and also in camelCase.
 	wordPattern = regexp.MustCompile(`\p{Lu}*[\p{Ll}\p{Lo}\d]+|\p{Lu}+`)
 	delayWord   = regexp.MustCompile(`(?i)^(retry|retries|delay|delays|delayed|wait|waiting|backoff|ttl)(\d+[a-z]*)?$`)
 	fillerWord  = regexp.MustCompile(`(?i)^(\d+(ms|s|sec|m|min|h)?|q|queue)$`)
 )
 
-// IsDelay reports whether a queue is named as delay queues are.
+// IsDelay reports whether a queue's name has a word such as retry, delay or wait.
 func IsDelay(queue string) bool {
 	return slices.ContainsFunc(wordPattern.FindAllString(queue, -1), delayWord.MatchString)
 }
 
-// WorkQueue returns the queue to which delay has returned a message that is now in place, or "" if
-// that is unclear. Without a route, place and delay must both be named after it.
-func WorkQueue(place, delay string, route []string) string {
-	switch named := queuename.Source(place); {
-	case slices.Contains(route, named), len(route) == 0 && isDelayNameFor(delay, named):
-		return named
+// WorkQueue returns the work queue of a retry loop, or "" if that is unclear. A message has expired in the queue delay,
+// whose route may be unknown, and now lies in deadLetterQueue.
+//
+// The work queue is the one after which deadLetterQueue is named, if the route leads there. Without a route, delay must
+// be named after it too. Otherwise it is the route's only queue, unless that is a delay queue too.
+func WorkQueue(deadLetterQueue, delay string, route []string) string {
+	switch namedAfter := queuename.Source(deadLetterQueue); {
+	case slices.Contains(route, namedAfter), len(route) == 0 && isDelayNameFor(delay, namedAfter):
+		return namedAfter
 	case len(route) == 1 && route[0] != delay && !IsDelay(route[0]):
 		return route[0]
 	}

@@ -1,4 +1,5 @@
-// Package fields has the table of a message's plain fields. Filters, the search index and the columns of lists all read it.
+// Package fields has the one table of the plain fields that users can name, such as type or host, and says which
+// members of a triage.Entry have their values. Filters, the search index and the columns of lists all read it.
 package fields
 
 import (
@@ -7,22 +8,23 @@ import (
 	"slices"
 )
 
-// Use says where a field can be named.
+// Use is a set of flags that say how a field can be used.
 type Use int
 
 // The uses.
 const (
-	Filter Use = 1 << iota // as name:value; the failure store indexes it
-	Column
-	Single // a message has only one value, so a filter with two is a mistake
+	Filter Use = 1 << iota // in a filter, as name:value; the failure store indexes it
+	Column                 // as a column of a list
+	Single                 // a message has only one value, so a filter with two is a mistake
 )
 
-// Members are those of triage.Entry. They are named, because that package lies above the filter's parser.
+// table refers to the members of triage.Entry by their names, and they are read by reflection. This package cannot
+// import triage, which depends on the filter's parser and so on this package.
 var table = []struct {
 	name    string
 	use     Use
-	members []string // the first that is set has the value
-	also    []string // a filter matches these too
+	members []string // the first of these that is not empty has the value
+	also    []string // further members that a filter for this field matches
 }{
 	{name: "type", use: Filter | Column, members: []string{"Task", "MessageType"}, also: []string{"ErrorType"}},
 	{name: "key", use: Filter | Column | Single, members: []string{"Key"}},
@@ -33,7 +35,7 @@ var table = []struct {
 	{name: "library", use: Filter | Single, members: []string{"Library"}},
 }
 
-// searched are the members in which words are found, beside the body, the error and the headers.
+// searched are the members in which a search looks for words, in addition to the body, the error and the headers.
 var searched = []string{"Cause", "FirstError", "ErrorType", "ID", "MessageID", "Token", "CorrelationID", "MessageType", "AppID", "Exchange", "Key", "Host", "Release"}
 
 // Names returns the fields with this use.
@@ -46,7 +48,9 @@ func Names(use Use) (names []string) {
 	return names
 }
 
-// Readers returns a function for each field with this use. That returns the value, and then the others that a filter matches.
+// Readers returns a function for each field with this use, by the field's name. The function returns the field's value
+// first, and then the other values that a filter matches. Entry is triage.Entry.
+//
 // Readers panics if Entry lacks a member, so call it when the program starts.
 func Readers[Entry any](use Use) map[string]func(*Entry) []string {
 	readers := map[string]func(*Entry) []string{}
@@ -64,9 +68,10 @@ func Readers[Entry any](use Use) map[string]func(*Entry) []string {
 	return readers
 }
 
-// Searched is like [Readers], for the texts in which words are found.
+// Searched returns a function that reads the members in which a search looks for words. It panics as [Readers] does.
 func Searched[Entry any]() func(*Entry) []string { return reader[Entry](searched) }
 
+// reader returns a function that reads these string members of an Entry, in their order.
 func reader[Entry any](members []string) func(*Entry) []string {
 	var indexes [][]int
 	for _, name := range members {

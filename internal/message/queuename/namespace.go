@@ -2,16 +2,21 @@ package queuename
 
 import "strings"
 
-// NamespaceBefore returns NS if name is NS-QUEUE, and "" if it is QUEUE. It reports false if name, or a longer end of it,
-// is another queue: eu-orders then stands for itself, and not for orders in the namespace eu.
-func NamespaceBefore(name, queue string, exists func(queue string) bool) (namespace string, is bool) {
+// NamespaceBefore reports whether name is queue with a namespace in front, and returns that namespace: eu for eu-orders
+// and orders. A namespace is the prefix of the queues that Holdfast creates. If name is queue itself, the namespace is
+// "".
+//
+// It reports false if name, or any of its endings that is longer than queue, exists as a queue. eu-orders is then a
+// queue in its own right, and not orders in the namespace eu.
+func NamespaceBefore(name, queue string, exists func(queue string) bool) (namespace string, ok bool) {
 	if name == queue {
 		return "", true
 	}
-	namespace, is = strings.CutSuffix(name, "-"+queue)
-	if !is || namespace == "" {
+	namespace, ok = strings.CutSuffix(name, "-"+queue)
+	if !ok || namespace == "" {
 		return "", false
 	}
+	// For acme-eu-orders, this asks about acme-eu-orders and eu-orders.
 	for rest := name; rest != queue; _, rest, _ = strings.Cut(rest, "-") {
 		if exists(rest) {
 			return "", false

@@ -1,5 +1,6 @@
-// Package queuename has the one list of what people and libraries call a dead-letter queue. A name is the weakest
-// evidence: package queues weighs it against routes and failure records.
+// Package queuename knows the conventions for the names of queues. This file has the one list of words by which people
+// and libraries name a dead-letter queue. A name is the weakest evidence of that: package queues weighs it against
+// routes and failure records.
 package queuename
 
 import (
@@ -8,58 +9,62 @@ import (
 	"strings"
 )
 
-// trait says where a word counts, and for how much.
+// trait says where in a queue's name a word counts as a sign of a dead-letter queue, and how strongly.
 type trait uint8
 
 const (
-	last     trait = 1 << iota // it suggests failures at the end of a name
-	first                      // and at its start
-	anywhere                   // it leaves no doubt, as a word of its own
-	inside                     // and even within another word
+	hintAtEnd      trait = 1 << iota // it suggests failures at the end of a name, as in orders.failed
+	hintAtStart                      // it suggests failures at the start of a name, as in error.orders
+	sureAsWord                       // it leaves no doubt wherever it is a word of its own, as in orders.dlt.eu
+	sureEvenInWord                   // it leaves no doubt even within another word, as in OrdersDLQ
 )
 
-// words lists them all. Each also links a queue with the one after which it is named.
+// words lists the words for dead-letter queues. Each of them, even one without traits, links a name such as orders.dlq
+// with its source (see [Source]).
 var words = []struct {
-	pattern string
-	traits  trait
-	owning  []string // the exact last words that grant trust in an origin
-	guesses []string // the endings to try where queues cannot be listed
+	pattern      string
+	traits       trait
+	ownerEndings []string // the exact last words that [Owner] accepts
+	guesses      []string // the endings that [Guesses] returns
 }{
-	{`dlq`, inside, []string{"dlq"}, []string{".dlq", "-dlq", "_dlq", ".DLQ"}},
-	{`dead.?letter(?:s|ed)?|dlx|parking.?lot|undeliverable`, inside, nil, nil},
-	{`poison`, inside, []string{"poison"}, nil},
-	{`dlt`, anywhere, []string{"dlt", "DLT"}, nil},
-	{`dead.?messages`, anywhere, nil, nil},
-	{`error`, first | last, []string{"error"}, []string{".error", "-error", "_error"}},
-	{`errors|skipped`, last, []string{"errors", "skipped"}, nil},
-	{`dead|xq|parked`, last, nil, []string{".dead", ".XQ"}},
-	{`failed`, first | last, nil, []string{".failed"}},
-	{`failures?|rejected|quarantined?`, last, nil, nil},
+	{`dlq`, sureEvenInWord, []string{"dlq"}, []string{".dlq", "-dlq", "_dlq", ".DLQ"}},
+	{`dead.?letter(?:s|ed)?|dlx|parking.?lot|undeliverable`, sureEvenInWord, nil, nil},
+	{`poison`, sureEvenInWord, []string{"poison"}, nil},
+	{`dlt`, sureAsWord, []string{"dlt", "DLT"}, nil},
+	{`dead.?messages`, sureAsWord, nil, nil},
+	{`error`, hintAtStart | hintAtEnd, []string{"error"}, []string{".error", "-error", "_error"}},
+	{`errors|skipped`, hintAtEnd, []string{"errors", "skipped"}, nil},
+	{`dead|xq|parked`, hintAtEnd, nil, []string{".dead", ".XQ"}},
+	{`failed`, hintAtStart | hintAtEnd, nil, []string{".failed"}},
+	{`failures?|rejected|quarantined?`, hintAtEnd, nil, nil},
 	{`expired`, 0, nil, nil},
 }
 
-// These libraries put their word before the name of the queue.
+// The libraries comq and Spring put their word before the name of the queue.
 const (
 	comqPrefix   = "comq.parked."
 	springPrefix = "error."
 )
 
 const (
-	separator = `[._:-]`
-	wordStart = `(?:^|` + separator + `)`
-	wordEnd   = `(?:$|` + separator + `)`
-	noun      = `(?:` + separator + `(?:q|queue|topic))?`
+	separator    = `[._:-]`
+	wordStart    = `(?:^|` + separator + `)`
+	wordEnd      = `(?:$|` + separator + `)`
+	optionalNoun = `(?:` + separator + `(?:q|queue|topic))?` // as in orders.error.queue
 )
 
 var (
-	unmistakable = regexp.MustCompile(`(?i)` + wordsWith(inside) + `|` + wordStart + wordsWith(anywhere) + wordEnd)
-	suggestive   = regexp.MustCompile(`(?i)^` + wordsWith(first) + `[._]|` + wordStart + wordsWith(last) + noun + `$`)
+	unmistakable = regexp.MustCompile(`(?i)` + wordsWith(sureEvenInWord) + `|` + wordStart + wordsWith(sureAsWord) + wordEnd)
+	suggestive   = regexp.MustCompile(`(?i)^` + wordsWith(hintAtStart) + `[._]|` + wordStart + wordsWith(hintAtEnd) + optionalNoun + `$`)
 	camelCase    = regexp.MustCompile(`([a-z])([A-Z])`)
-	suffix       = regexp.MustCompile(`(?i)` + wordStart + wordsWith(0) + noun + `$`)
-	prefix       = regexp.MustCompile(`(?i)^` + wordsWith(0) + noun + separator)
-	infix        = regexp.MustCompile(`(?i)` + separator + `(?:` + wordsWith(inside) + `|` + wordsWith(anywhere) + `)` + separator + `.*`)
+
+	// These match what a dead-letter queue's name adds to the name of its source. infix includes all after the word.
+	suffix = regexp.MustCompile(`(?i)` + wordStart + wordsWith(0) + optionalNoun + `$`)
+	prefix = regexp.MustCompile(`(?i)^` + wordsWith(0) + optionalNoun + separator)
+	infix  = regexp.MustCompile(`(?i)` + separator + `(?:` + wordsWith(sureEvenInWord) + `|` + wordsWith(sureAsWord) + `)` + separator + `.*`)
 )
 
+// wordsWith returns a regular expression for the words that have the trait t.
 func wordsWith(t trait) string {
 	var patterns []string
 	for _, w := range words {
@@ -70,13 +75,15 @@ func wordsWith(t trait) string {
 	return `(?:` + strings.Join(patterns, "|") + `)`
 }
 
-// ForFailures reports whether a queue is named like a dead-letter queue. So is a queue of payment.failed events.
+// ForFailures reports whether a queue is named like a dead-letter queue. That is only a hint: a queue of ordinary
+// payment.failed events has such a name too.
 func ForFailures(name string) bool {
+	// Drop the ending of SQS's FIFO queues, and read OrdersFailed as Orders.Failed.
 	dotted := camelCase.ReplaceAllString(strings.TrimSuffix(name, ".fifo"), "$1.$2")
 	return Unmistakable(name) || suggestive.MatchString(dotted)
 }
 
-// Unmistakable reports whether a name has a word that nobody uses for work, such as dlq.
+// Unmistakable reports whether a name has a word that nobody uses for a work queue, such as dlq.
 func Unmistakable(name string) bool { return unmistakable.MatchString(name) }
 
 // Conventional reports whether a name is unmistakable, or is what libraries call the error queue of a queue that exists.
@@ -85,10 +92,11 @@ func Conventional(name string, exists func(queue string) bool) bool {
 	return Unmistakable(name) || owner != "" && exists(owner)
 }
 
-// HasAffix reports whether a name begins or ends with any of the words. It is for a queue to which a route is known to lead.
+// HasAffix reports whether a name begins or ends with any of the words, whatever their traits. That is weak evidence,
+// so use it together with more, such as a dead-letter route to the queue.
 func HasAffix(name string) bool { return suffix.MatchString(name) || prefix.MatchString(name) }
 
-// Source returns the queue after which a dead-letter queue is named, or "".
+// Source returns the queue after which a dead-letter queue is named, such as orders for orders.dlq, or "".
 func Source(name string) string {
 	for _, affix := range []*regexp.Regexp{suffix, prefix, infix} {
 		if affix.MatchString(name) {
@@ -98,27 +106,27 @@ func Source(name string) string {
 	return ""
 }
 
-// NamedAfter reports whether place is named as the dead-letter queue of queue.
-func NamedAfter(place, queue string) bool { return queue != "" && Source(place) == queue }
+// NamedAfter reports whether name is that of a dead-letter queue for queue.
+func NamedAfter(name, queue string) bool { return queue != "" && Source(name) == queue }
 
-// Owner is [Source] for the few names that libraries choose. It stays narrow, because a replay trusts an origin that
-// agrees with it.
-func Owner(place string) string {
+// Owner is [Source] for only the few conventions that libraries follow. It must stay narrow, because a replay trusts a
+// message's claim about its origin if the name of its dead-letter queue agrees with it.
+func Owner(name string) string {
 	for _, start := range []string{comqPrefix, springPrefix} {
-		if queue, ok := strings.CutPrefix(place, start); ok {
+		if queue, ok := strings.CutPrefix(name, start); ok {
 			return queue
 		}
 	}
-	at := strings.LastIndexAny(place, "._-")
+	at := strings.LastIndexAny(name, "._-")
 	for _, w := range words {
-		if at > 0 && slices.Contains(w.owning, place[at+1:]) {
-			return place[:at]
+		if at > 0 && slices.Contains(w.ownerEndings, name[at+1:]) {
+			return name[:at]
 		}
 	}
 	return ""
 }
 
-// Guesses returns the most usual names for the dead-letter queue of source.
+// Guesses returns the most usual names for the dead-letter queue of source, to try where queues cannot be listed.
 func Guesses(source string) (names []string) {
 	for _, w := range words {
 		for _, ending := range w.guesses {
@@ -133,7 +141,8 @@ func Overlap(a, b string) bool {
 	return a == b || strings.HasPrefix(a, b+"/") || strings.HasPrefix(b, a+"/")
 }
 
-// IsSeveralTopics reports whether the part of a Kafka queue before its slash is a list or a pattern of topics.
+// IsSeveralTopics reports whether topics, the part of a Kafka queue TOPIC/GROUP before its slash, is a list (a,b) or a
+// regular expression (^a.*).
 func IsSeveralTopics(topics string) bool {
 	return strings.HasPrefix(topics, "^") || strings.Contains(topics, ",")
 }

@@ -5,12 +5,15 @@ import (
 	"strings"
 )
 
+// On Kafka, a queue is written TOPIC/GROUP. A message that is replayed to TOPIC would reach every consumer group of
+// that topic again. So a service can also subscribe to a replay topic, TOPIC.replay.GROUP, which only its own group
+// reads.
+
 const replayInfix = ".replay."
 
 var illegalInTopic = regexp.MustCompile(`[^\w.-]`)
 
-// ReplayTopic returns the topic through which copies reach only the group of a Kafka queue, if its service subscribes to it.
-// It returns "" unless queue is TOPIC/GROUP.
+// ReplayTopic returns the name of the replay topic for a Kafka queue, or "" unless queue is TOPIC/GROUP.
 func ReplayTopic(queue string) string {
 	topic, group, _ := strings.Cut(queue, "/")
 	if group == "" {
@@ -19,7 +22,7 @@ func ReplayTopic(queue string) string {
 	return topic + replayInfix + illegalInTopic.ReplaceAllString(group, "_")
 }
 
-// WithoutReplayTopic returns the queue to which a group's own replay topic belongs. It returns any other queue as it is.
+// WithoutReplayTopic turns TOPIC.replay.GROUP/GROUP into TOPIC/GROUP. It returns any other queue as it is.
 func WithoutReplayTopic(queue string) string {
 	topic, group, _ := strings.Cut(queue, "/")
 	if source := strings.TrimSuffix(topic, ReplayTopic("/"+group)); source != topic && source != "" {
@@ -28,17 +31,20 @@ func WithoutReplayTopic(queue string) string {
 	return queue
 }
 
-// BeforeReplayTopic guesses the source of a replay topic whose group is not known, or returns "".
+// BeforeReplayTopic returns the TOPIC of TOPIC.replay.GROUP, or "". Without the group this is a guess, since any name
+// may contain ".replay.".
 func BeforeReplayTopic(topic string) string {
 	return topic[:max(strings.LastIndex(topic, replayInfix), 0)]
 }
 
-// AfterReplayTopic returns where the failed copies of queue go, if a library names each dead-letter topic as it has named
-// place. It returns place if that is not named after the source.
-func AfterReplayTopic(place, queue string) string {
+// AfterReplayTopic returns the dead-letter topic in which a message ends up if it fails again after a replay through
+// the replay topic of queue. Libraries name dead-letter topics after the topic that they read, so orders.DLT becomes
+// orders.replay.GROUP.DLT. deadLetterTopic is returned unchanged if it is not named after the topic of queue, or is
+// named after its replay topic already.
+func AfterReplayTopic(deadLetterTopic, queue string) string {
 	topic, _, _ := strings.Cut(queue, "/")
-	if strings.Contains(place, ReplayTopic(queue)) {
-		return place
+	if strings.Contains(deadLetterTopic, ReplayTopic(queue)) {
+		return deadLetterTopic
 	}
-	return strings.Replace(place, topic, ReplayTopic(queue), 1)
+	return strings.Replace(deadLetterTopic, topic, ReplayTopic(queue), 1)
 }

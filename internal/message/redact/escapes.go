@@ -12,15 +12,20 @@ import (
 	"unicode/utf8"
 )
 
+// An error may print a hidden value with escapes, or as a dump of its bytes. This file decodes both, so that a [Masker]
+// can find the value and mask its printed form.
+
 var (
-	// Each round of quoting doubles the backslashes.
-	escape      = regexp.MustCompile(`(?i)^(?:\\+(?:ud[89ab][\da-f]{2}\\+u[\da-f]{4}|u[\da-f]{4}|[nrt"'/])|&#?\w{2,8};)`)
+	// escape matches a backslash escape (a surrogate pair, \uXXXX, or one such as \n), or an HTML entity. It allows any
+	// number of backslashes, because each round of quoting doubles them.
+	escape = regexp.MustCompile(`(?i)^(?:\\+(?:ud[89ab][\da-f]{2}\\+u[\da-f]{4}|u[\da-f]{4}|[nrt"'/])|&#?\w{2,8};)`)
+	// escapedByte matches one byte as \xC3 or %C3 (group 1), or in octal as \303 (group 2).
 	escapedByte = regexp.MustCompile(`^(?:(?:\\+x|%)([[:xdigit:]]{2})|\\+([0-3][0-7]{2}))`)
 	backslashes = regexp.MustCompile(`\\+`)
 )
 
-// unescape removes the escapes of JSON, Python, Go, protobuf, URLs and HTML. offsets has the place in text of each byte
-// of plain and of its end. It is nil if there was no escape.
+// unescape removes the escapes of JSON, Python, Go, protobuf, URLs and HTML. offsets[i] is where byte i of plain came
+// from in text, and one more element has the end of text. offsets is nil if there was no escape.
 func unescape(text string) (plain string, offsets []int) {
 	if !strings.ContainsAny(text, `\%&`) {
 		return text, nil
@@ -40,13 +45,14 @@ func unescape(text string) (plain string, offsets []int) {
 	return out.String(), append(offsets, len(text))
 }
 
-// decodeEscape decodes the first size bytes.
+// decodeEscape decodes the escape at the start of text, and returns how many bytes it took. Without an escape there, it
+// returns the first byte.
 func decodeEscape(text string) (decoded string, size int) {
-	const longest = 64
+	const maxEscapeBytes = 64
 	if strings.IndexByte(`\%&`, text[0]) < 0 {
 		return text[:1], 1
 	}
-	text = text[:min(len(text), longest)]
+	text = text[:min(len(text), maxEscapeBytes)]
 	if c, size := decodeEscapedBytes(text); size > 0 {
 		return string(c), size
 	}
@@ -54,7 +60,7 @@ func decodeEscape(text string) (decoded string, size int) {
 	switch {
 	case strings.HasPrefix(found, "&"):
 		return html.UnescapeString(found), len(found)
-	case strings.HasSuffix(found, "'"):
+	case strings.HasSuffix(found, "'"): // JSON lacks this escape
 		return "'", len(found)
 	case found != "" && json.Unmarshal([]byte(`"`+backslashes.ReplaceAllLiteralString(found, `\`)+`"`), &decoded) == nil:
 		return decoded, len(found)
@@ -62,17 +68,18 @@ func decodeEscape(text string) (decoded string, size int) {
 	return text[:1], 1
 }
 
-// decodeEscapedBytes reads one character as UTF-8, or else as Latin-1.
+// decodeEscapedBytes decodes one character from the escaped bytes at the start of text, such as \xc3\xb6. If they are
+// not UTF-8, it takes the first one as Latin-1. size is 0 if there are none.
 func decodeEscapedBytes(text string) (c rune, size int) {
 	var data []byte
-	var ends []int
+	var ends []int // where the escape of each byte ends in text
 	for !utf8.FullRune(data) {
 		match := escapedByte.FindStringSubmatch(text[size:])
 		if match == nil {
 			break
 		}
 		n, err := strconv.ParseUint(match[1], 16, 8)
-		if err != nil {
+		if err != nil { // the hex group is empty, so it is octal
 			n, _ = strconv.ParseUint(match[2], 8, 8) // the pattern has checked it
 		}
 		size += len(match[0])
@@ -86,7 +93,8 @@ func decodeEscapedBytes(text string) (c rune, size int) {
 	return rune(data[0]), ends[0]
 }
 
-// dumpFormats are the ways in which programs print bytes. Each decoder returns what it could read of a cut dump.
+// dumpFormats are the ways in which programs print bytes: in decimal, in hex and in Base64. A dump may be cut off, so
+// each decoder returns what it could read.
 var dumpFormats = []struct {
 	alphabet string
 	decode   func(string) []byte
@@ -99,9 +107,10 @@ var dumpFormats = []struct {
 	}},
 }
 
-// dumpedBytes yields what may be bytes in decimal, in hex or in base64.
+// dumpedBytes yields each long run of text that has only the alphabet of one of the dumpFormats, with its decoded
+// bytes.
 func dumpedBytes(text string) iter.Seq2[span, string] {
-	const shortest = 16
+	const minDumpLength = 16
 	return func(yield func(span, string) bool) {
 		for _, format := range dumpFormats {
 			start := 0
@@ -109,7 +118,7 @@ func dumpedBytes(text string) iter.Seq2[span, string] {
 				if at < len(text) && strings.IndexByte(format.alphabet, text[at]) >= 0 {
 					continue
 				}
-				if at-start >= shortest && !yield(span{start, at}, string(format.decode(text[start:at]))) {
+				if at-start >= minDumpLength && !yield(span{start, at}, string(format.decode(text[start:at]))) {
 					return
 				}
 				start = at + 1
@@ -118,6 +127,7 @@ func dumpedBytes(text string) iter.Seq2[span, string] {
 	}
 }
 
+// decodeDecimals reads a dump such as "123, 34, -61". Java's bytes are signed.
 func decodeDecimals(dump string) (data []byte) {
 	for number := range strings.FieldsSeq(strings.ReplaceAll(dump, ",", " ")) {
 		if n, err := strconv.Atoi(number); err == nil {

@@ -10,30 +10,42 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
-// Masker masks the hidden values of messages in texts that may quote them, such as errors. Programs reformat, escape
-// and shorten what they print, so it goes by the words of each value. [Rules.Masker] makes one.
-// Add all values first, and use it from one goroutine.
+// Masker masks the hidden values of a message in texts that may quote them, such as its errors. Programs reformat,
+// escape and shorten what they print, so a search for the exact values would miss most of them. It goes by their words
+// instead.
+//
+// [Rules.Masker] makes one. Add all values first (masker_values.go), and then call [Masker.Mask]. Use it from one
+// goroutine.
 type Masker struct {
 	rules Rules
 
-	words     map[string]bool    // true for one that is masked wherever it stands, false for one that needs a neighbour
-	pairs     map[[2]string]bool // neighbours, in either order
-	fragments map[string]bool    // runs of fragmentSize letters and digits
-	edges     map[string]bool    // the beginnings and ends of words; true for one that tells something without a neighbour
-	numbers   map[float64]bool
+	// words has the words of the hidden values, in lower case. A distinctive one, such as a surname, is true, and is
+	// masked wherever it stands. A common one, such as "not", is false, and needs more evidence, such as quotes.
+	words map[string]bool
+	// pairs has the words that are neighbours in a value, in either order.
+	pairs map[[2]string]bool
+	// fragments has runs of fragmentSize letters and digits from the values, which are found even with other spacing.
+	fragments map[string]bool
+	// edges has the beginnings and ends of the words, which remain when a program shortens a value. As in words, true
+	// means distinctive.
+	edges map[string]bool
+	// numbers has the numeric values without their signs, which are found in any notation.
+	numbers map[float64]bool
 
-	guessing   bool   // some hidden values are not known
-	unreadable string // the bytes that have them, in lower case
-	overflowed bool   // there are too many to keep
+	guessing   bool   // a body could not be decoded, so its hidden values are unknown
+	unreadable string // the first bytes of such bodies, in lower case
+	masksAll   bool   // every text is masked entirely, as when there are too many words to keep
 
-	harmless func(text string) bool // may be nil
+	harmless func(text string) bool // reports that a text has no hidden values; may be nil
 
-	credentials bool     // it also masks what [textfmt.FindCredentials] finds
-	known       []string // credentials of the message
+	masksCredentials bool     // it also masks what [textfmt.FindCredentials] finds
+	knownCredentials []string // the credentials that the message itself has
 
-	found map[string][]span // by text, since a message has its error in several places
+	// found caches the result of findValues for each text, since a message has its error in several places.
+	found map[string][]span
 
-	lastSearched    string // for credentials
+	// These cache the last result of findCredentials.
+	lastSearched    string
 	lastCredentials []textfmt.Span
 }
 
@@ -43,41 +55,43 @@ type span struct{ start, end int }
 // Masker returns a masker without values.
 func (r Rules) Masker() *Masker { return &Masker{rules: r} }
 
-// MaskAll returns a masker that leaves nothing of any text, unless that is known to be harmless.
+// MaskAll returns a masker that masks every text entirely, except those for which harmless is true.
 func MaskAll(harmless func(text string) bool) *Masker {
-	return &Masker{overflowed: true, harmless: harmless}
+	return &Masker{masksAll: true, harmless: harmless}
 }
 
-// WithCredentials returns a masker that also masks the credentials in any text, and the known ones wherever they stand.
+// WithCredentials returns a copy of m that also masks credentials: anything that has the shape of one, and the known
+// ones wherever they stand.
 func (m *Masker) WithCredentials(known []string) *Masker {
 	wider := *m
-	wider.credentials = true
-	wider.known = known
+	wider.masksCredentials = true
+	wider.knownCredentials = known
 	wider.lastSearched = ""
 	return &wider
 }
 
-// HasCredentials reports whether it would mask one in text.
+// HasCredentials reports whether m would mask a credential in text.
 func (m *Masker) HasCredentials(text string) bool { return len(m.findCredentials(text)) > 0 }
 
-// MaskCredentials leaves the hidden values, which in a text that is no error may be there by chance.
+// MaskCredentials masks only the credentials in text. It suits a text that is not an error, where a word of a hidden
+// value may occur by chance.
 func (m *Masker) MaskCredentials(text string) string {
 	return textfmt.MaskSpans(text, m.findCredentials(text))
 }
 
 func (m *Masker) findCredentials(text string) []textfmt.Span {
-	if !m.credentials || text == "" {
+	if !m.masksCredentials || text == "" {
 		return nil
 	}
 	if text != m.lastSearched {
 		m.lastSearched = text
-		m.lastCredentials = textfmt.FindCredentials(text, m.known...)
+		m.lastCredentials = textfmt.FindCredentials(text, m.knownCredentials...)
 	}
 	return m.lastCredentials
 }
 
-// Empty reports whether it has no hidden values.
-func (m *Masker) Empty() bool { return len(m.words) == 0 && !m.guessing && !m.overflowed }
+// Empty reports whether m has no hidden values to mask. It may still mask credentials.
+func (m *Masker) Empty() bool { return len(m.words) == 0 && !m.guessing && !m.masksAll }
 
 // Mask returns text with [Mask] in the place of each hidden value.
 func (m *Masker) Mask(text string) string {
@@ -86,8 +100,9 @@ func (m *Masker) Mask(text string) string {
 	}
 	spans := m.find(text)
 	var out strings.Builder
-	done := 0
+	done := 0 // the end of the masked spans so far, which may overlap
 	for i, s := range spans {
+		// Spans with at most one byte between them share a mask, unless that byte ends a line.
 		if gap := text[min(done, s.start):s.start]; i == 0 || len(gap) > 1 || gap == "\n" {
 			out.WriteString(gap + Mask)
 		}
@@ -96,7 +111,8 @@ func (m *Masker) Mask(text string) string {
 	return out.String() + text[done:]
 }
 
-// Quoted returns the words that [Masker.Mask] takes out of text. They identify a piece of it that has lost its context.
+// Quoted returns the words that [Masker.Mask] takes out of text, with and without their escapes. With them, a caller
+// can mask an excerpt of text, such as a group's title, in which Mask would lack the context to find them.
 func (m *Masker) Quoted(text string) Words {
 	quoted := Words{}
 	for _, s := range m.find(text) {
@@ -109,7 +125,8 @@ func (m *Masker) Quoted(text string) Words {
 	return quoted
 }
 
-// find looks for credentials in the unmasked text, because a hidden value may be the word that announces one.
+// find returns the spans of the hidden values and the credentials in text, ordered by their start. It looks for both in
+// the unmasked text, because a hidden value may be the very word that announces a credential.
 func (m *Masker) find(text string) []span {
 	spans := slices.Clone(m.findValues(text))
 	for _, s := range m.findCredentials(text) {
@@ -119,12 +136,13 @@ func (m *Masker) find(text string) []span {
 	return spans
 }
 
-// findValues reads the text both with and without its escapes, since a backslash may be just that.
+// findValues returns the spans of the hidden values in text. It searches the text both as it is and without its
+// escapes, since a backslash may also be a part of a value.
 func (m *Masker) findValues(text string) []span {
 	switch {
 	case m.Empty(), text == "", m.harmless != nil && m.harmless(text):
 		return nil
-	case m.overflowed, len(text) > maxTextBytes:
+	case m.masksAll, len(text) > maxTextBytes:
 		return []span{{0, len(text)}}
 	}
 	if spans, known := m.found[text]; known {
@@ -148,65 +166,70 @@ func (m *Masker) findValues(text string) []span {
 	return spans
 }
 
-// hasLongValue ignores short values, which any bytes have by chance.
+// hasLongValue reports whether the bytes of a dump contain a hidden value. It ignores the shortest matches, which any
+// bytes have by chance.
 func (m *Masker) hasLongValue(data string) bool {
-	return slices.ContainsFunc(m.findKnown(data, splitWords(data)), func(s span) bool { return s.end-s.start >= minEdge })
+	return slices.ContainsFunc(m.findKnown(data, splitWords(data)), func(s span) bool { return s.end-s.start >= minPartBytes })
 }
 
+// findPlain is findValues for a text as it stands, without decoding escapes or dumps.
 func (m *Masker) findPlain(text string) []span {
 	words := splitWords(text)
 	return append(m.findKnown(text, words), m.guess(text, words)...)
 }
 
+// findKnown finds the values that were added, in a text that has these words.
 func (m *Masker) findKnown(text string, words []word) []span {
 	spans := append(m.findFragments(words), m.findNumbers(text)...)
 	for i, w := range words {
 		if m.isValue(text, w) || m.isShortened(text, words[:i+1]) {
 			spans = append(spans, w.span)
 		}
-		if i > 0 && words[i-1].touches(w) && m.pairs[pairOf(words[i-1], w)] {
+		if i > 0 && words[i-1].isNeighbourOf(w) && m.pairs[pairOf(words[i-1], w)] {
 			spans = append(spans, span{words[i-1].start, w.end})
 		}
 	}
 	return spans
 }
 
-// isValue masks a single character only in quotes or behind a hidden name. It would ruin the text, and reveal itself.
+// isValue reports whether the word w of text must be masked by itself. A common word or a single character is masked
+// only in quotes or behind a hidden name. Masking it everywhere would ruin the text, and the gaps would give it away.
 func (m *Masker) isValue(text string, w word) bool {
-	alone, known := m.words[w.key()]
-	alone = alone || m.words[w.text]
-	if !known || alone && len(w.text) > 1 {
+	distinctive, known := m.words[w.key()]
+	distinctive = distinctive || m.words[w.text]
+	if !known || distinctive && len(w.text) > 1 {
 		return known
 	}
 	inQuotes := w.end < len(text) && isQuote(text[w.end]) && strings.HasSuffix(text[:w.start], text[w.end:w.end+1])
 	return inQuotes || m.followsName(text, w)
 }
 
+// followsName reports whether w stands behind the name of a hidden field or header, as in sex='F'.
 func (m *Masker) followsName(text string, w word) bool {
 	before := strings.ToLower(text[max(0, w.start-maxNameBytes):w.start])
 	before = strings.TrimRight(before, ` :="'\(`)
 	return slices.ContainsFunc(m.rules.names(), func(name string) bool { return strings.HasSuffix(before, name) })
 }
 
-// isShortened reports whether the last of the words is what a cut has left of a hidden one. Every text ends somewhere,
-// so its end alone is a weak sign.
+// isShortened reports whether the last of the words is the beginning or the end of a hidden word that a program has
+// shortened, as in DE893...13000 or ****1111.
 func (m *Masker) isShortened(text string, words []word) bool {
 	w := words[len(words)-1]
-	telling, known := m.edges[w.text]
+	distinctive, known := m.edges[w.text]
 	if !known {
 		return false
 	}
-	if !telling && len(words) > 1 {
-		_, telling = m.words[words[len(words)-2].key()]
+	if !distinctive && len(words) > 1 {
+		_, distinctive = m.words[words[len(words)-2].key()]
 	}
 	before := strings.TrimSuffix(text[:w.start], " ")
 	after := strings.TrimLeft(text[w.end:], " [\n")
-	return after == "" && (telling || m.followsName(text, w)) || slices.ContainsFunc([]string{"...", "…", "**"}, func(mark string) bool {
+	return after == "" && (distinctive || m.followsName(text, w)) || slices.ContainsFunc([]string{"...", "…", "**"}, func(mark string) bool {
 		return strings.HasSuffix(before, mark) || strings.HasPrefix(after, mark)
 	})
 }
 
-// findFragments finds long values with other spacing, or within other words.
+// findFragments finds long values that are printed with other spacing, or within other words.
 func (m *Masker) findFragments(words []word) (spans []span) {
 	if len(m.fragments) == 0 {
 		return nil
@@ -219,6 +242,7 @@ func (m *Masker) findFragments(words []word) (spans []span) {
 	return slices.Compact(spans)
 }
 
+// formattedNumber matches digits with separators of thousands (including no-break spaces), a fraction and an exponent.
 var formattedNumber = regexp.MustCompile(`^\d+(?:[.,_' \x{a0}\x{202f}]\d{3}\b)*(?:[.,]\d+)?(?:[eE][-+]?\d+)?`)
 
 // findNumbers finds 85000.5 as 85,000.50, as 85.000,50 and as 8.50005e+04.
@@ -231,6 +255,7 @@ func (m *Masker) findNumbers(text string) (spans []span) {
 			continue
 		}
 		printed := formattedNumber.FindString(text[start:min(len(text), start+maxNumberBytes)])
+		// Plain digits are found as a word.
 		if !isDigits(printed) && (m.isNumber(printed, '.') || m.isNumber(printed, ',')) {
 			spans = append(spans, span{start, start + len(printed)})
 		}
@@ -239,6 +264,7 @@ func (m *Masker) findNumbers(text string) (spans []span) {
 	return spans
 }
 
+// isNumber reports whether printed is one of the hidden numbers, if point is its decimal separator.
 func (m *Masker) isNumber(printed string, point rune) bool {
 	n, err := strconv.ParseFloat(strings.Map(func(c rune) rune {
 		switch {
@@ -247,15 +273,18 @@ func (m *Masker) isNumber(printed string, point rune) bool {
 		case strings.ContainsRune(digits+"eE+-", c):
 			return c
 		}
-		return -1
+		return -1 // drop a separator of thousands
 	}, printed), 64)
 	return err == nil && m.numbers[n]
 }
 
-// likelyValue matches e-mail addresses, long numbers and quoted texts. Its group is set for keys and Python's frames.
+// likelyValue matches what is typically personal data: e-mail addresses, numbers of four digits or more, and quoted
+// texts. Its only group is set if a quoted text is no value after all: the key in "name": "Eva", or the file in
+// Python's File "pay.py", line 55.
 var likelyValue = regexp.MustCompile(`[\pL\pN.+_-]+@[\pL\pN.-]+|\pL*\d(?:[ .,/-]?\d){3,}\w*|(?:"[^"\n]+"|\B'[^'\n]+'|\bb'[^'\n]+')(: ?["'\d{\[(]|, line )?`)
 
-// guess finds what may be a value of a body that cannot be read.
+// guess finds what may be a hidden value of a body that could not be decoded: anything that looks like a value, words
+// that occur in the body's bytes, and values behind hidden names.
 func (m *Masker) guess(text string, words []word) (spans []span) {
 	if !m.guessing {
 		return nil
@@ -265,7 +294,7 @@ func (m *Masker) guess(text string, words []word) (spans []span) {
 		if at == nil {
 			break
 		}
-		if at[2] >= 0 {
+		if at[2] >= 0 { // the group is set, so go on after the quoted text
 			from += at[2]
 			continue
 		}
@@ -273,7 +302,7 @@ func (m *Masker) guess(text string, words []word) (spans []span) {
 		from += at[1]
 	}
 	for _, w := range words {
-		if len(w.text) >= minEdge && strings.Contains(m.unreadable, w.text) {
+		if len(w.text) >= minPartBytes && strings.Contains(m.unreadable, w.text) {
 			spans = append(spans, w.span)
 		}
 	}

@@ -16,28 +16,35 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 )
 
+// This file collects the hidden values of a message in a [Masker]. It splits each value into the words, pairs,
+// fragments and edges for which masker.go searches a text.
+
 // These bound the memory and the time that one message takes.
 const (
-	maxWords           = 100_000 // with more, a whole text is masked
-	maxTextBytes       = 1 << 20 // and so is a longer text
-	maxNumberBytes     = 64
-	maxFragments       = 1 << 16
-	maxUnreadableBytes = 64 << 10
+	maxWords           = 100_000  // words and pairs of all values; with more, every text is masked entirely
+	maxTextBytes       = 1 << 20  // a longer text is masked entirely
+	maxNumberBytes     = 64       // of a printed number
+	maxFragments       = 1 << 16  // also limits the edges
+	maxUnreadableBytes = 64 << 10 // kept of bodies that cannot be decoded; also the longest value that is unescaped
 )
 
-// AddBody adds the hidden values of a body, and returns what [Rules.Message] does.
+// AddBody adds the hidden values of a message's body, and returns the results of [Rules.Message].
 func (m *Masker) AddBody(message *broker.Message) (body content.Body, hidden, values []string) {
 	body, hidden, values = m.rules.Message(message)
-	named := values
+	named := values // the values of which every word is hidden
 	switch {
 	case len(values) == 0:
 		return body, hidden, values
 	case slices.Contains(hidden, WholeBody) && body.Problem != nil && !errors.Is(body.Problem, content.ErrGuessed):
+		// The body could not be decoded, and is the only value. If it is JSON, such as the form in which protobuf without
+		// a schema is shown, its values can still be added.
 		m.addUnreadable(values[0])
-		if !json.Valid([]byte(values[0])) { // else it is protobuf without a schema
+		if !json.Valid([]byte(values[0])) {
 			named = nil
 		}
 	case slices.Contains(hidden, quotingText):
+		// A string was hidden because it quotes a hidden field. It may be the error itself, whose other words must stay
+		// readable. So take only that field from it, and redact again to get the values that are hidden by their names.
 		for _, value := range values {
 			m.addEncoded(value, 0)
 		}
@@ -54,15 +61,17 @@ func (m *Masker) AddBody(message *broker.Message) (body content.Body, hidden, va
 	return body, hidden, values
 }
 
+// addUnreadable records a body whose hidden values are unknown, so that [Masker.guess] looks for them.
 func (m *Masker) addUnreadable(data string) {
 	m.guessing = true
 	m.unreadable += lowerBytes(data[:min(len(data), max(0, maxUnreadableBytes-len(m.unreadable)))])
 }
 
-// addBinaryForms adds what the text of a binary format lacks, such as the number behind a date.
+// addBinaryForms adds the forms of hidden values that the JSON of a binary format does not show, such as the number
+// behind a date. It decodes the body again, because the first tree is masked by now.
 func (m *Masker) addBinaryForms(message *broker.Message) {
 	tree := content.Decode(message).BinaryTree()
-	if tree == nil { // its registry has failed meanwhile
+	if tree == nil { // the schema registry has failed since the first decoding
 		return
 	}
 	raw := string(message.Body)
@@ -80,10 +89,12 @@ func (m *Masker) addBinaryForms(message *broker.Message) {
 	}
 }
 
-// authScheme is no secret. It must stay in a text, where it may announce another token.
+// authScheme matches the start of an Authorization header. That word is no secret, and must stay in a text, where it
+// may announce another token.
 var authScheme = regexp.MustCompile(`^(?i:bearer|basic) +`)
 
-// AddHeader adds a header that [Rules.Header] hides. Of one that only contains hidden values, it adds those.
+// AddHeader adds a header that [Rules.Header] hides. If the header is hidden not for its name but for what it contains,
+// only the hidden values within it are added.
 func (m *Masker) AddHeader(name, text string) {
 	if m.rules.isHiddenHeader(name) {
 		m.add(strings.TrimPrefix(text, authScheme.FindString(text)))
@@ -92,7 +103,9 @@ func (m *Masker) AddHeader(name, text string) {
 	}
 }
 
-// addEncoded adds all values in JSON, XML or other text. Below maxQuoteDepth, a text in it may be a document.
+// addEncoded adds all values in a piece of JSON or XML, or else the text itself. depth counts the JSON strings around
+// it. Below maxQuoteDepth, a JSON string that seems to quote hidden fields gives only those fields. At that depth, it
+// is added whole.
 func (m *Masker) addEncoded(value string, depth int) {
 	switch {
 	case json.Valid([]byte(value)):
@@ -102,10 +115,11 @@ func (m *Masker) addEncoded(value string, depth int) {
 	}
 }
 
+// addJSON is addEncoded for valid JSON.
 func (m *Masker) addJSON(value string, depth int) {
 	d := json.NewDecoder(strings.NewReader(value))
 	d.UseNumber()
-	for !m.overflowed {
+	for !m.masksAll {
 		token, err := d.Token()
 		if err != nil {
 			return
@@ -116,7 +130,8 @@ func (m *Masker) addJSON(value string, depth int) {
 		case string:
 			switch isKey := strings.HasPrefix(strings.TrimSpace(value[d.InputOffset():]), ":"); {
 			case isKey && !likelyValue.MatchString(token):
-			case depth < maxQuoteDepth && (m.rules.mayQuoteField(token) || m.rules.hiddenInJSON(token)):
+				// A key is a name and no value, unless it looks like one, such as an e-mail address.
+			case depth < maxQuoteDepth && (m.rules.mayQuoteField(token) || m.rules.isJSONWithHidden(token)):
 				m.addDocument(token, depth+1)
 			default:
 				m.add(token)
@@ -125,7 +140,7 @@ func (m *Masker) addJSON(value string, depth int) {
 	}
 }
 
-// addXML reports whether all of value is XML.
+// addXML adds the texts and attributes in value, and reports whether all of value is XML.
 func (m *Masker) addXML(value string) bool {
 	d := content.XMLDecoder([]byte(value))
 	for d != nil && d.InputOffset() < int64(len(value)) {
@@ -145,7 +160,8 @@ func (m *Masker) addXML(value string) bool {
 	return d != nil
 }
 
-// addDocument adds only what has a hidden name. The text may be the error itself, whose other words must stay.
+// addDocument adds only those values in text that have a hidden name. The text may be the error itself, whose other
+// words must stay readable. If text is JSON, it is assumed to lie at path.
 func (m *Masker) addDocument(text string, depth int, path ...string) {
 	if json.Valid([]byte(text)) {
 		for _, value := range m.rules.redactJSON([]byte(text), path...).values {
@@ -163,7 +179,7 @@ func (m *Masker) addDocument(text string, depth int, path ...string) {
 	}
 }
 
-// add adds one value.
+// add adds one value: as it is, without its escapes, and also as a number if it is one.
 func (m *Masker) add(value string) {
 	if m.words == nil {
 		m.words = map[string]bool{}
@@ -172,7 +188,7 @@ func (m *Masker) add(value string) {
 		m.edges = map[string]bool{}
 		m.numbers = map[float64]bool{}
 	}
-	if n, err := strconv.ParseFloat(value, 64); err == nil && strings.ContainsAny(value, digits) {
+	if n, err := strconv.ParseFloat(value, 64); err == nil && strings.ContainsAny(value, digits) { // ParseFloat also accepts words such as NaN
 		m.numbers[math.Abs(n)] = true
 		m.addWords(strconv.FormatFloat(n, 'f', -1, 64))
 	}
@@ -184,19 +200,20 @@ func (m *Masker) add(value string) {
 	}
 }
 
+// addWords adds the words, pairs and fragments of one value. It leaves out the names of hidden fields and headers.
 func (m *Masker) addWords(value string) {
 	var words []word
 	names := m.rules.names()
 	for w := range eachWord(value) {
 		if len(words)+len(m.words)+len(m.pairs) > maxWords {
-			m.overflowed = true
+			m.masksAll = true
 			return
 		}
 		if !slices.Contains(names, w.text) {
 			words = append(words, w)
 		}
 	}
-	if len(words) == 1 { // a program may print the whole value 0504 as a number
+	if len(words) == 1 { // a program may print a whole value such as 0504 as the number 504
 		m.words[words[0].key()] = true
 	}
 	var joined strings.Builder
@@ -207,7 +224,7 @@ func (m *Masker) addWords(value string) {
 		}
 		joined.WriteString(w.text)
 	}
-	if joined.Len() > minEdge {
+	if joined.Len() > minPartBytes { // the value may be printed without its separators
 		m.addWord(word{text: joined.String()}, true)
 	}
 	eachFragment(words, func(fragment string, first, last word) {
@@ -217,23 +234,24 @@ func (m *Masker) addWords(value string) {
 	})
 }
 
-func (m *Masker) addWord(w word, alone bool) {
-	m.words[w.text] = m.words[w.text] || alone
-	m.words[w.key()] = m.words[w.key()] || alone && len(w.key()) > minEdge // the block 0504 is not the status 504
-	for n := minEdge; n <= min(len(w.text), fragmentSize) && len(m.edges) < maxFragments; n++ {
+// addWord adds a word with its edges. A word that is distinctive in one value stays so.
+func (m *Masker) addWord(w word, distinctive bool) {
+	m.words[w.text] = m.words[w.text] || distinctive
+	m.words[w.key()] = m.words[w.key()] || distinctive && len(w.key()) > minPartBytes // the block 0504 is not the status 504
+	for n := minPartBytes; n <= min(len(w.text), fragmentSize) && len(m.edges) < maxFragments; n++ {
 		for _, edge := range []string{w.text[:n], w.text[len(w.text)-n:]} {
-			m.edges[edge] = m.edges[edge] || alone && (n > minEdge || !isDigits(edge))
+			m.edges[edge] = m.edges[edge] || distinctive && (n > minPartBytes || !isDigits(edge))
 		}
 	}
 }
 
-// isDistinctive reports whether one word of a longer value gives something away, as a surname does. Short numbers,
-// words such as "not", and the domains of e-mail addresses are in every trace.
+// isDistinctive reports whether the word w of a longer value gives something away by itself, as a surname does. Short
+// numbers, short words such as "not", and the domains of e-mail addresses do not, and occur in many stack traces.
 func isDistinctive(value string, w word) bool {
 	before := value[max(0, w.start-maxNameBytes):w.start]
 	if at := strings.LastIndexByte(before, '@'); at >= 0 && !strings.ContainsAny(before[at:], " ,;&\"'<\n") {
-		return false
+		return false // w is in the domain of an e-mail address
 	}
 	first, _ := utf8.DecodeRuneInString(value[w.start:])
-	return len(w.text) > minEdge || !unicode.IsLower(first) && !unicode.IsDigit(first) || strings.HasPrefix(value[w.end:], "@")
+	return len(w.text) > minPartBytes || !unicode.IsLower(first) && !unicode.IsDigit(first) || strings.HasPrefix(value[w.end:], "@")
 }

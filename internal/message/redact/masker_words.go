@@ -9,21 +9,31 @@ import (
 	"unicode/utf8"
 )
 
+// This file splits hidden values, and the texts that may quote them, into the words and fragments that a [Masker]
+// compares.
+
 const (
-	digits       = "0123456789"
-	fragmentSize = 8  // texts hardly share this many bytes by chance
-	minEdge      = 3  // the least of a shortened word that is masked
-	maxGap       = 3  // between neighbours in a value
-	maxNameBytes = 64 // how far a name may lie before a word
+	digits = "0123456789"
+	// fragmentSize is the length of a fragment, a run of letters and digits. Texts hardly share this many bytes by
+	// chance.
+	fragmentSize = 8
+	// minPartBytes is the length of the shortest part of a value that is looked for, such as the rest of a shortened
+	// word. A part of just this length is weak evidence, so several rules ask for a longer one.
+	minPartBytes = 3
+	// maxGap is the most bytes between two words that count as neighbours.
+	maxGap = 3
+	// maxNameBytes is how far to look back from a word, for a name or an @ before it.
+	maxNameBytes = 64
 )
 
-// word is a run of letters and digits, in lower case.
+// word is a run of letters and digits. span is where it lies, and text has it in lower case.
 type word struct {
 	span
 	text string
 }
 
-// key drops the zeros that pad a number, as in a date.
+// key returns the form in which words are compared. It drops the zeros that pad a number, so that 05 in a date matches
+// 5.
 func (w word) key() string {
 	if isDigits(w.text) {
 		return cmp.Or(strings.TrimLeft(w.text, "0"), "0")
@@ -31,8 +41,9 @@ func (w word) key() string {
 	return w.text
 }
 
-func (w word) touches(next word) bool { return next.start-w.end <= maxGap }
+func (w word) isNeighbourOf(next word) bool { return next.start-w.end <= maxGap }
 
+// pairOf returns the same key for both orders of two words, since 1990-05-17 may be printed as 17.05.1990.
 func pairOf(a, b word) [2]string { return [2]string{min(a.key(), b.key()), max(a.key(), b.key())} }
 
 func isDigits(text string) bool {
@@ -41,7 +52,8 @@ func isDigits(text string) bool {
 
 func isQuote(c byte) bool { return c == '"' || c == '\'' || c == '`' }
 
-// lowerBytes keeps the bytes that are not UTF-8.
+// lowerBytes is like strings.ToLower, but keeps every offset valid. It leaves the bytes that are not UTF-8, and the
+// letters whose lower case has another length.
 func lowerBytes(text string) string {
 	out := []byte(text)
 	for at, c := range text {
@@ -54,10 +66,10 @@ func lowerBytes(text string) string {
 
 func splitWords(text string) []word { return slices.Collect(eachWord(text)) }
 
-// eachWord skips [Mask], so that a text can be masked twice.
+// eachWord yields the words of text. It skips the word within [Mask], so that masking a text twice changes nothing.
 func eachWord(text string) iter.Seq[word] {
 	return func(yield func(word) bool) {
-		for start, end := range wordSpansFrom(text, 1) {
+		for start, end := range wordSpansOfAtLeast(text, 1) {
 			if !strings.HasPrefix(text[max(start-1, 0):], Mask) && !yield(word{span{start, end}, strings.ToLower(text[start:end])}) {
 				return
 			}
@@ -65,16 +77,17 @@ func eachWord(text string) iter.Seq[word] {
 	}
 }
 
-// eachFragment visits each run of fragmentSize bytes of neighbouring words, with the words in which it begins and ends.
+// eachFragment joins neighbouring words without their separators, and visits each run of fragmentSize bytes in the
+// result, with the words in which that run begins and ends.
 func eachFragment(words []word, visit func(fragment string, first, last word)) {
 	for len(words) > 0 {
 		var joined strings.Builder
-		var ends []int
-		for i := 0; i < len(words) && (i == 0 || words[i-1].touches(words[i])); i++ {
+		var ends []int // where each word ends in joined
+		for i := 0; i < len(words) && (i == 0 || words[i-1].isNeighbourOf(words[i])); i++ {
 			joined.WriteString(words[i].text)
 			ends = append(ends, joined.Len())
 		}
-		var first, last int
+		var first, last int // indexes into words
 		for at := 0; at+fragmentSize <= joined.Len(); at++ {
 			for ends[first] <= at {
 				first++

@@ -14,11 +14,14 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
-// Message returns the decoded body of m without its hidden values, the names of those, and the values themselves.
-// The Tree of that body is what filters and lists may use: a hidden value is [Mask] in it.
+// Message decodes the body of m, and hides its values. It also returns the rules or other reasons that have hidden
+// something, and the hidden values themselves. Filters and lists may use the Tree of that body, in which a hidden value
+// is [Mask].
 func (r Rules) Message(m *broker.Message) (body content.Body, hidden, values []string) {
 	body = content.Decode(m)
 	text := body.Text
+
+	// Without all fields and their true names, a hidden field could be anywhere. So hide the whole body.
 	if body.Guessed && body.Problem == nil && len(r.fields) > 0 {
 		body.Problem = content.ErrGuessed
 	}
@@ -26,16 +29,18 @@ func (r Rules) Message(m *broker.Message) (body content.Body, hidden, values []s
 		body.Text = []byte(Mask)
 		return body, []string{WholeBody}, []string{string(text)}
 	}
-	if tree := body.BinaryTree(); tree != nil && (len(r.fields) > 0 || repeatsHeaders(text)) {
-		w := r.redactTree(tree)
-		for _, v := range w.values {
+
+	if tree := body.BinaryTree(); tree != nil && (len(r.fields) > 0 || mayRepeatHeaders(text)) {
+		redactor := r.redactTree(tree)
+		for _, v := range redactor.values {
 			values = append(values, string(v.JSON()))
 		}
 		body.SetTree(tree)
-		return body, w.hidden, values
+		return body, redactor.hidden, values
 	}
+
 	body.Text, hidden, values = r.redactBody(text)
-	if slices.Contains(hidden, WholeBody) {
+	if slices.Contains(hidden, WholeBody) { // it is not JSON, but in XML it may be enough to hide single elements
 		if shown, names, elements := r.redactXML(text); len(names) > 0 {
 			body.Text = shown
 			hidden = names
@@ -49,28 +54,32 @@ func (r Rules) Message(m *broker.Message) (body content.Body, hidden, values []s
 	return body, hidden, values
 }
 
-// hiddenInPayload returns the hidden values that shown still has in the encoded payload of a site's own wrapper.
+// hiddenInPayload returns the hidden values that redaction has missed because they are encoded. A service's own JSON
+// wrapper around a failed message may hold that message in Base64, for example. text is the body before redaction, and
+// shown is the body after it.
 func (r Rules) hiddenInPayload(text, shown []byte) (values []string) {
 	if len(r.fields) == 0 {
 		return nil
 	}
 	payload := dlqformat.EncodedPayload(dlqformat.DeadLetter{Body: shown})
+	// Look only into a payload that redaction has left as it was.
 	if payload != nil && bytes.Equal(payload, dlqformat.EncodedPayload(dlqformat.DeadLetter{Body: text})) {
 		_, _, values = r.Message(&broker.Message{Body: payload})
 	}
 	return values
 }
 
-// redactXML masks elements. It returns nothing if a field's name also occurs elsewhere, such as in an attribute.
+// redactXML masks the elements that the rules hide. It returns nothing if text is not valid XML, or if the name of a
+// hidden field also occurs outside those elements, such as in an attribute.
 func (r Rules) redactXML(text []byte) (shown []byte, hidden, values []string) {
 	var path []string
-	var kept []byte
-	var copied int64
+	var kept []byte  // like shown, but without the masked elements, whose tags have the hidden names
+	var copied int64 // shown and kept cover text up to this offset
 	for d := content.XMLDecoder(text); d != nil; {
 		start := d.InputOffset()
 		token, err := d.Token()
 		switch t := token.(type) {
-		case nil:
+		case nil: // the end of the text, or an error
 			if !errors.Is(err, io.EOF) || r.mayContainField(append(kept, text[copied:]...)) {
 				return nil, nil, nil
 			}
@@ -87,7 +96,7 @@ func (r Rules) redactXML(text []byte) (shown []byte, hidden, values []string) {
 				kept = append(kept, text[copied:start]...)
 				shown = fmt.Appendf(shown, "%s<%s>%s</%[2]s>", text[copied:start], t.Name.Local, Mask)
 				copied = d.InputOffset()
-				path = path[:len(path)-1]
+				path = path[:len(path)-1] // Skip has read the end tag
 				hidden = append(hidden, rule)
 				values = append(values, string(text[start:copied]))
 			}

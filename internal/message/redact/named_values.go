@@ -6,7 +6,11 @@ import (
 	"strings"
 )
 
-// names returns the names that stand directly before hidden values.
+// This file finds hidden values in free text by the names before them, as in card=4111 or <card>4111</card>. A [Masker]
+// needs that where it cannot take the values from a decoded body.
+
+// names returns the names that stand directly before hidden values: those of the headers, and the last name of each
+// field.
 func (r Rules) names() []string {
 	names := slices.Clone(r.headers)
 	for _, path := range r.fields {
@@ -16,13 +20,15 @@ func (r Rules) names() []string {
 }
 
 var (
+	// assignment matches what lies between a name and its value: closing quotes or brackets, and then :, = or =>.
 	assignment = regexp.MustCompile(`^["'\])]* ?(?:=>|[:=]) ?`)
-	// printedValue is quoted, or opens a bracket, or is bare.
+	// printedValue matches a quoted string (Python's b'…' too), the start of a structure such as Card{ or [, or a bare
+	// word.
 	printedValue = regexp.MustCompile(`^(?:b?"[^"]*"?|b?'[^']*'?|[\w.&]*[{(\[]|[^\s,;&})\]]+)`)
 )
 
-// namedValues finds the values behind hidden names, as languages print their objects. It leaves sentences such as
-// "email: must be valid" alone.
+// namedValues finds the values behind hidden names, as programming languages print their objects. It leaves sentences
+// such as "email: must be valid" alone.
 func (r Rules) namedValues(text string) (spans []span) {
 	lower := lowerBytes(text)
 	for _, name := range r.names() {
@@ -33,7 +39,7 @@ func (r Rules) namedValues(text string) (spans []span) {
 			}
 			at += from
 			value := assignedValue(text, at+len(name))
-			if strings.HasSuffix(lower[:at], "<") {
+			if strings.HasSuffix(lower[:at], "<") { // an XML element: take all up to its end tag, or to the end of the text
 				inner, _, _ := strings.Cut(lower[at:], "</"+name)
 				value = span{at + len(name), at + max(len(inner), len(name))}
 			}
@@ -46,7 +52,8 @@ func (r Rules) namedValues(text string) (spans []span) {
 	return spans
 }
 
-// assignedValue returns an empty span if no value follows.
+// assignedValue returns the span of the value that is assigned to a name which ends at the offset at. The span is empty
+// if no value follows.
 func assignedValue(text string, at int) span {
 	sign := assignment.FindString(text[at:])
 	if sign == "" {
@@ -63,6 +70,7 @@ func assignedValue(text string, at int) span {
 	return span{start, start + len(value)}
 }
 
+// bracketsEnd returns the offset after the bracket that closes the first one in text, or the end of text if none does.
 func bracketsEnd(text string) int {
 	depth := 0
 	for at, c := range text {

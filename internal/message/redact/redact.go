@@ -1,4 +1,9 @@
-// Package redact replaces sensitive values in a message. It errs on the side of hiding too much.
+// Package redact keeps private values, such as card numbers, out of what Holdfast shows of a message. The user names
+// headers and fields to hide, and headers with credentials are hidden anyway. Where it cannot tell exactly where a
+// value is, it hides more.
+//
+// Start with [Rules], which replaces values in headers and in a JSON body. [Rules.Message] does that for a body of any
+// format. A [Masker] then finds the same values in texts that quote them, such as errors.
 package redact
 
 import (
@@ -14,21 +19,27 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 )
 
-// Mask stands for a hidden value.
+// Mask is the text that is shown in place of a hidden value.
 const Mask = content.Mask
 
-// WholeBody names a body that is hidden entirely, because its fields cannot be told apart.
+// WholeBody appears among the names of hidden values if the body is hidden entirely, because its hidden fields cannot
+// be told from the others.
 const WholeBody = "the whole body"
 
-// Rules say what to hide. Case never matters.
+// Rules say which headers and fields to hide. Case never matters. A field matches at any depth of a body.
 type Rules struct {
-	headers    []string
-	fields     [][]string // the names along each path
-	quoteDepth int        // how many texts are around the document that is being read
-	onlyNamed  bool       // leave the texts that contain hidden fields
+	headers []string   // in lower case
+	fields  [][]string // the names along each field's path, in lower case
+
+	// The rest is set on copies, during one call.
+
+	// quoteDepth counts the JSON strings around the document that is being read. A string may quote a whole document.
+	quoteDepth int
+	// onlyNamed leaves a string visible although it seems to quote a hidden field.
+	onlyNamed bool
 }
 
-// New returns the rules for some headers, and for some fields of JSON bodies, such as card or customer.email.
+// New returns the rules for some headers, and for some fields of bodies, such as card or customer.email.
 func New(headers, fields []string) (r Rules) {
 	for _, name := range headers {
 		r.headers = append(r.headers, strings.ToLower(name))
@@ -41,28 +52,35 @@ func New(headers, fields []string) (r Rules) {
 	return r
 }
 
-// Names returns the names in a path. It leaves out wildcards and positions in lists, since a rule covers them all.
+// Names returns the names in a path, in lower case. It leaves out *, $ and the indexes of lists, since a rule matches
+// at any depth and in every item.
 func Names(path string) []string {
 	return slices.DeleteFunc(strings.Split(strings.ToLower(path), "."), func(name string) bool { return strings.Trim(name, "*$0123456789") == "" })
 }
 
-// Header reports whether a header is hidden. text is its value as people read it: Celery, for one, copies a task's arguments into a header.
+// Header reports whether a header must be hidden: for its name, or because its value seems to contain a hidden field or
+// header. text is the value as people read it. Celery, for example, copies a task's arguments into a header.
 func (r Rules) Header(name string, value any, text string) bool {
-	switch own, is := strings.CutPrefix(name, broker.HeaderPrefix); {
-	case is && own == "unreadable": // the bytes of any headers
+	switch ownName, isHoldfasts := strings.CutPrefix(name, broker.HeaderPrefix); {
+	case isHoldfasts && ownName == "unreadable":
+		// The RabbitMQ driver keeps the raw bytes of headers that it cannot parse here. They may contain any header.
 		return true
-	case is && own != "aside", name == "x-death":
+	case isHoldfasts && ownName != "aside", name == "x-death":
+		// Holdfast's and RabbitMQ's records of a failure are hidden only if a rule names them. "aside" is no such
+		// record: it has headers of the producer that the broker would refuse in their usual place.
 		return slices.Contains(r.headers, name)
 	}
-	return r.isHiddenHeader(name) || r.mayQuoteField(text) || r.hiddenInJSON(text, headersMember) || r.hasNestedHeader(reflect.ValueOf(value)) ||
+	return r.isHiddenHeader(name) || r.mayQuoteField(text) || r.isJSONWithHidden(text, headersMember) || r.hasNestedHeader(reflect.ValueOf(value)) ||
 		slices.ContainsFunc(r.headers, func(other string) bool { return strings.Contains(strings.ToLower(text), other+"=") }) // as in baggage
 }
 
-// maxQuoteDepth bounds the documents in texts in documents. Each may take as much time and memory as the whole body.
+// maxQuoteDepth limits how deeply JSON is searched that is quoted in a string of other JSON. Each level may take as
+// much time and memory as the whole body. A deeper document counts as hidden.
 const maxQuoteDepth = 3
 
-// hiddenInJSON reports whether a text is a JSON document with something to hide, if that stood at path.
-func (r Rules) hiddenInJSON(text string, path ...string) bool {
+// isJSONWithHidden reports whether text is a JSON object or list with something to hide. path is where the document is
+// assumed to lie: under headersMember, its members count as headers.
+func (r Rules) isJSONWithHidden(text string, path ...string) bool {
 	r.quoteDepth++
 	return (strings.HasPrefix(text, "{") || strings.HasPrefix(text, "[")) && json.Valid([]byte(text)) &&
 		(r.quoteDepth > maxQuoteDepth || len(r.redactJSON([]byte(text), path...).hidden) > 0)
@@ -72,7 +90,8 @@ func (r Rules) isHiddenHeader(name string) bool {
 	return slices.Contains(r.headers, strings.ToLower(name)) || textfmt.IsCredentialName(name)
 }
 
-// hasNestedHeader reports whether a table or a list has an entry with the name of a hidden header. Each broker has its own types for them.
+// hasNestedHeader reports whether a header's value is a table or a list that has, at any depth, an entry with the name
+// of a hidden header. It uses reflection because each broker's client has its own types for tables.
 func (r Rules) hasNestedHeader(v reflect.Value) bool {
 	switch kind := v.Kind(); {
 	case kind == reflect.Interface:
@@ -87,7 +106,8 @@ func (r Rules) hasNestedHeader(v reflect.Value) bool {
 	return false
 }
 
-// mayQuoteField reports whether a text may be a document with one of the fields.
+// mayQuoteField reports whether text may be a printed object with a hidden field, in any syntax. It looks for the
+// field's name as an XML tag, or followed by punctuation, as in card= or 'card':.
 func (r Rules) mayQuoteField(text string) bool {
 	if len(r.fields) == 0 || r.onlyNamed {
 		return false
@@ -107,41 +127,46 @@ func (r Rules) mayQuoteField(text string) bool {
 	return false
 }
 
-// Body returns a body without its hidden values, and the names of those. All other bytes stay as they are.
+// Body returns a body without its hidden values, and the names of those. All other bytes stay as they are. It does not
+// decode the body, and hides all of it if it is not JSON and may have a hidden field. See also [Rules.Message].
 func (r Rules) Body(body []byte) (shown []byte, hidden []string) {
 	shown, hidden, _ = r.redactBody(body)
 	return shown, hidden
 }
 
-// Values returns what [Rules.Body] leaves out.
+// Values returns the values that [Rules.Body] hides.
 func (r Rules) Values(body []byte) []string {
 	_, _, values := r.redactBody(body)
 	return values
 }
 
 func (r Rules) redactBody(body []byte) (shown []byte, hidden, values []string) {
-	// Protocol buffers may be all ASCII.
-	binary := len(r.fields) > 0 && (!utf8.Valid(body) || bytes.ContainsFunc(body, func(c rune) bool { return c < ' ' && c != '\t' && c != '\r' && c != '\n' }))
-	fields := !binary && len(r.fields) > 0 && r.mayContainField(body)
-	switch text := bytes.TrimPrefix(body, []byte("\ufeff")); {
-	case (fields || repeatsHeaders(body)) && json.Valid(text):
-		w := r.redactJSON(text)
-		slices.Sort(w.hidden)
-		if len(w.hidden) == 0 {
+	// A binary body may have a hidden field without its name. Control characters count as binary, because protobuf may
+	// be all ASCII.
+	isBinary := len(r.fields) > 0 && (!utf8.Valid(body) || bytes.ContainsFunc(body, func(c rune) bool { return c < ' ' && c != '\t' && c != '\r' && c != '\n' }))
+	mayHaveField := !isBinary && len(r.fields) > 0 && r.mayContainField(body)
+	switch text := bytes.TrimPrefix(body, []byte("\ufeff")); { // without a byte order mark
+	case (mayHaveField || mayRepeatHeaders(body)) && json.Valid(text):
+		redactor := r.redactJSON(text)
+		slices.Sort(redactor.hidden)
+		if len(redactor.hidden) == 0 {
 			return body, nil, nil
 		}
-		return append(w.out, text[w.copied:]...), slices.Compact(w.hidden), w.values
-	case binary || fields:
+		return append(redactor.out, text[redactor.copied:]...), slices.Compact(redactor.hidden), redactor.values
+	case isBinary || mayHaveField:
 		return []byte(Mask), []string{WholeBody}, []string{string(body)}
 	}
 	return body, nil, nil
 }
 
-// repeatsHeaders is quick, because it sees every body. MassTransit, for one, repeats a message's headers in its body.
-func repeatsHeaders(body []byte) bool {
+// mayRepeatHeaders reports whether a body mentions headers. Libraries such as MassTransit repeat a message's headers in
+// its body, where they must be hidden too. This runs for every body, so it avoids a lower-case copy: "eaders" matches
+// both headers and Headers.
+func mayRepeatHeaders(body []byte) bool {
 	return bytes.Contains(body, []byte("eaders")) || bytes.Contains(body, []byte("EADERS"))
 }
 
+// redactJSON runs a jsonRedactor over a valid JSON text, which is assumed to lie at path.
 func (r Rules) redactJSON(text []byte, path ...string) *jsonRedactor {
 	w := &jsonRedactor{Rules: r, body: text, tokens: json.NewDecoder(bytes.NewReader(text))}
 	w.tokens.UseNumber()
@@ -149,43 +174,48 @@ func (r Rules) redactJSON(text []byte, path ...string) *jsonRedactor {
 	return w
 }
 
+// mayContainField reports whether the last name of a hidden field occurs in body, or may be spelt there with \u
+// escapes.
 func (r Rules) mayContainField(body []byte) bool {
 	body = bytes.ToLower(body)
 	return bytes.Contains(body, []byte(`\u`)) || slices.ContainsFunc(r.fields, func(path []string) bool { return bytes.Contains(body, []byte(path[len(path)-1])) })
 }
 
-// maxPathDepth bounds the time that one body takes.
+// maxPathDepth bounds the time that one body takes. Anything deeper is hidden.
 const maxPathDepth = 64
 
-// matchingRule returns the rule that ends with the last name of a path, and whose other names occur in it in order.
+// matchingRule returns the rule that hides the value at path, or "". A rule must end with the last name of path. Its
+// other names must occur in path in order, but may have other names between them.
 func (r Rules) matchingRule(path []string) (rule string) {
 	if len(path) > maxPathDepth {
 		return "what is nested too deeply"
 	}
 	for _, names := range r.fields {
-		rest := names
+		unmatched := names
 		for _, name := range path[:len(path)-1] {
-			if len(rest) > 1 && name == rest[0] {
-				rest = rest[1:]
+			if len(unmatched) > 1 && name == unmatched[0] {
+				unmatched = unmatched[1:]
 			}
 		}
-		if len(rest) == 1 && rest[0] == path[len(path)-1] {
+		if len(unmatched) == 1 && unmatched[0] == path[len(path)-1] {
 			return strings.Join(names, ".")
 		}
 	}
 	return ""
 }
 
-// jsonRedactor copies a valid JSON text, so its decoder cannot fail.
+// jsonRedactor copies a JSON text, and replaces each hidden value with [Mask]. The text is valid, so it ignores the
+// errors of its decoder.
 type jsonRedactor struct {
 	Rules
 	body           []byte
 	tokens         *json.Decoder
-	out            []byte
-	copied         int // how much of body is in out
-	hidden, values []string
+	out            []byte // the result up to the last mask; the caller appends body[copied:]
+	copied         int
+	hidden, values []string // for each mask, the rule or other reason, and the JSON that it has replaced
 }
 
+// value reads the next value, which lies at path, and masks what is hidden in it.
 func (w *jsonRedactor) value(path []string) {
 	start := int(w.tokens.InputOffset())
 	switch token, _ := w.tokens.Token(); token := token.(type) {
@@ -201,7 +231,7 @@ func (w *jsonRedactor) value(path []string) {
 				w.value(path)
 			}
 		}
-		_, _ = w.tokens.Token()
+		_, _ = w.tokens.Token() // the closing bracket
 	}
 }
 
@@ -215,7 +245,8 @@ func (w *jsonRedactor) member(path []string) {
 	}
 }
 
-// enter returns the path of a member, or the rule that hides it.
+// enter steps from path into the member with this name. It returns the member's path, or else the rule that hides it. A
+// name with dots counts as several names.
 func (r Rules) enter(path []string, name string) (inner []string, rule string) {
 	if r.isHiddenHeader(name) && slices.ContainsFunc(path, func(outer string) bool { return strings.HasSuffix(outer, headersMember) }) {
 		return nil, "a header in the body"
@@ -229,27 +260,29 @@ func (r Rules) enter(path []string, name string) (inner []string, rule string) {
 	return path, ""
 }
 
+// quotingText is the reason for hiding a whole string that seems to quote a hidden field or header.
 const quotingText = "a text that contains a hidden field"
 
 func (r Rules) quotesHidden(text string) bool {
-	return r.mayQuoteField(text) || repeatsHeaders([]byte(text)) && r.hiddenInJSON(text)
+	return r.mayQuoteField(text) || mayRepeatHeaders([]byte(text)) && r.isJSONWithHidden(text)
 }
 
-// headersMember ends the name of a member whose own members count as headers.
+// headersMember is the end of a name such as headers or originalHeaders. The members within such a member count as
+// headers.
 const headersMember = "headers"
 
-// maskNextValue masks the next value.
-func (w *jsonRedactor) maskNextValue(name string) {
+func (w *jsonRedactor) maskNextValue(rule string) {
 	start := int(w.tokens.InputOffset())
 	_ = w.tokens.Decode(new(json.RawMessage))
-	w.mask(start, name)
+	w.mask(start, rule)
 }
 
-// mask replaces the value that was just read. start may be before its colon or comma.
-func (w *jsonRedactor) mask(start int, name string) {
+// mask replaces the value that was just read. start is the decoder's offset before that, which may still lie before a
+// colon or a comma.
+func (w *jsonRedactor) mask(start int, rule string) {
 	start = len(w.body) - len(bytes.TrimLeft(w.body[start:], ":, \t\r\n"))
 	w.out = append(append(w.out, w.body[w.copied:start]...), `"`+Mask+`"`...)
 	w.copied = int(w.tokens.InputOffset())
-	w.hidden = append(w.hidden, name)
+	w.hidden = append(w.hidden, rule)
 	w.values = append(w.values, string(w.body[start:w.copied]))
 }

@@ -6,13 +6,15 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 )
 
-// treeRedactor masks the tree of a binary format, which has names that its text lacks.
+// treeRedactor masks the hidden values in the tree of a binary format, such as protobuf or Avro. The JSON of such a
+// body would not do, because a rule may use names that only the tree has, such as a protobuf field's JSON name.
 type treeRedactor struct {
 	Rules
-	hidden []string
-	values []content.Value
+	hidden []string        // the rules or other reasons that have hidden something
+	values []content.Value // copies of the values from before they were masked
 }
 
+// redactTree masks tree in place.
 func (r Rules) redactTree(tree *content.Value) *treeRedactor {
 	w := &treeRedactor{Rules: r}
 	w.value(tree, nil)
@@ -23,13 +25,13 @@ func (r Rules) redactTree(tree *content.Value) *treeRedactor {
 
 func (w *treeRedactor) value(v *content.Value, path []string) {
 	var rule string
-	if v.Branch != "" {
+	if v.Branch != "" { // a rule may name the type that an Avro union has taken
 		path, rule = w.enter(path, v.Branch)
 	}
 	switch {
 	case rule != "":
 		w.mask(v, rule)
-	case len(w.fields) > 0 && (v.Unnamed || v.Kind == content.Unreadable):
+	case len(w.fields) > 0 && (v.Unnamed || v.Kind == content.Unreadable): // it may be, or contain, a hidden field
 		w.mask(v, "a field that could not be read")
 	case v.Kind == content.String && (w.quotesHidden(v.Text) || w.quotesHidden(v.Encoded)):
 		w.mask(v, quotingText)
@@ -47,13 +49,14 @@ func (w *treeRedactor) children(v *content.Value, path []string) {
 		} else {
 			w.value(child, inner)
 		}
-		if v.Own != nil && child.Hidden() { // it is made of the members
+		if v.Own != nil && child.Hidden() { // Own, such as the amount of a Money, is computed from the members
 			v.Own.Hide()
 		}
 	}
 }
 
-// enterMember lets a rule have any name of a protobuf field.
+// enterMember is [Rules.enter] for all names of a protobuf field, one after another, so that a rule may use any of
+// them.
 func (w *treeRedactor) enterMember(path []string, member *content.Value) (inner []string, rule string) {
 	inner, rule = w.enter(path, member.Name)
 	for _, name := range member.OtherNames() {

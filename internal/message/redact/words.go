@@ -12,10 +12,12 @@ import (
 	"unicode/utf8"
 )
 
-// Words is a set of the words in hidden values. An error often quotes only a part of a value, such as a surname.
+// Words is a set of the words in hidden values, in lower case. It goes by words because an error often quotes only a
+// part of a value, such as a surname.
 type Words map[string]bool
 
-// AddWords adds those words of a hidden value that are not in the name of a hidden field. The value may be JSON, XML or a form.
+// AddWords adds the words of a hidden value to a set, except for the names of hidden fields. The value may be JSON, XML
+// or a URL-encoded form, so its words are added both with and without those escapes.
 func (r Rules) AddWords(to Words, value string) {
 	texts := []string{value, html.UnescapeString(value)}
 	if plain, err := url.QueryUnescape(value); err == nil {
@@ -35,10 +37,10 @@ func (r Rules) AddWords(to Words, value string) {
 	}
 }
 
-// Mask returns text with [Mask] for each run of the words.
+// Mask returns text with [Mask] in place of the words. Words with at most one byte between them share a mask.
 func (w Words) Mask(text string) string {
 	var out strings.Builder
-	done := 0
+	done := 0 // the end of the last masked word
 	for start, end := range wordSpans(text) {
 		if !w[strings.ToLower(text[start:end])] {
 			continue
@@ -56,18 +58,19 @@ func isWordPart(c rune) bool {
 }
 
 // wordSpans yields the bounds of each word of two bytes or more.
-func wordSpans(text string) iter.Seq2[int, int] { return wordSpansFrom(text, 2) }
+func wordSpans(text string) iter.Seq2[int, int] { return wordSpansOfAtLeast(text, 2) }
 
-// wordSpansFrom takes each character for a word in scripts that set no spaces around a name.
-func wordSpansFrom(text string, minBytes int) iter.Seq2[int, int] {
+// wordSpansOfAtLeast yields the bounds of each run of letters and digits that has at least minBytes. In scripts that put no
+// spaces around a name, such as Chinese, each character counts as a word.
+func wordSpansOfAtLeast(text string, minBytes int) iter.Seq2[int, int] {
 	return func(yield func(int, int) bool) {
 		start := 0
 		for at := 0; at <= len(text); {
 			c, size := utf8.DecodeRuneInString(text[at:])
-			next := at + max(size, 1)
-			alone := c >= utf8.RuneSelf && unicode.In(c, unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Hangul, unicode.Thai)
-			if alone || !isWordPart(c) {
-				if at-start >= minBytes && !yield(start, at) || alone && !yield(at, next) {
+			next := at + max(size, 1) // size is 0 at the end of the text, which ends the last word
+			isOwnWord := c >= utf8.RuneSelf && unicode.In(c, unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Hangul, unicode.Thai)
+			if isOwnWord || !isWordPart(c) {
+				if at-start >= minBytes && !yield(start, at) || isOwnWord && !yield(at, next) {
 					return
 				}
 				start = next

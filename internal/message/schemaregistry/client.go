@@ -1,5 +1,6 @@
-// Package schemaregistry fetches schemas from registries with Confluent's API, and from Apicurio. It is apart from
-// package content, so that only the command compiles its libraries.
+// Package schemaregistry fetches Avro and protobuf schemas from registries with Confluent's API, and from Apicurio.
+// Start with [Client.Schema]. It is separate from package content, so that users of the Go library need not compile its
+// dependencies.
 package schemaregistry
 
 import (
@@ -18,12 +19,13 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/connection/tlsfiles"
 )
 
+// maxReferences limits how many other schemas one schema may refer to, directly or not.
 const maxReferences = 100
 
-// Client is the Registry of package content. It is not safe for concurrent use.
+// Client implements the Registry of package content. It is not safe for concurrent use.
 type Client struct {
 	url   string
-	token *oauth2.Token
+	token *oauth2.Token // the cached OAuth token, or nil
 }
 
 // New checks a registry's URL and the files that it names. It sends no request.
@@ -41,14 +43,17 @@ type document struct {
 	references []reference
 }
 
+// reference is another schema that a document uses under this name, such as a protobuf import.
 type reference struct {
 	name  string
 	fetch fetcher
 }
 
+// fetcher gets one document. It hides which API the registry has.
 type fetcher func(context.Context) (document, error)
 
-// Schema fetches a schema with its references. It reads the login and the certificates anew, since they may rotate.
+// Schema fetches a schema with its references. content.Registry describes the arguments and results. Each call reads
+// the login and the certificates again, since they may rotate.
 func (c *Client) Schema(ctx context.Context, kind, id string) (format, text string, references map[string]string, err error) {
 	conf, err := parseConfig(rotation.Latest(c.url))
 	if err != nil {
@@ -61,8 +66,8 @@ func (c *Client) Schema(ctx context.Context, kind, id string) (format, text stri
 		return "", "", nil, err
 	}
 	root, err := fetch(ctx)
-	if err != nil || root.format == sr.TypeJSON {
-		return root.format.String(), "", nil, c.explain(err)
+	if err != nil || root.format == sr.TypeJSON { // a JSON body is decoded without its schema
+		return root.format.String(), "", nil, c.handleError(err)
 	}
 	references, err = c.fetchReferences(ctx, root.references)
 	if err == nil && root.format == sr.TypeProtobuf {
@@ -71,6 +76,8 @@ func (c *Client) Schema(ctx context.Context, kind, id string) (format, text stri
 	return root.format.String(), root.text, references, err
 }
 
+// fetcherFor chooses the API that can look up this kind of id. Confluent's has ids of 32 bits and GUIDs. The other
+// kinds need Apicurio's own API.
 func (c *Client) fetcherFor(ctx context.Context, conf *config, web *http.Client, kind, id string) (fetcher, error) {
 	header, err := c.requestHeader(ctx, conf)
 	if err != nil {
@@ -83,11 +90,12 @@ func (c *Client) fetcherFor(ctx context.Context, conf *config, web *http.Client,
 	if conf.apicurioBase == "" || kind == "GUID" {
 		return nil, errors.New("this registry has no such ids: for Apicurio, end the URL with /apis/registry/v2 or /apis/registry/v3")
 	}
-	header.Set("Accept", "*/*")
+	header.Set("Accept", "*/*") // the client library would ask for Confluent's media type
 	api, err := newAPI(conf.apicurioBase, web, header)
 	return apicurio{api, strings.HasSuffix(conf.apicurioBase, "/v2")}.byID(conf.apicurioKind(kind), id), err
 }
 
+// fetchReferences returns the texts of the pending references, and of those that they refer to, by name.
 func (c *Client) fetchReferences(ctx context.Context, pending []reference) (map[string]string, error) {
 	texts := map[string]string{}
 	for ; len(pending) > 0; pending = pending[1:] {
@@ -100,7 +108,7 @@ func (c *Client) fetchReferences(ctx context.Context, pending []reference) (map[
 		}
 		other, err := ref.fetch(ctx)
 		if err != nil {
-			return nil, fmt.Errorf("its reference %.100q: %w", ref.name, c.explain(err))
+			return nil, fmt.Errorf("its reference %.100q: %w", ref.name, c.handleError(err))
 		}
 		texts[ref.name] = other.text
 		pending = append(pending, other.references...)
@@ -108,8 +116,9 @@ func (c *Client) fetchReferences(ctx context.Context, pending []reference) (map[
 	return texts, nil
 }
 
-// explain leaves out the URL and the answer's body, which may repeat a secret. It drops a token that was refused.
-func (c *Client) explain(err error) error {
+// handleError replaces err with an error that is safe to show: it has neither the URL nor the answer's body, which may
+// repeat a secret. After a 401, it also forgets the OAuth token, so that the next call gets a new one.
+func (c *Client) handleError(err error) error {
 	if answer, ok := errors.AsType[*sr.ResponseError](err); ok {
 		if answer.StatusCode == http.StatusUnauthorized {
 			c.token = nil
@@ -137,7 +146,7 @@ type noAnswerError struct{ cause error }
 
 func (e noAnswerError) Error() string { return "no answer: " + e.cause.Error() }
 
-// Unreachable tells package content that other lookups would fail too.
+// Unreachable is a marker. Package content pauses its lookups after such an error, since they would fail too.
 func (noAnswerError) Unreachable() {}
 
 // confluent is the API that Confluent, Karapace and Redpanda share.
@@ -164,7 +173,8 @@ func (c confluent) byVersion(ref sr.SchemaReference) fetcher {
 	})
 }
 
-// fetcher prefers protobuf's source, because Karapace has no descriptors for imports, and loses maps in the others.
+// fetcher makes a fetcher of get. It asks for a protobuf schema as source, because Karapace has no descriptors for
+// imports, and loses the maps in its other descriptors. It asks for the descriptor only if the source is unusable.
 func (c confluent) fetcher(get func(context.Context) (sr.Schema, error)) fetcher {
 	return func(ctx context.Context) (document, error) {
 		found, err := get(ctx)

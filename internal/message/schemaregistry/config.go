@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/connection/tlsfiles"
 )
 
-// The parameters of a URL. Those for TLS and OAuth are named as in a Kafka URL.
+// The query parameters of a registry's URL. Those for TLS and OAuth are named as in a Kafka URL.
 const (
 	paramTokenURL   = "oauth_token_url"
 	paramScope      = "oauth_scope"
@@ -26,19 +26,21 @@ const (
 var (
 	parameters = slices.Concat(tlsfiles.Parameters, []string{paramTokenURL, paramScope, paramExtensions, paramApicurioID})
 
-	// extensionHeaders are what Confluent Cloud wants beside a token.
+	// extensionHeaders maps the names in oauth_extensions to the HTTP headers that Confluent Cloud needs with a token.
 	extensionHeaders = map[string]string{"logicalCluster": "target-sr-cluster", "identityPoolId": "Confluent-Identity-Pool-Id"}
 
+	// apicurioPath matches the URL of Apicurio's own API (registry), or of its imitation of Confluent's (ccompat).
 	apicurioPath = regexp.MustCompile(`^(.*/apis/)(registry|ccompat)/v\d+$`)
 )
 
+// config is a registry's parsed URL.
 type config struct {
-	base         string // without login and parameters
-	apicurioBase string // empty for other registries
-	onlyApicurio bool   // base does not have Confluent's API
+	base         string // the URL without its login and parameters
+	apicurioBase string // the URL of Apicurio's own API; empty for other registries
+	onlyApicurio bool   // base is Apicurio's own API, and so does not offer Confluent's
 	login        *url.Userinfo
 	query        url.Values
-	header       http.Header
+	header       http.Header // from oauth_extensions
 	tls          *tls.Config
 }
 
@@ -68,7 +70,7 @@ func parseConfig(rawURL string) (*config, error) {
 
 func (c *config) checkParameters(scheme string) error {
 	for name := range c.query {
-		if !slices.Contains(parameters, name) { // its name may be the rest of a password
+		if !slices.Contains(parameters, name) { // not quoted: after an unescaped ?, it may be the rest of a password
 			return fmt.Errorf("it has an unknown parameter: use only %s", strings.Join(parameters, ", "))
 		}
 		if scheme != "https" && slices.Contains(tlsfiles.Parameters, name) {
@@ -106,12 +108,13 @@ func (c *config) readExtensions() error {
 	return nil
 }
 
-// apicurioKind says what an id in a body counts. The body does not tell, so it goes by the serializers' defaults.
+// apicurioKind returns whether an id is Apicurio's globalId or contentId. An id from a header comes with that kind. The
+// prefix of a body does not say, so the parameter apicurio_id decides, or else the defaults of Apicurio's serializers.
 func (c *config) apicurioKind(kind string) string {
 	switch {
 	case kind == "globalId", kind == "contentId":
 		return kind
-	case kind == "id" && !strings.HasSuffix(c.apicurioBase, "/v2"):
+	case kind == "id" && !strings.HasSuffix(c.apicurioBase, "/v2"): // an id of 32 bits, with version 3
 		return cmp.Or(c.query.Get(paramApicurioID), "contentId")
 	}
 	return cmp.Or(c.query.Get(paramApicurioID), "globalId")

@@ -19,6 +19,7 @@ import (
 
 const maxAnswerBytes = 1 << 20
 
+// newAPI returns a client for the API at base, which adds header to each request.
 func newAPI(base string, web *http.Client, header http.Header) (*sr.Client, error) {
 	return sr.NewClient(sr.URLs(base), sr.HTTPClient(web), sr.UserAgent("holdfast"), sr.PreReq(func(r *http.Request) error {
 		maps.Copy(r.Header, header)
@@ -45,15 +46,17 @@ func (c *Client) requestHeader(ctx context.Context, conf *config) (http.Header, 
 	return header, nil
 }
 
+// renewToken gets an OAuth token with the client credentials grant, unless the cached one is still valid.
 func (c *Client) renewToken(ctx context.Context, conf *config, id, secret string) error {
 	if c.token.Valid() {
 		return nil
 	}
-	// The issuer is another server, and may have a public certificate.
+	// The token's issuer is another server. So the registry's server name and verify setting do not apply, and the
+	// system's CAs are trusted in addition to a private one.
 	query := maps.Clone(conf.query)
 	query.Del(tlsfiles.ServerName)
 	query.Del(tlsfiles.Verify)
-	roots, _ := x509.SystemCertPool() // without one, the private CA stands alone
+	roots, _ := x509.SystemCertPool() // if this fails, only the private CA is trusted
 	issuerTLS, err := tlsfiles.Config(query, "", roots)
 	if err != nil {
 		return err
@@ -62,14 +65,14 @@ func (c *Client) renewToken(ctx context.Context, conf *config, id, secret string
 	defer web.CloseIdleConnections()
 	grant := clientcredentials.Config{ClientID: id, ClientSecret: secret, TokenURL: query.Get(paramTokenURL), Scopes: strings.Fields(query.Get(paramScope))}
 	c.token, err = grant.Token(context.WithValue(ctx, oauth2.HTTPClient, web))
-	return c.explain(err)
+	return c.handleError(err)
 }
 
 func httpClient(conf *tls.Config) *http.Client {
 	return &http.Client{Transport: boundedTransport{&http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: conf}}}
 }
 
-// boundedTransport limits answers, which the library would read whole.
+// boundedTransport limits an answer to maxAnswerBytes, because the client library would read all of it into memory.
 type boundedTransport struct{ *http.Transport }
 
 func (t boundedTransport) RoundTrip(r *http.Request) (*http.Response, error) {

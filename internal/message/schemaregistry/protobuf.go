@@ -16,10 +16,11 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 )
 
+// rootName is the file name for the schema that was asked for. Only its imports come with names.
 const rootName = "(root)"
 
-// describeProtobuf turns a schema and its imports into file descriptors in base64. It does not link them, because a
-// registry leaves out the imports that serializers have built in.
+// describeProtobuf turns a schema and its imports into file descriptors in Base64, as package content expects them. It
+// does not link them, because a registry leaves out the imports that serializers have built in.
 func describeProtobuf(root string, imports map[string]string) (string, map[string]string, error) {
 	texts := maps.Clone(imports)
 	texts[rootName] = root
@@ -44,7 +45,8 @@ func describeProtobuf(root string, imports map[string]string) (string, map[strin
 	return root, texts, nil
 }
 
-// parseProtobuf takes source or a descriptor in base64. Some registries return whichever was registered.
+// parseProtobuf accepts .proto source or a descriptor in Base64, because some registries return whichever was
+// registered.
 func parseProtobuf(name, text string) (*descriptorpb.FileDescriptorProto, error) {
 	if data, err := base64.StdEncoding.DecodeString(text); err == nil {
 		file := new(descriptorpb.FileDescriptorProto)
@@ -72,19 +74,21 @@ func parseProtobufSource(name, text string) (file *descriptorpb.FileDescriptorPr
 	return parsed.FileDescriptorProto(), err
 }
 
-// definesTypes is false for source that the parser cannot use, such as that of a newer edition.
+// definesTypes reports whether a schema can be parsed and has a message or an enum. It is false for source that the
+// parser cannot use, such as that of a newer edition of protobuf.
 func definesTypes(text string) bool {
 	file, err := parseProtobuf(rootName, text)
 	return err == nil && len(file.GetMessageType())+len(file.GetEnumType()) > 0
 }
 
-// markMessageFields takes each named type for a message unless it may be an enum. Source does not tell them apart, and
-// linking cannot either if the import is missing.
+// markMessageFields sets the type of the fields that refer to a message. Source only names a field's type, without
+// saying whether that is a message or an enum, and linking cannot find out if the import is missing. So a type counts
+// as a message unless an enum of that name is in the files, or is built in.
 func markMessageFields(files map[string]*descriptorpb.FileDescriptorProto) {
 	enums := map[protoreflect.Name]bool{}
 	var fields []*descriptorpb.FieldDescriptorProto
 	for _, file := range files {
-		_ = walk.DescriptorProtos(file, func(name protoreflect.FullName, d proto.Message) error { // it returns only our errors
+		_ = walk.DescriptorProtos(file, func(name protoreflect.FullName, d proto.Message) error { // it fails only if this function does
 			switch d := d.(type) {
 			case *descriptorpb.EnumDescriptorProto:
 				enums[name.Name()] = true

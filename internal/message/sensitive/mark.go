@@ -7,15 +7,21 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// HiddenError stands for the error of a secret message, which may quote its body. On a copy it also marks the
-// message as secret, for readers that do not have the consumer's rule. So this text is a stored format.
+// Not every reader of a failed message has the rule that makes it secret. So the message can say so itself, in two
+// ways. A consumer calls [Mark] on the copy that it publishes, which replaces its errors for good. The failure store
+// calls [HideAs], which can be undone if the rule changes.
+
+// HiddenError replaces the error of a secret message, because that may quote the body. Readers recognise a secret
+// message by this text, so it is a stored format and must not change.
 const HiddenError = "the error of a secret message is not shown"
 
-// Mark replaces the errors in the failure headers of a secret message. fingerprint is that of the last error, by which
-// the next consumer tells a new error from the same one. Logs have it anyway. It is empty if the handler has not run.
+// Mark replaces the errors in the failure headers of a secret message with [HiddenError].
+//
+// fingerprint is a hash of the last error, or "" if the handler has not run. It stays in the text, so that the next
+// consumer can tell whether its error is the same one. That reveals nothing new, because the logs have it too.
 func Mark(c *broker.Capture, fingerprint string) {
 	if fingerprint == "" && IsMarked(c) {
-		return
+		return // keep the earlier fingerprint
 	}
 	c.Error = MarkedError(fingerprint)
 	c.ErrorSHA256 = ""
@@ -23,7 +29,7 @@ func Mark(c *broker.Capture, fingerprint string) {
 	c.FirstError = HiddenError
 }
 
-// MarkedError is the error that [Mark] records.
+// MarkedError returns the error that [Mark] records.
 func MarkedError(fingerprint string) string {
 	if fingerprint == "" {
 		return HiddenError
@@ -36,14 +42,16 @@ var markedError = regexp.MustCompile(`^` + HiddenError + `( \([0-9a-f]+\))?$`)
 // IsMarkedError reports whether text is an error that [Mark] records, and so quotes nothing.
 func IsMarkedError(text string) bool { return markedError.MatchString(text) }
 
-// IsMarked reports whether a consumer has made the copy with these failure headers of a secret message. c may be nil.
+// IsMarked reports whether [Mark] has replaced the errors in these failure headers. c may be nil.
 func IsMarked(c *broker.Capture) bool { return c != nil && IsMarkedError(c.Error) }
 
-// hiddenAsKey is a key of a message's Native map, which the failure store keeps. So it is a stored format.
+// hiddenAsKey is the key in a message's Native map under which [HideAs] records the spelling. The failure store keeps
+// that map, so the key must not change.
 const hiddenAsKey = "sensitive-spelling"
 
-// HideAs returns a copy of m that records by which spelling of its queue a rule has matched it. Readers without a broker
-// then hide it too. Unlike [Mark], it keeps the errors, and an empty spelling undoes it.
+// HideAs returns a copy of m that is flagged as secret. spelling is the name of m's queue that the rule has matched. A
+// queue may have several names, which only its broker can confirm, so the flag lets readers without a broker hide m
+// too. Unlike [Mark], it keeps the errors. An empty spelling removes the flag.
 func HideAs(m *broker.Stored, spelling string) *broker.Stored {
 	copied := *m
 	copied.Native = map[string]string{}

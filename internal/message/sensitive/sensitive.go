@@ -1,5 +1,9 @@
-// Package sensitive recognises messages that carry a credential. It goes by their route, because
-// their body may be unreadable. Consumers and the failure store share it.
+// Package sensitive recognises secret messages: those that carry a credential, such as the token of a password reset.
+// The user names them in the setting sensitive_keys. Holdfast then discards such a message where it would otherwise
+// keep it for operators, and hides its errors.
+//
+// A [Rule] goes by a message's routing key or queue, because its body may be unreadable. Consumers and the failure
+// store share it. mark.go records on a message that it is secret, for readers that lack the rule.
 package sensitive
 
 import (
@@ -15,10 +19,14 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
-// Refusal is the reason that a plan records for a message that matches.
+// A Kafka queue is written TOPIC/GROUP, and in place of TOPIC it may have a list (a,b) or a regular expression (^a.*).
+// The failed messages of such a queue name it */GROUP, and have their topic in the origin's Exchange.
+
+// Refusal is the reason that a replay gives for not sending a secret message.
 const Refusal = "it matches sensitive_keys, so it is never sent again: discard it"
 
-// Rule is a list of patterns. The zero value matches nothing.
+// Rule says which messages are secret, by patterns for their routing keys and their queues. The zero value matches
+// nothing.
 type Rule struct {
 	keys   []*regexp.Regexp
 	queues []QueuePattern
@@ -35,13 +43,15 @@ type QueuePattern struct {
 // IsExact reports whether the pattern has no wildcard.
 func (p QueuePattern) IsExact() bool { return !strings.ContainsAny(p.Text, "*?") }
 
-// Matches compares the pattern with one spelling of a queue.
+// Matches reports whether the pattern matches name. It does not know the other spellings that the same queue may have.
 func (p QueuePattern) Matches(name string) bool { return p.re.MatchString(name) }
 
+// wildcardsAsCommas reads a?b as the list a,b, and a??b as the same list with a space.
 var wildcardsAsCommas = strings.NewReplacer("??", ", ", "?", ",")
 
-// AsTopicList returns the list of Kafka's topics that a pattern such as a?b/GROUP matches, and otherwise "". A pattern
-// cannot have a comma, so people write ? for it. The failed messages of that list say */GROUP, which it does not match.
+// AsTopicList returns the list of Kafka topics that the pattern may mean, such as a,b/GROUP for a?b/GROUP, or else "".
+// A pattern cannot have a comma, so people write ? for it. Such a pattern needs special care, because it does not match
+// */GROUP, which is the queue that the list's failed messages name.
 func (p QueuePattern) AsTopicList() string {
 	topics, group, hasGroup := strings.Cut(p.Text, "/")
 	if !hasGroup || !strings.Contains(strings.Trim(topics, "?"), "?") {
@@ -50,12 +60,12 @@ func (p QueuePattern) AsTopicList() string {
 	return wildcardsAsCommas.Replace(topics) + "/" + group
 }
 
-// MatchesListOf returns a list of topics that the pattern matches and that has the group of queue, and otherwise "".
-// queue is */GROUP, or any list of that group.
+// MatchesListOf returns the pattern's list of topics (see AsTopicList) with the group of queue, if the pattern matches
+// that, or else "". queue must be */GROUP or a list of topics, and may have other topics than the pattern.
 func (p QueuePattern) MatchesListOf(queue string) string {
 	topics, _, _ := strings.Cut(p.AsTopicList(), "/")
-	of, group, _ := strings.Cut(queue, "/")
-	isList := of == "*" || isTopicList(queue)
+	queueTopics, group, _ := strings.Cut(queue, "/")
+	isList := queueTopics == "*" || isTopicList(queue)
 	if list := topics + "/" + group; topics != "" && isList && p.Matches(list) {
 		return list
 	}
@@ -65,14 +75,15 @@ func (p QueuePattern) MatchesListOf(queue string) string {
 // QueuePatterns returns the patterns for queues. The result is read-only.
 func (r Rule) QueuePatterns() []QueuePattern { return r.queues }
 
-// AlsoCovering returns a rule that also covers each queue for which covers is true. It lets a caller that has a broker
-// add the other spellings of queues.
+// AlsoCovering returns a rule that also covers each queue for which covers is true. One queue may have several
+// spellings, such as its name and its ARN, and a caller that can ask the broker adds them this way.
 func (r Rule) AlsoCovering(covers func(broker.Origin) bool) Rule {
 	r.alsoCovers = covers
 	return r
 }
 
-// Parse reads patterns for a routing key or, after "queue:", for a queue. Its errors quote no pattern.
+// Parse reads patterns for a routing key or, after "queue:", for a queue. * matches any run of characters, and ?
+// matches one. Its errors give the number of a pattern, and do not quote it.
 func Parse(patterns []string) (Rule, error) {
 	var r Rule
 	for i, pattern := range patterns {
@@ -83,7 +94,7 @@ func Parse(patterns []string) (Rule, error) {
 			return Rule{}, fmt.Errorf("pattern %d %w", i+1, errTopicList)
 		case err != nil:
 			return Rule{}, fmt.Errorf("pattern %d %w", i+1, err)
-		case isQueue || glob == "*":
+		case isQueue || glob == "*": // as a pattern for queues, a bare * also works on a broker without routing keys
 			r.queues = append(r.queues, QueuePattern{glob, re})
 		default:
 			r.keys = append(r.keys, re)
@@ -100,7 +111,8 @@ func isTopicList(queue string) bool {
 	return hasGroup && queuename.IsSeveralTopics(topics)
 }
 
-// compile refuses the syntax of bindings, subjects and regular expressions, which would silently match nothing.
+// compile turns a pattern into a regular expression. It refuses the special characters of RabbitMQ's bindings, NATS
+// subjects and regular expressions, because a pattern with those would silently match nothing.
 func compile(glob string) (*regexp.Regexp, error) {
 	switch {
 	case glob == "":
@@ -123,7 +135,7 @@ func (r Rule) On() bool { return len(r.keys)+len(r.queues) > 0 }
 // ErrKeyless says that a rule needs routing keys, and the broker has none.
 var ErrKeyless = errors.New("this broker has no routing keys: give secret messages their own queue, and write queue:NAME")
 
-// Check refuses patterns that cannot be read, or of which none can work with a driver.
+// Check returns an error if a pattern is invalid, or if all are for routing keys and the driver's broker has none.
 func Check(patterns []string, driver any) error {
 	r, err := Parse(patterns)
 	if r.HasKeys() && len(r.queues) == 0 && Keyless(driver) {
@@ -143,7 +155,8 @@ func (r Rule) coversQueue(from broker.Origin) bool {
 	return matches || r.alsoCovers != nil && r.alsoCovers(from)
 }
 
-// CoversPart reports whether queue is a list or a pattern of Kafka's topics, and one of those may be secret.
+// CoversPart reports whether a Kafka queue may include a topic that the rule covers. For a regular expression, whose
+// topics are unknown, any pattern for queues counts.
 func (r Rule) CoversPart(queue string) bool {
 	topics, group, _ := strings.Cut(queue, "/")
 	if strings.HasPrefix(topics, "^") {
@@ -152,7 +165,8 @@ func (r Rule) CoversPart(queue string) bool {
 	return slices.ContainsFunc(strings.Split(topics, ","), func(topic string) bool { return r.Covers(strings.TrimSpace(topic) + "/" + group) })
 }
 
-// coversTopic is for a message from a list of Kafka's topics, whose queue is */GROUP.
+// coversTopic reports whether a message from a Kafka queue of several topics is covered as TOPIC/GROUP, by its own
+// topic.
 func (r Rule) coversTopic(from broker.Origin) bool {
 	group, listed := strings.CutPrefix(from.Queue, "*/")
 	return listed && r.Covers(from.Exchange+"/"+group)
@@ -166,8 +180,8 @@ func (r Rule) Match(from broker.Origin, headers map[string]any) bool {
 	})
 }
 
-// Unchecked reports whether the rule needs a key, and the message shows none. RabbitMQ's default
-// exchange shows the queue's name instead.
+// Unchecked reports whether the rule has patterns for routing keys, but the message has no key to compare. That
+// includes a message from RabbitMQ's default exchange, whose key is just the queue's name.
 func (r Rule) Unchecked(from broker.Origin) bool {
 	return r.HasKeys() && (from.Key == "" || from.Exchange == "" && from.Key == from.Queue)
 }
@@ -176,7 +190,9 @@ func matchAny(patterns []*regexp.Regexp, name string) bool {
 	return slices.ContainsFunc(patterns, func(re *regexp.Regexp) bool { return re.MatchString(name) })
 }
 
-// keysOf adds RabbitMQ's further keys, and those that a message had before a retry loop dead-lettered it.
+// keysOf returns the routing keys of a message. On RabbitMQ these include the keys in the header CC, and those that
+// x-death records for the message's queue, since a retry loop may have changed the key when it dead-lettered the
+// message.
 func keysOf(from broker.Origin, headers map[string]any) []any {
 	cc, _ := headers["CC"].([]any)
 	keys := append([]any{from.Key}, cc...)
@@ -190,7 +206,8 @@ func keysOf(from broker.Origin, headers map[string]any) []any {
 	return keys
 }
 
-// tableOf also reads a client's own table type, without importing the client.
+// tableOf returns v as a map, or nil. It also converts a client's own table type, such as amqp.Table, without importing
+// that client.
 func tableOf(v any) (table map[string]any) {
 	if value, plain := reflect.ValueOf(v), reflect.TypeOf(table); value.IsValid() && value.CanConvert(plain) {
 		table, _ = value.Convert(plain).Interface().(map[string]any)
@@ -200,6 +217,6 @@ func tableOf(v any) (table map[string]any) {
 
 // Keyless reports whether a driver's broker has no routing keys.
 func Keyless(driver any) bool {
-	k, says := driver.(broker.Keyless)
-	return says && k.Keyless()
+	keyless, ok := driver.(broker.Keyless)
+	return ok && keyless.Keyless()
 }

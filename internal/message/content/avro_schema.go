@@ -62,7 +62,10 @@ type avroNames map[string]*avroType
 
 // avroLogicalNames are the types whose name as a branch of a union includes the logical type, as it does in goavro.
 // Users' paths contain these names.
-var avroLogicalNames = strings.Fields("int.date int.time-millis long.time-micros long.timestamp-millis long.timestamp-micros bytes.decimal string.validated-string")
+var avroLogicalNames = []string{
+	"int.date", "int.time-millis", "long.time-micros", "long.timestamp-millis", "long.timestamp-micros",
+	"bytes.decimal", "string.validated-string",
+}
 
 func avroFullName(namespace, name string) string {
 	if namespace == "" || strings.Contains(name, ".") {

@@ -29,7 +29,10 @@ func splitMove(from, to string) (restOfFrom, restOfTo string) {
 // movesWithin reports whether a move has reached the point where its paths part, in a JSON value of this kind. A list
 // is not that point unless the path names an index, because the move then happens within each item.
 func (s *splicer) movesWithin(kind Kind, path string) bool {
-	return s.Verb == Move && path == s.from && (kind == Object || startsWithIndex.MatchString(path))
+	if s.Verb != Move || path != s.from {
+		return false
+	}
+	return kind == Object || startsWithIndex.MatchString(path)
 }
 
 // moveJSON makes the move within the value that begins at start. It removes the field from a copy of that value, and

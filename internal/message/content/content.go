@@ -87,7 +87,8 @@ func Check(original, edited *broker.Message) error {
 	if isPrefixedJSON(body) {
 		return nil
 	}
-	originalBody, _, _ := unpackForCheck(originalFormat.encodings, original.Body, original.Body) // a broken original may be the reason for the edit
+	// A broken original may be the reason for the edit.
+	originalBody, _, _ := unpackForCheck(originalFormat.encodings, original.Body, original.Body)
 	if binaryFormat.MatchString(format.mediaType) {
 		// A binary format is not validated. This only catches an edit that was left as JSON.
 		isJSONContainer := json.Valid(body) && bytes.ContainsAny(body, "{[")

@@ -77,7 +77,8 @@ func pack(name string, text []byte) (_ []byte, err error) {
 	case "deflate":
 		w, err = flate.NewWriter(&out, flate.DefaultCompression)
 	default: // zstd
-		z, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithSingleSegment(true)) // so that the frame states its size
+		// With a single segment, the frame states its unpacked size.
+		z, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithSingleSegment(true))
 		if err != nil {
 			return nil, err
 		}

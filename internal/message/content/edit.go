@@ -70,7 +70,8 @@ func (b Body) isUndecodedBinary(m *broker.Message) bool {
 	switch {
 	case b.Problem == nil, declaresText:
 		return false
-	case len(framesOf(m, b.Text)) > 0, b.binaryReader(m, mediaType) != nil: // it has a schema id, or a binary content type
+	// The body has a schema id, or a binary content type.
+	case len(framesOf(m, b.Text)) > 0, b.binaryReader(m, mediaType) != nil:
 		return true
 	}
 	return hasControlChars(b.Text) && !startsAsJSON(b.Text)

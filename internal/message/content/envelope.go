@@ -90,7 +90,8 @@ func (e envelope) joinTrees(b *Body, outer, inner Body) error {
 	if envelopeErr != nil || payload == nil {
 		return cmp.Or(envelopeErr, payloadErr)
 	}
-	joined := &Value{Kind: Object, Children: slices.Clone(tree.Children)} // an edit is compared with the envelope's own tree, so that must not change
+	// An edit is compared with the envelope's own tree, so that must not change.
+	joined := &Value{Kind: Object, Children: slices.Clone(tree.Children)}
 	payload.Name = e.member
 	joined.Children[slices.Index(tree.Children, tree.Member(e.member))] = payload
 	b.tree = joined

@@ -207,7 +207,8 @@ func (b *Body) readRawProtobuf() {
 	var r protobufReader
 	records, ok := splitRecords(string(b.Text))
 	if tree := r.unnamedFields(records, 0); ok && r.err == nil {
-		_ = b.addDocument("protobuf without a schema", document{tree: tree}) // the caller already reports why no schema was used
+		// The caller already reports why no schema was used.
+		_ = b.addDocument("protobuf without a schema", document{tree: tree})
 	}
 }
 

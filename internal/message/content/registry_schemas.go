@@ -20,7 +20,8 @@ import (
 func compileAvro(text string, references map[string]string) ([]schema, error) {
 	whole := []byte(text)
 	if len(references) > 0 {
-		whole, _ = json.Marshal(inlineAvro(jsonTree(whole), "", references)) // a tree that was decoded from JSON can be encoded
+		// A tree that was decoded from JSON can be encoded.
+		whole, _ = json.Marshal(inlineAvro(jsonTree(whole), "", references))
 	}
 	s, err := parseAvro(whole)
 	return []schema{s}, err

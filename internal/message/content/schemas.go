@@ -82,8 +82,8 @@ func LoadSchemas(list string) error {
 // none, it returns all schemas of the given format.
 func schemasFor(m *broker.Message, format string) []schema {
 	var named, others []schema
-	// Split into words, to find the name in a content type such as application/protobuf; proto="shop.Order".
 	labels := m.Type + " " + propertyOrHeader(m, m.ContentType, "content-type")
+	// Split into words, to find the name in a content type such as application/protobuf; proto="shop.Order".
 	names := strings.FieldsFunc(labels, func(r rune) bool { return strings.ContainsRune(` ;="/`, r) })
 	for _, s := range loadedSchemas() {
 		if slices.Contains(names, s.name) {
@@ -177,7 +177,7 @@ func (s schema) fits(d document, onlyOfDeclaredFormat bool) bool {
 }
 
 // isTrustedFor reports whether the names that s has given to the fields of d are more than a guess. The user's
-// confirmation counts only for a body whose fields the schema all has.
+// confirmation does not count if the body has a field that the schema lacks.
 func (s schema) isTrustedFor(d document) bool {
 	return s.namedByMessage || s.confirmed && !d.unnamed
 }

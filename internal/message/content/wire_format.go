@@ -197,12 +197,15 @@ func (b *Body) readRegistered(f frame) (read bool, err error) {
 // readFrameWithFiles decodes a frame with the schemas of HOLDFAST_SCHEMAS, and reports whether one of them fits.
 func (b *Body) readFrameWithFiles(m *broker.Message, f frame) bool {
 	isType, payload := f.cutMessageType()
-	protobuf := slices.DeleteFunc(schemasFor(m, "protobuf"), func(s schema) bool {
+	var protobuf []schema
+	for _, s := range schemasFor(m, "protobuf") {
 		if isType == nil || s.descriptor == nil {
-			return true
+			continue
 		}
-		return !s.confirmed && !isType(s.descriptor) // a confirmed schema is tried whichever type the frame selects
-	})
+		if s.confirmed || isType(s.descriptor) { // a confirmed schema is tried whichever type the frame selects
+			protobuf = append(protobuf, s)
+		}
+	}
 	if len(payload) > 0 && b.readPayload(payload, protobuf) {
 		return true
 	}

@@ -20,12 +20,13 @@ import (
 func Apply(m *broker.Stored, replay *broker.Action, body []byte, headers map[string]any) *broker.Message {
 	was := deadLetterOf(m)
 	notParkedByHoldfast := m.Capture == nil || m.Capture.Reason == ""
-	added := dlqformat.AddedFields(was.Headers)
+	added := dlqformat.AddedFields(was.Headers) // another library's failure headers that have ordinary names
 	edited := *m.Message
 	edited.Body = body
 	edited.Headers = map[string]any{}
 	for name, value := range was.Headers {
-		if strings.HasPrefix(name, broker.HeaderPrefix) || broker.FailureField(name) || notParkedByHoldfast && slices.Contains(added, name) {
+		addedByLibrary := notParkedByHoldfast && slices.Contains(added, name)
+		if strings.HasPrefix(name, broker.HeaderPrefix) || broker.FailureField(name) || addedByLibrary {
 			edited.Headers[name] = value
 		}
 	}

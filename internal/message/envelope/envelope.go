@@ -59,10 +59,12 @@ func Append(b []byte, m *broker.Stored) []byte {
 	for _, n := range [...]int64{int64(m.Message.Attempt), int64(m.Message.Lap), int64(m.Expiration)} {
 		b = binary.AppendVarint(b, n)
 	}
-	b = appendTable(appendTime(b, m.Message.Timestamp), m.Message.Headers)
+	b = appendTime(b, m.Message.Timestamp)
+	b = appendTable(b, m.Message.Headers)
 	b = binary.AppendVarint(b, int64(len(m.Native)))
 	for _, name := range slices.Sorted(maps.Keys(m.Native)) {
-		b = appendText(appendText(b, name), m.Native[name])
+		b = appendText(b, name)
+		b = appendText(b, m.Native[name])
 	}
 	if flags&flagCaptureSeparate != 0 {
 		fields := map[string]any{}
@@ -110,8 +112,11 @@ func Read(envelope, body []byte) (*broker.Stored, error) {
 	for _, text := range stringFields(m) {
 		*text = r.text()
 	}
-	m.Message.Attempt, m.Message.Lap, m.Expiration = int(r.varint()), int(r.varint()), time.Duration(r.varint())
-	m.Message.Timestamp, m.Message.Headers = r.time(), r.table()
+	m.Message.Attempt = int(r.varint())
+	m.Message.Lap = int(r.varint())
+	m.Expiration = time.Duration(r.varint())
+	m.Message.Timestamp = r.time()
+	m.Message.Headers = r.table()
 	if n := r.length(); n > 0 {
 		m.Native = map[string]string{}
 		for range n {

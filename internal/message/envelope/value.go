@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"maps"
-	"math"
 	"reflect"
 	"slices"
 	"time"
@@ -92,8 +91,7 @@ type reader struct {
 
 func (r *reader) take(n int) (text string) {
 	if n > len(r.rest) {
-		r.rest = ""
-		r.damaged = true
+		r.fail()
 		return ""
 	}
 	text = r.rest[:n]
@@ -101,8 +99,10 @@ func (r *reader) take(n int) (text string) {
 	return text
 }
 
-// fail marks the envelope as damaged, by asking for more bytes than there can be.
-func (r *reader) fail() { r.take(math.MaxInt) }
+func (r *reader) fail() {
+	r.rest = ""
+	r.damaged = true
+}
 
 func (r *reader) byte() byte {
 	if b := r.take(1); b != "" {
@@ -134,7 +134,11 @@ func (r *reader) length() int {
 
 func (r *reader) text() string { return r.take(r.length()) }
 
-func (r *reader) time() time.Time { return time.Unix(r.varint(), r.varint()).UTC() }
+func (r *reader) time() time.Time {
+	seconds := r.varint()
+	nanos := r.varint()
+	return time.Unix(seconds, nanos).UTC()
+}
 
 func (r *reader) table() map[string]any {
 	n := r.length()
@@ -182,6 +186,7 @@ func (r *reader) fixed(tag int) any {
 		return nil
 	}
 	v := reflect.New(reflect.TypeOf(fixedSizeTypes[tag]))
-	_, _ = binary.Decode([]byte(r.take(binary.Size(fixedSizeTypes[tag]))), binary.BigEndian, v.Interface()) // take notices what is too short
+	data := r.take(binary.Size(fixedSizeTypes[tag]))
+	_, _ = binary.Decode([]byte(data), binary.BigEndian, v.Interface()) // if data is too short, take has set damaged
 	return v.Elem().Interface()
 }

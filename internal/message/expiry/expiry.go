@@ -53,8 +53,11 @@ func IsDelay(queue string) bool {
 // The work queue is the one after which deadLetterQueue is named, if the route leads there. Without a route, delay must
 // be named after it too. Otherwise it is the route's only queue, unless that is a delay queue too.
 func WorkQueue(deadLetterQueue, delay string, route []string) string {
-	switch namedAfter := queuename.Source(deadLetterQueue); {
-	case slices.Contains(route, namedAfter), len(route) == 0 && isDelayNameFor(delay, namedAfter):
+	namedAfter := queuename.Source(deadLetterQueue)
+	switch {
+	case slices.Contains(route, namedAfter):
+		return namedAfter
+	case len(route) == 0 && isDelayNameFor(delay, namedAfter):
 		return namedAfter
 	case len(route) == 1 && route[0] != delay && !IsDelay(route[0]):
 		return route[0]
@@ -65,7 +68,13 @@ func WorkQueue(deadLetterQueue, delay string, route []string) string {
 // isDelayNameFor reports whether delay is the name of queue, with nothing added but words such as "retry" and "5s".
 func isDelayNameFor(delay, queue string) bool {
 	before, after, found := strings.Cut(delay, queue)
-	return found && !slices.ContainsFunc(wordPattern.FindAllString(before+" "+after, -1), func(w string) bool {
-		return !delayWord.MatchString(w) && !fillerWord.MatchString(w)
-	})
+	if !found {
+		return false
+	}
+	for _, word := range wordPattern.FindAllString(before+" "+after, -1) {
+		if !delayWord.MatchString(word) && !fillerWord.MatchString(word) {
+			return false
+		}
+	}
+	return true
 }

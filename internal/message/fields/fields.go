@@ -58,9 +58,11 @@ func Readers[Entry any](use Use) map[string]func(*Entry) []string {
 		if f.use&use == 0 {
 			continue
 		}
-		read, last := reader[Entry](slices.Concat(f.members, f.also)), len(f.members)-1
+		read := reader[Entry](slices.Concat(f.members, f.also))
+		last := len(f.members) - 1
 		readers[f.name] = func(e *Entry) []string {
 			values := read(e)
+			// Reduce the values of f.members to the first that is set. Those of f.also follow it.
 			values[last] = cmp.Or(values[:last+1]...)
 			return values[last:]
 		}

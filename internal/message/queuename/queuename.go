@@ -17,6 +17,9 @@ const (
 	hintAtStart                      // it suggests failures at the start of a name, as in error.orders
 	sureAsWord                       // it leaves no doubt wherever it is a word of its own, as in orders.dlt.eu
 	sureEvenInWord                   // it leaves no doubt even within another word, as in OrdersDLQ
+
+	// noTrait is the empty set. As an argument of wordsWith, it selects all words.
+	noTrait trait = 0
 )
 
 // words lists the words for dead-letter queues. Each of them, even one without traits, links a name such as orders.dlq
@@ -37,7 +40,7 @@ var words = []struct {
 	{`dead|xq|parked`, hintAtEnd, nil, []string{".dead", ".XQ"}},
 	{`failed`, hintAtStart | hintAtEnd, nil, []string{".failed"}},
 	{`failures?|rejected|quarantined?`, hintAtEnd, nil, nil},
-	{`expired`, 0, nil, nil},
+	{`expired`, noTrait, nil, nil},
 }
 
 // The libraries comq and Spring put their word before the name of the queue.
@@ -59,8 +62,8 @@ var (
 	camelCase    = regexp.MustCompile(`([a-z])([A-Z])`)
 
 	// These match what a dead-letter queue's name adds to the name of its source. infix includes all after the word.
-	suffix = regexp.MustCompile(`(?i)` + wordStart + wordsWith(0) + optionalNoun + `$`)
-	prefix = regexp.MustCompile(`(?i)^` + wordsWith(0) + optionalNoun + separator)
+	suffix = regexp.MustCompile(`(?i)` + wordStart + wordsWith(noTrait) + optionalNoun + `$`)
+	prefix = regexp.MustCompile(`(?i)^` + wordsWith(noTrait) + optionalNoun + separator)
 	infix  = regexp.MustCompile(`(?i)` + separator + `(?:` + wordsWith(sureEvenInWord) + `|` + wordsWith(sureAsWord) + `)` + separator + `.*`)
 )
 
@@ -89,7 +92,10 @@ func Unmistakable(name string) bool { return unmistakable.MatchString(name) }
 // Conventional reports whether a name is unmistakable, or is what libraries call the error queue of a queue that exists.
 func Conventional(name string, exists func(queue string) bool) bool {
 	owner := Owner(name)
-	return Unmistakable(name) || owner != "" && exists(owner)
+	if Unmistakable(name) {
+		return true
+	}
+	return owner != "" && exists(owner)
 }
 
 // HasAffix reports whether a name begins or ends with any of the words, whatever their traits. That is weak evidence,

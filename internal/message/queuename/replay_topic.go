@@ -25,7 +25,8 @@ func ReplayTopic(queue string) string {
 // WithoutReplayTopic turns TOPIC.replay.GROUP/GROUP into TOPIC/GROUP. It returns any other queue as it is.
 func WithoutReplayTopic(queue string) string {
 	topic, group, _ := strings.Cut(queue, "/")
-	if source := strings.TrimSuffix(topic, ReplayTopic("/"+group)); source != topic && source != "" {
+	ending := ReplayTopic("/" + group) // .replay.GROUP, since the topic is empty
+	if source := strings.TrimSuffix(topic, ending); source != topic && source != "" {
 		return source + "/" + group
 	}
 	return queue

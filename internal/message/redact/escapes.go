@@ -62,8 +62,11 @@ func decodeEscape(text string) (decoded string, size int) {
 		return html.UnescapeString(found), len(found)
 	case strings.HasSuffix(found, "'"): // JSON lacks this escape
 		return "'", len(found)
-	case found != "" && json.Unmarshal([]byte(`"`+backslashes.ReplaceAllLiteralString(found, `\`)+`"`), &decoded) == nil:
-		return decoded, len(found)
+	case found != "":
+		asJSON := `"` + backslashes.ReplaceAllLiteralString(found, `\`) + `"`
+		if err := json.Unmarshal([]byte(asJSON), &decoded); err == nil {
+			return decoded, len(found)
+		}
 	}
 	return text[:1], 1
 }

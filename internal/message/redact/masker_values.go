@@ -17,7 +17,7 @@ import (
 )
 
 // This file collects the hidden values of a message in a [Masker]. It splits each value into the words, pairs,
-// fragments and edges for which masker.go searches a text.
+// fragments and edges for which masker_find.go searches a text.
 
 // These bound the memory and the time that one message takes.
 const (
@@ -64,7 +64,8 @@ func (m *Masker) AddBody(message *broker.Message) (body content.Body, hidden, va
 // addUnreadable records a body whose hidden values are unknown, so that [Masker.guess] looks for them.
 func (m *Masker) addUnreadable(data string) {
 	m.guessing = true
-	m.unreadable += lowerBytes(data[:min(len(data), max(0, maxUnreadableBytes-len(m.unreadable)))])
+	room := max(0, maxUnreadableBytes-len(m.unreadable))
+	m.unreadable += lowerBytes(data[:min(len(data), room)])
 }
 
 // addBinaryForms adds the forms of hidden values that the JSON of a binary format does not show, such as the number
@@ -107,10 +108,11 @@ func (m *Masker) AddHeader(name, text string) {
 // it. Below maxQuoteDepth, a JSON string that seems to quote hidden fields gives only those fields. At that depth, it
 // is added whole.
 func (m *Masker) addEncoded(value string, depth int) {
-	switch {
-	case json.Valid([]byte(value)):
+	if json.Valid([]byte(value)) {
 		m.addJSON(value, depth)
-	case !m.addXML(value):
+		return
+	}
+	if isXML := m.addXML(value); !isXML {
 		m.add(value)
 	}
 }
@@ -128,7 +130,8 @@ func (m *Masker) addJSON(value string, depth int) {
 		case json.Number:
 			m.add(token.String())
 		case string:
-			switch isKey := strings.HasPrefix(strings.TrimSpace(value[d.InputOffset():]), ":"); {
+			isKey := strings.HasPrefix(strings.TrimSpace(value[d.InputOffset():]), ":")
+			switch {
 			case isKey && !likelyValue.MatchString(token):
 				// A key is a name and no value, unless it looks like one, such as an e-mail address.
 			case depth < maxQuoteDepth && (m.rules.mayQuoteField(token) || m.rules.isJSONWithHidden(token)):
@@ -143,7 +146,10 @@ func (m *Masker) addJSON(value string, depth int) {
 // addXML adds the texts and attributes in value, and reports whether all of value is XML.
 func (m *Masker) addXML(value string) bool {
 	d := content.XMLDecoder([]byte(value))
-	for d != nil && d.InputOffset() < int64(len(value)) {
+	if d == nil {
+		return false
+	}
+	for d.InputOffset() < int64(len(value)) {
 		token, err := d.Token()
 		if err != nil {
 			return false
@@ -157,7 +163,7 @@ func (m *Masker) addXML(value string) bool {
 			}
 		}
 	}
-	return d != nil
+	return true
 }
 
 // addDocument adds only those values in text that have a hidden name. The text may be the error itself, whose other
@@ -188,7 +194,8 @@ func (m *Masker) add(value string) {
 		m.edges = map[string]bool{}
 		m.numbers = map[float64]bool{}
 	}
-	if n, err := strconv.ParseFloat(value, 64); err == nil && strings.ContainsAny(value, digits) { // ParseFloat also accepts words such as NaN
+	// ParseFloat also accepts words such as NaN.
+	if n, err := strconv.ParseFloat(value, 64); err == nil && strings.ContainsAny(value, digits) {
 		m.numbers[math.Abs(n)] = true
 		m.addWords(strconv.FormatFloat(n, 'f', -1, 64))
 	}
@@ -225,22 +232,35 @@ func (m *Masker) addWords(value string) {
 		joined.WriteString(w.text)
 	}
 	if joined.Len() > minPartBytes { // the value may be printed without its separators
-		m.addWord(word{text: joined.String()}, true)
+		const distinctive = true
+		m.addWord(word{text: joined.String()}, distinctive)
 	}
-	eachFragment(words, func(fragment string, first, last word) {
-		if len(m.fragments) < maxFragments && (first == last && m.words[first.text] || strings.ContainsAny(fragment, digits)) {
-			m.fragments[fragment] = true
-		}
-	})
+	eachFragment(words, m.addFragment)
+}
+
+// addFragment keeps a fragment if it lies within one distinctive word, or has a digit.
+func (m *Masker) addFragment(fragment string, first, last word) {
+	if len(m.fragments) >= maxFragments {
+		return
+	}
+	inDistinctiveWord := first == last && m.words[first.text]
+	if inDistinctiveWord || strings.ContainsAny(fragment, digits) {
+		m.fragments[fragment] = true
+	}
 }
 
 // addWord adds a word with its edges. A word that is distinctive in one value stays so.
 func (m *Masker) addWord(w word, distinctive bool) {
 	m.words[w.text] = m.words[w.text] || distinctive
-	m.words[w.key()] = m.words[w.key()] || distinctive && len(w.key()) > minPartBytes // the block 0504 is not the status 504
+
+	// A short number is not distinctive without its zeros: an IBAN's block 0504 must not mask the status 504.
+	keyIsDistinctive := distinctive && len(w.key()) > minPartBytes
+	m.words[w.key()] = m.words[w.key()] || keyIsDistinctive
 	for n := minPartBytes; n <= min(len(w.text), fragmentSize) && len(m.edges) < maxFragments; n++ {
 		for _, edge := range []string{w.text[:n], w.text[len(w.text)-n:]} {
-			m.edges[edge] = m.edges[edge] || distinctive && (n > minPartBytes || !isDigits(edge))
+			isShortNumber := n == minPartBytes && isDigits(edge)
+			edgeIsDistinctive := distinctive && !isShortNumber
+			m.edges[edge] = m.edges[edge] || edgeIsDistinctive
 		}
 	}
 }
@@ -253,5 +273,7 @@ func isDistinctive(value string, w word) bool {
 		return false // w is in the domain of an e-mail address
 	}
 	first, _ := utf8.DecodeRuneInString(value[w.start:])
-	return len(w.text) > minPartBytes || !unicode.IsLower(first) && !unicode.IsDigit(first) || strings.HasPrefix(value[w.end:], "@")
+	looksLikeName := !unicode.IsLower(first) && !unicode.IsDigit(first) // a capital, or a script without case
+	isMailbox := strings.HasPrefix(value[w.end:], "@")
+	return len(w.text) > minPartBytes || looksLikeName || isMailbox
 }

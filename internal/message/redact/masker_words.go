@@ -70,7 +70,8 @@ func splitWords(text string) []word { return slices.Collect(eachWord(text)) }
 func eachWord(text string) iter.Seq[word] {
 	return func(yield func(word) bool) {
 		for start, end := range wordSpansOfAtLeast(text, 1) {
-			if !strings.HasPrefix(text[max(start-1, 0):], Mask) && !yield(word{span{start, end}, strings.ToLower(text[start:end])}) {
+			isMask := strings.HasPrefix(text[max(start-1, 0):], Mask) // Mask begins with a bracket before its word
+			if !isMask && !yield(word{span{start, end}, strings.ToLower(text[start:end])}) {
 				return
 			}
 		}

@@ -30,7 +30,8 @@ func (r Rules) Message(m *broker.Message) (body content.Body, hidden, values []s
 		return body, []string{WholeBody}, []string{string(text)}
 	}
 
-	if tree := body.BinaryTree(); tree != nil && (len(r.fields) > 0 || mayRepeatHeaders(text)) {
+	tree := body.BinaryTree()
+	if tree != nil && (len(r.fields) > 0 || mayRepeatHeaders(text)) {
 		redactor := r.redactTree(tree)
 		for _, v := range redactor.values {
 			values = append(values, string(v.JSON()))
@@ -75,7 +76,11 @@ func (r Rules) redactXML(text []byte) (shown []byte, hidden, values []string) {
 	var path []string
 	var kept []byte  // like shown, but without the masked elements, whose tags have the hidden names
 	var copied int64 // shown and kept cover text up to this offset
-	for d := content.XMLDecoder(text); d != nil; {
+	d := content.XMLDecoder(text)
+	if d == nil {
+		return nil, nil, nil
+	}
+	for {
 		start := d.InputOffset()
 		token, err := d.Token()
 		switch t := token.(type) {
@@ -90,7 +95,7 @@ func (r Rules) redactXML(text []byte) (shown []byte, hidden, values []string) {
 		case xml.StartElement:
 			path = append(path, strings.ToLower(t.Name.Local))
 			if rule := r.matchingRule(path); rule != "" {
-				if d.Skip() != nil {
+				if err := d.Skip(); err != nil {
 					return nil, nil, nil
 				}
 				kept = append(kept, text[copied:start]...)
@@ -102,5 +107,4 @@ func (r Rules) redactXML(text []byte) (shown []byte, hidden, values []string) {
 			}
 		}
 	}
-	return nil, nil, nil
 }

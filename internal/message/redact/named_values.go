@@ -27,23 +27,30 @@ var (
 	printedValue = regexp.MustCompile(`^(?:b?"[^"]*"?|b?'[^']*'?|[\w.&]*[{(\[]|[^\s,;&})\]]+)`)
 )
 
+// ignoredValues are not masked behind a hidden name.
+var ignoredValues = []string{"", "null", "none", "nil", "<nil>", "true", "false", Mask}
+
 // namedValues finds the values behind hidden names, as programming languages print their objects. It leaves sentences
 // such as "email: must be valid" alone.
 func (r Rules) namedValues(text string) (spans []span) {
 	lower := lowerBytes(text)
 	for _, name := range r.names() {
-		for from := 0; name != ""; {
+		if name == "" {
+			continue
+		}
+		for from := 0; ; {
 			at := strings.Index(lower[from:], name)
 			if at < 0 {
 				break
 			}
 			at += from
 			value := assignedValue(text, at+len(name))
-			if strings.HasSuffix(lower[:at], "<") { // an XML element: take all up to its end tag, or to the end of the text
+			// If the name is an XML tag, take all up to its end tag, or to the end of the text.
+			if strings.HasSuffix(lower[:at], "<") {
 				inner, _, _ := strings.Cut(lower[at:], "</"+name)
 				value = span{at + len(name), at + max(len(inner), len(name))}
 			}
-			if !slices.Contains([]string{"", "null", "none", "nil", "<nil>", "true", "false", Mask}, lower[value.start:value.end]) {
+			if !slices.Contains(ignoredValues, lower[value.start:value.end]) {
 				spans = append(spans, value)
 			}
 			from = value.end
@@ -61,10 +68,12 @@ func assignedValue(text string, at int) span {
 	}
 	start := at + len(sign)
 	value := printedValue.FindString(text[start:])
+	// A colon, a space and a plain word begin a sentence, as in "email: must be valid".
+	isSentence := sign == ": " && !strings.ContainsAny(value, `"'{([@`+digits)
 	switch {
-	case value == "", sign == ": " && !strings.ContainsAny(value, `"'{([@`+digits):
+	case value == "", isSentence:
 		return span{at, at}
-	case strings.ContainsAny(value[len(value)-1:], "{(["):
+	case strings.ContainsAny(value[len(value)-1:], "{(["): // a structure runs to its closing bracket
 		return span{start, start + bracketsEnd(text[start:])}
 	}
 	return span{start, start + len(value)}

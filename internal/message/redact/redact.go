@@ -7,12 +7,10 @@
 package redact
 
 import (
-	"bytes"
 	"encoding/json"
 	"reflect"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
@@ -55,13 +53,15 @@ func New(headers, fields []string) (r Rules) {
 // Names returns the names in a path, in lower case. It leaves out *, $ and the indexes of lists, since a rule matches
 // at any depth and in every item.
 func Names(path string) []string {
-	return slices.DeleteFunc(strings.Split(strings.ToLower(path), "."), func(name string) bool { return strings.Trim(name, "*$0123456789") == "" })
+	isNoName := func(step string) bool { return strings.Trim(step, "*$0123456789") == "" }
+	return slices.DeleteFunc(strings.Split(strings.ToLower(path), "."), isNoName)
 }
 
 // Header reports whether a header must be hidden: for its name, or because its value seems to contain a hidden field or
 // header. text is the value as people read it. Celery, for example, copies a task's arguments into a header.
 func (r Rules) Header(name string, value any, text string) bool {
-	switch ownName, isHoldfasts := strings.CutPrefix(name, broker.HeaderPrefix); {
+	ownName, isHoldfasts := strings.CutPrefix(name, broker.HeaderPrefix)
+	switch {
 	case isHoldfasts && ownName == "unreadable":
 		// The RabbitMQ driver keeps the raw bytes of headers that it cannot parse here. They may contain any header.
 		return true
@@ -70,8 +70,16 @@ func (r Rules) Header(name string, value any, text string) bool {
 		// record: it has headers of the producer that the broker would refuse in their usual place.
 		return slices.Contains(r.headers, name)
 	}
-	return r.isHiddenHeader(name) || r.mayQuoteField(text) || r.isJSONWithHidden(text, headersMember) || r.hasNestedHeader(reflect.ValueOf(value)) ||
-		slices.ContainsFunc(r.headers, func(other string) bool { return strings.Contains(strings.ToLower(text), other+"=") }) // as in baggage
+	return r.isHiddenHeader(name) ||
+		r.mayQuoteField(text) ||
+		r.isJSONWithHidden(text, headersMember) ||
+		r.hasNestedHeader(reflect.ValueOf(value)) ||
+		r.assignsHiddenHeader(text)
+}
+
+// assignsHiddenHeader reports whether text has NAME= for a header that a rule names, as the header baggage may.
+func (r Rules) assignsHiddenHeader(text string) bool {
+	return slices.ContainsFunc(r.headers, func(name string) bool { return strings.Contains(strings.ToLower(text), name+"=") })
 }
 
 // maxQuoteDepth limits how deeply JSON is searched that is quoted in a string of other JSON. Each level may take as
@@ -81,9 +89,12 @@ const maxQuoteDepth = 3
 // isJSONWithHidden reports whether text is a JSON object or list with something to hide. path is where the document is
 // assumed to lie: under headersMember, its members count as headers.
 func (r Rules) isJSONWithHidden(text string, path ...string) bool {
-	r.quoteDepth++
-	return (strings.HasPrefix(text, "{") || strings.HasPrefix(text, "[")) && json.Valid([]byte(text)) &&
-		(r.quoteDepth > maxQuoteDepth || len(r.redactJSON([]byte(text), path...).hidden) > 0)
+	isContainer := strings.HasPrefix(text, "{") || strings.HasPrefix(text, "[")
+	if !isContainer || !json.Valid([]byte(text)) {
+		return false
+	}
+	r.quoteDepth++ // r is a copy
+	return r.quoteDepth > maxQuoteDepth || len(r.redactJSON([]byte(text), path...).hidden) > 0
 }
 
 func (r Rules) isHiddenHeader(name string) bool {
@@ -96,9 +107,10 @@ func (r Rules) hasNestedHeader(v reflect.Value) bool {
 	switch kind := v.Kind(); {
 	case kind == reflect.Interface:
 		return r.hasNestedHeader(v.Elem())
-	case kind == reflect.Map, kind == reflect.Slice && v.Type().Elem().Kind() != reflect.Uint8:
+	case kind == reflect.Map, kind == reflect.Slice && v.Type().Elem().Kind() != reflect.Uint8: // but not []byte
 		for key, entry := range v.Seq2() {
-			if key.Kind() == reflect.String && r.isHiddenHeader(key.String()) || r.hasNestedHeader(entry) {
+			hasHiddenName := key.Kind() == reflect.String && r.isHiddenHeader(key.String())
+			if hasHiddenName || r.hasNestedHeader(entry) {
 				return true
 			}
 		}
@@ -114,10 +126,11 @@ func (r Rules) mayQuoteField(text string) bool {
 	}
 	text = strings.ToLower(text)
 	for _, path := range r.fields {
-		if strings.Contains(text, "<"+path[len(path)-1]) {
+		name := path[len(path)-1]
+		if strings.Contains(text, "<"+name) {
 			return true
 		}
-		for _, after := range strings.Split(text, path[len(path)-1])[1:] {
+		for _, after := range strings.Split(text, name)[1:] {
 			after = strings.TrimLeft(after, " \t")
 			if after != "" && strings.IndexByte(`"'\=:[]%>&`, after[0]) >= 0 {
 				return true
@@ -125,60 +138,6 @@ func (r Rules) mayQuoteField(text string) bool {
 		}
 	}
 	return false
-}
-
-// Body returns a body without its hidden values, and the names of those. All other bytes stay as they are. It does not
-// decode the body, and hides all of it if it is not JSON and may have a hidden field. See also [Rules.Message].
-func (r Rules) Body(body []byte) (shown []byte, hidden []string) {
-	shown, hidden, _ = r.redactBody(body)
-	return shown, hidden
-}
-
-// Values returns the values that [Rules.Body] hides.
-func (r Rules) Values(body []byte) []string {
-	_, _, values := r.redactBody(body)
-	return values
-}
-
-func (r Rules) redactBody(body []byte) (shown []byte, hidden, values []string) {
-	// A binary body may have a hidden field without its name. Control characters count as binary, because protobuf may
-	// be all ASCII.
-	isBinary := len(r.fields) > 0 && (!utf8.Valid(body) || bytes.ContainsFunc(body, func(c rune) bool { return c < ' ' && c != '\t' && c != '\r' && c != '\n' }))
-	mayHaveField := !isBinary && len(r.fields) > 0 && r.mayContainField(body)
-	switch text := bytes.TrimPrefix(body, []byte("\ufeff")); { // without a byte order mark
-	case (mayHaveField || mayRepeatHeaders(body)) && json.Valid(text):
-		redactor := r.redactJSON(text)
-		slices.Sort(redactor.hidden)
-		if len(redactor.hidden) == 0 {
-			return body, nil, nil
-		}
-		return append(redactor.out, text[redactor.copied:]...), slices.Compact(redactor.hidden), redactor.values
-	case isBinary || mayHaveField:
-		return []byte(Mask), []string{WholeBody}, []string{string(body)}
-	}
-	return body, nil, nil
-}
-
-// mayRepeatHeaders reports whether a body mentions headers. Libraries such as MassTransit repeat a message's headers in
-// its body, where they must be hidden too. This runs for every body, so it avoids a lower-case copy: "eaders" matches
-// both headers and Headers.
-func mayRepeatHeaders(body []byte) bool {
-	return bytes.Contains(body, []byte("eaders")) || bytes.Contains(body, []byte("EADERS"))
-}
-
-// redactJSON runs a jsonRedactor over a valid JSON text, which is assumed to lie at path.
-func (r Rules) redactJSON(text []byte, path ...string) *jsonRedactor {
-	w := &jsonRedactor{Rules: r, body: text, tokens: json.NewDecoder(bytes.NewReader(text))}
-	w.tokens.UseNumber()
-	w.value(path)
-	return w
-}
-
-// mayContainField reports whether the last name of a hidden field occurs in body, or may be spelt there with \u
-// escapes.
-func (r Rules) mayContainField(body []byte) bool {
-	body = bytes.ToLower(body)
-	return bytes.Contains(body, []byte(`\u`)) || slices.ContainsFunc(r.fields, func(path []string) bool { return bytes.Contains(body, []byte(path[len(path)-1])) })
 }
 
 // maxPathDepth bounds the time that one body takes. Anything deeper is hidden.
@@ -204,51 +163,11 @@ func (r Rules) matchingRule(path []string) (rule string) {
 	return ""
 }
 
-// jsonRedactor copies a JSON text, and replaces each hidden value with [Mask]. The text is valid, so it ignores the
-// errors of its decoder.
-type jsonRedactor struct {
-	Rules
-	body           []byte
-	tokens         *json.Decoder
-	out            []byte // the result up to the last mask; the caller appends body[copied:]
-	copied         int
-	hidden, values []string // for each mask, the rule or other reason, and the JSON that it has replaced
-}
-
-// value reads the next value, which lies at path, and masks what is hidden in it.
-func (w *jsonRedactor) value(path []string) {
-	start := int(w.tokens.InputOffset())
-	switch token, _ := w.tokens.Token(); token := token.(type) {
-	case string:
-		if w.quotesHidden(token) {
-			w.mask(start, quotingText)
-		}
-	case json.Delim:
-		for w.tokens.More() {
-			if token == '{' {
-				w.member(path)
-			} else {
-				w.value(path)
-			}
-		}
-		_, _ = w.tokens.Token() // the closing bracket
-	}
-}
-
-func (w *jsonRedactor) member(path []string) {
-	key, _ := w.tokens.Token()
-	name, _ := key.(string)
-	if inner, rule := w.enter(path, name); rule != "" {
-		w.maskNextValue(rule)
-	} else {
-		w.value(inner)
-	}
-}
-
 // enter steps from path into the member with this name. It returns the member's path, or else the rule that hides it. A
 // name with dots counts as several names.
 func (r Rules) enter(path []string, name string) (inner []string, rule string) {
-	if r.isHiddenHeader(name) && slices.ContainsFunc(path, func(outer string) bool { return strings.HasSuffix(outer, headersMember) }) {
+	holdsHeaders := func(outer string) bool { return strings.HasSuffix(outer, headersMember) }
+	if r.isHiddenHeader(name) && slices.ContainsFunc(path, holdsHeaders) {
 		return nil, "a header in the body"
 	}
 	for name := range strings.SplitSeq(strings.ToLower(name), ".") {
@@ -264,25 +183,36 @@ func (r Rules) enter(path []string, name string) (inner []string, rule string) {
 const quotingText = "a text that contains a hidden field"
 
 func (r Rules) quotesHidden(text string) bool {
-	return r.mayQuoteField(text) || mayRepeatHeaders([]byte(text)) && r.isJSONWithHidden(text)
+	if r.mayQuoteField(text) {
+		return true
+	}
+	return mayRepeatHeaders([]byte(text)) && r.isJSONWithHidden(text)
 }
 
 // headersMember is the end of a name such as headers or originalHeaders. The members within such a member count as
 // headers.
 const headersMember = "headers"
 
-func (w *jsonRedactor) maskNextValue(rule string) {
-	start := int(w.tokens.InputOffset())
-	_ = w.tokens.Decode(new(json.RawMessage))
-	w.mask(start, rule)
-}
+// Empty reports whether the user has named nothing to hide. Headers with credentials are hidden even then.
+func (r Rules) Empty() bool { return len(r.headers)+len(r.fields) == 0 }
 
-// mask replaces the value that was just read. start is the decoder's offset before that, which may still lie before a
-// colon or a comma.
-func (w *jsonRedactor) mask(start int, rule string) {
-	start = len(w.body) - len(bytes.TrimLeft(w.body[start:], ":, \t\r\n"))
-	w.out = append(append(w.out, w.body[w.copied:start]...), `"`+Mask+`"`...)
-	w.copied = int(w.tokens.InputOffset())
-	w.hidden = append(w.hidden, rule)
-	w.values = append(w.values, string(w.body[start:w.copied]))
+// MayHide reports whether the value that an edit sets at path could be hidden there, in any body. It does not see the
+// body, so it errs towards true: the path may have wildcards, lack the root of XML, or use another name of a protobuf
+// field.
+func (r Rules) MayHide(path, value string) bool {
+	// Without underscores and case, a protobuf field's tax_number equals its other name, taxNumber.
+	withoutUnderscores := func(name string) string { return strings.ReplaceAll(name, "_", "") }
+	names := Names(withoutUnderscores(path))
+
+	// A wildcard may mean any field. So may a number at the end, which can be that of a protobuf field.
+	lastStep := path[strings.LastIndex(path, ".")+1:]
+	mayBeAnyField := strings.Contains(path, "*") || len(Names(lastStep)) == 0
+
+	mayMatch := func(rule []string) bool {
+		return mayBeAnyField || slices.Contains(names, withoutUnderscores(rule[len(rule)-1]))
+	}
+	return slices.ContainsFunc(r.fields, mayMatch) ||
+		slices.ContainsFunc(Names(path), r.isHiddenHeader) ||
+		r.mayQuoteField(value) ||
+		r.isJSONWithHidden(value, headersMember)
 }

@@ -24,7 +24,7 @@ func (r Rules) AddWords(to Words, value string) {
 		texts = append(texts, plain)
 	}
 	var tree any
-	if json.Unmarshal([]byte(value), &tree) == nil {
+	if err := json.Unmarshal([]byte(value), &tree); err == nil {
 		texts = append(texts, fmt.Sprint(tree))
 	}
 	names := slices.Concat(r.fields...)
@@ -54,14 +54,15 @@ func (w Words) Mask(text string) string {
 }
 
 func isWordPart(c rune) bool {
-	return unicode.IsLetter(c) || unicode.IsNumber(c) || c >= utf8.RuneSelf && unicode.IsMark(c)
+	isCombiningMark := c >= utf8.RuneSelf && unicode.IsMark(c)
+	return unicode.IsLetter(c) || unicode.IsNumber(c) || isCombiningMark
 }
 
 // wordSpans yields the bounds of each word of two bytes or more.
 func wordSpans(text string) iter.Seq2[int, int] { return wordSpansOfAtLeast(text, 2) }
 
-// wordSpansOfAtLeast yields the bounds of each run of letters and digits that has at least minBytes. In scripts that put no
-// spaces around a name, such as Chinese, each character counts as a word.
+// wordSpansOfAtLeast yields the bounds of each run of letters and digits that has at least minBytes. In scripts that
+// put no spaces around a name, such as Chinese, each character counts as a word.
 func wordSpansOfAtLeast(text string, minBytes int) iter.Seq2[int, int] {
 	return func(yield func(int, int) bool) {
 		start := 0
@@ -70,7 +71,10 @@ func wordSpansOfAtLeast(text string, minBytes int) iter.Seq2[int, int] {
 			next := at + max(size, 1) // size is 0 at the end of the text, which ends the last word
 			isOwnWord := c >= utf8.RuneSelf && unicode.In(c, unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Hangul, unicode.Thai)
 			if isOwnWord || !isWordPart(c) {
-				if at-start >= minBytes && !yield(start, at) || isOwnWord && !yield(at, next) {
+				if at-start >= minBytes && !yield(start, at) {
+					return
+				}
+				if isOwnWord && !yield(at, next) {
 					return
 				}
 				start = next

@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/sr"
 	"golang.org/x/oauth2"
@@ -83,7 +82,8 @@ func (c *Client) fetcherFor(ctx context.Context, conf *config, web *http.Client,
 	if err != nil {
 		return nil, err
 	}
-	if !conf.onlyApicurio && (kind == "id" || kind == "GUID") {
+	isConfluentKind := kind == "id" || kind == "GUID"
+	if isConfluentKind && !conf.onlyApicurio {
 		api, err := newAPI(conf.base, web, header)
 		return confluent{api}.byID(kind, id), err
 	}
@@ -92,7 +92,7 @@ func (c *Client) fetcherFor(ctx context.Context, conf *config, web *http.Client,
 	}
 	header.Set("Accept", "*/*") // the client library would ask for Confluent's media type
 	api, err := newAPI(conf.apicurioBase, web, header)
-	return apicurio{api, strings.HasSuffix(conf.apicurioBase, "/v2")}.byID(conf.apicurioKind(kind), id), err
+	return apicurio{api: api, v2: conf.isApicurioV2()}.byID(conf.apicurioKind(kind), id), err
 }
 
 // fetchReferences returns the texts of the pending references, and of those that they refer to, by name.

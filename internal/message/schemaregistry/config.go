@@ -50,18 +50,22 @@ func parseConfig(rawURL string) (*config, error) {
 		return nil, err
 	}
 	query, err := url.ParseQuery(u.RawQuery)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
+	isHTTP := u.Scheme == "http" || u.Scheme == "https"
+	if err != nil || !isHTTP || u.Host == "" {
 		return nil, errors.New("it must be a URL such as https://KEY:SECRET@HOST:8081")
 	}
-	c := &config{base: strings.TrimRight(u.Scheme+"://"+u.Host+u.EscapedPath(), "/"), login: u.User, query: query, header: http.Header{}}
+	base := strings.TrimRight(u.Scheme+"://"+u.Host+u.EscapedPath(), "/")
+	c := &config{base: base, login: u.User, query: query, header: http.Header{}}
 	if match := apicurioPath.FindStringSubmatch(c.base); match != nil {
-		c.onlyApicurio = match[2] == "registry"
+		apisURL, api := match[1], match[2]
+		c.onlyApicurio = api == "registry"
 		c.apicurioBase = c.base
-		if !c.onlyApicurio {
-			c.apicurioBase = match[1] + "registry/v2"
+		if !c.onlyApicurio { // the ids that Confluent's API lacks are looked up in the same server's own API
+			c.apicurioBase = apisURL + "registry/v2"
 		}
 	}
-	if err := errors.Join(c.checkParameters(u.Scheme), c.checkTokenURL(), c.readExtensions()); err != nil {
+	extensionsErr := c.readExtensions()
+	if err := errors.Join(c.checkParameters(u.Scheme), c.checkTokenURL(), extensionsErr); err != nil {
 		return nil, err
 	}
 	c.tls, err = tlsfiles.Config(query, "", nil)
@@ -77,7 +81,9 @@ func (c *config) checkParameters(scheme string) error {
 			return fmt.Errorf("%s needs https://", name)
 		}
 	}
-	if kind := c.query.Get(paramApicurioID); kind != "" && (!c.onlyApicurio || kind != "globalId" && kind != "contentId") {
+	kind := c.query.Get(paramApicurioID)
+	isUsable := c.onlyApicurio && (kind == "globalId" || kind == "contentId")
+	if kind != "" && !isUsable {
 		return errors.New("apicurio_id must be globalId or contentId, and needs a path such as /apis/registry/v3")
 	}
 	return nil
@@ -88,7 +94,7 @@ func (c *config) checkTokenURL() error {
 		return nil
 	}
 	u, err := address.Parse(c.query.Get(paramTokenURL))
-	if err != nil || u.Host == "" || u.User != nil || u.Scheme != "https" && (u.Scheme != "http" || !address.Loopback(u.Hostname())) {
+	if err != nil || u.Host == "" || u.User != nil || !isHTTPSOrLocal(u) {
 		return errors.New("oauth_token_url must be an https URL without a login")
 	}
 	if c.login.Username() == "" {
@@ -97,6 +103,15 @@ func (c *config) checkTokenURL() error {
 	return nil
 }
 
+// isHTTPSOrLocal reports whether a secret can be sent to u without crossing a network in plain text.
+func isHTTPSOrLocal(u *url.URL) bool {
+	if u.Scheme == "http" {
+		return address.Loopback(u.Hostname())
+	}
+	return u.Scheme == "https"
+}
+
+// readExtensions fills c.header from the parameter oauth_extensions.
 func (c *config) readExtensions() error {
 	for pair := range strings.FieldsFuncSeq(c.query.Get(paramExtensions), func(r rune) bool { return r == ',' }) {
 		name, value, _ := strings.Cut(pair, "=")
@@ -108,13 +123,15 @@ func (c *config) readExtensions() error {
 	return nil
 }
 
+func (c *config) isApicurioV2() bool { return strings.HasSuffix(c.apicurioBase, "/v2") }
+
 // apicurioKind returns whether an id is Apicurio's globalId or contentId. An id from a header comes with that kind. The
 // prefix of a body does not say, so the parameter apicurio_id decides, or else the defaults of Apicurio's serializers.
 func (c *config) apicurioKind(kind string) string {
 	switch {
 	case kind == "globalId", kind == "contentId":
 		return kind
-	case kind == "id" && !strings.HasSuffix(c.apicurioBase, "/v2"): // an id of 32 bits, with version 3
+	case kind == "id" && !c.isApicurioV2(): // an id of 32 bits, with version 3
 		return cmp.Or(c.query.Get(paramApicurioID), "contentId")
 	}
 	return cmp.Or(c.query.Get(paramApicurioID), "globalId")

@@ -63,7 +63,9 @@ func (c *Client) renewToken(ctx context.Context, conf *config, id, secret string
 	}
 	web := httpClient(issuerTLS)
 	defer web.CloseIdleConnections()
-	grant := clientcredentials.Config{ClientID: id, ClientSecret: secret, TokenURL: query.Get(paramTokenURL), Scopes: strings.Fields(query.Get(paramScope))}
+	grant := clientcredentials.Config{
+		ClientID: id, ClientSecret: secret, TokenURL: query.Get(paramTokenURL), Scopes: strings.Fields(query.Get(paramScope)),
+	}
 	c.token, err = grant.Token(context.WithValue(ctx, oauth2.HTTPClient, web))
 	return c.handleError(err)
 }

@@ -66,7 +66,8 @@ func parseProtobufSource(name, text string) (file *descriptorpb.FileDescriptorPr
 	if err != nil {
 		return nil, err
 	}
-	parsed, err := parser.ResultFromAST(tree, true, problems)
+	const validate = true
+	parsed, err := parser.ResultFromAST(tree, validate, problems)
 	if err != nil {
 		return nil, err
 	}
@@ -88,7 +89,8 @@ func markMessageFields(files map[string]*descriptorpb.FileDescriptorProto) {
 	enums := map[protoreflect.Name]bool{}
 	var fields []*descriptorpb.FieldDescriptorProto
 	for _, file := range files {
-		_ = walk.DescriptorProtos(file, func(name protoreflect.FullName, d proto.Message) error { // it fails only if this function does
+		// The walk fails only if the callback does.
+		_ = walk.DescriptorProtos(file, func(name protoreflect.FullName, d proto.Message) error {
 			switch d := d.(type) {
 			case *descriptorpb.EnumDescriptorProto:
 				enums[name.Name()] = true
@@ -100,7 +102,9 @@ func markMessageFields(files map[string]*descriptorpb.FileDescriptorProto) {
 	}
 	for _, field := range fields {
 		name := protoreflect.FullName(strings.TrimPrefix(field.GetTypeName(), "."))
-		if _, err := protoregistry.GlobalTypes.FindEnumByName(name); err != nil && field.Type == nil && !enums[name.Name()] {
+		_, err := protoregistry.GlobalTypes.FindEnumByName(name)
+		mayBeEnum := err == nil || enums[name.Name()]
+		if field.Type == nil && !mayBeEnum {
 			field.Type = descriptorpb.FieldDescriptorProto_TYPE_MESSAGE.Enum()
 		}
 	}

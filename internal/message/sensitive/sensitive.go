@@ -122,7 +122,9 @@ func compile(glob string) (*regexp.Regexp, error) {
 	case strings.Contains(glob, ",") || strings.ContainsFunc(glob, unicode.IsSpace):
 		return nil, errors.New("has a comma or a space: give each pattern separately, or write ? for that character")
 	}
-	re, err := regexp.Compile(`(?s)\A` + strings.NewReplacer(`\*`, `.*`, `\?`, `.`).Replace(regexp.QuoteMeta(glob)) + `\z`)
+	expr := strings.NewReplacer(`\*`, `.*`, `\?`, `.`).Replace(regexp.QuoteMeta(glob))
+	// The pattern must match the whole name, and a wildcard matches line feeds too.
+	re, err := regexp.Compile(`(?s)\A` + expr + `\z`)
 	if err != nil {
 		return nil, errors.New("is not valid text")
 	}
@@ -152,7 +154,10 @@ func (r Rule) Covers(queue string) bool { return r.coversQueue(broker.Origin{Que
 
 func (r Rule) coversQueue(from broker.Origin) bool {
 	matches := slices.ContainsFunc(r.queues, func(p QueuePattern) bool { return p.Matches(from.Queue) })
-	return matches || r.alsoCovers != nil && r.alsoCovers(from)
+	if matches {
+		return true
+	}
+	return r.alsoCovers != nil && r.alsoCovers(from)
 }
 
 // CoversPart reports whether a Kafka queue may include a topic that the rule covers. For a regular expression, whose
@@ -174,7 +179,10 @@ func (r Rule) coversTopic(from broker.Origin) bool {
 
 // Match reports whether a message with this origin and these headers is secret.
 func (r Rule) Match(from broker.Origin, headers map[string]any) bool {
-	return r.coversQueue(from) || r.coversTopic(from) || slices.ContainsFunc(keysOf(from, headers), func(v any) bool {
+	if r.coversQueue(from) || r.coversTopic(from) {
+		return true
+	}
+	return slices.ContainsFunc(keysOf(from, headers), func(v any) bool {
 		key, _ := v.(string)
 		return matchAny(r.keys, key)
 	})
@@ -183,7 +191,8 @@ func (r Rule) Match(from broker.Origin, headers map[string]any) bool {
 // Unchecked reports whether the rule has patterns for routing keys, but the message has no key to compare. That
 // includes a message from RabbitMQ's default exchange, whose key is just the queue's name.
 func (r Rule) Unchecked(from broker.Origin) bool {
-	return r.HasKeys() && (from.Key == "" || from.Exchange == "" && from.Key == from.Queue)
+	viaDefaultExchange := from.Exchange == "" && from.Key == from.Queue
+	return r.HasKeys() && (from.Key == "" || viaDefaultExchange)
 }
 
 func matchAny(patterns []*regexp.Regexp, name string) bool {
@@ -209,7 +218,9 @@ func keysOf(from broker.Origin, headers map[string]any) []any {
 // tableOf returns v as a map, or nil. It also converts a client's own table type, such as amqp.Table, without importing
 // that client.
 func tableOf(v any) (table map[string]any) {
-	if value, plain := reflect.ValueOf(v), reflect.TypeOf(table); value.IsValid() && value.CanConvert(plain) {
+	value := reflect.ValueOf(v)
+	plain := reflect.TypeFor[map[string]any]()
+	if value.IsValid() && value.CanConvert(plain) {
 		table, _ = value.Convert(plain).Interface().(map[string]any)
 	}
 	return table

@@ -12,11 +12,11 @@ import (
 type tokenAuth struct{ token string }
 
 // Check implements server.Authentication.
-func (g tokenAuth) Check(c server.ClientAuthentication) bool {
-	if from := c.RemoteAddress(); from != nil && from.Network() == "pipe" {
+func (a tokenAuth) Check(c server.ClientAuthentication) bool {
+	if from := c.RemoteAddress(); from != nil && from.Network() == "pipe" { // an in-process connection
 		return true
 	}
-	return subtle.ConstantTimeCompare([]byte(c.GetOpts().Token), []byte(g.token)) == 1
+	return subtle.ConstantTimeCompare([]byte(c.GetOpts().Token), []byte(a.token)) == 1
 }
 
 // urlWithToken returns a URL for clients. Never print or log it.

@@ -1,5 +1,6 @@
 // Package embedded runs a NATS server with JetStream inside the process, on its own folder. It gives
-// `embedded:DIR` and the demo a real broker with nothing to install.
+// `embedded:DIR` and the demo a real broker with nothing to install. Start reading at [Start], which runs a server, and
+// [Share], which lets several processes use one. The recovery* files protect the folder while the server starts.
 //
 // # What a folder keeps
 //
@@ -13,14 +14,13 @@
 // acknowledgement, which a disk can do some hundred or thousand times a second.
 //
 // The server deletes a stream that it cannot open. So [Start] first checks the files, and keeps a second link to each
-// until the server has read them. It refuses a folder that would lose a stream or a consumer, and warns of a damaged block.
+// until the server has read them. It refuses a folder that would lose a stream or a consumer, and warns of a damaged
+// block.
 //
 // # Who may use it
 //
-// One server at a time: the folder is locked, and a second start is
-// [ErrInUse] with the process that has it. There is no network listener
-// unless one is asked for, and then on a loopback address only. It asks for a
-// token that is new with each start and lies in the folder's lock file, so that
-// whoever can read the folder can use the server, and nobody else. [Share]
-// lets several processes use one folder in that way.
+// A folder has one server at a time. The process that runs it, its owner, locks the folder, and a second start fails
+// with [ErrInUse]. The server has no network listener unless one is asked for, and then only on a loopback address. The
+// listener requires a token, which is new with each start and is written to the folder's lock file. So whoever can read
+// the folder can use the server, and nobody else.
 package embedded

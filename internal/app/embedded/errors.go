@@ -14,22 +14,21 @@ import (
 // [InUseError].
 var ErrInUse = errors.New("embedded: the folder is in use")
 
-// InUseError says who has a folder.
+// InUseError says which process runs the server of a folder.
 type InUseError struct {
 	Dir string
 
-	// PID is the process that has it; 0 where it has not said so yet.
+	// PID is the id of that process, or 0 if it has not written the lock file yet.
 	PID int
 
-	// URL is where that process listens; empty where it does not.
+	// URL is where that process listens, or empty if it does not.
 	URL string
 
 	owner       lockOwner
-	lockRemoved bool
+	lockRemoved bool // somebody has deleted the lock file of a server that still runs
 }
 
-// Login is URL with the token that a client needs; empty where the process does
-// not listen. It is a secret.
+// Login returns URL with the token that a client needs, or "" if the process does not listen. It is a secret.
 func (e *InUseError) Login() string { return urlWithToken(e.URL, e.owner.Token) }
 
 // Is reports whether target is [ErrInUse].
@@ -53,7 +52,8 @@ func (e *InUseError) Error() string {
 	return fmt.Sprintf("embedded: %s is in use by %s, which does not listen: end it, or start it with a listener", e.Dir, who)
 }
 
-// NoBrokerError means that no broker has stored anything in a folder, or that its data is gone. It matches [fs.ErrNotExist].
+// NoBrokerError means that no broker has stored anything in a folder, or that its data is gone. It matches
+// [fs.ErrNotExist].
 type NoBrokerError struct {
 	Dir string // absolute
 
@@ -70,7 +70,7 @@ func (e *NoBrokerError) Error() string {
 	return fmt.Sprintf("embedded: the folder %s does not exist", e.Dir)
 }
 
-// accessAdvice returns the end of an error's text, for a file in dir that could not be opened or written.
+// accessAdvice returns advice to append to err if a permission is missing in dir, and otherwise "".
 func accessAdvice(dir string, err error) string {
 	if !errors.Is(err, fs.ErrPermission) {
 		return ""
@@ -78,7 +78,8 @@ func accessAdvice(dir string, err error) string {
 	if runtime.GOOS == "windows" {
 		return "; give this user full control of " + dir
 	}
-	if owner := otherOwner(dir); owner != 0 { // a folder of root's is usually left by sudo
+	// A folder that belongs to root was usually left by sudo, so it gets the advice below.
+	if owner := otherOwner(dir); owner != 0 {
 		return fmt.Sprintf("; the folder belongs to user %d: run this as its owner", owner)
 	}
 	return fmt.Sprintf("; if another user has used the folder, as under sudo, take it back with `sudo chown -R %d %s`; otherwise run this as its owner, or check its permissions",

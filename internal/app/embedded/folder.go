@@ -20,8 +20,8 @@ func CheckExists(dir string) error {
 	return err
 }
 
-// CheckHasStreams is CheckExists for somebody who looks for messages. A broker without streams has never had any: a
-// command that failed in the wrong directory leaves one.
+// CheckHasStreams is like [CheckExists], but also fails if the broker has no stream. A command that failed in the wrong
+// directory can leave such a broker, and a search for failed messages there would wrongly report that there are none.
 func CheckHasStreams(dir string) error {
 	dir, err := prepareFolder(dir, true)
 	if err != nil {
@@ -33,7 +33,7 @@ func CheckHasStreams(dir string) error {
 	return nil
 }
 
-// hasNoFolders is false if it cannot tell.
+// hasNoFolders reports whether dir is missing or has only plain files. It is false if dir cannot be read.
 func hasNoFolders(dir string) bool {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -42,7 +42,8 @@ func hasNoFolders(dir string) bool {
 	return !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return !e.Type().IsRegular() })
 }
 
-// prepareFolder returns the absolute path of dir. It creates the folder, unless that must have a broker already.
+// prepareFolder returns the absolute path of dir. With mustExist, it fails unless a broker has run there. Otherwise it
+// creates the folder if necessary.
 func prepareFolder(dir string, mustExist bool) (string, error) {
 	if dir == "" {
 		return "", errors.New("embedded: a folder must be named")
@@ -67,6 +68,7 @@ func prepareFolder(dir string, mustExist bool) (string, error) {
 	return dir, nil
 }
 
+// countMissingEntries says how many of brokerEntries dir lacks.
 func countMissingEntries(dir string) (missing int) {
 	for _, name := range brokerEntries {
 		if isMissing(filepath.Join(dir, name)) {
@@ -76,7 +78,7 @@ func countMissingEntries(dir string) (missing int) {
 	return missing
 }
 
-// isMissing is false if it cannot tell.
+// isMissing reports whether path certainly does not exist.
 func isMissing(path string) bool {
 	_, err := os.Stat(path)
 	return errors.Is(err, fs.ErrNotExist)

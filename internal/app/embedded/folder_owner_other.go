@@ -2,5 +2,5 @@
 
 package embedded
 
-// otherOwner cannot tell here.
+// otherOwner returns 0, because this system has no Unix user ids.
 func otherOwner(string) int { return 0 }

@@ -13,15 +13,18 @@ import (
 
 const lockName = "holdfast.lock"
 
-// dirLock is an exclusive lock on a folder. The operating system releases it however the process ends, so
-// it is never stale; the file stays. Its content is for people, and for local clients that may read it.
+// dirLock is an exclusive lock on a folder, by a lock file in it. The operating system releases the lock however the
+// process ends, so it is never stale, and the file stays.
+//
+// While a server runs, the file has a [lockOwner], which tells other processes how to connect. After a clean stop it is
+// empty, and anything else tells the next start that the server's indexes may be outdated.
 type dirLock struct {
 	file   *os.File
 	folder *os.File // locked too where that is possible, because somebody may delete the file
 
-	hasFileIDs bool // the file system tells the locked file from a new one of its name
+	hasFileIDs bool // the file system can tell the locked file from a new one of the same name
 
-	wasReleased bool // by a server that has stopped cleanly
+	wasReleased bool // the previous server has stopped cleanly
 
 	mu        sync.Mutex
 	owner     lockOwner // as last written; the zero value after release
@@ -29,16 +32,16 @@ type dirLock struct {
 	hasServed bool      // the server has got through its start
 }
 
-// lockOwner is the content of the file.
+// lockOwner is the content of the lock file, as JSON. It describes the process that runs the server.
 type lockOwner struct {
 	PID   int    `json:"pid"`
-	URL   string `json:"url,omitempty"`
-	Token string `json:"token,omitempty"` // that the listener asks for
+	URL   string `json:"url,omitempty"`   // empty without a listener
+	Token string `json:"token,omitempty"` // which the listener requires
 
-	Starting   bool `json:"starting,omitempty"` // or stopping: others wait in both cases
-	SyncAlways bool `json:"sync_always,omitempty"`
+	Starting   bool `json:"starting,omitempty"`    // also set while it stops: other processes wait in both cases
+	SyncAlways bool `json:"sync_always,omitempty"` // as in [Options]
 
-	WriteFailure string `json:"write_failure,omitempty"` // why the server needs a restart
+	WriteFailure string `json:"write_failure,omitempty"` // why the server cannot write, and needs a restart
 }
 
 // isPrivate reports whether the owner's server runs, and has no listener.
@@ -56,15 +59,15 @@ func lockDir(dir string) (*dirLock, error) {
 		return nil, errors.Join(fmt.Errorf("embedded: %s cannot be locked: %w", f.Name(), err), f.Close())
 	}
 	if !free {
-		h := readOwner(dir)
-		return nil, errors.Join(&InUseError{Dir: dir, PID: h.PID, URL: h.URL, owner: h}, f.Close())
+		owner := readOwner(dir)
+		return nil, errors.Join(&InUseError{Dir: dir, PID: owner.PID, URL: owner.URL, owner: owner}, f.Close())
 	}
 	folder, err := lockFolder(dir)
 	if err != nil {
 		return nil, errors.Join(err, unlock(f), f.Close())
 	}
 	l := &dirLock{file: f, folder: folder}
-	l.hasFileIDs = !l.isReplaced()
+	l.hasFileIDs = !l.isReplaced() // the file was just opened, so only unstable ids can make it seem replaced
 	if info, err := f.Stat(); err == nil {
 		l.wasReleased = !isNew && info.Size() == 0
 	}
@@ -74,24 +77,27 @@ func lockDir(dir string) (*dirLock, error) {
 	return l, nil
 }
 
-// lockFolder returns an [InUseError] while a server that has lost its lock file has not stopped yet.
+// lockFolder opens and locks the folder itself. If somebody has deleted the lock file of a running server, a new lock
+// file is free, but the folder is not. The error is then an [InUseError].
 func lockFolder(dir string) (*os.File, error) {
 	folder, err := os.Open(dir)
 	if err != nil {
 		return nil, fmt.Errorf("embedded: the folder cannot be read: %w%s", err, accessAdvice(dir, err))
 	}
-	if free, err := tryLock(folder); err == nil && !free { // Windows and NFS lock no folders
+	if free, err := tryLock(folder); err == nil && !free { // an error is ignored: Windows and NFS lock no folders
 		return nil, errors.Join(&InUseError{Dir: dir, lockRemoved: true}, folder.Close())
 	}
 	return folder, nil
 }
 
-// isInPlace reports whether the folder still has its name, the locked file and the server's data.
+// isInPlace reports whether the folder's path still leads to the lock file and the data of this server.
 func (l *dirLock) isInPlace() bool {
 	return countMissingEntries(l.folder.Name()) == 0 && (!l.hasFileIDs || !l.isReplaced()) && !l.isOverwritten()
 }
 
-// isOverwritten shows that a backup was copied over the folder, which leaves each file its identity. It is false if it cannot tell.
+// isOverwritten reports whether the lock file no longer has what this process wrote. That happens when a backup is
+// copied over the folder, which isReplaced cannot see, because the file stays the same file. It is false if it cannot
+// tell.
 func (l *dirLock) isOverwritten() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -103,7 +109,7 @@ func (l *dirLock) isOverwritten() bool {
 	return (err == nil || errors.Is(err, io.EOF)) && !bytes.Equal(content[:n], l.written)
 }
 
-// isReplaced is false if it cannot tell.
+// isReplaced reports whether the lock file's name now leads to another file. It is false if it cannot tell.
 func (l *dirLock) isReplaced() bool {
 	locked, err := l.file.Stat()
 	if err != nil {
@@ -113,40 +119,42 @@ func (l *dirLock) isReplaced() bool {
 	return err == nil && !os.SameFile(locked, named)
 }
 
-// writeOwner writes who has the lock.
-func (l *dirLock) writeOwner(h lockOwner) error {
+// writeOwner writes owner to the lock file, with this process's id and any write failure that was noted.
+func (l *dirLock) writeOwner(owner lockOwner) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	h.WriteFailure = l.owner.WriteFailure
-	return l.writeLocked(h)
+	owner.WriteFailure = l.owner.WriteFailure
+	return l.writeLocked(owner)
 }
 
-// noteWriteFailure tells the other processes, and reports whether it is the first. The file's one block has room for
-// it, also on a full disk.
+// noteWriteFailure records in the lock file that the server cannot write, so that other processes can say why they
+// fail. It reports whether this is the first failure. That usually works on a full disk too, because the file's one
+// block has room for the reason.
 func (l *dirLock) noteWriteFailure(reason string) (first bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	h := l.owner
-	if h.PID == 0 || h.WriteFailure != "" {
+	owner := l.owner
+	if owner.PID == 0 || owner.WriteFailure != "" {
 		return false
 	}
-	h.WriteFailure = reason
-	_ = l.writeLocked(h) // the others then name this process as one that does not answer
+	owner.WriteFailure = reason
+	_ = l.writeLocked(owner) // if it fails, other processes only report that this one does not answer
 	return true
 }
 
-// writeLocked uses one write, since others may be reading.
-func (l *dirLock) writeLocked(h lockOwner) error {
-	h.PID = os.Getpid()
-	if h.URL == "" {
-		h.Token = ""
+// writeLocked writes owner to the file in a single write, because other processes may be reading it. The caller holds
+// l.mu.
+func (l *dirLock) writeLocked(owner lockOwner) error {
+	owner.PID = os.Getpid()
+	if owner.URL == "" {
+		owner.Token = ""
 	}
-	l.owner = h
+	l.owner = owner
 	l.written = nil
-	l.hasServed = l.hasServed || !h.Starting
-	content, err := json.Marshal(h)
+	l.hasServed = l.hasServed || !owner.Starting
+	content, err := json.Marshal(owner)
 	if err == nil {
-		err = l.file.Chmod(0o600) // it may be older than the token
+		err = l.file.Chmod(0o600) // the token is a secret, and an existing file may have a wider mode
 	}
 	if err == nil {
 		_, err = l.file.WriteAt(content, 0)
@@ -161,17 +169,17 @@ func (l *dirLock) writeLocked(h lockOwner) error {
 	return nil
 }
 
-// readOwner returns the zero value if the owner has not written the file yet.
-func readOwner(dir string) (h lockOwner) {
+// readOwner reads the lock file of dir. It returns the zero value if no owner has written a readable one.
+func readOwner(dir string) (owner lockOwner) {
 	content, err := os.ReadFile(filepath.Join(dir, lockName))
-	if err != nil || json.Unmarshal(content, &h) != nil {
+	if err != nil || json.Unmarshal(content, &owner) != nil {
 		return lockOwner{}
 	}
-	return h
+	return owner
 }
 
-// release gives up the lock. The file is not removed: another
-// process may have opened it and would then lock a file that nobody finds.
+// release gives up the lock, and empties the file if the folder is in a clean state. The file is not removed: another
+// process may have opened it, and would then lock a file that nobody else can find.
 func (l *dirLock) release() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -7,8 +7,8 @@ import (
 	"os"
 )
 
-// tryLock refuses: a lock that a dead process leaves behind would need a
-// person, and no lock at all would lose messages.
+// tryLock always fails, because Holdfast has no file lock for this system. A lock that outlived a dead process would
+// need a person to remove it, and two servers on one folder would lose messages.
 func tryLock(*os.File) (bool, error) {
 	return false, errors.ErrUnsupported
 }

@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// tryLock takes the lock if it is free. It belongs to the open file and not to
-// the process, so that two servers in one process exclude each other too.
+// tryLock takes the lock if it is free, and reports whether it has. The lock belongs to the open file and not to the
+// process, so two servers in one process exclude each other too.
 func tryLock(f *os.File) (bool, error) {
 	for {
 		err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
@@ -24,5 +24,6 @@ func tryLock(f *os.File) (bool, error) {
 	}
 }
 
-// unlock is needed besides the close, because a child process shares the open file between its fork and its exec.
+// unlock releases the lock. Closing the file is not enough, because a child process shares the open file between its
+// fork and its exec.
 func unlock(f *os.File) error { return syscall.Flock(int(f.Fd()), syscall.LOCK_UN) }

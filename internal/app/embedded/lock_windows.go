@@ -7,12 +7,12 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// lockedByte lies behind the content: Windows would keep others from reading
-// what is locked.
+// lockedByte is the offset of the one byte that is locked. It lies beyond the file's content, because Windows would
+// keep other processes from reading a locked range.
 const lockedByte = 1 << 20
 
-// tryLock takes the lock if it is free. It belongs to the open file and not to
-// the process, so that two servers in one process exclude each other too.
+// tryLock takes the lock if it is free, and reports whether it has. The lock belongs to the open file and not to the
+// process, so two servers in one process exclude each other too.
 func tryLock(f *os.File) (bool, error) {
 	const flags = windows.LOCKFILE_EXCLUSIVE_LOCK | windows.LOCKFILE_FAIL_IMMEDIATELY
 	err := windows.LockFileEx(windows.Handle(f.Fd()), flags, 0, 1, 0, &windows.Overlapped{Offset: lockedByte})
@@ -22,5 +22,5 @@ func tryLock(f *os.File) (bool, error) {
 	return err == nil, err
 }
 
-// unlock leaves it to the close, because no child process inherits the file.
+// unlock does nothing. Closing the file releases the lock, because no child process inherits the file.
 func unlock(*os.File) error { return nil }

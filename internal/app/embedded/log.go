@@ -19,32 +19,34 @@ var (
 	// damageWarnings show that messages are lost or out of reach.
 	damageWarnings = regexp.MustCompile(`corrupt (record )?state in |corrupt message in |past last stream sequence|Detected unsupported |Error unmarshalling .* unknown field`)
 
-	// skippedConsumer is a consumer that the server starts without, although it has read its description.
+	// skippedConsumer says that the server has started without a consumer, although it could read its metadata. The
+	// groups are the stream, the consumer and the reason.
 	skippedConsumer = regexp.MustCompile(`^Error adding consumer '[^>]+ > (\S+) > (\S+)': (.*)`)
 )
 
-// serverLog is the server's logger. It keeps recent warnings and errors, which alone explain a failed
-// start. It forwards the errors of a running server, and warnings of damage.
+// serverLog is the NATS server's logger. The server reports a failed start only in its log, so serverLog keeps the
+// recent warnings and errors for [Start]'s error. Once the server runs, it forwards errors, and warnings of damage, to
+// the program's logger.
 type serverLog struct {
-	storeDir, dir  string // the server's name for the folder, and the user's
+	storeDir, dir  string // the folder's path as the server has it, and as the user knows it
 	onWriteFailure func(reason string)
 
 	mu      sync.Mutex
 	log     *slog.Logger // nil until the server runs
 	recent  []string
-	fatal   string
-	damage  []string // warnings that wait for log
-	skipped []string // the first match of skippedConsumer
+	fatal   string   // the first fatal line
+	damage  []string // warnings from the start, which wait until log is set
+	skipped []string // the submatches of the first line that skippedConsumer matches
 }
 
 // forwardTo begins to pass lines on to log.
-func (v *serverLog) forwardTo(log *slog.Logger) {
-	v.mu.Lock()
-	v.log = log
-	damage := v.damage
-	v.mu.Unlock()
+func (l *serverLog) forwardTo(log *slog.Logger) {
+	l.mu.Lock()
+	l.log = log
+	damage := l.damage
+	l.mu.Unlock()
 	for _, line := range damage {
-		log.Warn("embedded broker: "+line, "folder", v.dir)
+		log.Warn("embedded broker: "+line, "folder", l.dir)
 	}
 }
 
@@ -55,82 +57,83 @@ func (*serverLog) Debugf(string, ...any) {}
 
 func (*serverLog) Tracef(string, ...any) {}
 
-// Warnf keeps the line: it says why a stream was not read.
-func (v *serverLog) Warnf(format string, args ...any) {
-	line := v.remember(format, args)
+// Warnf keeps the line, because it may say why a stream was not read. It forwards only warnings of damage.
+func (l *serverLog) Warnf(format string, args ...any) {
+	line := l.remember(format, args)
 	isDamage := damageWarnings.MatchString(line)
-	v.mu.Lock()
-	log := v.log
-	if v.skipped == nil {
-		v.skipped = skippedConsumer.FindStringSubmatch(line)
+	l.mu.Lock()
+	log := l.log
+	if l.skipped == nil {
+		l.skipped = skippedConsumer.FindStringSubmatch(line)
 	}
-	if isDamage && log == nil && len(v.damage) < maxRecentLines {
-		v.damage = append(v.damage, line)
+	if isDamage && log == nil && len(l.damage) < maxRecentLines {
+		l.damage = append(l.damage, line)
 	}
-	v.mu.Unlock()
+	l.mu.Unlock()
 	if isDamage && log != nil {
-		log.Warn("embedded broker: "+line, "folder", v.dir)
+		log.Warn("embedded broker: "+line, "folder", l.dir)
 	}
 }
 
 // Errorf passes the line on and keeps it.
-func (v *serverLog) Errorf(format string, args ...any) { v.logError(format, args) }
+func (l *serverLog) Errorf(format string, args ...any) { l.logError(format, args) }
 
-// Fatalf does what Errorf does and ends nothing: Start returns the error.
-func (v *serverLog) Fatalf(format string, args ...any) {
-	line := v.logError(format, args)
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if v.fatal == "" {
-		v.fatal = line
+// Fatalf is like Errorf. It does not end the process: [Start] returns the line as an error.
+func (l *serverLog) Fatalf(format string, args ...any) {
+	line := l.logError(format, args)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.fatal == "" {
+		l.fatal = line
 	}
 }
 
-func (v *serverLog) logError(format string, args []any) string {
-	line := v.remember(format, args)
-	v.mu.Lock()
-	log := v.log
-	v.mu.Unlock()
+func (l *serverLog) logError(format string, args []any) string {
+	line := l.remember(format, args)
+	l.mu.Lock()
+	log := l.log
+	l.mu.Unlock()
 	if log != nil {
 		log.Error("embedded broker: " + line)
 	}
 	if writeFailures.MatchString(line) {
 		clauses := strings.Split(line, ": ")
-		v.onWriteFailure(clauses[len(clauses)-1])
+		l.onWriteFailure(clauses[len(clauses)-1]) // the root cause, such as "no space left on device"
 	}
 	return line
 }
 
-func (v *serverLog) remember(format string, args []any) string {
+// remember formats a line with the user's path for the folder, adds it to the recent ones, and returns it.
+func (l *serverLog) remember(format string, args []any) string {
 	line := strings.TrimSpace(fmt.Sprintf(format, args...))
-	line = strings.ReplaceAll(line, v.storeDir, v.dir)
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if len(v.recent) == maxRecentLines {
-		v.recent = v.recent[1:]
+	line = strings.ReplaceAll(line, l.storeDir, l.dir)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.recent) == maxRecentLines {
+		l.recent = l.recent[1:]
 	}
-	v.recent = append(v.recent, line)
+	l.recent = append(l.recent, line)
 	return line
 }
 
-func (v *serverLog) fatalLine() string {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return v.fatal
+func (l *serverLog) fatalLine() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.fatal
 }
 
-func (v *serverLog) recentLines() string {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return strings.Join(v.recent, "; ")
+func (l *serverLog) recentLines() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return strings.Join(l.recent, "; ")
 }
 
 // firstSkippedConsumer returns "" as the stream if there is none.
-func (v *serverLog) firstSkippedConsumer() (stream, consumer, why string) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if v.skipped == nil {
+func (l *serverLog) firstSkippedConsumer() (stream, consumer, why string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.skipped == nil {
 		return "", "", ""
 	}
-	return v.skipped[1], v.skipped[2], v.skipped[3]
+	return l.skipped[1], l.skipped[2], l.skipped[3]
 }

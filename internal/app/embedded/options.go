@@ -20,8 +20,8 @@ const defaultWait = 10 * time.Second
 // Options says how a server runs. The zero value is a server that only this
 // process can reach.
 type Options struct {
-	// Listen is a loopback address and port for other processes, as
-	// 127.0.0.1:4222; port 0 takes a free one. Empty means no listener.
+	// Listen is a loopback address and port for other processes, such as 127.0.0.1:4222. Port 0 takes a free one. Empty
+	// means no listener.
 	Listen string
 
 	// Wait is how long Start waits for the server to be ready; 0 means 10 s.

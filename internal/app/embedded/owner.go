@@ -10,11 +10,16 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
+// Several processes may use one folder, but only one, the owner, runs the server. When a request fails, the client's
+// error does not show that the owner was killed, paused or has a full disk. This file finds that out from the lock file
+// and the owner's listener, so that the error can name the process and the remedy.
+
 // OwnerError says what is wrong with the process that runs the broker of a folder.
 type OwnerError struct {
 	PID int
 
-	// Ended means that the next process takes over. In all other cases, the text has the cure.
+	// Ended says that the owner has gone, so the next process that connects takes over. In all other cases a person
+	// must act, and the error's text says how.
 	Ended bool
 
 	text string
@@ -36,7 +41,8 @@ func (p ownerProcess) String() string {
 	return fmt.Sprintf("process %d, which runs the embedded broker on %s", p.owner.PID, p.dir)
 }
 
-// Explain implements [optional.ServerProcess].
+// Explain implements [optional.ServerProcess]. It returns what is wrong with the owner, given the symptom that the
+// driver has seen, or nil if it finds nothing.
 func (p ownerProcess) Explain(symptom optional.Symptom) error {
 	now := readOwner(p.dir)
 	hasStopped := symptom == optional.Disconnected || now.Token != p.owner.Token || symptom == optional.Unspecific && p.refusesConnections()
@@ -56,7 +62,8 @@ func (p ownerProcess) Explain(symptom optional.Symptom) error {
 	return nil
 }
 
-// refusesConnections shows a kill, which leaves the lock file as it was. The system still accepts connections for a paused process.
+// refusesConnections reports whether the owner's listener is gone. That shows a kill, which leaves the lock file as it
+// was. A paused process does not count, because the system still accepts connections for it.
 func (p ownerProcess) refusesConnections() bool {
 	listener, err := url.Parse(p.owner.URL)
 	if err != nil || listener.Host == "" {
@@ -67,7 +74,8 @@ func (p ownerProcess) refusesConnections() bool {
 		return !os.IsTimeout(err)
 	}
 	defer func() { _ = conn.Close() }() // nothing was sent
-	// A killed process can lose its connections before its listener. That then closes this one in place of the server's greeting.
+	// A killed process can lose its connections a moment before its listener. This connection is then accepted, but
+	// closed before the server's greeting arrives.
 	_ = conn.SetReadDeadline(time.Now().Add(time.Second)) // it only fails on a closed connection, as the read then does
 	_, err = conn.Read(make([]byte, 1))
 	return err != nil && !os.IsTimeout(err)
@@ -77,24 +85,27 @@ func (p ownerProcess) silenceError() error {
 	return p.errorf("does not answer: if it is paused, as by Ctrl-Z or a debugger, resume it or end it")
 }
 
-// elsewhereError names no process, because the owner's id means another process here, or none.
+// elsewhereError says that the owner runs in another container or on another machine. It gives no process id, because
+// that id means another process here, or none.
 func (p ownerProcess) elsewhereError() error {
 	text := fmt.Sprintf("the embedded broker on %s cannot be reached at %s, so it seems to run in another container or on another machine: "+
 		"run this command there, or give all programs a NATS server", p.dir, p.owner.URL)
 	return &OwnerError{PID: p.owner.PID, text: text}
 }
 
-// refusals notices an owner that keeps its lock, but whose address leads nowhere. It listens on the loopback interface
-// of another network, then. An owner that is paused still accepts connections, and one that ends frees the lock.
+// refusals detects an owner that keeps its lock, but refuses connections at its address. Such an owner shares the
+// folder from another container or machine, and listens on the loopback interface there. A local owner would still
+// accept connections while it is paused, and would free the lock when it ends.
 type refusals struct {
-	token string
-	since time.Time
+	token string    // identifies the owner that refuses
+	since time.Time // zero unless the last connection was refused
 }
 
-// refusalsAfter outlasts the moment in which a process that was killed has lost its listener, but not yet its lock.
+// refusalsAfter is how long refusals must last. For a moment, a process that was killed has lost its listener but not
+// yet its lock.
 const refusalsAfter = 3 * time.Second
 
-// add takes the error of a connection to an owner, and reports whether that owner has refused all for long.
+// add records a failed connection to owner, and reports whether that owner has refused every one for refusalsAfter.
 func (r *refusals) add(owner lockOwner, err error) (hasLasted bool) {
 	switch {
 	case os.IsTimeout(err):

@@ -9,7 +9,9 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// While it reads a folder, the server can lose data in these ways:
+// When it starts, the NATS server reads the streams in its folder. Each has a description (its metadata file), blocks
+// of messages, and files for its consumers. If some are damaged, the server can lose data, and at most logs that. These
+// are the ways, each with the function that guards against it:
 //
 //   - It deletes a stream if any step of opening it fails. listStreams refuses the causes that can be seen beforehand,
 //     and a backup undoes the others, such as a disk that is full or fails.
@@ -18,10 +20,11 @@ import (
 //   - It cuts a block off at the first damaged message: warnOfShortenedBlocks.
 //   - It goes on without a block that is missing or empty: warnOfMissingBlocks.
 
-// recoverFolder starts the server, and returns when that has read the folder.
+// recoverFolder starts the server, and returns when it has read the folder. It fails if a stream or a consumer would be
+// lost.
 func (s *Server) recoverFolder() error {
 	b := backup{dir: s.dir}
-	if _, err := b.restore(); err != nil { // a kill may have ended the last start
+	if _, err := b.restore(); err != nil { // if the last start was killed, its backup is still there
 		return err
 	}
 	if err := b.remove(); err != nil {
@@ -40,7 +43,7 @@ func (s *Server) recoverFolder() error {
 	if err != nil {
 		return err
 	}
-	_ = b.remove() // some file systems keep the links of open files; the next start removes them
+	_ = b.remove() // some file systems cannot remove a link to an open file; the next start removes what is left
 	if len(restored) > 0 {
 		return s.unreadableStreamError(restored[0])
 	}
@@ -50,7 +53,8 @@ func (s *Server) recoverFolder() error {
 	return s.checkRestored(streams)
 }
 
-// prepareStreams changes no file unless it can open all of them.
+// prepareStreams lists the streams, and repairs what the server would skip or crash on. It changes no file unless it
+// can open all of them.
 func (s *Server) prepareStreams() ([]storedStream, error) {
 	streams, err := listStreams(s.dir)
 	if err != nil {
@@ -79,8 +83,8 @@ func (s *Server) checkStarted() error {
 	return nil
 }
 
-// checkRestored refuses a folder with a stream or a consumer that the server has started without. It would
-// only log that, and creating the stream again would overwrite the messages.
+// checkRestored refuses a folder with a stream or a consumer that the server has started without. The server only logs
+// that, and creating the stream again would overwrite its messages.
 func (s *Server) checkRestored(streams []storedStream) error {
 	account, err := s.nats.JszAccount(&server.JSzOptions{Account: globalAccount, Streams: true})
 	if err != nil {
@@ -97,7 +101,8 @@ func (s *Server) checkRestored(streams []storedStream) error {
 		if stream.hasMessages() {
 			return s.unreadableStreamError(stream.name)
 		}
-		// Its creation was cut off. Over an old description, the server would write no checksum for the next one.
+		// A crash has cut off the stream's creation. Remove its description: if the stream were created again over an
+		// old one, the server would write no checksum for it.
 		if err := stream.remove(server.JetStreamMetaFile); err != nil {
 			return err
 		}
@@ -117,7 +122,8 @@ func (s *Server) unreadableStreamError(name string) error {
 		name, dir, s.log.recentLines())
 }
 
-// warnOfShortenedBlocks does not refuse, because a kill, a power loss or a full disk can leave half a message.
+// warnOfShortenedBlocks logs each block that the server has truncated at a damaged message. The start goes on, because
+// a kill, a power loss or a full disk can leave half a message, and those should need no person.
 func (s *Server) warnOfShortenedBlocks(streams []storedStream, b backup) {
 	for _, stream := range streams {
 		for name, before := range stream.files {

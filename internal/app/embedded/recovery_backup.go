@@ -18,14 +18,17 @@ const (
 	roomToStart = 1 << 20
 )
 
-// backup has a second hard link to each file of the streams while the server reads them. It copies no data.
+// backup protects the streams while the server starts, because the server deletes a stream that it fails to open. The
+// backup is a folder with a second hard link to each of the streams' files, so it copies no data. dir is the broker's
+// folder.
 type backup struct{ dir string }
 
 func (b backup) path(names ...string) string {
 	return filepath.Join(b.dir, backupName, filepath.Join(names...))
 }
 
-// create goes without links where the file system has none. It then makes sure that a full disk deletes no stream.
+// create links the files of streams. Where links are not possible, there is no backup. It then at least checks that the
+// disk has room, because a full disk would make the server delete streams.
 func (b backup) create(streams []storedStream) error {
 	// Windows may refuse to remove any link of a file that the server has open.
 	if runtime.GOOS != "windows" && b.link(streams) == nil {
@@ -51,10 +54,11 @@ func (b backup) link(streams []storedStream) error {
 	return nil
 }
 
-// linkFile creates the folder of the new name if necessary.
+// linkFile makes a hard link, and creates the folder of the new name if necessary.
 func linkFile(from, to string) error {
 	err := os.Link(from, to)
-	// Once it has deleted a stream, the server removes the empty folders above it, one by one.
+	// Try several times: after deleting a stream, the server removes the empty folders above it one by one, and may
+	// remove one that was just created.
 	for try := 0; try < 3 && errors.Is(err, fs.ErrNotExist); try++ {
 		if err = os.MkdirAll(filepath.Dir(to), 0o700); err == nil {
 			err = os.Link(from, to)
@@ -63,8 +67,9 @@ func linkFile(from, to string) error {
 	return err
 }
 
-// bytesCutOff returns how much the server has truncated a file. A file that it has rewritten or removed keeps its size under
-// the second link.
+// bytesCutOff returns by how much the server has truncated a stream's file, which was as in before. It measures the
+// same file as before, under either of its links. So it returns 0 if the server has replaced or removed the file, as it
+// does in normal work.
 func (b backup) bytesCutOff(s storedStream, name string, before fs.FileInfo) int64 {
 	for _, path := range []string{b.path(s.name, name), s.path(name)} {
 		if now, err := os.Stat(path); err == nil && os.SameFile(before, now) {
@@ -85,6 +90,7 @@ func (b backup) restore() (restored []string, err error) {
 	}
 	for _, e := range streams {
 		target := filepath.Join(streamsDir(b.dir), e.Name())
+		// A stream was deleted if the backup has its description (the metadata file), and its own folder does not.
 		if isMissing(b.path(e.Name(), server.JetStreamMetaFile)) || !isMissing(filepath.Join(target, server.JetStreamMetaFile)) {
 			continue
 		}
@@ -96,7 +102,8 @@ func (b backup) restore() (restored []string, err error) {
 	return restored, nil
 }
 
-// restoreStream links the description last, because that marks the stream as whole.
+// restoreStream links a stream's files back. It links the description last, because that marks the stream as whole: if
+// a kill interrupts it, the next start tries again.
 func restoreStream(from, to string) error {
 	restore := func(name string) error {
 		if err := linkFile(filepath.Join(from, name), filepath.Join(to, name)); !errors.Is(err, fs.ErrExist) {

@@ -12,6 +12,10 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
+// The NATS server keeps a folder for each consumer, with its description (the metadata file and its checksum) and its
+// position. At its start, the server skips a consumer whose files it cannot read, and an interest stream then drops the
+// messages that waited for that consumer. So these files are checked first.
+
 // positionName is the file that says which messages a consumer has got and acknowledged.
 const positionName = "o.dat"
 
@@ -31,6 +35,7 @@ func (s *storedStream) prepareConsumers(log *slog.Logger) error {
 	return nil
 }
 
+// prepareConsumer removes a damaged file of one consumer if that loses no message, and otherwise fails.
 func (s *storedStream) prepareConsumer(folder string, log *slog.Logger) error {
 	descriptionFile := filepath.Join(folder, server.JetStreamMetaFile)
 	positionFile := filepath.Join(folder, positionName)
@@ -46,23 +51,26 @@ func (s *storedStream) prepareConsumer(folder string, log *slog.Logger) error {
 	isDescribed := json.Unmarshal(description, &config) == nil
 	isComplete := s.files[descriptionFile] != nil && s.files[filepath.Join(folder, server.JetStreamMetaFileSum)] != nil
 	switch {
-	case isComplete && !isDescribed && len(position) > 0:
+	case isComplete && !isDescribed && len(position) > 0: // it was in use, and its settings are lost
 		return unreadableConsumerError(s.path(folder), fmt.Errorf("%s is damaged", server.JetStreamMetaFile))
 	case !isComplete || !isDescribed:
-		// A crash has cut off its creation or deletion. Over an old description, the server would write no new one.
+		// A crash has cut off its creation or deletion. The description must go: while an old one exists, the server
+		// writes no new one when the consumer is created again.
 		if len(position) > 0 {
 			log.Warn("holdfast: the embedded broker starts without a consumer whose files are incomplete: unless it was deleted, declare its queue again", "folder", s.path(folder))
 		}
 		return s.remove(descriptionFile)
 	case len(position) == 0 || isValidPosition(position):
 		return nil
-	case config.DeliverPolicy != server.DeliverAll: // without its position, it could start after messages that it has not got
+	case config.DeliverPolicy != server.DeliverAll:
+		// The position is damaged. Without it, such a consumer could start after messages that it has not got.
 		return unreadableConsumerError(s.path(folder), errors.New(positionName+" is damaged"))
 	}
 	log.Warn("holdfast: the embedded broker has found a consumer's position damaged, and delivers the messages of its stream again", "file", s.path(positionFile))
 	return s.remove(positionFile)
 }
 
+// readIfListed returns the content of a file of the stream, or nil if there is no such file.
 func (s *storedStream) readIfListed(name string) ([]byte, error) {
 	if s.files[name] == nil {
 		return nil, nil
@@ -75,11 +83,11 @@ func unreadableConsumerError(dir string, why error) error {
 		filepath.Base(dir), why, dir)
 }
 
-// isValidPosition reports whether content has the form that the server decodes: a mark, a version, and then varints.
-// It leaves a version that it does not know to the server.
+// isValidPosition reports whether content has the form that the server decodes: a magic byte, a version, and then
+// varints. It accepts a version that it does not know, and leaves that to the server.
 func isValidPosition(content []byte) bool {
-	const mark, version = 22, 2
-	if len(content) < 2 || content[0] != mark || content[1] == 0 {
+	const magic, version = 22, 2
+	if len(content) < 2 || content[0] != magic || content[1] == 0 {
 		return false
 	}
 	if content[1] != version {
@@ -94,7 +102,8 @@ func isValidPosition(content []byte) bool {
 		numbers = append(numbers, number)
 		rest = rest[size:]
 	}
-	// Four sequences are followed by the count of pending messages, a time if there are any, and three numbers for each.
+	// Four sequences are followed by the count of pending messages, a time if there are any, and three numbers for
+	// each.
 	const sequences = 4
 	if len(numbers) <= sequences {
 		return false

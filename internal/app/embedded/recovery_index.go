@@ -11,29 +11,36 @@ import (
 	"github.com/nats-io/nats-server/v2/server/avl"
 )
 
-// warnOfMissingBlocks compares the blocks with the index, before the server replaces that. The server warns only as it does
-// after any kill. wasStopped says that the last server has stopped cleanly, and so has left a current index.
-func (s *storedStream) warnOfMissingBlocks(wasStopped bool, log *slog.Logger) {
+// The NATS server keeps a stream's messages in numbered block files, and lists them in an index. If a block is missing
+// or empty, the server rebuilds the index without it, and logs only what it logs after any kill. This file reads the
+// old index first, so that the loss is reported.
+
+// warnOfMissingBlocks logs each block that has messages according to the index, but is missing or empty. stoppedCleanly
+// says that the last server has left a current index.
+func (s *storedStream) warnOfMissingBlocks(stoppedCleanly bool, log *slog.Logger) {
 	const text = "holdfast: the embedded broker has found a file of messages missing or empty, and the messages there are lost"
 	if s.hasLostMessagesFolder() {
 		log.Warn(text, "folder", s.path(messagesName))
 		return
 	}
-	index, _ := s.readIfListed(filepath.Join(messagesName, indexName)) // without it, nothing can be told
+	index, _ := s.readIfListed(filepath.Join(messagesName, indexName)) // without an index, nothing can be checked
 	newest := s.newestBlock()
 	for _, number := range blocksWithMessages(index) {
 		name := filepath.Join(messagesName, strconv.FormatUint(number, 10)+blockSuffix)
 		file := s.files[name]
 		isEmptied := file != nil && file.Size() == 0
-		// Since an older index, the server may have removed a block whose messages are done. But it begins a newer one first.
-		isRemoved := file == nil && (wasStopped || number > newest)
+		// After a kill the index may be old, and the server may since have removed a block whose messages were all
+		// done. But it begins a newer block first, so a missing block is still lost if no newer one exists.
+		isRemoved := file == nil && (stoppedCleanly || number > newest)
 		if isEmptied || isRemoved {
 			log.Warn(text, "file", s.path(name))
 		}
 	}
 }
 
-// hasLostMessagesFolder relies on the server making that folder before the description. Only a purge renames it for a moment.
+// hasLostMessagesFolder reports whether the whole folder of blocks is gone. The server creates that folder before the
+// stream's metadata file, so a stream with that file must have it. The exception is a purge, which renames the folder
+// for a moment.
 func (s *storedStream) hasLostMessagesFolder() bool {
 	isPurging := !isMissing(s.path("__msgs__")) || !isMissing(s.path("__new_msgs__"))
 	return s.files[server.JetStreamMetaFile] != nil && isMissing(s.path(messagesName)) && !isPurging
@@ -48,17 +55,18 @@ func (s *storedStream) newestBlock() (newest uint64) {
 	return newest
 }
 
-// blocksWithMessages returns their numbers. It returns none for an index that is torn, or of another version.
+// blocksWithMessages parses the server's index file, and returns the numbers of the blocks that have messages. It
+// returns none for an index that is torn, or of another version.
 func blocksWithMessages(index []byte) (numbers []uint64) {
-	const mark, version, checksumsSize = 11, 4, 16
-	if len(index) < 2 || index[0] != mark || index[1] != version {
+	const magic, version, checksumsSize = 11, 4, 16
+	if len(index) < 2 || index[0] != magic || index[1] != version {
 		return nil
 	}
 	r := indexReader{rest: index[2:]}
 	r.skipNumbers(6) // the stream's totals, sequences and times
 	for subjects := r.number(); subjects > 0 && len(r.rest) > 0; subjects-- {
-		r.skipBytes(r.number())
-		r.skipNumbers(3) // its count, and its first and last block
+		r.skipBytes(r.number()) // the subject, after its length
+		r.skipNumbers(3)        // its count, and its first and last block
 	}
 	for blocks := r.number(); blocks > 0 && len(r.rest) > 0; blocks-- {
 		number := r.number()
@@ -69,7 +77,7 @@ func blocksWithMessages(index []byte) (numbers []uint64) {
 		deleted := r.number()
 		r.skipNumbers(2) // counts of timers
 		if deleted > 0 {
-			r.skipSequenceSet()
+			r.skipSequenceSet() // of the deleted messages
 		}
 	}
 	r.skipNumbers(1) // the last block
@@ -79,7 +87,7 @@ func blocksWithMessages(index []byte) (numbers []uint64) {
 	return numbers
 }
 
-// indexReader has nothing left after an error.
+// indexReader reads the varints of an index. After an error, rest is empty, and each number is 0.
 type indexReader struct{ rest []byte }
 
 func (r *indexReader) number() uint64 {

@@ -16,14 +16,15 @@ import (
 
 // The server's names for its files.
 const (
-	globalAccount = "$G" // that of clients that do not log in
+	globalAccount = "$G" // the account of clients that have none of their own
 	messagesName  = "msgs"
 	consumersName = "obs"
 	blockSuffix   = ".blk"
 	indexName     = "index.db"
 )
 
-// probeName is a file that tests whether a folder can be written. It is always the same, so that kills leave no more than one.
+// probeName is a file that tests whether a folder can be written. The name is fixed, so that repeated kills leave at
+// most one such file in a folder.
 const probeName = "holdfast.probe"
 
 func streamsDir(dir string) string {
@@ -39,7 +40,8 @@ type storedStream struct {
 
 func (s *storedStream) path(name string) string { return filepath.Join(s.dir, name) }
 
-// listStreams refuses a folder with a file for which the server would delete or skip a stream.
+// listStreams returns the streams in the broker's folder dir. It fails if it finds anything for which the server would
+// delete or skip a stream, such as a file that this user cannot write.
 func listStreams(dir string) ([]storedStream, error) {
 	streams, err := readStreams(streamsDir(dir))
 	if _, failed := errors.AsType[*fs.PathError](err); failed {
@@ -63,7 +65,8 @@ func readStreams(dir string) (streams []storedStream, err error) {
 			continue
 		}
 		if strings.HasPrefix(s.name, ".") {
-			// The server removes the description before it gives a deleted stream such a name.
+			// The server gives such a name to a stream that it is deleting, and finishes that at its start. It removes
+			// the metadata file first, so a folder that still has one is somebody's copy.
 			if !isMissing(s.path(server.JetStreamMetaFile)) {
 				return nil, fmt.Errorf("embedded: the broker would delete %s, because that name begins with a dot: move it out of %s", s.dir, dir)
 			}
@@ -81,7 +84,8 @@ func readStreams(dir string) (streams []storedStream, err error) {
 	return streams, checkWritable(dir, 0)
 }
 
-// readFolder opens each file as the server will. It follows symbolic links, because the server does.
+// readFolder adds the files in a folder of the stream to s.files, and those in its subfolders. It checks that each can
+// be opened for writing, as the server will open it. It follows symbolic links, because the server does.
 func (s *storedStream) readFolder(folder string) error {
 	if err := checkWritable(s.path(folder), 0); err != nil {
 		return err
@@ -146,8 +150,9 @@ func (s *storedStream) remove(name string) error {
 	return nil
 }
 
-// removeUnsafeIndex makes the server check every block, as after a kill, if it must read the blocks for its timers.
-// With an index it would trust them, and a damaged one would then crash the process.
+// removeUnsafeIndex prevents a crash at the start. A stream with scheduled messages or TTLs keeps its timers in files.
+// If one is missing or outdated, the server rebuilds it from the blocks of messages. With an index it trusts those
+// blocks, and a damaged one would crash the process. Without the index it first checks every block, as after a kill.
 func (s *storedStream) removeUnsafeIndex() error {
 	indexPath := filepath.Join(messagesName, indexName)
 	index := s.files[indexPath]

@@ -13,11 +13,11 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// placeCheckInterval bounds how long a server goes on confirming messages into a folder that was removed.
-const placeCheckInterval = 50 * time.Millisecond
+// folderCheckInterval bounds how long a server goes on confirming messages after its folder was removed.
+const folderCheckInterval = 50 * time.Millisecond
 
-// Server is a running server on one folder. It stops by itself if that folder or its lock file is removed or moved.
-// Its methods may be called concurrently.
+// Server is a running server on one folder. It stops by itself if it is displaced: if that folder or its lock file is
+// removed, moved or overwritten. Its methods may be called concurrently.
 type Server struct {
 	dir    string
 	url    string
@@ -27,8 +27,8 @@ type Server struct {
 	log    *serverLog
 	logger *slog.Logger
 
-	close    func() error
-	displace func()        // logs that the folder is gone, and closes
+	close    func() error  // calls stop once
+	displace func()        // calls stopDisplaced once
 	stopping chan struct{} // closed when close begins
 }
 
@@ -39,7 +39,7 @@ func Start(dir string, o Options) (*Server, error) {
 	opts := &server.Options{
 		ServerName: "holdfast-embedded",
 		JetStream:  true,
-		NoSigs:     true, // signals are the program's
+		NoSigs:     true, // the program handles signals itself
 	}
 	if err := o.apply(opts); err != nil {
 		return nil, err
@@ -61,7 +61,7 @@ func Start(dir string, o Options) (*Server, error) {
 	if s.nats, err = server.NewServer(opts); err != nil {
 		return nil, errors.Join(fmt.Errorf("embedded: the broker on %s: %w", dir, err), l.release())
 	}
-	s.nats.SetLogger(s.log, false, false)
+	s.nats.SetLogger(s.log, false, false) // no debug and no trace lines
 	if err := s.start(o); err != nil {
 		return nil, err
 	}
@@ -70,27 +70,26 @@ func Start(dir string, o Options) (*Server, error) {
 	return s, nil
 }
 
-// start waits until the server is ready and tells the lock file where it
-// listens. When it fails, everything is closed.
+// start starts the server, waits until it is ready, and writes its address to the lock file. If it fails, the server is
+// closed, though after a timeout only once it has finished reading the folder.
 func (s *Server) start(o Options) error {
-	wait := o.wait()
+	timeout := o.wait()
 	started := make(chan error, 1)
 	go func() { started <- s.recoverFolder() }()
-	timer := time.NewTimer(wait)
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	var err error
 	select {
 	case err = <-started:
 	case <-timer.C:
-		// The lock is kept until reading has ended: nobody else may open the
-		// folder under it.
+		// Keep the lock until the server has finished reading, so that no second one opens the folder meanwhile.
 		go func() {
 			if err := <-started; err != nil {
 				s.logger.Error("holdfast: the embedded broker has failed to start", "error", err)
 			}
 			_ = s.Close()
 		}()
-		return fmt.Errorf("embedded: the broker on %s is not ready after %v: it is still reading what it holds", s.dir, wait)
+		return fmt.Errorf("embedded: the broker on %s is not ready after %v: it is still reading what it holds", s.dir, timeout)
 	}
 	if err == nil {
 		if addr := s.nats.Addr(); addr != nil {
@@ -104,8 +103,9 @@ func (s *Server) start(o Options) error {
 	return nil
 }
 
+// watchFolder stops the server once it is displaced.
 func (s *Server) watchFolder() {
-	tick := time.NewTicker(placeCheckInterval)
+	tick := time.NewTicker(folderCheckInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -119,8 +119,8 @@ func (s *Server) watchFolder() {
 	}
 }
 
-// stopIfDisplaced reports whether the server has stopped, now or earlier, because its folder is gone. Other processes
-// could no longer find it, and would start a second one.
+// stopIfDisplaced stops the server if its folder or lock file is gone, because other processes could no longer find it,
+// and would start a second one. It reports whether the server has stopped, now or earlier.
 func (s *Server) stopIfDisplaced() bool {
 	if s.lock.isInPlace() && !s.isStopping() {
 		return false
@@ -139,7 +139,7 @@ func (s *Server) isStopping() bool {
 }
 
 func (s *Server) stopDisplaced() {
-	if !s.isStopping() { // after a stop, the folder may go
+	if !s.isStopping() { // once the server is stopping, removing its folder is no error
 		s.logger.Error("holdfast: the embedded broker stops, because its folder or lock file was overwritten, removed or moved; this process will use the next broker there", "folder", s.dir)
 	}
 	_ = s.Close() // it can only fail at the lock file, which is gone
@@ -156,8 +156,8 @@ func (s *Server) reportWriteFailure(reason string) {
 // as nats.InProcessServer asks for. After Close it returns an error.
 func (s *Server) InProcessConn() (net.Conn, error) { return s.nats.InProcessConn() }
 
-// URL is where other processes of this machine reach the server; empty without
-// a listener. It lets nobody in: see [Server.Login].
+// URL is where other processes of this machine reach the server, or empty without a listener. It lacks the token that a
+// client needs: see [Server.Login].
 func (s *Server) URL() string { return s.url }
 
 // Login is URL with the token that a client needs. It is a secret.
@@ -173,7 +173,7 @@ func (s *Server) Close() error { return s.close() }
 
 func (s *Server) stop() error {
 	close(s.stopping)
-	_ = s.lock.writeOwner(lockOwner{Starting: true}) // only a courtesy: others wait, and their errors name this process
+	_ = s.lock.writeOwner(lockOwner{Starting: true}) // asks other processes to wait; the stop works without it
 	s.nats.Shutdown()
 	s.nats.WaitForShutdown()
 	return s.lock.release()

@@ -18,28 +18,33 @@ import (
 
 const (
 	anyLoopbackPort = "127.0.0.1:0"
-	ownerPoll       = 50 * time.Millisecond
 
-	// removalTime is how long a folder may take to be removed whole. A server that started meanwhile would keep it alive.
+	// ownerPoll is how often a process tries again while the folder's owner is starting or stopping.
+	ownerPoll = 50 * time.Millisecond
+
+	// removalTime is how long a process waits if the folder is half removed. A server that started meanwhile would
+	// create new files, and keep the removal from finishing.
 	removalTime = time.Second
 )
 
-// Shared reaches the server of a folder, whichever process has it. If none does, this one starts it, also after the last
-// owner has exited. Its methods may be called concurrently.
+// Shared connects to the server of a folder, whichever process runs it. That process is the owner. If there is none, as
+// after the last owner has exited, the next connection starts the server in this process. Its methods may be called
+// concurrently.
 type Shared struct {
 	dir    string
-	closed context.Context
+	closed context.Context // ends with Close
 	close  context.CancelFunc
 
-	process atomic.Pointer[ownerProcess] // not under mu, which is held while a server starts
+	process atomic.Pointer[ownerProcess] // the current owner; not under mu, which is held while a server starts
 
 	mu      sync.Mutex
 	options Options
-	server  *Server // nil while another process has the folder
-	owner   lockOwner
+	server  *Server   // nil while another process is the owner
+	owner   lockOwner // the last other process that was the owner
 }
 
-// Share returns once the folder has a server. That always listens, for the other processes.
+// Share connects to the server of dir, or starts it. A server that it starts always has a listener, so that other
+// processes can share it.
 func Share(ctx context.Context, dir string, o Options) (*Shared, error) {
 	dir, err := prepareFolder(dir, o.MustExist)
 	if err != nil {
@@ -52,9 +57,11 @@ func Share(ctx context.Context, dir string, o Options) (*Shared, error) {
 	if err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
-	s.options.MustExist = true // an empty broker must not pose as one that was deleted
-	if conn != nil {
-		_ = conn.Close() // nothing was written
+	// If the folder is deleted later, reconnecting must fail. A new, empty broker would hide that the messages are
+	// gone.
+	s.options.MustExist = true
+	if conn != nil { // another process is the owner
+		_ = conn.Close() // it was only a test
 		s.warnOfIgnoredOptions()
 	}
 	return s, nil
@@ -68,7 +75,8 @@ func (s *Shared) warnOfIgnoredOptions() {
 	}
 }
 
-// InProcessConn is for nats.InProcessServer. The connection needs [Shared.Token].
+// InProcessConn returns a new connection to the server, as nats.InProcessServer needs it. Despite the name, that is a
+// TCP connection if another process is the owner. The client must then send [Shared.Token].
 func (s *Shared) InProcessConn() (net.Conn, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -89,7 +97,7 @@ func (s *Shared) InProcessConn() (net.Conn, error) {
 	return s.server.InProcessConn()
 }
 
-// Token is for the latest connection. It is a secret.
+// Token returns the token for the owner that InProcessConn last connected to. It is a secret.
 func (s *Shared) Token() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -99,7 +107,8 @@ func (s *Shared) Token() string {
 // ServerProcess implements [optional.ServerProcessFinder].
 func (s *Shared) ServerProcess() optional.ServerProcess { return s.process.Load() }
 
-// dialOrStart returns no connection if it has started the server. It waits for an owner that is starting or stopping.
+// dialOrStart starts the server, or connects to the owner if the folder has one. If it has started the server, it sets
+// s.server and returns no connection. It waits for an owner that is starting or stopping.
 func (s *Shared) dialOrStart(ctx context.Context) (conn net.Conn, err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.options.wait())
 	defer cancel()
@@ -113,10 +122,11 @@ func (s *Shared) dialOrStart(ctx context.Context) (conn net.Conn, err error) {
 		if !hasOwner || inUse.owner.isPrivate() {
 			return nil, err
 		}
-		if inUse.URL != "" {
+		if inUse.URL != "" { // otherwise the owner is starting or stopping
 			s.owner = inUse.owner
 			s.process.Store(&ownerProcess{dir: s.dir, owner: s.owner})
-			s.options.SyncAlways = s.options.SyncAlways || s.owner.SyncAlways // its successor keeps the promise
+			// If this process takes over later, it must not weaken what the owner has promised.
+			s.options.SyncAlways = s.options.SyncAlways || s.owner.SyncAlways
 			if conn, err = new(net.Dialer).DialContext(ctx, "tcp", strings.TrimPrefix(inUse.URL, "nats://")); err == nil {
 				return conn, nil
 			}

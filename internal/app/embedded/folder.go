@@ -16,18 +16,21 @@ var brokerEntries = []string{lockName, server.JetStreamStoreDir}
 
 // CheckExists returns a [NoBrokerError] unless a broker has run on dir. It creates nothing.
 func CheckExists(dir string) error {
-	_, err := prepareFolder(dir, true)
+	const mustExist = true
+	_, err := prepareFolder(dir, mustExist)
 	return err
 }
 
 // CheckHasStreams is like [CheckExists], but also fails if the broker has no stream. A command that failed in the wrong
 // directory can leave such a broker, and a search for failed messages there would wrongly report that there are none.
 func CheckHasStreams(dir string) error {
-	dir, err := prepareFolder(dir, true)
+	const mustExist = true
+	dir, err := prepareFolder(dir, mustExist)
 	if err != nil {
 		return err
 	}
-	if hasNoFolders(streamsDir(dir)) && hasNoFolders(backup{dir}.path()) {
+	// After a start that was killed, a stream may exist only in the backup.
+	if hasNoFolders(streamsDir(dir)) && hasNoFolders(backup{dir: dir}.path()) {
 		return &NoBrokerError{Dir: dir, folderExists: true}
 	}
 	return nil

@@ -92,7 +92,13 @@ func lockFolder(dir string) (*os.File, error) {
 
 // isInPlace reports whether the folder's path still leads to the lock file and the data of this server.
 func (l *dirLock) isInPlace() bool {
-	return countMissingEntries(l.folder.Name()) == 0 && (!l.hasFileIDs || !l.isReplaced()) && !l.isOverwritten()
+	if countMissingEntries(l.folder.Name()) != 0 {
+		return false
+	}
+	if l.hasFileIDs && l.isReplaced() {
+		return false
+	}
+	return !l.isOverwritten()
 }
 
 // isOverwritten reports whether the lock file no longer has what this process wrote. That happens when a backup is
@@ -106,7 +112,10 @@ func (l *dirLock) isOverwritten() bool {
 	}
 	content := make([]byte, len(l.written))
 	n, err := l.file.ReadAt(content, 0)
-	return (err == nil || errors.Is(err, io.EOF)) && !bytes.Equal(content[:n], l.written)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return false
+	}
+	return !bytes.Equal(content[:n], l.written)
 }
 
 // isReplaced reports whether the lock file's name now leads to another file. It is false if it cannot tell.
@@ -183,14 +192,16 @@ func readOwner(dir string) (owner lockOwner) {
 func (l *dirLock) release() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	// A server that never got through its start leaves the indexes as it found them.
+	isStillUnclean := !l.wasReleased && !l.hasServed
 	var content []byte
-	if l.owner.WriteFailure != "" || !l.wasReleased && !l.hasServed {
-		content = []byte("{}") // no owner, but the indexes may still be outdated
+	if l.owner.WriteFailure != "" || isStillUnclean {
+		content = []byte("{}") // no owner, but the indexes may be outdated
 	}
 	l.owner = lockOwner{}
 	l.written = nil
-	_, _ = l.file.WriteAt(content, 0) // otherwise the remnant says the same
-	_ = unlock(l.folder)              // it fails where the lock has failed
+	_, _ = l.file.WriteAt(content, 0) // if this fails, the length that Truncate leaves still means the same
+	_ = unlock(l.folder)              // it fails where folders cannot be locked
 	closeFolder(l.folder)
 	return errors.Join(l.file.Truncate(int64(len(content))), unlock(l.file), l.file.Close())
 }

@@ -45,7 +45,10 @@ func (p ownerProcess) String() string {
 // driver has seen, or nil if it finds nothing.
 func (p ownerProcess) Explain(symptom optional.Symptom) error {
 	now := readOwner(p.dir)
-	hasStopped := symptom == optional.Disconnected || now.Token != p.owner.Token || symptom == optional.Unspecific && p.refusesConnections()
+	hasStopped := symptom == optional.Disconnected || now.Token != p.owner.Token // each start has a new token
+	if !hasStopped && symptom == optional.Unspecific {
+		hasStopped = p.refusesConnections()
+	}
 	switch {
 	case hasStopped && p.isSelf:
 		return nil // the server has logged why
@@ -93,6 +96,10 @@ func (p ownerProcess) elsewhereError() error {
 	return &OwnerError{PID: p.owner.PID, text: text}
 }
 
+func (p ownerProcess) errorf(format string, args ...any) error {
+	return &OwnerError{PID: p.owner.PID, text: p.String() + ", " + fmt.Sprintf(format, args...)}
+}
+
 // refusals detects an owner that keeps its lock, but refuses connections at its address. Such an owner shares the
 // folder from another container or machine, and listens on the loopback interface there. A local owner would still
 // accept connections while it is paused, and would free the lock when it ends.
@@ -111,13 +118,9 @@ func (r *refusals) add(owner lockOwner, err error) (hasLasted bool) {
 	case os.IsTimeout(err):
 		*r = refusals{}
 	case r.since.IsZero() || r.token != owner.Token:
-		*r = refusals{owner.Token, time.Now()}
+		*r = refusals{token: owner.Token, since: time.Now()}
 	default:
 		return time.Since(r.since) >= refusalsAfter
 	}
 	return false
-}
-
-func (p ownerProcess) errorf(format string, args ...any) error {
-	return &OwnerError{PID: p.owner.PID, text: p.String() + ", " + fmt.Sprintf(format, args...)}
 }

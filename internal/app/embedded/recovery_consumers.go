@@ -109,5 +109,7 @@ func isValidPosition(content []byte) bool {
 		return false
 	}
 	pending := numbers[sequences]
-	return pending == 0 || pending <= uint64(max(len(numbers)-sequences-2, 0)/3)
+	const countAndTime, numbersPerMessage = 2, 3
+	roomForPending := max(len(numbers)-sequences-countAndTime, 0) / numbersPerMessage
+	return pending <= uint64(roomForPending)
 }

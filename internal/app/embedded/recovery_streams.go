@@ -97,11 +97,14 @@ func (s *storedStream) readFolder(folder string) error {
 	for _, e := range entries {
 		name := filepath.Join(folder, e.Name())
 		info, err := os.Stat(s.path(name))
-		switch {
-		case err != nil:
-		case info.IsDir() && (folder != messagesName || !strings.HasSuffix(name, blockSuffix)):
+		if err != nil {
+			return err
+		}
+		// The server opens anything with a block's name as a file, so a folder of that name must fail here too.
+		isBlock := folder == messagesName && strings.HasSuffix(name, blockSuffix)
+		if info.IsDir() && !isBlock {
 			err = s.readFolder(name)
-		default:
+		} else {
 			s.files[name], err = statWritable(s.path(name))
 		}
 		if err != nil {
@@ -162,8 +165,10 @@ func (s *storedStream) removeUnsafeIndex() error {
 		return nil // there is no index, or the server skips the stream
 	}
 	for name, isUsed := range map[string]bool{"sched.db": config.AllowMsgSchedules, "thw.db": config.AllowMsgTTL} {
-		timers := s.files[filepath.Join(messagesName, name)] // the server writes them after the index
-		if isUsed && (timers == nil || timers.Size() == 0 || timers.ModTime().Before(index.ModTime())) {
+		timers := s.files[filepath.Join(messagesName, name)]
+		// The server writes the timers after the index, so an older file is outdated.
+		needsRebuild := timers == nil || timers.Size() == 0 || timers.ModTime().Before(index.ModTime())
+		if isUsed && needsRebuild {
 			return s.remove(indexPath)
 		}
 	}

@@ -146,7 +146,7 @@ func (s *Server) stopDisplaced() {
 }
 
 func (s *Server) reportWriteFailure(reason string) {
-	if s.lock.noteWriteFailure(reason) {
+	if first := s.lock.noteWriteFailure(reason); first {
 		s.logger.Error("holdfast: the embedded broker could not write to its disk: make room there, then restart this process",
 			"folder", s.dir, "pid", os.Getpid(), "error", reason)
 	}

@@ -70,7 +70,8 @@ func Share(ctx context.Context, dir string, o Options) (*Shared, error) {
 func (s *Shared) warnOfIgnoredOptions() {
 	_, port, _ := net.SplitHostPort(s.options.Listen) // Start has checked it
 	otherPort := port != "0" && !strings.HasSuffix(s.owner.URL, ":"+port)
-	if s.options.Logger != nil && (otherPort || s.options.SyncAlways && !s.owner.SyncAlways) {
+	lacksSync := s.options.SyncAlways && !s.owner.SyncAlways
+	if s.options.Logger != nil && (otherPort || lacksSync) {
 		s.options.Logger.Warn("holdfast: another process runs the embedded broker without your listen or sync: give all processes the same URL", "pid", s.owner.PID)
 	}
 }
@@ -83,11 +84,14 @@ func (s *Shared) InProcessConn() (net.Conn, error) {
 	if s.closed.Err() != nil {
 		return nil, net.ErrClosed
 	}
-	if s.server != nil && s.server.stopIfDisplaced() {
-		s.server = nil
+	if s.server != nil {
+		if stopped := s.server.stopIfDisplaced(); stopped {
+			s.server = nil
+		}
 	}
 	if s.server == nil {
-		if countMissingEntries(s.dir) == 1 && !wait.Sleep(s.closed, removalTime) {
+		isHalfRemoved := countMissingEntries(s.dir) == 1 // of the lock file and the data, one is gone
+		if isHalfRemoved && !wait.Sleep(s.closed, removalTime) {
 			return nil, net.ErrClosed
 		}
 		if conn, err := s.dialOrStart(s.closed); conn != nil || err != nil {
@@ -120,18 +124,21 @@ func (s *Shared) dialOrStart(ctx context.Context) (conn net.Conn, err error) {
 		}
 		inUse, hasOwner := errors.AsType[*InUseError](err)
 		if !hasOwner || inUse.owner.isPrivate() {
-			return nil, err
+			return nil, err // nil if the server has started
 		}
 		if inUse.URL != "" { // otherwise the owner is starting or stopping
 			s.owner = inUse.owner
 			s.process.Store(&ownerProcess{dir: s.dir, owner: s.owner})
 			// If this process takes over later, it must not weaken what the owner has promised.
 			s.options.SyncAlways = s.options.SyncAlways || s.owner.SyncAlways
-			if conn, err = new(net.Dialer).DialContext(ctx, "tcp", strings.TrimPrefix(inUse.URL, "nats://")); err == nil {
+			conn, err = new(net.Dialer).DialContext(ctx, "tcp", strings.TrimPrefix(inUse.URL, "nats://"))
+			if err == nil {
 				return conn, nil
 			}
-			if ctx.Err() == nil && refused.add(s.owner, err) {
-				return nil, fmt.Errorf("embedded: %w", ownerProcess{dir: s.dir, owner: s.owner}.elsewhereError())
+			if ctx.Err() == nil {
+				if hasLasted := refused.add(s.owner, err); hasLasted {
+					return nil, fmt.Errorf("embedded: %w", ownerProcess{dir: s.dir, owner: s.owner}.elsewhereError())
+				}
 			}
 		}
 		if !wait.Sleep(ctx, ownerPoll) {

@@ -35,7 +35,7 @@ type mirrorListing struct {
 	failureSources
 
 	// These sort kept for the file that --print-config writes.
-	consumed  []string // the work queues of parked queues, for the setting queues
+	consumed  []string // the work queues of parked queues, for the setting "queues"
 	drainable []string // for the setting dead_letters
 	doubtful  []string // left out, because a service may need their messages
 }

@@ -72,7 +72,7 @@ func HidingIn(file *settings.File) (hide failures.Hiding, secrets sensitive.Rule
 	return hide, secrets, errors.Join(mistakes, err)
 }
 
-// readHiding reads the setting hide, which takes whole names. It refuses what looks like a pattern or a list, because
+// readHiding reads the setting "hide", which takes whole names. It refuses what looks like a pattern or a list, because
 // that would match nothing, and the values would be shown without any warning.
 func readHiding(v settings.Value, h *failures.Hiding) {
 	const forbidden = "*?[]/,;“”‘’„" // to YAML, curly quotes are part of the name

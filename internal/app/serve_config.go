@@ -54,7 +54,7 @@ type ServeConfig struct {
 
 	tokenFiles map[string]string // for the secret of each console token, the file from which it was read, or ""
 
-	// queuesOnlyChoose is true if the setting queues only chooses what is watched, and no message is moved into a
+	// queuesOnlyChoose is true if the setting "queues" only chooses what is watched, and no message is moved into a
 	// store.
 	queuesOnlyChoose bool
 }

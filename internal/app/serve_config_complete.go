@@ -83,8 +83,8 @@ var errNoQueueName = errors.New("this is not the name of a queue")
 
 var errInternalQueue = errors.New("this queue is one of Holdfast's own, and its messages are still on their way: name the queue that the service consumes, under queues")
 
-// checkQueues refuses the names under queues and dead_letters whose messages the store must not take. sources is the
-// result of sourcesAt.
+// checkQueues refuses the names under "queues" and "dead_letters" whose messages the store must not take. sources is
+// the result of sourcesAt.
 func (b *ServedBroker) checkQueues(sources map[string]string) (mistakes error) {
 	for i, q := range slices.Concat(b.Queues, b.DeadLetters) {
 		var err error

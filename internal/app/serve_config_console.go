@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
 )
 
-// readConsole reads the setting console into c. It records in tokenFiles from which file each token's secret came.
+// readConsole reads the setting "console" into c. It records in tokenFiles from which file each token's secret came.
 func readConsole(v settings.Value, c *console.Config, tokenFiles map[string]string) {
 	access := &c.Access
 	v.Fields(settings.Fields{

@@ -148,7 +148,7 @@ func readInbox(v settings.Value) (in ServedInbox) {
 	return in
 }
 
-// readHeaders reads the setting headers, which names the headers in which the user's own code records a failure.
+// readHeaders reads the setting "headers", which names the headers in which the user's own code records a failure.
 func (c *ServeConfig) readHeaders(v settings.Value) {
 	into := func(names *[]string, check func(string) error) func(settings.Value) {
 		return func(v settings.Value) {

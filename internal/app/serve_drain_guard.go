@@ -75,8 +75,9 @@ func (g *drainGuard) drain(ctx context.Context, queue string, most broker.Batch,
 	}
 }
 
-// admit fails if the queue of others seems to have live work, by its role or its consumers. Otherwise it describes the
-// queue. Its Evidence says how sure it is that the queue holds failures: with EvidenceName, each message must prove it.
+// admit describes the queue others.queue, and fails if it seems to have live work, by its role or its consumers. The
+// result's Evidence says how sure it is that the queue holds failures. With EvidenceName, each message must prove that
+// it has failed.
 func (g *drainGuard) admit(ctx context.Context, others *consumerWatch) (queues.FailureQueue, error) {
 	q := queues.FailureQueue{Broker: g.served.Name, Name: others.queue, Evidence: queues.EvidenceOurs}
 	switch {
@@ -84,8 +85,8 @@ func (g *drainGuard) admit(ctx context.Context, others *consumerWatch) (queues.F
 		q.Evidence = queues.EvidenceStated
 	case g.served.isDeadLetters(q.Name):
 		q = g.catalog().Describe(ctx, q.Name)
-		q.Live = cmp.Or(q.Live, q.InUse)
-		q = q.Chosen()
+		q.Live = cmp.Or(q.Live, q.InUse) // a drain empties it for good, so any other use counts as live work
+		q = q.Chosen()                   // the configuration has picked it, which confirms a name such as orders.dlq
 	case g.served.isMatched(q.Name):
 		// Only a pattern has found this parked queue, and a work queue may be called cars.parked too.
 		q.Evidence = queues.EvidenceName
@@ -100,8 +101,8 @@ func (g *drainGuard) admit(ctx context.Context, others *consumerWatch) (queues.F
 	return q, others.beforeAttach(ctx)
 }
 
-// drainChecked drains q, and checks each batch before it passes it to keep. It also checks the consumers again each
-// time, because a service may come back at any time.
+// drainChecked drains q, and checks each batch before it passes it to keep. For a dead-letter queue, it also checks the
+// consumers again each time, because a service may come back at any time.
 func (g *drainGuard) drainChecked(
 	ctx context.Context, q queues.FailureQueue, others *consumerWatch, most broker.Batch, keep func(context.Context, []*broker.Stored) error,
 ) error {
@@ -129,7 +130,7 @@ func (g *drainGuard) drainChecked(
 	return err
 }
 
-// checkBatch refuses a batch with a message that has no record of a failure, and then stops the queue for good. It
+// checkBatch refuses a batch with a message that has no record of a failure, and then adds the queue to g.stopped. It
 // checks nothing if the queue is known to hold failures.
 func (g *drainGuard) checkBatch(q queues.FailureQueue, batch []*broker.Stored) error {
 	if !q.Evidence.NeedsRecord() {

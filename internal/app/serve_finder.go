@@ -36,7 +36,7 @@ type foundQueues struct {
 
 	// These describe the queues that serve takes.
 	matched           map[string]matchedQueue // those that a pattern matches, by name
-	deadLetterSources []string                // the sources of the dead-letter queues among them
+	deadLetterSources []string                // the sources of its dead-letter queues, named or matched
 	namespaces        []string                // the namespaces of the consumers that park there, except serve's own
 
 	// These describe the queues that serve leaves on the broker.
@@ -55,7 +55,7 @@ type foundQueues struct {
 }
 
 // matchedQueue is a queue that serve takes because of a pattern. For a parked queue, source is the work queue that has
-// matched a pattern under queues. For a match under dead_letters, it is empty.
+// matched a pattern under "queues". For a match under dead_letters, it is empty.
 type matchedQueue struct{ source string }
 
 var errNotScanned = errors.New("serve has not listed them yet")
@@ -170,7 +170,7 @@ func (f *queueFinder) remember(found *foundQueues) {
 		if isListed[q.Name] || !stillMatters {
 			continue
 		}
-		q.Counted = false
+		q.Counted = false // the old list's numbers are outdated
 		q.Unacked = 0
 		found.listed = append(found.listed, q)
 		found.addSourcesOf(q, f.driver)
@@ -225,10 +225,11 @@ type failureSources struct {
 	deadLetterQueues []string // the dead-letter queues themselves, except those that may be work queues
 }
 
+// addSourcesOf adds the work queues whose failures go to the failure queue q.
 func (s *failureSources) addSourcesOf(q queues.FailureQueue, driver Broker) {
 	if q.Role == queues.RoleDead {
 		s.deadLettering = append(s.deadLettering, q.Sources...)
-		if !q.Doubtful() {
+		if !q.Doubtful() { // a route or an unmistakable name shows that it holds failures
 			s.deadLetterQueues = append(s.deadLetterQueues, q.Name)
 		}
 	} else if source := queues.ParkedSource(driver, q.Name); source != "" {

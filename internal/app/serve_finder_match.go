@@ -11,7 +11,7 @@ import (
 
 // This is the part of a [queueFinder] that decides whether serve takes a failure queue, which means moving its messages
 // into the failure store. An "entry" is one broker in serve's configuration, with its names and patterns under the
-// settings queues and dead_letters.
+// settings "queues" and "dead_letters".
 
 // takerOf returns the finder whose entry in the configuration takes q, or nil. An entry that names q wins over one with
 // a pattern. No pattern takes a queue that may have live work.
@@ -38,8 +38,8 @@ func (f *queueFinder) takerOf(ctx context.Context, catalog *queues.Catalog, q qu
 // queue, or its messages go on to another queue when they expire.
 func mayBeInUse(q queues.FailureQueue) bool { return q.Live != "" || q.InUse != "" || q.Forwards }
 
-// match reports whether a pattern of f's entry matches q. The patterns under queues are for work queues, and match q if
-// it is the parked queue of one. Those under dead_letters match q's own name.
+// match reports whether a pattern of f's entry matches q. The patterns under "queues" are for work queues, and match q
+// if it is the parked queue of one. Those under dead_letters match q's own name.
 func (f *queueFinder) match(ctx context.Context, catalog *queues.Catalog, q queues.FailureQueue) (matchedQueue, bool) {
 	// On RabbitMQ a queue may have a * in its name. An entry that names such a queue means only that one, and is no
 	// pattern for others. failureQueueOf says which failure queue an entry would name.

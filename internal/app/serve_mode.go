@@ -14,7 +14,7 @@ func (c *ServeConfig) OnlyWatches() bool {
 	return watchesAll || c.queuesOnlyChoose
 }
 
-// chooseMode decides what the setting queues means. Usually serve moves the parked messages of those queues into its
+// chooseMode decides what the setting "queues" means. Usually serve moves the parked messages of those queues into its
 // store. But with a webhook, no database, and no other setting that needs a store, queues only chooses what is watched.
 // A serve that only watches gets [WatchStore] as its default database.
 func (c *ServeConfig) chooseMode(hasExternalBroker bool) {
@@ -37,8 +37,8 @@ func (c *ServeConfig) namesNoQueue() bool {
 	return !slices.ContainsFunc(c.Brokers, func(b *ServedBroker) bool { return !b.namesNoQueue() })
 }
 
-// namesNoQueue reports whether the entry has no name or pattern under queues and dead_letters. Serve then takes nothing
-// from the broker.
+// namesNoQueue reports whether the entry has no name or pattern under "queues" and "dead_letters". Serve then takes
+// nothing from the broker.
 func (b *ServedBroker) namesNoQueue() bool {
 	return len(b.Queues)+len(b.DeadLetters) == 0 && !b.HasPatterns()
 }

@@ -42,8 +42,8 @@ type answer struct {
 	held   *contents.Held // the last count of its hold queue; nil before the first
 }
 
-// poll returns the watched queues with their numbers. look is the doctor's last poll. A queue whose turn has not come
-// has unknown numbers, and no Trouble.
+// poll returns the watched queues with their numbers. look is the doctor's last poll. If a queue needs a question and
+// its turn has not come, its numbers stay unknown.
 func (w *queueWatch) poll(ctx context.Context, look console.Look, stored storedQueues) []incident.Queue {
 	view := newBrokerView(look)
 	if w.counter == nil {
@@ -71,7 +71,7 @@ func (w *queueWatch) poll(ctx context.Context, look console.Look, stored storedQ
 		q.HeldFailed = w.lastFailedInHold(name, watched[name])
 		view.describe(q)
 		if w.connectionLost {
-			q.Ready = incident.Unknown // the management API's number must not hide that, so the driver is asked
+			q.Ready = incident.Unknown // ask the driver, so that the management API's number does not hide the outage
 		}
 		if q.Ready == incident.Unknown || watched[name] >= usesHoldfast {
 			toAsk = append(toAsk, q)
@@ -195,8 +195,8 @@ func (w *queueWatch) count(ctx context.Context, queue string) incident.Queue {
 func (w *queueWatch) isSkipped(queue string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	_, paused := w.skipUntil[queue]
-	return paused
+	_, skipped := w.skipUntil[queue]
+	return skipped
 }
 
 // scheduleNextQuestion has the next polls skip a queue for delay. The trouble of the last question can change that: an

@@ -83,8 +83,9 @@ func newQueueWatch(b console.Broker) *queueWatch {
 	}
 }
 
-func (c *ServeConfig) newQueueWatch(b *ServedBroker, shown console.Broker) *queueWatch {
-	w := newQueueWatch(shown)
+// newQueueWatch returns the watch of b, with the settings of its entry in the configuration.
+func (c *ServeConfig) newQueueWatch(b *ServedBroker, opened console.Broker) *queueWatch {
+	w := newQueueWatch(opened)
 	w.settings = b.watchSettings
 	w.onlyWatches = c.OnlyWatches()
 	if b.Name == DefaultBroker {
@@ -102,9 +103,9 @@ func (c *ServeConfig) newQueueWatch(b *ServedBroker, shown console.Broker) *queu
 func (s *Site) watchQueues() {
 	var watches []*queueWatch
 	for _, b := range s.brokers {
-		shown, _ := s.Service.Opened(b.Name) // StoreService.Server has opened all brokers
-		shown.Look = b.consoleLook
-		w := s.Service.Config.newQueueWatch(b.ServedBroker, shown)
+		opened, _ := s.Service.Opened(b.Name) // StoreService.Server has opened all brokers
+		opened.Look = b.consoleLook
+		w := s.Service.Config.newQueueWatch(b.ServedBroker, opened)
 		w.logger = s.logger
 		w.drainedSources = b.deadLetterSources
 		w.failureSources = func() failureSources { return b.finder.current().failureSources }
@@ -167,28 +168,28 @@ func surveyQueues(ctx context.Context, store *failures.Store, watches []*queueWa
 	directory, _ := store.SourceQueues().Directory(ctx) // the server reports a database that fails
 	survey := incident.Survey{Findings: map[string][]incident.DoctorFinding{}, Unreachable: map[string]bool{}, Hosts: map[string]string{}}
 	survey.Listings = make([]incident.Listing, len(watches))
-	found := make([][]incident.Queue, len(watches))
+	polled := make([][]incident.Queue, len(watches))
 	looks := make([]console.Look, len(watches))
 	var asking sync.WaitGroup
 	for i, w := range watches {
 		looks[i] = w.Look()
 		asking.Go(func() {
 			stored := storedOn(w.Name, directory, failed)
-			found[i] = w.poll(ctx, looks[i], stored)
-			w.addLimits(ctx, found[i], stored, looks[i])
-			survey.Listings[i], found[i] = w.addDeadLetters(found[i], stored)
-			w.noteNew(found[i], looks[i])
+			polled[i] = w.poll(ctx, looks[i], stored)
+			w.addLimits(ctx, polled[i], stored, looks[i])
+			survey.Listings[i], polled[i] = w.addDeadLetters(polled[i], stored)
+			w.noteNew(polled[i], looks[i])
 		})
 	}
 	asking.Wait()
 	for i, w := range watches {
 		survey.Hosts[w.Name] = w.host
 		if look := looks[i]; look.Facts != nil && look.Err == nil {
-			survey.Findings[w.Name] = w.findingsOf(look, found[i])
-			findings.AddToQueues(found[i], look.Report, look.VHost)
+			survey.Findings[w.Name] = w.findingsOf(look, polled[i])
+			findings.AddToQueues(polled[i], look.Report, look.VHost)
 		}
 	}
-	survey.Queues = slices.Concat(found...)
+	survey.Queues = slices.Concat(polled...)
 	return survey
 }
 

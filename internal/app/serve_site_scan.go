@@ -15,8 +15,8 @@ import (
 )
 
 // scanLoop lists and counts a broker's failure queues at intervals, until ctx ends. After each scan, it tells the
-// server which queues the configuration's patterns match, and records in the store how many failed messages remain on
-// the broker.
+// server which queues the configuration's patterns match, so that the server moves their messages into the failure
+// store. It also records in the store how many failed messages remain on the broker.
 func (s *Site) scanLoop(ctx context.Context, b *siteBroker) {
 	recorder := untakenRecorder{memos: s.Service.store.Memos, broker: b.ServedBroker}
 	retry := time.Second // the pause while something fails; it doubles up to the usual one

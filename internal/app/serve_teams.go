@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/teams"
 )
 
-// teamsAndConsole reads the settings teams and console. A team grants roles in the console, and the console's grants
-// may name teams. Either setting may come first in the file, so finish checks them together.
+// teamsAndConsole reads the settings "teams" and "console". A team grants roles in the console, and the console's
+// grants may name teams. Either setting may come first in the file, so finish checks them together.
 type teamsAndConsole struct {
 	config  *ServeConfig
 	grants  []console.Grant // from the teams' readers, operators and admins

@@ -20,9 +20,9 @@ import (
 
 // watchSettings are the settings of one broker that say which queues serve watches for alarms, and with which limits.
 type watchSettings struct {
-	ignored  []queuePattern // the setting ignore
+	ignored  []queuePattern // the setting "ignore"
 	maxWaits []maxWait
-	chosen   []queuePattern // the exact names under queues
+	chosen   []queuePattern // the exact names under "queues"
 
 	resolvedAt time.Time // when all names were last looked up
 }
@@ -71,7 +71,7 @@ func (s *watchSettings) resolveNames(ctx context.Context, driver any) {
 	s.resolvedAt = time.Now()
 }
 
-// resolvedName returns the canonical name for a name under queues, or name itself if none is known.
+// resolvedName returns the canonical name for a name under "queues", or name itself if none is known.
 func (s *watchSettings) resolvedName(name string) string {
 	if i := slices.IndexFunc(s.chosen, func(entry queuePattern) bool { return entry.Name == name }); i >= 0 {
 		return s.chosen[i].queue()
@@ -103,13 +103,13 @@ func (s *watchSettings) maxWaitOf(queue string) (limit time.Duration) {
 	return limit
 }
 
-// watchesByPattern reports whether a pattern under queues matches queue. An entry that names no queue matches all.
+// watchesByPattern reports whether a pattern under "queues" matches queue. An entry that names no queue matches all.
 func (b *ServedBroker) watchesByPattern(queue string) bool {
 	return b.namesNoQueue() || matchesAny(b.queuePatterns, queue)
 }
 
 // leavesOut reports whether the file keeps serve from watching a queue: it is ignored, or serve only watches and the
-// setting queues does not choose it.
+// setting "queues" does not choose it.
 func (b *ServedBroker) leavesOut(queue string) bool {
 	isMeant := func(q Named) bool { return queuename.Overlap(b.resolvedName(q.Name), queue) }
 	chosen := b.watchesByPattern(queue) || slices.ContainsFunc(b.Queues, isMeant)

@@ -48,7 +48,7 @@ func (svc *StoreService) openBroker(ctx context.Context, b *ServedBroker) (out f
 	return out, errors.Join(all, err)
 }
 
-// resolveChosenQueues fills b.chosen from the names under queues, looks them up on the broker, and returns their
+// resolveChosenQueues fills b.chosen from the names under "queues", looks them up on the broker, and returns their
 // canonical names, sorted.
 func (b *ServedBroker) resolveChosenQueues(ctx context.Context, driver Broker) (names []string) {
 	b.chosen = nil
@@ -111,12 +111,15 @@ func (svc *StoreService) openInboxes(ctx context.Context, b *ServedBroker, drive
 			all = errors.Join(all, in.Queue.errorf("the inbox: %w", err))
 			continue
 		}
-		queue, _ := resolve.Queue(ctx, driver, in.Queue.Name) // after an error, it returns the name unchanged, and the store can match other spellings itself
+		// If the broker is down, the name stays as it was written. The store knows a queue's other spellings too.
+		queue, _ := resolve.Queue(ctx, driver, in.Queue.Name)
 		out = append(out, failures.Inbox{Queue: queue, Consumer: in.Consumer, Records: records})
 	}
 	return out, all
 }
 
+// openInbox opens the database of a consumer's inbox. What c leaves out comes from the failure store's settings: all of
+// them if c is zero, and otherwise only the URL.
 func (svc *StoreService) openInbox(ctx context.Context, c StoreConfig) (Store, error) {
 	c = cmp.Or(c, svc.Config.Store)
 	c.URL = cmp.Or(c.URL, svc.Config.Store.URL)

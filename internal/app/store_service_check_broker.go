@@ -109,7 +109,7 @@ func (b *ServedBroker) checkDrains(ctx context.Context, opened failures.Broker, 
 const findQueuesHint = ". holdfast console finds and shows dead-letter queues, and its --print-config writes the file"
 
 // deadLettersHint returns sentences to append to the error about a missing queue. A likely cause is that a dead-letter
-// queue was listed under queues, so that serve looks for a parked queue of it.
+// queue was listed under "queues", so that serve looks for a parked queue of it.
 func (b *ServedBroker) deadLettersHint(missing string) string {
 	if _, isEmbedded := b.guard.broker.(*embeddedBroker); isEmbedded && strings.HasSuffix(missing, ".parked") {
 		return fullNameHint + findQueuesHint

@@ -1,6 +1,7 @@
 package triage
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"regexp"
@@ -8,7 +9,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/internal/typed"
 )
 
@@ -145,4 +148,29 @@ func membersNamed(within map[string]any, name string) []any {
 		return []any{v}
 	}
 	return nil
+}
+
+// matchBody also tries the body as it was sent, in which the payload of an envelope is a text.
+func matchBody(fields []Condition, m *broker.Message) (filter.Result, error) {
+	body := content.Decode(m)
+	tree, doubt := body.Tree()
+	if matchAll(fields, tree) {
+		return filter.Yes, nil
+	}
+	for _, c := range fields {
+		tree.At(c.Path, func(v *content.Value) {
+			if v.Kind == content.Unreadable {
+				doubt = cmp.Or(doubt, content.ErrField)
+			}
+		})
+	}
+	if body.Form() != "" {
+		if sent, _ := (content.Body{Text: content.WithoutBOM(m.Body)}).Tree(); matchAll(fields, sent) {
+			return filter.Yes, nil
+		}
+	}
+	if doubt != nil {
+		return filter.Unknown, doubt
+	}
+	return filter.No, nil
 }

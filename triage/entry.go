@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/typed"
@@ -284,24 +285,17 @@ func trimPartialRune(body []byte, cut bool) []byte {
 	return body
 }
 
-// Replays returns how often m was replayed before.
-func Replays(m *broker.Stored) int64 {
-	n, _ := integerOf(replayHeader(m, broker.HeaderReplays))
-	return max(n, 0)
-}
-
-// ReplayID returns the id of the last replay of m, or "" if there was none.
-func ReplayID(m *broker.Stored) string { return textOf(replayHeader(m, broker.HeaderReplayID)) }
-
-// Name returns a readable name for m: its capture id, or its message id, or the id from another library. It returns "" if
-// m has none of these.
-func Name(m *broker.Stored) string {
-	switch {
-	case m.Capture != nil:
-		return m.Capture.ID
-	case m.Message.ID != "":
-		return m.Message.ID
-	default:
-		return libraryRecord(m).ID
+func (e *Entry) setDecoded(m *broker.Message, show Detail) {
+	body := content.Decode(m)
+	if err := body.Unread(); err != nil {
+		e.NotDecoded = err.Error()
+	}
+	if body.Form() != "" && utf8.Valid(body.Text) {
+		e.DecodedFrom = body.Form()
+		e.Decoded = string(body.Text)
+		if show.Bytes > 0 && len(e.Decoded) > show.Bytes {
+			e.Decoded = broker.CutText(e.Decoded, show.Bytes)
+			e.DecodedCut = true
+		}
 	}
 }

@@ -2,16 +2,11 @@ package triage
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/json"
 	"fmt"
-	"maps"
-	"regexp"
 	"strconv"
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/typed"
 )
 
 // Find returns the one message that ref names, and does not change it. ref is a capture id or at least its
@@ -113,71 +108,4 @@ func findAt(ctx context.Context, s broker.Sifter, p Place, position string, wind
 		return nil, fmt.Errorf("%w: #%d in %s is not a message of %s", ErrNotFound, n, p.Queue, p.Of)
 	}
 	return found, nil
-}
-
-// sameMessage reports whether an operation may act on a in place of b, which it found in an earlier scan.
-// Positions change meanwhile. And ids repeat: a producer may send one event, with one id and one body,
-// under several keys or to several tenants.
-func sameMessage(a, b *broker.Stored) bool {
-	x, y := a.Message, b.Message
-	return Name(a) == Name(b) && x.Origin == y.Origin && x.CorrelationID == y.CorrelationID && x.ReplyTo == y.ReplyTo &&
-		x.AppID == y.AppID && x.Timestamp.Equal(y.Timestamp) && hashContent(x) == hashContent(y)
-}
-
-// Counted is the set of messages that were counted before an operation moves them. Other messages may take
-// their positions in the queue while a person considers that count.
-type Counted map[contentHash]int
-
-// Add adds m to the counted messages.
-func (c Counted) Add(m *broker.Stored) { c[countKey(m)]++ }
-
-// take reports whether m was counted, and removes it from the count: a second equal message may have arrived later.
-func (c Counted) take(m *broker.Stored) bool {
-	if c[countKey(m)] == 0 {
-		return false
-	}
-	c[countKey(m)]--
-	return true
-}
-
-// countKey hashes m without its headers, because a broker may change some of them at each scan.
-func countKey(m *broker.Stored) contentHash {
-	h := sha256.New()
-	fmt.Fprintf(h, "%q", Name(m))
-	h.Write(m.Message.Body)
-	return contentHash(h.Sum(nil))
-}
-
-// hashesByID tells messages of one capture id apart. Copies of one message have the same content; a producer
-// can write the id of somebody else's failure on its own message.
-type hashesByID map[string]contentHash
-
-// contentHash is a hash of all that a producer wrote.
-type contentHash [sha256.Size]byte
-
-func hashContent(m *broker.Message) contentHash {
-	headers := maps.Clone(m.Headers)
-	maps.DeleteFunc(headers, func(name string, _ any) bool {
-		return broker.FailureField(name) || brokerHeaderPattern.MatchString(name)
-	})
-	h := sha256.New()
-	_ = json.NewEncoder(h).Encode([]any{m.ID, m.Type, typed.Table(headers)}) // a hash never fails
-	h.Write(m.Body)
-	return contentHash(h.Sum(nil))
-}
-
-// brokerHeaderPattern matches headers that brokers add in transit.
-var brokerHeaderPattern = regexp.MustCompile(`^(x-death|x-first-death-.*|x-last-death-.*|x-delivery-count|x-acquired-count|Nats-.*)$`)
-
-func (c hashesByID) has(m *broker.Stored) bool {
-	_, known := c[Name(m)]
-	return known
-}
-
-func (c hashesByID) same(m *broker.Stored) bool { return c[Name(m)] == hashContent(m.Message) }
-
-func (c hashesByID) add(m *broker.Stored) {
-	if !c.has(m) {
-		c[Name(m)] = hashContent(m.Message)
-	}
 }

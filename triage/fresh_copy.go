@@ -67,3 +67,11 @@ func kafkaHome(m *broker.Stored) string {
 	}
 	return letterOf(m).KafkaSource().Home()
 }
+
+// wrappedHeaders returns the headers that a wrapper has saved in the body of m.
+func wrappedHeaders(m *broker.Stored) map[string]any {
+	if parkedByHoldfast(m) {
+		return nil
+	}
+	return dlqformat.PayloadOf(letterOf(m)).Headers
+}

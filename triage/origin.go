@@ -7,51 +7,26 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
-	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// parkedByHoldfast reports whether Holdfast parked m. The headers of other libraries are then older than this
-// failure, or made up.
-func parkedByHoldfast(m *broker.Stored) bool { return m.Capture != nil && m.Capture.Reason != "" }
-
-// letterOf converts m for the readers of other libraries' formats.
-func letterOf(m *broker.Stored) dlqformat.DeadLetter {
-	return dlqformat.DeadLetter{
-		Queue: m.Queue, Type: m.Message.Type, Headers: m.Message.Headers, Body: m.Message.Body,
-		Key: m.Message.Origin.Key, DeadLettered: m.DeadLettered != "",
+// PossibleSources returns the queues in which m may have failed: its [Source], or all to which its recorded route leads.
+func PossibleSources(m *broker.Stored) []string {
+	if source := Source(m); source != "" {
+		return []string{source}
 	}
+	return boundQueues(m)
 }
 
-// libraryRecord returns the record of the library that dead-lettered m. It is zero if Holdfast parked m.
-func libraryRecord(m *broker.Stored) dlqformat.Record {
-	if parkedByHoldfast(m) {
-		return dlqformat.Record{}
-	}
-	return dlqformat.Read(letterOf(m))
-}
+// Origin returns where m was first published, as far as its failure headers, the broker or another library
+// has recorded it. Queue is its [Source].
+func Origin(m *broker.Stored) broker.Origin { return originOf(m).Origin }
 
-// LibraryID returns the id by which the library that dead-lettered m knows it, if there is one. After a
-// replay, [Entry].ID comes from the failure headers instead.
-func LibraryID(m *broker.Stored) string { return libraryRecord(m).ID }
+// Source returns the queue whose consumer has failed, or "" if it is not known. A producer
+// may have chosen it: see [Entry].QueueHearsay.
+func Source(m *broker.Stored) string { return originOf(m).Queue }
 
-// handBuiltLoop is the [Republisher] of a message that has only a site's own counter, and shows no delay queue.
-const handBuiltLoop = "any service that publishes its retries to the exchange of the delivery"
-
-// Republisher returns the library that dead-lettered m, if it publishes its retries to the exchange that
-// delivered the message. After a replay to a queue, that is an exchange of Holdfast.
-func Republisher(m *broker.Stored) string {
-	f := libraryRecord(m)
-	if queues.IsParkedByHand(m) { // it goes back to its own library
-		f = dlqformat.Read(letterOf(m))
-	}
-	switch {
-	case f.Republishes:
-		return f.Library
-	case f.Library == "" && f.Attempts > 0 && !dlqformat.WasDelayed(m.Message.Headers):
-		return handBuiltLoop
-	}
-	return ""
-}
+// OriginKnown reports whether m has a [Source].
+func OriginKnown(m *broker.Stored) bool { return Source(m) != "" }
 
 // originOf returns where m comes from. All operations and the failure store use it.
 func originOf(m *broker.Stored) provenance {
@@ -114,9 +89,6 @@ func statedOrigin(m *broker.Stored) provenance {
 	}
 	return p
 }
-
-// isDirect reports whether the message was published straight to its queue.
-func (p provenance) isDirect() bool { return p.known && p.Exchange == "" && p.Key == p.Queue }
 
 // movedOrigin returns the origin of a message that says a library has moved it. If that is true, its
 // producer may have written the dead-letter record. If not, its producer has written the claim. So a queue
@@ -188,14 +160,6 @@ func boundQueues(m *broker.Stored) []string {
 	return bound
 }
 
-// PossibleSources returns the queues in which m may have failed: its [Source], or all to which its recorded route leads.
-func PossibleSources(m *broker.Stored) []string {
-	if source := Source(m); source != "" {
-		return []string{source}
-	}
-	return boundQueues(m)
-}
-
 // replayedTo returns the queue that the headers of m name, if c is about the exchange of a replay to it, or else "".
 func replayedTo(m *broker.Stored, c dlqformat.Claim) string {
 	if queue := textOf(m.Message.Headers[broker.HeaderQueue]); strings.HasSuffix(c.Exchange, ".replay."+queue) {
@@ -203,14 +167,3 @@ func replayedTo(m *broker.Stored, c dlqformat.Claim) string {
 	}
 	return ""
 }
-
-// Origin returns where m was first published, as far as its failure headers, the broker or another library
-// has recorded it. Queue is its [Source].
-func Origin(m *broker.Stored) broker.Origin { return originOf(m).Origin }
-
-// Source returns the queue whose consumer has failed, or "" if it is not known. A producer
-// may have chosen it: see [Entry].QueueHearsay.
-func Source(m *broker.Stored) string { return originOf(m).Queue }
-
-// OriginKnown reports whether m has a [Source].
-func OriginKnown(m *broker.Stored) bool { return Source(m) != "" }

@@ -88,20 +88,3 @@ func originAfterDelay(d Death, queue string) provenance {
 
 // MayBeDelayed reports whether the [Source] of m may be a delay queue, which nobody consumes.
 func MayBeDelayed(m *broker.Stored) bool { return originOf(m).queueTrust == queueMayBeDelay }
-
-// correctDelayQueueOrigin fixes exports of earlier releases, which name a delay queue as the origin.
-func correctDelayQueueOrigin(e *Entry, m *broker.Message) {
-	if e.Reason != "" || e.DeadLettered != "expired" || e.QueueHearsay || !expiry.IsDelay(e.OriginQueue) {
-		return
-	}
-	p := originOf(&broker.Stored{Queue: e.Queue, Message: m, DeadLettered: e.DeadLettered})
-	if p.Queue != e.OriginQueue {
-		m.Origin = p.Origin
-		e.OriginQueue = p.Queue
-		e.Exchange = p.Exchange
-		e.Key = p.Key
-		e.OriginKnown = p.Queue != ""
-		e.OriginHearsay = true
-		e.QueueHearsay = p.queueUnconfirmed()
-	}
-}

@@ -45,3 +45,6 @@ func (p provenance) unconfirmedReason() string {
 	}
 	return queues.UnprovenOrigin.Refusef("its producer may have chosen the queue that it shows, %q: name that queue to confirm it", p.Queue)
 }
+
+// isDirect reports whether the message was published straight to its queue.
+func (p provenance) isDirect() bool { return p.known && p.Exchange == "" && p.Key == p.Queue }

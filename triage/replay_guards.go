@@ -55,23 +55,28 @@ func (o *ReplayOptions) guardAgainstLoss(m *broker.Stored, from provenance, a *b
 	return ""
 }
 
+// handBuiltLoop is the [Republisher] of a message that has only a site's own counter, and shows no delay queue.
+const handBuiltLoop = "any service that publishes its retries to the exchange of the delivery"
+
+// Republisher returns the library that dead-lettered m, if it publishes its retries to the exchange that
+// delivered the message. After a replay to a queue, that is an exchange of Holdfast.
+func Republisher(m *broker.Stored) string {
+	f := libraryRecord(m)
+	if queues.IsParkedByHand(m) { // it goes back to its own library
+		f = dlqformat.Read(letterOf(m))
+	}
+	switch {
+	case f.Republishes:
+		return f.Library
+	case f.Library == "" && f.Attempts > 0 && !dlqformat.WasDelayed(m.Message.Headers):
+		return handBuiltLoop
+	}
+	return ""
+}
+
 // NeedsRetryPermission reports whether the [Republisher] of m will publish the retries of the
 // copy a to an exchange of Holdfast.
 func NeedsRetryPermission(m *broker.Stored, a broker.Action) bool {
 	last, _ := dlqformat.LastAttempt(a.Stamp)
 	return a.Target.Queue != "" && !a.Target.Direct && last == nil && len(dlqformat.GuessedCounters(a.Stamp)) == 0 && Republisher(m) != ""
-}
-
-// wrappedHeaders returns the headers that a wrapper has saved in the body of m.
-func wrappedHeaders(m *broker.Stored) map[string]any {
-	if parkedByHoldfast(m) {
-		return nil
-	}
-	return dlqformat.PayloadOf(letterOf(m)).Headers
-}
-
-// replayHeader returns a header that a replay has written. A library may have wrapped the copy since.
-func replayHeader(m *broker.Stored, name string) any {
-	inner, _ := m.Unwrapped()
-	return inner.Headers[name]
 }

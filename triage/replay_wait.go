@@ -3,11 +3,9 @@ package triage
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 )
 
@@ -147,122 +145,4 @@ func (w *replayWait) isUnsettled(ctx context.Context, queue string) bool {
 		return reporter.Unsettled(ctx, queue)
 	}
 	return w.hasOurConsumer(queue) && w.mayRetryUnseen(ctx, queue)
-}
-
-type watchedPlace struct {
-	readcost.Queue
-	cost readcost.Cost
-}
-
-// isRefused reports whether a scan has a known cost that a command's user has not accepted.
-func (p watchedPlace) isRefused(session *readcost.Session) bool {
-	return session != nil && !p.Empty() && p.cost.NeedsConsent() && !session.Accepts(p.Name)
-}
-
-func (w *replayWait) hasChanged(p watchedPlace) bool {
-	return p.Messages != w.depths[p.Name] || p.Approximate && p.cost.LeavesNoTrace()
-}
-
-// isDue lets free scans go on, with ever longer pauses.
-func (w *replayWait) isDue(p watchedPlace) bool {
-	free := p.cost.LeavesNoTrace() && !p.Approximate && time.Since(w.scanAt) > time.Duration(w.scans)*depthPollInterval
-	return w.hasChanged(p) && (w.scans < maxInterimScans || free)
-}
-
-func (w *replayWait) scanPlaces(ctx context.Context, due func(watchedPlace) bool) error {
-	for _, place := range w.places {
-		w.watched[place] = false
-		depth, err := readcost.Inspect(ctx, w.sifter, place)
-		switch {
-		case broker.Permanent(err): // the queue does not exist yet, or we may not read it
-			continue
-		case err != nil:
-			return err
-		case depth.Consumers > 0 && !depth.Retained && !slices.Contains(w.consumed, place):
-			w.consumed = append(w.consumed, place)
-		}
-		p := watchedPlace{depth, depth.Cost(ctx, readcost.OwnQueue)}
-		if p.cost.Level == readcost.Costs && !p.Approximate && p.Messages == w.kept[place] { // nothing has arrived
-			w.watched[place] = !slices.Contains(w.consumed, place)
-			continue
-		}
-		if !due(p) || p.isRefused(readcost.SessionOf(ctx)) {
-			continue
-		}
-		if err := w.scan(ctx, place); err != nil {
-			return err
-		}
-		w.depths[place] = depth.Messages
-	}
-	return nil
-}
-
-// sighting is a dead letter that may be a copy.
-type sighting struct {
-	key   string // the name of the copy, or else its identity
-	error string
-	from  provenance
-}
-
-func (w *replayWait) scan(ctx context.Context, place string) error {
-	w.scans++
-	var marked, alike []sighting
-	var newestMayBeCopy bool
-	arrived := -w.kept[place] // without the headers of this replay
-	result, err := List(ctx, w.sifter, Place{Queue: place}, ListOptions{}, func(m *broker.Stored) error {
-		if ReplayID(m) == w.replayID {
-			marked = append(marked, sighting{textOf(replayHeader(m, broker.HeaderWatched)), latestError(m), originOf(m)})
-			return nil
-		}
-		arrived++
-		newestMayBeCopy = w.mayBeUnknownCopy(m)
-		if id := outcome.Identity(m); w.byIdentity[id] != nil {
-			alike = append(alike, sighting{id, latestError(m), originOf(m)})
-		}
-		return nil
-	})
-	w.scanAt = time.Now()
-	w.watched[place] = result.Incomplete == "" && result.Gone == 0 && arrived >= 0 && !slices.Contains(w.consumed, place)
-	for _, s := range marked {
-		w.recordSighting(s.key, place, s)
-	}
-	if w.matchAlike(place, alike, arrived) > 0 && newestMayBeCopy { // that is not silence
-		w.watched[place] = false
-	}
-	return err
-}
-
-// matchAlike returns how many of the arrivals are still unexplained.
-func (w *replayWait) matchAlike(place string, alike []sighting, arrived int) int {
-	matched := map[string]int{}
-	for _, s := range slices.Backward(alike) { // an earlier one may have been there all along
-		names := w.byIdentity[s.key][matched[s.key]:]
-		if arrived > 0 && len(names) > 0 && w.recordSighting(names[0], place, s) {
-			matched[s.key]++
-			arrived--
-		}
-	}
-	return arrived
-}
-
-// mayBeUnknownCopy reports whether m may be a copy whose consumer has changed its body, and dropped its headers.
-func (w *replayWait) mayBeUnknownCopy(m *broker.Stored) bool {
-	if !outcome.MayBeUnmarkedCopy(m) {
-		return false
-	}
-	source := Source(m)
-	return source == "" || w.targets[source] != nil
-}
-
-// recordSighting reports false for a message that has certainly failed in another queue than the copy went to.
-func (w *replayWait) recordSighting(name, place string, s sighting) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	fate := w.fates[name]
-	if fate == nil || s.from.Queue != "" && s.from.Queue != fate.Queue && !s.from.queueUnconfirmed() {
-		return false
-	}
-	fate.Found = place
-	w.recordFailure(name, s.error)
-	return true
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
@@ -144,37 +143,3 @@ func matchByID(m *broker.Stored, id string) idMatch {
 		return noMatch
 	}
 }
-
-// isDeadLettered reports whether the broker put m where it is. It may have failure headers all the same: the
-// history of an earlier failure.
-func isDeadLettered(m *broker.Stored) bool {
-	return m.DeadLettered != "" && !parkedByHoldfast(m)
-}
-
-// FailedAt returns when m failed last, according to its failure headers, the library that dead-lettered
-// it, or its last dead-lettering. It is zero if m has no such record.
-func FailedAt(m *broker.Stored) (at time.Time) {
-	if m.Capture != nil {
-		at = m.Capture.FailedAt
-	}
-	if parkedByHoldfast(m) {
-		return at
-	}
-	said := dlqformat.Read(letterOf(m)).FailedAt
-	if said.IsZero() && (dlqformat.IsKafkaRecord(m.Message.Headers) || dlqformat.KafkaSourceOf(m.Message.Headers).Topic != "") {
-		said = m.Message.Timestamp // Kafka's libraries record no other time
-	}
-	if said.After(at) && isPlausibleTime(said) {
-		at = said.UTC()
-	}
-	if m.Capture != nil && !isDeadLettered(m) {
-		return at
-	}
-	if deaths := Deaths(m); len(deaths) > 0 && deaths[0].Time.After(at) {
-		at = deaths[0].Time
-	}
-	return at
-}
-
-// isPlausibleTime keeps a made-up time from being the latest of its group for ever.
-func isPlausibleTime(t time.Time) bool { return t.Unix() > 0 && time.Until(t) < 24*time.Hour }

@@ -54,7 +54,7 @@ var readersWithoutRow = map[string]string{
 	"internal/operations/moves/failure_watch.go": "it runs only during a replay",
 	"triage/import.go":                           "it runs only during an import",
 	"triage/replay_wait_unreported.go":           "it runs only after a replay",
-	"triage/replay_wait.go":                      "it runs only after a replay",
+	"triage/replay_wait_scan.go":                 "it runs only after a replay",
 }
 
 var (

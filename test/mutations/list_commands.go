@@ -135,7 +135,7 @@ return a.authenticateToken(digest(a.Tokens[0].Secret))`,
 	{
 		name: "import-skips-equal", part: verbs,
 		harm: "An import skips all lines that equal one message in the queue.",
-		file: "triage/import.go",
+		file: "triage/import_index.go",
 		from: "idx.others[key]--",
 		to:   "",
 		pkg:  "triage", test: "TestImport_skips_one_line_for_each_equal_message_in_the_queue",

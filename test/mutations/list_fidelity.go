@@ -21,7 +21,7 @@ var fidelityMutations = []mutation{
 	{
 		name: "import-drops-encoding", part: verbs,
 		harm: "An imported message no longer says that its body is compressed.",
-		file: "triage/import.go",
+		file: "triage/import_entry.go",
 		from: "ContentEncoding: e.ContentEncoding, ",
 		to:   "",
 		pkg:  "test/fidelity", test: "TestCopiesOnTheEmbeddedBroker/export_with_removal",

@@ -92,7 +92,7 @@ var idMutations = []mutation{
 	{
 		name: "id-letter-without-headers", part: ids,
 		harm: "Dead letters that differ only in a header count as copies.",
-		file: "triage/find.go",
+		file: "triage/identity.go",
 		from: "typed.Table(headers)})",
 		to:   "typed.Table(nil)})",
 		pkg:  "triage", test: "TestCopyID_differs_for_dead_letters_that_differ",
@@ -100,7 +100,7 @@ var idMutations = []mutation{
 	{
 		name: "id-import-equal-letters", part: ids,
 		harm: "An import skips the second of two equal dead letters.",
-		file: "triage/import.go",
+		file: "triage/import_index.go",
 		from: "i.equalCounts[same]++",
 		to:   "",
 		pkg:  "triage", test: "TestImport_of_equal_dead_letters",

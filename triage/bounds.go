@@ -1,0 +1,62 @@
+package triage
+
+import "github.com/holdfast-mq/holdfast/broker"
+
+// Bounds are the settings that all moving operations share.
+type Bounds struct {
+	// Select selects the messages.
+	Select Selection
+
+	// Limit is the most messages to move; 0 means no limit.
+	Limit int
+
+	// Counted, if set, limits the operation to messages that were counted before.
+	Counted Counted
+
+	// Window is how many messages were waiting when they were counted, so that the operation leaves later ones
+	// alone. 0 means that the operation counts them itself. Get it from [WindowOf].
+	Window int
+
+	// Rate is the most messages to move in a second; 0 means no limit.
+	Rate float64
+
+	// Moved is called with the counts so far, Refused for each refusal, and Failed for
+	// each message whose copy has failed. They may be nil and must not block.
+	Moved   func(Outcome)
+	Refused func(Refusal)
+	Failed  func(*broker.Stored, error)
+
+	// Exported is called for each message that [Export] writes. It may be nil.
+	Exported func(*broker.Stored)
+
+	// Veto may be nil.
+	Veto Veto
+
+	Risks RiskOptions
+
+	// SkipDueHolds works as in [broker.SiftOptions].
+	SkipDueHolds bool
+}
+
+// WindowOf returns the Window of [Bounds] for a queue. If its depth is approximate, the result is negative and limits
+// nothing: the driver finds the end of the queue.
+func WindowOf(d broker.Depth) int {
+	if d.Approximate {
+		return ^d.Messages
+	}
+	return d.Messages
+}
+
+// Veto is asked just before a message is copied or removed. With a refusal, that message stays. An error ends the operation.
+type Veto func(m *broker.Stored, a broker.Action) (refusal string, err error)
+
+// apply returns a, unless v objects.
+func (v Veto) apply(m *broker.Stored, a broker.Action) (broker.Action, string, error) {
+	if v == nil {
+		return a, "", nil
+	}
+	if why, err := v(m, a); why != "" || err != nil {
+		return broker.Action{}, why, err
+	}
+	return a, "", nil
+}

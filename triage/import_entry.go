@@ -1,0 +1,106 @@
+package triage
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/timetext"
+	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/typed"
+)
+
+// readEntry reads a line of an export, and rebuilds its message for the queue to, or else for the one that it was in.
+func readEntry(line []byte, to string) (e Entry, m *broker.Message, err error) {
+	var headers struct {
+		Headers json.RawMessage `json:"headers"`
+		Store   json.RawMessage `json:"store"` // holdfast show writes it, and does not mark what is masked
+	}
+	if err := cmp.Or(unmarshalEntry(line, &e), json.Unmarshal(line, &headers)); err != nil {
+		return e, nil, fmt.Errorf("triage: not a JSON line of an export: %w", err)
+	}
+	if headers.Store != nil && bytes.Contains(line, []byte(content.Mask)) {
+		return e, nil, errMasked
+	}
+	if err := e.checkWhole(); err != nil {
+		return e, nil, err
+	}
+	e.restoreBinary()
+	if e.FarTimestamp != 0 {
+		e.Timestamp = time.Unix(e.FarTimestamp, 0)
+	}
+	m = &broker.Message{
+		Body: e.Body, ID: e.MessageID, CorrelationID: e.CorrelationID, ReplyTo: e.ReplyTo, ContentType: e.ContentType,
+		ContentEncoding: e.ContentEncoding, Type: e.MessageType, AppID: e.AppID, Timestamp: e.Timestamp, Priority: e.Priority,
+		Origin: broker.Origin{Exchange: e.Exchange, Key: e.Key, Queue: e.OriginQueue}, Wire: e.Wire,
+	}
+	if m.Headers, err = typed.Unmarshal(headers.Headers); err != nil {
+		return e, nil, fmt.Errorf("triage: %w", err)
+	}
+	correctDelayQueueOrigin(&e, m)
+	preserveOrigin(e, m, cmp.Or(to, e.Queue))
+	if _, captured := m.Headers[broker.HeaderVersion]; e.OriginKnown && !e.QueueHearsay && !captured {
+		// No client can write the broker's own record of a dead letter.
+		c := (&broker.Stored{Message: m}).History(broker.Target{})
+		c.FirstFailedAt = e.FailedAt
+		c.FailedAt = e.FailedAt
+		c.Error, c.FirstError = e.Error, e.Error
+		c.Each(func(name string, v any) { m.Headers[name] = v })
+	}
+	preserveGroup(e, m)
+	if e.OriginHearsay {
+		m.Headers[broker.HeaderHearsay] = true
+	}
+	return e, m, nil
+}
+
+// unmarshalEntry also takes times that another tool has rewritten, for example with a space for the T.
+func unmarshalEntry(line []byte, e *Entry) error {
+	err := json.Unmarshal(line, e)
+	var fields map[string]json.RawMessage
+	if !errors.As(err, new(*time.ParseError)) || json.Unmarshal(line, &fields) != nil {
+		return err
+	}
+	for _, name := range []string{"first_failed_at", "failed_at", "not_before", "timestamp"} {
+		var text string
+		_ = json.Unmarshal(fields[name], &text) // the last step reports a value that is no string
+		if at, ok := timetext.Date(text); ok {
+			fields[name] = []byte(`"` + at.Format(time.RFC3339Nano) + `"`)
+		}
+	}
+	if line, err = json.Marshal(fields); err != nil {
+		return err
+	}
+	return json.Unmarshal(line, e)
+}
+
+// checkWhole refuses a line from which the message cannot be rebuilt.
+func (e *Entry) checkWhole() error {
+	switch {
+	case e.Type == "message_without_hidden_values":
+		return errMasked
+	case e.Type != "message" || e.Queue == "":
+		return errors.New("triage: no exported message")
+	case len(e.Body) != e.Size:
+		return fmt.Errorf("triage: its body has %d bytes, and %d when it was written: take the output of export, and change a message with edit", len(e.Body), e.Size)
+	case e.Envelope != "" && e.Wire == "":
+		return errors.New("triage: the message was in an envelope, which this line lacks: take the output of export")
+	case e.Wire != "" && !json.Valid([]byte(e.Wire)):
+		return errors.New("triage: its field wire is damaged")
+	}
+	return nil
+}
+
+// storedOf returns the message of a line as it was in its queue.
+func storedOf(e Entry, m *broker.Message) *broker.Stored {
+	s := &broker.Stored{Message: new(*m), Queue: e.Queue, DeadLettered: e.DeadLettered, Hearsay: e.OriginHearsay}
+	s.Native = dlqformat.WithBoundQueues(nil, append([]string{e.OriginQueue}, e.PossibleQueues...))
+	s.Message.Origin = broker.Origin{Exchange: e.Exchange, Key: e.Key, Queue: e.OriginQueue}
+	s.Capture, _ = broker.ReadCapture(func(name string) (any, bool) { v, there := m.Headers[name]; return v, there }, "")
+	return s
+}

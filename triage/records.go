@@ -1,0 +1,94 @@
+package triage
+
+import (
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+)
+
+// parkedByHoldfast reports whether Holdfast parked m. The headers of other libraries are then older than this
+// failure, or made up.
+func parkedByHoldfast(m *broker.Stored) bool { return m.Capture != nil && m.Capture.Reason != "" }
+
+// isDeadLettered reports whether the broker put m where it is. It may have failure headers all the same: the
+// history of an earlier failure.
+func isDeadLettered(m *broker.Stored) bool {
+	return m.DeadLettered != "" && !parkedByHoldfast(m)
+}
+
+// letterOf converts m for the readers of other libraries' formats.
+func letterOf(m *broker.Stored) dlqformat.DeadLetter {
+	return dlqformat.DeadLetter{
+		Queue: m.Queue, Type: m.Message.Type, Headers: m.Message.Headers, Body: m.Message.Body,
+		Key: m.Message.Origin.Key, DeadLettered: m.DeadLettered != "",
+	}
+}
+
+// libraryRecord returns the record of the library that dead-lettered m. It is zero if Holdfast parked m.
+func libraryRecord(m *broker.Stored) dlqformat.Record {
+	if parkedByHoldfast(m) {
+		return dlqformat.Record{}
+	}
+	return dlqformat.Read(letterOf(m))
+}
+
+// LibraryID returns the id by which the library that dead-lettered m knows it, if there is one. After a
+// replay, [Entry].ID comes from the failure headers instead.
+func LibraryID(m *broker.Stored) string { return libraryRecord(m).ID }
+
+// Name returns a readable name for m: its capture id, or its message id, or the id from another library. It returns "" if
+// m has none of these.
+func Name(m *broker.Stored) string {
+	switch {
+	case m.Capture != nil:
+		return m.Capture.ID
+	case m.Message.ID != "":
+		return m.Message.ID
+	default:
+		return libraryRecord(m).ID
+	}
+}
+
+// FailedAt returns when m failed last, according to its failure headers, the library that dead-lettered
+// it, or its last dead-lettering. It is zero if m has no such record.
+func FailedAt(m *broker.Stored) (at time.Time) {
+	if m.Capture != nil {
+		at = m.Capture.FailedAt
+	}
+	if parkedByHoldfast(m) {
+		return at
+	}
+	said := dlqformat.Read(letterOf(m)).FailedAt
+	if said.IsZero() && (dlqformat.IsKafkaRecord(m.Message.Headers) || dlqformat.KafkaSourceOf(m.Message.Headers).Topic != "") {
+		said = m.Message.Timestamp // Kafka's libraries record no other time
+	}
+	if said.After(at) && isPlausibleTime(said) {
+		at = said.UTC()
+	}
+	if m.Capture != nil && !isDeadLettered(m) {
+		return at
+	}
+	if deaths := Deaths(m); len(deaths) > 0 && deaths[0].Time.After(at) {
+		at = deaths[0].Time
+	}
+	return at
+}
+
+// isPlausibleTime keeps a made-up time from being the latest of its group for ever.
+func isPlausibleTime(t time.Time) bool { return t.Unix() > 0 && time.Until(t) < 24*time.Hour }
+
+// Replays returns how often m was replayed before.
+func Replays(m *broker.Stored) int64 {
+	n, _ := integerOf(replayHeader(m, broker.HeaderReplays))
+	return max(n, 0)
+}
+
+// ReplayID returns the id of the last replay of m, or "" if there was none.
+func ReplayID(m *broker.Stored) string { return textOf(replayHeader(m, broker.HeaderReplayID)) }
+
+// replayHeader returns a header that a replay has written. A library may have wrapped the copy since.
+func replayHeader(m *broker.Stored, name string) any {
+	inner, _ := m.Unwrapped()
+	return inner.Headers[name]
+}

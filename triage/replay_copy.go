@@ -1,0 +1,57 @@
+package triage
+
+import (
+	"cmp"
+	"maps"
+
+	"github.com/holdfast-mq/holdfast/broker"
+)
+
+// Copy returns how to replay m, or why m is refused. It asks no broker. It is for callers
+// that keep messages elsewhere, such as the failure store.
+func (o ReplayOptions) Copy(m *broker.Stored) (a broker.Action, refusal string) {
+	o.Route = cmp.Or(o.Route, RouteQueue)
+	o.Expiration = cmp.Or(o.Expiration, ExpirationDrop)
+	from := originOf(m)
+	if why := o.refusal(m, from); why != "" {
+		return a, why
+	}
+	return o.action(m, from)
+}
+
+func (o *ReplayOptions) action(m *broker.Stored, from provenance) (broker.Action, string) {
+	expiration, why := o.expiration(m)
+	if why != "" {
+		return broker.Action{}, why
+	}
+	a := broker.Action{
+		Verb:       broker.VerbCopy,
+		Target:     o.target(from.Origin),
+		Fresh:      true,
+		Expiration: expiration,
+		Stamp: map[string]any{
+			broker.HeaderReplayID: o.ID,
+			broker.HeaderReplays:  Replays(m) + 1,
+		},
+	}
+	maps.Copy(a.Stamp, wrappedHeaders(m))
+	if from.fromLibrary {
+		a.Claimed = from.Origin
+	} else if o.Route == RouteQueue {
+		a.Target.Key = m.Message.Origin.Key // the consumer sees it, so use the key that the broker recorded
+	}
+	if why := o.guardAgainstLoss(m, from, &a); why != "" {
+		return broker.Action{}, why
+	}
+	return a, ""
+}
+
+// queueOf is the queue whose consumer should get a message.
+func (o *ReplayOptions) queueOf(origin broker.Origin) string { return cmp.Or(o.Queue, origin.Queue) }
+
+func (o *ReplayOptions) target(origin broker.Origin) broker.Target {
+	if o.Route == RouteOrigin {
+		return broker.Target{Exchange: origin.Exchange, Key: origin.Key}
+	}
+	return broker.Target{Queue: o.queueOf(origin), Key: origin.Key}
+}

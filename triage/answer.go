@@ -48,7 +48,7 @@ func Answer(ctx context.Context, s broker.Sifter, p Place, ref string, reply *br
 	bounds := Bounds{Limit: 1, Window: WindowOf(q.Depth), Failed: func(_ *broker.Stored, err error) { failed = err }}
 	outcome, err := newQueueScan(p, bounds, func(m *broker.Stored) (broker.Action, string, error) {
 		if !sameMessage(m, request) {
-			return broker.Action{}, "", nil // a producer can give two requests one id, and two addresses
+			return keepMessage, "", nil // a producer can give two requests one id, and two addresses
 		}
 		return broker.Action{Verb: broker.VerbReply, Reply: reply}, "", nil
 	}).run(ctx, s)

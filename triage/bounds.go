@@ -47,6 +47,9 @@ func WindowOf(d broker.Depth) int {
 	return d.Messages
 }
 
+// approximateCount returns the count that [WindowOf] has encoded in a negative window, or 0 for any other window.
+func approximateCount(window int) int { return max(^window, 0) }
+
 // Veto is asked just before a message is copied or removed. With a refusal, that message stays. An error ends the operation.
 type Veto func(m *broker.Stored, a broker.Action) (refusal string, err error)
 
@@ -56,7 +59,7 @@ func (v Veto) apply(m *broker.Stored, a broker.Action) (broker.Action, string, e
 		return a, "", nil
 	}
 	if why, err := v(m, a); why != "" || err != nil {
-		return broker.Action{}, why, err
+		return keepMessage, why, err
 	}
 	return a, "", nil
 }

@@ -38,11 +38,13 @@ func ParseCondition(s string) (Condition, error) {
 		return Condition{}, fmt.Errorf("triage: %q names no value: write it as name=value, where * in the value is any run of characters", s)
 	}
 	unquoted, err := strconv.Unquote(path)
-	if err != nil && operatorInPath.MatchString(path) || operatorInValue.MatchString(value) {
+	isQuoted := err == nil
+	pathHasOperator := !isQuoted && operatorInPath.MatchString(path)
+	if pathHasOperator || operatorInValue.MatchString(value) {
 		return Condition{}, fmt.Errorf("triage: %q: only name=value is supported, with no other operator, and with names such as lines.0.sku. "+
 			"To match such characters, put the name in double quotes, or write ? for one of them in the value", s)
 	}
-	if err == nil {
+	if isQuoted {
 		path = unquoted
 	}
 	g, err := ParseGlob(value)
@@ -58,7 +60,8 @@ func (c Condition) match(in any) bool {
 
 // matchValue takes the value of a header, or one in a body.
 func (c Condition) matchValue(in any) bool {
-	switch v, inBody := in.(*content.Value); {
+	v, inBody := in.(*content.Value)
+	switch {
 	case !inBody:
 		return c.Value.Match(textOf(in))
 	case v.Kind == content.Unreadable:
@@ -66,7 +69,9 @@ func (c Condition) matchValue(in any) bool {
 	case v.Kind == content.Null:
 		return c.Value.String() == ""
 	default:
-		return c.Value.Match(v.String()) || v.Encoded != "" && v.Encoded == c.Value.String()
+		// Encoded is another text for the same value, such as the number behind a date or an enum.
+		equalsEncoded := v.Encoded != "" && v.Encoded == c.Value.String()
+		return c.Value.Match(v.String()) || equalsEncoded
 	}
 }
 
@@ -83,18 +88,18 @@ func matchAll(all []Condition, in any) bool {
 // anyAt reports whether any value at path satisfies match.
 func anyAt(in any, path string, match func(any) bool) bool {
 	within := members(in)
-	for end := range len(path) + 1 {
-		last := end == len(path)
-		if !last && path[end] != '.' {
-			continue // a name may contain dots, so try each dot as a separator
+	// A name may contain dots. So try each dot as the end of the first name, and then the whole path as one name.
+	for end := range len(path) {
+		if path[end] != '.' {
+			continue
 		}
 		for _, v := range membersNamed(within, path[:end]) {
-			if last && match(v) || !last && anyAt(v, path[end+1:], match) {
+			if anyAt(v, path[end+1:], match) {
 				return true
 			}
 		}
 	}
-	return false
+	return slices.ContainsFunc(membersNamed(within, path), match)
 }
 
 // members returns the values of a table by name, or those of a list by index.
@@ -165,7 +170,8 @@ func matchBody(fields []Condition, m *broker.Message) (filter.Result, error) {
 		})
 	}
 	if body.Form() != "" {
-		if sent, _ := (content.Body{Text: content.WithoutBOM(m.Body)}).Tree(); matchAll(fields, sent) {
+		asSent, _ := content.Body{Text: content.WithoutBOM(m.Body)}.Tree()
+		if matchAll(fields, asSent) {
 			return filter.Yes, nil
 		}
 	}

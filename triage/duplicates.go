@@ -29,12 +29,20 @@ func (c Copies) Add(m *broker.Stored) (first string) {
 
 // CopyID returns an opaque value that the [Copies] of m share, or "" if m can have none. Do not store it.
 func CopyID(m *broker.Stored) string {
-	if parkedByHoldfast(m) || m.DeadLettered == "" && Name(m) == "" && libraryRecord(m).Library == "" {
+	if parkedByHoldfast(m) {
+		return ""
+	}
+	// Equal content alone is no proof of a copy. It needs an id, or a record of the failure.
+	isIdentifiable := m.DeadLettered != "" || Name(m) != "" || libraryRecord(m).Library != ""
+	if !isIdentifiable {
 		return ""
 	}
 	from := recordedOrigin(m)
-	sum := sha256.Sum256(fmt.Appendf(nil, "%x %q %d %d %v", hashContent(m.Message),
-		[]string{Name(m), from.Queue, from.Exchange, from.Key, claimOf(m).Queue, libraryRecord(m).Error, ReplayID(m), m.Message.CorrelationID, m.Message.ReplyTo},
-		FailedAt(m).UnixNano(), m.Message.Timestamp.Unix(), Deaths(m)))
+	texts := []string{
+		Name(m), from.Queue, from.Exchange, from.Key, claimOf(m).Queue, libraryRecord(m).Error, ReplayID(m),
+		m.Message.CorrelationID, m.Message.ReplyTo,
+	}
+	sum := sha256.Sum256(fmt.Appendf(nil, "%x %q %d %d %v",
+		hashContent(m.Message), texts, FailedAt(m).UnixNano(), m.Message.Timestamp.Unix(), Deaths(m)))
 	return string(sum[:])
 }

@@ -64,7 +64,7 @@ func EditAndReplay(
 	r.Bounds = Bounds{Limit: 1, Window: WindowOf(q.Depth), Failed: func(_ *broker.Stored, err error) { copyErr = err }}
 	outcome, err := r.send(editingSifter(b), p, func(now *broker.Stored) (broker.Action, string, error) {
 		if !sameMessage(now, m) {
-			return broker.Action{}, "", nil
+			return keepMessage, "", nil
 		}
 		now.Message = edited
 		return a, "", nil
@@ -98,8 +98,9 @@ func editingSifter(b Importer) broker.Sifter {
 }
 
 func editError(p Place, outcome Outcome, err error) error {
+	failedAfterSending := err != nil && outcome.Moved > 0
 	switch {
-	case err != nil && outcome.Moved > 0, errors.Is(err, sift.ErrOriginalsLeft):
+	case failedAfterSending, errors.Is(err, sift.ErrOriginalsLeft):
 		return fmt.Errorf("%w\nthe changed message was sent, so do not send it again: if the original is still in %s, discard it", err, p.Queue)
 	case err == nil && outcome.Moved == 0:
 		return ErrChanged

@@ -136,7 +136,8 @@ type Detail struct {
 
 // NewEntry describes m.
 func NewEntry(m *broker.Stored, show Detail) Entry {
-	f, from := libraryRecord(m), originOf(m)
+	f := libraryRecord(m)
+	from := originOf(m)
 	e := Entry{
 		Type: "message", Queue: m.Queue, Position: m.Position + 1,
 		MessageID: m.Message.ID, Lap: m.Message.Lap,
@@ -245,8 +246,9 @@ func (e *Entry) setLibraryRecord(f dlqformat.Record) {
 	if f.ID != e.ID {
 		e.LibraryID = f.ID
 	}
-	if n := cmp.Or(f.Attempts, countRejections(e.Deaths, e.OriginQueue)); n > 0 || f.Library != "" {
-		e.Attempt = n
+	attempts := cmp.Or(f.Attempts, countRejections(e.Deaths, e.OriginQueue))
+	if attempts > 0 || f.Library != "" {
+		e.Attempt = attempts
 	}
 	if f.Error != "" { // a history describes an earlier failure
 		e.Error = f.Error

@@ -49,7 +49,7 @@ func Export(ctx context.Context, s broker.Sifter, p Place, b Bounds, w io.Writer
 			return drop, why, err
 		}
 		if err := write(m); err != nil {
-			return broker.Action{}, "", err
+			return keepMessage, "", err
 		}
 		return drop, "", disk.Sync()
 	}).run(ctx, s)

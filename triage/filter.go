@@ -78,7 +78,11 @@ func searchedTexts(m *broker.Stored, e *Entry, body []byte) []string {
 
 func isInGroup(m *broker.Stored, id string) bool {
 	failure := Failure(m)
-	return fingerprint.Selects([]string{id}, failure) || len(id) < groupDigits && strings.HasPrefix(fingerprint.ID(failure), id)
+	if fingerprint.Selects([]string{id}, failure) {
+		return true
+	}
+	isAbbreviated := len(id) < groupDigits
+	return isAbbreviated && strings.HasPrefix(fingerprint.ID(failure), id)
 }
 
 func matchField(c *filter.Node, m *broker.Stored, entry func() *Entry, names filterNames) bool {

@@ -52,12 +52,15 @@ func (s Selection) resolveNames(ctx context.Context, sifter broker.Sifter) (filt
 
 // matchesSource tests queue: for a message that has failed in source.
 func (n filterNames) matchesSource(c *filter.Node, source string, m *broker.Stored) bool {
-	switch {
-	case c.MatchesSource(n.table, scannedBroker, source):
+	if c.MatchesSource(n.table, scannedBroker, source) {
 		return true
-	case c.Wild(), !c.Negated && !n.byTopic:
+	}
+	// What remains is a topic that also selects its groups: under a negation, or if the caller has asked for that.
+	meansOnlyItself := !c.Negated && !n.byTopic
+	if c.Wild() || meansOnlyItself {
 		return false
-	case n.table[scannedBroker].HasLists && c.MayBePartOf(source):
+	}
+	if n.table[scannedBroker].HasLists && c.MayBePartOf(source) { // source is a */GROUP, which may read the topic
 		isOfTopic := Origin(m).Exchange == resolve.TopicInList(c.Value, source)
 		return isOfTopic || slices.Contains(n.listsReading[c.Value](), source)
 	}

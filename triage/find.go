@@ -56,16 +56,17 @@ func (f *finder) visit(m *broker.Stored) error {
 		f.names = nil
 		clear(f.seen)
 	}
-	one, known := Name(m), f.seen.has(m)
-	if m.Capture != nil && known && f.seen.same(m) {
-		return nil
+	name := Name(m)
+	nameWasSeen := f.seen.has(m)
+	if m.Capture != nil && nameWasSeen && f.seen.same(m) {
+		return nil // a second copy of the same message
 	}
-	if m.Capture == nil || known {
-		// Message ids may repeat, and then they are several messages.
-		one = fmt.Sprintf("%s at #%d", one, m.Position+1)
+	if m.Capture == nil || nameWasSeen {
+		// Different messages may have this name, so the position must tell them apart.
+		name = fmt.Sprintf("%s at #%d", name, m.Position+1)
 	}
 	f.seen.add(m)
-	f.names = append(f.names, one)
+	f.names = append(f.names, name)
 	if f.best == nil {
 		f.best = m
 	}
@@ -98,7 +99,9 @@ func findAt(ctx context.Context, s broker.Sifter, p Place, position string, wind
 	if err != nil {
 		return nil, err
 	}
-	if found == nil && seen.MoreParts > 0 && seen.Total+seen.MoreParts >= n {
+	// Each part of a large message has a position, but a scan shows the joined message only at that of its first part.
+	partsReachPosition := seen.MoreParts > 0 && seen.Total+seen.MoreParts >= n
+	if found == nil && partsReachPosition {
 		return nil, fmt.Errorf("%w: #%d in %s is a later part of a large message: give the position of its first part", ErrNotFound, n, p.Queue)
 	}
 	if found == nil {

@@ -39,7 +39,8 @@ func freshHeaders(m *broker.Stored, to broker.Target) map[string]any {
 	}
 	own := map[string]any{}
 	for name, v := range m.Message.Headers {
-		if !broker.FailureField(name) && !slices.Contains(added, name) || slices.Contains(keptHeaders, name) {
+		addedByFailure := broker.FailureField(name) || slices.Contains(added, name)
+		if !addedByFailure || slices.Contains(keptHeaders, name) {
 			own[name] = v
 		}
 	}
@@ -62,7 +63,8 @@ func freshWire(m *broker.Stored) string {
 // kafkaHome returns the partition in which a record has failed, or "". A dead letter's own position does not say that.
 func kafkaHome(m *broker.Stored) string {
 	position := dlqformat.KafkaPosition(m.Message.Headers)
-	if position.Topic == "" || position.Topic == m.Message.Origin.Exchange && position.Topic != m.Queue {
+	isInSourceTopic := position.Topic == m.Message.Origin.Exchange && position.Topic != m.Queue
+	if position.Topic == "" || isInSourceTopic {
 		return position.Home()
 	}
 	return letterOf(m).KafkaSource().Home()

@@ -100,16 +100,18 @@ func (all Groups) joined() Groups {
 			titles = append(titles, g.Title)
 		}
 	}
-	patterns, joined := fingerprint.Join(titles), Groups{}
+	patterns := fingerprint.Join(titles) // by title
+	joined := Groups{}
 	for _, id := range slices.Sorted(maps.Keys(all)) {
-		g, p := all[id], patterns[all[id].Title]
+		g := all[id]
+		p := patterns[g.Title]
 		if p == "" || g.exact {
 			joined[id] = g
 			continue
 		}
 		whole := cmp.Or(joined[p.ID()], &Group{ID: p.ID(), Title: string(p), Hint: g.Hint, Queues: map[string]int{}})
 		joined[whole.ID] = whole
-		whole.Count = whole.Count + g.Count
+		whole.Count += g.Count
 		whole.Joined = append(whole.Joined, id)
 		whole.addTime(g.First)
 		whole.addTime(g.Last)
@@ -125,7 +127,8 @@ func Failure(m *broker.Stored) string { return failureText(m, libraryRecord(m)) 
 
 // failureText prefers f to a history: a replayed message may have failed in another library since.
 func failureText(m *broker.Stored, f dlqformat.Record) string {
-	switch c := m.Capture; {
+	c := m.Capture
+	switch {
 	case parkedByHoldfast(m):
 		return c.Error
 	case f.Error != "":

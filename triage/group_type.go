@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
 )
@@ -29,7 +30,8 @@ func typeForGroup(m *broker.Message) string {
 
 func typeInEnvelope(body []byte) string {
 	has := func(key string) bool { return bytes.Contains(body, []byte(key)) }
-	if len(body) > maxTypedBody || !has(`"specversion"`) && !has(`"pattern"`) && !has(`"job"`) && !has(`"kwargs"`) {
+	envelopeKeys := []string{`"specversion"`, `"pattern"`, `"job"`, `"kwargs"`} // one for each format below
+	if len(body) > maxTypedBody || !slices.ContainsFunc(envelopeKeys, has) {
 		return ""
 	}
 	var e struct {

@@ -33,8 +33,9 @@ func hashContent(m *broker.Message) contentHash {
 // under several keys or to several tenants.
 func sameMessage(a, b *broker.Stored) bool {
 	x, y := a.Message, b.Message
-	return Name(a) == Name(b) && x.Origin == y.Origin && x.CorrelationID == y.CorrelationID && x.ReplyTo == y.ReplyTo &&
-		x.AppID == y.AppID && x.Timestamp.Equal(y.Timestamp) && hashContent(x) == hashContent(y)
+	sameAddresses := x.Origin == y.Origin && x.CorrelationID == y.CorrelationID && x.ReplyTo == y.ReplyTo
+	samePublication := x.AppID == y.AppID && x.Timestamp.Equal(y.Timestamp)
+	return Name(a) == Name(b) && sameAddresses && samePublication && hashContent(x) == hashContent(y)
 }
 
 // Counted is the set of messages that were counted before an operation moves them. Other messages may take

@@ -131,18 +131,19 @@ func (i *importRun) beginLine(ctx context.Context, line []byte) importedLine {
 		return importedLine{err: i.fatal}
 	}
 	l.index, l.err = i.indexQueue(ctx, queue, e.OriginQueue)
-	switch {
-	case l.err != nil:
-	case l.index.has(mark, e, m, queue):
-		l.there = true
-	default:
+	if l.err != nil {
+		return l
+	}
+	l.there = l.index.has(mark, e, m, queue)
+	if !l.there {
 		l.confirm, l.err = i.send(original, a, m)
 	}
 	return l
 }
 
 func (i *importRun) send(original *broker.Stored, a broker.Action, m *broker.Message) (confirm func() error, err error) {
-	switch _, why, err := i.Veto.apply(original, a); {
+	_, why, err := i.Veto.apply(original, a)
+	switch {
 	case why != "":
 		return nil, fmt.Errorf("%w: %s", broker.ErrRefused, why)
 	case err != nil || i.DryRun:
@@ -161,7 +162,7 @@ func (i *importRun) indexQueue(ctx context.Context, queue, source string) (*queu
 			return nil, err
 		}
 	}
-	there := &queueIndex{map[string]bool{}, map[messageKey]int{}, map[string][]messageKey{}}
+	there := &queueIndex{marks: map[string]bool{}, others: map[messageKey]int{}, returned: map[string][]messageKey{}}
 	_, err := List(ctx, i.importer, Place{Queue: queue}, ListOptions{}, func(m *broker.Stored) error {
 		there.add(m)
 		return nil

@@ -44,12 +44,14 @@ func readEntry(line []byte, to string) (e Entry, m *broker.Message, err error) {
 	}
 	correctDelayQueueOrigin(&e, m)
 	preserveOrigin(e, m, cmp.Or(to, e.Queue))
-	if _, captured := m.Headers[broker.HeaderVersion]; e.OriginKnown && !e.QueueHearsay && !captured {
+	_, hasFailureHeaders := m.Headers[broker.HeaderVersion]
+	if e.OriginKnown && !e.QueueHearsay && !hasFailureHeaders {
 		// No client can write the broker's own record of a dead letter.
 		c := (&broker.Stored{Message: m}).History(broker.Target{})
 		c.FirstFailedAt = e.FailedAt
 		c.FailedAt = e.FailedAt
-		c.Error, c.FirstError = e.Error, e.Error
+		c.Error = e.Error
+		c.FirstError = e.Error
 		c.Each(func(name string, v any) { m.Headers[name] = v })
 	}
 	preserveGroup(e, m)
@@ -62,8 +64,11 @@ func readEntry(line []byte, to string) (e Entry, m *broker.Message, err error) {
 // unmarshalEntry also takes times that another tool has rewritten, for example with a space for the T.
 func unmarshalEntry(line []byte, e *Entry) error {
 	err := json.Unmarshal(line, e)
+	if !errors.As(err, new(*time.ParseError)) {
+		return err
+	}
 	var fields map[string]json.RawMessage
-	if !errors.As(err, new(*time.ParseError)) || json.Unmarshal(line, &fields) != nil {
+	if notObject := json.Unmarshal(line, &fields); notObject != nil {
 		return err
 	}
 	for _, name := range []string{"first_failed_at", "failed_at", "not_before", "timestamp"} {
@@ -101,6 +106,6 @@ func storedOf(e Entry, m *broker.Message) *broker.Stored {
 	s := &broker.Stored{Message: new(*m), Queue: e.Queue, DeadLettered: e.DeadLettered, Hearsay: e.OriginHearsay}
 	s.Native = dlqformat.WithBoundQueues(nil, append([]string{e.OriginQueue}, e.PossibleQueues...))
 	s.Message.Origin = broker.Origin{Exchange: e.Exchange, Key: e.Key, Queue: e.OriginQueue}
-	s.Capture, _ = broker.ReadCapture(func(name string) (any, bool) { v, there := m.Headers[name]; return v, there }, "")
+	s.Capture, _ = readCapture(m)
 	return s
 }

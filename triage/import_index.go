@@ -4,7 +4,6 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
-	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
@@ -20,7 +19,9 @@ type queueIndex struct {
 // add does not take the mark of a failure store for an import's: an export of that message may be older than the mark.
 func (idx *queueIndex) add(m *broker.Stored) {
 	mark := textOf(m.Message.Headers[broker.HeaderImported])
-	if _, err := hex.DecodeString(mark); mark != "" && err == nil {
+	_, err := hex.DecodeString(mark)
+	isMarkOfImport := mark != "" && err == nil // the mark of a failure store is not hexadecimal
+	if isMarkOfImport {
 		idx.marks[mark] = true
 		if own := failureMark(NewEntry(m, Detail{}), m.Message); own != "" { // it may have failed again since that import
 			idx.marks[own] = true
@@ -39,8 +40,20 @@ func (idx *queueIndex) add(m *broker.Stored) {
 // one. In a live queue only a mark counts: a topic still has the original, which its readers have passed.
 func (idx *queueIndex) has(mark string, e Entry, m *broker.Message, queue string) bool {
 	keepsLetters := queue == e.Queue || queuename.ForFailures(queue)
-	return idx.marks[mark] || slices.ContainsFunc(idx.returned[mark], idx.take) ||
-		keepsLetters && (e.ID != "" || e.Removal == "") && idx.take(messageKeyOf(e, m))
+	if idx.marks[mark] {
+		return true
+	}
+	for _, key := range idx.returned[mark] {
+		if found := idx.take(key); found {
+			return true
+		}
+	}
+	// If the export has removed the message, an equal one in the queue is another message, unless it has the same id.
+	mayStillBeThere := e.ID != "" || e.Removal == ""
+	if !keepsLetters || !mayStillBeThere {
+		return false
+	}
+	return idx.take(messageKeyOf(e, m))
 }
 
 // take uses up one of the other messages.
@@ -73,7 +86,8 @@ func messageKeyOf(e Entry, m *broker.Message) messageKey {
 func (i *importRun) markOf(line []byte, e Entry, m *broker.Message) string {
 	earlier := textOf(m.Headers[broker.HeaderImported])
 	sum := sha256.Sum256(line)
-	switch own := failureMark(e, m); {
+	own := failureMark(e, m)
+	switch {
 	case own != "":
 		return own
 	case earlier != "" && !i.usedMarks[earlier]: // somebody may have copied it to other messages

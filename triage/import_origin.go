@@ -12,16 +12,19 @@ import (
 // preserveOrigin corrects failure headers whose origin the driver did not trust. In a parked queue it would be
 // trusted. Without a confirmed origin, the message comes from where it was found.
 func preserveOrigin(e Entry, m *broker.Message, to string) {
-	switch {
-	case to == e.OriginQueue: // the operator has chosen it
-	case e.QueueHearsay:
-		m.Origin = broker.Origin{Queue: e.Queue}
-		m.Headers[broker.HeaderUnconfirmed] = true // a library's claim stays, and the name of the queue may agree with it
-	case !e.OriginKnown:
-		m.Origin.Queue = e.Queue
+	if to != e.OriginQueue { // an operator who imports it into the queue that it names has confirmed that queue
+		switch {
+		case e.QueueHearsay:
+			m.Origin = broker.Origin{Queue: e.Queue}
+			// A library's headers still name a queue, and might pass for confirmed without the broker's record.
+			m.Headers[broker.HeaderUnconfirmed] = true
+		case !e.OriginKnown:
+			m.Origin.Queue = e.Queue
+		}
 	}
-	if to == e.Queue && e.DeadLettered == "" && e.CaptureError != "" {
-		return // it goes back as it was, and a later version may read it
+	wasParkedWithUnreadableHeaders := e.DeadLettered == "" && e.CaptureError != ""
+	if to == e.Queue && wasParkedWithUnreadableHeaders {
+		return // it goes back as it was, because a later version of Holdfast may be able to read its headers
 	}
 	if e.QueueHearsay && to == e.Queue && movedAfterReplay(&broker.Stored{Queue: to, Message: m}) {
 		// The library's claim says nothing without these two fields. Alone, they are not failure headers that a
@@ -31,7 +34,7 @@ func preserveOrigin(e Entry, m *broker.Message, to string) {
 		})
 		return
 	}
-	c, _ := broker.ReadCapture(func(name string) (any, bool) { v, there := m.Headers[name]; return v, there }, "")
+	c, _ := readCapture(m)
 	if c != nil && c.Origin == m.Origin {
 		return
 	}
@@ -51,14 +54,20 @@ func movedAfterReplay(m *broker.Stored) bool {
 // preserveGroup records why the broker dead-lettered the message, if its failure headers have no error. Its
 // group depends on that.
 func preserveGroup(e Entry, m *broker.Message) {
-	c, err := broker.ReadCapture(func(name string) (any, bool) { v, there := m.Headers[name]; return v, there }, "")
-	if err != nil || c == nil || c.Error != "" || e.Error != "" || e.DeadLettered == "" {
+	c, err := readCapture(m)
+	if err != nil || c == nil {
+		return
+	}
+	hasError := c.Error != "" || e.Error != ""
+	if hasError || e.DeadLettered == "" {
 		return
 	}
 	c.Error = Failure(&broker.Stored{Message: m, Capture: c, DeadLettered: e.DeadLettered})
-	for _, d := range e.Deaths { // the group may be named after a delay queue
+	// The exported group may be named after another queue of the x-death record, such as a delay queue.
+	exportedGroup := []string{e.Group}
+	for _, d := range e.Deaths {
 		text := fingerprint.WithMessageType(fingerprint.NoError+e.DeadLettered+", from "+d.Queue, typeForGroup(m))
-		if ids := []string{e.Group}; fingerprint.Selects(ids, text) && !fingerprint.Selects(ids, c.Error) {
+		if fingerprint.Selects(exportedGroup, text) && !fingerprint.Selects(exportedGroup, c.Error) {
 			c.Error = text
 		}
 	}
@@ -67,7 +76,8 @@ func preserveGroup(e Entry, m *broker.Message) {
 
 // correctDelayQueueOrigin fixes exports of earlier releases, which name a delay queue as the origin.
 func correctDelayQueueOrigin(e *Entry, m *broker.Message) {
-	if e.Reason != "" || e.DeadLettered != "expired" || e.QueueHearsay || !expiry.IsDelay(e.OriginQueue) {
+	hasExpired := e.Reason == "" && e.DeadLettered == "expired" // and Holdfast has not parked it since
+	if !hasExpired || e.QueueHearsay || !expiry.IsDelay(e.OriginQueue) {
 		return
 	}
 	p := originOf(&broker.Stored{Queue: e.Queue, Message: m, DeadLettered: e.DeadLettered})

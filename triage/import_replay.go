@@ -16,13 +16,16 @@ var errReencoded = errors.New("triage: its library seems to have encoded it agai
 // headers are used up, so it goes there as in a replay.
 func importedCopy(e Entry, m *broker.Message, queue string) (*broker.Message, broker.Action, error) {
 	stored := &broker.Stored{Message: m, Hearsay: e.OriginHearsay}
-	stored.Capture, _ = broker.ReadCapture(func(name string) (any, bool) { v, there := m.Headers[name]; return v, there }, "")
+	stored.Capture, _ = readCapture(m)
 	a := broker.Action{Verb: broker.VerbCopy, Target: broker.Target{Queue: queue, Key: e.Key}}
 	if exact, there := e.Binary["key"]; there && len(exact) == 0 {
 		a.Target.Key = dlqformat.BinaryKeyPrefix
 	}
 	if !returnsToSource(e, m, queue) {
-		if queue != e.Queue && !queuename.ForFailures(queue) && !parkedByHoldfast(stored) && dlqformat.IsReencoded(letterOf(storedOf(e, m))) {
+		// Some libraries encode a record a second time when they dead-letter it. Only a replay undoes that, so another
+		// work queue would get a value that its consumer cannot read.
+		toOtherWorkQueue := queue != e.Queue && !queuename.ForFailures(queue)
+		if toOtherWorkQueue && !parkedByHoldfast(stored) && dlqformat.IsReencoded(letterOf(storedOf(e, m))) {
 			return nil, a, errReencoded
 		}
 		return m, a, nil
@@ -41,5 +44,9 @@ func importedCopy(e Entry, m *broker.Message, queue string) (*broker.Message, br
 // returnsToSource also accepts the topic of a Kafka record with any group or none, because many libraries record no group.
 func returnsToSource(e Entry, m *broker.Message, queue string) bool {
 	topic, _, _ := strings.Cut(queue, "/")
-	return queue == e.OriginQueue || dlqformat.IsKafkaRecord(m.Headers) && e.OriginKnown && queue != e.Queue && topic == e.Exchange
+	if queue == e.OriginQueue {
+		return true
+	}
+	toOriginalTopic := e.OriginKnown && queue != e.Queue && topic == e.Exchange
+	return dlqformat.IsKafkaRecord(m.Headers) && toOriginalTopic
 }

@@ -52,7 +52,9 @@ func (w *importWindow) add(l importedLine, bytes int) {
 		w.inFlight[l.mark] = true
 	}
 	w.window.Add(l, bytes)
-	if len(w.inFlight) == 0 || l.err != nil && !l.isBad() {
+	// If nothing is in flight, waiting costs nothing. After a fatal error, no further line must be sent.
+	isFatal := l.err != nil && !l.isBad()
+	if len(w.inFlight) == 0 || isFatal {
 		w.window.Wait()
 	}
 	w.countFinished()

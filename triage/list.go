@@ -37,10 +37,10 @@ func List(ctx context.Context, s broker.Sifter, p Place, o ListOptions, show fun
 			return broker.Action{Verb: broker.VerbStop}, "", nil
 		}
 		if err := show(m); err != nil {
-			return broker.Action{}, "", err
+			return keepMessage, "", err
 		}
 		shown++
-		return broker.Action{Verb: broker.VerbKeep}, "", nil
+		return keepMessage, "", nil
 	})
 	run.scanLimit = o.Look
 	run.includeAmbiguous = o.Ambiguous

@@ -30,7 +30,8 @@ func OriginKnown(m *broker.Stored) bool { return Source(m) != "" }
 
 // originOf returns where m comes from. All operations and the failure store use it.
 func originOf(m *broker.Stored) provenance {
-	switch p := statedOrigin(m); {
+	p := statedOrigin(m)
+	switch {
 	case p.fromLibrary:
 		return p
 	case !p.known:
@@ -46,8 +47,15 @@ func originOf(m *broker.Stored) provenance {
 // headers say where it was replayed to, and count as much as those of a library.
 func originAfterReplay(m *broker.Stored, p provenance) provenance {
 	headers := m.Message.Headers
-	c := dlqformat.Claim{Queue: textOf(headers[broker.HeaderQueue]), Exchange: textOf(headers[broker.HeaderExchange]), Key: textOf(headers[broker.HeaderKey])}
-	if m.Capture == nil || ReplayID(m) == "" || c.Queue == "" || c.Queue == m.Queue || max(len(c.Queue), len(c.Exchange), len(c.Key)) > dlqformat.MaxRoute {
+	c := dlqformat.Claim{
+		Queue:    textOf(headers[broker.HeaderQueue]),
+		Exchange: textOf(headers[broker.HeaderExchange]),
+		Key:      textOf(headers[broker.HeaderKey]),
+	}
+	wasReplayed := m.Capture != nil && ReplayID(m) != ""
+	namesOtherQueue := c.Queue != "" && c.Queue != m.Queue
+	isTooLong := max(len(c.Queue), len(c.Exchange), len(c.Key)) > dlqformat.MaxRoute
+	if !wasReplayed || !namesOtherQueue || isTooLong {
 		return p
 	}
 	p = movedOrigin(m, p, c.OnKafka(letterOf(m)))
@@ -63,7 +71,8 @@ func recordedOrigin(m *broker.Stored) provenance {
 	if m.Hearsay {
 		p.routeTrust = routeClaimed
 	}
-	p.known = m.Capture != nil && p.Queue != m.Queue || m.DeadLettered != ""
+	headersNameOtherQueue := m.Capture != nil && p.Queue != m.Queue
+	p.known = headersNameOtherQueue || m.DeadLettered != ""
 	if !p.known {
 		p.Queue = ""
 	}
@@ -73,9 +82,11 @@ func recordedOrigin(m *broker.Stored) provenance {
 // statedOrigin weighs the driver's record against the headers of other libraries.
 func statedOrigin(m *broker.Stored) provenance {
 	p := recordedOrigin(m)
-	// Our own copies have no x-death. With one, a library may have copied forged failure headers here.
-	_, died := m.Message.Headers["x-death"]
-	if !died && (parkedByHoldfast(m) || p.known && !p.routeUntrusted() && m.DeadLettered == "") {
+	hasTrustedHeaders := p.known && !p.routeUntrusted() && m.DeadLettered == ""
+	seemsWrittenByHoldfast := parkedByHoldfast(m) || hasTrustedHeaders
+	// Holdfast's own copies have no x-death. If m has one, a library may have copied forged failure headers here.
+	_, hasXDeath := m.Message.Headers["x-death"]
+	if seemsWrittenByHoldfast && !hasXDeath {
 		return p
 	}
 	c := claimOf(m)
@@ -95,17 +106,24 @@ func statedOrigin(m *broker.Stored) provenance {
 // is only confirmed if the name of the dead-letter queue or the dead-letter record agrees with the claim,
 // and no record contradicts it.
 func movedOrigin(m *broker.Stored, recorded provenance, c dlqformat.Claim) provenance {
-	died := m.DeadLettered != "" && (c.Delays == "" || !strings.HasPrefix(recorded.Queue, c.Delays))
-	placed := c.Owns(m.Queue)
-	if died && (recorded.Queue == c.Queue || !placed && m.DeadLettered != "expired") { // an expiry may be the end of a delay
+	// A record about one of the library's own delay queues says nothing about where the message has failed.
+	recordIsOfDelay := c.Delays != "" && strings.HasPrefix(recorded.Queue, c.Delays)
+	hasRecord := m.DeadLettered != "" && !recordIsOfDelay
+	recordAgrees := recorded.Queue == c.Queue
+	nameAgrees := c.Owns(m.Queue)
+	// An expiry does not outweigh the claim, because it may be the end of some other delay.
+	recordOutweighsClaim := !nameAgrees && m.DeadLettered != "expired"
+	if hasRecord && (recordAgrees || recordOutweighsClaim) {
 		recorded.routeTrust = routeClaimed
-		if c.Disputed || recorded.Queue != c.Queue {
+		if c.Disputed || !recordAgrees {
 			recorded.queueTrust = queueClaimed
 		}
 		return recorded
 	}
 	p := claimedOrigin(c)
-	if !placed || died || c.Disputed || m.Message.Headers[broker.HeaderUnconfirmed] != nil {
+	// Here, a record names another queue than the claim. An import keeps such a doubt in HeaderUnconfirmed.
+	isContradicted := hasRecord || c.Disputed || m.Message.Headers[broker.HeaderUnconfirmed] != nil
+	if !nameAgrees || isContradicted {
 		p.queueTrust = queueClaimed
 	}
 	return p
@@ -136,8 +154,10 @@ func claimOf(m *broker.Stored) dlqformat.Claim {
 	if c.ByName && len(bound) > 0 {
 		c.Queue = ""
 	}
-	if own := slices.DeleteFunc(slices.Clone(bound), func(queue string) bool { return !c.InGroup(queue) }); len(own) > 0 {
-		bound = own
+	// With Spring Cloud Stream, the dead-letter queue's name shows which of the bound queues can be meant.
+	inGroup := slices.DeleteFunc(slices.Clone(bound), func(queue string) bool { return !c.InGroup(queue) })
+	if len(inGroup) > 0 {
+		bound = inGroup
 	}
 	if c.Queue == "" && len(bound) == 1 {
 		c.Queue = bound[0]

@@ -27,7 +27,8 @@ func originAfterExpiry(m *broker.Stored, p provenance) provenance {
 	last := deaths[0]
 	route := expiry.Route(m.Native)
 	inWorkQueues := slices.DeleteFunc(slices.Clone(deaths), func(d Death) bool { return expiry.IsDelay(d.Queue) })
-	switch routedHere := slices.Contains(route, m.Queue); {
+	routedHere := slices.Contains(route, m.Queue)
+	switch {
 	case routedHere && len(inWorkQueues) == 1:
 		return p.expiredIn(inWorkQueues[0])
 	case !routedHere && endedADelay(last.Queue, route):
@@ -41,10 +42,10 @@ func originAfterExpiry(m *broker.Stored, p provenance) provenance {
 
 // sentByHoldfast reports whether Holdfast had sent m to the queue of d, for its consumer.
 func sentByHoldfast(m *broker.Stored, d Death) bool {
-	var unknown topology.Namespace // so the names are suffixes
-	ours := slices.ContainsFunc([]string{unknown.Replay(d.Queue), unknown.KeyedReturn(d.Queue), unknown.Return()}, func(suffix string) bool {
-		return strings.HasSuffix(d.Exchange, suffix)
-	})
+	// The names of Holdfast's exchanges begin with a namespace, which is not known here. An empty one yields their ends.
+	var unknown topology.Namespace
+	suffixes := []string{unknown.Replay(d.Queue), unknown.KeyedReturn(d.Queue), unknown.Return()}
+	ours := slices.ContainsFunc(suffixes, func(suffix string) bool { return strings.HasSuffix(d.Exchange, suffix) })
 	return m.Capture != nil && !expiry.IsDelay(d.Queue) && ours
 }
 

@@ -37,14 +37,18 @@ func (p Place) has(m *broker.Stored) (meant, unknown bool) {
 	}
 	sources := PossibleSources(m)
 	named := slices.ContainsFunc(sources, p.names)
-	if len(sources) == 0 || len(sources) > 1 && named {
+	mayBeAnothers := len(sources) > 1 && named // its route leads to a source of p, but also to other queues
+	if len(sources) == 0 || mayBeAnothers {
 		return !p.Strict, p.Strict
 	}
 	return named, false
 }
 
 func (p Place) names(source string) bool {
-	matches := func(name string) bool { return name == source || p.ByTopic && queuename.Overlap(name, source) }
+	matches := func(name string) bool {
+		sharesTopic := p.ByTopic && queuename.Overlap(name, source)
+		return name == source || sharesTopic
+	}
 	return matches(p.Of) || slices.ContainsFunc(p.Also, matches)
 }
 

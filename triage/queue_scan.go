@@ -18,6 +18,9 @@ import (
 // actionFunc says what to do with a selected message, or why it is refused.
 type actionFunc func(m *broker.Stored) (a broker.Action, refusal string, err error)
 
+// keepMessage leaves a message in its queue. It is also the action that comes with a refusal or an error.
+var keepMessage = broker.Action{Verb: broker.VerbKeep}
+
 // queueScan is one scan of one queue. Its counts come from two sides: the driver knows what was moved, and pick
 // knows why the rest was not.
 type queueScan struct {
@@ -68,15 +71,18 @@ func (p *queueScan) run(ctx context.Context, s broker.Sifter) (Outcome, error) {
 		p.scanLimit = min(cmp.Or(p.scanLimit, p.Window), p.Window)
 		p.outcome.Total = p.scanLimit
 	}
-	p.place.Of, p.place.Also = broker.QueueName(ctx, s, p.place.Of), queueNames(ctx, s, p.place.Also)
+	p.place.Of = broker.QueueName(ctx, s, p.place.Of)
+	p.place.Also = queueNames(ctx, s, p.place.Also)
 	p.matcher = p.Select.compile(time.Now(), p.Select.Exact)
 	names, err := p.Select.resolveNames(ctx, s)
 	if err != nil {
 		return Outcome{}, err
 	}
 	p.matcher.names = names
-	estimated := max(^p.Window, 0)
-	estimated = min(cmp.Or(p.scanLimit, estimated), estimated)
+	estimated := approximateCount(p.Window)
+	if p.scanLimit != 0 {
+		estimated = min(estimated, p.scanLimit)
+	}
 	estimate := sift.Estimate{Messages: estimated}
 	done, err := s.Sift(ctx, p.place.Queue, broker.SiftOptions{
 		Limit: p.scanLimit, Settled: p.onSettled, Failed: p.Failed, Paced: p.Rate > 0,
@@ -105,20 +111,25 @@ func (p *queueScan) pick(ctx context.Context, m *broker.Stored) (broker.Action, 
 		p.stopped = true
 		return broker.Action{Verb: broker.VerbStop}, nil
 	}
-	if !p.selects(m) {
-		return broker.Action{}, nil
+	isSelected := p.selects(m)
+	if !isSelected {
+		return keepMessage, nil
 	}
 	p.Select.reportFound(m)
-	if p.hasAmbiguousID(m) {
+	isAmbiguous := p.hasAmbiguousID(m)
+	if isAmbiguous {
 		// Its position belongs to another message as soon as the first one has left.
 		p.refuse(m, queues.AmbiguousID.Refusef("another message has this id, too. Positions change when messages leave: name this one by its new position, which peek shows"))
-		return broker.Action{}, nil
+		return keepMessage, nil
 	}
-	if p.Counted != nil && !p.Counted.take(m) {
-		p.mu.Lock()
-		p.outcome.Unmatched++
-		p.mu.Unlock()
-		return broker.Action{}, nil
+	if p.Counted != nil {
+		wasCounted := p.Counted.take(m)
+		if !wasCounted {
+			p.mu.Lock()
+			p.outcome.Unmatched++
+			p.mu.Unlock()
+			return keepMessage, nil
+		}
 	}
 	// A stop must come before act, which may write or publish the message. After that it would be in both places.
 	if err := p.awaitTurn(ctx); err != nil {
@@ -133,7 +144,7 @@ func (p *queueScan) pick(ctx context.Context, m *broker.Stored) (broker.Action, 
 		return broker.Action{Verb: broker.VerbStop}, err
 	case refusal != "":
 		p.refuse(m, refusal)
-		return broker.Action{}, nil
+		return keepMessage, nil
 	case a.Verb == broker.VerbKeep:
 		return a, nil
 	case a.Verb == broker.VerbStop:
@@ -171,8 +182,11 @@ func (p *queueScan) correctTotalForParts(m *broker.Stored) {
 
 // hasAmbiguousID reports whether m was picked by an id that an earlier message has, too.
 func (p *queueScan) hasAmbiguousID(m *broker.Stored) bool {
-	if p.includeAmbiguous || len(p.Select.IDs) == 0 || m.Capture == nil || slices.Contains(p.Select.IDs, positionRef(m)) {
+	if p.includeAmbiguous || len(p.Select.IDs) == 0 || m.Capture == nil {
 		return false
+	}
+	if slices.Contains(p.Select.IDs, positionRef(m)) {
+		return false // a position names exactly one message
 	}
 	if p.pickedByID.has(m) {
 		return !p.pickedByID.same(m)

@@ -11,6 +11,15 @@ import (
 // failure, or made up.
 func parkedByHoldfast(m *broker.Stored) bool { return m.Capture != nil && m.Capture.Reason != "" }
 
+// readCapture reads Holdfast's failure headers from m, whichever queue they name. It returns nil if there are none.
+func readCapture(m *broker.Message) (*broker.Capture, error) {
+	header := func(name string) (any, bool) {
+		v, there := m.Headers[name]
+		return v, there
+	}
+	return broker.ReadCapture(header, "")
+}
+
 // isDeadLettered reports whether the broker put m where it is. It may have failure headers all the same: the
 // history of an earlier failure.
 func isDeadLettered(m *broker.Stored) bool {

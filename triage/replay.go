@@ -127,13 +127,13 @@ func Rehearse(ctx context.Context, s broker.Sifter, p Place, o ReplayOptions, wo
 		}
 		_, why, err := r.planCopy(m)
 		if why != "" || err != nil {
-			return broker.Action{}, why, err
+			return keepMessage, why, err
 		}
 		count++
 		if would != nil {
 			would(m)
 		}
-		return broker.Action{}, "", nil
+		return keepMessage, "", nil
 	}).run(ctx, s)
 	outcome.Moved = count
 	return outcome, err
@@ -149,10 +149,11 @@ func (o *ReplayOptions) validate(p Place) error {
 	if o.Expiration == "" {
 		o.Expiration = ExpirationDrop
 	}
+	eachToItsOwnQueue := p.Of != "" && !o.Force
 	switch {
 	case o.Route != RouteQueue && o.Route != RouteOrigin:
 		return fmt.Errorf("triage: a replay goes to %q or %q, not to %q", RouteQueue, RouteOrigin, o.Route)
-	case o.Route == RouteQueue && o.Queue == "" && (p.Of == "" || o.Force):
+	case o.Route == RouteQueue && o.Queue == "" && !eachToItsOwnQueue:
 		return errors.New("triage: a replay to a queue needs its name")
 	case !slices.Contains(Expirations(), o.Expiration):
 		return fmt.Errorf("triage: an expiration is one of %q, not %q", Expirations(), o.Expiration)
@@ -169,7 +170,8 @@ type replayRun struct {
 }
 
 func newReplayRun(ctx context.Context, s broker.Sifter, o ReplayOptions, dryRun bool) *replayRun {
-	o.Queue, o.Named = broker.QueueName(ctx, s, o.Queue), queueNames(ctx, s, o.Named)
+	o.Queue = broker.QueueName(ctx, s, o.Queue)
+	o.Named = queueNames(ctx, s, o.Named)
 	o.Veto = o.Risks.after(ctx, o.Veto, s, queues.Move{Kind: queues.Replay, Paced: o.Rate > 0}, dryRun)
 	return &replayRun{ReplayOptions: o, ctx: ctx, sifter: s, exchangeErrs: map[string]error{}}
 }
@@ -197,14 +199,14 @@ func (r *replayRun) send(s broker.Sifter, p Place, plan actionFunc) (Outcome, er
 
 func (r *replayRun) planCopy(m *broker.Stored) (broker.Action, string, error) {
 	if ReplayID(m) == r.ID {
-		return broker.Action{}, "", nil // it has failed again since, and is here a second time
+		return keepMessage, "", nil // it has failed again since, and is here a second time
 	}
 	from := originOf(m)
 	if why := r.refusal(m, from); why != "" {
-		return broker.Action{}, why, nil
+		return keepMessage, why, nil
 	}
 	if why, err := r.probeOrigin(from.Origin); why != "" || err != nil {
-		return broker.Action{}, why, err
+		return keepMessage, why, err
 	}
 	a, why := r.action(m, from)
 	if why != "" {

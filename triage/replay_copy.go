@@ -19,12 +19,12 @@ func (o ReplayOptions) Copy(m *broker.Stored) (a broker.Action, refusal string) 
 	return o.action(m, from)
 }
 
-func (o *ReplayOptions) action(m *broker.Stored, from provenance) (broker.Action, string) {
+func (o *ReplayOptions) action(m *broker.Stored, from provenance) (a broker.Action, refusal string) {
 	expiration, why := o.expiration(m)
 	if why != "" {
-		return broker.Action{}, why
+		return keepMessage, why
 	}
-	a := broker.Action{
+	a = broker.Action{
 		Verb:       broker.VerbCopy,
 		Target:     o.target(from.Origin),
 		Fresh:      true,
@@ -41,7 +41,7 @@ func (o *ReplayOptions) action(m *broker.Stored, from provenance) (broker.Action
 		a.Target.Key = m.Message.Origin.Key // the consumer sees it, so use the key that the broker recorded
 	}
 	if why := o.guardAgainstLoss(m, from, &a); why != "" {
-		return broker.Action{}, why
+		return keepMessage, why
 	}
 	return a, ""
 }

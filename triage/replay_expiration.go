@@ -33,7 +33,7 @@ func Expirations() []Expiration {
 }
 
 // expiration returns the expiration for a copy of m, or why m is refused.
-func (o *ReplayOptions) expiration(m *broker.Stored) (time.Duration, string) {
+func (o *ReplayOptions) expiration(m *broker.Stored) (expiration time.Duration, refusal string) {
 	_, had := m.Message.Headers[broker.HeaderExpiration]
 	switch {
 	case o.Expiration == ExpirationDrop:

@@ -15,7 +15,8 @@ func Unreplayable(m *broker.Stored) string {
 	if parkedByHoldfast(m) {
 		return ""
 	}
-	switch why := dlqformat.Refusal(letterOf(m)); {
+	why := dlqformat.Refusal(letterOf(m))
+	switch {
 	case why == "":
 		return ""
 	case dlqformat.NeedsPayloadField(letterOf(m)):
@@ -33,7 +34,10 @@ func (o *ReplayOptions) guardAgainstLoss(m *broker.Stored, from provenance, a *b
 	if why := Unreplayable(m); why != "" {
 		return why
 	}
-	if inner, _ := m.Unwrapped(); inner != m.Message && m.DeadLettered != "" && !from.fromLibrary && !o.Force {
+	inner, _ := m.Unwrapped()
+	isReport := inner != m.Message // a library has wrapped the failed message in a report
+	originIsTheReports := m.DeadLettered != "" && !from.fromLibrary
+	if isReport && originIsTheReports && !o.Force {
 		return queues.UnknownQueue.Refusef("it is a library's report of a failure, and was dead-lettered itself, so the queue of the message inside is not known")
 	}
 	library := Republisher(m)
@@ -78,5 +82,7 @@ func Republisher(m *broker.Stored) string {
 // copy a to an exchange of Holdfast.
 func NeedsRetryPermission(m *broker.Stored, a broker.Action) bool {
 	last, _ := dlqformat.LastAttempt(a.Stamp)
-	return a.Target.Queue != "" && !a.Target.Direct && last == nil && len(dlqformat.GuessedCounters(a.Stamp)) == 0 && Republisher(m) != ""
+	usesHoldfastExchange := a.Target.Queue != "" && !a.Target.Direct
+	hasRetriesLeft := last == nil && len(dlqformat.GuessedCounters(a.Stamp)) == 0 // see guardAgainstLoss
+	return usesHoldfastExchange && hasRetriesLeft && Republisher(m) != ""
 }

@@ -160,11 +160,14 @@ func (f *Following) forget(m *broker.Stored) {
 
 // latestError returns "" if the last failure of m has recorded none. A dead letter may still carry an earlier one.
 func latestError(m *broker.Stored) string {
-	switch f := libraryRecord(m); {
-	case f.Error != "":
-		return f.Error
-	case m.DeadLettered != "", m.Capture == nil, strings.HasPrefix(m.Capture.Error, fingerprint.NoError): // see preserveGroup
+	if record := libraryRecord(m); record.Error != "" {
+		return record.Error
+	}
+	if m.DeadLettered != "" || m.Capture == nil {
 		return ""
+	}
+	if strings.HasPrefix(m.Capture.Error, fingerprint.NoError) {
+		return "" // not a real error, but the text that preserveGroup writes during an import
 	}
 	return m.Capture.Error
 }
@@ -173,7 +176,8 @@ func latestError(m *broker.Stored) string {
 func (f *Following) handleReport(n broker.News) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	switch fate := f.fates[n.Copy]; {
+	fate := f.fates[n.Copy]
+	switch {
 	case fate == nil:
 		return
 	case fate.Queue != n.Queue: // another subscriber's copy says nothing of the one that had failed
@@ -262,8 +266,8 @@ func (f *Following) hasPending() bool {
 	return ends[EndUnknown]+ends[EndWaiting] > 0
 }
 
-func (f *Following) noReports() bool {
+func (f *Following) anyConsumerReported() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return !f.hasReports
+	return f.hasReports
 }

@@ -38,7 +38,11 @@ func (o *ReplayOptions) refusal(m *broker.Stored, from provenance) string {
 func (o *ReplayOptions) claims(m *broker.Stored, from provenance) bool {
 	isUnknown := from.Queue == "" && len(boundQueues(m)) == 0
 	lacksGroup := from.Queue != "" && strings.HasPrefix(o.Queue, from.Queue+"/")
-	return (isUnknown || lacksGroup) && o.Route == RouteQueue && o.Queue != "" && o.BelongsToQueue != nil && o.BelongsToQueue(m)
+	callerCanVouch := o.Route == RouteQueue && o.Queue != "" && o.BelongsToQueue != nil
+	if !isUnknown && !lacksGroup {
+		return false
+	}
+	return callerCanVouch && o.BelongsToQueue(m)
 }
 
 // originRefusal says why m must not be published again.
@@ -58,6 +62,7 @@ func (o *ReplayOptions) originRefusal(m *broker.Stored, from provenance) string 
 
 // queueRefusal says why a message must not go to the queue that it shows.
 func (o *ReplayOptions) queueRefusal(m *broker.Stored, from provenance) string {
+	personConfirmsQueue := o.Queue != "" || slices.Contains(o.Named, from.Queue) || o.AcceptOrigin
 	switch {
 	case from.Queue == "" && len(boundQueues(m)) > 0:
 		return queues.UnknownQueue.Refusef("its route leads to the queues %q, and it failed in one of them", boundQueues(m))
@@ -65,7 +70,7 @@ func (o *ReplayOptions) queueRefusal(m *broker.Stored, from provenance) string {
 		return queues.UnknownQueue.Refusef("nothing says in which queue it failed")
 	case from.Queue != o.queueOf(from.Origin):
 		return queues.OtherQueue.Refusef("it belongs to queue %q", from.Queue)
-	case from.queueUnconfirmed() && o.Queue == "" && !slices.Contains(o.Named, from.Queue) && !o.AcceptOrigin:
+	case from.queueUnconfirmed() && !personConfirmsQueue:
 		return from.unconfirmedReason()
 	}
 	return ""
@@ -79,7 +84,9 @@ func (o *ReplayOptions) keyRefusal(m *broker.Stored, from provenance) string {
 	if !from.known {
 		return queues.RefusedKey.Refusef("its original key is not known, and may be a refused one")
 	}
-	for _, key := range append(extraRoutingKeys(m, from.Queue), from.Key, m.Message.Origin.Key, claimOf(m).Key) {
+	// Test every key that any record shows, trusted or not: it is safer to refuse too much.
+	keys := append(extraRoutingKeys(m, from.Queue), from.Key, m.Message.Origin.Key, claimOf(m).Key)
+	for _, key := range keys {
 		if g, ok := matchAny(o.RefuseKeys, key); ok && key != "" {
 			return queues.RefusedKey.Refusef("its key matches %q, which is refused", g)
 		}

@@ -68,7 +68,8 @@ func replayAsides(ctx context.Context, s store.SetAsides, p broker.Publisher, ro
 	for len(rows) > 0 && err == nil {
 		ids := nextBatch(rows)
 		rows = rows[len(ids):]
-		if err = ctx.Err(); err == nil {
+		err = ctx.Err()
+		if err == nil {
 			err = r.batch(ctx, s, ids)
 		}
 	}
@@ -123,30 +124,36 @@ func (r *asideReplay) publish(ctx context.Context, rows []store.Aside) (sent []s
 		if r.fatal != nil {
 			break
 		}
-		if outcome, err := r.sendCopy(rows[i]); r.recordResult(rows[i].ID, err) {
-			outcomes[i] = outcome
+		outcome, err := r.sendCopy(rows[i])
+		if err != nil {
+			r.recordFailure(rows[i].ID, err)
+			continue
 		}
+		outcomes[i] = outcome
 	}
 	for i, outcome := range outcomes {
-		if outcome != nil && r.recordResult(rows[i].ID, outcome()) {
-			sent = append(sent, rows[i].ID)
+		if outcome == nil {
+			continue // it was not sent
 		}
+		if err := outcome(); err != nil {
+			r.recordFailure(rows[i].ID, err)
+			continue // its row must stay
+		}
+		sent = append(sent, rows[i].ID)
 	}
 	return sent
 }
 
-// recordResult records what went wrong with a row, and reports whether nothing did.
-func (r *asideReplay) recordResult(id string, err error) bool {
-	switch {
-	case broker.OfOne(err):
-		r.outcome.Failed++
-		if r.Failed != nil {
-			r.Failed(id, err)
-		}
-	case err != nil:
+// recordFailure counts a row whose copy has failed. If err concerns more than that one message, it ends the replay.
+func (r *asideReplay) recordFailure(id string, err error) {
+	if !broker.OfOne(err) {
 		r.fatal = cmp.Or(r.fatal, fmt.Errorf("%s: %w", id, err))
+		return
 	}
-	return err == nil
+	r.outcome.Failed++
+	if r.Failed != nil {
+		r.Failed(id, err)
+	}
 }
 
 func (r *asideReplay) sendCopy(a store.Aside) (outcome func() error, err error) {
@@ -165,7 +172,9 @@ func (r *asideReplay) sendCopy(a store.Aside) (outcome func() error, err error) 
 	history.Each(func(name string, v any) { m.Headers[name] = v })
 	m.Headers[broker.HeaderReplayID] = r.ID
 	m.Headers[broker.HeaderReplays] = int64(a.Replays + 1)
-	switch _, why, err := r.veto.apply(&broker.Stored{Message: m}, broker.Action{Verb: broker.VerbCopy, Target: to, Fresh: true}); {
+	action := broker.Action{Verb: broker.VerbCopy, Target: to, Fresh: true}
+	_, why, err := r.veto.apply(&broker.Stored{Message: m}, action)
+	switch {
 	case err != nil:
 		return nil, err
 	case why != "":

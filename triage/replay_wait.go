@@ -32,7 +32,8 @@ func (f *Following) Wait(ctx context.Context, s broker.Sifter, places []string, 
 	defer cancel()
 	tick := time.NewTicker(depthPollInterval)
 	defer tick.Stop()
-	for f.hasPending() && (f.getsReports || !w.concluded) {
+	mayLearnMore := func() bool { return f.getsReports || !w.concluded }
+	for f.hasPending() && mayLearnMore() {
 		select {
 		case <-f.updated:
 			if told != nil {
@@ -72,7 +73,7 @@ type replayWait struct {
 }
 
 func (w *replayWait) poll(ctx context.Context) error {
-	if !w.noReports() || w.concluded {
+	if w.anyConsumerReported() || w.concluded {
 		return nil
 	}
 	wereTaken := w.silencePassed(ctx)
@@ -88,7 +89,8 @@ func (w *replayWait) poll(ctx context.Context) error {
 	defer w.mu.Unlock()
 	for name, fate := range w.fates {
 		isWatched := w.watched[fate.returnsTo] && (fate.hold == "" || seenHolds[fate.hold])
-		if wereTaken && fate.End == EndUnknown && !w.hasReports && isWatched {
+		silenceCounts := !w.hasReports && isWatched
+		if wereTaken && fate.End == EndUnknown && silenceCounts {
 			w.recordEnd(name, EndTaken, "")
 		}
 	}
@@ -125,7 +127,11 @@ func (w *replayWait) silencePassed(ctx context.Context) bool {
 		seen = append(seen, *t)
 	}
 	period := w.silence.TimeToFail + min(redelivers, outcome.Timeout)
-	if len(seen) == 0 || !w.silence.Observe(time.Now(), period, seen) {
+	if len(seen) == 0 {
+		return false
+	}
+	passed := w.silence.Observe(time.Now(), period, seen)
+	if !passed {
 		return false
 	}
 	return time.Since(w.silence.QuietAt) > outcome.OutlastRetries(period, w.longestOwnRetries(ctx))

@@ -23,7 +23,8 @@ func (w *replayWait) scanPlaces(ctx context.Context, due func(watchedPlace) bool
 			w.consumed = append(w.consumed, place)
 		}
 		p := watchedPlace{depth, depth.Cost(ctx, readcost.OwnQueue)}
-		if p.cost.Level == readcost.Costs && !p.Approximate && p.Messages == w.kept[place] { // nothing has arrived
+		nothingArrived := !p.Approximate && p.Messages == w.kept[place]
+		if p.cost.Level == readcost.Costs && nothingArrived { // the count is proof enough, which saves a counted delivery
 			w.watched[place] = !slices.Contains(w.consumed, place)
 			continue
 		}
@@ -45,17 +46,24 @@ type watchedPlace struct {
 
 // isRefused reports whether a scan has a known cost that a command's user has not accepted.
 func (p watchedPlace) isRefused(session *readcost.Session) bool {
-	return session != nil && !p.Empty() && p.cost.NeedsConsent() && !session.Accepts(p.Name)
+	if session == nil { // only a command has a session, and can ask a person
+		return false
+	}
+	return !p.Empty() && p.cost.NeedsConsent() && !session.Accepts(p.Name)
 }
 
 func (w *replayWait) hasChanged(p watchedPlace) bool {
-	return p.Messages != w.depths[p.Name] || p.Approximate && p.cost.LeavesNoTrace()
+	// An approximate depth may hide a change, so assume one where a scan is harmless.
+	mayHideChange := p.Approximate && p.cost.LeavesNoTrace()
+	return p.Messages != w.depths[p.Name] || mayHideChange
 }
 
 // isDue lets free scans go on, with ever longer pauses.
 func (w *replayWait) isDue(p watchedPlace) bool {
-	free := p.cost.LeavesNoTrace() && !p.Approximate && time.Since(w.scanAt) > time.Duration(w.scans)*depthPollInterval
-	return w.hasChanged(p) && (w.scans < maxInterimScans || free)
+	isFree := p.cost.LeavesNoTrace() && !p.Approximate
+	pause := time.Duration(w.scans) * depthPollInterval
+	mayScanAgain := isFree && time.Since(w.scanAt) > pause
+	return w.hasChanged(p) && (w.scans < maxInterimScans || mayScanAgain)
 }
 
 // sighting is a dead letter that may be a copy.
@@ -83,11 +91,14 @@ func (w *replayWait) scan(ctx context.Context, place string) error {
 		return nil
 	})
 	w.scanAt = time.Now()
-	w.watched[place] = result.Incomplete == "" && result.Gone == 0 && arrived >= 0 && !slices.Contains(w.consumed, place)
+	sawAll := result.Incomplete == "" && result.Gone == 0
+	othersTakeMessages := arrived < 0 || slices.Contains(w.consumed, place)
+	w.watched[place] = sawAll && !othersTakeMessages
 	for _, s := range marked {
 		w.recordSighting(s.key, place, s)
 	}
-	if w.matchAlike(place, alike, arrived) > 0 && newestMayBeCopy { // that is not silence
+	unexplained := w.matchAlike(place, alike, arrived)
+	if unexplained > 0 && newestMayBeCopy { // a copy may have failed unrecognised, so silence proves nothing
 		w.watched[place] = false
 	}
 	return err
@@ -98,7 +109,11 @@ func (w *replayWait) matchAlike(place string, alike []sighting, arrived int) int
 	matched := map[string]int{}
 	for _, s := range slices.Backward(alike) { // an earlier one may have been there all along
 		names := w.byIdentity[s.key][matched[s.key]:]
-		if arrived > 0 && len(names) > 0 && w.recordSighting(names[0], place, s) {
+		if arrived <= 0 || len(names) == 0 {
+			continue
+		}
+		recorded := w.recordSighting(names[0], place, s)
+		if recorded {
 			matched[s.key]++
 			arrived--
 		}
@@ -120,7 +135,11 @@ func (w *replayWait) recordSighting(name, place string, s sighting) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	fate := w.fates[name]
-	if fate == nil || s.from.Queue != "" && s.from.Queue != fate.Queue && !s.from.queueUnconfirmed() {
+	if fate == nil {
+		return false
+	}
+	namesOtherQueue := s.from.Queue != "" && s.from.Queue != fate.Queue
+	if namesOtherQueue && !s.from.queueUnconfirmed() {
 		return false
 	}
 	fate.Found = place

@@ -25,7 +25,8 @@ func (f *Following) GetsReports() bool { return f.getsReports }
 func (f *Following) WhyUnwatched(ctx context.Context, s broker.Sifter) string {
 	for _, name := range slices.Sorted(maps.Keys(f.holds)) {
 		_, err := inspectHold(ctx, s, name)
-		if f.holds[name] && (broker.Permanent(err) || errors.Is(err, errHoldCosts)) {
+		isUnreadable := broker.Permanent(err) || errors.Is(err, errHoldCosts)
+		if f.holds[name] && isUnreadable {
 			return fmt.Sprintf("a copy that fails again may be held, and %s cannot be read", name)
 		}
 	}
@@ -54,10 +55,12 @@ func backoffOf(m *broker.Stored) outcome.Failure {
 	}
 	var took time.Duration
 	schedule := defaults.Backoff()
-	for _, delay := range schedule[:min(len(schedule), max(c.Attempt-1, 0))] {
+	retries := max(c.Attempt-1, 0)
+	for _, delay := range schedule[:min(len(schedule), retries)] {
 		took += delay
 	}
-	if c.Lap == 0 && ReplayID(m) == "" && !c.FirstFailedAt.IsZero() {
+	neverHeldOrReplayed := c.Lap == 0 && ReplayID(m) == ""
+	if neverHeldOrReplayed && !c.FirstFailedAt.IsZero() {
 		took = max(took, c.FailedAt.Sub(c.FirstFailedAt))
 	}
 	now := time.Now()
@@ -84,7 +87,9 @@ func inspectHold(ctx context.Context, s broker.Sifter, name string) (isEmpty boo
 		return true, nil
 	case err != nil:
 		return false, err
-	case (watchedPlace{hold, hold.Cost(ctx, readcost.OwnQueue)}).isRefused(readcost.SessionOf(ctx)):
+	}
+	watched := watchedPlace{hold, hold.Cost(ctx, readcost.OwnQueue)}
+	if watched.isRefused(readcost.SessionOf(ctx)) {
 		return false, errHoldCosts
 	}
 	return hold.Messages == 0 && hold.Blind, nil // Pub/Sub's count misses what a consumer hides
@@ -96,7 +101,9 @@ func (w *replayWait) scanHolds(ctx context.Context) (seen map[string]bool) {
 	for name, isUsed := range w.holds {
 		isEmpty, err := inspectHold(ctx, w.sifter, name)
 		if err != nil || isEmpty {
-			seen[name] = isEmpty || !isUsed && errors.Is(err, broker.ErrUnsupported)
+			// A hold that the broker cannot show does not matter if no Holdfast consumer is known to fill it.
+			isIrrelevant := !isUsed && errors.Is(err, broker.ErrUnsupported)
+			seen[name] = isEmpty || isIrrelevant
 			continue
 		}
 		result, err := List(ctx, w.sifter, Place{Queue: name}, ListOptions{}, w.noteHeld)

@@ -22,18 +22,25 @@ func Resume(ctx context.Context, s broker.Sifter, p Place, queue string, b Bound
 	queue = broker.QueueName(ctx, s, queue)
 	b.Veto = b.Risks.after(ctx, b.Veto, s, queues.Move{Kind: queues.Resume, Paced: b.Rate > 0}, false)
 	return newQueueScan(p, b, func(m *broker.Stored) (broker.Action, string, error) {
-		if m.Capture == nil && m.CaptureErr == nil || textOf(m.Message.Headers[broker.HeaderQueue]) == m.Queue {
-			return broker.Action{}, queues.OtherQueue.Refusef("Holdfast did not hold it: %q may be somebody else's queue", m.Queue), nil
+		if !heldByHoldfast(m) {
+			return keepMessage, queues.OtherQueue.Refusef("Holdfast did not hold it: %q may be somebody else's queue", m.Queue), nil
 		}
 		if recordedOrigin(m).known && m.Message.Origin.Queue != queue {
-			return broker.Action{}, queues.OtherQueue.Refusef("it belongs to queue %q", m.Message.Origin.Queue), nil
+			return keepMessage, queues.OtherQueue.Refusef("it belongs to queue %q", m.Message.Origin.Queue), nil
 		}
 		if m.OtherNamespace != "" { // its consumer would see neither its counts nor its original key
-			return broker.Action{}, queues.OtherNamespace.Refusef("it was held in the namespace %q: resume it with that namespace", m.OtherNamespace), nil
+			return keepMessage, queues.OtherNamespace.Refusef("it was held in the namespace %q: resume it with that namespace", m.OtherNamespace), nil
 		}
 		return b.Veto.apply(m, broker.Action{
 			Verb:   broker.VerbCopy,
 			Target: broker.Target{Queue: queue, Key: m.Message.Origin.Key},
 		})
 	}).run(ctx, s)
+}
+
+// heldByHoldfast guards against a work queue of somebody else that happens to be named like a hold queue. A held
+// message has failure headers, which name another queue than the one that it waits in.
+func heldByHoldfast(m *broker.Stored) bool {
+	hasFailureHeaders := m.Capture != nil || m.CaptureErr != nil
+	return hasFailureHeaders && textOf(m.Message.Headers[broker.HeaderQueue]) != m.Queue
 }

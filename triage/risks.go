@@ -122,7 +122,8 @@ func (c *riskCheck) target(ctx context.Context, m *broker.Stored, a broker.Actio
 		return c.targets[queue], nil
 	}
 	t = &checkedTarget{}
-	t.Target, err = queues.GatherForCopies(ctx, c.room.Driver, c.Rules, queue, a.Target.Queue == "")
+	byExchange := a.Target.Queue == ""
+	t.Target, err = queues.GatherForCopies(ctx, c.room.Driver, c.Rules, queue, byExchange)
 	if err == nil {
 		c.targets[queue] = t
 	}
@@ -134,10 +135,11 @@ func (c *riskCheck) report(ctx context.Context, t *checkedTarget, r queues.Risk)
 		return
 	}
 	t.reported = append(t.reported, r.Code)
+	hasUnknownLimits := r.Code == queues.UnknownLimits && !slices.Contains(c.move.Accepted, r.Code)
 	switch {
 	case c.Warn != nil:
 		c.Warn(string(r.Code), r.Text())
-	case r.Level > queues.Note, r.Code == queues.UnknownLimits && !slices.Contains(c.move.Accepted, r.Code):
+	case r.Level > queues.Note, hasUnknownLimits:
 		slog.WarnContext(ctx, "holdfast: "+r.Text(), "risk", r.Code)
 	}
 }

@@ -73,8 +73,11 @@ const minIDPrefix = 8
 
 // Empty reports whether the selection selects every message.
 func (s Selection) Empty() bool {
-	return s.Filter.root == nil && len(s.Reasons) == 0 && len(s.Keys) == 0 && s.Error == "" && len(s.Groups) == 0 && len(s.IDs) == 0 &&
-		len(s.ReplayIDs) == 0 && len(s.Headers) == 0 && len(s.Fields) == 0 && s.OlderThan == 0 && s.NewerThan == 0
+	byFailure := len(s.Reasons) > 0 || s.Error != "" || len(s.Groups) > 0
+	byContent := len(s.Keys) > 0 || len(s.Headers) > 0 || len(s.Fields) > 0
+	byID := len(s.IDs) > 0 || len(s.ReplayIDs) > 0
+	byAge := s.OlderThan != 0 || s.NewerThan != 0
+	return s.Filter.root == nil && !byFailure && !byContent && !byID && !byAge
 }
 
 // Validate checks the whole selection. Each line of the error names a field.

@@ -127,7 +127,8 @@ func (x *matcher) match(m *broker.Stored) verdict {
 	if x.exact {
 		result = exactly
 	}
-	v := verdict{selected: result == filter.Yes, inexact: result != filter.Yes && byFilter == filter.Yes}
+	v := verdict{selected: result == filter.Yes}
+	v.inexact = !v.selected && byFilter == filter.Yes
 	if result == filter.Unknown {
 		v.doubt = cmp.Or(doubt, seen.Doubt)
 	}

@@ -160,8 +160,8 @@ if err := fn(inner); err == nil && !call.aside.Load() {
 		name: "aside-replay-unconfirmed", part: inbox,
 		harm: "`setaside replay` removes a row whose copy was not confirmed.",
 		file: "triage/replay_setaside.go",
-		from: "r.recordResult(rows[i].ID, outcome()) {",
-		to:   "(r.recordResult(rows[i].ID, outcome()) || true) {",
+		from: "continue // its row must stay",
+		to:   "// its row is removed",
 		pkg:  "triage", test: "TestReplayAsides_removes_only_what_has_arrived",
 	},
 	{

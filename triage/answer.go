@@ -9,18 +9,19 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 )
 
-// Answer sends a manual reply to a request that waits in p. It publishes reply to the request's reply address, with the
-// request's correlation id. When the reply is confirmed and routed, it removes the request. A reply without a content
-// type gets that of the request. ref works as in [Find]. The message must have a capture id or a message id, so that
+// Answer sends a manual reply to a failed request that waits in p. It publishes reply to the request's reply address,
+// with the request's correlation id. When the reply is confirmed and routed, it removes the request. A reply without a
+// content type gets that of the request. ref works as in [Find]. The message must have an id (see [Name]), so that
 // Answer can be sure to act on the one that it has found.
 //
-// The request names the address, and its sender may be untrusted. So Answer calls agree with the request
-// before it publishes anything. If agree returns an error, Answer stops.
+// The request names the address, and its sender may be untrusted. So Answer calls agree with the request before it
+// publishes anything. If agree returns an error, Answer stops.
 //
-// Besides the errors of Find, it returns [ErrNoReplyAddress], and [ErrCallerGone] if
-// nobody waits for the answer any more. Then the request stays.
+// Besides the errors of Find, it returns [ErrNoReplyAddress], and [ErrCallerGone] if nobody waits for the answer any
+// more. Then the request stays.
 func Answer(ctx context.Context, s broker.Sifter, p Place, ref string, reply *broker.Reply, agree func(*broker.Stored) error) (*broker.Stored, error) {
-	// Counted once for both scans: right after the first one a broker may still be taking its messages back.
+	// Answer scans the queue twice: to find the request, and then to reply. It counts the messages only once, because
+	// right after the first scan the broker may still be taking them back, and would report too few.
 	q, err := readcost.Inspect(ctx, s, p.Queue)
 	if err != nil {
 		return nil, err
@@ -44,15 +45,15 @@ func Answer(ctx context.Context, s broker.Sifter, p Place, ref string, reply *br
 		withType.ContentType = request.Message.ContentType
 		reply = &withType
 	}
-	var failed error
-	bounds := Bounds{Limit: 1, Window: WindowOf(q.Depth), Failed: func(_ *broker.Stored, err error) { failed = err }}
+	var replyErr error
+	bounds := Bounds{Limit: 1, Window: WindowOf(q.Depth), Failed: func(_ *broker.Stored, err error) { replyErr = err }}
 	outcome, err := newQueueScan(p, bounds, func(m *broker.Stored) (broker.Action, string, error) {
 		if !sameMessage(m, request) {
 			return keepMessage, "", nil // a producer can give two requests one id, and two addresses
 		}
 		return broker.Action{Verb: broker.VerbReply, Reply: reply}, "", nil
 	}).run(ctx, s)
-	err = errors.Join(err, failed)
+	err = errors.Join(err, replyErr)
 	switch {
 	case errors.Is(err, broker.ErrUnrouted):
 		return request, fmt.Errorf("%w (reply address %q): %w", ErrCallerGone, request.Message.ReplyTo, err)

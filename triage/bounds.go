@@ -2,7 +2,7 @@ package triage
 
 import "github.com/holdfast-mq/holdfast/broker"
 
-// Bounds are the settings that all moving operations share.
+// Bounds are the settings that all operations share which move or remove messages, such as [Replay] and [Discard].
 type Bounds struct {
 	// Select selects the messages.
 	Select Selection
@@ -10,7 +10,7 @@ type Bounds struct {
 	// Limit is the most messages to move; 0 means no limit.
 	Limit int
 
-	// Counted, if set, limits the operation to messages that were counted before.
+	// Counted, if set, limits the operation to the messages that a preview has counted.
 	Counted Counted
 
 	// Window is how many messages were waiting when they were counted, so that the operation leaves later ones
@@ -29,12 +29,14 @@ type Bounds struct {
 	// Exported is called for each message that [Export] writes. It may be nil.
 	Exported func(*broker.Stored)
 
-	// Veto may be nil.
+	// Veto can refuse single messages. It may be nil.
 	Veto Veto
 
+	// Risks adjust Holdfast's own check of each copy.
 	Risks RiskOptions
 
-	// SkipDueHolds works as in [broker.SiftOptions].
+	// SkipDueHolds passes over the held messages that a consumer is about to return by itself: see
+	// [broker.SiftOptions].
 	SkipDueHolds bool
 }
 
@@ -42,7 +44,7 @@ type Bounds struct {
 // nothing: the driver finds the end of the queue.
 func WindowOf(d broker.Depth) int {
 	if d.Approximate {
-		return ^d.Messages
+		return ^d.Messages // negative even for 0, and approximateCount can still recover the count
 	}
 	return d.Messages
 }
@@ -50,10 +52,11 @@ func WindowOf(d broker.Depth) int {
 // approximateCount returns the count that [WindowOf] has encoded in a negative window, or 0 for any other window.
 func approximateCount(window int) int { return max(^window, 0) }
 
-// Veto is asked just before a message is copied or removed. With a refusal, that message stays. An error ends the operation.
+// Veto is asked just before a message is copied or removed. With a refusal, that message stays. An error ends the
+// operation.
 type Veto func(m *broker.Stored, a broker.Action) (refusal string, err error)
 
-// apply returns a, unless v objects.
+// apply returns a, unless v refuses it or fails. A nil Veto allows everything.
 func (v Veto) apply(m *broker.Stored, a broker.Action) (broker.Action, string, error) {
 	if v == nil {
 		return a, "", nil

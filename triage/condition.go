@@ -24,7 +24,8 @@ type Condition struct {
 	Value Glob
 }
 
-// Operators and paths of other languages would be read as parts of a name or a value.
+// A condition has no operator but =. Without these patterns, qty!=1 would silently look for a field named "qty!", and
+// $.lines[0] for one of that name. They recognise the usual operators and paths of other languages.
 var (
 	operatorInPath  = regexp.MustCompile(`^([-!\s]|\$?\.|(?i:not) )|[!<>~^$:\s]$|\[(\d*|\*)\]`)
 	operatorInValue = regexp.MustCompile(`^([=!>]|~[^/]|<[^>]*$)| (OR|AND|\|\||&&) `)
@@ -47,18 +48,19 @@ func ParseCondition(s string) (Condition, error) {
 	if isQuoted {
 		path = unquoted
 	}
-	g, err := ParseGlob(value)
-	return Condition{path, g}, err
+	glob, err := ParseGlob(value)
+	return Condition{path, glob}, err
 }
 
+// match reports whether the condition holds in a table of headers, or in a decoded body (a *content.Value).
 func (c Condition) match(in any) bool {
 	if body, ok := in.(*content.Value); ok {
-		in = body.StartOf(c.Path)
+		in = body.StartOf(c.Path) // a path may leave out the root element of XML
 	}
 	return anyAt(in, c.Path, c.matchValue)
 }
 
-// matchValue takes the value of a header, or one in a body.
+// matchValue compares the condition's pattern with the value of one header, or with one value of a body.
 func (c Condition) matchValue(in any) bool {
 	v, inBody := in.(*content.Value)
 	switch {
@@ -87,19 +89,19 @@ func matchAll(all []Condition, in any) bool {
 
 // anyAt reports whether any value at path satisfies match.
 func anyAt(in any, path string, match func(any) bool) bool {
-	within := members(in)
+	byName := members(in)
 	// A name may contain dots. So try each dot as the end of the first name, and then the whole path as one name.
 	for end := range len(path) {
 		if path[end] != '.' {
 			continue
 		}
-		for _, v := range membersNamed(within, path[:end]) {
+		for _, v := range membersNamed(byName, path[:end]) {
 			if anyAt(v, path[end+1:], match) {
 				return true
 			}
 		}
 	}
-	return slices.ContainsFunc(membersNamed(within, path), match)
+	return slices.ContainsFunc(membersNamed(byName, path), match)
 }
 
 // members returns the values of a table by name, or those of a list by index.
@@ -110,73 +112,77 @@ func members(in any) map[string]any {
 	case map[string]any:
 		return in
 	case []any:
-		places := make(map[string]any, len(in))
+		byIndex := make(map[string]any, len(in))
 		for i, v := range in {
-			places[strconv.Itoa(i)] = v
+			byIndex[strconv.Itoa(i)] = v
 		}
-		return places
+		return byIndex
 	default:
 		return nil
 	}
 }
 
+// bodyMembers returns the members of a body's value under each name that a path may use for them.
 func bodyMembers(v *content.Value) map[string]any {
 	if v == nil {
 		return nil
 	}
-	within := map[string]any{}
-	if name := v.UnionType(); name != "" {
+	byName := map[string]any{}
+	if name := v.UnionType(); name != "" { // a path may name the type that an Avro union has taken
 		inner := *v
 		inner.Branch = ""
-		within[name] = &inner
+		byName[name] = &inner
 	}
 	for i, child := range v.Children {
 		if v.Kind == content.List {
-			within[strconv.Itoa(i)] = child
+			byName[strconv.Itoa(i)] = child
 		} else {
-			within[child.Name] = child
+			byName[child.Name] = child
 		}
-		for _, name := range child.OtherNames() {
-			if within[name] == nil {
-				within[name] = child
+		for _, name := range child.OtherNames() { // the JSON names of a protobuf field
+			if byName[name] == nil {
+				byName[name] = child
 			}
 		}
 	}
-	return within
+	return byName
 }
 
-func membersNamed(within map[string]any, name string) []any {
+func membersNamed(byName map[string]any, name string) []any {
 	if name == "*" {
-		return slices.Collect(maps.Values(within))
+		return slices.Collect(maps.Values(byName))
 	}
-	if v, ok := within[name]; ok {
+	if v, ok := byName[name]; ok {
 		return []any{v}
 	}
 	return nil
 }
 
-// matchBody also tries the body as it was sent, in which the payload of an envelope is a text.
+// matchBody reports whether all conditions hold in the body of m. The result is Unknown, with the cause, if they do not
+// hold in what could be read, and a part of the body could not be read.
 func matchBody(fields []Condition, m *broker.Message) (filter.Result, error) {
 	body := content.Decode(m)
-	tree, doubt := body.Tree()
+	tree, readErr := body.Tree()
 	if matchAll(fields, tree) {
 		return filter.Yes, nil
 	}
 	for _, c := range fields {
 		tree.At(c.Path, func(v *content.Value) {
 			if v.Kind == content.Unreadable {
-				doubt = cmp.Or(doubt, content.ErrField)
+				readErr = cmp.Or(readErr, content.ErrField)
 			}
 		})
 	}
 	if body.Form() != "" {
+		// The body was decoded, as by unpacking the payload of an envelope. Also try it as it was sent, where that
+		// payload is one text.
 		asSent, _ := content.Body{Text: content.WithoutBOM(m.Body)}.Tree()
 		if matchAll(fields, asSent) {
 			return filter.Yes, nil
 		}
 	}
-	if doubt != nil {
-		return filter.Unknown, doubt
+	if readErr != nil {
+		return filter.Unknown, readErr
 	}
 	return filter.No, nil
 }

@@ -42,8 +42,8 @@ type RedriveOptions struct {
 	Moved func(Redriven)
 }
 
-// Redrive gives messages that were set aside back to their queues, one at a time and oldest
-// first. It stops at the first copy that fails, and returns its error. That row stays.
+// Redrive returns messages to their queues that a consumer has set aside in its database ([store.Aside]). It sends them
+// one at a time and oldest first. It stops at the first copy that fails, and returns its error. That row stays.
 //
 // Deprecated: Use [ReplayAsides], which sends batches and goes on after a copy has failed.
 func Redrive(ctx context.Context, s store.SetAsides, p broker.Publisher, o RedriveOptions) (id string, done Redriven, err error) {
@@ -54,13 +54,16 @@ func Redrive(ctx context.Context, s store.SetAsides, p broker.Publisher, o Redri
 	}
 	done.Total = len(rows)
 	var failed error
-	options := AsideOptions{Queue: o.Queue, ID: id, Failed: func(row string, err error) { failed = fmt.Errorf("%s: %w", row, err) }}
-	single := struct{ broker.Publisher }{p} // hides PublishMany, which would be set up again for each row
-	veto := options.Risks.ofPublisher(ctx, p)
+	options := AsideOptions{
+		Queue: o.Queue, ID: id,
+		Failed: func(row string, err error) { failed = fmt.Errorf("%s: %w", row, err) },
+	}
+	plainPublisher := struct{ broker.Publisher }{p} // hides p's PublishMany, which each row would set up anew
+	veto := options.Risks.checkForPublisher(ctx, p)
 	for i := range rows {
-		_, one, err := replayAsides(ctx, s, single, rows[i:i+1], options, veto)
-		done.Moved += one.Moved
-		done.Gone += one.Gone
+		_, ofRow, err := replayAsides(ctx, s, plainPublisher, rows[i:i+1], options, veto)
+		done.Moved += ofRow.Moved
+		done.Gone += ofRow.Gone
 		if err := errors.Join(failed, err); err != nil {
 			return id, done, err
 		}

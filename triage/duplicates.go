@@ -7,8 +7,9 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// Copies finds failed messages that an exchange has put into several queues of one broker. Equal messages
-// in one queue are not copies: a producer may have sent both.
+// Copies recognises one failed message in several queues of a broker, as when a dead-letter exchange has routed it to
+// all of them. It maps each message to the queue in which it was seen first. Equal messages in one queue are not
+// copies: a producer may have sent both.
 type Copies map[contentHash]string
 
 // Add remembers m. If m is a copy, it returns the other queue, in which the failure was seen first.

@@ -40,7 +40,9 @@ func EditAndReplay(
 	if err := o.validate(p); err != nil {
 		return nil, err
 	}
-	q, err := readcost.Inspect(ctx, b, p.Queue) // counted once for both scans, as for an answer
+	// The queue is scanned twice: to find the message, and then to replay it. It is counted only once, because right
+	// after the first scan the broker may still be taking its messages back, and would report too few.
+	q, err := readcost.Inspect(ctx, b, p.Queue)
 	if err != nil {
 		return nil, err
 	}
@@ -48,31 +50,33 @@ func EditAndReplay(
 	if err != nil {
 		return nil, err
 	}
-	r := newReplayRun(ctx, b, o, false)
-	a, why, err := r.planCopy(m)
+	run := newReplayRun(ctx, b, o, false /* dryRun */)
+	action, why, err := run.planCopy(m)
 	if err != nil {
 		return m, err
 	}
 	if why != "" {
 		return m, fmt.Errorf("triage: it is refused: %s", why)
 	}
-	edited, err := applyEdit(m, &a, change)
+	edited, err := applyEdit(m, &action, change)
 	if err != nil {
 		return m, err
 	}
 	var copyErr error
-	r.Bounds = Bounds{Limit: 1, Window: WindowOf(q.Depth), Failed: func(_ *broker.Stored, err error) { copyErr = err }}
-	outcome, err := r.send(editingSifter(b), p, func(now *broker.Stored) (broker.Action, string, error) {
-		if !sameMessage(now, m) {
+	run.Bounds = Bounds{Limit: 1, Window: WindowOf(q.Depth), Failed: func(_ *broker.Stored, err error) { copyErr = err }}
+	outcome, err := run.send(editingSifter(b), p, func(candidate *broker.Stored) (broker.Action, string, error) {
+		if !sameMessage(candidate, m) {
 			return keepMessage, "", nil
 		}
-		now.Message = edited
-		return a, "", nil
+		candidate.Message = edited // editingSifter sends this in place of the stored message
+		return action, "", nil
 	})
 	return m, editError(p, outcome, cmp.Or(copyErr, err))
 }
 
-// applyEdit calls change, and refuses a result that the service would not get as it is shown.
+// applyEdit asks change for the edit, and returns the edited message. It adjusts a, the replay of m, and records the
+// edit in its stamp. It refuses an edit that would not reach the service as the person sees it, such as a change
+// outside the payload of a wrapper, since a replay sends only that payload.
 func applyEdit(m *broker.Stored, a *broker.Action, change func(*broker.Stored) (Edit, error)) (*broker.Message, error) {
 	e, err := change(m)
 	if err != nil {
@@ -90,13 +94,16 @@ func applyEdit(m *broker.Stored, a *broker.Action, change func(*broker.Stored) (
 	return edited.Message, content.CheckEncoded(m.Message, e.Body, e.Headers)
 }
 
-// editingSifter also serves a caller's own Importer that has no courier. Its copy goes as an import does.
+// editingSifter returns a scan that publishes edited copies. A driver's own scan would copy the bytes that it has read.
+// The copies usually go through the driver's [broker.Courier]. A caller's own Importer may have none, and they then go
+// through Publish, as in an import.
 func editingSifter(b Importer) broker.Sifter {
 	return sift.EditingSifter{Sifter: b, WithoutCourier: func(ctx context.Context, m *broker.Stored, a broker.Action) error {
 		return b.Publish(ctx, a.Target, freshCopy(m, a))
 	}}
 }
 
+// editError returns the error of an edit's replay. If the copy was sent, it warns the person not to send it again.
 func editError(p Place, outcome Outcome, err error) error {
 	failedAfterSending := err != nil && outcome.Moved > 0
 	switch {

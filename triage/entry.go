@@ -13,7 +13,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/typed"
 )
 
-// Entry is a stored message for machines to read. Position counts from 1.
+// Entry describes a failed message for JSON output and for exports. Many of its fields come from Holdfast's failure
+// headers, and [broker.Capture] explains those. Position counts from 1.
 type Entry struct {
 	Type      string `json:"type"` // always "message"
 	Queue     string `json:"queue"`
@@ -34,18 +35,20 @@ type Entry struct {
 	// arranges for that.
 	DeletedBy string `json:"deleted_by,omitempty"`
 
-	Group       string        `json:"group"` // see Group
+	Group       string        `json:"group"` // the id of its [Group]
 	Reason      broker.Reason `json:"reason,omitempty"`
 	Attempt     int           `json:"attempt,omitempty"`
-	Lap         int           `json:"lap"`
+	Lap         int           `json:"lap"` // how often it has waited in the hold queue
 	Crashes     int           `json:"crashes"`
 	Error       string        `json:"error,omitempty"`
 	ErrorSHA256 string        `json:"error_sha256,omitempty"`
 	Cause       string        `json:"cause,omitempty"`
 
-	OriginKnown   bool   `json:"origin_known"`
-	OriginHearsay bool   `json:"origin_hearsay,omitempty"` // its producer may have chosen it
-	QueueHearsay  bool   `json:"queue_hearsay,omitempty"`  // and OriginQueue, too: see ReplayOptions.AcceptOrigin
+	// OriginQueue is the queue in which the message has failed, and Exchange and Key say how it was first published.
+	// They come from headers, some of which a producer can forge: see [ReplayOptions].AcceptOrigin.
+	OriginKnown   bool   `json:"origin_known"`             // OriginQueue is not empty
+	OriginHearsay bool   `json:"origin_hearsay,omitempty"` // its producer may have chosen Exchange and Key
+	QueueHearsay  bool   `json:"queue_hearsay,omitempty"`  // OriginQueue is not confirmed either
 	OriginQueue   string `json:"origin_queue,omitempty"`
 	Exchange      string `json:"exchange"`
 	Key           string `json:"key"`
@@ -67,13 +70,13 @@ type Entry struct {
 	// Deprecated: New copies have [broker.Capture].Wait instead.
 	NotBefore time.Time `json:"not_before,omitzero"`
 
-	DeadLettered string  `json:"dead_lettered,omitempty"`
+	DeadLettered string  `json:"dead_lettered,omitempty"` // the broker's reason for moving it here, such as "rejected"
 	Deaths       []Death `json:"deaths,omitempty"`
-	CaptureError string  `json:"capture_error,omitempty"`
+	CaptureError string  `json:"capture_error,omitempty"` // why its failure headers are invalid
 
-	// Removal identifies the run of an export that has removed the message. No other
-	// run has the same value, even for an equal message. It is "store" for a message that
-	// was rescued from a failure store, whose Position is its number there.
+	// Removal is set if the export has also removed the message from its queue. It identifies that run of the export,
+	// so that equal messages of two runs get different lines. It is "store" for a message that was rescued from
+	// Holdfast's database of failed messages, and Position is then its number there.
 	Removal string `json:"removal,omitempty"`
 
 	Replays  int64  `json:"replays"`
@@ -106,8 +109,8 @@ type Entry struct {
 	BodyText string `json:"body_text,omitempty"`
 	BodyCut  bool   `json:"body_cut,omitempty"`
 
-	// Envelope names what the driver has taken off the body, such as "SNS". Wire is [broker.Message].Wire, with which
-	// an import puts that back. Only an export has Wire.
+	// Envelope names a wrapping that the driver has taken off the body, such as "SNS". Wire is the message as it was
+	// written ([broker.Message].Wire), from which an import restores that wrapping. Only an export has Wire.
 	Envelope string `json:"envelope,omitempty"`
 	Wire     string `json:"wire,omitempty"`
 
@@ -136,7 +139,7 @@ type Detail struct {
 
 // NewEntry describes m.
 func NewEntry(m *broker.Stored, show Detail) Entry {
-	f := libraryRecord(m)
+	record := libraryRecord(m)
 	from := originOf(m)
 	e := Entry{
 		Type: "message", Queue: m.Queue, Position: m.Position + 1,
@@ -154,7 +157,7 @@ func NewEntry(m *broker.Stored, show Detail) Entry {
 		e.PossibleQueues = boundQueues(m)
 	}
 	if !show.NoGroup {
-		e.Group = fingerprint.ID(failureText(m, f))
+		e.Group = fingerprint.ID(failureText(m, record))
 	}
 	if e.Timestamp.IsZero() && !m.Message.Timestamp.IsZero() {
 		e.FarTimestamp = m.Message.Timestamp.Unix()
@@ -166,27 +169,27 @@ func NewEntry(m *broker.Stored, show Detail) Entry {
 		e.setCapture(m.Capture)
 	}
 	if !parkedByHoldfast(m) {
-		e.setLibraryRecord(f)
+		e.setLibraryRecord(record)
 	}
 	if show.Headers {
 		e.Headers = typed.Table(m.Message.Headers)
 		e.Binary = binaryProperties(e)
 		if e.Key == "" && m.Native[dlqformat.KafkaEmptyKey] != "" {
-			e.Binary["key"] = []byte{}
+			e.Binary["key"] = []byte{} // Kafka tells an empty key from none, and Key cannot
 		}
 	}
 	if show.Body {
 		e.setBody(m.Message.Body, show)
 		if show.Text {
 			e.setDecoded(m.Message, show)
-		} else if show.Headers {
+		} else if show.Headers { // headers and the body without text are what an export asks for
 			e.Wire = m.Native[dlqformat.SQSWireKey]
 		}
 	}
 	return e
 }
 
-// priorityOf also works for a message from a failure store, which keeps the priority among the driver's fields.
+// priorityOf returns the priority of m. A message from Holdfast's database of failed messages has it in m.Native.
 func priorityOf(m *broker.Stored) uint8 {
 	stored, _ := strconv.ParseUint(cmp.Or(m.Native["priority"], "0"), 10, 8)
 	return cmp.Or(m.Message.Priority, uint8(stored))
@@ -200,7 +203,8 @@ func (e *Entry) properties() map[string]*string {
 	}
 }
 
-// binaryProperties takes a copy, or every entry would be made on the heap.
+// binaryProperties returns the value for [Entry].Binary. It takes e by value, because with a pointer every entry of
+// [NewEntry] would escape to the heap.
 func binaryProperties(e Entry) map[string][]byte {
 	exact := map[string][]byte{}
 	for name, text := range e.properties() {
@@ -211,6 +215,7 @@ func binaryProperties(e Entry) map[string][]byte {
 	return exact
 }
 
+// restoreBinary puts the exact bytes of e.Binary back into the properties, after JSON has damaged them.
 func (e *Entry) restoreBinary() {
 	for name, text := range e.properties() {
 		if exact, there := e.Binary[name]; there {
@@ -238,25 +243,26 @@ func (e *Entry) setCapture(c *broker.Capture) {
 	e.Token = c.Token
 }
 
-func (e *Entry) setLibraryRecord(f dlqformat.Record) {
-	e.Library = f.Library
-	e.Task = f.Task
-	e.DeletedBy = f.DeletedBy
-	e.ID = cmp.Or(e.ID, f.ID)
-	if f.ID != e.ID {
-		e.LibraryID = f.ID
+// setLibraryRecord adds what another library has recorded when it gave up on the message.
+func (e *Entry) setLibraryRecord(record dlqformat.Record) {
+	e.Library = record.Library
+	e.Task = record.Task
+	e.DeletedBy = record.DeletedBy
+	e.ID = cmp.Or(e.ID, record.ID)
+	if record.ID != e.ID {
+		e.LibraryID = record.ID
 	}
-	attempts := cmp.Or(f.Attempts, countRejections(e.Deaths, e.OriginQueue))
-	if attempts > 0 || f.Library != "" {
+	attempts := cmp.Or(record.Attempts, countRejections(e.Deaths, e.OriginQueue))
+	if attempts > 0 || record.Library != "" {
 		e.Attempt = attempts
 	}
-	if f.Error != "" { // a history describes an earlier failure
-		e.Error = f.Error
+	if record.Error != "" { // any error in Holdfast's headers is then from a failure before the last replay
+		e.Error = record.Error
 		e.ErrorSHA256 = ""
-		e.ErrorType = f.ErrorType
-		e.Cause = f.Cause
-		e.Host = f.Host
-		e.Release = f.Release
+		e.ErrorType = record.ErrorType
+		e.Cause = record.Cause
+		e.Host = record.Host
+		e.Release = record.Release
 	}
 }
 

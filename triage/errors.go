@@ -28,7 +28,7 @@ var (
 // AmbiguousError means that an id fits several messages. Nothing was done.
 type AmbiguousError struct {
 	ID   string
-	Fits []string
+	Fits []string // the names of the messages that it fits
 }
 
 // Error names some of the messages.

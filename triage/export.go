@@ -26,13 +26,13 @@ func Export(ctx context.Context, s broker.Sifter, p Place, b Bounds, w io.Writer
 	}
 	lines := json.NewEncoder(w)
 	lines.SetEscapeHTML(false)
-	removal := ""
+	removalID := ""
 	if remove {
-		removal = rand.Text()
+		removalID = rand.Text() // see [Entry].Removal
 	}
 	write := func(m *broker.Stored) error {
 		e := NewEntry(m, Detail{Headers: true, Body: true})
-		e.Removal = removal
+		e.Removal = removalID
 		if b.Exported != nil {
 			b.Exported(m)
 		}
@@ -41,8 +41,8 @@ func Export(ctx context.Context, s broker.Sifter, p Place, b Bounds, w io.Writer
 	if !remove {
 		return exportOnly(ctx, s, p, b, disk, write)
 	}
-	// One sync for each message: a second scan that removes what a first one wrote would have to tell apart
-	// messages that carry no identity.
+	// Each line is synced just before its message is removed. Writing all lines first would need only one sync, but
+	// then a second scan would have to recognise the written messages, and some have no id.
 	return newRemoval(p, b, func(m *broker.Stored) (broker.Action, string, error) {
 		drop, why, err := b.Veto.apply(m, broker.Action{Verb: broker.VerbDrop})
 		if why != "" || err != nil {
@@ -55,6 +55,7 @@ func Export(ctx context.Context, s broker.Sifter, p Place, b Bounds, w io.Writer
 	}).run(ctx, s)
 }
 
+// exportOnly is [Export] without remove. disk may be nil.
 func exportOnly(ctx context.Context, s broker.Sifter, p Place, b Bounds, disk syncer, write func(*broker.Stored) error) (Outcome, error) {
 	outcome, err := List(ctx, s, p, ListOptions{Select: b.Select, Limit: b.Limit, Window: b.Window}, write)
 	if disk != nil {

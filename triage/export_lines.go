@@ -16,10 +16,11 @@ var (
 	startOfArray = regexp.MustCompile(`^\[\s*(\{|$)`)
 )
 
-// exportLines reads an export. It refuses one that a JSON tool has reformatted, since each line of that would be a bad one.
+// exportLines reads an export line by line. If a tool has reformatted the file as an array or as indented JSON, every
+// line would be invalid. So it checks the first line, and then returns one error that explains the mistake.
 type exportLines struct {
 	lines *inputfile.Lines
-	begun bool // a line had text
+	begun bool // the first line that is not blank has been checked
 
 	// readAhead returns the next line, if that has been read already.
 	readAhead func() ([]byte, error)
@@ -29,6 +30,7 @@ func newExportLines(r io.Reader) *exportLines {
 	return &exportLines{lines: inputfile.NewLines(r, inputfile.Line)}
 }
 
+// next returns the next line. At the end of the file, it may return a last line together with [io.EOF].
 func (e *exportLines) next() ([]byte, error) {
 	if read := e.readAhead; read != nil {
 		e.readAhead = nil
@@ -43,7 +45,8 @@ func (e *exportLines) next() ([]byte, error) {
 	switch {
 	case startOfArray.Match(text):
 		return nil, errExportIsArray
-	case string(text) == "{" && err == nil: // it may also be a line that was cut off
+	case string(text) == "{" && err == nil:
+		// This is indented JSON, or else a line that was cut off. Only indented JSON goes on with a quoted name.
 		second, secondErr := e.lines.Next()
 		if bytes.HasPrefix(bytes.TrimSpace(second), []byte(`"`)) {
 			return nil, errExportIsIndented

@@ -23,8 +23,8 @@ type Filter struct {
 	root *filter.Node
 }
 
-// ParseFilter reads a filter such as "body.qty>1 -header.tenant=acme". Ages count back from now. It refuses the
-// fields that only a failure store has.
+// ParseFilter reads a filter such as "body.qty>1 -header.tenant=acme". Ages count back from now. It refuses the fields
+// that only Holdfast's database of failed messages (the failure store) has.
 func ParseFilter(text string, now time.Time) (Filter, error) {
 	root, err := filter.Parse(text, now)
 	if err != nil || len(root.Children) == 0 {
@@ -41,6 +41,7 @@ func ParseFilter(text string, now time.Time) (Filter, error) {
 	return Filter{text, root}, nil
 }
 
+// isGroupPrefix reports whether id is the id of a [Group], or at least its first four digits.
 func isGroupPrefix(id string) bool {
 	return len(id) >= 4 && len(id) <= groupDigits && strings.Trim(id, "0123456789abcdef") == ""
 }
@@ -48,7 +49,8 @@ func isGroupPrefix(id string) bool {
 // String returns the text of the filter.
 func (f Filter) String() string { return f.text }
 
-// filterView is what a filter sees of m. It reads only what a condition asks for.
+// filterView adapts m for package filter. Each part, such as the decoded body, is computed when a condition first needs
+// it.
 func filterView(m *broker.Stored, names filterNames) *filter.Message {
 	entry := sync.OnceValue(func() *Entry { return new(NewEntry(m, Detail{NoGroup: true})) })
 	body := sync.OnceValue(func() content.Body { return content.Decode(m.Message) })
@@ -61,14 +63,18 @@ func filterView(m *broker.Stored, names filterNames) *filter.Message {
 	}
 }
 
+// Package fields has one table of a message's fields, which the failure store's filters use too.
 var (
-	filterFields   = fields.Readers[Entry](fields.Filter)
+	filterFields   = fields.Readers[Entry](fields.Filter) // by the field's name in a filter
 	searchedFields = fields.Searched[Entry]()
 )
 
+// searchedTexts returns the texts in which a filter looks for a bare word: the body, the error, some fields of e, and
+// the headers apart from Holdfast's failure headers.
 func searchedTexts(m *broker.Stored, e *Entry, body []byte) []string {
 	texts := append([]string{string(body), Failure(m)}, searchedFields(e)...)
-	for name, v := range dlqformat.DecodedHeaders(m.Message.Headers, nil) { // body has those of an envelope
+	// DecodedHeaders gets no body, because texts already has any headers that an envelope keeps there.
+	for name, v := range dlqformat.DecodedHeaders(m.Message.Headers, nil) {
 		if m.Capture == nil || !broker.CaptureField(name) {
 			texts = append(texts, Text(v))
 		}
@@ -85,6 +91,7 @@ func isInGroup(m *broker.Stored, id string) bool {
 	return isAbbreviated && strings.HasPrefix(fingerprint.ID(failure), id)
 }
 
+// matchField tests one condition of the form NAME:VALUE against m.
 func matchField(c *filter.Node, m *broker.Stored, entry func() *Entry, names filterNames) bool {
 	if c.Is("group") {
 		return isInGroup(m, c.Value)
@@ -93,9 +100,9 @@ func matchField(c *filter.Node, m *broker.Stored, entry func() *Entry, names fil
 	switch c.Name {
 	case "id":
 		return c.Matches(e.ID, e.MessageID, LibraryID(m)) || matchByID(m, c.Value) == prefixMatch || queues.WasParkedAs(m, c.Value)
-	case "queue":
+	case "queue": // where it has failed
 		return names.matchesSource(c, e.OriginQueue, m)
-	case "place":
+	case "place": // where it waits now
 		return c.MatchesQueue(names.table, scannedBroker, m.Queue)
 	case "replay":
 		return c.Matches(e.ReplayID)

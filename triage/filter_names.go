@@ -12,20 +12,25 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
-// scannedBroker is the name in a table of the one broker that a scan reads.
+// One queue can have several names, such as an SQS queue's name and its URL. And on Kafka and JetStream, where Holdfast
+// names a queue TOPIC/GROUP, a topic can mean all its consumer groups. So before a scan, the broker is asked what the
+// names in a filter mean.
+
+// scannedBroker is the key of the only broker in a scan's [resolve.Table], which is made to hold several.
 const scannedBroker = ""
 
 // filterNames is what the names of queues in a filter mean on one broker. In the zero value, each means only itself.
 type filterNames struct {
 	table   resolve.Table
-	byTopic bool // see [Selection]
+	byTopic bool // see [Selection].ByTopic
 
-	// listsReading returns Kafka's queues */GROUP that read the topic, by the name in the filter. Each asks the broker once.
+	// A Kafka consumer of a list or a pattern of topics has the queue */GROUP. For each name in the filter,
+	// listsReading returns those queues that read the topic of that name. Each function asks the broker once.
 	listsReading map[string]func() []string
 }
 
-// resolveNames looks up the exact names of queues in the filter. It fails if a negated name cannot be looked up, because
-// an operation would then take the very messages that it was meant to spare.
+// resolveNames looks up the names of queues in the filter, apart from those with wildcards. It fails if a negated name
+// cannot be looked up, because an operation would then take the very messages that the filter was meant to exclude.
 func (s Selection) resolveNames(ctx context.Context, sifter broker.Sifter) (filterNames, error) {
 	if s.Filter.root == nil {
 		return filterNames{}, nil
@@ -43,14 +48,14 @@ func (s Selection) resolveNames(ctx context.Context, sifter broker.Sifter) (filt
 		}
 		known.Resolved[c.Value] = queue
 		names.listsReading[c.Value] = sync.OnceValue(func() []string {
-			lists, _ := resolve.ListsReading(ctx, driver, c.Value) // each message still names its own topic
+			lists, _ := resolve.ListsReading(ctx, driver, c.Value) // after an error, each message still names its topic
 			return lists
 		})
 	}
 	return names, nil
 }
 
-// matchesSource tests queue: for a message that has failed in source.
+// matchesSource tests the condition queue:NAME for a message that has failed in the queue source.
 func (n filterNames) matchesSource(c *filter.Node, source string, m *broker.Stored) bool {
 	if c.MatchesSource(n.table, scannedBroker, source) {
 		return true

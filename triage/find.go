@@ -9,15 +9,16 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// Find returns the one message that ref names, and does not change it. ref is a capture id or at least its
-// first eight characters, a message id, or a position in the queue: #1 is the head.
+// Find returns the one message that ref names, and does not change it. ref is a capture id (the id in Holdfast's
+// failure headers) or at least its first eight characters, a message id, or a position in the queue: #1 is the head.
 //
-// It returns [ErrNotFound], or an [AmbiguousError] if several messages fit. A crash can
-// leave two copies of one message. They count as one, and Find returns the first.
+// It returns [ErrNotFound], or an [AmbiguousError] if several messages fit. A crash can leave two copies of one
+// message. They count as one, and Find returns the first.
 func Find(ctx context.Context, s broker.Sifter, p Place, ref string) (*broker.Stored, error) {
 	return find(ctx, s, p, ref, 0)
 }
 
+// find is [Find] for a caller that has counted the queue. window works as in [Bounds].
 func find(ctx context.Context, s broker.Sifter, p Place, ref string, window int) (*broker.Stored, error) {
 	if position, ok := strings.CutPrefix(ref, "#"); ok {
 		return findAt(ctx, s, p, position, window)
@@ -26,23 +27,23 @@ func find(ctx context.Context, s broker.Sifter, p Place, ref string, window int)
 		return nil, fmt.Errorf("triage: an empty id names no message")
 	}
 	f := finder{ref: ref, seen: hashesByID{}}
-	seen, err := List(ctx, s, p, ListOptions{Window: window}, f.visit)
+	scanned, err := List(ctx, s, p, ListOptions{Window: window}, f.visit)
 	if err != nil {
 		return nil, err
 	}
-	if f.best == nil && seen.Incomplete != "" {
-		return nil, fmt.Errorf("%w: %q in %s, but the search may be incomplete: %s", ErrNotFound, ref, p.Queue, seen.Incomplete)
+	if f.best == nil && scanned.Incomplete != "" {
+		return nil, fmt.Errorf("%w: %q in %s, but the search may be incomplete: %s", ErrNotFound, ref, p.Queue, scanned.Incomplete)
 	}
 	return f.result(p.Queue)
 }
 
-// finder prefers an exact match to any number of prefixes.
+// finder collects the messages that ref names during a scan. It prefers an exact match to any number of prefixes.
 type finder struct {
 	ref   string
-	best  *broker.Stored
-	match idMatch
-	seen  hashesByID // recognises copies of one message
-	names []string
+	best  *broker.Stored // the first message of names
+	match idMatch        // how well all of names match
+	seen  hashesByID     // recognises copies of one message
+	names []string       // of the different messages that match best so far
 }
 
 func (f *finder) visit(m *broker.Stored) error {
@@ -84,13 +85,14 @@ func (f *finder) result(queue string) (*broker.Stored, error) {
 	}
 }
 
+// findAt returns the message at a position, which counts from 1 and among the messages of all sources.
 func findAt(ctx context.Context, s broker.Sifter, p Place, position string, window int) (*broker.Stored, error) {
 	n, err := strconv.Atoi(position)
 	if err != nil || n < 1 {
 		return nil, fmt.Errorf("triage: #%s is not a position in a queue: the head is #1", position)
 	}
 	var found *broker.Stored
-	seen, err := List(ctx, s, Place{Queue: p.Queue}, ListOptions{Look: n, Window: window}, func(m *broker.Stored) error {
+	scanned, err := List(ctx, s, Place{Queue: p.Queue}, ListOptions{Look: n, Window: window}, func(m *broker.Stored) error {
 		if m.Position == n-1 {
 			found = m
 		}
@@ -100,14 +102,14 @@ func findAt(ctx context.Context, s broker.Sifter, p Place, position string, wind
 		return nil, err
 	}
 	// Each part of a large message has a position, but a scan shows the joined message only at that of its first part.
-	partsReachPosition := seen.MoreParts > 0 && seen.Total+seen.MoreParts >= n
+	partsReachPosition := scanned.MoreParts > 0 && scanned.Total+scanned.MoreParts >= n
 	if found == nil && partsReachPosition {
 		return nil, fmt.Errorf("%w: #%d in %s is a later part of a large message: give the position of its first part", ErrNotFound, n, p.Queue)
 	}
 	if found == nil {
 		return nil, fmt.Errorf("%w: fewer than %d wait in %s", ErrNotFound, n, p.Queue)
 	}
-	if meant, _ := p.has(found); !meant {
+	if belongs, _ := p.has(found); !belongs {
 		return nil, fmt.Errorf("%w: #%d in %s is not a message of %s", ErrNotFound, n, p.Queue, p.Of)
 	}
 	return found, nil

@@ -9,11 +9,17 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
-// freshCopy returns the copy that a driver would make of m for a. It is for a [broker.Publisher], which makes none.
+// A fresh copy is what a replay sends: the failed message without the headers and counters that its failure has added,
+// so that it gets all its attempts again. A driver usually makes that copy during its scan. This file makes the same
+// copy where there is no such scan, as in an import.
+
+// freshCopy returns the fresh copy of m for the action a.
 func freshCopy(m *broker.Stored, a broker.Action) *broker.Message {
+	// Some libraries wrap a failed message in a report. The copy is made of the message inside.
 	inner, _ := m.Unwrapped()
 	unwrapped := *m
 	unwrapped.Message = new(*inner)
+	// a.Claimed is an origin from another library's headers. A producer could have forged it, so it is untrusted.
 	unwrapped.Message.Origin = cmp.Or(a.Claimed, inner.Origin)
 	unwrapped.Hearsay = m.Hearsay || a.Claimed != broker.Origin{}
 	fresh := *unwrapped.Message
@@ -28,52 +34,59 @@ func freshCopy(m *broker.Stored, a broker.Action) *broker.Message {
 	return &fresh
 }
 
-// keptHeaders are those of Holdfast that describe the message, and not its failure.
+// keptHeaders are those of Holdfast's headers that describe the message, and not its failure.
 var keptHeaders = []string{broker.HeaderExpiration, dlqformat.KafkaTombstoneHeader, dlqformat.KafkaHomeHeader}
 
 // freshHeaders returns the headers that give a copy of m a fresh start at its target.
 func freshHeaders(m *broker.Stored, to broker.Target) map[string]any {
-	var added []string
+	var addedByLibrary []string
 	if !parkedByHoldfast(m) {
-		added = dlqformat.AddedFields(m.Message.Headers)
+		addedByLibrary = dlqformat.AddedFields(m.Message.Headers)
 	}
-	own := map[string]any{}
+	headers := map[string]any{}
 	for name, v := range m.Message.Headers {
-		addedByFailure := broker.FailureField(name) || slices.Contains(added, name)
+		addedByFailure := broker.FailureField(name) || slices.Contains(addedByLibrary, name)
 		if !addedByFailure || slices.Contains(keptHeaders, name) {
-			own[name] = v
+			headers[name] = v
 		}
 	}
-	broker.Renew(own)
-	m.History(to).Each(func(name string, v any) { own[name] = v })
+	// Remove the traces of a failure that a header's name does not reveal. Then add back Holdfast's record of what went
+	// wrong, without the counts of attempts.
+	broker.Renew(headers)
+	m.History(to).Each(func(name string, v any) { headers[name] = v })
 	if m.Hearsay {
-		own[broker.HeaderHearsay] = true
+		headers[broker.HeaderHearsay] = true
 	}
-	return own
+	return headers
 }
 
-// freshWire returns the [broker.Message].Wire of a fresh copy of m. It is empty if that form belongs to a report of the failure.
+// freshWire returns the [broker.Message].Wire of a fresh copy of m, which is an SQS message as it was written, with any
+// SNS envelope. It is empty if the message got its envelope only after it had failed, so that its consumer has never
+// seen that.
 func freshWire(m *broker.Stored) string {
-	if dlqformat.EnvelopeName(m.Native) != "" && !parkedByHoldfast(m) && dlqformat.ReportedThroughSNS(letterOf(m)) {
+	if dlqformat.EnvelopeName(m.Native) != "" && !parkedByHoldfast(m) && dlqformat.ReportedThroughSNS(deadLetterOf(m)) {
 		return ""
 	}
 	return m.Native[dlqformat.SQSWireKey]
 }
 
-// kafkaHome returns the partition in which a record has failed, or "". A dead letter's own position does not say that.
+// kafkaHome returns TOPIC/PARTITION for the partition in which a record has failed, or "". That is where Holdfast first
+// read the record, unless it read it in a dead-letter topic. Then only the headers of the library that put it there can
+// tell.
 func kafkaHome(m *broker.Stored) string {
 	position := dlqformat.KafkaPosition(m.Message.Headers)
 	isInSourceTopic := position.Topic == m.Message.Origin.Exchange && position.Topic != m.Queue
 	if position.Topic == "" || isInSourceTopic {
 		return position.Home()
 	}
-	return letterOf(m).KafkaSource().Home()
+	return deadLetterOf(m).KafkaSource().Home()
 }
 
-// wrappedHeaders returns the headers that a wrapper has saved in the body of m.
+// wrappedHeaders returns the original headers of a message that a service has wrapped in a report of its failure. The
+// report keeps them in its body.
 func wrappedHeaders(m *broker.Stored) map[string]any {
 	if parkedByHoldfast(m) {
 		return nil
 	}
-	return dlqformat.PayloadOf(letterOf(m)).Headers
+	return dlqformat.PayloadOf(deadLetterOf(m)).Headers
 }

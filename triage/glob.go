@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Glob is a pattern for a whole routing key. * stands for any number of characters,
-// even dots and slashes, and ? for one.
+// Glob is a pattern for a whole text, such as a routing key. * matches any number of characters, even dots and slashes,
+// and ? matches one.
 type Glob struct {
 	text string
 	re   *regexp.Regexp
@@ -44,7 +44,8 @@ func ParseRefusedKeys(patterns []string) ([]Glob, error) {
 		}
 		globs = append(globs, whole)
 		for part := range strings.SplitSeq(pattern, ",") {
-			if g, err := ParseGlob(strings.TrimSpace(part)); err == nil && part != pattern { // only an empty part fails
+			// The whole pattern was valid, so only an empty part can fail.
+			if g, err := ParseGlob(strings.TrimSpace(part)); err == nil && part != pattern {
 				globs = append(globs, g)
 			}
 		}

@@ -16,15 +16,16 @@ import (
 // groupDigits is how long the id of a group is.
 const groupDigits = 12
 
-// Group is the messages that failed for the same reason, wherever they wait. Its id is the fingerprint
-// that logs and the brake show.
+// Group is the messages that failed for the same reason, wherever they wait. Its id is a fingerprint of the error's
+// text without the parts that vary, such as numbers. A consumer logs the same id with each failure.
 type Group struct {
 	ID    string `json:"id"`
 	Title string `json:"title"` // the error, with # for what differs between its messages
 	Count int    `json:"count"`
 
-	// Headline is Title with the values that all of several messages share. Hint says how to get a cause from a service
-	// that answers with a stock error page, or from a library that has recorded none.
+	// Headline is Title with each # filled in on whose value all messages agree, if there are several. Hint tells people
+	// how to get a real error text, if the service answers with a framework's stock error page, or its library has
+	// recorded no error.
 	Headline string `json:"headline,omitempty"`
 	Hint     string `json:"hint,omitempty"`
 
@@ -37,31 +38,36 @@ type Group struct {
 	First time.Time `json:"first_failed_at,omitzero"`
 	Last  time.Time `json:"last_failed_at,omitzero"`
 
-	// Joined are the groups that this one stands for, because their titles differ only in a value.
+	// Joined are the ids of the groups that [Groups.Sorted] has merged into this one, because their titles differ only
+	// in a value, such as a tenant's name.
 	Joined []string `json:"joined,omitempty"`
 
-	shared []fingerprint.Value // the values that all its messages have
-	exact  bool
+	shared []fingerprint.Value // the values behind a # on which all its messages agree
+	exact  bool                // it is never merged with similar groups, as when a handler has named it
 }
 
-// Groups collects groups.
+// Groups collects groups, by their ids.
 type Groups map[string]*Group
 
 // Add counts m.
 func (all Groups) Add(m *broker.Stored) {
-	own := fingerprint.Of(Failure(m))
-	g := all[own.ID]
+	cause := fingerprint.Of(Failure(m))
+	g := all[cause.ID]
 	if g == nil {
-		g = &Group{ID: own.ID, Title: own.Title, Hint: fingerprint.StockPageHint(own.Title), Queues: map[string]int{}, shared: own.Values, exact: own.Exact}
+		g = &Group{
+			ID: cause.ID, Title: cause.Title, Hint: fingerprint.StockPageHint(cause.Title), Queues: map[string]int{},
+			shared: cause.Values, exact: cause.Exact,
+		}
+		// If no known format has an error, the service may have put it into a header or a field of its own.
 		if strings.HasPrefix(Failure(m), fingerprint.Unexplained) {
 			g.Hint = cmp.Or(dlqformat.ErrorHeaderHint(m.Message.Headers), dlqformat.ErrorFieldHint(m.Message.Body))
 		}
 		if g.Hint == "" && !parkedByHoldfast(m) {
-			g.Hint = dlqformat.SettingHint(letterOf(m), m.DeadLettered)
+			g.Hint = dlqformat.SettingHint(deadLetterOf(m), m.DeadLettered)
 		}
-		all[own.ID] = g
+		all[cause.ID] = g
 	}
-	g.shared = slices.DeleteFunc(g.shared, func(v fingerprint.Value) bool { return !slices.Contains(own.Values, v) })
+	g.shared = slices.DeleteFunc(g.shared, func(v fingerprint.Value) bool { return !slices.Contains(cause.Values, v) })
 	g.Count++
 	g.Queues[Source(m)]++
 	g.addTime(jsonSafeTime(FailedAt(m)))
@@ -93,6 +99,7 @@ func (all Groups) Sorted() []*Group {
 	return sorted
 }
 
+// joined returns the groups, with those that share a pattern of titles merged into one new group.
 func (all Groups) joined() Groups {
 	var titles []string
 	for _, g := range all {
@@ -104,19 +111,19 @@ func (all Groups) joined() Groups {
 	joined := Groups{}
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		g := all[id]
-		p := patterns[g.Title]
-		if p == "" || g.exact {
+		pattern := patterns[g.Title]
+		if pattern == "" || g.exact {
 			joined[id] = g
 			continue
 		}
-		whole := cmp.Or(joined[p.ID()], &Group{ID: p.ID(), Title: string(p), Hint: g.Hint, Queues: map[string]int{}})
-		joined[whole.ID] = whole
-		whole.Count += g.Count
-		whole.Joined = append(whole.Joined, id)
-		whole.addTime(g.First)
-		whole.addTime(g.Last)
+		merged := cmp.Or(joined[pattern.ID()], &Group{ID: pattern.ID(), Title: string(pattern), Hint: g.Hint, Queues: map[string]int{}})
+		joined[merged.ID] = merged
+		merged.Count += g.Count
+		merged.Joined = append(merged.Joined, id)
+		merged.addTime(g.First)
+		merged.addTime(g.Last)
 		for queue, n := range g.Queues {
-			whole.Queues[queue] += n
+			merged.Queues[queue] += n
 		}
 	}
 	return joined
@@ -125,25 +132,28 @@ func (all Groups) joined() Groups {
 // Failure returns the text that decides the group of m: the error, or what is known without one.
 func Failure(m *broker.Stored) string { return failureText(m, libraryRecord(m)) }
 
-// failureText prefers f to a history: a replayed message may have failed in another library since.
-func failureText(m *broker.Stored, f dlqformat.Record) string {
-	c := m.Capture
+// failureText is [Failure] for a caller that has already read another library's record of m. That record outranks
+// Holdfast's headers unless Holdfast has parked m, because a replayed message may have failed in that library since.
+func failureText(m *broker.Stored, record dlqformat.Record) string {
+	capture := m.Capture
 	switch {
 	case parkedByHoldfast(m):
-		return c.Error
-	case f.Error != "":
-		return f.Error
-	case m.DeadLettered != "": // not Source: an id must not depend on whether a route could be looked up
+		return capture.Error
+	case record.Error != "":
+		return record.Error
+	case m.DeadLettered != "":
+		// The broker records no error, so the text names the task, or the queue and the message's type. It uses
+		// statedOrigin and not Source, because a group's id must not depend on whether a route could be looked up.
 		text := fmt.Sprintf("%s%s, from ", fingerprint.NoError, m.DeadLettered)
-		if f.Task != "" && !f.GroupedByQueue {
-			return text + f.Task
+		if record.Task != "" && !record.GroupedByQueue {
+			return text + record.Task
 		}
-		return fingerprint.WithMessageType(text+statedOrigin(m).Queue, cmp.Or(f.Task, typeForGroup(m.Message)))
-	case c != nil:
-		return c.Error
+		return fingerprint.WithMessageType(text+statedOrigin(m).Queue, cmp.Or(record.Task, typeForGroup(m.Message)))
+	case capture != nil:
+		return capture.Error
 	case m.CaptureErr != nil:
 		return "its capture does not validate"
 	default:
-		return fingerprint.WithMessageType(fingerprint.Unexplained, cmp.Or(f.Task, typeForGroup(m.Message)))
+		return fingerprint.WithMessageType(fingerprint.Unexplained, cmp.Or(record.Task, typeForGroup(m.Message)))
 	}
 }

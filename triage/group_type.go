@@ -12,7 +12,8 @@ import (
 // maxTypedBody is the size of the largest body that is searched for a type.
 const maxTypedBody = 1 << 20
 
-// typeForGroup returns the type of a message: its property, a CloudEvents header, or what its envelope says.
+// typeForGroup returns the type of a message, by which failures without an error text are grouped. It comes from the
+// message's property, a CloudEvents header, or its body.
 func typeForGroup(m *broker.Message) string {
 	if m.Type != "" {
 		return m.Type
@@ -28,28 +29,30 @@ func typeForGroup(m *broker.Message) string {
 	return typeInEnvelope(m.Body)
 }
 
+// typeInEnvelope returns the type or task that a JSON body names, in the formats of CloudEvents, Celery, Laravel and
+// NestJS. It parses only a body that has one of their keys.
 func typeInEnvelope(body []byte) string {
 	has := func(key string) bool { return bytes.Contains(body, []byte(key)) }
 	envelopeKeys := []string{`"specversion"`, `"pattern"`, `"job"`, `"kwargs"`} // one for each format below
 	if len(body) > maxTypedBody || !slices.ContainsFunc(envelopeKeys, has) {
 		return ""
 	}
-	var e struct {
+	var envelope struct {
 		SpecVersion, Type, Job, DisplayName, Task string
 		Pattern, Data, Kwargs                     json.RawMessage
 	}
-	_ = json.Unmarshal(body, &e) // a field of another type stays empty
+	_ = json.Unmarshal(body, &envelope) // a field of another type stays empty
 	switch {
-	case e.SpecVersion != "": // CloudEvents
-		return e.Type
-	case e.Kwargs != nil: // Celery's first protocol
-		return e.Task
-	case e.Data == nil:
+	case envelope.SpecVersion != "": // CloudEvents
+		return envelope.Type
+	case envelope.Kwargs != nil: // Celery's first protocol
+		return envelope.Task
+	case envelope.Data == nil: // both of the remaining formats have it
 		return ""
-	case e.Job != "": // Laravel
-		return e.DisplayName
+	case envelope.Job != "": // Laravel
+		return envelope.DisplayName
 	}
-	var pattern string // NestJS has a text or an object
-	_ = json.Unmarshal(e.Pattern, &pattern)
-	return cmp.Or(pattern, string(e.Pattern))
+	var pattern string // NestJS. If its pattern is an object, this stays empty, and the raw JSON is the type
+	_ = json.Unmarshal(envelope.Pattern, &pattern)
+	return cmp.Or(pattern, string(envelope.Pattern))
 }

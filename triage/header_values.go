@@ -73,6 +73,7 @@ func readableValue(v any) any {
 // terminal.
 func Text(v any) string { return textOf(v) }
 
+// integerOf returns the value of a header as an integer, whatever its width, and false if it is not one.
 func integerOf(v any) (int64, bool) {
 	r := reflect.ValueOf(v)
 	switch {
@@ -86,15 +87,15 @@ func integerOf(v any) (int64, bool) {
 			return 0, false
 		}
 		return n, true
-	case r.CanUint() && r.Uint() < 1<<63:
+	case r.CanUint() && r.Uint() < 1<<63: // it fits into an int64
 		return int64(r.Uint()), true
 	default:
 		return 0, false
 	}
 }
 
-// jsonSafeTime returns t in UTC, if JSON can represent it. A producer that gives milliseconds for seconds is in
-// the year 50000, which JSON has no form for: such a time is left out.
+// jsonSafeTime returns t in UTC, or the zero time if JSON cannot represent it. A producer that sends milliseconds in
+// place of seconds yields a year around 50000, and RFC 3339 ends at 9999.
 func jsonSafeTime(t time.Time) time.Time {
 	t = t.UTC()
 	if year := t.Year(); year < 1 || year > 9999 {

@@ -8,8 +8,9 @@ import (
 // LargeHeadersWarning explains [LargeHeaders] to people.
 const LargeHeadersWarning = queues.LargeHeadersText
 
-// LargeHeaders reports whether a copy of m may lose a part of its headers on RabbitMQ. A fresh copy,
-// as in a replay, leaves out those that a failure has added. The sizes are estimated.
+// LargeHeaders reports whether a copy of m may lose a part of its headers on RabbitMQ, whose driver cuts headers that
+// are too large. fresh says that the copy leaves out the headers that a failure has added, as in a replay. The sizes
+// are estimated.
 func LargeHeaders(m *broker.Message, fresh bool) bool {
 	// These are below the driver's limits, because a copy gains headers.
 	const mostBytes, mostHeaders = 114 << 10, 7950
@@ -22,8 +23,9 @@ func LargeHeaders(m *broker.Message, fresh bool) bool {
 	return size > mostBytes || len(m.Headers) > mostHeaders
 }
 
+// valueSize estimates the bytes that a header's value takes on the wire.
 func valueSize(v any) int {
-	size := 10 // a type, and a number or a length
+	size := 10 // about what AMQP needs for the value's type, and for a number or a length
 	switch v := v.(type) {
 	case string:
 		return size + len(v)

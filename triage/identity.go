@@ -11,7 +11,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/typed"
 )
 
-// contentHash is a hash of all that a producer wrote.
+// An operation often scans a queue twice: once to show or count messages, and again to act on them. Positions change
+// meanwhile, and ids are missing or repeat. This file recognises a message by its content instead.
+
+// contentHash is a hash of a message's id, type, body and headers. It leaves out the headers that failures and brokers
+// add, so it stays the same while a message moves between queues.
 type contentHash [sha256.Size]byte
 
 // brokerHeaderPattern matches headers that brokers add in transit.
@@ -28,9 +32,8 @@ func hashContent(m *broker.Message) contentHash {
 	return contentHash(h.Sum(nil))
 }
 
-// sameMessage reports whether an operation may act on a in place of b, which it found in an earlier scan.
-// Positions change meanwhile. And ids repeat: a producer may send one event, with one id and one body,
-// under several keys or to several tenants.
+// sameMessage reports whether an operation may act on a in place of b, which it found in an earlier scan. An equal id
+// and body are not enough: a producer may send one event under several keys, or to several tenants.
 func sameMessage(a, b *broker.Stored) bool {
 	x, y := a.Message, b.Message
 	sameAddresses := x.Origin == y.Origin && x.CorrelationID == y.CorrelationID && x.ReplyTo == y.ReplyTo
@@ -38,14 +41,15 @@ func sameMessage(a, b *broker.Stored) bool {
 	return Name(a) == Name(b) && sameAddresses && samePublication && hashContent(x) == hashContent(y)
 }
 
-// Counted is the set of messages that were counted before an operation moves them. Other messages may take
-// their positions in the queue while a person considers that count.
+// Counted is the set of messages that a preview has counted. While a person considers that count, other messages may
+// take their positions in the queue. With [Bounds].Counted, an operation leaves those alone.
 type Counted map[contentHash]int
 
 // Add adds m to the counted messages.
 func (c Counted) Add(m *broker.Stored) { c[countKey(m)]++ }
 
-// take reports whether m was counted, and removes it from the count: a second equal message may have arrived later.
+// take reports whether m was counted, and then uses up that entry, so that an equal message which has arrived later is
+// not taken too.
 func (c Counted) take(m *broker.Stored) bool {
 	if c[countKey(m)] == 0 {
 		return false
@@ -62,19 +66,21 @@ func countKey(m *broker.Stored) contentHash {
 	return contentHash(h.Sum(nil))
 }
 
-// hashesByID tells messages of one capture id apart. Copies of one message have the same content; a producer
-// can write the id of somebody else's failure on its own message.
+// hashesByID has the content of the first message of each [Name], to tell a second copy of that message from a
+// different one with the same id. A producer can write the id of somebody else's failure on its own message.
 type hashesByID map[string]contentHash
 
-func (c hashesByID) has(m *broker.Stored) bool {
-	_, known := c[Name(m)]
+func (hashes hashesByID) has(m *broker.Stored) bool {
+	_, known := hashes[Name(m)]
 	return known
 }
 
-func (c hashesByID) same(m *broker.Stored) bool { return c[Name(m)] == hashContent(m.Message) }
+func (hashes hashesByID) same(m *broker.Stored) bool {
+	return hashes[Name(m)] == hashContent(m.Message)
+}
 
-func (c hashesByID) add(m *broker.Stored) {
-	if !c.has(m) {
-		c[Name(m)] = hashContent(m.Message)
+func (hashes hashesByID) add(m *broker.Stored) {
+	if !hashes.has(m) {
+		hashes[Name(m)] = hashContent(m.Message)
 	}
 }

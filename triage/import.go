@@ -13,6 +13,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
+// An import publishes the lines of an export again. It can be repeated after a kill, because it skips the messages that
+// are already in their queue. This file has the loop over the lines. import_entry.go rebuilds a message from its line,
+// import_replay.go decides what to send, import_index.go recognises the messages that are already there, and
+// import_window.go waits for the confirmations and counts the results.
+
 // Importer is the part of a driver that [Import] needs.
 type Importer interface {
 	broker.Sifter
@@ -28,8 +33,9 @@ type ImportOptions struct {
 	// DryRun does everything except publishing.
 	DryRun bool
 
-	// Enter is called before Import scans a queue, which may have a cost. source is where the first message
-	// for it has failed. An error prevents the scan. Enter may be nil.
+	// Enter is called before Import scans a destination for the messages that it already has. A scan may count as a
+	// delivery, so this is the moment to ask a person. source is the queue in which the first message for that
+	// destination has failed. An error prevents the scan. Enter may be nil.
 	Enter func(queue, source string) error
 
 	// Told is called after each line with the counts so far. Bad is called for a line
@@ -38,9 +44,10 @@ type ImportOptions struct {
 	Told func(Imported)
 	Bad  func(line int, err error)
 
-	// Veto is also asked in a dry run. A line that it refuses is a bad one. It may be nil.
+	// Veto can refuse single messages, whose lines then count as bad. It is also asked in a dry run, and may be nil.
 	Veto Veto
 
+	// Risks adjust Holdfast's own check of each message.
 	Risks RiskOptions
 }
 
@@ -48,54 +55,54 @@ type ImportOptions struct {
 type Imported struct {
 	Lines int `json:"lines"`
 	Moved int `json:"moved"` // published, confirmed and routed
-	There int `json:"there"` // it was in its queue already
-	Bad   int `json:"bad"`   // no message, or one that was not taken
+	There int `json:"there"` // skipped, because the message was in its queue already
+	Bad   int `json:"bad"`   // the line has no message, or its message was refused
 
 	// Queues has the number of moved messages for each destination.
 	Queues map[string]int `json:"queues,omitempty"`
 }
 
-// Import puts back the messages that [Export] has written. Each one is confirmed and
-// routed. It leaves out messages that are already in their queue, so you can run it
-// again if it was killed. It recognises them by a mark that the import itself has left
-// or, without one, by their content.
+// Import puts back the messages that [Export] has written. Each one is confirmed and routed. It leaves out messages
+// that are already in their queue, so you can run it again if it was killed. It recognises them by a header that an
+// import adds ([broker.HeaderImported]) or, without that, by their content.
 //
-// A wrong line does not stop the others. Import returns errors of the broker, of r and
-// of ctx, and stops at a line over 256 MiB. It refuses a JSON array and indented JSON as a whole.
+// A wrong line does not stop the others. Import returns errors of the broker, of r and of ctx, and stops at a line over
+// 256 MiB. It refuses a JSON array and indented JSON as a whole.
 func Import(ctx context.Context, b Importer, r io.Reader, o ImportOptions) (Imported, error) {
-	o.Veto = o.Risks.after(ctx, o.Veto, b, queues.Move{Kind: queues.Import}, o.DryRun)
-	sending, cut := wait.GracePeriod(ctx, confirmGrace)
-	defer cut()
-	send, end := broker.PublishMany(sending, b)
-	defer end()
-	i := &importRun{
+	o.Veto = o.Risks.addCheck(ctx, o.Veto, b, queues.Move{Kind: queues.Import}, o.DryRun)
+	sending, cancel := wait.GracePeriod(ctx, confirmGrace)
+	defer cancel()
+	send, closePublisher := broker.PublishMany(sending, b)
+	defer closePublisher()
+	run := &importRun{
 		importWindow: newImportWindow(o), importer: b, publish: send,
 		indexes: map[string]*queueIndex{}, usedMarks: map[string]bool{}, equalCounts: map[string]int{},
 	}
-	err := i.importLines(ctx, newExportLines(r).next)
-	i.flush()
-	return i.outcome, cmp.Or(i.fatal, err)
+	err := run.importLines(ctx, newExportLines(r).next)
+	run.flush()
+	return run.outcome, cmp.Or(run.fatal, err)
 }
 
+// importRun is one call of [Import].
 type importRun struct {
 	*importWindow
 	importer    Importer
 	publish     broker.Send
 	indexes     map[string]*queueIndex // by queue
-	usedMarks   map[string]bool        // marks of earlier imports
-	equalCounts map[string]int         // dead letters so far, by all that tells them apart
+	usedMarks   map[string]bool        // for markOf: the marks of earlier imports that it has given to a line
+	equalCounts map[string]int         // for markOf: how many dead letters had the same id, time and content
 }
 
-func (i *importRun) importLines(ctx context.Context, next func() ([]byte, error)) error {
-	for number := 1; i.fatal == nil; number++ {
+func (run *importRun) importLines(ctx context.Context, next func() ([]byte, error)) error {
+	for number := 1; run.fatal == nil; number++ {
 		line, err := next()
 		if len(bytes.TrimSpace(line)) > 0 {
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			l := i.beginLine(ctx, line)
-			l.number = number
-			i.add(l, len(line))
+			begun := run.beginLine(ctx, line)
+			begun.number = number
+			run.add(begun, len(line))
 		}
 		if errors.Is(err, io.EOF) {
 			return nil
@@ -107,69 +114,73 @@ func (i *importRun) importLines(ctx context.Context, next func() ([]byte, error)
 	return nil
 }
 
-func (i *importRun) beginLine(ctx context.Context, line []byte) importedLine {
-	e, m, err := readEntry(line, i.Queue)
+// beginLine publishes the message of a line, unless its queue has it already. It does not wait for the confirmation.
+func (run *importRun) beginLine(ctx context.Context, line []byte) importedLine {
+	e, m, err := readEntry(line, run.Queue)
 	if err != nil {
 		return importedLine{err: err, unreadable: true}
 	}
-	queue := i.Queue
+	queue := run.Queue
 	if queue == "" {
 		queue = e.Queue
 	}
-	mark := i.markOf(line, e, m)
+	mark := run.markOf(line, e, m)
 	original := storedOf(e, m)
-	m, a, err := importedCopy(e, m, queue)
+	m, action, err := importedCopy(e, m, queue)
 	if err != nil {
 		return importedLine{err: err, unreadable: true}
 	}
 	m.Headers[broker.HeaderImported] = mark
-	l := importedLine{queue: queue, mark: mark}
-	if i.inFlight[mark] || i.indexes[queue] == nil { // an equal line may still fail, and Enter may ask a person
-		i.flush()
+	result := importedLine{queue: queue, mark: mark}
+	// Finish the earlier lines first in two cases. If an equal line is in flight, its result decides whether this one is
+	// needed. And before the first scan of a queue, Enter may keep us waiting for a person.
+	if run.inFlight[mark] || run.indexes[queue] == nil {
+		run.flush()
 	}
-	if i.fatal != nil {
-		return importedLine{err: i.fatal}
+	if run.fatal != nil {
+		return importedLine{err: run.fatal}
 	}
-	l.index, l.err = i.indexQueue(ctx, queue, e.OriginQueue)
-	if l.err != nil {
-		return l
+	result.index, result.err = run.indexQueue(ctx, queue, e.OriginQueue)
+	if result.err != nil {
+		return result
 	}
-	l.there = l.index.has(mark, e, m, queue)
-	if !l.there {
-		l.confirm, l.err = i.send(original, a, m)
+	result.there = result.index.takeMatch(mark, e, m, queue)
+	if !result.there {
+		result.confirm, result.err = run.send(original, action, m)
 	}
-	return l
+	return result
 }
 
-func (i *importRun) send(original *broker.Stored, a broker.Action, m *broker.Message) (confirm func() error, err error) {
-	_, why, err := i.Veto.apply(original, a)
+// send publishes m as a says, unless the veto refuses the original. confirm is nil if nothing was sent.
+func (run *importRun) send(original *broker.Stored, a broker.Action, m *broker.Message) (confirm func() error, err error) {
+	_, why, err := run.Veto.apply(original, a)
 	switch {
 	case why != "":
 		return nil, fmt.Errorf("%w: %s", broker.ErrRefused, why)
-	case err != nil || i.DryRun:
+	case err != nil || run.DryRun:
 		return nil, err
 	}
-	return i.publish(a.Target, m)
+	return run.publish(a.Target, m)
 }
 
-// indexQueue scans a queue once, and caches the result.
-func (i *importRun) indexQueue(ctx context.Context, queue, source string) (*queueIndex, error) {
-	if there, known := i.indexes[queue]; known {
-		return there, nil
+// indexQueue returns the messages that a queue had before the import. It scans each queue once.
+func (run *importRun) indexQueue(ctx context.Context, queue, source string) (*queueIndex, error) {
+	if index, known := run.indexes[queue]; known {
+		return index, nil
 	}
-	if i.Enter != nil {
-		if err := i.Enter(queue, source); err != nil {
+	if run.Enter != nil {
+		if err := run.Enter(queue, source); err != nil {
 			return nil, err
 		}
 	}
-	there := &queueIndex{marks: map[string]bool{}, others: map[messageKey]int{}, returned: map[string][]messageKey{}}
-	_, err := List(ctx, i.importer, Place{Queue: queue}, ListOptions{}, func(m *broker.Stored) error {
-		there.add(m)
+	index := &queueIndex{marks: map[string]bool{}, others: map[messageKey]int{}, returned: map[string][]messageKey{}}
+	_, err := List(ctx, run.importer, Place{Queue: queue}, ListOptions{}, func(m *broker.Stored) error {
+		index.add(m)
 		return nil
 	})
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", queue, err)
 	}
-	i.indexes[queue] = there
-	return there, nil
+	run.indexes[queue] = index
+	return index, nil
 }

@@ -15,16 +15,19 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/typed"
 )
 
-// readEntry reads a line of an export, and rebuilds its message for the queue to, or else for the one that it was in.
+// readEntry reads a line of an export, and rebuilds its message. to is the queue into which the message will be
+// imported, or "" for the queue in which it was. The result has failure headers that keep its origin and its error: see
+// import_origin.go.
 func readEntry(line []byte, to string) (e Entry, m *broker.Message, err error) {
-	var headers struct {
+	var raw struct {
 		Headers json.RawMessage `json:"headers"`
-		Store   json.RawMessage `json:"store"` // holdfast show writes it, and does not mark what is masked
+		Store   json.RawMessage `json:"store"`
 	}
-	if err := cmp.Or(unmarshalEntry(line, &e), json.Unmarshal(line, &headers)); err != nil {
+	if err := cmp.Or(unmarshalEntry(line, &e), json.Unmarshal(line, &raw)); err != nil {
 		return e, nil, fmt.Errorf("triage: not a JSON line of an export: %w", err)
 	}
-	if headers.Store != nil && bytes.Contains(line, []byte(content.Mask)) {
+	// A line with the field store comes from holdfast show. That may mask values, without saying so in the line's type.
+	if raw.Store != nil && bytes.Contains(line, []byte(content.Mask)) {
 		return e, nil, errMasked
 	}
 	if err := e.checkWhole(); err != nil {
@@ -39,20 +42,20 @@ func readEntry(line []byte, to string) (e Entry, m *broker.Message, err error) {
 		ContentEncoding: e.ContentEncoding, Type: e.MessageType, AppID: e.AppID, Timestamp: e.Timestamp, Priority: e.Priority,
 		Origin: broker.Origin{Exchange: e.Exchange, Key: e.Key, Queue: e.OriginQueue}, Wire: e.Wire,
 	}
-	if m.Headers, err = typed.Unmarshal(headers.Headers); err != nil {
+	if m.Headers, err = typed.Unmarshal(raw.Headers); err != nil {
 		return e, nil, fmt.Errorf("triage: %w", err)
 	}
 	correctDelayQueueOrigin(&e, m)
 	preserveOrigin(e, m, cmp.Or(to, e.Queue))
 	_, hasFailureHeaders := m.Headers[broker.HeaderVersion]
 	if e.OriginKnown && !e.QueueHearsay && !hasFailureHeaders {
-		// No client can write the broker's own record of a dead letter.
-		c := (&broker.Stored{Message: m}).History(broker.Target{})
-		c.FirstFailedAt = e.FailedAt
-		c.FailedAt = e.FailedAt
-		c.Error = e.Error
-		c.FirstError = e.Error
-		c.Each(func(name string, v any) { m.Headers[name] = v })
+		// An import cannot restore the broker's own record of a dead letter, so keep its facts in failure headers.
+		capture := (&broker.Stored{Message: m}).History(broker.Target{})
+		capture.FirstFailedAt = e.FailedAt
+		capture.FailedAt = e.FailedAt
+		capture.Error = e.Error
+		capture.FirstError = e.Error
+		capture.Each(func(name string, v any) { m.Headers[name] = v })
 	}
 	preserveGroup(e, m)
 	if e.OriginHearsay {
@@ -61,7 +64,8 @@ func readEntry(line []byte, to string) (e Entry, m *broker.Message, err error) {
 	return e, m, nil
 }
 
-// unmarshalEntry also takes times that another tool has rewritten, for example with a space for the T.
+// unmarshalEntry is json.Unmarshal for an entry. It also accepts times that another tool has rewritten, for example
+// with a space in place of the T.
 func unmarshalEntry(line []byte, e *Entry) error {
 	err := json.Unmarshal(line, e)
 	if !errors.As(err, new(*time.ParseError)) {
@@ -73,7 +77,7 @@ func unmarshalEntry(line []byte, e *Entry) error {
 	}
 	for _, name := range []string{"first_failed_at", "failed_at", "not_before", "timestamp"} {
 		var text string
-		_ = json.Unmarshal(fields[name], &text) // the last step reports a value that is no string
+		_ = json.Unmarshal(fields[name], &text) // the final Unmarshal reports a value that is not a string
 		if at, ok := timetext.Date(text); ok {
 			fields[name] = []byte(`"` + at.Format(time.RFC3339Nano) + `"`)
 		}
@@ -104,8 +108,9 @@ func (e *Entry) checkWhole() error {
 // storedOf returns the message of a line as it was in its queue.
 func storedOf(e Entry, m *broker.Message) *broker.Stored {
 	s := &broker.Stored{Message: new(*m), Queue: e.Queue, DeadLettered: e.DeadLettered, Hearsay: e.OriginHearsay}
+	// A driver would look up the queues to which the message's route leads. Here, the line names them.
 	s.Native = dlqformat.WithBoundQueues(nil, append([]string{e.OriginQueue}, e.PossibleQueues...))
 	s.Message.Origin = broker.Origin{Exchange: e.Exchange, Key: e.Key, Queue: e.OriginQueue}
-	s.Capture, _ = readCapture(m)
+	s.Capture, _ = readCapture(m) // nil if the headers are invalid
 	return s
 }

@@ -9,21 +9,31 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
+// A repeated import must not publish a message twice, but two different messages may be equal in every byte, and
+// neither may be lost. So an import gives each message a mark, in the header [broker.HeaderImported], and looks for
+// that mark in the destination. A message without a mark, such as an original that the export has left in its queue, is
+// recognised by its content, and matches only one line.
+//
+// A failure store (Holdfast's database of failed messages) writes the same header when it gives a message back to its
+// queue. Its marks have another form.
+
 // queueIndex indexes the messages that a queue already has.
 type queueIndex struct {
-	marks    map[string]bool         // of earlier imports
-	others   map[messageKey]int      // the other messages
-	returned map[string][]messageKey // those of the others that a failure store gave back, by its mark
+	marks    map[string]bool         // the marks of imported messages
+	others   map[messageKey]int      // counts the messages without such a mark that no line has matched yet
+	returned map[string][]messageKey // the keys of those others that a failure store gave back, by the store's mark
 }
 
-// add does not take the mark of a failure store for an import's: an export of that message may be older than the mark.
+// add indexes a message of the queue. One that a failure store has marked is also indexed by its content, because its
+// export may be older than that mark.
 func (idx *queueIndex) add(m *broker.Stored) {
 	mark := textOf(m.Message.Headers[broker.HeaderImported])
 	_, err := hex.DecodeString(mark)
 	isMarkOfImport := mark != "" && err == nil // the mark of a failure store is not hexadecimal
 	if isMarkOfImport {
 		idx.marks[mark] = true
-		if own := failureMark(NewEntry(m, Detail{}), m.Message); own != "" { // it may have failed again since that import
+		// If it has failed again since that import, a newer export of it gets the mark of the new failure.
+		if own := failureMark(NewEntry(m, Detail{}), m.Message); own != "" {
 			idx.marks[own] = true
 		}
 		return
@@ -35,11 +45,11 @@ func (idx *queueIndex) add(m *broker.Stored) {
 	}
 }
 
-// has reports whether the message of a line is already in the queue. Each message matches only one line, because two may
-// be equal. A message that the export removed counts as absent, unless a mark or an id distinguishes it from an equal
-// one. In a live queue only a mark counts: a topic still has the original, which its readers have passed.
-func (idx *queueIndex) has(mark string, e Entry, m *broker.Message, queue string) bool {
-	keepsLetters := queue == e.Queue || queuename.ForFailures(queue)
+// takeMatch reports whether the message of a line is already in queue. If it finds the message by its content, it uses
+// that message up, so that a second, equal line is still imported.
+func (idx *queueIndex) takeMatch(mark string, e Entry, m *broker.Message, queue string) bool {
+	// In a work queue, equal content proves nothing: a topic still has the original, which its consumers have passed.
+	isFailureQueue := queue == e.Queue || queuename.ForFailures(queue)
 	if idx.marks[mark] {
 		return true
 	}
@@ -50,13 +60,13 @@ func (idx *queueIndex) has(mark string, e Entry, m *broker.Message, queue string
 	}
 	// If the export has removed the message, an equal one in the queue is another message, unless it has the same id.
 	mayStillBeThere := e.ID != "" || e.Removal == ""
-	if !keepsLetters || !mayStillBeThere {
+	if !isFailureQueue || !mayStillBeThere {
 		return false
 	}
 	return idx.take(messageKeyOf(e, m))
 }
 
-// take uses up one of the other messages.
+// take uses up one of idx.others with this key, and reports whether there was one.
 func (idx *queueIndex) take(key messageKey) bool {
 	if idx.others[key] == 0 {
 		return false
@@ -67,41 +77,45 @@ func (idx *queueIndex) take(key messageKey) bool {
 
 // messageKey identifies a message that no import has marked.
 type messageKey struct {
-	id string // of the failure, where it has one
-	at int64  // when it failed, if it has no id at all
+	id string // [Entry].ID, which may be empty
+	at int64  // when it failed, in Unix seconds; only set if it has no message id either
 	contentHash
 }
 
 func messageKeyOf(e Entry, m *broker.Message) messageKey {
-	f := messageKey{id: e.ID, contentHash: hashContent(m)}
+	key := messageKey{id: e.ID, contentHash: hashContent(m)}
 	if e.ID == "" && e.MessageID == "" {
-		f.at = e.FailedAt.Unix()
+		key.at = e.FailedAt.Unix()
 	}
-	return f
+	return key
 }
 
-// markOf returns a mark that identifies the message of a line, even after another export. It prefers the failure's id
-// with its time to the nanosecond. Failing that, it uses the mark of an earlier import, then the producer's id, then the
-// line itself. Two equal messages get different marks, based on how many came before them or on their positions.
-func (i *importRun) markOf(line []byte, e Entry, m *broker.Message) string {
+// markOf returns the mark for the message of a line. As far as possible, the same message gets the same mark from any
+// export, and two equal messages get different ones. It uses the first of these that exists:
+//   - the failure's id with its precise time (failureMark);
+//   - the mark that an earlier import has given it;
+//   - the producer's id and the time of the failure, with the number of equal lines before this one;
+//   - a hash of the whole line, which includes its position in the queue.
+func (run *importRun) markOf(line []byte, e Entry, m *broker.Message) string {
 	earlier := textOf(m.Headers[broker.HeaderImported])
 	sum := sha256.Sum256(line)
 	own := failureMark(e, m)
 	switch {
 	case own != "":
 		return own
-	case earlier != "" && !i.usedMarks[earlier]: // somebody may have copied it to other messages
-		i.usedMarks[earlier] = true
+	case earlier != "" && !run.usedMarks[earlier]: // use it only once: somebody may have copied it to other messages
+		run.usedMarks[earlier] = true
 		return earlier
-	case e.MessageID != "" && !e.FailedAt.IsZero(): // a dead letter's time has only whole seconds
+	case e.MessageID != "" && !e.FailedAt.IsZero(): // the broker records only whole seconds, so this can repeat
 		same := fmt.Sprintf("%q %d %x", e.MessageID, e.FailedAt.Unix(), hashContent(m))
-		i.equalCounts[same]++
-		sum = sha256.Sum256(fmt.Appendf(nil, "%s %d", same, i.equalCounts[same]))
+		run.equalCounts[same]++
+		sum = sha256.Sum256(fmt.Appendf(nil, "%s %d", same, run.equalCounts[same]))
 	}
 	return hex.EncodeToString(sum[:8])
 }
 
-// failureMark is empty unless the failure has an id and a precise time.
+// failureMark returns a mark made of the id, the time and the content of a failure. It is empty unless the failure has
+// an id, and a time with a fraction of a second.
 func failureMark(e Entry, m *broker.Message) string {
 	if e.ID == "" || e.FailedAt.Nanosecond() == 0 {
 		return ""

@@ -9,8 +9,13 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
 
-// preserveOrigin corrects failure headers whose origin the driver did not trust. In a parked queue it would be
-// trusted. Without a confirmed origin, the message comes from where it was found.
+// An import publishes a message anew, so the broker's own record of its dead-lettering is lost, and Holdfast's failure
+// headers must carry its origin and its error. Drivers trust those headers in a parked queue. So an import must not
+// turn an origin that a producer has forged into a trusted one. In this file, e is the line of the export, whose origin
+// was judged at the time of the export, and m is the message that will be published.
+
+// preserveOrigin rewrites the failure headers of m if they name another origin than e. Without a confirmed origin, the
+// message counts as coming from the queue in which it was found. to is the import's destination.
 func preserveOrigin(e Entry, m *broker.Message, to string) {
 	if to != e.OriginQueue { // an operator who imports it into the queue that it names has confirmed that queue
 		switch {
@@ -27,67 +32,69 @@ func preserveOrigin(e Entry, m *broker.Message, to string) {
 		return // it goes back as it was, because a later version of Holdfast may be able to read its headers
 	}
 	if e.QueueHearsay && to == e.Queue && movedAfterReplay(&broker.Stored{Queue: to, Message: m}) {
-		// The library's claim says nothing without these two fields. Alone, they are not failure headers that a
-		// driver could trust.
+		// A library such as Spring names only the exchange by which the replayed copy came. These two headers say the
+		// rest, so they stay. Alone, they are not failure headers that a driver could trust.
 		maps.DeleteFunc(m.Headers, func(name string, _ any) bool {
 			return broker.CaptureField(name) && name != broker.HeaderQueue && name != broker.HeaderExchange
 		})
 		return
 	}
-	c, _ := readCapture(m)
-	if c != nil && c.Origin == m.Origin {
+	capture, _ := readCapture(m)
+	if capture != nil && capture.Origin == m.Origin {
 		return
 	}
-	// Invalid failure headers are removed, too: a driver may write them in a form that is valid.
+	// Invalid failure headers are removed too, because publishing could make them valid. SQS, for example, gets a binary
+	// value as base64, which may read as a number.
 	maps.DeleteFunc(m.Headers, func(name string, _ any) bool { return broker.CaptureField(name) })
-	if c != nil {
-		c.History(m.Origin).Each(func(name string, v any) { m.Headers[name] = v })
+	if capture != nil {
+		capture.History(m.Origin).Each(func(name string, v any) { m.Headers[name] = v })
 	}
 }
 
 // movedAfterReplay reports whether another library has given up on a replayed copy.
 func movedAfterReplay(m *broker.Stored) bool {
-	claim := dlqformat.Origin(letterOf(m))
+	claim := dlqformat.Origin(deadLetterOf(m))
 	return claim.Moved && replayedTo(m, claim) != ""
 }
 
-// preserveGroup records why the broker dead-lettered the message, if its failure headers have no error. Its
-// group depends on that.
+// preserveGroup keeps a dead letter without an error in its [Group]. That group comes from the broker's record, which
+// the import loses. So it writes the same text into the failure headers, as their error.
 func preserveGroup(e Entry, m *broker.Message) {
-	c, err := readCapture(m)
-	if err != nil || c == nil {
+	capture, err := readCapture(m)
+	if err != nil || capture == nil {
 		return
 	}
-	hasError := c.Error != "" || e.Error != ""
+	hasError := capture.Error != "" || e.Error != ""
 	if hasError || e.DeadLettered == "" {
 		return
 	}
-	c.Error = Failure(&broker.Stored{Message: m, Capture: c, DeadLettered: e.DeadLettered})
+	capture.Error = Failure(&broker.Stored{Message: m, Capture: capture, DeadLettered: e.DeadLettered})
 	// The exported group may be named after another queue of the x-death record, such as a delay queue.
 	exportedGroup := []string{e.Group}
 	for _, d := range e.Deaths {
 		text := fingerprint.WithMessageType(fingerprint.NoError+e.DeadLettered+", from "+d.Queue, typeForGroup(m))
-		if fingerprint.Selects(exportedGroup, text) && !fingerprint.Selects(exportedGroup, c.Error) {
-			c.Error = text
+		if fingerprint.Selects(exportedGroup, text) && !fingerprint.Selects(exportedGroup, capture.Error) {
+			capture.Error = text
 		}
 	}
-	c.Each(func(name string, v any) { m.Headers[name] = v })
+	capture.Each(func(name string, v any) { m.Headers[name] = v })
 }
 
-// correctDelayQueueOrigin fixes exports of earlier releases, which name a delay queue as the origin.
+// correctDelayQueueOrigin mends a line that an earlier release has exported. Those releases took the delay queue of a
+// service's retry loop for the queue in which the message had failed: see origin_delay_queue.go.
 func correctDelayQueueOrigin(e *Entry, m *broker.Message) {
 	hasExpired := e.Reason == "" && e.DeadLettered == "expired" // and Holdfast has not parked it since
 	if !hasExpired || e.QueueHearsay || !expiry.IsDelay(e.OriginQueue) {
 		return
 	}
-	p := originOf(&broker.Stored{Queue: e.Queue, Message: m, DeadLettered: e.DeadLettered})
-	if p.Queue != e.OriginQueue {
-		m.Origin = p.Origin
-		e.OriginQueue = p.Queue
-		e.Exchange = p.Exchange
-		e.Key = p.Key
-		e.OriginKnown = p.Queue != ""
+	corrected := originOf(&broker.Stored{Queue: e.Queue, Message: m, DeadLettered: e.DeadLettered})
+	if corrected.Queue != e.OriginQueue {
+		m.Origin = corrected.Origin
+		e.OriginQueue = corrected.Queue
+		e.Exchange = corrected.Exchange
+		e.Key = corrected.Key
+		e.OriginKnown = corrected.Queue != ""
 		e.OriginHearsay = true
-		e.QueueHearsay = p.queueUnconfirmed()
+		e.QueueHearsay = corrected.queueUnconfirmed()
 	}
 }

@@ -12,20 +12,21 @@ import (
 
 var errReencoded = errors.New("triage: its library seems to have encoded it again: import it to the queue in which it failed, or to a dead-letter queue")
 
-// importedCopy returns what an import of m sends to a queue, and how. Where it has failed, the counters in its failure
-// headers are used up, so it goes there as in a replay.
+// importedCopy returns the message that an import publishes to queue, and the action that describes how. That is
+// usually m itself. But in the queue in which m has failed, its headers would say that its attempts are used up. So
+// there it gets a fresh copy, as in a replay.
 func importedCopy(e Entry, m *broker.Message, queue string) (*broker.Message, broker.Action, error) {
 	stored := &broker.Stored{Message: m, Hearsay: e.OriginHearsay}
-	stored.Capture, _ = readCapture(m)
+	stored.Capture, _ = readCapture(m) // nil if the headers are invalid
 	a := broker.Action{Verb: broker.VerbCopy, Target: broker.Target{Queue: queue, Key: e.Key}}
 	if exact, there := e.Binary["key"]; there && len(exact) == 0 {
-		a.Target.Key = dlqformat.BinaryKeyPrefix
+		a.Target.Key = dlqformat.BinaryKeyPrefix // the prefix alone is a Kafka key that is empty, but not null
 	}
 	if !returnsToSource(e, m, queue) {
-		// Some libraries encode a record a second time when they dead-letter it. Only a replay undoes that, so another
-		// work queue would get a value that its consumer cannot read.
+		// Some libraries encode a record a second time when they dead-letter it. Only a fresh copy undoes that, so
+		// another work queue would get a value that its consumer cannot read.
 		toOtherWorkQueue := queue != e.Queue && !queuename.ForFailures(queue)
-		if toOtherWorkQueue && !parkedByHoldfast(stored) && dlqformat.IsReencoded(letterOf(storedOf(e, m))) {
+		if toOtherWorkQueue && !parkedByHoldfast(stored) && dlqformat.IsReencoded(deadLetterOf(storedOf(e, m))) {
 			return nil, a, errReencoded
 		}
 		return m, a, nil
@@ -33,6 +34,7 @@ func importedCopy(e Entry, m *broker.Message, queue string) (*broker.Message, br
 	m.Origin = broker.Origin{Exchange: e.Exchange, Key: e.Key, Queue: e.OriginQueue}
 	a.Fresh = true
 	a.Stamp = map[string]any{}
+	// Take the same precautions as a replay with default options.
 	if why := new(ReplayOptions).guardAgainstLoss(stored, provenance{Origin: m.Origin, known: true}, &a); why != "" {
 		return nil, a, fmt.Errorf("triage: import it to a dead-letter queue instead: %s", why)
 	}
@@ -41,7 +43,8 @@ func importedCopy(e Entry, m *broker.Message, queue string) (*broker.Message, br
 	return freshCopy(stored, a), a, nil
 }
 
-// returnsToSource also accepts the topic of a Kafka record with any group or none, because many libraries record no group.
+// returnsToSource reports whether queue is the one in which the message has failed. For a Kafka record, its original
+// topic counts with any consumer group or none, because many libraries record no group.
 func returnsToSource(e Entry, m *broker.Message, queue string) bool {
 	topic, _, _ := strings.Cut(queue, "/")
 	if queue == e.OriginQueue {

@@ -9,23 +9,26 @@ import (
 
 // importedLine is a line whose result is known, or will be when confirm returns.
 type importedLine struct {
-	number      int
-	queue, mark string
-	index       *queueIndex
-	confirm     func() error // nil if nothing was sent
+	number      int          // in the file, from 1
+	queue, mark string       // its destination, and the value by which a later import recognises it there
+	index       *queueIndex  // of that queue
+	confirm     func() error // waits for the broker; nil if nothing was sent
 
+	// there says that the queue has the message already, and unreadable that the line has no message that can be sent.
 	there, unreadable bool
 	err               error
 }
 
+// isBad reports whether the line has failed for a reason of its own, so that the import can go on.
 func (l importedLine) isBad() bool { return l.unreadable || broker.OfOne(l.err) }
 
-// importWindow keeps lines in flight. It counts and reports them in their order, on its caller's goroutine.
+// importWindow lets an import publish further lines while earlier ones wait for their confirmation. Another goroutine
+// does that waiting. The results are counted and reported in the order of the lines, on the import's own goroutine.
 type importWindow struct {
 	ImportOptions
 	window   *sift.Window[importedLine]
-	finished chan importedLine
-	inFlight map[string]bool // marks that were sent and not yet counted
+	finished chan importedLine // lines whose result is known, but not yet counted
+	inFlight map[string]bool   // the marks of the lines that were sent, and are not yet counted
 
 	outcome Imported
 	fatal   error // the first error that concerns more than one line
@@ -47,6 +50,7 @@ func newImportWindow(o ImportOptions) *importWindow {
 	return w
 }
 
+// add takes a line that has begun, and returns when there is room for another.
 func (w *importWindow) add(l importedLine, bytes int) {
 	if l.confirm != nil {
 		w.inFlight[l.mark] = true
@@ -93,6 +97,6 @@ func (w *importWindow) count(l importedLine) {
 	default:
 		w.outcome.Moved++
 		w.outcome.Queues[l.queue]++
-		l.index.marks[l.mark] = true
+		l.index.marks[l.mark] = true // a repeat of this line will be skipped
 	}
 }

@@ -20,8 +20,8 @@ type ListOptions struct {
 	// Window works as in [Bounds].
 	Window int
 
-	// Ambiguous also shows the messages that an operation would refuse, because a different message before
-	// them has the same selected id. Without it they count as Refused.
+	// Ambiguous concerns a message that is selected by an id which a different, earlier message has too. An operation
+	// refuses such a message, and List counts it as Refused. With Ambiguous, List shows it.
 	Ambiguous bool
 }
 
@@ -32,7 +32,7 @@ type ListOptions struct {
 // On some queues, browsing has a cost, such as counting as a delivery: see [broker.Depth] and its Charge.
 func List(ctx context.Context, s broker.Sifter, p Place, o ListOptions, show func(*broker.Stored) error) (Outcome, error) {
 	shown := 0
-	run := newQueueScan(p, Bounds{Select: o.Select, Window: o.Window}, func(m *broker.Stored) (broker.Action, string, error) {
+	scan := newQueueScan(p, Bounds{Select: o.Select, Window: o.Window}, func(m *broker.Stored) (broker.Action, string, error) {
 		if o.Limit > 0 && shown >= o.Limit {
 			return broker.Action{Verb: broker.VerbStop}, "", nil
 		}
@@ -42,9 +42,9 @@ func List(ctx context.Context, s broker.Sifter, p Place, o ListOptions, show fun
 		shown++
 		return keepMessage, "", nil
 	})
-	run.scanLimit = o.Look
-	run.includeAmbiguous = o.Ambiguous
-	outcome, err := run.run(ctx, s)
+	scan.scanLimit = o.Look
+	scan.includeAmbiguous = o.Ambiguous
+	outcome, err := scan.run(ctx, s)
 	outcome.Moved = shown
 	return outcome, err
 }

@@ -15,14 +15,18 @@ type Parking interface {
 	broker.Places
 }
 
-// OldestParked returns a function for inbox.Retention. It returns when the oldest parked message of these
-// source queues failed for the first time. For this it browses each parked message ([List]). If a message
-// does not say when it was parked, the function returns an error, because nobody knows then which records
-// its replay needs. It also returns one if a failure store empties the parked queue: use the store's
-// OldestParked then. And it returns one instead of reading a queue that is known to have a delivery limit.
+// OldestParked returns a function for inbox.Retention. The inbox keeps a record of each processed message to recognise
+// duplicates, and must not prune the records that the replay of a parked message would need. The function returns when
+// the oldest parked message of these source queues failed for the first time. For this it browses each parked message
+// ([List]).
 //
-// b must have the consumer's settings. If another namespace or a shared queue parks for one of the queues, the function returns
-// an error. If nothing parks for it, as with another client, it warns once through [slog.Default], and finds no message.
+// The function returns an error if a message does not say when it was parked, or if the parked queue is known to have a
+// delivery limit, which a read could count against. It also returns one if a failure store moves the parked messages
+// into its database: use the store's OldestParked then.
+//
+// b must have the consumer's settings, such as its namespace. If the messages of one of the queues are parked under
+// another namespace, or in a queue that many sources share, the function returns an error. If a queue has no parked
+// queue, as when another client consumes it, the function warns once through [slog.Default], and finds no message.
 func OldestParked(b Parking, queues ...string) func(context.Context) (time.Time, bool, error) {
 	return pruning.OldestParked(b, listForPruning, queues...)
 }

@@ -9,6 +9,14 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
+// A replay sends a message back to its origin: the queue in which it has failed, or the exchange and key with which it
+// was first published. Three records can name the origin: Holdfast's failure headers, the broker's dead-letter record
+// (x-death), and the headers of another library, which are called its claim. They can disagree, and a producer can
+// forge some of them to have its message replayed into another queue.
+//
+// This file weighs them, and returns a provenance, which also says how far the result can be trusted. Start with
+// originOf.
+
 // PossibleSources returns the queues in which m may have failed: its [Source], or all to which its recorded route leads.
 func PossibleSources(m *broker.Stored) []string {
 	if source := Source(m); source != "" {
@@ -37,35 +45,37 @@ func originOf(m *broker.Stored) provenance {
 	case !p.known:
 		return originAfterReplay(m, p)
 	case m.DeadLettered == "expired" && !parkedByHoldfast(m) && claimOf(m).Queue != p.Queue:
+		// The record is of an expiry, and no library confirms its queue, which may just be a delay queue.
 		return originAfterExpiry(m, p)
 	default:
 		return p
 	}
 }
 
-// originAfterReplay returns the origin of a replayed copy that its consumer has published to this queue. Its
-// headers say where it was replayed to, and count as much as those of a library.
+// originAfterReplay handles a replayed copy that its consumer has itself published to the dead-letter queue. Holdfast's
+// headers still name the queue to which it was replayed, but the driver does not trust them there. So they count only
+// as much as a library's claim. For any other message, it returns p.
 func originAfterReplay(m *broker.Stored, p provenance) provenance {
 	headers := m.Message.Headers
-	c := dlqformat.Claim{
+	claim := dlqformat.Claim{
 		Queue:    textOf(headers[broker.HeaderQueue]),
 		Exchange: textOf(headers[broker.HeaderExchange]),
 		Key:      textOf(headers[broker.HeaderKey]),
 	}
 	wasReplayed := m.Capture != nil && ReplayID(m) != ""
-	namesOtherQueue := c.Queue != "" && c.Queue != m.Queue
-	isTooLong := max(len(c.Queue), len(c.Exchange), len(c.Key)) > dlqformat.MaxRoute
+	namesOtherQueue := claim.Queue != "" && claim.Queue != m.Queue
+	isTooLong := max(len(claim.Queue), len(claim.Exchange), len(claim.Key)) > dlqformat.MaxRoute
 	if !wasReplayed || !namesOtherQueue || isTooLong {
 		return p
 	}
-	p = movedOrigin(m, p, c.OnKafka(letterOf(m)))
+	p = movedOrigin(m, p, claim.OnKafka(deadLetterOf(m)))
 	p.routeTrust = routeUnknown
 	return p
 }
 
-// recordedOrigin returns the origin in the failure headers or in the broker's dead-letter record. If a
-// consumer has published a replayed message to this queue itself, the driver shows this queue as its
-// origin, which says nothing.
+// recordedOrigin returns the origin that the driver has read from the failure headers or from the broker's dead-letter
+// record. The origin is unknown if it is only the queue in which m waits now, which a driver reports when a consumer
+// has itself published a replayed message there.
 func recordedOrigin(m *broker.Stored) provenance {
 	p := provenance{Origin: m.Message.Origin}
 	if m.Hearsay {
@@ -79,7 +89,7 @@ func recordedOrigin(m *broker.Stored) provenance {
 	return p
 }
 
-// statedOrigin weighs the driver's record against the headers of other libraries.
+// statedOrigin weighs the driver's record against the claim of another library.
 func statedOrigin(m *broker.Stored) provenance {
 	p := recordedOrigin(m)
 	hasTrustedHeaders := p.known && !p.routeUntrusted() && m.DeadLettered == ""
@@ -89,87 +99,91 @@ func statedOrigin(m *broker.Stored) provenance {
 	if seemsWrittenByHoldfast && !hasXDeath {
 		return p
 	}
-	c := claimOf(m)
+	claim := claimOf(m)
 	switch {
-	case c.Moved:
-		return movedOrigin(m, p, c)
-	case p.isDirect() && c.Queue == p.Queue && c.Exchange != "": // rascal has published it to its queue again
-		p.Exchange = c.Exchange
-		p.Key = c.Key
+	case claim.Moved: // the library says that it has published m to this queue
+		return movedOrigin(m, p, claim)
+	case p.isDirect() && claim.Queue == p.Queue && claim.Exchange != "":
+		// The library rascal retries by publishing straight to the queue, so only its headers have the first route.
+		p.Exchange = claim.Exchange
+		p.Key = claim.Key
 		p.routeTrust = routeClaimed
 	}
 	return p
 }
 
-// movedOrigin returns the origin of a message that says a library has moved it. If that is true, its
-// producer may have written the dead-letter record. If not, its producer has written the claim. So a queue
-// is only confirmed if the name of the dead-letter queue or the dead-letter record agrees with the claim,
-// and no record contradicts it.
-func movedOrigin(m *broker.Stored, recorded provenance, c dlqformat.Claim) provenance {
+// movedOrigin returns the origin of a message whose headers claim that a library has moved it here. If the claim is
+// true, the library has copied all headers, including any dead-letter record that the producer made up. If it is false,
+// the producer has made up the claim. So neither can be trusted alone. The queue is only confirmed if the record or the
+// dead-letter queue's name agrees with the claim, and nothing contradicts it.
+func movedOrigin(m *broker.Stored, recorded provenance, claim dlqformat.Claim) provenance {
 	// A record about one of the library's own delay queues says nothing about where the message has failed.
-	recordIsOfDelay := c.Delays != "" && strings.HasPrefix(recorded.Queue, c.Delays)
+	recordIsOfDelay := claim.Delays != "" && strings.HasPrefix(recorded.Queue, claim.Delays)
 	hasRecord := m.DeadLettered != "" && !recordIsOfDelay
-	recordAgrees := recorded.Queue == c.Queue
-	nameAgrees := c.Owns(m.Queue)
+	recordAgrees := recorded.Queue == claim.Queue
+	nameAgrees := claim.Owns(m.Queue)
 	// An expiry does not outweigh the claim, because it may be the end of some other delay.
 	recordOutweighsClaim := !nameAgrees && m.DeadLettered != "expired"
 	if hasRecord && (recordAgrees || recordOutweighsClaim) {
 		recorded.routeTrust = routeClaimed
-		if c.Disputed || !recordAgrees {
+		if claim.Disputed || !recordAgrees {
 			recorded.queueTrust = queueClaimed
 		}
 		return recorded
 	}
-	p := claimedOrigin(c)
-	// Here, a record names another queue than the claim. An import keeps such a doubt in HeaderUnconfirmed.
-	isContradicted := hasRecord || c.Disputed || m.Message.Headers[broker.HeaderUnconfirmed] != nil
+	p := claimedOrigin(claim)
+	// If there is a record at this point, it names another queue than the claim. Disputed says that several libraries
+	// claim the message. HeaderUnconfirmed keeps such a doubt across an export and an import.
+	isContradicted := hasRecord || claim.Disputed || m.Message.Headers[broker.HeaderUnconfirmed] != nil
 	if !nameAgrees || isContradicted {
 		p.queueTrust = queueClaimed
 	}
 	return p
 }
 
-func claimedOrigin(c dlqformat.Claim) provenance {
-	o := broker.Origin{Queue: c.Queue, Exchange: c.Exchange, Key: c.Key}
-	if o.Exchange == "" {
-		o.Key = cmp.Or(o.Key, o.Queue)
+// claimedOrigin converts a library's claim to an origin, whose route is never trusted.
+func claimedOrigin(claim dlqformat.Claim) provenance {
+	origin := broker.Origin{Queue: claim.Queue, Exchange: claim.Exchange, Key: claim.Key}
+	if origin.Exchange == "" {
+		origin.Key = cmp.Or(origin.Key, origin.Queue) // on the default exchange, the key is the queue's name
 	}
-	p := provenance{Origin: o, known: o != broker.Origin{}, fromLibrary: true, routeTrust: routeClaimed}
-	if c.KeyOnly {
+	p := provenance{Origin: origin, known: origin != broker.Origin{}, fromLibrary: true, routeTrust: routeClaimed}
+	if claim.KeyOnly { // the exchange is empty because it is not known
 		p.routeTrust = routeUnknown
 	}
 	return p
 }
 
-// claimOf returns what the headers of other libraries say about the origin of m.
+// claimOf returns what the headers of other libraries say about the origin of m. If they name only an exchange and a
+// key, the broker's bindings may supply the queue.
 func claimOf(m *broker.Stored) dlqformat.Claim {
-	c := dlqformat.Origin(letterOf(m))
-	// After a replay, a library takes the replay's exchange for the first one. The copy's headers have the
-	// real one.
-	if queue := replayedTo(m, c); queue != "" {
-		c.Queue = cmp.Or(c.Queue, queue)
-		c.Exchange = broker.CutText(textOf(m.Message.Headers[broker.HeaderExchange]), dlqformat.MaxRoute)
+	claim := dlqformat.Origin(deadLetterOf(m))
+	// If a replayed copy fails, a library records Holdfast's replay exchange as the original one. Holdfast's own headers
+	// on the copy have the real one.
+	if queue := replayedTo(m, claim); queue != "" {
+		claim.Queue = cmp.Or(claim.Queue, queue)
+		claim.Exchange = broker.CutText(textOf(m.Message.Headers[broker.HeaderExchange]), dlqformat.MaxRoute)
 	}
 	bound := boundQueues(m)
-	if c.ByName && len(bound) > 0 {
-		c.Queue = ""
+	if claim.ByName && len(bound) > 0 { // bindings outrank a guess from the dead-letter queue's name
+		claim.Queue = ""
 	}
 	// With Spring Cloud Stream, the dead-letter queue's name shows which of the bound queues can be meant.
-	inGroup := slices.DeleteFunc(slices.Clone(bound), func(queue string) bool { return !c.InGroup(queue) })
+	inGroup := slices.DeleteFunc(slices.Clone(bound), func(queue string) bool { return !claim.InGroup(queue) })
 	if len(inGroup) > 0 {
 		bound = inGroup
 	}
-	if c.Queue == "" && len(bound) == 1 {
-		c.Queue = bound[0]
+	if claim.Queue == "" && len(bound) == 1 {
+		claim.Queue = bound[0]
 	}
-	if c.Queue == m.Queue {
-		c.Queue = "" // a replay would go round in a circle
+	if claim.Queue == m.Queue {
+		claim.Queue = "" // a replay would only put m back into this same queue
 	}
-	return c
+	return claim
 }
 
-// boundQueues returns the queues to which the recorded route of m leads. Of several, it picks the one after which
-// the dead-letter queue is named.
+// boundQueues returns the queues to which RabbitMQ's bindings route the exchange and key that a library has recorded
+// for m, if those were looked up. If the dead-letter queue is named after one of them, it returns only that one.
 func boundQueues(m *broker.Stored) []string {
 	bound := slices.DeleteFunc(dlqformat.BoundQueues(m.Native), func(queue string) bool { return queue == m.Queue })
 	for _, queue := range bound {
@@ -180,9 +194,10 @@ func boundQueues(m *broker.Stored) []string {
 	return bound
 }
 
-// replayedTo returns the queue that the headers of m name, if c is about the exchange of a replay to it, or else "".
-func replayedTo(m *broker.Stored, c dlqformat.Claim) string {
-	if queue := textOf(m.Message.Headers[broker.HeaderQueue]); strings.HasSuffix(c.Exchange, ".replay."+queue) {
+// replayedTo returns the queue to which m was replayed, if the exchange in a library's claim is Holdfast's replay
+// exchange for that queue, <namespace>.replay.<queue>. Otherwise it returns "".
+func replayedTo(m *broker.Stored, claim dlqformat.Claim) string {
+	if queue := textOf(m.Message.Headers[broker.HeaderQueue]); strings.HasSuffix(claim.Exchange, ".replay."+queue) {
 		return queue
 	}
 	return ""

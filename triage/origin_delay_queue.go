@@ -12,35 +12,43 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// originAfterExpiry returns the origin of a message that has only ever expired. Either that brought it here, or
-// it only ended a delay, and a consumer has published the message here with the old record.
+// Many services retry by publishing a failed message to a delay queue, from which RabbitMQ routes it back when it
+// expires. After the last attempt, the service publishes it to a dead-letter queue. Its x-death record then names the
+// delay queue, exactly as if it had expired in a work queue. A copy that is replayed to a delay queue may never expire,
+// and then blocks the retries behind it. This file finds the real work queue, by routes and by names.
+
+// originAfterExpiry returns the origin of a message whose dead-letter record shows only expiries. p is the origin that
+// the driver has read from that record. Either the last expiry has brought m here, or it only ended a delay, and a
+// consumer has published m here with the old record.
 func originAfterExpiry(m *broker.Stored, p provenance) provenance {
 	deaths := Deaths(m)
 	if !slices.ContainsFunc(deaths, func(d Death) bool { return d.Queue == p.Queue }) {
 		return p // the origin comes from the failure headers
 	}
-	for _, d := range slices.Backward(deaths) {
+	// A queue is certainly the work queue if the dead-letter queue is named after it, or if Holdfast has sent m there.
+	for _, d := range slices.Backward(deaths) { // oldest first
 		if queuename.NamedAfter(m.Queue, d.Queue) || sentByHoldfast(m, d) {
 			return p.expiredIn(d)
 		}
 	}
 	last := deaths[0]
-	route := expiry.Route(m.Native)
+	route := expiry.Route(m.Native) // the queues to which the last expiry leads, if they were looked up
 	inWorkQueues := slices.DeleteFunc(slices.Clone(deaths), func(d Death) bool { return expiry.IsDelay(d.Queue) })
 	routedHere := slices.Contains(route, m.Queue)
 	switch {
-	case routedHere && len(inWorkQueues) == 1:
+	case routedHere && len(inWorkQueues) == 1: // an expiry has brought it here, and only one queue can be the work queue
 		return p.expiredIn(inWorkQueues[0])
 	case !routedHere && endedADelay(last.Queue, route):
 		return originAfterDelay(last, expiry.WorkQueue(m.Queue, last.Queue, route))
-	case len(inWorkQueues) > 0:
+	case len(inWorkQueues) > 0: // guess the earliest queue that is not named like a delay queue
 		p = p.expiredIn(inWorkQueues[len(inWorkQueues)-1])
 	}
 	p.queueTrust = queueMayBeDelay
 	return p
 }
 
-// sentByHoldfast reports whether Holdfast had sent m to the queue of d, for its consumer.
+// sentByHoldfast reports whether m came to the queue of d through one of Holdfast's exchanges, as a replay or a
+// returning retry. Holdfast sends those to work queues.
 func sentByHoldfast(m *broker.Stored, d Death) bool {
 	// The names of Holdfast's exchanges begin with a namespace, which is not known here. An empty one yields their ends.
 	var unknown topology.Namespace
@@ -49,9 +57,9 @@ func sentByHoldfast(m *broker.Stored, d Death) bool {
 	return m.Capture != nil && !expiry.IsDelay(d.Queue) && ours
 }
 
-// endedADelay reports whether an expiry in queue was the end of a delay, given a route that does not lead
-// to the message. If the route leads to another dead-letter queue, somebody has moved the message on from
-// there.
+// endedADelay reports whether an expiry in queue was the end of a delay. route has the queues to which that expiry
+// leads, and the message is in none of them now. If one of them is named like a dead-letter queue, the expiry was a
+// real failure, and somebody has moved the message on from there. Without a route, the queue's name decides.
 func endedADelay(queue string, route []string) bool {
 	if len(route) == 0 {
 		return expiry.IsDelay(queue)
@@ -59,6 +67,7 @@ func endedADelay(queue string, route []string) bool {
 	return !slices.ContainsFunc(route, queuename.HasAffix)
 }
 
+// key returns the first routing key of d, cut to the length that AMQP allows.
 func (d Death) key() string {
 	if len(d.Keys) == 0 {
 		return ""
@@ -66,6 +75,8 @@ func (d Death) key() string {
 	return broker.CutText(d.Keys[0], dlqformat.MaxRoute)
 }
 
+// expiredIn returns p with the queue of d as the origin. If the driver has named another queue, the route now comes
+// straight from x-death, which a producer can forge, and is untrusted.
 func (p provenance) expiredIn(d Death) provenance {
 	if d.Queue != p.Queue {
 		p.Origin = broker.Origin{Queue: d.Queue, Exchange: broker.CutText(d.Exchange, dlqformat.MaxRoute), Key: d.key()}
@@ -75,10 +86,11 @@ func (p provenance) expiredIn(d Death) provenance {
 	return p
 }
 
-// originAfterDelay is the origin of a message that went from the delay d to queue, which may be unknown.
+// originAfterDelay returns the origin of a message that went from the delay queue of d back to its work queue. queue is
+// that work queue, or "" if it is unknown. The first exchange is lost.
 func originAfterDelay(d Death, queue string) provenance {
 	key := d.key()
-	if key == d.Queue { // that was only the address of the delay
+	if key == d.Queue { // that key only addressed the delay queue
 		key = ""
 	}
 	return provenance{

@@ -5,27 +5,28 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// provenance is a message's origin, and how far it can be trusted.
+// provenance is a message's origin, and how far it can be trusted. The origin comes from headers, and a producer can
+// forge some of those, to choose where a replay of its message goes.
 type provenance struct {
 	broker.Origin // Queue is empty if it is not known
 
-	known       bool // otherwise Exchange and Key only say how the message came to the queue that it is in
-	fromLibrary bool // all of it comes from the headers of a library, and nothing from the driver
+	known       bool // some record has an origin. If not, Exchange and Key only say how the message came to where it is
+	fromLibrary bool // the origin replaces that of the driver, as when it comes from the headers of another library
 
 	routeTrust routeTrust
 	queueTrust queueTrust
 }
 
-// routeTrust is about the Exchange and the Key of an origin.
+// routeTrust says how far the Exchange and the Key of an origin can be trusted.
 type routeTrust uint8
 
 const (
-	routeRecorded routeTrust = iota // by Holdfast or the broker
+	routeRecorded routeTrust = iota // Holdfast or the broker has recorded them
 	routeClaimed                    // a producer may have chosen them
-	routeUnknown                    // and they may not lead to the queue
+	routeUnknown                    // they are incomplete or guessed, and may not lead to the queue
 )
 
-// queueTrust is about its Queue.
+// queueTrust says how far the Queue of an origin can be trusted.
 type queueTrust uint8
 
 const (
@@ -38,7 +39,7 @@ func (p provenance) routeUntrusted() bool { return p.routeTrust != routeRecorded
 
 func (p provenance) queueUnconfirmed() bool { return p.queueTrust != queueConfirmed }
 
-// unconfirmedReason says why a person must confirm the queue.
+// unconfirmedReason returns the refusal for a replay to a queue that is not confirmed.
 func (p provenance) unconfirmedReason() string {
 	if p.queueTrust == queueMayBeDelay {
 		return queues.UnknownQueue.Refusef("it expired in %q, which may be a delay queue: name that queue if a service consumes it", p.Queue)
@@ -46,5 +47,5 @@ func (p provenance) unconfirmedReason() string {
 	return queues.UnprovenOrigin.Refusef("its producer may have chosen the queue that it shows, %q: name that queue to confirm it", p.Queue)
 }
 
-// isDirect reports whether the message was published straight to its queue.
+// isDirect reports whether the message was published straight to its queue, through RabbitMQ's default exchange.
 func (p provenance) isDirect() bool { return p.known && p.Exchange == "" && p.Key == p.Queue }

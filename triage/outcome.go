@@ -24,8 +24,8 @@ type Outcome struct {
 	// called for each.
 	Failed int `json:"failed"`
 
-	// Unmatched messages are not in the selection. Elsewhere counts those that belong
-	// to other queues, and Unknown those whose queue is not known.
+	// Unmatched counts the messages that are not in the selection. Where several source queues share the scanned queue
+	// (see [Place].Of), Elsewhere counts the messages of other sources, and Unknown those that [Place].Strict leaves out.
 	Unmatched int `json:"unmatched"`
 	Elsewhere int `json:"elsewhere"`
 	Unknown   int `json:"unknown"`
@@ -41,8 +41,8 @@ type Outcome struct {
 	// were parked in several parts.
 	MoreParts int `json:"more_parts,omitempty"`
 
-	// Incomplete says why the queue may have messages that Total lacks. The driver has a doubt ([broker.Sifted]), or
-	// the scan saw fewer messages than an approximate count had.
+	// Incomplete tells people why the queue may have messages that Total lacks: the driver has said so
+	// ([broker.Sifted]), or the scan has seen fewer messages than an approximate count had.
 	Incomplete string `json:"incomplete,omitempty"`
 }
 
@@ -75,5 +75,5 @@ type Refusal struct {
 	Why     string
 }
 
-// Code names the kind of refusal, such as "unknown-queue". It is empty for that of your own [Veto].
+// Code names the kind of refusal, such as "unknown-queue". It is empty if your own [Veto] has refused the message.
 func (r Refusal) Code() string { return string(queues.CodeOf(r.Why)) }

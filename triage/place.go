@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
-// Place is a queue in which messages wait. It can be limited to the messages of some
-// sources.
+// Place is a queue in which failed messages wait. It can be limited to the messages of some sources, which are the work
+// queues in which they have failed.
 type Place struct {
 	// Queue is where the messages wait.
 	Queue string
@@ -21,8 +21,8 @@ type Place struct {
 	// Also names further sources beside Of.
 	Also []string
 
-	// ByTopic is for brokers whose queues are named TOPIC/GROUP. A topic then also selects the messages of its groups, and
-	// a queue those that name only its topic.
+	// ByTopic is for brokers whose queues are named TOPIC/GROUP, such as Kafka. A source TOPIC then also selects the
+	// messages of each TOPIC/GROUP, and a source TOPIC/GROUP also selects the messages that name only TOPIC.
 	ByTopic bool
 
 	// Strict leaves out messages with an unknown source. Use it for a shared parked
@@ -30,8 +30,9 @@ type Place struct {
 	Strict bool
 }
 
-// has reports whether m belongs to p, and if not, whether that is because its origin is unknown.
-func (p Place) has(m *broker.Stored) (meant, unknown bool) {
+// has reports whether m belongs to p. unknown says that it does not only because p is Strict, and the source of m is
+// not certain.
+func (p Place) has(m *broker.Stored) (belongs, unknown bool) {
 	if p.Of == "" {
 		return true, false
 	}
@@ -44,6 +45,7 @@ func (p Place) has(m *broker.Stored) (meant, unknown bool) {
 	return named, false
 }
 
+// names reports whether source is one of the sources of p.
 func (p Place) names(source string) bool {
 	matches := func(name string) bool {
 		sharesTopic := p.ByTopic && queuename.Overlap(name, source)
@@ -52,7 +54,7 @@ func (p Place) names(source string) bool {
 	return matches(p.Of) || slices.ContainsFunc(p.Also, matches)
 }
 
-// queueNames spells queues as the origins of messages do.
+// queueNames returns the driver's own spelling of each queue, which is the one that messages have in their origin.
 func queueNames(ctx context.Context, s broker.Sifter, queues []string) (names []string) {
 	for _, q := range queues {
 		names = append(names, broker.QueueName(ctx, s, q))

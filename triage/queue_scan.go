@@ -15,31 +15,36 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
 )
 
+// Most operations of this package run as a queueScan. The driver's Sift shows it each message of a queue, and carries
+// out the action that it returns, such as to keep the message, or to copy and remove it. The scan does what all
+// operations share: it selects messages, keeps the limit and the rate, and counts. The operation only supplies an
+// actionFunc.
+
 // actionFunc says what to do with a selected message, or why it is refused.
 type actionFunc func(m *broker.Stored) (a broker.Action, refusal string, err error)
 
 // keepMessage leaves a message in its queue. It is also the action that comes with a refusal or an error.
 var keepMessage = broker.Action{Verb: broker.VerbKeep}
 
-// queueScan is one scan of one queue. Its counts come from two sides: the driver knows what was moved, and pick
-// knows why the rest was not.
+// queueScan is one scan of one queue. Its counts come from two sides: the driver reports what was moved (onSettled),
+// and pick counts why the other messages were not.
 type queueScan struct {
 	Bounds
 	place            Place
 	scanLimit        int  // how many messages to examine, from the head; 0 is no limit
-	includeAmbiguous bool // an id selects every message that has it
+	includeAmbiguous bool // see [ListOptions].Ambiguous
 	act              actionFunc
-	limiter          wait.Limiter
-	connecting       bool // the first move may spend its time slot on connecting
+	limiter          wait.Limiter // keeps Rate
+	connecting       bool         // the first move was just requested, and the driver may have to connect for it
 	matcher          *matcher
 
-	seen           int
+	seen           int        // messages that pick was shown
 	movesRequested int        // messages that act chose to move
-	inexact        int        // messages that only their spelling keeps from a removal
+	inexact        int        // messages that match the selection loosely, but not exactly; see [Selection].LeftOut
 	stopped        bool       // pick ended the scan
 	pickedByID     hashesByID // the messages that were picked by an id
 
-	mu      sync.Mutex
+	mu      sync.Mutex // guards outcome while the driver runs
 	outcome Outcome
 }
 
@@ -47,197 +52,209 @@ func newQueueScan(place Place, b Bounds, a actionFunc) *queueScan {
 	return &queueScan{Bounds: b, place: place, act: a, pickedByID: hashesByID{}}
 }
 
-// newRemoval is newQueueScan for an operation after which the broker has no copy of the messages.
+// newRemoval is newQueueScan for an operation that leaves no copy of the messages on the broker. A mistake is then
+// final, so it takes only exact matches of the selection.
 func newRemoval(place Place, b Bounds, a actionFunc) *queueScan {
 	b.Select.Exact = true
 	return newQueueScan(place, b, a)
 }
 
-func (p *queueScan) run(ctx context.Context, s broker.Sifter) (Outcome, error) {
-	if err := p.Select.Validate(); err != nil {
+func (scan *queueScan) run(ctx context.Context, s broker.Sifter) (Outcome, error) {
+	if err := scan.Select.Validate(); err != nil {
 		return Outcome{}, err
 	}
-	if p.Window == 0 {
-		q, err := readcost.Inspect(ctx, s, p.place.Queue)
+	if scan.Window == 0 { // the caller has not counted the queue
+		q, err := readcost.Inspect(ctx, s, scan.place.Queue)
 		if err != nil {
 			return Outcome{}, err
 		}
-		p.Window = WindowOf(q.Depth)
+		scan.Window = WindowOf(q.Depth)
 	}
-	if p.Window == 0 {
+	if scan.Window == 0 { // the queue is empty
 		return Outcome{}, nil
 	}
-	if p.Window > 0 {
-		p.scanLimit = min(cmp.Or(p.scanLimit, p.Window), p.Window)
-		p.outcome.Total = p.scanLimit
+	if scan.Window > 0 { // the count is exact, so later arrivals can be left alone
+		scan.scanLimit = min(cmp.Or(scan.scanLimit, scan.Window), scan.Window)
+		scan.outcome.Total = scan.scanLimit
 	}
-	p.place.Of = broker.QueueName(ctx, s, p.place.Of)
-	p.place.Also = queueNames(ctx, s, p.place.Also)
-	p.matcher = p.Select.compile(time.Now(), p.Select.Exact)
-	names, err := p.Select.resolveNames(ctx, s)
+	scan.place.Of = broker.QueueName(ctx, s, scan.place.Of)
+	scan.place.Also = queueNames(ctx, s, scan.place.Also)
+	scan.matcher = scan.Select.compile(time.Now(), scan.Select.Exact)
+	names, err := scan.Select.resolveNames(ctx, s)
 	if err != nil {
 		return Outcome{}, err
 	}
-	p.matcher.names = names
-	estimated := approximateCount(p.Window)
-	if p.scanLimit != 0 {
-		estimated = min(estimated, p.scanLimit)
+	scan.matcher.names = names
+
+	// An approximate count limits nothing, but a scan that sees fewer messages may have missed some that were hidden.
+	estimated := approximateCount(scan.Window)
+	if scan.scanLimit != 0 {
+		estimated = min(estimated, scan.scanLimit)
 	}
 	estimate := sift.Estimate{Messages: estimated}
-	done, err := s.Sift(ctx, p.place.Queue, broker.SiftOptions{
-		Limit: p.scanLimit, Settled: p.onSettled, Failed: p.Failed, Paced: p.Rate > 0,
-		SkipDueHolds: p.SkipDueHolds, Exhaustive: estimate.Dismiss, Rescue: defaultRescue,
-	}, p.pick)
-	p.onSettled(done)
-	if p.Select.LeftOut != nil {
-		p.Select.LeftOut(p.place.Queue, p.inexact)
+	done, err := s.Sift(ctx, scan.place.Queue, broker.SiftOptions{
+		Limit: scan.scanLimit, Settled: scan.onSettled, Failed: scan.Failed, Paced: scan.Rate > 0,
+		SkipDueHolds: scan.SkipDueHolds, Exhaustive: estimate.Dismiss, Rescue: defaultRescue,
+	}, scan.pick)
+
+	scan.onSettled(done)
+	if scan.Select.LeftOut != nil {
+		scan.Select.LeftOut(scan.place.Queue, scan.inexact)
 	}
-	if err == nil && !p.stopped {
-		p.outcome.Gone = max(p.outcome.Total-done.Seen, 0)
-		p.outcome.Incomplete = estimate.Incomplete(done)
+	if err == nil && !scan.stopped { // it ran to the end, so it should have seen all that was counted
+		scan.outcome.Gone = max(scan.outcome.Total-done.Seen, 0)
+		scan.outcome.Incomplete = estimate.Incomplete(done)
 	} else {
-		p.outcome.Total = max(p.outcome.Total, estimated)
-		p.outcome.Incomplete = done.Incomplete
+		scan.outcome.Total = max(scan.outcome.Total, estimated)
+		scan.outcome.Incomplete = done.Incomplete
 	}
-	if p.outcome.Unchecked.Count > 0 {
-		unchecked.Warn(ctx, p.place.Queue+": "+p.outcome.Unchecked.String())
+	if scan.outcome.Unchecked.Count > 0 {
+		unchecked.Warn(ctx, scan.place.Queue+": "+scan.outcome.Unchecked.String())
 	}
-	return p.outcome, err
+	return scan.outcome, err
 }
 
-func (p *queueScan) pick(ctx context.Context, m *broker.Stored) (broker.Action, error) {
-	p.correctTotalForParts(m)
-	if p.Limit > 0 && p.movesRequested >= p.Limit {
-		p.stopped = true
+// pick is the driver's callback, which decides what happens to one message.
+func (scan *queueScan) pick(ctx context.Context, m *broker.Stored) (broker.Action, error) {
+	scan.correctTotalForParts(m)
+	if scan.Limit > 0 && scan.movesRequested >= scan.Limit {
+		scan.stopped = true
 		return broker.Action{Verb: broker.VerbStop}, nil
 	}
-	isSelected := p.selects(m)
+	isSelected := scan.selectOrCount(m)
 	if !isSelected {
 		return keepMessage, nil
 	}
-	p.Select.reportFound(m)
-	isAmbiguous := p.hasAmbiguousID(m)
+	scan.Select.reportFound(m)
+	isAmbiguous := scan.noteSelectedID(m)
 	if isAmbiguous {
-		// Its position belongs to another message as soon as the first one has left.
-		p.refuse(m, queues.AmbiguousID.Refusef("another message has this id, too. Positions change when messages leave: name this one by its new position, which peek shows"))
+		// The refusal names no position, because that changes as soon as the earlier message has left.
+		scan.refuse(m, queues.AmbiguousID.Refusef(
+			"another message has this id, too. Positions change when messages leave: name this one by its new position, which peek shows"))
 		return keepMessage, nil
 	}
-	if p.Counted != nil {
-		wasCounted := p.Counted.take(m)
+	if scan.Counted != nil {
+		wasCounted := scan.Counted.take(m)
 		if !wasCounted {
-			p.mu.Lock()
-			p.outcome.Unmatched++
-			p.mu.Unlock()
+			scan.mu.Lock()
+			scan.outcome.Unmatched++
+			scan.mu.Unlock()
 			return keepMessage, nil
 		}
 	}
-	// A stop must come before act, which may write or publish the message. After that it would be in both places.
-	if err := p.awaitTurn(ctx); err != nil {
-		p.stopped = true
+	// Wait, and notice a cancellation, before act. It may write the message to a file or publish it, and a stop after
+	// that would leave the message both there and in its queue.
+	if err := scan.awaitTurn(ctx); err != nil {
+		scan.stopped = true
 		return broker.Action{Verb: broker.VerbStop}, err
 	}
 	turnBegan := time.Now()
-	a, refusal, err := p.act(m)
+	a, refusal, err := scan.act(m)
 	switch {
 	case err != nil:
-		p.stopped = true
+		scan.stopped = true
 		return broker.Action{Verb: broker.VerbStop}, err
 	case refusal != "":
-		p.refuse(m, refusal)
+		scan.refuse(m, refusal)
 		return keepMessage, nil
 	case a.Verb == broker.VerbKeep:
 		return a, nil
 	case a.Verb == broker.VerbStop:
-		p.stopped = true
+		scan.stopped = true
 		return a, nil
 	}
-	p.limiter.Take(1, p.Rate, timerSlack+time.Since(turnBegan))
-	p.connecting = p.movesRequested == 0
-	p.movesRequested++
+	// The time that act took is slack, so that a slow act does not lower the rate.
+	scan.limiter.Take(1, scan.Rate, timerSlack+time.Since(turnBegan))
+	scan.connecting = scan.movesRequested == 0
+	scan.movesRequested++
 	return a, nil
 }
 
 // timerSlack is how late a timer may fire without lowering the rate.
 const timerSlack = 5 * time.Millisecond
 
-func (p *queueScan) awaitTurn(ctx context.Context) error {
-	if p.connecting {
-		p.connecting = false
-		p.limiter.Restart()
+// awaitTurn waits until the rate allows the next move, and returns the error of ctx.
+func (scan *queueScan) awaitTurn(ctx context.Context) error {
+	if scan.connecting {
+		scan.connecting = false
+		scan.limiter.Restart() // count from when the first copy has really left
 	}
-	if delay := p.limiter.Delay(p.Rate); delay > 0 {
+	if delay := scan.limiter.Delay(scan.Rate); delay > 0 {
 		wait.Sleep(ctx, delay)
 	}
 	return ctx.Err()
 }
 
-// correctTotalForParts corrects the total, which has counted each part of m. Some of them may lie beyond it.
-func (p *queueScan) correctTotalForParts(m *broker.Stored) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.seen++
-	p.outcome.MoreParts += m.MoreParts
-	p.outcome.Total = max(p.outcome.Total-m.MoreParts, p.seen)
+// correctTotalForParts keeps the total a number of whole messages. A large message may be parked in several parts, and
+// the queue's depth has counted each. The total never falls below the messages seen, since some parts may lie beyond
+// the count, or there may be no exact count.
+func (scan *queueScan) correctTotalForParts(m *broker.Stored) {
+	scan.mu.Lock()
+	defer scan.mu.Unlock()
+	scan.seen++
+	scan.outcome.MoreParts += m.MoreParts
+	scan.outcome.Total = max(scan.outcome.Total-m.MoreParts, scan.seen)
 }
 
-// hasAmbiguousID reports whether m was picked by an id that an earlier message has, too.
-func (p *queueScan) hasAmbiguousID(m *broker.Stored) bool {
-	if p.includeAmbiguous || len(p.Select.IDs) == 0 || m.Capture == nil {
+// noteSelectedID remembers a message that was selected by an id. It reports whether a different, earlier message has
+// the same id, so that the person may not have meant this one. A second copy of the same message is not ambiguous.
+func (scan *queueScan) noteSelectedID(m *broker.Stored) bool {
+	if scan.includeAmbiguous || len(scan.Select.IDs) == 0 || m.Capture == nil {
 		return false
 	}
-	if slices.Contains(p.Select.IDs, positionRef(m)) {
+	if slices.Contains(scan.Select.IDs, positionRef(m)) {
 		return false // a position names exactly one message
 	}
-	if p.pickedByID.has(m) {
-		return !p.pickedByID.same(m)
+	if scan.pickedByID.has(m) {
+		return !scan.pickedByID.same(m)
 	}
-	p.pickedByID.add(m)
+	scan.pickedByID.add(m)
 	return false
 }
 
-// selects reports whether the operation applies to m. If not, it counts the reason.
-func (p *queueScan) selects(m *broker.Stored) bool {
-	meant, unknown := p.place.has(m)
-	p.mu.Lock()
-	defer p.mu.Unlock()
+// selectOrCount reports whether the operation applies to m. If not, it counts the reason in the outcome.
+func (scan *queueScan) selectOrCount(m *broker.Stored) bool {
+	belongs, unknown := scan.place.has(m)
+	scan.mu.Lock()
+	defer scan.mu.Unlock()
 	switch {
 	case unknown:
-		p.outcome.Unknown++
-	case !meant:
-		p.outcome.Elsewhere++
+		scan.outcome.Unknown++
+	case !belongs:
+		scan.outcome.Elsewhere++
 	default:
-		v := p.matcher.match(m)
+		v := scan.matcher.match(m)
 		if v.selected {
 			return true
 		}
-		p.outcome.Unmatched++
+		scan.outcome.Unmatched++
 		if v.inexact {
-			p.inexact++
+			scan.inexact++
 		}
 		if v.doubt != nil {
-			p.outcome.Unchecked.add(Unchecked{1, v.doubt.Error()})
+			scan.outcome.Unchecked.add(Unchecked{1, v.doubt.Error()})
 		}
 	}
 	return false
 }
 
-func (p *queueScan) refuse(m *broker.Stored, why string) {
-	p.mu.Lock()
-	p.outcome.Refused++
-	p.mu.Unlock()
-	if p.Refused != nil {
-		p.Refused(Refusal{Message: m, Why: why})
+func (scan *queueScan) refuse(m *broker.Stored, why string) {
+	scan.mu.Lock()
+	scan.outcome.Refused++
+	scan.mu.Unlock()
+	if scan.Refused != nil {
+		scan.Refused(Refusal{Message: m, Why: why})
 	}
 }
 
-// onSettled is called by the driver, from any goroutine.
-func (p *queueScan) onSettled(s broker.Sifted) {
-	p.mu.Lock()
-	p.outcome.Moved = s.Copied + s.Dropped + s.Replied
-	p.outcome.Failed = s.Failed
-	now := p.outcome
-	p.mu.Unlock()
-	if p.Moved != nil {
-		p.Moved(now)
+// onSettled takes the driver's counts so far. The driver calls it after each message, from any goroutine.
+func (scan *queueScan) onSettled(s broker.Sifted) {
+	scan.mu.Lock()
+	scan.outcome.Moved = s.Copied + s.Dropped + s.Replied
+	scan.outcome.Failed = s.Failed
+	soFar := scan.outcome
+	scan.mu.Unlock()
+	if scan.Moved != nil {
+		scan.Moved(soFar)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
+// errMasked refuses a line in which the web console has masked values, such as personal data.
 var errMasked = errors.New("a console has left hidden values out of this message, so it is not the one that failed")
 
 // ReadExport calls visit for each message that [Export] has written. It stops at an error of visit, at a line that is
@@ -19,9 +20,9 @@ var errMasked = errors.New("a console has left hidden values out of this message
 func ReadExport(r io.Reader, visit func(*broker.Stored) error) error {
 	lines := newExportLines(r)
 	for number := 1; ; number++ {
-		line, end := lines.next()
-		if end != nil && !errors.Is(end, io.EOF) {
-			return end
+		line, readErr := lines.next()
+		if readErr != nil && !errors.Is(readErr, io.EOF) {
+			return readErr
 		}
 		m, err := readExported(line)
 		if err != nil {
@@ -30,18 +31,18 @@ func ReadExport(r io.Reader, visit func(*broker.Stored) error) error {
 		if m != nil {
 			err = visit(m)
 		}
-		if err != nil || end != nil {
+		if err != nil || readErr != nil { // here, readErr can only be the end of the file
 			return err
 		}
 	}
 }
 
-// readExported returns nil for an empty line or a summary.
+// readExported returns the message of a line, or nil for an empty line or a summary.
 func readExported(line []byte) (*broker.Stored, error) {
 	var head struct {
 		Type string `json:"type"`
 	}
-	_ = json.Unmarshal(line, &head) // readEntry reports it
+	_ = json.Unmarshal(line, &head) // readEntry reports invalid JSON
 	if len(bytes.TrimSpace(line)) == 0 || head.Type == "summary" {
 		return nil, nil
 	}
@@ -59,7 +60,7 @@ func readExported(line []byte) (*broker.Stored, error) {
 func AsReplayed(m *broker.Stored) *broker.Message {
 	from := Origin(m)
 	fresh := freshCopy(m, broker.Action{Target: broker.Target{Queue: from.Queue, Key: from.Key}})
-	delete(fresh.Headers, dlqformat.KafkaHomeHeader) // only a driver sees it
+	delete(fresh.Headers, dlqformat.KafkaHomeHeader) // it is meant for the Kafka driver, and no handler sees it
 	fresh.Origin = from
 	fresh.Wire = m.Message.Wire
 	fresh.OrderingKey = orderingkey.Of(fresh)

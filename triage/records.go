@@ -7,8 +7,13 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
-// parkedByHoldfast reports whether Holdfast parked m. The headers of other libraries are then older than this
-// failure, or made up.
+// A failed message can carry up to three records of its failure: Holdfast's failure headers (m.Capture), the broker's
+// own record (m.DeadLettered and x-death), and the headers of another library (see package dlqformat). They may be from
+// different failures, because a replayed copy keeps Holdfast's headers as its history. This file reads basic facts from
+// whichever record applies.
+
+// parkedByHoldfast reports whether Holdfast has given up on m, and put it where it is. The headers of other libraries
+// are then older than this failure, or made up.
 func parkedByHoldfast(m *broker.Stored) bool { return m.Capture != nil && m.Capture.Reason != "" }
 
 // readCapture reads Holdfast's failure headers from m, whichever queue they name. It returns nil if there are none.
@@ -20,14 +25,13 @@ func readCapture(m *broker.Message) (*broker.Capture, error) {
 	return broker.ReadCapture(header, "")
 }
 
-// isDeadLettered reports whether the broker put m where it is. It may have failure headers all the same: the
-// history of an earlier failure.
+// isDeadLettered reports whether the broker put m where it is. Any failure headers are then from an earlier failure.
 func isDeadLettered(m *broker.Stored) bool {
 	return m.DeadLettered != "" && !parkedByHoldfast(m)
 }
 
-// letterOf converts m for the readers of other libraries' formats.
-func letterOf(m *broker.Stored) dlqformat.DeadLetter {
+// deadLetterOf converts m for the readers of other libraries' formats.
+func deadLetterOf(m *broker.Stored) dlqformat.DeadLetter {
 	return dlqformat.DeadLetter{
 		Queue: m.Queue, Type: m.Message.Type, Headers: m.Message.Headers, Body: m.Message.Body,
 		Key: m.Message.Origin.Key, DeadLettered: m.DeadLettered != "",
@@ -39,15 +43,15 @@ func libraryRecord(m *broker.Stored) dlqformat.Record {
 	if parkedByHoldfast(m) {
 		return dlqformat.Record{}
 	}
-	return dlqformat.Read(letterOf(m))
+	return dlqformat.Read(deadLetterOf(m))
 }
 
 // LibraryID returns the id by which the library that dead-lettered m knows it, if there is one. After a
 // replay, [Entry].ID comes from the failure headers instead.
 func LibraryID(m *broker.Stored) string { return libraryRecord(m).ID }
 
-// Name returns a readable name for m: its capture id, or its message id, or the id from another library. It returns "" if
-// m has none of these.
+// Name returns a readable name for m: the id in its failure headers, or its message id, or the id from another library.
+// It returns "" if m has none of these.
 func Name(m *broker.Stored) string {
 	switch {
 	case m.Capture != nil:
@@ -68,12 +72,12 @@ func FailedAt(m *broker.Stored) (at time.Time) {
 	if parkedByHoldfast(m) {
 		return at
 	}
-	said := dlqformat.Read(letterOf(m)).FailedAt
-	if said.IsZero() && (dlqformat.IsKafkaRecord(m.Message.Headers) || dlqformat.KafkaSourceOf(m.Message.Headers).Topic != "") {
-		said = m.Message.Timestamp // Kafka's libraries record no other time
+	libraryTime := dlqformat.Read(deadLetterOf(m)).FailedAt
+	if libraryTime.IsZero() && (dlqformat.IsKafkaRecord(m.Message.Headers) || dlqformat.KafkaSourceOf(m.Message.Headers).Topic != "") {
+		libraryTime = m.Message.Timestamp // Kafka's libraries record no other time
 	}
-	if said.After(at) && isPlausibleTime(said) {
-		at = said.UTC()
+	if libraryTime.After(at) && isPlausibleTime(libraryTime) {
+		at = libraryTime.UTC()
 	}
 	if m.Capture != nil && !isDeadLettered(m) {
 		return at
@@ -84,7 +88,8 @@ func FailedAt(m *broker.Stored) (at time.Time) {
 	return at
 }
 
-// isPlausibleTime keeps a made-up time from being the latest of its group for ever.
+// isPlausibleTime reports whether t lies after 1970, and less than a day in the future. A made-up time could otherwise
+// stay the latest failure of its [Group] for ever.
 func isPlausibleTime(t time.Time) bool { return t.Unix() > 0 && time.Until(t) < 24*time.Hour }
 
 // Replays returns how often m was replayed before.
@@ -96,7 +101,8 @@ func Replays(m *broker.Stored) int64 {
 // ReplayID returns the id of the last replay of m, or "" if there was none.
 func ReplayID(m *broker.Stored) string { return textOf(replayHeader(m, broker.HeaderReplayID)) }
 
-// replayHeader returns a header that a replay has written. A library may have wrapped the copy since.
+// replayHeader returns a header that a replay has written. If a library has since wrapped the failed copy in a report,
+// it reads the header from the message inside.
 func replayHeader(m *broker.Stored, name string) any {
 	inner, _ := m.Unwrapped()
 	return inner.Headers[name]

@@ -12,6 +12,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
+// A replay publishes a copy of each failed message to a work queue, and then removes the original. This file has its
+// options and its scan. For each message, planCopy asks replay_refusal.go whether it may be sent, and replay_copy.go
+// how. replay_outcomes.go finds out what became of the copies.
+
 // Route says where replayed messages go. The set is closed.
 type Route string
 
@@ -46,7 +50,7 @@ type ReplayOptions struct {
 	// dead-letter queue that only Queue uses.
 	BelongsToQueue func(*broker.Stored) bool
 
-	// ID is written on every copy. If it is empty, Replay makes a new one.
+	// ID identifies this replay, and is written in a header of every copy. If it is empty, Replay makes a new one.
 	ID string
 
 	// RefuseKeys refuses messages with these original routing keys. It is for messages
@@ -55,14 +59,13 @@ type ReplayOptions struct {
 	// cannot be read.
 	RefuseKeys []Glob
 
-	// AcceptOrigin believes the origin of a message even if a producer may have made it
-	// up ([broker.Stored.Hearsay]). Otherwise such a message is not sent to its origin,
-	// and RefuseKeys refuses it. If a producer may even have chosen its queue
-	// ([Entry].QueueHearsay), it only goes there if Queue or Named has that queue.
+	// AcceptOrigin believes the origin in a message's headers even if its producer may have forged them
+	// ([broker.Stored.Hearsay]). Without it, such a message is refused by [RouteOrigin] and by RefuseKeys. If even its
+	// queue is in doubt ([Entry].QueueHearsay), it only goes to that queue if Queue or Named has it.
 	AcceptOrigin bool
 
-	// Named are queues that a person has named as sources. Never fill it, or Queue, from
-	// what the messages say.
+	// Named are queues that a person has named as sources, which confirms a message that claims to come from one of
+	// them. Never fill Named or Queue from what the messages say: a producer could then choose where its message goes.
 	Named []string
 
 	// Expiration says what happens to the expiration of a message. Empty means
@@ -72,17 +75,17 @@ type ReplayOptions struct {
 	// Follow finds out what happens to the copies. It may be nil.
 	Follow *Following
 
-	// OtherNamespace is called before a message is replayed that has one
-	// ([broker.Stored.OtherNamespace]). Such a message is not refused, because its service
-	// may have changed its namespace since. It may be nil.
+	// OtherNamespace is called before the replay of a message that was parked by a consumer with another namespace,
+	// which is the prefix of Holdfast's names on the broker ([broker.Stored.OtherNamespace]). Such a message is not
+	// refused, because its service may have changed its namespace since. It may be nil.
 	OtherNamespace func(namespace string)
 
-	// Republished is called before a message that has a [Republisher] is replayed to a queue,
-	// if its copy [NeedsRetryPermission]. It may be nil.
+	// Republished is called before a message is replayed whose library could lose the copy at its first retry: see
+	// [Republisher] and [NeedsRetryPermission]. It may be nil.
 	Republished func(library, queue string)
 
-	// RetryPermitted says that the user of a [Republisher] may write to the exchange of the
-	// replay. Otherwise a copy avoids that exchange or its retries, or the message is refused.
+	// RetryPermitted says that the service's broker user may write to Holdfast's replay exchange, as a [Republisher]
+	// must for its retries. Without it, such a copy avoids that exchange or gets no retry, or the message is refused.
 	RetryPermitted bool
 
 	// LargeHeaders is called before a message that has [LargeHeaders] is replayed. It may be nil.
@@ -105,7 +108,7 @@ func Replay(ctx context.Context, s broker.Sifter, p Place, o ReplayOptions) (str
 	if err := o.validate(p); err != nil {
 		return "", Outcome{}, err
 	}
-	r := newReplayRun(ctx, s, o, false)
+	r := newReplayRun(ctx, s, o, false /* dryRun */)
 	outcome, err := r.send(s, p, r.planCopy)
 	return o.ID, outcome, err
 }
@@ -116,12 +119,12 @@ func Rehearse(ctx context.Context, s broker.Sifter, p Place, o ReplayOptions, wo
 	if err := o.validate(p); err != nil {
 		return Outcome{}, err
 	}
-	r := newReplayRun(ctx, s, o, true)
+	r := newReplayRun(ctx, s, o, true /* dryRun */)
 	count := 0
-	b := o.Bounds
-	b.Rate = 0
-	b.Moved = nil
-	outcome, err := newQueueScan(p, b, func(m *broker.Stored) (broker.Action, string, error) {
+	bounds := o.Bounds
+	bounds.Rate = 0
+	bounds.Moved = nil
+	outcome, err := newQueueScan(p, bounds, func(m *broker.Stored) (broker.Action, string, error) {
 		if o.Limit > 0 && count >= o.Limit {
 			return broker.Action{Verb: broker.VerbStop}, "", nil
 		}
@@ -139,6 +142,7 @@ func Rehearse(ctx context.Context, s broker.Sifter, p Place, o ReplayOptions, wo
 	return outcome, err
 }
 
+// validate fills in the defaults, including a new ID, and then checks the options.
 func (o *ReplayOptions) validate(p Place) error {
 	if o.ID == "" {
 		o.ID = NewReplayID()
@@ -166,17 +170,17 @@ type replayRun struct {
 	ReplayOptions
 	ctx          context.Context
 	sifter       broker.Sifter
-	exchangeErrs map[string]error // why nothing can be published there, or nil
+	exchangeErrs map[string]error // caches the results of probeExchange, by exchange
 }
 
 func newReplayRun(ctx context.Context, s broker.Sifter, o ReplayOptions, dryRun bool) *replayRun {
 	o.Queue = broker.QueueName(ctx, s, o.Queue)
 	o.Named = queueNames(ctx, s, o.Named)
-	o.Veto = o.Risks.after(ctx, o.Veto, s, queues.Move{Kind: queues.Replay, Paced: o.Rate > 0}, dryRun)
+	o.Veto = o.Risks.addCheck(ctx, o.Veto, s, queues.Move{Kind: queues.Replay, Paced: o.Rate > 0}, dryRun)
 	return &replayRun{ReplayOptions: o, ctx: ctx, sifter: s, exchangeErrs: map[string]error{}}
 }
 
-// send scans p, and sends and follows the copies that plan asks for.
+// send scans p, and sends the copies that plan asks for. It registers each with r.Follow, whose methods accept nil.
 func (r *replayRun) send(s broker.Sifter, p Place, plan actionFunc) (Outcome, error) {
 	bounds := r.Bounds
 	bounds.Failed = func(m *broker.Stored, err error) {
@@ -197,9 +201,10 @@ func (r *replayRun) send(s broker.Sifter, p Place, plan actionFunc) (Outcome, er
 	return outcome, err
 }
 
+// planCopy is the actionFunc of a replay: it returns how to copy m, or why m is refused.
 func (r *replayRun) planCopy(m *broker.Stored) (broker.Action, string, error) {
 	if ReplayID(m) == r.ID {
-		return keepMessage, "", nil // it has failed again since, and is here a second time
+		return keepMessage, "", nil // this very replay has sent it, and it has failed again already
 	}
 	from := originOf(m)
 	if why := r.refusal(m, from); why != "" {
@@ -216,8 +221,9 @@ func (r *replayRun) planCopy(m *broker.Stored) (broker.Action, string, error) {
 	return r.Veto.apply(m, a)
 }
 
+// warn calls the caller's functions for the risks that do not refuse m.
 func (o *ReplayOptions) warn(m *broker.Stored, a broker.Action) {
-	if o.LargeHeaders != nil && LargeHeaders(m.Message, true) {
+	if o.LargeHeaders != nil && LargeHeaders(m.Message, true /* fresh */) {
 		o.LargeHeaders()
 	}
 	if m.OtherNamespace != "" && o.OtherNamespace != nil {

@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// Copy returns how to replay m, or why m is refused. It asks no broker. It is for callers
-// that keep messages elsewhere, such as the failure store.
+// Copy returns how to replay m, or why m is refused. It asks no broker. Use it for messages that no longer wait in a
+// queue, such as those in the failure store's database.
 func (o ReplayOptions) Copy(m *broker.Stored) (a broker.Action, refusal string) {
 	o.Route = cmp.Or(o.Route, RouteQueue)
 	o.Expiration = cmp.Or(o.Expiration, ExpirationDrop)
@@ -19,6 +19,8 @@ func (o ReplayOptions) Copy(m *broker.Stored) (a broker.Action, refusal string) 
 	return o.action(m, from)
 }
 
+// action describes the copy of a message whose origin has passed the checks. It can still refuse the message, as when
+// its time is over.
 func (o *ReplayOptions) action(m *broker.Stored, from provenance) (a broker.Action, refusal string) {
 	expiration, why := o.expiration(m)
 	if why != "" {
@@ -36,9 +38,9 @@ func (o *ReplayOptions) action(m *broker.Stored, from provenance) (a broker.Acti
 	}
 	maps.Copy(a.Stamp, wrappedHeaders(m))
 	if from.fromLibrary {
-		a.Claimed = from.Origin
+		a.Claimed = from.Origin // the driver has no such record, so it needs this for the copy's failure headers
 	} else if o.Route == RouteQueue {
-		a.Target.Key = m.Message.Origin.Key // the consumer sees it, so use the key that the broker recorded
+		a.Target.Key = m.Message.Origin.Key // the consumer sees the key, so use the one that the broker recorded
 	}
 	if why := o.guardAgainstLoss(m, from, &a); why != "" {
 		return keepMessage, why
@@ -46,7 +48,7 @@ func (o *ReplayOptions) action(m *broker.Stored, from provenance) (a broker.Acti
 	return a, ""
 }
 
-// queueOf is the queue whose consumer should get a message.
+// queueOf returns the queue whose consumer should get a message with this origin.
 func (o *ReplayOptions) queueOf(origin broker.Origin) string { return cmp.Or(o.Queue, origin.Queue) }
 
 func (o *ReplayOptions) target(origin broker.Origin) broker.Target {

@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// Expiration says what happens to the expiration of a replayed message. The set is
-// closed.
+// Expiration says what a replay does with the TTL that a producer has given a message. There are no values but the
+// three constants.
 type Expiration string
 
 // The expirations.
@@ -34,27 +34,27 @@ func Expirations() []Expiration {
 
 // expiration returns the expiration for a copy of m, or why m is refused.
 func (o *ReplayOptions) expiration(m *broker.Stored) (expiration time.Duration, refusal string) {
-	_, had := m.Message.Headers[broker.HeaderExpiration]
+	_, hadExpiration := m.Message.Headers[broker.HeaderExpiration] // Holdfast saves the producer's expiration there
 	switch {
 	case o.Expiration == ExpirationDrop:
 		return 0, ""
-	case m.Expiration == 0 && had:
+	case m.Expiration == 0 && hadExpiration: // the driver reports 0 if copies cannot have one
 		return 0, queues.Expired.Refusef("its expiration cannot be restored on this broker: drop it")
 	case m.Expiration == 0 || o.Expiration == ExpirationRestart:
 		return m.Expiration, ""
 	}
 	end := publishedAt(m).Add(m.Expiration)
-	left := time.Until(end) // for each message: a replay can take hours
+	left := time.Until(end) // read the clock for each message, because a replay can take hours
 	if left <= 0 {
 		return 0, queues.Expired.Refusef("its time was over at %s: drop its expiration, or start it again", end.UTC().Format(time.RFC3339))
 	}
-	return min(left, m.Expiration), ""
+	return min(left, m.Expiration), "" // a timestamp in the future must not lengthen it
 }
 
 // publishedAt estimates when m was published.
 func publishedAt(m *broker.Stored) time.Time {
 	switch {
-	case isPlausibleTime(m.Message.Timestamp): // many producers send milliseconds for seconds
+	case isPlausibleTime(m.Message.Timestamp): // many producers send milliseconds in place of seconds
 		return m.Message.Timestamp
 	case m.Capture != nil && !m.Capture.FirstFailedAt.IsZero():
 		return m.Capture.FirstFailedAt

@@ -1,6 +1,7 @@
 package triage
 
-// End is the outcome of a replayed message. The set is closed.
+// End is the outcome of a replayed message, as far as [Following] has found it out. There are no values but these
+// constants.
 type End string
 
 // The outcomes.
@@ -15,8 +16,8 @@ const (
 	EndSame  End = "failed_again"
 	EndOther End = "failed_otherwise"
 
-	// EndTaken: a consumer that does not report has taken the message, and it has not failed again in the time that its
-	// first failure took.
+	// EndTaken: the message has probably succeeded. Its consumer cannot report outcomes, but it has taken the message,
+	// and that has not failed again for as long as its first failure took.
 	EndTaken End = "taken"
 
 	// EndWaiting: the message failed again and will be retried.
@@ -35,8 +36,8 @@ type Fate struct {
 	Position  int    `json:"position"` // before the replay, counted from 1
 	End       End    `json:"end"`
 
-	// Queue is the queue of the message. Found is where it is since it failed again, if
-	// it had to be searched for.
+	// Queue is the work queue whose consumer should get the copy. Found is the queue in which a scan has found the copy
+	// after it failed again. It is empty if no scan has.
 	Queue string `json:"queue"`
 	Found string `json:"found_in,omitempty"`
 
@@ -45,8 +46,9 @@ type Fate struct {
 	Error  string `json:"error,omitempty"`
 	Before string `json:"error_before,omitempty"`
 
-	returnsTo string // the queue in which it would turn up after a failure, if only that can tell
-	hold      string // where it may turn up instead
+	// These two are set only if nobody will report on the copy, so that a failure shows only in these queues.
+	returnsTo string // the dead-letter queue or parked queue in which it would turn up
+	hold      string // Holdfast's hold queue, in which it may turn up instead; may be empty
 }
 
 func (f *Fate) isFinal() bool { return f.End != EndWaiting && f.End != EndUnknown }

@@ -8,6 +8,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
+// A replayed copy may go to a service that uses another library, and fail there again. Some libraries would then lose
+// it. This file adjusts the copy so that they do not, or refuses the message.
+
 // Unreplayable says why the library that dead-lettered m would not get its message from a copy, or would
 // drop a copy that fails again. Otherwise it returns "". [ReplayOptions.Copy] checks this; check it again
 // after an edit.
@@ -15,11 +18,11 @@ func Unreplayable(m *broker.Stored) string {
 	if parkedByHoldfast(m) {
 		return ""
 	}
-	why := dlqformat.Refusal(letterOf(m))
+	why := dlqformat.Refusal(deadLetterOf(m))
 	switch {
 	case why == "":
 		return ""
-	case dlqformat.NeedsPayloadField(letterOf(m)):
+	case dlqformat.NeedsPayloadField(deadLetterOf(m)):
 		return queues.UnclearPayload.Refusef("%s", why)
 	default:
 		return queues.Unreplayable.Refusef("%s", why)
@@ -28,8 +31,9 @@ func Unreplayable(m *broker.Stored) string {
 
 // guardAgainstLoss changes a so that the copy of m is not lost if it fails again, or says why it cannot.
 //
-// A [Republisher] loses its retry if it may not write to the exchange of the replay, and only an
-// administrator could look that up. So the copy avoids that exchange, or the retry.
+// A replay delivers its copy through an exchange of Holdfast. A [Republisher] publishes its retry to that exchange,
+// and loses the message if its user may not write there. Only an administrator could look up that permission. So
+// unless o.RetryPermitted vouches for it, the copy either gets no retry, or avoids that exchange.
 func (o *ReplayOptions) guardAgainstLoss(m *broker.Stored, from provenance, a *broker.Action) (refusal string) {
 	if why := Unreplayable(m); why != "" {
 		return why
@@ -44,13 +48,13 @@ func (o *ReplayOptions) guardAgainstLoss(m *broker.Stored, from provenance, a *b
 	if library == "" || a.Target.Queue == "" || o.RetryPermitted {
 		return ""
 	}
-	last, can := dlqformat.LastAttempt(m.Message.Headers)
+	lastAttemptHeaders, hasComqCounter := dlqformat.LastAttempt(m.Message.Headers)
 	switch {
-	case library == handBuiltLoop: // with its counter, a copy that fails again is dead-lettered at once
+	case library == handBuiltLoop: // keep the used-up counter, so that a copy which fails is dead-lettered at once
 		maps.Copy(a.Stamp, dlqformat.GuessedCounters(m.Message.Headers))
-	case can:
-		maps.Copy(a.Stamp, last)
-	case from.isDirect():
+	case hasComqCounter: // with these headers, the library comq rejects a failed copy instead of publishing a retry
+		maps.Copy(a.Stamp, lastAttemptHeaders)
+	case from.isDirect(): // it first came through the default exchange, so the copy can do the same
 		a.Target.Direct = true
 	default:
 		return queues.RetryPermission.Refusef("%s would lose the copy at its first retry, unless its user may write to the exchange holdfast.replay.%s (or that of your namespace)",
@@ -59,27 +63,29 @@ func (o *ReplayOptions) guardAgainstLoss(m *broker.Stored, from provenance, a *b
 	return ""
 }
 
-// handBuiltLoop is the [Republisher] of a message that has only a site's own counter, and shows no delay queue.
+// handBuiltLoop is the [Republisher] of a message that shows no known library and no delay queue, but has a retry
+// counter of the service's own. It is worded to fit into a warning.
 const handBuiltLoop = "any service that publishes its retries to the exchange of the delivery"
 
-// Republisher returns the library that dead-lettered m, if it publishes its retries to the exchange that
-// delivered the message. After a replay to a queue, that is an exchange of Holdfast.
+// Republisher returns the library that dead-lettered m, if that retries a message by publishing it to the exchange that
+// delivered it, as Celery does. After a replay to a queue, that is an exchange of Holdfast, to which the service may
+// have no permission to write. Otherwise it returns "".
 func Republisher(m *broker.Stored) string {
-	f := libraryRecord(m)
-	if queues.IsParkedByHand(m) { // it goes back to its own library
-		f = dlqformat.Read(letterOf(m))
+	record := libraryRecord(m)
+	if queues.IsParkedByHand(m) { // a person has parked it, so its consumer is still the other library
+		record = dlqformat.Read(deadLetterOf(m))
 	}
 	switch {
-	case f.Republishes:
-		return f.Library
-	case f.Library == "" && f.Attempts > 0 && !dlqformat.WasDelayed(m.Message.Headers):
+	case record.Republishes:
+		return record.Library
+	case record.Library == "" && record.Attempts > 0 && !dlqformat.WasDelayed(m.Message.Headers):
 		return handBuiltLoop
 	}
 	return ""
 }
 
-// NeedsRetryPermission reports whether the [Republisher] of m will publish the retries of the
-// copy a to an exchange of Holdfast.
+// NeedsRetryPermission reports whether the [Republisher] of m will publish retries to an exchange of Holdfast, if the
+// copy that a describes fails.
 func NeedsRetryPermission(m *broker.Stored, a broker.Action) bool {
 	last, _ := dlqformat.LastAttempt(a.Stamp)
 	usesHoldfastExchange := a.Target.Queue != "" && !a.Target.Direct

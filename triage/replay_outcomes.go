@@ -15,33 +15,41 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 )
 
-// Following tracks the outcomes of the messages of one replay. Holdfast's consumers report it. Messages
-// that others reject are found in the queues where they end up.
+// Nothing on a broker shows whether a replayed copy was processed. So Holdfast's consumers report the outcome of each
+// copy, and this file records those reports. Other consumers cannot report. For them, it notes where a copy would turn
+// up if it failed again, and [Following.Wait] watches those queues: if no copy turns up for long enough, that silence
+// counts as success.
+
+// Following tracks the outcomes of the messages of one replay. Holdfast's consumers report them. With other consumers,
+// a copy that fails again is found in its dead-letter queue.
 type Following struct {
 	replayID string
 	stop     func()
-	places   broker.Places // may be nil
+	places   broker.Places // names the parked queue and the hold queue of a work queue; may be nil
 
-	getsReports bool
+	getsReports bool // the broker can carry the consumers' reports
 
 	mu         sync.Mutex
 	scanNumber int
-	fates      map[string]*Fate // by copy
-	order      []string
-	elsewhere  map[string]int // copies that failed with other subscribers, by their queue
-	hasReports bool           // a consumer has reported
-	updated    chan struct{}  // signals a changed outcome
+	fates      map[string]*Fate // by the copy's name; see copyID
+	order      []string         // those names, in the order of the replay
+	elsewhere  map[string]int   // copies that failed with other subscribers, by their queue
+	hasReports bool             // a consumer has reported
+	updated    chan struct{}    // signals a changed outcome
 
 	// For consumers that do not report. The replay fills these before Wait reads them.
-	byIdentity map[string][]string // the names of the copies
-	kept       map[string]int      // how many messages the replay has left in each place
-	targets    map[string]*outcome.Target
-	timeToFail time.Duration
-	holds      map[string]bool // of the targets, unless consumers can report; true if Holdfast's consumer has failed there
+	byIdentity map[string][]string        // the copies' names by [outcome.Identity], for consumers that drop headers
+	kept       map[string]int             // how many messages the replay has left in each queue that it scanned
+	targets    map[string]*outcome.Target // the queues that got such copies, by name
+	timeToFail time.Duration              // the longest time that one of the copies may take to fail again
+
+	// holds has the hold queues of those targets, on brokers without reports. Its value is true if the target is known
+	// to have a Holdfast consumer, which may put a failed copy there.
+	holds map[string]bool
 }
 
-// Follow starts to follow a replay. Pass the result to [ReplayOptions], and call Stop
-// at the end.
+// Follow starts to follow the replay with this id ([ReplayOptions].ID). Pass the result to [ReplayOptions], and call
+// Stop at the end.
 func Follow(ctx context.Context, s broker.Sifter, replay string) (*Following, error) {
 	f := &Following{
 		replayID: replay, stop: func() {}, fates: map[string]*Fate{}, elsewhere: map[string]int{}, updated: make(chan struct{}, 1),
@@ -77,7 +85,8 @@ func (f *Following) copyID(m *broker.Stored) string {
 	return fmt.Sprintf("%d:%s#%d", f.scanNumber, m.Queue, m.Position+1)
 }
 
-// add follows a copy of m, and marks the copy in the stamp of a.
+// add follows the copy of m that goes to queue. It puts the copy's name into a header of a, by which a report or a
+// later scan identifies the copy.
 func (f *Following) add(m *broker.Stored, queue string, a broker.Action) {
 	if f == nil {
 		return
@@ -101,36 +110,42 @@ func (f *Following) add(m *broker.Stored, queue string, a broker.Action) {
 	f.expect(m, fate, a)
 }
 
-// expect notes where the copy of m shows if it fails again, unless its consumer will report that. The lock is held.
+// expect notes where the copy of m would turn up if it failed again. It notes nothing if its consumer will report, or
+// if the copy goes to another queue than the one in which m has failed. The lock is held.
 func (f *Following) expect(m *broker.Stored, fate *Fate, a broker.Action) {
 	hold := ""
 	if f.places != nil {
 		hold = f.places.HoldPlace(fate.Queue)
 	}
-	isOurs := m.Queue == hold || parkedByHoldfast(m)
+	failedInHoldfast := m.Queue == hold || parkedByHoldfast(m)
 	watchesHold := !f.getsReports && hold != ""
 	switch {
-	case !isOurs && slices.Contains(PossibleSources(m), a.Target.Queue):
+	case !failedInHoldfast && slices.Contains(PossibleSources(m), a.Target.Queue):
+		// Another library has failed on m, and would put the copy into the same dead-letter queue.
 		fate.returnsTo = m.Queue
 		f.expectSilence(m, a)
-	case isOurs && watchesHold && a.Target.Queue == fate.Queue:
+	case failedInHoldfast && watchesHold && a.Target.Queue == fate.Queue:
+		// Holdfast's consumer has failed on m, but cannot report on this broker.
 		f.expectUnreported(m, fate)
 	default:
 		return
 	}
 	if watchesHold {
 		fate.hold = hold
-		f.holds[hold] = f.holds[hold] || isOurs
+		f.holds[hold] = f.holds[hold] || failedInHoldfast
 	}
 }
 
-// expectSilence prepares for a copy whose success nobody reports. The lock is held.
+// expectSilence prepares for a copy that goes to a consumer without Holdfast. It notes the target, and how long the
+// copy may take to fail again, judging by the original. The lock is held.
 func (f *Following) expectSilence(m *broker.Stored, a broker.Action) {
 	target := cmp.Or(f.targets[a.Target.Queue], &outcome.Target{Queue: a.Target.Queue})
 	target.Expires = target.Expires || a.Expiration > 0
 	f.targets[target.Queue] = target
 	e := NewEntry(m, Detail{NoGroup: true})
-	failure := outcome.Failure{Began: cmp.Or(e.FirstFailedAt, e.Timestamp), Ended: e.FailedAt, Attempts: e.Attempt, Replayed: e.Replays > 0}
+	failure := outcome.Failure{
+		Began: cmp.Or(e.FirstFailedAt, e.Timestamp), Ended: e.FailedAt, Attempts: e.Attempt, Replayed: e.Replays > 0,
+	}
 	f.timeToFail = max(f.timeToFail, failure.TimeToRepeat())
 }
 
@@ -158,7 +173,8 @@ func (f *Following) forget(m *broker.Stored) {
 	}
 }
 
-// latestError returns "" if the last failure of m has recorded none. A dead letter may still carry an earlier one.
+// latestError returns the error of the last failure of m, or "" if that has recorded none. A message that the broker
+// has dead-lettered may still carry the error of an earlier failure, which does not count.
 func latestError(m *broker.Stored) string {
 	if record := libraryRecord(m); record.Error != "" {
 		return record.Error
@@ -172,34 +188,34 @@ func latestError(m *broker.Stored) string {
 	return m.Capture.Error
 }
 
-// handleReport handles a report from a consumer.
-func (f *Following) handleReport(n broker.News) {
+// handleReport records a consumer's report on a copy.
+func (f *Following) handleReport(report broker.News) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	fate := f.fates[n.Copy]
+	fate := f.fates[report.Copy]
 	switch {
 	case fate == nil:
 		return
-	case fate.Queue != n.Queue: // another subscriber's copy says nothing of the one that had failed
-		if n.Fate == broker.FatePark.String() {
-			f.elsewhere[n.Queue]++
+	case fate.Queue != report.Queue: // with RouteOrigin, other subscribers get the copy too, and report on it
+		if report.Fate == broker.FatePark.String() {
+			f.elsewhere[report.Queue]++
 		}
 		return
 	}
 	f.hasReports = true
-	switch n.Fate {
+	switch report.Fate {
 	case broker.FateDone.String():
-		f.recordEnd(n.Copy, EndProcessed, "")
+		f.recordEnd(report.Copy, EndProcessed, "")
 	case broker.FateDiscard.String():
-		f.recordEnd(n.Copy, EndDiscarded, n.Error)
+		f.recordEnd(report.Copy, EndDiscarded, report.Error)
 	case broker.FatePark.String():
-		f.recordFailure(n.Copy, n.Error)
-	default:
-		f.recordEnd(n.Copy, EndWaiting, n.Error)
+		f.recordFailure(report.Copy, report.Error)
+	default: // it waits for a retry, or is held
+		f.recordEnd(report.Copy, EndWaiting, report.Error)
 	}
 }
 
-// recordFailure records that a message is kept for a human again. The lock is held.
+// recordFailure records that a copy has failed for good, with this error text. The lock is held.
 func (f *Following) recordFailure(name, text string) {
 	end := EndOther
 	if fate := f.fates[name]; fate != nil && outcome.SameCause(fate.Before, text) {
@@ -208,7 +224,7 @@ func (f *Following) recordFailure(name, text string) {
 	f.recordEnd(name, end, text)
 }
 
-// recordEnd records an outcome. The lock is held.
+// recordEnd records the outcome of a copy, unless it has a final one, and wakes Wait. The lock is held.
 func (f *Following) recordEnd(name string, end End, text string) {
 	fate := f.fates[name]
 	if fate == nil || fate.isFinal() {

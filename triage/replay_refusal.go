@@ -10,7 +10,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// refusal says why m must not be replayed; it is empty when it may.
+// This file decides whether a message may be replayed. Most rules concern its origin: the queue in which it has failed,
+// and the exchange and key with which it was first published. These come from headers, some of which a producer can
+// forge (see origin.go). Each function returns a refusal for people, or "" if it has no objection.
+
+// refusal says why m must not be replayed.
 func (o *ReplayOptions) refusal(m *broker.Stored, from provenance) string {
 	if why := o.keyRefusal(m, from); why != "" {
 		return why
@@ -22,7 +26,7 @@ func (o *ReplayOptions) refusal(m *broker.Stored, from provenance) string {
 		return queues.Unreplayable.Refusef("it is only a part of a large message, which can only be replayed from a queue that has all its parts")
 	case !o.Malformed && m.Capture != nil && m.Capture.Reason == broker.ReasonMalformed:
 		return queues.MalformedRefusal
-	case o.claims(m, from):
+	case o.callerVouches(m, from):
 		return ""
 	case !from.known && (o.Route == RouteOrigin || !o.Force):
 		return queues.UnknownQueue.Refusef("nothing says where it came from")
@@ -34,8 +38,9 @@ func (o *ReplayOptions) refusal(m *broker.Stored, from provenance) string {
 	return ""
 }
 
-// claims reports whether the caller vouches for the queue of a message that names none, or only its topic.
-func (o *ReplayOptions) claims(m *broker.Stored, from provenance) bool {
+// callerVouches asks o.BelongsToQueue about a message that names no queue, or only the topic of o.Queue, which is then
+// TOPIC/GROUP. It is false for any other message.
+func (o *ReplayOptions) callerVouches(m *broker.Stored, from provenance) bool {
 	isUnknown := from.Queue == "" && len(boundQueues(m)) == 0
 	lacksGroup := from.Queue != "" && strings.HasPrefix(o.Queue, from.Queue+"/")
 	callerCanVouch := o.Route == RouteQueue && o.Queue != "" && o.BelongsToQueue != nil
@@ -45,12 +50,12 @@ func (o *ReplayOptions) claims(m *broker.Stored, from provenance) bool {
 	return callerCanVouch && o.BelongsToQueue(m)
 }
 
-// originRefusal says why m must not be published again.
+// originRefusal says why m must not be published again to its first exchange ([RouteOrigin]).
 func (o *ReplayOptions) originRefusal(m *broker.Stored, from provenance) string {
 	switch {
 	case from.routeTrust == routeUnknown:
 		return queues.UnusableRoute.Refusef("its consumer has published it again, so its first exchange is not known: replay it to its queue")
-	case from.queueTrust == queueMayBeDelay && o.queueRefusal(m, from) != "":
+	case from.queueTrust == queueMayBeDelay && o.queueRefusal(m, from) != "": // and nobody has confirmed that queue
 		return from.unconfirmedReason()
 	case len(extraRoutingKeys(m, from.Queue)) > 0:
 		return queues.UnusableRoute.Refusef("it had several routing keys (CC), and a copy with only the first may miss its queue: replay it to its queue")
@@ -60,7 +65,7 @@ func (o *ReplayOptions) originRefusal(m *broker.Stored, from provenance) string 
 	return ""
 }
 
-// queueRefusal says why a message must not go to the queue that it shows.
+// queueRefusal says why m must not go to the replay's queue, or without one to the queue that m names ([RouteQueue]).
 func (o *ReplayOptions) queueRefusal(m *broker.Stored, from provenance) string {
 	personConfirmsQueue := o.Queue != "" || slices.Contains(o.Named, from.Queue) || o.AcceptOrigin
 	switch {
@@ -76,7 +81,7 @@ func (o *ReplayOptions) queueRefusal(m *broker.Stored, from provenance) string {
 	return ""
 }
 
-// keyRefusal says why m is refused for its original key, or because that key cannot be trusted.
+// keyRefusal applies o.RefuseKeys. It refuses m for its original routing key, or because that key cannot be trusted.
 func (o *ReplayOptions) keyRefusal(m *broker.Stored, from provenance) string {
 	if len(o.RefuseKeys) == 0 {
 		return ""
@@ -102,31 +107,31 @@ func (o *ReplayOptions) keyRefusal(m *broker.Stored, from provenance) string {
 	return ""
 }
 
-// probeOrigin says why nothing can be published to where a message came from: its exchange is
-// gone, or we may not write there. A broker that cannot tell refuses the copy.
+// probeOrigin applies to [RouteOrigin]. It refuses a message whose first exchange is gone, or is closed to this login,
+// so that a dry run finds that too. If the driver cannot test the exchange, the broker will refuse the copy later.
 func (r *replayRun) probeOrigin(from broker.Origin) (why string, err error) {
 	outlets, can := r.sifter.(broker.Outlets)
 	if r.Route != RouteOrigin || !can {
 		return "", nil
 	}
-	closed, asked := r.exchangeErrs[from.Exchange]
+	probeErr, asked := r.exchangeErrs[from.Exchange]
 	if !asked {
-		closed = probeExchange(r.ctx, outlets, from.Exchange)
-		r.exchangeErrs[from.Exchange] = closed
+		probeErr = probeExchange(r.ctx, outlets, from.Exchange)
+		r.exchangeErrs[from.Exchange] = probeErr
 	}
-	if closed == nil && from.Exchange == "" { // its keys are names of queues
-		_, closed = r.sifter.Depth(r.ctx, from.Key)
+	if probeErr == nil && from.Exchange == "" { // on the default exchange, the key must be an existing queue
+		_, probeErr = r.sifter.Depth(r.ctx, from.Key)
 	}
-	if closed != nil && !broker.Permanent(closed) {
-		return "", closed
+	if probeErr != nil && !broker.Permanent(probeErr) {
+		return "", probeErr
 	}
-	if closed != nil && !errors.Is(closed, broker.ErrUnsupported) {
-		return queues.UnusableRoute.Refusef("its origin accepts no messages: %v", closed), nil
+	if probeErr != nil && !errors.Is(probeErr, broker.ErrUnsupported) {
+		return queues.UnusableRoute.Refusef("its origin accepts no messages: %v", probeErr), nil
 	}
 	return "", nil
 }
 
-// probeExchange opens an outlet to an exchange and closes it.
+// probeExchange tests whether an exchange accepts messages, by opening a publisher for it and closing that again.
 func probeExchange(ctx context.Context, to broker.Outlets, exchange string) error {
 	outlet, err := to.OpenOutlet(ctx, exchange, nil)
 	if err != nil {

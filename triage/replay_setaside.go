@@ -13,6 +13,9 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
+// A consumer can set a message aside in its own database until it can be applied ([store.Aside]). Such a message is a
+// row, and no longer in any queue. This file publishes those rows to their queues again.
+
 // AsideOutcome counts what [ReplayAsides] has done.
 type AsideOutcome struct {
 	Total int `json:"total"` // rows that were passed to ReplayAsides
@@ -36,11 +39,11 @@ type AsideOptions struct {
 	Moved  func(AsideOutcome)
 	Failed func(id string, err error)
 
-	// Risks apply if the publisher is a driver.
+	// Risks adjust the check of each copy. There is no check unless the publisher is a broker's driver.
 	Risks RiskOptions
 }
 
-// The bounds of a batch. If a replay is killed, one batch can be in both places.
+// The bounds of a batch. If a replay is killed, the messages of one batch can be both in the table and in their queue.
 const (
 	batchRows  = 64
 	batchBytes = 8 << 20
@@ -55,15 +58,16 @@ const confirmGrace = 2 * time.Second
 // messages may be in their queue although their rows are still there. These duplicates carry the replay's
 // id. If a copy fails, its row stays, and the others go on.
 func ReplayAsides(ctx context.Context, s store.SetAsides, p broker.Publisher, rows []store.Aside, o AsideOptions) (id string, done AsideOutcome, err error) {
-	return replayAsides(ctx, s, p, rows, o, o.Risks.ofPublisher(ctx, p))
+	return replayAsides(ctx, s, p, rows, o, o.Risks.checkForPublisher(ctx, p))
 }
 
+// replayAsides is [ReplayAsides] with a given check, so that [Redrive] can use one check for all its calls.
 func replayAsides(ctx context.Context, s store.SetAsides, p broker.Publisher, rows []store.Aside, o AsideOptions, veto Veto) (id string, done AsideOutcome, err error) {
 	o.ID = cmp.Or(o.ID, NewReplayID())
-	sending, cut := wait.GracePeriod(ctx, confirmGrace)
-	defer cut()
-	send, end := broker.PublishMany(sending, p)
-	defer end()
+	sending, cancel := wait.GracePeriod(ctx, confirmGrace)
+	defer cancel()
+	send, closePublisher := broker.PublishMany(sending, p)
+	defer closePublisher()
 	r := &asideReplay{AsideOptions: o, send: send, veto: veto, outcome: AsideOutcome{Total: len(rows)}}
 	for len(rows) > 0 && err == nil {
 		ids := nextBatch(rows)
@@ -76,7 +80,7 @@ func replayAsides(ctx context.Context, s store.SetAsides, p broker.Publisher, ro
 	return o.ID, r.outcome, err
 }
 
-// nextBatch returns the ids of the first rows, and at least one.
+// nextBatch returns the ids of as many of the first rows as fit into a batch, and at least one.
 func nextBatch(rows []store.Aside) (ids []string) {
 	size := 0
 	for i := range min(len(rows), batchRows) {
@@ -89,6 +93,7 @@ func nextBatch(rows []store.Aside) (ids []string) {
 	return ids
 }
 
+// asideReplay is one call of [ReplayAsides].
 type asideReplay struct {
 	AsideOptions
 	veto    Veto
@@ -97,6 +102,8 @@ type asideReplay struct {
 	fatal   error // the first error that concerns more than one message
 }
 
+// batch replays these rows. The store locks them, calls back to publish them, and removes those that were sent, all in
+// one transaction.
 func (r *asideReplay) batch(ctx context.Context, s store.SetAsides, ids []string) error {
 	var sent []string
 	err := s.ReplayAsides(ctx, ids, func(rows []store.Aside) []string {
@@ -118,24 +125,24 @@ func (r *asideReplay) batch(ctx context.Context, s store.SetAsides, ids []string
 
 // publish sends all copies before it waits for the first, and returns the ids of those that have arrived.
 func (r *asideReplay) publish(ctx context.Context, rows []store.Aside) (sent []string) {
-	outcomes := make([]func() error, len(rows))
+	confirms := make([]func() error, len(rows))
 	for i := range rows {
 		r.fatal = cmp.Or(r.fatal, ctx.Err())
 		if r.fatal != nil {
 			break
 		}
-		outcome, err := r.sendCopy(rows[i])
+		confirm, err := r.sendCopy(rows[i])
 		if err != nil {
 			r.recordFailure(rows[i].ID, err)
 			continue
 		}
-		outcomes[i] = outcome
+		confirms[i] = confirm
 	}
-	for i, outcome := range outcomes {
-		if outcome == nil {
+	for i, confirm := range confirms {
+		if confirm == nil {
 			continue // it was not sent
 		}
-		if err := outcome(); err != nil {
+		if err := confirm(); err != nil {
 			r.recordFailure(rows[i].ID, err)
 			continue // its row must stay
 		}
@@ -156,22 +163,24 @@ func (r *asideReplay) recordFailure(id string, err error) {
 	}
 }
 
-func (r *asideReplay) sendCopy(a store.Aside) (outcome func() error, err error) {
-	queue := cmp.Or(r.Queue, a.Queue)
+// sendCopy publishes the message of a row. confirm waits for the broker's answer.
+func (r *asideReplay) sendCopy(row store.Aside) (confirm func() error, err error) {
+	queue := cmp.Or(r.Queue, row.Queue)
 	if queue == "" {
 		return nil, fmt.Errorf("%w: the row does not say which queue it came from: name one", broker.ErrConfig)
 	}
-	m, err := inbox.Restore(a)
+	m, err := inbox.Restore(row)
 	if err != nil {
 		return nil, err
 	}
-	to := broker.Target{Queue: queue, Key: a.Key}
+	to := broker.Target{Queue: queue, Key: row.Key}
 	// Without failure headers, the consumer would mistake the route of this replay for the origin.
 	history := (&broker.Stored{Message: m}).History(to)
-	history.FirstFailedAt = a.At // the inbox keeps its records from then on, if the message is parked or set aside again
+	// If the message is parked or set aside again, the inbox must keep its records for deduplication from this time on.
+	history.FirstFailedAt = row.At
 	history.Each(func(name string, v any) { m.Headers[name] = v })
 	m.Headers[broker.HeaderReplayID] = r.ID
-	m.Headers[broker.HeaderReplays] = int64(a.Replays + 1)
+	m.Headers[broker.HeaderReplays] = int64(row.Replays + 1)
 	action := broker.Action{Verb: broker.VerbCopy, Target: to, Fresh: true}
 	_, why, err := r.veto.apply(&broker.Stored{Message: m}, action)
 	switch {

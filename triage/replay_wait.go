@@ -9,26 +9,32 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 )
 
+// This file waits for the outcomes of a replay. Holdfast's consumers report them. While no report comes, it polls the
+// broker instead: it searches the failure queues for copies that have failed again (replay_wait_scan.go), and watches
+// the target queues. Once the copies have left those, and none has failed for as long as the originals took to fail,
+// that silence counts as success ([EndTaken]).
+
 const (
 	// depthPollInterval is how often Wait checks the depth of the queues while no consumer reports.
 	depthPollInterval = 2 * time.Second
 
-	// maxInterimScans limits how often Wait reads their messages meanwhile, where reading has a cost.
+	// maxInterimScans limits how often Wait scans the failure queues before it concludes, where a scan has a cost.
 	maxInterimScans = 2
 
 	// finalScanTimeout limits the scan at the end of Wait.
 	finalScanTimeout = 30 * time.Second
 )
 
-// Wait waits until something has happened to every message, for at most patience. Without [Following.GetsReports], it also
-// ends when more waiting could show nothing. places are the queues in which messages end up when they fail again. told is
-// called when an outcome changes, and may be nil.
-func (f *Following) Wait(ctx context.Context, s broker.Sifter, places []string, patience time.Duration, told func()) error {
+// Wait waits until every message has an outcome, for at most maxWait. Without [Following.GetsReports], it also ends
+// when more waiting could show nothing. failureQueues are the queues in which messages end up when they fail again.
+// onChange is called when an outcome changes, and may be nil.
+func (f *Following) Wait(ctx context.Context, s broker.Sifter, failureQueues []string, maxWait time.Duration, onChange func()) error {
 	w := &replayWait{
-		Following: f, sifter: s, places: places, depths: map[string]int{}, watched: map[string]bool{}, uncountable: map[string]bool{},
+		Following: f, sifter: s, failureQueues: failureQueues,
+		depths: map[string]int{}, watched: map[string]bool{}, uncountable: map[string]bool{},
 		silence: outcome.Silence{SentAt: time.Now(), TimeToFail: f.Silence()},
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
 	tick := time.NewTicker(depthPollInterval)
 	defer tick.Stop()
@@ -36,52 +42,53 @@ func (f *Following) Wait(ctx context.Context, s broker.Sifter, places []string, 
 	for f.hasPending() && mayLearnMore() {
 		select {
 		case <-f.updated:
-			if told != nil {
-				told()
+			if onChange != nil {
+				onChange()
 			}
 		case <-tick.C:
 			if err := w.poll(ctx); err != nil && ctx.Err() == nil {
 				return err
 			}
-		case <-ctx.Done():
-			last, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalScanTimeout)
+		case <-ctx.Done(): // search once more for copies that have failed since the last scan
+			finalCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalScanTimeout)
 			defer cancel()
-			err := w.scanPlaces(last, w.hasChanged)
-			w.scanHolds(last)
+			err := w.scanFailureQueues(finalCtx, w.hasChanged)
+			w.scanHolds(finalCtx)
 			return err
 		}
 	}
 	return nil
 }
 
-// replayWait finds out what consumers do not report. It searches the places for copies that failed again, and watches
-// the targets.
+// replayWait is the state of one call of [Following.Wait].
 type replayWait struct {
 	*Following
 	sifter broker.Sifter
 
-	places   []string
-	depths   map[string]int  // at their last scan
-	watched  map[string]bool // their last scan was complete, and nobody else has been seen to take messages from them
-	consumed []string
-	scans    int
-	scanAt   time.Time
+	failureQueues []string
+	depths        map[string]int  // their depths at their last scan
+	watched       map[string]bool // true for each in which a failed copy would have been noticed
+	consumed      []string        // those that were seen with a consumer, which could take a failed copy away unseen
+	scans         int             // how many scans were made, of all these queues together
+	scanAt        time.Time       // when the last one ended
 
 	silence     outcome.Silence
 	uncountable map[string]bool // the targets whose broker never tells their backlog
-	concluded   bool
+	concluded   bool            // the wait for silence is over, and further polls would show nothing
 }
 
+// poll checks the broker once. While the copies may still fail, it only scans the failure queues that are due. After
+// that it scans all of them, and concludes.
 func (w *replayWait) poll(ctx context.Context) error {
 	if w.anyConsumerReported() || w.concluded {
 		return nil
 	}
-	wereTaken := w.silencePassed(ctx)
+	wereTaken := w.observeTargets(ctx)
 	if !wereTaken && !w.hasOutwaitedBackoff() {
-		return w.scanPlaces(ctx, w.isDue)
+		return w.scanFailureQueues(ctx, w.isDue)
 	}
 	seenHolds := w.scanHolds(ctx) // first, because a held copy may go on to be parked
-	if err := w.scanPlaces(ctx, func(watchedPlace) bool { return true }); err != nil {
+	if err := w.scanFailureQueues(ctx, func(watchedQueue) bool { return true }); err != nil {
 		return err
 	}
 	w.concluded = true
@@ -97,15 +104,19 @@ func (w *replayWait) poll(ctx context.Context) error {
 	return nil
 }
 
-func (w *replayWait) silencePassed(ctx context.Context) bool {
+// observeTargets updates what is known about each target queue. It reports whether all copies have left their queues,
+// and have had enough time to fail again since.
+func (w *replayWait) observeTargets(ctx context.Context) bool {
 	var seen []outcome.Target
 	var redelivers time.Duration
 	for _, t := range w.targets {
 		depth, err := w.sifter.Depth(ctx, t.Queue)
 		t.At = time.Now()
-		t.Trouble = depth.Unread
-		isOurs := w.hasOurConsumer(t.Queue)
-		t.OnlyHoldfastReads = depth.Detour || isOurs // Holdfast's consumers do not poll, so an empty queue without one proves nothing
+		t.Trouble = depth.Unread // with a Trouble, silence proves nothing about this target
+		hasHoldfastConsumer := w.hasOurConsumer(t.Queue)
+		// An empty queue without a consumer can mean that a polling worker has taken the copies. That proves nothing if
+		// they are meant for Holdfast's consumers, which do not poll.
+		t.OnlyHoldfastReads = depth.Detour || hasHoldfastConsumer
 		w.uncountable[t.Queue] = errors.Is(err, broker.ErrUnsupported)
 		t.Expires = t.Expires || depth.Keeps > 0
 		t.Ready = depth.Messages
@@ -114,18 +125,21 @@ func (w *replayWait) silencePassed(ctx context.Context) bool {
 			t.Unsettled = w.isUnsettled(ctx, t.Queue)
 		}
 		switch {
-		case err != nil, depth.Retained:
+		case err != nil, depth.Retained: // a topic keeps consumed messages, so its depth is no backlog
 			t.Trouble = "its backlog is not known"
-		case depth.Blind:
+		case depth.Blind: // the broker does not report consumers
 			t.Consumers = -1
 		case t.Ready == 0 && t.Consumers == 0:
 			t.EmptyAt = t.At
 		}
-		if !isOurs { // ours does not leave a failed message to its lease
+		// Another client may fail by not acknowledging. The broker then redelivers the copy for a while before it
+		// dead-letters it, so the silence must last that much longer. Holdfast's consumer does not fail in that way.
+		if !hasHoldfastConsumer {
 			redelivers = max(redelivers, depth.Redelivers)
 		}
 		seen = append(seen, *t)
 	}
+	// period is how long no copy must fail after all have left their queues. The service's own retries can lengthen it.
 	period := w.silence.TimeToFail + min(redelivers, outcome.Timeout)
 	if len(seen) == 0 {
 		return false
@@ -137,6 +151,8 @@ func (w *replayWait) silencePassed(ctx context.Context) bool {
 	return time.Since(w.silence.QuietAt) > outcome.OutlastRetries(period, w.longestOwnRetries(ctx))
 }
 
+// longestOwnRetries returns the longest time that a target's service takes for its own retries through delay queues. It
+// is 0 while no message waits for such a retry.
 func (w *replayWait) longestOwnRetries(ctx context.Context) (longest time.Duration) {
 	if reporter, can := w.sifter.(outcome.RetryReporter); can {
 		for queue := range w.targets {
@@ -146,6 +162,7 @@ func (w *replayWait) longestOwnRetries(ctx context.Context) (longest time.Durati
 	return longest
 }
 
+// isUnsettled reports whether a consumer of queue may still have a copy, which the queue's depth would leave out.
 func (w *replayWait) isUnsettled(ctx context.Context, queue string) bool {
 	if reporter, can := w.sifter.(outcome.UnsettledReporter); can {
 		return reporter.Unsettled(ctx, queue)

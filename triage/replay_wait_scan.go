@@ -10,111 +10,126 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 )
 
-func (w *replayWait) scanPlaces(ctx context.Context, due func(watchedPlace) bool) error {
-	for _, place := range w.places {
-		w.watched[place] = false
-		depth, err := readcost.Inspect(ctx, w.sifter, place)
+// While [Following.Wait] gets no reports from consumers, it searches the failure queues for replayed copies that have
+// failed again. It also records, in w.watched, whether it would have noticed such a copy. Only then does finding none
+// count as success.
+
+// scanFailureQueues scans each failure queue for which due returns true. It skips a queue if its scan has a cost that
+// the person has not accepted.
+func (w *replayWait) scanFailureQueues(ctx context.Context, due func(watchedQueue) bool) error {
+	for _, queue := range w.failureQueues {
+		w.watched[queue] = false
+		depth, err := readcost.Inspect(ctx, w.sifter, queue)
 		switch {
 		case broker.Permanent(err): // the queue does not exist yet, or we may not read it
 			continue
 		case err != nil:
 			return err
-		case depth.Consumers > 0 && !depth.Retained && !slices.Contains(w.consumed, place):
-			w.consumed = append(w.consumed, place)
+		case depth.Consumers > 0 && !depth.Retained && !slices.Contains(w.consumed, queue):
+			// A consumer may remove a failed copy before a scan sees it, unless the queue keeps consumed messages.
+			w.consumed = append(w.consumed, queue)
 		}
-		p := watchedPlace{depth, depth.Cost(ctx, readcost.OwnQueue)}
-		nothingArrived := !p.Approximate && p.Messages == w.kept[place]
-		if p.cost.Level == readcost.Costs && nothingArrived { // the count is proof enough, which saves a counted delivery
-			w.watched[place] = !slices.Contains(w.consumed, place)
+		q := watchedQueue{depth, depth.Cost(ctx, readcost.OwnQueue)}
+		nothingArrived := !q.Approximate && q.Messages == w.kept[queue]
+		if q.cost.Level == readcost.Costs && nothingArrived { // the count is proof enough, which saves a counted delivery
+			w.watched[queue] = !slices.Contains(w.consumed, queue)
 			continue
 		}
-		if !due(p) || p.isRefused(readcost.SessionOf(ctx)) {
+		if !due(q) || q.isRefused(readcost.SessionOf(ctx)) {
 			continue
 		}
-		if err := w.scan(ctx, place); err != nil {
+		if err := w.scan(ctx, queue); err != nil {
 			return err
 		}
-		w.depths[place] = depth.Messages
+		w.depths[queue] = depth.Messages
 	}
 	return nil
 }
 
-type watchedPlace struct {
+// watchedQueue is a failure queue with its depth, and the cost of scanning it, such as a counted delivery.
+type watchedQueue struct {
 	readcost.Queue
 	cost readcost.Cost
 }
 
 // isRefused reports whether a scan has a known cost that a command's user has not accepted.
-func (p watchedPlace) isRefused(session *readcost.Session) bool {
+func (q watchedQueue) isRefused(session *readcost.Session) bool {
 	if session == nil { // only a command has a session, and can ask a person
 		return false
 	}
-	return !p.Empty() && p.cost.NeedsConsent() && !session.Accepts(p.Name)
+	return !q.Empty() && q.cost.NeedsConsent() && !session.Accepts(q.Name)
 }
 
-func (w *replayWait) hasChanged(p watchedPlace) bool {
+// hasChanged reports whether q may have got messages since its last scan.
+func (w *replayWait) hasChanged(q watchedQueue) bool {
 	// An approximate depth may hide a change, so assume one where a scan is harmless.
-	mayHideChange := p.Approximate && p.cost.LeavesNoTrace()
-	return p.Messages != w.depths[p.Name] || mayHideChange
+	mayHideChange := q.Approximate && q.cost.LeavesNoTrace()
+	return q.Messages != w.depths[q.Name] || mayHideChange
 }
 
-// isDue lets free scans go on, with ever longer pauses.
-func (w *replayWait) isDue(p watchedPlace) bool {
-	isFree := p.cost.LeavesNoTrace() && !p.Approximate
+// isDue reports whether q should be scanned while the wait goes on. After maxInterimScans, only scans that cost nothing
+// go on, with ever longer pauses.
+func (w *replayWait) isDue(q watchedQueue) bool {
+	isFree := q.cost.LeavesNoTrace() && !q.Approximate
 	pause := time.Duration(w.scans) * depthPollInterval
 	mayScanAgain := isFree && time.Since(w.scanAt) > pause
-	return w.hasChanged(p) && (w.scans < maxInterimScans || mayScanAgain)
+	return w.hasChanged(q) && (w.scans < maxInterimScans || mayScanAgain)
 }
 
-// sighting is a dead letter that may be a copy.
-type sighting struct {
-	key   string // the name of the copy, or else its identity
+// observation is a dead letter that may be one of the replay's copies.
+type observation struct {
+	key   string // the copy's name from its header, or without that its [outcome.Identity]
 	error string
 	from  provenance
 }
 
-func (w *replayWait) scan(ctx context.Context, place string) error {
+// scan browses one failure queue, and records the copies that it finds there as failed.
+func (w *replayWait) scan(ctx context.Context, queue string) error {
 	w.scans++
-	var marked, alike []sighting
-	var newestMayBeCopy bool
-	arrived := -w.kept[place] // without the headers of this replay
-	result, err := List(ctx, w.sifter, Place{Queue: place}, ListOptions{}, func(m *broker.Stored) error {
+	// marked have this replay's headers. alike lack them, as when a consumer drops headers, but look like a copy.
+	var marked, alike []observation
+	var newestMayBeCopy bool // of the last message without those headers
+	// arrived becomes the number of new messages without those headers: all that are seen, minus those that the
+	// replay has left in the queue.
+	arrived := -w.kept[queue]
+	result, err := List(ctx, w.sifter, Place{Queue: queue}, ListOptions{}, func(m *broker.Stored) error {
 		if ReplayID(m) == w.replayID {
-			marked = append(marked, sighting{textOf(replayHeader(m, broker.HeaderWatched)), latestError(m), originOf(m)})
+			marked = append(marked, observation{textOf(replayHeader(m, broker.HeaderWatched)), latestError(m), originOf(m)})
 			return nil
 		}
 		arrived++
 		newestMayBeCopy = w.mayBeUnknownCopy(m)
 		if id := outcome.Identity(m); w.byIdentity[id] != nil {
-			alike = append(alike, sighting{id, latestError(m), originOf(m)})
+			alike = append(alike, observation{id, latestError(m), originOf(m)})
 		}
 		return nil
 	})
 	w.scanAt = time.Now()
 	sawAll := result.Incomplete == "" && result.Gone == 0
-	othersTakeMessages := arrived < 0 || slices.Contains(w.consumed, place)
-	w.watched[place] = sawAll && !othersTakeMessages
-	for _, s := range marked {
-		w.recordSighting(s.key, place, s)
+	othersTakeMessages := arrived < 0 || slices.Contains(w.consumed, queue)
+	w.watched[queue] = sawAll && !othersTakeMessages
+	for _, seen := range marked {
+		w.recordObservation(seen.key, queue, seen)
 	}
-	unexplained := w.matchAlike(place, alike, arrived)
+	unexplained := w.matchAlike(queue, alike, arrived)
 	if unexplained > 0 && newestMayBeCopy { // a copy may have failed unrecognised, so silence proves nothing
-		w.watched[place] = false
+		w.watched[queue] = false
 	}
 	return err
 }
 
-// matchAlike returns how many of the arrivals are still unexplained.
-func (w *replayWait) matchAlike(place string, alike []sighting, arrived int) int {
-	matched := map[string]int{}
-	for _, s := range slices.Backward(alike) { // an earlier one may have been there all along
-		names := w.byIdentity[s.key][matched[s.key]:]
+// matchAlike records dead letters that look like a copy as failures of that copy, but no more of them than have newly
+// arrived. It returns how many of the arrivals are still unexplained.
+func (w *replayWait) matchAlike(queue string, alike []observation, arrived int) int {
+	matched := map[string]int{}                   // how many copies of each identity are accounted for
+	for _, seen := range slices.Backward(alike) { // newest first, because an older one may have been there all along
+		names := w.byIdentity[seen.key][matched[seen.key]:]
 		if arrived <= 0 || len(names) == 0 {
 			continue
 		}
-		recorded := w.recordSighting(names[0], place, s)
+		recorded := w.recordObservation(names[0], queue, seen)
 		if recorded {
-			matched[s.key]++
+			matched[seen.key]++
 			arrived--
 		}
 	}
@@ -130,19 +145,21 @@ func (w *replayWait) mayBeUnknownCopy(m *broker.Stored) bool {
 	return source == "" || w.targets[source] != nil
 }
 
-// recordSighting reports false for a message that has certainly failed in another queue than the copy went to.
-func (w *replayWait) recordSighting(name, place string, s sighting) bool {
+// recordObservation records that the copy with this name has failed again, and is in queue. It records nothing, and
+// returns false, if the copy is unknown, or if the dead letter has certainly failed in another queue than the copy went
+// to.
+func (w *replayWait) recordObservation(name, queue string, seen observation) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	fate := w.fates[name]
 	if fate == nil {
 		return false
 	}
-	namesOtherQueue := s.from.Queue != "" && s.from.Queue != fate.Queue
-	if namesOtherQueue && !s.from.queueUnconfirmed() {
+	namesOtherQueue := seen.from.Queue != "" && seen.from.Queue != fate.Queue
+	if namesOtherQueue && !seen.from.queueUnconfirmed() {
 		return false
 	}
-	fate.Found = place
-	w.recordFailure(name, s.error)
+	fate.Found = queue
+	w.recordFailure(name, seen.error)
 	return true
 }

@@ -15,8 +15,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 )
 
-// On SQS, Pub/Sub and RocketMQ, Holdfast's own consumers cannot report on a replay. They often hold a repeated failure
-// instead of parking it, so silence only counts if their holds were read too.
+// On SQS, Pub/Sub and RocketMQ, even Holdfast's own consumers cannot report the outcome of a replayed copy. So a copy
+// counts as successful if it does not turn up in a failure queue for long enough, which is called silence. These
+// consumers often put a copy that fails again into their hold queue, to try it again later, instead of parking it. So
+// silence only counts if the hold queues were read too.
 
 // GetsReports is false if no consumer can report on this broker.
 func (f *Following) GetsReports() bool { return f.getsReports }
@@ -33,7 +35,8 @@ func (f *Following) WhyUnwatched(ctx context.Context, s broker.Sifter) string {
 	return ""
 }
 
-// expectUnreported prepares for the copy of a message that Holdfast's consumer has parked or held. The lock is held.
+// expectUnreported prepares for the copy of a message that Holdfast's consumer has parked or held. It notes where the
+// copy would be parked, and how long it may take to fail again. The lock is held.
 func (f *Following) expectUnreported(m *broker.Stored, fate *Fate) {
 	fate.returnsTo, _ = f.places.ParkedPlace(fate.Queue)
 	if f.targets[fate.Queue] == nil {
@@ -42,32 +45,35 @@ func (f *Following) expectUnreported(m *broker.Stored, fate *Fate) {
 	f.timeToFail = max(f.timeToFail, backoffOf(m).TimeToRepeat())
 }
 
+// hasOurConsumer reports whether queue is known to have a Holdfast consumer that cannot report.
 func (f *Following) hasOurConsumer(queue string) bool {
 	return f.places != nil && f.holds[f.places.HoldPlace(queue)]
 }
 
-// backoffOf takes at least the default schedule for the attempts of a message. Its own times may show less, because a retry
-// on these brokers records nothing, or more, because of holds or an earlier replay.
+// backoffOf estimates how long the attempts of m took, as the span between the two times of its result. That is at
+// least the default backoff for its number of attempts. The times in its headers may show less, because a retry on
+// these brokers records nothing. They also span any hold or earlier replay, so they count only without those.
 func backoffOf(m *broker.Stored) outcome.Failure {
-	c := m.Capture
-	if c == nil {
+	capture := m.Capture
+	if capture == nil {
 		return outcome.Failure{}
 	}
 	var took time.Duration
 	schedule := defaults.Backoff()
-	retries := max(c.Attempt-1, 0)
+	retries := max(capture.Attempt-1, 0)
 	for _, delay := range schedule[:min(len(schedule), retries)] {
 		took += delay
 	}
-	neverHeldOrReplayed := c.Lap == 0 && ReplayID(m) == ""
-	if neverHeldOrReplayed && !c.FirstFailedAt.IsZero() {
-		took = max(took, c.FailedAt.Sub(c.FirstFailedAt))
+	neverHeldOrReplayed := capture.Lap == 0 && ReplayID(m) == ""
+	if neverHeldOrReplayed && !capture.FirstFailedAt.IsZero() {
+		took = max(took, capture.FailedAt.Sub(capture.FirstFailedAt))
 	}
 	now := time.Now()
 	return outcome.Failure{Began: now, Ended: now.Add(took)}
 }
 
-// mayRetryUnseen is for SQS, whose depth leaves out a message while it runs or waits for a retry.
+// mayRetryUnseen reports whether queue may have messages that are running or waiting for a retry. The depth of an SQS
+// queue leaves those out.
 func (w *replayWait) mayRetryUnseen(ctx context.Context, queue string) bool {
 	counter, can := w.sifter.(optional.TotalsCounter)
 	if !can {
@@ -79,7 +85,8 @@ func (w *replayWait) mayRetryUnseen(ctx context.Context, queue string) bool {
 
 var errHoldCosts = errors.New("a read of the hold has a side effect")
 
-// inspectHold takes a missing hold for an empty one.
+// inspectHold reports whether a hold queue is certainly empty, or missing. It returns an error if the queue cannot be
+// read, or errHoldCosts if the person has not accepted the cost of that.
 func inspectHold(ctx context.Context, s broker.Sifter, name string) (isEmpty bool, err error) {
 	hold, err := readcost.Inspect(ctx, s, name)
 	switch {
@@ -88,21 +95,24 @@ func inspectHold(ctx context.Context, s broker.Sifter, name string) (isEmpty boo
 	case err != nil:
 		return false, err
 	}
-	watched := watchedPlace{hold, hold.Cost(ctx, readcost.OwnQueue)}
+	watched := watchedQueue{hold, hold.Cost(ctx, readcost.OwnQueue)}
 	if watched.isRefused(readcost.SessionOf(ctx)) {
 		return false, errHoldCosts
 	}
-	return hold.Messages == 0 && hold.Blind, nil // Pub/Sub's count misses what a consumer hides
+	// SQS, which reports no consumers (Blind), also counts the messages that a consumer has hidden. Pub/Sub's count
+	// misses those, so its 0 proves nothing.
+	return hold.Messages == 0 && hold.Blind, nil
 }
 
-// scanHolds returns the holds in which no copy can have escaped it.
+// scanHolds searches the hold queues for copies, and records those as waiting. The result is true for each hold queue
+// in which it cannot have missed a copy.
 func (w *replayWait) scanHolds(ctx context.Context) (seen map[string]bool) {
 	seen = map[string]bool{}
-	for name, isUsed := range w.holds {
+	for name, hasHoldfastConsumer := range w.holds {
 		isEmpty, err := inspectHold(ctx, w.sifter, name)
 		if err != nil || isEmpty {
 			// A hold that the broker cannot show does not matter if no Holdfast consumer is known to fill it.
-			isIrrelevant := !isUsed && errors.Is(err, broker.ErrUnsupported)
+			isIrrelevant := !hasHoldfastConsumer && errors.Is(err, broker.ErrUnsupported)
 			seen[name] = isEmpty || isIrrelevant
 			continue
 		}
@@ -112,6 +122,7 @@ func (w *replayWait) scanHolds(ctx context.Context) (seen map[string]bool) {
 	return seen
 }
 
+// noteHeld records m as waiting for another attempt, if it is a copy of this replay.
 func (w *replayWait) noteHeld(m *broker.Stored) error {
 	if ReplayID(m) != w.replayID {
 		return nil
@@ -122,7 +133,9 @@ func (w *replayWait) noteHeld(m *broker.Stored) error {
 	return nil
 }
 
-// hasOutwaitedBackoff is for targets whose backlog nobody can count, so that no later look could tell more.
+// hasOutwaitedBackoff reports whether the wait should end on a broker that neither carries reports nor counts the
+// targets' backlog, such as Pub/Sub. Nothing can show there that the copies were taken. So once they have had time to
+// fail, further polls would tell no more.
 func (w *replayWait) hasOutwaitedBackoff() bool {
 	for _, t := range w.targets {
 		if !w.uncountable[t.Queue] {

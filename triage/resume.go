@@ -8,19 +8,21 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// Resume ends a hold early, because the outage is over. It moves the messages from the hold p to queue,
-// each with its failure headers, so attempts and laps continue where they were. A message that belongs to
-// another queue, or to another namespace, is refused and stays. Its own hold will end. A message that
-// Holdfast did not hold is refused, too.
+// Resume returns held messages to their work queue early, as when an outage is over. A consumer holds a message, in a
+// hold queue, to try it again some minutes later. Resume moves the messages from the hold queue p to queue. Each keeps
+// its failure headers, so its counts of attempts and holds go on.
 //
-// If a consumer watches the hold, it may hold the first message unacknowledged. That one returns when its
-// time is over, or when the consumer stops.
+// A message is refused and stays if Holdfast did not hold it, or if it belongs to another queue or another namespace.
+// In the last two cases, it returns by itself when its time is over.
+//
+// A running consumer may already have fetched the first message of the hold queue. That one returns when its time is
+// over, or when the consumer stops.
 func Resume(ctx context.Context, s broker.Sifter, p Place, queue string, b Bounds) (Outcome, error) {
 	if queue == "" {
 		return Outcome{}, errors.New("triage: a resume needs the name of the queue")
 	}
 	queue = broker.QueueName(ctx, s, queue)
-	b.Veto = b.Risks.after(ctx, b.Veto, s, queues.Move{Kind: queues.Resume, Paced: b.Rate > 0}, false)
+	b.Veto = b.Risks.addCheck(ctx, b.Veto, s, queues.Move{Kind: queues.Resume, Paced: b.Rate > 0}, false /* dryRun */)
 	return newQueueScan(p, b, func(m *broker.Stored) (broker.Action, string, error) {
 		if !heldByHoldfast(m) {
 			return keepMessage, queues.OtherQueue.Refusef("Holdfast did not hold it: %q may be somebody else's queue", m.Queue), nil
@@ -28,7 +30,9 @@ func Resume(ctx context.Context, s broker.Sifter, p Place, queue string, b Bound
 		if recordedOrigin(m).known && m.Message.Origin.Queue != queue {
 			return keepMessage, queues.OtherQueue.Refusef("it belongs to queue %q", m.Message.Origin.Queue), nil
 		}
-		if m.OtherNamespace != "" { // its consumer would see neither its counts nor its original key
+		if m.OtherNamespace != "" {
+			// Its consumer trusts only failure headers that come through the exchanges of its own namespace. So it
+			// would see neither the message's counts nor its original key.
 			return keepMessage, queues.OtherNamespace.Refusef("it was held in the namespace %q: resume it with that namespace", m.OtherNamespace), nil
 		}
 		return b.Veto.apply(m, broker.Action{

@@ -13,51 +13,59 @@ import (
 // QueueRules say what a broker does with the messages of a queue, such as its limits.
 type QueueRules = queues.Rules
 
-// RiskOptions adjust the check that each copy passes. It refuses a message if the copy would expire, stay unread, push out
-// another message or overwrite a newer value. It only reports other risks. Its facts come from optional methods of the
-// driver, so pass the driver itself, or a type that embeds it.
+// RiskOptions adjust the check that an operation makes before it publishes each copy of a message. The check refuses a
+// message if its copy would expire, stay unread, push out another message or overwrite a newer value. It only reports
+// other risks. Its facts come from optional methods of the driver, so pass the driver itself to the operation, or a
+// type that embeds it.
 type RiskOptions struct {
-	// Accept has the codes of risks that refuse nothing, such as "expiry".
+	// Accept has the codes of risks that should not refuse a message, such as "expiry".
 	Accept []string
 
 	// Rules looks up those rules of a queue that the driver cannot see. Without it, RabbitMQ's policies and limits in
 	// bytes are reported as "unknown-limits".
 	Rules func(ctx context.Context, queue string) QueueRules
 
-	// Warn gets each risk that refuses nothing, once for each queue. If it is nil, the grave ones go to [slog.Default].
+	// Warn gets each risk that is only reported, once for each target queue. If it is nil, the grave ones go to
+	// [slog.Default].
 	Warn func(code, text string)
 
 	// CheckedByVeto turns the check off, for a caller whose [Veto] knows more facts and refuses the same losses.
 	CheckedByVeto bool
 }
 
+// provenLosses are the risks that refuse a message here. Holdfast's commands also refuse others.
 var provenLosses = []queues.Code{queues.Overflow, queues.Expiry, queues.Superseded, queues.Unread, queues.Unreachable}
 
-// after returns a veto that asks first, and then checks what that lets pass.
-func (o RiskOptions) after(ctx context.Context, first Veto, driver queues.Counter, move queues.Move, dryRun bool) Veto {
+// addCheck returns a veto that first asks the caller's own veto, which may be nil, and then checks the risks of each
+// message that this has allowed. move has the facts that are the same for all messages.
+func (o RiskOptions) addCheck(ctx context.Context, own Veto, driver queues.Counter, move queues.Move, dryRun bool) Veto {
 	if o.CheckedByVeto {
-		return first
+		return own
 	}
-	accepted, invalid := queues.ParseCodes(o.Accept)
+	accepted, acceptErr := queues.ParseCodes(o.Accept)
 	move.Accepted = accepted
-	c := &riskCheck{RiskOptions: o, move: move, room: queues.Room{Driver: driver, DryRun: dryRun}, targets: map[string]*checkedTarget{}}
+	check := &riskCheck{
+		RiskOptions: o, move: move, room: queues.Room{Driver: driver, DryRun: dryRun}, targets: map[string]*checkedTarget{},
+	}
 	if inspector, can := driver.(queues.MessageInspector); can {
-		c.inspect = inspector.InspectMessages()
+		check.inspect = inspector.InspectMessages()
 	}
 	return func(m *broker.Stored, a broker.Action) (string, error) {
-		if invalid != nil {
-			return "", fmt.Errorf("triage: %w", invalid)
+		if acceptErr != nil {
+			return "", fmt.Errorf("triage: %w", acceptErr)
 		}
-		if _, why, err := first.apply(m, a); why != "" || err != nil {
+		if _, why, err := own.apply(m, a); why != "" || err != nil {
 			return why, err
 		}
-		return c.admit(ctx, m, a)
+		return check.admit(ctx, m, a)
 	}
 }
 
-func (o RiskOptions) ofPublisher(ctx context.Context, p broker.Publisher) Veto {
+// checkForPublisher returns the check for a replay through p. It is nil unless p is a driver that can describe its
+// queues.
+func (o RiskOptions) checkForPublisher(ctx context.Context, p broker.Publisher) Veto {
 	if driver, is := p.(queues.Counter); is {
-		return o.after(ctx, nil, driver, queues.Move{Kind: queues.Replay}, false)
+		return o.addCheck(ctx, nil, driver, queues.Move{Kind: queues.Replay}, false /* dryRun */)
 	}
 	return nil
 }
@@ -67,16 +75,18 @@ type riskCheck struct {
 	RiskOptions
 	move    queues.Move
 	room    queues.Room
-	inspect queues.InspectFunc
-	targets map[string]*checkedTarget
+	inspect queues.InspectFunc        // nil if the driver has none
+	targets map[string]*checkedTarget // by queue
 }
 
+// checkedTarget is a queue that gets copies, and what the operation has sent there so far.
 type checkedTarget struct {
 	queues.Target
 	copies, bytes int64
-	reported      []queues.Code
+	reported      []queues.Code // the risks that were reported for it
 }
 
+// admit checks the copy of m, and counts it against its target unless it is refused.
 func (c *riskCheck) admit(ctx context.Context, m *broker.Stored, a broker.Action) (refusal string, err error) {
 	t, err := c.target(ctx, m, a)
 	if err != nil {
@@ -84,10 +94,11 @@ func (c *riskCheck) admit(ctx context.Context, m *broker.Stored, a broker.Action
 	}
 	size := int64(len(m.Message.Body))
 	move := c.move
+	// The total is not known in advance, so judge the move as if it ended with this copy.
 	move.Count = t.copies + 1
 	move.Size = (t.bytes + size) / move.Count
 	move.Ours = parkedByHoldfast(m) || move.Kind == queues.Resume
-	if a.Fresh {
+	if a.Fresh { // such as an import into the queue in which the message has failed
 		move.Kind = queues.Replay
 	}
 	if c.inspect != nil {
@@ -97,7 +108,7 @@ func (c *riskCheck) admit(ctx context.Context, m *broker.Stored, a broker.Action
 	}
 	for _, r := range queues.Check(move, queues.FailureQueue{}, t.Target) {
 		if r.Level == queues.Refuse && slices.Contains(provenLosses, r.Code) {
-			r.OfMessage = true
+			r.OfMessage = true // here even a risk of the whole move refuses one message at a time
 			return r.String(), nil
 		}
 		c.report(ctx, t, r)
@@ -113,6 +124,7 @@ func (c *riskCheck) admit(ctx context.Context, m *broker.Stored, a broker.Action
 	return refusal, err
 }
 
+// target returns the facts about the queue that should get the copy of m. It asks the broker once for each queue.
 func (c *riskCheck) target(ctx context.Context, m *broker.Stored, a broker.Action) (t *checkedTarget, err error) {
 	queue := a.Target.Queue
 	if queue == "" {

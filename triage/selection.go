@@ -14,9 +14,9 @@ import (
 // Selection selects messages. All its conditions must be true. The zero value selects
 // every message.
 //
-// Its fields are shorthand for a [Filter]. But [Discard], and [Export] with remove, take only exact matches of Keys,
-// Error, Headers and Fields: case matters in keys and names, values are compared as text, and a path enters a list
-// only with * or a position.
+// Its fields are shorthand for a [Filter], which matches loosely: it ignores case, looks into lists, and compares
+// numbers by value. [Discard], and [Export] with remove, take only exact matches of Keys, Error, Headers and Fields:
+// case matters in keys and names, values are compared as text, and a path enters a list only with * or a position.
 type Selection struct {
 	// Reasons selects messages that were parked for any of these reasons.
 	Reasons []broker.Reason
@@ -31,8 +31,8 @@ type Selection struct {
 	// Groups selects messages whose failure belongs to any of these groups ([Group]).
 	Groups []string
 
-	// IDs selects messages by any of these ids: a capture id or at least its first eight characters, a whole
-	// message id, or a position in the queue (#1 is the head).
+	// IDs selects messages by any of these ids: a capture id (the id in Holdfast's failure headers) or at least its
+	// first eight characters, a whole message id, or a position in the queue (#1 is the head).
 	IDs []string
 
 	// Found is called with each of IDs for which an operation finds a selected message, perhaps more than
@@ -53,18 +53,19 @@ type Selection struct {
 	OlderThan time.Duration
 	NewerThan time.Duration
 
-	// Filter also has negation, alternatives and comparisons.
+	// Filter is a further condition, which can also have negation, alternatives and comparisons.
 	Filter Filter
 
-	// ByTopic lets queue:TOPIC in Filter also select the messages of the topic's groups, on Kafka and JetStream. It is
-	// meant for reading. Under a negation, a topic always stands for its groups.
+	// ByTopic applies on Kafka and JetStream, where a queue is named TOPIC/GROUP. It lets queue:TOPIC in Filter also
+	// select the messages of each of the topic's groups, and is meant for operations that only read. Under a negation,
+	// a topic always includes its groups.
 	ByTopic bool
 
 	// Exact makes any operation take only exact matches, so that a [List] previews a removal.
 	Exact bool
 
-	// LeftOut is called after each scan with the number of messages that were left out only because they are no exact
-	// match. It may be nil.
+	// LeftOut is called after each scan, with the number of messages that match loosely, but were left out because they
+	// do not match exactly. It may be nil.
 	LeftOut func(queue string, messages int)
 }
 
@@ -108,10 +109,10 @@ func (s Selection) Validate() error {
 // Match reports whether m is selected at the time now. It is exact, like [Discard]. It has no broker to
 // ask, so the name of a queue in Filter means only itself.
 func (s Selection) Match(m *broker.Stored, now time.Time) bool {
-	return s.compile(now, true).match(m).selected
+	return s.compile(now, true /* exact */).match(m).selected
 }
 
-// reportFound reports the ids of a selected message.
+// reportFound calls s.Found for each of s.IDs that names m.
 func (s Selection) reportFound(m *broker.Stored) {
 	for _, id := range s.IDs {
 		if s.Found != nil && matchByID(m, id) != noMatch {
@@ -140,7 +141,7 @@ func matchByID(m *broker.Stored, id string) idMatch {
 		return exactMatch
 	case m.Capture != nil && len(id) >= minIDPrefix && strings.HasPrefix(m.Capture.ID, id):
 		return prefixMatch
-	case libraryRecord(m).ID == id, queues.WasParkedAs(m, id):
+	case libraryRecord(m).ID == id, queues.WasParkedAs(m, id): // another library's id, or one given to holdfast park
 		return exactMatch
 	default:
 		return noMatch

@@ -11,21 +11,25 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
-// matcher is a selection as the filter for which it is shorthand. Only ids are not part of that: they may be positions.
+// A [Selection] is matched by translating its fields to conditions of the filter language. Filters match loosely: they
+// ignore case, look into lists, and compare numbers by value. A removal must not take more than it did in earlier
+// releases, so four of the fields also keep an exact rule. A matcher works out both results, so that it can report the
+// messages which a removal has left out only for that reason.
+
+// matcher is a compiled [Selection].
 type matcher struct {
 	names     filterNames
-	selection Selection
-	parts     []*filter.Node
-	values    []valueCondition
+	selection Selection        // for its ids, which no filter can express, because they may be positions
+	parts     []*filter.Node   // the conditions that have only one reading
+	values    []valueCondition // those with a loose and an exact reading
 
-	exact bool // for a removal
+	exact bool // only exact matches are selected, as for a removal
 }
 
-// valueCondition is a part of a selection that its filter reads more freely: that ignores case, enters lists, and
-// compares numbers by value.
+// valueCondition is one of the fields Keys, Error, Headers and Fields of a selection, in both of its readings.
 type valueCondition struct {
-	parts   []*filter.Node
-	exactly func(*broker.Stored) (filter.Result, error)
+	parts   []*filter.Node                              // the loose reading: all must match
+	exactly func(*broker.Stored) (filter.Result, error) // the error says why a result is Unknown
 }
 
 // verdict is what a matcher says of one message.
@@ -36,24 +40,24 @@ type verdict struct {
 }
 
 func (s Selection) compile(now time.Time, exact bool) *matcher {
-	x := &matcher{selection: s, exact: exact}
+	compiled := &matcher{selection: s, exact: exact}
 	if len(s.Reasons) > 0 {
-		x.parts = append(x.parts, anyOf("reason", s.Reasons...))
+		compiled.parts = append(compiled.parts, anyOf("reason", s.Reasons...))
 	}
 	if len(s.Groups) > 0 {
-		x.parts = append(x.parts, anyOf("group", s.Groups...))
+		compiled.parts = append(compiled.parts, anyOf("group", s.Groups...))
 	}
 	if s.OlderThan != 0 {
-		x.parts = append(x.parts, timeCondition("before", now.Add(-s.OlderThan)))
+		compiled.parts = append(compiled.parts, timeCondition("before", now.Add(-s.OlderThan)))
 	}
 	if s.NewerThan != 0 {
-		x.parts = append(x.parts, timeCondition("since", now.Add(-s.NewerThan)))
+		compiled.parts = append(compiled.parts, timeCondition("since", now.Add(-s.NewerThan)))
 	}
 	if s.Filter.root != nil {
-		x.parts = append(x.parts, s.Filter.root)
+		compiled.parts = append(compiled.parts, s.Filter.root)
 	}
-	x.values = s.valueConditions(now)
-	return x
+	compiled.values = s.valueConditions(now)
+	return compiled
 }
 
 func (s Selection) valueConditions(now time.Time) (all []valueCondition) {
@@ -76,6 +80,7 @@ func (s Selection) valueConditions(now time.Time) (all []valueCondition) {
 	return all
 }
 
+// anyOf returns the filter field:A OR field:B, and so on.
 func anyOf[T ~string](field string, values ...T) *filter.Node {
 	n := &filter.Node{Kind: filter.Any}
 	for _, v := range values {
@@ -88,53 +93,56 @@ func timeCondition(field string, at time.Time) *filter.Node {
 	return &filter.Node{Kind: filter.Field, Condition: filter.Condition{Name: field, Time: at}}
 }
 
-func comparisons(source string, all []Condition, now time.Time) (parts []*filter.Node) {
+func comparisons(prefix string, all []Condition, now time.Time) (parts []*filter.Node) {
 	for _, c := range all {
-		parts = append(parts, globCondition(source+c.Path, c.Value, now))
+		parts = append(parts, globCondition(prefix+c.Path, c.Value, now))
 	}
 	return parts
 }
 
-// globCondition selects nothing beyond the limits of a filter, so that only the exact rule is left.
+// globCondition returns the filter for a field that matches g. If the filter language cannot express g, the result
+// matches nothing, so that only the exact rule is left.
 func globCondition(field string, g Glob, now time.Time) *filter.Node {
 	n, err := filter.Parse(filter.Glob(field, g.String()), now)
 	if err != nil || g.re == nil {
-		return &filter.Node{Kind: filter.Any}
+		return &filter.Node{Kind: filter.Any} // an OR without alternatives
 	}
 	return n
 }
 
-func (x *matcher) match(m *broker.Stored) verdict {
-	if !x.selection.hasIDs(m) {
+func (compiled *matcher) match(m *broker.Stored) verdict {
+	if !compiled.selection.hasIDs(m) {
 		return verdict{}
 	}
-	if len(x.parts)+len(x.values) == 0 {
+	if len(compiled.parts)+len(compiled.values) == 0 {
 		return verdict{selected: true}
 	}
-	seen := filterView(m, x.names)
-	byFilter := filter.EvalAll(x.parts, seen.Test)
-	exactly := byFilter
-	doubt := seen.Doubt
-	for i := 0; i < len(x.values) && byFilter != filter.No; i++ {
-		result, cause := x.values[i].exactly(m)
+	// Results are ordered No < Unknown < Yes. So min is AND, and max is OR.
+	view := filterView(m, compiled.names)
+	loosely := filter.EvalAll(compiled.parts, view.Test)
+	exactly := loosely
+	doubt := view.Doubt
+	for i := 0; i < len(compiled.values) && loosely != filter.No; i++ {
+		result, cause := compiled.values[i].exactly(m)
 		exactly = min(exactly, result)
 		doubt = cmp.Or(doubt, cause)
-		if result != filter.Yes {
-			byFilter = min(byFilter, max(result, filter.EvalAll(x.values[i].parts, seen.Test)))
+		if result != filter.Yes { // an exact match is also a loose one, so only now is the filter needed
+			loosely = min(loosely, max(result, filter.EvalAll(compiled.values[i].parts, view.Test)))
 		}
 	}
-	result := byFilter
-	if x.exact {
+	result := loosely
+	if compiled.exact {
 		result = exactly
 	}
 	v := verdict{selected: result == filter.Yes}
-	v.inexact = !v.selected && byFilter == filter.Yes
+	v.inexact = !v.selected && loosely == filter.Yes
 	if result == filter.Unknown {
-		v.doubt = cmp.Or(doubt, seen.Doubt)
+		v.doubt = cmp.Or(doubt, view.Doubt)
 	}
 	return v
 }
 
+// hasIDs reports whether m has one of s.IDs and one of s.ReplayIDs. An empty list accepts any message.
 func (s Selection) hasIDs(m *broker.Stored) bool {
 	named := len(s.IDs) == 0 || slices.ContainsFunc(s.IDs, func(id string) bool { return matchByID(m, id) != noMatch })
 	return named && (len(s.ReplayIDs) == 0 || slices.Contains(s.ReplayIDs, ReplayID(m)))
@@ -146,8 +154,8 @@ func (s Selection) hasExactKey(m *broker.Stored) (filter.Result, error) {
 }
 
 func (s Selection) hasExactError(m *broker.Stored) (filter.Result, error) {
-	f := libraryRecord(m)
-	text := f.Error + "\n" + f.Cause
+	record := libraryRecord(m)
+	text := record.Error + "\n" + record.Cause
 	if m.Capture != nil {
 		text += "\n" + m.Capture.Error + "\n" + m.Capture.Cause
 	}

@@ -47,9 +47,9 @@ func Deaths(m *broker.Stored) []Death {
 	return deaths
 }
 
-// extraRoutingKeys returns the routing keys that m had besides its first. RabbitMQ takes them from
-// the lists CC and BCC, and records them when it dead-letters m from queue. They may be forged,
-// so use them only to refuse a message.
+// extraRoutingKeys returns the routing keys that m had besides its first. A producer gives those in the headers CC and
+// BCC, and RabbitMQ lists them in x-death when it dead-letters m from queue. They may be forged, so use them only to
+// refuse a message.
 func extraRoutingKeys(m *broker.Stored, queue string) (keys []string) {
 	for _, header := range []string{"CC", "BCC"} {
 		list, _ := typed.Plain(m.Message.Headers[header]).([]any)

@@ -30,7 +30,7 @@ type Evidence uint8
 // The kinds of evidence.
 const (
 	EvidenceNone   Evidence = iota // somebody has asked for the queue, and nothing else is known
-	EvidenceName                   // it is named like a dead-letter queue. But so is a work queue of payment.failed events
+	EvidenceName                   // it is named like a dead-letter queue, but so is the work queue payment.failed
 	EvidenceStated                 // a person has said so, with the flag --from or the setting unchecked_dead_letters
 	EvidenceRoute                  // the broker sends dead letters there
 	EvidenceOurs                   // Holdfast has declared it
@@ -58,8 +58,8 @@ type FailureQueue struct {
 	// their own dead-letter queue. It maps such a source to that other queue. It is only known on RabbitMQ.
 	CopiesOf map[string]string
 
-	// Twins has, by source, the other queues into which an exchange puts some of the same dead letters. It is only known on
-	// RabbitMQ.
+	// Twins has, by source, the other queues into which an exchange puts some of the same dead letters. It is only
+	// known on RabbitMQ.
 	Twins map[string][]string
 
 	// Namespace is the prefix of the exchange names of the Holdfast consumers that use this queue. It is only known on

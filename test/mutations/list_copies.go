@@ -14,7 +14,7 @@ var copyMutations = []mutation{
 		name: "edit-sends-original", part: verbs,
 		harm: "An edit sends the message unchanged.",
 		file: "triage/edit.go",
-		from: "now.Message = edited",
+		from: "candidate.Message = edited",
 		to:   "_ = edited",
 		pkg:  "triage", test: "TestEditAndReplay",
 	},

@@ -101,7 +101,7 @@ var idMutations = []mutation{
 		name: "id-import-equal-letters", part: ids,
 		harm: "An import skips the second of two equal dead letters.",
 		file: "triage/import_index.go",
-		from: "i.equalCounts[same]++",
+		from: "run.equalCounts[same]++",
 		to:   "",
 		pkg:  "triage", test: "TestImport_of_equal_dead_letters",
 	},

@@ -27,7 +27,7 @@ func streamDrained(rc *requestContext) (rawResponse, error) {
 	}
 	f := failures.Filter("").And("broker", place.Broker).And("place", place.Queue)
 	return rc.streamJSONLines("drained.jsonl", func(write func(any) error) error {
-		err := rc.scoped.Messages.Each(rc.ctx, f, func(number int64, m *broker.Stored) error {
+		err := rc.scopedStore.Messages.Each(rc.ctx, f, func(number int64, m *broker.Stored) error {
 			shown := asExported(&status, m)
 			stored := shown.Stored()
 			if stored.CaptureErr != nil {
@@ -71,22 +71,22 @@ type planBody struct {
 }
 
 func showPlanBody(rc *requestContext) (none planBody, err error) {
-	p, err := rc.scoped.Plans.Get(rc.ctx, rc.params.number("plan"))
+	p, err := rc.scopedStore.Plans.Get(rc.ctx, rc.params.number("plan"))
 	if err != nil {
 		return none, err
 	}
-	items, err := rc.scoped.Plans.Items(rc.ctx, p.ID, false, failures.Paging{Size: 1})
+	items, err := rc.scopedStore.Plans.Items(rc.ctx, p.ID, false, failures.Paging{Size: 1})
 	if err != nil {
 		return none, err
 	}
 	if p.Edit == nil || len(items.Items) == 0 {
 		return none, httpErrorf(http.StatusConflict, "plan %d has no edited body, or its message has left the store", p.ID)
 	}
-	status, err := rc.scoped.BriefStatus(rc.ctx)
+	status, err := rc.scopedStore.BriefStatus(rc.ctx)
 	if err != nil {
 		return none, err
 	}
-	m, err := rc.scoped.Messages.Get(rc.ctx, items.Items[0].Number)
+	m, err := rc.scopedStore.Messages.Get(rc.ctx, items.Items[0].Number)
 	if err != nil {
 		return none, err
 	}

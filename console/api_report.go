@@ -46,7 +46,7 @@ func receiveReport(rc *requestContext) (report.Answer, error) {
 func reportDirectory(rc *requestContext, maxAge time.Duration) (queuestate.Directory, error) {
 	directory, err := rc.reports.currentDirectory(rc.ctx, maxAge)
 	if err != nil {
-		return directory, httpErrorf(http.StatusServiceUnavailable, "%v", refusalOf(err))
+		return directory, httpErrorf(http.StatusServiceUnavailable, "%v", httpErrorOf(err))
 	}
 	return directory, nil
 }
@@ -77,7 +77,7 @@ func sourceOfReport(rc *requestContext, r *report.Report, directory queuestate.D
 			possible = unwatched
 		}
 	}
-	possible = slices.DeleteFunc(possible, func(in incident.Source) bool { return !rc.scoped.HasSource(failures.Source(in)) })
+	possible = slices.DeleteFunc(possible, func(in incident.Source) bool { return !rc.scopedStore.HasSource(failures.Source(in)) })
 	switch len(possible) {
 	case 0:
 		return incident.Source{}, httpErrorf(http.StatusNotFound, "it does not watch this broker, or the token does not cover the queue: check the file of serve")

@@ -27,14 +27,15 @@ import (
 // authenticator finds out who has sent a request.
 type authenticator struct {
 	Access
-	memos    failures.Memos
-	provider atomic.Pointer[oidc.Provider] // once it has answered
+	memos    failures.Memos                // the store's expiring records, which hold the sessions and the personal tokens
+	provider atomic.Pointer[oidc.Provider] // nil until the OpenID provider has answered once
 
-	proxyVisits sync.Map // a name to its proxyVisit
+	proxyVisits sync.Map // a user's name to their last proxyVisit
 }
 
 var errSignIn = httpErrorf(http.StatusUnauthorized, "sign in first; a program sends the header Authorization: Bearer TOKEN")
 
+// authenticate tries the proxy's headers, a bearer token and the session cookies, in that order.
 func (a *authenticator) authenticate(r *http.Request) (*principal, error) {
 	if !a.Guarded() {
 		return a.authenticateLocal(r)
@@ -56,8 +57,12 @@ func (a *authenticator) authenticate(r *http.Request) (*principal, error) {
 	return nil, errSignIn
 }
 
-// authenticateLocal also checks the host, because a page from anywhere can make its own name mean 127.0.0.1. And a proxy on this machine
-// may be open to the world.
+// authenticateLocal is for a console without a login. It makes everybody on this machine an admin, and refuses the
+// rest.
+//
+// A loopback address does not prove enough. A web page from anywhere can make its own name resolve to 127.0.0.1 (DNS
+// rebinding), so the Host header must be local too. And a proxy on this machine may be open to the world, so a request
+// must show no sign of one.
 func (a *authenticator) authenticateLocal(r *http.Request) (*principal, error) {
 	host, _, err := net.SplitHostPort(r.Host)
 	if err != nil {
@@ -73,7 +78,7 @@ func (a *authenticator) authenticateLocal(r *http.Request) (*principal, error) {
 }
 
 func remoteAddr(r *http.Request) netip.Addr {
-	from, _ := netip.ParseAddrPort(r.RemoteAddr) // the zero address is in no network
+	from, _ := netip.ParseAddrPort(r.RemoteAddr) // an error gives the zero address, which is in no network
 	return from.Addr().Unmap().WithZone("")
 }
 
@@ -82,15 +87,16 @@ func (p *Proxy) authenticate(r *http.Request, a *Access) (*principal, error) {
 	if p == nil || !slices.ContainsFunc(p.From, func(from netip.Prefix) bool { return from.Contains(remoteAddr(r)) }) {
 		return nil, nil
 	}
-	names, lists := r.Header.Values(p.UserHeader), r.Header.Values(p.GroupsHeader)
+	names, groupLists := r.Header.Values(p.UserHeader), r.Header.Values(p.GroupsHeader)
 	if len(names) == 0 {
 		return nil, nil
 	}
-	if len(names) > 1 || len(lists) > 1 || !validName(names[0]) { // the proxy may have added its header to the client's
+	// With two values, the proxy may have appended its header to one that the client has forged.
+	if len(names) > 1 || len(groupLists) > 1 || !validName(names[0]) {
 		return nil, httpErrorf(http.StatusForbidden, "the proxy must name one user in %s, and replace the headers that it gets", p.UserHeader)
 	}
 	var groups []string
-	for group := range strings.SplitSeq(strings.Join(lists, ""), ",") {
+	for group := range strings.SplitSeq(strings.Join(groupLists, ""), ",") {
 		group = strings.TrimSpace(group)
 		if group != "" {
 			groups = append(groups, group)
@@ -105,9 +111,10 @@ func digest(secret string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-func (a *authenticator) authenticateToken(sum string) (*principal, error) {
+// authenticateToken finds the token of the configuration whose secret has this [digest].
+func (a *authenticator) authenticateToken(secretDigest string) (*principal, error) {
 	for _, t := range a.Tokens {
-		if digest(t.Secret) == sum {
+		if digest(t.Secret) == secretDigest {
 			return &principal{Name: t.Name, Via: viaToken, Permissions: []Permission{t.Permission}}, nil
 		}
 	}
@@ -120,26 +127,32 @@ const (
 	sessionTTL    = 12 * time.Hour
 )
 
-// sessionCookies may include those of other consoles on this host. Each costs a query.
+// sessionCookies returns the request's session cookies. It may have several, since other consoles on this host use the
+// same name. Each costs a query, so only the first three count.
 func sessionCookies(r *http.Request) []*http.Cookie {
 	all := r.CookiesNamed(sessionCookie)
 	return all[:min(len(all), 3)]
 }
 
-// session says who has signed in, and not what they may do. So a changed configuration acts at once.
+// session is the stored record of a sign-in. It says who has signed in, and not what they may do, so that a changed
+// grant takes effect at once. It is kept in a memo, an expiring record of the store, under the digest of the cookie's
+// value.
 type session struct {
 	Name   string
 	Groups []string
 	Domain string `json:",omitempty"` // of the verified email address
-	Issuer string // or else:
-	Proof  string // of the token
+	Issuer string // the OpenID provider, if the user has signed in through one
+	Proof  string // the tokenProof, if they have signed in with a token of the configuration
 
-	unreadGroups, unreadDomain bool // userinfo has failed, and may have had them
+	// These say that the provider's userinfo endpoint has failed, so Groups or Domain may be empty by mistake.
+	unreadGroups, unreadDomain bool
 
 	warnings []string // for the log, at sign-in
 }
 
-// tokenProof shows that a session's owner had a token. It is salted with the session's id, so the database cannot be used to guess the token.
+// tokenProof ties a session to the token with which its owner has signed in, so that the session ends when that token
+// leaves the configuration. It is salted with the session's id, which the database does not have, so the database
+// cannot be used to guess the token.
 func tokenProof(id, secret string) string { return digest(id + secret) }
 
 func (a *authenticator) authenticateSession(ctx context.Context, id string) (p *principal, err error) {
@@ -159,7 +172,8 @@ func (a *authenticator) authenticateSession(ctx context.Context, id string) (p *
 	return p, nil
 }
 
-// principalOf returns nil if the configuration no longer has the token or the provider with which the person has signed in.
+// principalOf gives the owner of a session the permissions of the present configuration. It returns nil if that no
+// longer has the token or the provider with which they have signed in.
 func (a *authenticator) principalOf(id string, s session) (p *principal) {
 	if i := slices.IndexFunc(a.Tokens, func(t Token) bool { return tokenProof(id, t.Secret) == s.Proof }); i >= 0 {
 		p, _ = a.authenticateToken(digest(a.Tokens[i].Secret))
@@ -171,7 +185,8 @@ func (a *authenticator) principalOf(id string, s session) (p *principal) {
 
 func randomID() string { return rand.Text() + rand.Text() }
 
-// startSession begins a session, and sends the person to the page that they wanted.
+// startSession logs the sign-in, stores the session and sets its cookie. Its result leads to back, the page that the
+// user wanted.
 func (rc *requestContext) startSession(id string, s session, via, back string) (actionResult, error) {
 	record, err := json.Marshal(s)
 	if err == nil {
@@ -183,20 +198,23 @@ func (rc *requestContext) startSession(id string, s session, via, back string) (
 	if err == nil {
 		rc.setCookie(sessionCookie, id, sessionTTL)
 	}
-	if path, _, _ := strings.Cut(back, "?"); strings.ContainsAny(path, ".%") { // it may lead out of the console
+	// back comes from the client. With "..", also in an escaped form, it could lead out of the console.
+	if path, _, _ := strings.Cut(back, "?"); strings.ContainsAny(path, ".%") {
 		back = ""
 	}
 	return actionResult{Location: back}, err
 }
 
-// setCookie names no path. So the browser takes the folder of the request, which is wherever the console is mounted.
-func (rc *requestContext) setCookie(name, value string, lasts time.Duration) {
+// setCookie sets a cookie, or deletes it if lifetime is negative. It sets no Path. So the browser takes the folder of
+// the request, which is wherever the console is mounted.
+func (rc *requestContext) setCookie(name, value string, lifetime time.Duration) {
 	http.SetCookie(rc.w, &http.Cookie{
-		Name: name, Value: value, MaxAge: int(lasts.Seconds()), HttpOnly: true, SameSite: http.SameSiteLaxMode,
+		Name: name, Value: value, MaxAge: int(lifetime.Seconds()), HttpOnly: true, SameSite: http.SameSiteLaxMode,
 		Secure: rc.r.TLS != nil || strings.HasPrefix(rc.Access.PublicURL, "https:"),
 	})
 }
 
+// signIn starts a session for a user who has pasted a token of the configuration.
 func signIn(rc *requestContext) (actionResult, error) {
 	id, secret := randomID(), strings.TrimSpace(rc.params.text("token"))
 	p, err := rc.auth.authenticateToken(digest(secret))

@@ -13,7 +13,8 @@ const googleIssuer = "https://accounts.google.com"
 // claims are what an OpenID provider says about a person, in an ID token or at its userinfo endpoint.
 type claims map[string]any
 
-// at returns the claim at a path, or nil. A whole name wins, because names may contain dots.
+// at returns the claim at a path such as realm_access.roles, or nil. A claim's own name may contain dots, so the whole
+// path is tried as a name first, and then ever shorter prefixes.
 func (c claims) at(path string) any {
 	if value, ok := c[path]; ok {
 		return value
@@ -43,10 +44,10 @@ func (c claims) list(path string) (texts []string) {
 	return texts
 }
 
-// verifiedEmail returns "" unless the provider vouches for the address: some let people type any.
+// verifiedEmail returns "" unless the provider vouches for the address. Some providers let people enter any address.
 func (c claims) verifiedEmail() string {
 	verified := fmt.Sprint(c["email_verified"]) == "true"
-	if c["email_verified"] == nil { // Entra ID has its own claim
+	if c["email_verified"] == nil { // Entra ID says it in xms_edov: "email domain owner verified"
 		verified = slices.Contains([]string{"true", "1"}, fmt.Sprint(c["xms_edov"]))
 	}
 	if !verified {
@@ -55,7 +56,7 @@ func (c claims) verifiedEmail() string {
 	return c.text("email")
 }
 
-// complete adds the claims that only userinfo has. It never lets the verification of one address count for another.
+// complete adds the claims that the ID token c lacks and the userinfo endpoint has.
 func (c claims) complete(userinfo func() (claims, error)) error {
 	more, err := userinfo()
 	if err != nil {
@@ -64,6 +65,8 @@ func (c claims) complete(userinfo func() (claims, error)) error {
 	if c.text("sub") == "" || more.text("sub") != c.text("sub") {
 		return errors.New("userinfo describes another person than the ID token")
 	}
+	// The address may come from one source, and "verified" from the other. Drop a verification that may be about
+	// another address than the one that is kept.
 	if c["email"] == nil {
 		delete(c, "email_verified")
 		delete(c, "xms_edov")
@@ -84,27 +87,29 @@ func domainOf(email string) string {
 	return lowerASCII(domain)
 }
 
-// identify makes a session from the claims of an ID token. It asks userinfo only if the token lacks something.
+// identify makes a session from the claims of an ID token. It asks the userinfo endpoint only if the token lacks a
+// name, a verified address, or groups that a grant needs.
 func (a *Access) identify(c claims, userinfo func() (claims, error)) (session, error) {
-	user, groups := cmp.Or(a.OIDC.UserClaim, "email"), cmp.Or(a.OIDC.GroupsClaim, "groups")
-	byGroup := slices.ContainsFunc(a.Grants, func(g Grant) bool { return len(g.Groups) > 0 })
-	var unread error
-	if c.text(user) == "" || c.verifiedEmail() == "" || byGroup && c.at(groups) == nil {
-		unread = c.complete(userinfo)
+	userClaim, groupsClaim := cmp.Or(a.OIDC.UserClaim, "email"), cmp.Or(a.OIDC.GroupsClaim, "groups")
+	hasGroupGrants := slices.ContainsFunc(a.Grants, func(g Grant) bool { return len(g.Groups) > 0 })
+	var userinfoErr error
+	if c.text(userClaim) == "" || c.verifiedEmail() == "" || hasGroupGrants && c.at(groupsClaim) == nil {
+		userinfoErr = c.complete(userinfo)
 	}
-	s := session{Issuer: a.OIDC.Issuer, Name: c.text(user), Groups: c.list(groups), Domain: domainOf(c.verifiedEmail())}
-	s.noteUnread(unread, c.at(groups))
+	s := session{Issuer: a.OIDC.Issuer, Name: c.text(userClaim), Groups: c.list(groupsClaim), Domain: domainOf(c.verifiedEmail())}
+	s.noteUnread(userinfoErr, c.at(groupsClaim))
 	if !validName(s.Name) {
-		return session{}, errors.Join(fmt.Errorf("the provider sends no usable claim %q: ask for its scope, or set user_claim", user), unread)
+		return session{}, errors.Join(fmt.Errorf("the provider sends no usable claim %q: ask for its scope, or set user_claim", userClaim), userinfoErr)
 	}
-	if user == "email" && c.verifiedEmail() == "" {
+	if userClaim == "email" && c.verifiedEmail() == "" {
 		return session{}, errors.Join(errors.New("the provider does not say that the email address is verified: "+
-			"verify it, add the claim xms_edov in Entra ID, or set user_claim to a claim that people cannot choose"), unread)
+			"verify it, add the claim xms_edov in Entra ID, or set user_claim to a claim that people cannot choose"), userinfoErr)
 	}
-	if byGroup && len(s.Groups) == 0 {
-		s.warnings = append(s.warnings, c.whyNoGroups(groups, unread))
+	if hasGroupGrants && len(s.Groups) == 0 {
+		s.warnings = append(s.warnings, c.whyNoGroups(groupsClaim, userinfoErr))
 	}
-	// A private Google account keeps its verified work address after its owner has left the company.
+	// A private Google account keeps its verified work address after its owner has left the company. Only an account
+	// that an organisation manages has the claim hd, its hosted domain.
 	if strings.TrimSuffix(s.Issuer, "/") == googleIssuer && c.text("hd") == "" {
 		s.Domain = ""
 		s.warnings = append(s.warnings, "a private Google account has signed in: the user * includes it, and *@DOMAIN does not")
@@ -112,18 +117,21 @@ func (a *Access) identify(c claims, userinfo func() (claims, error)) (session, e
 	return s, nil
 }
 
-func (s *session) noteUnread(userinfo error, groups any) {
-	s.unreadGroups = userinfo != nil && groups == nil
-	s.unreadDomain = userinfo != nil && s.Domain == ""
+// noteUnread records which claims may be missing only because userinfo has failed. The user's personal tokens then keep
+// those: see [authenticator.narrowTokens].
+func (s *session) noteUnread(userinfoErr error, groups any) {
+	s.unreadGroups = userinfoErr != nil && groups == nil
+	s.unreadDomain = userinfoErr != nil && s.Domain == ""
 }
 
-func (c claims) whyNoGroups(claim string, unread error) string {
+// whyNoGroups returns the warning for the log when grants name groups, and the provider has sent none.
+func (c claims) whyNoGroups(claim string, userinfoErr error) string {
 	const effect = "no grant for a group applies: "
 	switch {
-	case c.at("_claim_names."+claim) != nil, c["hasgroups"] != nil:
+	case c.at("_claim_names."+claim) != nil, c["hasgroups"] != nil: // Entra ID sends these in place of a long list
 		return effect + "the person has too many groups for a token; use app roles, or send only the groups assigned to the application"
-	case unread != nil:
-		return fmt.Sprintf("%sthe ID token lists nothing in the claim %q, and %v", effect, claim, unread)
+	case userinfoErr != nil:
+		return fmt.Sprintf("%sthe ID token lists nothing in the claim %q, and %v", effect, claim, userinfoErr)
 	}
 	return fmt.Sprintf("%sthe provider lists nothing in the claim %q; check groups_claim and scopes", effect, claim)
 }

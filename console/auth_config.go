@@ -18,15 +18,16 @@ type Role int
 
 // The roles.
 const (
-	anyone   Role = iota - 1 // even without signing in
-	signedIn                 // even without a grant
+	anyone   Role = iota - 1 // a route with this role needs no sign-in
+	signedIn                 // a route with this role needs a sign-in, but no grant
 
-	Reader   // sees groups, errors, plans and the audit log, but no headers and no bodies
-	Operator // also sees those, reveals hidden values, and makes and controls plans
-	Admin    // also exports messages, skips trials, replays to other queues and ends sessions
+	Reader   // sees errors, replays, discards and the audit log, but no headers and no bodies
+	Operator // also sees headers and bodies, reveals hidden values, and replays and discards messages
+	Admin    // also exports, replays without a trial of a few messages or to other queues, and ends sessions
 )
 
-// Reporter is for the token of a consumer. It can only report, and includes no other role.
+// Reporter is the role for a consumer's token. It can only send the consumer's status reports, and includes no other
+// role.
 const Reporter Role = -2
 
 // String returns the name of the role.
@@ -53,10 +54,11 @@ type Access struct {
 	OIDC   *OIDC
 	Proxy  *Proxy
 
-	// Grants give roles to the people whom OIDC or Proxy names. A person has all that match.
+	// Grants give roles to the users who sign in through OIDC or Proxy. A user has the roles of all grants that match.
 	Grants []Grant
 
-	// Teams are those that permissions may name. Give the store the same ones, in [failures.Policy].
+	// Teams are the teams that a [Permission] may name. Each owns some queues. Give the store the same teams, in
+	// [failures.Policy].
 	Teams []failures.Team
 
 	// PublicURL is where browsers find the console, with its prefix. OIDC needs it, and so does a proxy that changes the Host
@@ -70,8 +72,9 @@ type Access struct {
 	Local string
 }
 
-// Permission is a role for the source queues of a team, or for those with some names on every broker. * and ? are
-// wildcards. With neither, it is for all queues.
+// Permission is a role for some source queues, which are the queues that services consume. It covers either those that
+// Team owns, or those on any broker whose names match Queues, where * and ? are wildcards. With neither, it covers all
+// queues.
 type Permission struct {
 	Role   Role     `json:"role"`
 	Queues []string `json:"queues,omitempty"`
@@ -96,7 +99,7 @@ type Grant struct {
 type OIDC struct {
 	Issuer, ClientID, ClientSecret string
 
-	// Scopes are asked for beside openid; by default email and profile.
+	// Scopes are requested in addition to openid. The default is email and profile.
 	Scopes []string
 
 	// UserClaim and GroupsClaim name the claims of the ID token or of userinfo; by default email and groups.
@@ -117,67 +120,69 @@ const minTokenLength = 24
 // Guarded reports whether people have to sign in.
 func (a *Access) Guarded() bool { return len(a.Tokens) > 0 || a.OIDC != nil || a.Proxy != nil }
 
-// Check returns all mistakes. They quote no secret.
+// Check returns all mistakes in the configuration, joined into one error. It quotes no secret.
 func (a *Access) Check() error {
-	var m configErrors
+	var errs configErrors
 	names, secrets := map[string]bool{}, map[string]bool{}
 	for i, t := range a.Tokens {
-		m.require(validName(t.Name) && !names[strings.ToLower(t.Name)], "token %d needs a name of its own, of up to 128 bytes", i+1)
-		m.require(len(t.Secret) >= minTokenLength && !secrets[t.Secret],
+		errs.require(validName(t.Name) && !names[strings.ToLower(t.Name)], "token %d needs a name of its own, of up to 128 bytes", i+1)
+		errs.require(len(t.Secret) >= minTokenLength && !secrets[t.Secret],
 			"token %d needs a secret of its own with at least %d characters: make one with openssl rand -hex 24", i+1, minTokenLength)
-		m.require(t.valid() || t.Role == Reporter, "token %d needs a role: reader, operator or admin, or reporter for a consumer", i+1)
+		errs.require(t.valid() || t.Role == Reporter, "token %d needs a role: reader, operator or admin, or reporter for a consumer", i+1)
 		names[strings.ToLower(t.Name)] = true
 		secrets[t.Secret] = true
 	}
 	for i, g := range a.Grants {
-		m.require(g.valid() && len(g.Users)+len(g.Groups) > 0, "grant %d needs a role, and users or groups", i+1)
+		errs.require(g.valid() && len(g.Users)+len(g.Groups) > 0, "grant %d needs a role, and users or groups", i+1)
 	}
-	a.indexTeams(&m)
-	byName := a.OIDC != nil || a.Proxy != nil
-	m.require(byName || len(a.Grants) == 0, "grants are for people who sign in with OpenID Connect or through a proxy: configure one of them")
-	m.require(!byName || len(a.Grants) > 0, "nobody who signs in would have a role: add a grant")
-	m.require(a.PublicURL == "" || a.origin() != "", "the public URL must look like https://ops.example.com/holdfast")
-	m.require(a.PublicURL == "" || a.Guarded(), "a console with a public URL needs tokens, OpenID Connect or a proxy")
-	m.require(a.Local == "" || validName(a.Local), "the local name must have up to 128 bytes")
+	a.indexTeams(&errs)
+	namesUsers := a.OIDC != nil || a.Proxy != nil
+	errs.require(namesUsers || len(a.Grants) == 0, "grants are for people who sign in with OpenID Connect or through a proxy: configure one of them")
+	errs.require(!namesUsers || len(a.Grants) > 0, "nobody who signs in would have a role: add a grant")
+	errs.require(a.PublicURL == "" || a.origin() != "", "the public URL must look like https://ops.example.com/holdfast")
+	errs.require(a.PublicURL == "" || a.Guarded(), "a console with a public URL needs tokens, OpenID Connect or a proxy")
+	errs.require(a.Local == "" || validName(a.Local), "the local name must have up to 128 bytes")
 	if a.OIDC != nil {
-		a.OIDC.check(&m, a.PublicURL)
+		a.OIDC.check(&errs, a.PublicURL)
 	}
 	if a.Proxy != nil {
-		a.Proxy.check(&m)
+		a.Proxy.check(&errs)
 	}
-	return m.all
+	return errs.all
 }
 
+// configErrors collects the mistakes of a configuration.
 type configErrors struct{ all error }
 
-func (m *configErrors) require(ok bool, format string, args ...any) {
+func (errs *configErrors) require(ok bool, format string, args ...any) {
 	if !ok {
-		m.all = errors.Join(m.all, fmt.Errorf(format, args...))
+		errs.all = errors.Join(errs.all, fmt.Errorf(format, args...))
 	}
 }
 
-func (o *OIDC) check(m *configErrors, publicURL string) {
+func (o *OIDC) check(errs *configErrors, publicURL string) {
 	u, err := address.Parse(o.Issuer)
-	m.require(err == nil && (u.Scheme == "https" || u.Scheme == "http" && address.Loopback(u.Hostname())), "the OpenID issuer must be an https URL")
-	m.require(o.ClientID != "", "OpenID Connect needs a client id")
-	m.require(publicURL != "", "OpenID Connect needs the console's public URL, so that the provider can send people back")
+	errs.require(err == nil && (u.Scheme == "https" || u.Scheme == "http" && address.Loopback(u.Hostname())), "the OpenID issuer must be an https URL")
+	errs.require(o.ClientID != "", "OpenID Connect needs a client id")
+	errs.require(publicURL != "", "OpenID Connect needs the console's public URL, so that the provider can send people back")
 }
 
-func (p *Proxy) check(m *configErrors) {
-	m.require(len(p.From) > 0 && p.UserHeader != "", "a proxy needs its addresses, and the header in which it names the user")
-	m.require(!slices.ContainsFunc(p.From, func(from netip.Prefix) bool { return from.Bits() <= 0 }),
+func (p *Proxy) check(errs *configErrors) {
+	errs.require(len(p.From) > 0 && p.UserHeader != "", "a proxy needs its addresses, and the header in which it names the user")
+	errs.require(!slices.ContainsFunc(p.From, func(from netip.Prefix) bool { return from.Bits() <= 0 }),
 		"with a proxy at every address, anybody could claim any name: give the proxy's own addresses")
 }
 
 func (p Permission) valid() bool { return Reader <= p.Role && p.Role <= Admin }
 
-// validName also reserves the name under which the store acts by itself.
+// validName reports whether a name of a user or a token is fit for the audit log. "holdfast" is reserved, because the
+// store logs its own actions under that name.
 func validName(name string) bool {
 	return name != "" && len(name) <= 128 && name == strings.TrimSpace(name) && name == escapeInvisible(name) && !strings.ContainsAny(name, "\r\n\t") &&
 		!strings.EqualFold(name, "holdfast")
 }
 
-// origin returns the scheme and the host of the public URL, or nothing.
+// origin returns the scheme and the host of the public URL. It returns "" if that URL is missing or invalid.
 func (a *Access) origin() string {
 	u, err := url.Parse(a.PublicURL)
 	if err != nil || u.Host == "" || u.User != nil || u.RawQuery+u.Fragment != "" || u.Scheme != "http" && u.Scheme != "https" {
@@ -189,14 +194,14 @@ func (a *Access) origin() string {
 // principal is the authenticated sender of a request.
 type principal struct {
 	Name        string       `json:"name"`
-	Via         string       `json:"via"`
-	Groups      []string     `json:"groups,omitempty"`
+	Via         string       `json:"via"`              // how they have signed in, such as viaOIDC
+	Groups      []string     `json:"groups,omitempty"` // as the OpenID provider or the proxy names them
 	Permissions []Permission `json:"permissions"`
 
-	Session bool `json:"-"` // so they can sign out
+	Session bool `json:"-"` // they have sent a session's cookie, so they can sign out
 
 	domain string         // of the verified email address
-	token  *personalToken // if they have sent one
+	token  *personalToken // nil unless they have sent a personal token
 }
 
 // The ways to sign in.
@@ -207,6 +212,7 @@ const (
 	viaProxy   = "a proxy"
 )
 
+// principalFor gives a user, whom a provider or a proxy has named, the permissions of all grants that match.
 func (a *Access) principalFor(name, domain, via string, groups []string) *principal {
 	p := &principal{Name: name, Via: via, Groups: groups, Permissions: []Permission{}, domain: domain}
 	matches := func(user string) bool {
@@ -224,7 +230,8 @@ func (a *Access) principalFor(name, domain, via string, groups []string) *princi
 	return p
 }
 
-// lowerASCII leaves other letters alone: in Unicode, the Kelvin sign is a capital k.
+// lowerASCII is for comparing names without regard to case. strings.ToLower would let a user pass for another, because
+// it also turns the Kelvin sign into k.
 func lowerASCII(s string) string {
 	return strings.Map(func(r rune) rune {
 		if 'A' <= r && r <= 'Z' {
@@ -234,12 +241,13 @@ func lowerASCII(s string) string {
 	}, s)
 }
 
-// queues returns the patterns of the queues for which the person has at least this role, apart from [principal.teams].
+// queues returns the patterns of the queues for which the user has at least this role, or just "*" for all queues. It
+// leaves out permissions for a team: see [principal.teams].
 func (p *principal) queues(role Role) (patterns []string) {
-	for _, has := range p.Permissions {
-		if has.Role >= role && has.Team == "" {
-			patterns = append(patterns, has.Queues...)
-			if len(has.Queues) == 0 {
+	for _, permission := range p.Permissions {
+		if permission.Role >= role && permission.Team == "" {
+			patterns = append(patterns, permission.Queues...)
+			if len(permission.Queues) == 0 {
 				return []string{"*"}
 			}
 		}
@@ -251,10 +259,10 @@ func (p *principal) isReporter() bool {
 	return len(p.Permissions) == 1 && p.Permissions[0].Role == Reporter
 }
 
-// Role returns the highest that the person has for any queue.
+// Role returns the highest role that the user has for any queue.
 func (p *principal) Role() (highest Role) {
-	for _, has := range p.Permissions {
-		highest = max(highest, has.Role)
+	for _, permission := range p.Permissions {
+		highest = max(highest, permission.Role)
 	}
 	return highest
 }

@@ -13,6 +13,9 @@ import (
 	"golang.org/x/oauth2"
 )
 
+// This file signs users in with OpenID Connect's authorization code flow. [beginOIDC] sends the browser to the
+// provider, which sends it back to [finishOIDC]. auth_claims.go reads what the provider says about the user.
+
 const (
 	signInCookie = "holdfast_sign_in"
 	signInTTL    = 10 * time.Minute
@@ -20,7 +23,8 @@ const (
 
 var providerClient = &http.Client{Timeout: 10 * time.Second}
 
-// oauthClient asks the provider only when somebody signs in, so that the console starts while the provider is down.
+// oauthClient returns the client for the provider. It fetches the provider's metadata at the first sign-in, and not at
+// the start, so that the console can start while the provider is down.
 func (a *authenticator) oauthClient(ctx context.Context) (*oauth2.Config, *oidc.Provider, error) {
 	o := a.OIDC
 	if o == nil {
@@ -44,7 +48,8 @@ func (a *authenticator) oauthClient(ctx context.Context) (*oauth2.Config, *oidc.
 	}, provider, nil
 }
 
-// beginOIDC keeps one secret in a cookie. State, nonce and the proof key all come from it, so an answer counts only in this browser.
+// beginOIDC redirects to the provider. It keeps one random secret in a cookie, and derives the state, the nonce and the
+// PKCE verifier from it. So the provider's answer is accepted only in the browser that has begun the sign-in.
 func beginOIDC(rc *requestContext) (rawResponse, error) {
 	client, _, err := rc.auth.oauthClient(rc.ctx)
 	if err != nil {
@@ -59,10 +64,11 @@ func beginOIDC(rc *requestContext) (rawResponse, error) {
 	}, nil
 }
 
+// finishOIDC checks the provider's answer against the cookie of [beginOIDC], and starts a session.
 func finishOIDC(rc *requestContext) (actionResult, error) {
 	var attempt url.Values
 	if cookie, err := rc.r.Cookie(signInCookie); err == nil {
-		attempt, _ = url.ParseQuery(cookie.Value) // without a secret it fails below
+		attempt, _ = url.ParseQuery(cookie.Value) // a damaged cookie has no secret, and is refused below
 	}
 	secret := attempt.Get("secret")
 	if secret == "" || rc.params.text("state") != digest("state"+secret) {
@@ -71,7 +77,7 @@ func finishOIDC(rc *requestContext) (actionResult, error) {
 	rc.setCookie(signInCookie, "", -time.Second)
 	s, err := rc.auth.exchangeCode(rc.ctx, rc.params.form, secret)
 	if err != nil {
-		return actionResult{}, &refusal{http.StatusUnauthorized, "the OpenID provider has not confirmed who you are; the console's log says why", err}
+		return actionResult{}, &httpError{http.StatusUnauthorized, "the OpenID provider has not confirmed who you are; the console's log says why", err}
 	}
 	for _, warning := range s.warnings {
 		rc.Logger.Warn("holdfast: "+warning+"; see docs/run/access.md", "user", s.Name)
@@ -82,54 +88,57 @@ func finishOIDC(rc *requestContext) (actionResult, error) {
 	return rc.startSession(randomID(), s, viaOIDC, attempt.Get("back"))
 }
 
-func (a *authenticator) exchangeCode(ctx context.Context, sent url.Values, secret string) (session, error) {
-	if sent.Has("error") {
-		return session{}, fmt.Errorf("the provider has refused: %.60q, %.300q", sent.Get("error"), sent.Get("error_description"))
+// exchangeCode redeems the code in the provider's redirect, verifies the ID token, and returns who has signed in.
+func (a *authenticator) exchangeCode(ctx context.Context, redirect url.Values, secret string) (session, error) {
+	if redirect.Has("error") {
+		return session{}, fmt.Errorf("the provider has refused: %.60q, %.300q", redirect.Get("error"), redirect.Get("error_description"))
 	}
 	client, provider, err := a.oauthClient(ctx)
 	if err != nil {
 		return session{}, err
 	}
 	ctx = oidc.ClientContext(ctx, providerClient)
-	answer, err := client.Exchange(ctx, sent.Get("code"), oauth2.VerifierOption(secret))
+	tokens, err := client.Exchange(ctx, redirect.Get("code"), oauth2.VerifierOption(secret))
 	if err != nil {
 		return session{}, err
 	}
-	raw, _ := answer.Extra("id_token").(string)
-	token, err := provider.Verifier(&oidc.Config{ClientID: client.ClientID}).Verify(ctx, raw)
+	raw, _ := tokens.Extra("id_token").(string)
+	idToken, err := provider.Verifier(&oidc.Config{ClientID: client.ClientID}).Verify(ctx, raw)
 	if err != nil {
 		return session{}, err
 	}
-	if token.Nonce != digest("nonce"+secret) {
+	if idToken.Nonce != digest("nonce"+secret) {
 		return session{}, errors.New("the ID token is for another sign-in")
 	}
 	var c claims
-	if err := token.Claims(&c); err != nil {
+	if err := idToken.Claims(&c); err != nil {
 		return session{}, err
 	}
 	return a.identify(c, func() (more claims, _ error) {
-		info, err := provider.UserInfo(ctx, oauth2.StaticTokenSource(answer))
+		info, err := provider.UserInfo(ctx, oauth2.StaticTokenSource(tokens))
 		if err != nil {
-			return nil, errors.New(strings.ReplaceAll(err.Error(), answer.AccessToken, "(hidden)")) // it quotes the provider's answer
+			// The error quotes the provider's response, which may repeat the access token, and it goes into the log.
+			return nil, errors.New(strings.ReplaceAll(err.Error(), tokens.AccessToken, "(hidden)"))
 		}
 		err = info.Claims(&more)
 		return more, err
 	})
 }
 
-// discover forgives a slash at the end of the issuer. Tokens must still have the provider's own spelling.
+// discover fetches the provider's metadata. It accepts a configured issuer that differs from the provider's own only by
+// a slash at the end. ID tokens must still have the provider's own spelling.
 func discover(ctx context.Context, issuer string) (*oidc.Provider, error) {
 	ctx = oidc.ClientContext(ctx, providerClient)
 	provider, err := oidc.NewProvider(ctx, issuer)
-	var other *oidc.IssuerMismatchError
-	if errors.As(err, &other) {
-		if strings.TrimSuffix(other.Discovered, "/") != strings.TrimSuffix(issuer, "/") {
-			return nil, &refusal{http.StatusBadGateway, "the OpenID provider has another issuer than the configured one; the console's log names both", err}
+	var mismatch *oidc.IssuerMismatchError
+	if errors.As(err, &mismatch) {
+		if strings.TrimSuffix(mismatch.Discovered, "/") != strings.TrimSuffix(issuer, "/") {
+			return nil, &httpError{http.StatusBadGateway, "the OpenID provider has another issuer than the configured one; the console's log names both", err}
 		}
-		provider, err = oidc.NewProvider(ctx, other.Discovered)
+		provider, err = oidc.NewProvider(ctx, mismatch.Discovered)
 	}
 	if err != nil {
-		return nil, &refusal{http.StatusBadGateway, "the OpenID provider does not answer: try again, or sign in with a token", err}
+		return nil, &httpError{http.StatusBadGateway, "the OpenID provider does not answer: try again, or sign in with a token", err}
 	}
 	return provider, nil
 }

@@ -13,16 +13,21 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/storememo"
 )
 
+// A personal token lets the holdfast command or a script act as the user who has created it. Unlike a token of the
+// configuration, it is kept in the failure store, as a memo: a record that expires. Its rights are worked out at each
+// request, from the present grants and from the groups that its owner had. page_tokens.go creates and revokes tokens.
+
 const (
 	personalTokenKind = storememo.PersonalToken
 
-	// personalTokenPrefix lets secret scanners find a token, and spares other bearers a query.
+	// personalTokenPrefix lets secret scanners find a token. A bearer token without it is refused without a query.
 	personalTokenPrefix = "hfp_"
 
 	viaPersonalToken = "a personal token"
 
-	// maxOwnerAbsence bounds the access of a person who has left, of which no provider tells us. It is longer than a
-	// session, so opening the console then always means signing in.
+	// maxOwnerAbsence is how long a token works after its owner's last sign-in. No provider or proxy reports that a
+	// user has left the company, so this ends their access. It is longer than a session, so the owner of a suspended
+	// token has no session left, and revives the token just by signing in.
 	maxOwnerAbsence = 24 * time.Hour
 )
 
@@ -30,8 +35,8 @@ var errOwnerAbsent = httpErrorf(http.StatusForbidden, "you have not signed in fo
 
 var errTokenGone = httpErrorf(http.StatusUnauthorized, "this token has expired or was revoked: create another on the page /tokens")
 
-// personalToken is the stored record of a token. Like a session, it says who its owner is, and not what they may do.
-// Its memo is named by the digest of the secret.
+// personalToken is the stored record of a token. Like a [session], it says who its owner is, and not what they may do.
+// The key of its memo is the digest of the secret.
 type personalToken struct {
 	Owner     session
 	Via       string // how the owner had signed in
@@ -39,7 +44,7 @@ type personalToken struct {
 	CreatedAt time.Time
 	SeenAt    time.Time // when a provider or proxy last vouched for the owner
 
-	memo failures.Memo
+	memo failures.Memo // the memo from which it was read
 }
 
 func readPersonalToken(memo failures.Memo) (personalToken, error) {
@@ -81,7 +86,8 @@ func (a *authenticator) authenticateBearer(ctx context.Context, secret string) (
 	return p, nil
 }
 
-// identity returns the name and the way of signing in by which a person owns tokens.
+// identity returns what [personalToken.belongsTo] compares. For a request with a personal token, via is how the token's
+// owner had signed in.
 func (p *principal) identity() (name, via string) {
 	if p.token != nil {
 		return p.Name, p.token.Via
@@ -89,7 +95,8 @@ func (p *principal) identity() (name, via string) {
 	return p.Name, p.Via
 }
 
-// ownerRecord describes a person for the token with this secret.
+// ownerRecord returns the Owner to store in a personal token of p. secret is that of the personal token, and salts the
+// [tokenProof] as a session's id does.
 func (a *authenticator) ownerRecord(p *principal, secret string) session {
 	owner := session{Name: p.Name, Groups: p.Groups, Domain: p.domain}
 	switch p.Via {
@@ -111,22 +118,23 @@ func (a *authenticator) personalTokens(ctx context.Context) ([]personalToken, er
 	return all, err
 }
 
-// narrowTokens takes the groups and the domain that a person has lost out of their tokens. A token never gains any.
-// It also records that the person can still sign in.
-func (a *authenticator) narrowTokens(ctx context.Context, now session, via string) error {
+// narrowTokens updates a user's personal tokens with what a provider or a proxy has just said about the user. It takes
+// away the groups and the domain that they have lost, and adds none. A claim that could not be read does not count as
+// lost. It also renews SeenAt, at most once an hour.
+func (a *authenticator) narrowTokens(ctx context.Context, current session, via string) error {
 	all, err := a.personalTokens(ctx)
 	if errors.Is(err, failures.ErrNoStore) {
 		return nil
 	}
 	for _, t := range all {
-		if !t.belongsTo(now.Name, via) {
+		if !t.belongsTo(current.Name, via) {
 			continue
 		}
-		t.Owner.Groups = slices.DeleteFunc(t.Owner.Groups, func(group string) bool { return !now.unreadGroups && !slices.Contains(now.Groups, group) })
-		if t.Owner.Domain != now.Domain && !now.unreadDomain {
+		t.Owner.Groups = slices.DeleteFunc(t.Owner.Groups, func(group string) bool { return !current.unreadGroups && !slices.Contains(current.Groups, group) })
+		if t.Owner.Domain != current.Domain && !current.unreadDomain {
 			t.Owner.Domain = ""
 		}
-		if time.Since(t.SeenAt) > time.Hour && !now.unreadGroups {
+		if time.Since(t.SeenAt) > time.Hour && !current.unreadGroups {
 			t.SeenAt = time.Now().UTC()
 		}
 		if record := t.record(); record != t.memo.Value {
@@ -137,6 +145,7 @@ func (a *authenticator) narrowTokens(ctx context.Context, now session, via strin
 	return err
 }
 
+// record returns the value of the token's memo.
 func (t *personalToken) record() string {
 	text, _ := json.Marshal(t) // it has only texts and a time
 	return string(text)
@@ -148,14 +157,15 @@ type proxyVisit struct {
 	at     time.Time
 }
 
-// narrowProxyTokens runs once a minute for each person, and when their groups change. A proxy has no sign-in at which to do it.
+// narrowProxyTokens calls [authenticator.narrowTokens] for a user behind a proxy, who has no sign-in at which to do it.
+// It does so when their groups change, and otherwise at most once a minute.
 func (a *authenticator) narrowProxyTokens(ctx context.Context, p *principal) {
 	if last, seen := a.proxyVisits.Load(p.Name); seen {
 		if v := last.(proxyVisit); slices.Equal(v.groups, p.Groups) && time.Since(v.at) < time.Minute {
 			return
 		}
 	}
-	// After an error the next request tries again. This one may not need the database.
+	// An error does not fail this request, which may not need the database. The next request tries again.
 	if a.narrowTokens(ctx, a.ownerRecord(p, ""), viaProxy) == nil {
 		a.proxyVisits.Store(p.Name, proxyVisit{p.Groups, time.Now()})
 	}

@@ -10,21 +10,27 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/teams"
 )
 
-// indexTeams also checks the permissions that name a team.
-func (a *Access) indexTeams(m *configErrors) *teams.Index {
+// A user may have a role for only some source queues: for those with certain names, or for those that a team owns. This
+// file turns such permissions into a view of the failure store. The store then enforces them, so that no handler can
+// forget a check.
+
+// indexTeams returns the index that finds a queue's team. It adds the mistakes of the teams, and of the permissions
+// that name one, to errs.
+func (a *Access) indexTeams(errs *configErrors) *teams.Index {
 	index := &teams.Index{}
 	for _, team := range a.Teams {
 		err := index.Add(team.Name, string(team.Owns))
-		m.require(err == nil, "%v", err)
+		errs.require(err == nil, "%v", err)
 	}
 	a.eachPermission(func(holder string, p Permission) {
 		known := slices.ContainsFunc(a.Teams, func(team failures.Team) bool { return team.Name == p.Team })
-		m.require(p.Team == "" || known, "%s names a team that does not exist", holder)
-		m.require(p.Team == "" || len(p.Queues) == 0, "%s can have a team or queues, but not both", holder)
+		errs.require(p.Team == "" || known, "%s names a team that does not exist", holder)
+		errs.require(p.Team == "" || len(p.Queues) == 0, "%s can have a team or queues, but not both", holder)
 	})
 	return index
 }
 
+// eachPermission calls do for each token and each grant. holder names it in a message, as in "grant 2".
 func (a *Access) eachPermission(do func(holder string, p Permission)) {
 	for i, t := range a.Tokens {
 		do(fmt.Sprint("token ", i+1), t.Permission)
@@ -34,8 +40,8 @@ func (a *Access) eachPermission(do func(holder string, p Permission)) {
 	}
 }
 
-// warnOfReach logs the permissions that may cover more than was meant, and the teams that can own nothing.
-func (c *console) warnOfReach() {
+// warnOfDoubtfulAccess logs the permissions that may cover more than was meant, and the teams that can own nothing.
+func (c *console) warnOfDoubtfulAccess() {
 	c.Access.eachPermission(func(holder string, p Permission) {
 		if len(c.Brokers) > 1 && len(p.Queues) > 0 && !slices.Contains(p.Queues, "*") {
 			c.Logger.Warn("holdfast: a role for some queues holds for their names on every broker; to limit it, give it a team instead (see docs/run/access.md)",
@@ -49,17 +55,17 @@ func (c *console) warnOfReach() {
 	}
 }
 
-// teams returns the teams in which the person has at least this role.
+// teams returns the teams in which the user has at least this role.
 func (p *principal) teams(role Role) (names []string) {
-	for _, has := range p.Permissions {
-		if has.Role >= role && has.Team != "" && !slices.Contains(names, has.Team) {
-			names = append(names, has.Team)
+	for _, permission := range p.Permissions {
+		if permission.Role >= role && permission.Team != "" && !slices.Contains(names, permission.Team) {
+			names = append(names, permission.Team)
 		}
 	}
 	return names
 }
 
-// sourcesFor returns a test for the queues in which the person has a role. It is nil if they have it in all.
+// sourcesFor returns a test for the queues in which the user has a role. It returns nil if they have it in all queues.
 func sourcesFor(rc *requestContext, role Role) func(failures.Source) bool {
 	granted := rc.user.queues(role)
 	if slices.Contains(granted, "*") {
@@ -81,19 +87,21 @@ func sourcesFor(rc *requestContext, role Role) func(failures.Source) bool {
 	}
 }
 
-// storeFor returns the store, scoped to the queues for which the person has a role.
+// storeFor returns a view of the store that has only the queues for which the user has this role. Whatever the role,
+// its filters can compare bodies and headers only in the queues that the user operates.
 func (rc *requestContext) storeFor(role Role) *failures.Store {
 	scoped := rc.Store
-	if has := sourcesFor(rc, role); has != nil {
-		scoped = scoped.WithinSources(has)
+	if isPermitted := sourcesFor(rc, role); isPermitted != nil {
+		scoped = scoped.WithinSources(isPermitted)
 	}
-	if has := sourcesFor(rc, Operator); has != nil {
-		scoped = scoped.WithBodiesOfSources(has)
+	if isPermitted := sourcesFor(rc, Operator); isPermitted != nil {
+		scoped = scoped.WithBodiesOfSources(isPermitted)
 	}
 	return scoped
 }
 
-// canOperate reports whether the person may see the payloads of a queue, and act on them.
+// canOperate reports whether the user is an operator of a queue, and so may see its headers and bodies, and act on its
+// messages.
 func (rc *requestContext) canOperate(broker, queue string) bool {
 	return rc.storeFor(Operator).HasSource(failures.Source{Broker: broker, Queue: queue})
 }

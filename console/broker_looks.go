@@ -26,7 +26,7 @@ func (p *queuePoller) looks() (all []Look) {
 		}
 	}
 	if all == nil {
-		return []Look{p.doctorResult()}
+		return []Look{p.doctorPoll()}
 	}
 	return all
 }

@@ -21,22 +21,24 @@ const (
 	maxStreamDuration = 5 * time.Minute
 )
 
-// changeNotifier tells open pages when to refresh.
+// changeNotifier tells open pages when to refresh. It computes a token: a short hash of the things that pages show.
+// Each page is rendered with a token, listens to [streamChanges], and fetches itself again if it hears another one.
 type changeNotifier struct {
-	store  *failures.Store
-	poller *queuePoller
-	mirror *failures.Mirror // may be nil
-	outage func() *incident.Incident
+	store       *failures.Store
+	poller      *queuePoller
+	mirror      *failures.Mirror          // nil unless the store is a temporary copy
+	cannotWrite func() *incident.Incident // its result is set while the server cannot write
 
 	pollMu   sync.Mutex
 	polledAt time.Time
 	token    atomic.Pointer[string]
 }
 
-// cachedToken returns the token without asking the store. If it is outdated, the page is fetched once more than it needs to be.
+// cachedToken returns the last token without asking the store. An outdated one only costs a page one needless refresh.
 func (cn *changeNotifier) cachedToken() string { return *cmp.Or(cn.token.Load(), new("none")) }
 
-// currentToken returns a token that changes with the store and the brokers, and once a minute for the ages on a page.
+// currentToken returns the token, and computes it again if it is older than changePollInterval. It changes with the
+// store and the brokers, and once a minute, so that the ages on a page stay right.
 func (cn *changeNotifier) currentToken() string {
 	cn.pollMu.Lock()
 	defer cn.pollMu.Unlock()
@@ -47,19 +49,20 @@ func (cn *changeNotifier) currentToken() string {
 		n, err := cn.store.Pulse(ctx)
 		var copied failures.MirrorStatus
 		if cn.mirror != nil {
-			cn.mirror.Visit() // a page is open
+			cn.mirror.Visit() // a page is open, so the mirror should count the messages that the copy lacks
 			copied = cn.mirror.Status()
 		}
-		cn.token.Store(new(digest(fmt.Sprint(n, err == nil, cn.outage() == nil, copied, cn.poller.digest(), time.Now().Unix()/60))[:12]))
+		cn.token.Store(new(digest(fmt.Sprint(n, err == nil, cn.cannotWrite() == nil, copied, cn.poller.digest(), time.Now().Unix()/60))[:12]))
 	}
 	return cn.cachedToken()
 }
 
-// streamChanges sends the token at each poll. A page that hears nothing knows that the server is gone.
+// streamChanges sends the token as a server-sent event at each poll, even if it has not changed. So a page that hears
+// nothing knows that the server is gone.
 func streamChanges(rc *requestContext) (rawResponse, error) {
 	return func() error {
 		rc.w.Header().Set("Content-Type", "text/event-stream")
-		rc.w.Header().Set("X-Accel-Buffering", "no") // for nginx
+		rc.w.Header().Set("X-Accel-Buffering", "no") // or nginx would buffer the events
 		out, end := http.NewResponseController(rc.w), time.After(maxStreamDuration)
 		for {
 			_ = out.SetWriteDeadline(time.Now().Add(5 * changePollInterval)) // a server's own limit would end the stream

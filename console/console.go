@@ -1,10 +1,16 @@
-// Package console is the web console of a failure store, and its JSON API. holdfast serve has it. To mount it in your own server:
+// Package console is the web console and the JSON API of a failure store: the database into which holdfast serve moves
+// messages that consumers could not process. That command includes the console. To mount it in your own server:
 //
 //	h, err := console.Handler(console.Config{Store: store, Access: access})
 //	mux.Handle("/failures/", http.StripPrefix("/failures", h))
 //
-// All its links are relative, so it works under any prefix. It only reads and writes the store. A [failures.Server] must run
-// somewhere to fill the store and to carry out plans. See the manual's page on [the console].
+// All its links are relative, so it works under any prefix. A [failures.Server] must run somewhere, to fill the store
+// and to carry out plans, which are the replays and discards that people ask for. See the manual's page on
+// [the console].
+//
+// To read the code, start with the table in routes.go and with a request's path in request.go. Each page has a file
+// page_*.go, whose handler returns a struct. The API sends that struct as JSON, and a template in pages/ shows it. The
+// struct's exported methods, and its fields with the tag `json:"-"`, are for the template.
 //
 // [the console]: https://github.com/holdfast-mq/holdfast/blob/main/docs/fix/console.md
 package console
@@ -35,43 +41,48 @@ type Config struct {
 	// Name tells this console from others, as in "production".
 	Name string
 
-	// TraceURL makes the header traceparent a link. It may be empty.
+	// TraceURL turns a message's traceparent header into a link to a tracing tool. It may be empty.
 	TraceURL TraceURL
 
 	// Access says who may use it. If it names no way to sign in, the console only answers requests from this machine.
 	Access Access
 
-	// Brokers let it show consumers and held messages. It asks them only while somebody has a page open.
+	// Brokers let the console show backlogs, consumers and held messages, which wait on the broker for a later attempt.
+	// It asks the brokers only while somebody has a page open.
 	Brokers []Broker
 
-	// Look returns the result of the doctor's last poll. It must not block.
+	// Look returns the result of the doctor's last poll. The doctor checks a broker for settings and states that lose
+	// or delay messages. Look must not block, and may be nil.
 	Look func() Look
 
-	// WriteError is [failures.Server.WriteError] of a server in this process. While it returns an error, each page shows
-	// that, and none says that all is well. It may be nil.
+	// WriteError is [failures.Server.WriteError] of a server in this process. While it returns an error, each page
+	// shows that error, and no page says that all is well. It may be nil.
 	WriteError func() error
 
-	// Outbox is the database with an outbox and with messages that are set aside.
+	// Outbox is a service's database, with its outbox and the messages that its consumers have set aside. It may be
+	// nil.
 	Outbox Outbox
 
-	// Logger is told about errors and about failed attempts to sign in.
+	// Logger gets errors, and failed attempts to sign in. It may be nil.
 	Logger *slog.Logger
 
-	// Mirror is set if Store is its temporary copy. ServeConfig then returns a file for holdfast serve, and may be nil.
-	Mirror      *failures.Mirror
+	// Mirror is set if Store is only a temporary copy, which this mirror fills with messages that stay on the broker.
+	// ServeConfig may then return a configuration file with which holdfast serve would store them for good.
+	Mirror *failures.Mirror
+
 	ServeConfig func() string
 }
 
-// Broker is a broker of the store.
+// Broker is one of the brokers whose failed messages the store takes.
 type Broker struct {
 	Name   string // as in [failures.Broker]
 	Driver interface {
 		broker.Sifter
 		broker.Places
 	}
-	Queues []string // that services consume
+	Queues []string // the source queues: those that services consume
 
-	// Rules is as in [failures.Broker].
+	// Rules looks up the broker's rules that may drop or refuse messages in a queue, as in [failures.Broker].
 	Rules func(ctx context.Context, queue string) failures.QueueRules
 
 	// Look returns the last poll of this broker, and must not block. If some broker has one, [Config].Look is not used.
@@ -84,16 +95,24 @@ type Look struct {
 	VHost  string        // on RabbitMQ
 	Facts  *doctor.Facts // nil before the first poll
 	Report doctor.Report
-	Err    error // why there is no newer one
+	Err    error // why the latest poll has failed; Facts and Report are then older
 
-	// Sources are queues that services consume, beside [Broker].Queues. Unlisted says why they or Untaken may be incomplete.
-	Sources  []string
-	Untaken  []Untaken
-	Refused  []string // queues that serve was told to take, and in which it has found live work
+	// Sources are the source queues that the poll has found, in addition to [Broker].Queues.
+	Sources []string
+
+	// Untaken are the failure queues whose messages stay on the broker.
+	Untaken []Untaken
+
+	// Refused are queues that serve should move into the store, but leaves alone because it has found live work in them.
+	Refused []string
+
+	// Unlisted says why Sources or Untaken may be incomplete.
 	Unlisted error
 
-	// Unwatched tells people which queues have no state. OnlyWatches is true if the store is meant to take no queue.
-	Unwatched   []string
+	// Unwatched has sentences that say which queues serve does not watch, so that they have no state. OnlyWatches is
+	// true if serve only raises alarms, and moves no messages into the store.
+	Unwatched []string
+
 	OnlyWatches bool
 }
 
@@ -103,22 +122,23 @@ type Outbox interface {
 	store.SetAsides
 }
 
+// console is what all requests share. Each [requestContext] embeds it.
 type console struct {
 	Config
-	copyID    string // of Mirror
+	copyID    string // random; tells this temporary copy from an earlier one
 	auth      *authenticator
-	teams     *teams.Index
-	lastNames atomic.Pointer[loadedNames]
-	poller    *queuePoller
-	notifier  *changeNotifier
-	searches  runningSearches
-	reports   *reportReceiver
-	retrying  retryingCache
+	teams     *teams.Index                // finds the team that owns a queue
+	lastNames atomic.Pointer[loadedNames] // caches the spellings of the queues' names
+	poller    *queuePoller                // asks the brokers
+	notifier  *changeNotifier             // tells open pages when to refresh
+	searches  runningSearches             // those that users can follow and stop
+	reports   *reportReceiver             // takes the reports of consumers
+	retrying  retryingCache               // caches the searches of delay queues
 
-	heldCounts  heldCountCache
+	heldReads   heldReadCache // caches the reads of hold queues
 	replayLocks replayLocks
 
-	suspects sync.Map // a suspectsLook by incident.Source
+	suspects sync.Map // caches what may block a queue: incident.Source to cachedSuspects
 }
 
 // Handler returns a console. It returns an error if the configuration can never work, and connects to nothing.
@@ -137,18 +157,19 @@ func Handler(config Config) (http.Handler, error) {
 		config.Look = func() Look { return Look{} }
 	}
 	c := &console{Config: config, auth: &authenticator{Access: config.Access, memos: config.Store.Memos}}
+	// Access.Check has already found that there are no errors.
 	c.teams = c.Access.indexTeams(&configErrors{})
-	c.warnOfReach()
-	c.poller = &queuePoller{store: c.Store, brokers: c.Brokers, doctorResult: c.Look, temporary: c.isTemporary(), failing: map[queueKey]bool{}}
+	c.warnOfDoubtfulAccess()
+	c.poller = &queuePoller{store: c.Store, brokers: c.Brokers, doctorPoll: c.Look, temporary: c.isTemporary(), failing: map[queueKey]bool{}}
 	c.reports = newReportReceiver(c.Store.SourceQueues(), c.Logger)
-	c.notifier = &changeNotifier{store: c.Store, poller: c.poller, mirror: c.Mirror, outage: c.writeOutage}
+	c.notifier = &changeNotifier{store: c.Store, poller: c.poller, mirror: c.Mirror, cannotWrite: c.cannotWriteIncident}
 
-	mux, served := http.NewServeMux(), routes()
+	mux, table := http.NewServeMux(), routes()
 	if c.Mirror != nil {
 		c.copyID = rand.Text()
-		served = append(served, copyRoutes()...)
+		table = append(table, copyRoutes()...)
 	}
-	for _, r := range served {
+	for _, r := range table {
 		if r.servesHTML {
 			mux.Handle(r.method+" /"+cmp.Or(r.path, "{$}"), c.serve(r, false))
 		}

@@ -112,7 +112,7 @@ func (s *errorSample) fillFromHeld(rc *requestContext, g *advisedGroup) map[int6
 }
 
 func (s *errorSample) fillFromStore(rc *requestContext, f failures.Filter, status *failures.Status, rows map[int64]columns.Row) error {
-	newest, err := rc.scoped.Messages.List(rc.ctx, f, failures.Paging{Size: cardSample})
+	newest, err := rc.scopedStore.Messages.List(rc.ctx, f, failures.Paging{Size: cardSample})
 	if err == nil && rc.user.Role() >= Operator {
 		var stored map[int64]columns.Row
 		stored, err = rc.storeFor(Operator).Messages.Fields(rc.ctx, newest.Items)

@@ -37,7 +37,7 @@ const (
 	maxStandInAge = 5 * time.Minute
 )
 
-type heldCountKey struct {
+type heldReadKey struct {
 	user   string
 	filter failures.Filter
 	rules  string // by which its examples were masked
@@ -62,8 +62,8 @@ func (r heldRead) hasAllOf(inHolds int64) bool {
 	return r.complete && hasSeenAny && r.inHolds <= inHolds && len(r.failedLeftOut()) == 0
 }
 
-// heldCount is a read that may still run. Only the first two fields may be used before done is closed.
-type heldCount struct {
+// heldReadTask is a read that may still run. Only the first two fields may be used before done is closed.
+type heldReadTask struct {
 	previous heldRead // stands in for a slow read if it is complete, so that the cards do not come and go
 	done     chan struct{}
 
@@ -72,7 +72,7 @@ type heldCount struct {
 	took time.Duration
 }
 
-func (n *heldCount) hasEnded() bool {
+func (n *heldReadTask) hasEnded() bool {
 	select {
 	case <-n.done:
 		return true
@@ -81,39 +81,39 @@ func (n *heldCount) hasEnded() bool {
 	}
 }
 
-func (n *heldCount) hasExpired() bool {
+func (n *heldReadTask) hasExpired() bool {
 	return n.hasEnded() && (time.Since(n.at) > retryingLifetime || !n.complete && time.Since(n.at) > emptyLifetime)
 }
 
-func (n *heldCount) isCurrent(inHolds int64) bool {
+func (n *heldReadTask) isCurrent(inHolds int64) bool {
 	return !n.hasEnded() || n.inHolds == inHolds || time.Since(n.at) < heldReadShare*n.took
 }
 
 // canStandIn is for a count that has ended. One that has expired still does if no message is known to have left since.
-func (n *heldCount) canStandIn(inHolds int64) bool {
+func (n *heldReadTask) canStandIn(inHolds int64) bool {
 	canStandIn := n.inHolds <= inHolds && time.Since(n.at) < maxStandInAge
 	return !n.hasExpired() || canStandIn
 }
 
-// heldCountCache keeps an open page from having a hold read at each update.
-type heldCountCache struct {
+// heldReadCache keeps an open page from having a hold read at each update.
+type heldReadCache struct {
 	mu     sync.Mutex
-	counts map[heldCountKey]*heldCount
+	counts map[heldReadKey]*heldReadTask
 }
 
 // get begins a new count if the holds have changed. The store bounds how long that takes.
-func (c *heldCountCache) get(plans failures.Plans, key heldCountKey, inHolds int64) *heldCount {
+func (c *heldReadCache) get(plans failures.Plans, key heldReadKey, inHolds int64) *heldReadTask {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	last := c.counts[key]
-	maps.DeleteFunc(c.counts, func(_ heldCountKey, n *heldCount) bool { return n.hasExpired() })
+	maps.DeleteFunc(c.counts, func(_ heldReadKey, n *heldReadTask) bool { return n.hasExpired() })
 	if last != nil && !last.hasExpired() && last.isCurrent(inHolds) {
 		return last
 	}
 	if c.counts == nil {
-		c.counts = map[heldCountKey]*heldCount{}
+		c.counts = map[heldReadKey]*heldReadTask{}
 	}
-	n := &heldCount{done: make(chan struct{})}
+	n := &heldReadTask{done: make(chan struct{})}
 	if last != nil && last.canStandIn(inHolds) {
 		n.previous = last.heldRead
 	}
@@ -130,7 +130,7 @@ func (c *heldCountCache) get(plans failures.Plans, key heldCountKey, inHolds int
 }
 
 // forget is for a change that may leave the size of a hold as it was.
-func (c *heldCountCache) forget() {
+func (c *heldReadCache) forget() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	clear(c.counts)
@@ -142,7 +142,7 @@ func maskingRules(policy *failures.Policy) string {
 
 // readHeld finds the held messages of f in the person's queues. inHolds is how many those have.
 func (rc *requestContext) readHeld(f failures.Filter, inHolds int64, policy *failures.Policy) heldRead {
-	if inHolds <= 0 || rc.api {
+	if inHolds <= 0 || rc.isAPI {
 		return heldRead{complete: true}
 	}
 	return rc.awaitHeld(f, inHolds, policy, heldCountWait)
@@ -150,7 +150,7 @@ func (rc *requestContext) readHeld(f failures.Filter, inHolds int64, policy *fai
 
 // awaitHeld falls back on the last read after maxWait.
 func (rc *requestContext) awaitHeld(f failures.Filter, inHolds int64, policy *failures.Policy, maxWait time.Duration) heldRead {
-	n := rc.heldCounts.get(rc.storeFor(Reader).Plans, heldCountKey{rc.user.Name, f, maskingRules(policy)}, inHolds)
+	n := rc.heldReads.get(rc.storeFor(Reader).Plans, heldReadKey{rc.user.Name, f, maskingRules(policy)}, inHolds)
 	select {
 	case <-n.done:
 		return n.heldRead
@@ -221,7 +221,7 @@ func (rc *requestContext) addHeld(l *groupList, advisor *advice.Advisor, held fa
 // unlistedGroup asks the store only if its list may have left the group out.
 func (rc *requestContext) unlistedGroup(f failures.Filter, id, title string, mayBeStored bool) (advisedGroup, error) {
 	if mayBeStored {
-		found, err := rc.scoped.Groups.List(rc.ctx, f.Without("group").And("group", id), 1)
+		found, err := rc.scopedStore.Groups.List(rc.ctx, f.Without("group").And("group", id), 1)
 		if len(found.Groups) > 0 {
 			return advisedGroup{Group: found.Groups[0]}, err
 		}

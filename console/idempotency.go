@@ -12,6 +12,10 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
+// A double click or a client's retry must not run an action twice. So a POST may carry an idempotency key. The first
+// request with a key claims it by adding a memo, which is an expiring record in the failure store. The memo's value is
+// a random id while the action runs, and then the action's result as JSON. A repeated request waits for that result.
+
 const (
 	idempotencyKind = "request"
 	idempotencyTTL  = 24 * time.Hour
@@ -20,13 +24,13 @@ const (
 	idempotencyWait = 30 * time.Second
 )
 
-// acceptsIdempotencyKey reports whether a route takes an idempotency key.
+// acceptsIdempotencyKey reports whether the route is an action of a user with a role, whose result can be stored.
 func (r route) acceptsIdempotencyKey() bool {
 	return r.method == http.MethodPost && r.role >= Reader && r.result == reflect.TypeFor[actionResult]()
 }
 
-// runIdempotent runs an action unless this person has sent the same request with the same key before. Then it returns the first result.
-// If the action fails, the key is free again.
+// runIdempotent runs an action, unless this user has sent the same request with the same key before. Then it returns
+// the first result. If the action fails, the key is free again.
 func (rc *requestContext) runIdempotent(key string, r route) (result any, err error) {
 	memos := rc.Store.Memos
 	claim := failures.Memo{
@@ -51,15 +55,17 @@ func (rc *requestContext) runIdempotent(key string, r route) (result any, err er
 	}
 }
 
-// resubmitsCancelledDraft reports whether a person has cancelled the plan of a draft, and has gone back to submit the draft again.
+// resubmitsCancelledDraft reports whether a user has made a plan (a replay or a discard), has cancelled it, and has
+// gone back to submit the same form again. They want a new plan, and not the page of the cancelled one.
 func resubmitsCancelledDraft(rc *requestContext, r route, first actionResult) bool {
-	if rc.api || r.path != "plans" {
+	if rc.isAPI || r.path != "plans" {
 		return false
 	}
-	p, err := rc.scoped.Plans.Get(rc.ctx, first.Plan)
+	p, err := rc.scopedStore.Plans.Get(rc.ctx, first.Plan)
 	return err == nil && p.Stage == failures.Cancelled
 }
 
+// runClaimed runs the action whose key this request has claimed. It stores the result in the claim, or frees the key.
 func runClaimed(rc *requestContext, claim failures.Memo, r route) (any, error) {
 	result, err := r.run(rc)
 	if err = cmp.Or(rc.params.err, err); err != nil {
@@ -67,6 +73,7 @@ func runClaimed(rc *requestContext, claim failures.Memo, r route) (any, error) {
 	}
 	text, _ := json.Marshal(result) // an actionResult has only texts and numbers
 	claim.Value = string(text)
-	_ = rc.Store.Memos.Change(rc.ctx, claim) // the action has worked, and a repetition gets a conflict
+	// The action has worked, so an error here is not reported. A repeated request then gets a conflict.
+	_ = rc.Store.Memos.Change(rc.ctx, claim)
 	return result, nil
 }

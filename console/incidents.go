@@ -56,7 +56,7 @@ func (l Look) listing() incident.Listing {
 // loadStates gives the snapshot's queues their states, adds those that only a server knows, and returns the incidents.
 // Both lists begin with the person's own teams.
 func (s *snapshot) loadStates(rc *requestContext, names ...string) ([]incident.Incident, error) {
-	overview, err := rc.scoped.SourceQueues().Overview(rc.ctx, rc.poller.survey(s.queues), names...)
+	overview, err := rc.scopedStore.SourceQueues().Overview(rc.ctx, rc.poller.survey(s.queues), names...)
 	position := map[incident.Source]int{}
 	for i, q := range s.queues {
 		position[q.source()] = i
@@ -76,7 +76,7 @@ func (s *snapshot) loadStates(rc *requestContext, names ...string) ([]incident.I
 		if !q.Hold.counted {
 			q.Hold.Held = max(state.Held, state.HeldAfterLastAttempt(), 0)
 		}
-		rc.doubtIfWell(&state)
+		rc.withdrawGoodState(&state)
 		s.kept.Count(&state)
 		q.FailedCount = state.FailedCount
 		rc.poller.noteHolding(&state)
@@ -85,8 +85,8 @@ func (s *snapshot) loadStates(rc *requestContext, names ...string) ([]incident.I
 		q.BrakedBy = state.BrakedBy
 		q.takeReportedReleases(&state)
 	}
-	if rc.outage != nil {
-		overview.Incidents = slices.Insert(overview.Incidents, 0, *rc.outage)
+	if rc.cannotWrite != nil {
+		overview.Incidents = slices.Insert(overview.Incidents, 0, *rc.cannotWrite)
 	}
 	s.placeIncidents(overview.Incidents, position)
 	distance := teamDistance(rc)
@@ -97,8 +97,8 @@ func (s *snapshot) loadStates(rc *requestContext, names ...string) ([]incident.I
 	return overview.Incidents, err
 }
 
-// placedIncident is an incident as the overview shows it.
-type placedIncident struct {
+// overviewIncident is an incident as the overview shows it.
+type overviewIncident struct {
 	incident.Incident
 	Due   bool
 	inRow bool // the row of its queue shows it
@@ -109,7 +109,7 @@ func (s *snapshot) placeIncidents(all []incident.Incident, position map[incident
 	followed := slices.ContainsFunc(s.queues, func(q queueStatus) bool { return q.Status != nil && q.Status.WaitSeconds >= 0 })
 	s.incidents = nil
 	for _, in := range all {
-		placed := placedIncident{Incident: in, Due: !in.Muted && (!in.NotDue || !followed && in.Since.IsZero())}
+		placed := overviewIncident{Incident: in, Due: !in.Muted && (!in.NotDue || !followed && in.Since.IsZero())}
 		q := s.queueOf(&in, position)
 		switch {
 		case q == nil:

@@ -31,7 +31,7 @@ func streamCSV(rc *requestContext, name string, write func(*csvlist.Writer) erro
 		if rc.ctx.Err() == nil {
 			rc.Logger.Error("holdfast: a download broke off", "route", rc.r.Pattern, "error", err)
 		}
-		w.AddGap("the download broke off: " + refusalOf(err).text) // curl keeps what it has got
+		w.AddGap("the download broke off: " + httpErrorOf(err).text) // curl keeps what it has got
 		_ = w.Close()
 		_ = http.NewResponseController(rc.w).Flush()
 		panic(http.ErrAbortHandler)
@@ -46,7 +46,7 @@ func streamMessageCSV(rc *requestContext, name string, write func(*csvlist.Write
 		}
 	}
 	return streamCSV(rc, name, func(w *csvlist.Writer) error {
-		status, err := rc.scoped.Status(rc.ctx)
+		status, err := rc.scopedStore.Status(rc.ctx)
 		if err != nil {
 			return err
 		}
@@ -68,16 +68,16 @@ func messagesCSV(rc *requestContext) (rawResponse, error) {
 		return nil, err
 	}
 	list := csvlist.Messages{
-		Search: rc.scoped.Messages.Search, Fields: rc.storeFor(Operator).Messages.Fields,
+		Search: rc.scopedStore.Messages.Search, Fields: rc.storeFor(Operator).Messages.Fields,
 		Filter: failures.Filter(filter.FixTimes(string(rc.params.filter()), time.Now())), Columns: chosen,
 	}
 	return streamMessageCSV(rc, "messages.csv", func(w *csvlist.Writer) error { return list.Write(rc.ctx, w) }), nil
 }
 
 func groupsCSV(rc *requestContext) (rawResponse, error) {
-	newest, err := rc.scoped.Messages.List(rc.ctx, "", failures.Paging{Size: 1})
+	newest, err := rc.scopedStore.Messages.List(rc.ctx, "", failures.Paging{Size: 1})
 	return streamMessageCSV(rc, "groups.csv", func(w *csvlist.Writer) error {
-		l, err := rc.scoped.Groups.List(rc.ctx, rc.params.filter(), csvlist.AllGroups)
+		l, err := rc.scopedStore.Groups.List(rc.ctx, rc.params.filter(), csvlist.AllGroups)
 		if err != nil {
 			return err
 		}
@@ -91,7 +91,9 @@ func groupsCSV(rc *requestContext) (rawResponse, error) {
 
 func plansCSV(rc *requestContext) (rawResponse, error) {
 	return streamCSV(rc, "plans.csv", func(w *csvlist.Writer) error {
-		return csvlist.Plans(w, func(p failures.Paging) (failures.Page[failures.Plan], error) { return rc.scoped.Plans.List(rc.ctx, p) })
+		return csvlist.Plans(w, func(p failures.Paging) (failures.Page[failures.Plan], error) {
+			return rc.scopedStore.Plans.List(rc.ctx, p)
+		})
 	}), nil
 }
 
@@ -100,7 +102,7 @@ func planItemsCSV(rc *requestContext) (rawResponse, error) {
 	troubled := !rc.params.flag("all")
 	return streamCSV(rc, "plan-messages.csv", func(w *csvlist.Writer) error {
 		return csvlist.Items(w, func(p failures.Paging) (failures.Page[failures.Item], error) {
-			return rc.scoped.Plans.Items(rc.ctx, id, troubled, p)
+			return rc.scopedStore.Plans.Items(rc.ctx, id, troubled, p)
 		})
 	}), nil
 }
@@ -108,7 +110,9 @@ func planItemsCSV(rc *requestContext) (rawResponse, error) {
 func auditCSV(rc *requestContext) (rawResponse, error) {
 	f := rc.auditFilter()
 	return streamCSV(rc, "audit.csv", func(w *csvlist.Writer) error {
-		return csvlist.Audit(w, func(p failures.Paging) (failures.Page[failures.Event], error) { return rc.scoped.Audit(rc.ctx, f, p) })
+		return csvlist.Audit(w, func(p failures.Paging) (failures.Page[failures.Event], error) {
+			return rc.scopedStore.Audit(rc.ctx, f, p)
+		})
 	}), nil
 }
 

@@ -13,7 +13,7 @@ const temporaryCopy = "this copy"
 func (rc *requestContext) listScope(status *failures.Status) (s coverage.Scope) {
 	banner := rc.copyBanner()
 	if banner == nil {
-		return rc.scopeOfStore(status)
+		return rc.storeCoverage(status)
 	}
 	s.AddRead(temporaryCopy)
 	s.AddGapIf(banner.Partial(), coverage.PartialCopy)

@@ -28,10 +28,10 @@ type exportSummary struct {
 }
 
 func exportMessages(rc *requestContext) (rawResponse, error) {
-	status, err := rc.scoped.Status(rc.ctx)
+	status, err := rc.scopedStore.Status(rc.ctx)
 	return rc.streamJSONLines("messages.jsonl", func(write func(any) error) error {
 		searching, left := unchecked.Collect(rc.ctx)
-		err := rc.scoped.Messages.Export(searching, rc.params.filter(), rc.act(), func(m *broker.Stored) error {
+		err := rc.scopedStore.Messages.Export(searching, rc.params.filter(), rc.whoAndWhy(), func(m *broker.Stored) error {
 			shown := asExported(&status, m)
 			line := shown.Entry(triage.NewEntry(m, triage.Detail{}))
 			payload := triage.NewEntry(shown.Stored(), triage.Detail{Headers: true, Body: true, NoGroup: true})

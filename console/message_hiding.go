@@ -40,7 +40,7 @@ func (m *loadedMessage) bodyRedacted() bool {
 }
 
 func (rc *requestContext) loadMessage(number int64, status *failures.Status) (loadedMessage, error) {
-	stored, err := rc.scoped.Messages.Get(rc.ctx, number)
+	stored, err := rc.scopedStore.Messages.Get(rc.ctx, number)
 	if err != nil {
 		return loadedMessage{}, err
 	}
@@ -58,7 +58,7 @@ func maskMessage(stored failures.Message, status *failures.Status) loadedMessage
 
 // requestedMessage loads the message that the path names.
 func (rc *requestContext) requestedMessage() (loadedMessage, error) {
-	status, err := rc.scoped.BriefStatus(rc.ctx)
+	status, err := rc.scopedStore.BriefStatus(rc.ctx)
 	if err != nil {
 		return loadedMessage{}, err
 	}
@@ -71,14 +71,14 @@ func (rc *requestContext) revealHidden(m *loadedMessage) error {
 }
 
 func (rc *requestContext) revealHiddenAs(action string, m *loadedMessage) error {
-	if len(m.masked) == 0 || len(m.hidden) == 0 && rc.act().Why == "" {
+	if len(m.masked) == 0 || len(m.hidden) == 0 && rc.whoAndWhy().Why == "" {
 		return nil
 	}
-	if rc.act().Why == "" {
+	if rc.whoAndWhy().Why == "" {
 		return httpErrorf(http.StatusBadRequest, "say why you need the hidden values, for the audit log")
 	}
 	e := failures.Event{Action: action, Message: m.Number, Broker: m.Broker, Queue: m.Queue, Group: m.Group, Count: 1, Detail: strings.Join(m.masked, ", ")}
-	if err := rc.scoped.Record(rc.ctx, e, rc.act()); err != nil {
+	if err := rc.scopedStore.Record(rc.ctx, e, rc.whoAndWhy()); err != nil {
 		return err
 	}
 	m.redacted = m.Stored

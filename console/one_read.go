@@ -6,8 +6,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/sqldb"
 )
 
-// inOneRead makes a page from one snapshot of the store, which spares most round trips. It is for routes that write
-// nothing. A search may take long, and so keeps its short transactions.
+// inOneRead makes all of a handler's queries use one snapshot of the database, which saves most round trips. It is for
+// routes that write nothing. A request with a filter keeps its separate transactions, because its search could hold the
+// connection for long.
 func (r route) inOneRead() route {
 	run := r.run
 	r.run = func(rc *requestContext) (result any, err error) {

@@ -16,9 +16,13 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/typed"
 )
 
+// This file derives the OpenAPI document from the table of routes. A route's parameters are described in
+// openapi_parameters.go, its operation id is in openapi_operations.go, and openapi_schemas.go describes its result by
+// reflection.
+
 type jsonObject = map[string]any
 
-// parameters explains each name that a route takes: its JSON type, and its meaning. A type that ends in s is a list.
+// parameters describes each name that a route of the API takes.
 var parameters = map[string][2]string{
 	"value":           {"string", "The address or id to erase; never in the URL"},
 	"confirm":         {"boolean", "Erase for good, instead of a preview"},
@@ -112,13 +116,14 @@ func describeAPI(*requestContext) (jsonObject, error) {
 	}, nil
 }
 
+// documentedPath returns the route's path in the OpenAPI document, which lacks the API's prefix.
 func (r route) documentedPath() string { return "/" + strings.TrimPrefix(r.apiPath(), apiPrefix) }
 
 func (r route) spec() operationSpec { return operations[r.method+" "+r.documentedPath()] }
 
 var pathParamPattern = regexp.MustCompile(`\{(\w+)\}`)
 
-// schemaRegistry holds the named types of the results.
+// schemaRegistry collects the schemas of the structs in the results, by name. It becomes components.schemas.
 type schemaRegistry jsonObject
 
 func (s schemaRegistry) operation(r route) jsonObject {
@@ -183,11 +188,12 @@ func asJSON(schema jsonObject) jsonObject {
 	return jsonObject{"application/json": jsonObject{"schema": schema}}
 }
 
+// schemaFor returns the schema of the JSON that a Go type is marshalled to.
 func (s schemaRegistry) schemaFor(t reflect.Type) jsonObject {
 	switch kind := t.Kind(); {
 	case t == reflect.TypeFor[time.Time]():
 		return jsonObject{"type": "string", "format": "date-time"}
-	case t == reflect.TypeFor[typed.Value](), kind == reflect.Interface:
+	case t == reflect.TypeFor[typed.Value](), kind == reflect.Interface: // any JSON value
 		return jsonObject{}
 	case kind == reflect.Pointer:
 		return s.schemaFor(t.Elem())
@@ -207,7 +213,8 @@ func (s schemaRegistry) schemaFor(t reflect.Type) jsonObject {
 	return jsonObject{"type": "integer"}
 }
 
-// schemaNames pins the published names of private types, so that these can be renamed or moved. Public types use their Go names.
+// schemaNames fixes the names under which private types were first published. Generated clients use those names, so
+// they must stay when a Go type is renamed or moved. Any other type appears under its Go name.
 var schemaNames = map[reflect.Type]string{
 	reflect.TypeFor[routePermission]():  "console.action",
 	reflect.TypeFor[advice.Advice]():    "console.advice",
@@ -247,6 +254,7 @@ var schemaNames = map[reflect.Type]string{
 	reflect.TypeFor[filterSuggestion](): "console.wider",
 }
 
+// schemaRef registers the schema of a struct, and returns a reference to it.
 func (s schemaRegistry) schemaRef(t reflect.Type) jsonObject {
 	name := cmp.Or(schemaNames[t], t.String())
 	if s[name] == nil {
@@ -258,7 +266,8 @@ func (s schemaRegistry) schemaRef(t reflect.Type) jsonObject {
 	return jsonObject{"$ref": "#/components/schemas/" + name}
 }
 
-// addFields returns the names of the fields that every result has.
+// addFields adds the JSON fields of a struct to fields, also those of embedded structs. It returns the names of those
+// that are never omitted.
 func (s schemaRegistry) addFields(t reflect.Type, fields jsonObject) (required []string) {
 	for f := range t.Fields() {
 		name, options, _ := strings.Cut(f.Tag.Get("json"), ",")

@@ -5,10 +5,10 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// operationSpec is what the OpenAPI document says of a route beyond the table of routes.
+// operationSpec is what the OpenAPI document says about a route, in addition to the table of routes.
 type operationSpec struct {
-	id       string // generated clients name a method by it, so it never changes
-	required []string
+	id       string   // generated clients name a method by it, so it never changes
+	required []string // the parameters that the request's body must have
 }
 
 // operations has a row for each route of the API.

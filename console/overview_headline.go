@@ -58,7 +58,7 @@ func (page *overviewPage) chooseHeadline(distance func(...incident.Source) int) 
 }
 
 // canLead is false for an incident that is not due, or that a group or an outage describes better.
-func (page *overviewPage) canLead(in placedIncident) bool {
+func (page *overviewPage) canLead(in overviewIncident) bool {
 	return in.Due && !in.OfGroup() && (in.Kind != incident.Failing || !page.showsCauseOf(in.Incident))
 }
 

@@ -26,7 +26,7 @@ func (page *overviewPage) tellPlansOnce(rc *requestContext) {
 		}
 	}
 	page.OpenPlans = planRows(rc, listed)
-	page.placed = slices.DeleteFunc(page.placed, func(in placedIncident) bool { return told[in.Plan] })
+	page.placed = slices.DeleteFunc(page.placed, func(in overviewIncident) bool { return told[in.Plan] })
 	for i := range page.Failures {
 		if group := &page.Failures[i]; told[group.Advice.Plan] {
 			group.Advice = advice.Advice{}

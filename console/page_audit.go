@@ -18,7 +18,7 @@ func (rc *requestContext) auditFilter() failures.AuditFilter {
 }
 
 func showAudit(rc *requestContext) (auditPage, error) {
-	page, err := rc.scoped.Audit(rc.ctx, rc.auditFilter(), rc.params.paging())
+	page, err := rc.scopedStore.Audit(rc.ctx, rc.auditFilter(), rc.params.paging())
 	return auditPage{page.Items, page.Next}, err
 }
 
@@ -26,7 +26,7 @@ func downloadAudit(rc *requestContext) (rawResponse, error) {
 	f := rc.auditFilter()
 	return rc.streamJSONLines("audit.jsonl", func(write func(any) error) error {
 		for p := (failures.Paging{Size: 1000}); ; {
-			page, err := rc.scoped.Audit(rc.ctx, f, p)
+			page, err := rc.scopedStore.Audit(rc.ctx, f, p)
 			for i := 0; err == nil && i < len(page.Items); i++ {
 				err = write(page.Items[i])
 			}

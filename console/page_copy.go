@@ -48,7 +48,7 @@ const readWait = 3 * time.Second
 // readDeadLetters is for an operator of one queue, who may not refresh the whole copy.
 func readDeadLetters(rc *requestContext) (actionResult, error) {
 	in := rc.params.source()
-	detail, err := rc.scoped.SourceQueues().Detail(rc.ctx, incident.Survey{}, in, 0)
+	detail, err := rc.scopedStore.SourceQueues().Detail(rc.ctx, incident.Survey{}, in, 0)
 	if err != nil {
 		return actionResult{}, err
 	}
@@ -67,7 +67,7 @@ func (c *console) isTemporary() bool { return c.Mirror != nil && c.Store.Lasting
 // noteVisit leaves out programs that only ask for states, so that their polls cause no reads.
 func (rc *requestContext) noteVisit(r route) {
 	aboutMessages := strings.HasPrefix(r.path, "failures") || strings.HasPrefix(r.path, "messages") || r.path == "copy"
-	if rc.Mirror != nil && r.role >= Reader && (r.page != "" && !rc.api || aboutMessages) {
+	if rc.Mirror != nil && r.role >= Reader && (r.page != "" && !rc.isAPI || aboutMessages) {
 		rc.Mirror.Visit()
 	}
 }

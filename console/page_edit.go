@@ -54,7 +54,7 @@ func (rc *requestContext) unedited(m loadedMessage) (loadedMessage, error) {
 	if m.Original == 0 {
 		return m, nil
 	}
-	status, err := rc.scoped.BriefStatus(rc.ctx)
+	status, err := rc.scopedStore.BriefStatus(rc.ctx)
 	if err != nil {
 		return m, err
 	}
@@ -69,17 +69,17 @@ func (rc *requestContext) unedited(m loadedMessage) (loadedMessage, error) {
 
 // changeEdit keeps the old plan's queue, so it needs the role that choosing one does.
 func changeEdit(rc *requestContext) (actionResult, error) {
-	old, err := rc.scoped.Plans.Get(rc.ctx, rc.params.number("plan"))
+	old, err := rc.scopedStore.Plans.Get(rc.ctx, rc.params.number("plan"))
 	if err := cmp.Or(rc.params.err, err); err != nil {
 		return actionResult{}, err
 	}
 	if old.Queue != "" {
-		rc.scoped = rc.storeFor(Admin)
+		rc.scopedStore = rc.storeFor(Admin)
 		if rc.user.Role() < Admin {
 			return actionResult{}, rc.missingRoleError(Admin, " to replay to another queue")
 		}
 	}
-	p, err := rc.scoped.Plans.ChangeEdit(rc.ctx, old.ID, changeLines(rc), rc.act())
+	p, err := rc.scopedStore.Plans.ChangeEdit(rc.ctx, old.ID, changeLines(rc), rc.whoAndWhy())
 	return actionResult{Location: fmt.Sprint("plans/", p.ID), Plan: p.ID, Count: p.Total}, err
 }
 
@@ -199,7 +199,7 @@ func editRequest(rc *requestContext) (failures.Request, error) {
 }
 
 func editedText(rc *requestContext, m *broker.Message) []byte {
-	if rc.api {
+	if rc.isAPI {
 		return []byte(rc.params.text("body"))
 	}
 	return bodyFromTextarea(rc.params.text("body"), content.Decode(m).Text)
@@ -244,9 +244,9 @@ func checkHeader(m *broker.Message, name string) error {
 // editDiff shows an edit to an operator, without hidden values.
 func (rc *requestContext) editDiff(p *failures.Plan, status *failures.Status) ([]string, error) {
 	if p.Edit == nil {
-		return rc.scoped.Plans.SampleDiff(rc.ctx, p.ID)
+		return rc.scopedStore.Plans.SampleDiff(rc.ctx, p.ID)
 	}
-	items, err := rc.scoped.Plans.Items(rc.ctx, p.ID, false, failures.Paging{Size: 1})
+	items, err := rc.scopedStore.Plans.Items(rc.ctx, p.ID, false, failures.Paging{Size: 1})
 	if err != nil || len(items.Items) == 0 {
 		return nil, err
 	}

@@ -29,7 +29,7 @@ func eraseValue(rc *requestContext) (erasePage, error) {
 	case rc.r.URL.Query().Has("value"):
 		err = httpErrorf(http.StatusBadRequest, "send the value in the body: URLs are logged")
 	case rc.params.flag("confirm"):
-		page.Erasure, err = rc.Store.EraseByField(rc.ctx, rc.params.text("field"), rc.params.text("value"), rc.params.text("hash"), rc.act())
+		page.Erasure, err = rc.Store.EraseByField(rc.ctx, rc.params.text("field"), rc.params.text("value"), rc.params.text("hash"), rc.whoAndWhy())
 	default:
 		page.Field, page.value = rc.params.text("field"), rc.params.text("value")
 		page.Erasure, err = rc.Store.PreviewEraseByField(rc.ctx, page.Field, page.value)

@@ -49,7 +49,7 @@ type groupList struct {
 }
 
 func (rc *requestContext) listGroups(ctx context.Context, s *snapshot, f failures.Filter, limit int) (groupList, error) {
-	groups, err := rc.scoped.Groups.List(ctx, f, limit)
+	groups, err := rc.scopedStore.Groups.List(ctx, f, limit)
 	l := newGroupList(s.advisor.WithFilter(f), f, groups)
 	rc.showSplitValues(l.Failures)
 	return l, err
@@ -84,7 +84,7 @@ func showGroups(rc *requestContext) (groupList, error) {
 	// Groups are ordered by their size, which changes. So a page begins at a rank, and not at an id.
 	page := rc.params.paging()
 	from := int(min(page.From, math.MaxInt32-maxPageSize))
-	groups, err := rc.scoped.Groups.List(rc.ctx, rc.params.filter(), from+cmp.Or(page.Size, 200))
+	groups, err := rc.scopedStore.Groups.List(rc.ctx, rc.params.filter(), from+cmp.Or(page.Size, 200))
 	end := len(groups.Groups)
 	groups.Groups = groups.Groups[min(from, end):]
 	l := newGroupList(s.advisor.WithFilter(rc.params.filter()), rc.params.filter(), groups)
@@ -99,7 +99,7 @@ func showGroups(rc *requestContext) (groupList, error) {
 	if err == nil && from == 0 {
 		err = rc.addHeldIfFree(&l, s)
 	}
-	if err == nil && rc.api && rc.params.flag("unstored") {
+	if err == nil && rc.isAPI && rc.params.flag("unstored") {
 		l.Unstored, err = rc.findUnstored(s, l.Filter)
 	}
 	return l, err
@@ -137,14 +137,14 @@ func loadGroupPage(rc *requestContext, id string) (page groupPage, err error) {
 	var waiting groupList
 	var acting failures.Group
 	err = sqldb.Together(rc.ctx, func() (err error) {
-		page.Group, err = rc.scoped.Groups.Get(rc.ctx, id)
+		page.Group, err = rc.scopedStore.Groups.Get(rc.ctx, id)
 		rc.showSplitValue(&page.Group)
 		return err
 	}, func() (err error) {
 		waiting, err = adviseLargestGroup(rc, own)
 		return err
 	}, func() (err error) {
-		if !rc.api {
+		if !rc.isAPI {
 			page.Plans, err = rc.recentPlans(time.Now(), func(p *failures.Plan) bool { return p.Groups[id] > 0 })
 		}
 		return err
@@ -153,7 +153,7 @@ func loadGroupPage(rc *requestContext, id string) (page groupPage, err error) {
 		page.MayOperate = err == nil
 		return nil
 	}, func() error {
-		history, err := rc.scoped.Audit(rc.ctx, failures.AuditFilter{Group: id}, failures.Paging{Size: 8})
+		history, err := rc.scopedStore.Audit(rc.ctx, failures.AuditFilter{Group: id}, failures.Paging{Size: 8})
 		page.History = history.Items
 		return err
 	}, func() (err error) {
@@ -203,7 +203,7 @@ func adviseLargestGroup(rc *requestContext, f failures.Filter) (groupList, error
 		s, _, err = rc.loadSnapshot()
 		return err
 	}, func() (err error) {
-		groups, err = rc.scoped.Groups.List(rc.ctx, f, 1)
+		groups, err = rc.scopedStore.Groups.List(rc.ctx, f, 1)
 		return err
 	})
 	if err != nil {
@@ -236,11 +236,11 @@ func (page *groupPage) addExample(rc *requestContext, own failures.Filter, among
 	if i < 0 {
 		return nil
 	}
-	status, err := rc.scoped.BriefStatus(rc.ctx)
+	status, err := rc.scopedStore.BriefStatus(rc.ctx)
 	if err != nil {
 		return err
 	}
-	return rc.scoped.Messages.Each(rc.ctx, withNumber(own.And("state", "all"), "number", among[i].Number), func(_ int64, stored *broker.Stored) error {
+	return rc.scopedStore.Messages.Each(rc.ctx, withNumber(own.And("state", "all"), "number", among[i].Number), func(_ int64, stored *broker.Stored) error {
 		m := maskMessage(failures.Message{Summary: among[i], Stored: stored}, &status)
 		page.Example = m.failure
 		page.Sample = rc.sampleOfMessage(&m)
@@ -257,7 +257,7 @@ func optionalParam[T any](rc *requestContext, name string, value T) *T {
 }
 
 func changeGroup(rc *requestContext, change func(id string) error) (actionResult, error) {
-	g, err := rc.scoped.Groups.Get(rc.ctx, rc.r.PathValue("group"))
+	g, err := rc.scopedStore.Groups.Get(rc.ctx, rc.r.PathValue("group"))
 	if err != nil || rc.params.err != nil {
 		return actionResult{}, err
 	}
@@ -270,24 +270,26 @@ func annotateGroup(rc *requestContext) (actionResult, error) {
 		Resolved: optionalParam(rc, "resolved", rc.params.flag("resolved")), Mute: optionalParam(rc, "mute", parseParam(&rc.params, "mute", "a duration such as 8h", timetext.Duration)),
 	}
 	a.Team = optionalParam(rc, "team", rc.params.text("team"))
-	return changeGroup(rc, func(id string) error { return rc.scoped.Groups.Annotate(rc.ctx, id, a, rc.act()) })
+	return changeGroup(rc, func(id string) error { return rc.scopedStore.Groups.Annotate(rc.ctx, id, a, rc.whoAndWhy()) })
 }
 
 func joinGroup(rc *requestContext) (actionResult, error) {
-	return changeGroup(rc, func(id string) error { return rc.scoped.Groups.Join(rc.ctx, id, rc.params.text("to"), rc.act()) })
+	return changeGroup(rc, func(id string) error {
+		return rc.scopedStore.Groups.Join(rc.ctx, id, rc.params.text("to"), rc.whoAndWhy())
+	})
 }
 
 func unjoinGroup(rc *requestContext) (actionResult, error) {
-	return changeGroup(rc, func(id string) error { return rc.scoped.Groups.Part(rc.ctx, id, rc.act()) })
+	return changeGroup(rc, func(id string) error { return rc.scopedStore.Groups.Part(rc.ctx, id, rc.whoAndWhy()) })
 }
 
 func splitGroup(rc *requestContext) (actionResult, error) {
 	blank := int(rc.params.number("blank"))
 	_, err := changeGroup(rc, func(id string) error {
 		if field := strings.TrimSpace(rc.params.text("field")); field != "" {
-			return rc.scoped.Groups.SplitBy(rc.ctx, id, field, rc.act())
+			return rc.scopedStore.Groups.SplitBy(rc.ctx, id, field, rc.whoAndWhy())
 		}
-		return rc.scoped.Groups.Split(rc.ctx, id, blank, rc.act())
+		return rc.scopedStore.Groups.Split(rc.ctx, id, blank, rc.whoAndWhy())
 	})
 	return actionResult{Location: "failures"}, err
 }

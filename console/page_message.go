@@ -87,7 +87,7 @@ func revealMessage(rc *requestContext) (messagePage, error) {
 }
 
 func buildMessagePage(rc *requestContext, prepare func(*loadedMessage) error) (page messagePage, err error) {
-	status, err := rc.scoped.BriefStatus(rc.ctx)
+	status, err := rc.scopedStore.BriefStatus(rc.ctx)
 	if err != nil {
 		return page, err
 	}
@@ -125,7 +125,7 @@ func buildMessagePage(rc *requestContext, prepare func(*loadedMessage) error) (p
 	if m.State == failures.Waiting && len(s.advisor.Plans) > 0 {
 		page.Advice = advice.ForPlan(&s.advisor.Plans[0])
 	}
-	older, failed := rc.scoped.Messages.List(rc.ctx, group.And("state", string(m.State)), failures.Paging{From: m.Number, Size: 1})
+	older, failed := rc.scopedStore.Messages.List(rc.ctx, group.And("state", string(m.State)), failures.Paging{From: m.Number, Size: 1})
 	for _, next := range older.Items {
 		page.Older = next.Number
 	}

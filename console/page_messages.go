@@ -93,7 +93,7 @@ func (rc *requestContext) listMessages(pageFilter failures.Filter, describe func
 	if rc.params.flag("exact") {
 		return fillList(rc, l, pageFilter, f, describe)
 	}
-	l.ErrorText, err = pasted.Resolve(rc.ctx, rc.scoped.Messages, f, rc.findMessages)
+	l.ErrorText, err = pasted.Resolve(rc.ctx, rc.scopedStore.Messages, f, rc.findMessages)
 	if err != nil {
 		return l, err
 	}
@@ -102,14 +102,14 @@ func (rc *requestContext) listMessages(pageFilter failures.Filter, describe func
 	}
 	l, err = fillList(rc, l, pageFilter, l.ErrorText.Filter, describe)
 	l.Unchecked = l.ErrorText.Unchecked
-	if rc.api { // a script may pass it on to a discard, without seeing that it is a guess
+	if rc.isAPI { // a script may pass it on to a discard, without seeing that it is a guess
 		l.Pinned = ""
 	}
 	return l, err
 }
 
 func fillList(rc *requestContext, l messageList, pageFilter, f failures.Filter, describe func(*messageList) error) (_ messageList, err error) {
-	all := rc.scoped.Messages
+	all := rc.scopedStore.Messages
 	if l.UpTo != 0 {
 		if l.Newer, err = all.Count(rc.ctx, withNumber(f, "after", l.UpTo)); err != nil {
 			return l, err
@@ -161,15 +161,15 @@ func fillList(rc *requestContext, l messageList, pageFilter, f failures.Filter, 
 
 func (rc *requestContext) findMessages(ctx context.Context, f failures.Filter, p failures.Paging) (failures.Found, error) {
 	if !rc.params.flag("whole") {
-		return rc.scoped.Messages.List(ctx, f, p)
+		return rc.scopedStore.Messages.List(ctx, f, p)
 	}
 	rc.changeToken = "" // each update would scan the store again
-	return rc.scoped.Messages.Search(ctx, f, p)
+	return rc.scopedStore.Messages.Search(ctx, f, p)
 }
 
 func suggestFilters(rc *requestContext, pageFilter, f failures.Filter) (all []filterSuggestion) {
 	try := func(change string, other failures.Filter) {
-		if n, err := rc.scoped.Messages.Count(rc.ctx, combineFilters(pageFilter, other)); err == nil && n.N > 0 {
+		if n, err := rc.scopedStore.Messages.Count(rc.ctx, combineFilters(pageFilter, other)); err == nil && n.N > 0 {
 			all = append(all, filterSuggestion{change, other, n})
 		}
 	}
@@ -193,7 +193,7 @@ func showMessages(rc *requestContext) (messageList, error) {
 	if err != nil || l.AfterFirstPage {
 		return l, err
 	}
-	status, err := rc.scoped.Status(rc.ctx)
+	status, err := rc.scopedStore.Status(rc.ctx)
 	l.Warnings = rc.listWarnings(&status)
 	ofSearch := l.Scope.NotRead
 	l.Scope = rc.listScope(&status)

@@ -133,12 +133,12 @@ func (s *snapshot) countRetrying(rc *requestContext) (n int64) {
 
 // countDelayed counts the messages that wait for another attempt. It only knows them on RabbitMQ, and only for all queues together.
 func (rc *requestContext) countDelayed() (n int64) {
-	for _, doctorResult := range rc.poller.looks() {
-		if doctorResult.Facts == nil || doctorResult.Facts.RabbitMQ == nil || !rc.scoped.Whole() {
+	for _, doctorPoll := range rc.poller.looks() {
+		if doctorPoll.Facts == nil || doctorPoll.Facts.RabbitMQ == nil || !rc.scopedStore.Whole() {
 			continue
 		}
-		for i := range doctorResult.Facts.RabbitMQ.Queues {
-			if q := &doctorResult.Facts.RabbitMQ.Queues[i]; q.VHost == doctorResult.VHost && doctorResult.Facts.RoleOf(q) == doctor.RoleRung {
+		for i := range doctorPoll.Facts.RabbitMQ.Queues {
+			if q := &doctorPoll.Facts.RabbitMQ.Queues[i]; q.VHost == doctorPoll.VHost && doctorPoll.Facts.RoleOf(q) == doctor.RoleRung {
 				n += q.Messages
 			}
 		}
@@ -189,11 +189,11 @@ func resumeOn(rc *requestContext, b Broker, name string) (actionResult, error) {
 		return actionResult{}, err
 	}
 	started := failures.Event{Action: "resume started", Broker: b.Name, Queue: name, Count: int64(depth.Messages), Detail: strings.Join(warnings, "; ")}
-	if err := rc.scoped.Record(rc.ctx, started, rc.act()); err != nil {
+	if err := rc.scopedStore.Record(rc.ctx, started, rc.whoAndWhy()); err != nil {
 		return actionResult{}, err
 	}
 	defer rc.poller.invalidate()
-	defer rc.heldCounts.forget()
+	defer rc.heldReads.forget()
 	outcome, err := checker.Resume(rc.ctx, driver, place, name, triage.Bounds{Window: triage.WindowOf(depth)})
 	if err != nil || hasLeftSome(outcome) {
 		return actionResult{}, resumeError(fmt.Sprintf("resumed %d of %d messages; the others return when their hold ends", outcome.Moved, depth.Messages), name, err)

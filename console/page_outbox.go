@@ -150,7 +150,7 @@ func rearmOutboxRows(rc *requestContext) (actionResult, error) {
 		return actionResult{}, httpErrorf(http.StatusConflict, "none of these is a failed row any more")
 	}
 	if err == nil {
-		err = rc.scoped.Record(rc.ctx, failures.Event{Action: "outbox rearmed", Count: int64(len(rows)), Detail: strings.Join(ids, " ")}, rc.act())
+		err = rc.scopedStore.Record(rc.ctx, failures.Event{Action: "outbox rearmed", Count: int64(len(rows)), Detail: strings.Join(ids, " ")}, rc.whoAndWhy())
 	}
 	if err != nil {
 		return actionResult{}, err

@@ -50,14 +50,14 @@ type overviewPage struct {
 	Headline    *headline `json:"-"`
 	OpenPlans   []planRow `json:"-"`
 
-	placed []placedIncident
+	placed []overviewIncident
 }
 
 // maxFindingRows keeps a broker's many findings from burying the failures.
 const maxFindingRows = 5
 
 // Rows returns the incidents that are not shown as a queue, a group or only a headline. Those that are due stand above the groups.
-func (page overviewPage) Rows(due bool) (rows []placedIncident) {
+func (page overviewPage) Rows(due bool) (rows []overviewIncident) {
 	findings := 0
 	for _, in := range page.placed {
 		if in.inRow || in.OfGroup() || in.Kind == incident.CannotWrite || in.Due != due {
@@ -67,7 +67,7 @@ func (page overviewPage) Rows(due bool) (rows []placedIncident) {
 		if minor {
 			findings++
 		}
-		repeated := in.Kind == incident.BrokerLost && slices.ContainsFunc(rows, func(row placedIncident) bool { return row.Text == in.Text })
+		repeated := in.Kind == incident.BrokerLost && slices.ContainsFunc(rows, func(row overviewIncident) bool { return row.Text == in.Text })
 		if !repeated && (!minor || findings <= maxFindingRows) {
 			rows = append(rows, in)
 		}
@@ -133,13 +133,13 @@ func (f advisedGroup) sources() (all []incident.Source) {
 }
 
 func showOverview(rc *requestContext) (page overviewPage, err error) {
-	untaken := rc.poller.untaken(rc.scoped) // first, so that the snapshot has the queues of the same list
+	untaken := rc.poller.untaken(rc.scopedStore) // first, so that the snapshot has the queues of the same list
 	s, status, err := rc.loadSnapshot()
 	if err != nil {
 		return page, err
 	}
 	troubles := append(rc.storeWarnings(&status), staleWarnings(s.queues)...)
-	page = overviewPage{Troubles: troubles, Status: status, Whole: rc.scoped.Whole()}
+	page = overviewPage{Troubles: troubles, Status: status, Whole: rc.scopedStore.Whole()}
 	page.Incidents, err = s.loadStates(rc)
 	if err != nil {
 		return page, err
@@ -147,7 +147,7 @@ func showOverview(rc *requestContext) (page overviewPage, err error) {
 	page.Queues = s.queues
 	page.placed = s.incidents
 	page.Outages = groupOutages(s.queues, status.At)
-	page.Unwatched = rc.poller.unwatched(rc.scoped)
+	page.Unwatched = rc.poller.unwatched(rc.scopedStore)
 	page.OnlyWatches = rc.poller.onlyWatches()
 	page.Retrying = s.countRetrying(rc)
 	page.Untaken = untaken
@@ -166,7 +166,7 @@ func showOverview(rc *requestContext) (page overviewPage, err error) {
 	nameNewGroups(page.Queues, page.Failures)
 	page.Headline = page.chooseHeadline(teamDistance(rc))
 	page.List = newQueueList(&rc.params, page.Queues).shortened()
-	if !rc.api {
+	if !rc.isAPI {
 		page.tellPlansOnce(rc)
 	}
 	return page, err
@@ -192,7 +192,7 @@ const consideredGroups = 50
 
 func (page *overviewPage) addGroups(rc *requestContext, s *snapshot) error {
 	const shown = 10
-	groups, err := rc.scoped.Groups.NewFirst(rc.ctx, "", consideredGroups)
+	groups, err := rc.scopedStore.Groups.NewFirst(rc.ctx, "", consideredGroups)
 	if err != nil {
 		return err
 	}
@@ -206,7 +206,7 @@ func (page *overviewPage) addGroups(rc *requestContext, s *snapshot) error {
 	})
 	page.Failures = page.Failures[:min(len(page.Failures), shown)]
 	if page.Total == 0 {
-		last, err := rc.scoped.Messages.List(rc.ctx, "state:all", failures.Paging{Size: 1})
+		last, err := rc.scopedStore.Messages.List(rc.ctx, "state:all", failures.Paging{Size: 1})
 		for _, m := range last.Items {
 			page.LastFailure = m.FailedAt
 		}

@@ -71,12 +71,12 @@ func (rc *requestContext) runParker(run func(parking.Parker, context.Context, pa
 	p := &rc.params
 	page := parkPage{Source: p.source(), Accepted: p.form["accept_risk"], Why: p.text("why")}
 	request := parking.Request{
-		Queue: page.Source.Queue, IDs: strings.Fields(strings.Join(p.form["suspect"], " ")), Limit: int(p.number("count")), Act: rc.act(),
+		Queue: page.Source.Queue, IDs: strings.Fields(strings.Join(p.form["suspect"], " ")), Limit: int(p.number("count")), Act: rc.whoAndWhy(),
 		Observe: min(parseParam(p, "observe", "a time such as 30s", time.ParseDuration), maxObserve), Wait: p.flag("wait"), SideEffects: p.flag("side_effects"),
 	}
 	request.MessageIDs = p.form["message_id"]
 	request.Filter = p.text("q")
-	if !rc.api {
+	if !rc.isAPI {
 		request.Patience = pageStopWait
 	}
 	page.Asked = request
@@ -109,7 +109,7 @@ func (rc *requestContext) newParker(in incident.Source) (p parking.Parker, err e
 	if err != nil {
 		return p, httpErrorf(http.StatusBadRequest, "%v", err)
 	}
-	status, err := rc.scoped.BriefStatus(rc.ctx)
+	status, err := rc.scopedStore.BriefStatus(rc.ctx)
 	if err != nil {
 		return p, err
 	}
@@ -124,13 +124,13 @@ func (rc *requestContext) newParker(in incident.Source) (p parking.Parker, err e
 	p.SelectsShown = true
 	p.Audit = func(ctx context.Context, e failures.Event) error {
 		e.Broker = in.Broker
-		return rc.scoped.Record(ctx, e, rc.act())
+		return rc.scopedStore.Record(ctx, e, rc.whoAndWhy())
 	}
 	return p, err
 }
 
-// suspectsLook has no content, so it is the same for every role.
-type suspectsLook struct {
+// cachedSuspects has no content, so it is the same for every role.
+type cachedSuspects struct {
 	parking.Report
 	at time.Time
 }
@@ -145,12 +145,12 @@ func (page *queuePage) addSuspects(rc *requestContext) {
 		return
 	}
 	cached, _ := rc.suspects.Load(page.Source)
-	look, _ := cached.(suspectsLook)
+	look, _ := cached.(cachedSuspects)
 	if age := time.Since(look.at); age > retryingLifetime || look.IsEmpty() && age > emptyLifetime {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(rc.ctx), pollTimeout)
 		defer cancel()
 		parker := parking.Parker{Checker: moves.New(moves.Config{Driver: rc.Brokers[i].Driver, Rules: rc.Brokers[i].Rules})}
-		look = suspectsLook{parker.Look(ctx, page.Queue, 0), time.Now()}
+		look = cachedSuspects{parker.Look(ctx, page.Queue, 0), time.Now()}
 		rc.suspects.Store(page.Source, look)
 	}
 	page.CanPark = page.LooksUnwell() && page.Backlog != incident.Unknown || !look.IsEmpty()

@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
+// permissionsPage tells users who they are and what they may do. An admin of all queues also gets the open sessions.
 type permissionsPage struct {
 	You      *principal        `json:"you"`
 	Actions  []routePermission `json:"actions"`
@@ -19,7 +20,7 @@ type permissionsPage struct {
 type routePermission struct {
 	Summary string   `json:"summary"`
 	Needs   Role     `json:"needs"`
-	Queues  []string `json:"queues"` // both are empty if the person may not
+	Queues  []string `json:"queues"` // Queues and Teams are both empty if the user may not use it
 	Teams   []string `json:"teams,omitempty"`
 }
 
@@ -36,7 +37,7 @@ func (p routePermission) Where() string {
 }
 
 type sessionInfo struct {
-	ID    string    `json:"id"`
+	ID    string    `json:"id"` // the digest of its cookie's value
 	Name  string    `json:"name"`
 	Since time.Time `json:"since"`
 }
@@ -45,12 +46,12 @@ func showPermissions(rc *requestContext) (page permissionsPage, err error) {
 	page.You = rc.user
 	for _, r := range routes() {
 		if r.role >= Reader && r.servesAPI && r.result != rawResponseType {
-			a := routePermission{Summary: r.summary, Needs: r.role, Queues: []string{}}
+			action := routePermission{Summary: r.summary, Needs: r.role, Queues: []string{}}
 			if rc.checkRole(r) == nil {
-				a.Queues = append(a.Queues, rc.user.queues(r.role)...)
-				a.Teams = rc.user.teams(r.role)
+				action.Queues = append(action.Queues, rc.user.queues(r.role)...)
+				action.Teams = rc.user.teams(r.role)
 			}
-			page.Actions = append(page.Actions, a)
+			page.Actions = append(page.Actions, action)
 		}
 	}
 	if !rc.storeFor(Admin).Whole() || !rc.Access.Guarded() {
@@ -71,8 +72,8 @@ func endSession(rc *requestContext) (actionResult, error) {
 		return actionResult{}, err
 	}
 	var s session
-	_ = json.Unmarshal([]byte(memo.Value), &s) // as above
-	if err := rc.Store.Record(rc.ctx, failures.Event{Action: "session ended", Detail: "of " + s.Name}, rc.act()); err != nil {
+	_ = json.Unmarshal([]byte(memo.Value), &s) // a damaged one can still be ended
+	if err := rc.Store.Record(rc.ctx, failures.Event{Action: "session ended", Detail: "of " + s.Name}, rc.whoAndWhy()); err != nil {
 		return actionResult{}, err
 	}
 	return actionResult{Location: "permissions"}, rc.Store.Memos.Remove(rc.ctx, sessionKind, memo.Key)

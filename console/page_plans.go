@@ -24,12 +24,12 @@ type planList struct {
 }
 
 func showPlans(rc *requestContext) (planList, error) {
-	page, err := rc.scoped.Plans.List(rc.ctx, rc.params.paging())
+	page, err := rc.scopedStore.Plans.List(rc.ctx, rc.params.paging())
 	l := planList{Plans: []*failures.Plan{}, Next: page.Next}
 	for i := range page.Items {
 		l.Plans = append(l.Plans, &page.Items[i])
 	}
-	if !rc.api {
+	if !rc.isAPI {
 		l.Rows = planRows(rc, l.Plans)
 	}
 	return l, err
@@ -61,11 +61,11 @@ func planRequest(rc *requestContext) failures.Request {
 }
 
 // wantsEdit is true for the button that opens the form of a replay with changes.
-func wantsEdit(rc *requestContext) bool { return rc.params.text("kind") == "edit" && !rc.api }
+func wantsEdit(rc *requestContext) bool { return rc.params.text("kind") == "edit" && !rc.isAPI }
 
 // changeLines takes several changes from a text area, and one from each value of the API.
 func changeLines(rc *requestContext) (lines []string) {
-	if rc.api {
+	if rc.isAPI {
 		return rc.params.form["change"]
 	}
 	for line := range strings.Lines(strings.Join(rc.params.form["change"], "\n")) {
@@ -95,7 +95,7 @@ func filterRequest(rc *requestContext) (failures.Request, error) {
 	}
 	r.Limit = int(rc.params.number("limit"))
 	r.IncludeHeld = includesHeld(rc, &r)
-	r.AcceptWrappers = r.Kind == failures.Replay && !rc.api || rc.params.flag("accept_wrappers") // the preview asks
+	r.AcceptWrappers = r.Kind == failures.Replay && !rc.isAPI || rc.params.flag("accept_wrappers") // the preview asks
 	return r, nil
 }
 
@@ -131,7 +131,7 @@ func (read requestReader) withOptions(rc *requestContext) (failures.Request, err
 			"include_held, accept_wrappers, patience, leave_doubtful, refuse_key, expiration, retry_permitted, malformed, accept_origin, no_trial and to_queue are only for a replay")
 	}
 	if r.NoTrial || r.Queue != "" || r.Patience != 0 { // a trial without patience is none
-		rc.scoped = rc.storeFor(Admin)
+		rc.scopedStore = rc.storeFor(Admin)
 		if rc.user.Role() < Admin {
 			return r, rc.missingRoleError(Admin, " to skip the trial, to set its patience, or to replay to another queue")
 		}
@@ -148,7 +148,7 @@ func (read requestReader) dryRun(rc *requestContext) (failures.DryRun, error) {
 	for _, b := range rc.Brokers {
 		brokers = append(brokers, failures.DryRunBroker{Name: b.Name, Driver: b.Driver, Rules: b.Rules})
 	}
-	return rc.scoped.Plans.DryRun(rc.ctx, r, brokers...)
+	return rc.scopedStore.Plans.DryRun(rc.ctx, r, brokers...)
 }
 
 func (rc *requestContext) createPlan(read requestReader) (actionResult, error) {
@@ -156,7 +156,7 @@ func (rc *requestContext) createPlan(read requestReader) (actionResult, error) {
 	if err != nil {
 		return actionResult{}, err
 	}
-	p, err := rc.scoped.Plans.New(rc.ctx, r, rc.act())
+	p, err := rc.scopedStore.Plans.New(rc.ctx, r, rc.whoAndWhy())
 	return actionResult{Location: fmt.Sprint("plans/", p.ID), Plan: p.ID, Count: p.Total}, err
 }
 
@@ -166,7 +166,7 @@ func controlPlan(rc *requestContext, do func(failures.Plans, context.Context, in
 	if rc.params.err != nil {
 		return actionResult{}, rc.params.err
 	}
-	return actionResult{Location: fmt.Sprint("plans/", id), Plan: id}, do(rc.scoped.Plans, rc.ctx, id, rc.act())
+	return actionResult{Location: fmt.Sprint("plans/", id), Plan: id}, do(rc.scopedStore.Plans, rc.ctx, id, rc.whoAndWhy())
 }
 
 // acceptAndStart first accepts the risks that the request names.
@@ -188,7 +188,7 @@ func startPlan(rc *requestContext) (actionResult, error) {
 	if !rc.params.flag("no_trial") {
 		return acceptAndStart(rc, failures.Plans.Start)
 	}
-	rc.scoped = rc.storeFor(Admin)
+	rc.scopedStore = rc.storeFor(Admin)
 	if rc.user.Role() < Admin {
 		return actionResult{}, rc.missingRoleError(Admin, " to continue despite failures")
 	}
@@ -213,7 +213,7 @@ func keepTrying(rc *requestContext) (actionResult, error) {
 
 func announceRelease(rc *requestContext) (actionResult, error) {
 	in := failures.Source{Broker: rc.params.text("broker"), Queue: rc.params.text("queue")}
-	n, err := rc.scoped.Plans.AnnounceReleaseIn(rc.ctx, in, rc.params.text("release"), rc.act())
+	n, err := rc.scopedStore.Plans.AnnounceReleaseIn(rc.ctx, in, rc.params.text("release"), rc.whoAndWhy())
 	return actionResult{Location: "plans", Count: n}, err
 }
 
@@ -288,11 +288,11 @@ type planOutcome struct {
 }
 
 func showPlan(rc *requestContext) (page planPage, err error) {
-	p, err := rc.scoped.Plans.Get(rc.ctx, rc.params.number("plan"))
+	p, err := rc.scopedStore.Plans.Get(rc.ctx, rc.params.number("plan"))
 	if err != nil {
 		return page, err
 	}
-	status, err := rc.scoped.Status(rc.ctx)
+	status, err := rc.scopedStore.Status(rc.ctx)
 	if err != nil {
 		return page, err
 	}
@@ -306,8 +306,8 @@ func showPlan(rc *requestContext) (page planPage, err error) {
 	page.MayOperate = err == nil
 	page.Admin = rc.user.Role() >= Admin
 	page.addTitles(rc)
-	history, err := rc.scoped.Audit(rc.ctx, failures.AuditFilter{Plan: p.ID}, failures.Paging{Size: 20})
-	items, failed := rc.scoped.Plans.Items(rc.ctx, p.ID, !page.All, rc.params.paging())
+	history, err := rc.scopedStore.Audit(rc.ctx, failures.AuditFilter{Plan: p.ID}, failures.Paging{Size: 20})
+	items, failed := rc.scopedStore.Plans.Items(rc.ctx, p.ID, !page.All, rc.params.paging())
 	page.History = history.Items
 	page.Items = items.Items
 	page.Next = items.Next
@@ -316,7 +316,7 @@ func showPlan(rc *requestContext) (page planPage, err error) {
 		return page, cmp.Or(err, failed)
 	}
 	page.Selects = p.Filter.Describe(p.MadeAt)
-	if page.Sample, err = rc.scoped.Plans.Sample(rc.ctx, p.ID); err != nil {
+	if page.Sample, err = rc.scopedStore.Plans.Sample(rc.ctx, p.ID); err != nil {
 		return page, err
 	}
 	page.Compared, err = rc.comparedValues(p.Filter, page.Sample)
@@ -324,7 +324,7 @@ func showPlan(rc *requestContext) (page planPage, err error) {
 		return page, err
 	}
 	if p.Stage == failures.Ready || p.Stage == failures.Asked {
-		if page.FirstBody, err = rc.scoped.Plans.FirstBody(rc.ctx, p.ID); err != nil {
+		if page.FirstBody, err = rc.scopedStore.Plans.FirstBody(rc.ctx, p.ID); err != nil {
 			return page, err
 		}
 	}

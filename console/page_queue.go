@@ -100,23 +100,23 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 	in := rc.params.source()
 	page.Hours = min(cmp.Or(rc.params.number("hours"), 1), int64(queuestate.HistoryLength.Hours()))
 	length := time.Duration(page.Hours) * time.Hour
-	status, err := rc.scoped.Status(rc.ctx)
+	status, err := rc.scopedStore.Status(rc.ctx)
 	if err != nil {
 		return page, err
 	}
-	if !rc.api {
+	if !rc.isAPI {
 		if page.Plans, err = rc.recentPlans(status.At, sendsTo(in)); err != nil {
 			return page, err
 		}
 	}
-	polled := rc.poller.queues(status.Backlogs, rc.scoped)
+	polled := rc.poller.queues(status.Backlogs, rc.scopedStore)
 	seen := rc.poller.survey(polled)
-	page.Detail, err = rc.scoped.SourceQueues().Detail(rc.ctx, seen, in, length)
+	page.Detail, err = rc.scopedStore.SourceQueues().Detail(rc.ctx, seen, in, length)
 	if err != nil {
 		return page, err
 	}
-	rc.doubtIfWell(&page.Status)
-	page.Warnings = append(rc.outageWarnings(), page.Warnings...)
+	rc.withdrawGoodState(&page.Status)
+	page.Warnings = append(rc.cannotWriteWarnings(), page.Warnings...)
 	for _, b := range status.Backlogs {
 		if b.Broker == in.Broker && (b.Queue == in.Queue || slices.Contains(rc.copiedPlaces(&page.Status), b.Place)) {
 			page.Failed += b.Waiting
@@ -128,12 +128,12 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 	page.MayOperate = rc.canOperate(in.Broker, in.Queue)
 	page.JustResumed = !page.Control.Paused() && status.At.Sub(page.Control.ResumedAt) < showObstaclesFor
 	page.OnlyWatches = rc.poller.onlyWatches()
-	overview, err := rc.scoped.SourceQueues().Overview(rc.ctx, seen, in.Queue)
+	overview, err := rc.scopedStore.SourceQueues().Overview(rc.ctx, seen, in.Queue)
 	page.addIncidents(overview.Incidents)
-	if rc.scoped.Whole() {
+	if rc.scopedStore.Whole() {
 		page.Doctor = new(reportOn(in, rc.poller.looks()))
 	}
-	if err != nil || rc.api {
+	if err != nil || rc.isAPI {
 		return page, err
 	}
 	own := unknownQueue(queueKey{in.Broker, in.Queue})
@@ -182,7 +182,7 @@ func steerQueue(action queuestate.Action) func(*requestContext) (actionResult, e
 			defer cancel()
 			change.Limits = queues.GatherForPause(ctx, rc.Brokers[i].Driver, rc.Brokers[i].Rules, in.Queue)
 		}
-		warnings, err := rc.scoped.SourceQueues().Steer(rc.ctx, in, change)
+		warnings, err := rc.scopedStore.SourceQueues().Steer(rc.ctx, in, change)
 		if err != nil {
 			return actionResult{}, err
 		}
@@ -193,7 +193,7 @@ func steerQueue(action queuestate.Action) func(*requestContext) (actionResult, e
 
 func readChange(rc *requestContext, action queuestate.Action) (c queuestate.Change, err error) {
 	p := &rc.params
-	c = queuestate.Change{Action: action, By: rc.act().By, Why: rc.act().Why, Rate: p.rate(), For: queuestate.DefaultPassBrake}
+	c = queuestate.Change{Action: action, By: rc.whoAndWhy().By, Why: rc.whoAndWhy().Why, Rate: p.rate(), For: queuestate.DefaultPassBrake}
 	hasDuration := strings.TrimSpace(p.text("duration")) != ""
 	if hasDuration {
 		c.For = parseParam(p, "duration", "a time such as 30m", timetext.Duration)
@@ -225,7 +225,7 @@ type pauseQuestion struct {
 // askAboutPause reports whether it has shown err as that question.
 func askAboutPause(rc *requestContext, err error) bool {
 	refused, is := errors.AsType[*queuestate.RiskError](err)
-	if !is || rc.api {
+	if !is || rc.isAPI {
 		return false
 	}
 	return rc.render(http.StatusConflict, "pause", pauseQuestion{Source: rc.params.source(), Why: rc.params.text("why"), Risks: refused.Risks}) == nil

@@ -30,7 +30,7 @@ func showQueues(rc *requestContext) (page queuesPage, err error) {
 		return page, err
 	}
 	page = queuesPage{Queues: s.queues, Places: status.Places}
-	page.Warnings = slices.Concat(rc.outageWarnings(), staleWarnings(s.queues), rc.poller.unwatched(rc.scoped))
+	page.Warnings = slices.Concat(rc.cannotWriteWarnings(), staleWarnings(s.queues), rc.poller.unwatched(rc.scopedStore))
 	if err := rc.nameErrors(s); err != nil {
 		return page, err
 	}
@@ -58,10 +58,10 @@ func (page queuesPage) HasPlaceInTrouble() bool {
 
 // nameErrors reads no hold: the poller has an example of each.
 func (rc *requestContext) nameErrors(s *snapshot) error {
-	if rc.api || !slices.ContainsFunc(s.queues, func(q queueStatus) bool { return q.Waiting > 0 }) {
+	if rc.isAPI || !slices.ContainsFunc(s.queues, func(q queueStatus) bool { return q.Waiting > 0 }) {
 		return nil
 	}
-	groups, err := rc.scoped.Groups.NewFirst(rc.ctx, "", consideredGroups)
+	groups, err := rc.scopedStore.Groups.NewFirst(rc.ctx, "", consideredGroups)
 	var all []advisedGroup
 	for _, g := range groups.Groups {
 		all = append(all, advisedGroup{Group: g})

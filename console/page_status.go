@@ -32,21 +32,21 @@ func showStatus(rc *requestContext) (page statusPage, err error) {
 	if rc.isTemporary() {
 		return page, httpErrorf(http.StatusConflict, "this console is a temporary copy, and has no failure store: run the commands on the broker")
 	}
-	rc.scoped = rc.scoped.Lasting() // or the command would take the copied queues for drained ones
-	if page.Status, err = rc.scoped.Status(rc.ctx); err != nil {
+	rc.scopedStore = rc.scopedStore.Lasting() // or the command would take the copied queues for drained ones
+	if page.Status, err = rc.scopedStore.Status(rc.ctx); err != nil {
 		return page, err
 	}
 	page.Troubles = rc.storeWarnings(&page.Status)
-	page.Whole = rc.scoped.Whole()
+	page.Whole = rc.scopedStore.Whole()
 	for _, p := range page.Places {
 		source := failures.Source{Broker: p.Broker, Queue: cmp.Or(queuename.Source(p.Queue), p.Queue)}
-		page.PlaceDetails = append(page.PlaceDetails, placeDetail{p.BrokerID, rc.scoped.HasSource(source)})
+		page.PlaceDetails = append(page.PlaceDetails, placeDetail{p.BrokerID, rc.scopedStore.HasSource(source)})
 	}
 	if page.Whole {
 		page.Newest = page.Books.Arrived - page.Books.Unread
 		return page, nil
 	}
-	newest, err := rc.scoped.Messages.Search(rc.ctx, "state:all", failures.Paging{Size: 1})
+	newest, err := rc.scopedStore.Messages.Search(rc.ctx, "state:all", failures.Paging{Size: 1})
 	for _, m := range newest.Items {
 		page.Newest = m.Number
 	}

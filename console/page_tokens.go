@@ -11,13 +11,16 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
+// This file has the page on which users create, list and revoke their personal tokens: see [personalToken].
+
 const (
 	defaultTokenDays = 7
 	maxTokenDays     = 90
 
 	maxTokensOfPerson = 20
 
-	// maxTokens stays below the length of a list of memos, so that each token can be seen and revoked.
+	// maxTokens is the limit for the whole store. It stays below the 1,000 records that [failures.Memos.List] returns,
+	// so that each token can be seen and revoked.
 	maxTokens = 950
 )
 
@@ -31,7 +34,7 @@ type tokenList struct {
 }
 
 type tokenInfo struct {
-	ID        string    `json:"id"`
+	ID        string    `json:"id"` // the digest of its secret
 	Name      string    `json:"name"`
 	Owner     string    `json:"owner"`
 	CreatedAt time.Time `json:"created_at"`
@@ -47,7 +50,8 @@ func (t *personalToken) info() tokenInfo {
 func (tokenList) DefaultDays() int { return defaultTokenDays }
 func (tokenList) MaxDays() int     { return maxTokenDays }
 
-// managedTokens returns the person's own tokens. An admin of all queues gets everybody's.
+// managedTokens returns the tokens that the user may see and revoke: their own, or everybody's for an admin of all
+// queues.
 func managedTokens(rc *requestContext) ([]personalToken, error) {
 	all, err := rc.auth.personalTokens(rc.ctx)
 	if rc.user.Role() >= Admin && rc.storeFor(Admin).Whole() {
@@ -56,14 +60,14 @@ func managedTokens(rc *requestContext) ([]personalToken, error) {
 	return slices.DeleteFunc(all, func(t personalToken) bool { return !t.belongsTo(rc.user.identity()) }), err
 }
 
-// tokenRefusal says why the person cannot create a token, if so.
+// tokenRefusal says why the user cannot create a token, or returns "" if they can.
 func tokenRefusal(rc *requestContext) string {
 	switch {
 	case !rc.Access.Guarded():
 		return "this console has no login, so holdfast login needs no token"
 	case rc.isTemporary():
 		return "a temporary copy has no tokens"
-	case rc.user.token != nil: // or a stolen one would never expire
+	case rc.user.token != nil: // or a thief could renew a stolen token for ever
 		return "a personal token cannot create another: sign in to the console"
 	}
 	return ""
@@ -71,13 +75,13 @@ func tokenRefusal(rc *requestContext) string {
 
 func showTokens(rc *requestContext) (tokenList, error) {
 	tokens, err := managedTokens(rc)
-	l := tokenList{Tokens: []tokenInfo{}, Refusal: tokenRefusal(rc)}
+	list := tokenList{Tokens: []tokenInfo{}, Refusal: tokenRefusal(rc)}
 	for _, t := range tokens {
 		info := t.info()
 		info.Current = rc.user.token != nil && rc.user.token.memo.Key == info.ID
-		l.Tokens = append(l.Tokens, info)
+		list.Tokens = append(list.Tokens, info)
 	}
-	return l, err
+	return list, err
 }
 
 func createToken(rc *requestContext) (tokenList, error) {
@@ -93,15 +97,15 @@ func createToken(rc *requestContext) (tokenList, error) {
 	t.SeenAt = t.CreatedAt
 	memo := failures.Memo{Kind: personalTokenKind, Key: digest(secret), Value: t.record(), Until: t.CreatedAt.AddDate(0, 0, int(days))}
 	created := failures.Event{Action: "token created", Detail: fmt.Sprintf("%s, until %s", name, memo.Until.Format(time.DateOnly))}
-	if err := rc.Store.Record(rc.ctx, created, rc.act()); err != nil {
+	if err := rc.Store.Record(rc.ctx, created, rc.whoAndWhy()); err != nil {
 		return tokenList{}, err
 	}
 	if _, err := rc.Store.Memos.Add(rc.ctx, memo); err != nil {
 		return tokenList{}, err
 	}
-	l, err := showTokens(rc)
-	l.Secret = secret
-	return l, err
+	list, err := showTokens(rc)
+	list.Secret = secret
+	return list, err
 }
 
 func checkNewToken(rc *requestContext, name string, days int64) error {
@@ -134,7 +138,7 @@ func revokeToken(rc *requestContext) (actionResult, error) {
 		return actionResult{}, httpErrorf(http.StatusNotFound, "there is no such token")
 	}
 	t := tokens[i]
-	if err := rc.Store.Record(rc.ctx, failures.Event{Action: "token revoked", Detail: t.Name + ", of " + t.Owner.Name}, rc.act()); err != nil {
+	if err := rc.Store.Record(rc.ctx, failures.Event{Action: "token revoked", Detail: t.Name + ", of " + t.Owner.Name}, rc.whoAndWhy()); err != nil {
 		return actionResult{}, err
 	}
 	return actionResult{Location: "tokens"}, rc.Store.Memos.Remove(rc.ctx, personalTokenKind, t.memo.Key)

@@ -13,20 +13,23 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-// params reads the parameters of a request.
+// params reads the parameters of a request. Its methods return no error: they return a zero value, and record the error
+// in err. [requestContext.handle] reports that after the handler has run, so a handler that changes something must
+// check err first.
 type params struct {
 	form      url.Values
 	pathValue func(name string) string
 	err       error // of the first parameter that could not be read
 }
 
-// readForm also takes a JSON object, whose values are texts, numbers, booleans or lists of them.
-func readForm(r *http.Request, most int64) (url.Values, error) {
-	kind := r.Header.Get("Content-Type")
+// readForm returns the query of a GET, and the query and the body of a POST. The body is a form, or a JSON object whose
+// values are strings, numbers, booleans or lists of them. maxBytes is only for the error's text.
+func readForm(r *http.Request, maxBytes int64) (url.Values, error) {
+	contentType := r.Header.Get("Content-Type")
 	if r.Method != http.MethodPost {
 		return url.ParseQuery(r.URL.RawQuery)
 	}
-	if r.ContentLength == 0 || strings.HasPrefix(kind, "application/x-www-form-urlencoded") {
+	if r.ContentLength == 0 || strings.HasPrefix(contentType, "application/x-www-form-urlencoded") {
 		err := r.ParseForm()
 		return r.Form, err
 	}
@@ -34,14 +37,15 @@ func readForm(r *http.Request, most int64) (url.Values, error) {
 	body := json.NewDecoder(r.Body)
 	body.UseNumber()
 	if body.Decode(&object) != nil {
-		return nil, fmt.Errorf("send a form or a JSON object of at most %d bytes", most)
+		return nil, fmt.Errorf("send a form or a JSON object of at most %d bytes", maxBytes)
 	}
 	form := r.URL.Query()
 	for name, value := range object {
 		list, isList := value.([]any)
 		if !isList {
 			list = []any{value}
-		} else if len(list) == 0 && name == "number" { // a script has found nothing, and must not get a plan of everything
+		} else if len(list) == 0 && name == "number" {
+			// A script whose search has found nothing would send this. Without numbers, a plan takes all that its filter matches.
 			return nil, errors.New("number is an empty list")
 		}
 		for _, one := range list {
@@ -58,12 +62,13 @@ func readForm(r *http.Request, most int64) (url.Values, error) {
 
 func (p *params) text(name string) string { return p.form.Get(name) }
 
+// filter returns the parameter q: a search in the store's filter language, such as "queue:orders since:2h".
 func (p *params) filter() failures.Filter {
 	return failures.Filter(strings.TrimSpace(p.text("q")))
 }
 
-// parseParam reads a part of the path, or a parameter. A missing one is zero. An action checks p.err before it
-// acts.
+// parseParam reads a wildcard of the path, or else a parameter. A missing one is zero. If parse fails, it sets p.err,
+// whose text says that the value must be want.
 func parseParam[T any](p *params, name, want string, parse func(string) (T, error)) (value T) {
 	text := cmp.Or(p.pathValue(name), strings.TrimSpace(p.text(name)))
 	if text == "" {

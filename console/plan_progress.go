@@ -18,7 +18,7 @@ const (
 
 // recentPlans returns the newest of the plans that concern a page. Call it before the holds are counted.
 func (rc *requestContext) recentPlans(now time.Time, concerns func(*failures.Plan) bool) (shown []planPage, err error) {
-	newest, err := rc.scoped.Plans.List(rc.ctx, failures.Paging{Size: maxSearchedPlans})
+	newest, err := rc.scopedStore.Plans.List(rc.ctx, failures.Paging{Size: maxSearchedPlans})
 	for i := range newest.Items {
 		p := &newest.Items[i]
 		hasResult := now.Sub(p.ChangedAt) < showResultFor && p.ToGo() < p.Total
@@ -28,7 +28,7 @@ func (rc *requestContext) recentPlans(now time.Time, concerns func(*failures.Pla
 		}
 		if hasResult && rc.poller.isNewEnd(p) { // or the page would offer its held messages again
 			rc.poller.invalidate()
-			rc.heldCounts.forget()
+			rc.heldReads.forget()
 		}
 	}
 	return shown, err

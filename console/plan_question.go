@@ -107,7 +107,7 @@ func showDraft(rc *requestContext) (page draftPage, err error) {
 	page.Origin = rc.params.questionOrigin()
 	page.takesHeld = r.Kind == failures.Replay && !page.Edit && status.ReplaysHeld
 	if page.takesHeld {
-		if page.Held, err = rc.scoped.Plans.CountHeld(rc.ctx, r.Filter); err != nil {
+		if page.Held, err = rc.scopedStore.Plans.CountHeld(rc.ctx, r.Filter); err != nil {
 			return page, err
 		}
 	}
@@ -128,7 +128,7 @@ func showDraft(rc *requestContext) (page draftPage, err error) {
 // addStored pins the filter, so that the plan takes no message that has arrived while the person was typing.
 func (page *draftPage) addStored(rc *requestContext, s *snapshot, now time.Time) error {
 	searching, _ := unchecked.Collect(rc.ctx)
-	newest, err := rc.scoped.Messages.Search(searching, page.Filter, failures.Paging{Size: failures.Samples})
+	newest, err := rc.scopedStore.Messages.Search(searching, page.Filter, failures.Paging{Size: failures.Samples})
 	if err != nil {
 		return err
 	}
@@ -144,7 +144,7 @@ func (page *draftPage) addStored(rc *requestContext, s *snapshot, now time.Time)
 	if err != nil {
 		return err
 	}
-	return page.countMalformed(searching, rc.scoped)
+	return page.countMalformed(searching, rc.scopedStore)
 }
 
 // countMalformed asks the store again if there are more groups than the question shows.
@@ -238,7 +238,7 @@ func includesHeld(rc *requestContext, r *failures.Request) bool {
 		return rc.params.flag("include_held")
 	}
 	isFixed := r.Filter.Has("upto") || r.Filter.Has("place")
-	return r.Kind == failures.Replay && (!rc.api || !isFixed)
+	return r.Kind == failures.Replay && (!rc.isAPI || !isFixed)
 }
 
 // makePlan also starts the plan, if the person has said yes to a number of messages.
@@ -253,7 +253,7 @@ func makePlan(rc *requestContext) (actionResult, error) {
 		return result, nil
 	}
 	// The plan exists, so an error must not let the form make another. Its preview offers the start again.
-	if isRoutine(rc.ctx, rc.scoped, result.Plan, shownWithoutTrial) && rc.scoped.Plans.Start(rc.ctx, result.Plan, rc.act()) == nil {
+	if isRoutine(rc.ctx, rc.scopedStore, result.Plan, shownWithoutTrial) && rc.scopedStore.Plans.Start(rc.ctx, result.Plan, rc.whoAndWhy()) == nil {
 		result.Location = rc.params.questionOrigin().page(result.Plan)
 	}
 	return result, nil

@@ -61,7 +61,7 @@ func (rc *requestContext) questionSources(f failures.Filter) map[incident.Source
 		return map[incident.Source]bool{origin.Source: true}
 	}
 	sources := map[incident.Source]bool{}
-	found, _ := rc.scoped.Groups.List(rc.ctx, f, maxErrorCards) // the question's own search reports an error
+	found, _ := rc.scopedStore.Groups.List(rc.ctx, f, maxErrorCards) // the question's own search reports an error
 	for _, g := range found.Groups {
 		for in := range g.Spans {
 			sources[incident.Source(in)] = true
@@ -75,11 +75,11 @@ func (rc *requestContext) questionSources(f failures.Filter) map[incident.Source
 func (rc *requestContext) placesOf(sources map[incident.Source]bool) map[string][]string {
 	places := map[string][]string{}
 	for in := range sources {
-		if detail, err := rc.scoped.SourceQueues().Detail(rc.ctx, incident.Survey{}, in, 0); err == nil {
+		if detail, err := rc.scopedStore.SourceQueues().Detail(rc.ctx, incident.Survey{}, in, 0); err == nil {
 			places[in.Broker] = append(places[in.Broker], detail.DeadLetterQueues...)
 		}
 	}
-	status, _ := rc.scoped.Status(rc.ctx) // the question reads it again, and reports an error
+	status, _ := rc.scopedStore.Status(rc.ctx) // the question reads it again, and reports an error
 	for _, b := range status.Backlogs {
 		if sources[incident.Source{Broker: b.Broker, Queue: b.Queue}] {
 			places[b.Broker] = append(places[b.Broker], b.Place)

@@ -37,7 +37,7 @@ func planRows(rc *requestContext, plans []*failures.Plan) []planRow {
 // titleInPlan returns the title of one of a plan's groups, as the person may see it. The store does not know a group whose
 // messages were all held, so the plan keeps that title.
 func titleInPlan(rc *requestContext, p *failures.Plan, group string) (title string, isOnlyHeld bool) {
-	g, err := rc.scoped.Groups.Get(rc.ctx, group)
+	g, err := rc.scopedStore.Groups.Get(rc.ctx, group)
 	if held := p.Held.Titles[group]; err != nil && held != "" {
 		return fingerprint.ShortTitle(held), true
 	}

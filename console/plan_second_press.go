@@ -22,9 +22,9 @@ func createOrJoinPlan(rc *requestContext) (result actionResult, joined bool, err
 	if err != nil {
 		return result, false, err
 	}
-	if !rc.api && isPlainReplay(&r) {
+	if !rc.isAPI && isPlainReplay(&r) {
 		defer rc.replayLocks.lock(r.Filter)()
-		earlier, err := earlierReplays(rc.ctx, rc.scoped, r)
+		earlier, err := earlierReplays(rc.ctx, rc.scopedStore, r)
 		if err != nil || len(earlier) > 0 {
 			return pageOfReplays(earlier), true, err
 		}

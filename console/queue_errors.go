@@ -125,7 +125,7 @@ func (page *queuePage) addErrors(rc *requestContext, status *failures.Status, ow
 	if err != nil {
 		return err
 	}
-	stored, err := rc.scoped.Groups.NewFirst(rc.ctx, e.Filter, maxErrorCards)
+	stored, err := rc.scopedStore.Groups.NewFirst(rc.ctx, e.Filter, maxErrorCards)
 	if err != nil {
 		return err
 	}

@@ -122,7 +122,7 @@ func loadPauses(rc *requestContext, s *queuestate.Status, shown timeSpan) (all [
 	if !s.Control.ResumedAt.After(shown.from) {
 		return all, nil
 	}
-	events, err := rc.scoped.Audit(rc.ctx, failures.AuditFilter{Since: shown.from.AddDate(0, 0, -7)}, failures.Paging{Size: maxPageSize})
+	events, err := rc.scopedStore.Audit(rc.ctx, failures.AuditFilter{Since: shown.from.AddDate(0, 0, -7)}, failures.Paging{Size: maxPageSize})
 	var began time.Time
 	for _, e := range slices.Backward(events.Items) {
 		switch {

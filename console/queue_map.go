@@ -84,21 +84,21 @@ type rabbitTopology struct {
 	paths map[string]topology.Path
 }
 
-func rabbitTopologyOf(doctorResult Look) (w rabbitTopology, sources []string) {
+func rabbitTopologyOf(doctorPoll Look) (w rabbitTopology, sources []string) {
 	w = rabbitTopology{index: topology.NewIndex(&topology.Topology{}), paths: map[string]topology.Path{}}
-	if doctorResult.Facts == nil || doctorResult.Facts.RabbitMQ == nil {
+	if doctorPoll.Facts == nil || doctorPoll.Facts.RabbitMQ == nil {
 		return w, nil
 	}
-	s := doctorResult.Facts.RabbitMQ
-	if t := doctor.Topologies(s)[doctorResult.VHost]; t != nil {
+	s := doctorPoll.Facts.RabbitMQ
+	if t := doctor.Topologies(s)[doctorPoll.VHost]; t != nil {
 		w.index = topology.NewIndex(t)
-		w.names = doctorResult.Facts.Names
+		w.names = doctorPoll.Facts.Names
 	}
 	for _, p := range topology.Paths(w.index, topology.RulesOf(s.Overview.Version)) {
 		w.paths[p.Queue] = p
 	}
 	for i := range s.Queues {
-		if q := &s.Queues[i]; q.VHost == doctorResult.VHost && !q.Exclusive && doctorResult.Facts.RoleOf(q) == doctor.RoleSource {
+		if q := &s.Queues[i]; q.VHost == doctorPoll.VHost && !q.Exclusive && doctorPoll.Facts.RoleOf(q) == doctor.RoleSource {
 			sources = append(sources, q.Name)
 		}
 	}

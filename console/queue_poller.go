@@ -110,10 +110,10 @@ type queuePoller struct {
 	counters sync.Map // of *contents.Counter, by broker
 	holding  sync.Map // has the queueKey of each queue whose stored state has held messages
 
-	store        *failures.Store
-	brokers      []Broker
-	doctorResult func() Look
-	temporary    bool // as in holdfast console
+	store      *failures.Store
+	brokers    []Broker
+	doctorPoll func() Look
+	temporary  bool // as in holdfast console
 
 	mu             sync.Mutex
 	latest         map[queueKey]queueStatus // never changed, only replaced

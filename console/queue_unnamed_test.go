@@ -79,11 +79,11 @@ func TestAnExpiredCountOfAHoldStandsInForTheNext(t *testing.T) {
 	}
 	t.Cleanup(db.Close)
 	for inHolds, want := range map[int64]int64{6000: 6000, 6100: 6000, 0: 0} {
-		expired := &heldCount{done: make(chan struct{}), at: time.Now().Add(-retryingLifetime - time.Second)}
+		expired := &heldReadTask{done: make(chan struct{}), at: time.Now().Add(-retryingLifetime - time.Second)}
 		expired.heldRead = heldRead{HeldCount: failures.HeldCount{HeldPart: failures.HeldPart{Total: 6000}}, complete: true, inHolds: 6000}
 		close(expired.done)
-		cache := heldCountCache{counts: map[heldCountKey]*heldCount{{}: expired}}
-		next := cache.get(failures.New(db).Plans, heldCountKey{}, inHolds)
+		cache := heldReadCache{counts: map[heldReadKey]*heldReadTask{{}: expired}}
+		next := cache.get(failures.New(db).Plans, heldReadKey{}, inHolds)
 		<-next.done
 		if next == expired || next.previous.Total != want {
 			t.Errorf("with %d in the hold, %d stand in", inHolds, next.previous.Total)

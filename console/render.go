@@ -36,13 +36,13 @@ var assetVersion = sync.OnceValue(func() string {
 
 func serveAsset(rc *requestContext) (rawResponse, error) {
 	name := path.Join("assets", path.Base(rc.r.PathValue("file")))
-	kind := map[string]string{".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml"}[path.Ext(name)]
+	contentType := map[string]string{".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml"}[path.Ext(name)]
 	content, err := files.ReadFile(name)
 	if err != nil {
 		return nil, httpErrorf(http.StatusNotFound, "there is no such file")
 	}
 	return func() error {
-		rc.w.Header().Set("Content-Type", kind)
+		rc.w.Header().Set("Content-Type", contentType)
 		if rc.params.text("v") == assetVersion() {
 			rc.w.Header().Set("Cache-Control", "max-age=31536000, immutable")
 		}
@@ -51,7 +51,8 @@ func serveAsset(rc *requestContext) (rawResponse, error) {
 	}, nil
 }
 
-// writeCompressed is only for assets: the size of a compressed page could reveal its secrets. An error means that the client has left.
+// writeCompressed uses gzip if the client accepts it. It is for assets and not for pages, because the size of a
+// compressed page could reveal the secrets in it. It ignores errors, which mean that the client has left.
 func writeCompressed(w http.ResponseWriter, r *http.Request, content []byte) {
 	w.Header().Add("Vary", "Accept-Encoding")
 	if !slices.Contains(strings.Split(strings.ReplaceAll(r.Header.Get("Accept-Encoding"), " ", ""), ","), "gzip") {
@@ -66,32 +67,34 @@ func writeCompressed(w http.ResponseWriter, r *http.Request, content []byte) {
 
 // templateData is the data of every template.
 type templateData struct {
-	Name, Ask, Assets string
-	Page              string // the name of the template
-	Path              string // relative to the top of the console
-	Params            url.Values
-	You               *principal // nil before they have signed in
+	Name, Ask, Assets string     // the console's name; whom to ask for a role; the assetVersion
+	Page              string     // the name of the template
+	Path              string     // of this page, relative to the top of the console
+	Params            url.Values // the query of this page
+	You               *principal // the user; nil before they have signed in
 	Access            *Access
-	Live              string // the change token from before the page was read; empty if it is not to be fetched again
-	View              any
+	Live              string // the request's changeToken; empty if the browser should not update the page
+	View              any    // the handler's result
 
-	// These count for the navigation.
+	// These are for the navigation: the number of the doctor's findings, whether the user sees all queues, and whether
+	// there is an outbox to link to.
 	Findings             int
 	AllQueues, HasOutbox bool
 
-	ShowsBrokers bool // with one broker, its name decides nothing
+	ShowsBrokers bool // there are several brokers, so pages name the broker of a queue
 
-	// Outage is set while the server cannot write.
+	// Outage is set while the server in this process cannot write to its database.
 	Outage *incident.Incident
 
 	Copy      *copyBanner // nil unless the store is a temporary copy
 	Temporary bool        // see [console.isTemporary]
 }
 
-// With returns the address of this page with other parameters. An empty value removes one.
-func (f templateData) With(pairs ...any) string {
+// With returns the URL of this page with some parameters changed. It takes names and values in turn. A value that is
+// empty or 0 removes its parameter.
+func (d templateData) With(pairs ...any) string {
 	params := url.Values{}
-	for name, values := range f.Params {
+	for name, values := range d.Params {
 		params[name] = values
 	}
 	for i := 0; i < len(pairs); i += 2 {
@@ -104,17 +107,20 @@ func (f templateData) With(pairs ...any) string {
 	return "?" + params.Encode()
 }
 
-// Of returns the data for a part of the view.
-func (f templateData) Of(view any) templateData {
-	f.View = view
-	return f
+// Of returns the same data with another View, for a template that shows a part of the page.
+func (d templateData) Of(view any) templateData {
+	d.View = view
+	return d
 }
 
-// templates has each page once for each depth of its path, since its links begin with a different number of "../".
+// templates caches the parsed templates by page and root. Links are relative, so they begin with a different number of
+// "../" for each depth of the URL, and a page is parsed once for each depth.
 var templates sync.Map
 
+// maxPathDepth bounds that cache, since the error page can be asked for at any depth.
 const maxPathDepth = 4
 
+// templateFor returns the template of a page, whose links begin with root: see [requestContext.relativeRoot].
 func templateFor(page, root string) (*template.Template, error) {
 	if t, ok := templates.Load([2]string{page, root}); ok {
 		return t.(*template.Template), nil
@@ -131,35 +137,37 @@ func templateFor(page, root string) (*template.Template, error) {
 	return t, err
 }
 
+// render writes a page that shows view. It writes nothing if the template fails.
 func (rc *requestContext) render(status int, page string, view any) error {
 	t, err := templateFor(page, rc.relativeRoot())
 	if err != nil {
 		return err
 	}
-	f := templateData{
+	data := templateData{
 		Name: rc.Name, Ask: rc.whomToAsk(), Assets: assetVersion(), Page: page, Path: rc.r.URL.EscapedPath()[1:], Params: rc.r.URL.Query(),
 		You: rc.user, Access: &rc.Access, Live: rc.changeToken, View: view, ShowsBrokers: len(rc.Brokers) > 1,
 	}
 	if page == "sign-in" {
-		f.Path = rc.returnPath()
+		data.Path = rc.returnPath()
 	}
 	if rc.hasSignedIn() && status < http.StatusInternalServerError {
-		addNavigationCounts(rc, &f)
-		f.Outage = rc.outage
-		f.Copy = rc.copyBanner()
-		f.Temporary = rc.isTemporary()
+		addNavigationCounts(rc, &data)
+		data.Outage = rc.cannotWrite
+		data.Copy = rc.copyBanner()
+		data.Temporary = rc.isTemporary()
 	}
 	var out bytes.Buffer
-	if err := t.Execute(&out, f); err != nil {
+	if err := t.Execute(&out, data); err != nil {
 		return err
 	}
 	rc.w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	rc.w.WriteHeader(status)
-	_, _ = rc.w.Write([]byte(escapeInvisible(out.String()))) // the client has left
+	_, _ = rc.w.Write([]byte(escapeInvisible(out.String()))) // an error means that the client has left
 	return nil
 }
 
-// returnPath is the page to which a person should come after signing in. Its address must fit into a small form, and into a cookie.
+// returnPath returns the page that a user should get after signing in: the requested one, or else the one in the
+// parameter "back". It drops a long URL, because that must fit into a small form, and into a cookie.
 func (rc *requestContext) returnPath() string {
 	const longest = 2000
 	page := rc.r.URL.RequestURI()[1:]
@@ -172,30 +180,30 @@ func (rc *requestContext) returnPath() string {
 	return page
 }
 
-func addNavigationCounts(rc *requestContext, f *templateData) {
+func addNavigationCounts(rc *requestContext, data *templateData) {
 	if rc.storeFor(Reader).Whole() {
-		f.AllQueues = true
-		f.HasOutbox = rc.Outbox != nil
-		f.Findings = rc.poller.countFindings()
+		data.AllQueues = true
+		data.HasOutbox = rc.Outbox != nil
+		data.Findings = rc.poller.countFindings()
 	}
 }
 
-// escapeInvisible writes out the characters that a browser would obey or not show, such as those that turn the writing direction round.
-// It is applied to whole pages, so that no template can forget it.
+// escapeInvisible writes characters as \uXXXX if a browser would obey them or not show them, such as those that reverse
+// the direction of text. It is applied to whole pages, so that no template can forget it.
 func escapeInvisible(text string) string {
-	unseen := func(r rune) bool {
+	isInvisible := func(r rune) bool {
 		if r < utf8.RuneSelf {
 			return (r < ' ' || r == 0x7f) && r != '\n' && r != '\t' && r != '\r'
 		}
 		const nonJoiner, joiner = 0x200c, 0x200d // Persian and emoji need them
 		return unicode.In(r, unicode.Cc, unicode.Cf, unicode.Zl, unicode.Zp) && r != nonJoiner && r != joiner
 	}
-	if utf8.ValidString(text) && !strings.ContainsFunc(text, unseen) {
+	if utf8.ValidString(text) && !strings.ContainsFunc(text, isInvisible) {
 		return text
 	}
 	var b strings.Builder
 	for _, r := range text {
-		if unseen(r) {
+		if isInvisible(r) {
 			fmt.Fprintf(&b, `\u%04x`, r)
 		} else {
 			b.WriteRune(r)

@@ -20,48 +20,64 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// requestContext holds the state of one HTTP request.
+// This file has the path of every request. [console.serve] makes a [requestContext], [requestContext.handle] checks the
+// sender and the parameters and runs the route's handler, and response.go writes the result.
+
+// requestContext is the state of one HTTP request. Each handler gets it, under the name rc.
+//
+// It embeds the [console], and so the [Config]. Thus rc.Store, rc.Brokers, rc.Mirror and rc.poller are shared by all
+// requests, and are not limited to the user's queues. A handler reads and changes messages through scopedStore.
 type requestContext struct {
 	*console
-	w   http.ResponseWriter
-	r   *http.Request
-	ctx context.Context
-	api bool
+	w     http.ResponseWriter
+	r     *http.Request
+	ctx   context.Context // ends when the client leaves; for a POST, after actionTimeout instead
+	isAPI bool            // the path is under /api/v1/, so the answer is JSON and not a page
 
-	user   *principal
-	scoped *failures.Store // the queues for which the person has the route's role
-	params params
+	// user has sent the request. It is nil on a route that anyone may use, if the console has a login.
+	user *principal
+
+	// scopedStore is the failure store, limited to the queues for which the user has the route's role. Whatever lies
+	// outside them is not found. For another role, use [requestContext.storeFor].
+	scopedStore *failures.Store
+
+	params params // from the path, the query and the body
 
 	names *resolve.Table // see [requestContext.queueNames]
 
-	// outage is set if the server could not write when the request came.
-	outage *incident.Incident
+	// cannotWrite is set if the server in this process could not write to its database when the request came.
+	cannotWrite *incident.Incident
 
-	// changeToken is set for a page that the browser should keep up to date.
+	// changeToken goes into a page that the browser should keep up to date: see [changeNotifier]. A handler clears it
+	// to stop the updates of a page that is expensive to make.
 	changeToken string
 }
 
-// actionResult is the result of an action.
+// actionResult is the result of a handler that changes something, or that only leads to another page. A browser is
+// redirected to Location, and a program gets the fields as JSON.
 type actionResult struct {
-	Location string `json:"page"` // that shows the result, relative to the console
-	Plan     int64  `json:"plan,omitempty"`
-	Count    int64  `json:"count,omitempty"`
+	Location string `json:"page"`            // the page that shows the result, relative to the console
+	Plan     int64  `json:"plan,omitempty"`  // the id of the plan that was made or changed, if any
+	Count    int64  `json:"count,omitempty"` // how many messages, rows or plans the action concerns
 
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// rawResponse is a result that writes the response itself.
+// rawResponse is the result of a handler that writes its own response, such as a download. It is called after the
+// handler has returned without an error.
 type rawResponse func() error
 
 var rawResponseType = reflect.TypeFor[rawResponse]()
 
-// actionTimeout bounds an action. It goes on if the browser leaves, so that a second click leaves nothing half done.
+// actionTimeout bounds a POST. A browser drops its request at a second click, so a POST does not end with its
+// connection: that could leave an action half done.
 const actionTimeout = 10 * time.Minute
 
-func (c *console) serve(r route, api bool) http.HandlerFunc {
+// serve returns the HTTP handler of a route, either for its page or for its path in the API.
+func (c *console) serve(r route, isAPI bool) http.HandlerFunc {
 	return func(w http.ResponseWriter, request *http.Request) {
-		rc := &requestContext{console: c, w: w, r: request, ctx: request.Context(), api: api, params: params{pathValue: request.PathValue}}
-		rc.outage = c.writeOutage()
+		rc := &requestContext{console: c, w: w, r: request, ctx: request.Context(), isAPI: isAPI, params: params{pathValue: request.PathValue}}
+		rc.cannotWrite = c.cannotWriteIncident()
 		if request.Method == http.MethodPost {
 			var cancel context.CancelFunc
 			rc.ctx, cancel = context.WithTimeout(context.WithoutCancel(rc.ctx), actionTimeout)
@@ -77,10 +93,12 @@ func (c *console) serve(r route, api bool) http.HandlerFunc {
 	}
 }
 
+// handle checks the sender and the parameters, and runs the route's handler.
 func (rc *requestContext) handle(r route) (result any, err error) {
 	if err := rc.authorize(r); err != nil {
 		return nil, err
 	}
+	// A consumer's report is JSON and not a form, so its handler reads the body itself.
 	if r.takesReport {
 		return r.run(rc)
 	}
@@ -89,13 +107,14 @@ func (rc *requestContext) handle(r route) (result any, err error) {
 	if rc.params.form, err = readForm(rc.r, r.maxBody()); err != nil {
 		return nil, httpErrorf(http.StatusBadRequest, "the request cannot be read: %v", err)
 	}
-	if err := r.checkParams(rc.params.form); rc.api && err != nil {
+	if err := r.checkParams(rc.params.form); rc.isAPI && err != nil {
 		return nil, err
 	}
 	rc.resolveQueueParam(r)
 	if err := rc.refuseFormOfOtherCopy(); err != nil {
 		return nil, err
 	}
+	// A browser cannot set the header, so a form has its key in the hidden field "once".
 	if key := cmp.Or(rc.r.Header.Get("Idempotency-Key"), rc.params.text("once")); key != "" && r.acceptsIdempotencyKey() {
 		return rc.runIdempotent(key, r)
 	}
@@ -109,7 +128,9 @@ func (rc *requestContext) handle(r route) (result any, err error) {
 	return result, err
 }
 
-// checkParams refuses what the route would ignore. A misspelt limit, or half of a filter, must not make a plan of everything.
+// checkParams refuses a parameter that the route does not take, and several values where it reads one. Otherwise a
+// misspelt limit, or a filter that was sent in two halves, could make a plan that takes far more messages than was
+// meant.
 func (r route) checkParams(form url.Values) error {
 	for name, values := range form {
 		switch {
@@ -122,8 +143,10 @@ func (r route) checkParams(form url.Values) error {
 	return nil
 }
 
-// authorize is the only place that lets a request in.
+// authorize finds the sender, checks their role, and sets rc.user and rc.scopedStore. It is the only place that lets a
+// request in.
 func (rc *requestContext) authorize(r route) (err error) {
+	// A console without a login answers only on localhost, which authenticate checks. So there, no route skips it.
 	if r.role == anyone && rc.Access.Guarded() {
 		return nil
 	}
@@ -134,9 +157,10 @@ func (rc *requestContext) authorize(r route) (err error) {
 		if !r.takesReport {
 			return errOnlyReports
 		}
+		// Reporter ranks below every other role. For this one request, its token gets the role that the route needs.
 		rc.user.Permissions[0].Role = r.role
 	}
-	rc.scoped = rc.storeFor(r.role)
+	rc.scopedStore = rc.storeFor(r.role)
 	return rc.checkRole(r)
 }
 
@@ -156,11 +180,12 @@ func (rc *requestContext) missingRoleError(role Role, where string) error {
 
 func (c *console) whomToAsk() string { return cmp.Or(c.Access.Ask, "whoever runs this console") }
 
-func (rc *requestContext) act() failures.Act {
+// whoAndWhy returns the user's name and the reason that they have given, for the audit log.
+func (rc *requestContext) whoAndWhy() failures.Act {
 	return failures.Act{By: rc.user.Name, Why: strings.TrimSpace(rc.params.text("why"))}
 }
 
-// relativeRoot leads from the requested page to the top of the console.
+// relativeRoot returns the relative URL that leads from the requested page to the top of the console, such as "./../".
 func (rc *requestContext) relativeRoot() string {
 	return "./" + strings.Repeat("../", strings.Count(rc.r.URL.EscapedPath(), "/")-1)
 }
@@ -169,11 +194,13 @@ func (rc *requestContext) writeResult(r route, result any) error {
 	if write, ok := result.(rawResponse); ok {
 		return write()
 	}
-	if rc.api {
+	if rc.isAPI {
 		return rc.writeJSON(http.StatusOK, result)
 	}
-	if d, ok := result.(actionResult); ok {
-		rc.w.Header().Set("Location", rc.relativeRoot()+d.Location) // http.Redirect would make it absolute, without the prefix
+	if action, ok := result.(actionResult); ok {
+		// http.Redirect would make the URL absolute, and it does not know the prefix under which the console is
+		// mounted.
+		rc.w.Header().Set("Location", rc.relativeRoot()+action.Location)
 		rc.w.WriteHeader(http.StatusSeeOther)
 		return nil
 	}
@@ -187,7 +214,7 @@ func (rc *requestContext) writeJSON(status int, result any) error {
 	}
 	rc.w.Header().Set("Content-Type", "application/json")
 	rc.w.WriteHeader(status)
-	_, _ = textfmt.TerminalJSON(rc.w).Write(append(text, '\n')) // the client has left
+	_, _ = textfmt.TerminalJSON(rc.w).Write(append(text, '\n')) // an error means that the client has left
 	return nil
 }
 
@@ -197,12 +224,14 @@ func (rc *requestContext) setAttachment(name string) {
 	rc.w.Header().Set("Content-Disposition", `attachment; filename="`+name+`"`)
 }
 
-// streamJSONLines sends a file of JSON lines. An error after the first line breaks the connection, so that nobody takes a part for the whole.
-func (rc *requestContext) streamJSONLines(name string, each func(write func(any) error) error) rawResponse {
+// streamJSONLines sends a file with one JSON line for each value that produce passes to write. After the first line it
+// is too late for an error status. An error then breaks the connection, so that the client does not take a part of the
+// file for the whole.
+func (rc *requestContext) streamJSONLines(name string, produce func(write func(any) error) error) rawResponse {
 	return func() error {
 		out, begun := json.NewEncoder(textfmt.TerminalJSON(rc.w)), false
 		rc.setAttachment(name)
-		err := each(func(line any) error {
+		err := produce(func(line any) error {
 			begun = true
 			return out.Encode(line)
 		})
@@ -213,17 +242,17 @@ func (rc *requestContext) streamJSONLines(name string, each func(write func(any)
 	}
 }
 
-// refusal is an HTTP error whose text is shown to the user. Its cause is only for the log.
-type refusal struct {
+// httpError is an error with the status and the text that the user gets. Its cause goes only into the log.
+type httpError struct {
 	status int
 	text   string
 	cause  error
 }
 
-func (r *refusal) Error() string { return r.text }
+func (e *httpError) Error() string { return e.text }
 
 func httpErrorf(status int, format string, args ...any) error {
-	return &refusal{status: status, text: fmt.Sprintf(format, args...)}
+	return &httpError{status: status, text: fmt.Sprintf(format, args...)}
 }
 
 var statusByError = map[error]int{
@@ -231,21 +260,22 @@ var statusByError = map[error]int{
 	failures.ErrOutside: http.StatusForbidden, failures.ErrNoStore: http.StatusServiceUnavailable,
 }
 
-func refusalOf(err error) *refusal {
-	if r, ok := errors.AsType[*refusal](err); ok {
-		return r
+// httpErrorOf decides what the user gets for an error. The text of an unexpected one stays in the log.
+func httpErrorOf(err error) *httpError {
+	if known, ok := errors.AsType[*httpError](err); ok {
+		return known
 	}
 	for class, status := range statusByError {
 		if errors.Is(err, class) {
-			return &refusal{status: status, text: err.Error()}
+			return &httpError{status: status, text: err.Error()}
 		}
 	}
 	for _, class := range []error{store.ErrUnreachable, store.ErrBusy, store.ErrFull, store.ErrSchema, context.DeadlineExceeded} {
 		if errors.Is(err, class) {
-			return &refusal{http.StatusServiceUnavailable, fmt.Sprintf("the database does not work now (%v); new failures stay in their queues meanwhile", class), err}
+			return &httpError{http.StatusServiceUnavailable, fmt.Sprintf("the database does not work now (%v); new failures stay in their queues meanwhile", class), err}
 		}
 	}
-	return &refusal{http.StatusInternalServerError, "something went wrong; the console's log says what", err}
+	return &httpError{http.StatusInternalServerError, "something went wrong; the console's log says what", err}
 }
 
 type errorResponse struct {
@@ -253,10 +283,12 @@ type errorResponse struct {
 	Status int    `json:"status"`
 }
 
-// withinOwnQueues is for a link from another team. It says the same whether the thing exists or not.
-func (rc *requestContext) withinOwnQueues(err error) error {
+// explainNotFound adds a hint if a user who has only some queues asks for a group, a message or a plan that is not
+// found: they may have followed a link from another team. The text is the same whether the thing exists or not. Other
+// errors are returned as they are.
+func (rc *requestContext) explainNotFound(err error) error {
 	linked := rc.r.PathValue("group")+rc.r.PathValue("number")+rc.r.PathValue("plan") != ""
-	if !linked || rc.r.Method != http.MethodGet || !errors.Is(err, failures.ErrNotFound) || rc.scoped == nil || rc.scoped.Whole() {
+	if !linked || rc.r.Method != http.MethodGet || !errors.Is(err, failures.ErrNotFound) || rc.scopedStore == nil || rc.scopedStore.Whole() {
 		return err
 	}
 	missing, _, _ := strings.Cut(err.Error(), ": ")
@@ -264,7 +296,7 @@ func (rc *requestContext) withinOwnQueues(err error) error {
 }
 
 func (rc *requestContext) writeError(err error) {
-	r := rc.withOutage(refusalOf(rc.withinOwnQueues(err)))
+	r := rc.withWriteError(httpErrorOf(rc.explainNotFound(err)))
 	if r.cause != nil && rc.r.Context().Err() == nil {
 		rc.Logger.Error("holdfast: the console could not answer", "route", rc.r.Pattern, "error", r.cause)
 	}
@@ -274,7 +306,7 @@ func (rc *requestContext) writeError(err error) {
 		page = "sign-in"
 		rc.w.Header().Set("WWW-Authenticate", `Bearer realm="holdfast"`)
 	}
-	if p := (errorResponse{r.text, r.status}); rc.api {
+	if p := (errorResponse{r.text, r.status}); rc.isAPI {
 		_ = rc.writeJSON(r.status, p) // it has only a text and a number
 	} else if rc.render(r.status, page, p) != nil {
 		http.Error(rc.w, r.text, r.status)

@@ -11,25 +11,32 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// route is one endpoint of the console. The table of routes makes the mux, the checks of roles, the OpenAPI document
-// and the table in docs/reference/api.md.
-type route struct {
-	method, path string
-	summary      string
-	params       []string // explained in parameters
+// The routes use a few words of Holdfast. A group is the failed messages with one error. A plan is a replay or a
+// discard of stored messages: a request makes and starts it, and a server carries it out. Its trial sends a few
+// messages first. A hold is a long wait on the broker, after which a failed message is tried again. "The command" is
+// the holdfast CLI, which can work through this API.
 
-	// role is the least that a person needs. The route sees only the queues for which the person has it. With
-	// needsAllQueues, these must be all queues.
-	role           Role
+// route is one endpoint of the console. The mux, the checks of roles, the OpenAPI document and the table in
+// docs/reference/api.md are all made from the table of routes.
+type route struct {
+	method, path string   // the path has no leading slash
+	summary      string   // for the OpenAPI document and the page of permissions
+	params       []string // those that the API accepts; [parameters] describes each
+
+	// role is the lowest that a user needs. The handler's store has only the queues for which the user has that role.
+	// With needsAllQueues, the user must have it for all queues.
+	role Role
+
 	needsAllQueues bool
 
-	// takesReport admits a [Reporter]. Such a route reads its own body, which newer consumers may add fields to.
+	// takesReport marks the route to which consumers report. It admits the role [Reporter]. Its handler reads the body
+	// itself, because newer consumers may add fields that the check of parameters would refuse.
 	takesReport bool
 
-	servesHTML, servesAPI bool
-	page                  string // the template that shows the result
-	result                reflect.Type
-	run                   func(*requestContext) (any, error)
+	servesHTML, servesAPI bool                               // whether it exists at its own path, and under apiPrefix
+	page                  string                             // the template that shows the result
+	result                reflect.Type                       // the type that run returns
+	run                   func(*requestContext) (any, error) // the handler
 }
 
 const apiPrefix = "api/v1/"
@@ -39,7 +46,8 @@ func (r route) apiPath() string { return apiPrefix + cmp.Or(r.path, "overview") 
 // autoRefreshes reports whether the browser keeps the page up to date. Forms stay as they are.
 func (r route) autoRefreshes() bool { return r.page != "" && r.servesAPI && r.method == http.MethodGet }
 
-// maxBody bounds a request. Reading one may take sixty times its size in memory, so only operators may send much.
+// maxBody returns the most bytes that a request's body may have. Parsing a body may take sixty times its size in
+// memory, so a route that needs less than an operator accepts little.
 func (r route) maxBody() int64 {
 	if r.role < Operator {
 		return 16 << 10
@@ -47,6 +55,8 @@ func (r route) maxBody() int64 {
 	return 8 * failures.MaxEdit // the longest edit, with each byte escaped
 }
 
+// newRoute returns a route that serves both a browser and the API. pattern is a method and a path, as in "GET /plans".
+// The methods below adjust the route, as do [route.stoppable] and [route.inOneRead].
 func newRoute[T any](pattern string, role Role, run func(*requestContext) (T, error), summary string, params ...string) route {
 	method, path, _ := strings.Cut(pattern, " /")
 	return route{
@@ -64,23 +74,23 @@ func (r route) onlyAPI() route             { r.servesHTML = false; return r }
 func routes() []route { return slices.Concat(messageRoutes(), queueRoutes(), siteRoutes()) }
 
 func messageRoutes() []route {
-	list := []string{"q", "upto", "from", "size", "columns", "whole", "exact", "fields"}
-	options := []string{"why", "rate", "malformed", "accept_origin", "no_trial", "to_queue", "retry_permitted", "accept_risk", "patience", "leave_doubtful", "refuse_key", "expiration"}
-	planned := append([]string{"kind", "q", "number", "limit", "change", "include_held", "accept_wrappers"}, options...)
-	edited := append([]string{"body", "key", "set", "remove"}, options...)
+	listParams := []string{"q", "upto", "from", "size", "columns", "whole", "exact", "fields"}
+	planOptions := []string{"why", "rate", "malformed", "accept_origin", "no_trial", "to_queue", "retry_permitted", "accept_risk", "patience", "leave_doubtful", "refuse_key", "expiration"}
+	planParams := append([]string{"kind", "q", "number", "limit", "change", "include_held", "accept_wrappers"}, planOptions...)
+	editParams := append([]string{"body", "key", "set", "remove"}, planOptions...)
 	return []route{
 		newRoute("GET /", Reader, showOverview, "What is wrong, since when, and what you can do").withPage("overview"),
 		newRoute("GET /status", Reader, showStatus, "The store's counters, queues and open plans").onlyAPI(),
 		newRoute("GET /failures", Reader, showGroups, "The groups of the messages that match", "q", "from", "size", "unstored").withPage("failures").stoppable(),
 		newRoute("GET /failures.csv", Reader, groupsCSV, "All those groups as CSV", "q").stoppable(),
-		newRoute("GET /failures/{group}", Reader, showGroup, "One group, with its messages and its history", list...).withPage("failure").inOneRead().stoppable(),
+		newRoute("GET /failures/{group}", Reader, showGroup, "One group, with its messages and its history", listParams...).withPage("failure").inOneRead().stoppable(),
 		newRoute("POST /failures/{group}/notes", Operator, annotateGroup, "Change the notes of a group", "owner", "note", "link", "resolved", "mute", "team", "why"),
 		newRoute("POST /failures/{group}/join", Operator, joinGroup, "Show a group as part of another", "to", "why"),
 		newRoute("POST /failures/{group}/part", Operator, unjoinGroup, "Undo a join", "why"),
 		newRoute("POST /failures/{group}/split", Operator, splitGroup, "Give each value behind one #, or of a field, a group of its own", "blank", "field", "why"),
 
 		newRoute("GET /find", Reader, quickSearch, "Search all states, and open the message if there is only one", "q").stoppable().noAPI(),
-		newRoute("GET /messages", Reader, showMessages, "The messages that match, newest first", list...).withPage("messages").stoppable(),
+		newRoute("GET /messages", Reader, showMessages, "The messages that match, newest first", listParams...).withPage("messages").stoppable(),
 		newRoute("GET /messages.csv", Reader, messagesCSV, "All those messages as CSV, without hidden values", "q", "columns").stoppable(),
 		newRoute("GET /drained", Operator, streamDrained, "For the command: the messages that serve has stored from a queue, without hidden values", "broker", "queue").onlyAPI(),
 		newRoute("GET /search", Reader, showSearch, "How far your running request with this filter has got", "q").onlyAPI(),
@@ -91,7 +101,7 @@ func messageRoutes() []route {
 		newRoute("POST /messages/{number}/original", Operator, fetchOriginal, "For the command: one whole message; this is logged if it has hidden values", "why").onlyAPI(),
 		newRoute("GET /messages/{number}/edit", Operator, showEditor, "The form for an edit").withPage("edit").noAPI(),
 		newRoute("POST /messages/{number}/edit", Operator, revealEditor, "That form with hidden values; this is logged", "why").withPage("edit").noAPI(),
-		newRoute("POST /messages/{number}/plan", Operator, planEdit, "Make a plan that replays a message with changes", edited...),
+		newRoute("POST /messages/{number}/plan", Operator, planEdit, "Make a plan that replays a message with changes", editParams...),
 		newRoute("POST /export", Admin, exportMessages, "The messages that match as JSON lines, without hidden values; this is logged", "q", "why").stoppable(),
 		newRoute("POST /restore/declare", Admin, declareRestore, "Record a restore: stop the plans, and end all sessions and personal tokens", "why").allQueues(),
 		newRoute("POST /restore/dismiss", Admin, dismissRestore, "End the warning of a restore", "why").allQueues(),
@@ -101,9 +111,9 @@ func messageRoutes() []route {
 		newRoute("GET /plans", Reader, showPlans, "The plans, newest first", "from", "size").withPage("plans"),
 		newRoute("GET /plans.csv", Reader, plansCSV, "All plans as CSV"),
 		newRoute("GET /plans/new", Operator, showDraft, "The form for a plan", "kind", "q", "number", "ticked", "malformed").withPage("draft").stoppable().noAPI(),
-		newRoute("POST /plans", Operator, makePlan, "Make a plan; it does nothing until it is started", planned...).stoppable(),
-		newRoute("POST /plans/dry-run", Operator, requestReader(filterRequest).dryRun, "What such a plan would do; it changes nothing", planned...).stoppable().onlyAPI(),
-		newRoute("POST /messages/{number}/dry-run", Operator, requestReader(editRequest).dryRun, "The same for a message with changes", edited...).onlyAPI(),
+		newRoute("POST /plans", Operator, makePlan, "Make a plan; it does nothing until it is started", planParams...).stoppable(),
+		newRoute("POST /plans/dry-run", Operator, requestReader(filterRequest).dryRun, "What such a plan would do; it changes nothing", planParams...).stoppable().onlyAPI(),
+		newRoute("POST /messages/{number}/dry-run", Operator, requestReader(editRequest).dryRun, "The same for a message with changes", editParams...).onlyAPI(),
 		newRoute("GET /plans/{plan}", Reader, showPlan, "One plan, and what became of its messages", "all", "from", "size").withPage("plan"),
 		newRoute("GET /plans/{plan}/messages.csv", Reader, planItemsCSV, "What became of its messages, as CSV", "all"),
 		newRoute("GET /plans/{plan}/body", Operator, showPlanBody, "The body of its edit or answer, without hidden values").onlyAPI(),
@@ -147,6 +157,8 @@ func queueRoutes() []route {
 	}
 }
 
+// siteRoutes are about neither messages nor one queue: the outbox, the doctor, the audit log, signing in and the
+// assets.
 func siteRoutes() []route {
 	return []route{
 		newRoute("GET /outbox", Reader, showOutbox, "The outbox, and the messages that are set aside").withPage("outbox").allQueues(),

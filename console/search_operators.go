@@ -19,7 +19,7 @@ func (rc *requestContext) searchPasted() (f failures.Filter, found failures.Foun
 		if !f.Has("state") {
 			f = f.And("state", "all")
 		}
-		found, err = rc.scoped.Messages.List(rc.ctx, f, failures.Paging{Size: 1})
+		found, err = rc.scopedStore.Messages.List(rc.ctx, f, failures.Paging{Size: 1})
 	}
 	text, operators := failures.Filter("").And("", string(rc.params.filter())), filter.HasOperators(string(rc.params.filter()))
 	if operators {
@@ -38,7 +38,7 @@ func (rc *requestContext) searchPasted() (f failures.Filter, found failures.Foun
 }
 
 func hasPastedText(rc *requestContext, number int64) (bool, error) {
-	status, err := rc.scoped.Status(rc.ctx)
+	status, err := rc.scopedStore.Status(rc.ctx)
 	if err != nil {
 		return false, err
 	}

@@ -19,7 +19,7 @@ func quickSearch(rc *requestContext) (actionResult, error) {
 	}
 	// Only a whole id counts: its first four characters may be an order number.
 	if id := strings.TrimSpace(string(rc.params.filter())); len(found.Items) == 0 && len(id) == groupIDLength {
-		if g, err := rc.scoped.Groups.Get(rc.ctx, id); err == nil {
+		if g, err := rc.scopedStore.Groups.Get(rc.ctx, id); err == nil {
 			return actionResult{Location: "failures/" + g.ID}, nil
 		}
 	}

@@ -26,7 +26,7 @@ func (rc *requestContext) returningSources() (all []returning.Source) {
 		listed := b.listedQueues()
 		counted := b.countedByQueue()
 		for _, queue := range b.sources() {
-			if rc.scoped.HasSource(failures.Source{Broker: b.Name, Queue: queue}) {
+			if rc.scopedStore.HasSource(failures.Source{Broker: b.Name, Queue: queue}) {
 				all = append(all, returning.Source{
 					Broker: b.Name, Queue: queue, Team: rc.teamOf(b.Name, queue), Names: rc.queueNames(), Driver: b.Driver,
 					Listed: listed, Counted: counted, Bodies: rc.canOperate(b.Name, queue),
@@ -57,7 +57,7 @@ func (b *Broker) countedByQueue() map[string]int {
 
 // alsoReturning reports whether a search that has found one stored message has a match on a broker, too.
 func (rc *requestContext) alsoReturning(f failures.Filter) bool {
-	status, err := rc.scoped.BriefStatus(rc.ctx)
+	status, err := rc.scopedStore.BriefStatus(rc.ctx)
 	if err != nil {
 		return true // the list reports it
 	}

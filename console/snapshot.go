@@ -6,33 +6,35 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 )
 
-// snapshot holds the state of the user's queues for one request, and the advisor that is based on it.
+// snapshot is what one request knows about the user's queues. It begins with the brokers' numbers and the store's
+// counts. [snapshot.loadStates] adds each queue's state, such as "stuck" or "failing".
 type snapshot struct {
 	queues  []queueStatus
-	advisor *advice.Advisor
-	kept    *contents.Kept
-	policy  failures.Policy
+	advisor *advice.Advisor // says what to do about a group of failed messages, such as to replay it
+	kept    *contents.Kept  // the failed messages that the store has now
+	policy  failures.Policy // the store's settings, such as the values to hide
 
-	incidents []placedIncident // set by loadStates
+	incidents []overviewIncident // set by loadStates
 }
 
-// loadSnapshot also returns the store's status, from which the snapshot is built.
+// loadSnapshot returns a snapshot of all the user's queues, and the store's status from which it is built.
 func (rc *requestContext) loadSnapshot() (*snapshot, failures.Status, error) {
-	status, err := rc.scoped.Status(rc.ctx)
+	status, err := rc.scopedStore.Status(rc.ctx)
 	if err != nil {
 		return nil, status, err
 	}
-	s, err := newSnapshot(rc, &status, rc.poller.queues(status.Backlogs, rc.scoped))
+	s, err := newSnapshot(rc, &status, rc.poller.queues(status.Backlogs, rc.scopedStore))
 	return s, status, err
 }
 
-// snapshotOfQueue has only the queue of one message, so it needs no backlogs.
+// snapshotOfQueue returns a snapshot with only the queue in which one message has failed, for the advice on that
+// message's page. status need not have its Backlogs.
 func (rc *requestContext) snapshotOfQueue(status *failures.Status, m *failures.Summary) (*snapshot, error) {
-	if m.State != failures.Waiting { // it gets no advice
+	if m.State != failures.Waiting { // a plan has dealt with it, so it gets no advice
 		return newSnapshot(rc, status, nil)
 	}
-	own := rc.scoped.WithinSources(func(in failures.Source) bool { return in.Broker == m.Broker && in.Queue == m.Queue })
-	return newSnapshot(rc, status, rc.poller.queues([]failures.Backlog{{Broker: m.Broker, Queue: m.Queue}}, own))
+	ofQueue := rc.scopedStore.WithinSources(func(source failures.Source) bool { return source.Broker == m.Broker && source.Queue == m.Queue })
+	return newSnapshot(rc, status, rc.poller.queues([]failures.Backlog{{Broker: m.Broker, Queue: m.Queue}}, ofQueue))
 }
 
 func newSnapshot(rc *requestContext, status *failures.Status, queues []queueStatus) (*snapshot, error) {
@@ -40,7 +42,7 @@ func newSnapshot(rc *requestContext, status *failures.Status, queues []queueStat
 	if err := s.markBraked(rc); err != nil {
 		return nil, err
 	}
-	advisor, err := advice.Load(rc.ctx, rc.scoped, status)
+	advisor, err := advice.Load(rc.ctx, rc.scopedStore, status)
 	advisor.Queues = adviceQueues(s.queues)
 	s.advisor = &advisor
 	return s, err

@@ -11,6 +11,7 @@ import (
 
 const traceIDPlaceholder = "{trace_id}"
 
+// traceparentPattern matches a W3C traceparent, with or without quotes, and captures its trace id.
 var traceparentPattern = regexp.MustCompile(`^"?[0-9a-f]{2}-([0-9a-f]{32})-[0-9a-f]{16}-[0-9a-f]{2}"?$`)
 
 // TraceURL is the address of a trace in a tracing tool, with {trace_id} for its id.

@@ -10,11 +10,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// A server that cannot write leaves the store as it was, so the pages would go on saying that all is well. It cannot
-// record its trouble there either, so the console asks the server itself.
+// The server that fills the failure store may be unable to write to it, as on a full disk. The store then stays as it
+// was, so the pages would go on saying that all is well. The server cannot record the problem in the store either. So
+// the console asks the server in its own process, and the functions here correct what the pages would say.
 
-// writeOutage returns nil while the server beside the console can write.
-func (c *console) writeOutage() *incident.Incident {
+// cannotWriteIncident returns nil if the server in this process can write, or if there is no such server.
+func (c *console) cannotWriteIncident() *incident.Incident {
 	if c.WriteError == nil {
 		return nil
 	}
@@ -25,53 +26,57 @@ func (c *console) writeOutage() *incident.Incident {
 	return new(incident.OfWriteError("", err))
 }
 
-// outageWarnings has the cause for a caller of the API. Each page already has it on top.
-func (rc *requestContext) outageWarnings() []string {
-	if rc.outage == nil || !rc.api {
+// cannotWriteWarnings returns the problem as a warning for the API. A page needs none, because its frame shows the
+// problem.
+func (rc *requestContext) cannotWriteWarnings() []string {
+	if rc.cannotWrite == nil || !rc.isAPI {
 		return nil
 	}
-	return []string{rc.outage.Text}
+	return []string{rc.cannotWrite.Text}
 }
 
 // storeWarnings says why the store may be incomplete.
 func (rc *requestContext) storeWarnings(status *failures.Status) []string {
-	return append(rc.outageWarnings(), rc.withoutGuess(status).Troubles()...)
+	return append(rc.cannotWriteWarnings(), rc.assumeServed(status).Troubles()...)
 }
 
-// scopeOfStore says what a list of stored messages covers.
-func (rc *requestContext) scopeOfStore(status *failures.Status) coverage.Scope {
-	scope := coverage.OfStore(rc.withoutGuess(status), rc.scoped.Whole())
-	scope.AddGapIf(rc.outage != nil, "serve cannot write, so new failures stay in their queues")
+// storeCoverage says what a list of stored messages has read and what it may lack, so that an empty list is not taken
+// for an all-clear.
+func (rc *requestContext) storeCoverage(status *failures.Status) coverage.Scope {
+	scope := coverage.OfStore(rc.assumeServed(status), rc.scopedStore.Whole())
+	scope.AddGapIf(rc.cannotWrite != nil, "serve cannot write, so new failures stay in their queues")
 	return scope
 }
 
-// withoutGuess keeps a status from blaming an absent server for the missing reports of one that cannot write.
-func (rc *requestContext) withoutGuess(status *failures.Status) *failures.Status {
-	if rc.outage == nil || status.Served {
+// assumeServed corrects the store's status while the server cannot write. Such a server cannot record that it runs, so
+// the status would warn that there is no server, and that nobody drains the failure queues (its Places).
+func (rc *requestContext) assumeServed(status *failures.Status) *failures.Status {
+	if rc.cannotWrite == nil || status.Served {
 		return status
 	}
-	known := *status
-	known.Served = true
-	known.Places = nil
-	return &known
+	corrected := *status
+	corrected.Served = true
+	corrected.Places = nil
+	return &corrected
 }
 
-// doubtIfWell takes back a good state while the server cannot write, because that state rests on what it wrote before.
-func (rc *requestContext) doubtIfWell(s *queuestate.Status) {
-	if rc.outage != nil && s.State.Well() {
+// withdrawGoodState turns a queue's good state into "unknown" while the server cannot write, because that state rests
+// on what the server wrote earlier.
+func (rc *requestContext) withdrawGoodState(s *queuestate.Status) {
+	if rc.cannotWrite != nil && s.State.Well() {
 		s.State = queuestate.Unknown
 		s.Reason = "Serve cannot record what it sees"
 		s.Remark = s.Reason
 	}
 }
 
-// withOutage adds the cause to a failure of the database. Only those who have signed in see it, since it may name the
-// database's address and user.
-func (rc *requestContext) withOutage(r *refusal) *refusal {
-	if rc.outage == nil || r.status < http.StatusInternalServerError || !rc.hasSignedIn() {
-		return r
+// withWriteError adds the server's write error to a response with a 5xx status. Only users who have signed in get it,
+// since it may name the database's address and user.
+func (rc *requestContext) withWriteError(failure *httpError) *httpError {
+	if rc.cannotWrite == nil || failure.status < http.StatusInternalServerError || !rc.hasSignedIn() {
+		return failure
 	}
-	return &refusal{status: r.status, text: fmt.Sprintf("%s. %s", r.text, rc.outage.Text), cause: r.cause}
+	return &httpError{status: failure.status, text: fmt.Sprintf("%s. %s", failure.text, rc.cannotWrite.Text), cause: failure.cause}
 }
 
 func (rc *requestContext) hasSignedIn() bool { return rc.user != nil && rc.user.Role() >= Reader }

@@ -45,7 +45,7 @@ var queueReportMutations = []mutation{
 		name: "report-shown-to-a-team", part: console,
 		harm: "A team reads the doctor's findings in full, which name the queues and clients of other teams.",
 		file: "console/page_queue.go",
-		from: "if rc.scoped.Whole() {",
+		from: "if rc.scopedStore.Whole() {",
 		to:   "if true {",
 		pkg:  "console", test: "TestQueuePage_has_the_doctors_report_only_for_those_who_see_all_queues",
 	},

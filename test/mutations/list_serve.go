@@ -70,7 +70,7 @@ var serveMutations = []mutation{
 		name: "all-clear-without-writes", part: store,
 		harm: "The console says that no queue needs attention while serve cannot write.",
 		file: "console/request.go",
-		from: "rc.outage = c.writeOutage()",
+		from: "rc.cannotWrite = c.cannotWriteIncident()",
 		to:   "",
 		pkg:  "console", test: "TestNoPageGivesAnAllClearWhileServeCannotWrite",
 	},

@@ -90,10 +90,12 @@ func domainOf(email string) string {
 // identify makes a session from the claims of an ID token. It asks the userinfo endpoint only if the token lacks a
 // name, a verified address, or groups that a grant needs.
 func (a *Access) identify(c claims, userinfo func() (claims, error)) (session, error) {
-	userClaim, groupsClaim := cmp.Or(a.OIDC.UserClaim, "email"), cmp.Or(a.OIDC.GroupsClaim, "groups")
+	userClaim := cmp.Or(a.OIDC.UserClaim, "email")
+	groupsClaim := cmp.Or(a.OIDC.GroupsClaim, "groups")
 	hasGroupGrants := slices.ContainsFunc(a.Grants, func(g Grant) bool { return len(g.Groups) > 0 })
+	lacksGroups := hasGroupGrants && c.at(groupsClaim) == nil
 	var userinfoErr error
-	if c.text(userClaim) == "" || c.verifiedEmail() == "" || hasGroupGrants && c.at(groupsClaim) == nil {
+	if c.text(userClaim) == "" || c.verifiedEmail() == "" || lacksGroups {
 		userinfoErr = c.complete(userinfo)
 	}
 	s := session{Issuer: a.OIDC.Issuer, Name: c.text(userClaim), Groups: c.list(groupsClaim), Domain: domainOf(c.verifiedEmail())}

@@ -162,7 +162,9 @@ func (errs *configErrors) require(ok bool, format string, args ...any) {
 
 func (o *OIDC) check(errs *configErrors, publicURL string) {
 	u, err := address.Parse(o.Issuer)
-	errs.require(err == nil && (u.Scheme == "https" || u.Scheme == "http" && address.Loopback(u.Hostname())), "the OpenID issuer must be an https URL")
+	isHTTPS := err == nil && u.Scheme == "https"
+	isLocalHTTP := err == nil && u.Scheme == "http" && address.Loopback(u.Hostname())
+	errs.require(isHTTPS || isLocalHTTP, "the OpenID issuer must be an https URL")
 	errs.require(o.ClientID != "", "OpenID Connect needs a client id")
 	errs.require(publicURL != "", "OpenID Connect needs the console's public URL, so that the provider can send people back")
 }
@@ -178,91 +180,24 @@ func (p Permission) valid() bool { return Reader <= p.Role && p.Role <= Admin }
 // validName reports whether a name of a user or a token is fit for the audit log. "holdfast" is reserved, because the
 // store logs its own actions under that name.
 func validName(name string) bool {
-	return name != "" && len(name) <= 128 && name == strings.TrimSpace(name) && name == escapeInvisible(name) && !strings.ContainsAny(name, "\r\n\t") &&
-		!strings.EqualFold(name, "holdfast")
+	if name == "" || len(name) > 128 || strings.EqualFold(name, "holdfast") {
+		return false
+	}
+	hasInvisible := name != escapeInvisible(name) || strings.ContainsAny(name, "\r\n\t")
+	return !hasInvisible && name == strings.TrimSpace(name)
 }
 
 // origin returns the scheme and the host of the public URL. It returns "" if that URL is missing or invalid.
 func (a *Access) origin() string {
 	u, err := url.Parse(a.PublicURL)
-	if err != nil || u.Host == "" || u.User != nil || u.RawQuery+u.Fragment != "" || u.Scheme != "http" && u.Scheme != "https" {
+	if err != nil || !isWebURL(u) || u.RawQuery != "" || u.Fragment != "" {
 		return ""
 	}
 	return u.Scheme + "://" + u.Host
 }
 
-// principal is the authenticated sender of a request.
-type principal struct {
-	Name        string       `json:"name"`
-	Via         string       `json:"via"`              // how they have signed in, such as viaOIDC
-	Groups      []string     `json:"groups,omitempty"` // as the OpenID provider or the proxy names them
-	Permissions []Permission `json:"permissions"`
-
-	Session bool `json:"-"` // they have sent a session's cookie, so they can sign out
-
-	domain string         // of the verified email address
-	token  *personalToken // nil unless they have sent a personal token
-}
-
-// The ways to sign in.
-const (
-	viaMachine = "this machine"
-	viaToken   = "a token"
-	viaOIDC    = "OpenID Connect"
-	viaProxy   = "a proxy"
-)
-
-// principalFor gives a user, whom a provider or a proxy has named, the permissions of all grants that match.
-func (a *Access) principalFor(name, domain, via string, groups []string) *principal {
-	p := &principal{Name: name, Via: via, Groups: groups, Permissions: []Permission{}, domain: domain}
-	matches := func(user string) bool {
-		if wanted, ok := strings.CutPrefix(user, "*@"); ok {
-			return domain != "" && lowerASCII(wanted) == domain
-		}
-		return user == "*" || lowerASCII(user) == lowerASCII(name)
-	}
-	for _, g := range a.Grants {
-		if slices.ContainsFunc(g.Users, matches) ||
-			slices.ContainsFunc(g.Groups, func(group string) bool { return slices.Contains(groups, group) }) {
-			p.Permissions = append(p.Permissions, g.Permission)
-		}
-	}
-	return p
-}
-
-// lowerASCII is for comparing names without regard to case. strings.ToLower would let a user pass for another, because
-// it also turns the Kelvin sign into k.
-func lowerASCII(s string) string {
-	return strings.Map(func(r rune) rune {
-		if 'A' <= r && r <= 'Z' {
-			return r - 'A' + 'a'
-		}
-		return r
-	}, s)
-}
-
-// queues returns the patterns of the queues for which the user has at least this role, or just "*" for all queues. It
-// leaves out permissions for a team: see [principal.teams].
-func (p *principal) queues(role Role) (patterns []string) {
-	for _, permission := range p.Permissions {
-		if permission.Role >= role && permission.Team == "" {
-			patterns = append(patterns, permission.Queues...)
-			if len(permission.Queues) == 0 {
-				return []string{"*"}
-			}
-		}
-	}
-	return patterns
-}
-
-func (p *principal) isReporter() bool {
-	return len(p.Permissions) == 1 && p.Permissions[0].Role == Reporter
-}
-
-// Role returns the highest role that the user has for any queue.
-func (p *principal) Role() (highest Role) {
-	for _, permission := range p.Permissions {
-		highest = max(highest, permission.Role)
-	}
-	return highest
+// isWebURL reports whether u is an absolute HTTP or HTTPS URL without a login.
+func isWebURL(u *url.URL) bool {
+	isHTTP := u.Scheme == "http" || u.Scheme == "https"
+	return isHTTP && u.Host != "" && u.User == nil
 }

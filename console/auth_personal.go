@@ -49,7 +49,8 @@ type personalToken struct {
 
 func readPersonalToken(memo failures.Memo) (personalToken, error) {
 	t := personalToken{memo: memo}
-	return t, json.Unmarshal([]byte(memo.Value), &t)
+	err := json.Unmarshal([]byte(memo.Value), &t)
+	return t, err
 }
 
 // belongsTo also compares the way of signing in, because a token in the configuration may have a person's name.
@@ -75,7 +76,10 @@ func (a *authenticator) authenticateBearer(ctx context.Context, secret string) (
 	}
 	if t.Via == viaProxy && a.Proxy != nil {
 		p = a.principalFor(t.Owner.Name, t.Owner.Domain, viaProxy, t.Owner.Groups)
-	} else if p = a.principalOf(secret, t.Owner); p == nil {
+	} else {
+		p = a.principalOf(secret, t.Owner)
+	}
+	if p == nil { // the owner's way to sign in has left the configuration
 		return nil, errTokenGone
 	}
 	if t.Via != viaToken && time.Since(t.SeenAt) > maxOwnerAbsence {
@@ -130,7 +134,8 @@ func (a *authenticator) narrowTokens(ctx context.Context, current session, via s
 		if !t.belongsTo(current.Name, via) {
 			continue
 		}
-		t.Owner.Groups = slices.DeleteFunc(t.Owner.Groups, func(group string) bool { return !current.unreadGroups && !slices.Contains(current.Groups, group) })
+		isLost := func(group string) bool { return !current.unreadGroups && !slices.Contains(current.Groups, group) }
+		t.Owner.Groups = slices.DeleteFunc(t.Owner.Groups, isLost)
 		if t.Owner.Domain != current.Domain && !current.unreadDomain {
 			t.Owner.Domain = ""
 		}
@@ -166,7 +171,7 @@ func (a *authenticator) narrowProxyTokens(ctx context.Context, p *principal) {
 		}
 	}
 	// An error does not fail this request, which may not need the database. The next request tries again.
-	if a.narrowTokens(ctx, a.ownerRecord(p, ""), viaProxy) == nil {
+	if err := a.narrowTokens(ctx, a.ownerRecord(p, ""), viaProxy); err == nil {
 		a.proxyVisits.Store(p.Name, proxyVisit{p.Groups, time.Now()})
 	}
 }

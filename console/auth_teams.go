@@ -71,19 +71,23 @@ func sourcesFor(rc *requestContext, role Role) func(failures.Source) bool {
 	if slices.Contains(granted, "*") {
 		return nil
 	}
-	byName, own := rc.Store.Within(granted...), rc.user.teams(role)
-	exact := slices.DeleteFunc(slices.Clone(granted), func(name string) bool { return strings.ContainsAny(name, "*?") })
-	var names resolve.Table // patterns need none, which spares the request a transaction
-	teamsHaveExactNames := len(own) > 0 && len(rc.teams.ExactNames()) > 0
-	if len(exact) > 0 || teamsHaveExactNames {
-		names = rc.queueNames()
+	byPattern := rc.Store.Within(granted...)
+	ownTeams := rc.user.teams(role)
+
+	// A queue can have several spellings, and an exact name in a grant or a team may be any of them. Patterns use no
+	// spellings, so a request that has only patterns saves the transaction that loads them.
+	exactNames := slices.DeleteFunc(slices.Clone(granted), func(name string) bool { return strings.ContainsAny(name, "*?") })
+	teamsHaveExactNames := len(ownTeams) > 0 && len(rc.teams.ExactNames()) > 0
+	var spellings resolve.Table
+	if len(exactNames) > 0 || teamsHaveExactNames {
+		spellings = rc.queueNames()
 	}
-	return func(in failures.Source) bool {
-		isSpelling := func(name string) bool { return names.Means(in.Broker, name, in.Queue) }
-		if byName.HasSource(in) || slices.ContainsFunc(exact, isSpelling) {
+	return func(source failures.Source) bool {
+		isSpelling := func(name string) bool { return spellings.Means(source.Broker, name, source.Queue) }
+		if byPattern.HasSource(source) || slices.ContainsFunc(exactNames, isSpelling) {
 			return true
 		}
-		return len(own) > 0 && slices.Contains(own, rc.teams.Of(names, in.Broker, in.Queue))
+		return len(ownTeams) > 0 && slices.Contains(ownTeams, rc.teams.Of(spellings, source.Broker, source.Queue))
 	}
 }
 

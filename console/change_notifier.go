@@ -46,13 +46,18 @@ func (cn *changeNotifier) currentToken() string {
 		cn.polledAt = time.Now()
 		ctx, cancel := context.WithTimeout(context.Background(), changePollInterval)
 		defer cancel()
-		n, err := cn.store.Pulse(ctx)
+		changes, err := cn.store.Pulse(ctx)
 		var copied failures.MirrorStatus
 		if cn.mirror != nil {
 			cn.mirror.Visit() // a page is open, so the mirror should count the messages that the copy lacks
 			copied = cn.mirror.Status()
 		}
-		cn.token.Store(new(digest(fmt.Sprint(n, err == nil, cn.cannotWrite() == nil, copied, cn.poller.digest(), time.Now().Unix()/60))[:12]))
+		storeAnswers := err == nil
+		canWrite := cn.cannotWrite() == nil
+		brokers := cn.poller.digest()
+		minute := time.Now().Unix() / 60
+		token := digest(fmt.Sprint(changes, storeAnswers, canWrite, copied, brokers, minute))[:12]
+		cn.token.Store(&token)
 	}
 	return cn.cachedToken()
 }
@@ -63,10 +68,16 @@ func streamChanges(rc *requestContext) (rawResponse, error) {
 	return func() error {
 		rc.w.Header().Set("Content-Type", "text/event-stream")
 		rc.w.Header().Set("X-Accel-Buffering", "no") // or nginx would buffer the events
-		out, end := http.NewResponseController(rc.w), time.After(maxStreamDuration)
+		out := http.NewResponseController(rc.w)
+		end := time.After(maxStreamDuration)
 		for {
-			_ = out.SetWriteDeadline(time.Now().Add(5 * changePollInterval)) // a server's own limit would end the stream
-			if _, err := fmt.Fprintf(rc.w, "retry: 1000\ndata: %s\n\n", rc.notifier.currentToken()); err != nil || out.Flush() != nil {
+			// Without a new deadline, the HTTP server's WriteTimeout would end the stream.
+			_ = out.SetWriteDeadline(time.Now().Add(5 * changePollInterval))
+			_, err := fmt.Fprintf(rc.w, "retry: 1000\ndata: %s\n\n", rc.notifier.currentToken())
+			if err == nil {
+				err = out.Flush()
+			}
+			if err != nil { // the client has left
 				return nil
 			}
 			select {

@@ -160,25 +160,29 @@ func Handler(config Config) (http.Handler, error) {
 	// Access.Check has already found that there are no errors.
 	c.teams = c.Access.indexTeams(&configErrors{})
 	c.warnOfDoubtfulAccess()
-	c.poller = &queuePoller{store: c.Store, brokers: c.Brokers, doctorPoll: c.Look, temporary: c.isTemporary(), failing: map[queueKey]bool{}}
+	c.poller = &queuePoller{
+		store: c.Store, brokers: c.Brokers, doctorPoll: c.Look, temporary: c.isTemporary(), failing: map[queueKey]bool{},
+	}
 	c.reports = newReportReceiver(c.Store.SourceQueues(), c.Logger)
 	c.notifier = &changeNotifier{store: c.Store, poller: c.poller, mirror: c.Mirror, cannotWrite: c.cannotWriteIncident}
 
-	mux, table := http.NewServeMux(), routes()
+	const asPage, asAPI = false, true
+	mux := http.NewServeMux()
+	table := routes()
 	if c.Mirror != nil {
 		c.copyID = rand.Text()
 		table = append(table, copyRoutes()...)
 	}
 	for _, r := range table {
 		if r.servesHTML {
-			mux.Handle(r.method+" /"+cmp.Or(r.path, "{$}"), c.serve(r, false))
+			mux.Handle(r.method+" /"+cmp.Or(r.path, "{$}"), c.serve(r, asPage)) // {$} keeps the overview from matching every path
 		}
 		if r.servesAPI {
-			mux.Handle(r.method+" /"+r.apiPath(), c.serve(r, true))
+			mux.Handle(r.method+" /"+r.apiPath(), c.serve(r, asAPI))
 		}
 	}
-	mux.Handle("/", c.serve(notFoundRoute, false))
-	mux.Handle("/"+apiPrefix, c.serve(notFoundRoute, true))
+	mux.Handle("/", c.serve(notFoundRoute, asPage))
+	mux.Handle("/"+apiPrefix, c.serve(notFoundRoute, asAPI))
 
 	origins := http.NewCrossOriginProtection()
 	if origin := config.Access.origin(); origin != "" {

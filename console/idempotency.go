@@ -32,26 +32,32 @@ func (r route) acceptsIdempotencyKey() bool {
 // runIdempotent runs an action, unless this user has sent the same request with the same key before. Then it returns
 // the first result. If the action fails, the key is free again.
 func (rc *requestContext) runIdempotent(key string, r route) (result any, err error) {
-	memos := rc.Store.Memos
 	claim := failures.Memo{
-		Kind: idempotencyKind, Key: digest(digest(rc.user.Name) + digest(key) + digest(rc.r.URL.Path) + rc.params.form.Encode()), Value: randomID(), Until: time.Now().Add(idempotencyTTL),
+		Kind:  idempotencyKind,
+		Key:   digest(digest(rc.user.Name) + digest(key) + digest(rc.r.URL.Path) + rc.params.form.Encode()),
+		Value: randomID(),
+		Until: time.Now().Add(idempotencyTTL),
 	}
-	for began := time.Now(); ; <-time.After(200 * time.Millisecond) {
-		stored, err := memos.Add(rc.ctx, claim)
-		var first actionResult
-		switch {
-		case err != nil:
+	began := time.Now()
+	for {
+		stored, err := rc.Store.Memos.Add(rc.ctx, claim) // returns the earlier memo, if there is one
+		if err != nil {
 			return nil, err
-		case stored.Value == claim.Value:
+		}
+		if stored.Value == claim.Value {
 			return runClaimed(rc, claim, r)
-		case json.Unmarshal([]byte(stored.Value), &first) == nil:
+		}
+		var first actionResult
+		if err := json.Unmarshal([]byte(stored.Value), &first); err == nil { // the first request has finished
 			if resubmitsCancelledDraft(rc, r, first) {
 				return rc.runIdempotent(fmt.Sprint(key, " after ", first.Plan), r)
 			}
 			return first, nil
-		case time.Since(began) > idempotencyWait || rc.r.Context().Err() != nil:
+		}
+		if time.Since(began) > idempotencyWait || rc.r.Context().Err() != nil {
 			return nil, httpErrorf(http.StatusConflict, "the same request is still at work, or its server has ended: see the audit log")
 		}
+		<-time.After(200 * time.Millisecond)
 	}
 }
 
@@ -68,7 +74,8 @@ func resubmitsCancelledDraft(rc *requestContext, r route, first actionResult) bo
 // runClaimed runs the action whose key this request has claimed. It stores the result in the claim, or frees the key.
 func runClaimed(rc *requestContext, claim failures.Memo, r route) (any, error) {
 	result, err := r.run(rc)
-	if err = cmp.Or(rc.params.err, err); err != nil {
+	err = cmp.Or(rc.params.err, err)
+	if err != nil {
 		return nil, errors.Join(err, rc.Store.Memos.Remove(rc.ctx, claim.Kind, claim.Key))
 	}
 	text, _ := json.Marshal(result) // an actionResult has only texts and numbers

@@ -1,10 +1,5 @@
 package console
 
-import (
-	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/triage"
-)
-
 // operationSpec is what the OpenAPI document says about a route, in addition to the table of routes.
 type operationSpec struct {
 	id       string   // generated clients name a method by it, so it never changes
@@ -90,18 +85,4 @@ var operations = map[string]operationSpec{
 	"GET /drained":                     {id: "streamDrainedQueue"},
 	"POST /messages/{number}/original": {id: "fetchOriginalMessage"},
 	"GET /plans/{plan}/body":           {id: "getPlanBody"},
-}
-
-// constraints narrow the schemas of some parameters.
-var constraints = map[string]jsonObject{
-	"kind":       {"enum": []failures.Kind{failures.Replay, failures.Discard}},
-	"expiration": {"enum": triage.Expirations()},
-	"size":       {"minimum": 1, "maximum": maxPageSize},
-	"days":       {"minimum": 1, "maximum": maxTokenDays},
-	"limit":      {"minimum": 0, "maximum": failures.MaxPlan},
-	"blank":      {"minimum": 1},
-	"from":       {"minimum": 0},
-	"upto":       {"minimum": 0},
-	"bytes":      {"minimum": 0},
-	"rate":       {"minimum": 0},
 }

@@ -45,7 +45,8 @@ type sessionInfo struct {
 func showPermissions(rc *requestContext) (page permissionsPage, err error) {
 	page.You = rc.user
 	for _, r := range routes() {
-		if r.role >= Reader && r.servesAPI && r.result != rawResponseType {
+		isDownloadOrStream := r.result == rawResponseType
+		if r.role >= Reader && r.servesAPI && !isDownloadOrStream {
 			action := routePermission{Summary: r.summary, Needs: r.role, Queues: []string{}}
 			if rc.checkRole(r) == nil {
 				action.Queues = append(action.Queues, rc.user.queues(r.role)...)

@@ -85,7 +85,8 @@ func showTokens(rc *requestContext) (tokenList, error) {
 }
 
 func createToken(rc *requestContext) (tokenList, error) {
-	name, days := strings.TrimSpace(rc.params.text("name")), rc.params.number("days")
+	name := strings.TrimSpace(rc.params.text("name"))
+	days := rc.params.number("days")
 	if strings.TrimSpace(rc.params.text("days")) == "" {
 		days = defaultTokenDays
 	}
@@ -141,5 +142,6 @@ func revokeToken(rc *requestContext) (actionResult, error) {
 	if err := rc.Store.Record(rc.ctx, failures.Event{Action: "token revoked", Detail: t.Name + ", of " + t.Owner.Name}, rc.whoAndWhy()); err != nil {
 		return actionResult{}, err
 	}
-	return actionResult{Location: "tokens"}, rc.Store.Memos.Remove(rc.ctx, personalTokenKind, t.memo.Key)
+	err = rc.Store.Memos.Remove(rc.ctx, personalTokenKind, t.memo.Key)
+	return actionResult{Location: "tokens"}, err
 }

@@ -82,8 +82,12 @@ func parseParam[T any](p *params, name, want string, parse func(string) (T, erro
 }
 
 func (p *params) number(name string) int64 {
-	bits := map[bool]int{true: 31, false: 62}[name == "plan"] // as in the tables
-	return int64(parseParam(p, name, "a whole number", func(text string) (uint64, error) { return strconv.ParseUint(text, 10, bits) }))
+	bits := 62
+	if name == "plan" { // a plan's id is a 32-bit integer in the database
+		bits = 31
+	}
+	parse := func(text string) (uint64, error) { return strconv.ParseUint(text, 10, bits) }
+	return int64(parseParam(p, name, "a whole number", parse))
 }
 
 func (p *params) flag(name string) bool {

@@ -2,7 +2,6 @@ package console
 
 import (
 	"bytes"
-	"compress/gzip"
 	"embed"
 	"errors"
 	"fmt"
@@ -10,8 +9,6 @@ import (
 	"io/fs"
 	"net/http"
 	"net/url"
-	"path"
-	"slices"
 	"strings"
 	"sync"
 	"unicode"
@@ -22,48 +19,6 @@ import (
 
 //go:embed pages assets
 var files embed.FS
-
-// assetVersion is part of the assets' URLs, so that browsers may keep them for ever.
-var assetVersion = sync.OnceValue(func() string {
-	var all []byte
-	names, _ := fs.Glob(files, "assets/*") // the pattern is valid
-	for _, name := range names {
-		content, _ := files.ReadFile(name) // it is embedded
-		all = append(all, content...)
-	}
-	return digest(string(all))[:8]
-})
-
-func serveAsset(rc *requestContext) (rawResponse, error) {
-	name := path.Join("assets", path.Base(rc.r.PathValue("file")))
-	contentType := map[string]string{".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml"}[path.Ext(name)]
-	content, err := files.ReadFile(name)
-	if err != nil {
-		return nil, httpErrorf(http.StatusNotFound, "there is no such file")
-	}
-	return func() error {
-		rc.w.Header().Set("Content-Type", contentType)
-		if rc.params.text("v") == assetVersion() {
-			rc.w.Header().Set("Cache-Control", "max-age=31536000, immutable")
-		}
-		writeCompressed(rc.w, rc.r, content)
-		return nil
-	}, nil
-}
-
-// writeCompressed uses gzip if the client accepts it. It is for assets and not for pages, because the size of a
-// compressed page could reveal the secrets in it. It ignores errors, which mean that the client has left.
-func writeCompressed(w http.ResponseWriter, r *http.Request, content []byte) {
-	w.Header().Add("Vary", "Accept-Encoding")
-	if !slices.Contains(strings.Split(strings.ReplaceAll(r.Header.Get("Accept-Encoding"), " ", ""), ","), "gzip") {
-		_, _ = w.Write(content)
-		return
-	}
-	w.Header().Set("Content-Encoding", "gzip")
-	compressed := gzip.NewWriter(w)
-	_, _ = compressed.Write(content)
-	_ = compressed.Close()
-}
 
 // templateData is the data of every template.
 type templateData struct {
@@ -144,7 +99,8 @@ func (rc *requestContext) render(status int, page string, view any) error {
 		return err
 	}
 	data := templateData{
-		Name: rc.Name, Ask: rc.whomToAsk(), Assets: assetVersion(), Page: page, Path: rc.r.URL.EscapedPath()[1:], Params: rc.r.URL.Query(),
+		Name: rc.Name, Ask: rc.whomToAsk(), Assets: assetVersion(),
+		Page: page, Path: rc.r.URL.EscapedPath()[1:], Params: rc.r.URL.Query(),
 		You: rc.user, Access: &rc.Access, Live: rc.changeToken, View: view, ShowsBrokers: len(rc.Brokers) > 1,
 	}
 	if page == "sign-in" {
@@ -193,7 +149,8 @@ func addNavigationCounts(rc *requestContext, data *templateData) {
 func escapeInvisible(text string) string {
 	isInvisible := func(r rune) bool {
 		if r < utf8.RuneSelf {
-			return (r < ' ' || r == 0x7f) && r != '\n' && r != '\t' && r != '\r'
+			isControl := r < ' ' || r == 0x7f
+			return isControl && r != '\n' && r != '\t' && r != '\r'
 		}
 		const nonJoiner, joiner = 0x200c, 0x200d // Persian and emoji need them
 		return unicode.In(r, unicode.Cc, unicode.Cf, unicode.Zl, unicode.Zp) && r != nonJoiner && r != joiner

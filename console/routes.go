@@ -75,7 +75,10 @@ func routes() []route { return slices.Concat(messageRoutes(), queueRoutes(), sit
 
 func messageRoutes() []route {
 	listParams := []string{"q", "upto", "from", "size", "columns", "whole", "exact", "fields"}
-	planOptions := []string{"why", "rate", "malformed", "accept_origin", "no_trial", "to_queue", "retry_permitted", "accept_risk", "patience", "leave_doubtful", "refuse_key", "expiration"}
+	planOptions := []string{
+		"why", "rate", "malformed", "accept_origin", "no_trial", "to_queue", "retry_permitted", "accept_risk",
+		"patience", "leave_doubtful", "refuse_key", "expiration",
+	}
 	planParams := append([]string{"kind", "q", "number", "limit", "change", "include_held", "accept_wrappers"}, planOptions...)
 	editParams := append([]string{"body", "key", "set", "remove"}, planOptions...)
 	return []route{

@@ -19,8 +19,11 @@ type TraceURL string
 
 // Check returns an error unless the address is empty or can be used.
 func (t TraceURL) Check() error {
+	if t == "" {
+		return nil
+	}
 	u, err := url.Parse(string(t))
-	if t == "" || err == nil && u.Host != "" && u.User == nil && (u.Scheme == "http" || u.Scheme == "https") && strings.Contains(string(t), traceIDPlaceholder) {
+	if err == nil && isWebURL(u) && strings.Contains(string(t), traceIDPlaceholder) {
 		return nil
 	}
 	return errors.New("must be an address with " + traceIDPlaceholder + " and without a login, such as https://jaeger.example.com/trace/" + traceIDPlaceholder)
@@ -29,7 +32,8 @@ func (t TraceURL) Check() error {
 // TraceLink returns the address of the trace that a header names, or "".
 func (page messagePage) TraceLink(h header) string {
 	match := traceparentPattern.FindStringSubmatch(h.Value)
-	if match == nil || !strings.EqualFold(h.Name, "traceparent") && h.Name != broker.HeaderTrace {
+	isTraceHeader := strings.EqualFold(h.Name, "traceparent") || h.Name == broker.HeaderTrace
+	if match == nil || !isTraceHeader {
 		return ""
 	}
 	return strings.ReplaceAll(string(page.traceURL), traceIDPlaceholder, match[1])

@@ -1,0 +1,114 @@
+package console
+
+import (
+	"cmp"
+	"encoding"
+	"reflect"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/operations/advice"
+	"github.com/holdfast-mq/holdfast/internal/typed"
+)
+
+// schemaRegistry collects the schemas of the structs in the results, by name. It becomes components.schemas.
+type schemaRegistry jsonObject
+
+// schemaFor returns the schema of the JSON that a Go type is marshalled to.
+func (s schemaRegistry) schemaFor(t reflect.Type) jsonObject {
+	switch kind := t.Kind(); {
+	case t == reflect.TypeFor[time.Time]():
+		return jsonObject{"type": "string", "format": "date-time"}
+	case t == reflect.TypeFor[typed.Value](), kind == reflect.Interface: // any JSON value
+		return jsonObject{}
+	case kind == reflect.Pointer:
+		return s.schemaFor(t.Elem())
+	case kind == reflect.String, t == reflect.TypeFor[[]byte](), t.Implements(reflect.TypeFor[encoding.TextMarshaler]()):
+		return jsonObject{"type": "string"}
+	case kind == reflect.Slice, kind == reflect.Array:
+		return jsonObject{"type": []string{"array", "null"}, "items": s.schemaFor(t.Elem())}
+	case kind == reflect.Map:
+		return jsonObject{"type": []string{"object", "null"}, "additionalProperties": s.schemaFor(t.Elem())}
+	case kind == reflect.Struct:
+		return s.schemaRef(t)
+	case kind == reflect.Bool:
+		return jsonObject{"type": "boolean"}
+	case kind == reflect.Float64:
+		return jsonObject{"type": "number"}
+	}
+	return jsonObject{"type": "integer"}
+}
+
+// schemaRef registers the schema of a struct, and returns a reference to it.
+func (s schemaRegistry) schemaRef(t reflect.Type) jsonObject {
+	name := cmp.Or(schemaNames[t], t.String())
+	if s[name] == nil {
+		fields := jsonObject{}
+		schema := jsonObject{"type": "object", "properties": fields}
+		s[name] = schema
+		setRequired(schema, s.addFields(t, fields))
+	}
+	return jsonObject{"$ref": "#/components/schemas/" + name}
+}
+
+// addFields adds the JSON fields of a struct to fields, also those of embedded structs. It returns the names of those
+// that are never omitted.
+func (s schemaRegistry) addFields(t reflect.Type, fields jsonObject) (required []string) {
+	for f := range t.Fields() {
+		name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
+		if f.Anonymous && name == "" {
+			required = append(required, s.addFields(f.Type, fields)...)
+			continue
+		}
+		if name == "-" || !f.IsExported() {
+			continue
+		}
+		name = cmp.Or(name, f.Name)
+		fields[name] = s.schemaFor(f.Type)
+		if !strings.Contains(options, "omit") {
+			required = append(required, name)
+		}
+	}
+	return required
+}
+
+// schemaNames fixes the names under which private types were first published. Generated clients use those names, so
+// they must stay when a Go type is renamed or moved. Any other type appears under its Go name.
+var schemaNames = map[reflect.Type]string{
+	reflect.TypeFor[routePermission]():  "console.action",
+	reflect.TypeFor[advice.Advice]():    "console.advice",
+	reflect.TypeFor[setAsideGroup]():    "console.asideGroup",
+	reflect.TypeFor[auditPage]():        "console.auditPage",
+	reflect.TypeFor[actionResult]():     "console.done",
+	reflect.TypeFor[advisedGroup]():     "console.failure",
+	reflect.TypeFor[groupList]():        "console.failureList",
+	reflect.TypeFor[groupPage]():        "console.failurePage",
+	reflect.TypeFor[findingsPage]():     "console.findingsPage",
+	reflect.TypeFor[header]():           "console.header",
+	reflect.TypeFor[holdStatus]():       "console.hold",
+	reflect.TypeFor[mapLink]():          "console.mapLink",
+	reflect.TypeFor[mapNode]():          "console.mapNode",
+	reflect.TypeFor[messageList]():      "console.messageList",
+	reflect.TypeFor[messagePage]():      "console.messagePage",
+	reflect.TypeFor[sessionInfo]():      "console.openSession",
+	reflect.TypeFor[outage]():           "console.outage",
+	reflect.TypeFor[outagesPage]():      "console.outagesPage",
+	reflect.TypeFor[outboxGroup]():      "console.outboxGroup",
+	reflect.TypeFor[outboxPage]():       "console.outboxPage",
+	reflect.TypeFor[outboxRow]():        "console.outboxRow",
+	reflect.TypeFor[planOutcome]():      "console.outcome",
+	reflect.TypeFor[overviewPage]():     "console.overviewPage",
+	reflect.TypeFor[payload]():          "console.payload",
+	reflect.TypeFor[permissionsPage]():  "console.permissionsPage",
+	reflect.TypeFor[principal]():        "console.person",
+	reflect.TypeFor[planList]():         "console.planList",
+	reflect.TypeFor[planPage]():         "console.planPage",
+	reflect.TypeFor[errorResponse]():    "console.problem",
+	reflect.TypeFor[queueStatus]():      "console.queue",
+	reflect.TypeFor[queueMap]():         "console.queueMap",
+	reflect.TypeFor[queuesPage]():       "console.queuesPage",
+	reflect.TypeFor[statusPage]():       "console.status",
+	reflect.TypeFor[tokenInfo]():        "console.token",
+	reflect.TypeFor[tokenList]():        "console.tokenList",
+	reflect.TypeFor[filterSuggestion](): "console.wider",
+}

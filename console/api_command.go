@@ -13,22 +13,28 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 )
 
-// streamDrained lets the command scan the stored messages of a queue as it scans a broker.
+// These routes let the holdfast command read whole messages through a console, when it has no access to the database.
+// They send a message as an [envelope.Transfer], from which the command can restore it.
+
+// streamDrained sends the stored messages that serve has drained from one parked or dead-letter queue, without their
+// hidden values. So the command can scan that queue as if its messages were still on the broker.
 func streamDrained(rc *requestContext) (rawResponse, error) {
-	place := failures.Place{Broker: rc.params.text("broker"), Queue: rc.params.text("queue")}
-	if place.Broker == "" || place.Queue == "" {
+	drained := failures.Place{Broker: rc.params.text("broker"), Queue: rc.params.text("queue")}
+	if drained.Broker == "" || drained.Queue == "" {
 		return nil, httpErrorf(http.StatusBadRequest, "name the broker, and the queue from which the store took the messages")
 	}
 	status, err := rc.storeFor(Reader).Status(rc.ctx)
-	for _, b := range status.Backlogs { // the command has counted these
-		if b.Broker == place.Broker && b.Place == place.Queue && !rc.canOperate(b.Broker, b.Queue) {
+	// The command has counted all messages that the user can see. Refuse, rather than send only the ones that they
+	// operate.
+	for _, b := range status.Backlogs {
+		if b.Broker == drained.Broker && b.Place == drained.Queue && !rc.canOperate(b.Broker, b.Queue) {
 			return nil, rc.missingRoleError(Operator, " for each queue that has messages there")
 		}
 	}
-	f := failures.Filter("").And("broker", place.Broker).And("place", place.Queue)
+	f := failures.Filter("").And("broker", drained.Broker).And("place", drained.Queue)
 	return rc.streamJSONLines("drained.jsonl", func(write func(any) error) error {
 		err := rc.scopedStore.Messages.Each(rc.ctx, f, func(number int64, m *broker.Stored) error {
-			shown := asExported(&status, m)
+			shown := maskForExport(&status, m)
 			stored := shown.Stored()
 			if stored.CaptureErr != nil {
 				stored.CaptureErr = errors.New(shown.Mask(stored.CaptureErr.Error()))
@@ -38,11 +44,14 @@ func streamDrained(rc *requestContext) (rawResponse, error) {
 		if err != nil {
 			return err
 		}
-		return write(envelope.Transfer{End: true})
+		return write(envelope.Transfer{End: true}) // shows that the stream is complete
 	}), err
 }
 
-// transferOf keeps only the routes and the sign of a secret among a driver's own data. The rest may repeat hidden headers.
+// transferOf packs a message for the command. hidden names the values that are masked in it.
+//
+// m.Native has the driver's own data, which may repeat hidden headers. So only the message's routes are kept of it, and
+// the record that a rule for secrets has matched the message.
 func transferOf(number int64, m broker.Stored, hidden []string) envelope.Transfer {
 	spelling := sensitive.HiddenAs(&m)
 	m.Native = dlqformat.WithBoundQueues(expiry.WithRoute(nil, expiry.Route(m.Native)), dlqformat.BoundQueues(m.Native))
@@ -50,11 +59,12 @@ func transferOf(number int64, m broker.Stored, hidden []string) envelope.Transfe
 	return envelope.Transfer{Number: number, Broker: m.Message.Broker, Envelope: head, Body: m.Message.Body, Hidden: hidden}
 }
 
-// fetchOriginal never answers with masks, because the command sends the message to a service.
+// fetchOriginal returns one message with its hidden values, or an error. It does not mask them, because the command
+// passes the message on to a service.
 func fetchOriginal(rc *requestContext) (envelope.Transfer, error) {
 	m, err := rc.requestedMessage()
 	if err == nil {
-		m, err = rc.unedited(m)
+		m, err = rc.withOriginalContent(m)
 	}
 	if err == nil {
 		err = rc.revealHidden(&m)
@@ -67,9 +77,11 @@ func fetchOriginal(rc *requestContext) (envelope.Transfer, error) {
 
 type planBody struct {
 	Body   []byte `json:"body"`
-	Masked bool   `json:"masked,omitempty"` // it lacks hidden values, and is decoded
+	Masked bool   `json:"masked,omitempty"` // hidden values are masked in Body, which is then also decoded
 }
 
+// showPlanBody returns the body that a person has written for a plan: that of an edited replay, or the reply to a
+// request.
 func showPlanBody(rc *requestContext) (none planBody, err error) {
 	p, err := rc.scopedStore.Plans.Get(rc.ctx, rc.params.number("plan"))
 	if err != nil {
@@ -92,6 +104,6 @@ func showPlanBody(rc *requestContext) (none planBody, err error) {
 	}
 	edited := *m.Stored
 	edited.Message = content.Edited(m.Stored.Message, p.Edit.Body, p.Edit.Headers)
-	body := asExported(&status, &edited, m.Stored.Message).Stored().Message.Body
+	body := maskForExport(&status, &edited, m.Stored.Message).Stored().Message.Body
 	return planBody{body, string(body) != string(p.Edit.Body)}, nil
 }

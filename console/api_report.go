@@ -15,8 +15,13 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
+// A running consumer can report to serve every few seconds: how it is doing, and what it has processed. The answer has
+// its queue's controls, such as a pause or a rate limit. This file reads a report and finds the queue that it is about.
+// [reportReceiver] batches the work on the database.
+
 var errOnlyReports = httpErrorf(http.StatusForbidden, "this token can only send the reports of consumers")
 
+// receiveReport keeps a consumer's report, and answers with the controls of its queue.
 func receiveReport(rc *requestContext) (report.Answer, error) {
 	r, err := readReport(rc)
 	if err != nil {
@@ -26,23 +31,25 @@ func receiveReport(rc *requestContext) (report.Answer, error) {
 	if err != nil {
 		return report.Answer{}, err
 	}
-	in, err := sourceOfReport(rc, &r, directory)
+	source, err := sourceOfReport(rc, &r, directory)
 	if err != nil {
 		return report.Answer{}, err
 	}
 	if r.CheckOnly {
-		return directory.Queues[in].Answer(false, directory.At), nil
+		return directory.Queues[source].Answer(false, directory.At), nil
 	}
-	if err := rc.reports.add(queuestate.Replica{Source: in, Consumer: r.Consumer}); err != nil {
+	if err := rc.reports.add(queuestate.Replica{Source: source, Consumer: r.Consumer}); err != nil {
 		return report.Answer{}, err
 	}
-	if r.Applied > directory.Queues[in].Version { // another serve has told it something newer
+	// The consumer has a newer version of the controls, from another serve. So the cached directory is outdated.
+	if r.Applied > directory.Queues[source].Version {
 		directory, err = reportDirectory(rc, report.MinInterval/2)
 	}
-	return directory.Queues[in].Answer(r.Active, directory.At), err
+	return directory.Queues[source].Answer(r.Active, directory.At), err
 }
 
-// reportDirectory keeps its errors out of the log, which would get one for each consumer.
+// reportDirectory returns the watched queues with their controls, at most maxAge old. Its error has no cause, so it is
+// not logged: while the database is down, the log would get a line for each report.
 func reportDirectory(rc *requestContext, maxAge time.Duration) (queuestate.Directory, error) {
 	directory, err := rc.reports.currentDirectory(rc.ctx, maxAge)
 	if err != nil {
@@ -65,19 +72,21 @@ func readReport(rc *requestContext) (r report.Report, err error) {
 	return r, nil
 }
 
-// sourceOfReport finds the broker. It never guesses, or a pause could stop the wrong service.
+// sourceOfReport finds the broker and the queue that a report is about. Several brokers may have a queue of that name.
+// It then returns an error rather than guess, because a pause could stop the wrong service.
 func sourceOfReport(rc *requestContext, r *report.Report, directory queuestate.Directory) (incident.Source, error) {
-	possible, certain := onItsBroker(r, watchedAs(rc, r.Queue, directory), directory)
-	if !certain { // a queue that reports is watched from then on
+	possible, certain := matchBroker(r, watchedQueuesNamed(rc, r.Queue, directory), directory)
+	// The queue may be new. Serve watches a queue once its consumer reports, so try its name on every broker.
+	if !certain {
 		var anywhere []incident.Source
 		for _, b := range rc.Brokers {
 			anywhere = append(anywhere, incident.Source{Broker: b.Name, Queue: r.Queue})
 		}
-		if unwatched, sure := onItsBroker(r, anywhere, directory); sure || len(possible) == 0 {
+		if unwatched, sure := matchBroker(r, anywhere, directory); sure || len(possible) == 0 {
 			possible = unwatched
 		}
 	}
-	possible = slices.DeleteFunc(possible, func(in incident.Source) bool { return !rc.scopedStore.HasSource(failures.Source(in)) })
+	possible = slices.DeleteFunc(possible, func(source incident.Source) bool { return !rc.scopedStore.HasSource(failures.Source(source)) })
 	switch len(possible) {
 	case 0:
 		return incident.Source{}, httpErrorf(http.StatusNotFound, "it does not watch this broker, or the token does not cover the queue: check the file of serve")
@@ -87,15 +96,17 @@ func sourceOfReport(rc *requestContext, r *report.Report, directory queuestate.D
 	return incident.Source{}, httpErrorf(http.StatusConflict, "several brokers have a queue of this name: add ?broker=NAME to serve's URL")
 }
 
-// onItsBroker returns the sources that a report may be about.
-func onItsBroker(r *report.Report, all []incident.Source, directory queuestate.Directory) (possible []incident.Source, certain bool) {
+// matchBroker returns the candidates that a report may be about. A report identifies its broker by serve's name for it,
+// or else by hashes of its address. If that matches some candidates, the result is certain. Otherwise, for a report
+// without a broker's name, it has those that the hashes do not rule out.
+func matchBroker(r *report.Report, candidates []incident.Source, directory queuestate.Directory) (possible []incident.Source, certain bool) {
 	var same []incident.Source
-	for _, in := range all {
-		switch match := queues.BrokerID(r.BrokerID).Match(directory.BrokerIDs[in.Broker]); {
-		case r.Broker == in.Broker, r.Broker == "" && match == queues.SameBroker:
-			same = append(same, in)
+	for _, source := range candidates {
+		switch match := queues.BrokerID(r.BrokerID).Match(directory.BrokerIDs[source.Broker]); {
+		case r.Broker == source.Broker, r.Broker == "" && match == queues.SameBroker:
+			same = append(same, source)
 		case r.Broker == "" && match != queues.OtherBroker:
-			possible = append(possible, in)
+			possible = append(possible, source)
 		}
 	}
 	if len(same) > 0 {
@@ -104,18 +115,20 @@ func onItsBroker(r *report.Report, all []incident.Source, directory queuestate.D
 	return possible, false
 }
 
-// watchedAs returns the watched queues with a name. A serve that has just started may not have stored them yet.
-func watchedAs(rc *requestContext, name string, directory queuestate.Directory) (all []incident.Source) {
-	for in := range directory.Queues {
-		if in.Queue == name {
-			all = append(all, in)
+// watchedQueuesNamed returns the watched queues with this name, on all brokers. A serve that has just started may not
+// have stored them in the directory yet. So it adds the configured queues and, if the directory has none of that name,
+// those that a poll has found.
+func watchedQueuesNamed(rc *requestContext, name string, directory queuestate.Directory) (all []incident.Source) {
+	for source := range directory.Queues {
+		if source.Queue == name {
+			all = append(all, source)
 		}
 	}
-	stored := len(all) > 0
+	isInDirectory := len(all) > 0
 	for _, b := range rc.Brokers {
-		in := incident.Source{Broker: b.Name, Queue: name}
-		if !slices.Contains(all, in) && (slices.Contains(b.Queues, name) || !stored && slices.Contains(b.sources(), name)) {
-			all = append(all, in)
+		source := incident.Source{Broker: b.Name, Queue: name}
+		if !slices.Contains(all, source) && (slices.Contains(b.Queues, name) || !isInDirectory && slices.Contains(b.sources(), name)) {
+			all = append(all, source)
 		}
 	}
 	return all

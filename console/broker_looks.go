@@ -8,18 +8,23 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-// Untaken is a parked or dead-letter queue that has messages, and that the store does not take.
+// The program that runs the console polls each broker for the doctor, which checks the broker's settings and state. It
+// passes the last result in as a [Look]. The functions here read those results, and ask no broker themselves.
+
+// Untaken is a parked or dead-letter queue that has messages, and that serve does not move into the failure store.
 type Untaken struct {
 	Queue    string `json:"queue"`
 	Source   string `json:"source,omitempty"` // the queue in which its messages have failed, if that is known
 	Messages int64  `json:"messages"`
 
-	// MayBeLive says that only its name suggests failures, so its messages do not count as failed until they are read.
+	// MayBeLive says that only the queue's name suggests failures, as with payment.failed. Its messages may be ordinary
+	// work, so they do not count as failed until they are read.
 	MayBeLive bool `json:"may_be_live,omitempty"`
 }
 
-// looks returns the last poll of each broker that is polled. It has at least one.
-func (p *queuePoller) looks() (all []Look) {
+// doctorPolls returns the last result for each broker that has a Look. If none has, it returns that of [Config].Look,
+// which may be zero.
+func (p *queuePoller) doctorPolls() (all []Look) {
 	for _, b := range p.brokers {
 		if b.Look != nil {
 			all = append(all, b.Look())
@@ -32,25 +37,27 @@ func (p *queuePoller) looks() (all []Look) {
 }
 
 func (p *queuePoller) countFindings() (n int) {
-	for _, l := range p.looks() {
-		n += len(l.Report.Findings)
+	for _, poll := range p.doctorPolls() {
+		n += len(poll.Report.Findings)
 	}
 	return n
 }
 
-// unwatched says which queues have no state. The texts name queues, so only those who see all get them.
-func (p *queuePoller) unwatched(part *failures.Store) (texts []string) {
-	if !part.Whole() {
+// unwatched returns sentences about the queues that serve does not watch. They name queues, so only a user who sees all
+// queues gets them.
+func (p *queuePoller) unwatched(scopedStore *failures.Store) (texts []string) {
+	if !scopedStore.Whole() {
 		return nil
 	}
-	for _, l := range p.looks() {
-		texts = append(texts, l.Unwatched...)
+	for _, poll := range p.doctorPolls() {
+		texts = append(texts, poll.Unwatched...)
 	}
 	return texts
 }
 
+// onlyWatches reports whether serve only raises alarms, and moves no messages into the store.
 func (p *queuePoller) onlyWatches() bool {
-	return slices.ContainsFunc(p.looks(), func(l Look) bool { return l.OnlyWatches })
+	return slices.ContainsFunc(p.doctorPolls(), func(poll Look) bool { return poll.OnlyWatches })
 }
 
 // sources returns the queues that services consume: those of the configuration, and those that were found.
@@ -61,12 +68,12 @@ func (b *Broker) sources() []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(b.Queues, b.Look().Sources))))
 }
 
-// untakenQueues is what the brokers have beside the store.
+// untakenQueues sums up the [Untaken] queues of all brokers.
 type untakenQueues struct {
 	Messages int64          `json:"messages"`
 	Queues   []untakenQueue `json:"queues,omitempty"` // the most messages first
 
-	// Uncounted says where there may be more.
+	// Uncounted has sentences that say where there may be more messages.
 	Uncounted []string `json:"uncounted,omitempty"`
 }
 
@@ -75,7 +82,7 @@ func (u untakenQueues) MayBeLive() bool {
 	return slices.ContainsFunc(u.Queues, func(q untakenQueue) bool { return q.MayBeLive })
 }
 
-// Noun calls the messages failed only if none may be live work.
+// Noun is the word for these messages on a page. It calls them failed only if none may be ordinary work.
 func (u untakenQueues) Noun() string {
 	if u.MayBeLive() {
 		return "message"
@@ -88,19 +95,19 @@ type untakenQueue struct {
 	Untaken
 }
 
-// untaken returns those of a scoped store. An error may name other queues, so only those who see all get its text.
-func (p *queuePoller) untaken(part *failures.Store) (u untakenQueues) {
-	for _, l := range p.looks() {
-		for _, q := range l.Untaken {
-			if part.HasSource(failures.Source{Broker: l.Broker, Queue: cmp.Or(q.Source, q.Queue)}) {
+// untaken returns the [Untaken] queues that belong to the user's source queues.
+func (p *queuePoller) untaken(scopedStore *failures.Store) (u untakenQueues) {
+	for _, poll := range p.doctorPolls() {
+		for _, q := range poll.Untaken {
+			if scopedStore.HasSource(failures.Source{Broker: poll.Broker, Queue: cmp.Or(q.Source, q.Queue)}) {
 				u.Messages += q.Messages
-				u.Queues = append(u.Queues, untakenQueue{l.Broker, q})
+				u.Queues = append(u.Queues, untakenQueue{poll.Broker, q})
 			}
 		}
 		switch {
-		case l.Unlisted == nil:
-		case part.Whole():
-			u.Uncounted = append(u.Uncounted, fmt.Sprintf("Other queues on %s may have failed messages: %v", l.Broker, l.Unlisted))
+		case poll.Unlisted == nil:
+		case scopedStore.Whole():
+			u.Uncounted = append(u.Uncounted, fmt.Sprintf("Other queues on %s may have failed messages: %v", poll.Broker, poll.Unlisted))
 		case len(u.Uncounted) == 0:
 			u.Uncounted = []string{"Other queues may have failed messages: serve could not list all queues"}
 		}

@@ -15,25 +15,31 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 )
 
+// The page of a queue has a card for each group, which is the failed messages with one error. A card shows a sample of
+// them: the stack frames, a body, and the values that they share. The messages lie in the failure store, or are held:
+// they wait on the broker for a later attempt.
+
 const (
-	cardFrames     = 5
-	cardErrorLines = 6
-	cardBodyBytes  = 2000
-	cardShared     = 3
-	cardSample     = 30
+	cardFrames     = 5    // stack frames
+	cardErrorLines = 6    // of an error without frames
+	cardBodyBytes  = 2000 // of a body, or of such an error
+	cardShared     = 3    // fields that all messages share
+	cardSample     = 30   // stored messages that are compared
 )
 
-// errorSample shows one failed message of a group, and what the others share with it. Only operators get payloads.
+// errorSample shows one failed message of a group, and what the others share with it. Only operators get the body and
+// the values.
 type errorSample struct {
-	Frames []fingerprint.Frame
-	Error  string // its beginning, if it has no frames
+	Frames []fingerprint.Frame // those of the service's own code
+	Error  string              // the beginning of the error, if there are no Frames
 	Body   string
-	Common *columns.Common
-	Lead   *columns.Lead // of a group without an error
-	Number int64         // of the message in the store, or 0
+	Common *columns.Common // the fields that the compared messages have in common
+	Lead   *columns.Lead   // for a group without an error: a value that most messages have, as a hint at the cause
+	Number int64           // of the message in the store, or 0
 }
 
-// Shared returns the first values that all compared messages have. A key that is the queue's name says nothing.
+// Shared returns the first few fields that have the same value in all compared messages. It leaves out a routing key
+// that only repeats the queue's name.
 func (s errorSample) Shared(queue string) []columns.Field {
 	if s.Common == nil {
 		return nil
@@ -42,7 +48,7 @@ func (s errorSample) Shared(queue string) []columns.Field {
 	return shared[:min(len(shared), cardShared)]
 }
 
-// LeadBeside returns the lead, unless [errorSample.Shared] has its field already.
+// LeadBeside returns Lead, unless [errorSample.Shared] already shows its field.
 func (s errorSample) LeadBeside(queue string) *columns.Lead {
 	if s.Lead == nil || slices.ContainsFunc(s.Shared(queue), func(f columns.Field) bool { return f.Name == s.Lead.Field() }) {
 		return nil
@@ -50,14 +56,16 @@ func (s errorSample) LeadBeside(queue string) *columns.Lead {
 	return s.Lead
 }
 
+// setError takes the frames from an error's text, or else its first lines. It takes no lines from the placeholder for a
+// message without an error.
 func (s *errorSample) setError(text string) {
 	s.Frames = fingerprint.OwnFrames(text, cardFrames)
 	if len(s.Frames) == 0 && !strings.HasPrefix(text, fingerprint.Unexplained) {
-		s.Error = short(cardBodyBytes, fingerprint.Excerpt(text, cardErrorLines))
+		s.Error = truncate(cardBodyBytes, fingerprint.Excerpt(text, cardErrorLines))
 	}
 }
 
-// Under returns the sample for a place below a title, which its error should not repeat.
+// Under returns the sample to show below a title. It drops Error if that would only repeat the title.
 func (s errorSample) Under(title string) errorSample {
 	if fingerprint.ShortTitle(s.Error) == fingerprint.ShortTitle(title) {
 		s.Error = ""
@@ -65,26 +73,28 @@ func (s errorSample) Under(title string) errorSample {
 	return s
 }
 
-// setBody leaves the line breaks of JSON to the browser, so that a small box shows many fields.
+// setBody puts JSON on one line, with a space after each comma and colon. The browser can then wrap it, and a small box
+// shows many fields.
 func (s *errorSample) setBody(text string) {
 	var compact bytes.Buffer
 	if json.Compact(&compact, []byte(text)) == nil {
 		text = jsonToken.ReplaceAllStringFunc(compact.String(), spaceAfterSeparator)
 	}
-	s.Body = short(cardBodyBytes, text)
+	s.Body = truncate(cardBodyBytes, text)
 }
 
-// jsonToken also matches strings, so that it passes over the separators in them.
+// jsonToken matches a comma, a colon, or a whole string, so that the commas and colons within strings are skipped.
 var jsonToken = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|[,:]`)
 
 func spaceAfterSeparator(token string) string {
-	if len(token) == 1 {
+	if len(token) == 1 { // a string has at least its two quotes
 		return token + " "
 	}
 	return token
 }
 
-// sampleOf prefers a stored message, since that has a page. f selects the group's messages.
+// sampleOf makes the sample for a group's card. f selects the group's messages. It compares held and stored messages,
+// but shows a stored one if it can, because the card can link to that one's page.
 func (rc *requestContext) sampleOf(g *advisedGroup, f failures.Filter, status *failures.Status) (s errorSample, err error) {
 	rows := s.fillFromHeld(rc, g)
 	if !g.IsOnlyHeld() {
@@ -95,22 +105,24 @@ func (rc *requestContext) sampleOf(g *advisedGroup, f failures.Filter, status *f
 	return s, err
 }
 
-// fillFromHeld returns the fields of held messages under negative numbers, which no stored message has.
+// fillFromHeld shows one of the group's held messages, and returns the fields of some for the comparison. Rows go by a
+// stored message's number. Held messages have none, so they get negative numbers.
 func (s *errorSample) fillFromHeld(rc *requestContext, g *advisedGroup) map[int64]columns.Row {
 	rows := map[int64]columns.Row{}
-	for _, e := range g.heldExamples {
-		s.setError(e.Error)
-		if !rc.canOperate(e.Source.Broker, e.Source.Queue) {
+	for _, example := range g.heldExamples {
+		s.setError(example.Error)
+		if !rc.canOperate(example.Source.Broker, example.Source.Queue) {
 			continue
 		}
-		s.setBody(e.Body)
-		for _, row := range e.Fields {
+		s.setBody(example.Body)
+		for _, row := range example.Fields {
 			rows[int64(-1-len(rows))] = row
 		}
 	}
 	return rows
 }
 
+// fillFromStore replaces s with one of the newest stored messages, and adds the fields of all of those to rows.
 func (s *errorSample) fillFromStore(rc *requestContext, f failures.Filter, status *failures.Status, rows map[int64]columns.Row) error {
 	newest, err := rc.scopedStore.Messages.List(rc.ctx, f, failures.Paging{Size: cardSample})
 	if err == nil && rc.user.Role() >= Operator {
@@ -121,13 +133,15 @@ func (s *errorSample) fillFromStore(rc *requestContext, f failures.Filter, statu
 	if err == nil {
 		err = s.fillFromNewest(rc, newest.Items, status)
 	}
-	if errors.Is(err, failures.ErrNotFound) { // a replay on a temporary copy has just removed it
+	// If the store is a temporary copy, a replay may just have removed the messages.
+	if errors.Is(err, failures.ErrNotFound) {
 		return nil
 	}
 	return err
 }
 
-// fillFromNewest skips large messages, because the page is fetched again and again.
+// fillFromNewest replaces s with the first of these messages that is not large. An open page is fetched again and
+// again, and would load a large one each time.
 func (s *errorSample) fillFromNewest(rc *requestContext, newest []failures.Summary, status *failures.Status) error {
 	i := slices.IndexFunc(newest, func(m failures.Summary) bool { return m.Size <= failures.MaxEdit })
 	if i < 0 {
@@ -149,17 +163,17 @@ func (rc *requestContext) sampleOfMessage(m *loadedMessage) errorSample {
 	return s
 }
 
-// errorCard is one error of a queue.
+// errorCard is the card of one group on a queue's page.
 type errorCard struct {
 	advisedGroup
-	Filter failures.Filter
-	Sample *errorSample // nil for a short card
+	Filter failures.Filter // selects the group's failed messages in this queue
+	Sample *errorSample    // nil after the first maxFullCards
 }
 
 // IsUrgent is false for an error that is old, muted or resolved.
 func (c errorCard) IsUrgent() bool { return c.urgency() >= urgencyRecurring }
 
-// sortByUrgency puts the largest first among equals.
+// sortByUrgency puts the most urgent group first, and the largest among those that are equally urgent.
 func sortByUrgency(groups []advisedGroup) {
 	slices.SortStableFunc(groups, func(a, b advisedGroup) int { return cmp.Or(b.urgency()-a.urgency(), cmp.Compare(b.Count, a.Count)) })
 }

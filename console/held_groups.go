@@ -16,131 +16,145 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 )
 
-// The store does not have held messages, but people count them among the failed. So pages add them to their groups.
+// After its last attempt, a message may be held: it waits in a hold queue on the broker, and is tried again later. The
+// failure store does not have such messages, but people count them as failed. So pages add them to the store's groups,
+// each of which is the messages with one error. held_reads.go reads the hold queues.
 
 const (
-	// heldCountWait is how long a page waits for a read of the holds. The read goes on for its next update.
+	// heldCountWait is how long a page waits for a read. A slower read goes on, and the page's next update gets it.
 	heldCountWait = 3 * time.Second
 
-	// heldCountWaitOfAPI is longer, because a command gets no update.
+	// heldCountWaitOfAPI is longer, because a program asks only once.
 	heldCountWaitOfAPI = 20 * time.Second
 
-	// A read hides messages from their consumer, so a page spends at most this part of its time on reads.
+	// heldReadShare limits the reads for an open page to about one part in this many of the time. While a read runs,
+	// the messages cannot return to their consumer.
 	heldReadShare = 5
 
-	// maxHeldForLists is the most held messages that a page reads which is not about one queue.
+	// maxHeldForLists is the most held messages that are read for a page about many queues.
 	maxHeldForLists = 10_000
 
+	// maxHeldOnlyGroups bounds the groups that held messages add to a list.
 	maxHeldOnlyGroups = 30
 
-	// maxStandInAge outlasts the pause between two reads for an open page.
+	// maxStandInAge is how long a result may be shown in place of a slow read. It is longer than the pause between two
+	// reads for an open page.
 	maxStandInAge = 5 * time.Minute
 )
 
 type heldReadKey struct {
-	user   string
+	user   string // each user has their own queues
 	filter failures.Filter
-	rules  string // by which its examples were masked
+	rules  string // the maskingRules by which the examples were masked
 }
 
-// heldRead is the result of one read of some holds.
+// heldRead is the result of one read of some hold queues.
 type heldRead struct {
 	failures.HeldCount
-	complete bool
-	inHolds  int64 // as they were counted when it began
+	complete bool  // it had no error, and has missed no message that a replay should take
+	inHolds  int64 // how many failed messages the holds had by the brokers' counts, when it began
 }
 
-// failedLeftOut returns the messages that no group has, although they may have failed.
+// failedLeftOut returns the held messages that are in none of its groups, although they may have failed. Those that
+// their handler has only postponed do not count.
 func (r heldRead) failedLeftOut() []failures.HeldLeftOut {
 	return slices.DeleteFunc(slices.Clone(r.LeftOut), func(l failures.HeldLeftOut) bool { return l.Postponed })
 }
 
-// hasAllOf reports whether its groups have every failed message of holds that now count inHolds. A read from before a replay
-// does not, or the replayed messages would seem to be back.
+// hasAllOf reports whether the read has every failed message of holds that now count inHolds. It is false if the holds
+// have shrunk since the read, as after a replay. Otherwise the replayed messages would seem to be back.
 func (r heldRead) hasAllOf(inHolds int64) bool {
 	hasSeenAny := r.Total > 0 || len(r.LeftOut) > 0 // a read is also empty if no server could make it
 	return r.complete && hasSeenAny && r.inHolds <= inHolds && len(r.failedLeftOut()) == 0
 }
 
-// heldReadTask is a read that may still run. Only the first two fields may be used before done is closed.
+// heldReadTask is a read that may still be running. Only previous and done may be used before done is closed.
 type heldReadTask struct {
-	previous heldRead // stands in for a slow read if it is complete, so that the cards do not come and go
+	previous heldRead // is shown while this read is slow, so that a page's groups do not come and go; may be zero
 	done     chan struct{}
 
 	heldRead
-	at   time.Time
+	at   time.Time // when it has ended
 	took time.Duration
 }
 
-func (n *heldReadTask) hasEnded() bool {
+func (task *heldReadTask) hasEnded() bool {
 	select {
-	case <-n.done:
+	case <-task.done:
 		return true
 	default:
 		return false
 	}
 }
 
-func (n *heldReadTask) hasExpired() bool {
-	return n.hasEnded() && (time.Since(n.at) > retryingLifetime || !n.complete && time.Since(n.at) > emptyLifetime)
+func (task *heldReadTask) hasExpired() bool {
+	return task.hasEnded() && (time.Since(task.at) > brokerReadLifetime || !task.complete && time.Since(task.at) > emptyReadLifetime)
 }
 
-func (n *heldReadTask) isCurrent(inHolds int64) bool {
-	return !n.hasEnded() || n.inHolds == inHolds || time.Since(n.at) < heldReadShare*n.took
+// isCurrent reports whether holds that now count inHolds need no new read: this one still runs, their count has not
+// changed, or it is too soon for [heldReadShare].
+func (task *heldReadTask) isCurrent(inHolds int64) bool {
+	return !task.hasEnded() || task.inHolds == inHolds || time.Since(task.at) < heldReadShare*task.took
 }
 
-// canStandIn is for a count that has ended. One that has expired still does if no message is known to have left since.
-func (n *heldReadTask) canStandIn(inHolds int64) bool {
-	canStandIn := n.inHolds <= inHolds && time.Since(n.at) < maxStandInAge
-	return !n.hasExpired() || canStandIn
+// canStandIn reports whether a task that has ended may be shown in place of the next one. An expired one still may for
+// a while, unless the holds have shrunk since.
+func (task *heldReadTask) canStandIn(inHolds int64) bool {
+	isStillPlausible := task.inHolds <= inHolds && time.Since(task.at) < maxStandInAge
+	return !task.hasExpired() || isStillPlausible
 }
 
-// heldReadCache keeps an open page from having a hold read at each update.
+// heldReadCache keeps an open page from causing a read of the holds at each of its updates.
 type heldReadCache struct {
 	mu     sync.Mutex
 	counts map[heldReadKey]*heldReadTask
 }
 
-// get begins a new count if the holds have changed. The store bounds how long that takes.
+// get returns the last read for key, or starts a new one in the background if the last is outdated.
 func (c *heldReadCache) get(plans failures.Plans, key heldReadKey, inHolds int64) *heldReadTask {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	last := c.counts[key]
-	maps.DeleteFunc(c.counts, func(_ heldReadKey, n *heldReadTask) bool { return n.hasExpired() })
+	maps.DeleteFunc(c.counts, func(_ heldReadKey, task *heldReadTask) bool { return task.hasExpired() })
 	if last != nil && !last.hasExpired() && last.isCurrent(inHolds) {
 		return last
 	}
 	if c.counts == nil {
 		c.counts = map[heldReadKey]*heldReadTask{}
 	}
-	n := &heldReadTask{done: make(chan struct{})}
+	task := &heldReadTask{done: make(chan struct{})}
 	if last != nil && last.canStandIn(inHolds) {
-		n.previous = last.heldRead
+		task.previous = last.heldRead
 	}
-	c.counts[key] = n
+	c.counts[key] = task
 	go func() {
-		defer close(n.done)
+		defer close(task.done)
 		began := time.Now()
-		count, err := plans.CountHeld(context.Background(), key.filter) // a request's context may carry a snapshot, in which no answer arrives
-		n.heldRead = heldRead{HeldCount: count, complete: err == nil && !count.Missed(), inHolds: inHolds}
-		n.at = time.Now()
-		n.took = n.at.Sub(began)
+		// CountHeld has its own timeout. It must not get a request's context: that may pin one snapshot of the database
+		// ([route.inOneRead]), in which the server's answer would never appear.
+		count, err := plans.CountHeld(context.Background(), key.filter)
+		task.heldRead = heldRead{HeldCount: count, complete: err == nil && !count.Missed(), inHolds: inHolds}
+		task.at = time.Now()
+		task.took = task.at.Sub(began)
 	}()
-	return n
+	return task
 }
 
-// forget is for a change that may leave the size of a hold as it was.
+// forget drops all reads. Call it after a replay or a resume, which may change the messages of a hold and leave their
+// number as it was.
 func (c *heldReadCache) forget() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	clear(c.counts)
 }
 
+// maskingRules returns the store's rules for hidden values as a cache key, so that a new rule takes effect at once.
 func maskingRules(policy *failures.Policy) string {
 	return fmt.Sprintf("%q %q %q", policy.Hide.Headers, policy.Hide.Fields, policy.SensitiveKeys)
 }
 
-// readHeld finds the held messages of f in the person's queues. inHolds is how many those have.
+// readHeld finds the held messages that match f in the user's queues. inHolds is how many failed messages the holds of
+// those queues have. For the API it reads nothing, because the API's groups count only stored messages.
 func (rc *requestContext) readHeld(f failures.Filter, inHolds int64, policy *failures.Policy) heldRead {
 	if inHolds <= 0 || rc.isAPI {
 		return heldRead{complete: true}
@@ -148,19 +162,20 @@ func (rc *requestContext) readHeld(f failures.Filter, inHolds int64, policy *fai
 	return rc.awaitHeld(f, inHolds, policy, heldCountWait)
 }
 
-// awaitHeld falls back on the last read after maxWait.
+// awaitHeld waits for a read for up to maxWait. After that it returns the previous read, or an incomplete zero value.
 func (rc *requestContext) awaitHeld(f failures.Filter, inHolds int64, policy *failures.Policy, maxWait time.Duration) heldRead {
-	n := rc.heldReads.get(rc.storeFor(Reader).Plans, heldReadKey{rc.user.Name, f, maskingRules(policy)}, inHolds)
+	task := rc.heldReads.get(rc.storeFor(Reader).Plans, heldReadKey{rc.user.Name, f, maskingRules(policy)}, inHolds)
 	select {
-	case <-n.done:
-		return n.heldRead
+	case <-task.done:
+		return task.heldRead
 	case <-time.After(maxWait):
 	case <-rc.ctx.Done():
 	}
-	return n.previous
+	return task.previous
 }
 
-// failedInHold is the number of its messages that may be held after their last attempt.
+// failedInHold returns how many of the queue's messages are held after their last attempt. If that is not known, it
+// returns all held messages, which include those that a handler has only postponed.
 func (q queueStatus) failedInHold() int64 {
 	switch {
 	case q.Status != nil && q.Status.HeldAfterLastAttempt() >= 0:
@@ -171,54 +186,57 @@ func (q queueStatus) failedInHold() int64 {
 	return q.Hold.Held
 }
 
-// readsForFree is false for SQS and Pub/Sub, which bill each read. Pub/Sub is the one that gives no backlog.
+// readsForFree is false for SQS and Pub/Sub, which bill each read. Pub/Sub shows itself by reporting no backlog.
 func (q queueStatus) readsForFree() bool { return !q.billed && q.Ready >= 0 }
 
-// addHeldIfFree is for a list about many queues.
-func (rc *requestContext) addHeldIfFree(l *groupList, s *snapshot) error {
+// addHeldIfFree adds the held messages to a list about many queues. It reads nothing, and sets LacksHeld, if a broker
+// would bill the read or the holds are too large.
+func (rc *requestContext) addHeldIfFree(list *groupList, s *snapshot) error {
 	var inHolds int64
 	for _, q := range s.queues {
 		inHolds += q.failedInHold()
-		l.LacksHeld = l.LacksHeld || q.failedInHold() > 0 && !q.readsForFree() || inHolds > maxHeldForLists
+		list.LacksHeld = list.LacksHeld || q.failedInHold() > 0 && !q.readsForFree() || inHolds > maxHeldForLists
 	}
-	if l.LacksHeld {
+	if list.LacksHeld {
 		return nil
 	}
-	held := rc.readHeld(l.Filter, inHolds, &s.policy)
-	l.LacksHeld = !held.complete || len(held.failedLeftOut()) > 0
-	return rc.addHeld(l, s.advisor.WithFilter(l.Filter), held.HeldCount)
+	held := rc.readHeld(list.Filter, inHolds, &s.policy)
+	list.LacksHeld = !held.complete || len(held.failedLeftOut()) > 0
+	return rc.addHeld(list, s.advisor.WithFilter(list.Filter), held.HeldCount)
 }
 
-// addHeld leaves the largest groups first.
-func (rc *requestContext) addHeld(l *groupList, advisor *advice.Advisor, held failures.HeldCount) error {
+// addHeld adds held messages to the groups of a list, and appends the groups that it lacks. It then sorts the list, the
+// largest group first.
+func (rc *requestContext) addHeld(list *groupList, advisor *advice.Advisor, held failures.HeldCount) error {
 	if held.Total == 0 {
 		return nil
 	}
-	isCut := l.Total > len(l.Failures)
-	l.Messages.N += held.Total
+	isCut := list.Total > len(list.Failures) // the store has more groups than the list
+	list.Messages.N += held.Total
 	for rank, id := range textfmt.LargestFirst(held.Groups) {
-		i := slices.IndexFunc(l.Failures, func(g advisedGroup) bool { return g.ID == id })
+		i := slices.IndexFunc(list.Failures, func(g advisedGroup) bool { return g.ID == id })
 		if i < 0 && rank >= maxHeldOnlyGroups {
 			continue
 		}
 		if i < 0 {
-			g, err := rc.unlistedGroup(l.Filter, id, held.Titles[id], isCut)
+			g, err := rc.unlistedGroup(list.Filter, id, held.Titles[id], isCut)
 			if err != nil {
 				return err
 			}
-			if g.Count == 0 {
-				l.Total++
+			if g.Count == 0 { // the store does not have it, so Total does not count it yet
+				list.Total++
 			}
-			i = len(l.Failures)
-			l.Failures = append(l.Failures, g)
+			i = len(list.Failures)
+			list.Failures = append(list.Failures, g)
 		}
-		l.Failures[i].addHeld(held.Examples[id], advisor)
+		list.Failures[i].addHeld(held.Examples[id], advisor)
 	}
-	slices.SortStableFunc(l.Failures, func(a, b advisedGroup) int { return cmp.Compare(b.Count, a.Count) })
+	slices.SortStableFunc(list.Failures, func(a, b advisedGroup) int { return cmp.Compare(b.Count, a.Count) })
 	return nil
 }
 
-// unlistedGroup asks the store only if its list may have left the group out.
+// unlistedGroup returns a group that has held messages and is not in the list. With mayBeStored, it asks the store for
+// the group. If the store does not have it, the result has only the id and the title.
 func (rc *requestContext) unlistedGroup(f failures.Filter, id, title string, mayBeStored bool) (advisedGroup, error) {
 	if mayBeStored {
 		found, err := rc.scopedStore.Groups.List(rc.ctx, f.Without("group").And("group", id), 1)
@@ -237,13 +255,13 @@ func (g *advisedGroup) addHeld(examples []failures.HeldExample, advisor *advice.
 	g.Queues = cloneOrMake(g.Queues)
 	g.States = cloneOrMake(g.States)
 	g.Spans = cloneOrMake(g.Spans)
-	for _, e := range examples {
-		g.Held += e.Count
-		g.Count += e.Count
-		g.Queues[e.Source.Queue] += e.Count
-		g.States[failures.Waiting] += e.Count
-		g.Spans[e.Source] = joinSpans(g.Spans[e.Source], e.Span)
-		all := joinSpans(failures.Span{FirstAt: g.FirstAt, LastAt: g.LastAt, FirstRelease: g.FirstRelease, LastRelease: g.LastRelease}, e.Span)
+	for _, example := range examples {
+		g.Held += example.Count
+		g.Count += example.Count
+		g.Queues[example.Source.Queue] += example.Count
+		g.States[failures.Waiting] += example.Count
+		g.Spans[example.Source] = joinSpans(g.Spans[example.Source], example.Span)
+		all := joinSpans(failures.Span{FirstAt: g.FirstAt, LastAt: g.LastAt, FirstRelease: g.FirstRelease, LastRelease: g.LastRelease}, example.Span)
 		g.FirstAt, g.FirstRelease = all.FirstAt, all.FirstRelease
 		g.LastAt, g.LastRelease = all.LastAt, all.LastRelease
 	}
@@ -258,6 +276,7 @@ func cloneOrMake[K comparable, V any](m map[K]V) map[K]V {
 	return clone
 }
 
+// joinSpans returns the span from the earlier beginning to the later end. a may be zero.
 func joinSpans(a, b failures.Span) failures.Span {
 	if a.FirstAt.IsZero() || b.FirstAt.Before(a.FirstAt) {
 		a.FirstAt, a.FirstRelease = b.FirstAt, b.FirstRelease
@@ -268,16 +287,16 @@ func joinSpans(a, b failures.Span) failures.Span {
 	return a
 }
 
-// Name is the group's whole title, with the values that its messages share.
+// Name is the group's whole title, with the values that its messages share in place of the title's # signs.
 func (g advisedGroup) Name() string { return cmp.Or(g.Headline, g.Title, "(no error)") }
 
-// isPlanned is true if an open plan has the group's messages, so that no other can take them.
+// isPlanned is true if an open replay or discard has the group's messages, so that no other plan can take them.
 func (g advisedGroup) isPlanned() bool { return g.Advice.Plan != 0 }
 
 // IsOnlyHeld is true if the store has none of the group's failed messages, and so may have no page for it.
 func (g advisedGroup) IsOnlyHeld() bool { return g.Held > 0 && g.Held == g.Count }
 
-// Page leads to the group, or to the queue that shows its held messages.
+// Page returns the link to the group's page. If all its messages are held, it links to its card on a queue's page.
 func (g advisedGroup) Page() string {
 	if g.IsOnlyHeld() {
 		return incident.Source(g.heldExamples[0].Source).Link() + "#g" + g.ID
@@ -285,10 +304,10 @@ func (g advisedGroup) Page() string {
 	return "failures/" + g.ID
 }
 
-// QueuePage is empty unless the group fails in one known queue.
+// QueuePage returns the link to the group's queue. It is empty unless the group fails in exactly one known queue.
 func (g advisedGroup) QueuePage() string {
-	if in := g.sources(); len(in) == 1 && in[0].Queue != "" {
-		return in[0].Link()
+	if sources := g.sources(); len(sources) == 1 && sources[0].Queue != "" {
+		return sources[0].Link()
 	}
 	return ""
 }

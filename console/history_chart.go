@@ -10,6 +10,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
+// This file lays out the chart on a queue's page, which a template draws as SVG. The chart has a column for each step
+// of time, and up to three plots to choose from: attempts, waits and backlog. Start with [newHistoryChart].
+
 const (
 	chartColumns     = 60
 	minChartColumns  = 12
@@ -17,30 +20,31 @@ const (
 	maxReleaseLabels = 6
 )
 
-// percent is a length in a chart. The content security policy allows no styles, and a stretched drawing would distort its labels.
+// percent is a position or a length in a chart, measured from its left or its top. With percentages the SVG fits any
+// width: the content security policy allows no inline styles, and a stretched drawing would distort its labels.
 type percent float64
 
 func (p percent) String() string { return fmt.Sprintf("%.4g%%", float64(p)) }
 
 // historyChart shows one of its plots above an axis of time.
 type historyChart struct {
-	from    time.Time
-	step    time.Duration
+	from    time.Time     // the beginning of the first column
+	step    time.Duration // the time that one column covers
 	columns int
 
 	Plots                   []chartPlot
-	Plot                    chartPlot
-	Ticks, Releases, Pauses []chartMark
+	Plot                    chartPlot   // the one of Plots that is shown
+	Ticks, Releases, Pauses []chartMark // the axis's labels; new versions of the service; times when the queue was paused
 }
 
 type chartPlot struct {
-	Name, Title string  // for the address, and for people
+	Name, Title string  // for the URL, and for people
 	Top, Middle string  // the labels of its axis
-	Limit       percent // from the top; 0 if it is not drawn
+	Limit       percent // the line of the max wait, from the top; 0 if it is not drawn
 	Columns     []chartColumn
 }
 
-// chartColumn has a bar from Y down, whose part from FailedY down is red.
+// chartColumn has a bar from Y down to the bottom. Its part from FailedY down is red.
 type chartColumn struct {
 	chartMark
 	Y, FailedY percent
@@ -52,28 +56,29 @@ func (c chartColumn) Height() percent { return 100 - c.Y }
 // FailedHeight is that of its red part.
 func (c chartColumn) FailedHeight() percent { return 100 - c.FailedY }
 
+// chartMark is something on the axis of time. Only a pause has a Width.
 type chartMark struct {
 	At       time.Time
 	Text     string
 	X, Width percent
 }
 
-// IsLate is true if a label has more room on the left of the mark.
+// IsLate is true in the right half of the chart, where a label has more room on the left of its mark.
 func (m chartMark) IsLate() bool { return m.X > 50 }
 
 type timeSpan struct{ from, to time.Time }
 
-// newHistoryChart returns nil if nothing is known.
-func newHistoryChart(d *queuestate.Detail, pauses []timeSpan, now time.Time, length time.Duration) *historyChart {
+// newHistoryChart returns the chart for at most length before now, or nil if there is nothing to plot.
+func newHistoryChart(detail *queuestate.Detail, pauses []timeSpan, now time.Time, length time.Duration) *historyChart {
 	c := &historyChart{step: length / chartColumns}
-	c.columns = min(max(int(knownFor(d, now)/c.step)+2, minChartColumns), chartColumns)
+	c.columns = min(max(int(knownFor(detail, now)/c.step)+2, minChartColumns), chartColumns)
 	c.from = now.Truncate(c.step).Add(c.step * time.Duration(1-c.columns))
-	points := c.sumByColumn(d.History)
+	points := c.sumByColumn(detail.History)
 	if len(points) > 0 {
-		c.plotAttempts(&d.Status, points)
+		c.plotAttempts(&detail.Status, points)
 	}
-	if c.step == time.Minute {
-		c.plotWaits(&d.Status)
+	if c.step == time.Minute { // waits are only kept for the last hour, by the minute
+		c.plotWaits(&detail.Status)
 	}
 	if len(points) > 0 {
 		c.plotBacklog(points)
@@ -85,7 +90,7 @@ func newHistoryChart(d *queuestate.Detail, pauses []timeSpan, now time.Time, len
 		at := c.from.Add(c.step * time.Duration(i*c.columns/chartTicks))
 		c.Ticks = append(c.Ticks, chartMark{At: at, X: c.position(at)})
 	}
-	for _, p := range d.History {
+	for _, p := range detail.History {
 		if p.Release != "" && !p.At.Before(c.from) {
 			c.Releases = append(c.Releases, chartMark{At: p.At, Text: p.Release, X: c.position(p.At)})
 		}
@@ -98,23 +103,24 @@ func newHistoryChart(d *queuestate.Detail, pauses []timeSpan, now time.Time, len
 	return c
 }
 
-// knownFor is the age of the queue's history. A young one gets wider columns, and no empty hour before them.
-func knownFor(d *queuestate.Detail, now time.Time) (age time.Duration) {
-	if len(d.History) > 0 {
-		age = now.Sub(d.History[0].At)
+// knownFor returns how far back the queue's history or its waits go. A negative wait is unknown.
+func knownFor(detail *queuestate.Detail, now time.Time) (age time.Duration) {
+	if len(detail.History) > 0 {
+		age = now.Sub(detail.History[0].At)
 	}
-	if i := slices.IndexFunc(d.RecentWaits, func(wait int64) bool { return wait >= 0 }); i >= 0 {
-		age = max(age, time.Duration(len(d.RecentWaits)-i)*time.Minute)
+	if i := slices.IndexFunc(detail.RecentWaits, func(wait int64) bool { return wait >= 0 }); i >= 0 {
+		age = max(age, time.Duration(len(detail.RecentWaits)-i)*time.Minute)
 	}
 	return age
 }
 
-// choose takes the plot that the person has asked for, or else the one that shows the queue's trouble.
-func (c *historyChart) choose(name string, waits bool) {
+// choose sets Plot to the one with this name, or else to the first. Without a name it prefers the waits, if those are
+// the queue's problem. c may be nil.
+func (c *historyChart) choose(name string, waitIsProblem bool) {
 	if c == nil {
 		return
 	}
-	if name == "" && waits {
+	if name == "" && waitIsProblem {
 		name = "wait"
 	}
 	c.Plot = c.Plots[max(slices.IndexFunc(c.Plots, func(p chartPlot) bool { return p.Name == name }), 0)]
@@ -126,7 +132,7 @@ func (c *historyChart) ColumnWidth() percent { return 100 / percent(c.columns) }
 // BarWidth leaves a gap to the next bar.
 func (c *historyChart) BarWidth() percent { return 0.84 * c.ColumnWidth() }
 
-// LabelledReleases returns the newest. The others have only their lines.
+// LabelledReleases returns the newest releases, which get a label. Older ones get only a line.
 func (c *historyChart) LabelledReleases() []chartMark {
 	return c.Releases[max(len(c.Releases)-maxReleaseLabels, 0):]
 }
@@ -135,6 +141,8 @@ func (c *historyChart) position(at time.Time) percent {
 	return max(100*percent(at.Sub(c.from))/percent(c.step*time.Duration(c.columns)), 0)
 }
 
+// sumByColumn joins the minutes of each column into one point, with the sum of their attempts and their highest
+// backlog.
 func (c *historyChart) sumByColumn(minutes []queuestate.Point) (sums []queuestate.Point) {
 	for _, p := range minutes {
 		at := p.At.Truncate(c.step)
@@ -152,6 +160,7 @@ func (c *historyChart) sumByColumn(minutes []queuestate.Point) (sums []queuestat
 	return sums
 }
 
+// column returns a bar of the height value, of which failed is red, on an axis that ends at top.
 func (c *historyChart) column(at time.Time, text string, value, failed, top int64) chartColumn {
 	return chartColumn{chartMark: chartMark{At: at, Text: text, X: c.position(at)}, Y: barTop(value, top), FailedY: barTop(failed, top)}
 }
@@ -182,7 +191,7 @@ func waitUnit(peak int64) (seconds int64, name string) {
 
 func (c *historyChart) plotBacklog(points []queuestate.Point) {
 	peak := slices.MaxFunc(points, func(a, b queuestate.Point) int { return cmp.Compare(a.Backlog, b.Backlog) }).Backlog
-	if peak == 0 { // its broker may not tell
+	if peak == 0 { // the broker may report no backlog at all
 		return
 	}
 	top := axisTop(peak)
@@ -198,7 +207,7 @@ func (c *historyChart) plotAttempts(s *queuestate.Status, points []queuestate.Po
 	for _, p := range points {
 		peak = max(peak, p.Done+p.Failed)
 	}
-	if peak == 0 && s.DonePerMinute < 0 {
+	if peak == 0 && s.DonePerMinute < 0 { // the attempts are unknown, and not zero
 		return
 	}
 	top := axisTop(peak)
@@ -220,7 +229,8 @@ func countPlot(name, title string, top int64) chartPlot {
 	return chartPlot{Name: name, Title: title, Top: label(top), Middle: label(top / 2)}
 }
 
-// axisTop rounds up to a number whose half is round, too.
+// axisTop rounds peak up to 2, 4, 6, 8 or 10 times a power of ten. The label in the middle of the axis is then round
+// too.
 func axisTop(peak int64) int64 {
 	step := int64(2)
 	for (peak-1)/5 >= step {
@@ -229,6 +239,8 @@ func axisTop(peak int64) int64 {
 	return (max(peak-1, 0)/step + 1) * step
 }
 
+// barTop returns where a bar of the height n begins, from the top of the chart. A bar that is not empty is at least 2%
+// high, so that it can be seen.
 func barTop(n, top int64) percent {
 	if n <= 0 {
 		return 100

@@ -10,11 +10,17 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
+// A queue's state, such as "stuck" or "failing", is judged by the store, from serve's records and from what this
+// console has just heard from the brokers. An incident is something that needs a person, such as a bad state or a
+// finding of the doctor. It is due once it can no longer be normal. This file adds both to a [snapshot]: start with
+// loadStates.
+
 func (q queueStatus) source() incident.Source {
 	return incident.Source{Broker: q.Broker, Queue: q.Name}
 }
 
-func (q queueStatus) numbers() incident.Queue {
+// asIncidentQueue returns the broker's numbers in the form in which the store judges them.
+func (q queueStatus) asIncidentQueue() incident.Queue {
 	numbers := incident.Queue{Source: q.source(), Ready: q.Ready, Consumers: q.Consumers, Held: incident.Unknown, HeldFailed: q.Hold.failed, Trouble: q.trouble, Guessed: !q.configured}
 	if q.Hold.counted {
 		numbers.Held = q.Hold.Held
@@ -23,29 +29,31 @@ func (q queueStatus) numbers() incident.Queue {
 	return numbers
 }
 
-// survey is what this console has just seen for itself.
+// survey tells the store what this console has just heard from the brokers and the doctor. It passes outdated numbers
+// on as unknown.
 func (p *queuePoller) survey(polled []queueStatus) incident.Survey {
 	seen := incident.Survey{Findings: map[string][]incident.DoctorFinding{}}
 	for _, q := range polled {
 		switch {
 		case q.Name == "":
 		case time.Since(q.AnsweredAt) <= pollStaleAge:
-			seen.Queues = append(seen.Queues, q.numbers())
+			seen.Queues = append(seen.Queues, q.asIncidentQueue())
 		default:
 			unknown := unknownQueue(queueKey{q.Broker, q.Name})
 			unknown.configured = q.configured
-			seen.Queues = append(seen.Queues, unknown.numbers())
+			seen.Queues = append(seen.Queues, unknown.asIncidentQueue())
 		}
 	}
-	for _, l := range p.looks() {
-		seen.Listings = append(seen.Listings, l.listing())
-		if l.Facts != nil && l.Err == nil {
-			seen.Findings[l.Broker] = findings.Of(l.Report, l.VHost)
+	for _, poll := range p.doctorPolls() {
+		seen.Listings = append(seen.Listings, poll.listing())
+		if poll.Facts != nil && poll.Err == nil {
+			seen.Findings[poll.Broker] = findings.Of(poll.Report, poll.VHost)
 		}
 	}
 	return seen
 }
 
+// listing returns what the poll has found out about the broker's failure queues.
 func (l Look) listing() incident.Listing {
 	listing := incident.ListingOf(l.Broker, l.Untaken, l.Unlisted)
 	listing.OnlyWatched = l.OnlyWatches
@@ -53,11 +61,12 @@ func (l Look) listing() incident.Listing {
 	return listing
 }
 
-// loadStates gives the snapshot's queues their states, adds those that only a server knows, and returns the incidents.
-// Both lists begin with the person's own teams.
+// loadStates gives the snapshot's queues their states, adds the queues that only serve knows, and returns the
+// incidents. If there are names, it covers only those queues. Afterwards, the queues and the returned incidents both
+// begin with those of the user's own teams.
 func (s *snapshot) loadStates(rc *requestContext, names ...string) ([]incident.Incident, error) {
 	overview, err := rc.scopedStore.SourceQueues().Overview(rc.ctx, rc.poller.survey(s.queues), names...)
-	position := map[incident.Source]int{}
+	position := map[incident.Source]int{} // in s.queues
 	for i, q := range s.queues {
 		position[q.source()] = i
 	}
@@ -80,7 +89,7 @@ func (s *snapshot) loadStates(rc *requestContext, names ...string) ([]incident.I
 		s.kept.Count(&state)
 		q.FailedCount = state.FailedCount
 		rc.poller.noteHolding(&state)
-		q.incidents = nil
+		q.incidents = nil // an earlier call may have set them
 		q.Status = &state
 		q.BrakedBy = state.BrakedBy
 		q.takeReportedReleases(&state)
@@ -88,7 +97,7 @@ func (s *snapshot) loadStates(rc *requestContext, names ...string) ([]incident.I
 	if rc.cannotWrite != nil {
 		overview.Incidents = slices.Insert(overview.Incidents, 0, *rc.cannotWrite)
 	}
-	s.placeIncidents(overview.Incidents, position)
+	s.assignIncidents(overview.Incidents, position)
 	distance := teamDistance(rc)
 	slices.SortStableFunc(s.queues, func(a, b queueStatus) int {
 		return cmp.Or(distance(a.source())-distance(b.source()), compareUrgency(&a, &b))
@@ -100,12 +109,12 @@ func (s *snapshot) loadStates(rc *requestContext, names ...string) ([]incident.I
 // overviewIncident is an incident as the overview shows it.
 type overviewIncident struct {
 	incident.Incident
-	Due   bool
-	inRow bool // the row of its queue shows it
+	Due   bool // it needs a person now, so it is not grey
+	inRow bool // it is about one queue, whose row stands for it
 }
 
-// placeIncidents gives each queue its own. Without a server nothing would ever become due, so then all counts at once.
-func (s *snapshot) placeIncidents(all []incident.Incident, position map[incident.Source]int) {
+// assignIncidents fills s.incidents, and gives each queue its due incidents other than its state.
+func (s *snapshot) assignIncidents(all []incident.Incident, position map[incident.Source]int) {
 	followed := slices.ContainsFunc(s.queues, func(q queueStatus) bool { return q.Status != nil && q.Status.WaitSeconds >= 0 })
 	s.incidents = nil
 	for _, in := range all {
@@ -124,22 +133,23 @@ func (s *snapshot) placeIncidents(all []incident.Incident, position map[incident
 }
 
 // queueOf returns nil unless the incident is about one queue that has a state.
-func (s *snapshot) queueOf(in *incident.Incident, position map[incident.Source]int) *queueStatus {
-	if !in.OfQueue() || in.Kind == incident.BrokerLost || len(in.Sources) != 1 {
+func (s *snapshot) queueOf(inc *incident.Incident, position map[incident.Source]int) *queueStatus {
+	if !inc.OfQueue() || inc.Kind == incident.BrokerLost || len(inc.Sources) != 1 {
 		return nil
 	}
-	if i, listed := position[in.Sources[0]]; listed && s.queues[i].Status != nil {
+	if i, listed := position[inc.Sources[0]]; listed && s.queues[i].Status != nil {
 		return &s.queues[i]
 	}
 	return nil
 }
 
-// teamDistance returns a function that gives 1 if all sources are other teams', and 0 otherwise.
+// teamDistance returns a sort key that puts the user's own teams first. The key is 1 if the user has a team and all the
+// sources are outside their teams, and 0 otherwise.
 func teamDistance(rc *requestContext) func(...incident.Source) int {
 	own := rc.user.teams(Reader)
 	return func(sources ...incident.Source) int {
-		isOwn := func(in incident.Source) bool {
-			return in.Queue == "" || slices.Contains(own, rc.teamOf(in.Broker, in.Queue))
+		isOwn := func(source incident.Source) bool {
+			return source.Queue == "" || slices.Contains(own, rc.teamOf(source.Broker, source.Queue))
 		}
 		if len(own) == 0 || len(sources) == 0 || slices.ContainsFunc(sources, isOwn) {
 			return 0
@@ -148,16 +158,18 @@ func teamDistance(rc *requestContext) func(...incident.Source) int {
 	}
 }
 
-// takeReportedReleases does nothing unless all consumers report, since another one may run the release that fails.
+// takeReportedReleases sets the releases, or versions, of the queue's service from its consumers' reports. It does
+// nothing unless all consumers report, since a silent one may still run the release that fails.
 func (q *queueStatus) takeReportedReleases(state *queuestate.Status) {
 	if len(state.Releases) > 0 && int64(state.Reporting) >= state.Consumers {
 		q.Releases = state.Releases
-		q.releasesAt = time.Now().Add(-queuestate.SilentAfter)
+		q.releasesAt = time.Now().Add(-queuestate.SilentAfter) // a report may be that old
 	}
 }
 
-// markBraked only asks the store about the queues that have a backlog.
-func (s *snapshot) markBraked(rc *requestContext) (err error) {
+// loadStatesOfBacklogs loads the states of the queues that have a backlog. Advice needs them to know whether the brake,
+// which pauses a consumer when most messages fail, has stopped such a queue.
+func (s *snapshot) loadStatesOfBacklogs(rc *requestContext) (err error) {
 	var names []string
 	for _, q := range s.queues {
 		if q.Ready > 0 {

@@ -10,24 +10,30 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 )
 
-// listColumns are the fields that a list shows. They are only for operators of a message's queue.
+// Messages with one error look alike in a list. So for operators, a list has columns with fields from the messages'
+// bodies and headers: those that the user has chosen, or else those that differ.
+
+// listColumns are the fields that a list shows. A message's cells are empty unless the user operates its queue.
 type listColumns struct {
 	Columns []string   `json:"columns,omitempty"`
 	Cells   [][]string `json:"cells,omitempty"` // a row for each message
 
-	// Fields has all values of each message, and Compared those that the filter compares. Both go by number, and are sent on request.
+	// Fields and Compared are only set for the parameter "fields". Fields has all values of each message, and Compared
+	// has those that the filter compares, as in body.qty>3. Both go by the message's number.
 	Fields   map[int64]map[string]string `json:"fields,omitempty"`
 	Compared map[int64]string            `json:"compared,omitempty"`
 
-	Offered []string `json:"-"`
+	Offered []string `json:"-"` // further fields that the user can add as columns
 }
 
+// loadColumns reads the columns for the listed messages, which f has selected.
 func (rc *requestContext) loadColumns(f failures.Filter, listed []failures.Summary) (c listColumns, err error) {
-	const automatic, offered = 4, 30
+	const maxAutomatic, maxOffered = 4, 30
 	chosen, err := columns.Parse(rc.params.form["columns"]...)
 	if err != nil {
 		return c, httpErrorf(http.StatusBadRequest, "%v", err)
 	}
+	// With "exact", a program says that it wants only the columns that it has asked for.
 	unwanted := rc.params.flag("exact") && len(chosen) == 0 && !rc.params.flag("fields")
 	if rc.user.Role() < Operator || len(listed) == 0 || unwanted {
 		return c, nil
@@ -39,10 +45,10 @@ func (rc *requestContext) loadColumns(f failures.Filter, listed []failures.Summa
 	}
 	c.Columns = chosen
 	if len(chosen) == 0 {
-		c.Columns = columns.Differing(rows, automatic)
+		c.Columns = columns.Differing(rows, maxAutomatic)
 	}
-	c.Offered = slices.DeleteFunc(columns.Names(rows, offered), func(name string) bool {
-		return slices.Contains(c.Columns, name) || strings.Contains(name, ",")
+	c.Offered = slices.DeleteFunc(columns.Names(rows, maxOffered), func(name string) bool {
+		return slices.Contains(c.Columns, name) || strings.Contains(name, ",") // a comma would split the parameter
 	})
 	for _, m := range listed {
 		cells := make([]string, len(c.Columns))
@@ -56,7 +62,8 @@ func (rc *requestContext) loadColumns(f failures.Filter, listed []failures.Summa
 	return c, err
 }
 
-// Varies says which of the fixed columns differ between the rows. The others are stated once, above the list.
+// Varies says which of the list's fixed columns differ between its rows. The page states the others once, above the
+// list. With a single row, all count as different.
 func (l messageList) Varies() map[string]bool {
 	varies := map[string]bool{}
 	for _, m := range l.Messages {
@@ -71,7 +78,8 @@ func (l messageList) Varies() map[string]bool {
 	return varies
 }
 
-// sampleValues reads the messages of a list, as far as the person may, and reports whether there are more.
+// sampleValues returns the fields of the newest messages that the list's filter selects, in the queues that the user
+// operates. more says that further messages may match.
 func (rc *requestContext) sampleValues(l *messageList) (rows map[int64]map[string]string, more bool, err error) {
 	if !l.AfterFirstPage && (l.Next == 0 || !l.SearchedTo.IsZero()) { // a second search would find no more, and may be slow
 		rows, err = rc.storeFor(Operator).Messages.Fields(rc.ctx, l.Messages)
@@ -80,20 +88,23 @@ func (rc *requestContext) sampleValues(l *messageList) (rows map[int64]map[strin
 	return rc.storeFor(Operator).Messages.Sample(rc.ctx, l.Pinned)
 }
 
-// showSplitValues names the value of each group that a split by a field has made.
+// showSplitValues calls [requestContext.showSplitValue] for each group.
 func (rc *requestContext) showSplitValues(groups []advisedGroup) {
 	for i := range groups {
 		rc.showSplitValue(&groups[i].Group)
 	}
 }
 
+// showSplitValue is for a group that was split off from another by a field, such as body.currency. It puts the field's
+// value into the group's headline. That value comes from a message, so only operators get it.
 func (rc *requestContext) showSplitValue(g *failures.Group) {
 	if g.PartBy != "" && rc.user.Role() >= Operator {
-		_ = rc.storeFor(Operator).Groups.ShowValue(rc.ctx, g) // for others' queues, the title stays
+		_ = rc.storeFor(Operator).Groups.ShowValue(rc.ctx, g) // fails for a queue that the user does not operate
 	}
 }
 
-// ShowsIDs is false if fields tell the messages apart, and their ids are only those that Holdfast has made up.
+// ShowsIDs reports whether the list needs a column of ids. It does not if fields tell the messages apart, and Holdfast
+// has parked all of them, so that it has made up their ids.
 func (l messageList) ShowsIDs() bool {
 	return len(l.Columns) == 0 || slices.ContainsFunc(l.Messages, func(m failures.Summary) bool { return !broker.Reason(m.Reason).Valid() })
 }

@@ -14,7 +14,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// streamCSV sends a list. An error after its header breaks the connection, so that the download fails.
+// This file has the downloads of lists as CSV. A list that may be incomplete has gaps: sentences that say what is
+// missing. The writer puts them into the file, so that nobody takes a part for the whole.
+
+// streamCSV sends the list that write produces. Once the file has begun, it is too late for an error status. An error
+// then breaks the connection, so that the download fails.
 func streamCSV(rc *requestContext, name string, write func(*csvlist.Writer) error) rawResponse {
 	return func() error {
 		rc.setAttachment(name)
@@ -22,7 +26,7 @@ func streamCSV(rc *requestContext, name string, write func(*csvlist.Writer) erro
 		w := csvlist.NewWriter(rc.w)
 		err := write(w)
 		if err == nil {
-			_ = w.Close() // the client has left
+			_ = w.Close() // an error means that the client has left
 			return nil
 		}
 		if !w.Begun() {
@@ -31,16 +35,18 @@ func streamCSV(rc *requestContext, name string, write func(*csvlist.Writer) erro
 		if rc.ctx.Err() == nil {
 			rc.Logger.Error("holdfast: a download broke off", "route", rc.r.Pattern, "error", err)
 		}
-		w.AddGap("the download broke off: " + httpErrorOf(err).text) // curl keeps what it has got
+		// A client such as curl keeps what it has got, so the file itself must say that it is incomplete.
+		w.AddGap("the download broke off: " + httpErrorOf(err).text)
 		_ = w.Close()
 		_ = http.NewResponseController(rc.w).Flush()
 		panic(http.ErrAbortHandler)
 	}
 }
 
-// streamMessageCSV is for a list that depends on all failed messages, of which a store or a temporary copy may have only some.
+// streamMessageCSV is [streamCSV] for a list that is about all failed messages. It adds gaps if the store may lack
+// some, or if it is a temporary copy that has not read them all.
 func streamMessageCSV(rc *requestContext, name string, write func(*csvlist.Writer) error) rawResponse {
-	check := func(w *csvlist.Writer) {
+	addGapIfPartial := func(w *csvlist.Writer) {
 		if banner := rc.copyBanner(); banner != nil && banner.Partial() {
 			w.AddGap(coverage.PartialCopy)
 		}
@@ -53,8 +59,8 @@ func streamMessageCSV(rc *requestContext, name string, write func(*csvlist.Write
 		if rc.Mirror == nil {
 			csvlist.AddStore(w, &status)
 		}
-		check(w)
-		defer check(w) // a refresh may have begun
+		addGapIfPartial(w)
+		defer addGapIfPartial(w) // a refresh of the copy may begin during the download
 		return write(w)
 	})
 }
@@ -64,28 +70,30 @@ func messagesCSV(rc *requestContext) (rawResponse, error) {
 	if err != nil {
 		return nil, httpErrorf(http.StatusBadRequest, "%v", err)
 	}
-	if _, err := rc.params.filter().States(); err != nil {
+	if _, err := rc.params.filter().States(); err != nil { // refuses an invalid filter before the download begins
 		return nil, err
 	}
 	list := csvlist.Messages{
 		Search: rc.scopedStore.Messages.Search, Fields: rc.storeFor(Operator).Messages.Fields,
+		// The list is read page by page, and an age such as since:2h must mean the same time for each.
 		Filter: failures.Filter(filter.FixTimes(string(rc.params.filter()), time.Now())), Columns: chosen,
 	}
 	return streamMessageCSV(rc, "messages.csv", func(w *csvlist.Writer) error { return list.Write(rc.ctx, w) }), nil
 }
 
 func groupsCSV(rc *requestContext) (rawResponse, error) {
+	// This search is only for its count of the messages that are stored, but not grouped yet.
 	newest, err := rc.scopedStore.Messages.List(rc.ctx, "", failures.Paging{Size: 1})
 	return streamMessageCSV(rc, "groups.csv", func(w *csvlist.Writer) error {
-		l, err := rc.scopedStore.Groups.List(rc.ctx, rc.params.filter(), csvlist.AllGroups)
+		list, err := rc.scopedStore.Groups.List(rc.ctx, rc.params.filter(), csvlist.AllGroups)
 		if err != nil {
 			return err
 		}
-		for i := range l.Groups {
-			rc.showSplitValue(&l.Groups[i])
+		for i := range list.Groups {
+			rc.showSplitValue(&list.Groups[i])
 		}
 		csvlist.AddUnread(w, newest.Unread)
-		return csvlist.Groups(w, l)
+		return csvlist.Groups(w, list)
 	}), err
 }
 
@@ -99,10 +107,10 @@ func plansCSV(rc *requestContext) (rawResponse, error) {
 
 func planItemsCSV(rc *requestContext) (rawResponse, error) {
 	id := rc.params.number("plan")
-	troubled := !rc.params.flag("all")
+	onlyTroubled := !rc.params.flag("all")
 	return streamCSV(rc, "plan-messages.csv", func(w *csvlist.Writer) error {
 		return csvlist.Items(w, func(p failures.Paging) (failures.Page[failures.Item], error) {
-			return rc.scopedStore.Plans.Items(rc.ctx, id, troubled, p)
+			return rc.scopedStore.Plans.Items(rc.ctx, id, onlyTroubled, p)
 		})
 	}), nil
 }
@@ -124,7 +132,7 @@ func queuesCSV(rc *requestContext) (rawResponse, error) {
 			w.AddGap(warning)
 		}
 		for _, q := range page.Queues {
-			if q.Undated {
+			if q.Undated { // Oldest is then the time of storing, and not that of the failure
 				q.Oldest = time.Time{}
 			}
 			if err := w.Row(q.Broker, q.Name, q.Waiting, q.Oldest, q.Hold.Held, ifKnown(q.Ready), ifKnown(q.Consumers), strings.Join(q.Releases, ", "), q.Trouble, string(cmp.Or(q.Status, &queuestate.Status{}).State)); err != nil {
@@ -135,6 +143,7 @@ func queuesCSV(rc *requestContext) (rawResponse, error) {
 	}), err
 }
 
+// ifKnown returns an empty cell for a negative count, which means unknown.
 func ifKnown(count int64) any {
 	if count < 0 {
 		return ""

@@ -7,9 +7,13 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
 )
 
+// An empty list must not pass for an all-clear if some failed messages could not be read. So each list has a
+// [coverage.Scope], which says what was read and what was not.
+
+// temporaryCopy is how a scope names a store that only has copies of the messages on a broker.
 const temporaryCopy = "this copy"
 
-// listScope returns what any list of the person's messages covers.
+// listScope returns the part of the scope that is the same for every list of the user's messages.
 func (rc *requestContext) listScope(status *failures.Status) (s coverage.Scope) {
 	banner := rc.copyBanner()
 	if banner == nil {
@@ -20,13 +24,14 @@ func (rc *requestContext) listScope(status *failures.Status) (s coverage.Scope) 
 	return s
 }
 
-// Empty words the list if it has no messages.
+// Empty returns the sentence for a list without messages.
 func (l messageList) Empty() string { return wordEmptyList(l.Scope, l.Filter) }
 
-// Empty words the list if it has no groups.
+// Empty returns the sentence for a list without groups.
 func (l groupList) Empty() string { return wordEmptyList(l.Scope, l.Filter) }
 
-// wordEmptyList speaks only of parked messages in a temporary copy. It copies no holds, and failed messages may lie there.
+// wordEmptyList says "no parked messages" instead of "no failed messages" for a temporary copy. Failed messages may
+// also wait in hold queues, which such a copy does not read.
 func wordEmptyList(scope coverage.Scope, filter failures.Filter) string {
 	if filter == "" && slices.Contains(scope.Read, temporaryCopy) {
 		return scope.Empty(coverage.Parked)

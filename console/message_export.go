@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// downloadBody sends a message's body as a file. The file's name says if hidden values are masked in it.
 func downloadBody(rc *requestContext) (rawResponse, error) {
 	m, err := rc.requestedMessage()
 	return func() error {
@@ -16,23 +17,24 @@ func downloadBody(rc *requestContext) (rawResponse, error) {
 			name = fmt.Sprintf("message-%d-without-hidden-values.bin", m.Number)
 		}
 		rc.setAttachment(name)
-		_, _ = rc.w.Write(m.redacted.Message.Body) // the client has left
+		_, _ = rc.w.Write(m.redacted.Message.Body) // an error means that the client has left
 		return nil
 	}, err
 }
 
-// exportSummary ends an export whose filter could not check some messages.
+// exportSummary is the last line of an export whose filter could not judge some messages, as with an unreadable body.
 type exportSummary struct {
 	Type      string           `json:"type"`
 	Unchecked triage.Unchecked `json:"unchecked"`
 }
 
+// exportMessages sends the messages that match as JSON lines, without their hidden values.
 func exportMessages(rc *requestContext) (rawResponse, error) {
 	status, err := rc.scopedStore.Status(rc.ctx)
 	return rc.streamJSONLines("messages.jsonl", func(write func(any) error) error {
-		searching, left := unchecked.Collect(rc.ctx)
-		err := rc.scopedStore.Messages.Export(searching, rc.params.filter(), rc.whoAndWhy(), func(m *broker.Stored) error {
-			shown := asExported(&status, m)
+		searchCtx, uncheckedMessages := unchecked.Collect(rc.ctx)
+		err := rc.scopedStore.Messages.Export(searchCtx, rc.params.filter(), rc.whoAndWhy(), func(m *broker.Stored) error {
+			shown := maskForExport(&status, m)
 			line := shown.Entry(triage.NewEntry(m, triage.Detail{}))
 			payload := triage.NewEntry(shown.Stored(), triage.Detail{Headers: true, Body: true, NoGroup: true})
 			line.Headers = payload.Headers
@@ -44,9 +46,9 @@ func exportMessages(rc *requestContext) (rawResponse, error) {
 			}
 			return write(line)
 		})
-		if err != nil || left.Count().Count == 0 {
+		if err != nil || uncheckedMessages.Count().Count == 0 {
 			return err
 		}
-		return write(exportSummary{"summary", triage.Unchecked(left.Count())})
+		return write(exportSummary{"summary", triage.Unchecked(uncheckedMessages.Count())})
 	}), err
 }

@@ -12,29 +12,36 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// loadedMessage is a stored message, and the same without its hidden values.
+// A store's policy can name headers and fields as hidden values, such as an IBAN. The console masks those everywhere,
+// until an operator reveals them and gives a reason for the audit log. Pages also mask credentials that stand within a
+// text, such as the password in a URL.
+
+// loadedMessage is a stored message in three forms: Stored is whole, redacted lacks the hidden values, and shown also
+// lacks the credentials. After [requestContext.revealHidden], all three may be whole.
 type loadedMessage struct {
 	failures.Message
-	redacted *broker.Stored // for downloads, edits and the command
-	hidden   []string
+	redacted    *broker.Stored // for downloads, edits and the command
+	hiddenNames []string       // of the values that redacted lacks
 
-	shown   *broker.Stored // for pages, so also without credentials
-	masked  []string
-	entry   triage.Entry // of shown
-	failure string
+	shown       *broker.Stored // for pages
+	maskedNames []string       // of the values that are masked in shown, wholly or in part
+	entry       triage.Entry   // the ids and failure headers, masked like shown
+	failure     string         // the whole error, masked like shown
 }
 
-// withoutHidden applies the store's rules.
-func withoutHidden(status *failures.Status, m *broker.Stored, versions ...*broker.Message) *masked.Message {
+// maskForDisplay masks hidden values and credentials. versions are other versions of an edited message, whose hidden
+// values its errors may quote.
+func maskForDisplay(status *failures.Status, m *broker.Stored, versions ...*broker.Message) *masked.Message {
 	return masked.Of(redact.New(status.Policy.Hide.Headers, status.Policy.Hide.Fields), m, versions...)
 }
 
-// asExported keeps the credentials within texts, so that a message without hidden values stays whole.
-func asExported(status *failures.Status, m *broker.Stored, versions ...*broker.Message) *masked.Message {
+// maskForExport masks hidden values, but keeps the credentials within texts. So a message without hidden values stays
+// whole, and can be imported again.
+func maskForExport(status *failures.Status, m *broker.Stored, versions ...*broker.Message) *masked.Message {
 	return masked.ByRules(redact.New(status.Policy.Hide.Headers, status.Policy.Hide.Fields), m, versions...)
 }
 
-// bodyRedacted reports whether the body is shown without some of its values.
+// bodyRedacted reports whether hidden values are masked in the body.
 func (m *loadedMessage) bodyRedacted() bool {
 	return !bytes.Equal(m.redacted.Message.Body, m.Stored.Message.Body)
 }
@@ -48,10 +55,10 @@ func (rc *requestContext) loadMessage(number int64, status *failures.Status) (lo
 }
 
 func maskMessage(stored failures.Message, status *failures.Status) loadedMessage {
-	exported := asExported(status, stored.Stored)
-	shown := withoutHidden(status, stored.Stored)
+	exported := maskForExport(status, stored.Stored)
+	shown := maskForDisplay(status, stored.Stored)
 	return loadedMessage{
-		Message: stored, redacted: exported.Stored(), hidden: exported.Hidden(), shown: shown.Stored(), masked: shown.Hidden(),
+		Message: stored, redacted: exported.Stored(), hiddenNames: exported.Hidden(), shown: shown.Stored(), maskedNames: shown.Hidden(),
 		entry: shown.Entry(triage.NewEntry(stored.Stored, triage.Detail{})), failure: shown.Failure(),
 	}
 }
@@ -65,19 +72,21 @@ func (rc *requestContext) requestedMessage() (loadedMessage, error) {
 	return rc.loadMessage(rc.params.number("number"), &status)
 }
 
-// revealHidden is the only way to the hidden values of a message.
+// revealHidden removes the masks from m, after it has recorded that in the audit log. It is the only way to show hidden
+// values.
 func (rc *requestContext) revealHidden(m *loadedMessage) error {
 	return rc.revealHiddenAs("hidden values shown", m)
 }
 
+// revealHiddenAs is [requestContext.revealHidden] with another action in the audit log.
 func (rc *requestContext) revealHiddenAs(action string, m *loadedMessage) error {
-	if len(m.masked) == 0 || len(m.hidden) == 0 && rc.whoAndWhy().Why == "" {
+	if len(m.maskedNames) == 0 || len(m.hiddenNames) == 0 && rc.whoAndWhy().Why == "" {
 		return nil
 	}
 	if rc.whoAndWhy().Why == "" {
 		return httpErrorf(http.StatusBadRequest, "say why you need the hidden values, for the audit log")
 	}
-	e := failures.Event{Action: action, Message: m.Number, Broker: m.Broker, Queue: m.Queue, Group: m.Group, Count: 1, Detail: strings.Join(m.masked, ", ")}
+	e := failures.Event{Action: action, Message: m.Number, Broker: m.Broker, Queue: m.Queue, Group: m.Group, Count: 1, Detail: strings.Join(m.maskedNames, ", ")}
 	if err := rc.scopedStore.Record(rc.ctx, e, rc.whoAndWhy()); err != nil {
 		return err
 	}

@@ -11,16 +11,21 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
+// The overview begins with the worst thing that is known. That is an incident (something that needs a person, such as a
+// stuck queue), or else a new group of failed messages (Top), or else an outage, in which messages are held for a later
+// attempt. This file decides whether an incident leads, and words its title.
+
 // headline is the incident with which the overview begins.
 type headline struct {
 	incident.Incident
 	Title string
-	Error string             // of its failed messages, if the title counts those
-	Queue *queuestate.Status // nil unless the incident is its state
+	Error string             // the error of the queue's failed messages, if Title counts those
+	Queue *queuestate.Status // nil unless the incident is the state of a queue
 
-	failed int64 // the failed messages that the title counts
+	failed int64 // how many failed messages Title counts
 }
 
+// headlineTitles go by the incident's kind. [overviewPage.headlineOf] fills in the words in braces.
 var headlineTitles = map[string]string{
 	incident.Braked:         "The brake has paused {queue}, and {messages} {wait} in it",
 	incident.Stalled:        "Nobody consumes {queue}, and {messages} {wait} in it",
@@ -37,13 +42,14 @@ var headlineTitles = map[string]string{
 	incident.Untaken:        "{messages} in {queue} failed, and the store does not take that queue",
 }
 
-// chooseHeadline returns nil if a new group or an outage is worse than every other incident, or closer to the person.
+// chooseHeadline returns the first incident that can lead. It returns nil if there is none, or if the new group or an
+// outage should lead instead. distance is from [teamDistance].
 func (page *overviewPage) chooseHeadline(distance func(...incident.Source) int) *headline {
-	i := slices.IndexFunc(page.placed, page.canLead)
+	i := slices.IndexFunc(page.shownIncidents, page.canLead)
 	if i < 0 {
 		return nil
 	}
-	in := page.placed[i].Incident
+	in := page.shownIncidents[i].Incident
 	minor := !in.StopsWork() && in.Kind != incident.WebhookFailing && in.Kind != incident.CannotWrite
 	if page.Top != nil && (!minor || !page.OnlyWatches) { // a copy takes old dead letters for a new group
 		closer := distance(in.Sources...) - distance(page.Top.sources()...)
@@ -57,42 +63,43 @@ func (page *overviewPage) chooseHeadline(distance func(...incident.Source) int) 
 	return page.headlineOf(in)
 }
 
-// canLead is false for an incident that is not due, or that a group or an outage describes better.
-func (page *overviewPage) canLead(in overviewIncident) bool {
-	return in.Due && !in.OfGroup() && (in.Kind != incident.Failing || !page.showsCauseOf(in.Incident))
+// canLead is false for an incident that may still be normal, or that a group or an outage describes better.
+func (page *overviewPage) canLead(inc overviewIncident) bool {
+	return inc.Due && !inc.OfGroup() && (inc.Kind != incident.Failing || !page.showsCauseOf(inc.Incident))
 }
 
-func (page *overviewPage) headlineOf(in incident.Incident) *headline {
-	h := &headline{Incident: in}
-	title := cmp.Or(headlineTitles[in.Kind], "{queue} needs attention")
+func (page *overviewPage) headlineOf(inc incident.Incident) *headline {
+	h := &headline{Incident: inc}
+	title := cmp.Or(headlineTitles[inc.Kind], "{queue} needs attention")
 	switch {
-	case in.IsWave() && in.MayBeLive:
+	case inc.IsWave() && inc.MayBeLive:
 		title = "{queue} may be getting dead letters"
-	case in.IsWave():
+	case inc.IsWave():
 		title = "{queue} gets new dead letters"
-	case in.MayBeLive:
+	case inc.MayBeLive:
 		title = "{queue} has {messages}, and its name suggests failures"
 	}
-	if in.Count == 0 {
+	if inc.Count == 0 {
 		title = strings.TrimSuffix(title, ", and {messages} {wait} in it")
 	}
 	h.Title = strings.NewReplacer(
-		"{queue}", cmp.Or(short(60, in.Where()), in.Team, "A broker"), "{messages}", textfmt.Amount(in.Count, "message"),
-		"{wait}", map[bool]string{true: "waits", false: "wait"}[in.Count == 1],
+		"{queue}", cmp.Or(truncate(60, inc.Where()), inc.Team, "A broker"), "{messages}", textfmt.Amount(inc.Count, "message"),
+		"{wait}", map[bool]string{true: "waits", false: "wait"}[inc.Count == 1],
 	).Replace(title)
 	for _, q := range page.Queues {
-		if in.OfConsumer() && q.source() == in.Sources[0] {
+		if inc.OfConsumer() && q.source() == inc.Sources[0] {
 			h.describeQueue(q)
 		}
 	}
 	return h
 }
 
-// describeQueue leads with the same count and error as the queue's own page.
+// describeQueue adds the queue whose state is the incident. If its failed messages are the problem, the headline gets
+// the same count and error as the queue's own page.
 func (h *headline) describeQueue(q queueStatus) {
 	h.Queue = q.Status
 	if countsFailedMessages(q.Status) && q.Failed > 0 {
-		h.Title = fmt.Sprintf("%s: %s failed", short(60, q.Name), strings.Replace(q.FailedMessages(), " failed", "", 1))
+		h.Title = fmt.Sprintf("%s: %s failed", truncate(60, q.Name), strings.Replace(q.FailedMessages(), " failed", "", 1))
 		h.Error = q.Cause().Error
 		h.failed = q.Failed
 	}

@@ -7,44 +7,47 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 )
 
-// The overview joins several lists, and one fact can be in most of them. The code here gives each fact one place.
+// The overview joins several lists, and one fact can be in most of them. The code here shows two such facts only once:
+// each open plan (a replay or a discard), and the total of the failed messages.
 
 const maxOpenPlanRows = 10
 
-// tellPlansOnce gives each open plan a row, and takes the plan out of the incidents and of the advice for groups. A plan that
-// is the headline needs no row.
-func (page *overviewPage) tellPlansOnce(rc *requestContext) {
-	told := map[int64]bool{}
+// showPlansOnce gives the open plans a row each, and takes those plans out of the incidents and out of the advice for
+// groups. A plan that is the headline needs no row.
+func (page *overviewPage) showPlansOnce(rc *requestContext) {
+	isShown := map[int64]bool{}
 	if page.Headline != nil && page.Headline.Plan != 0 {
-		told[page.Headline.Plan] = true
+		isShown[page.Headline.Plan] = true
 	}
 	var listed []*failures.Plan
 	for i := range page.Status.Plans {
-		if p := &page.Status.Plans[i]; !told[p.ID] && len(listed) < maxOpenPlanRows {
-			told[p.ID] = true
+		if p := &page.Status.Plans[i]; !isShown[p.ID] && len(listed) < maxOpenPlanRows {
+			isShown[p.ID] = true
 			listed = append(listed, p)
 		}
 	}
 	page.OpenPlans = planRows(rc, listed)
-	page.placed = slices.DeleteFunc(page.placed, func(in overviewIncident) bool { return told[in.Plan] })
+	page.shownIncidents = slices.DeleteFunc(page.shownIncidents, func(inc overviewIncident) bool { return isShown[inc.Plan] })
 	for i := range page.Failures {
-		if group := &page.Failures[i]; told[group.Advice.Plan] {
+		if group := &page.Failures[i]; isShown[group.Advice.Plan] {
 			group.Advice = advice.Advice{}
 		}
 	}
 }
 
-// totalPlace is the part of the overview that says how many messages have failed in all.
-type totalPlace string
+// totalPosition is the part of the overview that says how many messages have failed in all.
+type totalPosition string
 
 const (
-	totalInHeadline totalPlace = "headline"
-	totalInNote     totalPlace = "note"
-	totalAtGroups   totalPlace = "groups"
+	totalInHeadline totalPosition = "headline"
+	totalInNote     totalPosition = "note"
+	totalAtGroups   totalPosition = "groups"
 )
 
-// TotalPlace prefers the headline. The note is for a total that the groups do not add up to, or that is only a lower bound.
-func (page overviewPage) TotalPlace(isTemporary bool) totalPlace {
+// TotalPlace says where the page shows the total. That is the headline if it has the number anyway, and usually the
+// heading of the groups otherwise. A total needs a note of its own if it is only a lower bound, or if the groups do not
+// add up to it.
+func (page overviewPage) TotalPlace(isTemporary bool) totalPosition {
 	switch {
 	case page.FailedAtLeast:
 		return totalInNote
@@ -56,7 +59,8 @@ func (page overviewPage) TotalPlace(isTemporary bool) totalPlace {
 	return totalAtGroups
 }
 
-// headlineHasTotal follows the branches of the template overviewHead.
+// headlineHasTotal reports whether the top of the page states the total. It must follow the branches of the template
+// overviewHead, in pages/overview/head.html.
 func (page overviewPage) headlineHasTotal(isTemporary bool) bool {
 	switch {
 	case page.Headline != nil:

@@ -12,6 +12,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
+// Without a failure store, the console works on a temporary copy: a [failures.Mirror] reads the parked and dead-letter
+// queues into a throwaway store, and leaves the originals on the broker. The copy can lack messages, because new ones
+// arrive, and because a read that has a side effect, such as counting as a delivery, needs a person's consent. This
+// file has the routes that refresh the copy, and what other pages say about it.
+
 // copyRoutes exist only on a temporary copy.
 func copyRoutes() []route {
 	return []route{
@@ -23,7 +28,7 @@ func copyRoutes() []route {
 
 type copyPage struct {
 	failures.MirrorStatus
-	ServeConfig string `json:"serve_config,omitempty"`
+	ServeConfig string `json:"serve_config,omitempty"` // a configuration with which holdfast serve would store the messages for good
 }
 
 func showCopy(rc *requestContext) (copyPage, error) {
@@ -34,6 +39,8 @@ func showCopy(rc *requestContext) (copyPage, error) {
 	return page, nil
 }
 
+// refreshCopy starts to read the queues again. Naming a queue accepts the side effect of reading it. If the request
+// also names a broker, only that queue is read.
 func refreshCopy(rc *requestContext) (actionResult, error) {
 	queue := rc.params.text("queue")
 	if name := rc.params.text("broker"); name != "" {
@@ -45,26 +52,29 @@ func refreshCopy(rc *requestContext) (actionResult, error) {
 // readWait is how long a request waits for a read that it has begun. The page shows the progress of a longer one.
 const readWait = 3 * time.Second
 
-// readDeadLetters is for an operator of one queue, who may not refresh the whole copy.
+// readDeadLetters reads the dead letters of one source queue into the copy, and leads back to that queue's page. Unlike
+// [refreshCopy], it needs a role only for that queue.
 func readDeadLetters(rc *requestContext) (actionResult, error) {
-	in := rc.params.source()
-	detail, err := rc.scopedStore.SourceQueues().Detail(rc.ctx, incident.Survey{}, in, 0)
+	source := rc.params.source()
+	detail, err := rc.scopedStore.SourceQueues().Detail(rc.ctx, incident.Survey{}, source, 0)
 	if err != nil {
 		return actionResult{}, err
 	}
-	if err := rc.Mirror.RefreshQueues(in.Broker, detail.DeadLetterQueues, rc.params.flag("side_effects")); err != nil {
+	if err := rc.Mirror.RefreshQueues(source.Broker, detail.DeadLetterQueues, rc.params.flag("side_effects")); err != nil {
 		return actionResult{}, err
 	}
 	for end := time.Now().Add(readWait); rc.Mirror.Status().Reading && time.Now().Before(end); {
 		wait.Sleep(rc.ctx, readWait/100)
 	}
-	return actionResult{Location: in.Link()}, nil
+	return actionResult{Location: source.Link()}, nil
 }
 
-// isTemporary is true in holdfast console, where nothing outlasts the copy and no server follows the queues.
+// isTemporary is true in the command holdfast console, where nothing outlasts the copy. It is false for a serve that
+// only watches. That has a Mirror too, but keeps the queues' states, the sign-ins and the audit log in a lasting store.
 func (c *console) isTemporary() bool { return c.Mirror != nil && c.Store.Lasting() == c.Store }
 
-// noteVisit leaves out programs that only ask for states, so that their polls cause no reads.
+// noteVisit tells the mirror that somebody is looking at the copy, which may make it count and read the queues. A
+// program that only polls the queues' states does not count as a visitor, so it causes no reads.
 func (rc *requestContext) noteVisit(r route) {
 	aboutMessages := strings.HasPrefix(r.path, "failures") || strings.HasPrefix(r.path, "messages") || r.path == "copy"
 	if rc.Mirror != nil && r.role >= Reader && (r.page != "" && !rc.isAPI || aboutMessages) {
@@ -75,18 +85,22 @@ func (rc *requestContext) noteVisit(r route) {
 // unreadDeadLetters is what the copy lacks of one queue's dead letters.
 type unreadDeadLetters struct {
 	Messages    int
-	SideEffects []string // that a read has, and that a person must accept
-	Problems    []string
+	SideEffects []string // of reading them, which a person must accept
+	Problems    []string // why a read has missed messages
 }
 
-func unreadOf(status failures.MirrorStatus, of *queuestate.Status) (unread unreadDeadLetters) {
+// unreadOf compares the copy with the dead-letter queues of one source queue.
+func unreadOf(status failures.MirrorStatus, source *queuestate.Status) (unread unreadDeadLetters) {
+	// The mirror may not have counted the queues yet. In that case, serve's count from the queue's state stands in.
 	isCounted := status.Messages+status.Newer > 0
 	for _, q := range status.Queues {
-		if q.Broker != of.Broker || !slices.Contains(of.DeadLetterQueues, q.Queue) {
+		if q.Broker != source.Broker || !slices.Contains(source.DeadLetterQueues, q.Queue) {
 			continue
 		}
-		isCounted = isCounted || q.Read > 0 || q.ReadAt.After(of.FailedParts.LastNewAt)
-		if q.Live > 0 { // the rest may be live work too, and the copy's banner says why it was not read
+		isCounted = isCounted || q.Read > 0 || q.ReadAt.After(source.FailedParts.LastNewAt)
+		// The last read has found messages without a record of a failure. The unread ones may be ordinary work too, so
+		// they do not count as dead letters. The copy's banner says why they were not read.
+		if q.Live > 0 {
 			isCounted = true
 			continue
 		}
@@ -99,18 +113,21 @@ func unreadOf(status failures.MirrorStatus, of *queuestate.Status) (unread unrea
 		}
 	}
 	if !isCounted {
-		unread.Messages = int(of.DeadLetters)
+		unread.Messages = int(source.DeadLetters)
 	}
 	return unread
 }
 
-// copyBanner is on every page of a temporary copy. Only people with all queues see its counts.
+// copyBanner says on every page how old and how complete the temporary copy is.
 type copyBanner struct {
 	failures.MirrorStatus
-	ID                           string
-	Whole, MayRefresh, Temporary bool
+	ID         string // the console's copyID, which forms send back
+	Whole      bool   // the user sees all queues, and so may see the counts
+	MayRefresh bool
+	Temporary  bool // see [console.isTemporary]
 }
 
+// copyBanner returns nil unless the store is a temporary copy.
 func (rc *requestContext) copyBanner() *copyBanner {
 	if rc.Mirror == nil {
 		return nil
@@ -118,7 +135,7 @@ func (rc *requestContext) copyBanner() *copyBanner {
 	return &copyBanner{rc.Mirror.Status(), rc.copyID, rc.storeFor(Reader).Whole(), rc.user.Role() >= Operator && rc.storeFor(Operator).Whole(), rc.isTemporary()}
 }
 
-// rewordForCopy corrects the meanings that speak of a store.
+// rewordForCopy replaces the explanations of a plan's outcomes that would be wrong without a failure store.
 func rewordForCopy(outcomes []planOutcome) {
 	meanings := map[string]string{
 		"failed again": "it is on the broker again, as a new message",
@@ -136,7 +153,8 @@ func rewordForCopy(outcomes []planOutcome) {
 // Partial reports whether the copy may lack messages.
 func (b *copyBanner) Partial() bool { return b.Reading || b.Incomplete+b.Newer > 0 || b.Problem != "" }
 
-// refuseFormOfOtherCopy is needed because each temporary copy gives the same numbers to other messages and plans.
+// refuseFormOfOtherCopy refuses a form that was opened on an earlier copy, as before a restart. Each copy numbers its
+// messages and plans anew, so the form could act on other messages than the user has seen.
 func (rc *requestContext) refuseFormOfOtherCopy() error {
 	if id := rc.params.text("copy"); id != "" && id != rc.copyID {
 		return httpErrorf(http.StatusConflict, "nothing was done: the console has begun a new copy since you opened that page, so its numbers may now mean other messages. Find the message again")

@@ -46,11 +46,11 @@ func editableMessage(rc *requestContext) (loadedMessage, error) {
 	if err != nil {
 		return m, err
 	}
-	return rc.unedited(m)
+	return rc.withOriginalContent(m)
 }
 
-// unedited gives an edited copy that has failed the content of its original, from which a replay starts.
-func (rc *requestContext) unedited(m loadedMessage) (loadedMessage, error) {
+// withOriginalContent gives an edited copy that has failed the content of its original, from which a replay starts.
+func (rc *requestContext) withOriginalContent(m loadedMessage) (loadedMessage, error) {
 	if m.Original == 0 {
 		return m, nil
 	}
@@ -150,7 +150,7 @@ func auditHiddenEdit(rc *requestContext, m *loadedMessage) error {
 	if m.bodyRedacted() && strings.Contains(rc.params.text("body"), redact.Mask) || strings.Contains(set, "="+redact.Mask) {
 		return httpErrorf(http.StatusBadRequest, "the edit has %s in the place of a value, and the consumer would get that: reveal the values, and edit those", redact.Mask)
 	}
-	if m.bodyRedacted() && rc.params.form.Has("body") || slices.ContainsFunc(m.hidden, func(name string) bool {
+	if m.bodyRedacted() && rc.params.form.Has("body") || slices.ContainsFunc(m.hiddenNames, func(name string) bool {
 		header, is := strings.CutPrefix(name, "header ")
 		return is && strings.Contains(set, header)
 	}) {
@@ -255,7 +255,7 @@ func (rc *requestContext) editDiff(p *failures.Plan, status *failures.Status) ([
 		return nil, err
 	}
 	if p.FromOriginals > 0 {
-		if m, err = rc.unedited(m); err != nil {
+		if m, err = rc.withOriginalContent(m); err != nil {
 			return nil, err
 		}
 	}
@@ -263,8 +263,8 @@ func (rc *requestContext) editDiff(p *failures.Plan, status *failures.Status) ([
 	edited := content.Edited(m.Stored.Message, p.Edit.Body, p.Edit.Headers)
 	changed := *m.Stored
 	changed.Message = edited
-	before := withoutHidden(status, m.Stored, edited).Stored()
-	after := withoutHidden(status, &changed, m.Stored.Message).Stored()
+	before := maskForDisplay(status, m.Stored, edited).Stored()
+	after := maskForDisplay(status, &changed, m.Stored.Message).Stored()
 	if p.Kind == failures.Answer {
 		return msgdiff.All(&broker.Stored{Message: &broker.Message{}}, triage.Edit{Body: after.Message.Body}), nil
 	}

@@ -6,13 +6,15 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
+// erasePage previews or confirms the erasure of one customer's data from the store.
 type erasePage struct {
 	failures.Erasure
-	Field string `json:"-"`
+	Field string `json:"-"` // the field in which the value identifies the customer; may be empty
 	value string
 }
 
-// Value is for the form that confirms a preview. It is in no JSON, because that may be stored.
+// Value returns the address or id to erase, for the form that confirms a preview. It is left out of the JSON, because a
+// client may store that.
 func (p erasePage) Value() string { return p.value }
 
 func showErase(rc *requestContext) (erasePage, error) {

@@ -9,13 +9,14 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 )
 
+// findingsPage shows what the doctor has found on all brokers: settings and states that lose or delay messages.
 type findingsPage struct {
-	LookedAt time.Time        `json:"looked_at,omitzero"`
-	Error    string           `json:"error,omitempty"` // why there is no newer poll
+	LookedAt time.Time        `json:"looked_at,omitzero"` // the oldest of the brokers' last polls
+	Error    string           `json:"error,omitempty"`    // why the latest poll has failed
 	Findings []doctor.Finding `json:"findings"`
-	Blind    []string         `json:"blind,omitempty"`
-	Standing []string         `json:"standing,omitempty"` // as in [doctor.Report]
-	Checks   int              `json:"checks"`
+	Blind    []string         `json:"blind,omitempty"`    // what the doctor could not inspect, and why
+	Standing []string         `json:"standing,omitempty"` // Kafka partitions that have not moved, but may be well
+	Checks   int              `json:"checks"`             // how many checks have run
 	Map      queueMap         `json:"map"`
 }
 
@@ -24,39 +25,39 @@ func showFindings(rc *requestContext) (page findingsPage, err error) {
 	if err != nil {
 		return page, err
 	}
-	looks := rc.poller.looks()
-	for _, l := range looks {
-		page.add(l, len(looks) > 1)
+	doctorPolls := rc.poller.doctorPolls()
+	for _, poll := range doctorPolls {
+		page.add(poll, len(doctorPolls) > 1)
 	}
 	slices.SortStableFunc(page.Findings, func(a, b doctor.Finding) int { return cmp.Compare(b.Severity, a.Severity) })
-	page.Map = rc.drawMap(looks, s.queues, status.Backlogs)
+	page.Map = rc.drawMap(doctorPolls, s.queues, status.Backlogs)
 	return page, nil
 }
 
-// add adds the report of one broker. Among several, its texts get the broker's name.
-func (page *findingsPage) add(l Look, named bool) {
+// add adds the report of one broker. With namesBroker, each of its texts begins with the broker's name.
+func (page *findingsPage) add(poll Look, namesBroker bool) {
 	prefix := ""
-	if named {
-		prefix = l.Broker + ": "
+	if namesBroker {
+		prefix = poll.Broker + ": "
 	}
-	for _, f := range l.Report.Findings {
+	for _, f := range poll.Report.Findings {
 		f.Subject = prefix + f.Subject
 		page.Findings = append(page.Findings, f)
 	}
-	for _, blind := range l.Report.Blind {
+	for _, blind := range poll.Report.Blind {
 		page.Blind = append(page.Blind, prefix+blind)
 	}
-	for _, standing := range l.Report.Standing {
+	for _, standing := range poll.Report.Standing {
 		page.Standing = append(page.Standing, prefix+standing)
 	}
-	page.Checks = max(page.Checks, l.Report.Ran)
+	page.Checks = max(page.Checks, poll.Report.Ran)
 	switch {
-	case l.Facts != nil && (page.LookedAt.IsZero() || l.Facts.Now.Before(page.LookedAt)):
-		page.LookedAt = l.Facts.Now
-	case l.Facts == nil && named:
+	case poll.Facts != nil && (page.LookedAt.IsZero() || poll.Facts.Now.Before(page.LookedAt)):
+		page.LookedAt = poll.Facts.Now
+	case poll.Facts == nil && namesBroker:
 		page.Blind = append(page.Blind, prefix+"the doctor has no answer from this broker yet")
 	}
-	if l.Err != nil {
-		page.Error = strings.TrimSpace(page.Error + "\n" + prefix + l.Err.Error())
+	if poll.Err != nil {
+		page.Error = strings.TrimSpace(page.Error + "\n" + prefix + poll.Err.Error())
 	}
 }

@@ -149,7 +149,7 @@ func addPayload(record *triage.Entry, m *loadedMessage, bytes int) {
 }
 
 func payloadOf(m *loadedMessage, raw bool) *payload {
-	p := &payload{Headers: []header{}, Form: "text", Hidden: m.hidden, Masked: m.masked, Revealed: m.shown == m.Stored, BodyMasked: m.bodyRedacted()}
+	p := &payload{Headers: []header{}, Form: "text", Hidden: m.hiddenNames, Masked: m.maskedNames, Revealed: m.shown == m.Stored, BodyMasked: m.bodyRedacted()}
 	body, headers := m.shown.Message.Body, m.shown.Message.Headers
 	if !raw {
 		headers = dlqformat.DecodedHeaders(headers, body)

@@ -133,7 +133,7 @@ func (s *snapshot) countRetrying(rc *requestContext) (n int64) {
 
 // countDelayed counts the messages that wait for another attempt. It only knows them on RabbitMQ, and only for all queues together.
 func (rc *requestContext) countDelayed() (n int64) {
-	for _, doctorPoll := range rc.poller.looks() {
+	for _, doctorPoll := range rc.poller.doctorPolls() {
 		if doctorPoll.Facts == nil || doctorPoll.Facts.RabbitMQ == nil || !rc.scopedStore.Whole() {
 			continue
 		}

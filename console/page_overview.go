@@ -50,7 +50,7 @@ type overviewPage struct {
 	Headline    *headline `json:"-"`
 	OpenPlans   []planRow `json:"-"`
 
-	placed []overviewIncident
+	shownIncidents []overviewIncident // Incidents, with what the page needs to know of each
 }
 
 // maxFindingRows keeps a broker's many findings from burying the failures.
@@ -59,7 +59,7 @@ const maxFindingRows = 5
 // Rows returns the incidents that are not shown as a queue, a group or only a headline. Those that are due stand above the groups.
 func (page overviewPage) Rows(due bool) (rows []overviewIncident) {
 	findings := 0
-	for _, in := range page.placed {
+	for _, in := range page.shownIncidents {
 		if in.inRow || in.OfGroup() || in.Kind == incident.CannotWrite || in.Due != due {
 			continue
 		}
@@ -93,7 +93,7 @@ func (page overviewPage) QueuesLead() bool {
 
 // DueOutages leaves out those that may still be a restart. It keeps one that no server follows, which would never become due.
 func (page overviewPage) DueOutages() []outage {
-	unfollowed := func(q queueStatus) bool { return q.Status != nil && q.Status.Watched && isUnfollowed(q.Status) }
+	unfollowed := func(q queueStatus) bool { return q.Status != nil && q.Status.Watched && hasUnmeasuredWait(q.Status) }
 	return slices.DeleteFunc(slices.Clone(page.Outages), func(o outage) bool {
 		return countRanked(o.Queues, rankDue, rankOtherIncident) == 0 && !slices.ContainsFunc(o.Queues, unfollowed)
 	})
@@ -122,7 +122,7 @@ func (page overviewPage) Findings() int {
 
 // Unknown returns the queues whose state is not known.
 func (page overviewPage) Unknown() []queueStatus {
-	return slices.DeleteFunc(slices.Clone(page.Queues), func(q queueStatus) bool { return q.Status == nil || !isUnseen(q.Status) })
+	return slices.DeleteFunc(slices.Clone(page.Queues), func(q queueStatus) bool { return q.Status == nil || !hasUnknownState(q.Status) })
 }
 
 func (f advisedGroup) sources() (all []incident.Source) {
@@ -145,7 +145,7 @@ func showOverview(rc *requestContext) (page overviewPage, err error) {
 		return page, err
 	}
 	page.Queues = s.queues
-	page.placed = s.incidents
+	page.shownIncidents = s.incidents
 	page.Outages = groupOutages(s.queues, status.At)
 	page.Unwatched = rc.poller.unwatched(rc.scopedStore)
 	page.OnlyWatches = rc.poller.onlyWatches()
@@ -167,7 +167,7 @@ func showOverview(rc *requestContext) (page overviewPage, err error) {
 	page.Headline = page.chooseHeadline(teamDistance(rc))
 	page.List = newQueueList(&rc.params, page.Queues).shortened()
 	if !rc.isAPI {
-		page.tellPlansOnce(rc)
+		page.showPlansOnce(rc)
 	}
 	return page, err
 }

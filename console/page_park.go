@@ -119,7 +119,7 @@ func (rc *requestContext) newParker(in incident.Source) (p parking.Parker, err e
 		if moves.IsSecret(p.Checker.Secrets, m) {
 			return masked.Entirely(m).Stored()
 		}
-		return withoutHidden(&status, m).Stored()
+		return maskForDisplay(&status, m).Stored()
 	}
 	p.SelectsShown = true
 	p.Audit = func(ctx context.Context, e failures.Event) error {
@@ -146,7 +146,7 @@ func (page *queuePage) addSuspects(rc *requestContext) {
 	}
 	cached, _ := rc.suspects.Load(page.Source)
 	look, _ := cached.(cachedSuspects)
-	if age := time.Since(look.at); age > retryingLifetime || look.IsEmpty() && age > emptyLifetime {
+	if age := time.Since(look.at); age > brokerReadLifetime || look.IsEmpty() && age > emptyReadLifetime {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(rc.ctx), pollTimeout)
 		defer cancel()
 		parker := parking.Parker{Checker: moves.New(moves.Config{Driver: rc.Brokers[i].Driver, Rules: rc.Brokers[i].Rules})}

@@ -131,7 +131,7 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 	overview, err := rc.scopedStore.SourceQueues().Overview(rc.ctx, seen, in.Queue)
 	page.addIncidents(overview.Incidents)
 	if rc.scopedStore.Whole() {
-		page.Doctor = new(reportOn(in, rc.poller.looks()))
+		page.Doctor = new(reportOn(in, rc.poller.doctorPolls()))
 	}
 	if err != nil || rc.isAPI {
 		return page, err

@@ -26,7 +26,7 @@ func (rc *requestContext) recentPlans(now time.Time, concerns func(*failures.Pla
 		if concerns(p) && p.Stage != failures.Choosing && isNews && len(shown) < maxShownPlans {
 			shown = append(shown, planPage{Plan: p, Outcomes: planOutcomes(p)})
 		}
-		if hasResult && rc.poller.isNewEnd(p) { // or the page would offer its held messages again
+		if hasResult && rc.poller.recordPlanEnd(p) { // or the page would offer its held messages again
 			rc.poller.invalidate()
 			rc.heldReads.forget()
 		}

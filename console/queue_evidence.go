@@ -16,11 +16,11 @@ import (
 const (
 	maxRetryingErrors = 3
 
-	// retryingLifetime keeps an open page from browsing delay queues at each update, which delays retries on RabbitMQ.
-	retryingLifetime = time.Minute
+	// brokerReadLifetime keeps an open page from browsing delay queues at each update, which delays retries on RabbitMQ.
+	brokerReadLifetime = time.Minute
 
-	// emptyLifetime is short, because the first failures may be on their way to a delay queue.
-	emptyLifetime = 5 * time.Second
+	// emptyReadLifetime is short, because the first failures may be on their way to a delay queue.
+	emptyReadLifetime = 5 * time.Second
 )
 
 // addIncidents picks the queue's own from the list.
@@ -81,7 +81,7 @@ func (c *retryingCache) get(in incident.Source, rules string) *retryingMessages 
 	defer c.mu.Unlock()
 	maps.DeleteFunc(c.byQueue, func(_ incident.Source, r *retryingMessages) bool {
 		age := time.Since(r.At)
-		return r.rules != rules || age > retryingLifetime || r.Searched == 0 && age > emptyLifetime
+		return r.rules != rules || age > brokerReadLifetime || r.Searched == 0 && age > emptyReadLifetime
 	})
 	return c.byQueue[in]
 }

@@ -105,7 +105,7 @@ func rabbitTopologyOf(doctorPoll Look) (w rabbitTopology, sources []string) {
 	return w, sources
 }
 
-func (rc *requestContext) drawMap(looks []Look, known []queueStatus, backlogs []failures.Backlog) (m queueMap) {
+func (rc *requestContext) drawMap(doctorPolls []Look, known []queueStatus, backlogs []failures.Backlog) (m queueMap) {
 	places := map[queueKey][]string{} // from which the store takes the failures of a queue
 	for _, b := range rc.Brokers {
 		for _, name := range b.sources() {
@@ -121,7 +121,7 @@ func (rc *requestContext) drawMap(looks []Look, known []queueStatus, backlogs []
 		all[queueKey{q.Broker, q.Name}] = true
 	}
 	topologies := map[string]*rabbitTopology{}
-	for _, l := range looks {
+	for _, l := range doctorPolls {
 		w, sources := rabbitTopologyOf(l)
 		topologies[l.Broker] = &w
 		for _, name := range sources {

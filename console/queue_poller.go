@@ -69,7 +69,7 @@ type queueStatus struct {
 
 // stalled reports whether the queue has messages and no consumer, unless it is paused.
 func (q queueStatus) stalled() bool {
-	return q.numbers().Stalled() && (q.Status == nil || q.Status.State != queuestate.Paused)
+	return q.asIncidentQueue().Stalled() && (q.Status == nil || q.Status.State != queuestate.Paused)
 }
 
 // staleWarnings warns if a page has not waited for the brokers, and shows what they said long ago.
@@ -174,8 +174,8 @@ func (p *queuePoller) invalidate() {
 	}
 }
 
-// isNewEnd reports whether no page has seen the end of that plan before.
-func (p *queuePoller) isNewEnd(plan *failures.Plan) bool {
+// recordPlanEnd reports whether no page has seen the end of that plan before.
+func (p *queuePoller) recordPlanEnd(plan *failures.Plan) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !plan.Stage.Final() || !plan.ChangedAt.After(p.planEndedAt) {
@@ -232,7 +232,7 @@ func errorLines(ctx context.Context, loadStatus func() (failures.Status, error),
 		if err != nil || moves.RuleCovers(secretnames.Widen(ctx, secrets, driver), m) {
 			return sensitive.HiddenError
 		}
-		return withoutHidden(&status, m).Line(triage.Failure(m))
+		return maskForDisplay(&status, m).Line(triage.Failure(m))
 	}
 }
 
@@ -328,10 +328,10 @@ func (p *queuePoller) merge(seen map[queueKey]queueStatus, backlogs []failures.B
 		}
 		all[at] = q
 	}
-	looks, list := p.looks(), []queueStatus{}
+	doctorPolls, list := p.doctorPolls(), []queueStatus{}
 	for _, q := range all {
 		if part.HasSource(failures.Source{Broker: q.Broker, Queue: q.Name}) {
-			for _, l := range looks {
+			for _, l := range doctorPolls {
 				q = l.annotateQueue(q, part.Whole())
 			}
 			list = append(list, q)

@@ -51,7 +51,7 @@ func (p *queuePoller) newHoldPoll(b *Broker, errorLine func(*broker.Stored) stri
 	if p.temporary {
 		h.how.Reading = contents.ReadUnbilled
 	}
-	for _, l := range p.looks() {
+	for _, l := range p.doctorPolls() {
 		if l.Broker == b.Name && l.Facts != nil && l.Facts.RabbitMQ != nil {
 			h.listed = l.listedQueues()
 			h.how.ListedAt = l.Facts.RabbitMQ.AskedAt
@@ -73,7 +73,7 @@ func (poll holdPoll) ask(ctx context.Context, source string) holdStatus {
 	if m == nil {
 		return h
 	}
-	h.Error = short(512, poll.errorLine(m))
+	h.Error = truncate(512, poll.errorLine(m))
 	if h.Resumable() == 0 {
 		h.Since = m.Capture.RefusedSince
 		return h

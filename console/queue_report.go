@@ -10,15 +10,15 @@ import (
 )
 
 // reportOn returns what the doctor's last poll says about a queue.
-func reportOn(queue incident.Source, looks []Look) findings.QueueReport {
-	i := slices.IndexFunc(looks, func(l Look) bool { return l.Broker == queue.Broker })
+func reportOn(queue incident.Source, doctorPolls []Look) findings.QueueReport {
+	i := slices.IndexFunc(doctorPolls, func(l Look) bool { return l.Broker == queue.Broker })
 	switch {
-	case i >= 0 && looks[i].Err != nil: // an older poll would pass for the present
-		return findings.Unchecked("the doctor's last poll has failed: " + looks[i].Err.Error())
-	case i < 0 || looks[i].Facts == nil:
+	case i >= 0 && doctorPolls[i].Err != nil: // an older poll would pass for the present
+		return findings.Unchecked("the doctor's last poll has failed: " + doctorPolls[i].Err.Error())
+	case i < 0 || doctorPolls[i].Facts == nil:
 		return findings.Unchecked("the doctor has not examined this broker yet")
 	}
-	return findings.ForQueue(looks[i].Facts, looks[i].Report, looks[i].VHost, queue.Queue)
+	return findings.ForQueue(doctorPolls[i].Facts, doctorPolls[i].Report, doctorPolls[i].VHost, queue.Queue)
 }
 
 // dropRepeatedFindings removes the short forms of the findings that the page has in full.

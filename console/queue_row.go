@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// isUnfollowed is true if the broker gives numbers, but no server measures the wait. Such a queue would never become due.
-func isUnfollowed(s *queuestate.Status) bool { return s.WaitSeconds < 0 && s.Backlog >= 0 }
+// hasUnmeasuredWait is true if the broker gives numbers, but no server measures the wait. Such a queue would never become due.
+func hasUnmeasuredWait(s *queuestate.Status) bool { return s.WaitSeconds < 0 && s.Backlog >= 0 }
 
 // looksUnwell reports whether the state could be an incident, now or later.
 func looksUnwell(s *queuestate.Status) bool {
@@ -27,9 +27,9 @@ func countsFailedMessages(s *queuestate.Status) bool {
 	return s.NewDeadLetters || s.Holding && s.HeldAfterLastAttempt() > 0
 }
 
-func needsPerson(s *queuestate.Status) bool { return s.Due || looksUnwell(s) && isUnfollowed(s) }
+func needsPerson(s *queuestate.Status) bool { return s.Due || looksUnwell(s) && hasUnmeasuredWait(s) }
 
-func isUnseen(s *queuestate.Status) bool {
+func hasUnknownState(s *queuestate.Status) bool {
 	return s.State == queuestate.Unknown && s.Watched && s.WaitSeconds < 0
 }
 
@@ -38,7 +38,7 @@ func stateTone(s queuestate.Status) string {
 	switch {
 	case s.Due && s.State != queuestate.Paused && s.State != queuestate.FallingBehind:
 		return "bad"
-	case needsPerson(&s), isUnseen(&s), s.State == queuestate.Paused:
+	case needsPerson(&s), hasUnknownState(&s), s.State == queuestate.Paused:
 		return "warn"
 	case s.State == queuestate.Flowing && s.Watched:
 		return "good"
@@ -66,7 +66,7 @@ func (q queueStatus) rank() int {
 		return rankDue
 	case len(q.incidents) > 0:
 		return rankOtherIncident
-	case s.State == queuestate.Paused, isUnseen(s):
+	case s.State == queuestate.Paused, hasUnknownState(s):
 		return rankPausedOrUnseen
 	case looksUnwell(s), q.Hold.Held > 0:
 		return rankNotDue
@@ -101,7 +101,7 @@ func (q queueStatus) Cause() rowCause {
 	s := q.Status
 	switch {
 	case s == nil:
-		return rowCause{Text: short(200, q.Trouble)}
+		return rowCause{Text: truncate(200, q.Trouble)}
 	case !s.Watched:
 		return rowCause{Label: "not watched", Tone: "dim"}
 	case needsPerson(s):
@@ -128,7 +128,7 @@ func (q queueStatus) causeOfState() rowCause {
 	case countsFailedMessages(s) && c.Error != "" && !s.Muted: // its own column has the one count
 		c.Text = ""
 	case s.State.Well():
-		c.Text = capitalize(cmp.Or(short(90, q.Trouble), cmp.Or(s.Warnings...), strings.Join(s.Control.Settings(), ", ")))
+		c.Text = capitalize(cmp.Or(truncate(90, q.Trouble), cmp.Or(s.Warnings...), strings.Join(s.Control.Settings(), ", ")))
 	case s.Muted && slices.Contains(s.Control.Muted, s.State):
 		c.Text = joinSentences(c.Text, "This state is muted")
 	case s.Muted:

@@ -79,7 +79,7 @@ func TestAnExpiredCountOfAHoldStandsInForTheNext(t *testing.T) {
 	}
 	t.Cleanup(db.Close)
 	for inHolds, want := range map[int64]int64{6000: 6000, 6100: 6000, 0: 0} {
-		expired := &heldReadTask{done: make(chan struct{}), at: time.Now().Add(-retryingLifetime - time.Second)}
+		expired := &heldReadTask{done: make(chan struct{}), at: time.Now().Add(-brokerReadLifetime - time.Second)}
 		expired.heldRead = heldRead{HeldCount: failures.HeldCount{HeldPart: failures.HeldPart{Total: 6000}}, complete: true, inHolds: 6000}
 		close(expired.done)
 		cache := heldReadCache{counts: map[heldReadKey]*heldReadTask{{}: expired}}

@@ -13,38 +13,42 @@ import (
 )
 
 const (
-	// reportBatchTime is how often reports are written and controls are read, however many consumers there are.
+	// reportBatchTime is how often reports are written and the queues' controls are read, however many consumers there
+	// are.
 	reportBatchTime = 2 * time.Second
 
 	reportStoreTimeout = 4 * time.Second
 
+	// These bound the consumers whose reports are kept in memory.
 	maxReplicas        = 10_000
 	maxReplicasOfQueue = 2_000
 )
 
-// reportReceiver stands between the consumers and the database. It is safe for concurrent use.
+// reportReceiver keeps the status reports of many consumers from loading the database. It collects the reports and
+// writes them in batches. It also caches the directory from which they are answered, which has each queue's controls,
+// such as a pause. A replica is one running consumer. It is safe for concurrent use.
 type reportReceiver struct {
 	store  queuestate.Store
 	logger *slog.Logger
 
-	directoryMu  sync.Mutex
+	directoryMu  sync.Mutex           // guards the next three fields
 	directory    queuestate.Directory // never changed, only replaced
 	directoryErr error
 	readAt       time.Time
 
-	mu      sync.Mutex
-	heard   map[incident.Source]map[string]queuestate.Replica // by instance, until they fall silent
-	count   int                                               // of heard
-	savedAt time.Time
-	changed bool // since then
-	saveDue bool
+	mu            sync.Mutex                                        // guards the rest
+	latestReports map[incident.Source]map[string]queuestate.Replica // by queue and instance, until a replica falls silent
+	count         int                                               // of the replicas in latestReports
+	savedAt       time.Time                                         // when the last batch was taken
+	changed       bool                                              // a replica has reported a change since then, so open pages should refresh
+	saveDue       bool                                              // a timer will call save
 }
 
 func newReportReceiver(store queuestate.Store, logger *slog.Logger) *reportReceiver {
-	return &reportReceiver{store: store, logger: logger, heard: map[incident.Source]map[string]queuestate.Replica{}}
+	return &reportReceiver{store: store, logger: logger, latestReports: map[incident.Source]map[string]queuestate.Replica{}}
 }
 
-// currentDirectory reads it again if it is older than maxAge.
+// currentDirectory returns the cached directory, or the cached error. It reads again if that is older than maxAge.
 func (r *reportReceiver) currentDirectory(ctx context.Context, maxAge time.Duration) (queuestate.Directory, error) {
 	r.directoryMu.Lock()
 	defer r.directoryMu.Unlock()
@@ -57,7 +61,7 @@ func (r *reportReceiver) currentDirectory(ctx context.Context, maxAge time.Durat
 	return r.directory, r.directoryErr
 }
 
-// add keeps a report for the next batch.
+// add keeps a report for the next batch. It refuses one that comes too soon, or from one replica too many.
 func (r *reportReceiver) add(next queuestate.Replica) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -66,25 +70,25 @@ func (r *reportReceiver) add(next queuestate.Replica) error {
 		time.AfterFunc(reportBatchTime-time.Since(r.savedAt), r.save)
 	}
 	next.At = time.Now()
-	last, known := r.heard[next.Source][next.Instance]
+	last, known := r.latestReports[next.Source][next.Instance]
 	switch {
 	case known && next.At.Sub(last.At) < report.MinInterval/2 && (!next.Stopped || last.Stopped):
 		return httpErrorf(http.StatusTooManyRequests, "a consumer may report once a second")
 	case known:
-	case r.count >= maxReplicas || len(r.heard[next.Source]) >= maxReplicasOfQueue:
+	case r.count >= maxReplicas || len(r.latestReports[next.Source]) >= maxReplicasOfQueue:
 		return httpErrorf(http.StatusTooManyRequests, "a serve takes reports from %d consumers, and from %d of one queue", maxReplicas, maxReplicasOfQueue)
 	default:
 		r.count++
 	}
-	if r.heard[next.Source] == nil {
-		r.heard[next.Source] = map[string]queuestate.Replica{}
+	if r.latestReports[next.Source] == nil {
+		r.latestReports[next.Source] = map[string]queuestate.Replica{}
 	}
-	r.heard[next.Source][next.Instance] = next
+	r.latestReports[next.Source][next.Instance] = next
 	r.changed = r.changed || next.Differs(&last.Consumer)
 	return nil
 }
 
-// save drops a batch that it cannot write: the next reports replace it.
+// save writes a batch. It does not retry after an error, because the consumers' next reports replace the lost ones.
 func (r *reportReceiver) save() {
 	batch, changed := r.takeBatch()
 	ctx, cancel := context.WithTimeout(context.Background(), reportStoreTimeout)
@@ -94,10 +98,12 @@ func (r *reportReceiver) save() {
 	}
 }
 
+// takeBatch returns the reports that have come since the last batch, and forgets the replicas that have been silent for
+// a minute.
 func (r *reportReceiver) takeBatch() (batch []queuestate.Replica, changed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, replicas := range r.heard {
+	for _, replicas := range r.latestReports {
 		for instance, replica := range replicas {
 			if !replica.At.Before(r.savedAt) {
 				batch = append(batch, replica)

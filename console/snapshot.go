@@ -39,7 +39,7 @@ func (rc *requestContext) snapshotOfQueue(status *failures.Status, m *failures.S
 
 func newSnapshot(rc *requestContext, status *failures.Status, queues []queueStatus) (*snapshot, error) {
 	s := &snapshot{queues: queues, kept: rc.keptMessages(status.Backlogs), policy: status.Policy}
-	if err := s.markBraked(rc); err != nil {
+	if err := s.loadStatesOfBacklogs(rc); err != nil {
 		return nil, err
 	}
 	advisor, err := advice.Load(rc.ctx, rc.scopedStore, status)

@@ -47,7 +47,7 @@ var templateFuncs = template.FuncMap{
 	"ordinal":     ordinal,
 	"capital":     func(text any) string { return capitalize(fmt.Sprint(text)) },
 	"excerpt":     fingerprint.Excerpt,
-	"short":       short,
+	"short":       truncate,
 	"brief":       fingerprint.ShortTitle,
 	"place":       fingerprint.Place,
 	"zoned":       withTimeElements,
@@ -110,8 +110,8 @@ func capitalize(text string) string {
 	return string(unicode.ToUpper(first)) + text[n:]
 }
 
-// short cuts a name to some bytes.
-func short(most int, name string) string {
+// truncate cuts a name to some bytes.
+func truncate(most int, name string) string {
 	if len(name) <= most {
 		return name
 	}

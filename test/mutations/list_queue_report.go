@@ -37,8 +37,8 @@ var queueReportMutations = []mutation{
 		name: "report-old-poll-is-well", part: looks,
 		harm: "A queue's page shows the doctor's last good poll as the present, while the broker does not answer.",
 		file: "console/queue_report.go",
-		from: "case i >= 0 && looks[i].Err != nil:",
-		to:   "case i >= 0 && looks[i].Err != nil && false:",
+		from: "case i >= 0 && doctorPolls[i].Err != nil:",
+		to:   "case i >= 0 && doctorPolls[i].Err != nil && false:",
 		pkg:  "console", test: "TestQueuePage_has_the_doctors_report_only_for_those_who_see_all_queues",
 	},
 	{

@@ -54,7 +54,8 @@ func streamDrained(rc *requestContext) (rawResponse, error) {
 // the record that a rule for secrets has matched the message.
 func transferOf(number int64, m broker.Stored, hidden []string) envelope.Transfer {
 	spelling := sensitive.HiddenAs(&m)
-	m.Native = dlqformat.WithBoundQueues(expiry.WithRoute(nil, expiry.Route(m.Native)), dlqformat.BoundQueues(m.Native))
+	routes := expiry.WithRoute(nil, expiry.Route(m.Native))
+	m.Native = dlqformat.WithBoundQueues(routes, dlqformat.BoundQueues(m.Native))
 	head := envelope.Append(nil, sensitive.HideAs(&m, spelling))
 	return envelope.Transfer{Number: number, Broker: m.Message.Broker, Envelope: head, Body: m.Message.Body, Hidden: hidden}
 }
@@ -87,7 +88,7 @@ func showPlanBody(rc *requestContext) (none planBody, err error) {
 	if err != nil {
 		return none, err
 	}
-	items, err := rc.scopedStore.Plans.Items(rc.ctx, p.ID, false, failures.Paging{Size: 1})
+	items, err := firstItem(rc.ctx, rc.scopedStore, p.ID)
 	if err != nil {
 		return none, err
 	}
@@ -105,5 +106,5 @@ func showPlanBody(rc *requestContext) (none planBody, err error) {
 	edited := *m.Stored
 	edited.Message = content.Edited(m.Stored.Message, p.Edit.Body, p.Edit.Headers)
 	body := maskForExport(&status, &edited, m.Stored.Message).Stored().Message.Body
-	return planBody{body, string(body) != string(p.Edit.Body)}, nil
+	return planBody{Body: body, Masked: string(body) != string(p.Edit.Body)}, nil
 }

@@ -36,7 +36,8 @@ func receiveReport(rc *requestContext) (report.Answer, error) {
 		return report.Answer{}, err
 	}
 	if r.CheckOnly {
-		return directory.Queues[source].Answer(false, directory.At), nil
+		const active = false
+		return directory.Queues[source].Answer(active, directory.At), nil
 	}
 	if err := rc.reports.add(queuestate.Replica{Source: source, Consumer: r.Consumer}); err != nil {
 		return report.Answer{}, err
@@ -82,7 +83,8 @@ func sourceOfReport(rc *requestContext, r *report.Report, directory queuestate.D
 		for _, b := range rc.Brokers {
 			anywhere = append(anywhere, incident.Source{Broker: b.Name, Queue: r.Queue})
 		}
-		if unwatched, sure := matchBroker(r, anywhere, directory); sure || len(possible) == 0 {
+		unwatched, isUnwatchedCertain := matchBroker(r, anywhere, directory)
+		if isUnwatchedCertain || len(possible) == 0 {
 			possible = unwatched
 		}
 	}
@@ -102,7 +104,8 @@ func sourceOfReport(rc *requestContext, r *report.Report, directory queuestate.D
 func matchBroker(r *report.Report, candidates []incident.Source, directory queuestate.Directory) (possible []incident.Source, certain bool) {
 	var same []incident.Source
 	for _, source := range candidates {
-		switch match := queues.BrokerID(r.BrokerID).Match(directory.BrokerIDs[source.Broker]); {
+		match := queues.BrokerID(r.BrokerID).Match(directory.BrokerIDs[source.Broker])
+		switch {
 		case r.Broker == source.Broker, r.Broker == "" && match == queues.SameBroker:
 			same = append(same, source)
 		case r.Broker == "" && match != queues.OtherBroker:
@@ -127,7 +130,11 @@ func watchedQueuesNamed(rc *requestContext, name string, directory queuestate.Di
 	isInDirectory := len(all) > 0
 	for _, b := range rc.Brokers {
 		source := incident.Source{Broker: b.Name, Queue: name}
-		if !slices.Contains(all, source) && (slices.Contains(b.Queues, name) || !isInDirectory && slices.Contains(b.sources(), name)) {
+		if slices.Contains(all, source) {
+			continue
+		}
+		isConfigured := slices.Contains(b.Queues, name)
+		if isConfigured || (!isInDirectory && slices.Contains(b.sources(), name)) {
 			all = append(all, source)
 		}
 	}

@@ -104,8 +104,11 @@ func (p *queuePoller) untaken(scopedStore *failures.Store) (u untakenQueues) {
 				u.Queues = append(u.Queues, untakenQueue{poll.Broker, q})
 			}
 		}
+		if poll.Unlisted == nil {
+			continue
+		}
+		// The error may name other teams' queues, so only a user who sees all queues gets its text.
 		switch {
-		case poll.Unlisted == nil:
 		case scopedStore.Whole():
 			u.Uncounted = append(u.Uncounted, fmt.Sprintf("Other queues on %s may have failed messages: %v", poll.Broker, poll.Unlisted))
 		case len(u.Uncounted) == 0:

@@ -2,7 +2,6 @@ package console
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"maps"
@@ -44,7 +43,8 @@ func (s errorSample) Shared(queue string) []columns.Field {
 	if s.Common == nil {
 		return nil
 	}
-	shared := slices.DeleteFunc(slices.Clone(s.Common.Shared), func(f columns.Field) bool { return f.Name == "key" && f.Values[0].Value == queue })
+	repeatsQueue := func(f columns.Field) bool { return f.Name == "key" && f.Values[0].Value == queue }
+	shared := slices.DeleteFunc(slices.Clone(s.Common.Shared), repeatsQueue)
 	return shared[:min(len(shared), cardShared)]
 }
 
@@ -100,7 +100,8 @@ func (rc *requestContext) sampleOf(g *advisedGroup, f failures.Filter, status *f
 	if !g.IsOnlyHeld() {
 		err = s.fillFromStore(rc, f, status, rows)
 	}
-	s.Common = columns.Compare(rows, int64(len(rows)) < g.Count)
+	hasMore := int64(len(rows)) < g.Count
+	s.Common = columns.Compare(rows, hasMore)
 	s.Lead = columns.FindLead(g.Title, rows, g.Count)
 	return s, err
 }
@@ -172,8 +173,3 @@ type errorCard struct {
 
 // IsUrgent is false for an error that is old, muted or resolved.
 func (c errorCard) IsUrgent() bool { return c.urgency() >= urgencyRecurring }
-
-// sortByUrgency puts the most urgent group first, and the largest among those that are equally urgent.
-func sortByUrgency(groups []advisedGroup) {
-	slices.SortStableFunc(groups, func(a, b advisedGroup) int { return cmp.Or(b.urgency()-a.urgency(), cmp.Compare(b.Count, a.Count)) })
-}

@@ -71,8 +71,11 @@ type timeSpan struct{ from, to time.Time }
 // newHistoryChart returns the chart for at most length before now, or nil if there is nothing to plot.
 func newHistoryChart(detail *queuestate.Detail, pauses []timeSpan, now time.Time, length time.Duration) *historyChart {
 	c := &historyChart{step: length / chartColumns}
-	c.columns = min(max(int(knownFor(detail, now)/c.step)+2, minChartColumns), chartColumns)
-	c.from = now.Truncate(c.step).Add(c.step * time.Duration(1-c.columns))
+	// A short history gets fewer and wider columns, instead of empty ones. Its first and last column may be partial.
+	neededColumns := int(knownFor(detail, now)/c.step) + 2
+	c.columns = min(max(neededColumns, minChartColumns), chartColumns)
+	lastColumn := now.Truncate(c.step)
+	c.from = lastColumn.Add(-c.step * time.Duration(c.columns-1))
 	points := c.sumByColumn(detail.History)
 	if len(points) > 0 {
 		c.plotAttempts(&detail.Status, points)
@@ -97,7 +100,9 @@ func newHistoryChart(detail *queuestate.Detail, pauses []timeSpan, now time.Time
 	}
 	for _, p := range pauses {
 		if p.to.After(c.from) {
-			c.Pauses = append(c.Pauses, chartMark{At: p.from, X: c.position(p.from), Width: max(c.position(p.to)-c.position(p.from), 0.3)})
+			const minWidth = 0.3
+			width := max(c.position(p.to)-c.position(p.from), minWidth)
+			c.Pauses = append(c.Pauses, chartMark{At: p.from, X: c.position(p.from), Width: width})
 		}
 	}
 	return c
@@ -123,7 +128,8 @@ func (c *historyChart) choose(name string, waitIsProblem bool) {
 	if name == "" && waitIsProblem {
 		name = "wait"
 	}
-	c.Plot = c.Plots[max(slices.IndexFunc(c.Plots, func(p chartPlot) bool { return p.Name == name }), 0)]
+	i := slices.IndexFunc(c.Plots, func(p chartPlot) bool { return p.Name == name })
+	c.Plot = c.Plots[max(i, 0)]
 }
 
 // ColumnWidth is the part of the chart that one step takes.
@@ -169,11 +175,15 @@ func (c *historyChart) plotWaits(s *queuestate.Status) {
 	if len(s.RecentWaits) == 0 || slices.Max(s.RecentWaits) < 0 {
 		return
 	}
-	peak := max(slices.Max(s.RecentWaits), s.MaxWaitSeconds+1)
+	peak := max(slices.Max(s.RecentWaits), s.MaxWaitSeconds+1) // so that the line of the max wait lies below the top
 	unit, name := waitUnit(peak)
-	units := axisTop((peak + unit - 1) / unit)
+	peakInUnits := (peak + unit - 1) / unit // rounded up
+	units := axisTop(peakInUnits)
 	top := units * unit
-	plot := chartPlot{Name: "wait", Title: "Longest wait", Top: fmt.Sprint(units, name), Middle: fmt.Sprint(units/2, name), Limit: barTop(s.MaxWaitSeconds, top)}
+	plot := chartPlot{
+		Name: "wait", Title: "Longest wait", Top: fmt.Sprint(units, name), Middle: fmt.Sprint(units/2, name),
+		Limit: barTop(s.MaxWaitSeconds, top),
+	}
 	waits := s.RecentWaits[max(len(s.RecentWaits)-c.columns, 0):]
 	for i, wait := range waits {
 		at := c.from.Add(time.Duration(c.columns-len(waits)+i) * c.step)

@@ -15,30 +15,17 @@ import (
 // finding of the doctor. It is due once it can no longer be normal. This file adds both to a [snapshot]: start with
 // loadStates.
 
-func (q queueStatus) source() incident.Source {
-	return incident.Source{Broker: q.Broker, Queue: q.Name}
-}
-
-// asIncidentQueue returns the broker's numbers in the form in which the store judges them.
-func (q queueStatus) asIncidentQueue() incident.Queue {
-	numbers := incident.Queue{Source: q.source(), Ready: q.Ready, Consumers: q.Consumers, Held: incident.Unknown, HeldFailed: q.Hold.failed, Trouble: q.trouble, Guessed: !q.configured}
-	if q.Hold.counted {
-		numbers.Held = q.Hold.Held
-		numbers.HeldIsGuess = q.Hold.isGuess
-	}
-	return numbers
-}
-
 // survey tells the store what this console has just heard from the brokers and the doctor. It passes outdated numbers
 // on as unknown.
 func (p *queuePoller) survey(polled []queueStatus) incident.Survey {
 	seen := incident.Survey{Findings: map[string][]incident.DoctorFinding{}}
 	for _, q := range polled {
-		switch {
-		case q.Name == "":
-		case time.Since(q.AnsweredAt) <= pollStaleAge:
+		if q.Name == "" { // the row for the messages that do not say in which queue they have failed
+			continue
+		}
+		if time.Since(q.AnsweredAt) <= pollStaleAge {
 			seen.Queues = append(seen.Queues, q.asIncidentQueue())
-		default:
+		} else {
 			unknown := unknownQueue(queueKey{q.Broker, q.Name})
 			unknown.configured = q.configured
 			seen.Queues = append(seen.Queues, unknown.asIncidentQueue())
@@ -78,6 +65,7 @@ func (s *snapshot) loadStates(rc *requestContext, names ...string) ([]incident.I
 			position[state.Source] = i
 		}
 		q := &s.queues[i]
+		// Where this console has no numbers from the broker, it uses those that serve has stored.
 		if q.AnsweredAt.IsZero() {
 			q.Consumers = state.Consumers
 			q.Ready = state.Backlog
@@ -86,7 +74,7 @@ func (s *snapshot) loadStates(rc *requestContext, names ...string) ([]incident.I
 			q.Hold.Held = max(state.Held, state.HeldAfterLastAttempt(), 0)
 		}
 		rc.withdrawGoodState(&state)
-		s.kept.Count(&state)
+		s.kept.Count(&state) // updates state.FailedCount, which may be older than a replay
 		q.FailedCount = state.FailedCount
 		rc.poller.noteHolding(&state)
 		q.incidents = nil // an earlier call may have set them
@@ -115,20 +103,22 @@ type overviewIncident struct {
 
 // assignIncidents fills s.incidents, and gives each queue its due incidents other than its state.
 func (s *snapshot) assignIncidents(all []incident.Incident, position map[incident.Source]int) {
-	followed := slices.ContainsFunc(s.queues, func(q queueStatus) bool { return q.Status != nil && q.Status.WaitSeconds >= 0 })
+	measuresWaits := slices.ContainsFunc(s.queues, func(q queueStatus) bool { return q.Status != nil && q.Status.WaitSeconds >= 0 })
 	s.incidents = nil
-	for _, in := range all {
-		placed := overviewIncident{Incident: in, Due: !in.Muted && (!in.NotDue || !followed && in.Since.IsZero())}
-		q := s.queueOf(&in, position)
-		switch {
-		case q == nil:
-		case in.OfConsumer() && !in.Unchecked:
-			placed.Due = needsPerson(q.Status)
-		case placed.Due:
-			q.incidents = append(q.incidents, in)
+	for _, inc := range all {
+		// An incident becomes due while a server follows it. Without a server it never would, so it is due at once.
+		hasNoServer := !measuresWaits && inc.Since.IsZero()
+		shown := overviewIncident{Incident: inc, Due: !inc.Muted && (!inc.NotDue || hasNoServer)}
+		if q := s.queueOf(&inc, position); q != nil {
+			shown.inRow = true
+			isCurrentState := inc.OfConsumer() && !inc.Unchecked
+			if isCurrentState {
+				shown.Due = needsPerson(q.Status)
+			} else if shown.Due {
+				q.incidents = append(q.incidents, inc)
+			}
 		}
-		placed.inRow = q != nil
-		s.incidents = append(s.incidents, placed)
+		s.incidents = append(s.incidents, shown)
 	}
 }
 

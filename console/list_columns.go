@@ -81,26 +81,13 @@ func (l messageList) Varies() map[string]bool {
 // sampleValues returns the fields of the newest messages that the list's filter selects, in the queues that the user
 // operates. more says that further messages may match.
 func (rc *requestContext) sampleValues(l *messageList) (rows map[int64]map[string]string, more bool, err error) {
-	if !l.AfterFirstPage && (l.Next == 0 || !l.SearchedTo.IsZero()) { // a second search would find no more, and may be slow
+	hasAllMatches := l.Next == 0
+	ranOutOfTime := !l.SearchedTo.IsZero()
+	if !l.AfterFirstPage && (hasAllMatches || ranOutOfTime) { // a second search would find no more, and may be slow
 		rows, err = rc.storeFor(Operator).Messages.Fields(rc.ctx, l.Messages)
 		return rows, l.Next != 0, err
 	}
 	return rc.storeFor(Operator).Messages.Sample(rc.ctx, l.Pinned)
-}
-
-// showSplitValues calls [requestContext.showSplitValue] for each group.
-func (rc *requestContext) showSplitValues(groups []advisedGroup) {
-	for i := range groups {
-		rc.showSplitValue(&groups[i].Group)
-	}
-}
-
-// showSplitValue is for a group that was split off from another by a field, such as body.currency. It puts the field's
-// value into the group's headline. That value comes from a message, so only operators get it.
-func (rc *requestContext) showSplitValue(g *failures.Group) {
-	if g.PartBy != "" && rc.user.Role() >= Operator {
-		_ = rc.storeFor(Operator).Groups.ShowValue(rc.ctx, g) // fails for a queue that the user does not operate
-	}
 }
 
 // ShowsIDs reports whether the list needs a column of ids. It does not if fields tell the messages apart, and Holdfast

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"net/http"
 	"strings"
 	"time"
@@ -135,7 +134,13 @@ func queuesCSV(rc *requestContext) (rawResponse, error) {
 			if q.Undated { // Oldest is then the time of storing, and not that of the failure
 				q.Oldest = time.Time{}
 			}
-			if err := w.Row(q.Broker, q.Name, q.Waiting, q.Oldest, q.Hold.Held, ifKnown(q.Ready), ifKnown(q.Consumers), strings.Join(q.Releases, ", "), q.Trouble, string(cmp.Or(q.Status, &queuestate.Status{}).State)); err != nil {
+			var state queuestate.State
+			if q.Status != nil {
+				state = q.Status.State
+			}
+			err := w.Row(q.Broker, q.Name, q.Waiting, q.Oldest, q.Hold.Held, ifKnown(q.Ready), ifKnown(q.Consumers),
+				strings.Join(q.Releases, ", "), q.Trouble, string(state))
+			if err != nil {
 				return err
 			}
 		}

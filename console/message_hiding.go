@@ -58,7 +58,9 @@ func maskMessage(stored failures.Message, status *failures.Status) loadedMessage
 	exported := maskForExport(status, stored.Stored)
 	shown := maskForDisplay(status, stored.Stored)
 	return loadedMessage{
-		Message: stored, redacted: exported.Stored(), hiddenNames: exported.Hidden(), shown: shown.Stored(), maskedNames: shown.Hidden(),
+		Message:  stored,
+		redacted: exported.Stored(), hiddenNames: exported.Hidden(),
+		shown: shown.Stored(), maskedNames: shown.Hidden(),
 		entry: shown.Entry(triage.NewEntry(stored.Stored, triage.Detail{})), failure: shown.Failure(),
 	}
 }
@@ -80,13 +82,19 @@ func (rc *requestContext) revealHidden(m *loadedMessage) error {
 
 // revealHiddenAs is [requestContext.revealHidden] with another action in the audit log.
 func (rc *requestContext) revealHiddenAs(action string, m *loadedMessage) error {
-	if len(m.maskedNames) == 0 || len(m.hiddenNames) == 0 && rc.whoAndWhy().Why == "" {
+	if len(m.maskedNames) == 0 {
 		return nil
 	}
 	if rc.whoAndWhy().Why == "" {
+		if len(m.hiddenNames) == 0 { // only credentials are masked, which downloads, edits and the command get anyway
+			return nil
+		}
 		return httpErrorf(http.StatusBadRequest, "say why you need the hidden values, for the audit log")
 	}
-	e := failures.Event{Action: action, Message: m.Number, Broker: m.Broker, Queue: m.Queue, Group: m.Group, Count: 1, Detail: strings.Join(m.maskedNames, ", ")}
+	e := failures.Event{
+		Action: action, Message: m.Number, Broker: m.Broker, Queue: m.Queue, Group: m.Group, Count: 1,
+		Detail: strings.Join(m.maskedNames, ", "),
+	}
 	if err := rc.scopedStore.Record(rc.ctx, e, rc.whoAndWhy()); err != nil {
 		return err
 	}

@@ -49,23 +49,33 @@ func (page *overviewPage) chooseHeadline(distance func(...incident.Source) int) 
 	if i < 0 {
 		return nil
 	}
-	in := page.shownIncidents[i].Incident
-	minor := !in.StopsWork() && in.Kind != incident.WebhookFailing && in.Kind != incident.CannotWrite
-	if page.Top != nil && (!minor || !page.OnlyWatches) { // a copy takes old dead letters for a new group
-		closer := distance(in.Sources...) - distance(page.Top.sources()...)
-		if closer > 0 || closer == 0 && minor {
+	inc := page.shownIncidents[i].Incident
+	isSevere := inc.StopsWork() || inc.Kind == incident.WebhookFailing || inc.Kind == incident.CannotWrite
+
+	// A serve that only watches shows a temporary copy, in which even old dead letters make a new group. So there, a minor
+	// incident does not give way to the group.
+	if page.Top != nil && (isSevere || !page.OnlyWatches) {
+		incidentDistance := distance(inc.Sources...)
+		groupDistance := distance(page.Top.sources()...)
+		if groupDistance < incidentDistance {
+			return nil
+		}
+		if groupDistance == incidentDistance && !isSevere {
 			return nil
 		}
 	}
-	if minor && in.Kind != incident.Held && len(page.DueOutages()) > 0 {
+	if !isSevere && inc.Kind != incident.Held && len(page.DueOutages()) > 0 {
 		return nil
 	}
-	return page.headlineOf(in)
+	return page.headlineOf(inc)
 }
 
 // canLead is false for an incident that may still be normal, or that a group or an outage describes better.
 func (page *overviewPage) canLead(inc overviewIncident) bool {
-	return inc.Due && !inc.OfGroup() && (inc.Kind != incident.Failing || !page.showsCauseOf(inc.Incident))
+	if !inc.Due || inc.OfGroup() {
+		return false
+	}
+	return inc.Kind != incident.Failing || !page.showsCauseOf(inc.Incident)
 }
 
 func (page *overviewPage) headlineOf(inc incident.Incident) *headline {
@@ -83,8 +93,9 @@ func (page *overviewPage) headlineOf(inc incident.Incident) *headline {
 		title = strings.TrimSuffix(title, ", and {messages} {wait} in it")
 	}
 	h.Title = strings.NewReplacer(
-		"{queue}", cmp.Or(truncate(60, inc.Where()), inc.Team, "A broker"), "{messages}", textfmt.Amount(inc.Count, "message"),
-		"{wait}", map[bool]string{true: "waits", false: "wait"}[inc.Count == 1],
+		"{queue}", cmp.Or(truncate(60, inc.Where()), inc.Team, "A broker"),
+		"{messages}", textfmt.Amount(inc.Count, "message"),
+		"{wait}", verbFor(inc.Count, "waits", "wait"),
 	).Replace(title)
 	for _, q := range page.Queues {
 		if inc.OfConsumer() && q.source() == inc.Sources[0] {
@@ -99,7 +110,8 @@ func (page *overviewPage) headlineOf(inc incident.Incident) *headline {
 func (h *headline) describeQueue(q queueStatus) {
 	h.Queue = q.Status
 	if countsFailedMessages(q.Status) && q.Failed > 0 {
-		h.Title = fmt.Sprintf("%s: %s failed", truncate(60, q.Name), strings.Replace(q.FailedMessages(), " failed", "", 1))
+		messages := strings.Replace(q.FailedMessages(), " failed", "", 1) // "3 failed messages" becomes "3 messages"
+		h.Title = fmt.Sprintf("%s: %s failed", truncate(60, q.Name), messages)
 		h.Error = q.Cause().Error
 		h.failed = q.Failed
 	}

@@ -66,8 +66,12 @@ func (page overviewPage) headlineHasTotal(isTemporary bool) bool {
 	case page.Headline != nil:
 		return page.Headline.failed > 0 && page.Headline.failed == page.Failed
 	case page.Top != nil:
-		return page.Failed == page.Messages.N || (page.LacksHeld && page.HeldFailed > 0)
-	case len(page.DueOutages()) > 0, !isTemporary && len(page.Unknown()) > 0:
+		groupsHaveAll := page.Failed == page.Messages.N
+		statesTotalInstead := page.LacksHeld && page.HeldFailed > 0
+		return groupsHaveAll || statesTotalInstead
+	case len(page.DueOutages()) > 0: // it counts held messages
+		return false
+	case !isTemporary && len(page.Unknown()) > 0: // it names the queues whose state is unknown
 		return false
 	}
 	return page.HeldFailed > 0 || page.Messages.N > 0

@@ -13,8 +13,14 @@ type auditPage struct {
 }
 
 func (rc *requestContext) auditFilter() failures.AuditFilter {
-	since := parseParam(&rc.params, "since", "an age such as 90m or 3d, or a date", func(text string) (time.Time, error) { return failures.ParseTime(text, time.Now()) })
-	return failures.AuditFilter{Actor: strings.TrimSpace(rc.params.text("actor")), Plan: rc.params.number("plan"), Group: rc.params.text("group"), Since: since}
+	parseTime := func(text string) (time.Time, error) { return failures.ParseTime(text, time.Now()) }
+	since := parseParam(&rc.params, "since", "an age such as 90m or 3d, or a date", parseTime)
+	return failures.AuditFilter{
+		Actor: strings.TrimSpace(rc.params.text("actor")),
+		Plan:  rc.params.number("plan"),
+		Group: rc.params.text("group"),
+		Since: since,
+	}
 }
 
 func showAudit(rc *requestContext) (auditPage, error) {
@@ -25,15 +31,21 @@ func showAudit(rc *requestContext) (auditPage, error) {
 func downloadAudit(rc *requestContext) (rawResponse, error) {
 	f := rc.auditFilter()
 	return rc.streamJSONLines("audit.jsonl", func(write func(any) error) error {
-		for p := (failures.Paging{Size: 1000}); ; {
-			page, err := rc.scopedStore.Audit(rc.ctx, f, p)
-			for i := 0; err == nil && i < len(page.Items); i++ {
-				err = write(page.Items[i])
-			}
-			p.From = page.Next
-			if err != nil || p.From == 0 {
+		paging := failures.Paging{Size: maxPageSize}
+		for {
+			page, err := rc.scopedStore.Audit(rc.ctx, f, paging)
+			if err != nil {
 				return err
 			}
+			for _, event := range page.Items {
+				if err := write(event); err != nil {
+					return err
+				}
+			}
+			if page.Next == 0 {
+				return nil
+			}
+			paging.From = page.Next
 		}
 	}), nil
 }

@@ -44,7 +44,8 @@ func showCopy(rc *requestContext) (copyPage, error) {
 func refreshCopy(rc *requestContext) (actionResult, error) {
 	queue := rc.params.text("queue")
 	if name := rc.params.text("broker"); name != "" {
-		return actionResult{Location: "copy"}, rc.Mirror.RefreshQueues(name, []string{queue}, true)
+		const acceptSideEffects = true
+		return actionResult{Location: "copy"}, rc.Mirror.RefreshQueues(name, []string{queue}, acceptSideEffects)
 	}
 	return actionResult{Location: "copy"}, rc.Mirror.Refresh(queue)
 }
@@ -56,17 +57,25 @@ const readWait = 3 * time.Second
 // [refreshCopy], it needs a role only for that queue.
 func readDeadLetters(rc *requestContext) (actionResult, error) {
 	source := rc.params.source()
-	detail, err := rc.scopedStore.SourceQueues().Detail(rc.ctx, incident.Survey{}, source, 0)
+	deadLetterQueues, err := deadLetterQueuesOf(rc, source)
 	if err != nil {
 		return actionResult{}, err
 	}
-	if err := rc.Mirror.RefreshQueues(source.Broker, detail.DeadLetterQueues, rc.params.flag("side_effects")); err != nil {
+	if err := rc.Mirror.RefreshQueues(source.Broker, deadLetterQueues, rc.params.flag("side_effects")); err != nil {
 		return actionResult{}, err
 	}
-	for end := time.Now().Add(readWait); rc.Mirror.Status().Reading && time.Now().Before(end); {
+	deadline := time.Now().Add(readWait)
+	for rc.Mirror.Status().Reading && time.Now().Before(deadline) {
 		wait.Sleep(rc.ctx, readWait/100)
 	}
 	return actionResult{Location: source.Link()}, nil
+}
+
+// deadLetterQueuesOf returns the parked and dead-letter queues that the store has recorded for one of the user's queues.
+func deadLetterQueuesOf(rc *requestContext, source incident.Source) ([]string, error) {
+	const noHistory = 0
+	detail, err := rc.scopedStore.SourceQueues().Detail(rc.ctx, incident.Survey{}, source, noHistory)
+	return detail.DeadLetterQueues, err
 }
 
 // isTemporary is true in the command holdfast console, where nothing outlasts the copy. It is false for a serve that
@@ -77,7 +86,8 @@ func (c *console) isTemporary() bool { return c.Mirror != nil && c.Store.Lasting
 // program that only polls the queues' states does not count as a visitor, so it causes no reads.
 func (rc *requestContext) noteVisit(r route) {
 	aboutMessages := strings.HasPrefix(r.path, "failures") || strings.HasPrefix(r.path, "messages") || r.path == "copy"
-	if rc.Mirror != nil && r.role >= Reader && (r.page != "" && !rc.isAPI || aboutMessages) {
+	isPage := r.page != "" && !rc.isAPI
+	if rc.Mirror != nil && r.role >= Reader && (isPage || aboutMessages) {
 		rc.Mirror.Visit()
 	}
 }
@@ -132,21 +142,12 @@ func (rc *requestContext) copyBanner() *copyBanner {
 	if rc.Mirror == nil {
 		return nil
 	}
-	return &copyBanner{rc.Mirror.Status(), rc.copyID, rc.storeFor(Reader).Whole(), rc.user.Role() >= Operator && rc.storeFor(Operator).Whole(), rc.isTemporary()}
-}
-
-// rewordForCopy replaces the explanations of a plan's outcomes that would be wrong without a failure store.
-func rewordForCopy(outcomes []planOutcome) {
-	meanings := map[string]string{
-		"failed again": "it is on the broker again, as a new message",
-		"discarded":    "it was removed from the broker for good",
-		"no news yet":  "the broker has it; only Holdfast's consumers report a success",
-		"no news":      "it was not seen to fail again",
-	}
-	for i, o := range outcomes {
-		if meaning := meanings[o.Name]; meaning != "" {
-			outcomes[i].Meaning = meaning
-		}
+	return &copyBanner{
+		MirrorStatus: rc.Mirror.Status(),
+		ID:           rc.copyID,
+		Whole:        rc.storeFor(Reader).Whole(),
+		MayRefresh:   rc.user.Role() >= Operator && rc.storeFor(Operator).Whole(),
+		Temporary:    rc.isTemporary(),
 	}
 }
 

@@ -26,15 +26,20 @@ func showErase(rc *requestContext) (erasePage, error) {
 
 func eraseValue(rc *requestContext) (erasePage, error) {
 	page, err := showErase(rc)
+	if err != nil {
+		return page, err
+	}
+	field := rc.params.text("field")
+	value := rc.params.text("value")
 	switch {
-	case err != nil:
 	case rc.r.URL.Query().Has("value"):
 		err = httpErrorf(http.StatusBadRequest, "send the value in the body: URLs are logged")
 	case rc.params.flag("confirm"):
-		page.Erasure, err = rc.Store.EraseByField(rc.ctx, rc.params.text("field"), rc.params.text("value"), rc.params.text("hash"), rc.whoAndWhy())
+		page.Erasure, err = rc.Store.EraseByField(rc.ctx, field, value, rc.params.text("hash"), rc.whoAndWhy())
 	default:
-		page.Field, page.value = rc.params.text("field"), rc.params.text("value")
-		page.Erasure, err = rc.Store.PreviewEraseByField(rc.ctx, page.Field, page.value)
+		page.Field = field
+		page.value = value
+		page.Erasure, err = rc.Store.PreviewEraseByField(rc.ctx, field, value)
 	}
 	return page, err
 }

@@ -21,16 +21,6 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// advisedGroup is a group with what to do about it.
-type advisedGroup struct {
-	failures.Group
-	Advice advice.Advice `json:"advice,omitzero"`
-
-	// Held is how many of Count are held. Only pages count those.
-	Held         int64 `json:"-"`
-	heldExamples []failures.HeldExample
-}
-
 type groupList struct {
 	Filter   failures.Filter `json:"filter"`
 	Failures []advisedGroup  `json:"failures"`
@@ -63,17 +53,6 @@ func newGroupList(advisor *advice.Advisor, f failures.Filter, groups failures.Gr
 		l.Failures = append(l.Failures, one)
 	}
 	return l
-}
-
-// Resolved reports whether somebody has resolved the group, and it has not come back.
-func (f advisedGroup) Resolved() bool { return !f.ResolvedAt.IsZero() && !f.Back }
-
-// Lately counts the messages that have failed within 24 hours.
-func (f advisedGroup) Lately() (n int64) {
-	for _, inHour := range f.Hours {
-		n += inHour
-	}
-	return n
 }
 
 func showGroups(rc *requestContext) (groupList, error) {

@@ -125,13 +125,6 @@ func (page overviewPage) Unknown() []queueStatus {
 	return slices.DeleteFunc(slices.Clone(page.Queues), func(q queueStatus) bool { return q.Status == nil || !hasUnknownState(q.Status) })
 }
 
-func (f advisedGroup) sources() (all []incident.Source) {
-	for in := range f.Spans {
-		all = append(all, incident.Source(in))
-	}
-	return all
-}
-
 func showOverview(rc *requestContext) (page overviewPage, err error) {
 	untaken := rc.poller.untaken(rc.scopedStore) // first, so that the snapshot has the queues of the same list
 	s, status, err := rc.loadSnapshot()
@@ -220,26 +213,4 @@ func (page *overviewPage) addGroups(rc *requestContext, s *snapshot) error {
 		page.Recurring = first
 	}
 	return nil
-}
-
-// The urgencies order the groups of the overview.
-const (
-	urgencyMuted = iota
-	urgencyDormant
-	urgencyRecurring
-	urgencyHigh
-)
-
-func (f advisedGroup) urgency() int {
-	switch {
-	case f.Muted:
-		return urgencyMuted
-	case f.Resolved():
-		return urgencyDormant
-	case f.New || f.Back || f.Growing:
-		return urgencyHigh
-	case f.Lately() > 0:
-		return urgencyRecurring
-	}
-	return urgencyDormant
 }

@@ -456,3 +456,9 @@ func (page planPage) ConfirmsOverflow() bool {
 
 // Newer selects the messages that have arrived since the plan was made.
 func (page planPage) Newer() failures.Filter { return page.Plan.Filter.Without("upto") }
+
+// firstItem returns a page with at most the first message of a plan. It fails if store does not cover the plan's queues.
+func firstItem(ctx context.Context, store *failures.Store, plan int64) (failures.Page[failures.Item], error) {
+	const onlyTroubled = false
+	return store.Plans.Items(ctx, plan, onlyTroubled, failures.Paging{Size: 1})
+}

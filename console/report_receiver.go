@@ -71,13 +71,15 @@ func (r *reportReceiver) add(next queuestate.Replica) error {
 	}
 	next.At = time.Now()
 	last, known := r.latestReports[next.Source][next.Instance]
-	switch {
-	case known && next.At.Sub(last.At) < report.MinInterval/2 && (!next.Stopped || last.Stopped):
+	isTooSoon := known && next.At.Sub(last.At) < report.MinInterval/2
+	announcesStop := next.Stopped && !last.Stopped
+	if isTooSoon && !announcesStop {
 		return httpErrorf(http.StatusTooManyRequests, "a consumer may report once a second")
-	case known:
-	case r.count >= maxReplicas || len(r.latestReports[next.Source]) >= maxReplicasOfQueue:
-		return httpErrorf(http.StatusTooManyRequests, "a serve takes reports from %d consumers, and from %d of one queue", maxReplicas, maxReplicasOfQueue)
-	default:
+	}
+	if !known {
+		if r.count >= maxReplicas || len(r.latestReports[next.Source]) >= maxReplicasOfQueue {
+			return httpErrorf(http.StatusTooManyRequests, "a serve takes reports from %d consumers, and from %d of one queue", maxReplicas, maxReplicasOfQueue)
+		}
 		r.count++
 	}
 	if r.latestReports[next.Source] == nil {

@@ -24,7 +24,7 @@ import (
 var templateFuncs = template.FuncMap{
 	"figure":      func(n any) string { return textfmt.Number(toInt64(n)) },
 	"amount":      func(n any, noun string) string { return textfmt.Amount(toInt64(n), noun) },
-	"verb":        func(n any, one, many string) string { return map[bool]string{true: one, false: many}[toInt64(n) == 1] },
+	"verb":        verbFor,
 	"counted":     formatCount,
 	"size":        formatSize,
 	"duration":    advice.FormatDuration,
@@ -87,6 +87,15 @@ func ordinal(n int) string {
 	return fmt.Sprint(n) + cmp.Or(map[int]string{1: "st", 2: "nd", 3: "rd"}[n], "th")
 }
 
+// verbFor returns the form of a word that agrees with the number n.
+func verbFor(n any, one, many string) string {
+	if toInt64(n) == 1 {
+		return one
+	}
+	return many
+}
+
+// toInt64 lets a template pass an int or an int64. Anything else is 0.
 func toInt64(n any) int64 {
 	if small, ok := n.(int); ok {
 		return int64(small)

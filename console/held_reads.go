@@ -1,0 +1,170 @@
+package console
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/failures"
+)
+
+// Held messages wait in hold queues on the broker, and the failure store does not have them. To learn their errors, the
+// console asks a server, through the store, to read those queues. That is slow, and hides the messages from their
+// consumer meanwhile. So reads run in the background, and their results are cached. Start with
+// [requestContext.readHeld].
+
+const (
+	// heldCountWait is how long a page waits for a read. A slower read goes on, and the page's next update gets it.
+	heldCountWait = 3 * time.Second
+
+	// heldCountWaitOfAPI is longer, because a program asks only once.
+	heldCountWaitOfAPI = 20 * time.Second
+
+	// heldReadShare limits the reads for an open page to about one part in this many of the time. While a read runs,
+	// the messages cannot return to their consumer.
+	heldReadShare = 5
+
+	// maxStandInAge is how long a result may be shown in place of a slow read. It is longer than the pause between two
+	// reads for an open page.
+	maxStandInAge = 5 * time.Minute
+)
+
+type heldReadKey struct {
+	user   string // each user has their own queues
+	filter failures.Filter
+	rules  string // the maskingRules by which the examples were masked
+}
+
+// heldRead is the result of one read of some hold queues.
+type heldRead struct {
+	failures.HeldCount
+	complete bool  // it had no error, and has missed no message that a replay should take
+	inHolds  int64 // how many failed messages the holds had by the brokers' counts, when it began
+}
+
+// failedLeftOut returns the held messages that are in none of its groups, although they may have failed. Those that
+// their handler has only postponed do not count.
+func (r heldRead) failedLeftOut() []failures.HeldLeftOut {
+	return slices.DeleteFunc(slices.Clone(r.LeftOut), func(l failures.HeldLeftOut) bool { return l.Postponed })
+}
+
+// hasAllOf reports whether the read has every failed message of holds that now count inHolds. It is false if the holds
+// have shrunk since the read, as after a replay. Otherwise the replayed messages would seem to be back.
+func (r heldRead) hasAllOf(inHolds int64) bool {
+	hasSeenAny := r.Total > 0 || len(r.LeftOut) > 0 // a read is also empty if no server could make it
+	return r.complete && hasSeenAny && r.inHolds <= inHolds && len(r.failedLeftOut()) == 0
+}
+
+// readHeld finds the held messages that match f in the user's queues. inHolds is how many failed messages the holds of
+// those queues have. For the API it reads nothing, because the API's groups count only stored messages.
+func (rc *requestContext) readHeld(f failures.Filter, inHolds int64, policy *failures.Policy) heldRead {
+	if inHolds <= 0 || rc.isAPI {
+		return heldRead{complete: true}
+	}
+	return rc.awaitHeld(f, inHolds, policy, heldCountWait)
+}
+
+// awaitHeld waits for a read for up to maxWait. After that it returns the previous read, or an incomplete zero value.
+func (rc *requestContext) awaitHeld(f failures.Filter, inHolds int64, policy *failures.Policy, maxWait time.Duration) heldRead {
+	task := rc.heldReads.get(rc.storeFor(Reader).Plans, heldReadKey{rc.user.Name, f, maskingRules(policy)}, inHolds)
+	select {
+	case <-task.done:
+		return task.heldRead
+	case <-time.After(maxWait):
+	case <-rc.ctx.Done():
+	}
+	return task.previous
+}
+
+// heldReadCache keeps an open page from causing a read of the holds at each of its updates.
+type heldReadCache struct {
+	mu     sync.Mutex
+	counts map[heldReadKey]*heldReadTask
+}
+
+// get returns the last read for key, or starts a new one in the background if the last is outdated.
+func (c *heldReadCache) get(plans failures.Plans, key heldReadKey, inHolds int64) *heldReadTask {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	last := c.counts[key]
+	maps.DeleteFunc(c.counts, func(_ heldReadKey, task *heldReadTask) bool { return task.hasExpired() })
+	if last != nil && !last.hasExpired() && last.isCurrent(inHolds) {
+		return last
+	}
+	if c.counts == nil {
+		c.counts = map[heldReadKey]*heldReadTask{}
+	}
+	task := &heldReadTask{done: make(chan struct{})}
+	if last != nil && last.canStandIn(inHolds) {
+		task.previous = last.heldRead
+	}
+	c.counts[key] = task
+	go func() {
+		defer close(task.done)
+		began := time.Now()
+		// CountHeld has its own timeout. It must not get a request's context: that may pin one snapshot of the database
+		// ([route.inOneRead]), in which the server's answer would never appear.
+		count, err := plans.CountHeld(context.Background(), key.filter)
+		task.heldRead = heldRead{HeldCount: count, complete: err == nil && !count.Missed(), inHolds: inHolds}
+		task.at = time.Now()
+		task.took = task.at.Sub(began)
+	}()
+	return task
+}
+
+// forget drops all reads. Call it after a replay or a resume, which may change the messages of a hold and leave their
+// number as it was.
+func (c *heldReadCache) forget() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	clear(c.counts)
+}
+
+// heldReadTask is a read that may still be running. Only previous and done may be used before done is closed.
+type heldReadTask struct {
+	previous heldRead // is shown while this read is slow, so that a page's groups do not come and go; may be zero
+	done     chan struct{}
+
+	heldRead
+	at   time.Time // when it has ended
+	took time.Duration
+}
+
+func (task *heldReadTask) hasEnded() bool {
+	select {
+	case <-task.done:
+		return true
+	default:
+		return false
+	}
+}
+
+// hasExpired reports whether the result is too old to be reused. An incomplete one expires sooner.
+func (task *heldReadTask) hasExpired() bool {
+	if !task.hasEnded() {
+		return false
+	}
+	age := time.Since(task.at)
+	return age > brokerReadLifetime || (!task.complete && age > emptyReadLifetime)
+}
+
+// isCurrent reports whether holds that now count inHolds need no new read: this one still runs, their count has not
+// changed, or it is too soon for [heldReadShare].
+func (task *heldReadTask) isCurrent(inHolds int64) bool {
+	return !task.hasEnded() || task.inHolds == inHolds || time.Since(task.at) < heldReadShare*task.took
+}
+
+// canStandIn reports whether a task that has ended may be shown in place of the next one. An expired one still may for
+// a while, unless the holds have shrunk since.
+func (task *heldReadTask) canStandIn(inHolds int64) bool {
+	isStillPlausible := task.inHolds <= inHolds && time.Since(task.at) < maxStandInAge
+	return !task.hasExpired() || isStillPlausible
+}
+
+// maskingRules returns the store's rules for hidden values as a cache key, so that a new rule takes effect at once.
+func maskingRules(policy *failures.Policy) string {
+	return fmt.Sprintf("%q %q %q", policy.Hide.Headers, policy.Hide.Fields, policy.SensitiveKeys)
+}

@@ -9,22 +9,27 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 )
 
-// advisedGroup is a group with what to do about it.
+// A group is the failed messages with one error, in any queue. Its title is that error, with # for each part that
+// differs between the messages.
+
+// advisedGroup is a group as the console shows it: with advice on what to do, and with its held messages, which wait on
+// the broker for a later attempt and are not in the store.
 type advisedGroup struct {
 	failures.Group
 	Advice advice.Advice `json:"advice,omitzero"`
 
-	// Held is how many of Count are held. Only pages count those.
-	Held         int64 `json:"-"`
+	// Held is how many of Count are held. Pages count those, and the API does not.
+	Held int64 `json:"-"`
+
 	heldExamples []failures.HeldExample
 }
 
-// Resolved reports whether somebody has resolved the group, and it has not come back.
-func (f advisedGroup) Resolved() bool { return !f.ResolvedAt.IsZero() && !f.Back }
+// Resolved reports whether somebody has marked the group as resolved, and it has not failed again since.
+func (g advisedGroup) Resolved() bool { return !g.ResolvedAt.IsZero() && !g.Back }
 
 // Lately counts the messages that have failed within 24 hours.
-func (f advisedGroup) Lately() (n int64) {
-	for _, inHour := range f.Hours {
+func (g advisedGroup) Lately() (n int64) {
+	for _, inHour := range g.Hours {
 		n += inHour
 	}
 	return n
@@ -55,30 +60,31 @@ func (g advisedGroup) QueuePage() string {
 	return ""
 }
 
-func (f advisedGroup) sources() (all []incident.Source) {
-	for in := range f.Spans {
-		all = append(all, incident.Source(in))
+// sources returns the queues in which the group's messages have failed.
+func (g advisedGroup) sources() (all []incident.Source) {
+	for source := range g.Spans {
+		all = append(all, incident.Source(source))
 	}
 	return all
 }
 
-// The urgencies order the groups of the overview.
+// The urgencies of a group, from the least to the most urgent.
 const (
-	urgencyMuted = iota
-	urgencyDormant
-	urgencyRecurring
-	urgencyHigh
+	urgencyMuted     = iota
+	urgencyDormant   // resolved, or without a failure in the last 24 hours
+	urgencyRecurring // an old group that still gets messages
+	urgencyHigh      // new, back after it was resolved or emptied, or growing
 )
 
-func (f advisedGroup) urgency() int {
+func (g advisedGroup) urgency() int {
 	switch {
-	case f.Muted:
+	case g.Muted:
 		return urgencyMuted
-	case f.Resolved():
+	case g.Resolved():
 		return urgencyDormant
-	case f.New || f.Back || f.Growing:
+	case g.New || g.Back || g.Growing:
 		return urgencyHigh
-	case f.Lately() > 0:
+	case g.Lately() > 0:
 		return urgencyRecurring
 	}
 	return urgencyDormant

@@ -22,18 +22,22 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// This file has the form in which an operator changes one failed message before they replay it. edit_request.go turns
+// the submitted form into a plan, and edit_diff.go shows that plan's changes.
+
 type editPage struct {
 	failures.Summary
-	Original int64 // whose content the form has, if this is an edited copy
-	Key      string
-	Headers  []header
-	Hearsay  bool // only the message itself says in which queue it has failed
+	Original int64    // if the message is an edited copy that has failed: the number of its original, which the form has
+	Key      string   // the routing key
+	Headers  []header // without those of Holdfast
+	Hearsay  bool     // only the message itself names the queue in which it has failed, and its producer could forge that
 
-	Republisher string // the library that needs a permission to retry the copy
-	Why         string // as given for the hidden values
+	Republisher string // a library, such as Celery, that needs a permission on the broker to retry the copy
+	Why         string // the reason that the user has given for revealing the hidden values
 
-	// Body is only set if it is Editable. Covered means that it has hidden values, which the person must reveal first.
-	Body              string
+	// Body is only set if it is Editable. Covered means that it has hidden values, which the user must reveal first.
+	Body string
+
 	Editable, Covered bool
 }
 
@@ -49,7 +53,9 @@ func editableMessage(rc *requestContext) (loadedMessage, error) {
 	return rc.withOriginalContent(m)
 }
 
-// withOriginalContent gives an edited copy that has failed the content of its original, from which a replay starts.
+// withOriginalContent handles a message that is an edited copy, and has failed too. A new replay starts from the
+// original, so that it does not deliver the wrong edit again. So the result has the original's content, and m's number
+// and state. Any other message is returned as it is.
 func (rc *requestContext) withOriginalContent(m loadedMessage) (loadedMessage, error) {
 	if m.Original == 0 {
 		return m, nil
@@ -67,7 +73,8 @@ func (rc *requestContext) withOriginalContent(m loadedMessage) (loadedMessage, e
 	return original, err
 }
 
-// changeEdit keeps the old plan's queue, so it needs the role that choosing one does.
+// changeEdit replaces a plan that edits messages by one with other changes. If the old plan sends them to a queue of
+// somebody's choice, so does the new one. It then needs an admin, as choosing that queue did.
 func changeEdit(rc *requestContext) (actionResult, error) {
 	old, err := rc.scopedStore.Plans.Get(rc.ctx, rc.params.number("plan"))
 	if err := cmp.Or(rc.params.err, err); err != nil {
@@ -91,6 +98,7 @@ func showEditor(rc *requestContext) (editPage, error) {
 	return newEditPage(&m), nil
 }
 
+// revealEditor is [showEditor] with the hidden values.
 func revealEditor(rc *requestContext) (editPage, error) {
 	m, err := editableMessage(rc)
 	if err == nil {
@@ -121,7 +129,8 @@ func newEditPage(m *loadedMessage) editPage {
 	return page
 }
 
-// bodyToTextarea returns a body for a text area, unless a browser would change it by itself.
+// bodyToTextarea returns a body for a text area, indented if it is JSON. ok is false if it is too large, or would not
+// come back unchanged: a browser rewrites carriage returns, and [escapeInvisible] rewrites invisible characters.
 func bodyToTextarea(body []byte) (text string, ok bool) {
 	indented, _ := msgdiff.Indented(body)
 	text = string(indented)
@@ -131,7 +140,7 @@ func bodyToTextarea(body []byte) (text string, ok bool) {
 	return text, true
 }
 
-// bodyFromTextarea undoes what bodyToTextarea and the browser have done.
+// bodyFromTextarea undoes what [bodyToTextarea] and the browser have done. JSON that was on one line goes back on one.
 func bodyFromTextarea(text string, original []byte) []byte {
 	text = strings.ReplaceAll(text, "\r\n", "\n")
 	if was, _ := bodyToTextarea(original); text == was {
@@ -144,7 +153,9 @@ func bodyFromTextarea(text string, original []byte) []byte {
 	return []byte(text)
 }
 
-// auditHiddenEdit logs an edit that replaces hidden values. Whether it changes anything tells whether they were guessed.
+// auditHiddenEdit refuses an edit that still has a mask in it, and logs one that replaces hidden values as it would log
+// revealing them. An edit that changes nothing is refused, so a user could otherwise test guesses at a hidden value
+// without a trace.
 func auditHiddenEdit(rc *requestContext, m *loadedMessage) error {
 	set := strings.Join(rc.params.form["set"], "\n")
 	if m.bodyRedacted() && strings.Contains(rc.params.text("body"), redact.Mask) || strings.Contains(set, "="+redact.Mask) {
@@ -161,6 +172,7 @@ func auditHiddenEdit(rc *requestContext, m *loadedMessage) error {
 
 func planEdit(rc *requestContext) (actionResult, error) { return rc.createPlan(editRequest) }
 
+// editRequest is the [requestReader] for a replay of one message with a new body, other headers or another routing key.
 func editRequest(rc *requestContext) (failures.Request, error) {
 	m, err := editableMessage(rc)
 	if err == nil {
@@ -169,32 +181,33 @@ func editRequest(rc *requestContext) (failures.Request, error) {
 	if err != nil {
 		return failures.Request{}, err
 	}
-	e := triage.Edit{Body: m.Stored.Message.Body, Headers: map[string]any{}}
-	maps.Copy(e.Headers, m.Stored.Message.Headers)
+	edit := triage.Edit{Body: m.Stored.Message.Body, Headers: map[string]any{}}
+	maps.Copy(edit.Headers, m.Stored.Message.Headers)
 	if rc.params.form.Has("body") {
-		e.Body = editedText(rc, m.Stored.Message)
+		edit.Body = editedText(rc, m.Stored.Message)
 	}
-	if !utf8.Valid(e.Body) && utf8.Valid(m.Stored.Message.Body) { // an approver could not read it
+	// Text must stay text, or a second person who has to approve the plan could not read the edit.
+	if !utf8.Valid(edit.Body) && utf8.Valid(m.Stored.Message.Body) {
 		return failures.Request{}, httpErrorf(http.StatusBadRequest, "the edited body is not valid UTF-8")
 	}
-	if err := editHeaders(rc, m.Stored.Message, e.Headers); err != nil {
+	if err := editHeaders(rc, m.Stored.Message, edit.Headers); err != nil {
 		return failures.Request{}, err
 	}
-	if e.Body, err = content.Encode(m.Stored.Message, e.Body, e.Headers); err != nil {
+	if edit.Body, err = content.Encode(m.Stored.Message, edit.Body, edit.Headers); err != nil {
 		return failures.Request{}, httpErrorf(http.StatusBadRequest, "%v", err)
 	}
-	what, key := msgdiff.Summary(m.Stored, e), strings.TrimSpace(rc.params.text("key"))
+	summary, key := msgdiff.Summary(m.Stored, edit), strings.TrimSpace(rc.params.text("key"))
 	if key == triage.Origin(m.Stored).Key {
 		key = ""
 	} else if key != "" {
-		what = strings.TrimPrefix(what+", key", ", ")
+		summary = strings.TrimPrefix(summary+", key", ", ")
 	}
-	if what == "" {
+	if summary == "" {
 		return failures.Request{}, httpErrorf(http.StatusBadRequest, "nothing was changed: to send the message as it is, replay it")
 	}
 	return failures.Request{
 		Kind: failures.Replay, Filter: withNumber("", "number", m.Number),
-		Edit: &failures.Edit{Body: e.Body, Headers: e.Headers, Key: key, What: what},
+		Edit: &failures.Edit{Body: edit.Body, Headers: edit.Headers, Key: key, What: summary},
 	}, nil
 }
 
@@ -205,6 +218,7 @@ func editedText(rc *requestContext, m *broker.Message) []byte {
 	return bodyFromTextarea(rc.params.text("body"), content.Decode(m).Text)
 }
 
+// editHeaders applies the parameters "remove" and "set" to headers, which is a copy of those of m.
 func editHeaders(rc *requestContext, m *broker.Message, headers map[string]any) (err error) {
 	for _, name := range rc.params.form["remove"] {
 		if err := checkHeader(m, name); err != nil {
@@ -215,7 +229,7 @@ func editHeaders(rc *requestContext, m *broker.Message, headers map[string]any) 
 	for line := range strings.Lines(strings.Join(rc.params.form["set"], "\n")) {
 		name, value, ok := strings.Cut(strings.TrimRight(line, "\r\n"), "=")
 		name = strings.TrimSpace(name)
-		if name == "" && !ok {
+		if name == "" && !ok { // an empty line
 			continue
 		}
 		if !ok || name == "" {
@@ -241,8 +255,11 @@ func checkHeader(m *broker.Message, name string) error {
 	return nil
 }
 
-// editDiff shows an edit to an operator, without hidden values.
+// editDiff returns the lines that show what a plan changes, without hidden values. Removed and added lines begin with -
+// and +. A user who does not operate the messages' queue gets none.
 func (rc *requestContext) editDiff(p *failures.Plan, status *failures.Status) ([]string, error) {
+	// Edit is the new content of a single message. Without it, the plan may have rules that change each of its
+	// messages.
 	if p.Edit == nil {
 		return rc.scopedStore.Plans.SampleDiff(rc.ctx, p.ID)
 	}
@@ -254,18 +271,20 @@ func (rc *requestContext) editDiff(p *failures.Plan, status *failures.Status) ([
 	if err != nil || !rc.canOperate(m.Broker, m.Queue) {
 		return nil, err
 	}
-	if p.FromOriginals > 0 {
+	if p.FromOriginals > 0 { // the message is an edited copy that has failed, and the plan edits its original
 		if m, err = rc.withOriginalContent(m); err != nil {
 			return nil, err
 		}
 	}
+	// The store returns the Number attributes of SQS as strings, which would look like a change.
 	dlqformat.RestoreSQSNumbers(p.Edit.Headers, m.Stored.Native)
 	edited := content.Edited(m.Stored.Message, p.Edit.Body, p.Edit.Headers)
 	changed := *m.Stored
 	changed.Message = edited
+	// Each version is masked with the hidden values of both, because its error may quote either.
 	before := maskForDisplay(status, m.Stored, edited).Stored()
 	after := maskForDisplay(status, &changed, m.Stored.Message).Stored()
-	if p.Kind == failures.Answer {
+	if p.Kind == failures.Answer { // the body is a reply to the message, so all of it is new
 		return msgdiff.All(&broker.Stored{Message: &broker.Message{}}, triage.Edit{Body: after.Message.Body}), nil
 	}
 	var lines []string
@@ -275,6 +294,7 @@ func (rc *requestContext) editDiff(p *failures.Plan, status *failures.Status) ([
 	for _, line := range msgdiff.All(before, triage.Edit{Body: after.Message.Body, Headers: after.Message.Headers}) {
 		lines = append(lines, strings.ReplaceAll(line, "\n", `\n`)) // a line break in a header must not pass for another change
 	}
+	// Masks look alike, so the lines above do not show a change behind one.
 	if !status.Policy.Hide.Same(m.Stored.Message, edited) || !masked.SameCredentials(m.Stored.Message, edited) {
 		lines = append(lines, "+ Hidden values change, too.")
 	}

@@ -21,38 +21,42 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// This file has the list of groups. A group is the failed messages with one error, and the URLs and the JSON call it a
+// failure.
+
+// groupList is the groups of the messages that match a filter.
 type groupList struct {
 	Filter   failures.Filter `json:"filter"`
 	Failures []advisedGroup  `json:"failures"`
-	Total    int             `json:"total"`
-	Messages failures.Count  `json:"messages"`
-	Next     int64           `json:"next,omitempty"`
+	Total    int             `json:"total"`          // of the groups, also those that Failures leaves out
+	Messages failures.Count  `json:"messages"`       // in all those groups
+	Next     int64           `json:"next,omitempty"` // the rank at which the next page begins, or 0
 
-	Unchecked triage.Unchecked `json:"unchecked,omitzero"`
-	Warnings  []string         `json:"warnings,omitempty"` // as in messageList
-	Scope     coverage.Scope   `json:"scope,omitzero"`
+	Unchecked triage.Unchecked `json:"unchecked,omitzero"` // messages that the filter could not judge
+	Warnings  []string         `json:"warnings,omitempty"` // why the store may lack failed messages
+	Scope     coverage.Scope   `json:"scope,omitzero"`     // what was read and what was not, so that an empty list is no false all-clear
 
 	// Unstored has the failed messages that the store does not have, if a program has asked for them.
 	Unstored *unstored.Messages `json:"unstored,omitempty"`
 
-	LacksHeld bool `json:"-"` // its counts may lack held messages
+	LacksHeld bool `json:"-"` // the counts may lack messages that are held on a broker
 }
 
 func (rc *requestContext) listGroups(ctx context.Context, s *snapshot, f failures.Filter, limit int) (groupList, error) {
 	groups, err := rc.scopedStore.Groups.List(ctx, f, limit)
-	l := newGroupList(s.advisor.WithFilter(f), f, groups)
-	rc.showSplitValues(l.Failures)
-	return l, err
+	list := newGroupList(s.advisor.WithFilter(f), f, groups)
+	rc.showSplitValues(list.Failures)
+	return list, err
 }
 
 func newGroupList(advisor *advice.Advisor, f failures.Filter, groups failures.GroupList) groupList {
-	l := groupList{Filter: f, Failures: []advisedGroup{}, Total: groups.Total, Messages: groups.Messages, Unchecked: groups.Unchecked}
+	list := groupList{Filter: f, Failures: []advisedGroup{}, Total: groups.Total, Messages: groups.Messages, Unchecked: groups.Unchecked}
 	for _, g := range groups.Groups {
-		one := advisedGroup{Group: g, Advice: advisor.ForGroup(&g)}
-		one.Blanks = nil
-		l.Failures = append(l.Failures, one)
+		advised := advisedGroup{Group: g, Advice: advisor.ForGroup(&g)}
+		advised.Blanks = nil // the values behind each # are only shown to operators, on the group's own page
+		list.Failures = append(list.Failures, advised)
 	}
-	return l
+	return list
 }
 
 func showGroups(rc *requestContext) (groupList, error) {
@@ -60,52 +64,54 @@ func showGroups(rc *requestContext) (groupList, error) {
 	if err != nil {
 		return groupList{}, err
 	}
-	// Groups are ordered by their size, which changes. So a page begins at a rank, and not at an id.
+	// Groups are ordered by their size, which changes. So a page begins at a rank, and not at an id. The store returns
+	// all groups up to the end of the page, and those before the page are dropped.
 	page := rc.params.paging()
 	from := int(min(page.From, math.MaxInt32-maxPageSize))
 	groups, err := rc.scopedStore.Groups.List(rc.ctx, rc.params.filter(), from+cmp.Or(page.Size, 200))
 	end := len(groups.Groups)
 	groups.Groups = groups.Groups[min(from, end):]
-	l := newGroupList(s.advisor.WithFilter(rc.params.filter()), rc.params.filter(), groups)
-	rc.showSplitValues(l.Failures)
-	l.Warnings = rc.listWarnings(&status)
-	l.Scope = rc.listScope(&status)
-	l.Scope.AddGapIf(l.Unchecked.Count > 0, coverage.Unchecked)
-	l.Scope.AddGapIf(l.Messages.More, coverage.OutOfTime)
-	if from < end && end < l.Total {
-		l.Next = int64(end)
+	list := newGroupList(s.advisor.WithFilter(rc.params.filter()), rc.params.filter(), groups)
+	rc.showSplitValues(list.Failures)
+	list.Warnings = rc.listWarnings(&status)
+	list.Scope = rc.listScope(&status)
+	list.Scope.AddGapIf(list.Unchecked.Count > 0, coverage.Unchecked)
+	list.Scope.AddGapIf(list.Messages.More, coverage.OutOfTime)
+	if from < end && end < list.Total {
+		list.Next = int64(end)
 	}
 	if err == nil && from == 0 {
-		err = rc.addHeldIfFree(&l, s)
+		err = rc.addHeldIfFree(&list, s)
 	}
 	if err == nil && rc.isAPI && rc.params.flag("unstored") {
-		l.Unstored, err = rc.findUnstored(s, l.Filter)
+		list.Unstored, err = rc.findUnstored(s, list.Filter)
 	}
-	return l, err
+	return list, err
 }
 
+// groupPage shows one group: its error, its messages, and what people have done about it.
 type groupPage struct {
 	advisedGroup
-	Waiting    int64            `json:"waiting"`
+	Waiting    int64            `json:"waiting"`           // its stored messages that are still failed
 	Example    string           `json:"example,omitempty"` // the whole error of a recent message
-	History    []failures.Event `json:"history"`
+	History    []failures.Event `json:"history"`           // from the audit log
 	List       messageList      `json:"list"`
-	Common     *columns.Common  `json:"common,omitempty"` // of the messages that List selects; only for operators
-	MayOperate bool             `json:"-"`
-	Movable    int64            `json:"-"` // those of Waiting that the person's plan would take
-	Replayable int64            `json:"-"` // also the held ones
-	Uncounted  bool             `json:"-"` // Replayable may lack some
+	Common     *columns.Common  `json:"common,omitempty"` // what the messages of List share; only for operators
+	MayOperate bool             `json:"-"`                // the user operates at least one of its queues
+	Movable    int64            `json:"-"`                // those of Waiting that the user may edit or discard
+	Replayable int64            `json:"-"`                // Movable, and the held messages that the user may replay
+	Uncounted  bool             `json:"-"`                // Replayable may lack held messages
 	Sample     errorSample      `json:"-"`
-	Plans      []planPage       `json:"-"`
+	Plans      []planPage       `json:"-"` // its open replays and discards, and one that has just ended
 
-	sample        map[int64]map[string]string
-	samplePartial bool
+	sample        map[int64]map[string]string // the fields of some messages, by number, from which Common is made
+	samplePartial bool                        // more messages may match than sample has
 }
 
 func showGroup(rc *requestContext) (groupPage, error) {
 	id := rc.r.PathValue("group")
 	page, err := loadGroupPage(rc, id)
-	if err == nil && page.ID != id { // it was shortened, or joined to another group
+	if err == nil && page.ID != id { // the path has a prefix of the id, or a group that was joined to another
 		return loadGroupPage(rc, page.ID)
 	}
 	return page, err
@@ -120,7 +126,7 @@ func loadGroupPage(rc *requestContext, id string) (page groupPage, err error) {
 		rc.showSplitValue(&page.Group)
 		return err
 	}, func() (err error) {
-		waiting, err = adviseLargestGroup(rc, own)
+		waiting, err = loadAdvisedGroup(rc, own)
 		return err
 	}, func() (err error) {
 		if !rc.isAPI {
@@ -175,7 +181,9 @@ func loadGroupPage(rc *requestContext, id string) (page groupPage, err error) {
 // Failed counts its stored and its held messages.
 func (page groupPage) Failed() int64 { return page.Waiting + page.Held }
 
-func adviseLargestGroup(rc *requestContext, f failures.Filter) (groupList, error) {
+// loadAdvisedGroup returns a list with the one group that f names, with its advice and its held messages. It counts
+// only messages that are still failed.
+func loadAdvisedGroup(rc *requestContext, f failures.Filter) (groupList, error) {
 	var s *snapshot
 	var groups failures.GroupList
 	err := sqldb.Together(rc.ctx, func() (err error) {
@@ -188,29 +196,30 @@ func adviseLargestGroup(rc *requestContext, f failures.Filter) (groupList, error
 	if err != nil {
 		return groupList{}, err
 	}
-	l := newGroupList(s.advisor.WithFilter(f), f, groups)
-	err = rc.addHeldIfFree(&l, s)
-	return l, err
+	list := newGroupList(s.advisor.WithFilter(f), f, groups)
+	err = rc.addHeldIfFree(&list, s)
+	return list, err
 }
 
 // describeListed reads an example of the error, and the sample for Common.
-func (page *groupPage) describeListed(rc *requestContext, own failures.Filter, l *messageList) error {
+func (page *groupPage) describeListed(rc *requestContext, ofGroup failures.Filter, l *messageList) error {
 	return sqldb.Together(rc.ctx, func() error {
-		return page.addExample(rc, own, l.Messages)
+		return page.addExample(rc, ofGroup, l.Messages)
 	}, func() (err error) {
 		if !l.MayOperate || len(l.Messages) == 0 {
 			return nil
 		}
 		page.sample, page.samplePartial, err = rc.sampleValues(l)
-		if errors.Is(err, failures.ErrNotFound) { // the person is an operator of other queues
+		if errors.Is(err, failures.ErrNotFound) { // the user operates only other queues
 			return nil
 		}
 		return err
 	})
 }
 
-// addExample skips large messages, because the page is fetched again and again.
-func (page *groupPage) addExample(rc *requestContext, own failures.Filter, among []failures.Summary) error {
+// addExample takes Example and Sample from the first of these messages that is not large. An open page is fetched again
+// and again, and would load a large one each time.
+func (page *groupPage) addExample(rc *requestContext, ofGroup failures.Filter, among []failures.Summary) error {
 	i := slices.IndexFunc(among, func(m failures.Summary) bool { return m.Size <= failures.MaxEdit })
 	if i < 0 {
 		return nil
@@ -219,7 +228,7 @@ func (page *groupPage) addExample(rc *requestContext, own failures.Filter, among
 	if err != nil {
 		return err
 	}
-	return rc.scopedStore.Messages.Each(rc.ctx, withNumber(own.And("state", "all"), "number", among[i].Number), func(_ int64, stored *broker.Stored) error {
+	return rc.scopedStore.Messages.Each(rc.ctx, withNumber(ofGroup.And("state", "all"), "number", among[i].Number), func(_ int64, stored *broker.Stored) error {
 		m := maskMessage(failures.Message{Summary: among[i], Stored: stored}, &status)
 		page.Example = m.failure
 		page.Sample = rc.sampleOfMessage(&m)
@@ -227,7 +236,7 @@ func (page *groupPage) addExample(rc *requestContext, own failures.Filter, among
 	})
 }
 
-// optionalParam returns nil if the request does not have the parameter.
+// optionalParam returns a pointer to value, or nil if the request does not have the parameter.
 func optionalParam[T any](rc *requestContext, name string, value T) *T {
 	if !rc.params.form.Has(name) {
 		return nil
@@ -235,6 +244,8 @@ func optionalParam[T any](rc *requestContext, name string, value T) *T {
 	return &value
 }
 
+// changeGroup applies change to the group that the path names, and leads back to the group's page. It changes nothing
+// after an invalid parameter, which [requestContext.handle] then reports.
 func changeGroup(rc *requestContext, change func(id string) error) (actionResult, error) {
 	g, err := rc.scopedStore.Groups.Get(rc.ctx, rc.r.PathValue("group"))
 	if err != nil || rc.params.err != nil {
@@ -243,6 +254,7 @@ func changeGroup(rc *requestContext, change func(id string) error) (actionResult
 	return actionResult{Location: fmt.Sprint("failures/", g.ID)}, change(rc.r.PathValue("group"))
 }
 
+// annotateGroup changes those notes of a group that the request has, and leaves the others.
 func annotateGroup(rc *requestContext) (actionResult, error) {
 	a := failures.Annotation{
 		Owner: optionalParam(rc, "owner", rc.params.text("owner")), Note: optionalParam(rc, "note", rc.params.text("note")), Link: optionalParam(rc, "link", rc.params.text("link")),
@@ -262,6 +274,8 @@ func unjoinGroup(rc *requestContext) (actionResult, error) {
 	return changeGroup(rc, func(id string) error { return rc.scopedStore.Groups.Part(rc.ctx, id, rc.whoAndWhy()) })
 }
 
+// splitGroup makes a group for each value of a field, or else for each value behind one # of the group's title. The
+// parameter "blank" says which #.
 func splitGroup(rc *requestContext) (actionResult, error) {
 	blank := int(rc.params.number("blank"))
 	_, err := changeGroup(rc, func(id string) error {

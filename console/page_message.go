@@ -19,16 +19,17 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// maxShownBytes is how many bytes of a body or of a header a page has.
+// maxShownBytes is the most that a page shows of a body, a header or an error.
 const maxShownBytes = 64 << 10
 
+// messagePage shows one message of the failure store.
 type messagePage struct {
 	failures.Message
-	Title   string        `json:"title"` // of its group
+	Title   string        `json:"title"` // of its group: the messages with the same error
 	Advice  advice.Advice `json:"advice,omitzero"`
-	Record  triage.Entry  `json:"record"`
-	Failure string        `json:"failure"`
-	Older   int64         `json:"older,omitempty"` // the next message of its group
+	Record  triage.Entry  `json:"record"`          // its ids and its failure headers
+	Failure string        `json:"failure"`         // the whole error
+	Older   int64         `json:"older,omitempty"` // the number of the next older message with the same group and state
 
 	// Payload is only for operators.
 	Payload *payload `json:"payload,omitempty"`
@@ -39,6 +40,7 @@ type messagePage struct {
 	traceURL TraceURL
 }
 
+// stateDescriptions continue a sentence whose subject is a plan, such as a replay or a discard.
 var stateDescriptions = map[failures.State]string{
 	failures.Sent:        "has replayed it",
 	failures.Retrying:    "has replayed it. The copy has failed, and its consumer will retry it",
@@ -50,26 +52,30 @@ var stateDescriptions = map[failures.State]string{
 	failures.Returned:    "has put it back into the queue from which the store took it",
 }
 
-// Fate says what its plan has done with a message that no longer waits.
+// Fate says what a plan has done with the message. It is empty while the message is still failed.
 func (page messagePage) Fate() string { return stateDescriptions[page.State] }
 
+// payload is the headers and the body of a message, as text for people.
 type payload struct {
 	Headers []header `json:"headers"`
 	Body    string   `json:"body"`
-	Form    string   `json:"form"` // JSON, text or hex
-	Cut     bool     `json:"cut,omitempty"`
+	Form    string   `json:"form"`          // JSON, text or hex
+	Cut     bool     `json:"cut,omitempty"` // Body is only the beginning
 
-	DecodedFrom string `json:"decoded_from,omitempty"`
-	Unreadable  string `json:"unreadable,omitempty"` // why decoding stopped
+	DecodedFrom string `json:"decoded_from,omitempty"` // the body's encoding or format, if it had to be decoded
+	Unreadable  string `json:"unreadable,omitempty"`   // why decoding stopped
 
-	// Hidden names the values that are hidden, or were until the person revealed them.
-	Hidden   []string `json:"hidden,omitempty"`
-	Revealed bool     `json:"revealed,omitempty"`
+	// Hidden names the values that the store's policy hides. It still names them once they are Revealed.
+	Hidden []string `json:"hidden,omitempty"`
 
-	// Masked also names what has only a credential masked in it. An export, a download and an edit keep those.
+	Revealed bool `json:"revealed,omitempty"`
+
+	// Masked is Hidden, and the values in which only a credential is masked, such as the password in a URL. An export,
+	// a download and an edit keep such credentials.
 	Masked []string `json:"-"`
 
-	// BodyMasked is true if the body lacks hidden values. It is then decoded, whatever its labels say.
+	// BodyMasked is true if hidden values are masked in the body. The body is then decoded, whatever the message says
+	// about its encoding.
 	BodyMasked bool `json:"body_masked,omitempty"`
 }
 
@@ -86,6 +92,7 @@ func revealMessage(rc *requestContext) (messagePage, error) {
 	return buildMessagePage(rc, rc.revealHidden)
 }
 
+// buildMessagePage loads the message that the path names. prepare may reveal its hidden values before the page is made.
 func buildMessagePage(rc *requestContext, prepare func(*loadedMessage) error) (page messagePage, err error) {
 	status, err := rc.scopedStore.BriefStatus(rc.ctx)
 	if err != nil {
@@ -103,6 +110,7 @@ func buildMessagePage(rc *requestContext, prepare func(*loadedMessage) error) (p
 		return page, err
 	}
 	page = messagePage{Message: m.Message, Record: m.entry, Failure: fingerprint.Shorten(m.failure, maxShownBytes), traceURL: rc.TraceURL}
+	// DeletedBy says what will delete the message from its queue on the broker. That does not apply to the store.
 	page.Record.DeletedBy = ""
 	page.Matched = matchedFields(rc.params.text("found"), &m, &status.Policy, rc.canOperate(m.Broker, m.Queue))
 	if rc.canOperate(m.Broker, m.Queue) {
@@ -111,36 +119,39 @@ func buildMessagePage(rc *requestContext, prepare func(*loadedMessage) error) (p
 			addPayload(&page.Record, &m, int(min(rc.params.number("bytes"), math.MaxInt32)))
 		}
 	}
+	// Of the open plans, the advice should only know those that have this message, and have not left it out.
 	s.advisor.Plans = slices.DeleteFunc(s.advisor.Plans, func(p failures.Plan) bool {
 		return !slices.ContainsFunc(m.Items, func(i failures.Item) bool {
 			return i.Plan == p.ID && i.Mark != failures.Refused && i.Mark != failures.Skipped
 		})
 	})
 	group := failures.Filter("").And("group", m.Group)
+	// The title and the advice are those of the message's group, narrowed to its own state and queue.
 	siblings, err := rc.listGroups(rc.ctx, s, group.And("state", string(m.State)).And("broker", m.Broker).And("queue", m.Queue), 1)
-	for _, f := range siblings.Failures {
-		page.Title = f.Label()
-		page.Advice = f.Advice
+	for _, g := range siblings.Failures {
+		page.Title = g.Label()
+		page.Advice = g.Advice
 	}
 	if m.State == failures.Waiting && len(s.advisor.Plans) > 0 {
 		page.Advice = advice.ForPlan(&s.advisor.Plans[0])
 	}
-	older, failed := rc.scopedStore.Messages.List(rc.ctx, group.And("state", string(m.State)), failures.Paging{From: m.Number, Size: 1})
+	older, olderErr := rc.scopedStore.Messages.List(rc.ctx, group.And("state", string(m.State)), failures.Paging{From: m.Number, Size: 1})
 	for _, next := range older.Items {
 		page.Older = next.Number
 	}
-	return page, cmp.Or(err, failed)
+	return page, cmp.Or(err, olderErr)
 }
 
-// addPayload gives a record its typed headers and its body, without hidden values.
-func addPayload(record *triage.Entry, m *loadedMessage, bytes int) {
-	e := triage.NewEntry(m.redacted, triage.Detail{Headers: true, Body: true, Text: true, Bytes: bytes, NoGroup: true})
+// addPayload gives a record its typed headers and up to maxBytes of its body, without hidden values. With 0, it gives
+// the whole body.
+func addPayload(record *triage.Entry, m *loadedMessage, maxBytes int) {
+	e := triage.NewEntry(m.redacted, triage.Detail{Headers: true, Body: true, Text: true, Bytes: maxBytes, NoGroup: true})
 	record.Headers = e.Headers
 	record.Binary = e.Binary
 	record.Body = e.Body
 	record.BodyText = e.BodyText
 	record.BodyCut = e.BodyCut
-	if !m.bodyRedacted() { // else it is decoded already
+	if !m.bodyRedacted() { // masking has decoded the body already
 		record.Decoded = e.Decoded
 		record.DecodedFrom = e.DecodedFrom
 		record.DecodedCut = e.DecodedCut
@@ -148,6 +159,8 @@ func addPayload(record *triage.Entry, m *loadedMessage, bytes int) {
 	}
 }
 
+// payloadOf returns what a page shows of a message. Unless raw is true, it decodes the headers and the body, and
+// indents JSON. A binary body becomes a hex dump.
 func payloadOf(m *loadedMessage, raw bool) *payload {
 	p := &payload{Headers: []header{}, Form: "text", Hidden: m.hiddenNames, Masked: m.maskedNames, Revealed: m.shown == m.Stored, BodyMasked: m.bodyRedacted()}
 	body, headers := m.shown.Message.Body, m.shown.Message.Headers
@@ -158,19 +171,19 @@ func payloadOf(m *loadedMessage, raw bool) *payload {
 		p.Headers = append(p.Headers, header{name, broker.CutText(triage.Text(headers[name]), maxShownBytes)})
 	}
 	if !raw {
-		stored := content.Decode(m.Stored.Message)
-		p.DecodedFrom = stored.Form()
-		if stored.Unread() != nil {
-			p.Unreadable = stored.Unread().Error()
-		} else if stored.Guessed && m.bodyRedacted() {
+		decoded := content.Decode(m.Stored.Message)
+		p.DecodedFrom = decoded.Form()
+		if decoded.Unread() != nil {
+			p.Unreadable = decoded.Unread().Error()
+		} else if decoded.Guessed && m.bodyRedacted() { // its field names come from a schema that merely fits
 			p.Unreadable = content.ErrGuessed.Error()
 		}
-		if bytes.Equal(body, m.Stored.Message.Body) { // else it is decoded already
-			body = stored.Text
+		if bytes.Equal(body, m.Stored.Message.Body) { // otherwise masking has decoded it already
+			body = decoded.Text
 		}
 	}
 	if !utf8.Valid(body) || bytes.IndexByte(body, 0) >= 0 {
-		const most = maxShownBytes / 8
+		const most = maxShownBytes / 8 // a dump takes several characters for each byte
 		p.Body = hex.Dump(body[:min(len(body), most)])
 		p.Form = "hex"
 		p.Cut = len(body) > most
@@ -180,6 +193,7 @@ func payloadOf(m *loadedMessage, raw bool) *payload {
 		body = indented
 		p.Form = "JSON"
 	}
+	// The slice avoids copying a large body. It has a few extra bytes, so that CutText can cut between two characters.
 	p.Body = broker.CutText(string(body[:min(len(body), maxShownBytes+utf8.UTFMax)]), maxShownBytes)
 	p.Cut = len(body) > maxShownBytes
 	return p

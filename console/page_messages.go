@@ -17,19 +17,25 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// This file lists the stored messages that match a filter, for the page of messages and for a group's page. Messages
+// are numbered in the order of their arrival. The first page pins the list to its newest message. Later ones are only
+// counted, so rows do not move under the user, and a replay or a discard takes what the user has seen.
+
 type messageList struct {
-	// Filter is the user's input. Pinned selects the messages that Count counts, and no later ones.
+	// Filter is the user's input. Pinned selects the messages that Count counts: those up to the number UpTo. Newer
+	// counts the matches that have arrived since.
 	Filter failures.Filter `json:"filter"`
+
 	Pinned failures.Filter `json:"pinned"`
 	UpTo   int64           `json:"upto"`
 	Count  failures.Count  `json:"count"`
 	Newer  failures.Count  `json:"newer,omitzero"`
 
 	Messages []failures.Summary `json:"messages"`
-	Next     int64              `json:"next,omitempty"`
+	Next     int64              `json:"next,omitempty"` // where the next page begins, or 0
 	listColumns
 
-	// These are as in [failures.Found].
+	// These say what the search could not see, as in [failures.Found].
 	SearchedTo time.Time `json:"searched_to,omitzero"`
 	Unread     int64     `json:"unread,omitempty"`
 	LongBodies bool      `json:"long_bodies,omitempty"`
@@ -37,62 +43,69 @@ type messageList struct {
 	UnreadableBodies int64            `json:"unreadable_bodies,omitempty"`
 	Unchecked        triage.Unchecked `json:"unchecked,omitzero"`
 
-	// ErrorText is set if the comparisons of Filter are also the text of some errors.
+	// ErrorText is set if a comparison in Filter, such as code=51, is also text in some errors. The user may have
+	// pasted it from one of those.
 	ErrorText pasted.Reading `json:"error_text,omitzero"`
 
 	// Warnings name failed messages that the store may lack.
 	Warnings []string `json:"warnings,omitempty"`
 
-	Scope coverage.Scope `json:"scope,omitzero"`
+	Scope coverage.Scope `json:"scope,omitzero"` // what was read and what was not, so that an empty list is no false all-clear
 
-	// Returning is set if the filter looks for a certain message, which may be held or retrying.
-	Returning   *returning.Matches `json:"returning,omitempty"`
-	NotSearched []string           `json:"-"` // the gaps of Scope that no warning names
+	// Returning has the matches among the held and retrying messages, which are on a broker. It is only set if the
+	// filter looks for a certain message, as by an id or a word.
+	Returning *returning.Matches `json:"returning,omitempty"`
+
+	NotSearched []string `json:"-"` // what that search has left out
 
 	// Wider lists broader filters that find something, if this one does not.
 	Wider []filterSuggestion `json:"wider,omitempty"`
 
 	AfterFirstPage bool `json:"-"`
 	MayOperate     bool `json:"-"`
-	BesideHeld     bool `json:"-"` // its group also has held messages, which a replay of all takes too
+	BesideHeld     bool `json:"-"` // the group also has held messages, which a replay of the whole group takes too
 }
 
-// IncludesSent reports whether a replay of the list would send messages that have left the store before.
+// IncludesSent reports whether a replay of the list would send messages that were sent once already.
 func (l messageList) IncludesSent() bool {
 	return len((&failures.Request{Kind: failures.Replay, Filter: l.Filter}).Again()) > 0
 }
 
 type filterSuggestion struct {
-	Change string          `json:"change"`
+	Change string          `json:"change"` // how it differs from the user's filter, such as "in all states"
 	Filter failures.Filter `json:"filter"`
 	Count  failures.Count  `json:"count"`
 }
 
-func combineFilters(a, b failures.Filter) failures.Filter {
-	if _, err := b.States(); err != nil { // "OR x" must not become valid
-		return b
+// combineFilters returns a filter for the messages that match both. If the user's filter is invalid, it returns that
+// alone, so that the search reports the error. Otherwise "OR x" would become valid behind the page's filter.
+func combineFilters(pageFilter, userFilter failures.Filter) failures.Filter {
+	if _, err := userFilter.States(); err != nil { // parses it
+		return userFilter
 	}
-	return failures.Filter(strings.TrimSpace(string(a + " " + b)))
+	return failures.Filter(strings.TrimSpace(string(pageFilter + " " + userFilter)))
 }
 
 func withNumber(f failures.Filter, field string, n int64) failures.Filter {
 	return f.And(field, fmt.Sprint(n))
 }
 
-// listMessages lists those that match the request's filter and the page's own. New ones wait behind a link, so that rows never move.
-// describe gets a list that has its messages, and shares the round trips of its columns and its count.
+// listMessages lists the messages that match both the request's filter and pageFilter, which may be empty. describe
+// lets the caller read more about the listed messages. It is called together with the list's last queries, so that they
+// share round trips, and not at all if the first page is empty.
 func (rc *requestContext) listMessages(pageFilter failures.Filter, describe func(*messageList) error) (l messageList, err error) {
 	l = messageList{
 		Filter: rc.params.filter(), UpTo: rc.params.number("upto"), Messages: []failures.Summary{},
 		AfterFirstPage: rc.params.number("from") != 0, MayOperate: rc.user.Role() >= Operator,
 	}
 	if pageFilter != "" {
-		l.Filter = l.Filter.Without("group") // a second one would add its messages
+		l.Filter = l.Filter.Without("group") // two group: parts would select the messages of either group
 	}
 	f := combineFilters(pageFilter, l.Filter)
 	if rc.params.flag("exact") {
 		return fillList(rc, l, pageFilter, f, describe)
 	}
+	// If the filter's comparisons match nothing, but errors have that text, the list shows those messages instead.
 	l.ErrorText, err = pasted.Resolve(rc.ctx, rc.scopedStore.Messages, f, rc.findMessages)
 	if err != nil {
 		return l, err
@@ -102,22 +115,24 @@ func (rc *requestContext) listMessages(pageFilter failures.Filter, describe func
 	}
 	l, err = fillList(rc, l, pageFilter, l.ErrorText.Filter, describe)
 	l.Unchecked = l.ErrorText.Unchecked
-	if rc.isAPI { // a script may pass it on to a discard, without seeing that it is a guess
+	if rc.isAPI { // a script could pass Pinned on to a discard, without seeing that this reading is a guess
 		l.Pinned = ""
 	}
 	return l, err
 }
 
+// fillList searches for f, and completes l with the result. pageFilter is only for the suggestions of an empty list.
 func fillList(rc *requestContext, l messageList, pageFilter, f failures.Filter, describe func(*messageList) error) (_ messageList, err error) {
-	all := rc.scopedStore.Messages
+	messages := rc.scopedStore.Messages
 	if l.UpTo != 0 {
-		if l.Newer, err = all.Count(rc.ctx, withNumber(f, "after", l.UpTo)); err != nil {
+		// The request is for a list that was pinned earlier.
+		if l.Newer, err = messages.Count(rc.ctx, withNumber(f, "after", l.UpTo)); err != nil {
 			return l, err
 		}
 		f = withNumber(f, "upto", l.UpTo)
 	}
-	searching, left := unchecked.Collect(rc.ctx)
-	found, err := rc.findMessages(searching, f, rc.params.paging())
+	searchCtx, uncheckedMessages := unchecked.Collect(rc.ctx)
+	found, err := rc.findMessages(searchCtx, f, rc.params.paging())
 	if err != nil {
 		return l, err
 	}
@@ -134,7 +149,8 @@ func fillList(rc *requestContext, l messageList, pageFilter, f failures.Filter, 
 		return err
 	}
 	if len(found.Items) == 0 && !l.AfterFirstPage {
-		if found.Next == 0 && !rc.params.flag("exact") { // else each suggestion would run out of time, too
+		// Next is set if the search has run out of time, and then each suggestion would too.
+		if found.Next == 0 && !rc.params.flag("exact") {
 			l.Wider = suggestFilters(rc, pageFilter, l.Filter)
 		}
 		err = loadColumns()
@@ -148,25 +164,27 @@ func fillList(rc *requestContext, l messageList, pageFilter, f failures.Filter, 
 		l.Pinned = f.Pinned(time.Now(), l.UpTo)
 	}
 	count := func() (err error) {
-		if l.Next != 0 || l.AfterFirstPage {
-			l.Count, err = all.Count(searching, l.Pinned)
-			l.Unchecked = triage.Unchecked(left.Count())
+		if l.Next != 0 || l.AfterFirstPage { // otherwise this page has all matches
+			l.Count, err = messages.Count(searchCtx, l.Pinned)
+			l.Unchecked = triage.Unchecked(uncheckedMessages.Count())
 		}
-		l.Count.N = max(l.Count.N, int64(len(found.Items))) // counting has a time limit
+		l.Count.N = max(l.Count.N, int64(len(found.Items))) // a count that has run out of time may be too low
 		return err
 	}
 	err = sqldb.Together(rc.ctx, loadColumns, count, func() error { return describe(&l) })
 	return l, err
 }
 
+// findMessages searches for a few seconds. With the parameter "whole", it goes on until the page is full.
 func (rc *requestContext) findMessages(ctx context.Context, f failures.Filter, p failures.Paging) (failures.Found, error) {
 	if !rc.params.flag("whole") {
 		return rc.scopedStore.Messages.List(ctx, f, p)
 	}
-	rc.changeToken = "" // each update would scan the store again
+	rc.changeToken = "" // turns off the page's updates, each of which would scan the store again
 	return rc.scopedStore.Messages.Search(ctx, f, p)
 }
 
+// suggestFilters returns broader versions of f that match something: in all states, or without one of its parts.
 func suggestFilters(rc *requestContext, pageFilter, f failures.Filter) (all []filterSuggestion) {
 	try := func(change string, other failures.Filter) {
 		if n, err := rc.scopedStore.Messages.Count(rc.ctx, combineFilters(pageFilter, other)); err == nil && n.N > 0 {
@@ -184,6 +202,7 @@ func suggestFilters(rc *requestContext, pageFilter, f failures.Filter) (all []fi
 	return all
 }
 
+// withoutPart returns f without its part at index i.
 func withoutPart(f failures.Filter, i int) failures.Filter {
 	return failures.Filter(strings.Join(slices.Delete(f.Parts(), i, i+1), " "))
 }
@@ -195,10 +214,11 @@ func showMessages(rc *requestContext) (messageList, error) {
 	}
 	status, err := rc.scopedStore.Status(rc.ctx)
 	l.Warnings = rc.listWarnings(&status)
-	ofSearch := l.Scope.NotRead
+	// The scope is that of the store, plus the gaps that the search has reported.
+	searchGaps := l.Scope.NotRead
 	l.Scope = rc.listScope(&status)
-	l.Scope.AddGap(ofSearch...)
-	if err != nil || rc.params.flag("exact") { // the command sends many such requests for one list
+	l.Scope.AddGap(searchGaps...)
+	if err != nil || rc.params.flag("exact") { // the holdfast command sends many "exact" requests for one list
 		return l, err
 	}
 	l.Returning = rc.searchReturning(l.Filter, &status.Policy)
@@ -209,6 +229,7 @@ func showMessages(rc *requestContext) (messageList, error) {
 	return l, err
 }
 
+// listWarnings says which failed messages no search of the store can find.
 func (rc *requestContext) listWarnings(status *failures.Status) []string {
 	return slices.Concat(status.LeftOut, rc.storeWarnings(status))
 }

@@ -22,11 +22,15 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// outage is the held messages with one error.
+// When a service is at fault, as in an outage or after a bad deploy, its consumer holds the failing messages: they wait
+// on the broker, and are tried again later. This page lists the queues with held messages, and the queues whose work
+// has stopped for another reason.
+
+// outage is the held messages with one error, in any number of queues.
 type outage struct {
 	Title  string        `json:"title"`
 	Held   int64         `json:"held"`
-	Since  time.Time     `json:"since,omitzero"`
+	Since  time.Time     `json:"since,omitzero"` // when the first of them failed, if that is known
 	Queues []queueStatus `json:"queues"`
 	Advice advice.Advice `json:"advice"`
 }
@@ -66,7 +70,7 @@ type outagesPage struct {
 	Idle   []queueStatus `json:"idle"`
 	Unseen []queueStatus `json:"unseen"`
 
-	// Braked are the queues whose consumer the brake has paused.
+	// Braked are the queues whose consumer has paused itself, because most messages fail.
 	Braked []queueStatus `json:"braked,omitempty"`
 
 	// Retrying is how many messages wait in delay queues.
@@ -77,11 +81,11 @@ type outagesPage struct {
 
 	Warnings []string `json:"warnings,omitempty"`
 
-	List    queueList `json:"-"`
-	Watched int       `json:"-"`
+	List    queueList `json:"-"` // the queues for which hasOutage is true
+	Watched int       `json:"-"` // how many queues have a known backlog
 }
 
-// hasOutage is the filter of that page.
+// hasOutage reports whether the page of outages lists the queue.
 func (q queueStatus) hasOutage() bool {
 	return q.Hold.Held > 0 || q.BrakedBy != "" || q.Trouble != "" || q.stalled()
 }
@@ -91,7 +95,8 @@ func showOutages(rc *requestContext) (page outagesPage, err error) {
 	if err != nil {
 		return page, err
 	}
-	// A notification leads here, so the page must know of a brake before the brokers have answered.
+	// A notification about a paused consumer links here, and the brokers may not have answered yet. The stored states
+	// already know of the pause.
 	if _, err := s.loadStates(rc); err != nil {
 		return page, err
 	}
@@ -117,11 +122,13 @@ func showOutages(rc *requestContext) (page outagesPage, err error) {
 	return page, nil
 }
 
+// linkAfterResume leads to the queue's page, which then says how many messages were resumed.
 func linkAfterResume(rc *requestContext, resumed int) string {
 	return fmt.Sprint(rc.params.source().Link(), "&resumed=", resumed)
 }
 
-// countRetrying also counts the queues that no server follows, if the doctor sees them.
+// countRetrying counts the messages that wait in delay queues. The queues' states only cover what a server watches, so
+// it takes the doctor's count if that is higher.
 func (s *snapshot) countRetrying(rc *requestContext) (n int64) {
 	for _, q := range s.queues {
 		if q.Status != nil {
@@ -131,7 +138,8 @@ func (s *snapshot) countRetrying(rc *requestContext) (n int64) {
 	return max(n, rc.countDelayed())
 }
 
-// countDelayed counts the messages that wait for another attempt. It only knows them on RabbitMQ, and only for all queues together.
+// countDelayed counts the messages in the delay queues that the doctor has seen. That works only on RabbitMQ. The count
+// is not by source queue, so it is 0 for a user who sees only some queues.
 func (rc *requestContext) countDelayed() (n int64) {
 	for _, doctorPoll := range rc.poller.doctorPolls() {
 		if doctorPoll.Facts == nil || doctorPoll.Facts.RabbitMQ == nil || !rc.scopedStore.Whole() {
@@ -146,11 +154,13 @@ func (rc *requestContext) countDelayed() (n int64) {
 	return n
 }
 
+// resumeHold finds the queue that the request names, and resumes its held messages. The queue must be a known source
+// queue, or one whose state has held messages.
 func resumeHold(rc *requestContext) (actionResult, error) {
 	name := rc.params.text("queue")
 	i := slices.IndexFunc(rc.Brokers, func(b Broker) bool {
-		_, holds := rc.poller.holding.Load(queueKey{b.Name, name})
-		return b.Name == rc.params.text("broker") && (holds || slices.Contains(b.sources(), name))
+		_, hasHeld := rc.poller.holding.Load(queueKey{b.Name, name})
+		return b.Name == rc.params.text("broker") && (hasHeld || slices.Contains(b.sources(), name))
 	})
 	if i < 0 || !rc.canOperate(rc.params.text("broker"), name) {
 		return actionResult{}, httpErrorf(http.StatusNotFound, "you have no queue %.60q on the broker %.60q", name, rc.params.text("broker"))
@@ -158,21 +168,24 @@ func resumeHold(rc *requestContext) (actionResult, error) {
 	return resumeOn(rc, rc.Brokers[i], name)
 }
 
+// resumeOn moves the messages in the hold queue of the source queue name back into that queue.
 func resumeOn(rc *requestContext, b Broker, name string) (actionResult, error) {
 	driver := b.Driver
-	place := triage.Place{Queue: driver.HoldPlace(name)}
+	holdQueue := triage.Place{Queue: driver.HoldPlace(name)}
 	holds := contents.HoldsOf(driver)
-	unlock, err := holds.LockToMove(rc.ctx, place.Queue)
+	// Other readers of the hold in this process would hide messages from the move.
+	unlock, err := holds.LockToMove(rc.ctx, holdQueue.Queue)
 	if err != nil {
 		return actionResult{}, err
 	}
 	defer unlock()
-	hold, busy, err := holds.Inspect(rc.ctx, place.Queue)
+	// busy says that another reader still has some of the messages, which the depth leaves out.
+	hold, busy, err := holds.Inspect(rc.ctx, holdQueue.Queue)
 	depth := hold.Depth
 	switch cost := hold.Cost(rc.ctx, readcost.OwnQueue); {
 	case err != nil:
 		return actionResult{}, httpErrorf(http.StatusBadGateway, "nothing was resumed: %v", err)
-	case cost.Level == readcost.Costs:
+	case cost.Level == readcost.Costs: // as where the broker counts each read as a delivery
 		return actionResult{}, httpErrorf(http.StatusConflict, "nothing was resumed, because it has a side effect: %s. To accept that: holdfast resume --allow-side-effects %s",
 			cost.Warning(), textfmt.ShellOperands(name))
 	case depth.Empty() && busy:
@@ -192,18 +205,21 @@ func resumeOn(rc *requestContext, b Broker, name string) (actionResult, error) {
 	if err := rc.scopedStore.Record(rc.ctx, started, rc.whoAndWhy()); err != nil {
 		return actionResult{}, err
 	}
+	// The cached counts and errors of the hold are about to become wrong.
 	defer rc.poller.invalidate()
 	defer rc.heldReads.forget()
-	outcome, err := checker.Resume(rc.ctx, driver, place, name, triage.Bounds{Window: triage.WindowOf(depth)})
-	if err != nil || hasLeftSome(outcome) {
+	outcome, err := checker.Resume(rc.ctx, driver, holdQueue, name, triage.Bounds{Window: triage.WindowOf(depth)})
+	if err != nil || isIncomplete(outcome) {
 		return actionResult{}, resumeError(fmt.Sprintf("resumed %d of %d messages; the others return when their hold ends", outcome.Moved, depth.Messages), name, err)
 	}
 	return actionResult{Location: linkAfterResume(rc, outcome.Moved), Count: int64(outcome.Moved), Warnings: warnings}, nil
 }
 
-func hasLeftSome(o triage.Outcome) bool { return o.Failed+o.Refused+o.Gone > 0 || o.Incomplete != "" }
+// isIncomplete reports whether a resume may have left messages in the hold.
+func isIncomplete(o triage.Outcome) bool { return o.Failed+o.Refused+o.Gone > 0 || o.Incomplete != "" }
 
-// checkResume returns the checker for a resume, or its refusal. The button is a yes, which overrides no refusal.
+// checkResume returns the checker through which the messages must be moved, or an error if it refuses the move.
+// Pressing the button counts as a yes to its warnings, but does not override a refusal.
 func checkResume(rc *requestContext, b Broker, queue string, held broker.Depth, warn func(queues.Risk)) (*moves.Checker, error) {
 	accepted, err := queues.ParseCodes(rc.params.form["accept_risk"])
 	if err != nil {
@@ -216,11 +232,12 @@ func checkResume(rc *requestContext, b Broker, queue string, held broker.Depth, 
 	return checker, nil
 }
 
+// resumeError words a resume that was refused or is incomplete. result says what was done, and err may be nil.
 func resumeError(result, queue string, err error) error {
-	switch refused, is := errors.AsType[*moves.RefusedError](err); {
-	case is && refused.Code.Acceptable():
+	switch refused, isRefusal := errors.AsType[*moves.RefusedError](err); {
+	case isRefusal && refused.Code.Acceptable():
 		return httpErrorf(http.StatusConflict, "%s: %v. To accept that risk: holdfast resume --accept-risk %s %s", result, err, refused.Code, textfmt.ShellOperands(queue))
-	case is:
+	case isRefusal:
 		return httpErrorf(http.StatusConflict, "%s: %v", result, err)
 	case err != nil:
 		return httpErrorf(http.StatusBadGateway, "%s: %v", result, err)

@@ -16,10 +16,15 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
+// The outbox is a table of messages that a service writes in its own transactions, and that a relay publishes. This
+// page shows the rows that are not published yet. It also shows the messages that consumers have set aside in the same
+// database, because they could not apply them.
+
 type outboxPage struct {
 	There bool `json:"there"` // the database has an outbox
 
-	// Unpublished, Failed and Expired count rows, and each includes the next. Rows are the oldest failed ones that have not expired.
+	// Unpublished, Failed and Expired count rows, and each includes the next. Rows are the oldest failed ones that have
+	// not expired, and Relays the names of the relays that run.
 	Unpublished int64           `json:"unpublished"`
 	Failed      int64           `json:"failed"`
 	Expired     int64           `json:"expired"`
@@ -62,7 +67,7 @@ func showOutbox(rc *requestContext) (page outboxPage, err error) {
 		return page, nil
 	}
 	status, err := rc.Outbox.Status(rc.ctx)
-	if errors.Is(err, store.ErrSchema) {
+	if errors.Is(err, store.ErrSchema) { // the database lacks the outbox's tables
 		return page, nil
 	}
 	if err != nil {
@@ -86,14 +91,14 @@ func (page *outboxPage) addStatus(status store.Status, now time.Time) {
 		if g.State == store.Failed && g.Class == store.ClassExpired {
 			page.Expired += int64(g.Count)
 		}
-		if g.Holding > 0 {
+		if g.Holding > 0 { // failed rows that hold back later rows with their ordering key
 			page.Warnings = append(page.Warnings, fmt.Sprintf("destination %q is strict, so the rows behind %s wait until you publish the failed ones again. "+
 				"To give up their order instead: holdfast outbox release",
 				g.Destination, textfmt.Amount(int64(g.Holding), "failed row")))
 		}
 	}
 	for _, relay := range status.Relays {
-		if now.Sub(relay.SeenAt) < 2*relay.Lease {
+		if now.Sub(relay.SeenAt) < 2*relay.Lease { // it counts as running
 			page.Relays = append(page.Relays, relay.Name)
 		}
 	}
@@ -103,20 +108,23 @@ func (page *outboxPage) addStatus(status store.Status, now time.Time) {
 	for _, w := range status.Waiting(now) {
 		page.Warnings = append(page.Warnings, fmt.Sprintf("destination %q is %s, and holds up %s", w.Destination, w.State, textfmt.Count(w.Rows, "row")))
 	}
-	for _, b := range status.Blockers {
+	for _, b := range status.Blockers { // open transactions that have touched the outbox
 		if b.Age > time.Minute {
 			page.Warnings = append(page.Warnings, fmt.Sprintf("a transaction of %s (process %d) has been open for %s, and may hold rows back", b.User, b.PID, advice.FormatDuration(b.Age)))
 		}
 	}
 }
 
-// addRows leaves out expired rows. They would only fail again, and they stay for good, so they would keep newer rows off the page.
+// addRows adds the oldest failed rows, and the messages that are set aside. It leaves out expired rows. They would only
+// fail again, and they stay for good, so they would keep newer rows off the page.
 func (page *outboxPage) addRows(ctx context.Context, db Outbox) error {
 	const most = 50
 	var rows []store.Row
-	listed := map[store.Class]bool{store.ClassExpired: true, store.ClassNone: true} // as a filter, none means all
+	// A filter cannot exclude a class of failure, so each of the other classes is listed once. ClassNone is skipped
+	// too, because in a filter it means all classes.
+	skip := map[store.Class]bool{store.ClassExpired: true, store.ClassNone: true}
 	for _, g := range page.Groups {
-		if g.State != store.Failed || listed[g.Class] {
+		if g.State != store.Failed || skip[g.Class] {
 			continue
 		}
 		some, err := db.List(ctx, store.Filter{State: store.Failed, Class: g.Class, Limit: most})
@@ -124,7 +132,7 @@ func (page *outboxPage) addRows(ctx context.Context, db Outbox) error {
 			return err
 		}
 		rows = append(rows, some...)
-		listed[g.Class] = true
+		skip[g.Class] = true
 	}
 	slices.SortFunc(rows, func(a, b store.Row) int { return cmp.Compare(a.Seq, b.Seq) })
 	for i := range min(len(rows), most) {
@@ -138,8 +146,9 @@ func (page *outboxPage) addRows(ctx context.Context, db Outbox) error {
 	return err
 }
 
+// rearmOutboxRows makes failed rows pending again, so that a relay publishes them.
 func rearmOutboxRows(rc *requestContext) (actionResult, error) {
-	const most = 100 // the audit log names each
+	const most = 100 // because the audit log's entry names each row
 	ids := rc.params.form["row"]
 	if rc.Outbox == nil || len(ids) == 0 || len(ids) > most {
 		return actionResult{}, httpErrorf(http.StatusBadRequest, "tick 1 to %d failed rows; holdfast outbox rearm takes more", most)

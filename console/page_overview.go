@@ -11,18 +11,25 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
+// The overview is the console's first page. It joins the queues' states, the incidents (things that need a person), the
+// groups of failed messages (one for each error), and the outages (held messages, which wait on the broker for a later
+// attempt). Start with [showOverview]. overview_headline.go chooses what leads the page, and overview_repeats.go keeps
+// it from saying a thing twice.
+
 type overviewPage struct {
 	groupList
-	// Top is the largest new group, which the headline names.
-	Top      *advisedGroup   `json:"top,omitempty"`
+
+	// Top is the most urgent group, if that is new, back or growing. It leads the page unless Headline does.
+	Top *advisedGroup `json:"top,omitempty"`
+
 	Outages  []outage        `json:"outages,omitempty"`
-	Held     int64           `json:"held"`
+	Held     int64           `json:"held"`           // the messages in all Outages
 	Idle     []queueStatus   `json:"idle,omitempty"` // have messages and no consumer; the most messages first
 	Queues   []queueStatus   `json:"queues"`
-	Troubles []string        `json:"troubles,omitempty"`
+	Troubles []string        `json:"troubles,omitempty"` // why the store or the brokers' numbers may be incomplete
 	Status   failures.Status `json:"status"`
 
-	// Failed counts the failed messages of all queues, wherever they lie. HeldFailed of them are held.
+	// FailedCount counts the failed messages of all queues, in the store and on the brokers. HeldFailed of them are held.
 	queues.FailedCount
 	HeldFailed int64 `json:"-"`
 
@@ -35,28 +42,29 @@ type overviewPage struct {
 	// Retrying is how many messages wait in delay queues.
 	Retrying int64 `json:"retrying,omitempty"`
 
-	// Untaken are the failed messages that stay on the brokers.
+	// Untaken are the parked and dead-letter queues whose messages serve does not move into the store.
 	Untaken untakenQueues `json:"untaken"`
 
-	// LastFailure is set if nothing waits.
+	// LastFailure is when the newest stored message failed. It is only set if no message is failed now.
 	LastFailure time.Time `json:"last_failure,omitzero"`
 
-	// Unwatched says which queues have no state. It is only for those who see all queues.
+	// Unwatched has sentences about the queues that serve does not watch. It is only for users who see all queues.
 	Unwatched []string `json:"unwatched,omitempty"`
 
 	List        queueList `json:"-"`
-	OnlyWatches bool      `json:"-"`
-	Whole       bool      `json:"-"`
-	Headline    *headline `json:"-"`
+	OnlyWatches bool      `json:"-"` // serve raises alarms, but stores no messages
+	Whole       bool      `json:"-"` // the user sees all queues
+	Headline    *headline `json:"-"` // nil unless an incident leads the page
 	OpenPlans   []planRow `json:"-"`
 
 	shownIncidents []overviewIncident // Incidents, with what the page needs to know of each
 }
 
-// maxFindingRows keeps a broker's many findings from burying the failures.
+// maxFindingRows bounds the rows for the doctor's findings that are not due, so that they do not bury the failures.
 const maxFindingRows = 5
 
-// Rows returns the incidents that are not shown as a queue, a group or only a headline. Those that are due stand above the groups.
+// Rows returns the incidents that need a row of their own: either the due ones, which stand above the groups, or the
+// others, which stand below.
 func (page overviewPage) Rows(due bool) (rows []overviewIncident) {
 	findings := 0
 	for _, in := range page.shownIncidents {
@@ -78,7 +86,7 @@ func (page overviewPage) Rows(due bool) (rows []overviewIncident) {
 // Unwell counts the queues that need a person.
 func (page overviewPage) Unwell() int { return countRanked(page.Queues, rankDue, rankOtherIncident) }
 
-// NotDue counts the queues that may soon need one.
+// NotDue counts the queues with a problem that may still be normal.
 func (page overviewPage) NotDue() int { return countRanked(page.Queues, rankNotDue) }
 
 // Watched counts the queues whose incidents are announced.
@@ -86,21 +94,24 @@ func (page overviewPage) Watched() int {
 	return len(page.Queues) - countRanked(page.Queues, rankUnwatched)
 }
 
-// QueuesLead is false if no queue needs a person, and something else does.
+// QueuesLead reports whether the list of queues stands above the groups. It does unless no queue needs a person, and
+// something else does.
 func (page overviewPage) QueuesLead() bool {
 	return page.Unwell() > 0 || page.Top == nil && len(page.Rows(true)) == 0
 }
 
-// DueOutages leaves out those that may still be a restart. It keeps one that no server follows, which would never become due.
+// DueOutages returns the outages that need a person. A young one may only be a restart, so an outage counts once one of
+// its queues has an incident. It also counts if no server measures a queue's wait, because it would then never get one.
 func (page overviewPage) DueOutages() []outage {
-	unfollowed := func(q queueStatus) bool { return q.Status != nil && q.Status.Watched && hasUnmeasuredWait(q.Status) }
+	isUnmeasured := func(q queueStatus) bool { return q.Status != nil && q.Status.Watched && hasUnmeasuredWait(q.Status) }
 	return slices.DeleteFunc(slices.Clone(page.Outages), func(o outage) bool {
-		return countRanked(o.Queues, rankDue, rankOtherIncident) == 0 && !slices.ContainsFunc(o.Queues, unfollowed)
+		return countRanked(o.Queues, rankDue, rankOtherIncident) == 0 && !slices.ContainsFunc(o.Queues, isUnmeasured)
 	})
 }
 
-// showsCauseOf reports whether a group or an outage says why a queue fails. One whose consumers report keeps its own
-// headline, which leads to its pause.
+// showsCauseOf reports whether a group or an outage explains the incident of a failing queue, and so makes a better
+// headline than "the queue is failing". It is false for a queue whose consumers report to serve: that headline leads to
+// the queue's page, where they can be paused.
 func (page overviewPage) showsCauseOf(in incident.Incident) bool {
 	const minMessages = 10
 	at := in.Sources[0]
@@ -115,9 +126,9 @@ func (page overviewPage) showsCauseOf(in incident.Incident) bool {
 	})
 }
 
-// Findings counts those of the doctor.
+// Findings counts the incidents that are findings of the doctor.
 func (page overviewPage) Findings() int {
-	return len(slices.DeleteFunc(slices.Clone(page.Incidents), func(in incident.Incident) bool { return in.Kind != incident.Finding }))
+	return len(slices.DeleteFunc(slices.Clone(page.Incidents), func(inc incident.Incident) bool { return inc.Kind != incident.Finding }))
 }
 
 // Unknown returns the queues whose state is not known.
@@ -126,7 +137,9 @@ func (page overviewPage) Unknown() []queueStatus {
 }
 
 func showOverview(rc *requestContext) (page overviewPage, err error) {
-	untaken := rc.poller.untaken(rc.scopedStore) // first, so that the snapshot has the queues of the same list
+	// Both this and the snapshot read the doctor's last poll. This comes first, so that the snapshot has the queues of
+	// that poll.
+	untaken := rc.poller.untaken(rc.scopedStore)
 	s, status, err := rc.loadSnapshot()
 	if err != nil {
 		return page, err
@@ -165,7 +178,7 @@ func showOverview(rc *requestContext) (page overviewPage, err error) {
 	return page, err
 }
 
-// nameNewGroups gives the row of each failing queue its most urgent group.
+// nameNewGroups gives each failing queue the title of the first group in it that is new, back or growing, for its row.
 func nameNewGroups(all []queueStatus, groups []advisedGroup) {
 	for i := range all {
 		q := &all[i]
@@ -173,16 +186,18 @@ func nameNewGroups(all []queueStatus, groups []advisedGroup) {
 			continue
 		}
 		for _, g := range groups {
-			if _, there := g.Spans[failures.Source(q.source())]; there && g.urgency() == urgencyHigh {
+			if _, failsInQueue := g.Spans[failures.Source(q.source())]; failsInQueue && g.urgency() == urgencyHigh {
 				q.newGroup = cmp.Or(q.newGroup, g.Label())
 			}
 		}
 	}
 }
 
-// consideredGroups is more than a page shows, because one that is back or growing may be small.
+// consideredGroups is how many groups are read before they are sorted by urgency. It is more than a page shows, because
+// a group that is back or growing may be small.
 const consideredGroups = 50
 
+// addGroups adds the most urgent groups, and sets Top, Recurring or LastFailure.
 func (page *overviewPage) addGroups(rc *requestContext, s *snapshot) error {
 	const shown = 10
 	groups, err := rc.scopedStore.Groups.NewFirst(rc.ctx, "", consideredGroups)

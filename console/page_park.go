@@ -17,34 +17,40 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-const (
-	maxObserve = 5 * time.Minute
+// A consumer without Holdfast can be blocked by one message that it fails, or crashes on, again and again. An operator
+// can then park that message by hand: move it out of the queue, into a queue of failed messages. [findSuspects] looks
+// for such messages, and [parkByHand] moves the chosen ones. Package parking does the work on the broker.
 
-	// pageStopWait outlasts a Kafka member that has not said goodbye, and ends before the usual timeout of a proxy.
+const (
+	maxObserve = 5 * time.Minute // bounds how long a request may watch whether the consumer moves on
+
+	// pageStopWait is how long a page waits for consumers that must stop before the move. It is long enough for Kafka
+	// to drop a member that has died without leaving its group, and shorter than the usual timeout of a proxy.
 	pageStopWait = 50 * time.Second
 )
 
 type parkPage struct {
 	parking.Report
 	Source   incident.Source `json:"-"`
-	Accepted []string        `json:"-"`
+	Accepted []string        `json:"-"` // the codes of the risks that the user has accepted
 	Why      string          `json:"-"`
-	Tried    bool            `json:"-"`
-	Asked    parking.Request `json:"-"`
+	Tried    bool            `json:"-"` // the request was to park, and not only to look
+	Asked    parking.Request `json:"-"` // so that the page's forms can repeat it
 }
 
-// Shown returns the suspects and the heads.
+// Shown returns the suspects, followed by the heads: the records at which a Kafka group stands, although nothing
+// suggests that they fail.
 func (p parkPage) Shown() []parking.Suspect { return slices.Concat(p.Suspects, p.Heads) }
 
-// IsHead tells them apart by their index.
+// IsHead reports whether the entry of [parkPage.Shown] at index i is a head.
 func (p parkPage) IsHead(i int) bool { return i >= len(p.Suspects) }
 
-// RefusalText leaves out the code.
+// RefusalText returns why the move was refused, without the refusal's code.
 func (p parkPage) RefusalText() string {
 	return queues.Reword(p.Refusal, func(queues.Code) string { return "" })
 }
 
-// Acceptable returns the code of its refusal, if a person can accept that.
+// Acceptable returns the refusal's code if the user may accept that risk and go on, and "" otherwise.
 func (p parkPage) Acceptable() queues.Code {
 	if code := queues.CodeOf(p.Refusal); code.Acceptable() {
 		return code
@@ -57,16 +63,17 @@ func findSuspects(rc *requestContext) (parkPage, error) { return rc.runParker(pa
 func parkByHand(rc *requestContext) (parkPage, error) {
 	page, err := rc.runParker(parking.Parker.Park)
 	page.Tried = true
-	if page.Parked > 0 {
+	if page.Parked > 0 { // what the console has cached about the queue is now wrong
 		rc.poller.invalidate()
 		rc.suspects.Delete(page.Source)
 		if rc.Mirror != nil {
-			_ = rc.Mirror.Refresh("") // the page of the copy shows its problems
+			_ = rc.Mirror.Refresh("") // copies the parked messages; the page /copy shows any problem
 		}
 	}
 	return page, err
 }
 
+// runParker reads the request's parameters, and calls run, which is Preview or Park.
 func (rc *requestContext) runParker(run func(parking.Parker, context.Context, parking.Request) (parking.Report, error)) (parkPage, error) {
 	p := &rc.params
 	page := parkPage{Source: p.source(), Accepted: p.form["accept_risk"], Why: p.text("why")}
@@ -92,7 +99,7 @@ func (rc *requestContext) runParker(run func(parking.Parker, context.Context, pa
 	}
 	page.Report, err = run(parker, rc.ctx, request)
 	switch {
-	case err == nil, !broker.HasClass(err):
+	case err == nil, !broker.HasClass(err): // no error of the broker
 		return page, err
 	case broker.Permanent(err):
 		return page, httpErrorf(http.StatusConflict, "parked %d: %v", page.Parked, err)
@@ -100,10 +107,11 @@ func (rc *requestContext) runParker(run func(parking.Parker, context.Context, pa
 	return page, httpErrorf(http.StatusBadGateway, "parked %d: %v", page.Parked, err)
 }
 
-func (rc *requestContext) newParker(in incident.Source) (p parking.Parker, err error) {
-	i := slices.IndexFunc(rc.Brokers, func(b Broker) bool { return b.Name == in.Broker })
-	if i < 0 || !rc.canOperate(in.Broker, in.Queue) {
-		return p, httpErrorf(http.StatusNotFound, "you have no queue %.60q on the broker %.60q", in.Queue, in.Broker)
+// newParker returns a parker for a queue that the user operates. It masks what it shows, and writes to the audit log.
+func (rc *requestContext) newParker(source incident.Source) (p parking.Parker, err error) {
+	i := slices.IndexFunc(rc.Brokers, func(b Broker) bool { return b.Name == source.Broker })
+	if i < 0 || !rc.canOperate(source.Broker, source.Queue) {
+		return p, httpErrorf(http.StatusNotFound, "you have no queue %.60q on the broker %.60q", source.Queue, source.Broker)
 	}
 	accepted, err := queues.ParseCodes(rc.params.form["accept_risk"])
 	if err != nil {
@@ -121,23 +129,25 @@ func (rc *requestContext) newParker(in incident.Source) (p parking.Parker, err e
 		}
 		return maskForDisplay(&status, m).Stored()
 	}
-	p.SelectsShown = true
+	p.SelectsShown = true // filters see the masked message, or a match would give a hidden value away
 	p.Audit = func(ctx context.Context, e failures.Event) error {
-		e.Broker = in.Broker
+		e.Broker = source.Broker
 		return rc.scopedStore.Record(ctx, e, rc.whoAndWhy())
 	}
 	return p, err
 }
 
-// cachedSuspects has no content, so it is the same for every role.
+// cachedSuspects is the last check of whether a message blocks a queue. It has no headers or bodies, so all users share
+// it.
 type cachedSuspects struct {
 	parking.Report
 	at time.Time
 }
 
-// addSuspects is for a queue whose consumers do not report, and so may be another library's.
+// addSuspects adds what suggests that a message blocks the queue, and decides whether the page offers to look for it.
+// It only does so if no consumer reports to serve, since the consumers may then be another library's.
 func (page *queuePage) addSuspects(rc *requestContext) {
-	if page.NewDeadLetters || slices.Contains(page.DeadLetterQueues, page.Queue) { // nothing blocks it
+	if page.NewDeadLetters || slices.Contains(page.DeadLetterQueues, page.Queue) { // it dead-letters its failures, or has only those
 		return
 	}
 	i := slices.IndexFunc(rc.Brokers, func(b Broker) bool { return b.Name == page.Broker })
@@ -145,16 +155,16 @@ func (page *queuePage) addSuspects(rc *requestContext) {
 		return
 	}
 	cached, _ := rc.suspects.Load(page.Source)
-	look, _ := cached.(cachedSuspects)
-	if age := time.Since(look.at); age > brokerReadLifetime || look.IsEmpty() && age > emptyReadLifetime {
+	check, _ := cached.(cachedSuspects)
+	if age := time.Since(check.at); age > brokerReadLifetime || check.IsEmpty() && age > emptyReadLifetime {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(rc.ctx), pollTimeout)
 		defer cancel()
 		parker := parking.Parker{Checker: moves.New(moves.Config{Driver: rc.Brokers[i].Driver, Rules: rc.Brokers[i].Rules})}
-		look = cachedSuspects{parker.Look(ctx, page.Queue, 0), time.Now()}
-		rc.suspects.Store(page.Source, look)
+		check = cachedSuspects{parker.Look(ctx, page.Queue, 0), time.Now()}
+		rc.suspects.Store(page.Source, check)
 	}
-	page.CanPark = page.LooksUnwell() && page.Backlog != incident.Unknown || !look.IsEmpty()
-	if len(look.Evidence) > 0 || page.LooksUnwell() { // one look at a busy partition proves nothing
-		page.Suspects = look.Report
+	page.CanPark = page.LooksUnwell() && page.Backlog != incident.Unknown || !check.IsEmpty()
+	if len(check.Evidence) > 0 || page.LooksUnwell() { // one look at a busy partition proves nothing
+		page.Suspects = check.Report
 	}
 }

@@ -17,25 +17,26 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// planList is a page of plans. A plan is a replay or a discard of failed messages, which a server carries out.
 type planList struct {
 	Plans []*failures.Plan `json:"plans"`
 	Next  int64            `json:"next,omitempty"`
-	Rows  []planRow        `json:"-"`
+	Rows  []planRow        `json:"-"` // Plans, with what the page shows of each
 }
 
 func showPlans(rc *requestContext) (planList, error) {
 	page, err := rc.scopedStore.Plans.List(rc.ctx, rc.params.paging())
-	l := planList{Plans: []*failures.Plan{}, Next: page.Next}
+	list := planList{Plans: []*failures.Plan{}, Next: page.Next}
 	for i := range page.Items {
-		l.Plans = append(l.Plans, &page.Items[i])
+		list.Plans = append(list.Plans, &page.Items[i])
 	}
 	if !rc.isAPI {
-		l.Rows = planRows(rc, l.Plans)
+		list.Rows = planRows(rc, list.Plans)
 	}
-	return l, err
+	return list, err
 }
 
-// planRequest reads what a plan should do with which messages.
+// planRequest reads the kind of a plan, and the filter for its messages. It reports an error in rc.params.err.
 func planRequest(rc *requestContext) failures.Request {
 	r := failures.Request{Kind: failures.Kind(rc.params.text("kind")), Filter: rc.params.filter()}
 	if wantsEdit(rc) {
@@ -43,7 +44,7 @@ func planRequest(rc *requestContext) failures.Request {
 	}
 	const most = 1000
 	numbers := rc.params.form["number"]
-	if len(numbers) > 0 { // further numbers would add to those of the filter
+	if len(numbers) > 0 { // the number: parts of a filter are alternatives, so the old ones would stay selected
 		r.Filter = r.Filter.Without("number")
 	}
 	for _, number := range numbers[:min(len(numbers), most)] {
@@ -54,16 +55,17 @@ func planRequest(rc *requestContext) failures.Request {
 		rc.params.err = httpErrorf(http.StatusBadRequest, "kind must be replay or discard")
 	case len(numbers) > most:
 		rc.params.err = httpErrorf(http.StatusBadRequest, "name at most %d messages by their numbers, or use a filter", most)
-	case rc.params.flag("ticked") && len(numbers) == 0:
+	case rc.params.flag("ticked") && len(numbers) == 0: // the button for the ticked rows must not take the whole list
 		rc.params.err = httpErrorf(http.StatusBadRequest, "no message is ticked: go back, and tick some")
 	}
 	return r
 }
 
-// wantsEdit is true for the button that opens the form of a replay with changes.
+// wantsEdit reports whether a page asks for the kind "edit", which is a replay with changes. The API has no such kind.
 func wantsEdit(rc *requestContext) bool { return rc.params.text("kind") == "edit" && !rc.isAPI }
 
-// changeLines takes several changes from a text area, and one from each value of the API.
+// changeLines returns the changes of a replay, such as "set body.currency=EUR". A form has one on each line of a text
+// area, and the API has one in each value.
 func changeLines(rc *requestContext) (lines []string) {
 	if rc.isAPI {
 		return rc.params.form["change"]
@@ -77,6 +79,8 @@ func changeLines(rc *requestContext) (lines []string) {
 	return lines
 }
 
+// comparedValues returns, by message number, the values that a filter such as body.qty>3 compares. Only operators get
+// them.
 func (rc *requestContext) comparedValues(f failures.Filter, sample []failures.Summary) (map[int64]string, error) {
 	if rc.user.Role() < Operator {
 		return nil, nil
@@ -84,6 +88,7 @@ func (rc *requestContext) comparedValues(f failures.Filter, sample []failures.Su
 	return rc.storeFor(Operator).Messages.Compared(rc.ctx, f, sample)
 }
 
+// filterRequest is the [requestReader] for a plan of the messages that match a filter.
 func filterRequest(rc *requestContext) (failures.Request, error) {
 	r := planRequest(rc)
 	if len(r.Filter.Parts()) == 0 {
@@ -99,7 +104,7 @@ func filterRequest(rc *requestContext) (failures.Request, error) {
 	return r, nil
 }
 
-// readPlanOptions adds the options that all plans take.
+// readPlanOptions adds the options that do not depend on how the messages were selected.
 func readPlanOptions(rc *requestContext, r *failures.Request) {
 	r.Rate = rc.params.rate()
 	r.Malformed, r.AcceptOrigin, r.NoTrial = rc.params.flag("malformed"), rc.params.flag("accept_origin"), rc.params.flag("no_trial")
@@ -111,15 +116,18 @@ func readPlanOptions(rc *requestContext, r *failures.Request) {
 	r.Expiration = triage.Expiration(rc.params.text("expiration"))
 }
 
+// hasReplayOptions reports whether r has an option that makes no sense for a discard.
 func hasReplayOptions(r *failures.Request) bool {
 	return r.IncludeHeld || r.AcceptWrappers || r.Malformed || r.AcceptOrigin || r.NoTrial || r.RetryPermitted || r.LeaveDoubtful ||
 		r.Queue != "" || len(r.RefuseKeys) > 0 || r.Patience != 0 || r.Expiration != ""
 }
 
-// requestReader reads a plan's messages and changes.
+// requestReader reads which messages a plan should take, and how it should change them. It is [filterRequest] or
+// [editRequest].
 type requestReader func(*requestContext) (failures.Request, error)
 
-// withOptions adds the options, and checks the role that they need.
+// withOptions returns the whole request. If an option needs an admin, it also narrows rc.scopedStore to the queues of
+// which the user is an admin.
 func (read requestReader) withOptions(rc *requestContext) (failures.Request, error) {
 	r, err := read(rc)
 	if err != nil {
@@ -130,7 +138,9 @@ func (read requestReader) withOptions(rc *requestContext) (failures.Request, err
 		return r, httpErrorf(http.StatusBadRequest,
 			"include_held, accept_wrappers, patience, leave_doubtful, refuse_key, expiration, retry_permitted, malformed, accept_origin, no_trial and to_queue are only for a replay")
 	}
-	if r.NoTrial || r.Queue != "" || r.Patience != 0 { // a trial without patience is none
+	// A replay's trial sends a few messages first, and Patience is how long it waits for them to fail. A very short
+	// wait would be as good as skipping the trial.
+	if r.NoTrial || r.Queue != "" || r.Patience != 0 {
 		rc.scopedStore = rc.storeFor(Admin)
 		if rc.user.Role() < Admin {
 			return r, rc.missingRoleError(Admin, " to skip the trial, to set its patience, or to replay to another queue")
@@ -139,6 +149,7 @@ func (read requestReader) withOptions(rc *requestContext) (failures.Request, err
 	return r, rc.params.err
 }
 
+// dryRun is the handler that says what the plan would do, without making it.
 func (read requestReader) dryRun(rc *requestContext) (failures.DryRun, error) {
 	r, err := read.withOptions(rc)
 	if err != nil {
@@ -151,6 +162,7 @@ func (read requestReader) dryRun(rc *requestContext) (failures.DryRun, error) {
 	return rc.scopedStore.Plans.DryRun(rc.ctx, r, brokers...)
 }
 
+// createPlan makes a plan, and leads to its page. The plan does nothing until it is started.
 func (rc *requestContext) createPlan(read requestReader) (actionResult, error) {
 	r, err := read.withOptions(rc)
 	if err != nil {
@@ -161,29 +173,31 @@ func (rc *requestContext) createPlan(read requestReader) (actionResult, error) {
 }
 
 // controlPlan runs an action on the plan that the path names.
-func controlPlan(rc *requestContext, do func(failures.Plans, context.Context, int64, failures.Act) error) (actionResult, error) {
+func controlPlan(rc *requestContext, action func(failures.Plans, context.Context, int64, failures.Act) error) (actionResult, error) {
 	id := rc.params.number("plan")
 	if rc.params.err != nil {
 		return actionResult{}, rc.params.err
 	}
-	return actionResult{Location: fmt.Sprint("plans/", id), Plan: id}, do(rc.scopedStore.Plans, rc.ctx, id, rc.whoAndWhy())
+	return actionResult{Location: fmt.Sprint("plans/", id), Plan: id}, action(rc.scopedStore.Plans, rc.ctx, id, rc.whoAndWhy())
 }
 
-// acceptAndStart first accepts the risks that the request names.
+// acceptAndStart records the risks that the request accepts, and then calls start.
 func acceptAndStart(rc *requestContext, start func(failures.Plans, context.Context, int64, failures.Act) error) (actionResult, error) {
 	if rc.params.flag("accept_overflow") {
 		if result, err := controlPlan(rc, failures.Plans.AcceptOverflow); err != nil {
 			return result, err
 		}
 	}
-	return controlPlan(rc, func(ps failures.Plans, ctx context.Context, id int64, by failures.Act) error {
-		if err := ps.AcceptRisks(ctx, id, rc.params.form["accept_risk"], by); err != nil {
+	return controlPlan(rc, func(plans failures.Plans, ctx context.Context, id int64, by failures.Act) error {
+		if err := plans.AcceptRisks(ctx, id, rc.params.form["accept_risk"], by); err != nil {
 			return err
 		}
-		return start(ps, ctx, id, by)
+		return start(plans, ctx, id, by)
 	})
 }
 
+// startPlan starts or continues a plan. With "no_trial", an admin continues a replay that has stopped because its
+// messages failed again.
 func startPlan(rc *requestContext) (actionResult, error) {
 	if !rc.params.flag("no_trial") {
 		return acceptAndStart(rc, failures.Plans.Start)
@@ -199,21 +213,23 @@ func startAfterRelease(rc *requestContext) (actionResult, error) {
 	return acceptAndStart(rc, failures.Plans.StartAfterRelease)
 }
 
+// keepTrying starts a replay that repeats its trial by itself, at intervals or after each release of the service.
 func keepTrying(rc *requestContext) (actionResult, error) {
-	o := failures.RetryOptions{
+	options := failures.RetryOptions{
 		For:          parseParam(&rc.params, "for", "a duration such as 8h", timetext.Duration),
 		Interval:     parseParam(&rc.params, "interval", "a duration such as 5m", timetext.Duration),
 		Tries:        int(rc.params.number("tries")),
 		AfterRelease: rc.params.flag("after_release"),
 	}
-	return acceptAndStart(rc, func(ps failures.Plans, ctx context.Context, id int64, by failures.Act) error {
-		return ps.KeepTrying(ctx, id, o, by)
+	return acceptAndStart(rc, func(plans failures.Plans, ctx context.Context, id int64, by failures.Act) error {
+		return plans.KeepTrying(ctx, id, options, by)
 	})
 }
 
+// announceRelease tells the plans that wait for a new release of a queue's service that one is deployed.
 func announceRelease(rc *requestContext) (actionResult, error) {
-	in := failures.Source{Broker: rc.params.text("broker"), Queue: rc.params.text("queue")}
-	n, err := rc.scopedStore.Plans.AnnounceReleaseIn(rc.ctx, in, rc.params.text("release"), rc.whoAndWhy())
+	source := failures.Source{Broker: rc.params.text("broker"), Queue: rc.params.text("queue")}
+	n, err := rc.scopedStore.Plans.AnnounceReleaseIn(rc.ctx, source, rc.params.text("release"), rc.whoAndWhy())
 	return actionResult{Location: "plans", Count: n}, err
 }
 
@@ -226,8 +242,8 @@ func cancelPlan(rc *requestContext) (actionResult, error) {
 }
 
 func approvePlan(rc *requestContext) (actionResult, error) {
-	return controlPlan(rc, func(ps failures.Plans, ctx context.Context, id int64, by failures.Act) error {
-		return ps.Approve(ctx, id, rc.params.text("hash"), by)
+	return controlPlan(rc, func(plans failures.Plans, ctx context.Context, id int64, by failures.Act) error {
+		return plans.Approve(ctx, id, rc.params.text("hash"), by)
 	})
 }
 
@@ -236,45 +252,47 @@ func setRate(rc *requestContext) (actionResult, error) {
 	if strings.TrimSpace(rc.params.text("rate")) == "" {
 		return actionResult{}, httpErrorf(http.StatusBadRequest, "give a rate; 0 is no limit")
 	}
-	return controlPlan(rc, func(ps failures.Plans, ctx context.Context, id int64, by failures.Act) error {
-		return ps.SetRate(ctx, id, rate, by)
+	return controlPlan(rc, func(plans failures.Plans, ctx context.Context, id int64, by failures.Act) error {
+		return plans.SetRate(ctx, id, rate, by)
 	})
 }
 
-func undoPlan(rc *requestContext) (d actionResult, err error) {
+func undoPlan(rc *requestContext) (result actionResult, err error) {
 	var undone int64
-	d, err = controlPlan(rc, func(ps failures.Plans, ctx context.Context, id int64, by failures.Act) (err error) {
-		undone, err = ps.Undo(ctx, id, by)
+	result, err = controlPlan(rc, func(plans failures.Plans, ctx context.Context, id int64, by failures.Act) (err error) {
+		undone, err = plans.Undo(ctx, id, by)
 		return err
 	})
-	d.Count = undone
-	return d, err
+	result.Count = undone
+	return result, err
 }
 
+// planPage shows one plan: a preview before its start, and its progress and results afterwards. The pages of a queue
+// and of a group also use it for a plan's card, with only Plan and Outcomes.
 type planPage struct {
 	Plan     *failures.Plan     `json:"plan"`
 	Outcomes []planOutcome      `json:"outcomes"`
 	Warnings []string           `json:"warnings,omitempty"`
-	Changes  []string           `json:"changes,omitempty"` // of an edit; only for operators
-	Titles   map[string]string  `json:"titles"`            // of its groups
-	Selects  string             `json:"selects"`           // its filter in words
-	Sample   []failures.Summary `json:"sample,omitempty"`
-	Compared map[int64]string   `json:"compared,omitempty"` // the sample's values, by number; only for operators
-	History  []failures.Event   `json:"history"`
-	Items    []failures.Item    `json:"items"`
-	Next     int64              `json:"next,omitempty"`
+	Changes  []string           `json:"changes,omitempty"`  // the lines of an edit's diff; only for operators
+	Titles   map[string]string  `json:"titles"`             // of its groups, by id; a group is the messages with one error
+	Selects  string             `json:"selects"`            // its filter in words
+	Sample   []failures.Summary `json:"sample,omitempty"`   // a few of its messages
+	Compared map[int64]string   `json:"compared,omitempty"` // the values of Sample that the filter compares, by number; only for operators
+	History  []failures.Event   `json:"history"`            // from the audit log, oldest first
+	Items    []failures.Item    `json:"items"`              // what became of its messages; without All, only of those with a problem
+	Next     int64              `json:"next,omitempty"`     // where the next page of Items begins, or 0
 
 	FirstBody failures.FirstBody `json:"first_body,omitzero"` // of a replay that has not started
 
-	OnlyHeld   map[string]bool  `json:"-"` // the groups that the store does not know
+	OnlyHeld   map[string]bool  `json:"-"` // by group: all its messages were held on the broker, so it has no page
 	Status     *failures.Status `json:"-"`
 	Admin      bool             `json:"-"`
-	All        bool             `json:"-"`
+	All        bool             `json:"-"` // the user has asked for all Items
 	MayOperate bool             `json:"-"`
-	UndoUntil  time.Time        `json:"-"`
+	UndoUntil  time.Time        `json:"-"` // zero unless it is a discard that can still be undone
 }
 
-// OtherPlan describes a plan that has some of the messages which this one has selected.
+// OtherPlan describes another open plan, which has taken some of the messages that this one's filter matches.
 func (page planPage) OtherPlan(id int64) advice.OtherPlan {
 	return advice.FindOtherPlan(page.Status, id)
 }
@@ -284,7 +302,7 @@ type planOutcome struct {
 	Name    string `json:"name"`
 	Count   int64  `json:"count"`
 	Meaning string `json:"meaning"`
-	Tone    string `json:"-"`
+	Tone    string `json:"-"` // its colour in the plan's bar: good, warn, bad or dim; empty for the part that is not done
 }
 
 func showPlan(rc *requestContext) (page planPage, err error) {
@@ -307,13 +325,13 @@ func showPlan(rc *requestContext) (page planPage, err error) {
 	page.Admin = rc.user.Role() >= Admin
 	page.addTitles(rc)
 	history, err := rc.scopedStore.Audit(rc.ctx, failures.AuditFilter{Plan: p.ID}, failures.Paging{Size: 20})
-	items, failed := rc.scopedStore.Plans.Items(rc.ctx, p.ID, !page.All, rc.params.paging())
+	items, itemsErr := rc.scopedStore.Plans.Items(rc.ctx, p.ID, !page.All, rc.params.paging())
 	page.History = history.Items
 	page.Items = items.Items
 	page.Next = items.Next
 	slices.Reverse(page.History)
-	if err != nil || failed != nil {
-		return page, cmp.Or(err, failed)
+	if err != nil || itemsErr != nil {
+		return page, cmp.Or(err, itemsErr)
 	}
 	page.Selects = p.Filter.Describe(p.MadeAt)
 	if page.Sample, err = rc.scopedStore.Plans.Sample(rc.ctx, p.ID); err != nil {
@@ -323,7 +341,7 @@ func showPlan(rc *requestContext) (page planPage, err error) {
 	if err != nil {
 		return page, err
 	}
-	if p.Stage == failures.Ready || p.Stage == failures.Asked {
+	if p.Stage == failures.Ready || p.Stage == failures.Asked { // it waits for its start, or for an approval
 		if page.FirstBody, err = rc.scopedStore.Plans.FirstBody(rc.ctx, p.ID); err != nil {
 			return page, err
 		}
@@ -334,14 +352,15 @@ func showPlan(rc *requestContext) (page planPage, err error) {
 	return page, err
 }
 
-// noteGrowth says why a yes to so many messages has led to the preview.
+// noteGrowth explains why the plan has not started, if the user has agreed to replay shown messages and it now has
+// more. [makePlan] then leads here.
 func (page *planPage) noteGrowth(shown int64) {
 	if p := page.Plan; shown > 0 && p.Total > shown && p.Stage == failures.Ready {
 		page.Warnings = slices.Insert(page.Warnings, 0, fmt.Sprintf("it has not started, because it now has %d messages and you were asked about %d", p.Total, shown))
 	}
 }
 
-// addTitles lets the id stand for a group that retention has removed.
+// addTitles fills Titles and OnlyHeld. A group that retention has removed gets its id as its title.
 func (page *planPage) addTitles(rc *requestContext) {
 	page.OnlyHeld = map[string]bool{}
 	for id := range page.Plan.Groups {
@@ -351,7 +370,7 @@ func (page *planPage) addTitles(rc *requestContext) {
 	}
 }
 
-// LeftMalformed counts the malformed messages that it has refused.
+// LeftMalformed counts the messages that the plan leaves out because their consumer could not decode them.
 func (page planPage) LeftMalformed() int64 { return page.Plan.Refused[queues.MalformedRefusal] }
 
 func countSkipped(p *failures.Plan) (all int64) {
@@ -361,6 +380,7 @@ func countSkipped(p *failures.Plan) (all int64) {
 	return all
 }
 
+// planOutcomes divides a plan's messages by what has become of them. It leaves out the outcomes without messages.
 func planOutcomes(p *failures.Plan) []planOutcome {
 	rest := planOutcome{"to go", p.ToGo(), "oldest first", ""}
 	if p.Stage.Final() {
@@ -386,16 +406,16 @@ func planOutcomes(p *failures.Plan) []planOutcome {
 	}, func(o planOutcome) bool { return o.Count == 0 })
 }
 
-// Headline says what the plan has done.
+// Headline says in one sentence how far the plan is, or what it has done.
 func (page planPage) Headline() string {
 	p := page.Plan
 	name := capitalize(fmt.Sprintf("%s of %s", p.Kind, textfmt.Amount(p.Total, "message")))
 	switch {
 	case p.Stage == failures.Ready:
 		return name + " is ready"
-	case !p.Stage.Active() && !p.Stage.Final():
+	case !p.Stage.Active() && !p.Stage.Final(): // such as paused, or waiting for an approval
 		return name + " " + advice.StagePhrase(p)
-	case p.Fates[failures.Waiting] > 0:
+	case p.Fates[failures.Waiting] > 0: // it has discarded them, and they are failed again
 		return name + " was undone"
 	case p.Stage == failures.Cancelled:
 		return name + " was cancelled"
@@ -407,7 +427,8 @@ func (page planPage) Headline() string {
 	return name + ": " + replayResult(p)
 }
 
-// replayResult only says that none has failed if something is known to have worked.
+// replayResult sums up a replay. A consumer without Holdfast sends no news of a success, so silence proves little. The
+// text therefore says "none failed again" only if some message is known to be done.
 func replayResult(p *failures.Plan) string {
 	var parts []string
 	add := func(n int64, what string) {
@@ -422,7 +443,7 @@ func replayResult(p *failures.Plan) string {
 		add(silent, "without news")
 	case done > 0:
 		add(done, "done, none failed again")
-	case p.Quiet:
+	case p.Quiet: // a consumer was seen to take the copies
 		add(silent, "taken without a new failure")
 	case p.Awaited() > 0:
 		add(silent, "sent, no news yet")
@@ -436,7 +457,7 @@ func replayResult(p *failures.Plan) string {
 	return cmp.Or(strings.Join(parts, ", "), textfmt.Number(p.ToGo())+" to go")
 }
 
-// RetryTerms says how long the plan goes on by itself.
+// RetryTerms says how long a plan that repeats its trial goes on by itself.
 func (page planPage) RetryTerms() string { return advice.RetryTerms(page.Plan) }
 
 // Refusals returns the codes of the risks that would stop the plan, unless a person accepts them.
@@ -449,12 +470,14 @@ func (page planPage) Refusals() (codes []queues.Code) {
 	return codes
 }
 
-// ConfirmsOverflow reports whether a start is a yes to the length limit that the page shows.
+// ConfirmsOverflow reports whether pressing Start also accepts the risk that the copies overflow the queue's length
+// limit. It does if the page warns of that limit, and the plan paces its copies for a running service.
 func (page planPage) ConfirmsOverflow() bool {
 	return queues.YesAcceptsOverflow(page.Plan.Risks(page.Status))
 }
 
-// Newer selects the messages that have arrived since the plan was made.
+// Newer returns the plan's filter without its bound on the messages' numbers, so that it also selects those that have
+// arrived since.
 func (page planPage) Newer() failures.Filter { return page.Plan.Filter.Without("upto") }
 
 // firstItem returns a page with at most the first message of a plan. It fails if store does not cover the plan's queues.

@@ -118,7 +118,7 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 	rc.withdrawGoodState(&page.Status)
 	page.Warnings = append(rc.cannotWriteWarnings(), page.Warnings...)
 	for _, b := range status.Backlogs {
-		if b.Broker == in.Broker && (b.Queue == in.Queue || slices.Contains(rc.copiedPlaces(&page.Status), b.Place)) {
+		if b.Broker == in.Broker && (b.Queue == in.Queue || slices.Contains(rc.copiedDeadLetterQueues(&page.Status), b.Place)) {
 			page.Failed += b.Waiting
 		}
 	}

@@ -7,17 +7,19 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/parking"
 )
 
+// queuesPage lists the source queues: those that services consume.
 type queuesPage struct {
 	Queues      []queueStatus    `json:"queues"`
-	Places      []failures.Place `json:"places"`
+	Places      []failures.Place `json:"places"` // the parked and dead-letter queues from which the store takes messages
 	Warnings    []string         `json:"warnings,omitempty"`
-	List        queueList        `json:"-"`
-	OnlyWatches bool             `json:"-"`
-	Unwell      int              `json:"-"`
-	Troubled    int              `json:"-"`
-	Uncounted   int              `json:"-"` // queues that may have failed messages
+	List        queueList        `json:"-"` // the rows of Queues that the page shows
+	OnlyWatches bool             `json:"-"` // serve raises alarms, but stores no messages
+	Unwell      int              `json:"-"` // how many queues need attention
+	Troubled    int              `json:"-"` // how many have failed messages
+	Uncounted   int              `json:"-"` // how many may have some that could not be counted
 
-	// ParksOn is the broker of a temporary copy, which lists no queue before its first failure.
+	// ParksOn is a broker's name if the page has a form to look for a message that blocks a queue there. A temporary
+	// copy needs that form, because it lists no queue before its first failure.
 	ParksOn string `json:"-"`
 }
 
@@ -31,7 +33,7 @@ func showQueues(rc *requestContext) (page queuesPage, err error) {
 	}
 	page = queuesPage{Queues: s.queues, Places: status.Places}
 	page.Warnings = slices.Concat(rc.cannotWriteWarnings(), staleWarnings(s.queues), rc.poller.unwatched(rc.scopedStore))
-	if err := rc.nameErrors(s); err != nil {
+	if err := rc.nameNewGroupsFromStore(s); err != nil {
 		return page, err
 	}
 	page.List = newQueueList(&rc.params, s.queues)
@@ -51,13 +53,14 @@ func showQueues(rc *requestContext) (page queuesPage, err error) {
 	return page, nil
 }
 
-// HasPlaceInTrouble is true if the store does not get the failures of some queue.
+// HasPlaceInTrouble is true if the messages of one of Places do not reach the store.
 func (page queuesPage) HasPlaceInTrouble() bool {
 	return slices.ContainsFunc(page.Places, func(p failures.Place) bool { return !p.Drained || p.Trouble != "" })
 }
 
-// nameErrors reads no hold: the poller has an example of each.
-func (rc *requestContext) nameErrors(s *snapshot) error {
+// nameNewGroupsFromStore gives the row of each failing queue an error, from the groups of stored messages. It need not
+// read held messages, because the poller already has the error of one for each queue.
+func (rc *requestContext) nameNewGroupsFromStore(s *snapshot) error {
 	if rc.isAPI || !slices.ContainsFunc(s.queues, func(q queueStatus) bool { return q.Waiting > 0 }) {
 		return nil
 	}

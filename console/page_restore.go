@@ -2,6 +2,8 @@ package console
 
 import "net/http"
 
+// declareRestore records that the store's database was restored from a backup. That stops the plans, and ends all
+// sessions and personal tokens, since the backup has those that were revoked later.
 func declareRestore(rc *requestContext) (actionResult, error) {
 	if rc.isTemporary() {
 		return actionResult{}, httpErrorf(http.StatusNotFound, "a temporary copy has no backup to restore")
@@ -9,6 +11,7 @@ func declareRestore(rc *requestContext) (actionResult, error) {
 	return actionResult{Location: "audit"}, rc.scopedStore.Lasting().DeclareRestore(rc.ctx, rc.whoAndWhy())
 }
 
+// dismissRestore ends the warning that the database may have been restored.
 func dismissRestore(rc *requestContext) (actionResult, error) {
 	return actionResult{Location: "audit"}, rc.scopedStore.Lasting().DismissRestore(rc.ctx, rc.whoAndWhy())
 }

@@ -8,31 +8,34 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
+// statusPage describes the failure store to the holdfast command and to other programs. It has no template.
 type statusPage struct {
 	failures.Status
-	Troubles []string `json:"troubles,omitempty"`
+	Troubles []string `json:"troubles,omitempty"` // why the store may be incomplete
 
-	// Whole is false if the person has only some queues. The counters are then zero.
+	// Whole is false if the user sees only some queues. The store's counters are then zero.
 	Whole bool `json:"whole"`
 
-	// Newest is a number for upto: that covers every message that the person can find now.
+	// Newest is a message number. As upto:N in a filter, it covers every message that the user can find now.
 	Newest int64 `json:"newest"`
 
-	// PlaceDetails has an entry for each of Places.
+	// PlaceDetails has an entry for each of Places, the failure queues from which the store takes messages.
 	PlaceDetails []placeDetail `json:"place_details,omitempty"`
 }
 
-// placeDetail lets the command connect a queue of its broker with the store.
+// placeDetail lets the command recognise that a failure queue on its broker is one that the store drains.
 type placeDetail struct {
 	BrokerID string `json:"broker_id"` // hashes of the broker's address
-	Own      bool   `json:"own"`       // the person has the queue after which this one is named
+	Own      bool   `json:"own"`       // the user has the source queue after which it is named, such as orders for orders.parked
 }
 
 func showStatus(rc *requestContext) (page statusPage, err error) {
 	if rc.isTemporary() {
 		return page, httpErrorf(http.StatusConflict, "this console is a temporary copy, and has no failure store: run the commands on the broker")
 	}
-	rc.scopedStore = rc.scopedStore.Lasting() // or the command would take the copied queues for drained ones
+	// A serve that only watches shows a temporary copy of the dead letters. Describe its real store instead, or the
+	// command would think that the copied queues are drained.
+	rc.scopedStore = rc.scopedStore.Lasting()
 	if page.Status, err = rc.scopedStore.Status(rc.ctx); err != nil {
 		return page, err
 	}
@@ -43,6 +46,7 @@ func showStatus(rc *requestContext) (page statusPage, err error) {
 		page.PlaceDetails = append(page.PlaceDetails, placeDetail{p.BrokerID, rc.scopedStore.HasSource(source)})
 	}
 	if page.Whole {
+		// Messages are numbered as they arrive. Unread ones are not grouped yet, so no search finds them.
 		page.Newest = page.Books.Arrived - page.Books.Unread
 		return page, nil
 	}

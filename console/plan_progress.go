@@ -8,15 +8,22 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
+// The page of a queue or a group has a card for each plan (a replay or a discard) that concerns it, so that a user sees
+// the progress where they have started it.
+
 const (
 	// showResultFor is how long the page of a queue or a group shows a plan that has ended.
 	showResultFor = 15 * time.Minute
 
 	maxShownPlans    = 3
-	maxSearchedPlans = 20
+	maxSearchedPlans = 20 // how many of the newest plans are considered
 )
 
-// recentPlans returns the newest of the plans that concern a page. Call it before the holds are counted.
+// recentPlans returns the cards for a page: the open plans for which concerns is true, and one that has just ended, if
+// it is the newest.
+//
+// A plan that has ended may have replayed held messages, so it also drops the cached counts of those. Call it before
+// the page counts them, or the page would offer the same messages again.
 func (rc *requestContext) recentPlans(now time.Time, concerns func(*failures.Plan) bool) (shown []planPage, err error) {
 	newest, err := rc.scopedStore.Plans.List(rc.ctx, failures.Paging{Size: maxSearchedPlans})
 	for i := range newest.Items {
@@ -41,17 +48,18 @@ func hasCard(shown []planPage, plan int64) bool {
 
 // BesidePlanCards returns the page without the incidents that would repeat the card of a plan.
 func (page queuePage) BesidePlanCards() queuePage {
-	page.Incidents = slices.DeleteFunc(slices.Clone(page.Incidents), func(in incident.Incident) bool { return hasCard(page.Plans, in.Plan) })
+	page.Incidents = slices.DeleteFunc(slices.Clone(page.Incidents), func(inc incident.Incident) bool { return hasCard(page.Plans, inc.Plan) })
 	return page
 }
 
-func sendsTo(in incident.Source) func(*failures.Plan) bool {
+// sendsTo returns a test for the plans that send messages to a queue.
+func sendsTo(source incident.Source) func(*failures.Plan) bool {
 	return func(p *failures.Plan) bool {
-		return slices.ContainsFunc(p.Targets, func(t failures.Target) bool { return t.Broker == in.Broker && t.Queue == in.Queue })
+		return slices.ContainsFunc(p.Targets, func(t failures.Target) bool { return t.Broker == source.Broker && t.Queue == source.Queue })
 	}
 }
 
-// Tone is the colour of the plan. It is only green if all is known to have worked.
+// Tone is the colour of the plan's card. It is only "good" if every message is done, or had left its hold by itself.
 func (page planPage) Tone() string {
 	switch p := page.Plan; {
 	case p.Stage == failures.Stopped || p.Failed() > 0:

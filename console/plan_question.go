@@ -17,12 +17,16 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
 )
 
-// A replay is one question. A yes makes the plan and starts it, unless its preview has something that the question lacked.
+// Pressing Replay, Edit or Discard leads to a question, such as "Replay 272 messages to orders?". This file makes that
+// page, which the code calls a draft. It counts what the plan would take: stored messages, and held ones, which wait on
+// the broker for a later attempt. Start with [showDraft]. plan_answer.go handles the submitted form.
 
-// targetLookWait is how long a yes waits for a server to look at the queues. Without that look, their risks are unknown.
-const targetLookWait = 5 * time.Second
+// targetPollWait is how long a yes waits for a server to poll the queues to which the plan sends. Until then their
+// risks, such as a missing consumer, are unknown.
+const targetPollWait = 5 * time.Second
 
-// questionOrigin is the page that has asked, and that shows the progress. Both parts may be empty.
+// questionOrigin is the page on which the user has pressed the button: that of a queue, or that of a group. Both may be
+// empty.
 type questionOrigin struct {
 	incident.Source
 	Group string
@@ -30,11 +34,13 @@ type questionOrigin struct {
 
 func (p *params) questionOrigin() questionOrigin { return questionOrigin{p.source(), p.text("group")} }
 
+// page returns where the user goes once the plan has started: back to the origin, which shows the progress, or else to
+// the plan's own page.
 func (o questionOrigin) page(plan int64) string {
 	switch {
 	case o.Queue != "":
 		return o.Link()
-	case isGroupID(o.Group):
+	case isGroupID(o.Group): // it comes from the client, and goes into a redirect
 		return "failures/" + o.Group
 	}
 	return fmt.Sprint("plans/", plan)
@@ -44,32 +50,36 @@ func isGroupID(text string) bool {
 	return text != "" && !slices.ContainsFunc([]byte(text), func(c byte) bool { return (c < '0' || c > '9') && (c < 'a' || c > 'f') })
 }
 
+// draftPage is the question before a plan is made. Its groupList has the errors of the messages that the plan would
+// take.
 type draftPage struct {
-	Edit bool
+	Edit bool // it is a replay with changes
 	groupList
-	Selects   string
-	Sample    []failures.Summary
-	Compared  map[int64]string
+	Selects   string             // the filter in words
+	Sample    []failures.Summary // the newest few messages
+	Compared  map[int64]string   // their values that the filter compares, by number
 	Kind      failures.Kind
-	Malformed int64
-	Again     bool // it sends messages that were sent before
-	Foreign   bool // Holdfast has not parked all of the messages
-	Held      failures.HeldCount
-	Holding   []queueStatus // its queues whose held messages it leaves alone
+	Malformed int64              // messages that their consumer could not decode; a replay takes those only on request
+	Again     bool               // it includes messages that were replayed before
+	Foreign   bool               // some messages were dead-lettered by the broker or another library, and not parked by Holdfast
+	Held      failures.HeldCount // the held messages that it takes
+	Holding   []queueStatus      // its queues that have held messages, if it leaves those alone
 	Origin    questionOrigin
 
-	// Unread are queues that may have more of its messages than the temporary copy.
+	// Unread is only set on a temporary copy. It has the failure queues with messages that the copy lacks.
 	Unread []unreadQueue
 
-	TakesMalformed bool // the link has asked for it, or there are no other messages
-	takesHeld      bool
+	TakesMalformed bool // the box for those is ticked: the link has asked for it, or there are no other messages
+	takesHeld      bool // it is a replay without changes, and a server can replay held messages
 
 	Policy failures.Policy
 	Admin  bool
-	Once   string
+	Once   string // the form's idempotency key, so that a double click makes one plan
 }
 
-// plannableFilter leaves out the states from which a plan takes nothing, so that the form counts what the plan will have.
+// plannableFilter returns the request's filter without the states from which a plan takes nothing, so that the question
+// counts what the plan will have. A plan takes the messages that are still failed (Waiting), and those in the states of
+// [failures.Request.Again].
 func plannableFilter(r failures.Request) failures.Filter {
 	if !r.Filter.Has("state") {
 		return r.Filter
@@ -88,7 +98,7 @@ func plannableFilter(r failures.Request) failures.Filter {
 		}
 	}
 	if !f.Has("state") {
-		return f.And("upto", "0")
+		return f.And("upto", "0") // no state is left, and this matches no message
 	}
 	return f
 }
@@ -113,7 +123,7 @@ func showDraft(rc *requestContext) (page draftPage, err error) {
 	}
 	page.Filter = r.Filter
 	err = page.addStored(rc, s, status.At)
-	if errors.Is(err, failures.ErrNotFound) && page.Held.Total > 0 { // all messages of its group are held
+	if errors.Is(err, failures.ErrNotFound) && page.Held.Total > 0 { // the store does not know a group that has only held messages
 		err = nil
 	}
 	page.Selects = page.Filter.Describe(status.At)
@@ -125,10 +135,12 @@ func showDraft(rc *requestContext) (page draftPage, err error) {
 	return page, err
 }
 
-// addStored pins the filter, so that the plan takes no message that has arrived while the person was typing.
+// addStored adds the stored messages. It pins the filter to the newest of them, so that the plan takes no message that
+// arrives while the user is typing.
 func (page *draftPage) addStored(rc *requestContext, s *snapshot, now time.Time) error {
-	searching, _ := unchecked.Collect(rc.ctx)
-	newest, err := rc.scopedStore.Messages.Search(searching, page.Filter, failures.Paging{Size: failures.Samples})
+	// The searches share one record of the messages that the filter could not judge.
+	searchCtx, _ := unchecked.Collect(rc.ctx)
+	newest, err := rc.scopedStore.Messages.Search(searchCtx, page.Filter, failures.Paging{Size: failures.Samples})
 	if err != nil {
 		return err
 	}
@@ -140,14 +152,15 @@ func (page *draftPage) addStored(rc *requestContext, s *snapshot, now time.Time)
 	if err != nil {
 		return err
 	}
-	page.groupList, err = rc.listGroups(searching, s, page.Filter, 10)
+	page.groupList, err = rc.listGroups(searchCtx, s, page.Filter, 10)
 	if err != nil {
 		return err
 	}
-	return page.countMalformed(searching, rc.scopedStore)
+	return page.countMalformed(searchCtx, rc.scopedStore)
 }
 
-// countMalformed asks the store again if there are more groups than the question shows.
+// countMalformed adds up the malformed messages of the listed groups. If there are more groups, it counts the messages
+// that are not malformed, and subtracts those from the total. That needs both counts to be exact.
 func (page *draftPage) countMalformed(ctx context.Context, store *failures.Store) error {
 	for _, g := range page.Failures {
 		page.Malformed += g.Reasons[string(broker.ReasonMalformed)]
@@ -171,12 +184,13 @@ func (page draftPage) HasOnlyMalformed() bool {
 // WellFormed is how many messages a replay takes if it leaves the malformed ones.
 func (page draftPage) WellFormed() int64 { return page.Messages.N - page.Malformed }
 
-// Tried is how many of its messages a trial can test.
+// Tried is how many of the messages a trial can test. A replay's trial sends a few first, and stops if they fail again.
 func (page draftPage) Tried() int64 { return page.Messages.N - page.Held.WithoutTrial }
 
+// addCautions sets Foreign and Holding. It overwrites the elements of polled.
 func (page *draftPage) addCautions(polled []queueStatus) {
-	for _, f := range page.Failures {
-		for reason := range f.Reasons {
+	for _, g := range page.Failures {
+		for reason := range g.Reasons {
 			page.Foreign = page.Foreign || !broker.Reason(reason).Valid()
 		}
 	}
@@ -185,14 +199,16 @@ func (page *draftPage) addCautions(polled []queueStatus) {
 	})
 }
 
-// StartsAtOnce is true if a yes needs no preview, as far as the question can tell.
+// StartsAtOnce reports whether the form has a button that starts the replay without a preview. [makePlan] may still
+// find a reason for a preview.
 func (page draftPage) StartsAtOnce() bool {
 	isPlanned := slices.ContainsFunc(page.Failures, advisedGroup.isPlanned)
 	return page.Kind == failures.Replay && !page.Edit && !page.Policy.Approval && !page.Messages.More && !page.Again && !isPlanned
 }
 
-// Target is the queue to which all of its messages go, or empty.
+// Target returns the queue to which all the messages go, or "" if they go to several or that is not known.
 func (page draftPage) Target() string {
+	// Dead letters that name no queue go to the queue whose page has asked.
 	if page.Origin.Queue != "" && page.Filter.Has("broker") && len(page.sourceNames()) == 0 {
 		return page.Origin.Queue
 	}
@@ -213,7 +229,8 @@ func (page draftPage) sourceNames() (names []string) {
 	return names
 }
 
-// IsNarrowed is true if its errors and its queue do not say which messages it takes.
+// IsNarrowed reports whether the filter selects by more than groups and queues, so that the question must spell it out.
+// That is not needed for the filter of a queue's page.
 func (page draftPage) IsNarrowed() bool {
 	rest := page.Filter
 	for _, field := range []string{"group", "queue", "broker", "upto"} {
@@ -223,7 +240,8 @@ func (page draftPage) IsNarrowed() bool {
 	return (rest != "" || hasWildcard) && page.Origin.Queue == ""
 }
 
-// MessageRisks are those that a plan must accept before it is made.
+// MessageRisks returns the risks that the form has a box for. A plan leaves out the messages with such a risk when it
+// is made, so the user must accept it before.
 func (page draftPage) MessageRisks() []queues.Code {
 	if page.Foreign {
 		return queues.AcceptableOfMessage()
@@ -231,8 +249,9 @@ func (page draftPage) MessageRisks() []queues.Code {
 	return []queues.Code{queues.Overflow}
 }
 
-// includesHeld is false by default for a program that has fixed its selection among the stored messages. It has listed
-// those, and a released command then returns the held ones itself.
+// includesHeld reports whether a plan also takes held messages. A replay does by default, unless a program has fixed
+// its selection among the stored messages, with upto: or place:. Released versions of the holdfast command send such
+// filters, and then replay the held messages themselves.
 func includesHeld(rc *requestContext, r *failures.Request) bool {
 	if rc.params.text("include_held") != "" {
 		return rc.params.flag("include_held")
@@ -241,7 +260,9 @@ func includesHeld(rc *requestContext, r *failures.Request) bool {
 	return r.Kind == failures.Replay && (!rc.isAPI || !isFixed)
 }
 
-// makePlan also starts the plan, if the person has said yes to a number of messages.
+// makePlan makes a plan, and leads to its preview. The question's Replay button also sends "start", the number of
+// messages that it has shown. The plan then starts at once, unless it has more messages, or its preview would tell the
+// user something new.
 func makePlan(rc *requestContext) (actionResult, error) {
 	shown, shownWithoutTrial := rc.params.number("start"), rc.params.number("without_trial")
 	result, joined, err := createOrJoinPlan(rc)
@@ -259,9 +280,10 @@ func makePlan(rc *requestContext) (actionResult, error) {
 	return result, nil
 }
 
-// isRoutine is false if a person should see the plan's preview, or if that cannot be told.
+// isRoutine reports whether a new plan may start without its preview. It waits until a server has polled the plan's
+// queues. After an error or a timeout it returns false.
 func isRoutine(ctx context.Context, store *failures.Store, id, shownWithoutTrial int64) bool {
-	ctx, cancel := context.WithTimeout(ctx, targetLookWait)
+	ctx, cancel := context.WithTimeout(ctx, targetPollWait)
 	defer cancel()
 	for {
 		p, planErr := store.Plans.Get(ctx, id)
@@ -279,8 +301,9 @@ func isRoutine(ctx context.Context, store *failures.Store, id, shownWithoutTrial
 	}
 }
 
-// differsFromQuestion is true unless the plan sends all that match, unchanged, to where they have failed. It may spare
-// no more of them the trial than the question has said.
+// differsFromQuestion reports whether the plan does something that the question has not said. The question promises to
+// send all matching messages, unchanged, to where they have failed, and to skip the trial for at most shownWithoutTrial
+// of them.
 func differsFromQuestion(p *failures.Plan, shownWithoutTrial int64) bool {
 	withoutTrial := p.Held.WithoutTrial
 	if p.NoTrial {
@@ -294,11 +317,13 @@ func differsFromQuestion(p *failures.Plan, shownWithoutTrial int64) bool {
 	return !isPlain || leavesOut || len(p.SideEffects)+len(p.Again()) > 0
 }
 
-// hasWarning passes over routine remarks, and over the release that has failed: the question names it, and the trial tests it.
+// hasWarning reports whether the plan's preview would have a warning that matters. Risks of the level Info do not. Nor
+// does the warning that the release in which the messages failed still runs: the question's advice covers that, and the
+// trial tests it.
 func hasWarning(p failures.Plan, status *failures.Status) bool {
 	p.Targets = slices.Clone(p.Targets)
 	for i := range p.Targets {
-		p.Targets[i].FailedIn = ""
+		p.Targets[i].FailedIn = "" // without that release, there is no such warning
 	}
 	routine := 0
 	for _, r := range p.Risks(status) {

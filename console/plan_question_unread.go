@@ -10,8 +10,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
-// Without a store, a replay takes only the messages that the temporary copy has. Serve does not renew the copy of a long
-// queue by itself, so after a bad deploy that copy lacks some. The question before a replay therefore reads the queue first.
+// Without a failure store, the console works on a temporary copy of the failure queues, and a replay takes only the
+// messages that the copy has. Serve does not renew the copy of a long queue by itself, so after a bad deploy the copy
+// lacks some. The page that asks "Replay N messages?" therefore reads the queue first.
 
 // questionReadWait is how long the question waits for that read. It then says how many messages are missing.
 const questionReadWait = time.Minute
@@ -20,42 +21,44 @@ const questionReadWait = time.Minute
 type unreadQueue struct {
 	Queue    string
 	Messages int
-	Why      string
+	Why      string // why they were not read, or how to read them
 }
 
-// readBeforeQuestion returns what is still unread. It reads nothing for a discard or an edit: on a temporary copy, both
-// destroy the originals, so they must not take messages that the person has never seen.
+// readBeforeQuestion brings the copy up to date for a replay, where a read has no side effect, and returns what is
+// still unread. It reads nothing for a discard or an edit: on a temporary copy both destroy the originals, so they must
+// not take messages that the user has never seen.
 func (rc *requestContext) readBeforeQuestion(r failures.Request) []unreadQueue {
-	isFixed := r.Filter.Has("upto") || r.Filter.Has("number")
+	isFixed := r.Filter.Has("upto") || r.Filter.Has("number") // such a filter cannot match newly read messages
 	if rc.Mirror == nil || r.Kind != failures.Replay || wantsEdit(rc) || isFixed {
 		return nil
 	}
-	places := rc.placesOf(rc.questionSources(r.Filter))
+	failureQueues := rc.failureQueuesOf(rc.questionSources(r.Filter))
 	ctx, cancel := context.WithTimeout(rc.ctx, questionReadWait)
 	defer cancel()
-	for brokerName, names := range places {
+	for brokerName, names := range failureQueues {
 		rc.Mirror.ReadIfHarmless(ctx, brokerName, names)
 	}
 	var unread []unreadQueue
 	for _, q := range rc.Mirror.Status().Queues {
-		if n := q.Messages - q.Read + q.Newer; n > 0 && slices.Contains(places[q.Broker], q.Queue) {
+		if n := q.Messages - q.Read + q.Newer; n > 0 && slices.Contains(failureQueues[q.Broker], q.Queue) {
 			unread = append(unread, unreadQueue{Queue: q.Queue, Messages: n, Why: whyUnread(q, ctx.Err() != nil)})
 		}
 	}
 	return unread
 }
 
-func whyUnread(q failures.MirrorQueue, isLate bool) string {
+func whyUnread(q failures.MirrorQueue, timedOut bool) string {
 	switch {
 	case q.SideEffect != "":
 		return "you can read them on their queue's page, with a side effect: " + q.SideEffect
-	case isLate:
+	case timedOut:
 		return cmp.Or(q.Problem, "they are being read: ask again in a moment")
 	}
 	return cmp.Or(q.Problem, "you can read them on their queue's page")
 }
 
-// questionSources returns the queue whose page has asked, or else those in which the filter has matches.
+// questionSources returns the source queue on whose page the user has pressed Replay, or else the source queues in
+// which f has matches.
 func (rc *requestContext) questionSources(f failures.Filter) map[incident.Source]bool {
 	if origin := rc.params.questionOrigin(); origin.Queue != "" {
 		return map[incident.Source]bool{origin.Source: true}
@@ -63,27 +66,28 @@ func (rc *requestContext) questionSources(f failures.Filter) map[incident.Source
 	sources := map[incident.Source]bool{}
 	found, _ := rc.scopedStore.Groups.List(rc.ctx, f, maxErrorCards) // the question's own search reports an error
 	for _, g := range found.Groups {
-		for in := range g.Spans {
-			sources[incident.Source(in)] = true
+		for source := range g.Spans {
+			sources[incident.Source(source)] = true
 		}
 	}
 	return sources
 }
 
-// placesOf returns the parked and dead-letter queues of some sources, by broker. It leaves out sources that the person may
-// not operate. Nobody may have counted a source yet, so it also goes by the messages that the copy has.
-func (rc *requestContext) placesOf(sources map[incident.Source]bool) map[string][]string {
-	places := map[string][]string{}
-	for in := range sources {
-		if detail, err := rc.scopedStore.SourceQueues().Detail(rc.ctx, incident.Survey{}, in, 0); err == nil {
-			places[in.Broker] = append(places[in.Broker], detail.DeadLetterQueues...)
+// failureQueuesOf returns the parked and dead-letter queues of some source queues, by broker. It leaves out sources
+// that the user may not operate. A source may have no recorded state yet, so it also takes the queues from which the
+// copy has messages of that source.
+func (rc *requestContext) failureQueuesOf(sources map[incident.Source]bool) map[string][]string {
+	byBroker := map[string][]string{}
+	for source := range sources {
+		if detail, err := rc.scopedStore.SourceQueues().Detail(rc.ctx, incident.Survey{}, source, 0); err == nil {
+			byBroker[source.Broker] = append(byBroker[source.Broker], detail.DeadLetterQueues...)
 		}
 	}
 	status, _ := rc.scopedStore.Status(rc.ctx) // the question reads it again, and reports an error
 	for _, b := range status.Backlogs {
 		if sources[incident.Source{Broker: b.Broker, Queue: b.Queue}] {
-			places[b.Broker] = append(places[b.Broker], b.Place)
+			byBroker[b.Broker] = append(byBroker[b.Broker], b.Place)
 		}
 	}
-	return places
+	return byBroker
 }

@@ -10,13 +10,14 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
 
-// planRow is a plan in a list, with what tells it from the others.
+// planRow is a plan in a list, with the error that tells it from the other plans.
 type planRow struct {
 	*failures.Plan
-	Error string // of most of its messages; empty if retention has removed their group
+	Error string // the title of its largest group; empty if retention has removed that group
 }
 
-// planRows takes plans that the person may see. It reads each group once, since a list often has many plans for one error.
+// planRows returns the rows for plans that the user may see. It reads each group's title once, since a list often has
+// many plans for one error.
 func planRows(rc *requestContext, plans []*failures.Plan) []planRow {
 	rows := make([]planRow, len(plans))
 	titles := map[string]string{}
@@ -34,8 +35,8 @@ func planRows(rc *requestContext, plans []*failures.Plan) []planRow {
 	return rows
 }
 
-// titleInPlan returns the title of one of a plan's groups, as the person may see it. The store does not know a group whose
-// messages were all held, so the plan keeps that title.
+// titleInPlan returns the title of one of a plan's groups, as the user may see it. If all messages of the group were
+// held on the broker, the store does not know the group. The title then comes from the plan, and isOnlyHeld is true.
 func titleInPlan(rc *requestContext, p *failures.Plan, group string) (title string, isOnlyHeld bool) {
 	g, err := rc.scopedStore.Groups.Get(rc.ctx, group)
 	if held := p.Held.Titles[group]; err != nil && held != "" {
@@ -45,7 +46,7 @@ func titleInPlan(rc *requestContext, p *failures.Plan, group string) (title stri
 	return fingerprint.ShortTitle(g.Label()), false
 }
 
-// OtherErrors counts its groups beside that of Error.
+// OtherErrors counts the plan's groups other than the one in Error.
 func (row planRow) OtherErrors() int { return max(len(row.Groups)-1, 0) }
 
 // QueueNames names the queues in which its messages have failed.

@@ -12,11 +12,13 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-// During an incident, two people often answer the same question before a replay. The store gives each message to only one
-// plan, so the second person would get an empty plan that cancels itself. The console shows them the first plan instead.
+// During an incident, two people often press Replay for the same messages. Each press would make a plan: the store's
+// record of a replay, which a server carries out. The store gives each message to only one plan, so the second person
+// would get an empty plan that cancels itself. The console shows them the first plan instead.
 
-// createOrJoinPlan makes no plan if other replays have all that it could take. The result then leads to those
-// replays. A program always gets a plan of its own, because it goes on with that plan's id.
+// createOrJoinPlan makes the requested plan, unless other replays already have all the messages that it could take.
+// Then joined is true, and the result leads to those replays. A program always gets a plan of its own, because it goes
+// on with that plan's id.
 func createOrJoinPlan(rc *requestContext) (result actionResult, joined bool, err error) {
 	r, err := requestReader(filterRequest).withOptions(rc)
 	if err != nil {
@@ -33,6 +35,8 @@ func createOrJoinPlan(rc *requestContext) (result actionResult, joined bool, err
 	return result, false, err
 }
 
+// pageOfReplays leads to the one earlier replay, or to the list of plans. That page says that no second replay was
+// made.
 func pageOfReplays(ids []int64) actionResult {
 	if len(ids) != 1 {
 		return actionResult{Location: "plans?joined=true"}
@@ -45,37 +49,39 @@ func isPlainReplay(r *failures.Request) bool {
 	return r.Kind == failures.Replay && r.Edit == nil && len(r.Changes) == 0 && r.Queue == ""
 }
 
-// earlierReplays returns the plans that make r needless. It returns none if r has anything to send or to report that they
-// lack, so that the person then gets the usual preview.
+// earlierReplays returns the ids of the plans that make r needless. It returns none if r has anything to send or to
+// report that they lack, so that the user then gets a plan of their own.
 func earlierReplays(ctx context.Context, store *failures.Store, r failures.Request) ([]int64, error) {
 	candidates, err := currentReplays(ctx, store)
 	if err != nil || len(candidates) == 0 {
 		return nil, err
 	}
-	r.Limit = 1 // one message that is free settles it
-	rest, err := store.Plans.DryRun(ctx, r)
+	r.Limit = 1 // it is enough to find one message that no other plan has
+	dryRun, err := store.Plans.DryRun(ctx, r)
 	if err != nil && !errors.Is(err, failures.ErrNotFound) { // the group is gone if a replay has taken its last message
 		return nil, err
 	}
-	hasFreeMessages := rest.Moved > 0 || rest.Refusal != ""
-	mayHaveOthers := rest.Unchecked.Count > 0 || rest.Held.Missed()
+	hasFreeMessages := dryRun.Moved > 0 || dryRun.Refusal != ""
+	// The dry run could not judge some messages, or could not read some that are held on the broker.
+	mayHaveOthers := dryRun.Unchecked.Count > 0 || dryRun.Held.Missed()
 	if hasFreeMessages || mayHaveOthers {
 		return nil, nil
 	}
-	ids := slices.Sorted(maps.Keys(rest.Taken))
+	ids := slices.Sorted(maps.Keys(dryRun.Taken)) // the open plans that have the messages
 	if len(ids) == 0 {
 		ids = candidates.newestCovering(r.Filter)
 	}
-	if !candidates.explain(ids, rest.Refused) {
+	if !candidates.explain(ids, dryRun.Refused) {
 		return nil, nil
 	}
 	return ids, nil
 }
 
-// replaysByID has plain replays that the person may operate.
+// replaysByID has plain replays, in the sense of [isPlainReplay], in the queues that the user operates.
 type replaysByID map[int64]*failures.Plan
 
-// currentReplays returns those that are open, or that have just finished. A small replay is over within a second.
+// currentReplays returns the plain replays that are open or have just finished. A small replay is over within a second,
+// so the second press may come after its end.
 func currentReplays(ctx context.Context, store *failures.Store) (replaysByID, error) {
 	status, err := store.BriefStatus(ctx)
 	if err != nil {
@@ -92,42 +98,45 @@ func currentReplays(ctx context.Context, store *failures.Store) (replaysByID, er
 	return current, err
 }
 
-// newestCovering finds the replay whose filter has selected all that f does. The store no longer names it once it has sent
-// its messages.
+// newestCovering returns the id of the newest replay whose filter has selected all that f does, or nil. It is needed
+// once a replay has sent its messages, because a dry run then no longer reports them as taken.
 func (all replaysByID) newestCovering(f failures.Filter) []int64 {
 	for _, id := range slices.Backward(slices.Sorted(maps.Keys(all))) {
 		p := all[id]
 		sameSearch := p.Filter.Without("upto") == f.Without("upto")
-		if sameSearch && p.Beyond == 0 && pinOf(p.Filter) >= pinOf(f) {
+		if sameSearch && p.Beyond == 0 && pinnedNumber(p.Filter) >= pinnedNumber(f) {
 			return []int64{id}
 		}
 	}
 	return nil
 }
 
-// pinOf returns the newest stored message that a question has shown, or 0 if it has shown none.
-func pinOf(f failures.Filter) (newest int64) {
+// pinnedNumber returns the value of upto: in a filter, or 0. The question before a replay sets it to the number of the
+// newest stored message that it has counted.
+func pinnedNumber(f failures.Filter) (newest int64) {
 	for _, value := range f.Values("upto") {
 		newest, _ = strconv.ParseInt(value, 10, 64) // the dry run has accepted the filter
 	}
 	return newest
 }
 
-// explain reports whether all these plans are such replays, and whether their pages give each reason for a refusal.
+// explain reports whether the plans with these ids can stand in for a new one. Each must be among the replays. And each
+// reason for which the new plan would refuse messages must be on one of their pages, with at least as many messages.
 func (all replaysByID) explain(ids []int64, refused map[string]int64) bool {
-	untold := maps.Clone(refused)
+	unexplained := maps.Clone(refused)
 	for _, id := range ids {
 		p := all[id]
 		if p == nil {
 			return false
 		}
-		maps.DeleteFunc(untold, func(why string, n int64) bool { return p.Refused[why] >= n })
+		maps.DeleteFunc(unexplained, func(why string, n int64) bool { return p.Refused[why] >= n })
 	}
-	return len(untold) == 0
+	return len(unexplained) == 0
 }
 
-// replayLocks lets only one request at a time make a replay of a search. Two presses at the same moment would otherwise
-// both find no earlier plan. It does not reach across servers, where the second plan still takes nothing from the first.
+// replayLocks lets only one request at a time make a replay with the same filter, apart from its upto:. Two presses at
+// the same moment would otherwise both find no earlier plan. The lock does not reach across servers. There a second
+// plan may be made, but it takes no message from the first.
 type replayLocks struct {
 	mu       sync.Mutex
 	released map[failures.Filter]chan struct{} // for each search that is locked, a channel that is closed when it is unlocked

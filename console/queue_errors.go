@@ -118,7 +118,7 @@ func (page *queuePage) addErrors(rc *requestContext, status *failures.Status, ow
 		e.NotTaken = max(page.FailedParts.Unread.Failed, 0)
 	}
 	e.NameOnlyTopic = slices.DeleteFunc(slices.Clone(page.FailedParts.Adopted), func(letters queues.UnnamedLetters) bool {
-		return letters.Topic == "" || slices.Contains(rc.copiedPlaces(&page.Status), letters.Place)
+		return letters.Topic == "" || slices.Contains(rc.copiedDeadLetterQueues(&page.Status), letters.Place)
 	})
 	own.takeReportedReleases(&page.Status)
 	s, err := newSnapshot(rc, status, []queueStatus{own})

@@ -15,8 +15,8 @@ func filterOfQueue(in incident.Source) failures.Filter {
 	return failures.Filter("").And("queue", in.Queue).And("broker", in.Broker)
 }
 
-// copiedPlaces returns the queues that have only the dead letters of s, whichever source those name.
-func (rc *requestContext) copiedPlaces(s *queuestate.Status) []string {
+// copiedDeadLetterQueues returns the queues that have only the dead letters of s, whichever source those name.
+func (rc *requestContext) copiedDeadLetterQueues(s *queuestate.Status) []string {
 	if rc.Mirror == nil {
 		return nil
 	}
@@ -25,7 +25,7 @@ func (rc *requestContext) copiedPlaces(s *queuestate.Status) []string {
 
 // failedFilter selects the failed messages of a queue, as its Replay takes them.
 func (rc *requestContext) failedFilter(s *queuestate.Status) failures.Filter {
-	if places := rc.copiedPlaces(s); len(places) > 0 {
+	if places := rc.copiedDeadLetterQueues(s); len(places) > 0 {
 		f := queueOrPlaces(s.Queue, places).And("broker", s.Broker)
 		for _, apart := range s.Unnamed {
 			f = failures.Filter(filter.Append(string(f), "NOT ("+string(filterOfLetters(apart))+")"))

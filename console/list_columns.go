@@ -95,3 +95,12 @@ func (rc *requestContext) sampleValues(l *messageList) (rows map[int64]map[strin
 func (l messageList) ShowsIDs() bool {
 	return len(l.Columns) == 0 || slices.ContainsFunc(l.Messages, func(m failures.Summary) bool { return !broker.Reason(m.Reason).Valid() })
 }
+
+// comparedValues returns, by message number, the values that a filter such as body.qty>3 compares. Only operators get
+// them.
+func (rc *requestContext) comparedValues(f failures.Filter, sample []failures.Summary) (map[int64]string, error) {
+	if rc.user.Role() < Operator {
+		return nil, nil
+	}
+	return rc.storeFor(Operator).Messages.Compared(rc.ctx, f, sample)
+}

@@ -127,7 +127,8 @@ func buildMessagePage(rc *requestContext, prepare func(*loadedMessage) error) (p
 	})
 	group := failures.Filter("").And("group", m.Group)
 	// The title and the advice are those of the message's group, narrowed to its own state and queue.
-	siblings, err := rc.listGroups(rc.ctx, s, group.And("state", string(m.State)).And("broker", m.Broker).And("queue", m.Queue), 1)
+	sameState := group.And("state", string(m.State))
+	siblings, err := rc.listGroups(rc.ctx, s, sameState.And("broker", m.Broker).And("queue", m.Queue), 1)
 	for _, g := range siblings.Failures {
 		page.Title = g.Label()
 		page.Advice = g.Advice
@@ -135,7 +136,7 @@ func buildMessagePage(rc *requestContext, prepare func(*loadedMessage) error) (p
 	if m.State == failures.Waiting && len(s.advisor.Plans) > 0 {
 		page.Advice = advice.ForPlan(&s.advisor.Plans[0])
 	}
-	older, olderErr := rc.scopedStore.Messages.List(rc.ctx, group.And("state", string(m.State)), failures.Paging{From: m.Number, Size: 1})
+	older, olderErr := rc.scopedStore.Messages.List(rc.ctx, sameState, failures.Paging{From: m.Number, Size: 1})
 	for _, next := range older.Items {
 		page.Older = next.Number
 	}
@@ -162,8 +163,12 @@ func addPayload(record *triage.Entry, m *loadedMessage, maxBytes int) {
 // payloadOf returns what a page shows of a message. Unless raw is true, it decodes the headers and the body, and
 // indents JSON. A binary body becomes a hex dump.
 func payloadOf(m *loadedMessage, raw bool) *payload {
-	p := &payload{Headers: []header{}, Form: "text", Hidden: m.hiddenNames, Masked: m.maskedNames, Revealed: m.shown == m.Stored, BodyMasked: m.bodyRedacted()}
-	body, headers := m.shown.Message.Body, m.shown.Message.Headers
+	p := &payload{
+		Headers: []header{}, Form: "text", Hidden: m.hiddenNames, Masked: m.maskedNames,
+		Revealed: m.shown == m.Stored, BodyMasked: m.bodyRedacted(),
+	}
+	body := m.shown.Message.Body
+	headers := m.shown.Message.Headers
 	if !raw {
 		headers = dlqformat.DecodedHeaders(headers, body)
 	}

@@ -68,7 +68,8 @@ type messageList struct {
 
 // IncludesSent reports whether a replay of the list would send messages that were sent once already.
 func (l messageList) IncludesSent() bool {
-	return len((&failures.Request{Kind: failures.Replay, Filter: l.Filter}).Again()) > 0
+	replay := failures.Request{Kind: failures.Replay, Filter: l.Filter}
+	return len(replay.Again()) > 0
 }
 
 type filterSuggestion struct {

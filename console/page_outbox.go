@@ -75,7 +75,8 @@ func showOutbox(rc *requestContext) (page outboxPage, err error) {
 	}
 	page = outboxPage{There: true, MayOperate: rc.storeFor(Operator).Whole()}
 	page.addStatus(status, time.Now())
-	return page, page.addRows(rc.ctx, rc.Outbox)
+	err = page.addRows(rc.ctx, rc.Outbox)
+	return page, err
 }
 
 func (page *outboxPage) addStatus(status store.Status, now time.Time) {

@@ -66,19 +66,24 @@ const maxFindingRows = 5
 // Rows returns the incidents that need a row of their own: either the due ones, which stand above the groups, or the
 // others, which stand below.
 func (page overviewPage) Rows(due bool) (rows []overviewIncident) {
-	findings := 0
-	for _, in := range page.shownIncidents {
-		if in.inRow || in.OfGroup() || in.Kind == incident.CannotWrite || in.Due != due {
+	minorFindings := 0
+	for _, inc := range page.shownIncidents {
+		// A queue's row, a group's row or the headline shows these.
+		isShownElsewhere := inc.inRow || inc.OfGroup() || inc.Kind == incident.CannotWrite
+		if isShownElsewhere || inc.Due != due {
 			continue
 		}
-		minor := in.Kind == incident.Finding && !due
-		if minor {
-			findings++
+		if inc.Kind == incident.Finding && !due {
+			minorFindings++
+			if minorFindings > maxFindingRows {
+				continue
+			}
 		}
-		repeated := in.Kind == incident.BrokerLost && slices.ContainsFunc(rows, func(row overviewIncident) bool { return row.Text == in.Text })
-		if !repeated && (!minor || findings <= maxFindingRows) {
-			rows = append(rows, in)
+		hasSameText := func(row overviewIncident) bool { return row.Text == inc.Text }
+		if inc.Kind == incident.BrokerLost && slices.ContainsFunc(rows, hasSameText) {
+			continue
 		}
+		rows = append(rows, inc)
 	}
 	return rows
 }
@@ -97,7 +102,9 @@ func (page overviewPage) Watched() int {
 // QueuesLead reports whether the list of queues stands above the groups. It does unless no queue needs a person, and
 // something else does.
 func (page overviewPage) QueuesLead() bool {
-	return page.Unwell() > 0 || page.Top == nil && len(page.Rows(true)) == 0
+	const due = true
+	hasOtherProblem := page.Top != nil || len(page.Rows(due)) > 0
+	return page.Unwell() > 0 || !hasOtherProblem
 }
 
 // DueOutages returns the outages that need a person. A young one may only be a restart, so an outage counts once one of
@@ -112,17 +119,20 @@ func (page overviewPage) DueOutages() []outage {
 // showsCauseOf reports whether a group or an outage explains the incident of a failing queue, and so makes a better
 // headline than "the queue is failing". It is false for a queue whose consumers report to serve: that headline leads to
 // the queue's page, where they can be paused.
-func (page overviewPage) showsCauseOf(in incident.Incident) bool {
+func (page overviewPage) showsCauseOf(failing incident.Incident) bool {
 	const minMessages = 10
-	at := in.Sources[0]
-	i := slices.IndexFunc(page.Queues, func(q queueStatus) bool { return q.source() == at && q.Status != nil && q.Status.Reporting == 0 })
+	source := failing.Sources[0]
+	i := slices.IndexFunc(page.Queues, func(q queueStatus) bool {
+		return q.source() == source && q.Status != nil && q.Status.Reporting == 0
+	})
 	if i < 0 {
 		return false
 	}
-	outageLeads := page.Top == nil && page.Queues[i].Hold.Held >= minMessages // a parked sample would lead in its place
-	return outageLeads || slices.ContainsFunc(page.Failures, func(f advisedGroup) bool {
-		current := f.Spans[failures.Source(at)].LastAt.After(in.Since.Add(-time.Minute))
-		return current && f.urgency() == urgencyHigh && f.Queues[at.Queue] >= minMessages
+	// A consumer parks a few messages of an outage and holds the rest. If those few are Top, they lead instead of the outage.
+	outageLeads := page.Top == nil && page.Queues[i].Hold.Held >= minMessages
+	return outageLeads || slices.ContainsFunc(page.Failures, func(g advisedGroup) bool {
+		failedDuringIncident := g.Spans[failures.Source(source)].LastAt.After(failing.Since.Add(-time.Minute))
+		return failedDuringIncident && g.urgency() == urgencyHigh && g.Queues[source.Queue] >= minMessages
 	})
 }
 

@@ -78,11 +78,16 @@ func (rc *requestContext) runParker(run func(parking.Parker, context.Context, pa
 	p := &rc.params
 	page := parkPage{Source: p.source(), Accepted: p.form["accept_risk"], Why: p.text("why")}
 	request := parking.Request{
-		Queue: page.Source.Queue, IDs: strings.Fields(strings.Join(p.form["suspect"], " ")), Limit: int(p.number("count")), Act: rc.whoAndWhy(),
-		Observe: min(parseParam(p, "observe", "a time such as 30s", time.ParseDuration), maxObserve), Wait: p.flag("wait"), SideEffects: p.flag("side_effects"),
+		Queue:       page.Source.Queue,
+		IDs:         strings.Fields(strings.Join(p.form["suspect"], " ")),
+		MessageIDs:  p.form["message_id"],
+		Filter:      p.text("q"),
+		Limit:       int(p.number("count")),
+		Observe:     min(parseParam(p, "observe", "a time such as 30s", time.ParseDuration), maxObserve),
+		Wait:        p.flag("wait"),
+		SideEffects: p.flag("side_effects"),
+		Act:         rc.whoAndWhy(),
 	}
-	request.MessageIDs = p.form["message_id"]
-	request.Filter = p.text("q")
 	if !rc.isAPI {
 		request.Patience = pageStopWait
 	}
@@ -156,15 +161,22 @@ func (page *queuePage) addSuspects(rc *requestContext) {
 	}
 	cached, _ := rc.suspects.Load(page.Source)
 	check, _ := cached.(cachedSuspects)
-	if age := time.Since(check.at); age > brokerReadLifetime || check.IsEmpty() && age > emptyReadLifetime {
+	lifetime := brokerReadLifetime
+	if check.IsEmpty() {
+		lifetime = emptyReadLifetime
+	}
+	if time.Since(check.at) > lifetime {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(rc.ctx), pollTimeout)
 		defer cancel()
 		parker := parking.Parker{Checker: moves.New(moves.Config{Driver: rc.Brokers[i].Driver, Rules: rc.Brokers[i].Rules})}
-		check = cachedSuspects{parker.Look(ctx, page.Queue, 0), time.Now()}
+		const noObservation = 0
+		check = cachedSuspects{parker.Look(ctx, page.Queue, noObservation), time.Now()}
 		rc.suspects.Store(page.Source, check)
 	}
-	page.CanPark = page.LooksUnwell() && page.Backlog != incident.Unknown || !check.IsEmpty()
-	if len(check.Evidence) > 0 || page.LooksUnwell() { // one look at a busy partition proves nothing
+	mayBeBlocked := page.LooksUnwell() && page.Backlog != incident.Unknown
+	page.CanPark = mayBeBlocked || !check.IsEmpty()
+	// A busy partition always has an uncommitted record, so one check alone does not make that a suspect.
+	if len(check.Evidence) > 0 || page.LooksUnwell() {
 		page.Suspects = check.Report
 	}
 }

@@ -38,7 +38,8 @@ func showQueues(rc *requestContext) (page queuesPage, err error) {
 	}
 	page.List = newQueueList(&rc.params, s.queues)
 	page.OnlyWatches = rc.poller.onlyWatches()
-	if rc.isTemporary() && len(rc.Brokers) == 1 && parking.Supports(rc.Brokers[0].Driver) && rc.user.Role() >= Operator {
+	isCopyOfOneBroker := rc.isTemporary() && len(rc.Brokers) == 1
+	if isCopyOfOneBroker && parking.Supports(rc.Brokers[0].Driver) && rc.user.Role() >= Operator {
 		page.ParksOn = rc.Brokers[0].Name
 	}
 	page.Unwell = countRanked(s.queues, rankDue, rankOtherIncident, rankPausedOrUnseen)

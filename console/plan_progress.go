@@ -28,12 +28,16 @@ func (rc *requestContext) recentPlans(now time.Time, concerns func(*failures.Pla
 	newest, err := rc.scopedStore.Plans.List(rc.ctx, failures.Paging{Size: maxSearchedPlans})
 	for i := range newest.Items {
 		p := &newest.Items[i]
-		hasResult := now.Sub(p.ChangedAt) < showResultFor && p.ToGo() < p.Total
-		isNews := !p.Stage.Final() || hasResult && len(shown) == 0
-		if concerns(p) && p.Stage != failures.Choosing && isNews && len(shown) < maxShownPlans {
+		hasRecentResult := now.Sub(p.ChangedAt) < showResultFor && p.ToGo() < p.Total
+		deservesCard := !p.Stage.Final() || (hasRecentResult && len(shown) == 0)
+		isBeingMade := p.Stage == failures.Choosing
+		if concerns(p) && deservesCard && !isBeingMade && len(shown) < maxShownPlans {
 			shown = append(shown, planPage{Plan: p, Outcomes: planOutcomes(p)})
 		}
-		if hasResult && rc.poller.recordPlanEnd(p) { // or the page would offer its held messages again
+		if !hasRecentResult {
+			continue
+		}
+		if isNew := rc.poller.recordPlanEnd(p); isNew {
 			rc.poller.invalidate()
 			rc.heldReads.forget()
 		}
@@ -61,7 +65,8 @@ func sendsTo(source incident.Source) func(*failures.Plan) bool {
 
 // Tone is the colour of the plan's card. It is only "good" if every message is done, or had left its hold by itself.
 func (page planPage) Tone() string {
-	switch p := page.Plan; {
+	p := page.Plan
+	switch {
 	case p.Stage == failures.Stopped || p.Failed() > 0:
 		return "bad"
 	case p.Total > 0 && p.Fates[failures.Done]+p.Held.Gone == p.Total:

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
@@ -20,35 +18,6 @@ import (
 // Pressing Replay, Edit or Discard leads to a question, such as "Replay 272 messages to orders?". This file makes that
 // page, which the code calls a draft. It counts what the plan would take: stored messages, and held ones, which wait on
 // the broker for a later attempt. Start with [showDraft]. plan_answer.go handles the submitted form.
-
-// targetPollWait is how long a yes waits for a server to poll the queues to which the plan sends. Until then their
-// risks, such as a missing consumer, are unknown.
-const targetPollWait = 5 * time.Second
-
-// questionOrigin is the page on which the user has pressed the button: that of a queue, or that of a group. Both may be
-// empty.
-type questionOrigin struct {
-	incident.Source
-	Group string
-}
-
-func (p *params) questionOrigin() questionOrigin { return questionOrigin{p.source(), p.text("group")} }
-
-// page returns where the user goes once the plan has started: back to the origin, which shows the progress, or else to
-// the plan's own page.
-func (o questionOrigin) page(plan int64) string {
-	switch {
-	case o.Queue != "":
-		return o.Link()
-	case isGroupID(o.Group): // it comes from the client, and goes into a redirect
-		return "failures/" + o.Group
-	}
-	return fmt.Sprint("plans/", plan)
-}
-
-func isGroupID(text string) bool {
-	return text != "" && !slices.ContainsFunc([]byte(text), func(c byte) bool { return (c < '0' || c > '9') && (c < 'a' || c > 'f') })
-}
 
 // draftPage is the question before a plan is made. Its groupList has the errors of the messages that the plan would
 // take.
@@ -152,7 +121,8 @@ func (page *draftPage) addStored(rc *requestContext, s *snapshot, now time.Time)
 	if err != nil {
 		return err
 	}
-	page.groupList, err = rc.listGroups(searchCtx, s, page.Filter, 10)
+	const maxGroups = 10
+	page.groupList, err = rc.listGroups(searchCtx, s, page.Filter, maxGroups)
 	if err != nil {
 		return err
 	}
@@ -195,7 +165,8 @@ func (page *draftPage) addCautions(polled []queueStatus) {
 		}
 	}
 	page.Holding = slices.DeleteFunc(polled, func(q queueStatus) bool {
-		return page.takesHeld || q.Hold.Held == 0 || !slices.ContainsFunc(page.Failures, func(g advisedGroup) bool { return slices.Contains(g.sources(), q.source()) })
+		failsInQueue := func(g advisedGroup) bool { return slices.Contains(g.sources(), q.source()) }
+		return page.takesHeld || q.Hold.Held == 0 || !slices.ContainsFunc(page.Failures, failsInQueue)
 	})
 }
 
@@ -203,7 +174,9 @@ func (page *draftPage) addCautions(polled []queueStatus) {
 // find a reason for a preview.
 func (page draftPage) StartsAtOnce() bool {
 	isPlanned := slices.ContainsFunc(page.Failures, advisedGroup.isPlanned)
-	return page.Kind == failures.Replay && !page.Edit && !page.Policy.Approval && !page.Messages.More && !page.Again && !isPlanned
+	isPlain := page.Kind == failures.Replay && !page.Edit && !page.Again
+	isCountExact := !page.Messages.More && !isPlanned // another plan would keep some of the messages
+	return isPlain && isCountExact && !page.Policy.Approval
 }
 
 // Target returns the queue to which all the messages go, or "" if they go to several or that is not known.
@@ -249,87 +222,28 @@ func (page draftPage) MessageRisks() []queues.Code {
 	return []queues.Code{queues.Overflow}
 }
 
-// includesHeld reports whether a plan also takes held messages. A replay does by default, unless a program has fixed
-// its selection among the stored messages, with upto: or place:. Released versions of the holdfast command send such
-// filters, and then replay the held messages themselves.
-func includesHeld(rc *requestContext, r *failures.Request) bool {
-	if rc.params.text("include_held") != "" {
-		return rc.params.flag("include_held")
-	}
-	isFixed := r.Filter.Has("upto") || r.Filter.Has("place")
-	return r.Kind == failures.Replay && (!rc.isAPI || !isFixed)
+// questionOrigin is the page on which the user has pressed the button: that of a queue, or that of a group. Both may be
+// empty.
+type questionOrigin struct {
+	incident.Source
+	Group string
 }
 
-// makePlan makes a plan, and leads to its preview. The question's Replay button also sends "start", the number of
-// messages that it has shown. The plan then starts at once, unless it has more messages, or its preview would tell the
-// user something new.
-func makePlan(rc *requestContext) (actionResult, error) {
-	shown, shownWithoutTrial := rc.params.number("start"), rc.params.number("without_trial")
-	result, joined, err := createOrJoinPlan(rc)
-	if err != nil || joined || shown == 0 {
-		return result, err
+func (p *params) questionOrigin() questionOrigin { return questionOrigin{p.source(), p.text("group")} }
+
+// page returns where the user goes once the plan has started: back to the origin, which shows the progress, or else to
+// the plan's own page.
+func (o questionOrigin) page(plan int64) string {
+	switch {
+	case o.Queue != "":
+		return o.Link()
+	case isGroupID(o.Group): // it comes from the client, and goes into a redirect
+		return "failures/" + o.Group
 	}
-	if result.Count > shown {
-		result.Location += fmt.Sprint("?shown=", shown)
-		return result, nil
-	}
-	// The plan exists, so an error must not let the form make another. Its preview offers the start again.
-	if isRoutine(rc.ctx, rc.scopedStore, result.Plan, shownWithoutTrial) && rc.scopedStore.Plans.Start(rc.ctx, result.Plan, rc.whoAndWhy()) == nil {
-		result.Location = rc.params.questionOrigin().page(result.Plan)
-	}
-	return result, nil
+	return fmt.Sprint("plans/", plan)
 }
 
-// isRoutine reports whether a new plan may start without its preview. It waits until a server has polled the plan's
-// queues. After an error or a timeout it returns false.
-func isRoutine(ctx context.Context, store *failures.Store, id, shownWithoutTrial int64) bool {
-	ctx, cancel := context.WithTimeout(ctx, targetPollWait)
-	defer cancel()
-	for {
-		p, planErr := store.Plans.Get(ctx, id)
-		status, statusErr := store.BriefStatus(ctx)
-		if cmp.Or(planErr, statusErr) != nil || !status.Served || status.Policy.Approval || differsFromQuestion(&p, shownWithoutTrial) {
-			return false
-		}
-		if !slices.ContainsFunc(p.Targets, func(t failures.Target) bool { return !p.Sighted(t, &status) }) {
-			first, err := store.Plans.FirstBody(ctx, id)
-			return err == nil && !first.MayBeWrapper && !hasWarning(p, &status)
-		}
-		if !wait.Sleep(ctx, 50*time.Millisecond) {
-			return false
-		}
-	}
-}
-
-// differsFromQuestion reports whether the plan does something that the question has not said. The question promises to
-// send all matching messages, unchanged, to where they have failed, and to skip the trial for at most shownWithoutTrial
-// of them.
-func differsFromQuestion(p *failures.Plan, shownWithoutTrial int64) bool {
-	withoutTrial := p.Held.WithoutTrial
-	if p.NoTrial {
-		withoutTrial = p.Total
-	}
-	if withoutTrial > shownWithoutTrial {
-		return true
-	}
-	isPlain := p.Kind == failures.Replay && p.Stage == failures.Ready && len(p.Changes) == 0 && p.Queue == "" && !p.AcceptOrigin
-	leavesOut := len(p.Refused)+len(p.Taken) > 0 || slices.ContainsFunc(p.Held.LeftOut, func(l failures.HeldLeftOut) bool { return !l.Postponed })
-	return !isPlain || leavesOut || len(p.SideEffects)+len(p.Again()) > 0
-}
-
-// hasWarning reports whether the plan's preview would have a warning that matters. Risks of the level Info do not. Nor
-// does the warning that the release in which the messages failed still runs: the question's advice covers that, and the
-// trial tests it.
-func hasWarning(p failures.Plan, status *failures.Status) bool {
-	p.Targets = slices.Clone(p.Targets)
-	for i := range p.Targets {
-		p.Targets[i].FailedIn = "" // without that release, there is no such warning
-	}
-	routine := 0
-	for _, r := range p.Risks(status) {
-		if r.Level == queues.Info {
-			routine++
-		}
-	}
-	return len(p.Warnings(status)) > routine
+// isGroupID reports whether text has only lower-case hex digits.
+func isGroupID(text string) bool {
+	return text != "" && strings.Trim(text, "0123456789abcdef") == ""
 }

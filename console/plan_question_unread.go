@@ -40,8 +40,10 @@ func (rc *requestContext) readBeforeQuestion(r failures.Request) []unreadQueue {
 	}
 	var unread []unreadQueue
 	for _, q := range rc.Mirror.Status().Queues {
-		if n := q.Messages - q.Read + q.Newer; n > 0 && slices.Contains(failureQueues[q.Broker], q.Queue) {
-			unread = append(unread, unreadQueue{Queue: q.Queue, Messages: n, Why: whyUnread(q, ctx.Err() != nil)})
+		missing := q.Messages - q.Read + q.Newer // those that the last read has left, and those that have come since
+		if missing > 0 && slices.Contains(failureQueues[q.Broker], q.Queue) {
+			timedOut := ctx.Err() != nil
+			unread = append(unread, unreadQueue{Queue: q.Queue, Messages: missing, Why: whyUnread(q, timedOut)})
 		}
 	}
 	return unread
@@ -79,8 +81,8 @@ func (rc *requestContext) questionSources(f failures.Filter) map[incident.Source
 func (rc *requestContext) failureQueuesOf(sources map[incident.Source]bool) map[string][]string {
 	byBroker := map[string][]string{}
 	for source := range sources {
-		if detail, err := rc.scopedStore.SourceQueues().Detail(rc.ctx, incident.Survey{}, source, 0); err == nil {
-			byBroker[source.Broker] = append(byBroker[source.Broker], detail.DeadLetterQueues...)
+		if names, err := deadLetterQueuesOf(rc, source); err == nil {
+			byBroker[source.Broker] = append(byBroker[source.Broker], names...)
 		}
 	}
 	status, _ := rc.scopedStore.Status(rc.ctx) // the question reads it again, and reports an error

@@ -25,7 +25,8 @@ func createOrJoinPlan(rc *requestContext) (result actionResult, joined bool, err
 		return result, false, err
 	}
 	if !rc.isAPI && isPlainReplay(&r) {
-		defer rc.replayLocks.lock(r.Filter)()
+		unlock := rc.replayLocks.lock(r.Filter)
+		defer unlock() // only after the new plan is made
 		earlier, err := earlierReplays(rc.ctx, rc.scopedStore, r)
 		if err != nil || len(earlier) > 0 {
 			return pageOfReplays(earlier), true, err
@@ -104,7 +105,8 @@ func (all replaysByID) newestCovering(f failures.Filter) []int64 {
 	for _, id := range slices.Backward(slices.Sorted(maps.Keys(all))) {
 		p := all[id]
 		sameSearch := p.Filter.Without("upto") == f.Without("upto")
-		if sameSearch && p.Beyond == 0 && pinnedNumber(p.Filter) >= pinnedNumber(f) {
+		tookAllMatches := p.Beyond == 0 // no limit has cut it short
+		if sameSearch && tookAllMatches && pinnedNumber(p.Filter) >= pinnedNumber(f) {
 			return []int64{id}
 		}
 	}

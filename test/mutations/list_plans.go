@@ -180,7 +180,7 @@ var planMutations = []mutation{
 	{
 		name: "question-sends-more", part: plans,
 		harm: "A yes replays more messages than its question has shown.",
-		file: "console/plan_question.go",
+		file: "console/plan_answer.go",
 		from: "if result.Count > shown {",
 		to:   "if false {",
 		pkg:  "console", test: "TestAYesSendsNoMoreThanTheQuestionHasShown",
@@ -188,7 +188,7 @@ var planMutations = []mutation{
 	{
 		name: "question-hides-warning", part: plans,
 		harm: "A yes starts a replay whose preview has a warning.",
-		file: "console/plan_question.go",
+		file: "console/plan_answer.go",
 		from: "return len(p.Warnings(status)) > routine",
 		to:   "return false",
 		pkg:  "console", test: "TestAYesLeadsToThePreviewIfThatHasMoreToSay/no_consumer",

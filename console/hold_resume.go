@@ -1,0 +1,121 @@
+package console
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/operations/contents"
+	"github.com/holdfast-mq/holdfast/internal/operations/moves"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// A held message waits in a hold queue on the broker, and returns to its source queue when its wait is over. Once the
+// service is fixed, an operator can resume the messages, which returns them at once. The console moves them itself,
+// within the request.
+
+// resumeHold finds the queue that the request names, and resumes its held messages. The queue must be a known source
+// queue, or one whose state has held messages.
+func resumeHold(rc *requestContext) (actionResult, error) {
+	name := rc.params.text("queue")
+	i := slices.IndexFunc(rc.Brokers, func(b Broker) bool {
+		_, hasHeld := rc.poller.holding.Load(queueKey{b.Name, name})
+		return b.Name == rc.params.text("broker") && (hasHeld || slices.Contains(b.sources(), name))
+	})
+	if i < 0 || !rc.canOperate(rc.params.text("broker"), name) {
+		return actionResult{}, httpErrorf(http.StatusNotFound, "you have no queue %.60q on the broker %.60q", name, rc.params.text("broker"))
+	}
+	return resumeOn(rc, rc.Brokers[i], name)
+}
+
+// resumeOn moves the messages in the hold queue of the source queue name back into that queue.
+func resumeOn(rc *requestContext, b Broker, name string) (actionResult, error) {
+	driver := b.Driver
+	holdQueue := triage.Place{Queue: driver.HoldPlace(name)}
+	holds := contents.HoldsOf(driver)
+	// Other readers of the hold in this process would hide messages from the move.
+	unlock, err := holds.LockToMove(rc.ctx, holdQueue.Queue)
+	if err != nil {
+		return actionResult{}, err
+	}
+	defer unlock()
+	// busy says that another reader still has some of the messages, which the depth leaves out.
+	hold, busy, err := holds.Inspect(rc.ctx, holdQueue.Queue)
+	depth := hold.Depth
+	cost := hold.Cost(rc.ctx, readcost.OwnQueue)
+	switch {
+	case err != nil:
+		return actionResult{}, httpErrorf(http.StatusBadGateway, "nothing was resumed: %v", err)
+	case cost.Level == readcost.Costs: // as where the broker counts each read as a delivery
+		return actionResult{}, httpErrorf(http.StatusConflict, "nothing was resumed, because it has a side effect: %s. To accept that: holdfast resume --allow-side-effects %s",
+			cost.Warning(), textfmt.ShellOperands(name))
+	case depth.Empty() && busy:
+		return actionResult{}, httpErrorf(http.StatusConflict, "nothing was resumed: %s. Try again", moves.HoldWasChanging)
+	case depth.Empty():
+		return actionResult{Location: linkAfterResume(rc, 0)}, nil
+	}
+	var warnings []string
+	if busy {
+		warnings = append(warnings, "some messages may still be held: "+moves.HoldWasChanging)
+	}
+	checker, err := checkResume(rc, b, name, depth, func(r queues.Risk) { warnings = append(warnings, r.Text()) })
+	if err != nil {
+		return actionResult{}, err
+	}
+	started := failures.Event{Action: "resume started", Broker: b.Name, Queue: name, Count: int64(depth.Messages), Detail: strings.Join(warnings, "; ")}
+	if err := rc.scopedStore.Record(rc.ctx, started, rc.whoAndWhy()); err != nil {
+		return actionResult{}, err
+	}
+	// The cached counts and errors of the hold are about to become wrong.
+	defer rc.poller.invalidate()
+	defer rc.heldReads.forget()
+	outcome, err := checker.Resume(rc.ctx, driver, holdQueue, name, triage.Bounds{Window: triage.WindowOf(depth)})
+	if err != nil || isIncomplete(outcome) {
+		return actionResult{}, resumeError(fmt.Sprintf("resumed %d of %d messages; the others return when their hold ends", outcome.Moved, depth.Messages), name, err)
+	}
+	return actionResult{Location: linkAfterResume(rc, outcome.Moved), Count: int64(outcome.Moved), Warnings: warnings}, nil
+}
+
+// checkResume returns the checker through which the messages must be moved, or an error if it refuses the move.
+// Pressing the button counts as a yes to its warnings, but does not override a refusal.
+func checkResume(rc *requestContext, b Broker, queue string, held broker.Depth, warn func(queues.Risk)) (*moves.Checker, error) {
+	accepted, err := queues.ParseCodes(rc.params.form["accept_risk"])
+	if err != nil {
+		return nil, httpErrorf(http.StatusBadRequest, "%v", err)
+	}
+	move := queues.Move{Kind: queues.Resume, Ours: true, Accepted: accepted} // Ours: a Holdfast consumer has held them
+	checker := moves.New(moves.Config{Move: move, Driver: b.Driver, Rules: b.Rules, Yes: true, Warn: warn})
+	if err := checker.Expect(rc.ctx, queue, held.Messages); err != nil {
+		return nil, resumeError("nothing was resumed", queue, err)
+	}
+	return checker, nil
+}
+
+// isIncomplete reports whether a resume may have left messages in the hold.
+func isIncomplete(o triage.Outcome) bool { return o.Failed+o.Refused+o.Gone > 0 || o.Incomplete != "" }
+
+// linkAfterResume leads to the queue's page, which then says how many messages were resumed.
+func linkAfterResume(rc *requestContext, resumed int) string {
+	return fmt.Sprint(rc.params.source().Link(), "&resumed=", resumed)
+}
+
+// resumeError words a resume that was refused or is incomplete. result says what was done, and err may be nil.
+func resumeError(result, queue string, err error) error {
+	refused, isRefusal := errors.AsType[*moves.RefusedError](err)
+	switch {
+	case isRefusal && refused.Code.Acceptable():
+		return httpErrorf(http.StatusConflict, "%s: %v. To accept that risk: holdfast resume --accept-risk %s %s", result, err, refused.Code, textfmt.ShellOperands(queue))
+	case isRefusal:
+		return httpErrorf(http.StatusConflict, "%s: %v", result, err)
+	case err != nil:
+		return httpErrorf(http.StatusBadGateway, "%s: %v", result, err)
+	}
+	return httpErrorf(http.StatusBadGateway, "%s", result)
+}

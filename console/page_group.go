@@ -1,0 +1,171 @@
+package console
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/operations/advice"
+	"github.com/holdfast-mq/holdfast/internal/operations/columns"
+	"github.com/holdfast-mq/holdfast/internal/sqldb"
+)
+
+// groupPage shows one group: its error, its messages, and what people have done about it.
+type groupPage struct {
+	advisedGroup
+	Waiting    int64            `json:"waiting"`           // its stored messages that are still failed
+	Example    string           `json:"example,omitempty"` // the whole error of a recent message
+	History    []failures.Event `json:"history"`           // from the audit log
+	List       messageList      `json:"list"`
+	Common     *columns.Common  `json:"common,omitempty"` // what the messages of List share; only for operators
+	MayOperate bool             `json:"-"`                // the user operates at least one of its queues
+	Movable    int64            `json:"-"`                // those of Waiting that the user may edit or discard
+	Replayable int64            `json:"-"`                // Movable, and the held messages that the user may replay
+	Uncounted  bool             `json:"-"`                // Replayable may lack held messages
+	Sample     errorSample      `json:"-"`
+	Plans      []planPage       `json:"-"` // its open replays and discards, and one that has just ended
+
+	sample        map[int64]map[string]string // the fields of some messages, by number, from which Common is made
+	samplePartial bool                        // more messages may match than sample has
+}
+
+// Failed counts its stored and its held messages.
+func (page groupPage) Failed() int64 { return page.Waiting + page.Held }
+
+func showGroup(rc *requestContext) (groupPage, error) {
+	id := rc.r.PathValue("group")
+	page, err := loadGroupPage(rc, id)
+	if err == nil && page.ID != id { // the path has a prefix of the id, or a group that was joined to another
+		return loadGroupPage(rc, page.ID)
+	}
+	return page, err
+}
+
+func loadGroupPage(rc *requestContext, id string) (page groupPage, err error) {
+	ofGroup := failures.Filter("").And("group", id)
+	var stillFailed groupList   // the group with only its failed messages; empty if it has none
+	var operated failures.Group // the group within the queues that the user operates
+
+	readGroup := func() (err error) {
+		page.Group, err = rc.scopedStore.Groups.Get(rc.ctx, id)
+		rc.showSplitValue(&page.Group)
+		return err
+	}
+	readStillFailed := func() (err error) {
+		stillFailed, err = loadAdvisedGroup(rc, ofGroup)
+		return err
+	}
+	readPlans := func() (err error) {
+		if !rc.isAPI {
+			page.Plans, err = rc.recentPlans(time.Now(), func(p *failures.Plan) bool { return p.Groups[id] > 0 })
+		}
+		return err
+	}
+	readOperated := func() (err error) {
+		operated, err = rc.storeFor(Operator).Groups.Get(rc.ctx, id)
+		page.MayOperate = err == nil
+		return nil
+	}
+	readHistory := func() error {
+		history, err := rc.scopedStore.Audit(rc.ctx, failures.AuditFilter{Group: id}, failures.Paging{Size: 8})
+		page.History = history.Items
+		return err
+	}
+	readMessages := func() (err error) {
+		page.List, err = rc.listMessages(ofGroup, func(l *messageList) error { return page.describeListed(rc, ofGroup, l) })
+		page.List.Scope.AddRead("this group")
+		return err
+	}
+	// The functions take turns, so that their queries share round trips. They never run at once.
+	err = sqldb.Together(rc.ctx, readGroup, readStillFailed, readPlans, readOperated, readHistory, readMessages)
+
+	for _, g := range stillFailed.Failures { // at most one
+		page.Advice = g.Advice
+		page.Waiting = g.Count - g.Held
+		page.Held = g.Held
+		page.List.BesideHeld = g.Held > 0
+		page.heldExamples = g.heldExamples
+		page.Queues = g.Queues
+		page.Reasons = g.Reasons
+	}
+	if hasCard(page.Plans, page.Advice.Plan) { // the advice would only repeat that plan's card
+		page.Advice = advice.Advice{}
+	}
+	// Blanks are the values behind each # of the title. They come from all messages that the group ever had, and the
+	// operator's view of the store knows whether those are all the user's.
+	page.Blanks = operated.Blanks
+	page.Movable = page.Waiting // for the disabled buttons that a reader sees
+	if page.MayOperate {
+		page.Movable = operated.States[failures.Waiting]
+	}
+	page.Uncounted = stillFailed.LacksHeld
+	page.Replayable = page.Movable
+	for _, example := range page.heldExamples {
+		if rc.canOperate(example.Source.Broker, example.Source.Queue) {
+			page.Replayable += example.Count
+		}
+	}
+	if page.MayOperate && page.sample != nil {
+		hasMore := page.samplePartial || int64(len(page.sample)) < page.List.Count.N
+		page.Common = columns.Compare(page.sample, hasMore)
+	}
+	return page, err
+}
+
+// loadAdvisedGroup returns a list with the one group that f names, with its advice and its held messages. It counts
+// only messages that are still failed.
+func loadAdvisedGroup(rc *requestContext, f failures.Filter) (groupList, error) {
+	var s *snapshot
+	var groups failures.GroupList
+	err := sqldb.Together(rc.ctx, func() (err error) {
+		s, _, err = rc.loadSnapshot()
+		return err
+	}, func() (err error) {
+		groups, err = rc.scopedStore.Groups.List(rc.ctx, f, 1)
+		return err
+	})
+	if err != nil {
+		return groupList{}, err
+	}
+	list := newGroupList(s.advisor.WithFilter(f), f, groups)
+	err = rc.addHeldIfFree(&list, s)
+	return list, err
+}
+
+// describeListed reads an example of the error, and the sample for Common.
+func (page *groupPage) describeListed(rc *requestContext, ofGroup failures.Filter, l *messageList) error {
+	return sqldb.Together(rc.ctx, func() error {
+		return page.addExample(rc, ofGroup, l.Messages)
+	}, func() (err error) {
+		if !l.MayOperate || len(l.Messages) == 0 {
+			return nil
+		}
+		page.sample, page.samplePartial, err = rc.sampleValues(l)
+		if errors.Is(err, failures.ErrNotFound) { // the user operates only other queues
+			return nil
+		}
+		return err
+	})
+}
+
+// addExample takes Example and Sample from the first of these messages that is not large. An open page is fetched again
+// and again, and would load a large one each time.
+func (page *groupPage) addExample(rc *requestContext, ofGroup failures.Filter, among []failures.Summary) error {
+	i := slices.IndexFunc(among, func(m failures.Summary) bool { return m.Size <= failures.MaxEdit })
+	if i < 0 {
+		return nil
+	}
+	status, err := rc.scopedStore.BriefStatus(rc.ctx)
+	if err != nil {
+		return err
+	}
+	thatMessage := withNumber(ofGroup.And("state", "all"), "number", among[i].Number)
+	return rc.scopedStore.Messages.Each(rc.ctx, thatMessage, func(_ int64, stored *broker.Stored) error {
+		m := maskMessage(failures.Message{Summary: among[i], Stored: stored}, &status)
+		page.Example = m.failure
+		page.Sample = rc.sampleOfMessage(&m)
+		return nil
+	})
+}

@@ -1,0 +1,165 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/operations/advice"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+// planPage shows one plan: a preview before its start, and its progress and results afterwards. The pages of a queue
+// and of a group also use it for a plan's card, with only Plan and Outcomes.
+type planPage struct {
+	Plan     *failures.Plan     `json:"plan"`
+	Outcomes []planOutcome      `json:"outcomes"`
+	Warnings []string           `json:"warnings,omitempty"`
+	Changes  []string           `json:"changes,omitempty"`  // the lines of an edit's diff; only for operators
+	Titles   map[string]string  `json:"titles"`             // of its groups, by id; a group is the messages with one error
+	Selects  string             `json:"selects"`            // its filter in words
+	Sample   []failures.Summary `json:"sample,omitempty"`   // a few of its messages
+	Compared map[int64]string   `json:"compared,omitempty"` // the values of Sample that the filter compares, by number; only for operators
+	History  []failures.Event   `json:"history"`            // from the audit log, oldest first
+	Items    []failures.Item    `json:"items"`              // what became of its messages; without All, only of those with a problem
+	Next     int64              `json:"next,omitempty"`     // where the next page of Items begins, or 0
+
+	FirstBody failures.FirstBody `json:"first_body,omitzero"` // of a replay that has not started
+
+	OnlyHeld   map[string]bool  `json:"-"` // by group: all its messages were held on the broker, so it has no page
+	Status     *failures.Status `json:"-"`
+	Admin      bool             `json:"-"`
+	All        bool             `json:"-"` // the user has asked for all Items
+	MayOperate bool             `json:"-"`
+	UndoUntil  time.Time        `json:"-"` // zero unless it is a discard that can still be undone
+}
+
+func showPlan(rc *requestContext) (page planPage, err error) {
+	p, err := rc.scopedStore.Plans.Get(rc.ctx, rc.params.number("plan"))
+	if err != nil {
+		return page, err
+	}
+	status, err := rc.scopedStore.Status(rc.ctx)
+	if err != nil {
+		return page, err
+	}
+	page = planPage{
+		Plan: &p, Outcomes: planOutcomes(&p), Warnings: p.Warnings(&status), Titles: map[string]string{},
+		Status: &status, All: rc.params.flag("all"),
+	}
+	// A store keeps discarded messages for KeepClosed. A temporary copy removes them from the broker for good.
+	keptUntil := p.ChangedAt.Add(cmp.Or(p.KeepClosed, status.Policy.KeepClosed))
+	if rc.Mirror != nil {
+		rewordForCopy(page.Outcomes)
+	} else if p.Fates[failures.Discarded] > 0 && keptUntil.After(status.At) {
+		page.UndoUntil = keptUntil
+	}
+	_, err = firstItem(rc.ctx, rc.storeFor(Operator), p.ID) // fails unless the user operates all the plan's queues
+	page.MayOperate = err == nil
+	page.Admin = rc.user.Role() >= Admin
+	page.addTitles(rc)
+	history, err := rc.scopedStore.Audit(rc.ctx, failures.AuditFilter{Plan: p.ID}, failures.Paging{Size: 20})
+	items, itemsErr := rc.scopedStore.Plans.Items(rc.ctx, p.ID, !page.All, rc.params.paging())
+	page.History = history.Items
+	page.Items = items.Items
+	page.Next = items.Next
+	slices.Reverse(page.History)
+	if err != nil || itemsErr != nil {
+		return page, cmp.Or(err, itemsErr)
+	}
+	page.Selects = p.Filter.Describe(p.MadeAt)
+	if page.Sample, err = rc.scopedStore.Plans.Sample(rc.ctx, p.ID); err != nil {
+		return page, err
+	}
+	page.Compared, err = rc.comparedValues(p.Filter, page.Sample)
+	if err != nil {
+		return page, err
+	}
+	if p.Stage == failures.Ready || p.Stage == failures.Asked { // it waits for its start, or for an approval
+		if page.FirstBody, err = rc.scopedStore.Plans.FirstBody(rc.ctx, p.ID); err != nil {
+			return page, err
+		}
+	}
+	page.Warnings = append(page.Warnings, page.FirstBody.Warnings(page.Plan.Wrappers)...)
+	page.noteGrowth(rc.params.number("shown"))
+	page.Changes, err = rc.editDiff(&p, &status)
+	return page, err
+}
+
+// noteGrowth explains why the plan has not started, if the user has agreed to replay shown messages and it now has
+// more. [makePlan] then leads here.
+func (page *planPage) noteGrowth(shown int64) {
+	if p := page.Plan; shown > 0 && p.Total > shown && p.Stage == failures.Ready {
+		page.Warnings = slices.Insert(page.Warnings, 0, fmt.Sprintf("it has not started, because it now has %d messages and you were asked about %d", p.Total, shown))
+	}
+}
+
+// addTitles fills Titles and OnlyHeld. A group that retention has removed gets its id as its title.
+func (page *planPage) addTitles(rc *requestContext) {
+	page.OnlyHeld = map[string]bool{}
+	for id := range page.Plan.Groups {
+		title, isOnlyHeld := titleInPlan(rc, page.Plan, id)
+		page.Titles[id] = cmp.Or(title, id)
+		page.OnlyHeld[id] = isOnlyHeld
+	}
+}
+
+// firstItem returns a page with at most the first message of a plan. It fails if store does not cover the plan's queues.
+func firstItem(ctx context.Context, store *failures.Store, plan int64) (failures.Page[failures.Item], error) {
+	const onlyTroubled = false
+	return store.Plans.Items(ctx, plan, onlyTroubled, failures.Paging{Size: 1})
+}
+
+// OtherPlan describes another open plan, which has taken some of the messages that this one's filter matches.
+func (page planPage) OtherPlan(id int64) advice.OtherPlan {
+	return advice.FindOtherPlan(page.Status, id)
+}
+
+// LeftMalformed counts the messages that the plan leaves out because their consumer could not decode them.
+func (page planPage) LeftMalformed() int64 { return page.Plan.Refused[queues.MalformedRefusal] }
+
+// RetryTerms says how long a plan that repeats its trial goes on by itself.
+func (page planPage) RetryTerms() string { return advice.RetryTerms(page.Plan) }
+
+// Refusals returns the codes of the risks that would stop the plan, unless a person accepts them.
+func (page planPage) Refusals() (codes []queues.Code) {
+	for _, r := range page.Plan.Risks(page.Status) {
+		if r.Level == queues.Refuse && r.Code.Acceptable() && !slices.Contains(codes, r.Code) {
+			codes = append(codes, r.Code)
+		}
+	}
+	return codes
+}
+
+// ConfirmsOverflow reports whether pressing Start also accepts the risk that the copies overflow the queue's length
+// limit. It does if the page warns of that limit, and the plan paces its copies for a running service.
+func (page planPage) ConfirmsOverflow() bool {
+	return queues.YesAcceptsOverflow(page.Plan.Risks(page.Status))
+}
+
+// Newer returns the plan's filter without its bound on the messages' numbers, so that it also selects those that have
+// arrived since.
+func (page planPage) Newer() failures.Filter { return page.Plan.Filter.Without("upto") }
+
+// Worded returns the reason why a plan has refused a message, with its code replaced by the next step.
+func (planPage) Worded(refusal string) string { return queues.Reword(refusal, nextStepFor) }
+
+func nextStepFor(code queues.Code) string {
+	if code.Acceptable() {
+		return fmt.Sprintf("Or plan another replay, and tick the risk “%s” under Options", code)
+	}
+	return nextSteps[code]
+}
+
+// nextSteps say what a user can do about a message that a plan has refused, by the refusal's code. They name the fields
+// of the console's form, where the holdfast command would name a flag.
+var nextSteps = map[queues.Code]string{
+	queues.Malformed:       "Once that is fixed, plan another replay, and tick “Also replay”",
+	queues.UnknownQueue:    "An admin can plan another replay, and fill in “To another queue” under Options",
+	queues.UnprovenOrigin:  "Look at it, then plan another replay, and tick “Trust the queue that a message names”",
+	queues.RetryPermission: "Grant that, then plan another replay, and tick “Retry permitted”",
+	queues.UnclearPayload:  "Whoever runs this console can name the field and its encoding under headers.payload",
+}

@@ -175,7 +175,7 @@ func (page *queuePage) addSuspects(rc *requestContext) {
 	}
 	mayBeBlocked := page.LooksUnwell() && page.Backlog != incident.Unknown
 	page.CanPark = mayBeBlocked || !check.IsEmpty()
-	// A busy partition always has an uncommitted record, so one check alone does not make that a suspect.
+	// A single check of a busy partition proves nothing, so the page needs evidence or a bad state.
 	if len(check.Evidence) > 0 || page.LooksUnwell() {
 		page.Suspects = check.Report
 	}

@@ -18,37 +18,45 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// showObstaclesFor is how long after a resume the page says what else stops the queue.
+// This file has the page of one source queue, which is a queue that a service consumes. The page shows the queue's
+// state, such as "failing" or "stuck", its errors, its history and its controls. Start with [showQueue]. The errors
+// come from queue_errors.go and queue_retrying.go, the doctor's report from queue_report.go, and the chart from
+// history_chart.go.
+
+// showObstaclesFor is how long after the end of a pause the page says what else still stops the queue.
 const showObstaclesFor = 5 * time.Minute
 
 type queuePage struct {
 	queuestate.Detail
 
-	// Failed is how many of its messages the store has for a person. AllFailed is the number that all pages show.
-	Failed    int64 `json:"failed"`
+	// Failed counts the queue's failed messages in the store. AllFailed also counts those on the broker, and is the
+	// number that pages show. Failed keeps its narrower meaning because the API has released it.
+	Failed int64 `json:"failed"`
+
 	AllFailed int64 `json:"all_failed"`
 
-	// Incidents are those beside its state, such as the doctor's findings.
+	// Incidents are the queue's problems other than its state, such as the doctor's findings.
 	Incidents []incident.Incident `json:"incidents,omitempty"`
 
-	// Evidence has the findings that explain its state, unless Incidents has them.
+	// Evidence has the doctor's findings that explain the state, unless Incidents has them.
 	Evidence []string `json:"evidence,omitempty"`
 
-	// Doctor has its consumers, and the findings in full. They may name other queues, so only those who see all get it.
+	// Doctor has the queue's consumers, and the findings in full. Those may name other queues, so only users who see
+	// all queues get it.
 	Doctor *findings.QueueReport `json:"doctor,omitempty"`
 
 	Errors      queueErrors       `json:"-"`
-	Plans       []planPage        `json:"-"`
-	Hold        holdStatus        `json:"-"`
-	Returning   *retryingMessages `json:"-"`
-	Resumed     int64             `json:"-"` // held messages, by the person, a moment ago
-	JustResumed bool              `json:"-"`
-	OnlyWatches bool              `json:"-"`
+	Plans       []planPage        `json:"-"` // the replays to this queue that are open or have just ended
+	Hold        holdStatus        `json:"-"` // its held messages, which wait on the broker for a later attempt
+	Returning   *retryingMessages `json:"-"` // its retrying and held messages; nil unless they were searched for
+	Resumed     int64             `json:"-"` // how many held messages the user has just returned to the queue
+	JustResumed bool              `json:"-"` // a pause has ended within showObstaclesFor
+	OnlyWatches bool              `json:"-"` // serve raises alarms, but stores no messages
 	Chart       *historyChart     `json:"-"`
-	Hours       int64             `json:"-"`
+	Hours       int64             `json:"-"` // of history in Chart
 	MayOperate  bool              `json:"-"`
-	CanPark     bool              `json:"-"`
-	Suspects    parking.Report    `json:"-"`
+	CanPark     bool              `json:"-"` // the page offers to look for a message that blocks the consumer
+	Suspects    parking.Report    `json:"-"` // what suggests such a message
 }
 
 // LeadsWithFailures is true if its failed messages are the worst thing about the queue.
@@ -56,7 +64,8 @@ func (page queuePage) LeadsWithFailures() bool {
 	return page.AllFailed > 0 && (page.State == queuestate.Failing || !needsPerson(&page.Status) && page.State != queuestate.Paused)
 }
 
-// IsRepaired is true if only the memory of its dead letters keeps the queue failing, and a replay has mended those since.
+// IsRepaired reports whether a successful replay has taken all the queue's dead letters, although its state is still
+// "failing". That state lasts for some minutes after the last new dead letter.
 func (page queuePage) IsRepaired() bool {
 	isEmpty := page.AllFailed == 0 && !page.FailedAtLeast
 	if !isEmpty || page.State != queuestate.Failing || !page.NewDeadLetters || len(page.Plans) == 0 {
@@ -65,39 +74,42 @@ func (page queuePage) IsRepaired() bool {
 	return page.Plans[0].Tone() == "good" && page.Plans[0].Plan.MadeAt.After(page.FailedParts.LastNewAt)
 }
 
-// CountsFailedMessages is true if its Reason would only repeat a part of their number.
+// CountsFailedMessages reports whether the state's Reason is itself a count of failed messages. Below a heading with
+// their whole number, the page then leaves it out.
 func (page queuePage) CountsFailedMessages() bool { return countsFailedMessages(&page.Status) }
 
-// HasReplicaInTrouble is true if the replicas differ, so that a person should look at each.
+// HasReplicaInTrouble reports whether one of the consumers that report to serve is silent, or in another condition than
+// the others.
 func (page queuePage) HasReplicaInTrouble() bool {
 	return slices.ContainsFunc(page.Replicas, func(r queuestate.Replica) bool { return r.Silent || r.Label() != page.Replicas[0].Label() })
 }
 
-// HasUrgentError is true if the queue fails now, or did so within a day.
+// HasUrgentError is true if the queue's state is an incident, or if one of its errors is urgent.
 func (page queuePage) HasUrgentError() bool {
 	return page.Due || slices.ContainsFunc(page.Errors.Cards, errorCard.IsUrgent)
 }
 
-// Waits is true if the queue's trouble is the wait of its messages.
+// Waits is true if the queue's problem is that its messages wait, and not that they fail.
 func (page queuePage) Waits() bool {
 	return looksUnwell(&page.Status) && page.State != queuestate.Failing
 }
 
-// NeedsPerson reports whether its state gets advice.
+// NeedsPerson is [needsPerson] for the template.
 func (page queuePage) NeedsPerson() bool { return needsPerson(&page.Status) }
 
 // LooksUnwell reports whether its state is an incident, or may become one.
 func (page queuePage) LooksUnwell() bool { return looksUnwell(&page.Status) }
 
-// Mutes reports whether a state is not announced.
+// Mutes reports whether somebody has declared a state normal for this queue, so that it raises no alarm.
 func (page queuePage) Mutes(s queuestate.State) bool { return slices.Contains(page.Control.Muted, s) }
 
+// source returns the source queue that the parameters "broker" and "queue" name.
 func (p *params) source() incident.Source {
 	return incident.Source{Broker: p.text("broker"), Queue: p.text("queue")}
 }
 
 func showQueue(rc *requestContext) (page queuePage, err error) {
-	in := rc.params.source()
+	source := rc.params.source()
 	page.Hours = min(cmp.Or(rc.params.number("hours"), 1), int64(queuestate.HistoryLength.Hours()))
 	length := time.Duration(page.Hours) * time.Hour
 	status, err := rc.scopedStore.Status(rc.ctx)
@@ -105,51 +117,52 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 		return page, err
 	}
 	if !rc.isAPI {
-		if page.Plans, err = rc.recentPlans(status.At, sendsTo(in)); err != nil {
+		if page.Plans, err = rc.recentPlans(status.At, sendsTo(source)); err != nil {
 			return page, err
 		}
 	}
 	polled := rc.poller.queues(status.Backlogs, rc.scopedStore)
-	seen := rc.poller.survey(polled)
-	page.Detail, err = rc.scopedStore.SourceQueues().Detail(rc.ctx, seen, in, length)
+	survey := rc.poller.survey(polled)
+	page.Detail, err = rc.scopedStore.SourceQueues().Detail(rc.ctx, survey, source, length)
 	if err != nil {
 		return page, err
 	}
 	rc.withdrawGoodState(&page.Status)
 	page.Warnings = append(rc.cannotWriteWarnings(), page.Warnings...)
 	for _, b := range status.Backlogs {
-		if b.Broker == in.Broker && (b.Queue == in.Queue || slices.Contains(rc.copiedDeadLetterQueues(&page.Status), b.Place)) {
+		if b.Broker == source.Broker && (b.Queue == source.Queue || slices.Contains(rc.copiedDeadLetterQueues(&page.Status), b.Place)) {
 			page.Failed += b.Waiting
 		}
 	}
-	rc.keptMessages(status.Backlogs).Count(&page.Status)
+	rc.failedInStore(status.Backlogs).Count(&page.Status)
 	page.AllFailed = page.Status.Failed
 	rc.poller.noteHolding(&page.Status)
-	page.MayOperate = rc.canOperate(in.Broker, in.Queue)
+	page.MayOperate = rc.canOperate(source.Broker, source.Queue)
 	page.JustResumed = !page.Control.Paused() && status.At.Sub(page.Control.ResumedAt) < showObstaclesFor
 	page.OnlyWatches = rc.poller.onlyWatches()
-	overview, err := rc.scopedStore.SourceQueues().Overview(rc.ctx, seen, in.Queue)
+	overview, err := rc.scopedStore.SourceQueues().Overview(rc.ctx, survey, source.Queue)
 	page.addIncidents(overview.Incidents)
 	if rc.scopedStore.Whole() {
-		page.Doctor = new(reportOn(in, rc.poller.doctorPolls()))
+		page.Doctor = new(reportOn(source, rc.poller.doctorPolls()))
 	}
 	if err != nil || rc.isAPI {
 		return page, err
 	}
-	own := unknownQueue(queueKey{in.Broker, in.Queue})
-	if i := slices.IndexFunc(polled, func(q queueStatus) bool { return q.source() == in }); i >= 0 {
-		own = polled[i]
+	polledQueue := unknownQueue(queueKey{source.Broker, source.Queue})
+	if i := slices.IndexFunc(polled, func(q queueStatus) bool { return q.source() == source }); i >= 0 {
+		polledQueue = polled[i]
 	}
-	err = page.addForPeople(rc, &status, own, length)
+	err = page.addForPage(rc, &status, polledQueue, length)
 	return page, err
 }
 
-// addForPeople adds what the API leaves out.
-func (page *queuePage) addForPeople(rc *requestContext, status *failures.Status, own queueStatus, length time.Duration) error {
-	if own.AnsweredAt.IsZero() {
-		own.Ready = page.Backlog
+// addForPage adds what the API leaves out. polledQueue is what this console has heard from the broker, and length is
+// the time that the chart covers.
+func (page *queuePage) addForPage(rc *requestContext, status *failures.Status, polledQueue queueStatus, length time.Duration) error {
+	if polledQueue.AnsweredAt.IsZero() { // use the backlog that serve has stored
+		polledQueue.Ready = page.Backlog
 	}
-	page.Hold = own.Hold
+	page.Hold = polledQueue.Hold
 	page.dropRepeatedFindings()
 	page.Resumed = rc.params.number("resumed")
 	pauses, err := loadPauses(rc, &page.Status, timeSpan{status.At.Add(-length), status.At})
@@ -158,7 +171,7 @@ func (page *queuePage) addForPeople(rc *requestContext, status *failures.Status,
 	}
 	page.Chart = newHistoryChart(&page.Detail, pauses, status.At, length)
 	page.Chart.choose(rc.params.text("chart"), page.Waits())
-	if err := page.addErrors(rc, status, own); err != nil {
+	if err := page.addErrors(rc, status, polledQueue); err != nil {
 		return err
 	}
 	if rc.params.flag("retrying") || page.lacksErrorText() {
@@ -169,31 +182,35 @@ func (page *queuePage) addForPeople(rc *requestContext, status *failures.Status,
 	return nil
 }
 
+// steerQueue returns the handler for one action on a queue's controls.
 func steerQueue(action queuestate.Action) func(*requestContext) (actionResult, error) {
 	return func(rc *requestContext) (actionResult, error) {
-		in := rc.params.source()
+		source := rc.params.source()
 		change, err := readChange(rc, action)
 		if err != nil {
 			return actionResult{}, err
 		}
-		i := slices.IndexFunc(rc.Brokers, func(b Broker) bool { return b.Name == in.Broker })
-		if action == queuestate.Pause && i >= 0 && rc.canOperate(in.Broker, in.Queue) {
+		i := slices.IndexFunc(rc.Brokers, func(b Broker) bool { return b.Name == source.Broker })
+		// During a pause the backlog grows and ages. The store checks that against the queue's limits, such as a TTL.
+		if action == queuestate.Pause && i >= 0 && rc.canOperate(source.Broker, source.Queue) {
 			ctx, cancel := context.WithTimeout(rc.ctx, pollTimeout)
 			defer cancel()
-			change.Limits = queues.GatherForPause(ctx, rc.Brokers[i].Driver, rc.Brokers[i].Rules, in.Queue)
+			change.Limits = queues.GatherForPause(ctx, rc.Brokers[i].Driver, rc.Brokers[i].Rules, source.Queue)
 		}
-		warnings, err := rc.scopedStore.SourceQueues().Steer(rc.ctx, in, change)
+		warnings, err := rc.scopedStore.SourceQueues().Steer(rc.ctx, source, change)
 		if err != nil {
 			return actionResult{}, err
 		}
-		_, _ = rc.reports.currentDirectory(rc.ctx, 0) // so that the next report hears of it
-		return actionResult{Location: in.Link(), Warnings: warnings}, nil
+		// Refresh the cached controls, so that the next consumer that reports gets the change.
+		_, _ = rc.reports.currentDirectory(rc.ctx, 0)
+		return actionResult{Location: source.Link(), Warnings: warnings}, nil
 	}
 }
 
+// readChange reads the parameters of an action.
 func readChange(rc *requestContext, action queuestate.Action) (c queuestate.Change, err error) {
 	p := &rc.params
-	c = queuestate.Change{Action: action, By: rc.whoAndWhy().By, Why: rc.whoAndWhy().Why, Rate: p.rate(), For: queuestate.DefaultPassBrake}
+	c = queuestate.Change{Action: action, By: rc.whoAndWhy().By, Why: rc.whoAndWhy().Why, Rate: p.rate(), For: queuestate.DefaultPassBrake} // also a snooze's default
 	hasDuration := strings.TrimSpace(p.text("duration")) != ""
 	if hasDuration {
 		c.For = parseParam(p, "duration", "a time such as 30m", timetext.Duration)
@@ -222,10 +239,11 @@ type pauseQuestion struct {
 	Risks []queues.Risk
 }
 
-// askAboutPause reports whether it has shown err as that question.
+// askAboutPause shows a pause that was refused for its risks as a page on which the user can accept them. It reports
+// whether it has written that page. It does nothing for other errors, or for the API.
 func askAboutPause(rc *requestContext, err error) bool {
-	refused, is := errors.AsType[*queuestate.RiskError](err)
-	if !is || rc.isAPI {
+	refused, isRisky := errors.AsType[*queuestate.RiskError](err)
+	if !isRisky || rc.isAPI {
 		return false
 	}
 	return rc.render(http.StatusConflict, "pause", pauseQuestion{Source: rc.params.source(), Why: rc.params.text("why"), Risks: refused.Risks}) == nil

@@ -12,46 +12,56 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
+// The page of a queue has a card for each error of its failed messages, with a button to replay them. The messages may
+// lie in the failure store, or in a temporary copy of the dead-letter queues, or be held: they then wait on the broker
+// for a later attempt. The page also says which messages no card counts. Start with [queuePage.addErrors].
+
 const (
 	maxErrorCards = 40
 
-	// maxFullCards bounds the messages that each update of the page reads.
+	// maxFullCards is how many cards have a sample. It bounds the messages that each update of the page reads.
 	maxFullCards = 4
 
+	// maxOpenCards is how many cards are shown without a click.
 	maxOpenCards = 10
 )
 
 // queueErrors are the failed messages of one queue, by their error.
 type queueErrors struct {
-	Filter failures.Filter
+	Filter failures.Filter // selects them all
 	Cards  []errorCard
-	Groups int // also those without a card
+	Groups int // how many errors there are, also without a card
 
-	// Count is what a replay of all would take. If it is Uncounted, there may be more held messages.
-	Count     int64
+	// Count is how many messages a replay of all would take. If Uncounted is true, there may be more held ones.
+	Count int64
+
 	Uncounted bool
 
-	// Since is when the oldest has failed, and Release is the one in which it did. Both may be unknown.
-	Since   time.Time
+	// Since is when the most urgent error began, and Release is the service's version at that time. Both may be
+	// unknown.
+	Since time.Time
+
 	Release string
 
 	UnreadHeld unreadHeld
-	Unread     unreadDeadLetters
-	NotTaken   int64 // dead letters that stay on the broker, although there is a store
+	Unread     unreadDeadLetters // dead letters that the temporary copy lacks
+	NotTaken   int64             // dead letters that are still on the broker, although there is a store
 
-	// NameOnlyTopic count for the queue, which is their topic's only group, but Filter does not select them.
+	// NameOnlyTopic are dead letters that name a topic, but not the consumer group in which they failed. They count as
+	// this queue's, because it is the topic's only group. But Filter does not select them.
 	NameOnlyTopic []queues.UnnamedLetters
 }
 
 // unreadHeld are held messages that no card counts.
 type unreadHeld struct {
 	Count   int64
-	Error   string // of one of them
-	IsOffer bool   // they were not read because that costs
-	LeftOut []failures.HeldLeftOut
+	Error   string                 // of one of them
+	IsOffer bool                   // the broker bills each read, so the page offers one instead of making it
+	LeftOut []failures.HeldLeftOut // what a read has left out, and why
 }
 
-// OffersAll is true unless a card's own button takes everything.
+// OffersAll reports whether the page has a button "Replay all". It needs none if there is nothing to replay, or if the
+// button of the only card takes everything.
 func (e queueErrors) OffersAll() bool {
 	return (e.Count > 0 || e.Uncounted) && (e.Groups != 1 || e.Uncounted || e.UnreadHeld.IsOffer)
 }
@@ -66,50 +76,53 @@ func (e queueErrors) IsPartial() bool {
 	return e.Uncounted || e.UnreadHeld.IsOffer || e.Unread.Messages > 0
 }
 
-// FullCards have a sample.
+// FullCards returns the first cards, which have a sample.
 func (e queueErrors) FullCards() []errorCard { return e.cardsBetween(0, maxFullCards) }
 
-// ShortCards follow them.
+// ShortCards returns the next cards, which have only a title, a count and a button.
 func (e queueErrors) ShortCards() []errorCard { return e.cardsBetween(maxFullCards, maxOpenCards) }
 
-// FoldedCards are shown on request, so that the figures stay within reach.
+// FoldedCards returns the remaining cards. They are shown on request, so that they do not push the queue's figures far
+// down.
 func (e queueErrors) FoldedCards() []errorCard { return e.cardsBetween(maxOpenCards, maxErrorCards) }
 
 func (e queueErrors) cardsBetween(from, to int) []errorCard {
 	return e.Cards[min(from, len(e.Cards)):min(to, len(e.Cards))]
 }
 
-// placedCard is a card with what its page knows.
-type placedCard struct {
+// cardView is a card, with what its template needs to know of the page.
+type cardView struct {
 	errorCard
 	Queue      string
-	Replay     string // its link, if the person may replay it and no plan has it
-	IsOnly     bool   // the page has no other Replay
-	HoldEndsAt time.Time
-	IsPartial  bool // as in [queueErrors.IsPartial]
+	Replay     string    // the link of its button; empty if the user may not replay it, or if an open plan has its messages
+	IsOnly     bool      // the page has no "Replay all"
+	HoldEndsAt time.Time // when the queue's first held messages return, if that is known
+	IsPartial  bool      // as in [queueErrors.IsPartial]
 }
 
-// Card places one of the page's cards.
-func (page queuePage) Card(c errorCard) placedCard {
-	placed := placedCard{errorCard: c, Queue: page.Queue, IsOnly: !page.Errors.OffersAll(), IsPartial: page.Errors.IsPartial()}
+// Card prepares one of the page's cards for its template.
+func (page queuePage) Card(c errorCard) cardView {
+	view := cardView{errorCard: c, Queue: page.Queue, IsOnly: !page.Errors.OffersAll(), IsPartial: page.Errors.IsPartial()}
 	if page.MayOperate && !c.isPlanned() {
-		placed.Replay = page.ReplayLink(c.Filter)
+		view.Replay = page.ReplayLink(c.Filter)
 	}
-	if hasCard(page.Plans, c.Advice.Plan) {
-		placed.Advice = advice.Advice{}
+	if hasCard(page.Plans, c.Advice.Plan) { // the advice would only repeat that plan's own card
+		view.Advice = advice.Advice{}
 	}
 	if page.Hold.Returns.After(time.Now()) {
-		placed.HoldEndsAt = page.Hold.Returns
+		view.HoldEndsAt = page.Hold.Returns
 	}
-	return placed
+	return view
 }
 
-// ReplayLink leads to the question, and from there back to this page.
+// ReplayLink leads to the page that asks whether to replay the messages of f. It names the queue, so that a yes leads
+// back here.
 func (page queuePage) ReplayLink(f failures.Filter) string {
 	return "plans/new?" + url.Values{"kind": {"replay"}, "q": {string(f)}, "broker": {page.Broker}, "queue": {page.Queue}}.Encode()
 }
 
-func (page *queuePage) addErrors(rc *requestContext, status *failures.Status, own queueStatus) error {
+// addErrors fills page.Errors. polledQueue is what this console has heard from the broker.
+func (page *queuePage) addErrors(rc *requestContext, status *failures.Status, polledQueue queueStatus) error {
 	e := &page.Errors
 	e.Filter = rc.failedFilter(&page.Status)
 	if rc.Mirror != nil {
@@ -120,8 +133,8 @@ func (page *queuePage) addErrors(rc *requestContext, status *failures.Status, ow
 	e.NameOnlyTopic = slices.DeleteFunc(slices.Clone(page.FailedParts.Adopted), func(letters queues.UnnamedLetters) bool {
 		return letters.Topic == "" || slices.Contains(rc.copiedDeadLetterQueues(&page.Status), letters.Place)
 	})
-	own.takeReportedReleases(&page.Status)
-	s, err := newSnapshot(rc, status, []queueStatus{own})
+	polledQueue.takeReportedReleases(&page.Status)
+	s, err := newSnapshot(rc, status, []queueStatus{polledQueue})
 	if err != nil {
 		return err
 	}
@@ -131,12 +144,14 @@ func (page *queuePage) addErrors(rc *requestContext, status *failures.Status, ow
 	}
 	groups := newGroupList(s.advisor, e.Filter, stored)
 	rc.showSplitValues(groups.Failures)
-	own.Status = &page.Status
-	held := e.readHold(rc, own, &status.Policy)
+	polledQueue.Status = &page.Status
+	held := e.readHold(rc, polledQueue, &status.Policy)
 	if err := rc.addHeld(&groups, s.advisor, held.HeldCount); err != nil {
 		return err
 	}
-	if held.hasAllOf(own.failedInHold()) { // the state has only a sample, which may also be older than the cards
+	// The queue's state counts the failed ones among the held messages from a sample, which may also be older than the
+	// cards. A complete read is exact, so the heading takes its number, and agrees with the cards.
+	if held.hasAllOf(polledQueue.failedInHold()) {
 		page.FailedParts.InHold = queues.CountFailed(held.Total)
 		s.kept.Count(&page.Status)
 		page.AllFailed = page.Status.Failed
@@ -148,6 +163,8 @@ func (page *queuePage) addErrors(rc *requestContext, status *failures.Status, ow
 	return e.addCards(rc, groups.Failures, status)
 }
 
+// readHold reads the queue's held messages, and records in e those that stay unread. Where the broker bills a read, it
+// waits for the user to ask, with the parameter "read".
 func (e *queueErrors) readHold(rc *requestContext, q queueStatus, policy *failures.Policy) (held heldRead) {
 	inHold := q.failedInHold()
 	if inHold > 0 && !q.readsForFree() && !rc.params.flag("read") {
@@ -163,7 +180,8 @@ func (e *queueErrors) readHold(rc *requestContext, q queueStatus, policy *failur
 	return held
 }
 
-// noteBeginning goes by the most urgent error, since an old one would hide when the trouble began.
+// noteBeginning sets Since and Release from the first of the groups, if that one is new and its times are known. It
+// does not take the oldest failure of all, since an old error would hide when the present problem began.
 func (e *queueErrors) noteBeginning(groups []advisedGroup) {
 	if len(groups) == 0 || groups[0].Undated || !groups[0].New {
 		return
@@ -191,16 +209,17 @@ func (e *queueErrors) addCards(rc *requestContext, groups []advisedGroup, status
 	return nil
 }
 
-// retryingError is an error of recent attempts, none of which was the last of its message.
+// retryingError is an error of recent attempts, whose messages are still being retried.
 type retryingError struct {
-	Group    string
+	Group    string // the error's fingerprint
 	Text     string
 	Attempts int64 // 0 if no consumer reports them
 
-	hasText bool // from a message
+	hasText bool // Text comes from a message on the broker, and not from a consumer's report
 }
 
-// RetryingErrors leaves out those that have a card.
+// RetryingErrors joins the errors that the consumers report (Causes) with those found in retrying messages. It leaves
+// out the errors that have a card.
 func (page queuePage) RetryingErrors() (all []retryingError) {
 	for _, c := range page.Causes {
 		all = append(all, retryingError{Group: c.Group, Text: cmp.Or(c.Title, c.Type, "an error whose text was not read"), Attempts: c.Count})
@@ -213,7 +232,9 @@ func (page queuePage) RetryingErrors() (all []retryingError) {
 	})
 }
 
-// withErrorText gives a text to the cause that it belongs to. The text has no frames, so its id may differ from the consumer's.
+// withErrorText gives an error's text from a message to the reported error that it belongs to, or else appends it. The
+// text has no stack frames, so its fingerprint may differ from the one that the consumer reports. If there is just one
+// reported error, the text is therefore taken to be that one's.
 func withErrorText(all []retryingError, text string) []retryingError {
 	i := slices.IndexFunc(all, func(r retryingError) bool { return r.Group == fingerprint.ID(text) })
 	if i < 0 && len(all) == 1 && !all[0].hasText {
@@ -227,6 +248,7 @@ func withErrorText(all []retryingError, text string) []retryingError {
 	return all
 }
 
+// hasError reports whether the card's title is that of this error.
 func (c errorCard) hasError(text string) bool {
 	return fingerprint.ShortTitle(cmp.Or(c.Title, c.Headline)) == fingerprint.ShortTitle(fingerprint.Title(text))
 }

@@ -16,30 +16,33 @@ import (
 const (
 	maxRetryingErrors = 3
 
-	// brokerReadLifetime keeps an open page from browsing delay queues at each update, which delays retries on RabbitMQ.
+	// brokerReadLifetime is how long the result of reading messages on a broker is reused. Otherwise an open page would
+	// read them at each update. For delay queues, that delays the retries on RabbitMQ.
 	brokerReadLifetime = time.Minute
 
-	// emptyReadLifetime is short, because the first failures may be on their way to a delay queue.
+	// emptyReadLifetime is shorter, because the first failures may still be on their way to the queue that was read.
 	emptyReadLifetime = 5 * time.Second
 )
 
-// addIncidents picks the queue's own from the list.
+// addIncidents picks this queue's incidents from all. The incident that is the queue's state gives only its evidence,
+// since the page shows the state anyway.
 func (page *queuePage) addIncidents(all []incident.Incident) {
-	for _, in := range all {
+	for _, inc := range all {
 		switch {
-		case in.OfGroup(), !slices.Contains(in.Sources, page.Source):
-		case in.OfConsumer():
-			page.Evidence = slices.Clone(in.Evidence)
+		case inc.OfGroup(), !slices.Contains(inc.Sources, page.Source):
+		case inc.OfConsumer():
+			page.Evidence = slices.Clone(inc.Evidence)
 		default:
-			page.Incidents = append(page.Incidents, in)
+			page.Incidents = append(page.Incidents, inc)
 		}
 	}
 	page.Evidence = slices.DeleteFunc(page.Evidence, func(text string) bool {
-		return slices.ContainsFunc(page.Incidents, func(in incident.Incident) bool { return in.Text == text })
+		return slices.ContainsFunc(page.Incidents, func(inc incident.Incident) bool { return inc.Text == text })
 	})
 }
 
-// lacksErrorText is true if messages fail, and only those on the broker may say why.
+// lacksErrorText reports whether messages fail, and the page has no text for their error. Only the retrying messages on
+// the broker can then say why.
 func (page *queuePage) lacksErrorText() bool {
 	hasCard := func(c queuestate.Cause) bool {
 		return slices.ContainsFunc(page.Errors.Cards, func(card errorCard) bool { return card.ID == c.Group })
@@ -49,11 +52,12 @@ func (page *queuePage) lacksErrorText() bool {
 	return !page.State.Well() && (unexplained || fails && len(page.Errors.Cards) == 0)
 }
 
-// retryingMessages is what a search has found of one queue. It has no payloads, so it is the same for every role.
+// retryingMessages is the result of a search for one queue's retrying and held messages. It has no headers or bodies,
+// so all users share it.
 type retryingMessages struct {
 	*returning.Matches
 	At    time.Time
-	rules string // by which its errors were masked
+	rules string // the maskingRules by which its errors were masked
 }
 
 // Errors returns an example of each of the latest errors.
@@ -71,50 +75,54 @@ func (r *retryingMessages) Errors() (examples []string) {
 	return examples
 }
 
+// retryingCache has the last search for each queue.
 type retryingCache struct {
 	mu      sync.Mutex
 	byQueue map[incident.Source]*retryingMessages
 }
 
-func (c *retryingCache) get(in incident.Source, rules string) *retryingMessages {
+// get returns the last search for a queue, or nil. It first drops all that are too old, or were masked by other rules.
+func (c *retryingCache) get(source incident.Source, rules string) *retryingMessages {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	maps.DeleteFunc(c.byQueue, func(_ incident.Source, r *retryingMessages) bool {
 		age := time.Since(r.At)
 		return r.rules != rules || age > brokerReadLifetime || r.Searched == 0 && age > emptyReadLifetime
 	})
-	return c.byQueue[in]
+	return c.byQueue[source]
 }
 
-func (c *retryingCache) put(in incident.Source, r *retryingMessages) {
+func (c *retryingCache) put(source incident.Source, r *retryingMessages) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.byQueue == nil {
 		c.byQueue = map[incident.Source]*retryingMessages{}
 	}
-	c.byQueue[in] = r
+	c.byQueue[source] = r
 }
 
-// findRetrying needs a queue that the person may see.
-func findRetrying(rc *requestContext, in incident.Source, policy *failures.Policy) *retryingMessages {
+// findRetrying searches a queue's delay and hold queues, or returns a recent result. It checks no permission, so the
+// caller must know that the user may see the queue.
+func findRetrying(rc *requestContext, queue incident.Source, policy *failures.Policy) *retryingMessages {
 	rules := maskingRules(policy)
-	if found := rc.retrying.get(in, rules); found != nil {
+	if found := rc.retrying.get(queue, rules); found != nil {
 		return found
 	}
-	i := slices.IndexFunc(rc.Brokers, func(b Broker) bool { return b.Name == in.Broker })
+	i := slices.IndexFunc(rc.Brokers, func(b Broker) bool { return b.Name == queue.Broker })
 	if i < 0 || rc.isTemporary() {
 		return &retryingMessages{Matches: returning.Unsearched("this console does not read them")}
 	}
 	b := &rc.Brokers[i]
-	source := returning.Source{Broker: in.Broker, Queue: in.Queue, Driver: b.Driver, Listed: b.listedQueues(), Counted: b.countedByQueue()}
-	found := &retryingMessages{Matches: returning.Search(rc.ctx, filterOfQueue(in), policy, []returning.Source{source}), At: time.Now(), rules: rules}
-	if rc.ctx.Err() == nil {
-		rc.retrying.put(in, found)
+	toSearch := returning.Source{Broker: queue.Broker, Queue: queue.Queue, Driver: b.Driver, Listed: b.listedQueues(), Counted: b.countedByQueue()}
+	found := &retryingMessages{Matches: returning.Search(rc.ctx, filterOfQueue(queue), policy, []returning.Source{toSearch}), At: time.Now(), rules: rules}
+	if rc.ctx.Err() == nil { // do not cache a search that was cut short
+		rc.retrying.put(queue, found)
 	}
 	return found
 }
 
-// loadPauses takes those that have ended from the audit log, since a control forgets when they began.
+// loadPauses returns the times at which the queue was paused, for the chart. Its controls only know when a pause began
+// while it lasts, so earlier pauses come from the audit log.
 func loadPauses(rc *requestContext, s *queuestate.Status, shown timeSpan) (all []timeSpan, err error) {
 	if s.Control.Paused() {
 		all = append(all, timeSpan{s.Control.PausedAt, shown.to})

@@ -8,24 +8,31 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// keptMessages describes what the store, or the temporary copy, has at this moment.
-func (rc *requestContext) keptMessages(backlogs []failures.Backlog) *contents.Kept {
-	k := &contents.Kept{}
+// A queue's state has its number of failed messages as of serve's last poll, which may be older than a replay. So pages
+// count again, with what the store has now. Package contents does the sums.
+
+// failedInStore describes the failed messages that the store has at this moment. For a temporary copy, it also says
+// what the copy lacks of each queue.
+func (rc *requestContext) failedInStore(backlogs []failures.Backlog) *contents.Kept {
+	kept := &contents.Kept{}
 	for _, b := range backlogs {
-		k.Add(contents.Backlog(b))
+		kept.Add(contents.Backlog(b))
 	}
 	if rc.Mirror != nil {
-		k.Copies = map[incident.Source]contents.Copy{}
+		kept.Copies = map[incident.Source]contents.Copy{}
 		for _, q := range rc.Mirror.Status().Queues {
-			k.Copies[incident.Source{Broker: q.Broker, Queue: q.Queue}] = contents.Copy{Unread: int64(unreadIn(q)), Live: int64(q.Live), ReadAt: q.ReadAt}
+			kept.Copies[incident.Source{Broker: q.Broker, Queue: q.Queue}] = contents.Copy{Unread: int64(unreadIn(q)), Live: int64(q.Live), ReadAt: q.ReadAt}
 		}
 	}
-	return k
+	return kept
 }
 
+// unreadIn counts the messages of a queue that the copy lacks: those that the last read has missed, and newer ones.
+// Those that it has left out because they may be ordinary work (Live) do not count.
 func unreadIn(q failures.MirrorQueue) int { return max(q.Messages-q.Read-q.Live, 0) + q.Newer }
 
-// failedInAll needs the snapshot's states.
+// failedInAll counts the failed messages of all the user's queues, also in the failure queues that the store does not
+// take. Call it after [snapshot.loadStates].
 func (s *snapshot) failedInAll(untaken untakenQueues) queues.FailedCount {
 	var states []*queuestate.Status
 	for _, q := range s.queues {

@@ -12,17 +12,18 @@ import (
 
 const (
 	queuesPerPage     = 100
-	minOverviewQueues = 8
+	minOverviewQueues = 8 // the overview shows this many even if they are well
 )
 
-// queueList is the rows that a page shows. Its filter and its order are in the address, so they outlast an update.
+// queueList is the rows of a table of queues. Its filter and its order are in the URL, so they survive the page's
+// updates.
 type queueList struct {
 	Rows           []queueStatus
-	Match, Sort    string
-	Total, Matched int
-	Next           int // the first row of the next page, or 0
-	ShowsBrokers   bool
-	ShowsFailed    bool
+	Match, Sort    string // the parameters: words that a row must have, and a key of queueOrders
+	Total, Matched int    // how many queues there are, and how many have those words
+	Next           int    // the first row of the next page, or 0
+	ShowsBrokers   bool   // the queues are on several brokers
+	ShowsFailed    bool   // some queue has failed messages, or may have
 }
 
 type queueOrder func(a, b queueStatus) int
@@ -36,6 +37,7 @@ var queueOrders = map[string]queueOrder{
 	"backlog": largestFirst(func(s *queuestate.Status) int64 { return s.Backlog }),
 }
 
+// largestFirst orders queues by a number of their state. Those without a state come last.
 func largestFirst(number func(*queuestate.Status) int64) queueOrder {
 	unknown := &queuestate.Status{WaitSeconds: incident.Unknown, Backlog: incident.Unknown}
 	return func(a, b queueStatus) int {
@@ -50,31 +52,33 @@ func parseQueueOrder(name string) (queueOrder, error) {
 	return nil, errors.ErrUnsupported
 }
 
-// newQueueList takes the queues with the most urgent first, which is the default order.
+// newQueueList filters, sorts and pages the queues, as the parameters say. all must have the most urgent first, which
+// is the default order.
 func newQueueList(p *params, all []queueStatus) queueList {
-	l := queueList{Match: strings.TrimSpace(p.text("match")), Sort: p.text("sort"), Total: len(all)}
-	words := strings.Fields(strings.ToLower(l.Match))
+	list := queueList{Match: strings.TrimSpace(p.text("match")), Sort: p.text("sort"), Total: len(all)}
+	words := strings.Fields(strings.ToLower(list.Match))
 	for _, q := range all {
-		l.ShowsBrokers = l.ShowsBrokers || q.Broker != all[0].Broker
-		l.ShowsFailed = l.ShowsFailed || q.Failed != 0
+		list.ShowsBrokers = list.ShowsBrokers || q.Broker != all[0].Broker
+		list.ShowsFailed = list.ShowsFailed || q.Failed != 0
 		if q.hasWords(words) {
-			l.Rows = append(l.Rows, q)
+			list.Rows = append(list.Rows, q)
 		}
 	}
 	if order := parseParam(p, "sort", "name, wait, backlog or failed", parseQueueOrder); order != nil {
-		slices.SortStableFunc(l.Rows, order)
+		slices.SortStableFunc(list.Rows, order)
 	}
-	l.Matched = len(l.Rows)
-	from := int(min(p.number("from"), int64(l.Matched)))
-	to := min(from+queuesPerPage, l.Matched)
-	if to < l.Matched {
-		l.Next = to
+	list.Matched = len(list.Rows)
+	from := int(min(p.number("from"), int64(list.Matched)))
+	to := min(from+queuesPerPage, list.Matched)
+	if to < list.Matched {
+		list.Next = to
 	}
-	l.Rows = l.Rows[from:to]
-	return l
+	list.Rows = list.Rows[from:to]
+	return list
 }
 
-// shortened leaves out most of the queues that need nobody, unless the person has asked for some.
+// shortened returns the list for the overview: the first few queues, and all further ones that have an incident. A list
+// that the user has filtered or sorted stays whole.
 func (l queueList) shortened() queueList {
 	if l.Match != "" || l.Sort != "" {
 		return l
@@ -90,6 +94,7 @@ func (l queueList) shortened() queueList {
 	return l
 }
 
+// hasWords reports whether each of the lower-case words is in the queue's name, broker, team or state.
 func (q queueStatus) hasWords(words []string) bool {
 	if len(words) == 0 {
 		return true

@@ -11,14 +11,17 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
+// The doctor's page has a map in three columns: exchanges, the queues that they feed, and where each queue's failed
+// messages go. This file lays it out, and a template draws it as SVG. Start with [requestContext.drawMap].
+
 // queueMap shows where the messages of each queue come from, and where they go if they fail.
 type queueMap struct {
 	Nodes []mapNode `json:"nodes"`
 	Links []mapLink `json:"links"`
 	More  int       `json:"more,omitempty"` // queues that are left out
 
-	Height int `json:"-"`
-	rows   [3]int
+	Height int    `json:"-"` // in pixels
+	rows   [3]int // the next free row of each column
 }
 
 // The columns of the map.
@@ -32,7 +35,7 @@ type mapNode struct {
 	Name   string `json:"name"`
 	Column int    `json:"column"` // 0 for an exchange, 1 for a queue, 2 for where failed messages go
 	Note   string `json:"note,omitempty"`
-	Tone   string `json:"-"`
+	Tone   string `json:"-"` // its colour: good, warn, bad or none
 	X, Y   int    `json:"-"`
 }
 
@@ -41,7 +44,7 @@ type mapLink struct {
 	From int    `json:"from"`
 	To   int    `json:"to"`
 	Tone string `json:"-"`
-	Path string `json:"-"`
+	Path string `json:"-"` // the curve, as an SVG path
 }
 
 const (
@@ -50,11 +53,13 @@ const (
 	maxMappedQueues       = 40
 )
 
-// addNode finds or adds a node. It stands beside the queue that is being drawn, or below the others of its column.
+// addNode returns the index of a node, and adds the node if it is new.
 func (m *queueMap) addNode(n mapNode) int {
 	if i := slices.IndexFunc(m.Nodes, func(o mapNode) bool { return o.Name == n.Name && o.Column == n.Column && o.Note == n.Note }); i >= 0 {
 		return i
 	}
+	// An exchange or a failure queue stands beside the queue that was added last, or lower if that row is taken. A new
+	// queue begins below the failure queues of the last.
 	row := max(m.rows[n.Column], m.rows[queueColumn]-1)
 	if n.Column == queueColumn {
 		row = max(m.rows[queueColumn], m.rows[failedColumn])
@@ -80,81 +85,85 @@ func (m *queueMap) addLink(from, to int, tone string) {
 // rabbitTopology is the exchanges and dead-letter paths of a RabbitMQ. It is empty for other brokers.
 type rabbitTopology struct {
 	index *topology.Index
-	names doctor.Names
-	paths map[string]topology.Path
+	names doctor.Names             // tells Holdfast's own exchanges from the user's
+	paths map[string]topology.Path // by queue: the route of its dead letters
 }
 
-func rabbitTopologyOf(doctorPoll Look) (w rabbitTopology, sources []string) {
-	w = rabbitTopology{index: topology.NewIndex(&topology.Topology{}), paths: map[string]topology.Path{}}
-	if doctorPoll.Facts == nil || doctorPoll.Facts.RabbitMQ == nil {
-		return w, nil
+// rabbitTopologyOf returns the topology of the polled virtual host, and the names of its source queues, which services
+// consume.
+func rabbitTopologyOf(poll Look) (rabbit rabbitTopology, sources []string) {
+	rabbit = rabbitTopology{index: topology.NewIndex(&topology.Topology{}), paths: map[string]topology.Path{}}
+	if poll.Facts == nil || poll.Facts.RabbitMQ == nil {
+		return rabbit, nil
 	}
-	s := doctorPoll.Facts.RabbitMQ
-	if t := doctor.Topologies(s)[doctorPoll.VHost]; t != nil {
-		w.index = topology.NewIndex(t)
-		w.names = doctorPoll.Facts.Names
+	facts := poll.Facts.RabbitMQ
+	if t := doctor.Topologies(facts)[poll.VHost]; t != nil {
+		rabbit.index = topology.NewIndex(t)
+		rabbit.names = poll.Facts.Names
 	}
-	for _, p := range topology.Paths(w.index, topology.RulesOf(s.Overview.Version)) {
-		w.paths[p.Queue] = p
+	for _, p := range topology.Paths(rabbit.index, topology.RulesOf(facts.Overview.Version)) {
+		rabbit.paths[p.Queue] = p
 	}
-	for i := range s.Queues {
-		if q := &s.Queues[i]; q.VHost == doctorPoll.VHost && !q.Exclusive && doctorPoll.Facts.RoleOf(q) == doctor.RoleSource {
+	for i := range facts.Queues {
+		if q := &facts.Queues[i]; q.VHost == poll.VHost && !q.Exclusive && poll.Facts.RoleOf(q) == doctor.RoleSource {
 			sources = append(sources, q.Name)
 		}
 	}
-	return w, sources
+	return rabbit, sources
 }
 
-func (rc *requestContext) drawMap(doctorPolls []Look, known []queueStatus, backlogs []failures.Backlog) (m queueMap) {
-	places := map[queueKey][]string{} // from which the store takes the failures of a queue
+// drawMap maps the known queues, and on RabbitMQ all other source queues. The parameter "queue" narrows it to the names
+// that contain that text.
+func (rc *requestContext) drawMap(polls []Look, known []queueStatus, backlogs []failures.Backlog) (m queueMap) {
+	storedFrom := map[queueKey][]string{} // for each source queue, the failure queues that the store takes
 	for _, b := range rc.Brokers {
 		for _, name := range b.sources() {
 			parked, _ := b.Driver.ParkedPlace(name)
-			places[queueKey{b.Name, name}] = []string{parked}
+			storedFrom[queueKey{b.Name, name}] = []string{parked}
 		}
 	}
 	for _, b := range backlogs {
-		places[queueKey{b.Broker, b.Queue}] = append(places[queueKey{b.Broker, b.Queue}], b.Place)
+		storedFrom[queueKey{b.Broker, b.Queue}] = append(storedFrom[queueKey{b.Broker, b.Queue}], b.Place)
 	}
 	all := map[queueKey]bool{}
 	for _, q := range known {
 		all[queueKey{q.Broker, q.Name}] = true
 	}
 	topologies := map[string]*rabbitTopology{}
-	for _, l := range doctorPolls {
-		w, sources := rabbitTopologyOf(l)
-		topologies[l.Broker] = &w
+	for _, poll := range polls {
+		rabbit, sources := rabbitTopologyOf(poll)
+		topologies[poll.Broker] = &rabbit
 		for _, name := range sources {
-			all[queueKey{l.Broker, name}] = true
+			all[queueKey{poll.Broker, name}] = true
 		}
 	}
-	maps.DeleteFunc(all, func(at queueKey, _ bool) bool {
-		return at.name == "" || !strings.Contains(at.name, rc.params.text("queue"))
+	maps.DeleteFunc(all, func(key queueKey, _ bool) bool {
+		return key.name == "" || !strings.Contains(key.name, rc.params.text("queue"))
 	})
-	for i, at := range slices.SortedFunc(maps.Keys(all), func(a, b queueKey) int { return strings.Compare(a.broker+" "+a.name, b.broker+" "+b.name) }) {
+	for i, key := range slices.SortedFunc(maps.Keys(all), func(a, b queueKey) int { return strings.Compare(a.broker+" "+a.name, b.broker+" "+b.name) }) {
 		if i >= maxMappedQueues {
 			m.More++
 			continue
 		}
-		self := m.addNode(mapNode{Name: at.name, Column: queueColumn, Note: map[bool]string{true: at.broker}[len(rc.Brokers) > 1]})
-		for _, place := range places[at] {
+		self := m.addNode(mapNode{Name: key.name, Column: queueColumn, Note: map[bool]string{true: key.broker}[len(rc.Brokers) > 1]})
+		for _, place := range storedFrom[key] {
 			m.addLink(self, m.addNode(mapNode{Name: place, Column: failedColumn, Note: "to the store", Tone: "good"}), "")
 		}
-		if w := topologies[at.broker]; w != nil {
-			w.draw(&m, self, places[at])
+		if rabbit := topologies[key.broker]; rabbit != nil {
+			rabbit.draw(&m, self, storedFrom[key])
 		}
 	}
 	return m
 }
 
-func (w *rabbitTopology) draw(m *queueMap, self int, stored []string) {
+func (t *rabbitTopology) draw(m *queueMap, self int, stored []string) {
 	name := m.Nodes[self].Name
-	for _, b := range w.index.To(name) {
-		if b.Source != "" && w.names.Role(b.Source) == doctor.RoleForeign {
+	for _, b := range t.index.To(name) {
+		if b.Source != "" && t.names.Role(b.Source) == doctor.RoleForeign {
 			m.addLink(m.addNode(mapNode{Name: b.Source, Column: exchangeColumn}), self, "")
 		}
 	}
-	path := w.paths[name]
+	path := t.paths[name]
 	for _, end := range path.Ends {
 		if !slices.Contains(stored, end) && len(path.Hops) > 0 {
 			n := mapNode{Name: end, Column: failedColumn, Note: string(path.Hops[0].Promise), Tone: "warn"}
@@ -164,9 +173,9 @@ func (w *rabbitTopology) draw(m *queueMap, self int, stored []string) {
 			m.addLink(self, m.addNode(n), "")
 		}
 	}
-	if w.index.Queue(name) != nil && len(path.Ends) == 0 && len(stored) == 0 && w.index.Queue(name+topology.ParkedSuffix) == nil && !path.Cycle {
+	if t.index.Queue(name) != nil && len(path.Ends) == 0 && len(stored) == 0 && t.index.Queue(name+topology.ParkedSuffix) == nil && !path.Cycle {
 		m.addLink(self, m.addNode(mapNode{Name: "nowhere", Column: failedColumn, Note: "rejected messages are deleted", Tone: "bad"}), "bad")
-	} else if parked := name + topology.ParkedSuffix; w.index.Queue(parked) != nil && !slices.Contains(stored, parked) {
+	} else if parked := name + topology.ParkedSuffix; t.index.Queue(parked) != nil && !slices.Contains(stored, parked) {
 		m.addLink(self, m.addNode(mapNode{Name: parked, Column: failedColumn, Note: "not in the store"}), "")
 	}
 }

@@ -8,7 +8,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/spellings"
 )
 
-// reuseNamesFor spares most requests a transaction. Serve itself takes a few seconds to find a new queue's spellings.
+// On some brokers one queue has several spellings, such as shop/orders for a queue of SQS or a subscription of Pub/Sub.
+// A grant, a team or a request may use any of them. Serve asks the brokers what each means and keeps the answers in the
+// store, from which the console reads them.
+
+// reuseNamesFor is how long the spellings are cached, which saves most requests a transaction. Serve itself takes a few
+// seconds to find those of a new queue.
 const reuseNamesFor = 5 * time.Second
 
 // loadedNames is the result of the console's last read of the spellings.
@@ -25,7 +30,8 @@ func (rc *requestContext) queueNames() resolve.Table {
 	return *rc.names
 }
 
-// loadQueueNames returns the last result while the store does not answer, so that grants and teams stay as they were.
+// loadQueueNames returns the cached spellings, or reads them again. While the store does not answer, it returns the
+// last result, so that grants and teams keep their queues.
 func (rc *requestContext) loadQueueNames() resolve.Table {
 	last := rc.lastNames.Load()
 	if last != nil && time.Since(last.at) < reuseNamesFor {
@@ -40,7 +46,8 @@ func (rc *requestContext) loadQueueNames() resolve.Table {
 	return table
 }
 
-// teamOf reads the spellings only if a team's filter has an exact name.
+// teamOf returns the team that owns a queue, or "". It loads the spellings only if a team's filter has an exact name,
+// since patterns do not use them.
 func (rc *requestContext) teamOf(broker, queue string) string {
 	if len(rc.teams.ExactNames()) == 0 {
 		return rc.teams.Of(nil, broker, queue)
@@ -48,12 +55,13 @@ func (rc *requestContext) teamOf(broker, queue string) string {
 	return rc.teams.Of(rc.queueNames(), broker, queue)
 }
 
-// resolveQueueParam lets a request name a source queue in any spelling.
+// resolveQueueParam replaces the parameter "queue" by the store's own name for that source queue, so that handlers need
+// not know its spellings.
 func (rc *requestContext) resolveQueueParam(r route) {
-	// This route names a drained queue, which the store knows as the file of serve spells it.
-	namesPlace := r.path == "drained"
+	// This route names a failure queue, which the store knows only as serve's configuration spells it.
+	namesFailureQueue := r.path == "drained"
 	form := rc.params.form
-	if namesPlace || !slices.Contains(r.params, "broker") || len(form["queue"]) != 1 {
+	if namesFailureQueue || !slices.Contains(r.params, "broker") || len(form["queue"]) != 1 {
 		return
 	}
 	form.Set("queue", rc.queueNames().Queue(form.Get("broker"), form.Get("queue")))

@@ -26,44 +26,53 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// queueStatus is a source queue, as the store, its broker and the doctor know it.
+// Pages show each source queue's backlog, consumers and held messages, which only its broker knows. A broker that hangs
+// must not hold up a page, so the poller asks in the background, and pages use its last result. It has no timer: a
+// request, or an open page's stream of changes, starts a poll if one is due. Start with [queuePoller.queues].
+
+// queueStatus is one source queue, which a service consumes, as a page shows it. The poller fills in the numbers from
+// the broker, the store and the doctor. [snapshot.loadStates] adds Status.
 type queueStatus struct {
 	Broker string `json:"broker"`
 	Name   string `json:"name"`
 
-	// Failed is the number of its failed messages, wherever they lie.
+	// FailedCount is the number of its failed messages, in the store and on the broker.
 	queues.FailedCount
 
-	// Waiting is how many of its failed messages are in the store.
-	Waiting int64     `json:"waiting"`
+	// Waiting is how many of its failed messages are in the store, and Oldest is when the first of those failed. If
+	// that message does not say so, Undated is true, and Oldest is when the store got it.
+	Waiting int64 `json:"waiting"`
+
 	Oldest  time.Time `json:"oldest,omitzero"`
 	Undated bool      `json:"undated,omitempty"`
 
-	// Consumers and Ready are -1 if they are not known. Releases are those of the consumers, if all of them name one.
+	// Consumers and Ready, the backlog, are -1 if they are not known. Releases are the versions that the consumers run,
+	// if all of them name one. Trouble is the broker's error when it was asked.
 	Consumers int64    `json:"consumers"`
 	Ready     int64    `json:"ready"`
 	Releases  []string `json:"releases,omitempty"`
 	Trouble   string   `json:"trouble,omitempty"`
 
-	// BrakedBy is the group of the failure for which the brake has paused its consumer.
+	// BrakedBy is set if the consumer has paused itself because most messages fail. It is the id of their error's
+	// group.
 	BrakedBy string `json:"braked_by,omitempty"`
 
 	Hold     holdStatus       `json:"hold,omitzero"`
-	Findings []doctor.Finding `json:"findings,omitempty"`
+	Findings []doctor.Finding `json:"findings,omitempty"` // of the doctor; only for users who see all queues
 
-	// AnsweredAt is when the broker gave its numbers. That may be long ago, since it is only asked while a page is
-	// open.
+	// AnsweredAt is when the broker gave its numbers, or zero. That may be long ago, since it is only asked while a
+	// page is open.
 	AnsweredAt time.Time `json:"answered_at,omitzero"`
 
-	// Status is nil for a name that is no queue, such as that of a topic.
+	// Status is the queue's state. It is nil until that is loaded, and for a name that is no queue, such as a topic's.
 	Status *queuestate.Status `json:"status,omitempty"`
 
-	releasesAt time.Time // for Releases
-	trouble    incident.Trouble
-	configured bool
-	billed     bool // its broker is SQS
+	releasesAt time.Time        // when Releases were seen
+	trouble    incident.Trouble // the kind of the broker's error
+	configured bool             // it is one of Broker.sources, and not only named by a failed message
+	billed     bool             // its broker is SQS, which bills each request
 
-	incidents []incident.Incident // those beside its state that are due
+	incidents []incident.Incident // those that need a person, other than its state
 	newGroup  string              // the title of a group that is new, back or growing
 }
 
@@ -72,7 +81,8 @@ func (q queueStatus) stalled() bool {
 	return q.asIncidentQueue().Stalled() && (q.Status == nil || q.Status.State != queuestate.Paused)
 }
 
-// staleWarnings warns if a page has not waited for the brokers, and shows what they said long ago.
+// staleWarnings returns a warning if the brokers' numbers are old. That happens when no page was open for a while, and
+// a new poll takes longer than a page waits.
 func staleWarnings(queues []queueStatus) []string {
 	for i := range queues {
 		if at := queues[i].AnsweredAt; !at.IsZero() && time.Since(at) > pollStaleAge {
@@ -91,46 +101,49 @@ const (
 	// billedPollInterval is for SQS, which bills each request.
 	billedPollInterval = 2 * pollInterval
 
-	// pollWait is how long a page waits if the last poll is outdated. A broker that hangs must not hold up the
-	// console.
+	// pollWait is how long a page waits for a poll if the last one is outdated. A broker that hangs must not hold up
+	// the console.
 	pollWait = 300 * time.Millisecond
 
-	// pollStaleAge is an age that a poll only reaches if no page was open.
+	// pollStaleAge is the age at which a broker's numbers count as old. They only reach it if no page was open.
 	pollStaleAge = 2 * pollTimeout
 
-	// maxUnconfiguredQueues bounds the queues that are not configured: producers can make their names up.
+	// maxUnconfiguredQueues bounds the queues that are polled because failed messages name them. A producer can make
+	// such names up.
 	maxUnconfiguredQueues = 200
 
-	// maxPolledQueues bounds the questions to one broker. Its other queues have the numbers that a server has stored.
+	// maxPolledQueues bounds the queues of one broker that are polled. For its other queues, pages show the numbers
+	// that serve has stored.
 	maxPolledQueues = 2 * maxUnconfiguredQueues
 )
 
-// queuePoller polls the brokers for the state of their queues, but only while pages are requested.
+// queuePoller asks the brokers about their queues, while pages are requested. It is safe for concurrent use.
 type queuePoller struct {
-	counters sync.Map // of *contents.Counter, by broker
-	holding  sync.Map // has the queueKey of each queue whose stored state has held messages
+	counters sync.Map // a broker's name to its *contents.Counter, which counts held messages
+	holding  sync.Map // the set of queueKeys whose state has held messages; see noteHolding
 
 	store      *failures.Store
 	brokers    []Broker
-	doctorPoll func() Look
-	temporary  bool // as in holdfast console
+	doctorPoll func() Look // Config.Look, for brokers without a Look of their own
+	temporary  bool        // see [console.isTemporary]
 
-	mu             sync.Mutex
-	latest         map[queueKey]queueStatus // never changed, only replaced
-	failing        map[queueKey]bool        // the queues with failures, as pages have last seen them
-	startedAt      time.Time
-	planEndedAt    time.Time     // the last end that a page has seen, by the store's clock
-	staleRefreshes int           // how often outdated numbers were replaced
-	running        chan struct{} // nil unless one runs
+	mu             sync.Mutex               // guards the rest
+	latest         map[queueKey]queueStatus // the last poll's result; never changed, only replaced
+	failing        map[queueKey]bool        // the queues that have failed messages in the store, as pages have last seen them
+	startedAt      time.Time                // of the last poll; zero after invalidate
+	planEndedAt    time.Time                // the latest end of a plan that a page has seen, by the store's clock
+	staleRefreshes int                      // how often old numbers were replaced; makes a page that warns of them refresh
+	running        chan struct{}            // closed when the running poll ends; nil if none runs
 }
 
-// current starts a poll if one is due, and returns the last one.
+// current returns the result of the last poll, and starts a new one if that is due. If the last is more than two
+// intervals old, it waits up to maxWait for the new one.
 func (p *queuePoller) current(maxWait time.Duration) map[queueKey]queueStatus {
 	p.mu.Lock()
 	age := time.Since(p.startedAt)
 	if age > pollInterval && p.running == nil && len(p.brokers) > 0 {
 		reusable := p.latest
-		if p.startedAt.IsZero() {
+		if p.startedAt.IsZero() { // after invalidate, even a broker that bills is asked again
 			reusable = nil
 		}
 		p.startedAt = time.Now()
@@ -150,12 +163,13 @@ func (p *queuePoller) current(maxWait time.Duration) map[queueKey]queueStatus {
 	return p.latest
 }
 
-// trackFailingQueues keeps the queues that have failures in a scoped store, so that a poll need not ask the database.
-func (p *queuePoller) trackFailingQueues(backlogs []failures.Backlog, part *failures.Store) {
+// trackFailingQueues remembers which queues have failed messages, so that a poll need not ask the database. backlogs
+// cover only the queues of scopedStore, so it replaces only those.
+func (p *queuePoller) trackFailingQueues(backlogs []failures.Backlog, scopedStore *failures.Store) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	maps.DeleteFunc(p.failing, func(at queueKey, _ bool) bool {
-		return part.HasSource(failures.Source{Broker: at.broker, Queue: at.name})
+	maps.DeleteFunc(p.failing, func(key queueKey, _ bool) bool {
+		return scopedStore.HasSource(failures.Source{Broker: key.broker, Queue: key.name})
 	})
 	for _, b := range backlogs {
 		if b.Queue != "" && len(p.failing) < maxUnconfiguredQueues {
@@ -164,7 +178,8 @@ func (p *queuePoller) trackFailingQueues(backlogs []failures.Backlog, part *fail
 	}
 }
 
-// invalidate makes the next page ask again.
+// invalidate makes the next page start a new poll, which also reads its samples of held messages again. Call it after
+// messages were moved.
 func (p *queuePoller) invalidate() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -174,7 +189,8 @@ func (p *queuePoller) invalidate() {
 	}
 }
 
-// recordPlanEnd reports whether no page has seen the end of that plan before.
+// recordPlanEnd remembers that a plan (a replay or a discard) has ended. It reports whether that is news: the plan has
+// ended, and later than any that a page has seen.
 func (p *queuePoller) recordPlanEnd(plan *failures.Plan) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -185,13 +201,15 @@ func (p *queuePoller) recordPlanEnd(plan *failures.Plan) bool {
 	return true
 }
 
+// poll asks all brokers, about four queues of each at a time, and then replaces p.latest. Where a broker bills each
+// request, it takes a recent answer from reusable instead.
 func (p *queuePoller) poll(failing map[queueKey]bool, reusable map[queueKey]queueStatus) {
 	ctx, cancel := context.WithTimeout(context.Background(), pollTimeout)
 	defer cancel()
 	loadStatus := sync.OnceValues(func() (failures.Status, error) { return p.store.Status(ctx) })
 	var polls sync.WaitGroup
 	var mu sync.Mutex
-	seen := map[queueKey]queueStatus{}
+	results := map[queueKey]queueStatus{}
 	for _, b := range p.brokers {
 		semaphore := make(chan struct{}, 4)
 		sources := b.sources()
@@ -206,7 +224,7 @@ func (p *queuePoller) poll(failing map[queueKey]bool, reusable map[queueKey]queu
 				<-semaphore
 				mu.Lock()
 				defer mu.Unlock()
-				seen[queueKey{b.Name, name}] = q
+				results[queueKey{b.Name, name}] = q
 			})
 		}
 	}
@@ -217,11 +235,13 @@ func (p *queuePoller) poll(failing map[queueKey]bool, reusable map[queueKey]queu
 	if staleWarnings(slices.Collect(maps.Values(p.latest))) != nil {
 		p.staleRefreshes++
 	}
-	p.latest = seen
+	p.latest = results
 	p.running = nil
 }
 
-// errorLines asks for the store's rules only if a message is held. Without them it gives no error.
+// errorLines returns a function that gives a held message's error in one line, as every user may see it. That needs the
+// store's rules for hidden values and for secret messages, which it loads only when it is called. If they cannot be
+// loaded, it returns no text.
 func errorLines(ctx context.Context, loadStatus func() (failures.Status, error), driver any) func(*broker.Stored) string {
 	return func(m *broker.Stored) string {
 		status, err := loadStatus()
@@ -236,20 +256,21 @@ func errorLines(ctx context.Context, loadStatus func() (failures.Status, error),
 	}
 }
 
-// queuesToPoll returns the configured queues, and others that have failures. Of too many, it prefers those with held or failed messages.
+// queuesToPoll returns a broker's source queues, and its other queues that have failed messages. If those are too many,
+// it prefers the queues with held messages, and then those with failed ones.
 func (p *queuePoller) queuesToPoll(brokerName string, sources []string, failing map[queueKey]bool) []string {
 	names := slices.Clone(sources)
-	for at := range failing {
-		if at.broker == brokerName && !slices.Contains(sources, at.name) {
-			names = append(names, at.name)
+	for key := range failing {
+		if key.broker == brokerName && !slices.Contains(sources, key.name) {
+			names = append(names, key.name)
 		}
 	}
 	priority := func(name string) int {
-		at := queueKey{brokerName, name}
-		switch _, holds := p.holding.Load(at); {
+		key := queueKey{brokerName, name}
+		switch _, holds := p.holding.Load(key); {
 		case holds:
 			return 0
-		case failing[at]:
+		case failing[key]:
 			return 1
 		}
 		return 2
@@ -258,25 +279,27 @@ func (p *queuePoller) queuesToPoll(brokerName string, sources []string, failing 
 	return names[:min(len(names), maxPolledQueues)]
 }
 
+// noteHolding remembers whether a queue's state has held messages. Such a queue is polled first, and can be resumed.
 func (p *queuePoller) noteHolding(s *queuestate.Status) {
-	if at := (queueKey{s.Broker, s.Queue}); s.Held > 0 || s.HeldAfterLastAttempt() > 0 {
-		p.holding.Store(at, true)
+	if key := (queueKey{s.Broker, s.Queue}); s.Held > 0 || s.HeldAfterLastAttempt() > 0 {
+		p.holding.Store(key, true)
 	} else {
-		p.holding.Delete(at)
+		p.holding.Delete(key)
 	}
 }
 
-func unknownQueue(at queueKey) queueStatus {
-	return queueStatus{Broker: at.broker, Name: at.name, Consumers: -1, Ready: -1}
+func unknownQueue(key queueKey) queueStatus {
+	return queueStatus{Broker: key.broker, Name: key.name, Consumers: -1, Ready: -1}
 }
 
+// pollQueue asks the broker about one queue. It asks about held messages only for a configured one.
 func (b *Broker) pollQueue(ctx context.Context, name string, configured bool, holds holdPoll) queueStatus {
 	q := unknownQueue(queueKey{b.Name, name})
 	q.configured = configured
 	depth, err := b.Driver.Depth(ctx, name)
 	q.Ready, q.Consumers = incident.Numbers(depth, err)
 	q.trouble = incident.TroubleOf(err)
-	q.billed = depth.Approximate && depth.Blind
+	q.billed = depth.Approximate && depth.Blind // SQS gives approximate counts, and reports no consumers
 	if err != nil && !errors.Is(err, broker.ErrUnsupported) {
 		q.Trouble = err.Error()
 	} else if configured {
@@ -286,7 +309,8 @@ func (b *Broker) pollQueue(ctx context.Context, name string, configured bool, ho
 	return q
 }
 
-// digest changes when a page would. It leaves out the backlog, which changes all the time in a queue that is well.
+// digest returns a text that changes when pages should refresh: see [changeNotifier]. It leaves out the backlog, which
+// changes all the time in a queue that is well. It starts a poll if one is due, and does not wait for it.
 func (p *queuePoller) digest() string {
 	var b strings.Builder
 	for _, q := range p.merge(p.current(0), nil, p.store) {
@@ -298,13 +322,16 @@ func (p *queuePoller) digest() string {
 	return fmt.Sprint(b.String(), p.staleRefreshes)
 }
 
-// queues returns those of a scoped store, the most troubled first.
-func (p *queuePoller) queues(backlogs []failures.Backlog, part *failures.Store) []queueStatus {
-	p.trackFailingQueues(backlogs, part)
-	return p.merge(p.current(pollWait), backlogs, part)
+// queues returns the queues of scopedStore, those with the most failed messages first. backlogs are that store's counts
+// of its failed messages.
+func (p *queuePoller) queues(backlogs []failures.Backlog, scopedStore *failures.Store) []queueStatus {
+	p.trackFailingQueues(backlogs, scopedStore)
+	return p.merge(p.current(pollWait), backlogs, scopedStore)
 }
 
-func (p *queuePoller) merge(seen map[queueKey]queueStatus, backlogs []failures.Backlog, part *failures.Store) []queueStatus {
+// merge joins the known source queues, a poll's result, the store's counts and the doctor's facts. It keeps the queues
+// of scopedStore.
+func (p *queuePoller) merge(polled map[queueKey]queueStatus, backlogs []failures.Backlog, scopedStore *failures.Store) []queueStatus {
 	all := map[queueKey]queueStatus{}
 	for _, b := range p.brokers {
 		for _, name := range b.sources() {
@@ -313,12 +340,12 @@ func (p *queuePoller) merge(seen map[queueKey]queueStatus, backlogs []failures.B
 			all[queueKey{b.Name, name}] = q
 		}
 	}
-	maps.Copy(all, seen)
+	maps.Copy(all, polled)
 	for _, b := range backlogs {
-		at := queueKey{b.Broker, b.Queue}
-		q, there := all[at]
-		if !there {
-			q = unknownQueue(at)
+		key := queueKey{b.Broker, b.Queue}
+		q, known := all[key]
+		if !known {
+			q = unknownQueue(key)
 		}
 		q.Waiting += b.Waiting
 		q.Failed = q.Waiting
@@ -326,13 +353,13 @@ func (p *queuePoller) merge(seen map[queueKey]queueStatus, backlogs []failures.B
 			q.Undated = b.Undated
 			q.Oldest = b.Oldest
 		}
-		all[at] = q
+		all[key] = q
 	}
 	doctorPolls, list := p.doctorPolls(), []queueStatus{}
 	for _, q := range all {
-		if part.HasSource(failures.Source{Broker: q.Broker, Queue: q.Name}) {
-			for _, l := range doctorPolls {
-				q = l.annotateQueue(q, part.Whole())
+		if scopedStore.HasSource(failures.Source{Broker: q.Broker, Queue: q.Name}) {
+			for _, poll := range doctorPolls {
+				q = poll.annotateQueue(q, scopedStore.Whole())
 			}
 			list = append(list, q)
 		}
@@ -343,7 +370,8 @@ func (p *queuePoller) merge(seen map[queueKey]queueStatus, backlogs []failures.B
 	return list
 }
 
-// annotateQueue adds what the doctor knows about a queue. Findings may name other queues, so only those who see all get them.
+// annotateQueue adds what the doctor knows about a queue. Findings may name other queues, so only users who see all
+// queues get them.
 func (l Look) annotateQueue(q queueStatus, seesAll bool) queueStatus {
 	if l.Facts == nil || l.Broker != q.Broker {
 		return q
@@ -357,6 +385,8 @@ func (l Look) annotateQueue(q queueStatus, seesAll bool) queueStatus {
 	return q
 }
 
+// addConsumers adds what a queue's consumers say about themselves in RabbitMQ's management API: their releases, and how
+// long a hold lasts, from which it follows when the held messages return.
 func (l Look) addConsumers(q *queueStatus) {
 	q.releasesAt = l.Facts.RabbitMQ.AskedAt
 	for i := range l.Facts.RabbitMQ.Consumers {
@@ -371,7 +401,7 @@ func (l Look) addConsumers(q *queueStatus) {
 	}
 	slices.Sort(q.Releases)
 	q.Releases = slices.Compact(q.Releases)
-	if slices.Contains(q.Releases, "") || q.Consumers == 0 {
+	if slices.Contains(q.Releases, "") || q.Consumers == 0 { // one names no release, or they have all left since
 		q.Releases = nil
 	}
 }

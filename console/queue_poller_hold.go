@@ -13,48 +13,52 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// holdStatus is the messages of a queue that wait for the end of an outage. All but Held and Charge describe one of the oldest.
+// While a service has an outage, its consumer holds the failing messages: they wait in a hold queue on the broker, and
+// then get another attempt. This file is the part of a poll that counts those messages, and describes one of them.
+
+// holdStatus describes the held messages of one queue. Error, Since, Lap and Returns are about one of the oldest.
 type holdStatus struct {
 	Held    int64     `json:"held"`
 	Error   string    `json:"error,omitempty"`
-	Since   time.Time `json:"since,omitzero"`
-	Lap     int       `json:"lap,omitempty"`
-	Returns time.Time `json:"returns,omitzero"`
-	Charge  string    `json:"charge,omitempty"` // as in [broker.Depth]
+	Since   time.Time `json:"since,omitzero"`   // when it began to fail; zero if that is not known
+	Lap     int       `json:"lap,omitempty"`    // how often it has been held
+	Returns time.Time `json:"returns,omitzero"` // when its present hold ends; known only on RabbitMQ
+	Charge  string    `json:"charge,omitempty"` // the side effect of reading the hold queue, if that needs a person's consent
 
-	// Refused is how many of Held wait for a turn in a delay queue, from which nobody can resume them.
+	// Refused is how many of Held a busy service has postponed. Those wait in a delay queue, from which nobody can
+	// resume them.
 	Refused int64 `json:"refused,omitempty"`
 
-	lapStartedAt time.Time           // this lap
+	lapStartedAt time.Time           // when its present hold began
 	counted      bool                // the broker has answered
-	isGuess      bool                // they may all be ordinary retries
-	failed       *queues.FailedCount // nil unless the broker was asked
+	isGuess      bool                // all of Held may be ordinary retries
+	failed       *queues.FailedCount // those that are held after their last attempt; nil unless the broker was asked
 }
 
-// IsZero keeps an empty hold out of the API.
+// IsZero makes omitzero leave an empty hold out of the JSON.
 func (h holdStatus) IsZero() bool { return h.Held == 0 }
 
-// Resumable is how many are in the hold queue.
+// Resumable is how many are in the hold queue, from which an operator can return them at once.
 func (h holdStatus) Resumable() int64 { return h.Held - h.Refused }
 
-// holdPoll asks one broker about its holds.
+// holdPoll asks one broker about its hold queues, during one poll.
 type holdPoll struct {
 	counter   *contents.Counter
 	driver    broker.Places
-	listed    map[string]*management.Queue
+	listed    map[string]*management.Queue // by name, from RabbitMQ's management API; nil on other brokers
 	how       contents.HoldCount
-	errorLine func(*broker.Stored) string
+	errorLine func(*broker.Stored) string // see errorLines
 }
 
 func (p *queuePoller) newHoldPoll(b *Broker, errorLine func(*broker.Stored) string) holdPoll {
 	h := holdPoll{driver: b.Driver, errorLine: errorLine, how: contents.HoldCount{Reading: contents.ReadOneIfBilled}}
-	if p.temporary {
+	if p.temporary { // it reads no sample where the broker bills that, and serve reads one message
 		h.how.Reading = contents.ReadUnbilled
 	}
-	for _, l := range p.doctorPolls() {
-		if l.Broker == b.Name && l.Facts != nil && l.Facts.RabbitMQ != nil {
-			h.listed = l.listedQueues()
-			h.how.ListedAt = l.Facts.RabbitMQ.AskedAt
+	for _, doctorPoll := range p.doctorPolls() {
+		if doctorPoll.Broker == b.Name && doctorPoll.Facts != nil && doctorPoll.Facts.RabbitMQ != nil {
+			h.listed = doctorPoll.listedQueues()
+			h.how.ListedAt = doctorPoll.Facts.RabbitMQ.AskedAt
 		}
 	}
 	h.how.QueueNames = b.listedQueues()
@@ -63,28 +67,31 @@ func (p *queuePoller) newHoldPoll(b *Broker, errorLine func(*broker.Stored) stri
 	return h
 }
 
+// ask counts the held messages of a source queue.
 func (poll holdPoll) ask(ctx context.Context, source string) holdStatus {
 	if q := poll.listed[poll.driver.HoldPlace(source)]; q != nil {
 		poll.how.Listed = queues.FailureQueue{Messages: int(q.Messages), Unacked: int(q.Unacked), Counted: true}
 	}
 	held := poll.counter.Held(ctx, source, poll.how)
 	h := holdStatus{Held: max(held.Messages, 0), Refused: held.Refused, Charge: held.Charge, counted: held.Messages >= 0, isGuess: held.IsGuess, failed: &held.Failed}
-	m := held.Example
-	if m == nil {
+	example := held.Example
+	if example == nil {
 		return h
 	}
-	h.Error = truncate(512, poll.errorLine(m))
-	if h.Resumable() == 0 {
-		h.Since = m.Capture.RefusedSince
+	h.Error = truncate(512, poll.errorLine(example))
+	if h.Resumable() == 0 { // the example is a postponed message; Capture has its failure headers
+		h.Since = example.Capture.RefusedSince
 		return h
 	}
-	h.Since = heldSince(m)
-	h.Lap = m.Capture.Lap
-	h.lapStartedAt = m.Capture.FailedAt
+	h.Since = heldSince(example)
+	h.Lap = example.Capture.Lap
+	h.lapStartedAt = example.Capture.FailedAt
 	return h
 }
 
-// heldSince is zero if it is not known. The first failure of a replayed message lies before its replay, so it says nothing about an outage.
+// heldSince returns when the outage began for a held message, or zero if that is not known. That is usually its first
+// failure. But a replayed message first failed before its replay, which says nothing about this outage. During its
+// first hold, its last failure is used instead.
 func heldSince(m *broker.Stored) time.Time {
 	switch {
 	case triage.ReplayID(m) == "":
@@ -95,7 +102,8 @@ func heldSince(m *broker.Stored) time.Time {
 	return time.Time{}
 }
 
-// listedQueues returns the names that RabbitMQ's management API has last given.
+// listedQueues returns the names of the broker's queues, as RabbitMQ's management API has last listed them. It is empty
+// for other brokers.
 func (b *Broker) listedQueues() []string {
 	if b.Look == nil {
 		return nil

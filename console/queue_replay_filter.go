@@ -11,11 +11,16 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-func filterOfQueue(in incident.Source) failures.Filter {
-	return failures.Filter("").And("queue", in.Queue).And("broker", in.Broker)
+// The Replay button of a queue's page needs a filter for that queue's failed messages. Usually each message names the
+// queue in which it has failed, and queue:NAME selects it. But some dead letters name no queue, or only a topic. Those
+// are selected by place:NAME, the failure queue in which they were found.
+
+func filterOfQueue(source incident.Source) failures.Filter {
+	return failures.Filter("").And("queue", source.Queue).And("broker", source.Broker)
 }
 
-// copiedDeadLetterQueues returns the queues that have only the dead letters of s, whichever source those name.
+// copiedDeadLetterQueues returns the dead-letter queues of s if the store is a temporary copy, and nil otherwise. On a
+// copy, their messages count for s, whichever queue they name.
 func (rc *requestContext) copiedDeadLetterQueues(s *queuestate.Status) []string {
 	if rc.Mirror == nil {
 		return nil
@@ -23,41 +28,44 @@ func (rc *requestContext) copiedDeadLetterQueues(s *queuestate.Status) []string 
 	return s.DeadLetterQueues
 }
 
-// failedFilter selects the failed messages of a queue, as its Replay takes them.
+// failedFilter returns the filter for the failed messages of the queue s, as its Replay button takes them.
 func (rc *requestContext) failedFilter(s *queuestate.Status) failures.Filter {
-	if places := rc.copiedDeadLetterQueues(s); len(places) > 0 {
-		f := queueOrPlaces(s.Queue, places).And("broker", s.Broker)
-		for _, apart := range s.Unnamed {
-			f = failures.Filter(filter.Append(string(f), "NOT ("+string(filterOfLetters(apart))+")"))
+	if copied := rc.copiedDeadLetterQueues(s); len(copied) > 0 {
+		f := filterOfQueueOrFailureQueues(s.Queue, copied).And("broker", s.Broker)
+		for _, ambiguous := range s.Unnamed { // these may be another service's
+			f = failures.Filter(filter.Append(string(f), "NOT ("+string(filterOfUnnamed(ambiguous))+")"))
 		}
 		return f
 	}
-	var own []string
+	var ownFailureQueues []string
+	// Adopted are stored dead letters that count for the queue, although they do not name it.
 	for _, letters := range s.FailedParts.Adopted {
 		if letters.Topic == "" {
-			own = append(own, letters.Place)
+			ownFailureQueues = append(ownFailureQueues, letters.Place)
 		}
 	}
-	if len(own) > 0 {
-		// It names the queue twice, because a plan believes an unproven origin only if a part names only queues.
-		return queueOrPlaces(s.Queue, own).And("queue", s.Queue).And("queue", "").And("broker", s.Broker)
+	if len(ownFailureQueues) > 0 {
+		// The added queue: parts mean "this queue, or none". They are needed because a plan only trusts the queue that
+		// a message names without proof if one part of its filter consists of nothing but queues.
+		return filterOfQueueOrFailureQueues(s.Queue, ownFailureQueues).And("queue", s.Queue).And("queue", "").And("broker", s.Broker)
 	}
 	return filterOfQueue(s.Source)
 }
 
-func filterOfLetters(letters queues.UnnamedLetters) failures.Filter {
+// filterOfUnnamed selects dead letters that name no queue, or only a topic, in one failure queue.
+func filterOfUnnamed(letters queues.UnnamedLetters) failures.Filter {
 	return failures.Filter("").And("place", letters.Place).And("queue", letters.Topic)
 }
 
-// LettersLink leads to letters that the queue's Replay leaves out.
+// LettersLink leads to the list of some dead letters that the queue's Replay leaves out.
 func (page queuePage) LettersLink(letters queues.UnnamedLetters) string {
-	return "messages?" + url.Values{"q": {string(filterOfLetters(letters).And("broker", page.Broker))}}.Encode()
+	return "messages?" + url.Values{"q": {string(filterOfUnnamed(letters).And("broker", page.Broker))}}.Encode()
 }
 
-func queueOrPlaces(queue string, places []string) failures.Filter {
+func filterOfQueueOrFailureQueues(queue string, failureQueues []string) failures.Filter {
 	parts := []string{filter.Part("queue", queue)}
-	for _, place := range places {
-		parts = append(parts, filter.Part("place", place))
+	for _, name := range failureQueues {
+		parts = append(parts, filter.Part("place", name))
 	}
 	return failures.Filter("(" + strings.Join(parts, " OR ") + ")")
 }

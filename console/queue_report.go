@@ -9,11 +9,14 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/findings"
 )
 
+// The doctor checks a broker for settings and states that lose or delay messages, and each thing that it finds is a
+// finding. This file puts its report about one queue on that queue's page.
+
 // reportOn returns what the doctor's last poll says about a queue.
 func reportOn(queue incident.Source, doctorPolls []Look) findings.QueueReport {
-	i := slices.IndexFunc(doctorPolls, func(l Look) bool { return l.Broker == queue.Broker })
+	i := slices.IndexFunc(doctorPolls, func(poll Look) bool { return poll.Broker == queue.Broker })
 	switch {
-	case i >= 0 && doctorPolls[i].Err != nil: // an older poll would pass for the present
+	case i >= 0 && doctorPolls[i].Err != nil: // do not show an older poll as if it were current
 		return findings.Unchecked("the doctor's last poll has failed: " + doctorPolls[i].Err.Error())
 	case i < 0 || doctorPolls[i].Facts == nil:
 		return findings.Unchecked("the doctor has not examined this broker yet")
@@ -21,7 +24,8 @@ func reportOn(queue incident.Source, doctorPolls []Look) findings.QueueReport {
 	return findings.ForQueue(doctorPolls[i].Facts, doctorPolls[i].Report, doctorPolls[i].VHost, queue.Queue)
 }
 
-// dropRepeatedFindings removes the short forms of the findings that the page has in full.
+// dropRepeatedFindings removes findings from Evidence and Incidents if Doctor has them in full. Those two have a short
+// form, which begins with the finding's id.
 func (page *queuePage) dropRepeatedFindings() {
 	if page.Doctor == nil {
 		return
@@ -30,14 +34,14 @@ func (page *queuePage) dropRepeatedFindings() {
 		return slices.ContainsFunc(page.Doctor.Findings, func(f doctor.Finding) bool { return strings.HasPrefix(text, f.ID) })
 	}
 	page.Evidence = slices.DeleteFunc(page.Evidence, isRepeated)
-	page.Incidents = slices.DeleteFunc(page.Incidents, func(in incident.Incident) bool { return in.Kind == incident.Finding && isRepeated(in.Text) })
+	page.Incidents = slices.DeleteFunc(page.Incidents, func(inc incident.Incident) bool { return inc.Kind == incident.Finding && isRepeated(inc.Text) })
 }
 
 // shownFinding is a finding as the queue's page shows it.
 type shownFinding struct {
 	doctor.Finding
 	Headline string
-	IsWorst  bool
+	IsWorst  bool // the page shows its details at once
 }
 
 // DoctorFindings returns the findings of the page's report, the worst first.
@@ -51,7 +55,8 @@ func (page queuePage) DoctorFindings() (all []shownFinding) {
 	return all
 }
 
-// HiddenFindings says what the page leaves out for a member of a team. It is empty for those who get the whole report.
+// HiddenFindings tells a user who sees only some queues that the report is left out. It is empty for those who get the
+// report.
 func (page queuePage) HiddenFindings() string {
 	if page.Doctor != nil {
 		return ""
@@ -59,7 +64,8 @@ func (page queuePage) HiddenFindings() string {
 	return findings.HiddenFromTeams
 }
 
-// LeadsWithConsumers is true if the queue's consumers may explain its state. Otherwise the page has them among its details.
+// LeadsWithConsumers is true if the queue's consumers may explain its state, so that the page lists them at its top.
+// Otherwise they are among its details.
 func (page queuePage) LeadsWithConsumers() bool {
 	if page.Doctor == nil {
 		return false

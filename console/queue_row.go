@@ -14,10 +14,15 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// hasUnmeasuredWait is true if the broker gives numbers, but no server measures the wait. Such a queue would never become due.
+// This file decides how a queue looks in a table: its rank, its colour, and the one thing that its row says. A bad
+// state, such as "stuck", may be normal for a while. Serve measures how long the messages wait, and makes the state due
+// once it has lasted too long. Only then is it an incident. A tone is a colour: bad, warn, dim or good.
+
+// hasUnmeasuredWait is true if the broker gives a backlog, but no server measures the wait. The state of such a queue
+// would never become due.
 func hasUnmeasuredWait(s *queuestate.Status) bool { return s.WaitSeconds < 0 && s.Backlog >= 0 }
 
-// looksUnwell reports whether the state could be an incident, now or later.
+// looksUnwell reports whether the state is an incident, or may become one.
 func looksUnwell(s *queuestate.Status) bool {
 	return !s.Muted && !s.State.Well() && s.State != queuestate.Unknown
 }
@@ -27,13 +32,15 @@ func countsFailedMessages(s *queuestate.Status) bool {
 	return s.NewDeadLetters || s.Holding && s.HeldAfterLastAttempt() > 0
 }
 
+// needsPerson reports whether the state is due, or looks bad and has no server that could make it due.
 func needsPerson(s *queuestate.Status) bool { return s.Due || looksUnwell(s) && hasUnmeasuredWait(s) }
 
+// hasUnknownState is true for a watched queue of which neither the state nor the wait is known.
 func hasUnknownState(s *queuestate.Status) bool {
 	return s.State == queuestate.Unknown && s.Watched && s.WaitSeconds < 0
 }
 
-// stateTone is the colour of a state. Only one that is due is red.
+// stateTone is the colour of a state. Only a state that is due can be red.
 func stateTone(s queuestate.Status) string {
 	switch {
 	case s.Due && s.State != queuestate.Paused && s.State != queuestate.FallingBehind:
@@ -46,12 +53,12 @@ func stateTone(s queuestate.Status) string {
 	return "dim"
 }
 
-// The ranks order the rows.
+// The ranks order the rows, the most urgent first.
 const (
-	rankDue = iota
-	rankOtherIncident
-	rankPausedOrUnseen
-	rankNotDue
+	rankDue            = iota // its state needs a person
+	rankOtherIncident         // something else does, such as a finding of the doctor
+	rankPausedOrUnseen        // it is paused, or its state is unknown
+	rankNotDue                // it has a problem that may still be normal
 	rankWell
 	rankUnwatched
 )
@@ -74,7 +81,8 @@ func (q queueStatus) rank() int {
 	return rankWell
 }
 
-// compareUrgency leaves the order of the queues that are well to their failures.
+// compareUrgency orders queues by their rank, and those with a problem by how bad it is. Queues that are well compare
+// as equal, so a stable sort keeps them in the order of their failed messages.
 func compareUrgency(a, b *queueStatus) int {
 	if a.rank() != b.rank() || a.rank() >= rankWell {
 		return a.rank() - b.rank()
@@ -89,11 +97,11 @@ func compareUrgency(a, b *queueStatus) int {
 
 var tonesWorstFirst = []string{"bad", "warn", "dim", "good"}
 
-// rowCause is what a queue's row says of it. It is grey unless it is Due.
+// rowCause is what a queue's row says about it.
 type rowCause struct {
-	Label, Tone string
-	Text, Error string
-	Due         bool
+	Label, Tone string // a word or two, such as the state, and its colour
+	Text, Error string // a sentence, and the error of its messages; both may be empty
+	Due         bool   // it needs a person; otherwise the text is grey
 }
 
 // Cause picks the most important thing that is known of the queue.
@@ -109,8 +117,8 @@ func (q queueStatus) Cause() rowCause {
 	case q.Hold.Held > 0 && s.State != queuestate.Paused:
 		return q.causeOfHold()
 	case len(q.incidents) > 0:
-		in := q.incidents[0]
-		return rowCause{Label: in.Label(), Tone: "warn", Text: incidentText(in), Due: true}
+		inc := q.incidents[0]
+		return rowCause{Label: inc.Label(), Tone: "warn", Text: incidentText(inc), Due: true}
 	}
 	return q.causeOfState()
 }
@@ -121,11 +129,11 @@ func (q queueStatus) causeOfState() rowCause {
 	if s.BrakedBy != "" {
 		c.Label = incident.Label(incident.Braked)
 	}
-	if s.State == queuestate.Failing && len(s.Causes) > 0 {
+	if s.State == queuestate.Failing && len(s.Causes) > 0 { // the errors that its consumers report
 		c.Error = cmp.Or(c.Error, s.Causes[0].Type)
 	}
 	switch {
-	case countsFailedMessages(s) && c.Error != "" && !s.Muted: // its own column has the one count
+	case countsFailedMessages(s) && c.Error != "" && !s.Muted: // the text would be a second count beside the column "Failed"
 		c.Text = ""
 	case s.State.Well():
 		c.Text = capitalize(cmp.Or(truncate(90, q.Trouble), cmp.Or(s.Warnings...), strings.Join(s.Control.Settings(), ", ")))
@@ -137,6 +145,7 @@ func (q queueStatus) causeOfState() rowCause {
 	return c
 }
 
+// causeOfHold describes a queue by its held messages, which wait on the broker for a later attempt.
 func (q queueStatus) causeOfHold() rowCause {
 	c := rowCause{Label: incident.Held, Tone: "dim", Text: textfmt.Amount(q.Hold.Held, "held message"), Error: q.Hold.Error, Due: len(q.incidents) > 0}
 	if s := q.Status; looksUnwell(s) {
@@ -157,13 +166,14 @@ func joinSentences(first, second string) string {
 	return first + ". " + second
 }
 
-// incidentText is the summary of an incident, for a place that names only the source queue.
-func incidentText(in incident.Incident) string {
-	text := in.Summary()
-	if in.Place != "" {
-		text = in.Place + ": " + text
+// incidentText returns the summary of an incident, for a row or a page that names only the source queue. If the
+// incident is about a failure queue, the text begins with that queue's name.
+func incidentText(inc incident.Incident) string {
+	text := inc.Summary()
+	if inc.Place != "" {
+		text = inc.Place + ": " + text
 	}
-	if in.Unchecked {
+	if inc.Unchecked {
 		return "Last known: " + text
 	}
 	return text
@@ -176,7 +186,8 @@ func formatWait(seconds int64) string {
 	return advice.FormatDuration(time.Duration(seconds) * time.Second)
 }
 
-// waitTrend draws the waits of the last hour. Its scale reaches the limit, so that a harmless wait looks flat. An unknown minute is a gap.
+// waitTrend draws a queue's longest wait in each minute of the last hour, as a small line. Its scale reaches at least
+// the queue's max wait, so that a harmless wait looks flat. An unknown minute is a gap.
 func waitTrend(s *queuestate.Status) template.HTML {
 	if !slices.ContainsFunc(s.RecentWaits, func(wait int64) bool { return wait >= 0 }) {
 		return ""
@@ -198,6 +209,7 @@ func waitTrend(s *queuestate.Status) template.HTML {
 	return template.HTML(fmt.Sprintf(`<svg class="trend" viewBox="0 0 120 18" role="img" aria-label="Waits of up to %s in the last hour"><path d="%s"/></svg>`, formatWait(peak), path.String()))
 }
 
+// replicaTone is the colour of one running consumer, by its last report.
 func replicaTone(r queuestate.Replica) string {
 	switch {
 	case r.Silent:

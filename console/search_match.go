@@ -14,10 +14,13 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// If a search opens its only match, the message's page says where the words were found. A user who has searched for an
+// order's number can then see whether it has only matched something else, such as another message's offset.
+
 const maxMatchedFields = 8
 
-// matchedFields names where a message has the words of a search, since an order's number may be another's offset. It reads no
-// hidden value, and names the fields of a payload only for an operator.
+// matchedFields names the parts of a message that have the words of a search. It reads no hidden value. Only an
+// operator gets the names of headers and of fields in the body.
 func matchedFields(search string, m *loadedMessage, policy *failures.Policy, isOperator bool) (names []string) {
 	root, err := filter.Parse(search, time.Now())
 	if search == "" || err != nil {
@@ -49,6 +52,7 @@ func matchedFields(search string, m *loadedMessage, policy *failures.Policy, isO
 	return names[:min(len(names), maxMatchedFields)]
 }
 
+// searchedProperties returns the other texts in which a search finds words, by what the page calls them.
 func searchedProperties(m *loadedMessage) map[string]string {
 	e := &m.entry
 	return map[string]string{
@@ -59,6 +63,7 @@ func searchedProperties(m *loadedMessage) map[string]string {
 	}
 }
 
+// matchedInBody names the fields of row that have the words, or else just "the body". row may be nil.
 func matchedInBody(root *filter.Node, row columns.Row) (names []string) {
 	for name, value := range row {
 		if strings.HasPrefix(name, "body.") && hasSearchedWords(root, value) {
@@ -71,7 +76,8 @@ func matchedInBody(root *filter.Node, row columns.Row) (names []string) {
 	return names
 }
 
-// hasSearchedWords leaves out patterns, with which a reader could spell out a body.
+// hasSearchedWords reports whether text matches one of the filter's words or phrases. It ignores words with wildcards.
+// With those, a user who may not read a body could guess it letter by letter.
 func hasSearchedWords(root *filter.Node, text string) bool {
 	texts := filter.WithLiterals([]string{text})
 	m := filter.Message{Texts: func() []string { return texts }, Body: func() content.Body { return content.Body{} }}

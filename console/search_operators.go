@@ -11,8 +11,12 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// searchPasted reads a search as a filter, or else as a text. A text with operators wins only if the message that it
-// finds has that very text. So "NOT NULL constraint failed" is found, and qty != 1 does not lead to the messages with qty 1.
+// searchPasted runs the search as a filter or as plain text, and returns the filter that it has used, with its first
+// match.
+//
+// Pasted text often looks like a filter by accident, as "NOT NULL constraint failed" does. So an input with operators
+// is tried as text first. But a search ignores punctuation, and the text qty != 1 would find the messages with qty 1.
+// So the text wins only if its match has those very characters.
 func (rc *requestContext) searchPasted() (f failures.Filter, found failures.Found, err error) {
 	search := func(try failures.Filter) {
 		f = try
@@ -37,6 +41,7 @@ func (rc *requestContext) searchPasted() (f failures.Filter, found failures.Foun
 	return f, found, err
 }
 
+// hasPastedText reports whether a message has the search's text with its operators, outside its hidden values.
 func hasPastedText(rc *requestContext, number int64) (bool, error) {
 	status, err := rc.scopedStore.Status(rc.ctx)
 	if err != nil {
@@ -55,7 +60,8 @@ func hasPastedText(rc *requestContext, number int64) (bool, error) {
 	return slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(spacedWords(text), pasted) }), nil
 }
 
-// spacedWords puts one space around each word, so that -acme is not found in eu-acme.
+// spacedWords splits a text at spaces and at punctuation that is no operator, and puts one space around each word. A
+// substring then consists of whole words, so that -acme is not found in eu-acme.
 func spacedWords(text string) string {
 	words := strings.FieldsFunc(text, func(r rune) bool { return r <= ' ' || strings.ContainsRune(`"'\.,:;?&()[]{}`, r) })
 	return " " + strings.Join(words, " ") + " "

@@ -10,9 +10,13 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
+// A search of a large store can take long. While the browser waits for such a page, its script asks [showSearch] how
+// far the search is, and can end it with [stopSearch]. Only the process that runs a search knows of it.
+
 var errSearchStopped = httpErrorf(http.StatusConflict, "you have stopped this search")
 
-// searchKey names a search by who runs it and by its filter, so links and forms need no id, and nobody finds another's.
+// searchKey names a search by its user and its filter. So links and forms need no id for it, and nobody can find
+// another user's.
 type searchKey struct {
 	user   string
 	filter failures.Filter
@@ -27,8 +31,8 @@ type runningSearch struct {
 type runningSearches struct{ keys sync.Map } // *runningSearch to searchKey
 
 func (all *runningSearches) find(key searchKey) (found []*runningSearch) {
-	for s, its := range all.keys.Range {
-		if its == key {
+	for s, itsKey := range all.keys.Range {
+		if itsKey == key {
 			found = append(found, s.(*runningSearch))
 		}
 	}
@@ -37,7 +41,7 @@ func (all *runningSearches) find(key searchKey) (found []*runningSearch) {
 
 func searchKeyOf(rc *requestContext) searchKey { return searchKey{rc.user.Name, rc.params.filter()} }
 
-// stoppable lets people follow and stop the search of a route.
+// stoppable lets users follow and stop the search of a route.
 func (r route) stoppable() route {
 	run := r.run
 	r.run = func(rc *requestContext) (result any, err error) {
@@ -45,7 +49,8 @@ func (r route) stoppable() route {
 			result, err = run(rc)
 			return err
 		})
-		if write, later := result.(rawResponse); later {
+		// A download searches while it is written, which is after the handler has returned.
+		if write, isDownload := result.(rawResponse); isDownload {
 			result = rawResponse(func() error { return trackSearch(rc, write) })
 		}
 		return result, err
@@ -53,6 +58,7 @@ func (r route) stoppable() route {
 	return r
 }
 
+// trackSearch runs search with an rc.ctx that records its progress, and that [stopSearch] can cancel.
 func trackSearch(rc *requestContext, search func() error) error {
 	if rc.params.filter() == "" {
 		return search()

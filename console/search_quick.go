@@ -9,15 +9,18 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
+// The search box on every page takes whatever somebody has pasted: an id, a filter, or the text of an error.
+
 const groupIDLength = 12
 
-// quickSearch takes whatever somebody has pasted. If that is not a filter, it is a text to search for.
+// quickSearch leads to the message if there is exactly one match, to a group if the input is its id, and otherwise to
+// the list of matches.
 func quickSearch(rc *requestContext) (actionResult, error) {
 	f, found, err := rc.searchPasted()
 	if err == nil && len(found.Items) == 1 && found.Next == 0 && !comparisonLeftOut(f, found) && !rc.alsoReturning(f) {
 		return actionResult{Location: fmt.Sprint("messages/", found.Items[0].Number, "?found=", url.QueryEscape(string(f)))}, nil
 	}
-	// Only a whole id counts: its first four characters may be an order number.
+	// Elsewhere four characters name a group. Here only the whole id does, because a short one may be an order number.
 	if id := strings.TrimSpace(string(rc.params.filter())); len(found.Items) == 0 && len(id) == groupIDLength {
 		if g, err := rc.scopedStore.Groups.Get(rc.ctx, id); err == nil {
 			return actionResult{Location: "failures/" + g.ID}, nil
@@ -26,7 +29,8 @@ func quickSearch(rc *requestContext) (actionResult, error) {
 	return actionResult{Location: "messages?q=" + url.QueryEscape(string(f))}, err
 }
 
-// comparisonLeftOut reports whether the only match may not be the only one. The list says why.
+// comparisonLeftOut reports whether a filter with operators could not judge some messages, so that its one match may
+// not be the only one. The list of matches says why.
 func comparisonLeftOut(f failures.Filter, found failures.Found) bool {
 	return found.Unchecked.Count > 0 && filter.HasOperators(string(f))
 }

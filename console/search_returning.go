@@ -5,8 +5,13 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/returning"
 )
 
-// searchReturning searches the person's held and retrying messages. It returns nil if f does not ask for them. A temporary copy
-// reports them as not read.
+// A message that is held or retrying waits on its broker, and returns to its queue by itself. The failure store does
+// not have it. So a search for a certain message also reads the hold and delay queues, or the message would seem not to
+// exist.
+
+// searchReturning searches the held and retrying messages of the user's queues. It returns nil if f does not look for a
+// certain message, as by an id or a word. It also returns nil on a temporary copy, whose lists say that they have only
+// read the copy.
 func (rc *requestContext) searchReturning(f failures.Filter, policy *failures.Policy) *returning.Matches {
 	if !returning.Wanted(f) || rc.isTemporary() {
 		return nil
@@ -16,7 +21,7 @@ func (rc *requestContext) searchReturning(f failures.Filter, policy *failures.Po
 	}
 	found := returning.Search(rc.ctx, f, policy, rc.returningSources())
 	if found.Searched > 0 {
-		rc.changeToken = "" // each update would browse them again
+		rc.changeToken = "" // turns off the page's updates, each of which would read those queues again
 	}
 	return found
 }
@@ -37,18 +42,19 @@ func (rc *requestContext) returningSources() (all []returning.Source) {
 	return all
 }
 
-// countedByQueue returns what RabbitMQ's management API has last said.
+// countedByQueue returns the number of messages in each queue that has some, as RabbitMQ's management API has last
+// said. It is nil for other brokers.
 func (b *Broker) countedByQueue() map[string]int {
 	if b.Look == nil {
 		return nil
 	}
-	look := b.Look()
-	if look.Facts == nil || look.Facts.RabbitMQ == nil {
+	poll := b.Look()
+	if poll.Facts == nil || poll.Facts.RabbitMQ == nil {
 		return nil
 	}
 	counted := map[string]int{}
-	for i := range look.Facts.RabbitMQ.Queues {
-		if q := &look.Facts.RabbitMQ.Queues[i]; q.VHost == look.VHost && q.Messages > 0 {
+	for i := range poll.Facts.RabbitMQ.Queues {
+		if q := &poll.Facts.RabbitMQ.Queues[i]; q.VHost == poll.VHost && q.Messages > 0 {
 			counted[q.Name] = int(q.Messages)
 		}
 	}
@@ -59,7 +65,7 @@ func (b *Broker) countedByQueue() map[string]int {
 func (rc *requestContext) alsoReturning(f failures.Filter) bool {
 	status, err := rc.scopedStore.BriefStatus(rc.ctx)
 	if err != nil {
-		return true // the list reports it
+		return true // leads to the list of matches, which reports the error
 	}
 	found := rc.searchReturning(f, &status.Policy)
 	return found != nil && found.Count > 0

@@ -38,7 +38,7 @@ func (rc *requestContext) snapshotOfQueue(status *failures.Status, m *failures.S
 }
 
 func newSnapshot(rc *requestContext, status *failures.Status, queues []queueStatus) (*snapshot, error) {
-	s := &snapshot{queues: queues, kept: rc.keptMessages(status.Backlogs), policy: status.Policy}
+	s := &snapshot{queues: queues, kept: rc.failedInStore(status.Backlogs), policy: status.Policy}
 	if err := s.loadStatesOfBacklogs(rc); err != nil {
 		return nil, err
 	}

@@ -20,7 +20,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
-// templateFuncs are the functions of the templates. Those that return HTML put only numbers, times and escaped text into it.
+// templateFuncs are the functions that the templates in pages/ can call. Those that return template.HTML bypass the
+// templates' escaping, so they put only numbers, times and escaped text into it.
 var templateFuncs = template.FuncMap{
 	"figure":      func(n any) string { return textfmt.Number(toInt64(n)) },
 	"amount":      func(n any, noun string) string { return textfmt.Amount(toInt64(n), noun) },
@@ -82,7 +83,8 @@ func reasonLabel(reason string) string {
 	return cmp.Or(reasonLabels[broker.Reason(reason)], strings.ReplaceAll(reason, "_", " "))
 }
 
-// ordinal is correct up to 20. A group has fewer placeholders than that.
+// ordinal returns "1st", "2nd" and so on, and is correct up to 20. It numbers the # signs in a group's title, of which
+// there are fewer.
 func ordinal(n int) string {
 	return fmt.Sprint(n) + cmp.Or(map[int]string{1: "st", 2: "nd", 3: "rd"}[n], "th")
 }
@@ -119,12 +121,12 @@ func capitalize(text string) string {
 	return string(unicode.ToUpper(first)) + text[n:]
 }
 
-// truncate cuts a name to some bytes.
-func truncate(most int, name string) string {
-	if len(name) <= most {
-		return name
+// truncate cuts a text that has more than maxBytes, and ends it with an ellipsis.
+func truncate(maxBytes int, text string) string {
+	if len(text) <= maxBytes {
+		return text
 	}
-	return broker.CutText(name, most-1) + "…"
+	return broker.CutText(text, maxBytes-1) + "…"
 }
 
 func formatSize(n int) string {
@@ -137,7 +139,8 @@ func formatSize(n int) string {
 	return fmt.Sprintf("%.1f MB", float64(n)/1e6)
 }
 
-// timeElement has the exact time in its title. The script rewrites a time of day in the local zone.
+// timeElement returns a <time> element that shows text, with the exact time in its title. If text is a time of day, the
+// page's script rewrites it in the browser's zone.
 func timeElement(t time.Time, text string) template.HTML {
 	if t.IsZero() {
 		return ""
@@ -146,6 +149,7 @@ func timeElement(t time.Time, text string) template.HTML {
 	return template.HTML(fmt.Sprintf(`<time datetime="%s" title="%s">%s</time>`, t.Format(time.RFC3339), t.Format("2 Jan 2006, 15:04:05 UTC"), text))
 }
 
+// clockTime shows the time of day, and also the date unless the time is close to now.
 func clockTime(t time.Time) template.HTML {
 	if time.Since(t).Abs() < 20*time.Hour {
 		return timeElement(t, t.UTC().Format(time.TimeOnly))
@@ -153,27 +157,33 @@ func clockTime(t time.Time) template.HTML {
 	return timeElement(t, t.UTC().Format("2 Jan 15:04"))
 }
 
-// spokenTime matches a time in one of our own sentences, which terminals and webhooks get in UTC.
-var spokenTime = regexp.MustCompile(`(?:\d{4}-\d\d-\d\d |\d\d? [A-Z][a-z]{2} )?\d\d:\d\d(?::\d\d)? UTC`)
+// timeInSentence matches a time in one of Holdfast's own sentences, such as a warning. Those have UTC, because
+// terminals and webhooks get them too.
+var timeInSentence = regexp.MustCompile(`(?:\d{4}-\d\d-\d\d |\d\d? [A-Z][a-z]{2} )?\d\d:\d\d(?::\d\d)? UTC`)
 
-// withTimeElements lets the script show the times of a sentence in the page's zone. A missing day or year is the present one.
+// withTimeElements escapes a sentence, and turns its times into elements that the script can show in the browser's
+// zone. A time without a day or a year gets the present one.
 func withTimeElements(sentence string) template.HTML {
 	now := time.Now().UTC()
 	today := now.Format(time.DateOnly) + " "
-	missing := map[string]string{time.DateTime: today, "2006-01-02 15:04": today, "2006 2 Jan 15:04": now.Format("2006 ")}
-	return template.HTML(spokenTime.ReplaceAllStringFunc(template.HTMLEscapeString(sentence), func(spoken string) string {
-		text := strings.TrimSuffix(spoken, " UTC")
-		for layout, start := range missing {
-			if at, err := time.Parse(layout, start+text); err == nil {
+	// For each layout, the prefix that completes a time: today's date for a time of day, or this year for a day and a
+	// month.
+	prefixByLayout := map[string]string{time.DateTime: today, "2006-01-02 15:04": today, "2006 2 Jan 15:04": now.Format("2006 ")}
+	return template.HTML(timeInSentence.ReplaceAllStringFunc(template.HTMLEscapeString(sentence), func(match string) string {
+		text := strings.TrimSuffix(match, " UTC")
+		for layout, prefix := range prefixByLayout {
+			if at, err := time.Parse(layout, prefix+text); err == nil {
 				return string(timeElement(at, text))
 			}
 		}
-		return spoken // a full date is a filter's bound, which must stay exact
+		return match // a time with a full date is a filter's bound, which must stay as it is written
 	}))
 }
 
-const sparklineStep = 5 // minutes
+// sparklineStep is how many minutes one bar of a sparkline covers. A sparkline is the small chart in a group's row.
+const sparklineStep = 5
 
+// sparklineBuckets returns the group's failures for each bar, the oldest first.
 func sparklineBuckets(g *failures.Group) (all []int64) {
 	for minutes := range slices.Chunk(g.Minutes[:], sparklineStep) {
 		all = append(all, sumCounts(minutes))
@@ -188,7 +198,7 @@ func sumCounts(counts []int64) (sum int64) {
 	return sum
 }
 
-// sparklinePeak is the one scale for the small charts of a list.
+// sparklinePeak returns the highest bar of all groups in a list, so that their sparklines share one scale.
 func sparklinePeak(list []advisedGroup) (most int64) {
 	for i := range list {
 		most = max(most, slices.Max(sparklineBuckets(&list[i].Group)))
@@ -196,11 +206,13 @@ func sparklinePeak(list []advisedGroup) (most int64) {
 	return most
 }
 
-// sparkline draws the last two hours. With the cube root, 5 can be seen beside 500.
-func sparkline(f advisedGroup, peak int64) template.HTML {
+// sparkline draws a group's failures of the last two hours. A bar's height goes by the cube root of its count, so that
+// 5 can be seen beside 500.
+func sparkline(g advisedGroup, peak int64) template.HTML {
 	var path strings.Builder
-	all := sparklineBuckets(&f.Group)
+	all := sparklineBuckets(&g.Group)
 	for i, n := range all {
+		// The drawing is 18 high, and has a bar every 5 units. An empty bar is 1 high, and the others are 3 to 17.
 		height := 1.0
 		if n > 0 {
 			height = max(3, math.Round(17*math.Cbrt(float64(n)/float64(peak))))
@@ -211,23 +223,24 @@ func sparkline(f advisedGroup, peak int64) template.HTML {
 		sumCounts(all), all[len(all)-1], sparklineStep, path.String()))
 }
 
-// barChart is the chart of one group.
+// barChart is the chart on a group's page: its failures by the minute or by the hour.
 type barChart struct {
-	Unit      string
-	Peak, Now int64
+	Unit      string // "minute" or "hour"
+	Peak, Now int64  // the highest count, and that of the current minute or hour
 	Bars      []chartBar
-	Width     float64 // in percent, as X is
+	Width     float64 // of a bar, in percent of the chart
 	From, To  time.Time
 }
 
 type chartBar struct {
-	X         float64
-	Y, Height int64
-	N         int64
+	X         float64 // in percent of the chart
+	Y, Height int64   // in pixels
+	N         int64   // failures
 	At        time.Time
 }
 
-// newBarChart takes the shortest time that shows when a group began. It returns nil if it had no message for a day.
+// newBarChart shows 30 minutes, two hours or a day: the shortest that includes the group's beginning, or else the day.
+// It returns nil if the group had no failure in that time.
 func newBarChart(g failures.Group) *barChart {
 	c, counts, step := barChart{Unit: "minute"}, g.Minutes[:], time.Minute
 	switch age := time.Since(g.FirstAt); {
@@ -255,7 +268,7 @@ func newBarChart(g failures.Group) *barChart {
 	return &c
 }
 
-// progressSegment is a part of a plan's bar, in percent.
+// progressSegment is one outcome's part of a plan's progress bar. X and Width are in percent.
 type progressSegment struct {
 	Tone     string
 	X, Width float64
@@ -272,24 +285,25 @@ func progressSegments(page planPage) (all []progressSegment) {
 	return all
 }
 
-// splitAtDifference cuts an error into the words that it shares with all others in its list, those that differ, and those that it shares again.
+// splitAtDifference lets a list highlight where its errors differ. It cuts text into three parts: the first words,
+// which all errors of the list share, the words that differ, and the last words, which all share again.
 func splitAtDifference(text string, among []failures.Summary) [3]string {
-	own := strings.SplitAfter(text, " ")
-	before, after := len(own), len(own)
+	words := strings.SplitAfter(text, " ")
+	sharedPrefix, sharedSuffix := len(words), len(words)
 	for i := range among {
 		other := strings.SplitAfter(among[i].Error, " ")
 		start, end := 0, 0
-		for start < min(len(own), len(other)) && own[start] == other[start] {
+		for start < min(len(words), len(other)) && words[start] == other[start] {
 			start++
 		}
-		for end < min(len(own), len(other)) && own[len(own)-1-end] == other[len(other)-1-end] {
+		for end < min(len(words), len(other)) && words[len(words)-1-end] == other[len(other)-1-end] {
 			end++
 		}
-		before = min(before, start)
-		after = min(after, end)
+		sharedPrefix = min(sharedPrefix, start)
+		sharedSuffix = min(sharedSuffix, end)
 	}
-	if before+after >= len(own) {
+	if sharedPrefix+sharedSuffix >= len(words) { // no word of its own is left
 		return [3]string{"", text, ""}
 	}
-	return [3]string{strings.Join(own[:before], ""), strings.Join(own[before:len(own)-after], ""), strings.Join(own[len(own)-after:], "")}
+	return [3]string{strings.Join(words[:sharedPrefix], ""), strings.Join(words[sharedPrefix:len(words)-sharedSuffix], ""), strings.Join(words[len(words)-sharedSuffix:], "")}
 }

@@ -3,8 +3,10 @@ package console
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 
+	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
@@ -117,4 +119,45 @@ func (p *queuePoller) untaken(scopedStore *failures.Store) (u untakenQueues) {
 	}
 	slices.SortStableFunc(u.Queues, func(a, b untakenQueue) int { return cmp.Compare(b.Messages, a.Messages) })
 	return u
+}
+
+// listedQueues returns the names of the broker's queues, as RabbitMQ's management API has last listed them. It is empty
+// for other brokers.
+func (b *Broker) listedQueues() []string {
+	if b.Look == nil {
+		return nil
+	}
+	return slices.Sorted(maps.Keys(b.Look().listedQueues()))
+}
+
+func (l Look) listedQueues() map[string]*management.Queue {
+	listed := map[string]*management.Queue{}
+	if l.Facts == nil || l.Facts.RabbitMQ == nil {
+		return listed
+	}
+	for i := range l.Facts.RabbitMQ.Queues {
+		if q := &l.Facts.RabbitMQ.Queues[i]; q.VHost == l.VHost {
+			listed[q.Name] = q
+		}
+	}
+	return listed
+}
+
+// countedByQueue returns the number of messages in each queue that has some, as RabbitMQ's management API has last
+// said. It is nil for other brokers.
+func (b *Broker) countedByQueue() map[string]int {
+	if b.Look == nil {
+		return nil
+	}
+	poll := b.Look()
+	if poll.Facts == nil || poll.Facts.RabbitMQ == nil {
+		return nil
+	}
+	counted := map[string]int{}
+	for i := range poll.Facts.RabbitMQ.Queues {
+		if q := &poll.Facts.RabbitMQ.Queues[i]; q.VHost == poll.VHost && q.Messages > 0 {
+			counted[q.Name] = int(q.Messages)
+		}
+	}
+	return counted
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
@@ -256,4 +257,31 @@ func barTop(n, top int64) percent {
 		return 100
 	}
 	return 100 - max(100*percent(n)/percent(top), 2)
+}
+
+// loadPauses returns the times at which the queue was paused, for the chart. Its controls only know when a pause began
+// while it lasts, so earlier pauses come from the audit log.
+func loadPauses(rc *requestContext, s *queuestate.Status, shown timeSpan) (all []timeSpan, err error) {
+	if s.Control.Paused() {
+		all = append(all, timeSpan{s.Control.PausedAt, shown.to})
+	}
+	if !s.Control.ResumedAt.After(shown.from) {
+		return all, nil
+	}
+	weekBefore := shown.from.AddDate(0, 0, -7) // a pause may have begun before the chart does
+	events, err := rc.scopedStore.Audit(rc.ctx, failures.AuditFilter{Since: weekBefore}, failures.Paging{Size: maxPageSize})
+	var began time.Time
+	for _, e := range slices.Backward(events.Items) { // oldest first
+		if e.Queue != s.Queue || e.Broker != s.Broker {
+			continue
+		}
+		switch {
+		case e.Action == "queue paused" && began.IsZero():
+			began = e.At
+		case e.Action == "queue resumed" && !began.IsZero():
+			all = append(all, timeSpan{began, e.At})
+			began = time.Time{}
+		}
+	}
+	return all, err
 }

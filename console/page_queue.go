@@ -2,19 +2,13 @@ package console
 
 import (
 	"cmp"
-	"context"
-	"errors"
-	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/base/timetext"
 	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/operations/findings"
 	"github.com/holdfast-mq/holdfast/internal/operations/parking"
-	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
@@ -61,17 +55,23 @@ type queuePage struct {
 
 // LeadsWithFailures is true if its failed messages are the worst thing about the queue.
 func (page queuePage) LeadsWithFailures() bool {
-	return page.AllFailed > 0 && (page.State == queuestate.Failing || !needsPerson(&page.Status) && page.State != queuestate.Paused)
+	if page.AllFailed <= 0 {
+		return false
+	}
+	hasUrgentState := needsPerson(&page.Status) || page.State == queuestate.Paused
+	return page.State == queuestate.Failing || !hasUrgentState
 }
 
 // IsRepaired reports whether a successful replay has taken all the queue's dead letters, although its state is still
 // "failing". That state lasts for some minutes after the last new dead letter.
 func (page queuePage) IsRepaired() bool {
 	isEmpty := page.AllFailed == 0 && !page.FailedAtLeast
-	if !isEmpty || page.State != queuestate.Failing || !page.NewDeadLetters || len(page.Plans) == 0 {
+	failsByDeadLetters := page.State == queuestate.Failing && page.NewDeadLetters
+	if !isEmpty || !failsByDeadLetters || len(page.Plans) == 0 {
 		return false
 	}
-	return page.Plans[0].Tone() == "good" && page.Plans[0].Plan.MadeAt.After(page.FailedParts.LastNewAt)
+	newest := page.Plans[0]
+	return newest.Tone() == "good" && newest.Plan.MadeAt.After(page.FailedParts.LastNewAt)
 }
 
 // CountsFailedMessages reports whether the state's Reason is itself a count of failed messages. Below a heading with
@@ -103,11 +103,6 @@ func (page queuePage) LooksUnwell() bool { return looksUnwell(&page.Status) }
 // Mutes reports whether somebody has declared a state normal for this queue, so that it raises no alarm.
 func (page queuePage) Mutes(s queuestate.State) bool { return slices.Contains(page.Control.Muted, s) }
 
-// source returns the source queue that the parameters "broker" and "queue" name.
-func (p *params) source() incident.Source {
-	return incident.Source{Broker: p.text("broker"), Queue: p.text("queue")}
-}
-
 func showQueue(rc *requestContext) (page queuePage, err error) {
 	source := rc.params.source()
 	page.Hours = min(cmp.Or(rc.params.number("hours"), 1), int64(queuestate.HistoryLength.Hours()))
@@ -129,12 +124,8 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 	}
 	rc.withdrawGoodState(&page.Status)
 	page.Warnings = append(rc.cannotWriteWarnings(), page.Warnings...)
-	for _, b := range status.Backlogs {
-		if b.Broker == source.Broker && (b.Queue == source.Queue || slices.Contains(rc.copiedDeadLetterQueues(&page.Status), b.Place)) {
-			page.Failed += b.Waiting
-		}
-	}
-	rc.failedInStore(status.Backlogs).Count(&page.Status)
+	page.Failed = countStored(rc, &page.Status, source, status.Backlogs)
+	rc.failedInStore(status.Backlogs).Count(&page.Status) // updates Status.Failed, which may be older than a replay
 	page.AllFailed = page.Status.Failed
 	rc.poller.noteHolding(&page.Status)
 	page.MayOperate = rc.canOperate(source.Broker, source.Queue)
@@ -154,6 +145,17 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 	}
 	err = page.addForPage(rc, &status, polledQueue, length)
 	return page, err
+}
+
+// countStored counts the stored messages that name source as their queue, or that were copied from its dead-letter queues.
+func countStored(rc *requestContext, s *queuestate.Status, source incident.Source, backlogs []failures.Backlog) (n int64) {
+	for _, b := range backlogs {
+		isOfQueue := b.Queue == source.Queue || slices.Contains(rc.copiedDeadLetterQueues(s), b.Place)
+		if b.Broker == source.Broker && isOfQueue {
+			n += b.Waiting
+		}
+	}
+	return n
 }
 
 // addForPage adds what the API leaves out. polledQueue is what this console has heard from the broker, and length is
@@ -182,69 +184,20 @@ func (page *queuePage) addForPage(rc *requestContext, status *failures.Status, p
 	return nil
 }
 
-// steerQueue returns the handler for one action on a queue's controls.
-func steerQueue(action queuestate.Action) func(*requestContext) (actionResult, error) {
-	return func(rc *requestContext) (actionResult, error) {
-		source := rc.params.source()
-		change, err := readChange(rc, action)
-		if err != nil {
-			return actionResult{}, err
+// addIncidents picks this queue's incidents from all. The incident that is the queue's state gives only its evidence,
+// since the page shows the state anyway.
+func (page *queuePage) addIncidents(all []incident.Incident) {
+	for _, inc := range all {
+		if inc.OfGroup() || !slices.Contains(inc.Sources, page.Source) { // a group of failed messages has its own card
+			continue
 		}
-		i := slices.IndexFunc(rc.Brokers, func(b Broker) bool { return b.Name == source.Broker })
-		// During a pause the backlog grows and ages. The store checks that against the queue's limits, such as a TTL.
-		if action == queuestate.Pause && i >= 0 && rc.canOperate(source.Broker, source.Queue) {
-			ctx, cancel := context.WithTimeout(rc.ctx, pollTimeout)
-			defer cancel()
-			change.Limits = queues.GatherForPause(ctx, rc.Brokers[i].Driver, rc.Brokers[i].Rules, source.Queue)
+		if inc.OfConsumer() {
+			page.Evidence = slices.Clone(inc.Evidence)
+		} else {
+			page.Incidents = append(page.Incidents, inc)
 		}
-		warnings, err := rc.scopedStore.SourceQueues().Steer(rc.ctx, source, change)
-		if err != nil {
-			return actionResult{}, err
-		}
-		// Refresh the cached controls, so that the next consumer that reports gets the change.
-		_, _ = rc.reports.currentDirectory(rc.ctx, 0)
-		return actionResult{Location: source.Link(), Warnings: warnings}, nil
 	}
-}
-
-// readChange reads the parameters of an action.
-func readChange(rc *requestContext, action queuestate.Action) (c queuestate.Change, err error) {
-	p := &rc.params
-	c = queuestate.Change{Action: action, By: rc.whoAndWhy().By, Why: rc.whoAndWhy().Why, Rate: p.rate(), For: queuestate.DefaultPassBrake} // also a snooze's default
-	hasDuration := strings.TrimSpace(p.text("duration")) != ""
-	if hasDuration {
-		c.For = parseParam(p, "duration", "a time such as 30m", timetext.Duration)
-	}
-	for _, state := range p.form["state"] {
-		c.States = append(c.States, queuestate.State(state))
-	}
-	c.Accepted, err = queues.ParseCodes(p.form["accept_risk"])
-	switch {
-	case err != nil:
-		return c, httpErrorf(http.StatusBadRequest, "%v", err)
-	case action == queuestate.Limit && p.text("rate") == "":
-		return c, httpErrorf(http.StatusBadRequest, "give a rate, or 0 for no limit")
-	case action == queuestate.MaxWait && !hasDuration:
-		return c, httpErrorf(http.StatusBadRequest, "give a duration such as 30m, or 0s to learn the limit anew")
-	case rc.isTemporary():
-		return c, httpErrorf(http.StatusConflict, "a temporary console cannot steer queues: use holdfast serve")
-	}
-	return c, p.err
-}
-
-// pauseQuestion asks a person to accept the risks of a pause.
-type pauseQuestion struct {
-	incident.Source
-	Why   string
-	Risks []queues.Risk
-}
-
-// askAboutPause shows a pause that was refused for its risks as a page on which the user can accept them. It reports
-// whether it has written that page. It does nothing for other errors, or for the API.
-func askAboutPause(rc *requestContext, err error) bool {
-	refused, isRisky := errors.AsType[*queuestate.RiskError](err)
-	if !isRisky || rc.isAPI {
-		return false
-	}
-	return rc.render(http.StatusConflict, "pause", pauseQuestion{Source: rc.params.source(), Why: rc.params.text("why"), Risks: refused.Risks}) == nil
+	page.Evidence = slices.DeleteFunc(page.Evidence, func(text string) bool {
+		return slices.ContainsFunc(page.Incidents, func(inc incident.Incident) bool { return inc.Text == text })
+	})
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
 // params reads the parameters of a request. Its methods return no error: they return a zero value, and record the error
@@ -109,4 +110,9 @@ func (p *params) paging() failures.Paging {
 		return n, nil
 	})
 	return failures.Paging{From: p.number("from"), Size: size}
+}
+
+// source returns the source queue that the parameters "broker" and "queue" name.
+func (p *params) source() incident.Source {
+	return incident.Source{Broker: p.text("broker"), Queue: p.text("queue")}
 }

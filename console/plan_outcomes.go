@@ -122,3 +122,22 @@ func rewordForCopy(outcomes []planOutcome) {
 		}
 	}
 }
+
+// progressSegment is one outcome's part of a plan's progress bar. X and Width are in percent.
+type progressSegment struct {
+	Tone     string
+	X, Width float64
+}
+
+func progressSegments(page planPage) (all []progressSegment) {
+	x := 0.0
+	for _, o := range page.Outcomes {
+		if o.Tone == "" { // the messages that the plan has not reached leave the bar empty
+			continue
+		}
+		width := 100 * float64(o.Count) / float64(page.Plan.Total)
+		all = append(all, progressSegment{Tone: o.Tone, X: x, Width: width})
+		x += width
+	}
+	return all
+}

@@ -1,13 +1,11 @@
 package console
 
 import (
-	"cmp"
 	"net/url"
 	"slices"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
@@ -60,67 +58,6 @@ type unreadHeld struct {
 	LeftOut []failures.HeldLeftOut // what a read has left out, and why
 }
 
-// OffersAll reports whether the page has a button "Replay all". It needs none if there is nothing to replay, or if the
-// button of the only card takes everything.
-func (e queueErrors) OffersAll() bool {
-	return (e.Count > 0 || e.Uncounted) && (e.Groups != 1 || e.Uncounted || e.UnreadHeld.IsOffer)
-}
-
-// IsCounted is false if a replay of all may take another number than Count.
-func (e queueErrors) IsCounted() bool {
-	return !e.Uncounted && !e.UnreadHeld.IsOffer && !slices.ContainsFunc(e.Cards, errorCard.isPlanned)
-}
-
-// IsPartial is true while unread messages may add to the number of any card.
-func (e queueErrors) IsPartial() bool {
-	return e.Uncounted || e.UnreadHeld.IsOffer || e.Unread.Messages > 0
-}
-
-// FullCards returns the first cards, which have a sample.
-func (e queueErrors) FullCards() []errorCard { return e.cardsBetween(0, maxFullCards) }
-
-// ShortCards returns the next cards, which have only a title, a count and a button.
-func (e queueErrors) ShortCards() []errorCard { return e.cardsBetween(maxFullCards, maxOpenCards) }
-
-// FoldedCards returns the remaining cards. They are shown on request, so that they do not push the queue's figures far
-// down.
-func (e queueErrors) FoldedCards() []errorCard { return e.cardsBetween(maxOpenCards, maxErrorCards) }
-
-func (e queueErrors) cardsBetween(from, to int) []errorCard {
-	return e.Cards[min(from, len(e.Cards)):min(to, len(e.Cards))]
-}
-
-// cardView is a card, with what its template needs to know of the page.
-type cardView struct {
-	errorCard
-	Queue      string
-	Replay     string    // the link of its button; empty if the user may not replay it, or if an open plan has its messages
-	IsOnly     bool      // the page has no "Replay all"
-	HoldEndsAt time.Time // when the queue's first held messages return, if that is known
-	IsPartial  bool      // as in [queueErrors.IsPartial]
-}
-
-// Card prepares one of the page's cards for its template.
-func (page queuePage) Card(c errorCard) cardView {
-	view := cardView{errorCard: c, Queue: page.Queue, IsOnly: !page.Errors.OffersAll(), IsPartial: page.Errors.IsPartial()}
-	if page.MayOperate && !c.isPlanned() {
-		view.Replay = page.ReplayLink(c.Filter)
-	}
-	if hasCard(page.Plans, c.Advice.Plan) { // the advice would only repeat that plan's own card
-		view.Advice = advice.Advice{}
-	}
-	if page.Hold.Returns.After(time.Now()) {
-		view.HoldEndsAt = page.Hold.Returns
-	}
-	return view
-}
-
-// ReplayLink leads to the page that asks whether to replay the messages of f. It names the queue, so that a yes leads
-// back here.
-func (page queuePage) ReplayLink(f failures.Filter) string {
-	return "plans/new?" + url.Values{"kind": {"replay"}, "q": {string(f)}, "broker": {page.Broker}, "queue": {page.Queue}}.Encode()
-}
-
 // addErrors fills page.Errors. polledQueue is what this console has heard from the broker.
 func (page *queuePage) addErrors(rc *requestContext, status *failures.Status, polledQueue queueStatus) error {
 	e := &page.Errors
@@ -131,7 +68,8 @@ func (page *queuePage) addErrors(rc *requestContext, status *failures.Status, po
 		e.NotTaken = max(page.FailedParts.Unread.Failed, 0)
 	}
 	e.NameOnlyTopic = slices.DeleteFunc(slices.Clone(page.FailedParts.Adopted), func(letters queues.UnnamedLetters) bool {
-		return letters.Topic == "" || slices.Contains(rc.copiedDeadLetterQueues(&page.Status), letters.Place)
+		isSelectedByFilter := letters.Topic == "" || slices.Contains(rc.copiedDeadLetterQueues(&page.Status), letters.Place)
+		return isSelectedByFilter
 	})
 	polledQueue.takeReportedReleases(&page.Status)
 	s, err := newSnapshot(rc, status, []queueStatus{polledQueue})
@@ -209,46 +147,65 @@ func (e *queueErrors) addCards(rc *requestContext, groups []advisedGroup, status
 	return nil
 }
 
-// retryingError is an error of recent attempts, whose messages are still being retried.
-type retryingError struct {
-	Group    string // the error's fingerprint
-	Text     string
-	Attempts int64 // 0 if no consumer reports them
-
-	hasText bool // Text comes from a message on the broker, and not from a consumer's report
+// OffersAll reports whether the page has a button "Replay all". It needs none if there is nothing to replay, or if the
+// button of the only card takes everything.
+func (e queueErrors) OffersAll() bool {
+	mayHaveMessages := e.Count > 0 || e.Uncounted
+	oneCardHasAll := e.Groups == 1 && !e.Uncounted && !e.UnreadHeld.IsOffer
+	return mayHaveMessages && !oneCardHasAll
 }
 
-// RetryingErrors joins the errors that the consumers report (Causes) with those found in retrying messages. It leaves
-// out the errors that have a card.
-func (page queuePage) RetryingErrors() (all []retryingError) {
-	for _, c := range page.Causes {
-		all = append(all, retryingError{Group: c.Group, Text: cmp.Or(c.Title, c.Type, "an error whose text was not read"), Attempts: c.Count})
-	}
-	for _, text := range page.Returning.Errors() {
-		all = withErrorText(all, text)
-	}
-	return slices.DeleteFunc(all, func(r retryingError) bool {
-		return slices.ContainsFunc(page.Errors.Cards, func(c errorCard) bool { return c.ID == r.Group || c.hasError(r.Text) })
-	})
+// IsCounted is false if a replay of all may take another number than Count.
+func (e queueErrors) IsCounted() bool {
+	return !e.Uncounted && !e.UnreadHeld.IsOffer && !slices.ContainsFunc(e.Cards, errorCard.isPlanned)
 }
 
-// withErrorText gives an error's text from a message to the reported error that it belongs to, or else appends it. The
-// text has no stack frames, so its fingerprint may differ from the one that the consumer reports. If there is just one
-// reported error, the text is therefore taken to be that one's.
-func withErrorText(all []retryingError, text string) []retryingError {
-	i := slices.IndexFunc(all, func(r retryingError) bool { return r.Group == fingerprint.ID(text) })
-	if i < 0 && len(all) == 1 && !all[0].hasText {
-		i = 0
-	}
-	if i < 0 {
-		return append(all, retryingError{Group: fingerprint.ID(text), Text: text, hasText: true})
-	}
-	all[i].Text = text
-	all[i].hasText = true
-	return all
+// IsPartial is true while unread messages may add to the number of any card.
+func (e queueErrors) IsPartial() bool {
+	return e.Uncounted || e.UnreadHeld.IsOffer || e.Unread.Messages > 0
 }
 
-// hasError reports whether the card's title is that of this error.
-func (c errorCard) hasError(text string) bool {
-	return fingerprint.ShortTitle(cmp.Or(c.Title, c.Headline)) == fingerprint.ShortTitle(fingerprint.Title(text))
+// FullCards returns the first cards, which have a sample.
+func (e queueErrors) FullCards() []errorCard { return e.cardsBetween(0, maxFullCards) }
+
+// ShortCards returns the next cards, which have only a title, a count and a button.
+func (e queueErrors) ShortCards() []errorCard { return e.cardsBetween(maxFullCards, maxOpenCards) }
+
+// FoldedCards returns the remaining cards. They are shown on request, so that they do not push the queue's figures far
+// down.
+func (e queueErrors) FoldedCards() []errorCard { return e.cardsBetween(maxOpenCards, maxErrorCards) }
+
+func (e queueErrors) cardsBetween(from, to int) []errorCard {
+	return e.Cards[min(from, len(e.Cards)):min(to, len(e.Cards))]
+}
+
+// cardView is a card, with what its template needs to know of the page.
+type cardView struct {
+	errorCard
+	Queue      string
+	Replay     string    // the link of its button; empty if the user may not replay it, or if an open plan has its messages
+	IsOnly     bool      // the page has no "Replay all"
+	HoldEndsAt time.Time // when the queue's first held messages return, if that is known
+	IsPartial  bool      // as in [queueErrors.IsPartial]
+}
+
+// Card prepares one of the page's cards for its template.
+func (page queuePage) Card(c errorCard) cardView {
+	view := cardView{errorCard: c, Queue: page.Queue, IsOnly: !page.Errors.OffersAll(), IsPartial: page.Errors.IsPartial()}
+	if page.MayOperate && !c.isPlanned() {
+		view.Replay = page.ReplayLink(c.Filter)
+	}
+	if hasCard(page.Plans, c.Advice.Plan) { // the advice would only repeat that plan's own card
+		view.Advice = advice.Advice{}
+	}
+	if page.Hold.Returns.After(time.Now()) {
+		view.HoldEndsAt = page.Hold.Returns
+	}
+	return view
+}
+
+// ReplayLink leads to the page that asks whether to replay the messages of f. It names the queue, so that a yes leads
+// back here.
+func (page queuePage) ReplayLink(f failures.Filter) string {
+	return "plans/new?" + url.Values{"kind": {"replay"}, "q": {string(f)}, "broker": {page.Broker}, "queue": {page.Queue}}.Encode()
 }

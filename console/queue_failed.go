@@ -21,7 +21,8 @@ func (rc *requestContext) failedInStore(backlogs []failures.Backlog) *contents.K
 	if rc.Mirror != nil {
 		kept.Copies = map[incident.Source]contents.Copy{}
 		for _, q := range rc.Mirror.Status().Queues {
-			kept.Copies[incident.Source{Broker: q.Broker, Queue: q.Queue}] = contents.Copy{Unread: int64(unreadIn(q)), Live: int64(q.Live), ReadAt: q.ReadAt}
+			copied := incident.Source{Broker: q.Broker, Queue: q.Queue}
+			kept.Copies[copied] = contents.Copy{Unread: int64(unreadIn(q)), Live: int64(q.Live), ReadAt: q.ReadAt}
 		}
 	}
 	return kept

@@ -104,7 +104,12 @@ func (q queueStatus) hasWords(words []string) bool {
 		texts = append(texts, q.Status.Team, string(q.Status.State))
 	}
 	text := strings.ToLower(strings.Join(texts, " "))
-	return !slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(text, word) })
+	for _, word := range words {
+		if !strings.Contains(text, word) {
+			return false
+		}
+	}
+	return true
 }
 
 // countRanked counts the queues that have one of these ranks.

@@ -76,7 +76,9 @@ func (m *queueMap) addLink(from, to int, tone string) {
 	a, b := m.Nodes[from], m.Nodes[to]
 	const bend = (columnStep - nodeWidth) / 2
 	y1, y2 := a.Y+nodeHeight/2, b.Y+nodeHeight/2
-	l := mapLink{from, to, tone, fmt.Sprintf("M%d %dC%d %d %d %d %d %d", a.X+nodeWidth, y1, b.X-bend, y1, b.X-bend, y2, b.X, y2)}
+	// An S-shaped curve, from the right edge of a to the left edge of b.
+	curve := fmt.Sprintf("M%d %dC%d %d %d %d %d %d", a.X+nodeWidth, y1, b.X-bend, y1, b.X-bend, y2, b.X, y2)
+	l := mapLink{From: from, To: to, Tone: tone, Path: curve}
 	if !slices.Contains(m.Links, l) {
 		m.Links = append(m.Links, l)
 	}
@@ -140,42 +142,71 @@ func (rc *requestContext) drawMap(polls []Look, known []queueStatus, backlogs []
 	maps.DeleteFunc(all, func(key queueKey, _ bool) bool {
 		return key.name == "" || !strings.Contains(key.name, rc.params.text("queue"))
 	})
-	for i, key := range slices.SortedFunc(maps.Keys(all), func(a, b queueKey) int { return strings.Compare(a.broker+" "+a.name, b.broker+" "+b.name) }) {
+	byName := func(a, b queueKey) int { return strings.Compare(a.broker+" "+a.name, b.broker+" "+b.name) }
+	for i, key := range slices.SortedFunc(maps.Keys(all), byName) {
 		if i >= maxMappedQueues {
 			m.More++
 			continue
 		}
-		self := m.addNode(mapNode{Name: key.name, Column: queueColumn, Note: map[bool]string{true: key.broker}[len(rc.Brokers) > 1]})
-		for _, place := range storedFrom[key] {
-			m.addLink(self, m.addNode(mapNode{Name: place, Column: failedColumn, Note: "to the store", Tone: "good"}), "")
-		}
-		if rabbit := topologies[key.broker]; rabbit != nil {
-			rabbit.draw(&m, self, storedFrom[key])
-		}
+		namesBroker := len(rc.Brokers) > 1
+		m.addQueue(key, namesBroker, storedFrom[key], topologies[key.broker])
 	}
 	return m
 }
 
-func (t *rabbitTopology) draw(m *queueMap, self int, stored []string) {
-	name := m.Nodes[self].Name
-	for _, b := range t.index.To(name) {
-		if b.Source != "" && t.names.Role(b.Source) == doctor.RoleForeign {
-			m.addLink(m.addNode(mapNode{Name: b.Source, Column: exchangeColumn}), self, "")
+// addQueue adds a source queue with its links. stored are its failure queues that the store takes. rabbit may be nil.
+func (m *queueMap) addQueue(key queueKey, namesBroker bool, stored []string, rabbit *rabbitTopology) {
+	node := mapNode{Name: key.name, Column: queueColumn}
+	if namesBroker {
+		node.Note = key.broker
+	}
+	queue := m.addNode(node)
+	for _, name := range stored {
+		end := m.addNode(mapNode{Name: name, Column: failedColumn, Note: "to the store", Tone: "good"})
+		m.addLink(queue, end, "")
+	}
+	if rabbit != nil {
+		rabbit.drawExchanges(m, queue)
+		rabbit.drawFailureQueues(m, queue, stored)
+	}
+}
+
+// drawExchanges links the user's own exchanges to the queue whose node has this index.
+func (t *rabbitTopology) drawExchanges(m *queueMap, queue int) {
+	for _, binding := range t.index.To(m.Nodes[queue].Name) {
+		if binding.Source != "" && t.names.Role(binding.Source) == doctor.RoleForeign {
+			exchange := m.addNode(mapNode{Name: binding.Source, Column: exchangeColumn})
+			m.addLink(exchange, queue, "")
 		}
 	}
+}
+
+// drawFailureQueues links a queue to its dead-letter and parked queues, apart from the stored ones, which the map already
+// has. If its rejected messages go nowhere, it draws a warning.
+func (t *rabbitTopology) drawFailureQueues(m *queueMap, queue int, stored []string) {
+	name := m.Nodes[queue].Name
 	path := t.paths[name]
-	for _, end := range path.Ends {
-		if !slices.Contains(stored, end) && len(path.Hops) > 0 {
-			n := mapNode{Name: end, Column: failedColumn, Note: string(path.Hops[0].Promise), Tone: "warn"}
-			if path.Hops[0].Promise == topology.Confirmed {
-				n.Tone = ""
-			}
-			m.addLink(self, m.addNode(n), "")
+	for _, deadLetterQueue := range path.Ends {
+		if slices.Contains(stored, deadLetterQueue) || len(path.Hops) == 0 {
+			continue
 		}
+		guarantee := path.Hops[0].Promise // of the dead-lettering out of this queue
+		node := mapNode{Name: deadLetterQueue, Column: failedColumn, Note: string(guarantee), Tone: "warn"}
+		if guarantee == topology.Confirmed {
+			node.Tone = ""
+		}
+		end := m.addNode(node)
+		m.addLink(queue, end, "")
 	}
-	if t.index.Queue(name) != nil && len(path.Ends) == 0 && len(stored) == 0 && t.index.Queue(name+topology.ParkedSuffix) == nil && !path.Cycle {
-		m.addLink(self, m.addNode(mapNode{Name: "nowhere", Column: failedColumn, Note: "rejected messages are deleted", Tone: "bad"}), "bad")
-	} else if parked := name + topology.ParkedSuffix; t.index.Queue(parked) != nil && !slices.Contains(stored, parked) {
-		m.addLink(self, m.addNode(mapNode{Name: parked, Column: failedColumn, Note: "not in the store"}), "")
+	parked := name + topology.ParkedSuffix
+	hasParkedQueue := t.index.Queue(parked) != nil
+	keepsFailures := hasParkedQueue || len(stored) > 0 || len(path.Ends) > 0 || path.Cycle
+	switch {
+	case t.index.Queue(name) != nil && !keepsFailures:
+		end := m.addNode(mapNode{Name: "nowhere", Column: failedColumn, Note: "rejected messages are deleted", Tone: "bad"})
+		m.addLink(queue, end, "bad")
+	case hasParkedQueue && !slices.Contains(stored, parked):
+		end := m.addNode(mapNode{Name: parked, Column: failedColumn, Note: "not in the store"})
+		m.addLink(queue, end, "")
 	}
 }

@@ -12,14 +12,11 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/driver/secretnames"
 	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
-	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
-	"github.com/holdfast-mq/holdfast/internal/operations/findings"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
@@ -29,70 +26,6 @@ import (
 // Pages show each source queue's backlog, consumers and held messages, which only its broker knows. A broker that hangs
 // must not hold up a page, so the poller asks in the background, and pages use its last result. It has no timer: a
 // request, or an open page's stream of changes, starts a poll if one is due. Start with [queuePoller.queues].
-
-// queueStatus is one source queue, which a service consumes, as a page shows it. The poller fills in the numbers from
-// the broker, the store and the doctor. [snapshot.loadStates] adds Status.
-type queueStatus struct {
-	Broker string `json:"broker"`
-	Name   string `json:"name"`
-
-	// FailedCount is the number of its failed messages, in the store and on the broker.
-	queues.FailedCount
-
-	// Waiting is how many of its failed messages are in the store, and Oldest is when the first of those failed. If
-	// that message does not say so, Undated is true, and Oldest is when the store got it.
-	Waiting int64 `json:"waiting"`
-
-	Oldest  time.Time `json:"oldest,omitzero"`
-	Undated bool      `json:"undated,omitempty"`
-
-	// Consumers and Ready, the backlog, are -1 if they are not known. Releases are the versions that the consumers run,
-	// if all of them name one. Trouble is the broker's error when it was asked.
-	Consumers int64    `json:"consumers"`
-	Ready     int64    `json:"ready"`
-	Releases  []string `json:"releases,omitempty"`
-	Trouble   string   `json:"trouble,omitempty"`
-
-	// BrakedBy is set if the consumer has paused itself because most messages fail. It is the id of their error's
-	// group.
-	BrakedBy string `json:"braked_by,omitempty"`
-
-	Hold     holdStatus       `json:"hold,omitzero"`
-	Findings []doctor.Finding `json:"findings,omitempty"` // of the doctor; only for users who see all queues
-
-	// AnsweredAt is when the broker gave its numbers, or zero. That may be long ago, since it is only asked while a
-	// page is open.
-	AnsweredAt time.Time `json:"answered_at,omitzero"`
-
-	// Status is the queue's state. It is nil until that is loaded, and for a name that is no queue, such as a topic's.
-	Status *queuestate.Status `json:"status,omitempty"`
-
-	releasesAt time.Time        // when Releases were seen
-	trouble    incident.Trouble // the kind of the broker's error
-	configured bool             // it is one of Broker.sources, and not only named by a failed message
-	billed     bool             // its broker is SQS, which bills each request
-
-	incidents []incident.Incident // those that need a person, other than its state
-	newGroup  string              // the title of a group that is new, back or growing
-}
-
-// stalled reports whether the queue has messages and no consumer, unless it is paused.
-func (q queueStatus) stalled() bool {
-	return q.asIncidentQueue().Stalled() && (q.Status == nil || q.Status.State != queuestate.Paused)
-}
-
-// staleWarnings returns a warning if the brokers' numbers are old. That happens when no page was open for a while, and
-// a new poll takes longer than a page waits.
-func staleWarnings(queues []queueStatus) []string {
-	for i := range queues {
-		if at := queues[i].AnsweredAt; !at.IsZero() && time.Since(at) > pollStaleAge {
-			return []string{"the brokers' numbers are " + advice.FormatDuration(time.Since(at)) + " old, so outages and paused consumers may be missing: reload in a moment"}
-		}
-	}
-	return nil
-}
-
-type queueKey struct{ broker, name string }
 
 const (
 	pollInterval = 5 * time.Second
@@ -136,6 +69,13 @@ type queuePoller struct {
 	running        chan struct{}            // closed when the running poll ends; nil if none runs
 }
 
+// queues returns the queues of scopedStore, those with the most failed messages first. backlogs are that store's counts
+// of its failed messages.
+func (p *queuePoller) queues(backlogs []failures.Backlog, scopedStore *failures.Store) []queueStatus {
+	p.trackFailingQueues(backlogs, scopedStore)
+	return p.merge(p.current(pollWait), backlogs, scopedStore)
+}
+
 // current returns the result of the last poll, and starts a new one if that is due. If the last is more than two
 // intervals old, it waits up to maxWait for the new one.
 func (p *queuePoller) current(maxWait time.Duration) map[queueKey]queueStatus {
@@ -161,44 +101,6 @@ func (p *queuePoller) current(maxWait time.Duration) map[queueKey]queueStatus {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.latest
-}
-
-// trackFailingQueues remembers which queues have failed messages, so that a poll need not ask the database. backlogs
-// cover only the queues of scopedStore, so it replaces only those.
-func (p *queuePoller) trackFailingQueues(backlogs []failures.Backlog, scopedStore *failures.Store) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	maps.DeleteFunc(p.failing, func(key queueKey, _ bool) bool {
-		return scopedStore.HasSource(failures.Source{Broker: key.broker, Queue: key.name})
-	})
-	for _, b := range backlogs {
-		if b.Queue != "" && len(p.failing) < maxUnconfiguredQueues {
-			p.failing[queueKey{b.Broker, b.Queue}] = true
-		}
-	}
-}
-
-// invalidate makes the next page start a new poll, which also reads its samples of held messages again. Call it after
-// messages were moved.
-func (p *queuePoller) invalidate() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.startedAt = time.Time{}
-	for _, counter := range p.counters.Range {
-		counter.(*contents.Counter).Holds.ForgetSamples()
-	}
-}
-
-// recordPlanEnd remembers that a plan (a replay or a discard) has ended. It reports whether that is news: the plan has
-// ended, and later than any that a page has seen.
-func (p *queuePoller) recordPlanEnd(plan *failures.Plan) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !plan.Stage.Final() || !plan.ChangedAt.After(p.planEndedAt) {
-		return false
-	}
-	p.planEndedAt = plan.ChangedAt
-	return true
 }
 
 // poll asks all brokers, about four queues of each at a time, and then replaces p.latest. Where a broker bills each
@@ -239,23 +141,6 @@ func (p *queuePoller) poll(failing map[queueKey]bool, reusable map[queueKey]queu
 	p.running = nil
 }
 
-// errorLines returns a function that gives a held message's error in one line, as every user may see it. That needs the
-// store's rules for hidden values and for secret messages, which it loads only when it is called. If they cannot be
-// loaded, it returns no text.
-func errorLines(ctx context.Context, loadStatus func() (failures.Status, error), driver any) func(*broker.Stored) string {
-	return func(m *broker.Stored) string {
-		status, err := loadStatus()
-		if err != nil {
-			return ""
-		}
-		secrets, err := sensitive.Parse(status.Policy.SensitiveKeys)
-		if err != nil || moves.RuleCovers(secretnames.Widen(ctx, secrets, driver), m) {
-			return sensitive.HiddenError
-		}
-		return maskForDisplay(&status, m).Line(triage.Failure(m))
-	}
-}
-
 // queuesToPoll returns a broker's source queues, and its other queues that have failed messages. If those are too many,
 // it prefers the queues with held messages, and then those with failed ones.
 func (p *queuePoller) queuesToPoll(brokerName string, sources []string, failing map[queueKey]bool) []string {
@@ -267,8 +152,9 @@ func (p *queuePoller) queuesToPoll(brokerName string, sources []string, failing 
 	}
 	priority := func(name string) int {
 		key := queueKey{brokerName, name}
-		switch _, holds := p.holding.Load(key); {
-		case holds:
+		_, hasHeld := p.holding.Load(key)
+		switch {
+		case hasHeld:
 			return 0
 		case failing[key]:
 			return 1
@@ -277,19 +163,6 @@ func (p *queuePoller) queuesToPoll(brokerName string, sources []string, failing 
 	}
 	slices.SortFunc(names, func(a, b string) int { return cmp.Or(priority(a)-priority(b), cmp.Compare(a, b)) })
 	return names[:min(len(names), maxPolledQueues)]
-}
-
-// noteHolding remembers whether a queue's state has held messages. Such a queue is polled first, and can be resumed.
-func (p *queuePoller) noteHolding(s *queuestate.Status) {
-	if key := (queueKey{s.Broker, s.Queue}); s.Held > 0 || s.HeldAfterLastAttempt() > 0 {
-		p.holding.Store(key, true)
-	} else {
-		p.holding.Delete(key)
-	}
-}
-
-func unknownQueue(key queueKey) queueStatus {
-	return queueStatus{Broker: key.broker, Name: key.name, Consumers: -1, Ready: -1}
 }
 
 // pollQueue asks the broker about one queue. It asks about held messages only for a configured one.
@@ -309,99 +182,84 @@ func (b *Broker) pollQueue(ctx context.Context, name string, configured bool, ho
 	return q
 }
 
+// errorLines returns a function that gives a held message's error in one line, as every user may see it. That needs the
+// store's rules for hidden values and for secret messages, which it loads only when it is called. If they cannot be
+// loaded, it returns no text.
+func errorLines(ctx context.Context, loadStatus func() (failures.Status, error), driver any) func(*broker.Stored) string {
+	return func(m *broker.Stored) string {
+		status, err := loadStatus()
+		if err != nil {
+			return ""
+		}
+		secrets, err := sensitive.Parse(status.Policy.SensitiveKeys)
+		if err != nil || moves.RuleCovers(secretnames.Widen(ctx, secrets, driver), m) {
+			return sensitive.HiddenError
+		}
+		return maskForDisplay(&status, m).Line(triage.Failure(m))
+	}
+}
+
+// trackFailingQueues remembers which queues have failed messages, so that a poll need not ask the database. backlogs
+// cover only the queues of scopedStore, so it replaces only those.
+func (p *queuePoller) trackFailingQueues(backlogs []failures.Backlog, scopedStore *failures.Store) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	maps.DeleteFunc(p.failing, func(key queueKey, _ bool) bool {
+		return scopedStore.HasSource(failures.Source{Broker: key.broker, Queue: key.name})
+	})
+	for _, b := range backlogs {
+		if b.Queue != "" && len(p.failing) < maxUnconfiguredQueues {
+			p.failing[queueKey{b.Broker, b.Queue}] = true
+		}
+	}
+}
+
+// noteHolding remembers whether a queue's state has held messages. Such a queue is polled first, and can be resumed.
+func (p *queuePoller) noteHolding(s *queuestate.Status) {
+	key := queueKey{s.Broker, s.Queue}
+	if s.Held > 0 || s.HeldAfterLastAttempt() > 0 {
+		p.holding.Store(key, true)
+	} else {
+		p.holding.Delete(key)
+	}
+}
+
+// invalidate makes the next page start a new poll, which also reads its samples of held messages again. Call it after
+// messages were moved.
+func (p *queuePoller) invalidate() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.startedAt = time.Time{}
+	for _, counter := range p.counters.Range {
+		counter.(*contents.Counter).Holds.ForgetSamples()
+	}
+}
+
+// recordPlanEnd remembers that a plan (a replay or a discard) has ended. It reports whether that is news: the plan has
+// ended, and later than any that a page has seen.
+func (p *queuePoller) recordPlanEnd(plan *failures.Plan) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !plan.Stage.Final() || !plan.ChangedAt.After(p.planEndedAt) {
+		return false
+	}
+	p.planEndedAt = plan.ChangedAt
+	return true
+}
+
 // digest returns a text that changes when pages should refresh: see [changeNotifier]. It leaves out the backlog, which
 // changes all the time in a queue that is well. It starts a poll if one is due, and does not wait for it.
 func (p *queuePoller) digest() string {
 	var b strings.Builder
 	for _, q := range p.merge(p.current(0), nil, p.store) {
-		fmt.Fprintln(&b, q.Name, q.Consumers, q.stalled(), q.Releases, q.Trouble == "", q.Hold.Held, q.Hold.Lap, cmp.Or(q.Hold.failed, &queues.FailedCount{Failed: queues.Uncounted}).Failed)
+		failedInHold := int64(queues.Uncounted)
+		if q.Hold.failed != nil {
+			failedInHold = q.Hold.failed.Failed
+		}
+		fmt.Fprintln(&b, q.Name, q.Consumers, q.stalled(), q.Releases, q.Trouble == "", q.Hold.Held, q.Hold.Lap, failedInHold)
 	}
 	fmt.Fprintln(&b, p.countFindings(), p.untaken(p.store).Messages)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return fmt.Sprint(b.String(), p.staleRefreshes)
-}
-
-// queues returns the queues of scopedStore, those with the most failed messages first. backlogs are that store's counts
-// of its failed messages.
-func (p *queuePoller) queues(backlogs []failures.Backlog, scopedStore *failures.Store) []queueStatus {
-	p.trackFailingQueues(backlogs, scopedStore)
-	return p.merge(p.current(pollWait), backlogs, scopedStore)
-}
-
-// merge joins the known source queues, a poll's result, the store's counts and the doctor's facts. It keeps the queues
-// of scopedStore.
-func (p *queuePoller) merge(polled map[queueKey]queueStatus, backlogs []failures.Backlog, scopedStore *failures.Store) []queueStatus {
-	all := map[queueKey]queueStatus{}
-	for _, b := range p.brokers {
-		for _, name := range b.sources() {
-			q := unknownQueue(queueKey{b.Name, name})
-			q.configured = true
-			all[queueKey{b.Name, name}] = q
-		}
-	}
-	maps.Copy(all, polled)
-	for _, b := range backlogs {
-		key := queueKey{b.Broker, b.Queue}
-		q, known := all[key]
-		if !known {
-			q = unknownQueue(key)
-		}
-		q.Waiting += b.Waiting
-		q.Failed = q.Waiting
-		if q.Oldest.IsZero() || b.Oldest.Before(q.Oldest) {
-			q.Undated = b.Undated
-			q.Oldest = b.Oldest
-		}
-		all[key] = q
-	}
-	doctorPolls, list := p.doctorPolls(), []queueStatus{}
-	for _, q := range all {
-		if scopedStore.HasSource(failures.Source{Broker: q.Broker, Queue: q.Name}) {
-			for _, poll := range doctorPolls {
-				q = poll.annotateQueue(q, scopedStore.Whole())
-			}
-			list = append(list, q)
-		}
-	}
-	slices.SortFunc(list, func(a, b queueStatus) int {
-		return cmp.Or(cmp.Compare(b.Waiting, a.Waiting), cmp.Compare(b.Hold.Held, a.Hold.Held), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Broker, b.Broker))
-	})
-	return list
-}
-
-// annotateQueue adds what the doctor knows about a queue. Findings may name other queues, so only users who see all
-// queues get them.
-func (l Look) annotateQueue(q queueStatus, seesAll bool) queueStatus {
-	if l.Facts == nil || l.Broker != q.Broker {
-		return q
-	}
-	if seesAll {
-		q.Findings = findings.About(l.Report, l.VHost, q.Name)
-	}
-	if l.Facts.RabbitMQ != nil && l.Err == nil {
-		l.addConsumers(&q)
-	}
-	return q
-}
-
-// addConsumers adds what a queue's consumers say about themselves in RabbitMQ's management API: their releases, and how
-// long a hold lasts, from which it follows when the held messages return.
-func (l Look) addConsumers(q *queueStatus) {
-	q.releasesAt = l.Facts.RabbitMQ.AskedAt
-	for i := range l.Facts.RabbitMQ.Consumers {
-		c := &l.Facts.RabbitMQ.Consumers[i]
-		if c.Queue != q.Name || c.VHost != l.VHost {
-			continue
-		}
-		q.Releases = append(q.Releases, advice.KnownRelease(c.Release))
-		if c.Hold > 0 && !q.Hold.lapStartedAt.IsZero() {
-			q.Hold.Returns = q.Hold.lapStartedAt.Add(c.Hold)
-		}
-	}
-	slices.Sort(q.Releases)
-	q.Releases = slices.Compact(q.Releases)
-	if slices.Contains(q.Releases, "") || q.Consumers == 0 { // one names no release, or they have all left since
-		q.Releases = nil
-	}
 }

@@ -2,8 +2,6 @@ package console
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -73,7 +71,10 @@ func (poll holdPoll) ask(ctx context.Context, source string) holdStatus {
 		poll.how.Listed = queues.FailureQueue{Messages: int(q.Messages), Unacked: int(q.Unacked), Counted: true}
 	}
 	held := poll.counter.Held(ctx, source, poll.how)
-	h := holdStatus{Held: max(held.Messages, 0), Refused: held.Refused, Charge: held.Charge, counted: held.Messages >= 0, isGuess: held.IsGuess, failed: &held.Failed}
+	h := holdStatus{
+		Held: max(held.Messages, 0), Refused: held.Refused, Charge: held.Charge,
+		counted: held.Messages >= 0, isGuess: held.IsGuess, failed: &held.Failed,
+	}
 	example := held.Example
 	if example == nil {
 		return h
@@ -100,26 +101,4 @@ func heldSince(m *broker.Stored) time.Time {
 		return m.Capture.FailedAt
 	}
 	return time.Time{}
-}
-
-// listedQueues returns the names of the broker's queues, as RabbitMQ's management API has last listed them. It is empty
-// for other brokers.
-func (b *Broker) listedQueues() []string {
-	if b.Look == nil {
-		return nil
-	}
-	return slices.Sorted(maps.Keys(b.Look().listedQueues()))
-}
-
-func (l Look) listedQueues() map[string]*management.Queue {
-	listed := map[string]*management.Queue{}
-	if l.Facts == nil || l.Facts.RabbitMQ == nil {
-		return listed
-	}
-	for i := range l.Facts.RabbitMQ.Queues {
-		if q := &l.Facts.RabbitMQ.Queues[i]; q.VHost == l.VHost {
-			listed[q.Name] = q
-		}
-	}
-	return listed
 }

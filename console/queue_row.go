@@ -33,7 +33,7 @@ func countsFailedMessages(s *queuestate.Status) bool {
 }
 
 // needsPerson reports whether the state is due, or looks bad and has no server that could make it due.
-func needsPerson(s *queuestate.Status) bool { return s.Due || looksUnwell(s) && hasUnmeasuredWait(s) }
+func needsPerson(s *queuestate.Status) bool { return s.Due || (looksUnwell(s) && hasUnmeasuredWait(s)) }
 
 // hasUnknownState is true for a watched queue of which neither the state nor the wait is known.
 func hasUnknownState(s *queuestate.Status) bool {
@@ -64,7 +64,8 @@ const (
 )
 
 func (q queueStatus) rank() int {
-	switch s := q.Status; {
+	s := q.Status
+	switch {
 	case s == nil:
 		return rankWell
 	case !s.Watched:
@@ -132,15 +133,17 @@ func (q queueStatus) causeOfState() rowCause {
 	if s.State == queuestate.Failing && len(s.Causes) > 0 { // the errors that its consumers report
 		c.Error = cmp.Or(c.Error, s.Causes[0].Type)
 	}
+	firstWarning := cmp.Or(s.Warnings...)
 	switch {
 	case countsFailedMessages(s) && c.Error != "" && !s.Muted: // the text would be a second count beside the column "Failed"
 		c.Text = ""
 	case s.State.Well():
-		c.Text = capitalize(cmp.Or(truncate(90, q.Trouble), cmp.Or(s.Warnings...), strings.Join(s.Control.Settings(), ", ")))
+		settings := strings.Join(s.Control.Settings(), ", ") // such as a rate limit
+		c.Text = capitalize(cmp.Or(truncate(90, q.Trouble), firstWarning, settings))
 	case s.Muted && slices.Contains(s.Control.Muted, s.State):
 		c.Text = joinSentences(c.Text, "This state is muted")
 	case s.Muted:
-		c.Text = capitalize(cmp.Or(cmp.Or(s.Warnings...), s.Remark))
+		c.Text = capitalize(cmp.Or(firstWarning, s.Remark))
 	}
 	return c
 }
@@ -196,13 +199,15 @@ func waitTrend(s *queuestate.Status) template.HTML {
 	top := max(peak, s.MaxWaitSeconds, 1)
 	var path strings.Builder
 	for i, wait := range s.RecentWaits {
+		if wait < 0 {
+			continue
+		}
+		// The drawing is 120 wide and 18 high: a minute takes 2 units, and the line stays 1 unit from the top and the bottom.
 		x := 2 * (chartColumns - len(s.RecentWaits) + i)
 		y := 17 - 16*wait/top
-		switch {
-		case wait < 0:
-		case i == 0 || s.RecentWaits[i-1] < 0:
+		if beginsLine := i == 0 || s.RecentWaits[i-1] < 0; beginsLine {
 			fmt.Fprintf(&path, "M%d %d %d %[2]d", x, y, x+1)
-		default:
+		} else {
 			fmt.Fprintf(&path, " %d %d", x+1, y)
 		}
 	}

@@ -32,11 +32,12 @@ func matchedFields(search string, m *loadedMessage, policy *failures.Policy, isO
 		}
 	}
 	for name, value := range dlqformat.DecodedHeaders(m.redacted.Message.Headers, nil) {
-		switch {
-		case strings.HasPrefix(name, "x-holdfast-"), !hasSearchedWords(root, triage.Text(value)):
-		case isOperator:
+		if strings.HasPrefix(name, "x-holdfast-") || !hasSearchedWords(root, triage.Text(value)) {
+			continue
+		}
+		if isOperator {
 			names = append(names, "header."+name)
-		default:
+		} else {
 			names = append(names, "a header")
 		}
 	}
@@ -81,5 +82,8 @@ func matchedInBody(root *filter.Node, row columns.Row) (names []string) {
 func hasSearchedWords(root *filter.Node, text string) bool {
 	texts := filter.WithLiterals([]string{text})
 	m := filter.Message{Texts: func() []string { return texts }, Body: func() content.Body { return content.Body{} }}
-	return root.Contains(func(c *filter.Node) bool { return c.Kind == filter.Words && !c.Wild() && m.Test(c) == filter.Yes })
+	return root.Contains(func(node *filter.Node) bool {
+		isPlainWords := node.Kind == filter.Words && !node.Wild()
+		return isPlainWords && m.Test(node) == filter.Yes
+	})
 }

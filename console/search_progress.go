@@ -87,7 +87,7 @@ type searchProgress struct {
 
 func showSearch(rc *requestContext) (p searchProgress, err error) {
 	for _, s := range rc.searches.find(searchKeyOf(rc)) {
-		p = searchProgress{true, max(p.Percent, s.percent.Load())}
+		p = searchProgress{Running: true, Percent: max(p.Percent, s.percent.Load())}
 	}
 	return p, nil
 }

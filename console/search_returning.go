@@ -42,25 +42,6 @@ func (rc *requestContext) returningSources() (all []returning.Source) {
 	return all
 }
 
-// countedByQueue returns the number of messages in each queue that has some, as RabbitMQ's management API has last
-// said. It is nil for other brokers.
-func (b *Broker) countedByQueue() map[string]int {
-	if b.Look == nil {
-		return nil
-	}
-	poll := b.Look()
-	if poll.Facts == nil || poll.Facts.RabbitMQ == nil {
-		return nil
-	}
-	counted := map[string]int{}
-	for i := range poll.Facts.RabbitMQ.Queues {
-		if q := &poll.Facts.RabbitMQ.Queues[i]; q.VHost == poll.VHost && q.Messages > 0 {
-			counted[q.Name] = int(q.Messages)
-		}
-	}
-	return counted
-}
-
 // alsoReturning reports whether a search that has found one stored message has a match on a broker, too.
 func (rc *requestContext) alsoReturning(f failures.Filter) bool {
 	status, err := rc.scopedStore.BriefStatus(rc.ctx)

@@ -11,6 +11,9 @@ import (
 
 // A group is the failed messages with one error, in any queue. Its title is that error, with # for each part that
 // differs between the messages.
+//
+// A [requestContext], rc, is one HTTP request. rc.storeFor limits the store to the queues in which the user has a role.
+// rc.user has sent it.
 
 // advisedGroup is a group as the console shows it: with advice on what to do, and with its held messages, which wait on
 // the broker for a later attempt and are not in the store.

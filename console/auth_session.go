@@ -13,6 +13,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/storememo"
 )
 
+// A [requestContext], rc, is one HTTP request. rc.Store is the whole failure store, whoever asks. rc.w is its
+// ResponseWriter.
+
 const (
 	sessionCookie = "holdfast_session"
 	sessionKind   = storememo.Session

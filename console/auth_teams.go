@@ -13,6 +13,9 @@ import (
 // A user may have a role for only some source queues: for those with certain names, or for those that a team owns. This
 // file turns such permissions into a view of the failure store. The store then enforces them, so that no handler can
 // forget a check.
+//
+// A [requestContext], rc, is one HTTP request. rc.Store is the whole failure store, whoever asks. rc.storeFor limits
+// the store to the queues in which the user has a role. rc.user has sent it.
 
 // indexTeams returns the index that finds a queue's team. It adds the mistakes of the teams, and of the permissions
 // that name one, to errs.

@@ -12,6 +12,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
+
 // editDiff returns the lines that show what a plan changes, without hidden values. Removed and added lines begin with -
 // and +. A user who does not operate the messages' queue gets none.
 func (rc *requestContext) editDiff(p *failures.Plan, status *failures.Status) ([]string, error) {

@@ -17,6 +17,9 @@ import (
 // The page of a queue has a card for each group, which is the failed messages with one error. A card shows a sample of
 // them: the stack frames, a body, and the values that they share. The messages lie in the failure store, or are held:
 // they wait on the broker for a later attempt.
+//
+// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
+// rc.storeFor limits the store to the queues in which the user has a role. rc.user has sent it.
 
 const (
 	cardFrames     = 5    // stack frames

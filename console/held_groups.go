@@ -14,6 +14,8 @@ import (
 // After its last attempt, a message may be held: it waits in a hold queue on the broker, and is tried again later. The
 // failure store does not have such messages, but people count them as failed. So pages add them to the store's groups,
 // each of which is the messages with one error. held_reads.go reads the hold queues.
+//
+// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
 
 const (
 	// maxHeldForLists is the most held messages that are read for a page about many queues.

@@ -15,6 +15,9 @@ import (
 // A double click or a client's retry must not run an action twice. So a POST may carry an idempotency key. The first
 // request with a key claims it by adding a memo, which is an expiring record in the failure store. The memo's value is
 // a random id while the action runs, and then the action's result as JSON. A repeated request waits for that result.
+//
+// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
+// rc.Store is the whole failure store, whoever asks. rc.isAPI says that the answer is JSON.
 
 const (
 	idempotencyKind = "request"

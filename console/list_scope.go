@@ -9,6 +9,8 @@ import (
 
 // An empty list must not pass for an all-clear if some failed messages could not be read. So each list has a
 // [coverage.Scope], which says what was read and what was not.
+//
+// A [requestContext], rc, is one HTTP request. .
 
 // temporaryCopy is how a scope names a store that only has copies of the messages on a broker.
 const temporaryCopy = "this copy"

@@ -7,6 +7,8 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
+// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
+
 type auditPage struct {
 	Events []failures.Event `json:"events"`
 	Next   int64            `json:"next,omitempty"`

@@ -15,6 +15,9 @@ import (
 
 // This file has the list of groups. A group is the failed messages with one error, and the URLs and the JSON call it a
 // failure.
+//
+// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
+// rc.isAPI says that the answer is JSON.
 
 // groupList is the groups of the messages that match a filter.
 type groupList struct {

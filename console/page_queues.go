@@ -7,6 +7,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/parking"
 )
 
+// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
+// rc.poller has what the brokers last said. rc.isAPI says that the answer is JSON.
+
 // queuesPage lists the source queues: those that services consume.
 type queuesPage struct {
 	Queues      []queueStatus    `json:"queues"`

@@ -10,6 +10,9 @@ import (
 
 // The page of a queue or a group has a card for each plan (a replay or a discard) that concerns it, so that a user sees
 // the progress where they have started it.
+//
+// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
+// rc.poller has what the brokers last said. rc.heldReads is a cache that all requests share.
 
 const (
 	// showResultFor is how long the page of a queue or a group shows a plan that has ended.

@@ -12,6 +12,9 @@ import (
 
 // A plan is a replay or a discard of failed messages. A request only records it in the store, and a server carries it
 // out once it is started. This file reads a [failures.Request] for a new plan from the parameters.
+//
+// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
+// rc.storeFor limits the store to the queues in which the user has a role. rc.isAPI says that the answer is JSON.
 
 // requestReader reads which messages a plan should take, and how it should change them. It is [filterRequest] or
 // [editRequest].

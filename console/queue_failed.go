@@ -10,6 +10,8 @@ import (
 
 // A queue's state has its number of failed messages as of serve's last poll, which may be older than a replay. So pages
 // count again, with what the store has now. Package contents does the sums.
+//
+// A [requestContext], rc, is one HTTP request. rc.Mirror is set if the store is only a temporary copy.
 
 // failedInStore describes the failed messages that the store has at this moment. For a temporary copy, it also says
 // what the copy lacks of each queue.

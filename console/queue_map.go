@@ -13,6 +13,8 @@ import (
 
 // The doctor's page has a map in three columns: exchanges, the queues that they feed, and where each queue's failed
 // messages go. This file lays it out, and a template draws it as SVG. Start with [requestContext.drawMap].
+//
+// A [requestContext], rc, is one HTTP request. .
 
 // queueMap shows where the messages of each queue come from, and where they go if they fail.
 type queueMap struct {

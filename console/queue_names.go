@@ -11,6 +11,8 @@ import (
 // On some brokers one queue has several spellings, such as shop/orders for a queue of SQS or a subscription of Pub/Sub.
 // A grant, a team or a request may use any of them. Serve asks the brokers what each means and keeps the answers in the
 // store, from which the console reads them.
+//
+// A [requestContext], rc, is one HTTP request. rc.Store is the whole failure store, whoever asks.
 
 // reuseNamesFor is how long the spellings are cached, which saves most requests a transaction. Serve itself takes a few
 // seconds to find those of a new queue.

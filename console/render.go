@@ -17,6 +17,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
+// A [requestContext], rc, is one HTTP request. rc.cannotWrite is set while the server cannot write to its database.
+// rc.storeFor limits the store to the queues in which the user has a role. rc.poller has what the brokers last said.
+
 //go:embed pages assets
 var files embed.FS
 

@@ -14,6 +14,8 @@ import (
 )
 
 // The search box on every page takes whatever somebody has pasted: an id, a filter, or the text of an error.
+//
+// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
 
 const groupIDLength = 12
 

@@ -8,6 +8,8 @@ import (
 // A message that is held or retrying waits on its broker, and returns to its queue by itself. The failure store does
 // not have it. So a search for a certain message also reads the hold and delay queues, or the message would seem not to
 // exist.
+//
+// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
 
 // searchReturning searches the held and retrying messages of the user's queues. It returns nil if f does not look for a
 // certain message, as by an id or a word. It also returns nil on a temporary copy, whose lists say that they have only

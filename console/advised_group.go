@@ -13,7 +13,7 @@ import (
 // differs between the messages.
 //
 // A [requestContext], rc, is one HTTP request. rc.storeFor limits the store to the queues in which the user has a role.
-// rc.user has sent it.
+// rc.user is who has signed in.
 
 // advisedGroup is a group as the console shows it: with advice on what to do, and with its held messages, which wait on
 // the broker for a later attempt and are not in the store.

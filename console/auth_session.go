@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/storememo"
 )
 
-// A [requestContext], rc, is one HTTP request. rc.Store is the whole failure store, whoever asks. rc.w is its
+// A [requestContext], rc, is one HTTP request. rc.Store is the whole failure store, whoever asks. rc.w is the
 // ResponseWriter.
 
 const (

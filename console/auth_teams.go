@@ -15,7 +15,7 @@ import (
 // forget a check.
 //
 // A [requestContext], rc, is one HTTP request. rc.Store is the whole failure store, whoever asks. rc.storeFor limits
-// the store to the queues in which the user has a role. rc.user has sent it.
+// the store to the queues in which the user has a role. rc.user is who has signed in.
 
 // indexTeams returns the index that finds a queue's team. It adds the mistakes of the teams, and of the permissions
 // that name one, to errs.

@@ -68,8 +68,7 @@ type Config struct {
 
 	// Mirror is set if Store is only a temporary copy, which this mirror fills with messages that stay on the broker.
 	// ServeConfig may then return a configuration file with which holdfast serve would store them for good.
-	Mirror *failures.Mirror
-
+	Mirror      *failures.Mirror
 	ServeConfig func() string
 }
 
@@ -111,8 +110,7 @@ type Look struct {
 
 	// Unwatched has sentences that say which queues serve does not watch, so that they have no state. OnlyWatches is
 	// true if serve only raises alarms, and moves no messages into the store.
-	Unwatched []string
-
+	Unwatched   []string
 	OnlyWatches bool
 }
 
@@ -175,7 +173,8 @@ func Handler(config Config) (http.Handler, error) {
 	}
 	for _, r := range table {
 		if r.servesHTML {
-			mux.Handle(r.method+" /"+cmp.Or(r.path, "{$}"), c.serve(r, asPage)) // {$} keeps the overview from matching every path
+			// {$} keeps the overview from matching every path.
+			mux.Handle(r.method+" /"+cmp.Or(r.path, "{$}"), c.serve(r, asPage))
 		}
 		if r.servesAPI {
 			mux.Handle(r.method+" /"+r.apiPath(), c.serve(r, asAPI))

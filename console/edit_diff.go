@@ -51,7 +51,8 @@ func (rc *requestContext) editDiff(p *failures.Plan, status *failures.Status) ([
 		lines = []string{"- key: " + triage.Origin(m.Stored).Key, "+ key: " + p.Edit.Key}
 	}
 	for _, line := range msgdiff.All(before, triage.Edit{Body: after.Message.Body, Headers: after.Message.Headers}) {
-		lines = append(lines, strings.ReplaceAll(line, "\n", `\n`)) // a line break in a header must not pass for another change
+		// A line break in a header must not pass for another change.
+		lines = append(lines, strings.ReplaceAll(line, "\n", `\n`))
 	}
 	// Masks look alike, so the lines above do not show a change behind one.
 	if !status.Policy.Hide.Same(m.Stored.Message, edited) || !masked.SameCredentials(m.Stored.Message, edited) {

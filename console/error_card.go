@@ -19,7 +19,7 @@ import (
 // they wait on the broker for a later attempt.
 //
 // A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
-// rc.storeFor limits the store to the queues in which the user has a role. rc.user has sent it.
+// rc.storeFor limits the store to the queues in which the user has a role. rc.user is who has signed in.
 
 const (
 	cardFrames     = 5    // stack frames

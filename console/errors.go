@@ -14,7 +14,7 @@ import (
 // This file turns a handler's error into a response: JSON for the API, and a page for a browser.
 //
 // A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
-// rc.isAPI says that the answer is JSON. rc.w is its ResponseWriter.
+// rc.isAPI says that the answer is JSON. rc.w is the ResponseWriter.
 
 // httpError is an error with the status and the text that the user gets. Its cause goes only into the log.
 type httpError struct {

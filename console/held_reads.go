@@ -26,8 +26,8 @@ const (
 	// heldCountWaitOfAPI is longer, because a program asks only once.
 	heldCountWaitOfAPI = 20 * time.Second
 
-	// heldReadShare limits the reads for an open page to about one part in this many of the time. While a read runs,
-	// the messages cannot return to their consumer.
+	// A read hides the messages from their consumer while it runs. So even if the holds have changed, the next read
+	// waits heldReadShare times as long as the last one took.
 	heldReadShare = 5
 
 	// maxStandInAge is how long a result may be shown in place of a slow read. It is longer than the pause between two

@@ -32,7 +32,8 @@ func copyRoutes() []route {
 
 type copyPage struct {
 	failures.MirrorStatus
-	ServeConfig string `json:"serve_config,omitempty"` // a configuration with which holdfast serve would store the messages for good
+	// ServeConfig: a configuration with which holdfast serve would store the messages for good.
+	ServeConfig string `json:"serve_config,omitempty"`
 }
 
 func showCopy(rc *requestContext) (copyPage, error) {

@@ -29,8 +29,7 @@ type editPage struct {
 	Why         string // the reason that the user has given for revealing the hidden values
 
 	// Body is only set if it is Editable. Covered means that it has hidden values, which the user must reveal first.
-	Body string
-
+	Body              string
 	Editable, Covered bool
 }
 

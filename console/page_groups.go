@@ -29,7 +29,8 @@ type groupList struct {
 
 	Unchecked triage.Unchecked `json:"unchecked,omitzero"` // messages that the filter could not judge
 	Warnings  []string         `json:"warnings,omitempty"` // why the store may lack failed messages
-	Scope     coverage.Scope   `json:"scope,omitzero"`     // what was read and what was not, so that an empty list is no false all-clear
+	// Scope: what was read and what was not, so that an empty list is no false all-clear.
+	Scope coverage.Scope `json:"scope,omitzero"`
 
 	// Unstored has the failed messages that the store does not have, if a program has asked for them.
 	Unstored *unstored.Messages `json:"unstored,omitempty"`

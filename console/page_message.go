@@ -66,9 +66,8 @@ type payload struct {
 	Unreadable  string `json:"unreadable,omitempty"`   // why decoding stopped
 
 	// Hidden names the values that the store's policy hides. It still names them once they are Revealed.
-	Hidden []string `json:"hidden,omitempty"`
-
-	Revealed bool `json:"revealed,omitempty"`
+	Hidden   []string `json:"hidden,omitempty"`
+	Revealed bool     `json:"revealed,omitempty"`
 
 	// Masked is Hidden, and the values in which only a credential is masked, such as the password in a URL. An export,
 	// a download and an edit keep such credentials.

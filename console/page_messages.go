@@ -22,13 +22,12 @@ import (
 // counted, so rows do not move under the user, and a replay or a discard takes what the user has seen.
 //
 // A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
-// rc.isAPI says that the answer is JSON. rc.user has sent it.
+// rc.isAPI says that the answer is JSON. rc.user is who has signed in.
 
 type messageList struct {
 	// Filter is the user's input. Pinned selects the messages that Count counts: those up to the number UpTo. Newer
 	// counts the matches that have arrived since.
 	Filter failures.Filter `json:"filter"`
-
 	Pinned failures.Filter `json:"pinned"`
 	UpTo   int64           `json:"upto"`
 	Count  failures.Count  `json:"count"`
@@ -53,7 +52,8 @@ type messageList struct {
 	// Warnings name failed messages that the store may lack.
 	Warnings []string `json:"warnings,omitempty"`
 
-	Scope coverage.Scope `json:"scope,omitzero"` // what was read and what was not, so that an empty list is no false all-clear
+	// Scope: what was read and what was not, so that an empty list is no false all-clear.
+	Scope coverage.Scope `json:"scope,omitzero"`
 
 	// Returning has the matches among the held and retrying messages, which are on a broker. It is only set if the
 	// filter looks for a certain message, as by an id or a word.

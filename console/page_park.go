@@ -155,7 +155,8 @@ type cachedSuspects struct {
 // addSuspects adds what suggests that a message blocks the queue, and decides whether the page offers to look for it.
 // It only does so if no consumer reports to serve, since the consumers may then be another library's.
 func (page *queuePage) addSuspects(rc *requestContext) {
-	if page.NewDeadLetters || slices.Contains(page.DeadLetterQueues, page.Queue) { // it dead-letters its failures, or has only those
+	if page.NewDeadLetters || slices.Contains(page.DeadLetterQueues, page.Queue) {
+		// It dead-letters its failures, or has only those.
 		return
 	}
 	i := slices.IndexFunc(rc.Brokers, func(b Broker) bool { return b.Name == page.Broker })

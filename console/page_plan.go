@@ -18,14 +18,16 @@ type planPage struct {
 	Plan     *failures.Plan     `json:"plan"`
 	Outcomes []planOutcome      `json:"outcomes"`
 	Warnings []string           `json:"warnings,omitempty"`
-	Changes  []string           `json:"changes,omitempty"`  // the lines of an edit's diff; only for operators
-	Titles   map[string]string  `json:"titles"`             // of its groups, by id; a group is the messages with one error
-	Selects  string             `json:"selects"`            // its filter in words
-	Sample   []failures.Summary `json:"sample,omitempty"`   // a few of its messages
-	Compared map[int64]string   `json:"compared,omitempty"` // the values of Sample that the filter compares, by number; only for operators
-	History  []failures.Event   `json:"history"`            // from the audit log, oldest first
-	Items    []failures.Item    `json:"items"`              // what became of its messages; without All, only of those with a problem
-	Next     int64              `json:"next,omitempty"`     // where the next page of Items begins, or 0
+	Changes  []string           `json:"changes,omitempty"` // the lines of an edit's diff; only for operators
+	Titles   map[string]string  `json:"titles"`            // of its groups, by id; a group is the messages with one error
+	Selects  string             `json:"selects"`           // its filter in words
+	Sample   []failures.Summary `json:"sample,omitempty"`  // a few of its messages
+	// Compared: the values of Sample that the filter compares, by number; only for operators.
+	Compared map[int64]string `json:"compared,omitempty"`
+	History  []failures.Event `json:"history"` // from the audit log, oldest first
+	// Items: what became of its messages; without All, only of those with a problem.
+	Items []failures.Item `json:"items"`
+	Next  int64           `json:"next,omitempty"` // where the next page of Items begins, or 0
 
 	FirstBody failures.FirstBody `json:"first_body,omitzero"` // of a replay that has not started
 
@@ -89,8 +91,8 @@ func showPlan(rc *requestContext) (page planPage, err error) {
 	return page, err
 }
 
-// noteGrowth explains why the plan has not started, if the user has agreed to replay shown messages and it now has
-// more. [makePlan] then leads here.
+// noteGrowth explains why the plan has not started: the user has agreed to replay a certain number of messages, shown,
+// and the plan has more. [makePlan] then leads to this page.
 func (page *planPage) noteGrowth(shown int64) {
 	if p := page.Plan; shown > 0 && p.Total > shown && p.Stage == failures.Ready {
 		page.Warnings = slices.Insert(page.Warnings, 0, fmt.Sprintf("it has not started, because it now has %d messages and you were asked about %d", p.Total, shown))
@@ -124,7 +126,7 @@ func (page planPage) LeftMalformed() int64 { return page.Plan.Refused[queues.Mal
 // RetryTerms says how long a plan that repeats its trial goes on by itself.
 func (page planPage) RetryTerms() string { return advice.RetryTerms(page.Plan) }
 
-// Refusals returns the codes of the risks that would stop the plan, unless a person accepts them.
+// Refusals returns the codes of the risks that would stop the plan, and that a user may accept.
 func (page planPage) Refusals() (codes []queues.Code) {
 	for _, r := range page.Plan.Risks(page.Status) {
 		if r.Level == queues.Refuse && r.Code.Acceptable() && !slices.Contains(codes, r.Code) {

@@ -25,8 +25,7 @@ type queuePage struct {
 
 	// Failed counts the queue's failed messages in the store. AllFailed also counts those on the broker, and is the
 	// number that pages show. Failed keeps its narrower meaning because the API has released it.
-	Failed int64 `json:"failed"`
-
+	Failed    int64 `json:"failed"`
 	AllFailed int64 `json:"all_failed"`
 
 	// Incidents are the queue's problems other than its state, such as the doctor's findings.

@@ -26,7 +26,8 @@ type statusPage struct {
 // placeDetail lets the command recognise that a failure queue on its broker is one that the store drains.
 type placeDetail struct {
 	BrokerID string `json:"broker_id"` // hashes of the broker's address
-	Own      bool   `json:"own"`       // the user has the source queue after which it is named, such as orders for orders.parked
+	// Own: the user has the source queue after which it is named, such as orders for orders.parked.
+	Own bool `json:"own"`
 }
 
 func showStatus(rc *requestContext) (page statusPage, err error) {

@@ -21,7 +21,7 @@ func startPlan(rc *requestContext) (actionResult, error) {
 	if !rc.params.flag("no_trial") {
 		return acceptAndStart(rc, failures.Plans.Start)
 	}
-	rc.scopedStore = rc.storeFor(Admin)
+	rc.scopedStore = rc.storeFor(Admin) // so the plan must lie within the queues that they administer
 	if rc.user.Role() < Admin {
 		return actionResult{}, rc.missingRoleError(Admin, " to continue despite failures")
 	}
@@ -118,7 +118,7 @@ func changeEdit(rc *requestContext) (actionResult, error) {
 		return actionResult{}, err
 	}
 	if old.Queue != "" {
-		rc.scopedStore = rc.storeFor(Admin)
+		rc.scopedStore = rc.storeFor(Admin) // so the plan must lie within the queues that they administer
 		if rc.user.Role() < Admin {
 			return actionResult{}, rc.missingRoleError(Admin, " to replay to another queue")
 		}

@@ -28,12 +28,13 @@ type draftPage struct {
 	Sample    []failures.Summary // the newest few messages
 	Compared  map[int64]string   // their values that the filter compares, by number
 	Kind      failures.Kind
-	Malformed int64              // messages that their consumer could not decode; a replay takes those only on request
-	Again     bool               // it includes messages that were replayed before
-	Foreign   bool               // some messages were dead-lettered by the broker or another library, and not parked by Holdfast
-	Held      failures.HeldCount // the held messages that it takes
-	Holding   []queueStatus      // its queues that have held messages, if it leaves those alone
-	Origin    questionOrigin
+	Malformed int64 // messages that their consumer could not decode; a replay takes those only on request
+	Again     bool  // it includes messages that were replayed before
+	// Foreign: some messages were dead-lettered by the broker or another library, and not parked by Holdfast.
+	Foreign bool
+	Held    failures.HeldCount // the held messages that it takes
+	Holding []queueStatus      // its queues that have held messages, if it leaves those alone
+	Origin  questionOrigin
 
 	// Unread is only set on a temporary copy. It has the failure queues with messages that the copy lacks.
 	Unread []unreadQueue
@@ -92,7 +93,8 @@ func showDraft(rc *requestContext) (page draftPage, err error) {
 	}
 	page.Filter = r.Filter
 	err = page.addStored(rc, s, status.At)
-	if errors.Is(err, failures.ErrNotFound) && page.Held.Total > 0 { // the store does not know a group that has only held messages
+	if errors.Is(err, failures.ErrNotFound) && page.Held.Total > 0 {
+		// The store does not know a group that has only held messages.
 		err = nil
 	}
 	page.Selects = page.Filter.Describe(status.At)

@@ -58,7 +58,7 @@ func (read requestReader) withOptions(rc *requestContext) (failures.Request, err
 	// A replay's trial sends a few messages first, and Patience is how long it waits for them to fail. A very short
 	// wait would be as good as skipping the trial.
 	if r.NoTrial || r.Queue != "" || r.Patience != 0 {
-		rc.scopedStore = rc.storeFor(Admin)
+		rc.scopedStore = rc.storeFor(Admin) // so the plan must lie within the queues that they administer
 		if rc.user.Role() < Admin {
 			return r, rc.missingRoleError(Admin, " to skip the trial, to set its patience, or to replay to another queue")
 		}

@@ -140,8 +140,9 @@ func (all replaysByID) explain(ids []int64, refused map[string]int64) bool {
 // the same moment would otherwise both find no earlier plan. The lock does not reach across servers. There a second
 // plan may be made, but it takes no message from the first.
 type replayLocks struct {
-	mu       sync.Mutex
-	released map[failures.Filter]chan struct{} // for each search that is locked, a channel that is closed when it is unlocked
+	mu sync.Mutex
+	// released: for each search that is locked, a channel that is closed when it is unlocked.
+	released map[failures.Filter]chan struct{}
 }
 
 func (l *replayLocks) lock(f failures.Filter) (unlock func()) {

@@ -45,7 +45,8 @@ func steerQueue(action queuestate.Action) func(*requestContext) (actionResult, e
 // readChange reads the parameters of an action.
 func readChange(rc *requestContext, action queuestate.Action) (c queuestate.Change, err error) {
 	p := &rc.params
-	c = queuestate.Change{Action: action, By: rc.whoAndWhy().By, Why: rc.whoAndWhy().Why, Rate: p.rate(), For: queuestate.DefaultPassBrake} // also a snooze's default
+	// Also a snooze's default.
+	c = queuestate.Change{Action: action, By: rc.whoAndWhy().By, Why: rc.whoAndWhy().Why, Rate: p.rate(), For: queuestate.DefaultPassBrake}
 	hasDuration := strings.TrimSpace(p.text("duration")) != ""
 	if hasDuration {
 		c.For = parseParam(p, "duration", "a time such as 30m", timetext.Duration)

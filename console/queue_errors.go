@@ -31,14 +31,12 @@ type queueErrors struct {
 	Groups int // how many errors there are, also without a card
 
 	// Count is how many messages a replay of all would take. If Uncounted is true, there may be more held ones.
-	Count int64
-
+	Count     int64
 	Uncounted bool
 
 	// Since is when the most urgent error began, and Release is the service's version at that time. Both may be
 	// unknown.
-	Since time.Time
-
+	Since   time.Time
 	Release string
 
 	UnreadHeld unreadHeld

@@ -60,13 +60,14 @@ type queuePoller struct {
 	doctorPoll func() Look // Config.Look, for brokers without a Look of their own
 	temporary  bool        // see [console.isTemporary]
 
-	mu             sync.Mutex               // guards the rest
-	latest         map[queueKey]queueStatus // the last poll's result; never changed, only replaced
-	failing        map[queueKey]bool        // the queues that have failed messages in the store, as pages have last seen them
-	startedAt      time.Time                // of the last poll; zero after invalidate
-	planEndedAt    time.Time                // the latest end of a plan that a page has seen, by the store's clock
-	staleRefreshes int                      // how often old numbers were replaced; makes a page that warns of them refresh
-	running        chan struct{}            // closed when the running poll ends; nil if none runs
+	mu     sync.Mutex               // guards the rest
+	latest map[queueKey]queueStatus // the last poll's result; never changed, only replaced
+	// failing: the queues that have failed messages in the store, as pages have last seen them.
+	failing        map[queueKey]bool
+	startedAt      time.Time     // of the last poll; zero after invalidate
+	planEndedAt    time.Time     // the latest end of a plan that a page has seen, by the store's clock
+	staleRefreshes int           // how often old numbers were replaced; makes a page that warns of them refresh
+	running        chan struct{} // closed when the running poll ends; nil if none runs
 }
 
 // queues returns the queues of scopedStore, those with the most failed messages first. backlogs are that store's counts

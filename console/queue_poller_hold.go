@@ -21,7 +21,8 @@ type holdStatus struct {
 	Since   time.Time `json:"since,omitzero"`   // when it began to fail; zero if that is not known
 	Lap     int       `json:"lap,omitempty"`    // how often it has been held
 	Returns time.Time `json:"returns,omitzero"` // when its present hold ends; known only on RabbitMQ
-	Charge  string    `json:"charge,omitempty"` // the side effect of reading the hold queue, if that needs a person's consent
+	// Charge: the side effect of reading the hold queue, if that needs a person's consent.
+	Charge string `json:"charge,omitempty"`
 
 	// Refused is how many of Held a busy service has postponed. Those wait in a delay queue, from which nobody can
 	// resume them.

@@ -47,7 +47,7 @@ func (page queuePage) RetryingErrors() (all []retryingError) {
 func withErrorText(all []retryingError, text string) []retryingError {
 	i := slices.IndexFunc(all, func(r retryingError) bool { return r.Group == fingerprint.ID(text) })
 	if i < 0 && len(all) == 1 && !all[0].hasText {
-		i = 0
+		i = 0 // the only reported error
 	}
 	if i < 0 {
 		return append(all, retryingError{Group: fingerprint.ID(text), Text: text, hasText: true})

@@ -135,7 +135,8 @@ func (q queueStatus) causeOfState() rowCause {
 	}
 	firstWarning := cmp.Or(s.Warnings...)
 	switch {
-	case countsFailedMessages(s) && c.Error != "" && !s.Muted: // the text would be a second count beside the column "Failed"
+	case countsFailedMessages(s) && c.Error != "" && !s.Muted:
+		// The text would be a second count beside the column "Failed".
 		c.Text = ""
 	case s.State.Well():
 		settings := strings.Join(s.Control.Settings(), ", ") // such as a rate limit

@@ -28,8 +28,7 @@ type queueStatus struct {
 
 	// Waiting is how many of its failed messages are in the store, and Oldest is when the first of those failed. If
 	// that message does not say so, Undated is true, and Oldest is when the store got it.
-	Waiting int64 `json:"waiting"`
-
+	Waiting int64     `json:"waiting"`
 	Oldest  time.Time `json:"oldest,omitzero"`
 	Undated bool      `json:"undated,omitempty"`
 
@@ -134,6 +133,7 @@ func (p *queuePoller) merge(polled map[queueKey]queueStatus, backlogs []failures
 			q = unknownQueue(key)
 		}
 		q.Waiting += b.Waiting
+		// This counts only the store. snapshot.loadStates replaces it with the whole number.
 		q.Failed = q.Waiting
 		if q.Oldest.IsZero() || b.Oldest.Before(q.Oldest) {
 			q.Undated = b.Undated

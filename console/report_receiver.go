@@ -40,8 +40,9 @@ type reportReceiver struct {
 	latestReports map[incident.Source]map[string]queuestate.Replica // by queue and instance, until a replica falls silent
 	count         int                                               // of the replicas in latestReports
 	savedAt       time.Time                                         // when the last batch was taken
-	changed       bool                                              // a replica has reported a change since then, so open pages should refresh
-	saveDue       bool                                              // a timer will call save
+	// changed: a replica has reported a change since then, so open pages should refresh.
+	changed bool
+	saveDue bool // a timer will call save
 }
 
 func newReportReceiver(store queuestate.Store, logger *slog.Logger) *reportReceiver {

@@ -20,7 +20,7 @@ import (
 // requestContext is the state of one HTTP request. Each handler gets it, under the name rc.
 //
 // It embeds the [console], and so the [Config]. Thus rc.Store, rc.Brokers, rc.Mirror and rc.poller are shared by all
-// requests, and are not limited to the user's queues. A handler reads and changes messages through scopedStore.
+// requests, and are not limited to the user's queues. Most handlers use scopedStore instead.
 type requestContext struct {
 	*console
 	w     http.ResponseWriter
@@ -101,7 +101,7 @@ func (rc *requestContext) handle(r route) (result any, err error) {
 	if err := rc.refuseFormOfOtherCopy(); err != nil {
 		return nil, err
 	}
-	// A browser cannot set the header, so a form has its key in the hidden field "once".
+	// An HTML form cannot set a header, so it has its key in the hidden field "once".
 	if key := cmp.Or(rc.r.Header.Get("Idempotency-Key"), rc.params.text("once")); key != "" && r.acceptsIdempotencyKey() {
 		return rc.runIdempotent(key, r)
 	}

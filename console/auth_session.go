@@ -73,8 +73,9 @@ func (a *authenticator) authenticateSession(ctx context.Context, id string) (p *
 // principalOf gives the owner of a session the permissions of the present configuration. It returns nil if that no
 // longer has the token or the provider with which they have signed in.
 func (a *authenticator) principalOf(id string, s session) (p *principal) {
-	if i := slices.IndexFunc(a.Tokens, func(t Token) bool { return tokenProof(id, t.Secret) == s.Proof }); i >= 0 {
-		p, _ = a.authenticateToken(digest(a.Tokens[i].Secret))
+	isProven := func(t Token) bool { return tokenProof(id, t.Secret) == s.Proof }
+	if i := slices.IndexFunc(a.Tokens, isProven); i >= 0 {
+		p, _ = a.authenticateToken(digest(a.Tokens[i].Secret)) // cannot fail for a token of the configuration
 	} else if a.OIDC != nil && s.Issuer == a.OIDC.Issuer {
 		p = a.principalFor(s.Name, s.Domain, viaOIDC, s.Groups)
 	}

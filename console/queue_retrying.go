@@ -18,50 +18,6 @@ import (
 // page lists such errors separately. It takes them from the consumers' reports and, where those lack a text, from the
 // messages in the delay and hold queues on the broker.
 
-// retryingError is an error of recent attempts, whose messages are still being retried.
-type retryingError struct {
-	Group    string // the error's fingerprint
-	Text     string
-	Attempts int64 // 0 if no consumer reports them
-
-	hasText bool // Text comes from a message on the broker, and not from a consumer's report
-}
-
-// RetryingErrors joins the errors that the consumers report (Causes) with those found in retrying messages. It leaves
-// out the errors that have a card.
-func (page queuePage) RetryingErrors() (all []retryingError) {
-	for _, c := range page.Causes {
-		all = append(all, retryingError{Group: c.Group, Text: cmp.Or(c.Title, c.Type, "an error whose text was not read"), Attempts: c.Count})
-	}
-	for _, text := range page.Returning.Errors() {
-		all = withErrorText(all, text)
-	}
-	return slices.DeleteFunc(all, func(r retryingError) bool {
-		return slices.ContainsFunc(page.Errors.Cards, func(c errorCard) bool { return c.ID == r.Group || c.hasError(r.Text) })
-	})
-}
-
-// withErrorText gives an error's text from a message to the reported error that it belongs to, or else appends it. The
-// text has no stack frames, so its fingerprint may differ from the one that the consumer reports. If there is just one
-// reported error, the text is therefore taken to be that one's.
-func withErrorText(all []retryingError, text string) []retryingError {
-	i := slices.IndexFunc(all, func(r retryingError) bool { return r.Group == fingerprint.ID(text) })
-	if i < 0 && len(all) == 1 && !all[0].hasText {
-		i = 0 // the only reported error
-	}
-	if i < 0 {
-		return append(all, retryingError{Group: fingerprint.ID(text), Text: text, hasText: true})
-	}
-	all[i].Text = text
-	all[i].hasText = true
-	return all
-}
-
-// hasError reports whether the card's title is that of this error.
-func (c errorCard) hasError(text string) bool {
-	return fingerprint.ShortTitle(cmp.Or(c.Title, c.Headline)) == fingerprint.ShortTitle(fingerprint.Title(text))
-}
-
 const (
 	maxRetryingErrors = 3
 
@@ -154,4 +110,48 @@ func (c *retryingCache) put(source incident.Source, r *retryingMessages) {
 		c.byQueue = map[incident.Source]*retryingMessages{}
 	}
 	c.byQueue[source] = r
+}
+
+// retryingError is an error of recent attempts, whose messages are still being retried.
+type retryingError struct {
+	Group    string // the error's fingerprint
+	Text     string
+	Attempts int64 // 0 if no consumer reports them
+
+	hasText bool // Text comes from a message on the broker, and not from a consumer's report
+}
+
+// RetryingErrors joins the errors that the consumers report (Causes) with those found in retrying messages. It leaves
+// out the errors that have a card.
+func (page queuePage) RetryingErrors() (all []retryingError) {
+	for _, c := range page.Causes {
+		all = append(all, retryingError{Group: c.Group, Text: cmp.Or(c.Title, c.Type, "an error whose text was not read"), Attempts: c.Count})
+	}
+	for _, text := range page.Returning.Errors() {
+		all = withErrorText(all, text)
+	}
+	return slices.DeleteFunc(all, func(r retryingError) bool {
+		return slices.ContainsFunc(page.Errors.Cards, func(c errorCard) bool { return c.ID == r.Group || c.hasError(r.Text) })
+	})
+}
+
+// withErrorText gives an error's text from a message to the reported error that it belongs to, or else appends it. The
+// text has no stack frames, so its fingerprint may differ from the one that the consumer reports. If there is just one
+// reported error, the text is therefore taken to be that one's.
+func withErrorText(all []retryingError, text string) []retryingError {
+	i := slices.IndexFunc(all, func(r retryingError) bool { return r.Group == fingerprint.ID(text) })
+	if i < 0 && len(all) == 1 && !all[0].hasText {
+		i = 0 // the only reported error
+	}
+	if i < 0 {
+		return append(all, retryingError{Group: fingerprint.ID(text), Text: text, hasText: true})
+	}
+	all[i].Text = text
+	all[i].hasText = true
+	return all
+}
+
+// hasError reports whether the card's title is that of this error.
+func (c errorCard) hasError(text string) bool {
+	return fingerprint.ShortTitle(cmp.Or(c.Title, c.Headline)) == fingerprint.ShortTitle(fingerprint.Title(text))
 }

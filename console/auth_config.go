@@ -61,8 +61,8 @@ type Access struct {
 	// [failures.Policy].
 	Teams []failures.Team
 
-	// PublicURL is where browsers find the console, with its prefix. OIDC needs it, and so does a proxy that changes the Host
-	// header. If it begins with https, browsers send the session's cookie only over TLS.
+	// PublicURL is where browsers find the console, with its prefix. OIDC needs it, and so does a proxy that changes
+	// the Host header. If it begins with https, browsers send the session's cookie only over TLS.
 	PublicURL string
 
 	// Ask is whom people should ask for a role, as in "#ops on Slack".

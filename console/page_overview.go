@@ -128,7 +128,8 @@ func (page overviewPage) showsCauseOf(failing incident.Incident) bool {
 	if i < 0 {
 		return false
 	}
-	// A consumer parks a few messages of an outage and holds the rest. If those few are Top, they lead instead of the outage.
+	// A consumer parks a few messages of an outage and holds the rest. If those few are Top, they lead instead of the
+	// outage.
 	outageLeads := page.Top == nil && page.Queues[i].Hold.Held >= minMessages
 	return outageLeads || slices.ContainsFunc(page.Failures, func(g advisedGroup) bool {
 		failedDuringIncident := g.Spans[failures.Source(source)].LastAt.After(failing.Since.Add(-time.Minute))

@@ -46,7 +46,8 @@ func readForm(r *http.Request, maxBytes int64) (url.Values, error) {
 		if !isList {
 			list = []any{value}
 		} else if len(list) == 0 && name == "number" {
-			// A script whose search has found nothing would send this. Without numbers, a plan takes all that its filter matches.
+			// A script whose search has found nothing would send this. Without numbers, a plan takes all that its
+			// filter matches.
 			return nil, errors.New("number is an empty list")
 		}
 		for _, one := range list {

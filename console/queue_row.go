@@ -203,7 +203,8 @@ func waitTrend(s *queuestate.Status) template.HTML {
 		if wait < 0 {
 			continue
 		}
-		// The drawing is 120 wide and 18 high: a minute takes 2 units, and the line stays 1 unit from the top and the bottom.
+		// The drawing is 120 wide and 18 high: a minute takes 2 units, and the line stays 1 unit from the top and the
+		// bottom.
 		x := 2 * (chartColumns - len(s.RecentWaits) + i)
 		y := 17 - 16*wait/top
 		if beginsLine := i == 0 || s.RecentWaits[i-1] < 0; beginsLine {

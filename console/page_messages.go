@@ -84,7 +84,7 @@ type filterSuggestion struct {
 // combineFilters returns a filter for the messages that match both. If the user's filter is invalid, it returns that
 // alone, so that the search reports the error. Otherwise "OR x" would become valid behind the page's filter.
 func combineFilters(pageFilter, userFilter failures.Filter) failures.Filter {
-	if _, err := userFilter.States(); err != nil { // parses it
+	if _, err := userFilter.States(); err != nil { // States is called only to validate the filter
 		return userFilter
 	}
 	return failures.Filter(strings.TrimSpace(string(pageFilter + " " + userFilter)))
@@ -103,10 +103,10 @@ func (rc *requestContext) listMessages(pageFilter failures.Filter, describe func
 		AfterFirstPage: rc.params.number("from") != 0, MayOperate: rc.user.Role() >= Operator,
 	}
 	if pageFilter != "" {
-		l.Filter = l.Filter.Without("group") // two group: parts would select the messages of either group
+		l.Filter = l.Filter.Without("group") // a filter with two groups would select the messages of either group
 	}
 	f := combineFilters(pageFilter, l.Filter)
-	if rc.params.flag("exact") {
+	if rc.params.flag("exact") { // a program wants its filter as it is written, without guesses or suggestions
 		return fillList(rc, l, pageFilter, f, describe)
 	}
 	// If the filter's comparisons match nothing, but errors have that text, the list shows those messages instead.

@@ -156,7 +156,7 @@ type cachedSuspects struct {
 // It only does so if no consumer reports to serve, since the consumers may then be another library's.
 func (page *queuePage) addSuspects(rc *requestContext) {
 	if page.NewDeadLetters || slices.Contains(page.DeadLetterQueues, page.Queue) {
-		// It dead-letters its failures, or has only those.
+		// Nothing blocks a queue whose failures are being dead-lettered, or that is a dead-letter queue itself.
 		return
 	}
 	i := slices.IndexFunc(rc.Brokers, func(b Broker) bool { return b.Name == page.Broker })

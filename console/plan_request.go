@@ -113,7 +113,7 @@ func planRequest(rc *requestContext) failures.Request {
 	}
 	const most = 1000
 	numbers := rc.params.form["number"]
-	if len(numbers) > 0 { // the number: parts of a filter are alternatives, so the old ones would stay selected
+	if len(numbers) > 0 { // numbers in a filter are alternatives, so the old ones would stay selected
 		r.Filter = r.Filter.Without("number")
 	}
 	for _, number := range numbers[:min(len(numbers), most)] {

@@ -47,8 +47,8 @@ func (rc *requestContext) failedFilter(s *queuestate.Status) failures.Filter {
 		}
 	}
 	if len(ownFailureQueues) > 0 {
-		// The added queue: parts mean "this queue, or none". They are needed because a plan only trusts the queue that
-		// a message names without proof if one part of its filter consists of nothing but queues.
+		// The two calls of And("queue", ...) add the part "this queue, or none". It is needed because a plan trusts the
+		// queue that a message names without proof only if one part of its filter consists of nothing but queues.
 		return filterOfQueueOrFailureQueues(s.Queue, ownFailureQueues).And("queue", s.Queue).And("queue", "").And("broker", s.Broker)
 	}
 	return filterOfQueue(s.Source)

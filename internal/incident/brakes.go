@@ -5,48 +5,52 @@ import (
 	"time"
 )
 
+// A consumer's brake pauses it when most messages fail. To the broker, it then looks dead or stuck. If the consumer
+// sends no reports to serve, the only sign of the brake is a header on the messages that it parks (moves to its
+// dead-letter queue). This file keeps those signs, and checks them against the queue's numbers.
+
 const (
 	// signLifetime is how long a sign waits for the queue's numbers to confirm it.
 	signLifetime = 10 * time.Minute
 
-	// detachTime is how long a braked consumer may stay attached, as it does on Kafka.
+	// detachTime is how long a braked consumer may stay attached, as it does on Kafka. Its queue looks well meanwhile.
 	detachTime = time.Minute
 
 	// maxSigns bounds the record, because producers can make up the names of queues.
 	maxSigns = 1000
 )
 
-// Brakes has the last sign of each queue's brake. No broker knows of a brake, so the consumer says it in what it parks.
+// Brakes has the last sign of each queue's brake, by [Source.key].
 type Brakes map[string]*BrakeSign
 
-// BrakeSign is a message that was parked just before the brake tripped, or while it was On. Its fields are stored as JSON.
+// BrakeSign is what a parked message says about its consumer's brake. It is stored as JSON.
 type BrakeSign struct {
-	At    time.Time
-	Group string
-	On    bool
+	At    time.Time // when the message failed
+	Group string    // the id of its group of errors
+	On    bool      // the brake was on; otherwise it was about to trip
 
-	// Since then, the braked queue has had a backlog of Peak, and was seen without consumers if Detached.
-	Peak     int64
-	Detached bool
+	// [Brakes.Observe] sets these once the queue's numbers confirm the sign.
+	Peak     int64 // the largest backlog since then; 0 until the sign is confirmed
+	Detached bool  // the queue was seen without consumers
 }
 
 func (s *BrakeSign) expired(now time.Time) bool {
 	return s.Peak == 0 && now.Sub(s.At) > signLifetime
 }
 
-// Add keeps a sign, unless there is a newer one.
-func (b Brakes) Add(in Source, sign BrakeSign, now time.Time) {
+// Add keeps a sign, unless the queue has a newer one or the record is full. It also drops the expired signs.
+func (b Brakes) Add(source Source, sign BrakeSign, now time.Time) {
 	maps.DeleteFunc(b, func(_ string, s *BrakeSign) bool { return s.expired(now) })
-	switch old := b[in.key()]; {
+	switch old := b[source.key()]; {
 	case old == nil && len(b) < maxSigns:
-		b[in.key()] = &sign
+		b[source.key()] = &sign
 	case old != nil && sign.At.After(old.At):
 		sign.Detached = old.Detached
-		b[in.key()] = &sign
+		b[source.key()] = &sign
 	}
 }
 
-// Observe reports whether the brake has paused a queue, and for which group.
+// Observe reports whether the brake has paused a queue, and for which group of errors. If so, it confirms the sign.
 func (b Brakes) Observe(q Queue, now time.Time) (group string, braked bool) {
 	s := b[q.key()]
 	if s == nil || s.expired(now) || q.Ready <= 0 {
@@ -62,7 +66,8 @@ func (b Brakes) Observe(q Queue, now time.Time) (group string, braked bool) {
 	return s.Group, true
 }
 
-// Forget drops the signs of the queues that are well, so that their next stall is not taken for the brake.
+// Forget drops the signs of the queues that are well, so that their next stall is not taken for the brake. judged is
+// the result of [List.Observe].
 func (b Brakes) Forget(l *List, judged map[string]bool, now time.Time) {
 	maps.DeleteFunc(b, func(queue string, s *BrakeSign) bool {
 		key := consumerPrefix + queue

@@ -7,22 +7,26 @@ import (
 	"time"
 )
 
-// A queue has one alarm at a time. The groups, dead letters and findings that come with it are its evidence.
+// One bug can open several entries for the same queue: the queue's state, groups of stored messages with the same
+// error, a dead-letter queue that the store does not take, and the doctor's findings. People should get one alarm. So
+// one entry, the leader, is announced and covers the others, which name it in PartOf. Usually the queue's state leads.
+// But a group that is announced first can lead too. Start with [List.Combine].
 
 const (
-	// sameIncident is how soon after an alarm other news of its queue counts as the same trouble.
+	// sameIncident is how long after a queue's incident began its other problems count as the same incident.
 	sameIncident = 30 * time.Minute
 
-	// A busy queue's new group waits for groupDelay, in which the queue would be seen to fail. If it is, the group waits for that alarm.
+	// A new group on a busy queue waits for groupDelay, which is long enough to see whether the whole queue fails. If
+	// it does, the group waits for the queue's alarm, up to maxGroupDelay.
 	groupDelay    = time.Minute
 	maxGroupDelay = 4 * time.Minute
 
-	maxEvidence      = 3
-	maxSteadyMinutes = 60
+	maxEvidence      = 3  // sentences in [Incident.Evidence]
+	maxSteadyMinutes = 60 // bounds [Entry.SteadyFor]
 )
 
-// Combine decides which incidents are announced as part of another. busy says of each watched queue whether its consumers
-// have had messages lately.
+// Combine decides which incidents are announced as part of another. busy has a key for each watched queue, and says
+// whether its consumers have had messages lately.
 func (l *List) Combine(busy map[Source]bool, now time.Time) {
 	leaders := map[Source][]*Entry{}
 	var others []*Entry
@@ -42,12 +46,12 @@ func (l *List) Combine(busy map[Source]bool, now time.Time) {
 			e.Deferred = false
 		}
 	}
-	l.standForStates()
+	l.coverQueueStates()
 	slices.SortStableFunc(others, func(a, b *Entry) int { return a.Since.Compare(b.Since) })
 	for _, e := range others {
 		at := e.Sources[0]
 		e.join(leaders[at], now)
-		e.pace(leaders[at], busy[at], now)
+		e.delayAlarms(leaders[at], busy[at], now)
 		_, isWatched := busy[at]
 		e.LeadsQueue = e.OfGroup() && e.PartOf == "" && !e.Deferred && (isWatched || e.LeadsQueue)
 		if e.LeadsQueue {
@@ -56,40 +60,43 @@ func (l *List) Combine(busy map[Source]bool, now time.Time) {
 	}
 	for _, e := range l.Open {
 		if e.OfGroup() {
-			l.standForWaves(e)
+			l.coverWaves(e)
 		}
 	}
 }
 
-// standForStates leaves out the queues to which a group has spread since its alarm. They get their own.
-func (l *List) standForStates() {
+// coverQueueStates lets an alarm about failed messages cover the states of the queues that it has named. A queue to
+// which the failure spreads after that alarm was not named, and so gets its own.
+func (l *List) coverQueueStates() {
 	for _, e := range l.Entries() {
 		if !e.EndedAt.IsZero() || !e.OfGroup() && (e.Kind != Untaken || e.IsWave()) {
 			continue
 		}
-		if !e.wasTold() || e.NamedQueues == nil {
+		if !e.wasAnnounced() || e.NamedQueues == nil {
 			e.NamedQueues = slices.Clone(e.Sources)
 		}
 		for _, at := range e.NamedQueues {
-			e.standFor(l.Open[at.consumerKey()])
+			e.coverQueueState(l.Open[at.consumerKey()])
 		}
 	}
 }
 
-// standForWaves is for a group that begins with a wave of dead letters, or is announced with it. Its alarm says more.
-func (l *List) standForWaves(group *Entry) {
-	isDue := group.PartOf == "" && !group.wasTold() && !group.Muted
+// coverWaves lets a group cover the waves (runs of new dead letters) of its queues that are not announced yet, because
+// the group's alarm says more. A group that is already announced does not cover a wave that began much later.
+func (l *List) coverWaves(group *Entry) {
+	isDue := group.PartOf == "" && !group.wasAnnounced() && !group.Muted
 	for _, at := range group.NamedQueues {
 		wave := l.Open[at.consumerKey()]
-		if wave != nil && wave.IsWave() && !wave.wasTold() && (isDue || group.Since.After(wave.Began.Add(-queueDelay))) {
+		if wave != nil && wave.IsWave() && !wave.wasAnnounced() && (isDue || group.Since.After(wave.Began.Add(-queueDelay))) {
 			wave.PartOf = group.ID()
 		}
 	}
 }
 
-// standFor is for a quiet queue, whose first failure is announced long before it is seen to fail everything.
-func (e *Entry) standFor(state *Entry) {
-	if state == nil || !state.isAboutFailures() || state.wasTold() || !e.wasTold() || e.Muted {
+// coverQueueState lets the alarm that e has sent cover a queue's state, which may be nil. On a queue with little
+// traffic, the first failure is announced long before serve sees that everything fails, and that is no second bug.
+func (e *Entry) coverQueueState(state *Entry) {
+	if state == nil || !state.isAboutFailures() || state.wasAnnounced() || !e.wasAnnounced() || e.Muted {
 		return
 	}
 	if e.Since.After(state.Began.Add(-queueDelay)) && !state.Began.IsZero() && max(state.Count, e.Count) < minGrown {
@@ -97,10 +104,12 @@ func (e *Entry) standFor(state *Entry) {
 	}
 }
 
+// isAboutFailures reports whether most attempts of the queue fail, or it holds messages after their last attempt.
 func (e *Entry) isAboutFailures() bool {
 	return e.Kind == Failing || e.Kind == Held && !e.Hold.AreRetries
 }
 
+// join makes e part of the first leader that covers it, and adds what e knows to that leader's alarm.
 func (e *Entry) join(leaders []*Entry, now time.Time) {
 	i := slices.IndexFunc(leaders, func(leader *Entry) bool { return leader.ID() == e.PartOf && !leader.Muted || leader.covers(e, now) })
 	if i < 0 {
@@ -124,7 +133,7 @@ func (e *Entry) join(leaders []*Entry, now time.Time) {
 	}
 }
 
-// covers reports whether the alarm of e also stands for other.
+// covers reports whether the alarm of the leader e makes an alarm for other needless.
 func (e *Entry) covers(other *Entry, now time.Time) bool {
 	switch {
 	case e.Pending, e.PartOf != "", e.Muted, other.Muted, e.Kind == Paused:
@@ -132,29 +141,31 @@ func (e *Entry) covers(other *Entry, now time.Time) bool {
 	case e.Kind == Failing, e.Kind == Braked:
 		return true
 	case e.IsWave():
-		return other.Kind == Untaken && !other.wasTold()
+		return other.Kind == Untaken && !other.wasAnnounced()
 	case e.OfGroup():
-		return other.OfGroup() && !other.wasTold() && other.Since.Sub(e.Since) < groupDelay && other.Count < max(minGrown, growthFactor*e.Count)
+		return other.OfGroup() && !other.wasAnnounced() && other.Since.Sub(e.Since) < groupDelay && other.Count < max(minGrown, growthFactor*e.Count)
 	}
-	return !other.wasTold() && now.Sub(e.Since) < sameIncident
+	return !other.wasAnnounced() && now.Sub(e.Since) < sameIncident
 }
 
-// outlastLeader makes news of evidence that goes on. Failed messages that only stay were mentioned at the end of their queue's incident.
+// outlastLeader gives e its own alarm if it has no leader any more, and its problem goes on. Failed messages that were
+// part of a queue's incident need none, because its end has mentioned them, unless more keep coming.
 func (e *Entry) outlastLeader() {
 	const stragglers = 10
-	wasMentioned := (strings.HasPrefix(e.PartOf, consumerPrefix) || strings.HasPrefix(e.PartOf, holdPrefix)) && e.Kind != Finding
+	wasMentioned := (strings.HasPrefix(e.PartOf, consumerPrefix) || strings.HasPrefix(e.PartOf, legacyHoldPrefix)) && e.Kind != Finding
 	if e.ClearSince.IsZero() && (!wasMentioned || e.Count >= e.JoinedCount+stragglers) {
 		e.PartOf = ""
 	}
 }
 
-// pace keeps a busy queue's failures from being announced just before the queue is, and again for growing at a steady rate.
-func (e *Entry) pace(leaders []*Entry, busy bool, now time.Time) {
+// delayAlarms defers the alarm of e while an alarm of its queue, which would cover it, may be about to come. On a busy
+// queue it also updates SteadyFor, so that e is not announced again for growing at a steady rate.
+func (e *Entry) delayAlarms(leaders []*Entry, busy bool, now time.Time) {
 	age := now.Sub(e.Since)
 	aboutToBeDue := slices.ContainsFunc(leaders, func(leader *Entry) bool {
 		return leader.Pending && !leader.Muted && (leader.Kind == Failing || leader.Kind == Held && busy || e.Kind == Finding)
 	})
-	e.Deferred = !e.wasTold() && (busy && age < groupDelay || aboutToBeDue && age < maxGroupDelay)
+	e.Deferred = !e.wasAnnounced() && (busy && age < groupDelay || aboutToBeDue && age < maxGroupDelay)
 	if busy {
 		e.SteadyFor = min(int64(age.Minutes()), maxSteadyMinutes)
 	}

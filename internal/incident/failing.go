@@ -6,29 +6,30 @@ import (
 	"time"
 )
 
-// Another library dead-letters a message at its first failure, so one bug first brings dead letters, and minutes later
-// shows that most attempts fail. That is only news if the error differs. The list has no errors, so it asks for one.
+// Some libraries dead-letter a message at its first failure. One bug then alarms for its dead letters, and minutes
+// later the counters show that most attempts fail. That deserves a second alarm only if the error differs. The list
+// stores no errors, so [List.Questions] asks serve to read the current one, and the second alarm waits for the answer.
 
-// failingCheck says whether the error of a failing queue is one that its alarm about dead letters has named.
+// failingCheck says how far that comparison of errors has got. It is empty while none is needed.
 type failingCheck string
 
 const (
-	failingUnchecked failingCheck = "unchecked"
-	failingIsKnown   failingCheck = "known"
+	failingUnchecked failingCheck = "unchecked" // the error has not been read yet
+	failingIsKnown   failingCheck = "known"     // the incident has already announced this error
 )
 
-// mayRepeatDeadLetters reports whether a failing queue may only have the error of the dead letters that were announced.
-// Those must still be coming, since old ones do not show why attempts fail now. A queue can stay in that state after
-// its work has stopped, which is always news.
+// mayRepeatDeadLetters reports whether the verdict "failing" may be the same bug as the dead letters that e has
+// announced. Dead letters must still be coming for a comparison, since old ones do not show why attempts fail now. A
+// queue can still count as failing after its work has stopped altogether, and that is always worth an alarm.
 func (v Verdict) mayRepeatDeadLetters(e *Entry) bool {
-	if v.Incident.Kind != Failing || e.announcedKind() != Untaken || v.StandsStill {
+	if v.Incident.Kind != Failing || e.alarmKind() != Untaken || v.StandsStill {
 		return false
 	}
 	areComing := v.DeadLetters.Rate >= minUnread
-	return e.FailingCheck == failingIsKnown || e.wasTold() && len(e.NamedErrors) > 0 && areComing
+	return e.FailingCheck == failingIsKnown || e.wasAnnounced() && len(e.NamedErrors) > 0 && areComing
 }
 
-// followFailing asks for the error once each time that the queue begins to fail.
+// followFailing updates FailingCheck, so that the error is read once each time that the queue begins to fail.
 func (e *Entry) followFailing(v Verdict) {
 	switch {
 	case !v.Due || v.Lingers || !v.mayRepeatDeadLetters(e):
@@ -38,9 +39,10 @@ func (e *Entry) followFailing(v Verdict) {
 	}
 }
 
-// answerFailing announces that the queue is failing, unless its error was read and has been named before.
+// answerFailing takes the error that serve has read. Unless the incident has named that error before, it changes the
+// event, so that the queue is announced as failing.
 func (e *Entry) answerFailing(found MainError, now time.Time) {
-	if e.FailingCheck != failingUnchecked { // Another server was faster.
+	if e.FailingCheck != failingUnchecked { // another server has answered first
 		return
 	}
 	if found.Title != "" && slices.Contains(e.NamedErrors, errorID(found.Title)) {
@@ -48,17 +50,17 @@ func (e *Entry) answerFailing(found MainError, now time.Time) {
 		return
 	}
 	e.FailingCheck = ""
-	e.Event = Failing + strings.TrimPrefix(e.Event, Untaken)
+	e.Event = Failing + strings.TrimPrefix(e.Event, Untaken) // an event begins with its kind
 	e.DueAt = now
 }
 
-// awaitsFailingAlarm is true until somebody has heard that the queue is failing. That alarm names the newest error, which
-// would otherwise be announced a second time, as that of the dead letters.
+// awaitsFailingAlarm reports whether an alarm that the queue is failing is still to be sent. That alarm will name the
+// newest error. Reading the dead letters meanwhile would announce the same error a second time.
 func (e *Entry) awaitsFailingAlarm() bool {
 	for _, told := range e.Told {
 		if told.Event == e.Event {
 			return false
 		}
 	}
-	return e.announcedKind() == Failing && e.PartOf == ""
+	return e.alarmKind() == Failing && e.PartOf == ""
 }

@@ -11,17 +11,23 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 )
 
-// A queue's open alarm stands for the dead letters and held messages of the same bug. Those of another are announced,
-// as news of the same incident. Their errors tell the two apart, or else the time at which they began.
+// A queue has one alarm at a time, but an open alarm must not hide a second bug. So its entry follows the queue's wave
+// (its run of new dead letters) and its hold (its held or postponed messages). If those seem to come from another bug,
+// they get a further notification within the same incident.
+//
+// Errors tell two bugs apart. The list cannot read messages, so [List.Questions] says which to read, and [List.Answer]
+// takes the result. Without an error, the time at which the failures began decides.
 
 const (
-	// sameBug outlasts the default backoff schedule, after which the failures of an alarm become dead letters.
+	// sameBug is how long after an alarm new failures still count as its bug. It outlasts the default backoff schedule,
+	// after which the messages that were failing at the alarm become dead letters.
 	sameBug = 5 * time.Minute
 
-	// maxSamples is how many messages a consumer parks before it holds the rest.
+	// maxSamples is how many messages a consumer dead-letters when everything fails. It holds the rest.
 	maxSamples = 10
 
-	// Errors are read again after minUnread more failures, and only after readPause, since a read hides messages for a moment.
+	// Errors are read again after minUnread more failures, and not before readPause has passed, because a read hides
+	// the messages from others for a moment.
 	minUnread = 5
 	readPause = 2 * time.Minute
 
@@ -29,16 +35,17 @@ const (
 	maxNamedErrors = 10
 )
 
-// Failures is a queue's wave of dead letters, or its hold. It is zero unless that would alarm by itself.
+// Failures describes a queue's new dead letters, or its held messages. It stays zero until they have lasted long enough
+// for an alarm of their own.
 type Failures struct {
-	Since        time.Time `json:",omitzero"`
+	Since        time.Time `json:",omitzero"` // also tells this wave or hold from the next
 	Count        int64     `json:",omitempty"`
 	Text, Advice string    `json:",omitempty"`
-	AreRetries   bool      `json:",omitempty"` // none has had its last attempt
-	MayBeLive    bool      `json:",omitempty"` // as in [Incident]
+	AreRetries   bool      `json:",omitempty"` // no held message is known to have had its last attempt
+	MayBeLive    bool      `json:",omitempty"` // only a queue's name suggests that they have failed
 }
 
-// FollowedFailures adds what an incident knows of them.
+// FollowedFailures is a wave or a hold, with what its incident has read and announced of it.
 type FollowedFailures struct {
 	Failures
 	Covered time.Time `json:",omitzero"`  // the Since of those that an alarm stands for
@@ -49,6 +56,7 @@ type FollowedFailures struct {
 	ReadCount, Sample int64     `json:",omitempty"`
 }
 
+// follow takes the current failures. If they are a new wave or hold, none of them has been read.
 func (f *FollowedFailures) follow(now Failures) {
 	if !now.Since.IsZero() && !now.Since.Equal(f.Since) {
 		f.ReadCount = 0
@@ -57,7 +65,7 @@ func (f *FollowedFailures) follow(now Failures) {
 	f.ReadCount = min(f.ReadCount, now.Count)
 }
 
-// Unread counts those that have come since their error was last read.
+// Unread counts the failures that have come since their error was last read.
 func (f *FollowedFailures) Unread() int64 { return f.Count - f.ReadCount }
 
 // FailuresOf returns the hold for the kind [Held], and otherwise the wave.
@@ -68,46 +76,51 @@ func (e *Entry) FailuresOf(kind string) *FollowedFailures {
 	return &e.Wave
 }
 
+// followFailures takes the verdict's wave and hold, and marks each as covered if the entry's alarm accounts for it.
 func (e *Entry) followFailures(v Verdict) {
 	e.Wave.follow(v.Wave)
 	e.Hold.follow(v.Hold)
 	if e.explainsWave() {
 		e.Wave.Covered = e.Wave.Since
 	}
-	if e.announcedKind() != Untaken || !e.Hold.AreRetries && e.beganWith(e.Hold.Failures) {
+	if e.alarmKind() != Untaken || !e.Hold.AreRetries && e.beganWithAlarm(e.Hold.Failures) {
 		e.Hold.Covered = e.Hold.Since
 	}
 }
 
-func (e *Entry) explainsWave() bool { return e.toldOfFailures() && e.beganWith(e.Wave.Failures) }
+func (e *Entry) explainsWave() bool {
+	return e.alarmIsAboutFailures() && e.beganWithAlarm(e.Wave.Failures)
+}
 
-func (e *Entry) beganWith(f Failures) bool {
+// beganWithAlarm reports whether the failures began before the entry's alarm, or within sameBug after it.
+func (e *Entry) beganWithAlarm(f Failures) bool {
 	return f.Since.Before(cmp.Or(e.DueAt, e.Since).Add(sameBug))
 }
 
-// toldOfFailures is false for an alarm about a wait, or about messages that are only postponed.
-func (e *Entry) toldOfFailures() bool {
-	kind := e.announcedKind()
+// alarmIsAboutFailures is false for an alarm about a wait or a pause, or about messages that are only postponed.
+func (e *Entry) alarmIsAboutFailures() bool {
+	kind := e.alarmKind()
 	return kind == Untaken || kind == Failing || kind == Braked || kind == Held && !e.Hold.AreRetries
 }
 
-// isUncovered leaves out the few samples of a bug that was announced.
+// isUncovered reports whether there is a wave or hold, as chosen by kind, that no alarm accounts for. After an alarm
+// about failures, fewer than maxSamples dead letters count as that same bug.
 func (e *Entry) isUncovered(kind string) bool {
 	f := e.FailuresOf(kind)
-	areSamples := kind == Untaken && e.toldOfFailures() && f.Count < maxSamples
+	areSamples := kind == Untaken && e.alarmIsAboutFailures() && f.Count < maxSamples
 	return !f.Since.IsZero() && !f.Since.Equal(f.Covered) && !areSamples
 }
 
-// Question asks for the main error of an incident's wave or hold.
+// Question asks serve to read the main error of an incident's dead letters or held messages.
 type Question struct {
 	Of   *Entry
-	Kind string // Untaken, Held or Failing
+	Kind string // Held for the held messages; Untaken, or Failing (see failing.go), for the dead letters
 }
 
-// Questions returns what [List.Answer] needs to know, to tell whether an open alarm hides another bug.
+// Questions returns the errors that serve should read now, to tell whether an open alarm hides another bug.
 func (l *List) Questions(now time.Time) (all []Question) {
 	for _, e := range l.Entries() {
-		if l.Open[e.Key] != e || !e.OfConsumer() || !e.wasTold() || e.Muted || e.Snoozed || e.awaitsFailingAlarm() {
+		if l.Open[e.Key] != e || !e.OfConsumer() || !e.wasAnnounced() || e.Muted || e.Snoozed || e.awaitsFailingAlarm() {
 			continue
 		}
 		if e.FailingCheck == failingUnchecked {
@@ -124,13 +137,15 @@ func (l *List) Questions(now time.Time) (all []Question) {
 	return all
 }
 
-// MainError is that of at least half of some failures. It is zero if they have none, or may not be read.
+// MainError is the error that at least half of the read messages have. It is zero if there is no such error, or if the
+// messages may not be read.
 type MainError struct {
 	Title string
-	Group string // if the store has them
+	Group string // the id of their group, if they are in the failure store
 }
 
-// Answer makes news of failures that no alarm has told of. Each error is announced once.
+// Answer takes the error that serve has read for a question. If the failures seem to be a bug that no alarm has
+// mentioned, a further notification becomes due. Each error is announced once.
 func (l *List) Answer(q Question, found MainError, now time.Time) {
 	e := l.Open[q.Of.Key]
 	if e == nil || !e.FailuresOf(q.Kind).ReadAt.Equal(q.Of.FailuresOf(q.Kind).ReadAt) { // another server was faster
@@ -145,7 +160,7 @@ func (l *List) Answer(q Question, found MainError, now time.Time) {
 	if found.Title != "" && len(e.NamedErrors) > 0 {
 		isNews = !slices.Contains(e.NamedErrors, errorID(found.Title)) && len(e.NamedErrors) < maxNamedErrors
 	}
-	if isNews && !l.announcesGroup(found.Group, e.Since) {
+	if isNews && !l.groupHasOwnAlarm(found.Group, e.Since) {
 		f.News++
 	}
 	if found.Title != "" || isNews {
@@ -157,8 +172,9 @@ func (l *List) Answer(q Question, found MainError, now time.Time) {
 	f.ReadAt = now
 }
 
-// announcesGroup reports whether a group has got an alarm of its own since then, or is about to.
-func (l *List) announcesGroup(group string, since time.Time) bool {
+// groupHasOwnAlarm reports whether a group of stored messages has an incident that began after since, and that no other
+// alarm covers.
+func (l *List) groupHasOwnAlarm(group string, since time.Time) bool {
 	for _, e := range l.Open {
 		if e.OfGroup() && e.Group == group && e.PartOf == "" && e.Since.After(since) {
 			return true
@@ -167,7 +183,7 @@ func (l *List) announcesGroup(group string, since time.Time) bool {
 	return false
 }
 
-// NoteNamed records that a notification has had this error. The title may be empty.
+// NoteNamed records that a notification of a queue's incident names the error with this title, which may be empty.
 func (e *Entry) NoteNamed(title string) {
 	id := errorID(title)
 	if e.OfConsumer() && title != "" && len(e.NamedErrors) < maxNamedErrors && !slices.Contains(e.NamedErrors, id) {
@@ -175,7 +191,8 @@ func (e *Entry) NoteNamed(title string) {
 	}
 }
 
-// errorID keeps the text out of the list, where an erasure would miss it.
+// errorID returns a hash of an error's title. The title itself may have personal data, which an erasure would miss in
+// the list. All hidden errors of secret messages have the same id.
 func errorID(title string) string {
 	if IsSecretTitle(title) {
 		title = sensitive.HiddenError
@@ -184,11 +201,11 @@ func errorID(title string) string {
 	return hex.EncodeToString(sum[:6])
 }
 
-// dueFailures returns the news of the wave and the hold that a receiver has not heard.
+// dueFailures returns the further notifications about the wave and the hold that a receiver has not got.
 func (e *Entry) dueFailures(told Told) (due []Change) {
 	if told.WaveNews < e.Wave.News && e.Wave.Text != "" {
 		told.WaveNews = e.Wave.News
-		told.Count = max(told.Count, e.DeadLetterRate) // so that the same wave is not also growing
+		told.Count = max(told.Count, e.DeadLetterRate) // so that the same wave is not also announced as growing
 		due = append(due, Change{ID: fmt.Sprint(Untaken, "/", e.ID(), "/", e.Wave.News), Kind: Untaken, Told: told, OfFailures: true})
 	}
 	if told.HoldNews < e.Hold.News && e.Hold.Text != "" {

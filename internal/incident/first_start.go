@@ -10,22 +10,24 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
-// What a queue had before serve came raises no alarm. But it is often why somebody has installed serve, so it is told once.
+// Backlogs and dead letters that were there before serve (the monitoring server) first ran raise no alarm. But they are
+// often why somebody has installed serve. So it lists these leftovers once, in a report of the kind [Found].
 
 const (
-	// The report waits for a few looks, which list the dead letters and find the consumers. A broker with many queues gets longer.
+	// The report waits firstReportDelay for a few polls, which list the dead letters and find the consumers. If those
+	// have not covered all queues by then, it waits up to maxFirstReportDelay.
 	firstReportDelay    = 45 * time.Second
 	maxFirstReportDelay = 5 * time.Minute
 
 	maxReportedQueues = 5
 )
 
-// Leftovers are the messages of a queue that no alarm will mention.
+// Leftovers counts the messages of a queue that no alarm will mention.
 type Leftovers struct {
-	Backlog     int64 // for which no consumer has shown
+	Backlog     int64 // waiting messages, if the queue has shown no sign of a consumer
 	DeadLetters int64
-	MayBeLive   int64 // are in a queue of which only the name suggests failures, and not among DeadLetters
-	Unasked     bool  // its broker has not been asked about it yet
+	MayBeLive   int64 // further messages, in a queue of which only the name suggests failures
+	Unasked     bool  // the broker has not been asked about the queue yet, so the counts say nothing
 }
 
 func (l Leftovers) describe() string {
@@ -42,18 +44,18 @@ func (l Leftovers) describe() string {
 	return strings.Join(parts, ", and ")
 }
 
-// NoteFirstLook is for the first look of a store at which a broker has answered.
+// NoteFirstLook starts the wait for the report. Call it at the first poll that a broker answers for this store.
 func (l *List) NoteFirstLook(now time.Time) {
 	if l.FirstLookAt.IsZero() {
 		l.FirstLookAt = now
 	}
 }
 
-// reportLeftovers gives each team one report, unless its queues have none.
+// reportLeftovers raises one report for each team whose queues have leftovers. It does so once in the life of a store.
 func (o observer) reportLeftovers(s Survey, verdicts []Verdict) {
 	l := o.list
 	age := o.now.Sub(l.FirstLookAt)
-	if l.FirstLookAt.IsZero() || l.Reported || age < firstReportDelay || age < maxFirstReportDelay && !isComplete(s, verdicts) {
+	if l.FirstLookAt.IsZero() || l.Reported || age < firstReportDelay || age < maxFirstReportDelay && !coversAllQueues(s, verdicts) {
 		return
 	}
 	l.Reported = true
@@ -79,7 +81,7 @@ func (o observer) reportLeftovers(s Survey, verdicts []Verdict) {
 	}
 }
 
-func isComplete(s Survey, verdicts []Verdict) bool {
+func coversAllQueues(s Survey, verdicts []Verdict) bool {
 	for _, listing := range s.Listings {
 		if !listing.Complete {
 			return false

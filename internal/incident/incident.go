@@ -1,5 +1,18 @@
-// Package incident has the list of what needs a person, and the rules for when an entry begins and ends. The failure
-// store keeps the list. The overview shows it, and notifications announce its changes.
+// Package incident keeps the list of problems that need a person, and decides when each is announced and when it is
+// over. Holdfast's monitoring server, called serve, updates the list and sends the notifications. The failure store
+// keeps the list as JSON, and the web console shows it.
+//
+// Start with [Incident] and [List]. [List.Observe] turns the states of queues into entries, [List.Combine] leaves one
+// alarm for each queue, and [Entry.Due] says what to send. The package uses these words:
+//
+//	alarm     the notification that announces an incident
+//	receiver  the log or a webhook, which gets notifications
+//	group     the stored messages that have failed with the same error
+//	wave      a run of new dead letters of one queue
+//	hold      the messages that are still retried after their last attempt, or that a handler has postponed
+//	brake     a consumer's rule that pauses it when most messages fail
+//	plan      a replay or discard of stored messages, which serve carries out
+//	doctor    the checks that scan a broker for faults
 package incident
 
 import (
@@ -12,7 +25,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
-// The kinds of incident. Notifications have these too, and one of the two ends.
+// The kinds of incident. A notification has one of these kinds too.
 const (
 	New            = "new"
 	Back           = "back"
@@ -45,67 +58,67 @@ type Source struct {
 	Queue  string `json:"queue"`
 }
 
-// Incident is something that needs a person. It is stored, so it has no error text: an erasure would miss that.
+// Incident is a problem that needs a person. It is stored, and so quotes no error of a message: an erasure of personal
+// data would miss that copy.
 type Incident struct {
 	Kind    string    `json:"kind"`
 	Since   time.Time `json:"since,omitzero"`  // when a server first saw it
 	Count   int64     `json:"count,omitempty"` // of messages
 	Sources []Source  `json:"sources,omitempty"`
 	Team    string    `json:"team,omitempty"`
-	Owner   string    `json:"owner,omitempty"`
-	Group   string    `json:"group,omitempty"`
-	Release string    `json:"release,omitempty"`
+	Owner   string    `json:"owner,omitempty"`   // the person or team that looks after it
+	Group   string    `json:"group,omitempty"`   // the id of a group of failed messages
+	Release string    `json:"release,omitempty"` // of the service, at the group's last failure
 	Plan    int64     `json:"plan,omitempty"`
-	Place   string    `json:"place,omitempty"` // the queue that the store does not take
-	Text    string    `json:"text,omitempty"`  // unless the kind says it all
+	Place   string    `json:"place,omitempty"` // a dead-letter queue whose messages the failure store does not take
+	Text    string    `json:"text,omitempty"`  // empty if [Incident.Summary] needs only the other fields
 	Link    string    `json:"link"`            // relative to the console
-	Muted   bool      `json:"muted,omitempty"`
+	Muted   bool      `json:"muted,omitempty"` // it raises no alarm
 
 	// MayBeLive says that its messages are in a queue of which only the name suggests failures, such as
 	// payment.failed. They may just as well be live work.
 	MayBeLive bool `json:"may_be_live,omitempty"`
 
-	// Advice replaces the remedy of the kind. Evidence has the doctor's findings about the same queue.
-	Advice   string   `json:"advice,omitempty"`
-	Evidence []string `json:"evidence,omitempty"`
-	Snoozed  bool     `json:"snoozed,omitempty"`
+	Advice   string   `json:"advice,omitempty"`   // replaces the usual remedy for the kind
+	Evidence []string `json:"evidence,omitempty"` // more about the same queue, such as the doctor's findings
+	Snoozed  bool     `json:"snoozed,omitempty"`  // a person has silenced the queue for a while
 
-	// NotDue is true while it may still be normal. IsEvidence is true if another incident of its queue was announced instead.
-	NotDue     bool `json:"not_due,omitempty"`
-	IsEvidence bool `json:"is_evidence,omitempty"`
+	NotDue     bool `json:"not_due,omitempty"`     // it is not announced yet, because it may still be normal
+	IsEvidence bool `json:"is_evidence,omitempty"` // another incident of its queue was announced instead
 
-	// Dismissal says how a person has ended the alert of a queue.
+	// Dismissal replaces the usual text for its end, as when a person has muted the queue's state.
 	Dismissal string `json:"dismissal,omitempty"`
 
-	// Resolved is true if a person has ended it.
+	// Resolved is true if it has ended because a person has marked its group as resolved.
 	Resolved bool `json:"resolved,omitempty"`
 
-	// Quiet and Unreported count the replayed messages that had no outcome at its end. The quiet ones were seen to leave
-	// the queue of a consumer that never reports.
+	// These count the replayed messages whose outcome nobody had reported when the incident ended. The Quiet ones were
+	// seen to leave the queue of a consumer that never reports outcomes. Unreported has the rest.
 	Quiet      int64 `json:"quiet,omitempty"`
 	Unreported int64 `json:"unreported,omitempty"`
 
-	// Unchecked is true if its broker has given no current numbers.
+	// Unchecked is true if its broker has given no current numbers, so that this is only the last known state.
 	Unchecked bool `json:"unchecked,omitempty"`
 }
 
 // OfGroup reports whether the incident is about the messages of a group.
 func (in Incident) OfGroup() bool { return in.Kind == New || in.Kind == Back || in.Kind == Growing }
 
-// OfQueue reports whether only a broker can tell how the incident stands.
+// OfQueue reports whether the incident is found by polling a broker, and not in the failure store.
 func (in Incident) OfQueue() bool {
 	return in.OfConsumer() || slices.Contains([]string{Untaken, BrokerLost, Finding}, in.Kind)
 }
 
-// OfConsumer reports whether the incident is the state of one queue.
+// OfConsumer reports whether the incident is the state of one source queue, such as stuck or failing.
 func (in Incident) OfConsumer() bool {
 	return in.IsWave() || slices.Contains([]string{Braked, Stalled, Stuck, Failing, FallingBehind, Paused, Held}, in.Kind)
 }
 
-// IsWave reports whether a queue gets new dead letters. That shares its kind with the reminder of a place that the store does not take.
+// IsWave reports whether the incident is a wave: a source queue gets new dead letters. The kind [Untaken] has a second
+// form, with a Place, which reminds people of a dead-letter queue that the failure store does not take.
 func (in Incident) IsWave() bool { return in.Kind == Untaken && in.Place == "" }
 
-// StopsWork reports whether messages are not processed now, or nobody can tell.
+// StopsWork reports whether messages are not being processed, or nobody can tell because the broker is lost.
 func (in Incident) StopsWork() bool {
 	return in.OfConsumer() && in.Kind != FallingBehind && in.Kind != Held && !in.IsWave() || in.Kind == BrokerLost
 }
@@ -117,7 +130,7 @@ var labels = map[string]string{
 // Label names a kind for people.
 func Label(kind string) string { return cmp.Or(labels[kind], strings.ReplaceAll(kind, "_", " ")) }
 
-// Label is [Label] for its kind, but does not state a guess as a fact.
+// Label is [Label] for its kind. It adds "possible" to dead letters that may be live work.
 func (in Incident) Label() string {
 	if in.Kind == Untaken && in.MayBeLive {
 		return "possible " + Label(in.Kind)
@@ -125,12 +138,14 @@ func (in Incident) Label() string {
 	return Label(in.Kind)
 }
 
-// IsReport is true for the result of a plan, and for what serve has found at its first start. Those are announced, but have no end.
+// IsReport is true for the result of a plan, and for what serve has found at its first start. A report is announced
+// like an incident, but its end is not.
 func (in Incident) IsReport() bool {
 	return in.Kind == Found || in.Plan != 0 && in.Kind != PlanStopped && in.Kind != Approval
 }
 
-// Where names the queue, or the first few of several.
+// Where names the incident's queue, or the first few of several. It is empty for a kind that is not about particular
+// queues.
 func (in Incident) Where() string {
 	switch {
 	case in.Place != "":
@@ -140,13 +155,13 @@ func (in Incident) Where() string {
 	case len(in.Sources) == 1:
 		return in.Sources[0].Queue
 	}
-	const most = 3
+	const maxNames = 3
 	var names []string
-	for _, at := range in.Sources {
-		names = append(names, cmp.Or(at.Queue, "an unknown queue"))
+	for _, source := range in.Sources {
+		names = append(names, cmp.Or(source.Queue, "an unknown queue"))
 	}
-	if len(names) > most {
-		names = append(names[:most], fmt.Sprint(len(names)-most, " more"))
+	if len(names) > maxNames {
+		names = append(names[:maxNames], fmt.Sprint(len(names)-maxNames, " more"))
 	}
 	return strings.Join(names[:len(names)-1], ", ") + " and " + names[len(names)-1]
 }
@@ -161,14 +176,14 @@ func (in Incident) Summary() string {
 		}
 		return fmt.Sprintf("The failure is %s, with %s", in.Kind, messages)
 	case Braked:
-		if in.Count == 0 { // its broker may not count them
+		if in.Count == 0 { // some brokers do not count the backlog
 			return "The brake has paused the consumer"
 		}
 		return "The brake has paused the consumer, with " + messages + " in the queue"
-	case Stalled:
-		return cmp.Or(in.Text, "Nobody consumes the queue, which has "+messages) // an older serve stores no text
+	case Stalled: // an older release has stored no Text for this kind, or for Held
+		return cmp.Or(in.Text, "Nobody consumes the queue, which has "+messages)
 	case Held:
-		return cmp.Or(in.Text, "It has "+textfmt.Amount(in.Count, "held or postponed message")) // likewise
+		return cmp.Or(in.Text, "It has "+textfmt.Amount(in.Count, "held or postponed message"))
 	case Untaken:
 		return cmp.Or(in.Text, "The store does not take this queue, which has "+textfmt.Amount(in.Count, "failed message"))
 	}
@@ -211,6 +226,7 @@ func (in Incident) Remedy() string {
 	return ""
 }
 
+// endKind is the kind of the notification that ends the incident.
 func (in Incident) endKind() string {
 	if in.Unreported > 0 {
 		return NoNews
@@ -218,6 +234,7 @@ func (in Incident) endKind() string {
 	return Over
 }
 
+// These parts of endings have names, because [Entry.Ending] and [ForSecrets] find and replace them.
 const (
 	caughtUp          = "The queue has caught up"
 	mayNeedReplay     = ". Failed messages may still need a replay"
@@ -225,6 +242,7 @@ const (
 	theyNeedReplay    = ". Its failed messages still need a replay"
 )
 
+// endings has the usual text for the end of an incident, by kind.
 var endings = map[string]string{
 	Braked:         "The brake no longer holds up the queue" + theyMayNeedReplay,
 	Stalled:        caughtUp,
@@ -276,10 +294,11 @@ func (in Incident) Ending() string {
 	return "It has no failed messages left"
 }
 
-// DeliveryError is a receiver's error whose text has no secret, so that it can be stored and shown.
+// DeliveryError says that a receiver has not taken all notifications. Its text has no secret, so it may be stored and
+// shown.
 type DeliveryError struct {
 	Err       error
-	Delivered []string // the ids of the notifications that arrived before it
+	Delivered []string // the ids of the notifications that arrived before the error
 }
 
 // Error implements error.

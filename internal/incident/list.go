@@ -10,19 +10,23 @@ import (
 )
 
 const (
-	// queueDelay outlasts a deploy, and a dependency's restart.
+	// queueDelay is how long a problem such as a doctor's finding must last before it is announced. It outlasts a
+	// deploy, and a dependency's restart.
 	queueDelay = 2 * time.Minute
 
-	// brokerDelay outlasts the restart of a node.
+	// brokerDelay is how long a broker must be lost before that is announced. It outlasts the restart of a node.
 	brokerDelay = time.Minute
 
-	// endDelay outlasts a brake's probe, and a message's way back into the store.
+	// endDelay is how long a problem must stay away before its incident ends. A problem seems gone for a moment while a
+	// paused consumer tries a message, or while a replayed message that has failed again is on its way to the store.
 	endDelay = 30 * time.Second
 
-	// holdEndDelay outlasts an attempt that runs into the default timeout. Meanwhile its message is in no hold.
+	// holdEndDelay replaces endDelay for held messages. A message is not counted as held while it is being retried, and
+	// such an attempt may run into the default timeout.
 	holdEndDelay = 2 * time.Minute
 
-	// retention is how long the list keeps an end that a receiver refuses, or a queue that nobody can see.
+	// retention is how long the list keeps an end that a receiver refuses, or the incident of a queue that no server
+	// can see.
 	retention = 7 * 24 * time.Hour
 
 	// An incident is announced again at growthFactor times the announced count, and at least minGrown messages.
@@ -30,17 +34,22 @@ const (
 	minGrown     = 100
 )
 
-// List is what all servers of a store know. The names of its fields, and of those below, are stored as JSON.
+// List has the open incidents, and those whose end is still to be announced. An entry begins with [List.Raise], and
+// usually ends with [List.Clear].
+//
+// All servers of a failure store share one list. It is stored as JSON, so its fields and those of its entries cannot be
+// renamed.
 type List struct {
-	Open  map[string]*Entry `json:",omitempty"` // by key
-	Ended []*Entry          `json:",omitempty"` // until each receiver has heard of it
+	Open  map[string]*Entry `json:",omitempty"` // by [Entry.Key]
+	Ended []*Entry          `json:",omitempty"`
 
-	// FirstLookAt is zero in a store that an earlier release has filled. Reported is true once its leftovers were raised.
+	// FirstLookAt is when a broker first answered a poll. It is zero in a store that an earlier release has filled.
+	// Reported is true once the messages that were there before have been reported. See first_start.go.
 	FirstLookAt time.Time `json:",omitzero"`
 	Reported    bool      `json:",omitempty"`
 }
 
-// Entry is an incident with its history.
+// Entry is an incident in the [List], with what serve must remember to announce it once. It is stored as JSON.
 type Entry struct {
 	Incident
 
@@ -92,19 +101,20 @@ type Entry struct {
 	Told map[string]Told `json:",omitempty"` // by receiver
 }
 
-// Told is what a receiver has last heard of an incident.
+// Told is what a receiver (the log or a webhook) has last been sent about an incident. It is stored as JSON.
 type Told struct {
-	Event string `json:",omitempty"`
-	Count int64  `json:",omitempty"`
-	Over  bool   `json:",omitempty"`
+	Event string `json:",omitempty"` // empty until the receiver has got an alarm
+	Count int64  `json:",omitempty"` // of messages; for a wave of dead letters, their rate
+	Over  bool   `json:",omitempty"` // the receiver has got the end
 
-	WaveNews, HoldNews int `json:",omitempty"`
+	WaveNews, HoldNews int `json:",omitempty"` // the [FollowedFailures.News] that it has got
 }
 
-// ID differs each time that the subject has an incident.
+// ID identifies the incident. Unlike Key, it differs from that of an earlier incident of the same subject.
 func (e *Entry) ID() string { return fmt.Sprint(cmp.Or(e.FirstKey, e.Key), "/", e.Since.UnixMicro()) }
 
-// AlarmLink leads to the page that has all that its alarm stands for.
+// AlarmLink is the link for the entry's notifications. If the alarm may cover several groups of one queue, it leads to
+// that queue's page.
 func (e *Entry) AlarmLink() string {
 	if e.LeadsQueue && len(e.Sources) == 1 {
 		return e.Sources[0].Link()
@@ -112,11 +122,12 @@ func (e *Entry) AlarmLink() string {
 	return e.Link
 }
 
-// Ending is [Incident.Ending], but does not take a backlog that may have failed for one that was processed.
+// Ending is [Incident.Ending] with what the entry has recorded meanwhile. A backlog also vanishes when its messages are
+// deleted or dead-lettered, and then the text must not say that the queue has caught up.
 func (e *Entry) Ending() string {
 	in := e.Incident
-	if in.IsWave() || in.Kind == Held || e.announcedKind() == Held {
-		in.Kind = e.announcedKind()
+	if in.IsWave() || in.Kind == Held || e.alarmKind() == Held {
+		in.Kind = e.alarmKind()
 	}
 	if e.DeadLetterEnding != "" { // it says what is left of the group
 		in.Group = ""
@@ -138,7 +149,7 @@ func (e *Entry) Ending() string {
 	return text
 }
 
-// losses says where a queue's messages have gone unprocessed during its incident.
+// losses returns sentences about the messages that have left the queue unprocessed during its incident.
 func (e *Entry) losses() (all []string) {
 	switch {
 	case e.HasLost:
@@ -157,7 +168,8 @@ func (e *Entry) losses() (all []string) {
 	return all
 }
 
-// Raise notes that something is wrong now.
+// Raise notes that the subject key has a problem now, and opens or updates its entry. A new value of event announces
+// the incident again.
 func (l *List) Raise(key, event string, in Incident, now time.Time) {
 	if l.Open == nil {
 		l.Open = map[string]*Entry{}
@@ -173,11 +185,12 @@ func (l *List) Raise(key, event string, in Incident, now time.Time) {
 	e.ClearSince = time.Time{}
 	e.Pending = e.Pending && !e.isOldEnough(now)
 	if in.OfQueue() {
-		e.SeenAt = now.Truncate(time.Hour) // so that the list is not written at each look
+		e.SeenAt = now.Truncate(time.Hour) // an exact time would change the stored list at each poll
 	}
 }
 
-// isOldEnough is false for the kinds whose [Verdict] says when they are due.
+// isOldEnough reports whether a pending entry is due by its age alone. Most states of a queue never are: they wait for
+// [Verdict.Due].
 func (e *Entry) isOldEnough(now time.Time) bool {
 	switch e.Kind {
 	case Stuck, Stalled, Failing, FallingBehind, Paused, Held:
@@ -188,7 +201,8 @@ func (e *Entry) isOldEnough(now time.Time) bool {
 	return e.Kind == Braked || !e.IsWave() && now.Sub(e.Since) >= queueDelay
 }
 
-// Clear notes that a subject was seen to be well, and reports whether that ends its incident. Nothing else ends one.
+// Clear notes that the subject key was seen to be well, and reports whether that ends its incident. That takes a second
+// call, once the subject has stayed well for a while. An entry that was never due is dropped at once.
 func (l *List) Clear(key string, now time.Time) (ended bool) {
 	e := l.Open[key]
 	switch {
@@ -217,7 +231,7 @@ func (e *Entry) endDelay() time.Duration {
 	return endDelay
 }
 
-// Prune forgets the entries of which there is no more to say.
+// Prune forgets the ended entries that no receiver waits for, and the entries that have outlived retention.
 func (l *List) Prune(now time.Time) {
 	maps.DeleteFunc(l.Open, func(_ string, e *Entry) bool { return e.OfQueue() && now.Sub(e.SeenAt) > retention })
 	l.Ended = slices.DeleteFunc(l.Ended, func(e *Entry) bool {
@@ -230,16 +244,18 @@ func (l *List) Prune(now time.Time) {
 	})
 }
 
-// Change is something to announce. Told is what the receiver knows afterwards.
+// Change is one notification that a receiver is to get.
 type Change struct {
 	ID, Kind string
-	Told     Told
+	Told     Told // to be recorded with [Entry.Tell] once the notification has arrived
 
-	// OfFailures is true if it is about the wave or the hold of an incident that was announced before.
+	// OfFailures is true for a further notification about the dead letters or held messages of an incident that was
+	// announced before.
 	OfFailures bool
 }
 
-// Due returns what a receiver has not heard yet, in order.
+// Due returns the notifications that a receiver has not got yet, in order. It gets none until [Entry.Tell] has
+// subscribed it.
 func (e *Entry) Due(receiver string) (due []Change) {
 	told, subscribed := e.Told[receiver]
 	if !subscribed || told.Over || e.Pending {
@@ -258,7 +274,7 @@ func (e *Entry) Due(receiver string) (due []Change) {
 		due = append(due, Change{ID: e.eventID(), Kind: e.Kind, Told: current})
 	case len(news) > 0:
 		due = news
-	case e.grownFrom(told.Count):
+	case e.hasGrownFrom(told.Count):
 		due = append(due, Change{ID: fmt.Sprint(Growing, "/", e.ID(), "/", told.Count), Kind: Growing, Told: current})
 	}
 	if heard := told.Event != "" || len(due) > 0; heard && !e.EndedAt.IsZero() && !e.IsReport() {
@@ -267,15 +283,17 @@ func (e *Entry) Due(receiver string) (due []Change) {
 	return due
 }
 
-// grownFrom leaves out backlogs, which are expected to grow while nobody consumes them.
-func (e *Entry) grownFrom(count int64) bool {
+// hasGrownFrom reports whether the failed messages have grown enough since toldCount to be announced again. It is false
+// for a backlog, which is expected to grow while nobody consumes it.
+func (e *Entry) hasGrownFrom(count int64) bool {
 	if e.IsWave() {
-		return e.announcedKind() == Untaken && e.ClearSince.IsZero() && e.DeadLetterRate >= growthFactor*count
+		return e.alarmKind() == Untaken && e.ClearSince.IsZero() && e.DeadLetterRate >= growthFactor*count
 	}
 	return (e.OfGroup() || e.Kind == Untaken) && e.ClearSince.IsZero() && e.Count >= max(minGrown, growthFactor*count*max(e.SteadyFor, 1))
 }
 
-// eventID adds the time to an event that can happen twice.
+// eventID is the id of the notification for Event. If the same Event can occur again in a later incident, it adds the
+// time.
 func (e *Entry) eventID() string {
 	if e.Kind == New || e.Kind == Back || e.Plan != 0 {
 		return e.Event
@@ -283,7 +301,7 @@ func (e *Entry) eventID() string {
 	return fmt.Sprint(e.Event, "/", e.Since.UnixMicro())
 }
 
-// Tell records what a receiver knows. With the zero value, it subscribes.
+// Tell records what a receiver has been sent. With the zero Told, it subscribes the receiver to the incident.
 func (e *Entry) Tell(receiver string, told Told) {
 	if e.Told == nil {
 		e.Told = map[string]Told{}
@@ -291,7 +309,8 @@ func (e *Entry) Tell(receiver string, told Told) {
 	e.Told[receiver] = told
 }
 
-// Entries returns all, the most urgent kind first. The end of an incident precedes the next one of its subject.
+// Entries returns the open entries, the most urgent kind first, and then the ended ones. But an ended entry comes first
+// if its subject has a new incident, so that the old end is announced before the new alarm.
 func (l *List) Entries() []*Entry {
 	open := slices.SortedFunc(maps.Values(l.Open), func(a, b *Entry) int {
 		return cmp.Or(a.rank()-b.rank(), cmp.Compare(b.Count, a.Count), cmp.Compare(a.Key, b.Key))
@@ -307,19 +326,19 @@ func (l *List) Entries() []*Entry {
 	return slices.Concat(before, open, after)
 }
 
-// Alarms returns the kind that was announced of each queue, until its incident is over or somebody silences it.
+// Alarms returns the kind of alarm of each queue that has one. It leaves out those that are muted or snoozed.
 func (l *List) Alarms() map[Source]string {
 	alarms := map[Source]string{}
 	for _, e := range l.Open {
 		if e.OfConsumer() && e.Key == e.Sources[0].consumerKey() && !e.Pending && !e.Muted && !e.Snoozed {
-			alarms[e.Sources[0]] = e.announcedKind()
+			alarms[e.Sources[0]] = e.alarmKind()
 		}
 	}
 	return alarms
 }
 
-var urgency = []string{
+var mostUrgentFirst = []string{
 	BrokerLost, Braked, Failing, Stuck, Stalled, Paused, WebhookFailing, TeamFull, PlanStopped, Held, FallingBehind, Back, New, Growing, Approval, Untaken, Finding,
 }
 
-func (e *Entry) rank() int { return slices.Index(urgency, e.Kind) }
+func (e *Entry) rank() int { return slices.Index(mostUrgentFirst, e.Kind) }

@@ -8,7 +8,11 @@ import (
 	"time"
 )
 
-// Verdict is what the state of a queue means for the list.
+// After each poll of the brokers, package queuestate gives a [Verdict] on each queue. This file turns those verdicts
+// into entries of the list. A queue has one entry, whose kind follows its state, so that one outage is announced once,
+// whichever forms it takes.
+
+// Verdict is what package queuestate has concluded about one queue, in the terms that the [List] needs.
 type Verdict struct {
 	Source
 	Held int64 // may be [Unknown]
@@ -39,17 +43,18 @@ type Verdict struct {
 	Wave, Hold  Failures
 }
 
-// DeadLetterNews is about the last dead letters of a queue. Ending is for an incident during which they came.
+// DeadLetterNews describes the latest dead letters of a queue.
 type DeadLetterNews struct {
-	LastAt time.Time
-	Places []string
-	Rate   int64 // in five minutes
-	Ending string
+	LastAt time.Time // when serve last saw a new one
+	Places []string  // the dead-letter queues that have got them; "" is the failure store
+	Rate   int64     // how many come in five minutes, at the peak
+	Ending string    // the text for the end of an incident during which they came
 
-	MayBeLive bool // as in [Incident]
+	MayBeLive bool // only the names of Places suggest that the messages have failed
 }
 
-// Observe raises and clears the incidents of queues. It returns the keys of those that it could judge.
+// Observe raises and clears the incidents of queues and brokers, after a poll. It returns the keys of the subjects that
+// it could judge. The entries of the others keep their last known state.
 func (l *List) Observe(s Survey, verdicts []Verdict, teamOf func(Source) string, now time.Time) (judged map[string]bool) {
 	o := observer{list: l, teamOf: teamOf, now: now, judged: map[string]bool{}}
 	for _, listing := range s.Listings {
@@ -59,7 +64,7 @@ func (l *List) Observe(s Survey, verdicts []Verdict, teamOf func(Source) string,
 		o.noteDeadLetters(v, s.Listings)
 	}
 	for _, v := range verdicts {
-		o.observeReleasedHold(v)
+		o.observeLegacyHold(v)
 		o.observeConsumer(v)
 	}
 	o.observeBrokers(s, verdicts)
@@ -70,13 +75,15 @@ func (l *List) Observe(s Survey, verdicts []Verdict, teamOf func(Source) string,
 	return o.judged
 }
 
+// observer has the state of one call of [List.Observe].
 type observer struct {
 	list   *List
 	teamOf func(Source) string
 	now    time.Time
-	judged map[string]bool
+	judged map[string]bool // the keys that were raised or cleared so far
 }
 
+// raise opens or updates an incident that concerns one queue. Its event is KIND/BROKER/QUEUE.
 func (o observer) raise(key string, at Source, in Incident) {
 	in.Sources = []Source{at}
 	in.Team = o.teamOf(at)
@@ -90,7 +97,8 @@ func (o observer) clear(key string) {
 	o.list.Clear(key, o.now)
 }
 
-func (o observer) clearOthers(prefix string) {
+// clearUnraised clears the entries whose keys begin with prefix, unless this poll has judged them already.
+func (o observer) clearUnraised(prefix string) {
 	for key := range o.list.Open {
 		if strings.HasPrefix(key, prefix) && !o.judged[key] {
 			o.clear(key)
@@ -98,8 +106,8 @@ func (o observer) clearOthers(prefix string) {
 	}
 }
 
-// announced returns an entry that is past its delay, or nil.
-func (o observer) announced(key string) *Entry {
+// dueEntry returns the open entry of key, or nil if there is none or it is still pending.
+func (o observer) dueEntry(key string) *Entry {
 	if e := o.list.Open[key]; e != nil && !e.Pending {
 		return e
 	}
@@ -108,12 +116,14 @@ func (o observer) announced(key string) *Entry {
 
 const consumerPrefix = "consumer/"
 
-func (in Source) consumerKey() string { return consumerPrefix + in.key() }
+// consumerKey is the key of the entry for the queue's state.
+func (s Source) consumerKey() string { return consumerPrefix + s.key() }
 
+// observeConsumer raises or clears the entry for a queue's state.
 func (o observer) observeConsumer(v Verdict) {
 	key := v.consumerKey()
 	o.dismiss(key, v.Dismissal)
-	e := o.announced(key)
+	e := o.dueEntry(key)
 	if e != nil {
 		e.HasLost = e.HasLost || v.LostAt.After(e.Since)
 		e.Learnt = v.Learnt
@@ -126,24 +136,26 @@ func (o observer) observeConsumer(v Verdict) {
 		o.raiseConsumer(v)
 	case !v.Undecided:
 		o.clear(key)
-	case o.announced(key) == nil:
+	case o.dueEntry(key) == nil:
 		delete(o.list.Open, key)
 	}
 }
 
+// dismiss ends an alarm at once, without a recovery, and with why as its ending. It does nothing if why is empty.
 func (o observer) dismiss(key, why string) {
-	if e := o.announced(key); e != nil && why != "" {
+	if e := o.dueEntry(key); e != nil && why != "" {
 		e.Dismissal = why
-		e.Muted = true // whoever has not heard of it need not
+		e.Muted = true // a receiver that has not got the alarm yet no longer needs it
 		o.list.end(e, o.now)
 	}
 }
 
-// raiseConsumer announces one outage once, whichever forms it takes.
+// raiseConsumer opens or updates the entry for a queue's state. An entry that is already due keeps its event, and so is
+// not announced again, unless the verdict needs a new alarm.
 func (o observer) raiseConsumer(v Verdict) {
 	key := v.consumerKey()
 	event := ""
-	if e := o.announced(key); e != nil && e.PartOf == "" && !v.isNewsAfter(e, o.now) {
+	if e := o.dueEntry(key); e != nil && e.PartOf == "" && !v.needsNewAlarm(e, o.now) {
 		event = e.Event
 	}
 	o.raise(key, v.Source, v.Incident)
@@ -161,26 +173,28 @@ func (o observer) raiseConsumer(v Verdict) {
 	e.followFailing(v)
 }
 
-func (e *Entry) wasTold() bool {
+// wasAnnounced reports whether any receiver has got an alarm for the entry.
+func (e *Entry) wasAnnounced() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(e.Told)), func(told Told) bool { return told.Event != "" })
 }
 
-// announcedKind may differ from Kind, since a queue's change of state is no news.
-func (e *Entry) announcedKind() string {
+// alarmKind is the kind that the entry's alarm has, or will have. It may differ from Kind, because a queue's state can
+// change without a new alarm.
+func (e *Entry) alarmKind() string {
 	kind, _, _ := strings.Cut(e.Event, "/")
 	return kind
 }
 
-// isNewsAfter is true for a reminder, for the end of a pause, and if work stops long after a mild alarm. An alarm about
-// failed messages has not told of a wait, or that most attempts fail with another error.
-func (v Verdict) isNewsAfter(e *Entry, now time.Time) bool {
-	earlier, ofMessages := e.announcedKind(), []string{Untaken, Held}
+// needsNewAlarm reports whether the verdict says something important that the alarm of e has not said.
+func (v Verdict) needsNewAlarm(e *Entry, now time.Time) bool {
+	earlier, ofMessages := e.alarmKind(), []string{Untaken, Held}
 	hasStopped := earlier == FallingBehind && v.Incident.StopsWork() && now.Sub(e.Since) > sameIncident
 	isOtherTrouble := slices.Contains(ofMessages, earlier) && !slices.Contains(ofMessages, v.Incident.Kind) && !v.Lingers && !v.mayRepeatDeadLetters(e)
 	return v.Due && (hasStopped || isOtherTrouble || earlier == Paused || !strings.HasSuffix(e.Event, v.Reminder))
 }
 
-// observeBrokers takes a broker for lost only if no server has had an answer about any of its queues.
+// observeBrokers raises and clears the incidents of lost brokers. A broker counts as lost only if no server has had an
+// answer about any of its queues.
 func (o observer) observeBrokers(s Survey, verdicts []Verdict) {
 	answered, refused := map[string]bool{}, map[string]bool{}
 	silent := map[string][]Source{}
@@ -204,7 +218,7 @@ func (o observer) observeBrokers(s Survey, verdicts []Verdict) {
 	}
 	for name, works := range answered {
 		if works {
-			o.clearOthers(BrokerLost + "/" + Source{Broker: name}.key())
+			o.clearUnraised(BrokerLost + "/" + Source{Broker: name}.key())
 		}
 	}
 }
@@ -216,6 +230,7 @@ func lostBrokerText(host string, refused bool) string {
 	return "Serve cannot reach the broker " + host + ", so the state of its queues is unknown"
 }
 
+// raiseLostBroker raises one incident for each team that has a queue among sources.
 func (o observer) raiseLostBroker(name, text string, sources []Source) {
 	if len(sources) == 0 {
 		sources = []Source{{Broker: name}}
@@ -232,6 +247,8 @@ func (o observer) raiseLostBroker(name, text string, sources []Source) {
 	}
 }
 
+// observeFindings raises an incident for each fault that the doctor (Holdfast's scan of a broker) has found, and clears
+// those of the broker that it no longer finds.
 func (o observer) observeFindings(brokerName string, findings []DoctorFinding, watched []Verdict) {
 	prefix := Finding + "/" + Source{Broker: brokerName}.key()
 	for _, f := range findings {
@@ -254,19 +271,20 @@ func (o observer) observeFindings(brokerName string, findings []DoctorFinding, w
 		o.judged[key] = true
 		o.list.Raise(key, key, in, o.now)
 	}
-	o.clearOthers(prefix)
+	o.clearUnraised(prefix)
 }
 
-// addEvidence is for a finding that a queue's state outranks, since that knows what is normal there.
+// addEvidence adds a finding to the incident of its queue, if there is one. An incident about a missing consumer gets
+// none, because the finding would only say the same.
 func (o observer) addEvidence(at Source, f DoctorFinding) {
 	if e := o.list.Open[at.consumerKey()]; e != nil && e.Kind != Stalled { // the doctor would say the same
 		e.addEvidence(f.ID + ": " + f.Summary)
 	}
 }
 
-// Withdraw ends the incidents of a queue that was deleted, or is no longer watched.
-func (l *List) Withdraw(in Source, now time.Time) {
-	for _, key := range []string{in.consumerKey(), in.holdKey()} {
+// Withdraw clears the incidents of a queue that was deleted, or is no longer watched. Their end says so.
+func (l *List) Withdraw(source Source, now time.Time) {
+	for _, key := range []string{source.consumerKey(), source.legacyHoldKey()} {
 		if e := l.Open[key]; e != nil {
 			e.Unchecked = true
 			l.Clear(key, now)

@@ -7,7 +7,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
-// observeListing reminds people of the queues that the store should perhaps take.
+// This file has two rules about dead letters. It reminds people of dead-letter queues whose messages the failure store
+// does not take. And it records the dead letters that come during a queue's incident, for the text of its end.
+
+// observeListing raises a reminder for each listed dead-letter queue that has messages, and clears the broker's other
+// reminders.
 func (o observer) observeListing(listing Listing) {
 	for _, q := range listing.Untaken {
 		if q.Messages > 0 && !listing.OnlyWatched {
@@ -24,7 +28,8 @@ func (o observer) observeListing(listing Listing) {
 	}
 }
 
-// reminderOf calls the messages of q failed only if more than its name suggests that.
+// reminderOf returns the reminder for q. Its text calls the messages failed only if more than the queue's name suggests
+// that.
 func (l Listing) reminderOf(q FailureQueue) Incident {
 	in := Incident{Kind: Untaken, Count: q.Messages, Place: q.Queue, Link: "#untaken"}
 	isRefused := slices.Contains(l.Refused, q.Queue)
@@ -44,8 +49,9 @@ func (l Listing) reminderOf(q FailureQueue) Incident {
 	return in
 }
 
-// endingOf says why a queue needs no reminder any more, or is empty if the listing does not show that. A queue that is
-// missing from it may still have all its messages: serve does not count one that it is set to take, even if it takes nothing.
+// endingOf says why a queue needs no reminder any more, or is empty if the listing does not show why. A queue that is
+// missing from the listing may still have all its messages: serve stops counting a queue once it is configured to take
+// it, even if it then takes nothing.
 func (l Listing) endingOf(queue string) string {
 	switch {
 	case l.OnlyWatched:
@@ -58,9 +64,10 @@ func (l Listing) endingOf(queue string) string {
 	return ""
 }
 
-// noteDeadLetters keeps the end of an incident from being an all-clear, if its queue's messages may have failed.
+// noteDeadLetters records the verdict's dead letters in the open incidents that they concern. The end of those
+// incidents is then no all-clear.
 func (o observer) noteDeadLetters(v Verdict, listings []Listing) {
-	for _, key := range []string{v.consumerKey(), v.holdKey()} {
+	for _, key := range []string{v.consumerKey(), v.legacyHoldKey()} {
 		if e := o.list.Open[key]; e != nil {
 			e.noteDeadLetters(v.DeadLetters)
 		}
@@ -68,6 +75,7 @@ func (o observer) noteDeadLetters(v Verdict, listings []Listing) {
 	if o.now.Sub(v.DeadLetters.LastAt) > groupDelay {
 		return
 	}
+	// A dead-letter queue that several queues share has its own verdict. Its new messages may come from any of them.
 	for _, listing := range listings {
 		for _, source := range listing.Sources[v.Queue] {
 			if e := o.list.Open[Source{v.Broker, source}.consumerKey()]; e != nil && listing.Broker == v.Broker {
@@ -78,6 +86,8 @@ func (o observer) noteDeadLetters(v Verdict, listings []Listing) {
 	}
 }
 
+// noteDeadLetters records the queue's own dead letters, if the incident is about them, or if some came during it or
+// just before.
 func (e *Entry) noteDeadLetters(news DeadLetterNews) {
 	if e.IsWave() || news.LastAt.After(e.Since.Add(-groupDelay)) {
 		e.DeadLetterEnding = news.Ending

@@ -2,20 +2,22 @@ package incident
 
 import "cmp"
 
-// Up to release 0.0.7, a hold had an incident of its own.
-const holdPrefix = "hold/"
+// legacyHoldPrefix begins the key under which releases up to 0.0.7 kept a separate incident for a queue's held
+// messages. Such an entry may still be open after an upgrade.
+const legacyHoldPrefix = "hold/"
 
-func (in Source) holdKey() string { return holdPrefix + in.key() }
+func (s Source) legacyHoldKey() string { return legacyHoldPrefix + s.key() }
 
-// observeReleasedHold makes such an incident the queue's, with the same id. If both were announced, each gets its end.
-func (o observer) observeReleasedHold(v Verdict) {
-	key := v.holdKey()
+// observeLegacyHold turns such an entry into the queue's one incident, with the same id. If the queue already has an
+// alarm, both entries stay, so that each gets its end.
+func (o observer) observeLegacyHold(v Verdict) {
+	key := v.legacyHoldKey()
 	e := o.list.Open[key]
 	switch {
 	case e == nil:
 	case e.Pending:
 		delete(o.list.Open, key)
-	case o.announced(v.consumerKey()) == nil:
+	case o.dueEntry(v.consumerKey()) == nil:
 		delete(o.list.Open, key)
 		e.FirstKey = cmp.Or(e.FirstKey, key)
 		e.Key = v.consumerKey()
@@ -26,7 +28,7 @@ func (o observer) observeReleasedHold(v Verdict) {
 	case v.Held == 0:
 		o.clear(key)
 	case v.Held > 0:
-		o.announced(v.consumerKey()).Hold.Covered = v.Hold.Since
+		o.dueEntry(v.consumerKey()).Hold.Covered = v.Hold.Since
 		o.raise(key, v.Source, Incident{Kind: Held, Count: v.Held, Link: v.Link(), Snoozed: v.Incident.Snoozed})
 	}
 }

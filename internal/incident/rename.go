@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// RenameTeam gives a team's incidents its new name, and keeps their ids.
+// RenameTeam gives a team's incidents its new name. It keeps their ids, so that they are not announced again.
 func (l *List) RenameTeam(from, to string) {
 	for _, e := range l.Entries() {
 		if e.Team != from {
@@ -21,6 +21,7 @@ func (l *List) RenameTeam(from, to string) {
 	}
 }
 
+// rekey replaces the team's name in the entry's key and events.
 func (l *List) rekey(e *Entry, from, to string) {
 	key := replaceLastPart(e.Key, from, to)
 	if l.Open[e.Key] == e {
@@ -39,6 +40,7 @@ func (l *List) rekey(e *Entry, from, to string) {
 	}
 }
 
+// replaceLastPart replaces the last occurrence of from as a whole part of path, in which slashes separate the parts.
 func replaceLastPart(path, from, to string) string {
 	at := strings.LastIndex(path+"/", "/"+from+"/")
 	if at < 0 {
@@ -47,7 +49,7 @@ func replaceLastPart(path, from, to string) string {
 	return path[:at+1] + to + path[at+1+len(from):]
 }
 
-// RenameReceiver keeps what a receiver has heard under its new name.
+// RenameReceiver moves the record of what a receiver has been sent to its new name.
 func (l *List) RenameReceiver(from, to string) {
 	for _, e := range l.Entries() {
 		if told, subscribed := e.Told[from]; subscribed {

@@ -7,7 +7,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 )
 
-// No replay sends a secret message, so an alarm about such messages must not advise one.
+// Users can mark messages as secret, such as those with passwords. No replay sends a secret message, and its error is
+// hidden. So an alarm about such messages must not advise a replay.
 
 var withoutReplay = strings.NewReplacer(
 	ReplayAdvice, "Find the cause. They are secret, so nobody can send them again, but held ones return by themselves",

@@ -10,10 +10,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
+// These types carry the result of one poll of the brokers, a [Survey], to packages queuestate and incident.
+
 // Unknown stands for a number that a broker has not given.
 const Unknown = -1
 
-// Queue is what a broker says about a source queue. Each number may be [Unknown].
+// Queue is what one poll has learnt about a source queue. Each number may be [Unknown].
 type Queue struct {
 	Source
 	Ready, Consumers, Held int64
@@ -51,38 +53,39 @@ type Queue struct {
 // ShortFinding is a finding of the doctor without its evidence and its remedy.
 type ShortFinding struct{ ID, Severity, Subject, Summary string }
 
-// DeadLetters is one count of a queue's failed messages. Unless it is Complete, other places may have more.
+// DeadLetters counts a queue's failed messages, wherever they lie.
 type DeadLetters struct {
 	Counts   []LetterCount
-	Complete bool
+	Complete bool // if not, the queue may have dead-letter queues that Counts lacks
 }
 
-// AreCounted reports whether a new dead letter would have shown.
+// AreCounted reports whether the poll says anything about dead letters: it has a count, or knows that there is nothing
+// to count.
 func (d DeadLetters) AreCounted() bool { return d.Complete || len(d.Counts) > 0 }
 
-// LetterCount is about one dead-letter queue, or about the failure store if Place is empty.
+// LetterCount counts a source queue's failed messages in one dead-letter queue, or in the failure store.
 type LetterCount struct {
-	Place    string
-	Messages int64 // grows with each new one
-	Waiting  int64
+	Place    string // the dead-letter queue, or "" for the store
+	Messages int64  // grows with each new one; in the store, it includes those that were dealt with
+	Waiting  int64  // those that nobody has dealt with
 
-	IsNew  bool // the place did not exist at the last count
+	IsNew  bool // the dead-letter queue did not exist at the last count
 	IsFull bool // it is at its length limit, so Messages no longer grows
-	NoNews bool // any new ones failed long ago, or belong to muted groups
+	NoNews bool // growth raises no alarm: the new messages failed long ago, or their error is muted
 
-	MayBeLive bool // as in [FailureQueue]
+	MayBeLive bool // only the queue's name suggests that its messages have failed
 }
 
-// Trouble says why a broker gives no numbers.
+// Trouble says why a broker gives no numbers for a queue.
 type Trouble string
 
-// The troubles.
+// The values of [Trouble].
 const (
 	Unreachable Trouble = "unreachable"
 	Missing     Trouble = "missing"
-	Deleted     Trouble = "deleted" // it is missing, and nobody expects it any more
-	Refused     Trouble = "refused"
-	Uncounted   Trouble = "uncounted"
+	Deleted     Trouble = "deleted"   // the queue is missing, and nobody expects it any more
+	Refused     Trouble = "refused"   // for lack of permission, or a wrong configuration
+	Uncounted   Trouble = "uncounted" // the broker cannot count messages
 )
 
 // TroubleOf classifies the error of a question about a queue.
@@ -100,12 +103,12 @@ func TroubleOf(err error) Trouble {
 	return Unreachable
 }
 
-// Numbers returns the backlog and the consumers, as far as a depth tells them.
+// Numbers returns the backlog and the consumers from the result of a driver's Depth. Either may be [Unknown].
 func Numbers(d broker.Depth, err error) (ready, consumers int64) {
 	switch {
 	case err != nil:
 		return Unknown, Unknown
-	case d.Blind:
+	case d.Blind: // the broker does not count consumers
 		return int64(d.Messages + d.Blocked), Unknown
 	}
 	return int64(d.Messages + d.Blocked), int64(d.Consumers)
@@ -114,7 +117,8 @@ func Numbers(d broker.Depth, err error) (ready, consumers int64) {
 // Stalled reports whether the queue has messages and no consumer.
 func (q Queue) Stalled() bool { return q.Consumers == 0 && q.Ready > 0 }
 
-// FailureQueue is a queue with failed messages that the store does not take. Source may be empty.
+// FailureQueue is a queue with failed messages that the failure store does not take. Source is the queue in which they
+// failed, and may be empty.
 type FailureQueue = struct {
 	Queue    string `json:"queue"`
 	Source   string `json:"source,omitempty"`
@@ -124,27 +128,27 @@ type FailureQueue = struct {
 	MayBeLive bool `json:"may_be_live,omitempty"`
 }
 
-// Listing has the untaken queues of a broker, also the empty ones. Unless it is Complete, there may be others.
+// Listing has a broker's dead-letter queues whose messages the failure store does not take.
 type Listing struct {
 	Broker   string
-	Untaken  []FailureQueue
-	Complete bool
+	Untaken  []FailureQueue // the empty ones too
+	Complete bool           // if not, there may be others
 
-	// Sources has the queues whose failures go to each dead-letter queue, as far as the broker says.
+	// Sources has the queues whose failures go to a dead-letter queue, by that queue, as far as the broker says.
 	Sources map[string][]string
 
-	// Full has those that are at their length limit.
+	// Full names the dead-letter queues that are at their length limit.
 	Full []string
 
-	// Refused has the queues that serve was told to take, and in which it has then found a message without a record of a
-	// failure. They need not be among Untaken.
+	// Refused has the queues that serve was told to take, and in which it has then found a message without a record of
+	// a failure. They need not be among Untaken.
 	Refused []string
 
-	// OnlyWatched is true if the store is meant to take none of them.
+	// OnlyWatched is true if serve only raises alarms, and is not meant to take any messages into a store.
 	OnlyWatched bool
 }
 
-// ListingOf returns the listing of a scan that has ended with err.
+// ListingOf returns the listing for the result of a search for dead-letter queues. An error makes it incomplete.
 func ListingOf[Q ~FailureQueue](brokerName string, untaken []Q, err error) Listing {
 	l := Listing{Broker: brokerName, Complete: err == nil}
 	for _, q := range untaken {
@@ -153,31 +157,32 @@ func ListingOf[Q ~FailureQueue](brokerName string, untaken []Q, err error) Listi
 	return l
 }
 
-// Survey is one look at the brokers. It says nothing about the queues that it lacks.
+// Survey is the result of one poll of the brokers. It says nothing about the queues that it lacks.
 type Survey struct {
 	Queues   []Queue
 	Listings []Listing
 
-	// Findings has those of the doctor, for each broker on which its last run has succeeded.
+	// Findings has the doctor's findings by broker, for each broker on which its last run has succeeded.
 	Findings map[string][]DoctorFinding
 
-	// Unreachable says of each broker whether a server has lost it. Others leave it empty.
+	// Unreachable says of each broker whether serve has lost it. It is empty in a survey that is not serve's.
 	Unreachable map[string]bool
 
-	// Hosts tell people which broker is meant, where its name does not.
+	// Hosts has what people are to see in place of a broker's name, such as its host.
 	Hosts map[string]string
 }
 
-// DoctorFinding is a finding in short. Queue is empty if it is about something else. Only an Acute one is announced.
+// DoctorFinding is a fault that the doctor has found, with what the list of incidents needs to know of it.
 type DoctorFinding struct {
 	ID, Subject, Queue, Summary string
 	Acute                       bool
 	OfState                     bool // the state of a watched queue says the same
 }
 
-func (in Source) key() string { return url.PathEscape(in.Broker) + "/" + in.Queue }
+// key is BROKER/QUEUE. With an empty Queue, it is a prefix of the keys of all queues of the broker.
+func (s Source) key() string { return url.PathEscape(s.Broker) + "/" + s.Queue }
 
 // Link leads to the queue's page, from the top of the console.
-func (in Source) Link() string {
-	return "queue?" + url.Values{"broker": {in.Broker}, "queue": {in.Queue}}.Encode()
+func (s Source) Link() string {
+	return "queue?" + url.Values{"broker": {s.Broker}, "queue": {s.Queue}}.Encode()
 }

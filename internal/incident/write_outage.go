@@ -7,16 +7,16 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
-// writeDelay outlasts the restart of a database.
+// writeDelay is how long writes must fail before that is announced. It outlasts the restart of a database.
 const writeDelay = time.Minute
 
-// WriteOutage follows the times in which one server cannot write to its database. The store cannot hold these
-// incidents, so they live in memory. It is not safe for concurrent use.
+// WriteOutage raises an incident while a server cannot write to its database. The usual list of incidents is kept in
+// that database, so this one lives in memory. It is not safe for concurrent use.
 type WriteOutage struct {
 	Host string // of the server; may be empty
 
-	list                 List
-	failingSince, lastAt time.Time // of the failures that have followed each other closely
+	list                        List
+	failingSince, lastFailureAt time.Time // the first and the last of a run of failed writes
 }
 
 // Observe takes the reason why the server cannot write now, or nil. A disk that is nearly full takes a write now and
@@ -24,7 +24,7 @@ type WriteOutage struct {
 func (o *WriteOutage) Observe(err error, now time.Time) {
 	o.list.Prune(now)
 	if err == nil {
-		if now.Sub(o.lastAt) >= endDelay {
+		if now.Sub(o.lastFailureAt) >= endDelay {
 			o.failingSince = time.Time{}
 		}
 		o.list.Clear(CannotWrite, now)
@@ -33,20 +33,20 @@ func (o *WriteOutage) Observe(err error, now time.Time) {
 	if o.failingSince.IsZero() {
 		o.failingSince = now
 	}
-	o.lastAt = now
+	o.lastFailureAt = now
 	if o.list.Open[CannotWrite] != nil || now.Sub(o.failingSince) >= writeDelay {
 		o.list.Raise(CannotWrite, CannotWrite, OfWriteError(o.Host, err), now)
 	}
 }
 
-// Subscribe has a receiver hear of the open incident, if there is one.
+// Subscribe adds a receiver of notifications to the open incident, if there is one.
 func (o *WriteOutage) Subscribe(receiver string) {
 	if e := o.list.Open[CannotWrite]; e != nil {
-		e.Tell(receiver, e.Told[receiver])
+		e.Tell(receiver, e.Told[receiver]) // keeps what the receiver has been sent already
 	}
 }
 
-// Entries returns the incidents of which a receiver may not have heard all, the oldest first.
+// Entries returns the incidents for which a notification may still be due, the oldest first.
 func (o *WriteOutage) Entries() []*Entry { return o.list.Entries() }
 
 // OfWriteError returns the incident of a server that cannot write. Its text has the cause, without any password that the

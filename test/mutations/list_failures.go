@@ -149,7 +149,7 @@ var failureStoreMutations = []mutation{
 		name: "released-hold-never-ends", part: store,
 		harm: "The alert of a hold stays open after an upgrade.",
 		file: "internal/incident/observe.go",
-		from: "o.observeReleasedHold(v)",
+		from: "o.observeLegacyHold(v)",
 		to:   "_ = v",
 		pkg:  "internal/rules/queuestate", test: "TestAHoldOfAnEarlierReleaseGetsItsEnd",
 	},

@@ -52,25 +52,29 @@ func (b Brakes) Add(source Source, sign BrakeSign, now time.Time) {
 
 // Observe reports whether the brake has paused a queue, and for which group of errors. If so, it confirms the sign.
 func (b Brakes) Observe(q Queue, now time.Time) (group string, braked bool) {
-	s := b[q.key()]
-	if s == nil || s.expired(now) || q.Ready <= 0 {
+	sign := b[q.key()]
+	if sign == nil || sign.expired(now) || q.Ready <= 0 {
 		return "", false
 	}
-	// Some brokers count a braked consumer, or none at all. There the brake is on until the backlog has shrunk by a tenth.
-	stuck := s.On && !s.Detached && 10*q.Ready >= 9*s.Peak
-	if !q.Stalled() && !stuck {
+	// A braked queue usually has no consumer. But some brokers still count a braked consumer, or count none at all.
+	// There the brake is taken to be on until the backlog has shrunk by a tenth.
+	hasShrunk := 10*q.Ready < 9*sign.Peak
+	seemsStillOn := sign.On && !sign.Detached && !hasShrunk
+	if !q.Stalled() && !seemsStillOn {
 		return "", false
 	}
-	s.Peak = max(s.Peak, q.Ready)
-	s.Detached = s.Detached || q.Stalled()
-	return s.Group, true
+	sign.Peak = max(sign.Peak, q.Ready)
+	sign.Detached = sign.Detached || q.Stalled()
+	return sign.Group, true
 }
 
 // Forget drops the signs of the queues that are well, so that their next stall is not taken for the brake. judged is
 // the result of [List.Observe].
 func (b Brakes) Forget(l *List, judged map[string]bool, now time.Time) {
-	maps.DeleteFunc(b, func(queue string, s *BrakeSign) bool {
+	maps.DeleteFunc(b, func(queue string, sign *BrakeSign) bool {
 		key := consumerPrefix + queue
-		return judged[key] && l.Open[key] == nil && (s.Peak > 0 || now.Sub(s.At) > detachTime)
+		isWell := judged[key] && l.Open[key] == nil
+		mayStillDetach := sign.Peak <= 0 && now.Sub(sign.At) <= detachTime
+		return isWell && !mayStillDetach
 	})
 }

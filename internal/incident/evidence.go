@@ -28,34 +28,22 @@ const (
 // Combine decides which incidents are announced as part of another. busy has a key for each watched queue, and says
 // whether its consumers have had messages lately.
 func (l *List) Combine(busy map[Source]bool, now time.Time) {
-	leaders := map[Source][]*Entry{}
-	var others []*Entry
-	for _, e := range l.Entries() {
-		switch {
-		case !e.EndedAt.IsZero(), len(e.Sources) != 1, e.Sources[0].Queue == "":
-		case e.IsWave():
-			leaders[e.Sources[0]] = append(leaders[e.Sources[0]], e)
-		case e.OfGroup(), e.Kind == Untaken, e.Kind == Finding:
-			others = append(others, e)
-		case e.OfConsumer():
-			e.PartOf = ""
-			leaders[e.Sources[0]] = append(leaders[e.Sources[0]], e)
-		}
-		if len(e.Sources) > 1 { // it has spread, which no alarm has said
-			e.PartOf = ""
-			e.Deferred = false
-		}
-	}
+	leaders, candidates := l.prepareLeaders()
 	l.coverQueueStates()
-	slices.SortStableFunc(others, func(a, b *Entry) int { return a.Since.Compare(b.Since) })
-	for _, e := range others {
-		at := e.Sources[0]
-		e.join(leaders[at], now)
-		e.delayAlarms(leaders[at], busy[at], now)
-		_, isWatched := busy[at]
-		e.LeadsQueue = e.OfGroup() && e.PartOf == "" && !e.Deferred && (isWatched || e.LeadsQueue)
+
+	// The oldest candidate goes first, because a group that gets its own alarm may lead the later ones.
+	slices.SortStableFunc(candidates, func(a, b *Entry) int { return a.Since.Compare(b.Since) })
+	for _, e := range candidates {
+		source := e.Sources[0]
+		e.join(leaders[source], now)
+		e.delayAlarms(leaders[source], busy[source], now)
+
+		_, isWatched := busy[source]
+		hasOwnAlarm := e.PartOf == "" && !e.Deferred
+		mayLead := isWatched || e.LeadsQueue
+		e.LeadsQueue = e.OfGroup() && hasOwnAlarm && mayLead
 		if e.LeadsQueue {
-			leaders[at] = append(leaders[at], e)
+			leaders[source] = append(leaders[source], e)
 		}
 	}
 	for _, e := range l.Open {
@@ -65,18 +53,46 @@ func (l *List) Combine(busy map[Source]bool, now time.Time) {
 	}
 }
 
+// prepareLeaders sorts the open entries that concern a single queue into the states of queues, which lead, and the
+// candidates that those may cover. It also clears PartOf where that must be decided anew.
+func (l *List) prepareLeaders() (leaders map[Source][]*Entry, candidates []*Entry) {
+	leaders = map[Source][]*Entry{}
+	for _, e := range l.Entries() {
+		if len(e.Sources) > 1 { // it has spread to other queues, which the alarm of one queue has not said
+			e.PartOf = ""
+			e.Deferred = false
+		}
+		if !e.EndedAt.IsZero() || len(e.Sources) != 1 || e.Sources[0].Queue == "" {
+			continue
+		}
+		source := e.Sources[0]
+		switch {
+		case e.IsWave():
+			leaders[source] = append(leaders[source], e)
+		case e.OfConsumer():
+			e.PartOf = "" // coverQueueStates may set it again
+			leaders[source] = append(leaders[source], e)
+		case e.OfGroup(), e.Kind == Untaken, e.Kind == Finding:
+			candidates = append(candidates, e)
+		}
+	}
+	return leaders, candidates
+}
+
 // coverQueueStates lets an alarm about failed messages cover the states of the queues that it has named. A queue to
 // which the failure spreads after that alarm was not named, and so gets its own.
 func (l *List) coverQueueStates() {
 	for _, e := range l.Entries() {
-		if !e.EndedAt.IsZero() || !e.OfGroup() && (e.Kind != Untaken || e.IsWave()) {
+		isDeadLetterReminder := e.Kind == Untaken && !e.IsWave()
+		isOfFailedMessages := e.OfGroup() || isDeadLetterReminder
+		if !e.EndedAt.IsZero() || !isOfFailedMessages {
 			continue
 		}
 		if !e.wasAnnounced() || e.NamedQueues == nil {
 			e.NamedQueues = slices.Clone(e.Sources)
 		}
-		for _, at := range e.NamedQueues {
-			e.coverQueueState(l.Open[at.consumerKey()])
+		for _, source := range e.NamedQueues {
+			e.coverQueueState(l.Open[source.consumerKey()])
 		}
 	}
 }
@@ -84,40 +100,53 @@ func (l *List) coverQueueStates() {
 // coverWaves lets a group cover the waves (runs of new dead letters) of its queues that are not announced yet, because
 // the group's alarm says more. A group that is already announced does not cover a wave that began much later.
 func (l *List) coverWaves(group *Entry) {
-	isDue := group.PartOf == "" && !group.wasAnnounced() && !group.Muted
-	for _, at := range group.NamedQueues {
-		wave := l.Open[at.consumerKey()]
-		if wave != nil && wave.IsWave() && !wave.wasAnnounced() && (isDue || group.Since.After(wave.Began.Add(-queueDelay))) {
+	groupIsDue := group.PartOf == "" && !group.wasAnnounced() && !group.Muted
+	for _, source := range group.NamedQueues {
+		wave := l.Open[source.consumerKey()]
+		if wave == nil || !wave.IsWave() || wave.wasAnnounced() {
+			continue
+		}
+		if groupIsDue || group.isRecentFor(wave) {
 			wave.PartOf = group.ID()
 		}
 	}
 }
 
+// isRecentFor reports whether e began less than queueDelay before the problem of a queue, or later.
+func (e *Entry) isRecentFor(state *Entry) bool { return e.Since.After(state.Began.Add(-queueDelay)) }
+
 // coverQueueState lets the alarm that e has sent cover a queue's state, which may be nil. On a queue with little
 // traffic, the first failure is announced long before serve sees that everything fails, and that is no second bug.
 func (e *Entry) coverQueueState(state *Entry) {
-	if state == nil || !state.isAboutFailures() || state.wasAnnounced() || !e.wasAnnounced() || e.Muted {
+	if state == nil || !state.isAboutFailures() || state.wasAnnounced() {
 		return
 	}
-	if e.Since.After(state.Began.Add(-queueDelay)) && !state.Began.IsZero() && max(state.Count, e.Count) < minGrown {
+	hasAlarmed := e.wasAnnounced() && !e.Muted
+	beganTogether := e.isRecentFor(state) && !state.Began.IsZero()
+	isSmall := max(state.Count, e.Count) < minGrown
+	if hasAlarmed && beganTogether && isSmall {
 		state.PartOf = e.ID()
 	}
 }
 
 // isAboutFailures reports whether most attempts of the queue fail, or it holds messages after their last attempt.
 func (e *Entry) isAboutFailures() bool {
-	return e.Kind == Failing || e.Kind == Held && !e.Hold.AreRetries
+	holdsFailedMessages := e.Kind == Held && !e.Hold.AreRetries
+	return e.Kind == Failing || holdsFailedMessages
 }
 
 // join makes e part of the first leader that covers it, and adds what e knows to that leader's alarm.
 func (e *Entry) join(leaders []*Entry, now time.Time) {
-	i := slices.IndexFunc(leaders, func(leader *Entry) bool { return leader.ID() == e.PartOf && !leader.Muted || leader.covers(e, now) })
+	i := slices.IndexFunc(leaders, func(leader *Entry) bool {
+		alreadyLeads := leader.ID() == e.PartOf && !leader.Muted
+		return alreadyLeads || leader.covers(e, now)
+	})
 	if i < 0 {
 		e.outlastLeader()
 		return
 	}
 	leader := leaders[i]
-	if leader.OfGroup() && e.PartOf != "" && e.Count >= max(minGrown, growthFactor*leader.Count) {
+	if leader.OfGroup() && e.PartOf != "" && e.hasOutgrown(leader) {
 		e.PartOf = ""
 		return
 	}
@@ -128,32 +157,46 @@ func (e *Entry) join(leaders []*Entry, now time.Time) {
 		leader.addEvidence(e.Text)
 	case e.Kind == Untaken:
 		leader.addEvidence("The store does not take " + e.Place)
-	case !leader.OfGroup():
+	case !leader.OfGroup(): // e is a group, whose error the queue's alarm can then name
 		leader.Group = cmp.Or(leader.Group, e.Group)
 	}
 }
 
+// hasOutgrown reports whether e has so many more messages than a leading group that it needs its own alarm.
+func (e *Entry) hasOutgrown(leader *Entry) bool {
+	return e.Count >= max(minGrown, growthFactor*leader.Count)
+}
+
 // covers reports whether the alarm of the leader e makes an alarm for other needless.
 func (e *Entry) covers(other *Entry, now time.Time) bool {
-	switch {
-	case e.Pending, e.PartOf != "", e.Muted, other.Muted, e.Kind == Paused:
+	sendsNoAlarm := e.Pending || e.PartOf != "" || e.Muted
+	if sendsNoAlarm || other.Muted || e.Kind == Paused {
 		return false
-	case e.Kind == Failing, e.Kind == Braked:
-		return true
-	case e.IsWave():
-		return other.Kind == Untaken && !other.wasAnnounced()
-	case e.OfGroup():
-		return other.OfGroup() && !other.wasAnnounced() && other.Since.Sub(e.Since) < groupDelay && other.Count < max(minGrown, growthFactor*e.Count)
 	}
-	return !other.wasAnnounced() && now.Sub(e.Since) < sameIncident
+	if e.Kind == Failing || e.Kind == Braked {
+		return true
+	}
+	if other.wasAnnounced() {
+		return false
+	}
+	switch {
+	case e.IsWave():
+		return other.Kind == Untaken
+	case e.OfGroup():
+		beganTogether := other.Since.Sub(e.Since) < groupDelay
+		return other.OfGroup() && beganTogether && !other.hasOutgrown(e)
+	}
+	return now.Sub(e.Since) < sameIncident
 }
 
 // outlastLeader gives e its own alarm if it has no leader any more, and its problem goes on. Failed messages that were
 // part of a queue's incident need none, because its end has mentioned them, unless more keep coming.
 func (e *Entry) outlastLeader() {
-	const stragglers = 10
-	wasMentioned := (strings.HasPrefix(e.PartOf, consumerPrefix) || strings.HasPrefix(e.PartOf, legacyHoldPrefix)) && e.Kind != Finding
-	if e.ClearSince.IsZero() && (!wasMentioned || e.Count >= e.JoinedCount+stragglers) {
+	const stragglers = 10 // fewer further messages than this do not count as coming
+	wasLedByQueue := strings.HasPrefix(e.PartOf, consumerPrefix) || strings.HasPrefix(e.PartOf, legacyHoldPrefix)
+	wasMentioned := wasLedByQueue && e.Kind != Finding
+	needsAlarm := !wasMentioned || e.Count >= e.JoinedCount+stragglers
+	if e.ClearSince.IsZero() && needsAlarm {
 		e.PartOf = ""
 	}
 }
@@ -162,10 +205,17 @@ func (e *Entry) outlastLeader() {
 // queue it also updates SteadyFor, so that e is not announced again for growing at a steady rate.
 func (e *Entry) delayAlarms(leaders []*Entry, busy bool, now time.Time) {
 	age := now.Sub(e.Since)
-	aboutToBeDue := slices.ContainsFunc(leaders, func(leader *Entry) bool {
-		return leader.Pending && !leader.Muted && (leader.Kind == Failing || leader.Kind == Held && busy || e.Kind == Finding)
-	})
-	e.Deferred = !e.wasAnnounced() && (busy && age < groupDelay || aboutToBeDue && age < maxGroupDelay)
+	isWorthWaitingFor := func(leader *Entry) bool {
+		if !leader.Pending || leader.Muted {
+			return false
+		}
+		holdsOnBusyQueue := leader.Kind == Held && busy
+		return leader.Kind == Failing || holdsOnBusyQueue || e.Kind == Finding
+	}
+	queueMayFail := busy && age < groupDelay
+	leaderIsComing := slices.ContainsFunc(leaders, isWorthWaitingFor) && age < maxGroupDelay
+	shouldWait := queueMayFail || leaderIsComing
+	e.Deferred = shouldWait && !e.wasAnnounced()
 	if busy {
 		e.SteadyFor = min(int64(age.Minutes()), maxSteadyMinutes)
 	}

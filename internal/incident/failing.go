@@ -26,13 +26,15 @@ func (v Verdict) mayRepeatDeadLetters(e *Entry) bool {
 		return false
 	}
 	areComing := v.DeadLetters.Rate >= minUnread
-	return e.FailingCheck == failingIsKnown || e.wasAnnounced() && len(e.NamedErrors) > 0 && areComing
+	canCompareErrors := e.wasAnnounced() && len(e.NamedErrors) > 0 && areComing
+	return e.FailingCheck == failingIsKnown || canCompareErrors
 }
 
 // followFailing updates FailingCheck, so that the error is read once each time that the queue begins to fail.
 func (e *Entry) followFailing(v Verdict) {
+	needsCheck := v.Due && !v.Lingers && v.mayRepeatDeadLetters(e)
 	switch {
-	case !v.Due || v.Lingers || !v.mayRepeatDeadLetters(e):
+	case !needsCheck:
 		e.FailingCheck = ""
 	case e.FailingCheck == "":
 		e.FailingCheck = failingUnchecked

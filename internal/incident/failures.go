@@ -48,21 +48,21 @@ type Failures struct {
 // FollowedFailures is a wave or a hold, with what its incident has read and announced of it.
 type FollowedFailures struct {
 	Failures
-	Covered time.Time `json:",omitzero"`  // the Since of those that an alarm stands for
-	News    int       `json:",omitempty"` // how often they were announced beside the incident
+	Covered time.Time `json:",omitzero"`  // the Since of the last wave or hold that needs no further alarm
+	News    int       `json:",omitempty"` // each increase sends a further notification
 
-	// Their error was last read at ReadAt, from the newest Sample of ReadCount.
-	ReadAt            time.Time `json:",omitzero"`
-	ReadCount, Sample int64     `json:",omitempty"`
+	ReadAt    time.Time `json:",omitzero"`  // when their error was last read
+	ReadCount int64     `json:",omitempty"` // Count at that time
+	Sample    int64     `json:",omitempty"` // how many were new at that time
 }
 
 // follow takes the current failures. If they are a new wave or hold, none of them has been read.
-func (f *FollowedFailures) follow(now Failures) {
-	if !now.Since.IsZero() && !now.Since.Equal(f.Since) {
+func (f *FollowedFailures) follow(current Failures) {
+	if !current.Since.IsZero() && !current.Since.Equal(f.Since) {
 		f.ReadCount = 0
 	}
-	f.Failures = now
-	f.ReadCount = min(f.ReadCount, now.Count)
+	f.Failures = current
+	f.ReadCount = min(f.ReadCount, current.Count)
 }
 
 // Unread counts the failures that have come since their error was last read.
@@ -80,27 +80,31 @@ func (e *Entry) FailuresOf(kind string) *FollowedFailures {
 func (e *Entry) followFailures(v Verdict) {
 	e.Wave.follow(v.Wave)
 	e.Hold.follow(v.Hold)
-	if e.explainsWave() {
+	if e.alarmIsAboutFailures() && e.beganWithAlarm(e.Wave.Failures) {
 		e.Wave.Covered = e.Wave.Since
 	}
-	if e.alarmKind() != Untaken || !e.Hold.AreRetries && e.beganWithAlarm(e.Hold.Failures) {
+	// Any other alarm covers the hold, but one about dead letters does so only if both seem to be the same bug.
+	holdIsSameBug := !e.Hold.AreRetries && e.beganWithAlarm(e.Hold.Failures)
+	if e.alarmKind() != Untaken || holdIsSameBug {
 		e.Hold.Covered = e.Hold.Since
 	}
 }
 
-func (e *Entry) explainsWave() bool {
-	return e.alarmIsAboutFailures() && e.beganWithAlarm(e.Wave.Failures)
-}
-
 // beganWithAlarm reports whether the failures began before the entry's alarm, or within sameBug after it.
 func (e *Entry) beganWithAlarm(f Failures) bool {
-	return f.Since.Before(cmp.Or(e.DueAt, e.Since).Add(sameBug))
+	alarmAt := cmp.Or(e.DueAt, e.Since)
+	return f.Since.Before(alarmAt.Add(sameBug))
 }
 
 // alarmIsAboutFailures is false for an alarm about a wait or a pause, or about messages that are only postponed.
 func (e *Entry) alarmIsAboutFailures() bool {
-	kind := e.alarmKind()
-	return kind == Untaken || kind == Failing || kind == Braked || kind == Held && !e.Hold.AreRetries
+	switch e.alarmKind() {
+	case Untaken, Failing, Braked:
+		return true
+	case Held:
+		return !e.Hold.AreRetries
+	}
+	return false
 }
 
 // isUncovered reports whether there is a wave or hold, as chosen by kind, that no alarm accounts for. After an alarm
@@ -120,7 +124,9 @@ type Question struct {
 // Questions returns the errors that serve should read now, to tell whether an open alarm hides another bug.
 func (l *List) Questions(now time.Time) (all []Question) {
 	for _, e := range l.Entries() {
-		if l.Open[e.Key] != e || !e.OfConsumer() || !e.wasAnnounced() || e.Muted || e.Snoozed || e.awaitsFailingAlarm() {
+		hasOpenAlarm := l.Open[e.Key] == e && e.OfConsumer() && e.wasAnnounced()
+		silenced := e.Muted || e.Snoozed
+		if !hasOpenAlarm || silenced || e.awaitsFailingAlarm() {
 			continue
 		}
 		if e.FailingCheck == failingUnchecked {
@@ -128,13 +134,16 @@ func (l *List) Questions(now time.Time) (all []Question) {
 			continue
 		}
 		for _, kind := range []string{Untaken, Held} {
-			f := e.FailuresOf(kind)
-			if e.isUncovered(kind) || f.Unread() >= minUnread && now.Sub(f.ReadAt) >= readPause {
+			if e.isUncovered(kind) || e.FailuresOf(kind).isWorthReading(now) {
 				all = append(all, Question{e, kind})
 			}
 		}
 	}
 	return all
+}
+
+func (f *FollowedFailures) isWorthReading(now time.Time) bool {
+	return f.Unread() >= minUnread && now.Sub(f.ReadAt) >= readPause
 }
 
 // MainError is the error that at least half of the read messages have. It is zero if there is no such error, or if the
@@ -147,15 +156,20 @@ type MainError struct {
 // Answer takes the error that serve has read for a question. If the failures seem to be a bug that no alarm has
 // mentioned, a further notification becomes due. Each error is announced once.
 func (l *List) Answer(q Question, found MainError, now time.Time) {
-	e := l.Open[q.Of.Key]
-	if e == nil || !e.FailuresOf(q.Kind).ReadAt.Equal(q.Of.FailuresOf(q.Kind).ReadAt) { // another server was faster
+	e := l.Open[q.Of.Key] // q.Of is from an earlier copy of the list
+	if e == nil {
+		return
+	}
+	f := e.FailuresOf(q.Kind)
+	if !f.ReadAt.Equal(q.Of.FailuresOf(q.Kind).ReadAt) { // another server has answered first
 		return
 	}
 	if q.Kind == Failing {
 		e.answerFailing(found, now)
 		return
 	}
-	f := e.FailuresOf(q.Kind)
+
+	// Go by the time at which the failures began, unless there are errors to compare.
 	isNews := e.isUncovered(q.Kind)
 	if found.Title != "" && len(e.NamedErrors) > 0 {
 		isNews = !slices.Contains(e.NamedErrors, errorID(found.Title)) && len(e.NamedErrors) < maxNamedErrors
@@ -176,7 +190,8 @@ func (l *List) Answer(q Question, found MainError, now time.Time) {
 // alarm covers.
 func (l *List) groupHasOwnAlarm(group string, since time.Time) bool {
 	for _, e := range l.Open {
-		if e.OfGroup() && e.Group == group && e.PartOf == "" && e.Since.After(since) {
+		isThatGroup := e.OfGroup() && e.Group == group
+		if isThatGroup && e.PartOf == "" && e.Since.After(since) {
 			return true
 		}
 	}
@@ -185,8 +200,11 @@ func (l *List) groupHasOwnAlarm(group string, since time.Time) bool {
 
 // NoteNamed records that a notification of a queue's incident names the error with this title, which may be empty.
 func (e *Entry) NoteNamed(title string) {
+	if !e.OfConsumer() || title == "" {
+		return
+	}
 	id := errorID(title)
-	if e.OfConsumer() && title != "" && len(e.NamedErrors) < maxNamedErrors && !slices.Contains(e.NamedErrors, id) {
+	if len(e.NamedErrors) < maxNamedErrors && !slices.Contains(e.NamedErrors, id) {
 		e.NamedErrors = append(e.NamedErrors, id)
 	}
 }

@@ -54,8 +54,7 @@ func (l *List) NoteFirstLook(now time.Time) {
 // reportLeftovers raises one report for each team whose queues have leftovers. It does so once in the life of a store.
 func (o observer) reportLeftovers(s Survey, verdicts []Verdict) {
 	l := o.list
-	age := o.now.Sub(l.FirstLookAt)
-	if l.FirstLookAt.IsZero() || l.Reported || age < firstReportDelay || age < maxFirstReportDelay && !coversAllQueues(s, verdicts) {
+	if !l.isFirstReportDue(s, verdicts, o.now) {
 		return
 	}
 	l.Reported = true
@@ -65,7 +64,9 @@ func (o observer) reportLeftovers(s Survey, verdicts []Verdict) {
 	}
 	byTeam := map[string][]Verdict{}
 	for _, v := range verdicts {
-		if !onlyWatched[v.Broker] { // their groups are announced, or the queue that the store does not take
+		// If serve fills a failure store, dead letters have other incidents: those of their groups, or a reminder that
+		// the store does not take their queue.
+		if !onlyWatched[v.Broker] {
 			v.Leftovers.DeadLetters = 0
 			v.Leftovers.MayBeLive = 0
 		}
@@ -77,8 +78,17 @@ func (o observer) reportLeftovers(s Survey, verdicts []Verdict) {
 		in := leftoverReport(own)
 		in.Team = team
 		in.Owner = team
-		l.Raise(Found+"/"+team, Found+"/"+team, in, o.now)
+		key := Found + "/" + team
+		l.Raise(key, key, in, o.now)
 	}
+}
+
+func (l *List) isFirstReportDue(s Survey, verdicts []Verdict, now time.Time) bool {
+	age := now.Sub(l.FirstLookAt)
+	if l.FirstLookAt.IsZero() || l.Reported || age < firstReportDelay {
+		return false
+	}
+	return age >= maxFirstReportDelay || coversAllQueues(s, verdicts)
 }
 
 func coversAllQueues(s Survey, verdicts []Verdict) bool {

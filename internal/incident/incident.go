@@ -27,29 +27,36 @@ import (
 
 // The kinds of incident. A notification has one of these kinds too.
 const (
-	New            = "new"
-	Back           = "back"
-	Growing        = "growing"
-	Braked         = "braked"
-	Stalled        = "stalled"
-	Held           = "held"
-	Untaken        = "untaken"
-	TeamFull       = "team_full"
-	PlanStopped    = "plan_stopped"
-	Restored       = "restored"
-	Stuck          = "stuck"
-	Failing        = "failing"
-	FallingBehind  = "falling_behind"
-	Paused         = "paused"
-	BrokerLost     = "broker_lost"
-	Finding        = "finding"
-	WebhookFailing = "webhook_failing"
-	CannotWrite    = "cannot_write"
-	Approval       = "approval"
-	Found          = "found"
+	// These are about a group: the stored messages that have failed with the same error.
+	New     = "new"
+	Back    = "back"    // it fails again after it was resolved or emptied
+	Growing = "growing" // also the kind of a further notification about an incident that has grown
 
+	// These are states of a queue.
+	Braked        = "braked"  // a consumer has paused itself, because most messages failed
+	Stalled       = "stalled" // nobody consumes the backlog, or the queue has vanished
+	Held          = "held"    // messages are still retried after their last attempt, or were postponed
+	Stuck         = "stuck"
+	Failing       = "failing"
+	FallingBehind = "falling_behind"
+	Paused        = "paused" // by an operator
+
+	// Untaken is about dead letters, and has two forms. See [Incident.IsWave].
+	Untaken = "untaken"
+
+	TeamFull       = "team_full"    // a team's stored messages have reached its size limit
+	PlanStopped    = "plan_stopped" // a plan (a replay or discard of stored messages) has stopped by itself
+	Approval       = "approval"     // a plan needs a second person
+	Restored       = "restored"     // the failure store may have lost messages, as by a restore from a backup
+	BrokerLost     = "broker_lost"
+	Finding        = "finding" // the doctor has found a fault in a broker
+	WebhookFailing = "webhook_failing"
+	CannotWrite    = "cannot_write" // serve cannot write to its database
+	Found          = "found"        // lists the old messages that serve has found at its first start
+
+	// These are the kinds of the notification that ends an incident.
 	Over   = "over"
-	NoNews = "no_news" // nothing waits, but that is no all-clear
+	NoNews = "no_news" // the failed messages were replayed, but nobody has reported the outcome
 )
 
 // Source is a queue that a service consumes.
@@ -120,7 +127,9 @@ func (in Incident) IsWave() bool { return in.Kind == Untaken && in.Place == "" }
 
 // StopsWork reports whether messages are not being processed, or nobody can tell because the broker is lost.
 func (in Incident) StopsWork() bool {
-	return in.OfConsumer() && in.Kind != FallingBehind && in.Kind != Held && !in.IsWave() || in.Kind == BrokerLost
+	workGoesOn := in.Kind == FallingBehind || in.Kind == Held || in.IsWave()
+	queueHasStopped := in.OfConsumer() && !workGoesOn
+	return queueHasStopped || in.Kind == BrokerLost
 }
 
 var labels = map[string]string{
@@ -141,7 +150,8 @@ func (in Incident) Label() string {
 // IsReport is true for the result of a plan, and for what serve has found at its first start. A report is announced
 // like an incident, but its end is not.
 func (in Incident) IsReport() bool {
-	return in.Kind == Found || in.Plan != 0 && in.Kind != PlanStopped && in.Kind != Approval
+	isPlanResult := in.Plan != 0 && in.Kind != PlanStopped && in.Kind != Approval
+	return in.Kind == Found || isPlanResult
 }
 
 // Where names the incident's queue, or the first few of several. It is empty for a kind that is not about particular
@@ -266,8 +276,10 @@ func (in Incident) Ending() string {
 	if in.Unchecked {
 		return "The queue was deleted, or serve no longer watches it. Its messages may not have been processed"
 	}
-	if text, fixed := endings[in.Kind]; fixed {
-		if (text == caughtUp || in.Kind == Held) && in.Group != "" {
+	if text, found := endings[in.Kind]; found {
+		soundsLikeAllClear := text == caughtUp || in.Kind == Held
+		hasFailedMessages := in.Group != ""
+		if soundsLikeAllClear && hasFailedMessages {
 			text += theyNeedReplay
 		}
 		return text
@@ -282,6 +294,11 @@ func (in Incident) Ending() string {
 	case Approval:
 		return fmt.Sprintf("Plan %d was approved or has ended", in.Plan)
 	}
+	return in.groupEnding()
+}
+
+// groupEnding says why the incident of a group of failed messages has ended.
+func (in Incident) groupEnding() string {
 	switch {
 	case in.Resolved:
 		return "Somebody has resolved the group, though it still has messages"

@@ -53,31 +53,39 @@ type List struct {
 type Entry struct {
 	Incident
 
-	// Key names the subject. Event names the news about it: if that changes, the incident is announced again.
-	Key, Event string
+	// Key names the subject, such as "consumer/BROKER/QUEUE". A subject has one open entry at a time.
+	Key string
 
-	FirstKey string `json:",omitempty"` // set if its team was renamed
+	// Event names what is to be announced, such as "stuck/BROKER/QUEUE". If it changes, the incident is announced
+	// again.
+	Event string
 
-	Pending    bool      `json:",omitempty"` // too young to announce
-	SeenAt     time.Time `json:",omitzero"`  // only of a queue
-	DueAt      time.Time `json:",omitzero"`  // likewise: when its Event became news
-	ClearSince time.Time `json:",omitzero"`
+	// FirstKey is the original Key if that has changed, as when a team was renamed. It keeps [Entry.ID] the same.
+	FirstKey string `json:",omitempty"`
+
+	Pending    bool      `json:",omitempty"` // it has not lasted long enough to be announced
+	SeenAt     time.Time `json:",omitzero"`  // the hour in which a poll of the broker last found the problem
+	DueAt      time.Time `json:",omitzero"`  // when the current Event of a queue's incident became due
+	ClearSince time.Time `json:",omitzero"`  // since when the problem has been gone; zero while it lasts
 	EndedAt    time.Time `json:",omitzero"`
 
-	// PartOf is the id of the incident that was announced instead. JoinedCount is the last count that this has covered.
-	PartOf      string    `json:",omitempty"`
-	JoinedCount int64     `json:",omitempty"`
-	Began       time.Time `json:",omitzero"`  // a queue's trouble, which may be before anybody could tell
-	Deferred    bool      `json:",omitempty"` // its queue may be about to have an incident
-	SteadyFor   int64     `json:",omitempty"` // minutes in which it may have grown at its first rate
+	// PartOf is the id of the incident that is announced instead of this one. See [List.Combine].
+	PartOf string `json:",omitempty"`
 
-	// NamedQueues are the sources that a group had when it was announced. If it LeadsQueue, its alarm also stands for the
-	// groups that begin with it in a watched queue.
+	JoinedCount int64     `json:",omitempty"` // Count, when that other incident last covered this one
+	Began       time.Time `json:",omitzero"`  // when a queue's problem began, which may be before Since
+	Deferred    bool      `json:",omitempty"` // its alarm waits, because an alarm of its queue may soon cover it
+	SteadyFor   int64     `json:",omitempty"` // its age in minutes, on a busy queue; see [Entry.hasGrownFrom]
+
+	// NamedQueues are the Sources that a group of failed messages had when it was announced.
 	NamedQueues []Source `json:",omitempty"`
-	LeadsQueue  bool     `json:",omitempty"`
 
-	// DeadLettersIn names a shared failure queue that has grown during a queue's incident. If its own have, it has their
-	// DeadLetterQueues, and a DeadLetterEnding that says how many wait.
+	// LeadsQueue is true for a group whose alarm also covers other groups that begin with it in the same watched queue.
+	LeadsQueue bool `json:",omitempty"`
+
+	// These describe the dead letters that came during a queue's incident. DeadLettersIn names a dead-letter queue that
+	// has grown, and that the queue shares with others. The next three are about the queue's own dead letters, and come
+	// from [DeadLetterNews].
 	DeadLettersIn    string   `json:",omitempty"`
 	DeadLetterQueues []string `json:",omitempty"`
 	DeadLetterEnding string   `json:",omitempty"`
@@ -85,16 +93,18 @@ type Entry struct {
 
 	DeadLettersMayBeLive bool `json:",omitempty"` // only the name of DeadLettersIn suggests failures
 
-	// Wave and Hold are the failures of a queue's incident. NamedErrors has a hash of each error that was announced.
+	// Wave follows the queue's new dead letters, and Hold its held messages, so that an open alarm hides no second bug.
+	// NamedErrors has a hash of each error that was announced. See failures.go.
 	Wave, Hold  FollowedFailures `json:",omitzero"`
 	NamedErrors []string         `json:",omitempty"`
 
-	FailingCheck failingCheck `json:",omitempty"` // set while most attempts fail, and only dead letters were announced
+	// FailingCheck is set while most attempts fail, and only dead letters were announced. See failing.go.
+	FailingCheck failingCheck `json:",omitempty"`
 
-	MayHaveLost bool `json:",omitempty"` // see [Verdict].MayLose
-	HasLost     bool `json:",omitempty"`
+	MayHaveLost bool `json:",omitempty"` // the broker may have dropped messages during the incident
+	HasLost     bool `json:",omitempty"` // it was seen to delete unread messages
 
-	// These are as in [Verdict].
+	// These are copied from the queue's [Verdict].
 	MayBeNormal bool   `json:",omitempty"`
 	Learnt      string `json:",omitempty"`
 
@@ -126,17 +136,20 @@ func (e *Entry) AlarmLink() string {
 // deleted or dead-lettered, and then the text must not say that the queue has caught up.
 func (e *Entry) Ending() string {
 	in := e.Incident
+
+	// A queue's state can change without a new alarm. If dead letters or held messages are involved, word the end for
+	// the kind that people were told.
 	if in.IsWave() || in.Kind == Held || e.alarmKind() == Held {
 		in.Kind = e.alarmKind()
 	}
-	if e.DeadLetterEnding != "" { // it says what is left of the group
-		in.Group = ""
-	}
-	if in.IsWave() && in.Dismissal == "" && !in.Unchecked {
-		return e.DeadLetterEnding
+	if e.DeadLetterEnding != "" {
+		in.Group = "" // omits the sentence about a replay, since DeadLetterEnding says how many messages wait
 	}
 	if in.Dismissal != "" || in.Unchecked {
 		return in.Ending()
+	}
+	if in.IsWave() {
+		return e.DeadLetterEnding
 	}
 	text := in.Ending()
 	if losses := e.losses(); len(losses) > 0 {
@@ -195,18 +208,22 @@ func (e *Entry) isOldEnough(now time.Time) bool {
 	switch e.Kind {
 	case Stuck, Stalled, Failing, FallingBehind, Paused, Held:
 		return false
+	case Braked:
+		return true
 	case BrokerLost:
 		return now.Sub(e.Since) >= brokerDelay
 	}
-	return e.Kind == Braked || !e.IsWave() && now.Sub(e.Since) >= queueDelay
+	return !e.IsWave() && now.Sub(e.Since) >= queueDelay
 }
 
 // Clear notes that the subject key was seen to be well, and reports whether that ends its incident. That takes a second
 // call, once the subject has stayed well for a while. An entry that was never due is dropped at once.
 func (l *List) Clear(key string, now time.Time) (ended bool) {
 	e := l.Open[key]
+	if e == nil {
+		return false
+	}
 	switch {
-	case e == nil:
 	case e.Pending:
 		delete(l.Open, key)
 	case e.ClearSince.IsZero():
@@ -234,14 +251,16 @@ func (e *Entry) endDelay() time.Duration {
 // Prune forgets the ended entries that no receiver waits for, and the entries that have outlived retention.
 func (l *List) Prune(now time.Time) {
 	maps.DeleteFunc(l.Open, func(_ string, e *Entry) bool { return e.OfQueue() && now.Sub(e.SeenAt) > retention })
-	l.Ended = slices.DeleteFunc(l.Ended, func(e *Entry) bool {
-		for receiver := range e.Told {
-			if len(e.Due(receiver)) > 0 {
-				return now.Sub(e.EndedAt) > retention
-			}
+	l.Ended = slices.DeleteFunc(l.Ended, func(e *Entry) bool { return !e.isDueToAnybody() || now.Sub(e.EndedAt) > retention })
+}
+
+func (e *Entry) isDueToAnybody() bool {
+	for receiver := range e.Told {
+		if len(e.Due(receiver)) > 0 {
+			return true
 		}
-		return true
-	})
+	}
+	return false
 }
 
 // Change is one notification that a receiver is to get.
@@ -261,35 +280,58 @@ func (e *Entry) Due(receiver string) (due []Change) {
 	if !subscribed || told.Over || e.Pending {
 		return nil
 	}
+	if !e.isSilenced() {
+		due = e.dueAlarms(told)
+	}
+	getsAlarm := told.Event != "" || len(due) > 0
+	if getsAlarm && !e.EndedAt.IsZero() && !e.IsReport() {
+		due = append(due, Change{ID: e.endKind() + "/" + e.ID(), Kind: e.endKind(), Told: Told{Event: e.Event, Over: true}})
+	}
+	return due
+}
+
+// isSilenced reports whether the entry sends no alarm now. The end of an earlier alarm is still sent.
+func (e *Entry) isSilenced() bool {
+	waitsForQueueAlarm := e.Deferred && e.EndedAt.IsZero()
+	isCoveredByAnother := e.PartOf != ""
+	return e.Muted || e.Snoozed || isCoveredByAnother || waitsForQueueAlarm
+}
+
+// dueAlarms returns the first of these that the receiver lacks: the current event, news of dead letters and held
+// messages, or that the incident has grown.
+func (e *Entry) dueAlarms(told Told) []Change {
 	current := told
 	current.Event = e.Event
 	current.Count = e.Count
 	if e.IsWave() {
 		current.Count = e.DeadLetterRate
 	}
-	news := e.dueFailures(told)
+	failures := e.dueFailures(told)
 	switch {
-	case e.Muted, e.Snoozed, e.PartOf != "", e.Deferred && e.EndedAt.IsZero():
 	case told.Event != e.Event:
-		due = append(due, Change{ID: e.eventID(), Kind: e.Kind, Told: current})
-	case len(news) > 0:
-		due = news
+		return []Change{{ID: e.eventID(), Kind: e.Kind, Told: current}}
+	case len(failures) > 0:
+		return failures
 	case e.hasGrownFrom(told.Count):
-		due = append(due, Change{ID: fmt.Sprint(Growing, "/", e.ID(), "/", told.Count), Kind: Growing, Told: current})
+		return []Change{{ID: fmt.Sprint(Growing, "/", e.ID(), "/", told.Count), Kind: Growing, Told: current}}
 	}
-	if heard := told.Event != "" || len(due) > 0; heard && !e.EndedAt.IsZero() && !e.IsReport() {
-		due = append(due, Change{ID: e.endKind() + "/" + e.ID(), Kind: e.endKind(), Told: Told{Event: e.Event, Over: true}})
-	}
-	return due
+	return nil
 }
 
 // hasGrownFrom reports whether the failed messages have grown enough since toldCount to be announced again. It is false
 // for a backlog, which is expected to grow while nobody consumes it.
-func (e *Entry) hasGrownFrom(count int64) bool {
-	if e.IsWave() {
-		return e.alarmKind() == Untaken && e.ClearSince.IsZero() && e.DeadLetterRate >= growthFactor*count
+func (e *Entry) hasGrownFrom(toldCount int64) bool {
+	if !e.ClearSince.IsZero() {
+		return false
 	}
-	return (e.OfGroup() || e.Kind == Untaken) && e.ClearSince.IsZero() && e.Count >= max(minGrown, growthFactor*count*max(e.SteadyFor, 1))
+	if e.IsWave() {
+		return e.alarmKind() == Untaken && e.DeadLetterRate >= growthFactor*toldCount
+	}
+	countsFailures := e.OfGroup() || e.Kind == Untaken
+
+	// On a busy queue, failures pile up at a steady rate without anything getting worse.
+	atSteadyRate := toldCount * max(e.SteadyFor, 1)
+	return countsFailures && e.Count >= max(minGrown, growthFactor*atSteadyRate)
 }
 
 // eventID is the id of the notification for Event. If the same Event can occur again in a later incident, it adds the
@@ -330,7 +372,9 @@ func (l *List) Entries() []*Entry {
 func (l *List) Alarms() map[Source]string {
 	alarms := map[Source]string{}
 	for _, e := range l.Open {
-		if e.OfConsumer() && e.Key == e.Sources[0].consumerKey() && !e.Pending && !e.Muted && !e.Snoozed {
+		isQueueState := e.OfConsumer() && e.Key == e.Sources[0].consumerKey() // not the separate entry of legacy_hold.go
+		isAlarming := !e.Pending && !e.Muted && !e.Snoozed
+		if isQueueState && isAlarming {
 			alarms[e.Sources[0]] = e.alarmKind()
 		}
 	}

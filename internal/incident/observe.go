@@ -15,32 +15,34 @@ import (
 // Verdict is what package queuestate has concluded about one queue, in the terms that the [List] needs.
 type Verdict struct {
 	Source
-	Held int64 // may be [Unknown]
+	Held int64 // the number of its held or postponed messages; may be [Unknown]
 
-	// Incident has no Kind if the queue is well, or Undecided.
-	Incident  Incident
-	Undecided bool
-	Due       bool   // it has lasted long enough to be announced
-	Reminder  string // a new value announces it again
-	Lingers   bool   // it is only due because the queue has not caught up
+	Incident  Incident // has no Kind if the queue is well, or Undecided
+	Undecided bool     // the queue's state is unknown
+	Due       bool     // the incident has lasted long enough to be announced
+	Reminder  string   // a suffix for [Entry.Event], so a new value announces the incident again
+	Lingers   bool     // the cause has gone, and the incident is only due because the queue has not caught up
 
-	Answered, Unreachable bool // about its broker
-	Refused, EverAnswered bool // a login may never have had the right to ask
+	// These say how the broker has responded to the questions about this queue.
+	Answered     bool
+	Unreachable  bool
+	Refused      bool // as for lack of permission
+	EverAnswered bool // if not, the login may never have had the right to ask
 
-	Began     time.Time
-	Dismissal string // if it is set, an alert ends at once
-	Unwatched bool
+	Began     time.Time // when the queue's problem began
+	Dismissal string    // if it is set, an alarm ends at once, with this text
+	Unwatched bool      // a person or serve's configuration has excluded the queue
 	Busy      bool      // its consumers have had messages lately
-	MayLose   bool      // its broker deletes messages
-	LostAt    time.Time // its broker was last seen to have deleted unread messages
+	MayLose   bool      // its broker deletes messages or may do so, or the queue has vanished
+	LostAt    time.Time // when its broker was last seen to have deleted unread messages
 
 	StandsStill bool   // messages wait too long, and none has left lately
-	MayBeNormal bool   // its alarm is about a wait, which a person could allow
-	Learnt      string // says how its last alarm has raised the max wait
+	MayBeNormal bool   // the alarm is only about a wait, which a person could accept as normal
+	Learnt      string // a sentence for the end of an alarm from which serve has learnt to allow longer waits
 	Leftovers   Leftovers
 
 	DeadLetters DeadLetterNews
-	Wave, Hold  Failures
+	Wave, Hold  Failures // its new dead letters, and its held messages
 }
 
 // DeadLetterNews describes the latest dead letters of a queue.
@@ -60,7 +62,7 @@ func (l *List) Observe(s Survey, verdicts []Verdict, teamOf func(Source) string,
 	for _, listing := range s.Listings {
 		o.observeListing(listing)
 	}
-	for _, v := range verdicts { // first, so that an incident that ends now knows of them
+	for _, v := range verdicts { // before any incident ends, so that its end can mention the dead letters
 		o.noteDeadLetters(v, s.Listings)
 	}
 	for _, v := range verdicts {
@@ -69,8 +71,8 @@ func (l *List) Observe(s Survey, verdicts []Verdict, teamOf func(Source) string,
 	}
 	o.observeBrokers(s, verdicts)
 	o.reportLeftovers(s, verdicts)
-	for name, findings := range s.Findings {
-		o.observeFindings(name, findings, verdicts)
+	for brokerName, findings := range s.Findings {
+		o.observeFindings(brokerName, findings, verdicts)
 	}
 	return o.judged
 }
@@ -84,12 +86,13 @@ type observer struct {
 }
 
 // raise opens or updates an incident that concerns one queue. Its event is KIND/BROKER/QUEUE.
-func (o observer) raise(key string, at Source, in Incident) {
-	in.Sources = []Source{at}
-	in.Team = o.teamOf(at)
+func (o observer) raise(key string, source Source, in Incident) {
+	in.Sources = []Source{source}
+	in.Team = o.teamOf(source)
 	in.Owner = cmp.Or(in.Owner, in.Team)
 	o.judged[key] = true
-	o.list.Raise(key, in.Kind+"/"+Source{at.Broker, cmp.Or(in.Place, at.Queue)}.key(), in, o.now)
+	subject := Source{source.Broker, cmp.Or(in.Place, source.Queue)}
+	o.list.Raise(key, in.Kind+"/"+subject.key(), in, o.now)
 }
 
 func (o observer) clear(key string) {
@@ -128,17 +131,27 @@ func (o observer) observeConsumer(v Verdict) {
 		e.HasLost = e.HasLost || v.LostAt.After(e.Since)
 		e.Learnt = v.Learnt
 	}
-	caughtUp := e != nil && !v.Due && e.Kind != Paused && !slices.Contains([]string{Paused, Failing, Untaken, Held}, v.Incident.Kind)
+	hasCaughtUp := e != nil && v.letsEnd(e)
 	switch {
 	case v.Unwatched:
 		delete(o.list.Open, key)
-	case v.Incident.Kind != "" && !caughtUp:
+	case v.Incident.Kind != "" && !hasCaughtUp:
 		o.raiseConsumer(v)
 	case !v.Undecided:
 		o.clear(key)
-	case o.dueEntry(key) == nil:
+	case e == nil: // an unknown state drops a pending entry, but ends no alarm
 		delete(o.list.Open, key)
 	}
+}
+
+// letsEnd reports whether the alarm of e may end even if the verdict names a problem, such as a short wait, because
+// that problem is not due. A pause and failures keep the alarm open even then.
+func (v Verdict) letsEnd(e *Entry) bool {
+	switch v.Incident.Kind {
+	case Paused, Failing, Untaken, Held:
+		return false
+	}
+	return !v.Due && e.Kind != Paused
 }
 
 // dismiss ends an alarm at once, without a recovery, and with why as its ending. It does nothing if why is empty.
@@ -154,19 +167,19 @@ func (o observer) dismiss(key, why string) {
 // not announced again, unless the verdict needs a new alarm.
 func (o observer) raiseConsumer(v Verdict) {
 	key := v.consumerKey()
-	event := ""
+	keptEvent := ""
 	if e := o.dueEntry(key); e != nil && e.PartOf == "" && !v.needsNewAlarm(e, o.now) {
-		event = e.Event
+		keptEvent = e.Event
 	}
-	o.raise(key, v.Source, v.Incident)
+	o.raise(key, v.Source, v.Incident) // replaces the event
 	e := o.list.Open[key]
-	e.Event = cmp.Or(event, e.Event+v.Reminder)
+	e.Event = cmp.Or(keptEvent, e.Event+v.Reminder)
 	e.Began = cmp.Or(e.Began, v.Began)
 	e.MayBeNormal = v.MayBeNormal
 	e.MayHaveLost = e.MayHaveLost || v.MayLose
 	e.noteDeadLetters(v.DeadLetters)
 	e.Pending = e.Pending && !v.Due
-	if event == "" && v.Due && e.PartOf == "" {
+	if keptEvent == "" && v.Due && e.PartOf == "" {
 		e.DueAt = o.now
 	}
 	e.followFailures(v)
@@ -187,40 +200,60 @@ func (e *Entry) alarmKind() string {
 
 // needsNewAlarm reports whether the verdict says something important that the alarm of e has not said.
 func (v Verdict) needsNewAlarm(e *Entry, now time.Time) bool {
-	earlier, ofMessages := e.alarmKind(), []string{Untaken, Held}
-	hasStopped := earlier == FallingBehind && v.Incident.StopsWork() && now.Sub(e.Since) > sameIncident
-	isOtherTrouble := slices.Contains(ofMessages, earlier) && !slices.Contains(ofMessages, v.Incident.Kind) && !v.Lingers && !v.mayRepeatDeadLetters(e)
-	return v.Due && (hasStopped || isOtherTrouble || earlier == Paused || !strings.HasSuffix(e.Event, v.Reminder))
+	if !v.Due {
+		return false
+	}
+	if isNewReminder := !strings.HasSuffix(e.Event, v.Reminder); isNewReminder {
+		return true
+	}
+	switch e.alarmKind() {
+	case Paused: // a reminder of a pause does not cover what follows the pause
+		return true
+	case FallingBehind: // work has stopped, long after this mild alarm
+		return v.Incident.StopsWork() && now.Sub(e.Since) > sameIncident
+	case Untaken, Held: // these have not said that messages wait, or that most attempts fail with another error
+		isOtherProblem := v.Incident.Kind != Untaken && v.Incident.Kind != Held
+		return isOtherProblem && !v.Lingers && !v.mayRepeatDeadLetters(e)
+	}
+	return false
 }
 
 // observeBrokers raises and clears the incidents of lost brokers. A broker counts as lost only if no server has had an
 // answer about any of its queues.
 func (o observer) observeBrokers(s Survey, verdicts []Verdict) {
+	// These maps are by broker. unanswered has a key for each broker that may be lost, with its affected queues.
 	answered, refused := map[string]bool{}, map[string]bool{}
-	silent := map[string][]Source{}
+	unanswered := map[string][]Source{}
 	for _, v := range verdicts {
 		answered[v.Broker] = answered[v.Broker] || v.Answered
 		refused[v.Broker] = refused[v.Broker] || v.Refused
-		if v.Unreachable || v.Refused && v.EverAnswered {
-			silent[v.Broker] = append(silent[v.Broker], v.Source)
+		hasLostPermission := v.Refused && v.EverAnswered
+		if v.Unreachable || hasLostPermission {
+			unanswered[v.Broker] = append(unanswered[v.Broker], v.Source)
 		}
 	}
+	// If no queue tells how a broker does, go by the survey.
 	for name, lost := range s.Unreachable {
-		if len(silent[name]) == 0 && !answered[name] {
+		if len(unanswered[name]) == 0 && !answered[name] {
 			answered[name] = !lost
-			silent[name] = nil
+			unanswered[name] = nil
 		}
 	}
-	for name, sources := range silent {
+	for name, sources := range unanswered {
 		if !answered[name] {
 			o.raiseLostBroker(name, lostBrokerText(cmp.Or(s.Hosts[name], name), refused[name]), sources)
 		}
 	}
 	for name, works := range answered {
 		if works {
-			o.clearUnraised(BrokerLost + "/" + Source{Broker: name}.key())
+			o.clearUnraised(lostBrokerPrefix(name))
 		}
 	}
+}
+
+// lostBrokerPrefix begins the keys of a lost broker's entries. A team's name follows.
+func lostBrokerPrefix(brokerName string) string {
+	return BrokerLost + "/" + Source{Broker: brokerName}.key()
 }
 
 func lostBrokerText(host string, refused bool) string {
@@ -236,12 +269,12 @@ func (o observer) raiseLostBroker(name, text string, sources []Source) {
 		sources = []Source{{Broker: name}}
 	}
 	byTeam := map[string][]Source{}
-	for _, in := range sources {
-		team := o.teamOf(in)
-		byTeam[team] = append(byTeam[team], in)
+	for _, source := range sources {
+		team := o.teamOf(source)
+		byTeam[team] = append(byTeam[team], source)
 	}
 	for team, own := range byTeam {
-		key := BrokerLost + "/" + Source{Broker: name, Queue: team}.key()
+		key := lostBrokerPrefix(name) + team
 		o.judged[key] = true
 		o.list.Raise(key, key, Incident{Kind: BrokerLost, Sources: own, Team: team, Owner: team, Text: text, Link: "queues"}, o.now)
 	}
@@ -249,19 +282,20 @@ func (o observer) raiseLostBroker(name, text string, sources []Source) {
 
 // observeFindings raises an incident for each fault that the doctor (Holdfast's scan of a broker) has found, and clears
 // those of the broker that it no longer finds.
-func (o observer) observeFindings(brokerName string, findings []DoctorFinding, watched []Verdict) {
+func (o observer) observeFindings(brokerName string, findings []DoctorFinding, verdicts []Verdict) {
 	prefix := Finding + "/" + Source{Broker: brokerName}.key()
 	for _, f := range findings {
-		at := Source{Broker: brokerName, Queue: f.Queue}
+		source := Source{Broker: brokerName, Queue: f.Queue}
 		key := prefix + f.ID + "/" + f.Subject
-		isWatched := slices.ContainsFunc(watched, func(v Verdict) bool { return v.Source == at && !v.Unwatched })
-		if isWatched && f.OfState {
-			o.addEvidence(at, f)
+		isWatched := slices.ContainsFunc(verdicts, func(v Verdict) bool { return v.Source == source && !v.Unwatched })
+		if isWatched && f.OfState { // the queue's state decides about an alarm, since it knows what is normal there
+			o.addEvidence(source, f)
 			continue
 		}
-		in := Incident{Kind: Finding, Text: f.ID + ": " + f.Summary, Link: at.Link(), Sources: []Source{at}, Team: o.teamOf(at)}
+		in := Incident{Kind: Finding, Text: f.ID + ": " + f.Summary, Link: source.Link(), Sources: []Source{source}, Team: o.teamOf(source)}
 		in.Owner = in.Team
-		in.Muted = !f.Acute || f.Queue != "" && !isWatched
+		isOfUnwatchedQueue := f.Queue != "" && !isWatched
+		in.Muted = !f.Acute || isOfUnwatchedQueue
 		if f.Queue == "" {
 			in.Text = f.ID + ", " + f.Subject + ": " + f.Summary
 		}
@@ -276,8 +310,8 @@ func (o observer) observeFindings(brokerName string, findings []DoctorFinding, w
 
 // addEvidence adds a finding to the incident of its queue, if there is one. An incident about a missing consumer gets
 // none, because the finding would only say the same.
-func (o observer) addEvidence(at Source, f DoctorFinding) {
-	if e := o.list.Open[at.consumerKey()]; e != nil && e.Kind != Stalled { // the doctor would say the same
+func (o observer) addEvidence(source Source, f DoctorFinding) {
+	if e := o.list.Open[source.consumerKey()]; e != nil && e.Kind != Stalled {
 		e.addEvidence(f.ID + ": " + f.Summary)
 	}
 }

@@ -19,12 +19,15 @@ func (o observer) observeListing(listing Listing) {
 			o.raise(key, Source{listing.Broker, cmp.Or(q.Source, q.Queue)}, listing.reminderOf(q))
 		}
 	}
+	if !listing.Complete { // a queue that the listing lacks may still need its reminder
+		return
+	}
 	for key, e := range o.list.Open {
-		if !listing.Complete || e.Kind != Untaken || e.IsWave() || e.Sources[0].Broker != listing.Broker || o.judged[key] {
-			continue
+		isReminder := e.Kind == Untaken && !e.IsWave()
+		if isReminder && e.Sources[0].Broker == listing.Broker && !o.judged[key] {
+			e.Dismissal = listing.endingOf(e.Place)
+			o.clear(key)
 		}
-		e.Dismissal = listing.endingOf(e.Place)
-		o.clear(key)
 	}
 }
 
@@ -92,6 +95,7 @@ func (e *Entry) noteDeadLetters(news DeadLetterNews) {
 	if e.IsWave() || news.LastAt.After(e.Since.Add(-groupDelay)) {
 		e.DeadLetterEnding = news.Ending
 		e.DeadLetterRate = news.Rate
-		e.DeadLetterQueues = slices.DeleteFunc(slices.Clone(news.Places), func(place string) bool { return place == "" })
+		isFailureStore := func(place string) bool { return place == "" }
+		e.DeadLetterQueues = slices.DeleteFunc(slices.Clone(news.Places), isFailureStore)
 	}
 }

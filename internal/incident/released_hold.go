@@ -13,11 +13,14 @@ func (s Source) legacyHoldKey() string { return legacyHoldPrefix + s.key() }
 func (o observer) observeLegacyHold(v Verdict) {
 	key := v.legacyHoldKey()
 	e := o.list.Open[key]
+	if e == nil {
+		return
+	}
+	queueEntry := o.dueEntry(v.consumerKey())
 	switch {
-	case e == nil:
 	case e.Pending:
 		delete(o.list.Open, key)
-	case o.dueEntry(v.consumerKey()) == nil:
+	case queueEntry == nil:
 		delete(o.list.Open, key)
 		e.FirstKey = cmp.Or(e.FirstKey, key)
 		e.Key = v.consumerKey()
@@ -28,7 +31,7 @@ func (o observer) observeLegacyHold(v Verdict) {
 	case v.Held == 0:
 		o.clear(key)
 	case v.Held > 0:
-		o.dueEntry(v.consumerKey()).Hold.Covered = v.Hold.Since
+		queueEntry.Hold.Covered = v.Hold.Since // the old entry has announced these messages
 		o.raise(key, v.Source, Incident{Kind: Held, Count: v.Held, Link: v.Link(), Snoozed: v.Incident.Snoozed})
 	}
 }

@@ -18,35 +18,40 @@ const Unknown = -1
 // Queue is what one poll has learnt about a source queue. Each number may be [Unknown].
 type Queue struct {
 	Source
-	Ready, Consumers, Held int64
-	HeldIsGuess            bool // they may all be ordinary retries
+	Ready, Consumers int64
 
-	// HeldFailed counts those that are held after their last attempt. It is nil if nobody has asked.
+	// Held counts the messages that are still retried after their last attempt, or that a handler has postponed. If
+	// HeldIsGuess is true, they may all be ordinary retries.
+	Held        int64
+	HeldIsGuess bool
+
+	// HeldFailed is the part of Held that has had its last attempt. It is nil if nobody has asked.
 	HeldFailed *queues.FailedCount
 
-	// Totals is nil if the broker gives none. They were counted TotalsAge ago.
+	// Totals are the broker's counters, or nil if it gives none. They were read TotalsAge ago.
 	Totals    *optional.Totals
 	TotalsAge time.Duration
 
 	Trouble Trouble       // why Ready is unknown; empty if the broker was not asked
-	Every   time.Duration // how often it is asked, if that is unusually seldom
-	Guessed bool          // it may never have had a service
-	Ignored bool          // serve's file takes it out, but its consumers report
-	MaxWait time.Duration // from serve's file
-	Limits  *queues.Rules // nil unless they were looked up now
+	Every   time.Duration // the extra time between two polls if queues must take turns; usually 0
+	Guessed bool          // it may never have had a service that consumes it
+	Ignored bool          // serve's configuration excludes it, but its consumers report
+	MaxWait time.Duration // how long a message may wait, if serve's configuration says so
+	Limits  *queues.Rules // such as its TTL and length limit; nil unless this poll has looked them up
 
-	IsNew               bool // the server has seen its broker without it
-	MayHoldDelayedTasks bool // its library acknowledges a delayed task only when that is due
+	IsNew               bool // an earlier list of the broker's queues lacked it
+	MayHoldDelayedTasks bool // its library keeps a delayed task unacknowledged until that is due
 	KeepsDeadLetters    bool // it is a dead-letter queue that belongs to no single watched queue
-	HasOtherGroups      bool // other watched groups read the same topic
+	HasOtherGroups      bool // other watched consumer groups read the same topic
 
-	// Unrouted tells people that retries of the queue could not return to it, or is empty.
+	// Unrouted is a warning that retries of the queue could not return to it, or is empty.
 	Unrouted string
 
-	// Findings are the doctor's worst ones about the queue, in short. They are kept for commands, and raise no alarm.
+	// Findings are the worst faults that the doctor (Holdfast's scan of a broker) has found in the queue. They raise no
+	// alarm, and are stored for a command that has only serve's database.
 	Findings []ShortFinding
 
-	// DeadLetters is filled in by the store, from its own messages and from the listings.
+	// The failure store fills in DeadLetters, from its own messages and from [Survey.Listings].
 	DeadLetters DeadLetters
 }
 
@@ -174,9 +179,11 @@ type Survey struct {
 
 // DoctorFinding is a fault that the doctor has found, with what the list of incidents needs to know of it.
 type DoctorFinding struct {
-	ID, Subject, Queue, Summary string
-	Acute                       bool
-	OfState                     bool // the state of a watched queue says the same
+	ID, Subject string
+	Queue       string // empty if the subject is no queue
+	Summary     string
+	Acute       bool // work has stopped or is being lost; other findings are not announced
+	OfState     bool // the state of a watched queue shows the same problem
 }
 
 // key is BROKER/QUEUE. With an empty Queue, it is a prefix of the keys of all queues of the broker.

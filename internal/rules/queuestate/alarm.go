@@ -9,8 +9,8 @@ import (
 // newNormalAfter is how long waits must stay short before a backlog that has grown counts as the usual one.
 const newNormalAfter = 15 * time.Minute
 
-// alarm is the stored record of a queue's current incident, or else of its last. The hold and a wave of dead letters
-// have their own records.
+// alarm is the stored record of a queue's current incident, or else of its last. Held messages and new dead letters
+// have their own records, [hold] and [wave].
 type alarm struct {
 	Since, DueAt time.Time     `json:",omitzero"`
 	EndedAt      time.Time     `json:",omitzero"`
@@ -56,9 +56,9 @@ func (a *alarm) end(now time.Time) {
 	}
 }
 
-// follow judges the queue after a poll, and writes the result to its record: the hold, the wave of dead letters, the
-// alarm, whether the queue is well or excused, and the waits from which the max wait is learnt.
-func (q *Queue) follow(now time.Time) {
+// recordJudgement judges the queue after a poll, and writes the result to its record: the held messages, the new dead
+// letters, the alarm, whether the queue is well, and the waits from which the max wait is learnt.
+func (q *Queue) recordJudgement(now time.Time) {
 	t := &q.Track
 	j := q.newJudge(nil, now)
 	f := j.find()
@@ -87,21 +87,21 @@ func (q *Queue) follow(now time.Time) {
 	q.followHabit(f, excused, waitMayEnd, now)
 }
 
-// recoveryRules decide when a queue's alarm ends. That its cause has gone is not enough: the queue must also have caught up, and
-// its messages must not just have vanished.
+// recoveryRules decide when a queue's alarm ends. It is not enough that its cause has gone. The queue must also have
+// caught up, and its messages must not just have vanished unprocessed.
 type recoveryRules struct {
 	alarm   *alarm
 	status  *Status
 	silence silence
 	now     time.Time
 	fresh   bool          // the broker's last answer is recent enough to judge by
-	limit   time.Duration // the max wait
+	limit   time.Duration // the max wait: how long a message may wait before the queue is late
 
 	// These help to tell finished messages from vanished ones.
 	consumedAt             time.Time // when the queue last had a consumer
 	hasPartitions          bool
 	countsAcknowledgements bool
-	onlyFailuresShow       bool
+	onlyFailuresShow       bool // see [Queue.onlyFailuresShow]
 }
 
 // follow ends the open alarm if the queue has caught up, and notes in it how far the recovery has got.
@@ -115,13 +115,13 @@ func (r *recoveryRules) follow(f finding) {
 	switch {
 	case r.hasCaughtUp(f):
 		a.end(r.now)
-	case !r.backlogHasGrown():
+	case !r.backlogIsTooLarge():
 		a.OnlyHeldSince = earlier(a.OnlyHeldSince, r.now)
 	}
 }
 
 func (r *recoveryRules) hasCaughtUp(f finding) bool {
-	return r.hasShortWaits(f) && !r.backlogHasGrown() && r.status.Held <= 0
+	return r.hasShortWaits(f) && !r.backlogIsTooLarge() && r.status.Held <= 0
 }
 
 // hasShortWaits reports whether the wait is short enough to end the alarm, and can be trusted: the queue is not
@@ -138,11 +138,13 @@ func (r *recoveryRules) isWithinRaisedLimit() bool {
 	return r.status.MaxWaitOrigin != Learnt && r.limit > r.alarm.Limit && r.status.Wait() < r.limit
 }
 
-// backlogHasGrown reports whether the backlog is still too large for a recovery: above three quarters of its size when
-// the alarm began, and above half a minute's work, which may just be in flight. A short wait alone proves no recovery,
-// because a library that retries by publishing again acknowledges each failure. Any backlog is accepted once the waits
-// have been short for newNormalAfter, or are within a max wait that a person has raised.
-func (r *recoveryRules) backlogHasGrown() bool {
+// backlogIsTooLarge reports whether the backlog is still too large for a recovery: above three quarters of its size
+// when the alarm began, and above half a minute's work, which may just be in flight. A short wait alone proves no
+// recovery, because a library that retries by publishing again acknowledges each failure.
+//
+// Any backlog is accepted once the waits have been short for newNormalAfter, or are within a max wait that a person has
+// raised.
+func (r *recoveryRules) backlogIsTooLarge() bool {
 	s, a := r.status, r.alarm
 	if r.isWithinRaisedLimit() || lasted(a.ShortWaitsSince, newNormalAfter, r.now) {
 		return false
@@ -150,7 +152,8 @@ func (r *recoveryRules) backlogHasGrown() bool {
 	return s.Backlog > max(a.Backlog*3/4, s.DonePerMinute/2)
 }
 
-// untilCaughtUp keeps an alarm on after its cause has gone.
+// untilCaughtUp makes a finding due if the queue's alarm is still on although its cause has gone. Other findings stay
+// as they are.
 func (r *recoveryRules) untilCaughtUp(f finding) finding {
 	switch {
 	case f.due, f.state == Paused, f.state == Unknown && !r.fresh, r.silence.covers(f):
@@ -189,7 +192,8 @@ func (r *recoveryRules) offsetsWereReset() bool {
 
 const onlyFailuresText = "Messages become dead letters. Nothing says whether others succeed"
 
-// onlyFailuresShow reports whether dead letters have come lately, while neither the broker nor a replica counts successes.
+// onlyFailuresShow reports whether dead letters have come lately, while neither the broker nor a consumer's report
+// counts successes.
 func (q *Queue) onlyFailuresShow(now time.Time) bool {
 	t := &q.Track
 	return t.Baseline != nil && !t.countsAcknowledgements() && len(q.Replicas.reporting()) == 0 && now.Sub(t.DeadLetterAt) < 2*maxGap

@@ -89,7 +89,7 @@ func TestAFourthLongOutageIsAnnouncedLikeTheFirst(t *testing.T) {
 	eachSeed(t, func(s *site) {
 		s.run(4800, runsWhile(2, func(second int64) bool { return second%1200 < 60 || second%1200 > 720 }))
 		s.want(t, slices.Repeat([]string{"stalled", "over"}, 4)...)
-		if s.status.MaxWait() != leastLimit {
+		if s.status.MaxWait() != defaultLimit {
 			t.Errorf("%+v", s.status)
 		}
 	})

@@ -8,32 +8,35 @@ import (
 )
 
 const (
+	// maxArrivals bounds the stored size of a backlog.
 	maxArrivals = 16
 
-	// A backlog is being worked off if it shrinks by minDrained messages, and fast enough to be gone within maxDrainTime.
+	// A backlog is being worked off if it shrinks by minDrained messages, and fast enough to be gone within
+	// maxDrainTime.
 	minDrained   = 3
 	maxDrainTime = 30 * time.Minute
 )
 
-// backlog knows since when the unfinished messages of a queue or partition have waited. Brokers only count, so it
-// assumes that the oldest are finished first. Times are Unix seconds, since thousands of these are stored.
+// backlog estimates how long the unfinished messages of a queue or partition have waited. Brokers only give counts. So
+// it records how many messages were new at each poll, and assumes that the oldest are finished first. Times are Unix
+// seconds, since thousands of backlogs are stored.
 type backlog struct {
-	Arrivals []arrival `json:",omitempty"` // the oldest first
+	Arrivals []arrival `json:",omitempty"` // the unfinished messages, the oldest first
 
 	MovedAt   int64 `json:",omitempty"` // when a message was last finished
-	DrainedAt int64 `json:",omitempty"` // when it last shrank fast enough to be gone within maxDrainTime
+	DrainedAt int64 `json:",omitempty"` // when the backlog was last seen being worked off
 
-	// Shrunk is by how many it has shrunk in the ShrunkFor seconds since it last grew or was seen to drain.
+	// [backlog.noteDrain] sums these over a few polls: the backlog has shrunk by Shrunk messages in ShrunkFor seconds.
 	Shrunk    int64   `json:",omitempty"`
 	ShrunkFor float64 `json:",omitempty"`
 }
 
-// arrival is the messages that were first seen at one poll.
+// arrival is N messages that were counted at one poll, at the Unix time At.
 type arrival struct{ At, N int64 }
 
 func (b *backlog) size() int64 { return sumOf(b.Arrivals) }
 
-// since is when the oldest was first seen, or zero.
+// since is when the oldest message was first seen, or zero if there is none.
 func (b *backlog) since() time.Time {
 	if len(b.Arrivals) == 0 {
 		return time.Time{}
@@ -48,36 +51,37 @@ func (b *backlog) wait(now time.Time) time.Duration {
 	return max(now.Sub(b.since()), 0).Truncate(time.Second)
 }
 
-// standsSince is when a message was last finished, or the first one came.
-func (b *backlog) standsSince() time.Time { return later(b.since(), time.Unix(b.MovedAt, 0).UTC()) }
+// stillSince is when a message was last finished, or when the oldest came, whichever is later.
+func (b *backlog) stillSince() time.Time { return later(b.since(), time.Unix(b.MovedAt, 0).UTC()) }
 
-// reading is what the backlogs of a queue share at one count.
-type reading struct {
+// pollInfo is what all backlogs of a queue need to know about one poll.
+type pollInfo struct {
 	now     time.Time
-	took    time.Duration // since the last count
-	limit   time.Duration // the max wait
+	took    time.Duration // since the last poll
+	limit   time.Duration // the max wait: how long a message may wait before the queue is late
 	alarmed bool          // the queue's alarm is on
 }
 
-// update takes a new size. Messages that vanish unfinished, as by a TTL, do not shorten the wait.
-//
-// Without a counter, only a smaller size shows work. The wait begins anew if that pace would empty the queue within its
-// limit. But that is a guess, which must not end an alarm.
-func (b *backlog) update(size int64, finished optional.Count, r reading) {
+// update takes the backlog's new size, and how many messages were finished since the last poll, if the broker counts
+// those. Messages that vanish unfinished, as by a TTL, then do not shorten the wait.
+func (b *backlog) update(size int64, finished optional.Count, poll pollInfo) {
 	before := b.size()
 	shrunk := max(before-size, 0)
 	gone := finished.Or(shrunk)
-	isBrisk := shrunk > 0 && float64(size)*r.took.Seconds() <= float64(shrunk)*r.limit.Seconds()
-	if !finished.Known() && isBrisk && !r.alarmed {
+
+	// Without a counter, only a smaller size shows work. If that pace would empty the queue within its max wait, the
+	// wait begins anew. But this is a guess, which must not end an alarm.
+	emptiesInTime := shrunk > 0 && float64(size)*poll.took.Seconds() <= float64(shrunk)*poll.limit.Seconds()
+	if !finished.Known() && emptiesInTime && !poll.alarmed {
 		gone = before
 	}
 	if gone > 0 {
-		b.MovedAt = r.now.Unix()
+		b.MovedAt = poll.now.Unix()
 	}
-	b.noteDrain(size, min(shrunk, gone), r)
-	b.keep(gone, size)
+	b.noteDrain(size, min(shrunk, gone), poll)
+	b.trim(gone, size)
 	if arrived := size - b.size(); arrived > 0 {
-		b.Arrivals = append(b.Arrivals, arrival{r.now.Unix(), arrived})
+		b.Arrivals = append(b.Arrivals, arrival{poll.now.Unix(), arrived})
 	}
 	b.mergeClosest()
 	if size == 0 {
@@ -87,11 +91,11 @@ func (b *backlog) update(size int64, finished optional.Count, r reading) {
 
 // noteDrain sets DrainedAt if the backlog is being worked off. It sums several polls, because consumers of long jobs
 // finish only a few between two polls.
-func (b *backlog) noteDrain(size, drained int64, r reading) {
+func (b *backlog) noteDrain(size, drained int64, poll pollInfo) {
 	b.Shrunk += drained
-	b.ShrunkFor += r.took.Seconds()
+	b.ShrunkFor += poll.took.Seconds()
 	if b.Shrunk >= minDrained && float64(size)/float64(b.Shrunk)*b.ShrunkFor < maxDrainTime.Seconds() {
-		b.DrainedAt = r.now.Unix()
+		b.DrainedAt = poll.now.Unix()
 	}
 	if b.Shrunk == 0 || b.Shrunk >= minDrained || size > b.size() {
 		b.Shrunk = 0
@@ -99,8 +103,8 @@ func (b *backlog) noteDrain(size, drained int64, r reading) {
 	}
 }
 
-// keep drops the oldest messages, and then keeps at most size.
-func (b *backlog) keep(drop, size int64) {
+// trim drops the oldest drop messages. If more than size are left, it then drops the newest.
+func (b *backlog) trim(drop, size int64) {
 	var kept []arrival
 	for _, a := range b.Arrivals {
 		dropped := min(drop, a.N)
@@ -114,8 +118,8 @@ func (b *backlog) keep(drop, size int64) {
 	b.Arrivals = kept
 }
 
-// mergeClosest merges two neighbouring arrivals if there are more than maxArrivals. It spares the oldest, and keeps the
-// later time of the two, so that a wait is never overstated.
+// mergeClosest merges one arrival into the next if there are more than maxArrivals. It picks the one whose neighbours
+// are closest in time, and never the oldest. The later time stays, so that a wait is not overstated.
 func (b *backlog) mergeClosest() {
 	all := b.Arrivals
 	if len(all) <= maxArrivals {

@@ -15,25 +15,29 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// Control is what operators want of a queue. Version is the number of its last change in the audit log.
+// Control has the settings that operators have made for a queue. It is stored as JSON. A [Change] updates it.
 type Control struct {
-	Version int64  `json:"version,omitempty"`
-	By      string `json:"by,omitempty"`
+	Version int64  `json:"version,omitempty"` // the number of its last change in the audit log
+	By      string `json:"by,omitempty"`      // who made that change
 
-	PausedAt       time.Time `json:"paused_at,omitzero"`
-	PausedBy       string    `json:"paused_by,omitempty"`
-	ResumedAt      time.Time `json:"resumed_at,omitzero"`
-	Rate           float64   `json:"rate,omitempty"` // of all replicas together, in messages a second
+	// Consumers obey a pause, Rate and PassBrakeUntil, if they send reports to serve, the monitoring server.
+	PausedAt  time.Time `json:"paused_at,omitzero"`
+	PausedBy  string    `json:"paused_by,omitempty"`
+	ResumedAt time.Time `json:"resumed_at,omitzero"`
+	Rate      float64   `json:"rate,omitempty"` // of all consumers together, in messages a second; 0 is no limit
+
+	// A consumer's brake pauses it when most messages fail. The brake is off until PassBrakeUntil.
 	PassBrakeUntil time.Time `json:"pass_brake_until,omitzero"`
-	Muted          []State   `json:"muted,omitempty"`
 
-	MaxWaitSeconds int64     `json:"max_wait_seconds,omitempty"`
-	AcceptedAt     time.Time `json:"accepted_at,omitzero"`
-	ForgottenAt    time.Time `json:"forgotten_at,omitzero"` // the waits until then do not raise the max wait
-	Unwatched      bool      `json:"unwatched,omitempty"`
-	TakenBy        string    `json:"taken_by,omitempty"`
+	// The other settings only concern alarms. The max wait is how long a message may wait before the queue is late.
+	Muted          []State   `json:"muted,omitempty"`            // these states raise no alarm
+	MaxWaitSeconds int64     `json:"max_wait_seconds,omitempty"` // 0 unless an operator has set it
+	AcceptedAt     time.Time `json:"accepted_at,omitzero"`       // when somebody accepted a long wait as normal
+	ForgottenAt    time.Time `json:"forgotten_at,omitzero"`      // the waits until then do not raise the max wait
+	Unwatched      bool      `json:"unwatched,omitempty"`        // the queue raises no alarm at all
+	TakenBy        string    `json:"taken_by,omitempty"`         // who has last offered to look after an incident
 	TakenAt        time.Time `json:"taken_at,omitzero"`
-	SnoozedUntil   time.Time `json:"snoozed_until,omitzero"`
+	SnoozedUntil   time.Time `json:"snoozed_until,omitzero"` // no alarm is sent until then
 }
 
 // Paused reports whether a pause is in force.
@@ -53,23 +57,25 @@ func (c Control) Settings() (all []string) {
 	return all
 }
 
-// Action is a way to steer a queue. Commands and routes have these names.
+// Action is something that an operator can do to a queue. The commands and the API's routes have these names.
 type Action string
 
 // The actions.
 const (
+	// These steer the consumers.
 	Pause     Action = "pause"
 	Resume    Action = "resume"
-	Limit     Action = "limit"
-	PassBrake Action = "pass-brake"
-	Mute      Action = "mute"
+	Limit     Action = "limit"      // limits their rate
+	PassBrake Action = "pass-brake" // turns off the brake, which pauses a consumer when most messages fail
 
-	Accept  Action = "accept"   // sets the max wait that the status suggests
+	// These concern the alarms. The max wait is how long a message may wait before the queue is late.
+	Mute    Action = "mute"     // silences some states
+	Accept  Action = "accept"   // calls the last alarm's wait normal, and sets the max wait that the status suggests
 	MaxWait Action = "max-wait" // without a time, it removes the one that was set, or else the learnt one
 	Unwatch Action = "unwatch"
 	Watch   Action = "watch"
-	Take    Action = "take"
-	Snooze  Action = "snooze"
+	Take    Action = "take"   // says who looks after the incident
+	Snooze  Action = "snooze" // silences the queue for a while
 )
 
 // The bounds of a [Change].
@@ -83,21 +89,21 @@ const (
 	maxRate          = 1_000_000
 )
 
-// Change is one action. A zero Rate, For or States ends that setting.
+// Change is one action with its arguments. A zero Rate, For or States ends that setting.
 type Change struct {
 	Action  Action
 	By, Why string
 
-	Rate   float64
-	For    time.Duration
-	States []State
+	Rate   float64       // for Limit, in messages a second
+	For    time.Duration // for PassBrake, Snooze and MaxWait
+	States []State       // for Mute
 
-	// Limits replaces those that a server has last seen, for the check of a pause.
-	Limits   *queues.Rules
-	Accepted []queues.Code
+	// The broker may delete a paused queue's backlog, so a pause is checked against the queue's TTL and other limits.
+	Limits   *queues.Rules // if it is nil, the check uses those that a server has last seen
+	Accepted []queues.Code // the risks that the operator accepts
 }
 
-// Check refuses a change that can never work.
+// Check refuses a change whose arguments are out of range.
 func (c Change) Check() error {
 	switch {
 	case math.IsNaN(c.Rate), c.Rate != 0 && c.Rate < minRate, c.Rate > maxRate:
@@ -121,7 +127,7 @@ func (c Change) checkDuration() error {
 	return nil
 }
 
-// Apply is [Control.Apply] for any action.
+// Apply calls [Control.Apply]. For [Accept], it first works out the max wait to set.
 func (q *Queue) Apply(change Change, now time.Time) (action, detail string) {
 	if change.Action == Accept {
 		change.For = q.suggestedLimit()
@@ -129,7 +135,7 @@ func (q *Queue) Apply(change Change, now time.Time) (action, detail string) {
 	return q.Control.Apply(change, now)
 }
 
-// Apply makes the change, and describes it for the audit log. An acceptance needs its max wait in For.
+// Apply makes the change, and describes it for the audit log. For [Accept], change.For must have the new max wait.
 func (c *Control) Apply(change Change, now time.Time) (action, detail string) {
 	c.By = change.By
 	switch change.Action {
@@ -183,6 +189,7 @@ func (c *Control) applyToAlarms(change Change, now time.Time) (action, detail st
 	}
 }
 
+// setMaxWait sets the max wait. A limit of 0 removes the one that an operator has set, or else forgets the learnt one.
 func (c *Control) setMaxWait(limit time.Duration, now time.Time) (action, detail string) {
 	wasSet := c.MaxWaitSeconds > 0 || !c.AcceptedAt.IsZero()
 	c.MaxWaitSeconds = int64(limit.Seconds())
@@ -200,7 +207,7 @@ func (c *Control) setMaxWait(limit time.Duration, now time.Time) (action, detail
 // PassBrakeWarning says what passing the brake can lose.
 const PassBrakeWarning = "failing messages are now parked, however many they are. Those that match the consumer's sensitive keys are discarded instead"
 
-// RiskError refuses a pause.
+// RiskError refuses a pause during which the broker may delete messages.
 type RiskError struct{ Risks []queues.Risk }
 
 // Error implements error.
@@ -213,7 +220,8 @@ func (e *RiskError) Error() string {
 	return "nothing was paused, because " + strings.Join(texts, ", and ") + ". To pause anyway: --accept-risk " + strings.Join(codes, ",") + ", or accept_risk in the API"
 }
 
-// Warnings returns what a person should know of a change, or a [*RiskError].
+// Warnings returns what a person should know before a change. It refuses a risky pause with a [*RiskError], and
+// [Accept] if there is no wait to accept.
 func (q *Queue) Warnings(c Change) (warnings []string, err error) {
 	if c.Action == PassBrake && c.For > 0 {
 		return []string{PassBrakeWarning}, nil
@@ -242,11 +250,12 @@ func (q *Queue) Warnings(c Change) (warnings []string, err error) {
 	return warnings, nil
 }
 
-// Directory is what a console needs to answer reports.
+// Directory is a summary of all queues' records. The console answers the consumers' reports from it, and serve (the
+// monitoring server) uses it to choose what to poll.
 type Directory struct {
 	At        time.Time
 	Queues    map[incident.Source]Listing
-	BrokerIDs map[string]queues.BrokerID
+	BrokerIDs map[string]queues.BrokerID // by the broker's name
 }
 
 // Listing is one queue of a [Directory].
@@ -259,14 +268,20 @@ type Listing struct {
 	Expected, Unwell, KeepsDeadLetters bool
 }
 
-// Answer divides the rate among the replicas that have work. The others get an equal share, since a burst may reach them all.
+// Answer returns the settings for a replica that has just reported. active says whether it has work.
+//
+// The queue's rate is divided among the replicas that have work. An idle replica gets the rate divided by all replicas,
+// since a burst may reach them all at once.
 func (l Listing) Answer(active bool, now time.Time) report.Answer {
 	sharers := l.Replicas
 	if active {
 		sharers = cmp.Or(l.Active, sharers)
 	}
 	return report.Answer{
-		Version: l.Version, Paused: l.Paused(), Rate: l.Rate / float64(max(sharers, 1)),
-		PassBrakeSeconds: int64(max(l.PassBrakeUntil.Sub(now), 0).Seconds()), IntervalSeconds: int64(report.Interval.Seconds()),
+		Version:          l.Version,
+		Paused:           l.Paused(),
+		Rate:             l.Rate / float64(max(sharers, 1)),
+		PassBrakeSeconds: int64(max(l.PassBrakeUntil.Sub(now), 0).Seconds()),
+		IntervalSeconds:  int64(report.Interval.Seconds()),
 	}
 }

@@ -9,6 +9,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
+// This file counts a queue's new dead letters. The depth of a dead-letter queue may be months old, so only its growth
+// counts. Dead letters lie in places: a place is the name of a dead-letter queue, or "" for the failure store.
+// dead_letters_wave.go decides when the new ones are worth an alarm.
+
 const (
 	// waveWindow is the time over which new dead letters are summed, and the least silence that ends a wave.
 	waveWindow   = 5 * time.Minute
@@ -36,42 +40,41 @@ const (
 	trickleLifetime = 24 * time.Hour
 )
 
-// deadLetterHistory follows the dead letters of a queue. The depth of a dead-letter queue may be months old, so only its
-// growth counts. A run of new dead letters that alarms is a wave.
+// deadLetterHistory is the stored record of a queue's dead letters.
 type deadLetterHistory struct {
-	Marks     map[string]*deadLetterMark `json:",omitempty"` // by dead-letter queue; "" is the failure store
-	Listed    bool                       `json:",omitempty"` // Marks has had all dead-letter queues
+	Marks     map[string]*deadLetterMark `json:",omitempty"` // by place
+	Listed    bool                       `json:",omitempty"` // some poll has listed all of the queue's places
 	Partial   bool                       `json:",omitempty"` // the last poll may have missed some
 	CountedAt time.Time                  `json:",omitzero"`
 
-	OnBroker int64     `json:",omitempty"` // all new ones so far that the store has not taken
-	Recent   []arrival `json:",omitempty"` // within waveWindow
-	LastAt   time.Time `json:",omitzero"`
-	Wave     wave      `json:",omitzero"` // the current one, or else the last
+	OnBroker int64     `json:",omitempty"` // the running total of new dead letters outside the failure store
+	Recent   []arrival `json:",omitempty"` // the new ones within waveWindow
+	LastAt   time.Time `json:",omitzero"`  // when the last new one was seen
+	Wave     wave      `json:",omitzero"`  // the current run of new ones that alarms, or else the last
 
-	// Usual is how many may come within waveWindow without an alarm.
-	Usual      int64     `json:",omitempty"`
-	SmallWaves int       `json:",omitempty"`
+	// Some queues get a few dead letters all the time. These fields learn such a trickle.
+	Usual      int64     `json:",omitempty"` // how many may come within waveWindow without an alarm
+	SmallWaves int       `json:",omitempty"` // how many waves were small enough to be a trickle
 	DayBegan   time.Time `json:",omitzero"`
-	DayPeak    int64     `json:",omitempty"`
+	DayPeak    int64     `json:",omitempty"` // the most within waveWindow since DayBegan
 
-	// These fade within about an hour.
+	// These sum the new dead letters and the finished messages of about the last hour. They decay exponentially.
 	HourLetters, HourDone float64 `json:",omitempty"`
 }
 
-// deadLetterMark is the count above which the messages of a place are new. It follows a fall only after dipTime.
+// deadLetterMark follows the number of messages in one place.
 type deadLetterMark struct {
-	Mark     int64     `json:",omitempty"`
-	Low      int64     `json:",omitempty"`
-	LowSince time.Time `json:",omitzero"`
-	Waiting  int64     `json:",omitempty"`
-	Full     bool      `json:",omitempty"`
+	Mark     int64     `json:",omitempty"` // messages above this count are new
+	Low      int64     `json:",omitempty"` // the lowest count since LowSince
+	LowSince time.Time `json:",omitzero"`  // since when the count has been below Mark, or zero
+	Waiting  int64     `json:",omitempty"` // the messages that nobody has dealt with
+	Full     bool      `json:",omitempty"` // the queue is at its length limit
 	SeenAt   time.Time
 
-	MayBeLive bool `json:",omitempty"`
+	MayBeLive bool `json:",omitempty"` // only the queue's name suggests failures, so it may have live work
 }
 
-// add returns how many messages are new.
+// add takes the place's current count, and returns how many messages are new. Mark follows a fall only after dipTime.
 func (m *deadLetterMark) add(count int64, now time.Time) int64 {
 	if count < m.Mark {
 		if m.LowSince.IsZero() || count < m.Low {
@@ -90,6 +93,7 @@ func (m *deadLetterMark) add(count int64, now time.Time) int64 {
 	return added
 }
 
+// wave is a run of new dead letters that alarms. It is stored as JSON.
 type wave struct {
 	Since, EndedAt time.Time `json:",omitzero"`
 	Count, Peak    int64     `json:",omitempty"` // Peak is the most within waveWindow
@@ -105,18 +109,19 @@ type wave struct {
 
 func (w *wave) isOn() bool { return !w.Since.IsZero() && w.EndedAt.IsZero() }
 
-// rate is how many come within waveWindow. That of a young wave is projected, so that its steady growth is no news.
+// rate is how many dead letters come within waveWindow at the wave's peak. For a younger wave, it is projected to the
+// whole window. Otherwise a steady wave would seem to speed up, and be announced again.
 func (w *wave) rate(now time.Time) int64 {
 	age := min(max(now.Sub(w.Since), waveDelay), waveWindow)
 	return int64(float64(w.Peak) * waveWindow.Seconds() / age.Seconds())
 }
 
-// count returns how many dead letters are new, and where.
-func (l *deadLetterHistory) count(seen incident.DeadLetters, now time.Time) (added int64, places []string) {
+// count takes the counts of one poll. It returns how many dead letters are new, and in which places.
+func (h *deadLetterHistory) count(seen incident.DeadLetters, now time.Time) (added int64, places []string) {
 	for _, c := range seen.Counts {
-		mark := l.Marks[c.Place]
+		mark := h.Marks[c.Place]
 		if mark == nil {
-			mark = l.newMark(c)
+			mark = h.addMark(c)
 		}
 		mark.SeenAt = now
 		mark.Waiting = c.Waiting
@@ -129,42 +134,43 @@ func (l *deadLetterHistory) count(seen incident.DeadLetters, now time.Time) (add
 		added += n
 		places = append(places, c.Place)
 		if c.Place != "" {
-			l.OnBroker += n
+			h.OnBroker += n
 		}
 	}
-	l.Partial = !seen.Complete
+	h.Partial = !seen.Complete
 	if seen.Complete {
-		l.Listed = true
-		l.forgetUnlisted(now)
+		h.Listed = true
+		h.forgetUnlisted(now)
 	}
 	return added, places
 }
 
-func (l *deadLetterHistory) forgetUnlisted(now time.Time) {
-	for place, m := range l.Marks {
+// forgetUnlisted empties, and later drops, the marks of the places that complete lists no longer have.
+func (h *deadLetterHistory) forgetUnlisted(now time.Time) {
+	for place, m := range h.Marks {
 		switch missing := now.Sub(m.SeenAt); {
 		case missing > markLifetime:
-			delete(l.Marks, place)
+			delete(h.Marks, place)
 		case missing > dipTime:
 			m.Waiting = 0
 		}
 	}
 }
 
-// newMark takes the messages of an unknown place for old, unless that place did not exist before.
-func (l *deadLetterHistory) newMark(c incident.LetterCount) *deadLetterMark {
+// addMark starts to follow a place. The messages that it has count as old, unless the place itself is new.
+func (h *deadLetterHistory) addMark(c incident.LetterCount) *deadLetterMark {
 	mark := &deadLetterMark{Mark: c.Messages}
 	if c.IsNew {
 		mark.Mark = 0
 	}
-	if l.Marks == nil {
-		l.Marks = map[string]*deadLetterMark{}
+	if h.Marks == nil {
+		h.Marks = map[string]*deadLetterMark{}
 	}
-	l.Marks[c.Place] = mark
+	h.Marks[c.Place] = mark
 	return mark
 }
 
-func (l *deadLetterHistory) recent() int64 { return sumOf(l.Recent) }
+func (h *deadLetterHistory) recent() int64 { return sumOf(h.Recent) }
 
 func sumOf(all []arrival) (n int64) {
 	for _, a := range all {
@@ -173,167 +179,173 @@ func sumOf(all []arrival) (n int64) {
 	return n
 }
 
-// within returns the arrivals that are younger than age.
-func within(all []arrival, age time.Duration, now time.Time) []arrival {
+// youngerThan returns the arrivals that are younger than age.
+func youngerThan(all []arrival, age time.Duration, now time.Time) []arrival {
 	return slices.DeleteFunc(slices.Clone(all), func(a arrival) bool { return now.Sub(time.Unix(a.At, 0)) >= age })
 }
 
-// follow takes a count. done is how many messages were finished since the last, or [incident.Unknown].
-func (l *deadLetterHistory) follow(added int64, places []string, done int64, now time.Time) {
-	fade := math.Exp(-now.Sub(l.CountedAt).Hours())
-	l.CountedAt = now
-	if added == 0 && l.LastAt.IsZero() { // most queues have none, and store nothing more
+// follow takes the dead letters that are new at a poll, and begins, extends or ends a wave. done is how many messages
+// were finished since the last poll, or [incident.Unknown].
+func (h *deadLetterHistory) follow(added int64, places []string, done int64, now time.Time) {
+	fade := math.Exp(-now.Sub(h.CountedAt).Hours())
+	h.CountedAt = now
+	if added == 0 && h.LastAt.IsZero() { // most queues have none, and store nothing more
 		return
 	}
-	l.HourLetters = l.HourLetters*fade + float64(added)
-	l.HourDone = l.HourDone*fade + float64(max(done, 0))
-	l.Recent = within(l.Recent, waveWindow, now)
+	h.HourLetters = h.HourLetters*fade + float64(added)
+	h.HourDone = h.HourDone*fade + float64(max(done, 0))
+	h.Recent = youngerThan(h.Recent, waveWindow, now)
 	counted := done != incident.Unknown
 	if added > 0 {
-		l.Recent = append(l.Recent, arrival{now.Unix(), added})
-		l.LastAt = now
-		l.addToWave(added, places, counted, now)
+		h.Recent = append(h.Recent, arrival{now.Unix(), added})
+		h.LastAt = now
+		h.addToWave(added, places, counted, now)
 	}
-	if w := &l.Wave; w.isOn() && done > 0 {
+	if w := &h.Wave; w.isOn() && done > 0 {
 		w.Done = append(w.Done, arrival{now.Unix(), done})
 	}
-	l.Wave.Done = within(l.Wave.Done, waveWindow, now)
-	l.endWave(counted, now)
-	l.lowerUsual(now)
+	h.Wave.Done = youngerThan(h.Wave.Done, waveWindow, now)
+	h.endWave(counted, now)
+	h.lowerUsual(now)
 }
 
-func (l *deadLetterHistory) addToWave(added int64, places []string, counted bool, now time.Time) {
-	w := &l.Wave
+// addToWave adds new dead letters to the wave. If none is on, it begins one, unless they stay within the usual trickle.
+func (h *deadLetterHistory) addToWave(added int64, places []string, counted bool, now time.Time) {
+	w := &h.Wave
 	switch {
 	case w.isOn():
 		w.Count += added
-	case l.recent() > l.Usual, counted && l.hasLargeShare():
-		*w = wave{Since: now, Count: l.recent()}
+	case h.recent() > h.Usual, counted && h.hasLargeShare():
+		*w = wave{Since: now, Count: h.recent()}
 	default:
 		return
 	}
-	w.Peak = max(w.Peak, l.recent())
-	if n := sumOf(within(l.Recent, time.Minute, now)); n >= smallWave && n*ebbFactor*int64(waveWindow/time.Minute) > w.Peak {
+	w.Peak = max(w.Peak, h.recent())
+	if n := sumOf(youngerThan(h.Recent, time.Minute, now)); n >= smallWave && n*ebbFactor*int64(waveWindow/time.Minute) > w.Peak {
 		w.BusyAt = now
 	}
 	w.Places = slices.Compact(slices.Sorted(slices.Values(append(w.Places, places...))))
 }
 
-// hasLargeShare reports whether the dead letters of about the last hour are too many for the messages that were
-// finished. On a quiet queue, they may otherwise stay within Usual although a large share fails.
-func (l *deadLetterHistory) hasLargeShare() bool {
-	return l.HourLetters >= smallWave && l.HourLetters*trickleShare/2 > l.HourDone
+// hasLargeShare reports whether the dead letters of about the last hour have more than twice a trickle's share of the
+// finished messages. On a quiet queue, they may otherwise stay within Usual although a large share fails.
+func (h *deadLetterHistory) hasLargeShare() bool {
+	return h.HourLetters >= smallWave && h.HourLetters*trickleShare/2 > h.HourDone
 }
 
 // quietTime returns how long no dead letter must come for the wave to end. It is longer for a sparse wave, which would
 // otherwise end in one of its gaps.
-func (l *deadLetterHistory) quietTime() time.Duration {
+func (h *deadLetterHistory) quietTime() time.Duration {
 	const gaps = 6
-	meanGap := l.LastAt.Sub(l.Wave.Since) / time.Duration(max(l.Wave.Count-1, 1))
+	meanGap := h.LastAt.Sub(h.Wave.Since) / time.Duration(max(h.Wave.Count-1, 1))
 	return min(max(gaps*meanGap, waveWindow), maxWaveQuiet)
 }
 
 // endWave ends the wave if it has fallen silent, has ebbed, or has been a mere trickle for trickleTime. It may raise
 // Usual, so that such a trickle does not alarm again. A wave stays on while a dead-letter queue is full, because new
-// dead letters cannot be counted then. counted is true if something counts the queue's successes.
-func (l *deadLetterHistory) endWave(counted bool, now time.Time) {
-	w := &l.Wave
-	isTrickle := counted && l.HourLetters*trickleShare <= l.HourDone || !counted && w.Peak <= uncountedTrickle
+// dead letters cannot be counted then.
+func (h *deadLetterHistory) endWave(counted bool, now time.Time) {
+	w := &h.Wave
+	isTrickle := counted && h.HourLetters*trickleShare <= h.HourDone || !counted && w.Peak <= uncountedTrickle
 	switch {
-	case !w.isOn(), l.fullPlace() != "":
+	case !w.isOn(), h.fullPlace() != "":
 		return
-	case now.Sub(l.LastAt) >= l.quietTime():
-		if isTrickle && w.Peak <= max(smallWave, l.Usual+1) {
-			l.SmallWaves++
-			if l.SmallWaves >= trickleWaves {
-				l.allow(w.Peak)
+	case now.Sub(h.LastAt) >= h.quietTime():
+		if isTrickle && w.Peak <= max(smallWave, h.Usual+1) {
+			h.SmallWaves++
+			if h.SmallWaves >= trickleWaves {
+				h.allowTrickle(w.Peak)
 			}
 		}
-	case l.hasEbbed(counted, now):
-		l.allow(l.recent())
-		l.HourLetters = float64(l.recent()) // or the wave's share would make the next stray another
-		l.HourDone = float64(sumOf(w.Done))
+	case h.hasEbbed(counted, now):
+		h.allowTrickle(h.recent())
+		h.HourLetters = float64(h.recent()) // or the wave's share would make the next stray another
+		h.HourDone = float64(sumOf(w.Done))
 	case isTrickle && now.Sub(w.Since) >= trickleTime:
-		l.allow(min(w.Peak, l.usualByRate()))
+		h.allowTrickle(min(w.Peak, h.peakByHourlyRate()))
 	default:
 		return
 	}
 	w.EndedAt = now
 }
 
-// hasEbbed is true if only a trickle has come for waveWindow. A lower rate alone may only mean less traffic.
-func (l *deadLetterHistory) hasEbbed(counted bool, now time.Time) bool {
-	w, n := &l.Wave, l.recent()
+// hasEbbed reports whether a wave that was busy has shrunk to a trickle for a whole waveWindow. A lower rate alone is
+// not enough, because it may only mean less traffic.
+func (h *deadLetterHistory) hasEbbed(counted bool, now time.Time) bool {
+	w, n := &h.Wave, h.recent()
 	isTrickle := counted && n*trickleShare <= sumOf(w.Done) || !counted && n <= smallWave
 	return isTrickle && n > 0 && n*ebbFactor <= w.Peak && !w.BusyAt.IsZero() && now.Sub(w.BusyAt) >= waveWindow
 }
 
-// usualByRate keeps the start of a wave, which may have been an incident, out of what is learnt from its end.
-func (l *deadLetterHistory) usualByRate() int64 {
-	return int64(2*l.HourLetters*waveWindow.Hours()) + smallWave
+// peakByHourlyRate estimates a trickle's peak within waveWindow from its recent rate, with some room. The wave's own
+// Peak may be from its start, which may have been a real incident.
+func (h *deadLetterHistory) peakByHourlyRate() int64 {
+	return int64(2*h.HourLetters*waveWindow.Hours()) + smallWave
 }
 
+// allowanceAbove returns the value of Usual that leaves room for a trickle with this peak.
 func allowanceAbove(peak int64) int64 { return 2*peak + 2 }
 
-func (l *deadLetterHistory) allow(peak int64) { l.Usual = max(l.Usual, allowanceAbove(peak)) }
+func (h *deadLetterHistory) allowTrickle(peak int64) { h.Usual = max(h.Usual, allowanceAbove(peak)) }
 
-// lowerUsual forgets a trickle that has shrunk or ended.
-func (l *deadLetterHistory) lowerUsual(now time.Time) {
-	l.DayBegan = earlier(l.DayBegan, now)
-	l.DayPeak = max(l.DayPeak, l.recent())
-	if now.Sub(l.DayBegan) < trickleLifetime {
+// lowerUsual lowers the allowance once a day to what that day has needed, so that a trickle which has shrunk or ended
+// is forgotten.
+func (h *deadLetterHistory) lowerUsual(now time.Time) {
+	h.DayBegan = earlier(h.DayBegan, now)
+	h.DayPeak = max(h.DayPeak, h.recent())
+	if now.Sub(h.DayBegan) < trickleLifetime {
 		return
 	}
-	l.Usual = min(l.Usual, allowanceAbove(l.DayPeak))
-	if l.DayPeak == 0 {
-		l.Usual = 0
+	h.Usual = min(h.Usual, allowanceAbove(h.DayPeak))
+	if h.DayPeak == 0 {
+		h.Usual = 0
 	}
-	if l.Usual == 0 {
-		l.SmallWaves = 0
+	if h.Usual == 0 {
+		h.SmallWaves = 0
 	}
-	l.DayBegan = now
-	l.DayPeak = 0
+	h.DayBegan = now
+	h.DayPeak = 0
 }
 
 // waiting counts the dead letters that are still there.
-func (l *deadLetterHistory) waiting() (n int64) {
-	for _, m := range l.Marks {
+func (h *deadLetterHistory) waiting() (n int64) {
+	for _, m := range h.Marks {
 		n += m.Waiting
 	}
 	return n
 }
 
 // waitingIn counts the messages that are still in some places.
-func (l *deadLetterHistory) waitingIn(places []string) (n int64) {
+func (h *deadLetterHistory) waitingIn(places []string) (n int64) {
 	for _, place := range places {
-		n += l.Marks[place].Waiting
+		n += h.Marks[place].Waiting
 	}
 	return n
 }
 
-// guessed returns those of places of which only the name suggests failures, so that they may have live work.
-func (l *deadLetterHistory) guessed(places []string) []string {
-	return slices.DeleteFunc(slices.Clone(places), func(place string) bool { return l.Marks[place] == nil || !l.Marks[place].MayBeLive })
+// possiblyLive returns those of places that may have live work, because only their names suggest failures.
+func (h *deadLetterHistory) possiblyLive(places []string) []string {
+	return slices.DeleteFunc(slices.Clone(places), func(place string) bool { return h.Marks[place] == nil || !h.Marks[place].MayBeLive })
 }
 
-// areAllGuessed reports whether there are places, and each may have live work.
-func (l *deadLetterHistory) areAllGuessed(places []string) bool {
-	return len(places) > 0 && len(l.guessed(places)) == len(places)
+// allMayBeLive reports whether there are places, and each may have live work.
+func (h *deadLetterHistory) allMayBeLive(places []string) bool {
+	return len(places) > 0 && len(h.possiblyLive(places)) == len(places)
 }
 
-func (l *deadLetterHistory) allPlaces() []string { return slices.Sorted(maps.Keys(l.Marks)) }
+func (h *deadLetterHistory) allPlaces() []string { return slices.Sorted(maps.Keys(h.Marks)) }
 
-// fullPlace returns a dead-letter queue that is at its length limit, or "".
-func (l *deadLetterHistory) fullPlace() (first string) {
-	for place, m := range l.Marks {
-		if m.Full && m.SeenAt.Equal(l.CountedAt) && (first == "" || place < first) {
+// fullPlace returns the first dead-letter queue, by name, that was at its length limit at the last count, or "".
+func (h *deadLetterHistory) fullPlace() (first string) {
+	for place, m := range h.Marks {
+		if m.Full && m.SeenAt.Equal(h.CountedAt) && (first == "" || place < first) {
 			first = place
 		}
 	}
 	return first
 }
 
-// DeadLetterQueues returns the places on the broker whose counts it follows.
+// DeadLetterQueues returns the queue's dead-letter queues on the broker, as far as they are followed.
 func (t *Track) DeadLetterQueues() []string {
 	return slices.DeleteFunc(t.DeadLetterHistory.allPlaces(), func(place string) bool { return place == "" })
 }
@@ -341,5 +353,5 @@ func (t *Track) DeadLetterQueues() []string {
 // HasListedDeadLetters reports whether DeadLetterQueues has ever been complete.
 func (t *Track) HasListedDeadLetters() bool { return t.DeadLetterHistory.Listed }
 
-// StoredDeadLetters is the count of the failure store at the last poll.
+// StoredDeadLetters is how many of the queue's messages the failure store had at the last poll.
 func (t *Track) StoredDeadLetters() int64 { return t.DeadLetters - t.DeadLetterHistory.OnBroker }

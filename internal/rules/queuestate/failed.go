@@ -7,30 +7,34 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// FailedParts says where the failed messages of a queue lie, as of a server's last poll. Package contents adds them up.
+// A queue's failed messages can lie in three places: in dead-letter queues on the broker, in the failure store, and in
+// the hold, where they wait for another try after their last attempt. The hold also has messages that a handler has
+// postponed, and those have not failed. This file collects the counts, and package contents adds them up.
+
+// FailedParts says where the failed messages of a queue lie, as of a server's last poll.
 type FailedParts struct {
 	InHold   queues.FailedCount
-	OnBroker map[string]DeadLetterCount // by the parked and dead-letter queues that no store takes
+	OnBroker map[string]DeadLetterCount // by dead-letter queue, for those that no failure store takes
 	InStore  int64
 
-	// Listed is false until a server has looked for the queue's dead letters. LastNewAt is when it last saw new ones.
-	Listed        bool
-	MayLackQueues bool // OnBroker may be incomplete
-	LastNewAt     time.Time
+	Listed        bool      // a server has looked for the queue's dead letters
+	MayLackQueues bool      // OnBroker may be incomplete
+	LastNewAt     time.Time // when a server last saw new dead letters
 
-	// HasOtherGroups says that the queue is one of several groups of a topic, so the topic's name does not identify it.
+	// HasOtherGroups says that the queue is one of several consumer groups of a topic, so the topic's name does not
+	// identify it.
 	HasOtherGroups bool
 
-	// Package contents sets these. Unread counts the dead letters that neither a store nor a copy has. Adopted are stored
-	// letters that count for the queue, although they do not name it.
+	// Package contents sets these. Unread counts the dead letters that were only counted on the broker, and not read.
+	// Adopted are stored dead letters that count for the queue, although they do not name it as their origin.
 	Unread  queues.FailedCount
 	Adopted []queues.UnnamedLetters
 }
 
-// DeadLetterCount is the depth of a parked or dead-letter queue.
+// DeadLetterCount is the depth of a dead-letter queue.
 type DeadLetterCount struct {
 	Messages  int64 // may be [incident.Unknown]
-	MayBeLive bool  // as in [incident.FailureQueue]
+	MayBeLive bool  // only the queue's name suggests failures, so it may have live work
 }
 
 // WhyUncounted says what the number of failed messages leaves out, or is empty.
@@ -49,7 +53,7 @@ func (s Status) WhyUncounted() string {
 	return "Some of its dead letters could not be counted"
 }
 
-// AllRetrying is Retrying with the postponed messages, as the commands count them.
+// AllRetrying is Retrying plus the postponed messages, which the commands count as retrying too.
 func (s Status) AllRetrying() int64 {
 	if s.Postponed == 0 {
 		return s.Retrying
@@ -60,7 +64,8 @@ func (s Status) AllRetrying() int64 {
 // HeldAfterLastAttempt is Held without the postponed messages.
 func (s Status) HeldAfterLastAttempt() int64 { return s.FailedParts.InHold.Failed }
 
-// heldCount has its own time, because Pub/Sub counts a hold, but not its source.
+// heldCount is the number of failed messages in the hold. It has its own time, because on Pub/Sub the hold can be
+// counted although the queue itself cannot.
 type heldCount struct {
 	queues.FailedCount
 	At time.Time
@@ -72,7 +77,8 @@ func (t *Track) noteHeld(seen incident.Queue, now time.Time) {
 	}
 }
 
-// GlanceBeside is [Queue.Glance] for a console, which may know less than the servers do.
+// GlanceBeside is [Queue.Glance] for numbers that a reader of the record, such as the console, has got from the broker
+// itself. Where those are poorer than what the servers have recorded, the record stays.
 func (q *Queue) GlanceBeside(seen incident.Queue, now time.Time) {
 	t := &q.Track
 	if seen.HeldFailed == nil && seen.Held == incident.Unknown && t.fresh(now) {
@@ -94,7 +100,9 @@ func (q *Queue) GlanceBeside(seen incident.Queue, now time.Time) {
 	}
 }
 
-// subtractReturned corrects the older count that includes the hold. Otherwise replayed messages would pass for retries.
+// subtractReturned takes a newer count of the hold. The number of retries is DelayedOrHeld minus the hold. So if
+// messages have left the hold since the last poll, as by a replay, DelayedOrHeld must fall too, or they would pass for
+// retries.
 func (t *Track) subtractReturned(held int64) {
 	if t.Baseline != nil && held >= 0 && held < t.Held {
 		t.Baseline = new(*t.Baseline)
@@ -102,6 +110,7 @@ func (t *Track) subtractReturned(held int64) {
 	}
 }
 
+// describeFailed sets FailedParts and Postponed of the status. Counts that are too old become unknown.
 func (b *statusBuilder) describeFailed() {
 	t := &b.Track
 	parts := t.DeadLetterHistory.failedParts(t.AskedAt)
@@ -123,18 +132,18 @@ func (b *statusBuilder) describeFailed() {
 
 // failedParts returns the counts of dead letters at the poll of askedAt. If that poll's list of dead-letter queues was
 // incomplete, a queue that it lacks counts as unknown, and not as empty.
-func (l *deadLetterHistory) failedParts(askedAt time.Time) FailedParts {
+func (h *deadLetterHistory) failedParts(askedAt time.Time) FailedParts {
 	parts := FailedParts{
-		OnBroker: map[string]DeadLetterCount{}, LastNewAt: l.LastAt,
-		Listed: l.Listed || len(l.Marks) > 0, MayLackQueues: l.Partial && len(l.Marks) == 0,
+		OnBroker: map[string]DeadLetterCount{}, LastNewAt: h.LastAt,
+		Listed: h.Listed || len(h.Marks) > 0, MayLackQueues: h.Partial && len(h.Marks) == 0,
 	}
-	for place, m := range l.Marks {
+	for place, m := range h.Marks {
 		switch {
-		case place == "":
+		case place == "": // the failure store
 			parts.InStore = m.Waiting
 		case m.SeenAt.Equal(askedAt):
 			parts.OnBroker[place] = DeadLetterCount{Messages: m.Waiting, MayBeLive: m.MayBeLive}
-		case l.Partial:
+		case h.Partial:
 			parts.OnBroker[place] = DeadLetterCount{Messages: incident.Unknown, MayBeLive: m.MayBeLive}
 		}
 	}

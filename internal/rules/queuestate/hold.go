@@ -9,19 +9,26 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
+// A queue's hold has the messages that wait outside it for a later try: those that are still retried after their last
+// attempt, because the service may be at fault, and those that a handler has postponed. A hold that lasts is an
+// incident. One bug often causes a hold, failures and waits together, and then only the hold is announced, because its
+// alarm can name the error.
+
 const (
-	// holdDelay outlasts a dependency's restart. It also outlasts an attempt that runs into the default timeout, during
-	// which its message is in no hold.
+	// holdDelay is how long a hold must last to be due, and how long a due hold must stay empty to end. It outlasts a
+	// dependency's restart. It also outlasts an attempt that runs into the default timeout, during which its message is
+	// not counted as held.
 	holdDelay = 2 * time.Minute
 
-	// guessDelay lets a failing queue's own alarm overtake a guess, because the broker's counters lag behind its depth.
+	// guessDelay replaces holdDelay for a failing queue whose held messages may be ordinary retries. It lets the alarm
+	// about failures come first, although the broker's counters lag behind its depth.
 	guessDelay = holdDelay + time.Minute
 
-	// uncountedHoldLifetime outlasts the incident of a hold that nobody can count any more.
+	// uncountedHoldLifetime is how long a hold is remembered once nobody can count it. It outlasts the hold's incident.
 	uncountedHoldLifetime = 8 * 24 * time.Hour
 )
 
-// hold is the time during which a queue has had held or postponed messages.
+// hold is the stored record of a time during which a queue has had held messages.
 type hold struct {
 	Since, CountedAt time.Time `json:",omitzero"`
 	EmptySince       time.Time `json:",omitzero"`
@@ -39,8 +46,7 @@ func (t *Track) inheritHold() {
 	}
 }
 
-// holdRules decide when a queue's hold is an incident, and when it is announced in place of other trouble. The hold has the
-// messages that have failed their last attempt and are still retried, and those that a handler has postponed.
+// holdRules decide when a queue's hold is an incident, and when it is announced in place of other problems.
 type holdRules struct {
 	hold    *hold
 	alarm   *alarm // only read
@@ -51,7 +57,7 @@ type holdRules struct {
 	fresh   bool // the broker's last answer is recent enough to judge by
 
 	maxCountAge time.Duration // how long the last count may stand in for a missing one
-	isGuess     bool          // as [incident.Queue.HeldIsGuess]
+	isGuess     bool          // the held messages may all be ordinary retries
 }
 
 // follow updates the record of the hold. It must run before the alarm is updated with f.
@@ -71,11 +77,13 @@ func (r *holdRules) follow(f finding) {
 		h.CountedAt = r.now
 		h.EmptySince = time.Time{}
 		h.Count = held
-		h.Due = h.Due || lasted(h.Since, r.holdDelay(f), r.now)
+		h.Due = h.Due || lasted(h.Since, r.dueAfter(f), r.now)
 		h.Explains = h.Explains && (f.kind != "" || r.alarm.isOn()) || r.beginsWithHold(f)
 	}
 }
 
+// followEmptyHold forgets a hold that has stayed empty. One that was not due yet is forgotten sooner, so that separate
+// short postponements do not add up to an alarm.
 func (r *holdRules) followEmptyHold(f finding) {
 	h := r.hold
 	h.Count = 0
@@ -86,27 +94,28 @@ func (r *holdRules) followEmptyHold(f finding) {
 	}
 }
 
-func (r *holdRules) holdDelay(f finding) time.Duration {
+func (r *holdRules) dueAfter(f finding) time.Duration {
 	if r.isGuess && f.kind == incident.Failing {
 		return guessDelay
 	}
 	return holdDelay
 }
 
-// beginsWithHold reports whether the trouble f has begun together with the hold, so that the hold's alarm can stand for
+// beginsWithHold reports whether the problem f has begun together with the hold, so that the hold's alarm can cover
 // both. It is false if the hold is a guess, because no alarm may wait for a milder one that may be wrong.
 func (r *holdRules) beginsWithHold(f finding) bool {
 	isRecent := cmp.Or(f.since, r.now).After(r.hold.Since.Add(-time.Minute))
 	return mayComeWithHold(f) && isRecent && !lasted(r.hold.Since, holdDelay, r.now) && !r.alarm.isOn() && !r.isGuess
 }
 
+// mayComeWithHold reports whether f is a problem that the cause of a hold often brings too.
 func mayComeWithHold(f finding) bool {
 	return slices.Contains([]string{incident.Failing, incident.Stuck, incident.FallingBehind}, f.kind)
 }
 
-// isOnlyItsHold is true if the failures are those of held messages, which fail at each turn. That is so on a quiet queue
-// with a few of them, and on one that finishes its other messages in time.
-func (r *holdRules) isOnlyItsHold(f finding) bool {
+// onlyHeldMessagesFail reports whether the failures of f seem to be just the held messages, which fail again at each
+// retry. That is so on a quiet queue with a few of them, and on one that finishes its other messages in time.
+func (r *holdRules) onlyHeldMessagesFail(f finding) bool {
 	s := r.status
 	isQuiet := s.Held+s.Retrying+s.Backlog < minFailures
 	othersSucceed := r.hold.Due && s.HeldAfterLastAttempt() >= minFailures && s.DonePerMinute > 0 && !r.timer.isLate()
@@ -123,12 +132,12 @@ func (r *holdRules) held() int64 {
 	return r.status.Held
 }
 
-// holdsOnlyRetries is true if no held message is known to have failed for good, nor likely to have.
+// holdsOnlyRetries reports whether the held messages are all postponed, or may be ordinary retries.
 func (r *holdRules) holdsOnlyRetries() bool {
 	return r.isGuess || r.status.HeldAfterLastAttempt() == 0
 }
 
-// orHold makes the hold the queue's reason, unless something else is due that it does not explain.
+// orHold returns the finding about the hold in place of f, unless f is due and the hold does not explain it.
 func (r *holdRules) orHold(f finding) finding {
 	h, a := r.hold, r.alarm
 	isExplained := h.Explains && mayComeWithHold(f) && (!a.isOn() || a.Relapses == 0)
@@ -138,11 +147,11 @@ func (r *holdRules) orHold(f finding) finding {
 	case held == 0, f.state == Paused:
 		return f
 	case isExplained:
-		return r.holding(h.Due)
+		return r.holdFinding(h.Due)
 	case f.isCatchingUp():
-		return r.holding(true)
+		return r.holdFinding(true)
 	case h.Due && (!f.due || r.silence.covers(f)):
-		return r.holding(true)
+		return r.holdFinding(true)
 	}
 	return f
 }
@@ -155,8 +164,8 @@ func (r *holdRules) orUncountedHold(f finding) finding {
 	return f
 }
 
-// holding returns the finding that names the hold as the queue's trouble.
-func (r *holdRules) holding(due bool) finding {
+// holdFinding returns the finding that names the hold as the queue's problem.
+func (r *holdRules) holdFinding(due bool) finding {
 	f := finding{state: Failing, kind: incident.Held, since: r.hold.Since, reason: r.describeHold(), due: due}
 	if r.status.HeldAfterLastAttempt() > 0 && !r.status.FailedParts.InHold.FailedAtMost {
 		f.advice = incident.ReplayAdvice
@@ -173,7 +182,7 @@ func (r *holdRules) describeHold() string {
 		return "It has " + textfmt.Amount(all, "message") + " waiting for a retry"
 	case inHold.Failed == 0:
 		return "Its handler has postponed " + textfmt.Amount(all, "message")
-	case inHold.Failed < 0, inHold.FailedAtMost:
+	case inHold.Failed < 0, inHold.FailedAtMost: // it is not known how many have failed
 		return "It has " + textfmt.Amount(all, "held or postponed message")
 	}
 	return "It holds " + textfmt.Amount(inHold.Failed, "message") + " after the last attempt"
@@ -185,7 +194,7 @@ func (r *holdRules) news() incident.Failures {
 	if !h.Due || r.held() <= 0 {
 		return incident.Failures{}
 	}
-	news := incident.Failures{Since: h.Since, Count: r.held(), Text: r.describeHold(), Advice: r.holding(true).advice, AreRetries: r.holdsOnlyRetries()}
+	news := incident.Failures{Since: h.Since, Count: r.held(), Text: r.describeHold(), Advice: r.holdFinding(true).advice, AreRetries: r.holdsOnlyRetries()}
 	if failed := r.status.HeldAfterLastAttempt(); failed > 0 {
 		news.Count = failed
 	}

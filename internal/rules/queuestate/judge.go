@@ -16,35 +16,40 @@ type finding struct {
 	reason   string
 	advice   string // empty if the usual advice for the kind will do
 	due      bool   // it is to be announced, unless it is silenced
-	lingers  bool   // it is only due because the queue has not caught up
-	reminder string // a new value announces it again
+	lingers  bool   // its cause has gone, and it is only due because the queue has not caught up
+	reminder string // an opaque value; each new one announces the incident again
 
 	mayBeNormal bool // nothing but a wait is known to be wrong
 
-	// hasFigures is true if reason quotes the backlog, the wait or a count of failures, which a list of queues has in its
-	// columns. remark is then what else it says, if anything.
+	// A list of queues has columns for the backlog, the wait and the failures, and should not repeat them in words. If
+	// reason quotes such figures, hasFigures is true, and remark has what else it says, if anything.
 	hasFigures bool
 	remark     string
 }
 
 func (f finding) isCatchingUp() bool { return f.lingers && f.kind == incident.FallingBehind }
 
-// judge decides what people are told of one queue at one moment. It combines the findings of its parts, each of which knows one
-// subject. The parts point into the queue's record, so they see what [Queue.follow] writes there. The status is built only once.
+// judge decides what people are told of one queue at one moment. It combines the findings of its parts, each of which
+// knows one subject. See [judge.current].
+//
+// The parts point into the queue's record, so they see what [Queue.recordJudgement] writes there. The status does not:
+// it is built once, by [Queue.newJudge].
 type judge struct {
 	queue  *Queue
 	status *Status
 	now    time.Time
 	fresh  bool          // the broker's last answer is recent enough to judge by
-	limit  time.Duration // the max wait
+	limit  time.Duration // the max wait: how long a message may wait before the queue is late
 
 	silence  silence
 	rules    *stateRules
-	recovery *recoveryRules
-	hold     *holdRules
-	wave     *waveRules
+	recovery *recoveryRules // keep an alarm on until the queue has caught up
+	hold     *holdRules     // for messages that are still retried after their last attempt, or were postponed
+	wave     *waveRules     // for a run of new dead letters
 }
 
+// newJudge builds the queue's status, still without a state, and the rules that will find that state. brakes may be
+// nil.
 func (q *Queue) newJudge(brakes incident.Brakes, now time.Time) *judge {
 	t := &q.Track
 	b := &statusBuilder{Queue: q, now: now, fresh: t.fresh(now), reporting: q.Replicas.reporting()}
@@ -54,17 +59,25 @@ func (q *Queue) newJudge(brakes incident.Brakes, now time.Time) *judge {
 	j := &judge{queue: q, status: status, now: now, fresh: b.fresh, limit: b.limit}
 	j.silence = silence{unwatched: !status.Watched, needsNoConsumer: t.NeverConsumed || t.Replaced, muted: q.Control.Muted}
 	timer := &waitTimer{
-		track: t, limit: j.limit, isLearnt: status.MaxWaitOrigin == Learnt, isFollowed: t.isRecent(t.Waits.CountedAt, now),
+		track: t, limit: j.limit,
+		isLearnt:    status.MaxWaitOrigin == Learnt,
+		isCurrent:   t.isRecent(t.Waits.CountedAt, now),
 		lastSuccess: status.LastSuccess,
 	}
 	onlyFailuresShow := q.onlyFailuresShow(now)
 	j.rules = &stateRules{
 		track: t, control: &q.Control, status: status, reporting: b.reporting, timer: timer, now: now, fresh: j.fresh,
-		pauseHolds: q.pauseHolds(now), replicasAreGone: q.replicasAreGone(), reportsCover: q.reportsCover(), onlyFailuresShow: onlyFailuresShow,
+		pauseIsEffective: q.pauseIsEffective(now),
+		replicasAreGone:  q.replicasAreGone(),
+		reportsCover:     q.reportsCover(),
+		onlyFailuresShow: onlyFailuresShow,
 	}
 	j.recovery = &recoveryRules{
-		alarm: &t.Alarm, status: status, silence: j.silence, now: now, fresh: j.fresh, limit: j.limit, consumedAt: t.ConsumedAt,
-		hasPartitions: len(t.Waits.Partitions) > 0, countsAcknowledgements: t.countsAcknowledgements(), onlyFailuresShow: onlyFailuresShow,
+		alarm: &t.Alarm, status: status, silence: j.silence, now: now, fresh: j.fresh, limit: j.limit,
+		consumedAt:             t.ConsumedAt,
+		hasPartitions:          len(t.Waits.Partitions) > 0,
+		countsAcknowledgements: t.countsAcknowledgements(),
+		onlyFailuresShow:       onlyFailuresShow,
 	}
 	j.hold = &holdRules{
 		hold: &t.Hold, alarm: &t.Alarm, status: status, timer: timer, silence: j.silence, now: now, fresh: j.fresh,
@@ -77,10 +90,11 @@ func (q *Queue) newJudge(brakes incident.Brakes, now time.Time) *judge {
 	return j
 }
 
-// find returns the finding of the state rules. Failures that are only those of held messages are not due.
+// find returns the finding of the state rules. Held messages fail again at each retry, and such failures alone are not
+// due.
 func (j *judge) find() finding {
 	f := j.rules.firstThatApplies()
-	f.due = f.due && !j.hold.isOnlyItsHold(f)
+	f.due = f.due && !j.hold.onlyHeldMessagesFail(f)
 	return f
 }
 
@@ -94,9 +108,9 @@ func (j *judge) current() finding {
 
 // silence knows which findings of a queue raise no alarm.
 type silence struct {
-	unwatched       bool
-	needsNoConsumer bool // it has shown no sign of a consumer, or it belonged to a process that another has replaced
-	muted           []State
+	unwatched       bool    // a person or the configuration has excluded the queue
+	needsNoConsumer bool    // it has shown no sign of a consumer, or it belonged to a process that another has replaced
+	muted           []State // by a person
 }
 
 // covers reports whether f raises no alarm. Dead letters and held messages alarm even if the queue needs no consumer.

@@ -1,10 +1,5 @@
 package queuestate
 
-// This file works out a queue's max wait, here called its limit: how long a message may wait before the queue is late.
-// A person can set it. Otherwise it is learnt from the queue's rhythm, that is, from long waits that come again and end
-// without help, as between the runs of a periodic job. The interval of the polls, the queue's role and its replicas'
-// timeouts can raise that.
-
 import (
 	"cmp"
 	"slices"
@@ -14,34 +9,41 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuerole"
 )
 
-const (
-	// leastLimit outlasts a deploy, and a commit interval of a minute.
-	leastLimit = 2 * time.Minute
+// This file works out a queue's max wait, here called its limit: how long a message may wait before the queue is late.
+// A person can set it. Otherwise it is learnt from the queue's long waits (limit_habit.go), and raised for rare polls,
+// for delays by design, and for the handlers' timeouts.
 
-	// peakLifetime outlasts a weekly rhythm.
+const (
+	// defaultLimit is the max wait until something raises it. It outlasts a deploy, and a commit interval of a minute.
+	defaultLimit = 2 * time.Minute
+
+	// peakLifetime is how long a learnt wait counts. It outlasts a weekly rhythm.
 	peakLifetime = 8 * 24 * time.Hour
 
-	// mostLearnt bounds how much later an outage alarms after two that were taken for a rhythm.
-	mostLearnt = 10 * time.Minute
+	// maxLearntLimit bounds a learnt max wait. Two outages can pass for a rhythm, and a third must still alarm soon.
+	maxLearntLimit = 10 * time.Minute
 )
 
-// habit is what serve has learnt of a queue's waits. It learns a wait when that has ended without help, even if it alarmed.
+// habit is what has been learnt of a queue's waits. It is stored as JSON.
 type habit struct {
-	Peaks   []peak        `json:",omitempty"` // the two longest, in that order
+	Peaks   []peak        `json:",omitempty"` // the two longest waits that have ended without help, the longest first
 	Current time.Duration `json:",omitempty"` // the peak of the wait that has not ended
 
-	// HelpedAt is when somebody last acted on the queue, or when it failed. A wait that began before then is no rhythm.
+	// HelpedAt is when somebody last acted on the queue, or when it failed. A wait that began before then is not
+	// learnt.
 	HelpedAt time.Time `json:",omitzero"`
 
 	releasedAcceptance
 }
 
+// peak is the length of one long wait, and when it or a similar one last ended.
 type peak struct {
 	At   time.Time
 	Wait time.Duration
 }
 
-// rhythm is the second longest wait, so that one slow deploy does not delay the next alarm.
+// rhythm is the wait that the queue has reached twice, or 0. It is the second longest, so that one slow deploy does not
+// delay the next alarm.
 func (h *habit) rhythm() time.Duration {
 	if len(h.Peaks) < 2 {
 		return 0
@@ -49,20 +51,21 @@ func (h *habit) rhythm() time.Duration {
 	return h.Peaks[1].Wait
 }
 
+// limit returns the max wait that leaves room for the rhythm.
 func (h *habit) limit() time.Duration {
-	limit := max(leastLimit, h.rhythm()*3/2)
-	if h.rhythm() >= mostLearnt { // only up to release 0.0.7 was such a wait learnt
+	limit := max(defaultLimit, h.rhythm()*3/2)
+	if h.rhythm() >= maxLearntLimit { // releases up to 0.0.7 learnt such long waits, and their limit stays
 		return limit
 	}
-	if h.rhythm() >= leastLimit { // the polls may miss both ends of a wait, and people are told whole minutes
+	if h.rhythm() >= defaultLimit { // round up: the polls may miss both ends of a wait, and people see whole minutes
 		limit = limit.Truncate(time.Minute) + time.Minute
 	}
-	return min(limit, mostLearnt)
+	return min(limit, maxLearntLimit)
 }
 
-// forget drops the waits that have expired, and those up to the time at which a person has asked for that.
-func (h *habit) forget(asked, now time.Time) {
-	h.Peaks = slices.DeleteFunc(slices.Clone(h.Peaks), func(p peak) bool { return now.Sub(p.At) > peakLifetime || !p.At.After(asked) })
+// forget drops the waits that have expired, and those from before a person asked to forget them.
+func (h *habit) forget(askedAt, now time.Time) {
+	h.Peaks = slices.DeleteFunc(slices.Clone(h.Peaks), func(p peak) bool { return now.Sub(p.At) > peakLifetime || !p.At.After(askedAt) })
 }
 
 // observe takes the wait at one poll. Once a wait has ended, it learns its peak, unless that was very short or too
@@ -72,10 +75,10 @@ func (h *habit) observe(wait time.Duration, mayEnd bool, now time.Time) {
 	if !now.Add(-wait).After(h.HelpedAt) {
 		h.Current = 0
 	}
-	if !mayEnd || wait > min(h.Current/2, leastLimit/2) { // or the tail of one outage would count as a second
+	if !mayEnd || wait > min(h.Current/2, defaultLimit/2) { // or the tail of one outage would count as a second
 		return
 	}
-	if h.Current > leastLimit/2 && h.Current < max(mostLearnt, h.limit()) {
+	if h.Current > defaultLimit/2 && h.Current < max(maxLearntLimit, h.limit()) {
 		h.learn(peak{now, h.Current})
 	}
 	h.Current = wait
@@ -86,29 +89,30 @@ func (h *habit) observe(wait time.Duration, mayEnd bool, now time.Time) {
 func (q *Queue) followHabit(f finding, excused, mayEnd bool, now time.Time) {
 	t, c := &q.Track, &q.Control
 	if excused || t.isMoreThanAWait(f, now) || c.TakenAt.After(t.Habit.HelpedAt) {
-		t.Habit.help(now)
+		t.Habit.noteHelp(now)
 	}
 	t.Habit.forget(c.ForgottenAt, now)
 	t.Habit.observe(t.Waits.longest(), mayEnd, now)
 }
 
-// isMoreThanAWait reports whether the alarm is about anything but a break in the work.
+// isMoreThanAWait reports whether an alarm is on, and is about anything but a break in the work.
 func (t *Track) isMoreThanAWait(f finding, now time.Time) bool {
 	hasFailed := f.due && (f.kind == incident.Failing || f.kind == incident.Braked)
 	leftUnprocessed := t.Hold.Count > 0 || t.DeadLetterHistory.LastAt.Equal(now) || t.Waits.LostAt.Equal(now)
 	return t.Alarm.isOn() && (!t.Alarm.BeganAsBreak || hasFailed || leftUnprocessed)
 }
 
-// help keeps the current wait from being learnt, even if it ends at this poll.
-func (h *habit) help(at time.Time) {
+// noteHelp keeps the current wait from being learnt, even if it ends at this poll.
+func (h *habit) noteHelp(at time.Time) {
 	h.HelpedAt = at
 	h.Current = 0
 }
 
-// learntRhythm is 0 unless waits that would have alarmed are the reason of the limit.
+// learntRhythm returns the rhythm if that is what has raised the max wait, and if such waits used to alarm. Otherwise
+// it returns 0.
 func (b *statusBuilder) learntRhythm() time.Duration {
 	h := b.habit()
-	if b.status.MaxWaitOrigin != Learnt || h.rhythm() < leastLimit || h.limit() != b.limit {
+	if b.status.MaxWaitOrigin != Learnt || h.rhythm() < defaultLimit || h.limit() != b.limit {
 		return 0
 	}
 	return h.rhythm()
@@ -135,7 +139,7 @@ func (h *habit) learn(p peak) {
 	h.Peaks = h.Peaks[:min(len(h.Peaks), 2)]
 }
 
-// limit returns how long a message may wait, and who says so.
+// limit returns how long a message may wait, and where that value comes from.
 func (q *Queue) limit() (time.Duration, LimitOrigin) {
 	t := &q.Track
 	switch {
@@ -144,7 +148,7 @@ func (q *Queue) limit() (time.Duration, LimitOrigin) {
 	case t.MaxWait > 0:
 		return t.MaxWait, SetInFile
 	}
-	if accepted := q.releasedLimit(); accepted > 0 {
+	if accepted := q.legacyAcceptedLimit(); accepted > 0 {
 		return accepted, SetOnPage
 	}
 	limit := max(q.habit().limit(), 2*t.Every, q.limitByRole())
@@ -154,7 +158,8 @@ func (q *Queue) limit() (time.Duration, LimitOrigin) {
 	return limit, Learnt
 }
 
-// limitByRole allows for a delay by design, but only while a consumer is there to keep it.
+// limitByRole returns the max wait of a queue whose consumer delays messages on purpose, such as a retry topic. It is 0
+// for other queues, and while there is no consumer.
 func (q *Queue) limitByRole() time.Duration {
 	t := &q.Track
 	if t.Consumers == 0 {
@@ -164,7 +169,7 @@ func (q *Queue) limitByRole() time.Duration {
 		return queuerole.UnknownDelay
 	}
 	if delay := queuerole.RetryDelay(q.Queue); delay > 0 {
-		return min(delay+leastLimit, MostMaxWait)
+		return min(delay+defaultLimit, MostMaxWait)
 	}
 	return 0
 }
@@ -175,33 +180,36 @@ var roundLimits = []time.Duration{
 	13 * time.Hour, 26 * time.Hour, 3 * 24 * time.Hour, 8 * 24 * time.Hour, MostMaxWait,
 }
 
-// limitAbove returns a round max wait for a wait that somebody calls normal. It leaves room, since that wait has seldom
-// ended yet.
-func limitAbove(wait time.Duration) time.Duration {
+// roundLimitAbove returns a round max wait for a wait that somebody calls normal. That wait has seldom ended yet, so it
+// leaves room: twice a short wait, an hour for a longer one, and a quarter of a very long one.
+func roundLimitAbove(wait time.Duration) time.Duration {
 	wanted := wait + min(2*wait, max(time.Hour, wait/4))
 	i, _ := slices.BinarySearch(roundLimits, wanted)
 	return roundLimits[min(i, len(roundLimits)-1)]
 }
 
-// suggestedLimit is 0 unless the last alarm was about a wait, and the limit is still below that.
+// suggestedLimit returns the max wait that would allow the longest wait of the last alarm. It is 0 if the limit is
+// above that wait already.
 func (q *Queue) suggestedLimit() time.Duration {
 	if limit, _ := q.limit(); q.Track.Alarm.Peak < limit {
 		return 0
 	}
-	return limitAbove(q.Track.Alarm.Peak)
+	return roundLimitAbove(q.Track.Alarm.Peak)
 }
 
-// releasedAcceptance is what release 0.0.6 has stored of "This wait is normal". Nothing writes it but [Queue.keepReleasedAcceptance].
+// releasedAcceptance is what release 0.0.6 stored when a person accepted a long wait as normal. Today that sets a max
+// wait instead. Only [Queue.freezeLegacyAcceptance] still writes these fields.
 type releasedAcceptance struct {
 	Accepted   time.Duration `json:",omitempty"` // the longest wait that a person has called normal
-	Accepting  bool          `json:",omitempty"` // that goes for the current wait too
-	AcceptedAt time.Time     `json:",omitzero"`  // as in the control that was last obeyed
+	Accepting  bool          `json:",omitempty"` // the current wait is accepted too
+	AcceptedAt time.Time     `json:",omitzero"`  // the [Control.AcceptedAt] that these fields reflect
 
-	AcceptedLimit time.Duration `json:",omitempty"`
+	AcceptedLimit time.Duration `json:",omitempty"` // the max wait that the acceptance was converted to
 }
 
-// releasedLimit turns such an acceptance into a max wait, which shows and ends like any other.
-func (q *Queue) releasedLimit() time.Duration {
+// legacyAcceptedLimit converts an acceptance of release 0.0.6 into a max wait, which shows and can be removed like any
+// other. It returns 0 if there is none.
+func (q *Queue) legacyAcceptedLimit() time.Duration {
 	h, at := &q.Track.Habit, q.Control.AcceptedAt
 	if at.IsZero() || q.Control.MaxWaitSeconds > 0 {
 		return 0
@@ -222,13 +230,13 @@ func (q *Queue) releasedLimit() time.Duration {
 	for _, p := range h.Peaks {
 		longest = max(longest, p.Wait)
 	}
-	return limitAbove(longest)
+	return roundLimitAbove(longest)
 }
 
-// keepReleasedAcceptance fixes that max wait, so that later waits do not raise it.
-func (q *Queue) keepReleasedAcceptance() {
+// freezeLegacyAcceptance stores the converted max wait, so that later waits do not raise it.
+func (q *Queue) freezeLegacyAcceptance() {
 	h := &q.Track.Habit
-	limit := q.releasedLimit()
+	limit := q.legacyAcceptedLimit()
 	h.releasedAcceptance = releasedAcceptance{AcceptedAt: q.Control.AcceptedAt, AcceptedLimit: limit, Accepted: h.Accepted}
 	if limit == 0 {
 		h.Accepted = 0

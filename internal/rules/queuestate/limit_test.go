@@ -76,7 +76,7 @@ func TestOneOutageThatDrainsSlowlyIsNoRhythm(t *testing.T) {
 		s.ready++
 		s.finish(2)
 	})
-	if s.status.MaxWait() != leastLimit {
+	if s.status.MaxWait() != defaultLimit {
 		t.Errorf("%+v", s.status)
 	}
 }
@@ -86,7 +86,7 @@ func TestAPersonCanUndoOrOverruleARhythm(t *testing.T) {
 		s := newSite("undo")
 		s.run(hour+30, cronEvery(300))
 		s.steer(t, Change{Action: MaxWait, For: limit})
-		if status, _ := s.queue.Judge(nil, s.now()); status.MaxWait() != leastLimit || status.WhyMaxWait() != "" {
+		if status, _ := s.queue.Judge(nil, s.now()); status.MaxWait() != defaultLimit || status.WhyMaxWait() != "" {
 			t.Errorf("%+v", status)
 		}
 		s.run(2*hour+90, cronEvery(300))

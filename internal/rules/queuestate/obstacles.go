@@ -8,11 +8,16 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
 )
 
+// Several things can stop a queue at once: an operator's pause, a consumer that has paused itself, or a hold, in which
+// messages wait for a later try. A person who has ended one may think that work goes on. So the commands that resume a
+// queue then list what is left. A replica is a consumer that reports to serve, the monitoring server.
+
 // Obstacle is something that stops or slows a queue, or that could not be checked.
 type Obstacle struct {
-	Text string
+	Text string // if there is a command, this ends in words that lead to it, such as "To end the pause"
 
-	// Verb and Operands are the command that helps, quoted for a shell. Flags go between them. Both may be empty.
+	// Verb and Operands are the holdfast command that helps, quoted for a shell. Flags go between them. Both may be
+	// empty.
 	Verb, Operands string
 }
 
@@ -22,13 +27,14 @@ func (d Detail) Obstacles() []Obstacle {
 	switch {
 	case d.Held > 0:
 		return append(all, d.obstacle("resume", "has %s. To end the hold now", textfmt.Amount(d.Held, "held message")))
-	case d.Held < 0:
+	case d.Held < 0: // unknown
 		return append(all, d.obstacle("resume", "may have held messages: serve has no count of them. To end a hold now"))
 	}
 	return all
 }
 
-// ObstaclesBesideHold is for a person who has just ended the hold, which outdates serve's count of it.
+// ObstaclesBesideHold lists the obstacles other than held messages. Use it just after ending a hold, when serve's count
+// of those is out of date.
 func (d Detail) ObstaclesBesideHold() []Obstacle {
 	all := d.pauses()
 	if len(all) == 0 && (d.State == Stuck || d.State == Failing) {
@@ -36,18 +42,20 @@ func (d Detail) ObstaclesBesideHold() []Obstacle {
 	}
 	if d.Control.Rate > 0 {
 		limit := d.obstacle("queue limit", "is limited to %v a second. To end the limit", d.Control.Rate)
-		limit.Operands += " 0"
+		limit.Operands += " 0" // a rate of 0 ends the limit
 		all = append(all, limit)
 	}
 	return slices.Concat(all, d.missingReports())
 }
 
+// pauses lists who or what has paused the consumers: an operator or their own program, their brake, and an outage.
 func (d Detail) pauses() (all []Obstacle) {
 	reporting := replicas(d.Replicas).reporting()
 	share := func(some replicas) string {
 		return fmt.Sprintf("%d of %s", len(some), textfmt.Count(len(reporting), "replica"))
 	}
-	selfPaused := reporting.that(func(r Replica) bool { return r.is(condition.Paused) && r.Applied == d.Control.Version })
+	// A replica that has not applied the current settings yet may still obey an operator's earlier pause.
+	selfPaused := reporting.matching(func(r Replica) bool { return r.is(condition.Paused) && r.Applied == d.Control.Version })
 	if d.Control.Paused() {
 		all = append(all, d.obstacle("queue resume", "is paused by %s. To end the pause", d.Control.PausedBy))
 	} else if len(selfPaused) > 0 {
@@ -57,16 +65,18 @@ func (d Detail) pauses() (all []Obstacle) {
 		const braked = "is paused by the brake, because most messages failed. Deploy a fix. "
 		if len(reporting) > 0 {
 			all = append(all, d.obstacle("queue pass-brake", braked+"Or, to park those that fail"))
-		} else { // no consumer would hear of pass-brake
+		} else { // pass-brake reaches only consumers that report
 			all = append(all, d.obstacle("parked", braked+"For the error"))
 		}
 	}
-	if down := reporting.that(Replica.waitsForDependency); len(down) > 0 {
+	if down := reporting.matching(Replica.waitsForDependency); len(down) > 0 {
 		all = append(all, d.obstacle("queue show", "is paused for an outage in %s, and goes on by itself afterwards. For more", share(down)))
 	}
 	return all
 }
 
+// missingReports says what cannot be checked because no consumer reports. It is empty if the brake is already known to
+// be the cause.
 func (d Detail) missingReports() []Obstacle {
 	switch {
 	case d.Reporting > 0, d.BrakedBy != "":
@@ -77,11 +87,13 @@ func (d Detail) missingReports() []Obstacle {
 	return []Obstacle{{Text: "cannot tell whether " + d.Queue + " is paused by the brake or for an outage: no consumer reports to serve"}}
 }
 
-// WithoutConsumer is for a queue of which only the broker's count is known. A paused consumer may leave its queue.
+// WithoutConsumer returns the obstacle for a queue on which the broker counts no consumer. Its service may still be
+// running, because a paused consumer may leave its queue.
 func WithoutConsumer(queue string) Obstacle {
 	return Obstacle{Text: "the broker sees no consumer of " + queue + ": start its service. If that runs, its log says whether it is paused"}
 }
 
+// obstacle returns an obstacle whose text begins with the queue's name, and whose command is "holdfast VERB QUEUE".
 func (d Detail) obstacle(verb, format string, args ...any) Obstacle {
 	return Obstacle{Text: d.Queue + " " + fmt.Sprintf(format, args...), Verb: verb, Operands: textfmt.ShellOperands(d.Queue)}
 }

@@ -7,34 +7,35 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuerole"
 )
 
-// This file decides whether a queue, and its consumer, are meant to be there.
+// A broker often has queues that nobody misses: abandoned ones, and those that belonged to one process. They should not
+// alarm when they lack a consumer or vanish. This file tells them from the queues of a real service.
 
 const (
-	// A queue is in use if it has had messages for leastUse, the last of them within recentUse.
-	leastUse  = time.Minute
+	// A queue is in use if it has had traffic over at least minUse, the last of it within recentUse.
+	minUse    = time.Minute
 	recentUse = 5 * time.Minute
 
 	// missedFor is how long a queue that has vanished stays an incident.
 	missedFor = 24 * time.Hour
 
-	// A backlog is abandoned if it has piled up for abandonedAfter. Its pace is taken over burstTime at least.
+	// A backlog counts as abandoned if it seems to have piled up for abandonedAfter. Its growth is spread over an extra
+	// burstTime, so that a short burst does not pass for its usual pace.
 	abandonedAfter = 24 * time.Hour
 	burstTime      = 10 * time.Minute
 
-	// deployTime is how long before a process leaves its replacement may have come.
+	// deployTime is how long a process may go on running after its replacement has started.
 	deployTime = 10 * time.Minute
 )
 
-// presence is part of a [Track].
+// presence is the part of a [Track] that says whether the queue is in use.
 type presence struct {
-	AppearedAt time.Time `json:",omitzero"` // zero if it was there when serve first looked
-	ConsumedAt time.Time `json:",omitzero"` // it last had a consumer
+	AppearedAt time.Time `json:",omitzero"` // zero if the queue was already there when its broker was first listed
+	ConsumedAt time.Time `json:",omitzero"` // when it last had a consumer
 
-	UsedSince, UsedAt time.Time `json:",omitzero"`
+	UsedSince, UsedAt time.Time `json:",omitzero"` // the first and the last poll that saw traffic
 
-	// Expected is true if it would be missed. Replaced is true if it belonged to a process that has a successor.
-	Expected bool `json:",omitempty"`
-	Replaced bool `json:",omitempty"`
+	Expected bool `json:",omitempty"` // it would be missed if it vanished
+	Replaced bool `json:",omitempty"` // it belonged to a process that has a successor
 }
 
 // notePresence records whether the queue has consumers and traffic, and so whether it would be missed. It runs at each
@@ -49,13 +50,14 @@ func (q *Queue) notePresence(used bool, now time.Time) {
 		t.UsedSince = earlier(t.UsedSince, now)
 		t.UsedAt = now
 	}
-	inUse := t.UsedAt.Sub(t.UsedSince) >= leastUse && now.Sub(t.UsedAt) < recentUse
+	inUse := t.UsedAt.Sub(t.UsedSince) >= minUse && now.Sub(t.UsedAt) < recentUse
 	t.Expected = inUse && !t.NeverConsumed && queuerole.Family(q.Queue) == ""
 }
 
-// troubleOf returns the trouble to record for a poll, and updates Expected. A deleted queue that was in use counts as
-// missing for missedFor, unless somebody stops watching it, because its producers may not have noticed that it is gone.
-func (q *Queue) troubleOf(seen incident.Queue, now time.Time) incident.Trouble {
+// decideIfMissed returns the Trouble to record for a poll, and updates Expected. A deleted queue that was in use counts
+// as missing for missedFor, because its producers may not have noticed that it is gone. That ends early if somebody
+// stops watching it.
+func (q *Queue) decideIfMissed(seen incident.Queue, now time.Time) incident.Trouble {
 	t := &q.Track
 	if seen.Trouble != incident.Deleted {
 		return seen.Trouble
@@ -71,19 +73,22 @@ func (q *Queue) troubleOf(seen incident.Queue, now time.Time) incident.Trouble {
 // has shrunk while the number of consumers is unknown, or it is too young to be abandoned.
 func (t *Track) suggestsService(sizeBefore int64) bool {
 	isBlind := t.Consumers == incident.Unknown
-	return isBlind && t.backlog() < sizeBefore || t.wasEmptiedLately()
+	return isBlind && t.backlog() < sizeBefore || t.backlogIsYoung()
 }
 
-// wasEmptiedLately reports whether the backlog that serve first saw has piled up in less than abandonedAfter, judging
-// by the pace at which it has grown since.
-func (t *Track) wasEmptiedLately() bool {
+// backlogIsYoung reports whether the backlog of the first poll has piled up in less than abandonedAfter, judging by the
+// pace at which it has grown since.
+func (t *Track) backlogIsYoung() bool {
 	growth := float64(t.backlog() - t.FirstBacklog)
 	watched := t.Waits.longest() + burstTime
 	return growth*abandonedAfter.Seconds() > float64(t.FirstBacklog)*watched.Seconds()
 }
 
-// MarkReplaced finds the queues of single processes that a deploy has left behind. A generated name alone is no
-// evidence, since it may be a tenant's. For the same reason, a newcomer ends no alarm.
+// MarkReplaced sets Replaced for the queues of single processes that a deploy has left behind. Such a queue has a
+// generated name and has lost its consumer, while a newer queue of the same family (see [queuerole.Family]) has one.
+//
+// A generated name alone proves nothing, since it may belong to a tenant. For the same reason, a newer queue ends no
+// alarm that is already on.
 func MarkReplaced(all map[incident.Source]*Queue) {
 	familyOf := func(in incident.Source) incident.Source {
 		return incident.Source{Broker: in.Broker, Queue: queuerole.Family(in.Queue)}

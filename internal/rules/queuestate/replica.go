@@ -11,17 +11,18 @@ import (
 )
 
 const (
-	// SilentAfter is how long a report counts.
+	// SilentAfter is how long after its last report a replica counts as silent.
 	SilentAfter = 4 * report.Interval
 
-	// ForgetAfter is how long a silent replica is listed.
+	// ForgetAfter is how long after its last report a replica is still listed.
 	ForgetAfter = 5 * time.Minute
 
-	// failureLasts outlasts the longest delay of the default backoff schedule. A consumer itself stays failing until a success.
-	failureLasts = 100 * time.Second
+	// failureLifetime is how long a failure suggests that failures go on. It outlasts the longest delay of the default
+	// backoff schedule.
+	failureLifetime = 100 * time.Second
 )
 
-// Replica is the last report of one consumer.
+// Replica is the last report of one consumer that reports to serve, the monitoring server.
 type Replica struct {
 	Source incident.Source `json:"-"`
 	report.Consumer
@@ -29,18 +30,18 @@ type Replica struct {
 	Silent bool      `json:"silent,omitempty"`
 }
 
-// before turns an age in the report into a time. An age of 0 means that there is none, and gives the zero time.
-func (r Replica) before(seconds int64) time.Time {
+// timeOfAge turns an age in the report into a time. An age of 0 means never, and gives the zero time.
+func (r Replica) timeOfAge(seconds int64) time.Time {
 	if seconds == 0 {
 		return time.Time{}
 	}
 	return r.At.Add(-time.Duration(seconds) * time.Second)
 }
 
-// LastSuccess is zero if it has had none.
-func (r Replica) LastSuccess() time.Time { return r.before(r.SuccessSeconds) }
+// LastSuccess is when the replica last processed a message, or zero.
+func (r Replica) LastSuccess() time.Time { return r.timeOfAge(r.SuccessSeconds) }
 
-// Label is its condition for people.
+// Label is the replica's condition for people.
 func (r Replica) Label() string {
 	switch {
 	case r.Silent:
@@ -63,8 +64,10 @@ func (r Replica) is(states ...condition.State) bool {
 	return slices.Contains(states, condition.State(r.Condition))
 }
 
+// fails reports whether the replica's calls are failing now. A consumer calls itself failing until its next success,
+// even if it gets no messages. So there must also be a sign that the failures go on.
 func (r Replica) fails() bool {
-	lately := r.FailureSeconds < int64(failureLasts.Seconds()) || r.Active || r.HandedOver
+	lately := r.FailureSeconds < int64(failureLifetime.Seconds()) || r.Active || r.HandedOver
 	return r.is(condition.Failing) && lately
 }
 
@@ -76,7 +79,7 @@ func (r Replica) consumes() bool {
 
 type replicas []Replica
 
-func (all replicas) that(match func(Replica) bool) (some replicas) {
+func (all replicas) matching(match func(Replica) bool) (some replicas) {
 	for _, r := range all {
 		if match(r) {
 			some = append(some, r)
@@ -86,13 +89,13 @@ func (all replicas) that(match func(Replica) bool) (some replicas) {
 }
 
 func (all replicas) reporting() replicas {
-	return all.that(func(r Replica) bool { return !r.Silent && !r.Stopped })
+	return all.matching(func(r Replica) bool { return !r.Silent && !r.Stopped })
 }
 
 // conditionSince returns the earliest time at which one of the replicas entered its current condition, or else now.
 func (all replicas) conditionSince(now time.Time) time.Time {
 	for _, r := range all {
-		now = earlier(now, r.before(r.ConditionSeconds))
+		now = earlier(now, r.timeOfAge(r.ConditionSeconds))
 	}
 	return now
 }
@@ -107,6 +110,7 @@ func (all replicas) releases() (names []string) {
 	return names
 }
 
+// causes adds up the replicas' failures by group of errors, and returns the largest groups.
 func (all replicas) causes() (largest []Cause) {
 	sums := map[string]report.Cause{}
 	for _, r := range all {

@@ -25,8 +25,9 @@ const (
 	settleTime = 30 * time.Second
 )
 
-// stateRules find a queue's state in its numbers and in the reports of its replicas (the consumers that report to serve). They
-// write nothing. [judge.current] weighs their finding against an open alarm, held messages and new dead letters.
+// stateRules find a queue's state in its numbers and in the reports of its replicas (the consumers that report to
+// serve, the monitoring server). They write nothing. [judge.current] weighs their finding against an open alarm, held
+// messages and new dead letters.
 type stateRules struct {
 	track     *Track
 	control   *Control
@@ -37,12 +38,15 @@ type stateRules struct {
 	fresh     bool // the broker's last answer is recent enough to judge by
 
 	// These are the results of the methods of [Queue] that have the same names.
-	pauseHolds, replicasAreGone, reportsCover, onlyFailuresShow bool
+	pauseIsEffective, replicasAreGone, reportsCover, onlyFailuresShow bool
 }
 
 // firstThatApplies tries the rules in their order. The last one applies to any queue.
 func (r *stateRules) firstThatApplies() (f finding) {
-	for _, rule := range []func() finding{r.vanished, r.paused, r.braked, r.reportedSick, r.unseen, r.unattended, r.requeued, r.failing, r.delayed, r.well} {
+	for _, rule := range []func() finding{
+		r.vanished, r.paused, r.braked, r.reportedSick, r.withoutNumbers,
+		r.withoutConsumer, r.requeued, r.failing, r.delayed, r.well,
+	} {
 		f = rule()
 		if f.state != "" {
 			break
@@ -64,9 +68,9 @@ func (r *stateRules) vanished() finding {
 	}
 }
 
-// pauseHolds reports whether the queue is paused, and really stands still. Only consumers that report to serve obey a pause.
-// If others go on working, the queue is judged as usual, so that the pause does not hide their failures.
-func (q *Queue) pauseHolds(now time.Time) bool {
+// pauseIsEffective reports whether the queue is paused, and really stands still. Only consumers that report to serve
+// obey a pause. If others go on working, the queue is judged as usual, so that the pause does not hide their failures.
+func (q *Queue) pauseIsEffective(now time.Time) bool {
 	if !q.Control.Paused() {
 		return false
 	}
@@ -78,15 +82,20 @@ func (q *Queue) pauseHolds(now time.Time) bool {
 	return !unheard && (!moves || keptAlive)
 }
 
+// paused is the rule for a queue that an operator has paused. It becomes due when people should be reminded of the
+// pause.
 func (r *stateRules) paused() finding {
 	c := r.control
-	if !r.pauseHolds {
+	if !r.pauseIsEffective {
 		return finding{}
 	}
 	pausedFor := r.now.Sub(c.PausedAt)
 	reason := fmt.Sprintf("It was paused by %s %s ago", c.PausedBy, formatWait(pausedFor))
 	reminders := r.reminders(pausedFor)
-	f := finding{state: Paused, kind: incident.Paused, since: c.PausedAt, reason: reason, due: reminders > 0, reminder: fmt.Sprint("/", c.PausedAt.Unix(), "/", reminders)}
+	f := finding{
+		state: Paused, kind: incident.Paused, since: c.PausedAt, reason: reason,
+		due: reminders > 0, reminder: fmt.Sprint("/", c.PausedAt.Unix(), "/", reminders),
+	}
 	if r.fresh {
 		f.reason += ", and has " + r.status.backlogText()
 		f.hasFigures = true
@@ -115,17 +124,17 @@ func (r *stateRules) braked() finding {
 		return finding{}
 	}
 	reason := "The brake has paused the consumer, because most messages failed"
-	if some := r.reporting.that(isBraked); len(some) > 0 {
-		reason = "The brake has paused the consumer" + r.where(some)
+	if some := r.reporting.matching(isBraked); len(some) > 0 {
+		reason = "The brake has paused the consumer" + r.inReplicas(some)
 	}
 	return finding{state: Failing, kind: incident.Braked, reason: reason, due: true}
 }
 
 func isBraked(r Replica) bool { return r.BrakedBy != "" }
 
-// where returns the end of a sentence, which says how many replicas are affected, and their release if only one is
+// inReplicas returns the end of a sentence, which says how many replicas are affected, and their release if only one is
 // known.
-func (r *stateRules) where(some replicas) string {
+func (r *stateRules) inReplicas(some replicas) string {
 	text := fmt.Sprintf(" in %d of %s", len(some), textfmt.Count(len(r.reporting), "replica"))
 	if releases := some.releases(); len(releases) == 1 {
 		text += ", on release " + releases[0]
@@ -135,20 +144,20 @@ func (r *stateRules) where(some replicas) string {
 
 // reportedSick is the rule for replicas that report failing calls, or else a dependency that is down.
 func (r *stateRules) reportedSick() finding {
-	sick, reason, delay := r.reporting.that(Replica.fails), "The latest calls have failed or hung", failureLasts
+	sick, reason, delay := r.reporting.matching(Replica.fails), "The latest calls have failed or hung", failureLifetime
 	if len(sick) == 0 {
-		sick, reason, delay = r.reporting.that(Replica.waitsForDependency), "The service or something that it needs is down", outageDelay
+		sick, reason, delay = r.reporting.matching(Replica.waitsForDependency), "The service or something that it needs is down", outageDelay
 	}
 	if len(sick) == 0 {
 		return finding{}
 	}
 	since := sick.conditionSince(r.now)
-	return finding{state: Failing, kind: incident.Failing, since: since, reason: reason + r.where(sick), advice: r.adviceFor(sick), due: lasted(since, delay, r.now) || r.timer.isLate()}
+	return finding{state: Failing, kind: incident.Failing, since: since, reason: reason + r.inReplicas(sick), advice: r.adviceFor(sick), due: lasted(since, delay, r.now) || r.timer.isLate()}
 }
 
 // adviceFor compares the sick replicas with those that work. It returns "" if the usual advice will do.
 func (r *stateRules) adviceFor(sick replicas) string {
-	well := r.reporting.that(func(one Replica) bool { return one.RecentDone > 0 && !one.fails() && !one.waitsForDependency() })
+	well := r.reporting.matching(func(one Replica) bool { return one.RecentDone > 0 && !one.fails() && !one.waitsForDependency() })
 	bad, good := sick.releases(), well.releases()
 	switch {
 	case len(bad) == 1 && len(good) > 0 && !slices.Contains(good, bad[0]):
@@ -168,15 +177,15 @@ var troubleTexts = map[incident.Trouble]string{
 	incident.Uncounted:   "Its broker gives no numbers, and no consumer reports",
 }
 
-// unseen is the rule for a queue without fresh numbers from its broker. If the broker gives none at all, the replicas'
-// reports may still tell the state.
-func (r *stateRules) unseen() finding {
+// withoutNumbers is the rule for a queue without fresh numbers from its broker. If the broker cannot count messages at
+// all, the replicas' reports may still tell the state.
+func (r *stateRules) withoutNumbers() finding {
 	switch {
 	case r.fresh:
 		return finding{}
-	case r.track.Trouble == incident.Uncounted && r.replicasAreGone && r.timer.isFollowed:
+	case r.track.Trouble == incident.Uncounted && r.replicasAreGone && r.timer.isCurrent:
 		return finding{state: NoConsumer, kind: incident.Stalled, since: r.track.ReportedAt, reason: "All its replicas have gone. Its broker does not tell the backlog", due: r.timer.isLate()}
-	case r.track.Trouble == incident.Uncounted && len(r.reporting.that(Replica.consumes)) > 0:
+	case r.track.Trouble == incident.Uncounted && len(r.reporting.matching(Replica.consumes)) > 0:
 		return r.byReportsAlone()
 	}
 	return finding{state: Unknown, since: r.track.AnsweredAt, reason: cmp.Or(troubleTexts[r.track.Trouble], "No serve has current numbers of it")}
@@ -209,7 +218,7 @@ func (r *stateRules) failing() finding {
 func (r *stateRules) well() finding {
 	s := r.status
 	switch {
-	case r.track.KeepsDeadLetters && r.track.DeadLetterHistory.areAllGuessed(r.track.DeadLetterQueues()):
+	case r.track.KeepsDeadLetters && r.track.DeadLetterHistory.allMayBeLive(r.track.DeadLetterQueues()):
 		return finding{state: Idle, reason: "It has " + textfmt.Amount(s.DeadLetters, "message") + ", and its name suggests failures"}
 	case r.track.KeepsDeadLetters:
 		return finding{state: Idle, reason: "It keeps dead letters, and has " + textfmt.Amount(s.DeadLetters, "message")}
@@ -244,11 +253,13 @@ func (r *stateRules) rejections() string {
 	return ", but seem to reject about " + textfmt.Number(n) + " a minute. Those are deleted, or go where serve cannot count them"
 }
 
+// wellWithBacklog is the part of [stateRules.well] for a queue that has a backlog, and no known success in the last
+// minute.
 func (r *stateRules) wellWithBacklog() finding {
 	switch s := r.status; {
 	case !s.LastSuccess.IsZero():
 		return finding{state: Flowing, reason: "A message was last " + s.DoneLabel() + " " + formatWait(r.now.Sub(s.LastSuccess)) + " ago"}
-	case r.track.Waits.Queue.MovedAt > 0 && r.timer.isFollowed:
+	case r.track.Waits.Queue.MovedAt > 0 && r.timer.isCurrent:
 		return finding{state: Flowing, reason: "Messages leave the queue. Nothing says whether they succeed"}
 	}
 	return finding{state: Unknown, reason: "It has " + r.status.backlogText() + ", and none has been seen to leave yet"}

@@ -8,20 +8,20 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
-// These are the state rules for messages that wait. [waitTimer] says whether a queue is late, and the rules here say why.
+// These are the state rules for messages that wait. A queue is late once a message has waited for its max wait.
+// [waitTimer] says whether that is so, and the rules here say why.
 
-// unattended is the rule for a backlog without a consumer. The broker does not count a worker that polls, or a braked consumer
-// that only takes a message now and then. So the rule does not apply while messages are seen to leave or to fail.
-func (r *stateRules) unattended() finding {
-	p := r.timer.latest()
-	polled := p.MovedAt > 0 && !lasted(p.standsSince(), stuckAfter, r.now)
+// withoutConsumer is the rule for a backlog that nobody consumes.
+func (r *stateRules) withoutConsumer() finding {
+	p := r.timer.mostLate()
+	polled := p.MovedAt > 0 && !lasted(p.stillSince(), stuckAfter, r.now)
 	probed := r.track.Progress.Run.Failed >= minFailures && !lasted(r.track.MovedAfter, maxGap, r.now)
 	if r.status.Consumers != 0 || r.status.Backlog <= 0 || polled || probed || r.now.Sub(r.control.ResumedAt) < settleTime {
 		return finding{}
 	}
 	// Other partitions move, so a client commits offsets without being a member of the group. The rule for a stuck partition
 	// applies.
-	if r.timer.stands(p) && r.timer.standsAlone(p) {
+	if r.timer.standsStill(p) && r.timer.standsStillAlone(p) {
 		return finding{}
 	}
 	reason := "Nobody consumes the queue, which has " + r.status.backlogText() + r.status.oldestText()
@@ -32,11 +32,11 @@ func (r *stateRules) unattended() finding {
 	return f
 }
 
-// requeued is the rule for messages that consumers reject and get again without end. It applies only if no replica
-// reports.
+// requeued is the rule for messages that consumers reject and get again without end. It applies only if no consumer
+// sends reports to serve, the monitoring server.
 func (r *stateRules) requeued() finding {
-	circling := place{backlog: &r.track.Waits.Requeued}
-	if len(r.reporting) > 0 || circling.size() == 0 || !r.timer.stands(circling) && r.track.Progress.Run.Failed < minFailures {
+	circling := queuePart{backlog: &r.track.Waits.Requeued}
+	if len(r.reporting) > 0 || circling.size() == 0 || !r.timer.standsStill(circling) && r.track.Progress.Run.Failed < minFailures {
 		return finding{}
 	}
 	reason := "Messages are requeued again and again"
@@ -51,10 +51,10 @@ func (r *stateRules) requeued() finding {
 
 // delayed is the rule for a backlog that stands still, or that moves but has reached the max wait.
 func (r *stateRules) delayed() finding {
-	p := r.timer.latest()
+	p := r.timer.mostLate()
 	switch {
 	case r.status.Backlog <= 0:
-	case r.timer.stands(p):
+	case r.timer.standsStill(p):
 		return r.stuck(p)
 	case r.status.Wait() >= r.timer.limit:
 		return r.fallingBehind(p)
@@ -62,7 +62,8 @@ func (r *stateRules) delayed() finding {
 	return finding{}
 }
 
-func (r *stateRules) fallingBehind(p place) finding {
+// fallingBehind returns the finding for a backlog that moves too slowly.
+func (r *stateRules) fallingBehind(p queuePart) finding {
 	f := finding{state: FallingBehind, kind: incident.FallingBehind, since: p.since(), due: r.timer.isLate(), mayBeNormal: true}
 	f.reason = "It has " + r.status.backlogText() + r.status.oldestText() + ", and the limit is " + formatWait(r.timer.limit)
 	f.hasFigures = true
@@ -83,8 +84,8 @@ func (r *stateRules) fallingBehind(p place) finding {
 }
 
 // stuck returns the finding for a backlog that stands still. The cases that can name a cause come first.
-func (r *stateRules) stuck(p place) finding {
-	f := finding{state: Stuck, kind: incident.Stuck, since: r.timer.standsSince(p), due: r.timer.isLate()}
+func (r *stateRules) stuck(p queuePart) finding {
+	f := finding{state: Stuck, kind: incident.Stuck, since: r.timer.stillSince(p), due: r.timer.isLate()}
 	age, messages := formatWait(r.now.Sub(f.since)), textfmt.Amount(p.size(), "message")
 	switch {
 	case p.backlog == &r.track.Waits.Overdue:
@@ -93,7 +94,7 @@ func (r *stateRules) stuck(p place) finding {
 	case p.partition != nil && 2*p.partition.Blocked > p.size():
 		f.reason = fmt.Sprintf("An open transaction has kept %s of partition %s waiting for %s", messages, p.partition.Name, age)
 		f.advice = "Find its producer with kafka-transactions.sh describe-producers: the consumer is not at fault"
-	case r.timer.standsAlone(p):
+	case r.timer.standsStillAlone(p):
 		f.reason = fmt.Sprintf("Partition %s has stood at offset %d for %s, with %s, while others move", p.partition.Name, p.partition.Offset.Or(p.partition.FirstEnd), age, messages)
 		f.advice = "Check that record with holdfast park, and the member that has the partition: more consumers do not help"
 	case r.status.DonePerMinute == incident.Unknown:

@@ -19,11 +19,11 @@ type State string
 
 // The states.
 const (
-	Failing       State = "failing"
-	Stuck         State = "stuck"
+	Failing       State = "failing" // such as when most attempts fail, or messages are dead-lettered or held
+	Stuck         State = "stuck"   // messages wait, and none leaves
 	NoConsumer    State = "no_consumer"
-	Paused        State = "paused"
-	FallingBehind State = "falling_behind"
+	Paused        State = "paused"         // by an operator
+	FallingBehind State = "falling_behind" // messages are finished, but too late
 	Unknown       State = "unknown"
 	Flowing       State = "flowing"
 	Idle          State = "idle"
@@ -40,10 +40,10 @@ func (s State) Well() bool { return s == Flowing || s == Idle }
 // Label is the state for people.
 func (s State) Label() string { return strings.ReplaceAll(string(s), "_", " ") }
 
-// Mutable returns the states that are normal for some services.
+// Mutable returns the states that a person may mute, because they are normal for some services.
 func Mutable() []State { return []State{NoConsumer, Stuck, FallingBehind} }
 
-// Status is a queue as people see it. A count is -1 if it is not known.
+// Status is a queue as people see it, in the console, the commands and the JSON API. A count is -1 if it is not known.
 type Status struct {
 	incident.Source
 	Team string `json:"team,omitempty"`
@@ -51,25 +51,27 @@ type Status struct {
 	State    State     `json:"state"`
 	Since    time.Time `json:"since,omitzero"`
 	Reason   string    `json:"reason"`
-	Muted    bool      `json:"muted,omitempty"`
-	BrakedBy string    `json:"braked_by,omitempty"`
+	Muted    bool      `json:"muted,omitempty"`     // the state raises no alarm
+	BrakedBy string    `json:"braked_by,omitempty"` // the group of errors for which a consumer has paused itself
 	Warnings []string  `json:"warnings,omitempty"`
 
-	// Remark is Reason without the figures that a list of queues has in its columns. It is empty if Reason says no more.
+	// Remark is Reason without the figures that a list of queues has in its columns. It is empty if Reason says no
+	// more.
 	Remark string `json:"-"`
 
 	// Due is true while the state is an incident. Until then, it may be normal for the queue.
 	Due     bool   `json:"due"`
 	Advice  string `json:"advice,omitempty"`
-	TakenBy string `json:"taken_by,omitempty"`
-	Watched bool   `json:"watched"`
+	TakenBy string `json:"taken_by,omitempty"` // the person who looks after the incident
+	Watched bool   `json:"watched"`            // false if a person or the configuration has excluded the queue
 
-	// WaitSeconds is how long the oldest unfinished message has waited. RecentWaits has its peak in each of the last 60 minutes.
+	// WaitSeconds is how long the oldest unfinished message has waited. RecentWaits has its peak in each of the last 60
+	// minutes. The queue is late once the wait reaches MaxWaitSeconds.
 	WaitSeconds    int64       `json:"wait_seconds"`
 	RecentWaits    []int64     `json:"recent_waits,omitempty"`
 	MaxWaitSeconds int64       `json:"max_wait_seconds"`
 	MaxWaitOrigin  LimitOrigin `json:"max_wait_origin"`
-	Acceptable     bool        `json:"acceptable,omitempty"` // the wait of its last alarm can be accepted as normal
+	Acceptable     bool        `json:"acceptable,omitempty"` // a person can accept the wait of the last alarm as normal
 
 	// LearntWaitSeconds is set if the max wait was raised, because waits of that length have ended twice without help.
 	LearntWaitSeconds int64 `json:"learnt_wait_seconds,omitempty"`
@@ -77,23 +79,22 @@ type Status struct {
 	// SuggestedMaxWaitSeconds is the max wait that accepting would set.
 	SuggestedMaxWaitSeconds int64 `json:"suggested_max_wait_seconds,omitempty"`
 
-	// Failed is the one number of its failed messages. Postponed is how many of Held are only retrying.
+	// FailedCount is the total of the queue's failed messages. Package contents adds it up from FailedParts.
 	queues.FailedCount
 	FailedParts FailedParts `json:"-"`
-	Postponed   int64       `json:"postponed,omitempty"`
+	Postponed   int64       `json:"postponed,omitempty"` // the part of Held that has not failed
 
-	// Unnamed may have failed in this queue too, but nothing proves it. Failed leaves them out, as a replay does.
+	// Unnamed are dead letters that may have failed in this queue too, but nothing proves it. The total leaves them
+	// out, and so does a replay.
 	Unnamed []queues.UnnamedLetters `json:"unnamed,omitempty"`
 
-	// Holding says that held or postponed messages are the reason of the state.
+	// Holding says that the messages in Held are the reason of the state.
 	Holding bool `json:"-"`
 
-	// DeadLetters wait in DeadLetterQueues or in the store. NewDeadLetters says that new ones are the reason of the state.
-	// UsualDeadLetters may come within five minutes without an alarm.
-	DeadLetters      int64    `json:"dead_letters,omitempty"`
+	DeadLetters      int64    `json:"dead_letters,omitempty"` // those in DeadLetterQueues and in the failure store
 	DeadLetterQueues []string `json:"dead_letter_queues,omitempty"`
-	NewDeadLetters   bool     `json:"new_dead_letters,omitempty"`
-	UsualDeadLetters int64    `json:"usual_dead_letters,omitempty"`
+	NewDeadLetters   bool     `json:"new_dead_letters,omitempty"`   // new ones are the reason of the state
+	UsualDeadLetters int64    `json:"usual_dead_letters,omitempty"` // so many in five minutes raise no alarm
 
 	// Acknowledged says that DonePerMinute and LastSuccess are about acknowledgements, which prove no success.
 	Acknowledged     bool  `json:"acknowledged,omitempty"`
@@ -101,30 +102,31 @@ type Status struct {
 
 	Backlog         int64     `json:"backlog"`
 	Retrying        int64     `json:"retrying"`
-	Held            int64     `json:"held"`
+	Held            int64     `json:"held"` // still retried after their last attempt, or postponed by a handler
 	Consumers       int64     `json:"consumers"`
 	DonePerMinute   int64     `json:"done_per_minute"`
 	FailedPerMinute int64     `json:"failed_per_minute"`
 	LastSuccess     time.Time `json:"last_success,omitzero"`
 	EmptyInSeconds  int64     `json:"empty_in_seconds,omitempty"` // only while the backlog shrinks
 
-	// Of the replicas that are Reporting, Confirmed obey the current Control.
-	Control   Control  `json:"control,omitzero"`
+	Control Control `json:"control,omitzero"`
+
+	// These are about replicas, which are the consumers that send reports to serve, the monitoring server.
 	Reporting int      `json:"reporting"`
-	Confirmed int      `json:"confirmed"`
-	Silent    int      `json:"silent,omitempty"`
+	Confirmed int      `json:"confirmed"`        // those of Reporting that have applied the current Control
+	Silent    int      `json:"silent,omitempty"` // those whose reports have ceased without a stop
 	Releases  []string `json:"releases,omitempty"`
-	Causes    []Cause  `json:"causes,omitempty"`
+	Causes    []Cause  `json:"causes,omitempty"` // their most frequent errors
 }
 
-// LimitOrigin says where the limit for a queue's wait comes from.
+// LimitOrigin says where a queue's max wait comes from.
 type LimitOrigin string
 
 // The origins. A later one outranks an earlier one.
 const (
-	Learnt    LimitOrigin = "learnt"
-	SetInFile LimitOrigin = "file"
-	SetOnPage LimitOrigin = "page"
+	Learnt    LimitOrigin = "learnt" // nobody has set it
+	SetInFile LimitOrigin = "file"   // in serve's configuration
+	SetOnPage LimitOrigin = "page"   // by an operator, as on the queue's page in the console
 )
 
 // Wait is WaitSeconds as a duration.
@@ -143,7 +145,7 @@ func (s Status) oldestText() string {
 // MaxWait is MaxWaitSeconds as a duration.
 func (s Status) MaxWait() time.Duration { return time.Duration(s.MaxWaitSeconds) * time.Second }
 
-// WhyMaxWait explains a max wait that a rhythm has raised, or is empty.
+// WhyMaxWait explains a max wait that was raised because long waits came again. Otherwise it is empty.
 func (s Status) WhyMaxWait() string {
 	if s.LearntWaitSeconds == 0 {
 		return ""
@@ -156,7 +158,7 @@ func (s Status) SuggestedMaxWait() time.Duration {
 	return time.Duration(s.SuggestedMaxWaitSeconds) * time.Second
 }
 
-// DoneLabel claims no more than is known of the messages in DonePerMinute.
+// DoneLabel is the word for the messages in DonePerMinute. It calls them done only if their success is known.
 func (s Status) DoneLabel() string {
 	if s.Acknowledged {
 		return "acknowledged"
@@ -175,7 +177,7 @@ type Partition struct {
 // EmptyIn is EmptyInSeconds as a duration.
 func (s Status) EmptyIn() time.Duration { return time.Duration(s.EmptyInSeconds) * time.Second }
 
-// Confirmation says how far a setting has got.
+// Confirmation says how many replicas have applied the current Control.
 func (s Status) Confirmation() string {
 	if s.Reporting+s.Silent == 0 {
 		return "No replica reports to serve, so none obeys yet"
@@ -183,16 +185,17 @@ func (s Status) Confirmation() string {
 	return fmt.Sprintf("Confirmed by %d of %s", s.Confirmed, textfmt.Count(s.Reporting+s.Silent, "replica"))
 }
 
-// Cause is a group of recent failures. It has a Title once the store has one of the queue's messages in that group.
+// Cause counts the recent failures of one group of similar errors, as the consumers report them. Reports have no error
+// text, so Title is empty until the failure store has one of the queue's messages in that group.
 type Cause struct {
 	report.Cause
 	Title string `json:"title,omitempty"`
 }
 
-// Name is the best that is known of the cause.
+// Name is the title of the error, or else its type or its group's id.
 func (c Cause) Name() string { return cmp.Or(c.Title, c.Type, "group "+c.Group) }
 
-// Point is one minute of a queue. Release is one that has first reported in it.
+// Point is one minute of a queue's history. Release is set if a consumer has reported a new release in that minute.
 type Point struct {
 	At      time.Time `json:"at"`
 	Done    int64     `json:"done"`
@@ -204,16 +207,17 @@ type Point struct {
 // HistoryLength is how long points are kept.
 const HistoryLength = 24 * time.Hour
 
-// Detail is all that is known of one queue. Minutes in which nothing was seen have no point.
+// Detail is all that is known of one queue.
 type Detail struct {
 	Status
-	Why      string    `json:"why,omitempty"` // of Control
+	Why      string    `json:"why,omitempty"` // the reason that was given for the last change of Control
 	Replicas []Replica `json:"replicas"`
-	History  []Point   `json:"history"`
+	History  []Point   `json:"history"` // lacks the minutes in which nothing was seen
 
 	Partitions []Partition `json:"partitions,omitempty"`
 
-	// Findings are for a command that has the database. They may name other queues, so the console does not send them.
+	// Findings are the faults that a scan of the broker has found in the queue. Only a command that reads the database
+	// gets them. They may name other queues, so the console's API leaves them out.
 	Findings []incident.ShortFinding `json:"-"`
 }
 
@@ -223,18 +227,22 @@ type Overview struct {
 	Incidents []incident.Incident
 }
 
-// Store is the failure store's part. seen is what the caller has just heard from the brokers, and may be empty.
+// Store is how the console and the commands read and change the queues' records. The failure store implements it. In
+// its methods, seen is what the caller has just heard from the brokers, and may be empty.
 type Store interface {
 	// Overview covers only the queues with these names, if there are any.
 	Overview(ctx context.Context, seen incident.Survey, names ...string) (Overview, error)
 	Detail(ctx context.Context, seen incident.Survey, in incident.Source, history time.Duration) (Detail, error)
+
+	// Steer applies an operator's change to a queue, and records it in the audit log.
 	Steer(ctx context.Context, in incident.Source, c Change) (warnings []string, err error)
 
 	Directory(ctx context.Context) (Directory, error)
 
-	// Record follows the queues of a store that has no server.
+	// Record adds a poll to the queues' records, for a store that has no server to do that.
 	Record(ctx context.Context, seen incident.Survey) error
 
-	// SaveReplicas takes their times by this machine's clock. If changed is true, open pages are updated.
+	// SaveReplicas stores consumers' reports, whose times must be by this machine's clock. If changed is true, the
+	// console's open pages are updated.
 	SaveReplicas(ctx context.Context, replicas []Replica, changed bool) error
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// statusBuilder works out the numbers and warnings of a [Status] from a queue's record and its replicas' reports. A [judge]
-// then adds the state.
+// statusBuilder works out the numbers and warnings of a [Status] from a queue's record and the reports of its replicas
+// (the consumers that report to serve, the monitoring server). A [judge] then adds the state.
 type statusBuilder struct {
 	*Queue
 	now       time.Time
@@ -52,6 +52,7 @@ func (b *statusBuilder) describe(brakes incident.Brakes) {
 	b.describeControl()
 }
 
+// describeCounters fills in what the broker has counted.
 func (b *statusBuilder) describeCounters(brakes incident.Brakes) {
 	s, t := &b.status, &b.Track
 	s.Backlog = t.backlog()
@@ -79,6 +80,7 @@ func (b *statusBuilder) describeCounters(brakes incident.Brakes) {
 	}
 }
 
+// describeWaits fills in the wait, and warns if it raises no alarm.
 func (b *statusBuilder) describeWaits() {
 	s, w := &b.status, &b.Track.Waits
 	switch {
@@ -94,7 +96,7 @@ func (b *statusBuilder) describeWaits() {
 	s.RecentWaits = b.Track.RecentWaits
 }
 
-// Partitions returns those of a queue on Kafka, as of the last count.
+// Partitions returns the partitions of a queue on Kafka, as of the last poll.
 func (q *Queue) Partitions() (all []Partition) {
 	w := &q.Track.Waits
 	for _, p := range w.Partitions {
@@ -103,13 +105,14 @@ func (q *Queue) Partitions() (all []Partition) {
 	return all
 }
 
+// describeReports adds what the replicas report. Their counts replace the broker's if they cover all consumers.
 func (b *statusBuilder) describeReports() {
 	s := &b.status
 	s.Reporting = len(b.reporting)
-	s.Silent = len(b.Replicas.that(func(r Replica) bool { return r.Silent && !r.Stopped }))
+	s.Silent = len(b.Replicas.matching(func(r Replica) bool { return r.Silent && !r.Stopped }))
 	s.Releases = b.reporting.releases()
 	s.Causes = b.reporting.causes()
-	if consuming := len(b.reporting.that(Replica.consumes)); consuming > 0 {
+	if consuming := len(b.reporting.matching(Replica.consumes)); consuming > 0 {
 		s.Consumers = max(s.Consumers, int64(consuming))
 	}
 	var done, failed int64
@@ -131,6 +134,8 @@ func (b *statusBuilder) describeReports() {
 	}
 }
 
+// describeControl removes the operators' settings that have expired, and adds the warnings about silent replicas and a
+// pause.
 func (b *statusBuilder) describeControl() {
 	s := &b.status
 	if !b.now.Before(s.Control.PassBrakeUntil) {
@@ -150,7 +155,7 @@ func (b *statusBuilder) describeControl() {
 	if !s.Control.Paused() {
 		return
 	}
-	if !b.pauseHolds(b.now) {
+	if !b.pauseIsEffective(b.now) {
 		s.Warnings = append(s.Warnings, "the pause does not stop this queue: it has consumers that do not report to serve")
 	}
 	if b.Track.Limits != nil {

@@ -10,81 +10,93 @@ import (
 )
 
 const (
-	// Numbers are outdated after freshFor, or after troubledFor if a later question has failed.
+	// The broker's last answer stays fresh for freshFor, or only for troubledFor if a later poll has failed.
 	freshFor    = 75 * time.Second
 	troubledFor = 20 * time.Second
 
 	// maxGap is the longest time between two polls whose counters are compared.
 	maxGap = 2 * time.Minute
 
-	// minStep skips a poll that another server has just made.
+	// minStep is the shortest such time. Several servers may poll the same queue, one just after another.
 	minStep = 5 * time.Second
 
+	// recentMinutes is the length of [Track.RecentWaits].
 	recentMinutes = 60
 )
 
-// Track is what the servers of a store remember of a queue. Its fields are stored as JSON.
+// Track is what serve, the monitoring server, remembers of a queue from one poll of its broker to the next.
+// [Queue.Observe] updates it. All servers of a failure store share it as JSON, so its fields cannot be renamed.
 type Track struct {
-	AskedAt time.Time
-	Trouble incident.Trouble `json:",omitempty"`
-	Every   time.Duration    `json:",omitempty"`
-	Limits  *queues.Rules    `json:",omitempty"`
-	MaxWait time.Duration    `json:",omitempty"` // from serve's file
-	Ignored bool             `json:",omitempty"` // likewise
+	AskedAt time.Time // the last poll, even if that has failed
 
-	// NeverConsumed is true until a queue that may have no service is seen to have one.
+	// These are copied from the polls. See [incident.Queue].
+	Trouble incident.Trouble `json:",omitempty"`
+	Every   time.Duration    `json:",omitempty"` // the extra time between two polls, if queues must take turns
+	Limits  *queues.Rules    `json:",omitempty"`
+	MaxWait time.Duration    `json:",omitempty"`
+	Ignored bool             `json:",omitempty"`
+
+	// NeverConsumed is true until a queue that may have no service shows a sign of one. Its wait does not alarm
+	// meanwhile.
 	NeverConsumed bool  `json:",omitempty"`
-	FirstBacklog  int64 `json:",omitempty"`
+	FirstBacklog  int64 `json:",omitempty"` // at the first poll; 0 if the queue was created while serve watched
 	presence
 
-	// KeepsDeadLetters is true for a dead-letter queue that belongs to no single watched queue, and so has its own state.
+	// KeepsDeadLetters is true for a dead-letter queue that belongs to no single watched queue, and so has its own
+	// state.
 	KeepsDeadLetters bool `json:",omitempty"`
 
-	// These are as in [incident.Queue].
+	// These are copied from the polls too.
 	HasOtherGroups bool                    `json:",omitempty"`
 	Unrouted       string                  `json:",omitempty"`
 	Findings       []incident.ShortFinding `json:",omitempty"`
 
-	// MayHoldDelayedTasks comes from the queue's role. Prompt is true once a message was done as soon as it came.
+	// MayHoldDelayedTasks says that the queue's library, such as Celery, keeps a delayed task unacknowledged until it
+	// is due. Prompt is true once a task of such a queue was done as soon as it came.
 	MayHoldDelayedTasks bool `json:",omitempty"`
 	Prompt              bool `json:",omitempty"`
 
-	// These are the broker's last answer. Nobody waits for Passed of Ready.
+	// These are the broker's last answer. Held counts the messages that are still retried after their last attempt, or
+	// that a handler has postponed.
 	AnsweredAt             time.Time `json:",omitzero"`
 	Ready, Consumers, Held int64
-	HeldIsGuess            bool      `json:",omitempty"`
-	Passed                 int64     `json:",omitempty"`
-	Baseline               *baseline `json:",omitempty"`
+	HeldIsGuess            bool      `json:",omitempty"` // they may all be ordinary retries
+	Passed                 int64     `json:",omitempty"` // the part of Ready that a Kafka group may never read
+	Baseline               *baseline `json:",omitempty"` // the broker's counters, or nil
 
-	HeldFailed heldCount `json:",omitzero"`
+	HeldFailed heldCount `json:",omitzero"` // the part of Held that has had its last attempt
 
-	DeadLetters       int64             `json:",omitempty"`
-	DeadLetterAt      time.Time         `json:",omitzero"`
+	DeadLetters       int64             `json:",omitempty"` // a running total, in the store and on the broker
+	DeadLetterAt      time.Time         `json:",omitzero"`  // when that total last grew
 	DeadLetterHistory deadLetterHistory `json:"Letters,omitzero"`
-	Abandoned         int64             `json:",omitempty"` // by the broker, since the queue was last well
+	Abandoned         int64             `json:",omitempty"` // messages that the broker has given up on since WellAt
 
 	Progress   progress
-	MovedAfter time.Time `json:",omitzero"` // a consumer has had a message after then
+	MovedAfter time.Time `json:",omitzero"` // the last poll after which a delivery has ended, in success or failure
 
 	Waits     waits     `json:",omitzero"`
 	Habit     habit     `json:",omitzero"`
 	Hold      hold      `json:",omitzero"`
 	Alarm     alarm     `json:",omitzero"`
-	WellAt    time.Time `json:",omitzero"` // its last incident has ended by then
-	ExcusedAt time.Time `json:",omitzero"` // it was last paused or muted, so the wait until then does not count
+	WellAt    time.Time `json:",omitzero"` // the last poll at which the queue was flowing or idle
+	ExcusedAt time.Time `json:",omitzero"` // when it was last paused or muted; the wait until then does not count
 
-	Reported    map[string][2]int64 `json:",omitempty"` // done and failed, by instance
-	ReportedAt  time.Time           `json:",omitzero"`
-	Releases    []string            `json:",omitempty"`
-	Minute      Point               `json:",omitzero"`
-	RecentWaits []int64             `json:",omitempty"` // see [Status]
+	// These come from replicas, which are the consumers that send reports to serve.
+	Reported   map[string][2]int64 `json:",omitempty"` // the totals of done and of failed attempts, by instance
+	ReportedAt time.Time           `json:",omitzero"`  // the last poll at which a replica was reporting
+	Releases   []string            `json:",omitempty"`
 
-	Shown       State `json:",omitempty"` // open pages are updated when it changes
-	ShownFailed int64 `json:",omitempty"` // likewise
-	Unwell      bool  `json:",omitempty"` // it may alarm, so its Limits are wanted
+	Minute      Point   `json:",omitzero"`  // the current minute of the queue's history
+	RecentWaits []int64 `json:",omitempty"` // the longest wait in each recent minute, in seconds, the oldest first
+
+	// The failure store compares the status with these, to know when the console's open pages need an update.
+	Shown       State `json:",omitempty"`
+	ShownFailed int64 `json:",omitempty"`
+
+	Unwell bool `json:",omitempty"` // the queue may alarm, so serve should look up its Limits
 }
 
-// Queue is all that is stored of one source queue.
+// Queue is all that is stored of one source queue, which is a queue that a service consumes.
 type Queue struct {
 	incident.Source
 	Track    Track
@@ -103,6 +115,7 @@ func (t *Track) maxCountAge() time.Duration { return maxGap + t.Every }
 
 func (t *Track) isRecent(countedAt, now time.Time) bool { return now.Sub(countedAt) <= t.maxCountAge() }
 
+// backlog counts the messages that are ready or unacknowledged, and the retries that should have returned by now.
 func (t *Track) backlog() int64 {
 	n := grown(t.Passed, t.Ready)
 	if t.Baseline != nil {
@@ -111,12 +124,13 @@ func (t *Track) backlog() int64 {
 	return n
 }
 
-// countsAcknowledgements is false if only the size of the backlog tells of progress.
+// countsAcknowledgements reports whether the broker counts the queue's acknowledgements. If not, progress shows mainly
+// in a shrinking backlog.
 func (t *Track) countsAcknowledgements() bool {
 	return t.Baseline != nil && t.Baseline.Finished.Known()
 }
 
-// Glance takes current numbers from somebody who has not followed the queue, and so leaves its waits alone.
+// Glance takes the broker's current numbers, but does not update the waits, the progress or the alarm.
 func (q *Queue) Glance(seen incident.Queue, now time.Time) {
 	t := &q.Track
 	t.noteHeld(seen, now)
@@ -135,8 +149,8 @@ func (q *Queue) Glance(seen incident.Queue, now time.Time) {
 	t.HeldIsGuess = seen.HeldIsGuess
 }
 
-// forgetCounters drops what cannot be compared across a long gap between polls. It keeps a long wait, and what an open
-// alarm rests on, because a gap is no recovery.
+// forgetCounters drops what cannot be compared across a long gap between polls. It keeps a very long wait, and what an
+// open alarm rests on, because a gap is no recovery.
 func (t *Track) forgetCounters() {
 	w := &t.Waits
 	last := t.Baseline
@@ -151,24 +165,25 @@ func (t *Track) forgetCounters() {
 	if w.Queue.wait(w.CountedAt) >= maxDrainTime {
 		return
 	}
-	if last != nil && w.Queue.size() > 0 {
+	if last != nil && w.Queue.size() > 0 { // the wait will go on if nothing was finished during the gap
 		w.BeforeGap = beforeGap{Since: w.Queue.since(), Finished: last.Finished}
 	}
 	w.Queue = backlog{}
 }
 
-// Observe takes a server's poll. stored counts the queue's failed messages in the store so far. It returns a minute that has ended.
+// Observe adds one poll of the broker to the queue's record. stored is the number of the queue's messages that the
+// failure store has. If the poll begins a new minute, Observe returns the one that has ended, for the queue's history.
 func (q *Queue) Observe(seen incident.Queue, stored int64, now time.Time) (ended Point) {
 	t := &q.Track
 	mayHaveNoService := t.mayHaveNoService(seen)
 	isFirstAnswer := t.AnsweredAt.IsZero() || t.KeepsDeadLetters
 	sizeBefore := t.backlog()
-	seen.Trouble = q.troubleOf(seen, now)
+	seen.Trouble = q.decideIfMissed(seen, now)
 	t.takeSettings(seen, now)
 	newDeadLetters, places := t.DeadLetterHistory.count(seen.DeadLetters, now)
 	t.noteDeadLetters(stored+t.DeadLetterHistory.OnBroker, now)
 	t.Waits.Inherited = cmp.Or(t.Waits.Inherited, t.Progress.takeOldClocks())
-	q.keepReleasedAcceptance()
+	q.freezeLegacyAcceptance()
 	t.inheritHold()
 	q.Glance(seen, now)
 	if t.Trouble == incident.Deleted {
@@ -182,13 +197,13 @@ func (q *Queue) Observe(seen incident.Queue, stored int64, now time.Time) (ended
 		counted = q.advance(seen, t.DeadLetters, reported)
 		q.notePresence(counted.Done+counted.Arrived+reported.Done > 0, now)
 	case t.Trouble == incident.Uncounted:
-		q.waitForReplicas(now)
+		q.updateWaitByReplicas(now)
 	}
 	if isFirstAnswer && t.AppearedAt.IsZero() {
 		t.FirstBacklog = t.backlog()
 	}
 	t.NeverConsumed = mayHaveNoService && seen.Consumers <= 0 && counted.Done == 0 && !t.suggestsService(sizeBefore)
-	if q.pauseHolds(now) {
+	if q.pauseIsEffective(now) {
 		t.Progress = progress{}
 	}
 	newDeadLetters += t.uncountedDeadLetters(counted, now)
@@ -196,18 +211,19 @@ func (q *Queue) Observe(seen incident.Queue, stored int64, now time.Time) (ended
 		t.DeadLetterHistory.follow(newDeadLetters, places, q.doneIn(counted, reported), now)
 	}
 	t.Alarm.noteDone(counted.Done)
-	q.follow(now)
+	q.recordJudgement(now)
 	t.noteAbandoned(counted.abandoned)
 	q.addToMinute(counted, reported, now)
 	return ended
 }
 
+// mayHaveNoService reports whether serve only guesses that the queue has a service, and no earlier poll has shown one.
 func (t *Track) mayHaveNoService(seen incident.Queue) bool {
 	return seen.Guessed && (t.NeverConsumed || t.AskedAt.IsZero() || t.KeepsDeadLetters)
 }
 
-// uncountedDeadLetters returns the rejected deliveries that stand in for dead letters during a wave. They keep the wave
-// on if its dead-letter queue is gone, or loses messages as fast as they come.
+// uncountedDeadLetters returns the rejected deliveries that count as dead letters during a wave (a run of new dead
+// letters that alarms). They keep the wave on if its dead-letter queue is gone, or loses messages as fast as they come.
 func (t *Track) uncountedDeadLetters(counted step, now time.Time) int64 {
 	if t.DeadLetterHistory.Wave.isOn() && now.Sub(t.DeadLetterAt) > maxGap && t.Progress.rejectsSteadily() {
 		return counted.Unexplained
@@ -219,7 +235,7 @@ func (t *Track) hasCountedDeadLetters(seen incident.Queue) bool {
 	return seen.DeadLetters.AreCounted() && t.Trouble != incident.Unreachable
 }
 
-// takeSettings takes what the server knows of the queue beside its numbers.
+// takeSettings copies what a poll says about the queue in addition to its numbers.
 func (t *Track) takeSettings(seen incident.Queue, now time.Time) {
 	if seen.IsNew && t.AskedAt.IsZero() {
 		t.AppearedAt = now
@@ -236,7 +252,8 @@ func (t *Track) takeSettings(seen incident.Queue, now time.Time) {
 	t.Limits = cmp.Or(seen.Limits, t.Limits)
 }
 
-// holdsOnlyDelayedTasks is false for a queue whose tasks used to run at once. If those begin to wait, they may be retries.
+// holdsOnlyDelayedTasks reports whether the queue's unacknowledged messages are taken for tasks that are not due yet.
+// That ends once a task has run at once: if such tasks begin to wait, they may be retries.
 func (t *Track) holdsOnlyDelayedTasks() bool { return t.MayHoldDelayedTasks && !t.Prompt }
 
 // doneIn returns the successes since the last poll, from the replicas' reports or else from the broker's counters. It
@@ -251,6 +268,7 @@ func (q *Queue) doneIn(counted, reported step) int64 {
 	return incident.Unknown
 }
 
+// noteAbandoned adds to Abandoned, or clears it if this poll has found the queue well.
 func (t *Track) noteAbandoned(n int64) {
 	t.Abandoned += n
 	if t.WellAt.Equal(t.AskedAt) {
@@ -258,11 +276,11 @@ func (t *Track) noteAbandoned(n int64) {
 	}
 }
 
-func (t *Track) noteDeadLetters(n int64, now time.Time) {
-	if n > t.DeadLetters && !t.AnsweredAt.IsZero() {
+func (t *Track) noteDeadLetters(total int64, now time.Time) {
+	if total > t.DeadLetters && !t.AnsweredAt.IsZero() {
 		t.DeadLetterAt = now
 	}
-	t.DeadLetters = n
+	t.DeadLetters = total
 }
 
 // turnMinute starts a new minute of the history if now lies in one, and returns the minute that has ended. It also
@@ -280,8 +298,9 @@ func (t *Track) turnMinute(now time.Time) (ended Point) {
 	return ended
 }
 
-// addToMinute adds a poll to the current minute of the history. It prefers the reports, which are exact, unless the
-// queue has other consumers too. It also notes a new release, which keeps the current wait from being learnt as normal.
+// addToMinute adds a poll to the current minute of the history. counted is the work by the broker's counters, and
+// reported that by the consumers' reports. The reports are exact, and so are preferred unless the queue has other
+// consumers too.
 func (q *Queue) addToMinute(counted, reported step, now time.Time) {
 	t := &q.Track
 	if q.reportsCover() {
@@ -298,7 +317,7 @@ func (q *Queue) addToMinute(counted, reported step, now time.Time) {
 	if running := q.Replicas.reporting().releases(); len(running) > 0 {
 		if i := slices.IndexFunc(running, func(name string) bool { return !slices.Contains(t.Releases, name) }); i >= 0 {
 			t.Minute.Release = running[i]
-			t.Habit.help(now) // a deploy may be the fix
+			t.Habit.noteHelp(now) // a deploy may be the fix
 		}
 		t.Releases = running
 	}
@@ -311,7 +330,7 @@ func (q *Queue) reportsCover() bool {
 	return n > 0 && (n >= q.Track.Consumers || !q.Track.countsAcknowledgements())
 }
 
-// takeReported returns what the replicas have done since the last call. Of a new one, only its last minute counts.
+// takeReported returns what the replicas have done since the last call. Of a new replica, only the last minute counts.
 func (q *Queue) takeReported(now time.Time) step {
 	sum := step{At: now}
 	totals := map[string][2]int64{}
@@ -331,5 +350,5 @@ func (q *Queue) takeReported(now time.Time) step {
 	return sum
 }
 
-// IsEmpty reports whether the minute is not worth keeping.
+// IsEmpty reports whether the point has nothing but its time, and so is not worth keeping.
 func (p Point) IsEmpty() bool { return p == Point{At: p.At} }

@@ -1,8 +1,5 @@
 package queuestate
 
-// This file takes the broker's counters at one poll, and updates a queue's waits and progress from them. progress.go
-// explains the baseline (the counters at one poll) and the step (the work between two polls).
-
 import (
 	"cmp"
 	"time"
@@ -11,9 +8,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
-// advance replaces the baseline, updates the waits and the progress, and returns the step. It does nothing if the
-// counters are hardly newer than the last, or are missing only briefly. reported is the work that the consumers have
-// reported to serve.
+// This file takes the broker's counters at one poll, and updates a queue's waits and progress from them. A baseline is
+// the counters at one poll, and a step is the work between two polls: see progress_step.go.
+
+// advance replaces the baseline, updates the waits and the progress, and returns the step. deadLetters is the queue's
+// running total of dead letters. reported is the work that the consumers have reported to serve, the monitoring server,
+// and has the time of the poll.
 func (q *Queue) advance(seen incident.Queue, deadLetters int64, reported step) step {
 	t, now := &q.Track, reported.At
 	last := t.Baseline
@@ -27,13 +27,13 @@ func (q *Queue) advance(seen incident.Queue, deadLetters int64, reported step) s
 		t.Waits.bridgeGap(seen.Totals.Finished)
 	}
 	limit, _ := q.limit()
-	r := reading{now: now, took: now.Sub(t.Waits.CountedAt), limit: limit, alarmed: t.Alarm.isOn()}
-	s, finished := t.stepSince(last, r)
+	poll := pollInfo{now: now, took: now.Sub(t.Waits.CountedAt), limit: limit, alarmed: t.Alarm.isOn()}
+	s, finished := t.stepSince(last, poll)
 	if !finished.Known() && len(q.Replicas.reporting()) > 0 && reported.Done > 0 {
 		finished = optional.Counted(reported.Done)
 		s.Done = reported.Done
 	}
-	t.updateWaits(s, finished, r)
+	t.updateWaits(s, finished, poll)
 	t.Waits.applyInherited()
 	s.Backlog = t.backlog()
 	if steps := t.Progress.Steps; len(steps) > 0 {
@@ -52,13 +52,13 @@ func (q *Queue) advance(seen incident.Queue, deadLetters int64, reported step) s
 // stepSince returns the step from last to the current baseline, and how many messages have left the queue for good.
 // That count is unknown if the two cannot be compared. It also updates Prompt, MovedAfter and the detection of a retry
 // loop.
-func (t *Track) stepSince(last *baseline, r reading) (step, optional.Count) {
+func (t *Track) stepSince(last *baseline, poll pollInfo) (step, optional.Count) {
 	next := t.Baseline
 	if last != nil && next != nil && last.awaitsFirstDelivery() && next.Delivered > 0 {
 		last.Finished = optional.Counted(0)
 	}
 	if last == nil || next == nil || !next.Finished.Since(last.Finished).Known() {
-		return step{At: r.now, Took: min(r.took, maxGap)}, optional.Count{}
+		return step{At: poll.now, Took: min(poll.took, maxGap)}, optional.Count{}
 	}
 	if t.Progress.Run.Failed == 0 {
 		last.Owed = 0
@@ -78,44 +78,47 @@ func (t *Track) stepSince(last *baseline, r reading) (step, optional.Count) {
 	return s, optional.Counted(s.Done + s.deadLetters)
 }
 
-func (t *Track) updateWaits(s step, finished optional.Count, r reading) {
+// updateWaits gives the queue's backlogs their new sizes. A queue with partitions has one backlog for each, and uses no
+// others.
+func (t *Track) updateWaits(s step, finished optional.Count, poll pollInfo) {
 	w, totals := &t.Waits, cmp.Or(t.Baseline, &baseline{})
 	if w.CountedAt.IsZero() {
 		w.UnsettledAtSuccess = totals.Unsettled
 		w.UsualInFlight = totals.Unsettled
 	}
-	w.CountedAt = r.now
-	t.Passed = w.updatePartitions(totals.Partitions, r)
+	w.CountedAt = poll.now
+	t.Passed = w.updatePartitions(totals.Partitions, poll)
 	if len(w.Partitions) > 0 {
 		w.Queue = backlog{}
 		return
 	}
-	w.noteOvertaken(t.Ready, totals.Unsettled, s, r.alarmed)
+	w.noteOvertaken(t.Ready, totals.Unsettled, s, poll.alarmed)
 	if t.holdsOnlyDelayedTasks() && s.Done > 0 {
 		w.Overtaken = totals.Unsettled
 	}
 	size := t.Ready + totals.Unsettled - w.Overtaken
 	if !t.countsAcknowledgements() && t.Ready == 0 {
-		finished = cmp.Or(w.guessTurnover(size, r.alarmed), finished)
+		finished = cmp.Or(w.guessTurnover(size, poll.alarmed), finished)
 	}
-	w.Queue.update(size, finished, r)
-	w.Overdue.update(totals.Overdue, optional.Count{}, r)
+	w.Queue.update(size, finished, poll)
+	w.Overdue.update(totals.Overdue, optional.Count{}, poll)
 	if finished.Known() || !t.countsAcknowledgements() {
-		w.noteRequeues(s, r)
+		w.noteRequeues(s, poll)
 	}
 }
 
-// waitForReplicas measures a wait where the broker gives no numbers. Once the last reporting consumer has gone, it
+// updateWaitByReplicas measures a wait where the broker gives no numbers. Once the last reporting consumer has gone, it
 // assumes that one message waits.
-func (q *Queue) waitForReplicas(now time.Time) {
+func (q *Queue) updateWaitByReplicas(now time.Time) {
 	var possible int64
 	if q.replicasAreGone() {
 		possible = 1
 	}
 	q.Track.Waits.CountedAt = now
-	q.Track.Waits.Queue.update(possible, optional.Counted(0), reading{now: now})
+	q.Track.Waits.Queue.update(possible, optional.Counted(0), pollInfo{now: now})
 }
 
+// replicasAreGone reports whether consumers of the queue used to report, and none does now.
 func (q *Queue) replicasAreGone() bool {
 	return !q.Track.ReportedAt.IsZero() && len(q.Replicas.reporting()) == 0
 }

@@ -11,7 +11,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// Judge returns the queue's status, and what that means for the list of incidents.
+// Judge reads the queue's state from its record. It returns the status that people see, and the verdict for the list of
+// incidents. brakes has the signs that consumers have paused themselves, and may be nil.
 func (q *Queue) Judge(brakes incident.Brakes, now time.Time) (Status, incident.Verdict) {
 	j := q.newJudge(brakes, now)
 	f := j.current()
@@ -23,22 +24,22 @@ func (q *Queue) Judge(brakes incident.Brakes, now time.Time) (Status, incident.V
 	s.Due = f.due && !s.Muted
 	s.NewDeadLetters = f.kind == incident.Untaken
 	s.Holding = f.kind == incident.Held
-	deletion := j.deletion(f)
-	if deletion != "" {
-		s.Reason += ". " + deletion
+	lossWarning := j.lossWarning(f)
+	if lossWarning != "" {
+		s.Reason += ". " + lossWarning
 	}
-	s.Remark = f.withoutFigures(deletion)
+	s.Remark = f.withoutFigures(lossWarning)
 	s.SuggestedMaxWaitSeconds = int64(q.suggestedLimit().Seconds())
 	s.Acceptable = s.SuggestedMaxWaitSeconds > 0 && j.rules.vanished().state == ""
 	if f.kind != "" && q.Control.TakenAt.After(q.Track.WellAt) {
 		s.TakenBy = q.Control.TakenBy
 	}
 	v := j.verdict(f)
-	v.MayLose = deletion != "" || j.rules.vanished().due
+	v.MayLose = lossWarning != "" || j.rules.vanished().due
 	v.LostAt = q.Track.Waits.LostAt
-	v.MayBeNormal = s.Acceptable && f.mayBeNormal && deletion == ""
+	v.MayBeNormal = s.Acceptable && f.mayBeNormal && lossWarning == ""
 	v.StandsStill = !v.Busy && s.Wait() >= j.limit
-	v.Learnt = j.learnt()
+	v.Learnt = j.learntSentence()
 	v.Leftovers = j.leftovers(f)
 	s.Advice = v.Incident.Remedy()
 	if f.kind == "" && j.hold.held() > 0 { // the state does not show it yet, but the queue's new groups wait for its alarm
@@ -52,19 +53,20 @@ func (q *Queue) Judge(brakes incident.Brakes, now time.Time) (Status, incident.V
 	return *s, v
 }
 
-// withoutFigures is the reason for a place that shows the figures itself. It keeps the warning that the broker deletes messages.
-func (f finding) withoutFigures(deletion string) string {
+// withoutFigures words the reason for a list that has the figures in its columns. It keeps the warning that the broker
+// deletes messages.
+func (f finding) withoutFigures(lossWarning string) string {
 	text := f.reason
 	if f.hasFigures {
 		text = f.remark
 	}
-	if text == "" || deletion == "" {
-		return text + deletion
+	if text == "" || lossWarning == "" {
+		return text + lossWarning
 	}
-	return text + ". " + deletion
+	return text + ". " + lossWarning
 }
 
-// verdict words f for the list of incidents. The status must already have its state and reason.
+// verdict describes f for the list of incidents. The status must be complete.
 func (j *judge) verdict(f finding) incident.Verdict {
 	s, t := j.status, &j.queue.Track
 	in := incident.Incident{
@@ -94,12 +96,16 @@ func (j *judge) verdict(f finding) incident.Verdict {
 	}
 }
 
-func (l *deadLetterHistory) news(now time.Time) incident.DeadLetterNews {
-	return incident.DeadLetterNews{LastAt: l.LastAt, Places: l.Wave.Places, Rate: l.Wave.rate(now), Ending: l.ending(), MayBeLive: l.waveMayBeLive()}
+// news describes the latest dead letters for the list of incidents.
+func (h *deadLetterHistory) news(now time.Time) incident.DeadLetterNews {
+	return incident.DeadLetterNews{
+		LastAt: h.LastAt, Places: h.Wave.Places, Rate: h.Wave.rate(now), Ending: h.ending(), MayBeLive: h.waveMayBeLive(),
+	}
 }
 
-// learnt returns a sentence for the end of an alarm whose wait has raised the max wait. Otherwise it returns "".
-func (j *judge) learnt() string {
+// learntSentence returns a sentence for the end of an alarm whose wait has raised the max wait. Otherwise it returns
+// "".
+func (j *judge) learntSentence() string {
 	a := &j.queue.Track.Alarm
 	if why := j.status.WhyMaxWait(); why != "" && a.Limit > 0 && j.limit > a.Limit && (a.isOn() || !lasted(a.EndedAt, maxGap, j.now)) {
 		return "Its max wait was " + why + ". You can undo that on its page"
@@ -108,21 +114,21 @@ func (j *judge) learnt() string {
 }
 
 // leftovers counts the messages that wait without raising an alarm: the backlog of a queue that has shown no sign of a
-// consumer, and dead letters while no wave is on.
+// consumer, and old dead letters.
 func (j *judge) leftovers(f finding) incident.Leftovers {
 	t := &j.queue.Track
 	left := incident.Leftovers{Unasked: t.AnsweredAt.IsZero() && t.Trouble == ""}
 	if t.NeverConsumed && f.kind != incident.Held {
 		left.Backlog = max(j.status.Backlog, 0)
 	}
-	if l := &t.DeadLetterHistory; !l.Wave.isOn() { // or its alarm says how many wait
-		left.MayBeLive = l.waitingIn(l.guessed(l.allPlaces()))
-		left.DeadLetters = l.waiting() - left.MayBeLive
+	if h := &t.DeadLetterHistory; !h.Wave.isOn() { // an alarm about new dead letters also counts the old ones
+		left.MayBeLive = h.waitingIn(h.possiblyLive(h.allPlaces()))
+		left.DeadLetters = h.waiting() - left.MayBeLive
 	}
 	return left
 }
 
-// dismissal says how an alert has ended without a recovery, or is empty.
+// dismissal returns the text for an alarm that ends by a setting, and not by a recovery. Otherwise it returns "".
 func (j *judge) dismissal(f finding) string {
 	a := &j.queue.Track.Alarm
 	switch {
@@ -136,8 +142,8 @@ func (j *judge) dismissal(f finding) string {
 	return ""
 }
 
-// deletion says how the broker gets rid of messages during this trouble, or is empty.
-func (j *judge) deletion(f finding) string {
+// lossWarning says how the broker deletes messages during the problem f, or may do so. Otherwise it is empty.
+func (j *judge) lossWarning(f finding) string {
 	t, s := &j.queue.Track, j.status
 	switch {
 	case f.kind == "", f.kind == incident.Untaken, f.kind == incident.Held && s.Backlog == 0, f.state == Paused, !j.fresh:
@@ -158,8 +164,8 @@ func (j *judge) deletion(f finding) string {
 	return j.riskOfWaiting()
 }
 
-// riskOfWaiting warns of a setting of the queue that endangers a waiting backlog, or returns "". Those are the settings
-// for which a pause is refused.
+// riskOfWaiting warns of a setting that endangers a waiting backlog, such as a short TTL, or returns "". The same
+// settings make Holdfast refuse to pause a queue, so it uses that check.
 func (j *judge) riskOfWaiting() string {
 	for _, risk := range queues.CheckPause(*j.queue.Track.Limits, nil) {
 		if risk.Level == queues.Refuse && j.status.Backlog > 0 {

@@ -6,29 +6,35 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
-// waits has the places in which the messages of a queue can wait.
+// waits measures how long the messages of a queue have waited. They can wait in several parts of the queue, and each
+// part has its own [backlog].
 type waits struct {
-	CountedAt time.Time `json:",omitzero"`
-	Inherited time.Time `json:",omitzero"` // the messages of the next count have waited since then
+	CountedAt time.Time `json:",omitzero"` // the poll that has last updated the backlogs
+
+	// Inherited is set if a wait from before a gap between polls, or from before an upgrade, goes on. The oldest
+	// messages of the next poll then count as waiting since that time.
+	Inherited time.Time `json:",omitzero"`
 
 	BeforeGap beforeGap `json:",omitzero"`
 
-	Queue      backlog     `json:",omitzero"` // unless it has partitions
+	Queue      backlog     `json:",omitzero"` // the queue itself, unless it has partitions
 	Partitions []partition `json:",omitempty"`
-	Overdue    backlog     `json:",omitzero"` // retries that the broker has not returned
-	Requeued   backlog     `json:",omitzero"` // stands for the messages that circle beside healthy ones
+	Overdue    backlog     `json:",omitzero"` // retries that the broker should have returned to the queue by now
+	Requeued   backlog     `json:",omitzero"` // one stand-in message while some are requeued again and again
 
-	RequeuedAt time.Time `json:",omitzero"`
-	LostAt     time.Time `json:",omitzero"` // retention was last seen to have deleted unread records
+	RequeuedAt time.Time `json:",omitzero"` // the last poll that found many requeues
+	LostAt     time.Time `json:",omitzero"` // when retention was last seen to have deleted unread records
 
-	UsualInFlight int64 `json:",omitempty"` // on a broker that counts no acknowledgements
+	// UsualInFlight is the usual number of unacknowledged messages, on a broker that counts no acknowledgements.
+	UsualInFlight int64 `json:",omitempty"`
 
-	// Overtaken is how many messages consumers keep while they finish later ones, as Celery keeps scheduled tasks.
+	// Overtaken is how many messages consumers keep while they finish later ones, as Celery keeps scheduled tasks. To
+	// find those, UnsettledAtSuccess has the number of unacknowledged messages at an earlier poll with successes.
 	Overtaken          int64 `json:",omitempty"`
 	UnsettledAtSuccess int64 `json:",omitempty"`
 }
 
-// beforeGap is a wait that goes on if nothing was finished while nobody looked.
+// beforeGap is the start of a wait, and the broker's count of acknowledgements, before a long gap between polls.
 type beforeGap struct {
 	Since    time.Time
 	Finished optional.Count `json:",omitzero"`
@@ -43,31 +49,33 @@ func (w *waits) bridgeGap(finished optional.Count) {
 	w.BeforeGap = beforeGap{}
 }
 
+// partition is the backlog of one Kafka partition, with its numbers at the last poll. See [optional.Partition].
 type partition struct {
 	backlog
 	Name             string
-	Offset, Finished optional.Count `json:",omitzero"`
-	FirstEnd         int64          `json:",omitempty"`
-	Blocked          int64          `json:",omitempty"` // by an open transaction
+	Offset, Finished optional.Count `json:",omitzero"`  // both are absent if the group has no commit
+	FirstEnd         int64          `json:",omitempty"` // the partition's end offset when it was first polled
+	Blocked          int64          `json:",omitempty"` // the records that wait behind an open transaction
 }
 
-// place is one of the backlogs of a queue. partition may be nil.
-type place struct {
+// queuePart is one of the backlogs of a queue. partition is nil unless the backlog is that of a partition.
+type queuePart struct {
 	*backlog
 	partition *partition
 }
 
-func (w *waits) places() []place {
-	all := []place{{backlog: &w.Queue}, {backlog: &w.Overdue}, {backlog: &w.Requeued}}
+func (w *waits) parts() []queuePart {
+	all := []queuePart{{backlog: &w.Queue}, {backlog: &w.Overdue}, {backlog: &w.Requeued}}
 	for i := range w.Partitions {
-		all = append(all, place{&w.Partitions[i].backlog, &w.Partitions[i]})
+		all = append(all, queuePart{&w.Partitions[i].backlog, &w.Partitions[i]})
 	}
 	return all
 }
 
-// longest is the wait of the oldest unfinished message. It ends at the last count, since nothing is known of the time after it.
+// longest is the wait of the oldest unfinished message. It ends at the last poll, since nothing is known of the time
+// after that.
 func (w *waits) longest() (wait time.Duration) {
-	for _, p := range w.places() {
+	for _, p := range w.parts() {
 		wait = max(wait, p.wait(w.CountedAt))
 	}
 	return wait
@@ -78,7 +86,7 @@ func (w *waits) applyInherited() {
 	if w.Inherited.IsZero() {
 		return
 	}
-	for _, p := range w.places() {
+	for _, p := range w.parts() {
 		if len(p.Arrivals) > 0 {
 			p.Arrivals[0].At = w.Inherited.Unix()
 		}
@@ -86,9 +94,10 @@ func (w *waits) applyInherited() {
 	w.Inherited = time.Time{}
 }
 
-// updatePartitions returns how many old records it has left out. A group that has no commit in a partition may have started
-// at its end, so only what has arrived since the first poll counts there.
-func (w *waits) updatePartitions(seen []optional.Partition, r reading) (passed int64) {
+// updatePartitions updates the backlog of each partition. A consumer group that has no commit in a partition may have
+// started at its end, so only what has arrived since the first poll counts there. It returns how many older records it
+// has left out.
+func (w *waits) updatePartitions(seen []optional.Partition, poll pollInfo) (passed int64) {
 	before := map[string]partition{}
 	for _, p := range w.Partitions {
 		before[p.Name] = p
@@ -104,10 +113,10 @@ func (w *waits) updatePartitions(seen []optional.Partition, r reading) (passed i
 			size = min(size, grown(p.FirstEnd, now.End))
 		}
 		passed += now.Backlog - size
-		if p.size() > 0 && skipped(now.Offset, now.Finished) > skipped(p.Offset, p.Finished) {
-			w.LostAt = r.now
+		if p.size() > 0 && deletedUnread(now.Offset, now.Finished) > deletedUnread(p.Offset, p.Finished) {
+			w.LostAt = poll.now
 		}
-		p.update(size, now.Finished.Since(p.Finished), r)
+		p.update(size, now.Finished.Since(p.Finished), poll)
 		p.Finished = now.Finished
 		p.Offset = now.Offset
 		p.Blocked = now.Blocked
@@ -116,11 +125,12 @@ func (w *waits) updatePartitions(seen []optional.Partition, r reading) (passed i
 	return passed
 }
 
-// skipped is how far the start of a partition has overtaken its group's commit.
-func skipped(offset, finished optional.Count) int64 { return grown(finished.Or(0), offset.Or(0)) }
+// deletedUnread is how far retention has moved the start of a partition past its group's commit.
+func deletedUnread(offset, finished optional.Count) int64 { return grown(finished.Or(0), offset.Or(0)) }
 
 // noteOvertaken updates Overtaken. Unacknowledged messages count as overtaken once the queue has nothing ready, and two
-// polls with successes have found the same number of them. A slow consumer with a large prefetch has more each time.
+// polls with successes have found the same number of them. A slow consumer with a large prefetch differs: it has more
+// each time.
 func (w *waits) noteOvertaken(ready, unsettled int64, s step, alarmed bool) {
 	w.Overtaken = min(w.Overtaken, unsettled)
 	if s.Done == 0 {
@@ -135,8 +145,8 @@ func (w *waits) noteOvertaken(ready, unsettled int64, s step, alarmed bool) {
 }
 
 // guessTurnover guesses how many messages were finished, where the broker counts no acknowledgements and consumers take
-// all that comes. While the number in flight varies as usual, it assumes that they have other messages at each poll.
-// Otherwise the result is unknown. It also updates UsualInFlight.
+// all that comes. While the number in flight varies as usual, it assumes that all messages of the last poll are
+// finished. Otherwise the result is unknown. It also updates UsualInFlight.
 func (w *waits) guessTurnover(inFlight int64, alarmed bool) optional.Count {
 	before := w.Queue.size()
 	if inFlight < before && !alarmed {
@@ -148,16 +158,17 @@ func (w *waits) guessTurnover(inFlight int64, alarmed bool) optional.Count {
 	return optional.Counted(before)
 }
 
-// noteRequeues keeps one stand-in message in Requeued while a step has at least minFailures redeliveries, and at least
-// as many as successes. That suggests a message that never ends. Once it has begun, a quarter as many suffice.
-func (w *waits) noteRequeues(s step, r reading) {
+// noteRequeues times a message that is requeued without end. Others may succeed meanwhile, so the queue's own backlog
+// does not show its wait. Requeued gets one stand-in message once a step has at least minFailures redeliveries, and at
+// least as many as successes. From then on, a quarter as many suffice.
+func (w *waits) noteRequeues(s step, poll pollInfo) {
 	var circling int64
 	goesOn := w.Requeued.size() > 0 && 4*s.requeued >= max(s.Done, minFailures)
 	if goesOn || s.requeued >= max(s.Done, minFailures) {
-		w.RequeuedAt = r.now
+		w.RequeuedAt = poll.now
 	}
-	if quiet := r.now.Sub(w.RequeuedAt); quiet == 0 || r.alarmed && quiet < stuckAfter { // a busy broker repeats old statistics
+	if quiet := poll.now.Sub(w.RequeuedAt); quiet == 0 || poll.alarmed && quiet < stuckAfter { // a busy broker repeats old statistics
 		circling = 1
 	}
-	w.Requeued.update(circling, optional.Counted(0), r)
+	w.Requeued.update(circling, optional.Counted(0), poll)
 }

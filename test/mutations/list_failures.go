@@ -141,8 +141,8 @@ var failureStoreMutations = []mutation{
 		name: "wave-ends-with-its-traffic", part: store,
 		harm: "Serve calls a bug over because fewer messages come.",
 		file: "internal/rules/queuestate/dead_letters.go",
-		from: "counted && n*trickleShare <= sumOf(w.Done)",
-		to:   "counted",
+		from: "isTrickle = recent*trickleShare <= sumOf(w.Done)",
+		to:   "isTrickle = true",
 		pkg:  "internal/rules/queuestate", test: "TestAWaveDoesNotEndWithItsTraffic",
 	},
 	{

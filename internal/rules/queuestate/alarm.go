@@ -12,18 +12,22 @@ const newNormalAfter = 15 * time.Minute
 // alarm is the stored record of a queue's current incident, or else of its last. Held messages and new dead letters
 // have their own records, [hold] and [wave].
 type alarm struct {
-	Since, DueAt time.Time     `json:",omitzero"`
-	EndedAt      time.Time     `json:",omitzero"`
-	Peak, Limit  time.Duration `json:",omitempty"`
-	Backlog      int64         `json:",omitempty"` // when it began
+	Since   time.Time     `json:",omitzero"`
+	DueAt   time.Time     `json:",omitzero"` // the last poll at which its cause was due
+	EndedAt time.Time     `json:",omitzero"`
+	Peak    time.Duration `json:",omitempty"` // the longest wait during the alarm
+	Limit   time.Duration `json:",omitempty"` // the max wait at DueAt
+	Backlog int64         `json:",omitempty"` // when the alarm began
 
-	// BeganAsBreak is true if all work had stopped, as between the runs of a job. Work that is too slow is no rhythm.
+	// BeganAsBreak is true if all work had stopped, as between the runs of a periodic job. Such a wait may be learnt as
+	// normal, unlike that of work which is too slow.
 	BeganAsBreak bool `json:",omitempty"`
 
-	ShortWaitsSince time.Time `json:",omitzero"`
-	Moves           int       `json:",omitempty"` // polls at which messages had left
+	ShortWaitsSince time.Time `json:",omitzero"`  // since when the waits have been short again
+	Moves           int       `json:",omitempty"` // the number of polls during the alarm that found messages finished
 
-	// While only held messages keep it on, new trouble is a relapse, and is announced again.
+	// OnlyHeldSince is set while the queue has recovered, except that it still has held messages. If the problem
+	// returns after a while in that state, it counts as a relapse, and is announced again.
 	OnlyHeldSince time.Time `json:",omitzero"`
 	Relapses      int       `json:",omitempty"`
 }
@@ -67,7 +71,8 @@ func (q *Queue) recordJudgement(now time.Time) {
 	wait := t.Waits.longest()
 	excused := f.state == Paused || j.silence.covers(f)
 	switch {
-	case t.NeverConsumed: // its wait counts if it turns out to have a service
+	case t.NeverConsumed:
+		// No alarm is raised. But the wait is not excused, so it counts if the queue turns out to have a service.
 	case excused:
 		t.ExcusedAt = now
 		t.Alarm.end(now)
@@ -83,7 +88,7 @@ func (q *Queue) recordJudgement(now time.Time) {
 		t.Alarm.Peak = max(t.Alarm.Peak, wait)
 	}
 	t.Unwell = f.kind != "" && !excused
-	waitMayEnd := !t.Alarm.isOn() || j.recovery.vanishing().state == ""
+	waitMayEnd := !t.Alarm.isOn() || !j.recovery.messagesHaveVanished()
 	q.followHabit(f, excused, waitMayEnd, now)
 }
 
@@ -127,16 +132,21 @@ func (r *recoveryRules) hasCaughtUp(f finding) bool {
 // hasShortWaits reports whether the wait is short enough to end the alarm, and can be trusted: the queue is not
 // failing, and its messages have not just vanished.
 func (r *recoveryRules) hasShortWaits(f finding) bool {
-	seen := f.state != Unknown || r.fresh
-	isShort := r.status.Wait() <= r.limit/2 || r.isWithinRaisedLimit()
-	return seen && f.state != Failing && r.vanishing().state == "" && isShort
+	if r.lacksNumbers(f) || f.state == Failing || r.messagesHaveVanished() {
+		return false
+	}
+	return r.status.Wait() <= r.limit/2 || r.isWithinRaisedLimit()
 }
+
+func (r *recoveryRules) lacksNumbers(f finding) bool { return f.state == Unknown && !r.fresh }
 
 // isWithinRaisedLimit reports whether a person has set a max wait above the one at which the alarm was last due, and
 // the wait is below it.
 func (r *recoveryRules) isWithinRaisedLimit() bool {
-	return r.status.MaxWaitOrigin != Learnt && r.limit > r.alarm.Limit && r.status.Wait() < r.limit
+	return r.status.MaxWaitOrigin != Learnt && r.limitHasRisen() && r.status.Wait() < r.limit
 }
+
+func (r *recoveryRules) limitHasRisen() bool { return r.limit > r.alarm.Limit }
 
 // backlogIsTooLarge reports whether the backlog is still too large for a recovery: above three quarters of its size
 // when the alarm began, and above half a minute's work, which may just be in flight. A short wait alone proves no
@@ -155,31 +165,44 @@ func (r *recoveryRules) backlogIsTooLarge() bool {
 // untilCaughtUp makes a finding due if the queue's alarm is still on although its cause has gone. Other findings stay
 // as they are.
 func (r *recoveryRules) untilCaughtUp(f finding) finding {
-	switch {
-	case f.due, f.state == Paused, f.state == Unknown && !r.fresh, r.silence.covers(f):
-	case r.alarm.isOn() && !r.hasCaughtUp(f):
-		if f.kind == "" || f.state == FallingBehind && r.status.EmptyInSeconds > 0 {
-			f = r.catchingUp()
-		}
-		f.due = true
-		f.lingers = true
+	isExcused := f.state == Paused || r.silence.covers(f)
+	if f.due || isExcused || r.lacksNumbers(f) {
+		return f
 	}
+	if !r.alarm.isOn() || r.hasCaughtUp(f) {
+		return f
+	}
+	isShrinking := f.state == FallingBehind && r.status.EmptyInSeconds > 0
+	if f.kind == "" || isShrinking {
+		f = r.catchingUp()
+	}
+	f.due = true
+	f.lingers = true
 	return f
 }
+
+func (r *recoveryRules) messagesHaveVanished() bool { return r.vanishing().state != "" }
 
 // vanishing returns a finding if the messages seem to have left the queue without being processed. Otherwise its result
 // has no state.
 func (r *recoveryRules) vanishing() finding {
-	s := r.status
+	since := r.alarm.Since
 	switch {
-	case r.countsAcknowledgements && s.Consumers == 0 && s.LastSuccess.Before(r.alarm.Since.Add(-settleTime)) && r.limit <= r.alarm.Limit:
-		return finding{state: NoConsumer, kind: incident.Stalled, since: r.alarm.Since, reason: "Its messages have gone unfinished, and still nobody consumes it"}
+	case r.wentUnacknowledged():
+		return finding{state: NoConsumer, kind: incident.Stalled, since: since, reason: "Its messages have gone unfinished, and still nobody consumes it"}
 	case r.offsetsWereReset():
-		return finding{state: NoConsumer, kind: incident.Stalled, since: r.alarm.Since, reason: "Its offsets have moved, and still nobody consumes it"}
+		return finding{state: NoConsumer, kind: incident.Stalled, since: since, reason: "Its offsets have moved, and still nobody consumes it"}
 	case r.onlyFailuresShow:
-		return finding{state: Failing, kind: incident.Failing, since: r.alarm.Since, reason: onlyFailuresText}
+		return finding{state: Failing, kind: incident.Failing, since: since, reason: onlyFailuresText}
 	}
 	return finding{}
+}
+
+// wentUnacknowledged reports whether the queue has no consumer, and the broker has counted no success since before the
+// alarm. It is false if the max wait has risen since the alarm was last due.
+func (r *recoveryRules) wentUnacknowledged() bool {
+	noSuccess := r.countsAcknowledgements && r.status.LastSuccess.Before(r.alarm.Since.Add(-settleTime))
+	return r.status.Consumers == 0 && noSuccess && !r.limitHasRisen()
 }
 
 // offsetsWereReset reports whether a Kafka group has had no member since before the alarm, and its offsets have moved
@@ -187,7 +210,8 @@ func (r *recoveryRules) vanishing() finding {
 // wait has risen since the alarm was last due.
 func (r *recoveryRules) offsetsWereReset() bool {
 	membersLeft := r.status.Consumers == 0 && !r.consumedAt.IsZero() && r.consumedAt.Before(r.alarm.Since)
-	return r.hasPartitions && membersLeft && r.alarm.Moves < 2 && r.limit <= r.alarm.Limit
+	movedAtMostOnce := r.hasPartitions && r.alarm.Moves < 2
+	return membersLeft && movedAtMostOnce && !r.limitHasRisen()
 }
 
 const onlyFailuresText = "Messages become dead letters. Nothing says whether others succeed"
@@ -196,7 +220,9 @@ const onlyFailuresText = "Messages become dead letters. Nothing says whether oth
 // counts successes.
 func (q *Queue) onlyFailuresShow(now time.Time) bool {
 	t := &q.Track
-	return t.Baseline != nil && !t.countsAcknowledgements() && len(q.Replicas.reporting()) == 0 && now.Sub(t.DeadLetterAt) < 2*maxGap
+	countersLackSuccesses := t.Baseline != nil && !t.countsAcknowledgements()
+	hasRecentDeadLetters := now.Sub(t.DeadLetterAt) < 2*maxGap
+	return countersLackSuccesses && len(q.Replicas.reporting()) == 0 && hasRecentDeadLetters
 }
 
 // catchingUp returns the finding for a queue whose alarm stays on only because it has not caught up.

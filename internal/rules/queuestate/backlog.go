@@ -94,10 +94,15 @@ func (b *backlog) update(size int64, finished optional.Count, poll pollInfo) {
 func (b *backlog) noteDrain(size, drained int64, poll pollInfo) {
 	b.Shrunk += drained
 	b.ShrunkFor += poll.took.Seconds()
-	if b.Shrunk >= minDrained && float64(size)/float64(b.Shrunk)*b.ShrunkFor < maxDrainTime.Seconds() {
-		b.DrainedAt = poll.now.Unix()
+	hasEnough := b.Shrunk >= minDrained
+	if hasEnough {
+		secondsUntilEmpty := float64(size) / float64(b.Shrunk) * b.ShrunkFor
+		if secondsUntilEmpty < maxDrainTime.Seconds() {
+			b.DrainedAt = poll.now.Unix()
+		}
 	}
-	if b.Shrunk == 0 || b.Shrunk >= minDrained || size > b.size() {
+	hasGrown := size > b.size()
+	if b.Shrunk == 0 || hasEnough || hasGrown { // begin a new sum
 		b.Shrunk = 0
 		b.ShrunkFor = 0
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -105,11 +104,14 @@ type Change struct {
 
 // Check refuses a change whose arguments are out of range.
 func (c Change) Check() error {
-	switch {
-	case math.IsNaN(c.Rate), c.Rate != 0 && c.Rate < minRate, c.Rate > maxRate:
+	isValidRate := c.Rate == 0 || (c.Rate >= minRate && c.Rate <= maxRate) // false for NaN
+	if !isValidRate {
 		return fmt.Errorf("the rate must be %v to %d messages a second, or 0 for no limit", minRate, maxRate)
-	case slices.ContainsFunc(c.States, func(s State) bool { return !slices.Contains(Mutable(), s) }):
-		return fmt.Errorf("you can mute %s", textfmt.Or(Mutable()))
+	}
+	for _, state := range c.States {
+		if !slices.Contains(Mutable(), state) {
+			return fmt.Errorf("you can mute %s", textfmt.Or(Mutable()))
+		}
 	}
 	return c.checkDuration()
 }
@@ -183,9 +185,10 @@ func (c *Control) applyToAlarms(change Change, now time.Time) (action, detail st
 	case Snooze:
 		c.SnoozedUntil = now.Add(change.For)
 		return "incident snoozed", "for " + change.For.String()
-	default:
+	default: // Mute
 		c.Muted = slices.Compact(slices.Sorted(slices.Values(change.States)))
-		return "queue muted", cmp.Or(strings.Trim(fmt.Sprint(c.Muted), "[]"), "nothing")
+		names := strings.Trim(fmt.Sprint(c.Muted), "[]")
+		return "queue muted", cmp.Or(names, "nothing")
 	}
 }
 
@@ -223,25 +226,29 @@ func (e *RiskError) Error() string {
 // Warnings returns what a person should know before a change. It refuses a risky pause with a [*RiskError], and
 // [Accept] if there is no wait to accept.
 func (q *Queue) Warnings(c Change) (warnings []string, err error) {
-	if c.Action == PassBrake && c.For > 0 {
+	switch {
+	case c.Action == PassBrake && c.For > 0:
 		return []string{PassBrakeWarning}, nil
-	}
-	if c.Action == Accept && q.suggestedLimit() == 0 {
+	case c.Action == Accept && q.suggestedLimit() == 0:
 		return nil, errors.New("there is no wait to accept: the queue has not passed its limit. Set its max wait instead")
+	case c.Action == Pause:
+		return q.pauseWarnings(c)
 	}
-	if c.Action != Pause {
-		return nil, nil
-	}
-	unknown := "it has not looked yet, so try again shortly"
+	return nil, nil
+}
+
+// pauseWarnings checks a pause against the queue's limits. Unknown limits are a risk too.
+func (q *Queue) pauseWarnings(c Change) (warnings []string, err error) {
+	whyUnknown := "it has not looked yet, so try again shortly"
 	if len(q.Replicas.reporting()) == 0 {
-		unknown = "no replica reports to serve, so it does not look, and no consumer would obey"
+		whyUnknown = "no replica reports to serve, so it does not look, and no consumer would obey"
 	}
+	limits := cmp.Or(c.Limits, q.Track.Limits, &queues.Rules{Unknown: whyUnknown})
 	var refused RiskError
-	limits := cmp.Or(c.Limits, q.Track.Limits, &queues.Rules{Unknown: unknown})
-	for _, r := range queues.CheckPause(*limits, c.Accepted) {
-		warnings = append(warnings, r.Detail)
-		if r.Level >= queues.Ask {
-			refused.Risks = append(refused.Risks, r)
+	for _, risk := range queues.CheckPause(*limits, c.Accepted) {
+		warnings = append(warnings, risk.Detail)
+		if risk.Level >= queues.Ask {
+			refused.Risks = append(refused.Risks, risk)
 		}
 	}
 	if len(refused.Risks) > 0 {
@@ -261,10 +268,11 @@ type Directory struct {
 // Listing is one queue of a [Directory].
 type Listing struct {
 	Control
-	Replicas, Active int64
-	HasReported      bool
+	Replicas    int64 // the running consumers that have reported lately
+	Active      int64 // those of them that have had messages since their last report
+	HasReported bool  // some consumer has reported, perhaps long ago
 
-	// These are as in [Track].
+	// These are copied from the queue's [Track].
 	Expected, Unwell, KeepsDeadLetters bool
 }
 

@@ -14,29 +14,35 @@ import (
 // dead_letters_wave.go decides when the new ones are worth an alarm.
 
 const (
-	// waveWindow is the time over which new dead letters are summed, and the least silence that ends a wave.
-	waveWindow   = 5 * time.Minute
-	maxWaveQuiet = 15 * time.Minute
-
 	// dipTime is how long a count must stay low before the fall is believed. While somebody reads a dead-letter queue,
 	// its broker may leave those messages out of the count.
 	dipTime = 75 * time.Second
 
-	// markLifetime keeps the count of a dead-letter queue that is missing from some lists.
+	// markLifetime is how long the count of a dead-letter queue is kept once the broker no longer lists that queue.
 	markLifetime = time.Hour
+)
 
-	// Dead letters are a trickle after trickleWaves small waves, or after one that has lasted for trickleTime.
+const (
+	// waveWindow is the time over which new dead letters are summed, and the shortest silence that ends a wave.
+	// maxWaveQuiet is the longest silence that a sparse wave may need.
+	waveWindow   = 5 * time.Minute
+	maxWaveQuiet = 15 * time.Minute
+
+	// A trickle is learnt after trickleWaves waves of about smallWave dead letters at most, or after one wave that has
+	// lasted for trickleTime.
 	trickleWaves = 3
 	trickleTime  = time.Hour
 	smallWave    = 3
 
-	// A trickle has one dead letter in trickleShare messages. Where nothing counts those, it has about one a minute.
+	// A trickle has at most one dead letter for trickleShare finished messages. Where nothing counts those, it has at
+	// most uncountedTrickle within waveWindow.
 	trickleShare     = 50
 	uncountedTrickle = 12
 
-	// A wave has ebbed once its rate is its peak divided by ebbFactor.
+	// A wave has ebbed once its rate is down to its peak divided by ebbFactor.
 	ebbFactor = 10
 
+	// trickleLifetime is how often the allowance for a trickle is lowered to what has really come.
 	trickleLifetime = 24 * time.Hour
 )
 
@@ -96,15 +102,16 @@ func (m *deadLetterMark) add(count int64, now time.Time) int64 {
 // wave is a run of new dead letters that alarms. It is stored as JSON.
 type wave struct {
 	Since, EndedAt time.Time `json:",omitzero"`
-	Count, Peak    int64     `json:",omitempty"` // Peak is the most within waveWindow
-	Places         []string  `json:",omitempty"`
+	Count          int64     `json:",omitempty"`
+	Peak           int64     `json:",omitempty"` // the most within waveWindow
+	Places         []string  `json:",omitempty"` // the dead-letter queues that have got them; "" is the failure store
 
-	// WasPartial is true once it has been due while most attempts did not fail. Failures then alarm only if they last.
+	// WasPartial is true once the wave has been due while most attempts did not fail. If most fail later, that must
+	// last for its own delay before it alarms.
 	WasPartial bool `json:",omitempty"`
 
-	// BusyAt is when they last came faster than strays would. Done has the finished messages within waveWindow.
-	BusyAt time.Time `json:",omitzero"`
-	Done   []arrival `json:",omitempty"`
+	BusyAt time.Time `json:",omitzero"`  // when dead letters last came too fast for a wave that has ebbed
+	Done   []arrival `json:",omitempty"` // the queue's finished messages within waveWindow
 }
 
 func (w *wave) isOn() bool { return !w.Since.IsZero() && w.EndedAt.IsZero() }
@@ -187,41 +194,43 @@ func youngerThan(all []arrival, age time.Duration, now time.Time) []arrival {
 // follow takes the dead letters that are new at a poll, and begins, extends or ends a wave. done is how many messages
 // were finished since the last poll, or [incident.Unknown].
 func (h *deadLetterHistory) follow(added int64, places []string, done int64, now time.Time) {
-	fade := math.Exp(-now.Sub(h.CountedAt).Hours())
+	decay := math.Exp(-now.Sub(h.CountedAt).Hours())
 	h.CountedAt = now
-	if added == 0 && h.LastAt.IsZero() { // most queues have none, and store nothing more
+	if added == 0 && h.LastAt.IsZero() { // most queues never get a dead letter, and so store nothing more
 		return
 	}
-	h.HourLetters = h.HourLetters*fade + float64(added)
-	h.HourDone = h.HourDone*fade + float64(max(done, 0))
+	h.HourLetters = h.HourLetters*decay + float64(added)
+	h.HourDone = h.HourDone*decay + float64(max(done, 0))
 	h.Recent = youngerThan(h.Recent, waveWindow, now)
-	counted := done != incident.Unknown
+	countsSuccesses := done != incident.Unknown
 	if added > 0 {
 		h.Recent = append(h.Recent, arrival{now.Unix(), added})
 		h.LastAt = now
-		h.addToWave(added, places, counted, now)
+		h.addToWave(added, places, countsSuccesses, now)
 	}
 	if w := &h.Wave; w.isOn() && done > 0 {
 		w.Done = append(w.Done, arrival{now.Unix(), done})
 	}
 	h.Wave.Done = youngerThan(h.Wave.Done, waveWindow, now)
-	h.endWave(counted, now)
+	h.endWave(countsSuccesses, now)
 	h.lowerUsual(now)
 }
 
 // addToWave adds new dead letters to the wave. If none is on, it begins one, unless they stay within the usual trickle.
-func (h *deadLetterHistory) addToWave(added int64, places []string, counted bool, now time.Time) {
+func (h *deadLetterHistory) addToWave(added int64, places []string, countsSuccesses bool, now time.Time) {
 	w := &h.Wave
 	switch {
 	case w.isOn():
 		w.Count += added
-	case h.recent() > h.Usual, counted && h.hasLargeShare():
+	case h.recent() > h.Usual, countsSuccesses && h.hasLargeShare():
 		*w = wave{Since: now, Count: h.recent()}
 	default:
 		return
 	}
 	w.Peak = max(w.Peak, h.recent())
-	if n := sumOf(youngerThan(h.Recent, time.Minute, now)); n >= smallWave && n*ebbFactor*int64(waveWindow/time.Minute) > w.Peak {
+	lastMinute := sumOf(youngerThan(h.Recent, time.Minute, now))
+	perWindow := lastMinute * int64(waveWindow/time.Minute)
+	if lastMinute >= smallWave && perWindow*ebbFactor > w.Peak {
 		w.BusyAt = now
 	}
 	w.Places = slices.Compact(slices.Sorted(slices.Values(append(w.Places, places...))))
@@ -236,20 +245,21 @@ func (h *deadLetterHistory) hasLargeShare() bool {
 // quietTime returns how long no dead letter must come for the wave to end. It is longer for a sparse wave, which would
 // otherwise end in one of its gaps.
 func (h *deadLetterHistory) quietTime() time.Duration {
-	const gaps = 6
+	const meanGaps = 6
 	meanGap := h.LastAt.Sub(h.Wave.Since) / time.Duration(max(h.Wave.Count-1, 1))
-	return min(max(gaps*meanGap, waveWindow), maxWaveQuiet)
+	return min(max(meanGaps*meanGap, waveWindow), maxWaveQuiet)
 }
 
 // endWave ends the wave if it has fallen silent, has ebbed, or has been a mere trickle for trickleTime. It may raise
 // Usual, so that such a trickle does not alarm again. A wave stays on while a dead-letter queue is full, because new
 // dead letters cannot be counted then.
-func (h *deadLetterHistory) endWave(counted bool, now time.Time) {
+func (h *deadLetterHistory) endWave(countsSuccesses bool, now time.Time) {
 	w := &h.Wave
-	isTrickle := counted && h.HourLetters*trickleShare <= h.HourDone || !counted && w.Peak <= uncountedTrickle
-	switch {
-	case !w.isOn(), h.fullPlace() != "":
+	if !w.isOn() || h.fullPlace() != "" {
 		return
+	}
+	isTrickle := h.waveIsTrickle(countsSuccesses)
+	switch {
 	case now.Sub(h.LastAt) >= h.quietTime():
 		if isTrickle && w.Peak <= max(smallWave, h.Usual+1) {
 			h.SmallWaves++
@@ -257,9 +267,12 @@ func (h *deadLetterHistory) endWave(counted bool, now time.Time) {
 				h.allowTrickle(w.Peak)
 			}
 		}
-	case h.hasEbbed(counted, now):
+	case h.hasEbbed(countsSuccesses, now):
 		h.allowTrickle(h.recent())
-		h.HourLetters = float64(h.recent()) // or the wave's share would make the next stray another
+
+		// Take the wave out of the hourly sums. Otherwise its large share would turn the next stray dead letter into a
+		// new wave.
+		h.HourLetters = float64(h.recent())
 		h.HourDone = float64(sumOf(w.Done))
 	case isTrickle && now.Sub(w.Since) >= trickleTime:
 		h.allowTrickle(min(w.Peak, h.peakByHourlyRate()))
@@ -269,12 +282,24 @@ func (h *deadLetterHistory) endWave(counted bool, now time.Time) {
 	w.EndedAt = now
 }
 
+func (h *deadLetterHistory) waveIsTrickle(countsSuccesses bool) bool {
+	if countsSuccesses {
+		return h.HourLetters*trickleShare <= h.HourDone
+	}
+	return h.Wave.Peak <= uncountedTrickle
+}
+
 // hasEbbed reports whether a wave that was busy has shrunk to a trickle for a whole waveWindow. A lower rate alone is
 // not enough, because it may only mean less traffic.
-func (h *deadLetterHistory) hasEbbed(counted bool, now time.Time) bool {
-	w, n := &h.Wave, h.recent()
-	isTrickle := counted && n*trickleShare <= sumOf(w.Done) || !counted && n <= smallWave
-	return isTrickle && n > 0 && n*ebbFactor <= w.Peak && !w.BusyAt.IsZero() && now.Sub(w.BusyAt) >= waveWindow
+func (h *deadLetterHistory) hasEbbed(countsSuccesses bool, now time.Time) bool {
+	w := &h.Wave
+	recent := h.recent()
+	isTrickle := recent <= smallWave
+	if countsSuccesses {
+		isTrickle = recent*trickleShare <= sumOf(w.Done)
+	}
+	isFarBelowPeak := recent > 0 && recent*ebbFactor <= w.Peak
+	return isTrickle && isFarBelowPeak && lasted(w.BusyAt, waveWindow, now)
 }
 
 // peakByHourlyRate estimates a trickle's peak within waveWindow from its recent rate, with some room. The wave's own
@@ -338,7 +363,9 @@ func (h *deadLetterHistory) allPlaces() []string { return slices.Sorted(maps.Key
 // fullPlace returns the first dead-letter queue, by name, that was at its length limit at the last count, or "".
 func (h *deadLetterHistory) fullPlace() (first string) {
 	for place, m := range h.Marks {
-		if m.Full && m.SeenAt.Equal(h.CountedAt) && (first == "" || place < first) {
+		isFull := m.Full && m.SeenAt.Equal(h.CountedAt)
+		comesFirst := first == "" || place < first
+		if isFull && comesFirst {
 			first = place
 		}
 	}

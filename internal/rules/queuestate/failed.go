@@ -81,16 +81,21 @@ func (t *Track) noteHeld(seen incident.Queue, now time.Time) {
 // itself. Where those are poorer than what the servers have recorded, the record stays.
 func (q *Queue) GlanceBeside(seen incident.Queue, now time.Time) {
 	t := &q.Track
-	if seen.HeldFailed == nil && seen.Held == incident.Unknown && t.fresh(now) {
-		seen.Held = t.Held
-		seen.HeldIsGuess = t.HeldIsGuess
-	}
-	if seen.HeldFailed == nil && seen.Guessed && t.AskedAt.IsZero() { // nothing suggests that it has a hold
-		seen.HeldFailed = &queues.FailedCount{}
+	if seen.HeldFailed == nil { // the reader has not counted the failed messages in the hold
+		if seen.Held == incident.Unknown && t.fresh(now) {
+			seen.Held = t.Held
+			seen.HeldIsGuess = t.HeldIsGuess
+		}
+		if seen.Guessed && t.AskedAt.IsZero() { // the queue may have no service, so nothing suggests that it has a hold
+			seen.HeldFailed = &queues.FailedCount{}
+		}
 	}
 	t.subtractReturned(seen.Held)
-	includesDelayed := seen.Consumers == incident.Unknown && t.Baseline != nil && now.Sub(t.AnsweredAt) < time.Minute // as SQS's depth does
-	if !includesDelayed {
+
+	// A depth without a count of consumers may include delayed messages, as that of SQS does.
+	hasRecentCounters := t.Baseline != nil && now.Sub(t.AnsweredAt) < time.Minute
+	recordIsBetter := seen.Consumers == incident.Unknown && hasRecentCounters
+	if !recordIsBetter {
 		q.Glance(seen, now)
 		return
 	}
@@ -105,8 +110,9 @@ func (q *Queue) GlanceBeside(seen incident.Queue, now time.Time) {
 // retries.
 func (t *Track) subtractReturned(held int64) {
 	if t.Baseline != nil && held >= 0 && held < t.Held {
-		t.Baseline = new(*t.Baseline)
-		t.Baseline.DelayedOrHeld = max(t.Baseline.DelayedOrHeld-(t.Held-held), 0)
+		returned := t.Held - held
+		t.Baseline = new(*t.Baseline) // a copy
+		t.Baseline.DelayedOrHeld = max(t.Baseline.DelayedOrHeld-returned, 0)
 	}
 }
 
@@ -114,8 +120,9 @@ func (t *Track) subtractReturned(held int64) {
 func (b *statusBuilder) describeFailed() {
 	t := &b.Track
 	parts := t.DeadLetterHistory.failedParts(t.AskedAt)
-	unserved := !t.AskedAt.IsZero() && !t.isRecent(t.AskedAt, b.now)
-	if unserved || t.Trouble == incident.Unreachable && !b.fresh {
+	pollsHaveStopped := !t.AskedAt.IsZero() && !t.isRecent(t.AskedAt, b.now)
+	brokerIsLost := t.Trouble == incident.Unreachable && !b.fresh
+	if pollsHaveStopped || brokerIsLost {
 		parts.OnBroker = nil
 		parts.MayLackQueues = true
 	}

@@ -30,12 +30,13 @@ const (
 
 // hold is the stored record of a time during which a queue has had held messages.
 type hold struct {
-	Since, CountedAt time.Time `json:",omitzero"`
-	EmptySince       time.Time `json:",omitzero"`
-	Count            int64     `json:",omitempty"`
-	Due              bool      `json:",omitempty"`
+	Since      time.Time `json:",omitzero"`
+	CountedAt  time.Time `json:",omitzero"` // the last poll that found held messages
+	EmptySince time.Time `json:",omitzero"`
+	Count      int64     `json:",omitempty"`
+	Due        bool      `json:",omitempty"` // it has lasted long enough to be announced
 
-	// Explains is true if the queue's failures or waits have begun with it. Its alarm says more, since it has the error.
+	// Explains is true if the queue's failures or waits have begun together with the hold.
 	Explains bool `json:",omitempty"`
 }
 
@@ -70,7 +71,7 @@ func (r *holdRules) follow(f finding) {
 		}
 	case held == 0:
 		r.followEmptyHold(f)
-	case f.state == Paused && !h.Due:
+	case f.state == Paused && !h.Due: // no hold becomes due during a pause
 		*h = hold{CountedAt: r.now}
 	default:
 		h.Since = earlier(h.Since, r.now)
@@ -78,7 +79,9 @@ func (r *holdRules) follow(f finding) {
 		h.EmptySince = time.Time{}
 		h.Count = held
 		h.Due = h.Due || lasted(h.Since, r.dueAfter(f), r.now)
-		h.Explains = h.Explains && (f.kind != "" || r.alarm.isOn()) || r.beginsWithHold(f)
+		problemGoesOn := f.kind != "" || r.alarm.isOn()
+		stillExplains := h.Explains && problemGoesOn
+		h.Explains = stillExplains || r.beginsWithHold(f)
 	}
 }
 
@@ -88,7 +91,8 @@ func (r *holdRules) followEmptyHold(f finding) {
 	h := r.hold
 	h.Count = 0
 	h.EmptySince = earlier(h.EmptySince, r.now)
-	wasBrief := !h.Due && (f.state == Flowing || lasted(h.EmptySince, settleTime, r.now)) // the next one is another refusal
+	seemsOver := f.state == Flowing || lasted(h.EmptySince, settleTime, r.now)
+	wasBrief := !h.Due && seemsOver
 	if h.Since.IsZero() || wasBrief || lasted(h.EmptySince, holdDelay, r.now) {
 		*h = hold{}
 	}
@@ -104,8 +108,10 @@ func (r *holdRules) dueAfter(f finding) time.Duration {
 // beginsWithHold reports whether the problem f has begun together with the hold, so that the hold's alarm can cover
 // both. It is false if the hold is a guess, because no alarm may wait for a milder one that may be wrong.
 func (r *holdRules) beginsWithHold(f finding) bool {
-	isRecent := cmp.Or(f.since, r.now).After(r.hold.Since.Add(-time.Minute))
-	return mayComeWithHold(f) && isRecent && !lasted(r.hold.Since, holdDelay, r.now) && !r.alarm.isOn() && !r.isGuess
+	problemIsYoung := cmp.Or(f.since, r.now).After(r.hold.Since.Add(-time.Minute))
+	holdIsYoung := !lasted(r.hold.Since, holdDelay, r.now)
+	beganTogether := mayComeWithHold(f) && problemIsYoung && holdIsYoung
+	return beganTogether && !r.alarm.isOn() && !r.isGuess
 }
 
 // mayComeWithHold reports whether f is a problem that the cause of a hold often brings too.
@@ -117,9 +123,16 @@ func mayComeWithHold(f finding) bool {
 // retry. That is so on a quiet queue with a few of them, and on one that finishes its other messages in time.
 func (r *holdRules) onlyHeldMessagesFail(f finding) bool {
 	s := r.status
+	if f.kind != incident.Failing || s.Held <= 0 {
+		return false
+	}
 	isQuiet := s.Held+s.Retrying+s.Backlog < minFailures
-	othersSucceed := r.hold.Due && s.HeldAfterLastAttempt() >= minFailures && s.DonePerMinute > 0 && !r.timer.isLate()
-	return f.kind == incident.Failing && s.Held > 0 && (isQuiet || othersSucceed)
+	holdsMany := r.hold.Due && s.HeldAfterLastAttempt() >= minFailures
+	return isQuiet || (holdsMany && r.othersSucceedInTime())
+}
+
+func (r *holdRules) othersSucceedInTime() bool {
+	return r.status.DonePerMinute > 0 && !r.timer.isLate()
 }
 
 // held returns the number of messages in the hold. If a poll could not count them, a recent count stands in. It may be
@@ -139,19 +152,20 @@ func (r *holdRules) holdsOnlyRetries() bool {
 
 // orHold returns the finding about the hold in place of f, unless f is due and the hold does not explain it.
 func (r *holdRules) orHold(f finding) finding {
-	h, a := r.hold, r.alarm
-	isExplained := h.Explains && mayComeWithHold(f) && (!a.isOn() || a.Relapses == 0)
+	h := r.hold
+	hasRelapsed := r.alarm.isOn() && r.alarm.Relapses != 0
+	isExplained := h.Explains && mayComeWithHold(f) && !hasRelapsed
+	raisesAlarm := f.due && !r.silence.covers(f)
 	switch held := r.held(); {
 	case held == incident.Unknown:
 		return r.orUncountedHold(f)
 	case held == 0, f.state == Paused:
 		return f
-	case isExplained:
+	case isExplained: // f raises no alarm, and waits for that of the hold
 		return r.holdFinding(h.Due)
-	case f.isCatchingUp():
-		return r.holdFinding(true)
-	case h.Due && (!f.due || r.silence.covers(f)):
-		return r.holdFinding(true)
+	case f.isCatchingUp(), h.Due && !raisesAlarm:
+		const due = true
+		return r.holdFinding(due)
 	}
 	return f
 }
@@ -166,11 +180,15 @@ func (r *holdRules) orUncountedHold(f finding) finding {
 
 // holdFinding returns the finding that names the hold as the queue's problem.
 func (r *holdRules) holdFinding(due bool) finding {
-	f := finding{state: Failing, kind: incident.Held, since: r.hold.Since, reason: r.describeHold(), due: due}
+	return finding{state: Failing, kind: incident.Held, since: r.hold.Since, reason: r.describeHold(), advice: r.advice(), due: due}
+}
+
+// advice suggests a replay if some held messages have certainly failed. Otherwise it is empty.
+func (r *holdRules) advice() string {
 	if r.status.HeldAfterLastAttempt() > 0 && !r.status.FailedParts.InHold.FailedAtMost {
-		f.advice = incident.ReplayAdvice
+		return incident.ReplayAdvice
 	}
-	return f
+	return ""
 }
 
 // describeHold words the hold for people. It says that the queue holds messages only if those have had their last
@@ -194,7 +212,7 @@ func (r *holdRules) news() incident.Failures {
 	if !h.Due || r.held() <= 0 {
 		return incident.Failures{}
 	}
-	news := incident.Failures{Since: h.Since, Count: r.held(), Text: r.describeHold(), Advice: r.holdFinding(true).advice, AreRetries: r.holdsOnlyRetries()}
+	news := incident.Failures{Since: h.Since, Count: r.held(), Text: r.describeHold(), Advice: r.advice(), AreRetries: r.holdsOnlyRetries()}
 	if failed := r.status.HeldAfterLastAttempt(); failed > 0 {
 		news.Count = failed
 	}

@@ -72,10 +72,12 @@ func (h *habit) forget(askedAt, now time.Time) {
 // long, or somebody has helped. If mayEnd is false, the wait does not count as ended.
 func (h *habit) observe(wait time.Duration, mayEnd bool, now time.Time) {
 	h.Current = max(h.Current, wait)
-	if !now.Add(-wait).After(h.HelpedAt) {
+	if began := now.Add(-wait); !began.After(h.HelpedAt) {
 		h.Current = 0
 	}
-	if !mayEnd || wait > min(h.Current/2, defaultLimit/2) { // or the tail of one outage would count as a second
+	// The wait must have become short. Otherwise the tail of one outage would be learnt as a second long wait.
+	hasEnded := mayEnd && wait <= min(h.Current/2, defaultLimit/2)
+	if !hasEnded {
 		return
 	}
 	if h.Current > defaultLimit/2 && h.Current < max(maxLearntLimit, h.limit()) {
@@ -87,19 +89,23 @@ func (h *habit) observe(wait time.Duration, mayEnd bool, now time.Time) {
 // followHabit updates the habit after a poll. excused is true if the queue is paused or its finding is silenced. mayEnd
 // is false if the messages seem to have vanished unprocessed, from which nothing is to be learnt.
 func (q *Queue) followHabit(f finding, excused, mayEnd bool, now time.Time) {
-	t, c := &q.Track, &q.Control
-	if excused || t.isMoreThanAWait(f, now) || c.TakenAt.After(t.Habit.HelpedAt) {
+	t := &q.Track
+	somebodyTookIncident := q.Control.TakenAt.After(t.Habit.HelpedAt)
+	if excused || t.isMoreThanAWait(f, now) || somebodyTookIncident {
 		t.Habit.noteHelp(now)
 	}
-	t.Habit.forget(c.ForgottenAt, now)
+	t.Habit.forget(q.Control.ForgottenAt, now)
 	t.Habit.observe(t.Waits.longest(), mayEnd, now)
 }
 
 // isMoreThanAWait reports whether an alarm is on, and is about anything but a break in the work.
 func (t *Track) isMoreThanAWait(f finding, now time.Time) bool {
+	if !t.Alarm.isOn() {
+		return false
+	}
 	hasFailed := f.due && (f.kind == incident.Failing || f.kind == incident.Braked)
 	leftUnprocessed := t.Hold.Count > 0 || t.DeadLetterHistory.LastAt.Equal(now) || t.Waits.LostAt.Equal(now)
-	return t.Alarm.isOn() && (!t.Alarm.BeganAsBreak || hasFailed || leftUnprocessed)
+	return !t.Alarm.BeganAsBreak || hasFailed || leftUnprocessed
 }
 
 // noteHelp keeps the current wait from being learnt, even if it ends at this poll.
@@ -151,7 +157,8 @@ func (q *Queue) limit() (time.Duration, LimitOrigin) {
 	if accepted := q.legacyAcceptedLimit(); accepted > 0 {
 		return accepted, SetOnPage
 	}
-	limit := max(q.habit().limit(), 2*t.Every, q.limitByRole())
+	twoPolls := 2 * t.Every // 0 unless the queue is polled unusually seldom
+	limit := max(q.habit().limit(), twoPolls, q.limitByRole())
 	for _, r := range q.Replicas.reporting() {
 		limit = max(limit, time.Duration(r.TimeoutSeconds)*time.Second)
 	}
@@ -183,8 +190,8 @@ var roundLimits = []time.Duration{
 // roundLimitAbove returns a round max wait for a wait that somebody calls normal. That wait has seldom ended yet, so it
 // leaves room: twice a short wait, an hour for a longer one, and a quarter of a very long one.
 func roundLimitAbove(wait time.Duration) time.Duration {
-	wanted := wait + min(2*wait, max(time.Hour, wait/4))
-	i, _ := slices.BinarySearch(roundLimits, wanted)
+	room := min(2*wait, max(time.Hour, wait/4))
+	i, _ := slices.BinarySearch(roundLimits, wait+room)
 	return roundLimits[min(i, len(roundLimits)-1)]
 }
 
@@ -210,18 +217,20 @@ type releasedAcceptance struct {
 // legacyAcceptedLimit converts an acceptance of release 0.0.6 into a max wait, which shows and can be removed like any
 // other. It returns 0 if there is none.
 func (q *Queue) legacyAcceptedLimit() time.Duration {
-	h, at := &q.Track.Habit, q.Control.AcceptedAt
-	if at.IsZero() || q.Control.MaxWaitSeconds > 0 {
+	h := &q.Track.Habit
+	acceptedAt := q.Control.AcceptedAt
+	if acceptedAt.IsZero() || q.Control.MaxWaitSeconds > 0 {
 		return 0
 	}
-	if h.AcceptedLimit > 0 && at.Equal(h.AcceptedAt) {
+	wasApplied := acceptedAt.Equal(h.AcceptedAt) // a poll has run since the acceptance
+	if h.AcceptedLimit > 0 && wasApplied {
 		return h.AcceptedLimit
 	}
 	longest := h.Accepted
 	if h.Accepting {
 		longest = max(longest, h.Current)
 	}
-	if !at.Equal(h.AcceptedAt) {
+	if !wasApplied {
 		longest = max(longest, q.Track.Alarm.Peak)
 	}
 	if longest == 0 {

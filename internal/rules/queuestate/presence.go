@@ -40,18 +40,19 @@ type presence struct {
 
 // notePresence records whether the queue has consumers and traffic, and so whether it would be missed. It runs at each
 // poll at which the broker gives a count.
-func (q *Queue) notePresence(used bool, now time.Time) {
+func (q *Queue) notePresence(hadTraffic bool, now time.Time) {
 	t := &q.Track
 	if t.Consumers > 0 {
 		t.ConsumedAt = now
 		t.Replaced = false
 	}
-	if used {
+	if hadTraffic {
 		t.UsedSince = earlier(t.UsedSince, now)
 		t.UsedAt = now
 	}
 	inUse := t.UsedAt.Sub(t.UsedSince) >= minUse && now.Sub(t.UsedAt) < recentUse
-	t.Expected = inUse && !t.NeverConsumed && queuerole.Family(q.Queue) == ""
+	hasStableName := queuerole.Family(q.Queue) == ""
+	t.Expected = inUse && !t.NeverConsumed && hasStableName
 }
 
 // decideIfMissed returns the Trouble to record for a poll, and updates Expected. A deleted queue that was in use counts
@@ -72,16 +73,18 @@ func (q *Queue) decideIfMissed(seen incident.Queue, now time.Time) incident.Trou
 // suggestsService reports whether the backlog suggests that something consumes a queue on which no consumer shows: it
 // has shrunk while the number of consumers is unknown, or it is too young to be abandoned.
 func (t *Track) suggestsService(sizeBefore int64) bool {
-	isBlind := t.Consumers == incident.Unknown
-	return isBlind && t.backlog() < sizeBefore || t.backlogIsYoung()
+	shrinksUnseen := t.Consumers == incident.Unknown && t.backlog() < sizeBefore
+	return shrinksUnseen || t.backlogIsYoung()
 }
 
 // backlogIsYoung reports whether the backlog of the first poll has piled up in less than abandonedAfter, judging by the
 // pace at which it has grown since.
 func (t *Track) backlogIsYoung() bool {
 	growth := float64(t.backlog() - t.FirstBacklog)
-	watched := t.Waits.longest() + burstTime
-	return growth*abandonedAfter.Seconds() > float64(t.FirstBacklog)*watched.Seconds()
+	grownFor := t.Waits.longest() + burstTime
+
+	// This is growth/grownFor > FirstBacklog/abandonedAfter, without divisions.
+	return growth*abandonedAfter.Seconds() > float64(t.FirstBacklog)*grownFor.Seconds()
 }
 
 // MarkReplaced sets Replaced for the queues of single processes that a deploy has left behind. Such a queue has a
@@ -90,23 +93,29 @@ func (t *Track) backlogIsYoung() bool {
 // A generated name alone proves nothing, since it may belong to a tenant. For the same reason, a newer queue ends no
 // alarm that is already on.
 func MarkReplaced(all map[incident.Source]*Queue) {
-	familyOf := func(in incident.Source) incident.Source {
-		return incident.Source{Broker: in.Broker, Queue: queuerole.Family(in.Queue)}
+	familyOf := func(source incident.Source) incident.Source {
+		return incident.Source{Broker: source.Broker, Queue: queuerole.Family(source.Queue)}
 	}
-	newest := map[incident.Source]time.Time{}
-	for in, q := range all {
+	newest := map[incident.Source]time.Time{} // by family: when its newest queue with a consumer appeared
+	for source, q := range all {
 		if !q.Track.AppearedAt.IsZero() && q.Track.Consumers > 0 {
-			newest[familyOf(in)] = later(newest[familyOf(in)], q.Track.AppearedAt)
+			family := familyOf(source)
+			newest[family] = later(newest[family], q.Track.AppearedAt)
 		}
 	}
-	for in, q := range all {
+	if len(newest) == 0 {
+		return
+	}
+	for source, q := range all {
 		t := &q.Track
-		if len(newest) == 0 || t.Consumers != 0 || t.ConsumedAt.IsZero() || t.Alarm.isOn() {
+		hasLostConsumer := t.Consumers == 0 && !t.ConsumedAt.IsZero()
+		if !hasLostConsumer || t.Alarm.isOn() {
 			continue
 		}
-		family := familyOf(in)
-		successor := newest[family]
-		if family.Queue != "" && successor.After(t.AppearedAt) && successor.After(t.ConsumedAt.Add(-deployTime)) {
+		family := familyOf(source)
+		successorAt := newest[family]
+		hasSuccessor := successorAt.After(t.AppearedAt) && successorAt.After(t.ConsumedAt.Add(-deployTime))
+		if family.Queue != "" && hasSuccessor {
 			t.Replaced = true
 		}
 	}

@@ -43,12 +43,14 @@ func (r Replica) LastSuccess() time.Time { return r.timeOfAge(r.SuccessSeconds) 
 
 // Label is the replica's condition for people.
 func (r Replica) Label() string {
+	// Failing is only a guess from the latest calls, and the counts of the last minute say more.
+	mostlySucceeds := r.is(condition.Failing) && r.RecentDone > r.RecentFailed
 	switch {
 	case r.Silent:
 		return "unknown"
 	case r.Detached && r.is(condition.Well):
 		return "not attached"
-	case r.is(condition.Well), r.is(condition.Failing) && r.RecentDone > r.RecentFailed: // its counts say more than its last calls
+	case r.is(condition.Well), mostlySucceeds:
 		return "consuming"
 	case r.is(condition.Waiting):
 		return "holding"
@@ -67,8 +69,9 @@ func (r Replica) is(states ...condition.State) bool {
 // fails reports whether the replica's calls are failing now. A consumer calls itself failing until its next success,
 // even if it gets no messages. So there must also be a sign that the failures go on.
 func (r Replica) fails() bool {
-	lately := r.FailureSeconds < int64(failureLifetime.Seconds()) || r.Active || r.HandedOver
-	return r.is(condition.Failing) && lately
+	failedLately := r.FailureSeconds < int64(failureLifetime.Seconds())
+	goesOn := failedLately || r.Active || r.HandedOver
+	return r.is(condition.Failing) && goesOn
 }
 
 func (r Replica) waitsForDependency() bool { return r.is(condition.Outage, condition.Waiting) }
@@ -94,10 +97,11 @@ func (all replicas) reporting() replicas {
 
 // conditionSince returns the earliest time at which one of the replicas entered its current condition, or else now.
 func (all replicas) conditionSince(now time.Time) time.Time {
+	since := now
 	for _, r := range all {
-		now = earlier(now, r.timeOfAge(r.ConditionSeconds))
+		since = earlier(since, r.timeOfAge(r.ConditionSeconds))
 	}
-	return now
+	return since
 }
 
 func (all replicas) releases() (names []string) {
@@ -127,7 +131,10 @@ func (all replicas) causes() (largest []Cause) {
 
 // earlier returns the earlier of two times, ignoring one that is zero.
 func earlier(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
+	if a.IsZero() {
+		return b
+	}
+	if !b.IsZero() && b.Before(a) {
 		return b
 	}
 	return a

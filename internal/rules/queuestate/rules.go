@@ -75,11 +75,15 @@ func (q *Queue) pauseIsEffective(now time.Time) bool {
 		return false
 	}
 	t := &q.Track
-	unheard := len(q.Replicas.reporting()) == 0 && t.Consumers != 0
-	moves := t.MovedAfter.After(q.Control.PausedAt.Add(settleTime)) && now.Sub(t.MovedAfter) < maxGap
-	// If the queue expires without a consumer, paused replicas take a message now and then and give it back. That is no work.
+	if nobodyObeys := len(q.Replicas.reporting()) == 0 && t.Consumers != 0; nobodyObeys {
+		return false
+	}
+	stillMoves := t.MovedAfter.After(q.Control.PausedAt.Add(settleTime)) && now.Sub(t.MovedAfter) < maxGap
+
+	// If the queue expires without a consumer, paused replicas take a message now and then and give it back. That is no
+	// work.
 	keptAlive := t.Limits != nil && t.Limits.Expires != nil && t.Consumers == 0
-	return !unheard && (!moves || keptAlive)
+	return !stillMoves || keptAlive
 }
 
 // paused is the rule for a queue that an operator has paused. It becomes due when people should be reminded of the
@@ -144,15 +148,22 @@ func (r *stateRules) inReplicas(some replicas) string {
 
 // reportedSick is the rule for replicas that report failing calls, or else a dependency that is down.
 func (r *stateRules) reportedSick() finding {
-	sick, reason, delay := r.reporting.matching(Replica.fails), "The latest calls have failed or hung", failureLifetime
+	sick := r.reporting.matching(Replica.fails)
+	reason := "The latest calls have failed or hung"
+	delay := failureLifetime
 	if len(sick) == 0 {
-		sick, reason, delay = r.reporting.matching(Replica.waitsForDependency), "The service or something that it needs is down", outageDelay
+		sick = r.reporting.matching(Replica.waitsForDependency)
+		reason = "The service or something that it needs is down"
+		delay = outageDelay
 	}
 	if len(sick) == 0 {
 		return finding{}
 	}
 	since := sick.conditionSince(r.now)
-	return finding{state: Failing, kind: incident.Failing, since: since, reason: reason + r.inReplicas(sick), advice: r.adviceFor(sick), due: lasted(since, delay, r.now) || r.timer.isLate()}
+	return finding{
+		state: Failing, kind: incident.Failing, since: since, reason: reason + r.inReplicas(sick), advice: r.adviceFor(sick),
+		due: lasted(since, delay, r.now) || r.timer.isLate(),
+	}
 }
 
 // adviceFor compares the sick replicas with those that work. It returns "" if the usual advice will do.
@@ -180,12 +191,16 @@ var troubleTexts = map[incident.Trouble]string{
 // withoutNumbers is the rule for a queue without fresh numbers from its broker. If the broker cannot count messages at
 // all, the replicas' reports may still tell the state.
 func (r *stateRules) withoutNumbers() finding {
+	brokerCannotCount := r.track.Trouble == incident.Uncounted
 	switch {
 	case r.fresh:
 		return finding{}
-	case r.track.Trouble == incident.Uncounted && r.replicasAreGone && r.timer.isCurrent:
-		return finding{state: NoConsumer, kind: incident.Stalled, since: r.track.ReportedAt, reason: "All its replicas have gone. Its broker does not tell the backlog", due: r.timer.isLate()}
-	case r.track.Trouble == incident.Uncounted && len(r.reporting.matching(Replica.consumes)) > 0:
+	case brokerCannotCount && r.replicasAreGone && r.timer.isCurrent:
+		return finding{
+			state: NoConsumer, kind: incident.Stalled, since: r.track.ReportedAt,
+			reason: "All its replicas have gone. Its broker does not tell the backlog", due: r.timer.isLate(),
+		}
+	case brokerCannotCount && len(r.reporting.matching(Replica.consumes)) > 0:
 		return r.byReportsAlone()
 	}
 	return finding{state: Unknown, since: r.track.AnsweredAt, reason: cmp.Or(troubleTexts[r.track.Trouble], "No serve has current numbers of it")}

@@ -14,29 +14,47 @@ import (
 // withoutConsumer is the rule for a backlog that nobody consumes.
 func (r *stateRules) withoutConsumer() finding {
 	p := r.timer.mostLate()
-	polled := p.MovedAt > 0 && !lasted(p.stillSince(), stuckAfter, r.now)
-	probed := r.track.Progress.Run.Failed >= minFailures && !lasted(r.track.MovedAfter, maxGap, r.now)
-	if r.status.Consumers != 0 || r.status.Backlog <= 0 || polled || probed || r.now.Sub(r.control.ResumedAt) < settleTime {
-		return finding{}
-	}
-	// Other partitions move, so a client commits offsets without being a member of the group. The rule for a stuck partition
-	// applies.
-	if r.timer.standsStill(p) && r.timer.standsStillAlone(p) {
+	if r.status.Consumers != 0 || r.status.Backlog <= 0 || r.mayHaveUncountedConsumer(p) {
 		return finding{}
 	}
 	reason := "Nobody consumes the queue, which has " + r.status.backlogText() + r.status.oldestText()
-	f := finding{state: NoConsumer, kind: incident.Stalled, since: p.since(), reason: reason, hasFigures: true, due: r.timer.isLate(), mayBeNormal: true}
-	if !r.track.AppearedAt.IsZero() && r.track.ConsumedAt.IsZero() && r.status.LastSuccess.IsZero() {
+	f := finding{
+		state: NoConsumer, kind: incident.Stalled, since: p.since(), reason: reason,
+		hasFigures: true, due: r.timer.isLate(), mayBeNormal: true,
+	}
+	isNew := !r.track.AppearedAt.IsZero()
+	if isNew && r.track.ConsumedAt.IsZero() && r.status.LastSuccess.IsZero() {
 		f.advice = "The queue is new, and serve has not seen a consumer yet: check that its service has started"
 	}
 	return f
 }
 
+// mayHaveUncountedConsumer reports whether something suggests a consumer, although the broker counts none.
+func (r *stateRules) mayHaveUncountedConsumer(p queuePart) bool {
+	// The broker does not count a worker that polls for messages.
+	messagesLeave := p.MovedAt > 0 && !lasted(p.stillSince(), stuckAfter, r.now)
+
+	// Nor does it count a consumer that has paused itself after many failures, and tries a message now and then.
+	messagesFail := r.track.Progress.Run.Failed >= minFailures && !lasted(r.track.MovedAfter, maxGap, r.now)
+
+	// After a pause, consumers need a moment to come back.
+	justResumed := r.now.Sub(r.control.ResumedAt) < settleTime
+	if messagesLeave || messagesFail || justResumed {
+		return true
+	}
+	// If other partitions move, a client commits offsets without being a member of the group.
+	return r.timer.standsStill(p) && r.timer.standsStillAlone(p)
+}
+
 // requeued is the rule for messages that consumers reject and get again without end. It applies only if no consumer
 // sends reports to serve, the monitoring server.
 func (r *stateRules) requeued() finding {
-	circling := queuePart{backlog: &r.track.Waits.Requeued}
-	if len(r.reporting) > 0 || circling.size() == 0 || !r.timer.standsStill(circling) && r.track.Progress.Run.Failed < minFailures {
+	loop := queuePart{backlog: &r.track.Waits.Requeued}
+	if len(r.reporting) > 0 || loop.size() == 0 {
+		return finding{}
+	}
+	isPersistent := r.timer.standsStill(loop) || r.track.Progress.Run.Failed >= minFailures
+	if !isPersistent {
 		return finding{}
 	}
 	reason := "Messages are requeued again and again"
@@ -44,16 +62,19 @@ func (r *stateRules) requeued() finding {
 		reason += ": " + textfmt.Number(rate) + " times a minute"
 	}
 	return finding{
-		state: Failing, kind: incident.Failing, since: circling.since(), due: r.timer.isLate() || r.track.Progress.Run.hasLasted(), reason: reason,
+		state: Failing, kind: incident.Failing, since: loop.since(), reason: reason,
+		due:    r.timer.isLate() || r.track.Progress.Run.hasLasted(),
 		advice: "Find the message that the consumer rejects with holdfast park: a restart does not remove it",
 	}
 }
 
 // delayed is the rule for a backlog that stands still, or that moves but has reached the max wait.
 func (r *stateRules) delayed() finding {
+	if r.status.Backlog <= 0 {
+		return finding{}
+	}
 	p := r.timer.mostLate()
 	switch {
-	case r.status.Backlog <= 0:
 	case r.timer.standsStill(p):
 		return r.stuck(p)
 	case r.status.Wait() >= r.timer.limit:
@@ -67,10 +88,13 @@ func (r *stateRules) fallingBehind(p queuePart) finding {
 	f := finding{state: FallingBehind, kind: incident.FallingBehind, since: p.since(), due: r.timer.isLate(), mayBeNormal: true}
 	f.reason = "It has " + r.status.backlogText() + r.status.oldestText() + ", and the limit is " + formatWait(r.timer.limit)
 	f.hasFigures = true
+	countedAt := r.track.Waits.CountedAt
 	partitions := r.track.Waits.Partitions
-	late := slices.DeleteFunc(slices.Clone(partitions), func(p partition) bool { return p.wait(r.track.Waits.CountedAt) < r.timer.limit/2 })
+	isInTime := func(part partition) bool { return part.wait(countedAt) < r.timer.limit/2 }
+	late := slices.DeleteFunc(slices.Clone(partitions), isInTime)
+	isShrinkingBurst := p.DrainedAt > 0 && r.timer.lateness(p) < p.wait(countedAt)
 	switch {
-	case !f.due && r.timer.lateness(p) < p.wait(r.track.Waits.CountedAt) && p.DrainedAt > 0:
+	case !f.due && isShrinkingBurst:
 		f.remark = "A burst that shrinks may take " + formatWait(maxDrainTime)
 		f.reason += ". " + f.remark
 	case len(late) == 1 && len(partitions) > 1:
@@ -86,16 +110,20 @@ func (r *stateRules) fallingBehind(p queuePart) finding {
 // stuck returns the finding for a backlog that stands still. The cases that can name a cause come first.
 func (r *stateRules) stuck(p queuePart) finding {
 	f := finding{state: Stuck, kind: incident.Stuck, since: r.timer.stillSince(p), due: r.timer.isLate()}
-	age, messages := formatWait(r.now.Sub(f.since)), textfmt.Amount(p.size(), "message")
+	age := formatWait(r.now.Sub(f.since))
+	messages := textfmt.Amount(p.size(), "message")
+	areOverdueRetries := p.backlog == &r.track.Waits.Overdue
+	areMostlyBlocked := p.partition != nil && 2*p.partition.Blocked > p.size()
 	switch {
-	case p.backlog == &r.track.Waits.Overdue:
+	case areOverdueRetries:
 		f.reason = fmt.Sprintf("The broker has not returned %s from its delay queues for %s", messages, age)
 		f.advice = "Run holdfast doctor: the consumer is not at fault"
-	case p.partition != nil && 2*p.partition.Blocked > p.size():
+	case areMostlyBlocked:
 		f.reason = fmt.Sprintf("An open transaction has kept %s of partition %s waiting for %s", messages, p.partition.Name, age)
 		f.advice = "Find its producer with kafka-transactions.sh describe-producers: the consumer is not at fault"
 	case r.timer.standsStillAlone(p):
-		f.reason = fmt.Sprintf("Partition %s has stood at offset %d for %s, with %s, while others move", p.partition.Name, p.partition.Offset.Or(p.partition.FirstEnd), age, messages)
+		offset := p.partition.Offset.Or(p.partition.FirstEnd)
+		f.reason = fmt.Sprintf("Partition %s has stood at offset %d for %s, with %s, while others move", p.partition.Name, offset, age, messages)
 		f.advice = "Check that record with holdfast park, and the member that has the partition: more consumers do not help"
 	case r.status.DonePerMinute == incident.Unknown:
 		f.reason = fmt.Sprintf("Its backlog of %s has not shrunk for %s. Nothing says whether any are finished", r.status.backlogText(), age)

@@ -65,16 +65,18 @@ func (b *statusBuilder) describeCounters(brakes incident.Brakes) {
 		s.Consumers = 0
 	}
 	if t.countsAcknowledgements() {
-		// Baseline has the broker's latest counters. DelayedOrHeld includes the hold, which has its own number, and Retrying
+		// Baseline has the broker's latest counters. The held messages have their own number, and Baseline.Retrying
 		// adds the retry queues of other libraries.
-		s.Retrying = max(t.Baseline.DelayedOrHeld-max(t.Held, 0), 0) + t.Baseline.Retrying
-		s.DonePerMinute = t.Progress.perMinute(func(s step) int64 { return s.Done })
-		s.FailedPerMinute = t.Progress.perMinute(func(s step) int64 { return s.Failed })
-		s.ArrivedPerMinute = t.Progress.perMinute(func(s step) int64 { return s.Arrived })
+		delayed := max(t.Baseline.DelayedOrHeld-max(t.Held, 0), 0)
+		s.Retrying = delayed + t.Baseline.Retrying
+		s.DonePerMinute = t.Progress.perMinute(func(one step) int64 { return one.Done })
+		s.FailedPerMinute = t.Progress.perMinute(func(one step) int64 { return one.Failed })
+		s.ArrivedPerMinute = t.Progress.perMinute(func(one step) int64 { return one.Arrived })
 		if t.Baseline.Warning != "" {
 			s.Warnings = append(s.Warnings, t.Baseline.Warning)
 		}
 	}
+	// A consumer's brake pauses it when most messages fail. Without reports, only the signs in brakes can show that.
 	if len(b.reporting) == 0 {
 		s.BrakedBy, _ = brakes.Observe(incident.Queue{Source: b.Source, Ready: t.Ready, Consumers: t.Consumers}, b.now)
 	}

@@ -107,7 +107,10 @@ type Queue struct {
 // fresh reports whether the broker's last answer is recent enough to judge the queue by.
 func (t *Track) fresh(now time.Time) bool {
 	age := now.Sub(t.AnsweredAt).Abs() - t.Every
-	return age <= troubledFor || age <= freshFor && t.Trouble == ""
+	if t.Trouble != "" {
+		return age <= troubledFor
+	}
+	return age <= freshFor
 }
 
 // maxCountAge is how long a count stays current: serve's interval for the queue, plus the longest gap that is tolerated.
@@ -117,7 +120,7 @@ func (t *Track) isRecent(countedAt, now time.Time) bool { return now.Sub(counted
 
 // backlog counts the messages that are ready or unacknowledged, and the retries that should have returned by now.
 func (t *Track) backlog() int64 {
-	n := grown(t.Passed, t.Ready)
+	n := max(t.Ready-t.Passed, 0)
 	if t.Baseline != nil {
 		n += t.Baseline.Unsettled + t.Baseline.Overdue
 	}
@@ -175,41 +178,49 @@ func (t *Track) forgetCounters() {
 // failure store has. If the poll begins a new minute, Observe returns the one that has ended, for the queue's history.
 func (q *Queue) Observe(seen incident.Queue, stored int64, now time.Time) (ended Point) {
 	t := &q.Track
+
+	// These need the record as it was before this poll. A queue that has passed for a dead-letter queue starts anew.
 	mayHaveNoService := t.mayHaveNoService(seen)
 	isFirstAnswer := t.AnsweredAt.IsZero() || t.KeepsDeadLetters
 	sizeBefore := t.backlog()
+
+	// Take the numbers of the poll.
 	seen.Trouble = q.decideIfMissed(seen, now)
 	t.takeSettings(seen, now)
-	newDeadLetters, places := t.DeadLetterHistory.count(seen.DeadLetters, now)
+	newDeadLetters, deadLetterPlaces := t.DeadLetterHistory.count(seen.DeadLetters, now)
 	t.noteDeadLetters(stored+t.DeadLetterHistory.OnBroker, now)
-	t.Waits.Inherited = cmp.Or(t.Waits.Inherited, t.Progress.takeOldClocks())
-	q.freezeLegacyAcceptance()
-	t.inheritHold()
+	q.upgradeRecord()
 	q.Glance(seen, now)
-	if t.Trouble == incident.Deleted {
+	if t.Trouble == incident.Deleted { // old reports would keep serve watching the queue
 		t.ReportedAt = time.Time{}
 	}
+
+	// Work out what the consumers have done since the last poll, by their reports and by the broker's counters.
 	ended = t.turnMinute(now)
 	reported := q.takeReported(now)
 	var counted step
 	switch {
 	case seen.Ready != incident.Unknown:
 		counted = q.advance(seen, t.DeadLetters, reported)
-		q.notePresence(counted.Done+counted.Arrived+reported.Done > 0, now)
+		hadTraffic := counted.Done+counted.Arrived+reported.Done > 0
+		q.notePresence(hadTraffic, now)
 	case t.Trouble == incident.Uncounted:
 		q.updateWaitByReplicas(now)
 	}
 	if isFirstAnswer && t.AppearedAt.IsZero() {
 		t.FirstBacklog = t.backlog()
 	}
-	t.NeverConsumed = mayHaveNoService && seen.Consumers <= 0 && counted.Done == 0 && !t.suggestsService(sizeBefore)
+	showsConsumer := seen.Consumers > 0 || counted.Done != 0
+	t.NeverConsumed = mayHaveNoService && !showsConsumer && !t.suggestsService(sizeBefore)
 	if q.pauseIsEffective(now) {
 		t.Progress = progress{}
 	}
 	newDeadLetters += t.uncountedDeadLetters(counted, now)
 	if newDeadLetters > 0 || t.hasCountedDeadLetters(seen) {
-		t.DeadLetterHistory.follow(newDeadLetters, places, q.doneIn(counted, reported), now)
+		t.DeadLetterHistory.follow(newDeadLetters, deadLetterPlaces, q.doneIn(counted, reported), now)
 	}
+
+	// Judge the queue, and record the result.
 	t.Alarm.noteDone(counted.Done)
 	q.recordJudgement(now)
 	t.noteAbandoned(counted.abandoned)
@@ -217,15 +228,26 @@ func (q *Queue) Observe(seen incident.Queue, stored int64, now time.Time) (ended
 	return ended
 }
 
+// upgradeRecord converts the fields that earlier releases of Holdfast have stored.
+func (q *Queue) upgradeRecord() {
+	t := &q.Track
+	oldWaitSince := t.Progress.takeOldClocks()
+	t.Waits.Inherited = cmp.Or(t.Waits.Inherited, oldWaitSince)
+	q.freezeLegacyAcceptance()
+	t.inheritHold()
+}
+
 // mayHaveNoService reports whether serve only guesses that the queue has a service, and no earlier poll has shown one.
 func (t *Track) mayHaveNoService(seen incident.Queue) bool {
-	return seen.Guessed && (t.NeverConsumed || t.AskedAt.IsZero() || t.KeepsDeadLetters)
+	isFirstPoll := t.AskedAt.IsZero() || t.KeepsDeadLetters
+	return seen.Guessed && (t.NeverConsumed || isFirstPoll)
 }
 
 // uncountedDeadLetters returns the rejected deliveries that count as dead letters during a wave (a run of new dead
 // letters that alarms). They keep the wave on if its dead-letter queue is gone, or loses messages as fast as they come.
 func (t *Track) uncountedDeadLetters(counted step, now time.Time) int64 {
-	if t.DeadLetterHistory.Wave.isOn() && now.Sub(t.DeadLetterAt) > maxGap && t.Progress.rejectsSteadily() {
+	countHasStopped := now.Sub(t.DeadLetterAt) > maxGap
+	if t.DeadLetterHistory.Wave.isOn() && countHasStopped && t.Progress.rejectsSteadily() {
 		return counted.Unexplained
 	}
 	return 0
@@ -288,13 +310,14 @@ func (t *Track) noteDeadLetters(total int64, now time.Time) {
 func (t *Track) turnMinute(now time.Time) (ended Point) {
 	minute := now.Truncate(time.Minute)
 	if !minute.After(t.Minute.At) {
-		return ended
+		return Point{}
 	}
 	ended = t.Minute
 	t.Minute = Point{At: minute}
-	passed := int(min(minute.Sub(ended.At)/time.Minute, recentMinutes))
-	t.RecentWaits = append(t.RecentWaits, slices.Repeat([]int64{incident.Unknown}, passed)...)
-	t.RecentWaits = t.RecentWaits[max(len(t.RecentWaits)-recentMinutes, 0):]
+	newMinutes := int(min(minute.Sub(ended.At)/time.Minute, recentMinutes))
+	t.RecentWaits = append(t.RecentWaits, slices.Repeat([]int64{incident.Unknown}, newMinutes)...)
+	surplus := max(len(t.RecentWaits)-recentMinutes, 0)
+	t.RecentWaits = t.RecentWaits[surplus:]
 	return ended
 }
 
@@ -303,24 +326,34 @@ func (t *Track) turnMinute(now time.Time) (ended Point) {
 // consumers too.
 func (q *Queue) addToMinute(counted, reported step, now time.Time) {
 	t := &q.Track
+	work := counted
 	if q.reportsCover() {
-		counted = reported
+		work = reported
 	}
-	t.Minute.Done += counted.Done
-	t.Minute.Failed += counted.Failed
+	t.Minute.Done += work.Done
+	t.Minute.Failed += work.Failed
 	if t.fresh(now) {
 		t.Minute.Backlog = t.backlog()
 		if last := len(t.RecentWaits) - 1; last >= 0 {
 			t.RecentWaits[last] = max(t.RecentWaits[last], int64(t.Waits.longest().Seconds()))
 		}
 	}
-	if running := q.Replicas.reporting().releases(); len(running) > 0 {
-		if i := slices.IndexFunc(running, func(name string) bool { return !slices.Contains(t.Releases, name) }); i >= 0 {
-			t.Minute.Release = running[i]
-			t.Habit.noteHelp(now) // a deploy may be the fix
-		}
-		t.Releases = running
+	q.noteReleases(now)
+}
+
+// noteReleases records the releases that the consumers report, and marks a new one in the history.
+func (q *Queue) noteReleases(now time.Time) {
+	t := &q.Track
+	running := q.Replicas.reporting().releases()
+	if len(running) == 0 {
+		return
 	}
+	isNew := func(release string) bool { return !slices.Contains(t.Releases, release) }
+	if i := slices.IndexFunc(running, isNew); i >= 0 {
+		t.Minute.Release = running[i]
+		t.Habit.noteHelp(now) // the deploy may be a fix, so the current wait must not be learnt as normal
+	}
+	t.Releases = running
 }
 
 // reportsCover reports whether the replicas' reports are the better count of the queue's work: as many replicas report
@@ -332,16 +365,17 @@ func (q *Queue) reportsCover() bool {
 
 // takeReported returns what the replicas have done since the last call. Of a new replica, only the last minute counts.
 func (q *Queue) takeReported(now time.Time) step {
+	const done, failed = 0, 1 // the indexes in [Track.Reported]
 	sum := step{At: now}
 	totals := map[string][2]int64{}
 	for _, r := range q.Replicas {
 		last, known := q.Track.Reported[r.Instance]
 		if !known {
-			last = [2]int64{r.Done - r.RecentDone, r.Failed - r.RecentFailed}
+			last = [2]int64{done: r.Done - r.RecentDone, failed: r.Failed - r.RecentFailed}
 		}
-		sum.Done += max(r.Done-last[0], 0)
-		sum.Failed += max(r.Failed-last[1], 0)
-		totals[r.Instance] = [2]int64{r.Done, r.Failed}
+		sum.Done += max(r.Done-last[done], 0)
+		sum.Failed += max(r.Failed-last[failed], 0)
+		totals[r.Instance] = [2]int64{done: r.Done, failed: r.Failed}
 	}
 	q.Track.Reported = totals
 	if len(q.Replicas.reporting()) > 0 {

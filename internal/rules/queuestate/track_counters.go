@@ -15,63 +15,88 @@ import (
 // running total of dead letters. reported is the work that the consumers have reported to serve, the monitoring server,
 // and has the time of the poll.
 func (q *Queue) advance(seen incident.Queue, deadLetters int64, reported step) step {
-	t, now := &q.Track, reported.At
+	t := &q.Track
+	now := reported.At
 	last := t.Baseline
-	switch countedAt := now.Add(-seen.TotalsAge); {
-	case last != nil && seen.Totals == nil && now.Sub(last.At) <= maxGap, last != nil && countedAt.Sub(last.At) < minStep:
-		return step{}
-	case seen.Totals == nil:
-		t.Baseline = nil
-	default:
+	countedAt := now.Add(-seen.TotalsAge)
+	if last != nil {
+		missingBriefly := seen.Totals == nil && now.Sub(last.At) <= maxGap
+		hardlyNewer := countedAt.Sub(last.At) < minStep
+		if missingBriefly || hardlyNewer {
+			return step{} // a later poll is compared with last
+		}
+	}
+	t.Baseline = nil
+	if seen.Totals != nil {
 		t.Baseline = &baseline{Totals: *seen.Totals, At: countedAt, DeadLetters: deadLetters}
 		t.Waits.bridgeGap(seen.Totals.Finished)
 	}
+
 	limit, _ := q.limit()
 	poll := pollInfo{now: now, took: now.Sub(t.Waits.CountedAt), limit: limit, alarmed: t.Alarm.isOn()}
 	s, finished := t.stepSince(last, poll)
-	if !finished.Known() && len(q.Replicas.reporting()) > 0 && reported.Done > 0 {
+	if !finished.Known() && len(q.Replicas.reporting()) > 0 && reported.Done > 0 { // the reports replace the counters
 		finished = optional.Counted(reported.Done)
 		s.Done = reported.Done
 	}
 	t.updateWaits(s, finished, poll)
 	t.Waits.applyInherited()
 	s.Backlog = t.backlog()
-	if steps := t.Progress.Steps; len(steps) > 0 {
-		s.Arrived = s.Backlog - steps[len(steps)-1].Backlog
-	}
-	s.Arrived += s.Done + s.deadLetters
-	if last != nil && t.Baseline != nil {
-		s.Arrived += t.Baseline.DelayedOrHeld + t.Baseline.Retrying - last.DelayedOrHeld - last.Retrying
-	}
-	if finished.Known() || !t.countsAcknowledgements() {
+	s.Arrived = t.arrivedIn(s, last)
+	if t.isUsableStep(finished) {
 		t.Progress.addStep(s)
 	}
 	return s
 }
 
+// isUsableStep is false if the broker counts acknowledgements, but this poll could not tell how many there were. Such a
+// step would look as if no work was done.
+func (t *Track) isUsableStep(finished optional.Count) bool {
+	return finished.Known() || !t.countsAcknowledgements()
+}
+
+// arrivedIn estimates how many messages have arrived during s: the growth of the backlog, plus the messages that have
+// left it for good or for a retry.
+func (t *Track) arrivedIn(s step, last *baseline) int64 {
+	arrived := s.Done + s.deadLetters
+	if steps := t.Progress.Steps; len(steps) > 0 {
+		arrived += s.Backlog - steps[len(steps)-1].Backlog
+	}
+	if last != nil && t.Baseline != nil {
+		arrived += t.Baseline.awaitingRetry() - last.awaitingRetry()
+	}
+	return arrived
+}
+
 // stepSince returns the step from last to the current baseline, and how many messages have left the queue for good.
 // That count is unknown if the two cannot be compared. It also updates Prompt, MovedAfter and the detection of a retry
 // loop.
-func (t *Track) stepSince(last *baseline, poll pollInfo) (step, optional.Count) {
+func (t *Track) stepSince(last *baseline, poll pollInfo) (s step, finished optional.Count) {
 	next := t.Baseline
-	if last != nil && next != nil && last.awaitsFirstDelivery() && next.Delivered > 0 {
+	noWork := step{At: poll.now, Took: min(poll.took, maxGap)}
+	if last == nil || next == nil {
+		return noWork, optional.Count{}
+	}
+	if last.awaitsFirstDelivery() && next.Delivered > 0 { // so that a queue's first run counts as work
 		last.Finished = optional.Counted(0)
 	}
-	if last == nil || next == nil || !next.Finished.Since(last.Finished).Known() {
-		return step{At: poll.now, Took: min(poll.took, maxGap)}, optional.Count{}
+	if !next.Finished.Since(last.Finished).Known() {
+		return noWork, optional.Count{}
 	}
-	if t.Progress.Run.Failed == 0 {
+	if t.Progress.Run.Failed == 0 { // failures carry over only within a run of them
 		last.Owed = 0
 	}
-	s := last.stepTo(next)
+	s = last.stepTo(next)
+
+	// If more tasks were done than were waiting at the last poll, some have run as soon as they came.
 	if steps := t.Progress.Steps; t.MayHoldDelayedTasks && len(steps) > 0 && s.Done > steps[len(steps)-1].Backlog {
 		t.Prompt = true
 	}
 	if next.LastTaken > 0 {
 		t.MovedAfter = last.At
 	}
-	circles := t.Progress.Circle.add(s, grown(last.Delayed, next.Delayed), grown(last.Published, next.Published))
-	if circles {
+	inRetryLoop := t.Progress.Circle.add(s, grown(last.Delayed, next.Delayed), grown(last.Published, next.Published))
+	if inRetryLoop { // the acknowledgements have followed failures
 		s.Failed += s.Done
 		s.Done = 0
 	}
@@ -81,8 +106,9 @@ func (t *Track) stepSince(last *baseline, poll pollInfo) (step, optional.Count) 
 // updateWaits gives the queue's backlogs their new sizes. A queue with partitions has one backlog for each, and uses no
 // others.
 func (t *Track) updateWaits(s step, finished optional.Count, poll pollInfo) {
-	w, totals := &t.Waits, cmp.Or(t.Baseline, &baseline{})
-	if w.CountedAt.IsZero() {
+	w := &t.Waits
+	totals := cmp.Or(t.Baseline, &baseline{})
+	if w.CountedAt.IsZero() { // the first poll
 		w.UnsettledAtSuccess = totals.Unsettled
 		w.UsualInFlight = totals.Unsettled
 	}
@@ -92,17 +118,21 @@ func (t *Track) updateWaits(s step, finished optional.Count, poll pollInfo) {
 		w.Queue = backlog{}
 		return
 	}
+
+	// Messages that consumers keep while they finish later ones, such as scheduled tasks, do not count as waiting.
 	w.noteOvertaken(t.Ready, totals.Unsettled, s, poll.alarmed)
 	if t.holdsOnlyDelayedTasks() && s.Done > 0 {
 		w.Overtaken = totals.Unsettled
 	}
 	size := t.Ready + totals.Unsettled - w.Overtaken
+
 	if !t.countsAcknowledgements() && t.Ready == 0 {
-		finished = cmp.Or(w.guessTurnover(size, poll.alarmed), finished)
+		guess := w.guessTurnover(size, poll.alarmed)
+		finished = cmp.Or(guess, finished)
 	}
 	w.Queue.update(size, finished, poll)
 	w.Overdue.update(totals.Overdue, optional.Count{}, poll)
-	if finished.Known() || !t.countsAcknowledgements() {
+	if t.isUsableStep(finished) {
 		w.noteRequeues(s, poll)
 	}
 }
@@ -110,12 +140,12 @@ func (t *Track) updateWaits(s step, finished optional.Count, poll pollInfo) {
 // updateWaitByReplicas measures a wait where the broker gives no numbers. Once the last reporting consumer has gone, it
 // assumes that one message waits.
 func (q *Queue) updateWaitByReplicas(now time.Time) {
-	var possible int64
+	var assumedBacklog int64
 	if q.replicasAreGone() {
-		possible = 1
+		assumedBacklog = 1
 	}
 	q.Track.Waits.CountedAt = now
-	q.Track.Waits.Queue.update(possible, optional.Counted(0), pollInfo{now: now})
+	q.Track.Waits.Queue.update(assumedBacklog, optional.Counted(0), pollInfo{now: now})
 }
 
 // replicasAreGone reports whether consumers of the queue used to report, and none does now.

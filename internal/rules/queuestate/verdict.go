@@ -16,33 +16,15 @@ import (
 func (q *Queue) Judge(brakes incident.Brakes, now time.Time) (Status, incident.Verdict) {
 	j := q.newJudge(brakes, now)
 	f := j.current()
-	s := j.status
-	s.State = f.state
-	s.Since = f.since
-	s.Reason = f.reason
-	s.Muted = j.silence.covers(f)
-	s.Due = f.due && !s.Muted
-	s.NewDeadLetters = f.kind == incident.Untaken
-	s.Holding = f.kind == incident.Held
 	lossWarning := j.lossWarning(f)
-	if lossWarning != "" {
-		s.Reason += ". " + lossWarning
-	}
-	s.Remark = f.withoutFigures(lossWarning)
-	s.SuggestedMaxWaitSeconds = int64(q.suggestedLimit().Seconds())
-	s.Acceptable = s.SuggestedMaxWaitSeconds > 0 && j.rules.vanished().state == ""
-	if f.kind != "" && q.Control.TakenAt.After(q.Track.WellAt) {
-		s.TakenBy = q.Control.TakenBy
-	}
-	v := j.verdict(f)
-	v.MayLose = lossWarning != "" || j.rules.vanished().due
-	v.LostAt = q.Track.Waits.LostAt
-	v.MayBeNormal = s.Acceptable && f.mayBeNormal && lossWarning == ""
-	v.StandsStill = !v.Busy && s.Wait() >= j.limit
-	v.Learnt = j.learntSentence()
-	v.Leftovers = j.leftovers(f)
+	j.completeStatus(f, lossWarning)
+	s := j.status
+	v := j.verdict(f, lossWarning)
 	s.Advice = v.Incident.Remedy()
-	if f.kind == "" && j.hold.held() > 0 { // the state does not show it yet, but the queue's new groups wait for its alarm
+
+	// Held messages show in the state only once they are due. But the list needs a pending incident before that, so
+	// that the queue's new groups of errors wait for its alarm, and do not send their own.
+	if f.kind == "" && j.hold.held() > 0 {
 		v.Incident.Kind = incident.Held
 		v.Incident.Text = j.hold.describeHold()
 	}
@@ -51,6 +33,28 @@ func (q *Queue) Judge(brakes incident.Brakes, now time.Time) (Status, incident.V
 		v.Incident.Muted = !s.Watched
 	}
 	return *s, v
+}
+
+// completeStatus adds the finding to the status, which so far has the numbers.
+func (j *judge) completeStatus(f finding, lossWarning string) {
+	q, s := j.queue, j.status
+	s.State = f.state
+	s.Since = f.since
+	s.Reason = f.reason
+	s.Muted = j.silence.covers(f)
+	s.Due = f.due && !s.Muted
+	s.NewDeadLetters = f.kind == incident.Untaken
+	s.Holding = f.kind == incident.Held
+	if lossWarning != "" {
+		s.Reason += ". " + lossWarning
+	}
+	s.Remark = f.withoutFigures(lossWarning)
+	s.SuggestedMaxWaitSeconds = int64(q.suggestedLimit().Seconds())
+	hasVanished := j.rules.vanished().state != ""
+	s.Acceptable = s.SuggestedMaxWaitSeconds > 0 && !hasVanished
+	if f.kind != "" && q.Control.TakenAt.After(q.Track.WellAt) { // somebody has taken this incident, not an earlier one
+		s.TakenBy = q.Control.TakenBy
+	}
 }
 
 // withoutFigures words the reason for a list that has the figures in its columns. It keeps the warning that the broker
@@ -67,33 +71,78 @@ func (f finding) withoutFigures(lossWarning string) string {
 }
 
 // verdict describes f for the list of incidents. The status must be complete.
-func (j *judge) verdict(f finding) incident.Verdict {
+func (j *judge) verdict(f finding, lossWarning string) incident.Verdict {
 	s, t := j.status, &j.queue.Track
+	hasMovedLately := j.now.Sub(t.MovedAfter) < 2*maxGap
+	busy := hasMovedLately || s.DonePerMinute > 0 || s.FailedPerMinute > 0
+
+	// A dead-letter queue that has its own state is not polled like a source queue, so its numbers prove no answer.
+	gaveNumbers := j.fresh && !t.KeepsDeadLetters
+
+	return incident.Verdict{
+		Source:    j.queue.Source,
+		Held:      s.Held,
+		Incident:  j.incident(f),
+		Undecided: f.state == Unknown,
+		Due:       s.Due,
+		Reminder:  j.reminder(f),
+		Lingers:   f.lingers,
+
+		Answered:     gaveNumbers || t.Trouble == incident.Uncounted,
+		Unreachable:  !j.fresh && t.Trouble == incident.Unreachable,
+		Refused:      !j.fresh && t.Trouble == incident.Refused && s.Watched,
+		EverAnswered: !t.AnsweredAt.IsZero(),
+
+		Began:     f.since,
+		Dismissal: j.dismissal(f),
+		Unwatched: !s.Watched,
+		Busy:      busy,
+		MayLose:   lossWarning != "" || j.rules.vanished().due,
+		LostAt:    t.Waits.LostAt,
+
+		StandsStill: !busy && s.Wait() >= j.limit,
+		MayBeNormal: s.Acceptable && f.mayBeNormal && lossWarning == "",
+		Learnt:      j.learntSentence(),
+		Leftovers:   j.leftovers(f),
+
+		DeadLetters: t.DeadLetterHistory.news(j.now),
+		Wave:        j.wave.news(),
+		Hold:        j.hold.news(),
+	}
+}
+
+func (j *judge) incident(f finding) incident.Incident {
+	s, history := j.status, &j.queue.Track.DeadLetterHistory
 	in := incident.Incident{
-		Kind: f.kind, Count: max(s.Backlog, 0), Text: s.Reason, Advice: f.advice, Group: s.BrakedBy, Link: j.queue.Link(), Muted: s.Muted,
-		Sources: []incident.Source{j.queue.Source}, Owner: s.TakenBy, Snoozed: !s.Control.SnoozedUntil.IsZero(),
+		Kind: f.kind, Count: max(s.Backlog, 0), Text: s.Reason, Advice: f.advice, Group: s.BrakedBy,
+		Sources: []incident.Source{j.queue.Source}, Link: j.queue.Link(),
+		Owner: s.TakenBy, Muted: s.Muted, Snoozed: j.isSnoozed(),
 	}
 	if s.NewDeadLetters {
-		in.Count = t.DeadLetterHistory.Wave.Count
-		in.MayBeLive = t.DeadLetterHistory.waveMayBeLive()
+		in.Count = history.Wave.Count
+		in.MayBeLive = history.waveMayBeLive()
 	}
 	if f.state == Paused && len(s.Warnings) > 0 {
 		in.Text += ". Note that " + strings.Join(s.Warnings, ", and ")
 	}
+	return in
+}
+
+// isSnoozed asks the status, from which a snooze that has ended was removed.
+func (j *judge) isSnoozed() bool { return !j.status.Control.SnoozedUntil.IsZero() }
+
+// reminder returns a value that changes whenever the incident must be announced again: when the finding asks for that,
+// when the problem has returned, and when a snooze has ended before the incident.
+func (j *judge) reminder(f finding) string {
+	t := &j.queue.Track
+	reminder := f.reminder
 	if t.Alarm.isOn() && t.Alarm.Relapses > 0 {
-		f.reminder += fmt.Sprint("/again/", t.Alarm.Relapses)
+		reminder += fmt.Sprint("/again/", t.Alarm.Relapses)
 	}
-	if until := j.queue.Control.SnoozedUntil; !in.Snoozed && until.After(t.WellAt) {
-		f.reminder += fmt.Sprint("/snoozed/", until.Unix())
+	if until := j.queue.Control.SnoozedUntil; !j.isSnoozed() && until.After(t.WellAt) {
+		reminder += fmt.Sprint("/snoozed/", until.Unix())
 	}
-	return incident.Verdict{
-		Source: j.queue.Source, Held: s.Held, Incident: in, Undecided: f.state == Unknown, Due: s.Due, Reminder: f.reminder, Lingers: f.lingers,
-		Answered: j.fresh && !t.KeepsDeadLetters || t.Trouble == incident.Uncounted, Unreachable: !j.fresh && t.Trouble == incident.Unreachable,
-		Refused: !j.fresh && t.Trouble == incident.Refused && s.Watched, EverAnswered: !t.AnsweredAt.IsZero(),
-		Began: f.since, Dismissal: j.dismissal(f), Unwatched: !s.Watched, Wave: j.wave.news(), Hold: j.hold.news(),
-		Busy:        j.now.Sub(t.MovedAfter) < 2*maxGap || s.DonePerMinute > 0 || s.FailedPerMinute > 0,
-		DeadLetters: t.DeadLetterHistory.news(j.now),
-	}
+	return reminder
 }
 
 // news describes the latest dead letters for the list of incidents.
@@ -107,7 +156,10 @@ func (h *deadLetterHistory) news(now time.Time) incident.DeadLetterNews {
 // "".
 func (j *judge) learntSentence() string {
 	a := &j.queue.Track.Alarm
-	if why := j.status.WhyMaxWait(); why != "" && a.Limit > 0 && j.limit > a.Limit && (a.isOn() || !lasted(a.EndedAt, maxGap, j.now)) {
+	why := j.status.WhyMaxWait()
+	hasRisenSinceAlarm := a.Limit > 0 && j.limit > a.Limit
+	alarmIsRecent := a.isOn() || !lasted(a.EndedAt, maxGap, j.now)
+	if why != "" && hasRisenSinceAlarm && alarmIsRecent {
 		return "Its max wait was " + why + ". You can undo that on its page"
 	}
 	return ""
@@ -131,12 +183,13 @@ func (j *judge) leftovers(f finding) incident.Leftovers {
 // dismissal returns the text for an alarm that ends by a setting, and not by a recovery. Otherwise it returns "".
 func (j *judge) dismissal(f finding) string {
 	a := &j.queue.Track.Alarm
+	exceedsOldLimit := a.Limit > 0 && j.status.Wait() >= a.Limit
 	switch {
 	case !j.status.Watched:
 		return "Serve no longer watches the queue. It may not have caught up"
 	case slices.Contains(j.queue.Control.Muted, f.state):
 		return "Somebody has muted this state. The queue has not caught up"
-	case !f.due && a.Limit > 0 && j.recovery.isWithinRaisedLimit() && j.status.Wait() >= a.Limit:
+	case !f.due && exceedsOldLimit && j.recovery.isWithinRaisedLimit():
 		return "Its max wait was raised to " + formatWait(j.limit) + ", and the wait is within that"
 	}
 	return ""
@@ -144,21 +197,39 @@ func (j *judge) dismissal(f finding) string {
 
 // lossWarning says how the broker deletes messages during the problem f, or may do so. Otherwise it is empty.
 func (j *judge) lossWarning(f finding) string {
-	t, s := &j.queue.Track, j.status
+	t := &j.queue.Track
+	onlyHeld := f.kind == incident.Held && j.status.Backlog == 0
+	concernsBacklog := f.kind != "" && f.kind != incident.Untaken && !onlyHeld
 	switch {
-	case f.kind == "", f.kind == incident.Untaken, f.kind == incident.Held && s.Backlog == 0, f.state == Paused, !j.fresh:
+	case !concernsBacklog, !j.fresh:
+		return ""
+	case f.state == Paused: // the status has the warnings of a pause already
 		return ""
 	case t.Waits.LostAt.After(t.WellAt):
 		return "The broker has deleted unread messages"
 	case t.Abandoned > 0:
 		return "The broker has given up on " + textfmt.Amount(t.Abandoned, "message") + ", and will not deliver them again"
-	case t.Limits == nil, len(t.Limits.DeadLetters) > 0, t.Limits.DeadLettersUnknown, t.Limits.Unknown != "":
-		return ""
-	case t.Waits.Requeued.size() > 0 && t.Limits.DeliveryLimit != nil:
+	case lacksDeadLetterQueue(t.Limits):
+		return j.lossWithoutDeadLetterQueue(f)
+	}
+	return ""
+}
+
+// lacksDeadLetterQueue reports whether a queue's settings are known, and name no dead-letter queue.
+func lacksDeadLetterQueue(settings *queues.Rules) bool {
+	areKnown := settings != nil && settings.Unknown == "" && !settings.DeadLettersUnknown
+	return areKnown && len(settings.DeadLetters) == 0
+}
+
+func (j *judge) lossWithoutDeadLetterQueue(f finding) string {
+	t := &j.queue.Track
+	if t.Waits.Requeued.size() > 0 { // messages are requeued again and again
+		if t.Limits.DeliveryLimit == nil {
+			return ""
+		}
 		return fmt.Sprintf("The broker deletes a message at its delivery limit of %d, because the queue has no dead-letter queue", *t.Limits.DeliveryLimit)
-	case t.Waits.Requeued.size() > 0:
-		return ""
-	case f.state == Failing && t.Baseline != nil && t.Baseline.dropsRejected(j.now):
+	}
+	if f.state == Failing && t.Baseline != nil && t.Baseline.dropsRejected(j.now) {
 		return "The broker deletes what consumers reject, because the queue has no dead-letter queue"
 	}
 	return j.riskOfWaiting()

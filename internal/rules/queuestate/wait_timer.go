@@ -24,9 +24,13 @@ type waitTimer struct {
 // count.
 func (w *waitTimer) lateness(p queuePart) time.Duration {
 	t := w.track
-	wait := min(p.wait(t.Waits.CountedAt), t.Waits.CountedAt.Sub(t.ExcusedAt))
+	sinceExcused := t.Waits.CountedAt.Sub(t.ExcusedAt)
+	wait := min(p.wait(t.Waits.CountedAt), sinceExcused)
+
+	// A burst that is being worked off may take up to maxDrainTime, unless a person has set the max wait.
 	if w.isLearnt && wait < maxDrainTime {
-		return min(wait, t.Waits.CountedAt.Sub(time.Unix(p.DrainedAt, 0)))
+		sinceDrained := t.Waits.CountedAt.Sub(time.Unix(p.DrainedAt, 0))
+		return min(wait, sinceDrained)
 	}
 	return wait
 }

@@ -43,7 +43,8 @@ type beforeGap struct {
 // bridgeGap takes the first counters after a gap between polls. If nothing was finished during the gap, the wait from
 // before it goes on.
 func (w *waits) bridgeGap(finished optional.Count) {
-	if finished.Since(w.BeforeGap.Finished).Or(1) == 0 {
+	duringGap := finished.Since(w.BeforeGap.Finished)
+	if duringGap == optional.Counted(0) {
 		w.Inherited = w.BeforeGap.Since
 	}
 	w.BeforeGap = beforeGap{}
@@ -97,32 +98,32 @@ func (w *waits) applyInherited() {
 // updatePartitions updates the backlog of each partition. A consumer group that has no commit in a partition may have
 // started at its end, so only what has arrived since the first poll counts there. It returns how many older records it
 // has left out.
-func (w *waits) updatePartitions(seen []optional.Partition, poll pollInfo) (passed int64) {
+func (w *waits) updatePartitions(seen []optional.Partition, poll pollInfo) (leftOut int64) {
 	before := map[string]partition{}
 	for _, p := range w.Partitions {
 		before[p.Name] = p
 	}
 	w.Partitions = nil
-	for _, now := range seen {
-		p, known := before[now.Name]
+	for _, current := range seen {
+		p, known := before[current.Name]
 		if !known {
-			p = partition{Name: now.Name, FirstEnd: now.End}
+			p = partition{Name: current.Name, FirstEnd: current.End}
 		}
-		size := now.Backlog
-		if !now.Finished.Known() {
-			size = min(size, grown(p.FirstEnd, now.End))
+		size := current.Backlog
+		if !current.Finished.Known() {
+			size = min(size, grown(p.FirstEnd, current.End))
 		}
-		passed += now.Backlog - size
-		if p.size() > 0 && deletedUnread(now.Offset, now.Finished) > deletedUnread(p.Offset, p.Finished) {
+		leftOut += current.Backlog - size
+		if p.size() > 0 && deletedUnread(current.Offset, current.Finished) > deletedUnread(p.Offset, p.Finished) {
 			w.LostAt = poll.now
 		}
-		p.update(size, now.Finished.Since(p.Finished), poll)
-		p.Finished = now.Finished
-		p.Offset = now.Offset
-		p.Blocked = now.Blocked
+		p.update(size, current.Finished.Since(p.Finished), poll)
+		p.Finished = current.Finished
+		p.Offset = current.Offset
+		p.Blocked = current.Blocked
 		w.Partitions = append(w.Partitions, p)
 	}
-	return passed
+	return leftOut
 }
 
 // deletedUnread is how far retention has moved the start of a partition past its group's commit.
@@ -149,10 +150,13 @@ func (w *waits) noteOvertaken(ready, unsettled int64, s step, alarmed bool) {
 // finished. Otherwise the result is unknown. It also updates UsualInFlight.
 func (w *waits) guessTurnover(inFlight int64, alarmed bool) optional.Count {
 	before := w.Queue.size()
-	if inFlight < before && !alarmed {
+	if inFlight < before && !alarmed { // the number has fallen again, so it was a usual one; older peaks fade
 		w.UsualInFlight = max(before, w.UsualInFlight*9/10)
 	}
-	if inFlight == before || alarmed && inFlight > before || inFlight > w.UsualInFlight*5/4 {
+	isUnchanged := inFlight == before
+	growsDuringAlarm := alarmed && inFlight > before
+	isUnusuallyHigh := inFlight > w.UsualInFlight*5/4
+	if isUnchanged || growsDuringAlarm || isUnusuallyHigh {
 		return optional.Count{}
 	}
 	return optional.Counted(before)
@@ -162,13 +166,17 @@ func (w *waits) guessTurnover(inFlight int64, alarmed bool) optional.Count {
 // does not show its wait. Requeued gets one stand-in message once a step has at least minFailures redeliveries, and at
 // least as many as successes. From then on, a quarter as many suffice.
 func (w *waits) noteRequeues(s step, poll pollInfo) {
-	var circling int64
-	goesOn := w.Requeued.size() > 0 && 4*s.requeued >= max(s.Done, minFailures)
-	if goesOn || s.requeued >= max(s.Done, minFailures) {
+	threshold := max(s.Done, minFailures)
+	goesOn := w.Requeued.size() > 0 && 4*s.requeued >= threshold
+	if goesOn || s.requeued >= threshold {
 		w.RequeuedAt = poll.now
 	}
-	if quiet := poll.now.Sub(w.RequeuedAt); quiet == 0 || poll.alarmed && quiet < stuckAfter { // a busy broker repeats old statistics
-		circling = 1
+	// A busy broker may repeat old statistics, so a short time without requeues does not end an alarm.
+	quietFor := poll.now.Sub(w.RequeuedAt)
+	mayBeStale := poll.alarmed && quietFor < stuckAfter
+	var standIns int64
+	if quietFor == 0 || mayBeStale {
+		standIns = 1
 	}
-	w.Requeued.update(circling, optional.Counted(0), poll)
+	w.Requeued.update(standIns, optional.Counted(0), poll)
 }

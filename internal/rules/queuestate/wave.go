@@ -30,21 +30,26 @@ type waveRules struct {
 // cannot be counted, it does not let the queue pass for well.
 func (r *waveRules) orDeadLetters(f finding) finding {
 	h := r.history
+	if !h.Wave.isOn() {
+		if f.kind == "" && f.state.Well() && h.fullPlace() != "" {
+			return finding{state: Unknown, since: h.CountedAt, reason: h.describeFull()}
+		}
+		return f
+	}
+	isSilenced := r.silence.covers(f)
 	switch {
-	case !h.Wave.isOn() && f.kind == "" && f.state.Well() && h.fullPlace() != "":
-		return finding{state: Unknown, since: h.CountedAt, reason: h.describeFull()}
-	case !h.Wave.isOn(), f.state == Paused:
+	case f.state == Paused:
 		return f
 	case r.isCurrent && r.sharesWaveWithHold(f):
 		return r.holdWithWaveFinding(f)
-	case f.due && !r.silence.covers(f):
+	case f.due && !isSilenced:
 		return f
-	case !r.isCurrent && (f.kind == "" || r.silence.covers(f)):
+	case r.isCurrent:
+		return r.waveFinding(f)
+	case f.kind == "" || isSilenced:
 		return finding{state: Unknown, since: h.CountedAt, reason: h.describeUncounted()}
-	case !r.isCurrent:
-		return f
 	}
-	return r.waveFinding(f)
+	return f
 }
 
 // waveFinding returns the finding for a wave, in place of f. But if f says that most attempts fail, f stays and becomes
@@ -58,7 +63,9 @@ func (r *waveRules) waveFinding(f finding) finding {
 			reason: h.describe(r.now), hasFigures: true, remark: h.describeBriefly(),
 		}
 	}
-	mayBeChance := s.FailedPerMinute < failuresPerSuccess*s.DonePerMinute && !lasted(f.since, waveDelay, r.now)
+	// Failures that have only just begun, among many successes, may be a passing cluster.
+	manySucceed := s.FailedPerMinute < failuresPerSuccess*s.DonePerMinute
+	mayBeChance := manySucceed && !lasted(f.since, waveDelay, r.now)
 	f.due = due && !mayBeChance
 	return f
 }
@@ -81,7 +88,9 @@ func (r *waveRules) follow(f finding) {
 // sharesWaveWithHold reports whether the wave and the held messages seem to come from one bug. When everything fails, a
 // consumer dead-letters a few samples and holds the rest, and those should get one alarm.
 func (r *waveRules) sharesWaveWithHold(f finding) bool {
-	return r.hold.held() > 0 && !r.hold.holdsOnlyRetries() && (f.kind == incident.Held || !f.due && f.kind != incident.Failing)
+	holdsFailedMessages := r.hold.held() > 0 && !r.hold.holdsOnlyRetries()
+	nothingWorse := !f.due && f.kind != incident.Failing
+	return holdsFailedMessages && (f.kind == incident.Held || nothingWorse)
 }
 
 // holdWithWaveFinding returns one finding that describes both the held messages and the wave.
@@ -163,7 +172,8 @@ func (h *deadLetterHistory) describeFull() string {
 func (h *deadLetterHistory) placesWithMessages() []string {
 	return slices.DeleteFunc(h.allPlaces(), func(place string) bool {
 		m := h.Marks[place]
-		return m.Waiting == 0 || m.MayBeLive && !slices.Contains(h.Wave.Places, place)
+		mayBeUnrelated := m.MayBeLive && !slices.Contains(h.Wave.Places, place)
+		return m.Waiting == 0 || mayBeUnrelated
 	})
 }
 

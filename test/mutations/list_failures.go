@@ -84,7 +84,7 @@ var failureStoreMutations = []mutation{
 	{
 		name: "long-outage-is-learnt", part: store,
 		harm: "Serve learns a long hang as normal, and announces a later one late.",
-		file: "internal/rules/queuestate/limit.go",
+		file: "internal/rules/queuestate/limit_habit.go",
 		from: " && h.Current < max(maxLearntLimit, h.limit()) {",
 		to:   " {",
 		pkg:  "internal/rules/queuestate", test: "TestAStoppageIsAnnouncedWithinFourMinutesEachTime",
@@ -92,7 +92,7 @@ var failureStoreMutations = []mutation{
 	{
 		name: "helped-outage-is-learnt", part: store,
 		harm: "Two outages that people have mended delay the alarm of the third.",
-		file: "internal/rules/queuestate/limit.go",
+		file: "internal/rules/queuestate/limit_habit.go",
 		from: "t.Habit.noteHelp(now)",
 		to:   "_ = t",
 		pkg:  "internal/rules/queuestate", test: "TestAnOutageThatGotHelpIsNoRhythm",
@@ -108,7 +108,7 @@ var failureStoreMutations = []mutation{
 	{
 		name: "rhythm-has-no-bound", part: store,
 		harm: "A learnt max wait exceeds ten minutes.",
-		file: "internal/rules/queuestate/limit.go",
+		file: "internal/rules/queuestate/limit_habit.go",
 		from: "return min(limit, maxLearntLimit)",
 		to:   "return limit",
 		pkg:  "internal/rules/queuestate", test: "TestARhythmRaisesTheMaxWaitOnlyUpToTenMinutes",
@@ -116,7 +116,7 @@ var failureStoreMutations = []mutation{
 	{
 		name: "rhythm-outlasts-its-undo", part: store,
 		harm: "A person cannot take back a learnt max wait.",
-		file: "internal/rules/queuestate/limit.go",
+		file: "internal/rules/queuestate/limit_habit.go",
 		from: " || !p.At.After(askedAt)",
 		to:   "",
 		pkg:  "internal/rules/queuestate", test: "TestAPersonCanUndoOrOverruleARhythm",
@@ -140,7 +140,7 @@ var failureStoreMutations = []mutation{
 	{
 		name: "wave-ends-with-its-traffic", part: store,
 		harm: "Serve calls a bug over because fewer messages come.",
-		file: "internal/rules/queuestate/dead_letters.go",
+		file: "internal/rules/queuestate/dead_letters_wave.go",
 		from: "isTrickle = recent*trickleShare <= sumOf(w.Done)",
 		to:   "isTrickle = true",
 		pkg:  "internal/rules/queuestate", test: "TestAWaveDoesNotEndWithItsTraffic",
@@ -156,7 +156,7 @@ var failureStoreMutations = []mutation{
 	{
 		name: "crash-loop-is-called-a-loss", part: store,
 		harm: "An alarm says that the broker deletes messages which it delivers again.",
-		file: "internal/rules/queuestate/progress.go",
+		file: "internal/rules/queuestate/progress_step.go",
 		from: " && now.Sub(b.RedeliveredAt) > maxGap",
 		to:   "",
 		pkg:  "internal/rules/queuestate", test: "TestACrashLoopIsNotSaidToLoseMessages",
@@ -196,7 +196,7 @@ var failureStoreMutations = []mutation{
 	{
 		name: "over-while-the-backlog-grows", part: store,
 		harm: "Serve says that a queue has caught up while each task fails and is retried.",
-		file: "internal/rules/queuestate/alarm.go",
+		file: "internal/rules/queuestate/recovery.go",
 		from: "return s.Backlog > max(a.Backlog*3/4, s.DonePerMinute/2)",
 		to:   "return s.Backlog < 0",
 		pkg:  "internal/rules/queuestate", test: "TestShortWaitsGiveNoOverWhileTheBacklogGrows",

@@ -34,6 +34,13 @@ type backlog struct {
 // arrival is N messages that were counted at one poll, at the Unix time At.
 type arrival struct{ At, N int64 }
 
+func sumOf(all []arrival) (n int64) {
+	for _, a := range all {
+		n += a.N
+	}
+	return n
+}
+
 func (b *backlog) size() int64 { return sumOf(b.Arrivals) }
 
 // since is when the oldest message was first seen, or zero if there is none.

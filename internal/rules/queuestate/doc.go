@@ -8,7 +8,7 @@
 //	replica   a consumer that sends reports to serve
 //	wait      how long the oldest unfinished message has waited
 //	max wait  the wait from which a queue is late; the code often calls it the limit
-//	due       trouble is due once it is to be announced
+//	due       a problem is due once it has lasted long enough to be announced
 //	hold      the messages that are still retried after their last attempt, or that a handler has postponed
 //	wave      a run of new dead letters that alarms
 package queuestate

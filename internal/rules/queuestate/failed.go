@@ -77,45 +77,6 @@ func (t *Track) noteHeld(seen incident.Queue, now time.Time) {
 	}
 }
 
-// GlanceBeside is [Queue.Glance] for numbers that a reader of the record, such as the console, has got from the broker
-// itself. Where those are poorer than what the servers have recorded, the record stays.
-func (q *Queue) GlanceBeside(seen incident.Queue, now time.Time) {
-	t := &q.Track
-	if seen.HeldFailed == nil { // the reader has not counted the failed messages in the hold
-		if seen.Held == incident.Unknown && t.fresh(now) {
-			seen.Held = t.Held
-			seen.HeldIsGuess = t.HeldIsGuess
-		}
-		if seen.Guessed && t.AskedAt.IsZero() { // the queue may have no service, so nothing suggests that it has a hold
-			seen.HeldFailed = &queues.FailedCount{}
-		}
-	}
-	t.subtractReturned(seen.Held)
-
-	// A depth without a count of consumers may include delayed messages, as that of SQS does.
-	hasRecentCounters := t.Baseline != nil && now.Sub(t.AnsweredAt) < time.Minute
-	recordIsBetter := seen.Consumers == incident.Unknown && hasRecentCounters
-	if !recordIsBetter {
-		q.Glance(seen, now)
-		return
-	}
-	t.noteHeld(seen, now)
-	if seen.Held != incident.Unknown {
-		t.Held = seen.Held
-	}
-}
-
-// subtractReturned takes a newer count of the hold. The number of retries is DelayedOrHeld minus the hold. So if
-// messages have left the hold since the last poll, as by a replay, DelayedOrHeld must fall too, or they would pass for
-// retries.
-func (t *Track) subtractReturned(held int64) {
-	if t.Baseline != nil && held >= 0 && held < t.Held {
-		returned := t.Held - held
-		t.Baseline = new(*t.Baseline) // a copy
-		t.Baseline.DelayedOrHeld = max(t.Baseline.DelayedOrHeld-returned, 0)
-	}
-}
-
 // describeFailed sets FailedParts and Postponed of the status. Counts that are too old become unknown.
 func (b *statusBuilder) describeFailed() {
 	t := &b.Track

@@ -2,7 +2,6 @@ package queuestate
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
@@ -66,119 +65,6 @@ func (r *stateRules) vanished() finding {
 		reason: "Its broker no longer has the queue, or the queue's node is down. What is sent to it may be lost",
 		advice: "Check the service that declares it. If it was deleted on purpose, stop watching it",
 	}
-}
-
-// pauseIsEffective reports whether the queue is paused, and really stands still. Only consumers that report to serve
-// obey a pause. If others go on working, the queue is judged as usual, so that the pause does not hide their failures.
-func (q *Queue) pauseIsEffective(now time.Time) bool {
-	if !q.Control.Paused() {
-		return false
-	}
-	t := &q.Track
-	if nobodyObeys := len(q.Replicas.reporting()) == 0 && t.Consumers != 0; nobodyObeys {
-		return false
-	}
-	stillMoves := t.MovedAfter.After(q.Control.PausedAt.Add(settleTime)) && now.Sub(t.MovedAfter) < maxGap
-
-	// If the queue expires without a consumer, paused replicas take a message now and then and give it back. That is no
-	// work.
-	keptAlive := t.Limits != nil && t.Limits.Expires != nil && t.Consumers == 0
-	return !stillMoves || keptAlive
-}
-
-// paused is the rule for a queue that an operator has paused. It becomes due when people should be reminded of the
-// pause.
-func (r *stateRules) paused() finding {
-	c := r.control
-	if !r.pauseIsEffective {
-		return finding{}
-	}
-	pausedFor := r.now.Sub(c.PausedAt)
-	reason := fmt.Sprintf("It was paused by %s %s ago", c.PausedBy, formatWait(pausedFor))
-	reminders := r.reminders(pausedFor)
-	f := finding{
-		state: Paused, kind: incident.Paused, since: c.PausedAt, reason: reason,
-		due: reminders > 0, reminder: fmt.Sprint("/", c.PausedAt.Unix(), "/", reminders),
-	}
-	if r.fresh {
-		f.reason += ", and has " + r.status.backlogText()
-		f.hasFigures = true
-		f.remark = reason
-	}
-	return f
-}
-
-// reminders returns how many reminders of a pause have become due. If messages expire, the first comes after half their
-// TTL at the latest, but not within the first minute. Each later one comes when the pause is four times as old, or
-// after a day if that is sooner.
-func (r *stateRules) reminders(pausedFor time.Duration) (n int) {
-	next := firstReminder
-	if l := r.track.Limits; l != nil && l.TTL != nil {
-		next = max(min(next, *l.TTL/2), time.Minute)
-	}
-	for ; next <= pausedFor; n++ {
-		next += min(3*next, 24*time.Hour)
-	}
-	return n
-}
-
-// braked is the rule for a consumer that has paused itself, because most messages failed. That is called the brake.
-func (r *stateRules) braked() finding {
-	if r.status.BrakedBy == "" {
-		return finding{}
-	}
-	reason := "The brake has paused the consumer, because most messages failed"
-	if some := r.reporting.matching(isBraked); len(some) > 0 {
-		reason = "The brake has paused the consumer" + r.inReplicas(some)
-	}
-	return finding{state: Failing, kind: incident.Braked, reason: reason, due: true}
-}
-
-func isBraked(r Replica) bool { return r.BrakedBy != "" }
-
-// inReplicas returns the end of a sentence, which says how many replicas are affected, and their release if only one is
-// known.
-func (r *stateRules) inReplicas(some replicas) string {
-	text := fmt.Sprintf(" in %d of %s", len(some), textfmt.Count(len(r.reporting), "replica"))
-	if releases := some.releases(); len(releases) == 1 {
-		text += ", on release " + releases[0]
-	}
-	return text
-}
-
-// reportedSick is the rule for replicas that report failing calls, or else a dependency that is down.
-func (r *stateRules) reportedSick() finding {
-	sick := r.reporting.matching(Replica.fails)
-	reason := "The latest calls have failed or hung"
-	delay := failureLifetime
-	if len(sick) == 0 {
-		sick = r.reporting.matching(Replica.waitsForDependency)
-		reason = "The service or something that it needs is down"
-		delay = outageDelay
-	}
-	if len(sick) == 0 {
-		return finding{}
-	}
-	since := sick.conditionSince(r.now)
-	return finding{
-		state: Failing, kind: incident.Failing, since: since, reason: reason + r.inReplicas(sick), advice: r.adviceFor(sick),
-		due: lasted(since, delay, r.now) || r.timer.isLate(),
-	}
-}
-
-// adviceFor compares the sick replicas with those that work. It returns "" if the usual advice will do.
-func (r *stateRules) adviceFor(sick replicas) string {
-	well := r.reporting.matching(func(one Replica) bool { return one.RecentDone > 0 && !one.fails() && !one.waitsForDependency() })
-	bad, good := sick.releases(), well.releases()
-	switch {
-	case len(bad) == 1 && len(good) > 0 && !slices.Contains(good, bad[0]):
-		return "Release " + good[0] + " works, so replace " + bad[0]
-	case len(well) > 0:
-		return "Other replicas work, so restart those that do not"
-	case !slices.ContainsFunc(sick, Replica.fails):
-		return "Check what the service depends on. The messages wait for it"
-	}
-	return ""
 }
 
 var troubleTexts = map[incident.Trouble]string{

@@ -2,7 +2,6 @@ package queuestate
 
 import (
 	"cmp"
-	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/incident"
@@ -135,20 +134,4 @@ func (t *Track) updateWaits(s step, finished optional.Count, poll pollInfo) {
 	if t.isUsableStep(finished) {
 		w.noteRequeues(s, poll)
 	}
-}
-
-// updateWaitByReplicas measures a wait where the broker gives no numbers. Once the last reporting consumer has gone, it
-// assumes that one message waits.
-func (q *Queue) updateWaitByReplicas(now time.Time) {
-	var assumedBacklog int64
-	if q.replicasAreGone() {
-		assumedBacklog = 1
-	}
-	q.Track.Waits.CountedAt = now
-	q.Track.Waits.Queue.update(assumedBacklog, optional.Counted(0), pollInfo{now: now})
-}
-
-// replicasAreGone reports whether consumers of the queue used to report, and none does now.
-func (q *Queue) replicasAreGone() bool {
-	return !q.Track.ReportedAt.IsZero() && len(q.Replicas.reporting()) == 0
 }

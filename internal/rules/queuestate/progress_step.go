@@ -1,0 +1,207 @@
+package queuestate
+
+import (
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+)
+
+// This file estimates how many messages a queue's consumers have processed, and how many have failed.
+//
+// Brokers count neither. They count deliveries and acknowledgements, and a consumer also acknowledges a failed message
+// once it has copied it to a delay queue. So serve, the monitoring server, polls the counters, and compares each poll
+// with the one before:
+//
+//	baseline  the counters at one poll
+//	interval  how much they have grown between two polls
+//	step      the successes and failures that explain an interval
+//
+// The counters of one poll are not read at the same instant, so one failure can be spread over two polls. What one poll
+// cannot explain is carried over to the next. Start with [baseline.stepTo].
+//
+// The failure store keeps the exported fields as JSON. Renaming one changes a stored format.
+
+const (
+	// failuresPerSuccess is the ratio from which a queue counts as mostly failing. It is high, because each bad
+	// message fails several times.
+	failuresPerSuccess = 4
+
+	// maxOwed bounds [baseline.Owed], unless the interval itself had more copies than that.
+	maxOwed = 32
+
+	// rateWindow is how long a step counts towards the rates.
+	rateWindow = time.Minute
+)
+
+// baseline is the broker's counters at one poll, and what that poll carries over to the next.
+type baseline struct {
+	optional.Totals
+	At time.Time
+
+	// DeadLetters is the total of the queue's dead letters so far.
+	DeadLetters int64 `json:",omitempty"`
+
+	// EarlyDeadLetters reached the store before the broker counted their deliveries. The next poll counts them again.
+	EarlyDeadLetters int64 `json:",omitempty"`
+
+	// LastTaken is how many deliveries ended in the interval before this poll, in success or failure. Their failures
+	// may only show at the next poll.
+	LastTaken int64 `json:",omitempty"`
+
+	// Owed is how many failures were counted apart from their acknowledgements. If a run of failures is on, the next
+	// poll subtracts them from its successes.
+	Owed int64 `json:",omitempty"`
+
+	// DroppedAt is the last poll at which most deliveries had vanished. A later poll that accounts for its deliveries
+	// clears it. See [baseline.droppedUntil].
+	DroppedAt time.Time `json:",omitzero"`
+
+	// RedeliveredAt is the last poll at which the count of redeliveries had grown.
+	RedeliveredAt time.Time `json:",omitzero"`
+}
+
+// interval is what the counters show between two polls.
+type interval struct {
+	acknowledged   int64
+	rejected       int64 // delivered, and not acknowledged
+	redelivered    int64
+	copies         int64 // failed messages that a consumer has copied to another queue
+	repeats        int64 // other acknowledgements that are known to follow a failure
+	newDeadLetters int64 // first counted at this poll
+	deadLetters    int64 // the new and the early ones, or the abandoned messages if those are more
+	abandoned      int64 // messages that the broker will not deliver again
+}
+
+// step is what the consumers have done between two polls.
+type step struct {
+	At           time.Time
+	Took         time.Duration
+	Done, Failed int64 `json:",omitempty"`
+	Backlog      int64 `json:",omitempty"`
+	Arrived      int64 `json:",omitempty"`
+
+	// Unexplained deliveries were not acknowledged, and have shown up nowhere.
+	Unexplained int64 `json:",omitempty"`
+
+	deadLetters int64 // the part of Failed that was dead-lettered
+	requeued    int64 // the part of Failed that was delivered again
+	abandoned   int64 // messages that the broker will not deliver again
+	extraCopies int64 // copies beyond the deliveries that ended in this step
+}
+
+// grown returns by how much to exceeds from, or 0 if it does not.
+func grown(from, to int64) int64 { return max(to-from, 0) }
+
+// stepTo estimates the successes and failures between the polls b and next. It also sets the fields of next that
+// carry over to the following poll.
+func (b *baseline) stepTo(next *baseline) step {
+	seen := b.intervalTo(next)
+	dropped, droppedAt := b.droppedUntil(next)
+
+	// A rejected delivery has failed if it became a dead letter, came again, or vanished. Otherwise a handler may
+	// still be working on it.
+	requeuedOrDropped := min(max(seen.redelivered, dropped-seen.deadLetters), seen.rejected)
+	failedRejections := seen.deadLetters + requeuedOrDropped
+	ended := seen.acknowledged + min(seen.rejected, failedRejections)
+
+	// Only a copy is sure to be a new failure: the store also gets old dead letters, and a replay also adds to the
+	// delayed messages. So other signs count only as far as deliveries have ended, in this interval or the last.
+	delayedWithoutCopy := max(next.DelayedOrHeld-b.DelayedOrHeld-seen.copies, 0)
+	suspected := delayedWithoutCopy + failedRejections + seen.repeats
+	confirmed := min(suspected, ended+b.LastTaken)
+	failed := seen.copies + confirmed
+
+	// This is negative if failures and their acknowledgements were counted at different polls.
+	succeeded := ended - failed - b.Owed
+
+	newlyUnsettled := grown(b.Unsettled, next.Unsettled)
+	explainedRejections := failedRejections + next.Retrying + newlyUnsettled
+
+	next.EarlyDeadLetters = min(suspected-confirmed, seen.newDeadLetters)
+	next.LastTaken = ended
+	next.Owed = min(max(-succeeded, 0), max(maxOwed, seen.copies))
+	next.DroppedAt = droppedAt
+	next.RedeliveredAt = b.RedeliveredAt
+	if seen.redelivered > 0 {
+		next.RedeliveredAt = next.At
+	}
+
+	return step{
+		At:          next.At,
+		Took:        next.At.Sub(b.At),
+		Done:        max(succeeded, 0),
+		Failed:      failed,
+		Unexplained: max(seen.rejected-explainedRejections, 0),
+		deadLetters: min(seen.deadLetters, failed),
+		requeued:    min(seen.redelivered, seen.rejected),
+		abandoned:   seen.abandoned,
+		extraCopies: max(seen.copies-ended, 0),
+	}
+}
+
+// intervalTo subtracts the counters of b from those of next, and evens out the differences between brokers.
+func (b *baseline) intervalTo(next *baseline) interval {
+	acknowledged := next.Finished.Since(b.Finished).Or(0)
+	newDeadLetters := grown(b.DeadLetters, next.DeadLetters)
+	seen := interval{
+		acknowledged:   acknowledged,
+		rejected:       max(next.Delivered-b.Delivered-acknowledged, 0),
+		redelivered:    grown(b.Redelivered, next.Redelivered),
+		copies:         grown(b.Copies, next.Copies),
+		repeats:        grown(b.Repeats, next.Repeats),
+		newDeadLetters: newDeadLetters,
+		deadLetters:    newDeadLetters + b.EarlyDeadLetters,
+	}
+
+	// JetStream's counter leaves out the attempts of copies. Each copy that has stopped waiting stands for one.
+	if next.FirstAttempts {
+		seen.acknowledged += max(b.DelayedOrHeld-next.DelayedOrHeld, 0)
+	}
+
+	// JetStream announces some failures without counting them. The counters may show the same ones, so do not add.
+	if next.Recent != nil {
+		repeated, abandoned := next.Recent(next.At.Sub(b.At))
+		seen.repeats = max(seen.repeats, min(repeated, seen.acknowledged))
+		seen.deadLetters = max(seen.deadLetters, abandoned)
+		seen.abandoned = abandoned
+	}
+	return seen
+}
+
+// droppedUntil counts the deliveries between b and next that have vanished: nobody has acknowledged them, and no
+// consumer still has them. It also returns the value for next.DroppedAt.
+//
+// A few seem to vanish because the counters are read at different times, and a whole batch when a consumer restarts.
+// So they count only if they are more than half of the deliveries, twice in a row.
+func (b *baseline) droppedUntil(next *baseline) (dropped int64, droppedAt time.Time) {
+	delivered := grown(b.Delivered, next.Delivered)
+	acknowledged := next.Finished.Since(b.Finished).Or(0)
+	explained := max(acknowledged+next.Unsettled-b.Unsettled, 0)
+
+	switch {
+	case delivered == 0 && explained == 0: // an idle interval does not break the row
+		return 0, b.DroppedAt
+	case delivered <= 2*explained:
+		return 0, time.Time{}
+	case next.At.Sub(b.DroppedAt) > maxGap: // the first in a row
+		return 0, next.At
+	default:
+		return delivered - explained, next.At
+	}
+}
+
+// dropsRejected reports whether the broker seems to delete the messages that consumers reject. Vanished deliveries
+// do not show that if messages are also redelivered, as in a crash loop, or if some wait for a retry.
+func (b *baseline) dropsRejected(now time.Time) bool {
+	vanishedForGood := now.Sub(b.DroppedAt) < maxGap && now.Sub(b.RedeliveredAt) > maxGap
+	return vanishedForGood && b.awaitingRetry() == 0
+}
+
+// awaitingRetry counts the messages that wait for another attempt, in Holdfast's queues or elsewhere.
+func (b *baseline) awaitingRetry() int64 { return b.DelayedOrHeld + b.Retrying }
+
+// awaitsFirstDelivery reports whether the queue has got messages, but has never delivered one. Until it does, RabbitMQ
+// gives no count of acknowledgements.
+func (b *baseline) awaitsFirstDelivery() bool {
+	return !b.Finished.Known() && b.Published > 0 && b.Delivered == 0
+}

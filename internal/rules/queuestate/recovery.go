@@ -1,0 +1,162 @@
+package queuestate
+
+import (
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/incident"
+)
+
+// newNormalAfter is how long waits must stay short before a backlog that has grown counts as the usual one.
+const newNormalAfter = 15 * time.Minute
+
+// recoveryRules decide when a queue's alarm ends. It is not enough that its cause has gone. The queue must also have
+// caught up, and its messages must not just have vanished unprocessed.
+type recoveryRules struct {
+	alarm   *alarm
+	status  *Status
+	silence silence
+	now     time.Time
+	fresh   bool          // the broker's last answer is recent enough to judge by
+	limit   time.Duration // the max wait: how long a message may wait before the queue is late
+
+	// These help to tell finished messages from vanished ones.
+	consumedAt             time.Time // when the queue last had a consumer
+	hasPartitions          bool
+	countsAcknowledgements bool
+	onlyFailuresShow       bool // see [Queue.onlyFailuresShow]
+}
+
+// follow ends the open alarm if the queue has caught up, and notes in it how far the recovery has got.
+func (r *recoveryRules) follow(f finding) {
+	a := r.alarm
+	if !r.hasShortWaits(f) {
+		a.ShortWaitsSince = time.Time{}
+		return
+	}
+	a.ShortWaitsSince = earlier(a.ShortWaitsSince, r.now)
+	switch {
+	case r.hasCaughtUp(f):
+		a.end(r.now)
+	case !r.backlogIsTooLarge():
+		a.OnlyHeldSince = earlier(a.OnlyHeldSince, r.now)
+	}
+}
+
+func (r *recoveryRules) hasCaughtUp(f finding) bool {
+	return r.hasShortWaits(f) && !r.backlogIsTooLarge() && r.status.Held <= 0
+}
+
+// hasShortWaits reports whether the wait is short enough to end the alarm, and can be trusted: the queue is not
+// failing, and its messages have not just vanished.
+func (r *recoveryRules) hasShortWaits(f finding) bool {
+	if r.lacksNumbers(f) || f.state == Failing || r.messagesHaveVanished() {
+		return false
+	}
+	return r.status.Wait() <= r.limit/2 || r.isWithinRaisedLimit()
+}
+
+func (r *recoveryRules) lacksNumbers(f finding) bool { return f.state == Unknown && !r.fresh }
+
+// isWithinRaisedLimit reports whether a person has set a max wait above the one at which the alarm was last due, and
+// the wait is below it.
+func (r *recoveryRules) isWithinRaisedLimit() bool {
+	return r.status.MaxWaitOrigin != Learnt && r.limitHasRisen() && r.status.Wait() < r.limit
+}
+
+func (r *recoveryRules) limitHasRisen() bool { return r.limit > r.alarm.Limit }
+
+// backlogIsTooLarge reports whether the backlog is still too large for a recovery: above three quarters of its size
+// when the alarm began, and above half a minute's work, which may just be in flight. A short wait alone proves no
+// recovery, because a library that retries by publishing again acknowledges each failure.
+//
+// Any backlog is accepted once the waits have been short for newNormalAfter, or are within a max wait that a person has
+// raised.
+func (r *recoveryRules) backlogIsTooLarge() bool {
+	s, a := r.status, r.alarm
+	if r.isWithinRaisedLimit() || lasted(a.ShortWaitsSince, newNormalAfter, r.now) {
+		return false
+	}
+	return s.Backlog > max(a.Backlog*3/4, s.DonePerMinute/2)
+}
+
+// untilCaughtUp makes a finding due if the queue's alarm is still on although its cause has gone. Other findings stay
+// as they are.
+func (r *recoveryRules) untilCaughtUp(f finding) finding {
+	isExcused := f.state == Paused || r.silence.covers(f)
+	if f.due || isExcused || r.lacksNumbers(f) {
+		return f
+	}
+	if !r.alarm.isOn() || r.hasCaughtUp(f) {
+		return f
+	}
+	isShrinking := f.state == FallingBehind && r.status.EmptyInSeconds > 0
+	if f.kind == "" || isShrinking {
+		f = r.catchingUp()
+	}
+	f.due = true
+	f.lingers = true
+	return f
+}
+
+func (r *recoveryRules) messagesHaveVanished() bool { return r.vanishing().state != "" }
+
+// vanishing returns a finding if the messages seem to have left the queue without being processed. Otherwise its result
+// has no state.
+func (r *recoveryRules) vanishing() finding {
+	since := r.alarm.Since
+	switch {
+	case r.wentUnacknowledged():
+		return finding{state: NoConsumer, kind: incident.Stalled, since: since, reason: "Its messages have gone unfinished, and still nobody consumes it"}
+	case r.offsetsWereReset():
+		return finding{state: NoConsumer, kind: incident.Stalled, since: since, reason: "Its offsets have moved, and still nobody consumes it"}
+	case r.onlyFailuresShow:
+		return finding{state: Failing, kind: incident.Failing, since: since, reason: onlyFailuresText}
+	}
+	return finding{}
+}
+
+// wentUnacknowledged reports whether the queue has no consumer, and the broker has counted no success since before the
+// alarm. It is false if the max wait has risen since the alarm was last due.
+func (r *recoveryRules) wentUnacknowledged() bool {
+	noSuccess := r.countsAcknowledgements && r.status.LastSuccess.Before(r.alarm.Since.Add(-settleTime))
+	return r.status.Consumers == 0 && noSuccess && !r.limitHasRisen()
+}
+
+// offsetsWereReset reports whether a Kafka group has had no member since before the alarm, and its offsets have moved
+// at one poll at most. A worker that only joins briefly, between polls, would move them again. It is false if the max
+// wait has risen since the alarm was last due.
+func (r *recoveryRules) offsetsWereReset() bool {
+	membersLeft := r.status.Consumers == 0 && !r.consumedAt.IsZero() && r.consumedAt.Before(r.alarm.Since)
+	movedAtMostOnce := r.hasPartitions && r.alarm.Moves < 2
+	return membersLeft && movedAtMostOnce && !r.limitHasRisen()
+}
+
+const onlyFailuresText = "Messages become dead letters. Nothing says whether others succeed"
+
+// onlyFailuresShow reports whether dead letters have come lately, while neither the broker nor a consumer's report
+// counts successes.
+func (q *Queue) onlyFailuresShow(now time.Time) bool {
+	t := &q.Track
+	countersLackSuccesses := t.Baseline != nil && !t.countsAcknowledgements()
+	hasRecentDeadLetters := now.Sub(t.DeadLetterAt) < 2*maxGap
+	return countersLackSuccesses && len(q.Replicas.reporting()) == 0 && hasRecentDeadLetters
+}
+
+// catchingUp returns the finding for a queue whose alarm stays on only because it has not caught up.
+func (r *recoveryRules) catchingUp() finding {
+	if f := r.vanishing(); f.state != "" {
+		return f
+	}
+	s := r.status
+	f := finding{state: FallingBehind, kind: incident.FallingBehind, since: r.alarm.Since, advice: "Wait until it has caught up", hasFigures: true}
+	switch {
+	case s.Backlog > r.alarm.Backlog && s.EmptyInSeconds == 0:
+		f.reason = "Its backlog has grown to " + r.status.backlogText() + " since the alarm" + r.status.oldestText()
+		f.remark = "Its backlog has grown since the alarm"
+		f.advice = "Check the service: a library that retries a message also acknowledges it"
+	default:
+		f.reason = "It works again, and still has " + r.status.backlogText() + r.status.oldestText()
+		f.remark = "It works again"
+	}
+	return f
+}

@@ -1,0 +1,62 @@
+package queuestate
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/incident"
+)
+
+// paused is the rule for a queue that an operator has paused. It becomes due when people should be reminded of the
+// pause.
+func (r *stateRules) paused() finding {
+	c := r.control
+	if !r.pauseIsEffective {
+		return finding{}
+	}
+	pausedFor := r.now.Sub(c.PausedAt)
+	reason := fmt.Sprintf("It was paused by %s %s ago", c.PausedBy, formatWait(pausedFor))
+	reminders := r.reminders(pausedFor)
+	f := finding{
+		state: Paused, kind: incident.Paused, since: c.PausedAt, reason: reason,
+		due: reminders > 0, reminder: fmt.Sprint("/", c.PausedAt.Unix(), "/", reminders),
+	}
+	if r.fresh {
+		f.reason += ", and has " + r.status.backlogText()
+		f.hasFigures = true
+		f.remark = reason
+	}
+	return f
+}
+
+// reminders returns how many reminders of a pause have become due. If messages expire, the first comes after half their
+// TTL at the latest, but not within the first minute. Each later one comes when the pause is four times as old, or
+// after a day if that is sooner.
+func (r *stateRules) reminders(pausedFor time.Duration) (n int) {
+	next := firstReminder
+	if l := r.track.Limits; l != nil && l.TTL != nil {
+		next = max(min(next, *l.TTL/2), time.Minute)
+	}
+	for ; next <= pausedFor; n++ {
+		next += min(3*next, 24*time.Hour)
+	}
+	return n
+}
+
+// pauseIsEffective reports whether the queue is paused, and really stands still. Only consumers that report to serve
+// obey a pause. If others go on working, the queue is judged as usual, so that the pause does not hide their failures.
+func (q *Queue) pauseIsEffective(now time.Time) bool {
+	if !q.Control.Paused() {
+		return false
+	}
+	t := &q.Track
+	if nobodyObeys := len(q.Replicas.reporting()) == 0 && t.Consumers != 0; nobodyObeys {
+		return false
+	}
+	stillMoves := t.MovedAfter.After(q.Control.PausedAt.Add(settleTime)) && now.Sub(t.MovedAfter) < maxGap
+
+	// If the queue expires without a consumer, paused replicas take a message now and then and give it back. That is no
+	// work.
+	keptAlive := t.Limits != nil && t.Limits.Expires != nil && t.Consumers == 0
+	return !stillMoves || keptAlive
+}

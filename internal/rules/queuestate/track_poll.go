@@ -1,0 +1,126 @@
+package queuestate
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/incident"
+)
+
+// Serve, the monitoring server, polls the broker for each queue, and adds the result to the record with
+// [Queue.Observe]. A replica is a consumer that sends reports to serve.
+
+// Observe adds one poll of the broker to the queue's record. stored is the number of the queue's messages that the
+// failure store has. If the poll begins a new minute, Observe returns the one that has ended, for the queue's history.
+func (q *Queue) Observe(seen incident.Queue, stored int64, now time.Time) (ended Point) {
+	t := &q.Track
+
+	// These need the record as it was before this poll. A queue that has passed for a dead-letter queue starts anew.
+	mayHaveNoService := t.mayHaveNoService(seen)
+	isFirstAnswer := t.AnsweredAt.IsZero() || t.KeepsDeadLetters
+	sizeBefore := t.backlog()
+
+	// Take the numbers of the poll.
+	seen.Trouble = q.decideIfMissed(seen, now)
+	t.takeSettings(seen, now)
+	newDeadLetters, deadLetterPlaces := t.DeadLetterHistory.count(seen.DeadLetters, now)
+	t.noteDeadLetters(stored+t.DeadLetterHistory.OnBroker, now)
+	q.upgradeRecord()
+	q.Glance(seen, now)
+	if t.Trouble == incident.Deleted { // old reports would keep serve watching the queue
+		t.ReportedAt = time.Time{}
+	}
+
+	// Work out what the consumers have done since the last poll, by their reports and by the broker's counters.
+	ended = t.turnMinute(now)
+	reported := q.takeReported(now)
+	var counted step
+	switch {
+	case seen.Ready != incident.Unknown:
+		counted = q.advance(seen, t.DeadLetters, reported)
+		hadTraffic := counted.Done+counted.Arrived+reported.Done > 0
+		q.notePresence(hadTraffic, now)
+	case t.Trouble == incident.Uncounted:
+		q.updateWaitByReplicas(now)
+	}
+	if isFirstAnswer && t.AppearedAt.IsZero() {
+		t.FirstBacklog = t.backlog()
+	}
+	showsConsumer := seen.Consumers > 0 || counted.Done != 0
+	t.NeverConsumed = mayHaveNoService && !showsConsumer && !t.suggestsService(sizeBefore)
+	if q.pauseIsEffective(now) {
+		t.Progress = progress{}
+	}
+	newDeadLetters += t.uncountedDeadLetters(counted, now)
+	if newDeadLetters > 0 || t.hasCountedDeadLetters(seen) {
+		t.DeadLetterHistory.follow(newDeadLetters, deadLetterPlaces, q.doneIn(counted, reported), now)
+	}
+
+	// Judge the queue, and record the result.
+	t.Alarm.noteDone(counted.Done)
+	q.recordJudgement(now)
+	t.noteAbandoned(counted.abandoned)
+	q.addToMinute(counted, reported, now)
+	return ended
+}
+
+// upgradeRecord converts the fields that earlier releases of Holdfast have stored.
+func (q *Queue) upgradeRecord() {
+	t := &q.Track
+	oldWaitSince := t.Progress.takeOldClocks()
+	t.Waits.Inherited = cmp.Or(t.Waits.Inherited, oldWaitSince)
+	q.freezeLegacyAcceptance()
+	t.inheritHold()
+}
+
+// mayHaveNoService reports whether serve only guesses that the queue has a service, and no earlier poll has shown one.
+func (t *Track) mayHaveNoService(seen incident.Queue) bool {
+	isFirstPoll := t.AskedAt.IsZero() || t.KeepsDeadLetters
+	return seen.Guessed && (t.NeverConsumed || isFirstPoll)
+}
+
+// uncountedDeadLetters returns the rejected deliveries that count as dead letters during a wave (a run of new dead
+// letters that alarms). They keep the wave on if its dead-letter queue is gone, or loses messages as fast as they come.
+func (t *Track) uncountedDeadLetters(counted step, now time.Time) int64 {
+	countHasStopped := now.Sub(t.DeadLetterAt) > maxGap
+	if t.DeadLetterHistory.Wave.isOn() && countHasStopped && t.Progress.rejectsSteadily() {
+		return counted.Unexplained
+	}
+	return 0
+}
+
+func (t *Track) hasCountedDeadLetters(seen incident.Queue) bool {
+	return seen.DeadLetters.AreCounted() && t.Trouble != incident.Unreachable
+}
+
+// takeSettings copies what a poll says about the queue in addition to its numbers.
+func (t *Track) takeSettings(seen incident.Queue, now time.Time) {
+	if seen.IsNew && t.AskedAt.IsZero() {
+		t.AppearedAt = now
+	}
+	t.AskedAt = now
+	t.Every = seen.Every
+	t.MaxWait = seen.MaxWait
+	t.Ignored = seen.Ignored
+	t.KeepsDeadLetters = seen.KeepsDeadLetters
+	t.HasOtherGroups = seen.HasOtherGroups
+	t.Unrouted = seen.Unrouted
+	t.Findings = seen.Findings
+	t.MayHoldDelayedTasks = seen.MayHoldDelayedTasks
+	t.Limits = cmp.Or(seen.Limits, t.Limits)
+}
+
+// noteAbandoned adds to Abandoned, or clears it if this poll has found the queue well.
+func (t *Track) noteAbandoned(n int64) {
+	t.Abandoned += n
+	if t.WellAt.Equal(t.AskedAt) {
+		t.Abandoned = 0
+	}
+}
+
+func (t *Track) noteDeadLetters(total int64, now time.Time) {
+	if total > t.DeadLetters && !t.AnsweredAt.IsZero() {
+		t.DeadLetterAt = now
+	}
+	t.DeadLetters = total
+}

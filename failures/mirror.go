@@ -13,9 +13,14 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 )
 
+// A [Mirror] lets people search, group and replay failed messages without moving them into a failure store for good. It
+// browses the queues, and keeps copies in a temporary store. Start with [Mirror.Run]. mirror_read.go copies a queue,
+// and mirror_plan.go carries out plans on the originals.
+
 // counterMirror is 1 in the store of a [Mirror].
 const counterMirror = "mirror"
 
+// mirrored reports whether this is the temporary store of a [Mirror].
 func (t *tx) mirrored() bool { return t.Counters[counterMirror] != 0 }
 
 // MirrorConfig says which queues a [Mirror] copies.
@@ -29,10 +34,11 @@ type MirrorConfig struct {
 	// Find lists the queues. Each refresh calls it again.
 	Find func(context.Context) ([]MirrorSource, error)
 
-	// Unread tells people what the last Find has left out. It must not block, and may be nil.
+	// Unread returns texts for people about what the last Find has left out. It must not block, and may be nil.
 	Unread func() []string
 
-	// AcceptCharge allows side effects in the first read, and in no later one.
+	// AcceptCharge allows the first read to have side effects, such as counting towards a delivery limit. It allows
+	// that for no later read.
 	AcceptCharge bool
 
 	// These work as in [ServerConfig].
@@ -44,13 +50,14 @@ type MirrorConfig struct {
 type MirrorSource struct {
 	Queue    string
 	Messages int  // an estimate
-	Parked   bool // it is one of Holdfast's own, so browsing needs consent only under a known delivery limit
+	Parked   bool // it is one of Holdfast's own queues, so browsing needs a person's consent only under a known delivery limit
 	Free     bool // browsing counts towards no limit, even if the driver cannot tell
 
 	// CountedAt is when the count of Messages began. It may be zero if Find has just counted them.
 	CountedAt time.Time
 
-	// Check may refuse a message, which ends the read. It may be nil.
+	// Check is for a queue that may have live work. It may refuse a message. That ends the read, unless the message
+	// only lacks a record of a failure, in which case it is left out. Check may be nil.
 	Check func(*broker.Stored) error
 }
 
@@ -58,8 +65,8 @@ type MirrorSource struct {
 type MirrorQueue struct {
 	Broker   string    `json:"broker,omitempty"`
 	Queue    string    `json:"queue"`
-	Messages int       `json:"messages"`
-	Read     int       `json:"read"`
+	Messages int       `json:"messages"` // in the queue, as of the last read
+	Read     int       `json:"read"`     // in the copy
 	ReadAt   time.Time `json:"read_at,omitzero"`
 
 	// Newer is how many messages have come since the last read. It is only counted during a [Mirror.Visit].
@@ -82,12 +89,12 @@ type MirrorStatus struct {
 	Messages   int           `json:"messages"`
 	Read       int           `json:"read"`
 	Newer      int           `json:"newer,omitempty"`
-	ReadAt     time.Time     `json:"read_at,omitzero"`  // of the oldest copy
-	Incomplete int           `json:"incomplete"`        // queues
+	ReadAt     time.Time     `json:"read_at,omitzero"`  // of the queue that was read longest ago
+	Incomplete int           `json:"incomplete"`        // how many queues may lack messages in the copy
 	Problem    string        `json:"problem,omitempty"` // why the last refresh could not list the queues
 	Queues     []MirrorQueue `json:"queues"`
 
-	// Unread tells people what is missing from Queues. Each entry counts towards Incomplete.
+	// Unread has texts for people about what is missing from Queues. Each entry counts towards Incomplete.
 	Unread []string `json:"not_read,omitempty"`
 }
 
@@ -96,41 +103,44 @@ type MirrorStatus struct {
 type Mirror struct {
 	brokers  []MirrorConfig
 	store    *Store
-	server   *Server
-	requests chan refreshRequest
-	samples  chan sampleRequest
+	server   *Server             // groups the copies and carries out plans; it drains no queue
+	requests chan refreshRequest // to readLoop
+	samples  chan sampleRequest  // to readLoop
 	outcomes mirrorOutcomes
 
-	// besideServer is true for a mirror that runs for months with nobody watching. It reads little, and only when that is harmless.
-	besideServer bool
-	visitedAt    atomic.Int64 // Unix seconds
+	// unattended is true for a mirror from [Server.NewMirror], which may run for months with nobody watching. Unless a
+	// person asks, it reads little, and only where that is harmless.
+	unattended bool
+	visitedAt  atomic.Int64 // the last [Mirror.Visit], in Unix seconds
 
 	mu      sync.Mutex
 	queues  []*mirroredQueue // only grows
-	pending int              // refreshes
-	problem string
+	pending int              // the refreshes that are requested or running: 0 or 1
+	problem string           // see [MirrorStatus].Problem
 }
 
-// refreshRequest is a person's. Both functions get a broker's name and a queue.
+// refreshRequest is a person's request to read queues again. wants selects the queues, and accepts those for which the
+// person accepts side effects.
 type refreshRequest struct {
 	wants, accepts func(brokerName, queue string) bool
 }
 
 func anyQueue(string, string) bool { return true }
 
-// NewMirror creates the tables in s, which must be new. It returns the error of the first Find.
+// NewMirror returns a mirror that keeps its copies in s. It creates the tables there, so s must be new. It also returns
+// the error of the first Find.
 func NewMirror(ctx context.Context, s *Store, c MirrorConfig) (*Mirror, error) {
 	m, err := newMirror(ctx, s, []MirrorConfig{c})
 	if err != nil {
 		return nil, err
 	}
-	m.pending = 1
+	m.pending = 1 // the first read, which Run makes
 	return m, m.findQueues(ctx)
 }
 
-// newMirror takes the policy and the logger from the first broker.
+// newMirror creates the temporary store and its server. It takes the policy and the logger from the first broker.
 func newMirror(ctx context.Context, s *Store, brokers []MirrorConfig) (*Mirror, error) {
-	if err := s.Check(ctx); !errors.Is(err, ErrNoStore) { // a refresh would delete the only copy of a drained message
+	if err := s.Check(ctx); !errors.Is(err, ErrNoStore) { // in a real store, a refresh would delete the only copy of each message
 		return nil, errors.Join(errorf(ErrInvalid, "a mirror needs a database without a failure store"), err)
 	}
 	config := ServerConfig{Policy: brokers[0].Policy, Logger: brokers[0].Logger}
@@ -142,7 +152,7 @@ func newMirror(ctx context.Context, s *Store, brokers []MirrorConfig) (*Mirror, 
 		return nil, err
 	}
 	m := &Mirror{brokers: brokers, store: s, server: server, requests: make(chan refreshRequest, 1), samples: make(chan sampleRequest)}
-	server.writeAlarm.receivers = nil // No alarm depends on a copy, whose status shows a failed write.
+	server.writeAlarm.receivers = nil // no alarm depends on a temporary store, and Status shows a failed write
 	server.scheduler.newSender = func() batchSender { return &mirrorSender{mirror: m} }
 	if _, err := server.prepare(ctx, time.Now()); err != nil {
 		return nil, err
@@ -153,8 +163,9 @@ func newMirror(ctx context.Context, s *Store, brokers []MirrorConfig) (*Mirror, 
 	})
 }
 
-// scanOnlyDriver hides [broker.Collector], whose receipt queue would outlive the mirror. Drainer is nil: the server has
-// no queues to drain, and its plans use no courier.
+// scanOnlyDriver makes a [Driver] of one that can only scan. It also hides [broker.Collector], because a receipt queue
+// would outlive the mirror. Drainer is nil, and is not called: the mirror's server drains no queue, and its plans send
+// by scanning.
 type scanOnlyDriver struct {
 	broker.Sifter
 	broker.Drainer
@@ -162,22 +173,23 @@ type scanOnlyDriver struct {
 
 // Run reads the queues and carries out plans until ctx ends.
 func (m *Mirror) Run(ctx context.Context) error {
-	var reader sync.WaitGroup
-	defer reader.Wait()
+	var background sync.WaitGroup
+	defer background.Wait()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	defer m.outcomes.close()
-	reader.Go(func() { m.outcomes.record(ctx, m) })
-	reader.Go(func() { m.follow(ctx) })
-	if m.besideServer {
-		reader.Go(func() { m.forwardAudit(ctx) })
+	background.Go(func() { m.outcomes.record(ctx, m) })
+	background.Go(func() { m.readLoop(ctx) })
+	if m.unattended {
+		background.Go(func() { m.forwardAudit(ctx) })
 	}
 	return m.server.Run(ctx)
 }
 
-// follow does all reads, one at a time, until ctx ends.
-func (m *Mirror) follow(ctx context.Context) {
-	if !m.besideServer {
+// readLoop makes all reads that update the copies, one at a time, until ctx ends. Between requests, it watches for
+// replayed messages that fail again, and counts the queues while somebody looks at them.
+func (m *Mirror) readLoop(ctx context.Context) {
+	if !m.unattended {
 		m.readAll(ctx, nil, refreshRequest{anyQueue, func(string, string) bool { return m.brokers[0].AcceptCharge }})
 	}
 	var countedAt time.Time
@@ -190,9 +202,9 @@ func (m *Mirror) follow(ctx context.Context) {
 		case <-time.After(pause):
 			began := time.Now()
 			for _, q := range m.allQueues() {
-				q.watch(ctx)
+				q.watchForFailedReplays(ctx)
 			}
-			pause = time.Second + min(time.Since(began), heartbeatInterval)
+			pause = time.Second + min(time.Since(began), heartbeatInterval) // longer after a slow round
 			if m.isVisited() && time.Since(countedAt) > recountInterval {
 				m.recount(ctx)
 				countedAt = time.Now()
@@ -202,7 +214,8 @@ func (m *Mirror) follow(ctx context.Context) {
 	}
 }
 
-// Refresh starts to read the queues again. It skips those that need consent, except for the accepted ones.
+// Refresh starts to read the queues again. It skips each queue whose read needs a person's consent to a side effect,
+// unless accepted names it.
 func (m *Mirror) Refresh(accepted ...string) error {
 	return m.request(refreshRequest{anyQueue, func(_, queue string) bool { return slices.Contains(accepted, queue) }})
 }
@@ -224,7 +237,7 @@ func (m *Mirror) request(r refreshRequest) error {
 	return nil
 }
 
-// Status asks neither the broker nor the database.
+// Status says how complete the copies are. It asks neither the broker nor the database.
 func (m *Mirror) Status() MirrorStatus {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -240,7 +253,7 @@ func (m *Mirror) Status() MirrorStatus {
 		s.Queues = append(s.Queues, q)
 		s.Messages = s.Messages + q.Messages
 		s.Read = s.Read + q.Read
-		if q.Live == 0 { // otherwise new messages are no sign of new failures
+		if q.Live == 0 { // in a queue with live work, new messages are no sign of new failures
 			s.Newer += q.Newer
 		}
 		if q.NeedsConsent && q.Read < q.Messages || q.Problem != "" {
@@ -266,18 +279,19 @@ func (m *Mirror) findQueues(ctx context.Context) (all error) {
 	return all
 }
 
+// findQueuesOf lists the queues of one broker. It adds new ones to the mirror, and updates what it knows of the others.
 func (m *Mirror) findQueuesOf(ctx context.Context, c MirrorConfig) error {
 	sources, err := c.Find(ctx)
 	known := map[string]*mirroredQueue{}
 	for _, q := range m.allQueues() {
 		if q.brokerName == c.Broker {
 			known[q.queue] = q
-			q.update(func(s *mirrorState) { s.source.Free = false }) // a policy may have changed
+			q.update(func(s *mirrorState) { s.source.Free = false }) // the broker's policy may have changed, so only a new listing can say so
 		}
 	}
 	for _, source := range sources {
 		if known[source.Queue] == nil {
-			if m.besideServer && source.Messages == 0 { // there may be thousands
+			if m.unattended && source.Messages == 0 { // there may be thousands of empty ones
 				continue
 			}
 			q, err := m.addQueue(ctx, c, source)
@@ -292,13 +306,13 @@ func (m *Mirror) findQueuesOf(ctx context.Context, c MirrorConfig) error {
 }
 
 func (m *Mirror) addQueue(ctx context.Context, c MirrorConfig, source MirrorSource) (*mirroredQueue, error) {
-	in, err := m.store.Intake(ctx, c.Broker, source.Queue)
+	intake, err := m.store.Intake(ctx, c.Broker, source.Queue)
 	if err != nil {
 		return nil, err
 	}
-	q := &mirroredQueue{Intake: in, mirror: m, driver: c.Driver, logger: m.server.tasks.Logger}
+	q := &mirroredQueue{Intake: intake, mirror: m, driver: c.Driver, logger: m.server.tasks.Logger}
 	q.state.MirrorQueue = MirrorQueue{Broker: c.Broker, Queue: source.Queue, Messages: source.Messages}
-	if m.besideServer {
+	if m.unattended { // no read follows at once, so all its messages count as newer than the copy
 		q.state.Messages = 0
 		q.state.Newer = source.Messages
 	}
@@ -308,6 +322,7 @@ func (m *Mirror) addQueue(ctx context.Context, c MirrorConfig, source MirrorSour
 	return q, nil
 }
 
+// readAll carries out a refresh. findErr is the error of listing the queues for it, which [Mirror.Status] then shows.
 func (m *Mirror) readAll(ctx context.Context, findErr error, request refreshRequest) {
 	statisticsDue := time.Now().Add(readcost.StatisticsLag)
 	for _, q := range m.allQueues() {

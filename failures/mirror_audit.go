@@ -8,20 +8,22 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 )
 
-// forwardAudit copies what people do with a temporary copy to the server's audit log, which outlasts it.
+// forwardAudit copies the events of people's actions from the mirror's temporary audit log to that of its server, which
+// lasts. It does so each second, and once more when ctx ends.
 func (m *Mirror) forwardAudit(ctx context.Context) {
-	var last int64
+	var forwardedUpTo int64
 	for wait.Sleep(ctx, time.Second) {
-		last, _ = m.forwardEvents(ctx, last) // the server reports a database that fails
+		forwardedUpTo, _ = m.forwardEvents(ctx, forwardedUpTo) // the next round tries again, and the server reports a database that fails
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownGrace)
 	defer cancel()
-	if _, err := m.forwardEvents(ctx, last); err != nil {
+	if _, err := m.forwardEvents(ctx, forwardedUpTo); err != nil {
 		m.server.tasks.Logger.Warn("holdfast: the audit log lacks the last actions in the console", "error", err)
 	}
 }
 
-// forwardEvents returns the number of the last event that it has dealt with.
+// forwardEvents forwards the events after a number, except for the store's own. It returns the number of the last one
+// that is forwarded.
 func (m *Mirror) forwardEvents(ctx context.Context, after int64) (int64, error) {
 	var events []loadedEvent
 	err := m.store.db.read(ctx, "reading the audit log", func(t *tx) error {
@@ -46,7 +48,9 @@ func (m *Mirror) forwardEvents(ctx context.Context, after int64) (int64, error) 
 	return events[len(events)-1].Number, nil
 }
 
-// lastingEvent puts into words what only the copy knows by number. If it concerns several queues, only people with all queues see it.
+// lastingEvent returns the form of an event for the server's log. That store does not have the mirror's plans and
+// groups, so their ids go into Detail. Unless the event concerns exactly one queue, it names none, and only people who
+// have all queues see it.
 func lastingEvent(t *tx, e Event) loadedEvent {
 	var sources []Source
 	if e.Broker != "" {

@@ -11,47 +11,53 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 )
 
-// mirrorOutcomes hears from consumers as replay --wait does, because a receipt queue would outlive the mirror. All
-// copies of a plan then share a replay id, and have their own in [broker.HeaderWatched].
+// mirrorOutcomes collects the consumers' reports on the copies that a mirror's plans send. A failure store has a
+// receipt queue for that, but such a queue would outlive the mirror. So the mirror listens as replay --wait does, by a
+// [broker.Watcher].
+//
+// A watcher listens for one replay id. All copies of a plan therefore share an id, and each has its own [replayID] in
+// [broker.HeaderWatched].
 type mirrorOutcomes struct {
-	stops sync.Map // by broker and shared id; nil where the broker has refused
+	stops sync.Map // by broker name and shared id: the func() that ends the watch, or nil if that could not begin
 
-	lastAnswers sync.Map // by broker: the error of the last request to watch, which may be nil
+	lastErrors sync.Map // by broker name: the error of the last request to watch, which may be nil
 
 	mu      sync.Mutex
-	pending []broker.News
+	pending []broker.News // reports that are not recorded yet
 }
 
-// canWatch is true unless it is known that no outcome can arrive. A failure that may pass proves nothing.
+// canWatch reports whether reports may arrive from a broker. Only a missing feature or permission rules that out,
+// because any other error may pass.
 func (o *mirrorOutcomes) canWatch(b *Broker) bool {
 	_, isWatcher := b.unwrapped().(broker.Watcher)
-	answer, _ := o.lastAnswers.Load(b.Name)
-	err, _ := answer.(error)
+	last, _ := o.lastErrors.Load(b.Name)
+	err, _ := last.(error)
 	return isWatcher && !errors.Is(err, broker.ErrPermission)
 }
 
-// watch asks for the outcome of the copy that a describes. If the broker does not allow that, its trial goes by silence.
+// watch asks for the outcome of the copy that the action sends. It begins to watch at a plan's first copy, and sets the
+// copy's headers. If the broker does not allow that, the plan's trial can only wait for failures.
 func (o *mirrorOutcomes) watch(ctx context.Context, b *Broker, a broker.Action, logger *slog.Logger) {
 	watcher, can := b.unwrapped().(broker.Watcher)
 	if !can {
 		return
 	}
-	own, _ := a.Stamp[broker.HeaderReplayID].(string)
-	shared, _, _ := strings.Cut(own, ".")
-	stop, asked := o.stops.Load([2]string{b.Name, shared})
+	ownID, _ := a.Stamp[broker.HeaderReplayID].(string)
+	sharedID, _, _ := strings.Cut(ownID, ".") // the plan and its secret, without the message's number
+	stop, asked := o.stops.Load([2]string{b.Name, sharedID})
 	if !asked {
 		var err error
-		stop, err = watcher.Watch(context.WithoutCancel(ctx), shared, o.add)
-		o.lastAnswers.Store(b.Name, err)
+		stop, err = watcher.Watch(context.WithoutCancel(ctx), sharedID, o.add)
+		o.lastErrors.Store(b.Name, err)
 		if err != nil {
 			stop = nil
 			logger.Warn("the console cannot hear which replayed messages succeed", "error", err)
 		}
-		o.stops.Store([2]string{b.Name, shared}, stop)
+		o.stops.Store([2]string{b.Name, sharedID}, stop)
 	}
 	if stop != nil {
-		a.Stamp[broker.HeaderReplayID] = shared
-		a.Stamp[broker.HeaderWatched] = own
+		a.Stamp[broker.HeaderReplayID] = sharedID
+		a.Stamp[broker.HeaderWatched] = ownID
 	}
 }
 
@@ -71,7 +77,7 @@ func (o *mirrorOutcomes) nextBatch() []broker.News {
 	return batch
 }
 
-// record runs until ctx ends.
+// record writes the pending reports to the store, until ctx ends.
 func (o *mirrorOutcomes) record(ctx context.Context, m *Mirror) {
 	tracker := &outcomeTracker{store: m.store}
 	for ctx.Err() == nil {
@@ -93,7 +99,8 @@ func (o *mirrorOutcomes) close() {
 	}
 }
 
-// copyID returns the replay id that names this copy alone.
+// copyID returns the replay id that names this copy alone, or "" if it has none. The copy of a mirror's plan has it in
+// a header of its own: see [mirrorOutcomes].
 func (r *parsedMessage) copyID() string {
 	if own, _ := r.Message.Headers[broker.HeaderWatched].(string); strings.HasPrefix(own, r.entry.ReplayID+".") {
 		return own

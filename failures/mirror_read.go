@@ -23,15 +23,16 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// mirroredQueue keeps the copy of one queue.
+// mirroredQueue is one queue of a [Mirror]. It keeps the copies of that queue's messages in the temporary store up to
+// date.
 type mirroredQueue struct {
 	Intake
 	mirror *Mirror
 	driver broker.Sifter
 	logger *slog.Logger
-	scanMu sync.Mutex // two scans would hide messages from each other
+	scanMu sync.Mutex // held during a scan, because two scans would hide messages from each other
 
-	countedAt time.Time // only for [Mirror.follow]
+	countedAt time.Time // its last count; only the goroutine of [Mirror.readLoop] uses it
 
 	mu    sync.Mutex
 	state mirrorState
@@ -39,11 +40,11 @@ type mirroredQueue struct {
 
 type mirrorState struct {
 	MirrorQueue
-	source     MirrorSource
-	watchUntil time.Time // until then, a replayed message may come back
-	removedAt  time.Time // when a plan last took messages out of the queue
-	failed     bool      // the last read
-	bytes      int       // of its copies
+	source     MirrorSource // from the last listing
+	watchUntil time.Time    // until then, the mirror polls the queue for changes after a replay
+	removedAt  time.Time    // when a plan last took messages out of the queue
+	failed     bool         // the last read has failed
+	bytes      int          // the size of its copies
 }
 
 func (q *mirroredQueue) update(change func(*mirrorState)) {
@@ -58,7 +59,8 @@ func (q *mirroredQueue) snapshot() mirrorState {
 	return q.state
 }
 
-// identify returns m with a digest that is the same in every scan. Messages with equal digests are interchangeable.
+// identify returns m with a digest that is the same in every scan. The digest leaves out what a scan may change, such
+// as the broker's delivery counts. Messages with equal digests are interchangeable.
 func identify(m *broker.Stored) incomingMessage {
 	stable, message := *m, *m.Message
 	message.Headers = maps.Clone(message.Headers)
@@ -71,11 +73,11 @@ func identify(m *broker.Stored) incomingMessage {
 	message.Attempt = 0
 	in := newIncomingMessage(&stable, envelope.Append(nil, &stable))
 	in.Stored = m
-	in.envelope = nil
+	in.envelope = nil // it was that of the stripped message
 	return in
 }
 
-// sideEffect says what a read costs, and whether a person must accept that.
+// sideEffect says, for people, what browsing the queue does to it, and whether a person must accept that first.
 func (s MirrorSource) sideEffect(ctx context.Context, q readcost.Queue) (text string, needsConsent bool) {
 	kind := readcost.AnyQueue
 	if s.Parked {
@@ -87,7 +89,7 @@ func (s MirrorSource) sideEffect(ctx context.Context, q readcost.Queue) (text st
 		needsConsent = true
 	}
 	switch cost := q.Cost(ctx, kind); {
-	case s.Free:
+	case s.Free: // the listing knows better than the driver
 	case cost.NeedsConsent():
 		all = append(all, cost.WithRemedy(cost.Warning()))
 		needsConsent = true
@@ -99,40 +101,45 @@ func (s MirrorSource) sideEffect(ctx context.Context, q readcost.Queue) (text st
 	return strings.Join(all, "; "), needsConsent
 }
 
+// sideEffectKey names the setting that has a queue's side effect, for the plans that would scan it.
 func sideEffectKey(queueID int64) string { return fmt.Sprint(failuredb.PrefixSideEffect, queueID) }
 
-// watch looks for replayed messages that have failed again, and tells trials that it did.
-func (q *mirroredQueue) watch(ctx context.Context) {
-	s := q.snapshot()
-	if time.Now().After(s.watchUntil) {
+// watchForFailedReplays reads the queue again after a replay if it may have changed, to find copies that have failed
+// again. It does not if a read has side effects. It then records that the queue is watched, because a trial takes
+// silence for success only while that is so.
+func (q *mirroredQueue) watchForFailedReplays(ctx context.Context) {
+	state := q.snapshot()
+	if time.Now().After(state.watchUntil) {
 		return
 	}
 	depth, err := readcost.Inspect(ctx, q.driver, q.queue)
 	if err != nil {
 		return
 	}
-	if cost, _ := s.source.sideEffect(ctx, depth); cost != "" {
+	if cost, _ := state.source.sideEffect(ctx, depth); cost != "" {
 		return
 	}
-	if depth.Messages != s.Messages || depth.Approximate || s.failed {
+	if depth.Messages != state.Messages || depth.Approximate || state.failed {
 		q.refresh(ctx, readRequest{})
 	}
 	if q.snapshot().failed {
 		return
 	}
-	_ = q.db.write(ctx, "reporting", func(t *tx) error { // without the report, a trial waits
+	_ = q.db.write(ctx, "reporting", func(t *tx) error { // if this fails, a trial only waits longer
 		t.Exec(`UPDATE {places} SET seen_at = $1 WHERE id = $2`, microsOf(t.Now), q.queueID)
 		return nil
 	})
 }
 
 type readRequest struct {
-	consent bool
+	consent bool // a person accepts the read's side effects
 
-	// statisticsDue is how long to wait for a count of the messages that others have. If it is zero, they are not counted.
+	// statisticsDue is the deadline for counting the messages that other clients have, or that the broker delays. That
+	// needs the broker's statistics, which lag. If it is zero, they are not counted.
 	statisticsDue time.Time
 }
 
+// refresh reads the queue, and records an error in its state.
 func (q *mirroredQueue) refresh(ctx context.Context, request readRequest) {
 	q.scanMu.Lock()
 	defer q.scanMu.Unlock()
@@ -144,6 +151,7 @@ func (q *mirroredQueue) refresh(ctx context.Context, request readRequest) {
 	}
 }
 
+// read brings the copy of the queue up to date with one scan, unless that needs a consent which the request lacks.
 func (q *mirroredQueue) read(ctx context.Context, request readRequest) error {
 	depth, err := readcost.Inspect(ctx, q.driver, q.queue)
 	if err != nil && !errors.Is(err, broker.ErrMissing) { // a deleted queue is empty
@@ -170,45 +178,47 @@ func (q *mirroredQueue) read(ctx context.Context, request readRequest) error {
 	}
 	estimate := sift.Estimate{Messages: depth.Messages}
 	if depth.Approximate {
-		depth.Messages = 0 // no limit
+		depth.Messages = 0 // so the scan has no limit
 	}
 	if !depth.Empty() {
 		ctx := readcost.WithSession(ctx)
 		end := readcost.Begin(ctx, false)
-		sum, err := q.driver.Sift(ctx, q.queue, broker.SiftOptions{Limit: depth.Messages, Exhaustive: estimate.Dismiss}, r.add)
-		outlooks, shortfall := end()
+		result, err := q.driver.Sift(ctx, q.queue, broker.SiftOptions{Limit: depth.Messages, Exhaustive: estimate.Dismiss}, r.add)
+		warnings, lossErr := end()
 		if err != nil {
 			return err
 		}
 		q.update(func(s *mirrorState) {
 			s.Messages = max(depth.Messages, r.seen) + hidden
-			s.Problem = estimate.Incomplete(sum)
-			s.SideEffect = strings.TrimSuffix(strings.Join(append(outlooks, cost), "; "), "; ")
+			s.Problem = estimate.Incomplete(result)
+			s.SideEffect = strings.TrimSuffix(strings.Join(append(warnings, cost), "; "), "; ")
 		})
-		if shortfall != nil { // the copies may be all that is left
-			q.logger.Error("a read has cost messages", "error", shortfall)
-			return errors.Join(shortfall, r.flush(ctx))
+		if lossErr != nil { // the copies may be all that is left of the lost messages, so none is removed
+			q.logger.Error("a read has cost messages", "error", lossErr)
+			return errors.Join(lossErr, r.flush(ctx))
 		}
 	}
 	return r.finish(ctx, depth.Depth)
 }
 
-// mirrorRead is one scan that brings the copy of a queue up to date.
+// mirrorRead is one scan that brings the copy of a queue up to date. It stores the messages that are new, and at its
+// end removes the copies of those that it has not met.
 type mirrorRead struct {
 	*mirroredQueue
-	check  func(*broker.Stored) error
+	check  func(*broker.Stored) error // see [MirrorSource].Check
 	began  time.Time
-	unseen map[string][]int64 // the waiting copies that the scan has not met yet, by digest
-	batch  []incomingMessage
-	rule   sensitive.Rule // for secrets, with the broker's spellings
+	unseen map[string][]int64 // the numbers of the waiting copies that the scan has not met yet, by digest
+	batch  []incomingMessage  // new messages that are not stored yet
+	rule   sensitive.Rule     // sensitive_keys, widened to the broker's other spellings of a queue's name
 
 	batchBytes, seen, secrets, unrecorded, hidden int
 
 	room  mirrorRoom
-	bytes int
-	full  bool
+	bytes int  // of the messages seen
+	full  bool // it has run out of room
 }
 
+// begin stores the read's side effect, and loads the digests of the copies that earlier reads have made.
 func (r *mirrorRead) begin(ctx context.Context, cost string) error {
 	return r.db.write(ctx, "listing copies", func(t *tx) error {
 		t.SaveSettingText(sideEffectKey(r.queueID), cost)
@@ -225,6 +235,7 @@ func (r *mirrorRead) begin(ctx context.Context, cost string) error {
 	})
 }
 
+// add is the scan's callback. It leaves each message in its queue, which is what the zero action keep does.
 func (r *mirrorRead) add(ctx context.Context, m *broker.Stored) (keep broker.Action, err error) {
 	if r.check != nil {
 		err := r.check(m)
@@ -242,21 +253,22 @@ func (r *mirrorRead) add(ctx context.Context, m *broker.Stored) (keep broker.Act
 	}
 	r.seen += 1 + m.MoreParts
 	r.bytes += size
-	in := identify(m)
-	if seqs := r.unseen[in.digest]; len(seqs) > 0 {
-		r.unseen[in.digest] = seqs[1:]
+	incoming := identify(m)
+	if seqs := r.unseen[incoming.digest]; len(seqs) > 0 { // the store has its copy already
+		r.unseen[incoming.digest] = seqs[1:]
 		return keep, nil
 	}
-	in.envelope = envelope.Append(nil, m)
-	r.batch = append(r.batch, in)
-	r.batchBytes = r.batchBytes + len(in.envelope) + len(m.Message.Body)
+	incoming.envelope = envelope.Append(nil, m)
+	r.batch = append(r.batch, incoming)
+	r.batchBytes = r.batchBytes + len(incoming.envelope) + len(m.Message.Body)
 	if batchLimits.Full(len(r.batch), r.batchBytes) {
 		err = r.flush(ctx)
 	}
 	return keep, err
 }
 
-// skipUnrecorded leaves out a message that may be live work. It does not read a long backlog of those to its end.
+// skipUnrecorded leaves out a message that has no record of a failure, and so may be live work. It ends the scan once
+// these outnumber the others by a batch, so that a long backlog of live work is not read to its end.
 func (r *mirrorRead) skipUnrecorded() broker.Action {
 	r.unrecorded++
 	if r.unrecorded > r.seen+batchLimits.Messages {
@@ -265,26 +277,27 @@ func (r *mirrorRead) skipUnrecorded() broker.Action {
 	return broker.Action{}
 }
 
-// dropSecretsByName takes the messages out of the batch whose queue the rule covers under another spelling. That can
-// take a request to the broker, so it comes before the transaction.
+// dropSecretsByName takes the messages out of the batch that match sensitive_keys, also by another spelling of their
+// queue's name. Looking up a spelling can take a request to the broker, so this comes before the transaction of flush.
 func (r *mirrorRead) dropSecretsByName() {
 	size := len(r.batch)
 	r.batch = slices.DeleteFunc(r.batch, func(a incomingMessage) bool { return moves.IsSecret(r.rule, a.Stored) })
 	r.secrets += size - len(r.batch)
 }
 
+// flush stores the batch, except for the messages that match sensitive_keys, and updates the queue's state.
 func (r *mirrorRead) flush(ctx context.Context) error {
 	r.dropSecretsByName()
 	err := r.db.writeWithLock(ctx, failuredb.LockArrivals, "copying messages", func(t *tx) error {
 		seq, rule := t.Counters[counterArrived], secretRule(t)
 		var rows []sqlArgs
-		for _, a := range r.batch {
-			if moves.IsSecret(rule, a.Stored) {
+		for _, m := range r.batch {
+			if moves.IsSecret(rule, m.Stored) {
 				r.secrets++
 				continue
 			}
 			seq++
-			rows = append(rows, a.row(t, seq, r.queueID, false))
+			rows = append(rows, m.row(t, seq, r.queueID, false))
 		}
 		t.Insert("messages", messageColumns, rows)
 		t.SetCounter(counterArrived, seq)
@@ -301,6 +314,8 @@ func (r *mirrorRead) flush(ctx context.Context) error {
 	return err
 }
 
+// finish ends a scan that has succeeded. It says why the copy may be incomplete, and removes the copies that the scan
+// has not met.
 func (r *mirrorRead) finish(ctx context.Context, depth broker.Depth) error {
 	if err := r.flush(ctx); err != nil {
 		return err
@@ -331,7 +346,8 @@ func (r *mirrorRead) finish(ctx context.Context, depth broker.Depth) error {
 	return nil
 }
 
-// removeCopies forgets waiting messages that have left their queue. A plan reports on its own messages, so these stay.
+// removeCopies removes the copies of messages that have left their queue. It keeps those that a plan has or has dealt
+// with, because the plan reports on them.
 func removeCopies(t *tx, candidates []int64) {
 	taken, change := owningPlans(t, candidates), bucketCounts{}
 	var seqs []int64

@@ -12,26 +12,31 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
-// This file has what a mirror does without being asked.
+// This file has what a [Mirror] does without being asked. While somebody looks at its pages, it counts the queues, to show
+// that the copies are outdated. The mirror inside holdfast serve also reads them again, where that is harmless.
 
 const (
 	// A mirror counts its queues every recountInterval, until visitLasts after a visit.
 	recountInterval = 10 * time.Second
 	visitLasts      = 30 * time.Second
-	maxRecounted    = 200
+	maxRecounted    = 200 // queues in one round
 
-	// A read hides messages from other readers for a moment, so an open page repeats it only after rereadPause.
+	// rereadPause is the least time between the reads of a queue for an open page, because each read hides messages
+	// from other readers for a moment.
 	rereadPause = time.Minute
 
-	// These bound the copy beside a server. It reads no longer queue than maxUnattended unless a person asks.
-	maxUnattended     = 10_000
-	maxCopiedMessages = 100_000
-	maxCopiedBytes    = 256 << 20
+	// These bound the mirror of [Server.NewMirror].
+	maxUnattended     = 10_000    // messages in a queue that it reads without a person's request
+	maxCopiedMessages = 100_000   // in all its queues together
+	maxCopiedBytes    = 256 << 20 // likewise
 )
 
-// NewMirror returns a mirror of queues that the server does not take, and its store. copies must be a new database. The
-// server's notifications then name the errors in those queues. Each Find must return at once, and the first Policy may be nil
-// to follow the server's. It is for holdfast serve. Call it before [Server.Run], and run the mirror too.
+// NewMirror returns a mirror, and its temporary store, for failure queues whose messages the server leaves on the
+// broker. The server's notifications then name the errors in those queues. It exists for holdfast serve. Call it before
+// [Server.Run], and run the mirror too.
+//
+// copies must be a new database. Each Find must return at once. The Policy of the first broker may be nil, to follow
+// the server's.
 func (s *Server) NewMirror(ctx context.Context, copies Database, brokers ...MirrorConfig) (*Mirror, *Store, error) {
 	if len(brokers) == 0 {
 		return nil, nil, errorf(ErrInvalid, "a mirror needs a broker")
@@ -40,10 +45,10 @@ func (s *Server) NewMirror(ctx context.Context, copies Database, brokers ...Mirr
 	if err != nil {
 		return nil, nil, err
 	}
-	m.besideServer = true
+	m.unattended = true
 	s.incidents.texts.mirror = m
 	s.restores.onlyWatches = true
-	linked := m.store.db
+	linked := m.store.db // see [Store.Lasting]
 	linked.ofServer = &s.store.db
 	m.store = storeOn(linked)
 	return m, m.store, nil
@@ -54,14 +59,16 @@ func (m *Mirror) Visit() { m.visitedAt.Store(time.Now().Unix()) }
 
 func (m *Mirror) isVisited() bool { return time.Since(time.Unix(m.visitedAt.Load(), 0)) < visitLasts }
 
-// recount finds out which copies are outdated. Beside a server it also renews them, where that is harmless.
+// recount counts the queues to find out which copies are outdated, beginning with the one that was counted longest ago.
+// An unattended mirror also renews those copies, where that is harmless.
 func (m *Mirror) recount(ctx context.Context) {
-	if m.besideServer {
-		_ = m.findQueues(ctx) // the server's list says what it lacks
+	if m.unattended {
+		_ = m.findQueues(ctx) // the list comes from the server, which reports its own errors
 	}
 	due := slices.DeleteFunc(slices.Clone(m.allQueues()), func(q *mirroredQueue) bool {
-		s := q.snapshot()
-		return m.besideServer && s.source.Messages == s.Messages && s.Newer == 0
+		state := q.snapshot()
+		// The server's own count shows that most queues are unchanged.
+		return m.unattended && state.source.Messages == state.Messages && state.Newer == 0
 	})
 	slices.SortStableFunc(due, func(a, b *mirroredQueue) int { return a.countedAt.Compare(b.countedAt) })
 	began := time.Now()
@@ -70,17 +77,18 @@ func (m *Mirror) recount(ctx context.Context) {
 			break
 		}
 		described, counted := q.count(ctx)
-		s := q.snapshot()
-		if counted && described.Messages != s.Messages && time.Since(s.ReadAt) > rereadPause {
+		state := q.snapshot()
+		if counted && described.Messages != state.Messages && time.Since(state.ReadAt) > rereadPause {
 			q.readUnattended(ctx, described)
 		}
 	}
-	_ = m.store.CatchUp(ctx) // the mirror's server reports it
+	_ = m.store.CatchUp(ctx) // groups the new copies; the mirror's server tries again, and reports an error
 }
 
-// count takes no message.
+// count asks the broker how many messages the queue has, without taking any, and records how many are newer than the
+// copy. It reports false if it cannot count now.
 func (q *mirroredQueue) count(ctx context.Context) (described readcost.Queue, counted bool) {
-	if !q.scanMu.TryLock() { // a plan has some of its messages
+	if !q.scanMu.TryLock() { // a plan's scan has some of the messages, so the count would be too low
 		return described, false
 	}
 	defer q.scanMu.Unlock()
@@ -94,44 +102,45 @@ func (q *mirroredQueue) count(ctx context.Context) (described readcost.Queue, co
 }
 
 func (q *mirroredQueue) noteCount(ctx context.Context, described readcost.Queue) {
-	s := q.snapshot()
+	before := q.snapshot()
 	count := described.Messages
-	if described.Approximate && q.mirror.besideServer && !s.hasOutdatedCount() { // it may not count without taking messages
-		count = max(count, s.source.Messages)
+	if described.Approximate && q.mirror.unattended && !before.hasOutdatedCount() { // some brokers cannot count without a read
+		count = max(count, before.source.Messages)
 	}
-	newer := max(count-s.Messages, 0)
-	if newer > 0 && s.Newer == 0 || s.ReadAt.IsZero() {
-		s.SideEffect, s.NeedsConsent = s.source.sideEffect(ctx, described)
+	newer := max(count-before.Messages, 0)
+	if newer > 0 && before.Newer == 0 || before.ReadAt.IsZero() {
+		before.SideEffect, before.NeedsConsent = before.source.sideEffect(ctx, described)
 	}
-	q.update(func(now *mirrorState) {
-		now.Newer = newer
-		now.SideEffect = s.SideEffect
-		now.NeedsConsent = s.NeedsConsent
+	q.update(func(s *mirrorState) {
+		s.Newer = newer
+		s.SideEffect = before.SideEffect
+		s.NeedsConsent = before.NeedsConsent
 	})
 }
 
-// hasOutdatedCount reports whether the server's count may include messages that the mirror knows to be gone. On Pub/Sub
-// the next count is minutes away.
+// hasOutdatedCount reports whether the server's count, source.Messages, may include messages that the mirror knows to
+// be gone. On Pub/Sub the next count is minutes away.
 func (s mirrorState) hasOutdatedCount() bool {
 	at := s.source.CountedAt
 	return !at.IsZero() && (at.Before(s.removedAt) || at.Before(s.ReadAt))
 }
 
-// readUnattended does nothing unless the read is harmless. It also leaves alone a queue that may have live work.
+// readUnattended lets an unattended mirror read a queue without a person's request, if the queue is small and the read
+// is harmless. It leaves alone a queue that may have live work.
 func (q *mirroredQueue) readUnattended(ctx context.Context, described readcost.Queue) {
 	isSmall := described.Messages <= maxUnattended && !described.Approximate
-	if q.mirror.besideServer && q.snapshot().source.Check == nil && isSmall && described.AllowsSample(ctx) {
+	if q.mirror.unattended && q.snapshot().source.Check == nil && isSmall && described.AllowsSample(ctx) {
 		q.refresh(ctx, readRequest{})
 	}
 }
 
-// sampleRequest asks for the newest dead letters of some queues. done gets the queues whose copies have them.
+// sampleRequest asks [Mirror.readLoop] to bring the copies of some queues up to date, where that is harmless.
 type sampleRequest struct {
 	brokerName string
 	queues     []string
-	done       chan []int64
+	done       chan []int64 // gets the ids of the queues whose copies are then current
 
-	// byPerson lifts the bounds on a queue's length, which are for the reads that each alarm repeats.
+	// byPerson lifts the limit on a queue's length. That limit exists because each alarm repeats its read.
 	byPerson bool
 }
 
@@ -142,7 +151,8 @@ func (m *Mirror) ReadIfHarmless(ctx context.Context, brokerName string, queues [
 	m.awaitSample(ctx, sampleRequest{brokerName: brokerName, queues: queues, byPerson: true})
 }
 
-// awaitSample returns nothing if ctx ends first.
+// awaitSample sends a request, and returns the ids of the queues whose copies are current. It returns nil if ctx ends
+// first.
 func (m *Mirror) awaitSample(ctx context.Context, request sampleRequest) (current []int64) {
 	request.done = make(chan []int64, 1)
 	select {
@@ -157,17 +167,20 @@ func (m *Mirror) awaitSample(ctx context.Context, request sampleRequest) (curren
 	return current
 }
 
+// readIfOutdated reads a queue of any length whose copy is outdated, unless the read has a side effect, or the queue
+// may have live work.
 func (q *mirroredQueue) readIfOutdated(ctx context.Context, described readcost.Queue) {
-	s := q.snapshot()
-	isOutdated := described.Messages != s.Messages || s.Newer > 0 || s.failed
-	if isOutdated && s.source.Check == nil && described.IsHarmlessToRead(ctx) {
+	state := q.snapshot()
+	isOutdated := described.Messages != state.Messages || state.Newer > 0 || state.failed
+	if isOutdated && state.source.Check == nil && described.IsHarmlessToRead(ctx) {
 		q.refresh(ctx, readRequest{})
 	}
 }
 
+// sample answers a [sampleRequest].
 func (m *Mirror) sample(ctx context.Context, request sampleRequest) {
-	if m.besideServer { // otherwise it would list the whole broker
-		_ = m.findQueues(ctx) // the server's list says what it lacks
+	if m.unattended { // for any other mirror, this would list the whole broker
+		_ = m.findQueues(ctx) // the list comes from the server, which reports its own errors
 	}
 	var current []int64
 	for _, q := range m.allQueues() {
@@ -191,20 +204,22 @@ func (m *Mirror) sample(ctx context.Context, request sampleRequest) {
 	request.done <- current
 }
 
-// wasJustRead spares the other receivers of an alarm a read of their own.
+// wasJustRead reports whether the copy is complete and a few seconds old. An alarm may have several receivers, and one
+// read then serves them all.
 func (q *mirroredQueue) wasJustRead() bool {
 	s := q.snapshot()
 	return time.Since(s.ReadAt) <= deadLetterTitleTimeout && s.Problem == "" && !s.NeedsConsent
 }
 
-// sampleErrors reads the newest dead letters of an incident. If ctx ends, the read goes on.
+// sampleErrors returns the most frequent error among the newest dead letters of an incident, for its notification.
+// newest is how many to look at. If ctx ends, it returns nothing, and the read goes on.
 func (m *Mirror) sampleErrors(ctx context.Context, e *incident.Entry, newest int64) (sample errorSample) {
-	places := m.awaitSample(ctx, sampleRequest{brokerName: e.Sources[0].Broker, queues: e.DeadLetterQueues})
-	if len(places) == 0 {
+	queueIDs := m.awaitSample(ctx, sampleRequest{brokerName: e.Sources[0].Broker, queues: e.DeadLetterQueues})
+	if len(queueIDs) == 0 {
 		return sample
 	}
-	_ = m.store.db.read(ctx, "reading titles", func(t *tx) error { // the alarm does without its error
-		if group, isMain := newestGroup(t, places, e, newest); group != "" {
+	_ = m.store.db.read(ctx, "reading titles", func(t *tx) error { // if this fails, the alarm names no error
+		if group, isMain := newestGroup(t, queueIDs, e, newest); group != "" {
 			t.asTeam(e.Team, func() { sample.Title = notifiedTitle(t, group) })
 			sample.isMain = isMain
 		}
@@ -213,12 +228,14 @@ func (m *Mirror) sampleErrors(ctx context.Context, e *incident.Entry, newest int
 	return sample
 }
 
-// newestGroup leaves out the messages of other teams, which a shared queue may have.
-func newestGroup(t *tx, places []int64, e *incident.Entry, newest int64) (id string, isMain bool) {
+// newestGroup returns the most frequent group among the newest waiting messages of some queues, and whether at least
+// half of them have it. For a team's incident it does not count the messages of other teams, which a shared queue may
+// have.
+func newestGroup(t *tx, queueIDs []int64, e *incident.Entry, newest int64) (id string, isMain bool) {
 	var groups, queues []string
 	var group, queue string
 	t.Each(`SELECT g.root, b.queue FROM {states} s JOIN {bins} b ON b.id = s.bin JOIN {groups} g ON g.id = b.group_id
-		WHERE b.place = ANY($1) AND s.state = 'waiting' ORDER BY s.seq DESC LIMIT $2`, sqlArgs{places, newest}, sqlArgs{&group, &queue}, func() {
+		WHERE b.place = ANY($1) AND s.state = 'waiting' ORDER BY s.seq DESC LIMIT $2`, sqlArgs{queueIDs, newest}, sqlArgs{&group, &queue}, func() {
 		groups = append(groups, group)
 		queues = append(queues, queue)
 	})
@@ -234,8 +251,10 @@ func newestGroup(t *tx, places []int64, e *incident.Entry, newest int64) (id str
 // mirrorRoom is how much one read may copy.
 type mirrorRoom struct{ messages, bytes int }
 
+// roomFor returns how much a read of q may copy. In an unattended mirror, that is what the other queues leave of its
+// limits.
 func (m *Mirror) roomFor(q *mirroredQueue) mirrorRoom {
-	if !m.besideServer {
+	if !m.unattended {
 		return mirrorRoom{math.MaxInt, math.MaxInt}
 	}
 	room := mirrorRoom{maxCopiedMessages, maxCopiedBytes}
@@ -248,7 +267,7 @@ func (m *Mirror) roomFor(q *mirroredQueue) mirrorRoom {
 	return room
 }
 
-// copySize is about what a message takes as a copy. Its headers may have a stack trace.
+// copySize estimates the bytes that a stored copy of m takes. It includes the headers, which may have a stack trace.
 func copySize(m *broker.Stored) int {
 	size := len(m.Message.Body)
 	for name, value := range m.Message.Headers {

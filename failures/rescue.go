@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// UnknownBroker stands for the broker of a rescued message if its name cannot be read.
+// UnknownBroker is given as the broker of a rescued message if the real name cannot be read.
 const UnknownBroker = "_unknown"
 
 // Rescued is the result of [Store.Rescue]. It accounts for every message that was not rescued.
@@ -19,7 +19,8 @@ type Rescued struct {
 	// Settled counts the messages that were left out because they no longer wait.
 	Settled int64 `json:"settled"`
 
-	// Removed counts the messages of which nothing is left, if retention has removed that many.
+	// Removed counts the messages of which nothing is left, if retention has removed at least that many. Otherwise the
+	// damage may have destroyed any of them, and they are all in Unreadable.
 	Removed int64 `json:"removed"`
 
 	// Unsure counts the rescued messages whose state cannot be read. A plan may have sent them.
@@ -30,8 +31,8 @@ type Rescued struct {
 }
 
 // Rescue recovers the waiting messages with a number above after from a damaged database. It calls keep for each,
-// oldest first, with the name of its broker. The Position of a message is its number minus one. Rescue goes around the
-// damage, needs no groups, and writes nothing, not even to the audit log.
+// oldest first, with the name of its broker. The Position of a message is its number minus one. Rescue skips the
+// damaged parts, needs no groups, and writes nothing, not even to the audit log.
 func (s *Store) Rescue(ctx context.Context, after int64, keep func(brokerName string, m *broker.Stored) error) (Rescued, error) {
 	if !s.Whole() {
 		return Rescued{}, errorf(ErrOutside, "to rescue a store, you need all queues")
@@ -45,7 +46,7 @@ func (s *Store) Rescue(ctx context.Context, after int64, keep func(brokerName st
 		return Rescued{}, errorf(ErrInvalid, "only %d messages have arrived in this file, so it is older than the backup: "+
 			"check that it is the right one, and that its -wal file is beside it", last)
 	}
-	_, err := r.tryRead(ctx, func(t *tx) {
+	_, err := r.tryRead(ctx, func(t *tx) { // after damage here, messages get UnknownBroker
 		for _, place := range loadDrainedQueues(t) {
 			r.brokerNames[place.id] = place.Broker
 		}
@@ -61,16 +62,17 @@ func (s *Store) Rescue(ctx context.Context, after int64, keep func(brokerName st
 	return r.Rescued, err
 }
 
+// rescuer is the state of one [Store.Rescue].
 type rescuer struct {
 	Rescued
 	db          database
 	keep        func(string, *broker.Stored) error
-	brokerNames map[int64]string // by queue id
+	brokerNames map[int64]string // by the id of a [Place]
 	counters    map[string]int64
-	missingSeqs []int64 // numbers with neither a message nor a state
+	missingSeqs []int64 // numbers with neither a message nor a state: removed by retention, or destroyed
 }
 
-// tryRead reads, and does not take damage for an error. An error without a class is a value that does not fit its column.
+// tryRead runs a read, and reports damage apart from other errors.
 func (r *rescuer) tryRead(ctx context.Context, read func(*tx)) (damaged bool, err error) {
 	err = r.db.read(ctx, "rescuing messages", func(t *tx) error {
 		t.rescuing = true
@@ -83,7 +85,7 @@ func (r *rescuer) tryRead(ctx context.Context, read func(*tx)) (damaged bool, er
 	return false, err
 }
 
-// rescueBatch reads the messages together, and one by one if that meets the damage.
+// rescueBatch reads the messages together. Once that meets the damage, it reads the rest one by one.
 func (r *rescuer) rescueBatch(ctx context.Context, seqs []int64) error {
 	for len(seqs) > 0 {
 		var some []storedMessage
@@ -112,6 +114,8 @@ func (r *rescuer) rescueBatch(ctx context.Context, seqs []int64) error {
 	return nil
 }
 
+// rescueMessage reads the state and the message in separate transactions, so that damage to one does not hide the
+// other.
 func (r *rescuer) rescueMessage(ctx context.Context, seq int64) error {
 	var message []storedMessage
 	var state []messageState
@@ -123,14 +127,15 @@ func (r *rescuer) rescueMessage(ctx context.Context, seq int64) error {
 	if err != nil {
 		return err
 	}
-	if destroyed && len(state) == 0 { // so that it is not blamed on retention
+	if destroyed && len(state) == 0 { // deliver would count it as missing, for which retention may be blamed
 		r.Unreadable = append(r.Unreadable, seq)
 		return nil
 	}
 	return r.deliver(seqs, message, state)
 }
 
-// deliver goes by the numbers, not by the rows: SQLite may take a broken page for one with fewer rows.
+// deliver passes each waiting message among seqs to keep, and accounts for the other numbers. It goes by the numbers,
+// and not by the rows that were read, because SQLite may take a broken page for one with fewer rows.
 func (r *rescuer) deliver(seqs []int64, messages []storedMessage, states []messageState) error {
 	messageOf, stateOf := map[int64]storedMessage{}, map[int64]State{}
 	for _, m := range messages {
@@ -143,8 +148,8 @@ func (r *rescuer) deliver(seqs []int64, messages []storedMessage, states []messa
 	}
 	for _, seq := range seqs {
 		m, there := messageOf[seq]
-		state := stateOf[seq]
-		if seq > r.counters[counterGrouped] {
+		state := stateOf[seq]                 // "" if it is missing or garbled
+		if seq > r.counters[counterGrouped] { // a message only gets its state when it is grouped
 			state = Waiting
 		}
 		switch {

@@ -11,16 +11,18 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/storememo"
 )
 
-// This file has what follows when the store has gone back in time. Its counters still add up then.
-// restore_detector.go notices it.
+// After a restore from a backup, or a failover that loses commits, the store has gone back in time. Nothing in it looks
+// wrong, but it lacks the latest failures, and its plans may send messages again. This file has what then follows: a
+// warning, stopped plans and ended sessions. A restore is either certain, or only suspected because a crash looks the same.
+// restore_detector.go notices both.
 
-// A store that is not migrated needs these too, so they are counters.
+// These are kept as counters, because a store that has not been migrated needs them too. Times are in microseconds.
 const (
 	counterRestoredAt   = "restored_at"   // when the latest restore was noticed; 0 once a person has dismissed it
-	counterRestoredFrom = "restored_from" // the last heartbeat that the backup had
-	counterSuspectedAt  = "suspected_at"  // equals restored_at while a crash would explain it as well
-	counterStorage      = "storage"       // a checksum of [sqldb.Identifier]'s value
-	counterOnlyWatches  = "only_watches"  // 1 if the last server to start takes no messages
+	counterRestoredFrom = "restored_from" // the last heartbeat that the backup had; 0 if it is not known
+	counterSuspectedAt  = "suspected_at"  // equals restored_at if the restore is only suspected
+	counterStorage      = "storage"       // a checksum of the [storageIdentity]
+	counterOnlyWatches  = "only_watches"  // 1 if the last server to start leaves messages on the broker: see [Server.NewMirror]
 )
 
 // restoreWarningPeriod is how long lists warn of a restore. The audit log keeps it for good.
@@ -39,7 +41,7 @@ func (s *Store) DeclareRestore(ctx context.Context, by Act) error {
 	return by.transact(ctx, s.db, "declaring a restore", func(t *tx) error {
 		identity.save(t) // or the next server would record this restore again
 		from := t.Counters[counterServedAt]
-		if t.Now.Sub(timeOf(from)) < heartbeatTimeout { // that heartbeat is not the backup's
+		if t.Now.Sub(timeOf(from)) < heartbeatTimeout { // a server is running, so that heartbeat is not the backup's
 			from = 0
 		}
 		recordRestore(t, from, by)
@@ -62,7 +64,8 @@ func (s *Store) DismissRestore(ctx context.Context, by Act) error {
 	})
 }
 
-// recordRestore signs everybody out, because the backup does not know which tokens were revoked since.
+// recordRestore records a restore that is certain. It signs everybody out, because the backup does not know which
+// tokens were revoked since. from is as in [beginRestoreWarning].
 func recordRestore(t *tx, from int64, by Act) {
 	beginRestoreWarning(t, from)
 	t.SetCounter(counterSuspectedAt, 0)
@@ -71,25 +74,27 @@ func recordRestore(t *tx, from int64, by Act) {
 	stopRestoredPlans(t, "was restored or moved, or a failover lost commits")
 }
 
-// suspectRestore ends no token, because that cannot be undone if it was only a crash.
+// suspectRestore records that commits since from may be missing. It ends no token, because that cannot be undone if it
+// was only a crash.
 func suspectRestore(t *tx, from time.Time, why string) {
-	certain := warnsOfRestore(t) && !restoreSuspected(t)
+	warnsOfCertainRestore := warnsOfRestore(t) && !restoreSuspected(t)
 	beginRestoreWarning(t, min(microsOf(from), t.Counters[counterServedAt]))
-	if !certain {
+	if !warnsOfCertainRestore { // a suspicion must not weaken that warning
 		t.SetCounter(counterSuspectedAt, t.Counters[counterRestoredAt])
 	}
 	systemActf("%s", why).audit(t, Event{Action: "restore suspected", Detail: describeRestore(t)})
 	stopRestoredPlans(t, "may have been restored, or have lost commits in a failover")
 }
 
-// beginRestoreWarning widens the period of a warning that is still shown. from is 0 if it is not known.
+// beginRestoreWarning starts the warning that failures between from and now may be missing. from is in microseconds,
+// and 0 if it is not known. If an earlier warning is still shown, the new one covers its period too.
 func beginRestoreWarning(t *tx, from int64) {
 	if earlier := t.Counters[counterRestoredFrom]; warnsOfRestore(t) {
 		from = min(cmp.Or(from, earlier), earlier)
 	}
 	t.SetCounter(counterRestoredFrom, from)
 	t.SetCounter(counterRestoredAt, microsOf(t.Now))
-	for id := range t.Servers() { // this warning covers them
+	for id := range t.Servers() { // their old heartbeats would raise the same suspicion again
 		t.RemoveServer(id)
 	}
 }
@@ -106,7 +111,9 @@ func stopRestoredPlans(t *tx, happened string) {
 	}
 }
 
-// restoredAt is zero if no message can be lost. An empty store alone does not show that: it may be an early backup.
+// restoredAt returns when the latest restore was noticed, or the zero time. It ignores a restore that cannot have lost
+// a message, because the server only watches queues, and the store has never taken any. An empty store alone does not
+// show that: it may be an early backup.
 func restoredAt(t *tx) time.Time {
 	if t.Counters[counterOnlyWatches] != 0 && !t.takesMessages() {
 		return time.Time{}

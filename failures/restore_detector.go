@@ -10,17 +10,22 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
-// survivorWait is how long a running server may need to report after an outage of the database.
+// survivorWait is how long a running server may need to send its next heartbeat after an outage of the database.
 const survivorWait = periodic.MaxRetryDelay + heartbeatInterval
 
-// restoreDetector reads the store's history when a server starts. A backup of a store in use ends without a clean
-// stop, long ago. While the server runs, it remembers its commits instead: see [failuredb.DB.WatchCommits].
+// restoreDetector notices that the store has gone back in time, as after a restore from a backup. restore.go has what
+// follows. There are three signs:
+//   - The tables or the file are a copy: see [storageIdentity].
+//   - At a server's start, the last heartbeat is old, and no clean stop has followed it. A backup of a store in use
+//     looks like that, but so does a crash, so this only raises a suspicion.
+//   - While a server runs, commits that it has seen vanish: see [failuredb.DB.WatchCommits].
 type restoreDetector struct {
 	db          database
-	onlyWatches bool // its server shows a temporary copy
+	onlyWatches bool // its server leaves messages on the broker: see [Server.NewMirror]
 }
 
-// atStart takes the time at which the server began to wait for its database.
+// atStart checks for a restore when a server starts, and begins to watch its commits. began is when the server began to
+// wait for its database.
 func (d *restoreDetector) atStart(ctx context.Context, began time.Time) error {
 	d.db.WatchCommits(func(t *failuredb.Tx, loss failuredb.Loss) { recordLoss(&tx{Tx: t}, loss) })
 	if err := d.compareStorage(ctx, func(t *tx) {
@@ -52,17 +57,19 @@ func (d *restoreDetector) saveMode(t *tx) {
 	}
 }
 
-// suspicion says since when commits may be missing, and why. why is "" if the history shows nothing.
+// suspicion judges the records of the servers that have not stopped cleanly. It says since when commits may be missing,
+// and why. why is "" if nothing suggests a loss.
 func (d *restoreDetector) suspicion(t *tx, began time.Time) (from time.Time, why string) {
 	if d.onlyWatches && !t.takesMessages() {
 		return time.Time{}, ""
 	}
 	timeline := d.db.Standbys.Timeline()
-	var last failuredb.Server
+	var last failuredb.Server // the latest heartbeat that no stop has followed
 	for id, s := range t.Servers() {
 		if mayHaveLostCommits(t, s, timeline) {
 			return s.At, failoverReason(s)
 		}
+		// An older release does not remove its record. Its stop is just one more write to counterServedAt.
 		mayHaveStopped := id == failuredb.OlderServer && t.OlderServerWroteLast()
 		if s.At.After(last.At) && !mayHaveStopped {
 			last = s
@@ -85,7 +92,8 @@ func (d *restoreDetector) suspicion(t *tx, began time.Time) (from time.Time, why
 	return time.Time{}, ""
 }
 
-// awaitSurvivor lets a server that has outlived a slow switchover report first. That one knows whether anything is lost.
+// awaitSurvivor delays a suspicion for up to survivorWait. After a slow switchover, another server may still be
+// running, and its heartbeat is only late. That server knows whether any of its commits are lost.
 func (d *restoreDetector) awaitSurvivor(ctx context.Context, began time.Time) error {
 	for end := time.Now().Add(survivorWait); ; {
 		why := ""
@@ -100,11 +108,13 @@ func (d *restoreDetector) awaitSurvivor(ctx context.Context, began time.Time) er
 	}
 }
 
-// acceptStorage is for a running server, which would have noticed if a rewrite of the tables had lost anything.
+// acceptStorage stores the present [storageIdentity], so that a change of it, as by a rewrite of the tables, is not
+// taken for a restore at the next start. A running server may do that, because it would have noticed any lost commit.
 func (d *restoreDetector) acceptStorage(ctx context.Context) error {
 	return d.compareStorage(ctx, func(*tx) {})
 }
 
+// compareStorage stores the present [storageIdentity], and calls onCopy if the store had another.
 func (d *restoreDetector) compareStorage(ctx context.Context, onCopy func(*tx)) error {
 	identity, err := identifyStorage(ctx, d.db)
 	if err != nil {
@@ -118,8 +128,9 @@ func (d *restoreDetector) compareStorage(ctx context.Context, onCopy func(*tx)) 
 	})
 }
 
+// recordLoss records a restore after a running server has found that commits have vanished.
 func recordLoss(t *tx, loss failuredb.Loss) {
-	if timeOf(t.Counters[counterRestoredAt]).After(loss.Until) && !restoreSuspected(t) { // each server notices it
+	if timeOf(t.Counters[counterRestoredAt]).After(loss.Until) && !restoreSuspected(t) { // it is recorded already, as by another server
 		return
 	}
 	servedAt := t.Counters[counterServedAt]

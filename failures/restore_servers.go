@@ -9,7 +9,13 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
-// outlivedAfter is how long one server must run after the last heartbeat of another to show that the other has ended.
+// Each running server keeps a record with its last heartbeat in the store, and removes it at a clean stop. A record
+// that stays behind means a crash, a failover or a restored backup, and makes the next server suspect a restore (see
+// [restoreDetector]). This file maintains these records. A "timeline" is PostgreSQL's count of promotions, so a new one
+// shows a failover.
+
+// outlivedAfter is how long one server must run after the last heartbeat of another, to show that the other has ended,
+// and that the store was not restored meanwhile.
 const outlivedAfter = 2*heartbeatInterval + time.Second
 
 // The reasons for a suspicion, as the audit log has them.
@@ -22,13 +28,16 @@ const (
 // serverHistory is what a server remembers of its heartbeats. With it, the server keeps its own record in the store,
 // and removes those of the servers that it has outlived.
 type serverHistory struct {
-	own, older        failuredb.Server
-	firstAt           time.Time
-	timelineSince     time.Time
-	silentPredecessor bool
+	// own is this server's last heartbeat. older is the record for the servers of older releases, as it was then.
+	own, older failuredb.Server
+
+	firstAt           time.Time // this server's first heartbeat
+	timelineSince     time.Time // when it first saw the present timeline
+	silentPredecessor bool      // see [serverHistory.hasSilentPredecessor]
 }
 
-// report records a heartbeat or a stop, and returns the history that holds once t has committed.
+// report records a heartbeat, or a clean stop if the server is not staying. It returns the new history, which the
+// caller keeps once t has committed.
 func (h serverHistory) report(t *tx, standbys *failuredb.Standbys, staying bool) serverHistory {
 	previous := h.own
 	h.own = failuredb.Server{ID: previous.ID, At: t.Now, Timeline: standbys.Timeline(), Coverage: standbys.Coverage()}
@@ -40,14 +49,16 @@ func (h serverHistory) report(t *tx, standbys *failuredb.Standbys, staying bool)
 	}
 	h.checkFailover(t)
 	h.followOlder(t, previous.At)
-	ranUntil := previous.At // after an outage, the others need time to report
+	// Judge the others by the previous heartbeat. After an outage of the database all records are old, and their servers
+	// need time to renew them.
+	ranUntil := previous.At
 	if !staying {
 		ranUntil = t.Now
 		h.own.At = t.Now.Add(-failuredb.StopBackdating)
 	}
 	t.SetCounter(counterServedAt, microsOf(h.own.At))
 	t.SaveServer(h.own)
-	for id, s := range t.Servers() { // after a stop, that includes its own record
+	for id, s := range t.Servers() { // a stop is backdated, so it removes this server's own record too
 		if ranUntil.Sub(s.At) > outlivedAfter && !mayHaveLostCommits(t, s, h.own.Timeline) {
 			t.RemoveServer(id)
 		}
@@ -57,12 +68,14 @@ func (h serverHistory) report(t *tx, standbys *failuredb.Standbys, staying bool)
 	return h
 }
 
-// checkFailover suspects a loss for the servers that cannot tell it themselves.
+// checkFailover suspects a restore if another server may have lost commits in a failover, and cannot notice that
+// itself. That is a server of an older release, or one that has sent no heartbeat for heartbeatTimeout after the
+// failover.
 func (h serverHistory) checkFailover(t *tx) {
 	others := t.Servers()
 	delete(others, h.own.ID)
 	if _, stored := others[failuredb.OlderServer]; !stored && h.older.At.After(timeOf(t.Counters[counterRestoredAt])) {
-		others[failuredb.OlderServer] = h.older // the failover may have lost the record too
+		others[failuredb.OlderServer] = h.older // the failover may have lost that record too, and no warning covers it yet
 	}
 	for id, s := range others {
 		overdue := id == failuredb.OlderServer || t.Now.Sub(h.timelineSince) > heartbeatTimeout
@@ -73,7 +86,8 @@ func (h serverHistory) checkFailover(t *tx) {
 	}
 }
 
-// followOlder keeps the record for the servers of an older release.
+// followOlder maintains a record on behalf of the servers of older releases, which keep none, and only write
+// counterServedAt. previous is the time of this server's previous heartbeat, or zero.
 func (h serverHistory) followOlder(t *tx, previous time.Time) {
 	if !t.OlderServerWroteLast() {
 		return
@@ -89,6 +103,8 @@ func (h serverHistory) followOlder(t *tx, previous time.Time) {
 	}
 }
 
+// hasSilentPredecessor reports whether a server has sent no heartbeat since this one started, but too recently before
+// that to count as ended.
 func (h serverHistory) hasSilentPredecessor(t *tx) bool {
 	for _, s := range t.Servers() {
 		if s.At.Before(h.firstAt) && t.Now.Sub(s.At) <= outlivedAfter {
@@ -98,7 +114,8 @@ func (h serverHistory) hasSilentPredecessor(t *tx) bool {
 	return false
 }
 
-// awaitPredecessors delays a stop right after the start, until it is known whether the earlier servers still run.
+// awaitPredecessors delays a stop right after the start, until each earlier server has either sent a heartbeat or was
+// outlived. Otherwise the record of a killed server would stay, and the next start would suspect a restore.
 func (h serverHistory) awaitPredecessors(ctx context.Context, db database) {
 	ctx, cancel := context.WithTimeout(ctx, outlivedAfter)
 	defer cancel()
@@ -113,7 +130,9 @@ func (h serverHistory) awaitPredecessors(ctx context.Context, db database) {
 	}
 }
 
-// mayHaveLostCommits is true if s has not reported since a failover, and had commits that did not wait for standbys.
+// mayHaveLostCommits reports whether s has sent no heartbeat since a failover, and may have had commits that the
+// promoted standby lacks. A server may wait for the standbys when it stores failures, but it does not for the steps of
+// a plan.
 func mayHaveLostCommits(t *tx, s failuredb.Server, timeline int64) bool {
 	if !s.Precedes(timeline) || s.Coverage == failuredb.CoversAll {
 		return false

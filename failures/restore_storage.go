@@ -9,12 +9,14 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
-// storageIdentity reveals a restored dump or file. If that was made after a clean stop, its history shows nothing.
+// storageIdentity identifies the store's tables or file, and differs in a restored dump or a copied file. It reveals a
+// backup that was made after a clean stop, in which the servers' heartbeats show nothing suspicious.
 //
-// It is stored twice. An older release reads and overwrites the setting, and does not know the counter.
+// It is stored twice: in a setting, and as a checksum in a counter. An older release reads and overwrites the setting,
+// which could hide a copy from this release, but it does not know the counter.
 type storageIdentity struct {
 	value    string // "" if the database has none
-	timeline int64
+	timeline int64  // PostgreSQL's count of promotions; 0 if it is not known
 }
 
 func identifyStorage(ctx context.Context, db database) (storageIdentity, error) {
@@ -25,19 +27,19 @@ func identifyStorage(ctx context.Context, db database) (storageIdentity, error) 
 	return storageIdentity{value, db.Standbys.Timeline()}, err
 }
 
-// save reports whether the store had another identity.
+// save stores the identity, and reports whether the store had another one.
 func (id storageIdentity) save(t *tx) (copied bool) {
 	if id.value == "" {
 		return false
 	}
 	setting := loadSettings[string](t, failuredb.SettingIdentity)[failuredb.SettingIdentity]
-	matches := strings.HasPrefix(setting+"/", id.value+"/")
-	if id.timeline != 0 { // an older release expects it, and takes an outdated one for a restore
+	matches := strings.HasPrefix(setting+"/", id.value+"/") // with any timeline, or none
+	if id.timeline != 0 {                                   // an older release expects the timeline here, and takes an outdated one for a restore
 		t.SaveSetting(failuredb.SettingIdentity, fmt.Sprintf("%s/%08X", id.value, id.timeline))
 	} else if !matches {
 		t.SaveSetting(failuredb.SettingIdentity, id.value)
 	}
-	sum := int64(crc32.ChecksumIEEE([]byte(id.value))) + 1
+	sum := int64(crc32.ChecksumIEEE([]byte(id.value))) + 1 // not 0, which means that none is stored
 	copied = setting != "" && !matches || !oneOf(t.Counters[counterStorage], 0, sum)
 	t.SetCounter(counterStorage, sum)
 	return copied

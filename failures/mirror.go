@@ -56,46 +56,9 @@ type MirrorSource struct {
 	// CountedAt is when the count of Messages began. It may be zero if Find has just counted them.
 	CountedAt time.Time
 
-	// Check is for a queue that may have live work. It may refuse a message. That ends the read, unless the message
-	// only lacks a record of a failure, in which case it is left out. Check may be nil.
+	// Check is set for a queue that may have live work, and is otherwise nil. Its error for a message ends the read.
+	// Only if Holdfast's own check takes the message for live work does the read go on without it.
 	Check func(*broker.Stored) error
-}
-
-// MirrorQueue says how old and how complete the copy of one queue is.
-type MirrorQueue struct {
-	Broker   string    `json:"broker,omitempty"`
-	Queue    string    `json:"queue"`
-	Messages int       `json:"messages"` // in the queue, as of the last read
-	Read     int       `json:"read"`     // in the copy
-	ReadAt   time.Time `json:"read_at,omitzero"`
-
-	// Newer is how many messages have come since the last read. It is only counted during a [Mirror.Visit].
-	Newer int `json:"newer,omitempty"`
-
-	// Live is how many of Messages the last read has left out, because they have no record of a failure and may be live work.
-	Live int `json:"live,omitempty"`
-
-	// SideEffect is what a read costs. NeedsConsent is true if a refresh skips the queue for that reason.
-	SideEffect   string `json:"side_effect,omitempty"`
-	NeedsConsent bool   `json:"needs_consent,omitempty"`
-
-	// Problem says why messages may be missing.
-	Problem string `json:"problem,omitempty"`
-}
-
-// MirrorStatus sums up the queues of a [Mirror].
-type MirrorStatus struct {
-	Reading    bool          `json:"reading"`
-	Messages   int           `json:"messages"`
-	Read       int           `json:"read"`
-	Newer      int           `json:"newer,omitempty"`
-	ReadAt     time.Time     `json:"read_at,omitzero"`  // of the queue that was read longest ago
-	Incomplete int           `json:"incomplete"`        // how many queues may lack messages in the copy
-	Problem    string        `json:"problem,omitempty"` // why the last refresh could not list the queues
-	Queues     []MirrorQueue `json:"queues"`
-
-	// Unread has texts for people about what is missing from Queues. Each entry counts towards Incomplete.
-	Unread []string `json:"not_read,omitempty"`
 }
 
 // Mirror fills a temporary store with copies of messages that stay in their queues. Its plans find the originals on the
@@ -190,13 +153,15 @@ func (m *Mirror) Run(ctx context.Context) error {
 // replayed messages that fail again, and counts the queues while somebody looks at them.
 func (m *Mirror) readLoop(ctx context.Context) {
 	if !m.unattended {
-		m.readAll(ctx, nil, refreshRequest{anyQueue, func(string, string) bool { return m.brokers[0].AcceptCharge }})
+		accepts := func(string, string) bool { return m.brokers[0].AcceptCharge }
+		m.readAll(ctx, nil, refreshRequest{wants: anyQueue, accepts: accepts}) // NewMirror has listed the queues
 	}
 	var countedAt time.Time
 	for pause := time.Second; ctx.Err() == nil; {
 		select {
 		case request := <-m.requests:
-			m.readAll(ctx, m.findQueues(ctx), request)
+			findErr := m.findQueues(ctx)
+			m.readAll(ctx, findErr, request)
 		case request := <-m.samples:
 			m.sample(ctx, request)
 		case <-time.After(pause):
@@ -217,13 +182,14 @@ func (m *Mirror) readLoop(ctx context.Context) {
 // Refresh starts to read the queues again. It skips each queue whose read needs a person's consent to a side effect,
 // unless accepted names it.
 func (m *Mirror) Refresh(accepted ...string) error {
-	return m.request(refreshRequest{anyQueue, func(_, queue string) bool { return slices.Contains(accepted, queue) }})
+	accepts := func(_, queue string) bool { return slices.Contains(accepted, queue) }
+	return m.request(refreshRequest{wants: anyQueue, accepts: accepts})
 }
 
 // RefreshQueues is [Mirror.Refresh] for some queues of one broker. With accept, it reads them despite side effects.
 func (m *Mirror) RefreshQueues(brokerName string, queues []string, accept bool) error {
 	wants := func(name, queue string) bool { return name == brokerName && slices.Contains(queues, queue) }
-	return m.request(refreshRequest{wants, func(string, string) bool { return accept }})
+	return m.request(refreshRequest{wants: wants, accepts: func(string, string) bool { return accept }})
 }
 
 func (m *Mirror) request(r refreshRequest) error {
@@ -235,35 +201,6 @@ func (m *Mirror) request(r refreshRequest) error {
 	m.pending++
 	m.requests <- r
 	return nil
-}
-
-// Status says how complete the copies are. It asks neither the broker nor the database.
-func (m *Mirror) Status() MirrorStatus {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	s := MirrorStatus{Reading: m.pending > 0, Problem: m.problem}
-	for _, c := range m.brokers {
-		if c.Unread != nil {
-			s.Unread = append(s.Unread, c.Unread()...)
-		}
-	}
-	s.Incomplete = len(s.Unread)
-	for _, queue := range m.queues {
-		q := queue.snapshot().MirrorQueue
-		s.Queues = append(s.Queues, q)
-		s.Messages = s.Messages + q.Messages
-		s.Read = s.Read + q.Read
-		if q.Live == 0 { // in a queue with live work, new messages are no sign of new failures
-			s.Newer += q.Newer
-		}
-		if q.NeedsConsent && q.Read < q.Messages || q.Problem != "" {
-			s.Incomplete++
-		}
-		if s.ReadAt.IsZero() || !q.ReadAt.IsZero() && q.ReadAt.Before(s.ReadAt) {
-			s.ReadAt = q.ReadAt
-		}
-	}
-	return s
 }
 
 func (m *Mirror) allQueues() []*mirroredQueue {
@@ -327,13 +264,13 @@ func (m *Mirror) readAll(ctx context.Context, findErr error, request refreshRequ
 	statisticsDue := time.Now().Add(readcost.StatisticsLag)
 	for _, q := range m.allQueues() {
 		if request.wants(q.brokerName, q.queue) {
-			q.refresh(ctx, readRequest{request.accepts(q.brokerName, q.queue), statisticsDue})
+			q.refresh(ctx, readRequest{consent: request.accepts(q.brokerName, q.queue), statisticsDue: statisticsDue})
 		}
 	}
 	err := errors.Join(findErr, m.store.CatchUp(ctx))
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.pending = m.pending - 1
+	m.pending--
 	m.problem = ""
 	if err != nil {
 		m.problem = err.Error()

@@ -3,18 +3,13 @@ package failures
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"maps"
 	"math"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
-	"github.com/holdfast-mq/holdfast/internal/driver/sift"
-	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 )
 
@@ -71,12 +66,14 @@ func (ms *mirrorSender) batchSize(executor *planExecutor, p *planRecord) (int, t
 	if len(executor.inFlight) > 0 || p.Reserved >= p.Last {
 		return 0, pollInterval
 	}
-	return int(max(0, min(p.trial().allowance(), scanSize(p)))), pollInterval
+	allowed := min(p.trial().allowance(), scanSize(p))
+	return int(max(0, allowed)), pollInterval
 }
 
 // scanSize returns the most messages for one scan of a queue. That is many, because each scan is expensive.
 func scanSize(p *planRecord) int64 {
-	switch size := max(p.Total/10, int64(batchLimits.Messages)); {
+	size := max(p.Total/10, int64(batchLimits.Messages))
+	switch {
 	case len(p.SideEffects) > 0: // each further scan would have them again
 		return p.Total
 	case p.Rate > 0: // at most about five seconds' worth
@@ -105,7 +102,8 @@ func (ms *mirrorSender) awaitTurn(ctx context.Context, halted *atomic.Bool) bool
 
 func (ms *mirrorSender) send(ctx context.Context, bp *batchPublisher, batch *reservedBatch) {
 	defer close(batch.done)
-	seqs, indexBySeq := make([]int64, len(batch.items)), map[int64]int{}
+	seqs := make([]int64, len(batch.items))
+	indexBySeq := map[int64]int{}
 	for i, it := range batch.items {
 		seqs[i] = it.seq
 		indexBySeq[it.seq] = i
@@ -135,12 +133,13 @@ func (ms *mirrorSender) send(ctx context.Context, bp *batchPublisher, batch *res
 			err = s.run(ctx, q)
 		}
 		if bp.Kind == Replay && bp.Places[q.queueID] {
-			q.update(func(s *mirrorState) { s.watchUntil = time.Now().Add(3 * outcomeTimeout) }) // the longest step of a trial
+			q.extendWatch()
 		}
 	}
 	for brokerName, checker := range bp.checkers {
 		for queue := range bp.CopiesIn {
-			checker.Selected(queue, false)
+			const consent = false // to side effects of browsing that queue
+			checker.Selected(queue, consent)
 		}
 		ms.removeCopies(ctx, brokerName, checker)
 	}
@@ -163,143 +162,7 @@ func (ms *mirrorSender) removeCopies(ctx context.Context, brokerName string, che
 	}
 	for _, q := range all {
 		if q.brokerName == brokerName && removed[q.queue] > 0 {
-			q.update(func(s *mirrorState) { s.watchUntil = time.Now().Add(3 * outcomeTimeout) })
+			q.extendWatch() // so that their copies leave the store too
 		}
-	}
-}
-
-// planScan is one scan of a queue that looks for the originals of a plan's batch, and has the driver replay or drop
-// each. The driver removes a replayed message once its copy is confirmed. Equal messages have the same digest, so a
-// digest may have several items.
-type planScan struct {
-	sender  *mirrorSender
-	queue   *mirroredQueue
-	plan    *batchPublisher
-	checker *moves.Checker
-	batch   *reservedBatch
-	wanted  map[string][]int // the items that it has not found yet, as indexes into the batch, by digest
-	stopped bool             // pick has ended the scan before the end of the queue
-
-	mu          sync.Mutex
-	picked      map[string][]int // the items that were handed to the driver, and not reported as failed
-	pickedCount int
-}
-
-// run scans the queue, and sets the outcomes of its items in the batch.
-func (s *planScan) run(ctx context.Context, q *mirroredQueue) error {
-	q.scanMu.Lock()
-	defer q.scanMu.Unlock()
-	driver := q.driver
-	if s.replacesMessages() {
-		driver = sift.EditingSifter{Sifter: driver}
-	}
-	result, err := driver.Sift(ctx, q.queue, broker.SiftOptions{Failed: s.recordFailure, Paced: s.plan.Rate > 0}, s.pick)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	removed := result.Copied + result.Dropped
-	q.update(func(s *mirrorState) {
-		s.Messages = max(0, s.Messages-removed)
-		s.Read = max(0, s.Read-removed)
-		if removed > 0 {
-			s.removedAt = time.Now()
-		}
-	})
-	if removed == s.pickedCount {
-		s.setOutcomes(s.picked, nil)
-	} else { // the driver does not say which have left, so all are in doubt
-		s.checker.ForgetSent()
-		s.setOutcomes(s.picked, errorf(broker.ErrUnknown, "%d of %d have left %s; refresh to see which are left: %v", removed, s.pickedCount, q.queue, err))
-	}
-	switch {
-	case err != nil: // it is not wrapped, because a class such as ErrUnknown is not true of the messages that were not reached
-		s.setOutcomes(s.wanted, errorf(ErrConflict, "%s: %v", q.queue, err))
-	case !s.stopped:
-		s.setOutcomes(s.wanted, refusal("it is no longer in its queue, or another client has it"))
-	}
-	return err
-}
-
-func (s *planScan) setOutcomes(items map[string][]int, outcome error) {
-	for _, indexes := range items {
-		for _, i := range indexes {
-			s.batch.outcomes[i] = outcome
-		}
-	}
-}
-
-// pick tells the driver what to do with one message of the scan. The zero action leaves it in the queue.
-func (s *planScan) pick(ctx context.Context, m *broker.Stored) (broker.Action, error) {
-	digest := identify(m).digest
-	indexes := s.wanted[digest]
-	s.stopped = len(s.wanted) == 0 || s.plan.halted.Load() || len(indexes) > 0 && !s.sender.awaitTurn(ctx, &s.plan.halted)
-	if s.stopped {
-		return broker.Action{Verb: broker.VerbStop}, nil
-	}
-	if len(indexes) == 0 {
-		return broker.Action{}, nil
-	}
-	s.wanted[digest] = indexes[1:]
-	if len(indexes) == 1 {
-		delete(s.wanted, digest)
-	}
-	it := s.batch.items[indexes[0]]
-	a, out, err := s.plan.checkedAction(ctx, s.queue.brokerName, storedMessage{Stored: s.editable(m), seq: it.seq, original: s.sender.originals[it.seq]}, m)
-	if err == nil && s.plan.Kind == Replay && sanitize(a.Target.Queue, maxLine) != s.plan.Targets[it.target].Queue {
-		s.checker.Failed(m)
-		err = refusal("it would now go to another queue than in the preview")
-	}
-	if _, refused := errors.AsType[refusal](err); refused {
-		s.batch.outcomes[indexes[0]] = err
-		return broker.Action{}, nil
-	}
-	if err != nil {
-		s.batch.outcomes[indexes[0]] = errorf(ErrConflict, "%v", err)
-		return broker.Action{}, err
-	}
-	s.prepareCopy(ctx, it, m, out, a)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.picked[digest] = append(s.picked[digest], indexes[0])
-	s.pickedCount = s.pickedCount + 1
-	return a, nil
-}
-
-func (s *planScan) replacesMessages() bool { return s.plan.edits() || s.plan.FromOriginals > 0 }
-
-// editable returns m, or a copy of it if the plan has an [Edit]. An edit works in place, but the scan still needs the
-// original.
-func (s *planScan) editable(m *broker.Stored) *broker.Stored {
-	if s.plan.Edit == nil {
-		return m
-	}
-	copied := *m
-	copied.Message = content.Edited(m.Message, m.Message.Body, map[string]any{})
-	maps.Copy(copied.Message.Headers, m.Message.Headers)
-	return &copied
-}
-
-// prepareCopy gives the scan the edited message, out, in place of m. It also asks for the outcome wherever the trial
-// expects one: if Holdfast has parked m, or another message of the same target. Such a consumer also reports on the
-// copy of a dead letter.
-func (s *planScan) prepareCopy(ctx context.Context, it planItem, m, out *broker.Stored, a broker.Action) {
-	if s.replacesMessages() {
-		m.Message = out.Message
-	}
-	if s.plan.Kind == Replay && (s.plan.Targets[it.target].Ours || m.Capture != nil && m.Capture.Reason != "") {
-		s.sender.askForOutcome(ctx, s.plan, s.queue.brokerName, a)
-	}
-}
-
-// recordFailure is called by the driver for a picked message that it could not move.
-func (s *planScan) recordFailure(m *broker.Stored, err error) {
-	s.checker.Failed(m)
-	digest := identify(m).digest
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if indexes := s.picked[digest]; len(indexes) > 0 {
-		last := len(indexes) - 1
-		s.batch.outcomes[indexes[last]] = err
-		s.picked[digest] = indexes[:last]
-		s.pickedCount = s.pickedCount - 1
 	}
 }

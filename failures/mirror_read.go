@@ -3,12 +3,9 @@ package failures
 import (
 	"context"
 	"errors"
-	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -23,113 +20,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// mirroredQueue is one queue of a [Mirror]. It keeps the copies of that queue's messages in the temporary store up to
-// date.
-type mirroredQueue struct {
-	Intake
-	mirror *Mirror
-	driver broker.Sifter
-	logger *slog.Logger
-	scanMu sync.Mutex // held during a scan, because two scans would hide messages from each other
-
-	countedAt time.Time // its last count; only the goroutine of [Mirror.readLoop] uses it
-
-	mu    sync.Mutex
-	state mirrorState
-}
-
-type mirrorState struct {
-	MirrorQueue
-	source     MirrorSource // from the last listing
-	watchUntil time.Time    // until then, the mirror polls the queue for changes after a replay
-	removedAt  time.Time    // when a plan last took messages out of the queue
-	failed     bool         // the last read has failed
-	bytes      int          // the size of its copies
-}
-
-func (q *mirroredQueue) update(change func(*mirrorState)) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	change(&q.state)
-}
-
-func (q *mirroredQueue) snapshot() mirrorState {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.state
-}
-
-// identify returns m with a digest that is the same in every scan. The digest leaves out what a scan may change, such
-// as the broker's delivery counts. Messages with equal digests are interchangeable.
-func identify(m *broker.Stored) incomingMessage {
-	stable, message := *m, *m.Message
-	message.Headers = maps.Clone(message.Headers)
-	maps.DeleteFunc(message.Headers, func(name string, _ any) bool {
-		return oneOf(name, "x-delivery-count", "x-acquired-count", "googclient_deliveryattempt", "x-amqp-1.0-properties")
-	})
-	stable.Message = &message
-	stable.Native = nil
-	stable.Ref = ""
-	message.Attempt = 0
-	in := newIncomingMessage(&stable, envelope.Append(nil, &stable))
-	in.Stored = m
-	in.envelope = nil // it was that of the stripped message
-	return in
-}
-
-// sideEffect says, for people, what browsing the queue does to it, and whether a person must accept that first.
-func (s MirrorSource) sideEffect(ctx context.Context, q readcost.Queue) (text string, needsConsent bool) {
-	kind := readcost.AnyQueue
-	if s.Parked {
-		kind = readcost.OwnQueue
-	}
-	var all []string
-	if q.Consumers > 0 && !s.Parked {
-		all = append(all, "somebody consumes it, and browsing takes its messages away for a moment")
-		needsConsent = true
-	}
-	switch cost := q.Cost(ctx, kind); {
-	case s.Free: // the listing knows better than the driver
-	case cost.NeedsConsent():
-		all = append(all, cost.WithRemedy(cost.Warning()))
-		needsConsent = true
-	case cost.Warning() != "":
-		all = append(all, cost.Warning())
-	case cost.Effect != "" && q.Approximate: // each scan is slow
-		all = append(all, cost.Effect)
-	}
-	return strings.Join(all, "; "), needsConsent
-}
-
-// sideEffectKey names the setting that has a queue's side effect, for the plans that would scan it.
-func sideEffectKey(queueID int64) string { return fmt.Sprint(failuredb.PrefixSideEffect, queueID) }
-
-// watchForFailedReplays reads the queue again after a replay if it may have changed, to find copies that have failed
-// again. It does not if a read has side effects. It then records that the queue is watched, because a trial takes
-// silence for success only while that is so.
-func (q *mirroredQueue) watchForFailedReplays(ctx context.Context) {
-	state := q.snapshot()
-	if time.Now().After(state.watchUntil) {
-		return
-	}
-	depth, err := readcost.Inspect(ctx, q.driver, q.queue)
-	if err != nil {
-		return
-	}
-	if cost, _ := state.source.sideEffect(ctx, depth); cost != "" {
-		return
-	}
-	if depth.Messages != state.Messages || depth.Approximate || state.failed {
-		q.refresh(ctx, readRequest{})
-	}
-	if q.snapshot().failed {
-		return
-	}
-	_ = q.db.write(ctx, "reporting", func(t *tx) error { // if this fails, a trial only waits longer
-		t.Exec(`UPDATE {places} SET seen_at = $1 WHERE id = $2`, microsOf(t.Now), q.queueID)
-		return nil
-	})
-}
+// This file copies the messages of one queue into the temporary store of a [Mirror], and leaves them on the broker.
+// Start with [mirroredQueue.read].
 
 type readRequest struct {
 	consent bool // a person accepts the read's side effects
@@ -172,7 +64,14 @@ func (q *mirroredQueue) read(ctx context.Context, request readRequest) error {
 		s.Problem = ""
 		s.failed = false
 	})
-	r := &mirrorRead{mirroredQueue: q, check: source.Check, unseen: map[string][]int64{}, began: time.Now().UTC(), hidden: hidden, room: q.mirror.roomFor(q)}
+	r := &mirrorRead{
+		mirroredQueue: q,
+		check:         source.Check,
+		unseen:        map[string][]int64{},
+		began:         time.Now().UTC(),
+		hidden:        hidden,
+		room:          q.mirror.roomFor(q),
+	}
 	if err := r.begin(ctx, cost); err != nil || skip {
 		return err
 	}
@@ -182,9 +81,10 @@ func (q *mirroredQueue) read(ctx context.Context, request readRequest) error {
 	}
 	if !depth.Empty() {
 		ctx := readcost.WithSession(ctx)
-		end := readcost.Begin(ctx, false)
+		const rereads = false
+		endSession := readcost.Begin(ctx, rereads)
 		result, err := q.driver.Sift(ctx, q.queue, broker.SiftOptions{Limit: depth.Messages, Exhaustive: estimate.Dismiss}, r.add)
-		warnings, lossErr := end()
+		warnings, lossErr := endSession() // gives the messages back to the broker
 		if err != nil {
 			return err
 		}
@@ -211,7 +111,12 @@ type mirrorRead struct {
 	batch  []incomingMessage  // new messages that are not stored yet
 	rule   sensitive.Rule     // sensitive_keys, widened to the broker's other spellings of a queue's name
 
-	batchBytes, seen, secrets, unrecorded, hidden int
+	batchBytes int
+
+	seen       int // the messages that it has met, without unrecorded; each part of a split message counts
+	secrets    int // those of seen that it has left out, because they match sensitive_keys
+	unrecorded int // those that it has left out, because they may be live work
+	hidden     int // those that it cannot meet, because another client has them or the broker delays them
 
 	room  mirrorRoom
 	bytes int  // of the messages seen
@@ -260,7 +165,7 @@ func (r *mirrorRead) add(ctx context.Context, m *broker.Stored) (keep broker.Act
 	}
 	incoming.envelope = envelope.Append(nil, m)
 	r.batch = append(r.batch, incoming)
-	r.batchBytes = r.batchBytes + len(incoming.envelope) + len(m.Message.Body)
+	r.batchBytes += len(incoming.envelope) + len(m.Message.Body)
 	if batchLimits.Full(len(r.batch), r.batchBytes) {
 		err = r.flush(ctx)
 	}
@@ -289,7 +194,9 @@ func (r *mirrorRead) dropSecretsByName() {
 func (r *mirrorRead) flush(ctx context.Context) error {
 	r.dropSecretsByName()
 	err := r.db.writeWithLock(ctx, failuredb.LockArrivals, "copying messages", func(t *tx) error {
-		seq, rule := t.Counters[counterArrived], secretRule(t)
+		const maybeDuplicate = false
+		seq := t.Counters[counterArrived]
+		rule := secretRule(t) // it may have changed since the scan began
 		var rows []sqlArgs
 		for _, m := range r.batch {
 			if moves.IsSecret(rule, m.Stored) {
@@ -297,7 +204,7 @@ func (r *mirrorRead) flush(ctx context.Context) error {
 				continue
 			}
 			seq++
-			rows = append(rows, m.row(t, seq, r.queueID, false))
+			rows = append(rows, m.row(t, seq, r.queueID, maybeDuplicate))
 		}
 		t.Insert("messages", messageColumns, rows)
 		t.SetCounter(counterArrived, seq)
@@ -349,7 +256,8 @@ func (r *mirrorRead) finish(ctx context.Context, depth broker.Depth) error {
 // removeCopies removes the copies of messages that have left their queue. It keeps those that a plan has or has dealt
 // with, because the plan reports on them.
 func removeCopies(t *tx, candidates []int64) {
-	taken, change := owningPlans(t, candidates), bucketCounts{}
+	taken := owningPlans(t, candidates)
+	change := bucketCounts{}
 	var seqs []int64
 	for _, m := range loadStates(t, candidates) {
 		if m.state == Waiting && taken[m.seq] == nil {

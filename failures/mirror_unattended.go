@@ -2,14 +2,10 @@ package failures
 
 import (
 	"context"
-	"fmt"
-	"math"
 	"slices"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
-	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
 // This file has what a [Mirror] does without being asked. While somebody looks at its pages, it counts the queues, to show
@@ -104,17 +100,21 @@ func (q *mirroredQueue) count(ctx context.Context) (described readcost.Queue, co
 func (q *mirroredQueue) noteCount(ctx context.Context, described readcost.Queue) {
 	before := q.snapshot()
 	count := described.Messages
-	if described.Approximate && q.mirror.unattended && !before.hasOutdatedCount() { // some brokers cannot count without a read
+	// Some brokers cannot count without taking messages, so the server's count may be the better one.
+	if described.Approximate && q.mirror.unattended && !before.hasOutdatedCount() {
 		count = max(count, before.source.Messages)
 	}
 	newer := max(count-before.Messages, 0)
-	if newer > 0 && before.Newer == 0 || before.ReadAt.IsZero() {
-		before.SideEffect, before.NeedsConsent = before.source.sideEffect(ctx, described)
+	sideEffect := before.SideEffect
+	needsConsent := before.NeedsConsent
+	becameOutdated := newer > 0 && before.Newer == 0
+	if becameOutdated || before.ReadAt.IsZero() {
+		sideEffect, needsConsent = before.source.sideEffect(ctx, described)
 	}
 	q.update(func(s *mirrorState) {
 		s.Newer = newer
-		s.SideEffect = before.SideEffect
-		s.NeedsConsent = before.NeedsConsent
+		s.SideEffect = sideEffect
+		s.NeedsConsent = needsConsent
 	})
 }
 
@@ -122,163 +122,20 @@ func (q *mirroredQueue) noteCount(ctx context.Context, described readcost.Queue)
 // be gone. On Pub/Sub the next count is minutes away.
 func (s mirrorState) hasOutdatedCount() bool {
 	at := s.source.CountedAt
-	return !at.IsZero() && (at.Before(s.removedAt) || at.Before(s.ReadAt))
+	if at.IsZero() {
+		return false
+	}
+	return at.Before(s.removedAt) || at.Before(s.ReadAt)
 }
 
 // readUnattended lets an unattended mirror read a queue without a person's request, if the queue is small and the read
 // is harmless. It leaves alone a queue that may have live work.
 func (q *mirroredQueue) readUnattended(ctx context.Context, described readcost.Queue) {
+	if !q.mirror.unattended || q.snapshot().mayHaveLiveWork() {
+		return
+	}
 	isSmall := described.Messages <= maxUnattended && !described.Approximate
-	if q.mirror.unattended && q.snapshot().source.Check == nil && isSmall && described.AllowsSample(ctx) {
+	if isSmall && described.AllowsSample(ctx) {
 		q.refresh(ctx, readRequest{})
 	}
-}
-
-// sampleRequest asks [Mirror.readLoop] to bring the copies of some queues up to date, where that is harmless.
-type sampleRequest struct {
-	brokerName string
-	queues     []string
-	done       chan []int64 // gets the ids of the queues whose copies are then current
-
-	// byPerson lifts the limit on a queue's length. That limit exists because each alarm repeats its read.
-	byPerson bool
-}
-
-// ReadIfHarmless brings the copies of some queues of one broker up to date, however long they are. It leaves out a queue
-// whose read has any side effect, or that may have live work. It waits for the reads, which go on if ctx ends first.
-// [Mirror.Status] then says what the copy lacks.
-func (m *Mirror) ReadIfHarmless(ctx context.Context, brokerName string, queues []string) {
-	m.awaitSample(ctx, sampleRequest{brokerName: brokerName, queues: queues, byPerson: true})
-}
-
-// awaitSample sends a request, and returns the ids of the queues whose copies are current. It returns nil if ctx ends
-// first.
-func (m *Mirror) awaitSample(ctx context.Context, request sampleRequest) (current []int64) {
-	request.done = make(chan []int64, 1)
-	select {
-	case m.samples <- request:
-	case <-ctx.Done():
-		return nil
-	}
-	select {
-	case current = <-request.done:
-	case <-ctx.Done():
-	}
-	return current
-}
-
-// readIfOutdated reads a queue of any length whose copy is outdated, unless the read has a side effect, or the queue
-// may have live work.
-func (q *mirroredQueue) readIfOutdated(ctx context.Context, described readcost.Queue) {
-	state := q.snapshot()
-	isOutdated := described.Messages != state.Messages || state.Newer > 0 || state.failed
-	if isOutdated && state.source.Check == nil && described.IsHarmlessToRead(ctx) {
-		q.refresh(ctx, readRequest{})
-	}
-}
-
-// sample answers a [sampleRequest].
-func (m *Mirror) sample(ctx context.Context, request sampleRequest) {
-	if m.unattended { // for any other mirror, this would list the whole broker
-		_ = m.findQueues(ctx) // the list comes from the server, which reports its own errors
-	}
-	var current []int64
-	for _, q := range m.allQueues() {
-		if q.brokerName != request.brokerName || !slices.Contains(request.queues, q.queue) {
-			continue
-		}
-		switch described, counted := q.count(ctx); {
-		case !counted:
-		case request.byPerson:
-			q.readIfOutdated(ctx, described)
-		case !q.wasJustRead():
-			q.readUnattended(ctx, described)
-		}
-		if q.wasJustRead() {
-			current = append(current, q.queueID)
-		}
-	}
-	if m.store.CatchUp(ctx) != nil {
-		current = nil
-	}
-	request.done <- current
-}
-
-// wasJustRead reports whether the copy is complete and a few seconds old. An alarm may have several receivers, and one
-// read then serves them all.
-func (q *mirroredQueue) wasJustRead() bool {
-	s := q.snapshot()
-	return time.Since(s.ReadAt) <= deadLetterTitleTimeout && s.Problem == "" && !s.NeedsConsent
-}
-
-// sampleErrors returns the most frequent error among the newest dead letters of an incident, for its notification.
-// newest is how many to look at. If ctx ends, it returns nothing, and the read goes on.
-func (m *Mirror) sampleErrors(ctx context.Context, e *incident.Entry, newest int64) (sample errorSample) {
-	queueIDs := m.awaitSample(ctx, sampleRequest{brokerName: e.Sources[0].Broker, queues: e.DeadLetterQueues})
-	if len(queueIDs) == 0 {
-		return sample
-	}
-	_ = m.store.db.read(ctx, "reading titles", func(t *tx) error { // if this fails, the alarm names no error
-		if group, isMain := newestGroup(t, queueIDs, e, newest); group != "" {
-			t.asTeam(e.Team, func() { sample.Title = notifiedTitle(t, group) })
-			sample.isMain = isMain
-		}
-		return nil
-	})
-	return sample
-}
-
-// newestGroup returns the most frequent group among the newest waiting messages of some queues, and whether at least
-// half of them have it. For a team's incident it does not count the messages of other teams, which a shared queue may
-// have.
-func newestGroup(t *tx, queueIDs []int64, e *incident.Entry, newest int64) (id string, isMain bool) {
-	var groups, queues []string
-	var group, queue string
-	t.Each(`SELECT g.root, b.queue FROM {states} s JOIN {bins} b ON b.id = s.bin JOIN {groups} g ON g.id = b.group_id
-		WHERE b.place = ANY($1) AND s.state = 'waiting' ORDER BY s.seq DESC LIMIT $2`, sqlArgs{queueIDs, newest}, sqlArgs{&group, &queue}, func() {
-		groups = append(groups, group)
-		queues = append(queues, queue)
-	})
-	counts := map[string]int64{}
-	for i, group := range groups {
-		if e.Team == "" || t.teamOf(Source{e.Sources[0].Broker, queues[i]}) == e.Team {
-			counts[group]++
-		}
-	}
-	return mostFrequent(counts)
-}
-
-// mirrorRoom is how much one read may copy.
-type mirrorRoom struct{ messages, bytes int }
-
-// roomFor returns how much a read of q may copy. In an unattended mirror, that is what the other queues leave of its
-// limits.
-func (m *Mirror) roomFor(q *mirroredQueue) mirrorRoom {
-	if !m.unattended {
-		return mirrorRoom{math.MaxInt, math.MaxInt}
-	}
-	room := mirrorRoom{maxCopiedMessages, maxCopiedBytes}
-	for _, other := range m.allQueues() {
-		if s := other.snapshot(); other != q {
-			room.messages -= s.Read
-			room.bytes -= s.bytes
-		}
-	}
-	return room
-}
-
-// copySize estimates the bytes that a stored copy of m takes. It includes the headers, which may have a stack trace.
-func copySize(m *broker.Stored) int {
-	size := len(m.Message.Body)
-	for name, value := range m.Message.Headers {
-		switch value := value.(type) {
-		case string:
-			size += len(name) + len(value)
-		case []byte:
-			size += len(name) + len(value)
-		default:
-			size += len(name) + len(fmt.Sprint(value))
-		}
-	}
-	return size
 }

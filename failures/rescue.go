@@ -38,7 +38,11 @@ func (s *Store) Rescue(ctx context.Context, after int64, keep func(brokerName st
 		return Rescued{}, errorf(ErrOutside, "to rescue a store, you need all queues")
 	}
 	r := &rescuer{db: s.db, keep: keep, brokerNames: map[int64]string{}}
-	if err := s.db.read(ctx, "counting messages", func(t *tx) error { r.counters = t.Counters; return nil }); err != nil {
+	err := s.db.read(ctx, "counting messages", func(t *tx) error {
+		r.counters = t.Counters
+		return nil
+	})
+	if err != nil {
 		return Rescued{}, err
 	}
 	last := r.counters[counterArrived]
@@ -46,7 +50,7 @@ func (s *Store) Rescue(ctx context.Context, after int64, keep func(brokerName st
 		return Rescued{}, errorf(ErrInvalid, "only %d messages have arrived in this file, so it is older than the backup: "+
 			"check that it is the right one, and that its -wal file is beside it", last)
 	}
-	_, err := r.tryRead(ctx, func(t *tx) { // after damage here, messages get UnknownBroker
+	_, err = r.tryRead(ctx, func(t *tx) { // after damage here, messages get UnknownBroker
 		for _, place := range loadDrainedQueues(t) {
 			r.brokerNames[place.id] = place.Broker
 		}
@@ -79,7 +83,9 @@ func (r *rescuer) tryRead(ctx context.Context, read func(*tx)) (damaged bool, er
 		read(t)
 		return nil
 	})
-	if errors.Is(err, store.ErrDamaged) || err != nil && ctx.Err() == nil && !sqldb.HasClass(err) {
+	// A garbled value that does not fit its column gives an error of none of the database's classes.
+	isGarbled := err != nil && ctx.Err() == nil && !sqldb.HasClass(err)
+	if errors.Is(err, store.ErrDamaged) || isGarbled {
 		return true, nil
 	}
 	return false, err
@@ -98,13 +104,14 @@ func (r *rescuer) rescueBatch(ctx context.Context, seqs []int64) error {
 		if damaged {
 			break
 		}
-		if err == nil {
-			err = r.deliver(seqs[:len(seqs)-len(rest)], some, states)
-		}
-		seqs = rest
 		if err != nil {
 			return err
 		}
+		loaded := seqs[:len(seqs)-len(rest)]
+		if err := r.deliver(loaded, some, states); err != nil {
+			return err
+		}
+		seqs = rest
 	}
 	for _, seq := range seqs {
 		if err := r.rescueMessage(ctx, seq); err != nil {
@@ -137,7 +144,8 @@ func (r *rescuer) rescueMessage(ctx context.Context, seq int64) error {
 // deliver passes each waiting message among seqs to keep, and accounts for the other numbers. It goes by the numbers,
 // and not by the rows that were read, because SQLite may take a broken page for one with fewer rows.
 func (r *rescuer) deliver(seqs []int64, messages []storedMessage, states []messageState) error {
-	messageOf, stateOf := map[int64]storedMessage{}, map[int64]State{}
+	messageOf := map[int64]storedMessage{}
+	stateOf := map[int64]State{}
 	for _, m := range messages {
 		messageOf[m.seq] = m
 	}

@@ -1,7 +1,6 @@
 package failures
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -89,8 +88,11 @@ func suspectRestore(t *tx, from time.Time, why string) {
 // beginRestoreWarning starts the warning that failures between from and now may be missing. from is in microseconds,
 // and 0 if it is not known. If an earlier warning is still shown, the new one covers its period too.
 func beginRestoreWarning(t *tx, from int64) {
-	if earlier := t.Counters[counterRestoredFrom]; warnsOfRestore(t) {
-		from = min(cmp.Or(from, earlier), earlier)
+	if warnsOfRestore(t) {
+		earlier := t.Counters[counterRestoredFrom]
+		if from == 0 || earlier < from {
+			from = earlier
+		}
 	}
 	t.SetCounter(counterRestoredFrom, from)
 	t.SetCounter(counterRestoredAt, microsOf(t.Now))
@@ -103,7 +105,8 @@ func beginRestoreWarning(t *tx, from int64) {
 func stopRestoredPlans(t *tx, happened string) {
 	why := systemActf("the store %s, so this plan may have sent its messages already: check that before you start it again", happened)
 	for _, p := range openPlans(t) {
-		if oneOf(p.Kind, Replay, Answer) && (p.Stage.Active() || p.Waits()) {
+		goesOnByItself := p.Stage.Active() || p.Waits()
+		if oneOf(p.Kind, Replay, Answer) && goesOnByItself {
 			p.AwaitsRelease = false
 			p.enterStage(t, Stopped, why, "stopped")
 			p.save(t)

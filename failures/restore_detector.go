@@ -1,7 +1,6 @@
 package failures
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -28,9 +27,10 @@ type restoreDetector struct {
 // wait for its database.
 func (d *restoreDetector) atStart(ctx context.Context, began time.Time) error {
 	d.db.WatchCommits(func(t *failuredb.Tx, loss failuredb.Loss) { recordLoss(&tx{Tx: t}, loss) })
-	if err := d.compareStorage(ctx, func(t *tx) {
+	onCopy := func(t *tx) {
 		recordRestore(t, t.Counters[counterServedAt], systemActf("the tables or the file are a copy"))
-	}); err != nil {
+	}
+	if err := d.compareStorage(ctx, onCopy); err != nil {
 		return err
 	}
 	if d.db.Standbys.Possible() {
@@ -69,27 +69,39 @@ func (d *restoreDetector) suspicion(t *tx, began time.Time) (from time.Time, why
 		if mayHaveLostCommits(t, s, timeline) {
 			return s.At, failoverReason(s)
 		}
-		// An older release does not remove its record. Its stop is just one more write to counterServedAt.
+		// A server of an older release knows no records. Its stop is just one more write to counterServedAt.
 		mayHaveStopped := id == failuredb.OlderServer && t.OlderServerWroteLast()
 		if s.At.After(last.At) && !mayHaveStopped {
 			last = s
 		}
 	}
-	if last.At.IsZero() || timeOf(t.Counters[counterServedAt]).Sub(last.At) > outlivedAfter {
+	if last.At.IsZero() {
 		return time.Time{}, ""
 	}
-	promptRestart := heartbeatTimeout
-	if last.Precedes(timeline) && last.Coverage != failuredb.CoversAll { // after that, it may have gone on without this standby
-		promptRestart = failuredb.MaxStandbyWait
+	// A server that has outlived it would have noticed a restore.
+	wasOutlived := timeOf(t.Counters[counterServedAt]).Sub(last.At) > outlivedAfter
+	if wasOutlived || d.isPromptRestart(t, last, timeline, began) {
+		return time.Time{}, ""
+	}
+	return last.At, whySilence
+}
+
+// isPromptRestart reports whether this server has followed so soon after the last heartbeat of a killed one that no
+// restore is suspected in between.
+func (d *restoreDetector) isPromptRestart(t *tx, last failuredb.Server, timeline int64, began time.Time) bool {
+	failedOver := last.Precedes(timeline)
+	limit := heartbeatTimeout
+	if failedOver && last.Coverage != failuredb.CoversAll {
+		// After that time, the killed server may have gone on without the standby that is now the primary.
+		limit = failuredb.MaxStandbyWait
 	}
 	silence := t.Now.Sub(last.At)
-	if !d.db.Standbys.Possible() || last.Precedes(timeline) { // otherwise the database may have been down for a restore
+	// This server's wait for the database is not held against it, unless that is a database server which was away without
+	// a failover. It may then have been down for a restore.
+	if !d.db.Standbys.Possible() || failedOver {
 		silence -= time.Since(began)
 	}
-	if silence > promptRestart {
-		return last.At, whySilence
-	}
-	return time.Time{}, ""
+	return silence <= limit
 }
 
 // awaitSurvivor delays a suspicion for up to survivorWait. After a slow switchover, another server may still be
@@ -133,7 +145,9 @@ func recordLoss(t *tx, loss failuredb.Loss) {
 	if timeOf(t.Counters[counterRestoredAt]).After(loss.Until) && !restoreSuspected(t) { // it is recorded already, as by another server
 		return
 	}
-	servedAt := t.Counters[counterServedAt]
-	from := min(servedAt, cmp.Or(microsOf(loss.Since), servedAt))
+	from := t.Counters[counterServedAt]
+	if since := microsOf(loss.Since); since != 0 {
+		from = min(from, since)
+	}
 	recordRestore(t, from, systemActf("commits that a serve had seen have vanished"))
 }

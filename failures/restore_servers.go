@@ -96,9 +96,10 @@ func (h serverHistory) followOlder(t *tx, previous time.Time) {
 	if h.own.Coverage == failuredb.CoversAll {
 		older.Coverage = failuredb.CoversAll
 	}
-	if t.OlderServerRuns() || !previous.IsZero() && older.At.After(previous) {
+	isSincePrevious := !previous.IsZero() && older.At.After(previous)
+	if t.OlderServerRuns() || isSincePrevious {
 		t.SaveServer(older)
-	} else {
+	} else { // the time is an old one, as after a stop, which is backdated
 		t.RemoveServer(older.ID)
 	}
 }

@@ -40,7 +40,8 @@ func (id storageIdentity) save(t *tx) (copied bool) {
 		t.SaveSetting(failuredb.SettingIdentity, id.value)
 	}
 	sum := int64(crc32.ChecksumIEEE([]byte(id.value))) + 1 // not 0, which means that none is stored
-	copied = setting != "" && !matches || !oneOf(t.Counters[counterStorage], 0, sum)
+	settingDiffers := setting != "" && !matches
+	checksumDiffers := !oneOf(t.Counters[counterStorage], 0, sum)
 	t.SetCounter(counterStorage, sum)
-	return copied
+	return settingDiffers || checksumDiffers
 }

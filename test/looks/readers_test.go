@@ -43,7 +43,7 @@ var rowsOfReaders = map[string]string{
 
 // readersWithoutRow says why no row can run a file.
 var readersWithoutRow = map[string]string{
-	"failures/mirror_plan.go":                    "a plan moves messages",
+	"failures/mirror_plan_scan.go":               "a plan moves messages",
 	"internal/cli/queuesession/store_backed.go":  "it passes on the scans of others",
 	"internal/cli/queuesession/store_moves.go":   "it reads a failure store",
 	"internal/cli/queuesession/origins.go":       "it reads a failure store, or a queue without a Charge",

@@ -156,7 +156,7 @@ var planMutations = []mutation{
 	{
 		name: "mirror-drops-others", part: plans,
 		harm: "A plan in a console without a store removes the messages that it passes over.",
-		file: "failures/mirror_plan.go",
+		file: "failures/mirror_plan_scan.go",
 		from: "if len(indexes) == 0 {",
 		to:   "if len(indexes) == 0 { return broker.Action{Verb: broker.VerbDrop}, nil",
 		pkg:  "test/failures", test: "TestMirror_removes_only_what_it_has_replayed",
@@ -164,7 +164,7 @@ var planMutations = []mutation{
 	{
 		name: "mirror-removes-other-letters", part: plans,
 		harm: "A console without a store removes all dead letters of a record although its copy was refused.",
-		file: "failures/mirror_plan.go",
+		file: "failures/mirror_plan_scan.go",
 		from: "s.checker.Failed(m)\n\tdigest",
 		to:   "digest",
 		pkg:  "test/failures", test: "TestMirror_keeps_the_letters_of_a_record_whose_copy_is_refused",

@@ -1,0 +1,169 @@
+package failures
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/message/envelope"
+)
+
+// mirroredQueue is one queue of a [Mirror]. It keeps the copies of that queue's messages in the temporary store up to
+// date.
+type mirroredQueue struct {
+	Intake
+	mirror *Mirror
+	driver broker.Sifter
+	logger *slog.Logger
+	scanMu sync.Mutex // held during a scan, because two scans would hide messages from each other
+
+	countedAt time.Time // its last count; only the goroutine of [Mirror.readLoop] uses it
+
+	mu    sync.Mutex
+	state mirrorState
+}
+
+type mirrorState struct {
+	MirrorQueue
+	source     MirrorSource // from the last listing
+	watchUntil time.Time    // until then, the mirror polls the queue for changes after a replay
+	removedAt  time.Time    // when a plan last took messages out of the queue
+	failed     bool         // the last read has failed
+	bytes      int          // the size of its copies
+}
+
+func (s mirrorState) mayHaveLiveWork() bool { return s.source.Check != nil }
+
+func (q *mirroredQueue) update(change func(*mirrorState)) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	change(&q.state)
+}
+
+func (q *mirroredQueue) snapshot() mirrorState {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.state
+}
+
+// extendWatch has [mirroredQueue.watchForFailedReplays] poll the queue for as long as one step of a trial may last.
+func (q *mirroredQueue) extendWatch() {
+	q.update(func(s *mirrorState) { s.watchUntil = time.Now().Add(3 * outcomeTimeout) })
+}
+
+// watchForFailedReplays reads the queue again after a replay if it may have changed, to find copies that have failed
+// again. It does not if a read has side effects. It then records that the queue is watched, because a trial takes
+// silence for success only while that is so.
+func (q *mirroredQueue) watchForFailedReplays(ctx context.Context) {
+	state := q.snapshot()
+	if time.Now().After(state.watchUntil) {
+		return
+	}
+	depth, err := readcost.Inspect(ctx, q.driver, q.queue)
+	if err != nil {
+		return
+	}
+	if cost, _ := state.source.sideEffect(ctx, depth); cost != "" {
+		return
+	}
+	if depth.Messages != state.Messages || depth.Approximate || state.failed {
+		q.refresh(ctx, readRequest{})
+	}
+	if q.snapshot().failed {
+		return
+	}
+	_ = q.db.write(ctx, "reporting", func(t *tx) error { // if this fails, a trial only waits longer
+		t.Exec(`UPDATE {places} SET seen_at = $1 WHERE id = $2`, microsOf(t.Now), q.queueID)
+		return nil
+	})
+}
+
+// sideEffect says, for people, what browsing the queue does to it, and whether a person must accept that first.
+func (s MirrorSource) sideEffect(ctx context.Context, q readcost.Queue) (text string, needsConsent bool) {
+	kind := readcost.AnyQueue
+	if s.Parked {
+		kind = readcost.OwnQueue
+	}
+	var all []string
+	if q.Consumers > 0 && !s.Parked {
+		all = append(all, "somebody consumes it, and browsing takes its messages away for a moment")
+		needsConsent = true
+	}
+	cost := q.Cost(ctx, kind)
+	switch {
+	case s.Free: // the listing knows better than the driver
+	case cost.NeedsConsent():
+		all = append(all, cost.WithRemedy(cost.Warning()))
+		needsConsent = true
+	case cost.Warning() != "":
+		all = append(all, cost.Warning())
+	case cost.Effect != "" && q.Approximate: // each scan is slow
+		all = append(all, cost.Effect)
+	}
+	return strings.Join(all, "; "), needsConsent
+}
+
+// sideEffectKey names the setting that has a queue's side effect, for the plans that would scan it.
+func sideEffectKey(queueID int64) string { return fmt.Sprint(failuredb.PrefixSideEffect, queueID) }
+
+// identify returns m with a digest that is the same in every scan. The digest leaves out what a scan may change, such
+// as the broker's delivery counts. Messages with equal digests are interchangeable.
+func identify(m *broker.Stored) incomingMessage {
+	stable := *m
+	message := *m.Message
+	message.Headers = maps.Clone(message.Headers)
+	maps.DeleteFunc(message.Headers, func(name string, _ any) bool {
+		return oneOf(name, "x-delivery-count", "x-acquired-count", "googclient_deliveryattempt", "x-amqp-1.0-properties")
+	})
+	stable.Message = &message
+	stable.Native = nil
+	stable.Ref = ""
+	message.Attempt = 0
+	in := newIncomingMessage(&stable, envelope.Append(nil, &stable))
+	in.Stored = m
+	in.envelope = nil // it was that of the stripped message
+	return in
+}
+
+// mirrorRoom is how much one read may copy.
+type mirrorRoom struct{ messages, bytes int }
+
+// roomFor returns how much a read of q may copy. In an unattended mirror, that is what the other queues leave of its
+// limits.
+func (m *Mirror) roomFor(q *mirroredQueue) mirrorRoom {
+	if !m.unattended {
+		return mirrorRoom{math.MaxInt, math.MaxInt}
+	}
+	room := mirrorRoom{maxCopiedMessages, maxCopiedBytes}
+	for _, other := range m.allQueues() {
+		if s := other.snapshot(); other != q {
+			room.messages -= s.Read
+			room.bytes -= s.bytes
+		}
+	}
+	return room
+}
+
+// copySize estimates the bytes that a stored copy of m takes. It includes the headers, which may have a stack trace.
+func copySize(m *broker.Stored) int {
+	size := len(m.Message.Body)
+	for name, value := range m.Message.Headers {
+		switch value := value.(type) {
+		case string:
+			size += len(name) + len(value)
+		case []byte:
+			size += len(name) + len(value)
+		default:
+			size += len(name) + len(fmt.Sprint(value))
+		}
+	}
+	return size
+}

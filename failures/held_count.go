@@ -50,7 +50,8 @@ func (ps Plans) CountHeld(ctx context.Context, f Filter) (count HeldCount, err e
 		if answer.Unreported {
 			count.WithoutTrial += int64(len(answer.Messages))
 		}
-		for _, why := range slices.Sorted(maps.Keys(answer.Refused)) { // a replay would not take them, but a count must still mention them
+		// A replay would not take them, but a count must still mention them.
+		for _, why := range slices.Sorted(maps.Keys(answer.Refused)) {
 			answer.leaveOut(answer.Refused[why], "a replay refuses them: "+why)
 		}
 		count.LeftOut = append(count.LeftOut, answer.LeftOut...)

@@ -66,7 +66,8 @@ func (s *planScheduler) answerHoldRequest(ctx context.Context, memo Memo) error 
 		answers = append(answers, answer)
 	}
 	return s.db.write(ctx, "answering with held messages", func(t *tx) error {
-		if len(queryMemos(t, memoHoldRequest, `AND name = $3`, memo.Key)) > 0 { // otherwise the asker has left, and would not remove the answer
+		// If the request is gone, its asker has left, and would not remove the answer.
+		if len(queryMemos(t, memoHoldRequest, `AND name = $3`, memo.Key)) > 0 {
 			saveMemo(t, memoHoldAnswer, memo.Key, t.EncodeRecord(answers), holdReadTimeout)
 		}
 		return nil

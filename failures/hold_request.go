@@ -12,10 +12,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
-// A replay can also take "held" messages, which wait in a hold queue on the broker after their last attempt. Whoever makes
-// the plan may have only the database. So they ask a server to read the hold queues, by way of memos: records in the
-// database that expire. Only a server that can also send held messages offers that, so no plan counts any that nobody
-// would send.
+// A replay can also take "held" messages, which wait in a hold queue on the broker after their last attempt. Whoever
+// makes the plan may have only the database. So they ask a server to read the hold queues, by way of memos: records in
+// the database that expire. Only a server that can also send held messages offers that, so no plan counts any that
+// nobody would send.
 //
 // This file asks, starting with [findHeld]. hold_answer.go is the server's side.
 
@@ -131,8 +131,8 @@ func findHeld(ctx context.Context, db database, request holdRequest) (all []hold
 		}
 		all = append(all, answers...)
 	}
-	slices.SortFunc(all, func(answer, b holdAnswer) int {
-		return cmp.Or(cmp.Compare(answer.Source.Queue, b.Source.Queue), cmp.Compare(answer.Source.Broker, b.Source.Broker))
+	slices.SortFunc(all, func(a, b holdAnswer) int {
+		return cmp.Or(cmp.Compare(a.Source.Queue, b.Source.Queue), cmp.Compare(a.Source.Broker, b.Source.Broker))
 	})
 	return all, nil
 }
@@ -175,6 +175,7 @@ func askHoldReader(ctx context.Context, db database, reader string, request hold
 	return answers, err
 }
 
+// saveMemo stores or replaces a memo, which expires after lasts.
 func saveMemo(t *tx, kind, key, value string, lasts time.Duration) {
 	t.Upsert(failuredb.Row{Table: "memos", Key: "kind name", Replace: "until_at value"}, kind, key, microsOf(t.Now.Add(lasts)), value)
 }

@@ -106,8 +106,8 @@ func loadHoldReaders(t *tx) map[string]string {
 	return readers
 }
 
-// whyNoHoldReader says why no server offers to read the held messages of a broker. A server renews its offer with a write,
-// so the offer also lapses while the database is read-only.
+// whyNoHoldReader says why no server offers to read the held messages of a broker. A server renews its offer with a
+// write, so the offer also lapses while the database is read-only.
 func whyNoHoldReader(t *tx) string {
 	if !t.HasHeldItems() {
 		return "the store's tables are too old for held messages: run holdfast store migrate"

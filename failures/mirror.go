@@ -223,7 +223,8 @@ func (m *Mirror) findQueuesOf(ctx context.Context, c MirrorConfig) error {
 	for _, q := range m.allQueues() {
 		if q.brokerName == c.Broker {
 			known[q.queue] = q
-			q.update(func(s *mirrorState) { s.source.Free = false }) // the broker's policy may have changed, so only a new listing can say so
+			// The broker's policy may have changed, so only the new listing can say that a read is free.
+			q.update(func(s *mirrorState) { s.source.Free = false })
 		}
 	}
 	for _, source := range sources {

@@ -13,7 +13,8 @@ import (
 func (m *Mirror) forwardAudit(ctx context.Context) {
 	var forwardedUpTo int64
 	for wait.Sleep(ctx, time.Second) {
-		forwardedUpTo, _ = m.forwardEvents(ctx, forwardedUpTo) // the next round tries again, and the server reports a database that fails
+		// The next round tries again, and the server reports a database that fails.
+		forwardedUpTo, _ = m.forwardEvents(ctx, forwardedUpTo)
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownGrace)
 	defer cancel()

@@ -59,9 +59,9 @@ func (q *mirroredQueue) extendWatch() {
 	q.update(func(s *mirrorState) { s.watchUntil = time.Now().Add(3 * outcomeTimeout) })
 }
 
-// watchForFailedReplays reads the queue again after a replay if it may have changed, to find copies that have failed
-// again. It does not if a read has side effects. It then records that the queue is watched, because a trial takes
-// silence for success only while that is so.
+// watchForFailedReplays looks for copies that have failed again, for a while after a replay. It reads the queue if that
+// may have changed, and records that the queue is watched, because a trial takes silence for success only then. It does
+// neither if a read has side effects.
 func (q *mirroredQueue) watchForFailedReplays(ctx context.Context) {
 	state := q.snapshot()
 	if time.Now().After(state.watchUntil) {
@@ -105,7 +105,7 @@ func (s MirrorSource) sideEffect(ctx context.Context, q readcost.Queue) (text st
 		needsConsent = true
 	case cost.Warning() != "":
 		all = append(all, cost.Warning())
-	case cost.Effect != "" && q.Approximate: // each scan is slow
+	case cost.Effect != "" && q.Approximate: // where counts are approximate, each scan is slow
 		all = append(all, cost.Effect)
 	}
 	return strings.Join(all, "; "), needsConsent

@@ -23,9 +23,9 @@ type sampleRequest struct {
 	byPerson bool
 }
 
-// ReadIfHarmless brings the copies of some queues of one broker up to date, however long they are. It leaves out a queue
-// whose read has any side effect, or that may have live work. It waits for the reads, which go on if ctx ends first.
-// [Mirror.Status] then says what the copy lacks.
+// ReadIfHarmless brings the copies of some queues of one broker up to date, however long they are. It leaves out a
+// queue whose read has any side effect, or that may have live work. It waits for the reads, which go on if ctx ends
+// first. [Mirror.Status] then says what the copy lacks.
 func (m *Mirror) ReadIfHarmless(ctx context.Context, brokerName string, queues []string) {
 	m.awaitSample(ctx, sampleRequest{brokerName: brokerName, queues: queues, byPerson: true})
 }

@@ -28,7 +28,8 @@ type MirrorQueue struct {
 	// Newer is how many messages have come since the last read. It is only counted during a [Mirror.Visit].
 	Newer int `json:"newer,omitempty"`
 
-	// Live is how many of Messages the last read has left out, because they have no record of a failure and may be live work.
+	// Live is how many of Messages the last read has left out, because they have no record of a failure and may be live
+	// work.
 	Live int `json:"live,omitempty"`
 
 	// SideEffect is what a read costs. NeedsConsent is true if a refresh skips the queue for that reason.

@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 )
 
-// This file has what a [Mirror] does without being asked. While somebody looks at its pages, it counts the queues, to show
-// that the copies are outdated. The mirror inside holdfast serve also reads them again, where that is harmless.
+// This file has what a [Mirror] does without being asked. While somebody looks at its pages, it counts the queues, to
+// show that the copies are outdated. The mirror inside holdfast serve also reads them again, where that is harmless.
 
 const (
 	// A mirror counts its queues every recountInterval, until visitLasts after a visit.
@@ -50,7 +50,8 @@ func (s *Server) NewMirror(ctx context.Context, copies Database, brokers ...Mirr
 	return m, m.store, nil
 }
 
-// Visit says that somebody is looking at the copy. The mirror then counts newer messages for a while. It does not block.
+// Visit says that somebody is looking at the copy. The mirror then counts newer messages for a while. It does not
+// block.
 func (m *Mirror) Visit() { m.visitedAt.Store(time.Now().Unix()) }
 
 func (m *Mirror) isVisited() bool { return time.Since(time.Unix(m.visitedAt.Load(), 0)) < visitLasts }
@@ -63,7 +64,7 @@ func (m *Mirror) recount(ctx context.Context) {
 	}
 	due := slices.DeleteFunc(slices.Clone(m.allQueues()), func(q *mirroredQueue) bool {
 		state := q.snapshot()
-		// The server's own count shows that most queues are unchanged.
+		// An unattended mirror skips the queues that are unchanged by the server's own count.
 		return m.unattended && state.source.Messages == state.Messages && state.Newer == 0
 	})
 	slices.SortStableFunc(due, func(a, b *mirroredQueue) int { return a.countedAt.Compare(b.countedAt) })

@@ -10,8 +10,8 @@ import (
 )
 
 // Some consumers publish a failed message to their dead-letter queue themselves, and drop its headers. A replayed copy
-// then comes back "unmarked", without its replay id. This file recognises such a copy by its body if a plan has edited it
-// ([editedCopies]), and otherwise suspects such copies when a queue has unusually many failures.
+// then comes back "unmarked", without its replay id. This file recognises such a copy by its body if a plan has edited
+// it ([editedCopies]), and otherwise suspects such copies when a queue has unusually many failures.
 
 const (
 	// editMemory is how long after a plan a new failure may be one of its edited copies.

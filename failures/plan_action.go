@@ -26,7 +26,8 @@ type actionBuilder struct {
 	secrets sensitive.Rule // the messages that no plan may send
 	hidden  redact.Rules   // the values that a change must not reveal
 
-	// named has the queues of the filter as the broker spells them, by the id of a [Place] on that broker. It may be nil.
+	// named has the queues of the filter as the broker spells them, by the id of a [Place] on that broker. It may be
+	// nil.
 	named map[int64][]string
 }
 

@@ -174,6 +174,8 @@ func (pb *planBuilder) noMatchError() error {
 	return errorf(ErrNotFound, "no message matches, so there is nothing to %s", strings.ReplaceAll(string(pb.Kind), "-", " "))
 }
 
+// build selects the messages, stores the plan, adds the messages, and makes the plan [Ready]. If adding fails, it
+// cancels the plan.
 func (pb *planBuilder) build(ctx context.Context, by Act) error {
 	someHeld, err := pb.findHeld(ctx)
 	if err != nil {
@@ -208,7 +210,8 @@ func (pb *planBuilder) build(ctx context.Context, by Act) error {
 	}
 	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownGrace)
 	defer cancel()
-	_ = pb.updatePlan(cleanup, func(t *tx) { pb.enterStage(t, Cancelled, systemActf("%v", err), "cancelled") }) // if this fails, a server cancels it later
+	// If this fails, a server cancels it later.
+	_ = pb.updatePlan(cleanup, func(t *tx) { pb.enterStage(t, Cancelled, systemActf("%v", err), "cancelled") })
 	return err
 }
 
@@ -276,6 +279,7 @@ func (pb *planBuilder) prepare(t *tx, first int64) error {
 	return nil
 }
 
+// begin gives the plan its id, starts its hash with the request, and stores the plan and its edit.
 func (pb *planBuilder) begin(t *tx, first int64, by Act) error {
 	if err := pb.prepare(t, first); err != nil {
 		return err
@@ -284,8 +288,8 @@ func (pb *planBuilder) begin(t *tx, first int64, by Act) error {
 	pb.ID = t.NextID("plans")
 	pb.hash.Write([]byte(t.EncodeRecord(pb.Request)))
 	if pb.edits() {
-		// The edit may have values that a reader of the hash must not see. Without a salt, they could try out values until
-		// the hash fits.
+		// The edit may have values that a reader of the hash must not see. Without a salt, they could try out values
+		// until the hash fits.
 		pb.hash.Write([]byte(rand.Text()))
 	}
 	if e := pb.Edit; e != nil {
@@ -298,7 +302,7 @@ func (pb *planBuilder) begin(t *tx, first int64, by Act) error {
 	return nil
 }
 
-// updatePlan writes to the plan, unless somebody has cancelled it.
+// updatePlan runs do in a transaction and saves the plan, unless somebody has cancelled it meanwhile.
 func (pb *planBuilder) updatePlan(ctx context.Context, do func(*tx)) error {
 	return pb.db.write(ctx, "making a plan", func(t *tx) error {
 		if stored, err := findPlan(t, pb.ID); err != nil || stored.Stage != Choosing {
@@ -311,7 +315,7 @@ func (pb *planBuilder) updatePlan(ctx context.Context, do func(*tx)) error {
 	})
 }
 
-// followRedirect corrects Places for a plan that sends its messages to another queue. A copy that fails there does not
+// followRedirect corrects Places for a plan that sends its messages to another queue. A copy that fails there may not
 // come back through the failure queue of its original. So the trial must watch the one in which the target's failures
 // have last arrived, if the store has seen any.
 func (pb *planBuilder) followRedirect(t *tx) {

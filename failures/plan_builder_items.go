@@ -48,24 +48,25 @@ func (pb *planBuilder) choose(t *tx, parsed []*parsedMessage) (items []planItem)
 	doubtful := leftInDoubt(t, seqs)
 	edited := sentEdited(t, messages)
 	pb.loadRules(t)
-	for _, m := range messages {
-		message := bySeq[m.seq]
-		pb.addSource(Source{pb.brokerNames[message.queueID], sanitize(message.entry.OriginQueue, maxLine)})
+	for _, current := range messages {
+		m := bySeq[current.seq]
+		pb.addSource(Source{pb.brokerNames[m.queueID], sanitize(m.entry.OriginQueue, maxLine)})
 		switch {
 		case int(pb.Total) == pb.limit:
 			pb.Beyond++
-		case !pb.mayTake(m):
-			countText(&pb.Refused, "its state is "+string(m.state))
-		case edited[m.seq] && !pb.edits():
+		case !pb.mayTake(current):
+			countText(&pb.Refused, "its state is "+string(current.state))
+		case edited[current.seq] && !pb.edits():
 			countText(&pb.Refused, "an edited copy was sent, and this plan would send the original: edit it again")
-		case taken[m.seq] != nil && taken[m.seq].Stage.Final(): // for Taken, people are advised to cancel the other plan
-			countText(&pb.Refused, fmt.Sprintf("plan %d is cancelled, but a copy may be on its way: try again in a moment", taken[m.seq].ID))
-		case taken[m.seq] != nil:
-			pb.Taken[taken[m.seq].ID]++
+		case taken[current.seq] != nil && taken[current.seq].Stage.Final():
+			// Not in Taken, for which people are advised to cancel that plan.
+			countText(&pb.Refused, fmt.Sprintf("plan %d is cancelled, but a copy may be on its way: try again in a moment", taken[current.seq].ID))
+		case taken[current.seq] != nil:
+			pb.Taken[taken[current.seq].ID]++
 		default:
-			maybeSentBefore := m.state != Waiting || doubtful[m.seq]
+			maybeSentBefore := current.state != Waiting || doubtful[current.seq]
 			repeat := maybeSentBefore && pb.Kind != Discard
-			items = append(items, pb.newItem(t, message, groupOfBin[m.bin], repeat))
+			items = append(items, pb.newItem(t, m, groupOfBin[current.bin], repeat))
 		}
 	}
 	return items
@@ -128,7 +129,7 @@ func (pb *planBuilder) newItem(t *tx, m *parsedMessage, group string, repeat boo
 	sentBodySize := len(m.unedited().Message.Body)
 	it.storedBytes += max(pb.tried[m.seq].growth, sentBodySize-storedBodySize, 0)
 
-	// A plan that keeps trying gets more messages after its preview.
+	// A plan that keeps trying gets more messages after its preview, but must not get more targets.
 	_, isKnownTarget := pb.targetIndexes[[2]string{pb.brokerNames[m.queueID], sanitize(a.Target.Queue, maxLine)}]
 	if !isKnownTarget && pb.Stage != Choosing {
 		refusal = cmp.Or(refusal, "it would go to a queue that was not in the preview")

@@ -82,7 +82,8 @@ func (ps Plans) Start(ctx context.Context, id int64, by Act) error {
 		if p.Stage == Asked && loadPolicy(t).Approval { // if the policy no longer demands one, it may start
 			return errorf(ErrConflict, "you cannot start plan %d, because it needs the approval of a second person", id)
 		}
-		// A start by hand ends the wait for a release. A plan that keeps trying goes on doing so, unless its time is over.
+		// A start by hand ends the wait for a release. A plan that keeps trying goes on doing so, unless its time is
+		// over.
 		p.AwaitsRelease = false
 		if p.Retry != nil {
 			if p.Retry.AfterRelease || t.Now.After(p.Retry.Until) {

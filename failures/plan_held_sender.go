@@ -16,9 +16,10 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// This file sends the held messages of a plan (see plan_held.go), which wait in a hold queue on the broker. Any of them may
-// have left that queue by itself, so a batch does not name its messages. It is one scan of the queue, which takes the first
-// ones whose digests the plan has. Nothing is reserved: after a crash, the queue itself shows which are still to send.
+// This file sends the held messages of a plan (see plan_held.go), which wait in a hold queue on the broker. Any of them
+// may have left that queue by itself, so a batch does not name its messages. It is one scan of the queue, which takes
+// the first ones whose digests the plan has. Nothing is reserved: after a crash, the queue itself shows which are still
+// to send.
 //
 // The steps are [planExecutor.nextHeldBatch], [batchPublisher.sendHeld] and [heldView.settle].
 
@@ -57,8 +58,8 @@ type heldBatch struct {
 	lastPicked int64
 	outcomes   map[int64]error // by number, complete once the batch is done; nil is a confirm
 
-	// restOutcome is set if the scan has ended before its limit. It is the outcome of the rest of the backlog, which the
-	// scan has not found.
+	// restOutcome is set if the scan has ended before its limit. It is the outcome of the rest of the backlog, which
+	// the scan has not found.
 	restOutcome error
 
 	scanErr error // why the scan has failed
@@ -179,7 +180,8 @@ func (b *heldBatch) finish(result triage.Outcome, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	picked := slices.Concat(slices.Collect(maps.Values(b.picked))...)
-	if _, refused := errors.AsType[*moves.RefusedError](err); refused { // the checker is asked after a pick, so the last one was not sent
+	if _, refused := errors.AsType[*moves.RefusedError](err); refused {
+		// The checker is asked after a pick, so the last one was not sent.
 		picked = slices.DeleteFunc(picked, func(number int64) bool { return number == b.lastPicked })
 	}
 	var outcome error

@@ -8,8 +8,9 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// This file has the changes that a server makes to a stored plan while it has the lease on it. The server reserves a batch
-// of messages, publishes their copies, and then settles the batch, by recording the broker's confirm or error for each.
+// This file has the changes that a server makes to a stored plan while it has the lease on it. The server reserves a
+// batch of messages, publishes their copies, and then settles the batch, by recording the broker's confirm or error for
+// each.
 //
 // If the server dies in between, the next one finds the reservation. So it knows exactly which messages are "in doubt":
 // their copies may or may not have arrived.

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// A replay may edit the copies that it sends. If such a copy fails, it is stored as a new message, with the edit in it. A
-// later replay of that message sends the stored original instead, so that a wrong edit does not stay in the message.
+// A replay may edit the copies that it sends. If such a copy fails, it is stored as a new message, with the edit in it.
+// A later replay of that message sends the stored original instead, so that a wrong edit does not stay in the message.
 // This file finds these originals. Start with [originalFinder.find].
 
 // maxEditChain bounds how many failed copies may lie between a message and its original.
@@ -131,7 +131,8 @@ func (f *originalFinder) find(t *tx, messages []storedMessage, exceptPlan int64,
 // headers of m do not prove it, because a handler may pass them on to new messages.
 func (p *planRecord) hasMade(m *broker.Stored, parent storedMessage) bool {
 	got := outcome.ValuesWithoutNotes(triage.AsReplayed(m))
-	for _, from := range []*broker.Stored{parent.unedited().Stored, parent.Stored} { // earlier releases edited a failed copy, and not its original
+	// Earlier releases edited a failed copy, and not its original.
+	for _, from := range []*broker.Stored{parent.unedited().Stored, parent.Stored} {
 		if sent := p.copyOf(from); sent != nil && outcome.ValuesWithoutNotes(sent) == got {
 			return true
 		}

@@ -14,8 +14,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
-// Some dead letters do not say in which queue they have failed, so a replay does not know where to send them. If only one
-// queue uses their dead-letter queue, that queue is their "owner". A plan sends them to the owner if its filter names it.
+// Some dead letters do not say in which queue they have failed, so a replay does not know where to send them. If only
+// one queue uses their dead-letter queue, that queue is their "owner". A plan sends them to the owner if its filter
+// names it.
 
 // namedQueues returns the queues that f names without a wildcard, in any of its alternatives. Negated ones do not
 // count.
@@ -59,8 +60,8 @@ func addOwners(t *tx, backlogs []Backlog) {
 		if backlog.Queue != "" {
 			continue
 		}
-		// The dead-letter queue is named after its owner. But if that is a consumer group of a topic, only the other dead
-		// letters show which group.
+		// The dead-letter queue is named after its owner. But if that is a consumer group of a topic, only the other
+		// dead letters show which group.
 		candidates := []string{queuename.Source(backlog.Place)}
 		for _, place := range places() {
 			if place.Broker == backlog.Broker && place.Queue == backlog.Place {

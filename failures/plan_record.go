@@ -48,6 +48,7 @@ type planRecord struct {
 	// Releases has an entry for each target, if the plan was scheduled for a release.
 	Releases []releaseWatch `json:",omitempty"`
 
+	// Followed is about the messages that have joined a plan which keeps trying.
 	Followed followedMessages `json:",omitzero"`
 
 	// OverflowKnown is true once a person was told that the copies may push live messages out of a full queue.
@@ -213,7 +214,7 @@ func (id replayID) String() string { return fmt.Sprintf("%d-%s.%d", id.plan, id.
 func parseReplayID(text string) (id replayID, ok bool) {
 	plan, rest, _ := strings.Cut(text, "-")
 	secret, seq, _ := strings.Cut(rest, ".")
-	id.plan, _ = strconv.ParseInt(plan, 10, 32) // after an error in either number, the result does not print as text
+	id.plan, _ = strconv.ParseInt(plan, 10, 32) // an invalid number fails the comparison below
 	id.seq, _ = strconv.ParseInt(seq, 10, 64)
 	id.secret = secret
 	return id, id.String() == text

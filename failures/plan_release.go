@@ -75,6 +75,7 @@ func (ps Plans) AnnounceReleaseIn(ctx context.Context, in Source, release string
 			return names.Means(s.Broker, in.Queue, s.Queue) && oneOf(in.Broker, "", s.Broker) && t.scope.has(s)
 		}
 		isInScopeOnBrokerOf := func(p Place) bool { return isAnnounced(Source{p.Broker, names.Queue(p.Broker, in.Queue)}) }
+		// Without a broker, the queue need be in the caller's scope on just one.
 		if !t.scope.has(in) && !slices.ContainsFunc(loadDrainedQueues(t), isInScopeOnBrokerOf) {
 			return errNotYours(in.Queue)
 		}
@@ -119,6 +120,7 @@ func (p retrySchedule) startIfReleased(t *tx) {
 		}
 		names = append(names, release)
 	}
+	// After a failed trial, the plan must first get its failed copies back, or have something else to send.
 	sentAll := p.Cursor >= p.Last
 	copiesAreDue := p.awaitsCopies() && t.Now.Sub(p.ChangedAt) < returnTimeout
 	mustWait := sentAll || copiesAreDue
@@ -162,8 +164,8 @@ func (w *releaseWatch) observe(running []string, err error, failedIn string) {
 	if w.Old != nil {
 		return
 	}
-	// If the failed release still runs, any other one is being rolled out, and counts as new. Otherwise the plan waits for
-	// a release after those that run now, unless one of them was announced.
+	// If the failed release still runs, any other one is being rolled out, and counts as new. Otherwise the plan waits
+	// for a release after those that run now, unless one of them was announced.
 	w.Old = []string{failedIn}
 	if !slices.Contains(w.Running, failedIn) {
 		w.Old = slices.DeleteFunc(append(w.Old, w.Running...), func(r string) bool { return r == w.Announced })

@@ -129,7 +129,8 @@ func (p retrySchedule) whyImpossible(t *tx) string {
 
 // schedule starts a plan that goes on by itself, or asks for its approval.
 func (p retrySchedule) schedule(t *tx, afterRelease bool, by Act) {
-	// A plan from an older release has no Origins. Later messages would add theirs, and that part would pass for the whole.
+	// A plan from an older release has no Origins. Later messages would add theirs, and that part would pass for the
+	// whole.
 	if len(p.Origins) == 0 && !p.redirects() {
 		p.Origins = p.sources(t)
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 )
 
-// This file adds messages to a plan that keeps trying (see [Retry]), while it waits for its next trial. These are its own
-// copies that have failed again, and newer failures that match its filter. Both have arrived after all that the plan has,
-// so they join its end, and its cursor never goes back. Start with [planScheduler.tendWaiting].
+// This file adds messages to a plan that keeps trying (see [Retry]), while it waits for its next trial. These are its
+// own copies that have failed again, and newer failures that match its filter. Both have arrived after all that the
+// plan has, so they join its end, and its cursor never goes back. Start with [planScheduler.tendWaiting].
 
 // followedMessages is what a plan with a [Retry] knows of the messages that have arrived since it was made.
 type followedMessages struct {
@@ -189,7 +189,8 @@ func (intake *planIntake) addTo(t *tx, p *planRecord) error {
 	if p.Total > totalBefore {
 		systemAct.audit(t, Event{Action: "newer messages added", Plan: p.ID, Count: p.Total - totalBefore})
 	}
-	if hadSentAll && len(copies) == 0 && !p.Retry.AfterRelease { // the messages have only just failed, so it waits before it tries them
+	if hadSentAll && len(copies) == 0 && !p.Retry.AfterRelease {
+		// The messages have only just failed, so it waits before it tries them.
 		p.Retry.NextAt = t.Now.Add(p.Retry.pause())
 	}
 	return nil

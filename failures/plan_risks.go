@@ -38,7 +38,7 @@ func (r *Request) keepsExpiration() bool {
 	return r.Expiration != "" && r.Expiration != triage.ExpirationDrop
 }
 
-// risksAt returns the risks of sending left more messages to a target.
+// risksAt returns the risks at one target. left is how many messages it has yet to get.
 func (p *Plan) risksAt(t Target, left int64) []Risk {
 	move := p.move()
 	move.Count = left
@@ -98,6 +98,7 @@ func (ps Plans) AcceptRisks(ctx context.Context, id int64, codes []string, by Ac
 	})
 }
 
+// needsCheck reports whether [planExecutor.checkTargets] is due before the plan sends.
 func (p *planRecord) needsCheck() bool {
 	return oneOf(p.Kind, Replay, GiveBack) && p.Stage.Active() && !p.RoomChecked
 }
@@ -144,8 +145,8 @@ func (p *planRecord) stopIfRefused(t *tx, targets []Target) {
 			switch {
 			case overflows && !overflowAccepted:
 				reasons = append(reasons, risk.String())
-				// If the check only demands a yes, as with a rate, a server cannot ask for it. So it stops the plan, and
-				// takes the next start for that yes.
+				// If the check only demands a yes, as with a rate, a server cannot ask for it. So it stops the plan,
+				// and takes the next start for that yes.
 				if risk.Level == queues.Ask || target.Seen.stopsOnce() {
 					p.OverflowKnown = true
 				}

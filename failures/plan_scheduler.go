@@ -32,7 +32,8 @@ func (s *planScheduler) startAll(ctx context.Context, tasks *periodicTasks, runn
 	err := s.db.read(ctx, "looking for plans", func(t *tx) error {
 		open := openPlans(t)
 		for _, p := range open {
-			// A running server would store the returned messages again at once, so [Server.GiveBack] carries those plans out.
+			// A running server would store the returned messages again at once, so [Server.GiveBack] carries those
+			// plans out.
 			isActiveGiveBack := p.Kind == GiveBack && p.Stage.Active()
 			if s.canClaim(t, p, open) && !isActiveGiveBack {
 				claimable = append(claimable, p.ID)

@@ -12,8 +12,8 @@ import (
 
 // After a restore from a backup, or a failover that loses commits, the store has gone back in time. Nothing in it looks
 // wrong, but it lacks the latest failures, and its plans may send messages again. This file has what then follows: a
-// warning, stopped plans and ended sessions. A restore is either certain, or only suspected because a crash looks the same.
-// restore_detector.go notices both.
+// warning, stopped plans and ended sessions. A restore is either certain, or only suspected because a crash looks the
+// same. restore_detector.go notices both.
 
 // These are kept as counters, because a store that has not been migrated needs them too. Times are in microseconds.
 const (
@@ -101,7 +101,8 @@ func beginRestoreWarning(t *tx, from int64) {
 	}
 }
 
-// stopRestoredPlans stops the plans that would send without a person, because the backup does not know what they have sent since.
+// stopRestoredPlans stops the plans that would send without a person, because the backup does not know what they have
+// sent since.
 func stopRestoredPlans(t *tx, happened string) {
 	why := systemActf("the store %s, so this plan may have sent its messages already: check that before you start it again", happened)
 	for _, p := range openPlans(t) {

@@ -96,8 +96,8 @@ func (d *restoreDetector) isPromptRestart(t *tx, last failuredb.Server, timeline
 		limit = failuredb.MaxStandbyWait
 	}
 	silence := t.Now.Sub(last.At)
-	// This server's wait for the database is not held against it, unless that is a database server which was away without
-	// a failover. It may then have been down for a restore.
+	// This server's wait for the database is not held against it, unless that is a database server which was away
+	// without a failover. It may then have been down for a restore.
 	if !d.db.Standbys.Possible() || failedOver {
 		silence -= time.Since(began)
 	}
@@ -142,7 +142,8 @@ func (d *restoreDetector) compareStorage(ctx context.Context, onCopy func(*tx)) 
 
 // recordLoss records a restore after a running server has found that commits have vanished.
 func recordLoss(t *tx, loss failuredb.Loss) {
-	if timeOf(t.Counters[counterRestoredAt]).After(loss.Until) && !restoreSuspected(t) { // it is recorded already, as by another server
+	if timeOf(t.Counters[counterRestoredAt]).After(loss.Until) && !restoreSuspected(t) {
+		// It is recorded already, as by another server.
 		return
 	}
 	from := t.Counters[counterServedAt]

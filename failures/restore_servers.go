@@ -49,8 +49,8 @@ func (h serverHistory) report(t *tx, standbys *failuredb.Standbys, staying bool)
 	}
 	h.checkFailover(t)
 	h.followOlder(t, previous.At)
-	// Judge the others by the previous heartbeat. After an outage of the database all records are old, and their servers
-	// need time to renew them.
+	// Judge the others by the previous heartbeat. After an outage of the database all records are old, and their
+	// servers need time to renew them.
 	ranUntil := previous.At
 	if !staying {
 		ranUntil = t.Now

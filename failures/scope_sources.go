@@ -91,7 +91,8 @@ func (p *planRecord) sources(t *tx) []Source {
 		for _, s := range t.knownSources() {
 			brokers[s.Broker] = brokers[s.Broker] || p.Places[s.place]
 		}
-		// Sources also has the queues of the messages that the plan has left out, but Places does not show their brokers.
+		// Sources also has the queues of the messages that the plan has left out, but Places does not show their
+		// brokers.
 		leftSomeOut := len(p.Refused)+len(p.Taken) > 0 || p.Beyond > 0
 		mayHaveTouched := func(s placedSource) bool { return leftSomeOut || brokers[s.Broker] }
 		for queue := range p.Sources {

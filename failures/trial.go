@@ -64,6 +64,7 @@ func (tr *Trial) recordSent(now time.Time) {
 	tr.QuietAt = time.Time{}
 }
 
+// recordUnsent counts a copy that could not be published as one that was sent, and has failed.
 func (tr *Trial) recordUnsent(now time.Time, err error) {
 	tr.recordSent(now)
 	tr.Heard++
@@ -196,7 +197,7 @@ func (p trialView) expectRetry(t *tx, was State, fate string) {
 // awaitRetries reports whether a failed trial should wait before it stops the plan, because retries that are under way
 // could still save it. If so, it explains the wait in Note.
 func (p trialView) awaitRetries(t *tx) bool {
-	finishes := p.reachedAll() && p.Retry == nil
+	finishes := p.reachedAll() && p.Retry == nil // then there is nothing left to stop
 	mayRecover := p.failed() && p.Trial.tolerates(p.Trial.Failed-p.Retried)
 	if !mayRecover || finishes || !t.Now.Before(p.RetriedBy) {
 		return false

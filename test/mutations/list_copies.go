@@ -133,9 +133,9 @@ var copyMutations = []mutation{
 	{
 		name: "discard-whole-topic-list", part: verbs,
 		harm: "A discard for one topic of a Kafka group removes the failures of all its topics.",
-		file: "internal/cli/queuesession/queue_names.go",
-		from: `return l, cmdutil.Usagef("%s: name that queue", fact)`,
-		to:   "",
+		file: "internal/cli/queuesession/resolve_moving.go",
+		from: `return listing, cmdutil.Usagef("%s: name that queue", partOfListText(name, list))`,
+		to:   "listing = r.catalog.Of(ctx, list)",
 		pkg:  "test/kafkaops", test: "TestList_works_with_the_commands/kafka4",
 	},
 }

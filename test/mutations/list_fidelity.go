@@ -101,9 +101,9 @@ var fidelityMutations = []mutation{
 	{
 		name: "store-discard-joins-flags-with-or", part: verbs,
 		harm: "A discard in the store takes the messages that match any of its flags.",
-		file: "internal/cli/queuesession/selector.go",
-		from: `func(p string) bool { return p == "" }), " "))`,
-		to:   `func(p string) bool { return p == "" }), " OR "))`,
+		file: "internal/cli/queuesession/selector_filter.go",
+		from: `" ")) // A space means AND.`,
+		to:   `" OR "))`,
 		pkg:  "test/fidelity", test: "TestRemovalsFromAStore/discard",
 	},
 	{

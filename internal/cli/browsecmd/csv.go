@@ -28,10 +28,10 @@ type messageCSV struct {
 }
 
 // newMessageCSV warns if the rules of a store are unknown, because a file is made to be passed on.
-func newMessageCSV(w *csvlist.Writer, at *queuesession.Location, fields []string) *messageCSV {
-	c := &messageCSV{Writer: w, fields: fields, hiding: at.Broker.Runtime.Hiding()}
+func newMessageCSV(w *csvlist.Writer, at *queuesession.Session, fields []string) *messageCSV {
+	c := &messageCSV{Writer: w, fields: fields, hiding: at.Runtime.Hiding()}
 	if err := at.Broker.StoreErr; at.Broker.Store == nil && err != nil && !cmdutil.IsAny(err, storesession.ErrNotConfigured, failures.ErrNoStore) {
-		at.Broker.Runtime.Warnf("the failure store cannot be read, so this file does not hide the values that it hides")
+		at.Runtime.Warnf("the failure store cannot be read, so this file does not hide the values that it hides")
 	}
 	return c
 }
@@ -50,13 +50,13 @@ func (c *messageCSV) add(m *broker.Stored) error {
 }
 
 // addGaps puts into the file what the warnings have said.
-func (c *messageCSV) addGaps(at *queuesession.Location) {
+func (c *messageCSV) addGaps(at *queuesession.Session) {
 	for _, gap := range at.Scope().NotRead {
 		c.AddGap(gap)
 	}
 }
 
-func (p *peekPrinter) writeCSV(ctx context.Context, at *queuesession.Location, source string, s triage.Selection, limit int) error {
+func (p *peekPrinter) writeCSV(ctx context.Context, at *queuesession.Session, source string, s triage.Selection, limit int) error {
 	fields := p.chosen
 	if len(fields) == 0 {
 		fields = []string{"body"}
@@ -65,10 +65,13 @@ func (p *peekPrinter) writeCSV(ctx context.Context, at *queuesession.Location, s
 		list := newMessageCSV(w, at, fields)
 		list.begin()
 		defer list.addGaps(at)
-		err := at.BrowseEach(ctx, p.Runtime, source, func(place triage.Place, depth broker.Depth) (bool, error) {
+		err := at.Reader.BrowseEach(ctx, source, func(queue queuesession.Browsable) (bool, error) {
+			queue.PrintHeading(p.Runtime)
+			place := queue.Place
+			depth := queue.Depth
 			outcome, err := triage.List(ctx, at.Broker, place, triage.ListOptions{Select: s, Window: triage.WindowOf(depth), Ambiguous: true}, list.add)
 			csvlist.AddUnchecked(w, outcome.Unchecked)
-			at.Coverage.WarnIfDoubtful(p.Runtime, place.Queue, outcome)
+			at.Coverage.RecordScan(place.Queue, outcome).Print(p.Runtime)
 			if err == nil && outcome.Gone > 0 && !depth.Approximate {
 				w.AddGap("somebody else took messages of " + place.Queue + " meanwhile")
 			}
@@ -77,7 +80,7 @@ func (p *peekPrinter) writeCSV(ctx context.Context, at *queuesession.Location, s
 			}
 			return false, err
 		})
-		at.Coverage.Gaps = append(at.Coverage.Gaps, at.NotBrowsed(ctx, w.Rows())...)
+		at.Coverage.Gaps = append(at.Coverage.Gaps, at.Reader.NotBrowsed(ctx, w.Rows())...)
 		return err
 	})
 }
@@ -113,7 +116,7 @@ func (c *parkedCSV) writeGroups(groups []*triage.Group) (err error) {
 func (l *parkedListing) writeCSV(ctx context.Context, b app.Broker) error {
 	var failed error
 	err := l.WriteCSV(0, func(w *csvlist.Writer) error {
-		l.csv = &parkedCSV{messageCSV: newMessageCSV(w, &l.location, nil)}
+		l.csv = &parkedCSV{messageCSV: newMessageCSV(w, l.session, nil)}
 		if l.listMessages {
 			l.csv.begin()
 		} else {
@@ -130,7 +133,7 @@ func (l *parkedListing) writeCSV(ctx context.Context, b app.Broker) error {
 		if l.unchecked > 0 {
 			w.AddGap(coverage.Unchecked)
 		}
-		l.csv.addGaps(&l.location)
+		l.csv.addGaps(l.session)
 		if l.listMessages {
 			return nil
 		}

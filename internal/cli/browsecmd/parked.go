@@ -34,7 +34,8 @@ const (
 // of them.
 type parkedListing struct {
 	*cmdutil.Runtime
-	location     queuesession.Location
+	where        queuesession.Flags
+	session      *queuesession.Session // nil until the broker is open
 	selector     queuesession.Selector
 	listMessages bool // list single messages, however many
 	groupsOnly   bool // with --messages=false
@@ -89,9 +90,7 @@ func NewParked(r *cmdutil.Runtime) *cobra.Command {
 		tallies: map[string]queuesession.QueueCount{}, depths: map[string]broker.Depth{}, facts: map[string]*groupFacts{},
 		postponedOf: map[string]int{}, needsFrom: map[string]bool{}, messageIDs: map[string]int{}, leads: groupblock.Leads{},
 	}
-	l.location.Purpose.ReadsAll = true
 	l.selector.OnlyReads = true
-	l.location.Purpose.AsksForDiscovered = true
 	cmd := &cobra.Command{
 		Use:   "parked [Q…]",
 		Short: "Show which messages failed and why, in all queues or in some",
@@ -113,42 +112,60 @@ func NewParked(r *cmdutil.Runtime) *cobra.Command {
 				l.selector.Limit = cmdutil.GivenLimit(cmd, l.selector.Limit)
 			}
 			l.queues = queues
-			if done, err := l.location.Flags.OnConsole(cmd.Context(), r, queues, &l.selector, l.showStore); done {
+			inStore, err := l.selector.SelectOnConsole(cmd.Context(), r, &l.where, queues)
+			if err != nil {
 				return err
 			}
-			if len(queues) == 0 && l.selection.Empty() && l.location.Flags.From == "" && !l.location.Flags.NoStore && r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables) == "" {
-				if d, err := l.location.Flags.Store.Open(cmd.Context(), r); err == nil {
+			if inStore != nil {
+				defer inStore.Store.Close()
+				return l.showStore(cmd.Context(), inStore.Store, inStore.Filter)
+			}
+			if len(queues) == 0 && l.selection.Empty() && l.where.From == "" && !l.where.NoStore && r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables) == "" {
+				if d, err := l.where.Store.Open(cmd.Context(), r); err == nil {
 					defer d.Close()
 					l.Notef("no broker is named, so this is the failure store, as holdfast groups shows it")
 					return l.showStore(cmd.Context(), d, "")
 				}
 			}
-			return l.location.WithQueues(cmd.Context(), r, &queues, func(b app.Broker) error {
-				l.queues = queues
-				l.queueNames = b
-				l.namesPlace = cmd.Flags().Changed("from") || len(queues) == 0 && l.location.Flags.From != ""
-				if r.CSV() {
-					return l.writeCSV(cmd.Context(), l.location.Broker)
-				}
-				return l.run(cmd.Context(), l.location.Broker)
-			})
+			return l.runOnBroker(cmd.Context())
 		},
 	}
-	l.location.Flags.AddWithDiscovery(cmd)
+	l.where.AddWithDiscovery(cmd)
 	l.selector.Add(cmd, cmdutil.DefaultListLimit, "browse the first `N` messages of each queue; 0 browses all")
 	cmd.Flags().BoolVar(&l.listMessages, "messages", false, "list each message with its id; --messages=false lists none, and in JSON only the groups")
 	return cmd
 }
 
+func (l *parkedListing) runOnBroker(ctx context.Context) (err error) {
+	l.session, err = queuesession.Open(ctx, l.Runtime, &l.where, queuesession.Options{ScansOnce: true})
+	if err != nil {
+		return err
+	}
+	defer l.session.Close(ctx, &err)
+	l.session.Reader.AsksAboutDiscovered = true
+	if err := l.session.Resolve(ctx, queuesession.ForReading, l.queues); err != nil {
+		return err
+	}
+	l.queues = l.session.Queues.Named.Sources
+	l.queueNames = l.session.Driver
+	l.namesPlace = l.where.From != "" || len(l.queues) == 0 && l.session.Queues.Named.From != ""
+	if l.CSV() {
+		return l.writeCSV(ctx, l.session.Broker)
+	}
+	return l.run(ctx, l.session.Broker)
+}
+
 func (l *parkedListing) run(ctx context.Context, b app.Broker) error {
-	spots, err := l.findQueues(ctx, b)
+	spots, err := l.findQueues(ctx)
 	if err != nil {
 		return err
 	}
 	l.severalPlaces = len(spots) > 1
 	suspects := l.findSuspects(ctx)
 	l.findArchives(ctx)
-	l.location.Broker.ReadAhead(ctx, spots, l.selector.Limit)
+	if l.session.Catalog.CostlyList {
+		l.session.Broker.ReadAhead(ctx, spots, l.selector.Limit)
+	}
 	var errs []error
 	var looked []queuesession.ListedQueue
 	for _, s := range spots {
@@ -158,7 +175,7 @@ func (l *parkedListing) run(ctx context.Context, b app.Broker) error {
 		}
 		if err != nil {
 			errs = append(errs, err)
-			l.location.Coverage.Gaps = append(l.location.Coverage.Gaps, queues.Gap{Queue: s.Queue, Why: render.FirstLine(err.Error())})
+			l.session.Coverage.Gaps = append(l.session.Coverage.Gaps, queues.Gap{Queue: s.Queue, Why: render.FirstLine(err.Error())})
 			continue
 		}
 		looked = append(looked, s)
@@ -173,18 +190,18 @@ func (l *parkedListing) run(ctx context.Context, b app.Broker) error {
 	if l.seen == 0 && len(suspects) == 0 {
 		l.noteWaitingCopies()
 		l.noteDelayQueues(ctx)
-		defer l.location.Broker.WarnIfGroupInStore(ctx, l.selection.Groups)
+		defer func() { l.session.Broker.FindGroupsInStore(ctx, l.selection.Groups).Print(l.Runtime) }()
 	}
 	return errors.Join(append(errs, l.print(ctx, looked), l.printSuspects(suspects))...)
 }
 
 // findQueues returns the queues of the named sources, or discovers all. It counts waiting retries, which a browse could delay.
-func (l *parkedListing) findQueues(ctx context.Context, b app.Broker) (spots []queuesession.ListedQueue, err error) {
-	at := &l.location
+func (l *parkedListing) findQueues(ctx context.Context) (spots []queuesession.ListedQueue, err error) {
+	at := l.session.Queues
 	var all queues.Listing
 	switch {
 	case len(l.queues) > 0:
-		for _, target := range at.NamedTargets(b, l.withFailureQueues(ctx)) {
+		for _, target := range at.TargetsOf(l.withFailureQueues(ctx)) {
 			spots = append(spots, queuesession.ListedQueue{Place: target.Place})
 		}
 		for _, other := range at.Named.Others {
@@ -193,15 +210,17 @@ func (l *parkedListing) findQueues(ctx context.Context, b app.Broker) (spots []q
 			}
 		}
 		for _, listing := range at.Named.Listings {
-			at.Catalog.AddBlindSpots(ctx, &listing)
+			l.session.Catalog.AddBlindSpots(ctx, &listing)
 			all.Merge(listing)
 		}
-	case at.Flags.From != "":
-		return []queuesession.ListedQueue{{Place: triage.Place{Queue: at.Flags.From}}}, nil
+	case at.Named.From != "":
+		return []queuesession.ListedQueue{{Place: triage.Place{Queue: at.Named.From}}}, nil
 	default:
-		all.Queues, err = at.DiscoverQueues(ctx, l.Runtime)
+		var notices queuesession.Notices
+		all.Queues, notices, err = at.Discover(ctx)
+		notices.Print(l.Runtime)
 		all.Whole = err == nil
-		at.Catalog.AddBlindSpots(ctx, &all)
+		l.session.Catalog.AddBlindSpots(ctx, &all)
 	}
 	for _, q := range all.Queues {
 		discovered := len(l.queues) == 0 && q.Role != queues.RoleRetry
@@ -231,8 +250,8 @@ func (l *parkedListing) hasOnlyCopies(all queues.Listing, s queuesession.ListedQ
 // withFailureQueues leaves out the named queues in which nothing has ever been parked or dead-lettered.
 func (l *parkedListing) withFailureQueues(ctx context.Context) []string {
 	names := slices.Clone(l.queues)
-	for _, listing := range l.location.Named.Listings {
-		if l.location.HasNoFailureQueue(ctx, listing) {
+	for _, listing := range l.session.Queues.Named.Listings {
+		if l.session.Queues.HasNoFailureQueue(ctx, listing) {
 			names = slices.DeleteFunc(names, func(name string) bool { return name == listing.Source })
 			l.notes = append(l.notes, "no parked or dead-letter queue of "+listing.Source+" was found. If it has one, see --from and --shared")
 		}
@@ -259,7 +278,7 @@ func (l *parkedListing) isDoubtful(s queuesession.ListedQueue) bool {
 	}
 	q := s.Found
 	if q.Role == "" {
-		q = l.location.Describe(s.Queue)
+		q = l.session.Queues.Describe(s.Queue)
 	}
 	return q.Role == queues.RoleDead && q.Doubtful()
 }
@@ -269,7 +288,7 @@ func (l *parkedListing) scan(ctx context.Context, b app.Broker, s queuesession.L
 	if depth.Empty() {
 		return o, 0, nil
 	}
-	isStored := l.location.Broker.StoredQueues[s.Queue] != nil // then it reads only what serve has accepted as failed
+	isStored := l.session.Broker.StoredPlace(s.Queue) != nil // then it reads only what serve has accepted as failed
 	needsRecord := !isStored && l.isDoubtful(s)
 	options := triage.ListOptions{Select: l.selection, Look: l.selector.Limit, Window: triage.WindowOf(depth), Ambiguous: true}
 	o, err = triage.List(ctx, b, s.Place, options, func(m *broker.Stored) error {
@@ -315,7 +334,7 @@ func (l *parkedListing) browse(ctx context.Context, b app.Broker, s queuesession
 		shut = withUnreached(shut, s, depth, outcome)
 		depth.Messages = l.correctEstimate(s.Queue, depth.Messages, &outcome)
 	}
-	l.location.Coverage.WarnIfDoubtful(l.Runtime, s.Queue, outcome)
+	l.session.Coverage.RecordScan(s.Queue, outcome).Print(l.Runtime)
 	expectsNoReader := s.Found.Role == "" || s.Found.Role == queues.RoleParked // others have consumers of their own
 	if queuesession.TakenByOthers(outcome) > 0 && !expectsNoReader {
 		shut = queuesession.SkippedQueue{ListedQueue: s, Messages: shut.Messages + outcome.Gone, Why: cmp.Or(shut.Why, "another client has just taken them; look again")}
@@ -326,7 +345,7 @@ func (l *parkedListing) browse(ctx context.Context, b app.Broker, s queuesession
 	if shut.Why != "" {
 		l.skipped = append(l.skipped, shut)
 	} else if expectsNoReader {
-		l.location.Coverage.WarnOfOtherReaders(l.Runtime, s.Queue, depth.Consumers+queuesession.TakenByOthers(outcome))
+		l.session.Coverage.RecordOtherReaders(s.Queue, depth.Consumers+queuesession.TakenByOthers(outcome)).Print(l.Runtime)
 	}
 	own := make([]*sourceSummary, 0, len(shares))
 	for _, of := range shares {
@@ -369,8 +388,8 @@ func (l *parkedListing) correctEstimate(queue string, estimate int, o *triage.Ou
 func (l *parkedListing) countBrowsable(ctx context.Context, b app.Broker, s queuesession.ListedQueue) (depth broker.Depth, shut queuesession.SkippedQueue, err error) {
 	found := s.Found
 	found.Name = s.Queue
-	depth, why, err := l.location.DepthOfDiscovered(ctx, l.Runtime, b, found)
-	shut = l.location.Coverage.HiddenIn(s)
+	depth, why, err := l.session.Reader.CountDiscovered(ctx, b, found, queuesession.Browse)
+	shut = l.session.Coverage.HiddenIn(s)
 	if why != "" {
 		shut = queuesession.SkippedQueue{ListedQueue: s, Messages: depth.Messages + shut.Messages, Why: why}
 		depth.Messages = 0
@@ -470,10 +489,10 @@ func (l *parkedListing) addToText(at queuesession.ListedQueue, m *broker.Stored,
 // noteLeftOut records the messages of a queue that the listing leaves out.
 func (l *parkedListing) noteLeftOut(s queuesession.ListedQueue, depth broker.Depth, o triage.Outcome) {
 	if o.Incomplete != "" {
-		l.location.Coverage.Gaps = append(l.location.Coverage.Gaps, queues.Gap{Queue: s.Queue, Why: o.Incomplete})
+		l.session.Coverage.Gaps = append(l.session.Coverage.Gaps, queues.Gap{Queue: s.Queue, Why: o.Incomplete})
 	}
 	if n := depth.Messages - o.Total - o.MoreParts; n > 0 {
-		l.location.Coverage.Gaps = append(l.location.Coverage.Gaps, queues.Gap{Queue: s.Queue, Why: textfmt.Count(n, "message") + " beyond --limit"})
+		l.session.Coverage.Gaps = append(l.session.Coverage.Gaps, queues.Gap{Queue: s.Queue, Why: textfmt.Count(n, "message") + " beyond --limit"})
 	}
 	l.unmatched += o.Unmatched - o.Unchecked.Count
 	l.unchecked += o.Unchecked.Count
@@ -495,7 +514,7 @@ func (l *parkedListing) warnOfRemovals(ctx context.Context, spots []queuesession
 		if strings.HasPrefix(s.Queue, l.Namespace+".retry.") { // its messages expire back into their queue
 			continue
 		}
-		if q := l.location.Describe(s.Queue); q.Forwards || s.Found.Forwards {
+		if q := l.session.Queues.Describe(s.Queue); q.Forwards || s.Found.Forwards {
 			if when := cmp.Or(s.Found.Removals, q.Removals); when != "" {
 				l.Warnf("RabbitMQ sends the messages of %s on to its dead-letter exchange %s", s.Queue, when)
 			}
@@ -506,7 +525,7 @@ func (l *parkedListing) warnOfRemovals(ctx context.Context, spots []queuesession
 			others = append(others, s.Queue)
 		}
 	}
-	found, _ := l.RemovalWarnings(ctx, &l.location.Flags.Management, others) // named queues can be listed without the API
+	found, _ := l.RemovalWarnings(ctx, &l.where.Management, others) // named queues can be listed without the API
 	for _, sentence := range append(cmdutil.DescribeRemovals(known), found...) {
 		l.Warnf("%s", sentence)
 	}

@@ -32,7 +32,7 @@ func (l *parkedListing) remark(text string) { l.nextSteps = append(l.nextSteps, 
 // advise prints the next commands. It prints none if a flag named the broker, whose URL may have a password.
 func (l *parkedListing) advise(ctx context.Context, groups []listedGroup) {
 	mayBeStuck := l.seen == 0 && !l.suspected && l.selection.Empty() && len(l.sourceStates) > 0
-	if l.BrokerURL != "" || l.location.Flags.Management.URL != "" {
+	if l.BrokerURL != "" || l.where.Management.URL != "" {
 		if mayBeStuck {
 			l.Notef("%s, holdfast queue looks for the cause", ifStuck)
 		}
@@ -101,7 +101,7 @@ func (l *parkedListing) showCommand(e triage.Entry) string {
 	words := "show"
 	own, _ := l.queueNames.ParkedPlace(e.OriginQueue)
 	switch {
-	case own == e.Queue && l.location.Flags.Shared: // only that flag made it the source's parked queue
+	case own == e.Queue && l.where.Shared: // only that flag made it the source's parked queue
 		words += " --shared"
 	case own == e.Queue, !l.namesPlace && !queuesession.IsPosition(id) && l.showFinds(e):
 	default:
@@ -112,16 +112,16 @@ func (l *parkedListing) showCommand(e triage.Entry) string {
 
 // showFinds reports whether the name of its source leads show to e. It reads a hold only where that is free.
 func (l *parkedListing) showFinds(e triage.Entry) bool {
-	if l.location.Flags.AcceptCharge || !slices.Contains(l.queues, e.OriginQueue) {
+	if l.session.Reader.AllowsSideEffects || !slices.Contains(l.queues, e.OriginQueue) {
 		return false
 	}
-	return e.Queue == l.queueNames.HoldPlace(e.OriginQueue) || e.Queue == l.location.QueueFor(l.queueNames, e.OriginQueue).Queue
+	return e.Queue == l.queueNames.HoldPlace(e.OriginQueue) || e.Queue == l.session.Queues.PlaceOf(e.OriginQueue).Queue
 }
 
 // command completes a command that somebody can copy, whatever the names of the queues are.
 func (l *parkedListing) command(words string, queues []string) string {
 	words += queuesession.OwnHeaderArgs()
-	if l.location.Flags.NoStore {
+	if l.where.NoStore {
 		words += " --no-store"
 	}
 	return l.brokerCommand(words, queues)
@@ -129,7 +129,7 @@ func (l *parkedListing) command(words string, queues []string) string {
 
 // brokerCommand is for a command that reads neither a store nor other libraries' headers.
 func (l *parkedListing) brokerCommand(words string, queues []string) string {
-	if l.location.Flags.AcceptCharge {
+	if l.session.Reader.AllowsSideEffects {
 		words += " --allow-side-effects"
 	}
 	return l.plainCommand(words, queues)
@@ -152,17 +152,17 @@ func (l *parkedListing) findArchives(ctx context.Context) {
 	if l.JSON() || l.CSV() {
 		return
 	}
-	for _, listing := range l.location.Named.Listings {
+	for _, listing := range l.session.Queues.Named.Listings {
 		kept := listing.Kept()
-		if l.namesPlace || len(kept) < 2 && !l.location.Flags.AcceptCharge { // nobody has consumed a queue that is read without consent
+		if l.namesPlace || len(kept) < 2 && !l.session.Reader.AllowsSideEffects { // nobody has consumed a queue that is read without consent
 			continue
 		}
-		isArchive := func(q queues.FailureQueue) bool { return l.location.Catalog.ArchiveSign(ctx, listing, q) != "" }
+		isArchive := func(q queues.FailureQueue) bool { return l.session.Catalog.ArchiveSign(ctx, listing, q) != "" }
 		archives := slices.DeleteFunc(kept, func(q queues.FailureQueue) bool { return !isArchive(q) })
 		if len(archives) == 0 {
 			continue
 		}
-		if best := l.location.Catalog.Choose(ctx, listing); len(best) > 1 && slices.ContainsFunc(best, isArchive) { // a person must choose
+		if best := l.session.Catalog.Choose(ctx, listing); len(best) > 1 && slices.ContainsFunc(best, isArchive) { // a person must choose
 			archives = append(archives, best...)
 		}
 		for _, q := range archives {

@@ -34,7 +34,7 @@ func (l *parkedListing) hasFilterBesideGroups() bool {
 // idOf prefers the message id, which publish and the logs print. A producer may repeat that, and a command would then
 // take another message. So it must be the only one in a listing that has left nothing out.
 func (l *parkedListing) idOf(e triage.Entry) (id string, isFailureID bool) {
-	isUnique := l.messageIDs[e.MessageID] == 1 && l.selection.Empty() && l.unread == 0 && len(l.location.Coverage.Gaps) == 0
+	isUnique := l.messageIDs[e.MessageID] == 1 && l.selection.Empty() && l.unread == 0 && len(l.session.Coverage.Gaps) == 0
 	switch {
 	case e.LibraryID != "":
 		return e.LibraryID, false

@@ -67,7 +67,7 @@ type gapLine struct {
 }
 
 func (l *parkedListing) allGaps() []queues.Gap {
-	gaps := slices.Concat(l.location.Coverage.Gaps, l.gaps)
+	gaps := slices.Concat(l.session.Coverage.Gaps, l.gaps)
 	for _, s := range l.skipped {
 		gaps = append(gaps, queues.Gap{Queue: s.Queue, Why: s.Why})
 	}
@@ -98,14 +98,14 @@ func (l *parkedListing) printNothing(looked []queuesession.ListedQueue) error {
 	if vhost := app.VHostOf(l.FlagOrEnv(l.BrokerURL, cmdutil.BrokerVariables)); vhost != "" {
 		l.notes = append(l.notes, fmt.Sprintf("this covers only the virtual host %q: holdfast doctor --all-vhosts looks at all", vhost))
 	}
-	if queuesession.OnKafka(l.Runtime) && len(l.queues) == 0 && l.location.Flags.From == "" {
+	if queuesession.OnKafka(l.Runtime) && len(l.queues) == 0 && l.session.Queues.Named.From == "" {
 		l.notes = append(l.notes, "Kafka hides the topics for which your user has no permission: holdfast provision prints the ACLs")
 	}
 	question := coverage.Messages(!l.selection.Empty())
 	if question == coverage.Failures && (len(looked) == 0 || l.suspected) {
 		question = coverage.Parked
 	}
-	if len(l.queues) == 0 && l.location.Flags.From == "" {
+	if len(l.queues) == 0 && l.session.Queues.Named.From == "" {
 		l.notes = append(l.notes, "a message on which a consumer fails again and again is in no such queue: holdfast doctor looks for that, and so does holdfast queue QUEUE")
 	}
 	_, err := fmt.Fprintln(l.Stdout, l.scope(looked).Empty(question))
@@ -116,7 +116,7 @@ func (l *parkedListing) printNothing(looked []queuesession.ListedQueue) error {
 // noteOtherNamespaces is for an empty answer, and for each named queue of which no failure queue was found.
 func (l *parkedListing) noteOtherNamespaces(ctx context.Context) {
 	var sources []string
-	for _, listing := range l.location.Named.Listings {
+	for _, listing := range l.session.Queues.Named.Listings {
 		if listing.Source != "" && (!l.hasFoundAny() || len(listing.Kept()) == 0) {
 			sources = append(sources, listing.Source)
 		}
@@ -125,7 +125,7 @@ func (l *parkedListing) noteOtherNamespaces(ctx context.Context) {
 		sources = []string{""}
 	}
 	for _, source := range sources {
-		note := queuesession.NamespaceNote(ctx, l.Runtime, l.location.Broker.Broker, source)
+		note := queuesession.NamespaceNote(ctx, l.Runtime, l.session.Driver, source)
 		if note != "" && !slices.Contains(l.notes, note) {
 			l.notes = append(l.notes, note)
 		}
@@ -165,7 +165,7 @@ func (l *parkedListing) scope(looked []queuesession.ListedQueue) coverage.Scope 
 	if len(names) == 0 {
 		names = []string{"this broker (no parked or dead-letter queue was found)"}
 	}
-	s := l.location.Scope(names...)
+	s := l.session.Scope(names...)
 	for _, gap := range l.gaps {
 		s.AddGap(gap.String())
 	}

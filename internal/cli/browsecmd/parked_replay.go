@@ -14,7 +14,7 @@ const (
 
 func (l *parkedListing) hasStoredMessages() bool {
 	for _, facts := range l.facts {
-		if slices.ContainsFunc(sortedKeys(facts.places), func(place string) bool { return l.location.Broker.StoredQueues[place] != nil }) {
+		if slices.ContainsFunc(sortedKeys(facts.places), func(place string) bool { return l.session.Broker.StoredPlace(place) != nil }) {
 			return true
 		}
 	}
@@ -51,7 +51,7 @@ func (l *parkedListing) suggestReplay(purpose string, a replayArgs) {
 // choicesOf returns the operands of each suggested replay. Whoever has typed a topic gets one for each group that has
 // failures, because its groups may be different services, of which only one is fixed.
 func (l *parkedListing) choicesOf(queues []string) (choices [][]string) {
-	if !l.location.Named.HasTopic() || len(queues) < 2 {
+	if !l.session.Queues.Named.HasTopic() || len(queues) < 2 {
 		return [][]string{queues}
 	}
 	failed := l.sources()
@@ -103,7 +103,7 @@ func (l *parkedListing) adviseReplayOfAll(all []listedGroup) {
 			return
 		}
 	}
-	l.suggestReplay("all groups", replayArgs{shared: l.location.Flags.Shared, malformed: onlyMalformed, queues: l.queues})
+	l.suggestReplay("all groups", replayArgs{shared: l.where.Shared, malformed: onlyMalformed, queues: l.queues})
 }
 
 // locate returns the arguments with which a replay finds the messages of g.
@@ -117,12 +117,12 @@ func (l *parkedListing) locate(g listedGroup, known []string) replayArgs {
 	}
 	switch {
 	case l.namesPlace:
-		a.from = l.location.Flags.From
-	case l.location.Flags.Shared, slices.Contains(l.queues, l.Namespace): // its parked queue is the one that all share
+		a.from = l.session.Queues.Named.From
+	case l.where.Shared, slices.Contains(l.queues, l.Namespace): // its parked queue is the one that all share
 		a.shared = true
 	case len(l.queues) == 1 && !slices.Contains(a.queues, l.queues[0]): // as in the shared queue of another namespace, or for a topic
 		a.from = sortedKeys(g.places)[0]
-	case l.location.Flags.AcceptCharge && len(l.queues) == 0:
+	case l.session.Reader.AllowsSideEffects && len(l.queues) == 0:
 		a.from = l.narrowToGroupQueue(g)
 	}
 	return a
@@ -132,8 +132,8 @@ func (l *parkedListing) locate(g listedGroup, known []string) replayArgs {
 // browsing has side effects: each scan brings their messages closer to the delivery limit.
 func (l *parkedListing) narrowToGroupQueue(g listedGroup) (from string) {
 	places := sortedKeys(g.places)
-	l.location.Flags.AcceptCharge = slices.ContainsFunc(places, func(queue string) bool { return l.location.SideEffectAccepted[queue] })
-	if !l.location.Flags.AcceptCharge || len(places) > 1 {
+	l.session.Reader.AllowsSideEffects = slices.ContainsFunc(places, func(queue string) bool { return l.session.Reader.ReadWithSideEffects[queue] })
+	if !l.session.Reader.AllowsSideEffects || len(places) > 1 {
 		return ""
 	}
 	return places[0]
@@ -149,9 +149,9 @@ func (l *parkedListing) ownerOfOriginless(ctx context.Context, g listedGroup) st
 	if len(l.queues) == 1 {
 		owner = l.queues[0]
 	} else {
-		owner = l.location.SourceByName(ctx, place)
+		owner = l.session.Queues.SourceByName(ctx, place)
 	}
-	if owner == "" || !l.location.IsOwnDeadLetterQueue(ctx, place, owner, l.depths[place]) {
+	if owner == "" || !l.session.Queues.IsOwnDeadLetterQueue(ctx, place, owner, l.depths[place]) {
 		return ""
 	}
 	return owner

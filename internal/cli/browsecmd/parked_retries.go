@@ -30,7 +30,7 @@ func delayOf(queue string) time.Duration {
 
 // findRetries adds a gap to all for each delay queue that it cannot count.
 func (l *parkedListing) findRetries(ctx context.Context, all *queues.Listing) {
-	catalog := l.location.Catalog
+	catalog := l.session.Catalog
 	l.returning = catalog.Returning(ctx, all, queues.RoleRetry)
 	l.tallyRetries(*all)
 	if all.Whole { // the summary of a named queue counts these
@@ -65,7 +65,7 @@ func (l *parkedListing) adviseRetries() {
 // noteDelayQueues names the messages that the count of retries leaves out, because a producer may have scheduled them.
 func (l *parkedListing) noteDelayQueues(ctx context.Context) {
 	for _, s := range l.sourceStates {
-		for _, q := range l.location.Catalog.DelayedFor(ctx, s.Queue) {
+		for _, q := range l.session.Catalog.DelayedFor(ctx, s.Queue) {
 			note := fmt.Sprintf("%s delays %s for %s. They count as retrying only in a queue with \"retry\" in its name", q.Name, textfmt.Count(q.Messages, "message"), s.Queue)
 			l.notes = append(l.notes, note)
 		}

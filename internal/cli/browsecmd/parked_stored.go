@@ -26,7 +26,7 @@ func (l *parkedListing) showStore(ctx context.Context, d *storesession.Session, 
 		return searchcmd.WriteMessagesCSV(ctx, d, f, nil, l.selector.Limit)
 	case l.CSV():
 		return searchcmd.WriteGroupsCSV(ctx, d, f, 0)
-	case !l.JSON() && len(l.queues) == 1 && l.selection.Empty() && l.location.Flags.From == "":
+	case !l.JSON() && len(l.queues) == 1 && l.selection.Empty() && l.where.From == "":
 		return l.showStoredQueue(ctx, d, f)
 	}
 	return searchcmd.ShowOverview(ctx, d, f)

@@ -54,7 +54,7 @@ func (l *parkedListing) tally(read queueRead, depth broker.Depth, o triage.Outco
 
 // failed counts the failed messages that match, in all queues of the listing.
 func (l *parkedListing) failed() queues.FailedCount {
-	places := []contents.Place{{IsIncomplete: l.hasErrors || len(l.gaps) > 0 || l.location.Coverage.Incomplete}}
+	places := []contents.Place{{IsIncomplete: l.hasErrors || len(l.gaps) > 0 || l.session.Coverage.Incomplete}}
 	for _, read := range l.reads {
 		places = append(places, read.matches)
 	}
@@ -93,7 +93,7 @@ func (l *parkedListing) summarize(ctx context.Context) {
 	if l.CSV() || l.JSON() && l.groupsOnly {
 		return
 	}
-	for _, listing := range l.location.Named.Listings {
+	for _, listing := range l.session.Queues.Named.Listings {
 		if listing.Source != "" && !listing.IsFinal() {
 			l.sourceStates = append(l.sourceStates, l.summarizeSource(ctx, listing))
 		}
@@ -106,12 +106,12 @@ func (l *parkedListing) summarizeSource(ctx context.Context, listing queues.List
 	var unnamed []queues.UnnamedLetters
 	for _, read := range l.reads {
 		if read.Of == listing.Source || slices.Contains(read.Also, listing.Source) {
-			own, apart := l.location.Assign(ctx, tallies[read.Queue], read.Queue, listing.Source, read.origins)
+			own, apart := l.session.Queues.NarrowCount(ctx, tallies[read.Queue], read.Queue, listing.Source, read.origins)
 			tallies[read.Queue] = own
 			unnamed = append(unnamed, apart...)
 		}
 	}
-	s := l.location.Summarize(ctx, listing, tallies)
+	s := queuesession.Summarizer{Session: l.session}.Summarize(ctx, []queues.Listing{listing}, tallies)[0]
 	s.Unnamed = append(s.Unnamed, unnamed...)
 	return s
 }
@@ -120,7 +120,7 @@ func (l *parkedListing) summarizeSource(ctx context.Context, listing queues.List
 func (l *parkedListing) printHeadlines(groups []listedGroup) {
 	var others []queuesession.SummaryError
 	for _, s := range l.sourceStates {
-		if s.FailedAtLeast && len(s.Unnamed) == 0 && len(l.location.Named.Listings) == 1 { // a place without a count may still have shown messages
+		if s.FailedAtLeast && len(s.Unnamed) == 0 && len(l.session.Queues.Named.Listings) == 1 { // a place without a count may still have shown messages
 			s.Failed = max(s.Failed, countOf(groups))
 		}
 		fmt.Fprintln(l.Stdout, l.Heading(render.Printable(s.Queue)+": "+s.Headline()))
@@ -159,7 +159,7 @@ func countOf(groups []listedGroup) (n int64) {
 
 // summarizesAll is false if the listing is not just that of the named queues.
 func (l *parkedListing) summarizesAll() bool {
-	return len(l.sourceStates) > 0 && len(l.sourceStates) == len(l.location.Named.Listings)
+	return len(l.sourceStates) > 0 && len(l.sourceStates) == len(l.session.Queues.Named.Listings)
 }
 
 func (l *parkedListing) hasFoundAny() bool { return l.seen+len(l.skipped)+len(l.returning) > 0 }
@@ -169,7 +169,7 @@ func (l *parkedListing) ownHeadline() string {
 	failed := l.failed()
 	if l.namesPlace {
 		noun := textfmt.Noun(failed.Failed, "message")
-		return l.location.Flags.From + ": " + failed.FailedText() + " " + noun
+		return l.session.Queues.Named.From + ": " + failed.FailedText() + " " + noun
 	}
 	text := failed.FailedText() + " failed"
 	retrying := 0

@@ -14,11 +14,11 @@ import (
 
 // findSuspects looks for messages that still block the named queues, and so are in no failure queue.
 func (l *parkedListing) findSuspects(ctx context.Context) (found []parking.Report) {
-	b := l.location.Broker.Broker
+	b := l.session.Driver
 	if l.CSV() || l.groupsOnly || !l.asksForLiveFailures() || !parking.Supports(b) {
 		return nil
 	}
-	checker := moves.New(moves.Config{Driver: b, Rules: l.QueueRules(b, &l.location.Flags.Management)})
+	checker := moves.New(moves.Config{Driver: b, Rules: l.QueueRules(b, &l.where.Management)})
 	parker := parking.Parker{Checker: checker, Show: l.WithoutHidden}
 	sources, err := resolve.WithGroups(ctx, b, l.queues)
 	if err != nil {
@@ -69,7 +69,7 @@ func (l *parkedListing) printSuspects(reports []parking.Report) (err error) {
 func (l *parkedListing) adviseParking(report parking.Report, command func(words string, ids ...string) string) {
 	fmt.Fprintf(l.Stdout, "\nthe consumers of %s may be failing on a message that is not parked\n", render.Printable(report.Queue))
 	l.PrintSuspects(report)
-	if len(report.IDs) == 0 && len(report.Suspects) > 0 && l.location.Catalog.Topology == nil { // on RabbitMQ, park lists more suspects
+	if len(report.IDs) == 0 && len(report.Suspects) > 0 && l.session.Catalog.Topology == nil { // on RabbitMQ, park lists more suspects
 		for _, line := range cmdutil.WaysToSelect(report, command) {
 			l.Notef("%s", line)
 		}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
@@ -25,7 +24,7 @@ import (
 
 // NewShow returns the command holdfast show.
 func NewShow(r *cmdutil.Runtime) *cobra.Command {
-	place := queuesession.Location{Purpose: queuesession.Purpose{ReadsAll: true, NamesPlaces: true}}
+	var where queuesession.Flags
 	var body bool
 	cmd := &cobra.Command{
 		Use:   "show NUMBER | ID | Q ID",
@@ -40,11 +39,11 @@ func NewShow(r *cmdutil.Runtime) *cobra.Command {
 			return queuesession.QueueAndID(cmd, args)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 1 && place.Flags.From != "" && queuesession.IsPosition(args[0]) {
+			if len(args) == 1 && where.From != "" && queuesession.IsPosition(args[0]) {
 				args = []string{"", args[0]}
 			}
 			if len(args) == 1 {
-				err := place.Flags.Store.RunE(r, func(ctx context.Context, d *storesession.Session, _ []string) error {
+				err := where.Store.RunE(r, func(ctx context.Context, d *storesession.Session, _ []string) error {
 					number, err := searchcmd.ResolveMessage(ctx, d, args[0])
 					if err != nil {
 						return err
@@ -56,14 +55,28 @@ func NewShow(r *cmdutil.Runtime) *cobra.Command {
 				}
 				return err
 			}
-			return place.WithQueue(cmd.Context(), r, &args[0], func(app.Broker) error {
-				return showFirst(cmd.Context(), r, &place, args[0], args[1], body)
+			return withSource(cmd.Context(), r, &where, args[0], func(session *queuesession.Session, source string) error {
+				return showFirst(cmd.Context(), r, session, source, args[1], body)
 			})
 		},
 	}
-	place.Flags.Add(cmd)
+	where.Add(cmd)
 	cmd.Flags().BoolVar(&body, "body", false, "write only the body: the exact bytes, or escaped text on a terminal; a console leaves out hidden values")
 	return cmd
+}
+
+// withSource opens the broker for a command that reads the failed messages of one queue, and resolves the name that the
+// user has typed. read gets the source, which is empty if that name is a dead-letter queue's.
+func withSource(ctx context.Context, r *cmdutil.Runtime, where *queuesession.Flags, typed string, read func(session *queuesession.Session, source string) error) (err error) {
+	session, err := queuesession.Open(ctx, r, where, queuesession.Options{ScansOnce: true})
+	if err != nil {
+		return err
+	}
+	defer session.Close(ctx, &err)
+	if err := session.Resolve(ctx, queuesession.ForReadingOne, []string{typed}); err != nil {
+		return err
+	}
+	return read(session, session.Queues.Named.OnlySource())
 }
 
 const browsingHelp = "The messages stay in their queues. On SQS, Pub/Sub and some quorum queues, browsing counts as a delivery."
@@ -110,7 +123,7 @@ func (p *peekPrinter) printMessage(m *broker.Stored) error {
 
 // NewPeek returns the command holdfast peek.
 func NewPeek(r *cmdutil.Runtime) *cobra.Command {
-	place := queuesession.Location{Purpose: queuesession.Purpose{ReadsAll: true}}
+	var where queuesession.Flags
 	var pick queuesession.Selector
 	var bytes int
 	var chosen []string
@@ -119,7 +132,7 @@ func NewPeek(r *cmdutil.Runtime) *cobra.Command {
 		Short: "Show the first parked messages with their bodies",
 		Long:  "Peek shows the first parked messages with their bodies.\n\n" + browsingHelp,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 0 && place.Flags.From != "" {
+			if len(args) == 0 && where.From != "" {
 				return nil
 			}
 			return queuesession.OneQueue(cmd, args)
@@ -139,24 +152,27 @@ func NewPeek(r *cmdutil.Runtime) *cobra.Command {
 			if out.chosen, err = columns.Parse(chosen...); err != nil {
 				return cmdutil.Usagef("--columns: %v", err)
 			}
-			stored := func(ctx context.Context, d *storesession.Session, f failures.Filter) error {
-				if r.CSV() {
-					return searchcmd.WriteMessagesCSV(ctx, d, f, out.chosen, cmdutil.GivenLimit(cmd, pick.Limit))
-				}
-				return searchcmd.Peek(ctx, d, f, pick.Limit, bytes, out.chosen)
-			}
-			if done, err := place.Flags.OnConsole(cmd.Context(), r, args, &pick, stored); done {
+			ctx := cmd.Context()
+			inStore, err := pick.SelectOnConsole(ctx, r, &where, args)
+			if err != nil {
 				return err
 			}
-			return place.WithQueue(cmd.Context(), r, &args[0], func(app.Broker) error {
+			if inStore != nil {
+				defer inStore.Store.Close()
 				if r.CSV() {
-					return out.writeCSV(cmd.Context(), &place, args[0], selection, cmdutil.GivenLimit(cmd, pick.Limit))
+					return searchcmd.WriteMessagesCSV(ctx, inStore.Store, inStore.Filter, out.chosen, cmdutil.GivenLimit(cmd, pick.Limit))
 				}
-				return out.peekAll(cmd.Context(), &place, args[0], triage.ListOptions{Select: selection, Limit: pick.Limit, Ambiguous: true})
+				return searchcmd.Peek(ctx, inStore.Store, inStore.Filter, pick.Limit, bytes, out.chosen)
+			}
+			return withSource(ctx, r, &where, args[0], func(session *queuesession.Session, source string) error {
+				if r.CSV() {
+					return out.writeCSV(ctx, session, source, selection, cmdutil.GivenLimit(cmd, pick.Limit))
+				}
+				return out.peekAll(ctx, session, source, triage.ListOptions{Select: selection, Limit: pick.Limit, Ambiguous: true})
 			})
 		},
 	}
-	place.Flags.Add(cmd)
+	where.Add(cmd)
 	pick.OnlyReads = true
 	pick.Add(cmd, 10, "show at most `N` messages; 0 shows all")
 	cmd.Flags().StringArrayVar(&chosen, "columns", nil, "show only a table with these `FIELDS`, such as body.customer.id,header.tenant")
@@ -225,9 +241,9 @@ func (p *peekPrinter) printTable() error {
 }
 
 // showFirst shows the message with this id from the first failure queue that has one.
-func showFirst(ctx context.Context, r *cmdutil.Runtime, f *queuesession.Location, source, id string, body bool) error {
+func showFirst(ctx context.Context, r *cmdutil.Runtime, f *queuesession.Session, source, id string, body bool) error {
 	show := func(p triage.Place) error {
-		if stored := f.Broker.StoredQueues[p.Queue]; stored != nil {
+		if stored := f.Broker.StoredPlace(p.Queue); stored != nil {
 			return searchcmd.ShowFrom(ctx, f.Broker.Store, stored, p, id, body)
 		}
 		m, err := triage.Find(ctx, f.Broker, p, id)
@@ -241,22 +257,25 @@ func showFirst(ctx context.Context, r *cmdutil.Runtime, f *queuesession.Location
 	}
 	var last error
 	tried := false
-	err := f.BrowseEach(ctx, r, source, func(p triage.Place, _ broker.Depth) (bool, error) {
+	err := f.Reader.BrowseEach(ctx, source, func(queue queuesession.Browsable) (bool, error) {
 		tried = true
-		last = show(p)
+		last = show(queue.Place)
 		return !cmdutil.IsAny(last, triage.ErrNotFound, failures.ErrNotFound), nil
 	})
 	if err == nil && !tried { // a store also has messages that no longer wait
-		return show(f.QueueFor(f.Broker, source))
+		return show(f.Queues.PlaceOf(source))
 	}
 	return cmp.Or(err, last)
 }
 
-func (p *peekPrinter) peekAll(ctx context.Context, f *queuesession.Location, source string, o triage.ListOptions) error {
+func (p *peekPrinter) peekAll(ctx context.Context, f *queuesession.Session, source string, o triage.ListOptions) error {
 	var sum triage.Outcome
 	about := ""
 	limit := o.Limit
-	err := f.BrowseEach(ctx, p.Runtime, source, func(at triage.Place, depth broker.Depth) (bool, error) {
+	err := f.Reader.BrowseEach(ctx, source, func(queue queuesession.Browsable) (bool, error) {
+		queue.PrintHeading(p.Runtime)
+		at := queue.Place
+		depth := queue.Depth
 		o.Window = triage.WindowOf(depth)
 		o.Limit = max(limit-sum.Moved, 0)
 		if limit > 0 && o.Limit == 0 {
@@ -267,7 +286,7 @@ func (p *peekPrinter) peekAll(ctx context.Context, f *queuesession.Location, sou
 		if err != nil {
 			return true, fmt.Errorf("%s: %w", at.Queue, err)
 		}
-		f.Coverage.WarnIfDoubtful(p.Runtime, at.Queue, outcome)
+		f.Coverage.RecordScan(at.Queue, outcome).Print(p.Runtime)
 		if depth.Approximate && outcome.Left() > 0 {
 			about = "an estimated "
 		}
@@ -284,12 +303,12 @@ func (p *peekPrinter) peekAll(ctx context.Context, f *queuesession.Location, sou
 	return err
 }
 
-func (p *peekPrinter) reportNothing(ctx context.Context, f *queuesession.Location, source string) {
-	for _, gap := range f.NotBrowsed(ctx, 0) {
+func (p *peekPrinter) reportNothing(ctx context.Context, f *queuesession.Session, source string) {
+	for _, gap := range f.Reader.NotBrowsed(ctx, 0) {
 		p.Notef("not read: %s", gap)
 		f.Coverage.Incomplete = true
 	}
-	if scope := f.Scope(f.QueueFor(f.Broker, source).Queue); !scope.Complete() || !p.JSON() {
+	if scope := f.Scope(f.Queues.PlaceOf(source).Queue); !scope.Complete() || !p.JSON() {
 		p.Notef("%s", scope.Empty(coverage.Failures))
 		p.NoteEmbeddedFolder()
 	}

@@ -14,7 +14,6 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/consumecmd"
@@ -44,7 +43,9 @@ var errSampleFull = errors.New("the sample is full")
 // trySample collects the messages of holdfast try.
 type trySample struct {
 	*cmdutil.Runtime
-	location queuesession.Location
+	where    queuesession.Flags
+	coverage *queuesession.Coverage
+	broker   *queuesession.Broker // nil unless the messages come from queues
 	selector queuesession.Selector
 	file     string
 	fields   cmdutil.PatchFlags
@@ -59,19 +60,18 @@ type trySample struct {
 
 // NewTry returns the command holdfast try.
 func NewTry(r *cmdutil.Runtime) *cobra.Command {
-	s := &trySample{Runtime: r, location: queuesession.Location{Purpose: queuesession.Purpose{ReadsAll: true}}}
+	s := &trySample{Runtime: r, coverage: &queuesession.Coverage{}}
 	cmd := &cobra.Command{
 		Use:   "try [Q] [FILTER] (--http URL | --exec CMD)",
 		Short: "Send failed messages to your local service, and see whether a fix works",
 		Example: "  holdfast try group:5b0c --http http://localhost:8080/orders\n  holdfast try orders --exec 'python3 worker.py' --worker --limit 100\n" +
 			"  holdfast try --file orders.jsonl --exec ./handle-order",
-		RunE: func(cmd *cobra.Command, queues []string) error { return s.readQueues(cmd.Context(), queues) },
 	}
-	s.location.Flags.AddWithDiscovery(cmd)
+	s.where.AddWithDiscovery(cmd)
 	s.selector.OnlyReads = true
 	s.selector.Add(cmd, defaultTryLimit, "try the oldest `N` messages; 0 tries all")
-	s.selector.Found = map[string]bool{}
-	s.selector.TakeFilters(r, cmd, &s.location, s.readStore)
+	s.selector.TrackIDs()
+	cmdutil.AddWhy(cmd, &s.where.Why)
 	cmd.Long = "Try sends each selected message once to an endpoint, a command or a worker, as consume does. It reports\n" +
 		"how many succeed, and the errors that remain. The messages stay where they are. Your service really\n" +
 		"processes them, so give it a test database. With --set and the like, it gets edited copies.\n\n" +
@@ -81,7 +81,6 @@ func NewTry(r *cmdutil.Runtime) *cobra.Command {
 	cmd.MarkFlagsMutuallyExclusive("file", "from")
 	s.fields.Add(cmd)
 	target := consumecmd.AddServiceFlags(cmd)
-	read := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if s.changes, err = s.fields.Parse(); err != nil {
 			return err
@@ -90,7 +89,7 @@ func NewTry(r *cmdutil.Runtime) *cobra.Command {
 			if s.file != "" {
 				return s.readFile(cmd.Context(), args)
 			}
-			return read(cmd, args)
+			return s.readOperands(cmd.Context(), args)
 		})
 	}
 	return cmd
@@ -125,7 +124,7 @@ func (s *trySample) run(ctx context.Context, target consumecmd.ServiceFlags, rea
 	if !s.more {
 		s.selector.Limit = 0 // so each id should have been found
 	}
-	return errors.Join(report.print(s.Runtime), s.checkLeftOut(), s.selector.CheckAllFound(), s.location.Coverage.CheckComplete())
+	return errors.Join(report.print(s.Runtime), s.checkLeftOut(), s.selector.CheckAllFound(), s.coverage.CheckComplete())
 }
 
 // add calls load only for a message that will be tried, because it may reveal hidden values.
@@ -197,27 +196,37 @@ func (s *trySample) lookAhead() int {
 
 func (s *trySample) readStore(ctx context.Context, d *storesession.Session, f failures.Filter) error {
 	numbers, left, err := d.SelectNumbers(ctx, f, s.lookAhead())
-	s.location.Coverage.Incomplete = left.Count > 0
+	s.coverage.Incomplete = left.Count > 0
 	for i := 0; err == nil && i < len(numbers); i++ {
 		err = s.add(int(numbers[i])-1, func() (*broker.Stored, error) {
-			return d.Payloads.Original(ctx, numbers[i], strings.TrimSpace(s.location.Flags.Why))
+			return d.Payloads.Original(ctx, numbers[i], strings.TrimSpace(s.where.Why))
 		})
 	}
 	return err
 }
 
-func (s *trySample) readQueues(ctx context.Context, queues []string) error {
-	at := &s.location
-	if len(queues) > 1 || len(queues) == 0 && at.Flags.From == "" {
+// readOperands takes the sample from the failure store, or from the queue that the operands name.
+func (s *trySample) readOperands(ctx context.Context, operands []string) error {
+	inStore, queues, err := s.selector.ChooseStore(ctx, s.Runtime, &s.where, operands)
+	if err != nil {
+		return err
+	}
+	if inStore != nil {
+		defer inStore.Store.Close()
+		return s.readStore(ctx, inStore.Store, inStore.Filter)
+	}
+	if len(queues) > 1 || len(queues) == 0 && s.where.From == "" {
 		return cmdutil.Usagef("which messages? Name one queue, give a filter for the failure store such as group:5b0c, or give the --file of an export")
 	}
-	source := strings.Join(queues, "")
-	return at.WithQueue(ctx, s.Runtime, &source, func(app.Broker) error {
-		err := at.BrowseEach(ctx, s.Runtime, source, func(p triage.Place, depth broker.Depth) (bool, error) {
-			err := s.scan(ctx, at.Broker, p, triage.WindowOf(depth))
+	return withSource(ctx, s.Runtime, &s.where, strings.Join(queues, ""), func(session *queuesession.Session, source string) error {
+		s.coverage = session.Coverage
+		s.broker = session.Broker
+		err := session.Reader.BrowseEach(ctx, source, func(queue queuesession.Browsable) (bool, error) {
+			queue.PrintHeading(s.Runtime)
+			err := s.scan(ctx, session.Broker, queue.Place, triage.WindowOf(queue.Depth))
 			return s.more, err
 		})
-		for _, gap := range at.NotBrowsed(ctx, len(s.messages)) {
+		for _, gap := range session.Reader.NotBrowsed(ctx, len(s.messages)) {
 			s.Notef("not read: %s", gap)
 		}
 		return err
@@ -235,21 +244,21 @@ func (s *trySample) scan(ctx context.Context, from broker.Sifter, p triage.Place
 			if !storebackend.IsMasked(m) && !s.isStoredEdit(p, m) {
 				return m, nil
 			}
-			return s.location.Broker.Store.Payloads.Original(ctx, int64(m.Position)+1, strings.TrimSpace(s.location.Flags.Why))
+			return s.broker.Store.Payloads.Original(ctx, int64(m.Position)+1, strings.TrimSpace(s.where.Why))
 		})
 		if errors.Is(err, errSampleFull) { // the limit ends the scan
 			return nil
 		}
 		return err
 	})
-	s.location.Coverage.WarnIfDoubtful(s.Runtime, p.Queue, outcome)
-	s.location.Coverage.Incomplete = s.location.Coverage.Incomplete || outcome.Unchecked.Count > 0
+	s.coverage.RecordScan(p.Queue, outcome).Print(s.Runtime)
+	s.coverage.Incomplete = s.coverage.Incomplete || outcome.Unchecked.Count > 0
 	return err
 }
 
 // isStoredEdit reports whether the store may have the original of m, which a replay would send.
 func (s *trySample) isStoredEdit(p triage.Place, m *broker.Stored) bool {
-	return s.file == "" && s.location.Broker.StoredQueues[p.Queue] != nil && m.Message.Headers[broker.HeaderEdited] != nil
+	return s.file == "" && s.broker.StoredPlace(p.Queue) != nil && m.Message.Headers[broker.HeaderEdited] != nil
 }
 
 func (s *trySample) readFile(ctx context.Context, args []string) error {

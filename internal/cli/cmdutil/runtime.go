@@ -97,20 +97,38 @@ func (r *Runtime) NoteEmbeddedFolderOf(url string) {
 	}
 }
 
-// WithBroker opens the broker for as long as do runs. It creates no embedded broker, because a mistyped folder would
-// then pass for one without failures.
-func (r *Runtime) WithBroker(ctx context.Context, shared bool, do func(app.Broker) error) error {
+// OpenBroker opens the command's broker, which the caller must close. It creates no embedded broker, because a mistyped
+// folder would then pass for one without failures.
+func (r *Runtime) OpenBroker(ctx context.Context, shared bool) (app.Broker, error) {
 	cfg, err := r.BrokerConfig(shared)
+	if err != nil {
+		return nil, err
+	}
+	cfg.MustExist = true
+	b, err := r.Open(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	r.hideSpellingsOf(ctx, b)
+	if err := app.CheckOwnerAnswers(ctx, b); err != nil {
+		CloseBroker(b)
+		return nil, err
+	}
+	return b, nil
+}
+
+// CloseBroker closes b, and ignores the error. What a command did is durable before this point, so an error of closing
+// would only hide its result.
+func CloseBroker(b app.Broker) { _ = b.Close() }
+
+// WithBroker keeps the broker open while do runs. See [Runtime.OpenBroker].
+func (r *Runtime) WithBroker(ctx context.Context, shared bool, do func(app.Broker) error) error {
+	b, err := r.OpenBroker(ctx, shared)
 	if err != nil {
 		return err
 	}
-	cfg.MustExist = true
-	return r.withOpenBroker(ctx, cfg, func(b app.Broker) error {
-		if err := app.CheckOwnerAnswers(ctx, b); err != nil {
-			return err
-		}
-		return do(b)
-	})
+	defer CloseBroker(b)
+	return do(b)
 }
 
 // WithBrokerCreated is WithBroker for a command that publishes or consumes, and so may be the first to use an embedded broker.
@@ -119,17 +137,12 @@ func (r *Runtime) WithBrokerCreated(ctx context.Context, shared bool, do func(ap
 	if err != nil {
 		return err
 	}
-	return r.withOpenBroker(ctx, cfg, do)
-}
 
-func (r *Runtime) withOpenBroker(ctx context.Context, cfg app.Config, do func(app.Broker) error) error {
 	b, err := r.Open(ctx, cfg)
 	if err != nil {
 		return err
 	}
 	r.hideSpellingsOf(ctx, b)
-	// What a command did is durable before it returns; an error of closing would
-	// only hide its result.
-	defer func() { _ = b.Close() }()
+	defer CloseBroker(b)
 	return do(b)
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/plancmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
@@ -20,7 +19,7 @@ import (
 )
 
 type answerFlags struct {
-	location    queuesession.Location
+	where       queuesession.Flags
 	body        cmdutil.BodyFlags
 	contentType string
 	typ         string
@@ -34,33 +33,9 @@ func NewAnswer(r *cmdutil.Runtime) *cobra.Command {
 		Use:   "answer Q ID",
 		Short: "Answer a parked request by hand: its caller gets the reply, and Holdfast removes the request",
 		Args:  queuesession.QueueAndID,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx := cmd.Context()
-			body, err := f.body.Read(r)
-			if err != nil {
-				return err
-			}
-			return f.location.WithQueue(ctx, r, &args[0], func(b app.Broker) error {
-				p := f.location.QueueFor(b, args[0])
-				if _, err := f.location.PrepareBrowseByID(ctx, r, f.location.Broker, p, args[1]); err != nil {
-					return err
-				}
-				if f.location.Broker.StoredQueues[p.Queue] != nil {
-					return f.answerStored(ctx, p, args[1], body)
-				}
-				reply := &broker.Reply{Body: body, ContentType: f.contentType, Type: f.typ}
-				m, err := triage.Answer(ctx, b, p, args[1], reply, func(m *broker.Stored) error {
-					return confirmReply(ctx, r, m)
-				})
-				if err != nil {
-					f.location.NameHeldID(ctx, r, err, "answer", args[1])
-					return err
-				}
-				return printAnswered(r, m)
-			})
-		},
+		RunE:  func(cmd *cobra.Command, args []string) error { return f.run(cmd.Context(), r, args[0], args[1]) },
 	}
-	f.location.Flags.Add(cmd)
+	f.where.Add(cmd)
 	cmdutil.AddWhy(cmd, &f.why)
 	f.body.Add(cmd, "answer")
 	flags := cmd.Flags()
@@ -69,13 +44,45 @@ func NewAnswer(r *cmdutil.Runtime) *cobra.Command {
 	return cmd
 }
 
+// run answers the request with this id, among the failed messages of the queue that the user has typed.
+func (f *answerFlags) run(ctx context.Context, r *cmdutil.Runtime, typed, id string) (err error) {
+	body, err := f.body.Read(r)
+	if err != nil {
+		return err
+	}
+	session, err := queuesession.Open(ctx, r, &f.where, queuesession.Options{})
+	if err != nil {
+		return err
+	}
+	defer session.Close(ctx, &err)
+	if err := session.Resolve(ctx, queuesession.ForOneMessage, []string{typed}); err != nil {
+		return err
+	}
+	place := session.Queues.PlaceOf(session.Queues.Named.OnlySource())
+	if _, err := session.Reader.CountAndCheck(ctx, session.Broker, place, queuesession.RemoveSome, id); err != nil {
+		return err
+	}
+	if session.Broker.StoredPlace(place.Queue) != nil {
+		return f.answerStored(ctx, session.Broker, place, id, body)
+	}
+	reply := &broker.Reply{Body: body, ContentType: f.contentType, Type: f.typ}
+	m, err := triage.Answer(ctx, session.Driver, place, id, reply, func(m *broker.Stored) error {
+		return confirmReply(ctx, r, m)
+	})
+	if err != nil {
+		findHeldID(ctx, session, err, "answer", id).Print(r)
+		return err
+	}
+	return printAnswered(r, m)
+}
+
 func confirmReply(ctx context.Context, r *cmdutil.Runtime, m *broker.Stored) error {
 	return r.Confirm(ctx, "The request wants its reply in queue %q. Send it there?", m.Message.ReplyTo)
 }
 
 // answerStored answers a request that is in the failure store.
-func (f *answerFlags) answerStored(ctx context.Context, at triage.Place, ref string, body []byte) error {
-	d := f.location.Broker.Store
+func (f *answerFlags) answerStored(ctx context.Context, b *queuesession.Broker, at triage.Place, ref string, body []byte) error {
+	d := b.Store
 	if _, err := d.Database("an answer to a stored request", ""); err != nil {
 		return err
 	}
@@ -85,7 +92,7 @@ func (f *answerFlags) answerStored(ctx context.Context, at triage.Place, ref str
 	case !d.Snapshot.Served:
 		return cmdutil.Incomplete("nothing was done: start holdfast serve, which sends the answer")
 	}
-	m, err := triage.Find(ctx, f.location.Broker, at, ref)
+	m, err := triage.Find(ctx, b, at, ref)
 	if err != nil {
 		return err
 	}

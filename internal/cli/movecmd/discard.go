@@ -7,25 +7,23 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/plancmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
-	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
-	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// discardFlags are the flags of holdfast discard.
+type discardFlags struct {
+	where    queuesession.Flags
+	selector queuesession.Selector
+	dryRun   bool
+}
+
 // NewDiscard returns the command holdfast discard.
 func NewDiscard(r *cmdutil.Runtime) *cobra.Command {
-	place := queuesession.Location{Purpose: queuesession.Purpose{NamesHeld: true}}
-	var pick queuesession.Selector
-	var dryRun bool
-	request := func(queues []string) queuesession.MoveRequest {
-		action := plancmd.Action{Request: failures.Request{Kind: failures.Discard}, Why: place.Flags.Why, DryRun: dryRun}
-		return queuesession.MoveRequest{Queues: queues, Selector: pick, PlanArgs: []string{"--discard"}, Action: action}
-	}
+	var f discardFlags
 	cmd := &cobra.Command{
 		Use:   "discard Q…",
 		Short: "Remove parked messages; 'export --remove' keeps a copy",
@@ -34,62 +32,101 @@ func NewDiscard(r *cmdutil.Runtime) *cobra.Command {
 			"command for them.",
 		Example: "  holdfast discard orders --reason malformed\n  holdfast discard --group 5b0c8f2a91de",
 		Args:    queuesession.QueuesOrGroup,
-		RunE: func(cmd *cobra.Command, queues []string) error {
-			ctx := cmd.Context()
-			pick.ForRemoval()
-			defer pick.NoteInexact(r)
-			return place.WithQueues(ctx, r, &queues, func(b app.Broker) error {
-				v := moveRun{Runtime: r, pastVerb: "discarded", irreversible: true, exactCount: dryRun, isDryRun: dryRun}
-				if done, err := place.Broker.RedirectToPlan(ctx, request(queues)); done {
-					return err
-				} else if err != nil {
-					return v.ensureJSONResult(err)
-				}
-				place.NameHeld(ctx, r, &pick, "discard")
-				steps, goal, err := v.prepareSteps(ctx, b, &place, queues, &pick, "")
-				if err != nil {
-					return v.ensureJSONResult(err)
-				}
-				if dryRun {
-					return v.printDryRun(steps, "would discard")
-				}
-				if err := v.ensureJSONResult(v.discard(ctx, b, removalChecker(&place), steps, goal)); err != nil {
-					return err
-				}
-				return place.Coverage.CheckComplete()
-			})
-		},
+		RunE:    func(cmd *cobra.Command, operands []string) error { return discard(cmd.Context(), r, &f, operands) },
 	}
-	place.Flags.AddWithDiscovery(cmd)
-	pick.Add(cmd, 0, "discard at most `N` messages")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "count the messages, and change nothing")
-	pick.TakeFilters(r, cmd, &place, func(ctx context.Context, d *storesession.Session, selected failures.Filter) error {
-		return request(nil).RunOnStore(ctx, d, selected)
-	})
+	f.where.AddWithDiscovery(cmd)
+	f.selector.Add(cmd, 0, "discard at most `N` messages")
+	f.selector.TrackIDs()
+	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "count the messages, and change nothing")
+	f.where.AddFilterOperands(cmd)
 	return cmd
 }
 
-func (v *moveRun) discard(ctx context.Context, b app.Broker, checker *moves.Checker, steps []moveStep, goal int) error {
-	if goal > 0 && !v.Yes && !v.StdinTerminal {
-		return cmdutil.Usagef("nothing was discarded: there is no terminal to ask for confirmation, so give --yes")
+// discard runs holdfast discard.
+func discard(ctx context.Context, r *cmdutil.Runtime, f *discardFlags, operands []string) (err error) {
+	// A filter or numbers without a queue mean the failure store, and need no broker.
+	inStore, typed, err := f.selector.ChooseStore(ctx, r, &f.where, operands)
+	if err != nil {
+		return err
 	}
-	if goal > 0 {
-		if err := v.Confirm(ctx, "Discard %s from %s? This cannot be undone.", textfmt.Count(goal, "message"), queuesOf(steps)); err != nil {
-			return err
-		}
+	if inStore != nil {
+		defer inStore.Store.Close()
+		return f.planRequest(nil).runOnStore(ctx, inStore)
 	}
-	return v.runSteps(steps, func(p triage.Place, bounds triage.Bounds) (triage.Outcome, error) {
-		return checker.Discard(ctx, b, p, bounds)
+
+	// Resolve the names.
+	f.selector.ForRemoval()
+	defer f.selector.RequireAllFound(&err)
+	defer func() { f.selector.TakeInexactNotices().Print(r) }() // An error may end the command before its preview.
+	session, err := queuesession.Open(ctx, r, &f.where, queuesession.Options{})
+	if err != nil {
+		return err
+	}
+	defer session.Close(ctx, &err)
+	if err := session.Resolve(ctx, queuesession.ForRemoval, typed); err != nil {
+		return err
+	}
+
+	// If a failure store has the messages, a plan discards them.
+	run := moveRun{Runtime: r, pastVerb: "discarded", irreversible: true, exactCount: f.dryRun, isDryRun: f.dryRun}
+	plan, err := preparePlan(ctx, session, f.planRequest(session.Queues.Named.Sources))
+	if err != nil {
+		return run.ensureJSONResult(err)
+	}
+	if plan != nil {
+		return plan.run(ctx)
+	}
+
+	// Count the messages on the broker, and show them.
+	findHeld(ctx, session, &f.selector, "discard").Print(r)
+	steps, goal, err := run.prepareSteps(ctx, searchOnBroker(session), &f.selector, "")
+	if err != nil {
+		return run.ensureJSONResult(err)
+	}
+	if f.dryRun {
+		return run.printDryRun(steps, "would discard")
+	}
+
+	// Ask, remove them, and print the result.
+	if err := confirmDiscard(ctx, r, steps, goal); err != nil {
+		return run.ensureJSONResult(err)
+	}
+	checker := removalChecker(session)
+	err = run.runSteps(steps, func(place triage.Place, bounds triage.Bounds) (triage.Outcome, error) {
+		return checker.Discard(ctx, session.Driver, place, bounds)
 	})
+	if err != nil {
+		return err
+	}
+	return session.Coverage.CheckComplete()
 }
 
-// queuesOf names the queues that lose messages.
-func queuesOf(steps []moveStep) string {
-	var names []string
-	for _, s := range steps {
-		if s.expected > 0 {
-			names = append(names, s.Queue)
+// confirmDiscard asks before so many messages are removed. Other commands go ahead where there is no terminal, but a
+// discard cannot be undone, so a script must give --yes.
+func confirmDiscard(ctx context.Context, r *cmdutil.Runtime, steps []moveStep, messages int) error {
+	if messages == 0 {
+		return nil
+	}
+	if !r.Yes && !r.StdinTerminal {
+		return cmdutil.Usagef("nothing was discarded: there is no terminal to ask for confirmation, so give --yes")
+	}
+	var losing []string
+	for _, step := range steps {
+		if step.expected > 0 {
+			losing = append(losing, step.Queue)
 		}
 	}
-	return strings.Join(names, ", ")
+	return r.Confirm(ctx, "Discard %s from %s? This cannot be undone.", textfmt.Count(messages, "message"), strings.Join(losing, ", "))
+}
+
+// planRequest describes the same discard for messages that are in a failure store.
+func (f *discardFlags) planRequest(sources []string) planRequest {
+	return planRequest{
+		sources:  sources,
+		selector: f.selector,
+		action:   plancmd.Action{Request: failures.Request{Kind: failures.Discard}, Why: f.where.Why, DryRun: f.dryRun},
+		planArgs: []string{"--discard"},
+		heldVerb: "discard",
+		isStray:  isStrayInRemoval,
+	}
 }

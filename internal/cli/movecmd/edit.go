@@ -27,7 +27,7 @@ import (
 
 type editFlags struct {
 	changes        cmdutil.ChangeFlags
-	location       queuesession.Location
+	where          queuesession.Flags
 	toQueue        string
 	acceptRisks    []string
 	dryRun         bool
@@ -50,51 +50,14 @@ func NewEdit(r *cmdutil.Runtime) *cobra.Command {
 		Example: "  holdfast edit orders 892b338c\n  holdfast edit orders 892b338c --body mended.json --set-header tenant=acme --yes",
 		Args:    editOperands,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx := cmd.Context()
 			if len(args) == 1 {
-				return f.location.Flags.Store.RunE(r, f.editStored)(cmd, args)
+				return f.where.Store.RunE(r, f.editStored)(cmd, args)
 			}
-			return f.location.WithQueue(ctx, r, &args[0], func(b app.Broker) error {
-				if args[0] == "" && f.toQueue == "" {
-					source, err := f.location.SourceOfLetter(ctx, args[1])
-					if err != nil {
-						return err
-					}
-					args[0] = source
-				}
-				flags := slices.Concat([]string{"--edit"}, f.changes.Args(), cmdutil.ReplayFlagArgs(f.action().Request))
-				if done, err := f.location.Broker.RedirectToPlan(ctx, queuesession.MoveRequest{Queues: args[:1], Selector: queuesession.Selector{IDs: args[1:]}, NamedQueuesOnly: f.toQueue == "", PlanArgs: flags, Action: f.action()}); done || err != nil {
-					return err
-				}
-				o := triage.ReplayOptions{Queue: args[0], ID: triage.NewReplayID(), RetryPermitted: f.retryPermitted}
-				if f.toQueue != "" {
-					o.Queue = f.toQueue
-					o.Force = true
-				}
-				p := f.location.QueueFor(b, args[0])
-				if _, err := f.location.PrepareBrowseByID(ctx, r, b, p, args[1]); err != nil {
-					return err
-				}
-				proof, err := watchReplay(ctx, r, b, &f.location, &o, f.wait)
-				if err != nil {
-					return err
-				}
-				proof.addQueues(ctx, b, p, o.Queue)
-				m, err := f.edit(ctx, r, b, p, args[1], o)
-				f.changes.CleanUpDraft(r, err)
-				f.location.NameHeldID(ctx, r, err, "edit", args[1])
-				switch {
-				case errors.Is(err, errDryRun):
-					return f.printDryRun(r, m)
-				case err == nil:
-					err = printEdited(r, m, o)
-				}
-				return proof.waitAndReport(ctx, b, o.ID, err)
-			})
+			return f.editInQueue(cmd.Context(), r, args[0], args[1])
 		},
 	}
-	f.location.Flags.Add(cmd)
-	f.location.Flags.Management.AddURL(cmd)
+	f.where.Add(cmd)
+	f.where.Management.AddURL(cmd)
 	f.changes.Add(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&f.toQueue, "to-queue", "", "send it to this `QUEUE`, whatever it says about its origin")
@@ -103,8 +66,75 @@ func NewEdit(r *cmdutil.Runtime) *cobra.Command {
 	cmdutil.AddRetryPermitted(cmd, &f.retryPermitted)
 	cmdutil.AddAcceptRisk(cmd, &f.acceptRisks)
 	addWait(cmd, &f.wait)
-	cmdutil.AddWhy(cmd, &f.location.Flags.Why)
+	cmdutil.AddWhy(cmd, &f.where.Why)
 	return cmd
+}
+
+// editInQueue edits the message with this id, among the failed messages of the queue that the user has typed.
+func (f *editFlags) editInQueue(ctx context.Context, r *cmdutil.Runtime, typed, id string) (err error) {
+	session, err := queuesession.Open(ctx, r, &f.where, queuesession.Options{})
+	if err != nil {
+		return err
+	}
+	defer session.Close(ctx, &err)
+	if err := session.Resolve(ctx, queuesession.ForOneMessage, []string{typed}); err != nil {
+		return err
+	}
+	source := session.Queues.Named.OnlySource()
+	if source == "" && f.toQueue == "" { // The user has named a dead-letter queue.
+		if source, err = findSourceOfMessage(ctx, session, id); err != nil {
+			return err
+		}
+	}
+	plan, err := preparePlan(ctx, session, f.planRequest(source, id))
+	if err != nil {
+		return err
+	}
+	if plan != nil {
+		return plan.run(ctx)
+	}
+	return f.editOnBroker(ctx, session, source, id)
+}
+
+// planRequest describes the same edit for a message that is in a failure store.
+func (f *editFlags) planRequest(source, id string) planRequest {
+	action := f.action()
+	return planRequest{
+		sources:          []string{source},
+		selector:         queuesession.Selector{IDs: []string{id}},
+		action:           action,
+		namedSourcesOnly: f.toQueue == "",
+		planArgs:         slices.Concat([]string{"--edit"}, f.changes.Args(), cmdutil.ReplayFlagArgs(action.Request)),
+		heldVerb:         "resume",
+	}
+}
+
+func (f *editFlags) editOnBroker(ctx context.Context, session *queuesession.Session, source, id string) error {
+	r := session.Runtime
+	options := triage.ReplayOptions{Queue: source, ID: triage.NewReplayID(), RetryPermitted: f.retryPermitted}
+	if f.toQueue != "" {
+		options.Queue = f.toQueue
+		options.Force = true
+	}
+	place := session.Queues.PlaceOf(source)
+	if _, err := session.Reader.CountAndCheck(ctx, session.Driver, place, queuesession.RemoveSome, id); err != nil {
+		return err
+	}
+	watcher, err := watchReplay(ctx, session, &options, f.wait)
+	if err != nil {
+		return err
+	}
+	watcher.addQueues(ctx, session.Driver, place, options.Queue)
+	m, err := f.edit(ctx, r, session.Driver, place, id, options)
+	f.changes.CleanUpDraft(r, err)
+	findHeldID(ctx, session, err, "edit", id).Print(r)
+	switch {
+	case errors.Is(err, errDryRun):
+		return f.printDryRun(r, m)
+	case err == nil:
+		err = printEdited(r, m, options)
+	}
+	return watcher.waitAndReport(ctx, session.Driver, options.ID, err)
 }
 
 func editOperands(cmd *cobra.Command, args []string) error {
@@ -120,7 +150,7 @@ func editOperands(cmd *cobra.Command, args []string) error {
 func (f *editFlags) action() plancmd.Action {
 	return plancmd.Action{
 		Request: failures.Request{Kind: failures.Replay, Queue: f.toQueue, RetryPermitted: f.retryPermitted, AcceptRisks: f.acceptRisks},
-		Why:     f.location.Flags.Why, DryRun: f.dryRun, Management: f.location.Flags.Management, Wait: f.wait, Changes: &f.changes,
+		Why:     f.where.Why, DryRun: f.dryRun, Management: f.where.Management, Wait: f.wait, Changes: &f.changes,
 	}
 }
 
@@ -135,7 +165,7 @@ var errDryRun = errors.New("nothing was changed")
 
 // edit composes the change, shows the difference, asks, and replays.
 func (f *editFlags) edit(ctx context.Context, r *cmdutil.Runtime, b app.Broker, p triage.Place, ref string, o triage.ReplayOptions) (*broker.Stored, error) {
-	checker, err := r.NewCopyChecker(b, &f.location.Flags.Management, moves.Config{Move: queues.Move{Kind: queues.Replay}, DryRun: f.dryRun}, f.acceptRisks)
+	checker, err := r.NewCopyChecker(b, &f.where.Management, moves.Config{Move: queues.Move{Kind: queues.Replay}, DryRun: f.dryRun}, f.acceptRisks)
 	if err != nil {
 		return nil, err
 	}

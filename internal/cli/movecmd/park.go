@@ -39,7 +39,7 @@ type parkRun struct {
 
 // NewPark returns the command holdfast park.
 func NewPark(r *cmdutil.Runtime) *cobra.Command {
-	var place queuesession.Location
+	var where queuesession.Flags
 	var acceptRisks, filters []string
 	p := &parkRun{Runtime: r}
 	cmd := &cobra.Command{
@@ -59,9 +59,9 @@ func NewPark(r *cmdutil.Runtime) *cobra.Command {
 			}
 			ctx := cmd.Context()
 			p.request.Queue = args[0]
-			p.request.Act = r.AuditAction(place.Flags.Why)
-			p.request.SideEffects = place.Flags.AcceptCharge
-			if d, err := place.Flags.Console(ctx, r); err != nil {
+			p.request.Act = r.AuditAction(where.Why)
+			p.request.SideEffects = where.AllowSideEffects
+			if d, err := where.Console(ctx, r); err != nil {
 				return err
 			} else if d != nil {
 				defer d.Close()
@@ -69,31 +69,39 @@ func NewPark(r *cmdutil.Runtime) *cobra.Command {
 				p.hasStore = true
 				return p.run(ctx, d.Holds.Parker(acceptRisks))
 			}
-			return place.WithQueues(ctx, r, new([]string), func(b app.Broker) error {
-				var err error
-				if p.request.Queue, err = queueToParkFrom(ctx, b, args[0]); err != nil {
-					return err
-				}
-				local, err := r.NewParker(b, &place.Flags.Management, acceptRisks)
-				if err != nil {
-					return err
-				}
-				local.Audit = place.Broker.Audit
-				p.hasStore = place.Broker.Store != nil
-				return place.ExplainMistyped(ctx, r, b, args[0], p.run(ctx, local))
-			})
+			return p.runOnBroker(ctx, &where, acceptRisks)
 		},
 	}
 	cmd.Flags().BoolVar(&p.dryRun, "dry-run", false, "show the suspects, and park nothing")
 	cmd.Flags().StringArrayVar(&filters, "filter", nil, "park the waiting messages that match this `FILTER`, such as body.amount=null (repeatable)")
 	cmd.Flags().StringArrayVar(&p.request.MessageIDs, "id", nil, "park the first waiting message with this `ID` (repeatable): one that park or peek prints, or its producer's")
 	cmd.Flags().DurationVar(&p.request.Observe, "observe", parking.DefaultObserve, "how long to watch whether the consumer moves on")
-	cmdutil.AddWhy(cmd, &place.Flags.Why)
+	cmdutil.AddWhy(cmd, &where.Why)
 	cmdutil.AddAcceptRisk(cmd, &acceptRisks)
-	place.Flags.AddAcceptCharge(cmd)
-	place.Flags.Management.AddURL(cmd)
-	place.Flags.Store.Add(cmd)
+	where.AddAllowSideEffects(cmd)
+	where.Management.AddURL(cmd)
+	where.Store.Add(cmd)
 	return cmd
+}
+
+func (p *parkRun) runOnBroker(ctx context.Context, where *queuesession.Flags, acceptRisks []string) (err error) {
+	session, err := queuesession.Open(ctx, p.Runtime, where, queuesession.Options{})
+	if err != nil {
+		return err
+	}
+	defer session.Close(ctx, &err)
+	typed := p.request.Queue
+	if p.request.Queue, err = queueToParkFrom(ctx, session.Driver, typed); err != nil {
+		return err
+	}
+	parker, err := p.NewParker(session.Driver, &where.Management, acceptRisks)
+	if err != nil {
+		return err
+	}
+	parker.Audit = session.Broker.Audit
+	p.hasStore = session.Broker.Store != nil
+	err = p.run(ctx, parker)
+	return session.ExplainMistyped(ctx, typed, err)
 }
 
 func (p *parkRun) setSelection(ids, filters []string) error {

@@ -199,3 +199,15 @@ func comparedValues(s triage.Selection, m *broker.Stored) string {
 	}
 	return render.UnlessZero(", where ", render.Printable(seen.Compared(root)))
 }
+
+// maxPreviewUnasked is the longest queue that a command reads twice for a preview that nobody has to confirm.
+const maxPreviewUnasked = 1000
+
+// isWorthPreview reports whether a move should read a queue beforehand, only to show its errors. Call it after the count.
+func isWorthPreview(session *queuesession.Session, queue string, depth broker.Depth) bool {
+	if session.Runtime.JSON() || !session.Coverage.CostOf(queue).AllowsExtraRead() {
+		return false
+	}
+	isCheap := !depth.Approximate && depth.Messages <= maxPreviewUnasked // Brokers with approximate counts bill each read.
+	return queuesession.CanAsk(session.Runtime) || isCheap
+}

@@ -4,7 +4,6 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/cli/plancmd"
 	"github.com/holdfast-mq/holdfast/internal/operations/patch"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -31,17 +30,6 @@ func (e *replayEditor) change(m *broker.Stored, a broker.Action) (_ *broker.Mess
 		}
 	}
 	return edited.Message, ""
-}
-
-// checkChangesAndSchedule needs neither a broker nor a store.
-func (f *replayFlags) checkChangesAndSchedule() error {
-	if _, err := f.changes.Parse(); err != nil {
-		return err
-	}
-	if len(f.changes) > 0 && f.to == string(triage.RouteOrigin) {
-		return cmdutil.Usagef("an edited copy goes only to its own queue: leave out --to origin")
-	}
-	return plancmd.CheckSchedule(f.schedule)
 }
 
 // warnOfEarlierEdit warns once. Only a failure store could send the original.

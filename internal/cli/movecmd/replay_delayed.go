@@ -93,3 +93,23 @@ func (w *delayWatch) warnIfGrown(ctx context.Context) (warned bool) {
 	}
 	return true
 }
+
+// watchDelaysOfPlan lets the plan of a replay with --wait watch the delay queues of its sources. It changes request.
+func watchDelaysOfPlan(ctx context.Context, session *queuesession.Session, request *planRequest) *delayWatch {
+	w := &delayWatch{runtime: session.Runtime, catalog: session.Catalog}
+	if request.action.Wait > 0 && session.Broker.Store != nil {
+		for _, source := range request.sources {
+			w.add(ctx, source)
+		}
+		request.action.WhileWaiting = w.warnIfDue
+	}
+	return w
+}
+
+// warnAfterPlan counts once more if the wait for a plan has ended without a result, so that a short wait gets its warning
+// too. planErr is the error of that plan.
+func (w *delayWatch) warnAfterPlan(ctx context.Context, planErr error) {
+	if cmdutil.ExitCode(planErr) == cmdutil.ExitNoNews && !w.hasWarned {
+		w.warnIfGrown(ctx)
+	}
+}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
-	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
@@ -16,19 +15,6 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// detourArgs returns the flags with which a copy is not simply the message, in its own queue.
-func (f *replayFlags) detourArgs() (flags []string) {
-	if f.to == string(triage.RouteOrigin) {
-		flags = append(flags, "--to origin")
-	}
-	flags = append(flags, cmdutil.FlagArgs("to-queue", f.toQueue)...)
-	flags = append(flags, f.changes.Args()...)
-	if len(flags) > 0 {
-		flags = append(flags, cmdutil.FlagArgs("refuse-keys", f.refuseKeys...)...)
-	}
-	return flags
-}
-
 // countHolds adds the parts for the held messages that the replay sends, and names those that it leaves. A held message
 // is still on its way to its queue, so only --from sends it elsewhere or changes it. After trouble with another place,
 // all of them stay.
@@ -36,13 +22,13 @@ func (j *replayJob) countHolds(ctx context.Context, afterTrouble bool) (err erro
 	f := j.flags
 	switch flags := f.detourArgs(); {
 	case len(flags) > 0:
-		f.location.NameHeld(ctx, j.Runtime, &f.selector, "replay "+strings.Join(flags, " "))
+		findHeld(ctx, j.session, &f.selector, "replay "+strings.Join(flags, " ")).Print(j.Runtime)
 		return nil
 	case afterTrouble:
-		f.location.NameHeld(ctx, j.Runtime, &f.selector, "resume")
+		findHeld(ctx, j.session, &f.selector, "resume").Print(j.Runtime)
 		return nil
 	}
-	for _, q := range f.location.HoldsFor(j.options.Select) {
+	for _, q := range j.session.Queues.HoldsFor(j.options.Select) {
 		if !j.isFull() {
 			err = errors.Join(err, j.countHold(ctx, q))
 		}
@@ -55,9 +41,12 @@ func (j *replayJob) countHold(ctx context.Context, q queues.FailureQueue) error 
 	seen := heldPreview{job: j, source: q.OnlySource(), room: max(j.options.Limit-j.counted(), 0), shown: map[string]int{}}
 	query := contents.HoldQuery{Select: j.options.Select, Takes: seen.takes, Begin: seen.begin}
 	query.Select.Found = nil // the replay reports the ids that it takes
-	h, wasRead := f.location.ReadHold(ctx, j.Runtime, q, query)
-	f.location.Coverage.Incomplete = f.location.Coverage.Incomplete || h.Unsure || !wasRead
-	h.NoteLeft(j.Runtime, &f.selector, "resume")
+	h, wasRead, warnings := readHold(ctx, j.session, q, query)
+	warnings.Print(j.Runtime)
+	if h.Unsure || !wasRead {
+		j.session.Coverage.Incomplete = true
+	}
+	j.noteHeldLeft(h)
 	if h.Count == 0 {
 		return nil
 	}
@@ -70,7 +59,7 @@ func (j *replayJob) countHold(ctx context.Context, q queues.FailureQueue) error 
 	p.wasRead = true
 	p.goal = queuesession.CapAtLimit(seen.sendable, p.options.Limit)
 	j.checker.Move.Ours = true
-	j.watcher.addParked(j.broker, h.Source)
+	j.watcher.addParked(j.session.Driver, h.Source)
 	err := p.checkTarget(ctx, h.Source)
 	if err == nil && f.dryRun {
 		err = j.rehearseHeld(ctx, p)
@@ -124,7 +113,7 @@ func (j *replayJob) rehearseHeld(ctx context.Context, p *replayPart) error {
 	goal := p.goal
 	p.options.Queue = p.hold.Source
 	p.options.Counted = p.hold.Taken
-	_, err := j.flags.location.Holds.Scan(ctx, p.from, func(q readcost.Queue) (contents.HoldScan, error) {
+	_, err := j.session.Holds.Scan(ctx, p.from, func(q readcost.Queue) (contents.HoldScan, error) {
 		p.options.Window = triage.WindowOf(q.Depth)
 		return contents.HoldScan{Done: true}, p.runDry(ctx)
 	})
@@ -137,26 +126,31 @@ func (j *replayJob) rehearseHeld(ctx context.Context, p *replayPart) error {
 // sendHeld replays the counted messages of a hold. Those that leave it meanwhile are not missing: their hold has ended.
 func (j *replayJob) sendHeld(ctx context.Context, p *replayPart) error {
 	p.options.Bounds = p.withProgress(p.options.Bounds, p.goal)
-	outcome, err := j.checker.ReplayHeld(ctx, j.flags.location.Holds, contents.Hold(*p.hold), p.options)
+	outcome, err := j.checker.ReplayHeld(ctx, j.session.Holds, *p.hold, p.options)
 	p.progress.Clear()
 	switch n := p.goal - outcome.Moved - outcome.Failed - outcome.Refused; {
 	case outcome.Incomplete == moves.HoldWasChanging:
 		j.doubtHeld(*p.hold)
 	case n <= 0, err != nil:
 	case outcome.Incomplete != "": // they are hidden, and may be due much later
-		j.flags.location.Coverage.Incomplete = true
-		queuesession.Hold{Queue: p.hold.Queue, Source: p.hold.Source, Unread: n}.NoteLeft(j.Runtime, &j.flags.selector, "resume")
+		j.session.Coverage.Incomplete = true
+		j.noteHeldLeft(contents.Hold{Queue: p.hold.Queue, Source: p.hold.Source, Unread: n})
 	default:
 		j.Notef("%s: its consumer has taken %s meanwhile, and returns them itself", p.from, textfmt.Count(n, "held message"))
 	}
 	return p.finish(outcome, err)
 }
 
-func (j *replayJob) leaveHeld(h queuesession.Hold) {
-	queuesession.Hold{Queue: h.Queue, Source: h.Source, Left: h.Count}.NoteLeft(j.Runtime, &j.flags.selector, "resume")
+func (j *replayJob) leaveHeld(h contents.Hold) {
+	j.noteHeldLeft(contents.Hold{Queue: h.Queue, Source: h.Source, Left: h.Count})
 }
 
-func (j *replayJob) doubtHeld(h queuesession.Hold) {
-	j.flags.location.Coverage.Incomplete = true
-	queuesession.Hold{Queue: h.Queue, Source: h.Source, Unsure: true}.NoteLeft(j.Runtime, &j.flags.selector, "resume")
+func (j *replayJob) doubtHeld(h contents.Hold) {
+	j.session.Coverage.Incomplete = true
+	j.noteHeldLeft(contents.Hold{Queue: h.Queue, Source: h.Source, Unsure: true})
+}
+
+// noteHeldLeft says which messages stay in a hold queue, and how to resume them.
+func (j *replayJob) noteHeldLeft(hold contents.Hold) {
+	describeHeldLeft(j.Runtime, hold, &j.flags.selector, "resume").Print(j.Runtime)
 }

@@ -1,85 +1,129 @@
 package movecmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/plancmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
-	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/driver/secretnames"
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// replayJob is one replay on a broker. It counts the messages in all their places, asks once, and then sends what it has
-// counted. The text has one result, and JSON has one for each place.
+// replayJob is one replay on a broker. [replayOnBroker] calls its steps. A source may have failed messages in several
+// queues, so the job has one [replayPart] for each. The text output has one result for all, and JSON has one for each part.
 type replayJob struct {
 	*cmdutil.Runtime
+	session *queuesession.Session
 	flags   *replayFlags
-	broker  app.Broker
 	options triage.ReplayOptions
+	search  *queueSearch
 	checker *moves.Checker
 	watcher *replayWatcher
 	preview *preview
-	stored  *storedPart // nil unless a failure store takes some of the places
+	stored  *storedPart // nil unless a failure store drains some of the queues
 
 	parts    []*replayPart
-	expected map[string]int // copies, by destination
-	targets  targetCounts   // of the messages that were read
-	stopped  []string       // destinations that the checker has closed on the way
+	expected map[string]int // how many copies each destination will get
+	targets  targetCounts   // where the messages go that the count has read
+	stopped  []string       // the destinations to which the checker allows no more copies
 }
 
-// run replays from each place that has selected messages.
-func (f *replayFlags) run(ctx context.Context, r *cmdutil.Runtime, b app.Broker, sources []string, o triage.ReplayOptions, stored *storedPart) error {
+// storedPart is the part of a replay that a plan of the failure store sends. That plan also has the held messages.
+type storedPart struct {
+	messages int
+
+	// start asks the one question for both parts, and starts the plan. It is nil in a dry run, and if there is no plan
+	// because no stored message is selected.
+	start func(plancmd.Rest) error
+
+	secrets sensitive.Rule // the store's rule for messages that are never sent again, which then holds on the broker too
+}
+
+func newReplayJob(ctx context.Context, session *queuesession.Session, f *replayFlags, options triage.ReplayOptions, stored *storedPart) (*replayJob, error) {
+	if stored != nil {
+		secrets, err := sensitive.Parse(session.Broker.Store.Snapshot.Policy.SensitiveKeys)
+		if err != nil {
+			return nil, fmt.Errorf("the store's sensitive_keys: %w", err)
+		}
+		stored.secrets = secretnames.Widen(ctx, secrets, session.Driver)
+		options.Limit = max(options.Limit-stored.messages, 0) // If the plan has used up the limit, there is no job.
+	}
+	checker, err := newReplayChecker(session, f, options)
+	if err != nil {
+		return nil, err
+	}
+	wait := f.wait
 	if f.dryRun {
-		f.wait = 0
+		wait = 0
 	}
-	checker, err := f.newChecker(r, b, o)
+	watcher, err := watchReplay(ctx, session, &options, wait)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	watcher, err := watchReplay(ctx, r, b, &f.location, &o, f.wait)
-	if err != nil {
-		return err
-	}
-	j := &replayJob{
-		Runtime: r, flags: f, broker: b, options: o, checker: checker, watcher: watcher, stored: stored,
-		preview: newPreview(r, o.Select, true), expected: map[string]int{}, targets: targetCounts{},
-	}
-	err = j.count(ctx, sources)
-	j.describe()
-	if !f.dryRun {
-		err = errors.Join(err, j.confirmAndSend(ctx))
-	}
-	err = j.report(ctx, sources, err)
-	return watcher.waitAndReport(ctx, b, o.ID, err)
+	const withGroups = true
+	return &replayJob{
+		Runtime: session.Runtime, session: session, flags: f, options: options, stored: stored,
+		search: searchOnBroker(session), checker: checker, watcher: watcher,
+		preview: newPreview(session.Runtime, options.Select, withGroups), expected: map[string]int{}, targets: targetCounts{},
+	}, nil
 }
 
-// count finds the parts of the replay. An error in one queue does not keep it from the next.
-func (j *replayJob) count(ctx context.Context, sources []string) error {
-	defer j.checker.BeginCount()()
-	targets, err := j.flags.location.ReplayTargets(ctx, j.Runtime, j.broker, j.checker, sources, j.options)
-	for _, at := range targets {
+// newReplayChecker returns the checker that may refuse each message, and the replay as a whole.
+func newReplayChecker(session *queuesession.Session, f *replayFlags, options triage.ReplayOptions) (*moves.Checker, error) {
+	changes, err := f.changes.Parse()
+	if err != nil {
+		return nil, err
+	}
+	r := session.Runtime
+	config := moves.Config{
+		Move:       queues.Move{Kind: queues.Replay, Paced: options.Rate > 0, Expires: options.Expiration != triage.ExpirationDrop},
+		Redirected: options.Force, ToOrigin: options.Route == triage.RouteOrigin, DryRun: f.dryRun,
+	}
+	if len(changes) > 0 {
+		editor := &replayEditor{r: r, changes: changes, author: r.AuditAction("").By, shown: map[int]bool{}}
+		config.Change = editor.change
+	}
+	return r.NewCopyChecker(session.Driver, &f.where.Management, refusingLiveWork(session, config), f.acceptRisks)
+}
+
+// count finds the parts of the replay, and how many messages each will send. An error in one queue does not keep it from
+// the next.
+func (j *replayJob) count(ctx context.Context) error {
+	endCount := j.checker.BeginCount()
+	defer endCount()
+	targets, err := j.search.replayTargets(ctx, j.options)
+
+	// Before the checker judges the first queue, it must know what the search has seen in all of them.
+	for _, queue := range j.search.duplicates.Queues() {
+		j.checker.Selected(queue, true)
+	}
+	for _, target := range targets {
+		for _, source := range target.Sources {
+			j.checker.AddOrigin(ctx, j.options.Queue, source)
+		}
+	}
+
+	for _, target := range targets {
 		if j.isFull() {
 			break
 		}
-		if ctx.Err() != nil { // the queue before may have ended without an error
-			err = errors.Join(err, cmdutil.Incomplete("stopped before "+at.Queue))
+		if ctx.Err() != nil { // The queue before this one may have ended without an error.
+			err = errors.Join(err, cmdutil.Incomplete("stopped before "+target.Queue))
 			continue
 		}
-		err = errors.Join(err, j.countPlace(ctx, at))
+		err = errors.Join(err, j.countPlace(ctx, target))
 	}
-	if j.stored != nil {
+	if j.stored != nil { // The plan has the held messages.
 		return err
 	}
 	return errors.Join(err, j.countHolds(ctx, err != nil))
@@ -109,50 +153,8 @@ func (j *replayJob) ready() (parts []*replayPart, goal int) {
 	return parts, queuesession.CapAtLimit(goal, j.options.Limit)
 }
 
-// describe prints what the replay would send, and what it leaves.
-func (j *replayJob) describe() {
-	parts, goal := j.ready()
-	if j.options.Route == triage.RouteOrigin && len(parts) > 0 {
-		j.Warnf("--to origin: every subscriber of those exchanges gets the messages again, not only this queue. " +
-			"This queue gets them only if it is bound with the keys below")
-	}
-	j.preview.print(j.flags.dryRun)
-	if names := j.foundDeadLetterQueues(); len(names) > 0 {
-		j.Notef("this takes the dead letters in %s", render.Printable(strings.Join(names, ", ")))
-	}
-	if goal > 0 && !j.goesOnlyToNamedQueue() {
-		j.preview.printLines(j.flags.dryRun, j.targets.lines())
-	}
-	if j.isForAPerson() && j.checker.Change == nil {
-		j.preview.printFirstBody(j.flags.dryRun)
-	}
-	j.preview.warnOfWrappers()
-	j.describeRefusals(goal)
-}
-
-// describeRefusals comes before the question. A script gets each refusal at once anyway.
-func (j *replayJob) describeRefusals(goal int) {
-	if n := j.preview.malformed; n > 0 && j.isForAPerson() {
-		j.Notef("this leaves %s: if the fix covers those too, add --malformed", textfmt.Count(n, "malformed message"))
-	}
-	if n := j.preview.refused; n > 0 && goal > 0 && j.asks() && !j.flags.dryRun {
-		j.Notef("this refuses %s. The first: %s", textfmt.Count(n, "message"), render.Printable(cmdutil.WordRefusals(j.preview.firstRefusal)))
-	}
-}
-
-// foundDeadLetterQueues returns those that lose messages, although the user has not named them.
-func (j *replayJob) foundDeadLetterQueues() (names []string) {
-	for _, p := range j.parts {
-		isDead := p.hold == nil && j.flags.location.Describe(p.from).Role == queues.RoleDead
-		if p.isReady && p.goal > 0 && isDead && !slices.Contains(j.Args, p.from) {
-			names = append(names, p.from)
-		}
-	}
-	return names
-}
-
 // asks reports whether a person gets the question, or would without --dry-run.
-func (j *replayJob) asks() bool { return j.StdinTerminal && !j.Yes }
+func (j *replayJob) asks() bool { return queuesession.CanAsk(j.Runtime) }
 
 // isForAPerson is false for a script, whose log should get no bodies.
 func (j *replayJob) isForAPerson() bool { return j.asks() || j.flags.dryRun }
@@ -189,11 +191,9 @@ func (j *replayJob) confirm(ctx context.Context) error {
 	return j.Confirm(ctx, "Replay %s to %s?", textfmt.Count(goal, "message"), where)
 }
 
-func (j *replayJob) confirmAndSend(ctx context.Context) (err error) {
+// sendAll sends the parts in turn. A part that fails does not stop the next.
+func (j *replayJob) sendAll(ctx context.Context) (err error) {
 	parts, _ := j.ready()
-	if err := j.confirm(ctx); err != nil {
-		return err
-	}
 	j.checker.TakeOtherQueues() // the count has met them, too
 	for _, p := range parts {
 		done := j.total()
@@ -242,70 +242,6 @@ func (j *replayJob) total() (all triage.Outcome) {
 		all.Add(p.outcome)
 	}
 	return all
-}
-
-// report prints the result, and returns the command's error. err is that of the parts.
-func (j *replayJob) report(ctx context.Context, sources []string, err error) error {
-	all := j.total()
-	j.explainResult(ctx, all)
-	if j.flags.dryRun && j.stored != nil && !j.JSON() { // its one result line is for the plan, too
-		all.Moved += j.stored.messages
-		all.Total += j.stored.messages
-	}
-	err = errors.Join(err, j.printResult(all, err))
-	moved := all.Moved
-	if j.flags.dryRun {
-		moved = 0
-	}
-	err = warnOfLimit(err, j.options.Limit, moved)
-	if j.isBesidePlan() { // the plan may have the ids that were not found here
-		err = cmp.Or(err, j.flags.location.Coverage.CheckComplete())
-	} else if err == nil { // what becomes of the others must not hide a missing one
-		err = j.flags.checkNoneIsMissed(j.options, all)
-	}
-	if j.watcher.Following == nil && moved > 0 && !j.JSON() && j.BrokerURL == "" {
-		j.Notef("to see any that fail again:   %s", j.flags.followUpCommand(ctx, j.broker, j.Runtime, j.options.ID, sources))
-	}
-	return err
-}
-
-func (j *replayJob) explainResult(ctx context.Context, all triage.Outcome) {
-	for _, p := range j.parts {
-		if !p.isFurther && p.hold == nil {
-			j.flags.location.NoteSkipped(j.Runtime, p.from, p.outcome)
-		}
-		if all.Moved+all.Refused+all.Failed == 0 {
-			warnUnmatched(j.Runtime, p.from, j.options.Select, p.outcome)
-		}
-		j.flags.adviseOnCopies(ctx, j.broker, p)
-	}
-}
-
-// printResult prints nothing in text if the replay has ended before it began.
-func (j *replayJob) printResult(all triage.Outcome, err error) error {
-	summary := &moveRun{Runtime: j.Runtime, pastVerb: "replayed", replayID: j.options.ID}
-	switch {
-	case j.JSON() && len(j.parts) == 0:
-		return summary.printOutcome(all, err)
-	case j.JSON():
-		return j.printMissingResults(err)
-	case !slices.ContainsFunc(j.parts, func(p *replayPart) bool { return p.resultPrinted }):
-		return nil
-	case j.flags.dryRun:
-		_, err = fmt.Fprintf(j.Stdout, "dry run: would replay %d of %d%s\n", all.Moved, all.Total, keptReasons(all))
-		return err
-	}
-	return summary.printOutcome(all, err)
-}
-
-// printMissingResults is for the places that were counted, but not sent because of err. Scripts always get a result.
-func (j *replayJob) printMissingResults(err error) (unprinted error) {
-	for _, p := range j.parts {
-		if !p.resultPrinted && err != nil {
-			unprinted = errors.Join(unprinted, p.printOutcome(p.outcome, err))
-		}
-	}
-	return unprinted
 }
 
 // see adds a message that will be sent to the preview.

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
+	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -21,10 +22,10 @@ type replayPart struct {
 	moveRun
 	job     *replayJob
 	source  triage.Place
-	hold    *queuesession.Hold // nil for any other place
+	hold    *contents.Hold // nil for any other place
 	options triage.ReplayOptions
 
-	isFurther    bool     // see [queuesession.Target]
+	isExtra      bool     // see [queuesession.Target]
 	isOurs       bool     // a consumer of Holdfast has put the messages there
 	destinations []string // the queues that get copies
 
@@ -52,44 +53,47 @@ func (j *replayJob) newPart(from string) *replayPart {
 
 // countPlace adds the part for a parked or dead-letter queue.
 func (j *replayJob) countPlace(ctx context.Context, at queuesession.Target) error {
-	location := &j.flags.location
+	session := j.session
 	p := j.newPart(at.Queue)
-	p.isFurther = at.Further
+	p.isExtra = at.IsExtra
 	err := p.resolveDestinations(ctx, at)
 	if j.flags.confirmsOrigins(j.options.Named) {
-		p.options.Named = location.Claims.ConfirmOrigins(ctx, j.Runtime, at.Queue, p.destinations, j.flags.dryRun)
+		p.options.Named = j.search.claims.confirm(ctx, j.Runtime, at.Queue, p.destinations, j.flags.dryRun)
 	}
 	for _, to := range p.destinations {
-		j.watcher.addQueues(ctx, j.broker, at.Place, to)
-		parked, _ := j.broker.ParkedPlace(to)
+		j.watcher.addQueues(ctx, session.Driver, at.Place, to)
+		parked, _ := session.Driver.ParkedPlace(to)
 		p.isOurs = parked == at.Queue
 	}
 	if len(p.destinations) > 0 {
 		err = errors.Join(err, p.count(ctx))
 	}
-	j.watcher.acceptCharge = location.Flags.AcceptCharge
+	j.watcher.allowsSideEffects = session.Reader.AllowsSideEffects
 	if p.isReady {
 		return err
 	}
 	err = p.ensureJSONResult(err)
-	if at.Further && err != nil && ctx.Err() == nil { // nobody has named it, so it must not stop the rest
+	if at.IsExtra && err != nil && ctx.Err() == nil { // nobody has named it, so it must not stop the rest
 		j.Warnf("this leaves out the dead letters in %s: %s", at.Queue, cmdutil.WordRefusals(err.Error()))
-		location.Coverage.Incomplete = true
+		session.Coverage.Incomplete = true
 		return nil
 	}
 	return err
 }
 
 func (p *replayPart) count(ctx context.Context) error {
-	location := &p.job.flags.location
+	session := p.job.session
 	dryRun := p.job.flags.dryRun
 	p.job.checker.Move.Ours = p.isOurs
-	location.Purpose.TakesAll = !dryRun && p.options.Select.Empty() && p.options.Limit == 0
-	depth, err := location.PrepareBrowseByID(ctx, p.Runtime, p.job.broker, p.source, p.options.Select.IDs...)
+	intent := queuesession.RemoveSome
+	if !dryRun {
+		intent = removalIntent(p.options.Select, p.options.Limit)
+	}
+	depth, err := session.Reader.CountAndCheck(ctx, session.Driver, p.source, intent, p.options.Select.IDs...)
 	if err != nil {
 		return err
 	}
-	p.hidden = location.Coverage.Hidden(p.from)
+	p.hidden = session.Coverage.Hidden(p.from)
 	p.options.Window = triage.WindowOf(depth)
 	if depth.Empty() && !dryRun {
 		return p.finish(triage.Outcome{}, nil)
@@ -106,7 +110,7 @@ func (p *replayPart) count(ctx context.Context) error {
 		return err
 	}
 	if p.unknown > 0 || !p.wasRead {
-		p.warnOfSharedQueue(ctx, location.Catalog)
+		p.warnOfSharedQueue(ctx, session.Catalog)
 	}
 	return p.accept(ctx)
 }
@@ -120,13 +124,13 @@ func (p *replayPart) guardNewLetters(ctx context.Context, depth broker.Depth) {
 		switch {
 		case p.job.stored != nil && moves.IsSecret(p.job.stored.secrets, m):
 			return queues.Secret.Refusef(sensitive.Refusal), nil
-		case p.isFurther && !mayBeSent(m):
+		case p.isExtra && !mayBeSent(m):
 			return queues.UnclearPayload.Refusef("its body looks like a wrapper around the message"), nil
 		}
 		return "", nil
 	}
 	isNamed := p.options.Queue != "" && !p.options.Force && len(p.source.Also) == 0 && p.options.Route == triage.RouteQueue
-	if !isNamed || p.isOurs || depth.Empty() || !p.job.flags.location.IsOwnDeadLetterQueue(ctx, p.from, p.options.Queue, depth) {
+	if !isNamed || p.isOurs || depth.Empty() || !p.job.session.Queues.IsOwnDeadLetterQueue(ctx, p.from, p.options.Queue, depth) {
 		return
 	}
 	p.source.ByTopic = strings.Contains(p.options.Queue, "/") // no other group can have left a letter that names only the topic
@@ -149,7 +153,7 @@ func (p *replayPart) mayGoByDepth(ctx context.Context, depth broker.Depth) bool 
 		return false
 	case o.Force && depth.Charge == "" && !p.isOurs: // their origins may differ
 		return false
-	case p.job.flags.location.Coverage.MayPreview(p.Runtime, p.from, depth):
+	case isWorthPreview(p.job.session, p.from, depth):
 		return false
 	case depth.Approximate: // each scan is paid for, so only a question is worth one
 		return (!p.job.asks() || unfiltered && depth.Messages > 0) && (!o.Force || p.source.Of == "")
@@ -177,12 +181,12 @@ func (p *replayPart) rehearse(ctx context.Context) error {
 		counted.Add(f.Message)
 		p.job.preview.addRefused(f)
 	}
-	found, err := p.job.checker.Rehearse(ctx, p.job.broker, p.source, o, func(m *broker.Stored) {
+	found, err := p.job.checker.Rehearse(ctx, p.job.session.Driver, p.source, o, func(m *broker.Stored) {
 		counted.Add(m)
 		p.see(m)
 	})
 	p.unknown.warn(p.Runtime, p.source)
-	p.job.flags.location.Coverage.WarnIfDoubtful(p.Runtime, p.from, found)
+	p.job.session.Coverage.RecordScan(p.from, found).Print(p.Runtime)
 	p.options.Counted = counted
 	p.goal = found.Moved
 	p.expectedRefusals = found.Refused
@@ -241,7 +245,7 @@ func (p *replayPart) countFor(destination string) int {
 
 func (p *replayPart) send(ctx context.Context) error {
 	p.options.Bounds = p.withProgress(p.options.Bounds, p.goal)
-	outcome, removed, err := p.job.checker.Replay(ctx, p.job.broker, p.source, p.options)
+	outcome, removed, err := p.job.checker.Replay(ctx, p.job.session.Driver, p.source, p.options)
 	p.progress.Clear()
 	p.job.noteRemovedCopies(p, removed)
 	expired := max(outcome.Refused-p.expectedRefusals, 0) // since they were counted: they are not gone
@@ -251,14 +255,14 @@ func (p *replayPart) send(ctx context.Context) error {
 
 // runDry is the count of a dry run, and also its end.
 func (p *replayPart) runDry(ctx context.Context) error {
-	location := &p.job.flags.location
+	session := p.job.session
 	p.wasRead = true
 	o := p.options
 	o.Refused = func(f triage.Refusal) {
 		p.onRefused(f)
 		p.job.preview.addRefused(f)
 	}
-	outcome, err := p.job.checker.Rehearse(ctx, p.job.broker, p.source, o, func(m *broker.Stored) {
+	outcome, err := p.job.checker.Rehearse(ctx, p.job.session.Driver, p.source, o, func(m *broker.Stored) {
 		p.see(m)
 		if p.JSON() {
 			_ = p.EmitJSON(p.Hiding().Entry(m, triage.Detail{})) // the result line comes whatever becomes of this one
@@ -267,9 +271,9 @@ func (p *replayPart) runDry(ctx context.Context) error {
 	p.copiesIn = p.job.checker.TakeOtherQueues()
 	p.unknown.warn(p.Runtime, p.source)
 	if p.unknown > 0 {
-		p.warnOfSharedQueue(ctx, location.Catalog)
+		p.warnOfSharedQueue(ctx, session.Catalog)
 	}
-	location.Coverage.WarnIfDoubtful(p.Runtime, p.from, outcome)
+	session.Coverage.RecordScan(p.from, outcome).Print(p.Runtime)
 	outcome.Total += p.hidden
 	p.goal = outcome.Moved
 	if err == nil {
@@ -325,7 +329,7 @@ func (p *replayPart) checkTarget(ctx context.Context, queue string) error {
 	if p.from == queue {
 		return cmdutil.Usagef("%s is where the messages are: name another queue to replay them to", queue)
 	}
-	if _, err := broker.DescribeQueue(ctx, p.job.broker, queue); err != nil && !errors.Is(err, broker.ErrUnsupported) { // some brokers cannot count; the first copy tells then
+	if _, err := broker.DescribeQueue(ctx, p.job.session.Driver, queue); err != nil && !errors.Is(err, broker.ErrUnsupported) { // some brokers cannot count; the first copy tells then
 		if errors.Is(err, broker.ErrMissing) {
 			err = fmt.Errorf("%w\nchoose the queue that the service reads with --to-queue", err)
 		}

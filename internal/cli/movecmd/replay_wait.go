@@ -34,20 +34,21 @@ func addWait(cmd *cobra.Command, wait *time.Duration) {
 type replayWatcher struct {
 	*cmdutil.Runtime
 	*triage.Following
-	api          *cmdutil.ManagementFlags
-	wait         time.Duration
-	queues       []string // where copies may end up if they fail again
-	acceptCharge bool     // the user has accepted the side effects of browsing them
-	delays       delayWatch
+	api               *cmdutil.ManagementFlags
+	wait              time.Duration
+	queues            []string // where copies may end up if they fail again
+	allowsSideEffects bool     // the user has accepted the side effects of browsing them
+	delays            delayWatch
 }
 
 // watchReplay begins to follow the replay with the id of o, if somebody wants to wait.
-func watchReplay(ctx context.Context, r *cmdutil.Runtime, b app.Broker, at *queuesession.Location, o *triage.ReplayOptions, wait time.Duration) (*replayWatcher, error) {
-	p := &replayWatcher{Runtime: r, wait: wait, api: &at.Flags.Management, delays: delayWatch{runtime: r, catalog: at.Catalog}}
+func watchReplay(ctx context.Context, session *queuesession.Session, o *triage.ReplayOptions, wait time.Duration) (*replayWatcher, error) {
+	r := session.Runtime
+	p := &replayWatcher{Runtime: r, wait: wait, api: &session.Flags.Management, delays: delayWatch{runtime: r, catalog: session.Catalog}}
 	if wait <= 0 {
 		return p, nil
 	}
-	following, err := triage.Follow(ctx, b, o.ID)
+	following, err := triage.Follow(ctx, session.Driver, o.ID)
 	o.Follow = following
 	p.Following = following
 	return p, err
@@ -175,7 +176,7 @@ func (p *replayWatcher) suggestShow(ctx context.Context, b app.Broker) {
 func (p *replayWatcher) locate(ctx context.Context, b app.Broker, f triage.Fate) queuesession.Flags {
 	parked, shares := b.ParkedPlace(f.Queue)
 	if f.Found != "" && f.Found != parked {
-		return queuesession.Flags{From: f.Found, AcceptCharge: p.acceptCharge}
+		return queuesession.Flags{From: f.Found, AllowSideEffects: p.allowsSideEffects}
 	}
 	shared := topology.Namespace(p.Namespace).Parked(f.Queue, true)
 	if _, err := broker.DescribeQueue(ctx, b, parked); broker.Permanent(err) { // a consumer does not report where it parks

@@ -5,7 +5,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
@@ -17,7 +16,7 @@ import (
 )
 
 type resumeFlags struct {
-	place       queuesession.Location
+	where       queuesession.Flags
 	pick        queuesession.Selector
 	rate        float64
 	acceptRisks []string
@@ -32,59 +31,71 @@ func NewResume(r *cmdutil.Runtime) *cobra.Command {
 		Long: "Resume ends a hold early: it moves held messages back to Q, with their counts. Then it names\n" +
 			"whatever else still stops the queue. To end a pause, use holdfast queue resume.",
 		Args: queuesession.OneQueue,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx, q := cmd.Context(), args[0]
-			selection, err := f.pick.Selection()
-			if err != nil {
-				return err
-			}
-			if f.rate < 0 {
-				return cmdutil.Usagef("--rate must be a number of messages a second, not %v", f.rate)
-			}
-			if d, err := f.place.Flags.Console(ctx, r); err != nil {
-				return err
-			} else if d != nil {
-				defer d.Close()
-				return resumeOnConsole(ctx, d, q, f.acceptRisks, triage.Bounds{Select: selection, Limit: f.pick.Limit, Rate: f.rate})
-			}
-			defer cmdutil.CatchSIGPIPE()()
-			return f.place.WithReadSession(ctx, r, func(b app.Broker) error {
-				name, err := resolve.Typed(ctx, b, q)
-				if err != nil {
-					return err
-				}
-				if len(name.Groups) > 0 {
-					return queuesession.ChooseGroup(name)
-				}
-				if err := f.resumeOnBroker(ctx, r, b, name.Queue, selection); err != nil {
-					return f.place.ExplainMistyped(ctx, r, b, q, err)
-				}
-				noteObstacles(ctx, r, b, name.Queue)
-				return f.place.Coverage.CheckComplete()
-			})
-		},
+		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd.Context(), r, args[0]) },
 	}
-	f.place.Flags.Management.AddURL(cmd)
+	f.where.Management.AddURL(cmd)
 	cmdutil.AddAcceptRisk(cmd, &f.acceptRisks)
 	f.pick.Add(cmd, 0, "resume at most `N` messages")
+	f.pick.TrackIDs()
 	cmd.Flags().Float64Var(&f.rate, "rate", 0, "resume at most `N` messages a second; 0 is no limit")
-	cmd.Flags().BoolVar(&f.place.Flags.AcceptCharge, "allow-side-effects", false, "continue even if browsing has side effects, such as counting as a delivery")
+	cmd.Flags().BoolVar(&f.where.AllowSideEffects, "allow-side-effects", false, "continue even if browsing has side effects, such as counting as a delivery")
 	return cmd
 }
 
-func (f *resumeFlags) resumeOnBroker(ctx context.Context, r *cmdutil.Runtime, b app.Broker, q string, selection triage.Selection) error {
-	checker, err := r.NewCopyChecker(b, &f.place.Flags.Management, moves.Config{Move: queues.Move{Kind: queues.Resume, Paced: f.rate > 0, Ours: true}}, f.acceptRisks)
+// run resumes the held messages of the queue that the user has typed.
+func (f *resumeFlags) run(ctx context.Context, r *cmdutil.Runtime, typed string) (err error) {
+	selection, err := f.pick.Selection()
+	if err != nil {
+		return err
+	}
+	if f.rate < 0 {
+		return cmdutil.Usagef("--rate must be a number of messages a second, not %v", f.rate)
+	}
+	console, err := f.where.Console(ctx, r)
+	if err != nil {
+		return err
+	}
+	if console != nil {
+		defer console.Close()
+		return resumeOnConsole(ctx, console, typed, f.acceptRisks, triage.Bounds{Select: selection, Limit: f.pick.Limit, Rate: f.rate})
+	}
+
+	defer f.pick.RequireAllFound(&err)
+	restoreSIGPIPE := cmdutil.CatchSIGPIPE()
+	defer restoreSIGPIPE()
+	session, err := queuesession.OpenBrokerOnly(ctx, r, &f.where)
+	if err != nil {
+		return err
+	}
+	defer session.Close(ctx, &err)
+	name, err := resolve.Typed(ctx, session.Driver, typed)
+	if err != nil {
+		return err
+	}
+	if len(name.Groups) > 0 {
+		return queuesession.ChooseGroup(name)
+	}
+	if err := f.resumeOnBroker(ctx, session, name.Queue, selection); err != nil {
+		return session.ExplainMistyped(ctx, typed, err)
+	}
+	noteObstacles(ctx, r, session.Driver, name.Queue)
+	return session.Coverage.CheckComplete()
+}
+
+func (f *resumeFlags) resumeOnBroker(ctx context.Context, session *queuesession.Session, q string, selection triage.Selection) error {
+	r := session.Runtime
+	b := session.Driver
+	checker, err := r.NewCopyChecker(b, &f.where.Management, moves.Config{Move: queues.Move{Kind: queues.Resume, Paced: f.rate > 0, Ours: true}}, f.acceptRisks)
 	if err != nil {
 		return err
 	}
 	p := triage.Place{Queue: b.HoldPlace(q)}
-	f.place.Purpose.TakesAll = selection.Empty() && f.pick.Limit == 0
-	depth, err := f.place.DepthWithConsent(ctx, r, b, p)
+	depth, err := session.Reader.Count(ctx, b, p, removalIntent(selection, f.pick.Limit))
 	if err != nil {
 		return err
 	}
-	f.place.Coverage.WarnOfOtherReaders(r, p.Queue, 0)
-	v := moveRun{Runtime: r, pastVerb: "resumed", hidden: f.place.Coverage.Hidden(p.Queue)}
+	session.Coverage.RecordOtherReaders(p.Queue, 0).Print(r)
+	v := moveRun{Runtime: r, pastVerb: "resumed", hidden: session.Coverage.Hidden(p.Queue)}
 	bounds := triage.Bounds{Select: selection, Limit: f.pick.Limit, Window: triage.WindowOf(depth), Rate: f.rate}
 	if depth.Empty() && len(selection.IDs) == 0 {
 		return v.finish(triage.Outcome{}, nil)
@@ -96,7 +107,7 @@ func (f *resumeFlags) resumeOnBroker(ctx context.Context, r *cmdutil.Runtime, b 
 	}
 	goal := found.Moved
 	if goal == 0 && len(selection.IDs) > 0 {
-		return v.ensureJSONResult(queuesession.NoSuchMessage(selection))
+		return v.ensureJSONResult(queuesession.NoSuchMessage(selection.IDs))
 	}
 	v.preview.print(false)
 	r.Notef("%s: moving %s held messages back to %s", p.Queue, share(found, depth, v.hidden, bounds), q)

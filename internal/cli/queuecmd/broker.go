@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -45,47 +46,17 @@ func (f *queueFlags) orOnBroker(r *cmdutil.Runtime, inStore storeAction, onBroke
 	}
 }
 
-// showOnBroker has a deadline only for a person. A script that asks for JSON waits for the counts.
+// showOnBroker prints the counts of one queue. A person also gets the doctor's findings, and all of it within a deadline.
+// A script that asks for JSON waits for the counts.
 func showOnBroker(ctx context.Context, r *cmdutil.Runtime, args []string) error {
-	at := queuesession.Location{Purpose: queuesession.Purpose{ReadsAll: true, OnlySummarizes: true}, Flags: queuesession.Flags{NoStore: true}}
-	name := args[0]
-	doctor := newExamination(r)
 	if r.JSON() {
-		return at.WithQueues(ctx, r, &args, func(app.Broker) error {
-			counts, err := countNamed(ctx, r, &at, name)
-			if err != nil {
-				return err
-			}
-			return counts.print(r)
-		})
+		return printCounts(ctx, r, args)
 	}
-
+	doctor := newExamination(r)
 	inTime, cancel := context.WithDeadline(ctx, doctor.deadline)
 	defer cancel()
-	probing, stopProbe := context.WithCancel(inTime)
-	defer stopProbe()
-	late := newLateCounts(name)
-	at.Purpose.ListWithin = listWithin
-	at.Purpose.OnOpen = func(b app.Broker) { go late.probe(probing, b) }
-	wasCounted := false
-	err := at.WithQueues(inTime, r, &args, func(app.Broker) error {
-		counts, err := countNamed(inTime, r, &at, name)
-		stopProbe()
-		if err != nil || hasEnded(inTime) { // a count that was cut short may lack whole queues
-			return err
-		}
-		wasCounted = true
-		if err := counts.print(r); err != nil {
-			return err
-		}
-		for _, s := range counts.summaries {
-			doctor.queues = append(doctor.queues, s.Queue)
-			doctor.hasBacklog = doctor.hasBacklog || s.Waiting > 0
-		}
-		doctor.driver = at.Broker.Broker
-		doctor.lacksAPI = lacksManagementAPI(inTime, at.Catalog)
-		return doctor.print(ctx)
-	})
+	late := newLateCounts(args[0])
+	wasCounted, err := printCountsAndFindings(ctx, inTime, r, args, doctor, late)
 	switch {
 	case wasCounted || !hasEnded(inTime):
 		return err
@@ -95,22 +66,72 @@ func showOnBroker(ctx context.Context, r *cmdutil.Runtime, args []string) error 
 	return late.print(r)
 }
 
+// openWithoutStore opens the broker for counting. listWithin is as in [queuesession.Options].
+func openWithoutStore(ctx context.Context, r *cmdutil.Runtime, listWithin time.Duration) (*queuesession.Session, error) {
+	return queuesession.Open(ctx, r, &queuesession.Flags{NoStore: true}, queuesession.Options{ScansOnce: true, ListWithin: listWithin})
+}
+
+func printCounts(ctx context.Context, r *cmdutil.Runtime, args []string) (err error) {
+	session, err := openWithoutStore(ctx, r, app.DefaultTimeout)
+	if err != nil {
+		return err
+	}
+	defer session.Close(ctx, &err)
+	counts, err := countNamed(ctx, session, args)
+	if err != nil {
+		return err
+	}
+	return counts.print(r)
+}
+
+// printCountsAndFindings prints nothing if inTime ends before the counts are complete. Meanwhile, late gathers what can be
+// printed instead.
+func printCountsAndFindings(ctx, inTime context.Context, r *cmdutil.Runtime, args []string, doctor *examination, late lateCounts) (wasCounted bool, err error) {
+	probing, stopProbe := context.WithCancel(inTime)
+	defer stopProbe()
+	session, err := openWithoutStore(inTime, r, listWithin)
+	if err != nil {
+		return false, err
+	}
+	defer session.Close(inTime, &err)
+	go late.probe(probing, session.Driver)
+	counts, err := countNamed(inTime, session, args)
+	stopProbe()
+	if err != nil || hasEnded(inTime) { // A count that was cut short may lack whole queues.
+		return false, err
+	}
+	if err := counts.print(r); err != nil {
+		return true, err
+	}
+	for _, s := range counts.summaries {
+		doctor.queues = append(doctor.queues, s.Queue)
+		doctor.hasBacklog = doctor.hasBacklog || s.Waiting > 0
+	}
+	doctor.driver = session.Driver
+	doctor.lacksAPI = lacksManagementAPI(inTime, session.Catalog)
+	return true, doctor.print(ctx)
+}
+
 // namedCounts has the counts of one queue, or of each group of a topic.
 type namedCounts struct {
 	summaries []queuesession.Summary
 	gaps      []queues.Gap
 }
 
-func countNamed(ctx context.Context, r *cmdutil.Runtime, at *queuesession.Location, name string) (namedCounts, error) {
-	if at.Named.Listings[0].Source == "" {
+func countNamed(ctx context.Context, session *queuesession.Session, args []string) (namedCounts, error) {
+	if err := session.Resolve(ctx, queuesession.ForCounting, args); err != nil {
+		return namedCounts{}, err
+	}
+	name := args[0]
+	if session.Queues.Named.Listings[0].Source == "" {
 		return namedCounts{}, cmdutil.Usagef("%s is a dead-letter queue: holdfast parked %s", name, textfmt.ShellOperands(name))
 	}
-	listings := slices.Clone(at.Named.Listings)
+	listings := slices.Clone(session.Queues.Named.Listings)
 	if listings[0].IsFinal() {
-		listings[0] = at.Catalog.Of(ctx, listings[0].Source)
+		listings[0] = session.Catalog.Of(ctx, listings[0].Source)
 	}
 	if len(listings) == 1 {
-		if err := checkExists(ctx, r, at.Catalog, listings[0].Source); err != nil {
+		if err := checkExists(ctx, session.Runtime, session.Catalog, listings[0].Source); err != nil {
 			return namedCounts{}, err
 		}
 	}
@@ -118,7 +139,7 @@ func countNamed(ctx context.Context, r *cmdutil.Runtime, at *queuesession.Locati
 	for _, l := range listings {
 		read.Merge(l)
 	}
-	return namedCounts{summaries: at.SummarizeAll(ctx, listings, nil), gaps: read.Gaps}, nil
+	return namedCounts{summaries: queuesession.Summarizer{Session: session}.Summarize(ctx, listings, nil), gaps: read.Gaps}, nil
 }
 
 func (c namedCounts) print(r *cmdutil.Runtime) error {
@@ -161,37 +182,42 @@ func checkExists(ctx context.Context, r *cmdutil.Runtime, c *queues.Catalog, que
 	return nil
 }
 
-func listOnBroker(ctx context.Context, r *cmdutil.Runtime, _ []string) error {
-	at := queuesession.Location{Purpose: queuesession.Purpose{ReadsAll: true}, Flags: queuesession.Flags{NoStore: true}}
-	return at.WithQueues(ctx, r, new([]string), func(app.Broker) error {
-		names, err := at.Catalog.WorkQueues(ctx)
-		if err != nil && len(names) == 0 {
-			return fmt.Errorf("%w\nto count one queue: holdfast queue show QUEUE", err)
+func listOnBroker(ctx context.Context, r *cmdutil.Runtime, _ []string) (err error) {
+	session, err := openWithoutStore(ctx, r, app.DefaultTimeout)
+	if err != nil {
+		return err
+	}
+	defer session.Close(ctx, &err)
+	if err := session.Resolve(ctx, queuesession.ForCounting, nil); err != nil {
+		return err
+	}
+	names, err := session.Catalog.WorkQueues(ctx)
+	if err != nil && len(names) == 0 {
+		return fmt.Errorf("%w\nto count one queue: holdfast queue show QUEUE", err)
+	}
+	var read queues.Listing
+	if err != nil {
+		read.Gaps = append(read.Gaps, queues.Gap{Why: render.FirstLine(err.Error())})
+	}
+	if len(names) > maxCounted {
+		read.Gaps = append(read.Gaps, queues.Gap{Why: fmt.Sprintf("only the first %d of %d were counted: name another with holdfast queue show", maxCounted, len(names))})
+	}
+	var listings []queues.Listing
+	for _, name := range names[:min(len(names), maxCounted)] {
+		if l := session.Catalog.Of(ctx, name); l.Source == name {
+			listings = append(listings, l)
+			read.Merge(l)
 		}
-		var read queues.Listing
-		if err != nil {
-			read.Gaps = append(read.Gaps, queues.Gap{Why: render.FirstLine(err.Error())})
-		}
-		if len(names) > maxCounted {
-			read.Gaps = append(read.Gaps, queues.Gap{Why: fmt.Sprintf("only the first %d of %d were counted: name another with holdfast queue show", maxCounted, len(names))})
-		}
-		var listings []queues.Listing
-		for _, name := range names[:min(len(names), maxCounted)] {
-			if l := at.Catalog.Of(ctx, name); l.Source == name {
-				listings = append(listings, l)
-				read.Merge(l)
-			}
-		}
-		all := at.SummarizeAll(ctx, listings, nil)
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		if !r.JSON() {
-			defer r.Notef(countsOnly)
-		}
-		defer noteGaps(r, append(read.Gaps, unassigned(ctx, at.Catalog, read)...))
-		return printSummaries(r, all)
-	})
+	}
+	all := queuesession.Summarizer{Session: session}.Summarize(ctx, listings, nil)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if !r.JSON() {
+		defer r.Notef(countsOnly)
+	}
+	defer noteGaps(r, append(read.Gaps, unassigned(ctx, session.Catalog, read)...))
+	return printSummaries(r, all)
 }
 
 // unassigned names the failure queues whose messages are in no summary.

@@ -7,120 +7,107 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// NotBrowsed names what BrowseEach has left out. Held and retried messages matter only if it has found no others.
-func (f *Location) NotBrowsed(ctx context.Context, found int) (gaps []queues.Gap) {
-	for _, l := range f.Named.Listings {
-		if found == 0 {
-			l.Gaps = f.Catalog.NotKept(ctx, l)
-		}
-		gaps = append(gaps, l.Gaps...)
-	}
-	return slices.DeleteFunc(gaps, func(g queues.Gap) bool { return f.Coverage.readOf(g.Queue).browsed })
-}
-
-// ListedQueue is a queue to browse. It has a role only if it was discovered, not named.
-type ListedQueue struct {
+// Browsable is a failure queue that has messages, and may be read.
+type Browsable struct {
 	triage.Place
-	Found queues.FailureQueue
+	Depth broker.Depth
+
+	// Heading tells the user which queue the next messages are from. It is empty for the source's chosen queue.
+	Heading string
 }
 
-// SkippedQueue is a queue with messages that were not browsed.
-type SkippedQueue struct {
-	ListedQueue
-	Messages int
-	Why      string
-}
-
-// ReasonLabel is a message's reason in a word, also for those that Holdfast did not
-// park.
-func ReasonLabel(e triage.Entry) string {
-	switch {
-	case e.Reason != "":
-		return string(e.Reason)
-	case e.CaptureError != "":
-		return "(bad headers)"
-	case e.DeadLettered != "":
-		return "(dead: " + e.DeadLettered + ")"
-	case e.Library != "":
-		return "(" + e.Library + ")"
-	case e.Lap > 0:
-		return "(held)"
-	case e.ID != "":
-		return "(failed)" // and somebody has put it here, as an import does
-	default:
-		return "(foreign)"
+// PrintHeading prints the heading, if there is one.
+func (b Browsable) PrintHeading(r *cmdutil.Runtime) {
+	if b.Heading != "" {
+		r.Notef("%s:", b.Heading)
 	}
 }
 
-// BrowseEach calls read for each failure queue of source that has messages, and last for its hold, until it returns true.
-func (f *Location) BrowseEach(ctx context.Context, r *cmdutil.Runtime, source string, read func(triage.Place, broker.Depth) (done bool, err error)) error {
-	first := f.QueueFor(f.Broker, source)
-	depth, err := f.prepareBrowse(ctx, r, f.Broker, first)
-	done := false
-	if err == nil && !depth.Empty() {
-		done, err = read(first, depth)
+// BrowseEach calls read for each failure queue of source that has messages: first the chosen one, then the others, and
+// last its hold. It stops when read is done or fails, and does not even count the remaining queues.
+func (r *Reader) BrowseEach(ctx context.Context, source string, read func(Browsable) (done bool, err error)) error {
+	counts := []func() (Browsable, error){
+		func() (Browsable, error) { return r.countChosen(ctx, source) },
 	}
-	for _, s := range f.Named.Others {
-		if done || err != nil {
-			break
+	for _, other := range r.queues.Named.Others {
+		counts = append(counts, func() (Browsable, error) { return r.countOther(ctx, other) })
+	}
+	for _, hold := range r.queues.holdQueues() {
+		counts = append(counts, func() (Browsable, error) { return r.countHold(ctx, hold) })
+	}
+	for _, count := range counts {
+		queue, err := count()
+		if err != nil {
+			return err
 		}
-		depth, err = f.depthOfOther(ctx, r, s.Found)
-		if err == nil && !depth.Empty() {
-			f.notePlace(r, "in "+s.Queue+", where a discard or an edit needs --from "+textfmt.ShellWord(s.Queue))
-			done, err = read(s.Place, depth)
+		if queue.Depth.Empty() {
+			continue
+		}
+		if done, err := read(queue); done || err != nil {
+			return err
 		}
 	}
-	for _, q := range f.holdQueues() {
-		if done || err != nil {
-			break
-		}
-		depth, err = f.depthOfHold(ctx, r, q)
-		if err == nil && !depth.Empty() {
-			done, err = read(triage.Place{Queue: q.Name, Of: q.OnlySource(), Strict: true}, depth)
-		}
-	}
-	return err
+	return nil
 }
 
-func (f *Location) notePlace(r *cmdutil.Runtime, text string) {
-	if !f.Purpose.NamesPlaces {
-		r.Notef("%s:", text)
-	}
+func (r *Reader) countChosen(ctx context.Context, source string) (Browsable, error) {
+	place := r.queues.PlaceOf(source)
+	depth, err := r.CountAndCheck(ctx, r.broker, place, Browse)
+	return Browsable{Place: place, Depth: depth}, err
 }
 
-// depthOfOther warns of a queue that should not be browsed, and calls it empty.
-func (f *Location) depthOfOther(ctx context.Context, r *cmdutil.Runtime, q queues.FailureQueue) (broker.Depth, error) {
-	depth, why, err := f.DepthOfDiscovered(ctx, r, f.Broker, q)
-	if why == "" && !depth.Empty() && f.isUnconfirmed(ctx, q) {
-		why = "it may have live work; --from reads it"
+// countOther counts a further failure queue of the source. If that should not be read, it warns and returns no messages.
+func (r *Reader) countOther(ctx context.Context, other ListedQueue) (Browsable, error) {
+	found := other.Found
+	depth, reasonToSkip, err := r.CountDiscovered(ctx, r.broker, found, Browse)
+	if reasonToSkip == "" && !depth.Empty() && mayBeWorkQueue(ctx, r.queues.catalog, r.broker, found) {
+		reasonToSkip = "it may have live work; --from reads it"
 	}
-	if why != "" {
-		r.Warnf("%s was not looked at: %s", q.Name, why)
-		f.Coverage.Incomplete = true
-		return broker.Depth{}, err
+	if reasonToSkip != "" {
+		r.runtime.Warnf("%s was not looked at: %s", found.Name, reasonToSkip)
+		r.coverage.Incomplete = true
+		return Browsable{}, err
 	}
-	f.Coverage.WarnOfOtherReaders(r, q.Name, 0)
-	return depth, err
+	r.coverage.RecordOtherReaders(found.Name, 0).Print(r.runtime)
+	heading := "in " + other.Queue + ", where a discard or an edit needs --from " + textfmt.ShellWord(other.Queue)
+	return Browsable{Place: other.Place, Depth: depth, Heading: heading}, err
 }
 
-// Scope returns these queues with the gaps that the command has met so far.
-func (f *Location) Scope(read ...string) (s coverage.Scope) {
-	for _, queue := range read {
-		if f.Broker.Announced[queue] {
-			queue += " (in the failure store)"
+// countHold counts a hold queue. A scan may have to recall held messages from their consumer, so it returns none unless
+// the count suggests that there are some, and reading them is harmless. [Reader.NotBrowsed] names a hold that is left.
+func (r *Reader) countHold(ctx context.Context, hold queues.FailureQueue) (Browsable, error) {
+	q, err := r.inspect(ctx, r.broker.Broker, hold)
+	if err != nil {
+		return Browsable{}, ctx.Err()
+	}
+	if q.Messages == 0 && !contents.IsShort(q) {
+		return Browsable{}, ctx.Err()
+	}
+	cost := q.Cost(ctx, readcost.OwnQueue)
+	if !cost.AllowsExtraRead() {
+		return Browsable{}, ctx.Err()
+	}
+	r.coverage.recordCost(hold.Name, cost).Print(r.runtime)
+	r.coverage.readOf(hold.Name).wasBrowsed = true
+	place := triage.Place{Queue: hold.Name, Of: hold.OnlySource(), Strict: true}
+	return Browsable{Place: place, Depth: q.Depth, Heading: "held in " + hold.Name}, nil
+}
+
+// NotBrowsed returns what [Reader.BrowseEach] has left out. found is how many messages the command has got from it. If
+// there were none, the result also names the holds and delay queues, where the user's message may still be.
+func (r *Reader) NotBrowsed(ctx context.Context, found int) (gaps []queues.Gap) {
+	for _, listing := range r.queues.Named.Listings {
+		if found == 0 {
+			gaps = append(gaps, r.queues.catalog.NotKept(ctx, listing)...)
+		} else {
+			gaps = append(gaps, listing.Gaps...)
 		}
-		s.AddRead(render.Printable(queue))
 	}
-	for _, gap := range f.Coverage.Gaps {
-		s.AddGap(gap.String())
-	}
-	s.AddGapIf(len(f.Broker.Announced) > 0 && f.Broker.Store.Snapshot.Books.Unread > 0, coverage.Unread)
-	s.AddGapIf(f.Coverage.Incomplete && len(s.NotRead) == 0, "some messages could not be read")
-	return s
+	return slices.DeleteFunc(gaps, func(gap queues.Gap) bool { return r.coverage.readOf(gap.Queue).wasBrowsed })
 }

@@ -1,7 +1,6 @@
 package queuesession
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,49 +10,42 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
-	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// DuplicateQueues collects the queues that hold copies of the same failures.
+// DuplicateQueues finds the queues that have copies of the same failed messages, as when a dead-letter exchange fans
+// out to two queues. Replaying from both would send each message twice.
 type DuplicateQueues struct {
-	seen      triage.Copies
-	queues    map[string]bool
-	Preferred string // to replay from
+	seen   triage.Copies
+	queues map[string]bool
+	// Preferred is the queue to replay from: one that is named after its source if possible. It is empty if there are
+	// no copies.
+	Preferred string
 }
 
 // Add records the queues of m and of an earlier copy, if there is one.
-func (c *DuplicateQueues) Add(m *broker.Stored) {
-	if c.seen == nil {
-		c.seen = triage.Copies{}
-		c.queues = map[string]bool{}
+func (d *DuplicateQueues) Add(m *broker.Stored) {
+	if d.seen == nil {
+		d.seen = triage.Copies{}
+		d.queues = map[string]bool{}
 	}
-	first := c.seen.Add(m)
+	first := d.seen.Add(m)
 	if first == "" {
 		return
 	}
 	for _, place := range []string{first, m.Queue} {
-		c.queues[place] = true
-		if c.Preferred == "" || queuename.NamedAfter(place, triage.Source(m)) {
-			c.Preferred = place
+		d.queues[place] = true
+		if d.Preferred == "" || queuename.NamedAfter(place, triage.Source(m)) {
+			d.Preferred = place
 		}
 	}
 }
 
 // Advice says how to replay each message only once.
-func (c *DuplicateQueues) Advice() string {
+func (d *DuplicateQueues) Advice() string {
 	return fmt.Sprintf("the same messages are in %s: replay them from one queue, such as --from %s, and then discard the copies in the others",
-		render.Printable(strings.Join(slices.Sorted(maps.Keys(c.queues)), ", ")), textfmt.ShellWord(c.Preferred))
+		render.Printable(strings.Join(slices.Sorted(maps.Keys(d.queues)), ", ")), textfmt.ShellWord(d.Preferred))
 }
 
-// announce tells the checker what the search for queues has seen, before the first of them is replayed.
-func (f *Location) announce(ctx context.Context, checker *moves.Checker, from []Target, toQueue string) {
-	for queue := range f.duplicates.queues {
-		checker.Selected(queue, true)
-	}
-	for _, at := range from {
-		for _, source := range at.Sources {
-			checker.AddOrigin(ctx, toQueue, source)
-		}
-	}
-}
+// Queues returns the queues that have copies, in no order.
+func (d *DuplicateQueues) Queues() []string { return slices.Collect(maps.Keys(d.queues)) }

@@ -1,13 +1,13 @@
 package queuesession
 
 import (
-	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
@@ -15,63 +15,74 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// missingHint returns the lines that follow the error about a missing failure queue.
-func (f *Location) missingHint(ctx context.Context, r *cmdutil.Runtime, p triage.Place, err error) string {
-	if !cmdutil.IsAny(err, broker.ErrMissing) {
-		return ""
+// A broker's "no such queue" is of little help, because the user has typed a work queue, and the missing one is a
+// failure queue whose name Holdfast has derived. This file says what has probably gone wrong.
+
+// describeMissing words the error of counting a place. If the queue does not exist, it adds where else to look.
+func (f *FailureQueues) describeMissing(ctx context.Context, r *cmdutil.Runtime, place triage.Place, err error) error {
+	if errors.Is(err, broker.ErrMissing) && f.hasSearchedForDeadLetters() {
+		// The driver's own text would advise declaring the parked queue, which a user without a Holdfast consumer never has.
+		err = fmt.Errorf("%w, and no dead-letter queue was found", broker.ErrMissing)
 	}
-	if f.Flags.From != "" {
+	if !cmdutil.IsAny(err, broker.ErrMissing) {
+		return fmt.Errorf("%s: %w", place.Queue, err)
+	}
+	return fmt.Errorf("%s: %w\n%s", place.Queue, err, f.whereElseToLook(ctx, r, place))
+}
+
+// hasSearchedForDeadLetters reports whether a name was looked up on RabbitMQ, or on a broker with topics.
+func (f *FailureQueues) hasSearchedForDeadLetters() bool {
+	if len(f.Named.Listings) == 0 {
+		return false
+	}
+	return f.catalog.Topology != nil || f.onKafka || resolve.HasTopics(f.broker.Broker)
+}
+
+func (f *FailureQueues) whereElseToLook(ctx context.Context, r *cmdutil.Runtime, place triage.Place) string {
+	if from := f.Named.From; from != "" {
 		elsewhere := "under another name"
-		if strings.Contains(f.Flags.From, "parked") { // the person expects a queue of a Holdfast consumer
+		if strings.Contains(from, "parked") { // The user expects a queue of a Holdfast consumer, and those have namespaces.
 			elsewhere += ", or in another namespace"
 		}
-		return "\nits messages may wait " + elsewhere + ". Without --from, holdfast parked lists the queues"
+		return "its messages may wait " + elsewhere + ". Without --from, holdfast parked lists the queues"
 	}
-	hint := "\nnothing was parked there yet, or it has another name: see --from and --shared. Without a name, holdfast parked lists the queues"
-	if OnKafka(r) {
-		hint = "\non Kafka a queue is TOPIC/GROUP. If you gave that, nothing was parked there yet. Without a name, holdfast parked lists the queues"
+	hint := "nothing was parked there yet, or it has another name: see --from and --shared. Without a name, holdfast parked lists the queues"
+	if f.onKafka {
+		hint = "on Kafka a queue is TOPIC/GROUP. If you gave that, nothing was parked there yet. Without a name, holdfast parked lists the queues"
 	} else if slices.ContainsFunc(f.Named.Listings, func(l queues.Listing) bool { return len(l.Gaps) > 0 }) {
-		hint = "\nits failed messages may be in a queue that was not read: see --from and --shared"
+		hint = "its failed messages may be in a queue that was not read: see --from and --shared"
 	}
-	for _, l := range f.Named.Listings {
-		if parked, _ := f.Broker.ParkedPlace(l.Source); parked != p.Queue {
+	for _, listing := range f.Named.Listings {
+		if parked, _ := f.broker.ParkedPlace(listing.Source); parked != place.Queue {
 			continue
 		}
-		if note := NamespaceNote(ctx, r, f.Broker.Broker, l.Source); note != "" {
+		if note := NamespaceNote(ctx, r, f.broker.Broker, listing.Source); note != "" {
 			return hint + "\n" + note
 		}
 	}
 	return hint
 }
 
-// explainMissing replaces the broker's error about a missing queue, if the name is a topic's or is mistyped.
-func (f *Location) explainMissing(ctx context.Context, err error, typed []string) error {
+// explainMissing replaces a command's error about a missing queue, if the user has typed a topic instead of one of its
+// groups, or has misspelt a name. It returns any other error as it is.
+func (f *FailureQueues) explainMissing(ctx context.Context, err error) error {
 	if !cmdutil.IsAny(err, broker.ErrMissing, broker.ErrConfig) {
 		return err
 	}
-	for _, l := range f.Named.Listings {
-		if topic, isTopic := f.Named.topics[l.Source]; isTopic && len(l.Kept()) == 0 {
+	for _, listing := range f.Named.Listings {
+		if topic, isTopic := f.Named.topics[listing.Source]; isTopic && len(listing.Kept()) == 0 {
 			return ChooseGroup(topic)
 		}
 	}
-	for _, name := range typed {
-		if mistyped := f.Catalog.Mistyped(ctx, name, err); mistyped != nil {
+	for _, name := range f.Named.typed {
+		if mistyped := f.catalog.Mistyped(ctx, name, err); mistyped != nil {
 			return mistyped
 		}
 	}
 	return err
 }
 
-// ExplainMistyped is for a command whose operand does not go through [Location.WithQueues]. It returns err, unless that
-// comes from a mistyped name.
-func (f *Location) ExplainMistyped(ctx context.Context, r *cmdutil.Runtime, b app.Broker, name string, err error) error {
-	if err == nil {
-		return nil
-	}
-	return cmp.Or(f.newCatalog(r, b).Mistyped(ctx, name, err), err)
-}
-
-// ChooseGroup is the error of a command that works on one group, and was given a topic.
+// ChooseGroup is the error of a command that works on one consumer group, and was given a topic. It lists the groups.
 func ChooseGroup(topic resolve.Name) error {
 	return cmdutil.Usagef("%s", render.Printable(topic.Choice()))
 }

@@ -10,11 +10,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
-// NamespaceNote is for a command that has found no failed message of source, perhaps because its consumer parks in another
-// namespace. Most people have never heard of those, so the note is empty if a search finds no such consumer. An empty
-// source stands for all queues, for which there is no search.
+// NamespaceNote returns a hint for a command that has found no failed message of source. A Holdfast consumer may run
+// with another namespace, and its failure queues then have other names. Most users have never heard of namespaces, so
+// the note is empty if a search shows that there is no such consumer. An empty source means all queues, for which it
+// cannot search.
 func NamespaceNote(ctx context.Context, r *cmdutil.Runtime, b app.Broker, source string) string {
-	if app.VHostOf(r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)) != "" { // on RabbitMQ, all namespaces park in the same queue
+	if onRabbitMQ(r) { // There, a source's parked queue has the same name in all namespaces.
 		return ""
 	}
 	notSearched := "this covers only the namespace " + r.Namespace + ": if a Holdfast consumer uses another, give --namespace"

@@ -1,48 +1,35 @@
 package queuesession
 
 import (
-	"context"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
-	"sync"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
-	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
-	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
-	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/queues"
-	"github.com/holdfast-mq/holdfast/triage"
 )
 
-const (
-	// Uncounted is the count of messages that were not counted.
-	Uncounted = contents.Uncounted
+// Uncounted is the value of a count that is not known.
+const Uncounted = contents.Uncounted
 
-	summarySample = 200    // messages of each queue
-	sharedSample  = 10_000 // of a dead-letter queue that several groups share
-	summaryErrors = 3      // of each queue
-)
-
-// Summary says what is in a queue, and beside it.
+// Summary counts the messages of one work queue, in each state: waiting in the queue itself, retrying in delay queues,
+// held through an outage, and parked. A count that is not known is [Uncounted].
 type Summary struct {
 	Type     string `json:"type"` // always "queue_summary"
 	Queue    string `json:"queue"`
 	Waiting  int64  `json:"waiting"`  // with those that consumers have
-	Retrying int64  `json:"retrying"` // in delay queues; people are told [Summary.AllRetrying]
+	Retrying int64  `json:"retrying"` // in delay queues; the text shows [Summary.AllRetrying] instead
 	Held     int64  `json:"held"`
 	Parked   int64  `json:"parked"` // with the dead letters
 
-	// Failed is Parked and the held messages that are not Postponed. It leaves out Unnamed, as a replay does, and whatever may
-	// be live work.
+	// FailedCount is Parked plus the held messages that are not Postponed. It leaves out messages that may be live work.
 	queues.FailedCount
+
+	// Unnamed are dead letters that may be this queue's, but do not say so. A replay leaves them, and so does FailedCount.
 	Unnamed []queues.UnnamedLetters `json:"unnamed,omitempty"`
 
 	// Postponed is how many of Held wait because their handler has asked for that. They have not failed.
@@ -54,7 +41,7 @@ type Summary struct {
 	// ParkedAtMost says that Parked may include messages of other queues.
 	ParkedAtMost bool `json:"parked_at_most,omitempty"`
 
-	// LastHeldAt is zero unless all held messages were read. Only their consumer knows how long a hold is.
+	// LastHeldAt is when the newest held message failed. It is zero unless all of them were read.
 	LastHeldAt time.Time `json:"last_held_at,omitzero"`
 
 	Errors []SummaryError `json:"errors,omitempty"`
@@ -82,10 +69,11 @@ func (s *Summary) AllRetrying() int64 {
 	return max(s.Retrying, 0) + s.Postponed
 }
 
-// Headline words the numbers.
+// Headline returns the counts as a phrase, such as "3 failed, 0 retrying, 12 waiting".
 func (s *Summary) Headline() string { return s.FailedText() + " failed, " + s.unfailedText() }
 
-// Counts is Headline for a command that lists no groups, so it also says how many of the failed messages are held.
+// Counts is [Summary.Headline], and also says how many of the failed messages are held. It is used where no list of
+// messages follows to show that.
 func (s *Summary) Counts(now time.Time) string {
 	switch held := s.Held - s.Postponed; {
 	case s.Held == Uncounted && !s.HasNoReader:
@@ -119,7 +107,8 @@ func CountText(n int64) string {
 	return textfmt.Number(n)
 }
 
-// HoldEndText follows the word held. It assumes the default, because only a consumer knows how long its hold is.
+// HoldEndText says when held messages will return, as words to follow "held". Only their consumer knows how long its
+// hold is, so this assumes the default. It returns "" if lastHeld is zero.
 func HoldEndText(lastHeld, now time.Time) string {
 	until := lastHeld.Add(defaults.Hold)
 	switch {
@@ -145,143 +134,4 @@ func (s *Summary) Print(r *cmdutil.Runtime) error {
 	}
 	_, err := fmt.Fprintln(r.Stdout, strings.Join(lines, "\n"))
 	return err
-}
-
-// Summarize counts the messages of the source of l. It counts only the failure queues that are not among known, and reads
-// errors only where that is free.
-func (f *Location) Summarize(ctx context.Context, l queues.Listing, known map[string]QueueCount) Summary {
-	return f.SummarizeAll(ctx, []queues.Listing{l}, known)[0]
-}
-
-// SummarizeAll is [Location.Summarize] for several queues at once.
-func (f *Location) SummarizeAll(ctx context.Context, listings []queues.Listing, known map[string]QueueCount) (all []Summary) {
-	for i, c := range f.newCounter().Count(ctx, listings, known) {
-		s := Summary{
-			Type: "queue_summary", Queue: listings[i].Source, Waiting: c.Waiting, WithConsumers: c.WithConsumers, Retrying: c.Retrying,
-			Held: c.Held, Postponed: c.Postponed, Parked: c.Parked, ParkedAtMost: c.ParkedAtMost, HasNoReader: c.HasNoReader,
-		}
-		for _, q := range listings[i].Queues {
-			tally := c.Places[q.Name]
-			if _, shown := known[q.Name]; tally.Messages > 0 && (!shown || q.Role == queues.RoleRetry) {
-				tally = f.addSample(ctx, &s, q, tally)
-				c.Places[q.Name] = tally
-			}
-			if q.Role == queues.RoleHold {
-				s.LastHeldAt = tally.Newest
-				s.mayPostponeMore = tally.Postponed > 0 && tally.Read < tally.Messages
-			}
-		}
-		s.FailedCount = c.Failed()
-		all = append(all, s)
-	}
-	return all
-}
-
-func (f *Location) newCounter() *contents.Counter {
-	var mu sync.Mutex // a location is for one goroutine
-	c := &contents.Counter{Driver: f.Broker.Broker, Holds: f.Holds}
-	c.Stored = func(ctx context.Context, queue string, answered bool) (int, bool) {
-		if f.Broker.isStored(queue) {
-			return f.Broker.countStored(queue), true
-		}
-		mu.Lock()
-		defer mu.Unlock()
-		return Uncounted, answered && f.Broker.IsMarkedDrained(ctx, queue)
-	}
-	if f.Catalog.Topology != nil {
-		c.Statistics = func(ctx context.Context, queue string) queues.FailureQueue {
-			mu.Lock()
-			defer mu.Unlock()
-			return f.APIInfo(ctx, f.Broker.Runtime, queue)
-		}
-	}
-	return c
-}
-
-var summaryStates = map[queues.Role]string{queues.RoleRetry: "retrying", queues.RoleHold: "held", queues.RoleParked: "parked", queues.RoleDead: "parked"}
-
-func summaryState(q queues.FailureQueue, m *broker.Stored) string {
-	if q.Role == queues.RoleHold && !contents.HasFailed(m) {
-		return summaryStates[queues.RoleRetry]
-	}
-	return summaryStates[q.Role]
-}
-
-// addSample reads the first messages of q if that is free. It adds their errors to s, and returns t with what they show.
-func (f *Location) addSample(ctx context.Context, s *Summary, q queues.FailureQueue, t QueueCount) QueueCount {
-	b := f.Broker.Broker
-	depth, err := readcost.Describe(ctx, b, q.Name)
-	if err != nil || depth.Cost(ctx, q.ReadKind()).Level != readcost.Free {
-		return t
-	}
-	var all triage.Summary
-	origins := Origins{}
-	counts := map[string]int{}
-	examples := map[string]SummaryError{}
-	place := placeOf(q, s.Queue, f.byTopic())
-	options := triage.ListOptions{Look: summarySample, Window: triage.WindowOf(depth.Depth), Ambiguous: true}
-	isSharedByGroups := t.AtMost && q.Role == queues.RoleDead && resolve.HasTopics(b)
-	if isSharedByGroups { // only its letters say how many each group has
-		options.Look = sharedSample
-	}
-	outcome, err := triage.List(ctx, b, place, options, func(m *broker.Stored) error {
-		if t.IsDoubtful && LacksFailureRecord(m) {
-			t.Live++
-			return nil
-		}
-		all.Add(m)
-		origins[triage.Source(m)]++
-		failure := triage.Failure(m)
-		group := fingerprint.ID(failure)
-		counts[group]++
-		if counts[group] == 1 {
-			examples[group] = SummaryError{summaryState(q, m), f.Broker.Runtime.Hiding().Text(m, fingerprint.Line(failure))}
-		}
-		return nil
-	})
-	s.addErrors(counts, examples)
-	if err == nil && outcome.Total >= depth.Messages {
-		t.Newest = all.Newest
-		t.AtMost = t.AtMost && !isSharedByGroups
-	}
-	if q.Role != queues.RoleDead {
-		return t
-	}
-	t.Read += all.Count // those in a store count as read
-	t.Messages = max(t.Messages-t.Live-outcome.Elsewhere-outcome.Unknown, t.Read)
-	if place.Of == "" {
-		return t
-	}
-	t, apart := f.Assign(ctx, t, q.Name, s.Queue, origins)
-	s.Unnamed = append(s.Unnamed, apart...)
-	return t
-}
-
-// addErrors takes the examples of the largest groups. Both maps are by group.
-func (s *Summary) addErrors(counts map[string]int, examples map[string]SummaryError) {
-	groups := slices.Sorted(maps.Keys(counts))
-	slices.SortStableFunc(groups, func(a, b string) int { return counts[b] - counts[a] })
-	for _, group := range groups[:min(len(groups), summaryErrors)] {
-		if e := examples[group]; !slices.Contains(s.Errors, e) {
-			s.Errors = append(s.Errors, e)
-		}
-	}
-}
-
-// HasNoFailureQueue reports whether the source of l exists, and a search has found no parked or dead-letter queue.
-// The caller names the single queues that could not be read, which may be anybody's.
-func (f *Location) HasNoFailureQueue(ctx context.Context, l queues.Listing) bool {
-	if l.Source == "" || len(l.Kept()) > 0 || l.IsUnlisted() {
-		return false
-	}
-	depth, err := broker.DescribeQueue(ctx, f.Broker.Broker, l.Source)
-	if err != nil || depth.Retained {
-		return false
-	}
-	if !OnKafka(f.Broker.Runtime) || depth.Consumers > 0 {
-		return true
-	}
-	topic, _, _ := strings.Cut(l.Source, "/")
-	groups, _ := resolve.Groups(ctx, f.Broker.Broker, topic) // Kafka also counts for a misspelt group
-	return slices.Contains(groups, l.Source)
 }

@@ -1,0 +1,223 @@
+package movecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/plancmd"
+	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/internal/operations/moves"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// exportFlags are the flags of holdfast export.
+type exportFlags struct {
+	where    queuesession.Flags
+	selector queuesession.Selector
+	file     string // empty for stdout
+	remove   bool
+}
+
+// NewExport returns the command holdfast export.
+func NewExport(r *cmdutil.Runtime) *cobra.Command {
+	var f exportFlags
+	cmd := &cobra.Command{
+		Use:     "export Q…",
+		Short:   "Write parked messages as JSON lines, with typed headers and the body in base64",
+		Example: "  holdfast export orders --file orders.jsonl\n  holdfast export --group 5b0c8f2a91de --file vat.jsonl --remove",
+		Args:    queuesession.QueuesOrGroup,
+		RunE:    func(cmd *cobra.Command, operands []string) error { return export(cmd.Context(), r, &f, operands) },
+	}
+	f.where.AddWithDiscovery(cmd)
+	f.selector.Add(cmd, 0, "export at most `N` messages")
+	f.selector.TrackIDs()
+	cmd.Flags().StringVar(&f.file, "file", "", "write to this new `FILE` instead of stdout; an existing file is never overwritten")
+	cmd.Flags().BoolVar(&f.remove, "remove", false, "remove each message once its line is safely on disk")
+	f.where.AddFilterOperands(cmd)
+	return cmd
+}
+
+const exportAndRemoveVerb = "export --remove --file FILE"
+
+// export runs holdfast export.
+func export(ctx context.Context, r *cmdutil.Runtime, f *exportFlags, operands []string) (err error) {
+	inStore, typed, err := f.selector.ChooseStore(ctx, r, &f.where, operands)
+	if err != nil {
+		return err
+	}
+	if inStore != nil {
+		defer inStore.Store.Close()
+	}
+	switch {
+	case f.remove && f.file == "":
+		return cmdutil.Usagef("--remove needs --file: messages must be on disk before they are removed")
+	case inStore != nil && f.remove:
+		return f.planRequest(nil).runOnStore(ctx, inStore)
+	case inStore != nil:
+		return f.exportStored(ctx, inStore.Store, inStore.Filter)
+	}
+
+	if f.remove {
+		f.selector.ForRemoval()
+	}
+	defer f.selector.RequireAllFound(&err)
+	defer func() { f.selector.TakeInexactNotices().Print(r) }() // An error may end the command before its preview.
+	session, err := queuesession.Open(ctx, r, &f.where, queuesession.Options{})
+	if err != nil {
+		return err
+	}
+	defer session.Close(ctx, &err)
+	if err := session.Resolve(ctx, queuesession.ForRemoval, typed); err != nil {
+		return err
+	}
+	if f.remove {
+		return f.exportAndRemove(ctx, session)
+	}
+	return f.exportAndKeep(ctx, session)
+}
+
+// exportAndRemove uses a plan if a failure store has the messages, because only a plan can remove them there.
+func (f *exportFlags) exportAndRemove(ctx context.Context, session *queuesession.Session) error {
+	run := moveRun{Runtime: session.Runtime, pastVerb: "exported"}
+	plan, err := preparePlan(ctx, session, f.planRequest(session.Queues.Named.Sources))
+	if err != nil {
+		return run.ensureJSONResult(fmt.Errorf("%w\nno file was written", err))
+	}
+	if plan != nil {
+		return plan.run(ctx)
+	}
+	findHeld(ctx, session, &f.selector, exportAndRemoveVerb).Print(session.Runtime)
+	return f.scanAndWrite(ctx, session, &run, "removing, once they are on disk,")
+}
+
+// exportAndKeep scans the queues, also those in a store's database. If the store is behind a console, it lets the console
+// export instead, so that the console checks the user's role and logs the export.
+func (f *exportFlags) exportAndKeep(ctx context.Context, session *queuesession.Session) error {
+	selected, hasOtherQueues, err := filterForConsole(ctx, session, f.selector)
+	if err != nil {
+		return err
+	}
+	if selected == "" {
+		findHeld(ctx, session, &f.selector, "export").Print(session.Runtime)
+		run := moveRun{Runtime: session.Runtime, pastVerb: "exported", readOnly: true}
+		return f.scanAndWrite(ctx, session, &run, "writing")
+	}
+	if err := f.exportStored(ctx, session.Broker.Store, selected); err != nil {
+		return err
+	}
+	if hasOtherQueues {
+		return cmdutil.Incomplete("this has only stored messages: for those that are still in a queue, run your command with --no-store")
+	}
+	return session.Coverage.CheckComplete()
+}
+
+func (f *exportFlags) exportStored(ctx context.Context, store *storesession.Session, selected failures.Filter) error {
+	return store.Export(ctx, failures.Request{Filter: selected, Limit: f.selector.Limit}, f.file, f.where.Why)
+}
+
+// planRequest describes export --remove for stored messages: a discard that starts once they are on disk.
+func (f *exportFlags) planRequest(sources []string) planRequest {
+	return planRequest{
+		sources:  sources,
+		selector: f.selector,
+		action: plancmd.Action{
+			Request:     failures.Request{Kind: failures.Discard},
+			Why:         f.where.Why,
+			BeforeStart: func(ctx context.Context, plan *plancmd.View) error { return plan.ExportItems(ctx, f.file) },
+		},
+		exportFile: f.file,
+		heldVerb:   exportAndRemoveVerb,
+		isStray:    isStrayInRemoval,
+	}
+}
+
+// scanAndWrite counts the messages, and then writes them. doing is the verb with which it announces each queue.
+func (f *exportFlags) scanAndWrite(ctx context.Context, session *queuesession.Session, run *moveRun, doing string) error {
+	steps, goal, err := run.prepareSteps(ctx, searchWithStore(session), &f.selector, doing)
+	if err == nil && goal == 0 {
+		noteNothingToExport(session, steps)
+	} else if err == nil {
+		err = f.write(ctx, session, run, steps, goal)
+	}
+	if f.file != "" { // Otherwise stdout has the messages, and a result line would spoil the export.
+		err = run.ensureJSONResult(err)
+	}
+	if err != nil {
+		return err
+	}
+	return session.Coverage.CheckComplete()
+}
+
+// noteNothingToExport says so only if that is certain: every queue was read, and the filter could judge each message.
+func noteNothingToExport(session *queuesession.Session, steps []moveStep) {
+	if slices.ContainsFunc(steps, func(step moveStep) bool { return step.unchecked }) {
+		session.Coverage.Incomplete = true
+	}
+	if !session.Coverage.Incomplete {
+		session.Runtime.Notef("nothing to export")
+		session.Runtime.NoteEmbeddedFolder()
+	}
+}
+
+func (f *exportFlags) write(ctx context.Context, session *queuesession.Session, run *moveRun, steps []moveStep, goal int) error {
+	if f.remove {
+		if err := run.Confirm(ctx, "Export and remove %s?", textfmt.Count(goal, "message")); err != nil {
+			return err
+		}
+	}
+	onExported := run.Hiding().WatchExport()
+	for i, step := range steps {
+		steps[i].Exported = onExported
+		if err := session.Broker.LogExport(ctx, step.Queue, step.expected); err != nil {
+			return err
+		}
+	}
+	if f.file == "" {
+		return writeToStdout(ctx, session, run, steps)
+	}
+	out, err := cmdutil.CreatePrivateFile(f.file)
+	if err != nil {
+		return err
+	}
+	err = run.runSteps(steps, func(place triage.Place, bounds triage.Bounds) (triage.Outcome, error) {
+		return f.newChecker(session).Export(ctx, session.Broker, place, bounds, out, f.remove)
+	})
+	return errors.Join(err, out.Close())
+}
+
+func (f *exportFlags) newChecker(session *queuesession.Session) *moves.Checker {
+	if f.remove {
+		return removalChecker(session)
+	}
+	return readingChecker(session)
+}
+
+// readingChecker is the checker of an export that removes nothing. It accepts messages that may be live work.
+func readingChecker(session *queuesession.Session) *moves.Checker {
+	return moves.New(moves.Config{Move: queues.Move{Kind: queues.Discard}, Driver: session.Driver})
+}
+
+// writeToStdout is [moveRun.runSteps] without progress or a result line, which would end up among the messages.
+func writeToStdout(ctx context.Context, session *queuesession.Session, run *moveRun, steps []moveStep) error {
+	var all triage.Outcome
+	for _, step := range steps {
+		const remove = false
+		outcome, err := readingChecker(session).Export(ctx, session.Broker, step.Place, step.Bounds, textfmt.TerminalJSON(run.Stdout), remove)
+		countMissing(&outcome, step.Bounds, step.expected, err)
+		all.Add(outcome)
+		if err != nil {
+			return err
+		}
+	}
+	run.Notef("exported %s", textfmt.Count(all.Moved, "message"))
+	return run.checkComplete(all)
+}

@@ -1,0 +1,162 @@
+package movecmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/internal/operations/moves"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// NewImport returns the command holdfast import.
+func NewImport(r *cmdutil.Runtime) *cobra.Command {
+	var o triage.ImportOptions
+	var where queuesession.Flags
+	var acceptRisks []string
+	cmd := &cobra.Command{
+		Use:   "import FILE",
+		Short: "Put exported messages back into their original queues",
+		Long: "Import puts exported messages back where they were, each one confirmed and routed. It skips\n" +
+			"messages that are already there, so you can run it again after a kill. It reports a bad line by\n" +
+			"its number, and continues with the next.",
+		Example: "  holdfast import orders.jsonl --dry-run\n  holdfast import orders.jsonl",
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) != 1 {
+				return fmt.Errorf("import needs the name of one file: holdfast %s", cmd.Use)
+			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			ctx := cmd.Context()
+			session, err := queuesession.OpenBrokerOnly(ctx, r, &where)
+			if err != nil {
+				return err
+			}
+			defer session.Close(ctx, &err)
+			o.Enter = func(queue, source string) error { return beforeImport(ctx, session, queue, source) }
+			config := moves.Config{Move: queues.Move{Kind: queues.Import}, Redirected: o.Queue != "", DryRun: o.DryRun}
+			checker, err := r.NewCopyChecker(session.Driver, &where.Management, config, acceptRisks)
+			if err != nil {
+				return err
+			}
+			return importFile(ctx, r, session.Driver, checker, args[0], o)
+		},
+	}
+	cmd.Flags().StringVar(&o.Queue, "to-queue", "", "put them into this `QUEUE`, wherever they were")
+	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "read the file and the queues, and change nothing")
+	cmdutil.AddAcceptRisk(cmd, &acceptRisks)
+	where.AddAllowSideEffects(cmd)
+	where.Management.AddURL(cmd)
+	return cmd
+}
+
+// beforeImport gets consent to read queue. An import reads each queue that it fills, to skip the messages that are
+// already there.
+func beforeImport(ctx context.Context, session *queuesession.Session, queue, source string) error {
+	// Unless it is one of Holdfast's own queues, it may be a work queue. The reader assumes that of the queue of --from.
+	session.Queues.Named.From = queue
+	if parked, _ := session.Driver.ParkedPlace(source); queue == parked || queue == session.Driver.HoldPlace(source) {
+		session.Queues.Named.From = ""
+	}
+	if session.Broker.IsDrained(ctx, queue) {
+		session.Runtime.Warnf("a failure store has taken the messages of %s, so import cannot skip those that are already there", queue)
+	}
+	_, err := session.Reader.Count(ctx, session.Driver, triage.Place{Queue: queue}, queuesession.Browse)
+	session.Reader.AllowsSideEffects = session.Flags.AllowSideEffects // A yes to the question is for this queue alone.
+	return err
+}
+
+// importFile copies a pipe to a temporary file, because an import reads its lines twice.
+func importFile(ctx context.Context, r *cmdutil.Runtime, b app.Broker, checker *moves.Checker, path string, o triage.ImportOptions) error {
+	file, err := os.Open(path)
+	if err != nil {
+		return cmdutil.AsUsage(err)
+	}
+	defer func() { _ = file.Close() }() // it was only read
+	if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {
+		return importFrom(ctx, r, b, checker, file, o)
+	}
+	return inputfile.Spool(file, inputfile.Line, func(copied io.ReadSeeker) error { return importFrom(ctx, r, b, checker, copied, o) })
+}
+
+// importFrom goes through the file once to know what it will do, and then does it.
+func importFrom(ctx context.Context, r *cmdutil.Runtime, b app.Broker, checker *moves.Checker, file io.ReadSeeker, o triage.ImportOptions) error {
+	dry := o
+	dry.DryRun = true
+	o.Enter = nil // to ask once is enough
+	would, err := importLines(ctx, b, checker, file, dry)
+	if err != nil {
+		return err
+	}
+	for _, queue := range slices.Sorted(maps.Keys(would.Queues)) {
+		r.Notef("%s: putting back %s", queue, textfmt.Count(would.Queues[queue], "message"))
+		if err := checker.Expect(ctx, queue, would.Queues[queue]); err != nil {
+			return err
+		}
+	}
+	if !o.DryRun && would.Moved > 0 {
+		if err := r.Confirm(ctx, "Import %s?", textfmt.Count(would.Moved, "message")); err != nil {
+			return err
+		}
+	}
+	line := r.NewProgress("imported", would.Moved)
+	o.Told = func(i triage.Imported) { line.Update(triage.Outcome{Moved: i.Moved}) }
+	o.Bad = func(n int, err error) {
+		line.Clear()
+		r.Warnf("line %d: %s", n, cmdutil.WordRefusals(err.Error()))
+	}
+	done, err := importLines(ctx, b, checker, file, o)
+	line.Clear()
+	if checker.TakeRefusal() != "" {
+		done.Moved = 0
+		done.Queues = nil
+	}
+	if printErr := printImported(r, done, o.DryRun, err); err == nil {
+		err = printErr
+	}
+	if err == nil && done.Bad > 0 {
+		err = cmdutil.Incomplete(fmt.Sprintf("%s could not be put back: see the warnings", textfmt.Count(done.Bad, "line")))
+	}
+	return err
+}
+
+func importLines(ctx context.Context, b app.Broker, checker *moves.Checker, file io.ReadSeeker, o triage.ImportOptions) (triage.Imported, error) {
+	if _, err := file.Seek(0, io.SeekStart); err != nil {
+		return triage.Imported{}, err
+	}
+	return checker.Import(ctx, b, file, o)
+}
+
+func printImported(r *cmdutil.Runtime, i triage.Imported, dry bool, err error) error {
+	if r.JSON() {
+		line := struct {
+			Type   string `json:"type"` // always "result"
+			Verb   string `json:"verb"`
+			DryRun bool   `json:"dry_run,omitempty"`
+			triage.Imported
+			Error string `json:"error,omitempty"`
+		}{Type: "result", Verb: "imported", DryRun: dry, Imported: i}
+		if err != nil {
+			line.Error = err.Error()
+		}
+		return r.EmitJSON(line)
+	}
+	verb := "imported"
+	if dry {
+		verb = "dry run: would import"
+	}
+	_, printErr := fmt.Fprintf(r.Stdout, "%s %d of %s, already there %d, bad %d\n", verb, i.Moved, textfmt.Count(i.Lines, "line"), i.There, i.Bad)
+	return printErr
+}

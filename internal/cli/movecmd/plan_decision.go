@@ -1,0 +1,77 @@
+package movecmd
+
+// This file decides what a command does if a failure store drains some of its queues. The rest, below, are the messages in
+// its other queues, which are still on the broker.
+
+// planFacts is what [preparePlan] has found out.
+type planFacts struct {
+	hasMatches bool // the store has selected messages, or a plan would take held ones
+	hasFilter  bool // a filter selects exactly those
+	canRun     bool // the plan has a reason or can ask for one, and the messages are known to be this broker's
+
+	// advice tells the user what to do if the plan does not run.
+	advice string
+
+	leftOnBroker   string // describes the rest; empty if there is none
+	maySendRest    bool   // see [restFacts.allowSending]
+	hasUnconfirmed bool   // the filter leaves out messages whose origin nobody has confirmed
+}
+
+type planAction int
+
+const (
+	refuse          planAction = iota
+	runPlan                    // and leave the rest, if there is any
+	runPlanWithRest            // the command sends the rest, after one question for both
+	sendRestOnly               // nothing in the store is selected
+)
+
+// planDecision is what the command does.
+type planDecision struct {
+	action  planAction
+	refusal string // with refuse, the command's error
+	leftOut string // otherwise the error with which it ends after it has succeeded; empty if it leaves nothing
+}
+
+func decidePlan(facts planFacts) planDecision {
+	sendsRest := facts.leftOnBroker != "" && facts.maySendRest
+	if sendsRest && !facts.hasMatches {
+		return planDecision{action: sendRestOnly}
+	}
+	decision := planDecision{action: runPlan, leftOut: facts.leftOnBroker}
+	if sendsRest {
+		decision = planDecision{action: runPlanWithRest}
+	}
+	if !facts.hasFilter || !facts.canRun {
+		refusal := "nothing was done: " + facts.advice
+		if decision.leftOut != "" {
+			refusal += "\n" + decision.leftOut
+		}
+		return planDecision{action: refuse, refusal: refusal}
+	}
+	if decision.leftOut == "" && facts.hasUnconfirmed {
+		decision.leftOut = "this leaves out the messages whose queue is not known, or not confirmed"
+	}
+	return decision
+}
+
+// restFacts say whether a command may send the rest itself, beside its plan.
+type restFacts struct {
+	canSend       bool // the command is able to, and the user has named the sources
+	isOtherBroker bool // the stored messages may be another broker's
+
+	needsApproval bool // a second person must approve each plan
+	isTeamMember  bool // the user sees only their team's messages
+	isScheduled   bool // the plan runs later, or keeps trying
+
+	storeHasDeadLetters  bool
+	brokerHasDeadLetters bool
+}
+
+// allowSending is false wherever the store would control a replay, because the rest is sent at once and would bypass that.
+// It is also false if both sides have dead letters: those may be copies of each other, and nothing would notice.
+func (f restFacts) allowSending() bool {
+	isControlled := f.needsApproval || f.isTeamMember || f.isScheduled
+	mayHaveCopies := f.storeHasDeadLetters && f.brokerHasDeadLetters
+	return f.canSend && !f.isOtherBroker && !isControlled && !mayHaveCopies
+}

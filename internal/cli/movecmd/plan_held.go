@@ -1,0 +1,131 @@
+package movecmd
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
+	"github.com/holdfast-mq/holdfast/internal/operations/contents"
+	"github.com/holdfast-mq/holdfast/internal/rules/filter"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
+)
+
+// Held messages wait in a hold queue on the broker, even if a failure store drains the other failure queues of their source.
+// A replay's plan takes them along, so that they too wait for its approval. Other plans leave them, and the command says so.
+
+// findHolds counts the selected messages in the command's hold queues, if its plan may take them.
+func (s *storeSearch) findHolds(ctx context.Context) (warnings queuesession.Notices) {
+	if !s.mayIncludeHeld() {
+		return nil
+	}
+	query := contents.HoldQuery{Select: s.selection, Takes: contents.HasFailed}
+	query.Select.Found = nil // An id that is only held must not count as found yet.
+	for _, q := range s.Queues.HoldsFor(s.selection) {
+		hold, wasRead, unread := readHold(ctx, s.Session, q, query)
+		warnings = append(warnings, unread...)
+		if !wasRead {
+			s.Coverage.Incomplete = true
+		}
+		parked, _ := s.Driver.ParkedPlace(hold.Source)
+		belongsToPlan := s.Broker.IsStored(parked) || slices.Contains(s.request.sources, hold.Source)
+		if hold.Count > 0 && belongsToPlan {
+			s.plannedHolds = append(s.plannedHolds, hold)
+		} else {
+			s.otherHolds = append(s.otherHolds, hold)
+		}
+	}
+	return warnings
+}
+
+func (s *storeSearch) mayIncludeHeld() bool {
+	return s.request.action.IncludeHeld && !s.Broker.MayBeOtherBrokers
+}
+
+// settleHeld decides whether the plan with this filter takes held messages, and returns notes on those that it leaves.
+func (s *storeSearch) settleHeld(ctx context.Context, selected failures.Filter) (notices queuesession.Notices) {
+	if !s.mayIncludeHeld() {
+		s.request.action.IncludeHeld = false
+		return findHeld(ctx, s.Session, &s.request.selector, s.request.heldVerb)
+	}
+	hasHeld := len(s.plannedHolds) > 0
+	serveSendsHeld := s.Broker.Store.Snapshot.ReplaysHeld
+	if hasHeld && !serveSendsHeld {
+		notices.Warnf("a plan takes held messages only while a holdfast serve of this release runs")
+	}
+	namesHolds := selected.Has("place") // A list of numbers does not.
+	s.request.action.IncludeHeld = hasHeld && serveSendsHeld && namesHolds
+	left := s.otherHolds
+	if !s.request.action.IncludeHeld {
+		left = slices.Concat(s.otherHolds, s.plannedHolds)
+	}
+	for _, hold := range left {
+		if hold.Unsure {
+			s.Coverage.Incomplete = true
+		}
+		hold.Left += hold.Count
+		notices = append(notices, describeHeldLeft(s.Runtime, hold, &s.request.selector, "resume")...)
+	}
+	return notices
+}
+
+// noteHeldInStore is [findHeld] for a command that has not opened the broker. It goes by the counts that serve has stored.
+func (req planRequest) noteHeldInStore(ctx context.Context, selected *queuesession.StoreSelection) {
+	store := selected.Store
+	root, err := filter.Parse(string(selected.Filter), time.Now())
+	if err != nil || selected.Filter.Has("number") { // A held message has no number.
+		return
+	}
+	// An older console has neither list. The user then only misses a note.
+	statuses, _ := store.Sources.List(ctx)
+	names, _ := storebackend.QueueNames(ctx, store.Sources)
+	for _, status := range statuses {
+		if status.Held <= 0 || !concernsQueue(ctx, selected, root, names, status) {
+			continue
+		}
+		store.Notef("%s also has %s, which this plan does not take. They come back by themselves while a consumer runs", status.Queue, textfmt.Amount(status.Held, "held message"))
+		operands := textfmt.ShellOperands(status.Queue)
+		if req.heldVerb != "resume" {
+			operands = strings.Join(append(req.selector.Args(), "--from", holdQueueOf(ctx, store.Runtime, status.Queue)), " ")
+		}
+		store.NoteObstacles([]queuestate.Obstacle{{Text: "  for those", Verb: req.heldVerb, Operands: operands}}, "")
+	}
+}
+
+// concernsQueue reports whether a filter names a queue, or selects some of its stored messages. root is the parsed filter.
+func concernsQueue(ctx context.Context, selected *queuesession.StoreSelection, root *filter.Node, names resolve.Table, status queuestate.Status) bool {
+	byNameAlone := root.Eval(func(condition *filter.Node) filter.Result {
+		switch {
+		case condition.Is("queue"):
+			return filter.If(condition.MatchesSource(names, status.Broker, status.Queue) || condition.SparesList(status.Queue))
+		case condition.Is("broker"):
+			return filter.If(condition.Matches(status.Broker))
+		}
+		return filter.Unknown
+	})
+	if byNameAlone == filter.No {
+		return false
+	}
+	if selected.Filter.Has("queue") {
+		return true
+	}
+	count, err := selected.Store.Messages.Count(ctx, selected.Filter.And("queue", status.Queue))
+	return err != nil || count.N > 0
+}
+
+// holdQueueOf asks the broker for the name of a source's hold queue. It returns a placeholder if there is no broker to ask.
+func holdQueueOf(ctx context.Context, r *cmdutil.Runtime, source string) string {
+	name := "HOLD_QUEUE"
+	_ = r.WithBroker(ctx, false, func(b app.Broker) error {
+		name = textfmt.ShellWord(b.HoldPlace(source))
+		return nil
+	})
+	return name
+}

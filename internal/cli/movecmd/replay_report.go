@@ -1,0 +1,162 @@
+package movecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// printPreview prints what the replay would send, and what it leaves.
+func (j *replayJob) printPreview() {
+	parts, goal := j.ready()
+	if j.options.Route == triage.RouteOrigin && len(parts) > 0 {
+		j.Warnf("--to origin: every subscriber of those exchanges gets the messages again, not only this queue. " +
+			"This queue gets them only if it is bound with the keys below")
+	}
+	j.preview.print(j.flags.dryRun)
+	if names := j.foundDeadLetterQueues(); len(names) > 0 {
+		j.Notef("this takes the dead letters in %s", render.Printable(strings.Join(names, ", ")))
+	}
+	if goal > 0 && !j.goesOnlyToNamedQueue() {
+		j.preview.printLines(j.flags.dryRun, j.targets.lines())
+	}
+	if j.isForAPerson() && j.checker.Change == nil {
+		j.preview.printFirstBody(j.flags.dryRun)
+	}
+	j.preview.warnOfWrappers()
+	j.describeRefusals(goal)
+}
+
+// describeRefusals comes before the question. A script gets each refusal at once anyway.
+func (j *replayJob) describeRefusals(goal int) {
+	if n := j.preview.malformed; n > 0 && j.isForAPerson() {
+		j.Notef("this leaves %s: if the fix covers those too, add --malformed", textfmt.Count(n, "malformed message"))
+	}
+	if n := j.preview.refused; n > 0 && goal > 0 && j.asks() && !j.flags.dryRun {
+		j.Notef("this refuses %s. The first: %s", textfmt.Count(n, "message"), render.Printable(cmdutil.WordRefusals(j.preview.firstRefusal)))
+	}
+}
+
+// foundDeadLetterQueues returns those that lose messages, although the user has not named them.
+func (j *replayJob) foundDeadLetterQueues() (names []string) {
+	for _, p := range j.parts {
+		isDead := p.hold == nil && j.session.Queues.Describe(p.from).Role == queues.RoleDead
+		if p.isReady && p.goal > 0 && isDead && !slices.Contains(j.Args, p.from) {
+			names = append(names, p.from)
+		}
+	}
+	return names
+}
+
+// report prints the result, and returns the command's error. err is that of the parts.
+func (j *replayJob) report(ctx context.Context, err error) error {
+	all := j.total()
+	j.explainResult(ctx, all)
+	if j.flags.dryRun && j.stored != nil && !j.JSON() { // its one result line is for the plan, too
+		all.Moved += j.stored.messages
+		all.Total += j.stored.messages
+	}
+	err = errors.Join(err, j.printResult(all, err))
+	moved := all.Moved
+	if j.flags.dryRun {
+		moved = 0
+	}
+	err = warnOfLimit(err, j.options.Limit, moved)
+	if j.isBesidePlan() { // the plan may have the ids that were not found here
+		err = cmp.Or(err, j.session.Coverage.CheckComplete())
+	} else if err == nil { // what becomes of the others must not hide a missing one
+		err = j.checkNoneIsMissed(all)
+	}
+	if j.watcher.Following == nil && moved > 0 && !j.JSON() && j.BrokerURL == "" {
+		j.Notef("to see any that fail again:   %s", j.followUpCommand(ctx))
+	}
+	return err
+}
+
+func (j *replayJob) explainResult(ctx context.Context, all triage.Outcome) {
+	for _, p := range j.parts {
+		if !p.isExtra && p.hold == nil {
+			recordAllSkipped(j.session, p.from, p.outcome).Print(j.Runtime)
+		}
+		if all.Moved+all.Refused+all.Failed == 0 {
+			warnUnmatched(j.Runtime, p.from, j.options.Select, p.outcome)
+		}
+		j.flags.adviseOnCopies(ctx, j.session.Driver, p)
+	}
+}
+
+// printResult prints nothing in text if the replay has ended before it began.
+func (j *replayJob) printResult(all triage.Outcome, err error) error {
+	summary := &moveRun{Runtime: j.Runtime, pastVerb: "replayed", replayID: j.options.ID}
+	switch {
+	case j.JSON() && len(j.parts) == 0:
+		return summary.printOutcome(all, err)
+	case j.JSON():
+		return j.printMissingResults(err)
+	case !slices.ContainsFunc(j.parts, func(p *replayPart) bool { return p.resultPrinted }):
+		return nil
+	case j.flags.dryRun:
+		_, err = fmt.Fprintf(j.Stdout, "dry run: would replay %d of %d%s\n", all.Moved, all.Total, keptReasons(all))
+		return err
+	}
+	return summary.printOutcome(all, err)
+}
+
+// printMissingResults is for the places that were counted, but not sent because of err. Scripts always get a result.
+func (j *replayJob) printMissingResults(err error) (unprinted error) {
+	for _, p := range j.parts {
+		if !p.resultPrinted && err != nil {
+			unprinted = errors.Join(unprinted, p.printOutcome(p.outcome, err))
+		}
+	}
+	return unprinted
+}
+
+// checkNoneIsMissed returns an error if the replay has left out messages that the user may have meant.
+func (j *replayJob) checkNoneIsMissed(all triage.Outcome) error {
+	if !j.flags.dryRun {
+		if err := j.session.Coverage.CheckComplete(); err != nil {
+			return err
+		}
+	}
+	selected := all.Moved + all.Refused + all.Failed
+	if ids := j.options.Select.IDs; len(ids) > 0 && selected == 0 {
+		return j.flags.selector.NotFound(ids)
+	}
+	return j.flags.selector.CheckAllFound()
+}
+
+// followUpCommand returns the command that lists the copies that fail again. Where those end up depends on the consumer.
+// A Holdfast consumer parks them in its own parked queue, whichever queue they were replayed from. Any other consumer
+// presumably sends them to the same dead-letter queue as before.
+func (j *replayJob) followUpCommand(ctx context.Context) string {
+	verb := "parked --replay-id " + j.options.ID
+	destinations := j.options.Named
+	if j.flags.toQueue != "" {
+		destinations = []string{j.flags.toQueue}
+	}
+	inParkedQueue := queuesession.Flags{Shared: j.flags.where.Shared}
+	lacksParkedQueue := slices.ContainsFunc(destinations, func(queue string) bool {
+		parked, _ := j.session.Driver.ParkedPlace(queue)
+		_, err := broker.DescribeQueue(ctx, j.session.Driver, parked)
+		return err != nil
+	})
+	switch {
+	case !lacksParkedQueue:
+		return queuesession.SuggestedCommand(j.Runtime, verb, inParkedQueue, destinations...)
+	case j.flags.toQueue != "": // Its dead-letter queue is not known, so the command searches all.
+		return queuesession.SuggestedCommand(j.Runtime, verb, inParkedQueue)
+	}
+	return queuesession.SuggestedCommand(j.Runtime, verb, j.session.FlagsToRepeat(), destinations...)
+}

@@ -31,11 +31,15 @@ const (
 // broker. The server's notifications then name the errors in those queues. It exists for holdfast serve. Call it before
 // [Server.Run], and run the mirror too.
 //
-// copies must be a new database. Each Find must return at once. The Policy of the first broker may be nil, to follow
-// the server's.
+// copies must be a new database. Each Find must return at once. If the first broker has no Policy, the mirror takes
+// that of the server's [ServerConfig]. It does not read the policy that is stored in the server's database.
 func (s *Server) NewMirror(ctx context.Context, copies Database, brokers ...MirrorConfig) (*Mirror, *Store, error) {
 	if len(brokers) == 0 {
 		return nil, nil, errorf(ErrInvalid, "a mirror needs a broker")
+	}
+	if brokers[0].Policy == nil && s.policy != nil {
+		brokers = slices.Clone(brokers)
+		brokers[0].Policy = s.policy.forMirror()
 	}
 	m, err := newMirror(ctx, New(copies), brokers)
 	if err != nil {
@@ -48,6 +52,17 @@ func (s *Server) NewMirror(ctx context.Context, copies Database, brokers ...Mirr
 	linked.ofServer = &s.store.db
 	m.store = storeOn(linked)
 	return m, m.store, nil
+}
+
+// forMirror returns the policy without its retention of waiting messages, because a mirror must not forget what the
+// broker still has.
+func (p Policy) forMirror() *Policy {
+	p.KeepWaiting = 0
+	p.Teams = slices.Clone(p.Teams)
+	for i := range p.Teams {
+		p.Teams[i].KeepWaiting = 0
+	}
+	return &p
 }
 
 // Visit says that somebody is looking at the copy. The mirror then counts newer messages for a while. It does not

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -174,5 +175,30 @@ func TestTheAuditLogOfAServerKeepsWhatPeopleDoWithItsCopy(t *testing.T) {
 	events, err := w.copies.Within("payroll").Audit(t.Context(), failures.AuditFilter{}, failures.Paging{})
 	if err != nil || len(events.Items) > 0 {
 		t.Errorf("another team sees %+v, %v", events.Items, err)
+	}
+}
+
+func TestAMirrorWithoutAPolicyHidesWhatItsServerHides(t *testing.T) {
+	open := func(name string) *sqlite.Store {
+		db, err := sqlite.Open(t.Context(), sqlite.Config{Path: filepath.Join(t.TempDir(), name)})
+		check(err)
+		t.Cleanup(db.Close)
+		return db
+	}
+	policy := failures.Policy{Hide: failures.Hiding{Fields: []string{"iban"}}, Approval: true, KeepWaiting: 30 * 24 * time.Hour}
+	server, err := failures.NewServer(failures.New(open("store.db")), failures.ServerConfig{Policy: &policy})
+	check(err)
+	driver := membroker.New()
+	t.Cleanup(func() { _ = driver.Close() })
+	_, copies, err := server.NewMirror(t.Context(), open("copy.db"), failures.MirrorConfig{Broker: "main", Driver: driver})
+	check(err)
+
+	status, err := copies.Status(t.Context())
+	check(err)
+	if got := status.Policy; !slices.Equal(got.Hide.Fields, policy.Hide.Fields) || !got.Approval {
+		t.Errorf("the copy lacks the server's rules: %+v", got)
+	}
+	if status.Policy.KeepWaiting != 0 {
+		t.Error("the copy would forget messages that the broker still has")
 	}
 }

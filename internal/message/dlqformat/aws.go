@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"slices"
 	"strings"
 )
 
@@ -28,7 +29,8 @@ var (
 func AWSFields(headers map[string]any) []string {
 	h := table(headers)
 	for _, fields := range [][]string{eventBridgeFields, schedulerFields, lambdaFields} {
-		if h.has(sqsID) && h.has(fields[0]) && h.has(fields[1]) && h.has(fields[2]) {
+		hasFirstThree := h.has(fields[0]) && h.has(fields[1]) && h.has(fields[2])
+		if h.has(sqsID) && hasFirstThree {
 			return fields
 		}
 	}
@@ -37,7 +39,7 @@ func AWSFields(headers map[string]any) []string {
 
 // hasAWSFields is false after a redrive: then the message has failed in a queue since.
 func hasAWSFields(l DeadLetter, fields []string) bool {
-	return !l.DeadLettered && cmp.Or(AWSFields(l.Headers)...) == fields[0]
+	return !l.DeadLettered && slices.Equal(AWSFields(l.Headers), fields)
 }
 
 // readDelivery reads why a rule or a schedule could not reach its target.
@@ -48,7 +50,12 @@ func readDelivery(fields []string) func(DeadLetter) (Record, bool) {
 		}
 		h := table(l.Headers)
 		code := h.text("ERROR_CODE")
-		return Record{Task: h.text(fields[0]), ErrorType: code, Error: strings.Trim(code+": "+h.text("ERROR_MESSAGE"), ": "), Attempts: 1 + h.count("RETRY_ATTEMPTS")}, true
+		return Record{
+			Task:      h.text(fields[0]), // the ARN of the rule or the schedule
+			ErrorType: code,
+			Error:     joinError(code, h.text("ERROR_MESSAGE")),
+			Attempts:  1 + h.count("RETRY_ATTEMPTS"),
+		}, true
 	}
 }
 
@@ -77,10 +84,14 @@ var lambda = library{
 			return Record{}, false
 		}
 		response, _ := v.ResponsePayload.(map[string]any)
-		c, class := v.RequestContext, table(response).text("errorType")
+		class := table(response).text("errorType")
+		request := v.RequestContext
 		return Record{
-			ID: c.text("requestId"), Task: c.text("functionArn"), Attempts: c.count("approximateInvokeCount"), ErrorType: class,
-			Error: cmp.Or(strings.Trim(class+": "+table(response).text("errorMessage"), ": "), c.text("condition")),
+			ID:        request.text("requestId"),
+			Task:      request.text("functionArn"),
+			Attempts:  request.count("approximateInvokeCount"),
+			ErrorType: class,
+			Error:     cmp.Or(joinError(class, table(response).text("errorMessage")), request.text("condition")),
 		}, true
 	},
 	claimOfLetter: func(l DeadLetter) Claim {
@@ -102,11 +113,18 @@ type invocation struct {
 }
 
 func readInvocation(l DeadLetter) *invocation {
-	if l.DeadLettered || hasAWSFields(l, lambdaFields) || !table(l.Headers).has(sqsID) || !bytes.Contains(l.Body, []byte(`"requestContext"`)) {
+	if l.DeadLettered || hasAWSFields(l, lambdaFields) { // then the body is the message that failed
+		return nil
+	}
+	isOnSQS := table(l.Headers).has(sqsID)
+	if !isOnSQS || !bytes.Contains(l.Body, []byte(`"requestContext"`)) {
 		return nil
 	}
 	v := &invocation{}
-	if !decodeJSON(l.Body, v) || cmp.Or(v.RequestContext.text("condition"), "Success") == "Success" {
+	if !decodeJSON(l.Body, v) {
+		return nil
+	}
+	if condition := v.RequestContext.text("condition"); condition == "" || condition == "Success" {
 		return nil
 	}
 	return v

@@ -19,7 +19,8 @@ var scheduler = library{
 // scheduledCall is what a schedule wanted to send, and where to.
 type scheduledCall struct {
 	Payload
-	target, group string
+	target string // an ARN or a queue's URL, or "" if Holdfast cannot repeat the call
+	group  string // the MessageGroupId, for a FIFO target
 }
 
 func schedulerClaim(l DeadLetter) Claim {
@@ -81,7 +82,7 @@ func callOfRequest(action string, request table, schedule string) (call schedule
 		if len(entries) != 1 {
 			return call
 		}
-		request = table{"": entries[0]}.table("")
+		request = tableOf(entries[0])
 		call.target = arnBeside(schedule, "events", "event-bus/", cmp.Or(request.take("EventBusName"), "default"))
 		call.Body, _ = json.Marshal(table{ // the driver refuses an empty event
 			"source": request.take("Source"), "detail-type": request.take("DetailType"),
@@ -89,9 +90,10 @@ func callOfRequest(action string, request table, schedule string) (call schedule
 		})
 	}
 	call.group = request.take("MessageGroupId")
-	call.Dropped = slices.DeleteFunc(slices.Sorted(maps.Keys(request)), func(name string) bool {
-		return slices.Contains([]string{"InvocationType", "DelaySeconds", "MessageDeduplicationId", "Resources"}, name)
-	})
+	unused := slices.Sorted(maps.Keys(request))
+	// These do not count as lost: Resources is copied above, and the others only say how to deliver the message.
+	notLost := []string{"InvocationType", "DelaySeconds", "MessageDeduplicationId", "Resources"}
+	call.Dropped = slices.DeleteFunc(unused, func(name string) bool { return slices.Contains(notLost, name) })
 	return call
 }
 
@@ -105,12 +107,12 @@ func (t table) take(name string) string {
 }
 
 // arnBeside returns the ARN of a resource in the region and account of another, unless name is an ARN.
-func arnBeside(other, service, kind, name string) string {
+func arnBeside(other, service, resourcePrefix, name string) string {
 	parts := strings.SplitN(other, ":", 6)
 	if name == "" || strings.HasPrefix(name, "arn:") || len(parts) < 6 {
 		return name
 	}
 	parts[2] = service
-	parts[5] = kind + name
+	parts[5] = resourcePrefix + name
 	return strings.Join(parts, ":")
 }

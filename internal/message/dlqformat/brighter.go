@@ -13,10 +13,12 @@ var brighter = library{
 			return Record{}, false
 		}
 		r := Record{
-			ID:    h.text("x-original-message-id"), // each requeue has a new message id
-			Task:  cmp.Or(h.text("originalTopic"), h.text("Topic")),
-			Error: cmp.Or(h.text("rejectionMessage"), h.text("rejectionReason")), ErrorType: h.text("rejectionReason"),
-			FailedAt: h.time("rejectionTimestamp"), Attempts: h.count("HandledCount") + 1,
+			ID:        h.text("x-original-message-id"), // each requeue has a new message id
+			Task:      cmp.Or(h.text("originalTopic"), h.text("Topic")),
+			Error:     cmp.Or(h.text("rejectionMessage"), h.text("rejectionReason")),
+			ErrorType: h.text("rejectionReason"),
+			FailedAt:  h.time("rejectionTimestamp"),
+			Attempts:  h.count("HandledCount") + 1,
 		}
 		if h.has("rejectionReason") { // Brighter made this copy after it had counted the last attempt
 			r.Attempts = max(r.Attempts-1, 1)

@@ -13,7 +13,14 @@ var celery = library{
 		if enveloped {
 			h = openCeleryEnvelope(l.Body).headers()
 		}
-		return Record{ID: h.text("id"), Task: h.text("task"), Attempts: h.count("retries") + 1, Republishes: !enveloped, GroupedByQueue: enveloped}, h != nil
+		isTask := h != nil
+		return Record{
+			ID:             h.text("id"),
+			Task:           h.text("task"),
+			Attempts:       h.count("retries") + 1,
+			Republishes:    !enveloped, // only RabbitMQ has exchanges, and it needs no envelope
+			GroupedByQueue: enveloped,  // an earlier release could not read the task in an envelope
+		}, isTask
 	},
 	renew: func(h table) {
 		if h.has("task") { // otherwise these names may be anybody's

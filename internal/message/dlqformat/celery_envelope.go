@@ -3,7 +3,6 @@ package dlqformat
 import (
 	"bytes"
 	"encoding/base64"
-	"encoding/json"
 	"slices"
 )
 
@@ -66,24 +65,4 @@ func renewCeleryEnvelope(body []byte) []byte {
 		return base64.StdEncoding.AppendEncode(nil, text)
 	}
 	return text
-}
-
-// JSONMember returns the text of a member, and where its value is. The end is 0 if there is none.
-func JSONMember(object []byte, name string) (text string, start, end int) {
-	d := json.NewDecoder(bytes.NewReader(object))
-	if first, _ := d.Token(); first != json.Delim('{') {
-		return "", 0, 0
-	}
-	for d.More() {
-		var value json.RawMessage
-		key, err := d.Token()
-		if err != nil || d.Decode(&value) != nil {
-			break
-		}
-		if key == name {
-			_ = json.Unmarshal(value, &text) // other values have no text
-			return text, int(d.InputOffset()) - len(value), int(d.InputOffset())
-		}
-	}
-	return "", 0, 0
 }

@@ -31,8 +31,9 @@ func structuredCloudEventID(body []byte) string {
 	if !bytes.Contains(body, []byte(`"specversion"`)) || json.Unmarshal(body, &event) != nil {
 		return ""
 	}
-	var id, source string
-	for name, value := range map[string]*string{"id": &id, "source": &source, "specversion": new(string), "type": new(string)} {
+	var id, source, version, eventType string
+	required := map[string]*string{"id": &id, "source": &source, "specversion": &version, "type": &eventType}
+	for name, value := range required {
 		if json.Unmarshal(event[name], value) != nil || *value == "" {
 			return ""
 		}

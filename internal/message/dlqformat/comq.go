@@ -19,8 +19,10 @@ var comq = library{
 			return Record{}, false
 		}
 		r := Record{
-			Error: h.text("x-comq-reason"), Cause: h.text("x-comq-cause"),
-			Attempts: cmp.Or(h.count("x-comq-attempt"), h.count("x-attempt")+1), Republishes: !h.has("x-comq-queue"),
+			Error:       h.text("x-comq-reason"),
+			Cause:       h.text("x-comq-cause"),
+			Attempts:    cmp.Or(h.count("x-comq-attempt"), h.count("x-attempt")+1),
+			Republishes: !h.has("x-comq-queue"), // version 0.12
 		}
 		if ms, err := strconv.ParseInt(h.text("x-comq-at"), 10, 64); err == nil {
 			r.FailedAt = time.UnixMilli(ms)

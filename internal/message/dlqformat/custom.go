@@ -3,7 +3,6 @@ package dlqformat
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -81,16 +80,6 @@ func InUse() Custom {
 	return inUse.merged
 }
 
-// firstText returns the first of these headers that is not empty.
-func (t table) firstText(names []string) string {
-	for _, name := range names {
-		if text := t.last(name); text != "" {
-			return text
-		}
-	}
-	return ""
-}
-
 // attempts returns 0 if t has none of these counters.
 func (t table) attempts(counters []string) int {
 	if i := slices.IndexFunc(counters, t.has); i >= 0 {
@@ -111,7 +100,8 @@ func withCustom(r Record, h table) Record {
 func customClaim(c Claim, l DeadLetter) Claim {
 	h := table(l.Headers)
 	queue := h.firstText(InUse().Origin)
-	if queue == "" && !l.DeadLettered && !h.has("x-death") { // a guess must not cast doubt on the broker's record
+	brokerHasRecord := l.DeadLettered || h.has("x-death")
+	if queue == "" && !brokerHasRecord { // the usual names are a guess, which must not cast doubt on the broker's record
 		queue = cmp.Or(h.firstText(usual.Origin), customSource(h).Topic)
 	}
 	if c.Queue == "" && queue != "" {
@@ -123,47 +113,18 @@ func customClaim(c Claim, l DeadLetter) Claim {
 
 func isCustomFailureField(name string) bool {
 	c := InUse()
-	return slices.Contains(usual.Counter, name) || slices.Contains(c.Counter, name) || slices.Contains(c.Error, name) || slices.Contains(c.Remove, name)
+	isCounter := slices.Contains(usual.Counter, name) || slices.Contains(c.Counter, name)
+	return isCounter || slices.Contains(c.Error, name) || slices.Contains(c.Remove, name)
 }
 
 // GuessedCounters returns the usual counters among headers that nobody has named.
 func GuessedCounters(headers map[string]any) map[string]any {
 	c, found := InUse(), map[string]any{}
 	for _, name := range usual.Counter {
-		if v, there := headers[name]; there && !slices.Contains(c.Counter, name) && !slices.Contains(c.Remove, name) {
+		isNamed := slices.Contains(c.Counter, name) || slices.Contains(c.Remove, name)
+		if v, there := headers[name]; there && !isNamed {
 			found[name] = v
 		}
 	}
 	return found
-}
-
-// errorLike only matches names that a shell takes as they are.
-var errorLike = regexp.MustCompile(`(?i)^(\w[\w.-]{0,40})?(error|exception|reason)([._-]?(message|msg|text))?$`)
-
-// ErrorHeaderHint suggests a header that may have the error, or returns "".
-func ErrorHeaderHint(headers map[string]any) string {
-	var names []string
-	for name := range headers {
-		if errorLike.MatchString(name) && CheckName(name) == nil && table(headers).text(name) != "" {
-			names = append(names, name)
-		}
-	}
-	if names == nil {
-		return ""
-	}
-	return fmt.Sprintf("if the header %s says why, give --error-header %[1]s", slices.Min(names))
-}
-
-// lastDeath returns the latest entry of RabbitMQ's record, or nil.
-func lastDeath(h table) table {
-	if deaths, _ := h["x-death"].([]any); len(deaths) > 0 {
-		return table{"": deaths[0]}.table("")
-	}
-	return nil
-}
-
-// WasDelayed reports whether a message has expired in a queue, as it does in a loop with a delay queue.
-func WasDelayed(headers map[string]any) bool {
-	deaths, _ := headers["x-death"].([]any)
-	return slices.ContainsFunc(deaths, func(d any) bool { return table{"": d}.table("").text("reason") == "expired" })
 }

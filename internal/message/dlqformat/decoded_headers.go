@@ -53,9 +53,11 @@ func decodeNumbers(name string, value any) (decoded any, ok bool) {
 
 // binaryNumber reads an int, a long, or the six bytes of a time as a BigInteger. No text begins as they do.
 func binaryNumber[Bytes string | []byte](name string, value Bytes) (int64, bool) {
-	if n := len(value); n != 4 && n != 6 && n != 8 || value[0] >= '\t' {
+	hasSizeOfNumber := len(value) == 4 || len(value) == 6 || len(value) == 8
+	if !hasSizeOfNumber || value[0] >= '\t' {
 		return 0, false
 	}
 	name = strings.ToLower(name)
-	return bigEndian(string(value)), slices.ContainsFunc(numberNames, func(end string) bool { return strings.HasSuffix(name, end) })
+	hasNameOfNumber := slices.ContainsFunc(numberNames, func(end string) bool { return strings.HasSuffix(name, end) })
+	return bigEndian(string(value)), hasNameOfNumber
 }

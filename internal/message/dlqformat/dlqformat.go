@@ -85,7 +85,9 @@ var libraries = []library{
 // Read returns the record of the library that dead-lettered l, or the zero Record. Its cost does not grow
 // with the size of the payload, except in Celery's envelope and in a report of EasyNetQ, Lambda, old Sneakers or a site's own code.
 func Read(l DeadLetter) Record {
-	r := withSQS(withCustom(readLibrary(l), l.Headers), l.Headers)
+	r := readLibrary(l)
+	r = withCustom(r, l.Headers)
+	r = withSQS(r, l.Headers)
 	r.Error = textfmt.WithoutPasswords(r.Error)
 	r.Cause = textfmt.WithoutPasswords(r.Cause)
 	return r
@@ -95,7 +97,8 @@ func readLibrary(l DeadLetter) Record {
 	lib, r := libraryOf(l)
 	r.Library = lib.name
 	for _, name := range []*string{&r.ID, &r.Task, &r.ErrorType, &r.Host, &r.Release} {
-		*name = strings.ToValidUTF8((*name)[:min(len(*name), maxName)], "")
+		cut := (*name)[:min(len(*name), maxName)]
+		*name = strings.ToValidUTF8(cut, "") // the cut may have split a character
 	}
 	return r
 }

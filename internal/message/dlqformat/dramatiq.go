@@ -25,10 +25,15 @@ var dramatiq = library{
 		if strings.HasSuffix(l.Queue, ".XQ") {
 			r.DeletedBy = "the broker, after 7 days in an .XQ queue, unless the workers set dramatiq_dead_message_ttl"
 		}
-		var end table
-		if at := dramatiqOptions(l.Body); at > 0 && json.Unmarshal(append([]byte("{"+optionsKey), l.Body[at:]...), &end) == nil {
-			options := end.table("options")
-			r.ID = end.text("message_id")
+		at := dramatiqOptions(l.Body)
+		if at == 0 {
+			return r, true
+		}
+		tailAsObject := append([]byte("{"+optionsKey), l.Body[at:]...) // {"options":{…},"message_id":…}
+		var tail table
+		if json.Unmarshal(tailAsObject, &tail) == nil {
+			options := tail.table("options")
+			r.ID = tail.text("message_id")
 			r.Attempts = options.count("retries") + 1
 			r.Error = options.text("traceback")
 			r.ErrorType = exceptionClass(r.Error)
@@ -81,7 +86,10 @@ func dramatiqOptions(body []byte) int {
 }
 
 // endsWithEscape reports whether text ends with a backslash that escapes the next character.
-func endsWithEscape(text []byte) bool { return (len(text)-len(bytes.TrimRight(text, `\`)))%2 == 1 }
+func endsWithEscape(text []byte) bool {
+	backslashes := len(text) - len(bytes.TrimRight(text, `\`))
+	return backslashes%2 == 1
+}
 
 // renewDramatiq returns body without the options that dramatiq adds when a message fails. It
 // cuts them out and encodes nothing again, so every number keeps its digits. It returns
@@ -99,29 +107,4 @@ func renewDramatiq(body []byte) []byte {
 		return body
 	}
 	return slices.Concat(body[:at], options, body[at+size:])
-}
-
-// removeJSONMembers returns the JSON object at the start of text without some members, and how many
-// bytes it took in text. size is 0 if there is no object, or nothing to remove.
-func removeJSONMembers(text []byte, names ...string) (object []byte, size int) {
-	d := json.NewDecoder(bytes.NewReader(text))
-	if open, _ := d.Token(); open != json.Delim('{') {
-		return nil, 0
-	}
-	var kept [][]byte
-	members := 0
-	for ; d.More(); members++ {
-		from := d.InputOffset()
-		key, err := d.Token()
-		if err != nil || d.Decode(new(json.RawMessage)) != nil {
-			return nil, 0
-		}
-		if name, _ := key.(string); !slices.Contains(names, name) {
-			kept = append(kept, bytes.TrimLeft(text[from:d.InputOffset()], ", \t\r\n"))
-		}
-	}
-	if _, err := d.Token(); err != nil || len(kept) == members {
-		return nil, 0
-	}
-	return slices.Concat([]byte("{"), bytes.Join(kept, []byte(",")), []byte("}")), int(d.InputOffset())
 }

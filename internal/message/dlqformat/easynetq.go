@@ -73,9 +73,11 @@ func unwrapEasyNetQ(l DeadLetter) (*Original, error) {
 	p := e.BasicProperties
 	delete(p.Headers, "$type") // Json.NET names the class of the dictionary
 	for name, v := range p.Headers {
-		if p.Headers[name], ok = easyNetQHeader(v); !ok && !isDeathHeader(name) {
+		value, isClear := easyNetQHeader(v)
+		if !isClear && !isDeathHeader(name) { // x-death is a list, but [Unwrap] drops it anyway
 			return nil, errors.New("the type of a header is unclear: retry it with EasyNetQ.Hosepipe")
 		}
+		p.Headers[name] = value
 	}
 	o := &Original{
 		Body: body, Headers: p.Headers, ID: p.MessageID, CorrelationID: p.CorrelationID, ReplyTo: p.ReplyTo,
@@ -93,7 +95,8 @@ func easyNetQHeader(v any) (any, bool) {
 	const timestampType, stringType, bytesType = 12, 13, 14 // of its class JsonHeaderType; numbers come before them
 
 	object, isObject := v.(map[string]any)
-	if _, isList := v.([]any); !isObject {
+	if !isObject {
+		_, isList := v.([]any)
 		return v, !isList
 	}
 	t := table(object)

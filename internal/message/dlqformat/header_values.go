@@ -1,13 +1,11 @@
 package dlqformat
 
 import (
+	"encoding/binary"
 	"math"
 	"reflect"
 	"strconv"
-	"strings"
 	"time"
-
-	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
 
 // table holds headers. Its methods return zero for a value that is missing or unreadable.
@@ -19,11 +17,13 @@ func (t table) has(name string) bool {
 }
 
 // text also reads numbers, since clients disagree on their types.
-func (t table) text(name string) string {
-	if b, ok := t[name].([]byte); ok {
+func (t table) text(name string) string { return textOf(t[name]) }
+
+func textOf(value any) string {
+	if b, ok := value.([]byte); ok {
 		return string(b)
 	}
-	switch v := reflect.ValueOf(t[name]); {
+	switch v := reflect.ValueOf(value); {
 	case v.Kind() == reflect.String:
 		return v.String()
 	case v.CanInt():
@@ -37,9 +37,13 @@ func (t table) text(name string) string {
 }
 
 // count is small enough that a sum of a few counts fits into 32 bits.
-func (t table) count(name string) int {
-	n, _ := strconv.Atoi(t.text(name))
-	return min(max(n, 0), math.MaxInt32/4)
+func (t table) count(name string) int { return parseCount(t.text(name)) }
+
+const maxCount = math.MaxInt32 / 4
+
+func parseCount(text string) int {
+	n, _ := strconv.Atoi(text)
+	return min(max(n, 0), maxCount)
 }
 
 func (t table) time(name string) time.Time {
@@ -48,31 +52,51 @@ func (t table) time(name string) time.Time {
 }
 
 // table returns a nested table of any driver's type, without copying it.
-func (t table) table(name string) table {
-	v, own := reflect.ValueOf(t[name]), reflect.TypeFor[table]()
-	if !v.IsValid() || !v.CanConvert(own) {
+func (t table) table(name string) table { return tableOf(t[name]) }
+
+func tableOf(value any) table {
+	v, tableType := reflect.ValueOf(value), reflect.TypeFor[table]()
+	if !v.IsValid() || !v.CanConvert(tableType) {
 		return nil
 	}
-	nested, _ := v.Convert(own).Interface().(table)
+	nested, _ := v.Convert(tableType).Interface().(table)
 	return nested
 }
 
-// exceptionClass returns the class of the last exception in a stack trace of Java or Python.
-func exceptionClass(trace string) string {
-	class, _, _ := strings.Cut(fingerprint.RaisedLine(trace), ":")
-	if strings.ContainsAny(class, " \t") {
-		return ""
-	}
-	return class
+// replaceTable replaces the nested table under name. The new value gets the type of the old one, which may be a
+// driver's own, such as amqp091.Table.
+func (t table) replaceTable(name string, nested table) {
+	t[name] = reflect.ValueOf(nested).Convert(reflect.TypeOf(t[name])).Interface()
 }
 
-// formatException puts the parts of a .NET exception together as .NET prints them.
-func formatException(class, message, stack string) string {
-	if class != "" {
-		if strings.HasPrefix(stack, class) {
-			return stack
-		}
-		message = class + ": " + message
+// first and last read a header that may be repeated.
+func (t table) first(name string) string { return t.occurrence(name, 0) }
+
+func (t table) last(name string) string { return t.occurrence(name, math.MaxInt) }
+
+func (t table) occurrence(name string, i int) string {
+	if list, _ := t[name].([]any); len(list) > 0 {
+		return textOf(list[min(i, len(list)-1)])
 	}
-	return strings.TrimSpace(message + "\n   " + strings.TrimSpace(stack))
+	return t.text(name)
+}
+
+// firstText returns the first of these headers that is not empty.
+func (t table) firstText(names []string) string {
+	for _, name := range names {
+		if text := t.last(name); text != "" {
+			return text
+		}
+	}
+	return ""
+}
+
+// bigEndian reads a binary number of up to 8 bytes, or returns -1.
+func bigEndian(text string) int64 {
+	var padded [8]byte
+	if text == "" || len(text) > len(padded) {
+		return -1
+	}
+	copy(padded[len(padded)-len(text):], text)
+	return max(int64(binary.BigEndian.Uint64(padded[:])), -1)
 }

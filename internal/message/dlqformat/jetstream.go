@@ -66,7 +66,8 @@ var (
 // other names may be a producer's data.
 func ReadNATSCopy(headers map[string][]string) (c NATSCopy) {
 	for _, name := range slices.Sorted(maps.Keys(headers)) {
-		if field, values := c.fieldFor(name), headers[name]; field != nil && *field == "" && len(values) > 0 {
+		field, values := c.fieldFor(name), headers[name]
+		if field != nil && *field == "" && len(values) > 0 {
 			*field = values[len(values)-1]
 		}
 	}
@@ -77,6 +78,7 @@ func ReadNATSCopy(headers map[string][]string) (c NATSCopy) {
 }
 
 func (c *NATSCopy) fieldFor(header string) *string {
+	const subjectGroup, streamGroup = 1, 2 // of natsOriginHeader
 	switch origin := natsOriginHeader.FindStringSubmatch(header); {
 	case CheckName(header) != nil:
 		return nil
@@ -86,9 +88,9 @@ func (c *NATSCopy) fieldFor(header string) *string {
 		return &c.Deliveries
 	case origin == nil:
 		return nil
-	case origin[1] != "":
+	case origin[subjectGroup] != "":
 		return &c.Subject
-	case origin[2] != "":
+	case origin[streamGroup] != "":
 		return &c.Stream
 	}
 	return &c.Consumer

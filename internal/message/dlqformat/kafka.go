@@ -2,9 +2,7 @@ package dlqformat
 
 import (
 	"cmp"
-	"encoding/binary"
 	"fmt"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -29,7 +27,9 @@ type KafkaSource struct {
 
 // KafkaSourceOf returns the zero KafkaSource unless headers are those of a dead letter of Kafka.
 func KafkaSourceOf(headers map[string]any) KafkaSource {
-	for _, read := range []func(table) KafkaSource{springKafkaSource, connectSource, streamsSource, cloudStreamSource, quarkusSource, karafkaSource, customSource} {
+	for _, read := range []func(table) KafkaSource{
+		springKafkaSource, connectSource, streamsSource, cloudStreamSource, quarkusSource, karafkaSource, customSource,
+	} {
 		if s := read(headers); s.Topic != "" {
 			return s
 		}
@@ -141,147 +141,9 @@ func (s KafkaSource) claim(l DeadLetter) Claim {
 	return c
 }
 
-// springKafka is Spring's DeadLetterPublishingRecoverer. With @RetryableTopic, most names lack the "dlt-".
-var springKafka = library{
-	name: "Spring Kafka",
-	prefixes: []string{
-		"kafka_dlt-", "kafka_original-", "kafka_exception-", "kafka_key-exception-", "retry_topic-", "springDeserializerException",
-	},
-	fields: []string{"kafka_deliveryAttempt"},
-	read: func(l DeadLetter) (Record, bool) {
-		h := table(l.Headers)
-		for _, p := range []string{"kafka_dlt-", "kafka_", "kafka_dlt-key-", "kafka_key-"} {
-			if h.has(p + "exception-fqcn") {
-				class := cmp.Or(h.last(p+"exception-cause-fqcn"), h.last(p+"exception-fqcn"))
-				r := javaFailure(class, h.last(p+"exception-message"), withoutSpringWrappers(h.last(p+"exception-stacktrace")))
-				r.ID = springKafkaSource(h).id()
-				r.Task = springTask(h)
-				r.Attempts = int(min(max(bigEndian(h.last("retry_topic-attempts"))-1, 0), math.MaxInt32/4)) // it counts the next one
-				return r, true
-			}
-		}
-		return Record{}, false
-	},
-	claimOfLetter: kafkaClaim(springKafkaSource),
-	payload:       springPayload,
-	added:         serializersFields,
-}
-
-// withoutSpringWrappers begins a trace at the listener's own exception. Those around it are the same for every failure.
-func withoutSpringWrappers(trace string) string {
-	for {
-		_, inner, wraps := strings.Cut(trace, "\nCaused by: ")
-		if !wraps || !strings.HasPrefix(trace, "org.springframework.kafka.listener.") {
-			return trace
-		}
-		trace = inner
-	}
-}
-
-// springKafkaSource takes the last failure. Along a chain of retry topics, only the first one names the source.
-func springKafkaSource(h table) KafkaSource {
-	p, get := "kafka_dlt-original-", h.last
-	if h.has("kafka_original-topic") {
-		p = "kafka_original-"
-		get = h.first
-	}
-	return KafkaSource{get(p + "topic"), get("kafka_dlt-original-consumer-group"), bigEndian(get(p + "partition")), bigEndian(get(p + "offset"))}
-}
-
-const connectErrors, streamsErrors, shareErrors = "__connect.errors.", "__streams.errors.", "__dlq.errors."
-
-// kafkaConnect is a sink connector with errors.deadletterqueue.context.headers.enable.
-var kafkaConnect = library{
-	name:     "Kafka Connect",
-	prefixes: []string{connectErrors},
-	read: func(l DeadLetter) (Record, bool) {
-		h := table(l.Headers)
-		r := javaFailure(h.last(connectErrors+"exception.class.name"), h.last(connectErrors+"exception.message"), h.last(connectErrors+"exception.stacktrace"))
-		r.ID, r.Task = connectSource(h).id(), h.last(connectErrors+"connector.name")
-		return r, h.has(connectErrors + "topic")
-	},
-	claimOfLetter: kafkaClaim(connectSource),
-}
-
-func connectSource(h table) KafkaSource {
-	s := decimalSource(h, connectErrors)
-	if name := h.last(connectErrors + "connector.name"); name != "" {
-		s.Group = "connect-" + name // unless the connector overrides it
-	}
-	return s
-}
-
-// kafkaStreams is an application with errors.dead.letter.queue.topic.name. It does not record its group.
-var kafkaStreams = library{
-	name:     "Kafka Streams",
-	prefixes: []string{streamsErrors},
-	read: func(l DeadLetter) (Record, bool) {
-		h := table(l.Headers)
-		r := javaFailure(h.last(streamsErrors+"exception"), h.last(streamsErrors+"message"), h.last(streamsErrors+"stacktrace"))
-		r.ID = streamsSource(h).id()
-		return r, h.has(streamsErrors + "exception")
-	},
-	claimOfLetter: kafkaClaim(streamsSource),
-}
-
-func streamsSource(h table) KafkaSource { return decimalSource(h, streamsErrors) }
-
-// shareGroup is the broker's own dead letter for a share group.
-var shareGroup = library{
-	name:     "Kafka share group",
-	prefixes: []string{shareErrors},
-	read: func(l DeadLetter) (Record, bool) {
-		h := table(l.Headers)
-		return Record{
-			ID: decimalSource(h, shareErrors).id(), Task: h.last(shareErrors + "group"),
-			Error: h.last(shareErrors + "message"), Attempts: h.count(shareErrors + "delivery.count"),
-		}, h.has(shareErrors + "topic")
-	},
-	claimOfLetter: func(l DeadLetter) Claim {
-		c := decimalSource(l.Headers, shareErrors).claim(l)
-		c.named = c.Moved && l.Queue == "dlq."+c.topic // the prefix that Kafka demands by default
-		return c
-	},
-}
-
-func shareGroupRefusal(l DeadLetter) string {
-	if table(l.Headers).has(shareErrors+"topic") && len(l.Body) == 0 && l.Key == "" {
-		return "it only points to the record that failed: the broker has copied neither its key nor its value; for later failures, " + shareGroupSetting
-	}
-	return ""
-}
-
 func decimalSource(h table, prefix string) KafkaSource {
 	if !h.has(prefix + "topic") {
 		return KafkaSource{}
 	}
 	return ownSource(h, prefix+"topic")
-}
-
-func javaFailure(class, message, trace string) Record {
-	if trace != "" {
-		return Record{Error: trace, ErrorType: cmp.Or(exceptionClass(trace), class)}
-	}
-	return Record{Error: strings.Trim(class+": "+message, ": "), ErrorType: class}
-}
-
-// bigEndian reads a binary number of up to 8 bytes, or returns -1.
-func bigEndian(text string) int64 {
-	var padded [8]byte
-	if text == "" || len(text) > len(padded) {
-		return -1
-	}
-	copy(padded[len(padded)-len(text):], text)
-	return max(int64(binary.BigEndian.Uint64(padded[:])), -1)
-}
-
-// first and last read a header that may be repeated.
-func (t table) first(name string) string { return t.occurrence(name, 0) }
-func (t table) last(name string) string  { return t.occurrence(name, math.MaxInt) }
-
-func (t table) occurrence(name string, i int) string {
-	if list, _ := t[name].([]any); len(list) > 0 {
-		return table{name: list[min(i, len(list)-1)]}.text(name)
-	}
-	return t.text(name)
 }

@@ -14,7 +14,8 @@ const KafkaEmptyKey = "empty-key"
 
 // KafkaKeyText returns the bytes of a key as Origin.Key has them.
 func KafkaKeyText(key string) string {
-	if utf8.ValidString(key) && !strings.Contains(key, "\x00") && !strings.HasPrefix(key, BinaryKeyPrefix) {
+	isText := utf8.ValidString(key) && !strings.Contains(key, "\x00")
+	if isText && !strings.HasPrefix(key, BinaryKeyPrefix) { // a text with the prefix would be taken for an encoded key
 		return key
 	}
 	return BinaryKeyPrefix + base64.StdEncoding.EncodeToString([]byte(key))

@@ -3,7 +3,6 @@ package dlqformat
 import (
 	"encoding/json"
 	"maps"
-	"reflect"
 	"regexp"
 )
 
@@ -20,11 +19,15 @@ var laravel = library{
 	read: func(l DeadLetter) (Record, bool) {
 		own := table(l.Headers).table("laravel")
 		r := Record{Attempts: own.count("attempts") + 1, GroupedByQueue: true}
+		const uuidGroup, displayNameGroup = 1, 2
 		found := laravelStart.FindSubmatch(l.Body[:min(len(l.Body), laravelHead)])
-		if found == nil || json.Unmarshal(found[2], &r.Task) != nil {
+		if found == nil {
 			return r, own.has("attempts")
 		}
-		r.ID = string(found[1])
+		if err := json.Unmarshal(found[displayNameGroup], &r.Task); err != nil {
+			return r, own.has("attempts")
+		}
+		r.ID = string(found[uuidGroup])
 		if !own.has("attempts") { // another driver, which leaves the counting to the broker
 			r.Attempts = 0
 		}
@@ -33,7 +36,7 @@ var laravel = library{
 	renew: func(h table) {
 		if own := maps.Clone(h.table("laravel")); own.has("attempts") {
 			own["attempts"] = int32(0) // as on a new job
-			h["laravel"] = reflect.ValueOf(own).Convert(reflect.TypeOf(h["laravel"])).Interface()
+			h.replaceTable("laravel", own)
 		}
 	},
 }

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"net/url"
 	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
 // massTransit moves a message to <queue>_error if its consumer fails, and to <queue>_skipped
@@ -19,9 +21,11 @@ var massTransit = library{
 		}
 		r := Record{
 			Task:      cmp.Or(h.text("MT-Fault-ConsumerType"), h.text("MT-Fault-MessageType")),
-			ErrorType: h.text("MT-Fault-ExceptionType"), FailedAt: h.time("MT-Fault-Timestamp"),
-			Attempts: h.count("MT-Fault-RetryCount") + h.count("MT-Fault-RedeliveryCount") + 1,
-			Host:     h.text("MT-Host-MachineName"), Release: h.text("MT-Host-AssemblyVersion"),
+			ErrorType: h.text("MT-Fault-ExceptionType"),
+			FailedAt:  h.time("MT-Fault-Timestamp"),
+			Attempts:  h.count("MT-Fault-RetryCount") + h.count("MT-Fault-RedeliveryCount") + 1,
+			Host:      h.text("MT-Host-MachineName"),
+			Release:   h.text("MT-Host-AssemblyVersion"),
 		}
 		r.Error = cmp.Or(
 			formatException(r.ErrorType, h.text("MT-Fault-Message"), h.text("MT-Fault-StackTrace")),
@@ -33,7 +37,7 @@ var massTransit = library{
 			return Claim{}
 		}
 		// Skipped messages have no address, and neither have those of old versions.
-		c := Claim{Queue: Owner(place), Moved: true}
+		c := Claim{Queue: queuename.Owner(place), Moved: true}
 		if address, err := url.Parse(h.text("MT-Fault-InputAddress")); err == nil && address.Path != "" {
 			c.Queue = address.Path[strings.LastIndex(address.Path, "/")+1:]
 		}

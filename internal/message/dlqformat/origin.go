@@ -39,7 +39,10 @@ type Claim struct {
 
 // Owns reports whether the dead-letter queue place is named after the claimed queue, or on Kafka after its topic.
 func (c Claim) Owns(place string) bool {
-	return c.Queue != "" && (c.named || c.InGroup(c.Queue) || cmp.Or(c.topic, c.Queue) == Owner(place))
+	if c.Queue == "" {
+		return false
+	}
+	return c.named || c.InGroup(c.Queue) || cmp.Or(c.topic, c.Queue) == queuename.Owner(place)
 }
 
 // MaxRoute is the most bytes that AMQP allows in a name or a key.
@@ -64,12 +67,12 @@ func Origin(l DeadLetter) (found Claim) {
 	if found == (Claim{}) && isWrapper(l) {
 		found = readWrapper(l).claim()
 	}
-	found = customClaim(found, l).OnKafka(l).withoutReplayTopic(l)
-	if max(len(found.Queue), len(found.Exchange)) > MaxRoute || len(found.Key) > MaxRoute && found.Key != l.Key {
+	found = customClaim(found, l)
+	found = found.OnKafka(l).withoutReplayTopic(l)
+	nameTooLong := max(len(found.Queue), len(found.Exchange)) > MaxRoute
+	keyTooLong := len(found.Key) > MaxRoute && found.Key != l.Key // the broker has accepted the letter's own key
+	if nameTooLong || keyTooLong {
 		return Claim{Moved: found.Moved}.OnKafka(l) // a copy with such a route would end the whole replay
 	}
 	return found
 }
-
-// Owner is [queuename.Owner].
-func Owner(place string) string { return queuename.Owner(place) }

@@ -27,12 +27,17 @@ type phpScanner struct {
 }
 
 // phpRef is a reference to an earlier value. Its digits are text[from:to].
-type phpRef struct{ from, to, value int }
+type phpRef struct {
+	from, to int // its digits are text[from:to]
+	value    int // the number of the value to which it refers
+}
 
 var phpRefPattern = regexp.MustCompile(`[rR]:\d+;`)
 
 func (s *phpScanner) take(n int) string {
-	s.broken = s.broken || n < 0 || n > len(s.text)-s.pos
+	if n < 0 || n > len(s.text)-s.pos {
+		s.broken = true
+	}
 	if s.broken {
 		return ""
 	}
@@ -54,13 +59,16 @@ func (s *phpScanner) until(end string) string {
 
 func (s *phpScanner) number(end string) int {
 	n, err := strconv.Atoi(s.until(end))
-	s.broken = s.broken || err != nil || n < 0
+	if err != nil || n < 0 {
+		s.broken = true
+	}
 	return n
 }
 
 // lengthPrefixed reads a length, and that many bytes between open and end.
 func (s *phpScanner) lengthPrefixed(open, end string) string {
-	text := s.take(s.number(":" + open))
+	length := s.number(":" + open)
+	text := s.take(length)
 	s.expect(end)
 	return text
 }
@@ -92,7 +100,7 @@ func (s *phpScanner) value(depth int) string {
 	case "r:", "R:":
 		from := s.pos
 		value := s.number(";")
-		s.refs = append(s.refs, phpRef{from, s.pos - 1, value})
+		s.refs = append(s.refs, phpRef{from: from, to: s.pos - len(";"), value: value})
 	case "O:":
 		s.lengthPrefixed(`"`, `":`)
 		s.members(depth)
@@ -100,7 +108,11 @@ func (s *phpScanner) value(depth int) string {
 		s.members(depth)
 	case "C:":
 		s.lengthPrefixed(`"`, `":`)
-		s.custom, s.customRefs = true, phpRefPattern.MatchString(s.lengthPrefixed("{", "}")) || s.customRefs
+		data := s.lengthPrefixed("{", "}")
+		s.custom = true
+		if phpRefPattern.MatchString(data) {
+			s.customRefs = true
+		}
 	default:
 		s.broken = true
 	}
@@ -108,10 +120,13 @@ func (s *phpScanner) value(depth int) string {
 }
 
 func (s *phpScanner) members(depth int) {
-	s.broken = s.broken || depth > phpMaxDepth
+	if depth > phpMaxDepth {
+		s.broken = true
+	}
 	for n := s.number(":{"); n > 0 && !s.broken; n-- {
 		name := s.key()
-		if value := s.value(depth + 1); s.property != nil {
+		value := s.value(depth + 1)
+		if s.property != nil {
 			s.property(name, value)
 		}
 	}

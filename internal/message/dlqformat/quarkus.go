@@ -1,9 +1,6 @@
 package dlqformat
 
-import (
-	"cmp"
-	"strings"
-)
+import "cmp"
 
 const (
 	quarkusDeadLetter = "dead-letter-"
@@ -25,7 +22,7 @@ var quarkus = library{
 		for _, p := range []string{quarkusDeadLetter, quarkusRetry, quarkusUndecoded} {
 			if h.has(p+"topic") && h.has(p+"reason") {
 				r := javaFailure(h.first(p+"exception-class-name"), h.first(p+"reason"), "")
-				r.Cause = strings.Trim(h.first(p+"cause-class-name")+": "+h.first(p+"cause"), ": ")
+				r.Cause = joinError(h.first(p+"cause-class-name"), h.first(p+"cause"))
 				r.ID = quarkusSource(h).id()
 				return r, true
 			}
@@ -51,15 +48,19 @@ func quarkusPayload(l DeadLetter) Payload {
 	h := table(l.Headers)
 	p := Payload{Body: l.Body}
 	value := h.last(quarkusUndecoded + "value-data")
-	if !h.has(quarkusUndecoded + "key") {
+	keyFailed := h.has(quarkusUndecoded + "key") // then the header "data" is not the value
+	if !keyFailed {
 		value = cmp.Or(value, h.last(quarkusUndecoded+"data"))
 	} else if l.Key == "" {
 		p.Dropped = []string{"its key"}
 	}
-	if value != "" && (len(l.Body) == 0 || string(l.Body) == "null") {
+	if value == "" {
+		return p
+	}
+	if len(l.Body) == 0 || string(l.Body) == "null" {
 		p.Body = []byte(value)
 	}
-	if decoded, encoded := quotedBase64(l.Body); encoded && value != "" && string(decoded) == value {
+	if decoded, encoded := quotedBase64(l.Body); encoded && string(decoded) == value {
 		p.Body = decoded
 	}
 	return p

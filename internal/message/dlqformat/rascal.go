@@ -1,9 +1,6 @@
 package dlqformat
 
-import (
-	"maps"
-	"reflect"
-)
+import "maps"
 
 // rascal keeps everything in one table, which it writes when it republishes or forwards a
 // message (lib/amqp/SubscriberError.js). A message that it only rejects has none.
@@ -34,7 +31,7 @@ var rascal = library{
 		if own := maps.Clone(h.table("rascal")); own != nil {
 			delete(own, "recovery")
 			delete(own, "error")
-			h["rascal"] = reflect.ValueOf(own).Convert(reflect.TypeOf(h["rascal"])).Interface()
+			h.replaceTable("rascal", own)
 		}
 	},
 }

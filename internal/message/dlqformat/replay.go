@@ -1,12 +1,9 @@
 package dlqformat
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/json"
 	"errors"
 	"maps"
-	"strings"
 	"time"
 )
 
@@ -65,36 +62,4 @@ func Unwrap(l DeadLetter) (o *Original, err error) {
 	delete(headers, sneakersInfo)
 	o.Headers = headers
 	return o, nil
-}
-
-func isDeathHeader(name string) bool {
-	return name == "x-death" || strings.HasPrefix(name, "x-first-death-") || strings.HasPrefix(name, "x-last-death-")
-}
-
-// decodeJSON keeps the digits of numbers.
-func decodeJSON(text []byte, into any) bool {
-	d := json.NewDecoder(bytes.NewReader(text))
-	d.UseNumber()
-	return d.Decode(into) == nil
-}
-
-// headerValue gives the numbers in v the types of headers.
-func headerValue(v any) any {
-	switch v := v.(type) {
-	case json.Number:
-		if n, err := v.Int64(); err == nil {
-			return n
-		}
-		f, _ := v.Float64()
-		return f
-	case []any:
-		for i := range v {
-			v[i] = headerValue(v[i])
-		}
-	case map[string]any:
-		for name := range v {
-			v[name] = headerValue(v[name])
-		}
-	}
-	return v
 }

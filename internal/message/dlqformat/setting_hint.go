@@ -1,6 +1,9 @@
 package dlqformat
 
 import (
+	"fmt"
+	"maps"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -28,6 +31,8 @@ var errorSettings = map[string]string{
 func SettingHint(l DeadLetter, reason string) string {
 	r := Read(l)
 	h := table(l.Headers)
+	consumerFailed := reason != "" && reason != "expired" && reason != "maxlen"
+	isUnknownOnKafka := r.Library == "" && IsKafkaRecord(h)
 	switch {
 	case shareGroupRefusal(l) != "":
 		return "Kafka has copied neither key nor value. For later failures, " + shareGroupSetting + "."
@@ -35,11 +40,11 @@ func SettingHint(l DeadLetter, reason string) string {
 		return "Spring has recorded no stack trace, so the group may mix several causes.\nUse " + springSetting + "."
 	case r.Error != "":
 		return ""
-	case reason != "" && reason != "expired" && reason != "maxlen": // a consumer has failed
+	case consumerFailed:
 		return rejectionHint(r, h)
-	case r.Library == "" && IsKafkaRecord(h) && strings.Contains(strings.ToLower(l.Queue), "dlq"):
+	case isUnknownOnKafka && strings.Contains(strings.ToLower(l.Queue), "dlq"):
 		return "If Kafka Connect wrote these, errors.deadletterqueue.context.headers.enable=true makes it record the error."
-	case r.Library == "" && IsKafkaRecord(h):
+	case isUnknownOnKafka:
 		return "The consumer can record its error in a header: " + manualURL + "consume/keep-your-library.md#kafka"
 	}
 	return ""
@@ -57,4 +62,31 @@ func rejectionHint(r Record, h table) string {
 		recipe = "consume/keep-your-library.md#plain-clients-of-rabbitmq"
 	}
 	return brokerHasNoError + " Look for it in the consumer's log.\nTo record it: " + manualURL + recipe
+}
+
+// errorLike only matches names that a shell takes as they are.
+var errorLike = regexp.MustCompile(`(?i)^(\w[\w.-]{0,40})?(error|exception|reason)([._-]?(message|msg|text))?$`)
+
+// ErrorHeaderHint suggests a header that may have the error, or returns "".
+func ErrorHeaderHint(headers map[string]any) string {
+	var names []string
+	for name := range headers {
+		if errorLike.MatchString(name) && CheckName(name) == nil && table(headers).text(name) != "" {
+			names = append(names, name)
+		}
+	}
+	if names == nil {
+		return ""
+	}
+	return fmt.Sprintf("if the header %s says why, give --error-header %[1]s", slices.Min(names))
+}
+
+// ErrorFieldHint suggests a field of a JSON body that may have the error, or returns "".
+func ErrorFieldHint(body []byte) string {
+	for _, name := range slices.Sorted(maps.Keys(members(body))) {
+		if errorLike.MatchString(name) && !strings.Contains(name, ".") {
+			return fmt.Sprintf("if the body's field %s says why, give --error-header body.%[1]s", name)
+		}
+	}
+	return ""
 }

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"math"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
 // sneakersInfo is the only header that the Maxretry handler of Sneakers leaves on a failed
@@ -23,9 +25,12 @@ var sneakers = library{
 		}
 		class := info.text("error_class")
 		return Record{
-			ID: info.table("properties").text("message_id"), Task: info.table("properties").text("type"),
-			Error: formatException(class, cmp.Or(info.text("error_message"), info.text("error")), ""), ErrorType: class,
-			FailedAt: info.time("failed_at"), Attempts: info.count("num_attempts"),
+			ID:        info.table("properties").text("message_id"),
+			Task:      info.table("properties").text("type"),
+			Error:     formatException(class, cmp.Or(info.text("error_message"), info.text("error")), ""),
+			ErrorType: class,
+			FailedAt:  info.time("failed_at"),
+			Attempts:  info.count("num_attempts"),
 		}, true
 	},
 	claimOfLetter: func(l DeadLetter) Claim {
@@ -33,10 +38,10 @@ var sneakers = library{
 		if info == nil {
 			return Claim{}
 		}
-		c := Claim{Queue: Owner(l.Queue), Key: l.Key, KeyOnly: true, Moved: true}
+		c := Claim{Queue: queuename.Owner(l.Queue), Key: l.Key, KeyOnly: true, Moved: true}
 		deaths, _ := info.table("properties").table("headers")["x-death"].([]any)
 		for _, death := range deaths {
-			if d := (table{"": death}).table(""); d.text("reason") == "rejected" {
+			if d := tableOf(death); d.text("reason") == "rejected" {
 				c.Queue = d.text("queue")
 				break
 			}
@@ -76,15 +81,19 @@ func unwrapSneakers(l DeadLetter) (o *Original, err error) {
 	if info == nil {
 		return o, nil
 	}
+	body := l.Body
 	if inBody {
-		if l.Body, err = base64.StdEncoding.DecodeString(info.text("payload")); err != nil {
+		body, err = base64.StdEncoding.DecodeString(info.text("payload"))
+		if err != nil {
 			return nil, errors.New("the payload in the report of Sneakers is not base64")
 		}
 	}
 	p := info.table("properties")
 	o = &Original{
-		Body: l.Body, Headers: p.table("headers"), ID: p.text("message_id"), CorrelationID: p.text("correlation_id"), ReplyTo: p.text("reply_to"),
-		ContentType: p.text("content_type"), ContentEncoding: p.text("content_encoding"), Type: p.text("type"), AppID: p.text("app_id"),
+		Body: body, Headers: p.table("headers"),
+		ID: p.text("message_id"), CorrelationID: p.text("correlation_id"), ReplyTo: p.text("reply_to"),
+		ContentType: p.text("content_type"), ContentEncoding: p.text("content_encoding"),
+		Type: p.text("type"), AppID: p.text("app_id"),
 		Timestamp: p.time("timestamp"), Priority: uint8(min(p.count("priority"), math.MaxUint8)),
 	}
 	if at, err := time.Parse("2006-01-02 15:04:05 -0700", p.text("timestamp")); err == nil { // Ruby without Rails

@@ -45,7 +45,11 @@ var spring = library{
 // InGroup reports whether Spring Cloud Stream would give queue the letter's dead-letter queue. The partitions of a group
 // share one.
 func (c Claim) InGroup(queue string) bool {
-	index, partitioned := strings.CutPrefix(queue, c.group+"-")
-	_, err := strconv.ParseUint(index, 10, 31)
-	return c.group != "" && (queue == c.group || partitioned && err == nil)
+	if c.group == "" {
+		return false
+	}
+	index, hasGroupPrefix := strings.CutPrefix(queue, c.group+"-")
+	_, err := strconv.ParseUint(index, 10, 31) // a Java int that is not negative
+	isPartition := hasGroupPrefix && err == nil
+	return queue == c.group || isPartition
 }

@@ -31,7 +31,10 @@ var springCloudStream = library{
 		if cloudStreamSource(h).Topic == "" {
 			return nil
 		}
-		return []string{"x-exception-fqcn", "x-original-topic", "x-original-partition", "x-original-offset", "x-original-timestamp", "x-original-timestamp-type"}
+		return []string{
+			"x-exception-fqcn", "x-original-topic", "x-original-partition", "x-original-offset",
+			"x-original-timestamp", "x-original-timestamp-type",
+		}
 	},
 }
 

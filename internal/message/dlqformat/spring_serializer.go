@@ -1,15 +1,12 @@
 package dlqformat
 
-// Spring publishes a dead letter of Kafka through the application's serializer. One for JSON writes raw bytes as a string
-// in base64, and replaces the producer's type header.
-
 import (
-	"cmp"
-	"encoding/base64"
-	"encoding/json"
 	"slices"
 	"strings"
 )
+
+// Spring publishes a dead letter of Kafka through the application's serializer. One for JSON writes raw bytes as a string
+// in base64, and replaces the producer's type header.
 
 const (
 	springType    = "__TypeId__"
@@ -26,12 +23,13 @@ var springKeyFailures = []string{"kafka_dlt-key-", "kafka_key-"}
 // springPayload undoes what the serializer has done, or refuses the letter.
 func springPayload(l DeadLetter) Payload {
 	h := table(l.Headers)
-	if slices.Contains(InUse().Payload, wholeBody) {
+	if sendsWholeBody() {
 		return Payload{Body: l.Body}
 	}
 	p := springValue(h, l.Body)
 	keyType := h.last(springKeyType)
-	keyWasBytes := keyType == javaBytes || keyType == "" && p.reencoded || failedToDeserialize(h, springKeyFailures)
+	mayBeLikeValue := keyType == "" && p.reencoded // without a type, the key may have been treated as the value was
+	keyWasBytes := keyType == javaBytes || mayBeLikeValue || failedToDeserialize(h, springKeyFailures)
 	if _, encoded := quotedBase64([]byte(l.Key)); encoded && keyWasBytes {
 		return Payload{reencoded: true, refusal: "Spring seems to have written its key in base64, so a copy would have another key"}
 	}
@@ -47,16 +45,18 @@ func springValue(h table, body []byte) Payload {
 		return Payload{Body: body}
 	}
 	decoded, isBase64 := quotedBase64(body)
+	valueType := h.last(springType)
+	mayBeBytes := valueType == javaBytes || valueType == ""
 	switch {
 	case isBase64 && wholeBodyIs(asBase64):
 		return Payload{Body: decoded, reencoded: true}
-	case wholeBodyIs(asText) && h.last(springType) != javaBytes:
+	case wholeBodyIs(asText) && valueType != javaBytes:
 		return Payload{Body: text, reencoded: true}
-	case h.last(springType) == javaString:
+	case valueType == javaString:
 		return unclearEncoding(asText)
 	case isBase64 && failedToDeserialize(h, springFailures):
 		return undeserializedValue(h, decoded)
-	case isBase64 && cmp.Or(h.last(springType), javaBytes) == javaBytes: // a listener of bytes may have got them from that very string
+	case isBase64 && mayBeBytes: // a listener of bytes may have got them from that very string
 		return unclearEncoding(asBase64)
 	}
 	return Payload{Body: body}
@@ -100,10 +100,14 @@ func failedToDeserialize(h table, prefixes []string) bool {
 // hasSerializersType reports whether the type header describes the letter, and not the message that a replay sends.
 func hasSerializersType(h table) bool {
 	kind := h.last(springType)
-	if kind != javaBytes && (kind != javaString || !wholeBodyIs(asText)) || slices.Contains(InUse().Payload, wholeBody) {
+	isUnquotedText := kind == javaString && wholeBodyIs(asText)
+	isTypeOfRawValue := kind == javaBytes || isUnquotedText
+	if !isTypeOfRawValue || sendsWholeBody() {
 		return false
 	}
-	return slices.ContainsFunc(slices.Concat(springFailures, springKeyFailures), func(p string) bool { return h.has(p + "exception-fqcn") })
+	prefixes := slices.Concat(springFailures, springKeyFailures)
+	isSpringsLetter := slices.ContainsFunc(prefixes, func(p string) bool { return h.has(p + "exception-fqcn") })
+	return isSpringsLetter
 }
 
 func serializersFields(h table) []string {
@@ -121,20 +125,6 @@ func springTask(h table) string {
 	return ""
 }
 
-func quotedText(body []byte) ([]byte, bool) {
-	var text string
-	if len(body) == 0 || body[0] != '"' || json.Unmarshal(body, &text) != nil {
-		return nil, false
-	}
-	return []byte(text), true
-}
-
-func quotedBase64(body []byte) ([]byte, bool) {
-	text, isString := quotedText(body)
-	decoded, err := base64.StdEncoding.AppendDecode([]byte{}, text)
-	return decoded, isString && err == nil
-}
-
 // IsReencoded reports whether a library's serializer has encoded the value or the key of l again, or may have.
 func IsReencoded(l DeadLetter) bool { return PayloadOf(l).reencoded }
 
@@ -145,5 +135,6 @@ func Base64Payload(l DeadLetter) ([]byte, bool) {
 	}
 	p := PayloadOf(l)
 	text, _ := quotedText(l.Body)
-	return p.Body, p.reencoded && p.refusal == "" && string(p.Body) != string(text)
+	wasOnlyUnquoted := string(p.Body) == string(text)
+	return p.Body, p.reencoded && p.refusal == "" && !wasOnlyUnquoted
 }

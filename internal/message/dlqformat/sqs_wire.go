@@ -39,7 +39,11 @@ func WithoutWire(native map[string]string) map[string]string {
 // ReportedThroughSNS reports whether l, which was in an envelope, got that only after it had failed. Then its consumer
 // has never seen the envelope, and a replay leaves it out.
 func ReportedThroughSNS(l DeadLetter) bool {
-	return !l.DeadLettered && (AddedFields(l.Headers) != nil || !bytes.Equal(PayloadOf(l).Body, l.Body))
+	if l.DeadLettered {
+		return false
+	}
+	hasFailureHeaders := AddedFields(l.Headers) != nil
+	return hasFailureHeaders || !bytes.Equal(PayloadOf(l).Body, l.Body)
 }
 
 var sqsNumber = regexp.MustCompile(`^[-+]?(\d+\.?\d*|\.\d+)([eE][-+]?\d+)?$`)
@@ -59,7 +63,8 @@ func RestoreSQSNumbers(headers map[string]any, native map[string]string) {
 	decodeJSON([]byte(wire.Body), &sns)
 	for name, value := range headers {
 		text, _ := value.(string)
-		if kind := cmp.Or(wire.Packed.Folded[name].Type, sns.MessageAttributes[name].Type); strings.HasPrefix(kind, "Number") && sqsNumber.MatchString(text) {
+		kind := cmp.Or(wire.Packed.Folded[name].Type, sns.MessageAttributes[name].Type)
+		if strings.HasPrefix(kind, "Number") && sqsNumber.MatchString(text) { // a type may have a label, as in Number.int
 			headers[name] = json.Number(text)
 		}
 	}

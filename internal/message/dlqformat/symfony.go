@@ -33,7 +33,9 @@ var symfony = library{
 		return symfonyBody(l.Body)
 	},
 	claimOfLetter: func(l DeadLetter) Claim {
-		if !table(l.Headers).has(stampHeader+sentStamp) && !parseEnvelope(l.Body[:min(len(l.Body), symfonyHead)], nil).failed() {
+		head := l.Body[:min(len(l.Body), symfonyHead)]
+		hasSentStamp := table(l.Headers).has(stampHeader+sentStamp) || parseEnvelope(head, nil).failed()
+		if !hasSentStamp {
 			return Claim{}
 		}
 		return Claim{Queue: symfonyQueue(l.Headers), Moved: true, Delays: "delay_"}
@@ -47,7 +49,8 @@ func symfonyHeaders(h table) Record {
 		r.Error = formatException(r.ErrorType, stamp.text("exceptionMessage"), "")
 	}
 	for _, stamp := range jsonStamps(h, redeliveryStamp) {
-		r.Attempts, r.FailedAt = max(r.Attempts, stamp.count("retryCount")+1), stamp.time("redeliveredAt")
+		r.Attempts = max(r.Attempts, stamp.count("retryCount")+1)
+		r.FailedAt = stamp.time("redeliveredAt")
 	}
 	return r
 }
@@ -66,7 +69,7 @@ func symfonyBody(body []byte) (r Record, ok bool) {
 		case "\x00" + errorStamp + "\x00exceptionMessage":
 			r.Error = value
 		case "\x00" + redeliveryStamp + "\x00retryCount":
-			r.Attempts = max(r.Attempts, table{name: value}.count(name)+1)
+			r.Attempts = max(r.Attempts, parseCount(value)+1)
 		case "\x00" + redeliveryStamp + "\x00redeliveredAt":
 			if zone == "UTC" { // any other would depend on this machine's zone files
 				r.FailedAt, _ = time.Parse(time.DateTime, date)
@@ -93,7 +96,7 @@ var symfonyDelay = regexp.MustCompile(`^delay_(.*_.+)_\d+_retry$`)
 func symfonyQueue(h table) string {
 	deaths, _ := h["x-death"].([]any)
 	for _, death := range deaths {
-		found := symfonyDelay.FindStringSubmatch(table{"": death}.table("").text("queue"))
+		found := symfonyDelay.FindStringSubmatch(tableOf(death).text("queue"))
 		if found == nil {
 			continue
 		}
@@ -128,7 +131,9 @@ func symfonyRefusal(l DeadLetter) string {
 		stays = sentStampQuoted.MatchString(e.text)
 	}
 	for name := range h {
-		stays = stays || sentStampQuoted.MatchString(h.text(name)) && !FailureField(name)
+		if !stays && sentStampQuoted.MatchString(h.text(name)) {
+			stays = !FailureField(name) // a replay keeps any other header
+		}
 	}
 	if stays {
 		return "its SentToFailureTransportStamp cannot be removed, so Symfony would drop the copy if it failed again" + advice

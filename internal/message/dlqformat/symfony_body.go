@@ -20,7 +20,9 @@ const (
 )
 
 var (
-	envelopePlain  = []byte(addSlashes.Replace(envelopeStart))
+	envelopePlain = []byte(addSlashes.Replace(envelopeStart))
+
+	// Base64 encodes three bytes at a time, so only whole triples have an encoding that does not depend on what follows.
 	envelopeBase64 = base64.StdEncoding.AppendEncode(nil, envelopePlain[:len(envelopePlain)/3*3])
 )
 
@@ -33,8 +35,9 @@ type phpEnvelope struct {
 
 // phpStamps are the stamps of one class. They are text[from:to], and hold the values first to last.
 type phpStamps struct {
-	class                 string
-	from, to, first, last int
+	class       string
+	from, to    int // they are text[from:to], with their key
+	first, last int // the numbers of their first and last value: see [phpScanner]
 }
 
 func (s phpStamps) isFailureStamp() bool { return slices.Contains(failureStamps, s.class) }
@@ -86,7 +89,9 @@ func (e *phpEnvelope) withoutFailureStamps() []byte {
 	e.key()
 	e.value(0)
 	e.expect("}")
-	if e.broken || e.pos != len(e.text) || e.customRefs || miscounted && len(e.refs) > 0 {
+	isReadWhole := !e.broken && e.pos == len(e.text)
+	hasMiscountedRefs := miscounted && len(e.refs) > 0
+	if !isReadWhole || e.customRefs || hasMiscountedRefs {
 		return nil
 	}
 	cut := slices.DeleteFunc(slices.Clone(e.stamps), func(s phpStamps) bool { return !s.isFailureStamp() })

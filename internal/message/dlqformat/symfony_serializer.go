@@ -47,12 +47,13 @@ func hidesStamps(data []byte) bool {
 
 // inflate returns the beginning of compressed data, or nil.
 func inflate(data []byte) []byte {
+	gzipMagic, zlibMagic := []byte{0x1f, 0x8b}, []byte{0x78}
 	var r io.Reader
 	var err error
 	switch {
-	case bytes.HasPrefix(data, []byte{0x1f, 0x8b}):
+	case bytes.HasPrefix(data, gzipMagic):
 		r, err = gzip.NewReader(bytes.NewReader(data))
-	case bytes.HasPrefix(data, []byte{0x78}):
+	case bytes.HasPrefix(data, zlibMagic):
 		r, err = zlib.NewReader(bytes.NewReader(data))
 	}
 	if r == nil || err != nil {

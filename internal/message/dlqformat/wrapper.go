@@ -72,8 +72,11 @@ func (w wrapper) showsFailure(c Custom) bool {
 	if namedField(w.letter.Body, c.Payload) != nil {
 		return w.error != nil || w.origin != ""
 	}
-	positioned := w.fields.text("topic") != "" && w.fields.text("offset") != ""
-	return w.error != nil && (w.origin != "" || positioned || w.fields.first(originalFields...) != nil)
+	if w.error == nil {
+		return false
+	}
+	hasKafkaPosition := w.fields.text("topic") != "" && w.fields.text("offset") != ""
+	return w.origin != "" || hasKafkaPosition || w.fields.first(originalFields...) != nil
 }
 
 // mayBeWrapper is false for what the broker has dead-lettered: its consumer got that very body. A site's retry code
@@ -81,7 +84,9 @@ func (w wrapper) showsFailure(c Custom) bool {
 func mayBeWrapper(l DeadLetter, c Custom) bool {
 	h := table(l.Headers)
 	imported := strings.HasPrefix(h.text("x-holdfast-error"), fingerprint.NoError)
-	if imported || (l.DeadLettered || h.has("x-death")) && lastDeath(h).text("reason") != "expired" {
+	brokerHasRecord := l.DeadLettered || h.has("x-death")
+	failedAsItIs := brokerHasRecord && lastDeath(h).text("reason") != "expired"
+	if imported || failedAsItIs {
 		return false
 	}
 	inBody := func(word string) bool { return bytes.Contains(l.Body, []byte(word)) }
@@ -91,15 +96,17 @@ func mayBeWrapper(l DeadLetter, c Custom) bool {
 
 func (w wrapper) record() Record {
 	details := parseObject(w.error)
-	class := cmp.Or(details.text("name", "type", "class", "code"), w.fields.text("errortype", "errorclass", "exceptionclass", "exceptiontype"))
+	class := cmp.Or(
+		details.text("name", "type", "class", "code"),
+		w.fields.text("errortype", "errorclass", "exceptionclass", "exceptiontype"))
 	text := cmp.Or(jsonText(w.error), details.text("message", "msg", "reason", "stack"), string(w.error))
 	if !strings.HasPrefix(text, class) {
 		text = class + ": " + text
 	}
-	r := Record{Error: text, ErrorType: class, Attempts: table{"": w.fields.text("attempts")}.count("")}
+	r := Record{Error: text, ErrorType: class, Attempts: parseCount(w.fields.text("attempts"))}
 	r.FailedAt, _ = time.Parse(time.RFC3339Nano, w.fields.text("failedat", "failuretime", "deadletteredat"))
 	if retries := w.fields.text("retrycount", "retries"); retries != "" {
-		r.Attempts = table{"": retries}.count("") + 1
+		r.Attempts = parseCount(retries) + 1
 	}
 	return r
 }
@@ -118,21 +125,4 @@ func (w wrapper) claim() Claim {
 	c.Key = w.fields.text("originalroutingkey", "routingkey")
 	c.KeyOnly = c.Exchange == "" && c.Key != ""
 	return c
-}
-
-// wrapperRefusal refuses a body that may be a wrapper or the message itself.
-func wrapperRefusal(l DeadLetter) string {
-	if lib, _ := libraryOf(l); lib.name != "" || l.DeadLettered || slices.Contains(InUse().Payload, wholeBody) {
-		return ""
-	}
-	h := table(l.Headers)
-	if h.has("x-holdfast-id") || withCustom(Record{}, h).Error != "" { // the headers tell of its failure
-		return ""
-	}
-	w := readWrapper(l)
-	delete(w.fields, "reason") // many events have one
-	if w.fields.first(errorFields...) != nil && len(w.payloadCandidates()) > 0 {
-		return "its body has an error beside a payload, so it may be a wrapper"
-	}
-	return ""
 }

@@ -23,7 +23,9 @@ func CheckEdit(was, now DeadLetter) error {
 	after := parseObject(now.Body)
 	holder := before.payloadHolder()
 	if !isWrapper(now) {
-		if after[holder] != nil && parseObject(before.unwrap().Body)[holder] == nil {
+		// The body still has the wrapper's field for the payload, and the message itself had no field of that name.
+		stillWrapped := after[holder] != nil && parseObject(before.unwrap().Body)[holder] == nil
+		if stillWrapped {
 			return errors.New("its wrapper would no longer be recognised, and a replay would send all of it: change only the message inside")
 		}
 		return nil // the bare message has replaced it
@@ -49,7 +51,8 @@ func sendsOnlyPayload(l DeadLetter) bool {
 func (w wrapper) payloadHolder() (holder string) {
 	payload := w.payloadCandidates()[0].value
 	for name, value := range w.fields {
-		if bytes.Contains(value, payload) && (holder == "" || len(value) < len(w.fields[holder])) {
+		isSmallestSoFar := holder == "" || len(value) < len(w.fields[holder])
+		if isSmallestSoFar && bytes.Contains(value, payload) {
 			holder = name
 		}
 	}

@@ -16,17 +16,23 @@ const (
 
 func isBodyField(name string) bool { return strings.HasPrefix(name, bodyPrefix) }
 
+// sendsWholeBody reports whether the user has asked that a replay sends the body as it is (--payload-field body).
+func sendsWholeBody() bool { return slices.Contains(InUse().Payload, wholeBody) }
+
 // object has the members of a JSON object byte for byte, by their names in lower case and without separators.
 type object map[string]json.RawMessage
 
 var withoutSeparators = strings.NewReplacer("_", "", "-", "")
+
+// normalName returns a member's name as a key of [object].
+func normalName(name string) string { return withoutSeparators.Replace(strings.ToLower(name)) }
 
 // parseObject leaves out members that are null. It returns no members for anything but an object.
 func parseObject(text []byte) object {
 	all := members(text)
 	o := make(object, len(all))
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		o[withoutSeparators.Replace(strings.ToLower(name))] = all[name]
+		o[normalName(name)] = all[name]
 	}
 	return o
 }
@@ -54,7 +60,7 @@ func jsonText(value json.RawMessage) string {
 	if len(value) == 0 || value[0] == '{' || !decodeJSON(value, &v) {
 		return ""
 	}
-	return table{"": v}.text("")
+	return textOf(v)
 }
 
 // namedField returns the first field of body that one of these settings names, or nil.
@@ -74,9 +80,4 @@ func namedField(body []byte, settings []string) json.RawMessage {
 		}
 	}
 	return nil
-}
-
-func isJSONContainer(text []byte) bool {
-	text = bytes.TrimSpace(text)
-	return json.Valid(text) && (text[0] == '{' || text[0] == '[')
 }

@@ -2,7 +2,6 @@ package dlqformat
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -45,7 +44,7 @@ type payloadField struct {
 func (w wrapper) unwrap() (m wrapped) {
 	candidates := w.payloadCandidates()
 	switch {
-	case slices.Contains(InUse().Payload, wholeBody) && namedField(w.letter.Body, InUse().Payload) == nil:
+	case sendsWholeBody() && namedField(w.letter.Body, InUse().Payload) == nil:
 		m.Body = w.letter.Body
 		return m
 	case len(candidates) != 1:
@@ -74,11 +73,6 @@ func (w wrapper) unwrap() (m wrapped) {
 	return m
 }
 
-func propertyFields(o object) []string {
-	names := []string{"basicproperties", "messageproperties", "type", "messagetype", "contenttype", "correlationid", "messageid", "replyto"}
-	return slices.DeleteFunc(names, func(name string) bool { return o[name] == nil })
-}
-
 // reportField matches the fields that describe a failure, or where it happened.
 var reportField = regexp.MustCompile(`error|exception|fail|reason|stack|trace|retr(y|ies)|attempt|dlq|deadletter|consumer|` +
 	`^origin.|^(source)?(topic|queue|partition|offset|exchange|routingkey|key|headers|properties|timestamp|group|groupid|service|host|hostname)$`)
@@ -94,7 +88,7 @@ func (w wrapper) mayBeTheMessage() bool {
 	}
 	for _, setting := range slices.Concat(InUse().Error, InUse().Origin) {
 		name, _, _ := strings.Cut(strings.TrimPrefix(setting, bodyPrefix), ".")
-		delete(others, withoutSeparators.Replace(strings.ToLower(name)))
+		delete(others, normalName(name))
 	}
 	maps.DeleteFunc(others, func(name string, _ json.RawMessage) bool { return reportField.MatchString(name) })
 	return len(others) > 1 // one is the payload
@@ -104,7 +98,7 @@ func (w wrapper) payloadCandidates() (found []payloadField) {
 	for _, setting := range InUse().Payload {
 		if value := namedField(w.letter.Body, []string{setting}); value != nil {
 			_, encoding, _ := strings.Cut(setting, ":")
-			return []payloadField{{value, encoding, true}}
+			return []payloadField{{value: value, encoding: encoding, named: true}}
 		}
 	}
 	for _, names := range [][]string{originalFields, payloadFields} {
@@ -113,7 +107,11 @@ func (w wrapper) payloadCandidates() (found []payloadField) {
 			if strings.HasSuffix(name, asBase64) {
 				field.encoding = asBase64
 			}
-			if field.value != nil && (name == "payload" || slices.Contains(originalFields, name) || field.isDocument()) {
+			if field.value == nil {
+				continue
+			}
+			nameIsEnough := name == "payload" || slices.Contains(originalFields, name)
+			if nameIsEnough || field.isDocument() {
 				found = append(found, field)
 			}
 		}
@@ -135,7 +133,10 @@ func isClientMessage(o object) bool {
 	if o["content"] != nil && o["fields"] != nil && o["properties"] != nil {
 		return true
 	}
-	recordFields := []string{"key", "value", "headers", "topic", "partition", "offset", "timestamp", "attributes", "size", "magicbyte", "batchcontext", "iscontrolrecord", "leaderepoch"}
+	recordFields := []string{
+		"key", "value", "headers", "topic", "partition", "offset", "timestamp",
+		"attributes", "size", "magicbyte", "batchcontext", "iscontrolrecord", "leaderepoch",
+	}
 	for name := range o {
 		if !slices.Contains(recordFields, name) {
 			return false
@@ -157,6 +158,7 @@ func (f payloadField) decode() (body []byte, refusal string) {
 	isBase64 := err == nil && len(text) > 0
 	switch {
 	case f.encoding == asText:
+		return text, ""
 	case isBase64 && (f.encoding == asBase64 || isJSONContainer(decoded)):
 		return decoded, ""
 	case f.encoding == asBase64:
@@ -172,52 +174,18 @@ func (f payloadField) decode() (body []byte, refusal string) {
 // unlessBuffer returns value, or the bytes of a Buffer as Node.js writes it.
 func unlessBuffer(value json.RawMessage) []byte {
 	var data []byte
-	if o := members(value); len(o) == 2 && jsonText(o["type"]) == "Buffer" && json.Unmarshal(o["data"], &data) == nil {
+	o := members(value)
+	isBuffer := len(o) == 2 && jsonText(o["type"]) == "Buffer"
+	if isBuffer && json.Unmarshal(o["data"], &data) == nil {
 		return data
 	}
 	return value
 }
 
-// restorable leaves out names in capitals, with which RabbitMQ and RocketMQ route a message.
-var restorable = regexp.MustCompile(`^[\w.-]{0,100}[a-z][\w.-]{0,100}$`)
-
-func (m *wrapped) restoreHeaders(saved json.RawMessage) {
-	all := members(saved)
-	lost := all == nil && saved != nil && string(saved) != "[]"
-	m.Headers = map[string]any{}
-	for name, value := range all {
-		text := cmp.Or(jsonText(value), string(unlessBuffer(value)))
-		switch {
-		case CheckName(name) != nil, FailureField(name), strings.HasPrefix(strings.ToLower(name), "nats-"):
-		case !restorable.MatchString(name), strings.ContainsAny(text, "\r\n\x01\x02"), text == string(value) && isJSONContainer(value):
-			lost = true
-		case value[0] == '{':
-			m.Headers[name] = text
-		default:
-			var scalar any
-			decodeJSON(value, &scalar)
-			m.Headers[name] = headerValue(scalar)
-		}
-	}
-	if lost {
-		m.Dropped = append(m.Dropped, "some headers in its wrapper")
-	}
-}
-
-// restoreKey is told whether the payload was in base64, because then the key may be, too.
-func (m *wrapped) restoreKey(saved json.RawMessage, own string, encoded bool) {
-	key, _ := payloadField{value: saved, encoding: asText}.decode()
-	decoded, err := base64.StdEncoding.AppendDecode(nil, key)
-	switch {
-	case len(key) == 0, string(key) == own, err == nil && string(decoded) == own, strings.HasPrefix(own, BinaryKeyPrefix):
-	case encoded && err == nil, bytes.ContainsRune(key, utf8.RuneError), len(key) > MaxRoute:
-		m.Dropped = append(m.Dropped, "the key in its wrapper")
-	default:
-		m.key = string(key)
-	}
-}
-
 // NeedsPayloadField reports whether l is refused until [Custom].Payload says where its message is.
 func NeedsPayloadField(l DeadLetter) bool {
-	return PayloadOf(l).unclear || wrapperRefusal(l) != "" || isWrapper(l) && readWrapper(l).unwrap().refusal != ""
+	if PayloadOf(l).unclear || wrapperRefusal(l) != "" {
+		return true
+	}
+	return isWrapper(l) && readWrapper(l).unwrap().refusal != ""
 }

@@ -1,22 +1,9 @@
 package dlqformat
 
 import (
-	"fmt"
-	"maps"
 	"regexp"
-	"slices"
 	"strings"
 )
-
-// ErrorFieldHint suggests a field of a JSON body that may have the error, or returns "".
-func ErrorFieldHint(body []byte) string {
-	for _, name := range slices.Sorted(maps.Keys(members(body))) {
-		if errorLike.MatchString(name) && !strings.Contains(name, ".") {
-			return fmt.Sprintf("if the body's field %s says why, give --error-header body.%[1]s", name)
-		}
-	}
-	return ""
-}
 
 // These name what a report of a failure has beside its error.
 var (
@@ -27,7 +14,7 @@ var (
 // MayBeWrapper reports whether a replay would send the whole body of l, although that has an error beside what may be the
 // message. It is a guess, so it may only lead to a warning or a question.
 func MayBeWrapper(l DeadLetter) bool {
-	if lib, _ := libraryOf(l); lib.name != "" || l.DeadLettered || slices.Contains(InUse().Payload, wholeBody) {
+	if !mayBeUnknownWrapper(l) {
 		return false
 	}
 	return wrapper{letter: l, fields: parseObject(l.Body)}.looksLikeReport()
@@ -49,6 +36,34 @@ func (w wrapper) looksLikeReport() bool {
 			hasObject = hasObject || (payloadField{value: value}).isDocument()
 		}
 	}
-	hasError = hasError || hasReason && hasAttempts
-	return hasReason && hasDocument || hasError && (hasDocument || hasObject)
+	if hasDocument {
+		return hasError || hasReason
+	}
+	// Any other object may be the message too, but then a reason needs a second sign of a failure.
+	hasReasonOfFailure := hasReason && hasAttempts
+	return hasObject && (hasError || hasReasonOfFailure)
+}
+
+// wrapperRefusal refuses a body that may be a wrapper or the message itself.
+func wrapperRefusal(l DeadLetter) string {
+	if !mayBeUnknownWrapper(l) {
+		return ""
+	}
+	h := table(l.Headers)
+	if h.has("x-holdfast-id") || withCustom(Record{}, h).Error != "" { // the headers tell of its failure
+		return ""
+	}
+	w := readWrapper(l)
+	delete(w.fields, "reason") // many events have one
+	if w.fields.first(errorFields...) != nil && len(w.payloadCandidates()) > 0 {
+		return "its body has an error beside a payload, so it may be a wrapper"
+	}
+	return ""
+}
+
+// mayBeUnknownWrapper reports whether it is still open what the body of l is: no format has recognised l, the broker
+// has not dead-lettered it, and the user has not asked for the whole body.
+func mayBeUnknownWrapper(l DeadLetter) bool {
+	lib, _ := libraryOf(l)
+	return lib.name == "" && !l.DeadLettered && !sendsWholeBody()
 }

@@ -1,0 +1,60 @@
+package dlqformat
+
+import (
+	"cmp"
+	"strings"
+)
+
+// springKafka is Spring's DeadLetterPublishingRecoverer. With @RetryableTopic, most names lack the "dlt-".
+var springKafka = library{
+	name: "Spring Kafka",
+	prefixes: []string{
+		"kafka_dlt-", "kafka_original-", "kafka_exception-", "kafka_key-exception-", "retry_topic-", "springDeserializerException",
+	},
+	fields: []string{"kafka_deliveryAttempt"},
+	read: func(l DeadLetter) (Record, bool) {
+		h := table(l.Headers)
+		for _, p := range []string{"kafka_dlt-", "kafka_", "kafka_dlt-key-", "kafka_key-"} {
+			if h.has(p + "exception-fqcn") {
+				class := cmp.Or(h.last(p+"exception-cause-fqcn"), h.last(p+"exception-fqcn"))
+				trace := withoutSpringWrappers(h.last(p + "exception-stacktrace"))
+				r := javaFailure(class, h.last(p+"exception-message"), trace)
+				r.ID = springKafkaSource(h).id()
+				r.Task = springTask(h)
+				nextAttempt := bigEndian(h.last("retry_topic-attempts"))
+				r.Attempts = int(min(max(nextAttempt-1, 0), maxCount))
+				return r, true
+			}
+		}
+		return Record{}, false
+	},
+	claimOfLetter: kafkaClaim(springKafkaSource),
+	payload:       springPayload,
+	added:         serializersFields,
+}
+
+// withoutSpringWrappers begins a trace at the listener's own exception. Those around it are the same for every failure.
+func withoutSpringWrappers(trace string) string {
+	for {
+		_, inner, wraps := strings.Cut(trace, "\nCaused by: ")
+		if !wraps || !strings.HasPrefix(trace, "org.springframework.kafka.listener.") {
+			return trace
+		}
+		trace = inner
+	}
+}
+
+// springKafkaSource takes the last failure. Along a chain of retry topics, only the first one names the source.
+func springKafkaSource(h table) KafkaSource {
+	p, get := "kafka_dlt-original-", h.last
+	if h.has("kafka_original-topic") {
+		p = "kafka_original-"
+		get = h.first
+	}
+	return KafkaSource{
+		Topic:     get(p + "topic"),
+		Group:     get("kafka_dlt-original-consumer-group"),
+		Partition: bigEndian(get(p + "partition")),
+		Offset:    bigEndian(get(p + "offset")),
+	}
+}

@@ -6,7 +6,9 @@ import (
 )
 
 const (
-	// AMQP10Properties has the encoded properties of an AMQP 1.0 message. RabbitMQ restores them from this header.
+	// AMQP10Properties is the header for the encoded properties of an AMQP 1.0 message. Holdfast speaks AMQP 0.9.1, which
+	// hides some of them, such as the subject. So the driver fetches them apart and puts them into this header, from
+	// which RabbitMQ restores them in a replayed copy.
 	AMQP10Properties = "x-amqp-1.0-properties"
 
 	// AMQP10Type is the type of a message whose body RabbitMQ has left in the encoding of AMQP 1.0.
@@ -14,11 +16,12 @@ const (
 
 	amqp10Reason = "x-opt-reason"
 
-	// hiddenKey is a key of a stored message's Native map. Failure stores keep it.
+	// hiddenKey is the key in a stored message's Native map (the driver's own data) that [WithHiddenProperties] sets.
+	// It is saved in databases, so it must not change.
 	hiddenKey = "hidden-properties"
 )
 
-// amqp10 is a consumer that annotates the message which it discards.
+// amqp10 is a consumer on AMQP 1.0 that puts its error into an annotation when it discards a message.
 var amqp10 = library{
 	name:   "AMQP 1.0",
 	fields: []string{amqp10Reason},
@@ -28,22 +31,24 @@ var amqp10 = library{
 	},
 }
 
-// HidesProperties reports whether RabbitMQ's dead letter l shows that it was sent over AMQP 1.0, and lacks
-// [AMQP10Properties]. Read over AMQP 0.9.1, it has no subject. A copy that Holdfast has made has nothing more to lose.
+// HidesProperties reports whether a copy of RabbitMQ's dead letter l may lose properties of AMQP 1.0: l shows a sign of
+// that protocol, and lacks [AMQP10Properties]. It is false for a copy that Holdfast has made, which has nothing more to
+// lose.
 func HidesProperties(l DeadLetter, native map[string]string) bool {
 	h := table(l.Headers)
 	if !h.has("x-death") || h.has(AMQP10Properties) || h.has("x-holdfast-id") {
 		return false
 	}
 	for name := range h {
-		if strings.HasPrefix(name, "x-opt-") {
+		if strings.HasPrefix(name, "x-opt-") { // an annotation of AMQP 1.0
 			return true
 		}
 	}
 	return native[hiddenKey] != "" || l.Type == AMQP10Type
 }
 
-// WithHiddenProperties returns a copy of native for a message that is known to have such properties, but not which.
+// WithHiddenProperties returns a copy of native with a flag: the message has properties of AMQP 1.0, but the driver
+// could not find out their values.
 func WithHiddenProperties(native map[string]string) map[string]string {
 	with := map[string]string{hiddenKey: "true"}
 	maps.Copy(with, native)

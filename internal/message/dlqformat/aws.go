@@ -8,13 +8,17 @@ import (
 	"strings"
 )
 
+// Lambda and EventBridge send an event that they could not process or deliver to an SQS queue. They describe the
+// failure in attributes, except that Lambda's "destination on failure" gets a JSON record with the event inside.
+
 // The SQS driver adds these headers to the messages of queues that are not Holdfast's.
 const (
-	SQSSentAt = "x-sqs-sent-at"
-	SQSTarget = "x-sqs-target" // TARGET_ARN, as the driver spells queues
+	SQSSentAt = "x-sqs-sent-at" // when the message was first sent
+	SQSTarget = "x-sqs-target"  // the result of [AWSTarget], in the form in which the driver names queues
 	sqsID     = "x-sqs-message-id"
 )
 
+// The attributes that each service adds. The first three of a list identify the service.
 var (
 	lambdaFields      = []string{"RequestID", "ErrorCode", "ErrorMessage"}
 	eventBridgeFields = []string{"RULE_ARN", "TARGET_ARN", "ERROR_CODE", "ERROR_MESSAGE", "EXHAUSTED_RETRY_CONDITION", "RETRY_ATTEMPTS"}
@@ -24,8 +28,8 @@ var (
 	}
 )
 
-// AWSFields returns the attributes that Lambda or EventBridge has added to a dead letter. Their names are so common that
-// they count only together, and only on SQS.
+// AWSFields returns the names of the attributes that Lambda, EventBridge or Scheduler has added to a dead letter, or
+// nil. The names are so common that they count only together, and only on SQS.
 func AWSFields(headers map[string]any) []string {
 	h := table(headers)
 	for _, fields := range [][]string{eventBridgeFields, schedulerFields, lambdaFields} {
@@ -37,13 +41,14 @@ func AWSFields(headers map[string]any) []string {
 	return nil
 }
 
-// hasAWSFields is false after a redrive: then the message has failed in a queue since.
+// hasAWSFields reports whether the service with these attributes has sent l to its queue. That is false if SQS has
+// moved l there by a redrive policy: then the message has failed in a queue since, and the attributes are stale.
 func hasAWSFields(l DeadLetter, fields []string) bool {
 	return !l.DeadLettered && slices.Equal(AWSFields(l.Headers), fields)
 }
 
-// readDelivery reads why a rule or a schedule could not reach its target.
-func readDelivery(fields []string) func(DeadLetter) (Record, bool) {
+// readFailedDelivery returns the read function for a rule or a schedule that could not reach its target.
+func readFailedDelivery(fields []string) func(DeadLetter) (Record, bool) {
 	return func(l DeadLetter) (Record, bool) {
 		if !hasAWSFields(l, fields) {
 			return Record{}, false
@@ -59,10 +64,10 @@ func readDelivery(fields []string) func(DeadLetter) (Record, bool) {
 	}
 }
 
-// eventBridge is the dead-letter queue of a rule's target.
+// eventBridge is the format in the dead-letter queue of a rule's target.
 var eventBridge = library{
 	name: "EventBridge",
-	read: readDelivery(eventBridgeFields),
+	read: readFailedDelivery(eventBridgeFields),
 	claimOfLetter: func(l DeadLetter) Claim {
 		if !hasAWSFields(l, eventBridgeFields) {
 			return Claim{}
@@ -72,7 +77,8 @@ var eventBridge = library{
 	},
 }
 
-// lambda is the dead-letter queue of a function, which does not name it, or its destination on failure.
+// lambda covers two formats. A function's dead-letter queue gets the event with attributes, which do not name the
+// function. Its destination on failure gets an [invocation].
 var lambda = library{
 	name: "Lambda",
 	read: func(l DeadLetter) (Record, bool) {
@@ -105,13 +111,17 @@ var lambda = library{
 	added:   func(h table) []string { return AWSFields(h) },
 }
 
-// invocation is the record that Lambda sends to a destination.
+// invocation is the record that Lambda sends to a destination:
+//
+//	{"requestContext": {"functionArn": "…", "condition": "RetriesExhausted"},
+//	 "requestPayload": {…}, "responsePayload": {"errorType": "…", "errorMessage": "…"}}
 type invocation struct {
 	RequestContext  table
 	RequestPayload  json.RawMessage
 	ResponsePayload any
 }
 
+// readInvocation returns nil unless the body of l is Lambda's record of an invocation that failed.
 func readInvocation(l DeadLetter) *invocation {
 	if l.DeadLettered || hasAWSFields(l, lambdaFields) { // then the body is the message that failed
 		return nil
@@ -142,7 +152,7 @@ func lambdaPayload(l DeadLetter) Payload {
 	}
 }
 
-// withSQS gives a dead letter the only time that SQS has.
+// withSQS fills in a missing time of failure with the time at which the message was sent. SQS records no other.
 func withSQS(r Record, h table) Record {
 	if h.has(SQSSentAt) {
 		r.FailedAt = cmp.Or(r.FailedAt, h.time(SQSSentAt))

@@ -8,10 +8,14 @@ import (
 	"strings"
 )
 
-// scheduler is the dead-letter queue of a schedule. Its body is the request with which Scheduler called the target's API.
+// scheduler is the format in the dead-letter queue of an EventBridge schedule. The body is the request with which
+// Scheduler called the target's API, and a replay sends the message inside that request. For example:
+//
+//	TARGET_ARN: arn:aws:scheduler:::aws-sdk:sqs:sendMessage
+//	body:       {"QueueUrl": "https://…/orders", "MessageBody": "hello"}
 var scheduler = library{
 	name:          "EventBridge Scheduler",
-	read:          readDelivery(schedulerFields),
+	read:          readFailedDelivery(schedulerFields),
 	claimOfLetter: schedulerClaim,
 	payload:       func(l DeadLetter) Payload { return readScheduledCall(l).Payload },
 }
@@ -31,7 +35,7 @@ func schedulerClaim(l DeadLetter) Claim {
 	return Claim{Queue: cmp.Or(table(l.Headers).text(SQSTarget), call.target), Key: call.group, KeyOnly: true, Moved: true}
 }
 
-// AWSTarget returns the ARN or URL to which EventBridge could not deliver l, or "".
+// AWSTarget returns the ARN or URL to which an EventBridge rule or schedule could not deliver l, or "".
 func AWSTarget(l DeadLetter) string {
 	if hasAWSFields(l, schedulerFields) {
 		return readScheduledCall(l).target
@@ -39,18 +43,20 @@ func AWSTarget(l DeadLetter) string {
 	return table(l.Headers).text("TARGET_ARN")
 }
 
-// ScheduleTarget returns where a schedule with this target and input sends its messages.
+// ScheduleTarget returns where a schedule sends its messages, given the schedule's ARN, its target's ARN and its input.
+// If the target is an API call, the queue, topic, function or bus is named in the input.
 func ScheduleTarget(schedule, target, input string) string {
 	l := DeadLetter{Headers: table{"SCHEDULE_ARN": schedule, "TARGET_ARN": target}, Body: []byte(input)}
 	return cmp.Or(readScheduledCall(l).target, target)
 }
 
+// readScheduledCall reads the body as an API request if TARGET_ARN names an action. Otherwise the body is the message.
 func readScheduledCall(l DeadLetter) scheduledCall {
 	h := table(l.Headers)
 	call := scheduledCall{Payload: Payload{Body: l.Body}, target: h.text("TARGET_ARN")}
 	if _, action, isRequest := strings.Cut(call.target, ":::aws-sdk:"); isRequest {
 		var request table
-		_ = json.Unmarshal(l.Body, &request) // without a target, it is refused
+		_ = json.Unmarshal(l.Body, &request) // an unreadable request yields no target, and is refused below
 		call = callOfRequest(action, request, h.text("SCHEDULE_ARN"))
 	}
 	switch {
@@ -62,7 +68,8 @@ func readScheduledCall(l DeadLetter) scheduledCall {
 	return call
 }
 
-// callOfRequest removes from request what it uses, and reports the rest as dropped.
+// callOfRequest extracts the target and the message from an API request. It deletes from request the parameters that it
+// uses, and lists the rest as Dropped. schedule is the schedule's ARN.
 func callOfRequest(action string, request table, schedule string) (call scheduledCall) {
 	switch action {
 	case "sqs:sendMessage":
@@ -72,7 +79,7 @@ func callOfRequest(action string, request table, schedule string) (call schedule
 		call.target = cmp.Or(request.take("TopicArn"), request.take("TargetArn"))
 		call.Body = []byte(request.take("Message"))
 	case "lambda:invoke":
-		call.target = arnBeside(schedule, "lambda", "function:", request.take("FunctionName"))
+		call.target = siblingARN(schedule, "lambda", "function:", request.take("FunctionName"))
 		if version := request.take("Qualifier"); version != "" {
 			call.target += ":" + version
 		}
@@ -83,8 +90,8 @@ func callOfRequest(action string, request table, schedule string) (call schedule
 			return call
 		}
 		request = tableOf(entries[0])
-		call.target = arnBeside(schedule, "events", "event-bus/", cmp.Or(request.take("EventBusName"), "default"))
-		call.Body, _ = json.Marshal(table{ // the driver refuses an empty event
+		call.target = siblingARN(schedule, "events", "event-bus/", cmp.Or(request.take("EventBusName"), "default"))
+		call.Body, _ = json.Marshal(table{ // on an error the body is empty, which the driver refuses
 			"source": request.take("Source"), "detail-type": request.take("DetailType"),
 			"detail": json.RawMessage(cmp.Or(request.take("Detail"), "{}")), "resources": request["Resources"],
 		})
@@ -97,7 +104,7 @@ func callOfRequest(action string, request table, schedule string) (call schedule
 	return call
 }
 
-// take removes a text from t, and returns it.
+// take deletes a string from t, and returns it. A value of another type stays.
 func (t table) take(name string) string {
 	text, isText := t[name].(string)
 	if isText {
@@ -106,8 +113,9 @@ func (t table) take(name string) string {
 	return text
 }
 
-// arnBeside returns the ARN of a resource in the region and account of another, unless name is an ARN.
-func arnBeside(other, service, resourcePrefix, name string) string {
+// siblingARN completes a resource's name to an ARN in the same region and account as the ARN other. An ARN has six
+// parts: arn:PARTITION:SERVICE:REGION:ACCOUNT:RESOURCE. If name is already an ARN, it is returned as it is.
+func siblingARN(other, service, resourcePrefix, name string) string {
 	parts := strings.SplitN(other, ":", 6)
 	if name == "" || strings.HasPrefix(name, "arn:") || len(parts) < 6 {
 		return name

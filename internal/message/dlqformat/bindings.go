@@ -5,7 +5,11 @@ import (
 	"strings"
 )
 
-// boundKey is a key of a stored message's Native map. Failure stores keep it.
+// Some libraries, such as Spring AMQP, record the exchange and routing key of a failed message, but not its queue. The
+// RabbitMQ driver follows that route through the bindings, and notes the queues in the message's Native map (the
+// driver's own data), so that later code needs no broker.
+
+// boundKey is the key of those queues in Native. It is saved in databases, so it must not change.
 const boundKey = "routes-to"
 
 // WithBoundQueues returns a copy of native that names the queues to which the exchange and key of a [Claim] lead.
@@ -14,7 +18,7 @@ func WithBoundQueues(native map[string]string, queues []string) map[string]strin
 	maps.Copy(with, native)
 	delete(with, boundKey)
 	if len(queues) > 0 {
-		with[boundKey] = strings.Join(queues, "\n") // RabbitMQ strips line feeds from names
+		with[boundKey] = strings.Join(queues, "\n") // a safe separator: RabbitMQ strips line feeds from names
 	}
 	return with
 }

@@ -2,8 +2,8 @@ package dlqformat
 
 import "cmp"
 
-// brighter counts its requeues in HandledCount. On RabbitMQ it then rejects the message.
-// On other brokers it moves the message itself, and says why.
+// brighter is Brighter, for .NET. It counts its requeues in HandledCount. After the last attempt on RabbitMQ, it
+// rejects the message. On other brokers it publishes it to the dead-letter queue itself, with the rejection* headers.
 var brighter = library{
 	name:   "Brighter",
 	fields: []string{"HandledCount", "originalTopic", "originalMessageType", "rejectionReason", "rejectionMessage", "rejectionTimestamp"},
@@ -25,7 +25,7 @@ var brighter = library{
 		}
 		return r, true
 	},
-	// It records only the topic, which is also the queue where there is one consumer.
+	// Brighter records only the topic. If the topic has one consumer, its queue has that name too.
 	claim: func(_ string, h table) Claim {
 		return Claim{Queue: h.text("originalTopic"), Moved: h.has("originalTopic")}
 	},

@@ -1,10 +1,12 @@
 package dlqformat
 
-// celeryLimits are the headers that a replay removes. A worker drops a task whose time is over.
+// celeryLimits are the headers that a replay removes: the count of retries, and the time after which a worker drops the
+// task.
 var celeryLimits = []string{"retries", "expires"}
 
-// celery describes a task in its headers (message protocol 2), and rejects it when it
-// fails. The error only goes to the result backend.
+// celery is Celery, for Python. It describes a task in headers (its message protocol 2), and rejects the message when
+// the task fails. The error goes only to Celery's result backend, so the dead letter has none. On brokers other than
+// RabbitMQ, the headers are inside the body: see [celeryEnvelope].
 var celery = library{
 	name: "Celery",
 	read: func(l DeadLetter) (Record, bool) {
@@ -31,4 +33,5 @@ var celery = library{
 	},
 }
 
+// isCeleryTask wants a second header of Celery's, because any producer may write one named "task".
 func isCeleryTask(h table) bool { return h.has("task") && (h.has("argsrepr") || h.has("lang")) }

@@ -6,20 +6,24 @@ import (
 	"slices"
 )
 
-// celeryEnvelope is the JSON in which Celery sends headers and body where the broker is not RabbitMQ.
+// celeryEnvelope is the JSON in which Celery packs a task's headers and body if the broker is not RabbitMQ. The whole
+// envelope may be in base64.
+//
+//	{"body": "…", "headers": {"task": "shop.thumbnail", "retries": 2}, "properties": {"body_encoding": "base64"}}
 type celeryEnvelope struct {
-	text       []byte
-	start, end int // of the headers in text
-	base64     bool
+	text       []byte // the JSON
+	start, end int    // the value of "headers" is text[start:end]; end is 0 if there is none
+	base64     bool   // the message has text in base64
 }
 
-// openCeleryEnvelope returns the zero envelope for any other body, mostly after reading a few bytes.
+// openCeleryEnvelope finds the headers in an envelope. For any other body it returns the zero envelope, mostly after
+// reading only a few bytes.
 func openCeleryEnvelope(body []byte) celeryEnvelope {
 	const headBytes, firstMember = 32, `"body"`
-	e := celeryEnvelope{text: body, base64: bytes.HasPrefix(body, []byte("e"))}
+	e := celeryEnvelope{text: body, base64: bytes.HasPrefix(body, []byte("e"))} // "{" in base64 begins with "e"
 	head := body[:min(len(body), headBytes)]
 	if e.base64 {
-		head, _ = base64.StdEncoding.AppendDecode(nil, head) // an error shows again below
+		head, _ = base64.StdEncoding.AppendDecode(nil, head) // the whole body is decoded and checked below
 	}
 	if !bytes.Contains(head, []byte(firstMember)) {
 		return celeryEnvelope{}
@@ -35,7 +39,7 @@ func openCeleryEnvelope(body []byte) celeryEnvelope {
 	return e
 }
 
-// headers returns nil unless they are those of a task.
+// headers returns the headers in the envelope, or nil if they do not describe a task.
 func (e celeryEnvelope) headers() table {
 	if e.end == 0 {
 		return nil
@@ -46,7 +50,7 @@ func (e celeryEnvelope) headers() table {
 	}
 	for name, value := range h {
 		h[name] = headerValue(value)
-		if value == nil { // Celery lists every header that it knows
+		if value == nil { // Celery writes null for each header that is not set
 			delete(h, name)
 		}
 	}

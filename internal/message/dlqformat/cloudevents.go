@@ -6,7 +6,8 @@ import (
 	"strconv"
 )
 
-// CloudEventPrefix returns how the headers of a CloudEvent in binary mode begin, or "" for another message.
+// CloudEventPrefix returns the prefix of a CloudEvent's headers, such as "ce-" for ce-id, or "" for another message.
+// That is the binary mode of CloudEvents, in which attributes are headers. Each protocol has its own prefix.
 func CloudEventPrefix(headers map[string]any) string {
 	h := table(headers)
 	for _, prefix := range []string{"ce-", "ce_", "cloudEvents:", "cloudEvents_"} {
@@ -25,9 +26,10 @@ func binaryCloudEventID(h table) string {
 	return cloudEventID(h.text(prefix+"source"), h.text(prefix+"id"))
 }
 
-// structuredCloudEventID goes by the four required attributes, because many producers set no content type.
+// structuredCloudEventID returns the id of a CloudEvent in structured mode, whose attributes are in the JSON body, or
+// "". It recognises one by the four required attributes, because many producers set no content type.
 func structuredCloudEventID(body []byte) string {
-	var event map[string]json.RawMessage // a struct would also take "ID"
+	var event map[string]json.RawMessage // not a struct, whose fields would match names in any case
 	if !bytes.Contains(body, []byte(`"specversion"`)) || json.Unmarshal(body, &event) != nil {
 		return ""
 	}

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// comq 0.12 counts its retries in x-attempt, and then rejects the message. Later versions
-// park it themselves, with the headers of their docs/reference/headers.md.
+// comq is the library comq, for Node.js. Version 0.12 counts its retries in x-attempt, and then rejects the message.
+// Later versions publish it to a queue of failed messages themselves, with the x-comq- headers.
 var comq = library{
 	name: "comq",
 	fields: []string{
@@ -43,10 +43,12 @@ var comq = library{
 // comqRetries is the count at which comq 0.12 rejects a message. It is not a setting.
 const comqRetries = 5
 
-// LastAttempt returns the headers with which comq 0.12 rejects a failed copy instead of publishing
-// it again. can is false for a message without its counter. With another count than comq's last,
-// there are no such headers: the name is common in hand-built loops.
-func LastAttempt(headers map[string]any) (last map[string]any, can bool) {
+// LastAttempt lets a replay avoid comq 0.12's retries, which can be lost (see [Record].Republishes). It returns the
+// counter with which comq rejects a copy that fails again, instead of publishing a retry.
+//
+// hasCounter reports whether the message has x-attempt at all. last is nil unless its value is comq's final count,
+// because hand-built retry loops often use that name too.
+func LastAttempt(headers map[string]any) (last map[string]any, hasCounter bool) {
 	h := table(headers)
 	if h.count("x-attempt") == comqRetries {
 		last = map[string]any{"x-attempt": h["x-attempt"]}

@@ -8,8 +8,11 @@ import (
 	"sync"
 )
 
-// Custom names the headers of a site's own retry code. In each list, the first that a message has counts.
-// Error and Origin may also name a field of a JSON wrapper, as body.FIELD.
+// Many teams write their own retry code, which records a failure in headers of their choice. This file reads those
+// headers: the ones that the user has named in flags or in the configuration ([Custom]), and some usual names.
+
+// Custom names the headers that the user's own retry code writes. In each list, the first that a message has counts.
+// Error and Origin may also name a field of a JSON wrapper (see wrapper.go), as body.FIELD.
 type Custom struct {
 	Error   []string // the text of the error; a replay removes it
 	Origin  []string // the queue in which the message failed
@@ -18,18 +21,18 @@ type Custom struct {
 	Payload []string // the field of a wrapper that a replay sends: see [CheckPayload]
 }
 
-// usual needs no setting. It leaves out names such as "error" and "x-retries", which may be a producer's
-// data or a limit. A replay removes only the counters.
-var usual = Custom{
+// usualHeaders are recognised without a setting. They leave out names such as "error" and "x-retries", which may be a
+// producer's data or a limit. Of these headers, a replay removes only the counters.
+var usualHeaders = Custom{
 	Error:   []string{"x-error", "x-error-message", "x-last-error", "x-error-reason", "x-failure-reason", "x-exception"},
 	Origin:  []string{"x-original-queue", "x-origin-queue", "x-source-queue"},
 	Counter: []string{"x-retry-count", "x-retries-count", "x-retry-attempt", "x-redelivered-count"},
 }
 
-// usualTopics are the usual origins on Kafka.
+// usualTopics are the usual names of the header with the source topic, on Kafka.
 var usualTopics = []string{"x-original-topic", "x-origin-topic", "x-source-topic", "original-topic", "original_topic", "dlq-original-topic", "dlq.original.topic"}
 
-// CheckName says why a header cannot be part of a [Custom].
+// CheckName returns an error if the header name cannot be part of a [Custom].
 func CheckName(name string) error {
 	switch lower := strings.ToLower(name); {
 	case name == "" || len(name) > MaxRoute:
@@ -40,12 +43,12 @@ func CheckName(name string) error {
 	return nil
 }
 
-// inUse belongs to the process, because every driver, the store and the console must agree on what
-// a failure has added to a message.
+// inUse holds the settings of [Use]. It is global, because every driver, the store and the console must agree on which
+// headers a failure has added to a message.
 var inUse struct {
 	sync.RWMutex
-	all    []*Custom
-	merged Custom
+	all    []*Custom // one for each call of Use that is not undone
+	merged Custom    // the lists of all, concatenated
 }
 
 // Use adds c to the formats that this process knows, after those added earlier, until undo is called.
@@ -62,15 +65,15 @@ func changeInUse(change func([]*Custom) []*Custom) {
 	inUse.Lock()
 	defer inUse.Unlock()
 	inUse.all = change(inUse.all)
-	var m Custom
+	var merged Custom
 	for _, c := range inUse.all {
-		m.Error = append(m.Error, c.Error...)
-		m.Origin = append(m.Origin, c.Origin...)
-		m.Counter = append(m.Counter, c.Counter...)
-		m.Remove = append(m.Remove, c.Remove...)
-		m.Payload = append(m.Payload, c.Payload...)
+		merged.Error = append(merged.Error, c.Error...)
+		merged.Origin = append(merged.Origin, c.Origin...)
+		merged.Counter = append(merged.Counter, c.Counter...)
+		merged.Remove = append(merged.Remove, c.Remove...)
+		merged.Payload = append(merged.Payload, c.Payload...)
 	}
-	inUse.merged = m
+	inUse.merged = merged
 }
 
 // InUse returns all that [Use] has added. Do not change its lists.
@@ -80,7 +83,8 @@ func InUse() Custom {
 	return inUse.merged
 }
 
-// attempts returns 0 if t has none of these counters.
+// attempts returns the first of these retry counters that t has, plus one for the first attempt. It returns 0 if t has
+// none.
 func (t table) attempts(counters []string) int {
 	if i := slices.IndexFunc(counters, t.has); i >= 0 {
 		return t.count(counters[i]) + 1
@@ -88,21 +92,22 @@ func (t table) attempts(counters []string) int {
 	return 0
 }
 
-// withCustom lets named headers override a library's record. The usual ones only fill its gaps.
+// withCustom adds the error and the attempts from the user's own headers to r. Headers that the user has named override
+// the library's record. The usual ones only fill its gaps.
 func withCustom(r Record, h table) Record {
 	c := InUse()
-	r.Error = cmp.Or(h.firstText(c.Error), r.Error, h.firstText(usual.Error))
-	r.Attempts = cmp.Or(h.attempts(c.Counter), r.Attempts, h.attempts(usual.Counter))
+	r.Error = cmp.Or(h.firstText(c.Error), r.Error, h.firstText(usualHeaders.Error))
+	r.Attempts = cmp.Or(h.attempts(c.Counter), r.Attempts, h.attempts(usualHeaders.Counter))
 	return r
 }
 
-// customClaim adds a queue to a claim that has none.
+// customClaim fills in the queue from the user's own headers, if c has none.
 func customClaim(c Claim, l DeadLetter) Claim {
 	h := table(l.Headers)
 	queue := h.firstText(InUse().Origin)
 	brokerHasRecord := l.DeadLettered || h.has("x-death")
 	if queue == "" && !brokerHasRecord { // the usual names are a guess, which must not cast doubt on the broker's record
-		queue = cmp.Or(h.firstText(usual.Origin), customSource(h).Topic)
+		queue = cmp.Or(h.firstText(usualHeaders.Origin), customSource(h).Topic)
 	}
 	if c.Queue == "" && queue != "" {
 		c.Queue = queue
@@ -113,14 +118,15 @@ func customClaim(c Claim, l DeadLetter) Claim {
 
 func isCustomFailureField(name string) bool {
 	c := InUse()
-	isCounter := slices.Contains(usual.Counter, name) || slices.Contains(c.Counter, name)
+	isCounter := slices.Contains(usualHeaders.Counter, name) || slices.Contains(c.Counter, name)
 	return isCounter || slices.Contains(c.Error, name) || slices.Contains(c.Remove, name)
 }
 
-// GuessedCounters returns the usual counters among headers that nobody has named.
+// GuessedCounters returns the headers that count as retry counters only by their usual name, with their values. The
+// user has not named them, so a replay may choose to keep them.
 func GuessedCounters(headers map[string]any) map[string]any {
 	c, found := InUse(), map[string]any{}
-	for _, name := range usual.Counter {
+	for _, name := range usualHeaders.Counter {
 		isNamed := slices.Contains(c.Counter, name) || slices.Contains(c.Remove, name)
 		if v, there := headers[name]; there && !isNamed {
 			found[name] = v

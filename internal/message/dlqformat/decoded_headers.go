@@ -6,12 +6,13 @@ import (
 	"strings"
 )
 
-// DecodedHeaders returns the headers as their library means them: with numbers in the place of binary ones, and with those
-// that an envelope in the body carries. It is for reading; a copy keeps the bytes. The result may be headers itself.
+// DecodedHeaders returns the headers in the form that displays and filters need. Binary numbers, as Spring writes them
+// on Kafka, become integers. Headers in Celery's envelope in the body are added, unless the message has one of that
+// name. A replayed copy keeps the original bytes instead. The result may be the map headers itself.
 func DecodedHeaders(headers map[string]any, body []byte) map[string]any {
 	decoded := openCeleryEnvelope(body).headers()
 	for name, value := range headers {
-		delete(decoded, name)
+		delete(decoded, name) // the message's own header wins over the envelope's
 		if number, ok := decodeNumbers(name, value); ok {
 			if decoded == nil {
 				decoded = table{}
@@ -28,10 +29,12 @@ func DecodedHeaders(headers map[string]any, body []byte) map[string]any {
 	return all
 }
 
-// numberNames end the names of the headers in which libraries of the JVM write binary numbers.
-var numberNames = []string{"partition", "offset", "timestamp", "attempt", "attempts", "count", "retries"}
+// numberSuffixes are the endings of the header names under which libraries of the JVM write binary numbers, as in
+// kafka_dlt-original-offset.
+var numberSuffixes = []string{"partition", "offset", "timestamp", "attempt", "attempts", "count", "retries"}
 
-// decodeNumbers also reads a repeated header.
+// decodeNumbers decodes a header's binary number. A repeated Kafka header is a list, whose items it decodes one by one.
+// ok is false if it has found no binary number.
 func decodeNumbers(name string, value any) (decoded any, ok bool) {
 	switch value := value.(type) {
 	case string:
@@ -51,13 +54,14 @@ func decodeNumbers(name string, value any) (decoded any, ok bool) {
 	return nil, false
 }
 
-// binaryNumber reads an int, a long, or the six bytes of a time as a BigInteger. No text begins as they do.
+// binaryNumber reads a big-endian int (4 bytes), a long (8), or a time in milliseconds as a BigInteger (6). Such a
+// number begins with a byte below that of a tab, and no text does.
 func binaryNumber[Bytes string | []byte](name string, value Bytes) (int64, bool) {
 	hasSizeOfNumber := len(value) == 4 || len(value) == 6 || len(value) == 8
 	if !hasSizeOfNumber || value[0] >= '\t' {
 		return 0, false
 	}
 	name = strings.ToLower(name)
-	hasNameOfNumber := slices.ContainsFunc(numberNames, func(end string) bool { return strings.HasSuffix(name, end) })
+	hasNameOfNumber := slices.ContainsFunc(numberSuffixes, func(end string) bool { return strings.HasSuffix(name, end) })
 	return bigEndian(string(value)), hasNameOfNumber
 }

@@ -1,8 +1,13 @@
-// Package dlqformat knows what other libraries write on a message that they dead-letter, and what a replay
-// must remove so that they process it again. Each library has one file.
+// Package dlqformat reads the dead letters of services that do not use Holdfast. Each library, such as Celery or
+// Spring, records a failure in its own headers or in the body, and some teams write their own. This package knows those
+// formats, and what a replay must remove so that the library processes the message afresh.
 //
-// Any producer can write the same headers. So this package only reports what a message
-// says. Package triage decides what to believe.
+// Start with [Read] (why the message failed), [Origin] (where it failed), [PayloadOf] (what a replay sends) and
+// [Refusal] (why it cannot be replayed). They go through the list [libraries], whose entries are in files named after
+// them. custom.go and wrapper.go read what a user's own retry code writes.
+//
+// Any producer can write the same headers. So this package only reports what a message says. Package triage decides
+// what to believe.
 package dlqformat
 
 import (
@@ -16,36 +21,40 @@ import (
 // DeadLetter is a dead-lettered message. Tables in its headers may have a driver's own type.
 type DeadLetter struct {
 	Queue   string // the queue in which it waits
-	Type    string // the property
+	Type    string // the message's type property, as in AMQP
 	Headers map[string]any
 	Body    []byte
 
-	Key          string // with which it came to Queue
-	DeadLettered bool   // by the broker
+	Key          string // the routing key or Kafka key with which it came to Queue
+	DeadLettered bool   // the broker itself moved it to Queue, as opposed to a library that published it there
 }
 
 // Record is a library's record of a failure. A field is zero if the library does not write it.
 type Record struct {
 	Library string
-	ID      string // that the library gave the message
+	ID      string // the library's own id of the message
 	Task    string // the function, or the type of message, that failed
 
-	Error     string
-	ErrorType string
-	Cause     string
+	Error     string // the error's text, or its stack trace
+	ErrorType string // the class of the exception, or an error code
+	Cause     string // the error behind Error, if the library records it apart
 	FailedAt  time.Time
-	Attempts  int
-	Host      string
-	Release   string
+	Attempts  int    // including the first
+	Host      string // the machine on which it failed
+	Release   string // the version of the service that failed
 
-	// DeletedBy tells people what will remove the message from its queue.
+	// DeletedBy is a phrase for people that says what may delete the dead letter before they get to it, such as an
+	// expiry that the library sets.
 	DeletedBy string
 
-	// Republishes is true if the library retries by publishing to the exchange that delivered
-	// the message. It does not wait for the broker's answer.
+	// Republishes is true if the library retries by publishing to the exchange that delivered the message, without
+	// waiting for the broker's answer. A replay delivers through an exchange of Holdfast, so such a retry is lost
+	// unless the service may write there.
 	Republishes bool
 
-	// GroupedByQueue is true if a release has grouped such letters by their queue, and not by Task. Those ids must still select them.
+	// GroupedByQueue concerns dead letters without an error, which Holdfast groups by Task. It is true if an earlier
+	// release could not read the task in this format, and grouped by the source queue. The group ids of that release
+	// must still select these dead letters, so their group's title keeps the queue.
 	GroupedByQueue bool
 }
 
@@ -53,37 +62,41 @@ type Record struct {
 type library struct {
 	name string
 
-	// read reports false if the letter is not this library's.
+	// read reports false if the dead letter is not this library's.
 	read func(DeadLetter) (Record, bool)
 
-	// claim returns the zero Claim if the library has recorded no origin.
-	claim func(place string, h table) Claim
+	// claim returns where the message failed, or the zero Claim if the library has not recorded that.
+	claim func(deadLetterQueue string, h table) Claim
 
 	// claimOfLetter replaces claim where the headers are not enough.
 	claimOfLetter func(DeadLetter) Claim
 
-	// payload is for a library whose letters do not have the body of the message.
+	// payload extracts the original body, for a library that wraps it or encodes it again.
 	payload func(DeadLetter) Payload
 
-	// added returns the headers that a replay removes, if their names count only together.
+	// added returns further headers that a replay removes. Their names are common, such as RequestID, so they count as
+	// this library's only if they appear together.
 	added func(table) []string
 
 	// A replay removes the headers in fields, and those that begin with one of prefixes.
-	// renew removes what cannot be told by its name alone.
 	fields, prefixes []string
-	renew            func(table)
+
+	// renew resets what a header's name alone does not reveal, such as a counter in a nested table.
+	renew func(table)
 }
 
-// libraries begins with those that only mark a message when it fails. The marks of the
-// later ones may also be those of a producer whose consumer uses another library.
+// libraries is in order of precedence: the first that recognises a dead letter explains it. The list begins with those
+// that write their headers only when a message fails. Later ones, such as Celery, may also write them when they
+// publish, and the consumer that failed may have used another library.
 var libraries = []library{
 	eventBridge, scheduler, lambda, springCloudStream, quarkus, karafka,
 	easyNetQ, symfony, massTransit, nServiceBus, rebus, sneakers, spring, springKafka, kafkaConnect, kafkaStreams, shareGroup,
 	watermill, rascal, comq, brighter, celery, dramatiq, laravel, pubSub, jetStream, amqp10,
 }
 
-// Read returns the record of the library that dead-lettered l, or the zero Record. Its cost does not grow
-// with the size of the payload, except in Celery's envelope and in a report of EasyNetQ, Lambda, old Sneakers or a site's own code.
+// Read returns the record of the library that dead-lettered l, or the zero Record. Its cost does not grow with the size
+// of the payload, except in Celery's envelope and in a failure report of EasyNetQ, Lambda, old Sneakers or the user's
+// own code.
 func Read(l DeadLetter) Record {
 	r := readLibrary(l)
 	r = withCustom(r, l.Headers)
@@ -103,7 +116,8 @@ func readLibrary(l DeadLetter) Record {
 	return r
 }
 
-// libraryOf returns the format of l, or the zero library. In a library's letter, a wrapper is the message that failed.
+// libraryOf returns the format of l and its record, or zero values. [jsonWrapper] comes last: if a library has
+// dead-lettered a body that looks like a wrapper, that whole body is the message that failed.
 func libraryOf(l DeadLetter) (library, Record) {
 	for _, lib := range libraries {
 		if r, ok := lib.read(l); ok {
@@ -116,16 +130,17 @@ func libraryOf(l DeadLetter) (library, Record) {
 	return library{}, Record{}
 }
 
-// isWrapper reports whether l is a site's own report of a failure.
+// isWrapper reports whether the body of l is a failure report of the user's own code, with the message inside.
 func isWrapper(l DeadLetter) bool {
 	lib, _ := libraryOf(l)
 	return lib.name == jsonWrapper.name
 }
 
-// maxName is the most bytes of a name in a Record, as in the failure headers.
+// maxName limits the ids and names in a Record, in bytes. Holdfast's own failure headers have the same limit.
 const maxName = 1 << 10
 
-// FailureField reports whether a library adds this header when a message fails.
+// FailureField reports whether a library, or the user's own retry code, adds this header when a message fails. A replay
+// removes such headers.
 func FailureField(name string) bool {
 	begins := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
 	return isCustomFailureField(name) || slices.ContainsFunc(libraries, func(lib library) bool {
@@ -133,8 +148,8 @@ func FailureField(name string) bool {
 	})
 }
 
-// Renew removes what failures have added and [FailureField] cannot tell by its name. It
-// copies a nested table before it changes it.
+// Renew removes the traces of failures that [FailureField] cannot recognise by a header's name alone, so that a
+// replayed copy gets all its attempts. It changes headers, but copies a nested table before it changes that.
 func Renew(headers map[string]any) {
 	for _, name := range AddedFields(headers) {
 		delete(headers, name)
@@ -146,7 +161,8 @@ func Renew(headers map[string]any) {
 	}
 }
 
-// AddedFields returns those headers of a failure whose names are so common that they count only together.
+// AddedFields returns the names of failure headers that are too common for [FailureField], such as Lambda's RequestID.
+// They count only if the library's other headers are there too.
 func AddedFields(headers map[string]any) (names []string) {
 	for _, lib := range libraries {
 		if lib.added != nil {

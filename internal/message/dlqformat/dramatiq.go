@@ -8,12 +8,15 @@ import (
 	"strings"
 )
 
-// dramatiq keeps everything in its JSON body, in this order: queue_name, actor_name, args,
-// kwargs, options, message_id, message_timestamp. The arguments can be huge, so we read
-// only what comes before and after them.
+// dramatiq is the task queue dramatiq, for Python. It keeps everything in its JSON body, in this order:
 //
-// It rejects a message as it was delivered. So the traceback is that of the attempt before
-// the last (middleware/retries.py).
+//	{"queue_name": "q", "actor_name": "a", "args": […], "kwargs": {…},
+//	 "options": {"retries": 2, "traceback": "…"}, "message_id": "…", "message_timestamp": 1}
+//
+// The arguments can be huge, so this file reads only what comes before and after them.
+//
+// After the last attempt, dramatiq rejects the message as it was delivered. So the traceback is that of the attempt
+// before the last (see its middleware/retries.py).
 var dramatiq = library{
 	name: "dramatiq",
 	read: func(l DeadLetter) (Record, bool) {
@@ -43,13 +46,14 @@ var dramatiq = library{
 }
 
 const (
-	// How many bytes we read at each end of a body.
+	// How many bytes are searched at each end of a body.
 	dramatiqHead = 1 << 10
 	dramatiqTail = 256 << 10
 
 	optionsKey = `"options":`
 )
 
+// dramatiqStart matches the start of a body, and captures the actor's name with its quotes.
 var dramatiqStart = regexp.MustCompile(`^\{\s*(?:"queue_name":\s*"[^"]*",\s*)?"actor_name":\s*("[^"]*")`)
 
 func dramatiqActor(body []byte) (actor string, ok bool) {
@@ -62,11 +66,13 @@ func dramatiqActor(body []byte) (actor string, ok bool) {
 	return actor, ok
 }
 
-// dramatiqOptions returns where the value of "options" begins, or 0. It walks backwards and
-// counts braces, because arguments and the later messages of a pipeline have options, too.
+// dramatiqOptions returns the index in body at which the value of the top-level "options" begins, or 0. It walks
+// backwards from the end and counts braces, because the arguments and the later messages of a pipeline can contain the
+// key "options" too.
 func dramatiqOptions(body []byte) int {
 	from := max(len(body)-dramatiqTail, 0)
 	tail := body[from:]
+	// depth is 1 directly inside the outermost object. If quoted, the walk is in a string, and the next quote opens it.
 	depth, quoted := 0, false
 	for i, c := range slices.Backward(tail) {
 		switch {
@@ -75,7 +81,7 @@ func dramatiqOptions(body []byte) int {
 				return from + i + len(optionsKey)
 			}
 			quoted = !quoted
-		case quoted:
+		case quoted: // braces in a string do not count
 		case c == '}':
 			depth++
 		case c == '{':
@@ -91,9 +97,9 @@ func endsWithEscape(text []byte) bool {
 	return backslashes%2 == 1
 }
 
-// renewDramatiq returns body without the options that dramatiq adds when a message fails. It
-// cuts them out and encodes nothing again, so every number keeps its digits. It returns
-// any other body as it is, and never writes to body.
+// renewDramatiq returns body without the options that dramatiq adds when a message fails. It cuts them out of the text
+// and encodes nothing again, so every number keeps its digits. It returns any other body as it is, and never writes to
+// body.
 func renewDramatiq(body []byte) []byte {
 	if _, ok := dramatiqActor(body); !ok {
 		return body

@@ -10,8 +10,8 @@ import (
 	"unicode/utf8"
 )
 
-// easyNetQ publishes a new message to one error queue for all consumers. Its JSON body holds the
-// failed message, with its properties.
+// easyNetQ is EasyNetQ, for .NET. When a message fails, it publishes a report to one error queue for all consumers. The
+// report's JSON body, an [easyNetQError], holds the failed message with its properties.
 var easyNetQ = library{
 	name: "EasyNetQ",
 	read: func(l DeadLetter) (Record, bool) {
@@ -20,7 +20,7 @@ var easyNetQ = library{
 			return Record{}, false
 		}
 		r := Record{ID: e.BasicProperties.MessageID, Error: e.Exception, ErrorType: exceptionClass(e.Exception)}
-		r.Task, _, _ = strings.Cut(e.BasicProperties.Type, ",") // its assembly follows
+		r.Task, _, _ = strings.Cut(e.BasicProperties.Type, ",") // "Shop.Order, Shop" is a class and its assembly
 		r.FailedAt, _ = time.Parse(time.RFC3339Nano, e.DateTime)
 		return r, true
 	},
@@ -37,7 +37,7 @@ var easyNetQ = library{
 type easyNetQError struct {
 	RoutingKey, Exchange, Queue, Exception, DateTime string
 
-	Message         *string
+	Message         *string // the failed message's body: see easyNetQBody
 	BasicProperties struct {
 		MessageID, CorrelationID, ReplyTo, ContentType, ContentEncoding, Type, AppID string
 
@@ -47,7 +47,8 @@ type easyNetQError struct {
 	}
 }
 
-// isEasyNetQ knows both ways in which EasyNetQ adds the assembly to the name of a type.
+// isEasyNetQ reports whether the type of l is EasyNetQ's class for reports. The name of its assembly follows, after a
+// comma or a colon.
 func isEasyNetQ(l DeadLetter) bool {
 	const class = "EasyNetQ.SystemMessages.Error"
 	return strings.HasPrefix(l.Type, class+",") || strings.HasPrefix(l.Type, class+":")
@@ -61,38 +62,48 @@ func readEasyNetQ(l DeadLetter) (*easyNetQError, bool) {
 	return e, decodeJSON(l.Body, e)
 }
 
+// unwrapEasyNetQ restores the message inside a report. If it cannot, the error may point to Hosepipe, which is
+// EasyNetQ's own tool for retries.
 func unwrapEasyNetQ(l DeadLetter) (*Original, error) {
-	e, ok := readEasyNetQ(l)
-	if !ok || e.Message == nil {
+	report, ok := readEasyNetQ(l)
+	if !ok || report.Message == nil {
 		return nil, errors.New("the body is not an error report of EasyNetQ")
 	}
-	body, err := easyNetQBody(*e.Message)
+	body, err := easyNetQBody(*report.Message)
 	if err != nil {
 		return nil, err
 	}
-	p := e.BasicProperties
-	delete(p.Headers, "$type") // Json.NET names the class of the dictionary
-	for name, v := range p.Headers {
+	props := report.BasicProperties
+	delete(props.Headers, "$type") // no header: the serializer Json.NET adds the dictionary's class
+	for name, v := range props.Headers {
 		value, isClear := easyNetQHeader(v)
 		if !isClear && !isDeathHeader(name) { // x-death is a list, but [Unwrap] drops it anyway
 			return nil, errors.New("the type of a header is unclear: retry it with EasyNetQ.Hosepipe")
 		}
-		p.Headers[name] = value
+		props.Headers[name] = value
 	}
 	o := &Original{
-		Body: body, Headers: p.Headers, ID: p.MessageID, CorrelationID: p.CorrelationID, ReplyTo: p.ReplyTo,
-		ContentType: p.ContentType, ContentEncoding: p.ContentEncoding, Type: p.Type, AppID: p.AppID, Priority: p.Priority,
+		Body: body, Headers: props.Headers,
+		ID: props.MessageID, CorrelationID: props.CorrelationID, ReplyTo: props.ReplyTo,
+		ContentType: props.ContentType, ContentEncoding: props.ContentEncoding,
+		Type: props.Type, AppID: props.AppID, Priority: props.Priority,
 	}
-	if p.Timestamp != 0 {
-		o.Timestamp = time.Unix(p.Timestamp, 0)
+	if props.Timestamp != 0 {
+		o.Timestamp = time.Unix(props.Timestamp, 0)
 	}
 	return o, nil
 }
 
-// easyNetQHeader accepts scalars, also with the type that a serializer has added. It refuses lists
-// and tables, in which a string may be the base64 of the real one.
+// easyNetQHeader restores a header's value from the report's JSON. The value is a plain scalar, or an object in which a
+// serializer has added its type:
+//
+//	{"Type": 14, "Value": "ZXU="}
+//	{"$type": "System.Byte[], mscorlib", "$value": "ZXU="}
+//
+// It reports false for timestamps, and for lists and tables, in which a string may be the base64 of the real one.
 func easyNetQHeader(v any) (any, bool) {
-	const timestampType, stringType, bytesType = 12, 13, 14 // of its class JsonHeaderType; numbers come before them
+	// The codes of EasyNetQ's class JsonHeaderType. Those from 1 to 11 are scalars such as numbers.
+	const timestampType, stringType, bytesType = 12, 13, 14
 
 	object, isObject := v.(map[string]any)
 	if !isObject {
@@ -101,8 +112,8 @@ func easyNetQHeader(v any) (any, bool) {
 	}
 	t := table(object)
 	switch kind := t.count("Type"); {
-	case kind == bytesType, strings.HasPrefix(t.text("$type"), "System.Byte[]"): // .NET receives strings as bytes
-		text, err := base64.StdEncoding.DecodeString(t.text("Value") + t.text("$value"))
+	case kind == bytesType, strings.HasPrefix(t.text("$type"), "System.Byte[]"): // .NET gets string headers as bytes
+		text, err := base64.StdEncoding.DecodeString(t.text("Value") + t.text("$value")) // it has one of the two
 		return string(text), err == nil
 	case kind == stringType, kind > 0 && kind < timestampType:
 		return t["Value"], t.has("Value")
@@ -110,7 +121,8 @@ func easyNetQHeader(v any) (any, bool) {
 	return nil, false
 }
 
-// easyNetQBody reads a body that was saved as UTF-8, which is the default, or as base64. The report does not say which.
+// easyNetQBody restores a body from the report's string. EasyNetQ saves it as UTF-8 by default, or as base64, and the
+// report does not say which. So the reading that gives JSON wins, and other valid base64 is refused as unclear.
 func easyNetQBody(text string) ([]byte, error) {
 	body := []byte(text)
 	if text == "" || json.Valid(body) {
@@ -121,7 +133,7 @@ func easyNetQBody(text string) ([]byte, error) {
 		return decoded, nil
 	case err == nil:
 		return nil, errors.New("its body may be text or base64: retry it with EasyNetQ.Hosepipe")
-	case bytes.ContainsRune(body, utf8.RuneError):
+	case bytes.ContainsRune(body, utf8.RuneError): // it has replaced bytes that were not UTF-8
 		return nil, errors.New("its body was binary, and EasyNetQ has saved it as text")
 	}
 	return body, nil

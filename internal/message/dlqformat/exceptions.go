@@ -7,7 +7,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
 
-// exceptionClass returns the class of the last exception in a stack trace of Java or Python.
+// exceptionClass returns the class of the exception that a stack trace reports as raised, such as KeyError for the line
+// "KeyError: 'sku'". It returns "" if the words before the colon are a sentence.
 func exceptionClass(trace string) string {
 	class, _, _ := strings.Cut(fingerprint.RaisedLine(trace), ":")
 	if strings.ContainsAny(class, " \t") {
@@ -16,7 +17,8 @@ func exceptionClass(trace string) string {
 	return class
 }
 
-// formatException puts the parts of a .NET exception together as .NET prints them.
+// formatException joins the parts of an exception as .NET prints them: "class: message", and the stack below. A stack
+// that begins with the class is taken to have all three already.
 func formatException(class, message, stack string) string {
 	if class != "" {
 		if strings.HasPrefix(stack, class) {
@@ -27,6 +29,8 @@ func formatException(class, message, stack string) string {
 	return strings.TrimSpace(message + "\n   " + strings.TrimSpace(stack))
 }
 
+// javaFailure returns the record of a Java exception. The error is the trace if there is one, or else class and
+// message.
 func javaFailure(class, message, trace string) Record {
 	if trace != "" {
 		return Record{Error: trace, ErrorType: cmp.Or(exceptionClass(trace), class)}

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// table holds headers. Its methods return zero for a value that is missing or unreadable.
+// table holds headers, or the members of a JSON object. Its methods return zero for a value that is missing or
+// unreadable.
 type table map[string]any
 
 func (t table) has(name string) bool {
@@ -16,9 +17,10 @@ func (t table) has(name string) bool {
 	return there
 }
 
-// text also reads numbers, since clients disagree on their types.
 func (t table) text(name string) string { return textOf(t[name]) }
 
+// textOf returns a string, bytes or a number as text, since clients disagree on a header's type. For anything else it
+// returns "".
 func textOf(value any) string {
 	if b, ok := value.([]byte); ok {
 		return string(b)
@@ -36,9 +38,9 @@ func textOf(value any) string {
 	return ""
 }
 
-// count is small enough that a sum of a few counts fits into 32 bits.
 func (t table) count(name string) int { return parseCount(t.text(name)) }
 
+// maxCount caps a count from a header, so that the sum of a few counts still fits into 32 bits.
 const maxCount = math.MaxInt32 / 4
 
 func parseCount(text string) int {
@@ -51,9 +53,9 @@ func (t table) time(name string) time.Time {
 	return at
 }
 
-// table returns a nested table of any driver's type, without copying it.
 func (t table) table(name string) table { return tableOf(t[name]) }
 
+// tableOf converts a nested table of any driver's type, without copying it. It returns nil for another value.
 func tableOf(value any) table {
 	v, tableType := reflect.ValueOf(value), reflect.TypeFor[table]()
 	if !v.IsValid() || !v.CanConvert(tableType) {
@@ -69,11 +71,12 @@ func (t table) replaceTable(name string, nested table) {
 	t[name] = reflect.ValueOf(nested).Convert(reflect.TypeOf(t[name])).Interface()
 }
 
-// first and last read a header that may be repeated.
+// first and last read a Kafka header that may be repeated. Its value is then a list.
 func (t table) first(name string) string { return t.occurrence(name, 0) }
 
 func (t table) last(name string) string { return t.occurrence(name, math.MaxInt) }
 
+// occurrence returns value i of a repeated header, or the last if there are fewer.
 func (t table) occurrence(name string, i int) string {
 	if list, _ := t[name].([]any); len(list) > 0 {
 		return textOf(list[min(i, len(list)-1)])

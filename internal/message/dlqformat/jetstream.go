@@ -6,19 +6,20 @@ import (
 	"slices"
 )
 
-// JetStream writes nothing on a message that fails. Its driver shows what it has found out in these headers.
+// JetStream writes nothing on a message that fails. Holdfast's driver finds out what it can, as from the server's
+// advisories, and adds these headers to the message that it has read.
 const (
 	JetStreamPrefix     = "x-jetstream-"
 	JetStreamQueue      = JetStreamPrefix + "queue" // STREAM/CONSUMER, or STREAM if the consumer is not known
 	JetStreamStream     = JetStreamPrefix + "stream"
 	JetStreamSubject    = JetStreamPrefix + "subject"
-	JetStreamSequence   = JetStreamPrefix + "sequence" // of the original
+	JetStreamSequence   = JetStreamPrefix + "sequence" // of the original, in its stream
 	JetStreamDeliveries = JetStreamPrefix + "deliveries"
 	JetStreamError      = JetStreamPrefix + "error"
 	JetStreamFailedAt   = JetStreamPrefix + "failed-at"
 	JetStreamStoredAs   = JetStreamPrefix + "stored-as" // the subject in the dead-letter stream
 	JetStreamMissing    = JetStreamPrefix + "missing"   // why an advisory is shown in place of its message
-	JetStreamInferred   = JetStreamPrefix + "inferred"  // no count and no advisory confirms that it has failed
+	JetStreamInferred   = JetStreamPrefix + "inferred"  // see [FailureIsInferred]
 )
 
 var jetStream = library{
@@ -34,7 +35,7 @@ var jetStream = library{
 	},
 	claimOfLetter: func(l DeadLetter) Claim {
 		h := table(l.Headers)
-		if l.DeadLettered || !h.has(JetStreamQueue) { // the server's own record needs no claim
+		if l.DeadLettered || !h.has(JetStreamQueue) { // if the server has recorded the origin, no claim is needed
 			return Claim{}
 		}
 		stream := h.text(JetStreamStream)
@@ -42,6 +43,7 @@ var jetStream = library{
 	},
 }
 
+// jetStreamRefusal refuses an advisory whose message the driver could not fetch, since there is nothing to replay.
 func jetStreamRefusal(l DeadLetter) string {
 	if why := table(l.Headers).text(JetStreamMissing); why != "" {
 		return "it is only an advisory, and " + why
@@ -49,21 +51,23 @@ func jetStreamRefusal(l DeadLetter) string {
 	return ""
 }
 
-// FailureIsInferred reports whether a message only counts as failed because it has stayed in its stream.
+// FailureIsInferred reports whether a message counts as failed only because it has stayed in its stream. No count of
+// deliveries and no advisory confirms the failure.
 func FailureIsInferred(headers map[string]any) bool { return table(headers).has(JetStreamInferred) }
 
-// NATSCopy is what a service has written on its own copy of a failed message.
+// NATSCopy is what a service has recorded in headers when it copied a failed message to a dead-letter stream itself.
 type NATSCopy struct{ Subject, Stream, Consumer, Error, Deliveries string }
 
-// NATS has no standard for these headers. Sites agree on the last words, and put their own prefix before them.
+// NATS has no standard for these headers. Teams agree on the last words, and put their own prefix before them. The
+// patterns match, for example, X-Original-Subject, Acme-Failure-Reason and X-Delivery-Count.
 var (
 	natsOriginHeader     = regexp.MustCompile(`(?i)(?:^|[_-])(?:original|origin|orig|source|dlq)[_-]?(?:(subject)|(stream)|(consumer))$`)
 	natsErrorHeader      = regexp.MustCompile(`(?i)(^|[_-])((dead|letter|dlq|failure)[_-]?reason|error([_-]?(message|reason))?)$`)
 	natsDeliveriesHeader = regexp.MustCompile(`(?i)(^|[_-])(delivery[_-]?count|num[_-]?delivered|deliveries)$`)
 )
 
-// ReadNATSCopy reads the headers of a message in a dead-letter stream. Without a subject it reads nothing, because the
-// other names may be a producer's data.
+// ReadNATSCopy reads the headers of a message in a dead-letter stream. If none names the original subject, it returns
+// the zero NATSCopy, because the other names may be a producer's data.
 func ReadNATSCopy(headers map[string][]string) (c NATSCopy) {
 	for _, name := range slices.Sorted(maps.Keys(headers)) {
 		field, values := c.fieldFor(name), headers[name]
@@ -77,10 +81,11 @@ func ReadNATSCopy(headers map[string][]string) (c NATSCopy) {
 	return c
 }
 
+// fieldFor returns the field of c that this header fills, or nil.
 func (c *NATSCopy) fieldFor(header string) *string {
 	const subjectGroup, streamGroup = 1, 2 // of natsOriginHeader
 	switch origin := natsOriginHeader.FindStringSubmatch(header); {
-	case CheckName(header) != nil:
+	case CheckName(header) != nil: // such as Holdfast's own x-holdfast-error
 		return nil
 	case natsErrorHeader.MatchString(header):
 		return &c.Error

@@ -7,14 +7,18 @@ import (
 	"slices"
 )
 
-// decodeJSON keeps the digits of numbers.
+// Helpers for JSON in bodies and headers. A replay should change as little of a body as it can, so they keep the digits
+// of numbers, and cut the text instead of encoding it again.
+
+// decodeJSON decodes text, with numbers as [json.Number], and reports whether that worked.
 func decodeJSON(text []byte, into any) bool {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.UseNumber()
 	return d.Decode(into) == nil
 }
 
-// headerValue gives the numbers in v the types of headers.
+// headerValue converts each [json.Number] in v to int64 or float64, which a header can hold. It changes lists and maps
+// in place.
 func headerValue(v any) any {
 	switch v := v.(type) {
 	case json.Number:
@@ -35,7 +39,8 @@ func headerValue(v any) any {
 	return v
 }
 
-// JSONMember returns the text of a member, and where its value is. The end is 0 if there is none.
+// JSONMember finds a top-level member of a JSON object. Its value is object[start:end], and text is that value unquoted
+// if it is a string. end is 0 if there is no such member.
 func JSONMember(object []byte, name string) (text string, start, end int) {
 	d := json.NewDecoder(bytes.NewReader(object))
 	if first, _ := d.Token(); first != json.Delim('{') {
@@ -48,15 +53,15 @@ func JSONMember(object []byte, name string) (text string, start, end int) {
 			break
 		}
 		if key == name {
-			_ = json.Unmarshal(value, &text) // other values have no text
+			_ = json.Unmarshal(value, &text) // text stays empty unless the value is a string
 			return text, int(d.InputOffset()) - len(value), int(d.InputOffset())
 		}
 	}
 	return "", 0, 0
 }
 
-// removeJSONMembers returns the JSON object at the start of text without some members, and how many
-// bytes it took in text. size is 0 if there is no object, or nothing to remove.
+// removeJSONMembers returns the JSON object at the start of text, without the named members. size is the object's
+// original length in text. It is 0 if there is no object, or nothing to remove.
 func removeJSONMembers(text []byte, names ...string) (object []byte, size int) {
 	d := json.NewDecoder(bytes.NewReader(text))
 	if open, _ := d.Token(); open != json.Delim('{') {
@@ -80,11 +85,13 @@ func removeJSONMembers(text []byte, names ...string) (object []byte, size int) {
 	return slices.Concat([]byte("{"), bytes.Join(kept, []byte(",")), []byte("}")), int(d.InputOffset())
 }
 
+// isJSONContainer reports whether text is a JSON object or array.
 func isJSONContainer(text []byte) bool {
 	text = bytes.TrimSpace(text)
 	return json.Valid(text) && (text[0] == '{' || text[0] == '[')
 }
 
+// quotedText returns the content of a body that is one JSON string.
 func quotedText(body []byte) ([]byte, bool) {
 	var text string
 	if len(body) == 0 || body[0] != '"' || json.Unmarshal(body, &text) != nil {
@@ -93,6 +100,7 @@ func quotedText(body []byte) ([]byte, bool) {
 	return []byte(text), true
 }
 
+// quotedBase64 decodes a body that is one JSON string of base64, such as "e30=" with its quotes.
 func quotedBase64(body []byte) ([]byte, bool) {
 	text, isString := quotedText(body)
 	decoded, err := base64.StdEncoding.AppendDecode([]byte{}, text)

@@ -8,24 +8,30 @@ import (
 	"strings"
 )
 
-// Headers of the Kafka driver.
+// What the formats on Kafka share: the position of the record that failed, and the [Claim] that follows from it.
+// Holdfast calls a topic as one consumer group reads it a queue, and names it TOPIC/GROUP.
+
+// Headers of Holdfast's Kafka driver, which imports this package.
 const (
+	// kafkaPositionHeader says where a record was first read: TOPIC/PARTITION/OFFSET@TIMESTAMP. The driver adds it to
+	// each record.
 	kafkaPositionHeader = "x-holdfast-record-position"
 
-	// KafkaTombstoneHeader is kafka.HeaderTombstone.
+	// KafkaTombstoneHeader flags a record whose value is null. The driver exports it as kafka.HeaderTombstone.
 	KafkaTombstoneHeader = "x-holdfast-record-tombstone"
 
-	// KafkaHomeHeader is TOPIC/PARTITION. It tells the driver the partition of a copy that no longer shows it.
+	// KafkaHomeHeader tells the driver the partition in which a record failed, as TOPIC/PARTITION. A copy needs it when
+	// its other headers no longer show that partition.
 	KafkaHomeHeader = "x-holdfast-record-home"
 )
 
-// KafkaSource is where a dead letter of Kafka says that it failed.
+// KafkaSource is the position of the record that failed, according to its dead letter.
 type KafkaSource struct {
 	Topic, Group      string // Group is empty if the library does not record it
 	Partition, Offset int64  // -1 if unreadable
 }
 
-// KafkaSourceOf returns the zero KafkaSource unless headers are those of a dead letter of Kafka.
+// KafkaSourceOf returns the source that the headers name, in the first format that has one, or the zero KafkaSource.
 func KafkaSourceOf(headers map[string]any) KafkaSource {
 	for _, read := range []func(table) KafkaSource{
 		springKafkaSource, connectSource, streamsSource, cloudStreamSource, quarkusSource, karafkaSource, customSource,
@@ -37,7 +43,7 @@ func KafkaSourceOf(headers map[string]any) KafkaSource {
 	return KafkaSource{}
 }
 
-// KafkaSource is [KafkaSourceOf], and also reads a wrapper.
+// KafkaSource is like [KafkaSourceOf], but also finds the source in the body of a user's own JSON wrapper.
 func (l DeadLetter) KafkaSource() KafkaSource {
 	s := KafkaSourceOf(l.Headers)
 	if s.Topic == "" && IsKafkaRecord(l.Headers) && isWrapper(l) {
@@ -46,19 +52,20 @@ func (l DeadLetter) KafkaSource() KafkaSource {
 	return s
 }
 
-// customSource reads a site's own headers.
+// customSource reads the source from the user's own headers: one that is named in the settings, or a usual one.
 func customSource(h table) KafkaSource {
 	names := slices.Concat(InUse().Origin, usualTopics)
 	if i := slices.IndexFunc(names, h.has); i >= 0 && IsKafkaRecord(h) {
-		return ownSource(h, names[i])
+		return sourceFromTopicHeader(h, names[i])
 	}
 	return KafkaSource{}
 }
 
-// ownSource expects the partition and the offset under names like that of the topic.
-func ownSource(h table, topic string) KafkaSource {
-	s := KafkaSource{Topic: h.last(topic), Partition: -1, Offset: -1}
-	if prefix, ok := strings.CutSuffix(topic, "topic"); ok {
+// sourceFromTopicHeader reads the topic from topicHeader, and the partition and the offset from headers that are named
+// alike: x-original-partition and x-original-offset for x-original-topic.
+func sourceFromTopicHeader(h table, topicHeader string) KafkaSource {
+	s := KafkaSource{Topic: h.last(topicHeader), Partition: -1, Offset: -1}
+	if prefix, ok := strings.CutSuffix(topicHeader, "topic"); ok {
 		s.Partition = kafkaNumber(h.last(prefix + "partition"))
 		s.Offset = kafkaNumber(h.last(prefix + "offset"))
 	}
@@ -70,18 +77,19 @@ func kafkaNumber(text string) int64 {
 	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
 		return n
 	}
-	if strings.HasPrefix(text, "\x00") {
+	if strings.HasPrefix(text, "\x00") { // the high byte of a binary number
 		return bigEndian(text)
 	}
 	return -1
 }
 
-// IsKafkaRecord reports whether headers have kafka.HeaderPosition, which the driver adds to each record.
+// IsKafkaRecord reports whether these are the headers of a message that was read from Kafka.
 func IsKafkaRecord(headers map[string]any) bool {
 	return table(headers).has(kafkaPositionHeader)
 }
 
-// KafkaPosition reads kafka.HeaderPosition. Its result has no topic if that fails.
+// KafkaPosition returns where Holdfast first read a record. For a dead letter, that is in the dead-letter topic. The
+// result has no topic if the header is missing or unreadable.
 func KafkaPosition(headers map[string]any) (at KafkaSource) {
 	text, _ := headers[kafkaPositionHeader].(string)
 	topic, rest, _ := strings.Cut(text, "/")
@@ -99,7 +107,8 @@ func (s KafkaSource) Home() string {
 	return s.Topic + "/" + strconv.FormatInt(s.Partition, 10)
 }
 
-// OnKafka gives c the route of a record, if l is one. A record's key is its own, unless its format keeps the key elsewhere.
+// OnKafka fills in the route of c if l is a Kafka record: the topic takes the place of the exchange, and the record's
+// key that of the routing key. That is the key of l, unless the format has saved the original key elsewhere.
 func (c Claim) OnKafka(l DeadLetter) Claim {
 	if c != (Claim{}) && IsKafkaRecord(l.Headers) {
 		c.topic, _, _ = strings.Cut(c.Queue, "/")
@@ -109,7 +118,7 @@ func (c Claim) OnKafka(l DeadLetter) Claim {
 	return c
 }
 
-// id names a record as Spring's logs do.
+// id names a record as Spring's logs do, such as orders-0@42. It returns "" if a part is unknown.
 func (s KafkaSource) id() string {
 	if s.Topic == "" || s.Partition < 0 || s.Offset < 0 {
 		return ""
@@ -117,33 +126,39 @@ func (s KafkaSource) id() string {
 	return s.Topic + "-" + strconv.FormatInt(s.Partition, 10) + "@" + strconv.FormatInt(s.Offset, 10)
 }
 
+// kafkaClaim makes a library's claimOfLetter of its function that reads the source.
 func kafkaClaim(source func(table) KafkaSource) func(DeadLetter) Claim {
 	return func(l DeadLetter) Claim { return source(l.Headers).claim(l) }
 }
 
-// unlessNamed drops the group if a setting names the topic as the origin. Scripts that have it name that topic, too.
-func (s KafkaSource) unlessNamed(h table) KafkaSource {
+// withoutGroupIfTopicIsConfigured drops the group if the topic is in a header that the user has named with
+// --origin-header. Before Holdfast knew Karafka and Spring Cloud Stream, that flag was the way to replay their dead
+// letters. Such scripts name the queue as TOPIC, and must keep working.
+func (s KafkaSource) withoutGroupIfTopicIsConfigured(h table) KafkaSource {
 	if h.firstText(InUse().Origin) == s.Topic {
 		s.Group = ""
 	}
 	return s
 }
 
-// claim claims the queue TOPIC/GROUP, or the whole topic if the group is not known.
+// claim returns the claim that l failed in the queue TOPIC/GROUP, or in the whole topic if the group is not known.
 func (s KafkaSource) claim(l DeadLetter) Claim {
-	if s.Topic == "" || strings.Contains(s.Topic, "/") {
+	if s.Topic == "" || strings.Contains(s.Topic, "/") { // no topic has a slash, and it would be read as TOPIC/GROUP
 		return Claim{}
 	}
 	c := Claim{Queue: s.Topic, Exchange: s.Topic, Key: l.Key, Moved: true, topic: s.Topic}
+	// A dead letter may name its own topic as the source. Without the group, triage sees that, and ignores the queue.
 	if s.Group != "" && s.Topic != l.Queue {
 		c.Queue += "/" + s.Group
 	}
 	return c
 }
 
-func decimalSource(h table, prefix string) KafkaSource {
+// sourceFromPrefix reads the headers PREFIXtopic, PREFIXpartition and PREFIXoffset. Without the first, it returns the
+// zero KafkaSource.
+func sourceFromPrefix(h table, prefix string) KafkaSource {
 	if !h.has(prefix + "topic") {
 		return KafkaSource{}
 	}
-	return ownSource(h, prefix+"topic")
+	return sourceFromTopicHeader(h, prefix+"topic")
 }

@@ -1,5 +1,7 @@
 package dlqformat
 
+// The dead letters that Kafka's own components write: Connect, Streams, and the broker for a share group.
+
 // The prefixes of each component's headers.
 const (
 	connectErrors = "__connect.errors."
@@ -7,7 +9,7 @@ const (
 	shareErrors   = "__dlq.errors."
 )
 
-// kafkaConnect is a sink connector with errors.deadletterqueue.context.headers.enable.
+// kafkaConnect is a sink connector with the setting errors.deadletterqueue.context.headers.enable.
 var kafkaConnect = library{
 	name:     "Kafka Connect",
 	prefixes: []string{connectErrors},
@@ -23,14 +25,14 @@ var kafkaConnect = library{
 }
 
 func connectSource(h table) KafkaSource {
-	s := decimalSource(h, connectErrors)
+	s := sourceFromPrefix(h, connectErrors)
 	if name := h.last(connectErrors + "connector.name"); name != "" {
-		s.Group = "connect-" + name // unless the connector overrides it
+		s.Group = "connect-" + name // Connect's default; a connector can override it
 	}
 	return s
 }
 
-// kafkaStreams is an application with errors.dead.letter.queue.topic.name. It does not record its group.
+// kafkaStreams is an application with the setting errors.dead.letter.queue.topic.name. It does not record its group.
 var kafkaStreams = library{
 	name:     "Kafka Streams",
 	prefixes: []string{streamsErrors},
@@ -43,7 +45,7 @@ var kafkaStreams = library{
 	claimOfLetter: kafkaClaim(streamsSource),
 }
 
-func streamsSource(h table) KafkaSource { return decimalSource(h, streamsErrors) }
+func streamsSource(h table) KafkaSource { return sourceFromPrefix(h, streamsErrors) }
 
 // shareGroup is the broker's own dead letter for a share group.
 var shareGroup = library{
@@ -52,17 +54,19 @@ var shareGroup = library{
 	read: func(l DeadLetter) (Record, bool) {
 		h := table(l.Headers)
 		return Record{
-			ID: decimalSource(h, shareErrors).id(), Task: h.last(shareErrors + "group"),
+			ID: sourceFromPrefix(h, shareErrors).id(), Task: h.last(shareErrors + "group"),
 			Error: h.last(shareErrors + "message"), Attempts: h.count(shareErrors + "delivery.count"),
 		}, h.has(shareErrors + "topic")
 	},
 	claimOfLetter: func(l DeadLetter) Claim {
-		c := decimalSource(l.Headers, shareErrors).claim(l)
-		c.named = c.Moved && l.Queue == "dlq."+c.topic // the prefix that Kafka demands by default
+		c := sourceFromPrefix(l.Headers, shareErrors).claim(l)
+		c.named = c.Moved && l.Queue == "dlq."+c.topic // by default, Kafka demands this prefix
 		return c
 	},
 }
 
+// shareGroupRefusal refuses a dead letter that has only headers. The broker copies the record itself only with a
+// setting.
 func shareGroupRefusal(l DeadLetter) string {
 	if table(l.Headers).has(shareErrors+"topic") && len(l.Body) == 0 && l.Key == "" {
 		return "it only points to the record that failed: the broker has copied neither its key nor its value; for later failures, " + shareGroupSetting

@@ -6,13 +6,15 @@ import (
 	"unicode/utf8"
 )
 
-// BinaryKeyPrefix marks a Kafka key that is not text. Origin.Key goes into logs, JSON and databases, which would damage it.
+// BinaryKeyPrefix begins a Kafka key that Holdfast has encoded. Keys go into logs, JSON and databases as strings, and
+// bytes that are not text would be damaged there.
 const BinaryKeyPrefix = "base64:"
 
-// KafkaEmptyKey is the driver's field of a record whose key is empty, but not null.
+// KafkaEmptyKey is set in a stored message's Native map (the driver's own data) if the record's key is empty, but not
+// null.
 const KafkaEmptyKey = "empty-key"
 
-// KafkaKeyText returns the bytes of a key as Origin.Key has them.
+// KafkaKeyText returns the bytes of a key as a safe string: as they are, or in base64 after [BinaryKeyPrefix].
 func KafkaKeyText(key string) string {
 	isText := utf8.ValidString(key) && !strings.Contains(key, "\x00")
 	if isText && !strings.HasPrefix(key, BinaryKeyPrefix) { // a text with the prefix would be taken for an encoded key

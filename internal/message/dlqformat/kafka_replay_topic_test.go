@@ -4,8 +4,8 @@ import "testing"
 
 func TestOrigin_of_a_copy_that_failed_in_a_replay_topic(t *testing.T) {
 	for _, c := range []struct {
-		place, claimed, sentTo, want string
-		proven                       bool
+		deadLetterQueue, claimed, sentTo, want string
+		proven                                 bool
 	}{
 		{"orders-dlt", "orders.replay.billing/billing", "", "orders/billing", true},
 		{"orders.replay.billing-dlt", "orders.replay.billing/billing", "", "orders/billing", true},
@@ -16,10 +16,10 @@ func TestOrigin_of_a_copy_that_failed_in_a_replay_topic(t *testing.T) {
 		{"game.replay.saved-dlt", "game.replay.saved/billing", "", "game.replay.saved/billing", true},
 		{"game.replay.saved-dlt", "game.replay.saved", "", "game.replay.saved", true},
 	} {
-		got := Origin(DeadLetter{Queue: c.place, Headers: map[string]any{
-			kafkaPositionHeader: c.place + "/0/0@1", "x-original-queue": c.claimed, replayedToHeader: c.sentTo,
+		got := Origin(DeadLetter{Queue: c.deadLetterQueue, Headers: map[string]any{
+			kafkaPositionHeader: c.deadLetterQueue + "/0/0@1", "x-original-queue": c.claimed, replayedToHeader: c.sentTo,
 		}})
-		if got.Queue != c.want || got.Owns(c.place) != c.proven {
+		if got.Queue != c.want || got.Owns(c.deadLetterQueue) != c.proven {
 			t.Errorf("%+v: got %+v", c, got)
 		}
 	}

@@ -1,6 +1,7 @@
 package dlqformat
 
-// karafka is the dead-letter queue of Karafka Pro. It records no error.
+// karafka is the dead-letter format of Karafka Pro, for Ruby. It records the source in headers such as source_topic,
+// and no error.
 var karafka = library{
 	name: "Karafka",
 	read: func(l DeadLetter) (Record, bool) {
@@ -12,9 +13,10 @@ var karafka = library{
 		return Record{ID: s.id(), Task: s.Topic, Attempts: h.count(karafkaPrefix(h) + "attempts")}, true
 	},
 	claimOfLetter: func(l DeadLetter) Claim {
-		c := karafkaSource(l.Headers).unlessNamed(l.Headers).claim(l)
+		c := karafkaSource(l.Headers).withoutGroupIfTopicIsConfigured(l.Headers).claim(l)
 		if c.Moved {
-			c.recordKey = table(l.Headers).last("original_key") // before 2.5, the letter's own key was its partition
+			// Before version 2.5, a dead letter had the source partition as its key, and the real key in this header.
+			c.recordKey = table(l.Headers).last("original_key")
 		}
 		return c
 	},
@@ -28,9 +30,10 @@ var karafka = library{
 	},
 }
 
-// karafkaPrefix returns "" for anybody else's record. One that Karafka has only piped to another topic has no attempts.
+// karafkaPrefix returns the prefix of Karafka's headers, or "" unless these are the headers of its dead letter. A
+// record that Karafka has only piped to another topic has similar headers, but no attempts.
 func karafkaPrefix(h table) string {
-	for _, p := range []string{"source_", "original_"} { // the second before 2.5
+	for _, p := range []string{"source_", "original_"} { // the second is from before version 2.5
 		if h.has(p+"topic") && h.has(p+"consumer_group") && h.has(p+"attempts") {
 			return p
 		}
@@ -43,7 +46,7 @@ func karafkaSource(h table) KafkaSource {
 	if p == "" {
 		return KafkaSource{}
 	}
-	s := decimalSource(h, p)
+	s := sourceFromPrefix(h, p)
 	s.Group = h.last(p + "consumer_group")
 	return s
 }

@@ -6,37 +6,41 @@ import (
 	"regexp"
 )
 
-// laravelStart matches the start of a job. Versions before 7 have no uuid.
+// laravelStart matches the start of a job's body, and captures its uuid and its quoted name. Versions before 7 have no
+// uuid.
+//
+//	{"uuid":"u","displayName":"App\\Charge","job":"Handler@call","maxTries":3, …
 var laravelStart = regexp.MustCompile(`^\{\s*(?:"uuid":\s*"([^"]*)",\s*)?"displayName":\s*("[^"]*"),\s*"job":\s*"[^"]*",\s*"maxTries":`)
 
-// laravelHead is how many bytes of a body we read.
+// laravelHead is how many bytes of a body are searched for [laravelStart].
 const laravelHead = 2 << 10
 
-// laravel is Laravel's queue with the driver vyuldashev/laravel-queue-rabbitmq, which rejects a
-// job after its last attempt. The error only goes to the table failed_jobs.
+// laravel is the queue of Laravel, for PHP, with the driver vyuldashev/laravel-queue-rabbitmq. That driver counts
+// attempts in a nested header table, and rejects a job after the last. The error goes only to the database table
+// failed_jobs, so the dead letter has none.
 var laravel = library{
 	name: "Laravel",
 	read: func(l DeadLetter) (Record, bool) {
-		own := table(l.Headers).table("laravel")
-		r := Record{Attempts: own.count("attempts") + 1, GroupedByQueue: true}
+		laravelHeader := table(l.Headers).table("laravel")
+		r := Record{Attempts: laravelHeader.count("attempts") + 1, GroupedByQueue: true}
 		const uuidGroup, displayNameGroup = 1, 2
 		found := laravelStart.FindSubmatch(l.Body[:min(len(l.Body), laravelHead)])
 		if found == nil {
-			return r, own.has("attempts")
+			return r, laravelHeader.has("attempts")
 		}
 		if err := json.Unmarshal(found[displayNameGroup], &r.Task); err != nil {
-			return r, own.has("attempts")
+			return r, laravelHeader.has("attempts")
 		}
 		r.ID = string(found[uuidGroup])
-		if !own.has("attempts") { // another driver, which leaves the counting to the broker
+		if !laravelHeader.has("attempts") { // another driver, which leaves the counting to the broker
 			r.Attempts = 0
 		}
 		return r, true
 	},
 	renew: func(h table) {
-		if own := maps.Clone(h.table("laravel")); own.has("attempts") {
-			own["attempts"] = int32(0) // as on a new job
-			h.replaceTable("laravel", own)
+		if laravelHeader := maps.Clone(h.table("laravel")); laravelHeader.has("attempts") {
+			laravelHeader["attempts"] = int32(0) // as on a new job
+			h.replaceTable("laravel", laravelHeader)
 		}
 	},
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
-// massTransit moves a message to <queue>_error if its consumer fails, and to <queue>_skipped
-// if it has no consumer. The names are those of its class MessageHeaders.
+// massTransit is MassTransit, for .NET. It moves a message to <queue>_error if its consumer fails, and to
+// <queue>_skipped if it has no consumer. The headers' names are from its class MessageHeaders.
 var massTransit = library{
 	name:     "MassTransit",
 	fields:   []string{"MT-Reason", "MT-Redelivery-Count"},
@@ -32,12 +32,13 @@ var massTransit = library{
 			"MassTransit has skipped the message: "+h.text("MT-Reason"))
 		return r, true
 	},
-	claim: func(place string, h table) Claim {
+	claim: func(deadLetterQueue string, h table) Claim {
 		if !massTransitMoved(h) {
 			return Claim{}
 		}
-		// Skipped messages have no address, and neither have those of old versions.
-		c := Claim{Queue: queuename.Owner(place), Moved: true}
+		// The queue is the last part of an address such as rabbitmq://broker/shop/orders. Skipped messages and those of
+		// old versions have no address, so the name of the dead-letter queue must do.
+		c := Claim{Queue: queuename.Owner(deadLetterQueue), Moved: true}
 		if address, err := url.Parse(h.text("MT-Fault-InputAddress")); err == nil && address.Path != "" {
 			c.Queue = address.Path[strings.LastIndex(address.Path, "/")+1:]
 		}

@@ -2,7 +2,8 @@ package dlqformat
 
 import "cmp"
 
-// MessageID returns the id that a library keeps outside of the message id property, or "".
+// MessageID returns the id that a library has given a message in a header or in the body, or "". Such libraries do not
+// rely on the broker's message id property. The message need not have failed.
 func MessageID(headers map[string]any, body []byte) string {
 	h := table(headers)
 	if id := cmp.Or(h.text(watermillID), h.text("NServiceBus.MessageId"), h.text("rbs2-msg-id"), binaryCloudEventID(h)); id != "" {
@@ -11,8 +12,8 @@ func MessageID(headers map[string]any, body []byte) string {
 	if isCeleryTask(h) {
 		return h.text("id")
 	}
-	for _, l := range []*library{&dramatiq, &laravel} { // their tasks look the same before they fail
-		if r, ok := l.read(DeadLetter{Headers: headers, Body: body}); ok {
+	for _, lib := range []*library{&dramatiq, &laravel} { // their read also recognises a task that has not failed
+		if r, ok := lib.read(DeadLetter{Headers: headers, Body: body}); ok {
 			return r.ID
 		}
 	}

@@ -10,8 +10,8 @@ const (
 	nsbException = "NServiceBus.ExceptionInfo."
 )
 
-// nServiceBus moves the failures of all endpoints to one queue, usually "error". It counts
-// delayed retries in a header, and immediate ones in memory.
+// nServiceBus is NServiceBus, for .NET. It moves the failures of all endpoints to one queue, usually "error". It counts
+// delayed retries in a header. Immediate ones are counted in memory, so Attempts lacks them.
 var nServiceBus = library{
 	name:     "NServiceBus",
 	fields:   []string{nsbFailedQ, "NServiceBus.TimeOfFailure", "NServiceBus.Retries", "NServiceBus.Retries.Timestamp"},
@@ -28,7 +28,7 @@ var nServiceBus = library{
 			DeletedBy: "ServiceControl, if it reads the error queue: it moves messages into its own database",
 		}
 		r.Error = formatException(r.ErrorType, h.text(nsbException+"Message"), h.text(nsbException+"StackTrace"))
-		if end := strings.IndexAny(r.Task, ",;"); end >= 0 { // its assembly and its base types follow
+		if end := strings.IndexAny(r.Task, ",;"); end >= 0 { // keep the class, without its assembly and base types
 			r.Task = r.Task[:end]
 		}
 		return r, true

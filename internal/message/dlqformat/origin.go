@@ -6,7 +6,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
-// Claim is the claimed origin of a message, according to the headers of a library.
+// Claim is where a message failed, according to what a library has written on it. A producer can forge that, so package
+// triage checks a claim before it lets a replay rely on it.
 type Claim struct {
 	// Queue is where the message failed. It is empty if the library does not record it.
 	Queue string
@@ -15,40 +16,44 @@ type Claim struct {
 	// does not record them.
 	Exchange, Key string
 
-	// ByName is true if only the name of the dead-letter queue suggests Queue. Bindings outrank that.
+	// ByName is true if Queue is only inferred from the name of the dead-letter queue. If the bindings of Exchange are
+	// known, they decide instead.
 	ByName bool
 
-	// KeyOnly is true if Exchange is empty because it is not known.
+	// KeyOnly is true if an empty Exchange means "not known", and not AMQP's default exchange.
 	KeyOnly bool
 
-	// Moved is true if the library has published the message to the dead-letter queue. It has then copied all
-	// headers, including any x-death that the producer made up.
+	// Moved is true if the library itself has published the message to the dead-letter queue. It has then copied all
+	// headers, so an x-death among them may be old, or made up by the producer.
 	Moved bool
 
 	// Disputed is true if several libraries say that they have moved the message.
 	Disputed bool
 
-	// Delays is the name prefix of the queues in which the library lets retries wait.
+	// Delays is the name prefix of the queues in which the library lets retries wait. An x-death from such a queue does
+	// not contradict the claim.
 	Delays string
 
-	group     string // of Spring Cloud Stream, as <exchange>.<group>
-	topic     string // of Queue, on Kafka
-	recordKey string // on Kafka, if the letter has another key than the record that failed
-	named     bool   // the dead-letter queue has the name that this library gives it for Queue
+	group     string // the consumer group of Spring Cloud Stream on RabbitMQ, as <exchange>.<group>
+	topic     string // the Kafka topic or JetStream stream of Queue
+	recordKey string // the key of the Kafka record that failed, if the format saves it in a header or the body
+	named     bool   // the dead-letter queue has the name that this library derives from Queue
 }
 
-// Owns reports whether the dead-letter queue place is named after the claimed queue, or on Kafka after its topic.
-func (c Claim) Owns(place string) bool {
+// Owns reports whether deadLetterQueue is named after the claimed queue or its topic, as orders_error is after orders.
+// Such a name confirms the claim.
+func (c Claim) Owns(deadLetterQueue string) bool {
 	if c.Queue == "" {
 		return false
 	}
-	return c.named || c.InGroup(c.Queue) || cmp.Or(c.topic, c.Queue) == queuename.Owner(place)
+	return c.named || c.InGroup(c.Queue) || cmp.Or(c.topic, c.Queue) == queuename.Owner(deadLetterQueue)
 }
 
-// MaxRoute is the most bytes that AMQP allows in a name or a key.
+// MaxRoute is AMQP's limit, in bytes, for a name or a routing key.
 const MaxRoute = 255
 
-// Origin returns what l says about its origin, or the zero Claim.
+// Origin returns where l says that it failed, or the zero Claim. If several libraries have written on l, the first that
+// has moved it wins, or else the first that makes any claim.
 func Origin(l DeadLetter) (found Claim) {
 	for _, lib := range libraries {
 		var c Claim
@@ -72,7 +77,8 @@ func Origin(l DeadLetter) (found Claim) {
 	nameTooLong := max(len(found.Queue), len(found.Exchange)) > MaxRoute
 	keyTooLong := len(found.Key) > MaxRoute && found.Key != l.Key // the broker has accepted the letter's own key
 	if nameTooLong || keyTooLong {
-		return Claim{Moved: found.Moved}.OnKafka(l) // a copy with such a route would end the whole replay
+		// Drop the route: publishing one copy with it would fail, and end the whole replay.
+		return Claim{Moved: found.Moved}.OnKafka(l)
 	}
 	return found
 }

@@ -1,24 +1,27 @@
 package dlqformat
 
-// Payload is what a replay sends in place of a dead letter.
+// Payload is the original message of a dead letter, which a replay sends. It differs from the dead letter if that has
+// its failure in the body, as in a wrapper: a JSON report with the message inside.
 type Payload struct {
 	Body []byte
 
-	// Headers are those that the letter has kept in its body. The copy gets them back.
+	// Headers are the message's headers that a wrapper has saved in its body. The replayed copy gets them back.
 	Headers map[string]any
 
-	// Dropped names what the message had, and a copy would lack.
+	// Dropped describes, for people, what the message had and a copy would lack.
 	Dropped []string
 
 	// Left names the fields of a wrapper that look like properties of the message, and are not sent.
 	Left []string
 
-	refusal   string // why the message cannot be restored
-	unclear   bool   // [Custom].Payload can end the refusal
+	refusal   string // why the message cannot be restored, or ""
+	unclear   bool   // the user can lift the refusal by naming the encoding in [Custom].Payload
 	reencoded bool   // see [IsReencoded]
 }
 
-// PayloadOf returns the message that failed. The format that [Read] shows decides what that is. It never writes to l.
+// PayloadOf returns the message that failed, without the counters and errors in its body. It uses the same format as
+// [Read], so that what is shown and what is sent agree. If the message cannot be restored ([Refusal]), nothing is
+// unwrapped. It never writes to l.
 func PayloadOf(l DeadLetter) Payload {
 	p := Payload{Body: l.Body}
 	if lib, _ := libraryOf(l); lib.payload != nil {

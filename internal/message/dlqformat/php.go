@@ -6,27 +6,40 @@ import (
 	"strings"
 )
 
+// Symfony Messenger writes a message with PHP's serialize, and a replay must cut parts out of that text. This file
+// scans the format. Each value begins with a letter for its kind:
+//
+//	N;  b:1;  i:7;  d:0.5;       null, bool, int, float
+//	s:2:"hi";  E:3:"A:b";        a string, and an enum's case, each with its length
+//	a:1:{KEY VALUE}              an array, with its number of members
+//	O:5:"Order":1:{KEY VALUE}    an object, with its class and number of properties
+//	C:5:"Order":4:{DATA}         an object in its class's own format, with the length of DATA
+//	r:3;  R:3;                   a reference to the third value of the text
+
 // phpMaxDepth is PHP's own default limit for unserialize.
 const phpMaxDepth = 4096
 
-// phpScanner walks over the output of PHP's serialize. It builds no values: callers cut the
-// text, so everything else keeps its bytes.
+// phpScanner walks over the output of PHP's serialize. It builds no values: callers cut the text, so everything else
+// keeps its bytes. Cutting out a value changes the numbers of all later ones, so the scanner counts values and notes
+// the references.
 type phpScanner struct {
 	text   string
 	pos    int
-	broken bool
+	broken bool // the text is not valid; from then on, each read returns nothing
 
-	values int // so far. PHP numbers them from 1, and a reference holds such a number
+	values int // how many values were passed, which is the number of the latest
 	refs   []phpRef
 
-	// A class can have a format of its own, whose values we cannot count, and whose references we cannot change.
+	// The scanner cannot count the values inside a class's own format, nor renumber the references there.
+	// custom says that it has passed such an object, and customRefs that one of them seems to contain a reference.
 	custom, customRefs bool
 
-	// property, if set, gets each member of an array or object. Only a scalar has a value.
+	// property, if set, is called after each member of an array or object has been scanned. value is empty unless the
+	// member is a scalar.
 	property func(name, value string)
 }
 
-// phpRef is a reference to an earlier value. Its digits are text[from:to].
+// phpRef is a reference to an earlier value.
 type phpRef struct {
 	from, to int // its digits are text[from:to]
 	value    int // the number of the value to which it refers
@@ -34,6 +47,7 @@ type phpRef struct {
 
 var phpRefPattern = regexp.MustCompile(`[rR]:\d+;`)
 
+// take consumes and returns the next n bytes.
 func (s *phpScanner) take(n int) string {
 	if n < 0 || n > len(s.text)-s.pos {
 		s.broken = true
@@ -51,6 +65,7 @@ func (s *phpScanner) expect(text string) {
 	}
 }
 
+// until returns the text before the next end, and consumes both.
 func (s *phpScanner) until(end string) string {
 	text := s.take(strings.Index(s.text[s.pos:], end))
 	s.expect(end)
@@ -65,7 +80,7 @@ func (s *phpScanner) number(end string) int {
 	return n
 }
 
-// lengthPrefixed reads a length, and that many bytes between open and end.
+// lengthPrefixed reads a length, and then that many bytes between open and end, as in 2:"hi".
 func (s *phpScanner) lengthPrefixed(open, end string) string {
 	length := s.number(":" + open)
 	text := s.take(length)
@@ -73,7 +88,7 @@ func (s *phpScanner) lengthPrefixed(open, end string) string {
 	return text
 }
 
-// key reads the key of an array or the name of a property. Keys are not numbered.
+// key reads the key of an array or the name of a property. PHP does not count keys as values.
 func (s *phpScanner) key() string {
 	switch s.take(2) {
 	case "i:":
@@ -85,14 +100,14 @@ func (s *phpScanner) key() string {
 	return ""
 }
 
-// value passes one value, and returns its text if it is a scalar.
+// value consumes one value, and returns its text if it is a scalar.
 func (s *phpScanner) value(depth int) string {
 	kind := s.take(2)
-	if kind != "R:" {
+	if kind != "R:" { // PHP gives every other kind a number, even "r:"
 		s.values++
 	}
 	switch kind {
-	case "N;":
+	case "N;": // null has nothing more to read
 	case "i:", "d:", "b:":
 		return s.until(";")
 	case "s:", "E:":
@@ -102,12 +117,12 @@ func (s *phpScanner) value(depth int) string {
 		value := s.number(";")
 		s.refs = append(s.refs, phpRef{from: from, to: s.pos - len(";"), value: value})
 	case "O:":
-		s.lengthPrefixed(`"`, `":`)
+		s.lengthPrefixed(`"`, `":`) // the class
 		s.members(depth)
 	case "a:":
 		s.members(depth)
 	case "C:":
-		s.lengthPrefixed(`"`, `":`)
+		s.lengthPrefixed(`"`, `":`) // the class
 		data := s.lengthPrefixed("{", "}")
 		s.custom = true
 		if phpRefPattern.MatchString(data) {
@@ -119,6 +134,7 @@ func (s *phpScanner) value(depth int) string {
 	return ""
 }
 
+// members consumes the count and the members of an array or object.
 func (s *phpScanner) members(depth int) {
 	if depth > phpMaxDepth {
 		s.broken = true

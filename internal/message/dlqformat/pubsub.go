@@ -5,8 +5,8 @@ import "cmp"
 // PubSubDeadLetteredAt is the header in which the driver shows when Pub/Sub forwarded a dead letter.
 const PubSubDeadLetteredAt = "x-pubsub-dead-lettered-at"
 
-// pubSub is a dead-letter topic of Google Pub/Sub. Only export subscriptions record an error. The driver reads the origin,
-// and removes these attributes from copies.
+// pubSub is the format in a dead-letter topic of Google Pub/Sub. Only export subscriptions record an error. This entry
+// has no claim and no fields, because the driver itself reads the origin and removes these attributes from copies.
 var pubSub = library{
 	name: "Pub/Sub",
 	read: func(l DeadLetter) (Record, bool) {

@@ -2,14 +2,16 @@ package dlqformat
 
 import "cmp"
 
+// The prefixes of the headers on a dead letter, on a record in a retry topic, and on one that could not be deserialized.
 const (
 	quarkusDeadLetter = "dead-letter-"
 	quarkusRetry      = "delayed-retry-"
 	quarkusUndecoded  = "deserialization-failure-"
 )
 
-// quarkus is SmallRye Reactive Messaging on Kafka, with or without retry topics. It puts new headers before the old
-// ones, and does not record its group.
+// quarkus is Quarkus's library SmallRye Reactive Messaging on Kafka, with or without retry topics. It does not record
+// its group. When it repeats a header, it puts the new value before the old ones. So the first value has the latest
+// error, and the last has the original topic.
 var quarkus = library{
 	name:     "Quarkus",
 	prefixes: []string{quarkusRetry, quarkusUndecoded},
@@ -39,11 +41,12 @@ var quarkus = library{
 }
 
 func quarkusSource(h table) KafkaSource {
-	return cmp.Or(decimalSource(h, quarkusRetry), decimalSource(h, quarkusDeadLetter), decimalSource(h, quarkusUndecoded))
+	return cmp.Or(sourceFromPrefix(h, quarkusRetry), sourceFromPrefix(h, quarkusDeadLetter),
+		sourceFromPrefix(h, quarkusUndecoded))
 }
 
-// quarkusPayload takes bytes that could not be deserialized from their header. The letter may have a null in their place,
-// or a JSON serializer's base64.
+// quarkusPayload restores a value that could not be deserialized. Quarkus saves its bytes in a header. The dead
+// letter's body may then be null, or those bytes in base64, as a JSON serializer writes them.
 func quarkusPayload(l DeadLetter) Payload {
 	h := table(l.Headers)
 	p := Payload{Body: l.Body}

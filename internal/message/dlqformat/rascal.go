@@ -2,39 +2,47 @@ package dlqformat
 
 import "maps"
 
-// rascal keeps everything in one table, which it writes when it republishes or forwards a
-// message (lib/amqp/SubscriberError.js). A message that it only rejects has none.
+// rascal is the library rascal, for Node.js. It keeps everything in one header table, which it writes when it
+// republishes a failed message to its queue or forwards it to another (see its lib/amqp/SubscriberError.js). A message
+// that it only rejects has no such table.
+//
+//	rascal: {originalQueue: "orders", originalExchange: "shop", originalRoutingKey: "order.paid",
+//	         error: {message: "…", code: "…"}, recovery: {orders: {republished: 2, forwarded: 1}}}
 var rascal = library{
 	name: "rascal",
 	read: func(l DeadLetter) (Record, bool) {
-		own := table(l.Headers).table("rascal")
-		if !own.has("originalQueue") {
+		rascalHeader := table(l.Headers).table("rascal")
+		if !rascalHeader.has("originalQueue") {
 			return Record{}, false
 		}
-		failure, counts := own.table("error"), rascalCounts(own)
+		failure, counts := rascalHeader.table("error"), rascalCounts(rascalHeader)
 		return Record{
 			Error: failure.text("message"), ErrorType: failure.text("code"),
-			// The last attempt ends with a forward or with a rejection.
+			// The last attempt ends with a forward, or with a rejection, which rascal does not count.
 			Attempts: counts.count("republished") + max(counts.count("forwarded"), 1),
 		}, true
 	},
 	claim: func(_ string, h table) Claim {
-		own := h.table("rascal")
+		rascalHeader := h.table("rascal")
 		return Claim{
-			Queue: own.text("originalQueue"), Exchange: own.text("originalExchange"), Key: own.text("originalRoutingKey"),
-			Moved: rascalCounts(own).has("forwarded"),
+			Queue:    rascalHeader.text("originalQueue"),
+			Exchange: rascalHeader.text("originalExchange"),
+			Key:      rascalHeader.text("originalRoutingKey"),
+			Moved:    rascalCounts(rascalHeader).has("forwarded"),
 		}
 	},
-	// "recovery" also has the mark immediateNack, with which rascal rejects a message unseen.
-	// The first exchange and key stay, because rascal shows them to its handlers.
+	// Besides the counts, "recovery" has the flag immediateNack, with which rascal would reject the copy unhandled.
+	// The original exchange and key stay, because rascal shows them to its handlers.
 	renew: func(h table) {
-		if own := maps.Clone(h.table("rascal")); own != nil {
-			delete(own, "recovery")
-			delete(own, "error")
-			h.replaceTable("rascal", own)
+		if rascalHeader := maps.Clone(h.table("rascal")); rascalHeader != nil {
+			delete(rascalHeader, "recovery")
+			delete(rascalHeader, "error")
+			h.replaceTable("rascal", rascalHeader)
 		}
 	},
 }
 
 // rascalCounts returns the counts for the queue in which the message failed last.
-func rascalCounts(own table) table { return own.table("recovery").table(own.text("originalQueue")) }
+func rascalCounts(rascalHeader table) table {
+	return rascalHeader.table("recovery").table(rascalHeader.text("originalQueue"))
+}

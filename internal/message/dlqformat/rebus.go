@@ -11,13 +11,19 @@ const (
 	rebusError = "rbs2-error-details"
 )
 
-// The details begin with the number of attempts. Each attempt's exception follows, in some versions after its time.
+// The header with the error's details begins with the number of attempts. Each attempt's exception follows, in some
+// versions after its time:
+//
+//	5 unhandled exceptions
+//	System.InvalidOperationException: card declined
+//
+// rebusSummary matches the first line, and rebusException the start of an exception.
 var (
 	rebusSummary   = regexp.MustCompile(`^(?:System\.AggregateException: )?(\d{1,6}) unhandled exceptions`)
 	rebusException = regexp.MustCompile(`([\w.+]*Exception)(?: \(\w+\))?: `)
 )
 
-// rebus moves the failures of all services to one queue, usually "error".
+// rebus is Rebus, for .NET. It moves the failures of all services to one queue, usually "error".
 var rebus = library{
 	name:   "Rebus",
 	fields: []string{rebusQueue, rebusError},
@@ -27,7 +33,7 @@ var rebus = library{
 			return Record{}, false
 		}
 		r := Record{ID: h.text("rbs2-msg-id"), Error: h.text(rebusError)}
-		r.Task, _, _ = strings.Cut(h.text("rbs2-msg-type"), ",") // its assembly follows
+		r.Task, _, _ = strings.Cut(h.text("rbs2-msg-type"), ",") // "Shop.Order, Shop" is a class and its assembly
 		if summary := rebusSummary.FindStringSubmatch(r.Error); summary != nil {
 			r.Attempts, _ = strconv.Atoi(summary[1])
 			rest := r.Error[len(summary[0]):]

@@ -18,7 +18,8 @@ func RenewBody(body []byte) []byte {
 	return renewCeleryEnvelope(renewDramatiq(body))
 }
 
-// Refusal says why no copy of l would be both the message that failed and safe to fail again, or returns "".
+// Refusal says why l cannot be replayed, or returns "". Either the message that failed cannot be restored from l, or
+// its library would drop a copy that fails again.
 func Refusal(l DeadLetter) string {
 	if _, err := Unwrap(l); err != nil {
 		return "its library has wrapped it, and the original cannot be restored: " + err.Error()
@@ -37,7 +38,8 @@ type Original struct {
 	Priority  uint8
 }
 
-// Unwrap returns the message inside l, or nil if l is no wrapper. Errors quote nothing from the message.
+// Unwrap returns the message inside a failure report of EasyNetQ or Sneakers, which save its properties too. For any
+// other l it returns nil, and [PayloadOf] has the message. Its errors quote nothing from the message.
 func Unwrap(l DeadLetter) (o *Original, err error) {
 	if isEasyNetQ(l) {
 		o, err = unwrapEasyNetQ(l)
@@ -47,7 +49,9 @@ func Unwrap(l DeadLetter) (o *Original, err error) {
 	if o == nil {
 		return nil, err
 	}
-	longest := max(len(o.ID), len(o.CorrelationID), len(o.ReplyTo), len(o.ContentType), len(o.ContentEncoding), len(o.Type), len(o.AppID))
+	// The report may hold strings of any length, but AMQP limits properties and the names of headers.
+	longest := max(len(o.ID), len(o.CorrelationID), len(o.ReplyTo), len(o.ContentType), len(o.ContentEncoding),
+		len(o.Type), len(o.AppID))
 	headers := map[string]any{}
 	for name, v := range o.Headers {
 		if !isDeathHeader(name) {
@@ -58,7 +62,7 @@ func Unwrap(l DeadLetter) (o *Original, err error) {
 	if longest > MaxRoute {
 		return nil, errors.New("a property or the name of a header is too long")
 	}
-	maps.Copy(headers, l.Headers) // an edit sets its headers on the wrapper
+	maps.Copy(headers, l.Headers) // an operator's edit sets headers on the report, and they must reach the copy
 	delete(headers, sneakersInfo)
 	o.Headers = headers
 	return o, nil

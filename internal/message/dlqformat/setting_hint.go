@@ -8,6 +8,9 @@ import (
 	"strings"
 )
 
+// Some dead letters show no error, because their library records none by default, or records it where Holdfast does not
+// look. This file words the hints that tell the user which setting would help.
+
 const (
 	shareGroupSetting = "set errors.deadletterqueue.copy.record.enable=true on the share group"
 	springSetting     = "a RepublishMessageRecoverer, on Spring Boot 4.2 with includeStackTrace(true)"
@@ -15,10 +18,11 @@ const (
 	manualURL         = "https://github.com/holdfast-mq/holdfast/blob/main/docs/"
 )
 
-// springHeaders show that Spring AMQP has published a message. Nothing shows which library has rejected it, so this is the best sign.
+// springHeaders show that Spring AMQP has published a message. A rejected message does not show its consumer's library,
+// so the producer's is the best guess.
 var springHeaders = []string{"__TypeId__", "spring_listener_return_correlation", "spring_returned_message_correlation"}
 
-// errorSettings say how to get the error of a message that a library has only rejected.
+// errorSettings has the hint for each library that may reject a message without recording the error.
 var errorSettings = map[string]string{
 	celery.name:   "Celery puts no error on a task. Set result_backend, and read AsyncResult(ID).traceback, or search the worker's log for the id.",
 	laravel.name:  "Laravel puts no error on a job. It is in the table failed_jobs, under the job's id.",
@@ -26,8 +30,8 @@ var errorSettings = map[string]string{
 	rascal.name:   "rascal records the error when it republishes. Recover with {strategy: 'republish', immediateNack: true}.",
 }
 
-// SettingHint names the setting with which a library records the error or the body that l lacks, or returns "".
-// reason is why the broker has dead-lettered l, if it has.
+// SettingHint says with which setting a library would record the error or the body that l lacks, or returns "". reason
+// is why the broker has dead-lettered l, such as "rejected", or "" if it has not.
 func SettingHint(l DeadLetter, reason string) string {
 	r := Read(l)
 	h := table(l.Headers)
@@ -50,6 +54,7 @@ func SettingHint(l DeadLetter, reason string) string {
 	return ""
 }
 
+// rejectionHint returns the hint for a message that the broker has dead-lettered after its consumer failed.
 func rejectionHint(r Record, h table) string {
 	switch {
 	case errorSettings[r.Library] != "":
@@ -64,7 +69,8 @@ func rejectionHint(r Record, h table) string {
 	return brokerHasNoError + " Look for it in the consumer's log.\nTo record it: " + manualURL + recipe
 }
 
-// errorLike only matches names that a shell takes as they are.
+// errorLike matches a name that suggests an error, such as "app-error" or "failureReasonText". A hint puts the name
+// into a command line, so it matches no character that a shell would interpret.
 var errorLike = regexp.MustCompile(`(?i)^(\w[\w.-]{0,40})?(error|exception|reason)([._-]?(message|msg|text))?$`)
 
 // ErrorHeaderHint suggests a header that may have the error, or returns "".
@@ -84,7 +90,7 @@ func ErrorHeaderHint(headers map[string]any) string {
 // ErrorFieldHint suggests a field of a JSON body that may have the error, or returns "".
 func ErrorFieldHint(body []byte) string {
 	for _, name := range slices.Sorted(maps.Keys(members(body))) {
-		if errorLike.MatchString(name) && !strings.Contains(name, ".") {
+		if errorLike.MatchString(name) && !strings.Contains(name, ".") { // the flag reads a dot as a nested field
 			return fmt.Sprintf("if the body's field %s says why, give --error-header body.%[1]s", name)
 		}
 	}

@@ -11,11 +11,13 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
-// sneakersInfo is the only header that the Maxretry handler of Sneakers leaves on a failed
-// message. It is JSON, and holds the original headers and properties.
+// sneakersInfo is the only header that the Maxretry handler of Sneakers leaves on a failed message. It is a JSON
+// report, which also holds the original headers and properties:
+//
+//	{"error": "no VAT rate", "num_attempts": 3, "failed_at": "…", "properties": {"type": "…", "headers": {…}}}
 const sneakersInfo = "retry_info"
 
-// sneakers is also Kicks, its successor.
+// sneakers is Sneakers, for Ruby, or its successor Kicks.
 var sneakers = library{
 	name: "Sneakers",
 	read: func(l DeadLetter) (Record, bool) {
@@ -40,7 +42,7 @@ var sneakers = library{
 		}
 		c := Claim{Queue: queuename.Owner(l.Queue), Key: l.Key, KeyOnly: true, Moved: true}
 		deaths, _ := info.table("properties").table("headers")["x-death"].([]any)
-		for _, death := range deaths {
+		for _, death := range deaths { // a retry is rejected in the work queue, and then expires in a delay queue
 			if d := tableOf(death); d.text("reason") == "rejected" {
 				c.Queue = d.text("queue")
 				break
@@ -50,8 +52,8 @@ var sneakers = library{
 	},
 }
 
-// sneakersReport returns nil for anybody else's message. Old versions publish the report as the
-// body, with the message and its properties in base64.
+// sneakersReport returns the report of the failure, or nil if l is not from Sneakers. Old versions publish the report
+// as the body, with the message and its properties in base64. inBody is then true.
 func sneakersReport(l DeadLetter) (info table, inBody bool) {
 	if text := table(l.Headers).text(sneakersInfo); text != "" {
 		if decodeJSON([]byte(text), &info) && info.has("num_attempts") && info.table("properties") != nil {
@@ -67,7 +69,8 @@ func sneakersReport(l DeadLetter) (info table, inBody bool) {
 	}
 	var properties table
 	if text, err := base64.StdEncoding.DecodeString(info.text("properties")); err == nil && len(text) > 0 {
-		if !decodeJSON(text, &properties) { // without Rails it is Ruby's debug text, which must not be lost
+		// Without Rails, the properties are Ruby's debug text. They cannot be restored, so a header preserves the text.
+		if !decodeJSON(text, &properties) {
 			properties = table{"headers": table{"sneakers_properties": string(text)}}
 		}
 		info["properties"] = properties
@@ -75,7 +78,7 @@ func sneakersReport(l DeadLetter) (info table, inBody bool) {
 	return info, true
 }
 
-// unwrapSneakers returns nil for anybody else's message.
+// unwrapSneakers restores the message as it was before it failed. It returns nil if l is not from Sneakers.
 func unwrapSneakers(l DeadLetter) (o *Original, err error) {
 	info, inBody := sneakersReport(l)
 	if info == nil {
@@ -96,7 +99,7 @@ func unwrapSneakers(l DeadLetter) (o *Original, err error) {
 		Type: p.text("type"), AppID: p.text("app_id"),
 		Timestamp: p.time("timestamp"), Priority: uint8(min(p.count("priority"), math.MaxUint8)),
 	}
-	if at, err := time.Parse("2006-01-02 15:04:05 -0700", p.text("timestamp")); err == nil { // Ruby without Rails
+	if at, err := time.Parse("2006-01-02 15:04:05 -0700", p.text("timestamp")); err == nil { // Ruby's format without Rails
 		o.Timestamp = at
 	}
 	return o, nil

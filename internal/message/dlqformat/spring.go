@@ -6,8 +6,9 @@ import (
 	"strings"
 )
 
-// spring is Spring AMQP's RepublishMessageRecoverer. Spring Cloud Stream writes the same
-// headers. Both count attempts in memory, and neither records the queue.
+// spring is Spring AMQP's RepublishMessageRecoverer, which publishes a failed message with its error, exchange and
+// routing key. Spring Cloud Stream on RabbitMQ writes the same headers. Both count attempts in memory, and neither
+// records the queue.
 var spring = library{
 	name: "Spring AMQP",
 	fields: []string{
@@ -22,19 +23,20 @@ var spring = library{
 		}
 		return Record{Task: h.text("__TypeId__"), Error: cmp.Or(trace, message), ErrorType: exceptionClass(trace)}, true
 	},
-	claim: func(place string, h table) Claim {
+	claim: func(deadLetterQueue string, h table) Claim {
 		if !h.has("x-original-routingKey") {
 			return Claim{}
 		}
 		c := Claim{Exchange: h.text("x-original-exchange"), Key: h.text("x-original-routingKey"), Moved: true}
-		queue, stream := strings.CutSuffix(place, ".dlq")
-		if stream {
+		// Spring Cloud Stream names a consumer group's queue <exchange>.<group>, and adds .dlq for its dead letters.
+		queue, mayBeCloudStream := strings.CutSuffix(deadLetterQueue, ".dlq")
+		if mayBeCloudStream {
 			c.group = queue
 		}
 		switch {
-		case c.Exchange == "": // its keys are the names of queues
+		case c.Exchange == "": // the default exchange, whose keys are the names of queues
 			c.Queue = c.Key
-		case stream && strings.HasPrefix(queue, c.Exchange+"."): // Spring Cloud Stream: <exchange>.<group>.dlq
+		case mayBeCloudStream && strings.HasPrefix(queue, c.Exchange+"."):
 			c.Queue = queue
 			c.ByName = true
 		}
@@ -42,8 +44,8 @@ var spring = library{
 	},
 }
 
-// InGroup reports whether Spring Cloud Stream would give queue the letter's dead-letter queue. The partitions of a group
-// share one.
+// InGroup reports whether queue belongs to the consumer group of Spring Cloud Stream after which the dead-letter queue
+// is named. For shop.billing.dlq, that is shop.billing, or the queue of one of its partitions, such as shop.billing-0.
 func (c Claim) InGroup(queue string) bool {
 	if c.group == "" {
 		return false

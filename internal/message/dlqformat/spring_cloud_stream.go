@@ -2,7 +2,8 @@ package dlqformat
 
 import "strings"
 
-// springCloudStream is the Kafka binder with enableDlq. On RabbitMQ it writes the headers of [spring].
+// springCloudStream is Spring Cloud Stream on Kafka, with the setting enableDlq. On RabbitMQ it writes the headers of
+// [spring].
 var springCloudStream = library{
 	name: "Spring Cloud Stream",
 	read: func(l DeadLetter) (Record, bool) {
@@ -18,11 +19,12 @@ var springCloudStream = library{
 	},
 	claimOfLetter: func(l DeadLetter) Claim {
 		s := cloudStreamSource(l.Headers)
-		group, named := strings.CutPrefix(l.Queue, "error."+s.Topic+".") // only the default name has the group
+		// No header has the group. It shows only in the dead-letter topic's default name, error.TOPIC.GROUP.
+		group, named := strings.CutPrefix(l.Queue, "error."+s.Topic+".")
 		if named {
 			s.Group = group
 		}
-		c := s.unlessNamed(l.Headers).claim(l)
+		c := s.withoutGroupIfTopicIsConfigured(l.Headers).claim(l)
 		c.named = c.Moved && named
 		return c
 	},
@@ -38,9 +40,11 @@ var springCloudStream = library{
 	},
 }
 
+// cloudStreamSource requires x-exception-fqcn (the exception's class), because users' own code also writes
+// x-original-topic.
 func cloudStreamSource(h table) KafkaSource {
 	if !h.has("x-exception-fqcn") {
 		return KafkaSource{}
 	}
-	return ownSource(h, "x-original-topic")
+	return sourceFromTopicHeader(h, "x-original-topic")
 }

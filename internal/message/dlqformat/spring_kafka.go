@@ -5,7 +5,9 @@ import (
 	"strings"
 )
 
-// springKafka is Spring's DeadLetterPublishingRecoverer. With @RetryableTopic, most names lack the "dlt-".
+// springKafka is Spring Kafka's DeadLetterPublishingRecoverer. Its headers begin with "kafka_dlt-", or mostly with just
+// "kafka_" if the listener uses @RetryableTopic. A further "key-" means that the record's key caused the failure.
+// "fqcn" is an exception's fully qualified class name.
 var springKafka = library{
 	name: "Spring Kafka",
 	prefixes: []string{
@@ -30,10 +32,11 @@ var springKafka = library{
 	},
 	claimOfLetter: kafkaClaim(springKafkaSource),
 	payload:       springPayload,
-	added:         serializersFields,
+	added:         addedTypeHeader,
 }
 
-// withoutSpringWrappers begins a trace at the listener's own exception. Those around it are the same for every failure.
+// withoutSpringWrappers returns a stack trace from the listener's own exception on. Spring's exceptions around it are
+// the same for every failure.
 func withoutSpringWrappers(trace string) string {
 	for {
 		_, inner, wraps := strings.Cut(trace, "\nCaused by: ")
@@ -44,7 +47,8 @@ func withoutSpringWrappers(trace string) string {
 	}
 }
 
-// springKafkaSource takes the last failure. Along a chain of retry topics, only the first one names the source.
+// springKafkaSource returns the record that failed. Spring repeats these headers at each failure, and normally the last
+// one counts. With @RetryableTopic the first one does, because the later ones name retry topics.
 func springKafkaSource(h table) KafkaSource {
 	p, get := "kafka_dlt-original-", h.last
 	if h.has("kafka_original-topic") {

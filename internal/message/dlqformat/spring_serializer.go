@@ -5,20 +5,24 @@ import (
 	"strings"
 )
 
-// Spring publishes a dead letter of Kafka through the application's serializer. One for JSON writes raw bytes as a string
-// in base64, and replaces the producer's type header.
+// On Kafka, Spring publishes a dead letter through the application's serializer. If that is one for JSON, raw bytes
+// become a JSON string of base64: {} turns into "e30=", with the quotes. The serializer also replaces the producer's type
+// header. This file restores the original. Where the message may have been such a string from the start, it refuses the
+// replay until the user decides with --payload-field.
 
 const (
-	springType    = "__TypeId__"
-	springKeyType = "__Key_TypeId__"
-	javaBytes     = "[B"
+	springType    = "__TypeId__"     // the header with the Java class of the value
+	springKeyType = "__Key_TypeId__" // and with that of the key
+	javaBytes     = "[B"             // Java's name for byte[]
 	javaString    = "java.lang.String"
 )
 
-// springFailures are the prefixes of exception-fqcn: of the recoverer, of retry topics, and of Spring Cloud Stream.
-var springFailures = []string{"kafka_dlt-", "kafka_", "x-"}
+// springValueFailurePrefixes come before "exception-fqcn", the header with the exception's class. They are those of
+// Spring Kafka, of its retry topics, and of Spring Cloud Stream.
+var springValueFailurePrefixes = []string{"kafka_dlt-", "kafka_", "x-"}
 
-var springKeyFailures = []string{"kafka_dlt-key-", "kafka_key-"}
+// springKeyFailurePrefixes take their place if the record's key has caused the failure.
+var springKeyFailurePrefixes = []string{"kafka_dlt-key-", "kafka_key-"}
 
 // springPayload undoes what the serializer has done, or refuses the letter.
 func springPayload(l DeadLetter) Payload {
@@ -29,7 +33,7 @@ func springPayload(l DeadLetter) Payload {
 	p := springValue(h, l.Body)
 	keyType := h.last(springKeyType)
 	mayBeLikeValue := keyType == "" && p.reencoded // without a type, the key may have been treated as the value was
-	keyWasBytes := keyType == javaBytes || mayBeLikeValue || failedToDeserialize(h, springKeyFailures)
+	keyWasBytes := keyType == javaBytes || mayBeLikeValue || failedToDeserialize(h, springKeyFailurePrefixes)
 	if _, encoded := quotedBase64([]byte(l.Key)); encoded && keyWasBytes {
 		return Payload{reencoded: true, refusal: "Spring seems to have written its key in base64, so a copy would have another key"}
 	}
@@ -39,6 +43,8 @@ func springPayload(l DeadLetter) Payload {
 	return p
 }
 
+// springValue restores the record's value. Only a body that is a JSON string can have been encoded again. The user's
+// setting decides first, and then the type header.
 func springValue(h table, body []byte) Payload {
 	text, isString := quotedText(body)
 	if !isString {
@@ -48,21 +54,23 @@ func springValue(h table, body []byte) Payload {
 	valueType := h.last(springType)
 	mayBeBytes := valueType == javaBytes || valueType == ""
 	switch {
-	case isBase64 && wholeBodyIs(asBase64):
+	case isBase64 && bodyIsConfiguredAs(asBase64):
 		return Payload{Body: decoded, reencoded: true}
-	case wholeBodyIs(asText) && valueType != javaBytes:
+	case bodyIsConfiguredAs(asText) && valueType != javaBytes:
 		return Payload{Body: text, reencoded: true}
-	case valueType == javaString:
+	case valueType == javaString: // the quotes may be the serializer's or the producer's
 		return unclearEncoding(asText)
-	case isBase64 && failedToDeserialize(h, springFailures):
+	case isBase64 && failedToDeserialize(h, springValueFailurePrefixes):
 		return undeserializedValue(h, decoded)
-	case isBase64 && mayBeBytes: // a listener of bytes may have got them from that very string
+	case isBase64 && mayBeBytes: // a listener of bytes may have got them by deserializing that very string
 		return unclearEncoding(asBase64)
 	}
 	return Payload{Body: body}
 }
 
-// undeserializedValue gets the value without its outer layer of base64. Each retry topic may have added another.
+// undeserializedValue restores a value that Spring could not deserialize. The caller has removed the outer layer of
+// base64, but each retry topic may have added another. A further layer may also be the producer's own, so the result is
+// then accepted only if it is a JSON object or array.
 func undeserializedValue(h table, value []byte) Payload {
 	certain := h.last(springType) == javaBytes
 	for {
@@ -79,6 +87,7 @@ func undeserializedValue(h table, value []byte) Payload {
 	return unclearEncoding(asBase64)
 }
 
+// unclearEncoding returns a refusal that suggests the setting for this encoding.
 func unclearEncoding(encoding string) Payload {
 	return Payload{
 		reencoded: true, unclear: true,
@@ -86,7 +95,9 @@ func unclearEncoding(encoding string) Payload {
 	}
 }
 
-func wholeBodyIs(encoding string) bool {
+// bodyIsConfiguredAs reports whether the user has given this encoding for the whole body, as in --payload-field
+// body:base64.
+func bodyIsConfiguredAs(encoding string) bool {
 	return slices.Contains(InUse().Payload, wholeBody+":"+encoding)
 }
 
@@ -97,27 +108,29 @@ func failedToDeserialize(h table, prefixes []string) bool {
 	})
 }
 
-// hasSerializersType reports whether the type header describes the letter, and not the message that a replay sends.
+// hasSerializersType reports whether the serializer has written the type header for the encoded value. The header is
+// then wrong for the decoded message that a replay sends.
 func hasSerializersType(h table) bool {
 	kind := h.last(springType)
-	isUnquotedText := kind == javaString && wholeBodyIs(asText)
+	isUnquotedText := kind == javaString && bodyIsConfiguredAs(asText)
 	isTypeOfRawValue := kind == javaBytes || isUnquotedText
 	if !isTypeOfRawValue || sendsWholeBody() {
 		return false
 	}
-	prefixes := slices.Concat(springFailures, springKeyFailures)
+	prefixes := slices.Concat(springValueFailurePrefixes, springKeyFailurePrefixes)
 	isSpringsLetter := slices.ContainsFunc(prefixes, func(p string) bool { return h.has(p + "exception-fqcn") })
 	return isSpringsLetter
 }
 
-func serializersFields(h table) []string {
+// addedTypeHeader returns the name of the type header if a replay must remove it.
+func addedTypeHeader(h table) []string {
 	if hasSerializersType(h) {
 		return []string{springType}
 	}
 	return nil
 }
 
-// springTask returns the type of the message, if the letter still has it.
+// springTask returns the class of the message, unless the serializer has replaced it with that of bytes.
 func springTask(h table) string {
 	if kind := h.last(springType); kind != javaBytes {
 		return kind
@@ -128,7 +141,8 @@ func springTask(h table) string {
 // IsReencoded reports whether a library's serializer has encoded the value or the key of l again, or may have.
 func IsReencoded(l DeadLetter) bool { return PayloadOf(l).reencoded }
 
-// Base64Payload returns the message that a library's serializer has written as a string in base64.
+// Base64Payload returns the original message if a library's serializer has written it as a JSON string of base64.
+// Otherwise it reports false.
 func Base64Payload(l DeadLetter) ([]byte, bool) {
 	if _, encoded := quotedBase64(l.Body); !encoded {
 		return nil, false

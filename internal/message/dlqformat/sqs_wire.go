@@ -9,23 +9,29 @@ import (
 	"strings"
 )
 
-// SQSWireKey is the key of a stored message's native fields under which the SQS driver keeps the message as it was written.
+// A message in the failure store lacks details of its form on SQS, such as the types of its attributes, or the SNS
+// envelope that the driver has taken off. The driver saves those as JSON, the wire record, in the message's Native map.
+// This file reads that record for code that cannot import the driver.
+
+// SQSWireKey is the key of the wire record in Native.
 const SQSWireKey = "letter"
 
-// envelopeKey has the name of the envelope after [WithoutWire].
+// envelopeKey is the key under which [WithoutWire] keeps the name of the envelope.
 const envelopeKey = "envelope"
 
-// EnvelopeName names the envelope that the driver has taken off a stored message, or returns "".
+// EnvelopeName returns "SNS" if the driver has taken such an envelope off a stored message, or else "".
 func EnvelopeName(native map[string]string) string {
 	var wire struct{ Body string }
 	text := native[SQSWireKey]
+	// Each SNS envelope has the field TopicArn. The first test avoids decoding most records.
 	if strings.Contains(text, "TopicArn") && decodeJSON([]byte(text), &wire) && strings.Contains(wire.Body, `"TopicArn"`) {
 		return "SNS"
 	}
 	return native[envelopeKey]
 }
 
-// WithoutWire is for a message with hidden values, which the driver's record repeats.
+// WithoutWire returns native without the wire record, except for the name of its envelope. If values of a message are
+// hidden from the viewer, that record would reveal them.
 func WithoutWire(native map[string]string) map[string]string {
 	if native[SQSWireKey] == "" {
 		return native
@@ -36,8 +42,9 @@ func WithoutWire(native map[string]string) map[string]string {
 	return rest
 }
 
-// ReportedThroughSNS reports whether l, which was in an envelope, got that only after it had failed. Then its consumer
-// has never seen the envelope, and a replay leaves it out.
+// ReportedThroughSNS reports whether l, which came in an SNS envelope, got the envelope only after it had failed, as
+// when Lambda reports failures to a topic. The consumer has then never seen the envelope, and a replay leaves it out.
+// The sign is a report of the failure inside the envelope, in the headers or in the body.
 func ReportedThroughSNS(l DeadLetter) bool {
 	if l.DeadLettered {
 		return false
@@ -46,17 +53,19 @@ func ReportedThroughSNS(l DeadLetter) bool {
 	return hasFailureHeaders || !bytes.Equal(PayloadOf(l).Body, l.Body)
 }
 
+// sqsNumber matches a decimal number, such as 7, -.5 or 1e3.
 var sqsNumber = regexp.MustCompile(`^[-+]?(\d+\.?\d*|\.\d+)([eE][-+]?\d+)?$`)
 
-// RestoreSQSNumbers gives the attributes of the type Number that type again. The failure store keeps them as texts.
+// RestoreSQSNumbers turns each header that was an SQS attribute of the type Number into a [json.Number] again. The
+// failure store keeps such values as strings. It changes headers.
 func RestoreSQSNumbers(headers map[string]any, native map[string]string) {
 	if !strings.Contains(native[SQSWireKey], `"Number`) {
 		return
 	}
 	type attributes map[string]struct{ Type string }
 	var wire struct {
-		Packed struct{ Folded attributes }
-		Body   string
+		Packed struct{ Folded attributes } // the message's own attributes
+		Body   string                      // may be an SNS envelope, which has attributes too
 	}
 	var sns struct{ MessageAttributes attributes }
 	decodeJSON([]byte(native[SQSWireKey]), &wire)

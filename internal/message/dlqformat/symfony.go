@@ -8,29 +8,34 @@ import (
 	"time"
 )
 
+// Symfony Messenger, for PHP, attaches metadata to a message as stamps, which are objects. Its JSON serializer writes
+// them as headers. Its default serializer writes them into the body (symfony_body.go), and a user's own may hide them
+// (symfony_serializer.go).
+
 const (
 	stampNamespace  = `Symfony\Component\Messenger\Stamp\`
 	sentStamp       = stampNamespace + "SentToFailureTransportStamp"
 	redeliveryStamp = stampNamespace + "RedeliveryStamp"
 	errorStamp      = stampNamespace + "ErrorDetailsStamp"
 
-	// stampHeader and a class name a header of the JSON serializer.
+	// stampHeader, followed by a class, is the header in which the JSON serializer lists the stamps of that class.
 	stampHeader = "X-Message-Stamp-"
 )
 
-// failureStamps leaves out HandledStamp, which keeps a handler that has succeeded from running again.
+// failureStamps are those that a replay removes. HandledStamp stays, because it keeps a handler that has succeeded from
+// running again.
 var failureStamps = []string{sentStamp, redeliveryStamp, errorStamp}
 
-// symfony is Symfony Messenger. It stamps a message that it sends to the failure transport, and
-// drops a message that fails with that stamp.
+// symfony is Symfony Messenger. It adds [sentStamp] to a message that it sends to its failure transport, the
+// dead-letter queue. If a message with that stamp fails, Symfony drops it. So a replay must remove the stamp.
 var symfony = library{
 	name:   "Symfony Messenger",
 	fields: []string{stampHeader + sentStamp, stampHeader + redeliveryStamp, stampHeader + errorStamp},
 	read: func(l DeadLetter) (Record, bool) {
 		if h := table(l.Headers); h.has(stampHeader + sentStamp) {
-			return symfonyHeaders(h), true
+			return readSymfonyHeaders(h), true
 		}
-		return symfonyBody(l.Body)
+		return readSymfonyBody(l.Body)
 	},
 	claimOfLetter: func(l DeadLetter) Claim {
 		head := l.Body[:min(len(l.Body), symfonyHead)]
@@ -42,7 +47,7 @@ var symfony = library{
 	},
 }
 
-func symfonyHeaders(h table) Record {
+func readSymfonyHeaders(h table) Record {
 	r := Record{Task: h.text("type")}
 	for _, stamp := range jsonStamps(h, errorStamp) {
 		r.ErrorType = stamp.text("exceptionClass")
@@ -56,14 +61,15 @@ func symfonyHeaders(h table) Record {
 }
 
 func jsonStamps(h table, class string) (stamps []table) {
-	_ = json.Unmarshal([]byte(h.text(stampHeader+class)), &stamps) // an unreadable header says nothing
+	_ = json.Unmarshal([]byte(h.text(stampHeader+class)), &stamps) // an unreadable header counts as missing
 	return stamps
 }
 
-func symfonyBody(body []byte) (r Record, ok bool) {
-	var date, zone string // of the last DateTime
+func readSymfonyBody(body []byte) (r Record, ok bool) {
+	// The scanner reports the properties of a DateTime before the property that holds it, such as redeliveredAt.
+	var date, zone string
 	e := parseEnvelope(body[:min(len(body), symfonyHead)], func(name, value string) {
-		switch name { // PHP puts the class before the name of a private property
+		switch name { // PHP names a private property "\x00CLASS\x00NAME"
 		case "\x00" + errorStamp + "\x00exceptionClass":
 			r.ErrorType = strings.Clone(value)
 		case "\x00" + errorStamp + "\x00exceptionMessage":
@@ -71,7 +77,7 @@ func symfonyBody(body []byte) (r Record, ok bool) {
 		case "\x00" + redeliveryStamp + "\x00retryCount":
 			r.Attempts = max(r.Attempts, parseCount(value)+1)
 		case "\x00" + redeliveryStamp + "\x00redeliveredAt":
-			if zone == "UTC" { // any other would depend on this machine's zone files
+			if zone == "UTC" { // any other zone would depend on this machine's zone files
 				r.FailedAt, _ = time.Parse(time.DateTime, date)
 			}
 		case "date":
@@ -88,11 +94,13 @@ func symfonyBody(body []byte) (r Record, ok bool) {
 	return r, true
 }
 
-// symfonyDelay is the default name of the queue in which a retry waits: delay_<exchange>_<queue>_<ms>_retry.
+// symfonyDelay matches the default name of the queue in which a retry waits, delay_<exchange>_<queue>_<ms>_retry, and
+// captures <exchange>_<queue>.
 var symfonyDelay = regexp.MustCompile(`^delay_(.*_.+)_\d+_retry$`)
 
-// symfonyQueue reads the queue from the name of the delay queue, if that can be split in only one
-// way, or repeats one name as the defaults do. The stamps only name the transport.
+// symfonyQueue returns the queue in which the message failed, or "". The stamps name only Symfony's transport, so it
+// reads the name of the delay queue in x-death. Exchange and queue may both contain underscores. The name is clear if
+// they are equal, as by default (a_b_a_b), or if it has only one underscore (shop_orders).
 func symfonyQueue(h table) string {
 	deaths, _ := h["x-death"].([]any)
 	for _, death := range deaths {
@@ -111,31 +119,32 @@ func symfonyQueue(h table) string {
 	return ""
 }
 
-// sentStampQuoted finds the stamp in formats that we do not know, however often they escape it.
+// sentStampQuoted finds the class of [sentStamp] in a format that this package cannot parse, however often its
+// backslashes are escaped.
 var sentStampQuoted = regexp.MustCompile(`Messenger\\+Stamp\\+SentToFailureTransportStamp\\*"`)
 
-// symfonyRefusal says why the stamps of the failure cannot be removed.
+// symfonyRefusal says why a replay cannot remove the stamps of the failure from l, or returns "".
 func symfonyRefusal(l DeadLetter) string {
 	const advice = ": retry it with Symfony's messenger:failed:retry"
-	h, e := table(l.Headers), parseEnvelope(l.Body, nil)
-	if h.has("Body-Sign") && (e.failed() || slices.ContainsFunc(symfony.fields, h.has)) {
+	h, envelope := table(l.Headers), parseEnvelope(l.Body, nil)
+	if h.has("Body-Sign") && (envelope.failed() || slices.ContainsFunc(symfony.fields, h.has)) {
 		return "Symfony has signed it, so the stamps of its failure cannot be removed" + advice
 	}
-	var stays bool
+	var stampStays bool
 	switch {
-	case e == nil:
-		stays = sentStampQuoted.Match(l.Body)
-	case e.failed():
-		stays = e.withoutFailureStamps() == nil
-	case e.broken:
-		stays = sentStampQuoted.MatchString(e.text)
+	case envelope == nil: // not the default serializer's body
+		stampStays = sentStampQuoted.Match(l.Body)
+	case envelope.failed():
+		stampStays = envelope.withoutFailureStamps() == nil
+	case envelope.broken: // the scan may have stopped before the stamp
+		stampStays = sentStampQuoted.MatchString(envelope.text)
 	}
 	for name := range h {
-		if !stays && sentStampQuoted.MatchString(h.text(name)) {
-			stays = !FailureField(name) // a replay keeps any other header
+		if !stampStays && sentStampQuoted.MatchString(h.text(name)) {
+			stampStays = !FailureField(name) // a replay keeps any other header
 		}
 	}
-	if stays {
+	if stampStays {
 		return "its SentToFailureTransportStamp cannot be removed, so Symfony would drop the copy if it failed again" + advice
 	}
 	return ""

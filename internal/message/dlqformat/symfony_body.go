@@ -9,31 +9,37 @@ import (
 	"unicode/utf8"
 )
 
-// Symfony's default serializer writes the whole envelope with PHP's serialize: first the stamps
-// by class, then the message. It adds slashes, and uses base64 if the result is not UTF-8.
+// Symfony's default serializer writes a message with its stamps (metadata, such as the error) as one object, the
+// envelope. It uses PHP's serialize, whose format php.go explains. In outline:
+//
+//	O:36:"…\Envelope":2:{ "stamps" a:N:{ CLASS a:1:{STAMP} … } "message" O:5:"Order":… }
+//
+// It then applies addslashes, and base64 if the result is not UTF-8. This file finds the stamps in such a body, and cuts
+// out those of the failure.
+
 const (
 	envelopeClass = `Symfony\Component\Messenger\Envelope`
 	envelopeStart = `O:36:"` + envelopeClass + `":2:{`
 
-	// symfonyHead is how many bytes of a body we read to describe its failure.
+	// symfonyHead is how many bytes of a body are scanned to describe its failure.
 	symfonyHead = 1 << 20
 )
 
 var (
-	envelopePlain = []byte(addSlashes.Replace(envelopeStart))
+	plainEnvelopePrefix = []byte(addSlashes.Replace(envelopeStart))
 
 	// Base64 encodes three bytes at a time, so only whole triples have an encoding that does not depend on what follows.
-	envelopeBase64 = base64.StdEncoding.AppendEncode(nil, envelopePlain[:len(envelopePlain)/3*3])
+	base64EnvelopePrefix = base64.StdEncoding.AppendEncode(nil, plainEnvelopePrefix[:len(plainEnvelopePrefix)/3*3])
 )
 
-// phpEnvelope is a body whose stamps have been scanned.
+// phpEnvelope is a body whose stamps have been scanned. Its scanner stands before the message.
 type phpEnvelope struct {
 	phpScanner
-	countAt int // where the number of stamp classes begins
+	countAt int // the index in text of the number of stamp classes
 	stamps  []phpStamps
 }
 
-// phpStamps are the stamps of one class. They are text[from:to], and hold the values first to last.
+// phpStamps locates the stamps of one class in an envelope.
 type phpStamps struct {
 	class       string
 	from, to    int // they are text[from:to], with their key
@@ -42,26 +48,28 @@ type phpStamps struct {
 
 func (s phpStamps) isFailureStamp() bool { return slices.Contains(failureStamps, s.class) }
 
-// parseEnvelope returns nil for any other body. property may be nil.
+// parseEnvelope scans the stamps of an envelope. It returns nil for any other body. property is passed to the
+// [phpScanner], and may be nil.
 func parseEnvelope(body []byte, property func(name, value string)) *phpEnvelope {
 	var err error
-	if bytes.HasPrefix(body, envelopeBase64) {
+	if bytes.HasPrefix(body, base64EnvelopePrefix) {
 		body, err = base64.StdEncoding.AppendDecode(nil, body)
 	}
-	if !bytes.HasPrefix(body, envelopePlain) {
+	if !bytes.HasPrefix(body, plainEnvelopePrefix) {
 		return nil
 	}
-	e := &phpEnvelope{phpScanner: phpScanner{text: stripSlashes.Replace(string(body)), broken: err != nil, property: property}}
+	e := &phpEnvelope{phpScanner: phpScanner{
+		text: stripSlashes.Replace(string(body)), broken: err != nil, property: property,
+	}}
 	e.expect(envelopeStart)
-	e.key()
+	e.key() // "stamps"
 	e.expect("a:")
-	// the envelope and its array
 	e.countAt = e.pos
-	e.values = 2
+	e.values = 2 // the envelope and its array of stamps
 	for n := e.number(":{"); n > 0 && !e.broken; n-- {
 		s := phpStamps{from: e.pos, first: e.values + 1}
 		s.class = e.key()
-		e.value(0)
+		e.value(0) // the list of this class's stamps
 		s.to = e.pos
 		s.last = e.values
 		e.stamps = append(e.stamps, s)
@@ -75,18 +83,19 @@ func (e *phpEnvelope) failed() bool {
 	return e != nil && slices.ContainsFunc(e.stamps, func(s phpStamps) bool { return s.class == sentStamp })
 }
 
-// messageClass reads on after the stamps.
+// messageClass returns the class of the message. It advances the scanner, so call it only once.
 func (e *phpEnvelope) messageClass() string {
-	e.key()
+	e.key() // "message"
 	e.take(len("O:"))
 	return e.lengthPrefixed(`"`, `"`)
 }
 
-// withoutFailureStamps reads on after the stamps of a failed envelope. It returns the body without those of
-// the failure, or nil if that might change the message.
+// withoutFailureStamps returns the body of a failed envelope without the stamps of the failure. It returns nil if the
+// cut might change the message: the text is damaged, or has references that cannot be renumbered. It advances the
+// scanner, so call it only once.
 func (e *phpEnvelope) withoutFailureStamps() []byte {
-	miscounted := e.custom
-	e.key()
+	miscounted := e.custom // a stamp has a format of its own, so the values in the stamps could not be counted
+	e.key()                // "message"
 	e.value(0)
 	e.expect("}")
 	isReadWhole := !e.broken && e.pos == len(e.text)
@@ -95,9 +104,10 @@ func (e *phpEnvelope) withoutFailureStamps() []byte {
 		return nil
 	}
 	cut := slices.DeleteFunc(slices.Clone(e.stamps), func(s phpStamps) bool { return !s.isFailureStamp() })
-	if len(cut) > len(failureStamps) { // PHP writes no key twice
+	if len(cut) > len(failureStamps) { // a class appears twice, which PHP never writes
 		return nil
 	}
+	// Write the new number of classes, and then the text between the cuts.
 	var out strings.Builder
 	out.WriteString(e.text[:e.countAt] + strconv.Itoa(len(e.stamps)-len(cut)) + ":{")
 	from := e.stamps[0].from
@@ -116,8 +126,8 @@ func (e *phpEnvelope) withoutFailureStamps() []byte {
 	return body
 }
 
-// copyRange copies text[from:to], and gives its references the numbers that their values have
-// after the cut. A reference to a value that is cut breaks e.
+// copyRange copies text[from:to], and renumbers its references, because each value that is cut lowers the numbers of
+// the later ones. A reference to a value that is cut sets e.broken.
 func (e *phpEnvelope) copyRange(out *strings.Builder, from, to int, cut []phpStamps) {
 	for _, ref := range e.refs {
 		if ref.from < from || ref.to > to {

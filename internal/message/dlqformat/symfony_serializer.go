@@ -9,13 +9,19 @@ import (
 	"regexp"
 )
 
-// maxInflated is how much of a compressed body is searched for stamps. They come first.
+// maxInflated is how many bytes of an encoded or compressed body are searched for stamps. The stamps come first in a
+// body.
 const maxInflated = 16 << 10
 
+// anyStamp matches the namespace of Symfony's stamps, however often its backslashes are escaped.
 var anyStamp = regexp.MustCompile(`Symfony\\+Component\\+Messenger\\+Stamp\\`)
 
-// StuckCounter names the library that would drop a copy of l if it failed again, because a replay cannot reach its count of
-// retries. Otherwise it returns "". That is Symfony with a site's own serializer.
+// StuckCounter names the library whose retry count a replay cannot reset in l, or returns "". That library would drop
+// the copy if it failed again.
+//
+// The one such case is Symfony Messenger with a user's own serializer, which hides the stamps that hold the count.
+// There are two signs of it: the message last waited in a delay queue of Symfony, or a stamp shows behind base64 or
+// compression.
 func StuckCounter(l DeadLetter) string {
 	h := table(l.Headers)
 	if _, readable := symfony.read(l); readable {
@@ -25,7 +31,7 @@ func StuckCounter(l DeadLetter) string {
 		if symfonyDelay.MatchString(death.text("queue")) {
 			return symfony.name
 		}
-		if death.text("reason") != "expired" { // the broker would dead-letter it again
+		if death.text("reason") != "expired" { // the broker has dead-lettered it, and would do so with a copy too
 			return ""
 		}
 	}
@@ -39,13 +45,14 @@ func StuckCounter(l DeadLetter) string {
 	return ""
 }
 
-// hidesStamps looks through base64 and compression.
+// hidesStamps reports whether data has a stamp of Symfony behind base64, compression or both.
 func hidesStamps(data []byte) bool {
-	decoded, _ := base64.StdEncoding.AppendDecode(nil, data[:min(len(data), maxInflated)]) // it returns what it can read
+	// On an error, AppendDecode still returns what it has decoded so far.
+	decoded, _ := base64.StdEncoding.AppendDecode(nil, data[:min(len(data), maxInflated)])
 	return anyStamp.Match(decoded) || anyStamp.Match(inflate(decoded)) || anyStamp.Match(inflate(data))
 }
 
-// inflate returns the beginning of compressed data, or nil.
+// inflate returns the beginning of data after decompression, or nil if data is neither gzip nor zlib.
 func inflate(data []byte) []byte {
 	gzipMagic, zlibMagic := []byte{0x1f, 0x8b}, []byte{0x78}
 	var r io.Reader
@@ -59,6 +66,6 @@ func inflate(data []byte) []byte {
 	if r == nil || err != nil {
 		return nil
 	}
-	start, _ := io.ReadAll(io.LimitReader(r, maxInflated)) // the data may be cut
+	start, _ := io.ReadAll(io.LimitReader(r, maxInflated)) // an error is expected if the caller has cut data
 	return start
 }

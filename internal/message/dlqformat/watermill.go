@@ -2,18 +2,19 @@ package dlqformat
 
 const watermillID = "_watermill_message_uuid"
 
-// watermill is Watermill's PoisonQueue middleware. Its Retry middleware counts in memory.
+// watermill is the PoisonQueue middleware of Watermill, for Go. Its Retry middleware counts in memory, so a dead letter
+// shows no attempts.
 var watermill = library{
 	name: "Watermill",
 	fields: []string{
 		"reason_poisoned", "topic_poisoned", "handler_poisoned", "subscriber_poisoned",
-		"_watermill_delayed_for", "_watermill_delayed_until", // DelayOnError multiplies the last delay
+		"_watermill_delayed_for", "_watermill_delayed_until", // DelayOnError would multiply the last delay
 	},
 	read: func(l DeadLetter) (Record, bool) {
 		h := table(l.Headers)
 		return Record{ID: h.text(watermillID), Task: h.text("handler_poisoned"), Error: h.text("reason_poisoned")}, h.has("reason_poisoned")
 	},
-	// A queue has the name of its topic, unless the service has chosen another.
+	// Watermill records only the topic. Its queue has the same name, unless the service has chosen another.
 	claim: func(_ string, h table) Claim {
 		return Claim{Queue: h.text("topic_poisoned"), Moved: h.has("topic_poisoned")}
 	},

@@ -11,14 +11,23 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
 
-// The usual fields of a wrapper, in lower case and without separators. In each list, the first that it has counts.
+// A user's own retry code may publish a JSON report of the failure, with the message inside. That is a wrapper:
+//
+//	{"originalTopic": "signup", "error": "no plan", "key": "u7", "payload": {"user": 7}}
+//
+// A replay must send only the payload. But an ordinary event can have such fields too, and must be sent whole. This
+// file recognises a wrapper, and reads its error and origin. wrapper_payload.go extracts the message, and
+// wrapper_guess.go deals with doubtful bodies.
+
+// The usual fields of a wrapper, in lower case and without separators. Of errorFields and originFields, the first that a
+// body has counts.
 var (
 	errorFields = []string{
 		"error", "errormessage", "errormsg", "lasterror", "exception", "exceptionmessage", "failurereason", "errorreason", "dlqreason", "reason",
 	}
 	originFields = []string{"originaltopic", "sourcetopic", "origintopic", "originalqueue", "sourcequeue", "originqueue"}
 
-	// Only wrappers have originalFields. Ordinary events have payloadFields, too.
+	// Both lists name the payload. One of originalFields suggests a wrapper, but ordinary events have payloadFields too.
 	originalFields = []string{
 		"originalmessage", "originalpayload", "originalvalue", "originalbody", "originalevent", "originaldata", "originalrecord",
 		"payloadbase64", "valuebase64", "rawpayload", "rawmessage", "rawvalue",
@@ -26,7 +35,7 @@ var (
 	payloadFields = []string{"payload", "value", "body", "data", "event", "message", "record"}
 )
 
-// jsonWrapper is a site's own report of a failure, with the message inside.
+// jsonWrapper is the format of a wrapper.
 var jsonWrapper = library{
 	name: "JSON wrapper",
 	read: func(l DeadLetter) (Record, bool) {
@@ -38,38 +47,42 @@ var jsonWrapper = library{
 	payload: func(l DeadLetter) Payload { return readWrapper(l).unwrap().Payload },
 }
 
-// wrapper is a JSON body that may be such a report.
+// wrapper is a JSON body that may be a wrapper.
 type wrapper struct {
 	letter DeadLetter
 	fields object
 
-	error  json.RawMessage
-	origin string
+	error  json.RawMessage // a string or an object, or nil
+	origin string          // the queue or topic in which the message failed, or ""
 
-	certain bool
+	certain bool // the fields are enough to treat the body as a wrapper
 }
 
-// readWrapper returns the zero wrapper for most other bodies.
+// readWrapper parses the body of l, unless [canBeWrapper] rules it out. Fields that the user has named come before the
+// usual ones.
 func readWrapper(l DeadLetter) wrapper {
-	c := InUse()
-	if !mayBeWrapper(l, c) {
+	settings := InUse()
+	if !canBeWrapper(l, settings) {
 		return wrapper{}
 	}
 	w := wrapper{letter: l, fields: parseObject(l.Body)}
-	w.error = namedField(l.Body, c.Error)
-	w.origin = jsonText(namedField(l.Body, c.Origin))
-	named := w.error != nil || w.origin != ""
+	w.error = namedField(l.Body, settings.Error)
+	w.origin = jsonText(namedField(l.Body, settings.Origin))
+	hasNamedField := w.error != nil || w.origin != ""
 	if w.error == nil {
 		w.error = w.fields.first(errorFields...)
 	}
 	w.origin = cmp.Or(w.origin, w.fields.text(originFields...))
-	w.certain = named || w.showsFailure(c)
-	w.origin = cmp.Or(w.origin, w.fields.text("topic", "queue"))
+	w.certain = hasNamedField || w.showsFailure(settings)
+	w.origin = cmp.Or(w.origin, w.fields.text("topic", "queue")) // last, since such common names do not prove a wrapper
 	return w
 }
 
-func (w wrapper) showsFailure(c Custom) bool {
-	if namedField(w.letter.Body, c.Payload) != nil {
+// showsFailure reports whether the body has two signs of a wrapper. These are an error, with an origin, a Kafka
+// position or one of [originalFields]. If the body has the payload field that the user has named, an error or an origin
+// is enough.
+func (w wrapper) showsFailure(settings Custom) bool {
+	if namedField(w.letter.Body, settings.Payload) != nil {
 		return w.error != nil || w.origin != ""
 	}
 	if w.error == nil {
@@ -79,10 +92,12 @@ func (w wrapper) showsFailure(c Custom) bool {
 	return w.origin != "" || hasKafkaPosition || w.fields.first(originalFields...) != nil
 }
 
-// mayBeWrapper is false for what the broker has dead-lettered: its consumer got that very body. A site's retry code
-// may copy the record of a delay, though.
-func mayBeWrapper(l DeadLetter, c Custom) bool {
+// canBeWrapper is the cheap test before a body is parsed. It is false for a message that the broker has dead-lettered,
+// because its consumer got that very body. An expiry does not count: retry code may have copied the x-death of a delay
+// queue onto its wrapper.
+func canBeWrapper(l DeadLetter, settings Custom) bool {
 	h := table(l.Headers)
+	// An import notes in this header that the broker had dead-lettered the message.
 	imported := strings.HasPrefix(h.text("x-holdfast-error"), fingerprint.NoError)
 	brokerHasRecord := l.DeadLettered || h.has("x-death")
 	failedAsItIs := brokerHasRecord && lastDeath(h).text("reason") != "expired"
@@ -90,12 +105,13 @@ func mayBeWrapper(l DeadLetter, c Custom) bool {
 		return false
 	}
 	inBody := func(word string) bool { return bytes.Contains(l.Body, []byte(word)) }
-	return slices.ContainsFunc(slices.Concat(c.Error, c.Origin, c.Payload), isBodyField) ||
-		slices.ContainsFunc([]string{"rror", "xception", "eason"}, inBody) // this spares most bodies the parser
+	// Unless a setting names a field, the body must have the word "error", "exception" or "reason", perhaps with a capital.
+	return slices.ContainsFunc(slices.Concat(settings.Error, settings.Origin, settings.Payload), isBodyField) ||
+		slices.ContainsFunc([]string{"rror", "xception", "eason"}, inBody)
 }
 
 func (w wrapper) record() Record {
-	details := parseObject(w.error)
+	details := parseObject(w.error) // the error may be an object, such as {"name": "TypeError", "message": "no"}
 	class := cmp.Or(
 		details.text("name", "type", "class", "code"),
 		w.fields.text("errortype", "errorclass", "exceptionclass", "exceptiontype"))

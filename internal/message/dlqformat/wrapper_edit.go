@@ -8,37 +8,43 @@ import (
 	"slices"
 )
 
-// ErrOutsidePayload refuses an edit of which a replay would drop a part.
+// An operator can edit a dead letter before a replay. For a wrapper (a JSON report of the failure, with the message
+// inside), the editor shows the whole report, but the replay sends only the message.
+
+// ErrOutsidePayload refuses an edit that changes a part of a wrapper which a replay does not send.
 var ErrOutsidePayload = errors.New("that is part of the report of its failure, and a replay sends only the message inside")
 
-// CheckEdit refuses an edit of a site's own wrapper if the service would not get what the edit shows.
+// CheckEdit refuses an edit if the consumer would not get what the editor shows. was and now are the dead letter before
+// and after the edit. The edit must not change a wrapper outside its message, make a wrapper unrecognisable, or make an
+// ordinary message look like a wrapper.
 func CheckEdit(was, now DeadLetter) error {
 	if !sendsOnlyPayload(was) {
-		if sendsOnlyPayload(now) && !NeedsPayloadField(was) {
+		if sendsOnlyPayload(now) && !NeedsPayloadField(was) { // an edit may turn an unclear wrapper into a clear one
 			return errors.New("the message would then pass for a wrapper, and a replay would send only a part of it")
 		}
 		return nil
 	}
 	before := readWrapper(was)
 	after := parseObject(now.Body)
-	holder := before.payloadHolder()
+	payloadName := before.payloadFieldName()
 	if !isWrapper(now) {
 		// The body still has the wrapper's field for the payload, and the message itself had no field of that name.
-		stillWrapped := after[holder] != nil && parseObject(before.unwrap().Body)[holder] == nil
+		stillWrapped := after[payloadName] != nil && parseObject(before.unwrap().Body)[payloadName] == nil
 		if stillWrapped {
 			return errors.New("its wrapper would no longer be recognised, and a replay would send all of it: change only the message inside")
 		}
-		return nil // the bare message has replaced it
+		return nil // the edit has replaced the wrapper with the bare message
 	}
-	sent := []string{holder, "originalheaders", "headers", "originalkey", "key"}
+	sentFields := []string{payloadName, "originalheaders", "headers", "originalkey", "key"}
 	for name, value := range after {
-		if !slices.Contains(sent, name) && !sameJSON(before.fields[name], value) {
+		if !slices.Contains(sentFields, name) && !sameJSON(before.fields[name], value) {
 			return ErrOutsidePayload
 		}
 	}
 	return nil
 }
 
+// sendsOnlyPayload reports whether l is a wrapper from which a replay extracts the message.
 func sendsOnlyPayload(l DeadLetter) bool {
 	if !isWrapper(l) {
 		return false
@@ -47,8 +53,9 @@ func sendsOnlyPayload(l DeadLetter) bool {
 	return m.refusal == "" && !bytes.Equal(m.Body, l.Body)
 }
 
-// payloadHolder returns the name of the smallest field that contains the payload. The wrapper must have one.
-func (w wrapper) payloadHolder() (holder string) {
+// payloadFieldName returns the name of the top-level field that holds the payload, which may be nested in it. It takes
+// the smallest field that contains the payload's bytes. The wrapper must have a payload.
+func (w wrapper) payloadFieldName() (holder string) {
 	payload := w.payloadCandidates()[0].value
 	for name, value := range w.fields {
 		isSmallestSoFar := holder == "" || len(value) < len(w.fields[holder])
@@ -64,7 +71,8 @@ func sameJSON(a, b json.RawMessage) bool {
 	return decodeJSON(a, &one) && decodeJSON(b, &other) && reflect.DeepEqual(one, other)
 }
 
-// EncodedPayload returns the message that a site's own wrapper holds as a string, in base64 or as a Buffer, or nil.
+// EncodedPayload returns the message inside a wrapper if its bytes do not appear in the body as they are: it is an
+// escaped string, base64 or a Node.js Buffer. Otherwise it returns nil.
 func EncodedPayload(l DeadLetter) []byte {
 	if !sendsOnlyPayload(l) {
 		return nil

@@ -5,14 +5,19 @@ import (
 	"strings"
 )
 
-// These name what a report of a failure has beside its error.
+// A wrapper is a JSON report of a failure, with the message inside (see wrapper.go). This file deals with bodies that
+// resemble one, but have too few signs to be unwrapped. [wrapperRefusal] stops the replay of the likely ones, and
+// [MayBeWrapper] makes a wider guess for a warning.
+
+// failureLike matches names for an error that [errorLike] misses, such as "err" or "stacktrace". attemptsLike matches
+// other signs of a failure, such as "retries" or "failed_at".
 var (
 	failureLike  = regexp.MustCompile(`(?i)^(last[._-]?)?(err|failure|traceback|stack[._-]?trace)([._-]?(message|msg|text))?$`)
 	attemptsLike = regexp.MustCompile(`(?i)^(attempts?|retries|(retry|attempt)[._-]?count|failed[._-]?at)$`)
 )
 
-// MayBeWrapper reports whether a replay would send the whole body of l, although that has an error beside what may be the
-// message. It is a guess, so it may only lead to a warning or a question.
+// MayBeWrapper reports whether the body of l is not recognised as a wrapper, but has an error next to something that
+// may be the message. A replay would send the whole body. It is a guess, so callers should only warn or ask.
 func MayBeWrapper(l DeadLetter) bool {
 	if !mayBeUnknownWrapper(l) {
 		return false
@@ -20,13 +25,14 @@ func MayBeWrapper(l DeadLetter) bool {
 	return wrapper{letter: l, fields: parseObject(l.Body)}.looksLikeReport()
 }
 
+// looksLikeReport reports whether the body has a field that suggests a failure, and another that may be the message.
 func (w wrapper) looksLikeReport() bool {
-	hasDocument := len(w.payloadCandidates()) > 0
+	hasPayloadField := len(w.payloadCandidates()) > 0
 	var hasReason, hasError, hasAttempts, hasObject bool
 	for name, value := range w.fields {
 		singular := strings.TrimSuffix(name, "s")
 		switch {
-		case name == "reason": // many events have one, and some object beside it
+		case name == "reason": // weak: many ordinary events have a reason and some object
 			hasReason = true
 		case errorLike.MatchString(singular), failureLike.MatchString(singular):
 			hasError = true
@@ -36,7 +42,7 @@ func (w wrapper) looksLikeReport() bool {
 			hasObject = hasObject || (payloadField{value: value}).isDocument()
 		}
 	}
-	if hasDocument {
+	if hasPayloadField {
 		return hasError || hasReason
 	}
 	// Any other object may be the message too, but then a reason needs a second sign of a failure.
@@ -44,17 +50,18 @@ func (w wrapper) looksLikeReport() bool {
 	return hasObject && (hasError || hasReasonOfFailure)
 }
 
-// wrapperRefusal refuses a body that may be a wrapper or the message itself.
+// wrapperRefusal refuses a body such as {"error": "no", "payload": {}}, which may be a wrapper or the message itself.
+// It returns "" for any other.
 func wrapperRefusal(l DeadLetter) string {
 	if !mayBeUnknownWrapper(l) {
 		return ""
 	}
 	h := table(l.Headers)
-	if h.has("x-holdfast-id") || withCustom(Record{}, h).Error != "" { // the headers tell of its failure
+	if h.has("x-holdfast-id") || withCustom(Record{}, h).Error != "" { // the failure is in the headers, not the body
 		return ""
 	}
 	w := readWrapper(l)
-	delete(w.fields, "reason") // many events have one
+	delete(w.fields, "reason") // many ordinary events have a reason, so it does not count here
 	if w.fields.first(errorFields...) != nil && len(w.payloadCandidates()) > 0 {
 		return "its body has an error beside a payload, so it may be a wrapper"
 	}

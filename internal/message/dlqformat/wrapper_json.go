@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// A setting names a field of the body as body.FIELD, with more dots for nested ones.
+// A setting such as --error-header or --payload-field names a field of the body as body.FIELD, with more dots for nested
+// ones.
 const (
 	wholeBody  = "body"
 	bodyPrefix = wholeBody + "."
@@ -19,7 +20,8 @@ func isBodyField(name string) bool { return strings.HasPrefix(name, bodyPrefix) 
 // sendsWholeBody reports whether the user has asked that a replay sends the body as it is (--payload-field body).
 func sendsWholeBody() bool { return slices.Contains(InUse().Payload, wholeBody) }
 
-// object has the members of a JSON object byte for byte, by their names in lower case and without separators.
+// object holds the members of a JSON object, with their values byte for byte. Its keys are in lower case and without
+// separators, so that "originalTopic" and "original_topic" are both found as "originaltopic".
 type object map[string]json.RawMessage
 
 var withoutSeparators = strings.NewReplacer("_", "", "-", "")
@@ -27,18 +29,20 @@ var withoutSeparators = strings.NewReplacer("_", "", "-", "")
 // normalName returns a member's name as a key of [object].
 func normalName(name string) string { return withoutSeparators.Replace(strings.ToLower(name)) }
 
-// parseObject leaves out members that are null. It returns no members for anything but an object.
+// parseObject returns the members of a JSON object, except those that are null. For any other text, the result is
+// empty.
 func parseObject(text []byte) object {
 	all := members(text)
 	o := make(object, len(all))
-	for _, name := range slices.Sorted(maps.Keys(all)) {
+	for _, name := range slices.Sorted(maps.Keys(all)) { // sorted, because two names may give the same key
 		o[normalName(name)] = all[name]
 	}
 	return o
 }
 
+// members is like [parseObject], but keeps the names as they are written. It skips a byte order mark.
 func members(text []byte) (all map[string]json.RawMessage) {
-	_ = json.Unmarshal(bytes.TrimPrefix(text, []byte("\ufeff")), &all) // other values have none
+	_ = json.Unmarshal(bytes.TrimPrefix(text, []byte("\ufeff")), &all) // anything but an object has no members
 	maps.DeleteFunc(all, func(_ string, v json.RawMessage) bool { return string(v) == "null" })
 	return all
 }
@@ -70,7 +74,7 @@ func namedField(body []byte, settings []string) json.RawMessage {
 		if !isField {
 			continue
 		}
-		path, _, _ = strings.Cut(path, ":")
+		path, _, _ = strings.Cut(path, ":") // an encoding may follow, as in body.order:base64
 		value := body
 		for name := range strings.SplitSeq(path, ".") {
 			value = members(value)[name]

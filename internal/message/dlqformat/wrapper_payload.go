@@ -12,15 +12,19 @@ import (
 	"unicode/utf8"
 )
 
-// How a string holds a payload. Without either, that is guessed where it is safe.
+// This file extracts the message from a wrapper: a JSON report of a failure, with the message inside (see wrapper.go).
+// Where the field or its encoding is unclear, it refuses the replay, and the user can decide with --payload-field.
+
+// The encodings that a setting can give for a payload in a JSON string. Without one, decode guesses where that is safe.
 const (
 	asText   = "text"
 	asBase64 = "base64"
 )
 
+// payloadSetting matches, for example, "body", "body.meta.order" and "body.order:base64".
 var payloadSetting = regexp.MustCompile(`^body(\.[^.:]+)*(:text|:base64)?$`)
 
-// CheckPayload says why a setting cannot be one of [Custom].Payload.
+// CheckPayload returns an error if setting is not valid in [Custom].Payload.
 func CheckPayload(setting string) error {
 	if !payloadSetting.MatchString(setting) {
 		return fmt.Errorf("write body.FIELD or body, which may end in :text or :base64, not %q", setting)
@@ -28,20 +32,21 @@ func CheckPayload(setting string) error {
 	return nil
 }
 
-// wrapped is the message inside a wrapper.
-type wrapped struct {
+// innerMessage is the message inside a wrapper.
+type innerMessage struct {
 	Payload
-	key string // of its Kafka record, if the letter does not have it
+	key string // the original Kafka key, if the wrapper has it and the dead letter has another
 }
 
 // payloadField is a value that may be the message.
 type payloadField struct {
 	value    json.RawMessage
-	encoding string
-	named    bool
+	encoding string // asText, asBase64, or "" if it is not known
+	named    bool   // the user has named this field
 }
 
-func (w wrapper) unwrap() (m wrapped) {
+// unwrap returns the message with its headers and key, or a refusal.
+func (w wrapper) unwrap() (m innerMessage) {
 	candidates := w.payloadCandidates()
 	switch {
 	case sendsWholeBody() && namedField(w.letter.Body, InUse().Payload) == nil:
@@ -50,43 +55,47 @@ func (w wrapper) unwrap() (m wrapped) {
 	case len(candidates) != 1:
 		m.refusal = "it is a wrapper, and the field with the message is missing, null or unclear"
 		return m
-	case !candidates[0].named && w.mayBeTheMessage():
+	case !candidates[0].named && w.mayBeEventWithError():
 		m.refusal = "its body has other fields beside the error and the payload, so they may be part of the message"
 		return m
 	}
 	field := candidates[0]
-	around := w.fields
+	// The message's headers and key are in the same object as its body. That is the wrapper itself, unless the payload
+	// is a client's whole message.
+	parent := w.fields
 	if inner := parseObject(field.value); !field.named && isClientMessage(inner) {
-		around = inner
+		parent = inner
 		field.value = inner.first("value", "content")
 	}
 	m.Body, m.refusal = field.decode()
-	m.Left = propertyFields(around)
-	m.restoreHeaders(around.first("originalheaders", "headers"))
-	if around["properties"] != nil {
+	m.Left = propertyFields(parent)
+	m.restoreHeaders(parent.first("originalheaders", "headers"))
+	if parent["properties"] != nil {
 		m.Dropped = append(m.Dropped, "the properties in its wrapper")
 	}
-	if key := around.first("originalkey", "key"); key != nil && IsKafkaRecord(w.letter.Headers) {
-		encoded := base64.StdEncoding.EncodeToString(m.Body) == jsonText(field.value)
-		m.restoreKey(key, w.letter.Key, encoded)
+	if key := parent.first("originalkey", "key"); key != nil && IsKafkaRecord(w.letter.Headers) {
+		payloadWasBase64 := base64.StdEncoding.EncodeToString(m.Body) == jsonText(field.value)
+		m.restoreKey(key, w.letter.Key, payloadWasBase64)
 	}
 	return m
 }
 
-// reportField matches the fields that describe a failure, or where it happened.
+// reportField matches the name of a field that describes a failure, such as "lasterror", or where it happened, such as
+// "originaltopic" or "offset". The names are keys of an [object].
 var reportField = regexp.MustCompile(`error|exception|fail|reason|stack|trace|retr(y|ies)|attempt|dlq|deadletter|consumer|` +
 	`^origin.|^(source)?(topic|queue|partition|offset|exchange|routingkey|key|headers|properties|timestamp|group|groupid|service|host|hostname)$`)
 
-// mayBeTheMessage reports whether the error may have been added to an event, as in {...event, error}.
-func (w wrapper) mayBeTheMessage() bool {
+// mayBeEventWithError reports whether the body may be the event itself, to which retry code has added the error, as in
+// JavaScript's {...event, error}. The sign is a field that is neither the payload nor about the failure.
+func (w wrapper) mayBeEventWithError() bool {
 	if w.fields.first(originalFields...) != nil {
 		return false
 	}
 	others := maps.Clone(w.fields)
-	if !(payloadField{value: others["message"]}).isDocument() { // a sentence about the error
+	if !(payloadField{value: others["message"]}).isDocument() { // then it is a sentence about the error
 		delete(others, "message")
 	}
-	for _, setting := range slices.Concat(InUse().Error, InUse().Origin) {
+	for _, setting := range slices.Concat(InUse().Error, InUse().Origin) { // fields that the user has named
 		name, _, _ := strings.Cut(strings.TrimPrefix(setting, bodyPrefix), ".")
 		delete(others, normalName(name))
 	}
@@ -94,6 +103,8 @@ func (w wrapper) mayBeTheMessage() bool {
 	return len(others) > 1 // one is the payload
 }
 
+// payloadCandidates returns the fields that may hold the message: the one that the user has named, or else those of
+// [originalFields], or else those of [payloadFields].
 func (w wrapper) payloadCandidates() (found []payloadField) {
 	for _, setting := range InUse().Payload {
 		if value := namedField(w.letter.Body, []string{setting}); value != nil {
@@ -122,13 +133,15 @@ func (w wrapper) payloadCandidates() (found []payloadField) {
 	return found
 }
 
-// isDocument tells a message from a sentence, an amount or the name of an event.
+// isDocument reports whether the field holds a JSON object or array, perhaps encoded in a string. That distinguishes a
+// message from a sentence, an amount or the name of an event.
 func (f payloadField) isDocument() bool {
 	body, _ := f.decode()
 	return isJSONContainer(f.value) || isJSONContainer(body)
 }
 
-// isClientMessage reports whether o is a whole message as a client of Kafka or amqplib hands it over.
+// isClientMessage reports whether o is a whole message as a client hands it to a handler: amqplib's {content, fields,
+// properties}, or a Kafka record such as {key, value, offset}.
 func isClientMessage(o object) bool {
 	if o["content"] != nil && o["fields"] != nil && o["properties"] != nil {
 		return true
@@ -145,13 +158,14 @@ func isClientMessage(o object) bool {
 	return o.first("key", "value") != nil && o.first("offset", "headers") != nil
 }
 
-// decode returns the bytes that the field stands for, or why they are not known.
+// decode returns the message's bytes, or why they are not known. A string that is valid base64 may also be plain text.
+// Without a given encoding, it is decoded if that yields JSON, and otherwise refused.
 func (f payloadField) decode() (body []byte, refusal string) {
 	if len(f.value) == 0 {
 		return nil, "the message in its wrapper has no value"
 	}
 	if f.value[0] != '"' {
-		return unlessBuffer(f.value), ""
+		return decodeIfBuffer(f.value), ""
 	}
 	text := []byte(jsonText(f.value))
 	decoded, err := base64.StdEncoding.AppendDecode(nil, text)
@@ -171,8 +185,9 @@ func (f payloadField) decode() (body []byte, refusal string) {
 	return text, ""
 }
 
-// unlessBuffer returns value, or the bytes of a Buffer as Node.js writes it.
-func unlessBuffer(value json.RawMessage) []byte {
+// decodeIfBuffer returns the bytes of a Buffer as Node.js writes it, {"type":"Buffer","data":[104,105]}, and any other
+// value as it is.
+func decodeIfBuffer(value json.RawMessage) []byte {
 	var data []byte
 	o := members(value)
 	isBuffer := len(o) == 2 && jsonText(o["type"]) == "Buffer"
@@ -182,7 +197,8 @@ func unlessBuffer(value json.RawMessage) []byte {
 	return value
 }
 
-// NeedsPayloadField reports whether l is refused until [Custom].Payload says where its message is.
+// NeedsPayloadField reports whether a replay refuses l until the user says where its message is, or how it is encoded,
+// with [Custom].Payload.
 func NeedsPayloadField(l DeadLetter) bool {
 	if PayloadOf(l).unclear || wrapperRefusal(l) != "" {
 		return true

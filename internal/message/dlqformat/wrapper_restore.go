@@ -11,24 +11,30 @@ import (
 	"unicode/utf8"
 )
 
+// A wrapper (a JSON report of a failure, with the message inside) may also have saved the message's headers and Kafka
+// key. This file restores them for a replay, and notes what it cannot restore.
+
+// propertyFields returns the fields of o that look like properties of a message. A replay does not restore them.
 func propertyFields(o object) []string {
 	names := []string{"basicproperties", "messageproperties", "type", "messagetype", "contenttype", "correlationid", "messageid", "replyto"}
 	return slices.DeleteFunc(names, func(name string) bool { return o[name] == nil })
 }
 
-// restorable leaves out names in capitals, with which RabbitMQ and RocketMQ route a message.
+// restorable matches the name of a header that a replay may restore. It needs a lower-case letter, because RabbitMQ and
+// RocketMQ route a message by names in capitals, such as CC.
 var restorable = regexp.MustCompile(`^[\w.-]{0,100}[a-z][\w.-]{0,100}$`)
 
-func (m *wrapped) restoreHeaders(saved json.RawMessage) {
+// restoreHeaders sets m.Headers from the JSON object in which the wrapper has saved them.
+func (m *innerMessage) restoreHeaders(saved json.RawMessage) {
 	all := members(saved)
-	lost := all == nil && saved != nil && string(saved) != "[]"
+	lost := all == nil && saved != nil && string(saved) != "[]" // the headers are saved, but not as an object
 	m.Headers = map[string]any{}
 	for name, value := range all {
 		isReserved := CheckName(name) != nil || strings.HasPrefix(strings.ToLower(name), "nats-")
 		if isReserved || FailureField(name) { // these are not the producer's data, so they do not count as lost
 			continue
 		}
-		text := cmp.Or(jsonText(value), string(unlessBuffer(value)))
+		text := cmp.Or(jsonText(value), string(decodeIfBuffer(value)))
 		hasSeparator := strings.ContainsAny(text, "\r\n\x01\x02") // those of headers on NATS and on RocketMQ
 		isListOrTable := text == string(value) && isJSONContainer(value)
 		switch {
@@ -47,17 +53,18 @@ func (m *wrapped) restoreHeaders(saved json.RawMessage) {
 	}
 }
 
-// restoreKey is told whether the payload was in base64, because then the key may be, too.
-func (m *wrapped) restoreKey(saved json.RawMessage, own string, encoded bool) {
+// restoreKey sets m.key from the key that the wrapper has saved, unless the dead letter's own key is the same or is
+// binary. If the payload was in base64, the key may be too, and a key that fits both readings is dropped.
+func (m *innerMessage) restoreKey(saved json.RawMessage, ownKey string, payloadWasBase64 bool) {
 	key, _ := payloadField{value: saved, encoding: asText}.decode()
 	decoded, err := base64.StdEncoding.AppendDecode(nil, key)
 	isBase64 := err == nil
-	isOwnKeyInBase64 := isBase64 && string(decoded) == own
-	letterHasKey := string(key) == own || isOwnKeyInBase64 || strings.HasPrefix(own, BinaryKeyPrefix)
-	if len(key) == 0 || letterHasKey {
+	isOwnKeyInBase64 := isBase64 && string(decoded) == ownKey
+	keepsOwnKey := string(key) == ownKey || isOwnKeyInBase64 || strings.HasPrefix(ownKey, BinaryKeyPrefix)
+	if len(key) == 0 || keepsOwnKey {
 		return
 	}
-	mayBeEncoded := encoded && isBase64
+	mayBeEncoded := payloadWasBase64 && isBase64
 	wasBinary := bytes.ContainsRune(key, utf8.RuneError)
 	if mayBeEncoded || wasBinary || len(key) > MaxRoute {
 		m.Dropped = append(m.Dropped, "the key in its wrapper")

@@ -15,6 +15,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/typed"
 )
 
+// This file evaluates a comparison, such as body.qty>1. A path can lead to several values, as in a list. Where a value
+// is hidden from the user or cannot be read, the result may be [Unknown]. Start with [Message.compare].
+
 // treeOf returns headers as a tree. format writes a single value.
 func treeOf(headers any, format func(any) string) *content.Value {
 	v := &content.Value{Kind: content.List}
@@ -42,6 +45,7 @@ func treeOf(headers any, format func(any) string) *content.Value {
 
 var errHidden = errors.New("the compared value is hidden")
 
+// bodyTree parses the body, at most once. If the whole body is hidden, it returns an error.
 func (m *Message) bodyTree() (*content.Value, error) {
 	if m.tree == nil {
 		m.tree = sync.OnceValues(func() (*content.Value, error) {
@@ -54,7 +58,11 @@ func (m *Message) bodyTree() (*content.Value, error) {
 	return m.tree()
 }
 
-// eachCompared visits the values that a comparison names. It returns an error if there is none, but the body may have some.
+// eachCompared visits the values that a comparison's path leads to. It returns an error if it finds none, but the body
+// may have some that cannot be read.
+//
+// A path without "body." or "header." is looked up in the headers and at the top of the body. If neither has it, it is
+// looked up at every depth.
 func (m *Message) eachCompared(c *Node, visit func(*content.Value)) error {
 	var found, unreadable bool
 	each := func(v *content.Value) {
@@ -94,6 +102,8 @@ func (m *Message) eachCompared(c *Node, visit func(*content.Value)) error {
 	return err
 }
 
+// compare evaluates a comparison. One value that satisfies it is enough. But != needs some value, and none that is
+// equal.
 func (m *Message) compare(c *Node) Result {
 	var found, holds bool
 	var doubt error
@@ -101,7 +111,7 @@ func (m *Message) compare(c *Node) Result {
 		found = true
 		if !holds {
 			var err error
-			holds, err = c.holdsFor(v)
+			holds, err = c.satisfiedBy(v)
 			doubt = cmp.Or(doubt, err)
 		}
 	})
@@ -109,20 +119,20 @@ func (m *Message) compare(c *Node) Result {
 		doubt = cmp.Or(m.Body().Problem, doubt)
 	}
 	if err := cmp.Or(missing, doubt); err != nil && !holds {
-		return m.unknown(err)
+		return m.noteUnknown(err)
 	}
 	return If(found && holds != (c.operator == "!="))
 }
 
-// holdsFor compares one value, or says why it cannot. It reads != as =.
-func (n *Node) holdsFor(v *content.Value) (bool, error) {
+// satisfiedBy compares one value, or says why it cannot. It reads != as =.
+func (n *Node) satisfiedBy(v *content.Value) (bool, error) {
 	switch scalar := v.Scalar(); {
 	case v.Kind == content.Unreadable:
 		return false, content.ErrField
 	case scalar != nil && scalar.Hidden():
 		return false, errHidden
 	case scalar != nil:
-		return n.holds(scalar), nil
+		return n.satisfiedByScalar(scalar), nil
 	case n.Wild() && n.Value == "*":
 		return true, nil
 	case n.Value == "null", strings.HasSuffix(n.Name, "*"):
@@ -137,7 +147,8 @@ var (
 	isoDate      = regexp.MustCompile(`^\d{4}-\d\d-\d\d`)
 )
 
-func (n *Node) holds(v *content.Value) bool {
+// satisfiedByScalar is [Node.satisfiedBy] for a single value.
+func (n *Node) satisfiedByScalar(v *content.Value) bool {
 	text := v.Text
 	if v.Kind == content.String && v.Encoded != "" && n.number != nil && text != n.Value {
 		text = v.Encoded
@@ -145,22 +156,23 @@ func (n *Node) holds(v *content.Value) bool {
 	switch {
 	case n.Wild():
 		return v.Kind != content.Null && n.pattern.MatchString(text)
-	case n.orders():
+	case n.comparesOrder():
 	case text == n.Value, v.Encoded != "" && v.Encoded == n.Value:
 		return true
-	case !n.equalsByValue(v):
+	case !n.mayEqualByValue(v):
 		return false
 	}
 	order, ok := n.orderOf(text)
 	return ok && strings.IndexByte(n.operator, "<=>"[order+1]) >= 0
 }
 
-// equalsByValue reports whether v may be equal although its text differs, as 99.50 and 99.5 are.
-func (n *Node) equalsByValue(v *content.Value) bool {
+// mayEqualByValue reports whether v may be equal although its text differs, as 99.50 and 99.5 are.
+func (n *Node) mayEqualByValue(v *content.Value) bool {
 	return v.Kind == content.Number || isoDate.MatchString(v.Text) ||
 		v.Kind == content.Untyped && plainDecimal.MatchString(v.Text) && plainDecimal.MatchString(n.Value)
 }
 
+// orderOf compares text with the condition's date or number. ok is false if the two are not of the same type.
 func (n *Node) orderOf(text string) (order int, ok bool) {
 	if n.isDate {
 		at, ok := timetext.AnyDate(text)

@@ -18,7 +18,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/searchindex"
 )
 
-// Condition is words, a field with its value, or a comparison.
+// This file reads one condition of a filter. People paste ids, URLs and errors into a search, and those should count as
+// plain words. But a filter also selects what is discarded, so anything that could be misread is refused, with a hint.
+
+// Condition is a leaf of a filter: words, a field with its value, or a comparison.
 type Condition struct {
 	Name   string // of a field, or the path of a comparison
 	Value  string // without quotes
@@ -39,11 +42,18 @@ type Condition struct {
 func (c *Condition) Wild() bool { return c.pattern != nil }
 
 var (
-	fieldNames   = slices.Concat(strings.Fields("queue place broker group reason state number upto after since before id"), fields.Names(fields.Filter), []string{"error", "replay"})
+	fieldNames = slices.Concat(
+		strings.Fields("queue place broker group reason state number upto after since before id"),
+		fields.Names(fields.Filter),
+		[]string{"error", "replay"},
+	)
+
+	// singleValued are the fields of which a message has only one value, and which give no alternatives if repeated.
 	singleValued = append(fields.Names(fields.Single), "id")
 )
 
-// LiteralBackslashes keeps the letter after a backslash, which the tokenizer would read as an escape.
+// LiteralBackslashes prepares a text in which a backslash is no escape. The tokenizer would read the \t of C:\temp as a
+// tab, and find the word "emp".
 var LiteralBackslashes = strings.NewReplacer(`\\`, " ", `\n`, " n", `\r`, " r", `\t`, " t")
 
 const (
@@ -72,6 +82,7 @@ var (
 	mistypedField  = regexp.MustCompile(`^[+']*([A-Za-z]+):\S`)
 )
 
+// condition reads one condition, and checks it.
 func (p *parser) condition() (*Node, error) {
 	n := &Node{Kind: Words, Condition: Condition{start: p.at, Negated: p.negated}}
 	p.readName(n)
@@ -88,29 +99,30 @@ func (p *parser) condition() (*Node, error) {
 		p.wildcards += strings.Count(n.Value, "*") + strings.Count(n.Value, "?")
 	}
 	if n.Kind != Field || n.Is("error") {
-		p.reads++
+		p.searches++
 	}
 	switch {
 	case p.wildcards > MaxWildcards:
 		return nil, errWildcards
-	case p.reads > MaxWords:
+	case p.searches > MaxWords:
 		return nil, fmt.Errorf("a filter has at most %d words and comparisons", MaxWords)
-	case !n.quoted && n.Is("queue") && isListOfNames(n.Value):
+	case !n.quoted && n.Is("queue") && isListOfTopics(n.Value):
 		return nil, fmt.Errorf("%.60s is a list or a pattern: for Kafka's topics, put it in double quotes, as in %s. For several queues, write queue:a OR queue:b",
 			n.Text, `queue:"orders,payments/audit"`)
 	case !n.quoted && n.hasForeignOperator():
 		return nil, fmt.Errorf("%.60s has an operator that filters do not know: they have -a, a OR b, a*, field:a, and name=1 with = != < <= > >=. %s", n.Text, quoteHint)
 	case n.Kind == Field:
-		return n, n.checkField(p.now)
+		return n, n.finishField(p.now)
 	case n.Kind == Comparison:
-		return n, n.checkComparison()
+		return n, n.finishComparison()
 	}
-	return n, n.checkWords()
+	return n, n.finishWords()
 }
 
 var errWildcards = fmt.Errorf("a filter has at most %d wildcards", MaxWildcards)
 
-// readName takes what comes before the value of a field or a comparison.
+// readName reads what comes before the value of a field or a comparison, and sets the kind of n. Before words, it reads
+// nothing.
 func (p *parser) readName(n *Node) {
 	rest := p.rest()
 	if m := fieldStart.FindStringSubmatch(rest); m != nil {
@@ -135,7 +147,7 @@ func (p *parser) readName(n *Node) {
 
 var operatorSpellings = strings.NewReplacer(" ", "", "==", "=", ":", "=", "<>", "!=")
 
-// readValue takes a text in quotes, or one up to a space or to a ) that it has not opened.
+// readValue reads the value as it was typed, and notes in n whether it is in quotes.
 func (p *parser) readValue(n *Node) string {
 	rest, open := p.rest(), 0
 	end := len(quotedValue.FindString(rest))
@@ -153,7 +165,7 @@ func (p *parser) readValue(n *Node) string {
 		if end < 0 {
 			end = len(rest)
 		}
-		if _, date := n.dateIn(rest[:end]); date || n.Is("since", "before") {
+		if _, date := n.comparedDate(rest[:end]); date || n.Is("since", "before") {
 			end += len(restOfTime.FindString(rest[end:]))
 		}
 	}
@@ -161,13 +173,15 @@ func (p *parser) readValue(n *Node) string {
 	return rest[:end]
 }
 
-func (n *Node) dateIn(text string) (time.Time, bool) {
+// comparedDate reads text as a date, if n is a comparison. A text that is also a number counts as a number.
+func (n *Node) comparedDate(text string) (time.Time, bool) {
 	if n.Kind != Comparison || content.ParseNumber(text) != nil {
 		return time.Time{}, false
 	}
 	return timetext.AnyDate(text)
 }
 
+// setValue sets Value from the typed text, and compiles its pattern if it has wildcards.
 func (n *Node) setValue(raw string) error {
 	wrong := fmt.Errorf("the quotes of %.60s are wrong: close them, and write a backslash twice", raw)
 	if !n.quoted {
@@ -175,7 +189,7 @@ func (n *Node) setValue(raw string) error {
 		if raw[0] == '"' {
 			return wrong
 		}
-		return n.compile(n.expression(raw), n.hasWildcards())
+		return n.compile(n.globToRegexp(raw), n.hasWildcards())
 	}
 	var value, expression strings.Builder
 	wild := false
@@ -189,7 +203,7 @@ func (n *Node) setValue(raw string) error {
 		value.WriteString(text)
 		if len(piece) == 1 || n.Is("queue", "place", "broker") {
 			wild = wild || strings.ContainsAny(text, "*?")
-			expression.WriteString(n.expression(text))
+			expression.WriteString(n.globToRegexp(text))
 		} else {
 			expression.WriteString(regexp.QuoteMeta(text))
 		}
@@ -198,6 +212,7 @@ func (n *Node) setValue(raw string) error {
 	return n.compile(expression.String(), wild)
 }
 
+// hasWildcards reports whether a value without quotes has a * or ? that is meant as a wildcard.
 func (n *Node) hasWildcards() bool {
 	switch {
 	case n.Kind == Words:
@@ -208,18 +223,22 @@ func (n *Node) hasWildcards() bool {
 	return strings.ContainsAny(n.Value, "*?")
 }
 
+// These turn the wildcards that regexp.QuoteMeta has escaped into expressions. The first pair skips an escaped
+// backslash. In words, a wildcard does not reach across a space or the punctuation around a value.
 var (
 	wordWildcards  = strings.NewReplacer(`\\`, `\\`, `\*`, `[^\s"<>,]*`, `\?`, `[^\s"<>,]`)
 	valueWildcards = strings.NewReplacer(`\\`, `\\`, `\*`, `.*`, `\?`, `.`)
 )
 
-func (n *Node) expression(glob string) string {
+func (n *Node) globToRegexp(glob string) string {
 	if n.Kind == Words {
 		return wordWildcards.Replace(regexp.QuoteMeta(glob))
 	}
 	return valueWildcards.Replace(regexp.QuoteMeta(glob))
 }
 
+// compile sets the pattern for a value with wildcards. The kind of condition decides how much of a text the expression
+// must match, and whether case matters.
 func (n *Node) compile(expression string, wild bool) (err error) {
 	const edge = `(?:^|$|[^\pL\pN]|[\p{Han}\p{Hiragana}\p{Katakana}\p{Thai}])`
 	switch {
@@ -240,8 +259,9 @@ func (n *Node) compile(expression string, wild bool) (err error) {
 	return err
 }
 
-// isListOfNames recognises a,b/group and ^a/group among the values that need quotes.
-func isListOfNames(value string) bool {
+// isListOfTopics recognises a Kafka queue whose group reads a list or a pattern of topics, such as a,b/group or
+// ^a/group. Without quotes, such a name looks as if it had an operator.
+func isListOfTopics(value string) bool {
 	topics, _, hasGroup := strings.Cut(value, "/")
 	return hasGroup && queuename.IsSeveralTopics(topics) && foreignInValue.MatchString(value)
 }
@@ -260,7 +280,8 @@ func (n *Node) hasForeignOperator() bool {
 	}
 }
 
-func (n *Node) checkWords() error {
+// finishWords checks the words of a condition, and sets Phrase.
+func (n *Node) finishWords() error {
 	phrase := searchindex.Phrase(LiteralBackslashes.Replace(n.Value))
 	switch {
 	case len(phrase) == 0:
@@ -273,7 +294,8 @@ func (n *Node) checkWords() error {
 	return nil
 }
 
-func (n *Node) checkField(now time.Time) (err error) {
+// finishField checks the name and the value of a field, and brings the value into its standard form.
+func (n *Node) finishField(now time.Time) (err error) {
 	switch {
 	case n.Is("team"): // it is not among fieldNames, so team=x stays a comparison
 	case n.Is("state") && n.Value == "failed":
@@ -308,9 +330,12 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 	return time.Time{}, fmt.Errorf("%.60q is not a time: %swrite 90m, 3d, 2026-12-17 or 2026-12-17T03:00:00Z", text, timetext.Ambiguity(text))
 }
 
+// pathPiece matches a quoted name or an index in a path.
 var pathPiece = regexp.MustCompile(inQuotes + `|\[(\d+|\*)?\]`)
 
-func (n *Node) checkComparison() error {
+// finishComparison checks a comparison, brings its path into the standard form, and reads its value as a number or a
+// date.
+func (n *Node) finishComparison() error {
 	if n.source == "" && slices.Contains(fieldNames, n.Name) {
 		return fmt.Errorf("%.60s can mean two things: write %s:VALUE or -%[2]s:VALUE for the message's own, or body.%[2]s or header.%[2]s", n.Text, n.Name)
 	}
@@ -324,11 +349,12 @@ func (n *Node) checkComparison() error {
 		return fmt.Errorf("%.60s needs a path of 1 to %d names, as in body.customer.id=42", n.Text, maxDepth)
 	}
 	n.number = content.ParseNumber(n.Value)
-	n.Time, n.isDate = n.dateIn(n.Value)
-	if n.orders() && n.number == nil && !n.isDate {
+	n.Time, n.isDate = n.comparedDate(n.Value)
+	if n.comparesOrder() && n.number == nil && !n.isDate {
 		return fmt.Errorf("%.60s: %s needs a number or a date. %s", n.Text, n.operator, quoteHint)
 	}
 	return nil
 }
 
-func (n *Node) orders() bool { return strings.ContainsAny(n.operator, "<>") }
+// comparesOrder reports whether the operator is one of < <= > >=.
+func (n *Node) comparesOrder() bool { return strings.ContainsAny(n.operator, "<>") }

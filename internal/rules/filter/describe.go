@@ -8,6 +8,7 @@ import (
 // Describe says in words what a filter selects, as a clause that can follow "messages where".
 func (n *Node) Describe() string { return n.describe(false, false) }
 
+// describe moves each negation down to the conditions. If nested is true, it puts several clauses in parentheses.
 func (n *Node) describe(negated, nested bool) string {
 	children, joint := n.Children, " or "
 	switch n.Kind {
@@ -39,12 +40,19 @@ func (n *Node) describe(negated, nested bool) string {
 }
 
 var (
+	// subjects has the words for the fields whose own names do not fit into a sentence.
 	subjects = map[string]string{
-		"place": "parked or dead-letter queue", "key": "routing key", "replay": "replay id", "upto": "number", "after": "number", "since": "failure", "before": "failure",
+		"place": "parked or dead-letter queue", "key": "routing key", "replay": "replay id",
+		"upto": "number", "after": "number", "since": "failure", "before": "failure",
 	}
+
+	// relations has the words before a value, by operator or by field.
 	relations = map[string]string{
-		">": "above ", ">=": "at least ", "<": "below ", "<=": "at most ", "!=": "present and not ", "upto": "at most ", "after": "above ", "since": "at or after ", "before": "before ",
+		">": "above ", ">=": "at least ", "<": "below ", "<=": "at most ", "!=": "present and not ",
+		"upto": "at most ", "after": "above ", "since": "at or after ", "before": "before ",
 	}
+
+	// sources has the words before a comparison's path.
 	sources = map[string]string{"body": "body field ", "header": "header ", "": "body field or header "}
 )
 
@@ -67,6 +75,8 @@ func (n *Node) describeCondition(negated bool) string {
 	return "the " + n.Name + is + value
 }
 
+// describeComparison words the operator and the value. A negated comparison also selects the messages that lack the
+// field.
 func (n *Node) describeComparison(negated bool) string {
 	anyValue := n.operator == "=" && n.Wild() && n.Value == "*"
 	switch {

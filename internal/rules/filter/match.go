@@ -35,7 +35,7 @@ func If(matches bool) Result {
 	return No
 }
 
-// Eval combines the results of the conditions.
+// Eval evaluates the filter. test gives the result of each condition.
 func (n *Node) Eval(test func(*Node) Result) (r Result) {
 	switch n.Kind {
 	case Not:
@@ -83,12 +83,13 @@ type Message struct {
 	tree  func() (*content.Value, error)
 }
 
-func (m *Message) unknown(cause error) Result {
+// noteUnknown records the cause in Doubt, and returns Unknown.
+func (m *Message) noteUnknown(cause error) Result {
 	m.Doubt = cmp.Or(m.Doubt, cause)
 	return Unknown
 }
 
-// Test is the argument for [Node.Eval].
+// Test evaluates one condition for the message. Pass it to [Node.Eval].
 func (m *Message) Test(c *Node) Result {
 	switch {
 	case c.Kind == Comparison:
@@ -98,7 +99,7 @@ func (m *Message) Test(c *Node) Result {
 	case !c.Is("since", "before"):
 		return If(m.Field(c))
 	case m.FailedAt.IsZero():
-		return m.unknown(ErrUndated)
+		return m.noteUnknown(ErrUndated)
 	}
 	return If(m.FailedAt.Before(c.Time) == c.Is("before"))
 }
@@ -119,14 +120,16 @@ func (n *Node) Matches(values ...string) bool {
 	})
 }
 
-// MatchesQueue is [Node.Matches] for the name of a queue on one broker. An exact name also matches in another spelling,
-// while a pattern sees only the name that is given here.
+// MatchesQueue is [Node.Matches] for the name of a queue on one broker. Some brokers have several spellings of a
+// queue's name, and names lists those. An exact name matches in any spelling, while a pattern sees only the one that is
+// given here.
 func (n *Node) MatchesQueue(names resolve.Table, broker, queue string) bool {
 	return n.Matches(queue) || !n.Wild() && names.Means(broker, n.Value, queue)
 }
 
-// MatchesSource is [Node.MatchesQueue] for a filter that selects messages. A negated topic also matches its groups, so
-// that NOT queue:orders leaves the messages of orders/billing alone. That can only narrow a change.
+// MatchesSource is [Node.MatchesQueue] for a filter that selects messages. A negated topic also matches its consumer
+// groups, so that NOT queue:orders leaves the messages of orders/billing alone. That can only narrow a replay or
+// discard.
 func (n *Node) MatchesSource(names resolve.Table, broker, queue string) bool {
 	isExcludedGroup := n.Negated && !n.Wild() && names.IsGroupOf(broker, n.Value, queue)
 	return isExcludedGroup || n.MatchesQueue(names, broker, queue)
@@ -146,7 +149,8 @@ func unescaped(text string) string {
 	})
 }
 
-// hasWords cannot say No of a body that was not read in full.
+// hasWords searches the message's texts. If the words are not found, and the body was not searched in full, the result
+// is Unknown.
 func (m *Message) hasWords(c *Node) Result {
 	for i, text := range m.Texts() {
 		if c.Wild() && c.pattern.MatchString(unescaped(text)) || !c.Wild() && hasPhrase(m.wordsOf(i, text), c.Phrase) {
@@ -155,14 +159,15 @@ func (m *Message) hasWords(c *Node) Result {
 	}
 	switch body := m.Body(); {
 	case body.Unread() != nil:
-		return m.unknown(body.Unread())
+		return m.noteUnknown(body.Unread())
 	case m.Searched > 0 && len(body.Text) > m.Searched:
-		return m.unknown(fmt.Errorf("only the first %d KiB of its body are searched for words", m.Searched>>10))
+		return m.noteUnknown(fmt.Errorf("only the first %d KiB of its body are searched for words", m.Searched>>10))
 	}
 	return No
 }
 
-// wordsOf remembers the words of a short text, since a filter may have many alternatives.
+// wordsOf yields the words of text, which is number i of Texts. It caches them unless the text is very long, since a
+// filter may have many conditions.
 func (m *Message) wordsOf(i int, text string) iter.Seq[searchindex.Term] {
 	const short = 1 << 20
 	if len(text) > short {
@@ -179,6 +184,7 @@ func (m *Message) wordsOf(i int, text string) iter.Seq[searchindex.Term] {
 	return slices.Values(m.words[i])
 }
 
+// hasPhrase slides a window over words, and reports whether it ever equals phrase.
 func hasPhrase(words iter.Seq[searchindex.Term], phrase []searchindex.Term) bool {
 	last := make([]searchindex.Term, len(phrase))
 	for word := range words {

@@ -9,10 +9,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
 
-// WithLiterals adds a second, unescaped form of texts that are not JSON. They may quote JSON, or name C:\temp.
+// WithLiterals returns the texts of a message with further forms in which words are to be found. The tokenizer reads a
+// backslash as an escape of JSON. A text that is not JSON may quote JSON, but may also name C:\temp, so it is searched
+// both ways.
 func WithLiterals(texts []string) []string {
 	for _, text := range texts {
-		if line := fingerprint.RewordedLine(text); line != "" { // people search for what a list shows
+		if line := fingerprint.RewordedLine(text); line != "" { // a list rewords some errors, and people search for that
 			texts = append(texts, line)
 		}
 		if strings.Contains(text, `\`) && utf8.ValidString(text) && !json.Valid([]byte(text)) {
@@ -22,7 +24,8 @@ func WithLiterals(texts []string) []string {
 	return texts
 }
 
-// ReasonOf returns the value of the field reason: why m was parked, or why it has no such reason.
+// ReasonOf returns what the field reason: sees of m. That is parked, the reason for which Holdfast has moved m to a
+// failure queue, or else a word that says why there is none.
 func ReasonOf(m *broker.Stored, parked broker.Reason) string {
 	switch {
 	case m.CaptureErr != nil:

@@ -1,7 +1,12 @@
-// Package filter is the language that selects messages, on a broker and in the failure store. See docs/reference/filters.md.
+// Package filter is the language that selects failed messages, on a broker and in the failure store. A filter such as
 //
-// OR binds more tightly than a space. So a filter is a list of parts that must all match, and a part that is added to
-// its text holds for every alternative.
+//	queue:orders since:2h "no funds" -header.tenant=acme (INV-10* OR body.qty>1)
+//
+// has conditions of three kinds: words, fields and comparisons. See docs/reference/filters.md. Start with [Parse] and
+// [Node], and then [Node.Eval] and [Message]. write.go builds and rewrites the text of filters.
+//
+// OR binds more tightly than a space. So a filter is a list of parts that must all match, and a part that is appended
+// to its text narrows every alternative.
 package filter
 
 import (
@@ -20,22 +25,24 @@ type Kind int
 
 // The kinds. The first three have children, and the others are conditions.
 const (
-	All Kind = iota
-	Any
-	Not
-	Words
-	Field
-	Comparison
+	All        Kind = iota // a b, or a AND b
+	Any                    // a OR b
+	Not                    // -a, or NOT a
+	Words                  // bank, or "no funds"
+	Field                  // queue:orders
+	Comparison             // body.qty>1
 )
 
 // Node is a filter, or a part of one.
 type Node struct {
-	Kind     Kind
-	Children []*Node
-	Text     string // as it was typed, with its parentheses
-	Condition
+	Kind      Kind
+	Children  []*Node
+	Text      string // as it was typed, with its parentheses
+	Condition        // zero unless Kind is Words, Field or Comparison
 
-	merged []*Node // the children of All, with the values of a repeated field as one Any
+	// merged is what a node of the kind All evaluates: its Children, with a repeated field such as queue:a queue:b
+	// turned into one Any.
+	merged []*Node
 }
 
 // The limits of a filter.
@@ -46,12 +53,17 @@ const (
 	maxDepth     = 32
 )
 
+// parser reads a filter by recursive descent:
+//
+//	all           alternatives, separated by spaces or AND
+//	alternatives  operands, separated by OR
+//	operand       a negated operand, all in parentheses, or a condition
 type parser struct {
-	text                    string
-	at                      int
-	now                     time.Time
-	depth, wildcards, reads int
-	negated                 bool // what comes next is under an odd number of negations
+	text                       string
+	at                         int
+	now                        time.Time
+	depth, wildcards, searches int
+	negated                    bool // what comes next is under an odd number of negations
 }
 
 // Parse reads a filter. The result is of the kind [All], and its children are the parts. Ages count back from now.
@@ -85,8 +97,8 @@ func (p *parser) skipSpace() {
 	p.at = len(p.text) - len(strings.TrimLeftFunc(p.rest(), unicode.IsSpace))
 }
 
-// keyword takes word if it comes next.
-func (p *parser) keyword(word string) bool {
+// takeKeyword skips word if it comes next, and reports whether it did.
+func (p *parser) takeKeyword(word string) bool {
 	after, ok := strings.CutPrefix(strings.TrimLeftFunc(p.rest(), unicode.IsSpace), word)
 	ok = ok && (endsPart(after) || after[0] == '(')
 	if ok {
@@ -95,14 +107,16 @@ func (p *parser) keyword(word string) bool {
 	return ok
 }
 
+// endsPart reports whether rest is empty, or begins with a space or a closing parenthesis.
 func endsPart(rest string) bool {
 	return rest == "" || rest[0] == ')' || strings.TrimLeftFunc(rest, unicode.IsSpace) != rest
 }
 
+// all reads parts up to the end of the text, or up to a closing parenthesis.
 func (p *parser) all() (*Node, error) {
 	n, afterOr := &Node{Kind: All}, false
 	for p.skipSpace(); !endsPart(p.rest()); p.skipSpace() {
-		and := len(n.Children) > 0 && p.keyword("AND")
+		and := len(n.Children) > 0 && p.takeKeyword("AND")
 		part, or, err := p.alternatives()
 		if err != nil {
 			return nil, err
@@ -116,11 +130,13 @@ func (p *parser) all() (*Node, error) {
 	return n, n.mergeRepeated()
 }
 
+// mergeRepeated fills in n.merged. Some fields may be repeated to give alternatives, as in queue:a queue:b. It refuses
+// two values for another field of which a message has only one, as in id:a id:b, since that could match nothing.
 func (n *Node) mergeRepeated() error {
 	seen := map[string]*Node{}
 	for i, c := range n.Children {
 		switch first := seen[c.Name]; {
-		case n.hasSmallKeyword(i):
+		case n.isLowerCaseKeyword(i):
 			return fmt.Errorf("write %s in capitals. %s", strings.ToUpper(c.Text), quoteHint)
 		case c.Is("queue", "place", "broker", "team", "group", "reason", "state", "number"):
 			if first != nil {
@@ -140,15 +156,17 @@ func (n *Node) mergeRepeated() error {
 	return nil
 }
 
-// hasSmallKeyword notices "not qty=1", which would select the opposite. Among words, "not" is a word.
-func (n *Node) hasSmallKeyword(i int) bool {
+// isLowerCaseKeyword reports whether child i is "or", "and" or "not" before a comparison. Read as a word, the "not" of
+// "not qty=1" would select the opposite of what was meant. Before other words, it is just a word.
+func (n *Node) isLowerCaseKeyword(i int) bool {
 	return slices.Contains([]string{"or", "and", "not"}, n.Children[i].Text) && i+1 < len(n.Children) && n.Children[i+1].Kind == Comparison
 }
 
+// alternatives reads one operand, or several with OR between them.
 func (p *parser) alternatives() (n *Node, several bool, err error) {
 	p.skipSpace()
 	start, n := p.at, &Node{Kind: Any}
-	for more := true; more; more = p.keyword("OR") {
+	for more := true; more; more = p.takeKeyword("OR") {
 		child, err := p.operand()
 		if err != nil {
 			return nil, false, err
@@ -167,6 +185,7 @@ var (
 	negativeNumber = regexp.MustCompile(`^-[\d.]+($|[\s)])`)
 )
 
+// operand reads one operand, and records its text.
 func (p *parser) operand() (n *Node, err error) {
 	p.skipSpace()
 	start := p.at
@@ -174,11 +193,11 @@ func (p *parser) operand() (n *Node, err error) {
 	switch rest := p.rest(); {
 	case p.depth > maxDepth:
 		err = fmt.Errorf("a filter is nested at most %d deep", maxDepth)
-	case endsPart(rest), p.keyword("OR"), p.keyword("AND"):
+	case endsPart(rest), p.takeKeyword("OR"), p.takeKeyword("AND"):
 		err = errors.New("a condition is missing beside OR, AND or NOT. " + quoteHint)
 	case negativeNumber.MatchString(rest):
 		err = fmt.Errorf("%.60s may be a negative number: to leave a number out, write NOT before it. %s", strings.Fields(rest)[0], quoteHint)
-	case negationSign.MatchString(rest), p.keyword("NOT"):
+	case negationSign.MatchString(rest), p.takeKeyword("NOT"):
 		p.at = max(p.at, start+1)
 		p.negated = !p.negated
 		n, err = p.operand()
@@ -215,10 +234,12 @@ func (p *parser) parentheses() (*Node, error) {
 
 // Conditions yields the conditions in n, in the order of the text.
 func (n *Node) Conditions() iter.Seq[*Node] {
-	return func(yield func(*Node) bool) { n.Contains(func(c *Node) bool { return !yield(c) }) }
+	return func(yield func(*Node) bool) {
+		n.Contains(func(c *Node) bool { return !yield(c) }) // Contains stops at the first true
+	}
 }
 
-// Contains reports whether is holds for a condition in n.
+// Contains reports whether some condition in n satisfies match.
 func (n *Node) Contains(is func(*Node) bool) bool {
 	if n.Kind >= Words {
 		return is(n)
@@ -234,7 +255,7 @@ func (n *Node) Only(fields ...string) bool {
 	return !n.Contains(func(c *Node) bool { return !c.Is(fields...) })
 }
 
-// Values returns the values of field:a or field:a OR field:b, and nil for anything else.
+// Values returns the values if n has the form field:a, or field:a OR field:b. For anything else, it returns nil.
 func (n *Node) Values(field string) (all []string) {
 	if n.Is(field) {
 		return []string{n.Value}

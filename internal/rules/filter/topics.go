@@ -8,20 +8,26 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 )
 
-// NameGroups replaces each topic that a filter requires by its groups among queues. A change never takes a topic for its
-// groups, so a command that a list suggests has to name them.
+// On Kafka, a queue is one consumer group of a topic, and is named TOPIC/GROUP. A group that reads a list of topics has
+// one queue for all of them, named */GROUP. People often write just the topic in a filter. This file deals with that.
+
+// NameGroups replaces each topic that a filter requires by those of queues that are its groups. A list of messages
+// takes a topic for all its groups, but a replay or discard does not. So a command that a list suggests has to name the
+// groups.
 func NameGroups(text string, queues []string) string {
 	root, err := Parse(text, time.Now())
 	if err != nil {
 		return text
 	}
 	queues = slices.Compact(slices.Sorted(slices.Values(queues)))
-	for _, part := range slices.Backward(root.Children) {
+	for _, part := range slices.Backward(root.Children) { // backwards, so that the offsets stay valid
 		if part.Values("queue") == nil {
 			continue
 		}
+		// Repeated queue: parts are alternatives to each other. A part that is one of them must not turn into an OR,
+		// which would have to match in addition to the others.
 		separator := " OR "
-		if part.Is("queue") && !strings.HasPrefix(part.Text, "(") { // it stays an alternative to a repeated queue:
+		if part.Is("queue") && !strings.HasPrefix(part.Text, "(") {
 			separator = " "
 		}
 		for _, c := range slices.Backward(slices.Collect(part.Conditions())) {
@@ -37,8 +43,8 @@ func NameGroups(text string, queues []string) string {
 	return text
 }
 
-// ListDoubt says that a filter misses Kafka's queue */GROUP, although it asks for a topic that the group may read. It
-// returns "" for any other filter or queue.
+// ListDoubt returns a warning if the filter misses the queue */GROUP, although it asks for a topic that the group may
+// read. It returns "" for any other filter or queue.
 func (n *Node) ListDoubt(queue string) string {
 	isNamed := n.Contains(func(c *Node) bool { return c.Is("queue") && c.Matches(queue) })
 	for c := range n.Conditions() {
@@ -49,6 +55,6 @@ func (n *Node) ListDoubt(queue string) string {
 	return ""
 }
 
-// SparesList reports whether a change in the store leaves out Kafka's queue */GROUP for this condition. The store does
-// not know which topics the group reads, so a negated topic may be one of them.
+// SparesList reports whether this condition makes a replay or discard in the failure store leave out the queue */GROUP.
+// The store does not know which topics the group reads, so a negated topic may be one of them.
 func (n *Node) SparesList(queue string) bool { return n.Negated && n.MayBePartOf(queue) }

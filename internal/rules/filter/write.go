@@ -10,16 +10,19 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 )
 
+// This file writes and rewrites the text of filters, such as for the links of the console and for suggested commands.
+
 var (
-	plainValue = regexp.MustCompile(`^[\w.*?/@=+-]+$`)
-	plainPath  = regexp.MustCompile(`^[\pL\pN_.*-]+$`)
-	globText   = regexp.MustCompile(`[^*?]+`)
-	openEnd    = regexp.MustCompile(`(^|[\s(!"-])(OR|AND|NOT)\s*$|\s(` + operators + `)\s*$`)
-	formerPart = regexp.MustCompile(`(?:([a-z]+):)?(` + inQuotes + `|\S+)`)
-	operand    = regexp.MustCompile(`^(` + strings.Join(fieldNames, "|") + `):|^[-!(]|[=<>*"]|(^| )(OR|AND|NOT)( |$)| (-\S|[a-z]+:\S)`)
+	plainValue   = regexp.MustCompile(`^[\w.*?/@=+-]+$`)
+	plainPath    = regexp.MustCompile(`^[\pL\pN_.*-]+$`)
+	globText     = regexp.MustCompile(`[^*?]+`)
+	openEnd      = regexp.MustCompile(`(^|[\s(!"-])(OR|AND|NOT)\s*$|\s(` + operators + `)\s*$`)
+	simplePart   = regexp.MustCompile(`(?:([a-z]+):)?(` + inQuotes + `|\S+)`)
+	filterSyntax = regexp.MustCompile(`^(` + strings.Join(fieldNames, "|") + `):|^[-!(]|[=<>*"]|(^| )(OR|AND|NOT)( |$)| (-\S|[a-z]+:\S)`)
 )
 
-// Part writes a condition that selects this very value. field is empty for words, and may be a path such as body.qty.
+// Part writes a condition that selects this very value, with quotes if it needs them. field is empty for words, and may
+// be a path such as body.qty.
 func Part(field, value string) string {
 	if !plainValue.MatchString(value) || !isLiteral(field, value) {
 		value = strconv.Quote(value)
@@ -38,6 +41,7 @@ func Glob(field, glob string) string {
 	return prefixOf(field) + glob
 }
 
+// prefixOf returns what comes before the value in a condition on field, such as "queue:" or "body.qty=".
 func prefixOf(field string) string {
 	switch source := sourcePrefix.FindString(field); {
 	case field == "":
@@ -61,7 +65,8 @@ func isLiteral(field, value string) bool {
 	return c.Value == value && (!c.Wild() || c.Is("queue", "place", "broker"))
 }
 
-// Append adds a part. It leaves a filter that ends with an operator as it is, so that the mistake is reported.
+// Append adds a part to a filter. If the filter is invalid and ends with an operator, that operator would take the new
+// part as its operand. So it stays as it is, and its mistake is reported later.
 func Append(text, part string) string {
 	text = strings.TrimSpace(text)
 	if openEnd.MatchString(text[max(len(text)-8, 0):]) {
@@ -72,7 +77,7 @@ func Append(text, part string) string {
 	return strings.TrimSpace(text + " " + part)
 }
 
-// FixTimes turns the ages in a filter into times.
+// FixTimes turns the ages in a filter into times, so that it means the same later.
 func FixTimes(text string, now time.Time) string {
 	return rewrite(text, now, func(c *Node) string {
 		if !c.Is("since", "before") {
@@ -82,9 +87,10 @@ func FixTimes(text string, now time.Time) string {
 	})
 }
 
-// MaskValues hides the values of comparisons, which come from bodies and headers.
+// MaskValues hides the values of comparisons, from a person who may not see bodies and headers. It hides an invalid
+// filter completely.
 func MaskValues(text string) string {
-	if _, err := Parse(text, time.Now()); err != nil { // a long one may have been cut
+	if _, err := Parse(text, time.Now()); err != nil { // such as a long filter that was cut
 		return redact.Mask
 	}
 	return rewrite(text, time.Now(), func(c *Node) string {
@@ -95,13 +101,13 @@ func MaskValues(text string) string {
 	})
 }
 
-// rewrite replaces the conditions for which with returns a text.
+// rewrite replaces each condition for which with returns a text. An invalid filter stays as it is.
 func rewrite(text string, now time.Time, with func(*Node) string) string {
 	root, err := Parse(text, now)
 	if err != nil {
 		return text
 	}
-	for _, c := range slices.Backward(slices.Collect(root.Conditions())) {
+	for _, c := range slices.Backward(slices.Collect(root.Conditions())) { // backwards, so that the offsets stay valid
 		if other := with(c); other != "" {
 			text = text[:c.start] + other + text[c.end:]
 		}
@@ -109,11 +115,12 @@ func rewrite(text string, now time.Time, with func(*Node) string) string {
 	return text
 }
 
-// QuoteOperators keeps the meaning of a filter from a release that had no operators.
+// QuoteOperators converts a filter that a release without operators has stored. It quotes each value that would now be
+// read differently, or refused.
 func QuoteOperators(text string) string {
 	seen, afterTime := map[string]bool{}, false
-	return formerPart.ReplaceAllStringFunc(text, func(part string) string {
-		m := formerPart.FindStringSubmatch(part)
+	return simplePart.ReplaceAllStringFunc(text, func(part string) string {
+		m := simplePart.FindStringSubmatch(part)
 		field, value := m[1], m[2]
 		repeated := seen[field] && slices.Contains(singleValued, field)
 		if value[0] != '"' && (repeated || afterTime && restOfTime.FindString(" "+part) != "" || !isLiteral(field, value)) {
@@ -127,17 +134,19 @@ func QuoteOperators(text string) string {
 
 // HasOperators reports whether a text, valid or not, has something that looks like an operator.
 func HasOperators(text string) bool {
-	return slices.ContainsFunc(formerPart.FindAllStringSubmatch(text, -1), func(m []string) bool {
+	return slices.ContainsFunc(simplePart.FindAllStringSubmatch(text, -1), func(m []string) bool {
 		known := slices.Contains(fieldNames, m[1])
 		return m[2][0] != '"' && !isLiteral(m[1], m[2]) &&
-			(known || operand.MatchString(strings.Trim(m[0], `()"`)) || foreignInWord.MatchString(m[0]) || wildWord.MatchString(m[0]))
+			(known || filterSyntax.MatchString(strings.Trim(m[0], `()"`)) || foreignInWord.MatchString(m[0]) || wildWord.MatchString(m[0]))
 	})
 }
 
-// IsOperand tells a filter on a command line from the name of a queue. It also recognises a filter with a mistake.
-func IsOperand(arg string) bool { return operand.MatchString(arg) }
+// IsOperand reports whether an argument on a command line is a filter, and not the name of a queue. It also recognises
+// a filter with a mistake.
+func IsOperand(arg string) bool { return filterSyntax.MatchString(arg) }
 
-// Operands splits the parts of a filter into words for a command, which joins them again. A space would need an escape.
+// Operands splits the parts of a filter into the arguments of a command, which joins them again. The shell then needs
+// no quotes for their spaces. A part with double quotes stays whole.
 func Operands(parts []string) (words []string) {
 	for _, part := range parts {
 		if strings.Contains(part, `"`) {

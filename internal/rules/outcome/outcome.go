@@ -1,5 +1,9 @@
-// Package outcome decides what became of a replayed copy, for replay --wait and for plans: whether a new dead letter is
-// that copy, whether it failed as before, and what silence means.
+// Package outcome decides what became of a replayed message. A replay sends a copy of a dead letter back to its queue.
+// A consumer that does not use Holdfast reports nothing about that copy, so its outcome must be inferred. Both "replay
+// --wait" and the failure store's replays use these rules.
+//
+// [Identity] and values.go tell whether a new dead letter is the copy, [SameCause] whether it has failed as before, and
+// [Silence] what it means if none comes.
 package outcome
 
 import (
@@ -12,9 +16,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
 
-// Identity is the same for a dead letter and for its copy when that has failed again. It recognises the copy if the consumer
-// has dropped the headers of the replay, as dramatiq and most sites' own code do. It is "" for a message that only Holdfast or
-// the broker has moved, because both keep those headers.
+// Identity returns a value that is the same for a dead letter and for its copy when that has failed again. It
+// recognises the copy if the consumer has dropped the headers that the replay added, as Dramatiq and most hand-written
+// code do. It is "" for a message that only Holdfast or the broker has moved, because both keep those headers.
 func Identity(m *broker.Stored) string {
 	if m.Capture != nil && m.Capture.Reason != "" {
 		return ""
@@ -29,11 +33,13 @@ func Identity(m *broker.Stored) string {
 	return hex.EncodeToString(sum[:16])
 }
 
+// libraryID is the id that another library has given the message, or "".
 func libraryID(m *broker.Message) string {
 	return dlqformat.MessageID(dlqformat.DecodedHeaders(m.Headers, m.Body), m.Body)
 }
 
-// SameCause reports whether two errors belong to one group. A failure without an error shows no other cause.
+// SameCause reports whether a copy has failed with the same kind of error as its original. A new failure without an
+// error counts as the same, since it shows no other cause.
 func SameCause(before, after string) bool {
 	return isUnexplained(after) || fingerprint.SameGroup(before, after)
 }

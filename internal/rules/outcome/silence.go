@@ -6,15 +6,19 @@ import (
 	"time"
 )
 
-// Timeout is how long the outcome of a copy may take.
+// A replay sends copies of dead letters back to their queues. A service without Holdfast cannot report that a copy has
+// succeeded, so the only evidence is that it does not fail again. This file decides how long to wait for that, and when
+// such silence proves nothing. Start with [Silence].
+
+// Timeout is the longest time to wait for the outcome of a copy.
 const Timeout = 30 * time.Minute
 
 // Failure is what a dead letter says about the course of its failure.
 type Failure struct {
-	Began, Ended time.Time // zero if unknown
+	Began, Ended time.Time // its first failure or else its timestamp, and its last failure; zero if unknown
 	Attempts     int
 	Replayed     bool // Began is from before an earlier replay, so the two times span more than one failure
-	Reports      bool // its consumer should report on the copy
+	Reports      bool // its consumer should report the outcome of the copy
 }
 
 // TimeToRepeat is how long a copy may take to fail in the same way.
@@ -30,8 +34,8 @@ func (f Failure) TimeToRepeat() time.Duration {
 	return min(max(f.Ended.Sub(f.Began).Round(time.Second), least), Timeout)
 }
 
-// OutlastRetries lengthens a period of silence for a service whose own retries take that long. A dead letter seldom says
-// when its first attempt was, and a copy that still waits for a retry has not succeeded.
+// OutlastRetries lengthens a period of silence, so that it covers the delays of a service's own retries. A dead letter
+// seldom says when its first attempt was, and a copy that still waits for a retry has not succeeded.
 func OutlastRetries(period, retries time.Duration) time.Duration {
 	const forCalls = 30 * time.Second
 	if retries == 0 {
@@ -40,24 +44,25 @@ func OutlastRetries(period, retries time.Duration) time.Duration {
 	return max(period, min(retries+forCalls, Timeout))
 }
 
-// Target is a queue that got copies, as it was seen At some time.
+// Target is a queue that has got copies, as one poll has seen it.
 type Target struct {
 	Queue   string
-	At      time.Time
-	Trouble string // why it could not be seen
+	At      time.Time // of the poll
+	Trouble string    // why the poll has failed, or empty
 
-	// Ready messages wait for the Consumers. Each is -1 if the broker does not say.
+	// Ready counts the messages that wait for a consumer. Each number is -1 if the broker does not say.
 	Consumers, Ready int
 
-	// EmptyAt is when the queue was last seen with no ready message and no consumer. A worker that polls, as those of Symfony
-	// and Laravel do, never shows as a consumer. An emptied queue is the only sign that such a worker runs.
+	// EmptyAt is when the queue was last seen with no ready message and no consumer. A worker that polls, as those of
+	// Symfony and Laravel do, never shows as a consumer. An emptied queue is the only sign that such a worker runs.
 	EmptyAt time.Time
 
-	// ReportsOutcomes is true if a consumer of Holdfast parked the originals. Such a consumer reports on each copy, so its
-	// silence is no success.
+	// ReportsOutcomes is true if the originals have failed in a consumer that uses Holdfast. Such a consumer reports on
+	// each copy, so its silence is no success.
 	ReportsOutcomes bool
 
-	// OnlyHoldfastReads is true if no other client takes the copies, as when they wait in a retry topic beside the queue.
+	// OnlyHoldfastReads is true if no other client takes the copies, as when they wait in a retry topic beside the
+	// queue.
 	OnlyHoldfastReads bool
 
 	Expires bool // the copies can expire there
@@ -66,7 +71,7 @@ type Target struct {
 	Unsettled bool
 }
 
-// UnsettledReporter knows [Target].Unsettled.
+// UnsettledReporter can tell whether the consumers of a queue may still have a copy. See [Target].Unsettled.
 type UnsettledReporter interface {
 	Unsettled(ctx context.Context, queue string) bool
 }
@@ -87,7 +92,8 @@ type Silence struct {
 	HasOutcome bool          // a success or a failure of some copy is known
 }
 
-// WhyInconclusive says why silence is no reason to send more copies to t, or returns "".
+// WhyInconclusive says why silence tells nothing about the copies in t yet, or returns "". A replay may first send a
+// few copies as a trial, and asks this before it sends more.
 func (s Silence) WhyInconclusive(t Target) string {
 	switch {
 	case !t.At.After(s.SentAt):
@@ -106,8 +112,8 @@ func (s Silence) WhyInconclusive(t Target) string {
 	return ""
 }
 
-// whyUnconsumed says why nobody seems to consume t, or returns "". A worker that polls shows as no consumer, and new messages
-// pile up between its polls. So a backlog is tolerated if the queue was seen empty within half of TimeToFail.
+// whyUnconsumed says why nobody seems to consume t, or returns "". A worker that polls shows as no consumer, and new
+// messages pile up between its polls. So a backlog is tolerated if the queue was seen empty within half of TimeToFail.
 func (s Silence) whyUnconsumed(t Target) string {
 	why := "queue " + t.Queue + " has no consumer"
 	switch {
@@ -122,9 +128,9 @@ func (s Silence) whyUnconsumed(t Target) string {
 	return ""
 }
 
-// Observe updates QuietAt. It reports whether all copies were taken from their targets, and have had period to fail. A trial
-// only decides whether to send more, but this answer is the replay's final result. So it also demands that each queue was seen
-// empty, and that no consumer owes a report.
+// Observe takes a poll of the targets, and updates QuietAt. It reports whether all copies were taken from their
+// targets, and have had period to fail. This is the replay's final result, so it demands more than
+// [Silence.WhyInconclusive]: each queue must have been seen empty, and no consumer may owe a report.
 func (s *Silence) Observe(now time.Time, period time.Duration, targets []Target) (passed bool) {
 	mayBeBack := false
 	for _, t := range targets {

@@ -14,28 +14,37 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
-// MayBeUnmarkedCopy reports whether m may be a replayed copy although it has neither a replay's headers nor a library's id.
-// That happens when a site's own code publishes a failed body to its dead-letter queue.
+// A replay sends a copy of a dead letter, with headers that identify it. Some consumers parse a failed message and
+// publish it anew to their dead-letter queue, which drops those headers and may change the bytes of the body. Such a
+// copy can only be recognised by the values in its body.
+
+// MayBeUnmarkedCopy reports whether m may be a replayed copy although it has neither a replay's headers nor a library's
+// id.
 func MayBeUnmarkedCopy(m *broker.Stored) bool {
 	inner, _ := m.Unwrapped()
 	return inner.Headers[broker.HeaderReplayID] == nil && libraryID(m.Message) == "" && Identity(m) != ""
 }
 
-// Values stands for the body of m. It stays the same if a consumer parses the body, and writes it again.
+// Values returns a digest of the values in the body of m. It stays the same if a consumer parses the body, and writes
+// it again.
 func Values(m *broker.Message) string {
 	return digest(m, func(*content.Value) bool { return false })
 }
 
+// failureNote matches the name of a field that a consumer may add to a failed message, such as failedAt or last_error.
 var failureNote = regexp.MustCompile(`(?i)^_*(last_?)?(error|exception|fail|retr(y|ies)|attempt|dlq|dead_?letter)`)
 
-// ValuesWithoutNotes also leaves out top-level fields such as failedAt, which a consumer may add to a failed message. Such a
-// field may also be business data. So two messages can have the same result and still differ.
+// ValuesWithoutNotes is [Values] without the top-level fields that match failureNote. Such a field may also be business
+// data, so two messages can have the same result and still differ.
 func ValuesWithoutNotes(m *broker.Message) string {
 	return digest(m, func(v *content.Value) bool { return failureNote.MatchString(v.Name) })
 }
 
+// digest hashes the values of a body, except the top-level fields that leaveOut picks. It hashes the bytes of a body
+// that cannot be parsed.
 func digest(m *broker.Message, leaveOut func(*content.Value) bool) string {
-	if id := dlqformat.MessageID(nil, m.Body); id != "" { // its library counts attempts in the body
+	// Some libraries keep an id in the body. They also count attempts there, so only the id stays the same.
+	if id := dlqformat.MessageID(nil, m.Body); id != "" {
 		return id
 	}
 	sum := sha256.New()
@@ -49,7 +58,7 @@ func digest(m *broker.Message, leaveOut func(*content.Value) bool) string {
 	return string(sum.Sum(nil))
 }
 
-// writeCanonical ignores the order of members, and how a number is written.
+// writeCanonical writes v in a form that ignores the order of members, and how a number is written.
 func writeCanonical(w io.Writer, v *content.Value) {
 	text := cmp.Or(v.Own, v).Text
 	if v.Kind == content.Number {

@@ -13,18 +13,22 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
+// This file words a policy that Holdfast advises people to set. A hosted broker has no shell, so there are two forms: a
+// command, and the fields of the form on RabbitMQ's management page.
+
 // applyToLabels are the management page's words for what a policy applies to.
 var applyToLabels = map[string]string{"queues": "All Queues", "quorum_queues": "Quorum Queues"}
 
 // needsEscape matches the characters that a shell's quoting would change.
 var needsEscape = regexp.MustCompile(`[\x00-\x20'\x7f]`)
 
-// Literal returns a pattern for a name that reads the same in a shell's quotes and on the management page.
+// Literal returns a regular expression that matches name, for a policy's pattern. It reads the same in a shell's quotes
+// and on the management page.
 func Literal(name string) string {
 	return needsEscape.ReplaceAllStringFunc(regexp.QuoteMeta(name), func(c string) string { return fmt.Sprintf(`\x%02x`, c) })
 }
 
-// Command returns the line that sets p, for those with a shell on the broker. Give [Fields] with it.
+// Command returns the rabbitmqctl command that sets p. Show it together with [Fields].
 func Command(p management.Policy) string {
 	command := "rabbitmqctl set_policy -p " + textfmt.ShellWord(p.VHost) + " --apply-to " + p.ApplyTo
 	if p.Priority != 0 {
@@ -44,7 +48,8 @@ func Fields(p management.Policy) string {
 		cmp.Or(applyToLabels[p.ApplyTo], p.ApplyTo), p.Priority, strings.Join(definition, ", "))
 }
 
-// fieldValue names the type that a person must choose, unless it is the form's default, String.
+// fieldValue words a value of a policy's definition, with the type that a person must choose in the form. It omits the
+// default type, String.
 func fieldValue(value any) string {
 	switch v := value.(type) {
 	case string:

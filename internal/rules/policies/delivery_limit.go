@@ -10,10 +10,18 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
+// A quorum queue drops or dead-letters a message that has been returned more often than its delivery limit allows.
+// Holdfast reads a queue by taking messages and giving them back, which can count towards that limit. So it must know
+// the limit, and tell people how to lift it.
+//
+// In this file, byDefault is the broker's default limit. It is absent on RabbitMQ 3, where -1 also does not mean "no
+// limit".
+
 const deliveryLimitKey = "delivery-limit"
 
-// DeliveryLimit is how often a message may return to a quorum queue. It is absent for any number. The lowest limit counts,
-// because a policy beats an argument of -1, and the limit that the broker reports may be older than the policy.
+// DeliveryLimit returns how often a message may return to a quorum queue. It is absent if there is no limit. The lowest
+// stated limit counts, because a policy beats an argument of -1, and the limit that the broker reports may be older
+// than the policy.
 func DeliveryLimit(q *management.Queue, byDefault optional.Count) optional.Count {
 	var stated []int64
 	if n, has := q.Arguments.Number(topology.ArgDeliveryLimit); has {
@@ -36,7 +44,11 @@ func DeliveryLimit(q *management.Queue, byDefault optional.Count) optional.Count
 	return optional.Counted(slices.Min(slices.DeleteFunc(stated, func(n int64) bool { return n < 0 })))
 }
 
-// TooLowForHold is [Removals] for a hold queue whose policy leaves no room for a crash and a look between two sweeps.
+// TooLowForHold says, in the words of [Removals], how a hold queue can lose messages to a very low delivery limit. It
+// is empty for other queues and limits.
+//
+// A hold queue keeps messages through an outage. Consumers take them at intervals and replace them by copies, which
+// resets their count. In between, a message must survive a consumer's crash and one more read.
 func TooLowForHold(q *management.Queue) string {
 	const lowestSafeLimit = 2
 	source, _ := topology.KeptFor(q.Name)
@@ -47,17 +59,19 @@ func TooLowForHold(q *management.Queue) string {
 	return fmt.Sprintf("if consumers crash while they read it, because its delivery limit is %d (%s)", limit, setBy(q, topology.ArgDeliveryLimit, limit))
 }
 
-// DelaysReturns reports whether delayed retry hides a message that a reader gives back.
+// DelaysReturns reports whether the queue's delayed retry, a feature of RabbitMQ 4.3, hides a message that a reader
+// gives back.
 func DelaysReturns(q *management.Queue) bool {
 	argument, _ := q.Arguments.Text("x-delayed-retry-type")
 	policy, _ := q.Effective.Text("delayed-retry-type")
 	return slices.ContainsFunc([]string{argument, policy}, func(kind string) bool { return kind == "all" || kind == "returned" })
 }
 
-// LiftDeliveryLimit tells people how to free q of its limit. all may be empty if the policies cannot be listed.
+// LiftDeliveryLimit tells people how to free q of its limit. all has the broker's policies, and may be empty if those
+// cannot be listed.
 func LiftDeliveryLimit(q *management.Queue, all []management.Policy, byDefault optional.Count) string {
-	own, ownListed := named(all, q.VHost, q.Policy, false)
-	operator, operatorListed := named(all, q.VHost, q.Operator, true)
+	own, ownListed := findPolicy(all, q.VHost, q.Policy, false)
+	operator, operatorListed := findPolicy(all, q.VHost, q.Operator, true)
 	argument, hasArgument := q.Arguments.Number(topology.ArgDeliveryLimit)
 	byPolicy, hasPolicy := q.Effective.Number(deliveryLimitKey)
 	_, byOperator := operator.Definition.Number(deliveryLimitKey)
@@ -77,7 +91,7 @@ func LiftDeliveryLimit(q *management.Queue, all []management.Policy, byDefault o
 	return "add a policy on the management page, without the quotes: " + Fields(p) + ". Or run: " + Command(p)
 }
 
-func named(all []management.Policy, vhost, name string, operator bool) (management.Policy, bool) {
+func findPolicy(all []management.Policy, vhost, name string, operator bool) (management.Policy, bool) {
 	i := slices.IndexFunc(all, func(p management.Policy) bool { return p.VHost == vhost && p.Name == name && p.Operator == operator })
 	if i < 0 {
 		return management.Policy{}, false
@@ -85,7 +99,8 @@ func named(all []management.Policy, vhost, name string, operator bool) (manageme
 	return all[i], true
 }
 
-// unlimitedPolicy repeats the present policy, because only one applies to a queue.
+// unlimitedPolicy returns a policy that lifts the limit of q. It repeats the definition of the present policy, because
+// only one policy applies to a queue.
 func unlimitedPolicy(q *management.Queue, present management.Policy) management.Policy {
 	definition := management.Arguments{}
 	maps.Copy(definition, present.Definition)

@@ -1,4 +1,6 @@
-// Package policies works out what RabbitMQ's policies do to a queue, even before the queue exists.
+// Package policies works out what RabbitMQ's policies do to a queue, even before the queue exists. A policy for all
+// queues, such as a TTL, can delete the failed messages that Holdfast must keep. Start with [Removals] and
+// [DeliveryLimit].
 package policies
 
 import (
@@ -11,20 +13,20 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// Apply fills in the policies that a queue will get when it is declared; see [management.Queue.ApplyPolicies].
-// Among equal priorities RabbitMQ may choose any, so the harmful one counts.
+// Apply fills in the policies that a queue will get when it is declared; see [management.Queue.ApplyPolicies]. Among
+// equal priorities RabbitMQ may choose any, so it prefers one that removes messages.
 func Apply(q *management.Queue, all []management.Policy) error {
 	harm := func(p management.Policy) int { return len(Removals(&management.Queue{Effective: p.Definition})) }
 	return q.ApplyPolicies(slices.SortedStableFunc(slices.Values(all), func(a, b management.Policy) int { return harm(b) - harm(a) }))
 }
 
-// Removals says when RabbitMQ removes messages that only wait in q, as in "after 25m0s (policy
-// "all")". It is empty for never.
+// Removals says when RabbitMQ removes messages that only wait in q, as in `after 25m0s (policy "all")`. It is empty if
+// no TTL, expiry or length limit does so.
 func Removals(q *management.Queue) string {
-	in := q.InForce()
+	settings := q.InForce()
 	var rules []string
 	add := func(argument string, describe func(int64) string) {
-		if n, has := in.Number(argument); has && n >= 0 {
+		if n, has := settings.Number(argument); has && n >= 0 {
 			rules = append(rules, fmt.Sprintf("%s (%s)", describe(n), setBy(q, argument, n)))
 		}
 	}
@@ -32,7 +34,7 @@ func Removals(q *management.Queue) string {
 	add(topology.ArgExpires, func(ms int64) string {
 		return fmt.Sprint("when the queue is unused for ", time.Duration(ms)*time.Millisecond)
 	})
-	if !in.RefusesWhenFull() {
+	if !settings.RefusesWhenFull() {
 		add(topology.ArgMaxLength, func(n int64) string { return fmt.Sprintf("above a length of %d", n) })
 		add(topology.ArgMaxLengthBytes, func(n int64) string { return fmt.Sprintf("above %d bytes", n) })
 	}
@@ -45,6 +47,7 @@ func IsFull(q *management.Queue) bool {
 	return has && limit >= 0 && q.Ready >= limit
 }
 
+// setBy names where the value of a setting comes from: the queue's own argument, or a policy.
 func setBy(q *management.Queue, argument string, value int64) string {
 	switch own, has := q.Arguments.Number(argument); {
 	case has && own == value:

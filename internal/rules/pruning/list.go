@@ -9,22 +9,23 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 )
 
-// Place is a parked queue.
+// Place is a parked queue, in which failed messages wait for a person, and says which of its messages count.
 type Place struct {
 	Queue string
 
-	// Of is the source whose messages count, if several share Queue.
+	// Of is the source queue whose messages count, if several share Queue. If it is empty, all count.
 	Of string
 
-	// Strict leaves out the messages whose source is unknown.
+	// Strict leaves out the messages whose source is unknown. Otherwise they count, since they may belong to Of.
 	Strict bool
 }
 
-// A Lister calls each for the messages of p, and changes none of them. depth is what the queue has just counted.
+// A Lister calls each for the messages of p, and changes none of them. depth is the queue's current count.
 type Lister func(ctx context.Context, s broker.Sifter, p Place, depth broker.Depth, each func(*broker.Stored) error) error
 
-// List is the Lister of a program without package triage. It reads no other library's headers, so it takes their messages
-// in a shared queue for anybody's. That can only keep more records.
+// List is the Lister for a program that does not link package triage and its decoders. It cannot read the source from
+// another library's headers, so in a shared queue it counts such a message for any source. That can only make the inbox
+// keep more records.
 func List(ctx context.Context, s broker.Sifter, p Place, depth broker.Depth, each func(*broker.Stored) error) error {
 	var estimate sift.Estimate
 	options := broker.SiftOptions{Exhaustive: estimate.Dismiss, Rescue: rescue.Logged(rescuedEntry)}
@@ -46,6 +47,7 @@ func List(ctx context.Context, s broker.Sifter, p Place, depth broker.Depth, eac
 	return err
 }
 
+// has reports whether m counts for p.
 func (p Place) has(m *broker.Stored) bool {
 	source := m.Message.Origin.Queue
 	if p.Of == "" || source == p.Of {

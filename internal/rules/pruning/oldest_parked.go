@@ -1,5 +1,10 @@
-// Package pruning says which records of an inbox the parked messages still need. It decodes no body, so a service that
-// prunes does not link the decoders.
+// Package pruning finds the oldest parked message, so that an inbox does not prune records that are still needed.
+//
+// An inbox records each processed message, so that a repeat has no effect, and prunes old records. A parked message has
+// failed and waits for a person, who may replay it much later. If its record were gone by then, it could take effect
+// twice. So whatever might hide a parked message is an error here. Start with [OldestParked].
+//
+// The package decodes no body, so a service that prunes does not link the decoders.
 package pruning
 
 import (
@@ -19,8 +24,9 @@ type Broker interface {
 	broker.Places
 }
 
-// OldestParked returns a function for inbox.Retention. That returns when the oldest parked message of these source queues
-// failed for the first time. It returns an error if it cannot know, as when a failure store empties a parked queue.
+// OldestParked returns a function for inbox.Retention, which says when the oldest parked message of these source queues
+// first failed. That function returns an error if it cannot know, as when a failure store takes the messages out of a
+// parked queue.
 func OldestParked(b Broker, list Lister, queues ...string) func(context.Context) (time.Time, bool, error) {
 	check := &parkedQueueCheck{parkedReader: parkedReader{broker: b, list: list}}
 	return func(ctx context.Context) (oldest time.Time, found bool, err error) {
@@ -61,8 +67,9 @@ type parkedReader struct {
 	list   Lister
 }
 
-// listUndrained checks the drained mark before and after the scan, because a store may begin to take
-// messages, or finish giving them back, in between.
+// listUndrained lists a parked queue, unless it is drained, which means that a failure store takes its messages. It
+// checks that before and after the scan, because a store may begin to take messages, or finish giving them back, in
+// between.
 func (r parkedReader) listUndrained(ctx context.Context, place Place, each func(*broker.Stored) error) error {
 	if err := r.refuseDrained(ctx, place.Queue); err != nil {
 		return err
@@ -73,6 +80,8 @@ func (r parkedReader) listUndrained(ctx context.Context, place Place, each func(
 	return r.refuseDrained(ctx, place.Queue)
 }
 
+// listIfHarmless lists a parked queue. It returns an error instead if another client has some of its messages, or if a
+// read could bring them to a known delivery limit.
 func (r parkedReader) listIfHarmless(ctx context.Context, place Place, each func(*broker.Stored) error) error {
 	q, err := readcost.Inspect(ctx, r.broker, place.Queue)
 	if err != nil {

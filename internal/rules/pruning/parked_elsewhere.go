@@ -11,17 +11,21 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// parkedQueueCheck makes sure that pruning looks at the consumer's own parked queue. A wrong one would look empty.
+// parkedQueueCheck makes sure that pruning looks at the queue in which the consumer really parks its failed messages.
+// With other settings, such as a forgotten namespace, it would look at an empty queue, and prune records that a replay
+// still needs.
 type parkedQueueCheck struct {
 	parkedReader
-	warned sync.Map // of bool, by text and queue
+	warned sync.Map // has a key [2]string{text, queue} for each warning that was logged
 }
 
+// run returns an error if the failed messages of queue seem to be parked somewhere else.
 func (c *parkedQueueCheck) run(ctx context.Context, queue string) error {
-	found, searchErr := optional.FindParkedQueues(ctx, c.broker, queue)
+	found, searchErr := optional.FindParkedQueues(ctx, c.broker, queue) // a failed search may still have found some
 	if err := queues.CheckNotParkedElsewhere(queue, found); err != nil {
 		return err
 	}
+	// Any source may park in a shared queue, so only its messages show whether this one does.
 	for _, other := range found.Others {
 		if !other.Shared {
 			continue
@@ -43,8 +47,8 @@ func (c *parkedQueueCheck) run(ctx context.Context, queue string) error {
 	return nil
 }
 
-// parksIn reports whether a shared queue has a message of queue. If that is its only parked queue, a failure store may
-// have taken them all.
+// parksIn reports whether the shared parked queue has a message of queue. If queue has no parked queue of its own, it
+// is also an error if a failure store empties the shared one, because that store may have all its messages.
 func (c *parkedQueueCheck) parksIn(ctx context.Context, queue, shared string, onlyPlace bool) (parks bool, err error) {
 	list := c.listIfHarmless
 	if onlyPlace {
@@ -57,7 +61,8 @@ func (c *parkedQueueCheck) parksIn(ctx context.Context, queue, shared string, on
 	return parks, err
 }
 
-// warnIfDenied returns only errors that may pass. A consumer's login need not see more than its own queues.
+// warnIfDenied turns a lack of permission or of support into a warning, and returns any other error. A consumer's login
+// need not see more than its own queues.
 func (c *parkedQueueCheck) warnIfDenied(ctx context.Context, queue string, err error) error {
 	if !errors.Is(err, broker.ErrPermission) && !errors.Is(err, broker.ErrUnsupported) {
 		return err

@@ -7,10 +7,14 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/typed"
 )
 
-// rescuedEntry has the fields of triage.Entry that an import needs. The failure is in the headers.
+// rescuedEntry describes a message for a rescue file. A broker may count a scan as a delivery, and drop a message at
+// its delivery limit. The driver then saves it in that file, from which it can be imported.
+//
+// The format is that of triage.Entry, which this package must not link. Only the fields that an import needs are
+// written: the failure is in the headers.
 func rescuedEntry(stored *broker.Stored) any {
 	m := stored.Message
-	binary := map[string][]byte{}
+	binary := map[string][]byte{} // the texts that JSON would damage, because they are not UTF-8
 	entry := map[string]any{
 		"type": "message", "queue": stored.Queue, "position": stored.Position + 1, "dead_lettered": stored.DeadLettered,
 		"origin_known": m.Origin.Queue != "", "origin_hearsay": stored.Hearsay, "origin_queue": m.Origin.Queue, "exchange": m.Origin.Exchange,
@@ -27,7 +31,7 @@ func rescuedEntry(stored *broker.Stored) any {
 	}
 	if _, err := m.Timestamp.MarshalJSON(); err == nil {
 		entry["timestamp"] = m.Timestamp
-	} else {
+	} else { // such as a year after 9999
 		entry["far_timestamp"] = m.Timestamp.Unix()
 	}
 	return entry

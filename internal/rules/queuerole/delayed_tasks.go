@@ -6,8 +6,8 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor/management"
 )
 
-// WithDelayedTasks returns the queues of a virtual host whose library keeps delayed tasks unacknowledged until they are
-// due. Dramatiq has a queue for those. Celery shows in its control queues, and in its consumer tags: None1, None2 and so on.
+// WithDelayedTasks returns the queues of a RabbitMQ virtual host whose library keeps delayed tasks unacknowledged until
+// they are due. Such messages look stuck, but wait by design.
 func WithDelayedTasks(s *management.Snapshot, vhost string) map[string]bool {
 	exists := map[string]bool{}
 	hasCelery := false

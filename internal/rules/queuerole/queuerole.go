@@ -1,5 +1,6 @@
-// Package queuerole recognises the queues whose messages wait by design, and those that belong to one process. The doctor
-// and the states of queues both ask here.
+// Package queuerole recognises the queues whose messages wait by design, and those that belong to one process. A wait
+// or a missing consumer is often normal for those. The checks of a broker (package doctor) and the states of queues
+// (package queuestate) both ask here, so that they agree.
 package queuerole
 
 import (
@@ -15,19 +16,22 @@ var (
 	// podSuffix is what Kubernetes appends to the name of a deployment. Its alphabet has no vowels.
 	podSuffix = regexp.MustCompile(`-[bcdfghjklmnpqrstvwxz2456789]{8,10}-[bcdfghjklmnpqrstvwxz2456789]{5}\b`)
 
-	// ofOneClient is a word for answers, or a part that a program has generated.
+	// ofOneClient matches a word for replies, a temporary queue of RabbitMQ or Celery, or characters that look
+	// generated.
 	ofOneClient = regexp.MustCompile(`(?i)repl(?:y|ies)|response|callback|^amq\.gen-|^celeryev\.|\.pidbox$|\d{3}|(?:\d+[a-z]+){2}\d|[0-9a-f]{8}`)
 
+	// retryTopic matches the end of a name such as mails-retry-2 or mails.retry.5m, with its number and its unit.
 	retryTopic = regexp.MustCompile(`(?i)[._-]retry[._-](\d{1,9})(ms|s|m|h)?$`)
 )
 
-// HasUUID reports whether a process has generated the name.
+// HasUUID reports whether the name contains a UUID, as one that a process has generated often does.
 func HasUUID(name string) bool { return uuid.MatchString(name) }
 
-// SuggestsOneClient reports whether a name is unlike that of a service's work queue.
+// SuggestsOneClient reports whether a name suggests the private queue of one client, and not a service's work queue.
 func SuggestsOneClient(name string) bool { return ofOneClient.MatchString(name) || Family(name) != "" }
 
-// Family returns what a name shares with those that other processes generate in the same way, or "" for a stable name.
+// Family returns a generated name with * in place of its UUID or its pod's suffix. The queues of a service's other
+// processes have the same family. For a stable name, it returns "".
 func Family(name string) string {
 	family := podSuffix.ReplaceAllString(uuid.ReplaceAllString(name, "*"), "-*")
 	if family == name {
@@ -36,11 +40,11 @@ func Family(name string) string {
 	return family
 }
 
-// UnknownDelay is allowed for a delay of which only the existence is known. It outlasts the usual retries of libraries.
+// UnknownDelay is the wait to allow for a delay whose length is not known. It outlasts the usual retries of libraries.
 const UnknownDelay = 5 * time.Minute
 
-// RetryDelay returns how long the reader of a retry topic leaves each record alone, or 0 for any other TOPIC/GROUP.
-// Spring appends either the delay in milliseconds, or the number of the retry.
+// RetryDelay returns how long the reader of a Kafka retry topic leaves each record alone. queue is TOPIC/GROUP. For any
+// other queue, it returns 0.
 func RetryDelay(queue string) time.Duration {
 	topic, _, hasGroup := strings.Cut(queue, "/")
 	if !hasGroup {
@@ -50,6 +54,8 @@ func RetryDelay(queue string) time.Duration {
 	if match == nil {
 		return 0
 	}
+	// Spring appends either the delay in milliseconds, or the number of the retry. A small number is taken for the
+	// latter.
 	const leastMilliseconds = 100
 	number, _ := strconv.Atoi(match[1]) // the pattern has only digits
 	unit := strings.ToLower(match[2])

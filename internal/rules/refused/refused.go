@@ -1,5 +1,7 @@
-// Package refused finds the messages that wait for a turn because their service refuses them. They share the delay queues with
-// ordinary retries, which are no incident.
+// Package refused finds the messages that a service keeps refusing. A handler can postpone a message without spending
+// an attempt, as when its service is busy. Such messages never become dead letters meanwhile, so an outage could go
+// unnoticed. They wait in the same delay queues as ordinary retries, which are no incident, and only their headers tell
+// the two apart. So [Finder.Find] reads a sample.
 package refused
 
 import (
@@ -20,45 +22,48 @@ import (
 )
 
 const (
-	// A refusal counts from minAge on. A message that stays refused spends most of its time in delays of longDelay or more.
-	minAge    = 10 * time.Second
+	// minAge is how long a message must have been refused, including the wait that is still ahead, to count.
+	minAge = 10 * time.Second
+
+	// A message that stays refused spends most of its time in delays of longDelay or more. So only those delay queues
+	// are sampled.
 	longDelay = 30 * time.Second
 
 	sampleSize = 30
 
-	// missingPause spares RabbitMQ's log, which gets an error for each question about a missing queue.
+	// missingPause is how long a missing queue is not asked about again. RabbitMQ logs an error for each such question.
 	missingPause = 2 * time.Minute
 )
 
 // usualDelays are the default backoff schedule, longest first.
 var usualDelays = []time.Duration{90 * time.Second, 30 * time.Second, 10 * time.Second, time.Second}
 
-// errOtherReader usually means that another server is taking its sample, so the next look can tell.
+// errOtherReader usually means that another server is taking its sample, so a later call can succeed.
 var errOtherReader = errors.New("somebody else is reading the delay queue")
 
-// Found is what waits for one source. The zero value is nothing.
+// Found describes the refused messages of one source queue. The zero value means that there are none.
 type Found struct {
 	Messages int64          // an estimate
-	Example  *broker.Stored // nil if they could only be counted
+	Example  *broker.Stored // nil if the delay queues could be counted, but not read
 }
 
 // IsGuess reports whether the messages may all be ordinary retries.
 func (f Found) IsGuess() bool { return f.Messages > 0 && f.Example == nil }
 
-// Finder is for one broker, and may be used concurrently. Its zero value is ready.
+// Finder finds the refused messages on one broker, and may be used concurrently. Its zero value is ready.
 type Finder struct {
-	missingAt sync.Map // of the time, by queue
+	missingAt sync.Map // by queue: the time.Time at which it was found missing
 }
 
-type place struct {
+type delayQueue struct {
 	name  string
 	delay time.Duration
 }
 
-// Find reads the start of a source's delay queues. listed has the broker's queues, if they are known: only it shows
-// another backoff schedule or namespace on RabbitMQ.
+// Find estimates how many of a source queue's messages are refused. listed has the broker's queues, if they are known.
+// Without it, the delay queues of another backoff schedule or namespace on RabbitMQ are missed.
 func (f *Finder) Find(ctx context.Context, driver broker.Sifter, source string, listed []string) (found Found, err error) {
-	for i, p := range places(driver, source, listed) {
+	for i, p := range delayQueuesOf(driver, source, listed) {
 		long := i == 0 || p.delay >= longDelay
 		if !long && found.Messages == 0 {
 			break
@@ -86,33 +91,35 @@ func (f *Finder) Find(ctx context.Context, driver broker.Sifter, source string, 
 
 // DelayQueues returns the queues in which a source's retries may be. listed is as for [Finder.Find].
 func DelayQueues(driver broker.Sifter, source string, listed []string) (names []string) {
-	for _, p := range places(driver, source, listed) {
+	for _, p := range delayQueuesOf(driver, source, listed) {
 		names = append(names, p.name)
 	}
 	return names
 }
 
-// places returns the longest delay first.
-func places(driver broker.Sifter, source string, listed []string) (all []place) {
+// delayQueuesOf returns the delay queues of source, the longest delay first. If listed has none, it assumes the default
+// backoff schedule.
+func delayQueuesOf(driver broker.Sifter, source string, listed []string) (all []delayQueue) {
 	placer, copies := driver.(optional.RetryPlacer)
 	if !copies {
 		return nil // its turns are in the hold queue
 	}
 	for _, name := range listed {
 		if delay, ours := delayOf(name, source); ours {
-			all = append(all, place{name, delay})
+			all = append(all, delayQueue{name, delay})
 		}
 	}
 	if len(all) == 0 {
 		for _, delay := range usualDelays {
-			all = append(all, place{placer.RetryPlace(source, delay), delay})
+			all = append(all, delayQueue{placer.RetryPlace(source, delay), delay})
 		}
 	}
-	slices.SortFunc(all, func(a, b place) int { return cmp.Compare(b.delay, a.delay) })
-	return slices.CompactFunc(all, func(a, b place) bool { return a.name == b.name })
+	slices.SortFunc(all, func(a, b delayQueue) int { return cmp.Compare(b.delay, a.delay) })
+	return slices.CompactFunc(all, func(a, b delayQueue) bool { return a.name == b.name })
 }
 
-// delayOf reports whether name is a delay queue of source, in any namespace.
+// delayOf returns the delay of the queue name, if that is a delay queue of source in any namespace. It tries each
+// number in the name as the delay in milliseconds.
 func delayOf(name, source string) (time.Duration, bool) {
 	var unknown topology.Namespace // so the names are suffixes
 	for _, number := range strings.FieldsFunc(name, func(r rune) bool { return !unicode.IsDigit(r) }) {
@@ -125,6 +132,7 @@ func delayOf(name, source string) (time.Duration, bool) {
 	return 0, false
 }
 
+// depth counts a delay queue. A missing queue counts as empty.
 func (f *Finder) depth(ctx context.Context, driver broker.Sifter, queue string) (readcost.Queue, error) {
 	if at, missing := f.missingAt.Load(queue); missing && time.Since(at.(time.Time)) < missingPause {
 		return readcost.Queue{}, nil
@@ -137,7 +145,8 @@ func (f *Finder) depth(ctx context.Context, driver broker.Sifter, queue string) 
 	return depth, err
 }
 
-// sample counts all messages if it may not read them. A needless warning is better than a silent outage.
+// sample reads the start of a delay queue with waiting messages, and projects the share of refused ones onto them all.
+// If it may not read, it counts all of them: a needless warning is better than a silent outage.
 func sample(ctx context.Context, driver broker.Sifter, queue string, waiting int) (found Found, err error) {
 	refused := 0
 	sum, err := driver.Sift(ctx, queue, broker.SiftOptions{Limit: sampleSize}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {

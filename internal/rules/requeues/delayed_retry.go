@@ -13,8 +13,8 @@ type DelayedRetry struct {
 	retries                     int64
 }
 
-// DelayedRetryOf accepts only the type "failed". The other types also delay a basic.nack, which does not count towards
-// the limit, so a delayed message may then return for ever.
+// DelayedRetryOf reads the setting from a queue's arguments and policies. It accepts only the type "failed". The other
+// types also delay a basic.nack, which does not count towards the limit, so a delayed message may then return for ever.
 func DelayedRetryOf(q *topology.Queue) DelayedRetry {
 	limit, _ := q.Number(topology.ArgDeliveryLimit)
 	if q.Type != "quorum" || q.Text("x-delayed-retry-type") != "failed" || limit < 0 {
@@ -23,7 +23,9 @@ func DelayedRetryOf(q *topology.Queue) DelayedRetry {
 	shortest, _ := q.Number("x-delayed-retry-min")
 	longest, _ := q.Number("x-delayed-retry-max")
 	return DelayedRetry{
-		shortestDelay: time.Duration(shortest) * time.Millisecond, longestDelay: time.Duration(max(shortest, longest)) * time.Millisecond, retries: limit,
+		shortestDelay: time.Duration(shortest) * time.Millisecond,
+		longestDelay:  time.Duration(max(shortest, longest)) * time.Millisecond,
+		retries:       limit,
 	}
 }
 
@@ -32,8 +34,8 @@ func (r DelayedRetry) Total() time.Duration {
 	if !r.IsSet() {
 		return 0
 	}
-	growing := min(r.retries, int64(r.longestDelay/r.shortestDelay))
-	whileGrowing := r.shortestDelay * time.Duration(growing*(growing+1)/2)
+	growing := min(r.retries, int64(r.longestDelay/r.shortestDelay))       // the retries before the delay stops growing
+	whileGrowing := r.shortestDelay * time.Duration(growing*(growing+1)/2) // 1 + 2 + … + growing
 	return whileGrowing + r.longestDelay*time.Duration(r.retries-growing)
 }
 
@@ -44,8 +46,8 @@ func (r DelayedRetry) IsSet() bool { return r.shortestDelay > 0 }
 type Redeliveries struct {
 	Count       int64
 	Period      time.Duration
-	MostDelayed int64 // messages at one time
-	Undelayed   int64 // messages that are ready or unacknowledged at its end
+	MostDelayed int64 // the most messages that were delayed at one time
+	Undelayed   int64 // the messages that are ready or unacknowledged now
 }
 
 // Explains reports whether the redeliveries can all be delayed retries. A message in a loop of nacks is never delayed, so

@@ -1,4 +1,6 @@
-// Package requeues reads from RabbitMQ's statistics whether the consumers of a queue get the same messages again and again.
+// Package requeues reads from RabbitMQ's statistics whether the consumers of a queue get the same messages again and
+// again. The statistics only count redeliveries, and those also come from restarts and from occasional failures.
+// [Judge] tells these from a loop.
 package requeues
 
 import (
@@ -11,23 +13,24 @@ import (
 )
 
 const (
-	// sureSteps is how many samples with redeliveries show a loop. One restart can span two.
+	// sureSteps is how many samples with redeliveries prove a loop. The redeliveries of one restart can span two.
 	sureSteps = 3
 
-	// sureRounds is how many redeliveries for each message show one, in however few samples.
+	// sureRounds is how many redeliveries for each message of the queue prove a loop, in however few samples.
 	sureRounds = 10
 )
 
-// run is the time since the first redelivery after the queue was last empty.
+// run sums up the samples with redeliveries since the queue was last empty.
 type run struct {
 	before, last management.Sample // around its redeliveries
 	steps        int64
 	mostMessages int64
-	mostHeld     int64
+	mostUnacked  int64
 	mostDelayed  int64
 }
 
-// Judge takes the samples oldest first.
+// Judge says how strongly a queue's samples, oldest first, suggest a loop. Its result is zero if there were no
+// redeliveries, or if the queue has got over them.
 func Judge(samples []management.Sample, retry DelayedRetry) queues.Requeues {
 	r := latestRun(samples)
 	if r.steps == 0 {
@@ -48,10 +51,10 @@ func Judge(samples []management.Sample, retry DelayedRetry) queues.Requeues {
 	return queues.Requeues{
 		Text: fmt.Sprintf("its consumers got messages again %s in the last %s, and acknowledged %s",
 			textfmt.Amount(redelivered, "time"), textfmt.Age(now.At.Sub(r.before.At)), textfmt.Number(acked)),
-		MostHeld: r.mostHeld,
+		MostHeld: r.mostUnacked,
 		Bounded:  isRetrying,
 		Repeated: spins || r.steps > 1,
-		Sure:     !wentOn && (spins && redelivered > acked || standsStill(samples)),
+		Sure:     !wentOn && (spins && redelivered > acked || onlyRedelivers(samples)),
 	}
 }
 
@@ -66,7 +69,7 @@ func latestRun(samples []management.Sample) (r run) {
 			}
 			r.steps++
 			r.last = s
-			r.mostHeld = max(r.mostHeld, s.Unacked)
+			r.mostUnacked = max(r.mostUnacked, s.Unacked)
 			r.mostDelayed = max(r.mostDelayed, s.Messages-s.Ready-s.Unacked)
 			r.mostMessages = max(r.mostMessages, s.Messages)
 		}
@@ -74,13 +77,14 @@ func latestRun(samples []management.Sample) (r run) {
 	return r
 }
 
-// hasRedelivered ignores a look by basic.get.
+// hasRedelivered reports whether consumers got a message again between two samples. Somebody who reads the queue with
+// basic.get also raises Redelivered, but not Delivered.
 func hasRedelivered(before, s management.Sample) bool {
 	return s.Redelivered > before.Redelivered && s.Delivered > before.Delivered
 }
 
-// standsStill reports whether redeliveries have gone on since the last acknowledgement.
-func standsStill(samples []management.Sample) bool {
+// onlyRedelivers reports whether at least sureSteps samples have had redeliveries since the last acknowledgement.
+func onlyRedelivers(samples []management.Sample) bool {
 	steps := 0
 	for i := len(samples) - 1; i > 0 && samples[i].Acked == samples[i-1].Acked; i-- {
 		if hasRedelivered(samples[i-1], samples[i]) {

@@ -7,22 +7,27 @@ import (
 	"slices"
 )
 
-// pageSize is where a page is full. A search reads one page of each segment.
+// This file has the stored form of the index. Each term has a list of the numbers of its messages. A segment has the
+// lists for one range of messages, sorted by term, and is stored in pages. So a search for a term reads one page of
+// each segment. [Merge] joins small segments.
+
+// pageSize is the size in bytes up to which a page takes further lists. A single list may be longer.
 const pageSize = 900
 
-// Page has the lists of the terms from Low to High. A list is its term in eight bytes, the
-// distances between the numbers of its messages, and a zero. So a common word costs one byte
-// for each message.
+// Page has the lists of the terms from Low to High. A list is its term, the distances between the numbers of its
+// messages as varints, and a zero byte. So a common word costs one byte for each message.
 type Page struct {
 	Low, High Term
 	Lists     []byte
 }
 
+// pageWriter encodes lists, and packs them into pages.
 type pageWriter struct {
 	pages []Page
-	list  []byte
+	list  []byte // a buffer for one list
 }
 
+// add appends the list of a term. Both the terms and the numbers must come in ascending order.
 func (w *pageWriter) add(term Term, numbers []int64) {
 	if len(numbers) == 0 {
 		return
@@ -42,14 +47,15 @@ func (w *pageWriter) add(term Term, numbers []int64) {
 	page.Lists = append(page.Lists, w.list...)
 }
 
-// Segment is the lists of one page, or of all pages of some messages, one after the other.
+// Segment has encoded lists, in the order of their terms: those of one page, or of all pages for a range of messages.
 type Segment struct {
 	Lists []byte
 
-	// First is the lowest number that counts. Lower ones were indexed again elsewhere.
+	// First is the lowest number of a message that counts. Lower ones were indexed again in another segment.
 	First int64
 }
 
+// peekTerm returns the term of the first list.
 func (r *Segment) peekTerm() (Term, bool) {
 	if len(r.Lists) < 8 {
 		return 0, false
@@ -57,7 +63,8 @@ func (r *Segment) peekTerm() (Term, bool) {
 	return Term(binary.BigEndian.Uint64(r.Lists)), true
 }
 
-// pop removes the first list, and appends its numbers below a bound.
+// pop removes the first list, and appends its numbers to numbers. It takes those from First on that are less than
+// below.
 func (r *Segment) pop(numbers []int64, below int64) []int64 {
 	list, rest, _ := bytes.Cut(r.Lists[8:], []byte{0}) // no byte of a distance is zero
 	r.Lists = rest
@@ -75,7 +82,7 @@ func (r *Segment) pop(numbers []int64, below int64) []int64 {
 	}
 }
 
-// Find returns the messages below a number that have the term, lowest first.
+// Find returns the numbers of the messages that have the term, lowest first, as far as they are less than below.
 func (r Segment) Find(want Term, below int64) []int64 {
 	for term, more := r.peekTerm(); more && term <= want; term, more = r.peekTerm() {
 		if term == want {
@@ -86,8 +93,8 @@ func (r Segment) Find(want Term, below int64) []int64 {
 	return nil
 }
 
-// Merge consumes consecutive segments, and returns their pages as one segment. It leaves out the messages that are
-// gone.
+// Merge returns the pages of one segment that replaces consecutive segments, which it empties. It leaves out the
+// messages that are gone.
 func Merge(segments []Segment, gone func(number int64) bool) []Page {
 	var w pageWriter
 	var numbers []int64

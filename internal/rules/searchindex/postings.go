@@ -5,24 +5,27 @@ import (
 	"slices"
 )
 
-// Postings has the numbers of the messages for each term. Numbers are positive. The zero value is empty.
+// Postings collects, in memory, the numbers of the messages that have each term. Numbers are positive. The zero value
+// is empty.
 //
-// Most terms are ids that occur once, so all lists share one array.
+// Most terms are ids that occur once, and a slice for each would mean many allocations. So each term has a linked list,
+// from its newest message backwards, and all lists share two arrays. Index 0 of both is unused, and means none.
 type Postings struct {
-	lists   map[Term]int32 // the place of each term in newest
-	newest  []posting      // the end of each list
-	earlier []posting
+	lists   map[Term]int32 // the index of each term in newest
+	newest  []posting      // the newest posting of each list
+	earlier []posting      // all other postings
 
-	// recent spares the words that messages have in common the lookup in lists.
+	// recent caches lists, so that the words which many messages share need no lookup in the map.
 	recent [1024]struct {
 		term Term
 		list int32
 	}
 }
 
+// posting says that one message has a term.
 type posting struct {
 	number   int64
-	previous int32 // its place in earlier; 0 for none
+	previous int32 // the index in earlier of the term's previous posting; 0 for none
 }
 
 // Add notes that a message has the term. Call it in the order of the messages.
@@ -41,6 +44,7 @@ func (p *Postings) Add(term Term, number int64) {
 	}
 }
 
+// listOf returns the index of a term in newest. For a new term, it adds an empty list.
 func (p *Postings) listOf(term Term) int32 {
 	if p.lists == nil {
 		p.lists = map[Term]int32{}
@@ -56,7 +60,7 @@ func (p *Postings) listOf(term Term) int32 {
 	return list
 }
 
-// Pages returns the lists in the order of their terms.
+// Pages encodes the lists for storage, in the order of their terms.
 func (p *Postings) Pages() []Page {
 	var w pageWriter
 	var numbers []int64

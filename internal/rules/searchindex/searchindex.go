@@ -1,5 +1,6 @@
 // Package searchindex is an inverted index: it splits texts into words, and lists the messages that have each word. The
-// failure store searches with it, in the same way on every database.
+// failure store searches with it, in the same way on every database. [Tokenize] finds the words, [Postings] collects
+// them in memory, and a [Page] is their stored form.
 package searchindex
 
 import (
@@ -9,8 +10,8 @@ import (
 	"unicode/utf8"
 )
 
-// Term stands for a word. It is a hash of 64 bits, so that two words practically never
-// share one. Terms are stored: never change how they are made.
+// Term represents a word. It is a hash of 64 bits, so that two words practically never share one. Terms are stored:
+// never change how they are made.
 type Term int64
 
 // The constants of FNV-1a.
@@ -34,7 +35,8 @@ func Tokenize(text string) iter.Seq2[Term, int] {
 	}
 }
 
-// firstWord returns a word, and where the search for the next one begins. The length is 0 if there is none.
+// firstWord returns the first word of text, its length in characters, and the offset at which the search for the next
+// one begins. The length is 0 if there is no word.
 func firstWord(text string) (term Term, length, end int) {
 	hash := fnvOffsetBasis
 	for end < len(text) {
@@ -60,6 +62,7 @@ func firstWord(text string) (term Term, length, end int) {
 	return Term(hash), length, end
 }
 
+// isWordAlone reports whether r belongs to a script that is written without spaces.
 func isWordAlone(r rune) bool {
 	return r > unicode.MaxLatin1 && unicode.In(r, unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Thai)
 }
@@ -71,6 +74,7 @@ var foldedASCII = func() (table [utf8.RuneSelf]rune) {
 	return table
 }()
 
+// fold returns a letter or digit in lower case, and 0 for any other character.
 func fold(r rune) rune {
 	if unicode.IsLetter(r) || unicode.IsDigit(r) {
 		return unicode.ToLower(r)
@@ -87,6 +91,8 @@ func nextFoldedRune(text string) (r rune, size int) {
 	return fold(r), size
 }
 
+// decodeEscape is [nextFoldedRune] for a text that begins with a backslash. If that is no known escape, it skips only
+// the backslash.
 func decodeEscape(text string) (r rune, size int) {
 	switch text[1] {
 	case 'n', 'r', 't', '\\':

@@ -1,2 +1,3 @@
-// Package storememo names the memos that serve and the console keep in the failure store, and that the store itself reads.
+// Package storememo names the kinds of memo that the failure store itself reads. A memo is a small record with a kind,
+// a key and an expiry, which serve (the monitoring server) and the console keep in that store.
 package storememo

@@ -1,5 +1,5 @@
 package storememo
 
-// QueueNames is the kind of the memos with the spellings of queues, as package resolve has them. Each is named after its
-// broker.
+// QueueNames is the kind of the memos that list the different spellings of each queue's name, as package resolve has
+// found them. The key is the broker's name.
 const QueueNames = "queue names"

@@ -13,15 +13,16 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
-// Index is a list of teams. Once it is filled, it is safe for concurrent use.
+// Index is an ordered list of teams, each with a filter for the queues that it owns. Once it is filled, it is safe for
+// concurrent use.
 type Index struct {
 	names   []string
-	filters []*filter.Node
+	filters []*filter.Node // in the same order
 }
 
 var namePattern = regexp.MustCompile(`^[a-z][a-z0-9_-]{0,62}$`)
 
-// Add appends a team that owns the queues that match a filter.
+// Add appends a team. owns is the filter for its queues, such as "broker:shop queue:billing.*".
 func (x *Index) Add(name, owns string) error {
 	if !namePattern.MatchString(name) {
 		return errors.New("a team's name has up to 63 lower-case letters, digits, - and _, with a letter first")
@@ -70,8 +71,10 @@ func (x *Index) ExactNames() (names []string) {
 	return names
 }
 
-// Of returns the first team whose filter matches, or "". A queue whose broker is not known belongs to no team. Nor does
-// one whose name is not known, unless one team has all queues of that broker. names has the spellings of queues.
+// Of returns the first team whose filter matches a queue, or "". names has the other spellings of queues' names.
+//
+// A queue whose broker is not known belongs to no team. Nor does one whose name is not known, unless one team has all
+// queues of that broker. Otherwise a team could read another team's messages.
 func (x *Index) Of(names resolve.Table, broker, queue string) string {
 	if broker == "" {
 		return ""
@@ -90,7 +93,7 @@ func (x *Index) Of(names resolve.Table, broker, queue string) string {
 		if result == filter.Yes {
 			return x.names[i]
 		}
-		if result != filter.No {
+		if result != filter.No { // this team may own the queue, so no later one gets it
 			break
 		}
 	}

@@ -1,5 +1,8 @@
-// Package unchecked carries the messages that a filter could not judge from a search to whoever reports them.
-// It uses the context, because one command runs many searches through signatures that are fixed.
+// Package unchecked counts the messages that a filter could not judge, as when a body cannot be read. Those are not
+// selected, and people must be told. The count travels in the context, from the searches to whoever reports it, because
+// one command runs many searches through signatures that cannot change.
+//
+// Start with [Collect] for a search of the failure store, and [WithWarnings] for a scan of a broker.
 package unchecked
 
 import (
@@ -13,7 +16,8 @@ const (
 	separator = "; or "
 )
 
-// JoinCauses adds causes to a short list of distinct ones.
+// JoinCauses returns list with those causes of more that it lacks, up to maxCauses in all. Both are texts in which
+// separator joins the causes.
 func JoinCauses(list, more string) string {
 	for cause := range strings.SplitSeq(more, separator) {
 		if !strings.Contains(list, cause) && strings.Count(list, separator) < maxCauses-1 {
@@ -23,26 +27,30 @@ func JoinCauses(list, more string) string {
 	return list
 }
 
-// Count can be converted to package triage's Unchecked.
+// Count says how many messages were not judged, and why. It has the fields of triage.Unchecked, so that each converts
+// to the other.
 type Count struct {
 	Count int
 	Cause string
 }
 
-// Set holds stored messages by number, so that a list and its count do not add up. It is for one goroutine.
+// Set has the stored messages that were not judged. It keeps their numbers, because several searches may meet the same
+// message, as a list and its total do. It is not safe for concurrent use.
 type Set struct {
 	numbers map[int64]bool
 	causes  string
 
-	reported int // the most that a console has counted
+	reported int // the largest count from [Set.Report]
 
-	// IndexRead is true once the set has the messages that the search index leaves out.
+	// A search by the index of words never meets a message whose words could not be indexed. The store adds those
+	// separately, and then sets IndexRead, so that it does so only once.
 	IndexRead bool
 }
 
 type setKey struct{}
 
-// Collect returns a context for the searches of one filter in the failure store, and their set. It keeps a set that ctx has.
+// Collect returns a context for the searches of one filter in the failure store, and the set that they fill. If ctx
+// already has a set, it uses that.
 func Collect(ctx context.Context) (context.Context, *Set) {
 	if s := In(ctx); s != nil {
 		return ctx, s
@@ -57,7 +65,7 @@ func In(ctx context.Context) *Set {
 	return s
 }
 
-// Add does nothing if s or cause is nil.
+// Add records that the message with this number was not judged. It does nothing if s or cause is nil.
 func (s *Set) Add(number int64, cause error) {
 	if s != nil && cause != nil {
 		s.numbers[number] = true
@@ -65,8 +73,8 @@ func (s *Set) Add(number int64, cause error) {
 	}
 }
 
-// Report takes the count of a search that ran on a console. Its messages may be those of an earlier search, so
-// counts do not add up. It does nothing if s is nil.
+// Report takes the count of a search that a remote console has run. Its messages may be those of an earlier search, so
+// only the largest count is kept. It does nothing if s is nil.
 func (s *Set) Report(c Count) {
 	if s != nil && c.Count > 0 {
 		s.reported = max(s.reported, c.Count)
@@ -74,7 +82,7 @@ func (s *Set) Report(c Count) {
 	}
 }
 
-// Count returns the messages so far.
+// Count returns the count so far.
 func (s *Set) Count() Count { return Count{max(len(s.numbers), s.reported), s.causes} }
 
 type warnKey struct{}

@@ -64,9 +64,10 @@ func (m *Message) bodyTree() (*content.Value, error) {
 // A path without "body." or "header." is looked up in the headers and at the top of the body. If neither has it, it is
 // looked up at every depth.
 func (m *Message) eachCompared(c *Node, visit func(*content.Value)) error {
+	isBarePath := c.source == ""
 	var found, unreadable bool
 	each := func(v *content.Value) {
-		if v.Kind == content.Unreadable && c.source == "" { // a header, or a field at any depth, answers for it
+		if v.Kind == content.Unreadable && isBarePath { // a header, or a field at another depth, may still answer
 			unreadable = true
 			return
 		}
@@ -81,14 +82,17 @@ func (m *Message) eachCompared(c *Node, visit func(*content.Value)) error {
 	}
 	tree, err := m.bodyTree()
 	lookIn := func(v *content.Value) {
-		if c.source == "body" || v.StartOf(c.Name) == v { // a bare name reaches the root element of XML with the other depths
+		// At can skip the root element of XML. A bare path must not, because the walk below comes to that element.
+		skipsXMLRoot := isBarePath && v.StartOf(c.Name) != v
+		if !skipsXMLRoot {
 			v.At(c.Name, each)
 		}
 	}
 	lookIn(tree)
-	if c.source == "" && !found {
+	if isBarePath && !found {
 		tree.Walk(func(v *content.Value) {
-			if v.Kind == content.Object || v.Kind == content.Unreadable || v.Branch != "" {
+			mayHaveMembers := v.Kind == content.Object || v.Kind == content.Unreadable || v.Branch != ""
+			if mayHaveMembers {
 				lookIn(v)
 			}
 		})
@@ -105,23 +109,26 @@ func (m *Message) eachCompared(c *Node, visit func(*content.Value)) error {
 // compare evaluates a comparison. One value that satisfies it is enough. But != needs some value, and none that is
 // equal.
 func (m *Message) compare(c *Node) Result {
-	var found, holds bool
-	var doubt error
-	missing := m.eachCompared(c, func(v *content.Value) {
+	var found, satisfied bool // for !=, satisfied means that a value is equal
+	var valueErr error
+	lookupErr := m.eachCompared(c, func(v *content.Value) {
 		found = true
-		if !holds {
+		if !satisfied {
 			var err error
-			holds, err = c.satisfiedBy(v)
-			doubt = cmp.Or(doubt, err)
+			satisfied, err = c.satisfiedBy(v)
+			valueErr = cmp.Or(valueErr, err)
 		}
 	})
-	if errors.Is(doubt, content.ErrField) {
-		doubt = cmp.Or(m.Body().Problem, doubt)
+	if errors.Is(valueErr, content.ErrField) { // the body's own problem, if it has one, says more
+		valueErr = cmp.Or(m.Body().Problem, valueErr)
 	}
-	if err := cmp.Or(missing, doubt); err != nil && !holds {
+	if err := cmp.Or(lookupErr, valueErr); err != nil && !satisfied {
 		return m.noteUnknown(err)
 	}
-	return If(found && holds != (c.operator == "!="))
+	if c.operator == "!=" {
+		return If(found && !satisfied)
+	}
+	return If(satisfied)
 }
 
 // satisfiedBy compares one value, or says why it cannot. It reads != as =.
@@ -133,9 +140,12 @@ func (n *Node) satisfiedBy(v *content.Value) (bool, error) {
 		return false, errHidden
 	case scalar != nil:
 		return n.satisfiedByScalar(scalar), nil
+	}
+	// v is an object or a list, which can only be compared with * or null.
+	switch {
 	case n.Wild() && n.Value == "*":
 		return true, nil
-	case n.Value == "null", strings.HasSuffix(n.Name, "*"):
+	case n.Value == "null", strings.HasSuffix(n.Name, "*"): // a path that ends in * names no object in particular
 		return false, nil
 	}
 	return false, content.ErrObject
@@ -149,27 +159,36 @@ var (
 
 // satisfiedByScalar is [Node.satisfiedBy] for a single value.
 func (n *Node) satisfiedByScalar(v *content.Value) bool {
+	// A value such as a date or an enum may have a number behind it, in Encoded. A number is compared with that.
 	text := v.Text
-	if v.Kind == content.String && v.Encoded != "" && n.number != nil && text != n.Value {
+	hasNumberBehind := v.Kind == content.String && v.Encoded != ""
+	if hasNumberBehind && n.number != nil && text != n.Value {
 		text = v.Encoded
 	}
-	switch {
-	case n.Wild():
+	if n.Wild() {
 		return v.Kind != content.Null && n.pattern.MatchString(text)
-	case n.comparesOrder():
-	case text == n.Value, v.Encoded != "" && v.Encoded == n.Value:
-		return true
-	case !n.mayEqualByValue(v):
-		return false
+	}
+	if !n.comparesOrder() {
+		equalsEncoded := v.Encoded != "" && v.Encoded == n.Value
+		if text == n.Value || equalsEncoded {
+			return true
+		}
+		if !n.mayEqualByValue(v) {
+			return false
+		}
 	}
 	order, ok := n.orderOf(text)
-	return ok && strings.IndexByte(n.operator, "<=>"[order+1]) >= 0
+	sign := "<=>"[order+1] // order is -1, 0 or 1
+	return ok && strings.IndexByte(n.operator, sign) >= 0
 }
 
 // mayEqualByValue reports whether v may be equal although its text differs, as 99.50 and 99.5 are.
 func (n *Node) mayEqualByValue(v *content.Value) bool {
-	return v.Kind == content.Number || isoDate.MatchString(v.Text) ||
-		v.Kind == content.Untyped && plainDecimal.MatchString(v.Text) && plainDecimal.MatchString(n.Value)
+	if v.Kind == content.Number || isoDate.MatchString(v.Text) {
+		return true
+	}
+	// A text of XML has no type, and may be meant as a number.
+	return v.Kind == content.Untyped && plainDecimal.MatchString(v.Text) && plainDecimal.MatchString(n.Value)
 }
 
 // orderOf compares text with the condition's date or number. ok is false if the two are not of the same type.

@@ -23,19 +23,23 @@ import (
 
 // Condition is a leaf of a filter: words, a field with its value, or a comparison.
 type Condition struct {
-	Name   string // of a field, or the path of a comparison
-	Value  string // without quotes
-	Time   time.Time
-	Phrase []searchindex.Term // of words without wildcards
+	Name   string             // of a field, or the path of a comparison
+	Value  string             // without quotes
+	Time   time.Time          // Value as a time, for since:, before: and a comparison with a date
+	Phrase []searchindex.Term // Value as terms of the search index, for words without wildcards
 
 	// Negated is true under an odd number of negations. The more such a condition matches, the less its filter selects.
 	Negated bool
 
-	source, operator string // of a comparison: body, header, or empty for either
-	number           *big.Rat
-	pattern          *regexp.Regexp
-	quoted, isDate   bool
-	start, end       int // in the filter
+	// These are set for a comparison.
+	source   string   // "body", "header", or empty for either
+	operator string   // one of = != < <= > >=
+	number   *big.Rat // Value as a number, or nil
+	isDate   bool     // Value is a date, which Time has
+
+	pattern    *regexp.Regexp // nil unless Value has wildcards
+	quoted     bool
+	start, end int // offsets in the filter's text
 }
 
 // Wild reports whether the value has wildcards.
@@ -63,24 +67,59 @@ const (
 )
 
 var (
+	// fieldStart matches "queue:". comparisonStart matches a path and an operator, such as "body.qty>=" or "qty = ".
 	fieldStart      = regexp.MustCompile(`^([a-z]+):`)
 	comparisonStart = regexp.MustCompile(`^((?:[\pL_$@]|` + inQuotes + `)` + pathRest + `)(` + operators + `|:| +(?:` + operators + `) +)`)
 	sourcePrefix    = regexp.MustCompile(`^(body|headers?|\$)\.`)
-	quotedValue     = regexp.MustCompile(`^[*?]*(?:` + inQuotes + `[*?]*)+`)
-	valuePiece      = regexp.MustCompile(inQuotes + `|[*?]`)
-	restOfTime      = regexp.MustCompile(`^(?i)(?: +(?:\d\d?:\d\d[^\s)]*|[+-]\d\d:?\d\d\b|(?:UTC|GMT|ago|[ap]m)\b|(?-i:[A-Z]{1,2}[SD]T|[CEW]ET)\b))*`)
+
+	// quotedValue matches quoted texts with wildcards around them, such as "New Y"*. valuePiece matches one of either.
+	quotedValue = regexp.MustCompile(`^[*?]*(?:` + inQuotes + `[*?]*)+`)
+	valuePiece  = regexp.MustCompile(inQuotes + `|[*?]`)
+
+	// restOfTime matches the further words of a time, such as " 08:00 +01:00", " 3:00 pm CET" or " ago".
+	restOfTime = regexp.MustCompile(`^(?i)(?: +(?:\d\d?:\d\d[^\s)]*|[+-]\d\d:?\d\d\b|(?:UTC|GMT|ago|[ap]m)\b|(?-i:[A-Z]{1,2}[SD]T|[CEW]ET)\b))*`)
 
 	// People paste these, and mean no operator.
 	pastedURL  = regexp.MustCompile(`^[<']?[A-Za-z][A-Za-z0-9+.:-]*://`)
 	pastedText = regexp.MustCompile(`^(?:[\w/-]+==?(?:$|[\s)])|[\w.]+<[^\s<>=][^\s>]*>|[\w.]+->)`) // YQ==, List<String>, a->b
-	goPointer  = regexp.MustCompile(`^\*[a-z]\w*\.[A-Z]\w*|\(\*\w+\)`)                             // *net.OpError, main.(*T).run
-	wildWord   = regexp.MustCompile(`\*|\d\?+$`)
-
-	// A search ignores punctuation, so it would misread the operators of other languages.
-	foreignInWord  = regexp.MustCompile(`^'*[-!¬−–—]|^'*[\pL\pN_.$\[\]-]*([!<>~]=|<>|[≠≤≥]|:[!<>=]|!~|=+[^=]|<[^>]*$)|^'*([\pL\pN_.$\[\]-]*[\pL\pN\]])?>|^[=^]|\d\.\.\d|^\|$|\|\||&&|~\d?$`)
-	foreignInValue = regexp.MustCompile(`^([-!¬−–—>=≠≤≥(\[~^']|<[^>]*$)|^[\w.*{-]+[,|]\S|(^|\.)#($|\.)|&&|^\d+\.\.\d`)
-	mistypedField  = regexp.MustCompile(`^[+']*([A-Za-z]+):\S`)
 )
+
+var (
+	// goPointer matches a star that is no wildcard, as in *net.OpError or main.(*T).run.
+	goPointer = regexp.MustCompile(`^\*[a-z]\w*\.[A-Z]\w*|\(\*\w+\)`)
+
+	// wildWord matches a word with a wildcard. A question mark counts only at the end of a number, so "why?" has none.
+	wildWord = regexp.MustCompile(`\*|\d\?+$`)
+)
+
+var (
+	// foreignInWord matches an operator of another language in a word.
+	foreignInWord = anyOf(
+		`^'*[-!¬−–—]`, // a negation: --acme, –acme
+		`^'*[\pL\pN_.$\[\]-]*([!<>~]=|<>|[≠≤≥]|:[!<>=]|!~|=+[^=]|<[^>]*$)`, // a comparison: size≥1, a.qty:>1
+		`^'*([\pL\pN_.$\[\]-]*[\pL\pN\]])?>`,                               // a comparison with >
+		`^[=^]`,
+		`\d\.\.\d`,     // a range: 1..9
+		`^\|$|\|\||&&`, // |, || and &&
+		`~\d?$`,        // a fuzzy search: acme~
+	)
+
+	// foreignInValue matches one in the value of a field or a comparison.
+	foreignInValue = anyOf(
+		`^([-!¬−–—>=≠≤≥(\[~^']|<[^>]*$)`, // a leading operator or quote: queue:!a, release:>1.4, tenant='a'
+		`^[\w.*{-]+[,|]\S`,               // a list: queue:a,b
+		`(^|\.)#($|\.)`,                  // AMQP's wildcard: key:order.#
+		`&&`,
+		`^\d+\.\.\d`, // a range
+	)
+
+	// mistypedField matches a word that looks like a field, such as Queue:a.
+	mistypedField = regexp.MustCompile(`^[+']*([A-Za-z]+):\S`)
+)
+
+func anyOf(expressions ...string) *regexp.Regexp {
+	return regexp.MustCompile(strings.Join(expressions, "|"))
+}
 
 // condition reads one condition, and checks it.
 func (p *parser) condition() (*Node, error) {
@@ -95,6 +134,23 @@ func (p *parser) condition() (*Node, error) {
 	if err := n.setValue(raw); err != nil {
 		return nil, err
 	}
+	if err := p.countTowardsLimits(n); err != nil {
+		return nil, err
+	}
+	if err := n.refuseForeignSyntax(); err != nil {
+		return nil, err
+	}
+	switch n.Kind {
+	case Field:
+		return n, n.finishField(p.now)
+	case Comparison:
+		return n, n.finishComparison()
+	default:
+		return n, n.finishWords()
+	}
+}
+
+func (p *parser) countTowardsLimits(n *Node) error {
 	if n.Wild() {
 		p.wildcards += strings.Count(n.Value, "*") + strings.Count(n.Value, "?")
 	}
@@ -103,20 +159,11 @@ func (p *parser) condition() (*Node, error) {
 	}
 	switch {
 	case p.wildcards > MaxWildcards:
-		return nil, errWildcards
+		return errWildcards
 	case p.searches > MaxWords:
-		return nil, fmt.Errorf("a filter has at most %d words and comparisons", MaxWords)
-	case !n.quoted && n.Is("queue") && isListOfTopics(n.Value):
-		return nil, fmt.Errorf("%.60s is a list or a pattern: for Kafka's topics, put it in double quotes, as in %s. For several queues, write queue:a OR queue:b",
-			n.Text, `queue:"orders,payments/audit"`)
-	case !n.quoted && n.hasForeignOperator():
-		return nil, fmt.Errorf("%.60s has an operator that filters do not know: they have -a, a OR b, a*, field:a, and name=1 with = != < <= > >=. %s", n.Text, quoteHint)
-	case n.Kind == Field:
-		return n, n.finishField(p.now)
-	case n.Kind == Comparison:
-		return n, n.finishComparison()
+		return fmt.Errorf("a filter has at most %d words and comparisons", MaxWords)
 	}
-	return n, n.finishWords()
+	return nil
 }
 
 var errWildcards = fmt.Errorf("a filter has at most %d wildcards", MaxWildcards)
@@ -124,48 +171,61 @@ var errWildcards = fmt.Errorf("a filter has at most %d wildcards", MaxWildcards)
 // readName reads what comes before the value of a field or a comparison, and sets the kind of n. Before words, it reads
 // nothing.
 func (p *parser) readName(n *Node) {
+	if match := fieldStart.FindStringSubmatch(p.rest()); match != nil {
+		p.readFieldName(n, match[1])
+	} else {
+		p.readPathAndOperator(n)
+	}
+}
+
+// readFieldName reads "name:", unless that is the start of a pasted text. An unknown name before a value counts as a
+// field, and so is refused later.
+func (p *parser) readFieldName(n *Node, name string) {
 	rest := p.rest()
-	if m := fieldStart.FindStringSubmatch(rest); m != nil {
-		known := slices.Contains(fieldNames, m[1]) && m[1] != "error" && m[1] != "replay" // "error: no funds" is text
-		if known || !endsPart(rest[len(m[0]):]) && !pastedURL.MatchString(rest) {
-			n.Kind = Field
-			n.Name = m[1]
-			p.at = p.at + len(m[0])
-		}
+	afterColon := rest[len(name)+1:]
+	mayBeginText := name == "error" || name == "replay" // as in "error: no funds"
+	isAlwaysField := slices.Contains(fieldNames, name) && !mayBeginText
+	hasValue := !endsPart(afterColon) && !pastedURL.MatchString(rest)
+	if isAlwaysField || hasValue {
+		n.Kind = Field
+		n.Name = name
+		p.at += len(name) + 1
+	}
+}
+
+// readPathAndOperator reads the start of a comparison, such as "body.qty>", if there is one.
+func (p *parser) readPathAndOperator(n *Node) {
+	rest := p.rest()
+	match := comparisonStart.FindStringSubmatch(rest)
+	if match == nil {
 		return
 	}
-	m, prefix := comparisonStart.FindStringSubmatch(rest), sourcePrefix.FindString(rest)
-	if m == nil || prefix == "" && (m[2] == ":" || pastedText.MatchString(rest)) {
+	whole, path, operator := match[0], match[1], match[2]
+
+	// A path that begins with "body." or "header." is certainly meant as one. Without that, it may be pasted text.
+	prefix := sourcePrefix.FindString(rest)
+	if prefix == "" && (operator == ":" || pastedText.MatchString(rest)) {
 		return
 	}
 	n.Kind = Comparison
-	n.Name = m[1][len(prefix):]
-	p.at = p.at + len(m[0])
-	n.source = map[string]string{"body.": "body", "$.": "body", "header.": "header", "headers.": "header"}[prefix]
-	n.operator = operatorSpellings.Replace(m[2])
+	n.Name = path[len(prefix):]
+	n.source = sourceOfPrefix[prefix]
+	n.operator = operatorSpellings.Replace(operator)
+	p.at += len(whole)
 }
+
+var sourceOfPrefix = map[string]string{"body.": "body", "$.": "body", "header.": "header", "headers.": "header"}
 
 var operatorSpellings = strings.NewReplacer(" ", "", "==", "=", ":", "=", "<>", "!=")
 
 // readValue reads the value as it was typed, and notes in n whether it is in quotes.
 func (p *parser) readValue(n *Node) string {
-	rest, open := p.rest(), 0
+	rest := p.rest()
 	end := len(quotedValue.FindString(rest))
 	n.quoted = end > 0
 	if !n.quoted {
-		end = strings.IndexFunc(rest, func(r rune) bool {
-			switch r {
-			case '(':
-				open++
-			case ')':
-				open--
-			}
-			return open < 0 || unicode.IsSpace(r)
-		})
-		if end < 0 {
-			end = len(rest)
-		}
-		if _, date := n.comparedDate(rest[:end]); date || n.Is("since", "before") {
+		end = endOfPlainValue(rest)
+		if _, isDate := n.comparedDate(rest[:end]); isDate || n.Is("since", "before") { // a time may have spaces
 			end += len(restOfTime.FindString(rest[end:]))
 		}
 	}
@@ -173,8 +233,25 @@ func (p *parser) readValue(n *Node) string {
 	return rest[:end]
 }
 
+// endOfPlainValue returns the offset of the first space, or of a ) that the value has not opened, or else the end.
+func endOfPlainValue(text string) int {
+	open := 0
+	for i, r := range text {
+		switch r {
+		case '(':
+			open++
+		case ')':
+			open--
+		}
+		if open < 0 || unicode.IsSpace(r) {
+			return i
+		}
+	}
+	return len(text)
+}
+
 // comparedDate reads text as a date, if n is a comparison. A text that is also a number counts as a number.
-func (n *Node) comparedDate(text string) (time.Time, bool) {
+func (n *Node) comparedDate(text string) (date time.Time, isDate bool) {
 	if n.Kind != Comparison || content.ParseNumber(text) != nil {
 		return time.Time{}, false
 	}
@@ -183,25 +260,35 @@ func (n *Node) comparedDate(text string) (time.Time, bool) {
 
 // setValue sets Value from the typed text, and compiles its pattern if it has wildcards.
 func (n *Node) setValue(raw string) error {
-	wrong := fmt.Errorf("the quotes of %.60s are wrong: close them, and write a backslash twice", raw)
-	if !n.quoted {
-		n.Value = raw
-		if raw[0] == '"' {
-			return wrong
-		}
-		return n.compile(n.globToRegexp(raw), n.hasWildcards())
+	if n.quoted {
+		return n.setQuotedValue(raw)
 	}
+	if raw[0] == '"' { // the quote was never closed
+		return wrongQuotesError(raw)
+	}
+	n.Value = raw
+	if !n.hasWildcards() {
+		return nil
+	}
+	return n.compile(n.globToRegexp(raw))
+}
+
+// setQuotedValue takes a value that consists of quoted texts and the wildcards between them.
+func (n *Node) setQuotedValue(raw string) error {
 	var value, expression strings.Builder
 	wild := false
 	for _, piece := range valuePiece.FindAllString(raw, -1) {
-		text, err := strconv.Unquote(piece)
-		if len(piece) == 1 {
-			text = piece
-		} else if err != nil {
-			return wrong
+		isWildcard := piece == "*" || piece == "?"
+		text := piece
+		if !isWildcard {
+			unquoted, err := strconv.Unquote(piece)
+			if err != nil {
+				return wrongQuotesError(raw)
+			}
+			text = unquoted
 		}
 		value.WriteString(text)
-		if len(piece) == 1 || n.Is("queue", "place", "broker") {
+		if isWildcard || n.isOnName() { // in the name of a queue or broker, quotes do not turn wildcards off
 			wild = wild || strings.ContainsAny(text, "*?")
 			expression.WriteString(n.globToRegexp(text))
 		} else {
@@ -209,19 +296,28 @@ func (n *Node) setValue(raw string) error {
 		}
 	}
 	n.Value = value.String()
-	return n.compile(expression.String(), wild)
+	if !wild {
+		return nil
+	}
+	return n.compile(expression.String())
+}
+
+func wrongQuotesError(raw string) error {
+	return fmt.Errorf("the quotes of %.60s are wrong: close them, and write a backslash twice", raw)
 }
 
 // hasWildcards reports whether a value without quotes has a * or ? that is meant as a wildcard.
 func (n *Node) hasWildcards() bool {
 	switch {
 	case n.Kind == Words:
-		return !pastedURL.MatchString(n.Value) && wildWord.MatchString(goPointer.ReplaceAllString(n.Value, "x"))
+		return !pastedURL.MatchString(n.Value) && wildWord.MatchString(withoutGoPointers(n.Value))
 	case n.Is("type"):
-		return strings.ContainsAny(goPointer.ReplaceAllString(n.Value, "x"), "*?")
+		return strings.ContainsAny(withoutGoPointers(n.Value), "*?")
 	}
 	return strings.ContainsAny(n.Value, "*?")
 }
+
+func withoutGoPointers(text string) string { return goPointer.ReplaceAllString(text, "x") }
 
 // These turn the wildcards that regexp.QuoteMeta has escaped into expressions. The first pair skips an escaped
 // backslash. In words, a wildcard does not reach across a space or the punctuation around a value.
@@ -239,20 +335,20 @@ func (n *Node) globToRegexp(glob string) string {
 
 // compile sets the pattern for a value with wildcards. The kind of condition decides how much of a text the expression
 // must match, and whether case matters.
-func (n *Node) compile(expression string, wild bool) (err error) {
-	const edge = `(?:^|$|[^\pL\pN]|[\p{Han}\p{Hiragana}\p{Katakana}\p{Thai}])`
-	switch {
-	case !wild:
-		return nil
-	case strings.Count(n.Value, "*") > MaxWildcards:
+func (n *Node) compile(expression string) (err error) {
+	// In the scripts without spaces, each character is a word of its own.
+	const wordEdge = `(?:^|$|[^\pL\pN]|[\p{Han}\p{Hiragana}\p{Katakana}\p{Thai}])`
+	if strings.Count(n.Value, "*") > MaxWildcards {
 		return errWildcards
-	case n.Kind == Words:
-		expression = edge + `(?i:` + expression + `)` + edge
-	case n.Is("error"):
+	}
+	switch {
+	case n.Kind == Words: // whole words, in any case
+		expression = wordEdge + `(?i:` + expression + `)` + wordEdge
+	case n.Is("error"): // any part, in any case
 		expression = `(?is)` + expression
-	case n.Kind == Comparison, n.Is("queue", "place", "broker"):
+	case n.Kind == Comparison, n.isOnName(): // the whole value, and case matters
 		expression = `(?s)^` + expression + `$`
-	default:
+	default: // the whole value, in any case
 		expression = `(?is)^` + expression + `$`
 	}
 	n.pattern, err = regexp.Compile(strings.ToValidUTF8(expression, "\ufffd"))
@@ -267,17 +363,40 @@ func isListOfTopics(value string) bool {
 }
 
 func (n *Node) hasForeignOperator() bool {
-	switch value := n.Value; {
-	case pastedURL.MatchString(value), n.Is("group", "reason", "state", "number", "upto", "after", "since", "before"):
+	value := n.Value
+	hasOwnSyntax := n.Is("group", "reason", "state", "number", "upto", "after", "since", "before")
+	switch {
+	case pastedURL.MatchString(value), hasOwnSyntax:
 		return false
 	case n.Kind == Words:
-		m := mistypedField.FindStringSubmatch(value)
-		return foreignInWord.MatchString(value) || m != nil && m[1] != "Error" && slices.Contains(fieldNames, strings.ToLower(m[1]))
-	case n.Is("id"): // as in auth0|5f7c and -NxQ3
+		return foreignInWord.MatchString(value) || isMistypedField(value)
+	case n.Is("id"): // ids may have these characters, as auth0|5f7c and -NxQ3 do
 		return foreignInValue.MatchString(strings.ReplaceAll(strings.TrimLeft(value, "-"), "|", ""))
-	default:
-		return foreignInValue.MatchString(value) && (n.Kind == Field || content.ParseNumber(value) == nil)
+	case n.Kind == Comparison && content.ParseNumber(value) != nil: // a minus is the number's sign
+		return false
 	}
+	return foreignInValue.MatchString(value)
+}
+
+// isMistypedField reports whether a word would be a condition on a known field if it were spelt right. "Error:" does
+// not count.
+func isMistypedField(word string) bool {
+	match := mistypedField.FindStringSubmatch(word)
+	return match != nil && match[1] != "Error" && slices.Contains(fieldNames, strings.ToLower(match[1]))
+}
+
+// refuseForeignSyntax returns an error if a value without quotes seems to have an operator of another language.
+func (n *Node) refuseForeignSyntax() error {
+	switch {
+	case n.quoted:
+		return nil
+	case n.Is("queue") && isListOfTopics(n.Value):
+		return fmt.Errorf("%.60s is a list or a pattern: for Kafka's topics, put it in double quotes, as in %s. For several queues, write queue:a OR queue:b",
+			n.Text, `queue:"orders,payments/audit"`)
+	case n.hasForeignOperator():
+		return fmt.Errorf("%.60s has an operator that filters do not know: they have -a, a OR b, a*, field:a, and name=1 with = != < <= > >=. %s", n.Text, quoteHint)
+	}
+	return nil
 }
 
 // finishWords checks the words of a condition, and sets Phrase.
@@ -297,15 +416,16 @@ func (n *Node) finishWords() error {
 // finishField checks the name and the value of a field, and brings the value into its standard form.
 func (n *Node) finishField(now time.Time) (err error) {
 	switch {
-	case n.Is("team"): // it is not among fieldNames, so team=x stays a comparison
-	case n.Is("state") && n.Value == "failed":
+	case n.Is("team"): // valid, though it is not among fieldNames: that would make the comparison team=x ambiguous
+	case n.Is("state") && n.Value == "failed": // the store calls this state waiting
 		n.Value = "waiting"
 	case !n.Is(fieldNames...):
 		return fmt.Errorf("a filter has no field %.60q: use %s, team, or NAME=VALUE for a header or a field of the body. %s", n.Name, strings.Join(fieldNames, ", "), quoteHint)
 	case n.Is("since", "before"):
 		n.Time, err = ParseTime(n.Value, now)
 	case n.Is("number", "upto", "after"):
-		number, err := strconv.ParseUint(n.Value, 10, 62)
+		const maxBits = 62
+		number, err := strconv.ParseUint(n.Value, 10, maxBits)
 		if err != nil {
 			return fmt.Errorf("%s takes the number of a message, not %.60q", n.Name, n.Value)
 		}
@@ -339,12 +459,7 @@ func (n *Node) finishComparison() error {
 	if n.source == "" && slices.Contains(fieldNames, n.Name) {
 		return fmt.Errorf("%.60s can mean two things: write %s:VALUE or -%[2]s:VALUE for the message's own, or body.%[2]s or header.%[2]s", n.Text, n.Name)
 	}
-	n.Name = pathPiece.ReplaceAllStringFunc(n.Name, func(piece string) string {
-		if name, err := strconv.Unquote(piece); err == nil {
-			return name
-		}
-		return strings.TrimSuffix("."+strings.Trim(piece, "[]"), ".")
-	})
+	n.Name = dottedPath(n.Name)
 	if n.Name == "" || strings.Count(n.Name, ".") >= maxDepth {
 		return fmt.Errorf("%.60s needs a path of 1 to %d names, as in body.customer.id=42", n.Text, maxDepth)
 	}
@@ -354,6 +469,17 @@ func (n *Node) finishComparison() error {
 		return fmt.Errorf("%.60s: %s needs a number or a date. %s", n.Text, n.operator, quoteHint)
 	}
 	return nil
+}
+
+// dottedPath removes the quotes and brackets from a path, so that lines[0]."unit price" becomes lines.0.unit price. It
+// drops an empty [].
+func dottedPath(path string) string {
+	return pathPiece.ReplaceAllStringFunc(path, func(piece string) string {
+		if name, err := strconv.Unquote(piece); err == nil {
+			return name
+		}
+		return strings.TrimSuffix("."+strings.Trim(piece, "[]"), ".")
+	})
 }
 
 // comparesOrder reports whether the operator is one of < <= > >=.

@@ -6,37 +6,46 @@ import (
 )
 
 // Describe says in words what a filter selects, as a clause that can follow "messages where".
-func (n *Node) Describe() string { return n.describe(false, false) }
+func (n *Node) Describe() string {
+	const negated, nested = false, false
+	return n.describe(negated, nested)
+}
 
 // describe moves each negation down to the conditions. If nested is true, it puts several clauses in parentheses.
 func (n *Node) describe(negated, nested bool) string {
-	children, joint := n.Children, " or "
 	switch n.Kind {
 	case Not:
-		return children[0].describe(!negated, nested)
+		return n.Children[0].describe(!negated, nested)
 	case All:
-		children = n.merged
+		return n.describeList(n.merged, negated, nested)
 	case Any:
+		return n.describeList(n.Children, negated, nested)
 	default:
 		return n.describeCondition(negated)
 	}
+}
+
+func (n *Node) describeList(children []*Node, negated, nested bool) string {
+	const maxListedNumbers = 10
 	if len(children) == 1 {
 		return children[0].describe(negated, nested)
 	}
-	if (n.Kind == All) != negated {
-		joint = " and "
+	conjunction := " or "
+	if (n.Kind == All) != negated { // a negation swaps "and" and "or"
+		conjunction = " and "
 	}
 	var clauses []string
 	for _, c := range children {
-		clauses = append(clauses, c.describe(negated, true))
+		const childIsNested = true
+		clauses = append(clauses, c.describe(negated, childIsNested))
 	}
-	if len(clauses) > 10 && !negated && n.Values("number") != nil {
+	if len(clauses) > maxListedNumbers && !negated && n.Values("number") != nil {
 		return fmt.Sprintf("the number is one of the %d given", len(clauses))
 	}
 	if nested {
-		return "(" + strings.Join(clauses, joint) + ")"
+		return "(" + strings.Join(clauses, conjunction) + ")"
 	}
-	return strings.Join(clauses, joint)
+	return strings.Join(clauses, conjunction)
 }
 
 var (

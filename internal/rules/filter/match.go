@@ -36,20 +36,21 @@ func If(matches bool) Result {
 }
 
 // Eval evaluates the filter. test gives the result of each condition.
-func (n *Node) Eval(test func(*Node) Result) (r Result) {
+func (n *Node) Eval(test func(*Node) Result) Result {
 	switch n.Kind {
 	case Not:
-		return Yes - n.Children[0].Eval(test)
+		return Yes - n.Children[0].Eval(test) // swaps Yes and No, and keeps Unknown
 	case All:
 		return EvalAll(n.merged, test)
 	case Any:
+		r := No
 		for i := 0; i < len(n.Children) && r != Yes; i++ {
 			r = max(r, n.Children[i].Eval(test))
 		}
+		return r
 	default:
 		return test(n)
 	}
-	return r
 }
 
 // EvalAll combines parts that must all match.
@@ -66,19 +67,20 @@ var ErrUndated = errors.New("no time of failure is recorded")
 
 // Message is what a filter sees of a message. Its functions are called only if a condition needs them.
 type Message struct {
-	Field    func(*Node) bool // all but since and before
-	FailedAt time.Time
-	Texts    func() []string // in which words are found
-
-	// In Headers and Body, [content.Mask] stands for anything hidden.
-	Headers  func() any
-	Body     func() content.Body
-	Format   func(any) string // writes the value of a header
+	Field    func(*Node) bool // tests a condition on any field but since: and before:
+	FailedAt time.Time        // zero if it is not known
+	Texts    func() []string  // the texts in which words are searched
 	Searched int              // how many bytes of the body are in Texts; 0 means all
 
-	// Doubt is set by the first condition that could not read or compare a value.
+	// Comparisons read Headers and Body, in which [content.Mask] replaces the values that the user may not see.
+	Headers func() any
+	Body    func() content.Body
+	Format  func(any) string // writes the value of a header as text
+
+	// Doubt says why a result was Unknown. The first condition that could not read or compare a value sets it.
 	Doubt error
 
+	// These cache the words of each of Texts, and the parsed body.
 	words [][]searchindex.Term
 	tree  func() (*content.Value, error)
 }
@@ -100,31 +102,37 @@ func (m *Message) Test(c *Node) Result {
 		return If(m.Field(c))
 	case m.FailedAt.IsZero():
 		return m.noteUnknown(ErrUndated)
+	case c.Is("before"):
+		return If(m.FailedAt.Before(c.Time))
 	}
-	return If(m.FailedAt.Before(c.Time) == c.Is("before"))
+	return If(!m.FailedAt.Before(c.Time))
 }
 
 // Matches reports whether one of a field's values satisfies the condition.
-func (n *Node) Matches(values ...string) bool {
-	return slices.ContainsFunc(values, func(v string) bool {
-		switch name := n.Is("queue", "place", "broker"); {
-		case v == "" && !name:
-			return false
-		case n.Wild():
-			return n.pattern.MatchString(v)
-		case n.Is("error"):
-			return strings.Contains(strings.ToLower(v), strings.ToLower(n.Value))
-		default:
-			return v == n.Value || !name && strings.EqualFold(v, n.Value)
-		}
-	})
+func (n *Node) Matches(values ...string) bool { return slices.ContainsFunc(values, n.matchesValue) }
+
+func (n *Node) matchesValue(value string) bool {
+	switch {
+	case value == "" && !n.isOnName():
+		return false
+	case n.Wild():
+		return n.pattern.MatchString(value)
+	case n.Is("error"):
+		return strings.Contains(strings.ToLower(value), strings.ToLower(n.Value))
+	case n.isOnName():
+		return value == n.Value
+	}
+	return strings.EqualFold(value, n.Value)
 }
 
 // MatchesQueue is [Node.Matches] for the name of a queue on one broker. Some brokers have several spellings of a
 // queue's name, and names lists those. An exact name matches in any spelling, while a pattern sees only the one that is
 // given here.
 func (n *Node) MatchesQueue(names resolve.Table, broker, queue string) bool {
-	return n.Matches(queue) || !n.Wild() && names.Means(broker, n.Value, queue)
+	if n.Matches(queue) {
+		return true
+	}
+	return !n.Wild() && names.Means(broker, n.Value, queue)
 }
 
 // MatchesSource is [Node.MatchesQueue] for a filter that selects messages. A negated topic also matches its consumer
@@ -153,7 +161,7 @@ func unescaped(text string) string {
 // is Unknown.
 func (m *Message) hasWords(c *Node) Result {
 	for i, text := range m.Texts() {
-		if c.Wild() && c.pattern.MatchString(unescaped(text)) || !c.Wild() && hasPhrase(m.wordsOf(i, text), c.Phrase) {
+		if m.textHasWords(c, i, text) {
 			return Yes
 		}
 	}
@@ -166,13 +174,24 @@ func (m *Message) hasWords(c *Node) Result {
 	return No
 }
 
+func (m *Message) textHasWords(c *Node, i int, text string) bool {
+	if c.Wild() {
+		return c.pattern.MatchString(unescaped(text))
+	}
+	return hasPhrase(m.wordsOf(i, text), c.Phrase)
+}
+
 // wordsOf yields the words of text, which is number i of Texts. It caches them unless the text is very long, since a
 // filter may have many conditions.
 func (m *Message) wordsOf(i int, text string) iter.Seq[searchindex.Term] {
-	const short = 1 << 20
-	if len(text) > short {
+	const maxCachedBytes = 1 << 20
+	if len(text) > maxCachedBytes {
 		return func(yield func(searchindex.Term) bool) {
-			searchindex.Tokenize(text)(func(word searchindex.Term, _ int) bool { return yield(word) })
+			for word := range searchindex.Tokenize(text) {
+				if !yield(word) {
+					return
+				}
+			}
 		}
 	}
 	if m.words == nil {
@@ -186,11 +205,11 @@ func (m *Message) wordsOf(i int, text string) iter.Seq[searchindex.Term] {
 
 // hasPhrase slides a window over words, and reports whether it ever equals phrase.
 func hasPhrase(words iter.Seq[searchindex.Term], phrase []searchindex.Term) bool {
-	last := make([]searchindex.Term, len(phrase))
+	window := make([]searchindex.Term, len(phrase))
 	for word := range words {
-		last = append(last[:0], last[1:]...)
-		last = append(last, word)
-		if slices.Equal(last, phrase) {
+		copy(window, window[1:])
+		window[len(window)-1] = word
+		if slices.Equal(window, phrase) {
 			return true
 		}
 	}

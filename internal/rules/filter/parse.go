@@ -59,11 +59,15 @@ const (
 //	alternatives  operands, separated by OR
 //	operand       a negated operand, all in parentheses, or a condition
 type parser struct {
-	text                       string
-	at                         int
-	now                        time.Time
-	depth, wildcards, searches int
-	negated                    bool // what comes next is under an odd number of negations
+	text    string
+	at      int       // the offset of the unread text
+	now     time.Time // ages count back from it
+	negated bool      // what comes next is under an odd number of negations
+
+	// These are checked against the limits.
+	depth     int
+	wildcards int
+	searches  int // the conditions that search a message's content: words, comparisons and error:
 }
 
 // Parse reads a filter. The result is of the kind [All], and its children are the parts. Ages count back from now.
@@ -80,13 +84,24 @@ func Parse(text string, now time.Time) (*Node, error) {
 		return nil, errors.New("a ) closes nothing. " + quoteHint)
 	}
 	for _, part := range root.Children {
-		for c := range part.Conditions() {
-			if c.Is("state") && !part.Only("state") || c.Is("upto", "after") && c != part {
-				return nil, fmt.Errorf("%.60s holds for the whole filter: write it as a part of its own", c.Text)
-			}
+		if err := checkScope(part); err != nil {
+			return nil, err
 		}
 	}
 	return root, nil
+}
+
+// checkScope refuses a part that nests a condition which applies to the whole filter. state: may be combined only with
+// other states, and upto: and after: with nothing.
+func checkScope(part *Node) error {
+	for c := range part.Conditions() {
+		isMixedState := c.Is("state") && !part.Only("state")
+		isNestedBound := c.Is("upto", "after") && c != part
+		if isMixedState || isNestedBound {
+			return fmt.Errorf("%.60s holds for the whole filter: write it as a part of its own", c.Text)
+		}
+	}
+	return nil
 }
 
 const quoteHint = "To search for this text, put it in double quotes"
@@ -99,12 +114,18 @@ func (p *parser) skipSpace() {
 
 // takeKeyword skips word if it comes next, and reports whether it did.
 func (p *parser) takeKeyword(word string) bool {
-	after, ok := strings.CutPrefix(strings.TrimLeftFunc(p.rest(), unicode.IsSpace), word)
-	ok = ok && (endsPart(after) || after[0] == '(')
-	if ok {
-		p.at = len(p.text) - len(after)
+	if !p.seesKeyword(word) {
+		return false
 	}
-	return ok
+	p.skipSpace()
+	p.at += len(word)
+	return true
+}
+
+// seesKeyword reports whether word comes next, and is not just the start of a longer word.
+func (p *parser) seesKeyword(word string) bool {
+	after, found := strings.CutPrefix(strings.TrimLeftFunc(p.rest(), unicode.IsSpace), word)
+	return found && (endsPart(after) || after[0] == '(')
 }
 
 // endsPart reports whether rest is empty, or begins with a space or a closing parenthesis.
@@ -114,28 +135,33 @@ func endsPart(rest string) bool {
 
 // all reads parts up to the end of the text, or up to a closing parenthesis.
 func (p *parser) all() (*Node, error) {
-	n, afterOr := &Node{Kind: All}, false
+	n := &Node{Kind: All}
+	previousHasOr := false
 	for p.skipSpace(); !endsPart(p.rest()); p.skipSpace() {
-		and := len(n.Children) > 0 && p.takeKeyword("AND")
-		part, or, err := p.alternatives()
+		followsAnd := false
+		if len(n.Children) > 0 {
+			followsAnd = p.takeKeyword("AND")
+		}
+		part, hasOr, err := p.alternatives()
 		if err != nil {
 			return nil, err
 		}
-		if and && (or || afterOr) { // SQL and search engines disagree
+		if followsAnd && (hasOr || previousHasOr) { // SQL and search engines disagree on which binds more tightly
 			return nil, errors.New("AND beside OR needs parentheses: write (a AND b) OR c, or a AND (b OR c)")
 		}
 		n.Children = append(n.Children, part)
-		afterOr = or
+		previousHasOr = hasOr
 	}
-	return n, n.mergeRepeated()
+	err := n.mergeRepeated()
+	return n, err
 }
 
 // mergeRepeated fills in n.merged. Some fields may be repeated to give alternatives, as in queue:a queue:b. It refuses
 // two values for another field of which a message has only one, as in id:a id:b, since that could match nothing.
 func (n *Node) mergeRepeated() error {
-	seen := map[string]*Node{}
+	firstOf := map[string]*Node{} // by field
 	for i, c := range n.Children {
-		switch first := seen[c.Name]; {
+		switch first := firstOf[c.Name]; {
 		case n.isLowerCaseKeyword(i):
 			return fmt.Errorf("write %s in capitals. %s", strings.ToUpper(c.Text), quoteHint)
 		case c.Is("queue", "place", "broker", "team", "group", "reason", "state", "number"):
@@ -143,13 +169,13 @@ func (n *Node) mergeRepeated() error {
 				first.Children = append(first.Children, c)
 				continue
 			}
-			seen[c.Name] = &Node{Kind: Any, Children: []*Node{c}}
-			c = seen[c.Name]
+			firstOf[c.Name] = &Node{Kind: Any, Children: []*Node{c}}
+			c = firstOf[c.Name]
 		case c.Is(singleValued...) && !c.quoted && !c.Wild():
 			if first != nil && !strings.EqualFold(first.Value, c.Value) {
 				return fmt.Errorf("a message must match every part: for either value, write %.60s OR %.60s", first.Text, c.Text)
 			}
-			seen[c.Name] = c
+			firstOf[c.Name] = c
 		}
 		n.merged = append(n.merged, c)
 	}
@@ -159,13 +185,15 @@ func (n *Node) mergeRepeated() error {
 // isLowerCaseKeyword reports whether child i is "or", "and" or "not" before a comparison. Read as a word, the "not" of
 // "not qty=1" would select the opposite of what was meant. Before other words, it is just a word.
 func (n *Node) isLowerCaseKeyword(i int) bool {
-	return slices.Contains([]string{"or", "and", "not"}, n.Children[i].Text) && i+1 < len(n.Children) && n.Children[i+1].Kind == Comparison
+	precedesComparison := i+1 < len(n.Children) && n.Children[i+1].Kind == Comparison
+	return precedesComparison && slices.Contains([]string{"or", "and", "not"}, n.Children[i].Text)
 }
 
 // alternatives reads one operand, or several with OR between them.
-func (p *parser) alternatives() (n *Node, several bool, err error) {
+func (p *parser) alternatives() (n *Node, hasOr bool, err error) {
 	p.skipSpace()
-	start, n := p.at, &Node{Kind: Any}
+	start := p.at
+	n = &Node{Kind: Any}
 	for more := true; more; more = p.takeKeyword("OR") {
 		child, err := p.operand()
 		if err != nil {
@@ -186,28 +214,11 @@ var (
 )
 
 // operand reads one operand, and records its text.
-func (p *parser) operand() (n *Node, err error) {
+func (p *parser) operand() (*Node, error) {
 	p.skipSpace()
 	start := p.at
 	p.depth++
-	switch rest := p.rest(); {
-	case p.depth > maxDepth:
-		err = fmt.Errorf("a filter is nested at most %d deep", maxDepth)
-	case endsPart(rest), p.takeKeyword("OR"), p.takeKeyword("AND"):
-		err = errors.New("a condition is missing beside OR, AND or NOT. " + quoteHint)
-	case negativeNumber.MatchString(rest):
-		err = fmt.Errorf("%.60s may be a negative number: to leave a number out, write NOT before it. %s", strings.Fields(rest)[0], quoteHint)
-	case negationSign.MatchString(rest), p.takeKeyword("NOT"):
-		p.at = max(p.at, start+1)
-		p.negated = !p.negated
-		n, err = p.operand()
-		p.negated = !p.negated
-		n = &Node{Kind: Not, Children: []*Node{n}}
-	case rest[0] == '(':
-		n, err = p.parentheses()
-	default:
-		n, err = p.condition()
-	}
+	n, err := p.operandNode()
 	p.depth--
 	if err != nil {
 		return nil, err
@@ -216,16 +227,45 @@ func (p *parser) operand() (n *Node, err error) {
 	return n, nil
 }
 
+func (p *parser) operandNode() (*Node, error) {
+	switch rest := p.rest(); {
+	case p.depth > maxDepth:
+		return nil, fmt.Errorf("a filter is nested at most %d deep", maxDepth)
+	case endsPart(rest), p.seesKeyword("OR"), p.seesKeyword("AND"):
+		return nil, errors.New("a condition is missing beside OR, AND or NOT. " + quoteHint)
+	case negativeNumber.MatchString(rest):
+		return nil, fmt.Errorf("%.60s may be a negative number: to leave a number out, write NOT before it. %s", strings.Fields(rest)[0], quoteHint)
+	case negationSign.MatchString(rest):
+		p.at++
+		return p.negation()
+	case p.seesKeyword("NOT"):
+		p.at += len("NOT")
+		return p.negation()
+	case rest[0] == '(':
+		return p.parentheses()
+	}
+	return p.condition()
+}
+
+// negation reads the operand after a negation.
+func (p *parser) negation() (*Node, error) {
+	p.negated = !p.negated
+	child, err := p.operand()
+	p.negated = !p.negated
+	return &Node{Kind: Not, Children: []*Node{child}}, err
+}
+
 func (p *parser) parentheses() (*Node, error) {
-	p.at++
+	p.at++ // the (
 	n, err := p.all()
 	if err != nil {
 		return nil, err
 	}
-	if p.rest() == "" || len(n.Children) == 0 || !endsPart(p.rest()[1:]) {
+	isClosed := p.rest() != "" && endsPart(p.rest()[1:])
+	if !isClosed || len(n.Children) == 0 {
 		return nil, errors.New("a ( needs a condition, then a ) and a space. " + quoteHint)
 	}
-	p.at++
+	p.at++ // the )
 	if len(n.Children) == 1 {
 		return n.Children[0], nil
 	}
@@ -240,15 +280,19 @@ func (n *Node) Conditions() iter.Seq[*Node] {
 }
 
 // Contains reports whether some condition in n satisfies match.
-func (n *Node) Contains(is func(*Node) bool) bool {
-	if n.Kind >= Words {
-		return is(n)
+func (n *Node) Contains(match func(*Node) bool) bool {
+	if isCondition := n.Kind >= Words; isCondition {
+		return match(n)
 	}
-	return slices.ContainsFunc(n.Children, func(c *Node) bool { return c.Contains(is) })
+	return slices.ContainsFunc(n.Children, func(c *Node) bool { return c.Contains(match) })
 }
 
 // Is reports whether n is a condition on one of the fields.
 func (n *Node) Is(fields ...string) bool { return n.Kind == Field && slices.Contains(fields, n.Name) }
+
+// isOnName reports whether n is a condition on the name of a queue or broker. Case matters in those, and wildcards work
+// even in quotes.
+func (n *Node) isOnName() bool { return n.Is("queue", "place", "broker") }
 
 // Only reports whether all conditions in n are on these fields.
 func (n *Node) Only(fields ...string) bool {

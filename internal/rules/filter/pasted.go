@@ -33,8 +33,9 @@ func rewritePasted(text string, with func(c *Node, part string) string) string {
 	if err != nil {
 		return text
 	}
-	for _, c := range slices.Backward(root.Children) {
-		if c.Kind == Comparison && c.source == "" && !c.Wild() && isLiteral("", c.Name) {
+	for _, c := range slices.Backward(root.Children) { // backwards, so that the offsets stay valid
+		isBareComparison := c.Kind == Comparison && c.source == ""
+		if isBareComparison && !c.Wild() && isLiteral("", c.Name) {
 			text = text[:c.start] + with(c, text[c.start:c.end]) + text[c.end:]
 		}
 	}

@@ -13,12 +13,27 @@ import (
 // This file writes and rewrites the text of filters, such as for the links of the console and for suggested commands.
 
 var (
-	plainValue   = regexp.MustCompile(`^[\w.*?/@=+-]+$`)
-	plainPath    = regexp.MustCompile(`^[\pL\pN_.*-]+$`)
-	globText     = regexp.MustCompile(`[^*?]+`)
-	openEnd      = regexp.MustCompile(`(^|[\s(!"-])(OR|AND|NOT)\s*$|\s(` + operators + `)\s*$`)
-	simplePart   = regexp.MustCompile(`(?:([a-z]+):)?(` + inQuotes + `|\S+)`)
-	filterSyntax = regexp.MustCompile(`^(` + strings.Join(fieldNames, "|") + `):|^[-!(]|[=<>*"]|(^| )(OR|AND|NOT)( |$)| (-\S|[a-z]+:\S)`)
+	// plainValue and plainPath match the texts that may need no quotes. globText matches the text between wildcards.
+	plainValue = regexp.MustCompile(`^[\w.*?/@=+-]+$`)
+	plainPath  = regexp.MustCompile(`^[\pL\pN_.*-]+$`)
+	globText   = regexp.MustCompile(`[^*?]+`)
+
+	// openEnd matches a text that ends with a keyword, or with an operator after a space.
+	openEnd = regexp.MustCompile(`(^|[\s(!"-])(OR|AND|NOT)\s*$|\s(` + operators + `)\s*$`)
+)
+
+var (
+	// simplePart matches a part as the releases without operators read it: an optional field, and a value.
+	simplePart = regexp.MustCompile(`(?:([a-z]+):)?(` + inQuotes + `|\S+)`)
+
+	// filterSyntax matches a text that has something of a filter, even if it is not valid.
+	filterSyntax = anyOf(
+		`^(`+strings.Join(fieldNames, "|")+`):`,
+		`^[-!(]`,
+		`[=<>*"]`,
+		`(^| )(OR|AND|NOT)( |$)`,
+		` (-\S|[a-z]+:\S)`, // a later part that is negated, or has a field
+	)
 )
 
 // Part writes a condition that selects this very value, with quotes if it needs them. field is empty for words, and may
@@ -62,14 +77,17 @@ func isLiteral(field, value string) bool {
 		return false
 	}
 	c := root.Children[0]
-	return c.Value == value && (!c.Wild() || c.Is("queue", "place", "broker"))
+	quotesWouldEndWildcards := c.Wild() && !c.isOnName()
+	return c.Value == value && !quotesWouldEndWildcards
 }
 
 // Append adds a part to a filter. If the filter is invalid and ends with an operator, that operator would take the new
 // part as its operand. So it stays as it is, and its mistake is reported later.
 func Append(text, part string) string {
+	const tailBytes = 8 // enough for a keyword and what comes before it
 	text = strings.TrimSpace(text)
-	if openEnd.MatchString(text[max(len(text)-8, 0):]) {
+	tail := text[max(len(text)-tailBytes, 0):]
+	if openEnd.MatchString(tail) {
 		if _, err := Parse(text, time.Now()); err != nil {
 			return text
 		}
@@ -118,13 +136,17 @@ func rewrite(text string, now time.Time, with func(*Node) string) string {
 // QuoteOperators converts a filter that a release without operators has stored. It quotes each value that would now be
 // read differently, or refused.
 func QuoteOperators(text string) string {
-	seen, afterTime := map[string]bool{}, false
+	seen := map[string]bool{} // by field
+	afterTime := false
 	return simplePart.ReplaceAllStringFunc(text, func(part string) string {
-		m := simplePart.FindStringSubmatch(part)
-		field, value := m[1], m[2]
-		repeated := seen[field] && slices.Contains(singleValued, field)
-		if value[0] != '"' && (repeated || afterTime && restOfTime.FindString(" "+part) != "" || !isLiteral(field, value)) {
-			part = prefixOf(field) + strconv.Quote(value)
+		match := simplePart.FindStringSubmatch(part)
+		field, value := match[1], match[2]
+		if isQuoted := value[0] == '"'; !isQuoted {
+			isRefusedRepeat := seen[field] && slices.Contains(singleValued, field)
+			wouldJoinTime := afterTime && restOfTime.FindString(" "+part) != "" // as in since:2026-12-27 08:00
+			if isRefusedRepeat || wouldJoinTime || !isLiteral(field, value) {
+				part = prefixOf(field) + strconv.Quote(value)
+			}
 		}
 		seen[field] = true
 		afterTime = field == "since" || field == "before"
@@ -134,10 +156,13 @@ func QuoteOperators(text string) string {
 
 // HasOperators reports whether a text, valid or not, has something that looks like an operator.
 func HasOperators(text string) bool {
-	return slices.ContainsFunc(simplePart.FindAllStringSubmatch(text, -1), func(m []string) bool {
-		known := slices.Contains(fieldNames, m[1])
-		return m[2][0] != '"' && !isLiteral(m[1], m[2]) &&
-			(known || filterSyntax.MatchString(strings.Trim(m[0], `()"`)) || foreignInWord.MatchString(m[0]) || wildWord.MatchString(m[0]))
+	return slices.ContainsFunc(simplePart.FindAllStringSubmatch(text, -1), func(match []string) bool {
+		part, field, value := match[0], match[1], match[2]
+		if value[0] == '"' || isLiteral(field, value) {
+			return false
+		}
+		isFilterLike := slices.Contains(fieldNames, field) || filterSyntax.MatchString(strings.Trim(part, `()"`))
+		return isFilterLike || foreignInWord.MatchString(part) || wildWord.MatchString(part)
 	})
 }
 

@@ -20,13 +20,13 @@ import (
 // recognises the copy if the consumer has dropped the headers that the replay added, as Dramatiq and most hand-written
 // code do. It is "" for a message that only Holdfast or the broker has moved, because both keep those headers.
 func Identity(m *broker.Stored) string {
-	if m.Capture != nil && m.Capture.Reason != "" {
+	if movedByHoldfast := m.Capture != nil && m.Capture.Reason != ""; movedByHoldfast {
 		return ""
 	}
 	if id := libraryID(m.Message); id != "" {
 		return id
 	}
-	if m.DeadLettered != "" && !dlqformat.WasDelayed(m.Message.Headers) {
+	if movedOnlyByBroker := m.DeadLettered != "" && !dlqformat.WasDelayed(m.Message.Headers); movedOnlyByBroker {
 		return ""
 	}
 	sum := sha256.Sum256(m.FreshBody())

@@ -23,25 +23,29 @@ type Failure struct {
 
 // TimeToRepeat is how long a copy may take to fail in the same way.
 func (f Failure) TimeToRepeat() time.Duration {
-	untimed := f.Began.IsZero() || f.Ended.IsZero() || f.Replayed
+	isUntimed := f.Began.IsZero() || f.Ended.IsZero() || f.Replayed
+
+	// Retries of unknown length may be long. By default, Celery's take nine minutes.
+	hasUntimedRetries := isUntimed && f.Attempts > 1
 	least := 30 * time.Second
-	if f.Reports || untimed && f.Attempts > 1 { // by default, Celery retries for nine minutes
+	if f.Reports || hasUntimedRetries {
 		least = 5 * time.Minute
 	}
-	if untimed {
+	if isUntimed {
 		return least
 	}
-	return min(max(f.Ended.Sub(f.Began).Round(time.Second), least), Timeout)
+	took := f.Ended.Sub(f.Began).Round(time.Second)
+	return min(max(took, least), Timeout)
 }
 
 // OutlastRetries lengthens a period of silence, so that it covers the delays of a service's own retries. A dead letter
 // seldom says when its first attempt was, and a copy that still waits for a retry has not succeeded.
 func OutlastRetries(period, retries time.Duration) time.Duration {
-	const forCalls = 30 * time.Second
+	const timeForCalls = 30 * time.Second // of the handler, between the delays
 	if retries == 0 {
 		return period
 	}
-	return max(period, min(retries+forCalls, Timeout))
+	return max(period, min(retries+timeForCalls, Timeout))
 }
 
 // Target is a queue that has got copies, as one poll has seen it.
@@ -102,11 +106,14 @@ func (s Silence) WhyInconclusive(t Target) string {
 		return t.Trouble
 	case s.whyUnconsumed(t) != "":
 		return s.whyUnconsumed(t)
-	case !s.QuietAt.IsZero():
+	case !s.QuietAt.IsZero(): // the copies were handed out, so a backlog consists of newer messages
 		return ""
 	case t.OnlyHoldfastReads && !s.HasOutcome && t.Ready != 0:
 		return fmt.Sprintf("only a consumer or sidecar of Holdfast gets copies for %s, and none has reported yet", t.Queue)
-	case t.Ready > 0 && (t.Consumers < 0 || t.At.Sub(s.SentAt) < Timeout):
+	}
+	// The copies may still be in a backlog. After Timeout, that is ignored if the broker counts the queue's consumers.
+	ignoresBacklog := t.Consumers >= 0 && t.At.Sub(s.SentAt) >= Timeout
+	if t.Ready > 0 && !ignoresBacklog {
 		return fmt.Sprintf("queue %s has a backlog of %d", t.Queue, t.Ready)
 	}
 	return ""
@@ -115,12 +122,15 @@ func (s Silence) WhyInconclusive(t Target) string {
 // whyUnconsumed says why nobody seems to consume t, or returns "". A worker that polls shows as no consumer, and new
 // messages pile up between its polls. So a backlog is tolerated if the queue was seen empty within half of TimeToFail.
 func (s Silence) whyUnconsumed(t Target) string {
+	if t.Consumers != 0 {
+		return ""
+	}
 	why := "queue " + t.Queue + " has no consumer"
+	wasEmptiedLately := t.EmptyAt.After(s.SentAt) && t.At.Sub(t.EmptyAt) <= s.TimeToFail/2
 	switch {
-	case t.Consumers != 0:
 	case t.ReportsOutcomes, t.OnlyHoldfastReads: // Holdfast's consumers stay connected, so none is running
 		return why
-	case !t.EmptyAt.After(s.SentAt), t.At.Sub(t.EmptyAt) > s.TimeToFail/2:
+	case !wasEmptiedLately:
 		return why + ", and no worker has emptied it"
 	case t.Expires:
 		return why + ", and the copies may have expired there. If its worker polls, make a plan without a trial"
@@ -132,16 +142,19 @@ func (s Silence) whyUnconsumed(t Target) string {
 // targets, and have had period to fail. This is the replay's final result, so it demands more than
 // [Silence.WhyInconclusive]: each queue must have been seen empty, and no consumer may owe a report.
 func (s *Silence) Observe(now time.Time, period time.Duration, targets []Target) (passed bool) {
-	mayBeBack := false
+	copyMayBeLeft := false
 	for _, t := range targets {
-		if t.ReportsOutcomes || s.WhyInconclusive(t) != "" || s.QuietAt.IsZero() && t.Ready != 0 {
+		notYetSeenEmpty := s.QuietAt.IsZero() && t.Ready != 0
+		if t.ReportsOutcomes || s.WhyInconclusive(t) != "" || notYetSeenEmpty {
 			s.QuietAt = time.Time{}
 			return false
 		}
-		mayBeBack = mayBeBack || t.Unsettled || t.Consumers <= 0 && t.Ready != 0
+		// Without a known consumer, a ready message may be a copy that a worker has given back.
+		mayBeGivenBack := t.Consumers <= 0 && t.Ready != 0
+		copyMayBeLeft = copyMayBeLeft || t.Unsettled || mayBeGivenBack
 	}
 	if s.QuietAt.IsZero() {
 		s.QuietAt = now
 	}
-	return now.Sub(s.QuietAt) > period && !mayBeBack
+	return now.Sub(s.QuietAt) > period && !copyMayBeLeft
 }

@@ -33,15 +33,17 @@ func DeliveryLimit(q *management.Queue, byDefault optional.Count) optional.Count
 	if q.DeliveryLimit != 0 {
 		stated = append(stated, q.DeliveryLimit)
 	}
-	switch {
-	case len(stated) == 0:
+	if len(stated) == 0 {
 		return byDefault
-	case !byDefault.Known(): // RabbitMQ 3 takes -1 for 0
+	}
+	if !byDefault.Known() { // RabbitMQ 3 takes -1 for 0
 		return optional.Counted(max(slices.Min(stated), 0))
-	case slices.Max(stated) < 0:
+	}
+	finite := slices.DeleteFunc(stated, func(n int64) bool { return n < 0 })
+	if len(finite) == 0 {
 		return optional.Count{}
 	}
-	return optional.Counted(slices.Min(slices.DeleteFunc(stated, func(n int64) bool { return n < 0 })))
+	return optional.Counted(slices.Min(finite))
 }
 
 // TooLowForHold says, in the words of [Removals], how a hold queue can lose messages to a very low delivery limit. It
@@ -52,8 +54,10 @@ func DeliveryLimit(q *management.Queue, byDefault optional.Count) optional.Count
 func TooLowForHold(q *management.Queue) string {
 	const lowestSafeLimit = 2
 	source, _ := topology.KeptFor(q.Name)
+	isHoldQueue := q.Name == topology.Hold(source)
 	limit, has := q.Effective.Number(deliveryLimitKey)
-	if q.Name != topology.Hold(source) || !has || limit < 0 || limit >= lowestSafeLimit {
+	isTooLow := has && limit >= 0 && limit < lowestSafeLimit
+	if !isHoldQueue || !isTooLow {
 		return ""
 	}
 	return fmt.Sprintf("if consumers crash while they read it, because its delivery limit is %d (%s)", limit, setBy(q, topology.ArgDeliveryLimit, limit))
@@ -70,19 +74,22 @@ func DelaysReturns(q *management.Queue) bool {
 // LiftDeliveryLimit tells people how to free q of its limit. all has the broker's policies, and may be empty if those
 // cannot be listed.
 func LiftDeliveryLimit(q *management.Queue, all []management.Policy, byDefault optional.Count) string {
-	own, ownListed := findPolicy(all, q.VHost, q.Policy, false)
-	operator, operatorListed := findPolicy(all, q.VHost, q.Operator, true)
+	const regular, ofOperator = false, true
+	own, ownListed := findPolicy(all, q.VHost, q.Policy, regular)
+	operator, operatorListed := findPolicy(all, q.VHost, q.Operator, ofOperator)
 	argument, hasArgument := q.Arguments.Number(topology.ArgDeliveryLimit)
 	byPolicy, hasPolicy := q.Effective.Number(deliveryLimitKey)
-	_, byOperator := operator.Definition.Number(deliveryLimitKey)
+	_, operatorSetsLimit := operator.Definition.Number(deliveryLimitKey)
+	operatorMaySetLimit := q.Operator != "" && !operatorListed && hasPolicy
+	isRabbitMQ3 := !byDefault.Known()
 	switch {
-	case hasArgument && (argument >= 0 || !byDefault.Known()):
+	case hasArgument && (argument >= 0 || isRabbitMQ3):
 		return "replace the queue by one without its argument x-delivery-limit, which no policy can lift"
-	case hasPolicy && byPolicy < 0:
+	case hasPolicy && byPolicy < 0: // a policy lifts the limit already, but has had no effect yet
 		return "wait some seconds for its new policy. If that does not help, declare it with x-delivery-limit: -1"
-	case byOperator, q.Operator != "" && !operatorListed && hasPolicy:
+	case operatorSetsLimit, operatorMaySetLimit:
 		return fmt.Sprintf("have the queue exempted from any delivery-limit of operator policy %q, and then look again", q.Operator)
-	case !byDefault.Known():
+	case isRabbitMQ3:
 		return fmt.Sprintf("exempt the queue from the delivery-limit of policy %q", q.Policy)
 	case q.Policy != "" && !ownListed:
 		return fmt.Sprintf(`give the queue a copy of policy %q with a higher priority and "delivery-limit": -1`, q.Policy)

@@ -16,8 +16,10 @@ import (
 // Apply fills in the policies that a queue will get when it is declared; see [management.Queue.ApplyPolicies]. Among
 // equal priorities RabbitMQ may choose any, so it prefers one that removes messages.
 func Apply(q *management.Queue, all []management.Policy) error {
+	// The length of the description is a rough measure: it is 0 for a harmless policy.
 	harm := func(p management.Policy) int { return len(Removals(&management.Queue{Effective: p.Definition})) }
-	return q.ApplyPolicies(slices.SortedStableFunc(slices.Values(all), func(a, b management.Policy) int { return harm(b) - harm(a) }))
+	mostHarmfulFirst := slices.SortedStableFunc(slices.Values(all), func(a, b management.Policy) int { return harm(b) - harm(a) })
+	return q.ApplyPolicies(mostHarmfulFirst)
 }
 
 // Removals says when RabbitMQ removes messages that only wait in q, as in `after 25m0s (policy "all")`. It is empty if

@@ -27,6 +27,7 @@ type Lister func(ctx context.Context, s broker.Sifter, p Place, depth broker.Dep
 // another library's headers, so in a shared queue it counts such a message for any source. That can only make the inbox
 // keep more records.
 func List(ctx context.Context, s broker.Sifter, p Place, depth broker.Depth, each func(*broker.Stored) error) error {
+	// An exact count limits the scan. An approximate one cannot, but shows afterwards whether the scan has missed some.
 	var estimate sift.Estimate
 	options := broker.SiftOptions{Exhaustive: estimate.Dismiss, Rescue: rescue.Logged(rescuedEntry)}
 	if depth.Approximate {
@@ -37,12 +38,12 @@ func List(ctx context.Context, s broker.Sifter, p Place, depth broker.Depth, eac
 	p.Of = broker.QueueName(ctx, s, p.Of)
 	done, err := s.Sift(ctx, p.Queue, options, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
 		if !p.has(m) {
-			return broker.Action{}, nil
+			return broker.Action{}, nil // the zero action keeps the message
 		}
 		return broker.Action{}, each(m)
 	})
-	if doubt := estimate.Incomplete(done); err == nil && doubt != "" {
-		return fmt.Errorf("not all of %s was read: %s", p.Queue, doubt)
+	if reason := estimate.Incomplete(done); err == nil && reason != "" {
+		return fmt.Errorf("not all of %s was read: %s", p.Queue, reason)
 	}
 	return err
 }
@@ -53,7 +54,8 @@ func (p Place) has(m *broker.Stored) bool {
 	if p.Of == "" || source == p.Of {
 		return true
 	}
-	_, died := m.Message.Headers["x-death"] // our own copies have none
-	known := m.Capture != nil && !died && source != "" && source != m.Queue
+	_, hasDeathHeader := m.Message.Headers["x-death"] // the copies that Holdfast parks have none
+	parkedByHoldfast := m.Capture != nil && !hasDeathHeader
+	known := parkedByHoldfast && source != "" && source != m.Queue
 	return !known && !p.Strict
 }

@@ -38,9 +38,9 @@ func OldestParked(b Broker, list Lister, queues ...string) func(context.Context)
 			if err := check.run(ctx, queue); err != nil {
 				return time.Time{}, false, err
 			}
-			place := Place{}
-			var shared bool
-			if place.Queue, shared = b.ParkedPlace(queue); shared {
+			parkedQueue, shared := b.ParkedPlace(queue)
+			place := Place{Queue: parkedQueue}
+			if shared {
 				place.Of = queue
 			}
 			err := check.listUndrained(ctx, place, func(m *broker.Stored) error {
@@ -53,7 +53,8 @@ func OldestParked(b Broker, list Lister, queues ...string) func(context.Context)
 				}
 				return nil
 			})
-			if err != nil && !errors.Is(err, broker.ErrMissing) { // the first session of a consumer creates the parked queue
+			// The parked queue is missing until a consumer has first connected.
+			if err != nil && !errors.Is(err, broker.ErrMissing) {
 				return time.Time{}, false, err
 			}
 		}

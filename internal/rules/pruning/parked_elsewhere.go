@@ -49,9 +49,9 @@ func (c *parkedQueueCheck) run(ctx context.Context, queue string) error {
 
 // parksIn reports whether the shared parked queue has a message of queue. If queue has no parked queue of its own, it
 // is also an error if a failure store empties the shared one, because that store may have all its messages.
-func (c *parkedQueueCheck) parksIn(ctx context.Context, queue, shared string, onlyPlace bool) (parks bool, err error) {
+func (c *parkedQueueCheck) parksIn(ctx context.Context, queue, shared string, lacksOwn bool) (parks bool, err error) {
 	list := c.listIfHarmless
-	if onlyPlace {
+	if lacksOwn {
 		list = c.listUndrained
 	}
 	err = list(ctx, Place{Queue: shared, Of: queue, Strict: true}, func(*broker.Stored) error {

@@ -14,15 +14,18 @@ func WithDelayedTasks(s *management.Snapshot, vhost string) map[string]bool {
 	for i := range s.Queues {
 		if q := &s.Queues[i]; q.VHost == vhost {
 			exists[q.Name] = true
-			hasCelery = hasCelery || strings.HasSuffix(q.Name, ".pidbox")
+			hasCelery = hasCelery || strings.HasSuffix(q.Name, ".pidbox") // Celery's control queues
 		}
 	}
 	found := map[string]bool{}
+
+	// Dramatiq keeps delayed tasks in NAME.DQ, and dead letters in NAME.XQ.
 	for name := range exists {
-		if source, delays := strings.CutSuffix(name, ".DQ"); delays && exists[source+".XQ"] {
+		if source, isDelayQueue := strings.CutSuffix(name, ".DQ"); isDelayQueue && exists[source+".XQ"] {
 			found[name] = true
 		}
 	}
+	// Celery keeps them in the work queue itself. Its consumers have the tags None1, None2 and so on.
 	for i := range s.Consumers {
 		if c := &s.Consumers[i]; hasCelery && c.VHost == vhost && strings.HasPrefix(c.Tag, "None") {
 			found[c.Queue] = true

@@ -63,22 +63,25 @@ type delayQueue struct {
 // Find estimates how many of a source queue's messages are refused. listed has the broker's queues, if they are known.
 // Without it, the delay queues of another backoff schedule or namespace on RabbitMQ are missed.
 func (f *Finder) Find(ctx context.Context, driver broker.Sifter, source string, listed []string) (found Found, err error) {
-	for i, p := range delayQueuesOf(driver, source, listed) {
-		long := i == 0 || p.delay >= longDelay
-		if !long && found.Messages == 0 {
+	for i, queue := range delayQueuesOf(driver, source, listed) {
+		// The longest delay comes first, and is sampled in any case. The short delays are only counted, and only if a
+		// long one has had messages that count.
+		isLong := i == 0 || queue.delay >= longDelay
+		if !isLong && found.Messages == 0 {
 			break
 		}
-		depth, err := f.depth(ctx, driver, p.name)
+		depth, err := f.depth(ctx, driver, queue.name)
 		if err != nil {
 			return Found{}, err
 		}
-		some := Found{Messages: int64(depth.Messages)}
-		switch {
-		case !long, depth.Messages == 0:
-		case depth.AllowsSample(ctx):
-			some, err = sample(ctx, driver, p.name, depth.Messages)
-		case depth.Consumers > 0:
-			err = errOtherReader
+		some := Found{Messages: int64(depth.Messages)} // without a sample, all count
+		if isLong && depth.Messages != 0 {
+			switch {
+			case depth.AllowsSample(ctx):
+				some, err = sample(ctx, driver, queue.name, depth.Messages)
+			case depth.Consumers > 0:
+				err = errOtherReader
+			}
 		}
 		if err != nil {
 			return Found{}, err
@@ -100,12 +103,12 @@ func DelayQueues(driver broker.Sifter, source string, listed []string) (names []
 // delayQueuesOf returns the delay queues of source, the longest delay first. If listed has none, it assumes the default
 // backoff schedule.
 func delayQueuesOf(driver broker.Sifter, source string, listed []string) (all []delayQueue) {
-	placer, copies := driver.(optional.RetryPlacer)
-	if !copies {
-		return nil // its turns are in the hold queue
+	placer, hasDelayQueues := driver.(optional.RetryPlacer)
+	if !hasDelayQueues {
+		return nil // with such a driver, refused messages wait in the hold queue, which is counted apart
 	}
 	for _, name := range listed {
-		if delay, ours := delayOf(name, source); ours {
+		if delay, isOfSource := delayOf(name, source); isOfSource {
 			all = append(all, delayQueue{name, delay})
 		}
 	}
@@ -120,12 +123,17 @@ func delayQueuesOf(driver broker.Sifter, source string, listed []string) (all []
 
 // delayOf returns the delay of the queue name, if that is a delay queue of source in any namespace. It tries each
 // number in the name as the delay in milliseconds.
-func delayOf(name, source string) (time.Duration, bool) {
-	var unknown topology.Namespace // so the names are suffixes
+func delayOf(name, source string) (delay time.Duration, isOfSource bool) {
+	var noNamespace topology.Namespace // its names are suffixes of those in any namespace
 	for _, number := range strings.FieldsFunc(name, func(r rune) bool { return !unicode.IsDigit(r) }) {
 		ms, err := strconv.Atoi(number)
-		delay := time.Duration(ms) * time.Millisecond
-		if err == nil && (strings.HasSuffix(name, unknown.Rung(source, delay)) || strings.HasSuffix(name, unknown.KeyedRung(source, delay))) {
+		if err != nil {
+			continue
+		}
+		delay = time.Duration(ms) * time.Millisecond
+
+		// Package topology calls a delay queue a rung, and has two forms of its name.
+		if strings.HasSuffix(name, noNamespace.Rung(source, delay)) || strings.HasSuffix(name, noNamespace.KeyedRung(source, delay)) {
 			return delay, true
 		}
 	}
@@ -149,10 +157,10 @@ func (f *Finder) depth(ctx context.Context, driver broker.Sifter, queue string) 
 // If it may not read, it counts all of them: a needless warning is better than a silent outage.
 func sample(ctx context.Context, driver broker.Sifter, queue string, waiting int) (found Found, err error) {
 	refused := 0
-	sum, err := driver.Sift(ctx, queue, broker.SiftOptions{Limit: sampleSize}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
-		if c := m.Capture; c != nil && !c.RefusedSince.IsZero() {
+	scan, err := driver.Sift(ctx, queue, broker.SiftOptions{Limit: sampleSize}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
+		if failure := m.Capture; failure != nil && !failure.RefusedSince.IsZero() { // Capture has the failure headers
 			refused++
-			if found.Example == nil && time.Since(c.RefusedSince)+c.Wait >= minAge {
+			if found.Example == nil && time.Since(failure.RefusedSince)+failure.Wait >= minAge {
 				found.Example = m
 			}
 		}
@@ -162,7 +170,7 @@ func sample(ctx context.Context, driver broker.Sifter, queue string, waiting int
 	case errors.Is(err, broker.ErrPermission):
 		return Found{Messages: int64(waiting)}, nil
 	case err == nil && found.Example != nil:
-		found.Messages = int64(max(waiting*refused/sum.Seen, refused))
+		found.Messages = int64(max(waiting*refused/scan.Seen, refused))
 	}
 	return found, err
 }

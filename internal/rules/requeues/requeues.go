@@ -22,11 +22,14 @@ const (
 
 // run sums up the samples with redeliveries since the queue was last empty.
 type run struct {
-	before, last management.Sample // around its redeliveries
-	steps        int64
+	before management.Sample // the one before the first redelivery
+	last   management.Sample // the last one with redeliveries
+	steps  int64             // how many have redeliveries
+
+	// These are the most messages in any of them.
 	mostMessages int64
 	mostUnacked  int64
-	mostDelayed  int64
+	mostDelayed  int64 // neither ready nor unacknowledged
 }
 
 // Judge says how strongly a queue's samples, oldest first, suggest a loop. Its result is zero if there were no
@@ -36,32 +39,37 @@ func Judge(samples []management.Sample, retry DelayedRetry) queues.Requeues {
 	if r.steps == 0 {
 		return queues.Requeues{}
 	}
-	now := samples[len(samples)-1]
-	usualGap := r.last.At.Sub(r.before.At) / time.Duration(r.steps)
-	wentOn := now.Acked > r.last.Acked
-	if wentOn && now.At.Sub(r.last.At) > 2*usualGap {
+	newest := samples[len(samples)-1]
+	period := r.last.At.Sub(r.before.At)
+	usualGap := period / time.Duration(r.steps)
+	ackedSince := newest.Acked > r.last.Acked // since the last redelivery
+	redeliveriesHaveStopped := newest.At.Sub(r.last.At) > 2*usualGap
+	if ackedSince && redeliveriesHaveStopped {
 		return queues.Requeues{}
 	}
 	redelivered := r.last.Redelivered - r.before.Redelivered
-	acked := now.Acked - r.before.Acked
-	isRetrying := retry.Explains(Redeliveries{
-		Count: redelivered, Period: r.last.At.Sub(r.before.At), MostDelayed: r.mostDelayed, Undelayed: now.Ready + now.Unacked,
+	acked := newest.Acked - r.before.Acked
+	areDelayedRetries := retry.Explains(Redeliveries{
+		Count: redelivered, Period: period, MostDelayed: r.mostDelayed, Undelayed: newest.Ready + newest.Unacked,
 	})
-	spins := redelivered >= sureRounds*r.mostMessages
+	hasManyRounds := redelivered >= sureRounds*r.mostMessages
+	mostlyLoops := hasManyRounds && redelivered > acked
 	return queues.Requeues{
 		Text: fmt.Sprintf("its consumers got messages again %s in the last %s, and acknowledged %s",
-			textfmt.Amount(redelivered, "time"), textfmt.Age(now.At.Sub(r.before.At)), textfmt.Number(acked)),
+			textfmt.Amount(redelivered, "time"), textfmt.Age(newest.At.Sub(r.before.At)), textfmt.Number(acked)),
 		MostHeld: r.mostUnacked,
-		Bounded:  isRetrying,
-		Repeated: spins || r.steps > 1,
-		Sure:     !wentOn && (spins && redelivered > acked || onlyRedelivers(samples)),
+		Bounded:  areDelayedRetries,
+		Repeated: hasManyRounds || r.steps > 1,
+		Sure:     !ackedSince && (mostlyLoops || onlyRedelivers(samples)),
 	}
 }
 
 func latestRun(samples []management.Sample) (r run) {
 	for i := 1; i < len(samples); i++ {
-		switch before, s := samples[i-1], samples[i]; {
-		case s.Messages == 0, s.Redelivered < before.Redelivered: // the latter after a restart of the node
+		before, s := samples[i-1], samples[i]
+		counterWasReset := s.Redelivered < before.Redelivered // by a restart of the node
+		switch {
+		case s.Messages == 0, counterWasReset:
 			r = run{}
 		case hasRedelivered(before, s):
 			if r.steps == 0 {

@@ -14,6 +14,9 @@ import (
 // pageSize is the size in bytes up to which a page takes further lists. A single list may be longer.
 const pageSize = 900
 
+// termBytes is the size of the term at the start of a list.
+const termBytes = 8
+
 // Page has the lists of the terms from Low to High. A list is its term, the distances between the numbers of its
 // messages as varints, and a zero byte. So a common word costs one byte for each message.
 type Page struct {
@@ -56,19 +59,26 @@ type Segment struct {
 }
 
 // peekTerm returns the term of the first list.
-func (r *Segment) peekTerm() (Term, bool) {
-	if len(r.Lists) < 8 {
+func (s *Segment) peekTerm() (term Term, found bool) {
+	if len(s.Lists) < termBytes {
 		return 0, false
 	}
-	return Term(binary.BigEndian.Uint64(r.Lists)), true
+	return Term(binary.BigEndian.Uint64(s.Lists)), true
+}
+
+// cutList removes the first list, and returns its encoded distances.
+func (s *Segment) cutList() []byte {
+	list, rest, _ := bytes.Cut(s.Lists[termBytes:], []byte{0}) // a positive varint has no zero byte
+	s.Lists = rest
+	return list
 }
 
 // pop removes the first list, and appends its numbers to numbers. It takes those from First on that are less than
 // below.
-func (r *Segment) pop(numbers []int64, below int64) []int64 {
-	list, rest, _ := bytes.Cut(r.Lists[8:], []byte{0}) // no byte of a distance is zero
-	r.Lists = rest
-	numbers = slices.Grow(numbers, int(max(0, min(int64(len(list)), below-r.First))))
+func (s *Segment) pop(numbers []int64, below int64) []int64 {
+	list := s.cutList()
+	atMost := min(int64(len(list)), below-s.First) // each number takes at least one byte
+	numbers = slices.Grow(numbers, int(max(atMost, 0)))
 	for n := int64(0); ; {
 		distance, size := binary.Uvarint(list)
 		n += int64(distance)
@@ -76,19 +86,19 @@ func (r *Segment) pop(numbers []int64, below int64) []int64 {
 			return numbers
 		}
 		list = list[size:]
-		if n >= r.First {
+		if n >= s.First {
 			numbers = append(numbers, n)
 		}
 	}
 }
 
 // Find returns the numbers of the messages that have the term, lowest first, as far as they are less than below.
-func (r Segment) Find(want Term, below int64) []int64 {
-	for term, more := r.peekTerm(); more && term <= want; term, more = r.peekTerm() {
+func (s Segment) Find(want Term, below int64) []int64 {
+	for term, more := s.peekTerm(); more && term <= want; term, more = s.peekTerm() {
 		if term == want {
-			return r.pop(nil, below)
+			return s.pop(nil, below)
 		}
-		r.pop(nil, 0)
+		s.cutList()
 	}
 	return nil
 }
@@ -99,13 +109,7 @@ func Merge(segments []Segment, gone func(number int64) bool) []Page {
 	var w pageWriter
 	var numbers []int64
 	for {
-		lowest, found := Term(0), false
-		for i := range segments {
-			if term, more := segments[i].peekTerm(); more && (!found || term < lowest) {
-				lowest = term
-				found = true
-			}
-		}
+		lowest, found := lowestTerm(segments)
 		if !found {
 			return w.pages
 		}
@@ -117,4 +121,14 @@ func Merge(segments []Segment, gone func(number int64) bool) []Page {
 		}
 		w.add(lowest, slices.DeleteFunc(numbers, gone))
 	}
+}
+
+func lowestTerm(segments []Segment) (lowest Term, found bool) {
+	for i := range segments {
+		if term, more := segments[i].peekTerm(); more && (!found || term < lowest) {
+			lowest = term
+			found = true
+		}
+	}
+	return lowest, found
 }

@@ -32,15 +32,16 @@ type posting struct {
 func (p *Postings) Add(term Term, number int64) {
 	cached := &p.recent[uint64(term)%uint64(len(p.recent))]
 	if cached.term != term || cached.list == 0 {
-		cached.term, cached.list = term, p.listOf(term)
+		cached.term = term
+		cached.list = p.listOf(term)
 	}
-	switch end := &p.newest[cached.list]; end.number {
-	case number:
-	case 0:
-		end.number = number
+	switch newest := &p.newest[cached.list]; newest.number {
+	case number: // the message has the term more than once
+	case 0: // the list is new
+		newest.number = number
 	default:
-		p.earlier = append(p.earlier, *end)
-		*end = posting{number, int32(len(p.earlier) - 1)}
+		p.earlier = append(p.earlier, *newest)
+		*newest = posting{number, int32(len(p.earlier) - 1)}
 	}
 }
 

@@ -40,13 +40,14 @@ func Tokenize(text string) iter.Seq2[Term, int] {
 func firstWord(text string) (term Term, length, end int) {
 	hash := fnvOffsetBasis
 	for end < len(text) {
+		// Try a table for plain ASCII first. r is 0 for a character that separates words.
 		c := text[end]
 		r, size := foldedASCII[c%utf8.RuneSelf], 1
 		if c >= utf8.RuneSelf || c == '\\' {
 			r, size = nextFoldedRune(text[end:])
 			if isWordAlone(r) {
 				if length > 0 {
-					break
+					break // the current word ends before r
 				}
 				return Term((hash ^ uint64(r)) * fnvPrime), 1, end + size
 			}
@@ -54,7 +55,7 @@ func firstWord(text string) (term Term, length, end int) {
 		end += size
 		if r != 0 {
 			hash = (hash ^ uint64(r)) * fnvPrime
-			length = length + 1
+			length++
 		} else if length > 0 {
 			break
 		}
@@ -94,12 +95,16 @@ func nextFoldedRune(text string) (r rune, size int) {
 // decodeEscape is [nextFoldedRune] for a text that begins with a backslash. If that is no known escape, it skips only
 // the backslash.
 func decodeEscape(text string) (r rune, size int) {
+	const unicodeSize = len(`\u0000`)
 	switch text[1] {
 	case 'n', 'r', 't', '\\':
 		return 0, 2
 	case 'u':
-		if code, err := strconv.ParseUint(text[2:min(6, len(text))], 16, 16); err == nil && len(text) >= 6 {
-			return fold(rune(code)), 6
+		if len(text) < unicodeSize {
+			break
+		}
+		if code, err := strconv.ParseUint(text[2:unicodeSize], 16, 16); err == nil {
+			return fold(rune(code)), unicodeSize
 		}
 	}
 	return 0, 1

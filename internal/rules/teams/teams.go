@@ -48,12 +48,16 @@ func (x *Index) Has(name string) bool { return slices.Contains(x.names, name) }
 // MayOwnOn reports whether the filter of a team can match some queue of a broker.
 func (x *Index) MayOwnOn(name, broker string) bool {
 	i := slices.Index(x.names, name)
-	return i >= 0 && x.filters[i].Eval(func(c *filter.Node) filter.Result {
+	if i < 0 {
+		return false
+	}
+	result := x.filters[i].Eval(func(c *filter.Node) filter.Result {
 		if c.Is("broker") {
 			return filter.If(c.Matches(broker))
 		}
-		return filter.Unknown
-	}) != filter.No
+		return filter.Unknown // some queue may match a condition on queue:
+	})
+	return result != filter.No
 }
 
 // ExactNames returns the names of queues in the teams' filters, without the patterns. x may be nil.

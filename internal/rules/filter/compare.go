@@ -4,12 +4,9 @@ import (
 	"cmp"
 	"errors"
 	"regexp"
-	"slices"
-	"strconv"
 	"strings"
 	"sync"
 
-	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/timetext"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/typed"
@@ -18,45 +15,32 @@ import (
 // This file evaluates a comparison, such as body.qty>1. A path can lead to several values, as in a list. Where a value
 // is hidden from the user or cannot be read, the result may be [Unknown]. Start with [Message.compare].
 
-// treeOf returns headers as a tree. format writes a single value.
-func treeOf(headers any, format func(any) string) *content.Value {
-	v := &content.Value{Kind: content.List}
-	switch in := typed.Plain(headers).(type) {
-	case nil:
-		return &content.Value{Kind: content.Null, Text: "null"}
-	case string, []byte:
-		return &content.Value{Kind: content.String, Text: format(in)}
-	case []any:
-		for _, item := range in {
-			v.Children = append(v.Children, treeOf(item, format))
+// compare evaluates a comparison. One value that satisfies it is enough. But != needs some value, and none that is
+// equal.
+func (m *Message) compare(c *Node) Result {
+	var found, satisfied bool // for !=, satisfied means that a value is equal
+	var valueErr error
+	lookupErr := m.eachCompared(c, func(v *content.Value) {
+		found = true
+		if !satisfied {
+			var err error
+			satisfied, err = c.satisfiedBy(v)
+			valueErr = cmp.Or(valueErr, err)
 		}
-	case map[string]any:
-		v.Kind = content.Object
-		for name, value := range in {
-			member := treeOf(value, format)
-			member.Name = name
-			v.Children = append(v.Children, member)
-		}
-	default:
-		return &content.Value{Kind: content.Number, Text: format(in)}
+	})
+	if errors.Is(valueErr, content.ErrField) { // the body's own problem, if it has one, says more
+		valueErr = cmp.Or(m.Body().Problem, valueErr)
 	}
-	return v
+	if err := cmp.Or(lookupErr, valueErr); err != nil && !satisfied {
+		return m.noteUnknown(err)
+	}
+	if c.operator == "!=" {
+		return If(found && !satisfied)
+	}
+	return If(satisfied)
 }
 
 var errHidden = errors.New("the compared value is hidden")
-
-// bodyTree parses the body, at most once. If the whole body is hidden, it returns an error.
-func (m *Message) bodyTree() (*content.Value, error) {
-	if m.tree == nil {
-		m.tree = sync.OnceValues(func() (*content.Value, error) {
-			if body := m.Body(); string(body.Text) == content.Mask {
-				return nil, cmp.Or(body.Problem, errHidden)
-			}
-			return m.Body().Tree()
-		})
-	}
-	return m.tree()
-}
 
 // eachCompared visits the values that a comparison's path leads to. It returns an error if it finds none, but the body
 // may have some that cannot be read.
@@ -106,29 +90,42 @@ func (m *Message) eachCompared(c *Node, visit func(*content.Value)) error {
 	return err
 }
 
-// compare evaluates a comparison. One value that satisfies it is enough. But != needs some value, and none that is
-// equal.
-func (m *Message) compare(c *Node) Result {
-	var found, satisfied bool // for !=, satisfied means that a value is equal
-	var valueErr error
-	lookupErr := m.eachCompared(c, func(v *content.Value) {
-		found = true
-		if !satisfied {
-			var err error
-			satisfied, err = c.satisfiedBy(v)
-			valueErr = cmp.Or(valueErr, err)
+// bodyTree parses the body, at most once. If the whole body is hidden, it returns an error.
+func (m *Message) bodyTree() (*content.Value, error) {
+	if m.tree == nil {
+		m.tree = sync.OnceValues(func() (*content.Value, error) {
+			if body := m.Body(); string(body.Text) == content.Mask {
+				return nil, cmp.Or(body.Problem, errHidden)
+			}
+			return m.Body().Tree()
+		})
+	}
+	return m.tree()
+}
+
+// treeOf returns headers as a tree. format writes a single value.
+func treeOf(headers any, format func(any) string) *content.Value {
+	v := &content.Value{Kind: content.List}
+	switch in := typed.Plain(headers).(type) {
+	case nil:
+		return &content.Value{Kind: content.Null, Text: "null"}
+	case string, []byte:
+		return &content.Value{Kind: content.String, Text: format(in)}
+	case []any:
+		for _, item := range in {
+			v.Children = append(v.Children, treeOf(item, format))
 		}
-	})
-	if errors.Is(valueErr, content.ErrField) { // the body's own problem, if it has one, says more
-		valueErr = cmp.Or(m.Body().Problem, valueErr)
+	case map[string]any:
+		v.Kind = content.Object
+		for name, value := range in {
+			member := treeOf(value, format)
+			member.Name = name
+			v.Children = append(v.Children, member)
+		}
+	default:
+		return &content.Value{Kind: content.Number, Text: format(in)}
 	}
-	if err := cmp.Or(lookupErr, valueErr); err != nil && !satisfied {
-		return m.noteUnknown(err)
-	}
-	if c.operator == "!=" {
-		return If(found && !satisfied)
-	}
-	return If(satisfied)
+	return v
 }
 
 // satisfiedBy compares one value, or says why it cannot. It reads != as =.
@@ -201,49 +198,4 @@ func (n *Node) orderOf(text string) (order int, ok bool) {
 		return number.Cmp(n.number), true
 	}
 	return 0, false
-}
-
-// Compared returns the values that the comparisons in a filter see, for a preview: body.tenant is "south".
-func (m *Message) Compared(root *Node) string {
-	const mostFields, mostItems = 6, 3
-	var fields []string
-	for c := range root.Conditions() {
-		if c.Kind != Comparison || len(fields) == mostFields {
-			continue
-		}
-		var items []string
-		err := m.eachCompared(c, func(v *content.Value) {
-			if len(items) < mostItems {
-				items = append(items, previewText(v))
-			} else {
-				items = append(items[:mostItems], "…")
-			}
-		})
-		if err != nil {
-			items = append(items, "unreadable")
-		}
-		field := strings.TrimPrefix(c.source+"."+c.Name, ".") + " is " + cmp.Or(strings.Join(items, ", "), "missing")
-		if !slices.Contains(fields, field) {
-			fields = append(fields, field)
-		}
-	}
-	return strings.Join(fields, "; ")
-}
-
-func previewText(v *content.Value) string {
-	const mostBytes = 60
-	v = v.Scalar()
-	switch {
-	case v == nil:
-		return "an object"
-	case v.Kind == content.Unreadable:
-		return "unreadable"
-	case v.Hidden():
-		return "hidden"
-	case len(v.Text) > mostBytes:
-		return strconv.Quote(broker.CutText(v.Text, mostBytes) + "…")
-	case v.Kind == content.String, v.Kind == content.Untyped:
-		return strconv.Quote(v.Text)
-	}
-	return v.Text
 }

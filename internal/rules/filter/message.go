@@ -37,3 +37,7 @@ func ReasonOf(m *broker.Stored, parked broker.Reason) string {
 	}
 	return "other"
 }
+
+// LiteralBackslashes prepares a text in which a backslash is no escape. The tokenizer would read the \t of C:\temp as a
+// tab, and find the word "emp".
+var LiteralBackslashes = strings.NewReplacer(`\\`, " ", `\n`, " n", `\r`, " r", `\t`, " t")

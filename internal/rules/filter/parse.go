@@ -12,38 +12,12 @@ package filter
 import (
 	"errors"
 	"fmt"
-	"iter"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
 	"unicode"
 )
-
-// Kind says what a [Node] is.
-type Kind int
-
-// The kinds. The first three have children, and the others are conditions.
-const (
-	All        Kind = iota // a b, or a AND b
-	Any                    // a OR b
-	Not                    // -a, or NOT a
-	Words                  // bank, or "no funds"
-	Field                  // queue:orders
-	Comparison             // body.qty>1
-)
-
-// Node is a filter, or a part of one.
-type Node struct {
-	Kind      Kind
-	Children  []*Node
-	Text      string // as it was typed, with its parentheses
-	Condition        // zero unless Kind is Words, Field or Comparison
-
-	// merged is what a node of the kind All evaluates: its Children, with a repeated field such as queue:a queue:b
-	// turned into one Any.
-	merged []*Node
-}
 
 // The limits of a filter.
 const (
@@ -270,46 +244,4 @@ func (p *parser) parentheses() (*Node, error) {
 		return n.Children[0], nil
 	}
 	return n, nil
-}
-
-// Conditions yields the conditions in n, in the order of the text.
-func (n *Node) Conditions() iter.Seq[*Node] {
-	return func(yield func(*Node) bool) {
-		n.Contains(func(c *Node) bool { return !yield(c) }) // Contains stops at the first true
-	}
-}
-
-// Contains reports whether some condition in n satisfies match.
-func (n *Node) Contains(match func(*Node) bool) bool {
-	if isCondition := n.Kind >= Words; isCondition {
-		return match(n)
-	}
-	return slices.ContainsFunc(n.Children, func(c *Node) bool { return c.Contains(match) })
-}
-
-// Is reports whether n is a condition on one of the fields.
-func (n *Node) Is(fields ...string) bool { return n.Kind == Field && slices.Contains(fields, n.Name) }
-
-// isOnName reports whether n is a condition on the name of a queue or broker. Case matters in those, and wildcards work
-// even in quotes.
-func (n *Node) isOnName() bool { return n.Is("queue", "place", "broker") }
-
-// Only reports whether all conditions in n are on these fields.
-func (n *Node) Only(fields ...string) bool {
-	return !n.Contains(func(c *Node) bool { return !c.Is(fields...) })
-}
-
-// Values returns the values if n has the form field:a, or field:a OR field:b. For anything else, it returns nil.
-func (n *Node) Values(field string) (all []string) {
-	if n.Is(field) {
-		return []string{n.Value}
-	}
-	for _, c := range n.Children {
-		values := c.Values(field)
-		if n.Kind != Any || values == nil {
-			return nil
-		}
-		all = append(all, values...)
-	}
-	return all
 }

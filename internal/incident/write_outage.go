@@ -49,8 +49,8 @@ func (o *WriteOutage) Subscribe(receiver string) {
 // Entries returns the incidents for which a notification may still be due, the oldest first.
 func (o *WriteOutage) Entries() []*Entry { return o.list.Entries() }
 
-// OfWriteError returns the incident of a server that cannot write. Its text has the cause, without any password that the
-// database's client has quoted. The host may be empty.
+// OfWriteError returns the incident of a server that cannot write. Its text has the cause, without any password that
+// the database's client has quoted. The host may be empty.
 func OfWriteError(host string, err error) Incident {
 	const longestCause = 500
 	cause := textfmt.WithoutCredentials(err.Error())

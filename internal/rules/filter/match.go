@@ -143,7 +143,8 @@ func (n *Node) MatchesSource(names resolve.Table, broker, queue string) bool {
 	return isExcludedGroup || n.MatchesQueue(names, broker, queue)
 }
 
-// MayBePartOf reports whether the condition names a topic that Kafka's queue */GROUP may read, alone or with that group.
+// MayBePartOf reports whether the condition names a topic that Kafka's queue */GROUP may read, alone or with that
+// group.
 func (n *Node) MayBePartOf(queue string) bool {
 	return n.Is("queue") && !n.Wild() && resolve.TopicInList(n.Value, queue) != ""
 }

@@ -80,16 +80,18 @@ type UnsettledReporter interface {
 	Unsettled(ctx context.Context, queue string) bool
 }
 
-// RetryReporter knows how long the retries of a service without Holdfast take. It returns 0 while no message waits for one.
+// RetryReporter knows how long the retries of a service without Holdfast take. It returns 0 while no message waits for
+// one.
 type RetryReporter interface {
 	OwnRetries(ctx context.Context, queue string) time.Duration
 }
 
-// Silence is the time in which no copy has failed. A service without Holdfast cannot report a success. So a replay counts as
-// successful if the copies have left their queue, and none has failed again in the time that the originals took.
+// Silence is the time in which no copy has failed. A service without Holdfast cannot report a success. So a replay
+// counts as successful if the copies have left their queue, and none has failed again in the time that the originals
+// took.
 type Silence struct {
-	// The last copy was sent at SentAt. QuietAt is when all targets were first seen to have handed out their copies, so that a
-	// failure could follow. It is zero until then.
+	// The last copy was sent at SentAt. QuietAt is when all targets were first seen to have handed out their copies, so
+	// that a failure could follow. It is zero until then.
 	SentAt, QuietAt time.Time
 
 	TimeToFail time.Duration // how long a copy may take to fail again: see [Failure.TimeToRepeat]

@@ -37,7 +37,8 @@ func Command(p management.Policy) string {
 	return command + " " + textfmt.ShellOperands(p.Name, p.Pattern, jsonText(p.Definition))
 }
 
-// Fields returns p as the form of the management page takes it. Names are quoted, because the text may end up in a shell.
+// Fields returns p as the form of the management page takes it. Names are quoted, because the text may end up in a
+// shell.
 func Fields(p management.Policy) string {
 	var definition []string
 	for _, key := range slices.Sorted(maps.Keys(p.Definition)) {

@@ -1,10 +1,11 @@
-// Package queuestate gives each source queue one state, from its broker's counters, its consumers' reports and its operators'
-// settings. It has no clock or I/O. The failure store keeps its records, and the console and the command show its results.
+// Package queuestate gives each source queue one state, from its broker's counters, its consumers' reports and its
+// operators' settings. It has no clock or I/O. The failure store keeps its records, and the console and the command
+// show its results.
 //
-// Start with [Queue.Observe], which adds a poll of the broker to a queue's record, and [Queue.Judge], which reads the state
-// from that record. The package uses these words:
+// Start with [Queue.Observe], which adds a poll of the broker to a queue's record, and [Queue.Judge], which reads the
+// state from that record. The package uses these words:
 //
-//	serve     the server, "holdfast serve", which polls the brokers; several may share one failure store
+//	serve     the monitoring server, "holdfast serve", which polls the brokers; several may share one failure store
 //	replica   a consumer that sends reports to serve
 //	wait      how long the oldest unfinished message has waited
 //	max wait  the wait from which a queue is late; the code often calls it the limit

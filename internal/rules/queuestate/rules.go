@@ -92,6 +92,7 @@ func (r *stateRules) withoutNumbers() finding {
 	return finding{state: Unknown, since: r.track.AnsweredAt, reason: cmp.Or(troubleTexts[r.track.Trouble], "No serve has current numbers of it")}
 }
 
+// byReportsAlone finds the state of a queue whose broker cannot count messages.
 func (r *stateRules) byReportsAlone() finding {
 	switch {
 	case r.status.DonePerMinute > 0:
@@ -102,10 +103,11 @@ func (r *stateRules) byReportsAlone() finding {
 	return finding{state: Idle, reason: "Its consumers get no messages"}
 }
 
-// failing is the rule for a run of failed attempts. The run comes from the broker's counters, which lag. So the replicas' own
-// reports can end it sooner.
+// failing is the rule for a run of failed attempts. The run comes from the broker's counters, which lag. So the
+// replicas' own reports can end it sooner.
 func (r *stateRules) failing() finding {
 	run := &r.track.Progress.Run
+	// Where the reports are the better count, their rates say whether most attempts still fail.
 	recovered := r.reportsCover && r.status.DonePerMinute*failuresPerSuccess > r.status.FailedPerMinute
 	if run.Failed < minFailures || recovered {
 		return finding{}
@@ -143,8 +145,8 @@ func (r *stateRules) well() finding {
 	return finding{state: Idle, reason: "It is empty"}
 }
 
-// rejections describes deliveries that were not acknowledged and have shown up nowhere. It only adds to the reason and raises
-// no alarm, because a service may reject unwanted messages on purpose.
+// rejections describes deliveries that were not acknowledged and have shown up nowhere. It only adds to the reason and
+// raises no alarm, because a service may reject unwanted messages on purpose.
 func (r *stateRules) rejections() string {
 	p := &r.track.Progress
 	if !p.rejectsSteadily() {

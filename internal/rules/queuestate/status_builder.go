@@ -25,8 +25,8 @@ type statusBuilder struct {
 // describe fills in the numbers and warnings of the status.
 //
 // Successes are counted from the replicas' reports if those cover all consumers. Otherwise they come from the broker's
-// acknowledgements, which also follow a failure that a library has published again. Status.Acknowledged marks that case, so
-// that people read "acknowledged" and not "done".
+// acknowledgements, which also follow a failure that a library has published again. Status.Acknowledged marks that
+// case, so that people read "acknowledged" and not "done".
 func (b *statusBuilder) describe(brakes incident.Brakes) {
 	const unknown = incident.Unknown
 	b.status = Status{
@@ -149,8 +149,8 @@ func (b *statusBuilder) describeControl() {
 	if s.Silent > 0 {
 		s.Warnings = append(s.Warnings, "the state of "+textfmt.Count(s.Silent, "silent replica")+" is unknown")
 	}
-	// A braked consumer gives its prefetched messages back as copies, and acknowledges the originals. That is no finished
-	// work.
+	// A braked consumer gives its prefetched messages back as copies, and acknowledges the originals. That is no
+	// finished work.
 	if s.BrakedBy != "" && s.Consumers == 0 {
 		s.DonePerMinute = 0
 	}

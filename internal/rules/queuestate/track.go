@@ -111,7 +111,8 @@ func (t *Track) fresh(now time.Time) bool {
 	return age <= freshFor
 }
 
-// maxCountAge is how long a count stays current: serve's interval for the queue, plus the longest gap that is tolerated.
+// maxCountAge is how long a count stays current: serve's interval for the queue, plus the longest gap that is
+// tolerated.
 func (t *Track) maxCountAge() time.Duration { return maxGap + t.Every }
 
 func (t *Track) isRecent(countedAt, now time.Time) bool { return now.Sub(countedAt) <= t.maxCountAge() }

@@ -56,8 +56,8 @@ func (w *waitTimer) standsStill(p queuePart) bool {
 	return stoodFor >= min(usualBreak, w.limit)
 }
 
-// stillSince returns when p last made progress. A Kafka consumer also commits a failed record, once it has copied that record
-// for a retry. So a partition's moving offset counts as progress only up to the queue's last success.
+// stillSince returns when p last made progress. A Kafka consumer also commits a failed record, once it has copied that
+// record for a retry. So a partition's moving offset counts as progress only up to the queue's last success.
 func (w *waitTimer) stillSince(p queuePart) time.Time {
 	if p.partition == nil {
 		return p.stillSince()

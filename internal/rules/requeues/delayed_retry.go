@@ -6,8 +6,8 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// DelayedRetry is the setting with which a quorum queue of RabbitMQ 4.3 delays each rejected message, until its delivery
-// limit ends the retries. The zero value means that a queue has no such bounded retries.
+// DelayedRetry is the setting with which a quorum queue of RabbitMQ 4.3 delays each rejected message, until its
+// delivery limit ends the retries. The zero value means that a queue has no such bounded retries.
 type DelayedRetry struct {
 	shortestDelay, longestDelay time.Duration
 	retries                     int64
@@ -50,8 +50,9 @@ type Redeliveries struct {
 	Undelayed   int64 // the messages that are ready or unacknowledged now
 }
 
-// Explains reports whether the redeliveries can all be delayed retries. A message in a loop of nacks is never delayed, so
-// there is no such loop if every message is delayed. Otherwise, each delayed message accounts for one redelivery in each delay.
+// Explains reports whether the redeliveries can all be delayed retries. A message in a loop of nacks is never delayed,
+// so there is no such loop if every message is delayed. Otherwise, each delayed message accounts for one redelivery in
+// each delay.
 func (r DelayedRetry) Explains(seen Redeliveries) bool {
 	if !r.IsSet() {
 		return false

@@ -15,11 +15,12 @@ import (
 )
 
 const (
-	// waitDelay is how long a command that was killed may keep its pipes
-	// open: a grandchild may have inherited them.
+	// waitDelay is how long the output of a command is read after the command has exited or was killed. A child of the
+	// command may have inherited the pipes, and keep them open.
 	waitDelay = 2 * time.Second
 
-	// maxVariable is below what Linux accepts as one variable.
+	// maxVariable is the longest value of an environment variable, in bytes. It is below Linux's limit for one
+	// variable.
 	maxVariable = 64 << 10
 )
 
@@ -32,7 +33,7 @@ type ExecConfig struct {
 	// credentials.
 	Without func(name string) bool
 
-	// Reply makes the stdout of a success the reply to a request.
+	// Reply sends the stdout of a successful command as the reply, if the message has a reply address.
 	Reply bool
 }
 
@@ -49,10 +50,11 @@ func Exec(cfg ExecConfig) (Handler, error) {
 
 var errNoCommand = errors.New("sidecar: the command is empty")
 
+// command is the handler that [Exec] returns.
 type command struct {
 	cfg     ExecConfig
-	env     []string
-	program string
+	env     []string // what the command inherits from the sidecar
+	program string   // the executable that probe looks for
 }
 
 func (c *command) handle(ctx context.Context, m *holdfast.Message) (*holdfast.Reply, error) {
@@ -66,57 +68,59 @@ func (c *command) handle(ctx context.Context, m *holdfast.Message) (*holdfast.Re
 	killGroup(cmd)
 	var stderr excerpt
 	cmd.Stderr = &stderr
-	var out *limitedBuffer
+	var stdout *limitedBuffer
 	if c.cfg.Reply && m.ReplyTo != "" {
-		out = &limitedBuffer{max: maxReply}
-		cmd.Stdout = out
+		stdout = &limitedBuffer{max: maxReply}
+		cmd.Stdout = stdout
 	}
 	err := cmd.Run()
 	if err := c.exitOutcome(ctx, err, stderr.text()); err != nil {
 		return nil, err
 	}
 	switch {
-	case out == nil:
+	case stdout == nil:
 		return nil, nil
-	case out.overflowed:
+	case stdout.overflowed:
 		return nil, errLargeReply
 	default:
-		return &holdfast.Reply{Body: out.buf.Bytes(), ContentType: m.ContentType}, nil
+		return &holdfast.Reply{Body: stdout.buf.Bytes(), ContentType: m.ContentType}, nil
 	}
 }
 
-// exitOutcome turns the command's exit into the handler's error.
+// exitOutcome turns err, the result of running the command, into the handler's error. If the command could not run at
+// all, the error makes the consumer pause until probe succeeds.
 func (c *command) exitOutcome(ctx context.Context, err error, stderr string) error {
 	var exit *exec.ExitError
 	switch {
 	case ctx.Err() != nil && err != nil:
-		return retry.outcome(withText(fmt.Errorf("the command was killed: %w", cancelReason(ctx)), stderr), 0)
+		return retry.outcome(withOutput(fmt.Errorf("the command was killed: %w", cancelReason(ctx)), stderr), 0)
 	case err == nil, errors.Is(err, exec.ErrWaitDelay):
 		// The command succeeded, even if a child keeps its output open.
 		return nil
 	case !errors.As(err, &exit):
-		// It did not start: no shell, no memory, no process left.
+		// The shell did not start: it is missing, or the system has run out of memory or processes.
 		return holdfast.Await(hold.outcome(err, 0), c.probe)
 	case !exit.Exited():
-		return retry.outcome(withText(typedError{fmt.Errorf("the command ended by a signal (%s)", exit.ProcessState), "signal"}, stderr), 0)
+		return retry.outcome(withOutput(typedError{fmt.Errorf("the command ended by a signal (%s)", exit.ProcessState), "signal"}, stderr), 0)
 	}
 	code := exit.ExitCode()
-	failed := verdictForExitCode(code).outcome(withText(typedError{fmt.Errorf("the command ended with exit code %d", code), fmt.Sprintf("exit %d", code)}, stderr), 0)
+	failed := verdictForExitCode(code).outcome(withOutput(typedError{fmt.Errorf("the command ended with exit code %d", code), fmt.Sprintf("exit %d", code)}, stderr), 0)
 	if code == 126 || code == 127 {
 		return holdfast.Await(failed, c.probe)
 	}
 	return failed
 }
 
-// probe checks that a shell starts, finds the program and may run it.
+// probe checks that the command could run, without running it: a shell must start and find the program, and a program
+// that is a file must be executable.
 func (c *command) probe(ctx context.Context) error {
 	cmd := exec.CommandContext(ctx, "sh", "-c", `p=$(command -v "$1") || exit; case $p in */*) test -x "$p" ;; esac`, "sh", c.program)
 	cmd.Env = c.env
 	return cmd.Run()
 }
 
-// programOf returns the first word of a command line. If only a shell could parse that, it returns a
-// builtin that every shell has.
+// programOf returns the program that a command line runs, which is its first word. If that word has shell syntax, such
+// as a quote or an assignment, programOf returns the builtin ":", which every shell has.
 func programOf(line string) string {
 	if first := strings.Fields(line)[0]; plainWord.MatchString(first) {
 		return first
@@ -126,11 +130,11 @@ func programOf(line string) string {
 
 var plainWord = regexp.MustCompile(`^[[:alnum:]_./][[:alnum:]_./-]*$`)
 
-func inheritedEnv(environ []string, without func(name string) bool) []string {
+func inheritedEnv(environ []string, hide func(name string) bool) []string {
 	var out []string
 	for _, entry := range environ {
 		name, _, _ := strings.Cut(entry, "=")
-		if !without(name) {
+		if !hide(name) {
 			out = append(out, entry)
 		}
 	}
@@ -175,17 +179,18 @@ func envName(name string) string {
 	}, name)
 }
 
-// limitedBuffer keeps up to max bytes and discards the rest, so that the command does not die of a closed pipe.
+// limitedBuffer collects a command's stdout, up to max bytes. It discards further output without an error, so that the
+// command does not die of a closed pipe.
 type limitedBuffer struct {
 	max        int
 	buf        bytes.Buffer
 	overflowed bool
 }
 
-func (c *limitedBuffer) Write(p []byte) (int, error) {
-	c.overflowed = c.overflowed || c.buf.Len()+len(p) > c.max
-	if !c.overflowed {
-		c.buf.Write(p)
+func (b *limitedBuffer) Write(p []byte) (int, error) {
+	b.overflowed = b.overflowed || b.buf.Len()+len(p) > b.max
+	if !b.overflowed {
+		b.buf.Write(p)
 	}
 	return len(p), nil
 }

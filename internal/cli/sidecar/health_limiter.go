@@ -8,43 +8,57 @@ import (
 	"time"
 )
 
+// A consumer asks for its service's health often, and each second during an outage. A check usually takes a connection
+// from the service's database pool, so checks that hang would soon fill that pool. checkLimiter therefore limits the
+// checks that are "open": begun, and not yet answered.
+//
+// It also tells a slow service from an outage, because a slow database must not stop the consumer. A check that passes
+// after healthTimeout (a "late pass") still counts, and excuses later checks that are about as slow.
+
 const (
+	// healthTimeout is how long a check may take before it counts as failed, unless the service is known to be slow.
 	healthTimeout = 5 * time.Second
 
-	// A pass after more than maxSlowCheck is the end of a hang, and says nothing about the time of the next check.
+	// maxSlowCheck is the longest late pass that excuses later checks. A longer one is the end of a hang, and says
+	// nothing about how long the next check will take.
 	maxSlowCheck = time.Minute
 
-	// slowCheckWait is how long a caller waits for the real answer of a slow check. A consumer gives up after 10 s.
+	// slowCheckWait is how long a caller waits for the answer of a service that is known to be slow. After that, a
+	// check that is still excused counts as passed. The consumer itself would give up after 10 s.
 	slowCheckWait = 9 * time.Second
 
-	// slowCheckMemory is how long a late pass makes the limiter patient.
+	// slowCheckMemory is how long a late pass goes on excusing slow checks.
 	slowCheckMemory = 5 * time.Minute
 
-	// hungCheckAfter keeps a program below twelve restarts an hour, while its database does not answer.
+	// hungCheckAfter is how long a check may stay open before it counts as hung. A health URL's request is then
+	// cancelled, and a [Program] needs a restart. This keeps a program below twelve restarts an hour while its database
+	// does not answer.
 	hungCheckAfter = 5 * time.Minute
 
-	// firstHungCheckAfter is for a process whose check has passed before. A failover may have left it silent connections,
-	// and without a check, its hung calls would end it as soon.
-	firstHungCheckAfter = 2 * time.Minute
+	// hungCheckAfterPass replaces hungCheckAfter for a program whose check has passed before. A database failover may
+	// have left that process with connections that never answer, which a restart cures. Its hung calls would restart a
+	// program without a check about as soon.
+	hungCheckAfterPass = 2 * time.Minute
 )
 
-// nextCheckAfter is how old the newest of one or two open checks must be before another begins. No fourth does.
-// Refused: a single one, because one silent connection would then stop the consumer for minutes.
+// nextCheckAfter[n-1] is how old the newest of n open checks must be before another begins. So at most three are open.
+// A limit of one would let a single connection that never answers stop the consumer for minutes.
 var nextCheckAfter = []time.Duration{healthTimeout, 2 * time.Minute}
 
 var errCheckUnanswered = fmt.Errorf("the health check has not answered within %v", healthTimeout)
 
-// checkLimiter keeps unanswered health checks from filling the service's pool, in which each has a connection.
+// checkLimiter runs the health checks of one service. Set run before the first call of check.
 type checkLimiter struct {
-	// run returns when the check has really ended, or when its context has.
+	// run makes one check. It returns when the service has answered, or when its context ends.
 	run Probe
 
 	mu   sync.Mutex
 	open []*openCheck // oldest first
 
-	nextPass chan struct{} // closed when any open check passes
+	// nextPass is closed and replaced when an open check passes, unless that check is outdated.
+	nextPass chan struct{}
 
-	// latePass is the check that has ended last, if it has passed after healthTimeout.
+	// latePass describes the check that ended last, if that was a late pass. Otherwise its field at is zero.
 	latePass struct {
 		at   time.Time
 		took time.Duration
@@ -53,21 +67,21 @@ type checkLimiter struct {
 
 type openCheck struct {
 	began   time.Time
-	abandon context.CancelFunc
+	abandon context.CancelFunc // ends the context of run
 	ended   chan struct{}
 	err     error // set before ended is closed
 
-	outdated bool // a later check has failed
+	outdated bool // a check that began later has failed, so a pass of this one no longer shows that the service works
 }
 
-// ask is a [Probe]. Callers that come together share a check. A slow service is no outage, so a late pass counts: for
-// whoever asks just after it, and for the next checks while they take about as long. A failure counts at once.
-func (l *checkLimiter) ask(ctx context.Context) error {
+// check is the [Probe]. Concurrent callers share an open check. A failure counts at once. Without an answer, check
+// fails after healthTimeout, unless a late pass excuses the delay.
+func (l *checkLimiter) check(ctx context.Context) error {
 	if l.hasJustPassedLate() {
 		return nil
 	}
 	asked := time.Now()
-	c, nextPass := l.latest()
+	c, nextPass := l.joinOrBeginCheck()
 	for _, deadline := range []time.Time{c.began.Add(healthTimeout), asked.Add(slowCheckWait)} {
 		select {
 		case <-c.ended:
@@ -85,13 +99,14 @@ func (l *checkLimiter) ask(ctx context.Context) error {
 	return nil
 }
 
+// hasJustPassedLate lets a late pass answer the callers that come just after it. Those who waited for it have given up.
 func (l *checkLimiter) hasJustPassedLate() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return time.Since(l.latePass.at) < healthTimeout
 }
 
-// isOnlySlow reports whether no open check has taken twice as long as the last one, which has passed.
+// isOnlySlow reports whether a late pass excuses the open checks. It does until one of them has taken twice as long.
 func (l *checkLimiter) isOnlySlow() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -101,8 +116,8 @@ func (l *checkLimiter) isOnlySlow() bool {
 	return len(l.open) == 0 || time.Since(l.open[0].began) < 2*l.latePass.took
 }
 
-// latest begins a check if it may.
-func (l *checkLimiter) latest() (_ *openCheck, nextPass <-chan struct{}) {
+// joinOrBeginCheck begins a check if nextCheckAfter allows that. It returns the newest open check.
+func (l *checkLimiter) joinOrBeginCheck() (_ *openCheck, nextPass <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.nextPass == nil {
@@ -121,7 +136,8 @@ func (l *checkLimiter) latest() (_ *openCheck, nextPass <-chan struct{}) {
 	return c, l.nextPass
 }
 
-// end forgets the checks before one that has passed: the service works without their connections.
+// end records the result of c. A pass also abandons the checks that began before c, because the service evidently works
+// without their connections.
 func (l *checkLimiter) end(c *openCheck, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -140,7 +156,7 @@ func (l *checkLimiter) end(c *openCheck, err error) {
 		}
 	case !c.outdated:
 		first = 0
-		l.notePass(c)
+		l.notePassLocked(c)
 	}
 	for _, earlier := range l.open[first:i] {
 		earlier.abandon()
@@ -148,8 +164,7 @@ func (l *checkLimiter) end(c *openCheck, err error) {
 	l.open = slices.Delete(l.open, first, i+1)
 }
 
-// notePass needs the lock.
-func (l *checkLimiter) notePass(c *openCheck) {
+func (l *checkLimiter) notePassLocked(c *openCheck) {
 	if took := time.Since(c.began); took >= healthTimeout {
 		l.latePass.at = time.Now()
 		l.latePass.took = took

@@ -38,7 +38,7 @@ func withSlowService(t *testing.T, takes time.Duration, test func(*testing.T, *s
 // askUntil asks each second, as a consumer does in an outage, and returns how long it took to get that answer.
 func (s *slowService) askUntil(passes bool) time.Duration {
 	began := time.Now()
-	for (s.ask(context.Background()) == nil) != passes && time.Since(began) < time.Hour {
+	for (s.check(context.Background()) == nil) != passes && time.Since(began) < time.Hour {
 		time.Sleep(time.Second)
 	}
 	return time.Since(began)
@@ -108,7 +108,7 @@ func TestCheck_that_was_slow_and_fails_as_slowly_is_no_pass(t *testing.T) {
 		l.askUntil(true)
 		time.Sleep(time.Minute)
 		down.Store(true)
-		if l.ask(t.Context()) == nil {
+		if l.check(t.Context()) == nil {
 			t.Error("it passes")
 		}
 	})

@@ -9,7 +9,8 @@ import (
 	"sync"
 )
 
-// HealthProbe asks a service's own health URL. It logs when the answer turns bad, so that a wrong URL shows.
+// HealthProbe returns a probe that asks a service's own health URL, and passes on a 2xx. It logs each failure that
+// differs from the previous answer, so that a wrong URL shows.
 func HealthProbe(url string, logger *slog.Logger) (Probe, error) {
 	parsed, err := parseURL(url)
 	if err != nil {
@@ -23,7 +24,9 @@ func HealthProbe(url string, logger *slog.Logger) (Probe, error) {
 type healthEndpoint struct {
 	url    string
 	logger *slog.Logger
-	conns  connectionPool // keeps none: a server with one thread would wait on an idle connection
+
+	// conns keeps no idle connection, because that would tie up a server with only one thread.
+	conns connectionPool
 
 	limiter checkLimiter
 
@@ -31,6 +34,7 @@ type healthEndpoint struct {
 	lastStatus healthStatusError // 0 for a success, and -1 for no answer
 }
 
+// healthStatusError is the status of a response that is not 2xx.
 type healthStatusError int
 
 func (e healthStatusError) Error() string {
@@ -38,7 +42,7 @@ func (e healthStatusError) Error() string {
 }
 
 func (h *healthEndpoint) probe(ctx context.Context) error {
-	err := h.limiter.ask(ctx)
+	err := h.limiter.check(ctx)
 	if ctx.Err() != nil {
 		return err
 	}
@@ -55,10 +59,11 @@ func (h *healthEndpoint) probe(ctx context.Context) error {
 	return err
 }
 
-// get takes a redirect for a failure, because a login page says nothing about health. It leaves the body out of the error:
-// health pages list connection strings.
+// get makes one check. A redirect is a failure, because a login page says nothing about health. The error leaves out
+// the response's body, because health pages may list connection strings.
 func (h *healthEndpoint) get(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, hungCheckAfter) // hanging up would not end the service's own query
+	// The timeout is long, because hanging up would not end the service's own query, and the next check would add another.
+	ctx, cancel := context.WithTimeout(ctx, hungCheckAfter)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, h.url, nil)
 	if err != nil {

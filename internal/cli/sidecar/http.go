@@ -24,10 +24,10 @@ const (
 	// maxDrain is how much of an unused response body is read, so that its connection can be used again.
 	maxDrain = 64 << 10
 
-	// drainTime is how long that may take: some responses never end.
+	// drainTime limits the time for that read, because some responses never end.
 	drainTime = time.Second
 
-	// maxErrorBody is how far an error's body is read for its end.
+	// maxErrorBody is how much of a failure's response is read, to quote its beginning and its end in the error.
 	maxErrorBody = 1 << 20
 )
 
@@ -40,10 +40,11 @@ type HTTPConfig struct {
 	// connections are kept open.
 	Concurrency int
 
-	// HoldsRefused holds a message after a 429 or 503 without Retry-After, for a user who has chosen the length of a hold.
+	// HoldsRefused changes the verdict for a 429 or 503 without Retry-After from busy to hold, so that the message
+	// waits for as long as --hold says. It is set if the user has given that flag.
 	HoldsRefused bool
 
-	// Reply makes the body of a success the reply to a request.
+	// Reply sends the body of a successful response as the reply, if the message has a reply address.
 	Reply bool
 
 	// Token is sent in the header Holdfast-Token, so that the service can tell the sidecar from other
@@ -51,13 +52,13 @@ type HTTPConfig struct {
 	Token string
 }
 
-// TokenVariable supplies [HTTPConfig].Token to the sidecar, and to the service.
+// TokenVariable is the environment variable from which both the sidecar and the service read [HTTPConfig].Token.
 const TokenVariable = "HOLDFAST_SIDECAR_TOKEN"
 
-var validToken = regexp.MustCompile(`^[!-~]{16,256}$`)
+var validToken = regexp.MustCompile(`^[!-~]{16,256}$`) // printable ASCII, without spaces
 
-// HTTP returns a handler that posts each message to an endpoint, whose response is the verdict. While the
-// endpoint is unreachable, the handler waits for it.
+// HTTP returns a handler that posts each message to an endpoint, whose response gives the verdict. If the endpoint is
+// unreachable, the handler's error makes the consumer pause until the endpoint is back.
 func HTTP(cfg HTTPConfig) (Handler, error) {
 	u, err := parseURL(cfg.URL)
 	switch {
@@ -81,6 +82,7 @@ func parseURL(text string) (string, error) {
 	return u.String(), nil
 }
 
+// endpoint is the handler that [HTTP] returns. Its fields come from [HTTPConfig].
 type endpoint struct {
 	url          string
 	token        string
@@ -88,8 +90,9 @@ type endpoint struct {
 	reply        bool
 	conns        connectionPool
 
-	// needsPing is set when a request was sent and the service may be down. That call fails, because its
-	// message may have crashed the service. The next call pings before it sends.
+	// needsPing is set when a request has got no response, or a gateway error, so that the service may be down. That
+	// call counts as a failure, because its message may have crashed the service. The next call pings before it sends,
+	// so that its message is not blamed too.
 	needsPing atomic.Bool
 }
 
@@ -137,8 +140,8 @@ func drainAndClose(resp *http.Response, cancel context.CancelFunc) {
 	_ = resp.Body.Close()
 }
 
-// noResponseError returns the error for a message that was sent and got no response. It may have crashed the
-// service, unless it was only too slow.
+// noResponseError returns the error for a message that was sent and got no response. If we have stopped waiting, that
+// is an ordinary retry. Otherwise the connection has broken, and the message is suspected of crashing the service.
 func (e *endpoint) noResponseError(ctx context.Context, err error) error {
 	e.needsPing.Store(true)
 	if ctx.Err() != nil {
@@ -170,13 +173,14 @@ func (e *endpoint) ping(ctx context.Context) error {
 	return nil
 }
 
-// failureOf returns nil if the response says done.
-func (e *endpoint) failureOf(resp *http.Response) error {
-	v, said := verdictForStatus(resp.StatusCode), resp.Header.Get("Holdfast-Verdict")
-	if said != "" {
+// outcomeOf turns a response into the handler's error, which is nil for the verdict done. The header Holdfast-Verdict
+// overrides the status. After a gateway error without that header, the next call pings first.
+func (e *endpoint) outcomeOf(resp *http.Response) error {
+	v, verdictHeader := verdictForStatus(resp.StatusCode), resp.Header.Get("Holdfast-Verdict")
+	if verdictHeader != "" {
 		var err error
-		if v, err = parseVerdict(said); err != nil {
-			// Whatever it meant, "done" would be the one wrong guess.
+		if v, err = parseVerdict(verdictHeader); err != nil {
+			// Retry, even with a 2xx: the service may have meant a failure, and "done" would lose the message.
 			return retry.outcome(fmt.Errorf("the header Holdfast-Verdict: %w", err), 0)
 		}
 	} else if isGatewayStatus(resp.StatusCode) {
@@ -186,22 +190,23 @@ func (e *endpoint) failureOf(resp *http.Response) error {
 		return nil
 	}
 	err := holdfast.InGroup(e.statusError(resp), resp.Header.Get("Holdfast-Group"))
-	if said == "" || resp.StatusCode == http.StatusTooManyRequests {
+	if verdictHeader == "" || resp.StatusCode == http.StatusTooManyRequests {
 		err = withStatusHint(err, resp.StatusCode)
 	}
-	wait, waits := retryAfter(resp.Header.Get("Retry-After"), time.Now())
+	wait, hasRetryAfter := retryAfter(resp.Header.Get("Retry-After"), time.Now())
 	switch {
 	case v != busy:
-	case waits:
+	case hasRetryAfter:
 		wait = max(wait, time.Millisecond) // 0 would mean that there is no header
-	case said == "" && e.holdsRefused:
+	case verdictHeader == "" && e.holdsRefused:
 		v = hold
 	}
 	return v.outcome(err, wait)
 }
 
+// readResponse returns the handler's result: the reply if m asks for one, or the error for the response's verdict.
 func (e *endpoint) readResponse(ctx context.Context, m *holdfast.Message, resp *http.Response) (*holdfast.Reply, error) {
-	if err := e.failureOf(resp); err != nil {
+	if err := e.outcomeOf(resp); err != nil {
 		return nil, err
 	}
 	if !e.reply || m.ReplyTo == "" {
@@ -233,15 +238,16 @@ func withoutURL(err error) error {
 	return err
 }
 
+// statusError returns an error with the response's status and an excerpt of its body.
 func (e *endpoint) statusError(resp *http.Response) error {
 	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorBody))
-	if e.token != "" { // debug pages list the request's headers
+	if e.token != "" { // a framework's debug page may quote the request's headers, with the token
 		text = bytes.ReplaceAll(text, []byte(e.token), []byte("[hidden]"))
 	}
 	var body excerpt
 	_, _ = body.Write(text)
 	status := strings.TrimSpace(fmt.Sprintf("HTTP %d %s", resp.StatusCode, http.StatusText(resp.StatusCode)))
-	return withText(typedError{errors.New(status), fmt.Sprintf("HTTP %d", resp.StatusCode)}, body.text())
+	return withOutput(typedError{errors.New(status), fmt.Sprintf("HTTP %d", resp.StatusCode)}, body.text())
 }
 
 // setHeaders describes m in request headers. It leaves out fields that HTTP cannot carry, such as a
@@ -274,8 +280,8 @@ func setHeaders(h http.Header, m *holdfast.Message) {
 // validName reports whether s is a token of RFC 9110.
 func validName(s string) bool {
 	return s != "" && strings.IndexFunc(s, func(r rune) bool {
-		letter := r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9'
-		return !letter && !strings.ContainsRune("!#$%&'*+-.^_`|~", r)
+		isAlphanumeric := r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9'
+		return !isAlphanumeric && !strings.ContainsRune("!#$%&'*+-.^_`|~", r)
 	}) < 0
 }
 
@@ -284,7 +290,8 @@ func validValue(s string) bool {
 	return strings.IndexFunc(s, func(r rune) bool { return r < ' ' && r != '\t' || r == 0x7f }) < 0
 }
 
-// survivesHTTP is false for a value of only spaces and tabs, such as the byte 9: HTTP would trim it to nothing.
+// survivesHTTP reports whether an HTTP header can carry value. HTTP would trim a value of only spaces and tabs to
+// nothing, and such a value may be binary data, such as the single byte 9.
 func survivesHTTP(value string) bool {
 	return validValue(value) && (value == "" || strings.Trim(value, " \t") != "")
 }

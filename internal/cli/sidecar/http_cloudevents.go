@@ -8,7 +8,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
-// cloudEventHeaders translates a CloudEvent in binary mode from its broker's binding to that of HTTP.
+// cloudEventHeaders returns the HTTP headers for a CloudEvent in binary mode, and nil for any other message. Such an
+// event has its attributes in the message's headers, with a prefix that depends on the broker. In HTTP the prefix is
+// "Ce-", and the attribute datacontenttype is the Content-Type.
 func cloudEventHeaders(m *holdfast.Message) (headers []metadataField) {
 	prefix := dlqformat.CloudEventPrefix(m.Headers)
 	if prefix == "" {
@@ -27,7 +29,8 @@ func cloudEventHeaders(m *holdfast.Message) (headers []metadataField) {
 	return headers
 }
 
-// escapeAttribute encodes only what the binding requires, because some SDKs do not decode.
+// escapeAttribute percent-encodes a value. It encodes only the bytes that CloudEvents' HTTP binding requires, because
+// some SDKs do not decode.
 func escapeAttribute(value string) string {
 	var escaped strings.Builder
 	for _, c := range []byte(value) {

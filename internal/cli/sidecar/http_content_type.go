@@ -18,12 +18,14 @@ const sniffedBytes = 1 << 10
 var (
 	byteOrderMark = []byte("\xef\xbb\xbf")
 
-	// jsonBeginning is that of an object, or of an array of objects, arrays or strings. A log line such as "[INFO] …" has another.
+	// jsonBeginning matches the start of a JSON object, or of an array that is empty or begins with an object, an array
+	// or a string. It does not match a log line such as "[INFO] …".
 	jsonBeginning = regexp.MustCompile(`^\s*(\{\s*["}]|\[\s*["{\[\]])`)
 )
 
-// describeBody sets the content type and encoding of a request as web frameworks need them. Plain producers set no
-// type, and a framework then refuses the body, or hands its handler an empty one, which can pass for a success.
+// describeBody corrects the content type and encoding of a request, so that a web framework parses its body. Many
+// producers set no content type. A framework then refuses the body, or hands its handler an empty one, which can pass
+// for a success. So a body without a type is labelled as JSON if it looks like JSON.
 func describeBody(h http.Header, body []byte) {
 	encoding := withoutCharset(h.Get("Content-Encoding"))
 	h.Del("Content-Encoding")
@@ -35,8 +37,9 @@ func describeBody(h http.Header, body []byte) {
 	}
 }
 
-// withoutCharset is needed because AMQP's clients name the charset in the encoding, which HTTP's servers refuse. These
-// charsets say nothing that a service would not assume.
+// withoutCharset removes the common charsets from a content encoding. AMQP clients often put "utf-8" there, but HTTP
+// allows only compressions, and servers refuse such a request. Nothing is lost, since a service assumes these charsets
+// anyway.
 func withoutCharset(encoding string) string {
 	names := strings.FieldsFunc(encoding, func(r rune) bool { return strings.ContainsRune(",: ", r) })
 	kept := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
@@ -48,8 +51,9 @@ func withoutCharset(encoding string) string {
 	return strings.Join(kept, ", ")
 }
 
-// isMeantAsJSON is true for an object or an array, also for one that is cut off or has a NaN: the service must parse
-// that, or say that it cannot. It is false for lines of JSON, and for a number or a quoted word, which may be text.
+// isMeantAsJSON reports whether body is a JSON object or array. A broken one counts too, such as one that is cut off or
+// has a NaN, so that the service either parses it or reports the error. Several values in a row (JSON Lines) do not
+// count. Nor does a number or a quoted word, which may be plain text.
 func isMeantAsJSON(body []byte) bool {
 	text := bytes.TrimSpace(bytes.TrimPrefix(body, byteOrderMark))
 	if len(text) == 0 || text[0] != '{' && text[0] != '[' {
@@ -58,11 +62,13 @@ func isMeantAsJSON(body []byte) bool {
 	if json.Valid(text) {
 		return true
 	}
+	// If the whole is invalid, but its first value is complete, then something follows that value.
 	hasSeveralValues := json.NewDecoder(bytes.NewReader(text)).Decode(new(json.RawMessage)) == nil
 	return jsonBeginning.Match(text) && !hasSeveralValues
 }
 
-// unpackedBeginning returns the whole body if it is not compressed, or cannot be unpacked.
+// unpackedBeginning returns the first sniffedBytes of a compressed body, unpacked. It returns the whole body if that is
+// not compressed, or cannot be unpacked.
 func unpackedBeginning(body []byte, encoding string) []byte {
 	var unpacked io.Reader
 	var err error

@@ -10,16 +10,17 @@ import (
 	"sync/atomic"
 )
 
-// connectionPool gives each call a connection of its own. The pool of one http.Transport can neither drop a
-// certain connection nor promise a new one.
+// connectionPool gives each call an HTTP client with a connection of its own. The sidecar must be able to drop one
+// particular connection, and to repeat a request on a new one. The pool of a shared http.Transport offers neither.
 type connectionPool struct {
-	maxIdle int // connections that stay open between calls
+	maxIdle int // how many connections stay open between calls
 
 	mu   sync.Mutex
 	idle []*connection
 }
 
-// take returns the connection that was used last: the server is least likely to close it.
+// take returns the idle connection that was used last, because the server is least likely to close that one. Without an
+// idle connection, it returns a new one.
 func (p *connectionPool) take() *connection {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -47,29 +48,28 @@ func (p *connectionPool) put(c *connection) {
 // connection is a client for one request at a time. It dials when it must.
 type connection struct {
 	client   *http.Client
-	reusable bool
+	reusable bool // its last request got a response, and no 5xx
 }
 
 func newClient() *http.Client {
 	return &http.Client{
 		Transport: http.DefaultTransport.(*http.Transport).Clone(),
-		// A redirected POST becomes a GET without a body: a success of that
-		// says nothing about the message.
+		// Follow no redirect. It can turn the POST into a GET without a body, whose success says nothing about the message.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 }
 
 func (c *connection) do(req *http.Request) (*http.Response, error) {
 	resp, err := c.client.Do(req)
-	// After an unhandled exception, uvicorn answers 500 and then closes without notice.
+	// After an unhandled exception, Python's server uvicorn answers 500 and then closes the connection without notice.
 	c.reusable = err == nil && resp.StatusCode < http.StatusInternalServerError
 	return resp, err
 }
 
-// post sends req, which has this body. sent is false if the endpoint cannot have seen it.
+// post sends req, and needs its body in order to repeat it. sent is false if the endpoint cannot have seen the request.
 //
-// A server may close a kept connection just as a request sets out. From here that looks
-// like a crash, so the request goes out once more on a new connection, and that counts.
+// A server may close an idle connection just as a request is written to it. That looks as if the message had crashed
+// the service. So post sends the request once more on a new connection, and returns the second result.
 func (c *connection) post(req *http.Request, body []byte) (resp *http.Response, sent bool, err error) {
 	ctx := req.Context()
 	var first requestTrace
@@ -88,30 +88,36 @@ func (c *connection) post(req *http.Request, body []byte) (resp *http.Response, 
 	}
 	again.Header.Set("Holdfast-Redelivered", "true")
 	resp, err = c.do(again)
-	return resp, true, err // if nobody is there now, the first request may have ended the service
+	// It counts as sent even if the new connection has failed, because the first request may have crashed the service.
+	return resp, true, err
 }
 
 // requestTrace records how far a request has got.
-type requestTrace struct{ connecting, reused, answered atomic.Bool }
+type requestTrace struct {
+	connecting atomic.Bool // it has asked for a connection, and not got one
+	reused     atomic.Bool // its connection has carried an earlier request
+	answered   atomic.Bool // the first byte of a response has arrived
+}
 
-func (p *requestTrace) trace(ctx context.Context) context.Context {
+func (t *requestTrace) trace(ctx context.Context) context.Context {
 	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		GetConn: func(string) { p.connecting.Store(true) },
+		GetConn: func(string) { t.connecting.Store(true) },
 		GotConn: func(c httptrace.GotConnInfo) {
-			p.connecting.Store(false)
-			p.reused.Store(c.Reused)
+			t.connecting.Store(false)
+			t.reused.Store(c.Reused)
 		},
-		GotFirstResponseByte: func() { p.answered.Store(true) },
+		GotFirstResponseByte: func() { t.answered.Store(true) },
 	})
 }
 
-// hitStaleConnection reports whether the server may have given up the connection before the request.
-func (p *requestTrace) hitStaleConnection(resp *http.Response, err error) bool {
+// hitStaleConnection reports whether the server may have closed the connection as idle, before it read the request. A
+// server does that silently, or with a 408.
+func (t *requestTrace) hitStaleConnection(resp *http.Response, err error) bool {
 	switch {
-	case p.connecting.Load() || !p.reused.Load():
+	case t.connecting.Load() || !t.reused.Load():
 		return false
 	case err != nil:
-		return !p.answered.Load()
+		return !t.answered.Load()
 	}
 	return resp.StatusCode == http.StatusRequestTimeout && resp.Close
 }

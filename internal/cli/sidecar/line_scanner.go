@@ -6,7 +6,9 @@ import (
 	"io"
 )
 
-// newLineScanner searches each byte once. [bufio.ScanLines] begins again after each read, and a pipe gives 64 KiB at a time.
+// newLineScanner returns a scanner for lines of up to limit bytes. [bufio.ScanLines] alone searches an unfinished line
+// from its start after each read, which is slow for a long line from a pipe that gives 64 KiB at a time. This scanner
+// remembers how far it has searched.
 func newLineScanner(r io.Reader, limit int) *bufio.Scanner {
 	searched := 0
 	lines := bufio.NewScanner(r)

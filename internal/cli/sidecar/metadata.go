@@ -17,10 +17,13 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/typed"
 )
 
-// metadataField is one name and value that the service gets beside the body.
+// metadataField is a name and value that the service gets in addition to the body, such as an HTTP header or an
+// environment variable.
 type metadataField struct{ name, value string }
 
-// metadataOf describes m, in a fixed order. Empty facts are left out.
+// metadataOf returns the properties of m, in a fixed order and without empty ones. Try counts the calls within an
+// attempt, and Lap how often the message was held: put off for a long time without spending an attempt. Message-Id is
+// the id by which package inbox recognizes a duplicate.
 func metadataOf(m *holdfast.Message) []metadataField {
 	all := []metadataField{
 		{"Attempt", strconv.Itoa(m.Attempt)},
@@ -46,7 +49,8 @@ func metadataOf(m *holdfast.Message) []metadataField {
 	return slices.DeleteFunc(all, func(f metadataField) bool { return f.value == "" })
 }
 
-// textMessageID leaves out a binary id. JSON would replace its bytes, so two messages could get the same id.
+// textMessageID returns the id by which a service recognizes a duplicate, or "" if that id is not UTF-8. JSON would
+// replace the invalid bytes, so two messages could get the same id.
 func textMessageID(m *holdfast.Message) string {
 	if id := inbox.Of(m).Message; utf8.ValidString(id) {
 		return id
@@ -54,17 +58,20 @@ func textMessageID(m *holdfast.Message) string {
 	return ""
 }
 
-// isTombstone is kafka.IsTombstone, without the import of a driver.
+// isTombstone reports whether m is a Kafka record whose value is null. It repeats kafka.IsTombstone, so that this
+// package need not import a driver.
 func isTombstone(m *holdfast.Message) bool {
 	return len(m.Body) == 0 && m.Headers[broker.HeaderPrefix+"record-tombstone"] == "true"
 }
 
-// maxEncodedHeaders is the room for all lists and tables of a message, and again for its binary headers. Some libraries keep
-// stack traces there, and many servers refuse a request with 8 KB of headers.
+// maxEncodedHeaders limits the bytes of a message's headers that become JSON, and separately of those that become
+// base64. Some libraries keep stack traces in such headers, and many servers refuse a request with 8 KB of headers.
 const maxEncodedHeaders = 1 << 10
 
-// headersOf returns the headers of m as text, sorted by name. Lists and tables are JSON. Values that are binary, or that the
-// transport does not carry, are base64. It leaves out the records of Holdfast and RabbitMQ, which metadataOf covers.
+// headersOf returns the headers of m as text, sorted by name. carries reports whether the transport, such as HTTP, can
+// carry a text unchanged. Other texts and binary values become base64, and lists and tables become JSON.
+//
+// It leaves out Holdfast's own headers and RabbitMQ's x-death. They record earlier deliveries, which metadataOf covers.
 func headersOf(m *holdfast.Message, carries func(value string) bool) []metadataField {
 	var out []metadataField
 	addWithin := func(room *int, name, value string) {
@@ -83,7 +90,7 @@ func headersOf(m *holdfast.Message, carries func(value string) bool) []metadataF
 		switch {
 		case isText && carries(value):
 			out = append(out, metadataField{name, value})
-		case value != "":
+		case value != "": // binary, or text that the transport cannot carry
 			addWithin(&binaryRoom, name, "base64:"+base64.StdEncoding.EncodeToString([]byte(value)))
 		case name != "x-death":
 			if text, ok := headerJSON(m.Headers[name]); ok {
@@ -94,8 +101,10 @@ func headersOf(m *holdfast.Message, carries func(value string) bool) []metadataF
 	return out
 }
 
+// anyText is the argument of headersOf for a transport that carries every text.
 func anyText(string) bool { return true }
 
+// headerJSON returns a list or table as JSON. It returns false for any other value.
 func headerJSON(v any) (string, bool) {
 	if kind := reflect.ValueOf(v).Kind(); kind != reflect.Map && kind != reflect.Slice {
 		return "", false

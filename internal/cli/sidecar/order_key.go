@@ -12,8 +12,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 )
 
-// OrderKey returns the function for --order-by, or nil if field is empty. It warns of the first message without the field,
-// because a typing error would switch the order off.
+// OrderKey parses the value of --order-by, and returns a function that reads this field from a message. The consumer
+// runs messages with the same key one at a time, in order. The function is nil if field is empty.
+//
+// The function warns of the first message that lacks the field, because a typing error would silently switch the order
+// off.
 func OrderKey(field string, logger *slog.Logger) (func(*holdfast.Message) string, error) {
 	var read func(*holdfast.Message) string
 	switch source, path, _ := strings.Cut(field, "."); {
@@ -44,7 +47,8 @@ func OrderKey(field string, logger *slog.Logger) (func(*holdfast.Message) string
 	}, nil
 }
 
-// unreadableKey is shared by all bodies that cannot be read, because any two of them may have the same key.
+// unreadableKey is the key of all bodies that cannot be decoded, as while a schema registry is down. Any two of them
+// may really have the same key, so they must run one at a time.
 const unreadableKey = "(unreadable)"
 
 func bodyKey(path string, logger *slog.Logger) func(*holdfast.Message) string {
@@ -61,9 +65,12 @@ func bodyKey(path string, logger *slog.Logger) func(*holdfast.Message) string {
 	}
 }
 
-// keyInBody prefers the field with exactly this path. Among others it takes the largest, which is the same each time.
+// keyInBody returns the value at a path such as customer.id, or "". It prefers the field with exactly this spelling.
+// Otherwise several fields may match, such as the items of a list. It then takes the greatest text, so that a body
+// always gives the same key.
 func keyInBody(tree *content.Value, path string) (key string) {
 	take := func(v *content.Value) {
+		// Own is set for an object that also counts as one value, such as an XML element with attributes.
 		if kind := cmp.Or(v.Own, v).Kind; kind != content.Null && kind != content.Unreadable {
 			key = max(key, v.String())
 		}
@@ -72,7 +79,7 @@ func keyInBody(tree *content.Value, path string) (key string) {
 	for name := range strings.SplitSeq(path, ".") {
 		exact = exact.Member(name)
 	}
-	exact = cmp.Or(tree.Member(path), exact)
+	exact = cmp.Or(tree.Member(path), exact) // a single name may contain dots
 	if exact != nil {
 		take(exact)
 	} else {
@@ -81,13 +88,15 @@ func keyInBody(tree *content.Value, path string) (key string) {
 	return key
 }
 
-// textAt follows a path of names with dots between them. As in a filter, a name may contain dots, and its case does not matter.
+// textAt returns the text at a path such as meta.tenant in nested headers, or "". As in Holdfast's filters, a name may
+// contain dots, and its case does not matter. Of several matches it takes the greatest, because the order of a map is
+// random.
 func textAt(tree any, path string) (text string) {
 	members, _ := tree.(map[string]any)
 	if value, ok := members[path]; ok {
 		return keyText(value)
 	}
-	for name, value := range members { // max, so that several matches give the same key each time
+	for name, value := range members {
 		if strings.EqualFold(name, path) {
 			text = max(text, keyText(value))
 		} else if n := len(name); n < len(path) && path[n] == '.' && strings.EqualFold(name, path[:n]) {

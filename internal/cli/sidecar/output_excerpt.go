@@ -7,14 +7,16 @@ import (
 )
 
 const (
-	// maxText limits the service's error output. The failure headers take 2 KiB, including our own prefix.
+	// maxText is how many bytes of a service's output go into an error. A failed message keeps 2 KiB of its error, and
+	// the sidecar puts a few words of its own first.
 	maxText = 1900
 
-	// maxEnd is how much of each end of the output is searched for a stack trace.
+	// maxEnd is how many bytes an excerpt keeps of each end of the output: as many as are later searched for a stack
+	// trace.
 	maxEnd = fingerprint.MaxRead / 2
 )
 
-// excerpt keeps the beginning and the end of what is written to it. [withText] shortens that further.
+// excerpt keeps the beginning and the end of what is written to it. [withOutput] shortens that further.
 type excerpt struct{ head, tail []byte }
 
 func (e *excerpt) Write(p []byte) (int, error) {
@@ -25,7 +27,7 @@ func (e *excerpt) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// text is valid UTF-8.
+// text returns both ends together, as valid UTF-8.
 func (e *excerpt) text() string {
 	return strings.TrimSpace(strings.ToValidUTF8(string(e.head)+string(e.tail), "\ufffd"))
 }

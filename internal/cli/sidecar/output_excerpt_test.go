@@ -12,7 +12,7 @@ import (
 
 // keptText is what an error keeps of the output.
 func keptText(e *excerpt) string {
-	_, text, _ := strings.Cut(withText(errors.New("the worker said park"), e.text()).Error(), ": ")
+	_, text, _ := strings.Cut(withOutput(errors.New("the worker said park"), e.text()).Error(), ": ")
 	return text
 }
 

@@ -8,14 +8,16 @@ import (
 	"unsafe"
 )
 
-// rawPipe uses a non-blocking pipe without announcing its system calls to Go's scheduler. The first announced call after
-// an idle moment wakes the runtime's monitor thread, and the sidecar is idle once for each line.
+// rawPipe reads and writes a non-blocking pipe with [syscall.RawSyscall], to save CPU time. An ordinary system call
+// notifies Go's scheduler, and the first one after an idle moment wakes the runtime's monitor thread. The sidecar would
+// pay that for each line, because it is idle while its worker works.
 type rawPipe struct{ conn syscall.RawConn }
 
 // fastPipe wraps our end of an [os.Pipe]. Closing f still ends a read or a write.
 func fastPipe(f *os.File) io.ReadWriter {
 	conn, err := f.SyscallConn()
-	if err != nil || f.SetDeadline(time.Time{}) != nil { // a file without deadlines may block
+	// A raw system call must not block. A file that supports no deadlines may be in blocking mode.
+	if err != nil || f.SetDeadline(time.Time{}) != nil {
 		return f
 	}
 	return rawPipe{conn}
@@ -36,7 +38,8 @@ func (p rawPipe) Write(b []byte) (written int, err error) {
 	return written, err
 }
 
-// transfer makes one read or write, as soon as the pipe is ready for it.
+// transfer makes one read or write, as soon as the pipe is ready for it. whenReady is the Read or Write method of a
+// [syscall.RawConn], and trap is the number of the matching system call.
 func transfer(whenReady func(func(fd uintptr) bool) error, trap uintptr, b []byte) (int, error) {
 	var n uintptr
 	var errno syscall.Errno

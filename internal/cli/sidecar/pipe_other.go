@@ -7,4 +7,5 @@ import (
 	"os"
 )
 
+// fastPipe has a faster way to use a pipe only on Linux.
 func fastPipe(f *os.File) io.ReadWriter { return f }

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
 )
 
-// stuckAfter is how long a program may take to confirm that a call is cancelled.
+// stuckAfter is how long a program may take to confirm a cancellation. After that it counts as stuck, and is ended.
 const stuckAfter = 10 * time.Second
 
 // The reasons for which a [Program] ends.
@@ -24,11 +24,12 @@ var (
 	ErrLineTooLong  = fmt.Errorf("the program wrote a line of more than %d MiB", inputfile.Line>>20)
 )
 
-// Program is a worker that has started the sidecar itself. It handles many messages of several queues at once, and cannot
-// be replaced. docs/consume/workers.md has the protocol.
+// Program is a service that has started the sidecar as its child (consume --stdio), as the packages for Python and Node
+// do. The two exchange lines of JSON, which docs/consume/workers.md lists. Unlike a worker, a program handles many
+// messages of several queues at once, and the sidecar cannot replace it. Each queue's handler is a [ProgramQueue].
 //
-// If it dies, the handlers of the messages that it had never return. The sidecar must then exit without settling
-// them, so that the broker counts a crash.
+// If the program dies, the handlers of the messages that it was working on never return. The sidecar must then exit
+// without settling those messages, so that each of them counts a crash.
 type Program struct {
 	input  *bufio.Scanner
 	output io.Writer
@@ -38,30 +39,32 @@ type Program struct {
 	startedAt time.Time
 	sender    *programSender
 
-	// isolation is shared by the running calls. A message near the crash limit has it alone.
+	// isolation is read-locked by each running invocation. A message that is close to being parked for its crashes
+	// takes the write lock, and so runs alone. If it crashes the program again, no other message is blamed.
 	isolation sync.RWMutex
 
+	// These are for the program's own health check.
 	checkLimiter checkLimiter
 	checkHistory checkHistory
 
-	hasUnsent chan struct{} // has room for one
-	ended     chan struct{}
+	hasUnsent chan struct{} // wakes the goroutine that writes; has room for one
+	ended     chan struct{} // closed by End
 	endOnce   sync.Once
 
 	mu      sync.Mutex
-	unsent  []byte
-	pending map[string]pendingCall        // by id
-	cancels map[string]*programLine       // by id, until the program confirms
-	checks  map[string]chan *programInput // by id, until the program answers
-	err     error                         // why it has ended
+	unsent  []byte                        // whole lines that wait to be written
+	pending map[string]pendingCall        // the messages that await a verdict, by id
+	cancels map[string]*invocation        // cancellations that await their confirmation, by the first message's id
+	checks  map[string]chan *programInput // health checks that await their answer, by id
+	err     error                         // why the program has ended, or nil
 }
 
-// NewProgram also returns the program's first line, which has the settings.
+// NewProgram connects to a program, and waits for its first line. It returns that line, which has the settings.
 func NewProgram(input io.Reader, output io.Writer) (p *Program, settings []byte, err error) {
 	p = &Program{
 		input: newLineScanner(input, int(inputfile.Line)), output: output,
 		hasUnsent: make(chan struct{}, 1), ended: make(chan struct{}),
-		pending: map[string]pendingCall{}, cancels: map[string]*programLine{}, checks: map[string]chan *programInput{},
+		pending: map[string]pendingCall{}, cancels: map[string]*invocation{}, checks: map[string]chan *programInput{},
 	}
 	p.checkLimiter.run = p.runHealthCheck
 	if !p.input.Scan() {
@@ -72,19 +75,22 @@ func NewProgram(input io.Reader, output io.Writer) (p *Program, settings []byte,
 
 // ProgramConfig has what a [Program] needs to answer its lines.
 type ProgramConfig struct {
-	// AnswersEveryCall says that the program sends a verdict when a cancelled call ends, as in protocol 2.
+	// AnswersEveryCall says that the program speaks protocol 2. It then sends a verdict even for a cancelled call when
+	// that ends, and understands the line that asks for its restart.
 	AnswersEveryCall bool
 
 	Publisher *Publisher
-	Replier   *Replier
-	Stop      func()
-	Health    func() ProgramHealth
+	Replier   *Replier             // nil unless the broker is RabbitMQ
+	Stop      func()               // called when the program asks for a stop
+	Health    func() ProgramHealth // called when the program asks for the consumers' health
 
-	// ShowsFailure reports whether the sidecar's log prints a handler's stack trace for a person. It may be nil.
+	// ShowsFailure is called when the program is about to log a handler's failure. It reports whether the sidecar's log
+	// prints the stack trace, so that the program should not. It may be nil.
 	ShowsFailure func(programHasLog bool) bool
 }
 
-// Start reads until the input ends. finish waits for the messages that are being published, and writes the last lines.
+// Start begins to read and write lines in the background. Call finish at the end: it waits for the messages that are
+// being published, and writes the last lines.
 func (p *Program) Start(cfg ProgramConfig) (finish func()) {
 	p.cfg = cfg
 	p.startedAt = time.Now()
@@ -101,11 +107,12 @@ func (p *Program) Start(cfg ProgramConfig) (finish func()) {
 		cancel()
 		select {
 		case <-written:
-		case <-time.After(exitWait): // nobody reads
+		case <-time.After(exitWait): // the program no longer reads
 		}
 	}
 }
 
+// read dispatches each line from the program, until the input ends.
 func (p *Program) read() {
 	for p.input.Scan() {
 		switch in := parseProgramInput(p.input.Bytes()); {
@@ -137,7 +144,8 @@ func (p *Program) inputError() error {
 	return p.input.Err()
 }
 
-// write sends all waiting lines at once. Calls never wait for the pipe, so they time out even if nobody reads it.
+// write writes the unsent lines whenever there are some, and once more when ctx ends. It has its own goroutine so that
+// no call waits for the pipe. Calls then time out even if the program does not read.
 func (p *Program) write(ctx context.Context) {
 	for last := false; !last; {
 		select {
@@ -150,11 +158,12 @@ func (p *Program) write(ctx context.Context) {
 		p.unsent = nil
 		p.mu.Unlock()
 		if len(lines) > 0 {
-			_, _ = p.output.Write(lines) // read notices its end, after the last verdicts
+			_, _ = p.output.Write(lines) // if the program has ended, read reports that, after taking the last verdicts
 		}
 	}
 }
 
+// send queues a line for the program, as JSON. It does not block.
 func (p *Program) send(line any) {
 	text, _ := json.Marshal(line) // strings, numbers and bytes cannot fail
 	p.mu.Lock()
@@ -180,16 +189,17 @@ func (p *Program) End(why error) {
 	})
 }
 
-// Ended is closed by End.
+// Ended returns a channel that is closed by End.
 func (p *Program) Ended() <-chan struct{} { return p.ended }
 
-// Unanswered returns how many messages the program has, and why it has ended, if it has.
+// Unanswered returns how many messages await the program's verdict, apart from those that were given up after a
+// cancellation. The error says why the program has ended, and is nil while it runs.
 func (p *Program) Unanswered() (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	unanswered := 0
 	for _, c := range p.pending {
-		if !c.line.abandoned {
+		if !c.invocation.abandoned {
 			unanswered++
 		}
 	}

@@ -10,31 +10,40 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
-// maxDeadConnections is more than a pool has. Each may fail once after a restart of the database.
+// A [Program] can offer a health check of its own, such as a query of its database. While that fails, the consumers
+// pause. But some failures are the fault of the process and last until it is restarted: a connection that is dead and
+// never replaced, a check that hangs, or a pool that has leaked its connections. checkHistory tells those from an
+// outage, and the program then counts as "broken" (see program_liveness.go).
+
+// maxDeadConnections is how often in a row a check must find a dead connection to prove that the program opens no new
+// one. After a restart of the database, each connection of a healthy pool may fail once, so this is more than a pool
+// has.
 const maxDeadConnections = 100
 
 // checkHistory is what a program's own health check has shown.
 type checkHistory struct {
 	mu             sync.Mutex
-	hasPassed      bool
-	deadConnection bool
-	lastError      error
-	failingSince   time.Time // with errors that a restart may cure
-	broken         string    // why the program needs a restart
+	hasPassed      bool      // at least once in this process
+	deadConnection bool      // the last check kept finding a dead connection
+	lastError      error     // the result of the last check
+	failingSince   time.Time // since when it has failed with errors that a restart may cure, or zero
+	broken         string    // why the program needs a restart, or ""
 }
 
-// CheckHealth is a [Probe] that calls the program's own health check. If that keeps using a dead connection, the program
-// is broken. It is no outage, or the message that has caused it would never spend an attempt.
+// CheckHealth is a [Probe] that calls the program's own health check, and tells the program if the results show that it
+// needs a restart.
 func (p *Program) CheckHealth(ctx context.Context) error {
-	err := p.checkLimiter.ask(ctx)
+	err := p.checkLimiter.check(ctx)
 	for tries := 1; p.checkHistory.isDeadConnection(err) && tries < maxDeadConnections; tries++ {
-		err = p.checkLimiter.ask(ctx)
+		err = p.checkLimiter.check(ctx)
 	}
 	if err != nil && ctx.Err() != nil {
 		return err
 	}
 	dead := p.checkHistory.isDeadConnection(err)
 	if dead {
+		// Report no outage. Failures in an outage spend no attempt, so the message that has broken the connection would
+		// never be parked. programLiveness asks for the restart instead.
 		err = nil
 	}
 	hangs := p.checkLimiter.hasCheckOpenFor(p.checkHistory.hangLimit())
@@ -51,30 +60,32 @@ func (p *Program) CheckError() error {
 	return p.checkHistory.lastError
 }
 
+// isDeadConnection reports whether err says that a connection which once worked is closed or aborted.
 func (h *checkHistory) isDeadConnection(err error) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return err != nil && h.hasPassed && deadConnectionError.MatchString(err.Error())
 }
 
-// hangLimit is how long a check may be open.
+// hangLimit returns how long a check may stay unanswered before the program needs a restart.
 func (h *checkHistory) hangLimit() time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.hasPassed {
-		return firstHungCheckAfter
+		return hungCheckAfterPass
 	}
 	return hungCheckAfter
 }
 
-// add returns a reason for a restart, if that is new.
+// add records the result of a check. If the program now needs a restart and did not before, add returns the reason.
 func (h *checkHistory) add(err error, deadConnection, hangs bool) (why string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.lastError = err
 	h.deadConnection = deadConnection
 	h.hasPassed = h.hasPassed || err == nil
-	// A pool whose connections have leaked fails each check. After a useless restart, the check has never passed.
+	// A restart cures a pool whose connections have leaked, but not a server that cannot be reached. If a restart does not
+	// help, the new process never passes its check, so hasPassed prevents a second one.
 	restartMayCure := err != nil && h.hasPassed && !unreachableError.MatchString(err.Error())
 	if !restartMayCure {
 		h.failingSince = time.Time{}
@@ -101,6 +112,8 @@ func (h *checkHistory) view() (broken string, deadConnection bool) {
 	return h.broken, h.deadConnection
 }
 
+// runHealthCheck asks the program to run its check once, and waits for the answer. With protocol 1, it gives up after
+// healthTimeout.
 func (p *Program) runHealthCheck(ctx context.Context) error {
 	id := rand.Text()
 	answer := make(chan *programInput, 1)
@@ -116,7 +129,7 @@ func (p *Program) runHealthCheck(ctx context.Context) error {
 	select {
 	case resp := <-answer:
 		if resp.Error != "" {
-			return withText(errors.New("the health check has failed"), textfmt.WithoutCredentials(resp.Error))
+			return withOutput(errors.New("the health check has failed"), textfmt.WithoutCredentials(resp.Error))
 		}
 		return resp.parseErr
 	case <-givenUp:
@@ -128,6 +141,7 @@ func (p *Program) runHealthCheck(ctx context.Context) error {
 	}
 }
 
+// endCheck passes resp to the check with this id, if that is still open, and forgets the check.
 func (p *Program) endCheck(id string, resp *programInput) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -7,11 +7,23 @@ import (
 	"time"
 )
 
+// The sidecar cannot replace a [Program], which is its parent. If a restart could cure the program, it counts as
+// "broken": the sidecar's liveness probe fails, and the program is told, so that it can exit. A queue finds its program
+// broken if:
+//
+//   - a cancelled call does not end (watchHungCall);
+//   - a part of the process is dead for good, such as its thread pool (waitBefore);
+//   - new messages have failed with one error for a long time (record).
+//
+// program_restart.go weighs the handler's errors for this, and program_health.go adds the results of the health check.
+
 const (
-	// minProgramUptime keeps restarts below the rate at which systemd gives up on a service.
+	// minProgramUptime delays the report to a program that has just started. That keeps restarts below the rate at
+	// which systemd gives up on a service.
 	minProgramUptime = 3 * time.Second
 
-	// brokenCallInterval is how often a broken program that nobody restarts can show that it works.
+	// brokenCallInterval is how often a program with a dead part still gets a message. If nobody restarts it, it can so
+	// show that it works again.
 	brokenCallInterval = 30 * time.Second
 
 	hungCallReason    = "a handler has not ended after its timeout"
@@ -26,15 +38,16 @@ type programLiveness struct {
 
 	mu        sync.Mutex
 	evidence  restartEvidence
-	hungCalls int
+	hungCalls int // cancelled invocations that have not ended in time, and still run
 
-	// These last until the next success.
-	deadPart   string // a pool or a connection, as a reason
-	failsLong  bool
-	nextCallAt time.Time
+	// The next success resets these.
+	deadPart   string    // says which pool or connection is dead, or is empty
+	failsLong  bool      // see longFailureReason
+	nextCallAt time.Time // while deadPart is set, calls wait until then
 }
 
-// reason is empty while the program is live. A long failure is a guess, which a health check outranks.
+// reason returns why the program needs a restart, or "". A long run of failures only suggests that, so it does not
+// count here if the queue has a health check.
 func (l *programLiveness) reason() string {
 	checkReason, _ := l.program.checkHistory.view()
 	l.mu.Lock()
@@ -48,10 +61,11 @@ func (l *programLiveness) reason() string {
 	return cmp.Or(l.deadPart, checkReason)
 }
 
-// waitBefore returns how long c should wait for a restart, so that it spends no attempt on a broken program.
+// waitBefore returns how long c should wait before it is sent, so that it spends no attempt on a program with a dead
+// part. A result of zero or less lets it go. waitBefore also records and reports a dead part when it first finds one.
 func (l *programLiveness) waitBefore(c *call) time.Duration {
-	why, known := l.findDeadPart(c)
-	if !known && (why == "" || l.outageExplains(c.ctx)) {
+	why, wasReported := l.findDeadPart(c)
+	if !wasReported && (why == "" || l.excuseIfOutage(c.ctx)) {
 		return 0
 	}
 	l.mu.Lock()
@@ -62,14 +76,15 @@ func (l *programLiveness) waitBefore(c *call) time.Duration {
 		l.report()
 	}
 	wait := time.Until(l.nextCallAt)
-	if wait <= 0 && l.deadPart != "" && why != "" {
+	if wait <= 0 && l.deadPart != "" && why != "" { // c may test the program, and the next call waits again
 		l.nextCallAt = time.Now().Add(brokenCallInterval)
 	}
 	return wait
 }
 
-// findDeadPart returns a reason or "". known says that one was reported before.
-func (l *programLiveness) findDeadPart(c *call) (why string, known bool) {
+// findDeadPart says which part of the program looks dead now, or returns "". wasReported says that a dead part was
+// reported since the last success.
+func (l *programLiveness) findDeadPart(c *call) (why string, wasReported bool) {
 	_, deadConnection := l.program.checkHistory.view()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -82,8 +97,9 @@ func (l *programLiveness) findDeadPart(c *call) (why string, known bool) {
 	return why, l.deadPart != ""
 }
 
+// record takes note of the verdict for c, and tells the program if its failures have lasted too long.
 func (l *programLiveness) record(c *call, resp *workerResponse) {
-	if !l.program.cfg.AnswersEveryCall { // it would not understand that it is broken
+	if !l.program.cfg.AnswersEveryCall { // protocol 1 has no line to ask for a restart
 		return
 	}
 	l.mu.Lock()
@@ -94,19 +110,22 @@ func (l *programLiveness) record(c *call, resp *workerResponse) {
 		l.nextCallAt = time.Time{}
 	}
 	l.mu.Unlock()
-	if !overdue || l.outageExplains(c.ctx) {
+	if !overdue || l.excuseIfOutage(c.ctx) {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.failsLong && l.evidence.answers.lastFailed {
 		l.failsLong = true
-		l.program.reportBroken(l.queue + ": " + longFailureReason) // only a program without other work exits by itself
+		// Tell the program even if it stays live because it has a health check. It exits by itself only if it has no other
+		// work, such as a web server.
+		l.program.reportBroken(l.queue + ": " + longFailureReason)
 	}
 }
 
-// outageExplains asks the health check, and forgets the failures if that fails too.
-func (l *programLiveness) outageExplains(ctx context.Context) bool {
+// excuseIfOutage runs the health check. If that fails, an outage explains the recent failures, so it forgets them and
+// returns true.
+func (l *programLiveness) excuseIfOutage(ctx context.Context) bool {
 	if l.healthCheck == nil || l.healthCheck(ctx) == nil {
 		return false
 	}
@@ -116,8 +135,9 @@ func (l *programLiveness) outageExplains(ctx context.Context) bool {
 	return true
 }
 
-// watchHungCall counts the program as broken until the call ends. An outage is no excuse: the check may fail only
-// because hung calls have all connections, and a new process makes no call until its check passes.
+// watchHungCall counts the program as broken until the call ends. It does so even while the health check fails, because
+// the hung calls may have taken all connections, and so be the cause of that. A useless restart costs little, since a
+// new process makes no call until its check passes.
 func (l *programLiveness) watchHungCall(ended <-chan struct{}) {
 	l.addHungCalls(+1)
 	select {
@@ -130,12 +150,14 @@ func (l *programLiveness) watchHungCall(ended <-chan struct{}) {
 func (l *programLiveness) addHungCalls(change int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.hungCalls == 0 {
+	if l.hungCalls == 0 { // this is the first
 		l.report()
 	}
 	l.hungCalls += change
 }
 
+// report tells the program in the background why it is broken, unless it has recovered by then. The caller may hold
+// l.mu.
 func (l *programLiveness) report() {
 	time.AfterFunc(minProgramUptime-time.Since(l.program.startedAt), func() {
 		if why := l.reason(); why != "" {

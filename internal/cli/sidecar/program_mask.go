@@ -6,12 +6,13 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/errortext"
 )
 
-// maskRequest has a text that a program wants to log. It asks the sidecar, so that there is only one set of rules for credentials.
+// maskRequest asks the sidecar to mask the credentials in a text that a program wants to log. The program does not do
+// that itself, so that Go, Python and Node share one set of rules.
 type maskRequest struct {
-	Mask    string         `json:"mask"`
+	Mask    string         `json:"mask"` // the id of this request
 	Text    string         `json:"text"`
-	Headers map[string]any `json:"headers"` // of the message, whose credentials the text may quote
-	OwnLog  bool           `json:"own_log"` // the program has set up a log for it
+	Headers map[string]any `json:"headers"` // those of the failed message; the text may quote credentials from them
+	OwnLog  bool           `json:"own_log"` // the program has a log of its own for failures
 }
 
 type maskAnswer struct {
@@ -30,7 +31,8 @@ func (p *Program) mask(r *maskRequest) {
 	p.send(answer)
 }
 
-// AnswerMask serves a program that has started the sidecar only to mask one text. It does nothing for any other first line.
+// AnswerMask serves a program that has started the sidecar only to mask one text, and so sends a maskRequest in place
+// of its settings. It does nothing for any other first line.
 func (p *Program) AnswerMask(firstLine []byte) (answered bool) {
 	in := parseProgramInput(firstLine)
 	if in.Mask == "" {

@@ -14,7 +14,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 )
 
-// ProgramQueueConfig describes one queue of a [Program]. Its fields mean what those of [WorkerConfig] do.
+// ProgramQueueConfig describes one queue of a [Program]. Concurrency is how many messages or batches the program gets
+// at once. Batch, BatchWait, Timeout, Reply and Publisher are as in [WorkerConfig].
 type ProgramQueueConfig struct {
 	Name               string
 	Concurrency, Batch int
@@ -22,18 +23,19 @@ type ProgramQueueConfig struct {
 	Reply              bool
 	Publisher          *Publisher
 
-	// These are for the requests among events. ReplyTo is that of the consumer.
+	// These are used if the program answers some messages as requests (program_request.go). ReplyTo lists the queues to
+	// which replies may go, as in [holdfast.ConsumerConfig].
 	ReplyTo []string
 	Logger  *slog.Logger
 
-	// HealthCheck is that of the consumer, or nil.
+	// HealthCheck is the consumer's health check, or nil.
 	HealthCheck Probe
 
 	// Stopping is closed once the consumer has been told to stop.
 	Stopping <-chan struct{}
 }
 
-// admissionPoll is how often a message that may not run yet asks again.
+// admissionPoll is how often admit checks again whether a waiting message may run.
 const admissionPoll = time.Second
 
 var errStillRunning = errors.New("an earlier call with this message has not ended")
@@ -42,9 +44,9 @@ var errStillRunning = errors.New("an earlier call with this message has not ende
 type ProgramQueue struct {
 	program  *Program
 	cfg      ProgramQueueConfig
-	name     []byte                 // as JSON
-	calls    *batching.Queue[*call] // nil without batches
-	slots    chan struct{}          // has an entry for each call that runs in the program
+	name     []byte                 // cfg.Name as JSON
+	calls    *batching.Queue[*call] // collects the batches; nil without them
+	slots    chan struct{}          // a semaphore, with an entry for each running invocation
 	liveness *programLiveness
 	begun    begunRequests
 }
@@ -71,6 +73,7 @@ func (q *ProgramQueue) CheckError() error { return q.program.CheckError() }
 // Broken returns why a restart could cure the program, or "". It quotes no error.
 func (q *ProgramQueue) Broken() string { return q.liveness.reason() }
 
+// sendBatches runs one batch after another, until the program ends.
 func (q *ProgramQueue) sendBatches() {
 	for {
 		calls := q.calls.Next(context.Background(), q.program.ended)
@@ -78,6 +81,7 @@ func (q *ProgramQueue) sendBatches() {
 			return
 		}
 		if calls[0].repeated && batching.MustGiveBack(calls[0].ctx) {
+			// Every call hangs, so the consumer wants the rest of a failed batch back, to return it to the broker.
 			calls[0].result <- callResult{err: handlercall.ErrNotStarted}
 			continue
 		}
@@ -87,7 +91,7 @@ func (q *ProgramQueue) sendBatches() {
 
 // Handle is the [Handler].
 func (q *ProgramQueue) Handle(ctx context.Context, m *holdfast.Message) (*holdfast.Reply, error) {
-	if first := q.begun.find(m); first != nil {
+	if first := q.begun.find(m); first != nil { // m is a redelivered request, which must not run twice
 		return nil, first.awaitOutcome(ctx.Done())
 	}
 	c := &call{ctx: ctx, message: m, result: make(chan callResult, 1)}
@@ -95,30 +99,32 @@ func (q *ProgramQueue) Handle(ctx context.Context, m *holdfast.Message) (*holdfa
 	return reply, q.answerCaller(c, err)
 }
 
+// run sends c to the program until it has a verdict or an error, and returns the handler's result.
 func (q *ProgramQueue) run(c *call) (*holdfast.Reply, error) {
 	for c.ctx.Err() == nil {
 		if err := q.admit(c); err != nil {
 			return nil, err
 		}
 		c.encode()
-		switch e := q.send(c); {
-		case e.response != nil:
-			q.liveness.record(c, e.response)
-			return c.outcome(e.response, q.cfg.Reply, q.cfg.Publisher)
-		case errors.Is(e.err, handlercall.ErrNotStarted):
-			return nil, e.err
-		case e.err != nil:
-			return nil, retry.outcome(e.err, 0)
+		switch result := q.send(c); {
+		case result.response != nil:
+			q.liveness.record(c, result.response)
+			return c.outcome(result.response, q.cfg.Reply, q.cfg.Publisher)
+		case errors.Is(result.err, handlercall.ErrNotStarted):
+			return nil, result.err
+		case result.err != nil:
+			return nil, retry.outcome(result.err, 0)
 		}
 		if _, ended := q.program.Unanswered(); ended != nil {
-			<-q.cfg.Stopping // or the message would come straight back
+			<-q.cfg.Stopping // a consumer that still runs would get the message straight back from the broker
 			return nil, handlercall.ErrNotStarted
 		}
 	}
 	return nil, hold.outcome(errWorkerWaitEnded, 0)
 }
 
-// admit waits while the program is broken, or still runs the same message. Its error is the handler's.
+// admit waits until c may be sent: while a part of the program is dead, or while the program still runs an earlier
+// delivery of the same message. If c cannot be sent, admit returns the handler's error.
 func (q *ProgramQueue) admit(c *call) error {
 	for {
 		var earlier <-chan struct{}
@@ -143,10 +149,12 @@ func (q *ProgramQueue) admit(c *call) error {
 	}
 }
 
-// runInSlot waits only if calls that hang have taken slots.
+// runInSlot takes a slot and runs the calls in one invocation. The consumer already limits its concurrency, so it has
+// to wait for a slot only if hung invocations have taken some.
 func (q *ProgramQueue) runInSlot(calls []*call, timeout time.Duration) {
 	stopping := q.cfg.Stopping
-	if len(q.slots) < cap(q.slots) { // a stop lets the calls that have begun finish
+	if len(q.slots) < cap(q.slots) {
+		// A stop lets the handlers that have begun finish, so it must not win the select against a free slot.
 		stopping = nil
 	}
 	var result callResult
@@ -163,12 +171,14 @@ func (q *ProgramQueue) runInSlot(calls []*call, timeout time.Duration) {
 	}
 }
 
-// hasTimedOut reports whether m's last attempt was cancelled. If its batch hung, only the next process can run it alone.
+// hasTimedOut reports whether the last attempt of m ended with a timeout. The messages of a batch that hangs cannot run
+// again alone in the same process. This lets the next process recognize them, and give each a batch of its own.
 func hasTimedOut(m *holdfast.Message) bool {
 	lastError, _ := m.Headers[broker.HeaderError].(string)
 	return strings.Contains(lastError, errTimeout.Error())
 }
 
+// send runs c once, alone or in a batch, and waits for its result.
 func (q *ProgramQueue) send(c *call) callResult {
 	if q.calls == nil {
 		q.runInSlot([]*call{c}, q.cfg.Timeout)

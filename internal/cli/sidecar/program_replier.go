@@ -12,20 +12,22 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/replyaddress"
 )
 
-// replyCheckTimeout keeps a broker that is away from delaying a program's start.
+// replyCheckTimeout limits [Replier.Check], so that an unreachable broker does not delay a program's start for long.
 const replyCheckTimeout = 3 * time.Second
 
 var errNoReplies = errors.New("requests beside events are answered only on RabbitMQ")
 
-// Replier sends the replies of a [Program] on RabbitMQ. A settlement could carry only one, and only after a success.
-// A nil Replier stands for the other brokers.
+// Replier sends the replies of a [Program] to its callers, on RabbitMQ. A consumer can reply too, but only once and
+// only after a success, while a program also replies with errors and with streams. On other brokers the Replier is nil,
+// and its Check fails.
 type Replier struct {
-	outlets   broker.Outlets
+	outlets   broker.Outlets // opens a channel that publishes to one exchange
 	producer  *holdfast.Producer
-	permitted atomic.Bool
+	permitted atomic.Bool // Check has found that the login may publish replies
 }
 
-// defaultExchange gives all callers one channel. A producer for each of their queues would open one for each.
+// defaultExchange makes a producer publish to RabbitMQ's nameless default exchange, where the routing key names the
+// queue. So all replies share one channel, while a producer for each caller's queue would open a channel for each.
 type defaultExchange struct {
 	broker.Publisher
 	outlets broker.Outlets
@@ -35,24 +37,27 @@ func (d defaultExchange) OpenOutlet(ctx context.Context, _ string, notify func(b
 	return d.outlets.OpenOutlet(ctx, "", notify)
 }
 
-// NewReplier opens nothing before the first request. It returns nil if b has no outlets.
+// NewReplier returns a Replier that opens its channel with the first reply. It returns nil if b does not implement
+// [broker.Outlets].
 func NewReplier(b broker.Publisher) *Replier {
 	outlets, has := b.(broker.Outlets)
 	if !has {
 		return nil
 	}
-	producer, _ := holdfast.NewProducer(defaultExchange{b, outlets}, holdfast.ProducerConfig{Exchange: "amq.default", Timeout: publishTimeout}) // these are valid
+	// A producer needs an exchange's name, which defaultExchange then ignores. This configuration is always valid.
+	producer, _ := holdfast.NewProducer(defaultExchange{b, outlets}, holdfast.ProducerConfig{Exchange: "amq.default", Timeout: publishTimeout})
 	return &Replier{outlets: outlets, producer: producer}
 }
 
-// Close leaves the broker open.
+// Close closes the producer, and leaves the broker open. r may be nil.
 func (r *Replier) Close() {
 	if r != nil {
 		_ = r.producer.Close() // each reply has had its own result
 	}
 }
 
-// Check returns why no reply can be sent. Only the broker's refusal counts, and not its absence.
+// Check returns an error if no reply can be sent: r is nil, or the broker refuses the permission. An unreachable broker
+// is no error.
 func (r *Replier) Check() error {
 	if r == nil {
 		return errNoReplies
@@ -73,7 +78,8 @@ func (r *Replier) Check() error {
 	return nil
 }
 
-// checkAddress keeps the sender of a request from choosing any queue for its reply.
+// checkAddress refuses a reply address unless the broker has generated it for a caller, or it is in allowed. Otherwise
+// the sender of a request could make the sidecar publish to any queue.
 func checkAddress(address string, allowed []string) error {
 	sub := broker.Subscription{ReplyTo: allowed}
 	switch {

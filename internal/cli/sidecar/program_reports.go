@@ -25,12 +25,14 @@ func (p *Program) ReportStarted() { p.send(map[string]bool{"started": true}) }
 // ReportAttached tells the program that all its queues are being consumed.
 func (p *Program) ReportAttached() { p.send(map[string]bool{"attached": true}) }
 
-// ReportAway tells the program not to wait for ReportAttached.
+// ReportAway tells the program that the broker cannot be reached for now, so that its start need not wait for
+// ReportAttached.
 func (p *Program) ReportAway(why error) { p.send(map[string]string{"away": textOf(why)}) }
 
+// reportBroken tells the program that a restart could cure it.
 func (p *Program) reportBroken(why string) { p.send(map[string]string{"broken": why}) }
 
-// ReportParked tells the program that the broker has confirmed a parked copy.
+// ReportParked tells the program that m was parked: the broker has confirmed its copy in the queue for failed messages.
 func (q *ProgramQueue) ReportParked(m *holdfast.Message, reason holdfast.Reason, err error) {
 	q.program.send(map[string]any{"parked": map[string]any{
 		"queue": q.cfg.Name, "message": newWorkerRequest(rand.Text(), m), "reason": reason, "error": textOf(err),

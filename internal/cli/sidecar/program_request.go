@@ -10,40 +10,49 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/errortext"
 )
 
-// replyTime says when a program's reply is sent.
+// A queue of NestJS mixes events with requests, whose callers wait for a reply. An event that fails is retried. A
+// request must not be: its caller gets an error reply and acts on it, so a later run would have an effect that nobody
+// expects.
+//
+// Only the program knows which messages are requests. Before it begins one, it gives the sidecar the reply for a
+// failure, and later the reply for a success (keepReply). When the call ends, even by a timeout, answerCaller sends the
+// one that applies, and discards a request that has failed.
+
+// replyTime says when the sidecar sends a reply that the program has given to it.
 type replyTime string
 
 const (
-	replyNever     replyTime = "never" // the program only asks whether it can reply
-	replyNow       replyTime = "now"
-	replyIfDone    replyTime = "done"
-	replyIfFailure replyTime = "failure" // it makes the message a request
+	replyNever     replyTime = "never"   // the program only asks whether replies are possible
+	replyNow       replyTime = "now"     // a part of a stream
+	replyIfDone    replyTime = "done"    // after the verdict done
+	replyIfFailure replyTime = "failure" // after any other end; it must come first, and marks the message as a request
 
-	// replyIfRejected replaces the reply for a failure, which then parks the request.
+	// replyIfRejected replaces the reply for a failure. If the request then fails, it is parked instead of discarded.
 	replyIfRejected replyTime = "rejection"
 )
 
 var errCallEnded = errors.New("the call has ended")
 
-// RequestError discards a request whose caller gets the error.
+// RequestError is the error with which a failed request is discarded, because its caller gets an error reply.
 type RequestError struct {
-	Name string // from the program
-	Text string // of the handler's error, without credentials
+	Name string // the program's name for the request, such as its pattern in NestJS
+	Text string // the handler's error, without credentials
 }
 
 func (*RequestError) Error() string { return "a request has failed, and its caller gets the error" }
 
-// lastReplies are those of a request, of which its caller gets one. The program's lock guards them.
+// lastReplies has the replies that are kept for the end of a request. The caller gets one of them. Program.mu guards
+// it.
 type lastReplies struct {
 	ifDone, ifFailure *workerPublication
-	taken             bool
-	isRejected        bool
-	name              string
+	taken             bool          // the call has ended, so further replies are refused
+	isRejected        bool          // ifFailure came as replyIfRejected
+	name              string        // for RequestError
 	begun             *begunRequest // set with the first ifFailure
-	isRepeat          bool          // it was refused, because it may have begun before
+	isRepeat          bool          // the program was told not to run the request, because it may have begun before
 }
 
-// reply sends a reply, or keeps it for the end of its call.
+// reply sends a reply from the program now, or keeps it for the end of its call. The program gets the error.
 func (p *Program) reply(line *programInput) error {
 	if line.parseErr != nil {
 		return fmt.Errorf("the reply cannot be read: %w", line.parseErr)
@@ -51,13 +60,14 @@ func (p *Program) reply(line *programInput) error {
 	if err := p.cfg.Replier.Check(); err != nil || line.When == replyNever {
 		return err
 	}
-	maps.DeleteFunc(line.Message.Headers, func(name, _ string) bool { return name == "CC" || name == "BCC" }) // it has one address
+	// RabbitMQ would also route the reply to the queues in these headers, which checkAddress has not seen.
+	maps.DeleteFunc(line.Message.Headers, func(name, _ string) bool { return name == "CC" || name == "BCC" })
 	c, err := p.keepReply(line)
 	if err != nil || line.When != replyNow {
 		return err
 	}
 	err = p.cfg.Replier.send(c.ctx, c.message, line.Message)
-	if isCallerGone(err) { // the work goes on
+	if isCallerGone(err) { // the handler should still finish its work
 		return nil
 	}
 	return err
@@ -68,6 +78,8 @@ func isCallerGone(err error) bool {
 	return errors.Is(err, broker.ErrUnrouted) || errors.Is(err, broker.ErrRefused)
 }
 
+// keepReply checks a reply, and returns the call that it answers. It stores the reply in that call, unless it is to be
+// sent now.
 func (p *Program) keepReply(line *programInput) (*call, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -75,7 +87,7 @@ func (p *Program) keepReply(line *programInput) (*call, error) {
 	if !runs || c.replies.taken {
 		return nil, errCallEnded
 	}
-	if err := checkAddress(c.message.ReplyTo, c.line.queue.cfg.ReplyTo); err != nil {
+	if err := checkAddress(c.message.ReplyTo, c.invocation.queue.cfg.ReplyTo); err != nil {
 		return nil, err
 	}
 	switch {
@@ -84,7 +96,7 @@ func (p *Program) keepReply(line *programInput) (*call, error) {
 		return nil, errMayHaveBegun
 	case line.When == replyIfFailure:
 		if c.replies.begun == nil {
-			c.replies.begun = c.line.queue.begun.add(c.message)
+			c.replies.begun = c.invocation.queue.begun.add(c.message)
 			c.replies.name = line.Name
 		}
 		c.replies.ifFailure = &line.Message
@@ -108,8 +120,9 @@ func (p *Program) takeReplies(c *call) lastReplies {
 	return c.replies
 }
 
-// answerCaller gives a request its last reply, and returns the handler's error. A caller that learns of a failure acts
-// on it, so its request must never run again.
+// answerCaller sends the last reply of a request whose call has ended with the result failure, which is nil for a
+// success. It returns the handler's error, which for a request is never a retry. For an event it returns failure
+// unchanged.
 func (q *ProgramQueue) answerCaller(c *call, failure error) error {
 	if c.message.ReplyTo == "" {
 		return failure
@@ -123,6 +136,7 @@ func (q *ProgramQueue) answerCaller(c *call, failure error) error {
 	}
 	defer close(replies.begun.ended)
 	if failure == nil {
+		// If the result cannot be sent, the caller at least gets an error.
 		if replies.ifDone != nil && !q.sendLastReply(c, replies.ifDone) {
 			q.sendLastReply(c, replies.ifFailure)
 		}
@@ -133,14 +147,15 @@ func (q *ProgramQueue) answerCaller(c *call, failure error) error {
 	}
 	q.sendLastReply(c, replies.ifFailure)
 	if replies.isRejected {
-		replies.begun.answered = false                      // its redelivery must be parked too
-		return park.outcome(errors.New(failure.Error()), 0) // without the verdict within
+		replies.begun.answered = false                      // a redelivery must be parked too, and not count as done
+		return park.outcome(errors.New(failure.Error()), 0) // only the text, because failure wraps another verdict
 	}
 	failed := &RequestError{Name: replies.name, Text: errortext.CredentialsOf(c.message.Headers).Mask(failure.Error())}
 	return discard.outcome(failed, 0)
 }
 
-// sendLastReply returns false if the caller still waits for certain. The work has been done, so nothing runs again for a reply.
+// sendLastReply sends a reply, and only logs a failure, because the request must not run again for that. It returns
+// false if the caller is certainly still waiting: the reply has not arrived, and its queue is neither gone nor full.
 func (q *ProgramQueue) sendLastReply(c *call, reply *workerPublication) bool {
 	err := q.program.cfg.Replier.send(context.WithoutCancel(c.ctx), c.message, *reply)
 	if err == nil {

@@ -11,12 +11,18 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// rememberedRequests is how many of the latest requests a queue knows at least. It parks the redelivery of an older one.
+// A request that a [Program] answers must not run twice (see program_request.go), but RabbitMQ delivers it again after
+// a crash or a lost connection. If this process has answered the first delivery, the second counts as done. Any other
+// request that may have begun is parked, so that a person can decide whether to run it.
+
+// rememberedRequests is the least number of recent requests that a queue remembers. The redelivery of a forgotten one
+// is parked.
 const rememberedRequests = 4096
 
 var errMayHaveBegun = errors.New("the request may have run already, before a crash, a stop or a lost connection: replay it only if it had no effect")
 
-// mayHaveBegun reports whether an earlier delivery from RabbitMQ has ended without a settlement. A replay starts without counts.
+// mayHaveBegun reports whether an earlier delivery of m may have reached a handler, and was never settled. A request
+// that a person has replayed starts without the counts below, and so can run.
 func mayHaveBegun(m *holdfast.Message) bool {
 	switch {
 	case !m.Redelivered:
@@ -24,7 +30,9 @@ func mayHaveBegun(m *holdfast.Message) bool {
 	case isPositive(m.Headers[broker.HeaderCrashes]), isPositive(m.Headers["x-delivery-count"]):
 		return true
 	}
-	isCounted := m.Headers[broker.HeaderVersion] != nil || m.Headers["x-acquired-count"] != nil // by our copy, or by a quorum queue
+	// Both counts are zero. That proves something only if somebody was counting: Holdfast does on a message that it has
+	// republished, and so does a quorum queue that sets x-acquired-count.
+	isCounted := m.Headers[broker.HeaderVersion] != nil || m.Headers["x-acquired-count"] != nil
 	return !isCounted
 }
 
@@ -35,8 +43,8 @@ func isPositive(header any) bool {
 
 // begunRequest is a request that this process has given to its handler.
 type begunRequest struct {
-	ended    chan struct{}
-	answered bool // set before ended is closed
+	ended    chan struct{} // closed when its call has ended
+	answered bool          // its caller has got the last reply; final once ended is closed
 }
 
 type requestKey [sha256.Size]byte
@@ -45,7 +53,8 @@ func keyOfRequest(m *holdfast.Message) requestKey {
 	return sha256.Sum256(fmt.Appendf(nil, "%q %q %q %v %x", m.ReplyTo, m.CorrelationID, m.ID, m.Headers[broker.HeaderReplayID], sha256.Sum256(m.Body)))
 }
 
-// begunRequests recognizes the requests that come back after a lost connection.
+// begunRequests remembers the recent requests of a queue, to recognize those that come back after a lost connection.
+// When newer is full, it replaces older, which bounds the memory.
 type begunRequests struct {
 	mu           sync.Mutex
 	newer, older map[requestKey]*begunRequest
@@ -53,7 +62,7 @@ type begunRequests struct {
 
 func (b *begunRequests) add(m *holdfast.Message) *begunRequest {
 	request := &begunRequest{ended: make(chan struct{})}
-	if m.CorrelationID == "" { // an equal request may be another one
+	if m.CorrelationID == "" { // without it, a redelivery cannot be told from a new request with the same content
 		return request
 	}
 	key := keyOfRequest(m)
@@ -81,7 +90,8 @@ func (b *begunRequests) find(m *holdfast.Message) *begunRequest {
 	return b.older[key]
 }
 
-// awaitOutcome returns the handler's error for a redelivery. That gets no reply, which could overtake the first call's.
+// awaitOutcome waits for the first call of a request to end, and returns the handler's error for its redelivery. The
+// redelivery gets no reply of its own, because that could overtake the reply of the first call.
 func (r *begunRequest) awaitOutcome(cancelled <-chan struct{}) error {
 	select {
 	case <-r.ended:

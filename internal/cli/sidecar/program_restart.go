@@ -1,7 +1,11 @@
 package sidecar
 
-// The restart of a program may take a web server down, and the sidecar ends with it, so no budget can count restarts.
-// Refused: a short run of equal errors as a reason, because bad messages look the same.
+// This file decides whether a handler's errors justify the restart of a [Program]. It asks for more evidence than the
+// replacement of a worker does, because a restart may take a web server down too. Nor can a budget limit restarts,
+// since the sidecar ends with its program, and forgets them.
+//
+// A short run of equal errors is not enough, because bad messages look the same. It takes a fact, which is an error
+// that only a new process cures, or else a very long run.
 
 import (
 	"regexp"
@@ -11,26 +15,28 @@ import (
 )
 
 const (
-	// restartWithoutFactAfter is how long nothing must work, if no fact shows that a restart can help. Held messages
-	// outlast it.
+	// restartWithoutFactAfter is how long everything must fail before a restart is tried without such a fact. It is
+	// shorter than the time for which failing messages are held before they are parked, two hours by default.
 	restartWithoutFactAfter = 30 * time.Minute
 
+	// maxTrackedErrors bounds restartEvidence.runs, which starts afresh when it is full.
 	maxTrackedErrors = 100
 )
 
 var (
-	// Python's executors never recover from these.
+	// brokenPoolError matches the errors from which Python's executors never recover.
 	brokenPoolError = regexp.MustCompile(`\bBroken(Process|Thread|Interpreter)Pool$`)
 
-	// A database's client says this without asking the server.
+	// deadConnectionError matches errors that are about one closed or aborted connection, and not about its server.
 	deadConnectionError = regexp.MustCompile(`(?i)connection (is |already )closed|transaction is aborted|PendingRollbackError|is not queryable|connection is in closed state`)
 
-	// A new process could not connect either.
+	// unreachableError matches failures to connect. A restart would not help, because a new process could not connect
+	// either.
 	unreachableError = regexp.MustCompile(`(?i)connection ?refused|connect(ion)? ?(call failed|failed|timeout|error)|(could not|cannot|can't|unable to) (connect|reach)|` +
 		`getaddrinfo|gaierror|\b(ECONNREFUSED|EHOSTUNREACH|ENETUNREACH|ETIMEDOUT)\b`)
 )
 
-// errorRun counts the new messages that have failed with one error since the last success.
+// errorRun counts the messages that have failed on their first call with the same error, since the last success.
 type errorRun struct {
 	messages int
 	began    time.Time
@@ -39,10 +45,11 @@ type errorRun struct {
 // restartEvidence decides whether the answers for one queue justify a restart.
 type restartEvidence struct {
 	answers    processAnswers
-	brokenPool bool                 // by its last failure
-	runs       map[string]*errorRun // by fingerprint
+	brokenPool bool                 // the last failure that may blame the process was a brokenPoolError
+	runs       map[string]*errorRun // by the error's fingerprint, which is the same for failures with the same cause
 
-	// startError is the fingerprint of its first answer, until a message succeeds. A new process would begin with it too.
+	// startError is the fingerprint of the process's first answer if that was a failure, until a message succeeds. This
+	// error justifies no restart, because a new process would begin with it too.
 	startError string
 }
 
@@ -74,7 +81,7 @@ func (e *restartEvidence) add(c *call, resp *workerResponse, now time.Time) (ove
 	return run.messages >= maxFailuresInRow && now.Sub(run.began) >= restartWithoutFactAfter
 }
 
-// endRun forgets the failures in a row, because the process was not their cause.
+// endRun forgets the failures in a row, when a success or an outage shows that the process was not their cause.
 func (e *restartEvidence) endRun() {
 	e.answers.failedInRow = nil
 	e.brokenPool = false
@@ -92,7 +99,8 @@ func (e *restartEvidence) runOf(fingerprint string, now time.Time) *errorRun {
 	return e.runs[fingerprint]
 }
 
-// mayBlameProcess is false for a failure that names another cause.
+// mayBlameProcess reports whether the response is a failure that a broken process could have caused. That is a plain
+// retry that names no other cause, such as a delay, an HTTP response or a failure to connect.
 func (resp *workerResponse) mayBlameProcess() bool {
 	if resp.verdict() != retry || resp.After > 0 || resp.HTTP != nil || unreachableError.MatchString(resp.Error) {
 		return false

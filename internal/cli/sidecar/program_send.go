@@ -18,29 +18,30 @@ const defaultSendTimeout = 10 * time.Second
 
 var errStopped = errors.New("the sidecar has stopped")
 
-// sentLine answers a program's send.
+// sentLine tells a program the result of publishing one message.
 type sentLine struct {
-	Sent      string `json:"sent"`
+	Sent      string `json:"sent"` // the id from programInput.Send
 	MessageID string `json:"message_id"`
 	Error     string `json:"error,omitempty"`
-	Unknown   bool   `json:"unknown,omitempty"`
+	Unknown   bool   `json:"unknown,omitempty"` // the message may have arrived in spite of Error
 }
 
-// sendOrder is shared by the messages that go out in the order of their lines.
+// sendOrder identifies a sequence of messages that must be published in the order in which the program has sent them.
 type sendOrder struct{ exchange, queue, orderingKey string }
 
-// programSender publishes what a program sends outside its verdicts.
+// programSender publishes the messages that a program sends at any time, rather than with a verdict. Each has its own
+// goroutine, which waits for the previous message of the same sendOrder.
 type programSender struct {
 	publisher *Publisher
-	answer    func(line any)
+	answer    func(line any) // sends a line to the program
 
 	mu      sync.Mutex
-	latest  map[sendOrder]chan struct{} // closed when the next message may follow
+	latest  map[sendOrder]chan struct{} // each is closed when the next message may follow the sequence's last one
 	closed  bool
 	running sync.WaitGroup // grows only under mu, before closed is set
 }
 
-// begin does not wait for the broker. Each line gets one answer.
+// begin starts to publish a message, and does not wait for the broker. The program gets one sentLine for it.
 func (s *programSender) begin(line *programInput) {
 	out := &line.Message
 	out.MessageID = cmp.Or(out.MessageID, holdfast.NewMessageID())
@@ -54,15 +55,17 @@ func (s *programSender) begin(line *programInput) {
 	previous, release := s.enqueueLocked(sendOrder{out.Exchange, out.Queue, out.OrderingKey})
 	s.running.Go(func() {
 		defer release()
+		// The next message need not wait for the confirm: the producer calls release once it cannot be overtaken.
 		ctx := handlercall.WithOnSending(context.Background(), release)
 		s.report(line.Send, out, s.sendAfter(ctx, previous, out, cmp.Or(durationOf(line.Timeout), defaultSendTimeout)))
 		if previous != nil {
-			<-previous // after a timeout, the next message must still not overtake it
+			<-previous // if this message has timed out while waiting, the next one must still not overtake the previous one
 		}
 	})
 }
 
-// beginReply is begin for a reply. The program keeps their order, by waiting for each answer.
+// beginReply is like begin, but passes the line to the function reply. Replies need no sendOrder, because the program
+// waits for the result of each before it sends the next.
 func (s *programSender) beginReply(line *programInput, reply func(*programInput) error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -89,7 +92,8 @@ func (s *programSender) checkLocked(line *programInput, out *workerPublication) 
 	return nil
 }
 
-// enqueueLocked returns a nil previous if no message is ahead.
+// enqueueLocked appends a message to its sequence. The message may be sent once previous is closed, or at once if that
+// is nil. release lets the next message follow, and may be called more than once.
 func (s *programSender) enqueueLocked(order sendOrder) (previous <-chan struct{}, release func()) {
 	previous = s.latest[order]
 	released := make(chan struct{})
@@ -104,6 +108,7 @@ func (s *programSender) enqueueLocked(order sendOrder) (previous <-chan struct{}
 	})
 }
 
+// sendAfter waits for previous, and then publishes out. The timeout covers both.
 func (s *programSender) sendAfter(ctx context.Context, previous <-chan struct{}, out *workerPublication, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

@@ -6,15 +6,17 @@ import (
 	"github.com/holdfast-mq/holdfast"
 )
 
-// maxTraceField keeps a producer's baggage from pushing a request over a server's header limit.
+// maxTraceField is the longest trace field that is passed on, in bytes. A producer's large baggage could otherwise push
+// a request over a server's limit for headers.
 const maxTraceField = 1 << 10
 
-// Tracer makes the handlers of this package pass a trace context to the service.
+// Tracer makes the handlers of this package pass a W3C trace context to the service. It puts the fields into the
+// context of each attempt, where a handler finds them with traceOf.
 type Tracer struct {
 	// Spans starts the span of each attempt. It may be nil.
 	Spans holdfast.Tracer
 
-	// Fields returns traceparent, tracestate and baggage, as far as the attempt has them.
+	// Fields returns those of traceparent, tracestate and baggage that the attempt has.
 	Fields func(context.Context, *holdfast.Message) map[string]string
 }
 
@@ -25,7 +27,7 @@ func (t Tracer) Start(ctx context.Context, m *holdfast.Message, earlier string) 
 	if t.Spans != nil {
 		ctx, span = t.Spans.Start(ctx, m, earlier)
 	} else if len(m.Headers) == 0 {
-		return ctx, nil
+		return ctx, nil // there is neither a span of ours nor a producer's trace to pass on
 	}
 	fields := t.Fields(ctx, m)
 	for name, value := range fields {

@@ -14,27 +14,28 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
 
-// Handler is the handler type of every kind of sidecar. It is a responder's handler; a consumer ignores
-// the reply.
+// Handler passes a message to a service. Every kind of sidecar has this type. The reply is used only if the queue is
+// consumed with --request.
 type Handler = func(ctx context.Context, m *holdfast.Message) (*holdfast.Reply, error)
 
-// verdict is the service's decision about a message. The set is closed. Workers and the Holdfast-Verdict
-// header use these words, except for suspect, which is internal.
+// verdict is the service's decision about a message. Workers and the header Holdfast-Verdict use these words, except
+// for suspect, which is internal.
 type verdict string
 
 const (
-	done      verdict = "done"
-	retry     verdict = "retry"
-	busy      verdict = "busy"
-	hold      verdict = "hold"
-	outage    verdict = "outage"
-	park      verdict = "park"
-	malformed verdict = "malformed"
-	discard   verdict = "discard"
-	suspect   verdict = "suspect"
+	done      verdict = "done"      // the message is processed
+	retry     verdict = "retry"     // the attempt has failed; try again after the backoff
+	busy      verdict = "busy"      // the service wants fewer calls; come back later, without spending an attempt
+	hold      verdict = "hold"      // the message is not to blame; it waits for --hold, without spending an attempt
+	outage    verdict = "outage"    // hold, because something that all messages need is down
+	park      verdict = "park"      // no retry can help; move the message to the queue for failed messages
+	malformed verdict = "malformed" // park, because the message cannot be read
+	discard   verdict = "discard"   // drop the message
+	suspect   verdict = "suspect"   // retry, and the message may have crashed the service
 )
 
-// outcome turns a verdict into a handler's error. A wait of zero is none.
+// outcome wraps err, so that the consumer carries out v when a handler returns the result. For busy and retry, wait is
+// the least delay before the next call, or 0 if the service has asked for none.
 func (v verdict) outcome(err error, wait time.Duration) error {
 	switch {
 	case v == done:
@@ -94,9 +95,9 @@ A worker prints {"ready":true}. Then it reads a line of JSON for each message, a
 
 // verdictForStatus maps the status of a response that has no Holdfast-Verdict header.
 //
-// Some codes are about the message (malformed, park), load (busy) or a transient fault (retry). All others
-// point to a misconfigured sidecar: a wrong path or method, a missing token, a redirect to a login page.
-// They hold, because the message is not to blame and retries would park the whole queue within minutes.
+// Some codes are about the message (malformed, park), load (busy) or a transient fault (retry). All others point to a
+// misconfigured sidecar: a wrong method, a missing token, a redirect to a login page. Their verdict is hold, because
+// the message is not to blame, and retries would park the whole queue within minutes.
 func verdictForStatus(code int) verdict {
 	switch code {
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
@@ -120,7 +121,9 @@ func verdictForStatus(code int) verdict {
 	}
 }
 
-// withStatusHint tells the consumer whether a refusal comes from a service that works, and whether any handler need have seen the message.
+// withStatusHint adds what a status suggests about the cause of err. The consumer uses that to judge the service: a 429
+// comes from one that works, a 503 from one that may be broken, and every message would get a 404 or 415 if the sidecar
+// called the wrong URL.
 func withStatusHint(err error, code int) error {
 	switch code {
 	case http.StatusTooManyRequests:
@@ -154,9 +157,8 @@ func retryAfter(s string, now time.Time) (time.Duration, bool) {
 	return max(at.Sub(now), 0), true
 }
 
-// verdictForExitCode follows sysexits: 65 is bad data, 66 an input that cannot be read, 75 a temporary failure. 126
-// and 127 are the shell's for a command that is missing or not executable: the sidecar was set up wrongly,
-// and no message is to blame for that.
+// verdictForExitCode maps the exit code of a command. A command that is missing or not executable means that the
+// sidecar was set up wrongly, and no message is to blame for that.
 func verdictForExitCode(code int) verdict {
 	switch code {
 	case 0:
@@ -178,7 +180,8 @@ var (
 	errLargeReply     = fmt.Errorf("the reply is larger than %d bytes", maxReply)
 )
 
-// cancelReason says why we cancelled a call: it timed out, or the sidecar is stopping.
+// cancelReason says why the context of a call has ended. It returns [context.Canceled] if the sidecar is stopping, and
+// otherwise an error that wraps errTimeout.
 func cancelReason(ctx context.Context) error {
 	switch cause := context.Cause(ctx); {
 	case errors.Is(cause, context.Canceled):
@@ -190,17 +193,18 @@ func cancelReason(ctx context.Context) error {
 	}
 }
 
-// typedError names its own type for the failure headers, because its Go type would say nothing.
+// typedError gives an error a type name such as "HTTP 500". A failed message records the type of its error, and the Go
+// type would say nothing about a failure in another process.
 type typedError struct {
 	error
 	kind string
 }
 
-// HoldfastType is that type.
-func (f typedError) HoldfastType() string { return f.kind }
+// HoldfastType returns the name that the consumer records.
+func (e typedError) HoldfastType() string { return e.kind }
 
-// withText appends the service's output to err.
-func withText(err error, text string) error {
+// withOutput appends the service's output to err, shortened to maxText.
+func withOutput(err error, text string) error {
 	if text == "" {
 		return err
 	}

@@ -19,22 +19,24 @@ import (
 )
 
 const (
-	// A worker that cannot start is started again after minRestartDelay, doubling to maxRestartDelay.
+	// A worker that cannot start is started again after minRestartDelay. The delay doubles up to maxRestartDelay.
 	minRestartDelay = 100 * time.Millisecond
 	maxRestartDelay = 5 * time.Second
 
-	// batchOutageWait outlasts what a dead worker usually leaves behind: a lock, a lease, a port in TIME_WAIT.
+	// batchOutageWait is the default of Workers.outageWait. It outlasts what a dead worker usually leaves behind to
+	// block the next start: a lock, a lease, or a port in TIME_WAIT.
 	batchOutageWait = 2 * time.Minute
 )
 
-// WorkerConfig describes processes that stay alive. docs/consume/workers.md has their protocol.
+// WorkerConfig describes workers: child processes that stay alive, read each message or batch as a line of JSON from
+// stdin, and print a verdict for each message. docs/consume/workers.md has the protocol.
 type WorkerConfig struct {
 	ExecConfig
 
-	// Processes is how many run side by side. Each works on one line at a time.
+	// Processes is how many workers run at once. Each works on one line at a time.
 	Processes int
 
-	// Batch is the most messages in a line, which then is an array. 0 means one message and no array.
+	// Batch is the most messages in one line, which is then a JSON array. With 0, a line has one message and no array.
 	// BatchWait is how long the first message of a batch waits for others.
 	Batch     int
 	BatchWait time.Duration
@@ -43,27 +45,30 @@ type WorkerConfig struct {
 	// The consumer's own timeout should be much longer, because a message also waits for its worker.
 	Timeout, StartTimeout time.Duration
 
-	// Logger gets the workers' output, unless RawOutput is set. That gets it unchanged.
+	// The workers' other output goes to Logger, or unchanged to RawOutput if that is set.
 	Logger    *slog.Logger
 	RawOutput io.Writer
 
+	// Publisher sends the messages that a worker attaches to its verdict. It may be nil.
 	Publisher *Publisher
 }
 
-// Workers hands messages to processes that stay alive, and replaces those that end.
+// Workers is a pool of worker processes. [Workers.Handle] puts each message on a queue, from which the next free worker
+// takes it, and a worker that ends is replaced (worker_slot.go). While no worker can start, the pool has an outage, and
+// the consumer pauses.
 //
-// A message fails for the death of a worker only if the worker had read it, and had no other. Otherwise it
-// goes to the next worker within the same try. So it spends no attempt on a neighbour in its batch, or on
-// a worker that was about to exit. We do not use [holdfast.Suspect] for a whole batch: that costs each
-// innocent message two attempts, and parks it if the backoff schedule is short.
+// A worker's death fails a message only if the worker had read that message, and had no other. Otherwise the message
+// goes to the next worker within the same call of Handle. So it spends no attempt because of another message in its
+// batch, or of a worker that was about to exit. Returning [holdfast.Suspect] for a whole batch would cost each innocent
+// message two attempts, and park it if the backoff schedule is short.
 type Workers struct {
 	cfg WorkerConfig
-	env []string
+	env []string // what the workers inherit from the sidecar
 
 	// minUptime is how long an idle worker must live for its start to count as a success.
 	minUptime time.Duration
 
-	// outageWait is how long the rest of a batch waits while no worker can start.
+	// outageWait is how long the messages of a batch that has killed its worker wait while no new worker can start.
 	outageWait time.Duration
 
 	calls *batching.Queue[*call]
@@ -72,29 +77,31 @@ type Workers struct {
 	ready     int           // how many workers are ready
 	err       error         // set while no worker is ready and a start has failed
 	down      chan struct{} // closed while err is set
-	downSince time.Time     // set while err is, and until the first worker is ready
+	downSince time.Time     // non-zero while err is set, and from NewWorkers until the first worker is ready
 }
 
-// call is a message on its way to a worker.
+// call is one message on its way to a worker or a [Program], for the length of one call of the [Handler]. It may be
+// sent more than once, as when its worker dies.
 type call struct {
-	ctx      context.Context
+	ctx      context.Context // the handler's
 	arrived  time.Time
 	message  *holdfast.Message
-	repeated bool            // a worker has read it, and died
-	shared   bool            // its last line had other messages too
-	outages  int             // how many workers have answered it with an outage
-	unwatch  func() bool     // after this, the end of ctx kills no worker
-	result   chan callResult // buffered
+	repeated bool            // it was sent before, but its worker died or its batch was cancelled; now it runs alone
+	shared   bool            // it was last sent in a batch with other messages
+	outages  int             // how many workers have answered it with the verdict outage
+	unwatch  func() bool     // stops the function that waits for the end of ctx, such as to kill the worker
+	result   chan callResult // buffered; gets one result each time that the call is queued
 
-	replies       lastReplies // only a program has these
-	publishFailed bool
+	replies       lastReplies // used if a program answers the message as a request
+	publishFailed bool        // the verdict was done, but the messages attached to it were not all published
 
-	id      string
-	request []byte // for the next line; set by encode, with id
+	// encode sets these for the next sending.
+	id      string // the verdict repeats it
+	request []byte // the message as JSON
 }
 
-// encode prepares the request, unless that is done. Its id is random: a worker may print a body, and with a counter
-// that body could be the verdict for another message.
+// encode prepares the request, unless that is done. The id is random, because a worker may print a message's body. If
+// ids were predictable, such a body could pass for the verdict of another message.
 func (c *call) encode() {
 	if c.request != nil {
 		return
@@ -105,46 +112,53 @@ func (c *call) encode() {
 	c.id, c.request = req.ID, req.encode()
 }
 
+// Bytes and Context implement [batching.Call].
 func (c *call) Bytes() int               { return len(c.message.Body) }
 func (c *call) Context() context.Context { return c.ctx }
 
-// callResult holds a response or an error. It has neither if the call must go to another worker.
+// callResult is the result of sending a call once: a response or an error. If it has neither, the handler should send
+// the call again.
 type callResult struct {
 	response *workerResponse
 	err      error
 }
 
-// isToBlame reports whether c is to blame if the worker that got it at sent has no verdict. It is not if
-// the sidecar stops, or if it has spent most of its time waiting for that worker.
+// isToBlame reports whether c should fail if the worker that got it at the time sent gives no verdict. It should not if
+// the worker was killed because the sidecar stops, or because c ran out of time after it had spent most of that waiting
+// for a free worker.
 func (c *call) isToBlame(sent time.Time) bool {
 	return c.ctx.Err() == nil || errors.Is(cancelReason(c.ctx), errTimeout) && time.Since(sent) > sent.Sub(c.arrived)
 }
 
-func (c *call) finish(e callResult) {
+func (c *call) finish(result callResult) {
 	c.unwatch()
-	c.result <- e
+	c.result <- result
 }
 
-// workerSlot is the state that one worker process passes to its replacement.
+// workerSlot is one position in the pool, in which one worker process runs after another. It has the state that passes
+// from each to the next.
 type workerSlot struct {
-	// unstable is set if a worker said that it was ready, and then failed. The next ones must first stay
-	// alive for a while. Otherwise each start would end the outage, and each new outage can cost a lap.
+	// unstable is set if a worker said that it was ready, and then failed before it had read a message. The next ones
+	// count as ready only after Workers.minUptime. Otherwise each start would end the outage, and each new outage can
+	// use up one of the holds that a message has before it is parked.
 	unstable bool
 
-	// carriedOver is a call that a worker read while it was exiting. The replacement gets it as its first line, and a
-	// failure there counts. Any other worker may be exiting, too.
+	// carriedOver is a call that a worker read while it was exiting on purpose, and did not answer. The next worker of
+	// this slot gets it as its first message, and a failure there counts. It does not go back to the pool, because any
+	// other worker may be exiting too.
 	carriedOver *call
 
 	budget replacementBudget
 }
 
-// carryOver keeps c for the next worker, or until its context ends.
+// carryOver keeps c for the next worker. If the context of c ends first, c goes back to its handler.
 func (slot *workerSlot) carryOver(c *call) {
 	c.unwatch()
 	slot.carriedOver, c.unwatch = c, context.AfterFunc(c.ctx, func() { c.result <- callResult{} })
 }
 
-// takeCarriedOver returns the call that was carried over, if it still waits.
+// takeCarriedOver returns the call that was carried over, as a batch of one. It returns nil if no such call still
+// waits.
 func (slot *workerSlot) takeCarriedOver() []*call {
 	c := slot.carriedOver
 	slot.carriedOver = nil
@@ -154,7 +168,7 @@ func (slot *workerSlot) takeCarriedOver() []*call {
 	return []*call{c}
 }
 
-// NewWorkers starts nothing: [Workers.Start] does.
+// NewWorkers returns a pool that has no processes until [Workers.Start].
 func NewWorkers(cfg WorkerConfig) (*Workers, error) {
 	if strings.TrimSpace(cfg.Command) == "" {
 		return nil, errNoCommand
@@ -166,8 +180,8 @@ func NewWorkers(cfg WorkerConfig) (*Workers, error) {
 	}, nil
 }
 
-// Start starts the workers, and does not wait for them. Call stop when no handler runs any more.
-// It returns when all workers have exited.
+// Start starts the workers, and does not wait for them. Call stop when no handler runs any more. stop returns when all
+// workers have exited.
 func (w *Workers) Start() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var slots sync.WaitGroup
@@ -180,41 +194,43 @@ func (w *Workers) Start() (stop func()) {
 	}
 }
 
-// Handle is the [Handler]. While no worker can start, it awaits one.
+// Handle is the [Handler]. If no worker can start, its error makes the consumer pause until one is ready.
 func (w *Workers) Handle(ctx context.Context, m *holdfast.Message) (*holdfast.Reply, error) {
 	c := &call{ctx: ctx, arrived: time.Now(), message: m, result: make(chan callResult, 1)}
 	for ctx.Err() == nil {
 		down, err := w.state()
-		var late <-chan time.Time
+		var outageWaitOver <-chan time.Time
 		if err != nil {
 			left := w.remainingOutageWait(c)
 			if left <= 0 {
 				return nil, holdfast.Await(hold.outcome(err, 0), w.probe)
 			}
-			down = nil
-			late = time.After(left)
+			down = nil // it is closed, and would end the wait at once
+			outageWaitOver = time.After(left)
 		}
-		c.encode() // while the worker is still busy with the batch before
+		c.encode() // early, while the workers are still busy with other messages
 		select {
 		case w.queueFor(c) <- c:
-			switch e := <-c.result; {
-			case e.response != nil && e.response.reportsOutage() && c.outages < w.cfg.Processes:
-				c.outages++ // each worker may have a dead connection, and is replaced when it says so
-			case e.response != nil:
-				return c.outcome(e.response, w.cfg.Reply, w.cfg.Publisher)
-			case errors.Is(e.err, handlercall.ErrNotStarted):
-				return nil, e.err
-			case e.err != nil:
-				return nil, retry.outcome(e.err, 0)
+			switch result := <-c.result; {
+			case result.response != nil && result.response.reportsOutage() && c.outages < w.cfg.Processes:
+				// Try again: that worker may only have had a dead connection, and is now replaced. So may each other one.
+				c.outages++
+			case result.response != nil:
+				return c.outcome(result.response, w.cfg.Reply, w.cfg.Publisher)
+			case errors.Is(result.err, handlercall.ErrNotStarted):
+				return nil, result.err
+			case result.err != nil:
+				return nil, retry.outcome(result.err, 0)
 			}
 		case <-down:
-		case <-late:
+		case <-outageWaitOver:
 		case <-ctx.Done():
 		}
 	}
-	return nil, w.waitEnded(ctx, c)
+	return nil, w.waitEndedError(ctx, c)
 }
 
+// queueFor returns the channel from which the workers take c. A call on Repeated gets a batch of its own.
 func (w *Workers) queueFor(c *call) chan<- *call {
 	if c.repeated || batching.NeedsOwnBatch(c.ctx) {
 		return w.calls.Repeated
@@ -222,8 +238,10 @@ func (w *Workers) queueFor(c *call) chan<- *call {
 	return w.calls.Fresh
 }
 
-func (c *call) outcome(resp *workerResponse, replies bool, publisher *Publisher) (*holdfast.Reply, error) {
-	reply, err := resp.result(c.message, replies)
+// outcome turns the service's response into the handler's result. After the verdict done, it first publishes the
+// messages attached to the verdict. A failure in a batch is marked as shared, since another message may have caused it.
+func (c *call) outcome(resp *workerResponse, sendsReplies bool, publisher *Publisher) (*holdfast.Reply, error) {
+	reply, err := resp.result(c.message, sendsReplies)
 	if err != nil && c.shared {
 		return nil, &batching.SharedError{Err: err}
 	}
@@ -237,17 +255,18 @@ func (c *call) outcome(resp *workerResponse, replies bool, publisher *Publisher)
 	return reply, nil
 }
 
-// waitEnded is the error of a call that no worker has answered in time.
-func (w *Workers) waitEnded(ctx context.Context, c *call) error {
+// waitEndedError returns the handler's error for a call whose context has ended without a verdict. The message is not
+// to blame, so it is held. If it has timed out because the workers start too slowly, the consumer also pauses.
+func (w *Workers) waitEndedError(ctx context.Context, c *call) error {
 	held := hold.outcome(errWorkerWaitEnded, 0)
-	if !c.repeated && errors.Is(cancelReason(ctx), errTimeout) && w.probeStart(ctx) != nil {
-		return holdfast.Await(held, w.probeStart) // the next message would wait in vain, too
+	if !c.repeated && errors.Is(cancelReason(ctx), errTimeout) && w.probeReady(ctx) != nil {
+		return holdfast.Await(held, w.probeReady) // the next message would wait in vain, too
 	}
 	return held
 }
 
-// probeStart fails until a worker is ready.
-func (w *Workers) probeStart(context.Context) error {
+// probeReady fails while no worker is ready.
+func (w *Workers) probeReady(context.Context) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.ready == 0 {
@@ -256,8 +275,9 @@ func (w *Workers) probeStart(context.Context) error {
 	return nil
 }
 
-// remainingOutageWait returns how much longer c stays while no worker can start. Only we know that the rest of a batch
-// must run alone. From the broker it would come back as a batch, with the message that kills the worker.
+// remainingOutageWait returns how much longer c should wait here while no worker can start. Most calls do not wait, and
+// go back to the broker. The exception is a batch that has killed its worker: only this process knows that its messages
+// must now run alone. From the broker they would come back as a batch, and kill the next worker too.
 func (w *Workers) remainingOutageWait(c *call) time.Duration {
 	if !c.repeated || w.cfg.Batch == 0 {
 		return 0
@@ -267,27 +287,29 @@ func (w *Workers) remainingOutageWait(c *call) time.Duration {
 
 var errWorkerWaitEnded = errors.New("the message has waited too long for a worker, or the sidecar stops")
 
+// state returns an error while no worker can start, and a channel that is closed once that is so.
 func (w *Workers) state() (down <-chan struct{}, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.down, w.err
 }
 
-// AwaySince returns since when no worker can work, or zero. Replacing a worker that has ended does not count.
+// AwaySince returns the time since which no worker can work, or zero. The short gap while a worker is replaced does not
+// count.
 func (w *Workers) AwaySince() time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.downSince
 }
 
-// probe reports whether the outage goes on. It starts nothing, because a start may take longer than a
-// probe.
+// probe fails while no worker can start. It does not try a start itself, which may take longer than a probe may.
 func (w *Workers) probe(context.Context) error {
 	_, err := w.state()
 	return err
 }
 
-// updateReady records that a worker is ready (+1) or no longer is (-1), and err if one could not start.
+// updateReady adds change to the number of ready workers, and begins or ends the outage. err says why a worker could
+// not start, or is nil.
 func (w *Workers) updateReady(change int, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -306,7 +328,7 @@ func (w *Workers) updateReady(change int, err error) {
 	}
 }
 
-// supervise runs one worker after another, until ctx ends.
+// supervise runs one worker after another in one slot, until ctx ends. It backs off while they fail to start.
 func (w *Workers) supervise(ctx context.Context) {
 	for wait, slot := time.Duration(0), new(workerSlot); ; {
 		err := w.run(ctx, slot)
@@ -316,7 +338,7 @@ func (w *Workers) supervise(ctx context.Context) {
 			continue
 		}
 		for _, c := range slot.takeCarriedOver() {
-			c.finish(callResult{})
+			c.finish(callResult{}) // this slot has no worker for it
 		}
 		if ctx.Err() != nil {
 			return
@@ -332,7 +354,8 @@ func (w *Workers) supervise(ctx context.Context) {
 	}
 }
 
-// run serves one worker to its end. It returns an error if the worker never got to work.
+// run starts a worker, and gives it messages until it ends or must be replaced. It returns an error if the worker never
+// got to work.
 func (w *Workers) run(ctx context.Context, slot *workerSlot) error {
 	p, err := startProcess(w.cfg, w.env)
 	if err != nil {
@@ -359,7 +382,7 @@ func (w *Workers) run(ctx context.Context, slot *workerSlot) error {
 	switch {
 	case ctx.Err() != nil:
 		return nil
-	case !slot.budget.replacedAt.IsZero():
+	case !slot.budget.replacedAt.IsZero(): // set by mustReplace
 		p.log.Warn("holdfast: a worker's last messages have failed; another takes its place, in case one of them has broken it")
 		return nil
 	case p.reportedOutage.Load():
@@ -376,8 +399,8 @@ func (w *Workers) run(ctx context.Context, slot *workerSlot) error {
 	return nil
 }
 
-// serve gives p one line after another, until p or ctx ends. It reports whether p has read any,
-// or has lived for a while without getting one.
+// serve gives p one message or batch after another, until p or ctx ends, or p must be replaced. It reports whether p
+// has worked: it has read a message, or has stayed alive for minUptime without getting one.
 func (w *Workers) serve(ctx context.Context, p *process, slot *workerSlot) (worked bool) {
 	for began := time.Now(); ; {
 		calls := slot.takeCarriedOver()
@@ -388,6 +411,7 @@ func (w *Workers) serve(ctx context.Context, p *process, slot *workerSlot) (work
 			return worked || time.Since(began) >= w.minUptime
 		}
 		if calls[0].repeated && batching.MustGiveBack(calls[0].ctx) {
+			// Every call hangs, so the consumer wants the rest of a failed batch back, to return it to the broker.
 			calls[0].result <- callResult{err: handlercall.ErrNotStarted}
 			continue
 		}
@@ -398,23 +422,26 @@ func (w *Workers) serve(ctx context.Context, p *process, slot *workerSlot) (work
 			return true
 		}
 		sent := time.Now()
-		unanswered, seen := p.roundTrip(calls, w.cfg.Batch > 0, w.cfg.Timeout)
+		unanswered, wasRead := p.roundTrip(calls, w.cfg.Batch > 0, w.cfg.Timeout)
 		for _, c := range unanswered {
-			slot.settleUnanswered(c, p, seen && c.noteUnanswered(sent, len(calls)), worked)
+			slot.settleUnanswered(c, p, wasRead && c.noteUnanswered(sent, len(calls)), worked)
 		}
-		worked = worked || seen
+		worked = worked || wasRead
 		if len(unanswered) > 0 || p.reportedOutage.Load() {
 			return worked
 		}
 	}
 }
 
+// settleUnanswered decides about a call that the dead worker p has left without a verdict. worked says that p had read
+// an earlier message.
 func (slot *workerSlot) settleUnanswered(c *call, p *process, toBlame, worked bool) {
 	switch {
 	case !toBlame:
 		c.finish(callResult{})
 	case worked && p.exitedCleanly:
-		slot.carryOver(c) // Node reads ahead, even while it cleans up to exit
+		// A worker may exit after any verdict. It may have read c by accident: Node reads ahead even while it exits.
+		slot.carryOver(c)
 	default:
 		c.finish(callResult{err: p.err})
 	}

@@ -7,14 +7,14 @@ import (
 	"strings"
 )
 
-// workerException is an error as data.
+// workerException is an error that a worker or a program has sent as data, with its stack frames and inner errors.
 type workerException struct {
 	Type    string        `json:"type"`
 	Message string        `json:"message"`
 	Frames  []workerFrame `json:"frames"` // the innermost first
 
 	Cause   *workerException `json:"cause"`
-	Context *workerException `json:"context"` // what was being handled when it was raised
+	Context *workerException `json:"context"` // in Python, the error that was being handled when this one was raised
 }
 
 type workerFrame struct {
@@ -24,7 +24,8 @@ type workerFrame struct {
 	Source   string `json:"source"`
 }
 
-// text is a stack trace. The failure headers carry text, and grouping and the console read these two forms.
+// text formats e as a stack trace, because a failed message stores its error as text. It uses Python's form or else
+// JavaScript's, which both the grouping of failures and the console can parse.
 func (e *workerException) text() string {
 	var b strings.Builder
 	if slices.ContainsFunc(e.Frames, func(f workerFrame) bool { return strings.HasSuffix(f.File, ".py") }) {
@@ -35,7 +36,9 @@ func (e *workerException) text() string {
 	return b.String()
 }
 
-// cancelledText says where a cancelled handler was, and what it has made of that. stack may be nil.
+// cancelledText returns the stack trace for a call that was cancelled. stack shows where the handler was at that
+// moment, and may be nil. If the handler then raised an error of its own, the trace has that error, with the timeout as
+// its cause.
 func (resp *workerResponse) cancelledText(stack *workerException) string {
 	if resp.OwnError && resp.Exception != nil {
 		return resp.Exception.causedBy(stack.asTimeout()).text()
@@ -46,7 +49,7 @@ func (resp *workerResponse) cancelledText(stack *workerException) string {
 	return ""
 }
 
-// asTimeout returns nil if e is nil or has no frames.
+// asTimeout returns a TimeoutError with the frames of e. It returns nil if e is nil or has no frames.
 func (e *workerException) asTimeout() *workerException {
 	if e == nil || len(e.Frames) == 0 {
 		return nil
@@ -54,8 +57,8 @@ func (e *workerException) asTimeout() *workerException {
 	return &workerException{Type: "TimeoutError", Message: "the handler took too long", Frames: e.Frames}
 }
 
-// causedBy returns a copy of e whose causes end with timeout, which takes the place of the language's own cancellation.
-// timeout may be nil.
+// causedBy returns a copy of e whose chain of causes ends with timeout. If the chain has the error by which Node or
+// Python cancels a call, timeout replaces that. A nil timeout changes nothing.
 func (e *workerException) causedBy(timeout *workerException) *workerException {
 	chain := *e
 	inner := &chain.Context
@@ -82,6 +85,7 @@ func (e *workerException) title() string {
 	return e.Type + ": " + e.Message
 }
 
+// writeTraceback writes e as Python does: the innermost error first, and the innermost frame last.
 func (e *workerException) writeTraceback(b *strings.Builder) {
 	switch {
 	case e.Cause != nil:
@@ -101,6 +105,7 @@ func (e *workerException) writeTraceback(b *strings.Builder) {
 	b.WriteString(e.title())
 }
 
+// writeStack writes e as JavaScript does: the outermost error first, and the innermost frame first.
 func (e *workerException) writeStack(b *strings.Builder) {
 	b.WriteString(e.title())
 	for _, f := range e.Frames {

@@ -22,14 +22,16 @@ const (
 	// exitWait is how long a worker gets to exit once its stdin or its stdout is closed.
 	exitWait = 2 * time.Second
 
-	// outputWait is how long the output of a dead worker is read: a child that has left its process
-	// group may keep the pipes open. A consumer that stops waits a second for its handlers.
+	// outputWait is how long the output of a dead worker is read. It needs a limit, because a child that has left the
+	// worker's process group may keep the pipes open. It is less than the second for which a stopping consumer waits
+	// for its handlers.
 	outputWait = 500 * time.Millisecond
 
 	// maxLogged is how much of a worker's output goes into one line of the log.
 	maxLogged = 16 << 10
 )
 
+// The reasons for which a worker is killed, besides a timeout and a stop.
 var (
 	errLongLine   = fmt.Errorf("it wrote a line of more than %d bytes", maxLine)
 	errClosed     = errors.New("it closed its stdout")
@@ -37,40 +39,41 @@ var (
 	errDidNotExit = errors.New("it did not exit when its stdin was closed")
 )
 
-// process is one worker, from its start to its end. Only one goroutine may call its methods.
+// process is one worker, from its start to its end. It reads the worker's output in goroutines of its own. Only one
+// goroutine may call awaitReady, roundTrip and stop.
 type process struct {
-	reportedOutage atomic.Bool
+	reportedOutage atomic.Bool // it has given the verdict outage, and so must be replaced
 
 	log  *slog.Logger
-	raw  io.Writer               // gets its output in place of log, unless nil
-	kill context.CancelCauseFunc // kills its whole process group
+	raw  io.Writer               // if set, the worker's output goes here and not to log
+	kill context.CancelCauseFunc // kills the worker's whole process group, and records why
 
-	// stdin is our end of its stdin. We keep the other end open, too: the bytes left in the pipe after its
-	// death show whether it has read a message.
+	// stdin is the write end of the worker's stdin. We keep the read end open too, because the bytes that are left in
+	// the pipe after the worker's death show whether it has read a message.
 	stdin, stdinReadEnd *os.File
-	lines               io.Writer // writes to stdin
+	lines               io.Writer // writes to stdin, through fastPipe
 
-	ready         chan struct{} // closed when it has said so
-	exited        chan struct{} // closed when it is dead or left behind, and its output has been read
+	ready         chan struct{} // closed when the worker has said that it is ready
+	exited        chan struct{} // closed when it is dead or cannot be killed, and its output has been read
 	err           error         // how it ended; set before exited is closed
-	exitedCleanly bool          // it has exited by itself, with code 0; set like err
+	exitedCleanly bool          // it has exited by itself, with code 0; set before exited is closed
 
 	mu       sync.Mutex
 	pending  map[string]*call // the calls that await a verdict, by id
 	answered chan struct{}    // closed when the last of them has one
 	answers  processAnswers
-	output   excerpt // its output since the last line that it got
+	output   excerpt // what it has printed since it was last sent a message; quoted in err
 }
 
 // startProcess starts a worker. The caller must stop it.
 func startProcess(cfg WorkerConfig, env []string) (*process, error) {
-	var theirs, ours [3]*os.File // stdin, stdout, stderr
+	var theirs, ours [3]*os.File // the worker's and our ends of the pipes for stdin, stdout and stderr
 	var err error
 	for i := 0; i < len(ours) && err == nil; i++ {
 		ours[i], theirs[i], err = os.Pipe()
 	}
-	ours[0], theirs[0] = theirs[0], ours[0]
-	defer closeAll(theirs[1:]...)
+	ours[0], theirs[0] = theirs[0], ours[0] // stdin flows the other way
+	defer closeAll(theirs[1:]...)           // theirs[0] stays open as stdinReadEnd
 
 	alive, kill := context.WithCancelCause(context.Background())
 	cmd := exec.CommandContext(alive, "sh", "-c", cfg.Command)
@@ -102,35 +105,36 @@ func closeAll(files ...*os.File) {
 	}
 }
 
-// watch reads the worker's output until it has ended, and leaves nothing of it running.
+// watch reads the worker's output until the worker has ended. Then it kills what remains of its process group, records
+// how it ended, and closes p.exited. p.kill ends the context alive.
 func (p *process) watch(alive context.Context, cmd *exec.Cmd, stdout, stderr *os.File) {
 	defer close(p.exited)
 	var readers sync.WaitGroup
 	readers.Go(func() { p.readStdout(fastPipe(stdout)) })
 	readers.Go(func() { p.readStderr(stderr) })
 	p.awaitExit(alive, cmd)
-	_ = cmd.Cancel() // its children
-	why := context.Cause(alive)
-	p.kill(nil)
-	closeAll(p.stdin) // ends a write that it would never have read
-	late := time.AfterFunc(outputWait, func() { closeAll(stdout, stderr) })
+	_ = cmd.Cancel() // kills the children that it has left
+	killReason := context.Cause(alive)
+	p.kill(nil)       // releases the context
+	closeAll(p.stdin) // unblocks a write to the full pipe
+	giveUp := time.AfterFunc(outputWait, func() { closeAll(stdout, stderr) })
 	readers.Wait()
-	late.Stop()
+	giveUp.Stop()
 	closeAll(stdout, stderr)
 
-	p.exitedCleanly = why == nil && cmd.ProcessState.Success()
-	if why != nil {
-		p.err = fmt.Errorf("the worker was killed: %w", why)
+	p.exitedCleanly = killReason == nil && cmd.ProcessState.Success()
+	if killReason != nil {
+		p.err = fmt.Errorf("the worker was killed: %w", killReason)
 	} else {
 		p.err = typedError{fmt.Errorf("the worker ended (%s)", cmd.ProcessState), "worker crash"}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.err = withText(p.err, p.output.text())
+	p.err = withOutput(p.err, p.output.text())
 }
 
-// awaitExit returns when the worker is dead, or cannot be killed. Waiting for a worker that belongs to
-// another user, as behind sudo, would stop its queue for as long as it hangs.
+// awaitExit returns when the worker is dead, or should be and cannot be killed. A worker behind sudo belongs to another
+// user, and waiting for it would stop its queue for as long as it hangs.
 func (p *process) awaitExit(alive context.Context, cmd *exec.Cmd) {
 	exited := make(chan struct{})
 	go func() {
@@ -154,6 +158,7 @@ func (p *process) awaitExit(alive context.Context, cmd *exec.Cmd) {
 	}
 }
 
+// readStdout takes the worker's verdicts and its "ready", and logs all other output.
 func (p *process) readStdout(r io.Reader) {
 	lines := newLineScanner(r, maxLine)
 	ready := false
@@ -175,7 +180,8 @@ func (p *process) readStdout(r io.Reader) {
 		p.kill(errLongLine)
 		return
 	}
-	time.AfterFunc(exitWait, func() { p.kill(errClosed) }) // usually it is exiting, and its own exit code says more
+	// Without stdout the worker can give no verdict. But usually it is exiting, and its own exit code says more.
+	time.AfterFunc(exitWait, func() { p.kill(errClosed) })
 }
 
 func (p *process) readStderr(r io.Reader) {
@@ -185,7 +191,7 @@ func (p *process) readStderr(r io.Reader) {
 		switch {
 		case err != nil:
 			return
-		case continues && p.raw != nil:
+		case continues && p.raw != nil: // a part of a long line, to which logOutput would add a line break
 			_, _ = p.raw.Write(line) // a log that fails must not stop the work
 			p.keepOutput(string(line))
 		default:
@@ -211,7 +217,8 @@ func (p *process) keepOutput(text string) {
 	_, _ = p.output.Write([]byte(text))
 }
 
-// deliver gives a verdict to the call whose id it has, and reports whether there is one.
+// deliver gives a verdict to the call with its id. It returns false if resp is no verdict, or if no such call is
+// pending.
 func (p *process) deliver(resp *workerResponse) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -244,23 +251,25 @@ func (p *process) awaitReady(ctx context.Context, within time.Duration) error {
 	}
 }
 
-// roundTrip sends the calls in one line, and waits for their verdicts. If some have none, the worker is dead.
-// Then roundTrip returns those, and whether the worker has read any of the line.
-func (p *process) roundTrip(calls []*call, batch bool, timeout time.Duration) (unanswered []*call, seen bool) {
+// roundTrip sends the calls in one line, as an array if batch is set, and waits for their verdicts. After the timeout
+// it kills the worker. It returns the calls without a verdict, and if there are any, the worker is dead. wasRead says
+// whether the worker has read any part of the line.
+func (p *process) roundTrip(calls []*call, batch bool, timeout time.Duration) (unanswered []*call, wasRead bool) {
 	line := joinLine(p.registerCalls(calls), batch)
 	reason := errTimeout
 	if lower := handlercall.BatchTimeout(calls[0].ctx, timeout); batch && lower < timeout {
 		timeout = lower
 		reason = errLoweredTimeout
 	}
-	late := time.AfterFunc(timeout, func() { p.kill(reason) })
+	killTimer := time.AfterFunc(timeout, func() { p.kill(reason) })
 	written, _ := p.lines.Write(line) // fails only if it is dead
 	select {
 	case <-p.answered:
 	case <-p.exited:
 	}
-	if !late.Stop() {
-		<-p.exited // or the next line could go to a worker that is being killed
+	if !killTimer.Stop() {
+		// The timer has fired, perhaps just after the last verdict. The next line must not go to this worker.
+		<-p.exited
 	}
 	p.mu.Lock()
 	for _, c := range p.pending {
@@ -270,8 +279,8 @@ func (p *process) roundTrip(calls []*call, batch bool, timeout time.Duration) (u
 	if len(unanswered) == 0 {
 		return nil, true
 	}
-	left, _ := io.Copy(io.Discard, p.stdinReadEnd)
-	return unanswered, left < int64(written)
+	unread, _ := io.Copy(io.Discard, p.stdinReadEnd)
+	return unanswered, unread < int64(written)
 }
 
 // registerCalls makes the calls pending and returns their requests.
@@ -287,7 +296,7 @@ func (p *process) registerCalls(calls []*call) (requests [][]byte) {
 		c.unwatch = context.AfterFunc(c.ctx, func() { p.kill(cancelReason(c.ctx)) })
 		p.pending[c.id] = c
 		requests = append(requests, c.request)
-		c.request = nil // another line gets another id
+		c.request = nil // if c is sent again, it gets a new id
 	}
 	return requests
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
-// maxLine bounds a line from a worker: the largest reply in base64, and room for the rest.
+// maxLine is the longest line that a worker may print: the largest reply in base64, and 1 MiB for the other fields.
 const maxLine = maxReply/3*4 + 1<<20
 
 // workerRequest is a message as a worker gets it. docs/consume/workers.md promises that ID and Body come
@@ -53,7 +53,7 @@ func newWorkerRequest(id string, m *holdfast.Message) workerRequest {
 		ContentType: m.ContentType, ContentEncoding: m.ContentEncoding, Type: m.Type, AppID: m.AppID, Tombstone: isTombstone(m),
 	}
 	if req.Body == nil {
-		req.Body = []byte{} // nil would be null
+		req.Body = []byte{} // nil would become null in JSON
 	}
 	if !m.Timestamp.IsZero() {
 		req.Timestamp = m.Timestamp.UTC().Format(time.RFC3339)
@@ -83,16 +83,17 @@ func joinLine(requests [][]byte, batch bool) []byte {
 	return slices.Concat([]byte("["), bytes.Join(requests, []byte(",")), []byte("]\n"))
 }
 
-// workerResponse is a line from a worker. A line outside the protocol parses as a response without a verdict.
+// workerResponse is a line from a worker: its verdict for one message, or the notice that it is ready. Any other output
+// parses as a response without a verdict. docs/consume/workers.md describes the fields.
 type workerResponse struct {
 	Ready bool `json:"ready"`
 
-	ID          string  `json:"id"`
+	ID          string  `json:"id"` // that of the workerRequest
 	Verdict     string  `json:"verdict"`
 	Error       string  `json:"error"`
-	Group       string  `json:"group"`
-	After       float64 `json:"after"`
-	Reply       []byte  `json:"reply"`
+	Group       string  `json:"group"` // the worker's own name for this kind of failure
+	After       float64 `json:"after"` // the least wait after retry or busy, in seconds
+	Reply       []byte  `json:"reply"` // with ContentType and Type, the answer to a request
 	ContentType string  `json:"content_type"`
 	Type        string  `json:"type"`
 
@@ -100,34 +101,38 @@ type workerResponse struct {
 	Publications []workerPublication `json:"publish"`
 	HTTP         *httpFailure        `json:"http"`
 
-	// OwnError says that the exception of a cancelled call is more than the cancellation.
+	// OwnError says that the handler of a cancelled call has raised Exception itself, which is then more than the
+	// cancellation.
 	OwnError bool `json:"own_error"`
 
-	parseErr error // if a field has the wrong type, the others are still set
+	parseErr error // why the line is invalid; if only a field has the wrong type, the other fields are still set
 }
 
-// httpFailure is the response behind the error of a handler's HTTP client.
+// httpFailure is set if the handler has failed on an HTTP request of its own. It describes the response to that
+// request.
 type httpFailure struct {
 	Status     int    `json:"status"`
 	RetryAfter string `json:"retry_after"`
 }
 
-// programInput is a line from a [Program]: a verdict, or one of the lines that no worker sends.
+// programInput is a line from a [Program]: a verdict, or one of the lines that no worker sends. The fields that are set
+// show which kind it is. docs/consume/workers.md lists the kinds.
 type programInput struct {
 	workerResponse
 	maskRequest
 
-	Stop      bool   `json:"stop"`
-	Cancelled string `json:"cancelled"`
-	Health    string `json:"health"`
-	Checked   string `json:"checked"`
+	Stop      bool   `json:"stop"`      // asks for a graceful stop
+	Cancelled string `json:"cancelled"` // confirms the cancellation with this id
+	Health    string `json:"health"`    // asks for the sidecar's health; the answer repeats this id
+	Checked   string `json:"checked"`   // answers the health check with this id; it has failed if Error is set
 
+	// Send asks to publish Message now. The answer repeats this id.
 	Send    string            `json:"send"`
 	Message workerPublication `json:"message"`
-	Declare bool              `json:"declare"`
-	Timeout float64           `json:"timeout"`
+	Declare bool              `json:"declare"` // create the destination if it is missing
+	Timeout float64           `json:"timeout"` // in seconds
 
-	// These make a send a reply.
+	// If When is set, Message is a reply to the request whose id is in Call.
 	Call string    `json:"call"`
 	When replyTime `json:"when"`
 	Name string    `json:"name"` // of the request, for the log
@@ -149,10 +154,12 @@ func parseResponse(line []byte) workerResponse {
 	return decodeResponse(line)
 }
 
-// maxObjectsBeforeVerdict bounds the search in a long line of other output.
+// maxObjectsBeforeVerdict limits how many opening braces of a line splitResponse tries.
 const maxObjectsBeforeVerdict = 1000
 
-// splitResponse also finds a response at the end of a line, after output that had no line break.
+// splitResponse parses a line from a worker. If the worker has printed something without a line break, its verdict
+// follows on the same line. So if the line is not JSON, splitResponse looks for a JSON object at its end, and also
+// returns the output before that.
 func splitResponse(line []byte) (output []byte, resp workerResponse) {
 	resp = parseResponse(line)
 	if _, invalid := errors.AsType[*json.SyntaxError](resp.parseErr); !invalid {
@@ -173,7 +180,8 @@ func splitResponse(line []byte) (output []byte, resp workerResponse) {
 	return nil, resp
 }
 
-// cutPlainDone returns the id of {"id":"ID","verdict":"done"}, with or without spaces. Nearly every line is that.
+// cutPlainDone is a fast path that avoids the JSON decoder. Nearly every line is {"id":"ID","verdict":"done"}, with or
+// without spaces between the fields. It returns the id of such a line.
 func cutPlainDone(line []byte) (id []byte, ok bool) {
 	skip := func(token string) (found bool) {
 		line, found = bytes.CutPrefix(bytes.TrimLeft(line, " "), []byte(token))
@@ -183,6 +191,7 @@ func cutPlainDone(line []byte) (id []byte, ok bool) {
 		return nil, false
 	}
 	id, line, _ = bytes.Cut(line, []byte(`"`))
+	// Our ids have only digits and capitals. This range has no backslash, so the id needs no unescaping.
 	plain := !slices.ContainsFunc(id, func(b byte) bool { return b < '0' || b > 'Z' })
 	return id, plain && skip(",") && skip(`"verdict":`) && skip(`"done"}`) && len(line) == 0
 }
@@ -193,34 +202,38 @@ func decodeResponse(line []byte) (resp workerResponse) {
 }
 
 func decodeLine(line []byte, into any) error {
-	return json.Unmarshal(bytes.TrimPrefix(line, []byte("\ufeff")), into) // a StreamWriter of .NET may begin with this mark
+	// A StreamWriter of .NET may begin its output with a byte order mark.
+	return json.Unmarshal(bytes.TrimPrefix(line, []byte("\ufeff")), into)
 }
 
 func (resp *workerResponse) reportsOutage() bool {
 	return resp.verdict() == outage
 }
 
-// verdict is empty for an unknown word.
+// verdict returns the verdict that counts, or "" for an unknown word.
 func (resp *workerResponse) verdict() verdict {
-	if resp.wasRefused() {
+	if resp.calledBusyService() {
 		return busy
 	}
 	v, _ := parseVerdict(resp.Verdict)
 	return v
 }
 
-// wasRefused reports whether the handler has failed because a service that it calls is busy.
-func (resp *workerResponse) wasRefused() bool {
+// calledBusyService reports whether the handler has failed because its own HTTP request got a 429 or 503. That turns
+// the verdict retry into busy.
+func (resp *workerResponse) calledBusyService() bool {
 	return resp.HTTP != nil && resp.Verdict == string(retry) && verdictForStatus(resp.HTTP.Status) == busy
 }
 
-// maxWait is the longest time that a line can give. Much more would overflow.
+// maxWait is the longest delay or timeout that a line can ask for. Without a limit, a huge number would overflow a
+// Duration.
 const maxWait = 24 * time.Hour
 
 func durationOf(seconds float64) time.Duration {
 	return time.Duration(min(max(seconds, 0), maxWait.Seconds()) * float64(time.Second))
 }
 
+// failure returns an error that names the verdict v, and quotes the worker's error or stack trace.
 func (resp *workerResponse) failure(v verdict) error {
 	kind := "worker"
 	text := resp.Error
@@ -228,27 +241,27 @@ func (resp *workerResponse) failure(v verdict) error {
 		kind = cmp.Or(e.Type, kind)
 		text = cmp.Or(text, e.text())
 	}
-	var said excerpt
-	_, _ = said.Write([]byte(text))
-	return withText(typedError{fmt.Errorf("the worker said %s", v), kind}, said.text())
+	var output excerpt
+	_, _ = output.Write([]byte(text))
+	return withOutput(typedError{fmt.Errorf("the worker said %s", v), kind}, output.text())
 }
 
 // result converts the response to the handler's result for m. A response that is partly unreadable is
 // never a success.
-func (resp *workerResponse) result(m *holdfast.Message, replies bool) (*holdfast.Reply, error) {
+func (resp *workerResponse) result(m *holdfast.Message, sendsReplies bool) (*holdfast.Reply, error) {
 	v, err := parseVerdict(resp.Verdict)
 	switch err = cmp.Or(resp.parseErr, err); {
 	case err != nil:
 		return nil, retry.outcome(fmt.Errorf("the worker's answer is wrong (see docs/consume/workers.md): %w", err), 0)
-	case resp.wasRefused():
-		wait, waits := retryAfter(resp.HTTP.RetryAfter, time.Now())
-		if waits {
+	case resp.calledBusyService():
+		wait, hasRetryAfter := retryAfter(resp.HTTP.RetryAfter, time.Now())
+		if hasRetryAfter {
 			wait = max(wait, time.Millisecond) // 0 would mean that there is no header
 		}
 		return nil, busy.outcome(withStatusHint(holdfast.InGroup(resp.failure(busy), resp.Group), resp.HTTP.Status), wait)
 	case v != done:
 		return nil, v.outcome(holdfast.InGroup(resp.failure(v), resp.Group), durationOf(resp.After))
-	case !replies || m.ReplyTo == "":
+	case !sendsReplies || m.ReplyTo == "":
 		return nil, nil
 	case len(resp.Reply) > maxReply:
 		return nil, errLargeReply

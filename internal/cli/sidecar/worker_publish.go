@@ -19,15 +19,17 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
-// maxProducers bounds the open channels of a worker that takes its destinations from its messages.
+// maxProducers limits the producers that a [Publisher] keeps open, one for each destination. A worker may take its
+// destinations from its messages, and so have any number of them.
 const maxProducers = 64
 
-// publishTimeout is for each message of a verdict.
+// publishTimeout limits the time to publish one message that is attached to a verdict, or one reply.
 const publishTimeout = 30 * time.Second
 
 var errBinaryKey = errors.New("a key that is not text can only be published on Kafka")
 
-// workerPublication is a message that a worker publishes with its verdict.
+// workerPublication is a message that a worker or a program asks the sidecar to publish, usually together with its
+// verdict. It names either an exchange or a queue.
 type workerPublication struct {
 	Exchange      string            `json:"exchange"`
 	Queue         string            `json:"queue"`
@@ -39,18 +41,18 @@ type workerPublication struct {
 	CorrelationID string            `json:"correlation_id"`
 	ContentType   string            `json:"content_type"`
 	Type          string            `json:"type"`
-	Mandatory     *bool             `json:"mandatory"`  // nil means true
-	BinaryKey     bool              `json:"binary_key"` // Key stands for bytes, and must not arrive as text
+	Mandatory     *bool             `json:"mandatory"`  // fail if no queue takes it; nil means true
+	BinaryKey     bool              `json:"binary_key"` // Key is "base64:…" for bytes, which only the Kafka driver decodes
 
-	declaration.Settings
+	declaration.Settings // whether and how to create a missing destination
 }
 
-// mayBeUnrouted reports whether it is an event that needs no subscriber.
+// mayBeUnrouted reports whether the message is an event that counts as sent even if no queue is bound for it.
 func (out workerPublication) mayBeUnrouted() bool {
 	return out.Exchange != "" && out.Mandatory != nil && !*out.Mandatory
 }
 
-// declared is nil unless the destination is to be created.
+// declared returns how to create a missing destination, or nil if it must exist.
 func (out workerPublication) declared() (*holdfast.Declaration, error) {
 	if out.Exchange != "" {
 		return out.ForExchange(out.Exchange)
@@ -60,7 +62,8 @@ func (out workerPublication) declared() (*holdfast.Declaration, error) {
 
 type producerKey struct{ exchange, queue, declaration string }
 
-// Publisher sends what workers publish. It is safe for concurrent use. A nil Publisher sends nothing, for holdfast try.
+// Publisher sends the messages that workers and programs publish. It is safe for concurrent use. With a nil Publisher,
+// the messages attached to a verdict are not sent, as the command holdfast try needs it.
 type Publisher struct {
 	// BinaryKeys says that the broker takes keys that are not text. Set it before the first message.
 	BinaryKeys bool
@@ -71,12 +74,12 @@ type Publisher struct {
 	producers map[producerKey]*holdfast.Producer
 }
 
-// NewPublisher opens nothing before the first message.
+// NewPublisher returns a Publisher that opens a producer for each destination when it is first used.
 func NewPublisher(b broker.Publisher) *Publisher {
 	return &Publisher{broker: b, producers: map[producerKey]*holdfast.Producer{}}
 }
 
-// Close leaves the broker open.
+// Close closes the producers, and leaves the broker open.
 func (p *Publisher) Close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -85,7 +88,8 @@ func (p *Publisher) Close() {
 	}
 }
 
-// publish sends the messages in order, and returns the handler's error unless all are confirmed.
+// publish sends the messages attached to the verdict for received, in order. It returns nil if the broker has confirmed
+// them all, and otherwise the handler's error, which makes received run again.
 func (p *Publisher) publish(ctx context.Context, received *holdfast.Message, all []workerPublication) error {
 	if p == nil || len(all) == 0 {
 		return nil
@@ -93,7 +97,9 @@ func (p *Publisher) publish(ctx context.Context, received *holdfast.Message, all
 	if !dlqformat.IsKafkaRecord(received.Headers) && slices.ContainsFunc(all, func(out workerPublication) bool { return out.BinaryKey }) {
 		return retry.outcome(typedError{errBinaryKey, "publish"}, 0)
 	}
-	memo := new(handlercall.Memo) // that of a batch knows no message
+	// Some brokers drop a publication that a retry repeats. For that, the producer derives an id from the received message,
+	// which it finds in the context's memo. This is a new memo, because that of a batch has no message.
+	memo := new(handlercall.Memo)
 	memo.Begin(received)
 	ctx = handlercall.WithMemo(ctx, memo)
 	source := sourceDigest(received)
@@ -112,7 +118,7 @@ func (p *Publisher) publish(ctx context.Context, received *holdfast.Message, all
 	return nil
 }
 
-// send tries until ctx ends.
+// send publishes one message. It keeps trying while the broker is away, until ctx ends.
 func (p *Publisher) send(ctx context.Context, out workerPublication) error {
 	producer, kept, err := p.producerFor(out)
 	if err != nil {
@@ -128,6 +134,8 @@ func (p *Publisher) send(ctx context.Context, out workerPublication) error {
 	return err
 }
 
+// producerFor returns a producer for the destination of out. If kept is false, maxProducers are open already, and the
+// caller must close this one.
 func (p *Publisher) producerFor(out workerPublication) (producer *holdfast.Producer, kept bool, err error) {
 	declared, err := out.declared()
 	if err != nil {
@@ -152,6 +160,7 @@ func (p *Publisher) producerFor(out workerPublication) (producer *holdfast.Produ
 	return producer, true, nil
 }
 
+// message builds the message to publish. It adds the trace fields, unless the worker has set a trace of its own.
 func (out workerPublication) message(trace map[string]string) *holdfast.Message {
 	headers := map[string]any{}
 	if out.Headers["traceparent"] == "" {
@@ -168,7 +177,8 @@ func (out workerPublication) message(trace map[string]string) *holdfast.Message 
 	}
 }
 
-// sourceDigest is empty for a message without an id. It includes the body, because some producers give many messages one id.
+// sourceDigest identifies a received message for derivedID, and is empty if the message has no id. It includes the
+// body, because some producers give many messages the same id.
 func sourceDigest(m *holdfast.Message) string {
 	id := inbox.Of(m).Message
 	if id == "" {
@@ -177,13 +187,15 @@ func sourceDigest(m *holdfast.Message) string {
 	return fmt.Sprintf("%q %q %x", m.Origin.Queue, id, sha256.Sum256(m.Body))
 }
 
-// derivedID is a UUID that is the same in each attempt, so the next service's inbox recognizes a repeat.
+// derivedID returns the default id of a publication, given its position in the verdict's list. It is a UUID that is the
+// same in each attempt, so that the receiving service can recognize a duplicate. It is empty if source is, and the
+// message then gets a random id.
 func (out workerPublication) derivedID(source string, position int) string {
 	if source == "" {
 		return ""
 	}
 	b := sha256.Sum256(fmt.Appendf(nil, "%s %d %q", source, position, []string{out.Exchange, out.Queue, out.Key, out.Type, out.OrderingKey}))
 	b[6] = b[6]&0x0f | 0x80 // version 8 of RFC 9562
-	b[8] = b[8]&0x3f | 0x80
+	b[8] = b[8]&0x3f | 0x80 // the variant of RFC 9562
 	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:16])
 }

@@ -1,7 +1,9 @@
 package sidecar
 
-// One failure can break a worker for all later messages, as when it leaves a transaction open. Only a new process tells that
-// from a run of bad messages.
+// One failure can break a worker for all later messages, as when it leaves a transaction open. From outside, that looks
+// like a run of bad messages, and only trying a new process tells them apart. So mustReplace replaces a worker that
+// keeps failing. If the messages are at fault, replacements only slow the queue down, so a replacementBudget limits the
+// time that they take.
 
 import (
 	"hash/maphash"
@@ -12,41 +14,48 @@ import (
 )
 
 const (
-	// A worker is replaced after maxFailuresInRow different messages have failed. From lateAttempt on, a message does not run
-	// right after another's failure: messages that failed together come back together, and would be parked together.
+	// maxFailuresInRow is how many different messages must fail in a row before a worker may be broken.
 	maxFailuresInRow = 3
-	lateAttempt      = 3
 
-	// Replacements that do not help may take replacementBurst at once, and then one part in replacementShare of the time.
+	// From its attempt number lateAttempt on, a message gets a new worker if the current one has just failed on another.
+	// Messages that failed together come back together. One of them could break the worker each time, until all are parked.
+	lateAttempt = 3
+
+	// Replacements that do not help may take replacementBurst in a row, and after that 1/replacementShare of the time.
 	replacementBurst = 2 * time.Second
 	replacementShare = 20
-	maxChargedStart  = 3 * time.Second
 
-	// Once a new worker has done what an old one failed on, late attempts need no budget for that long.
+	// A slow start counts only as maxChargedStart, so that even such a worker can be replaced once a minute.
+	maxChargedStart = 3 * time.Second
+
+	// If a replacement succeeds with a message that has failed before, replacing evidently helps. For curedLasts after
+	// that, late attempts get a new worker even if the budget is used up.
 	curedLasts = 10 * time.Minute
 )
 
 var identitySeed = maphash.MakeSeed()
 
+// identity hashes the message's id and body, to recognize the message when it is retried. The factor keeps the two
+// hashes from cancelling out if id and body are equal.
 func (c *call) identity() uint64 {
 	return maphash.String(identitySeed, c.message.ID) ^ maphash.Bytes(identitySeed, c.message.Body)*3
 }
 
-// processAnswers is what one worker has answered, or a program for one of its queues.
+// processAnswers summarizes the verdicts of one worker, or those of a [Program] for one of its queues.
 type processAnswers struct {
-	count           int
-	firstSucceeded  bool
-	curedRetry      bool     // it has succeeded on a message that had failed before
-	lastFailed      bool     // with any verdict
-	failedOtherwise bool     // since its last success, it has given another verdict than park and malformed
-	failedInRow     []uint64 // the messages that it has asked to retry since its last success, up to maxFailuresInRow
+	count              int
+	firstSucceeded     bool     // its first verdict was done
+	curedRetry         bool     // it has succeeded on a message that had failed before
+	lastFailed         bool     // its last verdict was not done
+	failedBeyondPoison bool     // since its last success, it has given a verdict other than park and malformed
+	failedInRow        []uint64 // identities of the messages that got retry since its last success, up to maxFailuresInRow
 }
 
 func (a *processAnswers) add(c *call, resp *workerResponse) {
 	v := resp.verdict()
 	a.count++
 	a.lastFailed = v != done
-	a.failedOtherwise = a.lastFailed && (a.failedOtherwise || v != park && v != malformed)
+	a.failedBeyondPoison = a.lastFailed && (a.failedBeyondPoison || v != park && v != malformed)
 	switch {
 	case v == done:
 		a.firstSucceeded = a.firstSucceeded || a.count == 1
@@ -57,24 +66,31 @@ func (a *processAnswers) add(c *call, resp *workerResponse) {
 	}
 }
 
+// mayBeBrokenFor reports whether the process has failed often enough that c should not be given to it.
 func (a *processAnswers) mayBeBrokenFor(c *call) bool {
 	othersFailed := slices.ContainsFunc(a.failedInRow, func(id uint64) bool { return id != c.identity() })
 	return len(a.failedInRow) == maxFailuresInRow || othersFailed && c.message.Attempt >= lateAttempt
 }
 
-// maySpoilProbe reports whether c is the brake's probe, and a failure since the last success may have broken the worker.
-// Where the brake ignores poison, a start for each such message would delay the good ones behind it.
+// maySpoilProbe reports whether c needs a new worker because it is the brake's probe. The brake pauses the consumer
+// when most messages fail, and then tries single messages. A worker that an earlier failure has broken would fail them
+// all. The caller has checked that the last verdict was a failure.
+//
+// Poison messages (the verdicts park and malformed) are the exception if the brake ignores them. A start for each would
+// delay the good messages behind them.
 func (a *processAnswers) maySpoilProbe(c *call) bool {
 	probe, isProbe := handlercall.BrakeProbeOf(c.ctx)
-	return isProbe && (a.failedOtherwise || !probe.IgnoresPoison)
+	return isProbe && (a.failedBeyondPoison || !probe.IgnoresPoison)
 }
 
-// replacementBudget keeps a run of bad messages from costing a start each.
+// replacementBudget keeps a run of bad messages from costing a process start each. A replacement that has not helped is
+// charged replacementShare times the duration of its start. That debt runs down with the clock, and no replacement is
+// allowed while it is too large.
 type replacementBudget struct {
-	replacedAt time.Time     // zero once the new worker is ready
-	lastCost   time.Duration // not yet charged
-	curedAt    time.Time
-	paidUntil  time.Time
+	replacedAt time.Time     // when the current replacement began; zero once the new worker is ready
+	lastCost   time.Duration // how long the last replacement took; zero once chargeAndAllow has dealt with it
+	curedAt    time.Time     // see curedLasts
+	paidUntil  time.Time     // when the debt will have run down
 }
 
 func (b *replacementBudget) workerIsReady(now time.Time) {
@@ -84,8 +100,8 @@ func (b *replacementBudget) workerIsReady(now time.Time) {
 	}
 }
 
-// allows charges the last replacement, unless it has helped.
-func (b *replacementBudget) allows(lastHelped bool, now time.Time) bool {
+// chargeAndAllow charges the last replacement, unless that has helped, and reports whether there is room for another.
+func (b *replacementBudget) chargeAndAllow(lastHelped bool, now time.Time) bool {
 	if b.paidUntil.Before(now) {
 		b.paidUntil = now
 	}
@@ -96,7 +112,8 @@ func (b *replacementBudget) allows(lastHelped bool, now time.Time) bool {
 	return b.paidUntil.Sub(now) <= replacementShare*replacementBurst
 }
 
-// mustReplace reports whether these calls need a new worker.
+// mustReplace reports whether p must be replaced before these calls run. If so, it records that the replacement has
+// begun.
 func (slot *workerSlot) mustReplace(p *process, calls []*call) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -105,15 +122,15 @@ func (slot *workerSlot) mustReplace(p *process, calls []*call) bool {
 		return false
 	}
 	now := time.Now()
-	probe := slices.ContainsFunc(calls, answers.maySpoilProbe)
-	if answers.curedRetry && slot.budget.lastCost > 0 {
+	spoilsProbe := slices.ContainsFunc(calls, answers.maySpoilProbe)
+	if answers.curedRetry && slot.budget.lastCost > 0 { // the second test says that p is itself a replacement
 		slot.budget.curedAt = now
 	}
-	late := slices.ContainsFunc(calls, func(c *call) bool { return c.message.Attempt >= lateAttempt })
-	replace := probe
-	if !probe && slices.ContainsFunc(calls, answers.mayBeBrokenFor) {
-		affordable := slot.budget.allows(answers.firstSucceeded || answers.curedRetry, now)
-		replace = affordable || late && now.Sub(slot.budget.curedAt) < curedLasts
+	hasLateAttempt := slices.ContainsFunc(calls, func(c *call) bool { return c.message.Attempt >= lateAttempt })
+	replace := spoilsProbe
+	if !spoilsProbe && slices.ContainsFunc(calls, answers.mayBeBrokenFor) {
+		affordable := slot.budget.chargeAndAllow(answers.firstSucceeded || answers.curedRetry, now)
+		replace = affordable || hasLateAttempt && now.Sub(slot.budget.curedAt) < curedLasts
 	}
 	if replace {
 		slot.budget.replacedAt = now

@@ -61,7 +61,7 @@ func TestReplacements_are_rare_unless_they_help(t *testing.T) {
 		now := time.Unix(1_700_000_000, 0)
 		replaced := 0
 		for range 100 { // seconds, which is also how long a start takes
-			if budget.allows(helped, now) {
+			if budget.chargeAndAllow(helped, now) {
 				replaced++
 				budget.replacedAt = now
 			}

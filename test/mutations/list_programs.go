@@ -28,7 +28,7 @@ var programMutations = []mutation{
 	{
 		name: "hung-call-frees-slot", part: sidecar,
 		harm: "A call that hangs gives up its slot, so threads pile up.",
-		file: "internal/cli/sidecar/program_invocation.go",
+		file: "internal/cli/sidecar/program_cancel.go",
 		from: "if !p.cfg.AnswersEveryCall {",
 		to:   "if true {",
 		pkg:  "internal/cli/sidecar", test: "TestProgram_a_hung_call_keeps_its_slot_and_is_not_live",
@@ -36,7 +36,7 @@ var programMutations = []mutation{
 	{
 		name: "slow-call-repeats", part: sidecar,
 		harm: "It retries a message whose slow call is about to succeed.",
-		file: "internal/cli/sidecar/program_invocation.go",
+		file: "internal/cli/sidecar/program_cancel.go",
 		from: "hangsAfter = min(",
 		to:   "_ = min(",
 		pkg:  "internal/cli/sidecar", test: "TestProgram_a_slow_call_runs_once_and_its_success_counts",
@@ -52,7 +52,7 @@ var programMutations = []mutation{
 	{
 		name: "timeout-kills-other-queue", part: sidecar,
 		harm: "One queue's timeout kills a program that works for another.",
-		file: "internal/cli/sidecar/program_invocation.go",
+		file: "internal/cli/sidecar/program_cancel.go",
 		from: "p.untilOthersAreLate(inv) + ",
 		to:   "",
 		pkg:  "internal/cli/sidecar", test: "TestProgram_a_timeout_waits_for_another_queues_work",

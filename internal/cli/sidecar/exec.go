@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -59,7 +60,7 @@ type command struct {
 
 func (c *command) handle(ctx context.Context, m *holdfast.Message) (*holdfast.Reply, error) {
 	cmd := exec.CommandContext(ctx, "sh", "-c", c.cfg.Command)
-	cmd.Env = append(c.env[:len(c.env):len(c.env)], messageEnv(m)...)
+	cmd.Env = append(slices.Clip(c.env), messageEnv(m)...) // concurrent calls share c.env
 	for name, value := range traceOf(ctx) {
 		cmd.Env = append(cmd.Env, envName(name)+"="+value)
 	}
@@ -68,7 +69,7 @@ func (c *command) handle(ctx context.Context, m *holdfast.Message) (*holdfast.Re
 	killGroup(cmd)
 	var stderr excerpt
 	cmd.Stderr = &stderr
-	var stdout *limitedBuffer
+	var stdout *limitedBuffer // nil unless a reply is wanted
 	if c.cfg.Reply && m.ReplyTo != "" {
 		stdout = &limitedBuffer{max: maxReply}
 		cmd.Stdout = stdout
@@ -101,11 +102,13 @@ func (c *command) exitOutcome(ctx context.Context, err error, stderr string) err
 		// The shell did not start: it is missing, or the system has run out of memory or processes.
 		return holdfast.Await(hold.outcome(err, 0), c.probe)
 	case !exit.Exited():
-		return retry.outcome(withOutput(typedError{fmt.Errorf("the command ended by a signal (%s)", exit.ProcessState), "signal"}, stderr), 0)
+		bySignal := typedError{fmt.Errorf("the command ended by a signal (%s)", exit.ProcessState), "signal"}
+		return retry.outcome(withOutput(bySignal, stderr), 0)
 	}
 	code := exit.ExitCode()
-	failed := verdictForExitCode(code).outcome(withOutput(typedError{fmt.Errorf("the command ended with exit code %d", code), fmt.Sprintf("exit %d", code)}, stderr), 0)
-	if code == 126 || code == 127 {
+	withCode := typedError{fmt.Errorf("the command ended with exit code %d", code), fmt.Sprintf("exit %d", code)}
+	failed := verdictForExitCode(code).outcome(withOutput(withCode, stderr), 0)
+	if code == exitNotExecutable || code == exitNotFound {
 		return holdfast.Await(failed, c.probe)
 	}
 	return failed

@@ -82,7 +82,9 @@ func (l *checkLimiter) check(ctx context.Context) error {
 	}
 	asked := time.Now()
 	c, nextPass := l.joinOrBeginCheck()
-	for _, deadline := range []time.Time{c.began.Add(healthTimeout), asked.Add(slowCheckWait)} {
+	usualDeadline := c.began.Add(healthTimeout)
+	slowDeadline := asked.Add(slowCheckWait)
+	for _, deadline := range []time.Time{usualDeadline, slowDeadline} {
 		select {
 		case <-c.ended:
 			return c.err
@@ -96,7 +98,7 @@ func (l *checkLimiter) check(ctx context.Context) error {
 			return errCheckUnanswered
 		}
 	}
-	return nil
+	return nil // there is no answer yet, but the service is only slow
 }
 
 // hasJustPassedLate lets a late pass answer the callers that come just after it. Those who waited for it have given up.
@@ -123,8 +125,11 @@ func (l *checkLimiter) joinOrBeginCheck() (_ *openCheck, nextPass <-chan struct{
 	if l.nextPass == nil {
 		l.nextPass = make(chan struct{})
 	}
-	if n := len(l.open); n > len(nextCheckAfter) || n > 0 && time.Since(l.open[n-1].began) < nextCheckAfter[n-1] {
-		return l.open[n-1], l.nextPass
+	if n := len(l.open); n > 0 {
+		atLimit := n > len(nextCheckAfter)
+		if atLimit || time.Since(l.open[n-1].began) < nextCheckAfter[n-1] {
+			return l.open[n-1], l.nextPass
+		}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	c := &openCheck{began: time.Now(), abandon: cancel, ended: make(chan struct{})}
@@ -144,10 +149,10 @@ func (l *checkLimiter) end(c *openCheck, err error) {
 	c.err = err
 	close(c.ended)
 	i := slices.Index(l.open, c)
-	if i < 0 {
+	if i < 0 { // it was abandoned
 		return
 	}
-	first := i
+	firstToDrop := i // the checks from here up to c leave l.open
 	l.latePass.at = time.Time{}
 	switch {
 	case err != nil:
@@ -155,13 +160,13 @@ func (l *checkLimiter) end(c *openCheck, err error) {
 			earlier.outdated = true
 		}
 	case !c.outdated:
-		first = 0
+		firstToDrop = 0
 		l.notePassLocked(c)
 	}
-	for _, earlier := range l.open[first:i] {
+	for _, earlier := range l.open[firstToDrop:i] {
 		earlier.abandon()
 	}
-	l.open = slices.Delete(l.open, first, i+1)
+	l.open = slices.Delete(l.open, firstToDrop, i+1)
 }
 
 func (l *checkLimiter) notePassLocked(c *openCheck) {

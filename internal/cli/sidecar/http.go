@@ -5,30 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"regexp"
-	"strings"
 	"sync/atomic"
-	"time"
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/internal/connection/address"
-)
-
-const (
-	// maxReply bounds a reply, which is kept in memory.
-	maxReply = 16 << 20
-
-	// maxDrain is how much of an unused response body is read, so that its connection can be used again.
-	maxDrain = 64 << 10
-
-	// drainTime limits the time for that read, because some responses never end.
-	drainTime = time.Second
-
-	// maxErrorBody is how much of a failure's response is read, to quote its beginning and its end in the error.
-	maxErrorBody = 1 << 20
 )
 
 // HTTPConfig says where messages are posted.
@@ -129,17 +112,6 @@ func (e *endpoint) handle(ctx context.Context, m *holdfast.Message) (*holdfast.R
 	return e.readResponse(ctx, m, resp)
 }
 
-// drainAndClose reads the rest of a response, so that its connection can be used again, and gives up on one that
-// does not end.
-func drainAndClose(resp *http.Response, cancel context.CancelFunc) {
-	if resp.Body == http.NoBody {
-		return
-	}
-	defer time.AfterFunc(drainTime, cancel).Stop()
-	_, _ = io.CopyN(io.Discard, resp.Body, maxDrain)
-	_ = resp.Body.Close()
-}
-
 // noResponseError returns the error for a message that was sent and got no response. If we have stopped waiting, that
 // is an ordinary retry. Otherwise the connection has broken, and the message is suspected of crashing the service.
 func (e *endpoint) noResponseError(ctx context.Context, err error) error {
@@ -173,55 +145,6 @@ func (e *endpoint) ping(ctx context.Context) error {
 	return nil
 }
 
-// outcomeOf turns a response into the handler's error, which is nil for the verdict done. The header Holdfast-Verdict
-// overrides the status. After a gateway error without that header, the next call pings first.
-func (e *endpoint) outcomeOf(resp *http.Response) error {
-	v, verdictHeader := verdictForStatus(resp.StatusCode), resp.Header.Get("Holdfast-Verdict")
-	if verdictHeader != "" {
-		var err error
-		if v, err = parseVerdict(verdictHeader); err != nil {
-			// Retry, even with a 2xx: the service may have meant a failure, and "done" would lose the message.
-			return retry.outcome(fmt.Errorf("the header Holdfast-Verdict: %w", err), 0)
-		}
-	} else if isGatewayStatus(resp.StatusCode) {
-		e.needsPing.Store(true)
-	}
-	if v == done {
-		return nil
-	}
-	err := holdfast.InGroup(e.statusError(resp), resp.Header.Get("Holdfast-Group"))
-	if verdictHeader == "" || resp.StatusCode == http.StatusTooManyRequests {
-		err = withStatusHint(err, resp.StatusCode)
-	}
-	wait, hasRetryAfter := retryAfter(resp.Header.Get("Retry-After"), time.Now())
-	switch {
-	case v != busy:
-	case hasRetryAfter:
-		wait = max(wait, time.Millisecond) // 0 would mean that there is no header
-	case verdictHeader == "" && e.holdsRefused:
-		v = hold
-	}
-	return v.outcome(err, wait)
-}
-
-// readResponse returns the handler's result: the reply if m asks for one, or the error for the response's verdict.
-func (e *endpoint) readResponse(ctx context.Context, m *holdfast.Message, resp *http.Response) (*holdfast.Reply, error) {
-	if err := e.outcomeOf(resp); err != nil {
-		return nil, err
-	}
-	if !e.reply || m.ReplyTo == "" {
-		return nil, nil
-	}
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxReply+1))
-	switch {
-	case err != nil:
-		return nil, e.noResponseError(ctx, fmt.Errorf("the reply: %w", err))
-	case len(body) > maxReply:
-		return nil, errLargeReply
-	}
-	return &holdfast.Reply{Body: body, ContentType: resp.Header.Get("Content-Type"), Type: resp.Header.Get("Holdfast-Type")}, nil
-}
-
 // requestError says why a request got no response, without the URL, which may carry a token.
 func requestError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
@@ -236,62 +159,4 @@ func withoutURL(err error) error {
 		return withURL.Err
 	}
 	return err
-}
-
-// statusError returns an error with the response's status and an excerpt of its body.
-func (e *endpoint) statusError(resp *http.Response) error {
-	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorBody))
-	if e.token != "" { // a framework's debug page may quote the request's headers, with the token
-		text = bytes.ReplaceAll(text, []byte(e.token), []byte("[hidden]"))
-	}
-	var body excerpt
-	_, _ = body.Write(text)
-	status := strings.TrimSpace(fmt.Sprintf("HTTP %d %s", resp.StatusCode, http.StatusText(resp.StatusCode)))
-	return withOutput(typedError{errors.New(status), fmt.Sprintf("HTTP %d", resp.StatusCode)}, body.text())
-}
-
-// setHeaders describes m in request headers. It leaves out fields that HTTP cannot carry, such as a
-// control character in a value or a space in a name: the request would be refused for ever.
-func setHeaders(h http.Header, m *holdfast.Message) {
-	set := func(name, value string) {
-		if validName(name) && validValue(value) {
-			h.Set(name, value)
-		}
-	}
-	set("User-Agent", "holdfast")
-	if m.ContentType != "" {
-		set("Content-Type", m.ContentType)
-	}
-	if m.ContentEncoding != "" {
-		set("Content-Encoding", m.ContentEncoding)
-	}
-	for _, f := range metadataOf(m) {
-		set("Holdfast-"+f.name, f.value)
-	}
-	for _, f := range cloudEventHeaders(m) {
-		set(f.name, f.value)
-	}
-	for _, f := range headersOf(m, survivesHTTP) {
-		set("Holdfast-Header-"+f.name, f.value)
-	}
-	describeBody(h, m.Body)
-}
-
-// validName reports whether s is a token of RFC 9110.
-func validName(s string) bool {
-	return s != "" && strings.IndexFunc(s, func(r rune) bool {
-		isAlphanumeric := r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9'
-		return !isAlphanumeric && !strings.ContainsRune("!#$%&'*+-.^_`|~", r)
-	}) < 0
-}
-
-// validValue reports whether s has no control character but the tab.
-func validValue(s string) bool {
-	return strings.IndexFunc(s, func(r rune) bool { return r < ' ' && r != '\t' || r == 0x7f }) < 0
-}
-
-// survivesHTTP reports whether an HTTP header can carry value. HTTP would trim a value of only spaces and tabs to
-// nothing, and such a value may be binary data, such as the single byte 9.
-func survivesHTTP(value string) bool {
-	return validValue(value) && (value == "" || strings.Trim(value, " \t") != "")
 }

@@ -56,7 +56,7 @@ func withoutCharset(encoding string) string {
 // count. Nor does a number or a quoted word, which may be plain text.
 func isMeantAsJSON(body []byte) bool {
 	text := bytes.TrimSpace(bytes.TrimPrefix(body, byteOrderMark))
-	if len(text) == 0 || text[0] != '{' && text[0] != '[' {
+	if !bytes.HasPrefix(text, []byte("{")) && !bytes.HasPrefix(text, []byte("[")) {
 		return false
 	}
 	if json.Valid(text) {

@@ -99,7 +99,11 @@ func textAt(tree any, path string) (text string) {
 	for name, value := range members {
 		if strings.EqualFold(name, path) {
 			text = max(text, keyText(value))
-		} else if n := len(name); n < len(path) && path[n] == '.' && strings.EqualFold(name, path[:n]) {
+			continue
+		}
+		n := len(name)
+		beginsPath := n < len(path) && path[n] == '.' && strings.EqualFold(name, path[:n])
+		if beginsPath {
 			text = max(text, textAt(value, path[n+1:]))
 		}
 	}

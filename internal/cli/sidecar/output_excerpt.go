@@ -1,6 +1,7 @@
 package sidecar
 
 import (
+	"fmt"
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
@@ -20,14 +21,24 @@ const (
 type excerpt struct{ head, tail []byte }
 
 func (e *excerpt) Write(p []byte) (int, error) {
-	room := min(maxEnd-len(e.head), len(p))
-	e.head = append(e.head, p[:room]...)
-	e.tail = append(e.tail, p[max(len(p)-maxEnd, room):]...)
-	e.tail = e.tail[max(len(e.tail)-maxEnd, 0):]
+	toHead := min(maxEnd-len(e.head), len(p))
+	e.head = append(e.head, p[:toHead]...)
+	e.tail = append(e.tail, lastBytes(p[toHead:], maxEnd)...)
+	e.tail = lastBytes(e.tail, maxEnd)
 	return len(p), nil
 }
+
+func lastBytes(b []byte, n int) []byte { return b[max(len(b)-n, 0):] }
 
 // text returns both ends together, as valid UTF-8.
 func (e *excerpt) text() string {
 	return strings.TrimSpace(strings.ToValidUTF8(string(e.head)+string(e.tail), "\ufffd"))
+}
+
+// withOutput appends the service's output to err, shortened to maxText.
+func withOutput(err error, text string) error {
+	if text == "" {
+		return err
+	}
+	return fmt.Errorf("%w: %s", err, fingerprint.ShortenOutput(err.Error()+": ", text, maxText))
 }

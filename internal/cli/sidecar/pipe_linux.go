@@ -32,8 +32,10 @@ func (p rawPipe) Read(b []byte) (int, error) {
 }
 
 func (p rawPipe) Write(b []byte) (written int, err error) {
-	for n := 0; written < len(b) && err == nil; written += n {
+	for written < len(b) && err == nil {
+		var n int
 		n, err = transfer(p.conn.Write, syscall.SYS_WRITE, b[written:])
+		written += n
 	}
 	return written, err
 }
@@ -44,10 +46,12 @@ func transfer(whenReady func(func(fd uintptr) bool) error, trap uintptr, b []byt
 	var n uintptr
 	var errno syscall.Errno
 	err := whenReady(func(fd uintptr) bool {
-		for errno = syscall.EINTR; errno == syscall.EINTR; {
+		for {
 			n, _, errno = syscall.RawSyscall(trap, fd, uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)))
+			if errno != syscall.EINTR {
+				return errno != syscall.EAGAIN // false makes whenReady wait for the pipe, and call again
+			}
 		}
-		return errno != syscall.EAGAIN
 	})
 	switch {
 	case err != nil:

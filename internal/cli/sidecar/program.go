@@ -14,9 +14,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
 )
 
-// stuckAfter is how long a program may take to confirm a cancellation. After that it counts as stuck, and is ended.
-const stuckAfter = 10 * time.Second
-
 // The reasons for which a [Program] ends.
 var (
 	ErrProgramEnded = errors.New("the program has ended")
@@ -110,38 +107,6 @@ func (p *Program) Start(cfg ProgramConfig) (finish func()) {
 		case <-time.After(exitWait): // the program no longer reads
 		}
 	}
-}
-
-// read dispatches each line from the program, until the input ends.
-func (p *Program) read() {
-	for p.input.Scan() {
-		switch in := parseProgramInput(p.input.Bytes()); {
-		case in.Stop:
-			p.cfg.Stop()
-		case in.Cancelled != "":
-			p.confirmCancel(in)
-		case in.Verdict != "":
-			p.deliver(&in.workerResponse)
-		case in.Send != "" && in.When != "":
-			p.sender.beginReply(in, p.reply)
-		case in.Send != "":
-			p.sender.begin(in)
-		case in.Health != "":
-			p.send(healthLine{in.Health, p.cfg.Health()})
-		case in.Checked != "":
-			p.endCheck(in.Checked, in)
-		case in.Mask != "":
-			p.mask(&in.maskRequest)
-		}
-	}
-	p.End(cmp.Or(p.inputError(), ErrProgramEnded))
-}
-
-func (p *Program) inputError() error {
-	if errors.Is(p.input.Err(), bufio.ErrTooLong) {
-		return ErrLineTooLong
-	}
-	return p.input.Err()
 }
 
 // write writes the unsent lines whenever there are some, and once more when ctx ends. It has its own goroutine so that

@@ -106,7 +106,7 @@ func (h *checkHistory) add(err error, deadConnection, hangs bool) (why string) {
 	return why
 }
 
-func (h *checkHistory) view() (broken string, deadConnection bool) {
+func (h *checkHistory) state() (broken string, deadConnection bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.broken, h.deadConnection

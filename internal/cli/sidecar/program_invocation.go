@@ -2,7 +2,6 @@ package sidecar
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,14 +9,6 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
-)
-
-// A cancelled call gets its timeout once more to end, within these bounds. After that, it hangs.
-const (
-	// After its cancellation, an invocation gets the queue's timeout once more to end, within these bounds. If it still
-	// runs then, it counts as hung.
-	minHangsAfter = 15 * time.Second
-	maxHangsAfter = time.Minute
 )
 
 // invocation is one run of a program's handler, with one message or a batch. It takes up one of its queue's slots until
@@ -56,7 +47,7 @@ func (p *Program) roundTrip(q *ProgramQueue, calls []*call, timeout time.Duratio
 	if inv == nil {
 		<-q.slots
 		for _, c := range calls {
-			c.result <- callResult{}
+			c.result <- callResult{} // it was not sent, and its handler finds out why
 		}
 		return
 	}
@@ -137,108 +128,6 @@ func (c pendingCall) giveResult(resp *workerResponse) {
 	}
 }
 
-// cancel asks the program to cancel an invocation, and waits for that to end. It gives up on one that hangs, and lets
-// it run on: ending the program would interrupt all its other messages.
-func (p *Program) cancel(ctx context.Context, inv *invocation, why error) {
-	confirmed := make(chan struct{})
-	p.mu.Lock()
-	inv.cancelled = why
-	inv.confirm = func() { close(confirmed) }
-	p.cancels[inv.ids[0]] = inv
-	p.sendLocked(fmt.Appendf(nil, `{"cancel":%q}`, inv.ids[0]))
-	p.mu.Unlock()
-	defer p.abandon(inv)
-	if errors.Is(why, context.Canceled) { // the sidecar stops, and its grace period is over
-		return
-	}
-	// The wait has its own goroutine, because a hang must be noticed even if ctx ends first.
-	waited := make(chan struct{})
-	go func() {
-		hangs := p.awaitCancelled(inv, confirmed)
-		close(waited)
-		if hangs && p.cfg.AnswersEveryCall {
-			inv.queue.liveness.watchHungCall(inv.answered)
-		}
-	}()
-	select {
-	case <-waited:
-	case <-ctx.Done():
-	}
-	// If the consumer's own timeout has ended ctx, the consumer waits only a little longer for its handler.
-	if ctx.Err() != nil && errors.Is(cancelReason(ctx), errTimeout) {
-		select {
-		case <-waited:
-		case <-time.After(exitWait):
-		}
-	}
-}
-
-// awaitCancelled first waits for the program to confirm the cancellation, and ends a program that does not. Then it
-// waits for the invocation to end, and reports whether that hangs instead.
-func (p *Program) awaitCancelled(inv *invocation, confirmed <-chan struct{}) (hangs bool) {
-	select {
-	case <-confirmed:
-	case <-inv.answered:
-	case <-p.ended:
-	case <-time.After(p.untilOthersAreLate(inv) + stuckAfter):
-		p.End(ErrProgramStuck)
-	}
-	hangsAfter := exitWait
-	if p.cfg.AnswersEveryCall {
-		hangsAfter = min(max(inv.queue.cfg.Timeout, minHangsAfter), maxHangsAfter)
-	}
-	select {
-	case <-inv.answered:
-	case <-p.ended:
-	case <-time.After(hangsAfter):
-		return true
-	}
-	return false
-}
-
-// untilOthersAreLate returns the time until all running invocations of other queues have reached their timeouts. Until
-// then, one of them may be blocking the program's event loop with legitimate work.
-func (p *Program) untilOthersAreLate(inv *invocation) (longest time.Duration) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, c := range p.pending {
-		if c.invocation.queue != inv.queue {
-			longest = max(longest, time.Until(c.invocation.deadline))
-		}
-	}
-	return longest
-}
-
-// abandon stops waiting for a cancelled invocation, and gives a result to each of its calls that has no verdict. If the
-// program has ended, they get none, so that their messages count a crash.
-func (p *Program) abandon(inv *invocation) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	delete(p.cancels, inv.ids[0])
-	if p.err != nil {
-		return
-	}
-	inv.abandoned = true
-	for _, id := range inv.ids {
-		if c, isPending := p.pending[id]; isPending {
-			c.giveResult(&workerResponse{})
-		}
-		if !p.cfg.AnswersEveryCall { // no verdict will come to free the slot
-			p.finishLocked(id, nil)
-		}
-	}
-}
-
-func (p *Program) confirmCancel(resp *programInput) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if inv := p.cancels[resp.Cancelled]; inv != nil {
-		inv.stack = resp.Exception
-		inv.confirm()
-		delete(p.cancels, resp.Cancelled)
-	}
-}
-
 // earlierCall looks for an invocation that is still running with the message m, as after a timeout or a reconnect.
 // ended is nil if there is none.
 //
@@ -248,7 +137,11 @@ func (p *Program) earlierCall(q *ProgramQueue, m *holdfast.Message) (ended <-cha
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, c := range p.pending {
-		if c.invocation.queue == q && c.message.ID == m.ID && (m.ID != "" || c.invocation.cancelled != nil) && bytes.Equal(c.message.Body, m.Body) {
+		if c.invocation.queue != q || c.message.ID != m.ID {
+			continue
+		}
+		mayBeSame := m.ID != "" || c.invocation.cancelled != nil
+		if mayBeSame && bytes.Equal(c.message.Body, m.Body) {
 			return c.invocation.answered, c.invocation.abandoned
 		}
 	}

@@ -49,7 +49,7 @@ type programLiveness struct {
 // reason returns why the program needs a restart, or "". A long run of failures only suggests that, so it does not
 // count here if the queue has a health check.
 func (l *programLiveness) reason() string {
-	checkReason, _ := l.program.checkHistory.view()
+	checkReason, _ := l.program.checkHistory.state()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
@@ -65,8 +65,13 @@ func (l *programLiveness) reason() string {
 // part. A result of zero or less lets it go. waitBefore also records and reports a dead part when it first finds one.
 func (l *programLiveness) waitBefore(c *call) time.Duration {
 	why, wasReported := l.findDeadPart(c)
-	if !wasReported && (why == "" || l.excuseIfOutage(c.ctx)) {
-		return 0
+	if !wasReported {
+		if why == "" {
+			return 0
+		}
+		if excused := l.excuseIfOutage(c.ctx); excused {
+			return 0
+		}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -85,7 +90,7 @@ func (l *programLiveness) waitBefore(c *call) time.Duration {
 // findDeadPart says which part of the program looks dead now, or returns "". wasReported says that a dead part was
 // reported since the last success.
 func (l *programLiveness) findDeadPart(c *call) (why string, wasReported bool) {
-	_, deadConnection := l.program.checkHistory.view()
+	_, deadConnection := l.program.checkHistory.state()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
@@ -103,19 +108,23 @@ func (l *programLiveness) record(c *call, resp *workerResponse) {
 		return
 	}
 	l.mu.Lock()
-	overdue := l.evidence.add(c, resp, time.Now()) && !l.failsLong
+	overdue := l.evidence.add(c, resp, time.Now())
+	newlyOverdue := overdue && !l.failsLong
 	if !l.evidence.answers.lastFailed {
 		l.deadPart = ""
 		l.failsLong = false
 		l.nextCallAt = time.Time{}
 	}
 	l.mu.Unlock()
-	if !overdue || l.excuseIfOutage(c.ctx) {
+	if !newlyOverdue {
+		return
+	}
+	if excused := l.excuseIfOutage(c.ctx); excused {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.failsLong && l.evidence.answers.lastFailed {
+	if !l.failsLong && l.evidence.answers.lastFailed { // other verdicts may have come during the health check
 		l.failsLong = true
 		// Tell the program even if it stays live because it has a health check. It exits by itself only if it has no other
 		// work, such as a web server.

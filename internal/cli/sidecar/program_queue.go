@@ -129,11 +129,12 @@ func (q *ProgramQueue) admit(c *call) error {
 	for {
 		var earlier <-chan struct{}
 		var hangs bool
-		if c.repeated || c.message.Redelivered || c.message.Try > 1 {
+		mayHaveRun := c.repeated || c.message.Redelivered || c.message.Try > 1
+		if mayHaveRun {
 			earlier, hangs = q.program.earlierCall(q, c.message)
 		}
 		switch {
-		case hangs:
+		case hangs: // the earlier call may never end, so the message comes back later
 			return busy.outcome(errStillRunning, 0)
 		case earlier == nil && q.liveness.waitBefore(c) <= 0:
 			return nil
@@ -185,7 +186,8 @@ func (q *ProgramQueue) send(c *call) callResult {
 		return <-c.result
 	}
 	queue := q.calls.Fresh
-	if c.repeated || hasTimedOut(c.message) || batching.NeedsOwnBatch(c.ctx) || handlercall.IsNearCrashLimit(c.ctx) {
+	runsAlone := c.repeated || hasTimedOut(c.message) || batching.NeedsOwnBatch(c.ctx) || handlercall.IsNearCrashLimit(c.ctx)
+	if runsAlone {
 		queue = q.calls.Repeated
 	}
 	select {

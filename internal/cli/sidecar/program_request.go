@@ -136,9 +136,11 @@ func (q *ProgramQueue) answerCaller(c *call, failure error) error {
 	}
 	defer close(replies.begun.ended)
 	if failure == nil {
-		// If the result cannot be sent, the caller at least gets an error.
-		if replies.ifDone != nil && !q.sendLastReply(c, replies.ifDone) {
-			q.sendLastReply(c, replies.ifFailure)
+		if replies.ifDone == nil {
+			return nil
+		}
+		if callerStillWaits := q.sendLastReply(c, replies.ifDone); callerStillWaits {
+			q.sendLastReply(c, replies.ifFailure) // it gets an error at least
 		}
 		return nil
 	}
@@ -154,14 +156,15 @@ func (q *ProgramQueue) answerCaller(c *call, failure error) error {
 	return discard.outcome(failed, 0)
 }
 
-// sendLastReply sends a reply, and only logs a failure, because the request must not run again for that. It returns
-// false if the caller is certainly still waiting: the reply has not arrived, and its queue is neither gone nor full.
-func (q *ProgramQueue) sendLastReply(c *call, reply *workerPublication) bool {
+// sendLastReply sends a reply, and only logs a failure, because the request must not run again for that. It reports
+// whether the reply has certainly not arrived, although the caller's queue is neither gone nor full.
+func (q *ProgramQueue) sendLastReply(c *call, reply *workerPublication) (callerStillWaits bool) {
 	err := q.program.cfg.Replier.send(context.WithoutCancel(c.ctx), c.message, *reply)
 	if err == nil {
 		c.replies.begun.answered = true
-		return true
+		return false
 	}
 	q.cfg.Logger.Warn("holdfast: a reply is lost", "error", textOf(err))
-	return isCallerGone(err) || errors.Is(err, broker.ErrUnknown) || errors.Is(err, context.DeadlineExceeded)
+	mayHaveArrived := errors.Is(err, broker.ErrUnknown) || errors.Is(err, context.DeadlineExceeded)
+	return !isCallerGone(err) && !mayHaveArrived
 }

@@ -102,7 +102,8 @@ func (e *restartEvidence) runOf(fingerprint string, now time.Time) *errorRun {
 // mayBlameProcess reports whether the response is a failure that a broken process could have caused. That is a plain
 // retry that names no other cause, such as a delay, an HTTP response or a failure to connect.
 func (resp *workerResponse) mayBlameProcess() bool {
-	if resp.verdict() != retry || resp.After > 0 || resp.HTTP != nil || unreachableError.MatchString(resp.Error) {
+	isPlainRetry := resp.verdict() == retry && resp.After <= 0 && resp.HTTP == nil
+	if !isPlainRetry || unreachableError.MatchString(resp.Error) {
 		return false
 	}
 	return !resp.Exception.anyInChain(func(x *workerException) bool { return unreachableError.MatchString(x.title()) })

@@ -57,7 +57,9 @@ func (s *programSender) begin(line *programInput) {
 		defer release()
 		// The next message need not wait for the confirm: the producer calls release once it cannot be overtaken.
 		ctx := handlercall.WithOnSending(context.Background(), release)
-		s.report(line.Send, out, s.sendAfter(ctx, previous, out, cmp.Or(durationOf(line.Timeout), defaultSendTimeout)))
+		timeout := cmp.Or(durationOf(line.Timeout), defaultSendTimeout)
+		err := s.sendAfter(ctx, previous, out, timeout)
+		s.report(line.Send, out, err)
 		if previous != nil {
 			<-previous // if this message has timed out while waiting, the next one must still not overtake the previous one
 		}

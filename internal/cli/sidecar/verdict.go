@@ -5,13 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
-	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
 
 // Handler passes a message to a service. Every kind of sidecar has this type. The reply is used only if the queue is
@@ -121,41 +119,14 @@ func verdictForStatus(code int) verdict {
 	}
 }
 
-// withStatusHint adds what a status suggests about the cause of err. The consumer uses that to judge the service: a 429
-// comes from one that works, a 503 from one that may be broken, and every message would get a 404 or 415 if the sidecar
-// called the wrong URL.
-func withStatusHint(err error, code int) error {
-	switch code {
-	case http.StatusTooManyRequests:
-		return handlercall.WithHint(err, handlercall.Throttled)
-	case http.StatusServiceUnavailable:
-		return handlercall.WithHint(err, handlercall.Unavailable)
-	case http.StatusNotFound, http.StatusUnsupportedMediaType:
-		return handlercall.WithHint(err, handlercall.WrongRoute)
-	}
-	return err
-}
-
-// isGatewayStatus reports whether a proxy returns this status when its service is down.
-func isGatewayStatus(code int) bool {
-	return code == http.StatusBadGateway || code == http.StatusServiceUnavailable || code == http.StatusGatewayTimeout
-}
-
-// retryAfter reads a Retry-After header, in seconds or as a date. Any other value counts as absent.
-func retryAfter(s string, now time.Time) (time.Duration, bool) {
-	s = strings.TrimSpace(s)
-	if s == "" {
-		return 0, false
-	}
-	if n, err := strconv.ParseInt(s, 10, 32); err == nil {
-		return time.Duration(max(n, 0)) * time.Second, true
-	}
-	at, err := http.ParseTime(s)
-	if err != nil {
-		return 0, false
-	}
-	return max(at.Sub(now), 0), true
-}
+// The exit codes that have a verdict of their own. The first three follow sysexits.h, and the others are the shell's.
+const (
+	exitBadData       = 65
+	exitNoInput       = 66
+	exitTempFailure   = 75
+	exitNotExecutable = 126
+	exitNotFound      = 127
+)
 
 // verdictForExitCode maps the exit code of a command. A command that is missing or not executable means that the
 // sidecar was set up wrongly, and no message is to blame for that.
@@ -163,50 +134,13 @@ func verdictForExitCode(code int) verdict {
 	switch code {
 	case 0:
 		return done
-	case 65:
+	case exitBadData:
 		return park
-	case 66:
+	case exitNoInput:
 		return malformed
-	case 75, 126, 127:
+	case exitTempFailure, exitNotExecutable, exitNotFound:
 		return hold
 	default:
 		return retry
 	}
-}
-
-var (
-	errTimeout        = handlercall.WithHint(errors.New("it took longer than --timeout allows"), handlercall.Timeout)
-	errLoweredTimeout = fmt.Errorf("%w (%w)", errTimeout, handlercall.ErrTimeoutLowered)
-	errLargeReply     = fmt.Errorf("the reply is larger than %d bytes", maxReply)
-)
-
-// cancelReason says why the context of a call has ended. It returns [context.Canceled] if the sidecar is stopping, and
-// otherwise an error that wraps errTimeout.
-func cancelReason(ctx context.Context) error {
-	switch cause := context.Cause(ctx); {
-	case errors.Is(cause, context.Canceled):
-		return cause
-	case errors.Is(cause, handlercall.ErrTimeoutLowered):
-		return errLoweredTimeout
-	default:
-		return errTimeout
-	}
-}
-
-// typedError gives an error a type name such as "HTTP 500". A failed message records the type of its error, and the Go
-// type would say nothing about a failure in another process.
-type typedError struct {
-	error
-	kind string
-}
-
-// HoldfastType returns the name that the consumer records.
-func (e typedError) HoldfastType() string { return e.kind }
-
-// withOutput appends the service's output to err, shortened to maxText.
-func withOutput(err error, text string) error {
-	if text == "" {
-		return err
-	}
-	return fmt.Errorf("%w: %s", err, fingerprint.ShortenOutput(err.Error()+": ", text, maxText))
 }

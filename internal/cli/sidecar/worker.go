@@ -3,7 +3,6 @@ package sidecar
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -80,94 +79,6 @@ type Workers struct {
 	downSince time.Time     // non-zero while err is set, and from NewWorkers until the first worker is ready
 }
 
-// call is one message on its way to a worker or a [Program], for the length of one call of the [Handler]. It may be
-// sent more than once, as when its worker dies.
-type call struct {
-	ctx      context.Context // the handler's
-	arrived  time.Time
-	message  *holdfast.Message
-	repeated bool            // it was sent before, but its worker died or its batch was cancelled; now it runs alone
-	shared   bool            // it was last sent in a batch with other messages
-	outages  int             // how many workers have answered it with the verdict outage
-	unwatch  func() bool     // stops the function that waits for the end of ctx, such as to kill the worker
-	result   chan callResult // buffered; gets one result each time that the call is queued
-
-	replies       lastReplies // used if a program answers the message as a request
-	publishFailed bool        // the verdict was done, but the messages attached to it were not all published
-
-	// encode sets these for the next sending.
-	id      string // the verdict repeats it
-	request []byte // the message as JSON
-}
-
-// encode prepares the request, unless that is done. The id is random, because a worker may print a message's body. If
-// ids were predictable, such a body could pass for the verdict of another message.
-func (c *call) encode() {
-	if c.request != nil {
-		return
-	}
-	req := newWorkerRequest(rand.Text(), c.message)
-	req.Redelivered = req.Redelivered || c.repeated || c.outages > 0
-	req.Trace = traceOf(c.ctx)
-	c.id, c.request = req.ID, req.encode()
-}
-
-// Bytes and Context implement [batching.Call].
-func (c *call) Bytes() int               { return len(c.message.Body) }
-func (c *call) Context() context.Context { return c.ctx }
-
-// callResult is the result of sending a call once: a response or an error. If it has neither, the handler should send
-// the call again.
-type callResult struct {
-	response *workerResponse
-	err      error
-}
-
-// isToBlame reports whether c should fail if the worker that got it at the time sent gives no verdict. It should not if
-// the worker was killed because the sidecar stops, or because c ran out of time after it had spent most of that waiting
-// for a free worker.
-func (c *call) isToBlame(sent time.Time) bool {
-	return c.ctx.Err() == nil || errors.Is(cancelReason(c.ctx), errTimeout) && time.Since(sent) > sent.Sub(c.arrived)
-}
-
-func (c *call) finish(result callResult) {
-	c.unwatch()
-	c.result <- result
-}
-
-// workerSlot is one position in the pool, in which one worker process runs after another. It has the state that passes
-// from each to the next.
-type workerSlot struct {
-	// unstable is set if a worker said that it was ready, and then failed before it had read a message. The next ones
-	// count as ready only after Workers.minUptime. Otherwise each start would end the outage, and each new outage can
-	// use up one of the holds that a message has before it is parked.
-	unstable bool
-
-	// carriedOver is a call that a worker read while it was exiting on purpose, and did not answer. The next worker of
-	// this slot gets it as its first message, and a failure there counts. It does not go back to the pool, because any
-	// other worker may be exiting too.
-	carriedOver *call
-
-	budget replacementBudget
-}
-
-// carryOver keeps c for the next worker. If the context of c ends first, c goes back to its handler.
-func (slot *workerSlot) carryOver(c *call) {
-	c.unwatch()
-	slot.carriedOver, c.unwatch = c, context.AfterFunc(c.ctx, func() { c.result <- callResult{} })
-}
-
-// takeCarriedOver returns the call that was carried over, as a batch of one. It returns nil if no such call still
-// waits.
-func (slot *workerSlot) takeCarriedOver() []*call {
-	c := slot.carriedOver
-	slot.carriedOver = nil
-	if c == nil || !c.unwatch() {
-		return nil
-	}
-	return []*call{c}
-}
-
 // NewWorkers returns a pool that has no processes until [Workers.Start].
 func NewWorkers(cfg WorkerConfig) (*Workers, error) {
 	if strings.TrimSpace(cfg.Command) == "" {
@@ -213,7 +124,8 @@ func (w *Workers) Handle(ctx context.Context, m *holdfast.Message) (*holdfast.Re
 		case w.queueFor(c) <- c:
 			switch result := <-c.result; {
 			case result.response != nil && result.response.reportsOutage() && c.outages < w.cfg.Processes:
-				// Try again: that worker may only have had a dead connection, and is now replaced. So may each other one.
+				// That worker may only have had a dead connection, and is now replaced. The same may be true of each other
+				// worker, so the call is repeated once for each before the outage counts.
 				c.outages++
 			case result.response != nil:
 				return c.outcome(result.response, w.cfg.Reply, w.cfg.Publisher)
@@ -236,23 +148,6 @@ func (w *Workers) queueFor(c *call) chan<- *call {
 		return w.calls.Repeated
 	}
 	return w.calls.Fresh
-}
-
-// outcome turns the service's response into the handler's result. After the verdict done, it first publishes the
-// messages attached to the verdict. A failure in a batch is marked as shared, since another message may have caused it.
-func (c *call) outcome(resp *workerResponse, sendsReplies bool, publisher *Publisher) (*holdfast.Reply, error) {
-	reply, err := resp.result(c.message, sendsReplies)
-	if err != nil && c.shared {
-		return nil, &batching.SharedError{Err: err}
-	}
-	if err == nil {
-		err = publisher.publish(c.ctx, c.message, resp.Publications)
-		c.publishFailed = err != nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	return reply, nil
 }
 
 // waitEndedError returns the handler's error for a call whose context has ended without a verdict. The message is not
@@ -285,8 +180,6 @@ func (w *Workers) remainingOutageWait(c *call) time.Duration {
 	return w.outageWait - time.Since(cmp.Or(w.AwaySince(), time.Now()))
 }
 
-var errWorkerWaitEnded = errors.New("the message has waited too long for a worker, or the sidecar stops")
-
 // state returns an error while no worker can start, and a channel that is closed once that is so.
 func (w *Workers) state() (down <-chan struct{}, err error) {
 	w.mu.Lock()
@@ -302,7 +195,8 @@ func (w *Workers) AwaySince() time.Time {
 	return w.downSince
 }
 
-// probe fails while no worker can start. It does not try a start itself, which may take longer than a probe may.
+// probe fails while no worker can start. It only reads the state, because a start may take longer than a probe is
+// given.
 func (w *Workers) probe(context.Context) error {
 	_, err := w.state()
 	return err
@@ -326,130 +220,4 @@ func (w *Workers) updateReady(change int, err error) {
 		w.downSince = cmp.Or(w.downSince, time.Now())
 		close(w.down)
 	}
-}
-
-// supervise runs one worker after another in one slot, until ctx ends. It backs off while they fail to start.
-func (w *Workers) supervise(ctx context.Context) {
-	for wait, slot := time.Duration(0), new(workerSlot); ; {
-		err := w.run(ctx, slot)
-		if err == nil && ctx.Err() == nil {
-			wait = 0
-			slot.unstable = false
-			continue
-		}
-		for _, c := range slot.takeCarriedOver() {
-			c.finish(callResult{}) // this slot has no worker for it
-		}
-		if ctx.Err() != nil {
-			return
-		}
-		wait = min(max(2*wait, minRestartDelay), maxRestartDelay)
-		w.updateReady(0, err)
-		w.cfg.Logger.Warn("holdfast: a worker could not start", "error", err, "wait", wait)
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-// run starts a worker, and gives it messages until it ends or must be replaced. It returns an error if the worker never
-// got to work.
-func (w *Workers) run(ctx context.Context, slot *workerSlot) error {
-	p, err := startProcess(w.cfg, w.env)
-	if err != nil {
-		return err
-	}
-	defer p.stop()
-	if err := p.awaitReady(ctx, w.cfg.StartTimeout); err != nil {
-		return err
-	}
-	if slot.unstable {
-		select {
-		case <-time.After(w.minUptime):
-		case <-p.exited:
-			slot.unstable = !p.exitedCleanly
-			return p.err
-		case <-ctx.Done():
-			return nil
-		}
-	}
-	w.updateReady(+1, nil)
-	defer w.updateReady(-1, nil)
-	slot.budget.workerIsReady(time.Now())
-	worked := w.serve(ctx, p, slot)
-	switch {
-	case ctx.Err() != nil:
-		return nil
-	case !slot.budget.replacedAt.IsZero(): // set by mustReplace
-		p.log.Warn("holdfast: a worker's last messages have failed; another takes its place, in case one of them has broken it")
-		return nil
-	case p.reportedOutage.Load():
-		p.log.Warn("holdfast: a worker has reported an outage; another takes its place once it is ready")
-		return nil
-	case errors.Is(p.err, context.Canceled): // see cancelReason
-		p.log.Warn("holdfast: a busy worker was killed, because the grace period is over")
-		return nil
-	case !worked:
-		slot.unstable = !p.exitedCleanly
-		return p.err
-	}
-	p.log.Warn("holdfast: a worker has ended; another takes its place", "error", p.err)
-	return nil
-}
-
-// serve gives p one message or batch after another, until p or ctx ends, or p must be replaced. It reports whether p
-// has worked: it has read a message, or has stayed alive for minUptime without getting one.
-func (w *Workers) serve(ctx context.Context, p *process, slot *workerSlot) (worked bool) {
-	for began := time.Now(); ; {
-		calls := slot.takeCarriedOver()
-		if calls == nil {
-			calls = w.calls.Next(ctx, p.exited)
-		}
-		if calls == nil {
-			return worked || time.Since(began) >= w.minUptime
-		}
-		if calls[0].repeated && batching.MustGiveBack(calls[0].ctx) {
-			// Every call hangs, so the consumer wants the rest of a failed batch back, to return it to the broker.
-			calls[0].result <- callResult{err: handlercall.ErrNotStarted}
-			continue
-		}
-		if slot.mustReplace(p, calls) {
-			for _, c := range calls {
-				c.result <- callResult{}
-			}
-			return true
-		}
-		sent := time.Now()
-		unanswered, wasRead := p.roundTrip(calls, w.cfg.Batch > 0, w.cfg.Timeout)
-		for _, c := range unanswered {
-			slot.settleUnanswered(c, p, wasRead && c.noteUnanswered(sent, len(calls)), worked)
-		}
-		worked = worked || wasRead
-		if len(unanswered) > 0 || p.reportedOutage.Load() {
-			return worked
-		}
-	}
-}
-
-// settleUnanswered decides about a call that the dead worker p has left without a verdict. worked says that p had read
-// an earlier message.
-func (slot *workerSlot) settleUnanswered(c *call, p *process, toBlame, worked bool) {
-	switch {
-	case !toBlame:
-		c.finish(callResult{})
-	case worked && p.exitedCleanly:
-		// A worker may exit after any verdict. It may have read c by accident: Node reads ahead even while it exits.
-		slot.carryOver(c)
-	default:
-		c.finish(callResult{err: p.err})
-	}
-}
-
-// noteUnanswered records that a worker has read c and given no verdict. It reports whether c is to blame.
-func (c *call) noteUnanswered(sent time.Time, batchSize int) bool {
-	toBlame := batchSize == 1 && c.isToBlame(sent)
-	c.repeated = true
-	return toBlame
 }

@@ -57,20 +57,25 @@ func (e *workerException) asTimeout() *workerException {
 	return &workerException{Type: "TimeoutError", Message: "the handler took too long", Frames: e.Frames}
 }
 
-// causedBy returns a copy of e whose chain of causes ends with timeout. If the chain has the error by which Node or
-// Python cancels a call, timeout replaces that. A nil timeout changes nothing.
+// causedBy returns a copy of e whose chain of causes ends with timeout. If a cancellation is among the causes, timeout
+// replaces it. A nil timeout changes nothing.
 func (e *workerException) causedBy(timeout *workerException) *workerException {
 	chain := *e
-	inner := &chain.Context
+	inner := &chain.Context // the field that leads to the next error of the chain
 	if e.Cause != nil {
 		inner = &chain.Cause
 	}
-	if *inner == nil || (*inner).Type == "AbortError" || strings.HasSuffix((*inner).Type, ".CancelledError") {
+	if *inner == nil || (*inner).isCancellation() {
 		*inner = cmp.Or(timeout, *inner)
 	} else {
 		*inner = (*inner).causedBy(timeout)
 	}
 	return &chain
+}
+
+// isCancellation reports whether e is the error by which Node or Python cancels a call.
+func (e *workerException) isCancellation() bool {
+	return e.Type == "AbortError" || strings.HasSuffix(e.Type, ".CancelledError")
 }
 
 // anyInChain reports whether e, which may be nil, or one of its causes matches.

@@ -1,7 +1,6 @@
 package sidecar
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -12,10 +11,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
-	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 )
 
 const (
@@ -158,86 +153,6 @@ func (p *process) awaitExit(alive context.Context, cmd *exec.Cmd) {
 	}
 }
 
-// readStdout takes the worker's verdicts and its "ready", and logs all other output.
-func (p *process) readStdout(r io.Reader) {
-	lines := newLineScanner(r, maxLine)
-	ready := false
-	for lines.Scan() {
-		output, resp := splitResponse(lines.Bytes())
-		switch {
-		case resp.Ready && !ready:
-			ready = true
-			close(p.ready)
-		case !p.deliver(&resp):
-			p.logOutput("stdout", lines.Bytes())
-			continue
-		}
-		if len(output) > 0 {
-			p.logOutput("stdout", output)
-		}
-	}
-	if errors.Is(lines.Err(), bufio.ErrTooLong) {
-		p.kill(errLongLine)
-		return
-	}
-	// Without stdout the worker can give no verdict. But usually it is exiting, and its own exit code says more.
-	time.AfterFunc(exitWait, func() { p.kill(errClosed) })
-}
-
-func (p *process) readStderr(r io.Reader) {
-	lines := bufio.NewReaderSize(r, maxLogged)
-	for {
-		line, continues, err := lines.ReadLine()
-		switch {
-		case err != nil:
-			return
-		case continues && p.raw != nil: // a part of a long line, to which logOutput would add a line break
-			_, _ = p.raw.Write(line) // a log that fails must not stop the work
-			p.keepOutput(string(line))
-		default:
-			p.logOutput("stderr", line)
-		}
-	}
-}
-
-// logOutput logs a line that is not a verdict, and keeps it for the error if the worker dies.
-func (p *process) logOutput(stream string, line []byte) {
-	text := broker.CutText(string(line), maxLogged)
-	if p.raw == nil {
-		p.log.Info("holdfast: worker", stream, textfmt.WithoutCredentials(text))
-	} else {
-		_, _ = fmt.Fprintf(p.raw, "%s\n", line)
-	}
-	p.keepOutput(text + "\n")
-}
-
-func (p *process) keepOutput(text string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	_, _ = p.output.Write([]byte(text))
-}
-
-// deliver gives a verdict to the call with its id. It returns false if resp is no verdict, or if no such call is
-// pending.
-func (p *process) deliver(resp *workerResponse) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	c := p.pending[resp.ID]
-	if c == nil || resp.Verdict == "" {
-		return false
-	}
-	if resp.reportsOutage() {
-		p.reportedOutage.Store(true)
-	}
-	p.answers.add(c, resp)
-	c.finish(callResult{response: resp})
-	delete(p.pending, resp.ID)
-	if len(p.pending) == 0 {
-		close(p.answered)
-	}
-	return true
-}
-
 // awaitReady returns nil once the worker is ready for messages.
 func (p *process) awaitReady(ctx context.Context, within time.Duration) error {
 	defer time.AfterFunc(within, func() { p.kill(errNotReady) }).Stop()
@@ -249,56 +164,6 @@ func (p *process) awaitReady(ctx context.Context, within time.Duration) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-}
-
-// roundTrip sends the calls in one line, as an array if batch is set, and waits for their verdicts. After the timeout
-// it kills the worker. It returns the calls without a verdict, and if there are any, the worker is dead. wasRead says
-// whether the worker has read any part of the line.
-func (p *process) roundTrip(calls []*call, batch bool, timeout time.Duration) (unanswered []*call, wasRead bool) {
-	line := joinLine(p.registerCalls(calls), batch)
-	reason := errTimeout
-	if lower := handlercall.BatchTimeout(calls[0].ctx, timeout); batch && lower < timeout {
-		timeout = lower
-		reason = errLoweredTimeout
-	}
-	killTimer := time.AfterFunc(timeout, func() { p.kill(reason) })
-	written, _ := p.lines.Write(line) // fails only if it is dead
-	select {
-	case <-p.answered:
-	case <-p.exited:
-	}
-	if !killTimer.Stop() {
-		// The timer has fired, perhaps just after the last verdict. The next line must not go to this worker.
-		<-p.exited
-	}
-	p.mu.Lock()
-	for _, c := range p.pending {
-		unanswered = append(unanswered, c)
-	}
-	p.mu.Unlock()
-	if len(unanswered) == 0 {
-		return nil, true
-	}
-	unread, _ := io.Copy(io.Discard, p.stdinReadEnd)
-	return unanswered, unread < int64(written)
-}
-
-// registerCalls makes the calls pending and returns their requests.
-func (p *process) registerCalls(calls []*call) (requests [][]byte) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.answered = make(chan struct{})
-	p.output = excerpt{}
-	for _, c := range calls {
-		c.encode()
-		c.shared = len(calls) > 1
-		// The worker must not work on after the message has gone back to the broker.
-		c.unwatch = context.AfterFunc(c.ctx, func() { p.kill(cancelReason(c.ctx)) })
-		p.pending[c.id] = c
-		requests = append(requests, c.request)
-		c.request = nil // if c is sent again, it gets a new id
-	}
-	return requests
 }
 
 // stop asks the worker to exit, and waits until it has.

@@ -10,78 +10,10 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast"
-	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
 // maxLine is the longest line that a worker may print: the largest reply in base64, and 1 MiB for the other fields.
 const maxLine = maxReply/3*4 + 1<<20
-
-// workerRequest is a message as a worker gets it. docs/consume/workers.md promises that ID and Body come
-// first, so that a shell can cut them out of the line.
-type workerRequest struct {
-	ID   string `json:"id"`
-	Body []byte `json:"body"`
-
-	Attempt         int               `json:"attempt"`
-	Try             int               `json:"try"`
-	Lap             int               `json:"lap"`
-	Redelivered     bool              `json:"redelivered"`
-	Queue           string            `json:"queue"`
-	Headers         map[string]string `json:"headers"`
-	Exchange        string            `json:"exchange,omitempty"`
-	Key             string            `json:"key,omitempty"`
-	OrderingKey     string            `json:"ordering_key,omitempty"`
-	MessageID       string            `json:"message_id,omitempty"`
-	CorrelationID   string            `json:"correlation_id,omitempty"`
-	ReplyTo         string            `json:"reply_to,omitempty"`
-	ContentType     string            `json:"content_type,omitempty"`
-	ContentEncoding string            `json:"content_encoding,omitempty"`
-	Type            string            `json:"type,omitempty"`
-	AppID           string            `json:"app_id,omitempty"`
-	Timestamp       string            `json:"timestamp,omitempty"`
-	Tombstone       bool              `json:"tombstone,omitempty"`
-	Partition       *int64            `json:"partition,omitempty"`
-	Offset          *int64            `json:"offset,omitempty"`
-	Trace           map[string]string `json:"trace,omitempty"`
-}
-
-func newWorkerRequest(id string, m *holdfast.Message) workerRequest {
-	req := workerRequest{
-		ID: id, Body: m.Body, Attempt: m.Attempt, Try: m.Try, Lap: m.Lap, Redelivered: m.Redelivered || m.Try > 1, OrderingKey: m.OrderingKey,
-		Queue: m.Origin.Queue, Headers: map[string]string{}, Exchange: m.Origin.Exchange, Key: m.Origin.Key,
-		MessageID: textMessageID(m), CorrelationID: m.CorrelationID, ReplyTo: m.ReplyTo,
-		ContentType: m.ContentType, ContentEncoding: m.ContentEncoding, Type: m.Type, AppID: m.AppID, Tombstone: isTombstone(m),
-	}
-	if req.Body == nil {
-		req.Body = []byte{} // nil would become null in JSON
-	}
-	if !m.Timestamp.IsZero() {
-		req.Timestamp = m.Timestamp.UTC().Format(time.RFC3339)
-	}
-	if dlqformat.IsKafkaRecord(m.Headers) {
-		if at := dlqformat.KafkaPosition(m.Headers); at.Topic != "" {
-			req.Partition = &at.Partition
-			req.Offset = &at.Offset
-		}
-	}
-	for _, h := range headersOf(m, anyText) {
-		req.Headers[h.name] = h.value
-	}
-	return req
-}
-
-func (req workerRequest) encode() []byte {
-	text, _ := json.Marshal(&req) // strings, numbers and bytes cannot fail
-	return text
-}
-
-// joinLine makes a line of one request, or of a batch as an array.
-func joinLine(requests [][]byte, batch bool) []byte {
-	if !batch {
-		return append(requests[0], '\n')
-	}
-	return slices.Concat([]byte("["), bytes.Join(requests, []byte(",")), []byte("]\n"))
-}
 
 // workerResponse is a line from a worker: its verdict for one message, or the notice that it is ready. Any other output
 // parses as a response without a verdict. docs/consume/workers.md describes the fields.
@@ -113,38 +45,6 @@ type workerResponse struct {
 type httpFailure struct {
 	Status     int    `json:"status"`
 	RetryAfter string `json:"retry_after"`
-}
-
-// programInput is a line from a [Program]: a verdict, or one of the lines that no worker sends. The fields that are set
-// show which kind it is. docs/consume/workers.md lists the kinds.
-type programInput struct {
-	workerResponse
-	maskRequest
-
-	Stop      bool   `json:"stop"`      // asks for a graceful stop
-	Cancelled string `json:"cancelled"` // confirms the cancellation with this id
-	Health    string `json:"health"`    // asks for the sidecar's health; the answer repeats this id
-	Checked   string `json:"checked"`   // answers the health check with this id; it has failed if Error is set
-
-	// Send asks to publish Message now. The answer repeats this id.
-	Send    string            `json:"send"`
-	Message workerPublication `json:"message"`
-	Declare bool              `json:"declare"` // create the destination if it is missing
-	Timeout float64           `json:"timeout"` // in seconds
-
-	// If When is set, Message is a reply to the request whose id is in Call.
-	Call string    `json:"call"`
-	When replyTime `json:"when"`
-	Name string    `json:"name"` // of the request, for the log
-}
-
-func parseProgramInput(line []byte) *programInput {
-	if id, ok := cutPlainDone(line); ok {
-		return &programInput{workerResponse: workerResponse{ID: string(id), Verdict: string(done)}}
-	}
-	in := new(programInput)
-	in.parseErr = decodeLine(line, in)
-	return in
 }
 
 func parseResponse(line []byte) workerResponse {
@@ -183,6 +83,7 @@ func splitResponse(line []byte) (output []byte, resp workerResponse) {
 // cutPlainDone is a fast path that avoids the JSON decoder. Nearly every line is {"id":"ID","verdict":"done"}, with or
 // without spaces between the fields. It returns the id of such a line.
 func cutPlainDone(line []byte) (id []byte, ok bool) {
+	// skip consumes spaces and then the token from the start of line.
 	skip := func(token string) (found bool) {
 		line, found = bytes.CutPrefix(bytes.TrimLeft(line, " "), []byte(token))
 		return found
@@ -193,7 +94,11 @@ func cutPlainDone(line []byte) (id []byte, ok bool) {
 	id, line, _ = bytes.Cut(line, []byte(`"`))
 	// Our ids have only digits and capitals. This range has no backslash, so the id needs no unescaping.
 	plain := !slices.ContainsFunc(id, func(b byte) bool { return b < '0' || b > 'Z' })
-	return id, plain && skip(",") && skip(`"verdict":`) && skip(`"done"}`) && len(line) == 0
+	if !plain {
+		return id, false
+	}
+	saysDone := skip(",") && skip(`"verdict":`) && skip(`"done"}`)
+	return id, saysDone && len(line) == 0
 }
 
 func decodeResponse(line []byte) (resp workerResponse) {
@@ -250,7 +155,8 @@ func (resp *workerResponse) failure(v verdict) error {
 // never a success.
 func (resp *workerResponse) result(m *holdfast.Message, sendsReplies bool) (*holdfast.Reply, error) {
 	v, err := parseVerdict(resp.Verdict)
-	switch err = cmp.Or(resp.parseErr, err); {
+	err = cmp.Or(resp.parseErr, err)
+	switch {
 	case err != nil:
 		return nil, retry.outcome(fmt.Errorf("the worker's answer is wrong (see docs/consume/workers.md): %w", err), 0)
 	case resp.calledBusyService():
@@ -258,7 +164,8 @@ func (resp *workerResponse) result(m *holdfast.Message, sendsReplies bool) (*hol
 		if hasRetryAfter {
 			wait = max(wait, time.Millisecond) // 0 would mean that there is no header
 		}
-		return nil, busy.outcome(withStatusHint(holdfast.InGroup(resp.failure(busy), resp.Group), resp.HTTP.Status), wait)
+		failure := holdfast.InGroup(resp.failure(busy), resp.Group)
+		return nil, busy.outcome(withStatusHint(failure, resp.HTTP.Status), wait)
 	case v != done:
 		return nil, v.outcome(holdfast.InGroup(resp.failure(v), resp.Group), durationOf(resp.After))
 	case !sendsReplies || m.ReplyTo == "":

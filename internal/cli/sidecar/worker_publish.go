@@ -94,7 +94,8 @@ func (p *Publisher) publish(ctx context.Context, received *holdfast.Message, all
 	if p == nil || len(all) == 0 {
 		return nil
 	}
-	if !dlqformat.IsKafkaRecord(received.Headers) && slices.ContainsFunc(all, func(out workerPublication) bool { return out.BinaryKey }) {
+	onKafka := dlqformat.IsKafkaRecord(received.Headers)
+	if !onKafka && slices.ContainsFunc(all, func(out workerPublication) bool { return out.BinaryKey }) {
 		return retry.outcome(typedError{errBinaryKey, "publish"}, 0)
 	}
 	// Some brokers drop a publication that a retry repeats. For that, the producer derives an id from the received message,
@@ -151,7 +152,8 @@ func (p *Publisher) producerFor(out workerPublication) (producer *holdfast.Produ
 		return known, true, nil
 	}
 	producer, err = holdfast.NewProducer(p.broker, holdfast.ProducerConfig{
-		Exchange: out.Exchange, Queue: out.Queue, Declare: out.Declare, Declaration: declared, Timeout: maxWait,
+		Exchange: out.Exchange, Queue: out.Queue, Declare: out.Declare, Declaration: declared,
+		Timeout: maxWait, // the context of each message sets the real limit
 	})
 	if err != nil || len(p.producers) >= maxProducers {
 		return producer, false, err

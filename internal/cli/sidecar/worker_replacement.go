@@ -55,7 +55,8 @@ func (a *processAnswers) add(c *call, resp *workerResponse) {
 	v := resp.verdict()
 	a.count++
 	a.lastFailed = v != done
-	a.failedBeyondPoison = a.lastFailed && (a.failedBeyondPoison || v != park && v != malformed)
+	isPoison := v == park || v == malformed
+	a.failedBeyondPoison = a.lastFailed && (a.failedBeyondPoison || !isPoison)
 	switch {
 	case v == done:
 		a.firstSucceeded = a.firstSucceeded || a.count == 1
@@ -68,8 +69,11 @@ func (a *processAnswers) add(c *call, resp *workerResponse) {
 
 // mayBeBrokenFor reports whether the process has failed often enough that c should not be given to it.
 func (a *processAnswers) mayBeBrokenFor(c *call) bool {
+	if len(a.failedInRow) == maxFailuresInRow {
+		return true
+	}
 	othersFailed := slices.ContainsFunc(a.failedInRow, func(id uint64) bool { return id != c.identity() })
-	return len(a.failedInRow) == maxFailuresInRow || othersFailed && c.message.Attempt >= lateAttempt
+	return othersFailed && c.message.Attempt >= lateAttempt
 }
 
 // maySpoilProbe reports whether c needs a new worker because it is the brake's probe. The brake pauses the consumer
@@ -123,14 +127,17 @@ func (slot *workerSlot) mustReplace(p *process, calls []*call) bool {
 	}
 	now := time.Now()
 	spoilsProbe := slices.ContainsFunc(calls, answers.maySpoilProbe)
-	if answers.curedRetry && slot.budget.lastCost > 0 { // the second test says that p is itself a replacement
+	isReplacement := slot.budget.lastCost > 0
+	if answers.curedRetry && isReplacement {
 		slot.budget.curedAt = now
 	}
 	hasLateAttempt := slices.ContainsFunc(calls, func(c *call) bool { return c.message.Attempt >= lateAttempt })
 	replace := spoilsProbe
 	if !spoilsProbe && slices.ContainsFunc(calls, answers.mayBeBrokenFor) {
-		affordable := slot.budget.chargeAndAllow(answers.firstSucceeded || answers.curedRetry, now)
-		replace = affordable || hasLateAttempt && now.Sub(slot.budget.curedAt) < curedLasts
+		lastHelped := answers.firstSucceeded || answers.curedRetry
+		affordable := slot.budget.chargeAndAllow(lastHelped, now)
+		needsNoBudget := hasLateAttempt && now.Sub(slot.budget.curedAt) < curedLasts
+		replace = affordable || needsNoBudget
 	}
 	if replace {
 		slot.budget.replacedAt = now

@@ -1,0 +1,123 @@
+package sidecar
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// A worker that exceeds its timeout is killed. A [Program] is working on other messages too, so the sidecar asks it to
+// cancel the one invocation. The program confirms that at once, and the invocation should end soon after.
+
+// stuckAfter is how long a program may take to confirm a cancellation. After that it counts as stuck, and is ended.
+const stuckAfter = 10 * time.Second
+
+// After its cancellation, an invocation gets the queue's timeout once more to end, within these bounds. If it still
+// runs then, it counts as hung.
+const (
+	minHangsAfter = 15 * time.Second
+	maxHangsAfter = time.Minute
+)
+
+// cancel asks the program to cancel an invocation, and waits for that to end. It gives up on one that hangs, and lets
+// it run on: ending the program would interrupt all its other messages.
+func (p *Program) cancel(ctx context.Context, inv *invocation, why error) {
+	confirmed := make(chan struct{})
+	p.mu.Lock()
+	inv.cancelled = why
+	inv.confirm = func() { close(confirmed) }
+	p.cancels[inv.ids[0]] = inv
+	p.sendLocked(fmt.Appendf(nil, `{"cancel":%q}`, inv.ids[0]))
+	p.mu.Unlock()
+	defer p.abandon(inv)
+	if errors.Is(why, context.Canceled) { // the sidecar stops, and its grace period is over
+		return
+	}
+	// The wait has its own goroutine, because a hang must be noticed even if ctx ends first.
+	waited := make(chan struct{})
+	go func() {
+		hangs := p.awaitCancelled(inv, confirmed)
+		close(waited)
+		if hangs && p.cfg.AnswersEveryCall {
+			inv.queue.liveness.watchHungCall(inv.answered)
+		}
+	}()
+	select {
+	case <-waited:
+	case <-ctx.Done():
+	}
+	// If the consumer's own timeout has ended ctx, the consumer waits only a little longer for its handler.
+	if ctx.Err() != nil && errors.Is(cancelReason(ctx), errTimeout) {
+		select {
+		case <-waited:
+		case <-time.After(exitWait):
+		}
+	}
+}
+
+func (p *Program) confirmCancel(resp *programInput) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if inv := p.cancels[resp.Cancelled]; inv != nil {
+		inv.stack = resp.Exception
+		inv.confirm()
+		delete(p.cancels, resp.Cancelled)
+	}
+}
+
+// awaitCancelled first waits for the program to confirm the cancellation, and ends a program that does not. Then it
+// waits for the invocation to end, and reports whether that hangs instead.
+func (p *Program) awaitCancelled(inv *invocation, confirmed <-chan struct{}) (hangs bool) {
+	select {
+	case <-confirmed:
+	case <-inv.answered:
+	case <-p.ended:
+	case <-time.After(p.untilOthersAreLate(inv) + stuckAfter):
+		p.End(ErrProgramStuck)
+	}
+	hangsAfter := exitWait
+	if p.cfg.AnswersEveryCall {
+		hangsAfter = min(max(inv.queue.cfg.Timeout, minHangsAfter), maxHangsAfter)
+	}
+	select {
+	case <-inv.answered:
+	case <-p.ended:
+	case <-time.After(hangsAfter):
+		return true
+	}
+	return false
+}
+
+// untilOthersAreLate returns the time until all running invocations of other queues have reached their timeouts. Until
+// then, one of them may be blocking the program's event loop with legitimate work.
+func (p *Program) untilOthersAreLate(inv *invocation) (longest time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, c := range p.pending {
+		if c.invocation.queue != inv.queue {
+			longest = max(longest, time.Until(c.invocation.deadline))
+		}
+	}
+	return longest
+}
+
+// abandon stops waiting for a cancelled invocation, and gives a result to each of its calls that has no verdict. If the
+// program has ended, they get none, so that their messages count a crash.
+func (p *Program) abandon(inv *invocation) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	delete(p.cancels, inv.ids[0])
+	if p.err != nil {
+		return
+	}
+	inv.abandoned = true
+	for _, id := range inv.ids {
+		if c, isPending := p.pending[id]; isPending {
+			c.giveResult(&workerResponse{})
+		}
+		if !p.cfg.AnswersEveryCall { // no verdict will come to free the slot
+			p.finishLocked(id, nil)
+		}
+	}
+}

@@ -1,0 +1,78 @@
+package sidecar
+
+import (
+	"bytes"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+)
+
+// workerRequest is a message as a worker gets it. docs/consume/workers.md promises that ID and Body come
+// first, so that a shell can cut them out of the line.
+type workerRequest struct {
+	ID   string `json:"id"`
+	Body []byte `json:"body"`
+
+	Attempt         int               `json:"attempt"`
+	Try             int               `json:"try"`
+	Lap             int               `json:"lap"`
+	Redelivered     bool              `json:"redelivered"`
+	Queue           string            `json:"queue"`
+	Headers         map[string]string `json:"headers"`
+	Exchange        string            `json:"exchange,omitempty"`
+	Key             string            `json:"key,omitempty"`
+	OrderingKey     string            `json:"ordering_key,omitempty"`
+	MessageID       string            `json:"message_id,omitempty"`
+	CorrelationID   string            `json:"correlation_id,omitempty"`
+	ReplyTo         string            `json:"reply_to,omitempty"`
+	ContentType     string            `json:"content_type,omitempty"`
+	ContentEncoding string            `json:"content_encoding,omitempty"`
+	Type            string            `json:"type,omitempty"`
+	AppID           string            `json:"app_id,omitempty"`
+	Timestamp       string            `json:"timestamp,omitempty"`
+	Tombstone       bool              `json:"tombstone,omitempty"`
+	Partition       *int64            `json:"partition,omitempty"`
+	Offset          *int64            `json:"offset,omitempty"`
+	Trace           map[string]string `json:"trace,omitempty"`
+}
+
+func newWorkerRequest(id string, m *holdfast.Message) workerRequest {
+	req := workerRequest{
+		ID: id, Body: m.Body, Attempt: m.Attempt, Try: m.Try, Lap: m.Lap, Redelivered: m.Redelivered || m.Try > 1, OrderingKey: m.OrderingKey,
+		Queue: m.Origin.Queue, Headers: map[string]string{}, Exchange: m.Origin.Exchange, Key: m.Origin.Key,
+		MessageID: textMessageID(m), CorrelationID: m.CorrelationID, ReplyTo: m.ReplyTo,
+		ContentType: m.ContentType, ContentEncoding: m.ContentEncoding, Type: m.Type, AppID: m.AppID, Tombstone: isTombstone(m),
+	}
+	if req.Body == nil {
+		req.Body = []byte{} // nil would become null in JSON
+	}
+	if !m.Timestamp.IsZero() {
+		req.Timestamp = m.Timestamp.UTC().Format(time.RFC3339)
+	}
+	if dlqformat.IsKafkaRecord(m.Headers) {
+		if at := dlqformat.KafkaPosition(m.Headers); at.Topic != "" {
+			req.Partition = &at.Partition
+			req.Offset = &at.Offset
+		}
+	}
+	for _, h := range headersOf(m, anyText) {
+		req.Headers[h.name] = h.value
+	}
+	return req
+}
+
+func (req workerRequest) encode() []byte {
+	text, _ := json.Marshal(&req) // strings, numbers and bytes cannot fail
+	return text
+}
+
+// joinLine makes a line of one request, or of a batch as an array.
+func joinLine(requests [][]byte, batch bool) []byte {
+	if !batch {
+		return append(requests[0], '\n')
+	}
+	return slices.Concat([]byte("["), bytes.Join(requests, []byte(",")), []byte("]\n"))
+}

@@ -11,19 +11,20 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Backend is the failure store as commands use it: a database, or the API of a console. Methods that package failures
-// has too work as they do there. A console ignores the name in a [failures.Act], and uses that of the token.
+// Backend is the failure store as commands use it: either its database, or the HTTP API of the web console. A method
+// without a comment works like the one with the same name in package failures. A console ignores the actor's name in a
+// [failures.Act], and records the owner of the user's token instead.
 type Backend struct {
 	Records
 	Messages Messages
 	Groups   Groups
 	Plans    Plans
 	Payloads Payloads
-	Holds    *Holds // only a console has brokers
+	Holds    *Holds // nil for a database, which has no connection to the brokers
 	Sources  Sources
 }
 
-// Records has what concerns the whole store.
+// Records has the operations on the store as a whole.
 type Records interface {
 	Status(ctx context.Context) (Snapshot, error)
 	Audit(ctx context.Context, f failures.AuditFilter, p failures.Paging) (failures.Page[failures.Event], error)
@@ -41,14 +42,16 @@ type Messages interface {
 	Fields(ctx context.Context, listed []failures.Summary) (map[int64]map[string]string, error)
 	Compared(ctx context.Context, f failures.Filter, listed []failures.Summary) (map[int64]string, error)
 
-	// Open returns a message with the first bytes of its body in its Entry. 0 means all.
-	Open(ctx context.Context, number int64, bytes int) (Message, error)
+	// Open returns one message. Its Entry has the first bodyBytes of the body, or all of it if bodyBytes is 0.
+	Open(ctx context.Context, number int64, bodyBytes int) (Message, error)
 
-	// Export logs an export, and writes the oldest messages of f, which have these numbers, as JSON lines.
+	// Export writes the messages with these numbers as JSON lines, and records that in the audit log. A console selects
+	// them again by f, so they must be the oldest messages that match f.
 	Export(ctx context.Context, w io.Writer, f failures.Filter, numbers []int64, by failures.Act) (Exported, error)
 }
 
-// Groups lists and changes groups. List and Get show the value of a split.
+// Groups lists and changes groups, which are the messages that failed for the same reason. If a group was split off by
+// the value of a field, List and Get put that value into its headline: see [failures.Groups.ShowValue].
 type Groups interface {
 	List(ctx context.Context, f failures.Filter, limit int) (failures.GroupList, error)
 	Get(ctx context.Context, id string) (failures.Group, error)
@@ -58,17 +61,18 @@ type Groups interface {
 	Split(ctx context.Context, id string, blank int, by failures.Act) error
 	SplitBy(ctx context.Context, id, field string, by failures.Act) error
 
-	// Unstored describes the failed messages of f that List lacks. It may have serve read their holds.
+	// Unstored describes the failed messages that match f but are still on their broker, so that List lacks them. It
+	// may ask holdfast serve to read the hold queues.
 	Unstored(ctx context.Context, f failures.Filter) (unstored.Messages, error)
 
-	// Common compares the waiting messages of a group. It may be nil.
+	// Common returns the fields that the failed messages of a group share, or nil if there is nothing to show.
 	Common(ctx context.Context, id string) (*columns.Common, error)
 
-	// Advice is for the messages of a group that match f.
+	// Advice recommends the next step for the messages of a group that match f.
 	Advice(ctx context.Context, s *Snapshot, f failures.Filter, id string) (advice.Advice, error)
 }
 
-// Plans makes, shows and steers plans.
+// Plans makes, shows and controls plans. A plan is a bulk operation on stored messages, such as a replay or a discard.
 type Plans interface {
 	New(ctx context.Context, r failures.Request, by failures.Act) (failures.Plan, error)
 	Get(ctx context.Context, id int64) (failures.Plan, error)
@@ -82,10 +86,13 @@ type Plans interface {
 	Undo(ctx context.Context, id int64, by failures.Act) (int64, error)
 	AnnounceReleaseIn(ctx context.Context, in failures.Source, release string, by failures.Act) (int64, error)
 
-	// DryRun needs no brokers on a console, which has its own.
+	// DryRun says what a plan would do. A console ignores brokers, because it has its own connections.
 	DryRun(ctx context.Context, r failures.Request, brokers ...failures.DryRunBroker) (failures.DryRun, error)
 
+	// Details returns what a preview shows in addition to p.
 	Details(ctx context.Context, p *failures.Plan, s *Snapshot) (PlanDetails, error)
+
+	// Start records the risks that the person accepts, and starts or schedules the plan.
 	Start(ctx context.Context, id int64, o StartOptions, by failures.Act) error
 
 	// FinishDiscard returns once a discard that was started is no longer active.
@@ -95,18 +102,21 @@ type Plans interface {
 // Snapshot is the status of the store, as far as the user may see it.
 type Snapshot struct {
 	failures.Status
-	Troubles []string `json:"troubles"`
+	Troubles []string `json:"troubles"` // why the store may be incomplete, or will lose something
 
-	// Whole is false for a person who has only some queues. The counters then say nothing, except for Unread.
+	// Whole is false for a person whose role covers only some queues. The counters in Books are then zero, except for
+	// Unread.
 	Whole bool `json:"whole"`
 
-	// Newest is the highest number that a search can find.
+	// Newest is the highest message number that a search can find.
 	Newest int64 `json:"newest"`
 
-	// PlaceDetails has an entry for each of Places. The database and an older console give none.
+	// PlaceDetails has an entry for each of Places, the failure queues from which the store takes messages. It is empty
+	// with a database, and with an older console.
 	PlaceDetails []struct {
 		BrokerID string `json:"broker_id"`
-		Own      bool   `json:"own"`
+		// Own is true if the user's role covers the queue after which this one is named: orders for orders.parked.
+		Own bool `json:"own"`
 	} `json:"place_details,omitempty"`
 }
 
@@ -117,7 +127,8 @@ type Message struct {
 	Hidden []string // the values that the console has masked
 }
 
-// OpenUnedited opens the message from which a replay of this number starts: see [failures.Message].Original.
+// OpenUnedited opens the message with this number. If that is an edited copy which has failed, it opens the original
+// instead, because a replay starts from there.
 func OpenUnedited(ctx context.Context, ms Messages, number int64) (Message, error) {
 	m, err := ms.Open(ctx, number, 0)
 	if err != nil || m.Original == 0 {
@@ -126,16 +137,17 @@ func OpenUnedited(ctx context.Context, ms Messages, number int64) (Message, erro
 	return ms.Open(ctx, m.Original, 0)
 }
 
-// Exported counts the lines of an export. Masked ones lack hidden values.
+// Exported counts the lines that an export has written. Masked is how many of them lack hidden values.
 type Exported struct{ Written, Masked int }
 
-// PlanDetails is what a preview shows beside the plan itself.
+// PlanDetails is what a preview shows in addition to the plan itself.
 type PlanDetails struct {
 	Warnings []string          `json:"warnings"`
-	Changes  []string          `json:"changes"` // of an edit or an answer
-	Titles   map[string]string `json:"titles"`  // of its groups
+	Changes  []string          `json:"changes"` // the lines of a diff for an edit, or the reply to a request
+	Titles   map[string]string `json:"titles"`  // of the plan's groups, by id
 
-	// These are set for a plan that has not started.
+	// These are set for a plan that has not started. Sample has its first few messages. Compared has, by message
+	// number, their values in the fields that the filter compares.
 	Sample   []failures.Summary `json:"sample"`
 	Compared map[int64]string   `json:"compared"`
 
@@ -144,19 +156,20 @@ type PlanDetails struct {
 
 // StartOptions say how a plan starts, and what the person accepts.
 type StartOptions struct {
-	AcceptRisks     []string
-	AcceptOverflow  bool
-	DespiteFailures bool
+	AcceptRisks     []string // the codes given with --accept-risk
+	AcceptOverflow  bool     // the replay may push live messages out of a full queue
+	DespiteFailures bool     // a stopped replay sends the rest, however many fail again
 	Schedule
 }
 
-// Schedule says whether a replay goes on without a person.
+// Schedule says whether a replay waits for its consumer's next release, or repeats its first messages until they
+// succeed. With the zero value, the replay starts at once, and stops if they fail.
 type Schedule struct {
 	failures.RetryOptions
 	KeepTrying bool
 }
 
-// Unattended reports whether it needs holdfast serve to go on.
+// Unattended reports whether holdfast serve starts or repeats the replay later, without a person.
 func (s Schedule) Unattended() bool { return s.KeepTrying || s.AfterRelease }
 
 // Unstarted reports whether p still waits for its start or its approval.

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-// FilterFromArgs joins the operands of a command.
+// FilterFromArgs joins the operands of a command into one filter.
 func FilterFromArgs(args []string) failures.Filter { return failures.Filter(strings.Join(args, " ")) }
 
 // NumberFilter selects the messages with these numbers.
@@ -20,7 +20,7 @@ func NumberFilter(numbers ...int64) failures.Filter {
 	return FilterFromArgs(parts)
 }
 
-// QueueFilter selects the messages that the store took from one queue.
+// QueueFilter selects the messages that the store took from one parked or dead-letter queue.
 func QueueFilter(p *failures.Place) failures.Filter {
 	return failures.Filter("").And("broker", p.Broker).And("place", p.Queue)
 }

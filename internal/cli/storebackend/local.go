@@ -18,7 +18,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Local works on the database itself, without roles.
+// Local returns a backend that works on the database itself, so no roles apply. hiding returns the command's rules for
+// the values that it must not print.
 func Local(s *failures.Store, hiding func() *cmdutil.Hiding) Backend {
 	return Backend{
 		Records: localRecords{s}, Messages: localMessages{s.Messages, hiding}, Groups: localGroups{s.Groups, s}, Plans: localPlans{s.Plans, s, hiding},
@@ -38,26 +39,26 @@ type localMessages struct {
 	hiding func() *cmdutil.Hiding
 }
 
-func (ms localMessages) Open(ctx context.Context, number int64, bytes int) (Message, error) {
+func (ms localMessages) Open(ctx context.Context, number int64, bodyBytes int) (Message, error) {
 	m, err := ms.Get(ctx, number)
 	if err != nil {
 		return Message{}, err
 	}
-	return Message{Message: m, Entry: triage.NewEntry(m.Stored, triage.Detail{Headers: true, Body: true, Text: true, Bytes: bytes})}, nil
+	return Message{Message: m, Entry: triage.NewEntry(m.Stored, triage.Detail{Headers: true, Body: true, Text: true, Bytes: bodyBytes})}, nil
 }
 
 func (ms localMessages) Export(ctx context.Context, w io.Writer, f failures.Filter, numbers []int64, by failures.Act) (done Exported, err error) {
 	if err := ms.LogExport(ctx, f, int64(len(numbers)), by); err != nil {
 		return done, err
 	}
-	watch := ms.hiding().WatchExport()
+	warnOfHiddenValues := ms.hiding().WatchExport()
 	lines := json.NewEncoder(w)
 	lines.SetEscapeHTML(false)
-	for some := range slices.Chunk(numbers, 500) {
-		err := ms.Each(ctx, NumberFilter(some...).And("state", "all"), func(number int64, m *broker.Stored) error {
-			m.Position = int(number) - 1
+	for batch := range slices.Chunk(numbers, 500) {
+		err := ms.Each(ctx, NumberFilter(batch...).And("state", "all"), func(number int64, m *broker.Stored) error {
+			m.Position = int(number) - 1 // NewEntry adds 1, so the line's position is the message's number
 			done.Written++
-			watch(m)
+			warnOfHiddenValues(m)
 			return lines.Encode(triage.NewEntry(m, triage.Detail{Headers: true, Body: true}))
 		})
 		if err != nil {
@@ -73,11 +74,11 @@ type localGroups struct {
 }
 
 func (gs localGroups) List(ctx context.Context, f failures.Filter, limit int) (failures.GroupList, error) {
-	l, err := gs.Groups.List(ctx, f, limit)
-	for i := 0; err == nil && i < len(l.Groups); i++ {
-		err = gs.ShowValue(ctx, &l.Groups[i])
+	list, err := gs.Groups.List(ctx, f, limit)
+	for i := 0; err == nil && i < len(list.Groups); i++ {
+		err = gs.ShowValue(ctx, &list.Groups[i])
 	}
-	return l, err
+	return list, err
 }
 
 func (gs localGroups) Get(ctx context.Context, id string) (failures.Group, error) {
@@ -103,43 +104,44 @@ type localPlans struct {
 	hiding func() *cmdutil.Hiding
 }
 
-func (ps localPlans) Details(ctx context.Context, p *failures.Plan, s *Snapshot) (d PlanDetails, err error) {
-	d = PlanDetails{Warnings: p.Warnings(&s.Status), Titles: map[string]string{}}
+func (ps localPlans) Details(ctx context.Context, p *failures.Plan, s *Snapshot) (details PlanDetails, err error) {
+	details = PlanDetails{Warnings: p.Warnings(&s.Status), Titles: map[string]string{}}
 	for id := range p.Groups {
 		g, err := localGroups{ps.store.Groups, ps.store}.Get(ctx, id)
 		title := g.Label()
-		if err != nil { // its messages are all held, or retention has removed it
+		if err != nil { // the store lacks the group: its messages are all held on the broker, or retention has removed it
 			title = p.Held.Titles[id]
 		}
-		d.Titles[id] = fingerprint.ShortTitle(title)
+		details.Titles[id] = fingerprint.ShortTitle(title)
 	}
-	if d.Changes, err = ps.editDiff(ctx, p); err != nil || !Unstarted(p) {
-		return d, err
+	if details.Changes, err = ps.editDiff(ctx, p); err != nil || !Unstarted(p) {
+		return details, err
 	}
-	if d.Sample, err = ps.Sample(ctx, p.ID); err != nil {
-		return d, err
+	if details.Sample, err = ps.Sample(ctx, p.ID); err != nil {
+		return details, err
 	}
-	if d.FirstBody, err = ps.FirstBody(ctx, p.ID); err != nil {
-		return d, err
+	if details.FirstBody, err = ps.FirstBody(ctx, p.ID); err != nil {
+		return details, err
 	}
-	d.Warnings = append(d.Warnings, d.FirstBody.Warnings(p.Wrappers)...)
-	d.Compared, err = ps.store.Messages.Compared(ctx, p.Filter, d.Sample)
-	return d, err
+	details.Warnings = append(details.Warnings, details.FirstBody.Warnings(p.Wrappers)...)
+	details.Compared, err = ps.store.Messages.Compared(ctx, p.Filter, details.Sample)
+	return details, err
 }
 
-// editDiff shows an edit or an answer as the store has it, so that the approver sees what will be sent.
+// editDiff describes what p changes in its messages, or the reply with which it answers a request. It reads that from
+// the store, so that a person who approves the plan sees what will be sent.
 func (ps localPlans) editDiff(ctx context.Context, p *failures.Plan) ([]string, error) {
-	e := p.Edit
-	if e == nil {
+	edit := p.Edit
+	if edit == nil { // the plan may still change fields in many messages
 		return ps.SampleDiff(ctx, p.ID)
 	}
 	items, err := ps.Items(ctx, p.ID, false, failures.Paging{Size: 1})
 	if err != nil || len(items.Items) == 0 {
 		return nil, err
 	}
-	lines := []string{e.What + render.UnlessZero(", key ", e.Key) + render.UnlessZero(", content type ", e.ContentType)}
+	lines := []string{edit.What + render.UnlessZero(", key ", edit.Key) + render.UnlessZero(", content type ", edit.ContentType)}
 	if p.Kind == failures.Answer {
-		return append(lines, msgdiff.Marked("+", msgdiff.Readable(e.Body))...), nil
+		return append(lines, msgdiff.Marked("+", msgdiff.Readable(edit.Body))...), nil
 	}
 	m, err := ps.store.Messages.Get(ctx, items.Items[0].Number)
 	if err == nil && p.FromOriginals > 0 && m.Original != 0 {
@@ -148,8 +150,8 @@ func (ps localPlans) editDiff(ctx context.Context, p *failures.Plan) ([]string, 
 	if err != nil {
 		return nil, err
 	}
-	dlqformat.RestoreSQSNumbers(e.Headers, m.Stored.Native)
-	for _, line := range ps.hiding().Diff(m.Stored, triage.Edit{Body: e.Body, Headers: e.Headers}) {
+	dlqformat.RestoreSQSNumbers(edit.Headers, m.Stored.Native) // or the diff would show a change of their type
+	for _, line := range ps.hiding().Diff(m.Stored, triage.Edit{Body: edit.Body, Headers: edit.Headers}) {
 		lines = append(lines, render.Printable(line)) // a line break in a header must not pass for another change
 	}
 	return lines, nil

@@ -13,15 +13,18 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/envelope"
 )
 
-// Payloads reads whole messages.
+// Payloads reads whole messages, with their headers and bodies.
 type Payloads interface {
-	// Scan visits the waiting messages of a drained queue, the oldest first. See [IsMasked].
+	// Scan visits the failed messages that the store has taken from the queue p, the oldest first. A console leaves out
+	// their hidden values: see [IsMasked].
 	Scan(ctx context.Context, p *failures.Place, visit func(number int64, m *broker.Stored) error) error
 
-	// Original returns a message without a failed edit, and with its hidden values. For those, a console needs a reason, and logs it.
+	// Original returns a message with its hidden values. For an edited copy that has failed, it returns the unedited
+	// message. A console reveals hidden values only if why gives a reason, which it writes to the audit log.
 	Original(ctx context.Context, number int64, why string) (*broker.Stored, error)
 
-	// EditedBody returns the body of a plan's edit or answer.
+	// EditedBody returns the body that a plan will send: an edited message, or the reply to a request. masked is true if
+	// a console has left hidden values out of it.
 	EditedBody(ctx context.Context, p *failures.Plan) (body []byte, masked bool, err error)
 }
 
@@ -47,11 +50,12 @@ func (l localPayloads) Original(ctx context.Context, number int64, _ string) (*b
 
 func (l localPayloads) EditedBody(_ context.Context, p *failures.Plan) ([]byte, bool, error) {
 	m := &broker.Message{Body: p.Edit.Body, Headers: p.Edit.Headers, ContentType: p.Edit.ContentType}
-	for _, target := range p.Targets {
+	for _, target := range p.Targets { // an edit is for one message, so there is at most one target
 		m.Broker = target.Broker
 		m.Origin.Queue = target.Queue
 	}
-	return l.hiding().ForBody(&broker.Stored{Message: m}).Message.Body, false, nil // it says itself what it hides
+	// ForBody prints its own note if it hides something, so the caller need not warn.
+	return l.hiding().ForBody(&broker.Stored{Message: m}).Message.Body, false, nil
 }
 
 type remotePayloads struct{ api *consoleapi.Client }
@@ -80,6 +84,7 @@ func (r remotePayloads) Scan(ctx context.Context, p *failures.Place, visit func(
 	}
 }
 
+// readTransfer decodes a message that a console has sent, and flags it if hidden values are missing.
 func readTransfer(t envelope.Transfer) (*broker.Stored, error) {
 	m, err := envelope.Read(t.Envelope, t.Body)
 	if err != nil {
@@ -116,7 +121,8 @@ func (r remotePayloads) EditedBody(ctx context.Context, p *failures.Plan) ([]byt
 	return edit.Body, edit.Masked, r.explainMissingRoute(err)
 }
 
-// explainMissingRoute covers both causes, because a console answers them alike.
+// explainMissingRoute adds two possible causes to "not found". A console gives that answer both to a user who lacks the
+// role, and for a route that its release does not have.
 func (r remotePayloads) explainMissingRoute(err error) error {
 	if errors.Is(err, failures.ErrNotFound) {
 		return fmt.Errorf("%w: you may lack the role operator for its queue, or the console at %s may run an older Holdfast", err, r.api.URL)

@@ -13,17 +13,18 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/consoleapi"
 )
 
-// Remote works through the routes of a console, which decides what the user may see and do.
+// Remote returns a backend that calls the HTTP API of the web console, which decides what the user may see and do.
 func Remote(api *consoleapi.Client) Backend {
 	return Backend{remoteRecords{api}, remoteMessages{api}, remoteGroups{api}, remotePlans{api}, remotePayloads{api}, &Holds{api}, remoteSources{api}}
 }
 
-// params returns the parameters of a request from names and values. It leaves out those that are zero.
+// params builds the parameters of a request from alternating names and values. It leaves out zero values, and repeats
+// the name for each element of a []string.
 func params(pairs ...any) url.Values {
 	all := url.Values{}
 	for i := 0; i < len(pairs); i += 2 {
 		name := pairs[i].(string)
-		if list, is := pairs[i+1].([]string); is {
+		if list, isList := pairs[i+1].([]string); isList {
 			all[name] = list
 		} else if !reflect.ValueOf(pairs[i+1]).IsZero() {
 			all.Set(name, fmt.Sprint(pairs[i+1]))
@@ -32,14 +33,16 @@ func params(pairs ...any) url.Values {
 	return all
 }
 
-// stopOnCancel ends a search on the console if the user ends the command. The console would finish an action without them.
+// stopOnCancel asks the console to stop searching for f if ctx has ended, as after Ctrl-C. Otherwise the console would
+// finish the search, and then the action that the user has given up.
 func stopOnCancel(ctx context.Context, api *consoleapi.Client, f failures.Filter) {
 	if ctx.Err() == nil {
 		return
 	}
-	soon, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
+	stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 	defer cancel()
-	_ = api.Post(soon, "search/stop", params("q", f), nil) // the command reports that the action may have been done
+	// If this fails, the command still reports that the action may have been done.
+	_ = api.Post(stopCtx, "search/stop", params("q", f), nil)
 }
 
 type remoteRecords struct{ api *consoleapi.Client }
@@ -56,7 +59,7 @@ func (r remoteRecords) Status(ctx context.Context) (s Snapshot, err error) {
 	case err == nil && s.At.IsZero():
 		err = cmdutil.Usagef("%s is not a Holdfast console", r.api.URL)
 	}
-	for i := range min(len(s.Places), len(s.PlaceDetails)) {
+	for i := range min(len(s.Places), len(s.PlaceDetails)) { // the JSON of a Place has no BrokerID
 		s.Places[i].BrokerID = s.PlaceDetails[i].BrokerID
 	}
 	return s, err
@@ -93,7 +96,7 @@ func (r remoteRecords) EraseByField(ctx context.Context, field, value, hash stri
 	return e, err
 }
 
-// WaitToPoll waits between two polls of a plan.
+// WaitToPoll sleeps between two polls of a plan's progress.
 func WaitToPoll(ctx context.Context) error {
 	select {
 	case <-ctx.Done():

@@ -14,9 +14,10 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// remoteGroups calls the console's routes below "failures", which is the API's name for groups of failed messages.
 type remoteGroups struct{ api *consoleapi.Client }
 
-// remoteGroup is a group in a list, or on its own page.
+// remoteGroup is the console's JSON for one group, in a list or on the group's own page.
 type remoteGroup struct {
 	failures.Group
 	Advice advice.Advice
@@ -25,27 +26,29 @@ type remoteGroup struct {
 
 type remoteGroupList struct {
 	Failures  []remoteGroup
-	Total     int
-	Next      int
+	Total     int // of groups, on all pages
+	Next      int // the offset of the next page; 0 on the last one
 	Messages  failures.Count
 	Unchecked triage.Unchecked
 }
 
-// List skips a group that comes again because its rank has changed between two pages. Another is then missing from Total.
-func (gs remoteGroups) List(ctx context.Context, f failures.Filter, limit int) (l failures.GroupList, err error) {
+// List reads page after page, up to limit. Groups are sorted by size, so one can move to the next page between two
+// requests. List then skips its second appearance. It misses the group that has moved the other way, although Total
+// counts it.
+func (gs remoteGroups) List(ctx context.Context, f failures.Filter, limit int) (list failures.GroupList, err error) {
 	seen := map[string]bool{}
 	for from := 0; ; {
 		var page remoteGroupList
 		err := gs.api.Get(ctx, "failures", params("q", f, "from", from, "size", min(limit-from, MaxPageSize)), &page)
-		l = failures.GroupList{Groups: l.Groups, Total: max(l.Total, page.Total), Messages: page.Messages, Unchecked: page.Unchecked}
+		list = failures.GroupList{Groups: list.Groups, Total: max(list.Total, page.Total), Messages: page.Messages, Unchecked: page.Unchecked}
 		for _, g := range page.Failures {
 			if !seen[g.ID] {
-				l.Groups = append(l.Groups, g.Group)
+				list.Groups = append(list.Groups, g.Group)
 			}
 			seen[g.ID] = true
 		}
 		if err != nil || page.Next <= from || page.Next >= limit {
-			return l, err
+			return list, err
 		}
 		from = page.Next
 	}
@@ -60,7 +63,7 @@ func (gs remoteGroups) Advice(ctx context.Context, _ *Snapshot, f failures.Filte
 	return page.Failures[0].Advice, err
 }
 
-// groupRoute refuses an id that would lead to another route.
+// groupRoute returns the path of a group. It refuses an id such as "" or "..", which would lead to another route.
 func groupRoute(id string) (string, error) {
 	if strings.Trim(id, "./") == "" {
 		return "", cmdutil.Usagef("name a group by at least four characters of its id")

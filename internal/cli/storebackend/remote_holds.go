@@ -8,25 +8,28 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/consoleapi"
 )
 
-// Holds are the hold queues of a console's brokers.
+// Holds works on the hold queues of a console's brokers. A consumer puts failed messages there when its own service may
+// be at fault, and tries them again at intervals.
 type Holds struct{ api *consoleapi.Client }
 
 // Resumed is the result of [Holds.Resume].
 type Resumed struct {
-	Count    int
+	Count    int // of messages
 	Warnings []string
 }
 
-// Resume ends the hold of the only queue with that name.
+// Resume returns the held messages of a queue to it at once. Exactly one of the console's brokers must have a queue
+// with that name.
 func (h *Holds) Resume(ctx context.Context, queue string, acceptRisks []string) (done Resumed, err error) {
-	name, err := h.brokerOf(ctx, queue)
+	brokerName, err := h.brokerOf(ctx, queue)
 	if err != nil {
 		return done, err
 	}
-	err = h.api.Post(ctx, "outages/resume", params("broker", name, "queue", queue, "accept_risk", acceptRisks), &done)
+	err = h.api.Post(ctx, "outages/resume", params("broker", brokerName, "queue", queue, "accept_risk", acceptRisks), &done)
 	return done, err
 }
 
+// brokerOf returns the console's name for the one broker that has this queue.
 func (h *Holds) brokerOf(ctx context.Context, queue string) (string, error) {
 	type listed struct{ Broker, Name string }
 	var page struct{ Queues []listed }

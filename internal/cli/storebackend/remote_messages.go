@@ -17,11 +17,13 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// MaxNumbersInFilter keeps a URL within the 8 KiB that proxies allow.
+// MaxNumbersInFilter is how many message numbers one filter may name. A filter goes into a URL, which must stay within
+// the 8 KiB that proxies allow.
 const MaxNumbersInFilter = 200
 
 type remoteMessages struct{ api *consoleapi.Client }
 
+// remoteMessageList is the console's JSON for a page of messages. [failures.Found] explains most of its fields.
 type remoteMessageList struct {
 	Messages         []failures.Summary
 	Next, Unread     int64
@@ -33,32 +35,34 @@ type remoteMessageList struct {
 	Compared         map[int64]string
 }
 
-// list asks for the filter as it is. Otherwise the console may guess at it, and stop after three seconds.
-func (ms remoteMessages) list(ctx context.Context, f failures.Filter, p failures.Paging, fields bool) (l remoteMessageList, err error) {
-	err = ms.api.Get(ctx, "messages", params("q", f, "from", p.From, "size", p.Size, "exact", true, "whole", true, "fields", fields), &l)
-	return l, err
+// list requests one page. With "exact", the console takes the filter as it is written, and does not guess that it is
+// the pasted text of an error. With "whole", it searches until the page is full, and does not stop after three seconds.
+// withFields also asks for Fields and Compared.
+func (ms remoteMessages) list(ctx context.Context, f failures.Filter, p failures.Paging, withFields bool) (list remoteMessageList, err error) {
+	err = ms.api.Get(ctx, "messages", params("q", f, "from", p.From, "size", p.Size, "exact", true, "whole", true, "fields", withFields), &list)
+	return list, err
 }
 
 func (ms remoteMessages) Search(ctx context.Context, f failures.Filter, p failures.Paging) (failures.Found, error) {
-	l, err := ms.list(ctx, f, p, false)
-	unchecked.In(ctx).Report(unchecked.Count(l.Unchecked))
+	list, err := ms.list(ctx, f, p, false)
+	unchecked.In(ctx).Report(unchecked.Count(list.Unchecked))
 	return failures.Found{
-		Page:   failures.Page[failures.Summary]{Items: l.Messages, Next: l.Next},
-		Unread: l.Unread, LongBodies: l.LongBodies, UnreadableBodies: l.UnreadableBodies, Unchecked: l.Unchecked,
+		Page:   failures.Page[failures.Summary]{Items: list.Messages, Next: list.Next},
+		Unread: list.Unread, LongBodies: list.LongBodies, UnreadableBodies: list.UnreadableBodies, Unchecked: list.Unchecked,
 	}, err
 }
 
 func (ms remoteMessages) Count(ctx context.Context, f failures.Filter) (failures.Count, error) {
-	l, err := ms.list(ctx, f, failures.Paging{Size: 1}, false)
-	unchecked.In(ctx).Report(unchecked.Count(l.Unchecked))
-	return l.Count, err
+	list, err := ms.list(ctx, f, failures.Paging{Size: 1}, false)
+	unchecked.In(ctx).Report(unchecked.Count(list.Unchecked))
+	return list.Count, err
 }
 
 func (ms remoteMessages) Numbers(ctx context.Context, f failures.Filter, limit int) (numbers []int64, err error) {
 	if err := EachSummary(ctx, ms, f, func(m failures.Summary) { numbers = append(numbers, m.Number) }); err != nil {
 		return nil, err
 	}
-	slices.Reverse(numbers)
+	slices.Reverse(numbers) // the oldest first
 	if limit > 0 {
 		numbers = numbers[:min(limit, len(numbers))]
 	}
@@ -68,48 +72,48 @@ func (ms remoteMessages) Numbers(ctx context.Context, f failures.Filter, limit i
 // values asks for the fields of the listed messages, and for the values that f compares.
 func (ms remoteMessages) values(ctx context.Context, f failures.Filter, listed []failures.Summary) (all remoteMessageList, err error) {
 	all = remoteMessageList{Fields: map[int64]map[string]string{}}
-	for some := range slices.Chunk(listed, MaxNumbersInFilter) {
+	for batch := range slices.Chunk(listed, MaxNumbersInFilter) {
 		chosen := f.Without("number")
-		for _, m := range some {
+		for _, m := range batch {
 			chosen = chosen.And("number", fmt.Sprint(m.Number))
 		}
-		l, err := ms.list(ctx, chosen, failures.Paging{Size: len(some)}, true)
+		list, err := ms.list(ctx, chosen, failures.Paging{Size: len(batch)}, true)
 		if err != nil {
 			return all, err
 		}
-		maps.Copy(all.Fields, l.Fields)
-		if all.Compared == nil {
-			all.Compared = l.Compared
+		maps.Copy(all.Fields, list.Fields)
+		if all.Compared == nil { // it stays nil if the console sends none
+			all.Compared = list.Compared
 		} else {
-			maps.Copy(all.Compared, l.Compared)
+			maps.Copy(all.Compared, list.Compared)
 		}
 	}
 	return all, nil
 }
 
 func (ms remoteMessages) Fields(ctx context.Context, listed []failures.Summary) (map[int64]map[string]string, error) {
-	l, err := ms.values(ctx, "state:all", listed)
-	return l.Fields, err
+	list, err := ms.values(ctx, "state:all", listed)
+	return list.Fields, err
 }
 
 func (ms remoteMessages) Compared(ctx context.Context, f failures.Filter, listed []failures.Summary) (map[int64]string, error) {
-	l, err := ms.values(ctx, f, listed)
-	return l.Compared, err
+	list, err := ms.values(ctx, f, listed)
+	return list.Compared, err
 }
 
-func (ms remoteMessages) Open(ctx context.Context, number int64, bytes int) (Message, error) {
+func (ms remoteMessages) Open(ctx context.Context, number int64, bodyBytes int) (Message, error) {
 	var page struct {
 		failures.Message
 		Record struct {
 			triage.Entry
-			Headers json.RawMessage `json:"headers"` // as floats, long numbers would lose digits
+			Headers json.RawMessage `json:"headers"` // decoded below: as floats, long numbers would lose digits
 		}
-		Payload *struct {
+		Payload *struct { // nil if the user may not read headers and bodies
 			Hidden     []string
 			BodyMasked bool `json:"body_masked"`
 		}
 	}
-	if err := ms.api.Get(ctx, fmt.Sprint("messages/", number), params("typed", true, "bytes", bytes), &page); err != nil {
+	if err := ms.api.Get(ctx, fmt.Sprint("messages/", number), params("typed", true, "bytes", bodyBytes), &page); err != nil {
 		return Message{}, err
 	}
 	m := Message{Message: page.Message, Entry: page.Record.Entry}
@@ -123,17 +127,21 @@ func (ms remoteMessages) Open(ctx context.Context, number int64, bytes int) (Mes
 			return m, fmt.Errorf("the console has sent headers that cannot be read: %w", err)
 		}
 	}
-	e := &m.Entry
-	e.Headers = typed.Table(headers)
+	entry := &m.Entry
+	entry.Headers = typed.Table(headers)
 	m.Hidden = page.Payload.Hidden
-	m.Stored = &broker.Stored{Message: &broker.Message{Headers: headers, Body: e.Body, Broker: m.Broker}}
-	if !page.Payload.BodyMasked { // a masked body is decoded, and the console encodes its edit
-		m.Stored.Message.ContentType = e.ContentType
-		m.Stored.Message.ContentEncoding = e.ContentEncoding
+	m.Stored = &broker.Stored{Message: &broker.Message{Headers: headers, Body: entry.Body, Broker: m.Broker}}
+	// The console sends a masked body decoded, so the message's content type and encoding no longer fit it. If the body
+	// is edited, the console encodes it again.
+	if !page.Payload.BodyMasked {
+		m.Stored.Message.ContentType = entry.ContentType
+		m.Stored.Message.ContentEncoding = entry.ContentEncoding
 	}
 	return m, nil
 }
 
+// Export downloads the messages of f up to the highest of numbers, because the console's export takes a filter. It
+// copies at most len(numbers) of them to w.
 func (ms remoteMessages) Export(ctx context.Context, w io.Writer, f failures.Filter, numbers []int64, by failures.Act) (done Exported, err error) {
 	f = f.Without("upto").And("upto", fmt.Sprint(slices.Max(numbers)))
 	defer stopOnCancel(ctx, ms.api, f)
@@ -152,7 +160,7 @@ func (ms remoteMessages) Export(ctx context.Context, w io.Writer, f failures.Fil
 		var head struct{ Type string }
 		_ = json.Unmarshal(line, &head) // it is valid JSON
 		switch head.Type {
-		case "summary":
+		case "summary": // not a message
 			continue
 		case "message_without_hidden_values":
 			done.Masked++

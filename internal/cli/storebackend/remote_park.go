@@ -6,13 +6,14 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/parking"
 )
 
-// Parker is a [parking.Parker] behind a console.
+// Parker does the work of a [parking.Parker] through a console: it moves messages that block a queue to the parked
+// queue, at a person's request.
 type Parker struct {
 	holds       *Holds
 	acceptRisks []string
 }
 
-// Parker works on the same brokers.
+// Parker returns a parker for the brokers of the same console.
 func (h *Holds) Parker(acceptRisks []string) Parker { return Parker{h, acceptRisks} }
 
 // Preview is [parking.Parker.Preview].
@@ -26,11 +27,11 @@ func (p Parker) Park(ctx context.Context, r parking.Request) (parking.Report, er
 }
 
 func (p Parker) post(ctx context.Context, path string, r parking.Request, more ...any) (report parking.Report, err error) {
-	name, err := p.holds.brokerOf(ctx, r.Queue)
+	brokerName, err := p.holds.brokerOf(ctx, r.Queue)
 	if err != nil {
 		return report, err
 	}
-	more = append(more, "broker", name, "queue", r.Queue, "suspect", r.IDs, "wait", r.Wait, "side_effects", r.SideEffects, "accept_risk", p.acceptRisks)
+	more = append(more, "broker", brokerName, "queue", r.Queue, "suspect", r.IDs, "wait", r.Wait, "side_effects", r.SideEffects, "accept_risk", p.acceptRisks)
 	err = p.holds.api.Post(ctx, path, params(more...), &report)
 	return report, err
 }

@@ -26,6 +26,8 @@ import (
 
 type remotePlans struct{ api *consoleapi.Client }
 
+// remotePlanPage is the console's JSON for one plan, with a page of its messages. A caller that needs none of them asks
+// for a page of size 1, since 0 means the default.
 type remotePlanPage struct {
 	Plan failures.Plan
 	PlanDetails
@@ -33,7 +35,8 @@ type remotePlanPage struct {
 	Next  int64
 }
 
-// remoteAction is the console's answer to an action.
+// remoteAction is the console's answer to an action. Plan is the id of a plan that it has made. Count is how many
+// messages an undo has brought back, or for how many plans an announced release is new.
 type remoteAction struct{ Plan, Count int64 }
 
 func (ps remotePlans) page(ctx context.Context, id int64, query url.Values) (page remotePlanPage, err error) {
@@ -48,15 +51,16 @@ func (ps remotePlans) Get(ctx context.Context, id int64) (failures.Plan, error) 
 
 func (ps remotePlans) Details(ctx context.Context, p *failures.Plan, _ *Snapshot) (PlanDetails, error) {
 	page, err := ps.page(ctx, p.ID, params("size", 1))
-	d := page.PlanDetails
-	maps.DeleteFunc(d.Titles, func(id, title string) bool { return title == id }) // retention has removed the group
-	for i, line := range d.Changes {
-		d.Changes[i] = render.Printable(line)
+	details := page.PlanDetails
+	// The console gives the id as the title of a group that retention has removed.
+	maps.DeleteFunc(details.Titles, func(id, title string) bool { return title == id })
+	for i, line := range details.Changes {
+		details.Changes[i] = render.Printable(line)
 	}
 	if p.Edit != nil {
-		d.Changes = slices.Insert(d.Changes, 0, p.Edit.What)
+		details.Changes = slices.Insert(details.Changes, 0, p.Edit.What)
 	}
-	return d, err
+	return details, err
 }
 
 func (ps remotePlans) Items(ctx context.Context, id int64, troubled bool, p failures.Paging) (failures.Page[failures.Item], error) {
@@ -73,8 +77,9 @@ func (ps remotePlans) List(ctx context.Context, p failures.Paging) (failures.Pag
 	return failures.Page[failures.Plan]{Items: page.Plans, Next: page.Next}, err
 }
 
-// post sends a request to route, or to the action editAction of its one message.
-func (ps remotePlans) post(ctx context.Context, r failures.Request, why, route, editAction string, result any) (err error) {
+// postRequest posts r as a form to route. The API has other routes for the edit of a single message, so such a request
+// goes to messages/NUMBER/editAction instead.
+func (ps remotePlans) postRequest(ctx context.Context, r failures.Request, why, route, editAction string, result any) (err error) {
 	form := params("why", why, "rate", r.Rate, "malformed", r.Malformed, "accept_origin", r.AcceptOrigin, "no_trial", r.NoTrial,
 		"to_queue", r.Queue, "retry_permitted", r.RetryPermitted, "accept_risk", r.AcceptRisks, "patience", r.Patience,
 		"leave_doubtful", r.LeaveDoubtful, "refuse_key", r.RefuseKeys, "expiration", r.Expiration)
@@ -99,7 +104,8 @@ func (ps remotePlans) post(ctx context.Context, r failures.Request, why, route, 
 	return ps.api.Post(ctx, route, form, result)
 }
 
-// addHeldOptions asks for the status, because an older console refuses a parameter that it does not know.
+// addHeldOptions adds the options of a replay that only newer consoles know, such as whether it also takes the messages
+// in hold queues. An older console refuses an unknown parameter, so this first checks the status.
 func (ps remotePlans) addHeldOptions(ctx context.Context, form url.Values, r failures.Request) error {
 	if r.Kind != failures.Replay {
 		return nil
@@ -113,7 +119,7 @@ func (ps remotePlans) addHeldOptions(ctx context.Context, form url.Values, r fai
 }
 
 func (ps remotePlans) DryRun(ctx context.Context, r failures.Request, _ ...failures.DryRunBroker) (would failures.DryRun, err error) {
-	err = ps.post(ctx, r, "", "plans/dry-run", "dry-run", &would)
+	err = ps.postRequest(ctx, r, "", "plans/dry-run", "dry-run", &would)
 	if errors.Is(err, failures.ErrNotFound) {
 		err = fmt.Errorf("%w\nif the console runs an older Holdfast, it has no dry run: holdfast plan new shows a preview, and sends nothing", err)
 	}
@@ -122,7 +128,7 @@ func (ps remotePlans) DryRun(ctx context.Context, r failures.Request, _ ...failu
 
 func (ps remotePlans) New(ctx context.Context, r failures.Request, by failures.Act) (failures.Plan, error) {
 	var made remoteAction
-	if err := ps.post(ctx, r, by.Why, "plans", "plan", &made); err != nil {
+	if err := ps.postRequest(ctx, r, by.Why, "plans", "plan", &made); err != nil {
 		return failures.Plan{}, err
 	}
 	p, err := ps.Get(ctx, made.Plan)
@@ -142,7 +148,8 @@ func (ps remotePlans) ChangeEdit(ctx context.Context, id int64, changes []string
 	return ps.Get(ctx, made.Plan)
 }
 
-// addEdit sends only what differs, so that the console keeps the values that it has hidden. It returns the route for the message.
+// addEdit adds the edit of one message to form, and returns the route of that message. It sends only what differs from
+// the message as the console shows it, so that the console keeps the values that it has hidden.
 func (ps remotePlans) addEdit(ctx context.Context, form url.Values, r failures.Request) (string, error) {
 	number, err := strconv.ParseInt(cmp.Or(r.Filter.Values("number")...), 10, 64)
 	if err != nil {
@@ -155,30 +162,32 @@ func (ps remotePlans) addEdit(ctx context.Context, form url.Values, r failures.R
 	if m.Stored == nil {
 		return "", ErrPayloadNeedsOperator
 	}
-	was := m.Stored.Message
-	if !bytes.Equal(r.Edit.Body, was.Body) {
-		text := content.Decode(content.Edited(was, r.Edit.Body, r.Edit.Headers)).Text // the console encodes it again
+	original := m.Stored.Message
+	if !bytes.Equal(r.Edit.Body, original.Body) {
+		text := content.Decode(content.Edited(original, r.Edit.Body, r.Edit.Headers)).Text // the console encodes it again
 		if !utf8.Valid(text) {
 			text = r.Edit.Body
 		}
 		form.Set("body", string(text))
 	}
-	return fmt.Sprint("messages/", number, "/"), addHeaderChanges(form, was, r.Edit.Headers)
+	return fmt.Sprint("messages/", number, "/"), addHeaderChanges(form, original, r.Edit.Headers)
 }
 
-func addHeaderChanges(form url.Values, was *broker.Message, headers map[string]any) error {
-	for name, old := range was.Headers {
+// addHeaderChanges adds the parameters "remove" and "set", which turn the headers of original into headers. The console
+// parses a new value as the type of the old one, so a header whose type changes is removed first.
+func addHeaderChanges(form url.Values, original *broker.Message, headers map[string]any) error {
+	for name, old := range original.Headers {
 		if value, kept := headers[name]; !kept || reflect.TypeOf(value) != reflect.TypeOf(old) {
 			form.Add("remove", name)
 		}
 	}
 	for name, value := range headers {
-		if old, had := was.Headers[name]; had && reflect.DeepEqual(typed.Of(old), typed.Of(value)) {
+		if old, had := original.Headers[name]; had && reflect.DeepEqual(typed.Of(old), typed.Of(value)) {
 			continue
 		}
 		line := name + "=" + triage.Text(value)
-		back, err := typed.ParseLike(value, triage.Text(value))
-		if err != nil || !reflect.DeepEqual(typed.Of(back), typed.Of(value)) || strings.Contains(line, "\n") || strings.HasSuffix(line, "\r") || name != strings.TrimSpace(name) {
+		parsed, err := typed.ParseLike(value, triage.Text(value))
+		if err != nil || !reflect.DeepEqual(typed.Of(parsed), typed.Of(value)) || strings.Contains(line, "\n") || strings.HasSuffix(line, "\r") || name != strings.TrimSpace(name) {
 			return NeedsDatabase(fmt.Sprintf("this value of header %q", name), "Give a value on one line")
 		}
 		form.Add("set", line)
@@ -235,7 +244,7 @@ func (ps remotePlans) AnnounceReleaseIn(ctx context.Context, in failures.Source,
 	return done.Count, err
 }
 
-// FinishDiscard waits for a server.
+// FinishDiscard polls until holdfast serve has carried the plan out.
 func (ps remotePlans) FinishDiscard(ctx context.Context, id int64) error {
 	for {
 		p, err := ps.Get(ctx, id)

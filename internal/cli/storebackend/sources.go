@@ -13,13 +13,16 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// Sources shows and steers the queues that services consume.
+// Sources shows and controls source queues: those that services consume, as opposed to the queues of failed messages.
+// Their states are as holdfast serve has last polled them.
 type Sources interface {
 	List(ctx context.Context) ([]queuestate.Status, error)
 	Get(ctx context.Context, in incident.Source) (queuestate.Detail, error)
+
+	// Steer applies a change, such as a pause or a rate limit.
 	Steer(ctx context.Context, in incident.Source, c queuestate.Change) (warnings []string, err error)
 
-	// Report returns what serve's doctor knows about a queue. It does not ask the broker.
+	// Report returns what serve's regular checks have found about a queue. It does not ask the broker.
 	Report(ctx context.Context, in incident.Source) (findings.QueueReport, error)
 }
 
@@ -41,21 +44,23 @@ func (s localSources) List(ctx context.Context) ([]queuestate.Status, error) {
 }
 
 func (s localSources) Get(ctx context.Context, in incident.Source) (queuestate.Detail, error) {
-	d, err := s.Detail(ctx, incident.Survey{}, in, time.Hour)
+	detail, err := s.Detail(ctx, incident.Survey{}, in, time.Hour)
 	if err != nil {
-		return d, err
+		return detail, err
 	}
 	stored, err := s.countStored(ctx)
-	stored.Count(&d.Status)
-	return d, err
+	stored.Count(&detail.Status)
+	return detail, err
 }
 
 func (s localSources) Report(ctx context.Context, in incident.Source) (findings.QueueReport, error) {
-	d, err := s.Detail(ctx, incident.Survey{}, in, time.Minute)
+	detail, err := s.Detail(ctx, incident.Survey{}, in, time.Minute)
 	const gap = "its consumers, and the details of findings: they are not in the database. Ask serve's console (holdfast login), or run holdfast doctor"
-	return findings.QueueReport{Findings: findings.FromRecord(d.Findings), NotChecked: []string{gap}}, err
+	return findings.QueueReport{Findings: findings.FromRecord(detail.Findings), NotChecked: []string{gap}}, err
 }
 
+// countStored returns the current numbers of failed messages in the store. The result's Count method writes them into a
+// queue's status.
 func (s localSources) countStored(ctx context.Context) (*contents.Kept, error) {
 	status, err := s.messages.Status(ctx)
 	stored := &contents.Kept{}
@@ -71,28 +76,28 @@ func (s remoteSources) List(ctx context.Context) (all []queuestate.Status, err e
 	var page struct {
 		Queues []struct {
 			Status  *queuestate.Status
-			Failed  *int64
-			Waiting int64
+			Failed  *int64 // all failed messages; nil from an older serve
+			Waiting int64  // the failed messages in the store
 		}
 	}
 	err = s.api.Get(ctx, "queues", nil, &page)
 	for _, q := range page.Queues {
 		if q.Status != nil {
-			all = append(all, withFailed(withoutMissingWaits(*q.Status), q.Failed, q.Waiting))
+			all = append(all, withFailed(withUnknownWaitsIfOld(*q.Status), q.Failed, q.Waiting))
 		}
 	}
 	return all, err
 }
 
-func (s remoteSources) Get(ctx context.Context, in incident.Source) (d queuestate.Detail, err error) {
+func (s remoteSources) Get(ctx context.Context, in incident.Source) (detail queuestate.Detail, err error) {
 	var page struct {
 		queuestate.Detail
-		AllFailed *int64 `json:"all_failed"`
+		AllFailed *int64 `json:"all_failed"` // nil from an older serve; Detail.Failed counts only stored messages
 	}
 	err = s.api.Get(ctx, "queue", params("broker", in.Broker, "queue", in.Queue), &page)
-	d = page.Detail
-	d.Status = withFailed(withoutMissingWaits(d.Status), page.AllFailed, d.Failed)
-	return d, err
+	detail = page.Detail
+	detail.Status = withFailed(withUnknownWaitsIfOld(detail.Status), page.AllFailed, detail.Failed)
+	return detail, err
 }
 
 func (s remoteSources) Report(ctx context.Context, in incident.Source) (findings.QueueReport, error) {
@@ -107,12 +112,14 @@ func (s remoteSources) Report(ctx context.Context, in incident.Source) (findings
 	if page.Doctor != nil {
 		return *page.Doctor, nil
 	}
-	// A user who sees only some teams gets no report, and an older serve sends none.
-	ofState := incident.Incident{Sources: []incident.Source{in}, Evidence: page.Evidence}
-	return findings.QueueReport{Findings: findings.FromIncidents(append(page.Incidents, ofState), in), NotChecked: []string{findings.HiddenFromTeams}}, nil
+	// A user who sees only some teams gets no report, and an older serve sends none. Make one from the queue's incidents,
+	// and from the evidence for its state.
+	stateEvidence := incident.Incident{Sources: []incident.Source{in}, Evidence: page.Evidence}
+	return findings.QueueReport{Findings: findings.FromIncidents(append(page.Incidents, stateEvidence), in), NotChecked: []string{findings.HiddenFromTeams}}, nil
 }
 
-// withFailed is also for an older serve, which sends only what its store has.
+// withFailed sets the number of failed messages in s. all is nil if an older serve has sent only the number in its
+// store, which then counts as a lower bound.
 func withFailed(s queuestate.Status, all *int64, stored int64) queuestate.Status {
 	if all != nil {
 		s.Failed = *all
@@ -122,8 +129,9 @@ func withFailed(s queuestate.Status, all *int64, stored int64) queuestate.Status
 	return s
 }
 
-// withoutMissingWaits keeps what an older serve does not send from being read as 0.
-func withoutMissingWaits(s queuestate.Status) queuestate.Status {
+// withUnknownWaitsIfOld handles a status from an older serve, which lacks MaxWaitOrigin and the fields that are set
+// here. Their zero values would claim that no message waits or arrives, and that nobody watches the queue.
+func withUnknownWaitsIfOld(s queuestate.Status) queuestate.Status {
 	if s.MaxWaitOrigin == "" {
 		s.WaitSeconds = incident.Unknown
 		s.MaxWaitSeconds = incident.Unknown

@@ -10,7 +10,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// heldReadWait is how long a list waits for serve to read the holds. After that, serve's counts stand in.
+// heldReadWait is how long a list waits for holdfast serve to read the hold queues, in which failed messages wait on
+// the broker for another try. After that, the list uses the counts from serve's last poll, which lack the errors.
 const heldReadWait = 30 * time.Second
 
 func (gs localGroups) Unstored(ctx context.Context, f failures.Filter) (unstored.Messages, error) {
@@ -26,16 +27,17 @@ func (gs localGroups) Unstored(ctx context.Context, f failures.Filter) (unstored
 	if !unstored.MayBeHeld(states) {
 		return unstored.Of(f, states, names, nil), nil
 	}
-	reading, cancel := context.WithTimeout(ctx, heldReadWait)
+	readCtx, cancel := context.WithTimeout(ctx, heldReadWait)
 	defer cancel()
-	held, err := gs.store.Plans.CountHeld(reading, f)
-	if err != nil {
+	held, err := gs.store.Plans.CountHeld(readCtx, f)
+	if err != nil { // fall back on the counts, and fail only if the command itself was cancelled
 		return unstored.Of(f, states, names, nil), ctx.Err()
 	}
 	return unstored.Of(f, states, names, &unstored.Read{HeldCount: held}), nil
 }
 
-// Unstored takes an error for a gap, because an older console refuses the request.
+// Unstored turns an error into a note that the held messages were not counted, because an older console refuses this
+// request.
 func (gs remoteGroups) Unstored(ctx context.Context, f failures.Filter) (unstored.Messages, error) {
 	var page struct{ Unstored unstored.Messages }
 	err := gs.api.Get(ctx, "failures", params("q", f, "size", 1, "unstored", true), &page)

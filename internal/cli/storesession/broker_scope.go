@@ -11,18 +11,21 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// BrokerScope tells which of the store's queues are on the broker of the command.
+// BrokerScope relates the failure store to the broker that the command was given, by --broker or the environment. One
+// store can take ("drain") messages from the failure queues of several brokers, and those may have queues with equal
+// names. So a name alone does not prove that stored messages come from the command's broker.
 type BrokerScope struct {
-	// Marked is the name of a stored broker whose mark the command has seen on its own.
+	// Marked is the store's name for the command's broker, if the command has found out by another way than the URL:
+	// holdfast serve leaves a marker on the broker for a queue that it drains, and the command has seen one.
 	Marked string
 
 	runtime  *cmdutil.Runtime
 	snapshot *storebackend.Snapshot
-	remote   bool
-	id       queues.BrokerID // set by the first Match
+	remote   bool            // the snapshot comes from a console, which shows only what the user's role covers
+	id       queues.BrokerID // of the command's broker; set by the first Match
 }
 
-// Match compares the broker of the command with that from which the store has drained p.
+// Match compares the command's broker with the broker of the drained queue p.
 func (b *BrokerScope) Match(p failures.Place) queues.Match {
 	if b.id == "" {
 		b.id = app.BrokerIDOf(b.runtime.FlagOrEnv(b.runtime.BrokerURL, cmdutil.BrokerVariables))
@@ -30,12 +33,13 @@ func (b *BrokerScope) Match(p failures.Place) queues.Match {
 	return b.id.Match(queues.BrokerID(p.BrokerID))
 }
 
-// Places returns the drained queues that may be on the broker of the command.
+// Places returns the drained queues that may be on the command's broker. Another host may be the same broker behind a
+// tunnel, so its queues are included, unless some queue matches the command's broker exactly.
 func (b *BrokerScope) Places() []failures.Place {
-	known := slices.ContainsFunc(b.snapshot.Places, func(p failures.Place) bool { return b.Match(p) == queues.SameBroker })
+	hasExactMatch := slices.ContainsFunc(b.snapshot.Places, func(p failures.Place) bool { return b.Match(p) == queues.SameBroker })
 	return slices.DeleteFunc(slices.Clone(b.snapshot.Places), func(p failures.Place) bool {
 		match := b.Match(p)
-		return match == queues.OtherBroker || known && match == queues.OtherHost
+		return match == queues.OtherBroker || hasExactMatch && match == queues.OtherHost
 	})
 }
 
@@ -44,22 +48,22 @@ type Coverage int
 
 // The coverages.
 const (
-	CoversNothing Coverage = iota // so it must not count the queue as empty
-	CoversPart                    // the user's messages in a queue that is shared, or another team's
-	CoversAll                     // of the queue after which it is named
+	CoversNothing Coverage = iota // no message is known to be visible, so the command must not call the queue empty
+	CoversPart                    // only the user's messages, in a queue that is shared or is another team's
+	CoversAll                     // all messages of the queue after which it is named, such as orders for orders.parked
 )
 
-// Coverage is for one of [BrokerScope.Places].
+// Coverage says how much of p the user's role lets the command see. p must be one of [BrokerScope.Places].
 func (b *BrokerScope) Coverage(p failures.Place) Coverage {
 	s := b.snapshot
 	switch {
 	case !b.remote:
 		return CoversAll
-	case len(s.PlaceDetails) != len(s.Places):
+	case len(s.PlaceDetails) != len(s.Places): // an older console does not say
 		return CoversNothing
 	case s.Whole:
 		return CoversAll
-	case b.Match(p) != queues.SameBroker: // the user may not see the store's other queue of that name
+	case b.Match(p) != queues.SameBroker: // the right queue may be another of that name, which the role hides
 		return CoversNothing
 	case s.PlaceDetails[slices.Index(s.Places, p)].Own:
 		return CoversAll
@@ -69,30 +73,32 @@ func (b *BrokerScope) Coverage(p failures.Place) Coverage {
 	return CoversNothing
 }
 
-// Limit narrows a change to the messages of the broker that --broker names.
+// Limit narrows the filter of a replay or another change to the broker that --broker names, so that the change leaves
+// other brokers' messages alone. It fails if the store is not known to have that broker, or if f names another one.
+// Without the flag, it returns f.
 func (b *BrokerScope) Limit(f failures.Filter) (failures.Filter, error) {
 	if b.runtime.BrokerURL == "" {
 		return f, nil
 	}
-	own := map[string]bool{}
-	others := b.remote // a console may not show every broker
+	isCommandsBroker := map[string]bool{}
+	mayHaveOthers := b.remote // a console may not show every broker
 	for _, p := range b.snapshot.Places {
 		match := b.Match(p)
 		if match == queues.SameBroker || match == queues.UnknownBroker && p.Broker == b.Marked && !b.remote {
-			own[p.Broker] = true
+			isCommandsBroker[p.Broker] = true
 		} else {
-			others = true
+			mayHaveOthers = true
 		}
 	}
-	asked := f.Values("broker")
+	namedInFilter := f.Values("broker")
 	switch {
-	case !others:
+	case !mayHaveOthers:
 		return f, nil
-	case len(own) == 0, slices.ContainsFunc(asked, func(name string) bool { return !own[name] }):
+	case len(isCommandsBroker) == 0, slices.ContainsFunc(namedInFilter, func(name string) bool { return !isCommandsBroker[name] }):
 		return f, cmdutil.Incomplete("nothing was done: these stored messages are not known to come from the broker of --broker. " +
 			"To change them, leave out that flag. To work on the broker itself, give --no-store")
-	case len(asked) > 0:
+	case len(namedInFilter) > 0:
 		return f, nil
 	}
-	return storebackend.AndAnyOf(f, "broker", slices.Sorted(maps.Keys(own))...), nil
+	return storebackend.AndAnyOf(f, "broker", slices.Sorted(maps.Keys(isCommandsBroker))...), nil
 }

@@ -14,7 +14,7 @@ func FormatCount(c failures.Count, noun string) string {
 	return textfmt.Amount(c.N, noun)
 }
 
-// DisplayName writes a state or a mark for people.
+// DisplayName returns the words that people read for a [failures.State] or a [failures.Mark].
 func DisplayName[T ~string](name T) string { return advice.StateName(string(name)) }
 
 // StateCounts names each state that has messages, with its count.

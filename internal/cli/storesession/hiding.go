@@ -13,33 +13,37 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Hide turns an opened message into the view that a command prints.
-func (d *Session) Hide(m *storebackend.Message, show triage.Detail) {
-	if d.Remote() {
-		d.hideCredentials(m)
+// A command must not print credentials, nor the fields and headers that the configuration hides. A console masks what
+// its rules hide before it sends a message. A database returns messages whole, so the command masks them itself.
+
+// Hide masks, in place, the values of m that the command must not print.
+func (s *Session) Hide(m *storebackend.Message, show triage.Detail) {
+	if s.Remote() {
+		s.hideCredentials(m)
 		return
 	}
-	hiding := d.Hiding()
+	hiding := s.Hiding()
 	m.Entry = hiding.Entry(m.Stored, show)
 	m.Error = hiding.Text(m.Stored, m.Error)
-	if !d.JSON() {
+	if !s.JSON() {
 		m.Stored = hiding.Stored(m.Stored)
 	}
 }
 
-// Body is what --body writes of an opened message that has a payload.
-func (d *Session) Body(m *storebackend.Message) []byte {
-	if d.Remote() {
+// Body returns what --body writes for m, whose Stored must not be nil.
+func (s *Session) Body(m *storebackend.Message) []byte {
+	if s.Remote() {
 		return m.Stored.Message.Body
 	}
-	return d.Hiding().ForBody(m.Stored).Message.Body
+	return s.Hiding().ForBody(m.Stored).Message.Body
 }
 
-// MaskedFields returns the fields of listed messages, under the same rules as their bodies. A console applies its rules,
-// and the person's role. A database does not know the rules of HOLDFAST_CONFIG, so its messages are opened one by one.
-func (d *Session) MaskedFields(ctx context.Context, listed []failures.Summary) (map[int64]columns.Row, error) {
-	if d.Remote() {
-		return d.Messages.Fields(ctx, listed)
+// MaskedFields returns the fields of the listed messages by number, masked as their bodies would be. A console applies
+// its rules, and the person's role. A database does not know the rules of HOLDFAST_CONFIG, so its messages are opened
+// one by one. The row of a message that is too large is nil.
+func (s *Session) MaskedFields(ctx context.Context, listed []failures.Summary) (map[int64]columns.Row, error) {
+	if s.Remote() {
+		return s.Messages.Fields(ctx, listed)
 	}
 	rows := map[int64]columns.Row{}
 	for _, summary := range listed {
@@ -47,21 +51,22 @@ func (d *Session) MaskedFields(ctx context.Context, listed []failures.Summary) (
 			rows[summary.Number] = nil
 			continue
 		}
-		m, err := d.Messages.Open(ctx, summary.Number, 1)
+		m, err := s.Messages.Open(ctx, summary.Number, 1)
 		if err != nil {
 			return nil, err
 		}
-		rows[summary.Number] = d.Hiding().Columns(m.Stored, &m.Entry)
+		rows[summary.Number] = s.Hiding().Columns(m.Stored, &m.Entry)
 	}
 	return rows, nil
 }
 
-// hideCredentials finishes a console's work. It has applied its rules, but sends the rest whole for JSON and for edits.
-func (d *Session) hideCredentials(m *storebackend.Message) {
-	if m.Stored == nil || d.JSON() {
+// hideCredentials masks the credentials in a message from a console, for text output. The console has applied its
+// configured rules, but leaves the rest as it is, because JSON output and edits need that.
+func (s *Session) hideCredentials(m *storebackend.Message) {
+	if m.Stored == nil || s.JSON() {
 		return
 	}
-	view := masked.Of(redact.Rules{}, m.Stored)
+	view := masked.Of(redact.Rules{}, m.Stored) // without rules, a view still hides credentials
 	shown := view.Stored()
 	m.Entry = view.Entry(m.Entry)
 	if body := shown.Message.Body; !bytes.Equal(body, m.Stored.Message.Body) {

@@ -8,10 +8,10 @@ import (
 )
 
 // ListEvents prints events of the audit log.
-func (d *Session) ListEvents(events []failures.Event) {
+func (s *Session) ListEvents(events []failures.Event) {
 	t := render.Table{Headers: []string{"TIME", "WHO", "WHAT", "ON", "COUNT", "WHY"}}
 	for _, e := range events {
-		d.EmitIfJSON(struct {
+		s.EmitIfJSON(struct {
 			LineType
 			failures.Event
 		}{LineType{"event"}, e})
@@ -20,18 +20,19 @@ func (d *Session) ListEvents(events []failures.Event) {
 		}
 		t.AddRow(render.Timestamp(e.At), e.Actor, e.Action, render.UnlessZero("plan ", e.Plan)+render.UnlessZero("group ", e.Group), render.UnlessZero("", e.Count), e.Why)
 	}
-	defer func(width int) { d.Width = width }(d.Width)
-	d.Width = 0 // people come here for the reason, so it is never cut
-	d.PrintRows(t)
+	defer func(width int) { s.Width = width }(s.Width)
+	s.Width = 0 // people come here for the reason, so it is never cut
+	s.PrintRows(t)
 }
 
-// PrintHistory ends the page of a group or a message.
-func (d *Session) PrintHistory(events []failures.Event) {
-	if !d.JSON() {
-		defer d.Notef("")
+// PrintHistory prints the audit events that end the output about one group or message. In text, blank lines set them
+// apart.
+func (s *Session) PrintHistory(events []failures.Event) {
+	if !s.JSON() {
+		defer s.Notef("")
 		if len(events) > 0 {
-			d.Printf("")
+			s.Printf("")
 		}
 	}
-	d.ListEvents(events)
+	s.ListEvents(events)
 }

@@ -14,24 +14,28 @@ import (
 // PageFlags ask for one page of a list.
 type PageFlags struct {
 	failures.Paging
-	Given int // by --limit; a CSV has no default
+
+	// Given is the value of --limit, or 0 without that flag. A CSV uses it instead of Size, because it has all rows by
+	// default.
+	Given int
 }
 
-// AddLimit registers --limit, with size as its default.
+// AddLimit registers --limit, with size as its default. It also sets cmd.PreRunE, because the upper bound depends on
+// --output.
 func (f *PageFlags) AddLimit(cmd *cobra.Command, size int) {
 	f.Size = size
-	wrong := fmt.Errorf("it must be 1 to %d, or any number with --output csv", storebackend.MaxPageSize)
+	errRange := fmt.Errorf("it must be 1 to %d, or any number with --output csv", storebackend.MaxPageSize)
 	cmd.Flags().Func("limit", fmt.Sprintf("list at most `N`, up to %d (default %d); a CSV has all by default", storebackend.MaxPageSize, size), func(text string) (err error) {
 		f.Given, err = strconv.Atoi(text)
 		if err != nil || f.Given < 1 {
-			return wrong
+			return errRange
 		}
 		f.Size = f.Given
 		return nil
 	})
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
 		if f.Given > storebackend.MaxPageSize && cmd.Flag("output").Value.String() != cmdutil.OutputCSV {
-			return fmt.Errorf("--limit: %w", wrong)
+			return fmt.Errorf("--limit: %w", errRange)
 		}
 		return nil
 	}
@@ -43,13 +47,13 @@ func (f *PageFlags) Add(cmd *cobra.Command, size int) {
 	cmd.Flags().Int64Var(&f.From, "next", 0, "continue a list from the `NUMBER` printed on the previous page")
 }
 
-// SuggestNextPage tells how to get the next page, if there is one.
-func (f *PageFlags) SuggestNextPage(d *Session, next int64, verb string, filter failures.Filter, flags ...string) {
+// SuggestNextPage prints the command for the next page. next is 0 if there is none.
+func (f *PageFlags) SuggestNextPage(s *Session, next int64, verb string, filter failures.Filter, flags ...string) {
 	if next == 0 {
 		return
 	}
-	d.Suggest("next page", d.Command(verb, filter, append(flags, fmt.Sprintf("--limit %d --next %d", f.Size, next))...))
-	d.EmitIfJSON(struct {
+	s.Suggest("next page", s.Command(verb, filter, append(flags, fmt.Sprintf("--limit %d --next %d", f.Size, next))...))
+	s.EmitIfJSON(struct {
 		LineType
 		Next int64 `json:"next"`
 	}{LineType{"page"}, next})

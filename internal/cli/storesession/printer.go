@@ -28,39 +28,41 @@ func (p *printer) Printf(format string, args ...any) {
 // PrintTitle writes a heading.
 func (p *printer) PrintTitle(text string) { fmt.Fprintln(p.Stdout, p.Heading(render.Printable(text))) }
 
-// Command returns a command for the user to paste. A database's URL may have a password, so it gets a
-// placeholder: without the flag, the command might act on another store.
+// Command returns a command for the user to paste. It repeats the flags that name the store, because without them the
+// command might act on another one. A database's URL may have a password, so it becomes the placeholder URL.
 func (p *printer) Command(verb string, f failures.Filter, flags ...string) string {
 	url := p.flags.URL
 	if url != "" && p.consoleURL == "" && !IsSQLite(url) {
 		url = "URL"
 	}
 	flags = slices.Concat(flags, cmdutil.FlagArgs("store", url), cmdutil.FlagArgs("schema", p.flags.Schema), cmdutil.FlagArgs("prefix", p.flags.Prefix))
-	words := strings.Fields(textfmt.ShellOperands(filter.Operands(f.Parts())...))
-	if slices.Contains(words, "--") {
-		words, flags = flags, words
+	operands := strings.Fields(textfmt.ShellOperands(filter.Operands(f.Parts())...))
+	if slices.Contains(operands, "--") {
+		operands, flags = flags, operands
 	}
-	return strings.Join(slices.Concat([]string{"holdfast", verb}, words, flags), " ")
+	return strings.Join(slices.Concat([]string{"holdfast", verb}, operands, flags), " ")
 }
 
 // ReplayCommand returns a replay command for the user to paste.
 func (p *printer) ReplayCommand(f failures.Filter, flags ...string) string {
 	words := filter.Operands(f.Parts())
-	if len(words) > 0 && !filter.IsOperand(strings.TrimLeft(words[0], "-")) { // replay would take it for a queue
+	if len(words) > 0 && !filter.IsOperand(strings.TrimLeft(words[0], "-")) { // replay would take it for a queue's name
 		return p.Command("replay", "", slices.Concat(cmdutil.FlagArgs("filter", words...), flags)...)
 	}
 	return p.Command("replay", f, flags...)
 }
 
-// NoteObstacles says what still stops a queue. on is serve's name for its broker, if the commands need that.
-func (p *printer) NoteObstacles(all []queuestate.Obstacle, on string) {
+// NoteObstacles prints what still stops or slows a queue, each with the command that helps. brokerName is the name of
+// the queue's broker in the configuration of holdfast serve. It is empty unless the commands must say which broker they
+// mean.
+func (p *printer) NoteObstacles(all []queuestate.Obstacle, brokerName string) {
 	for _, o := range all {
 		switch {
-		case o.Verb == "":
+		case o.Verb == "": // no command helps
 			p.Notef("%s", o.Text)
-		case strings.HasPrefix(o.Verb, "queue "):
-			p.Notef("%s: %s %s", o.Text, p.Command(o.Verb, "", cmdutil.FlagArgs("on", on)...), o.Operands)
-		case on != "", !p.HasBroker() && p.consoleURL == "":
+		case strings.HasPrefix(o.Verb, "queue "): // these commands go through the store, and --on picks the broker
+			p.Notef("%s: %s %s", o.Text, p.Command(o.Verb, "", cmdutil.FlagArgs("on", brokerName)...), o.Operands)
+		case brokerName != "", !p.HasBroker() && p.consoleURL == "":
 			p.Notef("%s, with its broker in HOLDFAST_BROKER: holdfast %s %s", o.Text, o.Verb, o.Operands)
 		default:
 			p.Notef("%s: holdfast %s %s", o.Text, o.Verb, o.Operands)
@@ -73,19 +75,21 @@ func (p *printer) PlanCommand(f failures.Filter, flags ...string) string {
 	return p.Command("plan new", f, append(flags, "--why REASON")...)
 }
 
-// Suggest tells people what they can type next.
+// Suggest prints a command that the user can type next, labelled with its purpose. It prints nothing with --output
+// json.
 func (p *printer) Suggest(purpose, command string) {
 	if !p.JSON() {
 		p.Notef("%-15s%s", purpose+":", command)
 	}
 }
 
-// LineType begins each object of --output json.
+// LineType is embedded first in the objects of --output json, and says which kind each is.
 type LineType struct {
 	Type string `json:"type"`
 }
 
-// EmitIfJSON writes v if the output is JSON. Run notices a write that has failed.
+// EmitIfJSON writes v if the output is JSON. It only warns of an error, because cli.Run checks at its end whether a
+// write to stdout has failed.
 func (p *printer) EmitIfJSON(v any) {
 	if !p.JSON() {
 		return
@@ -95,8 +99,9 @@ func (p *printer) EmitIfJSON(v any) {
 	}
 }
 
-// PrintRows writes a table if the output is text, without the columns that are empty.
-func (p *printer) PrintRows(t render.Table, elastic ...string) {
+// PrintRows writes a table if the output is text, without the columns that are empty. shrinkable has the headers of the
+// columns that may be cut to fit the terminal.
+func (p *printer) PrintRows(t render.Table, shrinkable ...string) {
 	if p.JSON() || len(t.Rows) == 0 {
 		return
 	}
@@ -106,17 +111,17 @@ func (p *printer) PrintRows(t render.Table, elastic ...string) {
 		}
 	}
 	for i, head := range t.Headers {
-		if slices.Contains(elastic, head) {
+		if slices.Contains(shrinkable, head) {
 			t.Shrinkable = append(t.Shrinkable, i)
 		}
 		for _, row := range t.Rows {
 			row[i] = render.Printable(row[i])
 		}
 	}
-	_ = p.PrintTable(&t) // Run notices it
+	_ = p.PrintTable(&t) // cli.Run notices a failed write
 }
 
-// ReportAction reports an action.
+// ReportAction prints the result of an action that has succeeded: verb and id in JSON, or else text.
 func (p *printer) ReportAction(verb, id, text string) error {
 	return p.PrintResult(struct {
 		LineType

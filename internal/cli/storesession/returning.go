@@ -16,15 +16,20 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/teams"
 )
 
-// SearchReturning searches the held and retrying messages: through the console, or else on the command's broker.
-func (d *Session) SearchReturning(ctx context.Context, f failures.Filter) *returning.Matches {
-	if d.api == nil {
-		return d.searchBroker(ctx, f)
+// A message that is between two attempts, or is held for a later try, is still on its broker and not in the failure
+// store. Such messages are "returning", because they go back to their queue by themselves. A search must cover them
+// too, or an order that is held would look like one that never existed.
+
+// SearchReturning searches the held and retrying messages: through the console, or else on the command's broker. It
+// returns no error: the result says what could not be searched.
+func (s *Session) SearchReturning(ctx context.Context, f failures.Filter) *returning.Matches {
+	if s.api == nil {
+		return s.searchBroker(ctx, f)
 	}
 	var list struct {
 		Returning *returning.Matches `json:"returning"`
 	}
-	if err := d.api.Get(ctx, "messages", url.Values{"q": {string(f)}, "size": {"1"}}, &list); err != nil {
+	if err := s.api.Get(ctx, "messages", url.Values{"q": {string(f)}, "size": {"1"}}, &list); err != nil {
 		return returning.Unsearched(err.Error())
 	}
 	if list.Returning == nil {
@@ -33,22 +38,23 @@ func (d *Session) SearchReturning(ctx context.Context, f failures.Filter) *retur
 	return list.Returning
 }
 
-func (d *Session) searchBroker(ctx context.Context, f failures.Filter) (found *returning.Matches) {
-	at := d.FlagOrEnv(d.BrokerURL, cmdutil.BrokerVariables)
-	same := func(p failures.Place) bool { return d.Scope.Match(p) == queues.SameBroker }
-	i := slices.IndexFunc(d.Snapshot.Places, same)
+// searchBroker searches the command's broker, provided that the store takes messages from it.
+func (s *Session) searchBroker(ctx context.Context, f failures.Filter) (found *returning.Matches) {
+	brokerURL := s.FlagOrEnv(s.BrokerURL, cmdutil.BrokerVariables)
+	isOnCommandsBroker := func(p failures.Place) bool { return s.Scope.Match(p) == queues.SameBroker }
+	i := slices.IndexFunc(s.Snapshot.Places, isOnCommandsBroker)
 	if i < 0 {
 		return returning.Unsearched("run holdfast login, or set HOLDFAST_BROKER to serve's broker")
 	}
-	if strings.HasPrefix(at, "embedded:") && !d.Snapshot.Served { // opening it would start a server
+	if strings.HasPrefix(brokerURL, "embedded:") && !s.Snapshot.Served { // opening it would start a server
 		return returning.Unsearched("the embedded broker does not run")
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*returning.Timeout)
 	defer cancel()
-	name := d.Snapshot.Places[i].Broker
-	err := d.WithBroker(ctx, false, func(b app.Broker) error {
-		sources, err := d.returningSources(ctx, b, at, name)
-		found = returning.Search(ctx, f, &d.Snapshot.Policy, sources)
+	brokerName := s.Snapshot.Places[i].Broker
+	err := s.WithBroker(ctx, false, func(b app.Broker) error {
+		sources, err := s.returningSources(ctx, b, brokerURL, brokerName)
+		found = returning.Search(ctx, f, &s.Snapshot.Policy, sources)
 		if err != nil {
 			found.NotSearched = append(found.NotSearched, "queues that could not be listed")
 		}
@@ -57,20 +63,22 @@ func (d *Session) searchBroker(ctx context.Context, f failures.Filter) (found *r
 	if err != nil {
 		return returning.Unsearched(err.Error())
 	}
-	if slices.ContainsFunc(d.Snapshot.Places, func(p failures.Place) bool { return p.Broker != name && p.Drained }) {
+	if slices.ContainsFunc(s.Snapshot.Places, func(p failures.Place) bool { return p.Broker != brokerName && p.Drained }) {
 		found.NotSearched = append(found.NotSearched, "held and retrying messages on other brokers (run holdfast login)")
 	}
 	return found
 }
 
-// returningSources returns the queues on the command's broker that park in the store. It may return some with an error.
-func (d *Session) returningSources(ctx context.Context, b app.Broker, at, brokerName string) (all []returning.Source, err error) {
-	common := returning.Source{Broker: brokerName, Driver: b, Bodies: true, Counted: map[string]int{}}
-	catalog := app.NewCatalog(b, at, func(ctx context.Context) ([]queues.FailureQueue, error) {
-		listed, err := d.listRabbitMQ(ctx, at)
+// returningSources returns the work queues on the command's broker whose failed messages go into the store. With an
+// error, the list may be incomplete.
+func (s *Session) returningSources(ctx context.Context, b app.Broker, brokerURL, brokerName string) (all []returning.Source, err error) {
+	template := returning.Source{Broker: brokerName, Driver: b, Bodies: true, Counted: map[string]int{}}
+	// If the catalog asks RabbitMQ's management API, keep the names and counts for the search.
+	catalog := app.NewCatalog(b, brokerURL, func(ctx context.Context) ([]queues.FailureQueue, error) {
+		listed, err := s.listRabbitMQ(ctx, brokerURL)
 		for _, q := range listed {
-			common.Listed = append(common.Listed, q.Name)
-			common.Counted[q.Name] = q.Messages
+			template.Listed = append(template.Listed, q.Name)
+			template.Counted[q.Name] = q.Messages
 		}
 		return listed, err
 	})
@@ -78,18 +86,18 @@ func (d *Session) returningSources(ctx context.Context, b app.Broker, at, broker
 	if !catalog.CostlyList {
 		known, err = catalog.Known(ctx)
 	}
-	spellings, unread := storebackend.QueueNames(ctx, d.Sources)
-	err = errors.Join(err, unread)
-	var index teams.Index
-	for _, team := range d.Snapshot.Policy.Teams {
-		_ = index.Add(team.Name, string(team.Owns)) // the store has checked them
+	spellings, spellingsErr := storebackend.QueueNames(ctx, s.Sources)
+	err = errors.Join(err, spellingsErr)
+	var owners teams.Index
+	for _, team := range s.Snapshot.Policy.Teams {
+		_ = owners.Add(team.Name, string(team.Owns)) // the store has checked them
 	}
-	names, complete := d.sourceNames(b, brokerName, known)
+	names, complete := s.sourceNames(b, brokerName, known)
 	for _, name := range names {
-		source := common
+		source := template
 		source.Queue = name
 		source.Names = spellings
-		source.Team = index.Of(spellings, brokerName, name)
+		source.Team = owners.Of(spellings, brokerName, name)
 		all = append(all, source)
 	}
 	if !complete {
@@ -98,10 +106,12 @@ func (d *Session) returningSources(ctx context.Context, b app.Broker, at, broker
 	return all, err
 }
 
-// sourceNames is not complete if nothing says whose a parked queue is, as when its name has a hash.
-func (d *Session) sourceNames(b app.Broker, brokerName string, known []queues.FailureQueue) (names []string, complete bool) {
+// sourceNames returns the work queues whose failures end up in the queues that the store drains on this broker. It
+// takes them from the broker's list (known), from the names of parked queues, and from the stored messages. complete is
+// false if none of these says whose a parked queue is, as when its name has a hash.
+func (s *Session) sourceNames(b app.Broker, brokerName string, known []queues.FailureQueue) (names []string, complete bool) {
 	complete = true
-	for _, p := range d.Snapshot.Places {
+	for _, p := range s.Snapshot.Places {
 		if p.Broker != brokerName {
 			continue
 		}
@@ -110,7 +120,7 @@ func (d *Session) sourceNames(b app.Broker, brokerName string, known []queues.Fa
 			q = known[i]
 		}
 		sources := slices.Concat(q.Sources, []string{queues.ParkedSource(b, p.Queue)})
-		for _, backlog := range d.Snapshot.Backlogs {
+		for _, backlog := range s.Snapshot.Backlogs {
 			if backlog.Broker == brokerName && backlog.Place == p.Queue {
 				sources = append(sources, backlog.Queue)
 			}
@@ -123,12 +133,12 @@ func (d *Session) sourceNames(b app.Broker, brokerName string, known []queues.Fa
 	return slices.Compact(names), complete
 }
 
-func (d *Session) listRabbitMQ(ctx context.Context, at string) ([]queues.FailureQueue, error) {
-	address, vhost, err := new(cmdutil.ManagementFlags).Address(d.Runtime, at)
-	if err != nil || d.ListRabbitMQ == nil {
+func (s *Session) listRabbitMQ(ctx context.Context, brokerURL string) ([]queues.FailureQueue, error) {
+	address, vhost, err := new(cmdutil.ManagementFlags).Address(s.Runtime, brokerURL)
+	if err != nil || s.ListRabbitMQ == nil {
 		return nil, queues.ErrNoList
 	}
 	ctx, cancel := context.WithTimeout(ctx, returning.Timeout)
 	defer cancel()
-	return d.ListRabbitMQ(ctx, nil, address, vhost, d.Namespace)
+	return s.ListRabbitMQ(ctx, nil, address, vhost, s.Namespace)
 }

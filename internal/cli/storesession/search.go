@@ -14,15 +14,16 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// SelectNumbers returns the oldest messages that match, and warns of those that the filter could not check.
-func (d *Session) SelectNumbers(ctx context.Context, f failures.Filter, limit int) ([]int64, triage.Unchecked, error) {
-	ctx, set := unchecked.Collect(ctx)
-	ctx, clearProgress := d.ShowSearch(ctx)
-	numbers, err := d.Messages.Numbers(ctx, f, limit)
+// SelectNumbers returns the numbers of the oldest messages that match; a limit of 0 takes all. It also counts, and
+// warns of, the messages that the filter could not check, such as those whose body cannot be decoded.
+func (s *Session) SelectNumbers(ctx context.Context, f failures.Filter, limit int) ([]int64, triage.Unchecked, error) {
+	ctx, collected := unchecked.Collect(ctx)
+	ctx, clearProgress := s.ShowSearch(ctx)
+	numbers, err := s.Messages.Numbers(ctx, f, limit)
 	clearProgress()
-	left := triage.Unchecked(set.Count())
-	WarnUnchecked(d.Runtime, left)
-	return numbers, left, err
+	notChecked := triage.Unchecked(collected.Count())
+	WarnUnchecked(s.Runtime, notChecked)
+	return numbers, notChecked, err
 }
 
 // WithUnchecked adds to a JSON result the messages that a filter could not check, if there are any.
@@ -34,9 +35,9 @@ func WithUnchecked(result map[string]any, u triage.Unchecked) map[string]any {
 }
 
 // SelectsExactly reports whether f matches just these messages. numbers must be ascending.
-func (d *Session) SelectsExactly(ctx context.Context, f failures.Filter, numbers []int64) bool {
+func (s *Session) SelectsExactly(ctx context.Context, f failures.Filter, numbers []int64) bool {
 	var found []int64
-	err := storebackend.EachSummary(ctx, d.Messages, f, func(m failures.Summary) { found = append(found, m.Number) })
+	err := storebackend.EachSummary(ctx, s.Messages, f, func(m failures.Summary) { found = append(found, m.Number) })
 	slices.Reverse(found)
 	return err == nil && slices.Equal(found, numbers)
 }
@@ -55,19 +56,20 @@ func WarnUnchecked(r *cmdutil.Runtime, u triage.Unchecked) {
 	}
 }
 
-// ReportWithheld says what a console has kept from the user.
-func (d *Session) ReportWithheld(m *storebackend.Message, onlyBody bool) {
+// ReportWithheld says which parts of m a console has kept from the user. onlyBody is for --body, where a missing
+// payload is the command's error, and needs no note.
+func (s *Session) ReportWithheld(m *storebackend.Message, onlyBody bool) {
 	if m.Stored == nil && !onlyBody {
-		d.Notef("%v", storebackend.ErrPayloadNeedsOperator)
+		s.Notef("%v", storebackend.ErrPayloadNeedsOperator)
 	}
 	if len(m.Hidden) > 0 {
-		d.Warnf("the console hides %s. To reveal them, open %s/messages/%d", strings.Join(m.Hidden, ", "), d.consoleURL, m.Number)
+		s.Warnf("the console hides %s. To reveal them, open %s/messages/%d", strings.Join(m.Hidden, ", "), s.consoleURL, m.Number)
 	}
 }
 
 // ShowSearch returns a context in which a long search draws its progress, and a function that removes the line.
-func (d *Session) ShowSearch(ctx context.Context) (context.Context, func()) {
-	line := d.NewProgress("", 0)
+func (s *Session) ShowSearch(ctx context.Context) (context.Context, func()) {
+	line := s.NewProgress("", 0)
 	return failures.WithProgress(ctx, func(percent int) {
 		if percent < 100 {
 			line.Draw(func(time.Time) string { return fmt.Sprintf("searching the store: %d%%; Ctrl-C stops it", percent) })

@@ -27,13 +27,15 @@ const ConfigureStoreHint = "run holdfast login with the address of your console,
 // ErrNotConfigured means that no flag, variable or local file names a failure store.
 var ErrNotConfigured = cmdutil.Usagef("which failure store? There is no ./%s: %s", app.LocalFile, ConfigureStoreHint)
 
+// watchFile is the SQLite file of a holdfast serve that only watches queues, and stores no messages.
 var watchFile = strings.TrimPrefix(app.WatchStore, "sqlite:")
 
 // Flags name the failure store.
 type Flags struct {
 	cmdutil.StoreFlags
 
-	// OnlyStates is for a command that needs no stored messages, so the file of a serve that only watches will do.
+	// OnlyStates says that the command needs only the states of queues, and no stored messages. It can then also use
+	// the database of a serve that only watches.
 	OnlyStates bool
 }
 
@@ -51,7 +53,7 @@ func (f *Flags) Add(cmd *cobra.Command) {
 type Session struct {
 	printer
 	storebackend.Backend
-	Snapshot storebackend.Snapshot
+	Snapshot storebackend.Snapshot // taken by Open; a command that waits for a plan refreshes it
 	Scope    BrokerScope
 	Close    func()
 
@@ -59,11 +61,11 @@ type Session struct {
 	api      *consoleapi.Client // nil for a database
 }
 
-// Resolve finds the store's address. DATABASE_URL comes last, because it is often a service's own
-// database.
+// Resolve finds the store's address, in the order that the help of --store gives. DATABASE_URL comes late, because it
+// is often a service's own database. The URL is empty if nothing names a store.
 func (f *Flags) Resolve(r *cmdutil.Runtime) (app.StoreConfig, error) {
 	file, err := app.StoreIn(&settings.File{Name: r.FlagOrEnv("", cmdutil.ConfigVariables), Getenv: r.Getenv})
-	if err != nil && f.URL == "" { // the next in line would be another store
+	if err != nil && f.URL == "" { // falling back on the next source might open a different store
 		return app.StoreConfig{}, cmdutil.Usagef("the store in HOLDFAST_CONFIG cannot be read: %w", err)
 	}
 	url := r.FlagOrEnv(cmp.Or(f.URL, file.URL), cmdutil.StoreVariables[:1])
@@ -89,86 +91,88 @@ func IsSQLite(url string) bool { return strings.HasPrefix(url, "sqlite:") }
 
 // Open opens an existing store, and creates nothing. The caller closes the session.
 func (f *Flags) Open(ctx context.Context, r *cmdutil.Runtime) (*Session, error) {
-	at, err := f.Resolve(r)
+	config, err := f.Resolve(r)
 	if err != nil {
 		return nil, err
 	}
-	if at.URL == "" {
+	if config.URL == "" {
 		return nil, ErrNotConfigured
 	}
-	if err := at.CheckForFailureStore(); err != nil {
+	if err := config.CheckForFailureStore(); err != nil {
 		return nil, err
 	}
-	d := &Session{printer: printer{Runtime: r, flags: f.StoreFlags}, Close: func() {}}
-	if err := d.connect(ctx, at); err != nil {
+	s := &Session{printer: printer{Runtime: r, flags: f.StoreFlags}, Close: func() {}}
+	if err := s.connect(ctx, config); err != nil {
 		return nil, err
 	}
-	if d.Snapshot, err = d.Status(ctx); err != nil {
-		d.Close()
+	if s.Snapshot, err = s.Status(ctx); err != nil {
+		s.Close()
 		return nil, err
 	}
-	r.UsePolicy(d.Snapshot.Policy)
-	if err := r.UseSpellings(func() (resolve.Table, error) { return storebackend.QueueNames(ctx, d.Sources) }); err != nil {
-		d.Close()
+	// The command's output must also hide what the store's policy hides, under each spelling of a queue's name.
+	r.UsePolicy(s.Snapshot.Policy)
+	if err := r.UseSpellings(func() (resolve.Table, error) { return storebackend.QueueNames(ctx, s.Sources) }); err != nil {
+		s.Close()
 		return nil, err
 	}
-	d.Scope = BrokerScope{runtime: r, snapshot: &d.Snapshot, remote: d.Remote()}
-	return d, nil
+	s.Scope = BrokerScope{runtime: r, snapshot: &s.Snapshot, remote: s.Remote()}
+	return s, nil
 }
 
-func (d *Session) connect(ctx context.Context, at app.StoreConfig) error {
-	if !consoleapi.IsURL(at.URL) {
-		db, err := d.OpenStore(ctx, at)
+func (s *Session) connect(ctx context.Context, config app.StoreConfig) error {
+	if !consoleapi.IsURL(config.URL) {
+		db, err := s.OpenStore(ctx, config)
 		if err != nil {
 			return err
 		}
-		d.database = failures.New(db)
-		d.Backend = storebackend.Local(d.database, d.Hiding)
-		d.Close = db.Close
+		s.database = failures.New(db)
+		s.Backend = storebackend.Local(s.database, s.Hiding)
+		s.Close = db.Close
 		return nil
 	}
-	if d.flags.Schema+d.flags.Prefix != "" { // they name another store than the console's
+	if s.flags.Schema+s.flags.Prefix != "" { // they name another store than the console's
 		return storebackend.NeedsDatabase("--schema or --prefix", "Leave them out")
 	}
-	api, err := consoleapi.Open(at.URL, d.Getenv)
+	api, err := consoleapi.Open(config.URL, s.Getenv)
 	if err != nil {
 		return err
 	}
-	d.api = api
-	d.consoleURL = api.URL
-	d.Backend = storebackend.Remote(api)
+	s.api = api
+	s.consoleURL = api.URL
+	s.Backend = storebackend.Remote(api)
 	return nil
 }
 
-// NoteConsole precedes a change, because a login from last week is easy to forget.
-func (d *Session) NoteConsole() {
-	if d.consoleURL != "" {
-		d.Notef("this goes through the console at %s", d.consoleURL)
+// NoteConsole says which console the command uses, if any. Call it before a change, because a login from last week is
+// easy to forget.
+func (s *Session) NoteConsole() {
+	if s.consoleURL != "" {
+		s.Notef("this goes through the console at %s", s.consoleURL)
 	}
 }
 
-// Database returns the store itself, for work that a console does not offer. Through a console it fails, and names
-// the work and what to do instead, which may be empty.
-func (d *Session) Database(work, instead string) (*failures.Store, error) {
-	if d.database == nil {
+// Database returns the store itself, for work that a console does not offer. If the session goes through a console, it
+// returns the error of [storebackend.NeedsDatabase].
+func (s *Session) Database(work, instead string) (*failures.Store, error) {
+	if s.database == nil {
 		return nil, storebackend.NeedsDatabase(work, instead)
 	}
-	return d.database, nil
+	return s.database, nil
 }
 
 // RunE returns a cobra action that runs do with the store open.
-func (f *Flags) RunE(r *cmdutil.Runtime, do func(ctx context.Context, d *Session, args []string) error) func(*cobra.Command, []string) error {
+func (f *Flags) RunE(r *cmdutil.Runtime, do func(ctx context.Context, s *Session, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		d, err := f.Open(cmd.Context(), r)
+		s, err := f.Open(cmd.Context(), r)
 		if err != nil {
 			return err
 		}
-		defer d.Close()
-		return do(cmd.Context(), d, args)
+		defer s.Close()
+		return do(cmd.Context(), s, args)
 	}
 }
 
-// ExactArgs checks the number of a command's operands. Like NoArgs, it does not quote them.
+// ExactArgs checks the number of a command's operands. Like [cmdutil.NoArgs], it does not quote them in its error.
 func ExactArgs(n int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != n {
@@ -178,21 +182,22 @@ func ExactArgs(n int) cobra.PositionalArgs {
 	}
 }
 
-// QueueNames lists the queues with waiting messages for shell completion. It returns nil on any error.
+// QueueNames lists the queues that have failed messages in the store, for shell completion. It returns nil on any
+// error.
 func (f *Flags) QueueNames(ctx context.Context, r *cmdutil.Runtime) (names []string) {
-	d, err := f.Open(ctx, r)
+	s, err := f.Open(ctx, r)
 	if err != nil {
 		return nil
 	}
-	defer d.Close()
-	for _, b := range d.Snapshot.Backlogs {
+	defer s.Close()
+	for _, b := range s.Snapshot.Backlogs {
 		names = append(names, b.Queue)
 	}
 	return names
 }
 
 // Remote reports whether the session goes through a console.
-func (d *Session) Remote() bool { return d.consoleURL != "" }
+func (s *Session) Remote() bool { return s.consoleURL != "" }
 
-// Ago goes by the database's clock, as the store does.
-func (d *Session) Ago(t time.Time) string { return render.Age(t, d.Snapshot.At) + " ago" }
+// Ago returns a text such as "5m ago". It goes by the database's clock, as the store does.
+func (s *Session) Ago(t time.Time) string { return render.Age(t, s.Snapshot.At) + " ago" }

@@ -14,56 +14,58 @@ import (
 type StatusLine struct {
 	LineType
 	failures.Status
-	Balanced *bool    `json:"balanced,omitempty"`
-	Partial  bool     `json:"partial,omitempty"` // the user has only some queues
+	Balanced *bool    `json:"balanced,omitempty"` // whether the counters add up; nil if Partial
+	Partial  bool     `json:"partial,omitempty"`  // the user's role covers only some queues
 	Warnings []string `json:"warnings,omitempty"`
 }
 
 // StatusLine returns the snapshot with these warnings.
-func (d *Session) StatusLine(troubles []string) StatusLine {
-	line := StatusLine{LineType: LineType{"status"}, Status: d.Snapshot.Status, Partial: !d.Snapshot.Whole, Warnings: troubles}
-	if d.Snapshot.Whole {
-		line.Balanced = new(d.Snapshot.Books.Balanced())
+func (s *Session) StatusLine(troubles []string) StatusLine {
+	line := StatusLine{LineType: LineType{"status"}, Status: s.Snapshot.Status, Partial: !s.Snapshot.Whole, Warnings: troubles}
+	if s.Snapshot.Whole {
+		line.Balanced = new(s.Snapshot.Books.Balanced())
 	}
 	return line
 }
 
-// CountersText shows the counters, and says whether they add up.
-func (d *Session) CountersText() string {
-	if !d.Snapshot.Whole {
+// CountersText shows the store's counters, and says whether they account for each message that has arrived.
+func (s *Session) CountersText() string {
+	if !s.Snapshot.Whole {
 		return "You see only your queues. The store's counters need a role for all queues."
 	}
-	b := d.Snapshot.Books
-	parts := AppendCount(AppendCount(StateCounts(b.States), "unread", b.Unread), "removed", b.Removed)
+	counters := s.Snapshot.Books
+	parts := AppendCount(AppendCount(StateCounts(counters.States), "unread", counters.Unread), "removed", counters.Removed)
 	verdict := "The counters add up."
-	if !b.Balanced() {
+	if !counters.Balanced() {
 		verdict = "The counters do NOT add up."
 	}
-	return fmt.Sprintf("Store: arrived %s = %s. %s", textfmt.Number(b.Arrived), cmp.Or(strings.Join(parts, " + "), "0"), verdict)
+	return fmt.Sprintf("Store: arrived %s = %s. %s", textfmt.Number(counters.Arrived), cmp.Or(strings.Join(parts, " + "), "0"), verdict)
 }
 
 // Problems returns the reasons why the store may be incomplete, or will lose something.
-func (d *Session) Problems() (all []string) {
-	for _, trouble := range d.Snapshot.Troubles {
+func (s *Session) Problems() (all []string) {
+	for _, trouble := range s.Snapshot.Troubles {
 		all = append(all, render.Printable(trouble))
 	}
 	return all
 }
 
-// WarnIfIncomplete warns of unread messages and of problems that may leave gaps in a list.
-func (d *Session) WarnIfIncomplete() {
-	if n := d.Snapshot.Books.Unread; n > 0 {
-		d.Warnf("this leaves out %s that the store has not read yet", textfmt.Amount(n, "new message"))
+// WarnIfIncomplete warns of what a list may lack: messages that the store has not grouped and indexed yet, and those
+// that a problem keeps out of it.
+func (s *Session) WarnIfIncomplete() {
+	if n := s.Snapshot.Books.Unread; n > 0 {
+		s.Warnf("this leaves out %s that the store has not read yet", textfmt.Amount(n, "new message"))
 	}
-	for _, trouble := range d.Problems() {
-		d.Warnf("%s", trouble)
+	for _, trouble := range s.Problems() {
+		s.Warnf("%s", trouble)
 	}
-	d.WarnOfLeftOut()
+	s.WarnOfLeftOut()
 }
 
-// WarnOfLeftOut warns of what serve does not take.
-func (d *Session) WarnOfLeftOut() {
-	for _, warning := range d.Snapshot.LeftOut {
-		d.Warnf("%s", render.Printable(warning))
+// WarnOfLeftOut warns of failed messages that no search finds: those in queues that holdfast serve does not take, and
+// those that a restore from a backup has lost.
+func (s *Session) WarnOfLeftOut() {
+	for _, warning := range s.Snapshot.LeftOut {
+		s.Warnf("%s", render.Printable(warning))
 	}
 }

@@ -16,18 +16,23 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// Action is a replay, a discard or an edit of stored messages, in one command.
+// Holdfast replay, discard and edit use this file if their messages are in the failure store. There, each bulk
+// operation is a plan: a fixed set of messages with a preview. [Run] makes the plan, shows it, asks, starts it and
+// reports.
+
+// Action is a replay, a discard or an edit of stored messages that one command plans and starts.
 type Action struct {
 	failures.Request
-	Why      string
+	Why      string // the reason for the audit log; if it is empty, a person at a terminal is asked
 	DryRun   bool
-	Wait     time.Duration
-	Changes  *cmdutil.ChangeFlags // of an edit
+	Wait     time.Duration        // the value of --wait; 0 does not follow the plan
+	Changes  *cmdutil.ChangeFlags // nil unless this is an edit
 	Schedule storebackend.Schedule
 
-	Management cmdutil.ManagementFlags // for a dry run
+	Management cmdutil.ManagementFlags // lets a dry run check the target queues on RabbitMQ
 
-	// NameHeld names the held messages that match, if the plan will not look at them. It may be nil.
+	// NameHeld tells the user of matching messages that are held on the broker for a later try. It is called if the
+	// plan will not include those, and may be nil.
 	NameHeld func()
 
 	// BeforeStart exports the messages of a discard, and may be nil. If it fails, the plan is cancelled.
@@ -36,81 +41,87 @@ type Action struct {
 	// WhileWaiting is called several times a second while the command waits for the started plan. It may be nil.
 	WhileWaiting func(context.Context)
 
-	// Rest replays the messages that are still on the broker. It may be nil.
+	// Rest replays the matching messages that are still on the broker, in queues that the store does not take. It may
+	// be nil.
 	Rest RestFunc
 }
 
 // Run makes the plan for an action, shows it, asks, and starts it.
-func Run(ctx context.Context, d *storesession.Session, a Action) (err error) {
-	a.fitTo(d)
-	if err := checkAction(d, &a); err != nil {
+func Run(ctx context.Context, session *storesession.Session, a Action) (err error) {
+	a.restrictOptions(session)
+	if err := checkAction(session, &a); err != nil {
 		return err
 	}
-	a.Filter, err = d.Scope.Limit(a.Filter)
+	a.Filter, err = session.Scope.Limit(a.Filter)
 	if err != nil {
 		return err
 	}
-	f := planFlags{request: a.Request}
+	f := newPlanFlags{request: a.Request}
 	if a.Changes != nil {
 		f.changes = *a.Changes
-		defer func() { f.changes.CleanUpDraft(d.Runtime, err) }()
-		if err := f.composeEdit(ctx, d); err != nil {
+		defer func() { f.changes.CleanUpDraft(session.Runtime, err) }()
+		if err := f.composeEdit(ctx, session); err != nil {
 			return err
 		}
 	}
 	if a.DryRun {
-		return dryRun(ctx, d, f.request, f.changes.Diff, &a.Management, a.Rest)
+		return dryRun(ctx, session, f.request, f.changes.Diff, &a.Management, a.Rest)
 	}
-	p, err := MakePlan(ctx, d, f.request, cmp.Or(a.Why, "REASON"))
+	v, err := MakePlan(ctx, session, f.request, cmp.Or(a.Why, "REASON"))
 	if err != nil {
 		return err
 	}
-	started, restErr := p.startWithRest(ctx, &a)
-	if !started { // an open plan would keep its messages from the next one
-		return errors.Join(restErr, d.Plans.Cancel(context.WithoutCancel(ctx), p.Plan.ID, d.AuditAction("it was not started")))
+	started, restErr := v.startWithRest(ctx, &a)
+	if !started { // a message can be in only one open plan, so this one would block the next attempt
+		return errors.Join(restErr, session.Plans.Cancel(context.WithoutCancel(ctx), v.Plan.ID, session.AuditAction("it was not started")))
 	}
-	if err = p.afterStart(ctx, a.Wait); err == nil && (len(p.Plan.Refused)+len(p.Plan.Taken) > 0 || p.Plan.Held.Missed()) {
-		err = cmdutil.Incomplete("some messages that match were left out: " + p.subcommand("show"))
+	if err = v.afterStart(ctx, a.Wait); err == nil && (len(v.Plan.Refused)+len(v.Plan.Taken) > 0 || v.Plan.Held.Missed()) {
+		err = cmdutil.Incomplete("some messages that match were left out: " + v.subcommand("show"))
 	}
 	return errors.Join(err, restErr)
 }
 
-// fitTo takes held messages only if a server would send them, and wrappers only if a person is asked.
-func (a *Action) fitTo(d *storesession.Session) {
-	a.IncludeHeld = a.IncludeHeld && d.Snapshot.ReplaysHeld
-	a.AcceptWrappers = a.Kind == failures.Replay && d.StdinTerminal && !d.Yes
+// restrictOptions allows two options of a replay only where they can work. Held messages are on the broker, so a
+// holdfast serve must have offered to send them. A "wrapper" is a dead letter that looks like an error report around
+// the real message, so a person must see the preview and be asked.
+func (a *Action) restrictOptions(session *storesession.Session) {
+	a.IncludeHeld = a.IncludeHeld && session.Snapshot.ReplaysHeld
+	a.AcceptWrappers = a.Kind == failures.Replay && session.StdinTerminal && !session.Yes
 	if !a.IncludeHeld && a.NameHeld != nil {
 		a.NameHeld()
 	}
 }
 
-func checkAction(d *storesession.Session, a *Action) error {
+// checkAction refuses, before a plan is made, an action that could not be started.
+func checkAction(session *storesession.Session, a *Action) error {
 	if a.BeforeStart != nil { // a console's export lacks the hidden values, so it is no safe copy
-		if _, err := d.Database("export --remove", "Export the messages, and then discard them"); err != nil {
+		if _, err := session.Database("export --remove", "Export the messages, and then discard them"); err != nil {
 			return err
 		}
 	}
 	switch _, err := a.Filter.States(); {
 	case err != nil, a.DryRun:
 		return err
-	case a.Why == "" && !d.StdinTerminal:
+	case a.Why == "" && !session.StdinTerminal:
 		return cmdutil.Usagef("nothing was done: the failure store needs a reason for its audit log, so give --why")
-	case a.Kind == failures.Discard && a.BeforeStart == nil && !d.Yes && !d.StdinTerminal:
+	case a.Kind == failures.Discard && a.BeforeStart == nil && !session.Yes && !session.StdinTerminal:
 		return cmdutil.Usagef("nothing was discarded: there is no terminal to ask for confirmation, so give --yes")
-	case !d.Snapshot.Served && a.Kind != failures.Discard:
+	case !session.Snapshot.Served && a.Kind != failures.Discard:
 		return cmdutil.Incomplete("nothing was done: start holdfast serve, which sends the messages of the failure store")
 	}
 	return nil
 }
 
-func (p *View) checkAndPreview(ctx context.Context) error {
-	err := p.awaitTargetCheck(ctx)
-	risk, refused := queues.Refusal(p.Plan.Risks(&p.Snapshot.Status))
-	if refused { // the error says it
-		p.warned = append(p.warned, risk.String())
+// checkAndPreview gives holdfast serve a moment to check the target queues, and prints the preview. It then fails if a
+// risk forbids the plan.
+func (v *View) checkAndPreview(ctx context.Context) error {
+	err := v.awaitTargetCheck(ctx)
+	risk, refused := queues.Refusal(v.Plan.Risks(&v.Snapshot.Status))
+	if refused { // the error below names the risk, so the preview need not warn of it
+		v.warned = append(v.warned, risk.String())
 	}
 	if err == nil {
-		err = p.preview(ctx)
+		err = v.preview(ctx)
 	}
 	if refused && err == nil {
 		err = &moves.RefusedError{Risk: risk}
@@ -118,32 +129,35 @@ func (p *View) checkAndPreview(ctx context.Context) error {
 	return err
 }
 
-func (p *View) confirmAndStart(ctx context.Context, a *Action, rest Rest) error {
-	err := p.Confirm(ctx, "%s", p.question(a.Schedule, rest))
+func (v *View) confirmAndStart(ctx context.Context, a *Action, rest Rest) error {
+	err := v.Confirm(ctx, "%s", v.question(a.Schedule, rest))
 	if err == nil && a.BeforeStart != nil {
-		err = a.BeforeStart(ctx, p)
+		err = a.BeforeStart(ctx, v)
 	}
 	if err != nil {
 		return err
 	}
-	return p.Plans.Start(ctx, p.Plan.ID, storebackend.StartOptions{AcceptOverflow: p.acceptsOverflow(), Schedule: a.Schedule}, p.AuditAction(p.Plan.Why))
+	return v.Plans.Start(ctx, v.Plan.ID, storebackend.StartOptions{AcceptOverflow: v.confirmationAcceptsOverflow(), Schedule: a.Schedule}, v.AuditAction(v.Plan.Why))
 }
 
-func (p *View) preview(ctx context.Context) error {
-	if p.JSON() || p.Plan.Edit != nil {
-		return p.show(ctx)
+// preview prints the short preview, or the whole plan for JSON and for the edit of one message.
+func (v *View) preview(ctx context.Context) error {
+	if v.JSON() || v.Plan.Edit != nil {
+		return v.show(ctx)
 	}
-	details, err := p.Plans.Details(ctx, &p.Plan, &p.Snapshot)
+	details, err := v.Plans.Details(ctx, &v.Plan, &v.Snapshot)
 	if err != nil {
 		return err
 	}
-	return p.showShortPreview(&details)
+	return v.showShortPreview(&details)
 }
 
-func printSelection(v *render.Details, selects string, sample []failures.Summary, compared map[int64]string) {
-	v.Field("selects", selects)
+// printSelection prints what a filter selects, in words, and some messages that it has found. compared has, by message
+// number, their values in the fields that the filter compares.
+func printSelection(out *render.Details, selects string, sample []failures.Summary, compared map[int64]string) {
+	out.Field("selects", selects)
 	for _, m := range sample {
-		v.Field("such as", fmt.Sprintf("number %d%s%s%s%s", m.Number, render.UnlessZero(", id ", m.ID), render.UnlessZero(", of ", m.Queue),
+		out.Field("such as", fmt.Sprintf("number %d%s%s%s%s", m.Number, render.UnlessZero(", id ", m.ID), render.UnlessZero(", of ", m.Queue),
 			render.UnlessZero(", where ", compared[m.Number]), render.UnlessZero(": ", m.Error)))
 	}
 }

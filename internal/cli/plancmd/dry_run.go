@@ -14,100 +14,107 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
+// dryRunLine is the result of a dry run in --output json.
 type dryRunLine struct {
 	storesession.LineType
 	failures.DryRun
 	Verb     string           `json:"verb"`
 	Dry      bool             `json:"dry_run"`
-	Selects  string           `json:"selects"`
-	Compared map[int64]string `json:"compared"`
+	Selects  string           `json:"selects"`  // the filter in words
+	Compared map[int64]string `json:"compared"` // by number, the values of the sample that the filter compares
 }
 
-// dryRun prints what a plan would do. editDiff is that of an edit which the person has just made.
-func dryRun(ctx context.Context, d *storesession.Session, r failures.Request, editDiff []string, api *cmdutil.ManagementFlags, rest RestFunc) error {
-	searching, clearProgress := d.ShowSearch(ctx)
-	would, err := askForDryRun(searching, d, r, api)
+// dryRun prints what a replay or discard of stored messages would do, without making a plan. editDiff is the diff of an
+// edit that the person has just made to one message. rest, if it is not nil, adds the messages that are still on the
+// broker, and prints the total.
+func dryRun(ctx context.Context, session *storesession.Session, r failures.Request, editDiff []string, management *cmdutil.ManagementFlags, rest RestFunc) error {
+	searchCtx, clearProgress := session.ShowSearch(ctx)
+	result, err := askForDryRun(searchCtx, session, r, management)
 	clearProgress()
 	if err != nil {
 		return err
 	}
 	if r.Edit != nil {
-		would.Difference = editDiff
+		result.Difference = editDiff
 	}
-	line := dryRunLine{LineType: storesession.LineType{Type: "result"}, DryRun: would, Verb: string(r.Kind) + "ed", Dry: true, Selects: r.Filter.Describe(d.Snapshot.At)}
-	line.Compared, err = d.Messages.Compared(ctx, r.Filter, would.Sample)
+	line := dryRunLine{LineType: storesession.LineType{Type: "result"}, DryRun: result, Verb: string(r.Kind) + "ed", Dry: true, Selects: r.Filter.Describe(session.Snapshot.At)}
+	line.Compared, err = session.Messages.Compared(ctx, r.Filter, result.Sample)
 	if err != nil {
 		return err
 	}
-	storesession.WarnUnchecked(d.Runtime, would.Unchecked)
-	if d.JSON() {
-		err = d.EmitJSON(line)
+	storesession.WarnUnchecked(session.Runtime, result.Unchecked)
+	if session.JSON() {
+		err = session.EmitJSON(line)
 	} else {
-		err = printDryRun(ctx, d, r, &line)
+		err = printDryRun(ctx, session, r, &line)
 	}
-	if rest = rest.after(would.Moved, r.Limit); err == nil && rest != nil {
-		return rest(ctx, int(would.Moved), nil)
+	if rest = rest.unlessLimitReached(result.Moved, r.Limit); err == nil && rest != nil {
+		return rest(ctx, int(result.Moved), nil)
 	}
-	if err != nil || d.JSON() {
+	if err != nil || session.JSON() {
 		return err
 	}
 	noun := "stored message"
-	if would.Held.Total > 0 {
+	if result.Held.Total > 0 { // held messages are on the broker, not in the store
 		noun = "message"
 	}
-	d.Printf("dry run: would %s %s; nothing was changed", r.Kind, textfmt.Amount(would.Moved, noun))
+	session.Printf("dry run: would %s %s; nothing was changed", r.Kind, textfmt.Amount(result.Moved, noun))
 	return nil
 }
 
-func printDryRun(ctx context.Context, d *storesession.Session, r failures.Request, line *dryRunLine) error {
-	would := &line.DryRun
-	if err := printGroups(d, would.Groups, groupTitles(ctx, d, would)); err != nil {
+func printDryRun(ctx context.Context, session *storesession.Session, r failures.Request, line *dryRunLine) error {
+	result := &line.DryRun
+	if err := printGroups(session, result.Groups, groupTitles(ctx, session, result)); err != nil {
 		return err
 	}
-	v := render.Details{W: d.Stdout}
-	if len(would.Groups) == 0 || needsExamples(r.Filter) { // an older console names no groups
-		printSelection(&v, line.Selects, would.Sample, line.Compared)
+	out := render.Details{W: session.Stdout}
+	if len(result.Groups) == 0 || needsExamples(r.Filter) { // an older console names no groups
+		printSelection(&out, line.Selects, result.Sample, line.Compared)
 	}
-	printFirstBody(d, &v, would.FirstBody)
-	printPlanExclusions(d, &v, &failures.Preview{Refused: would.Refused, Taken: would.Taken, Beyond: would.Beyond})
-	printHeldLeftOut(d, &v, &would.Held)
-	v.Lines("changes", strings.Join(would.Difference, "\n"))
-	for _, warning := range would.Warnings {
-		d.Warnf("%s", cmdutil.WordRefusals(warning))
+	printFirstBody(session, &out, result.FirstBody)
+	printPlanExclusions(session, &out, &failures.Preview{Refused: result.Refused, Taken: result.Taken, Beyond: result.Beyond})
+	printHeldLeftOut(session, &out, &result.Held)
+	out.Lines("changes", strings.Join(result.Difference, "\n"))
+	for _, warning := range result.Warnings {
+		session.Warnf("%s", cmdutil.WordRefusals(warning))
 	}
-	if would.Refusal != "" {
-		d.Warnf("this is refused: %s", cmdutil.WordRefusals(would.Refusal))
+	if result.Refusal != "" {
+		session.Warnf("this is refused: %s", cmdutil.WordRefusals(result.Refusal))
 	}
 	return nil
 }
 
-func groupTitles(ctx context.Context, d *storesession.Session, would *failures.DryRun) map[string]string {
+// groupTitles returns the title of each group by id. The store may not know a group whose messages are all held on the
+// broker, so the dry run brings those titles along.
+func groupTitles(ctx context.Context, session *storesession.Session, result *failures.DryRun) map[string]string {
 	titles := map[string]string{}
-	for id := range would.Groups {
-		titles[id] = would.Held.Titles[id]
-		if g, err := d.Groups.Get(ctx, id); err == nil {
+	for id := range result.Groups {
+		titles[id] = result.Held.Titles[id]
+		if g, err := session.Groups.Get(ctx, id); err == nil {
 			titles[id] = g.Label()
 		}
 	}
 	return titles
 }
 
-// askForDryRun lends a database the command's broker, if the store knows that one.
-func askForDryRun(ctx context.Context, d *storesession.Session, r failures.Request, api *cmdutil.ManagementFlags) (would failures.DryRun, err error) {
-	i := slices.IndexFunc(d.Snapshot.Places, func(p failures.Place) bool {
-		return d.Scope.Match(p) == queues.SameBroker || p.Broker == d.Scope.Marked
+// askForDryRun runs the dry run in the store. To check the target queues of a replay, that needs their broker. A
+// console has its own connections, but a database has none. So this opens the command's broker, if the store takes
+// messages from it.
+func askForDryRun(ctx context.Context, session *storesession.Session, r failures.Request, management *cmdutil.ManagementFlags) (result failures.DryRun, err error) {
+	i := slices.IndexFunc(session.Snapshot.Places, func(p failures.Place) bool {
+		return session.Scope.Match(p) == queues.SameBroker || p.Broker == session.Scope.Marked
 	})
-	embedded := strings.HasPrefix(d.FlagOrEnv(d.BrokerURL, cmdutil.BrokerVariables), "embedded:") // opening it starts a server
-	if i < 0 || embedded || d.Remote() || r.Kind != failures.Replay {
-		return d.Plans.DryRun(ctx, r)
+	embedded := strings.HasPrefix(session.FlagOrEnv(session.BrokerURL, cmdutil.BrokerVariables), "embedded:") // opening it starts a server
+	if i < 0 || embedded || session.Remote() || r.Kind != failures.Replay {
+		return session.Plans.DryRun(ctx, r)
 	}
-	unopened := d.WithBroker(ctx, false, func(b app.Broker) error {
-		would, err = d.Plans.DryRun(ctx, r, failures.DryRunBroker{Name: d.Snapshot.Places[i].Broker, Driver: b, Rules: d.QueueRules(b, api)})
+	openErr := session.WithBroker(ctx, false, func(b app.Broker) error {
+		result, err = session.Plans.DryRun(ctx, r, failures.DryRunBroker{Name: session.Snapshot.Places[i].Broker, Driver: b, Rules: session.QueueRules(b, management)})
 		return nil
 	})
-	if unopened != nil {
-		d.Warnf("%v", unopened)
-		return d.Plans.DryRun(ctx, r)
+	if openErr != nil {
+		session.Warnf("%v", openErr)
+		return session.Plans.DryRun(ctx, r)
 	}
-	return would, err
+	return result, err
 }

@@ -10,23 +10,23 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
-func (v *planCommands) edit() *cobra.Command {
+func (c *planCommands) edit() *cobra.Command {
 	var changes cmdutil.PatchFlags
-	cmd := v.withWhyFlag(v.commandOnPlan("edit PLAN", "Change the edit of a replay that has stopped", func(ctx context.Context, p *View, _ []string) (err error) {
+	cmd := c.withWhyFlag(c.commandOnPlan("edit PLAN", "Change the edit of a replay that has stopped", func(ctx context.Context, v *View, _ []string) (err error) {
 		if len(changes) == 0 {
 			return cmdutil.Usagef("what should change? Give all changes anew, such as --set body.currency=EUR")
 		}
-		p.NoteConsole()
-		if p.Plan, err = p.Plans.ChangeEdit(ctx, p.Plan.ID, changes, p.AuditAction(v.why)); err != nil {
+		v.NoteConsole()
+		if v.Plan, err = v.Plans.ChangeEdit(ctx, v.Plan.ID, changes, v.AuditAction(c.why)); err != nil {
 			return err
 		}
-		if p.Plan.Total == 0 {
-			return cmp.Or(p.show(ctx), cmdutil.Incomplete("nothing was planned. To try other changes: "+p.subcommand("edit", "--set", "FIELD=VALUE")))
+		if v.Plan.Total == 0 {
+			return cmp.Or(v.show(ctx), cmdutil.Incomplete("nothing was planned. To try other changes: "+v.subcommand("edit", "--set", "FIELD=VALUE")))
 		}
-		if err := p.awaitTargetCheck(ctx); err != nil {
+		if err := v.awaitTargetCheck(ctx); err != nil {
 			return err
 		}
-		return p.Report(ctx, 0)
+		return v.Report(ctx, 0)
 	}))
 	cmd.Long = "Edit cancels a replay, and makes a new plan of the messages that it has not sent or that have failed\n" +
 		"again. Your changes replace the old ones, and apply to the originals. Nothing is sent until you start it."
@@ -35,8 +35,9 @@ func (v *planCommands) edit() *cobra.Command {
 	return cmd
 }
 
-func (p *View) adviseOtherEdit() {
-	if p.Plan.CanChangeEdit() && p.Plan.Failed() > 0 && p.Plan.Stage != failures.Cancelled {
-		p.Suggest("change edit", p.subcommand("edit", "--set", "FIELD=VALUE"))
+// adviseOtherEdit suggests holdfast plan edit if the plan's edited messages have failed again.
+func (v *View) adviseOtherEdit() {
+	if v.Plan.CanChangeEdit() && v.Plan.Failed() > 0 && v.Plan.Stage != failures.Cancelled {
+		v.Suggest("change edit", v.subcommand("edit", "--set", "FIELD=VALUE"))
 	}
 }

@@ -9,25 +9,25 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/csvlist"
 )
 
-func writePlansCSV(ctx context.Context, d *storesession.Session, limit int) error {
-	return d.WriteCSV(limit, func(w *csvlist.Writer) error {
-		return csvlist.Plans(w, func(p failures.Paging) (failures.Page[failures.Plan], error) { return d.Plans.List(ctx, p) })
+func writePlansCSV(ctx context.Context, session *storesession.Session, limit int) error {
+	return session.WriteCSV(limit, func(w *csvlist.Writer) error {
+		return csvlist.Plans(w, func(p failures.Paging) (failures.Page[failures.Plan], error) { return session.Plans.List(ctx, p) })
 	})
 }
 
-func writeItemsCSV(ctx context.Context, p *View, troubled bool, limit int) error {
-	return p.WriteCSV(limit, func(w *csvlist.Writer) error {
+func writeItemsCSV(ctx context.Context, v *View, troubled bool, limit int) error {
+	return v.WriteCSV(limit, func(w *csvlist.Writer) error {
 		return csvlist.Items(w, func(at failures.Paging) (failures.Page[failures.Item], error) {
-			return p.Plans.Items(ctx, p.Plan.ID, troubled, at)
+			return v.Plans.Items(ctx, v.Plan.ID, troubled, at)
 		})
 	})
 }
 
 // ExportItems writes exactly the messages of the plan to a new file.
-func (p *View) ExportItems(ctx context.Context, file string) error {
+func (v *View) ExportItems(ctx context.Context, file string) error {
 	var numbers []int64
 	for page := (failures.Paging{Size: 1000}); ; {
-		found, err := p.Plans.Items(ctx, p.Plan.ID, false, page)
+		found, err := v.Plans.Items(ctx, v.Plan.ID, false, page)
 		if err != nil {
 			return err
 		}
@@ -37,7 +37,7 @@ func (p *View) ExportItems(ctx context.Context, file string) error {
 		page.From = found.Next
 		if page.From == 0 {
 			slices.Sort(numbers)
-			return p.ExportNumbers(ctx, p.Plan.Filter, numbers, file, p.Plan.Why)
+			return v.ExportNumbers(ctx, v.Plan.Filter, numbers, file, v.Plan.Why)
 		}
 	}
 }

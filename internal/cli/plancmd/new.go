@@ -15,7 +15,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 )
 
-type planFlags struct {
+// newPlanFlags are the flags of holdfast plan new, which makes a plan (a replay or discard of a fixed set of stored
+// messages) without starting it. [Run] borrows the type to compose an edit.
+type newPlanFlags struct {
 	request            failures.Request
 	changes            cmdutil.ChangeFlags
 	why, inDoubt       string
@@ -23,7 +25,7 @@ type planFlags struct {
 }
 
 func newPlanNew(r *cmdutil.Runtime, db *storesession.Flags) *cobra.Command {
-	var f planFlags
+	var f newPlanFlags
 	cmd := &cobra.Command{
 		Use:   "new FILTER --why REASON",
 		Short: "Make a plan of the messages that match now, and show its preview; this changes no message",
@@ -31,43 +33,43 @@ func newPlanNew(r *cmdutil.Runtime, db *storesession.Flags) *cobra.Command {
 		Example: "  holdfast plan new group:5b0c --rate 50 --why 'the bank is back'\n" +
 			"  holdfast plan new reason:malformed --discard --why 'test orders'\n  holdfast plan new group:77aa --set body.currency=EUR --why 'wrong currency'",
 		Args: func(_ *cobra.Command, args []string) error { return f.parseArgs(args) },
-		RunE: db.RunE(r, func(ctx context.Context, d *storesession.Session, _ []string) error { return f.run(ctx, d) }),
+		RunE: db.RunE(r, func(ctx context.Context, session *storesession.Session, _ []string) error { return f.run(ctx, session) }),
 	}
 	cmdutil.AddWhy(cmd, &f.why)
 	f.changes.Add(cmd)
-	flags, q := cmd.Flags(), &f.request
+	flags, request := cmd.Flags(), &f.request
 	flags.BoolVar(&f.all, "all", false, "take all failed messages; without it, give a filter")
 	flags.BoolVar(&f.discard, "discard", false, "discard the messages; plan undo restores them")
 	flags.BoolVar(&f.edit, "edit", false, "replay one message with changes, made in $EDITOR or by --body, --set-header and --remove-header")
-	flags.IntVar(&q.Limit, "limit", 0, "take only the oldest `N` messages")
-	flags.Float64Var(&q.Rate, "rate", 0, "at most `N` messages a second; 0 is no limit")
-	flags.BoolVar(&q.NoTrial, "no-trial", false, "send all messages without a trial, and do not stop if they fail")
-	flags.DurationVar(&q.Patience, "patience", 0, "the trial counts as passed if no failure is reported within this `TIME`; default as long as the messages took to fail")
+	flags.IntVar(&request.Limit, "limit", 0, "take only the oldest `N` messages")
+	flags.Float64Var(&request.Rate, "rate", 0, "at most `N` messages a second; 0 is no limit")
+	flags.BoolVar(&request.NoTrial, "no-trial", false, "send all messages without a trial, and do not stop if they fail")
+	flags.DurationVar(&request.Patience, "patience", 0, "the trial counts as passed if no failure is reported within this `TIME`; default as long as the messages took to fail")
 	flags.StringVar(&f.inDoubt, "in-doubt", "again", "if nobody knows whether a copy has arrived: send it again, or ask, which leaves the message failed")
-	flags.StringVar(&q.Queue, "to-queue", "", cmdutil.HelpToQueue)
-	flags.StringArrayVar(&q.RefuseKeys, "refuse-keys", nil, cmdutil.HelpRefuseKeys)
-	cmdutil.AddAcceptRisk(cmd, &q.AcceptRisks)
-	cmdutil.AddRetryPermitted(cmd, &q.RetryPermitted)
-	flags.BoolVar(&q.AcceptOrigin, "accept-origin", false, cmdutil.HelpAcceptOrigin)
-	flags.BoolVar(&q.Malformed, "malformed", false, cmdutil.HelpMalformed)
-	flags.StringVar((*string)(&q.Expiration), "expiration", "", cmdutil.HelpExpiration)
+	flags.StringVar(&request.Queue, "to-queue", "", cmdutil.HelpToQueue)
+	flags.StringArrayVar(&request.RefuseKeys, "refuse-keys", nil, cmdutil.HelpRefuseKeys)
+	cmdutil.AddAcceptRisk(cmd, &request.AcceptRisks)
+	cmdutil.AddRetryPermitted(cmd, &request.RetryPermitted)
+	flags.BoolVar(&request.AcceptOrigin, "accept-origin", false, cmdutil.HelpAcceptOrigin)
+	flags.BoolVar(&request.Malformed, "malformed", false, cmdutil.HelpMalformed)
+	flags.StringVar((*string)(&request.Expiration), "expiration", "", cmdutil.HelpExpiration)
 	for _, name := range strings.Fields("edit set remove rename convert move body set-header remove-header no-trial patience in-doubt to-queue refuse-keys accept-origin retry-permitted malformed expiration") {
 		cmd.MarkFlagsMutuallyExclusive("discard", name)
 	}
 	return cmd
 }
 
-func (f *planFlags) parseArgs(args []string) error {
-	q := &f.request
-	q.Kind = failures.Replay
-	q.Filter = storebackend.FilterFromArgs(args)
-	q.LeaveDoubtful = f.inDoubt == "ask"
+func (f *newPlanFlags) parseArgs(args []string) error {
+	request := &f.request
+	request.Kind = failures.Replay
+	request.Filter = storebackend.FilterFromArgs(args)
+	request.LeaveDoubtful = f.inDoubt == "ask"
 	if f.discard {
-		q.Kind = failures.Discard
+		request.Kind = failures.Discard
 	}
 	f.edit = f.edit || len(f.changes.Args()) > 0
 	switch {
-	case len(q.Filter.Parts()) == 0 && !f.all:
+	case len(request.Filter.Parts()) == 0 && !f.all:
 		return cmdutil.Usagef("which messages? Give a filter, such as group:5b0c, or --all")
 	case strings.TrimSpace(f.why) == "":
 		return cmdutil.Usagef("a plan needs a reason for the audit log: give --why")
@@ -77,95 +79,98 @@ func (f *planFlags) parseArgs(args []string) error {
 	return nil
 }
 
-func (f *planFlags) run(ctx context.Context, d *storesession.Session) (err error) {
+func (f *newPlanFlags) run(ctx context.Context, session *storesession.Session) (err error) {
 	if f.edit {
-		defer func() { f.changes.CleanUpDraft(d.Runtime, err) }()
-		if err := f.composeEdit(ctx, d); err != nil {
+		defer func() { f.changes.CleanUpDraft(session.Runtime, err) }()
+		if err := f.composeEdit(ctx, session); err != nil {
 			return err
 		}
 	}
 	f.request.IncludeHeld = !f.discard
-	f.request.AcceptWrappers = !f.discard && d.StdinTerminal && !d.Yes
-	p, err := MakePlan(ctx, d, f.request, f.why)
+	f.request.AcceptWrappers = !f.discard && session.StdinTerminal && !session.Yes
+	v, err := MakePlan(ctx, session, f.request, f.why)
 	if err != nil {
 		return err
 	}
-	if err := p.awaitTargetCheck(ctx); err != nil {
+	if err := v.awaitTargetCheck(ctx); err != nil {
 		return err
 	}
-	return p.Report(ctx, 0)
+	return v.Report(ctx, 0)
 }
 
-// awaitTargetCheck waits briefly, because a server checks the target queues as soon as it sees the plan.
-func (p *View) awaitTargetCheck(ctx context.Context) error {
+// awaitTargetCheck waits briefly until holdfast serve has checked the queues to which the plan will send, so that the
+// preview has its warnings. Serve does that as soon as it sees the plan.
+func (v *View) awaitTargetCheck(ctx context.Context) error {
 	const moment = 3 * time.Second
-	for began := time.Now(); p.Snapshot.Served && slices.ContainsFunc(p.Plan.Targets, p.targetUnchecked) && time.Since(began) < moment; {
-		if err := p.waitAndRefresh(ctx); err != nil {
+	for began := time.Now(); v.Snapshot.Served && slices.ContainsFunc(v.Plan.Targets, v.targetUnchecked) && time.Since(began) < moment; {
+		if err := v.waitAndRefresh(ctx); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// MakePlan returns a plan that is ready, or shows why it has no messages.
-func MakePlan(ctx context.Context, d *storesession.Session, r failures.Request, why string) (*View, error) {
-	if why == "REASON" && d.StdinTerminal { // pasted from a suggestion
-		why = d.Ask(ctx, "Your reason, for the audit log:")
+// MakePlan makes a plan, and does not start it. If all matching messages are left out, it prints why, and returns an
+// error.
+func MakePlan(ctx context.Context, session *storesession.Session, r failures.Request, why string) (*View, error) {
+	if why == "REASON" && session.StdinTerminal { // pasted from a suggestion
+		why = session.Ask(ctx, "Your reason, for the audit log:")
 	}
 	if why == "REASON" {
 		return nil, cmdutil.Usagef("replace REASON with your reason, for the audit log, such as --why 'the bank is back'")
 	}
-	scoped, err := d.Scope.Limit(r.Filter)
+	scoped, err := session.Scope.Limit(r.Filter)
 	if err != nil {
 		return nil, err
 	}
 	r.Filter = scoped
-	d.NoteConsole()
-	ctx, clearProgress := d.ShowSearch(ctx)
-	plan, err := d.Plans.New(ctx, r, d.AuditAction(why))
+	session.NoteConsole()
+	ctx, clearProgress := session.ShowSearch(ctx)
+	plan, err := session.Plans.New(ctx, r, session.AuditAction(why))
 	clearProgress()
 	if err != nil {
 		return nil, err
 	}
-	p := &View{Session: d, Plan: plan}
+	v := &View{Session: session, Plan: plan}
 	if plan.Total > 0 {
-		return p, nil
+		return v, nil
 	}
-	if err := p.show(ctx); err != nil {
+	if err := v.show(ctx); err != nil {
 		return nil, err
 	}
 	return nil, cmdutil.Incomplete("nothing was planned: all messages that match are left out")
 }
 
-// composeEdit lets the person change the one message that matches, unless the flags name changes for any number.
-func (f *planFlags) composeEdit(ctx context.Context, d *storesession.Session) error {
+// composeEdit adds an edit to f.request. Flags such as --set change fields, and apply to any number of messages.
+// Otherwise exactly one message must match, and the person changes it in an editor, or by flags such as --body.
+func (f *newPlanFlags) composeEdit(ctx context.Context, session *storesession.Session) error {
 	if len(f.changes.Fields) > 0 {
 		f.request.Changes = f.changes.Fields
 		_, err := f.changes.Fields.Parse()
 		return err
 	}
-	found, err := d.Messages.Search(ctx, f.request.Filter, failures.Paging{Size: 2})
+	found, err := session.Messages.Search(ctx, f.request.Filter, failures.Paging{Size: 2})
 	if err != nil {
 		return err
 	}
-	if len(found.Items) == 0 { // else the preview says it
-		storesession.WarnUnchecked(d.Runtime, found.Unchecked)
+	if len(found.Items) == 0 { // with a match, the plan's preview gives this warning
+		storesession.WarnUnchecked(session.Runtime, found.Unchecked)
 	}
 	if len(found.Items) != 1 || found.Next != 0 {
 		return cmdutil.Usagef("an edit is for exactly one message, such as number:17. To find it: %s\nto change many, give --set, --remove or --rename, as in --set body.currency=EUR",
-			d.Command("messages", f.request.Filter))
+			session.Command("messages", f.request.Filter))
 	}
-	m, err := storebackend.OpenUnedited(ctx, d.Messages, found.Items[0].Number)
+	m, err := storebackend.OpenUnedited(ctx, session.Messages, found.Items[0].Number)
 	if err != nil {
 		return err
 	}
 	if m.Stored == nil {
 		return storebackend.ErrPayloadNeedsOperator
 	}
-	d.ReportWithheld(&m, false)
-	e, err := f.changes.Compose(ctx, d.Runtime, m.Stored)
-	// Another message may match by the time the editor ends.
+	session.ReportWithheld(&m, false)
+	edit, err := f.changes.Compose(ctx, session.Runtime, m.Stored)
+	// Pin the filter to this message, because another one may match by the time the editor ends.
 	f.request.Filter = f.request.Filter.Without("number").And("number", strconv.FormatInt(found.Items[0].Number, 10))
-	f.request.Edit = &failures.Edit{Body: e.Body, Headers: e.Headers, What: e.What}
+	f.request.Edit = &failures.Edit{Body: edit.Body, Headers: edit.Headers, What: edit.What}
 	return err
 }

@@ -16,17 +16,18 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// planCommands makes the commands below plan.
+// planCommands makes the subcommands of holdfast plan, and holds the flags that they share. A plan is a bulk operation
+// on messages in the failure store, such as a replay, which holdfast serve carries out.
 type planCommands struct {
-	r     *cmdutil.Runtime
-	db    storesession.Flags
-	why   string
-	watch time.Duration
+	r    *cmdutil.Runtime
+	db   storesession.Flags
+	why  string        // the reason for the audit log
+	wait time.Duration // 0 without --wait
 }
 
 // NewPlan returns the command holdfast plan.
 func NewPlan(r *cmdutil.Runtime) *cobra.Command {
-	v := &planCommands{r: r}
+	c := &planCommands{r: r}
 	cmd := &cobra.Command{
 		Use:   "plan",
 		Short: "Replay or discard a fixed set of stored messages, with a preview and a trial",
@@ -37,62 +38,63 @@ func NewPlan(r *cmdutil.Runtime) *cobra.Command {
 		Args:    cmdutil.NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	v.db.Add(cmd)
-	cmd.AddCommand(newPlanNew(r, &v.db), v.list(), v.show(), v.start(), v.edit(), v.approve(), v.rate(), v.undo(), v.deployed(),
-		v.stopCommand("pause PLAN", "Pause a plan within a second; start continues it", storebackend.Plans.Pause),
-		v.stopCommand("cancel PLAN", "End a plan within a second; messages that it has not reached stay failed", storebackend.Plans.Cancel))
+	c.db.Add(cmd)
+	cmd.AddCommand(newPlanNew(r, &c.db), c.list(), c.show(), c.start(), c.edit(), c.approve(), c.rate(), c.undo(), c.deployed(),
+		c.stopCommand("pause PLAN", "Pause a plan within a second; start continues it", storebackend.Plans.Pause),
+		c.stopCommand("cancel PLAN", "End a plan within a second; messages that it has not reached stay failed", storebackend.Plans.Cancel))
 	return cmd
 }
 
-// commandOnPlan makes a command whose first operand is a plan.
-func (v *planCommands) commandOnPlan(use, short string, do func(ctx context.Context, p *View, args []string) error) *cobra.Command {
+// commandOnPlan makes a command whose first operand is the id of a plan. The command loads that plan, and passes it to
+// do.
+func (c *planCommands) commandOnPlan(use, short string, do func(ctx context.Context, v *View, args []string) error) *cobra.Command {
 	return &cobra.Command{
 		Use: use, Short: short, Args: storesession.ExactArgs(1),
-		RunE: v.db.RunE(v.r, func(ctx context.Context, d *storesession.Session, args []string) error {
+		RunE: c.db.RunE(c.r, func(ctx context.Context, session *storesession.Session, args []string) error {
 			id, err := strconv.ParseInt(args[0], 10, 32)
 			if err != nil {
-				return cmdutil.Usagef("name a plan by its number: %s", d.Command("plan list", ""))
+				return cmdutil.Usagef("name a plan by its number: %s", session.Command("plan list", ""))
 			}
-			if v.watch < 0 {
-				return cmdutil.Usagef("--wait must be a duration, such as 5m, not %v", v.watch)
+			if c.wait < 0 {
+				return cmdutil.Usagef("--wait must be a duration, such as 5m, not %v", c.wait)
 			}
-			p := &View{Session: d, Plan: failures.Plan{ID: id}}
-			if err := p.refresh(ctx); err != nil {
+			v := &View{Session: session, Plan: failures.Plan{ID: id}}
+			if err := v.refresh(ctx); err != nil {
 				return err
 			}
-			return do(ctx, p, args)
+			return do(ctx, v, args)
 		}),
 	}
 }
 
-func (v *planCommands) withWhyFlag(cmd *cobra.Command) *cobra.Command {
-	cmdutil.AddWhy(cmd, &v.why)
+func (c *planCommands) withWhyFlag(cmd *cobra.Command) *cobra.Command {
+	cmdutil.AddWhy(cmd, &c.why)
 	return cmd
 }
 
-func (v *planCommands) withWatchFlag(cmd *cobra.Command) *cobra.Command {
-	cmd.Flags().DurationVar(&v.watch, "wait", 0, "follow the plan, and report its results in the output and the exit code; give up after this `TIME` without progress")
+func (c *planCommands) withWaitFlag(cmd *cobra.Command) *cobra.Command {
+	cmd.Flags().DurationVar(&c.wait, "wait", 0, "follow the plan, and report its results in the output and the exit code; give up after this `TIME` without progress")
 	cmd.Flags().Lookup("wait").NoOptDefVal = cmdutil.DefaultWait.String()
 	return cmd
 }
 
-func (v *planCommands) list() *cobra.Command {
+func (c *planCommands) list() *cobra.Command {
 	var page storesession.PageFlags
 	cmd := &cobra.Command{
 		Use: "list", Short: "List plans, the newest first", Args: cmdutil.NoArgs,
-		RunE: v.db.RunE(v.r, func(ctx context.Context, d *storesession.Session, _ []string) error {
-			if d.CSV() {
-				return writePlansCSV(ctx, d, page.Given)
+		RunE: c.db.RunE(c.r, func(ctx context.Context, session *storesession.Session, _ []string) error {
+			if session.CSV() {
+				return writePlansCSV(ctx, session, page.Given)
 			}
-			plans, err := d.Plans.List(ctx, page.Paging)
+			plans, err := session.Plans.List(ctx, page.Paging)
 			if err != nil {
 				return err
 			}
-			listPlans(d, plans.Items)
+			listPlans(session, plans.Items)
 			if len(plans.Items) == 0 {
-				d.Notef("there are no plans: holdfast replay makes one for stored messages")
+				session.Notef("there are no plans: holdfast replay makes one for stored messages")
 			}
-			page.SuggestNextPage(d, plans.Next, "plan list", "")
+			page.SuggestNextPage(session, plans.Next, "plan list", "")
 			return nil
 		}),
 	}
@@ -100,24 +102,24 @@ func (v *planCommands) list() *cobra.Command {
 	return cmd
 }
 
-func (v *planCommands) show() *cobra.Command {
+func (c *planCommands) show() *cobra.Command {
 	var page storesession.PageFlags
-	var each, troubled, body bool
-	cmd := v.withWatchFlag(v.commandOnPlan("show PLAN", "Show what a plan will do, or what it has done", func(ctx context.Context, p *View, _ []string) error {
+	var allMessages, troubled, body bool
+	cmd := c.withWaitFlag(c.commandOnPlan("show PLAN", "Show what a plan will do, or what it has done", func(ctx context.Context, v *View, _ []string) error {
 		switch {
-		case p.CSV():
-			return writeItemsCSV(ctx, p, troubled, page.Given)
-		case each || troubled:
-			return p.listItems(ctx, troubled, page)
-		case body && p.Plan.Edit == nil:
-			return cmdutil.Usagef("plan %d has no edited body", p.Plan.ID)
+		case v.CSV():
+			return writeItemsCSV(ctx, v, troubled, page.Given)
+		case allMessages || troubled:
+			return v.listItems(ctx, troubled, page)
+		case body && v.Plan.Edit == nil:
+			return cmdutil.Usagef("plan %d has no edited body", v.Plan.ID)
 		case body:
-			return writeEditedBody(ctx, p)
+			return writeEditedBody(ctx, v)
 		}
-		return p.Report(ctx, v.watch)
+		return v.Report(ctx, c.wait)
 	}))
 	page.Add(cmd, 50)
-	cmd.Flags().BoolVar(&each, "messages", false, "list what became of each message")
+	cmd.Flags().BoolVar(&allMessages, "messages", false, "list what became of each message")
 	cmd.Flags().BoolVar(&troubled, "troubled", false, "list only the messages that were refused, have failed or were in doubt")
 	cmd.Flags().BoolVar(&body, "body", false, "write only the whole body of its edit or answer; a console leaves out hidden values")
 	cmd.MarkFlagsMutuallyExclusive("messages", "wait", "body")
@@ -125,140 +127,147 @@ func (v *planCommands) show() *cobra.Command {
 	return cmd
 }
 
-func (v *planCommands) start() *cobra.Command {
-	var o storebackend.StartOptions
-	cmd := v.withWhyFlag(v.withWatchFlag(v.commandOnPlan("start PLAN", "Start a plan, or continue one that is paused or has stopped", func(ctx context.Context, p *View, _ []string) error {
-		if err := CheckSchedule(o.Schedule); err != nil {
+func (c *planCommands) start() *cobra.Command {
+	var options storebackend.StartOptions
+	cmd := c.withWhyFlag(c.withWaitFlag(c.commandOnPlan("start PLAN", "Start a plan, or continue one that is paused or has stopped", func(ctx context.Context, v *View, _ []string) error {
+		if err := CheckSchedule(options.Schedule); err != nil {
 			return err
 		}
-		how := schedulePhrase(o.Schedule)
-		if o.DespiteFailures {
-			how = ", however many fail again"
+		conditions := schedulePhrase(options.Schedule)
+		if options.DespiteFailures {
+			conditions = ", however many fail again"
 		}
-		if p.StdinTerminal && !p.Yes { // the preview may have come before a server saw the queues
-			details, err := p.Plans.Details(ctx, &p.Plan, &p.Snapshot)
+		// Print the warnings before the question: the preview may have come before serve had checked the target queues.
+		if v.StdinTerminal && !v.Yes {
+			details, err := v.Plans.Details(ctx, &v.Plan, &v.Snapshot)
 			if err != nil {
 				return err
 			}
 			for _, w := range details.Warnings {
-				p.Warnf("%s", w)
+				v.Warnf("%s", w)
 			}
 		}
-		if err := p.Confirm(ctx, "Start %s (%s: %q)%s?", p.name(), p.Plan.Author, p.Plan.Why, how); err != nil {
+		if err := v.Confirm(ctx, "Start %s (%s: %q)%s?", v.name(), v.Plan.Author, v.Plan.Why, conditions); err != nil {
 			return err
 		}
-		o.AcceptOverflow = p.acceptsOverflow()
-		if err := p.Plans.Start(ctx, p.Plan.ID, o, p.AuditAction(v.why)); err != nil {
+		options.AcceptOverflow = v.confirmationAcceptsOverflow()
+		if err := v.Plans.Start(ctx, v.Plan.ID, options, v.AuditAction(c.why)); err != nil {
 			return err
 		}
-		return p.afterStart(ctx, v.watch)
+		return v.afterStart(ctx, c.wait)
 	})))
-	cmdutil.AddAcceptRisk(cmd, &o.AcceptRisks)
-	cmd.Flags().BoolVar(&o.DespiteFailures, "despite-failures", false, "let a stopped replay send the rest, however many fail again")
-	AddScheduleFlags(cmd, &o.Schedule)
+	cmdutil.AddAcceptRisk(cmd, &options.AcceptRisks)
+	cmd.Flags().BoolVar(&options.DespiteFailures, "despite-failures", false, "let a stopped replay send the rest, however many fail again")
+	AddScheduleFlags(cmd, &options.Schedule)
 	cmd.MarkFlagsMutuallyExclusive("keep-trying", "despite-failures")
 	cmd.MarkFlagsMutuallyExclusive("after-release", "despite-failures")
 	cmd.MarkFlagsMutuallyExclusive("after-release", "wait")
 	return cmd
 }
 
-// acceptsOverflow follows a question. A script that was asked none accepts nothing, unless it has given --yes.
-func (p *View) acceptsOverflow() bool {
-	return queues.YesAcceptsOverflow(p.Plan.Risks(&p.Snapshot.Status)) && (p.Yes || p.StdinTerminal)
+// confirmationAcceptsOverflow reports whether the person, by confirming the start, has also accepted that the replay
+// may overflow a queue's length limit. Call it after Confirm. That lets a script pass without a question, so a script
+// accepts nothing unless it has given --yes.
+func (v *View) confirmationAcceptsOverflow() bool {
+	return queues.YesAcceptsOverflow(v.Plan.Risks(&v.Snapshot.Status)) && (v.Yes || v.StdinTerminal)
 }
 
-func (v *planCommands) deployed() *cobra.Command {
+func (c *planCommands) deployed() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "deployed QUEUE RELEASE", Short: "Tell scheduled plans that the consumer of a queue runs a new release", Args: storesession.ExactArgs(2),
-		RunE: v.db.RunE(v.r, func(ctx context.Context, d *storesession.Session, args []string) error {
-			return announceRelease(ctx, d, args[0], args[1])
+		RunE: c.db.RunE(c.r, func(ctx context.Context, session *storesession.Session, args []string) error {
+			return announceRelease(ctx, session, args[0], args[1])
 		}),
 	}
 	return cmd
 }
 
-// announceRelease starts no plan of another broker than that of --broker.
-func announceRelease(ctx context.Context, d *storesession.Session, queue, release string) error {
-	scope, err := d.Scope.Limit("")
+// announceRelease tells the plans that wait for a new release that the consumer of queue now runs one, which may start
+// them. With --broker, it tells only the plans of that broker.
+func announceRelease(ctx context.Context, session *storesession.Session, queue, release string) error {
+	scope, err := session.Scope.Limit("")
 	if err != nil {
 		return err
 	}
 	brokers := scope.Values("broker")
 	if len(brokers) == 0 {
-		brokers = []string{""}
+		brokers = []string{""} // any broker
 	}
 	var plans int64
 	for _, name := range brokers {
-		n, err := d.Plans.AnnounceReleaseIn(ctx, failures.Source{Broker: name, Queue: queue}, release, d.AuditAction(""))
+		n, err := session.Plans.AnnounceReleaseIn(ctx, failures.Source{Broker: name, Queue: queue}, release, session.AuditAction(""))
 		if err != nil {
 			return err
 		}
 		plans += n
 	}
-	d.Notef("this release is new for %s", textfmt.Amount(plans, "scheduled plan"))
+	session.Notef("this release is new for %s", textfmt.Amount(plans, "scheduled plan"))
 	return nil
 }
 
-func (v *planCommands) approve() *cobra.Command {
+func (c *planCommands) approve() *cobra.Command {
 	var hash string
-	cmd := v.withWhyFlag(v.withWatchFlag(v.commandOnPlan("approve PLAN", "Approve someone else's plan, which starts it", func(ctx context.Context, p *View, _ []string) error {
-		if hash == "" && p.Plan.Stage == failures.Asked {
-			if err := p.show(ctx); err != nil {
+	cmd := c.withWhyFlag(c.withWaitFlag(c.commandOnPlan("approve PLAN", "Approve someone else's plan, which starts it", func(ctx context.Context, v *View, _ []string) error {
+		// The store demands the plan's hash, which proves that the approver has seen exactly this plan.
+		if hash == "" && v.Plan.Stage == failures.Asked {
+			if err := v.show(ctx); err != nil {
 				return err
 			}
-			if !p.StdinTerminal || p.Yes { // nobody has read it yet
-				return cmdutil.Usagef("nothing was approved. Read the plan, then: %s", p.subcommand("approve", "--hash", p.Plan.Hash))
+			if !v.StdinTerminal || v.Yes { // no question would be asked, so nobody has read the plan yet
+				return cmdutil.Usagef("nothing was approved. Read the plan, then: %s", v.subcommand("approve", "--hash", v.Plan.Hash))
 			}
-			if err := p.Confirm(ctx, "Approve and start it?"); err != nil {
+			if err := v.Confirm(ctx, "Approve and start it?"); err != nil {
 				return err
 			}
-			hash = p.Plan.Hash
+			hash = v.Plan.Hash
 		}
-		if err := p.Plans.Approve(ctx, p.Plan.ID, hash, p.AuditAction(v.why)); err != nil {
+		if err := v.Plans.Approve(ctx, v.Plan.ID, hash, v.AuditAction(c.why)); err != nil {
 			return err
 		}
-		return p.afterStart(ctx, v.watch)
+		return v.afterStart(ctx, c.wait)
 	})))
 	cmd.Flags().StringVar(&hash, "hash", "", "the `HASH` that plan show printed; without it, approve shows the plan and asks")
 	return cmd
 }
 
-func (v *planCommands) stopCommand(use, short string, do func(storebackend.Plans, context.Context, int64, failures.Act) error) *cobra.Command {
-	return v.withWhyFlag(v.commandOnPlan(use, short, func(ctx context.Context, p *View, _ []string) error {
-		if err := do(p.Plans, ctx, p.Plan.ID, p.AuditAction(v.why)); err != nil {
+// stopCommand makes pause or cancel. do is the method that the command calls.
+func (c *planCommands) stopCommand(use, short string, do func(storebackend.Plans, context.Context, int64, failures.Act) error) *cobra.Command {
+	return c.withWhyFlag(c.commandOnPlan(use, short, func(ctx context.Context, v *View, _ []string) error {
+		if err := do(v.Plans, ctx, v.Plan.ID, v.AuditAction(c.why)); err != nil {
 			return err
 		}
-		return p.Report(ctx, 0)
+		return v.Report(ctx, 0)
 	}))
 }
 
-func (v *planCommands) rate() *cobra.Command {
-	cmd := v.withWhyFlag(v.commandOnPlan("rate PLAN N", "Let a plan send at most N messages a second; 0 is no limit", func(ctx context.Context, p *View, args []string) error {
+func (c *planCommands) rate() *cobra.Command {
+	cmd := c.withWhyFlag(c.commandOnPlan("rate PLAN N", "Let a plan send at most N messages a second; 0 is no limit", func(ctx context.Context, v *View, args []string) error {
 		rate, err := strconv.ParseFloat(args[1], 64)
 		if err != nil {
 			return cmdutil.Usagef("a rate is a number of messages a second, such as 50")
 		}
-		if err := p.Plans.SetRate(ctx, p.Plan.ID, rate, p.AuditAction(v.why)); err != nil {
+		if err := v.Plans.SetRate(ctx, v.Plan.ID, rate, v.AuditAction(c.why)); err != nil {
 			return err
 		}
-		return p.Report(ctx, 0)
+		return v.Report(ctx, 0)
 	}))
 	cmd.Args = storesession.ExactArgs(2)
 	return cmd
 }
 
-func (v *planCommands) undo() *cobra.Command {
-	return v.withWhyFlag(v.commandOnPlan("undo PLAN", "Undo a discard: its messages can be replayed again", func(ctx context.Context, p *View, _ []string) error {
-		n, err := p.Plans.Undo(ctx, p.Plan.ID, p.AuditAction(v.why))
+func (c *planCommands) undo() *cobra.Command {
+	return c.withWhyFlag(c.commandOnPlan("undo PLAN", "Undo a discard: its messages can be replayed again", func(ctx context.Context, v *View, _ []string) error {
+		n, err := v.Plans.Undo(ctx, v.Plan.ID, v.AuditAction(c.why))
 		if err != nil {
 			return err
 		}
-		p.Notef("brought back %s", textfmt.Amount(n, "message"))
-		if err := p.Report(ctx, 0); err != nil {
+		v.Notef("brought back %s", textfmt.Amount(n, "message"))
+		if err := v.Report(ctx, 0); err != nil {
 			return err
 		}
-		if gone := p.Plan.Fates[failures.Discarded]; gone > 0 {
-			return cmdutil.Incomplete(fmt.Sprintf("retention has already removed %s: %s", textfmt.Amount(gone, "message"), p.Command("audit --actor holdfast", "")))
+		// A message that still counts as discarded was no longer there to bring back.
+		if gone := v.Plan.Fates[failures.Discarded]; gone > 0 {
+			return cmdutil.Incomplete(fmt.Sprintf("retention has already removed %s: %s", textfmt.Amount(gone, "message"), v.Command("audit --actor holdfast", "")))
 		}
 		return nil
 	}))

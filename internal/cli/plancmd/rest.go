@@ -10,64 +10,70 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
-// Rest is what a replay sends beside its plan, from queues that the store does not take.
+// A queue's failed messages can be in two places: the failure store may take its parked messages, while its dead
+// letters stay on the broker. One replay covers both, with one question. A plan sends the stored messages, and the
+// command itself sends "the rest" from the broker, once the plan's trial (its first few messages) has passed.
+
+// Rest describes the messages that a replay sends from the broker, in addition to its plan.
 type Rest struct {
 	Messages   int
-	IsEstimate bool
-	Queues     []string // that get the copies
+	IsEstimate bool     // Messages is not exact
+	Queues     []string // the queues to which they go
 }
 
-// RestFunc counts and shows the rest of a plan with so many messages, and sends it if start returns nil. start asks the
-// one question for both. A dry run has no start, and prints the result for both.
+// RestFunc counts and shows the rest, calls start, and sends the rest if start returns nil. planned is the number of
+// messages in the plan. start asks the one question for both parts, and starts the plan. In a dry run start is nil, and
+// the function prints the result for both parts.
 type RestFunc func(ctx context.Context, planned int, start func(Rest) error) error
 
-// after returns nil if the plan has used up the limit.
-func (rest RestFunc) after(planned int64, limit int) RestFunc {
+// unlessLimitReached returns rest, or nil if the planned messages have used up --limit.
+func (rest RestFunc) unlessLimitReached(planned int64, limit int) RestFunc {
 	if limit > 0 && planned >= int64(limit) {
 		return nil
 	}
 	return rest
 }
 
-// startWithRest shows the plan, asks, and starts it. If it has started, err is that of the rest.
-func (p *View) startWithRest(ctx context.Context, a *Action) (started bool, err error) {
-	if err := p.checkAndPreview(ctx); err != nil {
+// startWithRest shows the plan, asks, starts it, and sends the rest. If started is true, err concerns only the rest.
+func (v *View) startWithRest(ctx context.Context, a *Action) (started bool, err error) {
+	if err := v.checkAndPreview(ctx); err != nil {
 		return false, err
 	}
 	start := func(rest Rest) error {
-		if err := p.confirmAndStart(ctx, a, rest); err != nil {
+		if err := v.confirmAndStart(ctx, a, rest); err != nil {
 			return err
 		}
 		started = true
-		p.waiting.onPoll = a.WhileWaiting
-		p.waiting.begin(a.Wait, p.Args)
-		return p.awaitTrial(ctx, rest)
+		v.waiting.onPoll = a.WhileWaiting
+		v.waiting.begin(a.Wait, v.Args)
+		return v.awaitTrial(ctx, rest)
 	}
-	if sendRest := a.Rest.after(p.Plan.Total, a.Limit); sendRest != nil {
-		err = sendRest(ctx, int(p.Plan.Total), start)
+	if sendRest := a.Rest.unlessLimitReached(v.Plan.Total, a.Limit); sendRest != nil {
+		err = sendRest(ctx, int(v.Plan.Total), start)
 	} else {
 		err = start(Rest{})
 	}
 	return started, err
 }
 
-// awaitTrial returns nil once the rest may follow the plan. It has no trial of its own.
-func (p *View) awaitTrial(ctx context.Context, rest Rest) error {
+// awaitTrial returns nil once the plan has passed its trial. The rest has no trial of its own, so it must not be sent
+// before.
+func (v *View) awaitTrial(ctx context.Context, rest Rest) error {
 	if rest.Messages == 0 {
 		return nil
 	}
-	letters := textfmt.Count(rest.Messages, "message") + " on the broker"
-	err := p.refresh(ctx)
-	if err == nil && p.Plan.Stage == failures.Trying {
-		p.Notef("waiting for the trial of plan %d before sending %s", p.Plan.ID, letters)
+	restText := textfmt.Count(rest.Messages, "message") + " on the broker"
+	err := v.refresh(ctx)
+	if err == nil && v.Plan.Stage == failures.Trying {
+		v.Notef("waiting for the trial of plan %d before sending %s", v.Plan.ID, restText)
 	}
 	began := time.Now()
-	hasTime := func() bool { return time.Since(began) < cmdutil.DefaultWait && !p.waiting.isOver() }
-	for err == nil && p.Plan.Stage == failures.Trying && p.Snapshot.Served && hasTime() {
-		err = p.waitAndRefresh(ctx)
+	hasTime := func() bool { return time.Since(began) < cmdutil.DefaultWait && !v.waiting.isOver() }
+	for err == nil && v.Plan.Stage == failures.Trying && v.Snapshot.Served && hasTime() {
+		err = v.waitAndRefresh(ctx)
 	}
-	if err == nil && p.Plan.Stage != failures.Running && p.Plan.Stage != failures.Finished {
-		err = cmdutil.Incomplete(fmt.Sprintf("this leaves %s, because plan %d has not passed its trial: run the same command again when it has", letters, p.Plan.ID))
+	if err == nil && v.Plan.Stage != failures.Running && v.Plan.Stage != failures.Finished {
+		err = cmdutil.Incomplete(fmt.Sprintf("this leaves %s, because plan %d has not passed its trial: run the same command again when it has", restText, v.Plan.ID))
 	}
 	return err
 }

@@ -23,7 +23,7 @@ func AddScheduleFlags(cmd *cobra.Command, s *storebackend.Schedule) {
 	flags.DurationVar(&s.Interval, "interval", 0, "with --keep-trying, the `TIME` after the first failed trial, which doubles up to 1h; default 1m")
 }
 
-// CheckSchedule refuses bounds without --keep-trying.
+// CheckSchedule refuses --for, --tries and --interval without --keep-trying.
 func CheckSchedule(s storebackend.Schedule) error {
 	if !s.KeepTrying && s.RetryOptions != (failures.RetryOptions{AfterRelease: s.AfterRelease}) {
 		return cmdutil.Usagef("--for, --tries and --interval need --keep-trying")

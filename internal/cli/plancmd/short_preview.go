@@ -18,35 +18,37 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
-// maxBodyWidth keeps the first body to about two lines.
+// maxBodyWidth keeps the body of the first message to about two lines of the preview.
 const maxBodyWidth = 200
 
-// showShortPreview is for a command that makes and starts a plan in one go. holdfast plan show has the rest.
-func (p *View) showShortPreview(details *storebackend.PlanDetails) error {
-	plan := &p.Plan
-	if err := printGroups(p.Session, plan.Groups, details.Titles); err != nil {
+// showShortPreview prints the preview for a command that makes and starts a plan in one go, such as holdfast replay:
+// the groups of errors, the first body, and what is left out. holdfast plan show prints everything.
+func (v *View) showShortPreview(details *storebackend.PlanDetails) error {
+	plan := &v.Plan
+	if err := printGroups(v.Session, plan.Groups, details.Titles); err != nil {
 		return err
 	}
-	v := render.Details{W: p.Stdout}
+	out := render.Details{W: v.Stdout}
 	if needsExamples(plan.Filter) {
-		printSelection(&v, plan.Filter.Describe(plan.MadeAt), details.Sample, details.Compared)
+		printSelection(&out, plan.Filter.Describe(plan.MadeAt), details.Sample, details.Compared)
 	}
-	printFirstBody(p.Session, &v, details.FirstBody)
-	if len(plan.Targets) > 1 || p.Yes || !p.StdinTerminal { // otherwise the question names it
-		p.printTargets(&v, len(plan.Targets) > 1)
+	printFirstBody(v.Session, &out, details.FirstBody)
+	if len(plan.Targets) > 1 || v.Yes || !v.StdinTerminal { // otherwise the question names it
+		v.printTargets(&out, len(plan.Targets) > 1)
 	}
-	printPlanExclusions(p.Session, &v, &plan.Preview)
-	printHeldLeftOut(p.Session, &v, &plan.Held)
-	v.Lines("edit", strings.Join(plan.Changes, "\n"))
-	v.Lines("changes", strings.Join(details.Changes, "\n"))
-	p.previewed = true
-	p.warn(details.Warnings)
+	printPlanExclusions(v.Session, &out, &plan.Preview)
+	printHeldLeftOut(v.Session, &out, &plan.Held)
+	out.Lines("edit", strings.Join(plan.Changes, "\n"))
+	out.Lines("changes", strings.Join(details.Changes, "\n"))
+	v.previewed = true
+	v.warn(details.Warnings)
 	return nil
 }
 
-// question has the whole count, since it is the only one.
-func (p *View) question(s storebackend.Schedule, rest Rest) string {
-	plan := &p.Plan
+// question returns the question before the start. It is the command's only one, so it also counts rest, the messages
+// that the command sends from the broker.
+func (v *View) question(s storebackend.Schedule, rest Rest) string {
+	plan := &v.Plan
 	messages := textfmt.Amount(plan.Total+int64(rest.Messages), "message")
 	if rest.IsEstimate {
 		messages = "about " + messages
@@ -60,39 +62,44 @@ func (p *View) question(s storebackend.Schedule, rest Rest) string {
 	return fmt.Sprintf("Replay %s to their queues%s?", messages, schedulePhrase(s))
 }
 
-func printGroups(d *storesession.Session, counts map[string]int64, titles map[string]string) error {
+func printGroups(session *storesession.Session, counts map[string]int64, titles map[string]string) error {
 	var blocks []groupblock.Block
 	for _, id := range textfmt.LargestFirst(counts) {
 		blocks = append(blocks, groupblock.Block{ID: id, Count: counts[id], Headline: cmp.Or(titles[id], "(no error)")})
 	}
-	if err := groupblock.PrintShort(&d.Printer, d.Stdout, blocks); err != nil || len(blocks) == 0 {
+	if err := groupblock.PrintShort(&session.Printer, session.Stdout, blocks); err != nil || len(blocks) == 0 {
 		return err
 	}
-	d.Printf("")
+	session.Printf("")
 	return nil
 }
 
-// needsExamples reports whether a filter picks among the messages of a group, so that the groups do not show what it has found.
+// needsExamples reports whether the preview should show some matching messages. If a filter picks among the messages of
+// a group, as by a word in the body, the list of groups does not show what it has found.
 func needsExamples(f failures.Filter) bool {
 	root, err := filter.Parse(string(f), time.Now())
 	return err != nil || !root.Only("queue", "place", "broker", "team", "group", "reason", "upto")
 }
 
-// printFirstBody also applies the command's own rules, which the store does not know.
-func printFirstBody(d *storesession.Session, v *render.Details, first failures.FirstBody) {
+// printFirstBody prints the body of the first message that a replay will send. The store has masked it by its own
+// policy. This also applies the rules of HOLDFAST_CONFIG, which the store does not know.
+func printFirstBody(session *storesession.Session, out *render.Details, first failures.FirstBody) {
 	if first.Text == "" {
 		return
 	}
+	// MaskedByConsole keeps the store's policy from being applied a second time.
 	m := &broker.Stored{Message: &broker.Message{Body: []byte(first.Text)}, Native: map[string]string{cmdutil.MaskedByConsole: "true"}}
-	text := strings.Join(strings.Fields(string(d.Hiding().Stored(m).Message.Body)), " ")
-	v.Field("first body", render.Truncate(render.Printable(text), maxBodyWidth))
+	text := strings.Join(strings.Fields(string(session.Hiding().Stored(m).Message.Body)), " ")
+	out.Field("first body", render.Truncate(render.Printable(text), maxBodyWidth))
 }
 
-func printHeldLeftOut(d *storesession.Session, v *render.Details, held *failures.HeldPart) {
+// printHeldLeftOut lists the matching messages that are held on the broker for a later try, and that the plan does not
+// take.
+func printHeldLeftOut(session *storesession.Session, out *render.Details, held *failures.HeldPart) {
 	for _, left := range held.LeftOut {
-		v.Field("left out", left.String())
+		out.Field("left out", left.String())
 	}
 	if len(held.LeftOut) > 0 {
-		d.Notef("held messages come back by themselves while a consumer runs. To return them now: holdfast resume %s", render.Printable(textfmt.ShellOperands(held.LeftOut[0].Queue)))
+		session.Notef("held messages come back by themselves while a consumer runs. To return them now: holdfast resume %s", render.Printable(textfmt.ShellOperands(held.LeftOut[0].Queue)))
 	}
 }

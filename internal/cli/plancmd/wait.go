@@ -7,15 +7,16 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
-// planWait is the wait of replay or edit for the plan that it has started. A time that the person gave with --wait
-// limits all of it. Without one, the command follows the plan for as long as that makes progress. So do the plan
-// commands, whose --wait names the time without progress.
+// planWait bounds how long holdfast replay or edit waits for the plan that it has started. --wait=TIME sets a deadline
+// for the whole wait. A bare --wait sets none, and the command follows the plan for as long as that makes progress. The
+// subcommands of holdfast plan never set a deadline: their --wait=TIME is the longest time without progress.
 type planWait struct {
-	deadline time.Time             // zero without such a time
+	deadline time.Time             // zero if there is none
 	onPoll   func(context.Context) // see [Action.WhileWaiting]; may be nil
 }
 
-// begin starts the clock, unless it runs already. limit is the value of --wait, and args are those of the command.
+// begin sets the deadline if --wait has an explicit time, unless it is set already. limit is the value of --wait, and
+// args is the command line.
 func (w *planWait) begin(limit time.Duration, args []string) {
 	if limit > 0 && cmdutil.HasWaitTime(args) && !w.hasDeadline() {
 		w.deadline = time.Now().Add(limit)
@@ -26,7 +27,7 @@ func (w *planWait) hasDeadline() bool { return !w.deadline.IsZero() }
 
 func (w *planWait) isOver() bool { return w.hasDeadline() && time.Now().After(w.deadline) }
 
-// poll calls onPoll. That asks a broker, which must not keep the command past the deadline.
+// poll calls onPoll within the deadline, because onPoll asks a broker, which may be slow.
 func (w *planWait) poll(ctx context.Context) {
 	if w.onPoll == nil {
 		return

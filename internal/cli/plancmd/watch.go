@@ -15,151 +15,164 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-func (p *View) refresh(ctx context.Context) error {
-	plan, err := p.Plans.Get(ctx, p.Plan.ID)
+// A started plan is carried out by holdfast serve, in another process. With --wait, a command polls the store until the
+// plan needs a person or has all its results, and turns those into an exit code. Start with [View.Report].
+
+// refresh loads the plan and the store's status again.
+func (v *View) refresh(ctx context.Context) error {
+	plan, err := v.Plans.Get(ctx, v.Plan.ID)
 	if err != nil {
 		return err
 	}
-	p.Plan = plan
-	p.Snapshot, err = p.Status(ctx)
+	v.Plan = plan
+	v.Snapshot, err = v.Status(ctx)
 	return err
 }
 
 // waitAndRefresh refreshes the plan a moment later.
-func (p *View) waitAndRefresh(ctx context.Context) error {
+func (v *View) waitAndRefresh(ctx context.Context) error {
 	if err := storebackend.WaitToPoll(ctx); err != nil {
 		return err
 	}
-	p.waiting.poll(ctx)
-	return p.refresh(ctx)
+	v.waiting.poll(ctx)
+	return v.refresh(ctx)
 }
 
-// afterStart sees a discard through, and reports.
-func (p *View) afterStart(ctx context.Context, watch time.Duration) error {
-	if p.Plan.Kind == failures.Discard {
-		if err := p.Plans.FinishDiscard(ctx, p.Plan.ID); err != nil {
-			return errors.Join(err, fmt.Errorf("holdfast serve will finish the discard. To take it back: %s", p.subcommand("undo")))
+// afterStart reports on a plan that was just started. For a discard, it first waits until that is done.
+func (v *View) afterStart(ctx context.Context, wait time.Duration) error {
+	if v.Plan.Kind == failures.Discard {
+		if err := v.Plans.FinishDiscard(ctx, v.Plan.ID); err != nil {
+			return errors.Join(err, fmt.Errorf("holdfast serve will finish the discard. To take it back: %s", v.subcommand("undo")))
 		}
 	}
-	if err := p.awaitReleaseCheck(ctx); err != nil {
+	if err := v.awaitReleaseCheck(ctx); err != nil {
 		return err
 	}
-	return p.Report(ctx, watch)
+	return v.Report(ctx, wait)
 }
 
-// awaitReleaseCheck waits briefly, until a server has noted whether it can see the consumer's release.
-func (p *View) awaitReleaseCheck(ctx context.Context) error {
-	err := p.refresh(ctx)
-	for note, began := p.Plan.Note, time.Now(); err == nil && p.Snapshot.Served && p.Plan.AwaitsRelease && p.Plan.Note == note && time.Since(began) < 3*time.Second; {
-		err = p.waitAndRefresh(ctx)
+// awaitReleaseCheck concerns a plan that waits for a new release of its consumer. It gives holdfast serve a moment to
+// say, in the plan's Note, whether it can see the consumer's release.
+func (v *View) awaitReleaseCheck(ctx context.Context) error {
+	err := v.refresh(ctx)
+	for note, began := v.Plan.Note, time.Now(); err == nil && v.Snapshot.Served && v.Plan.AwaitsRelease && v.Plan.Note == note && time.Since(began) < 3*time.Second; {
+		err = v.waitAndRefresh(ctx)
 	}
 	return err
 }
 
-// Report shows the plan. With watch, it follows the plan first, and returns its result as an error.
-func (p *View) Report(ctx context.Context, watch time.Duration) error {
-	err := p.refresh(ctx)
-	if err == nil && watch > 0 && p.inProgress() {
-		if err = p.watch(ctx, watch); err != nil {
-			err = errors.Join(err, fmt.Errorf("stopped watching, which does not stop the plan: %s", p.subcommand("show")))
+// Report shows the plan, and suggests what to do next. If wait is not 0, it first follows the plan, and returns an
+// error with an exit code unless all its messages have succeeded.
+func (v *View) Report(ctx context.Context, wait time.Duration) error {
+	err := v.refresh(ctx)
+	if err == nil && wait > 0 && v.inProgress() {
+		if err = v.watch(ctx, wait); err != nil {
+			err = errors.Join(err, fmt.Errorf("stopped watching, which does not stop the plan: %s", v.subcommand("show")))
 		}
 	}
 	if err == nil {
-		err = p.show(ctx)
+		err = v.show(ctx)
 	}
 	if err != nil {
 		return err
 	}
-	p.advise()
-	if p.outlastsWait() {
-		p.Notef("the time of --wait is over, and plan %d goes on. To follow it: %s --wait", p.Plan.ID, p.subcommand("show"))
+	v.advise()
+	if v.outlastsWait() {
+		v.Notef("the time of --wait is over, and plan %d goes on. To follow it: %s --wait", v.Plan.ID, v.subcommand("show"))
 	}
-	if watch > 0 {
-		return p.resultError(ctx)
+	if wait > 0 {
+		return v.resultError(ctx)
 	}
 	return nil
 }
 
 // inProgress reports whether the plan will change without a person.
-func (p *View) inProgress() bool {
-	if p.keepsTrying() {
-		return p.Plan.ToGo()+p.Plan.Awaited() > 0 || p.Plan.Failed() > p.Plan.GaveUp
+func (v *View) inProgress() bool {
+	if v.keepsTrying() {
+		return v.Plan.ToGo()+v.Plan.Awaited() > 0 || v.Plan.Failed() > v.Plan.GaveUp
 	}
-	return p.Plan.Stage.Active() || p.Plan.Stage == failures.Finished && p.Plan.Awaited() > 0 && !p.Plan.Quiet || p.Plan.Unconfirmed > 0 && p.Snapshot.Served
+	return v.Plan.Stage.Active() || v.Plan.Stage == failures.Finished && v.Plan.Awaited() > 0 && !v.Plan.Quiet || v.Plan.Unconfirmed > 0 && v.Snapshot.Served
 }
 
-// outlastsWait reports whether the person's time is over while a server still works on the plan.
-func (p *View) outlastsWait() bool {
-	return p.waiting.isOver() && p.Snapshot.Served && p.Plan.Stage != failures.Finished && p.inProgress()
+// outlastsWait reports whether the deadline of --wait=TIME has passed while holdfast serve still works on the plan.
+func (v *View) outlastsWait() bool {
+	return v.waiting.isOver() && v.Snapshot.Served && v.Plan.Stage != failures.Finished && v.inProgress()
 }
 
-func (p *View) keepsTrying() bool { return p.Plan.Waits() && !p.Plan.AwaitsRelease }
+// keepsTrying reports whether the plan was started with --keep-trying, and is paused until its next try.
+func (v *View) keepsTrying() bool { return v.Plan.Waits() && !v.Plan.AwaitsRelease }
 
-func (p *View) watch(ctx context.Context, patience time.Duration) error {
-	p.Notef("watching plan %d; Ctrl-C only stops the watching", p.Plan.ID)
-	line := p.NewProgress("", 0)
+// watch shows the plan's progress until it is no longer in progress, the deadline has passed, or its counts have not
+// changed for maxIdle.
+func (v *View) watch(ctx context.Context, maxIdle time.Duration) error {
+	v.Notef("watching plan %d; Ctrl-C only stops the watching", v.Plan.ID)
+	line := v.NewProgress("", 0)
 	defer line.Clear()
-	var counts, told string
-	var moved, said time.Time
-	for p.inProgress() && !p.waiting.isOver() {
-		// A trial that counts down its silence ends by itself.
-		counting := p.Snapshot.Served && p.Plan.Stage == failures.Trying && !p.Plan.Trial.QuietAt.IsZero()
-		if text := progressText(&p.Plan); text != counts || counting {
+	var counts, loggedStage string
+	var progressedAt, loggedAt time.Time
+	for v.inProgress() && !v.waiting.isOver() {
+		// A trial (the plan's first few messages) passes if no failure is reported for a while. That wait ends by
+		// itself, so it counts as progress.
+		awaitsSilence := v.Snapshot.Served && v.Plan.Stage == failures.Trying && !v.Plan.Trial.QuietAt.IsZero()
+		if text := progressText(&v.Plan); text != counts || awaitsSilence {
 			counts = text
-			moved = time.Now()
+			progressedAt = time.Now()
 		}
-		if patience == cmdutil.DefaultWait && p.Plan.Stage == failures.Finished {
-			patience = max(patience, p.Plan.Silence()+time.Minute)
+		// The results of the last messages can take as long as those of a trial, so the default must outlast that.
+		if maxIdle == cmdutil.DefaultWait && v.Plan.Stage == failures.Finished {
+			maxIdle = max(maxIdle, v.Plan.Silence()+time.Minute)
 		}
-		if time.Since(moved) > patience {
+		if time.Since(progressedAt) > maxIdle {
 			break
 		}
-		stage := stageText(&p.Plan)
-		if !p.Snapshot.Served {
+		stage := stageText(&v.Plan)
+		if !v.Snapshot.Served {
 			stage = "does not run, because no holdfast serve runs on this store"
 		}
 		line.Draw(func(time.Time) string { return render.Printable(counts + "; " + stage) })
-		if !p.StderrTerminal && stage != told && time.Since(said) > time.Second {
-			p.Notef("%s; %s", counts, stage)
-			told = stage
-			said = time.Now()
+		// Without a terminal there is no status line, so log each change of the stage.
+		if !v.StderrTerminal && stage != loggedStage && time.Since(loggedAt) > time.Second {
+			v.Notef("%s; %s", counts, stage)
+			loggedStage = stage
+			loggedAt = time.Now()
 		}
-		if err := p.waitAndRefresh(ctx); err != nil {
+		if err := v.waitAndRefresh(ctx); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// resultError has the same exit codes as replay --wait.
-func (p *View) resultError(ctx context.Context) error {
-	plan := &p.Plan
+// resultError turns the results of the plan's messages into an error, with the same exit codes as replay --wait without
+// a store. It is nil if all have succeeded.
+func (v *View) resultError(ctx context.Context) error {
+	plan := &v.Plan
 	ends := map[triage.End]int{triage.EndUnknown: int(plan.Awaited() + plan.Fates[failures.NoNews])}
-	if plan.Quiet {
+	if plan.Quiet { // the copies without a report were consumed, and have not failed again in time
 		ends[triage.EndUnknown] = int(plan.Fates[failures.Retrying])
 	}
-	other, err := p.countOtherFailures(ctx)
+	failedOtherwise, err := v.countOtherFailures(ctx)
 	if err != nil {
 		return err
 	}
-	other = min(other, int(plan.Failed())) // a later try may have succeeded
-	ends[triage.EndOther], ends[triage.EndSame] = other, -other
+	failedOtherwise = min(failedOtherwise, int(plan.Failed())) // a later try may have succeeded
+	ends[triage.EndOther], ends[triage.EndSame] = failedOtherwise, -failedOtherwise
 	for state, n := range plan.Fates {
-		if p.countsAsFailed(state) {
+		if v.countsAsFailed(state) {
 			ends[triage.EndSame] += int(n)
 		}
 	}
-	if p.outlastsWait() && plan.Stage.Active() {
+	if v.outlastsWait() && plan.Stage.Active() {
 		ends[triage.EndUnknown] = max(ends[triage.EndUnknown]+int(plan.ToGo()), 1) // a plan that runs has no result yet
 		return cmdutil.ReplayResultError(ends, leftOutError(plan))
 	}
-	return cmdutil.ReplayResultError(ends, p.undoneError())
+	return cmdutil.ReplayResultError(ends, v.unfinishedError())
 }
 
-// undoneError says what the plan has not done, or is nil.
-func (p *View) undoneError() error {
-	plan := &p.Plan
-	switch finished := plan.Stage == failures.Finished || p.keepsTrying() && plan.ToGo() == 0; {
+// unfinishedError says what the plan has not done, or is nil.
+func (v *View) unfinishedError() error {
+	plan := &v.Plan
+	switch finished := plan.Stage == failures.Finished || v.keepsTrying() && plan.ToGo() == 0; {
 	case finished:
 		return leftOutError(plan)
 	case plan.ToGo() == 0:
@@ -175,27 +188,29 @@ func leftOutError(plan *failures.Plan) error {
 	return nil
 }
 
-// countsAsFailed counts a copy that is still being retried only if the plan has stopped for it.
-func (p *View) countsAsFailed(s failures.State) bool {
-	return s == failures.FailedAgain || s == failures.Retrying && p.Plan.Stage == failures.Stopped
+// countsAsFailed reports whether a replayed message in this state has failed again. One that its consumer still retries
+// may yet succeed, so it counts only if the plan has stopped.
+func (v *View) countsAsFailed(s failures.State) bool {
+	return s == failures.FailedAgain || s == failures.Retrying && v.Plan.Stage == failures.Stopped
 }
 
-// countOtherFailures counts the copies that failed for another reason than their original.
-func (p *View) countOtherFailures(ctx context.Context) (n int, err error) {
+// countOtherFailures counts the replayed messages that failed for another reason than the first time. An item's Note
+// has the new error, and the stored message has the old one.
+func (v *View) countOtherFailures(ctx context.Context) (n int, err error) {
 	for page := (failures.Paging{Size: storebackend.MaxNumbersInFilter}); ; {
-		items, err := p.Plans.Items(ctx, p.Plan.ID, true, page)
+		items, err := v.Plans.Items(ctx, v.Plan.ID, true, page)
 		if err != nil {
 			return 0, err
 		}
-		numbers, causes := []int64{0}, map[int64]string{} // without any number, a filter selects all
-		for _, i := range items.Items {
-			if i.ChangedBy == i.Plan && p.countsAsFailed(i.State) && i.Note != "" {
-				numbers = append(numbers, i.Number)
-				causes[i.Number] = i.Note
+		numbers, newErrors := []int64{0}, map[int64]string{} // without any number, a filter selects all
+		for _, item := range items.Items {
+			if item.ChangedBy == item.Plan && v.countsAsFailed(item.State) && item.Note != "" {
+				numbers = append(numbers, item.Number)
+				newErrors[item.Number] = item.Note
 			}
 		}
-		err = storebackend.EachSummary(ctx, p.Messages, storebackend.NumberFilter(numbers...).And("state", "all"), func(m failures.Summary) {
-			if !outcome.SameCause(m.Error, causes[m.Number]) {
+		err = storebackend.EachSummary(ctx, v.Messages, storebackend.NumberFilter(numbers...).And("state", "all"), func(m failures.Summary) {
+			if !outcome.SameCause(m.Error, newErrors[m.Number]) {
 				n++
 			}
 		})

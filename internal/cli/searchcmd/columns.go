@@ -14,86 +14,90 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 )
 
-// listWithColumns prints messages with the chosen fields, or else with those that differ.
-func listWithColumns(ctx context.Context, d *storesession.Session, all []failures.Summary, states bool, names []string) error {
-	rows, err := d.Messages.Fields(ctx, all)
+// listWithColumns prints a table of messages. Its extra columns are the fields in names, such as body.customer.id, or
+// else the fields that differ between the messages.
+func listWithColumns(ctx context.Context, session *storesession.Session, messages []failures.Summary, showStates bool, names []string) error {
+	fields, err := session.Messages.Fields(ctx, messages)
 	if err != nil {
 		return err
 	}
-	if len(names) == 0 && !d.JSON() {
-		names = columns.Differing(rows, roomForColumns(d, all))
+	if len(names) == 0 && !session.JSON() {
+		names = columns.Differing(fields, maxExtraColumns(session, messages))
 	}
 	var heads []string
 	for _, name := range names {
 		heads = append(heads, render.Printable(name))
 	}
 	t := render.Table{Headers: slices.Concat([]string{"NUMBER", "ID", "STATE", "AGE", "QUEUE", "REASON"}, heads, []string{"ERROR"})}
-	for _, m := range all {
-		cells, values := columns.Select(rows[m.Number], names)
-		d.EmitIfJSON(struct {
+	for _, m := range messages {
+		cells, values := columns.Select(fields[m.Number], names)
+		session.EmitIfJSON(struct {
 			storesession.LineType
 			failures.Summary
 			Columns map[string]string `json:"columns,omitempty"`
 		}{storesession.LineType{Type: "stored"}, m, values})
-		if !states {
-			m.State = ""
+		if !showStates {
+			m.State = "" // PrintRows drops an empty column
 		}
 		if m.MaybeTwice {
 			m.Error = "(may be here twice) " + m.Error
 		}
-		fixed := []string{fmt.Sprint(m.Number), m.ID, storesession.DisplayName(m.State), ageUnless(d, m.Undated, m.FailedAt), cmp.Or(m.Queue, "(unknown)"), m.Reason}
+		fixed := []string{fmt.Sprint(m.Number), m.ID, storesession.DisplayName(m.State), ageOrDash(session, m.Undated, m.FailedAt), cmp.Or(m.Queue, "(unknown)"), m.Reason}
 		t.AddRow(slices.Concat(fixed, cells, []string{m.Error})...)
 	}
-	if d.StdoutTerminal && !d.JSON() && len(all) > 1 {
-		printConstantColumns(d, &t)
+	if session.StdoutTerminal && !session.JSON() && len(messages) > 1 {
+		printConstantColumns(session, &t)
 	}
-	d.PrintRows(t, append(heads, "ID", "QUEUE")...)
+	session.PrintRows(t, append(heads, "ID", "QUEUE")...)
 	return nil
 }
 
-// roomForColumns leaves a narrow terminal's room to the errors, if those differ.
-func roomForColumns(d *storesession.Session, all []failures.Summary) int {
+// maxExtraColumns returns how many fields the table may add. A narrow terminal gets fewer if the errors differ, because
+// those need the room.
+func maxExtraColumns(session *storesession.Session, messages []failures.Summary) int {
 	const wide = 120
-	if d.StdoutTerminal && d.TextWidth() < wide && slices.ContainsFunc(all, func(m failures.Summary) bool { return m.Error != all[0].Error }) {
+	if session.StdoutTerminal && session.TextWidth() < wide && slices.ContainsFunc(messages, func(m failures.Summary) bool { return m.Error != messages[0].Error }) {
 		return 1
 	}
 	return 3
 }
 
 // printConstantColumns states once what all rows share, and takes it out of the table.
-func printConstantColumns(d *storesession.Session, t *render.Table) {
+func printConstantColumns(session *storesession.Session, t *render.Table) {
 	for _, head := range []string{"ERROR", "QUEUE", "REASON"} {
 		i := slices.Index(t.Headers, head)
 		if first := t.Rows[0][i]; first != "" && !slices.ContainsFunc(t.Rows, func(row []string) bool { return row[i] != first }) {
-			d.Printf("%s", render.Truncate(render.Printable(fmt.Sprintf("%s %s", "all shown have the "+strings.ToLower(head)+":", first)), d.TextWidth()))
+			session.Printf("%s", render.Truncate(render.Printable(fmt.Sprintf("%s %s", "all shown have the "+strings.ToLower(head)+":", first)), session.TextWidth()))
 			t.DropColumn(head)
 		}
 	}
 }
 
-func printCommon(d *storesession.Session, c *columns.Common, group string) {
-	if c == nil {
+// printCommon prints the fields that a group's messages share, and then those that have a few different values. It
+// suggests splitting the group by the first of the latter.
+func printCommon(session *storesession.Session, common *columns.Common, groupID string) {
+	if common == nil {
 		return
 	}
-	if len(c.Shared) > 0 {
-		d.Printf("")
-		d.Printf("Of the failed messages, %s have", c.Subject())
+	if len(common.Shared) > 0 {
+		session.Printf("")
+		session.Printf("Of the failed messages, %s have", common.Subject())
 	}
-	for _, f := range c.Shared {
-		d.Printf("  %s", render.Printable(f.Name+": "+f.Values[0].Value))
+	for _, field := range common.Shared {
+		session.Printf("  %s", render.Printable(field.Name+": "+field.Values[0].Value))
 	}
-	if len(c.Varying) == 0 {
+	if len(common.Varying) == 0 {
 		return
 	}
-	d.Printf("")
-	d.Printf("Differences among %s", c.Subject())
-	for _, f := range c.Varying {
+	session.Printf("")
+	session.Printf("Differences among %s", common.Subject())
+	for _, field := range common.Varying {
 		var shares []string
-		for _, s := range f.Values {
+		for _, s := range field.Values {
 			shares = append(shares, fmt.Sprintf("%s (%d)", s.Value, s.Count))
 		}
-		d.Printf("  %s", render.Printable(f.Name+": "+strings.Join(shares, ", ")+render.UnlessZero(", missing in ", f.Missing)))
+		session.Printf("  %s", render.Printable(field.Name+": "+strings.Join(shares, ", ")+render.UnlessZero(", missing in ", field.Missing)))
 	}
-	d.Notef("")
-	d.Suggest("split it", d.Command("groups split "+group+" "+render.Printable(textfmt.ShellWord(c.Varying[0].Name)), ""))
+	session.Notef("")
+	session.Suggest("split it", session.Command("groups split "+groupID+" "+render.Printable(textfmt.ShellWord(common.Varying[0].Name)), ""))
 }

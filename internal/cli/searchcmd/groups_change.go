@@ -12,6 +12,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 )
 
+// These subcommands of holdfast groups change a group, which is the stored messages that failed for the same reason.
+// They add notes to it, or correct how the store has grouped its messages.
+
 func newGroupSet(r *cmdutil.Runtime, db *storesession.Flags) *cobra.Command {
 	var why string
 	cmd := &cobra.Command{
@@ -28,19 +31,20 @@ func newGroupSet(r *cmdutil.Runtime, db *storesession.Flags) *cobra.Command {
 	resolved := flags.Bool("resolved", false, "mark it BACK if it happens again; --resolved=false reopens it")
 	mute := flags.Duration("mute", 0, "list it last and send no notifications for this `TIME`, such as 48h; 0 ends that. Alerts still count it")
 	team := flags.String("team", "", "change only the notes of this `TEAM`, and not those of all your teams that have the error")
-	cmd.RunE = db.RunE(r, func(ctx context.Context, d *storesession.Session, args []string) error {
+	cmd.RunE = db.RunE(r, func(ctx context.Context, session *storesession.Session, args []string) error {
 		a := failures.Annotation{
 			Owner: ifGiven(cmd, "owner", owner), Note: ifGiven(cmd, "note", note), Link: ifGiven(cmd, "link", link),
 			Resolved: ifGiven(cmd, "resolved", resolved), Mute: ifGiven(cmd, "mute", mute), Team: ifGiven(cmd, "team", team),
 		}
-		if err := d.Groups.Annotate(ctx, args[0], a, d.AuditAction(why)); err != nil {
+		if err := session.Groups.Annotate(ctx, args[0], a, session.AuditAction(why)); err != nil {
 			return err
 		}
-		return d.ReportAction("changed", args[0], "changed group "+args[0])
+		return session.ReportAction("changed", args[0], "changed group "+args[0])
 	})
 	return cmd
 }
 
+// ifGiven returns value, or nil if the flag is not on the command line. That tells an empty value from none.
 func ifGiven[T any](cmd *cobra.Command, flag string, value *T) *T {
 	if cmd.Flags().Changed(flag) {
 		return value
@@ -54,12 +58,12 @@ func newGroupJoin(r *cmdutil.Runtime, db *storesession.Flags) *cobra.Command {
 		Use:   "join GROUP OTHER",
 		Short: "Show a group as part of another one, with all its later messages",
 		Args:  storesession.ExactArgs(2),
-		RunE: db.RunE(r, func(ctx context.Context, d *storesession.Session, args []string) error {
-			if err := d.Groups.Join(ctx, args[0], args[1], d.AuditAction(why)); err != nil {
+		RunE: db.RunE(r, func(ctx context.Context, session *storesession.Session, args []string) error {
+			if err := session.Groups.Join(ctx, args[0], args[1], session.AuditAction(why)); err != nil {
 				return err
 			}
-			defer d.Suggest("take it back", d.Command("groups part "+args[0], ""))
-			return d.ReportAction("joined", args[0], fmt.Sprintf("joined group %s to group %s", args[0], args[1]))
+			defer session.Suggest("take it back", session.Command("groups part "+args[0], ""))
+			return session.ReportAction("joined", args[0], fmt.Sprintf("joined group %s to group %s", args[0], args[1]))
 		}),
 	}
 	cmdutil.AddWhy(cmd, &why)
@@ -72,11 +76,11 @@ func newGroupPart(r *cmdutil.Runtime, db *storesession.Flags) *cobra.Command {
 		Use:   "part GROUP",
 		Short: "Undo the join of a group",
 		Args:  storesession.ExactArgs(1),
-		RunE: db.RunE(r, func(ctx context.Context, d *storesession.Session, args []string) error {
-			if err := d.Groups.Part(ctx, args[0], d.AuditAction(why)); err != nil {
+		RunE: db.RunE(r, func(ctx context.Context, session *storesession.Session, args []string) error {
+			if err := session.Groups.Part(ctx, args[0], session.AuditAction(why)); err != nil {
 				return err
 			}
-			return d.ReportAction("parted", args[0], args[0]+" is a group of its own again")
+			return session.ReportAction("parted", args[0], args[0]+" is a group of its own again")
 		}),
 	}
 	cmdutil.AddWhy(cmd, &why)
@@ -90,20 +94,21 @@ func newGroupSplit(r *cmdutil.Runtime, db *storesession.Flags) *cobra.Command {
 		Short:   "Split a group by a field, a header, the type or the Nth # in its title; groups show lists the values",
 		Example: "  holdfast groups split 5b0c body.currency\n  holdfast groups split 5b0c header.tenant\n  holdfast groups split 5b0c type",
 		Args:    storesession.ExactArgs(2),
-		RunE: db.RunE(r, func(ctx context.Context, d *storesession.Session, args []string) error {
+		RunE: db.RunE(r, func(ctx context.Context, session *storesession.Session, args []string) error {
+			// A title has # for each part of the error that differs between messages. A number picks one of them.
 			blank, err := strconv.Atoi(args[1])
 			how := "by " + args[1]
 			if err == nil {
 				how = fmt.Sprint("at # number ", blank)
-				err = d.Groups.Split(ctx, args[0], blank, d.AuditAction(why))
+				err = session.Groups.Split(ctx, args[0], blank, session.AuditAction(why))
 			} else {
-				err = d.Groups.SplitBy(ctx, args[0], args[1], d.AuditAction(why))
+				err = session.Groups.SplitBy(ctx, args[0], args[1], session.AuditAction(why))
 			}
 			if err != nil {
 				return err
 			}
-			defer d.Suggest("the new ones", d.Command("groups", ""))
-			return d.ReportAction("split", args[0], fmt.Sprintf("split group %s %s", args[0], how))
+			defer session.Suggest("the new ones", session.Command("groups", ""))
+			return session.ReportAction("split", args[0], fmt.Sprintf("split group %s %s", args[0], how))
 		}),
 	}
 	cmdutil.AddWhy(cmd, &why)

@@ -8,17 +8,18 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 )
 
-// FindLead reads the newest messages of a group that match f, if the group has no error. It returns nil if there is no
-// lead, and also if the messages cannot be read, because a list of groups is complete without one.
-func FindLead(ctx context.Context, d *storesession.Session, f failures.Filter, g *failures.Group) *columns.Lead {
+// FindLead looks for a clue to a group whose messages have no error, as after a plain reject: a value that most of its
+// newest messages share. Only messages that match f count. It returns nil if there is no such lead, and also if the
+// messages cannot be read, because a list of groups is complete without one.
+func FindLead(ctx context.Context, session *storesession.Session, f failures.Filter, g *failures.Group) *columns.Lead {
 	if !columns.WantsLead(g.Title) {
 		return nil
 	}
-	found, err := d.Messages.Search(ctx, f.Without("group").And("group", g.ID), failures.Paging{Size: columns.LeadSample})
+	found, err := session.Messages.Search(ctx, f.Without("group").And("group", g.ID), failures.Paging{Size: columns.LeadSample})
 	if err != nil {
 		return nil
 	}
-	rows, err := d.MaskedFields(ctx, found.Items)
+	rows, err := session.MaskedFields(ctx, found.Items)
 	if err != nil {
 		return nil
 	}

@@ -12,40 +12,43 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// FailedGroups has the failed messages of a filter, whether they are in the store or held on their broker.
+// FailedGroups has the failed messages that match a filter, grouped by their error. It covers those in the failure
+// store, and those that are held: they wait on their broker for a later try.
 type FailedGroups struct {
 	Stored   failures.GroupList
 	Unstored unstored.Messages
 
-	Groups []unstored.Group // the largest of both
-	Total  int              // also those beyond the limit
-	queues.FailedCount
+	Groups             []unstored.Group // Stored and Unstored merged, the largest first, up to the limit
+	Total              int              // the number of groups, including those beyond the limit
+	queues.FailedCount                  // the number of messages
 }
 
-// ListFailed returns at most limit groups.
-func ListFailed(ctx context.Context, d *storesession.Session, f failures.Filter, limit int) (l FailedGroups, err error) {
-	if l.Stored, err = d.Groups.List(ctx, f, limit); err != nil {
-		return l, err
+// ListFailed returns the largest groups of the failed messages that match f, at most limit of them.
+func ListFailed(ctx context.Context, session *storesession.Session, f failures.Filter, limit int) (list FailedGroups, err error) {
+	if list.Stored, err = session.Groups.List(ctx, f, limit); err != nil {
+		return list, err
 	}
-	if l.Unstored, err = d.Groups.Unstored(ctx, f); err != nil {
-		return l, err
+	if list.Unstored, err = session.Groups.Unstored(ctx, f); err != nil {
+		return list, err
 	}
-	stored := l.Stored
-	if len(l.Unstored.Held) > 0 && len(stored.Groups) < stored.Total { // a large held group may have only a few stored samples
-		if stored, err = d.Groups.List(ctx, f, csvlist.AllGroups); err != nil {
-			return l, err
+	stored := list.Stored
+	// A consumer parks a few samples of an error and holds the rest. So a large held group may have a stored part that
+	// is too small for the limited list, and the merge needs all stored groups.
+	if len(list.Unstored.Held) > 0 && len(stored.Groups) < stored.Total {
+		if stored, err = session.Groups.List(ctx, f, csvlist.AllGroups); err != nil {
+			return list, err
 		}
 	}
-	l.Groups = l.Unstored.Merge(stored.Groups)
-	l.Total = stored.Total + len(l.Groups) - len(stored.Groups)
+	list.Groups = list.Unstored.Merge(stored.Groups)
+	list.Total = stored.Total + len(list.Groups) - len(stored.Groups)
 	if limit > 0 {
-		l.Groups = l.Groups[:min(len(l.Groups), limit)]
+		list.Groups = list.Groups[:min(len(list.Groups), limit)]
 	}
-	l.FailedCount = l.Unstored.Failed(l.Stored.Messages)
-	return l, nil
+	list.FailedCount = list.Unstored.Failed(list.Stored.Messages)
+	return list, nil
 }
 
-// IsPartial reports whether messages that were not read may add to any group.
+// IsPartial reports whether the groups' counts are lower bounds, because some failed messages were not read.
 func (l FailedGroups) IsPartial() bool {
 	return l.Unstored.Ungrouped.Failed != 0 || l.Stored.Messages.More
 }
@@ -66,17 +69,18 @@ func (l FailedGroups) heldByQueue() map[string]int64 {
 }
 
 // PrintNotes says which failed messages are in no group.
-func (l FailedGroups) PrintNotes(d *storesession.Session) {
+func (l FailedGroups) PrintNotes(session *storesession.Session) {
 	notes := l.Unstored.Notes
 	for _, note := range notes[:min(len(notes), render.ShortList)] {
-		d.Notef("%s", render.Printable(note))
+		session.Notef("%s", render.Printable(note))
 	}
 	if len(notes) > render.ShortList {
-		d.Notef("… and more: holdfast queue has the number for each queue")
+		session.Notef("… and more: holdfast queue has the number for each queue")
 	}
 }
 
-// heldGroupLine has a type of its own, because programs expect the store to have the messages of each "group".
+// heldGroupLine is a group of held messages in --output json. Its type is not "group", because programs expect the
+// store to have the messages of such a line.
 type heldGroupLine struct {
 	storesession.LineType
 	unstored.HeldGroup

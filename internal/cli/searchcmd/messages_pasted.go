@@ -8,19 +8,21 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/pasted"
 )
 
-// resolvePasted returns the filter to list, and says if f can also be read as the text of an error.
-func resolvePasted(ctx context.Context, d *storesession.Session, f failures.Filter) (failures.Filter, error) {
-	ctx, clearProgress := d.ShowSearch(ctx)
-	text, err := pasted.Resolve(ctx, d.Messages, f, d.Messages.Search)
+// resolvePasted handles an error's text that was pasted as a filter, and looks like a comparison, such as code=51. If
+// the comparison matches nothing but errors contain the text, it returns a filter for those errors. Otherwise it
+// returns f. It warns whenever errors contain the text.
+func resolvePasted(ctx context.Context, session *storesession.Session, f failures.Filter) (failures.Filter, error) {
+	ctx, clearProgress := session.ShowSearch(ctx)
+	asText, err := pasted.Resolve(ctx, session.Messages, f, session.Messages.Search)
 	clearProgress()
-	if err != nil || text.Filter == "" {
+	if err != nil || asText.Filter == "" {
 		return f, err
 	}
-	if !text.Listed {
-		d.Warnf("this compares fields and headers. As the text of an error, it finds %s: %s", storesession.FormatCount(text.Count, "message"), d.Command("messages", text.Filter))
+	if !asText.Listed { // the comparison wins
+		session.Warnf("this compares fields and headers. As the text of an error, it finds %s: %s", storesession.FormatCount(asText.Count, "message"), session.Command("messages", asText.Filter))
 		return f, nil
 	}
-	storesession.WarnUnchecked(d.Runtime, text.Unchecked)
-	d.Warnf("no field or header matches, so these are the errors with that text. Other commands need the filter of: %s", d.Command("messages", text.Filter))
-	return text.Filter, nil
+	storesession.WarnUnchecked(session.Runtime, asText.Unchecked)
+	session.Warnf("no field or header matches, so these are the errors with that text. Other commands need the filter of: %s", session.Command("messages", asText.Filter))
+	return asText.Filter, nil
 }

@@ -13,44 +13,46 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/returning"
 )
 
-// beyondStore is what a search for a certain message adds to the stored matches. It is zero for other lists.
+// beyondStore has the matches among the messages that are still on the broker: those that are retrying, or are held for
+// a later try. Only the first page of a search for particular messages, as by a word or an id, looks for them. For
+// other lists it is zero.
 type beyondStore struct {
 	matches     *returning.Matches
-	notSearched []string
+	notSearched []string // what the search could not cover, in words
 }
 
-func searchBeyondStore(ctx context.Context, d *storesession.Session, f failures.Filter, page failures.Paging) beyondStore {
+func searchBeyondStore(ctx context.Context, session *storesession.Session, f failures.Filter, page failures.Paging) beyondStore {
 	if page.From != 0 || !returning.Wanted(f) {
 		return beyondStore{}
 	}
-	found := d.SearchReturning(ctx, f)
-	return beyondStore{matches: found, notSearched: slices.Concat(found.NotSearched, coverage.Hidden(&d.Snapshot.Policy))}
+	found := session.SearchReturning(ctx, f)
+	return beyondStore{matches: found, notSearched: slices.Concat(found.NotSearched, coverage.Hidden(&session.Snapshot.Policy))}
 }
 
 func (b beyondStore) found() bool { return b.matches != nil && b.matches.Count > 0 }
 
-func (b beyondStore) printMatches(d *storesession.Session) {
-	if !b.found() || d.JSON() {
+func (b beyondStore) printMatches(session *storesession.Session) {
+	if !b.found() || session.JSON() {
 		return
 	}
-	d.PrintTitle("Held or retrying: " + textfmt.Count(b.matches.Count, "message") + ", still on the broker")
+	session.PrintTitle("Held or retrying: " + textfmt.Count(b.matches.Count, "message") + ", still on the broker")
 	t := render.Table{Headers: []string{"STATE", "QUEUE", "ID", "FAILED", "ERROR"}}
 	severalBrokers := slices.ContainsFunc(b.matches.Messages, func(m returning.Match) bool { return m.Broker != b.matches.Messages[0].Broker })
 	for _, m := range b.matches.Messages {
 		if severalBrokers {
 			m.Queue += " on " + m.Broker
 		}
-		t.AddRow(m.State, m.Queue, m.ID, d.Ago(m.FailedAt), m.Error)
+		t.AddRow(m.State, m.Queue, m.ID, session.Ago(m.FailedAt), m.Error)
 	}
-	d.PrintRows(t, "QUEUE")
+	session.PrintRows(t, "QUEUE")
 	if more := b.matches.Count - len(t.Rows); more > 0 {
-		d.Printf("… and %d more", more)
+		session.Printf("… and %d more", more)
 	}
-	d.Printf("")
+	session.Printf("")
 }
 
-func (b beyondStore) printGaps(d *storesession.Session) {
-	if len(b.notSearched) > 0 && !d.JSON() {
-		d.Notef("not searched: %s", render.Printable(strings.Join(b.notSearched, "; ")))
+func (b beyondStore) printGaps(session *storesession.Session) {
+	if len(b.notSearched) > 0 && !session.JSON() {
+		session.Notef("not searched: %s", render.Printable(strings.Join(b.notSearched, "; ")))
 	}
 }

@@ -11,42 +11,42 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Peek prints the oldest stored messages of f with the first bytes of their bodies. With columns, or if there are none, it
-// answers as holdfast messages does.
-func Peek(ctx context.Context, d *storesession.Session, f failures.Filter, limit, bytes int, columns []string) error {
-	defer d.WarnIfIncomplete()
-	numbers, _, err := d.SelectNumbers(ctx, f, limit)
+// Peek prints the oldest stored messages that match f, with the first bodyBytes of their bodies. If the user has chosen
+// columns, or if nothing matches, it answers as holdfast messages does.
+func Peek(ctx context.Context, session *storesession.Session, f failures.Filter, limit, bodyBytes int, columns []string) error {
+	defer session.WarnIfIncomplete()
+	numbers, _, err := session.SelectNumbers(ctx, f, limit)
 	if err != nil {
 		return err
 	}
 	if len(numbers) == 0 || len(columns) > 0 {
-		return listMessages(ctx, d, f, storesession.PageFlags{Paging: failures.Paging{Size: len(numbers)}}, columns...)
+		return listMessages(ctx, session, f, storesession.PageFlags{Paging: failures.Paging{Size: len(numbers)}}, columns...)
 	}
 	for _, number := range numbers {
-		m, err := d.Messages.Open(ctx, number, bytes)
+		m, err := session.Messages.Open(ctx, number, bodyBytes)
 		if err != nil {
 			return err
 		}
-		d.Hide(&m, triage.Detail{Headers: true, Body: true, Text: true, Bytes: bytes})
-		peekAt(d, &m, bytes)
+		session.Hide(&m, triage.Detail{Headers: true, Body: true, Text: true, Bytes: bodyBytes})
+		peekAt(session, &m, bodyBytes)
 	}
-	d.Suggest("list all", d.Command("messages", f))
+	session.Suggest("list all", session.Command("messages", f))
 	return nil
 }
 
-func peekAt(d *storesession.Session, m *storebackend.Message, bytes int) {
-	defer d.ReportWithheld(m, false)
-	e := m.Entry
-	e.Group = m.Group
-	e.Position = int(m.Number)
-	e.DeletedBy = ""
-	if d.JSON() {
-		d.EmitIfJSON(e)
+func peekAt(session *storesession.Session, m *storebackend.Message, bodyBytes int) {
+	defer session.ReportWithheld(m, false)
+	entry := m.Entry
+	entry.Group = m.Group
+	entry.Position = int(m.Number)
+	entry.DeletedBy = ""
+	if session.JSON() {
+		session.EmitIfJSON(entry)
 		return
 	}
-	d.PrintTitle(fmt.Sprintf("message %d%s: %s", m.Number, render.UnlessZero(", id ", m.ID), m.Error))
+	session.PrintTitle(fmt.Sprintf("message %d%s: %s", m.Number, render.UnlessZero(", id ", m.ID), m.Error))
 	if m.Stored != nil {
-		v := render.Details{W: d.Stdout}
-		v.Body(e, triage.Detail{Body: true, Text: true, Bytes: bytes})
+		out := render.Details{W: session.Stdout}
+		out.Body(entry, triage.Detail{Body: true, Text: true, Bytes: bodyBytes})
 	}
 }

@@ -11,41 +11,49 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
-// listDoubts names each of Kafka's queues */GROUP with stored messages that f leaves out, although they may be of its topic.
-func listDoubts(d *storesession.Session, f failures.Filter) (doubts []string) {
+// On Kafka, a queue is named TOPIC/GROUP, where GROUP is a consumer group. In a list, the filter queue:TOPIC also
+// selects the queues of that topic's groups, but a replay takes only the queues that it names exactly. This file
+// bridges that difference. It also handles the name */GROUP, which stands for a group that may read several topics.
+
+// missedTopicNotes returns a note for each queue */GROUP whose stored messages f leaves out, although they may be from
+// a topic that f asks for.
+func missedTopicNotes(session *storesession.Session, f failures.Filter) (notes []string) {
 	root, err := filter.Parse(string(f), time.Now())
 	if err != nil { // the search reports it
 		return nil
 	}
-	for _, b := range d.Snapshot.Backlogs {
-		if doubt := root.ListDoubt(b.Queue); doubt != "" && !slices.Contains(doubts, doubt) {
-			doubts = append(doubts, doubt)
+	for _, b := range session.Snapshot.Backlogs {
+		if note := root.ListDoubt(b.Queue); note != "" && !slices.Contains(notes, note) {
+			notes = append(notes, note)
 		}
 	}
-	return doubts
+	return notes
 }
 
-func noteAll(d *storesession.Session, notes []string) {
+func noteAll(session *storesession.Session, notes []string) {
 	for _, note := range notes {
-		d.Notef("%s", render.Printable(note))
+		session.Notef("%s", render.Printable(note))
 	}
 }
 
-// withGroupsOf replaces each topic in f by the queues of g, because a replay takes only the groups that it names.
-func withGroupsOf(f failures.Filter, g failures.Group) failures.Filter {
+// withConsumerGroupsOf prepares f for a suggested replay of the group of failures g. It replaces each topic by the
+// queues TOPIC/GROUP in which those messages have failed.
+func withConsumerGroupsOf(f failures.Filter, g failures.Group) failures.Filter {
 	return failures.Filter(filter.NameGroups(string(f), slices.Collect(maps.Keys(g.Queues))))
 }
 
-// withShownGroups is [withGroupsOf] for one page of messages. Later pages may have further groups of the topic.
-func withShownGroups(d *storesession.Session, f failures.Filter, shown []failures.Summary) failures.Filter {
+// withShownConsumerGroups is [withConsumerGroupsOf] for one page of messages. Later pages may have further consumer
+// groups of the topic, so it also takes the other queues with failed messages on the same brokers.
+func withShownConsumerGroups(session *storesession.Session, f failures.Filter, shown []failures.Summary) failures.Filter {
 	var queues []string
 	for _, m := range shown {
 		queues = append(queues, m.Queue)
 	}
-	if filter.NameGroups(string(f), queues) == string(f) { // on another broker, a slash is just a part of a name
+	// If no shown message has matched by its topic, add no queues: on other brokers, a slash is just a part of a name.
+	if filter.NameGroups(string(f), queues) == string(f) {
 		return f
 	}
-	for _, b := range d.Snapshot.Backlogs {
+	for _, b := range session.Snapshot.Backlogs {
 		if slices.ContainsFunc(shown, func(m failures.Summary) bool { return m.Broker == b.Broker }) {
 			queues = append(queues, b.Queue)
 		}

@@ -24,24 +24,24 @@ func NewAudit(r *cmdutil.Runtime) *cobra.Command {
 		Short:   "Show who did what in the failure store, and why; the newest first",
 		Example: "  holdfast audit --since 24h\n  holdfast audit --plan 42",
 		Args:    cmdutil.NoArgs,
-		RunE: db.RunE(r, func(ctx context.Context, d *storesession.Session, _ []string) (err error) {
+		RunE: db.RunE(r, func(ctx context.Context, session *storesession.Session, _ []string) (err error) {
 			if since != "" {
-				if f.Since, err = failures.ParseTime(since, d.Snapshot.At); err != nil {
+				if f.Since, err = failures.ParseTime(since, session.Snapshot.At); err != nil {
 					return err
 				}
 			}
-			if d.CSV() {
-				return writeAuditCSV(ctx, d, f, page.Given)
+			if session.CSV() {
+				return writeAuditCSV(ctx, session, f, page.Given)
 			}
-			events, err := d.Audit(ctx, f, page.Paging)
+			events, err := session.Audit(ctx, f, page.Paging)
 			if err != nil {
 				return err
 			}
-			d.ListEvents(events.Items)
+			session.ListEvents(events.Items)
 			if len(events.Items) == 0 {
-				d.Notef("no action matches")
+				session.Notef("no action matches")
 			}
-			page.SuggestNextPage(d, events.Next, "audit", "",
+			page.SuggestNextPage(session, events.Next, "audit", "",
 				slices.Concat(cmdutil.FlagArgs("actor", f.Actor), cmdutil.FlagArgs("plan", render.UnlessZero("", f.Plan)), cmdutil.FlagArgs("group", f.Group), cmdutil.FlagArgs("since", since))...)
 			return nil
 		}),
@@ -56,8 +56,8 @@ func NewAudit(r *cmdutil.Runtime) *cobra.Command {
 	return cmd
 }
 
-func writeAuditCSV(ctx context.Context, d *storesession.Session, f failures.AuditFilter, limit int) error {
-	return d.WriteCSV(limit, func(w *csvlist.Writer) error {
-		return csvlist.Audit(w, func(p failures.Paging) (failures.Page[failures.Event], error) { return d.Audit(ctx, f, p) })
+func writeAuditCSV(ctx context.Context, session *storesession.Session, f failures.AuditFilter, limit int) error {
+	return session.WriteCSV(limit, func(w *csvlist.Writer) error {
+		return csvlist.Audit(w, func(p failures.Paging) (failures.Page[failures.Event], error) { return session.Audit(ctx, f, p) })
 	})
 }

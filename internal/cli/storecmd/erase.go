@@ -14,7 +14,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 )
 
-// NewErase returns the command holdfast erase.
+// NewErase returns the command holdfast erase, which deletes the stored messages that have a value, such as a
+// customer's address. A preview prints a hash of what it has found. With that hash, the erasure refuses to delete
+// messages that the preview did not show.
 func NewErase(r *cmdutil.Runtime) *cobra.Command {
 	var db storesession.Flags
 	var yes bool
@@ -24,16 +26,16 @@ func NewErase(r *cmdutil.Runtime) *cobra.Command {
 		Short:   "Erase one customer's data from the failure store; reads the value from stdin",
 		Example: "  holdfast erase\n  holdfast erase --field body.customer.id\n  holdfast erase --yes --why 'request 118'",
 		Args:    cmdutil.NoArgs,
-		RunE: db.RunE(r, func(ctx context.Context, d *storesession.Session, _ []string) error {
-			d.NoteConsole()
-			value, err := readErasedValue(ctx, d)
+		RunE: db.RunE(r, func(ctx context.Context, session *storesession.Session, _ []string) error {
+			session.NoteConsole()
+			value, err := readErasedValue(ctx, session)
 			if err != nil {
 				return err
 			}
 			if yes {
-				return eraseValue(ctx, d, field, value, hash, why)
+				return eraseValue(ctx, session, field, value, hash, why)
 			}
-			return previewErasure(ctx, d, field, value, why)
+			return previewErasure(ctx, session, field, value, why)
 		}),
 	}
 	db.Add(cmd)
@@ -53,61 +55,61 @@ func NewErase(r *cmdutil.Runtime) *cobra.Command {
 	return cmd
 }
 
-func readErasedValue(ctx context.Context, d *storesession.Session) (string, error) {
-	if d.StdinTerminal {
-		return d.Ask(ctx, "Address or id to erase:"), ctx.Err()
+func readErasedValue(ctx context.Context, session *storesession.Session) (string, error) {
+	if session.StdinTerminal {
+		return session.Ask(ctx, "Address or id to erase:"), ctx.Err()
 	}
-	value, err := io.ReadAll(io.LimitReader(d.Stdin, 4096))
+	value, err := io.ReadAll(io.LimitReader(session.Stdin, 4096))
 	return string(value), err
 }
 
-// previewErasure goes on to erase if a person at a terminal agrees.
-func previewErasure(ctx context.Context, d *storesession.Session, field, value, why string) error {
-	e, err := d.PreviewEraseByField(ctx, field, value)
+// previewErasure shows what would be erased, and goes on to erase it if a person at a terminal agrees.
+func previewErasure(ctx context.Context, session *storesession.Session, field, value, why string) error {
+	erasure, err := session.PreviewEraseByField(ctx, field, value)
 	if err != nil {
 		return err
 	}
-	printErasure(d, e)
-	if !d.StdinTerminal {
-		d.Notef("nothing was erased; to erase this, add --yes --hash %s", e.Hash)
+	printErasure(session, erasure)
+	if !session.StdinTerminal {
+		session.Notef("nothing was erased; to erase this, add --yes --hash %s", erasure.Hash)
 		return nil
 	}
-	if err := d.Confirm(ctx, "Erase for good?"); err != nil {
+	if err := session.Confirm(ctx, "Erase for good?"); err != nil {
 		return err
 	}
-	return eraseValue(ctx, d, field, value, e.Hash, why)
+	return eraseValue(ctx, session, field, value, erasure.Hash, why)
 }
 
-func eraseValue(ctx context.Context, d *storesession.Session, field, value, hash, why string) error {
+func eraseValue(ctx context.Context, session *storesession.Session, field, value, hash, why string) error {
 	if hash == "" {
-		d.Notef("without --hash, this also erases messages that arrived after any preview")
+		session.Notef("without --hash, this also erases messages that arrived after any preview")
 	}
-	e, err := d.EraseByField(ctx, field, value, hash, d.AuditAction(why))
+	erasure, err := session.EraseByField(ctx, field, value, hash, session.AuditAction(why))
 	if err == nil {
-		printErasure(d, e)
+		printErasure(session, erasure)
 	}
 	return err
 }
 
-func printErasure(d *storesession.Session, e failures.Erasure) {
-	if d.JSON() {
-		d.EmitIfJSON(struct {
+func printErasure(session *storesession.Session, erasure failures.Erasure) {
+	if session.JSON() {
+		session.EmitIfJSON(struct {
 			storesession.LineType
 			failures.Erasure
-		}{storesession.LineType{Type: "erasure"}, e})
+		}{storesession.LineType{Type: "erasure"}, erasure})
 		return
 	}
 	verb := "This erases"
-	if e.Erased {
+	if erasure.Erased {
 		verb = "Erased"
 	}
-	d.Printf("%s %s, and the value in %s.", verb, textfmt.Count(len(e.Messages), "message"), textfmt.Count(e.Texts, "other text"))
-	if len(e.Messages) > 0 {
-		d.Printf("First messages: %v", e.Messages[:min(len(e.Messages), 20)])
+	session.Printf("%s %s, and the value in %s.", verb, textfmt.Count(len(erasure.Messages), "message"), textfmt.Count(erasure.Texts, "other text"))
+	if len(erasure.Messages) > 0 {
+		session.Printf("First messages: %v", erasure.Messages[:min(len(erasure.Messages), 20)])
 	}
-	if len(e.Cancelled) > 0 {
-		d.Printf("Plans that this cancels: %v", e.Cancelled)
+	if len(erasure.Cancelled) > 0 {
+		session.Printf("Plans that this cancels: %v", erasure.Cancelled)
 	}
-	d.Printf("Bodies that could not be read: %d%s", e.Unreadable, render.UnlessZero(". They stay, and may have the value. Cause: ", render.Printable(e.UnreadableCause)))
-	d.Printf("The value may remain in %s.", strings.Join(e.Remains, "; "))
+	session.Printf("Bodies that could not be read: %d%s", erasure.Unreadable, render.UnlessZero(". They stay, and may have the value. Cause: ", render.Printable(erasure.UnreadableCause)))
+	session.Printf("The value may remain in %s.", strings.Join(erasure.Remains, "; "))
 }

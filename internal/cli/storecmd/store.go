@@ -16,7 +16,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
-// NewStore returns the command holdfast store.
+// NewStore returns the command holdfast store, which maintains the database into which holdfast serve moves failed
+// messages.
 func NewStore(r *cmdutil.Runtime) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "store",
@@ -35,10 +36,10 @@ func newStoreStatus(r *cmdutil.Runtime) *cobra.Command {
 		Use:   "status",
 		Short: "Show the counters, the queues and the open plans; exit code 1 if something needs attention",
 		Args:  cmdutil.NoArgs,
-		RunE: db.RunE(r, func(ctx context.Context, d *storesession.Session, _ []string) error {
-			troubles := d.Problems()
+		RunE: db.RunE(r, func(ctx context.Context, session *storesession.Session, _ []string) error {
+			troubles := session.Problems()
 			if recount {
-				store, err := d.Database("--recount", "Leave it out")
+				store, err := session.Database("--recount", "Leave it out")
 				if err != nil {
 					return err
 				}
@@ -48,13 +49,13 @@ func newStoreStatus(r *cmdutil.Runtime) *cobra.Command {
 				}
 				troubles = append(troubles, differences...)
 				if len(differences) == 0 {
-					defer d.Notef("the rows agree with the counters")
+					defer session.Notef("the rows agree with the counters")
 				}
 			}
-			showStatus(d, troubles)
-			d.WarnOfLeftOut()
-			if d.Snapshot.MigrationPending {
-				d.Notef("%s", failuredb.PendingMigration)
+			showStatus(session, troubles)
+			session.WarnOfLeftOut()
+			if session.Snapshot.MigrationPending {
+				session.Notef("%s", failuredb.PendingMigration)
 			}
 			if len(troubles) > 0 {
 				return cmdutil.Incomplete(strings.Join(troubles, "\n"))
@@ -74,19 +75,20 @@ func newStoreReread(r *cmdutil.Runtime) *cobra.Command {
 		Use:   "reread",
 		Short: "Group and index all messages again, by the rules of this version; their states stay",
 		Args:  cmdutil.NoArgs,
-		RunE: db.RunE(r, func(ctx context.Context, d *storesession.Session, _ []string) error {
-			store, err := d.Database("store reread", "")
+		RunE: db.RunE(r, func(ctx context.Context, session *storesession.Session, _ []string) error {
+			store, err := session.Database("store reread", "")
 			if err != nil {
 				return err
 			}
-			if err := store.Reread(ctx, d.AuditAction(why)); err != nil {
+			// Reread only requests the work, and CatchUp does it.
+			if err := store.Reread(ctx, session.AuditAction(why)); err != nil {
 				return err
 			}
-			d.Notef("reading all messages again; if you stop this command, holdfast serve does the rest")
+			session.Notef("reading all messages again; if you stop this command, holdfast serve does the rest")
 			if err := store.CatchUp(ctx); err != nil {
 				return err
 			}
-			return d.ReportAction("reread", "", "all messages were read again")
+			return session.ReportAction("reread", "", "all messages were read again")
 		}),
 	}
 	db.Add(cmd)
@@ -103,8 +105,8 @@ func newStoreMigrate(r *cmdutil.Runtime) *cobra.Command {
 		Long: "Store migrate adds this release's tables to the failure store. You need it only if the role of serve\n" +
 			"may not create tables. Running serves go on. For the outbox and the inbox, use holdfast migrate.",
 		Args: cmdutil.NoArgs,
-		RunE: db.RunE(r, func(ctx context.Context, d *storesession.Session, _ []string) error {
-			store, err := d.Database("store migrate", "")
+		RunE: db.RunE(r, func(ctx context.Context, session *storesession.Session, _ []string) error {
+			store, err := session.Database("store migrate", "")
 			if err != nil {
 				return err
 			}
@@ -113,7 +115,7 @@ func newStoreMigrate(r *cmdutil.Runtime) *cobra.Command {
 				return err
 			}
 			if !before.MigrationPending {
-				return d.ReportAction("migrate", "", "nothing was changed: the failure store is up to date")
+				return session.ReportAction("migrate", "", "nothing was changed: the failure store is up to date")
 			}
 			if err := store.Migrate(ctx); err != nil {
 				return err
@@ -122,38 +124,38 @@ func newStoreMigrate(r *cmdutil.Runtime) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if status.MigrationPending {
+			if status.MigrationPending { // Migrate returns no error if the role may not create tables
 				return cmdutil.Incomplete("the database has refused the migration: use a role that may create tables in the store's schema")
 			}
-			return d.ReportAction("migrate", "", "this release's tables were added: the failure store is up to date")
+			return session.ReportAction("migrate", "", "this release's tables were added: the failure store is up to date")
 		}),
 	}
 	db.Add(cmd)
 	return cmd
 }
 
-func showStatus(d *storesession.Session, troubles []string) {
-	if d.JSON() {
-		d.EmitIfJSON(d.StatusLine(troubles))
+func showStatus(session *storesession.Session, troubles []string) {
+	if session.JSON() {
+		session.EmitIfJSON(session.StatusLine(troubles))
 		return
 	}
-	d.Printf("%s", d.CountersText())
-	d.Printf("Policy: %s.", d.Snapshot.Policy)
-	if n := d.Snapshot.SecretsDropped; n > 0 {
-		d.Printf("Messages dropped by sensitive_keys: %d.", n)
+	session.Printf("%s", session.CountersText())
+	session.Printf("Policy: %s.", session.Snapshot.Policy)
+	if n := session.Snapshot.SecretsDropped; n > 0 {
+		session.Printf("Messages dropped by sensitive_keys: %d.", n)
 	}
-	if d.Snapshot.Served {
-		d.Printf("holdfast serve last reported %s.", d.Ago(d.Snapshot.ServedAt)) // it may have stopped since
+	if session.Snapshot.Served {
+		session.Printf("holdfast serve last reported %s.", session.Ago(session.Snapshot.ServedAt)) // it may have stopped since
 	}
 	t := render.Table{Headers: []string{"BROKER", "TAKEN FROM", " FAILED", "STORING"}}
-	for _, p := range d.Snapshot.Places {
-		ingest := "off"
+	for _, p := range session.Snapshot.Places { // the failure queues from which the store takes messages, or once did
+		storing := "off"
 		if p.Drained {
-			ingest = cmp.Or(p.Trouble, "works")
+			storing = cmp.Or(p.Trouble, "works")
 		}
-		t.AddRow(p.Broker, p.Queue, fmt.Sprintf("%7s", textfmt.Number(d.Snapshot.WaitingIn(p))), ingest)
+		t.AddRow(p.Broker, p.Queue, fmt.Sprintf("%7s", textfmt.Number(session.Snapshot.WaitingIn(p))), storing)
 	}
-	d.Printf("")
-	d.PrintRows(t)
-	plancmd.PrintOpenPlans(d)
+	session.Printf("")
+	session.PrintRows(t)
+	plancmd.PrintOpenPlans(session)
 }

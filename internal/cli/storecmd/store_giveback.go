@@ -25,6 +25,11 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// The command holdfast store give-back undoes what holdfast serve has done: it returns stored messages to the parked
+// and dead-letter queues from which they were taken. It builds a server from serve's configuration, and that server
+// does the work as plans, the store's bulk operations.
+
+// virtualHostsTimeout limits the search for the RabbitMQ virtual hosts that the configuration names by a pattern.
 const virtualHostsTimeout = 45 * time.Second
 
 type giveBackFlags struct {
@@ -60,53 +65,55 @@ func (f *giveBackFlags) run(ctx context.Context, r *cmdutil.Runtime, filter fail
 	if filter.Has("state") {
 		return cmdutil.Usagef("only failed messages can be given back: remove state: from the filter")
 	}
-	k, err := f.config.Load(r, f.store, "")
+	service, err := f.config.Load(r, f.store, "")
 	if err != nil {
 		return err
 	}
-	defer k.Close()
-	s, err := k.Store(ctx)
+	defer service.Close()
+	store, err := service.Store(ctx)
 	if err != nil {
 		return err
 	}
-	if err := k.Config.FindVirtualHosts(ctx, virtualHostsTimeout); err != nil {
-		r.Warnf("%v", err) // the file's own entries still work, and messages of any other broker are refused
+	if err := service.Config.FindVirtualHosts(ctx, virtualHostsTimeout); err != nil {
+		// Go on: the brokers that the file names in full still work, and messages of any other broker are refused.
+		r.Warnf("%v", err)
 	}
-	for _, b := range k.Config.Brokers {
-		b.Inboxes = nil // one that is gone must not keep messages in the store
+	for _, b := range service.Config.Brokers {
+		b.Inboxes = nil // these are consumers' databases; one that is gone must not block the give-back
 	}
-	server, err := k.Server(ctx, slog.New(slog.DiscardHandler))
+	server, err := service.Server(ctx, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return err
 	}
-	if err := f.confirm(ctx, r, k, s, filter); err != nil {
+	if err := f.confirm(ctx, r, service, store, filter); err != nil {
 		return err
 	}
 	plans, err := server.GiveBackAccepting(ctx, filter, f.acceptRisks, r.AuditAction(f.why))
 	if err != nil && len(plans) == 0 {
 		return err
 	}
-	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second) // also report after a signal
+	reportCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second) // also report after a signal
 	defer cancel()
-	return errors.Join(err, reportGiveBack(last, r, s, filter, plans))
+	return errors.Join(err, reportGiveBack(reportCtx, r, store, filter, plans))
 }
 
-// confirm checks each queue before any gets a message. Over time, the store collects more than a queue with a limit can hold.
-func (f *giveBackFlags) confirm(ctx context.Context, r *cmdutil.Runtime, k *app.StoreService, s *failures.Store, filter failures.Filter) error {
-	places, err := s.PlacesOf(ctx, filter)
+// confirm checks that each queue can take its messages back, before any gets one, and then asks. Over time, the store
+// can collect more messages than a queue with a length limit holds.
+func (f *giveBackFlags) confirm(ctx context.Context, r *cmdutil.Runtime, service *app.StoreService, store *failures.Store, filter failures.Filter) error {
+	failureQueues, err := store.PlacesOf(ctx, filter)
 	if err != nil {
 		return err
 	}
-	for _, p := range places {
-		b, known := k.Opened(p.Broker)
-		if !known { // the give-back reports that
+	for _, p := range failureQueues {
+		b, known := service.Opened(p.Broker)
+		if !known { // the give-back will refuse these messages, and say why
 			continue
 		}
 		checker, err := r.NewChecker(moves.Config{Move: queues.Move{Kind: queues.GiveBack}, Driver: b.Driver, Rules: b.Rules}, f.acceptRisks)
 		if err != nil {
 			return err
 		}
-		waiting, err := s.Messages.Count(ctx, filter.Without("broker").Without("place").And("broker", p.Broker).And("place", p.Queue))
+		waiting, err := store.Messages.Count(ctx, filter.Without("broker").Without("place").And("broker", p.Broker).And("place", p.Queue))
 		if err != nil {
 			return err
 		}
@@ -117,57 +124,59 @@ func (f *giveBackFlags) confirm(ctx context.Context, r *cmdutil.Runtime, k *app.
 	return r.Confirm(ctx, "Return the failed messages to the queues from which the store took them?")
 }
 
-// giveBackResult is the result. Waiting messages match the filter; Stored counts all messages.
+// giveBackResult is the result in --output json.
 type giveBackResult struct {
 	Type     string                   `json:"type"`
 	Returned int64                    `json:"returned"`
-	Waiting  failures.Count           `json:"waiting"`
-	Stored   map[failures.State]int64 `json:"stored"`
+	Waiting  failures.Count           `json:"waiting"` // failed messages that match the filter, and are still stored
+	Stored   map[failures.State]int64 `json:"stored"`  // all messages in the store, by state
 	Plans    []failures.Plan          `json:"plans"`
 }
 
-// reportGiveBack asks the store what has stayed, because the plans only know their own messages.
-func reportGiveBack(ctx context.Context, r *cmdutil.Runtime, s *failures.Store, filter failures.Filter, plans []failures.Plan) error {
-	status, err := s.Status(ctx)
+// reportGiveBack prints the result, and fails if matching messages are still in the store. It counts those anew,
+// because the plans know only their own messages.
+func reportGiveBack(ctx context.Context, r *cmdutil.Runtime, store *failures.Store, filter failures.Filter, plans []failures.Plan) error {
+	status, err := store.Status(ctx)
 	if err != nil {
 		return err
 	}
-	g := giveBackResult{Type: "give-back", Plans: plans, Stored: status.Books.States}
-	ctx, left := unchecked.Collect(ctx)
-	if g.Waiting, err = s.Messages.Count(ctx, filter); err != nil {
+	result := giveBackResult{Type: "give-back", Plans: plans, Stored: status.Books.States}
+	ctx, notChecked := unchecked.Collect(ctx)
+	if result.Waiting, err = store.Messages.Count(ctx, filter); err != nil {
 		return err
 	}
-	storesession.WarnUnchecked(r, triage.Unchecked(left.Count()))
+	storesession.WarnUnchecked(r, triage.Unchecked(notChecked.Count()))
 	for i := range plans {
-		g.Returned += plans[i].Fates[failures.Returned]
+		result.Returned += plans[i].Fates[failures.Returned]
 		warnNotReturned(r, &plans[i])
 		if plans[i].LargeHeaders {
 			r.Warnf("%s", triage.LargeHeadersWarning)
 		}
 	}
 	if r.JSON() {
-		err = r.EmitJSON(g)
+		err = r.EmitJSON(result)
 	} else {
-		fmt.Fprintf(r.Stdout, "returned %s\n", textfmt.Count(int(g.Returned), "message"))
+		fmt.Fprintf(r.Stdout, "returned %s\n", textfmt.Count(int(result.Returned), "message"))
 		for _, state := range []failures.State{failures.Waiting, failures.Sent, failures.Retrying, failures.NoNews, failures.Discarded} {
-			if n := g.Stored[state]; n > 0 {
+			if n := result.Stored[state]; n > 0 {
 				fmt.Fprintf(r.Stdout, "the store still has %s in the state %s\n", textfmt.Count(int(n), "message"), state)
 			}
 		}
 	}
-	if g.Waiting != (failures.Count{}) {
-		return errors.Join(err, cmdutil.Incomplete(g.advice()))
+	if result.Waiting != (failures.Count{}) {
+		return errors.Join(err, cmdutil.Incomplete(result.advice()))
 	}
 	return err
 }
 
-// advice says what to do about the messages that still wait. Another run cannot return secret ones.
+// advice says what to do about the messages that were not returned. Another run cannot return those that match
+// sensitive_keys, the rule for messages with secrets.
 func (g *giveBackResult) advice() string {
 	const again = "some messages were not returned: keep the database, and run the same command again"
-	secret := queues.Secret.Refusef(sensitive.Refusal)
+	secretRefusal := queues.Secret.Refusef(sensitive.Refusal)
 	var secrets int64
-	for i := range g.Plans { // each plan meets the same ones again
-		secrets = max(secrets, g.Plans[i].Refused[secret]+g.Plans[i].Skipped[secret])
+	for i := range g.Plans { // each plan refuses the same secret messages, so a sum would be too high
+		secrets = max(secrets, g.Plans[i].Refused[secretRefusal]+g.Plans[i].Skipped[secretRefusal])
 	}
 	switch {
 	case secrets == 0:
@@ -180,13 +189,14 @@ func (g *giveBackResult) advice() string {
 	}
 }
 
+// warnNotReturned warns of the messages that p has left in the store, and of those that it may have returned twice.
 func warnNotReturned(r *cmdutil.Runtime, p *failures.Plan) {
 	for _, reasons := range []map[string]int64{p.Refused, p.Skipped} {
 		for _, why := range slices.Sorted(maps.Keys(reasons)) {
 			r.Warnf("%s stayed: %s", textfmt.Count(int(reasons[why]), "message"), cmdutil.WordRefusals(why))
 		}
 	}
-	for _, id := range slices.Sorted(maps.Keys(p.Taken)) {
+	for _, id := range slices.Sorted(maps.Keys(p.Taken)) { // the other open plans that have matching messages
 		r.Warnf("%s stayed in plan %d: cancel it with holdfast plan cancel %[2]d", textfmt.Count(int(p.Taken[id]), "message"), id)
 	}
 	if n := p.InDoubt + p.Repeated; n > 0 {

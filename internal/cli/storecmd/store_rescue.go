@@ -25,8 +25,8 @@ import (
 )
 
 type rescueFlags struct {
-	after  int64
-	prefix string
+	after  int64  // skip the messages up to this number, because a backup has them
+	prefix string // of the tables
 }
 
 func newRescue(r *cmdutil.Runtime) *cobra.Command {
@@ -67,14 +67,15 @@ func (f *rescueFlags) run(ctx context.Context, r *cmdutil.Runtime, file, folder 
 		return cmdutil.Usagef("%w: name a folder that does not exist yet", err)
 	}
 	out := &rescueFolder{path: folder, files: map[string]*os.File{}, lines: map[string]int{}}
-	done, err := s.Rescue(ctx, f.after, out.write)
+	rescued, err := s.Rescue(ctx, f.after, out.write)
 	if err = errors.Join(err, out.close()); err != nil {
 		return fmt.Errorf("%w\nthe rescue is not complete: remove the folder %s, and try again", err, folder)
 	}
-	return reportRescue(r, out.lines, done)
+	return reportRescue(r, out.lines, rescued)
 }
 
-// explainUnrescuable replaces the usual advice, which is to run this command.
+// explainUnrescuable replaces the error for a damaged store. Its usual advice is to run holdfast store rescue, which
+// has just failed.
 func explainUnrescuable(err error) error {
 	if !errors.Is(err, store.ErrDamaged) {
 		return err
@@ -84,11 +85,12 @@ func explainUnrescuable(err error) error {
 		"If that does not help, try sqlite3 FILE .recover | sqlite3 NEW, and then rescue NEW")
 }
 
-// rescueFolder has a file for each broker, because an import goes to one.
+// rescueFolder writes the rescued messages in the format of holdfast export. It has a file for each broker, because one
+// import publishes to one broker.
 type rescueFolder struct {
 	path  string
-	files map[string]*os.File
-	lines map[string]int
+	files map[string]*os.File // by path
+	lines map[string]int      // how many messages each file has, by path
 }
 
 func (f *rescueFolder) write(brokerName string, m *broker.Stored) error {
@@ -101,9 +103,11 @@ func (f *rescueFolder) write(brokerName string, m *broker.Stored) error {
 		f.files[path] = file
 	}
 	f.lines[path]++
-	e := triage.NewEntry(m, triage.Detail{Headers: true, Body: true})
-	e.Removal = "store" // so an equal message in the queue is another one. With the number, two rescues write the same line
-	return json.NewEncoder(f.files[path]).Encode(e)
+	entry := triage.NewEntry(m, triage.Detail{Headers: true, Body: true})
+	// Removal tells an import that this message has left its queue, so an equal one that is there now is another message.
+	// The value is the same in each run, so two rescues write the same line for a message.
+	entry.Removal = "store"
+	return json.NewEncoder(f.files[path]).Encode(entry)
 }
 
 func (f *rescueFolder) close() (err error) {
@@ -113,13 +117,15 @@ func (f *rescueFolder) close() (err error) {
 	return err
 }
 
-func reportRescue(r *cmdutil.Runtime, files map[string]int, done failures.Rescued) (err error) {
+// reportRescue prints the result, and fails if some messages or their states could not be read. files has the number of
+// messages in each written file.
+func reportRescue(r *cmdutil.Runtime, files map[string]int, rescued failures.Rescued) (err error) {
 	if r.JSON() {
 		err = r.EmitJSON(struct {
 			storesession.LineType
 			Files map[string]int `json:"files"`
 			failures.Rescued
-		}{storesession.LineType{Type: "rescue"}, files, done})
+		}{storesession.LineType{Type: "rescue"}, files, rescued})
 	} else {
 		for _, path := range slices.Sorted(maps.Keys(files)) {
 			fmt.Fprintf(r.Stdout, "rescued %s: set HOLDFAST_BROKER to their broker, and run holdfast import %s\n", textfmt.Count(files[path], "message"), render.Printable(textfmt.ShellWord(path)))
@@ -127,20 +133,20 @@ func reportRescue(r *cmdutil.Runtime, files map[string]int, done failures.Rescue
 		if len(files) == 0 {
 			fmt.Fprintln(r.Stdout, "rescued no message")
 		}
-		if done.Settled > 0 {
-			fmt.Fprintf(r.Stdout, "left out %s that a plan has dealt with\n", textfmt.Count(int(done.Settled), "message"))
+		if rescued.Settled > 0 {
+			fmt.Fprintf(r.Stdout, "left out %s that a plan has dealt with\n", textfmt.Count(int(rescued.Settled), "message"))
 		}
-		if done.Removed > 0 {
-			fmt.Fprintf(r.Stdout, "found nothing of %s that retention may have removed\n", textfmt.Count(int(done.Removed), "message"))
+		if rescued.Removed > 0 {
+			fmt.Fprintf(r.Stdout, "found nothing of %s that retention may have removed\n", textfmt.Count(int(rescued.Removed), "message"))
 		}
 	}
-	if done.Unsure > 0 {
+	if rescued.Unsure > 0 {
 		err = errors.Join(err, cmdutil.Incomplete(fmt.Sprintf("the state of %s cannot be read: they were rescued, but a plan may have replayed or discarded them",
-			textfmt.Count(int(done.Unsure), "message"))))
+			textfmt.Count(int(rescued.Unsure), "message"))))
 	}
-	if n := len(done.Unreadable); n > 0 {
+	if n := len(rescued.Unreadable); n > 0 {
 		err = errors.Join(err, cmdutil.Incomplete(fmt.Sprintf("%s between numbers %d and %d cannot be read: keep the damaged file, because sqlite3's .recover may find more",
-			textfmt.Count(n, "message"), done.Unreadable[0], done.Unreadable[n-1])))
+			textfmt.Count(n, "message"), rescued.Unreadable[0], rescued.Unreadable[n-1])))
 	}
 	return err
 }

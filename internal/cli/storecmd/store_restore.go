@@ -9,6 +9,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 )
 
+// A store that was restored from a backup has forgotten what its plans have sent since, and which logins were revoked.
+// Holdfast serve tries to notice a restore, but a long crash can look the same. With these commands, a person says
+// which it was.
+
 func newDeclareRestore(r *cmdutil.Runtime) *cobra.Command {
 	var db storesession.Flags
 	var why string
@@ -17,15 +21,15 @@ func newDeclareRestore(r *cmdutil.Runtime) *cobra.Command {
 		Example: "  holdfast store declare-restore --why 'snapshot of 03:00'",
 		Short:   "Record that a backup was restored: stop the plans, and end all sessions and personal tokens",
 		Args:    cmdutil.NoArgs,
-		RunE: db.RunE(r, func(ctx context.Context, d *storesession.Session, _ []string) error {
-			d.NoteConsole()
-			if err := d.Confirm(ctx, "Stop the plans, and end all sessions and personal tokens?"); err != nil {
+		RunE: db.RunE(r, func(ctx context.Context, session *storesession.Session, _ []string) error {
+			session.NoteConsole()
+			if err := session.Confirm(ctx, "Stop the plans, and end all sessions and personal tokens?"); err != nil {
 				return err
 			}
-			if err := d.DeclareRestore(ctx, d.AuditAction(why)); err != nil {
+			if err := session.DeclareRestore(ctx, session.AuditAction(why)); err != nil {
 				return err
 			}
-			return d.ReportAction("declare-restore", "", "the restore is recorded; check what each stopped plan has sent before you start it again")
+			return session.ReportAction("declare-restore", "", "the restore is recorded; check what each stopped plan has sent before you start it again")
 		}),
 	}
 	db.Add(cmd)
@@ -41,12 +45,12 @@ func newDismissRestore(r *cmdutil.Runtime) *cobra.Command {
 		Example: "  holdfast store dismiss-restore --why 'the node crashed'",
 		Short:   "End the warning of a restore; stopped plans stay stopped",
 		Args:    cmdutil.NoArgs,
-		RunE: db.RunE(r, func(ctx context.Context, d *storesession.Session, _ []string) error {
-			d.NoteConsole()
-			if err := d.DismissRestore(ctx, d.AuditAction(why)); err != nil {
+		RunE: db.RunE(r, func(ctx context.Context, session *storesession.Session, _ []string) error {
+			session.NoteConsole()
+			if err := session.DismissRestore(ctx, session.AuditAction(why)); err != nil {
 				return err
 			}
-			return d.ReportAction("dismiss-restore", "", "the warning has ended; holdfast plan start continues a stopped plan")
+			return session.ReportAction("dismiss-restore", "", "the warning has ended; holdfast plan start continues a stopped plan")
 		}),
 	}
 	db.Add(cmd)

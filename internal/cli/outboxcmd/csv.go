@@ -11,8 +11,9 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// oneMore is the limit of a query that also tells whether the list goes on.
-func oneMore(limit int) int {
+// queryLimit returns how many rows to fetch for a CSV of at most limit rows, where 0 means all. It asks for one more,
+// so that the writer can tell whether the limit has cut the list.
+func queryLimit(limit int) int {
 	if limit == 0 || limit >= math.MaxInt32 {
 		return math.MaxInt32
 	}
@@ -20,7 +21,7 @@ func oneMore(limit int) int {
 }
 
 func writeRowsCSV(ctx context.Context, r *cmdutil.Runtime, s app.Store, f store.Filter, limit int) error {
-	f.Limit = oneMore(limit)
+	f.Limit = queryLimit(limit)
 	rows, err := s.List(ctx, f)
 	return r.WriteCSV(limit, func(w *csvlist.Writer) error {
 		w.Header("id", "state", "destination", "keys", "type", "created_at", "class", "error")
@@ -32,13 +33,15 @@ func writeRowsCSV(ctx context.Context, r *cmdutil.Runtime, s app.Store, f store.
 	})
 }
 
+// writeAsidesCSV lists the messages that consumers have set aside in the database, because they could not apply them
+// yet.
 func writeAsidesCSV(ctx context.Context, r *cmdutil.Runtime, s app.Store, f store.AsideFilter, limit int) error {
-	f.Limit = oneMore(limit)
+	f.Limit = queryLimit(limit)
 	rows, err := s.Asides(ctx, f)
 	return r.WriteCSV(limit, func(w *csvlist.Writer) error {
 		w.Header("id", "consumer", "queue", "reason", "at", "type", "message_id", "note")
 		for i := 0; err == nil && i < len(rows); i++ {
-			a := shownAside(r, rows[i], false)
+			a := maskedAside(r, rows[i], false)
 			err = w.Row(a.ID, a.Consumer, a.Queue, a.Reason, a.At, a.Type, a.MessageID, a.Note)
 		}
 		return err

@@ -19,9 +19,14 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// These hidden commands and flags keep scripts for older releases working: setaside redrive, outbox stuck, and some
+// flags of relay and outbox rearm.
+
+// redriveLimit is the default --limit of setaside redrive.
 const redriveLimit = 1000
 
-// newAsideRedrive does not set cobra's Deprecated, whose notice would go to stdout, among the JSON.
+// newAsideRedrive returns setaside redrive, the predecessor of setaside replay. It does not set cobra's Deprecated,
+// whose notice would go to stdout, among the JSON.
 func newAsideRedrive(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
 	f := asideReplayFlags{verb: "redriven", replay: redrive}
 	return f.command(r, db, redriveLimit, &cobra.Command{
@@ -31,19 +36,22 @@ func newAsideRedrive(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command 
 	})
 }
 
+// redrive gives the deprecated [moves.Redrive] the signature of [moves.ReplayAsides].
+//
 //nolint:staticcheck // the deprecated command has the effect of the deprecated function
 func redrive(ctx context.Context, s store.SetAsides, p moves.Publisher, rows []store.Aside, o triage.AsideOptions) (string, triage.AsideOutcome, error) {
 	id, done, err := moves.Redrive(ctx, confirmedAsides{s, rows}, p, triage.RedriveOptions{
 		Queue: o.Queue, Moved: func(done triage.Redriven) { o.Moved(triage.AsideOutcome{Moved: done.Moved}) },
 	})
 	outcome := triage.AsideOutcome{Total: done.Total, Moved: done.Moved, Gone: done.Gone}
-	if broker.OfOne(err) {
+	if broker.OfOne(err) { // it has stopped at a message that the broker did not take
 		outcome.Failed = 1
 	}
 	return id, outcome, err
 }
 
-// confirmedAsides lists only the rows that the operator has agreed to, and none that came later.
+// confirmedAsides is a store that lists only the rows that the operator has agreed to. Redrive lists the rows again by
+// itself, and must not take any that came later.
 type confirmedAsides struct {
 	store.SetAsides
 	rows []store.Aside
@@ -54,7 +62,8 @@ func (c confirmedAsides) Asides(context.Context, store.AsideFilter) ([]store.Asi
 	return c.rows, nil
 }
 
-// defaultHeartbeatWatch is longer than the time between two beats of a relay with the default lease.
+// defaultHeartbeatWatch is the default of --watch. It is longer than the time between two heartbeats of a relay with
+// the default lease.
 const defaultHeartbeatWatch = 12 * time.Second
 
 func hideFlags(cmd *cobra.Command, names ...string) {
@@ -65,10 +74,13 @@ func hideFlags(cmd *cobra.Command, names ...string) {
 
 // deprecatedRelayFlags are the hidden flags of relay.
 type deprecatedRelayFlags struct {
-	leave           []string
-	leaveAll        bool
-	scan, warnAfter time.Duration
-	given           func(flag string) bool
+	// If nobody knows whether the broker has a row, the relay normally publishes it again. For the destinations in
+	// leave, or with leaveAll, it fails the row instead, and leaves it to a person.
+	leave    []string
+	leaveAll bool
+
+	scan, warnAfter time.Duration          // for the reaper, which warns of such rows
+	given           func(flag string) bool // whether a flag is on the command line
 }
 
 //nolint:staticcheck // deprecated flags have deprecated defaults
@@ -83,7 +95,8 @@ func (f *deprecatedRelayFlags) add(cmd *cobra.Command) {
 	hideFlags(cmd, "leave", "leave-all", "warn-after", "scan", "fail-after")
 }
 
-// apply adds the rules to the routes of c. It returns what to run beside the relay.
+// apply adds --leave and --leave-all to the routes of c. It returns a function to run alongside the relay: the reaper
+// if --scan or --warn-after was given, or else one that does nothing.
 //
 //nolint:staticcheck // deprecated flags set deprecated fields
 func (f *deprecatedRelayFlags) apply(c *outbox.RelayConfig) (func(context.Context), error) {
@@ -91,7 +104,7 @@ func (f *deprecatedRelayFlags) apply(c *outbox.RelayConfig) (func(context.Contex
 		c.Default.Unknown = outbox.LeaveUnknown
 	}
 	for _, list := range f.leave {
-		for destination := range strings.SplitSeq(list, ",") { // a slice flag would drop the empty name
+		for destination := range strings.SplitSeq(list, ",") { // pflag's own splitting would drop '', the default exchange
 			route := c.Routes[destination]
 			route.Unknown = outbox.LeaveUnknown
 			c.Routes[destination] = route
@@ -121,7 +134,8 @@ func (f *rearmFlags) addDeprecated(cmd *cobra.Command) {
 	hideFlags(cmd, "state", "watch")
 }
 
-// applyState narrows the filter to the rows that are left for a person, if --state asks for them.
+// applyState translates rearm's deprecated --state publishing into --class unknown: the failed rows of which nobody
+// knows whether the broker has them.
 func (f *rearmFlags) applyState(r *cmdutil.Runtime, filter *store.Filter) error {
 	switch state := store.State(f.state); {
 	case state == store.Failed:
@@ -136,7 +150,7 @@ func (f *rearmFlags) applyState(r *cmdutil.Runtime, filter *store.Filter) error 
 	return nil
 }
 
-func newOutboxStuck(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
+func newOutboxStuck(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
 	var older, watch time.Duration
 	var limit int
 	cmd := &cobra.Command{
@@ -149,7 +163,7 @@ func newOutboxStuck(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
 				return cmdutil.Usagef("--limit must be a number of rows, not %d", limit)
 			}
 			ctx := cmd.Context()
-			return f.WithTables(ctx, r, func(s app.Store) error {
+			return db.WithTables(ctx, r, func(s app.Store) error {
 				alive, err := liveRelays(ctx, r, s, watch)
 				if err != nil {
 					return err
@@ -170,7 +184,7 @@ func newOutboxStuck(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
 	return cmd
 }
 
-// liveRelays returns the ids of the relays that beat within watch.
+// liveRelays returns the ids of the relays that are alive. It reads their heartbeat counters twice, watch apart.
 func liveRelays(ctx context.Context, r *cmdutil.Runtime, s store.Outbox, watch time.Duration) (alive []string, err error) {
 	before, err := s.Status(ctx)
 	if err != nil || len(before.Relays) == 0 {
@@ -186,9 +200,9 @@ func liveRelays(ctx context.Context, r *cmdutil.Runtime, s store.Outbox, watch t
 		return nil, ctx.Err()
 	}
 	after, err := s.Status(ctx)
-	for _, now := range after.Relays {
-		if !slices.ContainsFunc(before.Relays, func(was store.Relay) bool { return was.ID == now.ID && was.Beat == now.Beat }) {
-			alive = append(alive, now.ID)
+	for _, relay := range after.Relays {
+		if !slices.ContainsFunc(before.Relays, func(was store.Relay) bool { return was.ID == relay.ID && was.Beat == relay.Beat }) {
+			alive = append(alive, relay.ID)
 		}
 	}
 	return alive, err

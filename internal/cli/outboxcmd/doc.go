@@ -1,3 +1,8 @@
-// Package outboxcmd implements the commands that work on a service's database: relay, outbox,
-// inbox, setaside and migrate.
+// Package outboxcmd implements the commands that work on Holdfast's tables in a service's own database:
+//
+//   - holdfast relay publishes the outbox, the messages that the service has written in its transactions ([NewRelay])
+//   - holdfast outbox shows those rows, and repairs the failed ones ([NewOutbox])
+//   - holdfast inbox prunes the records by which a consumer recognises duplicates ([NewInbox])
+//   - holdfast setaside handles the messages that a consumer could not apply yet, and has stored ([NewSetAside])
+//   - holdfast migrate creates the tables ([NewMigrate])
 package outboxcmd

@@ -11,44 +11,49 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// viewOf returns the view for a command's output. With --body or in JSON, that is the whole message.
-func viewOf(r *cmdutil.Runtime, onlyBody bool) func(*broker.Stored) *broker.Stored {
+// A command must not print credentials, nor the fields and headers that the configuration hides. The rules for that
+// work on a broker's message, so this file turns a database row into one, masks it, and copies the result back.
+
+// maskFunc returns the function that masks a message for the command's output. Scripts need whole messages, so with
+// --body or in JSON it masks only what HOLDFAST_CONFIG asks for.
+func maskFunc(r *cmdutil.Runtime, onlyBody bool) func(*broker.Stored) *broker.Stored {
 	if onlyBody || r.JSON() {
 		return r.Hiding().ForJSON
 	}
 	return r.Hiding().Stored
 }
 
-// shownAside returns a without its hidden values.
-func shownAside(r *cmdutil.Runtime, a store.Aside, onlyBody bool) store.Aside {
-	headers, _ := typed.Unmarshal(a.Headers) // damaged ones are not shown
+// maskedAside returns a set-aside message without its hidden values.
+func maskedAside(r *cmdutil.Runtime, a store.Aside, onlyBody bool) store.Aside {
+	headers, _ := typed.Unmarshal(a.Headers) // headers that cannot be decoded count as none
 	m := &broker.Stored{Queue: a.Queue, Message: &broker.Message{
 		Body: a.Payload, Headers: headers, ContentType: a.ContentType, Type: a.Type,
 		Origin: broker.Origin{Exchange: a.Exchange, Key: a.Key, Queue: a.Queue},
 	}}
 	a.Note = r.Hiding().Text(m, a.Note)
-	if shown := viewOf(r, onlyBody)(m); shown != m {
+	if shown := maskFunc(r, onlyBody)(m); shown != m {
 		a.Payload = shown.Message.Body
 		a.Headers = typed.Marshal(shown.Message.Headers)
 	}
 	return a
 }
 
-// shownRow returns w without what is hidden under any of its keys.
-func shownRow(r *cmdutil.Runtime, w store.Row, onlyBody bool) store.Row {
-	m := &broker.Stored{Message: &broker.Message{Body: w.Payload, Headers: map[string]any{}, ContentType: w.ContentType, Type: w.Type}}
-	for name, value := range w.Headers {
+// maskedRow returns a row of the outbox without its hidden values. A rule may depend on the routing key, and a row can
+// have several, so it is masked once for each, and once without a key.
+func maskedRow(r *cmdutil.Runtime, row store.Row, onlyBody bool) store.Row {
+	m := &broker.Stored{Message: &broker.Message{Body: row.Payload, Headers: map[string]any{}, ContentType: row.ContentType, Type: row.Type}}
+	for name, value := range row.Headers {
 		m.Message.Headers[name] = value
 	}
-	for _, key := range append([]string{""}, w.Keys...) {
+	for _, key := range append([]string{""}, row.Keys...) {
 		routed := *m.Message
-		routed.Origin = broker.Origin{Exchange: w.Destination, Key: key, Queue: cmp.Or(w.Destination, key)}
-		m = viewOf(r, onlyBody)(&broker.Stored{Message: &routed})
+		routed.Origin = broker.Origin{Exchange: row.Destination, Key: key, Queue: cmp.Or(row.Destination, key)}
+		m = maskFunc(r, onlyBody)(&broker.Stored{Message: &routed})
 	}
-	w.Payload = m.Message.Body
-	w.Headers = maps.Clone(w.Headers)
-	for name := range w.Headers {
-		w.Headers[name] = fmt.Sprint(m.Message.Headers[name])
+	row.Payload = m.Message.Body
+	row.Headers = maps.Clone(row.Headers)
+	for name := range row.Headers {
+		row.Headers[name] = fmt.Sprint(m.Message.Headers[name])
 	}
-	return w
+	return row
 }

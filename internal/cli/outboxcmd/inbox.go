@@ -21,6 +21,11 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
+// An inbox is a table with a record for each message that a consumer has processed, by which it recognises duplicates.
+// A record must stay for as long as its message can come again, or that message would take effect twice. A parked
+// message can be replayed at any time, so pruning first finds the oldest one, on the broker and in the failure store.
+// Most of this file makes sure that it looks in the right places.
+
 // NewInbox returns the command holdfast inbox.
 func NewInbox(r *cmdutil.Runtime) *cobra.Command {
 	cmd := &cobra.Command{
@@ -37,11 +42,12 @@ type inboxPruneFlags struct {
 	db        cmdutil.StoreFlags
 	consumers consumerNames
 	queues    []string
-	keep      time.Duration
-	shared    bool
+	keep      time.Duration // the longest time that a message can be on its way
+	shared    bool          // the service parks into the queue that all consumers share
 }
 
-// consumerNames is a repeatable flag. Unlike pflag's own, it keeps the type and the default that --consumer has with one name.
+// consumerNames is the repeatable flag --consumer. Unlike pflag's string array, it has the type "string" and an empty
+// default, as the flag had when it took only one name.
 type consumerNames []string
 
 func (n *consumerNames) String() string { return strings.Join(*n, ", ") }
@@ -94,12 +100,12 @@ func (f *inboxPruneFlags) run(ctx context.Context, r *cmdutil.Runtime, s app.Sto
 	if err := f.warnOfUnknownConsumer(ctx, r, s); err != nil {
 		return err
 	}
-	kept, err := f.openFailureStore(ctx, r)
+	failureStore, err := f.openFailureStore(ctx, r)
 	if err != nil {
 		return err
 	}
-	defer kept.Close()
-	n, err := f.pruneEach(ctx, s, inbox.Retention{Keep: f.keep, OldestParked: failures.New(kept).OldestParked(b, f.queues...)})
+	defer failureStore.Close()
+	n, err := f.pruneEach(ctx, s, inbox.Retention{Keep: f.keep, OldestParked: failures.New(failureStore).OldestParked(b, f.queues...)})
 	removed := "removed " + textfmt.Count(n, "record")
 	if err != nil {
 		return fmt.Errorf("%s: %w", removed, withOtherStoreAdvice(err))
@@ -122,6 +128,8 @@ func (f *inboxPruneFlags) pruneEach(ctx context.Context, s store.Inbox, retentio
 	return removed, nil
 }
 
+// withOtherStoreAdvice adds advice to the error which says that some failure store empties a parked queue, but that no
+// server is filling the store that was opened.
 func withOtherStoreAdvice(err error) error {
 	if cmdutil.IsAny(err, failures.ErrConflict) {
 		return fmt.Errorf("%w. If it uses another one, name that as store.url in the file of HOLDFAST_CONFIG", err)
@@ -129,8 +137,8 @@ func withOtherStoreAdvice(err error) error {
 	return err
 }
 
-// checkQueues refuses a wrong name, which would look like a queue without parked messages. It does so at every run, and
-// not only when pruning is due.
+// checkQueues refuses a wrong queue name or namespace, which would look like a queue without parked messages. It does
+// so at every run, and not only when pruning is due.
 func (f *inboxPruneFlags) checkQueues(ctx context.Context, b app.Broker) error {
 	const mustMatch = "nothing was removed; --queue, --namespace and --shared must be those of a Holdfast consumer"
 	sources, err := optional.SourceNames(ctx, b, f.queues)
@@ -148,7 +156,7 @@ func (f *inboxPruneFlags) checkQueues(ctx context.Context, b app.Broker) error {
 				return fmt.Errorf("%s: %w", mustMatch, err)
 			}
 		}
-		if found.Missing { // JetStream counts a parked queue wherever its source exists
+		if found.Missing { // on JetStream, Depth succeeds for a missing parked queue if its source exists
 			return cmdutil.Usagef("%s: none has run on %s in this namespace", mustMatch, queue)
 		}
 	}
@@ -172,23 +180,24 @@ func (f *inboxPruneFlags) warnOfUnknownConsumer(ctx context.Context, r *cmdutil.
 	return nil
 }
 
-// openFailureStore opens the store that serve's file names, or else the inbox's database.
+// openFailureStore opens the database into which holdfast serve moves parked messages. That is the one in serve's
+// configuration file (HOLDFAST_CONFIG), or else the inbox's own database.
 func (f *inboxPruneFlags) openFailureStore(ctx context.Context, r *cmdutil.Runtime) (app.Store, error) {
-	at, err := f.db.Config(r)
+	config, err := f.db.Config(r)
 	if err != nil {
 		return nil, err
 	}
 	if file := r.FlagOrEnv("", cmdutil.ConfigVariables); file != "" {
-		named, err := app.StoreIn(&settings.File{Name: file, Getenv: r.Getenv})
+		fromFile, err := app.StoreIn(&settings.File{Name: file, Getenv: r.Getenv})
 		if err != nil {
 			return nil, cmdutil.Usagef("the store in HOLDFAST_CONFIG cannot be read: %w", err)
 		}
-		if err := named.CheckForFailureStore(); err != nil {
+		if err := fromFile.CheckForFailureStore(); err != nil {
 			return nil, fmt.Errorf("store.url in HOLDFAST_CONFIG: %w", err)
 		}
-		named.URL = cmp.Or(r.FlagOrEnv(named.URL, cmdutil.StoreVariables), at.URL)
-		at = named
+		fromFile.URL = cmp.Or(r.FlagOrEnv(fromFile.URL, cmdutil.StoreVariables), config.URL)
+		config = fromFile
 	}
-	at.Existing = true
-	return r.OpenStore(ctx, at)
+	config.Existing = true
+	return r.OpenStore(ctx, config)
 }

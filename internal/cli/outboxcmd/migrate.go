@@ -22,7 +22,8 @@ type migrateFlags struct {
 	check bool
 }
 
-// NewMigrate returns the command holdfast migrate.
+// NewMigrate returns the command holdfast migrate, which creates or updates Holdfast's tables in a service's own
+// database.
 func NewMigrate(r *cmdutil.Runtime) *cobra.Command {
 	var f migrateFlags
 	cmd := &cobra.Command{
@@ -69,13 +70,15 @@ func (f *migrateFlags) run(ctx context.Context, r *cmdutil.Runtime, s app.Store)
 	if f.down {
 		return f.dropTables(ctx, r, s)
 	}
-	var server schema.OldServer
-	pending, err := f.migrateAndCheck(schema.ReportOldServer(ctx, func(old schema.OldServer) { server = old }), s)
-	if server.Fails && f.check {
-		return fmt.Errorf("%w: the server is too old: %s", store.ErrConfig, server.Problem)
+	var oldServer schema.OldServer
+	pending, err := f.migrateAndCheck(schema.ReportOldServer(ctx, func(old schema.OldServer) { oldServer = old }), s)
+	// On a MySQL that is too old, the SQL functions for other languages fail, but relays and Go services work. So only
+	// --check refuses such a server.
+	if oldServer.Fails && f.check {
+		return fmt.Errorf("%w: the server is too old: %s", store.ErrConfig, oldServer.Problem)
 	}
-	if server.Problem != "" {
-		r.Warnf("%s", server.Problem)
+	if oldServer.Problem != "" {
+		r.Warnf("%s", oldServer.Problem)
 	}
 	if err != nil {
 		return err
@@ -87,12 +90,14 @@ func (f *migrateFlags) run(ctx context.Context, r *cmdutil.Runtime, s app.Store)
 	return nil
 }
 
-// pendingMigrations are the optional migrations that the tables lack.
+// pendingMigrations are the optional migrations that the tables lack. This version works without them.
 type pendingMigrations struct {
 	migrations string // such as "migration 8"; empty if the tables have the latest version
-	skipped    error  // why this command could not apply them
+	skipped    error  // why this command could not apply them; nil with --check
 }
 
+// migrateAndCheck migrates, unless --check is given, and then checks the tables. A missing optional migration is no
+// error for either step, so they report it through callbacks in the context.
 func (f *migrateFlags) migrateAndCheck(ctx context.Context, s app.Store) (pending pendingMigrations, err error) {
 	ctx = schema.ReportSkipped(ctx, func(why error) { pending.skipped = why })
 	if !f.check {
@@ -110,8 +115,8 @@ func (f *migrateFlags) migrateAndCheck(ctx context.Context, s app.Store) (pendin
 	return pending, err
 }
 
-// report fails if a migration was skipped, unless the database has refused it. Deploys run this command with roles that
-// may not change the tables, and those must go on.
+// report warns of the missing migrations. It fails if they were skipped for a reason such as a lock, but not if the
+// database has refused them: deploys run this command with roles that may not change the tables, and must go on.
 func (p pendingMigrations) report(r *cmdutil.Runtime) error {
 	what := "the optional " + cmp.Or(p.migrations, "part of the migrations")
 	switch {
@@ -127,7 +132,7 @@ func (p pendingMigrations) report(r *cmdutil.Runtime) error {
 	return nil
 }
 
-// dropTables asks first, and says what would be lost.
+// dropTables says what would be lost, asks, and removes the tables.
 func (f *migrateFlags) dropTables(ctx context.Context, r *cmdutil.Runtime, s app.Store) error {
 	err := warnOfLosses(ctx, r, s)
 	switch {
@@ -149,7 +154,7 @@ func (f *migrateFlags) dropTables(ctx context.Context, r *cmdutil.Runtime, s app
 	return nil
 }
 
-// warnOfLosses counts the messages of which the tables have the only copy.
+// warnOfLosses warns of the messages of which the tables have the only copy.
 func warnOfLosses(ctx context.Context, r *cmdutil.Runtime, s app.Store) error {
 	rows, err := countUnpublished(ctx, s)
 	if err != nil {

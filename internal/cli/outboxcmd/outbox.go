@@ -17,28 +17,29 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// NewOutbox returns the command holdfast outbox.
+// NewOutbox returns the command holdfast outbox. An outbox is a table of messages that a service writes in its own
+// transactions, and that a relay then publishes.
 func NewOutbox(r *cmdutil.Runtime) *cobra.Command {
-	var f cmdutil.StoreFlags
+	var db cmdutil.StoreFlags
 	cmd := &cobra.Command{
 		Use:   "outbox",
 		Short: "Show what waits in an outbox and what failed; publish failed rows again, remove old ones",
 		Args:  cmdutil.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	f.Add(cmd)
-	cmd.AddCommand(newOutboxStatus(r, &f), newOutboxList(r, &f), newOutboxShow(r, &f), newOutboxRearm(r, &f), newOutboxRelease(r, &f), newOutboxRepublish(r, &f), newOutboxPrune(r, &f))
-	cmd.AddCommand(newOutboxStuck(r, &f))
+	db.Add(cmd)
+	cmd.AddCommand(newOutboxStatus(r, &db), newOutboxList(r, &db), newOutboxShow(r, &db), newOutboxRearm(r, &db), newOutboxRelease(r, &db), newOutboxRepublish(r, &db), newOutboxPrune(r, &db))
+	cmd.AddCommand(newOutboxStuck(r, &db))
 	return cmd
 }
 
-func newOutboxStatus(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
+func newOutboxStatus(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
 		Short: "Count rows per state and destination, and show the relays and what holds rows back",
 		Args:  cmdutil.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return f.WithTables(cmd.Context(), r, func(s app.Store) error {
+			return db.WithTables(cmd.Context(), r, func(s app.Store) error {
 				status, err := s.Status(cmd.Context())
 				if err != nil {
 					return err
@@ -52,7 +53,7 @@ func newOutboxStatus(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
 	}
 }
 
-// The lines of --output json.
+// groupLine counts, in --output json, the rows with one state, destination and class of their last failure.
 type groupLine struct {
 	Type          string      `json:"type"` // always "group"
 	State         store.State `json:"state"`
@@ -63,6 +64,8 @@ type groupLine struct {
 	Holding       int         `json:"holding,omitempty"` // failed rows that block later rows with their ordering key
 }
 
+// waitingLine is, in --output json, a destination whose rows wait until somebody fixes something, such as a missing
+// exchange. State gives the reason.
 type waitingLine struct {
 	Type          string    `json:"type"` // always "waiting"
 	Destination   string    `json:"destination"`
@@ -72,16 +75,18 @@ type waitingLine struct {
 	OldestSeconds float64   `json:"oldest_seconds"`
 }
 
+// relayLine is a relay in --output json.
 type relayLine struct {
 	Type         string         `json:"type"` // always "relay"
 	ID           string         `json:"id"`
 	Name         string         `json:"name"`
-	Lanes        int            `json:"lanes"`
+	Lanes        int            `json:"lanes"` // how many it has leased
 	LeaseSeconds float64        `json:"lease_seconds"`
 	SeenAt       time.Time      `json:"seen_at"`
-	Closed       []store.Closed `json:"closed,omitempty"`
+	Closed       []store.Closed `json:"closed,omitempty"` // the destinations to which it cannot publish now
 }
 
+// blockerLine is, in --output json, an open transaction that delays the publication of rows.
 type blockerLine struct {
 	Type        string  `json:"type"` // always "blocker"
 	PID         int     `json:"pid"`
@@ -101,8 +106,8 @@ func emitStatus(r *cmdutil.Runtime, status store.Status) error {
 		errs = append(errs, r.EmitJSON(waitingLine{"waiting", w.Destination, w.State, w.Since.UTC(), w.Rows, w.Oldest.Seconds()}))
 	}
 	lanes := lanesByRelay(status.Standing)
-	for _, l := range status.Relays {
-		errs = append(errs, r.EmitJSON(relayLine{"relay", l.ID, l.Name, lanes[l.ID], l.Lease.Seconds(), l.SeenAt.UTC(), l.Closed}))
+	for _, relay := range status.Relays {
+		errs = append(errs, r.EmitJSON(relayLine{"relay", relay.ID, relay.Name, lanes[relay.ID], relay.Lease.Seconds(), relay.SeenAt.UTC(), relay.Closed}))
 	}
 	for _, b := range status.Blockers {
 		errs = append(errs, r.EmitJSON(blockerLine{"blocker", b.PID, b.User, b.Application, b.State, b.Age.Seconds(), b.Query}))
@@ -110,10 +115,12 @@ func emitStatus(r *cmdutil.Runtime, status store.Status) error {
 	return errors.Join(errs...)
 }
 
+// lanesByRelay counts the lanes of each relay, by its id. A lane is a partition of the outbox, which one relay at a
+// time leases and publishes.
 func lanesByRelay(s store.Standing) map[string]int {
 	lanes := map[string]int{}
-	for _, l := range s.Leases {
-		lanes[l.Relay]++
+	for _, lease := range s.Leases {
+		lanes[lease.Relay]++
 	}
 	return lanes
 }
@@ -139,7 +146,7 @@ func printStatus(r *cmdutil.Runtime, status store.Status) error {
 	}
 	printRelays(r, status)
 	for _, b := range status.Blockers {
-		if b.PID == 0 {
+		if b.PID == 0 { // a prepared transaction has no process, and Application is its name
 			fmt.Fprintf(r.Stdout, "rows wait for a transaction that %s prepared %s ago: COMMIT PREPARED or ROLLBACK PREPARED '%s'\n",
 				render.Printable(render.OrDash(b.User)), textfmt.Age(b.Age), strings.ReplaceAll(render.Printable(b.Application), "'", "''"))
 			continue
@@ -150,30 +157,30 @@ func printStatus(r *cmdutil.Runtime, status store.Status) error {
 	return nil
 }
 
-func printRelays(r *cmdutil.Runtime, s store.Status) {
+func printRelays(r *cmdutil.Runtime, status store.Status) {
 	fmt.Fprintln(r.Stdout)
-	if len(s.Relays) == 0 {
+	if len(status.Relays) == 0 {
 		fmt.Fprintln(r.Stdout, "no relay: nothing is published")
 	}
-	lanes := lanesByRelay(s.Standing)
-	for _, l := range s.Relays {
-		fmt.Fprintf(r.Stdout, "relay %s: %d of %d lanes, seen %s ago\n", render.Printable(cmp.Or(l.Name, l.ID)), lanes[l.ID], store.Lanes, render.Age(l.SeenAt, r.Now()))
+	lanes := lanesByRelay(status.Standing)
+	for _, relay := range status.Relays {
+		fmt.Fprintf(r.Stdout, "relay %s: %d of %d lanes, seen %s ago\n", render.Printable(cmp.Or(relay.Name, relay.ID)), lanes[relay.ID], store.Lanes, render.Age(relay.SeenAt, r.Now()))
 	}
 }
 
-func newOutboxList(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
-	var pick rowFlags
+func newOutboxList(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
+	var selector rowFlags
 	cmd := &cobra.Command{
 		Use:     "list",
 		Short:   "List failed rows, or those with another --state, in the order of publishing",
 		Example: "  holdfast outbox list --class unrouted\n  holdfast outbox list --state pending --destination shop",
 		Args:    cmdutil.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			filter, err := pick.filter(nil)
+			filter, err := selector.filter(nil)
 			if err != nil {
 				return err
 			}
-			return f.WithTables(cmd.Context(), r, func(s app.Store) error {
+			return db.WithTables(cmd.Context(), r, func(s app.Store) error {
 				if r.CSV() {
 					return writeRowsCSV(cmd.Context(), r, s, filter, cmdutil.GivenLimit(cmd, filter.Limit))
 				}
@@ -187,30 +194,30 @@ func newOutboxList(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
 				if len(rows) == 0 {
 					r.Notef("there is no such row")
 				}
-				if len(rows) == pick.limit {
-					r.Notef("these are the first %d only: see --limit", pick.limit)
+				if len(rows) == selector.limit {
+					r.Notef("these are the first %d only: see --limit", selector.limit)
 				}
 				return nil
 			})
 		},
 	}
-	pick.add(cmd)
+	selector.add(cmd)
 	return cmd
 }
 
-func newOutboxShow(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
+func newOutboxShow(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
 	var body bool
 	cmd := &cobra.Command{
 		Use:   "show ID",
 		Short: "Show everything about one row",
 		Args:  oneID,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return f.WithTables(cmd.Context(), r, func(s app.Store) error {
+			return db.WithTables(cmd.Context(), r, func(s app.Store) error {
 				row, err := s.Row(cmd.Context(), args[0])
 				if err != nil {
 					return err
 				}
-				row = shownRow(r, row, body)
+				row = maskedRow(r, row, body)
 				if body {
 					return r.WriteBody(row.Payload)
 				}

@@ -18,8 +18,8 @@ import (
 
 type pruneFlags struct {
 	older   time.Duration
-	batch   int
-	archive string
+	batch   int    // rows in one transaction
+	archive string // the path of a new file; empty for no archive
 }
 
 const defaultBatch = 1000
@@ -49,18 +49,18 @@ func newOutboxPrune(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
 }
 
 func (f *pruneFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.Outbox) error {
-	var keep func([]store.Row) error
+	var archiveBatch func([]store.Row) error
 	if f.archive != "" {
 		out, err := cmdutil.CreatePrivateFile(f.archive)
 		if err != nil {
 			return err
 		}
 		defer func() { _ = out.Close() }() // every batch was synced
-		keep = func(rows []store.Row) error { return writeRows(out, rows) }
+		archiveBatch = func(rows []store.Row) error { return writeRows(out, rows) }
 	}
 	total := 0
 	for {
-		n, err := s.Prune(ctx, f.older, f.batch, keep)
+		n, err := s.Prune(ctx, f.older, f.batch, archiveBatch)
 		total += n
 		if err != nil {
 			r.Notef("removed %s before this:", textfmt.Count(total, "row"))
@@ -72,7 +72,7 @@ func (f *pruneFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.Outbox
 	}
 }
 
-// writeRows returns when the rows are on disk: they are removed next.
+// writeRows appends rows to the archive. It returns only when they are on disk, because the database removes them next.
 func writeRows(out *os.File, rows []store.Row) error {
 	w := bufio.NewWriter(out)
 	lines := json.NewEncoder(w)

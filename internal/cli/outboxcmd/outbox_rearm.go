@@ -13,11 +13,16 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
+// A row of the outbox fails if the relay cannot publish it. holdfast outbox rearm makes such rows pending again.
+// holdfast outbox release skips them, so that the rows which wait behind them are published. Both list the rows, ask,
+// and then change exactly the listed ones.
+
+// rearmFlags are the flags of rearm and of release.
 type rearmFlags struct {
 	selector rowFlags
 	all      bool
 	dryRun   bool
-	state    string // of rearm's hidden --state
+	state    string // rearm's deprecated --state
 }
 
 func newOutboxRearm(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
@@ -38,7 +43,7 @@ func newOutboxRearm(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return db.WithTables(cmd.Context(), r, func(s app.Store) error { return f.run(cmd.Context(), r, s, filter) })
+			return db.WithTables(cmd.Context(), r, func(s app.Store) error { return f.rearm(cmd.Context(), r, s, filter) })
 		},
 	}
 	f.add(cmd)
@@ -68,7 +73,7 @@ func newOutboxRelease(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command
 }
 
 func newOutboxRepublish(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
-	f := store.Filter{State: store.Published}
+	filter := store.Filter{State: store.Published}
 	dryRun := false
 	cmd := &cobra.Command{
 		Use:   "republish",
@@ -81,18 +86,18 @@ func newOutboxRepublish(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Comma
 		Example: "  holdfast outbox republish --type orders.placed.v1 --since 2h\n  holdfast outbox republish --destination shop --since 2h",
 		Args:    cmdutil.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := checkRepublishFilter(f, cmd.Flags().Changed("type")); err != nil {
+			if err := checkRepublishFilter(filter, cmd.Flags().Changed("type")); err != nil {
 				return err
 			}
 			return db.WithTables(cmd.Context(), r, func(s app.Store) error {
-				rows, err := s.List(cmd.Context(), f)
+				rows, err := s.List(cmd.Context(), filter)
 				if err != nil {
 					return err
 				}
-				if len(rows) == f.Limit {
-					r.Notef("these are the first %d only, and a second run would take the same ones: raise --limit", f.Limit)
+				if len(rows) == filter.Limit {
+					r.Notef("these are the first %d only, and a second run would take the same ones: raise --limit", filter.Limit)
 				}
-				if len(rows) == 0 && f.Type != "" {
+				if len(rows) == 0 && filter.Type != "" {
 					r.Notef("no such row has this type. To select rows without a type, give --destination in place of --type")
 				}
 				rows = slices.DeleteFunc(rows, func(row store.Row) bool { return !row.Expires.IsZero() && row.Expires.Before(r.Now()) })
@@ -103,8 +108,8 @@ func newOutboxRepublish(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Comma
 					r.Notef("dry run: would publish %s again", textfmt.Count(len(rows), "row"))
 					return nil
 				}
-				r.Notef("publishing %s of the last %v again", textfmt.Count(len(rows), "row"), f.Since)
-				if err := r.Confirm(cmd.Context(), "Publish %s again, to every consumer of %s?", textfmt.Count(len(rows), "row"), describeRepublished(f)); err != nil {
+				r.Notef("publishing %s of the last %v again", textfmt.Count(len(rows), "row"), filter.Since)
+				if err := r.Confirm(cmd.Context(), "Publish %s again, to every consumer of %s?", textfmt.Count(len(rows), "row"), describeRepublished(filter)); err != nil {
 					return err
 				}
 				n, err := changeListed(cmd.Context(), rows, s.Republish)
@@ -117,15 +122,16 @@ func newOutboxRepublish(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Comma
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&f.Type, "type", "", "only rows with this event `TYPE`")
-	addDestination(cmd, &f.Destination, &f.NoDestination)
-	flags.DurationVar(&f.Since, "since", 0, "only rows written within this `AGE`, such as 90s or 2h")
-	flags.IntVar(&f.Limit, "limit", defaultChangeLimit, "at most `N` rows, the oldest first")
+	flags.StringVar(&filter.Type, "type", "", "only rows with this event `TYPE`")
+	addDestination(cmd, &filter.Destination, &filter.NoDestination)
+	flags.DurationVar(&filter.Since, "since", 0, "only rows written within this `AGE`, such as 90s or 2h")
+	flags.IntVar(&filter.Limit, "limit", defaultChangeLimit, "at most `N` rows, the oldest first")
 	flags.BoolVar(&dryRun, "dry-run", false, "list the rows and change nothing")
 	return cmd
 }
 
-// checkRepublishFilter refuses an empty --type also beside --destination: an unset variable would select every type.
+// checkRepublishFilter demands a type or a destination, and a time. It refuses an empty --type even if there is a
+// destination, because an unset shell variable would otherwise select every type.
 func checkRepublishFilter(f store.Filter, typeGiven bool) error {
 	switch {
 	case typeGiven && f.Type == "":
@@ -136,11 +142,12 @@ func checkRepublishFilter(f store.Filter, typeGiven bool) error {
 	return nil
 }
 
+// describeRepublished ends the question "Publish 3 rows again, to every consumer of".
 func describeRepublished(f store.Filter) string {
 	switch {
 	case f.Type != "":
 		return f.Type
-	case f.NoDestination:
+	case f.NoDestination: // the default exchange
 		return "the queues that their keys name"
 	}
 	return f.Destination
@@ -153,7 +160,7 @@ func (f *rearmFlags) add(cmd *cobra.Command) {
 }
 
 func (f *rearmFlags) release(ctx context.Context, r *cmdutil.Runtime, s store.Outbox, filter store.Filter) error {
-	filter.Holding = true
+	filter.Holding = true // only the rows behind which others wait
 	rows, err := s.List(ctx, filter)
 	if err != nil {
 		return err
@@ -193,7 +200,7 @@ func (f *rearmFlags) filter(ids []string) (store.Filter, error) {
 	return filter, nil
 }
 
-func (f *rearmFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.Outbox, filter store.Filter) error {
+func (f *rearmFlags) rearm(ctx context.Context, r *cmdutil.Runtime, s store.Outbox, filter store.Filter) error {
 	rows, err := s.List(ctx, filter)
 	if err != nil {
 		return err
@@ -201,10 +208,10 @@ func (f *rearmFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.Outbox
 	if len(rows) == filter.Limit {
 		r.Notef("these are the first %d only: see --limit, or run it again", filter.Limit)
 	}
-	uncertain := 0
-	for _, w := range rows {
-		if w.MaybeSent() {
-			uncertain++
+	maybeSent := 0
+	for _, row := range rows {
+		if row.MaybeSent() {
+			maybeSent++
 		}
 	}
 	if f.dryRun {
@@ -214,8 +221,8 @@ func (f *rearmFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.Outbox
 		r.Notef("dry run: would rearm at most %s", textfmt.Count(len(rows), "row"))
 		return nil
 	}
-	if uncertain > 0 {
-		r.Warnf("%d of them may have been delivered: if you rearm them, they may arrive twice", uncertain)
+	if maybeSent > 0 {
+		r.Warnf("%d of them may have been delivered: if you rearm them, they may arrive twice", maybeSent)
 	}
 	if len(rows) > 0 {
 		if err := r.Confirm(ctx, "Arm %s again?", textfmt.Count(len(rows), "row")); err != nil {
@@ -233,14 +240,14 @@ func (f *rearmFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.Outbox
 // changeBatch is how many rows one transaction changes.
 const changeBatch = 1000
 
-// changeListed changes the rows that the operator has agreed to, the oldest first. Their
-// filter would select others by now: ages move on while a person reads the question.
+// changeListed applies change to the rows that the operator has agreed to, by their ids, and returns how many it has
+// changed. The original filter would select other rows by now, because ages move on while a person reads the question.
 func changeListed(ctx context.Context, rows []store.Row, change func(context.Context, store.Filter) (int, error)) (int, error) {
 	changed := 0
-	for some := range slices.Chunk(rows, changeBatch) {
-		f := store.Filter{Limit: len(some)}
-		for i := range some {
-			f.IDs = append(f.IDs, some[i].ID)
+	for batch := range slices.Chunk(rows, changeBatch) {
+		f := store.Filter{Limit: len(batch)}
+		for i := range batch {
+			f.IDs = append(f.IDs, batch[i].ID)
 		}
 		n, err := change(ctx, f)
 		if err != nil {
@@ -251,6 +258,8 @@ func changeListed(ctx context.Context, rows []store.Row, change func(context.Con
 	return changed, nil
 }
 
+// rowsResult is the result of a change in --output json. Moved counts the rows that were changed or removed, and Left
+// the selected ones that were not.
 type rowsResult struct {
 	Type  string `json:"type"` // always "result"
 	Verb  string `json:"verb"`
@@ -258,6 +267,8 @@ type rowsResult struct {
 	Left  int    `json:"left"`
 }
 
+// movedMeanwhileSuffix mentions the n listed rows that the command did not change, because their state had changed
+// since.
 func movedMeanwhileSuffix(n int) string {
 	if n <= 0 {
 		return ""

@@ -17,7 +17,8 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// rowLine is a row as --output json shows it.
+// rowLine is a row of the outbox in --output json, and in the archive of holdfast outbox prune. [store.Row] explains
+// the fields.
 type rowLine struct {
 	Type            string            `json:"type"` // always "row"
 	ID              string            `json:"id"`
@@ -25,14 +26,14 @@ type rowLine struct {
 	Lane            int               `json:"lane"`
 	State           store.State       `json:"state"`
 	Destination     string            `json:"destination"`
-	Keys            []string          `json:"keys"`
-	Confirmed       []string          `json:"confirmed,omitempty"`
+	Keys            []string          `json:"keys"`                // the routing keys
+	Confirmed       []string          `json:"confirmed,omitempty"` // the keys under which the broker has it
 	OrderingKey     string            `json:"ordering_key,omitempty"`
-	Event           string            `json:"event,omitempty"`
+	Event           string            `json:"event,omitempty"` // the message's type
 	ContentType     string            `json:"content_type,omitempty"`
 	CorrelationID   string            `json:"correlation_id,omitempty"`
 	ReplyTo         string            `json:"reply_to,omitempty"`
-	Leave           bool              `json:"leave,omitempty"`
+	Leave           bool              `json:"leave,omitempty"` // an unknown outcome fails the row
 	Headers         map[string]string `json:"headers,omitempty"`
 	CreatedAt       time.Time         `json:"created_at"`
 	NotBefore       *time.Time        `json:"not_before,omitempty"`
@@ -42,26 +43,26 @@ type rowLine struct {
 	DueAt           *time.Time        `json:"due_at,omitempty"`
 	Relay           string            `json:"relay,omitempty"`
 	Refusals        int               `json:"refusals,omitempty"`
-	Unknowns        int               `json:"unknowns,omitempty"`
-	Holds           bool              `json:"holds,omitempty"`
-	Class           store.Class       `json:"class,omitempty"`
+	Unknowns        int               `json:"unknowns,omitempty"` // tries that may have delivered it
+	Holds           bool              `json:"holds,omitempty"`    // later rows of its ordering key wait for it
+	Class           store.Class       `json:"class,omitempty"`    // of the last failure
 	Error           string            `json:"error,omitempty"`
 	ErrorAt         *time.Time        `json:"error_at,omitempty"`
 	Payload         []byte            `json:"payload,omitempty"`
 	PayloadText     string            `json:"payload_text,omitempty"`
 }
 
-func newRowLine(w store.Row) rowLine {
+func newRowLine(row store.Row) rowLine {
 	line := rowLine{
-		Type: "row", ID: w.ID, Seq: w.Seq, Lane: w.Lane, State: w.State, Destination: w.Destination, Keys: w.Keys,
-		Confirmed: confirmedKeys(w), OrderingKey: w.OrderingKey, Event: w.Type, ContentType: w.ContentType, Headers: w.Headers,
-		CorrelationID: w.CorrelationID, ReplyTo: w.ReplyTo, Leave: w.Leave, ExpiresAt: optionalTime(w.Expires),
-		CreatedAt: w.CreatedAt.UTC(), NotBefore: optionalTime(w.NotBefore), PublishingSince: optionalTime(w.PublishingSince),
-		PublishedAt: optionalTime(w.PublishedAt), DueAt: optionalTime(w.DueAt), Relay: w.Relay, Refusals: w.Refusals, Unknowns: w.Unknowns, Holds: w.Holds,
-		Class: w.Class, Error: w.Error, ErrorAt: optionalTime(w.ErrorAt), Payload: w.Payload,
+		Type: "row", ID: row.ID, Seq: row.Seq, Lane: row.Lane, State: row.State, Destination: row.Destination, Keys: row.Keys,
+		Confirmed: confirmedKeys(row), OrderingKey: row.OrderingKey, Event: row.Type, ContentType: row.ContentType, Headers: row.Headers,
+		CorrelationID: row.CorrelationID, ReplyTo: row.ReplyTo, Leave: row.Leave, ExpiresAt: optionalTime(row.Expires),
+		CreatedAt: row.CreatedAt.UTC(), NotBefore: optionalTime(row.NotBefore), PublishingSince: optionalTime(row.PublishingSince),
+		PublishedAt: optionalTime(row.PublishedAt), DueAt: optionalTime(row.DueAt), Relay: row.Relay, Refusals: row.Refusals, Unknowns: row.Unknowns, Holds: row.Holds,
+		Class: row.Class, Error: row.Error, ErrorAt: optionalTime(row.ErrorAt), Payload: row.Payload,
 	}
-	if utf8.Valid(w.Payload) {
-		line.PayloadText = string(w.Payload)
+	if utf8.Valid(row.Payload) {
+		line.PayloadText = string(row.Payload)
 	}
 	return line
 }
@@ -74,12 +75,13 @@ func optionalTime(t time.Time) *time.Time {
 	return &t
 }
 
-// confirmedKeys returns the keys that the broker has confirmed for a partly published row.
-func confirmedKeys(w store.Row) []string {
+// confirmedKeys returns the routing keys under which the broker has confirmed a row. Row.Confirmed has one bit for each
+// of Row.Keys.
+func confirmedKeys(row store.Row) []string {
 	var keys []string
-	for mask := w.Confirmed; mask != 0; mask &= mask - 1 {
-		if i := bits.TrailingZeros32(mask); i < len(w.Keys) {
-			keys = append(keys, w.Keys[i])
+	for mask := row.Confirmed; mask != 0; mask &= mask - 1 { // each round clears the lowest set bit
+		if i := bits.TrailingZeros32(mask); i < len(row.Keys) {
+			keys = append(keys, row.Keys[i])
 		}
 	}
 	return keys
@@ -88,15 +90,15 @@ func confirmedKeys(w store.Row) []string {
 // showRows prints rows as a table or as JSON.
 func showRows(r *cmdutil.Runtime, rows []store.Row) error {
 	t := render.Table{Headers: []string{"ID", "STATE", "DESTINATION", "KEY", "AGE", "CLASS", "ERROR"}, Shrinkable: []int{2, 3}}
-	for _, w := range rows {
+	for _, row := range rows {
 		if r.JSON() {
-			if err := r.EmitJSON(newRowLine(shownRow(r, w, false))); err != nil {
+			if err := r.EmitJSON(newRowLine(maskedRow(r, row, false))); err != nil {
 				return err
 			}
 			continue
 		}
-		t.AddRow(render.Printable(w.ID), render.Printable(string(w.State)), render.Printable(render.OrDash(w.Destination)), render.Printable(strings.Join(w.Keys, " ")),
-			render.Age(w.CreatedAt, r.Now()), render.Printable(render.OrDash(string(w.Class))), render.FirstLine(w.Error))
+		t.AddRow(render.Printable(row.ID), render.Printable(string(row.State)), render.Printable(render.OrDash(row.Destination)), render.Printable(strings.Join(row.Keys, " ")),
+			render.Age(row.CreatedAt, r.Now()), render.Printable(render.OrDash(string(row.Class))), render.FirstLine(row.Error))
 	}
 	if len(t.Rows) == 0 {
 		return nil
@@ -104,52 +106,52 @@ func showRows(r *cmdutil.Runtime, rows []store.Row) error {
 	return r.PrintTable(&t)
 }
 
-// showRow prints everything of one row.
-func showRow(r *cmdutil.Runtime, w store.Row) error {
+// showRow prints all fields of one row.
+func showRow(r *cmdutil.Runtime, row store.Row) error {
 	if r.JSON() {
-		return r.EmitJSON(newRowLine(w))
+		return r.EmitJSON(newRowLine(row))
 	}
-	v := render.Details{W: r.Stdout}
-	fmt.Fprintln(v.W, r.Heading(render.Printable(fmt.Sprintf("%s %s", w.ID, w.State))))
-	v.Field("destination", cmp.Or(w.Destination, "(the broker's default)"))
-	v.Field("keys", strings.Join(w.Keys, ", "))
-	v.Field("confirmed", strings.Join(confirmedKeys(w), ", "))
-	v.Field("ordering key", w.OrderingKey)
-	v.Field("event", w.Type)
-	v.Field("correlation", w.CorrelationID)
-	v.Field("reply to", w.ReplyTo)
-	if w.Leave {
-		v.Field("if unknown", "it is left for a person")
+	out := render.Details{W: r.Stdout}
+	fmt.Fprintln(out.W, r.Heading(render.Printable(fmt.Sprintf("%s %s", row.ID, row.State))))
+	out.Field("destination", cmp.Or(row.Destination, "(the broker's default)"))
+	out.Field("keys", strings.Join(row.Keys, ", "))
+	out.Field("confirmed", strings.Join(confirmedKeys(row), ", "))
+	out.Field("ordering key", row.OrderingKey)
+	out.Field("event", row.Type)
+	out.Field("correlation", row.CorrelationID)
+	out.Field("reply to", row.ReplyTo)
+	if row.Leave {
+		out.Field("if unknown", "it is left for a person")
 	}
-	v.Time("written", w.CreatedAt, r.Now())
-	v.Time("not before", w.NotBefore, r.Now())
-	if !w.Expires.IsZero() {
-		v.Field("expires", render.Timestamp(w.Expires))
+	out.Time("written", row.CreatedAt, r.Now())
+	out.Time("not before", row.NotBefore, r.Now())
+	if !row.Expires.IsZero() {
+		out.Field("expires", render.Timestamp(row.Expires))
 	}
-	v.Time("claimed", w.PublishingSince, r.Now())
-	v.Time("published", w.PublishedAt, r.Now())
-	v.Time("waits until", w.DueAt, r.Now())
-	if w.Holds {
-		v.Field("holds", "the rows of its ordering key wait behind it")
+	out.Time("claimed", row.PublishingSince, r.Now())
+	out.Time("published", row.PublishedAt, r.Now())
+	out.Time("waits until", row.DueAt, r.Now())
+	if row.Holds {
+		out.Field("holds", "the rows of its ordering key wait behind it")
 	}
-	v.Field("relay", w.Relay)
-	v.Field("position", fmt.Sprintf("lane %d, number %d", w.Lane, w.Seq))
-	if w.Refusals > 0 {
-		v.Field("refused", textfmt.Count(w.Refusals, "time"))
+	out.Field("relay", row.Relay)
+	out.Field("position", fmt.Sprintf("lane %d, number %d", row.Lane, row.Seq))
+	if row.Refusals > 0 {
+		out.Field("refused", textfmt.Count(row.Refusals, "time"))
 	}
-	if w.Unknowns > 0 {
-		v.Field("unknown", textfmt.Count(w.Unknowns, "time")+": each may have been delivered")
+	if row.Unknowns > 0 {
+		out.Field("unknown", textfmt.Count(row.Unknowns, "time")+": each may have been delivered")
 	}
-	v.Field("failure", string(w.Class))
-	v.Lines("error", w.Error)
-	v.Time("failed", w.ErrorAt, r.Now())
-	if len(w.Headers) > 0 {
-		fmt.Fprintln(v.W, "  headers")
-		for _, name := range slices.Sorted(maps.Keys(w.Headers)) {
-			fmt.Fprintf(v.W, "    %s: %s\n", render.Printable(name), render.Printable(w.Headers[name]))
+	out.Field("failure", string(row.Class))
+	out.Lines("error", row.Error)
+	out.Time("failed", row.ErrorAt, r.Now())
+	if len(row.Headers) > 0 {
+		fmt.Fprintln(out.W, "  headers")
+		for _, name := range slices.Sorted(maps.Keys(row.Headers)) {
+			fmt.Fprintf(out.W, "    %s: %s\n", render.Printable(name), render.Printable(row.Headers[name]))
 		}
 	}
-	v.Field("payload", strings.TrimSuffix(strconv.Itoa(len(w.Payload))+" bytes, "+w.ContentType, ", "))
-	fmt.Fprint(v.W, render.PrintableBody(w.Payload, "    "))
+	out.Field("payload", strings.TrimSuffix(strconv.Itoa(len(row.Payload))+" bytes, "+row.ContentType, ", "))
+	fmt.Fprint(out.W, render.PrintableBody(row.Payload, "    "))
 	return nil
 }

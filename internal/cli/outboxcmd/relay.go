@@ -21,12 +21,13 @@ type relayFlags struct {
 	relay      outbox.RelayConfig
 	routes     app.RelayRoutes
 	healthAddr string
-	untilIdle  time.Duration
+	untilIdle  time.Duration // stop after this long without work; 0 runs until a signal
 	log        daemon.LogFlags
 	deprecated deprecatedRelayFlags
 }
 
-// NewRelay returns the command holdfast relay.
+// NewRelay returns the command holdfast relay, which publishes the messages that services have written to their outbox
+// table.
 func NewRelay(r *cmdutil.Runtime) *cobra.Command {
 	var f relayFlags
 	cmd := &cobra.Command{
@@ -45,19 +46,19 @@ func NewRelay(r *cmdutil.Runtime) *cobra.Command {
 		RunE:    func(cmd *cobra.Command, _ []string) error { return f.run(cmd.Context(), r) },
 	}
 	f.store.Add(cmd)
-	flags, c := cmd.Flags(), &f.relay
+	flags, config := cmd.Flags(), &f.relay
 	flags.StringArrayVar(&f.routes.Strict, "strict", nil, "a failed row for this `DESTINATION` stops the rows with the same ordering key (repeatable); '' is the default exchange")
 	flags.StringArrayVar(&f.routes.Optional, "optional", nil, "the events of this `EXCHANGE` may have no subscriber: a row that no queue takes counts as published (repeatable)")
 	flags.BoolVar(&f.routes.Declare, "declare", false, "create the exchanges that rows name, if they are missing")
-	flags.IntVar(&c.Default.InFlight, "in-flight", 1, "rows of one ordering key to publish at once; more than 1 is faster, but the order is lost if the broker refuses a row")
-	flags.IntVar(&c.Default.Refusals, "refusals", outbox.DefaultRouteRefusals, "how often the broker may refuse a row, or find no queue for it, before it fails")
-	flags.DurationVar(&c.Lease, "lease", outbox.DefaultRelayLease, "how long before other relays take over the rows of a dead one")
-	flags.IntVar(&c.Batch, "batch", outbox.DefaultRelayBatch, "rows to claim at once")
-	flags.IntVar(&c.Parallel, "parallel", outbox.DefaultRelayParallel, "batches of one destination to publish at once")
-	flags.DurationVar(&c.Poll, "poll", outbox.DefaultRelayPoll, "how often to poll for new rows")
-	flags.DurationVar(&c.Grace, "grace", outbox.DefaultRelayGrace, "how long rows in flight may take after a signal to stop")
-	flags.DurationVar(&c.Keep, "keep", outbox.DefaultRelayKeep, "how long published rows stay; -1s keeps them until you run 'outbox prune'")
-	flags.StringVar(&c.Name, "name", "", "name of this relay in 'outbox status'; default host and process id")
+	flags.IntVar(&config.Default.InFlight, "in-flight", 1, "rows of one ordering key to publish at once; more than 1 is faster, but the order is lost if the broker refuses a row")
+	flags.IntVar(&config.Default.Refusals, "refusals", outbox.DefaultRouteRefusals, "how often the broker may refuse a row, or find no queue for it, before it fails")
+	flags.DurationVar(&config.Lease, "lease", outbox.DefaultRelayLease, "how long before other relays take over the rows of a dead one")
+	flags.IntVar(&config.Batch, "batch", outbox.DefaultRelayBatch, "rows to claim at once")
+	flags.IntVar(&config.Parallel, "parallel", outbox.DefaultRelayParallel, "batches of one destination to publish at once")
+	flags.DurationVar(&config.Poll, "poll", outbox.DefaultRelayPoll, "how often to poll for new rows")
+	flags.DurationVar(&config.Grace, "grace", outbox.DefaultRelayGrace, "how long rows in flight may take after a signal to stop")
+	flags.DurationVar(&config.Keep, "keep", outbox.DefaultRelayKeep, "how long published rows stay; -1s keeps them until you run 'outbox prune'")
+	flags.StringVar(&config.Name, "name", "", "name of this relay in 'outbox status'; default host and process id")
 	flags.StringVar(&f.healthAddr, "listen", "", "serve /health, /health/ready, /health/live, /status and /metrics on this `ADDRESS`, such as 127.0.0.1:9001")
 	flags.DurationVar(&f.untilIdle, "until-idle", 0, "stop after this time without anything to publish")
 	f.log.Add(cmd)
@@ -74,14 +75,14 @@ func (f *relayFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 	f.routes.ApplyTo(&f.relay)
 	return f.store.WithStore(ctx, r, func(s app.Store) error {
 		return r.WithBrokerCreated(ctx, false, func(b app.Broker) error {
-			m, err := daemon.NewMetrics(r.Version)
+			metrics, err := daemon.NewMetrics(r.Version)
 			if err != nil {
 				return err
 			}
-			defer m.Shutdown()
+			defer metrics.Shutdown()
 			f.relay.Outbox = s
 			f.relay.Broker = b
-			scan, err := f.deprecated.apply(&f.relay)
+			runReaper, err := f.deprecated.apply(&f.relay)
 			if err != nil {
 				return cmdutil.AsUsage(err)
 			}
@@ -89,15 +90,15 @@ func (f *relayFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 			if err != nil {
 				return cmdutil.AsUsage(err)
 			}
-			m.WatchRelay(relay)
-			m.WatchTables(s)
-			health, err := daemon.StartHealth(f.healthAddr, m.Mount(relayHandler(relay)), logger)
+			metrics.WatchRelay(relay)
+			metrics.WatchTables(s)
+			health, err := daemon.StartHealth(f.healthAddr, metrics.Mount(relayHandler(relay)), logger)
 			if err != nil {
 				return cmdutil.AsUsage(err)
 			}
 			defer health.Stop()
-			err = f.publish(ctx, relay, scan)
-			if err == nil && ctx.Err() == nil { // it was idle
+			err = f.publish(ctx, relay, runReaper)
+			if err == nil && ctx.Err() == nil { // --until-idle has stopped it
 				warnPending(ctx, r, s)
 			}
 			if printErr := printRelayCounters(r, relay.Status()); err == nil {
@@ -108,16 +109,16 @@ func (f *relayFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 	})
 }
 
-// publish runs until ctx ends, the relay cannot work, or nothing is to be done
-// any more.
-func (f *relayFlags) publish(ctx context.Context, relay *outbox.Relay, scan func(context.Context)) error {
+// publish runs the relay until ctx ends, the relay cannot work, or it has been idle for --until-idle. runReaper runs
+// alongside it, and does nothing without the deprecated --scan or --warn-after.
+func (f *relayFlags) publish(ctx context.Context, relay *outbox.Relay, runReaper func(context.Context)) error {
 	ctx, stop := context.WithCancel(ctx)
-	var beside sync.WaitGroup
-	defer beside.Wait()
+	var background sync.WaitGroup
+	defer background.Wait()
 	defer stop()
-	beside.Go(func() { scan(ctx) })
+	background.Go(func() { runReaper(ctx) })
 	if f.untilIdle > 0 {
-		beside.Go(func() {
+		background.Go(func() {
 			waitIdle(ctx, relay, f.untilIdle)
 			stop()
 		})
@@ -125,7 +126,8 @@ func (f *relayFlags) publish(ctx context.Context, relay *outbox.Relay, scan func
 	return relay.Run(ctx)
 }
 
-// warnPending says how many rows are left. A relay is also idle while rows wait for an exchange, a queue or their time.
+// warnPending says how many rows are left after --until-idle. A relay also counts as idle while rows wait for a missing
+// exchange or queue, or are not due yet.
 func warnPending(ctx context.Context, r *cmdutil.Runtime, s store.Outbox) {
 	status, err := s.Status(ctx)
 	if err != nil { // counting needs more grants than publishing
@@ -143,10 +145,11 @@ func warnPending(ctx context.Context, r *cmdutil.Runtime, s store.Outbox) {
 	}
 }
 
-// waitIdle returns when the relay was idle for d, or ctx has ended. Claims that find nothing are no work: on MySQL, each poll
-// leads to one while rows wait behind a failed row.
-func waitIdle(ctx context.Context, relay *outbox.Relay, d time.Duration) {
-	ticks := time.NewTicker(17 * time.Millisecond) // out of step with the polls
+// waitIdle returns when the relay has been idle for idleFor, or ctx has ended. A claim (the query that takes rows to
+// publish) that finds nothing does not count as work: on MySQL, each poll leads to one while rows wait behind a failed
+// row.
+func waitIdle(ctx context.Context, relay *outbox.Relay, idleFor time.Duration) {
+	ticks := time.NewTicker(17 * time.Millisecond) // an odd period, to stay out of step with the relay's polls
 	defer ticks.Stop()
 	var idleSince time.Time
 	claimed := relay.Status().Books.Claimed
@@ -157,27 +160,28 @@ func waitIdle(ctx context.Context, relay *outbox.Relay, d time.Duration) {
 		case <-ticks.C:
 		}
 		switch s := relay.Status(); {
-		case s.Books.Claimed != claimed, s.State.Symptom() != "":
+		case s.Books.Claimed != claimed, s.State.Symptom() != "": // it has taken rows, or cannot work
 			claimed = s.Books.Claimed
 			idleSince = time.Time{}
-		case s.State != outbox.RelayIdle:
+		case s.State != outbox.RelayIdle: // a claim is under way, and may find nothing: leave the clock as it is
 		case idleSince.IsZero():
 			idleSince = time.Now()
-		case time.Since(idleSince) >= d:
+		case time.Since(idleSince) >= idleFor:
 			return
 		}
 	}
 }
 
+// printRelayCounters prints what the relay has done since its start. [outbox.RelayBooks] explains the counters.
 func printRelayCounters(r *cmdutil.Runtime, s outbox.RelayStatus) error {
 	if r.JSON() {
 		return r.EmitJSON(newRelayHealth(s))
 	}
-	b := s.Books
-	if b.Unrouted > 0 {
-		r.Notef("no queue took %s for an optional exchange", textfmt.Amount(b.Unrouted, "message"))
+	counters := s.Books
+	if counters.Unrouted > 0 {
+		r.Notef("no queue took %s for an optional exchange", textfmt.Amount(counters.Unrouted, "message"))
 	}
 	_, err := fmt.Fprintf(r.Stdout, "claimed %d: published %d, failed %d, given back %d, fenced %d, in flight %d; repeated %d\n",
-		b.Claimed, b.Published, b.Failed, b.Returned, b.Fenced, b.InFlight, b.Repeats)
+		counters.Claimed, counters.Published, counters.Failed, counters.Returned, counters.Fenced, counters.InFlight, counters.Repeats)
 	return err
 }

@@ -11,28 +11,28 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// relayHealth is a relay's status as JSON.
+// relayHealth is the status of an outbox's relay as JSON, for its HTTP endpoints and for the end of the command.
 type relayHealth struct {
 	Ready        bool                `json:"ready"`
 	State        outbox.RelayState   `json:"state"`
 	Error        string              `json:"error,omitempty"`
 	Name         string              `json:"name"`
-	Lanes        int                 `json:"lanes"`
-	Relays       int                 `json:"relays"`
+	Lanes        int                 `json:"lanes"`  // the partitions of the outbox that it has leased
+	Relays       int                 `json:"relays"` // how many work on this outbox
 	Destinations []destinationHealth `json:"destinations"`
-	Books        outbox.RelayBooks   `json:"books"`
+	Books        outbox.RelayBooks   `json:"books"` // its counters
 }
 
 type destinationHealth struct {
 	Destination string     `json:"destination"`
 	State       string     `json:"state"`
 	Since       *time.Time `json:"since,omitempty"`
-	Waiting     int        `json:"waiting"` // rows, where it takes none or not all
+	Waiting     int        `json:"waiting"` // the rows that wait, if the destination refuses all or some
 	Error       string     `json:"error,omitempty"`
 }
 
-// newDestinationHealth takes the state from the waiting rows if it affects only some of them, as when
-// no queue is bound.
+// newDestinationHealth describes an exchange, topic or stream. One that refuses only some rows, as when no queue is
+// bound for their key, still takes the others. It then gets the state of the waiting rows, which says why they wait.
 func newDestinationHealth(d outbox.DestinationStatus) destinationHealth {
 	h := destinationHealth{d.Destination, string(d.State), optionalTime(d.Since), d.Waiting.Rows, errorText(d.Err)}
 	if store.Class(d.Waiting.State).OfSome() {

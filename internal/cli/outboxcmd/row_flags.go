@@ -11,21 +11,22 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// defaultChangeLimit is the default --limit of a command that changes rows. They are listed first,
-// without their payloads.
+// defaultChangeLimit is the default --limit of outbox republish and setaside replay. It can be high, because they list
+// the rows without their payloads.
 const defaultChangeLimit = 100_000
 
-// rowFlags pick rows of an outbox.
+// rowFlags select rows of an outbox.
 type rowFlags struct {
 	state           string
 	destination     string
-	defaultExchange bool // the destination was given, and is empty
-	class           string
+	defaultExchange bool   // --destination '' was given
+	class           string // of a row's last failure
 	eventType       string
 	older           time.Duration
 	limit           int
 }
 
+// add registers --state and the other filters.
 func (f *rowFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.state, "state", string(store.Failed), "only rows in this `STATE`: "+textfmt.Or(rowStates))
 	f.addFilters(cmd)
@@ -40,10 +41,11 @@ func (f *rowFlags) addFilters(cmd *cobra.Command) {
 	flags.IntVar(&f.limit, "limit", cmdutil.DefaultListLimit, "at most `N` rows")
 }
 
-// addDestination tells an empty name from none: it is the name of the default exchange.
-func addDestination(cmd *cobra.Command, name *string, empty *bool) {
+// addDestination registers --destination. An empty name is that of the default exchange, so isDefaultExchange tells it
+// from a flag that was not given.
+func addDestination(cmd *cobra.Command, name *string, isDefaultExchange *bool) {
 	cmd.Flags().Func("destination", "only rows for the exchange, topic or stream with this `NAME`; '' is the default exchange", func(s string) error {
-		*name, *empty = s, s == ""
+		*name, *isDefaultExchange = s, s == ""
 		return nil
 	})
 }

@@ -24,29 +24,32 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// NewSetAside returns the command holdfast setaside.
+// NewSetAside returns the command holdfast setaside. A consumer sets a valid message aside if it cannot apply it yet,
+// as when it arrives too early. It stores the message in a table of its database and acknowledges it, so that row is
+// the only copy.
 func NewSetAside(r *cmdutil.Runtime) *cobra.Command {
-	var f cmdutil.StoreFlags
+	var db cmdutil.StoreFlags
 	cmd := &cobra.Command{
 		Use:   "setaside",
 		Short: "Show valid messages that could not be applied yet, and return them to their queue",
 		Args:  cmdutil.NoArgs,
-		RunE:  func(cmd *cobra.Command, _ []string) error { return printAsideReasons(cmd.Context(), r, &f) },
+		RunE:  func(cmd *cobra.Command, _ []string) error { return printAsideReasons(cmd.Context(), r, &db) },
 	}
-	f.Add(cmd)
-	cmd.AddCommand(newAsideReasons(r, &f), newAsideList(r, &f), newAsideShow(r, &f), newAsideReplay(r, &f), newAsideDrop(r, &f), newAsideRedrive(r, &f))
+	db.Add(cmd)
+	cmd.AddCommand(newAsideReasons(r, &db), newAsideList(r, &db), newAsideShow(r, &db), newAsideReplay(r, &db), newAsideDrop(r, &db), newAsideRedrive(r, &db))
 	return cmd
 }
 
-func newAsideReasons(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
+func newAsideReasons(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "reasons",
 		Short: "Count the messages set aside by consumer, reason and type (the default)",
 		Args:  cmdutil.NoArgs,
-		RunE:  func(cmd *cobra.Command, _ []string) error { return printAsideReasons(cmd.Context(), r, f) },
+		RunE:  func(cmd *cobra.Command, _ []string) error { return printAsideReasons(cmd.Context(), r, db) },
 	}
 }
 
+// asideGroupLine counts, in --output json, the messages that one consumer has set aside with one reason and type.
 type asideGroupLine struct {
 	Type          string  `json:"type"` // always "group"
 	Consumer      string  `json:"consumer"`
@@ -57,8 +60,8 @@ type asideGroupLine struct {
 	NewestSeconds float64 `json:"newest_seconds"`
 }
 
-func printAsideReasons(ctx context.Context, r *cmdutil.Runtime, f *cmdutil.StoreFlags) error {
-	return f.WithTables(ctx, r, func(s app.Store) error {
+func printAsideReasons(ctx context.Context, r *cmdutil.Runtime, db *cmdutil.StoreFlags) error {
+	return db.WithTables(ctx, r, func(s app.Store) error {
 		if r.CSV() {
 			return writeReasonsCSV(ctx, r, s)
 		}
@@ -87,11 +90,12 @@ func printAsideReasons(ctx context.Context, r *cmdutil.Runtime, f *cmdutil.Store
 	})
 }
 
-// asideFlags pick messages that were set aside.
+// asideFlags select messages that were set aside.
 type asideFlags struct {
 	store.AsideFilter
 }
 
+// add registers the flags. limit is the default of --limit.
 func (f *asideFlags) add(cmd *cobra.Command, limit int) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.Consumer, "consumer", "", "only messages that this consumer set aside")
@@ -163,18 +167,18 @@ func newAsideLine(a store.Aside) asideLine {
 	return line
 }
 
-func newAsideList(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
-	var pick asideFlags
+func newAsideList(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
+	var selector asideFlags
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List the messages set aside, oldest first",
 		Args:  cmdutil.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			filter, err := pick.filter(nil)
+			filter, err := selector.filter(nil)
 			if err != nil {
 				return err
 			}
-			return f.WithTables(cmd.Context(), r, func(s app.Store) error {
+			return db.WithTables(cmd.Context(), r, func(s app.Store) error {
 				if r.CSV() {
 					return writeAsidesCSV(cmd.Context(), r, s, filter, cmdutil.GivenLimit(cmd, filter.Limit))
 				}
@@ -189,14 +193,14 @@ func newAsideList(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
 			})
 		},
 	}
-	pick.add(cmd, cmdutil.DefaultListLimit)
+	selector.add(cmd, cmdutil.DefaultListLimit)
 	return cmd
 }
 
 func showAsides(r *cmdutil.Runtime, rows []store.Aside) error {
 	t := render.Table{Headers: []string{"ID", "CONSUMER", "REASON", "AGE", "TYPE", "MESSAGE", "NOTE"}, Shrinkable: []int{1, 4, 5}}
 	for _, a := range rows {
-		a = shownAside(r, a, false)
+		a = maskedAside(r, a, false)
 		if r.JSON() {
 			if err := r.EmitJSON(newAsideLine(a)); err != nil {
 				return err
@@ -211,19 +215,19 @@ func showAsides(r *cmdutil.Runtime, rows []store.Aside) error {
 	return r.PrintTable(&t)
 }
 
-func newAsideShow(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
+func newAsideShow(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
 	var body bool
 	cmd := &cobra.Command{
 		Use:   "show ID",
 		Short: "Show everything about one message",
 		Args:  oneID,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return f.WithTables(cmd.Context(), r, func(s app.Store) error {
+			return db.WithTables(cmd.Context(), r, func(s app.Store) error {
 				a, err := s.Aside(cmd.Context(), args[0])
 				if err != nil {
 					return err
 				}
-				a = shownAside(r, a, body)
+				a = maskedAside(r, a, body)
 				switch {
 				case body:
 					return r.WriteBody(a.Payload)
@@ -239,32 +243,34 @@ func newAsideShow(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
 }
 
 func showAside(r *cmdutil.Runtime, a store.Aside) error {
-	v := render.Details{W: r.Stdout}
-	fmt.Fprintln(v.W, r.Heading(render.Printable(fmt.Sprintf("%s %s", a.ID, a.Reason))))
-	v.Field("consumer", a.Consumer)
-	v.Field("queue", a.Queue)
-	v.Lines("note", a.Note)
-	v.Time("set aside", a.At, r.Now())
-	v.Time("replayed", a.ReplayedAt, r.Now())
-	v.Field("origin", fmt.Sprintf("exchange %q key %q", a.Exchange, a.Key))
-	v.Field("message id", a.MessageID)
-	v.Field("correlation", a.CorrelationID)
-	v.Field("type", a.Type)
+	out := render.Details{W: r.Stdout}
+	fmt.Fprintln(out.W, r.Heading(render.Printable(fmt.Sprintf("%s %s", a.ID, a.Reason))))
+	out.Field("consumer", a.Consumer)
+	out.Field("queue", a.Queue)
+	out.Lines("note", a.Note)
+	out.Time("set aside", a.At, r.Now())
+	out.Time("replayed", a.ReplayedAt, r.Now())
+	out.Field("origin", fmt.Sprintf("exchange %q key %q", a.Exchange, a.Key))
+	out.Field("message id", a.MessageID)
+	out.Field("correlation", a.CorrelationID)
+	out.Field("type", a.Type)
 	headers, err := typed.Unmarshal(a.Headers)
 	if err != nil {
-		v.Field("headers", err.Error())
+		out.Field("headers", err.Error())
 	}
 	if len(headers) > 0 {
-		fmt.Fprintln(v.W, "  headers")
+		fmt.Fprintln(out.W, "  headers")
 		for _, name := range slices.Sorted(maps.Keys(headers)) {
-			fmt.Fprintf(v.W, "    %s: %s\n", render.Printable(name), render.Printable(triage.Text(headers[name])))
+			fmt.Fprintf(out.W, "    %s: %s\n", render.Printable(name), render.Printable(triage.Text(headers[name])))
 		}
 	}
-	v.Field("payload", cmp.Or(a.ContentType, "of no declared type")+", "+textfmt.Count(len(a.Payload), "byte"))
-	fmt.Fprint(v.W, render.PrintableBody(a.Payload, "    "))
+	out.Field("payload", cmp.Or(a.ContentType, "of no declared type")+", "+textfmt.Count(len(a.Payload), "byte"))
+	fmt.Fprint(out.W, render.PrintableBody(a.Payload, "    "))
 	return nil
 }
 
+// asideReplayFlags are the flags of holdfast setaside replay. A consumer sets a message aside, in a table of its
+// database, if it cannot apply it yet. A replay publishes a copy to the message's queue, and then removes the row.
 type asideReplayFlags struct {
 	selector    asideFlags
 	management  cmdutil.ManagementFlags
@@ -273,6 +279,7 @@ type asideReplayFlags struct {
 	all         bool
 	dryRun      bool
 
+	// These two differ for the deprecated setaside redrive, which shares the rest.
 	verb   string // in the JSON result
 	replay func(context.Context, store.SetAsides, moves.Publisher, []store.Aside, triage.AsideOptions) (string, triage.AsideOutcome, error)
 }
@@ -340,30 +347,36 @@ func (f *asideReplayFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.
 		if err := f.confirm(ctx, r, checker, rows); err != nil {
 			return err
 		}
-		p := r.NewProgress("gave back", len(rows))
+		progress := r.NewProgress("gave back", len(rows))
 		id, done, err := f.replay(ctx, s, checker.Publisher(b), rows, triage.AsideOptions{
 			Queue: f.toQueue,
-			Moved: func(done triage.AsideOutcome) { p.Draw(func(now time.Time) string { return p.Text(done.Moved, now) }) },
+			Moved: func(done triage.AsideOutcome) {
+				progress.Draw(func(now time.Time) string { return progress.Text(done.Moved, now) })
+			},
 			Failed: func(id string, err error) {
-				p.Clear()
+				progress.Clear()
 				r.Warnf("%s stays: %s", id, cmdutil.WordRefusals(err.Error()))
 			},
 		})
-		p.Clear()
-		printed := r.PrintResult(asideResult{"result", f.verb, id, done},
+		progress.Clear()
+		resultErr := r.PrintResult(asideResult{"result", f.verb, id, done},
 			fmt.Sprintf("gave back %d of %s; replay id %s", done.Moved, textfmt.Count(done.Total, "message"), id), done.Gone+done.Failed, len(filter.IDs)-done.Total)
 		if err != nil {
 			return err
 		}
-		return printed
+		return resultErr
 	})
 }
 
+// newChecker returns the checker that tests the target queues and each message for risks, such as a full queue.
 func (f *asideReplayFlags) newChecker(r *cmdutil.Runtime, b app.Broker) (*moves.Checker, error) {
+	// Ours says that the target's service uses Holdfast. That is known of the queue whose consumer set the message aside.
 	config := moves.Config{Move: queues.Move{Kind: queues.Replay, Ours: f.toQueue == ""}, Redirected: f.toQueue != "", DryRun: f.dryRun}
 	return r.NewCopyChecker(b, &f.management, config, f.acceptRisks)
 }
 
+// runDry lists the messages. With a broker, it also runs the replay through a checker that publishes and removes
+// nothing.
 func (f *asideReplayFlags) runDry(ctx context.Context, r *cmdutil.Runtime, s store.SetAsides, rows []store.Aside) error {
 	if err := showAsides(r, rows); err != nil {
 		return err
@@ -382,19 +395,19 @@ func (f *asideReplayFlags) runDry(ctx context.Context, r *cmdutil.Runtime, s sto
 		if err != nil {
 			return err
 		}
-		stays := func(id string, err error) { r.Warnf("%s would stay: %s", id, cmdutil.WordRefusals(err.Error())) }
-		_, would, err := moves.ReplayAsides(ctx, s, checker.Publisher(b), rows, triage.AsideOptions{Queue: f.toQueue, Failed: stays})
-		if checker.TakeRefusal() != "" {
-			would.Moved = 0
+		warnStays := func(id string, err error) { r.Warnf("%s would stay: %s", id, cmdutil.WordRefusals(err.Error())) }
+		_, outcome, err := moves.ReplayAsides(ctx, s, checker.Publisher(b), rows, triage.AsideOptions{Queue: f.toQueue, Failed: warnStays})
+		if checker.TakeRefusal() != "" { // a real run would have been refused
+			outcome.Moved = 0
 		}
 		if err == nil {
-			r.Notef("dry run: would give back %s", textfmt.Count(would.Moved, "message"))
+			r.Notef("dry run: would give back %s", textfmt.Count(outcome.Moved, "message"))
 		}
 		return err
 	})
 }
 
-// confirm gets a yes where one is needed.
+// confirm checks that each target queue can take its messages, and then asks the person, unless this is a dry run.
 func (f *asideReplayFlags) confirm(ctx context.Context, r *cmdutil.Runtime, checker *moves.Checker, rows []store.Aside) error {
 	if len(rows) == 0 {
 		return nil
@@ -417,15 +430,16 @@ func (f *asideReplayFlags) confirm(ctx context.Context, r *cmdutil.Runtime, chec
 
 // printDestinations says how many messages go where, and why they were set aside.
 func (f *asideReplayFlags) printDestinations(r *cmdutil.Runtime, rows []store.Aside) {
-	ways := map[string]int{}
+	counts := map[string]int{}
 	for _, a := range rows {
-		ways[fmt.Sprintf("to %s, set aside by %s for %s", cmp.Or(f.toQueue, a.Queue), a.Consumer, a.Reason)]++
+		counts[fmt.Sprintf("to %s, set aside by %s for %s", cmp.Or(f.toQueue, a.Queue), a.Consumer, a.Reason)]++
 	}
-	for _, way := range slices.Sorted(maps.Keys(ways)) {
-		r.Notef("  %d %s", ways[way], render.Printable(way))
+	for _, description := range slices.Sorted(maps.Keys(counts)) {
+		r.Notef("  %d %s", counts[description], render.Printable(description))
 	}
 }
 
+// asideResult is the result of a replay in --output json.
 type asideResult struct {
 	Type     string `json:"type"` // always "result"
 	Verb     string `json:"verb"`
@@ -433,7 +447,7 @@ type asideResult struct {
 	triage.AsideOutcome
 }
 
-func newAsideDrop(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
+func newAsideDrop(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "drop ID…",
 		Short: "Remove messages for good; show --output json keeps a copy",
@@ -445,7 +459,7 @@ func newAsideDrop(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
 		},
 		RunE: func(cmd *cobra.Command, ids []string) error {
 			ctx := cmd.Context()
-			return f.WithTables(ctx, r, func(s app.Store) error {
+			return db.WithTables(ctx, r, func(s app.Store) error {
 				if !r.Yes && !r.StdinTerminal {
 					return cmdutil.Usagef("nothing was removed: there is no terminal to ask for confirmation, so give --yes")
 				}

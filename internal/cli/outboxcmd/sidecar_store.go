@@ -16,14 +16,15 @@ import (
 	"github.com/holdfast-mq/holdfast/service"
 )
 
-// SidecarStore is the setting store of a sidecar, which then runs the relay and the pruning beside its consumers.
+// SidecarStore is the setting "store" of the sidecar, holdfast consume. With it, the sidecar also publishes the
+// service's outbox and prunes its inbox, so that a service in Python or Node needs no second process and no hourly job.
 type SidecarStore struct {
-	relays bool
+	relays bool // whether it publishes the outbox
 	routes app.RelayRoutes
-	prune  inboxPruneFlags // it has no consumers unless the user has asked for pruning
+	prune  inboxPruneFlags // also names the database; its consumers are empty unless the user asks for pruning
 }
 
-// ReadSidecarStore reports its mistakes to v.
+// ReadSidecarStore parses the setting, and reports any mistakes to v.
 func ReadSidecarStore(v settings.Value) *SidecarStore {
 	s := &SidecarStore{relays: true}
 	db := &s.prune.db
@@ -45,64 +46,71 @@ func ReadSidecarStore(v settings.Value) *SidecarStore {
 	return s
 }
 
-// Check is for consume --check.
+// Check verifies that the database answers and has the expected tables, for holdfast consume --check.
 func (s *SidecarStore) Check(ctx context.Context, r *cmdutil.Runtime) error {
 	return s.prune.db.WithTables(ctx, r, func(app.Store) error { return nil })
 }
 
-// Sidecar is what a [SidecarStore] runs beside.
+// Sidecar has what a [SidecarStore] needs of the sidecar in which it runs.
 type Sidecar struct {
 	Broker    app.Broker
-	Queues    []string
+	Queues    []string // those that it consumes
 	Logger    *slog.Logger
 	Telemetry service.Telemetry
 
-	// Consume runs the consumers. AwaitAttached returns when each has created its parked queue, or its context ends.
+	// Consume runs the consumers. AwaitAttached returns when each consumer has created its parked queue, or the context
+	// ends.
 	Consume       func(context.Context) error
 	AwaitAttached func(context.Context)
 }
 
-// Run returns when the consumers have ended and the relay has published what they added, or if the relay can never work.
-func (s *SidecarStore) Run(ctx context.Context, r *cmdutil.Runtime, beside Sidecar) error {
+// Run runs the sidecar's consumers together with the relay and the pruning. It returns when the consumers have ended
+// and the relay has published what they added, or if the relay can never work.
+func (s *SidecarStore) Run(ctx context.Context, r *cmdutil.Runtime, sidecar Sidecar) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	consume := func(ctx context.Context) error {
 		defer stop()
-		return beside.Consume(ctx)
+		return sidecar.Consume(ctx)
 	}
 	return s.prune.db.WithStore(ctx, r, func(tables app.Store) error {
-		c := service.Config{Broker: beside.Broker, Store: tables, Telemetry: beside.Telemetry, Tasks: []func(context.Context) error{consume}}
+		config := service.Config{Broker: sidecar.Broker, Store: tables, Telemetry: sidecar.Telemetry, Tasks: []func(context.Context) error{consume}}
 		if s.relays {
-			c.Relay = &outbox.RelayConfig{Logger: beside.Logger}
-			s.routes.ApplyTo(c.Relay)
+			config.Relay = &outbox.RelayConfig{Logger: sidecar.Logger}
+			s.routes.ApplyTo(config.Relay)
 		}
-		if len(beside.Queues) > 0 { // a process without handlers cannot see what they have parked
-			c.Prune = map[string]inbox.Retention{}
+		// Pruning must keep the records of parked messages, and a process that consumes no queue cannot find those.
+		if len(sidecar.Queues) > 0 {
+			config.Prune = map[string]inbox.Retention{}
 			for _, name := range s.prune.consumers {
-				c.Prune[name] = s.retention(r, beside)
+				config.Prune[name] = s.retention(r, sidecar)
 			}
 		}
-		return service.Run(ctx, c)
+		return service.Run(ctx, config)
 	})
 }
 
-// retention makes the checks of holdfast inbox prune. It is asked about once a day, so it keeps no failure store open.
-// Only the handlers know which queue uses which name, so the parked messages of all queues count for each name.
-func (s *SidecarStore) retention(r *cmdutil.Runtime, beside Sidecar) inbox.Retention {
-	f := s.prune
-	f.queues = slices.Compact(slices.Sorted(slices.Values(slices.Concat(beside.Queues, f.queues))))
+// retention tells the pruning how to find the oldest parked message, whose inbox record a replay will need. It makes
+// the same checks as holdfast inbox prune. The pruning asks about once a day, so the failure store is opened anew each
+// time.
+//
+// Only the handlers know which queue uses which consumer name in the inbox, so the parked messages of all queues count
+// for each name.
+func (s *SidecarStore) retention(r *cmdutil.Runtime, sidecar Sidecar) inbox.Retention {
+	prune := s.prune
+	prune.queues = slices.Compact(slices.Sorted(slices.Values(slices.Concat(sidecar.Queues, prune.queues))))
 	oldestParked := func(ctx context.Context) (at time.Time, found bool, err error) {
-		beside.AwaitAttached(ctx)
-		if err := f.checkQueues(ctx, beside.Broker); err != nil {
+		sidecar.AwaitAttached(ctx)
+		if err := prune.checkQueues(ctx, sidecar.Broker); err != nil {
 			return at, false, err
 		}
-		kept, err := f.openFailureStore(ctx, r)
+		failureStore, err := prune.openFailureStore(ctx, r)
 		if err != nil {
 			return at, false, fmt.Errorf("opening the failure store: %w", err)
 		}
-		defer kept.Close()
-		at, found, err = failures.New(kept).OldestParked(beside.Broker, f.queues...)(ctx)
+		defer failureStore.Close()
+		at, found, err = failures.New(failureStore).OldestParked(sidecar.Broker, prune.queues...)(ctx)
 		return at, found, withOtherStoreAdvice(err)
 	}
-	return inbox.Retention{Keep: f.keep, OldestParked: oldestParked, Logger: beside.Logger}
+	return inbox.Retention{Keep: prune.keep, OldestParked: oldestParked, Logger: sidecar.Logger}
 }

@@ -88,8 +88,8 @@ type LineType struct {
 	Type string `json:"type"`
 }
 
-// EmitIfJSON writes v if the output is JSON. It only warns of an error, because cli.Run checks at its end whether a
-// write to stdout has failed.
+// EmitIfJSON writes v if the output is JSON. It only warns of an error, because [cmdutil.Execute] fails the command at
+// its end if a write to a file or a pipe has failed.
 func (p *printer) EmitIfJSON(v any) {
 	if !p.JSON() {
 		return
@@ -118,7 +118,7 @@ func (p *printer) PrintRows(t render.Table, shrinkable ...string) {
 			row[i] = render.Printable(row[i])
 		}
 	}
-	_ = p.PrintTable(&t) // cli.Run notices a failed write
+	_ = p.PrintTable(&t) // as in EmitIfJSON, cmdutil.Execute notices a failed write
 }
 
 // ReportAction prints the result of an action that has succeeded: verb and id in JSON, or else text.

@@ -37,7 +37,7 @@ func AndAnyOf(f failures.Filter, field string, values ...string) failures.Filter
 
 // EachSummary visits all messages that match, the newest first.
 func EachSummary(ctx context.Context, ms Messages, f failures.Filter, visit func(failures.Summary)) error {
-	for page := (failures.Paging{Size: 1000}); ; {
+	for page := (failures.Paging{Size: MaxPageSize}); ; {
 		found, err := ms.Search(ctx, f, page)
 		for _, m := range found.Items {
 			visit(m)

@@ -23,8 +23,8 @@ type Payloads interface {
 	// message. A console reveals hidden values only if why gives a reason, which it writes to the audit log.
 	Original(ctx context.Context, number int64, why string) (*broker.Stored, error)
 
-	// EditedBody returns the body that a plan will send: an edited message, or the reply to a request. masked is true if
-	// a console has left hidden values out of it.
+	// EditedBody returns the body that a plan will send: an edited message, or the reply to a request. masked is true
+	// if a console has left hidden values out of it.
 	EditedBody(ctx context.Context, p *failures.Plan) (body []byte, masked bool, err error)
 }
 

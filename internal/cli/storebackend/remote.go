@@ -15,7 +15,15 @@ import (
 
 // Remote returns a backend that calls the HTTP API of the web console, which decides what the user may see and do.
 func Remote(api *consoleapi.Client) Backend {
-	return Backend{remoteRecords{api}, remoteMessages{api}, remoteGroups{api}, remotePlans{api}, remotePayloads{api}, &Holds{api}, remoteSources{api}}
+	return Backend{
+		Records:  remoteRecords{api},
+		Messages: remoteMessages{api},
+		Groups:   remoteGroups{api},
+		Plans:    remotePlans{api},
+		Payloads: remotePayloads{api},
+		Holds:    &Holds{api},
+		Sources:  remoteSources{api},
+	}
 }
 
 // params builds the parameters of a request from alternating names and values. It leaves out zero values, and repeats
@@ -53,7 +61,8 @@ const statusTimeout = time.Minute
 func (r remoteRecords) Status(ctx context.Context) (s Snapshot, err error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	switch err = r.api.Get(ctx, "status", nil, &s); {
+	err = r.api.Get(ctx, "status", nil, &s)
+	switch {
 	case errors.Is(err, failures.ErrNotFound):
 		err = consoleapi.TooOld(r.api.URL)
 	case err == nil && s.At.IsZero():

@@ -40,14 +40,17 @@ func (gs remoteGroups) List(ctx context.Context, f failures.Filter, limit int) (
 	for from := 0; ; {
 		var page remoteGroupList
 		err := gs.api.Get(ctx, "failures", params("q", f, "from", from, "size", min(limit-from, MaxPageSize)), &page)
-		list = failures.GroupList{Groups: list.Groups, Total: max(list.Total, page.Total), Messages: page.Messages, Unchecked: page.Unchecked}
+		list.Total = max(list.Total, page.Total)
+		list.Messages = page.Messages
+		list.Unchecked = page.Unchecked
 		for _, g := range page.Failures {
 			if !seen[g.ID] {
 				list.Groups = append(list.Groups, g.Group)
 			}
 			seen[g.ID] = true
 		}
-		if err != nil || page.Next <= from || page.Next >= limit {
+		isLastPage := page.Next <= from || page.Next >= limit
+		if err != nil || isLastPage {
 			return list, err
 		}
 		from = page.Next
@@ -71,6 +74,8 @@ func groupRoute(id string) (string, error) {
 	return "failures/" + url.PathEscape(id), nil
 }
 
+// page requests the page of one group. The parameter "size" is how many of its messages the console lists, and so can
+// compare for Common. With "exact", it suggests no columns for them.
 func (gs remoteGroups) page(ctx context.Context, id string, query url.Values) (g remoteGroup, err error) {
 	route, err := groupRoute(id)
 	if err == nil {

@@ -35,17 +35,28 @@ type remoteMessageList struct {
 	Compared         map[int64]string
 }
 
+// reportUnchecked passes on how many messages the filter could not judge, if the caller collects that in ctx.
+func (l *remoteMessageList) reportUnchecked(ctx context.Context) {
+	unchecked.In(ctx).Report(unchecked.Count(l.Unchecked))
+}
+
+// The values for the last parameter of [remoteMessages.list].
+const (
+	withoutFields = false
+	withFields    = true
+)
+
 // list requests one page. With "exact", the console takes the filter as it is written, and does not guess that it is
 // the pasted text of an error. With "whole", it searches until the page is full, and does not stop after three seconds.
-// withFields also asks for Fields and Compared.
-func (ms remoteMessages) list(ctx context.Context, f failures.Filter, p failures.Paging, withFields bool) (list remoteMessageList, err error) {
-	err = ms.api.Get(ctx, "messages", params("q", f, "from", p.From, "size", p.Size, "exact", true, "whole", true, "fields", withFields), &list)
+// wantsFields also asks for Fields and Compared.
+func (ms remoteMessages) list(ctx context.Context, f failures.Filter, p failures.Paging, wantsFields bool) (list remoteMessageList, err error) {
+	err = ms.api.Get(ctx, "messages", params("q", f, "from", p.From, "size", p.Size, "exact", true, "whole", true, "fields", wantsFields), &list)
 	return list, err
 }
 
 func (ms remoteMessages) Search(ctx context.Context, f failures.Filter, p failures.Paging) (failures.Found, error) {
-	list, err := ms.list(ctx, f, p, false)
-	unchecked.In(ctx).Report(unchecked.Count(list.Unchecked))
+	list, err := ms.list(ctx, f, p, withoutFields)
+	list.reportUnchecked(ctx)
 	return failures.Found{
 		Page:   failures.Page[failures.Summary]{Items: list.Messages, Next: list.Next},
 		Unread: list.Unread, LongBodies: list.LongBodies, UnreadableBodies: list.UnreadableBodies, Unchecked: list.Unchecked,
@@ -53,8 +64,8 @@ func (ms remoteMessages) Search(ctx context.Context, f failures.Filter, p failur
 }
 
 func (ms remoteMessages) Count(ctx context.Context, f failures.Filter) (failures.Count, error) {
-	list, err := ms.list(ctx, f, failures.Paging{Size: 1}, false)
-	unchecked.In(ctx).Report(unchecked.Count(list.Unchecked))
+	list, err := ms.list(ctx, f, failures.Paging{Size: 1}, withoutFields)
+	list.reportUnchecked(ctx)
 	return list.Count, err
 }
 
@@ -77,7 +88,7 @@ func (ms remoteMessages) values(ctx context.Context, f failures.Filter, listed [
 		for _, m := range batch {
 			chosen = chosen.And("number", fmt.Sprint(m.Number))
 		}
-		list, err := ms.list(ctx, chosen, failures.Paging{Size: len(batch)}, true)
+		list, err := ms.list(ctx, chosen, failures.Paging{Size: len(batch)}, withFields)
 		if err != nil {
 			return all, err
 		}
@@ -152,9 +163,11 @@ func (ms remoteMessages) Export(ctx context.Context, w io.Writer, f failures.Fil
 	defer func() { _ = file.Close() }() // it was only read
 	for lines := json.NewDecoder(file); done.Written < len(numbers); {
 		var line json.RawMessage
-		if err := lines.Decode(&line); errors.Is(err, io.EOF) {
+		err := lines.Decode(&line)
+		if errors.Is(err, io.EOF) {
 			break
-		} else if err != nil {
+		}
+		if err != nil {
 			return done, fmt.Errorf("the export broke off after %d of %d messages: %w", done.Written, len(numbers), err)
 		}
 		var head struct{ Type string }

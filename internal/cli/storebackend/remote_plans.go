@@ -1,29 +1,19 @@
 package storebackend
 
 import (
-	"bytes"
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"net/url"
-	"reflect"
 	"slices"
-	"strconv"
-	"strings"
-	"unicode/utf8"
 
-	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/consoleapi"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/message/content"
-	"github.com/holdfast-mq/holdfast/internal/typed"
-	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// remotePlans works on plans, the bulk operations on stored messages, through the API of a console.
 type remotePlans struct{ api *consoleapi.Client }
 
 // remotePlanPage is the console's JSON for one plan, with a page of its messages. A caller that needs none of them asks
@@ -77,67 +67,6 @@ func (ps remotePlans) List(ctx context.Context, p failures.Paging) (failures.Pag
 	return failures.Page[failures.Plan]{Items: page.Plans, Next: page.Next}, err
 }
 
-// postRequest posts r as a form to route. The API has other routes for the edit of a single message, so such a request
-// goes to messages/NUMBER/editAction instead.
-func (ps remotePlans) postRequest(ctx context.Context, r failures.Request, why, route, editAction string, result any) (err error) {
-	form := params("why", why, "rate", r.Rate, "malformed", r.Malformed, "accept_origin", r.AcceptOrigin, "no_trial", r.NoTrial,
-		"to_queue", r.Queue, "retry_permitted", r.RetryPermitted, "accept_risk", r.AcceptRisks, "patience", r.Patience,
-		"leave_doubtful", r.LeaveDoubtful, "refuse_key", r.RefuseKeys, "expiration", r.Expiration)
-	if r.Edit != nil && r.Kind == failures.Replay {
-		if route, err = ps.addEdit(ctx, form, r); err != nil {
-			return err
-		}
-		route += editAction
-	} else {
-		if len(r.Filter.Parts()) == 0 { // the console refuses an empty filter
-			r.Filter = "state:waiting"
-		}
-		maps.Copy(form, params("kind", r.Kind, "q", r.Filter, "limit", r.Limit))
-		for _, line := range r.Changes {
-			form.Add("change", line)
-		}
-		if err := ps.addHeldOptions(ctx, form, r); err != nil {
-			return err
-		}
-		defer stopOnCancel(ctx, ps.api, r.Filter)
-	}
-	return ps.api.Post(ctx, route, form, result)
-}
-
-// addHeldOptions adds the options of a replay that only newer consoles know, such as whether it also takes the messages
-// in hold queues. An older console refuses an unknown parameter, so this first checks the status.
-func (ps remotePlans) addHeldOptions(ctx context.Context, form url.Values, r failures.Request) error {
-	if r.Kind != failures.Replay {
-		return nil
-	}
-	s, err := remoteRecords(ps).Status(ctx)
-	if s.ReplaysHeld {
-		form.Set("include_held", strconv.FormatBool(r.IncludeHeld))
-		form.Set("accept_wrappers", strconv.FormatBool(r.AcceptWrappers))
-	}
-	return err
-}
-
-func (ps remotePlans) DryRun(ctx context.Context, r failures.Request, _ ...failures.DryRunBroker) (would failures.DryRun, err error) {
-	err = ps.postRequest(ctx, r, "", "plans/dry-run", "dry-run", &would)
-	if errors.Is(err, failures.ErrNotFound) {
-		err = fmt.Errorf("%w\nif the console runs an older Holdfast, it has no dry run: holdfast plan new shows a preview, and sends nothing", err)
-	}
-	return would, err
-}
-
-func (ps remotePlans) New(ctx context.Context, r failures.Request, by failures.Act) (failures.Plan, error) {
-	var made remoteAction
-	if err := ps.postRequest(ctx, r, by.Why, "plans", "plan", &made); err != nil {
-		return failures.Plan{}, err
-	}
-	p, err := ps.Get(ctx, made.Plan)
-	if err != nil {
-		err = errors.Join(err, fmt.Errorf("plan %d was made, and has not been started", made.Plan))
-	}
-	return p, err
-}
-
 func (ps remotePlans) ChangeEdit(ctx context.Context, id int64, changes []string, by failures.Act) (failures.Plan, error) {
 	form := params("why", by.Why)
 	form["change"] = changes
@@ -146,53 +75,6 @@ func (ps remotePlans) ChangeEdit(ctx context.Context, id int64, changes []string
 		return failures.Plan{}, err
 	}
 	return ps.Get(ctx, made.Plan)
-}
-
-// addEdit adds the edit of one message to form, and returns the route of that message. It sends only what differs from
-// the message as the console shows it, so that the console keeps the values that it has hidden.
-func (ps remotePlans) addEdit(ctx context.Context, form url.Values, r failures.Request) (string, error) {
-	number, err := strconv.ParseInt(cmp.Or(r.Filter.Values("number")...), 10, 64)
-	if err != nil {
-		return "", err
-	}
-	m, err := OpenUnedited(ctx, remoteMessages(ps), number)
-	if err != nil {
-		return "", err
-	}
-	if m.Stored == nil {
-		return "", ErrPayloadNeedsOperator
-	}
-	original := m.Stored.Message
-	if !bytes.Equal(r.Edit.Body, original.Body) {
-		text := content.Decode(content.Edited(original, r.Edit.Body, r.Edit.Headers)).Text // the console encodes it again
-		if !utf8.Valid(text) {
-			text = r.Edit.Body
-		}
-		form.Set("body", string(text))
-	}
-	return fmt.Sprint("messages/", number, "/"), addHeaderChanges(form, original, r.Edit.Headers)
-}
-
-// addHeaderChanges adds the parameters "remove" and "set", which turn the headers of original into headers. The console
-// parses a new value as the type of the old one, so a header whose type changes is removed first.
-func addHeaderChanges(form url.Values, original *broker.Message, headers map[string]any) error {
-	for name, old := range original.Headers {
-		if value, kept := headers[name]; !kept || reflect.TypeOf(value) != reflect.TypeOf(old) {
-			form.Add("remove", name)
-		}
-	}
-	for name, value := range headers {
-		if old, had := original.Headers[name]; had && reflect.DeepEqual(typed.Of(old), typed.Of(value)) {
-			continue
-		}
-		line := name + "=" + triage.Text(value)
-		parsed, err := typed.ParseLike(value, triage.Text(value))
-		if err != nil || !reflect.DeepEqual(typed.Of(parsed), typed.Of(value)) || strings.Contains(line, "\n") || strings.HasSuffix(line, "\r") || name != strings.TrimSpace(name) {
-			return NeedsDatabase(fmt.Sprintf("this value of header %q", name), "Give a value on one line")
-		}
-		form.Add("set", line)
-	}
-	return nil
 }
 
 func (ps remotePlans) control(ctx context.Context, id int64, action string, form url.Values) (done remoteAction, err error) {
@@ -229,6 +111,7 @@ func (ps remotePlans) Cancel(ctx context.Context, id int64, by failures.Act) err
 }
 
 func (ps remotePlans) SetRate(ctx context.Context, id int64, rate float64, by failures.Act) error {
+	// As text, a rate of 0 is not left out.
 	_, err := ps.control(ctx, id, "rate", params("rate", fmt.Sprint(rate), "why", by.Why))
 	return err
 }

@@ -26,6 +26,8 @@ type Sources interface {
 	Report(ctx context.Context, in incident.Source) (findings.QueueReport, error)
 }
 
+// localSources reads the records that serve keeps in the database. It passes an empty [incident.Survey] to them,
+// because the command has no poll of its own to add.
 type localSources struct {
 	queuestate.Store
 	messages *failures.Store
@@ -44,7 +46,8 @@ func (s localSources) List(ctx context.Context) ([]queuestate.Status, error) {
 }
 
 func (s localSources) Get(ctx context.Context, in incident.Source) (queuestate.Detail, error) {
-	detail, err := s.Detail(ctx, incident.Survey{}, in, time.Hour)
+	const history = time.Hour
+	detail, err := s.Detail(ctx, incident.Survey{}, in, history)
 	if err != nil {
 		return detail, err
 	}
@@ -54,7 +57,8 @@ func (s localSources) Get(ctx context.Context, in incident.Source) (queuestate.D
 }
 
 func (s localSources) Report(ctx context.Context, in incident.Source) (findings.QueueReport, error) {
-	detail, err := s.Detail(ctx, incident.Survey{}, in, time.Minute)
+	const history = time.Minute // only the findings are needed
+	detail, err := s.Detail(ctx, incident.Survey{}, in, history)
 	const gap = "its consumers, and the details of findings: they are not in the database. Ask serve's console (holdfast login), or run holdfast doctor"
 	return findings.QueueReport{Findings: findings.FromRecord(detail.Findings), NotChecked: []string{gap}}, err
 }
@@ -112,10 +116,13 @@ func (s remoteSources) Report(ctx context.Context, in incident.Source) (findings
 	if page.Doctor != nil {
 		return *page.Doctor, nil
 	}
-	// A user who sees only some teams gets no report, and an older serve sends none. Make one from the queue's incidents,
-	// and from the evidence for its state.
+	// A user who sees only some teams gets no report, and an older serve sends none. Make one from the queue's
+	// incidents, and from the evidence for its state.
 	stateEvidence := incident.Incident{Sources: []incident.Source{in}, Evidence: page.Evidence}
-	return findings.QueueReport{Findings: findings.FromIncidents(append(page.Incidents, stateEvidence), in), NotChecked: []string{findings.HiddenFromTeams}}, nil
+	return findings.QueueReport{
+		Findings:   findings.FromIncidents(append(page.Incidents, stateEvidence), in),
+		NotChecked: []string{findings.HiddenFromTeams},
+	}, nil
 }
 
 // withFailed sets the number of failed messages in s. all is nil if an older serve has sent only the number in its

@@ -39,7 +39,7 @@ func (b *BrokerScope) Places() []failures.Place {
 	hasExactMatch := slices.ContainsFunc(b.snapshot.Places, func(p failures.Place) bool { return b.Match(p) == queues.SameBroker })
 	return slices.DeleteFunc(slices.Clone(b.snapshot.Places), func(p failures.Place) bool {
 		match := b.Match(p)
-		return match == queues.OtherBroker || hasExactMatch && match == queues.OtherHost
+		return match == queues.OtherBroker || (hasExactMatch && match == queues.OtherHost)
 	})
 }
 
@@ -84,20 +84,23 @@ func (b *BrokerScope) Limit(f failures.Filter) (failures.Filter, error) {
 	mayHaveOthers := b.remote // a console may not show every broker
 	for _, p := range b.snapshot.Places {
 		match := b.Match(p)
-		if match == queues.SameBroker || match == queues.UnknownBroker && p.Broker == b.Marked && !b.remote {
+		// Where the URLs cannot be compared, a marker on the broker counts as proof, but not through a console.
+		isMarked := match == queues.UnknownBroker && p.Broker == b.Marked && !b.remote
+		if match == queues.SameBroker || isMarked {
 			isCommandsBroker[p.Broker] = true
 		} else {
 			mayHaveOthers = true
 		}
 	}
 	namedInFilter := f.Values("broker")
+	namesOther := slices.ContainsFunc(namedInFilter, func(name string) bool { return !isCommandsBroker[name] })
 	switch {
 	case !mayHaveOthers:
 		return f, nil
-	case len(isCommandsBroker) == 0, slices.ContainsFunc(namedInFilter, func(name string) bool { return !isCommandsBroker[name] }):
+	case len(isCommandsBroker) == 0, namesOther:
 		return f, cmdutil.Incomplete("nothing was done: these stored messages are not known to come from the broker of --broker. " +
 			"To change them, leave out that flag. To work on the broker itself, give --no-store")
-	case len(namedInFilter) > 0:
+	case len(namedInFilter) > 0: // it is narrow enough already
 		return f, nil
 	}
 	return storebackend.AndAnyOf(f, "broker", slices.Sorted(maps.Keys(isCommandsBroker))...), nil

@@ -51,7 +51,8 @@ func (s *Session) MaskedFields(ctx context.Context, listed []failures.Summary) (
 			rows[summary.Number] = nil
 			continue
 		}
-		m, err := s.Messages.Open(ctx, summary.Number, 1)
+		const entryBodyBytes = 1 // the fields come from m.Stored, which is whole; 0 would mean all
+		m, err := s.Messages.Open(ctx, summary.Number, entryBodyBytes)
 		if err != nil {
 			return nil, err
 		}

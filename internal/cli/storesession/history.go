@@ -15,13 +15,16 @@ func (s *Session) ListEvents(events []failures.Event) {
 			LineType
 			failures.Event
 		}{LineType{"event"}, e})
-		if e.Detail != "" && !strings.HasPrefix(e.Detail, "hash ") { // a plan has one hash, and plan show prints it
+		isPlanHash := strings.HasPrefix(e.Detail, "hash ") // holdfast plan show prints that
+		if e.Detail != "" && !isPlanHash {
 			e.Why = strings.TrimSpace(e.Why + " (" + e.Detail + ")")
 		}
-		t.AddRow(render.Timestamp(e.At), e.Actor, e.Action, render.UnlessZero("plan ", e.Plan)+render.UnlessZero("group ", e.Group), render.UnlessZero("", e.Count), e.Why)
+		subject := render.UnlessZero("plan ", e.Plan) + render.UnlessZero("group ", e.Group)
+		t.AddRow(render.Timestamp(e.At), e.Actor, e.Action, subject, render.UnlessZero("", e.Count), e.Why)
 	}
+	// People read the audit log for the reasons, so do not cut this table to the terminal's width.
 	defer func(width int) { s.Width = width }(s.Width)
-	s.Width = 0 // people come here for the reason, so it is never cut
+	s.Width = 0
 	s.PrintRows(t)
 }
 

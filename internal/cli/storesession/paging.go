@@ -25,7 +25,8 @@ type PageFlags struct {
 func (f *PageFlags) AddLimit(cmd *cobra.Command, size int) {
 	f.Size = size
 	errRange := fmt.Errorf("it must be 1 to %d, or any number with --output csv", storebackend.MaxPageSize)
-	cmd.Flags().Func("limit", fmt.Sprintf("list at most `N`, up to %d (default %d); a CSV has all by default", storebackend.MaxPageSize, size), func(text string) (err error) {
+	usage := fmt.Sprintf("list at most `N`, up to %d (default %d); a CSV has all by default", storebackend.MaxPageSize, size)
+	cmd.Flags().Func("limit", usage, func(text string) (err error) {
 		f.Given, err = strconv.Atoi(text)
 		if err != nil || f.Given < 1 {
 			return errRange

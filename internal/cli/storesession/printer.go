@@ -35,12 +35,14 @@ func (p *printer) Command(verb string, f failures.Filter, flags ...string) strin
 	if url != "" && p.consoleURL == "" && !IsSQLite(url) {
 		url = "URL"
 	}
-	flags = slices.Concat(flags, cmdutil.FlagArgs("store", url), cmdutil.FlagArgs("schema", p.flags.Schema), cmdutil.FlagArgs("prefix", p.flags.Prefix))
+	flags = slices.Concat(flags,
+		cmdutil.FlagArgs("store", url), cmdutil.FlagArgs("schema", p.flags.Schema), cmdutil.FlagArgs("prefix", p.flags.Prefix))
 	operands := strings.Fields(textfmt.ShellOperands(filter.Operands(f.Parts())...))
-	if slices.Contains(operands, "--") {
-		operands, flags = flags, operands
+	command := []string{"holdfast", verb}
+	if slices.Contains(operands, "--") { // an operand starts with a minus, and no flag can follow "--"
+		return strings.Join(slices.Concat(command, flags, operands), " ")
 	}
-	return strings.Join(slices.Concat([]string{"holdfast", verb}, operands, flags), " ")
+	return strings.Join(slices.Concat(command, operands, flags), " ")
 }
 
 // ReplayCommand returns a replay command for the user to paste.
@@ -62,7 +64,7 @@ func (p *printer) NoteObstacles(all []queuestate.Obstacle, brokerName string) {
 			p.Notef("%s", o.Text)
 		case strings.HasPrefix(o.Verb, "queue "): // these commands go through the store, and --on picks the broker
 			p.Notef("%s: %s %s", o.Text, p.Command(o.Verb, "", cmdutil.FlagArgs("on", brokerName)...), o.Operands)
-		case brokerName != "", !p.HasBroker() && p.consoleURL == "":
+		case brokerName != "", !p.HasBroker() && p.consoleURL == "": // it needs a certain broker, or has no way to any
 			p.Notef("%s, with its broker in HOLDFAST_BROKER: holdfast %s %s", o.Text, o.Verb, o.Operands)
 		default:
 			p.Notef("%s: holdfast %s %s", o.Text, o.Verb, o.Operands)
@@ -123,9 +125,10 @@ func (p *printer) PrintRows(t render.Table, shrinkable ...string) {
 
 // ReportAction prints the result of an action that has succeeded: verb and id in JSON, or else text.
 func (p *printer) ReportAction(verb, id, text string) error {
+	const kept, missing = 0, 0 // nothing was left undone
 	return p.PrintResult(struct {
 		LineType
 		Verb string `json:"verb"`
 		ID   string `json:"id,omitempty"`
-	}{LineType{"result"}, verb, id}, render.Printable(text), 0, 0)
+	}{LineType{"result"}, verb, id}, render.Printable(text), kept, missing)
 }

@@ -29,6 +29,7 @@ func (s *Session) SearchReturning(ctx context.Context, f failures.Filter) *retur
 	var list struct {
 		Returning *returning.Matches `json:"returning"`
 	}
+	// The console adds these matches to its list of stored messages, of which the smallest page will do.
 	if err := s.api.Get(ctx, "messages", url.Values{"q": {string(f)}, "size": {"1"}}, &list); err != nil {
 		return returning.Unsearched(err.Error())
 	}
@@ -52,7 +53,8 @@ func (s *Session) searchBroker(ctx context.Context, f failures.Filter) (found *r
 	ctx, cancel := context.WithTimeout(ctx, 2*returning.Timeout)
 	defer cancel()
 	brokerName := s.Snapshot.Places[i].Broker
-	err := s.WithBroker(ctx, false, func(b app.Broker) error {
+	const sharedParked = false
+	err := s.WithBroker(ctx, sharedParked, func(b app.Broker) error {
 		sources, err := s.returningSources(ctx, b, brokerURL, brokerName)
 		found = returning.Search(ctx, f, &s.Snapshot.Policy, sources)
 		if err != nil {
@@ -83,14 +85,14 @@ func (s *Session) returningSources(ctx context.Context, b app.Broker, brokerURL,
 		return listed, err
 	})
 	var known []queues.FailureQueue
-	if !catalog.CostlyList {
+	if !catalog.CostlyList { // on SQS and Pub/Sub, a list takes requests for each queue
 		known, err = catalog.Known(ctx)
 	}
 	spellings, spellingsErr := storebackend.QueueNames(ctx, s.Sources)
 	err = errors.Join(err, spellingsErr)
 	var owners teams.Index
 	for _, team := range s.Snapshot.Policy.Teams {
-		_ = owners.Add(team.Name, string(team.Owns)) // the store has checked them
+		_ = owners.Add(team.Name, string(team.Owns)) // the store has validated its teams
 	}
 	names, complete := s.sourceNames(b, brokerName, known)
 	for _, name := range names {
@@ -126,7 +128,9 @@ func (s *Session) sourceNames(b app.Broker, brokerName string, known []queues.Fa
 			}
 		}
 		sources = slices.DeleteFunc(sources, func(name string) bool { return name == "" })
-		complete = complete && (len(sources) > 0 || q.Role == queues.RoleDead)
+		if len(sources) == 0 && q.Role != queues.RoleDead {
+			complete = false
+		}
 		names = append(names, sources...)
 	}
 	slices.Sort(names)

@@ -68,7 +68,8 @@ func (f *Flags) Resolve(r *cmdutil.Runtime) (app.StoreConfig, error) {
 	if err != nil && f.URL == "" { // falling back on the next source might open a different store
 		return app.StoreConfig{}, cmdutil.Usagef("the store in HOLDFAST_CONFIG cannot be read: %w", err)
 	}
-	url := r.FlagOrEnv(cmp.Or(f.URL, file.URL), cmdutil.StoreVariables[:1])
+	ownVariable := cmdutil.StoreVariables[:1] // HOLDFAST_STORE, without DATABASE_URL
+	url := r.FlagOrEnv(cmp.Or(f.URL, file.URL), ownVariable)
 	if _, err := os.Stat(app.LocalFile); url == "" && err == nil {
 		url = app.LocalStore
 	}
@@ -130,7 +131,7 @@ func (s *Session) connect(ctx context.Context, config app.StoreConfig) error {
 		s.Close = db.Close
 		return nil
 	}
-	if s.flags.Schema+s.flags.Prefix != "" { // they name another store than the console's
+	if s.flags.Schema != "" || s.flags.Prefix != "" { // they name another store than the console's
 		return storebackend.NeedsDatabase("--schema or --prefix", "Leave them out")
 	}
 	api, err := consoleapi.Open(config.URL, s.Getenv)

@@ -34,7 +34,9 @@ func (s *Session) CountersText() string {
 		return "You see only your queues. The store's counters need a role for all queues."
 	}
 	counters := s.Snapshot.Books
-	parts := AppendCount(AppendCount(StateCounts(counters.States), "unread", counters.Unread), "removed", counters.Removed)
+	parts := StateCounts(counters.States)
+	parts = AppendCount(parts, "unread", counters.Unread)
+	parts = AppendCount(parts, "removed", counters.Removed)
 	verdict := "The counters add up."
 	if !counters.Balanced() {
 		verdict = "The counters do NOT add up."

@@ -1,0 +1,138 @@
+package storebackend
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/url"
+	"reflect"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/typed"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// This file asks a console for a new plan (a replay, discard or edit of stored messages), or for its dry run. The API
+// takes the same forms as the console's pages, so a [failures.Request] must be turned into form parameters.
+
+func (ps remotePlans) New(ctx context.Context, r failures.Request, by failures.Act) (failures.Plan, error) {
+	var made remoteAction
+	if err := ps.postRequest(ctx, r, by.Why, "plans", "plan", &made); err != nil {
+		return failures.Plan{}, err
+	}
+	p, err := ps.Get(ctx, made.Plan)
+	if err != nil {
+		err = errors.Join(err, fmt.Errorf("plan %d was made, and has not been started", made.Plan))
+	}
+	return p, err
+}
+
+func (ps remotePlans) DryRun(ctx context.Context, r failures.Request, _ ...failures.DryRunBroker) (would failures.DryRun, err error) {
+	err = ps.postRequest(ctx, r, "", "plans/dry-run", "dry-run", &would)
+	if errors.Is(err, failures.ErrNotFound) {
+		err = fmt.Errorf("%w\nif the console runs an older Holdfast, it has no dry run: holdfast plan new shows a preview, and sends nothing", err)
+	}
+	return would, err
+}
+
+// postRequest posts r as a form to route. The API has other routes for the edit of a single message, so such a request
+// goes to messages/NUMBER/editAction instead.
+func (ps remotePlans) postRequest(ctx context.Context, r failures.Request, why, route, editAction string, result any) (err error) {
+	form := params("why", why, "rate", r.Rate, "malformed", r.Malformed, "accept_origin", r.AcceptOrigin,
+		"no_trial", r.NoTrial, "to_queue", r.Queue, "retry_permitted", r.RetryPermitted, "accept_risk", r.AcceptRisks,
+		"patience", r.Patience, "leave_doubtful", r.LeaveDoubtful, "refuse_key", r.RefuseKeys, "expiration", r.Expiration)
+	if r.Edit != nil && r.Kind == failures.Replay {
+		if route, err = ps.addEdit(ctx, form, r); err != nil {
+			return err
+		}
+		route += editAction
+	} else {
+		if len(r.Filter.Parts()) == 0 { // the console refuses an empty filter
+			r.Filter = "state:waiting" // all failed messages
+		}
+		maps.Copy(form, params("kind", r.Kind, "q", r.Filter, "limit", r.Limit))
+		for _, line := range r.Changes {
+			form.Add("change", line)
+		}
+		if err := ps.addHeldOptions(ctx, form, r); err != nil {
+			return err
+		}
+		defer stopOnCancel(ctx, ps.api, r.Filter)
+	}
+	return ps.api.Post(ctx, route, form, result)
+}
+
+// addHeldOptions adds the options of a replay that only newer consoles know, such as whether it also takes the messages
+// in hold queues. An older console refuses an unknown parameter, so this first checks the status.
+func (ps remotePlans) addHeldOptions(ctx context.Context, form url.Values, r failures.Request) error {
+	if r.Kind != failures.Replay {
+		return nil
+	}
+	s, err := remoteRecords(ps).Status(ctx)
+	if s.ReplaysHeld {
+		form.Set("include_held", strconv.FormatBool(r.IncludeHeld))
+		form.Set("accept_wrappers", strconv.FormatBool(r.AcceptWrappers))
+	}
+	return err
+}
+
+// addEdit adds the edit of one message to form, and returns the route of that message. It sends only what differs from
+// the message as the console shows it, so that the console keeps the values that it has hidden.
+func (ps remotePlans) addEdit(ctx context.Context, form url.Values, r failures.Request) (string, error) {
+	numberText := cmp.Or(r.Filter.Values("number")...) // the filter of an edit names its one message
+	number, err := strconv.ParseInt(numberText, 10, 64)
+	if err != nil {
+		return "", err
+	}
+	m, err := OpenUnedited(ctx, remoteMessages(ps), number)
+	if err != nil {
+		return "", err
+	}
+	if m.Stored == nil {
+		return "", ErrPayloadNeedsOperator
+	}
+	original := m.Stored.Message
+	if !bytes.Equal(r.Edit.Body, original.Body) {
+		// The console expects the decoded text, and encodes it again, as by compressing it.
+		text := content.Decode(content.Edited(original, r.Edit.Body, r.Edit.Headers)).Text
+		if !utf8.Valid(text) {
+			text = r.Edit.Body
+		}
+		form.Set("body", string(text))
+	}
+	return fmt.Sprint("messages/", number, "/"), addHeaderChanges(form, original, r.Edit.Headers)
+}
+
+// addHeaderChanges adds the parameters "remove" and "set", which turn the headers of original into headers. The console
+// parses a new value as the type of the old one, so a header whose type changes is removed first.
+func addHeaderChanges(form url.Values, original *broker.Message, headers map[string]any) error {
+	for name, old := range original.Headers {
+		if value, kept := headers[name]; !kept || reflect.TypeOf(value) != reflect.TypeOf(old) {
+			form.Add("remove", name)
+		}
+	}
+	for name, value := range headers {
+		if old, had := original.Headers[name]; had && reflect.DeepEqual(typed.Of(old), typed.Of(value)) {
+			continue
+		}
+		line := name + "=" + triage.Text(value)
+
+		// The console splits the text into lines, trims them and parses the value. All that must give the same header.
+		parsed, err := typed.ParseLike(value, triage.Text(value))
+		valueSurvives := err == nil && reflect.DeepEqual(typed.Of(parsed), typed.Of(value))
+		isOneLine := !strings.Contains(line, "\n") && !strings.HasSuffix(line, "\r")
+		if !valueSurvives || !isOneLine || name != strings.TrimSpace(name) {
+			return NeedsDatabase(fmt.Sprintf("this value of header %q", name), "Give a value on one line")
+		}
+		form.Add("set", line)
+	}
+	return nil
+}

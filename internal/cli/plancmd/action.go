@@ -4,21 +4,19 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// Holdfast replay, discard and edit use this file if their messages are in the failure store. There, each bulk
-// operation is a plan: a fixed set of messages with a preview. [Run] makes the plan, shows it, asks, starts it and
-// reports.
+// Commands such as holdfast replay, discard and edit use this file if their messages are in the failure store. There,
+// each bulk operation is a plan: a fixed set of messages with a preview, which holdfast serve sends once it is started.
+// [Run] makes the plan, shows it, asks, starts it and reports.
 
 // Action is a replay, a discard or an edit of stored messages that one command plans and starts.
 type Action struct {
@@ -52,7 +50,7 @@ func Run(ctx context.Context, session *storesession.Session, a Action) (err erro
 	if err := checkAction(session, &a); err != nil {
 		return err
 	}
-	a.Filter, err = session.Scope.Limit(a.Filter)
+	a.Filter, err = session.Scope.Limit(a.Filter) // to the broker of --broker
 	if err != nil {
 		return err
 	}
@@ -67,7 +65,7 @@ func Run(ctx context.Context, session *storesession.Session, a Action) (err erro
 	if a.DryRun {
 		return dryRun(ctx, session, f.request, f.changes.Diff, &a.Management, a.Rest)
 	}
-	v, err := MakePlan(ctx, session, f.request, cmp.Or(a.Why, "REASON"))
+	v, err := MakePlan(ctx, session, f.request, cmp.Or(a.Why, reasonPlaceholder))
 	if err != nil {
 		return err
 	}
@@ -75,10 +73,17 @@ func Run(ctx context.Context, session *storesession.Session, a Action) (err erro
 	if !started { // a message can be in only one open plan, so this one would block the next attempt
 		return errors.Join(restErr, session.Plans.Cancel(context.WithoutCancel(ctx), v.Plan.ID, session.AuditAction("it was not started")))
 	}
-	if err = v.afterStart(ctx, a.Wait); err == nil && (len(v.Plan.Refused)+len(v.Plan.Taken) > 0 || v.Plan.Held.Missed()) {
+	err = v.afterStart(ctx, a.Wait)
+	if err == nil && leavesOutMatches(&v.Plan) {
 		err = cmdutil.Incomplete("some messages that match were left out: " + v.subcommand("show"))
 	}
 	return errors.Join(err, restErr)
+}
+
+// leavesOutMatches reports whether p lacks messages that it should have taken: refused ones, those in another open
+// plan, or held ones that it has missed.
+func leavesOutMatches(p *failures.Plan) bool {
+	return len(p.Refused) > 0 || len(p.Taken) > 0 || p.Held.Missed()
 }
 
 // restrictOptions allows two options of a replay only where they can work. Held messages are on the broker, so a
@@ -94,17 +99,22 @@ func (a *Action) restrictOptions(session *storesession.Session) {
 
 // checkAction refuses, before a plan is made, an action that could not be started.
 func checkAction(session *storesession.Session, a *Action) error {
-	if a.BeforeStart != nil { // a console's export lacks the hidden values, so it is no safe copy
+	exportsFirst := a.BeforeStart != nil
+	if exportsFirst { // a console's export lacks the hidden values, so it is no safe copy
 		if _, err := session.Database("export --remove", "Export the messages, and then discard them"); err != nil {
 			return err
 		}
 	}
-	switch _, err := a.Filter.States(); {
-	case err != nil, a.DryRun:
+	if _, err := a.Filter.States(); err != nil { // the filter is invalid
 		return err
+	}
+	isUnconfirmed := !session.Yes && !session.StdinTerminal
+	switch {
+	case a.DryRun:
+		return nil
 	case a.Why == "" && !session.StdinTerminal:
 		return cmdutil.Usagef("nothing was done: the failure store needs a reason for its audit log, so give --why")
-	case a.Kind == failures.Discard && a.BeforeStart == nil && !session.Yes && !session.StdinTerminal:
+	case a.Kind == failures.Discard && !exportsFirst && isUnconfirmed:
 		return cmdutil.Usagef("nothing was discarded: there is no terminal to ask for confirmation, so give --yes")
 	case !session.Snapshot.Served && a.Kind != failures.Discard:
 		return cmdutil.Incomplete("nothing was done: start holdfast serve, which sends the messages of the failure store")
@@ -137,7 +147,8 @@ func (v *View) confirmAndStart(ctx context.Context, a *Action, rest Rest) error 
 	if err != nil {
 		return err
 	}
-	return v.Plans.Start(ctx, v.Plan.ID, storebackend.StartOptions{AcceptOverflow: v.confirmationAcceptsOverflow(), Schedule: a.Schedule}, v.AuditAction(v.Plan.Why))
+	options := storebackend.StartOptions{AcceptOverflow: v.confirmationAcceptsOverflow(), Schedule: a.Schedule}
+	return v.Plans.Start(ctx, v.Plan.ID, options, v.AuditAction(v.Plan.Why))
 }
 
 // preview prints the short preview, or the whole plan for JSON and for the edit of one message.
@@ -150,14 +161,4 @@ func (v *View) preview(ctx context.Context) error {
 		return err
 	}
 	return v.showShortPreview(&details)
-}
-
-// printSelection prints what a filter selects, in words, and some messages that it has found. compared has, by message
-// number, their values in the fields that the filter compares.
-func printSelection(out *render.Details, selects string, sample []failures.Summary, compared map[int64]string) {
-	out.Field("selects", selects)
-	for _, m := range sample {
-		out.Field("such as", fmt.Sprintf("number %d%s%s%s%s", m.Number, render.UnlessZero(", id ", m.ID), render.UnlessZero(", of ", m.Queue),
-			render.UnlessZero(", where ", compared[m.Number]), render.UnlessZero(": ", m.Error)))
-	}
 }

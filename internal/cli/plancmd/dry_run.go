@@ -37,7 +37,10 @@ func dryRun(ctx context.Context, session *storesession.Session, r failures.Reque
 	if r.Edit != nil {
 		result.Difference = editDiff
 	}
-	line := dryRunLine{LineType: storesession.LineType{Type: "result"}, DryRun: result, Verb: string(r.Kind) + "ed", Dry: true, Selects: r.Filter.Describe(session.Snapshot.At)}
+	line := dryRunLine{
+		LineType: storesession.LineType{Type: "result"}, DryRun: result, Verb: string(r.Kind) + "ed", Dry: true,
+		Selects: r.Filter.Describe(session.Snapshot.At),
+	}
 	line.Compared, err = session.Messages.Compared(ctx, r.Filter, result.Sample)
 	if err != nil {
 		return err
@@ -48,7 +51,8 @@ func dryRun(ctx context.Context, session *storesession.Session, r failures.Reque
 	} else {
 		err = printDryRun(ctx, session, r, &line)
 	}
-	if rest = rest.unlessLimitReached(result.Moved, r.Limit); err == nil && rest != nil {
+	rest = rest.unlessLimitReached(result.Moved, r.Limit)
+	if err == nil && rest != nil {
 		return rest(ctx, int(result.Moved), nil)
 	}
 	if err != nil || session.JSON() {
@@ -101,15 +105,20 @@ func groupTitles(ctx context.Context, session *storesession.Session, result *fai
 // console has its own connections, but a database has none. So this opens the command's broker, if the store takes
 // messages from it.
 func askForDryRun(ctx context.Context, session *storesession.Session, r failures.Request, management *cmdutil.ManagementFlags) (result failures.DryRun, err error) {
-	i := slices.IndexFunc(session.Snapshot.Places, func(p failures.Place) bool {
+	isOnCommandsBroker := func(p failures.Place) bool {
 		return session.Scope.Match(p) == queues.SameBroker || p.Broker == session.Scope.Marked
-	})
-	embedded := strings.HasPrefix(session.FlagOrEnv(session.BrokerURL, cmdutil.BrokerVariables), "embedded:") // opening it starts a server
-	if i < 0 || embedded || session.Remote() || r.Kind != failures.Replay {
+	}
+	i := slices.IndexFunc(session.Snapshot.Places, isOnCommandsBroker)
+	brokerURL := session.FlagOrEnv(session.BrokerURL, cmdutil.BrokerVariables)
+	canOpen := i >= 0 && !strings.HasPrefix(brokerURL, "embedded:") // opening the embedded broker would start a server
+	needsBroker := !session.Remote() && r.Kind == failures.Replay
+	if !canOpen || !needsBroker {
 		return session.Plans.DryRun(ctx, r)
 	}
-	openErr := session.WithBroker(ctx, false, func(b app.Broker) error {
-		result, err = session.Plans.DryRun(ctx, r, failures.DryRunBroker{Name: session.Snapshot.Places[i].Broker, Driver: b, Rules: session.QueueRules(b, management)})
+	const sharedParked = false
+	openErr := session.WithBroker(ctx, sharedParked, func(b app.Broker) error {
+		opened := failures.DryRunBroker{Name: session.Snapshot.Places[i].Broker, Driver: b, Rules: session.QueueRules(b, management)}
+		result, err = session.Plans.DryRun(ctx, r, opened)
 		return nil
 	})
 	if openErr != nil {

@@ -6,10 +6,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
+// edit returns holdfast plan edit, which replaces the changes that a stopped replay makes to its messages. The store
+// cancels the old plan and makes a new one.
 func (c *planCommands) edit() *cobra.Command {
 	var changes cmdutil.PatchFlags
 	cmd := c.withWhyFlag(c.commandOnPlan("edit PLAN", "Change the edit of a replay that has stopped", func(ctx context.Context, v *View, _ []string) (err error) {
@@ -26,18 +27,11 @@ func (c *planCommands) edit() *cobra.Command {
 		if err := v.awaitTargetCheck(ctx); err != nil {
 			return err
 		}
-		return v.Report(ctx, 0)
+		return v.Report(ctx, noWait)
 	}))
 	cmd.Long = "Edit cancels a replay, and makes a new plan of the messages that it has not sent or that have failed\n" +
 		"again. Your changes replace the old ones, and apply to the originals. Nothing is sent until you start it."
 	cmd.Example = "  holdfast plan edit 42 --set body.tax_code=RED"
 	changes.Add(cmd)
 	return cmd
-}
-
-// adviseOtherEdit suggests holdfast plan edit if the plan's edited messages have failed again.
-func (v *View) adviseOtherEdit() {
-	if v.Plan.CanChangeEdit() && v.Plan.Failed() > 0 && v.Plan.Stage != failures.Cancelled {
-		v.Suggest("change edit", v.subcommand("edit", "--set", "FIELD=VALUE"))
-	}
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 	"github.com/holdfast-mq/holdfast/internal/operations/csvlist"
 )
@@ -26,8 +27,9 @@ func writeItemsCSV(ctx context.Context, v *View, troubled bool, limit int) error
 // ExportItems writes exactly the messages of the plan to a new file.
 func (v *View) ExportItems(ctx context.Context, file string) error {
 	var numbers []int64
-	for page := (failures.Paging{Size: 1000}); ; {
-		found, err := v.Plans.Items(ctx, v.Plan.ID, false, page)
+	const onlyTroubled = false
+	for page := (failures.Paging{Size: storebackend.MaxPageSize}); ; {
+		found, err := v.Plans.Items(ctx, v.Plan.ID, onlyTroubled, page)
 		if err != nil {
 			return err
 		}

@@ -2,10 +2,8 @@ package plancmd
 
 import (
 	"context"
-	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -20,7 +18,8 @@ import (
 type newPlanFlags struct {
 	request            failures.Request
 	changes            cmdutil.ChangeFlags
-	why, inDoubt       string
+	why                string // the reason for the audit log
+	inDoubt            string // "again" or "ask": what to do if nobody knows whether a copy has arrived
 	all, discard, edit bool
 }
 
@@ -37,7 +36,8 @@ func newPlanNew(r *cmdutil.Runtime, db *storesession.Flags) *cobra.Command {
 	}
 	cmdutil.AddWhy(cmd, &f.why)
 	f.changes.Add(cmd)
-	flags, request := cmd.Flags(), &f.request
+	flags := cmd.Flags()
+	request := &f.request
 	flags.BoolVar(&f.all, "all", false, "take all failed messages; without it, give a filter")
 	flags.BoolVar(&f.discard, "discard", false, "discard the messages; plan undo restores them")
 	flags.BoolVar(&f.edit, "edit", false, "replay one message with changes, made in $EDITOR or by --body, --set-header and --remove-header")
@@ -53,7 +53,9 @@ func newPlanNew(r *cmdutil.Runtime, db *storesession.Flags) *cobra.Command {
 	flags.BoolVar(&request.AcceptOrigin, "accept-origin", false, cmdutil.HelpAcceptOrigin)
 	flags.BoolVar(&request.Malformed, "malformed", false, cmdutil.HelpMalformed)
 	flags.StringVar((*string)(&request.Expiration), "expiration", "", cmdutil.HelpExpiration)
-	for _, name := range strings.Fields("edit set remove rename convert move body set-header remove-header no-trial patience in-doubt to-queue refuse-keys accept-origin retry-permitted malformed expiration") {
+	const onlyForReplays = "edit set remove rename convert move body set-header remove-header no-trial patience in-doubt " +
+		"to-queue refuse-keys accept-origin retry-permitted malformed expiration"
+	for _, name := range strings.Fields(onlyForReplays) {
 		cmd.MarkFlagsMutuallyExclusive("discard", name)
 	}
 	return cmd
@@ -86,7 +88,8 @@ func (f *newPlanFlags) run(ctx context.Context, session *storesession.Session) (
 			return err
 		}
 	}
-	f.request.IncludeHeld = !f.discard
+	f.request.IncludeHeld = !f.discard // a replay also takes the messages that are held on the broker
+	// A dead letter that looks like an error report around the real message is sent only if a person sees the preview.
 	f.request.AcceptWrappers = !f.discard && session.StdinTerminal && !session.Yes
 	v, err := MakePlan(ctx, session, f.request, f.why)
 	if err != nil {
@@ -95,31 +98,23 @@ func (f *newPlanFlags) run(ctx context.Context, session *storesession.Session) (
 	if err := v.awaitTargetCheck(ctx); err != nil {
 		return err
 	}
-	return v.Report(ctx, 0)
+	return v.Report(ctx, noWait)
 }
 
-// awaitTargetCheck waits briefly until holdfast serve has checked the queues to which the plan will send, so that the
-// preview has its warnings. Serve does that as soon as it sees the plan.
-func (v *View) awaitTargetCheck(ctx context.Context) error {
-	const moment = 3 * time.Second
-	for began := time.Now(); v.Snapshot.Served && slices.ContainsFunc(v.Plan.Targets, v.targetUnchecked) && time.Since(began) < moment; {
-		if err := v.waitAndRefresh(ctx); err != nil {
-			return err
-		}
-	}
-	return nil
-}
+// reasonPlaceholder stands in for a reason that the user has not given. Suggested commands end in --why REASON, and
+// people paste them as they are.
+const reasonPlaceholder = "REASON"
 
 // MakePlan makes a plan, and does not start it. If all matching messages are left out, it prints why, and returns an
 // error.
 func MakePlan(ctx context.Context, session *storesession.Session, r failures.Request, why string) (*View, error) {
-	if why == "REASON" && session.StdinTerminal { // pasted from a suggestion
+	if why == reasonPlaceholder && session.StdinTerminal {
 		why = session.Ask(ctx, "Your reason, for the audit log:")
 	}
-	if why == "REASON" {
+	if why == reasonPlaceholder {
 		return nil, cmdutil.Usagef("replace REASON with your reason, for the audit log, such as --why 'the bank is back'")
 	}
-	scoped, err := session.Scope.Limit(r.Filter)
+	scoped, err := session.Scope.Limit(r.Filter) // to the broker of --broker
 	if err != nil {
 		return nil, err
 	}
@@ -149,7 +144,7 @@ func (f *newPlanFlags) composeEdit(ctx context.Context, session *storesession.Se
 		_, err := f.changes.Fields.Parse()
 		return err
 	}
-	found, err := session.Messages.Search(ctx, f.request.Filter, failures.Paging{Size: 2})
+	found, err := session.Messages.Search(ctx, f.request.Filter, failures.Paging{Size: 2}) // enough to tell one from many
 	if err != nil {
 		return err
 	}
@@ -167,7 +162,8 @@ func (f *newPlanFlags) composeEdit(ctx context.Context, session *storesession.Se
 	if m.Stored == nil {
 		return storebackend.ErrPayloadNeedsOperator
 	}
-	session.ReportWithheld(&m, false)
+	const onlyBody = false
+	session.ReportWithheld(&m, onlyBody)
 	edit, err := f.changes.Compose(ctx, session.Runtime, m.Stored)
 	// Pin the filter to this message, because another one may match by the time the editor ends.
 	f.request.Filter = f.request.Filter.Without("number").And("number", strconv.FormatInt(found.Items[0].Number, 10))

@@ -69,10 +69,12 @@ func (v *View) awaitTrial(ctx context.Context, rest Rest) error {
 	}
 	began := time.Now()
 	hasTime := func() bool { return time.Since(began) < cmdutil.DefaultWait && !v.waiting.isOver() }
-	for err == nil && v.Plan.Stage == failures.Trying && v.Snapshot.Served && hasTime() {
+	trialRuns := func() bool { return v.Plan.Stage == failures.Trying && v.Snapshot.Served }
+	for err == nil && trialRuns() && hasTime() {
 		err = v.waitAndRefresh(ctx)
 	}
-	if err == nil && v.Plan.Stage != failures.Running && v.Plan.Stage != failures.Finished {
+	hasPassed := v.Plan.Stage == failures.Running || v.Plan.Stage == failures.Finished
+	if err == nil && !hasPassed {
 		err = cmdutil.Incomplete(fmt.Sprintf("this leaves %s, because plan %d has not passed its trial: run the same command again when it has", restText, v.Plan.ID))
 	}
 	return err

@@ -7,7 +7,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
@@ -25,7 +24,8 @@ func AddScheduleFlags(cmd *cobra.Command, s *storebackend.Schedule) {
 
 // CheckSchedule refuses --for, --tries and --interval without --keep-trying.
 func CheckSchedule(s storebackend.Schedule) error {
-	if !s.KeepTrying && s.RetryOptions != (failures.RetryOptions{AfterRelease: s.AfterRelease}) {
+	hasBounds := s.For != 0 || s.Tries != 0 || s.Interval != 0
+	if hasBounds && !s.KeepTrying {
 		return cmdutil.Usagef("--for, --tries and --interval need --keep-trying")
 	}
 	return nil

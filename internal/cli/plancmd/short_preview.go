@@ -33,8 +33,10 @@ func (v *View) showShortPreview(details *storebackend.PlanDetails) error {
 		printSelection(&out, plan.Filter.Describe(plan.MadeAt), details.Sample, details.Compared)
 	}
 	printFirstBody(v.Session, &out, details.FirstBody)
-	if len(plan.Targets) > 1 || v.Yes || !v.StdinTerminal { // otherwise the question names it
-		v.printTargets(&out, len(plan.Targets) > 1)
+	severalTargets := len(plan.Targets) > 1
+	willAsk := v.StdinTerminal && !v.Yes
+	if severalTargets || !willAsk { // otherwise the question names the target queue
+		v.printTargets(&out, severalTargets)
 	}
 	printPlanExclusions(v.Session, &out, &plan.Preview)
 	printHeldLeftOut(v.Session, &out, &plan.Held)
@@ -53,10 +55,11 @@ func (v *View) question(s storebackend.Schedule, rest Rest) string {
 	if rest.IsEstimate {
 		messages = "about " + messages
 	}
+	isOtherQueue := func(queue string) bool { return queue != plan.Targets[0].Queue }
 	switch {
 	case plan.Kind == failures.Discard:
 		return "Discard " + messages + "?"
-	case len(plan.Targets) == 1 && !slices.ContainsFunc(rest.Queues, func(q string) bool { return q != plan.Targets[0].Queue }):
+	case len(plan.Targets) == 1 && !slices.ContainsFunc(rest.Queues, isOtherQueue):
 		return fmt.Sprintf("Replay %s to %s%s?", messages, plan.Targets[0].Queue, schedulePhrase(s))
 	}
 	return fmt.Sprintf("Replay %s to their queues%s?", messages, schedulePhrase(s))
@@ -89,8 +92,9 @@ func printFirstBody(session *storesession.Session, out *render.Details, first fa
 	}
 	// MaskedByConsole keeps the store's policy from being applied a second time.
 	m := &broker.Stored{Message: &broker.Message{Body: []byte(first.Text)}, Native: map[string]string{cmdutil.MaskedByConsole: "true"}}
-	text := strings.Join(strings.Fields(string(session.Hiding().Stored(m).Message.Body)), " ")
-	out.Field("first body", render.Truncate(render.Printable(text), maxBodyWidth))
+	body := session.Hiding().Stored(m).Message.Body
+	oneLine := strings.Join(strings.Fields(string(body)), " ")
+	out.Field("first body", render.Truncate(render.Printable(oneLine), maxBodyWidth))
 }
 
 // printHeldLeftOut lists the matching messages that are held on the broker for a later try, and that the plan does not
@@ -101,5 +105,15 @@ func printHeldLeftOut(session *storesession.Session, out *render.Details, held *
 	}
 	if len(held.LeftOut) > 0 {
 		session.Notef("held messages come back by themselves while a consumer runs. To return them now: holdfast resume %s", render.Printable(textfmt.ShellOperands(held.LeftOut[0].Queue)))
+	}
+}
+
+// printSelection prints what a filter selects, in words, and some messages that it has found. compared has, by message
+// number, their values in the fields that the filter compares.
+func printSelection(out *render.Details, selects string, sample []failures.Summary, compared map[int64]string) {
+	out.Field("selects", selects)
+	for _, m := range sample {
+		out.Field("such as", fmt.Sprintf("number %d%s%s%s%s", m.Number, render.UnlessZero(", id ", m.ID), render.UnlessZero(", of ", m.Queue),
+			render.UnlessZero(", where ", compared[m.Number]), render.UnlessZero(": ", m.Error)))
 	}
 }

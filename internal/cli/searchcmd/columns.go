@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
@@ -42,7 +41,10 @@ func listWithColumns(ctx context.Context, session *storesession.Session, message
 		if m.MaybeTwice {
 			m.Error = "(may be here twice) " + m.Error
 		}
-		fixed := []string{fmt.Sprint(m.Number), m.ID, storesession.DisplayName(m.State), ageOrDash(session, m.Undated, m.FailedAt), cmp.Or(m.Queue, "(unknown)"), m.Reason}
+		fixed := []string{
+			fmt.Sprint(m.Number), m.ID, storesession.DisplayName(m.State), ageOrDash(session, m.Undated, m.FailedAt),
+			cmp.Or(m.Queue, "(unknown)"), m.Reason,
+		}
 		t.AddRow(slices.Concat(fixed, cells, []string{m.Error})...)
 	}
 	if session.StdoutTerminal && !session.JSON() && len(messages) > 1 {
@@ -56,7 +58,9 @@ func listWithColumns(ctx context.Context, session *storesession.Session, message
 // those need the room.
 func maxExtraColumns(session *storesession.Session, messages []failures.Summary) int {
 	const wide = 120
-	if session.StdoutTerminal && session.TextWidth() < wide && slices.ContainsFunc(messages, func(m failures.Summary) bool { return m.Error != messages[0].Error }) {
+	isNarrow := session.StdoutTerminal && session.TextWidth() < wide
+	hasOtherError := func(m failures.Summary) bool { return m.Error != messages[0].Error }
+	if isNarrow && slices.ContainsFunc(messages, hasOtherError) {
 		return 1
 	}
 	return 3
@@ -66,38 +70,12 @@ func maxExtraColumns(session *storesession.Session, messages []failures.Summary)
 func printConstantColumns(session *storesession.Session, t *render.Table) {
 	for _, head := range []string{"ERROR", "QUEUE", "REASON"} {
 		i := slices.Index(t.Headers, head)
-		if first := t.Rows[0][i]; first != "" && !slices.ContainsFunc(t.Rows, func(row []string) bool { return row[i] != first }) {
-			session.Printf("%s", render.Truncate(render.Printable(fmt.Sprintf("%s %s", "all shown have the "+strings.ToLower(head)+":", first)), session.TextWidth()))
+		first := t.Rows[0][i]
+		differs := slices.ContainsFunc(t.Rows, func(row []string) bool { return row[i] != first })
+		if first != "" && !differs {
+			line := fmt.Sprintf("%s %s", "all shown have the "+strings.ToLower(head)+":", first)
+			session.Printf("%s", render.Truncate(render.Printable(line), session.TextWidth()))
 			t.DropColumn(head)
 		}
 	}
-}
-
-// printCommon prints the fields that a group's messages share, and then those that have a few different values. It
-// suggests splitting the group by the first of the latter.
-func printCommon(session *storesession.Session, common *columns.Common, groupID string) {
-	if common == nil {
-		return
-	}
-	if len(common.Shared) > 0 {
-		session.Printf("")
-		session.Printf("Of the failed messages, %s have", common.Subject())
-	}
-	for _, field := range common.Shared {
-		session.Printf("  %s", render.Printable(field.Name+": "+field.Values[0].Value))
-	}
-	if len(common.Varying) == 0 {
-		return
-	}
-	session.Printf("")
-	session.Printf("Differences among %s", common.Subject())
-	for _, field := range common.Varying {
-		var shares []string
-		for _, s := range field.Values {
-			shares = append(shares, fmt.Sprintf("%s (%d)", s.Value, s.Count))
-		}
-		session.Printf("  %s", render.Printable(field.Name+": "+strings.Join(shares, ", ")+render.UnlessZero(", missing in ", field.Missing)))
-	}
-	session.Notef("")
-	session.Suggest("split it", session.Command("groups split "+groupID+" "+render.Printable(textfmt.ShellWord(common.Varying[0].Name)), ""))
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
@@ -21,7 +20,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
-	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 	"github.com/holdfast-mq/holdfast/internal/queues"
@@ -79,9 +77,10 @@ func (o overview) show(ctx context.Context, limit int) error {
 	if err != nil {
 		return err
 	}
+	// The warnings come after the list.
 	defer o.warnOfQueueIncidents()
 	defer o.WarnIfIncomplete()
-	if o.JSON() || list.Total > 0 { // without groups, this is left to listMessages below
+	if o.JSON() || list.Total > 0 { // in the default case below, listMessages gives this warning
 		defer storesession.WarnUnchecked(o.Runtime, list.Stored.Unchecked)
 	}
 	switch {
@@ -110,8 +109,10 @@ func (o overview) show(ctx context.Context, limit int) error {
 	o.Notef("")
 	first := list.Groups[0]
 	if first.IsOnlyHeld() { // the store has none of its messages, so groups show has nothing to add
-		if !incident.IsSecretTitle(first.Title) {
-			suggestReplay(o.Session, "replay them", withConsumerGroupsOf(o.filter, first.Group).Without("group").And("group", first.ID), false)
+		if !incident.IsSecretTitle(first.Title) { // no replay sends messages with secrets
+			const malformed = false
+			f := withConsumerGroupsOf(o.filter, first.Group).Without("group").And("group", first.ID)
+			suggestReplay(o.Session, "replay them", f, malformed)
 		}
 		return nil
 	}
@@ -135,7 +136,10 @@ func (o overview) emitGroups(list FailedGroups) {
 		Unchecked triage.Unchecked `json:"unchecked,omitzero"`
 		queues.FailedCount
 		Notes []string `json:"notes,omitempty"`
-	}{o.StatusLine(o.Problems()), list.Stored.Total, list.Stored.Messages, list.Stored.Unchecked, list.FailedCount, list.Unstored.Notes})
+	}{
+		o.StatusLine(o.Problems()), list.Stored.Total, list.Stored.Messages, list.Stored.Unchecked, list.FailedCount,
+		list.Unstored.Notes,
+	})
 }
 
 // warnOfQueueIncidents names the queues that holdfast serve has found in trouble, such as a stalled one. Their messages
@@ -172,21 +176,13 @@ func (o overview) headline(list FailedGroups) string {
 	return text + fmt.Sprintf("The first has %s and began %s.", list.CountText(g), began)
 }
 
-// failedAgo says how long ago a time of g was. If some messages do not say when they failed, the group's times are
-// those of their arrival in the store, and are not shown.
+// failedAgo says how long ago the first or last failure of g was. If some of its messages do not say when they failed,
+// the store has only the time of their arrival, so this calls the time unknown.
 func (o overview) failedAgo(g failures.Group, at time.Time) string {
 	if g.Undated {
 		return "at an unknown time"
 	}
 	return o.Ago(at)
-}
-
-func (o overview) failedAt(g failures.Group, at time.Time) string {
-	text := fmt.Sprintf("%s (%s)", localTime(at), o.Ago(at))
-	if g.Undated {
-		return "unknown; stored " + text
-	}
-	return text
 }
 
 func ageOrDash(session *storesession.Session, undated bool, at time.Time) string {
@@ -205,29 +201,33 @@ func releaseSuffix(release string) string {
 
 // printGroups gives each group several lines, as holdfast parked does.
 func (o overview) printGroups(ctx context.Context, list FailedGroups) {
+	indent := strings.Repeat(" ", 11) // up to the title, past the count
 	for i, listed := range list.Groups {
 		g := listed.Group
 		where := textfmt.Count(len(g.Queues), "queue")
 		if len(g.Queues) == 1 {
 			where = cmp.Or(textfmt.LargestFirst(g.Queues)[0], "unknown queue")
 		}
-		about := fmt.Sprintf("group %s, %s, began %s%s, last %s", g.ID, where, o.failedAgo(g, g.FirstAt), render.UnlessZero(" in release ", advice.KnownRelease(g.FirstRelease)), o.failedAgo(g, g.LastAt))
+		began := o.failedAgo(g, g.FirstAt) + render.UnlessZero(" in release ", advice.KnownRelease(g.FirstRelease))
+		about := fmt.Sprintf("group %s, %s, began %s, last %s", g.ID, where, began, o.failedAgo(g, g.LastAt))
 		if listed.Held > 0 {
 			about += "; " + groupblock.CountText(listed.Held, list.IsPartial()) + " held"
 		}
+		// A lead is a clue to a group without an error: a value that most of its messages share.
 		var lead *columns.Lead
 		if i < render.MaxGroups { // finding a lead reads messages, and --limit may ask for hundreds of groups
 			lead = FindLead(ctx, o.Session, o.filter, &g)
 		}
 		title := fingerprint.ShortTitle(groupblock.WithQueues(g.Headline, g.Queues))
 		o.Printf("")
-		o.Printf("%s", render.Truncate(render.Printable(fmt.Sprintf("%9s  %s%s", list.CountText(listed), groupBadges(g), title)), o.TextWidth()))
+		firstLine := fmt.Sprintf("%9s  %s%s", list.CountText(listed), groupBadges(g), title)
+		o.Printf("%s", render.Truncate(render.Printable(firstLine), o.TextWidth()))
 		if codeLocation := fingerprint.Place(g.Headline); codeLocation != "" {
-			fmt.Fprintln(o.Stdout, o.Dim(render.Truncate(strings.Repeat(" ", 11)+render.Printable(codeLocation), o.TextWidth())))
+			fmt.Fprintln(o.Stdout, o.Dim(render.Truncate(indent+render.Printable(codeLocation), o.TextWidth())))
 		}
 		for _, line := range []string{render.UnlessZero("for example: ", g.Example), about, lead.Text(), o.notes(g.Notes)} {
 			if line != "" {
-				o.Printf("%s", render.Truncate(render.Printable(strings.Repeat(" ", 11)+line), o.TextWidth()))
+				o.Printf("%s", render.Truncate(render.Printable(indent+line), o.TextWidth()))
 			}
 		}
 	}
@@ -239,11 +239,16 @@ func (o overview) printGroups(ctx context.Context, list FailedGroups) {
 // groupBadges returns the words that precede a group's title. BACK means that the failure has returned after it was
 // resolved, or after its group was emptied.
 func groupBadges(g failures.Group) (badges string) {
-	names := []string{"NEW", "BACK", "GROWING", "MUTED"}
-	for i, has := range []bool{g.New && !g.Back, g.Back, g.Growing, g.Muted} {
-		if has {
-			badges += names[i] + "  "
-		}
+	if g.Back {
+		badges += "BACK  "
+	} else if g.New {
+		badges += "NEW  "
+	}
+	if g.Growing {
+		badges += "GROWING  "
+	}
+	if g.Muted {
+		badges += "MUTED  "
 	}
 	return badges
 }
@@ -266,6 +271,7 @@ func (o overview) printQueues(list FailedGroups) {
 	if o.filter != "" {
 		return
 	}
+	// A backlog is the stored messages that failed in one work queue, and came through one failure queue (Place).
 	backlogs := o.Snapshot.Backlogs
 	severalBrokers := slices.ContainsFunc(backlogs, func(b failures.Backlog) bool { return b.Broker != backlogs[0].Broker })
 	t := render.Table{Headers: []string{"QUEUE", " FAILED", "OLDEST", "TAKEN FROM"}}
@@ -286,167 +292,4 @@ func (o overview) printQueues(list FailedGroups) {
 	if more > 0 {
 		o.Printf("… and %s: %s", textfmt.Count(more, "more queue"), o.Command("store status", ""))
 	}
-}
-
-// advise suggests what to do about g: list its messages, and replay them if that can work.
-func (o overview) advise(ctx context.Context, g failures.Group) error {
-	f := o.filter
-	if !f.Has("group") { // two conditions on the group are alternatives, and would widen the filter
-		f = f.And("group", g.ID)
-	}
-	o.Suggest("its messages", o.Command("messages", f))
-	next, err := o.Groups.Advice(ctx, &o.Snapshot, o.filter, g.ID)
-	if err != nil {
-		return err
-	}
-	if next.Do != "" {
-		o.Suggest("advice", render.Printable(next.Do+". "+next.Because))
-	}
-	if IsSecretGroup(o.Session, &g) { // a replay would refuse its messages
-		return nil
-	}
-	f = withConsumerGroupsOf(f, g)
-	if g.States[failures.Waiting] > 0 && next.KeepsTrying() {
-		o.Suggest("keep trying", o.ReplayCommand(f.Without("state").Pinned(o.Snapshot.At, o.Snapshot.Newest), "--keep-trying", "--why REASON"))
-	} else if g.States[failures.Waiting] > 0 {
-		suggestReplay(o.Session, "replay them", f.Pinned(o.Snapshot.At, o.Snapshot.Newest), g.Reasons[string(broker.ReasonMalformed)] == g.Count)
-	}
-	return nil
-}
-
-// IsSecretGroup reports whether all messages of g match sensitive_keys, the store's rule for messages with secrets,
-// which no replay sends. Usually the group's title says so. But after the rule has changed, the title is old until the
-// store has grouped its messages again, so this also compares the rule with their queues.
-func IsSecretGroup(session *storesession.Session, g *failures.Group) bool {
-	rule, _ := sensitive.Parse(session.Snapshot.Policy.SensitiveKeys) // the store has checked them
-	hasOtherQueue := slices.ContainsFunc(textfmt.LargestFirst(g.Queues), func(queue string) bool { return !rule.Covers(queue) })
-	return incident.IsSecretTitle(g.Title) || (len(g.Queues) > 0 && !hasOtherQueue)
-}
-
-// suggestReplay suggests a dry run of a replay of f. It drops any condition on the state, so that the replay takes only
-// failed messages: one that was replayed, and on which no consumer has reported, may have been processed. malformed
-// says that their consumer could not decode them, and a replay takes such messages only with --malformed.
-func suggestReplay(session *storesession.Session, purpose string, f failures.Filter, malformed bool) {
-	var flags []string
-	if malformed {
-		flags = []string{"--malformed"}
-	}
-	if f.Has("state") {
-		purpose = "the failed"
-		f = f.Without("state")
-	}
-	session.Suggest(purpose, session.ReplayCommand(f, append(flags, "--dry-run")...))
-}
-
-func newGroupShow(r *cmdutil.Runtime, db *storesession.Flags) *cobra.Command {
-	return &cobra.Command{
-		Use:   "show GROUP",
-		Short: "Show everything about one group; four characters of its id are enough",
-		Args:  storesession.ExactArgs(1),
-		RunE: db.RunE(r, func(ctx context.Context, session *storesession.Session, args []string) error {
-			g, err := session.Groups.Get(ctx, args[0])
-			if err != nil {
-				return err
-			}
-			history, err := session.Audit(ctx, failures.AuditFilter{Group: g.ID}, failures.Paging{Size: render.ShortList})
-			if err != nil {
-				return err
-			}
-			common, err := session.Groups.Common(ctx, g.ID)
-			if err != nil {
-				return err
-			}
-			o := overview{Session: session}
-			session.EmitIfJSON(storedGroupLine{storesession.LineType{Type: "group"}, g, common})
-			if !session.JSON() {
-				o.printDetails(g)
-				printCommon(session, common, g.ID)
-			}
-			session.PrintHistory(history.Items)
-			if history.Next != 0 {
-				session.Suggest("all actions", session.Command("audit --group "+g.ID, ""))
-			}
-			return o.advise(ctx, g)
-		}),
-	}
-}
-
-func (o overview) printDetails(g failures.Group) {
-	o.PrintTitle(groupBadges(g) + fingerprint.ShortTitle(g.Label()))
-	if codeLocation := fingerprint.Place(g.Label()); codeLocation != "" {
-		fmt.Fprintln(o.Stdout, o.Dim(render.Printable(codeLocation)))
-	}
-	if g.Hint != "" {
-		for line := range strings.SplitSeq("\n"+g.Hint+"\n", "\n") {
-			o.Printf("%s", strings.ReplaceAll(line, "\t", "    "))
-		}
-	}
-	out := render.Details{W: o.Stdout}
-	out.Field("for example", g.Example)
-	out.Field("group", g.ID)
-	out.Field("split by", g.SplitBy)
-	out.Field("joined", strings.Join(g.Joined, ", "))
-	out.Field("messages", cmp.Or(strings.Join(storesession.StateCounts(g.States), ", "), "none"))
-	out.Field("queues", formatLargestCounts(g.Queues))
-	out.Field("reasons", formatLargestCounts(g.Reasons))
-	out.Field("first", o.failedAt(g, g.FirstAt)+releaseSuffix(g.FirstRelease))
-	out.Field("last", o.failedAt(g, g.LastAt)+releaseSuffix(g.LastRelease))
-	out.Field("24 hours", hourlySparkline(g.Hours[:]))
-	for i, b := range g.Blanks { // a title has # for each part of the error that differs between messages
-		values := formatLargestCounts(b.Values)
-		if b.Many {
-			values = "many different values, probably ids"
-		}
-		out.Field(fmt.Sprintf("values of # %d", i+1), values)
-	}
-	out.Lines("notes", o.notes(g.Notes))
-	if g.Muted {
-		out.Field("muted until", localTime(g.MutedUntil))
-	}
-	if len(g.Teams) > 1 {
-		o.printTeamNotes(&out, g.Teams)
-	}
-}
-
-func (o overview) printTeamNotes(out *render.Details, teams []failures.TeamNotes) {
-	for _, t := range teams {
-		text := cmp.Or(o.notes(t.Notes), "no notes")
-		if t.Muted {
-			text += ", muted until " + localTime(t.MutedUntil)
-		}
-		out.Field("team", cmp.Or(t.Team, "(none)")+": "+text)
-	}
-}
-
-func localTime(t time.Time) string {
-	if t.IsZero() {
-		return "-"
-	}
-	return t.Local().Format(time.RFC3339)
-}
-
-// hourlySparkline draws the failures of each hour as a bar, scaled to the worst hour.
-func hourlySparkline(hours []int64) string {
-	bars, most := []rune("·▁▂▃▄▅▆▇█"), slices.Max(hours)
-	if most <= 0 {
-		return "no failure"
-	}
-	var chart []rune
-	for _, n := range hours {
-		chart = append(chart, bars[(max(n, 0)*int64(len(bars)-1)+most-1)/most])
-	}
-	return fmt.Sprintf("%s now; at most %s in an hour", string(chart), textfmt.Number(most))
-}
-
-// formatLargestCounts lists names with their counts, the largest first, and cuts a long list short.
-func formatLargestCounts(counts map[string]int64) string {
-	var parts []string
-	for i, name := range textfmt.LargestFirst(counts) {
-		if i == render.MaxGroups {
-			parts = append(parts, fmt.Sprintf("%d more", len(counts)-i))
-			break
-		}
-		parts = append(parts, fmt.Sprintf("%s (%s)", cmp.Or(name, "unknown"), textfmt.Number(counts[name])))
-	}
-	return strings.Join(parts, ", ")
 }

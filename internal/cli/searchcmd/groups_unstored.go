@@ -40,7 +40,8 @@ func ListFailed(ctx context.Context, session *storesession.Session, f failures.F
 		}
 	}
 	list.Groups = list.Unstored.Merge(stored.Groups)
-	list.Total = stored.Total + len(list.Groups) - len(stored.Groups)
+	onlyHeld := len(list.Groups) - len(stored.Groups)
+	list.Total = stored.Total + onlyHeld
 	if limit > 0 {
 		list.Groups = list.Groups[:min(len(list.Groups), limit)]
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -14,7 +13,6 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/cli/plancmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
@@ -82,7 +80,7 @@ func listMessages(ctx context.Context, session *storesession.Session, f failures
 	}
 	// The suggested commands and the next page must select the same messages later, when more have arrived.
 	pinned := f.Pinned(session.Snapshot.At, session.Snapshot.Newest)
-	searchCtx, notChecked := unchecked.Collect(ctx)
+	searchCtx, notChecked := unchecked.Collect(ctx) // the messages that the filter cannot judge
 	progressCtx, clearProgress := session.ShowSearch(searchCtx)
 	found, err := session.Messages.Search(progressCtx, pinned, page.Paging)
 	clearProgress()
@@ -97,11 +95,14 @@ func listMessages(ctx context.Context, session *storesession.Session, f failures
 	}
 	found.Unchecked = triage.Unchecked(notChecked.Count())
 	total.N = max(total.N, int64(len(found.Items))) // a count may run out of time
+
 	onBroker := searchBeyondStore(ctx, session, f, page.Paging)
 	onBroker.printMatches(session)
 	if err := listWithColumns(ctx, session, found.Items, f.Has("state"), chosen); err != nil {
 		return err
 	}
+
+	// scope records what the search has read, and what it has missed.
 	scope := coverage.OfStore(&session.Snapshot.Status, session.Snapshot.Whole)
 	scope.AddSearch(&found)
 	scope.AddGap(onBroker.notSearched...)
@@ -112,6 +113,7 @@ func listMessages(ctx context.Context, session *storesession.Session, f failures
 		SearchedTo: found.SearchedTo, LongBodies: found.LongBodies, Unreadable: found.UnreadableBodies, Unchecked: found.Unchecked, Scope: scope,
 		Returning: onBroker.matches,
 	})
+
 	hasNoMatch := total == failures.Count{} && found.Next == 0
 	switch {
 	case session.JSON(): // the summary above says it all
@@ -167,9 +169,12 @@ func suggestAfterList(session *storesession.Session, shown []failures.Summary, t
 		return
 	}
 	session.Suggest("the first", session.Command(fmt.Sprint("show ", shown[0].Number), ""))
+	// Waiting is the state of a failed message that needs a person. No replay sends a message with secrets.
 	isReplayable := func(m failures.Summary) bool { return m.State == failures.Waiting && !incident.IsSecretTitle(m.Error) }
 	if slices.ContainsFunc(shown, isReplayable) {
-		suggestReplay(session, "replay all", withShownConsumerGroups(session, pinned, shown), !slices.ContainsFunc(shown, func(m failures.Summary) bool { return m.Reason != string(broker.ReasonMalformed) }))
+		hasOtherReason := func(m failures.Summary) bool { return m.Reason != string(broker.ReasonMalformed) }
+		allAreMalformed := !slices.ContainsFunc(shown, hasOtherReason)
+		suggestReplay(session, "replay all", withShownConsumerGroups(session, pinned, shown), allAreMalformed)
 	}
 }
 
@@ -177,194 +182,43 @@ func suggestAfterList(session *storesession.Session, shown []failures.Summary, t
 func explainEmpty(ctx context.Context, session *storesession.Session, f failures.Filter, scope coverage.Scope) error {
 	answer := scope.Empty(coverage.Messages(f != ""))
 	session.Printf("%s%s.", strings.ToUpper(answer[:1]), answer[1:])
+	// Only a user who sees the whole store can tell that it is empty. Places are the queues from which it takes
+	// messages.
 	if s := &session.Snapshot; s.Whole && len(s.Places) == 0 {
 		session.Printf("Nothing has arrived yet. To begin, name your queues in the configuration of holdfast serve.")
 	} else if s.Whole && s.Books.Arrived == 0 {
 		session.Printf("Nothing has arrived yet from %s.", textfmt.Count(len(s.Places), "queue"))
 	}
-	wider, how := []failures.Filter{f.Without("state").And("state", "all")}, []string{"In other states"}
-	if text := failures.Filter(filter.AsText(string(f))); text != f {
-		wider = append(wider, text)
-		how = append(how, "As text")
-	}
-	if parts := f.Parts(); len(parts) > 1 && len(parts) <= render.ShortList {
-		for i, part := range slices.Backward(parts) {
-			wider = append(wider, storebackend.FilterFromArgs(slices.Concat(parts[:i], parts[i+1:])))
-			how = append(how, "Without "+part)
-		}
-	}
-	for i, other := range wider {
-		n, err := session.Messages.Count(ctx, other)
+	for _, wider := range widerFilters(f) {
+		n, err := session.Messages.Count(ctx, wider.filter)
 		if err != nil {
 			return err
 		}
 		if n.N > 0 {
-			session.Printf("%s, it would be %s: %s", how[i], storesession.FormatCount(n, "message"), session.Command("messages", other))
+			session.Printf("%s, it would be %s: %s", wider.how, storesession.FormatCount(n, "message"), session.Command("messages", wider.filter))
 			break
 		}
 	}
 	return nil
 }
 
-// indexedIDPrefix is the length of the one prefix by which the store finds a long id. Otherwise it finds only whole
-// ids.
-const indexedIDPrefix = 8
-
-// findMessage returns the number of the message that ref names, among those that match within. ref is an id, the start
-// of one, or a number written as #12. A message that fails again after a replay keeps its id, so the newest with that
-// id wins.
-func findMessage(ctx context.Context, session *storesession.Session, within failures.Filter, ref string) (int64, error) {
-	within = within.And("state", "all")
-	f := within.And("id", ref)
-	if n, ok := strings.CutPrefix(ref, "#"); ok {
-		f = within.And("number", n)
-	}
-	found, err := session.Messages.Search(ctx, f, failures.Paging{})
-	if err == nil && len(found.Items) == 0 && len(ref) > indexedIDPrefix { // ref may be a longer start of an id
-		f = within.And("id", ref[:indexedIDPrefix])
-		found, err = session.Messages.Search(ctx, f, failures.Paging{Size: 1000})
-		found.Items = slices.DeleteFunc(found.Items, func(m failures.Summary) bool { return !strings.HasPrefix(m.ID, ref) })
-	}
-	all := found.Items
-	switch {
-	case err != nil:
-		return 0, err
-	case len(all) == 0:
-		session.WarnIfIncomplete()
-		return 0, cmdutil.Incomplete("no such message was found in the store. To search errors, headers and bodies: " + session.Command("messages", within.And("", ref)))
-	case slices.ContainsFunc(all, func(m failures.Summary) bool { return m.ID != all[0].ID }):
-		return 0, cmdutil.Incomplete("several messages fit, so name one by its number: " + session.Command("messages", f))
-	case len(all) > 1:
-		session.Notef("this is the newest with that id; all of them: %s", session.Command("messages", f))
-	}
-	return all[0].Number, nil
+// widerFilter is an alternative to a filter that has found nothing.
+type widerFilter struct {
+	how    string // how it differs, as the start of a sentence
+	filter failures.Filter
 }
 
-// ResolveMessage returns the store's number for the message that ref names, by that number or by its id. An id may
-// consist of digits too. If both readings fit, the number wins, with a warning.
-func ResolveMessage(ctx context.Context, session *storesession.Session, ref string) (int64, error) {
-	n, err := strconv.ParseInt(ref, 10, 64)
-	if err != nil || ref[0] < '1' || n > session.Snapshot.Newest {
-		return findMessage(ctx, session, "", ref)
+// widerFilters returns the alternatives to f, in the order in which to try them.
+func widerFilters(f failures.Filter) []widerFilter {
+	all := []widerFilter{{"In other states", f.Without("state").And("state", "all")}}
+	if asText := failures.Filter(filter.AsText(string(f))); asText != f { // f has a part such as code=51
+		all = append(all, widerFilter{"As text", asText})
 	}
-	byID := failures.Filter("state:all").And("id", ref)
-	others, err := session.Messages.Count(ctx, byID)
-	if others.N > 0 {
-		session.Warnf("%d is taken as a number in the store, but it is an id, too: %s", n, session.Command("messages", byID))
-	} else {
-		warnIfOthersContain(ctx, session, ref)
+	if parts := f.Parts(); len(parts) > 1 && len(parts) <= render.ShortList {
+		for i, part := range slices.Backward(parts) {
+			otherParts := slices.Concat(parts[:i], parts[i+1:])
+			all = append(all, widerFilter{"Without " + part, storebackend.FilterFromArgs(otherParts)})
+		}
 	}
-	return n, err
-}
-
-// warnIfOthersContain warns if other messages contain the number, because the user may have meant an order's number,
-// and not the store's. It ignores short numbers, which occur in most messages.
-func warnIfOthersContain(ctx context.Context, session *storesession.Session, number string) {
-	const minDigits = 3
-	if len(number) < minDigits {
-		return
-	}
-	byWord := failures.Filter("state:all").And("", number)
-	found, _ := session.Messages.Search(ctx, byWord, failures.Paging{Size: 2}) // an error only costs the warning
-	if slices.ContainsFunc(found.Items, func(m failures.Summary) bool { return fmt.Sprint(m.Number) != number }) {
-		session.Warnf("%s is taken as a number in the store, but other messages contain it: %s", number, session.Command("messages", byWord))
-	}
-}
-
-// ShowFrom shows the message that ref names, among those that the store has taken from the failure queue drained. If
-// several work queues share that queue, selected may limit the search to the messages of one.
-func ShowFrom(ctx context.Context, session *storesession.Session, drained *failures.Place, selected triage.Place, ref string, onlyBody bool) error {
-	within := storebackend.AndAnyOf(storebackend.QueueFilter(drained), "queue", selected.Of)
-	if selected.Of != "" && !selected.Strict {
-		within = within.And("queue", "") // also the messages whose work queue is unknown
-	}
-	number, err := findMessage(ctx, session, within, ref)
-	if err != nil {
-		return err
-	}
-	return ShowStored(ctx, session, number, onlyBody)
-}
-
-// maxBodyShown is how much of a stored body people get without --body.
-const maxBodyShown = 64 << 10
-
-// ShowStored prints the stored message with this number, or only its body.
-func ShowStored(ctx context.Context, session *storesession.Session, number int64, onlyBody bool) error {
-	detail := triage.Detail{Headers: true, Body: true, Text: true}
-	if !session.JSON() && !onlyBody {
-		detail.Bytes = maxBodyShown
-	}
-	m, err := session.Messages.Open(ctx, number, detail.Bytes)
-	if err != nil {
-		return err
-	}
-	defer session.ReportWithheld(&m, onlyBody)
-	switch {
-	case onlyBody && m.Stored == nil:
-		return storebackend.ErrPayloadNeedsOperator
-	case onlyBody:
-		return session.WriteBody(session.Body(&m))
-	}
-	isSecret := incident.IsSecretTitle(m.Error) // it matches sensitive_keys, so no replay sends it
-	session.Hide(&m, detail)
-	entry := m.Entry
-	// its library's limit was that of the queue
-	entry.Group = m.Group
-	entry.Position = int(m.Number)
-	entry.DeletedBy = ""
-	if session.JSON() {
-		return session.EmitJSON(struct {
-			triage.Entry
-			Store failures.Message `json:"store"`
-		}{entry, m.Message})
-	}
-	title := render.ErrorTitle(m.Error)
-	fmt.Fprintln(session.Stdout, session.Heading(title))
-	out := render.Details{W: session.Stdout}
-	detail.Body = m.Stored != nil
-	entry.ID = m.ID
-	out.Opening(entry, title, storedStateText(m.Message, entry), detail, session.Now())
-	printStoreFields(&out, m.Message)
-	out.Failure(entry, session.Now())
-	if m.Stored != nil {
-		out.OtherHeaders(m.Stored.Message, entry)
-	}
-	session.PrintHistory(m.History)
-	if entry.BodyCut {
-		session.Suggest("whole body", session.Command(fmt.Sprintf("show %d --body", number), ""))
-	}
-	switch {
-	case m.State == failures.Waiting && !isSecret:
-		suggestReplay(session, "replay it", storebackend.NumberFilter(number), entry.Reason == broker.ReasonMalformed)
-	case m.State == failures.Discarded:
-		session.Suggest("its discard", session.Command(fmt.Sprint("plan show ", m.Plan), ""))
-	}
-	return nil
-}
-
-// storedStateText names a message and its state. The caller appends the attempts and the time of the failure. After a
-// later state, such as "discarded", the words "it failed" keep that from reading as the time of the discard.
-func storedStateText(m failures.Message, entry triage.Entry) string {
-	text := fmt.Sprintf("message %d, %s", m.Number, storesession.DisplayName(m.State))
-	if m.State != failures.Waiting && (entry.Attempt > 0 || !entry.FailedAt.IsZero()) {
-		return text + "; it failed"
-	}
-	return text
-}
-
-// printStoreFields writes what only the store knows of a message.
-func printStoreFields(out *render.Details, m failures.Message) {
-	out.Field("reason", m.Reason)
-	out.Field("taken from", fmt.Sprintf("%s on %s, at %s", m.Place, m.Broker, render.Timestamp(m.ArrivedAt)))
-	out.Field("earlier", render.UnlessZero("this is the failed replay of message ", m.Earlier))
-	out.Field("edited", render.UnlessZero("a replay starts from the original, message ", m.Original))
-	for _, twin := range m.Twins {
-		out.Field("twin", fmt.Sprintf("message %d is another copy of the same failure", twin))
-	}
-	if m.MaybeTwice {
-		out.Field("twin", "it may be here twice: the broker delivered it again, and the store had an equal one")
-	}
-	for _, item := range m.Items {
-		out.Field(fmt.Sprint("plan ", item.Plan), plancmd.ItemText(item))
-	}
+	return all
 }

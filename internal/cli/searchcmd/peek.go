@@ -35,11 +35,9 @@ func Peek(ctx context.Context, session *storesession.Session, f failures.Filter,
 }
 
 func peekAt(session *storesession.Session, m *storebackend.Message, bodyBytes int) {
-	defer session.ReportWithheld(m, false)
-	entry := m.Entry
-	entry.Group = m.Group
-	entry.Position = int(m.Number)
-	entry.DeletedBy = ""
+	const onlyBody = false
+	defer session.ReportWithheld(m, onlyBody)
+	entry := storedEntry(m)
 	if session.JSON() {
 		session.EmitIfJSON(entry)
 		return

@@ -41,8 +41,10 @@ func NewAudit(r *cmdutil.Runtime) *cobra.Command {
 			if len(events.Items) == 0 {
 				session.Notef("no action matches")
 			}
-			page.SuggestNextPage(session, events.Next, "audit", "",
-				slices.Concat(cmdutil.FlagArgs("actor", f.Actor), cmdutil.FlagArgs("plan", render.UnlessZero("", f.Plan)), cmdutil.FlagArgs("group", f.Group), cmdutil.FlagArgs("since", since))...)
+			sameFlags := slices.Concat(
+				cmdutil.FlagArgs("actor", f.Actor), cmdutil.FlagArgs("plan", render.UnlessZero("", f.Plan)),
+				cmdutil.FlagArgs("group", f.Group), cmdutil.FlagArgs("since", since))
+			page.SuggestNextPage(session, events.Next, "audit", "", sameFlags...)
 			return nil
 		}),
 	}

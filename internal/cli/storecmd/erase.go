@@ -59,7 +59,8 @@ func readErasedValue(ctx context.Context, session *storesession.Session) (string
 	if session.StdinTerminal {
 		return session.Ask(ctx, "Address or id to erase:"), ctx.Err()
 	}
-	value, err := io.ReadAll(io.LimitReader(session.Stdin, 4096))
+	const maxBytes = 4096
+	value, err := io.ReadAll(io.LimitReader(session.Stdin, maxBytes))
 	return string(value), err
 }
 
@@ -105,7 +106,8 @@ func printErasure(session *storesession.Session, erasure failures.Erasure) {
 	}
 	session.Printf("%s %s, and the value in %s.", verb, textfmt.Count(len(erasure.Messages), "message"), textfmt.Count(erasure.Texts, "other text"))
 	if len(erasure.Messages) > 0 {
-		session.Printf("First messages: %v", erasure.Messages[:min(len(erasure.Messages), 20)])
+		const maxListed = 20
+		session.Printf("First messages: %v", erasure.Messages[:min(len(erasure.Messages), maxListed)])
 	}
 	if len(erasure.Cancelled) > 0 {
 		session.Printf("Plans that this cancels: %v", erasure.Cancelled)

@@ -113,7 +113,8 @@ func (f *giveBackFlags) confirm(ctx context.Context, r *cmdutil.Runtime, service
 		if err != nil {
 			return err
 		}
-		waiting, err := store.Messages.Count(ctx, filter.Without("broker").Without("place").And("broker", p.Broker).And("place", p.Queue))
+		fromThisQueue := filter.Without("broker").Without("place").And("broker", p.Broker).And("place", p.Queue)
+		waiting, err := store.Messages.Count(ctx, fromThisQueue)
 		if err != nil {
 			return err
 		}
@@ -181,7 +182,7 @@ func (g *giveBackResult) advice() string {
 	switch {
 	case secrets == 0:
 		return again
-	case g.Waiting == failures.Count{N: secrets}:
+	case g.Waiting == failures.Count{N: secrets}: // all that have stayed are secret
 		return "only messages that match sensitive_keys were not returned, and they never will be: " +
 			"discard them with holdfast discard --filter FILTER --why REASON"
 	default:

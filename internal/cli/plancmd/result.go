@@ -1,0 +1,106 @@
+package plancmd
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
+	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// A command that waits for a plan (a bulk replay or discard of stored messages) must tell a script how it went. This
+// file turns the plan's counts into an error with an exit code.
+
+// resultError turns the results of the plan's messages into an error, with the same exit codes as replay --wait without
+// a store. It is nil if all have succeeded.
+func (v *View) resultError(ctx context.Context) error {
+	plan := &v.Plan
+	// ends counts the replayed messages by outcome. plan.Fates counts them by their state in the store.
+	ends := map[triage.End]int{triage.EndUnknown: int(plan.Awaited() + plan.Fates[failures.NoNews])}
+	if plan.Quiet { // the copies without a report were consumed, and have not failed again in time
+		ends[triage.EndUnknown] = int(plan.Fates[failures.Retrying])
+	}
+	failedOtherwise, err := v.countOtherFailures(ctx)
+	if err != nil {
+		return err
+	}
+	failedOtherwise = min(failedOtherwise, int(plan.Failed())) // a later try may have succeeded
+	failed := 0
+	for state, n := range plan.Fates {
+		if v.countsAsFailed(state) {
+			failed += int(n)
+		}
+	}
+	ends[triage.EndOther] = failedOtherwise
+	ends[triage.EndSame] = failed - failedOtherwise
+	if v.outlastsWait() && plan.Stage.Active() {
+		// A plan that still runs has no result yet, so at least one message counts as unknown.
+		ends[triage.EndUnknown] = max(ends[triage.EndUnknown]+int(plan.ToGo()), 1)
+		return cmdutil.ReplayResultError(ends, leftOutError(plan))
+	}
+	return cmdutil.ReplayResultError(ends, v.unfinishedError())
+}
+
+// unfinishedError says what the plan has not done, or is nil.
+func (v *View) unfinishedError() error {
+	plan := &v.Plan
+	hasTriedAll := v.keepsTrying() && plan.ToGo() == 0
+	switch {
+	case plan.Stage == failures.Finished, hasTriedAll:
+		return leftOutError(plan)
+	case plan.ToGo() == 0:
+		return cmdutil.Incomplete(fmt.Sprintf("plan %d has not finished", plan.ID))
+	}
+	return cmdutil.Incomplete(fmt.Sprintf("plan %d has not reached %s", plan.ID, textfmt.Amount(plan.ToGo(), "message")))
+}
+
+func leftOutError(plan *failures.Plan) error {
+	if len(plan.Refused) > 0 || len(plan.Skipped) > 0 || plan.InDoubt > 0 {
+		return cmdutil.Incomplete("some messages were refused, were not sent, or are in doubt")
+	}
+	return nil
+}
+
+// countsAsFailed reports whether a replayed message in this state has failed again. One that its consumer still retries
+// may yet succeed, so it counts only if the plan has stopped.
+func (v *View) countsAsFailed(s failures.State) bool {
+	if s == failures.Retrying {
+		return v.Plan.Stage == failures.Stopped
+	}
+	return s == failures.FailedAgain
+}
+
+// countOtherFailures counts the replayed messages that failed for another reason than the first time. An item's Note
+// has the new error, and the stored message has the old one.
+func (v *View) countOtherFailures(ctx context.Context) (n int, err error) {
+	const onlyTroubled = true
+	for page := (failures.Paging{Size: storebackend.MaxNumbersInFilter}); ; {
+		items, err := v.Plans.Items(ctx, v.Plan.ID, onlyTroubled, page)
+		if err != nil {
+			return 0, err
+		}
+		numbers := []int64{0} // no message has this number, but without any, the filter would select all
+		newErrors := map[int64]string{}
+		for _, item := range items.Items {
+			isResultOfThisPlan := item.ChangedBy == item.Plan
+			if isResultOfThisPlan && v.countsAsFailed(item.State) && item.Note != "" {
+				numbers = append(numbers, item.Number)
+				newErrors[item.Number] = item.Note
+			}
+		}
+		originals := storebackend.NumberFilter(numbers...).And("state", "all")
+		err = storebackend.EachSummary(ctx, v.Messages, originals, func(m failures.Summary) {
+			if !outcome.SameCause(m.Error, newErrors[m.Number]) {
+				n++
+			}
+		})
+		page.From = items.Next
+		if err != nil || page.From == 0 {
+			return n, err
+		}
+	}
+}

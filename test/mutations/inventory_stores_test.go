@@ -62,9 +62,9 @@ var storeInventory = inventory{
 		"failures/source_records.go pruneSources":               onlyMeasurements,
 		"failures/source_states.go sourceQueues.SaveReplicas":   onlyMeasurements,
 
-		"console/search_progress.go trackSearch":       onlyTasks,
-		"internal/cli/outboxcmd/outbox.go printStatus": "it only prints the word COMMIT",
-		"internal/cli/help_main.go newHelpCommand":     "it only removes a command from the help",
+		"console/search_progress.go trackSearch":              onlyTasks,
+		"internal/cli/outboxcmd/outbox_status.go printStatus": "it only prints the word COMMIT",
+		"internal/cli/help_main.go newHelpCommand":            "it only removes a command from the help",
 
 		"internal/database/failuredb/dialect.go Delete":                        "it deletes what its callers choose, and each of them is a place",
 		"internal/database/failuredb/journal.go Tx.ForgetOldServers":           onlyServers,

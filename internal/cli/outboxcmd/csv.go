@@ -41,7 +41,7 @@ func writeAsidesCSV(ctx context.Context, r *cmdutil.Runtime, s app.Store, f stor
 	return r.WriteCSV(limit, func(w *csvlist.Writer) error {
 		w.Header("id", "consumer", "queue", "reason", "at", "type", "message_id", "note")
 		for i := 0; err == nil && i < len(rows); i++ {
-			a := maskedAside(r, rows[i], false)
+			a := maskedAside(r, rows[i], notOnlyBody)
 			err = w.Row(a.ID, a.Consumer, a.Queue, a.Reason, a.At, a.Type, a.MessageID, a.Note)
 		}
 		return err

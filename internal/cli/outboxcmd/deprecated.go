@@ -201,7 +201,8 @@ func liveRelays(ctx context.Context, r *cmdutil.Runtime, s store.Outbox, watch t
 	}
 	after, err := s.Status(ctx)
 	for _, relay := range after.Relays {
-		if !slices.ContainsFunc(before.Relays, func(was store.Relay) bool { return was.ID == relay.ID && was.Beat == relay.Beat }) {
+		hasSameBeat := func(was store.Relay) bool { return was.ID == relay.ID && was.Beat == relay.Beat }
+		if !slices.ContainsFunc(before.Relays, hasSameBeat) {
 			alive = append(alive, relay.ID)
 		}
 	}

@@ -14,6 +14,9 @@ import (
 // A command must not print credentials, nor the fields and headers that the configuration hides. The rules for that
 // work on a broker's message, so this file turns a database row into one, masks it, and copies the result back.
 
+// notOnlyBody is the onlyBody argument of a list, which has no --body.
+const notOnlyBody = false
+
 // maskFunc returns the function that masks a message for the command's output. Scripts need whole messages, so with
 // --body or in JSON it masks only what HOLDFAST_CONFIG asks for.
 func maskFunc(r *cmdutil.Runtime, onlyBody bool) func(*broker.Stored) *broker.Stored {

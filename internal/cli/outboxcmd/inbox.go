@@ -105,7 +105,8 @@ func (f *inboxPruneFlags) run(ctx context.Context, r *cmdutil.Runtime, s app.Sto
 		return err
 	}
 	defer failureStore.Close()
-	n, err := f.pruneEach(ctx, s, inbox.Retention{Keep: f.keep, OldestParked: failures.New(failureStore).OldestParked(b, f.queues...)})
+	retention := inbox.Retention{Keep: f.keep, OldestParked: failures.New(failureStore).OldestParked(b, f.queues...)}
+	n, err := f.pruneEach(ctx, s, retention)
 	removed := "removed " + textfmt.Count(n, "record")
 	if err != nil {
 		return fmt.Errorf("%s: %w", removed, withOtherStoreAdvice(err))
@@ -114,7 +115,7 @@ func (f *inboxPruneFlags) run(ctx context.Context, r *cmdutil.Runtime, s app.Sto
 	if n == 0 {
 		r.Notef("records are removed once in 24 hours, from the second day on, unless a parked message may need them")
 	}
-	return r.PrintResult(rowsResult{"result", "pruned", n, 0}, removed, 0, 0)
+	return r.PrintResult(rowsResult{"result", "pruned", n, noneKept}, removed, noneKept, noneMissing)
 }
 
 func (f *inboxPruneFlags) pruneEach(ctx context.Context, s store.Inbox, retention inbox.Retention) (removed int, err error) {

@@ -67,7 +67,8 @@ func (f *pruneFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.Outbox
 			return err
 		}
 		if n < f.batch {
-			return r.PrintResult(rowsResult{"result", "pruned", total, 0}, fmt.Sprintf("removed %s", textfmt.Count(total, "published row")), 0, 0)
+			text := fmt.Sprintf("removed %s", textfmt.Count(total, "published row"))
+			return r.PrintResult(rowsResult{"result", "pruned", total, noneKept}, text, noneKept, noneMissing)
 		}
 	}
 }

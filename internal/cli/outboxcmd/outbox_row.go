@@ -54,12 +54,17 @@ type rowLine struct {
 
 func newRowLine(row store.Row) rowLine {
 	line := rowLine{
-		Type: "row", ID: row.ID, Seq: row.Seq, Lane: row.Lane, State: row.State, Destination: row.Destination, Keys: row.Keys,
-		Confirmed: confirmedKeys(row), OrderingKey: row.OrderingKey, Event: row.Type, ContentType: row.ContentType, Headers: row.Headers,
-		CorrelationID: row.CorrelationID, ReplyTo: row.ReplyTo, Leave: row.Leave, ExpiresAt: optionalTime(row.Expires),
-		CreatedAt: row.CreatedAt.UTC(), NotBefore: optionalTime(row.NotBefore), PublishingSince: optionalTime(row.PublishingSince),
-		PublishedAt: optionalTime(row.PublishedAt), DueAt: optionalTime(row.DueAt), Relay: row.Relay, Refusals: row.Refusals, Unknowns: row.Unknowns, Holds: row.Holds,
-		Class: row.Class, Error: row.Error, ErrorAt: optionalTime(row.ErrorAt), Payload: row.Payload,
+		Type: "row", ID: row.ID, Seq: row.Seq, Lane: row.Lane, State: row.State, Destination: row.Destination,
+		Keys: row.Keys, Confirmed: confirmedKeys(row), OrderingKey: row.OrderingKey, Event: row.Type,
+		ContentType: row.ContentType, CorrelationID: row.CorrelationID, ReplyTo: row.ReplyTo, Leave: row.Leave,
+		Headers: row.Headers, Payload: row.Payload,
+
+		CreatedAt: row.CreatedAt.UTC(), NotBefore: optionalTime(row.NotBefore), ExpiresAt: optionalTime(row.Expires),
+		PublishingSince: optionalTime(row.PublishingSince), PublishedAt: optionalTime(row.PublishedAt),
+		DueAt: optionalTime(row.DueAt),
+
+		Relay: row.Relay, Refusals: row.Refusals, Unknowns: row.Unknowns, Holds: row.Holds,
+		Class: row.Class, Error: row.Error, ErrorAt: optionalTime(row.ErrorAt),
 	}
 	if utf8.Valid(row.Payload) {
 		line.PayloadText = string(row.Payload)
@@ -92,13 +97,14 @@ func showRows(r *cmdutil.Runtime, rows []store.Row) error {
 	t := render.Table{Headers: []string{"ID", "STATE", "DESTINATION", "KEY", "AGE", "CLASS", "ERROR"}, Shrinkable: []int{2, 3}}
 	for _, row := range rows {
 		if r.JSON() {
-			if err := r.EmitJSON(newRowLine(maskedRow(r, row, false))); err != nil {
+			if err := r.EmitJSON(newRowLine(maskedRow(r, row, notOnlyBody))); err != nil {
 				return err
 			}
 			continue
 		}
-		t.AddRow(render.Printable(row.ID), render.Printable(string(row.State)), render.Printable(render.OrDash(row.Destination)), render.Printable(strings.Join(row.Keys, " ")),
-			render.Age(row.CreatedAt, r.Now()), render.Printable(render.OrDash(string(row.Class))), render.FirstLine(row.Error))
+		t.AddRow(render.Printable(row.ID), render.Printable(string(row.State)), render.Printable(render.OrDash(row.Destination)),
+			render.Printable(strings.Join(row.Keys, " ")), render.Age(row.CreatedAt, r.Now()),
+			render.Printable(render.OrDash(string(row.Class))), render.FirstLine(row.Error))
 	}
 	if len(t.Rows) == 0 {
 		return nil

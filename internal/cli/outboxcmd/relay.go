@@ -1,6 +1,7 @@
 package outboxcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -46,7 +47,8 @@ func NewRelay(r *cmdutil.Runtime) *cobra.Command {
 		RunE:    func(cmd *cobra.Command, _ []string) error { return f.run(cmd.Context(), r) },
 	}
 	f.store.Add(cmd)
-	flags, config := cmd.Flags(), &f.relay
+	flags := cmd.Flags()
+	config := &f.relay
 	flags.StringArrayVar(&f.routes.Strict, "strict", nil, "a failed row for this `DESTINATION` stops the rows with the same ordering key (repeatable); '' is the default exchange")
 	flags.StringArrayVar(&f.routes.Optional, "optional", nil, "the events of this `EXCHANGE` may have no subscriber: a row that no queue takes counts as published (repeatable)")
 	flags.BoolVar(&f.routes.Declare, "declare", false, "create the exchanges that rows name, if they are missing")
@@ -73,8 +75,9 @@ func (f *relayFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 	}
 	f.relay.Logger = logger
 	f.routes.ApplyTo(&f.relay)
+	const sharedParked = false
 	return f.store.WithStore(ctx, r, func(s app.Store) error {
-		return r.WithBrokerCreated(ctx, false, func(b app.Broker) error {
+		return r.WithBrokerCreated(ctx, sharedParked, func(b app.Broker) error {
 			metrics, err := daemon.NewMetrics(r.Version)
 			if err != nil {
 				return err
@@ -101,10 +104,8 @@ func (f *relayFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 			if err == nil && ctx.Err() == nil { // --until-idle has stopped it
 				warnPending(ctx, r, s)
 			}
-			if printErr := printRelayCounters(r, relay.Status()); err == nil {
-				err = printErr
-			}
-			return err
+			printErr := printRelayCounters(r, relay.Status())
+			return cmp.Or(err, printErr)
 		})
 	})
 }

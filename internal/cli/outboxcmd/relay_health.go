@@ -34,7 +34,10 @@ type destinationHealth struct {
 // newDestinationHealth describes an exchange, topic or stream. One that refuses only some rows, as when no queue is
 // bound for their key, still takes the others. It then gets the state of the waiting rows, which says why they wait.
 func newDestinationHealth(d outbox.DestinationStatus) destinationHealth {
-	h := destinationHealth{d.Destination, string(d.State), optionalTime(d.Since), d.Waiting.Rows, errorText(d.Err)}
+	h := destinationHealth{
+		Destination: d.Destination, State: string(d.State), Since: optionalTime(d.Since), Waiting: d.Waiting.Rows,
+		Error: errorText(d.Err),
+	}
 	if store.Class(d.Waiting.State).OfSome() {
 		h.State = d.Waiting.State
 		h.Since = optionalTime(d.Waiting.Since)
@@ -73,7 +76,8 @@ func errorText(err error) string {
 func relayHandler(relay *outbox.Relay) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /health", func(w http.ResponseWriter, _ *http.Request) {
-		h, code := newRelayHealth(relay.Status()).withoutErrorTexts(), http.StatusOK
+		h := newRelayHealth(relay.Status()).withoutErrorTexts()
+		code := http.StatusOK
 		if !h.Ready {
 			code = http.StatusServiceUnavailable
 		}
@@ -84,7 +88,7 @@ func relayHandler(relay *outbox.Relay) http.Handler {
 		h := newRelayHealth(relay.Status()).withoutErrorTexts()
 		daemon.WriteJSON(w, http.StatusOK, struct {
 			relayHealth
-			Relay relayHealth `json:"relay"` // for older clients
+			Relay relayHealth `json:"relay"` // the same again, where older clients look for it
 		}{h, h})
 	})
 	return mux

@@ -45,7 +45,8 @@ func (f *rowFlags) addFilters(cmd *cobra.Command) {
 // from a flag that was not given.
 func addDestination(cmd *cobra.Command, name *string, isDefaultExchange *bool) {
 	cmd.Flags().Func("destination", "only rows for the exchange, topic or stream with this `NAME`; '' is the default exchange", func(s string) error {
-		*name, *isDefaultExchange = s, s == ""
+		*name = s
+		*isDefaultExchange = s == ""
 		return nil
 	})
 }

@@ -40,7 +40,8 @@ func ReadSidecarStore(v settings.Value) *SidecarStore {
 		"prune_queues": func(v settings.Value) { s.prune.queues = v.Texts() },
 		"prune_keep":   func(v settings.Value) { s.prune.keep = v.Duration(inbox.MinKeep, inbox.MaxKeep) },
 	})
-	if len(s.prune.consumers) == 0 && (s.prune.keep != 0 || len(s.prune.queues) > 0) {
+	hasPruneOptions := s.prune.keep != 0 || len(s.prune.queues) > 0
+	if hasPruneOptions && len(s.prune.consumers) == 0 {
 		v.Fail("needs prune, with the names that your handlers give to once")
 	}
 	return s
@@ -70,7 +71,7 @@ func (s *SidecarStore) Run(ctx context.Context, r *cmdutil.Runtime, sidecar Side
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	consume := func(ctx context.Context) error {
-		defer stop()
+		defer stop() // the end of the consumers also stops the relay and the pruning
 		return sidecar.Consume(ctx)
 	}
 	return s.prune.db.WithStore(ctx, r, func(tables app.Store) error {

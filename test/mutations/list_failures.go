@@ -381,8 +381,8 @@ var failureStoreMutations = []mutation{
 		name: "erase-command-drops-hash", part: store,
 		harm: "`holdfast erase` ignores the hash of its preview.",
 		file: "internal/cli/storecmd/erase.go",
-		from: "d.EraseByField(ctx, field, value, hash,",
-		to:   `d.EraseByField(ctx, field, value, "",`,
+		from: "session.EraseByField(ctx, field, value, hash,",
+		to:   `session.EraseByField(ctx, field, value, "",`,
 		pkg:  "internal/cli", test: "TestEraseInAScriptKeepsToItsPreview",
 	},
 	{

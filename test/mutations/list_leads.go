@@ -45,8 +45,8 @@ var leadMutations = []mutation{
 		name: "stored-lead-ignores-configuration", part: verbs,
 		harm: "On a store's database, parked shows a value that HOLDFAST_CONFIG hides.",
 		file: "internal/cli/storesession/hiding.go",
-		from: "if d.Remote() {\n\t\treturn d.Messages.Fields",
-		to:   "if d != nil {\n\t\treturn d.Messages.Fields",
+		from: "if s.Remote() {\n\t\treturn s.Messages.Fields",
+		to:   "if s != nil {\n\t\treturn s.Messages.Fields",
 		pkg:  "internal/cli", test: "TestLead_in_the_store/database",
 	},
 }

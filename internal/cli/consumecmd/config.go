@@ -17,16 +17,17 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
 )
 
-// consumeConfig lists the queues from the flags or the file. docs/consume/http.md has the settings.
+// consumeConfig has the queues to consume, from the flags, the file of --config, or the first line of a parent program.
+// docs/consume/http.md has the settings.
 type consumeConfig struct {
 	queues          []*queueFlags
-	secretVariables []string                // the variables that the file reads
+	secretVariables []string                // the environment variables that the settings read; commands do not inherit them
 	program         *parentProgram          // nil without --stdio
-	store           *outboxcmd.SidecarStore // nil without that setting
+	store           *outboxcmd.SidecarStore // the outbox's database, if the settings have "store"
 }
 
-// config returns the queues, or all mistakes. The file's broker settings apply unless a flag overrides
-// them.
+// config reads and checks the settings, and returns all mistakes at once. It applies the settings for the broker to r
+// and f, unless a flag overrides them.
 func (f *consumeFlags) config(flags *pflag.FlagSet, r *cmdutil.Runtime) (*consumeConfig, error) {
 	if f.file == "" && !f.stdio {
 		if f.queue.name == "" {
@@ -39,23 +40,23 @@ func (f *consumeFlags) config(flags *pflag.FlagSet, r *cmdutil.Runtime) (*consum
 		conflict = "--stdio: it is a setting of each queue"
 	}
 	var mistakes error
-	flags.Visit(func(flag *pflag.Flag) {
+	flags.Visit(func(flag *pflag.Flag) { // the flags that were given
 		if flag.Name == "queue" || f.queue.flags.Lookup(flag.Name) != nil {
 			mistakes = errors.Join(mistakes, fmt.Errorf("--%s cannot be used with %s", flag.Name, conflict))
 		}
 	})
-	c := &consumeConfig{}
-	content, err := f.loadSettings(c, r)
+	cfg := &consumeConfig{}
+	content, err := f.loadSettings(cfg, r)
 	if err != nil {
 		return nil, errors.Join(mistakes, err)
 	}
 	file := settings.File{Name: cmp.Or(f.file, "the program"), Getenv: func(name string) string {
-		c.secretVariables = append(c.secretVariables, name)
+		cfg.secretVariables = append(cfg.secretVariables, name)
 		return r.Getenv(name)
 	}}
 	fields := settings.Fields{
-		"queues": c.readQueues,
-		"store":  func(v settings.Value) { c.store = outboxcmd.ReadSidecarStore(v) },
+		"queues": cfg.readQueues,
+		"store":  func(v settings.Value) { cfg.store = outboxcmd.ReadSidecarStore(v) },
 		"broker": func(v settings.Value) {
 			v.Fields(settings.Fields{
 				"url":           func(v settings.Value) { setUnlessFlagGiven(flags, "broker", &r.BrokerURL, v.Secret()) },
@@ -65,15 +66,17 @@ func (f *consumeFlags) config(flags *pflag.FlagSet, r *cmdutil.Runtime) (*consum
 		},
 	}
 	if f.stdio {
-		c.program.addFields(fields)
+		cfg.program.addFields(fields)
 	}
 	err = file.Read(content, fields)
-	if len(c.queues) == 0 && !c.program.hasProtocol2() && !errors.Is(err, settings.ErrSyntax) {
+	if len(cfg.queues) == 0 && !cfg.program.hasProtocol2() && !errors.Is(err, settings.ErrSyntax) {
 		err = errors.Join(err, fmt.Errorf("%s names no queue: see docs/consume/http.md", file.Name))
 	}
-	return c, errors.Join(mistakes, err)
+	return cfg, errors.Join(mistakes, err)
 }
 
+// loadSettings returns the text of the settings. With --stdio it connects to the parent program for that, and sets
+// c.program.
 func (f *consumeFlags) loadSettings(c *consumeConfig, r *cmdutil.Runtime) (content []byte, err error) {
 	switch {
 	case f.stdio && f.file != "":
@@ -94,9 +97,11 @@ func setUnlessFlagGiven[T any](flags *pflag.FlagSet, name string, flag *T, value
 	}
 }
 
+// readQueues reads the setting "queues". Each queue's settings are its flags under other names, so it sets the flags of
+// a new queueFlags, and checks them as it would on the command line.
 func (c *consumeConfig) readQueues(v settings.Value) {
 	v.Each(func(name string, key, v settings.Value) {
-		if strings.Contains(name, "://") && strings.Contains(name, "@") { // the log would show it
+		if strings.Contains(name, "://") && strings.Contains(name, "@") { // a URL with a password, which the log would show as a name
 			key.Fail("must have the names of queues, and no URL")
 		}
 		q, fields := newQueueFlags(name), settings.Fields{}
@@ -111,7 +116,7 @@ func (c *consumeConfig) readQueues(v settings.Value) {
 		}
 		v.Fields(fields)
 		if err := q.validateAndFill(); err != nil {
-			for line := range strings.Lines(err.Error()) {
+			for line := range strings.Lines(err.Error()) { // one line for each mistake, which names flags and not settings
 				line = strings.TrimPrefix(strings.TrimSpace(line), fmt.Sprintf("holdfast: %v: ", broker.ErrConfig))
 				key.Fail("has a mistake in this entry: %s", declaration.WithSettingNames(line))
 			}
@@ -120,7 +125,7 @@ func (c *consumeConfig) readQueues(v settings.Value) {
 	})
 }
 
-// addBackoffAlias lets the setting have either of its two names.
+// addBackoffAlias also accepts the setting backoff under its other name, ladder.
 func (q *queueFlags) addBackoffAlias(fields settings.Fields) {
 	const alias = "ladder"
 	read := fields["backoff"]
@@ -134,7 +139,8 @@ func (q *queueFlags) addBackoffAlias(fields settings.Fields) {
 	fields[alias] = fields["backoff"]
 }
 
-// refuseByName adds a field that fails for each unknown setting. A program's settings have no line to point to.
+// refuseByName makes the error for an unknown setting of v include the setting's name. For a file, the error has a line
+// number, but a program sends all its settings in one line.
 func refuseByName(v settings.Value, fields settings.Fields) {
 	v.Each(func(name string, _, _ settings.Value) {
 		if fields[name] == nil && plainName.MatchString(name) {
@@ -145,25 +151,28 @@ func refuseByName(v settings.Value, fields settings.Fields) {
 
 var plainName = regexp.MustCompile(`^[a-z_]+$`)
 
-// readSetting sets a flag from the file. After a mistake the flag has its default, so that no other mistake follows from it.
+// readSetting sets a flag from its setting v. After a mistake the flag keeps its default, so that no further mistake
+// follows from it.
 func (q *queueFlags) readSetting(flag *pflag.Flag, v settings.Value) {
 	flag.Changed = true
 	switch list, isList := flag.Value.(pflag.SliceValue); {
 	case flag.Name == "http":
-		q.http = v.Secret()
+		q.http = v.Secret() // it may come from a variable or a file, since a URL can have a password
 	case flag.Name == "health-url":
 		q.healthURL = v.Secret()
-	case flag.Name == "backoff" && v.Empty(): // with its delays commented out, it would park at the first failure
+	case flag.Name == "backoff" && v.Empty():
+		// Its delays may have been commented out. As an empty list, it would park each message at its first failure.
 		v.Fail("has no value: leave it out for the default, or write [] for one attempt")
 	case flag.Name == "backoff":
 		q.backoff = cmp.Or(strings.Join(v.Texts(), ","), "none")
 	case flag.Name == "sensitive-keys":
 		q.sensitiveKeys = app.ReadSensitiveKeys(v)
 	case isList:
-		_ = list.Replace(v.Texts()) // any text is a string
+		_ = list.Replace(v.Texts()) // a list of strings takes any text
 	case flag.Value.Type() == "duration":
 		_ = flag.Value.Set(v.DurationText(flag.DefValue))
 	case flag.Value.Type() == "int" && flag.Value.Set(v.NumberText()) == nil:
+		// That has set it. If it is no number, the default case reports the mistake.
 	case flag.Value.Type() == "bool":
 		_ = flag.Value.Set(fmt.Sprint(v.Bool()))
 	default:

@@ -28,21 +28,22 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
-// checkTimeout is how long --check waits for the broker.
+// checkTimeout is how long --check waits for the broker, and again for serve.
 const checkTimeout = 30 * time.Second
 
+// attachPoll is how often awaitAttached looks at the consumers.
 const attachPoll = 250 * time.Millisecond
 
-// consumeFlags apply to the whole process. With --config, it consumes several queues.
+// consumeFlags are the flags that apply to the whole process. NewConsume describes each.
 type consumeFlags struct {
-	queue     *queueFlags
-	file      string
+	queue     *queueFlags // the one queue of the command line; not consumed with --config or --stdio
+	file      string      // --config
 	stdio     bool
 	checkOnly bool
 
 	shared     bool
 	grace      time.Duration
-	healthAddr string
+	healthAddr string // --listen
 	untilIdle  time.Duration
 	release    string
 	rawOutput  bool
@@ -85,31 +86,35 @@ func NewConsume(r *cmdutil.Runtime) *cobra.Command {
 	return cmd
 }
 
+// run checks the settings, opens the broker and consumes.
 func (f *consumeFlags) run(cmd *cobra.Command, r *cmdutil.Runtime) (err error) {
 	logger, mistakes := f.log.Logger(r)
-	c, err := f.config(cmd.Flags(), r)
+	config, err := f.config(cmd.Flags(), r)
 	if errors.Is(err, errOnlyMasked) {
 		return nil
 	}
 	if f.stdio && mistakes == nil {
+		// The sidecar shares stderr with its program, so all its output must have the log's format.
 		logError := f.log.CaptureOutput(r, logger)
 		defer func() { err = logError(err) }()
 	}
 	if err := errors.Join(mistakes, err); err != nil {
 		return cmdutil.AsUsage(err)
 	}
-	if c.program.hasProtocol2() {
-		r.IgnoreSignals()
+	if config.program.hasProtocol2() {
+		r.IgnoreSignals() // Ctrl-C reaches both processes, and the program says when to stop
 	}
 	f.release = cmp.Or(f.release, r.Getenv("HOLDFAST_RELEASE"), failures.UnknownRelease)
 	return r.WithBrokerCreated(cmd.Context(), f.shared, func(b app.Broker) error {
-		if err := c.completeNames(cmd.Context(), b); err != nil {
+		if err := config.completeNames(cmd.Context(), b); err != nil {
 			return err
 		}
-		return f.consume(cmd.Context(), r, b, c, logger)
+		return f.consume(cmd.Context(), r, b, config, logger)
 	})
 }
 
+// completeNames replaces each queue's name with the one under which the broker consumes it. Only the embedded broker
+// changes names.
 func (c *consumeConfig) completeNames(ctx context.Context, b app.Broker) (err error) {
 	for _, q := range c.queues {
 		if q.name, err = app.FullQueueName(ctx, b, q.name, q.declaration()); err != nil {
@@ -119,24 +124,26 @@ func (c *consumeConfig) completeNames(ctx context.Context, b app.Broker) (err er
 	return nil
 }
 
-func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Broker, c *consumeConfig, logger *slog.Logger) error {
+// consume builds a consumer for each queue, and runs them all until ctx or one of them ends. With --check, it only
+// builds them, and checks the setup.
+func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Broker, config *consumeConfig, logger *slog.Logger) error {
 	var exporters otlp.Exporters
 	if !f.checkOnly {
 		exporters = otlp.Start(ctx, r.Getenv, logger)
 	}
-	m, err := daemon.NewExportedMetrics(r.Version, exporters)
+	metrics, err := daemon.NewExportedMetrics(r.Version, exporters)
 	if err != nil {
 		return err
 	}
-	defer m.Shutdown()
+	defer metrics.Shutdown()
 	idle := newIdleWatcher(f.untilIdle)
-	all := consumers{fromFile: f.file != "" || f.stdio}
+	all := consumers{asList: f.file != "" || f.stdio}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	defer f.connectQueues(ctx, r, b, c)()
+	defer f.connectQueues(ctx, r, b, config)()
 	work := []func(context.Context) error{awaitStop}
-	for _, q := range c.queues {
-		cfg, workers, err := q.buildConsumerConfig(c.secretVariables, logger)
+	for _, q := range config.queues {
+		cfg, workers, err := q.buildConsumerConfig(config.secretVariables, logger)
 		if err != nil {
 			return cmdutil.AsUsage(err)
 		}
@@ -144,51 +151,52 @@ func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Br
 		cfg.Release = f.release
 		cfg.Serve = f.serve.config(r)
 		q.brokerID = string(app.BrokerIDOf(r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)))
-		cfg.Observer = holdfast.Observers(withFailedRequests(holdfast.LogObserver(logger)), idle, m)
+		cfg.Observer = holdfast.Observers(withFailedRequests(holdfast.LogObserver(logger)), idle, metrics)
 		if f.stdio {
-			cfg.Observer = holdfast.Observers(cfg.Observer, c.program.observeQueue(cfg.Serve.Required))
+			cfg.Observer = holdfast.Observers(cfg.Observer, config.program.observeQueue(cfg.Serve.Required))
 		}
-		cfg.Tracer = f.newTracer(m, exporters)
+		cfg.Tracer = f.newTracer(metrics, exporters)
 		consumer, err := holdfast.NewConsumer(b, cfg)
 		if err != nil {
 			return cmdutil.AsUsage(err)
 		}
-		m.Watch(consumer)
-		one := queueConsumer{consumer, workers, q.programQueue}
-		all.list = append(all.list, one)
+		metrics.Watch(consumer)
+		added := queueConsumer{consumer, workers, q.programQueue}
+		all.list = append(all.list, added)
 		work = append(work, func(ctx context.Context) error {
-			return q.run(ctx, one, c.secretVariables, logger)
+			return q.run(ctx, added, config.secretVariables, logger)
 		})
 	}
 	if f.checkOnly {
-		return c.check(ctx, r, b, f.serve.config(r))
+		return config.check(ctx, r, b, f.serve.config(r))
 	}
-	defer tuneRuntime(c.queues, r.Getenv)()
-	defer logRemovals(ctx, r, c.parkedAndHoldQueues(b), logger)()
-	stopHealth, err := f.serveHealth(c, m.Mount(healthHandler(all)), logger)
+	defer tuneRuntime(config.queues, r.Getenv)()
+	defer logRemovals(ctx, r, config.parkedAndHoldQueues(b), logger)()
+	stopHealth, err := f.serveHealth(config, metrics.Mount(healthHandler(all)), logger)
 	if err != nil {
 		return cmdutil.AsUsage(err)
 	}
 	defer stopHealth()
 	idle.start(ctx, all, stop)
 	if f.stdio {
-		defer programWatcher{parentProgram: c.program, consumers: all, grace: f.grace, logger: logger, stop: stop, exit: r.Exit}.start()()
+		defer programWatcher{parentProgram: config.program, consumers: all, grace: f.grace, logger: logger, stop: stop, exit: r.Exit}.start()()
 	}
-	err = c.run(ctx, r, outboxcmd.Sidecar{
-		Broker: b, Logger: logger, Telemetry: m, AwaitAttached: all.awaitAttached,
+	err = config.run(ctx, r, outboxcmd.Sidecar{
+		Broker: b, Logger: logger, Telemetry: metrics, AwaitAttached: all.awaitAttached,
 		Consume: func(ctx context.Context) error {
 			defer context.AfterFunc(ctx, stop)() // the program must also learn of a stop that the relay has caused
 			return daemon.RunUntilOneEnds(ctx, work)
 		},
 	})
-	err = cmp.Or(err, printCounters(r, all), c.program.refusedInput())
+	err = cmp.Or(err, printCounters(r, all), config.program.refusedInput())
 	if err == nil && f.untilIdle > 0 && all.any(func(h holdfast.Health) bool { return h.Braked != "" }) {
 		return errBraked
 	}
 	return err
 }
 
-// run adds the relay and the pruning to the consumers, if the settings ask for them.
+// run runs the consumers. If the settings have a store, it also runs the outbox's relay and the pruning of its tables,
+// as far as they ask for that.
 func (c *consumeConfig) run(ctx context.Context, r *cmdutil.Runtime, s outboxcmd.Sidecar) error {
 	if c.store == nil {
 		return s.Consume(ctx)
@@ -199,29 +207,30 @@ func (c *consumeConfig) run(ctx context.Context, r *cmdutil.Runtime, s outboxcmd
 	return c.store.Run(ctx, r, s)
 }
 
-// awaitStop keeps a sidecar running that only publishes.
+// awaitStop keeps the sidecar running even if it has no queue, as for a program that only publishes.
 func awaitStop(ctx context.Context) error {
 	<-ctx.Done()
 	return nil
 }
 
-func (f *consumeFlags) serveHealth(c *consumeConfig, handler http.Handler, logger *slog.Logger) (stop func(), err error) {
+func (f *consumeFlags) serveHealth(config *consumeConfig, handler http.Handler, logger *slog.Logger) (stop func(), err error) {
 	switch {
-	case len(c.queues) == 0:
+	case len(config.queues) == 0:
 		return func() {}, nil
-	case c.program.hasProtocol2(): // each worker of a web server has the same settings
+	case config.program.hasProtocol2(): // each worker process of a web server starts a sidecar with the same address
 		return daemon.StartHealthWhenFree(f.healthAddr, handler, logger)
 	}
 	server, err := daemon.StartHealth(f.healthAddr, handler, logger)
 	return server.Stop, err
 }
 
-// connectQueues gives the queues what they share. Their consumers stop with ctx.
-func (f *consumeFlags) connectQueues(ctx context.Context, r *cmdutil.Runtime, b app.Broker, c *consumeConfig) (disconnect func()) {
+// connectQueues gives each queue, and the parent program if there is one, the things that they share, such as the
+// publisher. ctx must be the context whose end stops the consumers.
+func (f *consumeFlags) connectQueues(ctx context.Context, r *cmdutil.Runtime, b app.Broker, config *consumeConfig) (disconnect func()) {
 	publisher := sidecar.NewPublisher(b)
 	url := strings.ToLower(r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables))
 	publisher.BinaryKeys = strings.HasPrefix(url, "kafka")
-	for _, q := range c.queues {
+	for _, q := range config.queues {
 		q.token = r.Getenv(sidecar.TokenVariable)
 		q.publisher = publisher
 		if f.rawOutput {
@@ -231,36 +240,41 @@ func (f *consumeFlags) connectQueues(ctx context.Context, r *cmdutil.Runtime, b 
 	if !f.stdio {
 		return publisher.Close
 	}
-	c.program.stopping = ctx.Done()
-	c.program.publisher = publisher
+	config.program.stopping = ctx.Done()
+	config.program.publisher = publisher
 	if strings.HasPrefix(url, "amqp") {
-		c.program.replier = sidecar.NewReplier(b)
+		config.program.replier = sidecar.NewReplier(b)
 	}
-	canReply := sync.OnceValue(func() bool { return !f.checkOnly && c.program.replier.Check() == nil })
-	for _, q := range c.queues {
+	// If no reply can be sent, no request will run, and so a queue that has requests may pause like any other.
+	canReply := sync.OnceValue(func() bool { return !f.checkOnly && config.program.replier.Check() == nil })
+	for _, q := range config.queues {
 		q.hasRequests = q.hasRequests && canReply()
 	}
 	return func() {
 		publisher.Close()
-		c.program.replier.Close()
+		config.program.replier.Close()
 	}
 }
 
-// newTracer starts spans only if they are exported. A service continues such a span, or else the producer's trace.
-// A program always continues the producer's: the variables that we inherit from it are meant for its own SDK.
-func (f *consumeFlags) newTracer(m *daemon.Metrics, exporters otlp.Exporters) holdfast.Tracer {
-	tracer := sidecar.Tracer{Fields: m.TraceFields}
+// newTracer returns the tracer that passes a trace context on to the service. It starts a span for each attempt only if
+// spans are exported. The service continues that span, or else the producer's trace.
+//
+// A parent program always continues the producer's trace. The sidecar inherits the program's OTEL variables, but those
+// are meant for the program's own SDK.
+func (f *consumeFlags) newTracer(metrics *daemon.Metrics, exporters otlp.Exporters) holdfast.Tracer {
+	tracer := sidecar.Tracer{Fields: metrics.TraceFields}
 	if exporters.TracerProvider != nil {
-		tracer.Spans = m
+		tracer.Spans = metrics
 	}
 	if f.stdio {
 		tracer.Fields = func(_ context.Context, message *holdfast.Message) map[string]string {
-			return m.TraceFields(context.Background(), message)
+			return metrics.TraceFields(context.Background(), message)
 		}
 	}
 	return tracer
 }
 
+// errBraked ends a run with --until-idle that has not emptied its queue.
 var errBraked = errors.New("the brake has paused the consumer, since most messages failed, and the rest are still in the queue: see holdfast parked; " +
 	"fix the cause, then run the same command again")
 
@@ -272,7 +286,8 @@ func (f *consumeFlags) graceOrNone() time.Duration {
 	return f.grace
 }
 
-// check is consume --check. It gives no all-clear for what only a session can find out, because opening one declares queues.
+// check implements consume --check. It must change nothing, so it cannot attach a consumer, which would declare queues.
+// It lists what it could not check for that reason.
 func (c *consumeConfig) check(ctx context.Context, r *cmdutil.Runtime, b app.Broker, serve holdfast.ServeConfig) error {
 	err := errors.Join(checkQueuesExist(ctx, r, b, c.queues), checkRemovals(ctx, r, c.parkedAndHoldQueues(b)), checkServe(ctx, r, b, serve, c.queues))
 	if c.store != nil {
@@ -307,7 +322,7 @@ func checkQueuesExist(ctx context.Context, r *cmdutil.Runtime, b app.Broker, que
 			noteUncounted(ctx, r, b, q.name)
 		case cmdutil.IsAny(err, broker.ErrMissing, broker.ErrMismatch):
 			all = errors.Join(all, err)
-			continue // the grants would only repeat it
+			continue // checkStart would only repeat it
 		case cmdutil.IsAny(err, broker.ErrUnreachable, broker.ErrCredentials):
 			return errors.Join(all, err) // the other queues would say the same
 		default:
@@ -318,7 +333,8 @@ func checkQueuesExist(ctx context.Context, r *cmdutil.Runtime, b app.Broker, que
 	return all
 }
 
-// checkStart finds as many faults of a start as the driver can without making one.
+// checkStart asks the driver whether a consumer of q could start, without starting one. Some drivers can check only the
+// permissions, and some nothing.
 func checkStart(ctx context.Context, r *cmdutil.Runtime, b app.Broker, q *queueFlags) error {
 	if checker, can := b.(optional.StartChecker); can {
 		warnings, err := checker.CheckStart(ctx, broker.Subscription{Queue: q.name, Rungs: q.policy.Ladder}, q.declaration())
@@ -333,6 +349,7 @@ func checkStart(ctx context.Context, r *cmdutil.Runtime, b app.Broker, q *queueF
 	return nil
 }
 
+// noteUncounted says whether a queue exists, on a broker that cannot count its messages.
 func noteUncounted(ctx context.Context, r *cmdutil.Runtime, b app.Broker, queue string) {
 	if _, err := broker.DescribeQueue(ctx, b, queue); err != nil {
 		r.Notef("%s was not checked: this broker cannot count its messages", queue)
@@ -341,12 +358,13 @@ func noteUncounted(ctx context.Context, r *cmdutil.Runtime, b app.Broker, queue 
 	r.Notef("%s exists", queue)
 }
 
-// consumers are those of one process.
+// consumers has the consumers of all queues of this process.
 type consumers struct {
 	list []queueConsumer
 
-	// fromFile is set with a file, however many queues it has. Then reports are lists, and name each queue.
-	fromFile bool
+	// asList makes reports a list that names each queue, and not a single object. It is set with --config and --stdio,
+	// even for one queue.
+	asList bool
 }
 
 func (c consumers) health() (all []holdfast.Health) {
@@ -360,9 +378,10 @@ func (c consumers) any(match func(holdfast.Health) bool) bool {
 	return slices.ContainsFunc(c.health(), match)
 }
 
+// awaitAttached returns when the broker has confirmed each consumer at least once, or when ctx ends.
 func (c consumers) awaitAttached(ctx context.Context) {
-	isUnproven := func(h holdfast.Health) bool { return h.ProvenAt.IsZero() }
-	for c.any(isUnproven) {
+	neverAttached := func(h holdfast.Health) bool { return h.ProvenAt.IsZero() }
+	for c.any(neverAttached) {
 		if !wait.Sleep(ctx, attachPoll) {
 			return
 		}
@@ -370,13 +389,13 @@ func (c consumers) awaitAttached(ctx context.Context) {
 }
 
 type queueCounters struct {
-	Queue string `json:"queue,omitempty"`
-	holdfast.Books
+	Queue          string `json:"queue,omitempty"`
+	holdfast.Books        // the consumer's counters
 }
 
 func (c consumers) counters() (all []queueCounters) {
 	for _, h := range c.health() {
-		if !c.fromFile {
+		if !c.asList {
 			h.Queue = ""
 		}
 		all = append(all, queueCounters{h.Queue, h.Books})
@@ -384,17 +403,18 @@ func (c consumers) counters() (all []queueCounters) {
 	return all
 }
 
+// printCounters prints what has become of each queue's messages, when the command ends.
 func printCounters(r *cmdutil.Runtime, c consumers) (err error) {
-	for _, b := range c.counters() {
+	for _, counts := range c.counters() {
 		if r.JSON() {
-			err = cmp.Or(err, r.EmitJSON(b))
+			err = cmp.Or(err, r.EmitJSON(counts))
 			continue
 		}
-		if c.fromFile {
-			b.Queue = render.Printable(b.Queue) + ": "
+		if c.asList {
+			counts.Queue = render.Printable(counts.Queue) + ": "
 		}
 		_, printErr := fmt.Fprintf(r.Stdout, "%sreceived %d: done %d, delayed %d, held %d, parked %d, discarded %d, given back %d, in flight %d\n",
-			b.Queue, b.Received, b.Done, b.Delayed, b.Held, b.Parked, b.Discarded, b.Released, b.InFlight)
+			counts.Queue, counts.Received, counts.Done, counts.Delayed, counts.Held, counts.Parked, counts.Discarded, counts.Released, counts.InFlight)
 		err = cmp.Or(err, printErr)
 	}
 	return err

@@ -13,11 +13,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
 )
 
-// queueConsumer is a consumer and its workers, if it has any. A consumer learns of an outage only from
-// a message. A release whose workers cannot start must not look ready while its queue is empty.
+// queueConsumer is the consumer of one queue, with the workers or the parent program that handle its messages. Their
+// state is part of its health. The consumer alone would notice a fault only at the next message, so a release whose
+// workers cannot start would look ready while its queue is empty.
 type queueConsumer struct {
 	*holdfast.Consumer
-	workers *sidecar.Workers
+	workers *sidecar.Workers      // nil without --worker
 	program *sidecar.ProgramQueue // nil without --stdio
 }
 
@@ -36,7 +37,8 @@ func (q queueConsumer) workersDownSince() time.Time {
 	return q.workers.AwaySince()
 }
 
-// Check is the consumer's, with an outage while the workers are away, and a failure while the program is broken.
+// Check returns the consumer's health. It adds an outage while no worker is ready, and a failure while the program
+// needs a restart.
 func (q queueConsumer) Check() health.Check {
 	c := q.Consumer.Check()
 	if since := q.workersDownSince(); !since.IsZero() && c.Reason.Ready() {
@@ -49,19 +51,21 @@ func (q queueConsumer) Check() health.Check {
 	return c
 }
 
-// programHealth is what /live and /ready say, with the reason of the worst queue.
+// programHealth answers a parent program that asks for the health. It says what /health/live and /health/ready would,
+// with the reason of the worst queue.
 func (c consumers) programHealth() sidecar.ProgramHealth {
 	all := sidecar.ProgramHealth{Live: true, Ready: true}
 	for _, one := range c.list {
 		check := one.Check()
-		if all.Live && !check.Reason.Ready() {
+		if all.Live && !check.Reason.Ready() { // once a queue is not live, no other is worse
 			all = sidecar.ProgramHealth{Live: check.Reason.Alive(), Reason: check.Name + ": " + one.explain(check.Reason)}
 		}
 	}
 	return all
 }
 
-// explain quotes only the program's own health check, which sees no message.
+// explain returns the reason as a text for the program. The only error that it quotes is that of the program's own
+// health check, because a handler's error could reveal a message.
 func (q queueConsumer) explain(reason health.Symptom) string {
 	if reason == health.Outage && q.program != nil {
 		if err := q.program.CheckError(); err != nil {
@@ -71,8 +75,8 @@ func (q queueConsumer) explain(reason health.Symptom) string {
 	return cmp.Or(q.broken(), string(reason))
 }
 
-// healthHandler serves no error texts, because its callers may not be allowed to read them. The log
-// has them.
+// healthHandler serves /health, the probes, and the counters at /books. It leaves out error texts, because its callers
+// may not be allowed to read them. The log has them.
 func healthHandler(c consumers) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /health", func(w http.ResponseWriter, _ *http.Request) {
@@ -104,8 +108,9 @@ func healthHandler(c consumers) http.Handler {
 	return mux
 }
 
+// objectOrList returns the reports of all queues, or the only one if the queue was given by flags.
 func objectOrList[T any](c consumers, all []T) any {
-	if c.fromFile {
+	if c.asList {
 		return all
 	}
 	return all[0]

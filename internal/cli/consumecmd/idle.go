@@ -8,11 +8,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
 )
 
-// idleWatcher stops consumers once nothing happened for a while. The zero
-// duration never stops it.
+// idleWatcher implements --until-idle: it stops the consumers once nothing has happened for a while.
 type idleWatcher struct {
-	after time.Duration
-	event chan struct{}
+	after time.Duration // 0 means never
+	event chan struct{} // has an entry if an event has come since the timer was reset
 }
 
 func newIdleWatcher(after time.Duration) *idleWatcher {
@@ -27,8 +26,8 @@ func (w *idleWatcher) Observe(holdfast.Event) {
 	}
 }
 
-// start calls stop once all consumers were attached, without work and without events for w.after. It
-// waits out an outage, which ends by itself, but not the brake, which may not. It ends with ctx.
+// start watches in the background until ctx ends. It calls stop once there was no event for w.after, and no consumer
+// has work ahead.
 func (w *idleWatcher) start(ctx context.Context, c consumers, stop func()) {
 	if w.after <= 0 || len(c.list) == 0 {
 		return
@@ -52,6 +51,8 @@ func (w *idleWatcher) start(ctx context.Context, c consumers, stop func()) {
 	}()
 }
 
+// hasWorkAhead reports whether a quiet consumer is still worth waiting for. An outage or a lost connection ends by
+// itself. A pause by the brake, which comes on when most messages fail, may not end, so it counts as idle.
 func hasWorkAhead(h holdfast.Health) bool {
 	return !h.Ready() && h.Braked == "" || h.Books.InFlight > 0 || h.Condition == string(condition.Paused)
 }

@@ -2,7 +2,8 @@ package consumecmd
 
 import "sync"
 
-// knownErrors has the errors whose stack traces a log has had. Its zero value is empty.
+// knownErrors remembers the errors whose stack traces a log has printed, so that it prints each only once. When it is
+// full, it forgets all. Its zero value is empty.
 type knownErrors struct {
 	mu   sync.Mutex
 	keys map[string]bool

@@ -23,11 +23,11 @@ import (
 )
 
 const (
-	// defaultTimeout bounds one call of the endpoint or command. The library gives a
-	// handler 25 minutes; another process is less to be trusted.
+	// defaultTimeout limits one call of the service. The library gives a handler in Go 25 minutes, but the sidecar
+	// trusts another process less.
 	defaultTimeout = time.Minute
 
-	// The library's default, and its bounds.
+	// These repeat the library's default prefetch, and its limits for the prefetch and the timeout.
 	defaultPrefetch = 100
 	maxPrefetch     = 65535
 	maxTimeout      = 24 * time.Hour
@@ -36,16 +36,18 @@ const (
 	maxBatchWait = batching.MaxWait
 )
 
-// defaultBrake is on, unlike the library's: users of the sidecar may not know about it.
+// defaultBrake pauses a consumer when more than half of its messages fail. The library's brake is off by default, but
+// users of the sidecar may not know that there is one.
 var defaultBrake = brake.Config{Share: 0.5, Probe: time.Minute}.WithDefaults()
 
-// queueFlags say how one queue is consumed. In the file of --config, each flag is a setting of a queue.
+// queueFlags say how one queue is consumed. newQueueFlags describes the fields that are flags. With --config or
+// --stdio, each queue has its own queueFlags, which readQueues fills from its settings.
 type queueFlags struct {
-	name      string
-	givenName string // in the settings; the embedded broker completes a plain name
+	name      string // the name on the broker
+	givenName string // the name in the settings, which a program expects back; the embedded broker may complete name
 	flags     *pflag.FlagSet
 
-	// These belong to the process, and may be nil.
+	// All queues of the process share these. Each may be nil.
 	program   *parentProgram
 	publisher *sidecar.Publisher
 	rawOutput io.Writer
@@ -57,19 +59,20 @@ type queueFlags struct {
 	declare declaration.Settings
 
 	http    string
-	token   string // for the endpoint, from the environment
-	command string
+	token   string // sent to the endpoint; from the environment
+	command string // --exec
 	passEnv []string
 	request bool
 	replyTo []string
 
-	// hasRequests says that a program answers requests beside this queue's events. A pause would leave their callers waiting,
-	// and run the requests after those have given up.
+	// hasRequests says that a parent program answers some of this queue's messages as requests. By default such a queue
+	// is then not paused by the brake or the program's health check. A pause would leave the callers waiting, and run
+	// their requests after they have given up.
 	hasRequests bool
 
 	healthURL string
 	rate      float64
-	brokerID  string
+	brokerID  string // lets serve tell this queue from one of the same name on another broker
 
 	worker    bool
 	batch     int
@@ -77,7 +80,7 @@ type queueFlags struct {
 
 	backoff   string
 	exhausted string
-	policy    holdfast.Policy
+	policy    holdfast.Policy // validateAndFill adds backoff and exhausted to it
 	brake     brake.Config
 
 	sensitiveKeys []string
@@ -132,7 +135,8 @@ func (q *queueFlags) addBrake() {
 	flags.DurationVar(&b.Probe, "brake-probe", defaultBrake.Probe, "the brake: how often to try one message; if that succeeds, the pause ends; 0 is never")
 }
 
-// validateAndFill fills in the policy, and returns all mistakes. They quote no text, which may be from a file.
+// validateAndFill completes q.policy, and returns all mistakes. They quote no text value, because that may come from a
+// file and be a secret.
 func (q *queueFlags) validateAndFill() (mistakes error) {
 	need := func(ok bool, format string, args ...any) {
 		if !ok {
@@ -156,6 +160,7 @@ func (q *queueFlags) validateAndFill() (mistakes error) {
 	return errors.Join(mistakes, err, orderErr, declareErr, q.checkLimits(), q.checkURL(), q.checkHealthURL())
 }
 
+// checkHandler checks the flags that say who handles the messages.
 func (q *queueFlags) checkHandler(need func(ok bool, format string, args ...any)) {
 	given := q.flags.Changed
 	if q.program != nil {
@@ -170,14 +175,16 @@ func (q *queueFlags) checkHandler(need func(ok bool, format string, args ...any)
 	need(q.worker || q.batch == 0, "--batch needs --worker")
 }
 
-// checkLimits lets the library check its own limits. A consumer leaves its broker alone until it runs.
+// checkLimits lets the library check its own limits, by building a consumer that never runs. Such a consumer does not
+// use its broker.
 func (q *queueFlags) checkLimits() error {
 	cfg := q.config(func(context.Context, *holdfast.Message) (*holdfast.Reply, error) { return nil, nil })
 	_, err := holdfast.NewConsumer(unopenedBroker{}, cfg)
 	return err
 }
 
-// unopenedBroker stands for any broker. It may have several names for a queue, so that no check refuses one too early.
+// unopenedBroker is the placeholder for the broker in checkLimits. It has ResolveQueue, like the brokers that know a
+// queue by several names, so that the library refuses no name that the real broker might accept.
 type unopenedBroker struct{ broker.Broker }
 
 func (unopenedBroker) ResolveQueue(_ context.Context, queue string) (string, error) {
@@ -200,16 +207,17 @@ func (q *queueFlags) declaration() *holdfast.Declaration {
 // maxInFlight is how many messages can be worked on at once.
 func (q *queueFlags) maxInFlight() int { return cmp.Or(q.concurrency, 1) * max(q.batch, 1) }
 
+// config returns the part of a consumer's configuration that is the same for each kind of handler.
 func (q *queueFlags) config(handle sidecar.Handler) holdfast.ConsumerConfig {
 	cfg := holdfast.ConsumerConfig{
 		Queue: q.name, ReplyTo: q.replyTo, Policy: q.policy, Concurrency: q.maxInFlight(), SensitiveKeys: q.sensitiveKeys,
 		Prefetch: cmp.Or(q.prefetch, q.usualPrefetch()), Declare: q.declaration(), Rate: q.rate,
 	}
 	if !q.choosesParking() {
-		cfg.Policy.Ladder = nil
+		cfg.Policy.Ladder = nil // the same delays, but the library parks only if the service works for other messages
 	}
 	if q.request {
-		cfg.Answer = handle
+		cfg.Answer = handle // a handler whose result is sent as the reply
 		return cfg
 	}
 	if q.brake.Share > 0 && (!q.hasRequests || q.choosesBrake()) {
@@ -222,8 +230,8 @@ func (q *queueFlags) config(handle sidecar.Handler) holdfast.ConsumerConfig {
 	return cfg
 }
 
-// buildConsumerConfig returns the configuration of the queue's consumer, and its workers if it has any. secrets are the
-// variables that the file reads.
+// buildConsumerConfig returns the configuration of the queue's consumer, and its workers if it has any. secrets names
+// the environment variables that the settings have read, which a command must not inherit.
 func (q *queueFlags) buildConsumerConfig(secrets []string, logger *slog.Logger) (holdfast.ConsumerConfig, *sidecar.Workers, error) {
 	orderBy, err := sidecar.OrderKey(q.orderBy, logger.With("queue", q.name))
 	if err != nil {
@@ -239,6 +247,7 @@ func (q *queueFlags) buildConsumerConfig(secrets []string, logger *slog.Logger) 
 	return cfg, workers, err
 }
 
+// configWithHandler chooses the handler: an HTTP endpoint, the parent program, a command or workers.
 func (q *queueFlags) configWithHandler(secrets []string, logger *slog.Logger) (holdfast.ConsumerConfig, *sidecar.Workers, error) {
 	if q.flags.Changed("http") {
 		handle, err := sidecar.HTTP(sidecar.HTTPConfig{
@@ -253,7 +262,7 @@ func (q *queueFlags) configWithHandler(secrets []string, logger *slog.Logger) (h
 			Timeout: timeout, Reply: q.request, Publisher: q.publisher, Stopping: q.program.stopping, HealthCheck: q.healthCheck,
 			ReplyTo: q.replyTo, Logger: logger.With("queue", q.name),
 		})
-		return q.configForLines(timeout, q.programQueue.Handle), nil, nil
+		return q.configWithOwnTimeout(timeout, q.programQueue.Handle), nil, nil
 	}
 	command := q.execConfig(secrets)
 	if !q.worker {
@@ -265,11 +274,13 @@ func (q *queueFlags) configWithHandler(secrets []string, logger *slog.Logger) (h
 		Timeout: timeout, StartTimeout: max(timeout, defaultTimeout), Logger: logger.With("queue", q.name),
 		RawOutput: q.rawOutput, Publisher: q.publisher,
 	})
-	return q.configForLines(timeout, workers.Handle), workers, err
+	return q.configWithOwnTimeout(timeout, workers.Handle), workers, err
 }
 
-// configForLines is for a handler that times each line itself.
-func (q *queueFlags) configForLines(timeout time.Duration, handle sidecar.Handler) holdfast.ConsumerConfig {
+// configWithOwnTimeout is config for workers and programs, whose handlers enforce --timeout themselves. The consumer's
+// own timeout must then be much longer, because a message may also wait for a free worker, or run again after its batch
+// has failed.
+func (q *queueFlags) configWithOwnTimeout(timeout time.Duration, handle sidecar.Handler) holdfast.ConsumerConfig {
 	cfg := q.config(handle)
 	cfg.Policy.Timeout = batching.MessageTimeout(timeout, defaults.Timeout, maxTimeout)
 	return cfg

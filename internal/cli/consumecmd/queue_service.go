@@ -14,6 +14,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/ratelimit"
 )
 
+// usualPrefetch returns the prefetch without --prefetch: twice as many messages as can run at once, but at least the
+// library's default. A low --rate reduces it.
 func (q *queueFlags) usualPrefetch() int {
 	size := min(max(2*q.maxInFlight(), defaultPrefetch), maxPrefetch)
 	return ratelimit.Prefetch(q.rate, size, q.maxInFlight())
@@ -29,7 +31,8 @@ func (q *queueFlags) checkHealthURL() error {
 	return nil
 }
 
-// newHealthCheck prefers the queue's own URL to the function of its program. It returns nil without either.
+// newHealthCheck returns the check whose failure pauses the consumer: the queue's health URL, or else the check of its
+// parent program. It returns nil if neither applies.
 func (q *queueFlags) newHealthCheck(logger *slog.Logger) (sidecar.Probe, error) {
 	switch {
 	case q.healthURL != "":
@@ -40,7 +43,9 @@ func (q *queueFlags) newHealthCheck(logger *slog.Logger) (sidecar.Probe, error) 
 	return nil, nil
 }
 
-// choosesParking reports whether a setting says when messages are parked. If none does, the library decides that by the evidence.
+// choosesParking reports whether the user has given a setting that decides when messages are parked. If not, the
+// library parks a message after its last attempt only if the service works for others, and otherwise keeps trying it at
+// long intervals.
 func (q *queueFlags) choosesParking() bool {
 	return q.backoff != "" || q.flags.Changed("exhausted") || q.choosesBrake()
 }
@@ -49,14 +54,16 @@ func (q *queueFlags) choosesBrake() bool {
 	return slices.ContainsFunc([]string{"brake", "brake-min", "brake-window", "brake-probe"}, q.flags.Changed)
 }
 
+// warnOfOwnBackoff warns that with --backoff alone, an outage parks every message after its last attempt.
 func (q *queueFlags) warnOfOwnBackoff(logger *slog.Logger) {
 	if q.backoff != "" && !q.flags.Changed("exhausted") && !q.request {
 		logger.Warn("holdfast: "+defaults.OwnBackoffWarning(q.policy.Ladder, "exhausted to hold"), "queue", q.name)
 	}
 }
 
-// probe returns a check of the queue's service. workers may be nil.
-func (q *queueFlags) probe(secrets []string, workers *sidecar.Workers) sidecar.Probe {
+// reachabilityProbe returns a probe that fails while no message could reach the service. Unlike a health check, it says
+// nothing about the service's dependencies. workers may be nil.
+func (q *queueFlags) reachabilityProbe(secrets []string, workers *sidecar.Workers) sidecar.Probe {
 	switch {
 	case q.program != nil:
 		return func(context.Context) error { return nil } // it was ready before it started us
@@ -68,7 +75,8 @@ func (q *queueFlags) probe(secrets []string, workers *sidecar.Workers) sidecar.P
 	return sidecar.ExecProbe(q.execConfig(secrets))
 }
 
-// logWithheld names the variables that the command would have without the sidecar, apart from Holdfast's own.
+// logWithheld warns of the environment variables that the command does not inherit, because they may hold credentials.
+// It leaves out Holdfast's own.
 func (q *queueFlags) logWithheld(environ, secrets []string, logger *slog.Logger) {
 	withheld := q.execConfig(secrets).Without
 	var names []string
@@ -85,7 +93,7 @@ func (q *queueFlags) logWithheld(environ, secrets []string, logger *slog.Logger)
 
 // run runs the queue's consumer and its workers, if it has any.
 func (q *queueFlags) run(ctx context.Context, consumer queueConsumer, secrets []string, logger *slog.Logger) error {
-	service := handlercall.Service{Reachable: q.probe(secrets, consumer.workers), BatchSize: q.batch, BrakeIsDefault: !q.choosesBrake(), BrokerID: q.brokerID}
+	service := handlercall.Service{Reachable: q.reachabilityProbe(secrets, consumer.workers), BatchSize: q.batch, BrakeIsDefault: !q.choosesBrake(), BrokerID: q.brokerID}
 	service.PrefetchIsDefault = q.prefetch == 0 && q.rate == 0
 	if q.program != nil && q.program.wantsParked {
 		service.OnParked = q.programQueue.ReportParked

@@ -9,22 +9,26 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
+// A RabbitMQ policy with a TTL or a length limit may also match the queues in which Holdfast keeps failed messages: the
+// parked queue, where they wait for a person, and the hold queue, where they wait for a later try. The broker would
+// then silently delete them. consume --check fails for such a policy, and a normal start warns of it.
+
 const (
 	removalsRemedy  = "change the policy's pattern so that it leaves out Holdfast's queues. If your hosting plan sets it, holdfast serve can save the parked messages, but not those that are held or wait for a retry"
 	removalsUnknown = "cannot tell whether a policy deletes parked messages: set HOLDFAST_MANAGEMENT, or run holdfast doctor --queue"
 )
 
-func (c *consumeConfig) parkedAndHoldQueues(b broker.Places) (places []string) {
+func (c *consumeConfig) parkedAndHoldQueues(b broker.Places) (queues []string) {
 	for _, q := range c.queues {
 		parked, _ := b.ParkedPlace(q.name)
-		places = append(places, parked, b.HoldPlace(q.name))
+		queues = append(queues, parked, b.HoldPlace(q.name))
 	}
-	return places
+	return queues
 }
 
-// checkRemovals is for consume --check.
-func checkRemovals(ctx context.Context, r *cmdutil.Runtime, places []string) (all error) {
-	found, err := r.RemovalWarnings(ctx, &cmdutil.ManagementFlags{}, places)
+// checkRemovals returns an error for each policy that deletes messages from these queues.
+func checkRemovals(ctx context.Context, r *cmdutil.Runtime, queues []string) (all error) {
+	found, err := r.RemovalWarnings(ctx, &cmdutil.ManagementFlags{}, queues)
 	if err != nil {
 		r.Warnf("%s (%v)", removalsUnknown, err)
 	}
@@ -34,16 +38,17 @@ func checkRemovals(ctx context.Context, r *cmdutil.Runtime, places []string) (al
 	return all
 }
 
-// logRemovals works in the background, so that a slow management API delays no message.
-func logRemovals(ctx context.Context, r *cmdutil.Runtime, places []string, logger *slog.Logger) (stop func()) {
-	if len(places) == 0 {
+// logRemovals logs a warning for each such policy. It works in the background, so that a slow management API delays no
+// message.
+func logRemovals(ctx context.Context, r *cmdutil.Runtime, queues []string, logger *slog.Logger) (stop func()) {
+	if len(queues) == 0 {
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		found, err := r.RemovalWarnings(ctx, &cmdutil.ManagementFlags{}, places)
+		found, err := r.RemovalWarnings(ctx, &cmdutil.ManagementFlags{}, queues)
 		if err != nil && ctx.Err() == nil {
 			logger.Info("holdfast: "+removalsUnknown, "why", err)
 		}

@@ -8,7 +8,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/sidecar"
 )
 
-// withFailedRequests tells the log why a request was discarded. It leaves out the errors of other discarded messages.
+// withFailedRequests wraps the log, so that it shows the name and the error of a request that has failed. Such a
+// request is discarded, and the log usually leaves out the error of a discarded message.
 func withFailedRequests(log holdfast.Observer) holdfast.Observer {
 	return holdfast.ObserverFunc(func(e holdfast.Event) {
 		if request, failed := errors.AsType[*sidecar.RequestError](e.Err); failed && e.Kind == holdfast.EventDiscarded {

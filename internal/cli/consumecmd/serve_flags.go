@@ -14,7 +14,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/report"
 )
 
-// serveFlags say where the consumers report.
+// serveFlags name the holdfast serve to which the consumers report their state. Its answers tell them whether an
+// operator has paused their queue.
 type serveFlags struct {
 	url      string
 	required bool
@@ -29,8 +30,9 @@ func (f *serveFlags) config(r *cmdutil.Runtime) holdfast.ServeConfig {
 	return holdfast.ServeConfig{URL: r.FlagOrEnv(f.url, cmdutil.Variables{"HOLDFAST_SERVE_URL"}), Token: r.Getenv("HOLDFAST_SERVE_TOKEN"), Required: f.required}
 }
 
-// checkServe asks serve about each queue. Unless serve is required, only a wrong token fails: serve may be down for a
-// moment, or find the queue after its first start.
+// checkServe is the part of --check that asks serve about each queue. A wrong token is an error. Other failures are
+// only warnings unless serve is required, because serve may be down for a moment, or discover the queue only after its
+// consumer's first start.
 func checkServe(ctx context.Context, r *cmdutil.Runtime, b app.Broker, serve holdfast.ServeConfig, queues []*queueFlags) (all error) {
 	if serve.URL == "" {
 		return nil

@@ -15,10 +15,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
 )
 
-// ServiceFlags are the flags of consume that name a service, for a command that calls it without a consumer.
+// ServiceFlags are the flags of consume that name a service. The command holdfast try shares them, to call a service
+// with failed messages and without a consumer.
 type ServiceFlags struct{ queue *queueFlags }
 
-// AddServiceFlags registers them on cmd.
+// AddServiceFlags registers the flags on cmd.
 func AddServiceFlags(cmd *cobra.Command) ServiceFlags {
 	q := newQueueFlags(cmd.Name())
 	for _, name := range []string{"http", "exec", "worker", "batch", "pass-env", "timeout"} {
@@ -27,24 +28,25 @@ func AddServiceFlags(cmd *cobra.Command) ServiceFlags {
 	return ServiceFlags{q}
 }
 
-// URL is empty for a command or a worker.
+// URL returns the value of --http, which is empty for a command or a worker.
 func (f ServiceFlags) URL() string { return f.queue.http }
 
 // Service calls a service as consume does.
 type Service struct {
 	Handle  holdfast.Handler
 	Timeout time.Duration // for the context of Handle
-	Stop    func()
+	Stop    func()        // ends the workers, if there are any
 }
 
-// Start fails if the endpoint does not answer, or if the command does not exist. A worker that cannot start fails its first call.
+// Start prepares the service's handler, and starts its worker if it has one. It fails if the endpoint does not answer,
+// or if the command does not exist. If a worker cannot start, only the first call shows that.
 func (f ServiceFlags) Start(ctx context.Context, r *cmdutil.Runtime) (Service, error) {
 	q := f.queue
 	if err := q.validateAndFill(); err != nil {
 		return Service{}, cmdutil.AsUsage(err)
 	}
 	q.token = r.Getenv(sidecar.TokenVariable)
-	q.batchWait = 0 // no other message is on its way
+	q.batchWait = 0 // messages come one at a time, so a batch would wait in vain
 	cfg, workers, err := q.configWithHandler(nil, slog.New(slog.NewTextHandler(r.Stderr, &slog.HandlerOptions{ReplaceAttr: daemon.WithoutCredentials})))
 	if err != nil {
 		return Service{}, cmdutil.AsUsage(err)
@@ -56,7 +58,7 @@ func (f ServiceFlags) Start(ctx context.Context, r *cmdutil.Runtime) (Service, e
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
-	err = q.probe(nil, nil)(ctx)
+	err = q.reachabilityProbe(nil, nil)(ctx)
 	switch {
 	case err == nil:
 		return s, nil

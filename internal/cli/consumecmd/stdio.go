@@ -18,31 +18,36 @@ import (
 )
 
 const (
+	// parentPoll is how often the sidecar checks that its parent process is still there.
 	parentPoll = time.Second
 
-	// awayAfter is how long a program's start waits for a broker that neither answers nor refuses.
+	// awayAfter is how long a program's start waits for its queues, if the broker neither answers nor refuses.
 	awayAfter = 5 * time.Second
 
-	// After a crash, the other messages get up to crashStopTime to be settled. They are once nothing has moved for crashQuietTime.
+	// After the program has crashed, the sidecar takes up to crashStopTime to settle the messages that the program was
+	// not working on. It takes them for settled once no message has arrived for crashQuietTime, and only the unanswered
+	// ones are in flight.
 	crashStopTime  = 3 * time.Second
 	crashQuietTime = 300 * time.Millisecond
 )
 
-// parentProgram is the other end of --stdio.
+// parentProgram is the process that has started the sidecar with --stdio, usually through the package for Python or
+// Node. [sidecar.Program] exchanges the lines with it. This type adds its settings, and tells it how the start is
+// going.
 type parentProgram struct {
 	*sidecar.Program
 	parent        int             // our parent's process id at the start
 	stopping      <-chan struct{} // closed when the consumers are told to stop
-	awaitedEvents atomic.Int64
+	awaitedEvents atomic.Int64    // how many events must still come before the start is complete; see awaitEvent
 	awayOnce      sync.Once
 	publisher     *sidecar.Publisher
 	replier       *sidecar.Replier
 
-	// From its first line.
-	statedPID      string
-	protocol       string
-	hasHealthCheck bool
-	wantsParked    bool
+	// These come from the program's first line.
+	statedPID      string // its process id, which differs from parent if a shell or wrapper is in between
+	protocol       string // "1", "2" or empty
+	hasHealthCheck bool   // it can run a health check for the sidecar
+	wantsParked    bool   // it wants a line for each parked message
 }
 
 // addFields adds the settings that only a program has.
@@ -58,10 +63,11 @@ func (p *parentProgram) addFields(fields settings.Fields) {
 	}
 }
 
-// hasProtocol2 is false for a nil p.
+// hasProtocol2 reports whether there is a program, and it speaks the current protocol. p may be nil.
 func (p *parentProgram) hasProtocol2() bool { return p != nil && p.protocol == "2" }
 
-// refusedInput says why the sidecar has stopped reading from a program that still runs. p may be nil.
+// refusedInput returns an error if the sidecar has stopped reading because the program wrote too long a line. The
+// command must then fail, or its end would look like a normal stop. p may be nil.
 func (p *parentProgram) refusedInput() error {
 	if p == nil {
 		return nil
@@ -72,7 +78,8 @@ func (p *parentProgram) refusedInput() error {
 	return nil
 }
 
-// reportAway does nothing once all queues have been attached.
+// reportAway tells the program once that its start should not wait for the broker. It does nothing once the start is
+// complete.
 func (p *parentProgram) reportAway(why error) {
 	if p.hasProtocol2() && p.awaitedEvents.Load() > 0 {
 		p.awayOnce.Do(func() { p.ReportAway(why) })
@@ -82,7 +89,8 @@ func (p *parentProgram) reportAway(why error) {
 // errOnlyMasked ends a sidecar that has done all that its program wanted.
 var errOnlyMasked = errors.New("the program has only asked to mask a text")
 
-// connectProgram takes over stdout, and returns the program's settings.
+// connectProgram connects to the program over stdin and stdout, and returns its settings. From then on, the command's
+// other output goes to stderr.
 func connectProgram(r *cmdutil.Runtime) (*parentProgram, []byte, error) {
 	parent := os.Getppid()
 	program, firstLine, err := sidecar.NewProgram(r.Stdin, r.Stdout)
@@ -105,7 +113,9 @@ func (o eventObserver) Observe(e holdfast.Event) {
 	}
 }
 
-// observeQueue returns the observer of one more queue. The first answer of a required serve pauses or resumes its consumer.
+// observeQueue adds a queue to those that the program's start waits for, and returns the observer for its consumer. The
+// start waits until the consumer is attached. With --serve-required it also waits for serve's first answer, which
+// pauses or resumes the consumer.
 func (p *parentProgram) observeQueue(serveRequired bool) holdfast.Observer {
 	attached := holdfast.Observers(p.awaitEvent(holdfast.EventAttached), holdfast.ObserverFunc(func(e holdfast.Event) {
 		if e.Kind == holdfast.EventDetached {
@@ -118,7 +128,8 @@ func (p *parentProgram) observeQueue(serveRequired bool) holdfast.Observer {
 	return holdfast.Observers(attached, p.awaitEvent(holdfast.EventPaused, holdfast.EventResumed))
 }
 
-// awaitEvent delays the program's start until the observer has had an event of one of the kinds.
+// awaitEvent returns an observer that must see an event of one of these kinds before the start is complete. When the
+// last such observer has seen its event, the program is told.
 func (p *parentProgram) awaitEvent(kinds ...holdfast.EventKind) holdfast.Observer {
 	p.awaitedEvents.Add(1)
 	return eventObserver{kinds: kinds, call: sync.OnceFunc(func() {
@@ -128,19 +139,19 @@ func (p *parentProgram) awaitEvent(kinds ...holdfast.EventKind) holdfast.Observe
 	})}
 }
 
-// programWatcher ends the sidecar with its program.
+// programWatcher starts the exchange with the parent program, and ends the sidecar when that program ends.
 type programWatcher struct {
 	*parentProgram
 	consumers consumers
-	grace     time.Duration
+	grace     time.Duration // --grace
 	logger    *slog.Logger
-	stop      func()
-	exit      func(code int)
+	stop      func()         // begins the consumers' graceful stop
+	exit      func(code int) // ends this process at once
 }
 
-// start returns a function to call when the consumers have stopped.
+// start works in the background. Call end when the consumers have stopped.
 func (w programWatcher) start() (end func()) {
-	cmdutil.CatchSIGPIPE() // for good: the reader of our stderr may have died with the program
+	cmdutil.CatchSIGPIPE() // never undone, because the reader of our stderr may die with the program
 	ctx, cancel := context.WithCancel(context.Background())
 	if w.hasProtocol2() {
 		w.ReportStarted()
@@ -174,15 +185,19 @@ func (w programWatcher) watch(ctx context.Context) {
 			w.followProgram()
 			return
 		case <-time.After(parentPoll):
-			if os.Getppid() != w.parent { // a process that it has forked keeps our stdin open
+			// The end of stdin is not enough: a process that the program has forked may keep it open.
+			if os.Getppid() != w.parent {
 				w.End(sidecar.ErrProgramEnded)
 			}
 		}
 	}
 }
 
-// followProgram begins an ordinary stop, which puts back the messages that the program did not have. If it had any, the
-// process exits within the grace period, whose end would put those back too, without counting their crash.
+// followProgram ends the sidecar after its program has ended. An ordinary stop returns to the broker the messages that
+// the program did not have.
+//
+// The messages that it did have must count a crash, and so must stay unsettled. The end of the grace period would
+// return them too, without that count. So if there are any, the process exits before then.
 func (w programWatcher) followProgram() {
 	unanswered, why := w.Unanswered()
 	if unanswered == 0 {
@@ -200,11 +215,12 @@ func (w programWatcher) followProgram() {
 	w.exit(1)
 }
 
-func (w programWatcher) awaitOthers(unanswered int, late <-chan time.Time) {
+// awaitOthers waits until only the unanswered messages are in flight and no new ones arrive, or until timeout fires.
+func (w programWatcher) awaitOthers(unanswered int, timeout <-chan time.Time) {
 	for {
 		before := w.consumers.counters()
 		select {
-		case <-late:
+		case <-timeout:
 			return
 		case <-time.After(crashQuietTime):
 		}
@@ -219,7 +235,8 @@ func (w programWatcher) awaitOthers(unanswered int, late <-chan time.Time) {
 	}
 }
 
-// killProgram kills only a parent that has named itself, and so no shell or wrapper between us and the program.
+// killProgram kills the parent process, but only if that is the program itself, and not a shell or a wrapper in
+// between.
 func (w programWatcher) killProgram() {
 	if w.statedPID != strconv.Itoa(os.Getppid()) {
 		return

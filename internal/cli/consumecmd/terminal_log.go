@@ -23,17 +23,20 @@ const (
 )
 
 var (
-	// detailFields are for searching a log. A terminal has them only at level debug.
+	// detailFields help to search a stored log. A terminal shows them only at level debug.
 	detailFields = []string{"exchange", "key", "fingerprint", "duration"}
 
-	// handlerPrefix is what the sidecar puts before a handler's own error.
+	// handlerPrefix matches what the sidecar puts before a handler's own error. Its submatch is the worker's verdict,
+	// and is empty after a timeout.
 	handlerPrefix = regexp.MustCompile(`^(?:\[group: .*\]\n)?(?:the worker said (\w+)|the handler was cancelled: it took longer[^:\n]*): `)
 
-	// recordedTitles keep a shortened error in its group.
+	// recordedTitles matches the lines that Holdfast appends to a shortened error, so that it is grouped as the whole
+	// one would be. They mean nothing to a reader.
 	recordedTitles = regexp.MustCompile(`(\n\[(now )?grouped .*\])+$`)
 )
 
-// terminalLog is the log for a person: a short line for each event, and each new error's stack trace once.
+// terminalLog is a [slog.Handler] for a person at a terminal. It prints a short line for each event, and each new
+// error's stack trace once.
 type terminalLog struct {
 	*terminalOutput
 	options *slog.HandlerOptions
@@ -45,7 +48,7 @@ type terminalOutput struct {
 	mu            sync.Mutex
 	w             io.Writer
 	known         knownErrors
-	programLogsIt bool // the program's own log has the stack traces of its handlers
+	programLogsIt bool // the parent program prints the stack traces of its handlers, so this log does not
 }
 
 func newTerminalLog(w io.Writer, options *slog.HandlerOptions) slog.Handler {
@@ -63,16 +66,23 @@ func (l terminalLog) WithAttrs(attrs []slog.Attr) slog.Handler {
 
 func (l terminalLog) WithGroup(string) slog.Handler { return l }
 
-// showsFailure decides who prints the stack trace of a program's handler: this log, or else the program.
+// showsFailure decides who prints the stack traces of a parent program's handlers, and records that. It returns true
+// for this log, and false for the program.
 func (l terminalLog) showsFailure(programHasLog bool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.programLogsIt = programHasLog || l.options.Level.Level() > slog.LevelInfo // a retry has that level
+	l.programLogsIt = programHasLog || l.options.Level.Level() > slog.LevelInfo // retries are logged at level info
 	return !l.programLogsIt
 }
 
-// terminalEntry has the parts of a line.
-type terminalEntry struct{ queue, id, fields, text, failure string }
+// terminalEntry has the parts of a line, each of which may be empty.
+type terminalEntry struct {
+	queue   string
+	id      string // follows the event's name: usually the message's id
+	fields  string // the other attributes, each as " key=value"
+	text    string // the event's explanation
+	failure string // the whole error, perhaps with a stack trace
+}
 
 func (l terminalLog) Handle(_ context.Context, record slog.Record) error {
 	e := l.entryOf(record)
@@ -89,7 +99,8 @@ func (l terminalLog) Handle(_ context.Context, record slog.Record) error {
 	return err
 }
 
-// eventWord is the word that the commands use. Other logs keep the event's kind, because people search them for it.
+// eventWord returns the name of an event for a person, in the words of Holdfast's commands. Other logs keep the event's
+// kind, because people search them for it.
 func eventWord(message string) string {
 	kind := strings.TrimPrefix(message, "holdfast: ")
 	if kind == string(holdfast.EventDelayed) {
@@ -98,7 +109,8 @@ func eventWord(message string) string {
 	return kind
 }
 
-// fieldWord is the manual's word for a field. Other logs keep the field's name, because people's queries use it.
+// fieldWord returns the name of a field in the words of the manual. Other logs keep the field's key, because people's
+// queries use it.
 func fieldWord(key string) string {
 	if key == "fingerprint" {
 		return "group"
@@ -116,13 +128,14 @@ func (l terminalLog) entryOf(record slog.Record) (e terminalEntry) {
 			e.queue = value
 		case attr.Key == "message_id":
 			e.id = quotedIfNeeded(value)
-		case "holdfast: "+attr.Key == record.Message:
+		case "holdfast: "+attr.Key == record.Message: // print "condition failing", not "condition condition=failing"
 			e.id = value
 		case attr.Key == "text":
 			e.text = value
 		case attr.Key == "error":
 			e.failure = value
-		case attr.Key == "capture_id": // it only joins the lines of one message in a search of a stored log
+		case attr.Key == "capture_id":
+			// Leave it out, even at level debug. It only serves to find the lines of one message in a stored log.
 		case !isDetail(attr.Key, value) || l.options.Level.Level() <= slog.LevelDebug:
 			e.fields += " " + fieldWord(attr.Key) + "=" + quotedIfNeeded(value)
 		}
@@ -141,7 +154,8 @@ func quotedIfNeeded(value string) string {
 	return value
 }
 
-// describeLocked returns an error in one line, and the whole of it if it is new and that line leaves something out.
+// describeLocked returns a one-line summary of the error text. It also returns the whole stack trace if this log should
+// print that: the first time that the queue has this error, unless the program prints it or the failure is deliberate.
 func (o *terminalOutput) describeLocked(queue, text string) (summary, trace string) {
 	if text == "" {
 		return "", ""
@@ -162,13 +176,15 @@ func (o *terminalOutput) describeLocked(queue, text string) (summary, trace stri
 	return errorLine(text), recordedTitles.ReplaceAllString(text, "")
 }
 
-// isDeliberate reports whether a handler has chosen this verdict. Its stack trace would then show no bug.
+// isDeliberate reports whether a handler has chosen this verdict, such as park. Its stack trace would then show no bug.
+// Any unexpected error has the verdict retry.
 func isDeliberate(verdict string) bool { return verdict != "" && verdict != "retry" }
 
-// errorLine names the error that was raised last, and its cause if that is another.
+// errorLine summarizes a stack trace in one line: the error that was raised last, and its root cause if that differs.
 func errorLine(trace string) string {
 	raised := fingerprint.RaisedLine(trace)
-	if strings.Contains(trace, "\n    at ") && strings.Contains(trace, "\nCaused by: ") { // such a trace begins with it
+	if strings.Contains(trace, "\n    at ") && strings.Contains(trace, "\nCaused by: ") {
+		// In a JavaScript trace with causes, the error that was raised last is in the first line.
 		raised, _, _ = strings.Cut(trace, "\n")
 	}
 	cause := fingerprint.Line(trace)

@@ -8,7 +8,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
 
-// textLog has each error's stack trace once, and after that only its line. The field fingerprint leads to the first.
+// textLog wraps the log of --log text, so that one bug does not fill it with copies of a stack trace. It passes each
+// trace on once, and later only a one-line summary. A reader finds the first entry by the field fingerprint. At level
+// debug it changes nothing.
 type textLog struct {
 	slog.Handler
 	known *knownErrors

@@ -1,3 +1,3 @@
-// Package daemon holds what the long-running commands share: logging, metrics, the HTTP server
-// and the configuration of the failure store.
+// Package daemon has what the long-running commands share, such as consume, relay and serve: the log (log.go), metrics
+// (metrics.go), the HTTP server (http_server.go), and the flags that configure a failure store (store_config.go).
 package daemon

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	listenPoll            = 500 * time.Millisecond
-	addressInUseOnWindows = syscall.Errno(10048)
+	listenPoll            = 500 * time.Millisecond // how often StartHealthWhenFree tries the address again
+	addressInUseOnWindows = syscall.Errno(10048)   // WSAEADDRINUSE
 )
 
 // Server is a running HTTP server for health, metrics or the console.
@@ -36,7 +36,8 @@ func StartHealth(addr string, handler http.Handler, logger *slog.Logger) (*Serve
 	return StartServer("--listen", "/health and /metrics", addr, handler, logger)
 }
 
-// StartHealthWhenFree is [StartHealth] for one of several equal processes. While another has the address, it waits in the background.
+// StartHealthWhenFree is [StartHealth] for one of several processes with the same settings. If another has the address,
+// it keeps trying in the background, and so takes over when that process exits.
 func StartHealthWhenFree(addr string, handler http.Handler, logger *slog.Logger) (stop func(), err error) {
 	server, err := StartHealth(addr, handler, logger)
 	if !errors.Is(err, syscall.EADDRINUSE) && !errors.Is(err, addressInUseOnWindows) {
@@ -47,7 +48,7 @@ func StartHealthWhenFree(addr string, handler http.Handler, logger *slog.Logger)
 	var waiting sync.WaitGroup
 	waiting.Go(func() {
 		for server == nil && wait.Sleep(ctx, listenPoll) {
-			server, _ = StartHealth(addr, handler, logger) // the warning still holds
+			server, _ = StartHealth(addr, handler, logger) // the warning above covers each further failure
 		}
 	})
 	return func() {
@@ -57,37 +58,38 @@ func StartHealthWhenFree(addr string, handler http.Handler, logger *slog.Logger)
 	}, nil
 }
 
-// StartServer serves handler on addr, which flag gave. what names it in the log.
+// StartServer serves handler on addr in the background. For errors and the log, flag names the flag that has given
+// addr, and what says what is served.
 func StartServer(flag, what, addr string, handler http.Handler, logger *slog.Logger) (*Server, error) {
 	listener, err := net.Listen("tcp", addr)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", flag, err)
 	}
-	h := &Server{
+	s := &Server{
 		server: &http.Server{Handler: handler, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute},
 		ended:  make(chan struct{}), URL: "http://" + listener.Addr().String() + "/",
 	}
 	logger.Info("holdfast: serving "+what, "address", listener.Addr().String())
 	go func() {
-		defer close(h.ended)
-		if err := h.server.Serve(listener); err != http.ErrServerClosed {
+		defer close(s.ended)
+		if err := s.server.Serve(listener); err != http.ErrServerClosed {
 			logger.Error("holdfast: no longer serving "+what, "error", err)
 		}
 	}()
-	return h, nil
+	return s, nil
 }
 
-// Stop shuts the server down, and gives requests a second to finish. h may be nil.
-func (h *Server) Stop() {
-	if h == nil {
+// Stop shuts the server down, and gives requests a second to finish. s may be nil.
+func (s *Server) Stop() {
+	if s == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	if h.server.Shutdown(ctx) != nil {
-		_ = h.server.Close()
+	if s.server.Shutdown(ctx) != nil {
+		_ = s.server.Close()
 	}
-	<-h.ended
+	<-s.ended
 }
 
 // WriteJSON writes v as a response that must not be cached.

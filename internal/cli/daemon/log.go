@@ -18,10 +18,10 @@ type LogFlags struct {
 	level  string
 	cmd    *cobra.Command
 
-	// Terminal makes the log for a terminal, unless --log is given. It may be nil.
+	// Terminal makes the log that is used if stderr is a terminal and --log is not given. It may be nil.
 	Terminal func(io.Writer, *slog.HandlerOptions) slog.Handler
 
-	// Text wraps the log of the format text. It may be nil.
+	// Text wraps the handler for --log text. It may be nil.
 	Text func(slog.Handler) slog.Handler
 }
 
@@ -42,31 +42,34 @@ func (f *LogFlags) Logger(r *cmdutil.Runtime) (*slog.Logger, error) {
 	if err := level.UnmarshalText([]byte(f.level)); err != nil {
 		return nil, cmdutil.Usagef("--log-level must be debug, info, warn or error, not %q", f.level)
 	}
-	o := &slog.HandlerOptions{Level: level, ReplaceAttr: func(groups []string, a slog.Attr) slog.Attr {
-		if err, ok := a.Value.Any().(error); ok && broker.HasClass(err) { // a handler's error stays as it is
+	options := &slog.HandlerOptions{Level: level, ReplaceAttr: func(groups []string, a slog.Attr) slog.Attr {
+		// The library's errors name Go fields, where the command's user needs flags. A handler's error stays as it is.
+		if err, ok := a.Value.Any().(error); ok && broker.HasClass(err) {
 			a.Value = slog.AnyValue(cmdutil.NameFlags(f.cmd, err))
 		}
 		return timeInUTC(groups, WithoutCredentials(groups, a))
 	}}
 	if f.Terminal != nil && r.StderrTerminal && !f.cmd.Flags().Changed("log") {
-		return slog.New(f.Terminal(r.Stderr, o)), nil
+		return slog.New(f.Terminal(r.Stderr, options)), nil
 	}
 	switch f.format {
 	case cmdutil.OutputText:
 		if f.Text != nil {
-			return slog.New(f.Text(slog.NewTextHandler(r.Stderr, o))), nil
+			return slog.New(f.Text(slog.NewTextHandler(r.Stderr, options))), nil
 		}
-		return slog.New(slog.NewTextHandler(r.Stderr, o)), nil
+		return slog.New(slog.NewTextHandler(r.Stderr, options)), nil
 	case cmdutil.OutputJSON:
-		return slog.New(slog.NewJSONHandler(textfmt.TerminalJSON(r.Stderr), o)), nil
+		return slog.New(slog.NewJSONHandler(textfmt.TerminalJSON(r.Stderr), options)), nil
 	default:
 		return nil, cmdutil.Usagef("--log must be text or json, not %q", f.format)
 	}
 }
 
-// CaptureOutput sends all other output to a JSON log, so that each line is JSON. The command passes its result through logError.
+// CaptureOutput makes logger the default. With --log json, it also redirects the command's other output into the log,
+// so that each line is JSON. The command must then pass its result through logError, which logs an error and returns
+// one that only sets the exit code.
 func (f *LogFlags) CaptureOutput(r *cmdutil.Runtime, logger *slog.Logger) (logError func(error) error) {
-	slog.SetDefault(logger) // for producers and the embedded broker
+	slog.SetDefault(logger) // producers and the embedded broker use the default
 	if f.format != cmdutil.OutputJSON {
 		return func(err error) error { return err }
 	}
@@ -90,7 +93,8 @@ func timeInUTC(groups []string, a slog.Attr) slog.Attr {
 	return a
 }
 
-// WithoutCredentials masks the errors of a log, as [slog.HandlerOptions.ReplaceAttr].
+// WithoutCredentials masks passwords and tokens in an attribute that is an error. It fits
+// [slog.HandlerOptions.ReplaceAttr].
 func WithoutCredentials(_ []string, a slog.Attr) slog.Attr {
 	if err, is := a.Value.Any().(error); is {
 		a.Value = slog.StringValue(textfmt.WithoutCredentials(fmt.Sprint(err)))

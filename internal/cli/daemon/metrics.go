@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/telemetry"
 )
 
-// Metrics are those of a long-running command. They are served at /metrics, on the same address as its
+// Metrics has the instruments of a long-running command. They are served at /metrics, on the same address as its
 // health.
 type Metrics struct {
 	*telemetry.Telemetry
@@ -18,7 +18,7 @@ type Metrics struct {
 	exporters otlp.Exporters
 }
 
-// flushTimeout is how long a stop waits for a collector.
+// flushTimeout is how long Shutdown waits for an OpenTelemetry collector.
 const flushTimeout = 3 * time.Second
 
 // NewMetrics creates the instruments and their Prometheus endpoint.
@@ -50,7 +50,8 @@ func (m *Metrics) Mount(h http.Handler) http.Handler {
 	return mux
 }
 
-// WatchTables exports the metrics of the outbox, the inbox and the messages set aside.
+// WatchTables exports the metrics of Holdfast's tables in a service's database: the outbox, the inbox, and the messages
+// that are set aside until they can be applied.
 func (m *Metrics) WatchTables(s interface {
 	telemetry.Outbox
 	telemetry.Inbox

@@ -15,19 +15,21 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
-// ConfigFlags describe a failure store and its brokers. A flag counts more than the file, and
-// the file more than a variable: DATABASE_URL may be set for another program.
+// ConfigFlags configure a failure store, the database into which serve moves failed messages, and the brokers that they
+// come from. A flag overrides the file, and the file overrides an environment variable, because a variable such as
+// DATABASE_URL may be set for another program.
 type ConfigFlags struct {
 	file    string
-	Ingest  []string
+	Ingest  []string // --ingest: the queues whose failed messages go into the store
 	webhook string
 
-	serves bool // other commands than serve ignore HOLDFAST_WEBHOOK, and show no outbox
+	// isServe is set for the command serve. The others ignore HOLDFAST_WEBHOOK, and show no outbox.
+	isServe bool
 }
 
-// AddWebhook registers --webhook.
+// AddWebhook registers --webhook. Only serve calls it.
 func (f *ConfigFlags) AddWebhook(cmd *cobra.Command) {
-	f.serves = true
+	f.isServe = true
 	cmd.Flags().StringVar(&f.webhook, "webhook", "", "announce incidents to this `URL`, such as Slack's; default $HOLDFAST_WEBHOOK")
 }
 
@@ -41,55 +43,58 @@ func (f *ConfigFlags) IsSet(r *cmdutil.Runtime) bool {
 	return len(f.Ingest) > 0 || r.FlagOrEnv(f.file, cmdutil.ConfigVariables) != ""
 }
 
-// Load reads the configuration, and returns all its mistakes. It opens nothing.
+// Load reads the configuration, and returns all its mistakes at once. management is the value of the flag for
+// RabbitMQ's management API. The service that Load returns has opened nothing yet.
 func (f *ConfigFlags) Load(r *cmdutil.Runtime, db cmdutil.StoreFlags, management string) (*app.StoreService, error) {
-	k, _, err := f.LoadWithFiles(r, db, management)
-	return k, err
+	service, _, err := f.LoadWithFiles(r, db, management)
+	return service, err
 }
 
-// LoadWithFiles is Load, and also returns the files that it has read, even with an error.
+// LoadWithFiles is Load, and also returns the files that it has read, so that serve can watch them for changes. It
+// returns them even with an error.
 func (f *ConfigFlags) LoadWithFiles(r *cmdutil.Runtime, db cmdutil.StoreFlags, management string) (*app.StoreService, settings.Versions, error) {
 	files := settings.Versions{}
-	c := &app.ServeConfig{}
+	config := &app.ServeConfig{}
 	var mistakes error
 	if name := r.FlagOrEnv(f.file, cmdutil.ConfigVariables); name != "" {
 		text, err := files.Load(name)
 		if err != nil {
 			return nil, files, cmdutil.Usagef("the file in --config or HOLDFAST_CONFIG cannot be read: %w", err)
 		}
-		mistakes = c.Read(&settings.File{Name: name, Getenv: r.Getenv, Versions: files}, text)
+		mistakes = config.Read(&settings.File{Name: name, Getenv: r.Getenv, Versions: files}, text)
 		if errors.Is(mistakes, settings.ErrSyntax) {
 			return nil, files, cmdutil.AsUsage(mistakes)
 		}
 	}
-	hasOwnWebhook := c.Webhook != nil
-	f.addDefaultBroker(r, c)
-	mistakes = errors.Join(mistakes, f.addWebhook(r, c))
-	f.chooseDatabases(r, c, db, hasOwnWebhook)
-	watched := c.Watched()
-	watched.Management = r.FlagOrEnv(cmp.Or(management, watched.Management), cmdutil.ManagementVariables)
-	for _, b := range c.Brokers {
+	webhookInFile := config.Webhook != nil
+	f.addDefaultBroker(r, config)
+	mistakes = errors.Join(mistakes, f.addWebhook(r, config))
+	f.chooseDatabases(r, config, db, webhookInFile)
+	primary := config.Watched() // the broker to which flags and variables apply
+	primary.Management = r.FlagOrEnv(cmp.Or(management, primary.Management), cmdutil.ManagementVariables)
+	for _, b := range config.Brokers {
 		b.Config.Namespace = cmp.Or(b.Config.Namespace, r.Namespace)
 		r.WarnAboutURL(b.Config.URL)
 	}
-	mistakes = errors.Join(mistakes, c.Complete())
+	mistakes = errors.Join(mistakes, config.Complete())
 	if mistakes != nil {
 		return nil, files, cmdutil.AsUsage(mistakes)
 	}
-	content.UseBrokerRegistries(c.Registries(watched.Config.URL))
-	return &app.StoreService{Config: c, Open: r.Open, OpenStore: r.OpenStore, Files: files, ForgetHeaders: dlqformat.Use(c.Headers)}, files, nil
+	content.UseBrokerRegistries(config.Registries(primary.Config.URL))
+	return &app.StoreService{Config: config, Open: r.Open, OpenStore: r.OpenStore, Files: files, ForgetHeaders: dlqformat.Use(config.Headers)}, files, nil
 }
 
-// chooseDatabases completes the file's store with the flags and the variables.
-func (f *ConfigFlags) chooseDatabases(r *cmdutil.Runtime, c *app.ServeConfig, db cmdutil.StoreFlags, hasOwnWebhook bool) {
-	given, _ := db.Config(r) // there may be none
+// chooseDatabases sets the failure store's database from the flags, the file and the variables. It may instead leave
+// that as it is, or take the given database for the outbox that serve shows.
+func (f *ConfigFlags) chooseDatabases(r *cmdutil.Runtime, c *app.ServeConfig, db cmdutil.StoreFlags, webhookInFile bool) {
+	given, _ := db.Config(r) // it fails if no database is given, which is no mistake here
 	guessed := db.Guessed(r)
-	inFile := c.Store.URL != ""
-	if f.serves && given.IsMySQL() && r.FlagOrEnv(db.URL, cmdutil.StoreVariables[:1]) != "" && (inFile || c.OnlyWatches()) {
+	storeInFile := c.Store.URL != ""
+	if f.isServe && given.IsMySQL() && r.FlagOrEnv(db.URL, cmdutil.StoreVariables[:1]) != "" && (storeInFile || c.OnlyWatches()) {
 		c.Outbox = given
 		return
 	}
-	if guessed && !inFile && c.OnlyWatches() && (!hasOwnWebhook || given.IsMySQL()) {
+	if guessed && !storeInFile && c.OnlyWatches() && (!webhookInFile || given.IsMySQL()) {
 		return // DATABASE_URL may be another program's
 	}
 	c.Store = app.StoreConfig{
@@ -99,7 +104,7 @@ func (f *ConfigFlags) chooseDatabases(r *cmdutil.Runtime, c *app.ServeConfig, db
 
 // HasWebhook reports whether a flag or a variable asks for notifications.
 func (f *ConfigFlags) HasWebhook(r *cmdutil.Runtime) bool {
-	return f.serves && r.FlagOrEnv(f.webhook, cmdutil.WebhookVariables) != ""
+	return f.isServe && r.FlagOrEnv(f.webhook, cmdutil.WebhookVariables) != ""
 }
 
 func (f *ConfigFlags) addWebhook(r *cmdutil.Runtime, c *app.ServeConfig) error {
@@ -112,6 +117,8 @@ func (f *ConfigFlags) addWebhook(r *cmdutil.Runtime, c *app.ServeConfig) error {
 	return nil
 }
 
+// addDefaultBroker adds the broker of --broker or its variable to the configuration, with the queues of --ingest. If
+// the file has a broker with the default name, it completes that one.
 func (f *ConfigFlags) addDefaultBroker(r *cmdutil.Runtime, c *app.ServeConfig) {
 	url := r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)
 	// The file may have given the broker of the variable another name.

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// NewQueue describes the RabbitMQ queue that --declare creates.
+// NewQueue describes the RabbitMQ queue that --declare creates. [NewQueue.Add] explains the fields.
 type NewQueue struct {
 	QueueType string   `json:"queue_type"`
 	Arguments []string `json:"queue_arg"`
@@ -62,9 +62,10 @@ func (q *NewQueue) parseArguments() (map[string]any, error) {
 	return arguments, nil
 }
 
-// argumentValue gives text the type that RabbitMQ compares.
+// argumentValue converts the text of a queue argument to a number or a boolean, if it looks like one. RabbitMQ compares
+// the types of arguments too.
 func argumentValue(name, text string) any {
-	if strings.HasPrefix(name, "x-dead-letter-") { // names and keys, even if they look like numbers
+	if strings.HasPrefix(name, "x-dead-letter-") { // an exchange's name or a routing key is text, even if it looks like a number
 		return text
 	}
 	if n, err := strconv.ParseInt(text, 10, 64); err == nil {

@@ -1,4 +1,6 @@
-// Package declaration says what --declare creates. Flags, a queue's settings and a worker's publications share it.
+// Package declaration turns --declare and its related flags into the description of a queue or an exchange to create.
+// The same options are also settings of a queue, and fields of a message that a worker publishes. Start with
+// [Settings].
 package declaration
 
 import (
@@ -11,7 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// Settings describe a queue with its bindings, or an exchange.
+// Settings describe a queue with its bindings, or an exchange. [Settings.Add] explains the fields.
 type Settings struct {
 	NewQueue
 
@@ -30,7 +32,8 @@ func (s *Settings) Add(flags *pflag.FlagSet) {
 	s.NewQueue.Add(flags)
 }
 
-// ForQueue returns the declaration of a queue, which is nil without Declare, and all mistakes.
+// ForQueue returns the declaration of a queue, and all mistakes in the settings. The declaration is nil unless
+// s.Declare is set.
 func (s *Settings) ForQueue() (*broker.Declaration, error) {
 	d, err := s.Declaration(s.Declare)
 	found := mistakes{err}
@@ -49,7 +52,8 @@ func (s *Settings) ForQueue() (*broker.Declaration, error) {
 	return d, errors.Join(found...)
 }
 
-// ForExchange is ForQueue for a producer that creates only its exchange.
+// ForExchange is like ForQueue, for a producer that creates only its exchange. A declaration can describe an exchange
+// only in a binding, so the result has one, of which the producer uses just the exchange.
 func (s *Settings) ForExchange(name string) (*broker.Declaration, error) {
 	var found mistakes
 	found.need(s.QueueType == "" && len(s.Arguments) == 0 && !s.Transient && len(s.Bindings) == 0,
@@ -74,6 +78,7 @@ func (s *Settings) binding(exchange, key string) broker.Binding {
 
 type mistakes []error
 
+// need records a mistake with this text, unless ok is true.
 func (m *mistakes) need(ok bool, text string) {
 	if !ok {
 		*m = append(*m, errors.New(text))

@@ -65,7 +65,8 @@ func NewPublish(r *cmdutil.Runtime) *cobra.Command {
 	return cmd
 }
 
-// readMessage checks the flags before it waits for stdin.
+// readMessage completes f.producer and f.message from the flags. It checks those before it reads the body, which may
+// wait for stdin.
 func (f *publishFlags) readMessage(r *cmdutil.Runtime) (err error) {
 	if (f.producer.Queue == "") == (f.producer.Exchange == "") {
 		return cmdutil.Usagef("where should the message go? Give either --queue or --exchange")
@@ -93,7 +94,7 @@ func (f *publishFlags) readMessage(r *cmdutil.Runtime) (err error) {
 	return nil
 }
 
-// parseHeaders quotes no value, which may be a token.
+// parseHeaders parses the values of --header. Its errors quote no value, because that may be a token.
 func parseHeaders(pairs []string) (map[string]any, error) {
 	headers := map[string]any{}
 	for _, pair := range pairs {
@@ -124,7 +125,7 @@ func (f *publishFlags) publish(ctx context.Context, r *cmdutil.Runtime, b app.Br
 	if err := p.Publish(ctx, f.key, &f.message); err != nil {
 		return f.explain(err)
 	}
-	f.noteDetour(ctx, r, b)
+	f.noteOtherClient(ctx, r, b)
 	to := cmp.Or(f.producer.Queue, f.producer.Exchange)
 	if r.JSON() {
 		return r.EmitJSON(map[string]string{"type": "result", "verb": "published", "id": f.message.ID, "to": to})
@@ -133,21 +134,24 @@ func (f *publishFlags) publish(ctx context.Context, r *cmdutil.Runtime, b app.Br
 	return err
 }
 
-// noteDetour speaks only if the broker shows that another client reads the queue.
-func (f *publishFlags) noteDetour(ctx context.Context, r *cmdutil.Runtime, b app.Broker) {
+// noteOtherClient advises --exchange if the broker shows that the queue belongs to a client other than Holdfast. Some
+// brokers cannot address a single queue. There, --queue uses a route that only Holdfast's consumers read, or else one
+// that reaches other readers too.
+func (f *publishFlags) noteOtherClient(ctx context.Context, r *cmdutil.Runtime, b app.Broker) {
 	if f.producer.Queue == "" {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, f.producer.Timeout)
 	defer cancel()
-	d, _ := broker.DescribeQueue(ctx, b, f.producer.Queue) // the message is stored already
-	mayAwaitHoldfast := d.Consumers == 0 && (f.producer.Declare || strings.HasPrefix(r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables), "embedded:"))
-	if d.Unread != "" || d.Fanout != "" && !mayAwaitHoldfast {
+	queue, _ := broker.DescribeQueue(ctx, b, f.producer.Queue) // the message is published, so an error only costs the advice
+	mayAwaitHoldfast := queue.Consumers == 0 && (f.producer.Declare || strings.HasPrefix(r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables), "embedded:"))
+	if queue.Unread != "" || queue.Fanout != "" && !mayAwaitHoldfast {
 		r.Notef("on this broker, --queue is for a consumer or sidecar of Holdfast. For a service with another client, use --exchange with its topic or stream")
 	}
 }
 
-// explain replaces the usual advice for these errors, which is about replays.
+// explain adds advice to an error of Publish. It replaces the advice that the command line usually prints for these
+// errors, which is about replays.
 func (f *publishFlags) explain(err error) error {
 	var advice string
 	switch {
@@ -156,6 +160,7 @@ func (f *publishFlags) explain(err error) error {
 	case cmdutil.IsAboutEmbeddedBroker(err):
 		return err
 	case errors.Is(err, broker.ErrUnrouted) && f.producer.Queue != "" && f.producer.Declare:
+		// The queue was declared, so it is not missing, and there is no advice to give.
 		return cmdutil.WithExitCode(err.Error(), cmdutil.CommandExitCode(err))
 	case errors.Is(err, broker.ErrUnrouted) && f.producer.Queue != "":
 		advice = "if the queue is missing, check its name, or create it with --declare"

@@ -25,11 +25,11 @@ import (
 const defaultConsoleAddress = "127.0.0.1:9470"
 
 type consoleFlags struct {
-	address      string
-	acceptCharge bool
-	printConfig  bool
-	config       daemon.ConfigFlags
-	management   cmdutil.ManagementFlags
+	address          string
+	allowSideEffects bool
+	printConfig      bool
+	config           daemon.ConfigFlags
+	management       cmdutil.ManagementFlags
 }
 
 // NewConsole returns the command holdfast console.
@@ -55,7 +55,7 @@ func NewConsole(r *cmdutil.Runtime) *cobra.Command {
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&f.address, "listen", "", "serve on this `ADDRESS`; default "+defaultConsoleAddress+", or a free port")
-	flags.BoolVar(&f.acceptCharge, "allow-side-effects", false, "read each queue once even if that has side effects, such as counting as a delivery")
+	flags.BoolVar(&f.allowSideEffects, "allow-side-effects", false, "read each queue once even if that has side effects, such as counting as a delivery")
 	flags.BoolVar(&f.printConfig, "print-config", false, "print a file with which holdfast serve keeps these messages for good, then exit")
 	f.config.AddFile(cmd)
 	flags.Lookup("config").Usage = "serve's YAML `FILE`, for sign-in and hidden values; its store is not used; default $HOLDFAST_CONFIG"
@@ -63,6 +63,8 @@ func NewConsole(r *cmdutil.Runtime) *cobra.Command {
 	return cmd
 }
 
+// run shows the failed messages of the named queues. The web console works on a database, so run makes a temporary
+// SQLite file, into which a "mirror" copies the messages.
 func (f *consoleFlags) run(ctx context.Context, r *cmdutil.Runtime, names []string) (err error) {
 	if _, err := r.BrokerConfig(false); err != nil && !f.config.IsSet(r) {
 		return err
@@ -72,26 +74,27 @@ func (f *consoleFlags) run(ctx context.Context, r *cmdutil.Runtime, names []stri
 		return fmt.Errorf("cannot make a temporary copy: %w: set TMPDIR to a folder that you may write to", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(folder)) }()
-	k, err := f.load(r, app.SQLiteURL(filepath.Join(folder, "copy.db")))
+	service, err := f.load(r, app.SQLiteURL(filepath.Join(folder, "copy.db")))
 	if err != nil {
 		return err
 	}
-	defer k.Close()
-	if b := k.Config.Watched(); len(names) == 0 && !b.HasPatterns() {
+	defer service.Close()
+	// Without operands, take the queues that the file lists for the primary broker. Patterns need a search of all queues.
+	if b := service.Config.Watched(); len(names) == 0 && !b.HasPatterns() {
 		for _, q := range slices.Concat(b.Queues, b.DeadLetters) {
 			names = append(names, q.Name)
 		}
 	}
 	logger := slog.New(slog.NewTextHandler(r.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	mirror, err := k.Mirror(ctx, names, f.acceptCharge, logger)
+	mirror, err := service.Mirror(ctx, names, f.allowSideEffects, logger)
 	if err != nil {
 		return err
 	}
 	if f.printConfig {
-		text := k.Config.Console.ServeConfig()
+		text := service.Config.Console.ServeConfig()
 		return printValue(r, "config", strings.TrimSpace(text))
 	}
-	return f.serve(ctx, r, k, mirror, logger)
+	return f.serve(ctx, r, service, mirror, logger)
 }
 
 func printValue(r *cmdutil.Runtime, name, value string) error {
@@ -102,39 +105,43 @@ func printValue(r *cmdutil.Runtime, name, value string) error {
 	return err
 }
 
+// load reads serve's configuration, and replaces its database with the temporary one at storeURL. It refuses an address
+// that other machines can reach, unless the console has a login.
 func (f *consoleFlags) load(r *cmdutil.Runtime, storeURL string) (*app.StoreService, error) {
-	k, err := f.config.Load(r, cmdutil.StoreFlags{URL: storeURL}, f.management.URL)
+	service, err := f.config.Load(r, cmdutil.StoreFlags{URL: storeURL}, f.management.URL)
 	if err != nil {
 		return nil, err
 	}
-	c := k.Config
-	c.Store, c.Watched().Config.Name = app.StoreConfig{URL: storeURL}, "holdfast console"
-	c.Policy = app.PolicyForCopy(c.Policy)
+	config := service.Config
+	config.Store, config.Watched().Config.Name = app.StoreConfig{URL: storeURL}, "holdfast console"
+	config.Policy = app.PolicyForCopy(config.Policy) // no message may expire from the copy while the broker has it
 	host, _, err := net.SplitHostPort(cmp.Or(f.address, defaultConsoleAddress))
 	if err != nil {
 		return nil, cmdutil.Usagef("--listen must be an address with a port, such as %s", defaultConsoleAddress)
 	}
-	if !address.Loopback(host) && !c.Console.Access.Guarded() {
+	if !address.Loopback(host) && !config.Console.Access.Guarded() {
 		return nil, cmdutil.Usagef("other machines could reach the console, and it has no login. Configure console.tokens, console.oidc or "+
 			"console.proxy in a --config file (see docs/run/access.md), or pass --listen %s", defaultConsoleAddress)
 	}
-	return k, nil
+	return service, nil
 }
 
-func (f *consoleFlags) serve(ctx context.Context, r *cmdutil.Runtime, k *app.StoreService, mirror *failures.Mirror, logger *slog.Logger) error {
-	b := k.Config.Watched()
+// serve runs the web console until ctx ends. Meanwhile the mirror keeps the copy up to date, and a monitor runs the
+// checks of holdfast doctor.
+func (f *consoleFlags) serve(ctx context.Context, r *cmdutil.Runtime, service *app.StoreService, mirror *failures.Mirror, logger *slog.Logger) error {
+	primary := service.Config.Watched()
 	monitor := app.NewBrokerMonitor(app.BrokerMonitorConfig{
 		Every: defaultServeEvery, Timeout: defaultServeEvery, Logger: slog.New(slog.DiscardHandler), // the page of findings shows its errors
 		Examine: newGatherFunc(app.GatherConfig{
-			Broker: b.Config, Management: b.Management, VHost: app.VHostOf(b.Config.URL), Open: r.Open, Surveys: &app.SurveyMemo{},
-		}, b.Surveyed),
+			Broker: primary.Config, Management: primary.Management, VHost: app.VHostOf(primary.Config.URL), Open: r.Open, Surveys: &app.SurveyMemo{},
+		}, primary.Surveyed),
 	})
-	pages, err := k.Console(ctx, monitor, r.LocalUserName(), logger)
+	pages, err := service.Console(ctx, monitor, r.LocalUserName(), logger)
 	if err != nil {
 		return err
 	}
 	web, err := daemon.StartServer("--listen", "the console", cmp.Or(f.address, defaultConsoleAddress), pages, logger)
-	if err != nil && f.address == "" {
+	if err != nil && f.address == "" { // the default port may be taken, so let the system choose one
 		web, err = daemon.StartServer("--listen", "the console", "127.0.0.1:0", pages, logger)
 	}
 	if err != nil {
@@ -146,6 +153,6 @@ func (f *consoleFlags) serve(ctx context.Context, r *cmdutil.Runtime, k *app.Sto
 	if err := printValue(r, "url", web.URL); err != nil {
 		return err
 	}
-	watch := func(ctx context.Context) error { return k.WatchForMirror(ctx, monitor) }
+	watch := func(ctx context.Context) error { return service.WatchForMirror(ctx, monitor) }
 	return daemon.RunUntilOneEnds(ctx, []func(context.Context) error{mirror.Run, monitor.Run, watch})
 }

@@ -13,10 +13,16 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 )
 
-// hasCopyFolder tells this process's folders from those of a killed one with the same id, as in a restarted container.
+// The console works on a temporary copy of the failed messages, in a folder that it deletes when it ends. A process
+// that is killed leaves its folder behind. So each folder's name has its owner's host and process id, and the next
+// process deletes those whose owner is gone.
+
+// hasCopyFolder is set once this process has made a folder. Until then, a folder with this process's id belongs to an
+// earlier process with the same id, as in a restarted container.
 var hasCopyFolder atomic.Bool
 
-// newServeCopyFolder falls back on serve's own folder, because a container may have no temporary one.
+// newServeCopyFolder makes the folder for serve. It falls back on serve's data folder, because a container may have no
+// writable temporary one.
 func newServeCopyFolder() (string, error) {
 	folder, err := newCopyFolder(os.TempDir())
 	if err != nil {
@@ -25,25 +31,27 @@ func newServeCopyFolder() (string, error) {
 	return folder, nil
 }
 
-// newCopyFolder makes a folder that only this user can read. It also removes those that killed consoles have left.
+// newCopyFolder makes a folder in parent that only this user can read. It first deletes the folders that killed
+// processes have left there.
 func newCopyFolder(parent string) (string, error) {
-	host, _ := os.Hostname() // it only keeps containers apart that share the folder
+	host, _ := os.Hostname() // containers that share parent have separate process ids
 	prefix := "holdfast-console@" + host + "@"
 	entries, _ := os.ReadDir(parent) // MkdirTemp reports a folder that cannot be used
 	for _, entry := range entries {
 		rest, ours := strings.CutPrefix(entry.Name(), prefix)
 		number, _, _ := strings.Cut(rest, "-")
 		if pid, err := strconv.Atoi(number); ours && err == nil && (hasEnded(pid) || pid == os.Getpid() && !hasCopyFolder.Load()) {
-			_ = os.RemoveAll(filepath.Join(parent, entry.Name())) // it may be another user's
+			_ = os.RemoveAll(filepath.Join(parent, entry.Name())) // this fails for another user's folder
 		}
 	}
 	hasCopyFolder.Store(true)
 	return os.MkdirTemp(parent, fmt.Sprint(prefix, os.Getpid(), "-"))
 }
 
+// hasEnded reports whether the process with this id is known to be gone.
 func hasEnded(pid int) bool {
 	p, err := os.FindProcess(pid)
-	if err != nil { // only on Windows
+	if err != nil { // FindProcess fails only on Windows
 		return !errors.Is(err, os.ErrPermission)
 	}
 	defer func() { _ = p.Release() }()

@@ -43,7 +43,7 @@ func checkHealth(ctx context.Context, r *cmdutil.Runtime, address string) error 
 	}
 	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
-	// Older releases share no other path.
+	// The process may be of an older release, in which /health is the only path that all three commands serve.
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/health", nil)
 	if err != nil {
 		return cmdutil.AsUsage(err)
@@ -54,7 +54,7 @@ func checkHealth(ctx context.Context, r *cmdutil.Runtime, address string) error 
 	}
 	defer answer.Body.Close()
 	if answer.StatusCode != http.StatusOK {
-		why, _ := io.ReadAll(io.LimitReader(answer.Body, 2048)) // the status is the answer
+		why, _ := io.ReadAll(io.LimitReader(answer.Body, 2048)) // the status has decided, and the body only explains it
 		return fmt.Errorf("not ready (%d): %s", answer.StatusCode, strings.TrimSpace(string(why)))
 	}
 	if r.JSON() {

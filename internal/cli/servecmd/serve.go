@@ -26,13 +26,15 @@ const (
 	minServeEvery       = time.Second
 	maxServeEvery       = time.Hour
 
-	// headBrowseTimeout is for the heads of parked queues, which are browsed last.
+	// headBrowseTimeout is added to the timeout of a poll. The poll ends by reading the oldest message of each queue of
+	// parked (failed) messages, to learn its age.
 	headBrowseTimeout = 15 * time.Second
 )
 
+// serveFlags are the flags of holdfast serve. NewServe describes each.
 type serveFlags struct {
-	address      string
-	console      string
+	address      string // --listen
+	console      string // an address, consoleOff, or empty to share address
 	allowRemote  bool
 	every        time.Duration
 	everyIsSet   bool
@@ -96,22 +98,25 @@ func NewServe(r *cmdutil.Runtime) *cobra.Command {
 	return cmd
 }
 
+// run chooses between serve's two forms. With a store, it can keep failed messages, raise alarms and show the console.
+// Without one, it only polls what the flags name, and serves the results as metrics and findings.
 func (f *serveFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 	logger, mistakes := f.log.Logger(r)
 	mistakes = errors.Join(mistakes, f.checkTimes(), f.checkAddress())
 	if _, err := r.BrokerConfig(false); f.config.HasWebhook(r) && !f.config.IsSet(r) && !f.testWebhooks {
-		mistakes = errors.Join(mistakes, err) // an embedded broker would pass for the one that was forgotten
+		// A webhook needs a broker. Serve would otherwise watch an empty embedded one, and seem to work.
+		mistakes = errors.Join(mistakes, err)
 	}
 	if f.config.IsSet(r) || f.config.HasWebhook(r) || f.testWebhooks || !f.monitor.isSet(r) {
-		k, err := f.config.Load(r, f.monitor.store, f.monitor.management.URL)
+		service, err := f.config.Load(r, f.monitor.store, f.monitor.management.URL)
 		if err == nil {
-			err = f.checkConsole(&k.Config.Console.Access)
+			err = f.checkConsole(&service.Config.Console.Access)
 		}
 		if err := errors.Join(mistakes, err); err != nil {
 			return err
 		}
-		defer k.Close()
-		return f.runWithStore(ctx, r, k, logger)
+		defer service.Close()
+		return f.runWithStore(ctx, r, service, logger)
 	}
 	cfg, err := f.monitor.config(r)
 	if f.console != "" && f.console != consoleOff {
@@ -128,72 +133,75 @@ func (f *serveFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 	return f.watch(ctx, r, cfg, logger)
 }
 
-// warnIfNoQueueIsWatched is for serve without a store, which finds queues by itself only on RabbitMQ.
+// warnIfNoQueueIsWatched warns if serve without a store has no queue to check. It finds queues by itself only on
+// RabbitMQ, whose URLs are the ones with a virtual host.
 func warnIfNoQueueIsWatched(cfg app.GatherConfig, logger *slog.Logger) {
 	if cfg.Broker.URL != "" && app.VHostOf(cfg.Broker.URL) == "" && len(cfg.Service.Queues) == 0 {
 		logger.Warn("holdfast: no queue is watched, only whether the broker answers: name them with --queue, or pass --webhook")
 	}
 }
 
-func (f *serveFlags) runWithStore(ctx context.Context, r *cmdutil.Runtime, k *app.StoreService, logger *slog.Logger) error {
+func (f *serveFlags) runWithStore(ctx context.Context, r *cmdutil.Runtime, service *app.StoreService, logger *slog.Logger) error {
 	if f.testWebhooks {
-		return k.Config.SendTestNotifications(ctx, r.Notef)
+		return service.Config.SendTestNotifications(ctx, r.Notef)
 	}
 	if f.checkOnly {
-		return daemon.ReportCheck(r, errors.Join(k.Check(ctx, f.monitor.timeout, r.Notef), app.CheckReachable(ctx, f.monitor.baseConfig(r))))
+		return daemon.ReportCheck(r, errors.Join(service.Check(ctx, f.monitor.timeout, r.Notef), app.CheckReachable(ctx, f.monitor.baseConfig(r))))
 	}
-	return f.serveStore(ctx, r, k, logger)
+	return f.serveStore(ctx, r, service, logger)
 }
 
-// watch is serve without a failure store.
+// watch is serve without a store. It polls the sources in cfg, and serves the results until ctx ends.
 func (f *serveFlags) watch(ctx context.Context, r *cmdutil.Runtime, cfg app.GatherConfig, logger *slog.Logger) error {
-	m, err := daemon.NewMetrics(r.Version)
+	metrics, err := daemon.NewMetrics(r.Version)
 	if err != nil {
 		return err
 	}
-	defer m.Shutdown()
-	lookout := f.monitorConfig(cfg, nil, logger)
+	defer metrics.Shutdown()
+	monitorConfig := f.monitorConfig(cfg, nil, logger)
 	if cfg.Broker.URL != "" {
 		cfg.Broker.Management = cfg.Management
-		heads, err := r.Open(ctx, cfg.Broker)
+		browser, err := r.Open(ctx, cfg.Broker)
 		if err != nil {
 			return err
 		}
-		defer func() { _ = heads.Close() }()
-		lookout.Browser = heads
-		lookout.VHost = app.VHostOf(cfg.Broker.URL)
+		defer func() { _ = browser.Close() }()
+		monitorConfig.Browser = browser
+		monitorConfig.VHost = app.VHostOf(cfg.Broker.URL)
 	}
 	if cfg.Store.URL != "" {
-		defer watchDatabases(r, m, cfg.Store, cfg.Store, nil)()
+		defer watchDatabases(r, metrics, cfg.Store, cfg.Store, nil)()
 	}
-	l := app.NewBrokerMonitor(lookout)
-	m.WatchBroker(l.Metrics)
-	mux := l.Handler(m.Endpoint)
+	monitor := app.NewBrokerMonitor(monitorConfig)
+	metrics.WatchBroker(monitor.Metrics)
+	mux := monitor.Handler(metrics.Endpoint)
 	mux.HandleFunc("GET /{$}", explainNoConsole)
 	stop, _, err := f.listen(mux, nil, logger)
 	if err != nil {
 		return err
 	}
 	defer stop()
-	return l.Run(ctx)
+	return monitor.Run(ctx)
 }
 
-func (f *serveFlags) monitorConfig(cfg app.GatherConfig, sources func() []string, logger *slog.Logger) app.BrokerMonitorConfig {
+// monitorConfig configures the monitor that runs the checks of holdfast doctor on the sources in cfg. moreQueues
+// returns further queues to check, and may be nil.
+func (f *serveFlags) monitorConfig(cfg app.GatherConfig, moreQueues func() []string, logger *slog.Logger) app.BrokerMonitorConfig {
 	if !f.everyIsSet {
-		cfg.Surveys = &app.SurveyMemo{}
+		cfg.Surveys = &app.SurveyMemo{} // SQS charges for requests, so polls reuse its answers unless the user chose the interval
 	}
-	return app.BrokerMonitorConfig{Every: f.every, Timeout: cfg.Timeout + headBrowseTimeout, Logger: logger, Examine: newGatherFunc(cfg, sources)}
+	return app.BrokerMonitorConfig{Every: f.every, Timeout: cfg.Timeout + headBrowseTimeout, Logger: logger, Examine: newGatherFunc(cfg, moreQueues)}
 }
 
-// watchDatabases exports the metrics of two databases, which may be the same, until stop is called. trouble is nil without
-// a failure store's server.
-func watchDatabases(r *cmdutil.Runtime, m *daemon.Metrics, outbox, failureStore app.StoreConfig, trouble func() error) (stop func()) {
+// watchDatabases exports the metrics of the outbox's and the failure store's databases, which may be the same, until
+// stop is called. serverError returns the current error of the store's server, and is nil if this process runs none.
+func watchDatabases(r *cmdutil.Runtime, metrics *daemon.Metrics, outbox, failureStore app.StoreConfig, serverError func() error) (stop func()) {
 	databases := map[app.StoreConfig]*app.LazyStore{}
 	for _, c := range []app.StoreConfig{outbox, failureStore} {
 		databases[c] = &app.LazyStore{Open: func(ctx context.Context) (app.Store, error) { return r.OpenStore(ctx, c) }}
 	}
-	m.WatchTables(databases[outbox])
-	m.WatchStore(databases[failureStore].Failures, trouble)
+	metrics.WatchTables(databases[outbox])
+	metrics.WatchStore(databases[failureStore].Failures, serverError)
 	return func() {
 		for _, db := range databases {
 			db.Close()
@@ -210,7 +218,8 @@ func explainNoConsole(w http.ResponseWriter, _ *http.Request) {
 
 const consoleOff = "off"
 
-// listen serves the endpoints, and the console's pages if they have an address of their own. pages may be nil.
+// listen serves the endpoints on --listen. If --console gives an address, it serves the console's pages there.
+// Otherwise the endpoints must include them. pages is nil if there is no console, and consoleURL is then empty.
 func (f *serveFlags) listen(endpoints, pages http.Handler, logger *slog.Logger) (stop func(), consoleURL string, err error) {
 	web, err := daemon.StartServer("--listen", "/health and /metrics", f.address, endpoints, logger)
 	if err != nil || pages == nil {
@@ -231,8 +240,9 @@ func (f *serveFlags) listen(endpoints, pages http.Handler, logger *slog.Logger) 
 	}, withHostName(own.URL), nil
 }
 
-// classifyListenError makes a usage error of what can never work. After that, systemd would not try again. But a port
-// can become free, and an address can appear late in a boot.
+// classifyListenError turns an error that can never go away, such as a bad address or a missing permission, into a
+// usage error. systemd does not restart serve after that exit code. Other errors of the system stay as they are,
+// because a port can become free, and an address can appear late in a boot.
 func classifyListenError(err error) error {
 	if _, refused := errors.AsType[*os.SyscallError](err); err == nil || refused && !errors.Is(err, os.ErrPermission) {
 		return err
@@ -240,13 +250,15 @@ func classifyListenError(err error) error {
 	return cmdutil.AsUsage(err)
 }
 
-// withHostName replaces the address of all interfaces, to which no link can lead.
+// withHostName makes the URL of a listener usable as a link. If it has the address of all interfaces, such as 0.0.0.0,
+// that becomes the machine's name.
 func withHostName(url string) string {
 	host, _ := os.Hostname()
 	host = "//" + cmp.Or(host, "localhost") + ":"
 	return strings.NewReplacer("//[::]:", host, "//0.0.0.0:", host).Replace(url)
 }
 
+// checkConsole refuses a console without a login on an address that other machines can reach.
 func (f *serveFlags) checkConsole(access *console.Access) error {
 	at := cmp.Or(f.console, f.address)
 	if at == consoleOff || f.console == "" && !f.allowRemote { // checkAddress has seen to that one

@@ -31,17 +31,17 @@ func (f *monitorFlags) add(cmd *cobra.Command) {
 	flags.StringArrayVar(&f.queues, "queue", nil, "a queue that a service consumes (repeatable): also check the service's permissions; on brokers other than RabbitMQ, the queue to check")
 }
 
-// config returns the sources to poll: a broker, a management API or both, and a database if one is
-// named.
+// config returns the sources that serve polls without a store: a broker, a management API or both, and a database if
+// one is named.
 func (f *monitorFlags) config(r *cmdutil.Runtime) (app.GatherConfig, error) {
 	cfg := f.baseConfig(r)
-	broker, none := r.BrokerConfig(false)
+	broker, noBrokerErr := r.BrokerConfig(false)
 	var err error
 	if cfg.Management, cfg.VHost, err = f.management.Address(r, broker.URL); err != nil {
 		return cfg, err
 	}
-	if cfg.Management == "" && none != nil {
-		return cfg, none
+	if cfg.Management == "" && noBrokerErr != nil {
+		return cfg, noBrokerErr
 	}
 	cfg.Broker = broker
 	cfg.Broker.Namespace = r.Namespace
@@ -58,8 +58,8 @@ func (f *monitorFlags) isSet(r *cmdutil.Runtime) bool {
 		r.FlagOrEnv(f.store.URL, cmdutil.StoreVariables)+r.FlagOrEnv(f.prometheus, cmdutil.PrometheusVariables) != ""
 }
 
-// configWithStore returns the sources to poll for one broker of a failure store. Flags, the database and Prometheus go
-// with the watched one.
+// configWithStore returns the sources that serve with a store polls for the broker b. The flags, the databases and
+// Prometheus are checked only with the primary broker, which c.Watched returns.
 func (f *monitorFlags) configWithStore(r *cmdutil.Runtime, c *app.ServeConfig, b *app.ServedBroker) app.GatherConfig {
 	if b != c.Watched() {
 		return app.GatherConfig{Broker: b.Config, Management: b.Management, VHost: app.VHostOf(b.Config.URL), Open: r.Open, Timeout: f.timeout}
@@ -79,6 +79,7 @@ func (f *monitorFlags) configWithStore(r *cmdutil.Runtime, c *app.ServeConfig, b
 	return cfg
 }
 
+// baseConfig returns the part of the configuration that names neither a broker nor a database.
 func (f *monitorFlags) baseConfig(r *cmdutil.Runtime) app.GatherConfig {
 	return app.GatherConfig{
 		Prometheus: r.FlagOrEnv(f.prometheus, cmdutil.PrometheusVariables), Service: app.ServiceConfig{Queues: f.queues},
@@ -86,14 +87,14 @@ func (f *monitorFlags) baseConfig(r *cmdutil.Runtime) app.GatherConfig {
 	}
 }
 
-// newGatherFunc returns the function with which the monitor polls the sources in cfg. queues returns further queues
+// newGatherFunc returns the function with which the monitor polls the sources in cfg. moreQueues returns further queues
 // to examine, and may be nil.
-func newGatherFunc(cfg app.GatherConfig, queues func() []string) func(context.Context, *management.Snapshot) (*doctor.Facts, error) {
+func newGatherFunc(cfg app.GatherConfig, moreQueues func() []string) func(context.Context, *management.Snapshot) (*doctor.Facts, error) {
 	return func(ctx context.Context, before *management.Snapshot) (*doctor.Facts, error) {
-		cfg := cfg
+		cfg := cfg // each poll changes its own copy
 		cfg.Before = before
-		if queues != nil {
-			cfg.Service.Queues = slices.Compact(slices.Sorted(slices.Values(slices.Concat(cfg.Service.Queues, queues()))))
+		if moreQueues != nil {
+			cfg.Service.Queues = slices.Compact(slices.Sorted(slices.Values(slices.Concat(cfg.Service.Queues, moreQueues()))))
 		}
 		return app.Gather(ctx, cfg)
 	}

@@ -15,51 +15,58 @@ import (
 	"github.com/holdfast-mq/holdfast/telemetry"
 )
 
-// firstListTimeout is how long a management API that hangs can delay the start.
+// Serve reloads its configuration while it runs. All that it runs for one version of the configuration is a "site"
+// ([app.Site]). When the file or RabbitMQ's list of virtual hosts changes, serve opens a new site on the same
+// connections, switches its HTTP handlers to it, and stops the old one. If the new site cannot be opened, the old one
+// stays.
+
+// firstListTimeout limits the first request for RabbitMQ's virtual hosts, so that a management API that hangs delays
+// the start only briefly.
 const firstListTimeout = 5 * time.Second
 
-// storeServer is serve with a failure store. Its addresses and metrics stay, while each reload replaces its site.
+// storeServer is serve with a failure store. It has what outlasts a reload, such as the metrics, and the current site.
 type storeServer struct {
 	flags   *serveFlags
 	runtime *cmdutil.Runtime
 	logger  *slog.Logger
 	metrics *daemon.Metrics
 
-	consoleURL string
-	current    atomic.Pointer[servedSite]
-	refused    atomic.Bool // the file has changed, and cannot be used
+	consoleURL   string
+	current      atomic.Pointer[servedSite]
+	reloadFailed atomic.Bool // the file has changed, and its last version cannot be used
 }
 
-// servedSite is a site with its handlers.
+// servedSite is a site with its HTTP handlers.
 type servedSite struct {
 	*app.Site
-	endpoints *http.ServeMux
-	pages     http.Handler // nil with --console off
+	endpoints *http.ServeMux // health, metrics and findings, and the pages if they share the address
+	pages     http.Handler   // the web console; nil with --console off
 
-	replaced    context.Context
+	replaced    context.Context // ends when a new site takes over
 	setReplaced context.CancelFunc
 }
 
-func (f *serveFlags) serveStore(ctx context.Context, r *cmdutil.Runtime, k *app.StoreService, logger *slog.Logger) error {
-	m, err := daemon.NewMetrics(r.Version)
+// serveStore opens the first site, starts to listen, and runs until ctx ends or a site fails.
+func (f *serveFlags) serveStore(ctx context.Context, r *cmdutil.Runtime, service *app.StoreService, logger *slog.Logger) error {
+	metrics, err := daemon.NewMetrics(r.Version)
 	if err != nil {
 		return err
 	}
-	defer m.Shutdown()
-	s := &storeServer{flags: f, runtime: r, logger: logger, metrics: m}
-	_ = k.Config.FindVirtualHosts(ctx, firstListTimeout) // the site reports the error, and tries again
-	first, err := s.open(ctx, k, nil)
+	defer metrics.Shutdown()
+	s := &storeServer{flags: f, runtime: r, logger: logger, metrics: metrics}
+	_ = service.Config.FindVirtualHosts(ctx, firstListTimeout) // the site reports the error, and tries again
+	first, err := s.open(ctx, service, nil)
 	if err != nil {
 		return err
 	}
 	s.current.Store(first)
 	defer func() { s.current.Load().Service.Close() }()
-	if k.Config.Watched().Config.URL == app.LocalBroker && k.Config.Store.URL == app.LocalStore {
+	if service.Config.Watched().Config.URL == app.LocalBroker && service.Config.Store.URL == app.LocalStore {
 		logger.Info("holdfast: using SQLite and the embedded broker; other commands in this folder reach them with these variables",
 			"HOLDFAST_STORE", app.LocalStore, "HOLDFAST_BROKER", app.LocalBroker)
 	}
-	defer watchDatabases(r, m, k.Config.OutboxDatabase(), k.Config.Store, func() error { return s.current.Load().Trouble() })()
-	m.WatchServer(func() telemetry.ServerLook { return s.current.Load().Metrics(s.refused.Load()) })
+	defer watchDatabases(r, metrics, service.Config.OutboxDatabase(), service.Config.Store, func() error { return s.current.Load().Trouble() })()
+	metrics.WatchServer(func() telemetry.ServerLook { return s.current.Load().Metrics(s.reloadFailed.Load()) })
 	var pages http.Handler
 	if first.pages != nil {
 		pages = http.HandlerFunc(s.servePage)
@@ -71,14 +78,15 @@ func (f *serveFlags) serveStore(ctx context.Context, r *cmdutil.Runtime, k *app.
 	}
 	defer stop()
 	s.consoleURL = consoleURL
-	return s.run(ctx, settings.NewWatcher(k.Files))
+	return s.run(ctx, settings.NewWatcher(service.Files))
 }
 
-func (s *storeServer) open(ctx context.Context, k *app.StoreService, previous *app.Site) (*servedSite, error) {
-	site, err := k.Site(ctx, app.SiteConfig{
+// open builds the site for service, and does not run it yet. previous is nil for the first site.
+func (s *storeServer) open(ctx context.Context, service *app.StoreService, previous *app.Site) (*servedSite, error) {
+	site, err := service.Site(ctx, app.SiteConfig{
 		Previous: previous, Logger: s.logger, NewCopyFolder: newServeCopyFolder,
 		Monitor: func(b *app.ServedBroker) app.BrokerMonitorConfig {
-			return s.flags.monitorConfig(s.flags.monitor.configWithStore(s.runtime, k.Config, b), b.Surveyed, s.logger)
+			return s.flags.monitorConfig(s.flags.monitor.configWithStore(s.runtime, service.Config, b), b.Surveyed, s.logger)
 		},
 	})
 	if err != nil {
@@ -97,7 +105,9 @@ func (s *storeServer) open(ctx context.Context, k *app.StoreService, previous *a
 	return served, nil
 }
 
-// servePage ends a page's stream of changes at a reload, so that the browser has to authenticate again.
+// servePage passes a request to the current site's console. A page's stream of live updates would outlast a reload, and
+// so outlast a login that the reload has revoked. So a reload ends the stream, and the browser has to authenticate
+// again.
 func (s *storeServer) servePage(w http.ResponseWriter, req *http.Request) {
 	site := s.current.Load()
 	if req.Header.Get("Accept") == "text/event-stream" {
@@ -132,7 +142,9 @@ func (s *storeServer) run(ctx context.Context, files *settings.Watcher) error {
 	}
 }
 
-// followChange waits until the file or the virtual hosts change, or running ends. It then tries to replace the site.
+// followChange waits until the file or the virtual hosts change, and then tries to replace the site. It stops waiting
+// when running ends, which is the context of that site. The new site is opened with ctx, because it must outlive
+// running.
 func (s *storeServer) followChange(ctx, running context.Context, site *servedSite, files *settings.Watcher) {
 	var fileChanged, hostsChanged bool
 	_ = daemon.RunUntilOneEnds(running, []func(context.Context) error{ // neither fails
@@ -155,7 +167,7 @@ func (s *storeServer) followChange(ctx, running context.Context, site *servedSit
 
 func (s *storeServer) reloadFile(ctx context.Context, old *servedSite, files *settings.Watcher) {
 	next, err := s.openChanged(ctx, old, files)
-	s.refused.Store(err != nil)
+	s.reloadFailed.Store(err != nil)
 	if err != nil {
 		s.logger.Error("holdfast: the changed configuration cannot be used, so the earlier one stays in force", "error", err)
 		s.dropRevokedTokens(ctx, old)
@@ -165,13 +177,14 @@ func (s *storeServer) reloadFile(ctx context.Context, old *servedSite, files *se
 	s.logger.Info("holdfast: reloaded the configuration")
 }
 
-// dropRevokedTokens is for a refused configuration, as it is once somebody deletes a token's file.
+// dropRevokedTokens ends console tokens whose files were deleted or changed, although the reload has failed. A missing
+// token file itself makes a reload fail, and the old configuration would keep that token valid.
 func (s *storeServer) dropRevokedTokens(ctx context.Context, old *servedSite) {
-	k, revoked := old.Service.WithoutRevokedTokens()
-	if k == nil {
+	service, revoked := old.Service.WithoutRevokedTokens()
+	if service == nil {
 		return
 	}
-	next, err := s.openSuccessor(ctx, old, k)
+	next, err := s.openSuccessor(ctx, old, service)
 	if err != nil {
 		s.logger.Error("holdfast: tokens whose files have changed still work: restart serve", "tokens", revoked, "error", err)
 		return
@@ -189,29 +202,32 @@ func (s *storeServer) reloadVirtualHosts(ctx context.Context, old *servedSite) {
 	s.replace(old, next)
 }
 
-// replace makes the console follow next at once, even while the old site is still stopping.
+// replace directs new requests to next at once, even while the old site is still stopping.
 func (s *storeServer) replace(old, next *servedSite) {
 	s.current.Store(next)
 	old.setReplaced()
 }
 
+// openChanged reads the configuration again, and opens its site. It watches the files that it has read even if they
+// have a mistake, so that it notices the correction.
 func (s *storeServer) openChanged(ctx context.Context, old *servedSite, files *settings.Watcher) (*servedSite, error) {
 	f := s.flags
-	k, read, err := f.config.LoadWithFiles(s.runtime, f.monitor.store, f.monitor.management.URL)
-	files.Add(read)
+	service, filesRead, err := f.config.LoadWithFiles(s.runtime, f.monitor.store, f.monitor.management.URL)
+	files.Add(filesRead)
 	if err != nil {
 		return nil, err
 	}
-	return s.openSuccessor(ctx, old, k)
+	return s.openSuccessor(ctx, old, service)
 }
 
-// openSuccessor closes k if it fails.
-func (s *storeServer) openSuccessor(ctx context.Context, old *servedSite, k *app.StoreService) (next *servedSite, err error) {
-	if err = errors.Join(s.flags.checkConsole(&k.Config.Console.Access), k.Succeed(old.Service)); err == nil {
-		next, err = s.open(ctx, k, old.Site)
+// openSuccessor opens the site for service, on the connections of old. If that fails, it closes those that only service
+// has.
+func (s *storeServer) openSuccessor(ctx context.Context, old *servedSite, service *app.StoreService) (next *servedSite, err error) {
+	if err = errors.Join(s.flags.checkConsole(&service.Config.Console.Access), service.Succeed(old.Service)); err == nil {
+		next, err = s.open(ctx, service, old.Site)
 	}
 	if err != nil {
-		k.CloseExcept(old.Service)
+		service.CloseExcept(old.Service)
 	}
 	return next, err
 }

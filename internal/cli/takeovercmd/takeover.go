@@ -1,4 +1,6 @@
-// Package takeovercmd has the command holdfast takeover.
+// Package takeovercmd has the command holdfast takeover. Holdfast reads JetStream through pull consumers, so a service
+// that has a push consumer must replace it when it moves to Holdfast. The driver plans and makes that replacement. This
+// package asks the user, and prints the result.
 package takeovercmd
 
 import (
@@ -67,6 +69,7 @@ func (t *takeover) run(ctx context.Context, b app.Broker) error {
 	return t.report(plan)
 }
 
+// apply asks for confirmation and carries out the plan. If the consumer is of the wanted kind already, it does not ask.
 func (t *takeover) apply(ctx context.Context, plan *optional.Takeover) error {
 	if !plan.Done {
 		if err := t.Confirm(ctx, "Replace %s with a %s consumer that starts at sequence %d?", t.queue, t.kind(), plan.Start); err != nil {
@@ -77,6 +80,7 @@ func (t *takeover) apply(ctx context.Context, plan *optional.Takeover) error {
 	return plan.Apply(ctx)
 }
 
+// flushWarnings prints the plan's warnings and forgets them, because applying the plan may add more.
 func (t *takeover) flushWarnings(plan *optional.Takeover) {
 	for _, text := range plan.Warnings {
 		t.Warnf("%s", text)
@@ -84,6 +88,7 @@ func (t *takeover) flushWarnings(plan *optional.Takeover) {
 	plan.Warnings = nil
 }
 
+// kind returns the kind of consumer that the command creates.
 func (t *takeover) kind() string {
 	if t.undo {
 		return "push"
@@ -103,7 +108,7 @@ func (t *takeover) report(plan *optional.Takeover) error {
 		text = fmt.Sprintf("is a %s consumer already", t.kind())
 	case t.dryRun:
 		text = fmt.Sprintf("would become a %s consumer that starts at sequence %d", t.kind(), plan.Start)
-	case t.undo:
+	case t.undo: // the note follows the result's line
 		defer t.Notef("%s", "it does not read Holdfast's retries, holds and parked messages. To see them, and how to send them back: holdfast parked "+textfmt.ShellWord(t.queue))
 	}
 	_, err := fmt.Fprintln(t.Stdout, render.Printable(t.queue), text)

@@ -69,7 +69,8 @@ func (f *consumeFlags) config(flags *pflag.FlagSet, r *cmdutil.Runtime) (*consum
 		cfg.program.addFields(fields)
 	}
 	err = file.Read(content, fields)
-	if len(cfg.queues) == 0 && !cfg.program.hasProtocol2() && !errors.Is(err, settings.ErrSyntax) {
+	lacksQueue := len(cfg.queues) == 0 && !cfg.program.hasProtocol2() // such a program may have none, and only publish
+	if lacksQueue && !errors.Is(err, settings.ErrSyntax) {
 		err = errors.Join(err, fmt.Errorf("%s names no queue: see docs/consume/http.md", file.Name))
 	}
 	return cfg, errors.Join(mistakes, err)
@@ -104,8 +105,9 @@ func (c *consumeConfig) readQueues(v settings.Value) {
 		if strings.Contains(name, "://") && strings.Contains(name, "@") { // a URL with a password, which the log would show as a name
 			key.Fail("must have the names of queues, and no URL")
 		}
-		q, fields := newQueueFlags(name), settings.Fields{}
+		q := newQueueFlags(name)
 		q.program = c.program
+		fields := settings.Fields{}
 		q.flags.VisitAll(func(flag *pflag.Flag) {
 			fields[declaration.SettingName(flag.Name)] = func(v settings.Value) { q.readSetting(flag, v) }
 		})
@@ -139,8 +141,9 @@ func (q *queueFlags) addBackoffAlias(fields settings.Fields) {
 	fields[alias] = fields["backoff"]
 }
 
-// refuseByName makes the error for an unknown setting of v include the setting's name. For a file, the error has a line
-// number, but a program sends all its settings in one line.
+// refuseByName makes the error for an unknown setting of v include the setting's name. Such an error usually has only a
+// line number, because a typing error can turn a password into a name. But a program sends all its settings in one
+// line. So a name is quoted if it looks like that of a setting.
 func refuseByName(v settings.Value, fields settings.Fields) {
 	v.Each(func(name string, _, _ settings.Value) {
 		if fields[name] == nil && plainName.MatchString(name) {
@@ -171,15 +174,25 @@ func (q *queueFlags) readSetting(flag *pflag.Flag, v settings.Value) {
 		_ = list.Replace(v.Texts()) // a list of strings takes any text
 	case flag.Value.Type() == "duration":
 		_ = flag.Value.Set(v.DurationText(flag.DefValue))
-	case flag.Value.Type() == "int" && flag.Value.Set(v.NumberText()) == nil:
-		// That has set it. If it is no number, the default case reports the mistake.
+	case flag.Value.Type() == "int":
+		if err := flag.Value.Set(v.NumberText()); err != nil {
+			setFromText(flag, v) // it reports the mistake
+		}
 	case flag.Value.Type() == "bool":
 		_ = flag.Value.Set(fmt.Sprint(v.Bool()))
 	default:
-		if text := v.Text(); text != "" && flag.Value.Set(text) != nil {
-			v.Fail("must be %s", flagTypeDescriptions[flag.Value.Type()])
-			_ = flag.Value.Set(flag.DefValue)
-		}
+		setFromText(flag, v)
+	}
+}
+
+func setFromText(flag *pflag.Flag, v settings.Value) {
+	text := v.Text()
+	if text == "" {
+		return
+	}
+	if err := flag.Value.Set(text); err != nil {
+		v.Fail("must be %s", flagTypeDescriptions[flag.Value.Type()])
+		_ = flag.Value.Set(flag.DefValue)
 	}
 }
 

@@ -80,7 +80,8 @@ func (q queueConsumer) explain(reason health.Symptom) string {
 func healthHandler(c consumers) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /health", func(w http.ResponseWriter, _ *http.Request) {
-		all, code := c.health(), http.StatusOK
+		all := c.health()
+		code := http.StatusOK
 		for i := range all {
 			h := &all[i]
 			h.Err = ""

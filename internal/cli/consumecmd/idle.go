@@ -54,5 +54,7 @@ func (w *idleWatcher) start(ctx context.Context, c consumers, stop func()) {
 // hasWorkAhead reports whether a quiet consumer is still worth waiting for. An outage or a lost connection ends by
 // itself. A pause by the brake, which comes on when most messages fail, may not end, so it counts as idle.
 func hasWorkAhead(h holdfast.Health) bool {
-	return !h.Ready() && h.Braked == "" || h.Books.InFlight > 0 || h.Condition == string(condition.Paused)
+	willRecover := !h.Ready() && h.Braked == ""
+	isPaused := h.Condition == string(condition.Paused) // as by an operator
+	return willRecover || isPaused || h.Books.InFlight > 0
 }

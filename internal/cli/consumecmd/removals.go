@@ -26,8 +26,8 @@ func (c *consumeConfig) parkedAndHoldQueues(b broker.Places) (queues []string) {
 	return queues
 }
 
-// checkRemovals returns an error for each policy that deletes messages from these queues.
-func checkRemovals(ctx context.Context, r *cmdutil.Runtime, queues []string) (all error) {
+// checkDeletingPolicies returns an error for each policy that deletes messages from these queues.
+func checkDeletingPolicies(ctx context.Context, r *cmdutil.Runtime, queues []string) (all error) {
 	found, err := r.RemovalWarnings(ctx, &cmdutil.ManagementFlags{}, queues)
 	if err != nil {
 		r.Warnf("%s (%v)", removalsUnknown, err)
@@ -38,9 +38,9 @@ func checkRemovals(ctx context.Context, r *cmdutil.Runtime, queues []string) (al
 	return all
 }
 
-// logRemovals logs a warning for each such policy. It works in the background, so that a slow management API delays no
-// message.
-func logRemovals(ctx context.Context, r *cmdutil.Runtime, queues []string, logger *slog.Logger) (stop func()) {
+// warnOfDeletingPolicies logs a warning for each such policy. It works in the background, so that a slow management API
+// delays no message.
+func warnOfDeletingPolicies(ctx context.Context, r *cmdutil.Runtime, queues []string, logger *slog.Logger) (stop func()) {
 	if len(queues) == 0 {
 		return func() {}
 	}

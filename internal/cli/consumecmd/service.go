@@ -47,7 +47,9 @@ func (f ServiceFlags) Start(ctx context.Context, r *cmdutil.Runtime) (Service, e
 	}
 	q.token = r.Getenv(sidecar.TokenVariable)
 	q.batchWait = 0 // messages come one at a time, so a batch would wait in vain
-	cfg, workers, err := q.configWithHandler(nil, slog.New(slog.NewTextHandler(r.Stderr, &slog.HandlerOptions{ReplaceAttr: daemon.WithoutCredentials})))
+	logger := slog.New(slog.NewTextHandler(r.Stderr, &slog.HandlerOptions{ReplaceAttr: daemon.WithoutCredentials}))
+	var secrets []string // there is no file whose settings could read a variable
+	cfg, workers, err := q.configWithHandler(secrets, logger)
 	if err != nil {
 		return Service{}, cmdutil.AsUsage(err)
 	}
@@ -58,7 +60,8 @@ func (f ServiceFlags) Start(ctx context.Context, r *cmdutil.Runtime) (Service, e
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
-	err = q.reachabilityProbe(nil, nil)(ctx)
+	probe := q.reachabilityProbe(secrets, nil)
+	err = probe(ctx)
 	switch {
 	case err == nil:
 		return s, nil

@@ -1,34 +1,16 @@
 package consumecmd
 
 import (
-	"context"
 	"errors"
-	"log/slog"
 	"os"
 	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/sidecar"
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
-)
-
-const (
-	// parentPoll is how often the sidecar checks that its parent process is still there.
-	parentPoll = time.Second
-
-	// awayAfter is how long a program's start waits for its queues, if the broker neither answers nor refuses.
-	awayAfter = 5 * time.Second
-
-	// After the program has crashed, the sidecar takes up to crashStopTime to settle the messages that the program was
-	// not working on. It takes them for settled once no message has arrived for crashQuietTime, and only the unanswered
-	// ones are in flight.
-	crashStopTime  = 3 * time.Second
-	crashQuietTime = 300 * time.Millisecond
 )
 
 // parentProgram is the process that has started the sidecar with --stdio, usually through the package for Python or
@@ -137,115 +119,4 @@ func (p *parentProgram) awaitEvent(kinds ...holdfast.EventKind) holdfast.Observe
 			p.ReportAttached()
 		}
 	})}
-}
-
-// programWatcher starts the exchange with the parent program, and ends the sidecar when that program ends.
-type programWatcher struct {
-	*parentProgram
-	consumers consumers
-	grace     time.Duration // --grace
-	logger    *slog.Logger
-	stop      func()         // begins the consumers' graceful stop
-	exit      func(code int) // ends this process at once
-}
-
-// start works in the background. Call end when the consumers have stopped.
-func (w programWatcher) start() (end func()) {
-	cmdutil.CatchSIGPIPE() // never undone, because the reader of our stderr may die with the program
-	ctx, cancel := context.WithCancel(context.Background())
-	if w.hasProtocol2() {
-		w.ReportStarted()
-	}
-	if len(w.consumers.list) == 0 {
-		w.ReportAttached()
-	}
-	cfg := sidecar.ProgramConfig{AnswersEveryCall: w.hasProtocol2(), Publisher: w.publisher, Replier: w.replier, Stop: w.stop, Health: w.consumers.programHealth}
-	if log, isTerminal := w.logger.Handler().(terminalLog); isTerminal {
-		cfg.ShowsFailure = log.showsFailure
-	}
-	finish := w.Start(cfg)
-	away := time.AfterFunc(awayAfter, func() { w.reportAway(errors.New("not all queues are attached yet")) })
-	var watching sync.WaitGroup
-	watching.Go(func() { w.watch(ctx) })
-	return func() {
-		cancel()
-		away.Stop()
-		watching.Wait()
-		finish()
-		w.End(context.Canceled)
-	}
-}
-
-func (w programWatcher) watch(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-w.Ended():
-			w.followProgram()
-			return
-		case <-time.After(parentPoll):
-			// The end of stdin is not enough: a process that the program has forked may keep it open.
-			if os.Getppid() != w.parent {
-				w.End(sidecar.ErrProgramEnded)
-			}
-		}
-	}
-}
-
-// followProgram ends the sidecar after its program has ended. An ordinary stop returns to the broker the messages that
-// the program did not have.
-//
-// The messages that it did have must count a crash, and so must stay unsettled. The end of the grace period would
-// return them too, without that count. So if there are any, the process exits before then.
-func (w programWatcher) followProgram() {
-	unanswered, why := w.Unanswered()
-	if unanswered == 0 {
-		w.stop()
-		return
-	}
-	w.logger.Error("holdfast: the program has left messages without a verdict; each counts a crash", "messages", unanswered, "error", why)
-	if w.grace > 0 {
-		w.stop()
-		w.awaitOthers(unanswered, time.After(min(w.grace/2, crashStopTime)))
-	}
-	if errors.Is(why, sidecar.ErrProgramStuck) {
-		w.killProgram()
-	}
-	w.exit(1)
-}
-
-// awaitOthers waits until only the unanswered messages are in flight and no new ones arrive, or until timeout fires.
-func (w programWatcher) awaitOthers(unanswered int, timeout <-chan time.Time) {
-	for {
-		before := w.consumers.counters()
-		select {
-		case <-timeout:
-			return
-		case <-time.After(crashQuietTime):
-		}
-		var inFlight, received int64
-		for i, now := range w.consumers.counters() {
-			inFlight += now.InFlight
-			received += now.Received - before[i].Received
-		}
-		if received == 0 && inFlight <= int64(unanswered) {
-			return
-		}
-	}
-}
-
-// killProgram kills the parent process, but only if that is the program itself, and not a shell or a wrapper in
-// between.
-func (w programWatcher) killProgram() {
-	if w.statedPID != strconv.Itoa(os.Getppid()) {
-		return
-	}
-	process, err := os.FindProcess(w.parent)
-	if err == nil {
-		err = process.Kill()
-	}
-	if err != nil {
-		w.logger.Error("holdfast: the program cannot be killed", "error", err)
-	}
 }

@@ -17,11 +17,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
 
-const (
-	maxErrorSummary = 160 // in characters
-	maxKnownErrors  = 1000
-)
-
 var (
 	// detailFields help to search a stored log. A terminal shows them only at level debug.
 	detailFields = []string{"exchange", "key", "fingerprint", "duration"}
@@ -144,7 +139,8 @@ func (l terminalLog) entryOf(record slog.Record) (e terminalEntry) {
 }
 
 func isDetail(key, value string) bool {
-	return slices.Contains(detailFields, key) || key == "reason" && value == string(holdfast.ReasonVerdict)
+	isPlainReason := key == "reason" && value == string(holdfast.ReasonVerdict) // the handler itself has asked to park
+	return isPlainReason || slices.Contains(detailFields, key)
 }
 
 func quotedIfNeeded(value string) string {
@@ -165,13 +161,20 @@ func (o *terminalOutput) describeLocked(queue, text string) (summary, trace stri
 	if prefix != nil {
 		text = text[len(prefix[0]):]
 	}
+	isOneLine := !strings.Contains(text, "\n")
 	switch {
-	case !strings.Contains(text, "\n") && isNew:
+	case isOneLine && isNew:
 		return text, ""
-	case !strings.Contains(text, "\n"):
+	case isOneLine:
 		return shortened(text), ""
-	case !isNew, prefix != nil && (o.programLogsIt || isDeliberate(prefix[1])):
+	case !isNew:
 		return errorLine(text), ""
+	}
+	if prefix != nil { // the error is a handler's
+		verdict := prefix[1]
+		if o.programLogsIt || isDeliberate(verdict) {
+			return errorLine(text), ""
+		}
 	}
 	return errorLine(text), recordedTitles.ReplaceAllString(text, "")
 }
@@ -179,28 +182,3 @@ func (o *terminalOutput) describeLocked(queue, text string) (summary, trace stri
 // isDeliberate reports whether a handler has chosen this verdict, such as park. Its stack trace would then show no bug.
 // Any unexpected error has the verdict retry.
 func isDeliberate(verdict string) bool { return verdict != "" && verdict != "retry" }
-
-// errorLine summarizes a stack trace in one line: the error that was raised last, and its root cause if that differs.
-func errorLine(trace string) string {
-	raised := fingerprint.RaisedLine(trace)
-	if strings.Contains(trace, "\n    at ") && strings.Contains(trace, "\nCaused by: ") {
-		// In a JavaScript trace with causes, the error that was raised last is in the first line.
-		raised, _, _ = strings.Cut(trace, "\n")
-	}
-	cause := fingerprint.Line(trace)
-	if strings.Contains(cause, strings.TrimSuffix(raised, ":")) {
-		return shortened(cause)
-	}
-	if strings.Contains(raised, cause) {
-		return shortened(raised)
-	}
-	return shortened(raised + ", from " + cause)
-}
-
-func shortened(line string) string {
-	characters := []rune(line)
-	if len(characters) <= maxErrorSummary {
-		return line
-	}
-	return string(characters[:maxErrorSummary-1]) + "…"
-}

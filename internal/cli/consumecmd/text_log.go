@@ -37,8 +37,10 @@ func (l textLog) Handle(ctx context.Context, record slog.Record) error {
 		switch {
 		case attr.Key == "queue":
 			queue = text
-		case attr.Key == "error" && strings.Contains(text, "\n") && !l.known.add(queue+"\n"+fingerprint.ID(text)):
-			attr.Value = slog.StringValue(errorLine(handlerPrefix.ReplaceAllString(text, "")))
+		case attr.Key == "error" && strings.Contains(text, "\n"):
+			if isNew := l.known.add(queue + "\n" + fingerprint.ID(text)); !isNew {
+				attr.Value = slog.StringValue(errorLine(handlerPrefix.ReplaceAllString(text, "")))
+			}
 		}
 		short.AddAttrs(attr)
 	}

@@ -88,14 +88,25 @@ func (f *ConfigFlags) LoadWithFiles(r *cmdutil.Runtime, db cmdutil.StoreFlags, m
 // that as it is, or take the given database for the outbox that serve shows.
 func (f *ConfigFlags) chooseDatabases(r *cmdutil.Runtime, c *app.ServeConfig, db cmdutil.StoreFlags, webhookInFile bool) {
 	given, _ := db.Config(r) // it fails if no database is given, which is no mistake here
-	guessed := db.Guessed(r)
+	guessed := db.Guessed(r) // at most DATABASE_URL names a database
 	storeInFile := c.Store.URL != ""
-	if f.isServe && given.IsMySQL() && r.FlagOrEnv(db.URL, cmdutil.StoreVariables[:1]) != "" && (storeInFile || c.OnlyWatches()) {
-		c.Outbox = given
-		return
+
+	// MySQL cannot hold a failure store. If serve has another one or needs none, it takes MySQL for the outbox.
+	ownVariable := cmdutil.StoreVariables[:1] // HOLDFAST_STORE, without DATABASE_URL
+	if f.isServe && given.IsMySQL() && r.FlagOrEnv(db.URL, ownVariable) != "" {
+		if storeInFile || c.OnlyWatches() {
+			c.Outbox = given
+			return
+		}
 	}
-	if guessed && !storeInFile && c.OnlyWatches() && (!webhookInFile || given.IsMySQL()) {
-		return // DATABASE_URL may be another program's
+
+	// DATABASE_URL may be another program's. So a serve that only raises alarms ignores it, unless the webhook is set
+	// in the file and that database could hold the store.
+	if guessed && !storeInFile && c.OnlyWatches() {
+		acceptsGuess := webhookInFile && !given.IsMySQL()
+		if !acceptsGuess {
+			return
+		}
 	}
 	c.Store = app.StoreConfig{
 		URL: r.FlagOrEnv(cmp.Or(db.URL, c.Store.URL), cmdutil.StoreVariables), Schema: cmp.Or(db.Schema, c.Store.Schema), Prefix: cmp.Or(db.Prefix, c.Store.Prefix),
@@ -108,7 +119,8 @@ func (f *ConfigFlags) HasWebhook(r *cmdutil.Runtime) bool {
 }
 
 func (f *ConfigFlags) addWebhook(r *cmdutil.Runtime, c *app.ServeConfig) error {
-	if !f.HasWebhook(r) || f.webhook == "" && c.Webhook != nil {
+	fileOverridesVariable := f.webhook == "" && c.Webhook != nil
+	if !f.HasWebhook(r) || fileOverridesVariable {
 		return nil
 	}
 	if err := c.SetWebhookURL(r.FlagOrEnv(f.webhook, cmdutil.WebhookVariables)); err != nil {
@@ -121,9 +133,9 @@ func (f *ConfigFlags) addWebhook(r *cmdutil.Runtime, c *app.ServeConfig) error {
 // the file has a broker with the default name, it completes that one.
 func (f *ConfigFlags) addDefaultBroker(r *cmdutil.Runtime, c *app.ServeConfig) {
 	url := r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)
-	// The file may have given the broker of the variable another name.
-	named := slices.ContainsFunc(c.Brokers, func(b *app.ServedBroker) bool { return url == "" || b.Config.URL == url })
-	if named && len(f.Ingest) == 0 && c.Watched().Name != app.DefaultBroker {
+	// Add nothing if the file covers that URL under another name, or if there is no URL and the file has other brokers.
+	coveredByFile := slices.ContainsFunc(c.Brokers, func(b *app.ServedBroker) bool { return url == "" || b.Config.URL == url })
+	if coveredByFile && len(f.Ingest) == 0 && c.Watched().Name != app.DefaultBroker {
 		return
 	}
 	b := c.Broker(app.Named{Name: app.DefaultBroker, Where: "the default broker"})

@@ -41,7 +41,8 @@ func (s *Settings) ForQueue() (*broker.Declaration, error) {
 	found.need(len(s.Bindings) > 0 || s.ExchangeType == "", "--exchange-type needs --bind")
 	found.need(len(s.Bindings) > 0 || !s.TransientExchange, "--transient-exchange needs --bind")
 	s.checkExchangeType(&found)
-	found.need(!slices.ContainsFunc(s.Bindings, func(b string) bool { return strings.Index(b, "=") < 1 }),
+	lacksExchange := func(binding string) bool { return strings.Index(binding, "=") < 1 } // no "=", or nothing before it
+	found.need(!slices.ContainsFunc(s.Bindings, lacksExchange),
 		"--bind must be EXCHANGE=KEY, such as shop=order.*, or shop= for a fanout exchange")
 	if d != nil {
 		for _, b := range s.Bindings {
@@ -56,7 +57,8 @@ func (s *Settings) ForQueue() (*broker.Declaration, error) {
 // only in a binding, so the result has one, of which the producer uses just the exchange.
 func (s *Settings) ForExchange(name string) (*broker.Declaration, error) {
 	var found mistakes
-	found.need(s.QueueType == "" && len(s.Arguments) == 0 && !s.Transient && len(s.Bindings) == 0,
+	describesQueue := s.QueueType != "" || len(s.Arguments) > 0 || s.Transient || len(s.Bindings) > 0
+	found.need(!describesQueue,
 		"--queue-type, --queue-arg, --transient-queue and --bind describe a queue, but the destination is an exchange")
 	found.need(s.Declare || !s.Exact, "--exact needs --declare")
 	found.need(s.Declare || s.ExchangeType == "", "--exchange-type needs --declare")

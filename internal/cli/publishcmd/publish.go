@@ -44,7 +44,8 @@ func NewPublish(r *cmdutil.Runtime) *cobra.Command {
 			if err := f.readMessage(r); err != nil {
 				return err
 			}
-			return r.WithBrokerCreated(cmd.Context(), false, func(b app.Broker) error { return f.publish(cmd.Context(), r, b) })
+			const sharedParkedQueue = false // this command parks nothing
+			return r.WithBrokerCreated(cmd.Context(), sharedParkedQueue, func(b app.Broker) error { return f.publish(cmd.Context(), r, b) })
 		},
 	}
 	flags := cmd.Flags()
@@ -144,10 +145,18 @@ func (f *publishFlags) noteOtherClient(ctx context.Context, r *cmdutil.Runtime, 
 	ctx, cancel := context.WithTimeout(ctx, f.producer.Timeout)
 	defer cancel()
 	queue, _ := broker.DescribeQueue(ctx, b, f.producer.Queue) // the message is published, so an error only costs the advice
-	mayAwaitHoldfast := queue.Consumers == 0 && (f.producer.Declare || strings.HasPrefix(r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables), "embedded:"))
-	if queue.Unread != "" || queue.Fanout != "" && !mayAwaitHoldfast {
+	consumersMissIt := queue.Unread != ""
+	othersGetIt := queue.Fanout != ""
+	// A queue that Holdfast declares, or one on its built-in broker, may only be waiting for its first consumer.
+	mayAwaitHoldfast := queue.Consumers == 0 && (f.producer.Declare || usesEmbeddedBroker(r))
+	showsOtherClient := othersGetIt && !mayAwaitHoldfast
+	if consumersMissIt || showsOtherClient {
 		r.Notef("on this broker, --queue is for a consumer or sidecar of Holdfast. For a service with another client, use --exchange with its topic or stream")
 	}
+}
+
+func usesEmbeddedBroker(r *cmdutil.Runtime) bool {
+	return strings.HasPrefix(r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables), "embedded:")
 }
 
 // explain adds advice to an error of Publish. It replaces the advice that the command line usually prints for these

@@ -66,7 +66,7 @@ func NewConsole(r *cmdutil.Runtime) *cobra.Command {
 // run shows the failed messages of the named queues. The web console works on a database, so run makes a temporary
 // SQLite file, into which a "mirror" copies the messages.
 func (f *consoleFlags) run(ctx context.Context, r *cmdutil.Runtime, names []string) (err error) {
-	if _, err := r.BrokerConfig(false); err != nil && !f.config.IsSet(r) {
+	if err := checkBrokerIsGiven(r); err != nil && !f.config.IsSet(r) {
 		return err
 	}
 	folder, err := newCopyFolder(os.TempDir())
@@ -79,7 +79,8 @@ func (f *consoleFlags) run(ctx context.Context, r *cmdutil.Runtime, names []stri
 		return err
 	}
 	defer service.Close()
-	// Without operands, take the queues that the file lists for the primary broker. Patterns need a search of all queues.
+	// Without operands, take the queues that the file lists for the primary broker. Patterns need a search of all
+	// queues.
 	if b := service.Config.Watched(); len(names) == 0 && !b.HasPatterns() {
 		for _, q := range slices.Concat(b.Queues, b.DeadLetters) {
 			names = append(names, q.Name)
@@ -113,8 +114,9 @@ func (f *consoleFlags) load(r *cmdutil.Runtime, storeURL string) (*app.StoreServ
 		return nil, err
 	}
 	config := service.Config
-	config.Store, config.Watched().Config.Name = app.StoreConfig{URL: storeURL}, "holdfast console"
-	config.Policy = app.PolicyForCopy(config.Policy) // no message may expire from the copy while the broker has it
+	config.Store = app.StoreConfig{URL: storeURL}
+	config.Watched().Config.Name = "holdfast console" // the name of the connection
+	config.Policy = app.PolicyForCopy(config.Policy)  // no message may expire from the copy while the broker has it
 	host, _, err := net.SplitHostPort(cmp.Or(f.address, defaultConsoleAddress))
 	if err != nil {
 		return nil, cmdutil.Usagef("--listen must be an address with a port, such as %s", defaultConsoleAddress)

@@ -38,15 +38,22 @@ func newCopyFolder(parent string) (string, error) {
 	prefix := "holdfast-console@" + host + "@"
 	entries, _ := os.ReadDir(parent) // MkdirTemp reports a folder that cannot be used
 	for _, entry := range entries {
-		rest, ours := strings.CutPrefix(entry.Name(), prefix)
+		rest, hasPrefix := strings.CutPrefix(entry.Name(), prefix)
 		number, _, _ := strings.Cut(rest, "-")
-		if pid, err := strconv.Atoi(number); ours && err == nil && (hasEnded(pid) || pid == os.Getpid() && !hasCopyFolder.Load()) {
+		pid, err := strconv.Atoi(number)
+		if !hasPrefix || err != nil {
+			continue
+		}
+		if hasEnded(pid) || isReusedID(pid) {
 			_ = os.RemoveAll(filepath.Join(parent, entry.Name())) // this fails for another user's folder
 		}
 	}
 	hasCopyFolder.Store(true)
 	return os.MkdirTemp(parent, fmt.Sprint(prefix, os.Getpid(), "-"))
 }
+
+// isReusedID reports whether a folder with this process id belongs to an earlier process that had the id of this one.
+func isReusedID(pid int) bool { return pid == os.Getpid() && !hasCopyFolder.Load() }
 
 // hasEnded reports whether the process with this id is known to be gone.
 func hasEnded(pid int) bool {

@@ -1,7 +1,9 @@
 package servecmd
 
 import (
+	"cmp"
 	"context"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -11,6 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/daemon"
 )
 
 // monitorFlags name the sources that serve polls.
@@ -47,15 +50,20 @@ func (f *monitorFlags) config(r *cmdutil.Runtime) (app.GatherConfig, error) {
 	cfg.Broker.Namespace = r.Namespace
 	cfg.Broker.Name = "holdfast serve"
 	if store, err := f.store.Config(r); err == nil {
-		cfg.Store, cfg.StoreOptional = store, f.store.Guessed(r)
+		cfg.Store = store
+		cfg.StoreOptional = f.store.Guessed(r) // DATABASE_URL may be another program's
 	}
 	return cfg, nil
 }
 
 // isSet reports whether any source is named.
 func (f *monitorFlags) isSet(r *cmdutil.Runtime) bool {
-	return r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)+r.FlagOrEnv(f.management.URL, cmdutil.ManagementVariables)+
-		r.FlagOrEnv(f.store.URL, cmdutil.StoreVariables)+r.FlagOrEnv(f.prometheus, cmdutil.PrometheusVariables) != ""
+	return cmp.Or(
+		r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables),
+		r.FlagOrEnv(f.management.URL, cmdutil.ManagementVariables),
+		r.FlagOrEnv(f.store.URL, cmdutil.StoreVariables),
+		r.FlagOrEnv(f.prometheus, cmdutil.PrometheusVariables),
+	) != ""
 }
 
 // configWithStore returns the sources that serve with a store polls for the broker b. The flags, the databases and
@@ -70,7 +78,7 @@ func (f *monitorFlags) configWithStore(r *cmdutil.Runtime, c *app.ServeConfig, b
 	cfg.Store = c.OutboxDatabase()
 	if cfg.Store == c.Store {
 		cfg.ExpectFailureStore = true
-	} else {
+	} else { // the outbox is in MySQL, which cannot hold the failure store
 		cfg.FailureStore = c.Store
 	}
 	if !f.management.AllVHosts {
@@ -94,8 +102,38 @@ func newGatherFunc(cfg app.GatherConfig, moreQueues func() []string) func(contex
 		cfg := cfg // each poll changes its own copy
 		cfg.Before = before
 		if moreQueues != nil {
-			cfg.Service.Queues = slices.Compact(slices.Sorted(slices.Values(slices.Concat(cfg.Service.Queues, moreQueues()))))
+			all := slices.Concat(cfg.Service.Queues, moreQueues())
+			cfg.Service.Queues = slices.Compact(slices.Sorted(slices.Values(all)))
 		}
 		return app.Gather(ctx, cfg)
+	}
+}
+
+// headBrowseTimeout is added to the timeout of a poll. On RabbitMQ, a poll may end by reading the oldest message of
+// each queue of parked (failed) messages, to learn its age.
+const headBrowseTimeout = 15 * time.Second
+
+// monitorConfig configures the monitor that runs the checks of holdfast doctor on the sources in cfg. moreQueues
+// returns further queues to check, and may be nil.
+func (f *serveFlags) monitorConfig(cfg app.GatherConfig, moreQueues func() []string, logger *slog.Logger) app.BrokerMonitorConfig {
+	if !f.everyIsSet {
+		cfg.Surveys = &app.SurveyMemo{} // SQS charges for requests, so polls reuse its answers unless the user chose the interval
+	}
+	return app.BrokerMonitorConfig{Every: f.every, Timeout: cfg.Timeout + headBrowseTimeout, Logger: logger, Examine: newGatherFunc(cfg, moreQueues)}
+}
+
+// watchDatabases exports the metrics of the outbox's and the failure store's databases, which may be the same, until
+// stop is called. serverError returns the current error of the store's server, and is nil if this process runs none.
+func watchDatabases(r *cmdutil.Runtime, metrics *daemon.Metrics, outbox, failureStore app.StoreConfig, serverError func() error) (stop func()) {
+	databases := map[app.StoreConfig]*app.LazyStore{}
+	for _, c := range []app.StoreConfig{outbox, failureStore} {
+		databases[c] = &app.LazyStore{Open: func(ctx context.Context) (app.Store, error) { return r.OpenStore(ctx, c) }}
+	}
+	metrics.WatchTables(databases[outbox])
+	metrics.WatchStore(databases[failureStore].Failures, serverError)
+	return func() {
+		for _, db := range databases {
+			db.Close()
+		}
 	}
 }

@@ -65,7 +65,9 @@ func (f *serveFlags) serveStore(ctx context.Context, r *cmdutil.Runtime, service
 		logger.Info("holdfast: using SQLite and the embedded broker; other commands in this folder reach them with these variables",
 			"HOLDFAST_STORE", app.LocalStore, "HOLDFAST_BROKER", app.LocalBroker)
 	}
-	defer watchDatabases(r, metrics, service.Config.OutboxDatabase(), service.Config.Store, func() error { return s.current.Load().Trouble() })()
+	serverError := func() error { return s.current.Load().Trouble() }
+	closeDatabases := watchDatabases(r, metrics, service.Config.OutboxDatabase(), service.Config.Store, serverError)
+	defer closeDatabases()
 	metrics.WatchServer(func() telemetry.ServerLook { return s.current.Load().Metrics(s.reloadFailed.Load()) })
 	var pages http.Handler
 	if first.pages != nil {
@@ -125,12 +127,13 @@ func (s *storeServer) run(ctx context.Context, files *settings.Watcher) error {
 		site := s.current.Load()
 		site.Server.SetDefaultConsoleURL(s.consoleURL)
 		stopMetrics := site.WatchBrokers(s.metrics.Telemetry)
-		err := daemon.RunUntilOneEnds(ctx, []func(context.Context) error{site.Run, func(running context.Context) error {
+		untilReplaced := func(running context.Context) error {
 			for running.Err() == nil && s.current.Load() == site {
 				s.followChange(ctx, running, site, files)
 			}
-			return nil
-		}})
+			return nil // this stops site.Run
+		}
+		err := daemon.RunUntilOneEnds(ctx, []func(context.Context) error{site.Run, untilReplaced})
 		stopMetrics()
 		next := s.current.Load()
 		if next != site {
@@ -223,7 +226,10 @@ func (s *storeServer) openChanged(ctx context.Context, old *servedSite, files *s
 // openSuccessor opens the site for service, on the connections of old. If that fails, it closes those that only service
 // has.
 func (s *storeServer) openSuccessor(ctx context.Context, old *servedSite, service *app.StoreService) (next *servedSite, err error) {
-	if err = errors.Join(s.flags.checkConsole(&service.Config.Console.Access), service.Succeed(old.Service)); err == nil {
+	consoleErr := s.flags.checkConsole(&service.Config.Console.Access)
+	inheritErr := service.Succeed(old.Service) // it fails if the change needs a restart
+	err = errors.Join(consoleErr, inheritErr)
+	if err == nil {
 		next, err = s.open(ctx, service, old.Site)
 	}
 	if err != nil {

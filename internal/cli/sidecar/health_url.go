@@ -62,7 +62,8 @@ func (h *healthEndpoint) probe(ctx context.Context) error {
 // get makes one check. A redirect is a failure, because a login page says nothing about health. The error leaves out
 // the response's body, because health pages may list connection strings.
 func (h *healthEndpoint) get(ctx context.Context) error {
-	// The timeout is long, because hanging up would not end the service's own query, and the next check would add another.
+	// The timeout is long, because hanging up would not end the service's own query, and the next check would add
+	// another.
 	ctx, cancel := context.WithTimeout(ctx, hungCheckAfter)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, h.url, nil)

@@ -54,7 +54,8 @@ type connection struct {
 func newClient() *http.Client {
 	return &http.Client{
 		Transport: http.DefaultTransport.(*http.Transport).Clone(),
-		// Follow no redirect. It can turn the POST into a GET without a body, whose success says nothing about the message.
+		// Follow no redirect. It can turn the POST into a GET without a body, whose success says nothing about the
+		// message.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 }

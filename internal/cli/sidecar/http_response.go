@@ -72,7 +72,7 @@ func (e *endpoint) outcomeOf(resp *http.Response) error {
 	wait, hasRetryAfter := retryAfter(resp.Header.Get("Retry-After"), time.Now())
 	switch {
 	case v == busy && hasRetryAfter:
-		wait = max(wait, time.Millisecond) // 0 would mean that there is no header
+		wait = max(wait, time.Millisecond) // the consumer would take 0 for a missing header
 	case v == busy && verdictHeader == "" && e.holdsRefused:
 		v = hold
 	}

@@ -84,8 +84,8 @@ func (h *checkHistory) add(err error, deadConnection, hangs bool) (why string) {
 	h.lastError = err
 	h.deadConnection = deadConnection
 	h.hasPassed = h.hasPassed || err == nil
-	// A restart cures a pool whose connections have leaked, but not a server that cannot be reached. If a restart does not
-	// help, the new process never passes its check, so hasPassed prevents a second one.
+	// A restart cures a pool whose connections have leaked, but not a server that cannot be reached. If a restart does
+	// not help, the new process never passes its check, so hasPassed prevents a second one.
 	restartMayCure := err != nil && h.hasPassed && !unreachableError.MatchString(err.Error())
 	if !restartMayCure {
 		h.failingSince = time.Time{}

@@ -126,8 +126,8 @@ func (l *programLiveness) record(c *call, resp *workerResponse) {
 	defer l.mu.Unlock()
 	if !l.failsLong && l.evidence.answers.lastFailed { // other verdicts may have come during the health check
 		l.failsLong = true
-		// Tell the program even if it stays live because it has a health check. It exits by itself only if it has no other
-		// work, such as a web server.
+		// Tell the program even if it stays live because it has a health check. It exits by itself only if it has no
+		// other work, such as a web server.
 		l.program.reportBroken(l.queue + ": " + longFailureReason)
 	}
 }

@@ -57,7 +57,8 @@ func (e *restartEvidence) hasBrokenPoolFor(c *call) bool {
 	return e.brokenPool && e.answers.mayBeBrokenFor(c)
 }
 
-// add records an answer. It reports whether new messages have failed with this error for so long that a restart is worth a try.
+// add records an answer. It reports whether new messages have failed with this error for so long that a restart is
+// worth a try.
 func (e *restartEvidence) add(c *call, resp *workerResponse, now time.Time) (overdue bool) {
 	if resp.verdict() == done {
 		e.startError = ""

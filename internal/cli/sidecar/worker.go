@@ -124,8 +124,8 @@ func (w *Workers) Handle(ctx context.Context, m *holdfast.Message) (*holdfast.Re
 		case w.queueFor(c) <- c:
 			switch result := <-c.result; {
 			case result.response != nil && result.response.reportsOutage() && c.outages < w.cfg.Processes:
-				// That worker may only have had a dead connection, and is now replaced. The same may be true of each other
-				// worker, so the call is repeated once for each before the outage counts.
+				// That worker may only have had a dead connection, and is now replaced. The same may be true of each
+				// other worker, so the call is repeated once for each before the outage counts.
 				c.outages++
 			case result.response != nil:
 				return c.outcome(result.response, w.cfg.Reply, w.cfg.Publisher)

@@ -162,7 +162,7 @@ func (resp *workerResponse) result(m *holdfast.Message, sendsReplies bool) (*hol
 	case resp.calledBusyService():
 		wait, hasRetryAfter := retryAfter(resp.HTTP.RetryAfter, time.Now())
 		if hasRetryAfter {
-			wait = max(wait, time.Millisecond) // 0 would mean that there is no header
+			wait = max(wait, time.Millisecond) // the consumer would take 0 for a missing header
 		}
 		failure := holdfast.InGroup(resp.failure(busy), resp.Group)
 		return nil, busy.outcome(withStatusHint(failure, resp.HTTP.Status), wait)

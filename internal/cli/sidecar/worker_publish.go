@@ -98,8 +98,8 @@ func (p *Publisher) publish(ctx context.Context, received *holdfast.Message, all
 	if !onKafka && slices.ContainsFunc(all, func(out workerPublication) bool { return out.BinaryKey }) {
 		return retry.outcome(typedError{errBinaryKey, "publish"}, 0)
 	}
-	// Some brokers drop a publication that a retry repeats. For that, the producer derives an id from the received message,
-	// which it finds in the context's memo. This is a new memo, because that of a batch has no message.
+	// Some brokers drop a publication that a retry repeats. For that, the producer derives an id from the received
+	// message, which it finds in the context's memo. This is a new memo, because that of a batch has no message.
 	memo := new(handlercall.Memo)
 	memo.Begin(received)
 	ctx = handlercall.WithMemo(ctx, memo)

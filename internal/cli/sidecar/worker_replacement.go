@@ -17,8 +17,9 @@ const (
 	// maxFailuresInRow is how many different messages must fail in a row before a worker may be broken.
 	maxFailuresInRow = 3
 
-	// From its attempt number lateAttempt on, a message gets a new worker if the current one has just failed on another.
-	// Messages that failed together come back together. One of them could break the worker each time, until all are parked.
+	// From its attempt number lateAttempt on, a message gets a new worker if the current one has just failed on
+	// another. Messages that failed together come back together. One of them could break the worker each time, until
+	// all are parked.
 	lateAttempt = 3
 
 	// Replacements that do not help may take replacementBurst in a row, and after that 1/replacementShare of the time.

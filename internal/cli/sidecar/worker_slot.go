@@ -13,8 +13,8 @@ import (
 // from each to the next.
 type workerSlot struct {
 	// unstable is set if a worker said that it was ready, and then failed before it had read a message. The next ones
-	// count as ready only after Workers.minUptime. Otherwise each start would end the outage, and each new outage can
-	// use up one of the holds that a message has before it is parked.
+	// count as ready only after Workers.minUptime. Otherwise each start would end the pool's outage. Each new outage
+	// sends the waiting messages back to the broker, and a message is parked if that happens too often.
 	unstable bool
 
 	// carriedOver is a call that a worker read while it was exiting on purpose, and did not answer. The next worker of
@@ -160,7 +160,7 @@ func (c *call) isToBlame(sent time.Time) bool {
 func (slot *workerSlot) settleUnanswered(c *call, p *process, toBlame, worked bool) {
 	switch {
 	case !toBlame:
-		c.finish(callResult{})
+		c.finish(callResult{}) // its handler queues it again
 	case worked && p.exitedCleanly:
 		// A worker may exit after any verdict. It may have read c by accident: Node reads ahead even while it exits.
 		slot.carryOver(c)

@@ -37,7 +37,8 @@ func NewTakeover(r *cmdutil.Runtime) *cobra.Command {
 				return cmdutil.Usagef("takeover needs one queue, as STREAM/CONSUMER")
 			}
 			t.queue = args[0]
-			return r.WithBroker(cmd.Context(), false, func(b app.Broker) error { return t.run(cmd.Context(), b) })
+			const sharedParkedQueue = false // this command parks nothing
+			return r.WithBroker(cmd.Context(), sharedParkedQueue, func(b app.Broker) error { return t.run(cmd.Context(), b) })
 		},
 	}
 	flags := cmd.Flags()

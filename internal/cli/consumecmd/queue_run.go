@@ -1,0 +1,65 @@
+package consumecmd
+
+import (
+	"context"
+	"log/slog"
+	"os"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/cli/sidecar"
+	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
+)
+
+// run runs the queue's consumer and its workers, if it has any.
+func (q *queueFlags) run(ctx context.Context, consumer queueConsumer, secrets []string, logger *slog.Logger) error {
+	service := handlercall.Service{Reachable: q.reachabilityProbe(secrets, consumer.workers), BatchSize: q.batch, BrakeIsDefault: !q.choosesBrake(), BrokerID: q.brokerID}
+	service.PrefetchIsDefault = q.prefetch == 0 && q.rate == 0
+	if q.program != nil && q.program.wantsParked {
+		service.OnParked = q.programQueue.ReportParked
+	}
+	q.logWithheld(os.Environ(), secrets, logger)
+	q.warnOfOwnBackoff(logger)
+	if consumer.workers != nil {
+		stopWorkers := consumer.workers.Start()
+		defer stopWorkers()
+	}
+	return consumer.Run(handlercall.WithService(ctx, service))
+}
+
+// reachabilityProbe returns a probe that fails while no message could reach the service. Unlike a health check, it says
+// nothing about the service's dependencies. workers may be nil.
+func (q *queueFlags) reachabilityProbe(secrets []string, workers *sidecar.Workers) sidecar.Probe {
+	switch {
+	case q.program != nil:
+		return func(context.Context) error { return nil } // it was ready before it started us
+	case workers != nil:
+		return workers.Probe
+	case q.flags.Changed("http"):
+		return sidecar.HTTPProbe(sidecar.HTTPConfig{URL: q.http})
+	}
+	return sidecar.ExecProbe(q.execConfig(secrets))
+}
+
+// logWithheld warns of the environment variables that the command does not inherit, because they may hold credentials.
+// It leaves out Holdfast's own.
+func (q *queueFlags) logWithheld(environ, secrets []string, logger *slog.Logger) {
+	withheld := q.execConfig(secrets).Without
+	var names []string
+	for _, entry := range environ {
+		name, value, _ := strings.Cut(entry, "=")
+		if value != "" && withheld(name) && !strings.HasPrefix(name, "HOLDFAST_") {
+			names = append(names, name)
+		}
+	}
+	if q.command != "" && len(names) > 0 {
+		logger.Warn("holdfast: the command does not get these variables; if it needs one, give --pass-env", "queue", q.name, "variables", strings.Join(names, ","))
+	}
+}
+
+// warnOfOwnBackoff warns that with --backoff alone, an outage parks every message after its last attempt.
+func (q *queueFlags) warnOfOwnBackoff(logger *slog.Logger) {
+	if q.backoff != "" && !q.flags.Changed("exhausted") && !q.request {
+		logger.Warn("holdfast: "+defaults.OwnBackoffWarning(q.policy.Ladder, "exhausted to hold"), "queue", q.name)
+	}
+}

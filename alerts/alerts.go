@@ -22,8 +22,8 @@ import (
 //go:embed services.yml
 var services []byte
 
-// Broker is broker.yml, for a rule_files line of Prometheus 2.42 or later. It is of
-// use with any RabbitMQ, whatever its services are built with.
+// Broker is the content of broker.yml, a rule file for Prometheus 2.42 or later. Its rules work for any RabbitMQ, even
+// if no service uses Holdfast.
 //
 //go:embed broker.yml
 var Broker []byte
@@ -31,6 +31,7 @@ var Broker []byte
 // Rules is one file with all rules: those of [Broker], and those for services that use Holdfast.
 var Rules = append(bytes.Clone(services), groupsOf(Broker)...)
 
+// groupsOf returns the entries under "groups:" in a rule file, so that they can be appended to another rule file.
 func groupsOf(file []byte) []byte {
 	_, groups, _ := bytes.Cut(file, []byte("\ngroups:\n"))
 	return groups
@@ -41,10 +42,10 @@ func groupsOf(file []byte) []byte {
 //go:embed dashboard.json
 var Dashboard []byte
 
-// Rule is one alerting rule of the file.
+// Rule is one alerting rule of [Rules].
 type Rule struct {
 	Group       string
-	Broker      bool              // it is one of [Broker]
+	Broker      bool              // it is from broker.yml, and not from services.yml
 	Name        string            `yaml:"alert"`
 	Expr        string            `yaml:"expr"`
 	For         time.Duration     `yaml:"for"`
@@ -55,7 +56,7 @@ type Rule struct {
 // All returns the rules, in the order of [Rules]. It panics on an invalid file, which the tests rule out.
 var All = sync.OnceValue(func() []Rule { return append(parse(services, false), parse(Broker, true)...) })
 
-func parse(content []byte, broker bool) (all []Rule) {
+func parse(content []byte, isBrokerFile bool) (all []Rule) {
 	var file struct {
 		Groups []struct {
 			Name  string `yaml:"name"`
@@ -68,7 +69,7 @@ func parse(content []byte, broker bool) (all []Rule) {
 	for _, g := range file.Groups {
 		for _, r := range g.Rules {
 			r.Group = g.Name
-			r.Broker = broker
+			r.Broker = isBrokerFile
 			r.Expr = strings.TrimSpace(r.Expr)
 			all = append(all, r)
 		}
@@ -78,10 +79,10 @@ func parse(content []byte, broker bool) (all []Rule) {
 
 var (
 	metricPattern      = regexp.MustCompile(`\bholdfast_[a-z_]+`)
-	selectorPattern    = regexp.MustCompile(`\b(holdfast_[a-z_]+)\{([^}]*)\}`)
-	labelPattern       = regexp.MustCompile(`([a-z_]+)\s*(?:=~|!~|!=|=)`)
-	groupingPattern    = regexp.MustCompile(`\bby\s*\(([^)]*)\)`)
-	setOperatorPattern = regexp.MustCompile(`\b(?:and|or|unless)\b(?:\s+on\s*\(([^)]*)\))?`)
+	selectorPattern    = regexp.MustCompile(`\b(holdfast_[a-z_]+)\{([^}]*)\}`)               // metric{matchers}
+	labelPattern       = regexp.MustCompile(`([a-z_]+)\s*(?:=~|!~|!=|=)`)                    // the label of one matcher
+	groupingPattern    = regexp.MustCompile(`\bby\s*\(([^)]*)\)`)                            // by (labels)
+	setOperatorPattern = regexp.MustCompile(`\b(?:and|or|unless)\b(?:\s+on\s*\(([^)]*)\))?`) // and on (labels)
 )
 
 // Metrics returns the Holdfast metrics that the rules use, sorted.
@@ -97,7 +98,7 @@ func Labels() map[string][]string {
 	all := map[string][]string{}
 	for name, labels := range used {
 		if !strings.HasPrefix(name, "holdfast_store_") {
-			delete(labels, "broker") // a serve adds it only if it has several brokers
+			delete(labels, "broker") // optional here: holdfast serve adds it only if it has several brokers
 		}
 		all[name] = slices.Sorted(maps.Keys(labels))
 	}
@@ -109,25 +110,29 @@ func (r Rule) Metrics() []string {
 	return slices.Sorted(maps.Keys(r.collectLabels(map[string]map[string]bool{})))
 }
 
-// collectLabels adds the rule's labels to used. It parses only as much PromQL as these rules need: the
-// labels of an on clause belong to the first operand and to the one that follows.
+// collectLabels adds to used, for each metric in the rule, the labels that the rule needs from it. It parses only as
+// much PromQL as these rules need. It splits the expression at "and", "or" and "unless", and takes labels from three
+// places:
+//   - a by clause, for the metrics of its operand;
+//   - an on clause, for those of the first operand and of the operand after the clause;
+//   - a selector, for its own metric.
 func (r Rule) collectLabels(used map[string]map[string]bool) map[string]map[string]bool {
-	joints := setOperatorPattern.FindAllStringSubmatch(r.Expr, -1)
+	operators := setOperatorPattern.FindAllStringSubmatch(r.Expr, -1)
 	operands := setOperatorPattern.Split(r.Expr, -1)
 	for i, operand := range operands {
 		markUsed(used, operand, matchedNames(groupingPattern, operand))
 		if i > 0 {
-			markUsed(used, operand, splitNames(joints[i-1][1]))
-			markUsed(used, operands[0], splitNames(joints[i-1][1]))
+			markUsed(used, operand, splitNames(operators[i-1][1]))
+			markUsed(used, operands[0], splitNames(operators[i-1][1]))
 		}
-		for _, s := range selectorPattern.FindAllStringSubmatch(operand, -1) {
-			markUsed(used, s[1], matchedNames(labelPattern, s[2]))
+		for _, selector := range selectorPattern.FindAllStringSubmatch(operand, -1) {
+			markUsed(used, selector[1], matchedNames(labelPattern, selector[2]))
 		}
 	}
 	return used
 }
 
-// markUsed says that all metrics of an operand are used with these labels.
+// markUsed adds labels to the entry in used of each metric that operand names.
 func markUsed(used map[string]map[string]bool, operand string, labels []string) {
 	for _, name := range metricPattern.FindAllString(operand, -1) {
 		if used[name] == nil {
@@ -139,7 +144,7 @@ func markUsed(used map[string]map[string]bool, operand string, labels []string) 
 	}
 }
 
-// matchedNames returns the names in all matches of a pattern.
+// matchedNames returns the names that the first group of pattern captures, in all its matches.
 func matchedNames(pattern *regexp.Regexp, text string) (all []string) {
 	for _, m := range pattern.FindAllStringSubmatch(text, -1) {
 		all = append(all, splitNames(m[1])...)

@@ -28,17 +28,18 @@ type Baseline struct {
 
 // Acceptance accepts the findings of one check.
 type Acceptance struct {
+	// ID is the id of the check.
 	ID string `json:"id"`
 
-	// Subject is a pattern over the whole subject: * stands for any run of
-	// characters, ? for one, and a backslash takes the meaning from the next.
+	// Subject is a pattern that must match the whole subject of a finding. * matches any run of characters, ? matches
+	// one, and a backslash escapes the next character.
 	Subject string `json:"subject"`
 
-	// Reason is why it is right as it is, and Owner who says so.
+	// Reason says why the finding needs no fix, and Owner who has decided that.
 	Reason string `json:"reason"`
 	Owner  string `json:"owner"`
 
-	// Expires is the last day, in UTC.
+	// Expires is the last day on which the entry applies, in UTC.
 	Expires Day `json:"expires"`
 }
 
@@ -85,13 +86,13 @@ func ParseBaseline(content []byte) (*Baseline, error) {
 // baselineLine returns the line of err as a suffix for an error text, if err has an offset.
 func baselineLine(content []byte, err error) string {
 	var syntax *json.SyntaxError
-	var kind *json.UnmarshalTypeError
+	var wrongType *json.UnmarshalTypeError
 	var offset int64
 	switch {
 	case errors.As(err, &syntax):
 		offset = syntax.Offset
-	case errors.As(err, &kind):
-		offset = kind.Offset
+	case errors.As(err, &wrongType):
+		offset = wrongType.Offset
 	default:
 		return ""
 	}
@@ -122,8 +123,8 @@ func (b *Baseline) check() error {
 type Stale struct {
 	Acceptance
 
-	// Expired says that its day is over; otherwise nothing was found that it
-	// accepts, though its check ran.
+	// Expired is true if the entry's last day has passed. Otherwise the entry is stale because its check ran, and it
+	// accepted none of the findings.
 	Expired bool `json:"expired"`
 }
 
@@ -138,11 +139,11 @@ type Accepted struct {
 // did not run.
 func (b *Baseline) Apply(r Report, now time.Time) Report {
 	used := make([]bool, len(b.Accepted))
-	var left []Finding
+	var unaccepted []Finding
 	for _, f := range r.Findings {
 		i := b.indexFor(f, now)
 		if i < 0 {
-			left = append(left, f)
+			unaccepted = append(unaccepted, f)
 			continue
 		}
 		used[i] = true
@@ -154,7 +155,7 @@ func (b *Baseline) Apply(r Report, now time.Time) Report {
 			r.Stale = append(r.Stale, Stale{a, expired})
 		}
 	}
-	r.Findings = left
+	r.Findings = unaccepted
 	return r
 }
 
@@ -165,12 +166,11 @@ func (b *Baseline) indexFor(f Finding, now time.Time) int {
 	})
 }
 
-// expired: the day itself still counts.
+// expired reports whether the entry's last day is over.
 func (a Acceptance) expired(now time.Time) bool { return !now.Before(a.Expires.Begin.AddDate(0, 0, 1)) }
 
-// NewBaseline accepts all that r has found and keeps the entries that already
-// accept something. Reasons and owners of the new ones are for people to fill
-// in: until then [ParseBaseline] refuses it.
+// NewBaseline returns a baseline that accepts all findings of r. It keeps the entries that already accept something.
+// The new entries have no reason and no owner, so [ParseBaseline] refuses the result until people have filled those in.
 func NewBaseline(r Report, now time.Time) Baseline {
 	b := Baseline{Version: baselineVersion, Accepted: []Acceptance{}}
 	for _, a := range r.Accepted {
@@ -186,28 +186,29 @@ func NewBaseline(r Report, now time.Time) Baseline {
 	return b
 }
 
+// quotePattern escapes a subject, so that as a pattern it matches only itself.
 var quotePattern = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`).Replace
 
-// subjectMatches reports whether the whole text matches the pattern. It backtracks to the last * only,
-// so that no pattern takes long.
+// subjectMatches reports whether the whole text matches the pattern of an [Acceptance]. After a mismatch, it lets the
+// last * take one more character, and goes on from there. It never returns to an earlier *, so no pattern takes long.
 func subjectMatches(pattern, text string) bool {
 	p, s := []rune(pattern), []rune(text)
-	star, mark := -1, 0
-	i, j := 0, 0
+	lastStar, starEnd := -1, 0 // the index of the last * in p, and the end of what it has matched in s
+	i, j := 0, 0               // the positions in p and s
 	for j < len(s) {
 		width, ok := tokenMatches(p[i:], s[j])
 		switch {
 		case i < len(p) && p[i] == '*':
-			star = i
-			mark = j
+			lastStar = i
+			starEnd = j
 			i++
 		case ok:
 			i += width
 			j++
-		case star >= 0:
-			mark++
-			i = star + 1
-			j = mark
+		case lastStar >= 0:
+			starEnd++
+			i = lastStar + 1
+			j = starEnd
 		default:
 			return false
 		}
@@ -218,7 +219,8 @@ func subjectMatches(pattern, text string) bool {
 	return i == len(p)
 }
 
-// tokenMatches reports whether the first token of a pattern matches c, and returns the token's length.
+// tokenMatches reports whether the first token of a pattern matches c, and returns the token's length. A token is a
+// character, a ?, or a backslash with the character that it escapes.
 func tokenMatches(p []rune, c rune) (width int, ok bool) {
 	switch {
 	case len(p) == 0:

@@ -17,15 +17,15 @@ type Check struct {
 	// Needs is the source of the check's facts. The check is skipped without it.
 	Needs Source
 
-	// Find returns the faults that the facts show. It may be called from many
-	// goroutines and changes nothing. ID and, where it is empty, Runbook of a
-	// finding are filled in by the caller.
+	// Find returns the faults that the facts show. It may be called from many goroutines, and changes nothing. [Run]
+	// fills in each finding's ID, and its Runbook if that is empty.
 	Find func(*Facts) []Finding
 
-	// Flow marks a check of message flow. It reports nothing for a queue that is down, which has its own finding.
+	// Flow marks a check of whether messages move. Its findings about a queue that is down are dropped, because they
+	// follow from the outage, which has its own finding.
 	Flow bool
 
-	// Runbook is the page for its findings.
+	// Runbook names the page that says what to do about its findings: see [Finding].Runbook.
 	Runbook string
 }
 
@@ -35,18 +35,18 @@ type Source string
 // The sources.
 const (
 	SourceRabbitMQ   Source = "rabbitmq"
-	SourceStore      Source = "store"
-	SourceFailures   Source = "failures" // a failure store
+	SourceStore      Source = "store"    // the database of an outbox and an inbox
+	SourceFailures   Source = "failures" // a failure store: the database into which holdfast serve moves failed messages
 	SourcePrometheus Source = "prometheus"
 	SourceBroker     Source = "broker"    // the admin API of a broker that is not RabbitMQ
 	SourceService    Source = "service"   // what a service is configured to do, and its credentials
 	SourceManifests  Source = "manifests" // exported topologies of services
 )
 
-// checkGroups has one list of checks for each checks_*.go file that defines one.
+// checkGroups has the tables of checks, one for each subject.
 var checkGroups = [][]Check{deadLetterChecks, consumerChecks, failedMessageChecks, nodeChecks, deployChecks, storeChecks, failureChecks, brokerChecks, prometheusChecks}
 
-// Checks are all checks, in the order of their ids.
+// Checks returns all checks, in the order of their ids.
 func Checks() []Check {
 	all := slices.Concat(checkGroups...)
 	slices.SortFunc(all, func(a, b Check) int { return strings.Compare(a.ID, b.ID) })
@@ -57,15 +57,15 @@ func Checks() []Check {
 type Report struct {
 	Findings []Finding `json:"findings"` // worst first, then by id and subject
 
-	// Accepted are findings that a [Baseline] accepts, and Stale the entries of it that have no effect.
+	// Accepted are the findings that a [Baseline] accepts. Stale are the baseline's entries that have no effect.
 	Accepted []Accepted `json:"accepted,omitempty"`
 	Stale    []Stale    `json:"stale,omitempty"`
 
 	// Blind lists the blind spots: what could not be inspected, and why.
 	Blind []string `json:"blind,omitempty"`
 
-	// Standing lists the partitions that did not move while they were watched, but whose consumers may still be working on a
-	// batch, and those with records behind an open transaction. They are facts and not findings, so they do not count in
+	// Standing lists Kafka partitions that made no progress, but may be healthy: their consumers may still be working
+	// on a batch, or their records wait behind an open transaction. These are not findings, so they do not count in
 	// [Report.Worst].
 	Standing []string `json:"standing,omitempty"`
 
@@ -95,10 +95,10 @@ func (r Report) Worst() Severity {
 	return r.Findings[0].Severity
 }
 
-// Examine runs every check that the facts have the sources for.
+// Examine runs every check whose source is among the facts.
 func Examine(f *Facts) Report { return Run(f, Checks()) }
 
-// Run runs those of the checks that the facts have the sources for.
+// Run runs the given checks. It skips a check whose source is not among the facts.
 func Run(f *Facts, checks []Check) Report {
 	r := Report{Sources: f.availableSources(), Missed: f.Missed, Checks: checks}
 	for _, c := range checks {
@@ -122,21 +122,22 @@ func Run(f *Facts, checks []Check) Report {
 	return r
 }
 
-// run turns a panic into a finding, so that one broken check does not stop the others.
+// run calls c.Find and completes the findings. It turns a panic into a finding, so that one broken check does not stop
+// the others.
 func (c Check) run(f *Facts) (found []Finding) {
 	defer func() {
-		if v := recover(); v != nil {
+		if panicked := recover(); panicked != nil {
 			found = []Finding{{
 				ID: c.ID, Severity: Warning, Subject: "check " + c.ID, Summary: "the check itself failed: report this as a bug in Holdfast",
-				Evidence: []string{fmt.Sprint(v)}, Notice: "nothing, but the doctor misses the problems that this check would find",
+				Evidence: []string{fmt.Sprint(panicked)}, Notice: "nothing, but the doctor misses the problems that this check would find",
 				Remedy: []string{"report it with the versions of holdfast and of the broker"},
 			}}
 		}
 	}()
 	found = c.Find(f)
 	if c.Flow {
-		halted := f.downQueues()
-		found = slices.DeleteFunc(found, func(one Finding) bool { return halted[one.Subject] })
+		down := f.downQueues()
+		found = slices.DeleteFunc(found, func(finding Finding) bool { return down[finding.Subject] })
 	}
 	for i := range found {
 		found[i].ID = c.ID

@@ -14,22 +14,23 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// consumerChecks inspect whether services work through their queues.
+// consumerChecks find RabbitMQ queues whose messages do not reach a consumer, or are not finished by it.
 var consumerChecks = []Check{
-	{ID: "HF020", Title: "messages that nobody consumes", Needs: SourceRabbitMQ, Flow: true, Runbook: crashPage, Find: findUnconsumed},
-	{ID: "HF022", Title: "consumers that are stuck", Needs: SourceRabbitMQ, Flow: true, Runbook: crashPage, Find: findStuck},
-	{ID: "HF033", Title: "consumer without acknowledgements, which loses messages when it stops", Needs: SourceRabbitMQ, Runbook: crashPage, Find: findAutoAck},
-	{ID: "HF037", Title: "consumers that finish no message", Needs: SourceRabbitMQ, Flow: true, Runbook: crashPage, Find: findNothingFinished},
+	{ID: "HF020", Title: "messages that nobody consumes", Needs: SourceRabbitMQ, Flow: true, Runbook: crashRunbook, Find: findUnconsumed},
+	{ID: "HF022", Title: "consumers that are stuck", Needs: SourceRabbitMQ, Flow: true, Runbook: crashRunbook, Find: findStuck},
+	{ID: "HF033", Title: "consumer without acknowledgements, which loses messages when it stops", Needs: SourceRabbitMQ, Runbook: crashRunbook, Find: findAutoAck},
+	{ID: "HF037", Title: "consumers that finish no message", Needs: SourceRabbitMQ, Flow: true, Runbook: crashRunbook, Find: findNothingFinished},
 	{ID: "HF038", Title: "messages that consumers put back again and again", Needs: SourceRabbitMQ, Flow: true, Runbook: "poison-message.md", Find: findLoops},
-	{ID: "HF039", Title: "one consumer that is stuck among others that work", Needs: SourceRabbitMQ, Flow: true, Runbook: crashPage, Find: findOneStuck},
-	{ID: "HF045", Title: "backlog that grows", Needs: SourceRabbitMQ, Flow: true, Runbook: crashPage, Find: findBacklogs},
-	{ID: "HF047", Title: "queue that is full", Needs: SourceRabbitMQ, Flow: true, Runbook: deadLetterPage, Find: findFull},
-	{ID: "HF049", Title: "unacknowledged messages that no client has, in a cluster before RabbitMQ 4.3", Needs: SourceRabbitMQ, Flow: true, Runbook: brokerPage, Find: findStuckDeliveries},
-	{ID: "HF073", Title: "published messages that reach no queue", Needs: SourceRabbitMQ, Runbook: bindingPage, Find: findDropped},
+	{ID: "HF039", Title: "one consumer that is stuck among others that work", Needs: SourceRabbitMQ, Flow: true, Runbook: crashRunbook, Find: findOneStuck},
+	{ID: "HF045", Title: "backlog that grows", Needs: SourceRabbitMQ, Flow: true, Runbook: crashRunbook, Find: findBacklogs},
+	{ID: "HF047", Title: "queue that is full", Needs: SourceRabbitMQ, Flow: true, Runbook: deadLetterRunbook, Find: findFull},
+	{ID: "HF049", Title: "unacknowledged messages that no client has, in a cluster before RabbitMQ 4.3", Needs: SourceRabbitMQ, Flow: true, Runbook: brokerRunbook, Find: findStuckDeliveries},
+	{ID: "HF073", Title: "published messages that reach no queue", Needs: SourceRabbitMQ, Runbook: bindingRunbook, Find: findUnroutable},
 }
 
-const crashPage = "consumer-crash.md"
+const crashRunbook = "consumer-crash.md"
 
+// findUnconsumed finds work queues that have messages and no consumer.
 func findUnconsumed(f *Facts) (found []Finding) {
 	if f.RabbitMQ.Overview.StatsOff {
 		return nil // every queue seems to have no consumer
@@ -43,11 +44,11 @@ func findUnconsumed(f *Facts) (found []Finding) {
 				continue
 			}
 			if before := v.before[q.Name]; before != nil && before.Consumers > 0 {
-				continue // its service may be about to start again
+				continue // its consumer has only just left, so the service may be restarting
 			}
 			severity := Error
 			if role == RoleLatest {
-				severity = Info // perhaps it is for whoever looks
+				severity = Info // it may keep the last few messages on purpose, for people to browse
 			}
 			found = append(found, Finding{
 				Severity: severity, Subject: v.subject("queue", q.Name),
@@ -67,7 +68,8 @@ func findUnconsumed(f *Facts) (found []Finding) {
 	return found
 }
 
-// findUnfetched reports at Info only. It cannot tell an overdue PHP worker from a nightly job.
+// findUnfetched finds queues that a service polls with basic.get, as PHP workers do, and that nobody polled between the
+// snapshots although messages waited. It reports at Info, because an overdue worker looks the same as a nightly job.
 func (f *Facts) findUnfetched() (found []Finding) {
 	if !f.canCompare() {
 		return nil
@@ -100,16 +102,17 @@ func countWaiting(n int64, noun string) string {
 	return count(n, noun) + " wait"
 }
 
-// consumerChannel is a channel that consumes, at both snapshots.
+// consumerChannel is the channel of a consumer, as both snapshots have it.
 type consumerChannel struct{ now, before *management.Channel }
 
-// consumerChannels are the channels that consume a queue, each once.
+// consumerChannels returns the channels that consume a queue, each once. It leaves out a channel that one snapshot
+// lacks.
 func (t traffic) consumerChannels(q *managementQueue) (all []consumerChannel) {
 	seen := map[string]bool{}
 	for _, c := range t.now.Consumers {
 		if c.VHost == q.VHost && c.Queue == q.Name && !seen[c.Channel] {
 			seen[c.Channel] = true
-			if now, before := t.channelOf(c.Channel); now != nil && before != nil {
+			if now, before := t.channelInBoth(c.Channel); now != nil && before != nil {
 				all = append(all, consumerChannel{now, before})
 			}
 		}
@@ -118,8 +121,8 @@ func (t traffic) consumerChannels(q *managementQueue) (all []consumerChannel) {
 }
 
 // stalled reports whether the channel has held messages since the first snapshot, and has acknowledged none.
-func (w consumerChannel) stalled() bool {
-	return w.now.Acked == w.before.Acked && w.now.Unacked > 0 && w.now.Unacked == w.before.Unacked
+func (ch consumerChannel) stalled() bool {
+	return ch.now.Acked == ch.before.Acked && ch.now.Unacked > 0 && ch.now.Unacked == ch.before.Unacked
 }
 
 // stuckAfter is how long one message may take before its consumer counts as stuck,
@@ -127,85 +130,90 @@ func (w consumerChannel) stalled() bool {
 const stuckAfter = 10 * time.Minute
 
 // stalledAtPrefetch reports whether the channel is stalled with its prefetch full.
-func (w consumerChannel) stalledAtPrefetch() bool {
-	return w.stalled() && w.now.Prefetch > 0 && w.now.Unacked >= w.now.Prefetch
+func (ch consumerChannel) stalledAtPrefetch() bool {
+	return ch.stalled() && ch.now.Prefetch > 0 && ch.now.Unacked >= ch.now.Prefetch
 }
 
-// blockedBy reports whether w may be blocking a stalled queue. The counters of a channel with several
+// mayBeBlockedBy reports whether w may be blocking a stalled queue. The counters of a channel with several
 // consumers include other queues, so there it uses only the queue's own.
-func (p queueDelta) blockedBy(w consumerChannel) bool {
-	return w.stalled() || w.now.Consumers > 1 && w.now.Unacked > 0 && p.now.Unacked > 0 && p.now.Unacked == p.before.Unacked
+func (q queueDelta) mayBeBlockedBy(ch consumerChannel) bool {
+	return ch.stalled() || ch.now.Consumers > 1 && ch.now.Unacked > 0 && q.now.Unacked > 0 && q.now.Unacked == q.before.Unacked
 }
 
-// waitsBehindOtherQueues reports whether each channel with unacknowledged messages also serves other
-// queues, and held messages of those in both snapshots. A worker usually finishes messages in the
-// order of their arrival.
-func (p queueDelta) waitsBehindOtherQueues(workers []consumerChannel) bool {
+// waitsBehindOtherQueues reports whether the queue may just be waiting for its turn. A worker such as Celery's consumes
+// several queues on one channel, and usually finishes messages in the order of their arrival. So slow messages of one
+// queue delay the others. The sign is that the busy channels all have several consumers, and in both snapshots had more
+// unacknowledged messages than this queue accounts for.
+func (q queueDelta) waitsBehindOtherQueues(channels []consumerChannel) bool {
 	var now, before int64
-	for _, w := range workers {
-		if w.now.Unacked > 0 && w.now.Consumers < 2 {
+	for _, ch := range channels {
+		if ch.now.Unacked > 0 && ch.now.Consumers < 2 {
 			return false
 		}
-		now = now + w.now.Unacked
-		before = before + w.before.Unacked
+		now = now + ch.now.Unacked
+		before = before + ch.before.Unacked
 	}
-	return now > p.now.Unacked && before > p.before.Unacked
+	return now > q.now.Unacked && before > q.before.Unacked
 }
 
-// sharedChannelAdvice is the severity and the remedy for a queue that may only be waiting for its turn.
-func sharedChannelAdvice(silence time.Duration, severity Severity) (Severity, string) {
-	if silence <= stuckAfter {
+// sharedChannelAdvice returns the severity and the remedy for a queue that may just be waiting for its turn on a shared
+// channel. Until [stuckAfter], that is only a remark.
+func sharedChannelAdvice(stall time.Duration, severity Severity) (Severity, string) {
+	if stall <= stuckAfter {
 		severity = Info
 	}
 	return severity, "See whether its consumers are busy with their other queues. If so, give this queue its own consumers. If not, restart them."
 }
 
-// blockingClients names the clients that may hold up a queue.
-func (p queueDelta) blockingClients() (names []string) {
-	for _, w := range p.consumerChannels(p.now) {
-		if p.blockedBy(w) {
-			names = append(names, p.describeClient(w.now.Name))
+// blockingClients describes the clients that may be blocking a stalled queue.
+func (q queueDelta) blockingClients() (names []string) {
+	for _, ch := range q.consumerChannels(q.now) {
+		if q.mayBeBlockedBy(ch) {
+			names = append(names, q.describeClient(ch.now.Name))
 		}
 	}
 	return names
 }
 
-// consumerTimeoutAdvice is for a healthy but long task, which neither waiting nor a restart helps.
+// consumerTimeoutAdvice is the remedy for a healthy task that outlasts RabbitMQ's consumer timeout. Its message comes
+// back whether one waits or restarts the consumer.
 const consumerTimeoutAdvice = "If a healthy message takes longer than RabbitMQ's consumer timeout (30 minutes by default), raise that timeout: the broker delivers such a message again and again."
 
+// findStuck finds queues that have consumers and waiting messages, but in which nothing moves. It leaves a queue whose
+// messages certainly loop to [findLoops].
 func findStuck(f *Facts) (found []Finding) {
-	for _, p := range f.queueDeltas() {
-		if p.now.Consumers == 0 || !p.stalled() || f.Loops[Head{p.now.VHost, p.now.Name}].Sure {
+	for _, q := range f.queueDeltas() {
+		if q.now.Consumers == 0 || !q.stalled() || f.Loops[Head{q.now.VHost, q.now.Name}].Sure {
 			continue
 		}
-		evidence := p.blockingClients()
-		silence, severity := p.stallDuration(p.path(), p.now.Totals.Finished(), p.consumerChannels(p.now)...)
-		held := "hold " + count(p.now.Unacked, "unacknowledged message") + " and have finished none for " + formatAge(silence)
+		evidence := q.blockingClients()
+		stall, severity := q.stallDuration(q.path(), q.now.Totals.Finished(), q.consumerChannels(q.now)...)
+		whatConsumersDo := "hold " + count(q.now.Unacked, "unacknowledged message") + " and have finished none for " + formatAge(stall)
 		remedy := "Restart these clients. The messages that they hold return to the queue."
 		switch {
-		case len(evidence) == 0 && p.now.Unacked+p.before.Unacked > 0:
-			continue // they have begun with others in between
+		case len(evidence) == 0 && q.now.Unacked+q.before.Unacked > 0:
+			continue // the channels' unacknowledged messages have changed, so they have done something
 		case len(evidence) == 0:
-			held = "have been given no message for " + formatAge(silence)
+			whatConsumersDo = "have been given no message for " + formatAge(stall)
 			remedy = "Restart its consumers, unless they are busy with another queue."
-			evidence = []string{count(p.now.Consumers, "consumer")}
+			evidence = []string{count(q.now.Consumers, "consumer")}
 		}
-		if p.waitsBehindOtherQueues(p.consumerChannels(p.now)) {
-			severity, remedy = sharedChannelAdvice(silence, severity)
+		if q.waitsBehindOtherQueues(q.consumerChannels(q.now)) {
+			severity, remedy = sharedChannelAdvice(stall, severity)
 		}
-		summary := "its consumers are stuck: they " + held
+		summary := "its consumers are stuck: they " + whatConsumersDo
 		if severity == Info {
-			summary = "its consumers " + held
+			summary = "its consumers " + whatConsumersDo
 			remedy = "Nothing, if some messages take that long. Otherwise: " + remedy
 		}
 		remedies := []string{remedy}
-		if p.now.Unacked > 0 {
+		if q.now.Unacked > 0 {
 			remedies = append(remedies, consumerTimeoutAdvice)
 		}
 		found = append(found, Finding{
-			Severity: severity, Subject: p.subject(),
-			Summary:  summary + ", while " + countWaiting(p.now.Ready, "message"),
-			Evidence: withOwner(f, p.now.VHost, p.now.Name, truncateList(evidence)...),
+			Severity: severity, Subject: q.subject(),
+			Summary:  summary + ", while " + countWaiting(q.now.Ready, "message"),
+			Evidence: withOwner(f, q.now.VHost, q.now.Name, truncateList(evidence)...),
 			Notice:   "work from this queue has stopped, although its consumers look healthy",
 			Remedy:   remedies,
 			Limits:   "a message that takes much longer than all others within the last hour looks the same",
@@ -217,17 +225,17 @@ func findStuck(f *Facts) (found []Finding) {
 // findOneStuck finds a stalled consumer on a queue whose other consumers work. Some messages take much
 // longer than others, so it reports at Info until [stuckAfter].
 func findOneStuck(f *Facts) (found []Finding) {
-	for _, p := range f.queueDeltas() {
-		if p.delta.Acked == 0 || p.now.Consumers < 2 {
+	for _, q := range f.queueDeltas() {
+		if q.delta.Acked == 0 || q.now.Consumers < 2 {
 			continue
 		}
 		severity, evidence := Info, []string(nil)
-		for _, w := range p.consumerChannels(p.now) {
-			if !w.stalledAtPrefetch() {
+		for _, ch := range q.consumerChannels(q.now) {
+			if !ch.stalledAtPrefetch() {
 				continue
 			}
-			evidence = append(evidence, p.describeClient(w.now.Name))
-			if silence, _ := p.stallDuration(management.PathOfChannel(w.now.Name), w.now.Acked, w); silence >= stuckAfter {
+			evidence = append(evidence, q.describeClient(ch.now.Name))
+			if stall, _ := q.stallDuration(management.PathOfChannel(ch.now.Name), ch.now.Acked, ch); stall >= stuckAfter {
 				severity = Error
 			}
 		}
@@ -235,9 +243,9 @@ func findOneStuck(f *Facts) (found []Finding) {
 			continue
 		}
 		found = append(found, Finding{
-			Severity: severity, Subject: p.subject(),
-			Summary:  fmt.Sprintf("%d of its %d consumers finished nothing while the others went on", len(evidence), p.now.Consumers),
-			Evidence: withOwner(f, p.now.VHost, p.now.Name, truncateList(evidence)...),
+			Severity: severity, Subject: q.subject(),
+			Summary:  fmt.Sprintf("%d of its %d consumers finished nothing while the others went on", len(evidence), q.now.Consumers),
+			Evidence: withOwner(f, q.now.VHost, q.now.Name, truncateList(evidence)...),
 			Notice:   "some messages are not processed, while all others are",
 			Remedy:   []string{"If this continues, restart these clients. The messages that they hold return to the queue."},
 			Limits:   "a message that takes much longer than others looks the same, for 10 minutes",
@@ -246,48 +254,53 @@ func findOneStuck(f *Facts) (found []Finding) {
 	return found
 }
 
-// minSignificant is the least number of deliveries between two snapshots that proves anything.
-const minSignificant = 5
+// minSignificantCount is the fewest messages from which the checks draw a conclusion.
+const minSignificantCount = 5
 
 // requeued is a lower bound on the messages requeued between the snapshots. Each redelivered message
 // was acknowledged, is still unacknowledged, or was requeued. A restarted consumer gets each of its
 // messages again once.
-func (p queueDelta) requeued() int64 {
-	m := p.delta
-	if m.Redelivered <= 2*m.Acked {
+func (q queueDelta) requeued() int64 {
+	delta := q.delta
+	if delta.Redelivered <= 2*delta.Acked {
 		return 0
 	}
-	return m.Redelivered - m.Acked - max(p.before.Unacked, p.now.Unacked)
+	return delta.Redelivered - delta.Acked - max(q.before.Unacked, q.now.Unacked)
 }
 
+// findRequeueLoops finds queues whose consumers requeued messages again and again between the snapshots.
 func findRequeueLoops(f *Facts) (found []Finding) {
-	for _, p := range f.queueDeltas() {
+	for _, q := range f.queueDeltas() {
 		severity := Error
-		retry := requeues.DelayedRetryOf(p.now.InForce())
-		switch n := p.requeued(); {
-		case n <= 1, retry.Explains(p.redeliveries()):
+		retry := requeues.DelayedRetryOf(q.now.InForce())
+		switch n := q.requeued(); {
+		case n <= 1, retry.Explains(q.redeliveries()):
 			continue
-		case n < minSignificant:
+		case n < minSignificantCount:
 			severity = Info // one that ends again and again looks the same
 		}
 		found = append(found, Finding{
-			Severity: severity, Subject: p.subject(),
+			Severity: severity, Subject: q.subject(),
 			Summary:  "its consumers put messages back that they cannot process, and get them again at once",
-			Evidence: withOwner(f, p.now.VHost, p.now.Name, fmt.Sprintf("in %v: %d deliveries of messages that were delivered before, %d acknowledged", roundSeconds(p.interval()), p.delta.Redelivered, p.delta.Acked)),
+			Evidence: withOwner(f, q.now.VHost, q.now.Name, fmt.Sprintf("in %v: %d deliveries of messages that were delivered before, %d acknowledged", roundSeconds(q.interval()), q.delta.Redelivered, q.delta.Acked)),
 			Notice:   "the service is busy with messages that fail, and the others are late",
-			Remedy:   slices.Concat(p.requeueRemedy(p.now), endRequeues(retry)),
+			Remedy:   slices.Concat(q.requeueRemedy(q.now), endRequeuesRemedy(retry)),
 		})
 	}
 	return found
 }
 
-func (p queueDelta) redeliveries() requeues.Redeliveries {
+// redeliveries returns the numbers from which [requeues.DelayedRetry.Explains] decides whether the redeliveries are
+// bounded retries.
+func (q queueDelta) redeliveries() requeues.Redeliveries {
 	return requeues.Redeliveries{
-		Count: p.requeued(), Period: p.interval(), MostDelayed: max(p.before.Delayed, p.now.Delayed), Undelayed: p.now.Ready + p.now.Unacked,
+		Count: q.requeued(), Period: q.interval(), MostDelayed: max(q.before.Delayed, q.now.Delayed), Undelayed: q.now.Ready + q.now.Unacked,
 	}
 }
 
-func endRequeues(retry requeues.DelayedRetry) []string {
+// endRequeuesRemedy says how to change the service so that a failing message no longer returns without end. retry is
+// the queue's delayed retry, a setting of quorum queues since RabbitMQ 4.3.
+func endRequeuesRemedy(retry requeues.DelayedRetry) []string {
 	if retry.IsSet() {
 		return []string{"Then make the service use basic.reject. This queue's delayed retry and delivery limit do not apply to basic.nack."}
 	}
@@ -300,36 +313,36 @@ func endRequeues(retry requeues.DelayedRetry) []string {
 // findNothingFinished finds consumers that forget to acknowledge, or reject all. Only time
 // tells the first from one that acknowledges many at once.
 func findNothingFinished(f *Facts) (found []Finding) {
-	for _, p := range f.queueDeltas() {
-		m := p.delta
-		if m.Delivered < minSignificant || m.Acked > 0 || p.requeued() > 1 {
+	for _, q := range f.queueDeltas() {
+		delta := q.delta
+		if delta.Delivered < minSignificantCount || delta.Acked > 0 || q.requeued() > 1 {
 			continue
 		}
-		more := p.now.Unacked - p.before.Unacked
-		if more <= 0 && (m.Delivered-m.Redelivered < minSignificant || p.rejected() < minSignificant) {
+		unackedGrowth := q.now.Unacked - q.before.Unacked
+		if unackedGrowth <= 0 && (delta.Delivered-delta.Redelivered < minSignificantCount || q.rejected() < minSignificantCount) {
 			continue // it was restarted, and got its own again; or it has just acknowledged a batch
 		}
 		severity, limits := Error, ""
 		summary, remedy := "its consumers reject every message", "The service's log says why. Rejected messages are in its dead-letter queue, if it has one."
-		if more > 0 {
-			silence, bad := p.stallDuration(p.path(), p.now.Totals.Finished(), p.consumerChannels(p.now)...)
-			severity = bad
+		if unackedGrowth > 0 {
+			stall, stallSeverity := q.stallDuration(q.path(), q.now.Totals.Finished(), q.consumerChannels(q.now)...)
+			severity = stallSeverity
 			limits = "a consumer that acknowledges many messages at once, as Flink does at its checkpoints, looks the same for 10 minutes"
-			summary = "its consumers take messages, and have acknowledged none for " + formatAge(silence)
-			remedy = p.unacknowledgedRemedy()
-			if p.waitsBehindOtherQueues(p.consumerChannels(p.now)) {
-				severity, remedy = sharedChannelAdvice(silence, severity)
+			summary = "its consumers take messages, and have acknowledged none for " + formatAge(stall)
+			remedy = q.unacknowledgedRemedy()
+			if q.waitsBehindOtherQueues(q.consumerChannels(q.now)) {
+				severity, remedy = sharedChannelAdvice(stall, severity)
 			}
-			if p.holdsDelayedTasks() {
+			if q.holdsDelayedTasks() {
 				severity = Info
 				limits = "a worker that hangs looks the same, until messages wait in the queue"
 				remedy = "Nothing, if these are delayed tasks: Celery and dramatiq acknowledge them only when they are due."
 			}
 		}
 		found = append(found, Finding{
-			Severity: severity, Subject: p.subject(), Summary: summary,
-			Evidence: withOwner(f, p.now.VHost, p.now.Name,
-				fmt.Sprintf("in %v: %d delivered, 0 acknowledged", roundSeconds(p.interval()), m.Delivered), count(p.now.Unacked, "unacknowledged message")),
+			Severity: severity, Subject: q.subject(), Summary: summary,
+			Evidence: withOwner(f, q.now.VHost, q.now.Name,
+				fmt.Sprintf("in %v: %d delivered, 0 acknowledged", roundSeconds(q.interval()), delta.Delivered), count(q.now.Unacked, "unacknowledged message")),
 			Notice: "the work may be done, and will be done again after the next restart; or it is not done at all",
 			Remedy: []string{remedy},
 			Limits: limits,
@@ -338,32 +351,36 @@ func findNothingFinished(f *Facts) (found []Finding) {
 	return found
 }
 
-// unacknowledgedRemedy names the restart last, because it cures no missing acknowledgement, and repeats all the work.
-func (p queueDelta) unacknowledgedRemedy() string {
+// unacknowledgedRemedy is the remedy for consumers that acknowledge nothing. It names the restart last, because a
+// restart does not cure a missing acknowledgement, and repeats all the work.
+func (q queueDelta) unacknowledgedRemedy() string {
 	check := "Check that their code acknowledges each message."
-	if p.hasConsumerWithoutPrefetch() {
+	if q.hasConsumerWithoutPrefetch() {
 		check = "They have no prefetch, so they get messages even if they never acknowledge. Check that their code acknowledges each message, and set a prefetch."
 	}
 	return check + " Restart them only after that, or if they hang: all their unacknowledged messages then run again."
 }
 
-func (p queueDelta) hasConsumerWithoutPrefetch() bool {
-	return slices.ContainsFunc(p.traffic.now.Consumers, func(c management.Consumer) bool {
-		if c.VHost != p.now.VHost || c.Queue != p.now.Name || c.Prefetch > 0 {
+// hasConsumerWithoutPrefetch reports whether the queue has a consumer that neither its own prefetch nor its channel's
+// limits.
+func (q queueDelta) hasConsumerWithoutPrefetch() bool {
+	return slices.ContainsFunc(q.traffic.now.Consumers, func(c management.Consumer) bool {
+		if c.VHost != q.now.VHost || c.Queue != q.now.Name || c.Prefetch > 0 {
 			return false
 		}
-		channel, _ := p.channelOf(c.Channel)
+		channel, _ := q.channelInBoth(c.Channel)
 		return channel != nil && channel.Global == 0
 	})
 }
 
-// holdsDelayedTasks reports whether the consumers of a queue take all its messages, and belong to a
-// library that keeps delayed tasks unacknowledged.
-func (p queueDelta) holdsDelayedTasks() bool {
-	takesAll := p.now.Ready == 0 || p.before.Ready == 0
-	return takesAll && queuerole.WithDelayedTasks(p.traffic.now, p.now.VHost)[p.now.Name]
+// holdsDelayedTasks reports whether the unacknowledged messages may be tasks that are not due yet. Celery and dramatiq
+// take such tasks from the queue at once, and acknowledge them only when they are due.
+func (q queueDelta) holdsDelayedTasks() bool {
+	takesAll := q.now.Ready == 0 || q.before.Ready == 0
+	return takesAll && queuerole.WithDelayedTasks(q.traffic.now, q.now.VHost)[q.now.Name]
 }
 
+// findAutoAck finds durable queues that somebody consumes without acknowledgements.
 func findAutoAck(f *Facts) (found []Finding) {
 	reported := map[Head]bool{}
 	for _, c := range f.RabbitMQ.Consumers {
@@ -377,9 +394,9 @@ func findAutoAck(f *Facts) (found []Finding) {
 		}
 		reported[Head{c.VHost, c.Queue}] = true
 		severity := Warning
-		in := v.index.Queue(c.Queue)
-		_, dead := in.DeadLetter()
-		if ttl, ok := in.Number(topology.ArgMessageTTL); ok && !dead && ttl <= maxBacklogTime.Milliseconds() {
+		effective := v.index.Queue(c.Queue)
+		_, dead := effective.DeadLetter()
+		if ttl, ok := effective.Number(topology.ArgMessageTTL); ok && !dead && ttl <= maxBacklogTime.Milliseconds() {
 			severity = Info // such messages are soon of no use
 		}
 		found = append(found, Finding{
@@ -396,58 +413,62 @@ func findAutoAck(f *Facts) (found []Finding) {
 // maxBacklogTime is how long a backlog may take to clear before somebody has to know.
 const maxBacklogTime = 10 * time.Minute
 
+// findBacklogs finds queues that grow although their consumers work, and whose backlog would take long to clear. A
+// burst looks the same, so it warns only once the queue has grown for [maxBacklogTime].
 func findBacklogs(f *Facts) (found []Finding) {
-	for _, p := range f.queueDeltas() {
-		more := p.now.Messages - p.before.Messages // without a prefetch none is ready
-		if p.now.Consumers == 0 || p.delta.Acked == 0 || more < 2*minSignificant {
+	for _, q := range f.queueDeltas() {
+		growth := q.now.Messages - q.before.Messages // not Ready: consumers without a prefetch hold the whole backlog
+		if q.now.Consumers == 0 || q.delta.Acked == 0 || growth < 2*minSignificantCount {
 			continue
 		}
-		clear := time.Duration(float64(p.interval()) * float64(p.now.Messages) / float64(p.delta.Acked))
-		if clear < maxBacklogTime {
+		timeToClear := time.Duration(float64(q.interval()) * float64(q.now.Messages) / float64(q.delta.Acked))
+		if timeToClear < maxBacklogTime {
 			continue
 		}
 		severity := Info
-		if p.growingFor(p.path()) >= maxBacklogTime {
+		if q.growingFor(q.path()) >= maxBacklogTime {
 			severity = Warning
 		}
 		found = append(found, Finding{
-			Severity: severity, Subject: p.subject(),
-			Summary: fmt.Sprintf("it gets messages faster than its consumers finish them: %s, %d more than %v ago", countWaiting(p.now.Messages, "message"), more, roundSeconds(p.interval())),
-			Evidence: withOwner(f, p.now.VHost, p.now.Name,
-				fmt.Sprintf("%s acknowledged %d in that time: at this pace the backlog takes %v", count(p.now.Consumers, "consumer"), p.delta.Acked, clear.Round(time.Minute))),
+			Severity: severity, Subject: q.subject(),
+			Summary: fmt.Sprintf("it gets messages faster than its consumers finish them: %s, %d more than %v ago", countWaiting(q.now.Messages, "message"), growth, roundSeconds(q.interval())),
+			Evidence: withOwner(f, q.now.VHost, q.now.Name,
+				fmt.Sprintf("%s acknowledged %d in that time: at this pace the backlog takes %v", count(q.now.Consumers, "consumer"), q.delta.Acked, timeToClear.Round(time.Minute))),
 			Notice: "work from this queue is late, and falls further behind",
-			Remedy: []string{p.backlogRemedy()},
+			Remedy: []string{q.backlogRemedy()},
 			Limits: "a burst looks the same, for 10 minutes",
 		})
 	}
 	return found
 }
 
-// backlogRemedy considers where the backlog is. A new consumer gets none of the messages that others have prefetched.
-func (p queueDelta) backlogRemedy() string {
-	if p.now.Unacked <= p.now.Ready {
+// backlogRemedy advises more consumers. If most of the backlog is prefetched, it also advises a restart, because a new
+// consumer gets none of the messages that others hold.
+func (q queueDelta) backlogRemedy() string {
+	if q.now.Unacked <= q.now.Ready {
 		return "Start more consumers, or find out why each message takes so long."
 	}
 	return fmt.Sprintf("Its consumers already hold %d of these messages, which new consumers cannot get. "+
-		"Restart them with a small prefetch, and start more. Or find out why each message takes so long.", p.now.Unacked)
+		"Restart them with a small prefetch, and start more. Or find out why each message takes so long.", q.now.Unacked)
 }
 
 // atLimit names the limit that a queue has nearly reached, if any, and says how full it is.
 // A queue of one message keeps the latest on purpose.
-func (p queueDelta) atLimit() (argument, fill string) {
-	q, in := p.now, p.index.Queue(p.now.Name)
-	if limit, bounded := in.Number(topology.ArgMaxLength); bounded && limit > 1 && q.Ready >= limit*9/10 {
-		return topology.ArgMaxLength, fmt.Sprintf("%d of at most %d messages", q.Ready, limit)
+func (q queueDelta) atLimit() (argument, fill string) {
+	now, effective := q.now, q.index.Queue(q.now.Name)
+	if limit, bounded := effective.Number(topology.ArgMaxLength); bounded && limit > 1 && now.Ready >= limit*9/10 {
+		return topology.ArgMaxLength, fmt.Sprintf("%d of at most %d messages", now.Ready, limit)
 	}
-	if limit, bounded := in.Number(topology.ArgMaxLengthBytes); bounded && q.Ready > 1 {
-		if next := q.ReadyBytes / q.Ready; q.ReadyBytes >= limit/10*9 || q.ReadyBytes+next > limit {
-			return topology.ArgMaxLengthBytes, fmt.Sprintf("%s of at most %s", formatBytes(q.ReadyBytes), formatBytes(limit))
+	if limit, bounded := effective.Number(topology.ArgMaxLengthBytes); bounded && now.Ready > 1 {
+		if averageSize := now.ReadyBytes / now.Ready; now.ReadyBytes >= limit/10*9 || now.ReadyBytes+averageSize > limit {
+			return topology.ArgMaxLengthBytes, fmt.Sprintf("%s of at most %s", formatBytes(now.ReadyBytes), formatBytes(limit))
 		}
 	}
 	return "", ""
 }
 
-// raiseLimitRemedy considers where a length limit is set. Of an argument and a policy, the lower number holds.
+// raiseLimitRemedy says how to raise the length limit that argument names. That depends on where the limit is set: a
+// policy can be changed, but a queue's argument cannot. If both set the limit, the lower number applies.
 func raiseLimitRemedy(q *management.Queue, argument string) string {
 	key := strings.TrimPrefix(argument, "x-")
 	own, isArgument := q.Arguments.Number(argument)
@@ -469,31 +490,32 @@ func raiseLimitRemedy(q *management.Queue, argument string) string {
 	return remedy
 }
 
+// findFull finds queues that are at their length limit, or nearly, while messages are being published to them.
 func findFull(f *Facts) (found []Finding) {
-	for _, p := range f.queueDeltas() {
-		in := p.index.Queue(p.now.Name)
-		argument, fill := p.atLimit()
-		if argument == "" || p.delta.Published == 0 {
+	for _, q := range f.queueDeltas() {
+		effective := q.index.Queue(q.now.Name)
+		argument, fill := q.atLimit()
+		if argument == "" || q.delta.Published == 0 {
 			continue
 		}
-		severity, does := Error, "deletes its oldest messages"
-		if _, dead := in.DeadLetter(); dead {
+		severity, consequence := Error, "deletes its oldest messages"
+		if _, dead := effective.DeadLetter(); dead {
 			severity = Warning
-			does = "dead-letters its oldest messages"
+			consequence = "dead-letters its oldest messages"
 		}
-		if in.RefusesWhenFull() {
+		if effective.RefusesWhenFull() {
 			severity = Error
-			does = "refuses new messages"
+			consequence = "refuses new messages"
 		}
-		if p.now.Exclusive || p.now.Delete || !p.now.Durable {
+		if q.now.Exclusive || q.now.Delete || !q.now.Durable {
 			severity = Info // nobody expects such a queue to keep all
 		}
 		found = append(found, Finding{
-			Severity: severity, Subject: p.subject(),
-			Summary:  fmt.Sprintf("this queue is full, and RabbitMQ %s", does),
-			Evidence: withOwner(f, p.now.VHost, p.now.Name, fmt.Sprintf("%s; %d published in %v", fill, p.delta.Published, roundSeconds(p.interval()))),
+			Severity: severity, Subject: q.subject(),
+			Summary:  fmt.Sprintf("this queue is full, and RabbitMQ %s", consequence),
+			Evidence: withOwner(f, q.now.VHost, q.now.Name, fmt.Sprintf("%s; %d published in %v", fill, q.delta.Published, roundSeconds(q.interval()))),
 			Notice:   "these messages are never processed",
-			Remedy:   []string{"Let the consumers catch up: start more, or restart those that are stuck.", raiseLimitRemedy(p.now, argument)},
+			Remedy:   []string{"Let the consumers catch up: start more, or restart those that are stuck.", raiseLimitRemedy(q.now, argument)},
 			Limits:   "some queues keep only the latest messages on purpose",
 		})
 	}

@@ -15,14 +15,14 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// deadLetterChecks follow each queue's dead letters to their destination.
+// deadLetterChecks find the ways in which RabbitMQ silently deletes rejected, expired or unroutable messages.
 var deadLetterChecks = []Check{
 	{
-		ID: "HF001", Title: "rejected messages that are deleted: the dead-letter exchange is missing or has no queue", Needs: SourceRabbitMQ, Runbook: deadLetterPage,
+		ID: "HF001", Title: "rejected messages that are deleted: the dead-letter exchange is missing or has no queue", Needs: SourceRabbitMQ, Runbook: deadLetterRunbook,
 		Find: inEachVHost(findBlackHoles),
 	},
 	{
-		ID: "HF003", Title: "rejected messages that are deleted: no dead-letter queue is bound with their key", Needs: SourceRabbitMQ, Runbook: deadLetterPage,
+		ID: "HF003", Title: "rejected messages that are deleted: no dead-letter queue is bound with their key", Needs: SourceRabbitMQ, Runbook: deadLetterRunbook,
 		Find: inEachVHost(findLostKeys),
 	},
 	{
@@ -35,18 +35,18 @@ var deadLetterChecks = []Check{
 	},
 	{
 		ID: "HF006", Title: "delivery limit of -1 on RabbitMQ 3, which deletes a message at its first requeue", Needs: SourceRabbitMQ, Runbook: "poison-message.md",
-		Find: inEachVHost(findUnlimitedBefore4),
+		Find: inEachVHost(findUnlimitedOnRabbitMQ3),
 	},
 	{
-		ID: "HF007", Title: "at-least-once dead-lettering that is not in force", Needs: SourceRabbitMQ, Runbook: deadLetterPage,
+		ID: "HF007", Title: "at-least-once dead-lettering that is not in force", Needs: SourceRabbitMQ, Runbook: deadLetterRunbook,
 		Find: inEachVHost(findAtMostOnce),
 	},
 	{
-		ID: "HF008", Title: "delayed messages that RabbitMQ deletes, since they only go round in a circle", Needs: SourceRabbitMQ, Runbook: deadLetterPage,
+		ID: "HF008", Title: "delayed messages that RabbitMQ deletes, since they only go round in a circle", Needs: SourceRabbitMQ, Runbook: deadLetterRunbook,
 		Find: inEachVHost(findCycles),
 	},
 	{
-		ID: "HF009", Title: "queue that is deleted with its messages when nobody uses it", Needs: SourceRabbitMQ, Runbook: deadLetterPage,
+		ID: "HF009", Title: "queue that is deleted with its messages when nobody uses it", Needs: SourceRabbitMQ, Runbook: deadLetterRunbook,
 		Find: inEachVHost(findExpiringQueues),
 	},
 	{
@@ -54,13 +54,14 @@ var deadLetterChecks = []Check{
 		Find: inEachVHost(findMissingAlternates),
 	},
 	{
-		ID: "HF011", Title: "rejected messages that are deleted: their queue has no dead-letter exchange", Needs: SourceRabbitMQ, Runbook: deadLetterPage,
+		ID: "HF011", Title: "rejected messages that are deleted: their queue has no dead-letter exchange", Needs: SourceRabbitMQ, Runbook: deadLetterRunbook,
 		Find: findRejected,
 	},
 }
 
-const deadLetterPage = "dead-letter-accumulation.md"
+const deadLetterRunbook = "dead-letter-accumulation.md"
 
+// inEachVHost makes a [Check].Find that runs find on each virtual host.
 func inEachVHost(find func(*Facts, *vhost) []Finding) func(*Facts) []Finding {
 	return func(f *Facts) (found []Finding) {
 		for _, v := range f.vhosts() {
@@ -70,26 +71,27 @@ func inEachVHost(find func(*Facts, *vhost) []Finding) func(*Facts) []Finding {
 	}
 }
 
-// findBlackHoles has one finding for each exchange, however many queues use it.
+// findBlackHoles finds dead-letter exchanges that do not exist, or lead to no queue. It reports each exchange once,
+// however many queues use it.
 func findBlackHoles(_ *Facts, v *vhost) (found []Finding) {
-	queues := map[string][]string{}
-	for _, p := range v.paths {
-		for _, h := range p.Hops {
-			if h.Queue == p.Queue && (!h.Exists || h.Promise == topology.BlackHole && !v.leadsToQueue(h.Exchange)) {
-				queues[h.Exchange] = append(queues[h.Exchange], h.Queue)
+	queuesByExchange := map[string][]string{}
+	for _, path := range v.paths {
+		for _, hop := range path.Hops {
+			if hop.Queue == path.Queue && (!hop.Exists || hop.Promise == topology.BlackHole && !v.leadsToQueue(hop.Exchange)) {
+				queuesByExchange[hop.Exchange] = append(queuesByExchange[hop.Exchange], hop.Queue)
 			}
 		}
 	}
-	for exchange, from := range queues {
+	for exchange, from := range queuesByExchange {
 		why := "that exchange does not exist"
-		remedy := declareCatchAll(exchange)
+		remedy := declareCatchAllRemedy(exchange)
 		if v.index.Exchange(exchange) != nil {
 			why = "no queue is bound to that exchange"
 			remedy = "Bind a queue to the exchange " + textfmt.ShellQuote(exchange) + " so that it gets every dead letter: with the key # on a topic exchange, " +
 				"and with each of their routing keys on a direct one. Then run the doctor again."
 		}
 		found = append(found, Finding{
-			Severity: Error, Subject: v.subject("exchange", exchange), Affects: v.heads(from),
+			Severity: Error, Subject: v.subject("exchange", exchange), Affects: v.queueIDs(from),
 			Summary:  fmt.Sprintf("rejected and expired messages of %s go nowhere: %s", describeQueues(from), why),
 			Evidence: []string{"queues: " + quoteList(from)},
 			Notice:   "rejected and expired messages are gone without a trace",
@@ -100,11 +102,13 @@ func findBlackHoles(_ *Facts, v *vhost) (found []Finding) {
 	return found
 }
 
-// declareCatchAll names the type, because the default, direct, drops the messages whose key is not bound.
-func declareCatchAll(exchange string) string {
+// declareCatchAllRemedy says how to declare a missing exchange. It names the type fanout, because the default type,
+// direct, drops the messages whose key is not bound.
+func declareCatchAllRemedy(exchange string) string {
 	return "Declare the exchange " + textfmt.ShellQuote(exchange) + " with the type fanout, and bind a queue to it. Then run the doctor again."
 }
 
+// describeQueues returns the name of a single queue, or else their number.
 func describeQueues(names []string) string {
 	if len(names) == 1 {
 		return fmt.Sprintf("%q", names[0])
@@ -112,8 +116,8 @@ func describeQueues(names []string) string {
 	return count(int64(len(names)), "queue")
 }
 
-// leadsToQueue reports whether an exchange has any way to a queue: a binding,
-// another exchange, an alternate one.
+// leadsToQueue reports whether a message with any key can get from an exchange to a queue: by a binding, through other
+// exchanges, or through an alternate exchange.
 func (v *vhost) leadsToQueue(exchange string) bool {
 	return v.reachesQueue(exchange, map[string]bool{})
 }
@@ -135,45 +139,47 @@ func (v *vhost) reachesQueue(exchange string, seen map[string]bool) bool {
 	return e.Alternate != "" && v.reachesQueue(e.Alternate, seen)
 }
 
+// findLostKeys finds queues whose dead-letter exchange leads to queues, but not for the routing keys that their dead
+// letters have.
 func findLostKeys(_ *Facts, v *vhost) (found []Finding) {
-	for _, p := range v.paths {
-		for _, h := range p.Hops {
-			if h.Exists && len(h.Lost) > 0 && v.leadsToQueue(h.Exchange) && h.Queue == p.Queue {
-				found = append(found, lostKeyFinding(v, h))
+	for _, path := range v.paths {
+		for _, hop := range path.Hops {
+			if hop.Exists && len(hop.Lost) > 0 && v.leadsToQueue(hop.Exchange) && hop.Queue == path.Queue {
+				found = append(found, lostKeyFinding(v, hop))
 			}
 		}
 	}
 	return found
 }
 
-func lostKeyFinding(v *vhost, h topology.Hop) Finding {
+func lostKeyFinding(v *vhost, hop topology.Hop) Finding {
 	severity, limits := Error, "messages that are published to the queue by its own name have that name as their key"
-	_, named := v.index.Queue(h.Queue).Argument(topology.ArgDeadLetterKey)
-	switch waits := v.roles[h.Queue] == RoleWaiting; {
-	case waits && !named: // a dead-letter routing key replaces all others
+	_, hasFixedKey := v.index.Queue(hop.Queue).Argument(topology.ArgDeadLetterKey)
+	switch isDelayQueue := v.roles[hop.Queue] == RoleWaiting; {
+	case isDelayQueue && !hasFixedKey: // a dead-letter routing key replaces all others
 		severity = Info
 		limits = "a publisher may have given its messages more keys, in a header CC or BCC: then they arrive"
-	case len(h.Lost) < len(h.Keys), waits && v.byName[h.Queue].Messages == 0:
+	case len(hop.Lost) < len(hop.Keys), isDelayQueue && v.byName[hop.Queue].Messages == 0:
 		severity = Warning
 	}
-	remedy := fmt.Sprintf("Bind the dead-letter queue to %s with the key %s, too.", textfmt.ShellQuote(h.Exchange), textfmt.ShellQuote(h.Lost[0]))
+	remedy := fmt.Sprintf("Bind the dead-letter queue to %s with the key %s, too.", textfmt.ShellQuote(hop.Exchange), textfmt.ShellQuote(hop.Lost[0]))
 	switch {
-	case h.Exchange == "" && named: // nobody may bind anything to it
-		remedy = "Declare a durable queue " + textfmt.ShellQuote(h.Lost[0]) + "."
-	case h.Exchange == "":
+	case hop.Exchange == "" && hasFixedKey: // nobody may bind anything to it
+		remedy = "Declare a durable queue " + textfmt.ShellQuote(hop.Lost[0]) + "."
+	case hop.Exchange == "":
 		remedy = "Give this queue a dead-letter routing key that is the name of a queue: dead-letter-routing-key in a policy."
-	case strings.ContainsAny(h.Lost[0], "*#"):
+	case strings.ContainsAny(hop.Lost[0], "*#"):
 		remedy = "Give this queue a dead-letter routing key that is bound: dead-letter-routing-key in a policy."
 	}
 	var bound []string
-	for _, b := range v.index.From(h.Exchange) {
+	for _, b := range v.index.From(hop.Exchange) {
 		bound = append(bound, b.Key)
 	}
 	return Finding{
-		Severity: severity, Subject: v.subject("queue", h.Queue),
-		Summary: fmt.Sprintf("its rejected and expired messages go nowhere: they have the key %q, and no queue is bound with it", h.Lost[0]),
+		Severity: severity, Subject: v.subject("queue", hop.Queue),
+		Summary: fmt.Sprintf("its rejected and expired messages go nowhere: they have the key %q, and no queue is bound with it", hop.Lost[0]),
 		Evidence: []string{
-			fmt.Sprintf("the messages go to exchange %q", h.Exchange),
+			fmt.Sprintf("the messages go to exchange %q", hop.Exchange),
 			fmt.Sprintf("queues are bound to it with: %s", quoteList(bound)),
 		},
 		Notice: "rejected messages of this queue are gone, while the dead-letter queues of others fill as they should",
@@ -182,28 +188,29 @@ func lostKeyFinding(v *vhost, h topology.Hop) Finding {
 	}
 }
 
-// minSafeDeliveryLimit is the lowest delivery limit at which a Holdfast consumer parks a message
-// before the broker drops it: the default crash limit of 5, plus one.
+// minSafeDeliveryLimit is the lowest delivery limit that does no harm under a Holdfast consumer. By default, such a
+// consumer parks a message (moves it to a queue of failed messages) after 5 crashes, and needs one more delivery for
+// that.
 const minSafeDeliveryLimit = 6
 
-// findLimitsWithoutTarget has one finding for a virtual host: on RabbitMQ 4 it is
-// the default of every quorum queue.
+// findLimitsWithoutTarget finds work queues that have a delivery limit and no dead-letter exchange. It reports them
+// together, because on RabbitMQ 4 every quorum queue has such a limit by default.
 func findLimitsWithoutTarget(f *Facts, v *vhost) []Finding {
 	var names []string
 	limit := int64(0)
-	for _, p := range v.paths {
-		_, dead := v.index.Queue(p.Queue).DeadLetter()
-		if dead || p.Limit == 0 || !v.roles[p.Queue].hasWork() || v.isHoldfastSource(p.Queue) && p.Limit >= minSafeDeliveryLimit || f.onlyAutoAck(v, p.Queue) {
+	for _, path := range v.paths {
+		_, dead := v.index.Queue(path.Queue).DeadLetter()
+		if dead || path.Limit == 0 || !v.roles[path.Queue].mayBeWorkQueue() || v.isHoldfastSource(path.Queue) && path.Limit >= minSafeDeliveryLimit || f.onlyAutoAck(v, path.Queue) {
 			continue
 		}
-		names = append(names, p.Queue)
-		limit = max(limit, p.Limit)
+		names = append(names, path.Queue)
+		limit = max(limit, path.Limit)
 	}
 	if len(names) == 0 {
 		return nil
 	}
 	return []Finding{{
-		Severity: Warning, Subject: fmt.Sprintf("virtual host %q", v.name), Affects: v.heads(names),
+		Severity: Warning, Subject: fmt.Sprintf("virtual host %q", v.name), Affects: v.queueIDs(names),
 		Summary:  fmt.Sprintf("RabbitMQ deletes a message after %d failed deliveries", limit),
 		Evidence: []string{fmt.Sprintf("%s without a dead-letter exchange: %s", count(int64(len(names)), "queue"), quoteList(names))},
 		Notice:   "a message that crashes its consumer again and again is deleted without a trace",
@@ -212,8 +219,8 @@ func findLimitsWithoutTarget(f *Facts, v *vhost) []Finding {
 	}}
 }
 
-// onlyAutoAck reports whether all consumers of a queue take messages without
-// acknowledging them: then none comes back.
+// onlyAutoAck reports whether a queue is consumed or polled, and only without acknowledgements. Then no message is
+// delivered twice, so a delivery limit has no effect.
 func (f *Facts) onlyAutoAck(v *vhost, queue string) bool {
 	totals := v.byName[queue].Totals
 	automatic := v.roles[queue] == RoleFetched && totals.Grabbed == totals.Fetched
@@ -231,13 +238,13 @@ func (f *Facts) onlyAutoAck(v *vhost, queue string) bool {
 // policyCopyCaveat names a side effect of the suggested policy.
 const policyCopyCaveat = "where a queue had a policy, the new one copies what that sets, and later changes of the old one do not reach the queue"
 
-// overridePriority lets a new policy override others. Most have priority 0, and not every user may
-// list them.
+// overridePriority is the priority of a suggested policy that must override an existing one. It is a fixed high number,
+// because most policies have priority 0, and not every user may list them.
 const overridePriority = 1000
 
-// deadLetterRemedy says how to give queues a dead-letter exchange. One that deletes much on purpose would
-// send all of that there.
-func (f *Facts) deadLetterRemedy(v *vhost, name string, queues []string) (remedy []string) {
+// deadLetterRemedy says how to give queues a dead-letter exchange. It suggests one shared dead-letter queue, except for
+// queues with a TTL or a length limit, which would flood it with the messages that they drop on purpose.
+func (f *Facts) deadLetterRemedy(v *vhost, policyName string, queues []string) (remedy []string) {
 	var keeping, dropping []string
 	for _, q := range queues {
 		if v.dropsMessages(q) {
@@ -247,7 +254,7 @@ func (f *Facts) deadLetterRemedy(v *vhost, name string, queues []string) (remedy
 		}
 	}
 	if len(keeping) > 0 {
-		remedy = append([]string{"Create a durable queue dead-letters. Then send such messages there:"}, f.deadLetterPolicies(v, name, keeping)...)
+		remedy = append([]string{"Create a durable queue dead-letters. Then send such messages there:"}, f.deadLetterPolicies(v, policyName, keeping)...)
 	}
 	if len(dropping) > 0 {
 		remedy = append(remedy, "Give each queue that lets messages expire, or drops them when it is full, a dead-letter queue of its own with a length limit: "+
@@ -256,17 +263,17 @@ func (f *Facts) deadLetterRemedy(v *vhost, name string, queues []string) (remedy
 	return remedy
 }
 
-// dropsMessages reports whether a queue deletes messages by itself.
+// dropsMessages reports whether a queue gives up messages by itself, because they expire or because it is full.
 func (v *vhost) dropsMessages(queue string) bool {
-	in := v.index.Queue(queue)
-	_, ttl := in.Number(topology.ArgMessageTTL)
-	return ttl || v.hasLengthLimit(queue) && in.Text(topology.ArgOverflow) != "reject-publish"
+	effective := v.index.Queue(queue)
+	_, ttl := effective.Number(topology.ArgMessageTTL)
+	return ttl || v.hasLengthLimit(queue) && effective.Text(topology.ArgOverflow) != "reject-publish"
 }
 
-// deadLetterPolicies are the lines that give queues a dead-letter exchange. A queue obeys one policy alone, so
-// that the new one also sets what the old one did. It takes a free name: a policy that is set again leaves the
-// queues that it had before.
-func (f *Facts) deadLetterPolicies(v *vhost, name string, queues []string) (lines []string) {
+// deadLetterPolicies returns the steps that set policies which give queues a dead-letter exchange. Queues that need the
+// same definition share one policy. The policies get unused names that start with policyName, because setting an
+// existing name would replace that policy, and so take it away from its queues.
+func (f *Facts) deadLetterPolicies(v *vhost, policyName string, queues []string) (lines []string) {
 	taken := map[string]bool{}
 	for _, q := range v.queues {
 		taken[q.Policy] = true
@@ -288,9 +295,9 @@ func (f *Facts) deadLetterPolicies(v *vhost, name string, queues []string) (line
 	}
 	for _, p := range advised {
 		p.Pattern = "^(" + p.Pattern + ")$"
-		p.Name = name
+		p.Name = policyName
 		for n := 2; taken[p.Name]; n++ {
-			p.Name = fmt.Sprintf("%s-%d", name, n)
+			p.Name = fmt.Sprintf("%s-%d", policyName, n)
 		}
 		taken[p.Name] = true
 		lines = append(lines, policies.Command(p), "Or add it on the management page, without the quotes: "+policies.Fields(p))
@@ -298,12 +305,14 @@ func (f *Facts) deadLetterPolicies(v *vhost, name string, queues []string) (line
 	return lines
 }
 
-// deadLetterPolicy has no name yet, and its pattern is not anchored.
+// deadLetterPolicy returns a policy that sends the dead letters of queue to the queue "dead-letters". A queue obeys
+// only one policy, so the new one also sets what its present one does. The caller must name the policy, and anchor its
+// pattern.
 func (f *Facts) deadLetterPolicy(v *vhost, queue string) management.Policy {
 	p := management.Policy{VHost: v.name, Pattern: policies.Literal(queue), ApplyTo: "queues", Definition: management.Arguments{}}
 	q := *v.byName[queue]
-	if q.Policy == "" { // the statistics may be older than a policy
-		_ = q.ApplyPolicies(f.RabbitMQ.Policies) // they stand if a pattern cannot be evaluated
+	if q.Policy == "" { // a new policy takes some seconds to show in the queue's statistics
+		_ = q.ApplyPolicies(f.RabbitMQ.Policies) // a pattern that Go cannot evaluate counts as no match
 	}
 	if q.Policy != "" {
 		p.Priority = overridePriority
@@ -314,6 +323,8 @@ func (f *Facts) deadLetterPolicy(v *vhost, queue string) management.Policy {
 	return p
 }
 
+// findUnlimitedByPolicy finds quorum queues whose policy asks for no delivery limit (-1), while RabbitMQ reports a
+// limit.
 func findUnlimitedByPolicy(_ *Facts, v *vhost) (found []Finding) {
 	for _, q := range v.queues {
 		if asked, ok := q.Effective.Number("delivery-limit"); !ok || asked >= 0 || q.Type != "quorum" || q.DeliveryLimit <= 0 {
@@ -330,9 +341,11 @@ func findUnlimitedByPolicy(_ *Facts, v *vhost) (found []Finding) {
 	return found
 }
 
-func findUnlimitedBefore4(f *Facts, v *vhost) (found []Finding) {
+// findUnlimitedOnRabbitMQ3 finds queues with x-delivery-limit -1. RabbitMQ 4 reads that as no limit, but RabbitMQ 3
+// deletes a message at its first requeue.
+func findUnlimitedOnRabbitMQ3(f *Facts, v *vhost) (found []Finding) {
 	if topology.RulesOf(f.RabbitMQ.Overview.Version).DefaultLimit > 0 {
-		return nil
+		return nil // RabbitMQ 4 or later
 	}
 	for _, q := range v.queues {
 		if n, ok := q.Arguments.Number(topology.ArgDeliveryLimit); !ok || n >= 0 {
@@ -349,14 +362,16 @@ func findUnlimitedBefore4(f *Facts, v *vhost) (found []Finding) {
 	return found
 }
 
+// findAtMostOnce finds queues that ask for at-least-once dead-lettering and do not get it. RabbitMQ silently falls back
+// to at-most-once unless the queue's overflow is reject-publish.
 func findAtMostOnce(_ *Facts, v *vhost) (found []Finding) {
-	for _, p := range v.paths {
-		q := v.index.Queue(p.Queue)
-		if confirmed, asked := q.AtLeastOnce(); confirmed || !asked || len(p.Hops) == 0 || p.Hops[0].Promise == topology.BlackHole {
+	for _, path := range v.paths {
+		q := v.index.Queue(path.Queue)
+		if confirmed, asked := q.AtLeastOnce(); confirmed || !asked || len(path.Hops) == 0 || path.Hops[0].Promise == topology.BlackHole {
 			continue
 		}
 		found = append(found, Finding{
-			Severity: Warning, Subject: v.subject("queue", p.Queue),
+			Severity: Warning, Subject: v.subject("queue", path.Queue),
 			Summary:  "RabbitMQ can lose dead letters of this queue, although it asks for at-least-once",
 			Evidence: []string{fmt.Sprintf("%s is %s, and has to be reject-publish", topology.ArgOverflow, cmp.Or(q.Text(topology.ArgOverflow), "drop-head by default"))},
 			Notice:   "dead letters are lost while the queue that should get them is down",
@@ -366,15 +381,17 @@ func findAtMostOnce(_ *Facts, v *vhost) (found []Finding) {
 	return found
 }
 
+// findCycles finds rings of queues whose messages expire from one to the next. RabbitMQ deletes a message that goes all
+// the way round by expiry alone, without a rejection. Each ring is reported once.
 func findCycles(_ *Facts, v *vhost) (found []Finding) {
 	reported := map[string]bool{}
-	for _, p := range v.paths {
-		if !p.Dropped {
+	for _, path := range v.paths {
+		if !path.Dropped {
 			continue
 		}
 		var members []string
-		for _, h := range p.Hops {
-			members = append(members, h.Queue)
+		for _, hop := range path.Hops {
+			members = append(members, hop.Queue)
 		}
 		slices.Sort(members)
 		ring := quoteList(slices.Compact(members))
@@ -383,13 +400,15 @@ func findCycles(_ *Facts, v *vhost) (found []Finding) {
 		}
 		reported[ring] = true
 		cycle := Finding{
-			Severity: Error, Subject: v.subject("queue", p.Queue),
+			Severity: Error, Subject: v.subject("queue", path.Queue),
 			Summary:  "RabbitMQ deletes delayed messages of this queue: they would come back to it without a consumer in between",
 			Evidence: []string{"messages expire from one of these to the next: " + ring},
 			Notice:   "messages that are delayed here never come back",
 			Remedy:   []string{"Let the last of these queues dead-letter to a queue that has a consumer and no TTL."},
 		}
-		if v.statsOff || slices.ContainsFunc(members, v.isOrWasConsumed) { // a rejection makes the cycle a retry loop
+		if v.statsOff || slices.ContainsFunc(members, v.isOrWasConsumed) {
+			// A consumer's rejection makes the ring an ordinary retry loop, so only unconsumed messages are lost.
+			// Without statistics, we cannot rule out that there is a consumer.
 			cycle.Severity = Warning
 			cycle.Summary = "RabbitMQ deletes a message of this queue if it expires all the way round before a consumer gets it"
 			cycle.Notice = "messages are lost while their service is down or behind"
@@ -399,11 +418,13 @@ func findCycles(_ *Facts, v *vhost) (found []Finding) {
 	return found
 }
 
+// findExpiringQueues finds durable queues with x-expires. That is usual for the queue of a single client, so all such
+// queues share one remark.
 func findExpiringQueues(_ *Facts, v *vhost) (found []Finding) {
 	var replies []string
 	for _, q := range v.queues {
-		in := v.index.Queue(q.Name)
-		ms, ok := in.Number(topology.ArgExpires)
+		effective := v.index.Queue(q.Name)
+		expiresMS, ok := effective.Number(topology.ArgExpires)
 		if !ok || !q.Durable || q.Exclusive || v.isHoldfastQueue(q.Name) { // HF028 covers Holdfast's own queues
 			continue
 		}
@@ -411,13 +432,13 @@ func findExpiringQueues(_ *Facts, v *vhost) (found []Finding) {
 			replies = append(replies, q.Name)
 			continue
 		}
-		if ttl, delays := in.Number(topology.ArgMessageTTL); delays && ttl < ms && v.roles[q.Name] == RoleWaiting {
-			continue // its messages are gone on by then
+		if ttl, delays := effective.Number(topology.ArgMessageTTL); delays && ttl < expiresMS && v.roles[q.Name] == RoleWaiting {
+			continue // the messages of this delay queue move on before it expires
 		}
 		found = append(found, Finding{
 			Severity: Warning, Subject: v.subject("queue", q.Name),
-			Summary:  fmt.Sprintf("RabbitMQ deletes this queue with its messages when nobody has used it for %v", time.Duration(ms)*time.Millisecond),
-			Evidence: []string{fmt.Sprintf("x-expires: %d ms; %s", ms, count(q.Messages, "message"))},
+			Summary:  fmt.Sprintf("RabbitMQ deletes this queue with its messages when nobody has used it for %v", time.Duration(expiresMS)*time.Millisecond),
+			Evidence: []string{fmt.Sprintf("x-expires: %d ms; %s", expiresMS, count(q.Messages, "message"))},
 			Notice:   "when its service is down for that long, everything that waited for it is gone",
 			Remedy:   []string{"Recreate the queue without x-expires, or take expires out of the policy that sets it."},
 		})
@@ -448,31 +469,31 @@ func findMissingAlternates(_ *Facts, v *vhost) (found []Finding) {
 			Summary:  fmt.Sprintf("RabbitMQ deletes unroutable messages: the alternate exchange %q does not exist", e.Alternate),
 			Evidence: []string{"alternate-exchange: " + fmt.Sprintf("%q", e.Alternate)},
 			Notice:   "messages with a key that nobody has bound are gone, although the alternate exchange was meant to catch them",
-			Remedy:   []string{declareCatchAll(e.Alternate)},
+			Remedy:   []string{declareCatchAllRemedy(e.Alternate)},
 		})
 	}
 	return found
 }
 
-// findRejected infers rejections from other counters, because RabbitMQ does not count them.
+// findRejected finds queues without a dead-letter exchange whose consumers reject messages.
 func findRejected(f *Facts) (found []Finding) {
-	for _, p := range f.queueDeltas() {
-		n := p.rejected()
-		if _, dead := p.index.Queue(p.now.Name).DeadLetter(); dead || n < minSignificant {
+	for _, q := range f.queueDeltas() {
+		n := q.rejected()
+		if _, dead := q.index.Queue(q.now.Name).DeadLetter(); dead || n < minSignificantCount {
 			continue
 		}
 		severity := Warning
-		if p.now.Exclusive || p.now.Delete || !p.now.Durable {
+		if q.now.Exclusive || q.now.Delete || !q.now.Durable {
 			severity = Info // nobody expects such a queue to keep all
 		}
 		found = append(found, Finding{
-			Severity: severity, Subject: p.subject(),
+			Severity: severity, Subject: q.subject(),
 			Summary: fmt.Sprintf("its consumers have rejected at least %s, and RabbitMQ has deleted them", count(n, "message")),
-			Evidence: withOwner(f, p.now.VHost, p.now.Name, "the queue has no dead-letter exchange",
-				fmt.Sprintf("%d delivered, %d of them again; %d acknowledged", p.now.Totals.Delivered, p.now.Totals.Redelivered, p.now.Totals.Acked)),
+			Evidence: withOwner(f, q.now.VHost, q.now.Name, "the queue has no dead-letter exchange",
+				fmt.Sprintf("%d delivered, %d of them again; %d acknowledged", q.now.Totals.Delivered, q.now.Totals.Redelivered, q.now.Totals.Acked)),
 			Notice: "these messages were never processed, and have left no trace",
 			Remedy: append([]string{"The service's log may say why it rejects them."},
-				f.deadLetterRemedy(p.vhost, "dead-letters-of-"+p.now.Name, []string{p.now.Name})...),
+				f.deadLetterRemedy(q.vhost, "dead-letters-of-"+q.now.Name, []string{q.now.Name})...),
 			Limits: "a service that drops messages on purpose may do it in this way; " + policyCopyCaveat,
 		})
 	}

@@ -14,10 +14,11 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// deployChecks predict failures of the next start, deploy or login.
+// deployChecks predict failures of the next start, deploy or login. They know a service from its configuration
+// ([ServiceFacts]), or from its manifest: a file that lists what it declares, publishes and consumes.
 var deployChecks = []Check{
 	{
-		ID: "HF050", Title: "permission that the consumer needs and does not have", Needs: SourceService, Runbook: driftPage,
+		ID: "HF050", Title: "permission that the consumer needs and does not have", Needs: SourceService, Runbook: credentialsRunbook,
 		Find: func(f *Facts) []Finding {
 			s := f.Service
 			if f.RabbitMQ == nil || len(f.RabbitMQ.Permissions) == 0 || s.User == "" {
@@ -34,13 +35,13 @@ var deployChecks = []Check{
 				Summary:  fmt.Sprintf("%s missing: RabbitMQ will refuse the consumer with 403", count(missing, "grant")),
 				Evidence: append(truncateList(evidence), fmt.Sprintf("it has configure %q, write %q, read %q", g[configure], g[write], g[read])),
 				Notice:   "the service does not start, or cannot delay, hold or park its first failing message",
-				Remedy:   []string{"If the consumer has a namespace of its own, give the doctor that --namespace. Otherwise grant what is listed, with wider patterns than these:", setPermissions(s.User, s.VHost, g), "docs/brokers/permissions.md has the whole list."},
+				Remedy:   []string{"If the consumer has a namespace of its own, give the doctor that --namespace. Otherwise grant what is listed, with wider patterns than these:", setPermissionsCommand(s.User, s.VHost, g), "docs/brokers/permissions.md has the whole list."},
 				Limits:   "the doctor relies on --queue, --namespace and --backoff",
 			}}
 		},
 	},
 	{
-		ID: "HF051", Title: "queue that dead-letters through an exchange its user may not use", Needs: SourceService, Runbook: driftPage,
+		ID: "HF051", Title: "queue that dead-letters through an exchange its user may not use", Needs: SourceService, Runbook: credentialsRunbook,
 		Find: func(f *Facts) (found []Finding) {
 			s := f.Service
 			if f.RabbitMQ == nil || len(f.RabbitMQ.Permissions) == 0 || s.User == "" {
@@ -68,7 +69,7 @@ var deployChecks = []Check{
 		},
 	},
 	{
-		ID: "HF052", Title: "service whose user may not do what its manifest says", Needs: SourceManifests, Runbook: driftPage,
+		ID: "HF052", Title: "service whose user may not do what its manifest says", Needs: SourceManifests, Runbook: credentialsRunbook,
 		Find: func(f *Facts) (found []Finding) {
 			if f.RabbitMQ == nil || len(f.RabbitMQ.Permissions) == 0 {
 				return nil
@@ -84,7 +85,7 @@ var deployChecks = []Check{
 		},
 	},
 	{
-		ID: "HF055", Title: "declaration that RabbitMQ will refuse with 406 at the next deploy", Needs: SourceRabbitMQ, Runbook: bindingPage,
+		ID: "HF055", Title: "declaration that RabbitMQ will refuse with 406 at the next deploy", Needs: SourceRabbitMQ, Runbook: bindingRunbook,
 		Find: func(f *Facts) (found []Finding) {
 			for _, v := range f.vhosts() {
 				reported := f.conflicts() // which of the two is declared is decided when the conflict is fixed
@@ -103,7 +104,7 @@ var deployChecks = []Check{
 	unusableResourceCheck,
 	loginRefusedCheck,
 	{
-		ID: "HF061", Title: "two different passwords for one user", Needs: SourceService, Runbook: driftPage,
+		ID: "HF061", Title: "two different passwords for one user", Needs: SourceService, Runbook: credentialsRunbook,
 		Find: func(f *Facts) []Finding {
 			s := f.Service
 			if !s.Stored || !s.StoredDiffers {
@@ -128,33 +129,34 @@ var deployChecks = []Check{
 		},
 	},
 	{
-		ID: "HF070", Title: "binding that nothing publishes to", Needs: SourceManifests, Runbook: bindingPage,
+		ID: "HF070", Title: "binding that nothing publishes to", Needs: SourceManifests, Runbook: bindingRunbook,
 		Find: func(f *Facts) []Finding { return f.manifestFindings(topology.Unpublished) },
 	},
 	{
-		ID: "HF071", Title: "published key that nothing binds", Needs: SourceManifests, Runbook: bindingPage,
+		ID: "HF071", Title: "published key that nothing binds", Needs: SourceManifests, Runbook: bindingRunbook,
 		Find: func(f *Facts) []Finding { return f.manifestFindings(topology.Unbound) },
 	},
 	{
-		ID: "HF072", Title: "one thing that two services declare with different arguments", Needs: SourceManifests, Runbook: bindingPage,
+		ID: "HF072", Title: "one thing that two services declare with different arguments", Needs: SourceManifests, Runbook: bindingRunbook,
 		Find: func(f *Facts) []Finding { return f.manifestFindings(topology.Conflict) },
 	},
 }
 
 const (
-	driftPage   = "credential-drift.md"
-	bindingPage = "binding-nothing-publishes.md"
+	credentialsRunbook = "credential-drift.md"
+	bindingRunbook     = "binding-nothing-publishes.md"
 )
 
+// missingGrantFindings returns a finding if the user of manifest m lacks a permission that the manifest needs in v.
 func (f *Facts) missingGrantFindings(m topology.Manifest, v *vhost) []Finding {
-	g, ok := f.grantsOf(m.User, v.name)
+	g, hasGrants := f.grantsOf(m.User, v.name)
 	evidence := append(g.missing(m.Needs()), f.topicRefusals(m, v)...)
 	if len(evidence) == 0 {
 		return nil
 	}
 	missing := count(int64(len(evidence)), "grant")
 	has := fmt.Sprintf("it has configure %q, write %q, read %q", g[configure], g[write], g[read])
-	if !ok {
+	if !hasGrants {
 		has = fmt.Sprintf("there is no such user in virtual host %q, or it has no permission there", v.name)
 	}
 	return []Finding{{
@@ -165,14 +167,14 @@ func (f *Facts) missingGrantFindings(m topology.Manifest, v *vhost) []Finding {
 		Remedy: []string{
 			"Often the name is wrong, and not the permission. See what is there, and correct the manifest:",
 			"holdfast topology export --service " + textfmt.ShellWord(m.Service) + " --vhost " + textfmt.ShellWord(v.name),
-			"Or grant what is listed, with wider patterns than these:", setPermissions(m.User, v.name, g),
+			"Or grant what is listed, with wider patterns than these:", setPermissionsCommand(m.User, v.name, g),
 		},
 		Limits: "a passive declaration needs less; keys with wildcards are not compared with topic permissions",
 	}}
 }
 
-// topicRefusals are the keys that a topic permission of the user refuses: one
-// that exists for an exchange has to allow the key, too.
+// topicRefusals describes the routing keys of a manifest that its user's topic permissions refuse. If a user has a
+// topic permission for an exchange, it must allow each key that the user publishes or binds there.
 func (f *Facts) topicRefusals(m topology.Manifest, v *vhost) (lines []string) {
 	for _, t := range f.RabbitMQ.TopicPermissions {
 		if t.User != m.User || t.VHost != v.name {
@@ -192,6 +194,8 @@ func (f *Facts) topicRefusals(m topology.Manifest, v *vhost) (lines []string) {
 	return lines
 }
 
+// keyAllowed reports whether the pattern of a topic permission allows a key. If Go cannot compile the pattern, the key
+// counts as allowed.
 func keyAllowed(pattern, key string) bool {
 	re, err := regexp.Compile(pattern)
 	return err != nil || pattern != "" && re.MatchString(key)
@@ -199,10 +203,11 @@ func keyAllowed(pattern, key string) bool {
 
 // declaration is a topology that a service or a consumer will declare.
 type declaration struct {
-	by       string
+	by       string // who declares it, in the words of a finding
 	topology topology.Topology
 }
 
+// declarations returns what the manifests and the configured consumer will declare in v.
 func (f *Facts) declarations(v *vhost) (all []declaration) {
 	for _, m := range f.Manifests {
 		if f.declaredIn(m, v) {
@@ -220,21 +225,22 @@ func (f *Facts) declaredIn(m topology.Manifest, v *vhost) bool {
 	return cmp.Or(m.VHost, "/") == v.name || len(f.vhosts()) == 1
 }
 
-// declares returns the topology that a Holdfast consumer declares at startup. Settings that the doctor
-// does not know, or that the driver accepts either way, are copied from the broker.
+// declares returns the topology that the service's Holdfast consumer declares at startup. Two settings are copied from
+// the existing queues, so that they cause no false difference: the type of the delay queues, which the doctor does not
+// know, and a delivery limit of -1, which the driver adds where the broker needs it.
 func (s *ServiceFacts) declares(v *vhost) (all topology.Topology) {
 	for _, queue := range s.Queues {
 		source := s.source(queue)
 		for _, d := range s.Rungs {
-			there := v.byName[s.namespace().Rung(queue, d)]
-			source.QuorumRungs = source.QuorumRungs || there != nil && there.Type == "quorum"
+			existing := v.byName[s.namespace().Rung(queue, d)]
+			source.QuorumRungs = source.QuorumRungs || existing != nil && existing.Type == "quorum"
 		}
 		t := s.namespace().DeclaresFor(source)
 		all.Exchanges = append(all.Exchanges, t.Exchanges...)
 		all.Queues = append(all.Queues, t.Queues...)
 	}
 	for i, q := range all.Queues {
-		if there := v.byName[q.Name]; there != nil && formatArgument(there.Arguments[topology.ArgDeliveryLimit]) == "-1" {
+		if existing := v.byName[q.Name]; existing != nil && formatArgument(existing.Arguments[topology.ArgDeliveryLimit]) == "-1" {
 			all.Queues[i].Arguments = map[string]any{topology.ArgDeliveryLimit: -1}
 		}
 	}
@@ -288,7 +294,8 @@ func appendIfDifferent[T comparable](lines []string, name string, want, have T) 
 	return append(lines, fmt.Sprintf("%s: %v will be declared, %v is there", name, want, have))
 }
 
-// argumentDifferences skips the queue type, which is compared separately.
+// argumentDifferences appends a line for each argument that differs. It skips the queue type, which is compared
+// separately.
 func argumentDifferences(lines []string, want, have map[string]any) []string {
 	names := slices.Sorted(maps.Keys(want))
 	for _, name := range slices.Sorted(maps.Keys(have)) {
@@ -305,6 +312,8 @@ func argumentDifferences(lines []string, want, have map[string]any) []string {
 	return lines
 }
 
+// formatArgument writes an argument's value. Numbers from JSON are float64, so it writes a whole one as an integer, to
+// make it comparable with a declared one.
 func formatArgument(v any) string {
 	if v == nil {
 		return "nothing"
@@ -316,11 +325,11 @@ func formatArgument(v any) string {
 }
 
 var loginRefusedCheck = Check{
-	ID: "HF060", Title: "login that the broker refuses", Needs: SourceService, Runbook: driftPage,
+	ID: "HF060", Title: "login that the broker refuses", Needs: SourceService, Runbook: credentialsRunbook,
 	Find: func(f *Facts) []Finding {
 		s := f.Service
 		if !errors.Is(s.Login, broker.ErrCredentials) && !errors.Is(s.Login, broker.ErrPermission) {
-			return nil // that it does not answer is another matter
+			return nil // the login succeeded, or the broker did not answer
 		}
 		evidence := []string{"the broker answers with 403, so this is not an outage"}
 		summary := "the broker refuses its login: the service can neither consume nor publish"
@@ -354,7 +363,7 @@ func (f *Facts) connectionCount(user string) (n int64) {
 	return n
 }
 
-// manifestFindings returns the faults of one kind from comparing the manifests.
+// manifestFindings compares the manifests with each other, and returns the faults of one kind.
 func (f *Facts) manifestFindings(kind topology.FaultKind) (found []Finding) {
 	for _, fault := range topology.Check(f.Manifests) {
 		if fault.Kind == kind {

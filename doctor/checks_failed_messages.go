@@ -14,20 +14,22 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// failedMessageChecks cover messages that wait for a person, or for a delay to end.
+// failedMessageChecks inspect the RabbitMQ queues in which failed messages wait, either for a person or for a retry.
+// Those are dead-letter queues and delay queues, and Holdfast's own: a parked queue keeps messages for a person, and a
+// hold queue keeps them through an outage.
 var failedMessageChecks = []Check{
-	{ID: "HF025", Title: "failed messages that pile up on a disk that is filling", Needs: SourceRabbitMQ, Runbook: deadLetterPage, Find: findFillingDisks},
-	{ID: "HF026", Title: "dead letters that RabbitMQ cannot deliver", Needs: SourceRabbitMQ, Flow: true, Runbook: deadLetterPage, Find: findUndeliverable},
-	{ID: "HF027", Title: "failed messages that wait for a person", Needs: SourceRabbitMQ, Runbook: deadLetterPage, Find: findWaitingFailures},
-	{ID: "HF028", Title: "policy or argument that can delete messages which Holdfast keeps", Needs: SourceRabbitMQ, Runbook: deadLetterPage, Find: findDeletingRules},
-	{ID: "HF030", Title: "federation policy that matches Holdfast's own exchanges or queues", Needs: SourceRabbitMQ, Runbook: deadLetterPage, Find: findFederated},
-	{ID: "HF032", Title: "delay queue in which a short delay can wait for a long one", Needs: SourceRabbitMQ, Runbook: deadLetterPage, Find: findMixedDelays},
+	{ID: "HF025", Title: "failed messages that pile up on a disk that is filling", Needs: SourceRabbitMQ, Runbook: deadLetterRunbook, Find: findFillingDisks},
+	{ID: "HF026", Title: "dead letters that RabbitMQ cannot deliver", Needs: SourceRabbitMQ, Flow: true, Runbook: deadLetterRunbook, Find: findUndeliverable},
+	{ID: "HF027", Title: "failed messages that wait for a person", Needs: SourceRabbitMQ, Runbook: deadLetterRunbook, Find: findWaitingFailures},
+	{ID: "HF028", Title: "policy or argument that can delete messages which Holdfast keeps", Needs: SourceRabbitMQ, Runbook: deadLetterRunbook, Find: findDeletingRules},
+	{ID: "HF030", Title: "federation policy that matches Holdfast's own exchanges or queues", Needs: SourceRabbitMQ, Runbook: deadLetterRunbook, Find: findFederated},
+	{ID: "HF032", Title: "delay queue in which a short delay can wait for a long one", Needs: SourceRabbitMQ, Runbook: deadLetterRunbook, Find: findMixedDelays},
 }
 
 // burstThreshold is how many new failed messages between two snapshots count as a burst.
 const burstThreshold = 10
 
-// findWaitingFailures reports the failed messages in every queue that stores some, because nothing else does.
+// findWaitingFailures reports each queue in which failed messages wait for a person. A burst of new ones is an error.
 func findWaitingFailures(f *Facts) (found []Finding) {
 	for _, v := range f.vhosts() {
 		for i := range v.queues {
@@ -42,7 +44,7 @@ func findWaitingFailures(f *Facts) (found []Finding) {
 			}
 			if since, known := f.waitingSince(q); known {
 				how := ", the oldest for "
-				if since.Equal(q.IdleSince) { // somebody used the queue then, if only to look
+				if since.Equal(q.IdleSince) { // the last use may have been a browse, so the message can be much older
 					how += "at least "
 				}
 				summary += how + formatAge(f.Now.Sub(since))
@@ -51,15 +53,15 @@ func findWaitingFailures(f *Facts) (found []Finding) {
 				severity = Error // something fails right now
 				summary += fmt.Sprintf("; %d of them came within %v", q.Messages-before.Messages, roundSeconds(f.traffic().interval()))
 			}
-			from := v.origins(q.Name)
+			sources := v.sourcesOfDeadLetters(q.Name)
 			evidence := withOwner(f, q.VHost, q.Name, f.traffic().growthText(v, q))
-			if len(from) > 0 {
-				evidence = append(evidence, "they can come from "+quoteList(from))
+			if len(sources) > 0 {
+				evidence = append(evidence, "they can come from "+quoteList(sources))
 			}
-			if v.drained(q.Name) {
+			if v.hasDrainMark(q.Name) {
 				evidence = append(evidence, "the failure store has not taken them yet: holdfast serve is behind, or does not run")
 			}
-			if role == RoleDead && v.onlyNamedForFailures(q.Name) {
+			if role == RoleDead && v.hasOnlyAmbiguousName(q.Name) {
 				evidence = append(evidence, "only its name says that they have failed: if they are events for a service, that service is down")
 			}
 			if len(evidence) == 0 {
@@ -68,7 +70,7 @@ func findWaitingFailures(f *Facts) (found []Finding) {
 			found = append(found, Finding{
 				Severity: severity, Subject: v.subject("queue", q.Name), Summary: summary + removalNote(q), Evidence: evidence,
 				Notice: "these messages have not been processed",
-				Remedy: v.inThisVHost(browseCommand(q.Name, role, from)),
+				Remedy: v.withVHostHint(browseCommand(q.Name, role, sources)),
 				Limits: "the doctor cannot see a tool that polls the queue without subscribing",
 			})
 		}
@@ -77,16 +79,18 @@ func findWaitingFailures(f *Facts) (found []Finding) {
 	return found
 }
 
-// failureStreams is for [Report.Blind]. A stream keeps processed messages, so its length proves nothing.
-func (f *Facts) failureStreams() (blind []string) {
+// streamBlindSpots lists, for [Report.Blind], the streams that seem to get failed messages. A stream also keeps
+// processed messages, so its length does not tell whether any wait.
+func (f *Facts) streamBlindSpots() (blind []string) {
 	for _, v := range f.vhosts() {
 		for i := range v.queues {
 			q := &v.queues[i]
 			if q.Type != "stream" {
 				continue
 			}
+			// Judge a name such as orders.dlq.stream by what precedes "stream".
 			name := strings.TrimRight(strings.TrimSuffix(strings.ToLower(q.Name), "stream"), "._:-")
-			if queuename.ForFailures(name) || len(v.origins(q.Name)) > 0 {
+			if queuename.ForFailures(name) || len(v.sourcesOfDeadLetters(q.Name)) > 0 {
 				blind = append(blind, "failed messages in "+v.subject("stream", q.Name)+": Holdfast does not read streams; use a stream client")
 			}
 		}
@@ -99,39 +103,42 @@ func (v *vhost) hasWaitingFailures(q *managementQueue) bool {
 	switch role := v.roles[q.Name]; {
 	case !role.Kept() || q.Type == "stream":
 		return false
-	case v.drained(q.Name):
+	case v.hasDrainMark(q.Name):
 		return q.Ready > 0 // the others are on their way into the store
 	default:
 		return q.Messages > 0 && (role != RoleDead || q.Consumers <= q.Passing)
 	}
 }
 
-// origins are the queues whose failed messages a queue keeps, as far as
-// dead-letter exchanges tell.
-func (v *vhost) origins(queue string) []string { return slices.Clone(v.deadLetterSources[queue]) }
+// sourcesOfDeadLetters returns the queues whose dead-letter exchange leads to queue.
+func (v *vhost) sourcesOfDeadLetters(queue string) []string {
+	return slices.Clone(v.deadLetterSources[queue])
+}
 
-// inThisVHost returns a remedy with a command that reads only the virtual host of the broker's URL.
-func (v *vhost) inThisVHost(command string) []string {
+// withVHostHint returns the steps of a remedy for a holdfast command. Such a command reads only the virtual host in the
+// broker's URL, so if there are several, a first step says which to use.
+func (v *vhost) withVHostHint(command string) []string {
 	if !v.oneOfSeveral {
 		return []string{command}
 	}
 	return []string{fmt.Sprintf("With a broker URL that ends in /%s, for this virtual host:", url.PathEscape(v.name)), command}
 }
 
-// browseCommand is the command that lists the messages of a queue.
-func browseCommand(queue string, role Role, from []string) string {
+// browseCommand returns the command that lists the failed messages in queue. sources are the queues whose dead letters
+// go there. If there is just one, the command names it as the queue to which the messages belong.
+func browseCommand(queue string, role Role, sources []string) string {
 	if source, ok := strings.CutSuffix(queue, topology.ParkedSuffix); ok && role == RoleParked {
 		return "holdfast parked " + textfmt.ShellOperands(source)
 	}
 	text := "holdfast parked --from " + textfmt.ShellWord(queue)
-	if len(from) == 1 && role != RoleStrays { // those come through a delay queue, but belong to its source
-		text += " " + textfmt.ShellOperands(from[0])
+	if len(sources) == 1 && role != RoleStrays { // unrouted copies come from a delay queue, but do not belong there
+		text += " " + textfmt.ShellOperands(sources[0])
 	}
 	return text
 }
 
-// waitingSince returns a time since which the first message has certainly waited: its timestamp, or
-// the queue's last use.
+// waitingSince returns since when the first message of q has waited. If neither the broker nor a browse has dated that
+// message, it returns the queue's last use, before which the message must have arrived.
 func (f *Facts) waitingSince(q *managementQueue) (time.Time, bool) {
 	switch {
 	case !q.HeadAt.IsZero():
@@ -143,7 +150,7 @@ func (f *Facts) waitingSince(q *managementQueue) (time.Time, bool) {
 	}
 }
 
-// formatAge is a duration in its largest unit.
+// formatAge writes a duration in the largest unit of which it has at least two, such as "36 hours" or "3 days".
 func formatAge(d time.Duration) string {
 	const day = 24 * time.Hour
 	for _, u := range []struct {
@@ -157,6 +164,8 @@ func formatAge(d time.Duration) string {
 	return count(int64(max(d, 0)/second), "second")
 }
 
+// findFillingDisks finds nodes that are short of disk space, and have queues of failed messages that can grow without
+// limit.
 func findFillingDisks(f *Facts) (found []Finding) {
 	for _, n := range f.RabbitMQ.Nodes {
 		if !n.Running || n.DiskLimit == 0 || n.DiskFree > 3*n.DiskLimit || 2*n.DiskFree < 3*n.DiskLimit { // nearer than that is HF041
@@ -182,8 +191,8 @@ func findFillingDisks(f *Facts) (found []Finding) {
 	return found
 }
 
-// largestFailureQueues are the queues of a node in which messages wait for a person, the
-// largest first.
+// largestFailureQueues returns the largest queues of a node in which messages wait for a person, and which have no
+// length limit.
 func (f *Facts) largestFailureQueues(node string) (kept []managementQueue) {
 	for _, v := range f.vhosts() {
 		for _, q := range v.queues {
@@ -196,8 +205,7 @@ func (f *Facts) largestFailureQueues(node string) (kept []managementQueue) {
 	return kept[:min(len(kept), 3)]
 }
 
-// hasLengthLimit reports whether a queue can only grow to a length or a size. That it may
-// drop or refuse what is beyond is another matter.
+// hasLengthLimit reports whether a queue is limited in messages or in bytes, whatever it does when it is full.
 func (v *vhost) hasLengthLimit(queue string) bool {
 	q := v.index.Queue(queue)
 	_, length := q.Number(topology.ArgMaxLength)
@@ -213,21 +221,21 @@ func formatBytes(n int64) string {
 	return fmt.Sprintf("%d MiB", n/unit)
 }
 
-// deadLettersInFlight is how many dead letters of a queue RabbitMQ moves at a time.
+// deadLettersInFlight is how many dead letters of a queue RabbitMQ forwards at a time.
 const deadLettersInFlight = 32
 
-// stuckDeadLetters tells dead letters that stay from those that pass. A busy queue has some under way
+// hasStuckDeadLetters tells dead letters that stay from those that pass. A busy queue has some under way
 // at every snapshot, and RabbitMQ does not count those that arrive.
-func stuckDeadLetters(before, now *managementQueue) bool {
-	if before == nil || before.DeadLetter < minSignificant || now.DeadLetter < before.DeadLetter {
+func hasStuckDeadLetters(before, now *managementQueue) bool {
+	if before == nil || before.DeadLetter < minSignificantCount || now.DeadLetter < before.DeadLetter {
 		return false
 	}
-	still := before.Ready == 0 && now.Ready == 0 && now.DeadLetter == before.DeadLetter
-	return still || before.DeadLetter > deadLettersInFlight
+	nothingMoves := before.Ready == 0 && now.Ready == 0 && now.DeadLetter == before.DeadLetter
+	return nothingMoves || before.DeadLetter > deadLettersInFlight
 }
 
-// overdueRetries finds even one: a delay queue has expired messages in both snapshots, and nothing has left it.
-func (v *vhost) overdueRetries(now *managementQueue) bool {
+// hasOverdueRetries finds even one: a delay queue has expired messages in both snapshots, and nothing has left it.
+func (v *vhost) hasOverdueRetries(now *managementQueue) bool {
 	before := v.before[now.Name]
 	if role := v.roles[now.Name]; role != RoleRung && role != RoleWaiting {
 		return false
@@ -262,13 +270,15 @@ func (v *vhost) whyUndeliverable(q *managementQueue) (evidence, remedy string) {
 			"Its log may have rabbit_fifo_dlx_sup and reached_max_restart_intensity: https://github.com/rabbitmq/rabbitmq-server/issues/16652", cmp.Or(q.Node, "that leads this queue"))
 }
 
+// findUndeliverable finds dead letters that cannot leave their queue. With at-least-once dead-lettering, a quorum queue
+// keeps each dead letter until its target has taken it. Queue.DeadLetter counts those.
 func findUndeliverable(f *Facts) (found []Finding) {
 	for _, v := range f.vhosts() {
 		for i := range v.queues {
 			q := &v.queues[i]
-			stuck := stuckDeadLetters(v.before[q.Name], q) || v.overdueRetries(q)
+			stuck := hasStuckDeadLetters(v.before[q.Name], q) || v.hasOverdueRetries(q)
 			if !stuck || len(v.possibleTargets[q.Name]) == 0 {
-				continue // where nothing can take them is HF001 or HF003
+				continue // HF001 and HF003 report a queue whose dead letters have no target at all
 			}
 			evidence, remedy := v.whyUndeliverable(q)
 			found = append(found, Finding{
@@ -284,7 +294,7 @@ func findUndeliverable(f *Facts) (found []Finding) {
 }
 
 // deletingArguments are the queue arguments that delete messages, each with its effect.
-var deletingArguments = []struct{ argument, does string }{
+var deletingArguments = []struct{ argument, effect string }{
 	{topology.ArgMessageTTL, "messages expire"},
 	{topology.ArgExpires, "the queue is deleted when nobody uses it"},
 	{topology.ArgMaxLength, "it has a length limit"},
@@ -292,9 +302,11 @@ var deletingArguments = []struct{ argument, does string }{
 	{topology.ArgDeliveryLimit, "a message is deleted after it was read too often"},
 }
 
+// findDeletingRules finds policies and arguments, such as a TTL for all queues, that let RabbitMQ delete failed
+// messages.
 func findDeletingRules(f *Facts) (found []Finding) {
 	for _, v := range f.vhosts() {
-		found = append(found, f.otherRemovals(v)...)
+		found = append(found, f.findOtherDeletingPolicies(v)...)
 		for i := range v.queues {
 			q := &v.queues[i]
 			rules := v.deletingRules(q)
@@ -325,34 +337,36 @@ type deletingRule struct {
 	byPolicy bool // otherwise it comes from the queue's declaration
 }
 
-// deletingRules lists the rules that delete messages from one of Holdfast's queues. A delay queue's
-// own TTL is intended, and a delivery limit matters only where people or consumers read.
+// deletingRules lists the settings that can delete messages from q, if that is one of the queues in which Holdfast
+// keeps messages.
 func (v *vhost) deletingRules(q *managementQueue) (rules []deletingRule) {
 	role := v.holdfastRole(q.Name)
 	if !slices.Contains([]Role{RoleParked, RoleHold, RoleRung, RoleStrays}, role) {
 		return nil
 	}
-	in := v.index.Queue(q.Name)
+	effective := v.index.Queue(q.Name)
 	for _, d := range deletingArguments {
-		n, deletes := in.Number(d.argument)
+		n, deletes := effective.Number(d.argument)
 		switch d.argument {
 		case topology.ArgMessageTTL:
-			own, mine := q.Arguments.Number(d.argument)
-			deletes = deletes && (role != RoleRung || !mine || own != n)
+			own, isArgument := q.Arguments.Number(d.argument)
+			deletes = deletes && (role != RoleRung || !isArgument || own != n)
 		case topology.ArgDeliveryLimit:
 			n = deliveryLimitInForce(q)
 			deletes = n >= 0 && (role == RoleParked || role == RoleHold)
 		case topology.ArgMaxLength, topology.ArgMaxLengthBytes:
-			deletes = deletes && in.Text(topology.ArgOverflow) != "reject-publish" // that refuses instead, and the original stays
+			deletes = deletes && effective.Text(topology.ArgOverflow) != "reject-publish" // that refuses instead, and the original stays
 		}
 		if deletes {
-			rules = append(rules, newDeletingRule(q, d.does, d.argument, n))
+			rules = append(rules, newDeletingRule(q, d.effect, d.argument, n))
 		}
 	}
 	return rules
 }
 
-// deliveryLimitInForce is negative if there is none. A policy's limit of 0 beats an argument of -1, and looks like none reported.
+// deliveryLimitInForce returns the delivery limit of q, or a negative number if it has none. A policy's limit of 0
+// overrides an argument of -1. It needs its own test, because Queue.DeliveryLimit is also 0 if the broker reports no
+// limit.
 func deliveryLimitInForce(q *managementQueue) int64 {
 	if n, ok := q.Effective.Number("delivery-limit"); ok && n == 0 {
 		return 0
@@ -363,9 +377,10 @@ func deliveryLimitInForce(q *managementQueue) int64 {
 	return -1
 }
 
-func newDeletingRule(q *managementQueue, does, argument string, n int64) deletingRule {
-	text := fmt.Sprintf("%s: %s = %d, by ", does, argument, n)
-	if own, mine := q.Arguments.Number(argument); mine && own == n {
+// newDeletingRule describes an argument whose value in force is n, and says where that value comes from.
+func newDeletingRule(q *managementQueue, effect, argument string, n int64) deletingRule {
+	text := fmt.Sprintf("%s: %s = %d, by ", effect, argument, n)
+	if own, isArgument := q.Arguments.Number(argument); isArgument && own == n {
 		return deletingRule{text: text + "its own argument"}
 	}
 	if asked, set := q.Effective.Number(strings.TrimPrefix(argument, "x-")); !set || asked != n {
@@ -391,7 +406,8 @@ func (v *vhost) deletingRemedy(q *managementQueue, rules []deletingRule) (remedy
 	return remedy
 }
 
-// findFederated reports what consumers cannot see: AMQP does not show policies.
+// findFederated finds federation policies that match Holdfast's own exchanges or queues. They bring in the copies of
+// messages that failed at other sites. A consumer cannot notice that by itself, because AMQP does not show policies.
 func findFederated(f *Facts) (found []Finding) {
 	for _, v := range f.vhosts() {
 		for policy, names := range v.federated(f.RabbitMQ) {
@@ -411,11 +427,11 @@ func findFederated(f *Facts) (found []Finding) {
 	return found
 }
 
-// federated are the names of Holdfast's exchanges and queues that take messages from other sites, by policy.
+// federated maps each federation policy to the names of Holdfast's exchanges and queues that it applies to.
 func (v *vhost) federated(s *management.Snapshot) map[string][]string {
 	names := map[string][]string{}
 	for _, e := range s.Exchanges {
-		if e.VHost != v.name || !federates(definitionOf(e, s.Policies)) {
+		if e.VHost != v.name || !federates(policyDefinitionOf(e, s.Policies)) {
 			continue
 		}
 		if role := v.names.Role(e.Name); role != RoleForeign && role != RoleParked && role != RoleHold { // no exchange of ours ends so
@@ -434,6 +450,8 @@ func federates(policy management.Arguments) bool {
 	return policy["federation-upstream"] != nil || policy["federation-upstream-set"] != nil || policy["federation-upstream-pattern"] != nil
 }
 
+// findMixedDelays finds delay queues without a TTL of their own, in which each message brings its own expiration.
+// RabbitMQ expires only the message at the head of a queue, so a long delay blocks the shorter ones behind it.
 func findMixedDelays(f *Facts) (found []Finding) {
 	for _, v := range f.vhosts() {
 		for i := range v.queues {

@@ -10,15 +10,19 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// FailureFacts is a failure store.
+// A failure store is a database into which holdfast serve moves the messages of parked and dead-letter queues. That is
+// called draining. Serve then groups the messages by their cause, and runs the plans that replay or discard them.
+
+// FailureFacts describes a failure store.
 type FailureFacts struct {
-	// Name is the database for people, without credentials.
+	// Name names the database in findings. It has no credentials.
 	Name   string
 	SQLite bool
 
 	failures.Status
 
-	// Differences is the result of [failures.Store.Recount], if somebody has run it.
+	// Differences lists the counters that disagree with the stored rows. It is the result of [failures.Store.Recount],
+	// if somebody has run that.
 	Differences []string
 }
 
@@ -31,26 +35,27 @@ func (s *FailureFacts) subject() string { return "failure store in " + s.Name }
 
 // failureChecks inspect a failure store.
 var failureChecks = []Check{
-	{ID: "HF140", Title: "failure store whose counters do not add up", Needs: SourceFailures, Runbook: deadLetterPage, Find: findUnbalanced},
-	{ID: "HF141", Title: "failure store that is stuck or behind", Needs: SourceFailures, Runbook: deadLetterPage, Find: findStuckIngest},
-	{ID: "HF142", Title: "failed messages that wait in the failure store", Needs: SourceFailures, Runbook: deadLetterPage, Find: findStored},
-	{ID: "HF143", Title: "failure store that has outgrown SQLite", Needs: SourceFailures, Runbook: deadLetterPage, Find: findOutgrownSQLite},
+	{ID: "HF140", Title: "failure store whose counters do not add up", Needs: SourceFailures, Runbook: deadLetterRunbook, Find: findUnbalanced},
+	{ID: "HF141", Title: "failure store that is stuck or behind", Needs: SourceFailures, Runbook: deadLetterRunbook, Find: findStuckStore},
+	{ID: "HF142", Title: "failed messages that wait in the failure store", Needs: SourceFailures, Runbook: deadLetterRunbook, Find: findWaitingInStore},
+	{ID: "HF143", Title: "failure store that has outgrown SQLite", Needs: SourceFailures, Runbook: deadLetterRunbook, Find: findOutgrownSQLite},
 }
 
+// findUnbalanced reports that the store's counters do not add up, or disagree with its rows.
 func findUnbalanced(f *Facts) []Finding {
-	s, b := f.Failures, f.Failures.Books
-	if b.Balanced() && len(s.Differences) == 0 {
+	s, books := f.Failures, f.Failures.Books
+	if books.Balanced() && len(s.Differences) == 0 {
 		return nil
 	}
-	books := fmt.Sprintf("%d arrived: %d unread, %d removed", b.Arrived, b.Unread, b.Removed)
+	counters := fmt.Sprintf("%d arrived: %d unread, %d removed", books.Arrived, books.Unread, books.Removed)
 	for _, state := range failures.States() {
-		if n := b.States[state]; n != 0 {
-			books += fmt.Sprintf(", %d %s", n, state)
+		if n := books.States[state]; n != 0 {
+			counters += fmt.Sprintf(", %d %s", n, state)
 		}
 	}
 	return []Finding{{
 		Severity: Error, Subject: s.subject(), Summary: "it cannot account for every message that has arrived",
-		Evidence: truncateList(append([]string{books}, s.Differences...)),
+		Evidence: truncateList(append([]string{counters}, s.Differences...)),
 		Notice:   "counts are wrong, and failed messages may be missing",
 		Remedy:   []string{"Back up the database. Find out who has changed its tables, or has restored only some of them.", "If nobody has, report this as a bug in Holdfast."},
 	}}
@@ -59,7 +64,7 @@ func findUnbalanced(f *Facts) []Finding {
 // maxGroupingLag is how long grouping may lag behind. It usually takes less than a second.
 const maxGroupingLag = 5 * time.Minute
 
-func findStuckIngest(f *Facts) (found []Finding) {
+func findStuckStore(f *Facts) (found []Finding) {
 	s, marked := f.Failures, f.drainedQueues()
 	report := func(severity Severity, subject, summary, evidence string) {
 		found = append(found, Finding{
@@ -68,11 +73,11 @@ func findStuckIngest(f *Facts) (found []Finding) {
 			Remedy: []string{"Check that holdfast serve runs, and read its log. To test its configuration:", "holdfast serve --check"},
 		})
 	}
-	for _, p := range s.Places {
-		switch subject := fmt.Sprintf("queue %q on broker %q", p.Queue, p.Broker); {
-		case p.Drained && p.Trouble != "":
-			report(Error, subject, "the failure store cannot take its messages", p.Trouble)
-		case s.Served && slices.Contains(marked, p.Queue) && !s.drains(p.Queue):
+	for _, place := range s.Places {
+		switch subject := fmt.Sprintf("queue %q on broker %q", place.Queue, place.Broker); {
+		case place.Drained && place.Trouble != "":
+			report(Error, subject, "the failure store cannot take its messages", place.Trouble)
+		case s.Served && slices.Contains(marked, place.Queue) && !s.drains(place.Queue):
 			report(Warning, subject, "the failure store no longer takes its messages", "the queue still has the store's mark, which holdfast store give-back removes")
 		}
 	}
@@ -86,8 +91,9 @@ func findStuckIngest(f *Facts) (found []Finding) {
 	return found
 }
 
-// findStored takes over from HF027 and HF128, which see an empty queue.
-func findStored(f *Facts) (found []Finding) {
+// findWaitingInStore reports the failed messages that wait in the store, and those that its retention will soon remove.
+// HF027 and HF128 miss them, because they look at the queues, which the store has emptied.
+func findWaitingInStore(f *Facts) (found []Finding) {
 	s := f.Failures
 	for _, b := range s.Backlogs {
 		summary := countWaiting(b.Waiting, "failed message") + " in the failure store for a person"
@@ -126,22 +132,24 @@ func findOutgrownSQLite(f *Facts) []Finding {
 	}}
 }
 
+// hasQueue reports whether the store drains a queue of this name, or once did. s may be nil.
 func (s *FailureFacts) hasQueue(queue string) bool {
 	return s != nil && slices.ContainsFunc(s.Places, func(p failures.Place) bool { return p.Queue == queue })
 }
 
-// drains reports whether a server empties a queue of this name on any broker. The doctor does not
-// know under which name the store has the broker that it looks at.
+// drains reports whether a serve now drains a queue of this name, on any broker. It ignores the broker, because the
+// doctor does not know what the store calls the broker that it inspects.
 func (s *FailureFacts) drains(queue string) bool {
 	return slices.ContainsFunc(s.Places, func(p failures.Place) bool { return p.Queue == queue && p.Drained })
 }
 
-// drained reports whether a queue has the mark of a failure store.
-func (v *vhost) drained(queue string) bool {
+// hasDrainMark reports whether a failure store has flagged the queue as one whose messages it takes. On RabbitMQ, the
+// flag is an exchange that is named after the queue.
+func (v *vhost) hasDrainMark(queue string) bool {
 	return v.index.Exchange(topology.DrainMark(queue).Name) != nil
 }
 
-// drainedQueues returns all queues with that mark.
+// drainedQueues returns the queues that a failure store has flagged, on any broker.
 func (f *Facts) drainedQueues() (queues []string) {
 	if f.Broker != nil {
 		queues = slices.Clone(f.Broker.Drained)
@@ -151,7 +159,7 @@ func (f *Facts) drainedQueues() (queues []string) {
 	}
 	for _, v := range f.vhosts() {
 		for i := range v.queues {
-			if name := v.queues[i].Name; v.drained(name) {
+			if name := v.queues[i].Name; v.hasDrainMark(name) {
 				queues = append(queues, name)
 			}
 		}
@@ -159,15 +167,16 @@ func (f *Facts) drainedQueues() (queues []string) {
 	return queues
 }
 
-// storedElsewhere returns the queues whose messages are in a store that the doctor has not seen.
+// storedElsewhere returns the flagged queues whose messages go to a failure store that the doctor has not read.
 func (f *Facts) storedElsewhere() []string {
 	return slices.DeleteFunc(f.drainedQueues(), f.Failures.hasQueue)
 }
 
-func (f *Facts) oldestStored(of func(queue string) bool) (oldest time.Duration, where string) {
+// oldestStored is [Facts.oldestParked] for the failure store alone.
+func (f *Facts) oldestStored(includes func(queue string) bool) (oldest time.Duration, where string) {
 	if s := f.Failures; s != nil {
 		for _, b := range s.Backlogs {
-			if waited := s.At.Sub(b.Oldest); of(b.Queue) && !b.Oldest.IsZero() && waited > oldest {
+			if waited := s.At.Sub(b.Oldest); includes(b.Queue) && !b.Oldest.IsZero() && waited > oldest {
 				oldest = waited
 				where = fmt.Sprintf("the failure store, from %q", b.Place)
 			}

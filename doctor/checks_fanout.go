@@ -6,7 +6,9 @@ import (
 	"strings"
 )
 
-// mergeFanouts replaces the findings of queues that hold the same dead letters by one for the exchange that copies them.
+// mergeFanouts handles a dead-letter exchange that is a fanout by mistake. A fanout ignores binding keys, so each of
+// its dead-letter queues gets every failed message, and has a finding in found. Those findings would hide the mistake,
+// so mergeFanouts replaces them with one about the exchange.
 func (v *vhost) mergeFanouts(found []Finding) []Finding {
 	for _, e := range v.exchanges {
 		if e.Type != "fanout" {
@@ -20,7 +22,7 @@ func (v *vhost) mergeFanouts(found []Finding) []Finding {
 			Severity: Warning, Subject: v.subject("exchange", e.Name),
 			Summary: fmt.Sprintf("it is a fanout and ignores its binding keys, so each failed message is copied to %d queues", len(queues)),
 			Notice:  "these messages have not been processed, and a replay from each queue would process them several times",
-			Remedy:  append(v.inThisVHost("holdfast parked"), "Replay from one queue, and discard the copies in the others.", "Use a direct exchange for dead letters."),
+			Remedy:  append(v.withVHostHint("holdfast parked"), "Replay from one queue, and discard the copies in the others.", "Use a direct exchange for dead letters."),
 			Limits:  "the doctor does not compare the messages",
 		}
 		found = slices.DeleteFunc(found, func(f Finding) bool {
@@ -40,8 +42,8 @@ func (v *vhost) mergeFanouts(found []Finding) []Finding {
 	return found
 }
 
-// keyedDeadLetterQueues returns the dead-letter queues of an exchange, if their keys show that each
-// should get only some messages.
+// keyedDeadLetterQueues returns the dead-letter queues that are bound to an exchange, if they are bound with different
+// keys. That shows that each was meant to get only some messages. Keys that are empty or just a wildcard do not count.
 func (v *vhost) keyedDeadLetterQueues(exchange string) (queues []string) {
 	keys := map[string]bool{}
 	for _, b := range v.index.From(exchange) {

@@ -7,31 +7,34 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// Loop describes messages that the consumers of a RabbitMQ queue get again and again, and that two snapshots can miss.
+// Loop describes messages that the consumers of a RabbitMQ queue get again and again. A slow loop does not show in two
+// snapshots, so whoever gathers the facts finds it from the broker's recent statistics, or by reading messages.
 type Loop struct {
-	Delayed  bool // they come back through a queue with a TTL
-	Sure     bool
-	Evidence []string
+	Delayed  bool     // they come back through a delay queue, and not by a requeue
+	Sure     bool     // false if a restart or a passing failure would look the same
+	Evidence []string // lines for [Finding].Evidence
 }
 
-// parkRemedy follows the sentence that says when it applies.
-func parkRemedy(queue string) string { return "holdfast park " + textfmt.ShellOperands(queue) }
+// parkCommand returns the command that shows a queue's failing message and parks it, which moves it to a separate queue
+// where it waits for a person.
+func parkCommand(queue string) string { return "holdfast park " + textfmt.ShellOperands(queue) }
 
 const (
 	seeServiceLog     = "The service's log says why. If it waits for something that is down, fix that."
 	ifOneMessageFails = seeServiceLog + " If it fails on a message, see that one and park it:"
 )
 
-// requeueRemedy is for messages that come straight back to their queue. To park one, the consumers must stop, so
-// holdfast park refuses a queue that RabbitMQ may then delete.
+// requeueRemedy returns the remedy for messages that come straight back to their queue. To park such a message, the
+// consumers must stop. RabbitMQ may then delete an auto-delete or server-named queue, so holdfast park refuses those.
 func (v *vhost) requeueRemedy(q *managementQueue) []string {
 	if q.Delete || topology.ServerNamed(q.Name) {
 		return []string{seeServiceLog + " Holdfast cannot park a message of a queue that is auto-delete, or that RabbitMQ has named."}
 	}
-	return append([]string{ifOneMessageFails}, v.inThisVHost(parkRemedy(q.Name))...)
+	return append([]string{ifOneMessageFails}, v.withVHostHint(parkCommand(q.Name))...)
 }
 
-// findLoops prefers the longer view of [Facts].Loops where two snapshots are not sure.
+// findLoops combines the loops that two snapshots show with those in [Facts].Loops. If both have a queue, the more
+// severe finding wins.
 func findLoops(f *Facts) []Finding {
 	found := findRequeueLoops(f)
 	for _, v := range f.vhosts() {
@@ -41,11 +44,11 @@ func findLoops(f *Facts) []Finding {
 			if !has || v.isHoldfastSource(queue) {
 				continue
 			}
-			one := loopFinding(f, v, queue, loop)
-			if known := slices.IndexFunc(found, func(other Finding) bool { return other.Subject == one.Subject }); known < 0 {
-				found = append(found, one)
-			} else if one.Severity > found[known].Severity {
-				found[known] = one
+			finding := loopFinding(f, v, queue, loop)
+			if known := slices.IndexFunc(found, func(other Finding) bool { return other.Subject == finding.Subject }); known < 0 {
+				found = append(found, finding)
+			} else if finding.Severity > found[known].Severity {
+				found[known] = finding
 			}
 		}
 	}
@@ -53,7 +56,7 @@ func findLoops(f *Facts) []Finding {
 }
 
 func loopFinding(f *Facts, v *vhost, queue string, loop Loop) Finding {
-	one := Finding{
+	finding := Finding{
 		Severity: Error, Subject: v.subject("queue", queue),
 		Summary:  "its consumers get the same messages again and again, as when one makes them crash",
 		Evidence: withOwner(f, v.name, queue, truncateList(loop.Evidence)...),
@@ -61,16 +64,16 @@ func loopFinding(f *Facts, v *vhost, queue string, loop Loop) Finding {
 		Remedy:   append(v.requeueRemedy(v.byName[queue]), consumerTimeoutAdvice),
 	}
 	if loop.Delayed {
-		one.Severity = Warning
-		one.Summary = "its consumers reject the same messages again and again, and a delay queue sends them back"
-		one.Notice = "these messages are not processed, and reach no dead-letter queue"
-		one.Remedy = append([]string{ifOneMessageFails}, v.inThisVHost(parkRemedy(queue))...)
-		one.Limits = "a service that counts these rounds itself looks the same"
+		finding.Severity = Warning
+		finding.Summary = "its consumers reject the same messages again and again, and a delay queue sends them back"
+		finding.Notice = "these messages are not processed, and reach no dead-letter queue"
+		finding.Remedy = append([]string{ifOneMessageFails}, v.withVHostHint(parkCommand(queue))...)
+		finding.Limits = "a service that counts these rounds itself looks the same"
 	}
 	if !loop.Sure {
-		one.Severity = Info
-		one.Summary = "its consumers may be getting the same messages again and again"
-		one.Limits = "one check cannot tell this from a restart, or from failures that pass. To watch longer, give --observe 1m"
+		finding.Severity = Info
+		finding.Summary = "its consumers may be getting the same messages again and again"
+		finding.Limits = "one check cannot tell this from a restart, or from failures that pass. To watch longer, give --observe 1m"
 	}
-	return one
+	return finding
 }

@@ -11,26 +11,28 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
-// nodeChecks inspect the broker itself and at its clients.
+// nodeChecks inspect the nodes of a RabbitMQ, and the connections of its clients.
 var nodeChecks = []Check{
-	{ID: "HF031", Title: "delayed messages that are stored on only one node", Needs: SourceRabbitMQ, Runbook: brokerPage, Find: findDelayedOnOneNode},
-	{ID: "HF034", Title: "queue that is down or has lost its majority", Needs: SourceRabbitMQ, Runbook: brokerPage, Find: findDown},
-	{ID: "HF035", Title: "quorum queue with one member in a cluster of several nodes", Needs: SourceRabbitMQ, Runbook: brokerPage, Find: findSingleMemberQueues},
-	{ID: "HF040", Title: "memory, disk or file-descriptor alarm", Needs: SourceRabbitMQ, Runbook: confirmPage, Find: findAlarms},
-	{ID: "HF041", Title: "memory, disk or file descriptors near their alarm", Needs: SourceRabbitMQ, Runbook: confirmPage, Find: findNearAlarms},
-	{ID: "HF042", Title: "connection that RabbitMQ blocks without a visible alarm", Needs: SourceRabbitMQ, Runbook: confirmPage, Find: findBlocked},
-	{ID: "HF043", Title: "one connection for consuming and publishing", Needs: SourceRabbitMQ, Runbook: confirmPage, Find: findSharedConnections},
-	{ID: "HF044", Title: "node that is down or cut off from others", Needs: SourceRabbitMQ, Runbook: brokerPage, Find: findPartitions},
+	{ID: "HF031", Title: "delayed messages that are stored on only one node", Needs: SourceRabbitMQ, Runbook: brokerRunbook, Find: findDelayedOnOneNode},
+	{ID: "HF034", Title: "queue that is down or has lost its majority", Needs: SourceRabbitMQ, Runbook: brokerRunbook, Find: findDownQueues},
+	{ID: "HF035", Title: "quorum queue with one member in a cluster of several nodes", Needs: SourceRabbitMQ, Runbook: brokerRunbook, Find: findSingleMemberQueues},
+	{ID: "HF040", Title: "memory, disk or file-descriptor alarm", Needs: SourceRabbitMQ, Runbook: confirmRunbook, Find: findAlarms},
+	{ID: "HF041", Title: "memory, disk or file descriptors near their alarm", Needs: SourceRabbitMQ, Runbook: confirmRunbook, Find: findNearAlarms},
+	{ID: "HF042", Title: "connection that RabbitMQ blocks without a visible alarm", Needs: SourceRabbitMQ, Runbook: confirmRunbook, Find: findBlockedConnections},
+	{ID: "HF043", Title: "one connection for consuming and publishing", Needs: SourceRabbitMQ, Runbook: confirmRunbook, Find: findSharedConnections},
+	{ID: "HF044", Title: "node that is down or cut off from others", Needs: SourceRabbitMQ, Runbook: brokerRunbook, Find: findCutOffNodes},
 	{ID: "HF046", Title: "broker's clock that differs from this machine's", Needs: SourceRabbitMQ, Runbook: "out-of-order.md", Find: findBrokerClock},
-	{ID: "HF048", Title: "clients that connect again and again", Needs: SourceRabbitMQ, Runbook: crashPage, Find: findChurn},
+	{ID: "HF048", Title: "clients that connect again and again", Needs: SourceRabbitMQ, Runbook: crashRunbook, Find: findChurn},
 }
 
 const (
-	brokerPage  = "broker-unavailable.md"
-	confirmPage = "confirm-never-arrives.md"
-	orderPage   = "out-of-order.md"
+	brokerRunbook  = "broker-unavailable.md"
+	confirmRunbook = "confirm-never-arrives.md"
+	orderRunbook   = "out-of-order.md"
 )
 
+// findDelayedOnOneNode finds exchanges of the delayed-message plugin, which does not replicate the messages that it
+// delays.
 func findDelayedOnOneNode(f *Facts) (found []Finding) {
 	for _, e := range f.RabbitMQ.Exchanges {
 		if e.Type != "x-delayed-message" {
@@ -47,8 +49,9 @@ func findDelayedOnOneNode(f *Facts) (found []Finding) {
 	return found
 }
 
-// findDown skips queues that are down because of their node: see [findPartitions].
-func findDown(f *Facts) (found []Finding) {
+// findDownQueues finds queues that are down. It skips a queue with a member on a stopped node, which [findCutOffNodes]
+// names in its finding about that node.
+func findDownQueues(f *Facts) (found []Finding) {
 	for _, v := range f.vhosts() {
 		for i := range v.queues {
 			q := &v.queues[i]
@@ -73,7 +76,7 @@ func isDown(q *managementQueue) bool {
 	return members > 0 && len(q.Online) <= members/2 || q.State == "down" || q.State == "crashed" || q.State == "stopped"
 }
 
-// downNodeOf returns the stopped node that has taken q down, or nil if q is down for another reason.
+// downNodeOf returns a stopped node on which q has its leader or a member, or nil.
 func (f *Facts) downNodeOf(q *managementQueue) *management.Node {
 	for i := range f.RabbitMQ.Nodes {
 		n := &f.RabbitMQ.Nodes[i]
@@ -84,8 +87,7 @@ func (f *Facts) downNodeOf(q *managementQueue) *management.Node {
 	return nil
 }
 
-// downQueues are the subjects of the queues that are down. What else is wrong with their messages
-// follows from that.
+// downQueues returns the subjects of the queues that are down. See [Check].Flow.
 func (f *Facts) downQueues() map[string]bool {
 	all := map[string]bool{}
 	for _, v := range f.vhosts() {
@@ -139,6 +141,7 @@ func findAlarms(f *Facts) (found []Finding) {
 // fileAlarmRatio is the share of used file descriptors at which a node has effectively run out.
 const fileAlarmRatio = 0.97
 
+// alarms describes each resource of which a node has run out.
 func alarms(n node) (lines []string) {
 	if n.MemoryAlarm {
 		lines = append(lines, fmt.Sprintf("memory: %s used, the limit is %s", formatBytes(n.MemoryUsed), formatBytes(n.MemoryLimit)))
@@ -152,8 +155,8 @@ func alarms(n node) (lines []string) {
 	return lines
 }
 
-// blockedPublishers names the connections that wait for the end of an alarm:
-// they are its effect, and no finding of their own.
+// blockedPublishers describes the connections that RabbitMQ blocks. During an alarm they are its effect, so they go
+// into its evidence, and get no finding of their own.
 func (f *Facts) blockedPublishers() (lines []string) {
 	for _, c := range f.RabbitMQ.Connections {
 		if isBlocked(c) {
@@ -192,10 +195,11 @@ func findNearAlarms(f *Facts) (found []Finding) {
 	return found
 }
 
-func findBlocked(f *Facts) (found []Finding) {
+// findBlockedConnections finds connections that RabbitMQ blocks although no node shows an alarm.
+func findBlockedConnections(f *Facts) (found []Finding) {
 	for _, n := range f.RabbitMQ.Nodes {
 		if len(alarms(n)) > 0 {
-			return nil // the alarm is the finding, and names them
+			return nil // the finding of findAlarms names the blocked connections
 		}
 	}
 	for _, c := range f.RabbitMQ.Connections {
@@ -220,7 +224,8 @@ func blockedLine(c management.Connection) string {
 	return fmt.Sprintf("connection %q of user %q, client %q: %s", c.Name, c.User, c.ClientName, c.State)
 }
 
-// findSharedConnections has one finding for all: nearly every client does it.
+// findSharedConnections finds connections that both consume and publish. RabbitMQ blocks a publisher's whole
+// connection, and so its acknowledgements too. Nearly every client does this, so all share one remark.
 func findSharedConnections(f *Facts) []Finding {
 	consumes, publishes := map[string]bool{}, map[string]bool{}
 	for _, c := range f.RabbitMQ.Channels {
@@ -248,6 +253,7 @@ func findSharedConnections(f *Facts) []Finding {
 // churnThreshold is how many new connections a second are worth a remark.
 const churnThreshold = 3
 
+// findChurn reports that clients keep opening new connections.
 func findChurn(f *Facts) []Finding {
 	if !f.canCompare() {
 		return nil
@@ -256,14 +262,14 @@ func findChurn(f *Facts) []Finding {
 	if float64(opened) < churnThreshold*f.traffic().interval().Seconds() {
 		return nil
 	}
-	young := map[string]int64{}
+	newByUser := map[string]int64{}
 	for _, c := range f.RabbitMQ.Connections {
 		if c.Since.After(f.Before.TakenAt) {
-			young[fmt.Sprintf("user %q in virtual host %q", c.User, c.VHost)]++
+			newByUser[fmt.Sprintf("user %q in virtual host %q", c.User, c.VHost)]++
 		}
 	}
 	evidence := []string{fmt.Sprintf("%s are open now", count(int64(len(f.RabbitMQ.Connections)), "connection"))}
-	for who, n := range young {
+	for who, n := range newByUser {
 		evidence = append(evidence, fmt.Sprintf("%s: %d new", who, n))
 	}
 	slices.Sort(evidence)
@@ -277,7 +283,8 @@ func findChurn(f *Facts) []Finding {
 	}}
 }
 
-func findPartitions(f *Facts) (found []Finding) {
+// findCutOffNodes finds nodes that have stopped, or that a network partition separates from others.
+func findCutOffNodes(f *Facts) (found []Finding) {
 	for _, n := range f.RabbitMQ.Nodes {
 		var evidence []string
 		if !n.Running {
@@ -327,6 +334,8 @@ func (f *Facts) queuesDownWith(node string) (subjects []string) {
 	return subjects
 }
 
+// findBrokerClock reports that the broker's clock differs from this machine's. It allows half a round trip more than
+// the limit, because we do not know when during the call the broker read its clock.
 func findBrokerClock(f *Facts) []Finding {
 	skew, known := f.brokerSkew()
 	if !known || skew.Abs() <= f.Limits.WithDefaults().ClockSkew+f.RabbitMQ.RoundTrip/2 {
@@ -342,8 +351,8 @@ func findBrokerClock(f *Facts) []Finding {
 	}}
 }
 
-// brokerSkew is the broker's clock less this machine's. The Date header is cut to
-// the second, so that half of one is added.
+// brokerSkew returns how far the broker's clock is ahead of this machine's, and whether that is known. The broker's
+// time comes from an HTTP Date header, which drops the fraction of a second, so half a second is added.
 func (f *Facts) brokerSkew() (time.Duration, bool) {
 	if f.RabbitMQ == nil || f.RabbitMQ.ServerTime.IsZero() {
 		return 0, false

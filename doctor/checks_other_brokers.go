@@ -18,7 +18,7 @@ import (
 // brokerChecks inspect a broker that is not RabbitMQ, as its driver surveyed it.
 var brokerChecks = []Check{
 	{
-		ID: "HF120", Title: "queue that is missing, or that the doctor may not look at", Needs: SourceBroker, Runbook: driftPage,
+		ID: "HF120", Title: "queue that is missing, or that the doctor may not look at", Needs: SourceBroker, Runbook: credentialsRunbook,
 		Find: func(f *Facts) (found []Finding) {
 			for i := range f.Broker.Survey.Sources {
 				s := &f.Broker.Survey.Sources[i]
@@ -46,7 +46,7 @@ var brokerChecks = []Check{
 		},
 	},
 	{
-		ID: "HF121", Title: "messages that no consumer will ever get", Needs: SourceBroker, Runbook: crashPage,
+		ID: "HF121", Title: "messages that no consumer will ever get", Needs: SourceBroker, Runbook: crashRunbook,
 		Find: perSource(func(f *Facts, s *broker.SourceSurvey) *Finding {
 			total := len(s.Stranded) + s.MoreStranded
 			if total == 0 {
@@ -73,7 +73,7 @@ var brokerChecks = []Check{
 		}),
 	},
 	{
-		ID: "HF122", Title: "dead letters that the broker does not keep", Needs: SourceBroker, Runbook: deadLetterPage,
+		ID: "HF122", Title: "dead letters that the broker does not keep", Needs: SourceBroker, Runbook: deadLetterRunbook,
 		Find: perSource(func(f *Facts, s *broker.SourceSurvey) *Finding {
 			if s.DeadErr == nil {
 				return nil
@@ -92,7 +92,7 @@ var brokerChecks = []Check{
 		}),
 	},
 	{
-		ID: "HF123", Title: "dead letters that the broker deletes too soon", Needs: SourceBroker, Runbook: deadLetterPage,
+		ID: "HF123", Title: "dead letters that the broker deletes too soon", Needs: SourceBroker, Runbook: deadLetterRunbook,
 		Find: perSource(func(f *Facts, s *broker.SourceSurvey) *Finding {
 			if len(s.DeadBounds) == 0 {
 				return nil
@@ -107,7 +107,7 @@ var brokerChecks = []Check{
 		}),
 	},
 	{
-		ID: "HF124", Title: "broker's delivery limit below the service's attempts", Needs: SourceBroker, Runbook: crashPage,
+		ID: "HF124", Title: "broker's delivery limit below the service's attempts", Needs: SourceBroker, Runbook: crashRunbook,
 		Find: perSource(func(f *Facts, s *broker.SourceSurvey) *Finding {
 			attempts, whose := (holdfast.Policy{}).Attempts(), "the default backoff schedule"
 			if f.Service != nil && len(f.Service.Rungs) > 0 {
@@ -128,7 +128,7 @@ var brokerChecks = []Check{
 		}),
 	},
 	{
-		ID: "HF125", Title: "queue whose failed messages cannot be parked or held", Needs: SourceBroker, Runbook: deadLetterPage,
+		ID: "HF125", Title: "queue whose failed messages cannot be parked or held", Needs: SourceBroker, Runbook: deadLetterRunbook,
 		Find: perSource(func(f *Facts, s *broker.SourceSurvey) *Finding {
 			if s.ParkedErr == nil {
 				return nil
@@ -142,7 +142,7 @@ var brokerChecks = []Check{
 		}),
 	},
 	{
-		ID: "HF126", Title: "rule of the broker that deletes parked or held messages", Needs: SourceBroker, Runbook: deadLetterPage,
+		ID: "HF126", Title: "rule of the broker that deletes parked or held messages", Needs: SourceBroker, Runbook: deadLetterRunbook,
 		Find: func(f *Facts) (found []Finding) {
 			for _, same := range groupByParkedBounds(f.Broker.Survey.Sources) {
 				first := same[0]
@@ -162,7 +162,7 @@ var brokerChecks = []Check{
 		},
 	},
 	{
-		ID: "HF127", Title: "parked message that the broker will soon delete", Needs: SourceBroker, Runbook: deadLetterPage,
+		ID: "HF127", Title: "parked message that the broker will soon delete", Needs: SourceBroker, Runbook: deadLetterRunbook,
 		Find: perSource(func(f *Facts, s *broker.SourceSurvey) *Finding {
 			if !parkedExpiresSoon(s) {
 				return nil
@@ -177,7 +177,7 @@ var brokerChecks = []Check{
 		}),
 	},
 	{
-		ID: "HF128", Title: "parked messages that wait for a person", Needs: SourceBroker, Runbook: deadLetterPage,
+		ID: "HF128", Title: "parked messages that wait for a person", Needs: SourceBroker, Runbook: deadLetterRunbook,
 		Find: perSource(func(f *Facts, s *broker.SourceSurvey) *Finding {
 			if s.Parked <= 0 || parkedExpiresSoon(s) {
 				return nil
@@ -196,7 +196,7 @@ var brokerChecks = []Check{
 		}),
 	},
 	{
-		ID: "HF129", Title: "queue that delivers nothing", Needs: SourceBroker, Runbook: crashPage,
+		ID: "HF129", Title: "queue that delivers nothing", Needs: SourceBroker, Runbook: crashRunbook,
 		Find: perSource(func(f *Facts, s *broker.SourceSurvey) *Finding {
 			if s.Stopped == "" {
 				return nil
@@ -204,7 +204,7 @@ var brokerChecks = []Check{
 			remedy := []string{
 				"If somebody has paused it, ask them to resume it.",
 				"If a limit is reached, see the service's log. Restart a consumer that hangs. If a message fails each time, see it and park it:",
-				parkRemedy(s.Queue),
+				parkCommand(s.Queue),
 			}
 			if s.StoppedRemedy != "" {
 				remedy = []string{s.StoppedRemedy}
@@ -218,7 +218,7 @@ var brokerChecks = []Check{
 		}),
 	},
 	{
-		ID: "HF130", Title: "queue with messages and no consumer", Needs: SourceBroker, Runbook: crashPage,
+		ID: "HF130", Title: "queue with messages and no consumer", Needs: SourceBroker, Runbook: crashRunbook,
 		Find: perSource(func(f *Facts, s *broker.SourceSurvey) *Finding {
 			if s.Consumers != 0 || s.Ready+s.Copies == 0 || s.Stopped != "" {
 				return nil
@@ -235,14 +235,14 @@ var brokerChecks = []Check{
 				one.Remedy = []string{
 					"Start the service that consumes it. If it runs, it may keep leaving its group. " + whyMembersLeave,
 					"If it crashes on a record, see that one and park it:",
-					parkRemedy(s.Queue),
+					parkCommand(s.Queue),
 				}
 			}
 			return one
 		}),
 	},
 	{
-		ID: "HF131", Title: "queue that is full", Needs: SourceBroker, Runbook: deadLetterPage,
+		ID: "HF131", Title: "queue that is full", Needs: SourceBroker, Runbook: deadLetterRunbook,
 		Find: perSource(func(f *Facts, s *broker.SourceSurvey) *Finding {
 			if len(s.Risks) == 0 {
 				return nil
@@ -257,7 +257,7 @@ var brokerChecks = []Check{
 		}),
 	},
 	{
-		ID: "HF132", Title: "messages that expire before a consumer gets them", Needs: SourceBroker, Runbook: crashPage,
+		ID: "HF132", Title: "messages that expire before a consumer gets them", Needs: SourceBroker, Runbook: crashRunbook,
 		Find: perSource(func(f *Facts, s *broker.SourceSurvey) *Finding {
 			if s.Retention == 0 || s.Oldest < s.Retention/4*3 {
 				return nil
@@ -271,7 +271,7 @@ var brokerChecks = []Check{
 		}),
 	},
 	{
-		ID: "HF133", Title: "queue that the broker deletes when nobody consumes it", Needs: SourceBroker, Runbook: crashPage,
+		ID: "HF133", Title: "queue that the broker deletes when nobody consumes it", Needs: SourceBroker, Runbook: crashRunbook,
 		Find: perSource(func(f *Facts, s *broker.SourceSurvey) *Finding {
 			if s.Expires == 0 || s.Expires >= longestNormalDowntime {
 				return nil
@@ -293,7 +293,7 @@ var brokerChecks = []Check{
 					Severity: Warning, Subject: subject, Summary: cmp.Or(summary, "the broker reports a problem"),
 					Evidence: []string{"reported by " + f.Broker.Product},
 					Notice:   "nothing yet; when a machine or disk fails, messages can be out of reach, refused or lost",
-					Remedy:   []string{troubleRemedy(summary)},
+					Remedy:   []string{brokerProblemRemedy(summary)},
 				})
 			}
 			return found
@@ -304,7 +304,7 @@ var brokerChecks = []Check{
 		Find: perSource(findStalledPartitions),
 	},
 	{
-		ID: "HF136", Title: "retries and replays that no consumer reads", Needs: SourceBroker, Runbook: deadLetterPage,
+		ID: "HF136", Title: "retries and replays that no consumer reads", Needs: SourceBroker, Runbook: deadLetterRunbook,
 		Find: perSource(func(_ *Facts, s *broker.SourceSurvey) *Finding {
 			if s.Unread == "" {
 				return nil
@@ -330,13 +330,13 @@ var brokerChecks = []Check{
 				Severity: Warning, Summary: "its consumers get the same messages again and again, without a limit",
 				Evidence: []string{s.Looping, backlogText(s)},
 				Notice:   "these messages are not processed; when they fill the limit of unacknowledged messages, all work stops",
-				Remedy:   []string{ifOneMessageFails, parkRemedy(s.Queue), "Then set a delivery limit, or consume with Holdfast."},
+				Remedy:   []string{ifOneMessageFails, parkCommand(s.Queue), "Then set a delivery limit, or consume with Holdfast."},
 				Limits:   "a service that postpones messages on purpose looks the same",
 			}
 		}),
 	},
 	{
-		ID: "HF138", Title: "dead letters of other clients that wait for a person", Needs: SourceBroker, Runbook: deadLetterPage,
+		ID: "HF138", Title: "dead letters of other clients that wait for a person", Needs: SourceBroker, Runbook: deadLetterRunbook,
 		Find: func(f *Facts) (found []Finding) {
 			for _, queue := range slices.Sorted(maps.Keys(f.Broker.Survey.DeadLetters)) {
 				n := int64(f.Broker.Survey.DeadLetters[queue])
@@ -357,8 +357,8 @@ var brokerChecks = []Check{
 	},
 }
 
-// describeMissing words a queue that the broker does not know. On Kafka that may also be a service which has run, because
-// Kafka forgets a stopped group that has no offsets.
+// describeMissing returns the summary and the remedy for a queue that the broker does not know. On Kafka, the service
+// may even have run, because Kafka forgets a stopped group that has no offsets.
 func describeMissing(product string) (summary string, remedy []string) {
 	if product == "Kafka" {
 		return "Kafka has no such topic, or no offsets of this group on it", []string{
@@ -372,9 +372,10 @@ func describeMissing(product string) (summary string, remedy []string) {
 	}
 }
 
-// whyMembersLeave names two causes that look the same to Kafka.
+// whyMembersLeave names the two causes for which consumers leave a group. Kafka cannot tell them apart.
 const whyMembersLeave = "Members leave if they crash, or if a batch outlasts max.poll.interval.ms. The service's log says which."
 
+// findStalledPartitions finds Kafka partitions whose committed offset did not move although records wait.
 func findStalledPartitions(_ *Facts, s *broker.SourceSurvey) *Finding {
 	if len(s.Stuck) == 0 {
 		return nil
@@ -385,7 +386,7 @@ func findStalledPartitions(_ *Facts, s *broker.SourceSurvey) *Finding {
 	if s.Watched > 0 {
 		summary += fmt.Sprintf(" in %v", roundSeconds(s.Watched))
 	}
-	one := &Finding{
+	finding := &Finding{
 		Severity: Warning, Summary: summary,
 		Evidence: truncateList(s.Stuck),
 		Notice:   "the work for some keys may have stopped, although the consumers look healthy",
@@ -394,28 +395,28 @@ func findStalledPartitions(_ *Facts, s *broker.SourceSurvey) *Finding {
 			"If it has stayed, search the service's log for it. If a batch outlasts max.poll.interval.ms, raise that, or lower max.poll.records.",
 			"If a handler hangs, restart the service.",
 			"Only if the offset has stayed, and another library fails on the record again and again, see it and park it:",
-			parkRemedy(s.Queue),
+			parkCommand(s.Queue),
 		},
 		Limits: "the doctor watches for a few seconds: a consumer that is far behind and commits rarely looks the same",
 	}
 	if s.Left+s.Joined > 0 {
 		churn := fmt.Sprintf("in %v, %s left the group and %d joined", roundSeconds(s.Watched), count(int64(s.Left), "member"), s.Joined)
-		one.Evidence = append(slices.Clone(one.Evidence), churn)
+		finding.Evidence = append(slices.Clone(finding.Evidence), churn)
 	}
-	return one
+	return finding
 }
 
-// findNoWayOut finds an SQS queue without a redrive policy. For an empty queue that is only a remark, because its
-// first consumer may yet be one of Holdfast.
+// findNoWayOut finds an SQS queue that has no redrive policy, and that Holdfast does not consume. For an empty queue
+// that is only a remark, because its first consumer may yet be Holdfast's, which needs no redrive policy.
 func findNoWayOut(f *Facts, s *broker.SourceSurvey) *Finding {
-	if f.Broker.Survey.Product != "Amazon SQS" || !s.OtherClient || s.NativeLimit > 0 || keepsDeadLetters(&f.Broker.Survey, s.Queue) {
+	if f.Broker.Survey.Product != "Amazon SQS" || !s.OtherClient || s.NativeLimit > 0 || isDeadLetterQueue(&f.Broker.Survey, s.Queue) {
 		return nil
 	}
 	severity := Warning
 	if s.Ready+s.Unsettled == 0 {
 		severity = Info
 	}
-	one := &Finding{
+	finding := &Finding{
 		Severity: severity, Summary: "a message that always fails has no way out of this queue",
 		Evidence: []string{"it has no redrive policy, and no parked queue of Holdfast", backlogText(s)},
 		Notice:   "such a message comes back again and again, and SQS deletes it after " + formatAge(s.Retention),
@@ -426,18 +427,20 @@ func findNoWayOut(f *Facts, s *broker.SourceSurvey) *Finding {
 		Limits: "a service that sets failed messages aside by itself, or uses Holdfast in another namespace, looks the same",
 	}
 	if s.Unsettled > 0 {
-		one.Remedy = slices.Insert(one.Remedy, 0, fmt.Sprintf("If messages come back although they succeed, make the service delete each one within the visibility timeout, which is %s. "+
+		finding.Remedy = slices.Insert(finding.Remedy, 0, fmt.Sprintf("If messages come back although they succeed, make the service delete each one within the visibility timeout, which is %s. "+
 			"A redrive policy does not cure that.", formatAge(s.AckWait)))
 	}
-	return one
+	return finding
 }
 
-func keepsDeadLetters(survey *broker.Survey, queue string) bool {
+// isDeadLetterQueue reports whether a queue is named for failures, or another surveyed queue sends its dead letters
+// there.
+func isDeadLetterQueue(survey *broker.Survey, queue string) bool {
 	return queuename.ForFailures(queue) || slices.ContainsFunc(survey.Sources, func(s broker.SourceSurvey) bool { return s.Dead == queue })
 }
 
-// perSource runs find on each source that could be surveyed, and fills in the subject. find returns
-// nil for a healthy source.
+// perSource makes a [Check].Find that runs find on each queue that could be surveyed, and fills in the subject. find
+// returns nil for a healthy queue.
 func perSource(find func(*Facts, *broker.SourceSurvey) *Finding) func(*Facts) []Finding {
 	return func(f *Facts) (found []Finding) {
 		for i := range f.Broker.Survey.Sources {
@@ -445,9 +448,9 @@ func perSource(find func(*Facts, *broker.SourceSurvey) *Finding) func(*Facts) []
 			if s.Err != nil {
 				continue
 			}
-			if one := find(f, s); one != nil {
-				one.Subject = sourceSubject(s)
-				found = append(found, *one)
+			if finding := find(f, s); finding != nil {
+				finding.Subject = sourceSubject(s)
+				found = append(found, *finding)
 			}
 		}
 		return found
@@ -459,7 +462,7 @@ func sourceSubject(s *broker.SourceSurvey) string { return fmt.Sprintf("queue %q
 // listParkedCommand returns the command that lists a source's parked messages.
 func listParkedCommand(f *Facts, s *broker.SourceSurvey) string {
 	text := "holdfast parked "
-	if given := f.Names.Namespaces; len(given) > 0 && given[0] != "holdfast" { // in any other, nothing waits
+	if given := f.Names.Namespaces; len(given) > 0 && given[0] != "holdfast" { // the command would find nothing in the default namespace
 		text += "--namespace " + textfmt.ShellWord(given[0]) + " "
 	}
 	return text + textfmt.ShellOperands(s.Queue)
@@ -476,8 +479,9 @@ func (b *BrokerFacts) blindSpots() (all []string) {
 	return all
 }
 
-// standingPartitions lists the partitions that have not moved, but for too short a time to call them stuck. An open
-// transaction is among them, because a healthy producer has one too.
+// standingPartitions returns [Report.Standing]. It lists the partitions that have not moved, but for too short a time
+// to call them stuck. It also lists those behind an open transaction, which is no finding, because a healthy producer
+// has open transactions too.
 func (b *BrokerFacts) standingPartitions() (all []string) {
 	for i := range b.Survey.Sources {
 		s := &b.Survey.Sources[i]
@@ -488,20 +492,20 @@ func (b *BrokerFacts) standingPartitions() (all []string) {
 	return all
 }
 
-// groupByParkedBounds groups the sources whose parked messages the same rules can delete. Such sources
-// share a queue.
+// groupByParkedBounds groups the queues by the rules that can delete their parked messages. Queues that share a parked
+// queue have the same rules, and so get one finding.
 func groupByParkedBounds(sources []broker.SourceSurvey) (groups [][]*broker.SourceSurvey) {
-	at := map[string]int{}
+	groupIndex := map[string]int{}
 	for i := range sources {
 		s := &sources[i]
 		if s.Err != nil || len(s.ParkedBounds) == 0 {
 			continue
 		}
 		key := strings.Join(s.ParkedBounds, "\n")
-		n, ok := at[key]
+		n, ok := groupIndex[key]
 		if !ok {
 			n = len(groups)
-			at[key] = n
+			groupIndex[key] = n
 			groups = append(groups, nil)
 		}
 		groups[n] = append(groups[n], s)
@@ -532,8 +536,9 @@ func backlogText(s *broker.SourceSurvey) string {
 // longestNormalDowntime is how long a healthy service may be stopped.
 const longestNormalDowntime = 7 * 24 * time.Hour
 
-// troubleRemedy repeats the cure with which a driver ends its report of a full disk.
-func troubleRemedy(summary string) string {
+// brokerProblemRemedy returns the remedy for a problem that a driver has reported. The JetStream driver ends its report
+// of a full disk with ": restart " and the server, which becomes the remedy.
+func brokerProblemRemedy(summary string) string {
 	if _, server, found := strings.Cut(summary, ": restart "); found {
 		return "Check that its disk has room, and restart " + server + "."
 	}

@@ -15,11 +15,11 @@ import (
 // storeChecks inspect an outbox, an inbox and what is set aside.
 var storeChecks = []Check{
 	{
-		ID: "HF100", Title: "outbox rows that wait too long", Needs: SourceStore, Runbook: confirmPage,
+		ID: "HF100", Title: "outbox rows that wait too long", Needs: SourceStore, Runbook: confirmRunbook,
 		Find: func(f *Facts) (found []Finding) {
 			limit := f.Limits.WithDefaults().OutboxAge
 			for _, g := range f.Store.Outbox.Groups {
-				if g.State != store.Pending || g.Oldest < limit || refusedClass(g.Class) {
+				if g.State != store.Pending || g.Oldest < limit || isMissingOrForbidden(g.Class) {
 					continue
 				}
 				found = append(found, Finding{
@@ -35,7 +35,7 @@ var storeChecks = []Check{
 		},
 	},
 	{
-		ID: "HF101", Title: "outbox rows that a relay took and never finished", Needs: SourceStore, Runbook: confirmPage,
+		ID: "HF101", Title: "outbox rows that a relay took and never finished", Needs: SourceStore, Runbook: confirmRunbook,
 		Find: func(f *Facts) (found []Finding) {
 			limit := f.Limits.WithDefaults().OutboxAge
 			for _, g := range f.Store.Outbox.Groups {
@@ -55,7 +55,7 @@ var storeChecks = []Check{
 		},
 	},
 	{
-		ID: "HF102", Title: "outbox rows that failed", Needs: SourceStore, Runbook: confirmPage,
+		ID: "HF102", Title: "outbox rows that failed", Needs: SourceStore, Runbook: confirmRunbook,
 		Find: func(f *Facts) (found []Finding) {
 			for _, g := range f.Store.Outbox.Groups {
 				if g.State != store.Failed {
@@ -76,7 +76,7 @@ var storeChecks = []Check{
 		},
 	},
 	{
-		ID: "HF103", Title: "outbox rows that wait while no relay runs", Needs: SourceStore, Runbook: confirmPage,
+		ID: "HF103", Title: "outbox rows that wait while no relay runs", Needs: SourceStore, Runbook: confirmRunbook,
 		Find: func(f *Facts) []Finding {
 			waiting := int64(0)
 			oldest := time.Duration(0)
@@ -104,7 +104,7 @@ var storeChecks = []Check{
 		},
 	},
 	{
-		ID: "HF106", Title: "open transaction that holds outbox rows back", Needs: SourceStore, Runbook: confirmPage,
+		ID: "HF106", Title: "open transaction that holds outbox rows back", Needs: SourceStore, Runbook: confirmRunbook,
 		Find: func(f *Facts) (found []Finding) {
 			for _, b := range f.Store.Outbox.Blockers {
 				if b.Age < f.Limits.WithDefaults().OutboxAge {
@@ -130,7 +130,7 @@ var storeChecks = []Check{
 		},
 	},
 	{
-		ID: "HF107", Title: "outbox destination that no relay can publish to", Needs: SourceStore, Runbook: confirmPage,
+		ID: "HF107", Title: "outbox destination that no relay can publish to", Needs: SourceStore, Runbook: confirmRunbook,
 		Find: func(f *Facts) (found []Finding) {
 			for _, w := range f.Store.Outbox.Waiting(f.storeNow()) {
 				why := destinationRemedies[w.State]
@@ -149,7 +149,7 @@ var storeChecks = []Check{
 		},
 	},
 	{
-		ID: "HF108", Title: "tables that this version cannot use", Needs: SourceStore, Runbook: confirmPage,
+		ID: "HF108", Title: "tables that this version cannot use", Needs: SourceStore, Runbook: confirmRunbook,
 		Find: func(f *Facts) []Finding {
 			if f.Store.Err == nil {
 				return nil
@@ -227,7 +227,7 @@ var storeChecks = []Check{
 		},
 	},
 	{
-		ID: "HF115", Title: "messages that were set aside long ago", Needs: SourceStore, Runbook: orderPage,
+		ID: "HF115", Title: "messages that were set aside long ago", Needs: SourceStore, Runbook: orderRunbook,
 		Find: func(f *Facts) (found []Finding) {
 			for _, g := range f.Store.Asides {
 				if g.Oldest < f.Limits.WithDefaults().ParkedAge {
@@ -245,7 +245,7 @@ var storeChecks = []Check{
 		},
 	},
 	{
-		ID: "HF116", Title: "clock of the database that is wrong", Needs: SourceStore, Runbook: orderPage,
+		ID: "HF116", Title: "clock of the database that is wrong", Needs: SourceStore, Runbook: orderRunbook,
 		Find: func(f *Facts) []Finding {
 			limit := f.Limits.WithDefaults().ClockSkew
 			if !f.Store.Known || f.Store.Clock.Abs() <= limit {
@@ -267,8 +267,11 @@ var storeChecks = []Check{
 	},
 }
 
-// refusedClass reports whether a class of failure has a check of its own.
-func refusedClass(c store.Class) bool { return c == store.ClassMissing || c == store.ClassPermission }
+// isMissingOrForbidden reports whether rows failed because their destination is missing, or the relay may not write to
+// it. HF107 reports such destinations.
+func isMissingOrForbidden(c store.Class) bool {
+	return c == store.ClassMissing || c == store.ClassPermission
+}
 
 func (f *Facts) destinationSubject(name string) string {
 	if name == "" {
@@ -277,6 +280,7 @@ func (f *Facts) destinationSubject(name string) string {
 	return fmt.Sprintf("outbox destination %q", name)
 }
 
+// relayEvidence describes each relay. A lane is a partition of the outbox, which one relay at a time leases.
 func (f *Facts) relayEvidence() (lines []string) {
 	for _, r := range f.Store.Outbox.Relays {
 		lanes := 0
@@ -293,7 +297,8 @@ func (f *Facts) relayEvidence() (lines []string) {
 	return lines
 }
 
-// storeNow is when the outbox was read. Inspecting a broker can go on for minutes after that.
+// storeNow returns when the outbox was read. [Facts].Now can be minutes later, because inspecting a broker can take
+// that long.
 func (f *Facts) storeNow() time.Time { return cmp.Or(f.Store.At, f.Now) }
 
 // sinceSeen is the time since a relay's last heartbeat, by the database's clock, which timestamps the
@@ -302,7 +307,8 @@ func (f *Facts) sinceSeen(r store.Relay) time.Duration {
 	return max(f.storeNow().Add(f.Store.Clock).Sub(r.SeenAt), 0)
 }
 
-// classRemedies has the fix for each class of failure, to apply before the rows are rearmed.
+// classRemedies has the fix for each class of failure. It comes before the rows are rearmed, which makes relays try
+// them again.
 var classRemedies = map[store.Class]string{
 	store.ClassUnrouted:   "no queue takes them: bind one to the key that is published",
 	store.ClassMissing:    "the exchange does not exist: declare it",
@@ -333,7 +339,8 @@ func preparedTransactionFinding(f *Facts, b store.Blocker) Finding {
 	}
 }
 
-// destinationRemedies has the fix for each state of a destination.
+// destinationRemedies has the fix for each state of a [store.Waiting]: a relay's word for why it cannot publish to the
+// destination, or the class of failure of some rows.
 var destinationRemedies = map[string]string{
 	"missing":                     classRemedies[store.ClassMissing],
 	"forbidden":                   classRemedies[store.ClassPermission],
@@ -344,20 +351,21 @@ var destinationRemedies = map[string]string{
 	string(store.ClassPermission): classRemedies[store.ClassPermission],
 }
 
-// mayBeTransient reports whether a refusal is so young that it may be over by itself: a queue is
-// full for a moment, or is being bound.
+// mayBeTransient reports whether a destination has refused rows for so short a time that this may end by itself, as
+// when a queue is full for a moment, or is about to be bound.
 func mayBeTransient(w store.Waiting, now time.Time) bool {
-	ends := w.State == "blocked" || store.Class(w.State).OfSome()
-	return ends && now.Sub(w.Since) < maxRelaySilence
+	canEndByItself := w.State == "blocked" || store.Class(w.State).OfSome()
+	return canEndByItself && now.Sub(w.Since) < maxRelaySilence
 }
 
-// oldestParked is the oldest message that is parked on any broker or waits in the
-// failure store; where is empty without one whose age is known. It covers the source queues that of accepts.
-func (f *Facts) oldestParked(of func(queue string) bool) (oldest time.Duration, where string) {
-	oldest, where = f.oldestStored(of)
+// oldestParked returns the age of the oldest message that waits for a person, in a parked queue on any broker or in the
+// failure store, and says where it is. It considers only the messages of the work queues that includes accepts. Both
+// results are zero if there is no such message whose age is known.
+func (f *Facts) oldestParked(includes func(queue string) bool) (oldest time.Duration, where string) {
+	oldest, where = f.oldestStored(includes)
 	if f.Broker != nil {
 		for i := range f.Broker.Survey.Sources {
-			if s := &f.Broker.Survey.Sources[i]; of(s.Queue) && s.Parked > 0 && s.ParkedOldest > oldest {
+			if s := &f.Broker.Survey.Sources[i]; includes(s.Queue) && s.Parked > 0 && s.ParkedOldest > oldest {
 				oldest, where = s.ParkedOldest, "the parked queue of "+sourceSubject(s)
 			}
 		}
@@ -368,7 +376,7 @@ func (f *Facts) oldestParked(of func(queue string) bool) (oldest time.Duration, 
 	for _, v := range f.vhosts() {
 		for i := range v.queues {
 			q := &v.queues[i]
-			if v.roles[q.Name] != RoleParked || q.Messages == 0 || !of(strings.TrimSuffix(q.Name, topology.ParkedSuffix)) {
+			if v.roles[q.Name] != RoleParked || q.Messages == 0 || !includes(strings.TrimSuffix(q.Name, topology.ParkedSuffix)) {
 				continue
 			}
 			if since, known := f.waitingSince(q); known && f.Now.Sub(since) > oldest {

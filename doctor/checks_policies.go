@@ -10,31 +10,33 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// plannedQueues returns the queues that the service will declare, with the policies that they will get.
-func (f *Facts) plannedQueues(v *vhost) (queues []managementQueue, unknown error) {
+// plannedQueues returns the parked and hold queues that the service's consumer will declare, and that do not exist yet.
+// Each has the policies that it will get, so that a harmful one is found before it deletes anything. patternErr is set
+// if the pattern of a policy could not be evaluated.
+func (f *Facts) plannedQueues(v *vhost) (queues []managementQueue, patternErr error) {
 	if f.Service == nil || f.Service.VHost != v.name {
 		return nil, nil
 	}
 	seen := map[string]bool{}
-	for _, d := range f.Service.declares(v).Queues {
-		if v.byName[d.Name] != nil || seen[d.Name] {
+	for _, declared := range f.Service.declares(v).Queues {
+		if v.byName[declared.Name] != nil || seen[declared.Name] {
 			continue
 		}
-		seen[d.Name] = true
-		if _, rung := d.Number(topology.ArgMessageTTL); rung {
-			continue // its type, and so its policy, is the consumer's choice
+		seen[declared.Name] = true
+		if _, isDelayQueue := declared.Number(topology.ArgMessageTTL); isDelayQueue {
+			continue // the consumer chooses a delay queue's type, and the policy may depend on that
 		}
-		q := managementQueue{VHost: v.name, Name: d.Name, Type: d.Type}
+		q := managementQueue{VHost: v.name, Name: declared.Name, Type: declared.Type}
 		if err := policies.Apply(&q, f.RabbitMQ.Policies); err != nil {
-			unknown = err
+			patternErr = err
 		}
 		queues = append(queues, q)
 	}
-	return queues, unknown
+	return queues, patternErr
 }
 
-// unknownPolicies is for [Report.Blind].
-func (f *Facts) unknownPolicies() (blind []string) {
+// policyBlindSpots lists, for [Report.Blind], the policies whose effect on [Facts.plannedQueues] is unknown.
+func (f *Facts) policyBlindSpots() (blind []string) {
 	for _, v := range f.vhosts() {
 		if _, err := f.plannedQueues(v); err != nil {
 			blind = append(blind, "whether RabbitMQ will delete parked messages: "+err.Error())
@@ -43,9 +45,10 @@ func (f *Facts) unknownPolicies() (blind []string) {
 	return blind
 }
 
-// otherRemovals are the findings of HF028 beyond Holdfast's existing queues: those that it will declare, and dead-letter
-// queues that share a policy with a work queue. A limit for dead letters alone was set on purpose.
-func (f *Facts) otherRemovals(v *vhost) (found []Finding) {
+// findOtherDeletingPolicies finds policies that delete messages from two more kinds of queue: those that Holdfast has
+// yet to declare, and the dead-letter queues of other libraries. A dead-letter queue counts only if it shares the
+// policy with a work queue, because a limit for dead letters alone was set on purpose.
+func (f *Facts) findOtherDeletingPolicies(v *vhost) (found []Finding) {
 	add := func(q *managementQueue, severity Severity, summary string) {
 		if when := policies.Removals(q); when != "" {
 			found = append(found, Finding{
@@ -58,34 +61,35 @@ func (f *Facts) otherRemovals(v *vhost) (found []Finding) {
 			})
 		}
 	}
-	planned, _ := f.plannedQueues(v) // see unknownPolicies
+	planned, _ := f.plannedQueues(v) // policyBlindSpots reports the error
 	for i := range planned {
 		add(&planned[i], Error, "the consumer will declare this queue, and RabbitMQ can delete messages that it must keep")
 	}
 	for _, q := range v.queues {
 		byPolicy := managementQueue{Type: q.Type, Effective: q.Effective}
-		if v.roles[q.Name] == RoleDead && policies.Removals(&byPolicy) != "" && v.sharesPolicy(&q) {
+		if v.roles[q.Name] == RoleDead && policies.Removals(&byPolicy) != "" && v.sharesPolicyWithWorkQueue(&q) {
 			add(&q, Warning, "a policy for work queues also deletes the dead letters in this queue")
 		}
 	}
 	return found
 }
 
-// mergeByPolicy replaces the findings of several queues by one for the policy that deletes their messages.
+// mergeByPolicy makes one cause one finding. If a policy deletes messages from several queues that have a finding in
+// all, it replaces those findings with one about the policy.
 func (f *Facts) mergeByPolicy(v *vhost, all []Finding) (found []Finding) {
-	planned, _ := f.plannedQueues(v) // see unknownPolicies
-	causes, groups := map[string]string{}, map[string][]Finding{}
-	names := map[string]string{} // of the queues, by subject
+	planned, _ := f.plannedQueues(v)                                  // policyBlindSpots reports the error
+	policyOf, byPolicy := map[string]string{}, map[string][]Finding{} // queues and policies go by their subjects here
+	queueNameOf := map[string]string{}
 	for _, q := range slices.Concat(v.queues, planned) {
 		if policies.Removals(&managementQueue{Type: q.Type, Effective: q.Effective}) != "" {
-			causes[v.subject("queue", q.Name)] = v.policySubject(&q)
-			names[v.subject("queue", q.Name)] = q.Name
+			policyOf[v.subject("queue", q.Name)] = v.policySubject(&q)
+			queueNameOf[v.subject("queue", q.Name)] = q.Name
 		}
 	}
-	for _, one := range all {
-		groups[causes[one.Subject]] = append(groups[causes[one.Subject]], one)
+	for _, finding := range all {
+		byPolicy[policyOf[finding.Subject]] = append(byPolicy[policyOf[finding.Subject]], finding)
 	}
-	for policy, group := range groups {
+	for policy, group := range byPolicy {
 		if policy == "" || len(group) == 1 {
 			found = append(found, group...)
 			continue
@@ -98,16 +102,17 @@ func (f *Facts) mergeByPolicy(v *vhost, all []Finding) (found []Finding) {
 				"rabbitmqctl list_policies -p " + textfmt.ShellWord(v.name),
 			},
 		}
-		for _, one := range group {
-			merged.Severity = max(merged.Severity, one.Severity)
-			merged.Affects = append(merged.Affects, Head{v.name, names[one.Subject]})
-			merged.Evidence = truncateList(append(merged.Evidence, one.Subject+": "+strings.Join(one.Evidence, "; ")))
+		for _, finding := range group {
+			merged.Severity = max(merged.Severity, finding.Severity)
+			merged.Affects = append(merged.Affects, Head{v.name, queueNameOf[finding.Subject]})
+			merged.Evidence = truncateList(append(merged.Evidence, finding.Subject+": "+strings.Join(finding.Evidence, "; ")))
 		}
 		found = append(found, merged)
 	}
 	return found
 }
 
+// policySubject returns the [Finding].Subject for the policy of q, its operator policy, or both.
 func (v *vhost) policySubject(q *managementQueue) string {
 	switch {
 	case q.Operator == "":
@@ -118,15 +123,15 @@ func (v *vhost) policySubject(q *managementQueue) string {
 	return fmt.Sprintf("policy %q or %s", q.Policy, v.subject("operator policy", q.Operator))
 }
 
-func (v *vhost) sharesPolicy(q *managementQueue) bool {
+func (v *vhost) sharesPolicyWithWorkQueue(q *managementQueue) bool {
 	return slices.ContainsFunc(v.queues, func(other managementQueue) bool {
 		// The length limit of such a policy gives an idle work queue the role latest.
-		works := v.roles[other.Name].hasWork()
+		works := v.roles[other.Name].mayBeWorkQueue()
 		return works && (q.Policy != "" && other.Policy == q.Policy || q.Operator != "" && other.Operator == q.Operator)
 	})
 }
 
-// removalNote ends a summary of the messages that wait in q.
+// removalNote returns a suffix for a finding's summary that says when RabbitMQ removes the messages in q, or "".
 func removalNote(q *managementQueue) string {
 	if when := policies.Removals(q); when != "" {
 		return "; RabbitMQ removes them " + when
@@ -134,9 +139,9 @@ func removalNote(q *managementQueue) string {
 	return ""
 }
 
-// sharesTTL reports whether q only has a TTL from a policy that also covers its dead-letter queue.
-// Nobody meant that as a delay.
-func (v *vhost) sharesTTL(q *managementQueue) bool {
+// sharesTTLWithTarget reports whether q has no TTL argument, and the same policies as a queue that may get its dead
+// letters. Its TTL then comes from a policy that covers both, so nobody meant it as a delay.
+func (v *vhost) sharesTTLWithTarget(q *managementQueue) bool {
 	_, own := q.Arguments.Number(topology.ArgMessageTTL)
 	return !own && slices.ContainsFunc(v.possibleTargets[q.Name], func(name string) bool {
 		next := v.byName[name]

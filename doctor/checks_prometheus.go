@@ -10,17 +10,18 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
-// prometheusChecks verify that alerts would arrive. They inspect the running Prometheus, not the rule file.
+// prometheusChecks verify that Holdfast's alerts would reach somebody. They compare the shipped rules, which package
+// alerts embeds, with what a running Prometheus has loaded and scrapes.
 var prometheusChecks = []Check{
 	{
-		ID: "HF200", Title: "alert rule that Prometheus has not loaded", Needs: SourcePrometheus, Runbook: monitoringPage,
+		ID: "HF200", Title: "alert rule that Prometheus has not loaded", Needs: SourcePrometheus, Runbook: monitoringRunbook,
 		Find: func(f *Facts) (found []Finding) {
 			var missing []alerts.Rule
 			loaded := false
 			for _, r := range alerts.All() {
 				there := f.Prometheus.loadedRule(r.Name) != nil
 				loaded = loaded || there
-				if !there && (r.Broker || f.Prometheus.hasServices()) {
+				if !there && (r.Broker || f.Prometheus.scrapesServices()) {
 					missing = append(missing, r)
 				}
 			}
@@ -41,7 +42,7 @@ var prometheusChecks = []Check{
 		},
 	},
 	{
-		ID: "HF201", Title: "alert rule that Prometheus does not evaluate", Needs: SourcePrometheus, Runbook: monitoringPage,
+		ID: "HF201", Title: "alert rule that Prometheus does not evaluate", Needs: SourcePrometheus, Runbook: monitoringRunbook,
 		Find: func(f *Facts) (found []Finding) {
 			for _, r := range f.Prometheus.Rules {
 				if _, ours := shippedRule(r.Name); !ours {
@@ -66,7 +67,7 @@ var prometheusChecks = []Check{
 		},
 	},
 	{
-		ID: "HF202", Title: "alert rule that differs from the shipped one", Needs: SourcePrometheus, Runbook: monitoringPage,
+		ID: "HF202", Title: "alert rule that differs from the shipped one", Needs: SourcePrometheus, Runbook: monitoringRunbook,
 		Find: func(f *Facts) (found []Finding) {
 			for _, loaded := range f.Prometheus.Rules {
 				r, ours := shippedRule(loaded.Name)
@@ -90,7 +91,7 @@ var prometheusChecks = []Check{
 		},
 	},
 	{
-		ID: "HF203", Title: "metric or label that an alert rule needs and does not get", Needs: SourcePrometheus, Runbook: monitoringPage,
+		ID: "HF203", Title: "metric or label that an alert rule needs and does not get", Needs: SourcePrometheus, Runbook: monitoringRunbook,
 		Find: func(f *Facts) (found []Finding) {
 			for _, metric := range alerts.Metrics() {
 				rules := f.Prometheus.rulesUsing(metric)
@@ -111,7 +112,7 @@ var prometheusChecks = []Check{
 		},
 	},
 	{
-		ID: "HF204", Title: "Prometheus without an Alertmanager", Needs: SourcePrometheus, Runbook: monitoringPage,
+		ID: "HF204", Title: "Prometheus without an Alertmanager", Needs: SourcePrometheus, Runbook: monitoringRunbook,
 		Find: func(f *Facts) []Finding {
 			if f.Prometheus.Alertmanagers > 0 || len(f.Prometheus.Rules) == 0 {
 				return nil // without rules there is nothing to send: see HF200
@@ -136,7 +137,7 @@ var prometheusChecks = []Check{
 		},
 	},
 	{
-		ID: "HF205", Title: "scrape target that is down or missing", Needs: SourcePrometheus, Runbook: monitoringPage,
+		ID: "HF205", Title: "scrape target that is down or missing", Needs: SourcePrometheus, Runbook: monitoringRunbook,
 		Find: func(f *Facts) (found []Finding) {
 			for _, t := range f.Prometheus.Targets {
 				if t.Up || !t.Ours {
@@ -158,8 +159,8 @@ var prometheusChecks = []Check{
 	},
 }
 
-// monitoringPage is the runbook for gaps in alerting.
-const monitoringPage = "index.md"
+// monitoringRunbook is the runbook for gaps in alerting.
+const monitoringRunbook = "index.md"
 
 // loadedRule returns the rule of that name, or nil.
 func (p *PrometheusFacts) loadedRule(name string) *Rule {
@@ -186,15 +187,16 @@ func (p *PrometheusFacts) reloadCommand() string {
 	return "curl -X POST " + textfmt.ShellWord(p.URL+"/-/reload")
 }
 
-// hasServices reports whether services that use Holdfast are scraped. Without one the
-// rules on the broker are enough.
-func (p *PrometheusFacts) hasServices() bool {
+// scrapesServices reports whether Prometheus gets the metrics of a Holdfast consumer or outbox relay. If not, it needs
+// only the rules about the broker.
+func (p *PrometheusFacts) scrapesServices() bool {
 	_, consumers := p.Labels["holdfast_attached"]
 	_, relays := p.Labels["holdfast_relay_up"]
 	return consumers || relays
 }
 
-// noRuleLoaded is one finding, since it has one cause.
+// noRuleLoaded returns the finding for a Prometheus that has none of the shipped rules. That has one cause, so it
+// replaces the findings about the single rules.
 func noRuleLoaded(p *PrometheusFacts) Finding {
 	return Finding{
 		Severity: Error, Subject: "alert rules of Holdfast",
@@ -218,10 +220,11 @@ func loadRulesRemedy(p *PrometheusFacts) []string {
 	}
 }
 
-// maxMissedEvaluations is how often in a row a rule may be left out: a Prometheus that
-// restarts leaves out one or two.
+// maxMissedEvaluations is how many intervals may pass without an evaluation of a rule. A Prometheus that restarts
+// misses one or two.
 const maxMissedEvaluations = 3
 
+// evaluationProblem says why a loaded rule is not being evaluated. summary is empty if all is well.
 func evaluationProblem(now time.Time, r Rule) (summary string, evidence []string) {
 	late := now.Sub(r.Evaluated)
 	switch {
@@ -238,15 +241,15 @@ func evaluationProblem(now time.Time, r Rule) (summary string, evidence []string
 	return "", nil
 }
 
-// stripSpaces is an expression without the spaces that versions of Prometheus write
-// differently. What is quoted stays as it is.
+// stripSpaces removes the white space outside quotes from an expression, because versions of Prometheus format it
+// differently.
 func stripSpaces(expr string) string {
 	var b strings.Builder
 	for i, part := range strings.Split(expr, `"`) {
 		if i > 0 {
 			b.WriteByte('"')
 		}
-		if i%2 == 0 {
+		if i%2 == 0 { // outside quotes
 			part = strings.Join(strings.Fields(part), "")
 		}
 		b.WriteString(part)
@@ -281,7 +284,7 @@ var expectedMetrics = []struct {
 	},
 }
 
-// rulesUsing are the shipped rules that are loaded and use the metric.
+// rulesUsing returns the names of the shipped rules that are loaded and use the metric.
 func (p *PrometheusFacts) rulesUsing(metric string) (rules []string) {
 	for _, r := range alerts.All() {
 		if p.loadedRule(r.Name) != nil && slices.Contains(r.Metrics(), metric) {
@@ -293,16 +296,16 @@ func (p *PrometheusFacts) rulesUsing(metric string) (rules []string) {
 
 // missingMetricFinding reports a metric that is missing although its source is scraped.
 func missingMetricFinding(p *PrometheusFacts, metric string) (Finding, bool) {
-	for _, t := range expectedMetrics {
-		if _, scraped := p.Labels[t.source]; !scraped || !slices.Contains(t.metrics, metric) {
+	for _, expected := range expectedMetrics {
+		if _, scraped := p.Labels[expected.source]; !scraped || !slices.Contains(expected.metrics, metric) {
 			continue
 		}
 		return Finding{
 			Severity: Error, Subject: fmt.Sprintf("metric %q", metric),
 			Summary:  "alert rules need it, and Prometheus has not received it for an hour",
-			Evidence: []string{fmt.Sprintf("Prometheus gets %s of %s, and not %s", t.source, t.whose, metric)},
+			Evidence: []string{fmt.Sprintf("Prometheus gets %s of %s, and not %s", expected.source, expected.whose, metric)},
 			Notice:   "nobody is warned: a rule without its metric never fires",
-			Remedy:   []string{t.wiring, "See whether metric_relabel_configs of the scrape drop it."},
+			Remedy:   []string{expected.wiring, "See whether metric_relabel_configs of the scrape drop it."},
 		}, true
 	}
 	return Finding{}, false

@@ -10,18 +10,18 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// findDropped goes by what RabbitMQ counts for each channel. Many events have no
-// subscriber on purpose, or for now: it warns only where a queue is missing that the
-// publisher names.
-func findDropped(f *Facts) (found []Finding) {
+// findUnroutable finds users who publish messages that reach no queue, from the count of dropped messages that RabbitMQ
+// keeps for each channel. Many events have no subscriber, on purpose or for now. So it warns only if a publisher names
+// a missing queue through the default exchange, and otherwise reports at Info.
+func findUnroutable(f *Facts) (found []Finding) {
 	if !f.canCompare() {
 		return nil
 	}
 	type publisher struct{ vhost, user string }
 	dropped := map[publisher]int64{}
-	channel := map[publisher]string{}
+	channel := map[publisher]string{} // one channel of each, as an example for the evidence
 	for i := range f.RabbitMQ.Channels {
-		now, before := f.traffic().channelOf(f.RabbitMQ.Channels[i].Name)
+		now, before := f.traffic().channelInBoth(f.RabbitMQ.Channels[i].Name)
 		if before == nil || now.Dropped == before.Dropped {
 			continue
 		}
@@ -31,7 +31,7 @@ func findDropped(f *Facts) (found []Finding) {
 	}
 	for p, n := range dropped {
 		v := f.vhost(p.vhost)
-		if v == nil || n < minSignificant {
+		if v == nil || n < minSignificantCount {
 			continue
 		}
 		severity, evidence, exchanges := f.unroutableEvidence(v)
@@ -47,8 +47,8 @@ func findDropped(f *Facts) (found []Finding) {
 	return found
 }
 
-// unroutableEvidence names the exchanges that took more messages than they routed between the
-// snapshots, and says how bad that is.
+// unroutableEvidence returns the exchanges that took more messages than they routed between the snapshots, with lines
+// of evidence about them, and the severity that they deserve.
 func (f *Facts) unroutableEvidence(v *vhost) (severity Severity, evidence, exchanges []string) {
 	before := map[string]management.Exchange{}
 	for _, e := range f.Before.Exchanges {
@@ -60,7 +60,7 @@ func (f *Facts) unroutableEvidence(v *vhost) (severity Severity, evidence, excha
 	for _, e := range f.RabbitMQ.Exchanges {
 		was, known := before[e.Name]
 		in, out := e.In-was.In, e.Out-was.Out
-		if e.VHost != v.name || !known || in-out < minSignificant {
+		if e.VHost != v.name || !known || in-out < minSignificantCount {
 			continue
 		}
 		exchanges = append(exchanges, e.Name)
@@ -70,7 +70,7 @@ func (f *Facts) unroutableEvidence(v *vhost) (severity Severity, evidence, excha
 		case e.Name == "":
 			severity = Warning
 			evidence = append(evidence, "published to the default exchange, with the name of a queue that does not exist")
-		case out == 0 && was.Out > 0 && !v.leadsToQueue(e.Name): // its last listener may have gone home
+		case out == 0 && was.Out > 0 && !v.leadsToQueue(e.Name): // no warning: its last subscriber may have left on purpose
 			evidence = append(evidence, fmt.Sprintf("exchange %q has no binding any more", e.Name))
 		default:
 			evidence = append(evidence, fmt.Sprintf("published to exchange %q", e.Name))
@@ -94,7 +94,7 @@ func (v *vhost) possibleAddressees(exchanges []string) []Head {
 			names = append(names, q.Name)
 		}
 	}
-	return v.heads(names)
+	return v.queueIDs(names)
 }
 
 // hasReplyQueues reports whether clients have queues of their own, for replies.
@@ -104,7 +104,8 @@ func (v *vhost) hasReplyQueues() bool {
 	})
 }
 
-// withOwner adds the owner from a manifest, if there is one, and drops empty lines.
+// withOwner returns lines as the evidence about a queue. It adds the queue's owner, if a service's manifest names the
+// queue, and drops empty lines.
 func withOwner(f *Facts, vhost, queue string, lines ...string) (all []string) {
 	for _, line := range append(lines, owner(f, vhost, queue)) {
 		if line != "" {
@@ -114,6 +115,7 @@ func withOwner(f *Facts, vhost, queue string, lines ...string) (all []string) {
 	return all
 }
 
+// owner returns a line that names the service whose manifest declares or consumes the queue, or "".
 func owner(f *Facts, vhost, queue string) string {
 	for _, m := range f.Manifests {
 		if cmp.Or(m.VHost, "/") != vhost {

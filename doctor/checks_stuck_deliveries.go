@@ -10,7 +10,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
-// findStuckDeliveries finds messages that a quorum queue still assigns to a consumer on a node that was killed.
+// When a node of a cluster is killed, a quorum queue may go on assigning messages to the consumers that were connected
+// to that node. Before RabbitMQ 4.3, it does not deliver those messages again. The sign is that the queue counts more
+// unacknowledged messages than all channels can have.
+
+// findStuckDeliveries finds quorum queues with unacknowledged messages that no client has.
 func findStuckDeliveries(f *Facts) (found []Finding) {
 	if !f.canCompare() || f.traffic().interval() < minGapForRejections || !strandsDeliveries(f.RabbitMQ.Overview.Version) {
 		return nil
@@ -38,7 +42,8 @@ func findStuckDeliveries(f *Facts) (found []Finding) {
 	return found
 }
 
-// strandsDeliveries is false from RabbitMQ 4.3 on, which returns such messages after a minute.
+// strandsDeliveries reports whether this version of RabbitMQ has the fault. From 4.3 on, it returns such messages after
+// a minute.
 func strandsDeliveries(version string) bool {
 	return slices.ContainsFunc([]string{"3.", "4.0.", "4.1.", "4.2."}, func(series string) bool { return strings.HasPrefix(version, series) })
 }
@@ -49,13 +54,16 @@ func (f *Facts) stuckDeliveries(before, now *managementQueue) int64 {
 		return 0
 	}
 	busy := now.Totals != before.Totals
-	return min(unaccounted(f.Before, before, busy), unaccounted(f.RabbitMQ, now, busy))
+	return min(unackedWithoutChannel(f.Before, before, busy), unackedWithoutChannel(f.RabbitMQ, now, busy))
 }
 
-// unaccounted is a lower bound on the unacknowledged messages of q that no channel has. Queues and channels are
-// sampled at different times, so the consumers of a busy queue count with their whole prefetch.
-func unaccounted(s *management.Snapshot, q *managementQueue, busy bool) int64 {
-	if len(s.Nodes) == 0 || !s.ListsClients() { // a user who may not see nodes sees only their own channels
+// unackedWithoutChannel returns a lower bound on the unacknowledged messages of q that no channel has. It is 0 or less
+// if the snapshot proves none.
+//
+// busy says that the queue's counters changed between the snapshots. Queues and channels are sampled at different
+// times, so each consumer of a busy queue may have had as many messages as its prefetch allows.
+func unackedWithoutChannel(s *management.Snapshot, q *managementQueue, busy bool) int64 {
+	if len(s.Nodes) == 0 || !s.ListsClients() { // a user who may not list nodes sees only their own channels
 		return 0
 	}
 	if hasConsumerWithoutChannel(s, q) {
@@ -63,7 +71,7 @@ func unaccounted(s *management.Snapshot, q *managementQueue, busy bool) int64 {
 	}
 	n := q.Unacked
 	for i := range s.Channels {
-		if c := &s.Channels[i]; c.VHost == q.VHost { // any channel can have polled it, or cancelled its consumer
+		if c := &s.Channels[i]; c.VHost == q.VHost { // even without a consumer: it may have polled, or cancelled one
 			n -= c.Unacked
 		}
 	}
@@ -72,7 +80,7 @@ func unaccounted(s *management.Snapshot, q *managementQueue, busy bool) int64 {
 	}
 	for _, c := range s.Consumers {
 		if c.VHost == q.VHost && c.Queue == q.Name {
-			n -= cmp.Or(c.Prefetch, q.Unacked)
+			n -= cmp.Or(c.Prefetch, q.Unacked) // without a prefetch, it may have them all
 		}
 	}
 	if q.Totals.Fetched > 0 {
@@ -81,7 +89,8 @@ func unaccounted(s *management.Snapshot, q *managementQueue, busy bool) int64 {
 	return n
 }
 
-// hasConsumerWithoutChannel finds a sign of an AMQP 1.0 client or a local shovel on RabbitMQ 4. No channel counts their messages.
+// hasConsumerWithoutChannel reports whether q seems to have a consumer whose messages no channel counts. On RabbitMQ 4,
+// that is so for an AMQP 1.0 client and for a local shovel.
 func hasConsumerWithoutChannel(s *management.Snapshot, q *managementQueue) bool {
 	if strings.HasPrefix(s.Overview.Version, "3.") {
 		return false
@@ -96,6 +105,7 @@ func hasConsumerWithoutChannel(s *management.Snapshot, q *managementQueue) bool 
 		}
 		unlisted--
 	}
-	// The queue's own count may include the consumer that has died, so that alone is no sign.
+	// The queue counts consumers that the list lacks. That may just be the consumer on the killed node, so it is a
+	// sign only together with a connection that has no channels.
 	return unlisted > 0 && slices.ContainsFunc(s.Connections, func(c management.Connection) bool { return c.VHost == q.VHost && c.Channels == 0 })
 }

@@ -6,21 +6,24 @@ import (
 	"strings"
 )
 
+// If each service has its own user with narrow permissions, a queue or exchange that none of those users may read or
+// write is probably a mistake, such as a wrong name. This check finds those.
+
 var unusableResourceCheck = Check{
-	ID: "HF058", Title: "exchanges and queues that no service may use", Needs: SourceRabbitMQ, Runbook: deadLetterPage,
+	ID: "HF058", Title: "exchanges and queues that no service may use", Needs: SourceRabbitMQ, Runbook: deadLetterRunbook,
 	Find: inEachVHost(findUnusable),
 }
 
-// findUnusable has one finding for each virtual host, because such mistakes come in numbers.
+// findUnusable reports all such names of a virtual host in one finding, because such mistakes come in numbers.
 func findUnusable(f *Facts, v *vhost) []Finding {
 	services := f.serviceGrants(v.name)
 	if len(services) == 0 {
-		return nil // all log in as somebody who may do everything: permissions say nothing
+		return nil // no user has narrow permissions, so they show nothing
 	}
 	usable := func(name string) bool {
 		return slices.ContainsFunc(services, func(g grants) bool { return g.allow(read, name) || g.allow(write, name) })
 	}
-	names := f.unused(v, usable)
+	names := f.unusableNames(v, usable)
 	if len(names) == 0 {
 		return nil
 	}
@@ -34,9 +37,9 @@ func findUnusable(f *Facts, v *vhost) []Finding {
 	}}
 }
 
-// unused are the queues and exchanges that nothing was ever done with, and that no service
-// may use.
-func (f *Facts) unused(v *vhost, usable func(name string) bool) (names []string) {
+// unusableNames returns the queues and exchanges that show no sign of use, and that no service can reach, either
+// directly or through RabbitMQ's routing.
+func (f *Facts) unusableNames(v *vhost, usable func(name string) bool) (names []string) {
 	reached := v.reachable(usable)
 	for _, q := range v.queues {
 		if q.Messages == 0 && q.Totals.Published == 0 && !v.isOrWasConsumed(q.Name) && !usable(q.Name) && !reached["queue "+q.Name] {
@@ -52,26 +55,26 @@ func (f *Facts) unused(v *vhost, usable func(name string) bool) (names []string)
 	return names
 }
 
-// reachable are the queues and exchanges to which RabbitMQ itself takes messages from those
-// that services may use: by a binding, as dead letters, or because no binding took them.
-// Nobody needs a right for that.
+// reachable returns the queues and exchanges that a service may use, and those to which RabbitMQ can take messages from
+// there: by a binding, as dead letters, or through an alternate exchange. A service needs no right on the latter. The
+// keys are "queue NAME" and "exchange NAME".
 func (v *vhost) reachable(usable func(name string) bool) map[string]bool {
 	reached := map[string]bool{}
-	var queue, exchange func(name string)
-	queue = func(name string) {
+	var visitQueue, visitExchange func(name string)
+	visitQueue = func(name string) {
 		q := v.index.Queue(name)
 		if reached["queue "+name] || q == nil {
 			return
 		}
 		reached["queue "+name] = true
 		if to, dead := q.DeadLetter(); dead {
-			exchange(to)
+			visitExchange(to)
 			for _, next := range v.possibleTargets[name] {
-				queue(next)
+				visitQueue(next)
 			}
 		}
 	}
-	exchange = func(name string) {
+	visitExchange = func(name string) {
 		e := v.index.Exchange(name)
 		if reached["exchange "+name] || e == nil || name == "" {
 			return
@@ -79,33 +82,33 @@ func (v *vhost) reachable(usable func(name string) bool) map[string]bool {
 		reached["exchange "+name] = true
 		for _, b := range v.index.From(name) {
 			if b.ToExchange {
-				exchange(b.Destination)
+				visitExchange(b.Destination)
 			} else {
-				queue(b.Destination)
+				visitQueue(b.Destination)
 			}
 		}
-		exchange(e.Alternate)
+		visitExchange(e.Alternate)
 	}
 	for _, q := range v.queues {
 		if usable(q.Name) {
-			queue(q.Name)
+			visitQueue(q.Name)
 		}
 	}
 	for _, e := range v.exchanges {
 		if usable(e.Name) {
-			exchange(e.Name)
+			visitExchange(e.Name)
 		}
 	}
 	return reached
 }
 
-// serviceGrants are the rights of all users of a virtual host who may use something and not
-// everything: neither administrators nor monitoring users.
+// serviceGrants returns the permissions of the users of a virtual host that seem to be services. It leaves out
+// administrators, who may do everything, and monitoring users, who may neither read nor write.
 func (f *Facts) serviceGrants(vhost string) (all []grants) {
 	for _, p := range f.RabbitMQ.Permissions {
 		administrator := p.Configure == ".*" && p.Write == ".*" && p.Read == ".*"
-		looks := matchesNothing(p.Read) && matchesNothing(p.Write)
-		if p.VHost == vhost && !administrator && !looks {
+		onlyMonitors := matchesNothing(p.Read) && matchesNothing(p.Write)
+		if p.VHost == vhost && !administrator && !onlyMonitors {
 			all = append(all, grants{configure: p.Configure, write: p.Write, read: p.Read})
 		}
 	}

@@ -1,7 +1,12 @@
-// Package doctor finds failures that raise no error. It inspects a broker, a database and a
-// Prometheus, and reports each problem with its evidence, its impact and a remedy.
+// Package doctor finds failures that raise no error. It inspects a broker, a database and a Prometheus, and reports
+// each problem with its evidence, its impact and a remedy.
 //
-// A [Check] is a pure function of [Facts], which are gathered first, with a bounded number
-// of calls. Checks are grouped in files by subject. [Report.Blind] lists what the doctor
-// could not see: there, an empty report proves nothing.
+// A [Check] is a pure function of [Facts], which are gathered first, with a bounded number of calls. [Examine] runs all
+// checks. [Report.Blind] lists what the doctor could not see: there, an empty report proves nothing.
+//
+// A false alarm costs more than a missed fault. So where a healthy system can look the same, a check reports at [Info].
+//
+// To read the source, start at check.go and facts.go. The checks are in checks_*.go, by subject. Those for RabbitMQ
+// rest on three things: a virtual host's routes (vhost*.go), the purpose of each queue (roles*.go), and the difference
+// between two snapshots (traffic*.go).
 package doctor

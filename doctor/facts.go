@@ -10,26 +10,25 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// Facts holds everything that was gathered. Checks only read it. A field is nil if nobody
-// asked for its source, or if the source could not be read. In the second case, Blind says
-// why.
+// Facts holds everything that was gathered. Checks only read it. A field is nil if nobody asked for its source, or if
+// the source could not be read. In the second case, Blind says why.
 type Facts struct {
 	// Now is when the facts were complete.
 	Now time.Time
 
-	// RabbitMQ is a snapshot from the management API. Before is one from some seconds earlier, which
-	// reveals stalls and growth. It is nil if only one was taken.
+	// RabbitMQ is a snapshot from the management API. Before is a snapshot from some seconds earlier, and nil if only
+	// one was taken. Their difference reveals stalls and growth.
 	RabbitMQ *management.Snapshot
 	Before   *management.Snapshot
 
-	// Heads has the failure time of the first message of each parked queue that was browsed because the
-	// broker does not report it.
+	// Heads says when the first message of a parked queue failed. (A parked queue keeps failed messages for a person.)
+	// The doctor browses such a queue if the broker does not report that time.
 	Heads map[Head]time.Time
 
 	// Past is the broker's history of the last hour, keyed by the paths from [Facts.Open].
 	Past map[string][]management.Minute
 
-	// Loops has the queues whose messages seem to go round.
+	// Loops has the queues whose consumers seem to get the same messages again and again.
 	Loops map[Head]Loop
 
 	// Names says which queues of the broker are Holdfast's own.
@@ -50,6 +49,7 @@ type Facts struct {
 	Blind  []string
 	Missed []Source
 
+	// The rest is derived from the snapshots when a check first needs it. See [Facts.vhosts] and [Facts.traffic].
 	vhostsOnce sync.Once
 	vhostList  []*vhost
 
@@ -57,20 +57,20 @@ type Facts struct {
 	channels, channelsBefore map[string]*management.Channel
 }
 
-// Head names the head of a queue.
+// Head identifies a RabbitMQ queue. It is named after its use in [Facts].Heads, for the message at a queue's head.
 type Head struct{ VHost, Queue string }
 
 // sources lists every source, in the order of reports.
 var sources = []Source{SourceRabbitMQ, SourceService, SourceManifests, SourceStore, SourceFailures, SourceBroker, SourcePrometheus}
 
 func (f *Facts) availableSources() []Source {
-	var looked []Source
+	var available []Source
 	for _, s := range sources {
 		if f.has(s) {
-			looked = append(looked, s)
+			available = append(available, s)
 		}
 	}
-	return looked
+	return available
 }
 
 func (f *Facts) has(s Source) bool {
@@ -94,12 +94,13 @@ func (f *Facts) has(s Source) bool {
 	}
 }
 
+// blindSpots returns [Report.Blind]: what could not be gathered, and what the gathered facts leave open.
 func (f *Facts) blindSpots() []string {
 	all := f.Blind
 	if f.RabbitMQ != nil {
 		all = append(all[:len(all):len(all)], f.RabbitMQ.Denied...)
-		all = append(all, f.unknownPolicies()...)
-		all = append(all, f.failureStreams()...)
+		all = append(all, f.policyBlindSpots()...)
+		all = append(all, f.streamBlindSpots()...)
 		if f.countersUnknown() && !f.RabbitMQ.Overview.StatsOff { // the snapshot reports that itself
 			all = append(all, "whether anything moves: this broker counts no messages (management.rates_mode is none)")
 		}
@@ -107,15 +108,15 @@ func (f *Facts) blindSpots() []string {
 	if f.Broker != nil {
 		all = append(all[:len(all):len(all)], f.Broker.blindSpots()...)
 	}
-	all = slices.Concat(all, f.unmatchedInboxes())
+	all = slices.Concat(all, f.inboxBlindSpots())
 	if queues := f.storedElsewhere(); len(queues) > 0 {
 		all = append(all[:len(all):len(all)], "the failed messages of "+quoteList(queues)+": a failure store has them; name its database with --store, or serve's file with HOLDFAST_CONFIG")
 	}
 	return all
 }
 
-// countersUnknown reports whether the broker counts no messages: then all counters
-// are 0, and nothing seems to move.
+// countersUnknown reports whether the broker has its message counters turned off. They are all 0 then, so that every
+// queue would seem to be stalled.
 func (f *Facts) countersUnknown() bool {
 	return f.RabbitMQ.Overview.StatsOff || f.RabbitMQ.Overview.RatesMode == "none"
 }
@@ -125,11 +126,11 @@ type Limits struct {
 	// ParkedAge is how old a parked message may get before it needs attention. 0 means 24 h.
 	ParkedAge time.Duration
 
-	// OutboxAge is how late a row that waits may be. 0 means 5 min.
+	// OutboxAge is how long a row may wait in the outbox, or a transaction that wrote one may stay open. 0 means 5 min.
 	OutboxAge time.Duration
 
-	// Kept is the retention limit for published rows and inbox records that nobody needs any more. 0 means
-	// 9 days: they are removed after 7.
+	// Kept is how old published outbox rows, and inbox records that no message needs, may get before the doctor reports
+	// that nobody removes them. 0 means 9 days, because by default they are removed after 7.
 	Kept time.Duration
 
 	// ClockSkew is how far two clocks may differ. 0 means 5 s.

@@ -22,11 +22,11 @@ var maxResponseBytes int64 = 64 << 20
 // noRedirectClient follows no redirect, which could take the password from https to http.
 var noRedirectClient = &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 
-// LookAtPrometheus asks a Prometheus over its HTTP API, version 2 or 3, at
-// http(s)://user:password@host:9090, which is never printed. An error is of
-// class [broker.ErrConfig], [broker.ErrCredentials] or [broker.ErrUnreachable].
-func LookAtPrometheus(ctx context.Context, at string) (*PrometheusFacts, error) {
-	u, err := address.Parse(at)
+// LookAtPrometheus gathers the facts about a Prometheus, version 2 or 3, from its HTTP API. rawURL is
+// http(s)://user:password@host:9090, and the password is never printed. An error is of class [broker.ErrConfig],
+// [broker.ErrCredentials] or [broker.ErrUnreachable].
+func LookAtPrometheus(ctx context.Context, rawURL string) (*PrometheusFacts, error) {
+	u, err := address.Parse(rawURL)
 	if err != nil {
 		return nil, fmt.Errorf("%w: the URL of a Prometheus: %w", broker.ErrConfig, err)
 	}
@@ -48,12 +48,14 @@ func LookAtPrometheus(ctx context.Context, at string) (*PrometheusFacts, error) 
 	return p.facts, nil
 }
 
+// prometheusClient fills in facts from the HTTP API.
 type prometheusClient struct {
-	base  string
+	base  string // the URL without credentials
 	user  *url.Userinfo
 	facts *PrometheusFacts
 }
 
+// get calls the API, and decodes the "data" member of its answer into data.
 func (p prometheusClient) get(ctx context.Context, path string, data any) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, p.base+"/api/v1/"+path, nil)
 	if err != nil {
@@ -65,9 +67,9 @@ func (p prometheusClient) get(ctx context.Context, path string, data any) error 
 	}
 	resp, err := noRedirectClient.Do(req)
 	if err != nil {
-		var of *url.Error
-		if errors.As(err, &of) {
-			err = of.Err
+		var urlErr *url.Error // its text would quote the whole URL
+		if errors.As(err, &urlErr) {
+			err = urlErr.Err
 		}
 		return fmt.Errorf("%w: Prometheus does not answer: %w", broker.ErrUnreachable, err)
 	}
@@ -163,14 +165,13 @@ func (p prometheusClient) countAlertmanagers(ctx context.Context) error {
 	return err
 }
 
-// series is one of a query's answer.
+// series is one time series in the result of a query.
 type series struct {
 	Metric map[string]string `json:"metric"`
 }
 
-// loadLabels finds, for each metric in a shipped rule, which of the rules' labels all its series of
-// the last hour have. The label names API would include old series, and labels that only one series
-// has.
+// loadLabels fills in [PrometheusFacts].Labels, with one query for each metric. Prometheus's API for label names would
+// not do: it includes old series, and labels that only some series have.
 func (p prometheusClient) loadLabels(ctx context.Context) error {
 	for metric, used := range alerts.Labels() {
 		var data struct {

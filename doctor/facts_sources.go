@@ -7,9 +7,10 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// StoreFacts is an outbox, an inbox and their set-aside messages.
+// StoreFacts describes the tables of an outbox and an inbox, and the messages that handlers have set aside in the
+// database until they can be applied.
 type StoreFacts struct {
-	// Name is the database for people, without credentials.
+	// Name names the database in findings. It has no credentials.
 	Name string
 
 	// At is when Outbox was read, by this machine's clock. Zero means [Facts.Now].
@@ -19,8 +20,8 @@ type StoreFacts struct {
 	Inboxes []store.InboxStatus
 	Asides  []store.AsideGroup
 
-	// Clock is the database's time less this machine's, as far as one round
-	// trip tells, and Known whether it does.
+	// Clock is how far the database's clock is ahead of this machine's, as estimated from one round trip. Known is
+	// false if it was not measured.
 	Clock time.Duration
 	Known bool
 
@@ -31,18 +32,17 @@ type StoreFacts struct {
 
 // PrometheusFacts holds the rules, targets and series that a Prometheus reports.
 type PrometheusFacts struct {
-	// URL is without credentials.
+	// URL is the address of the Prometheus, without credentials.
 	URL string
 
 	Rules   []Rule
 	Targets []Target
 
-	// Labels are, for each metric that a shipped rule uses and of the labels that
-	// it is used with, those that all its series have; a metric without series
-	// within the last hour is absent.
+	// Labels has an entry for each metric that Holdfast's alert rules use, unless the metric had no series within the
+	// last hour. The entry lists those labels that the rules need and that every series of the metric has.
 	Labels map[string][]string
 
-	// Alertmanagers is how many it sends alerts to.
+	// Alertmanagers is the number of Alertmanagers to which the Prometheus sends alerts.
 	Alertmanagers int
 }
 
@@ -65,7 +65,7 @@ type Target struct {
 	Up        bool
 	LastError string
 
-	// Ours means that it has exposed Holdfast's metrics within the last day.
+	// Ours is true if the target has exposed Holdfast's metrics within the last day.
 	Ours bool
 }
 
@@ -74,28 +74,32 @@ type BrokerFacts struct {
 	Product string
 	Survey  broker.Survey
 
-	// Drained are the parked queues that a failure store empties.
+	// Drained lists the parked queues whose messages are moved into a failure store, which is a database of failed
+	// messages.
 	Drained []string
 }
 
 // ServiceFacts holds one service's configuration, and the result of logging in with its credentials.
 type ServiceFacts struct {
-	// User is who the service logs in as, and VHost where.
+	// User and VHost are the login of the service.
 	User  string
 	VHost string
 
-	// Login is nil when the broker let it in, and otherwise of a class:
-	// [broker.ErrCredentials] or [broker.ErrUnreachable]. StoredDiffers says
-	// that a second place where its password is kept has another one; Stored
-	// whether there is a second place.
-	Login         error
+	// Login is nil if the broker accepted the login. Otherwise it has a class such as [broker.ErrCredentials] or
+	// [broker.ErrUnreachable].
+	Login error
+
+	// Stored is true if the doctor has read a second copy of the password, as from a file. StoredDiffers is true if
+	// that copy differs from the password in the broker's URL.
 	Stored        bool
 	StoredDiffers bool
 
-	// Queues are those that it consumes; Rungs its backoff schedule.
+	// Queues are the queues that the service consumes. Rungs are the delays between the attempts of a message.
 	Queues []string
 	Rungs  []time.Duration
 
+	// Namespace is the prefix of Holdfast's own exchanges and queues; empty means "holdfast". With SharedParked, all
+	// queues of the namespace put their failed messages into one parked queue.
 	Namespace    string
 	SharedParked bool
 }

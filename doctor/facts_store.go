@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// Tables is the part of a store that the doctor reads.
+// Tables is the part of an outbox's and inbox's database that the doctor reads.
 type Tables interface {
 	Check(ctx context.Context) error
 	Status(ctx context.Context) (store.Status, error)
@@ -21,11 +21,13 @@ type remoteClock interface {
 	Clock(ctx context.Context) (time.Time, error)
 }
 
-// LookAtStore gathers the facts about a store. Wrong tables are a fact, not an error: it
-// still returns all that it can read. An error is of class [store.ErrUnreachable].
-func LookAtStore(ctx context.Context, t Tables, name string) (*StoreFacts, error) {
-	f := &StoreFacts{Name: name, Err: t.Check(ctx)}
-	if errors.Is(f.Err, store.ErrNoRelay) { // the doctor's role says nothing about that of the relays
+// LookAtStore gathers the facts about an outbox and an inbox. name is how findings refer to the database.
+//
+// A wrong schema or a refused request is not an error: it goes into [StoreFacts].Err, and LookAtStore returns all that
+// it could still read. An error is of class [store.ErrUnreachable].
+func LookAtStore(ctx context.Context, tables Tables, name string) (*StoreFacts, error) {
+	f := &StoreFacts{Name: name, Err: tables.Check(ctx)}
+	if errors.Is(f.Err, store.ErrNoRelay) { // the doctor only reads, so its database role need not be fit for a relay
 		f.Err = nil
 	}
 	if f.Err != nil && !errors.Is(f.Err, store.ErrSchema) && !errors.Is(f.Err, store.ErrRefused) {
@@ -33,16 +35,17 @@ func LookAtStore(ctx context.Context, t Tables, name string) (*StoreFacts, error
 	}
 	var errs [3]error
 	f.At = time.Now()
-	f.Outbox, errs[0] = t.Status(ctx)
-	f.Inboxes, errs[1] = t.Inboxes(ctx)
-	f.Asides, errs[2] = t.AsideReasons(ctx)
+	f.Outbox, errs[0] = tables.Status(ctx)
+	f.Inboxes, errs[1] = tables.Inboxes(ctx)
+	f.Asides, errs[2] = tables.AsideReasons(ctx)
 	if err := errors.Join(errs[:]...); err != nil && f.Err == nil {
 		return nil, err
 	}
-	if c, ok := t.(remoteClock); ok {
+	if c, ok := tables.(remoteClock); ok {
 		asked := time.Now()
-		if there, err := c.Clock(ctx); err == nil {
-			f.Clock = there.Sub(asked.Add(time.Since(asked) / 2))
+		if databaseTime, err := c.Clock(ctx); err == nil {
+			// Assume that the database read its clock halfway through the round trip.
+			f.Clock = databaseTime.Sub(asked.Add(time.Since(asked) / 2))
 			f.Known = true
 		}
 	}

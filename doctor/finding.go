@@ -10,10 +10,10 @@ type Severity int
 
 // The severities.
 const (
-	// Info: it works, and somebody should know.
+	// Info is a remark: the system may well be healthy, but somebody should know.
 	Info Severity = iota + 1
 
-	// Warning: it works today, and something has to happen before it does not.
+	// Warning: the system works today, but will fail unless somebody acts.
 	Warning
 
 	// Error: messages are being lost, are not processed, or will be at the next
@@ -52,13 +52,13 @@ func (s *Severity) UnmarshalText(text []byte) (err error) {
 
 // Finding is one fault of one thing. It carries no payload and no secret.
 type Finding struct {
-	// ID is the check's, as HF001.
+	// ID is the id of the check, such as HF001.
 	ID       string   `json:"id"`
 	Severity Severity `json:"severity"`
 
-	// Subject names the faulty resource, such as `queue "orders.billing"` or `connection "10.0.0.7:51034
-	// -> 10.0.0.2:5672"`; with the virtual host where there is more than one. ID and Subject name a
-	// finding: a check gives each pair once, and a baseline accepts it by them.
+	// Subject names the faulty resource, such as `queue "orders.billing"` or `node "rabbit@a"`. If there are several
+	// virtual hosts, it names the virtual host too. ID and Subject identify a finding: a check reports each subject
+	// once, and a baseline accepts findings by these two fields.
 	Subject string `json:"subject"`
 
 	// Affects lists the RabbitMQ queues that the fault concerns, if Subject is something else, such as their exchange.
@@ -70,7 +70,7 @@ type Finding struct {
 	// Evidence lists the observed numbers and names, the most significant first.
 	Evidence []string `json:"evidence,omitempty"`
 
-	// Notice is the impact on the system's users, usually something that does not happen.
+	// Notice says what the system's users will notice. Usually something does not happen.
 	Notice string `json:"notice"`
 
 	// Remedy lists the steps of the fix. A step that is a command contains nothing else.

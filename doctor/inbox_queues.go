@@ -9,6 +9,10 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
+// An inbox is a table in which a consumer records the messages that it has processed, so that it can skip duplicates.
+// It must remember them for as long as a parked copy can be replayed, and HF110 checks that. But the records name only
+// the consumer, not its queues. This file infers which queues use which inbox.
+
 func anyQueue(string) bool { return true }
 
 // usesInbox reports whether the messages of a queue go through the inbox of a consumer. Its records name no queue.
@@ -24,7 +28,8 @@ func (f *Facts) usesInbox(queue, consumer string) bool {
 
 var nameSeparators = strings.NewReplacer("_", ".", "-", ".", "/", ".", ":", ".")
 
-// belongsTo reports whether a queue has the consumer's name in its own, or is in the consumer's manifest.
+// belongsTo reports whether the queue's name contains the consumer's name as whole words, or the manifest of a service
+// with the consumer's name says that it consumes the queue.
 func (f *Facts) belongsTo(queue, consumer string) bool {
 	words := func(name string) string { return "." + nameSeparators.Replace(strings.ToLower(name)) + "." }
 	return strings.Contains(words(queue), words(consumer)) || slices.ContainsFunc(f.Manifests, func(m topology.Manifest) bool {
@@ -32,8 +37,9 @@ func (f *Facts) belongsTo(queue, consumer string) bool {
 	})
 }
 
-// unmatchedInboxes is for [Report.Blind]: HF110 would apply if a queue of unknown owner used the inbox.
-func (f *Facts) unmatchedInboxes() (blind []string) {
+// inboxBlindSpots lists, for [Report.Blind], the inboxes that HF110 cannot judge. Their records are younger than a
+// parked message whose queue matches no inbox, and so might use any of them.
+func (f *Facts) inboxBlindSpots() (blind []string) {
 	if f.Store == nil || f.Service != nil && len(f.Service.Queues) > 0 {
 		return nil
 	}

@@ -16,7 +16,7 @@ const (
 	read      = "read"
 )
 
-// needs are the grants that a consumer of Holdfast uses.
+// needs returns the grants that a Holdfast consumer needs on RabbitMQ, for all queues of the service.
 func (s *ServiceFacts) needs() (all []topology.Grant) {
 	for _, queue := range s.Queues {
 		all = append(all, s.namespace().Needs(s.source(queue))...)
@@ -24,6 +24,7 @@ func (s *ServiceFacts) needs() (all []topology.Grant) {
 	return all
 }
 
+// source describes one queue of the service, with the settings that decide what its consumer declares.
 func (s *ServiceFacts) source(queue string) topology.Source {
 	return topology.Source{Queue: queue, Rungs: s.Rungs, Hold: true, SharedParked: s.SharedParked}
 }
@@ -32,7 +33,7 @@ func (s *ServiceFacts) namespace() topology.Namespace {
 	return topology.Namespace(cmp.Or(s.Namespace, "holdfast"))
 }
 
-// grants are the patterns of one user in one virtual host.
+// grants are the permissions of one user in one virtual host. They map each right to a pattern of names.
 type grants map[string]string
 
 func (f *Facts) grantsOf(user, vhost string) (grants, bool) {
@@ -47,19 +48,18 @@ func (f *Facts) grantsOf(user, vhost string) (grants, bool) {
 // missing lists the needed grants that the user lacks, each name once.
 func (g grants) missing(needs []topology.Grant) (lines []string) {
 	reported := map[[2]string]bool{}
-	for _, n := range needs {
-		one := [2]string{n.Right, n.Name} // permissions know names only
-		if !g.allow(n.Right, n.Name) && !reported[one] {
-			reported[one] = true
-			lines = append(lines, fmt.Sprintf("%s on %q, %s", n.Right, permissionName(n.Name), n.Why))
+	for _, need := range needs {
+		rightAndName := [2]string{need.Right, need.Name} // a permission covers both the queue and the exchange of a name
+		if !g.allow(need.Right, need.Name) && !reported[rightAndName] {
+			reported[rightAndName] = true
+			lines = append(lines, fmt.Sprintf("%s on %q, %s", need.Right, permissionName(need.Name), need.Why))
 		}
 	}
 	return lines
 }
 
-// allow reports whether the user has the right on a name, as RabbitMQ decides:
-// the pattern may match anywhere in it, and an empty one matches nothing. A
-// pattern that Go cannot read counts as one that matches.
+// allow reports whether the user has the right on a name. As in RabbitMQ, the pattern may match anywhere in the name,
+// and an empty pattern matches nothing. If Go cannot compile the pattern, the right counts as granted.
 func (g grants) allow(right, name string) bool {
 	pattern := g[right]
 	if pattern == "" {
@@ -69,7 +69,7 @@ func (g grants) allow(right, name string) bool {
 	return err != nil || re.MatchString(permissionName(name))
 }
 
-// permissionName is a name as permissions know it.
+// permissionName returns the name that permissions match: they call the default exchange amq.default.
 func permissionName(name string) string {
 	if name == "" {
 		return "amq.default"
@@ -77,6 +77,6 @@ func permissionName(name string) string {
 	return name
 }
 
-func setPermissions(user, vhost string, g grants) string {
+func setPermissionsCommand(user, vhost string, g grants) string {
 	return "rabbitmqctl set_permissions -p " + textfmt.ShellWord(vhost) + " " + textfmt.ShellOperands(user, g[configure], g[write], g[read])
 }

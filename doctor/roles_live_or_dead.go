@@ -8,11 +8,18 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
+// Holdfast moves messages out of dead-letter queues. If it took a work queue for one, it would take a service's
+// messages away. This file tells the two apart. A name such as payment.failed does not decide that, because a queue of
+// ordinary events may have it too.
+
 // NamedForFailures reports whether a queue has a name such as orders.dlq or orders_error.
 func NamedForFailures(queue string) bool { return queuename.ForFailures(queue) }
 
-// LiveOrDead says why a queue of a RabbitMQ has live work, or else whether dead letters end there. Both results are
-// zero if the topology does not tell. Unlike [Facts.RoleOf], it does not believe the mark of a failure store.
+// LiveOrDead judges a RabbitMQ queue. If its messages are work that a service has yet to do, whyLive gives the
+// evidence. If it is a dead-letter queue, dead is true. Both results are zero if the topology does not tell.
+//
+// [Facts.RoleOf] takes a queue for dead if a failure store has flagged it as one that it empties. LiveOrDead does not,
+// so it can reveal that the store was given the wrong queue.
 func (f *Facts) LiveOrDead(vhost, queue string) (whyLive string, dead bool) {
 	v := f.vhost(vhost)
 	if v == nil || v.byName[queue] == nil {
@@ -27,12 +34,12 @@ func (f *Facts) LiveOrDead(vhost, queue string) (whyLive string, dead bool) {
 }
 
 func (v *vhost) liveOrDead(queue string) (whyLive string, dead bool) {
-	from := v.origins(queue)
+	from := v.sourcesOfDeadLetters(queue)
 	onward := v.onwardTargets(queue)
 	switch {
 	case v.holdfastRole(queue).Kept():
 		return "", true
-	case v.deadByName(queue):
+	case v.isDeadLetterQueueByName(queue):
 		if work := v.retryTarget(queue); work != "" {
 			return fmt.Sprintf("its messages go back to %q when they expire", work), false
 		}
@@ -48,29 +55,32 @@ func (v *vhost) liveOrDead(queue string) (whyLive string, dead bool) {
 // DeadLetterSources returns the queues of a RabbitMQ whose dead letters can reach queue, under the keys of their bindings.
 func (f *Facts) DeadLetterSources(vhost, queue string) []string {
 	if v := f.vhost(vhost); v != nil {
-		return v.origins(queue)
+		return v.sourcesOfDeadLetters(queue)
 	}
 	return nil
 }
 
+// onwardTargets returns the other queues to which the dead letters of queue may go.
 func (v *vhost) onwardTargets(queue string) []string {
 	return slices.DeleteFunc(slices.Clone(v.possibleTargets[queue]), func(next string) bool { return next == queue })
 }
 
-// deadByName reports whether a queue is named for failures, and its routes do not contradict that. MassTransit,
+// isDeadLetterQueueByName reports whether a queue is named for failures, and its routes do not contradict that. MassTransit,
 // NServiceBus, Spring and Watermill publish failures there, so that no dead-letter exchange tells.
-func (v *vhost) deadByName(queue string) bool {
-	return queuename.ForFailures(queue) && (!v.onlyNamedForFailures(queue) || !v.hasOwnFailurePath(queue))
+func (v *vhost) isDeadLetterQueueByName(queue string) bool {
+	return queuename.ForFailures(queue) && (!v.hasOnlyAmbiguousName(queue) || !v.hasOwnFailurePath(queue))
 }
 
-// onlyNamedForFailures reports whether a queue has a name that work queues also have, and gets no dead letters.
-func (v *vhost) onlyNamedForFailures(queue string) bool {
+// hasOnlyAmbiguousName reports whether nothing but an ambiguous name, such as payment.failed, suggests that a queue has
+// failed messages: the name follows no library's convention, and no dead-letter route leads to the queue.
+func (v *vhost) hasOnlyAmbiguousName(queue string) bool {
 	exists := func(name string) bool { return v.byName[name] != nil }
-	return queuename.ForFailures(queue) && !queuename.Conventional(queue, exists) && len(v.origins(queue)) == 0
+	return queuename.ForFailures(queue) && !queuename.Conventional(queue, exists) && len(v.sourcesOfDeadLetters(queue)) == 0
 }
 
-// hasOwnFailurePath reports whether somebody expects a consumer of queue to fail. A dead-letter route alone does not
-// show that: a policy may give one to all queues, and a TTL may move old failures to an archive.
+// hasOwnFailurePath reports whether somebody has prepared for the failures of the queue's consumer, which suggests a
+// work queue. A dead-letter route alone does not show that: a policy may give one to all queues, and a TTL may move old
+// failures to an archive.
 func (v *vhost) hasOwnFailurePath(queue string) bool {
 	if v.isHoldfastSource(queue) {
 		return true
@@ -83,6 +93,8 @@ func (v *vhost) hasOwnFailurePath(queue string) bool {
 	return declared && !expires || v.sharesExchangeWithWork(queue)
 }
 
+// sharesExchangeWithWork reports whether an exchange that feeds queue also feeds something that is not named for
+// failures. The default exchange does not count.
 func (v *vhost) sharesExchangeWithWork(queue string) bool {
 	toWork := func(b *topology.Binding) bool { return !queuename.ForFailures(b.Destination) }
 	return slices.ContainsFunc(v.index.To(queue), func(b *topology.Binding) bool {

@@ -8,6 +8,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
+// Several checks ask whether messages move. RabbitMQ's rates cannot tell, because they are 0 for a consumer that
+// finishes a message every ten seconds. So the doctor takes two snapshots some seconds apart, and compares their
+// counters. A [queueDelta] is that comparison for one queue.
+
 type (
 	managementQueue = management.Queue
 	node            = management.Node
@@ -15,11 +19,10 @@ type (
 
 const second = time.Second
 
-// minSnapshotGap is how far apart two snapshots must be: the broker itself counts every five seconds.
+// minSnapshotGap is how far apart two snapshots must be, because the broker updates its counters every five seconds.
 const minSnapshotGap = 5 * time.Second
 
-// canCompare reports whether two snapshots can show movement. The checks use counters, because the
-// broker's rate is 0 for a consumer that finishes a message every ten seconds.
+// canCompare reports whether there are two snapshots whose difference can show movement.
 func (f *Facts) canCompare() bool {
 	return f.Before != nil && !f.countersUnknown() && f.traffic().interval() >= minSnapshotGap
 }
@@ -27,8 +30,8 @@ func (f *Facts) canCompare() bool {
 // traffic describes the clients' activity, from two snapshots and the broker's history of the last hour.
 type traffic struct {
 	now, before              *management.Snapshot
-	channels, channelsBefore map[string]*management.Channel
-	history                  map[string][]management.Minute
+	channels, channelsBefore map[string]*management.Channel // by name
+	history                  map[string][]management.Minute // see [Facts].Past
 }
 
 func (f *Facts) traffic() traffic {
@@ -42,7 +45,7 @@ func (f *Facts) traffic() traffic {
 // interval is the time from the first snapshot to the second.
 func (t traffic) interval() time.Duration { return t.now.TakenAt.Sub(t.before.TakenAt) }
 
-// queueDelta is a queue in both snapshots, with the change in its counters.
+// queueDelta is a work queue in both snapshots. delta is how much its counters have grown between them.
 type queueDelta struct {
 	*vhost
 	traffic
@@ -76,37 +79,37 @@ func (f *Facts) queueDeltas() (all []queueDelta) {
 	return all
 }
 
-// stalled reports whether messages waited all the time and nothing took any.
-func (p queueDelta) stalled() bool {
-	m := p.delta
-	return p.before.Ready > 0 && p.now.Ready >= p.before.Ready && m.Delivered+m.Automatic+m.Fetched+m.Acked == 0
+// stalled reports whether messages were ready in both snapshots, and none was delivered or acknowledged in between.
+func (q queueDelta) stalled() bool {
+	delta := q.delta
+	return q.before.Ready > 0 && q.now.Ready >= q.before.Ready && delta.Delivered+delta.Automatic+delta.Fetched+delta.Acked == 0
 }
 
-// minGapForRejections is how far apart two snapshots must be, so that the second one's unacknowledged
-// count does not predate the first. That count can be ten seconds old, and polls every ten seconds are
-// sometimes a little closer.
+// minGapForRejections is how far apart two snapshots must be for [queueDelta.rejected]. A queue's count of
+// unacknowledged messages can be ten seconds old, and the count in the second snapshot must not predate the first. It
+// is a second less than that, because snapshots that are taken every ten seconds are sometimes a little closer.
 const minGapForRejections = 9 * second
 
 // rejected is how many messages the consumers of a queue have certainly rejected for good since they
 // subscribed: those that were delivered before the first snapshot, and that at the second were neither
 // acknowledged, nor delivered again, nor in the queue. The counters are newer than the queue depths,
 // so one snapshot is not enough, and the larger of both numbers counts.
-func (p queueDelta) rejected() int64 {
-	if p.interval() < minGapForRejections {
+func (q queueDelta) rejected() int64 {
+	if q.interval() < minGapForRejections {
 		return 0
 	}
-	was, is := p.before.Totals, p.now.Totals
-	gone, refused := was.Delivered+was.Fetched-was.Grabbed-is.Acked-is.Redelivered-max(p.now.Messages, p.before.Messages), int64(0)
-	for _, w := range p.consumerChannels(p.now) {
-		refused += max(w.before.Delivered-w.now.Acked-max(w.now.Unacked, w.before.Unacked), 0)
+	was, is := q.before.Totals, q.now.Totals
+	gone, refused := was.Delivered+was.Fetched-was.Grabbed-is.Acked-is.Redelivered-max(q.now.Messages, q.before.Messages), int64(0)
+	for _, ch := range q.consumerChannels(q.now) {
+		refused += max(ch.before.Delivered-ch.now.Acked-max(ch.now.Unacked, ch.before.Unacked), 0)
 	}
 	return min(gone, refused) // what was put back by others can have expired, or was purged
 }
 
-func (p queueDelta) subject() string { return p.vhost.subject("queue", p.now.Name) }
+func (q queueDelta) subject() string { return q.vhost.subject("queue", q.now.Name) }
 
-// channelOf returns a channel at both snapshots; nil where it was not there.
-func (t traffic) channelOf(name string) (now, before *management.Channel) {
+// channelInBoth returns a channel as each snapshot has it, or nil for a snapshot that lacks it.
+func (t traffic) channelInBoth(name string) (now, before *management.Channel) {
 	return t.channels[name], t.channelsBefore[name]
 }
 
@@ -132,7 +135,7 @@ func (t traffic) connectionOf(c *management.Channel) *management.Connection {
 
 // describeClient names the client behind a channel, so that a person can find it.
 func (t traffic) describeClient(channel string) string {
-	c, _ := t.channelOf(channel)
+	c, _ := t.channelInBoth(channel)
 	if c == nil {
 		return fmt.Sprintf("channel %q", channel)
 	}
@@ -143,7 +146,7 @@ func (t traffic) describeClient(channel string) string {
 	return text + ": " + count(c.Unacked, "unacknowledged message")
 }
 
-// growthText describes how a queue's length changed between the snapshots.
+// growthText describes how a queue's length changed between the snapshots. It is empty if no change was seen.
 func (t traffic) growthText(v *vhost, now *managementQueue) string {
 	before := v.before[now.Name]
 	if before == nil || before.Messages == now.Messages {

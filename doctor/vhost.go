@@ -10,29 +10,30 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// vhost is one virtual host of a snapshot.
+// vhost is one virtual host of a RabbitMQ snapshot, indexed for the checks. It knows where the dead letters of each
+// queue go, and what each queue is for.
 type vhost struct {
 	name         string
-	oneOfSeveral bool // there are others: subjects name it
-	statsOff     bool // nothing is known about consumers
-	index        *topology.Index
+	oneOfSeveral bool            // the snapshot has other virtual hosts too, so findings must name this one
+	statsOff     bool            // the broker's statistics are off, so nothing is known about consumers
+	index        *topology.Index // its queues have the arguments in force, including those from policies
 	rules        topology.Rules
-	paths        []topology.Path
+	paths        []topology.Path // the routes of dead letters
 	names        Names
 
 	exchanges         []topology.Exchange
-	queues            []management.Queue
+	queues            []management.Queue // sorted by name
 	byName            map[string]*management.Queue
 	before            map[string]*management.Queue // of the first snapshot; nil without one
 	deadLetterTargets map[string][]string          // the queues that get a queue's dead letters
 	deadLetterSources map[string][]string          // the reverse
 	possibleTargets   map[string][]string          // deadLetterTargets, and those that an unknown key could lead to
 	certainTargets    map[string][]string          // those of deadLetterTargets that depend on no unknown key
-	boundToReturn     map[string]bool              // queues that are bound to a return exchange: sources of Holdfast
+	holdfastSources   map[string]bool              // queues that are bound to a return exchange: sources of Holdfast
 	roles             map[string]Role
 }
 
-// vhosts splits the snapshot. It is done once for all checks.
+// vhosts returns the virtual hosts of the snapshot, sorted by name. They are built once, and shared by all checks.
 func (f *Facts) vhosts() []*vhost {
 	f.vhostsOnce.Do(func() { f.vhostList = splitByVHost(f) })
 	return f.vhostList
@@ -56,12 +57,12 @@ func splitByVHost(f *Facts) []*vhost {
 	for name, t := range topologies {
 		v := &vhost{
 			name: name, oneOfSeveral: len(topologies) > 1, index: topology.NewIndex(t), rules: rules, names: f.Names, statsOff: s.Overview.StatsOff,
-			exchanges: t.Exchanges, byName: map[string]*management.Queue{}, deadLetterTargets: map[string][]string{}, boundToReturn: map[string]bool{},
+			exchanges: t.Exchanges, byName: map[string]*management.Queue{}, deadLetterTargets: map[string][]string{}, holdfastSources: map[string]bool{},
 		}
 		v.paths = topology.Paths(v.index, rules)
 		for _, b := range t.Bindings {
 			if !b.ToExchange && f.Names.Role(b.Source) == RoleReturn {
-				v.boundToReturn[b.Destination] = true
+				v.holdfastSources[b.Destination] = true
 			}
 		}
 		all[name] = v
@@ -92,32 +93,32 @@ func splitByVHost(f *Facts) []*vhost {
 	return sorted
 }
 
-// Topologies are the virtual hosts of a snapshot, with the arguments that are in
-// force.
+// Topologies returns the topology of each virtual host of a snapshot, by name. The queues have the arguments that are
+// in force once policies are applied.
 func Topologies(s *management.Snapshot) map[string]*topology.Topology {
 	all := map[string]*topology.Topology{}
-	of := func(name string) *topology.Topology {
+	topologyOf := func(name string) *topology.Topology {
 		if all[name] == nil {
 			all[name] = &topology.Topology{}
 		}
 		return all[name]
 	}
 	for _, e := range s.Exchanges {
-		t := of(e.VHost)
+		t := topologyOf(e.VHost)
 		t.Exchanges = append(t.Exchanges, topology.Exchange{
 			Name: e.Name, Type: e.Type, Durable: e.Durable, Delete: e.Delete, Internal: e.Internal,
 			Arguments: e.Arguments, Alternate: alternateOf(e, s.Policies),
 		})
 	}
 	for _, q := range s.Queues {
-		t := of(q.VHost)
+		t := topologyOf(q.VHost)
 		t.Queues = append(t.Queues, topology.Queue{
 			Name: q.Name, Type: q.Type, Durable: q.Durable, Exclusive: q.Exclusive, Delete: q.Delete,
 			Arguments: q.Arguments, Effective: q.InForce().Effective,
 		})
 	}
 	for _, b := range s.Bindings {
-		t := of(b.VHost)
+		t := topologyOf(b.VHost)
 		t.Bindings = append(t.Bindings, topology.Binding{
 			Source: b.Source, Destination: b.Destination, ToExchange: b.ToExchange, Key: b.Key, Arguments: b.Arguments,
 		})
@@ -125,16 +126,17 @@ func Topologies(s *management.Snapshot) map[string]*topology.Topology {
 	return all
 }
 
+// alternateOf returns the alternate exchange of e, from its arguments or else from its policy, or "".
 func alternateOf(e management.Exchange, policies []management.Policy) string {
 	if name, ok := e.Arguments.Text(topology.ArgAlternate); ok {
 		return name
 	}
-	name, _ := definitionOf(e, policies).Text(topology.ArgAlternate)
+	name, _ := policyDefinitionOf(e, policies).Text(topology.ArgAlternate)
 	return name
 }
 
-// definitionOf returns the definition of an exchange's policy, or nil.
-func definitionOf(e management.Exchange, policies []management.Policy) management.Arguments {
+// policyDefinitionOf returns the definition of an exchange's policy, or nil.
+func policyDefinitionOf(e management.Exchange, policies []management.Policy) management.Arguments {
 	for _, p := range policies {
 		if p.VHost == e.VHost && p.Name == e.Policy && !p.Operator {
 			return p.Definition
@@ -143,9 +145,11 @@ func definitionOf(e management.Exchange, policies []management.Policy) managemen
 	return nil
 }
 
-// isHoldfastSource reports whether a Holdfast consumer has been attached to the queue.
-func (v *vhost) isHoldfastSource(name string) bool { return v.boundToReturn[name] }
+// isHoldfastSource reports whether a Holdfast consumer consumes the queue, or once did. Such a consumer binds its queue
+// to Holdfast's return exchange, through which retries come back, and that binding outlasts the consumer.
+func (v *vhost) isHoldfastSource(name string) bool { return v.holdfastSources[name] }
 
+// subject returns the [Finding].Subject for a resource of this virtual host. kind is a word such as "queue".
 func (v *vhost) subject(kind, name string) string {
 	if v.oneOfSeveral {
 		return fmt.Sprintf("%s %q in virtual host %q", kind, name, v.name)
@@ -153,7 +157,8 @@ func (v *vhost) subject(kind, name string) string {
 	return fmt.Sprintf("%s %q", kind, name)
 }
 
-func (v *vhost) heads(queues []string) (all []Head) {
+// queueIDs adds the virtual host to the names of queues, as [Finding].Affects needs them.
+func (v *vhost) queueIDs(queues []string) (all []Head) {
 	for _, queue := range queues {
 		all = append(all, Head{v.name, queue})
 	}

@@ -8,35 +8,36 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// findRoutes fills in v.possibleTargets, v.certainTargets, v.deadLetterTargets and v.deadLetterSources.
+// findRoutes works out which queues get the dead letters of each queue.
 //
-// Behind a fanout or a wildcard, the keys of a queue's messages are unknown. For a work queue,
-// whatever is bound to its dead-letter exchange is there for dead letters. That does not hold for the
-// default exchange, which leads to every queue, nor for the exchange through which a delay queue
-// returns messages.
+// A dead letter keeps its routing key, unless its queue sets another. If a queue is fed by a fanout or a wildcard,
+// those keys are unknown, so some targets are only possible. For a work queue, we count the possible targets too,
+// because whatever is bound to its dead-letter exchange is there for dead letters. That does not hold for the default
+// exchange, which leads to every queue, nor for the exchange through which a delay queue returns messages to work
+// queues. There we count only the certain targets.
 func (v *vhost) findRoutes() {
 	v.possibleTargets = map[string][]string{}
 	v.certainTargets = map[string][]string{}
 	v.deadLetterSources = map[string][]string{}
-	for _, p := range v.paths {
-		if len(p.Hops) == 0 {
+	for _, path := range v.paths {
+		if len(path.Hops) == 0 {
 			continue
 		}
-		h := p.Hops[0]
+		hop := path.Hops[0] // later hops start at other queues
 		var certain []string
-		for _, key := range h.Keys {
-			certain = append(certain, v.index.Route(h.Exchange, key)...)
+		for _, key := range hop.Keys {
+			certain = append(certain, v.index.Route(hop.Exchange, key)...)
 		}
 		slices.Sort(certain)
-		v.possibleTargets[p.Queue] = h.Reaches
-		v.certainTargets[p.Queue] = slices.Compact(certain)
-		v.deadLetterTargets[p.Queue] = h.Reaches
-		if h.Exchange == "" || v.isDelayQueue(v.byName[p.Queue]) {
-			v.deadLetterTargets[p.Queue] = v.certainTargets[p.Queue]
+		v.possibleTargets[path.Queue] = hop.Reaches
+		v.certainTargets[path.Queue] = slices.Compact(certain)
+		v.deadLetterTargets[path.Queue] = hop.Reaches
+		if hop.Exchange == "" || v.isDelayQueue(v.byName[path.Queue]) {
+			v.deadLetterTargets[path.Queue] = v.certainTargets[path.Queue]
 		}
-		for _, target := range v.deadLetterTargets[p.Queue] {
-			if target != p.Queue {
-				v.deadLetterSources[target] = append(v.deadLetterSources[target], p.Queue)
+		for _, target := range v.deadLetterTargets[path.Queue] {
+			if target != path.Queue {
+				v.deadLetterSources[target] = append(v.deadLetterSources[target], path.Queue)
 			}
 		}
 	}
@@ -51,27 +52,27 @@ func (v *vhost) leadsToFailures(queue string) bool {
 
 // retryTarget returns a work queue to which the messages of queue may go when they expire, or "".
 func (v *vhost) retryTarget(queue string) string {
-	from := v.origins(queue)
+	sources := v.sourcesOfDeadLetters(queue)
 	_, ttl := v.index.Queue(queue).Number(topology.ArgMessageTTL)
-	if !ttl && len(from) > 0 {
+	if !ttl && len(sources) > 0 {
 		return "" // a dead letter has lost its own expiration
 	}
-	works := func(next string) bool {
-		if role := v.roles[next]; queuename.ForFailures(next) || role == RoleWaiting || v.drained(next) {
+	isWorkQueue := func(next string) bool {
+		if role := v.roles[next]; queuename.ForFailures(next) || role == RoleWaiting || v.hasDrainMark(next) {
 			return false
 		}
-		if ttl && len(from) == 0 || len(v.onwardTargets(next)) > 0 { // these signs last while the service is down
+		if ttl && len(sources) == 0 || len(v.onwardTargets(next)) > 0 { // these signs last while the service is down
 			return true
 		}
-		return v.isOrWasConsumed(next) || slices.Contains(from, next) || strings.HasPrefix(queue, next)
+		return v.isOrWasConsumed(next) || slices.Contains(sources, next) || strings.HasPrefix(queue, next)
 	}
-	for _, p := range v.paths {
-		if p.Queue != queue {
+	for _, path := range v.paths {
+		if path.Queue != queue {
 			continue
 		}
-		for _, h := range p.Hops {
-			if i := slices.IndexFunc(h.Reaches, works); i >= 0 {
-				return h.Reaches[i]
+		for _, hop := range path.Hops {
+			if i := slices.IndexFunc(hop.Reaches, isWorkQueue); i >= 0 {
+				return hop.Reaches[i]
 			}
 		}
 	}

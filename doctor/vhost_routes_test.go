@@ -26,7 +26,7 @@ func TestSharedDelayQueue_makes_no_queue_dead(t *testing.T) {
 			}
 		}
 		v := f.vhost(named(s, "wait").VHost)
-		if cycles, from := findCycles(f, v), v.origins("mail.dlq"); len(cycles)+len(from) > 0 {
+		if cycles, from := findCycles(f, v), v.sourcesOfDeadLetters("mail.dlq"); len(cycles)+len(from) > 0 {
 			t.Errorf("through %q: %d cycles, dead letters from %v", back, len(cycles), from)
 		}
 	}

@@ -151,7 +151,8 @@ func (b *Baseline) Apply(r Report, now time.Time) Report {
 	}
 	for i, a := range b.Accepted {
 		expired := a.expired(now)
-		if expired || !used[i] && r.ran(a.ID) {
+		unused := !used[i] && r.ran(a.ID)
+		if expired || unused {
 			r.Stale = append(r.Stale, Stale{a, expired})
 		}
 	}

@@ -40,7 +40,8 @@ func findUnconsumed(f *Facts) (found []Finding) {
 		for i := range v.queues {
 			q := &v.queues[i]
 			role := v.roles[q.Name]
-			if q.Ready+q.Unacked == 0 || q.Consumers > 0 || role != RoleSource && role != RoleLatest || q.Type == "stream" {
+			expectsConsumer := (role == RoleSource || role == RoleLatest) && q.Type != "stream"
+			if !expectsConsumer || q.Consumers > 0 || q.Ready+q.Unacked == 0 {
 				continue
 			}
 			if before := v.before[q.Name]; before != nil && before.Consumers > 0 {
@@ -78,7 +79,12 @@ func (f *Facts) findUnfetched() (found []Finding) {
 		for i := range v.queues {
 			q := &v.queues[i]
 			before := v.before[q.Name]
-			if v.roles[q.Name] != RoleFetched || before == nil || before.Ready == 0 || q.Ready == 0 || q.Totals.Fetched > before.Totals.Fetched {
+			if v.roles[q.Name] != RoleFetched || before == nil {
+				continue
+			}
+			messagesWaited := before.Ready != 0 && q.Ready != 0
+			wasPolled := q.Totals.Fetched > before.Totals.Fetched
+			if !messagesWaited || wasPolled {
 				continue
 			}
 			found = append(found, Finding{
@@ -107,9 +113,9 @@ type consumerChannel struct{ now, before *management.Channel }
 
 // consumerChannels returns the channels that consume a queue, each once. It leaves out a channel that one snapshot
 // lacks.
-func (t traffic) consumerChannels(q *managementQueue) (all []consumerChannel) {
+func (t traffic) consumerChannels(q *management.Queue) (all []consumerChannel) {
 	seen := map[string]bool{}
-	for _, c := range t.now.Consumers {
+	for _, c := range t.latest.Consumers {
 		if c.VHost == q.VHost && c.Queue == q.Name && !seen[c.Channel] {
 			seen[c.Channel] = true
 			if now, before := t.channelInBoth(c.Channel); now != nil && before != nil {
@@ -134,10 +140,15 @@ func (ch consumerChannel) stalledAtPrefetch() bool {
 	return ch.stalled() && ch.now.Prefetch > 0 && ch.now.Unacked >= ch.now.Prefetch
 }
 
-// mayBeBlockedBy reports whether w may be blocking a stalled queue. The counters of a channel with several
-// consumers include other queues, so there it uses only the queue's own.
+// mayBeBlockedBy reports whether ch may be what blocks a stalled queue, by holding its messages without finishing them.
 func (q queueDelta) mayBeBlockedBy(ch consumerChannel) bool {
-	return ch.stalled() || ch.now.Consumers > 1 && ch.now.Unacked > 0 && q.now.Unacked > 0 && q.now.Unacked == q.before.Unacked
+	if ch.stalled() {
+		return true
+	}
+	// A channel with several consumers may be working on other queues, so its counters do not show a stall of this one.
+	isSharedAndBusy := ch.now.Consumers > 1 && ch.now.Unacked > 0
+	queueStandsStill := q.now.Unacked > 0 && q.now.Unacked == q.before.Unacked
+	return isSharedAndBusy && queueStandsStill
 }
 
 // waitsBehindOtherQueues reports whether the queue may just be waiting for its turn. A worker such as Celery's consumes
@@ -145,15 +156,15 @@ func (q queueDelta) mayBeBlockedBy(ch consumerChannel) bool {
 // queue delay the others. The sign is that the busy channels all have several consumers, and in both snapshots had more
 // unacknowledged messages than this queue accounts for.
 func (q queueDelta) waitsBehindOtherQueues(channels []consumerChannel) bool {
-	var now, before int64
+	var unackedNow, unackedBefore int64
 	for _, ch := range channels {
 		if ch.now.Unacked > 0 && ch.now.Consumers < 2 {
 			return false
 		}
-		now = now + ch.now.Unacked
-		before = before + ch.before.Unacked
+		unackedNow += ch.now.Unacked
+		unackedBefore += ch.before.Unacked
 	}
-	return now > q.now.Unacked && before > q.before.Unacked
+	return unackedNow > q.now.Unacked && unackedBefore > q.before.Unacked
 }
 
 // sharedChannelAdvice returns the severity and the remedy for a queue that may just be waiting for its turn on a shared
@@ -229,7 +240,8 @@ func findOneStuck(f *Facts) (found []Finding) {
 		if q.delta.Acked == 0 || q.now.Consumers < 2 {
 			continue
 		}
-		severity, evidence := Info, []string(nil)
+		severity := Info
+		var evidence []string
 		for _, ch := range q.consumerChannels(q.now) {
 			if !ch.stalledAtPrefetch() {
 				continue
@@ -257,27 +269,28 @@ func findOneStuck(f *Facts) (found []Finding) {
 // minSignificantCount is the fewest messages from which the checks draw a conclusion.
 const minSignificantCount = 5
 
-// requeued is a lower bound on the messages requeued between the snapshots. Each redelivered message
-// was acknowledged, is still unacknowledged, or was requeued. A restarted consumer gets each of its
-// messages again once.
+// requeued returns a lower bound on the messages that were requeued between the snapshots. It is 0 unless there were
+// more than twice as many redeliveries as acknowledgements.
 func (q queueDelta) requeued() int64 {
-	delta := q.delta
-	if delta.Redelivered <= 2*delta.Acked {
+	if q.delta.Redelivered <= 2*q.delta.Acked {
 		return 0
 	}
-	return delta.Redelivered - delta.Acked - max(q.before.Unacked, q.now.Unacked)
+	// Each redelivered message was acknowledged, is still unacknowledged, or was requeued again. The second term keeps
+	// a restart from looking like a loop: a restarted consumer gets each of its unacknowledged messages once more.
+	return q.delta.Redelivered - q.delta.Acked - max(q.before.Unacked, q.now.Unacked)
 }
 
 // findRequeueLoops finds queues whose consumers requeued messages again and again between the snapshots.
 func findRequeueLoops(f *Facts) (found []Finding) {
 	for _, q := range f.queueDeltas() {
-		severity := Error
+		requeued := q.requeued()
 		retry := requeues.DelayedRetryOf(q.now.InForce())
-		switch n := q.requeued(); {
-		case n <= 1, retry.Explains(q.redeliveries()):
+		if requeued <= 1 || retry.Explains(q.redeliveries()) {
 			continue
-		case n < minSignificantCount:
-			severity = Info // one that ends again and again looks the same
+		}
+		severity := Error
+		if requeued < minSignificantCount {
+			severity = Info // a consumer that keeps restarting looks the same
 		}
 		found = append(found, Finding{
 			Severity: severity, Subject: q.subject(),
@@ -310,45 +323,61 @@ func endRequeuesRemedy(retry requeues.DelayedRetry) []string {
 	}
 }
 
-// findNothingFinished finds consumers that forget to acknowledge, or reject all. Only time
-// tells the first from one that acknowledges many at once.
+// findNothingFinished finds consumers that take messages and acknowledge none. If their unacknowledged messages pile
+// up, they may forget to acknowledge. If not, they may reject every message.
 func findNothingFinished(f *Facts) (found []Finding) {
 	for _, q := range f.queueDeltas() {
-		delta := q.delta
-		if delta.Delivered < minSignificantCount || delta.Acked > 0 || q.requeued() > 1 {
+		takesWithoutAck := q.delta.Delivered >= minSignificantCount && q.delta.Acked == 0
+		if !takesWithoutAck || q.requeued() > 1 { // findRequeueLoops reports requeues
 			continue
 		}
-		unackedGrowth := q.now.Unacked - q.before.Unacked
-		if unackedGrowth <= 0 && (delta.Delivered-delta.Redelivered < minSignificantCount || q.rejected() < minSignificantCount) {
-			continue // it was restarted, and got its own again; or it has just acknowledged a batch
-		}
-		severity, limits := Error, ""
-		summary, remedy := "its consumers reject every message", "The service's log says why. Rejected messages are in its dead-letter queue, if it has one."
-		if unackedGrowth > 0 {
-			stall, stallSeverity := q.stallDuration(q.path(), q.now.Totals.Finished(), q.consumerChannels(q.now)...)
-			severity = stallSeverity
-			limits = "a consumer that acknowledges many messages at once, as Flink does at its checkpoints, looks the same for 10 minutes"
-			summary = "its consumers take messages, and have acknowledged none for " + formatAge(stall)
-			remedy = q.unacknowledgedRemedy()
-			if q.waitsBehindOtherQueues(q.consumerChannels(q.now)) {
-				severity, remedy = sharedChannelAdvice(stall, severity)
+		var finding Finding
+		switch {
+		case q.now.Unacked > q.before.Unacked:
+			finding = q.missingAcksFinding()
+		case q.rejectsNewMessages():
+			finding = Finding{
+				Severity: Error, Summary: "its consumers reject every message",
+				Remedy: []string{"The service's log says why. Rejected messages are in its dead-letter queue, if it has one."},
 			}
-			if q.holdsDelayedTasks() {
-				severity = Info
-				limits = "a worker that hangs looks the same, until messages wait in the queue"
-				remedy = "Nothing, if these are delayed tasks: Celery and dramatiq acknowledge them only when they are due."
-			}
+		default:
+			continue
 		}
-		found = append(found, Finding{
-			Severity: severity, Subject: q.subject(), Summary: summary,
-			Evidence: withOwner(f, q.now.VHost, q.now.Name,
-				fmt.Sprintf("in %v: %d delivered, 0 acknowledged", roundSeconds(q.interval()), delta.Delivered), count(q.now.Unacked, "unacknowledged message")),
-			Notice: "the work may be done, and will be done again after the next restart; or it is not done at all",
-			Remedy: []string{remedy},
-			Limits: limits,
-		})
+		finding.Subject = q.subject()
+		finding.Evidence = withOwner(f, q.now.VHost, q.now.Name,
+			fmt.Sprintf("in %v: %d delivered, 0 acknowledged", roundSeconds(q.interval()), q.delta.Delivered), count(q.now.Unacked, "unacknowledged message"))
+		finding.Notice = "the work may be done, and will be done again after the next restart; or it is not done at all"
+		found = append(found, finding)
 	}
 	return found
+}
+
+// rejectsNewMessages rules out two harmless causes of deliveries without acknowledgements. A restarted consumer gets
+// only redeliveries at first. A consumer that acknowledges in batches may have done so just before the first snapshot.
+func (q queueDelta) rejectsNewMessages() bool {
+	firstDeliveries := q.delta.Delivered - q.delta.Redelivered
+	return firstDeliveries >= minSignificantCount && q.rejected() >= minSignificantCount
+}
+
+// missingAcksFinding begins the finding for consumers whose unacknowledged messages pile up. A consumer that
+// acknowledges many messages at once looks the same, so the severity depends on how long this has lasted.
+func (q queueDelta) missingAcksFinding() Finding {
+	channels := q.consumerChannels(q.now)
+	stall, severity := q.stallDuration(q.path(), q.now.Totals.Finished(), channels...)
+	limits := "a consumer that acknowledges many messages at once, as Flink does at its checkpoints, looks the same for 10 minutes"
+	remedy := q.unacknowledgedRemedy()
+	if q.waitsBehindOtherQueues(channels) {
+		severity, remedy = sharedChannelAdvice(stall, severity)
+	}
+	if q.holdsDelayedTasks() {
+		severity = Info
+		limits = "a worker that hangs looks the same, until messages wait in the queue"
+		remedy = "Nothing, if these are delayed tasks: Celery and dramatiq acknowledge them only when they are due."
+	}
+	return Finding{
+		Severity: severity, Summary: "its consumers take messages, and have acknowledged none for " + formatAge(stall),
+		Remedy: []string{remedy}, Limits: limits,
+	}
 }
 
 // unacknowledgedRemedy is the remedy for consumers that acknowledge nothing. It names the restart last, because a
@@ -364,7 +393,7 @@ func (q queueDelta) unacknowledgedRemedy() string {
 // hasConsumerWithoutPrefetch reports whether the queue has a consumer that neither its own prefetch nor its channel's
 // limits.
 func (q queueDelta) hasConsumerWithoutPrefetch() bool {
-	return slices.ContainsFunc(q.traffic.now.Consumers, func(c management.Consumer) bool {
+	return slices.ContainsFunc(q.latest.Consumers, func(c management.Consumer) bool {
 		if c.VHost != q.now.VHost || c.Queue != q.now.Name || c.Prefetch > 0 {
 			return false
 		}
@@ -377,7 +406,7 @@ func (q queueDelta) hasConsumerWithoutPrefetch() bool {
 // take such tasks from the queue at once, and acknowledge them only when they are due.
 func (q queueDelta) holdsDelayedTasks() bool {
 	takesAll := q.now.Ready == 0 || q.before.Ready == 0
-	return takesAll && queuerole.WithDelayedTasks(q.traffic.now, q.now.VHost)[q.now.Name]
+	return takesAll && queuerole.WithDelayedTasks(q.latest, q.now.VHost)[q.now.Name]
 }
 
 // findAutoAck finds durable queues that somebody consumes without acknowledgements.
@@ -389,15 +418,15 @@ func findAutoAck(f *Facts) (found []Finding) {
 			continue
 		}
 		q := v.byName[c.Queue]
-		if q == nil || !q.Durable || q.Exclusive || q.Delete {
-			continue // nobody expects its messages to outlive a client
+		if q == nil || isTemporary(q) {
+			continue
 		}
 		reported[Head{c.VHost, c.Queue}] = true
 		severity := Warning
-		effective := v.index.Queue(c.Queue)
-		_, dead := effective.DeadLetter()
-		if ttl, ok := effective.Number(topology.ArgMessageTTL); ok && !dead && ttl <= maxBacklogTime.Milliseconds() {
-			severity = Info // such messages are soon of no use
+		ttl, hasTTL := v.index.Queue(c.Queue).Number(topology.ArgMessageTTL)
+		isShortLived := hasTTL && ttl <= maxBacklogTime.Milliseconds()
+		if isShortLived && !v.hasDeadLetterExchange(c.Queue) {
+			severity = Info // the queue soon deletes these messages anyway, so auto-ack is probably deliberate
 		}
 		found = append(found, Finding{
 			Severity: severity, Subject: v.subject("queue", c.Queue),
@@ -452,15 +481,20 @@ func (q queueDelta) backlogRemedy() string {
 		"Restart them with a small prefetch, and start more. Or find out why each message takes so long.", q.now.Unacked)
 }
 
-// atLimit names the limit that a queue has nearly reached, if any, and says how full it is.
-// A queue of one message keeps the latest on purpose.
+// atLimit returns the argument of the length limit that the queue has reached, or is within 10% of, and a text that
+// says how full it is. Both are empty if it has room. A queue for just one message keeps the latest on purpose, and does
+// not count.
 func (q queueDelta) atLimit() (argument, fill string) {
-	now, effective := q.now, q.index.Queue(q.now.Name)
+	now := q.now
+	effective := q.index.Queue(now.Name)
 	if limit, bounded := effective.Number(topology.ArgMaxLength); bounded && limit > 1 && now.Ready >= limit*9/10 {
 		return topology.ArgMaxLength, fmt.Sprintf("%d of at most %d messages", now.Ready, limit)
 	}
 	if limit, bounded := effective.Number(topology.ArgMaxLengthBytes); bounded && now.Ready > 1 {
-		if averageSize := now.ReadyBytes / now.Ready; now.ReadyBytes >= limit/10*9 || now.ReadyBytes+averageSize > limit {
+		averageSize := now.ReadyBytes / now.Ready
+		isNearlyFull := now.ReadyBytes >= limit/10*9
+		nextWouldNotFit := now.ReadyBytes+averageSize > limit
+		if isNearlyFull || nextWouldNotFit {
 			return topology.ArgMaxLengthBytes, fmt.Sprintf("%s of at most %s", formatBytes(now.ReadyBytes), formatBytes(limit))
 		}
 	}
@@ -493,22 +527,22 @@ func raiseLimitRemedy(q *management.Queue, argument string) string {
 // findFull finds queues that are at their length limit, or nearly, while messages are being published to them.
 func findFull(f *Facts) (found []Finding) {
 	for _, q := range f.queueDeltas() {
-		effective := q.index.Queue(q.now.Name)
 		argument, fill := q.atLimit()
 		if argument == "" || q.delta.Published == 0 {
 			continue
 		}
-		severity, consequence := Error, "deletes its oldest messages"
-		if _, dead := effective.DeadLetter(); dead {
+		severity := Error
+		consequence := "deletes its oldest messages"
+		if q.hasDeadLetterExchange(q.now.Name) {
 			severity = Warning
 			consequence = "dead-letters its oldest messages"
 		}
-		if effective.RefusesWhenFull() {
+		if q.index.Queue(q.now.Name).RefusesWhenFull() {
 			severity = Error
 			consequence = "refuses new messages"
 		}
-		if q.now.Exclusive || q.now.Delete || !q.now.Durable {
-			severity = Info // nobody expects such a queue to keep all
+		if isTemporary(q.now) {
+			severity = Info
 		}
 		found = append(found, Finding{
 			Severity: severity, Subject: q.subject(),

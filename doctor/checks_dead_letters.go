@@ -77,7 +77,11 @@ func findBlackHoles(_ *Facts, v *vhost) (found []Finding) {
 	queuesByExchange := map[string][]string{}
 	for _, path := range v.paths {
 		for _, hop := range path.Hops {
-			if hop.Queue == path.Queue && (!hop.Exists || hop.Promise == topology.BlackHole && !v.leadsToQueue(hop.Exchange)) {
+			if hop.Queue != path.Queue {
+				continue // that queue has a path of its own
+			}
+			leadsNowhere := hop.Promise == topology.BlackHole && !v.leadsToQueue(hop.Exchange)
+			if !hop.Exists || leadsNowhere {
 				queuesByExchange[hop.Exchange] = append(queuesByExchange[hop.Exchange], hop.Queue)
 			}
 		}
@@ -144,7 +148,10 @@ func (v *vhost) reachesQueue(exchange string, seen map[string]bool) bool {
 func findLostKeys(_ *Facts, v *vhost) (found []Finding) {
 	for _, path := range v.paths {
 		for _, hop := range path.Hops {
-			if hop.Exists && len(hop.Lost) > 0 && v.leadsToQueue(hop.Exchange) && hop.Queue == path.Queue {
+			if hop.Queue != path.Queue {
+				continue // that queue has a path of its own
+			}
+			if hop.Exists && len(hop.Lost) > 0 && v.leadsToQueue(hop.Exchange) {
 				found = append(found, lostKeyFinding(v, hop))
 			}
 		}
@@ -153,18 +160,22 @@ func findLostKeys(_ *Facts, v *vhost) (found []Finding) {
 }
 
 func lostKeyFinding(v *vhost, hop topology.Hop) Finding {
-	severity, limits := Error, "messages that are published to the queue by its own name have that name as their key"
+	severity := Error
+	limits := "messages that are published to the queue by its own name have that name as their key"
 	_, hasFixedKey := v.index.Queue(hop.Queue).Argument(topology.ArgDeadLetterKey)
-	switch isDelayQueue := v.roles[hop.Queue] == RoleWaiting; {
-	case isDelayQueue && !hasFixedKey: // a dead-letter routing key replaces all others
+	isDelayQueue := v.roles[hop.Queue] == RoleWaiting
+	someKeysArrive := len(hop.Lost) < len(hop.Keys)
+	isEmptyDelayQueue := isDelayQueue && v.byName[hop.Queue].Messages == 0
+	switch {
+	case isDelayQueue && !hasFixedKey: // with a fixed dead-letter routing key, no CC or BCC could save the messages
 		severity = Info
 		limits = "a publisher may have given its messages more keys, in a header CC or BCC: then they arrive"
-	case len(hop.Lost) < len(hop.Keys), isDelayQueue && v.byName[hop.Queue].Messages == 0:
+	case someKeysArrive, isEmptyDelayQueue:
 		severity = Warning
 	}
 	remedy := fmt.Sprintf("Bind the dead-letter queue to %s with the key %s, too.", textfmt.ShellQuote(hop.Exchange), textfmt.ShellQuote(hop.Lost[0]))
 	switch {
-	case hop.Exchange == "" && hasFixedKey: // nobody may bind anything to it
+	case hop.Exchange == "" && hasFixedKey: // nothing can be bound to the default exchange: its keys are queue names
 		remedy = "Declare a durable queue " + textfmt.ShellQuote(hop.Lost[0]) + "."
 	case hop.Exchange == "":
 		remedy = "Give this queue a dead-letter routing key that is the name of a queue: dead-letter-routing-key in a policy."
@@ -199,8 +210,12 @@ func findLimitsWithoutTarget(f *Facts, v *vhost) []Finding {
 	var names []string
 	limit := int64(0)
 	for _, path := range v.paths {
-		_, dead := v.index.Queue(path.Queue).DeadLetter()
-		if dead || path.Limit == 0 || !v.roles[path.Queue].mayBeWorkQueue() || v.isHoldfastSource(path.Queue) && path.Limit >= minSafeDeliveryLimit || f.onlyAutoAck(v, path.Queue) {
+		deletesAtLimit := path.Limit != 0 && !v.hasDeadLetterExchange(path.Queue)
+		if !deletesAtLimit || !v.roles[path.Queue].mayBeWorkQueue() {
+			continue
+		}
+		holdfastParksFirst := v.isHoldfastSource(path.Queue) && path.Limit >= minSafeDeliveryLimit
+		if holdfastParksFirst || f.onlyAutoAck(v, path.Queue) {
 			continue
 		}
 		names = append(names, path.Queue)
@@ -223,7 +238,7 @@ func findLimitsWithoutTarget(f *Facts, v *vhost) []Finding {
 // delivered twice, so a delivery limit has no effect.
 func (f *Facts) onlyAutoAck(v *vhost, queue string) bool {
 	totals := v.byName[queue].Totals
-	automatic := v.roles[queue] == RoleFetched && totals.Grabbed == totals.Fetched
+	automatic := v.roles[queue] == RoleFetched && totals.Grabbed == totals.Fetched // each basic.get was without ack
 	for _, c := range f.RabbitMQ.Consumers {
 		if c.VHost == v.name && c.Queue == queue {
 			if c.Ack {
@@ -265,9 +280,8 @@ func (f *Facts) deadLetterRemedy(v *vhost, policyName string, queues []string) (
 
 // dropsMessages reports whether a queue gives up messages by itself, because they expire or because it is full.
 func (v *vhost) dropsMessages(queue string) bool {
-	effective := v.index.Queue(queue)
-	_, ttl := effective.Number(topology.ArgMessageTTL)
-	return ttl || v.hasLengthLimit(queue) && effective.Text(topology.ArgOverflow) != "reject-publish"
+	dropsWhenFull := v.hasLengthLimit(queue) && v.index.Queue(queue).Text(topology.ArgOverflow) != "reject-publish"
+	return v.hasTTL(queue) || dropsWhenFull
 }
 
 // deadLetterPolicies returns the steps that set policies which give queues a dead-letter exchange. Queues that need the
@@ -279,7 +293,9 @@ func (f *Facts) deadLetterPolicies(v *vhost, policyName string, queues []string)
 		taken[q.Policy] = true
 	}
 	for _, p := range f.RabbitMQ.Policies {
-		taken[p.Name] = taken[p.Name] || p.VHost == v.name
+		if p.VHost == v.name {
+			taken[p.Name] = true
+		}
 	}
 	var advised []management.Policy
 	for _, queue := range queues {
@@ -327,7 +343,10 @@ func (f *Facts) deadLetterPolicy(v *vhost, queue string) management.Policy {
 // limit.
 func findUnlimitedByPolicy(_ *Facts, v *vhost) (found []Finding) {
 	for _, q := range v.queues {
-		if asked, ok := q.Effective.Number("delivery-limit"); !ok || asked >= 0 || q.Type != "quorum" || q.DeliveryLimit <= 0 {
+		asked, isSet := q.Effective.Number("delivery-limit")
+		asksForNoLimit := isSet && asked < 0
+		hasLimit := q.Type == "quorum" && q.DeliveryLimit > 0
+		if !asksForNoLimit || !hasLimit {
 			continue
 		}
 		found = append(found, Finding{
@@ -367,7 +386,9 @@ func findUnlimitedOnRabbitMQ3(f *Facts, v *vhost) (found []Finding) {
 func findAtMostOnce(_ *Facts, v *vhost) (found []Finding) {
 	for _, path := range v.paths {
 		q := v.index.Queue(path.Queue)
-		if confirmed, asked := q.AtLeastOnce(); confirmed || !asked || len(path.Hops) == 0 || path.Hops[0].Promise == topology.BlackHole {
+		confirmed, asked := q.AtLeastOnce()
+		hasTarget := len(path.Hops) > 0 && path.Hops[0].Promise != topology.BlackHole
+		if !asked || confirmed || !hasTarget {
 			continue
 		}
 		found = append(found, Finding{
@@ -424,8 +445,9 @@ func findExpiringQueues(_ *Facts, v *vhost) (found []Finding) {
 	var replies []string
 	for _, q := range v.queues {
 		effective := v.index.Queue(q.Name)
-		expiresMS, ok := effective.Number(topology.ArgExpires)
-		if !ok || !q.Durable || q.Exclusive || v.isHoldfastQueue(q.Name) { // HF028 covers Holdfast's own queues
+		expiresMS, expires := effective.Number(topology.ArgExpires)
+		isMeantToLast := q.Durable && !q.Exclusive
+		if !expires || !isMeantToLast || v.isHoldfastQueue(q.Name) { // HF028 covers Holdfast's own queues
 			continue
 		}
 		if v.roles[q.Name] == RoleReply {
@@ -479,12 +501,12 @@ func findMissingAlternates(_ *Facts, v *vhost) (found []Finding) {
 func findRejected(f *Facts) (found []Finding) {
 	for _, q := range f.queueDeltas() {
 		n := q.rejected()
-		if _, dead := q.index.Queue(q.now.Name).DeadLetter(); dead || n < minSignificantCount {
+		if q.hasDeadLetterExchange(q.now.Name) || n < minSignificantCount {
 			continue
 		}
 		severity := Warning
-		if q.now.Exclusive || q.now.Delete || !q.now.Durable {
-			severity = Info // nobody expects such a queue to keep all
+		if isTemporary(q.now) {
+			severity = Info
 		}
 		found = append(found, Finding{
 			Severity: severity, Subject: q.subject(),

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/topology"
 )
@@ -88,13 +89,21 @@ var deployChecks = []Check{
 		ID: "HF055", Title: "declaration that RabbitMQ will refuse with 406 at the next deploy", Needs: SourceRabbitMQ, Runbook: bindingRunbook,
 		Find: func(f *Facts) (found []Finding) {
 			for _, v := range f.vhosts() {
-				reported := f.conflicts() // which of the two is declared is decided when the conflict is fixed
+				// HF072 reports what two manifests declare differently. Until that is fixed, we cannot know which applies.
+				reported := f.conflicts()
+				report := func(kind, name, declarer string, differences []string) {
+					key := fmt.Sprintf("%s %q", kind, name)
+					if len(differences) > 0 && !reported[key] {
+						reported[key] = true
+						found = append(found, differenceFinding(v.subject(kind, name), declarer, differences))
+					}
+				}
 				for _, d := range f.declarations(v) {
 					for _, q := range d.topology.Queues {
-						found = addDifference(found, v, reported, "queue", q.Name, d.by, queueDifferences(q, v.byName[q.Name]))
+						report("queue", q.Name, d.by, queueDifferences(q, v.byName[q.Name]))
 					}
 					for _, e := range d.topology.Exchanges {
-						found = addDifference(found, v, reported, "exchange", e.Name, d.by, exchangeDifferences(e, v.index.Exchange(e.Name)))
+						report("exchange", e.Name, d.by, exchangeDifferences(e, v.index.Exchange(e.Name)))
 					}
 				}
 			}
@@ -110,19 +119,17 @@ var deployChecks = []Check{
 			if !s.Stored || !s.StoredDiffers {
 				return nil
 			}
-			right := "the broker does not answer, so nobody knows which one is right"
-			switch s.Login {
-			case nil:
-				right = "the broker accepts the one in the URL"
-			default:
-				if loginRefusedCheck.Find(f) != nil {
-					right = "the broker refuses the one in the URL"
-				}
+			whichIsRight := "the broker does not answer, so nobody knows which one is right"
+			switch {
+			case s.Login == nil:
+				whichIsRight = "the broker accepts the one in the URL"
+			case s.loginWasRefused():
+				whichIsRight = "the broker refuses the one in the URL"
 			}
 			return []Finding{{
 				Severity: Warning, Subject: fmt.Sprintf("password of user %q", s.User),
 				Summary:  "it is stored in two places, and they differ",
-				Evidence: []string{right, "the passwords were compared here and are shown nowhere"},
+				Evidence: []string{whichIsRight, "the passwords were compared here and are shown nowhere"},
 				Notice:   "nothing yet; a restart with the wrong one fails",
 				Remedy:   []string{"Set both from one source. Better: keep only one, and build the URL from it when the service starts."},
 			}}
@@ -197,8 +204,11 @@ func (f *Facts) topicRefusals(m topology.Manifest, v *vhost) (lines []string) {
 // keyAllowed reports whether the pattern of a topic permission allows a key. If Go cannot compile the pattern, the key
 // counts as allowed.
 func keyAllowed(pattern, key string) bool {
+	if pattern == "" {
+		return false
+	}
 	re, err := regexp.Compile(pattern)
-	return err != nil || pattern != "" && re.MatchString(key)
+	return err != nil || re.MatchString(key)
 }
 
 // declaration is a topology that a service or a consumer will declare.
@@ -233,7 +243,9 @@ func (s *ServiceFacts) declares(v *vhost) (all topology.Topology) {
 		source := s.source(queue)
 		for _, d := range s.Rungs {
 			existing := v.byName[s.namespace().Rung(queue, d)]
-			source.QuorumRungs = source.QuorumRungs || existing != nil && existing.Type == "quorum"
+			if existing != nil && existing.Type == "quorum" {
+				source.QuorumRungs = true
+			}
 		}
 		t := s.namespace().DeclaresFor(source)
 		all.Exchanges = append(all.Exchanges, t.Exchanges...)
@@ -247,25 +259,22 @@ func (s *ServiceFacts) declares(v *vhost) (all topology.Topology) {
 	return all
 }
 
-func addDifference(found []Finding, v *vhost, reported map[string]bool, kind, name, by string, evidence []string) []Finding {
-	if len(evidence) == 0 || reported[fmt.Sprintf("%s %q", kind, name)] {
-		return found
-	}
-	reported[fmt.Sprintf("%s %q", kind, name)] = true
-	return append(found, Finding{
-		Severity: Error, Subject: v.subject(kind, name),
-		Summary:  fmt.Sprintf("its arguments differ from those that %s will declare: RabbitMQ will refuse that with 406", by),
-		Evidence: truncateList(evidence),
+// differenceFinding reports that the queue or exchange subject differs from what declarer will declare.
+func differenceFinding(subject, declarer string, differences []string) Finding {
+	return Finding{
+		Severity: Error, Subject: subject,
+		Summary:  fmt.Sprintf("its arguments differ from those that %s will declare: RabbitMQ will refuse that with 406", declarer),
+		Evidence: truncateList(differences),
 		Notice:   "after the next deploy or restart the service does not start, or restarts again and again",
 		Remedy: []string{
 			"Leave the declaration as it is, and use a policy for the change, if a policy can make it. Add it on the management page, or with rabbitmqctl set_policy.",
 			"Or let it run empty, delete it, and let the service declare it again.",
 		},
 		Limits: "arguments are compared as they are written, even where RabbitMQ treats two values as equal",
-	})
+	}
 }
 
-func queueDifferences(want topology.Queue, have *managementQueue) (lines []string) {
+func queueDifferences(want topology.Queue, have *management.Queue) (lines []string) {
 	if have == nil {
 		return nil
 	}
@@ -328,8 +337,8 @@ var loginRefusedCheck = Check{
 	ID: "HF060", Title: "login that the broker refuses", Needs: SourceService, Runbook: credentialsRunbook,
 	Find: func(f *Facts) []Finding {
 		s := f.Service
-		if !errors.Is(s.Login, broker.ErrCredentials) && !errors.Is(s.Login, broker.ErrPermission) {
-			return nil // the login succeeded, or the broker did not answer
+		if !s.loginWasRefused() {
+			return nil
 		}
 		evidence := []string{"the broker answers with 403, so this is not an outage"}
 		summary := "the broker refuses its login: the service can neither consume nor publish"
@@ -348,6 +357,11 @@ var loginRefusedCheck = Check{
 			Limits: "the login was tried from here; the broker may treat the service's address differently",
 		}}
 	},
+}
+
+// loginWasRefused is false both if the login succeeded, and if the broker did not answer.
+func (s *ServiceFacts) loginWasRefused() bool {
+	return errors.Is(s.Login, broker.ErrCredentials) || errors.Is(s.Login, broker.ErrPermission)
 }
 
 // connectionCount is how many connections a user has.

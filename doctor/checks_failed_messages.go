@@ -38,7 +38,8 @@ func findWaitingFailures(f *Facts) (found []Finding) {
 			if !v.hasWaitingFailures(q) {
 				continue
 			}
-			severity, summary := Warning, fmt.Sprintf("%s here for a person", countWaiting(q.Messages, "failed message"))
+			severity := Warning
+			summary := fmt.Sprintf("%s here for a person", countWaiting(q.Messages, "failed message"))
 			if role == RoleStrays {
 				summary = countWaiting(q.Messages, "message") + " here that could not return from a delay, since their queue or its binding was gone, or the broker has restarted"
 			}
@@ -99,14 +100,17 @@ func (f *Facts) streamBlindSpots() (blind []string) {
 }
 
 // hasWaitingFailures reports whether messages wait in a queue for a person.
-func (v *vhost) hasWaitingFailures(q *managementQueue) bool {
-	switch role := v.roles[q.Name]; {
+func (v *vhost) hasWaitingFailures(q *management.Queue) bool {
+	role := v.roles[q.Name]
+	switch {
 	case !role.Kept() || q.Type == "stream":
 		return false
 	case v.hasDrainMark(q.Name):
-		return q.Ready > 0 // the others are on their way into the store
+		return q.Ready > 0 // a failure store empties this queue, so unacknowledged messages are on their way there
+	case role == RoleDead && hasSubscriber(q):
+		return false
 	default:
-		return q.Messages > 0 && (role != RoleDead || q.Consumers <= q.Passing)
+		return q.Messages > 0
 	}
 }
 
@@ -139,7 +143,7 @@ func browseCommand(queue string, role Role, sources []string) string {
 
 // waitingSince returns since when the first message of q has waited. If neither the broker nor a browse has dated that
 // message, it returns the queue's last use, before which the message must have arrived.
-func (f *Facts) waitingSince(q *managementQueue) (time.Time, bool) {
+func (f *Facts) waitingSince(q *management.Queue) (time.Time, bool) {
 	switch {
 	case !q.HeadAt.IsZero():
 		return q.HeadAt, true
@@ -161,14 +165,18 @@ func formatAge(d time.Duration) string {
 			return count(int64(d/u.unit), u.name)
 		}
 	}
-	return count(int64(max(d, 0)/second), "second")
+	return count(int64(max(d, 0)/time.Second), "second")
 }
 
 // findFillingDisks finds nodes that are short of disk space, and have queues of failed messages that can grow without
 // limit.
 func findFillingDisks(f *Facts) (found []Finding) {
 	for _, n := range f.RabbitMQ.Nodes {
-		if !n.Running || n.DiskLimit == 0 || n.DiskFree > 3*n.DiskLimit || 2*n.DiskFree < 3*n.DiskLimit { // nearer than that is HF041
+		if !n.Running || n.DiskLimit == 0 {
+			continue
+		}
+		hasPlenty := n.DiskFree > 3*n.DiskLimit
+		if hasPlenty || isNearDiskAlarm(n) { // HF040 or HF041 reports the latter
 			continue
 		}
 		kept := f.largestFailureQueues(n.Name)
@@ -193,16 +201,18 @@ func findFillingDisks(f *Facts) (found []Finding) {
 
 // largestFailureQueues returns the largest queues of a node in which messages wait for a person, and which have no
 // length limit.
-func (f *Facts) largestFailureQueues(node string) (kept []managementQueue) {
+func (f *Facts) largestFailureQueues(node string) (kept []management.Queue) {
 	for _, v := range f.vhosts() {
 		for _, q := range v.queues {
-			if q.Node == node && v.roles[q.Name].Kept() && !v.hasLengthLimit(q.Name) && q.Messages > 0 {
+			canPileUp := v.roles[q.Name].Kept() && !v.hasLengthLimit(q.Name)
+			if canPileUp && q.Node == node && q.Messages > 0 {
 				kept = append(kept, q)
 			}
 		}
 	}
-	slices.SortStableFunc(kept, func(a, b managementQueue) int { return int(b.Bytes - a.Bytes) })
-	return kept[:min(len(kept), 3)]
+	slices.SortStableFunc(kept, func(a, b management.Queue) int { return int(b.Bytes - a.Bytes) })
+	const maxShown = 3
+	return kept[:min(len(kept), maxShown)]
 }
 
 // hasLengthLimit reports whether a queue is limited in messages or in bytes, whatever it does when it is full.
@@ -224,18 +234,20 @@ func formatBytes(n int64) string {
 // deadLettersInFlight is how many dead letters of a queue RabbitMQ forwards at a time.
 const deadLettersInFlight = 32
 
-// hasStuckDeadLetters tells dead letters that stay from those that pass. A busy queue has some under way
-// at every snapshot, and RabbitMQ does not count those that arrive.
-func hasStuckDeadLetters(before, now *managementQueue) bool {
+// hasStuckDeadLetters reports whether the dead letters that a queue still has are stuck, and not just passing. A busy
+// queue has some in flight at every snapshot, and RabbitMQ does not count those that arrive at their target.
+func hasStuckDeadLetters(before, now *management.Queue) bool {
 	if before == nil || before.DeadLetter < minSignificantCount || now.DeadLetter < before.DeadLetter {
 		return false
 	}
 	nothingMoves := before.Ready == 0 && now.Ready == 0 && now.DeadLetter == before.DeadLetter
-	return nothingMoves || before.DeadLetter > deadLettersInFlight
+	tooManyToBeInFlight := before.DeadLetter > deadLettersInFlight
+	return nothingMoves || tooManyToBeInFlight
 }
 
-// hasOverdueRetries finds even one: a delay queue has expired messages in both snapshots, and nothing has left it.
-func (v *vhost) hasOverdueRetries(now *managementQueue) bool {
+// hasOverdueRetries reports whether a delay queue has expired messages in both snapshots, and nothing has left it in
+// between. Unlike [hasStuckDeadLetters], it finds even a single message.
+func (v *vhost) hasOverdueRetries(now *management.Queue) bool {
 	before := v.before[now.Name]
 	if role := v.roles[now.Name]; role != RoleRung && role != RoleWaiting {
 		return false
@@ -244,25 +256,33 @@ func (v *vhost) hasOverdueRetries(now *managementQueue) bool {
 		return false
 	}
 	arrived := now.Totals.Published - before.Totals.Published
-	return now.Messages-before.Messages == arrived && (arrived > 0 || now.Ready == 0)
+	noneHasLeft := now.Messages-before.Messages == arrived
+	allHaveExpired := now.Ready == 0
+	return noneHasLeft && (arrived > 0 || allHaveExpired)
 }
 
-// whyUndeliverable blames the broker only if the route and the targets are in order.
-func (v *vhost) whyUndeliverable(q *managementQueue) (evidence, remedy string) {
+// whyUndeliverable looks for the reason why the dead letters of q cannot leave it: a target that is down or full, or a
+// missing route. It blames RabbitMQ itself only if it finds none of those.
+func (v *vhost) whyUndeliverable(q *management.Queue) (evidence, remedy string) {
 	const soon = " RabbitMQ delivers them within 3 minutes."
 	targets := v.certainTargets[q.Name]
 	for _, name := range targets {
-		switch target := v.byName[name]; {
-		case target == nil:
-		case !slices.Contains([]string{"running", "idle", "flow", ""}, target.State):
+		target := v.byName[name]
+		if target == nil {
+			continue
+		}
+		if !slices.Contains([]string{"running", "idle", "flow", ""}, target.State) {
 			return fmt.Sprintf("they go to queue %q, whose state is %s", name, target.State), "Start the nodes of that queue." + soon
-		case target.Ready > 0 && v.hasLengthLimit(name) && v.index.Queue(name).RefusesWhenFull():
+		}
+		if target.Ready > 0 && v.hasLengthLimit(name) && v.index.Queue(name).RefusesWhenFull() {
 			return fmt.Sprintf("they go to queue %q, which refuses messages while it is full", name), "Make room in that queue." + soon
 		}
 	}
-	exchange, _ := v.index.Queue(q.Name).DeadLetter()
-	hasFixedKey := v.index.Queue(q.Name).Text(topology.ArgDeadLetterKey) != ""
-	if len(targets) == 0 || !hasFixedKey && v.roles[q.Name] != RoleRung {
+	// A route is proven only if the dead letters' key is known: the queue sets it, or is a delay queue of Holdfast's.
+	effective := v.index.Queue(q.Name)
+	keyIsKnown := effective.Text(topology.ArgDeadLetterKey) != "" || v.roles[q.Name] == RoleRung
+	if len(targets) == 0 || !keyIsKnown {
+		exchange, _ := effective.DeadLetter()
 		return fmt.Sprintf("they go to exchange %q, and no queue takes them", exchange), "Bind a queue to the exchange, or make room in the one that is full." + soon
 	}
 	return fmt.Sprintf("their route to %s is in order", quoteList(targets)),
@@ -339,7 +359,7 @@ type deletingRule struct {
 
 // deletingRules lists the settings that can delete messages from q, if that is one of the queues in which Holdfast
 // keeps messages.
-func (v *vhost) deletingRules(q *managementQueue) (rules []deletingRule) {
+func (v *vhost) deletingRules(q *management.Queue) (rules []deletingRule) {
 	role := v.holdfastRole(q.Name)
 	if !slices.Contains([]Role{RoleParked, RoleHold, RoleRung, RoleStrays}, role) {
 		return nil
@@ -350,12 +370,14 @@ func (v *vhost) deletingRules(q *managementQueue) (rules []deletingRule) {
 		switch d.argument {
 		case topology.ArgMessageTTL:
 			own, isArgument := q.Arguments.Number(d.argument)
-			deletes = deletes && (role != RoleRung || !isArgument || own != n)
+			isIntendedDelay := role == RoleRung && isArgument && own == n
+			deletes = deletes && !isIntendedDelay
 		case topology.ArgDeliveryLimit:
 			n = deliveryLimitInForce(q)
-			deletes = n >= 0 && (role == RoleParked || role == RoleHold)
+			isRead := role == RoleParked || role == RoleHold // the limit counts each read by a person or a consumer
+			deletes = n >= 0 && isRead
 		case topology.ArgMaxLength, topology.ArgMaxLengthBytes:
-			deletes = deletes && effective.Text(topology.ArgOverflow) != "reject-publish" // that refuses instead, and the original stays
+			deletes = deletes && effective.Text(topology.ArgOverflow) != "reject-publish" // a refused copy loses nothing: its original stays
 		}
 		if deletes {
 			rules = append(rules, newDeletingRule(q, d.effect, d.argument, n))
@@ -367,7 +389,7 @@ func (v *vhost) deletingRules(q *managementQueue) (rules []deletingRule) {
 // deliveryLimitInForce returns the delivery limit of q, or a negative number if it has none. A policy's limit of 0
 // overrides an argument of -1. It needs its own test, because Queue.DeliveryLimit is also 0 if the broker reports no
 // limit.
-func deliveryLimitInForce(q *managementQueue) int64 {
+func deliveryLimitInForce(q *management.Queue) int64 {
 	if n, ok := q.Effective.Number("delivery-limit"); ok && n == 0 {
 		return 0
 	}
@@ -378,7 +400,7 @@ func deliveryLimitInForce(q *managementQueue) int64 {
 }
 
 // newDeletingRule describes an argument whose value in force is n, and says where that value comes from.
-func newDeletingRule(q *managementQueue, effect, argument string, n int64) deletingRule {
+func newDeletingRule(q *management.Queue, effect, argument string, n int64) deletingRule {
 	text := fmt.Sprintf("%s: %s = %d, by ", effect, argument, n)
 	if own, isArgument := q.Arguments.Number(argument); isArgument && own == n {
 		return deletingRule{text: text + "its own argument"}
@@ -389,7 +411,7 @@ func newDeletingRule(q *managementQueue, effect, argument string, n int64) delet
 	return deletingRule{text: text + fmt.Sprintf("policy %q", cmp.Or(q.Policy, q.Operator)), byPolicy: true}
 }
 
-func (v *vhost) deletingRemedy(q *managementQueue, rules []deletingRule) (remedy []string) {
+func (v *vhost) deletingRemedy(q *management.Queue, rules []deletingRule) (remedy []string) {
 	name := textfmt.ShellQuote(q.Name)
 	if slices.ContainsFunc(rules, func(r deletingRule) bool { return r.byPolicy }) {
 		remedy = []string{
@@ -434,7 +456,9 @@ func (v *vhost) federated(s *management.Snapshot) map[string][]string {
 		if e.VHost != v.name || !federates(policyDefinitionOf(e, s.Policies)) {
 			continue
 		}
-		if role := v.names.Role(e.Name); role != RoleForeign && role != RoleParked && role != RoleHold { // no exchange of ours ends so
+		role := v.names.Role(e.Name)
+		isQueueRole := role == RoleParked || role == RoleHold // Holdfast has no exchange that ends in .parked or .hold
+		if role != RoleForeign && !isQueueRole {
 			names[e.Policy] = append(names[e.Policy], e.Name)
 		}
 	}
@@ -456,7 +480,7 @@ func findMixedDelays(f *Facts) (found []Finding) {
 	for _, v := range f.vhosts() {
 		for i := range v.queues {
 			q := &v.queues[i]
-			if _, ttl := v.index.Queue(q.Name).Number(topology.ArgMessageTTL); ttl || v.roles[q.Name] != RoleWaiting {
+			if v.roles[q.Name] != RoleWaiting || v.hasTTL(q.Name) {
 				continue
 			}
 			found = append(found, Finding{

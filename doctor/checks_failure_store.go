@@ -26,9 +26,10 @@ type FailureFacts struct {
 	Differences []string
 }
 
-// Crowded reports whether the store has outgrown SQLite.
+// Crowded reports whether the store has outgrown SQLite, which has only one writer.
 func (s *FailureFacts) Crowded() bool {
-	return s.SQLite && s.Books.Arrived-s.Books.Removed >= 5_000_000
+	const sqliteCapacity = 5_000_000 // messages
+	return s.SQLite && s.Books.Arrived-s.Books.Removed >= sqliteCapacity
 }
 
 func (s *FailureFacts) subject() string { return "failure store in " + s.Name }
@@ -64,8 +65,11 @@ func findUnbalanced(f *Facts) []Finding {
 // maxGroupingLag is how long grouping may lag behind. It usually takes less than a second.
 const maxGroupingLag = 5 * time.Minute
 
+// findStuckStore finds the reasons why new failures do not show in the store: it cannot drain a queue, has stopped
+// draining one, is behind with grouping, or has no serve.
 func findStuckStore(f *Facts) (found []Finding) {
-	s, marked := f.Failures, f.drainedQueues()
+	s := f.Failures
+	flagged := f.drainedQueues()
 	report := func(severity Severity, subject, summary, evidence string) {
 		found = append(found, Finding{
 			Severity: severity, Subject: subject, Summary: summary, Evidence: []string{evidence},
@@ -73,18 +77,21 @@ func findStuckStore(f *Facts) (found []Finding) {
 			Remedy: []string{"Check that holdfast serve runs, and read its log. To test its configuration:", "holdfast serve --check"},
 		})
 	}
-	for _, place := range s.Places {
-		switch subject := fmt.Sprintf("queue %q on broker %q", place.Queue, place.Broker); {
+	for _, place := range s.Places { // the queues that the store drains, or once did
+		subject := fmt.Sprintf("queue %q on broker %q", place.Queue, place.Broker)
+		flagIsStale := slices.Contains(flagged, place.Queue) && !s.drains(place.Queue)
+		switch {
 		case place.Drained && place.Trouble != "":
 			report(Error, subject, "the failure store cannot take its messages", place.Trouble)
-		case s.Served && slices.Contains(marked, place.Queue) && !s.drains(place.Queue):
+		case s.Served && flagIsStale:
 			report(Warning, subject, "the failure store no longer takes its messages", "the queue still has the store's mark, which holdfast store give-back removes")
 		}
 	}
-	inUse := len(s.Backlogs)+len(s.Plans) > 0 || slices.ContainsFunc(marked, s.hasQueue)
-	switch lag := s.At.Sub(s.UnreadSince); {
-	case s.Books.Unread > 0 && lag > maxGroupingLag:
-		report(Error, s.subject(), countWaiting(s.Books.Unread, "message")+" for a group", "the oldest arrived "+formatAge(lag)+" ago")
+	inUse := len(s.Backlogs)+len(s.Plans) > 0 || slices.ContainsFunc(flagged, s.hasQueue)
+	groupingLag := s.At.Sub(s.UnreadSince) // an unread message is stored, but has no group yet
+	switch {
+	case s.Books.Unread > 0 && groupingLag > maxGroupingLag:
+		report(Error, s.subject(), countWaiting(s.Books.Unread, "message")+" for a group", "the oldest arrived "+formatAge(groupingLag)+" ago")
 	case !s.Served && inUse:
 		report(Warning, s.subject(), "no holdfast serve works on it", "nobody takes in failures or carries out plans")
 	}

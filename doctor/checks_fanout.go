@@ -25,18 +25,17 @@ func (v *vhost) mergeFanouts(found []Finding) []Finding {
 			Remedy:  append(v.withVHostHint("holdfast parked"), "Replay from one queue, and discard the copies in the others.", "Use a direct exchange for dead letters."),
 			Limits:  "the doctor does not compare the messages",
 		}
-		found = slices.DeleteFunc(found, func(f Finding) bool {
-			if !slices.ContainsFunc(queues, func(q string) bool { return v.subject("queue", q) == f.Subject }) {
-				return false
+		isAboutItsQueue := func(f Finding) bool {
+			return slices.ContainsFunc(queues, func(q string) bool { return v.subject("queue", q) == f.Subject })
+		}
+		for _, f := range found {
+			if isAboutItsQueue(f) {
+				merged.Evidence = append(merged.Evidence, f.Subject+": "+f.Summary)
+				merged.Severity = max(merged.Severity, f.Severity)
 			}
-			merged.Evidence = append(merged.Evidence, f.Subject+": "+f.Summary)
-			if f.Severity == Error {
-				merged.Severity = Error
-			}
-			return true
-		})
+		}
 		if len(merged.Evidence) > 0 {
-			found = append(found, merged)
+			found = append(slices.DeleteFunc(found, isAboutItsQueue), merged)
 		}
 	}
 	return found

@@ -3,6 +3,7 @@ package doctor
 import (
 	"slices"
 
+	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/topology"
 )
@@ -26,7 +27,7 @@ const (
 
 // requeueRemedy returns the remedy for messages that come straight back to their queue. To park such a message, the
 // consumers must stop. RabbitMQ may then delete an auto-delete or server-named queue, so holdfast park refuses those.
-func (v *vhost) requeueRemedy(q *managementQueue) []string {
+func (v *vhost) requeueRemedy(q *management.Queue) []string {
 	if q.Delete || topology.ServerNamed(q.Name) {
 		return []string{seeServiceLog + " Holdfast cannot park a message of a queue that is auto-delete, or that RabbitMQ has named."}
 	}
@@ -41,11 +42,12 @@ func findLoops(f *Facts) []Finding {
 		for i := range v.queues {
 			queue := v.queues[i].Name
 			loop, has := f.Loops[Head{v.name, queue}]
-			if !has || v.isHoldfastSource(queue) {
+			if !has || v.isHoldfastSource(queue) { // a Holdfast consumer parks a message that keeps failing
 				continue
 			}
 			finding := loopFinding(f, v, queue, loop)
-			if known := slices.IndexFunc(found, func(other Finding) bool { return other.Subject == finding.Subject }); known < 0 {
+			known := slices.IndexFunc(found, func(other Finding) bool { return other.Subject == finding.Subject })
+			if known < 0 {
 				found = append(found, finding)
 			} else if finding.Severity > found[known].Severity {
 				found[known] = finding

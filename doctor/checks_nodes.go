@@ -70,14 +70,15 @@ func findDownQueues(f *Facts) (found []Finding) {
 	return found
 }
 
-// isDown reports whether a queue takes and gives no messages.
-func isDown(q *managementQueue) bool {
+// isDown reports whether a queue neither accepts nor delivers messages.
+func isDown(q *management.Queue) bool {
 	members := len(q.Members)
-	return members > 0 && len(q.Online) <= members/2 || q.State == "down" || q.State == "crashed" || q.State == "stopped"
+	lostMajority := members > 0 && len(q.Online) <= members/2
+	return lostMajority || slices.Contains([]string{"down", "crashed", "stopped"}, q.State)
 }
 
 // downNodeOf returns a stopped node on which q has its leader or a member, or nil.
-func (f *Facts) downNodeOf(q *managementQueue) *management.Node {
+func (f *Facts) downNodeOf(q *management.Queue) *management.Node {
 	for i := range f.RabbitMQ.Nodes {
 		n := &f.RabbitMQ.Nodes[i]
 		if !n.Running && (q.Node == n.Name || slices.Contains(q.Members, n.Name)) {
@@ -142,7 +143,7 @@ func findAlarms(f *Facts) (found []Finding) {
 const fileAlarmRatio = 0.97
 
 // alarms describes each resource of which a node has run out.
-func alarms(n node) (lines []string) {
+func alarms(n management.Node) (lines []string) {
 	if n.MemoryAlarm {
 		lines = append(lines, fmt.Sprintf("memory: %s used, the limit is %s", formatBytes(n.MemoryUsed), formatBytes(n.MemoryLimit)))
 	}
@@ -167,7 +168,7 @@ func (f *Facts) blockedPublishers() (lines []string) {
 }
 
 func findNearAlarms(f *Facts) (found []Finding) {
-	const near = 0.9
+	const near = 0.9 // of the limit
 	for _, n := range f.RabbitMQ.Nodes {
 		if len(alarms(n)) > 0 || !n.Running {
 			continue
@@ -176,7 +177,7 @@ func findNearAlarms(f *Facts) (found []Finding) {
 		if n.MemoryLimit > 0 && float64(n.MemoryUsed) > near*float64(n.MemoryLimit) {
 			evidence = append(evidence, fmt.Sprintf("memory: %s used, the limit is %s", formatBytes(n.MemoryUsed), formatBytes(n.MemoryLimit)))
 		}
-		if n.DiskLimit > 0 && float64(n.DiskFree) < float64(n.DiskLimit)*1.5 {
+		if isNearDiskAlarm(n) {
 			evidence = append(evidence, fmt.Sprintf("disk: %s free, the limit is %s", formatBytes(n.DiskFree), formatBytes(n.DiskLimit)))
 		}
 		if n.FilesTotal > 0 && float64(n.FilesUsed) > near*float64(n.FilesTotal) {
@@ -194,6 +195,9 @@ func findNearAlarms(f *Facts) (found []Finding) {
 	}
 	return found
 }
+
+// isNearDiskAlarm reports whether a node has less than 1.5 times the free disk space at which its alarm goes off.
+func isNearDiskAlarm(n management.Node) bool { return n.DiskLimit > 0 && 2*n.DiskFree < 3*n.DiskLimit }
 
 // findBlockedConnections finds connections that RabbitMQ blocks although no node shows an alarm.
 func findBlockedConnections(f *Facts) (found []Finding) {

@@ -57,6 +57,7 @@ var brokerChecks = []Check{
 				evidence = append(evidence, fmt.Sprintf("the broker stops after %d deliveries", s.NativeLimit))
 			}
 			remedy := []string{"See those that can be found, and then replay or discard them:", listParkedCommand(f, s)}
+			// On JetStream, a queue is named STREAM/CONSUMER.
 			if stream, consumer, ok := strings.Cut(s.Queue, "/"); ok && !s.OtherClient {
 				remedy = append(remedy,
 					"Remove the limit, so that no more follow. It does not bring these back.",
@@ -109,13 +110,16 @@ var brokerChecks = []Check{
 	{
 		ID: "HF124", Title: "broker's delivery limit below the service's attempts", Needs: SourceBroker, Runbook: crashRunbook,
 		Find: perSource(func(f *Facts, s *broker.SourceSurvey) *Finding {
-			attempts, whose := (holdfast.Policy{}).Attempts(), "the default backoff schedule"
+			attempts := (holdfast.Policy{}).Attempts()
+			whose := "the default backoff schedule"
 			if f.Service != nil && len(f.Service.Rungs) > 0 {
-				attempts = len(f.Service.Rungs) + 1
+				attempts = len(f.Service.Rungs) + 1 // the first attempt, and one after each delay
 				whose = "the service's backoff schedule"
 			}
-			fitsItself := f.Broker.Survey.Product == "Amazon SQS" || f.Broker.Survey.Product == "Google Cloud Pub/Sub" // there a consumer restarts the counter in time
-			if s.OtherClient || fitsItself || s.NativeLimit == 0 || s.NativeLimit > attempts {
+			// On these brokers, a Holdfast consumer sends a message back as a fresh copy before it reaches the limit.
+			consumerAvoidsLimit := f.Broker.Survey.Product == "Amazon SQS" || f.Broker.Survey.Product == "Google Cloud Pub/Sub"
+			limitIsTooLow := s.NativeLimit != 0 && s.NativeLimit <= attempts
+			if s.OtherClient || consumerAvoidsLimit || !limitIsTooLow {
 				return nil
 			}
 			return &Finding{
@@ -148,7 +152,7 @@ var brokerChecks = []Check{
 				first := same[0]
 				evidence := first.ParkedBounds
 				if len(same) > 1 {
-					evidence = append(evidence[:len(evidence):len(evidence)], fmt.Sprintf("%d queues have this problem", len(same)))
+					evidence = append(slices.Clone(evidence), fmt.Sprintf("%d queues have this problem", len(same)))
 				}
 				found = append(found, Finding{
 					Severity: Error, Subject: sourceSubject(first), Summary: "the broker can delete messages that must be kept",
@@ -179,10 +183,11 @@ var brokerChecks = []Check{
 	{
 		ID: "HF128", Title: "parked messages that wait for a person", Needs: SourceBroker, Runbook: deadLetterRunbook,
 		Find: perSource(func(f *Facts, s *broker.SourceSurvey) *Finding {
-			if s.Parked <= 0 || parkedExpiresSoon(s) {
+			if s.Parked <= 0 || parkedExpiresSoon(s) { // HF127 reports the latter
 				return nil
 			}
-			severity, summary := Info, countWaiting(int64(s.Parked), "failed message")+" for a person"
+			severity := Info
+			summary := countWaiting(int64(s.Parked), "failed message") + " for a person"
 			if s.ParkedOldest >= f.Limits.WithDefaults().ParkedAge {
 				severity = Warning
 				summary = "the oldest parked message has waited for " + formatAge(s.ParkedOldest)
@@ -220,6 +225,7 @@ var brokerChecks = []Check{
 	{
 		ID: "HF130", Title: "queue with messages and no consumer", Needs: SourceBroker, Runbook: crashRunbook,
 		Find: perSource(func(f *Facts, s *broker.SourceSurvey) *Finding {
+			// Consumers is -1 if the broker does not count them. HF129 reports a stopped queue.
 			if s.Consumers != 0 || s.Ready+s.Copies == 0 || s.Stopped != "" {
 				return nil
 			}
@@ -230,7 +236,7 @@ var brokerChecks = []Check{
 				Remedy:   []string{"Start the service that consumes it. If it is already running, restart it."},
 				Limits:   "a nightly job looks the same between its runs",
 			}
-			if s.Next != "" {
+			if s.Next != "" { // the driver knows the record at which another library's consumer group has stopped
 				one.Evidence = append(one.Evidence, s.Next)
 				one.Remedy = []string{
 					"Start the service that consumes it. If it runs, it may keep leaving its group. " + whyMembersLeave,
@@ -249,7 +255,7 @@ var brokerChecks = []Check{
 			}
 			return &Finding{
 				Severity: Error, Summary: "the broker deletes waiting messages, or refuses new ones",
-				Evidence: truncateList(append(s.Risks[:len(s.Risks):len(s.Risks)], backlogText(s))),
+				Evidence: truncateList(append(slices.Clone(s.Risks), backlogText(s))),
 				Notice:   "published events never arrive, or services cannot publish",
 				Remedy:   []string{"If a limit is named above, raise it.", "Then find out why so many messages wait."},
 				Limits:   "messages that are gone already cannot be counted",
@@ -409,7 +415,11 @@ func findStalledPartitions(_ *Facts, s *broker.SourceSurvey) *Finding {
 // findNoWayOut finds an SQS queue that has no redrive policy, and that Holdfast does not consume. For an empty queue
 // that is only a remark, because its first consumer may yet be Holdfast's, which needs no redrive policy.
 func findNoWayOut(f *Facts, s *broker.SourceSurvey) *Finding {
-	if f.Broker.Survey.Product != "Amazon SQS" || !s.OtherClient || s.NativeLimit > 0 || isDeadLetterQueue(&f.Broker.Survey, s.Queue) {
+	if f.Broker.Survey.Product != "Amazon SQS" || !s.OtherClient {
+		return nil
+	}
+	hasRedrivePolicy := s.NativeLimit > 0
+	if hasRedrivePolicy || isDeadLetterQueue(&f.Broker.Survey, s.Queue) {
 		return nil
 	}
 	severity := Warning
@@ -518,7 +528,9 @@ const parkedExpiryWarning = 24 * time.Hour
 
 // parkedExpiresSoon reports whether the broker is about to delete a parked message.
 func parkedExpiresSoon(s *broker.SourceSurvey) bool {
-	return s.Parked > 0 && s.ParkedRetention > 0 && s.ParkedOldest > 0 && s.ParkedRetention-s.ParkedOldest < parkedExpiryWarning
+	expiryIsKnown := s.ParkedRetention > 0 && s.ParkedOldest > 0
+	timeLeft := s.ParkedRetention - s.ParkedOldest
+	return s.Parked > 0 && expiryIsKnown && timeLeft < parkedExpiryWarning
 }
 
 // backlogText describes a queue's backlog.

@@ -82,7 +82,7 @@ var storeChecks = []Check{
 			oldest := time.Duration(0)
 			for _, g := range f.Store.Outbox.Groups {
 				if g.State == store.Pending || g.State == store.Publishing {
-					waiting = waiting + int64(g.Count)
+					waiting += int64(g.Count)
 					oldest = max(oldest, g.Oldest)
 				}
 			}
@@ -110,7 +110,7 @@ var storeChecks = []Check{
 				if b.Age < f.Limits.WithDefaults().OutboxAge {
 					continue
 				}
-				if b.PID == 0 {
+				if b.PID == 0 { // a prepared transaction has no process
 					found = append(found, preparedTransactionFinding(f, b))
 					continue
 				}
@@ -201,23 +201,23 @@ var storeChecks = []Check{
 				})
 			}
 			if len(f.storedElsewhere()) > 0 {
-				return found // messages of any age may need the records
+				return found // a failure store that we cannot read may have messages of any age, which need the records
 			}
-			parked, where := f.oldestParked(anyQueue)
+			parked, where := f.oldestParked(func(string) bool { return true })
 			for _, i := range f.Store.Inboxes {
-				waits := parked
+				longestWait := parked
 				for _, g := range f.Store.Asides {
 					if g.Consumer == i.Consumer {
-						waits = max(waits, g.Oldest)
+						longestWait = max(longestWait, g.Oldest)
 					}
 				}
-				if i.Oldest <= limit+waits {
+				if i.Oldest <= limit+longestWait {
 					continue
 				}
 				found = append(found, Finding{
 					Severity: Warning, Subject: fmt.Sprintf("records of %q in the inbox", i.Consumer),
 					Summary:  fmt.Sprintf("the oldest is from %s ago, and the doctor saw no message that needs it", formatAge(i.Oldest)),
-					Evidence: []string{fmt.Sprintf("the oldest message that is parked or set aside waits for %s %s", waits.Round(time.Second), where)},
+					Evidence: []string{fmt.Sprintf("the oldest message that is parked or set aside waits for %s %s", longestWait.Round(time.Second), where)},
 					Notice:   "nothing yet; the table grows until the disk is full",
 					Remedy:   []string{"Run inbox.KeepPruned beside the consumer, or holdfast inbox prune every hour. If it runs, its log says why it removes nothing."},
 					Limits:   "it may keep them for longer on purpose (inbox.Retention)",
@@ -324,7 +324,7 @@ const maxRelaySilence = time.Minute
 
 // preparedTransactionFinding reports a two-phase transaction that was never committed or rolled back.
 func preparedTransactionFinding(f *Facts, b store.Blocker) Finding {
-	name := "'" + strings.ReplaceAll(b.Application, "'", "''") + "'"
+	name := "'" + strings.ReplaceAll(b.Application, "'", "''") + "'" // Application has its name; quote that for SQL
 	return Finding{
 		Severity: Error, Subject: fmt.Sprintf("prepared transaction %s on %s", name, f.Store.Name),
 		Summary:  fmt.Sprintf("it wrote to the outbox %s ago and waits for COMMIT PREPARED", b.Age.Round(time.Second)),
@@ -366,7 +366,8 @@ func (f *Facts) oldestParked(includes func(queue string) bool) (oldest time.Dura
 	if f.Broker != nil {
 		for i := range f.Broker.Survey.Sources {
 			if s := &f.Broker.Survey.Sources[i]; includes(s.Queue) && s.Parked > 0 && s.ParkedOldest > oldest {
-				oldest, where = s.ParkedOldest, "the parked queue of "+sourceSubject(s)
+				oldest = s.ParkedOldest
+				where = "the parked queue of " + sourceSubject(s)
 			}
 		}
 	}

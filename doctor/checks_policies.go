@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/rules/policies"
 	"github.com/holdfast-mq/holdfast/topology"
@@ -13,7 +14,7 @@ import (
 // plannedQueues returns the parked and hold queues that the service's consumer will declare, and that do not exist yet.
 // Each has the policies that it will get, so that a harmful one is found before it deletes anything. patternErr is set
 // if the pattern of a policy could not be evaluated.
-func (f *Facts) plannedQueues(v *vhost) (queues []managementQueue, patternErr error) {
+func (f *Facts) plannedQueues(v *vhost) (queues []management.Queue, patternErr error) {
 	if f.Service == nil || f.Service.VHost != v.name {
 		return nil, nil
 	}
@@ -26,7 +27,7 @@ func (f *Facts) plannedQueues(v *vhost) (queues []managementQueue, patternErr er
 		if _, isDelayQueue := declared.Number(topology.ArgMessageTTL); isDelayQueue {
 			continue // the consumer chooses a delay queue's type, and the policy may depend on that
 		}
-		q := managementQueue{VHost: v.name, Name: declared.Name, Type: declared.Type}
+		q := management.Queue{VHost: v.name, Name: declared.Name, Type: declared.Type}
 		if err := policies.Apply(&q, f.RabbitMQ.Policies); err != nil {
 			patternErr = err
 		}
@@ -49,7 +50,7 @@ func (f *Facts) policyBlindSpots() (blind []string) {
 // yet to declare, and the dead-letter queues of other libraries. A dead-letter queue counts only if it shares the
 // policy with a work queue, because a limit for dead letters alone was set on purpose.
 func (f *Facts) findOtherDeletingPolicies(v *vhost) (found []Finding) {
-	add := func(q *managementQueue, severity Severity, summary string) {
+	add := func(q *management.Queue, severity Severity, summary string) {
 		if when := policies.Removals(q); when != "" {
 			found = append(found, Finding{
 				Severity: severity, Subject: v.subject("queue", q.Name), Summary: summary, Evidence: []string{"it removes them " + when},
@@ -66,8 +67,7 @@ func (f *Facts) findOtherDeletingPolicies(v *vhost) (found []Finding) {
 		add(&planned[i], Error, "the consumer will declare this queue, and RabbitMQ can delete messages that it must keep")
 	}
 	for _, q := range v.queues {
-		byPolicy := managementQueue{Type: q.Type, Effective: q.Effective}
-		if v.roles[q.Name] == RoleDead && policies.Removals(&byPolicy) != "" && v.sharesPolicyWithWorkQueue(&q) {
+		if v.roles[q.Name] == RoleDead && policyRemovesMessages(&q) && v.sharesPolicyWithWorkQueue(&q) {
 			add(&q, Warning, "a policy for work queues also deletes the dead letters in this queue")
 		}
 	}
@@ -77,17 +77,19 @@ func (f *Facts) findOtherDeletingPolicies(v *vhost) (found []Finding) {
 // mergeByPolicy makes one cause one finding. If a policy deletes messages from several queues that have a finding in
 // all, it replaces those findings with one about the policy.
 func (f *Facts) mergeByPolicy(v *vhost, all []Finding) (found []Finding) {
-	planned, _ := f.plannedQueues(v)                                  // policyBlindSpots reports the error
-	policyOf, byPolicy := map[string]string{}, map[string][]Finding{} // queues and policies go by their subjects here
-	queueNameOf := map[string]string{}
+	planned, _ := f.plannedQueues(v)   // policyBlindSpots reports the error
+	policyOf := map[string]string{}    // from a queue's subject to that of its deleting policy
+	queueNameOf := map[string]string{} // by subject
 	for _, q := range slices.Concat(v.queues, planned) {
-		if policies.Removals(&managementQueue{Type: q.Type, Effective: q.Effective}) != "" {
+		if policyRemovesMessages(&q) {
 			policyOf[v.subject("queue", q.Name)] = v.policySubject(&q)
 			queueNameOf[v.subject("queue", q.Name)] = q.Name
 		}
 	}
+	byPolicy := map[string][]Finding{} // "" has the findings that no policy causes
 	for _, finding := range all {
-		byPolicy[policyOf[finding.Subject]] = append(byPolicy[policyOf[finding.Subject]], finding)
+		policy := policyOf[finding.Subject]
+		byPolicy[policy] = append(byPolicy[policy], finding)
 	}
 	for policy, group := range byPolicy {
 		if policy == "" || len(group) == 1 {
@@ -113,7 +115,7 @@ func (f *Facts) mergeByPolicy(v *vhost, all []Finding) (found []Finding) {
 }
 
 // policySubject returns the [Finding].Subject for the policy of q, its operator policy, or both.
-func (v *vhost) policySubject(q *managementQueue) string {
+func (v *vhost) policySubject(q *management.Queue) string {
 	switch {
 	case q.Operator == "":
 		return v.subject("policy", q.Policy)
@@ -123,16 +125,23 @@ func (v *vhost) policySubject(q *managementQueue) string {
 	return fmt.Sprintf("policy %q or %s", q.Policy, v.subject("operator policy", q.Operator))
 }
 
-func (v *vhost) sharesPolicyWithWorkQueue(q *managementQueue) bool {
-	return slices.ContainsFunc(v.queues, func(other managementQueue) bool {
-		// The length limit of such a policy gives an idle work queue the role latest.
-		works := v.roles[other.Name].mayBeWorkQueue()
-		return works && (q.Policy != "" && other.Policy == q.Policy || q.Operator != "" && other.Operator == q.Operator)
+// sharesPolicyWithWorkQueue reports whether the policy or the operator policy of q also applies to a work queue.
+func (v *vhost) sharesPolicyWithWorkQueue(q *management.Queue) bool {
+	return slices.ContainsFunc(v.queues, func(other management.Queue) bool {
+		samePolicy := q.Policy != "" && other.Policy == q.Policy
+		sameOperatorPolicy := q.Operator != "" && other.Operator == q.Operator
+		return v.roles[other.Name].mayBeWorkQueue() && (samePolicy || sameOperatorPolicy)
 	})
 }
 
+// policyRemovesMessages reports whether the policies of q let RabbitMQ remove waiting messages. It ignores the queue's
+// own arguments.
+func policyRemovesMessages(q *management.Queue) bool {
+	return policies.Removals(&management.Queue{Type: q.Type, Effective: q.Effective}) != ""
+}
+
 // removalNote returns a suffix for a finding's summary that says when RabbitMQ removes the messages in q, or "".
-func removalNote(q *managementQueue) string {
+func removalNote(q *management.Queue) string {
 	if when := policies.Removals(q); when != "" {
 		return "; RabbitMQ removes them " + when
 	}
@@ -141,10 +150,14 @@ func removalNote(q *managementQueue) string {
 
 // sharesTTLWithTarget reports whether q has no TTL argument, and the same policies as a queue that may get its dead
 // letters. Its TTL then comes from a policy that covers both, so nobody meant it as a delay.
-func (v *vhost) sharesTTLWithTarget(q *managementQueue) bool {
-	_, own := q.Arguments.Number(topology.ArgMessageTTL)
-	return !own && slices.ContainsFunc(v.possibleTargets[q.Name], func(name string) bool {
+func (v *vhost) sharesTTLWithTarget(q *management.Queue) bool {
+	_, hasOwnTTL := q.Arguments.Number(topology.ArgMessageTTL)
+	hasPolicy := q.Policy != "" || q.Operator != ""
+	if hasOwnTTL || !hasPolicy {
+		return false
+	}
+	return slices.ContainsFunc(v.possibleTargets[q.Name], func(name string) bool {
 		next := v.byName[name]
-		return next != nil && q.Policy+q.Operator != "" && next.Policy == q.Policy && next.Operator == q.Operator
+		return next != nil && next.Policy == q.Policy && next.Operator == q.Operator
 	})
 }

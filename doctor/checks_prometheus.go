@@ -17,15 +17,16 @@ var prometheusChecks = []Check{
 		ID: "HF200", Title: "alert rule that Prometheus has not loaded", Needs: SourcePrometheus, Runbook: monitoringRunbook,
 		Find: func(f *Facts) (found []Finding) {
 			var missing []alerts.Rule
-			loaded := false
+			anyIsLoaded := false
 			for _, r := range alerts.All() {
-				there := f.Prometheus.loadedRule(r.Name) != nil
-				loaded = loaded || there
-				if !there && (r.Broker || f.Prometheus.scrapesServices()) {
+				isNeeded := r.Broker || f.Prometheus.scrapesServices()
+				if f.Prometheus.loadedRule(r.Name) != nil {
+					anyIsLoaded = true
+				} else if isNeeded {
 					missing = append(missing, r)
 				}
 			}
-			if !loaded {
+			if !anyIsLoaded {
 				return []Finding{noRuleLoaded(f.Prometheus)}
 			}
 			for _, r := range missing {
@@ -98,12 +99,12 @@ var prometheusChecks = []Check{
 				if len(rules) == 0 {
 					continue
 				}
-				has, there := f.Prometheus.Labels[metric]
-				if finding, missing := missingMetricFinding(f.Prometheus, metric); !there && missing {
+				labels, hasSeries := f.Prometheus.Labels[metric]
+				if finding, isExpected := missingMetricFinding(f.Prometheus, metric); !hasSeries && isExpected {
 					finding.Evidence = append(finding.Evidence, "rules that need it: "+strings.Join(rules, ", "))
 					found = append(found, finding)
 				}
-				if finding, lacks := missingLabelFinding(metric, has); there && lacks {
+				if finding, lacksLabels := missingLabelFinding(metric, labels); hasSeries && lacksLabels {
 					finding.Evidence = append(finding.Evidence, "rules that use the metric: "+strings.Join(rules, ", "))
 					found = append(found, finding)
 				}
@@ -257,12 +258,14 @@ func stripSpaces(expr string) string {
 	return b.String()
 }
 
-// expectedMetrics lists the metrics that have series from startup, under the metric that shows that
-// their source is scraped. It omits metrics that depend on the broker, tables or settings: their
-// absence proves nothing.
+// expectedMetrics lists, for each kind of process, the metrics that it exposes from its start. If Prometheus scrapes
+// such a process and lacks one of them, something is wired wrongly. The table omits metrics that depend on the broker,
+// the tables or the settings, because their absence proves nothing.
 var expectedMetrics = []struct {
-	source, whose, wiring string
-	metrics               []string
+	marker  string // a metric that shows that such a process is scraped
+	whose   string // the kind of process, for the evidence
+	remedy  string
+	metrics []string
 }{
 	{
 		"holdfast_attached", "consumers", "Give the telemetry to the consumer as its Observer, and call Watch with the consumer.",
@@ -294,25 +297,27 @@ func (p *PrometheusFacts) rulesUsing(metric string) (rules []string) {
 	return rules
 }
 
-// missingMetricFinding reports a metric that is missing although its source is scraped.
-func missingMetricFinding(p *PrometheusFacts, metric string) (Finding, bool) {
+// missingMetricFinding returns the finding for a metric without series. isExpected is false if no scraped process must
+// have that metric, so that its absence is no fault.
+func missingMetricFinding(p *PrometheusFacts, metric string) (_ Finding, isExpected bool) {
 	for _, expected := range expectedMetrics {
-		if _, scraped := p.Labels[expected.source]; !scraped || !slices.Contains(expected.metrics, metric) {
+		if _, scraped := p.Labels[expected.marker]; !scraped || !slices.Contains(expected.metrics, metric) {
 			continue
 		}
 		return Finding{
 			Severity: Error, Subject: fmt.Sprintf("metric %q", metric),
 			Summary:  "alert rules need it, and Prometheus has not received it for an hour",
-			Evidence: []string{fmt.Sprintf("Prometheus gets %s of %s, and not %s", expected.source, expected.whose, metric)},
+			Evidence: []string{fmt.Sprintf("Prometheus gets %s of %s, and not %s", expected.marker, expected.whose, metric)},
 			Notice:   "nobody is warned: a rule without its metric never fires",
-			Remedy:   []string{expected.wiring, "See whether metric_relabel_configs of the scrape drop it."},
+			Remedy:   []string{expected.remedy, "See whether metric_relabel_configs of the scrape drop it."},
 		}, true
 	}
 	return Finding{}, false
 }
 
-// missingLabelFinding reports a metric that lacks a label by which a rule selects, groups or joins.
-func missingLabelFinding(metric string, has []string) (Finding, bool) {
+// missingLabelFinding returns the finding for a metric that lacks a label by which a rule selects, groups or joins. has
+// lists the labels that all its series have.
+func missingLabelFinding(metric string, has []string) (_ Finding, lacksLabels bool) {
 	var lacks []string
 	for _, label := range alerts.Labels()[metric] {
 		if !slices.Contains(has, label) {

@@ -88,9 +88,10 @@ func (v *vhost) possibleAddressees(exchanges []string) []Head {
 		q := &v.queues[i]
 		before := v.before[q.Name]
 		staysEmpty := q.Messages == 0 && (before == nil || before.Totals.Published == q.Totals.Published)
-		bindings := slices.DeleteFunc(slices.Clone(v.index.To(q.Name)), func(b *topology.Binding) bool { return b.Source == "" })
+		bindings := v.explicitBindings(q.Name)
 		isBoundThere := slices.ContainsFunc(bindings, func(b *topology.Binding) bool { return slices.Contains(exchanges, b.Source) })
-		if isBoundThere || staysEmpty && len(bindings) == 0 {
+		mayLackBinding := staysEmpty && len(bindings) == 0
+		if isBoundThere || mayLackBinding {
 			names = append(names, q.Name)
 		}
 	}
@@ -99,8 +100,9 @@ func (v *vhost) possibleAddressees(exchanges []string) []Head {
 
 // hasReplyQueues reports whether clients have queues of their own, for replies.
 func (v *vhost) hasReplyQueues() bool {
-	return slices.ContainsFunc(v.queues, func(q managementQueue) bool {
-		return q.Exclusive && !v.isHoldfastQueue(q.Name) || v.roles[q.Name] == RoleReply
+	return slices.ContainsFunc(v.queues, func(q management.Queue) bool {
+		belongsToOneClient := q.Exclusive && !v.isHoldfastQueue(q.Name)
+		return belongsToOneClient || v.roles[q.Name] == RoleReply
 	})
 }
 

@@ -48,9 +48,15 @@ func strandsDeliveries(version string) bool {
 	return slices.ContainsFunc([]string{"3.", "4.0.", "4.1.", "4.2."}, func(series string) bool { return strings.HasPrefix(version, series) })
 }
 
-// stuckDeliveries is how many unacknowledged messages of a queue no channel had in either snapshot.
-func (f *Facts) stuckDeliveries(before, now *managementQueue) int64 {
-	if before == nil || now.Unacked == 0 || now.Type != "quorum" || len(now.Members) < 2 || now.Brief || strings.HasPrefix(now.Name, "mqtt-subscription-") {
+// stuckDeliveries returns how many unacknowledged messages of a replicated quorum queue no channel had in either
+// snapshot. It is 0 or less if there are none. The queues of MQTT clients are not examined.
+func (f *Facts) stuckDeliveries(before, now *management.Queue) int64 {
+	isReplicated := now.Type == "quorum" && len(now.Members) >= 2
+	canCompare := before != nil && !now.Brief
+	if !isReplicated || !canCompare {
+		return 0
+	}
+	if now.Unacked == 0 || isMQTTSession(now) {
 		return 0
 	}
 	busy := now.Totals != before.Totals
@@ -62,7 +68,7 @@ func (f *Facts) stuckDeliveries(before, now *managementQueue) int64 {
 //
 // busy says that the queue's counters changed between the snapshots. Queues and channels are sampled at different
 // times, so each consumer of a busy queue may have had as many messages as its prefetch allows.
-func unackedWithoutChannel(s *management.Snapshot, q *managementQueue, busy bool) int64 {
+func unackedWithoutChannel(s *management.Snapshot, q *management.Queue, busy bool) int64 {
 	if len(s.Nodes) == 0 || !s.ListsClients() { // a user who may not list nodes sees only their own channels
 		return 0
 	}
@@ -91,7 +97,7 @@ func unackedWithoutChannel(s *management.Snapshot, q *managementQueue, busy bool
 
 // hasConsumerWithoutChannel reports whether q seems to have a consumer whose messages no channel counts. On RabbitMQ 4,
 // that is so for an AMQP 1.0 client and for a local shovel.
-func hasConsumerWithoutChannel(s *management.Snapshot, q *managementQueue) bool {
+func hasConsumerWithoutChannel(s *management.Snapshot, q *management.Queue) bool {
 	if strings.HasPrefix(s.Overview.Version, "3.") {
 		return false
 	}

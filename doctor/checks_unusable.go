@@ -42,13 +42,19 @@ func findUnusable(f *Facts, v *vhost) []Finding {
 func (f *Facts) unusableNames(v *vhost, usable func(name string) bool) (names []string) {
 	reached := v.reachable(usable)
 	for _, q := range v.queues {
-		if q.Messages == 0 && q.Totals.Published == 0 && !v.isOrWasConsumed(q.Name) && !usable(q.Name) && !reached["queue "+q.Name] {
+		wasUsed := q.Messages != 0 || q.Totals.Published != 0 || v.isOrWasConsumed(q.Name)
+		isReachable := reached["queue "+q.Name] || usable(q.Name)
+		if !wasUsed && !isReachable {
 			names = append(names, q.Name)
 		}
 	}
 	for _, e := range f.RabbitMQ.Exchanges {
-		own := e.Name == "" || strings.HasPrefix(e.Name, "amq.") // RabbitMQ's
-		if e.VHost == v.name && !own && e.In == 0 && !usable(e.Name) && !reached["exchange "+e.Name] {
+		isBuiltIn := e.Name == "" || strings.HasPrefix(e.Name, "amq.")
+		if e.VHost != v.name || isBuiltIn {
+			continue
+		}
+		wasUsed := e.In != 0
+		if !wasUsed && !usable(e.Name) && !reached["exchange "+e.Name] {
 			names = append(names, e.Name)
 		}
 	}

@@ -96,21 +96,21 @@ func (f *Facts) has(s Source) bool {
 
 // blindSpots returns [Report.Blind]: what could not be gathered, and what the gathered facts leave open.
 func (f *Facts) blindSpots() []string {
-	all := f.Blind
+	all := slices.Clone(f.Blind)
 	if f.RabbitMQ != nil {
-		all = append(all[:len(all):len(all)], f.RabbitMQ.Denied...)
+		all = append(all, f.RabbitMQ.Denied...)
 		all = append(all, f.policyBlindSpots()...)
 		all = append(all, f.streamBlindSpots()...)
-		if f.countersUnknown() && !f.RabbitMQ.Overview.StatsOff { // the snapshot reports that itself
+		if f.countersUnknown() && !f.RabbitMQ.Overview.StatsOff { // Denied already says if statistics are off
 			all = append(all, "whether anything moves: this broker counts no messages (management.rates_mode is none)")
 		}
 	}
 	if f.Broker != nil {
-		all = append(all[:len(all):len(all)], f.Broker.blindSpots()...)
+		all = append(all, f.Broker.blindSpots()...)
 	}
 	all = slices.Concat(all, f.inboxBlindSpots())
 	if queues := f.storedElsewhere(); len(queues) > 0 {
-		all = append(all[:len(all):len(all)], "the failed messages of "+quoteList(queues)+": a failure store has them; name its database with --store, or serve's file with HOLDFAST_CONFIG")
+		all = append(all, "the failed messages of "+quoteList(queues)+": a failure store has them; name its database with --store, or serve's file with HOLDFAST_CONFIG")
 	}
 	return all
 }

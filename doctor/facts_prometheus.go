@@ -30,7 +30,8 @@ func LookAtPrometheus(ctx context.Context, rawURL string) (*PrometheusFacts, err
 	if err != nil {
 		return nil, fmt.Errorf("%w: the URL of a Prometheus: %w", broker.ErrConfig, err)
 	}
-	if u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+	isHTTP := u.Scheme == "http" || u.Scheme == "https"
+	if u.Host == "" || !isHTTP {
 		return nil, fmt.Errorf("%w: the URL of a Prometheus is http(s)://host:9090", broker.ErrConfig)
 	}
 	p := prometheusClient{user: u.User, facts: &PrometheusFacts{Labels: map[string][]string{}}}
@@ -74,17 +75,17 @@ func (p prometheusClient) get(ctx context.Context, path string, data any) error 
 		return fmt.Errorf("%w: Prometheus does not answer: %w", broker.ErrUnreachable, err)
 	}
 	defer resp.Body.Close()
-	switch resp.StatusCode {
-	case http.StatusOK:
-	case http.StatusUnauthorized, http.StatusForbidden:
+	if resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden {
 		return fmt.Errorf("%w: Prometheus answers %s", broker.ErrCredentials, resp.Status)
-	default:
+	}
+	if resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("%w: Prometheus answers %s", broker.ErrUnreachable, resp.Status)
 	}
 	answer := struct {
 		Data any `json:"data"`
 	}{data}
-	if json.NewDecoder(http.MaxBytesReader(nil, resp.Body, maxResponseBytes)).Decode(&answer) != nil { // its error would print our own types
+	body := http.MaxBytesReader(nil, resp.Body, maxResponseBytes)
+	if err := json.NewDecoder(body).Decode(&answer); err != nil { // err is not shown, because it would name our Go types
 		return fmt.Errorf("%w: the server at this address is not Prometheus", broker.ErrUnreachable)
 	}
 	return nil

@@ -13,17 +13,27 @@ import (
 // It must remember them for as long as a parked copy can be replayed, and HF110 checks that. But the records name only
 // the consumer, not its queues. This file infers which queues use which inbox.
 
-func anyQueue(string) bool { return true }
-
-// usesInbox reports whether the messages of a queue go through the inbox of a consumer. Its records name no queue.
+// usesInbox reports whether the messages of a queue seem to go through the inbox of a consumer. A queue that the user
+// has named counts for every inbox, unless it clearly belongs to one of them.
 func (f *Facts) usesInbox(queue, consumer string) bool {
 	if f.belongsTo(queue, consumer) {
 		return true
 	}
-	s := f.Service
-	named := s != nil && (slices.Contains(s.Queues, queue) || s.SharedParked && queue == s.Namespace) ||
-		f.Broker != nil && len(f.Broker.Survey.Sources) == 1 && f.Broker.Survey.Sources[0].Queue == queue
-	return named && !slices.ContainsFunc(f.Store.Inboxes, func(other store.InboxStatus) bool { return f.belongsTo(queue, other.Consumer) })
+	ownsQueue := func(other store.InboxStatus) bool { return f.belongsTo(queue, other.Consumer) }
+	return f.isNamedByUser(queue) && !slices.ContainsFunc(f.Store.Inboxes, ownsQueue)
+}
+
+// isNamedByUser reports whether the doctor was pointed at this queue: it is one of the service's, or the only one that
+// was surveyed.
+func (f *Facts) isNamedByUser(queue string) bool {
+	if s := f.Service; s != nil {
+		// Callers derive queue from a name such as orders.parked. For a shared parked queue, that gives the namespace.
+		isSharedParked := s.SharedParked && queue == s.Namespace
+		if isSharedParked || slices.Contains(s.Queues, queue) {
+			return true
+		}
+	}
+	return f.Broker != nil && len(f.Broker.Survey.Sources) == 1 && f.Broker.Survey.Sources[0].Queue == queue
 }
 
 var nameSeparators = strings.NewReplacer("_", ".", "-", ".", "/", ".", ":", ".")
@@ -40,7 +50,8 @@ func (f *Facts) belongsTo(queue, consumer string) bool {
 // inboxBlindSpots lists, for [Report.Blind], the inboxes that HF110 cannot judge. Their records are younger than a
 // parked message whose queue matches no inbox, and so might use any of them.
 func (f *Facts) inboxBlindSpots() (blind []string) {
-	if f.Store == nil || f.Service != nil && len(f.Service.Queues) > 0 {
+	userNamedQueues := f.Service != nil && len(f.Service.Queues) > 0
+	if f.Store == nil || userNamedQueues {
 		return nil
 	}
 	oldest, where := f.oldestParked(func(queue string) bool {

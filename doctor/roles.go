@@ -3,7 +3,6 @@ package doctor
 import (
 	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
@@ -100,20 +99,25 @@ func (v *vhost) findRoles() {
 	}
 }
 
-// deadLettersStayIn reports whether the dead letters of queue stay in next. A dead-letter policy for all queues gives next a
-// route to itself, which does not count.
+// deadLettersStayIn reports whether the dead letters of queue come to rest in next, and are not sent on.
 func (v *vhost) deadLettersStayIn(queue, next string) bool {
-	_, goesOn := v.index.Queue(next).DeadLetter()
+	if !v.hasDeadLetterExchange(next) {
+		return true
+	}
+	// A dead-letter policy for all queues also covers the dead-letter queue, and gives it a route to itself.
 	onward := v.deadLetterTargets[next]
-	return !goesOn || slices.Contains(onward, next) && !slices.Contains(onward, queue)
+	leadsToItself := slices.Contains(onward, next)
+	leadsBack := slices.Contains(onward, queue)
+	return leadsToItself && !leadsBack
 }
 
 // initialRole returns the role of a queue as far as it does not depend on the roles of other queues. The first case
 // that applies wins.
-func (v *vhost) initialRole(q *managementQueue) Role {
-	switch own := v.holdfastRole(q.Name); {
-	case own != RoleForeign:
-		return own
+func (v *vhost) initialRole(q *management.Queue) Role {
+	if role := v.holdfastRole(q.Name); role != RoleForeign {
+		return role
+	}
+	switch {
 	case q.Type == "stream":
 		return RoleSource // a stream also keeps processed messages, so its messages are no sign of failures
 	case v.hasDrainMark(q.Name) && !v.isHoldfastSource(q.Name):
@@ -126,7 +130,7 @@ func (v *vhost) initialRole(q *managementQueue) Role {
 		return RoleDead
 	case v.keepsOnlyLatest(q):
 		return RoleLatest
-	case q.Consumers <= q.Passing && q.Totals.Finished() > 0 && 2*q.Totals.Fetched > q.Totals.Finished():
+	case isPolled(q):
 		return RoleFetched
 	default:
 		return RoleSource
@@ -153,73 +157,96 @@ func (v *vhost) isHoldfastQueue(queue string) bool { return v.holdfastRole(queue
 // deliveries, because people who browse failed messages cause deliveries too.
 func (v *vhost) hasService(queue string) bool {
 	q := v.byName[queue]
-	return q != nil && (q.Consumers > q.Passing || v.isHoldfastSource(queue))
+	if q == nil {
+		return false
+	}
+	return hasSubscriber(q) || v.isHoldfastSource(queue)
 }
 
 // isOrWasConsumed reports whether a queue has a service, or its counters show that it had one. A service takes messages
 // for good. People who browse a queue requeue its messages, so they cause more redeliveries than acknowledgements.
 func (v *vhost) isOrWasConsumed(queue string) bool {
 	q := v.byName[queue]
-	return v.hasService(queue) || q != nil && (q.Totals.Automatic > 0 || q.Totals.Acked > q.Totals.Redelivered)
+	if q == nil {
+		return false
+	}
+	wasConsumed := q.Totals.Automatic > 0 || q.Totals.Acked > q.Totals.Redelivered
+	return v.hasService(queue) || wasConsumed
 }
 
-// isDelayQueue reports whether nobody has ever consumed a queue, and time alone moves its messages on:
-// it has a TTL, or leads back to a service. One that leads to a dead-letter queue has lost its
-// service.
-func (v *vhost) isDelayQueue(q *managementQueue) bool {
-	effective := v.index.Queue(q.Name)
-	if _, goesOn := effective.DeadLetter(); !goesOn || v.isOrWasConsumed(q.Name) {
+// isPolled reports whether a queue has no subscriber, and basic.get accounts for most of its finished messages.
+func isPolled(q *management.Queue) bool {
+	finished := q.Totals.Finished()
+	return !hasSubscriber(q) && finished > 0 && 2*q.Totals.Fetched > finished
+}
+
+// isDelayQueue reports whether a queue exists to let its messages expire into another queue. It has a dead-letter
+// exchange, and no service has consumed it. Also, it either has a TTL, or leads to a queue that a service consumes.
+func (v *vhost) isDelayQueue(q *management.Queue) bool {
+	if !v.hasDeadLetterExchange(q.Name) || v.isOrWasConsumed(q.Name) {
 		return false
 	}
-	reached := v.possibleTargets[q.Name]
 	if v.leadsToFailures(q.Name) {
-		return false
+		return false // it is a work queue whose service is down
 	}
 	if v.statsOff && delayNames.MatchString(q.Name) {
-		return true // or the work queue behind it would pass for a dead-letter queue
+		// Consumers are unknown, so go by the name. Otherwise the work queue that it leads to would pass for a
+		// dead-letter queue.
+		return true
 	}
-	_, ttl := effective.Number(topology.ArgMessageTTL)
-	return ttl && !v.sharesTTLWithTarget(q) || slices.ContainsFunc(reached, func(next string) bool { return next != q.Name && v.isOrWasConsumed(next) })
+	if v.hasTTL(q.Name) && !v.sharesTTLWithTarget(q) {
+		return true
+	}
+	return slices.ContainsFunc(v.onwardTargets(q.Name), v.isOrWasConsumed)
 }
 
 var delayNames = regexp.MustCompile(`(?i)retry|retries|delay|wait|backoff|defer|schedul`)
 
 // keepsOnlyLatest reports whether a queue deletes its oldest messages when it is full, and no service is known to have
 // consumed it.
-func (v *vhost) keepsOnlyLatest(q *managementQueue) bool {
-	effective := v.index.Queue(q.Name)
-	_, goesOn := effective.DeadLetter()
-	return !v.statsOff && v.hasLengthLimit(q.Name) && !effective.RefusesWhenFull() && !goesOn && !v.isOrWasConsumed(q.Name)
+func (v *vhost) keepsOnlyLatest(q *management.Queue) bool {
+	if v.statsOff || v.isOrWasConsumed(q.Name) {
+		return false
+	}
+	dropsOldest := v.hasLengthLimit(q.Name) && !v.index.Queue(q.Name).RefusesWhenFull()
+	return dropsOldest && !v.hasDeadLetterExchange(q.Name)
 }
 
 // getsOnlyUnroutable reports whether a queue is bound only to alternate exchanges, which get the messages that another
 // exchange could not route. The binding to the default exchange does not count.
 func (v *vhost) getsOnlyUnroutable(queue string) bool {
-	alternates := 0
-	for _, b := range v.index.To(queue) {
-		switch {
-		case b.Source == "":
-		case !slices.ContainsFunc(v.exchanges, func(e topology.Exchange) bool { return e.Alternate == b.Source }):
+	bindings := v.explicitBindings(queue)
+	for _, b := range bindings {
+		isAlternate := slices.ContainsFunc(v.exchanges, func(e topology.Exchange) bool { return e.Alternate == b.Source })
+		if !isAlternate {
 			return false
-		default:
-			alternates++
 		}
 	}
-	return alternates > 0
+	return len(bindings) > 0
 }
 
-// isReplyQueue reports whether a queue expires when unused and serves one client: its name has a UUID, or
-// suggests that and no named exchange leads to it. An expiry alone may come from a policy for all queues.
-// An MQTT device's session also counts. Queues of failed messages do not, although many are published to by name.
-func (v *vhost) isReplyQueue(q *managementQueue) bool {
-	if strings.HasPrefix(q.Name, "mqtt-subscription-") {
-		return true // the plugin of RabbitMQ calls them so
+// explicitBindings returns the bindings that lead to a queue, without the one that every queue has to the default
+// exchange.
+func (v *vhost) explicitBindings(queue string) []*topology.Binding {
+	return slices.DeleteFunc(slices.Clone(v.index.To(queue)), func(b *topology.Binding) bool { return b.Source == "" })
+}
+
+// isReplyQueue reports whether a queue belongs to one client, as a reply queue or the session of an MQTT device does.
+// Such a queue expires when it is unused. But an expiry may also come from a policy for all queues, so the name must
+// point to one client too.
+func (v *vhost) isReplyQueue(q *management.Queue) bool {
+	if isMQTTSession(q) {
+		return true
 	}
-	effective := v.index.Queue(q.Name)
-	_, expires := effective.Number(topology.ArgExpires)
-	_, goesOn := effective.DeadLetter()
-	shared := slices.ContainsFunc(v.index.To(q.Name), func(b *topology.Binding) bool { return b.Source != "" })
-	return expires && !goesOn && !queuename.ForFailures(q.Name) && (!shared && queuerole.SuggestsOneClient(q.Name) || queuerole.HasUUID(q.Name))
+	_, expires := v.index.Queue(q.Name).Number(topology.ArgExpires)
+	if !expires || v.hasDeadLetterExchange(q.Name) {
+		return false
+	}
+	if queuename.ForFailures(q.Name) {
+		return false // many libraries publish their failures to a queue by its name, just as replies are published
+	}
+	isReachedOnlyByName := len(v.explicitBindings(q.Name)) == 0
+	return queuerole.HasUUID(q.Name) || (isReachedOnlyByName && queuerole.SuggestsOneClient(q.Name))
 }
 
 // Names recognises the queues and exchanges that broker/rabbitmq declares.

@@ -34,7 +34,6 @@ func (f *Facts) LiveOrDead(vhost, queue string) (whyLive string, dead bool) {
 }
 
 func (v *vhost) liveOrDead(queue string) (whyLive string, dead bool) {
-	from := v.sourcesOfDeadLetters(queue)
 	onward := v.onwardTargets(queue)
 	switch {
 	case v.holdfastRole(queue).Kept():
@@ -49,7 +48,9 @@ func (v *vhost) liveOrDead(queue string) (whyLive string, dead bool) {
 	case len(onward) > 0:
 		return fmt.Sprintf("its own dead letters go to %s", quoteList(onward)), false
 	}
-	return "", v.getsOnlyUnroutable(queue) || slices.ContainsFunc(from, v.isOrWasConsumed) // the others may be delay queues
+	// A source that nobody has consumed proves nothing: it may be a delay queue, and then queue is a work queue.
+	getsRejectedMessages := slices.ContainsFunc(v.sourcesOfDeadLetters(queue), v.isOrWasConsumed)
+	return "", v.getsOnlyUnroutable(queue) || getsRejectedMessages
 }
 
 // DeadLetterSources returns the queues of a RabbitMQ whose dead letters can reach queue, under the keys of their bindings.
@@ -65,10 +66,15 @@ func (v *vhost) onwardTargets(queue string) []string {
 	return slices.DeleteFunc(slices.Clone(v.possibleTargets[queue]), func(next string) bool { return next == queue })
 }
 
-// isDeadLetterQueueByName reports whether a queue is named for failures, and its routes do not contradict that. MassTransit,
-// NServiceBus, Spring and Watermill publish failures there, so that no dead-letter exchange tells.
+// isDeadLetterQueueByName reports whether a queue is named for failures, and its routes do not contradict that. Often
+// the name is the only sign: MassTransit, NServiceBus, Spring and Watermill publish their failures themselves, without a
+// dead-letter exchange.
 func (v *vhost) isDeadLetterQueueByName(queue string) bool {
-	return queuename.ForFailures(queue) && (!v.hasOnlyAmbiguousName(queue) || !v.hasOwnFailurePath(queue))
+	if !queuename.ForFailures(queue) {
+		return false
+	}
+	looksLikeWorkQueue := v.hasOnlyAmbiguousName(queue) && v.hasOwnFailurePath(queue)
+	return !looksLikeWorkQueue
 }
 
 // hasOnlyAmbiguousName reports whether nothing but an ambiguous name, such as payment.failed, suggests that a queue has
@@ -88,9 +94,9 @@ func (v *vhost) hasOwnFailurePath(queue string) bool {
 	if len(v.onwardTargets(queue)) == 0 {
 		return false
 	}
-	_, declared := v.byName[queue].Arguments.Text(topology.ArgDeadLetterExchange)
-	_, expires := v.index.Queue(queue).Number(topology.ArgMessageTTL)
-	return declared && !expires || v.sharesExchangeWithWork(queue)
+	_, routeIsOwnArgument := v.byName[queue].Arguments.Text(topology.ArgDeadLetterExchange)
+	routeIsForRejections := routeIsOwnArgument && !v.hasTTL(queue)
+	return routeIsForRejections || v.sharesExchangeWithWork(queue)
 }
 
 // sharesExchangeWithWork reports whether an exchange that feeds queue also feeds something that is not named for

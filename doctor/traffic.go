@@ -12,13 +12,6 @@ import (
 // finishes a message every ten seconds. So the doctor takes two snapshots some seconds apart, and compares their
 // counters. A [queueDelta] is that comparison for one queue.
 
-type (
-	managementQueue = management.Queue
-	node            = management.Node
-)
-
-const second = time.Second
-
 // minSnapshotGap is how far apart two snapshots must be, because the broker updates its counters every five seconds.
 const minSnapshotGap = 5 * time.Second
 
@@ -29,7 +22,7 @@ func (f *Facts) canCompare() bool {
 
 // traffic describes the clients' activity, from two snapshots and the broker's history of the last hour.
 type traffic struct {
-	now, before              *management.Snapshot
+	latest, earlier          *management.Snapshot
 	channels, channelsBefore map[string]*management.Channel // by name
 	history                  map[string][]management.Minute // see [Facts].Past
 }
@@ -43,17 +36,17 @@ func (f *Facts) traffic() traffic {
 }
 
 // interval is the time from the first snapshot to the second.
-func (t traffic) interval() time.Duration { return t.now.TakenAt.Sub(t.before.TakenAt) }
+func (t traffic) interval() time.Duration { return t.latest.TakenAt.Sub(t.earlier.TakenAt) }
 
 // queueDelta is a work queue in both snapshots. delta is how much its counters have grown between them.
 type queueDelta struct {
 	*vhost
 	traffic
-	now, before *managementQueue
+	now, before *management.Queue
 	delta       management.QueueTotals
 }
 
-// queueDeltas returns the work queues whose snapshots can be compared.
+// queueDeltas returns the work queues that can be compared between the two snapshots.
 func (f *Facts) queueDeltas() (all []queueDelta) {
 	if !f.canCompare() {
 		return nil
@@ -62,18 +55,20 @@ func (f *Facts) queueDeltas() (all []queueDelta) {
 		for i := range v.queues {
 			now := &v.queues[i]
 			before := v.before[now.Name]
-			if before == nil || now.Brief || before.Brief || v.roles[now.Name] != RoleSource || now.Type == "stream" {
+			isWorkQueue := v.roles[now.Name] == RoleSource && now.Type != "stream"
+			hasCountersInBoth := before != nil && !before.Brief && !now.Brief
+			if !isWorkQueue || !hasCountersInBoth {
 				continue
 			}
-			a, b := now.Totals, before.Totals
-			moved := management.QueueTotals{
-				Published: a.Published - b.Published, Delivered: a.Delivered - b.Delivered, Automatic: a.Automatic - b.Automatic,
-				Fetched: a.Fetched - b.Fetched, Acked: a.Acked - b.Acked, Redelivered: a.Redelivered - b.Redelivered,
+			is, was := now.Totals, before.Totals
+			delta := management.QueueTotals{
+				Published: is.Published - was.Published, Delivered: is.Delivered - was.Delivered, Automatic: is.Automatic - was.Automatic,
+				Fetched: is.Fetched - was.Fetched, Acked: is.Acked - was.Acked, Redelivered: is.Redelivered - was.Redelivered,
 			}
-			if min(moved.Published, moved.Delivered, moved.Automatic, moved.Fetched, moved.Acked, moved.Redelivered) < 0 {
+			if min(delta.Published, delta.Delivered, delta.Automatic, delta.Fetched, delta.Acked, delta.Redelivered) < 0 {
 				continue // a node was restarted, and counts from 0 again
 			}
-			all = append(all, queueDelta{v, f.traffic(), now, before, moved})
+			all = append(all, queueDelta{vhost: v, traffic: f.traffic(), now: now, before: before, delta: delta})
 		}
 	}
 	return all
@@ -88,22 +83,30 @@ func (q queueDelta) stalled() bool {
 // minGapForRejections is how far apart two snapshots must be for [queueDelta.rejected]. A queue's count of
 // unacknowledged messages can be ten seconds old, and the count in the second snapshot must not predate the first. It
 // is a second less than that, because snapshots that are taken every ten seconds are sometimes a little closer.
-const minGapForRejections = 9 * second
+const minGapForRejections = 9 * time.Second
 
-// rejected is how many messages the consumers of a queue have certainly rejected for good since they
-// subscribed: those that were delivered before the first snapshot, and that at the second were neither
-// acknowledged, nor delivered again, nor in the queue. The counters are newer than the queue depths,
-// so one snapshot is not enough, and the larger of both numbers counts.
+// rejected returns a lower bound on the messages that the queue's present consumers have rejected without a requeue.
+//
+// RabbitMQ does not count rejections. So this takes the messages that were delivered before the first snapshot, and
+// subtracts those that the second snapshot accounts for in another way. One snapshot would not do, because RabbitMQ's
+// counters are newer than its queue lengths. For the same reason, it subtracts the larger of the two lengths.
 func (q queueDelta) rejected() int64 {
 	if q.interval() < minGapForRejections {
 		return 0
 	}
 	was, is := q.before.Totals, q.now.Totals
-	gone, refused := was.Delivered+was.Fetched-was.Grabbed-is.Acked-is.Redelivered-max(q.now.Messages, q.before.Messages), int64(0)
+	neededAck := was.Delivered + was.Fetched - was.Grabbed
+	stillThere := max(q.now.Messages, q.before.Messages)
+	goneFromQueue := neededAck - is.Acked - is.Redelivered - stillThere
+
+	// That alone also counts messages that somebody requeued, and that then expired or were purged. So the channels of
+	// the consumers must confirm it.
+	var returnedByChannels int64
 	for _, ch := range q.consumerChannels(q.now) {
-		refused += max(ch.before.Delivered-ch.now.Acked-max(ch.now.Unacked, ch.before.Unacked), 0)
+		stillUnacked := max(ch.now.Unacked, ch.before.Unacked)
+		returnedByChannels += max(ch.before.Delivered-ch.now.Acked-stillUnacked, 0)
 	}
-	return min(gone, refused) // what was put back by others can have expired, or was purged
+	return min(goneFromQueue, returnedByChannels)
 }
 
 func (q queueDelta) subject() string { return q.vhost.subject("queue", q.now.Name) }
@@ -125,9 +128,9 @@ func channelsOf(s *management.Snapshot) map[string]*management.Channel {
 
 // connectionOf returns the connection of a channel, or nil.
 func (t traffic) connectionOf(c *management.Channel) *management.Connection {
-	for i := range t.now.Connections {
-		if t.now.Connections[i].Name == c.Connection {
-			return &t.now.Connections[i]
+	for i := range t.latest.Connections {
+		if t.latest.Connections[i].Name == c.Connection {
+			return &t.latest.Connections[i]
 		}
 	}
 	return nil
@@ -147,19 +150,20 @@ func (t traffic) describeClient(channel string) string {
 }
 
 // growthText describes how a queue's length changed between the snapshots. It is empty if no change was seen.
-func (t traffic) growthText(v *vhost, now *managementQueue) string {
+func (t traffic) growthText(v *vhost, now *management.Queue) string {
 	before := v.before[now.Name]
 	if before == nil || before.Messages == now.Messages {
 		return ""
 	}
-	more, word := now.Messages-before.Messages, "more"
-	if more < 0 {
-		more = -more
-		word = "fewer"
+	change := now.Messages - before.Messages
+	direction := "more"
+	if change < 0 {
+		change = -change
+		direction = "fewer"
 	}
-	return fmt.Sprintf("%d %s than in the first snapshot, %v before", more, word, roundSeconds(t.interval()))
+	return fmt.Sprintf("%d %s than in the first snapshot, %v before", change, direction, roundSeconds(t.interval()))
 }
 
 func count(n int64, noun string) string { return textfmt.Count(n, noun) }
 
-func roundSeconds(d time.Duration) time.Duration { return d.Round(second) }
+func roundSeconds(d time.Duration) time.Duration { return d.Round(time.Second) }

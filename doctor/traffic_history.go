@@ -24,11 +24,14 @@ func (f *Facts) Open() (paths []string) {
 		if q.now.Consumers == 0 || q.now.Messages == 0 {
 			continue
 		}
-		if q.delta.Acked+q.delta.Automatic == 0 || q.now.Messages > q.before.Messages {
+		finishedNothing := q.delta.Acked+q.delta.Automatic == 0
+		hasGrown := q.now.Messages > q.before.Messages
+		if finishedNothing || hasGrown {
 			paths = append(paths, q.path())
 		}
+		othersWork := q.delta.Acked > 0 && q.now.Consumers > 1
 		for _, ch := range q.consumerChannels(q.now) {
-			if q.delta.Acked > 0 && q.now.Consumers > 1 && ch.stalledAtPrefetch() {
+			if othersWork && ch.stalledAtPrefetch() {
 				paths = append(paths, management.PathOfChannel(ch.now.Name))
 			}
 		}
@@ -39,26 +42,34 @@ func (f *Facts) Open() (paths []string) {
 // path returns the key of the queue's history.
 func (q queueDelta) path() string { return management.PathOfQueue(q.now.VHost, q.now.Name) }
 
-// stallDuration returns how long the channels have finished nothing while messages waited, and the
-// severity. path is their queue, or one channel; finished is its counter. It is a warning after more
-// than twice the longest pause of the last hour, and an error if it also exceeds ten minutes. If
-// nothing finished in that hour, the usual processing time is unknown.
+// stallDuration returns for how long consumers have finished nothing while messages waited, and how bad that is. path
+// names the history of their queue, or of one channel. finished is the present count of finished messages there.
+//
+// A stall is a warning once it is much longer than any earlier pause in the history, and an error if it also exceeds
+// [stuckAfter]. If nothing was finished in the whole history, we do not know how long a message usually takes. Then
+// only stuckAfter applies.
 func (t traffic) stallDuration(path string, finished int64, channels ...consumerChannel) (time.Duration, Severity) {
-	past, stall := t.history[path], t.interval()
+	past := t.history[path]
 	last := len(past) - 1
 	if last < 0 || finished > past[last].Finished || past[last].Messages == 0 {
-		return stall, Info // it has done something since the last minute that is remembered
+		return t.interval(), Info // there is no history, or the stall began after its last sample
 	}
 	began := last
 	for began > 0 && past[began-1].Finished == past[began].Finished && past[began-1].Messages != 0 {
 		began--
 	}
-	known := past[0].Finished != finished // how long a message takes
-	stall = max(stall, min(t.now.TakenAt.Sub(past[began].At), t.longestConnected(channels)))
-	switch unusual := stall > 2*longestPause(past[:began+1])+time.Minute; {
-	case stall > stuckAfter && (unusual || !known):
+	// A new consumer is not to blame for the time that the queue waited before it connected.
+	stall := min(t.latest.TakenAt.Sub(past[began].At), t.longestConnected(channels))
+	stall = max(stall, t.interval())
+
+	paceIsKnown := past[0].Finished != finished
+	isUnusual := stall > 2*longestPause(past[:began+1])+time.Minute
+	switch {
+	case paceIsKnown && !isUnusual:
+		return stall, Info
+	case stall > stuckAfter:
 		return stall, Error
-	case unusual && known:
+	case paceIsKnown:
 		return stall, Warning
 	default:
 		return stall, Info
@@ -69,7 +80,7 @@ func (t traffic) stallDuration(path string, finished int64, channels ...consumer
 func (t traffic) longestConnected(channels []consumerChannel) (longest time.Duration) {
 	for _, ch := range channels {
 		if c := t.connectionOf(ch.now); c != nil {
-			longest = max(longest, t.now.TakenAt.Sub(c.Since))
+			longest = max(longest, t.latest.TakenAt.Sub(c.Since))
 		}
 	}
 	return longest
@@ -105,5 +116,5 @@ func (t traffic) growingFor(path string) time.Duration {
 	if first < 0 {
 		return t.interval()
 	}
-	return t.now.TakenAt.Sub(past[first].At)
+	return t.latest.TakenAt.Sub(past[first].At)
 }

@@ -14,23 +14,26 @@ import (
 // queue go, and what each queue is for.
 type vhost struct {
 	name         string
-	oneOfSeveral bool            // the snapshot has other virtual hosts too, so findings must name this one
-	statsOff     bool            // the broker's statistics are off, so nothing is known about consumers
-	index        *topology.Index // its queues have the arguments in force, including those from policies
-	rules        topology.Rules
-	paths        []topology.Path // the routes of dead letters
+	oneOfSeveral bool // the snapshot has other virtual hosts too, so findings must name this one
+	statsOff     bool // the broker's statistics are off, so nothing is known about consumers
 	names        Names
 
-	exchanges         []topology.Exchange
-	queues            []management.Queue // sorted by name
-	byName            map[string]*management.Queue
-	before            map[string]*management.Queue // of the first snapshot; nil without one
-	deadLetterTargets map[string][]string          // the queues that get a queue's dead letters
-	deadLetterSources map[string][]string          // the reverse
-	possibleTargets   map[string][]string          // deadLetterTargets, and those that an unknown key could lead to
-	certainTargets    map[string][]string          // those of deadLetterTargets that depend on no unknown key
-	holdfastSources   map[string]bool              // queues that are bound to a return exchange: sources of Holdfast
-	roles             map[string]Role
+	exchanges []topology.Exchange
+	queues    []management.Queue // sorted by name
+	index     *topology.Index    // routes, and each queue's arguments in force, including those from policies
+	paths     []topology.Path    // the routes of dead letters
+
+	// The keys of all maps are the names of queues.
+	byName          map[string]*management.Queue
+	before          map[string]*management.Queue // the queues of the earlier snapshot; nil without one
+	holdfastSources map[string]bool              // see [vhost.isHoldfastSource]
+	roles           map[string]Role
+
+	// These say where dead letters go. See [vhost.findRoutes].
+	possibleTargets   map[string][]string // the queues that may get them, if they have the right routing key
+	certainTargets    map[string][]string // the possible targets that depend on no unknown key
+	deadLetterTargets map[string][]string // our best estimate: the possible targets, or the certain ones
+	deadLetterSources map[string][]string // the reverse of deadLetterTargets, without a queue's route to itself
 }
 
 // vhosts returns the virtual hosts of the snapshot, sorted by name. They are built once, and shared by all checks.
@@ -56,7 +59,7 @@ func splitByVHost(f *Facts) []*vhost {
 	all := map[string]*vhost{}
 	for name, t := range topologies {
 		v := &vhost{
-			name: name, oneOfSeveral: len(topologies) > 1, index: topology.NewIndex(t), rules: rules, names: f.Names, statsOff: s.Overview.StatsOff,
+			name: name, oneOfSeveral: len(topologies) > 1, index: topology.NewIndex(t), names: f.Names, statsOff: s.Overview.StatsOff,
 			exchanges: t.Exchanges, byName: map[string]*management.Queue{}, deadLetterTargets: map[string][]string{}, holdfastSources: map[string]bool{},
 		}
 		v.paths = topology.Paths(v.index, rules)
@@ -148,6 +151,28 @@ func policyDefinitionOf(e management.Exchange, policies []management.Policy) man
 // isHoldfastSource reports whether a Holdfast consumer consumes the queue, or once did. Such a consumer binds its queue
 // to Holdfast's return exchange, through which retries come back, and that binding outlasts the consumer.
 func (v *vhost) isHoldfastSource(name string) bool { return v.holdfastSources[name] }
+
+// hasDeadLetterExchange reports whether an argument or a policy gives the queue a dead-letter exchange.
+func (v *vhost) hasDeadLetterExchange(queue string) bool {
+	_, has := v.index.Queue(queue).DeadLetter()
+	return has
+}
+
+// hasTTL reports whether an argument or a policy gives the queue a message TTL.
+func (v *vhost) hasTTL(queue string) bool {
+	_, has := v.index.Queue(queue).Number(topology.ArgMessageTTL)
+	return has
+}
+
+// isTemporary reports whether a queue ends with its client or with the broker. Nobody expects such a queue to keep
+// every message.
+func isTemporary(q *management.Queue) bool { return q.Exclusive || q.Delete || !q.Durable }
+
+// hasSubscriber reports whether a service is subscribed to the queue now. Holdfast's own scans do not count.
+func hasSubscriber(q *management.Queue) bool { return q.Consumers > q.Passing }
+
+// isMQTTSession reports whether RabbitMQ's MQTT plugin has made the queue for one client.
+func isMQTTSession(q *management.Queue) bool { return strings.HasPrefix(q.Name, "mqtt-subscription-") }
 
 // subject returns the [Finding].Subject for a resource of this virtual host. kind is a word such as "queue".
 func (v *vhost) subject(kind, name string) string {

@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
-	"github.com/holdfast-mq/holdfast/topology"
 )
 
 // findRoutes works out which queues get the dead letters of each queue.
@@ -43,28 +42,38 @@ func (v *vhost) findRoutes() {
 	}
 }
 
-// leadsToFailures reports whether the dead letters of a queue must reach one that is named for failures.
+// leadsToFailures reports whether the dead letters of a queue go to a queue that is named for failures, whichever of
+// the possible routes they take.
 func (v *vhost) leadsToFailures(queue string) bool {
+	if slices.ContainsFunc(v.certainTargets[queue], queuename.ForFailures) {
+		return true
+	}
 	possible := v.possibleTargets[queue]
-	return slices.ContainsFunc(v.certainTargets[queue], queuename.ForFailures) ||
-		len(possible) > 0 && !slices.ContainsFunc(possible, func(next string) bool { return !queuename.ForFailures(next) })
+	hasOtherName := func(next string) bool { return !queuename.ForFailures(next) }
+	return len(possible) > 0 && !slices.ContainsFunc(possible, hasOtherName)
 }
 
-// retryTarget returns a work queue to which the messages of queue may go when they expire, or "".
+// retryTarget returns a work queue to which the messages of queue may go when they expire, or "". A queue that is named
+// like a dead-letter queue is really a delay queue if it has such a target.
 func (v *vhost) retryTarget(queue string) string {
 	sources := v.sourcesOfDeadLetters(queue)
-	_, ttl := v.index.Queue(queue).Number(topology.ArgMessageTTL)
-	if !ttl && len(sources) > 0 {
-		return "" // a dead letter has lost its own expiration
+	getsDeadLetters := len(sources) > 0
+	hasTTL := v.hasTTL(queue)
+	if getsDeadLetters && !hasTTL {
+		return "" // nothing expires here, because dead-lettering removes a message's own expiration
 	}
 	isWorkQueue := func(next string) bool {
-		if role := v.roles[next]; queuename.ForFailures(next) || role == RoleWaiting || v.hasDrainMark(next) {
+		if queuename.ForFailures(next) || v.roles[next] == RoleWaiting || v.hasDrainMark(next) {
 			return false
 		}
-		if ttl && len(sources) == 0 || len(v.onwardTargets(next)) > 0 { // these signs last while the service is down
+		// These two signs need no consumer, so they last while the service is down.
+		delaysPublishedMessages := hasTTL && !getsDeadLetters
+		nextHasDeadLetterRoute := len(v.onwardTargets(next)) > 0
+		if delaysPublishedMessages || nextHasDeadLetterRoute {
 			return true
 		}
-		return v.isOrWasConsumed(next) || slices.Contains(sources, next) || strings.HasPrefix(queue, next)
+		isNamedAfterNext := strings.HasPrefix(queue, next) // as orders.dlq is after orders
+		return v.isOrWasConsumed(next) || slices.Contains(sources, next) || isNamedAfterNext
 	}
 	for _, path := range v.paths {
 		if path.Queue != queue {

@@ -43,6 +43,20 @@ const (
 	SourceManifests  Source = "manifests" // exported topologies of services
 )
 
+// The values of [Check].Runbook, which are pages in docs/runbooks.
+const (
+	bindingRunbook     = "binding-nothing-publishes.md"
+	brokerRunbook      = "broker-unavailable.md"
+	confirmRunbook     = "confirm-never-arrives.md"
+	crashRunbook       = "consumer-crash.md"
+	credentialsRunbook = "credential-drift.md"
+	deadLetterRunbook  = "dead-letter-accumulation.md"
+	duplicateRunbook   = "duplicate-delivery.md"
+	monitoringRunbook  = "index.md"
+	orderRunbook       = "out-of-order.md"
+	poisonRunbook      = "poison-message.md"
+)
+
 // checkGroups has the tables of checks, one for each subject.
 var checkGroups = [][]Check{deadLetterChecks, consumerChecks, failedMessageChecks, nodeChecks, deployChecks, storeChecks, failureChecks, brokerChecks, prometheusChecks}
 

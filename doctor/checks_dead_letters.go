@@ -3,15 +3,11 @@ package doctor
 import (
 	"cmp"
 	"fmt"
-	"maps"
-	"reflect"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
-	"github.com/holdfast-mq/holdfast/internal/rules/policies"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -26,15 +22,15 @@ var deadLetterChecks = []Check{
 		Find: inEachVHost(findLostKeys),
 	},
 	{
-		ID: "HF004", Title: "messages that are deleted after too many deliveries, since their queue has no dead-letter exchange", Needs: SourceRabbitMQ, Runbook: "poison-message.md",
+		ID: "HF004", Title: "messages that are deleted after too many deliveries, since their queue has no dead-letter exchange", Needs: SourceRabbitMQ, Runbook: poisonRunbook,
 		Find: inEachVHost(findLimitsWithoutTarget),
 	},
 	{
-		ID: "HF005", Title: "delivery limit of -1 in a policy, which RabbitMQ does not obey", Needs: SourceRabbitMQ, Runbook: "poison-message.md",
+		ID: "HF005", Title: "delivery limit of -1 in a policy, which RabbitMQ does not obey", Needs: SourceRabbitMQ, Runbook: poisonRunbook,
 		Find: inEachVHost(findUnlimitedByPolicy),
 	},
 	{
-		ID: "HF006", Title: "delivery limit of -1 on RabbitMQ 3, which deletes a message at its first requeue", Needs: SourceRabbitMQ, Runbook: "poison-message.md",
+		ID: "HF006", Title: "delivery limit of -1 on RabbitMQ 3, which deletes a message at its first requeue", Needs: SourceRabbitMQ, Runbook: poisonRunbook,
 		Find: inEachVHost(findUnlimitedOnRabbitMQ3),
 	},
 	{
@@ -50,25 +46,13 @@ var deadLetterChecks = []Check{
 		Find: inEachVHost(findExpiringQueues),
 	},
 	{
-		ID: "HF010", Title: "alternate exchange that does not exist", Needs: SourceRabbitMQ, Runbook: "binding-nothing-publishes.md",
+		ID: "HF010", Title: "alternate exchange that does not exist", Needs: SourceRabbitMQ, Runbook: bindingRunbook,
 		Find: inEachVHost(findMissingAlternates),
 	},
 	{
 		ID: "HF011", Title: "rejected messages that are deleted: their queue has no dead-letter exchange", Needs: SourceRabbitMQ, Runbook: deadLetterRunbook,
 		Find: findRejected,
 	},
-}
-
-const deadLetterRunbook = "dead-letter-accumulation.md"
-
-// inEachVHost makes a [Check].Find that runs find on each virtual host.
-func inEachVHost(find func(*Facts, *vhost) []Finding) func(*Facts) []Finding {
-	return func(f *Facts) (found []Finding) {
-		for _, v := range f.vhosts() {
-			found = append(found, find(f, v)...)
-		}
-		return found
-	}
 }
 
 // findBlackHoles finds dead-letter exchanges that do not exist, or lead to no queue. It reports each exchange once,
@@ -110,37 +94,6 @@ func findBlackHoles(_ *Facts, v *vhost) (found []Finding) {
 // direct, drops the messages whose key is not bound.
 func declareCatchAllRemedy(exchange string) string {
 	return "Declare the exchange " + textfmt.ShellQuote(exchange) + " with the type fanout, and bind a queue to it. Then run the doctor again."
-}
-
-// describeQueues returns the name of a single queue, or else their number.
-func describeQueues(names []string) string {
-	if len(names) == 1 {
-		return fmt.Sprintf("%q", names[0])
-	}
-	return count(int64(len(names)), "queue")
-}
-
-// leadsToQueue reports whether a message with any key can get from an exchange to a queue: by a binding, through other
-// exchanges, or through an alternate exchange.
-func (v *vhost) leadsToQueue(exchange string) bool {
-	return v.reachesQueue(exchange, map[string]bool{})
-}
-
-func (v *vhost) reachesQueue(exchange string, seen map[string]bool) bool {
-	e := v.index.Exchange(exchange)
-	if exchange == "" {
-		return true // to the queue that the key names
-	}
-	if e == nil || seen[exchange] {
-		return false
-	}
-	seen[exchange] = true
-	for _, b := range v.index.From(exchange) {
-		if !b.ToExchange || v.reachesQueue(b.Destination, seen) {
-			return true
-		}
-	}
-	return e.Alternate != "" && v.reachesQueue(e.Alternate, seen)
 }
 
 // findLostKeys finds queues whose dead-letter exchange leads to queues, but not for the routing keys that their dead
@@ -197,188 +150,6 @@ func lostKeyFinding(v *vhost, hop topology.Hop) Finding {
 		Remedy: []string{remedy},
 		Limits: limits,
 	}
-}
-
-// minSafeDeliveryLimit is the lowest delivery limit that does no harm under a Holdfast consumer. By default, such a
-// consumer parks a message (moves it to a queue of failed messages) after 5 crashes, and needs one more delivery for
-// that.
-const minSafeDeliveryLimit = 6
-
-// findLimitsWithoutTarget finds work queues that have a delivery limit and no dead-letter exchange. It reports them
-// together, because on RabbitMQ 4 every quorum queue has such a limit by default.
-func findLimitsWithoutTarget(f *Facts, v *vhost) []Finding {
-	var names []string
-	limit := int64(0)
-	for _, path := range v.paths {
-		deletesAtLimit := path.Limit != 0 && !v.hasDeadLetterExchange(path.Queue)
-		if !deletesAtLimit || !v.roles[path.Queue].mayBeWorkQueue() {
-			continue
-		}
-		holdfastParksFirst := v.isHoldfastSource(path.Queue) && path.Limit >= minSafeDeliveryLimit
-		if holdfastParksFirst || f.onlyAutoAck(v, path.Queue) {
-			continue
-		}
-		names = append(names, path.Queue)
-		limit = max(limit, path.Limit)
-	}
-	if len(names) == 0 {
-		return nil
-	}
-	return []Finding{{
-		Severity: Warning, Subject: fmt.Sprintf("virtual host %q", v.name), Affects: v.queueIDs(names),
-		Summary:  fmt.Sprintf("RabbitMQ deletes a message after %d failed deliveries", limit),
-		Evidence: []string{fmt.Sprintf("%s without a dead-letter exchange: %s", count(int64(len(names)), "queue"), quoteList(names))},
-		Notice:   "a message that crashes its consumer again and again is deleted without a trace",
-		Remedy:   f.deadLetterRemedy(v, "dead-letters", names),
-		Limits:   policyCopyCaveat + "; RabbitMQ shows the new one after some seconds",
-	}}
-}
-
-// onlyAutoAck reports whether a queue is consumed or polled, and only without acknowledgements. Then no message is
-// delivered twice, so a delivery limit has no effect.
-func (f *Facts) onlyAutoAck(v *vhost, queue string) bool {
-	totals := v.byName[queue].Totals
-	automatic := v.roles[queue] == RoleFetched && totals.Grabbed == totals.Fetched // each basic.get was without ack
-	for _, c := range f.RabbitMQ.Consumers {
-		if c.VHost == v.name && c.Queue == queue {
-			if c.Ack {
-				return false
-			}
-			automatic = true
-		}
-	}
-	return automatic
-}
-
-// policyCopyCaveat names a side effect of the suggested policy.
-const policyCopyCaveat = "where a queue had a policy, the new one copies what that sets, and later changes of the old one do not reach the queue"
-
-// overridePriority is the priority of a suggested policy that must override an existing one. It is a fixed high number,
-// because most policies have priority 0, and not every user may list them.
-const overridePriority = 1000
-
-// deadLetterRemedy says how to give queues a dead-letter exchange. It suggests one shared dead-letter queue, except for
-// queues with a TTL or a length limit, which would flood it with the messages that they drop on purpose.
-func (f *Facts) deadLetterRemedy(v *vhost, policyName string, queues []string) (remedy []string) {
-	var keeping, dropping []string
-	for _, q := range queues {
-		if v.dropsMessages(q) {
-			dropping = append(dropping, q)
-		} else {
-			keeping = append(keeping, q)
-		}
-	}
-	if len(keeping) > 0 {
-		remedy = append([]string{"Create a durable queue dead-letters. Then send such messages there:"}, f.deadLetterPolicies(v, policyName, keeping)...)
-	}
-	if len(dropping) > 0 {
-		remedy = append(remedy, "Give each queue that lets messages expire, or drops them when it is full, a dead-letter queue of its own with a length limit: "+
-			"all of those would go there, too. Here: "+quoteList(dropping)+".")
-	}
-	return remedy
-}
-
-// dropsMessages reports whether a queue gives up messages by itself, because they expire or because it is full.
-func (v *vhost) dropsMessages(queue string) bool {
-	dropsWhenFull := v.hasLengthLimit(queue) && v.index.Queue(queue).Text(topology.ArgOverflow) != "reject-publish"
-	return v.hasTTL(queue) || dropsWhenFull
-}
-
-// deadLetterPolicies returns the steps that set policies which give queues a dead-letter exchange. Queues that need the
-// same definition share one policy. The policies get unused names that start with policyName, because setting an
-// existing name would replace that policy, and so take it away from its queues.
-func (f *Facts) deadLetterPolicies(v *vhost, policyName string, queues []string) (lines []string) {
-	taken := map[string]bool{}
-	for _, q := range v.queues {
-		taken[q.Policy] = true
-	}
-	for _, p := range f.RabbitMQ.Policies {
-		if p.VHost == v.name {
-			taken[p.Name] = true
-		}
-	}
-	var advised []management.Policy
-	for _, queue := range queues {
-		p := f.deadLetterPolicy(v, queue)
-		i := slices.IndexFunc(advised, func(other management.Policy) bool {
-			return other.Priority == p.Priority && reflect.DeepEqual(other.Definition, p.Definition)
-		})
-		if i < 0 {
-			advised = append(advised, p)
-		} else {
-			advised[i].Pattern += "|" + p.Pattern
-		}
-	}
-	for _, p := range advised {
-		p.Pattern = "^(" + p.Pattern + ")$"
-		p.Name = policyName
-		for n := 2; taken[p.Name]; n++ {
-			p.Name = fmt.Sprintf("%s-%d", policyName, n)
-		}
-		taken[p.Name] = true
-		lines = append(lines, policies.Command(p), "Or add it on the management page, without the quotes: "+policies.Fields(p))
-	}
-	return lines
-}
-
-// deadLetterPolicy returns a policy that sends the dead letters of queue to the queue "dead-letters". A queue obeys
-// only one policy, so the new one also sets what its present one does. The caller must name the policy, and anchor its
-// pattern.
-func (f *Facts) deadLetterPolicy(v *vhost, queue string) management.Policy {
-	p := management.Policy{VHost: v.name, Pattern: policies.Literal(queue), ApplyTo: "queues", Definition: management.Arguments{}}
-	q := *v.byName[queue]
-	if q.Policy == "" { // a new policy takes some seconds to show in the queue's statistics
-		_ = q.ApplyPolicies(f.RabbitMQ.Policies) // a pattern that Go cannot evaluate counts as no match
-	}
-	if q.Policy != "" {
-		p.Priority = overridePriority
-		maps.Copy(p.Definition, q.Effective)
-	}
-	p.Definition["dead-letter-exchange"] = ""
-	p.Definition["dead-letter-routing-key"] = "dead-letters"
-	return p
-}
-
-// findUnlimitedByPolicy finds quorum queues whose policy asks for no delivery limit (-1), while RabbitMQ reports a
-// limit.
-func findUnlimitedByPolicy(_ *Facts, v *vhost) (found []Finding) {
-	for _, q := range v.queues {
-		asked, isSet := q.Effective.Number("delivery-limit")
-		asksForNoLimit := isSet && asked < 0
-		hasLimit := q.Type == "quorum" && q.DeliveryLimit > 0
-		if !asksForNoLimit || !hasLimit {
-			continue
-		}
-		found = append(found, Finding{
-			Severity: Warning, Subject: v.subject("queue", q.Name),
-			Summary:  fmt.Sprintf("RabbitMQ gives up on a message after %d deliveries, although a policy asks for no limit", q.DeliveryLimit),
-			Evidence: []string{fmt.Sprintf("policy %q: delivery-limit -1", cmp.Or(q.Policy, q.Operator))},
-			Notice:   "messages leave the queue, although the policy was meant to keep them",
-			Remedy:   []string{"Recreate the queue with x-delivery-limit -1: the value works as an argument only."},
-		})
-	}
-	return found
-}
-
-// findUnlimitedOnRabbitMQ3 finds queues with x-delivery-limit -1. RabbitMQ 4 reads that as no limit, but RabbitMQ 3
-// deletes a message at its first requeue.
-func findUnlimitedOnRabbitMQ3(f *Facts, v *vhost) (found []Finding) {
-	if topology.RulesOf(f.RabbitMQ.Overview.Version).DefaultLimit > 0 {
-		return nil // RabbitMQ 4 or later
-	}
-	for _, q := range v.queues {
-		if n, ok := q.Arguments.Number(topology.ArgDeliveryLimit); !ok || n >= 0 {
-			continue
-		}
-		found = append(found, Finding{
-			Severity: Error, Subject: v.subject("queue", q.Name),
-			Summary:  "RabbitMQ 3 deletes every message of this queue at its first requeue: its delivery limit is -1",
-			Evidence: []string{"x-delivery-limit: -1; RabbitMQ " + f.RabbitMQ.Overview.Version},
-			Notice:   "messages vanish whenever a consumer is restarted",
-			Remedy:   []string{"Recreate the queue without x-delivery-limit: RabbitMQ 3 has no limit then."},
-		})
-	}
-	return found
 }
 
 // findAtMostOnce finds queues that ask for at-least-once dead-lettering and do not get it. RabbitMQ silently falls back
@@ -521,24 +292,3 @@ func findRejected(f *Facts) (found []Finding) {
 	}
 	return found
 }
-
-// maxListed is how many names of a kind a finding shows.
-const maxListed = 10
-
-// quoteList lists names, at most [maxListed] of them.
-func quoteList(names []string) string {
-	if len(names) == 0 {
-		return "none"
-	}
-	var parts []string
-	for i, name := range names {
-		if i == maxListed {
-			parts = append(parts, fmt.Sprintf("and %d more", len(names)-maxListed))
-			break
-		}
-		parts = append(parts, fmt.Sprintf("%q", name))
-	}
-	return strings.Join(parts, ", ")
-}
-
-func truncateList(lines []string) []string { return lines[:min(len(lines), maxListed)] }

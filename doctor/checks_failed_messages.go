@@ -1,9 +1,7 @@
 package doctor
 
 import (
-	"cmp"
 	"fmt"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -11,6 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
+	"github.com/holdfast-mq/holdfast/internal/rules/policies"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -114,20 +113,6 @@ func (v *vhost) hasWaitingFailures(q *management.Queue) bool {
 	}
 }
 
-// sourcesOfDeadLetters returns the queues whose dead-letter exchange leads to queue.
-func (v *vhost) sourcesOfDeadLetters(queue string) []string {
-	return slices.Clone(v.deadLetterSources[queue])
-}
-
-// withVHostHint returns the steps of a remedy for a holdfast command. Such a command reads only the virtual host in the
-// broker's URL, so if there are several, a first step says which to use.
-func (v *vhost) withVHostHint(command string) []string {
-	if !v.oneOfSeveral {
-		return []string{command}
-	}
-	return []string{fmt.Sprintf("With a broker URL that ends in /%s, for this virtual host:", url.PathEscape(v.name)), command}
-}
-
 // browseCommand returns the command that lists the failed messages in queue. sources are the queues whose dead letters
 // go there. If there is just one, the command names it as the queue to which the messages belong.
 func browseCommand(queue string, role Role, sources []string) string {
@@ -152,20 +137,6 @@ func (f *Facts) waitingSince(q *management.Queue) (time.Time, bool) {
 	default:
 		return q.IdleSince, !q.IdleSince.IsZero()
 	}
-}
-
-// formatAge writes a duration in the largest unit of which it has at least two, such as "36 hours" or "3 days".
-func formatAge(d time.Duration) string {
-	const day = 24 * time.Hour
-	for _, u := range []struct {
-		unit time.Duration
-		name string
-	}{{day, "day"}, {time.Hour, "hour"}, {time.Minute, "minute"}} {
-		if d >= 2*u.unit {
-			return count(int64(d/u.unit), u.name)
-		}
-	}
-	return count(int64(max(d, 0)/time.Second), "second")
 }
 
 // findFillingDisks finds nodes that are short of disk space, and have queues of failed messages that can grow without
@@ -213,219 +184,6 @@ func (f *Facts) largestFailureQueues(node string) (kept []management.Queue) {
 	slices.SortStableFunc(kept, func(a, b management.Queue) int { return int(b.Bytes - a.Bytes) })
 	const maxShown = 3
 	return kept[:min(len(kept), maxShown)]
-}
-
-// hasLengthLimit reports whether a queue is limited in messages or in bytes, whatever it does when it is full.
-func (v *vhost) hasLengthLimit(queue string) bool {
-	q := v.index.Queue(queue)
-	_, length := q.Number(topology.ArgMaxLength)
-	_, bytes := q.Number(topology.ArgMaxLengthBytes)
-	return length || bytes
-}
-
-func formatBytes(n int64) string {
-	const unit = 1 << 20
-	if n < unit {
-		return fmt.Sprintf("%d bytes", n)
-	}
-	return fmt.Sprintf("%d MiB", n/unit)
-}
-
-// deadLettersInFlight is how many dead letters of a queue RabbitMQ forwards at a time.
-const deadLettersInFlight = 32
-
-// hasStuckDeadLetters reports whether the dead letters that a queue still has are stuck, and not just passing. A busy
-// queue has some in flight at every snapshot, and RabbitMQ does not count those that arrive at their target.
-func hasStuckDeadLetters(before, now *management.Queue) bool {
-	if before == nil || before.DeadLetter < minSignificantCount || now.DeadLetter < before.DeadLetter {
-		return false
-	}
-	nothingMoves := before.Ready == 0 && now.Ready == 0 && now.DeadLetter == before.DeadLetter
-	tooManyToBeInFlight := before.DeadLetter > deadLettersInFlight
-	return nothingMoves || tooManyToBeInFlight
-}
-
-// hasOverdueRetries reports whether a delay queue has expired messages in both snapshots, and nothing has left it in
-// between. Unlike [hasStuckDeadLetters], it finds even a single message.
-func (v *vhost) hasOverdueRetries(now *management.Queue) bool {
-	before := v.before[now.Name]
-	if role := v.roles[now.Name]; role != RoleRung && role != RoleWaiting {
-		return false
-	}
-	if before == nil || before.DeadLetter == 0 || now.DeadLetter < before.DeadLetter {
-		return false
-	}
-	arrived := now.Totals.Published - before.Totals.Published
-	noneHasLeft := now.Messages-before.Messages == arrived
-	allHaveExpired := now.Ready == 0
-	return noneHasLeft && (arrived > 0 || allHaveExpired)
-}
-
-// whyUndeliverable looks for the reason why the dead letters of q cannot leave it: a target that is down or full, or a
-// missing route. It blames RabbitMQ itself only if it finds none of those.
-func (v *vhost) whyUndeliverable(q *management.Queue) (evidence, remedy string) {
-	const soon = " RabbitMQ delivers them within 3 minutes."
-	targets := v.certainTargets[q.Name]
-	for _, name := range targets {
-		target := v.byName[name]
-		if target == nil {
-			continue
-		}
-		if !slices.Contains([]string{"running", "idle", "flow", ""}, target.State) {
-			return fmt.Sprintf("they go to queue %q, whose state is %s", name, target.State), "Start the nodes of that queue." + soon
-		}
-		if target.Ready > 0 && v.hasLengthLimit(name) && v.index.Queue(name).RefusesWhenFull() {
-			return fmt.Sprintf("they go to queue %q, which refuses messages while it is full", name), "Make room in that queue." + soon
-		}
-	}
-	// A route is proven only if the dead letters' key is known: the queue sets it, or is a delay queue of Holdfast's.
-	effective := v.index.Queue(q.Name)
-	keyIsKnown := effective.Text(topology.ArgDeadLetterKey) != "" || v.roles[q.Name] == RoleRung
-	if len(targets) == 0 || !keyIsKnown {
-		exchange, _ := effective.DeadLetter()
-		return fmt.Sprintf("they go to exchange %q, and no queue takes them", exchange), "Bind a queue to the exchange, or make room in the one that is full." + soon
-	}
-	return fmt.Sprintf("their route to %s is in order", quoteList(targets)),
-		fmt.Sprintf("RabbitMQ tries again within 3 minutes. If they stay longer, its dead-letter worker has stopped: restart the node %s. "+
-			"Its log may have rabbit_fifo_dlx_sup and reached_max_restart_intensity: https://github.com/rabbitmq/rabbitmq-server/issues/16652", cmp.Or(q.Node, "that leads this queue"))
-}
-
-// findUndeliverable finds dead letters that cannot leave their queue. With at-least-once dead-lettering, a quorum queue
-// keeps each dead letter until its target has taken it. Queue.DeadLetter counts those.
-func findUndeliverable(f *Facts) (found []Finding) {
-	for _, v := range f.vhosts() {
-		for i := range v.queues {
-			q := &v.queues[i]
-			stuck := hasStuckDeadLetters(v.before[q.Name], q) || v.hasOverdueRetries(q)
-			if !stuck || len(v.possibleTargets[q.Name]) == 0 {
-				continue // HF001 and HF003 report a queue whose dead letters have no target at all
-			}
-			evidence, remedy := v.whyUndeliverable(q)
-			found = append(found, Finding{
-				Severity: Error, Subject: v.subject("queue", q.Name),
-				Summary:  fmt.Sprintf("RabbitMQ cannot deliver %s of this queue, and keeps trying", count(q.DeadLetter, "dead letter")),
-				Evidence: []string{evidence},
-				Notice:   "rejected or delayed messages neither come back nor appear in a dead-letter queue",
-				Remedy:   []string{remedy},
-			})
-		}
-	}
-	return found
-}
-
-// deletingArguments are the queue arguments that delete messages, each with its effect.
-var deletingArguments = []struct{ argument, effect string }{
-	{topology.ArgMessageTTL, "messages expire"},
-	{topology.ArgExpires, "the queue is deleted when nobody uses it"},
-	{topology.ArgMaxLength, "it has a length limit"},
-	{topology.ArgMaxLengthBytes, "it has a size limit"},
-	{topology.ArgDeliveryLimit, "a message is deleted after it was read too often"},
-}
-
-// findDeletingRules finds policies and arguments, such as a TTL for all queues, that let RabbitMQ delete failed
-// messages.
-func findDeletingRules(f *Facts) (found []Finding) {
-	for _, v := range f.vhosts() {
-		found = append(found, f.findOtherDeletingPolicies(v)...)
-		for i := range v.queues {
-			q := &v.queues[i]
-			rules := v.deletingRules(q)
-			if len(rules) == 0 {
-				continue
-			}
-			var evidence []string
-			for _, rule := range rules {
-				evidence = append(evidence, rule.text)
-			}
-			found = append(found, Finding{
-				Severity: Error, Subject: v.subject("queue", q.Name),
-				Summary:  "RabbitMQ can delete messages that this queue must keep",
-				Evidence: evidence,
-				Notice:   "messages that were parked, held or delayed are gone without a trace",
-				Remedy:   v.deletingRemedy(q, rules),
-				Limits:   "messages that are gone already cannot be counted",
-			})
-		}
-		found = f.mergeByPolicy(v, found)
-	}
-	return found
-}
-
-// deletingRule is a setting that deletes messages.
-type deletingRule struct {
-	text     string
-	byPolicy bool // otherwise it comes from the queue's declaration
-}
-
-// deletingRules lists the settings that can delete messages from q, if that is one of the queues in which Holdfast
-// keeps messages.
-func (v *vhost) deletingRules(q *management.Queue) (rules []deletingRule) {
-	role := v.holdfastRole(q.Name)
-	if !slices.Contains([]Role{RoleParked, RoleHold, RoleRung, RoleStrays}, role) {
-		return nil
-	}
-	effective := v.index.Queue(q.Name)
-	for _, d := range deletingArguments {
-		n, deletes := effective.Number(d.argument)
-		switch d.argument {
-		case topology.ArgMessageTTL:
-			own, isArgument := q.Arguments.Number(d.argument)
-			isIntendedDelay := role == RoleRung && isArgument && own == n
-			deletes = deletes && !isIntendedDelay
-		case topology.ArgDeliveryLimit:
-			n = deliveryLimitInForce(q)
-			isRead := role == RoleParked || role == RoleHold // the limit counts each read by a person or a consumer
-			deletes = n >= 0 && isRead
-		case topology.ArgMaxLength, topology.ArgMaxLengthBytes:
-			deletes = deletes && effective.Text(topology.ArgOverflow) != "reject-publish" // a refused copy loses nothing: its original stays
-		}
-		if deletes {
-			rules = append(rules, newDeletingRule(q, d.effect, d.argument, n))
-		}
-	}
-	return rules
-}
-
-// deliveryLimitInForce returns the delivery limit of q, or a negative number if it has none. A policy's limit of 0
-// overrides an argument of -1. It needs its own test, because Queue.DeliveryLimit is also 0 if the broker reports no
-// limit.
-func deliveryLimitInForce(q *management.Queue) int64 {
-	if n, ok := q.Effective.Number("delivery-limit"); ok && n == 0 {
-		return 0
-	}
-	if n, ok := q.InForce().Number(topology.ArgDeliveryLimit); ok {
-		return n
-	}
-	return -1
-}
-
-// newDeletingRule describes an argument whose value in force is n, and says where that value comes from.
-func newDeletingRule(q *management.Queue, effect, argument string, n int64) deletingRule {
-	text := fmt.Sprintf("%s: %s = %d, by ", effect, argument, n)
-	if own, isArgument := q.Arguments.Number(argument); isArgument && own == n {
-		return deletingRule{text: text + "its own argument"}
-	}
-	if asked, set := q.Effective.Number(strings.TrimPrefix(argument, "x-")); !set || asked != n {
-		return deletingRule{text: text + "RabbitMQ's default"}
-	}
-	return deletingRule{text: text + fmt.Sprintf("policy %q", cmp.Or(q.Policy, q.Operator)), byPolicy: true}
-}
-
-func (v *vhost) deletingRemedy(q *management.Queue, rules []deletingRule) (remedy []string) {
-	name := textfmt.ShellQuote(q.Name)
-	if slices.ContainsFunc(rules, func(r deletingRule) bool { return r.byPolicy }) {
-		remedy = []string{
-			"Change the pattern of the policy so that it leaves out " + name + ". These are the policies:",
-			"rabbitmqctl list_policies -p " + textfmt.ShellWord(v.name),
-		}
-		if q.Operator != "" {
-			remedy = append(remedy, "rabbitmqctl list_operator_policies -p "+textfmt.ShellWord(v.name))
-		}
-	}
-	if slices.ContainsFunc(rules, func(r deletingRule) bool { return !r.byPolicy }) {
-		remedy = append(remedy, "Stop the consumers, move the messages out of "+name+", and delete it. The next start declares it without that setting.")
-	}
-	return remedy
 }
 
 // findFederated finds federation policies that match Holdfast's own exchanges or queues. They bring in the copies of
@@ -494,4 +252,12 @@ func findMixedDelays(f *Facts) (found []Finding) {
 		}
 	}
 	return found
+}
+
+// removalNote returns a suffix for a finding's summary that says when RabbitMQ removes the messages in q, or "".
+func removalNote(q *management.Queue) string {
+	if when := policies.Removals(q); when != "" {
+		return "; RabbitMQ removes them " + when
+	}
+	return ""
 }

@@ -1,10 +1,12 @@
 package doctor
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/rules/requeues"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -14,24 +16,6 @@ type Loop struct {
 	Delayed  bool     // they come back through a delay queue, and not by a requeue
 	Sure     bool     // false if a restart or a passing failure would look the same
 	Evidence []string // lines for [Finding].Evidence
-}
-
-// parkCommand returns the command that shows a queue's failing message and parks it, which moves it to a separate queue
-// where it waits for a person.
-func parkCommand(queue string) string { return "holdfast park " + textfmt.ShellOperands(queue) }
-
-const (
-	seeServiceLog     = "The service's log says why. If it waits for something that is down, fix that."
-	ifOneMessageFails = seeServiceLog + " If it fails on a message, see that one and park it:"
-)
-
-// requeueRemedy returns the remedy for messages that come straight back to their queue. To park such a message, the
-// consumers must stop. RabbitMQ may then delete an auto-delete or server-named queue, so holdfast park refuses those.
-func (v *vhost) requeueRemedy(q *management.Queue) []string {
-	if q.Delete || topology.ServerNamed(q.Name) {
-		return []string{seeServiceLog + " Holdfast cannot park a message of a queue that is auto-delete, or that RabbitMQ has named."}
-	}
-	return append([]string{ifOneMessageFails}, v.withVHostHint(parkCommand(q.Name))...)
 }
 
 // findLoops combines the loops that two snapshots show with those in [Facts].Loops. If both have a queue, the more
@@ -57,6 +41,48 @@ func findLoops(f *Facts) []Finding {
 	return found
 }
 
+// findRequeueLoops finds queues whose consumers requeued messages again and again between the snapshots.
+func findRequeueLoops(f *Facts) (found []Finding) {
+	for _, q := range f.queueDeltas() {
+		requeued := q.requeued()
+		retry := requeues.DelayedRetryOf(q.now.InForce())
+		if requeued <= 1 || retry.Explains(q.redeliveries()) {
+			continue
+		}
+		severity := Error
+		if requeued < minSignificantCount {
+			severity = Info // a consumer that keeps restarting looks the same
+		}
+		found = append(found, Finding{
+			Severity: severity, Subject: q.subject(),
+			Summary:  "its consumers put messages back that they cannot process, and get them again at once",
+			Evidence: withOwner(f, q.now.VHost, q.now.Name, fmt.Sprintf("in %v: %d deliveries of messages that were delivered before, %d acknowledged", roundSeconds(q.interval()), q.delta.Redelivered, q.delta.Acked)),
+			Notice:   "the service is busy with messages that fail, and the others are late",
+			Remedy:   slices.Concat(q.requeueRemedy(q.now), endRequeuesRemedy(retry)),
+		})
+	}
+	return found
+}
+
+// requeued returns a lower bound on the messages that were requeued between the snapshots. It is 0 unless there were
+// more than twice as many redeliveries as acknowledgements.
+func (q queueDelta) requeued() int64 {
+	if q.delta.Redelivered <= 2*q.delta.Acked {
+		return 0
+	}
+	// Each redelivered message was acknowledged, is still unacknowledged, or was requeued again. The second term keeps
+	// a restart from looking like a loop: a restarted consumer gets each of its unacknowledged messages once more.
+	return q.delta.Redelivered - q.delta.Acked - max(q.before.Unacked, q.now.Unacked)
+}
+
+// redeliveries returns the numbers from which [requeues.DelayedRetry.Explains] decides whether the redeliveries are
+// bounded retries.
+func (q queueDelta) redeliveries() requeues.Redeliveries {
+	return requeues.Redeliveries{
+		Count: q.requeued(), Period: q.interval(), MostDelayed: max(q.before.Delayed, q.now.Delayed), Undelayed: q.now.Ready + q.now.Unacked,
+	}
+}
+
 func loopFinding(f *Facts, v *vhost, queue string, loop Loop) Finding {
 	finding := Finding{
 		Severity: Error, Subject: v.subject("queue", queue),
@@ -78,4 +104,35 @@ func loopFinding(f *Facts, v *vhost, queue string, loop Loop) Finding {
 		finding.Limits = "one check cannot tell this from a restart, or from failures that pass. To watch longer, give --observe 1m"
 	}
 	return finding
+}
+
+// parkCommand returns the command that shows a queue's failing message and parks it, which moves it to a separate queue
+// where it waits for a person.
+func parkCommand(queue string) string { return "holdfast park " + textfmt.ShellOperands(queue) }
+
+// These are steps of a remedy. ifOneMessageFails leads up to [parkCommand].
+const (
+	seeServiceLog     = "The service's log says why. If it waits for something that is down, fix that."
+	ifOneMessageFails = seeServiceLog + " If it fails on a message, see that one and park it:"
+)
+
+// requeueRemedy returns the remedy for messages that come straight back to their queue. To park such a message, the
+// consumers must stop. RabbitMQ may then delete an auto-delete or server-named queue, so holdfast park refuses those.
+func (v *vhost) requeueRemedy(q *management.Queue) []string {
+	if q.Delete || topology.ServerNamed(q.Name) {
+		return []string{seeServiceLog + " Holdfast cannot park a message of a queue that is auto-delete, or that RabbitMQ has named."}
+	}
+	return append([]string{ifOneMessageFails}, v.withVHostHint(parkCommand(q.Name))...)
+}
+
+// endRequeuesRemedy says how to change the service so that a failing message no longer returns without end. retry is
+// the queue's delayed retry, a setting of quorum queues since RabbitMQ 4.3.
+func endRequeuesRemedy(retry requeues.DelayedRetry) []string {
+	if retry.IsSet() {
+		return []string{"Then make the service use basic.reject. This queue's delayed retry and delivery limit do not apply to basic.nack."}
+	}
+	return []string{
+		"Then make the service reject what it cannot process (requeue=false), into a dead-letter queue.",
+		"With Spring AMQP: spring.rabbitmq.listener.simple.default-requeue-rejected=false",
+	}
 }

@@ -21,15 +21,9 @@ var nodeChecks = []Check{
 	{ID: "HF042", Title: "connection that RabbitMQ blocks without a visible alarm", Needs: SourceRabbitMQ, Runbook: confirmRunbook, Find: findBlockedConnections},
 	{ID: "HF043", Title: "one connection for consuming and publishing", Needs: SourceRabbitMQ, Runbook: confirmRunbook, Find: findSharedConnections},
 	{ID: "HF044", Title: "node that is down or cut off from others", Needs: SourceRabbitMQ, Runbook: brokerRunbook, Find: findCutOffNodes},
-	{ID: "HF046", Title: "broker's clock that differs from this machine's", Needs: SourceRabbitMQ, Runbook: "out-of-order.md", Find: findBrokerClock},
+	{ID: "HF046", Title: "broker's clock that differs from this machine's", Needs: SourceRabbitMQ, Runbook: orderRunbook, Find: findBrokerClock},
 	{ID: "HF048", Title: "clients that connect again and again", Needs: SourceRabbitMQ, Runbook: crashRunbook, Find: findChurn},
 }
-
-const (
-	brokerRunbook  = "broker-unavailable.md"
-	confirmRunbook = "confirm-never-arrives.md"
-	orderRunbook   = "out-of-order.md"
-)
 
 // findDelayedOnOneNode finds exchanges of the delayed-message plugin, which does not replicate the messages that it
 // delays.
@@ -120,138 +114,6 @@ func findSingleMemberQueues(f *Facts) (found []Finding) {
 		}
 	}
 	return found
-}
-
-func findAlarms(f *Facts) (found []Finding) {
-	for _, n := range f.RabbitMQ.Nodes {
-		evidence := alarms(n)
-		if len(evidence) == 0 {
-			continue
-		}
-		found = append(found, Finding{
-			Severity: Error, Subject: fmt.Sprintf("node %q", n.Name),
-			Summary:  "RabbitMQ blocks all publishers: this node has run out of something",
-			Evidence: append(evidence, f.blockedPublishers()...),
-			Notice:   "new messages do not arrive; consumers still work, and no service reports an error",
-			Remedy:   []string{"Free up that resource, or give the node more of it. Publishing resumes by itself."},
-		})
-	}
-	return found
-}
-
-// fileAlarmRatio is the share of used file descriptors at which a node has effectively run out.
-const fileAlarmRatio = 0.97
-
-// alarms describes each resource of which a node has run out.
-func alarms(n management.Node) (lines []string) {
-	if n.MemoryAlarm {
-		lines = append(lines, fmt.Sprintf("memory: %s used, the limit is %s", formatBytes(n.MemoryUsed), formatBytes(n.MemoryLimit)))
-	}
-	if n.DiskAlarm {
-		lines = append(lines, fmt.Sprintf("disk: %s free, the limit is %s", formatBytes(n.DiskFree), formatBytes(n.DiskLimit)))
-	}
-	if n.FilesTotal > 0 && float64(n.FilesUsed) >= fileAlarmRatio*float64(n.FilesTotal) {
-		lines = append(lines, fmt.Sprintf("file descriptors: %d used of %d", n.FilesUsed, n.FilesTotal))
-	}
-	return lines
-}
-
-// blockedPublishers describes the connections that RabbitMQ blocks. During an alarm they are its effect, so they go
-// into its evidence, and get no finding of their own.
-func (f *Facts) blockedPublishers() (lines []string) {
-	for _, c := range f.RabbitMQ.Connections {
-		if isBlocked(c) {
-			lines = append(lines, blockedLine(c))
-		}
-	}
-	return truncateList(lines)
-}
-
-func findNearAlarms(f *Facts) (found []Finding) {
-	const near = 0.9 // of the limit
-	for _, n := range f.RabbitMQ.Nodes {
-		if len(alarms(n)) > 0 || !n.Running {
-			continue
-		}
-		var evidence []string
-		if n.MemoryLimit > 0 && float64(n.MemoryUsed) > near*float64(n.MemoryLimit) {
-			evidence = append(evidence, fmt.Sprintf("memory: %s used, the limit is %s", formatBytes(n.MemoryUsed), formatBytes(n.MemoryLimit)))
-		}
-		if isNearDiskAlarm(n) {
-			evidence = append(evidence, fmt.Sprintf("disk: %s free, the limit is %s", formatBytes(n.DiskFree), formatBytes(n.DiskLimit)))
-		}
-		if n.FilesTotal > 0 && float64(n.FilesUsed) > near*float64(n.FilesTotal) {
-			evidence = append(evidence, fmt.Sprintf("file descriptors: %d used of %d", n.FilesUsed, n.FilesTotal))
-		}
-		if len(evidence) == 0 {
-			continue
-		}
-		found = append(found, Finding{
-			Severity: Warning, Subject: fmt.Sprintf("node %q", n.Name), Summary: "RabbitMQ will soon block all publishers: this node is running out of something",
-			Evidence: evidence,
-			Notice:   "nothing yet",
-			Remedy:   []string{"See which queues are large. Remove what nobody needs, or give the node more.", "rabbitmqctl list_queues name messages message_bytes memory"},
-		})
-	}
-	return found
-}
-
-// isNearDiskAlarm reports whether a node has less than 1.5 times the free disk space at which its alarm goes off.
-func isNearDiskAlarm(n management.Node) bool { return n.DiskLimit > 0 && 2*n.DiskFree < 3*n.DiskLimit }
-
-// findBlockedConnections finds connections that RabbitMQ blocks although no node shows an alarm.
-func findBlockedConnections(f *Facts) (found []Finding) {
-	for _, n := range f.RabbitMQ.Nodes {
-		if len(alarms(n)) > 0 {
-			return nil // the finding of findAlarms names the blocked connections
-		}
-	}
-	for _, c := range f.RabbitMQ.Connections {
-		if !isBlocked(c) {
-			continue
-		}
-		found = append(found, Finding{
-			Severity: Error, Subject: fmt.Sprintf("connection %q", c.Name),
-			Summary:  "RabbitMQ takes no messages from this client",
-			Evidence: []string{blockedLine(c)},
-			Notice:   "this client's messages do not arrive, and it gets no error",
-			Remedy:   []string{"See whether a node has an alarm:", "rabbitmq-diagnostics alarms"},
-			Limits:   "an alarm that ended a moment ago may still show",
-		})
-	}
-	return found
-}
-
-func isBlocked(c management.Connection) bool { return c.State == "blocked" || c.State == "blocking" }
-
-func blockedLine(c management.Connection) string {
-	return fmt.Sprintf("connection %q of user %q, client %q: %s", c.Name, c.User, c.ClientName, c.State)
-}
-
-// findSharedConnections finds connections that both consume and publish. RabbitMQ blocks a publisher's whole
-// connection, and so its acknowledgements too. Nearly every client does this, so all share one remark.
-func findSharedConnections(f *Facts) []Finding {
-	consumes, publishes := map[string]bool{}, map[string]bool{}
-	for _, c := range f.RabbitMQ.Channels {
-		consumes[c.Connection] = consumes[c.Connection] || c.Consumers > 0
-		publishes[c.Connection] = publishes[c.Connection] || c.Published > 0
-	}
-	var both []string
-	for _, c := range f.RabbitMQ.Connections {
-		if consumes[c.Name] && publishes[c.Name] {
-			both = append(both, fmt.Sprintf("%q of user %q", c.Name, c.User))
-		}
-	}
-	if len(both) == 0 {
-		return nil
-	}
-	return []Finding{{
-		Severity: Info, Subject: "connections",
-		Summary:  fmt.Sprintf("when RabbitMQ blocks publishers, %s can acknowledge nothing either", count(int64(len(both)), "client")),
-		Evidence: append([]string{"each consumes and publishes on one connection"}, truncateList(both)...),
-		Notice:   "during an alarm these consumers stall as well",
-		Remedy:   []string{"Open two connections, one to consume and one to publish."},
-	}}
 }
 
 // churnThreshold is how many new connections a second are worth a remark.
@@ -362,11 +224,4 @@ func (f *Facts) brokerSkew() (time.Duration, bool) {
 		return 0, false
 	}
 	return f.RabbitMQ.ServerTime.Add(time.Second / 2).Sub(f.RabbitMQ.AskedAt), true
-}
-
-func aheadOrBehind(skew time.Duration) string {
-	if skew > 0 {
-		return "ahead of this machine's"
-	}
-	return "behind this machine's"
 }

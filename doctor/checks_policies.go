@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,6 +11,153 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/policies"
 	"github.com/holdfast-mq/holdfast/topology"
 )
+
+// A policy for all queues, such as a TTL, also applies to the queues that must keep failed messages. Those are dead-
+// letter queues, and three kinds that Holdfast declares: in a parked queue messages wait for a person, in a hold queue
+// for the end of an outage, and in a delay queue for a retry. This file has the check HF028, which finds such settings.
+
+// findDeletingRules finds policies and arguments, such as a TTL for all queues, that let RabbitMQ delete failed
+// messages.
+func findDeletingRules(f *Facts) (found []Finding) {
+	for _, v := range f.vhosts() {
+		found = append(found, f.findOtherDeletingPolicies(v)...)
+		for i := range v.queues {
+			q := &v.queues[i]
+			rules := v.deletingRules(q)
+			if len(rules) == 0 {
+				continue
+			}
+			var evidence []string
+			for _, rule := range rules {
+				evidence = append(evidence, rule.text)
+			}
+			found = append(found, Finding{
+				Severity: Error, Subject: v.subject("queue", q.Name),
+				Summary:  "RabbitMQ can delete messages that this queue must keep",
+				Evidence: evidence,
+				Notice:   "messages that were parked, held or delayed are gone without a trace",
+				Remedy:   v.deletingRemedy(q, rules),
+				Limits:   "messages that are gone already cannot be counted",
+			})
+		}
+		found = f.mergeByPolicy(v, found)
+	}
+	return found
+}
+
+// deletingRule is a setting that deletes messages.
+type deletingRule struct {
+	text     string
+	byPolicy bool // otherwise it comes from the queue's declaration
+}
+
+// deletingArguments are the queue arguments that delete messages, each with its effect.
+var deletingArguments = []struct{ argument, effect string }{
+	{topology.ArgMessageTTL, "messages expire"},
+	{topology.ArgExpires, "the queue is deleted when nobody uses it"},
+	{topology.ArgMaxLength, "it has a length limit"},
+	{topology.ArgMaxLengthBytes, "it has a size limit"},
+	{topology.ArgDeliveryLimit, "a message is deleted after it was read too often"},
+}
+
+// deletingRules lists the settings that can delete messages from q, if that is one of the queues in which Holdfast
+// keeps messages.
+func (v *vhost) deletingRules(q *management.Queue) (rules []deletingRule) {
+	role := v.holdfastRole(q.Name)
+	if !slices.Contains([]Role{RoleParked, RoleHold, RoleRung, RoleStrays}, role) {
+		return nil
+	}
+	effective := v.index.Queue(q.Name)
+	for _, d := range deletingArguments {
+		n, deletes := effective.Number(d.argument)
+		switch d.argument {
+		case topology.ArgMessageTTL:
+			own, isArgument := q.Arguments.Number(d.argument)
+			isIntendedDelay := role == RoleRung && isArgument && own == n
+			deletes = deletes && !isIntendedDelay
+		case topology.ArgDeliveryLimit:
+			n = deliveryLimitInForce(q)
+			isRead := role == RoleParked || role == RoleHold // the limit counts each read by a person or a consumer
+			deletes = n >= 0 && isRead
+		case topology.ArgMaxLength, topology.ArgMaxLengthBytes:
+			deletes = deletes && effective.Text(topology.ArgOverflow) != "reject-publish" // a refused copy loses nothing: its original stays
+		}
+		if deletes {
+			rules = append(rules, newDeletingRule(q, d.effect, d.argument, n))
+		}
+	}
+	return rules
+}
+
+// deliveryLimitInForce returns the delivery limit of q, or a negative number if it has none. A policy's limit of 0
+// overrides an argument of -1. It needs its own test, because Queue.DeliveryLimit is also 0 if the broker reports no
+// limit.
+func deliveryLimitInForce(q *management.Queue) int64 {
+	if n, ok := q.Effective.Number("delivery-limit"); ok && n == 0 {
+		return 0
+	}
+	if n, ok := q.InForce().Number(topology.ArgDeliveryLimit); ok {
+		return n
+	}
+	return -1
+}
+
+// newDeletingRule describes an argument whose value in force is n, and says where that value comes from.
+func newDeletingRule(q *management.Queue, effect, argument string, n int64) deletingRule {
+	text := fmt.Sprintf("%s: %s = %d, by ", effect, argument, n)
+	if own, isArgument := q.Arguments.Number(argument); isArgument && own == n {
+		return deletingRule{text: text + "its own argument"}
+	}
+	if asked, set := q.Effective.Number(strings.TrimPrefix(argument, "x-")); !set || asked != n {
+		return deletingRule{text: text + "RabbitMQ's default"}
+	}
+	return deletingRule{text: text + fmt.Sprintf("policy %q", cmp.Or(q.Policy, q.Operator)), byPolicy: true}
+}
+
+func (v *vhost) deletingRemedy(q *management.Queue, rules []deletingRule) (remedy []string) {
+	name := textfmt.ShellQuote(q.Name)
+	if slices.ContainsFunc(rules, func(r deletingRule) bool { return r.byPolicy }) {
+		remedy = []string{
+			"Change the pattern of the policy so that it leaves out " + name + ". These are the policies:",
+			"rabbitmqctl list_policies -p " + textfmt.ShellWord(v.name),
+		}
+		if q.Operator != "" {
+			remedy = append(remedy, "rabbitmqctl list_operator_policies -p "+textfmt.ShellWord(v.name))
+		}
+	}
+	if slices.ContainsFunc(rules, func(r deletingRule) bool { return !r.byPolicy }) {
+		remedy = append(remedy, "Stop the consumers, move the messages out of "+name+", and delete it. The next start declares it without that setting.")
+	}
+	return remedy
+}
+
+// findOtherDeletingPolicies finds policies that delete messages from two more kinds of queue: those that Holdfast has
+// yet to declare, and the dead-letter queues of other libraries. A dead-letter queue counts only if it shares the
+// policy with a work queue, because a limit for dead letters alone was set on purpose.
+func (f *Facts) findOtherDeletingPolicies(v *vhost) (found []Finding) {
+	add := func(q *management.Queue, severity Severity, summary string) {
+		if when := policies.Removals(q); when != "" {
+			found = append(found, Finding{
+				Severity: severity, Subject: v.subject("queue", q.Name), Summary: summary, Evidence: []string{"it removes them " + when},
+				Notice: "failed messages are gone before anybody has looked at them",
+				Remedy: []string{
+					fmt.Sprintf("Change the pattern of the policy so that it leaves out %s. These are the policies:", textfmt.ShellQuote(q.Name)),
+					"rabbitmqctl list_policies -p " + textfmt.ShellWord(v.name),
+				},
+			})
+		}
+	}
+	planned, _ := f.plannedQueues(v) // policyBlindSpots reports the error
+	for i := range planned {
+		add(&planned[i], Error, "the consumer will declare this queue, and RabbitMQ can delete messages that it must keep")
+	}
+	for _, q := range v.queues {
+		if v.roles[q.Name] == RoleDead && policyRemovesMessages(&q) && v.sharesPolicyWithWorkQueue(&q) {
+			add(&q, Warning, "a policy for work queues also deletes the dead letters in this queue")
+		}
+	}
+	return found
+}
 
 // plannedQueues returns the parked and hold queues that the service's consumer will declare, and that do not exist yet.
 // Each has the policies that it will get, so that a harmful one is found before it deletes anything. patternErr is set
@@ -46,32 +194,19 @@ func (f *Facts) policyBlindSpots() (blind []string) {
 	return blind
 }
 
-// findOtherDeletingPolicies finds policies that delete messages from two more kinds of queue: those that Holdfast has
-// yet to declare, and the dead-letter queues of other libraries. A dead-letter queue counts only if it shares the
-// policy with a work queue, because a limit for dead letters alone was set on purpose.
-func (f *Facts) findOtherDeletingPolicies(v *vhost) (found []Finding) {
-	add := func(q *management.Queue, severity Severity, summary string) {
-		if when := policies.Removals(q); when != "" {
-			found = append(found, Finding{
-				Severity: severity, Subject: v.subject("queue", q.Name), Summary: summary, Evidence: []string{"it removes them " + when},
-				Notice: "failed messages are gone before anybody has looked at them",
-				Remedy: []string{
-					fmt.Sprintf("Change the pattern of the policy so that it leaves out %s. These are the policies:", textfmt.ShellQuote(q.Name)),
-					"rabbitmqctl list_policies -p " + textfmt.ShellWord(v.name),
-				},
-			})
-		}
-	}
-	planned, _ := f.plannedQueues(v) // policyBlindSpots reports the error
-	for i := range planned {
-		add(&planned[i], Error, "the consumer will declare this queue, and RabbitMQ can delete messages that it must keep")
-	}
-	for _, q := range v.queues {
-		if v.roles[q.Name] == RoleDead && policyRemovesMessages(&q) && v.sharesPolicyWithWorkQueue(&q) {
-			add(&q, Warning, "a policy for work queues also deletes the dead letters in this queue")
-		}
-	}
-	return found
+// sharesPolicyWithWorkQueue reports whether the policy or the operator policy of q also applies to a work queue.
+func (v *vhost) sharesPolicyWithWorkQueue(q *management.Queue) bool {
+	return slices.ContainsFunc(v.queues, func(other management.Queue) bool {
+		samePolicy := q.Policy != "" && other.Policy == q.Policy
+		sameOperatorPolicy := q.Operator != "" && other.Operator == q.Operator
+		return v.roles[other.Name].mayBeWorkQueue() && (samePolicy || sameOperatorPolicy)
+	})
+}
+
+// policyRemovesMessages reports whether the policies of q let RabbitMQ remove waiting messages. It ignores the queue's
+// own arguments.
+func policyRemovesMessages(q *management.Queue) bool {
+	return policies.Removals(&management.Queue{Type: q.Type, Effective: q.Effective}) != ""
 }
 
 // mergeByPolicy makes one cause one finding. If a policy deletes messages from several queues that have a finding in
@@ -123,41 +258,4 @@ func (v *vhost) policySubject(q *management.Queue) string {
 		return v.subject("operator policy", q.Operator)
 	}
 	return fmt.Sprintf("policy %q or %s", q.Policy, v.subject("operator policy", q.Operator))
-}
-
-// sharesPolicyWithWorkQueue reports whether the policy or the operator policy of q also applies to a work queue.
-func (v *vhost) sharesPolicyWithWorkQueue(q *management.Queue) bool {
-	return slices.ContainsFunc(v.queues, func(other management.Queue) bool {
-		samePolicy := q.Policy != "" && other.Policy == q.Policy
-		sameOperatorPolicy := q.Operator != "" && other.Operator == q.Operator
-		return v.roles[other.Name].mayBeWorkQueue() && (samePolicy || sameOperatorPolicy)
-	})
-}
-
-// policyRemovesMessages reports whether the policies of q let RabbitMQ remove waiting messages. It ignores the queue's
-// own arguments.
-func policyRemovesMessages(q *management.Queue) bool {
-	return policies.Removals(&management.Queue{Type: q.Type, Effective: q.Effective}) != ""
-}
-
-// removalNote returns a suffix for a finding's summary that says when RabbitMQ removes the messages in q, or "".
-func removalNote(q *management.Queue) string {
-	if when := policies.Removals(q); when != "" {
-		return "; RabbitMQ removes them " + when
-	}
-	return ""
-}
-
-// sharesTTLWithTarget reports whether q has no TTL argument, and the same policies as a queue that may get its dead
-// letters. Its TTL then comes from a policy that covers both, so nobody meant it as a delay.
-func (v *vhost) sharesTTLWithTarget(q *management.Queue) bool {
-	_, hasOwnTTL := q.Arguments.Number(topology.ArgMessageTTL)
-	hasPolicy := q.Policy != "" || q.Operator != ""
-	if hasOwnTTL || !hasPolicy {
-		return false
-	}
-	return slices.ContainsFunc(v.possibleTargets[q.Name], func(name string) bool {
-		next := v.byName[name]
-		return next != nil && next.Policy == q.Policy && next.Operator == q.Operator
-	})
 }

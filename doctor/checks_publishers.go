@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -104,35 +103,4 @@ func (v *vhost) hasReplyQueues() bool {
 		belongsToOneClient := q.Exclusive && !v.isHoldfastQueue(q.Name)
 		return belongsToOneClient || v.roles[q.Name] == RoleReply
 	})
-}
-
-// withOwner returns lines as the evidence about a queue. It adds the queue's owner, if a service's manifest names the
-// queue, and drops empty lines.
-func withOwner(f *Facts, vhost, queue string, lines ...string) (all []string) {
-	for _, line := range append(lines, owner(f, vhost, queue)) {
-		if line != "" {
-			all = append(all, line)
-		}
-	}
-	return all
-}
-
-// owner returns a line that names the service whose manifest declares or consumes the queue, or "".
-func owner(f *Facts, vhost, queue string) string {
-	for _, m := range f.Manifests {
-		if cmp.Or(m.VHost, "/") != vhost {
-			continue
-		}
-		named := false
-		for _, q := range m.Declares.Queues {
-			named = named || q.Name == queue
-		}
-		for _, c := range m.Consumes {
-			named = named || c.Queue == queue
-		}
-		if named {
-			return fmt.Sprintf("owner: %s (service %s)", cmp.Or(m.Owner, "not said"), m.Service)
-		}
-	}
-	return ""
 }

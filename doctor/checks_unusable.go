@@ -9,11 +9,6 @@ import (
 // If each service has its own user with narrow permissions, a queue or exchange that none of those users may read or
 // write is probably a mistake, such as a wrong name. This check finds those.
 
-var unusableResourceCheck = Check{
-	ID: "HF058", Title: "exchanges and queues that no service may use", Needs: SourceRabbitMQ, Runbook: deadLetterRunbook,
-	Find: inEachVHost(findUnusable),
-}
-
 // findUnusable reports all such names of a virtual host in one finding, because such mistakes come in numbers.
 func findUnusable(f *Facts, v *vhost) []Finding {
 	services := f.serviceGrants(v.name)

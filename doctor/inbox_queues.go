@@ -55,11 +55,11 @@ func (f *Facts) inboxBlindSpots() (blind []string) {
 		return nil
 	}
 	oldest, where := f.oldestParked(func(queue string) bool {
-		return !slices.ContainsFunc(f.Store.Inboxes, func(i store.InboxStatus) bool { return f.usesInbox(queue, i.Consumer) })
+		return !slices.ContainsFunc(f.Store.Inboxes, func(inbox store.InboxStatus) bool { return f.usesInbox(queue, inbox.Consumer) })
 	})
-	for _, i := range f.Store.Inboxes {
-		if i.Count > 0 && i.Oldest < oldest {
-			blind = append(blind, fmt.Sprintf("whether the inbox of %q must remember the messages in %s: name its consumer's queue with --queue", i.Consumer, where))
+	for _, inbox := range f.Store.Inboxes {
+		if inbox.Count > 0 && inbox.Oldest < oldest {
+			blind = append(blind, fmt.Sprintf("whether the inbox of %q must remember the messages in %s: name its consumer's queue with --queue", inbox.Consumer, where))
 		}
 	}
 	return blind

@@ -225,12 +225,6 @@ func (v *vhost) getsOnlyUnroutable(queue string) bool {
 	return len(bindings) > 0
 }
 
-// explicitBindings returns the bindings that lead to a queue, without the one that every queue has to the default
-// exchange.
-func (v *vhost) explicitBindings(queue string) []*topology.Binding {
-	return slices.DeleteFunc(slices.Clone(v.index.To(queue)), func(b *topology.Binding) bool { return b.Source == "" })
-}
-
 // isReplyQueue reports whether a queue belongs to one client, as a reply queue or the session of an MQTT device does.
 // Such a queue expires when it is unused. But an expiry may also come from a policy for all queues, so the name must
 // point to one client too.
@@ -267,4 +261,18 @@ func (n Names) Role(name string) Role {
 		}
 	}
 	return RoleForeign
+}
+
+// sharesTTLWithTarget reports whether q has no TTL argument, and the same policies as a queue that may get its dead
+// letters. Its TTL then comes from a policy that covers both, so nobody meant it as a delay.
+func (v *vhost) sharesTTLWithTarget(q *management.Queue) bool {
+	_, hasOwnTTL := q.Arguments.Number(topology.ArgMessageTTL)
+	hasPolicy := q.Policy != "" || q.Operator != ""
+	if hasOwnTTL || !hasPolicy {
+		return false
+	}
+	return slices.ContainsFunc(v.possibleTargets[q.Name], func(name string) bool {
+		next := v.byName[name]
+		return next != nil && next.Policy == q.Policy && next.Operator == q.Operator
+	})
 }

@@ -61,11 +61,6 @@ func (f *Facts) DeadLetterSources(vhost, queue string) []string {
 	return nil
 }
 
-// onwardTargets returns the other queues to which the dead letters of queue may go.
-func (v *vhost) onwardTargets(queue string) []string {
-	return slices.DeleteFunc(slices.Clone(v.possibleTargets[queue]), func(next string) bool { return next == queue })
-}
-
 // isDeadLetterQueueByName reports whether a queue is named for failures, and its routes do not contradict that. Often
 // the name is the only sign: MassTransit, NServiceBus, Spring and Watermill publish their failures themselves, without a
 // dead-letter exchange.

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/doctor/management"
-	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
 // Several checks ask whether messages move. RabbitMQ's rates cannot tell, because they are 0 for a consumer that
@@ -164,6 +163,33 @@ func (t traffic) growthText(v *vhost, now *management.Queue) string {
 	return fmt.Sprintf("%d %s than in the first snapshot, %v before", change, direction, roundSeconds(t.interval()))
 }
 
-func count(n int64, noun string) string { return textfmt.Count(n, noun) }
+// minSignificantCount is the fewest messages from which the checks draw a conclusion.
+const minSignificantCount = 5
 
-func roundSeconds(d time.Duration) time.Duration { return d.Round(time.Second) }
+// consumerChannel is the channel of a consumer, as both snapshots have it.
+type consumerChannel struct{ now, before *management.Channel }
+
+// consumerChannels returns the channels that consume a queue, each once. It leaves out a channel that one snapshot
+// lacks.
+func (t traffic) consumerChannels(q *management.Queue) (all []consumerChannel) {
+	seen := map[string]bool{}
+	for _, c := range t.latest.Consumers {
+		if c.VHost == q.VHost && c.Queue == q.Name && !seen[c.Channel] {
+			seen[c.Channel] = true
+			if now, before := t.channelInBoth(c.Channel); now != nil && before != nil {
+				all = append(all, consumerChannel{now, before})
+			}
+		}
+	}
+	return all
+}
+
+// stalled reports whether the channel has held messages since the first snapshot, and has acknowledged none.
+func (ch consumerChannel) stalled() bool {
+	return ch.now.Acked == ch.before.Acked && ch.now.Unacked > 0 && ch.now.Unacked == ch.before.Unacked
+}
+
+// stalledAtPrefetch reports whether the channel is stalled with its prefetch full.
+func (ch consumerChannel) stalledAtPrefetch() bool {
+	return ch.stalled() && ch.now.Prefetch > 0 && ch.now.Unacked >= ch.now.Prefetch
+}

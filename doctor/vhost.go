@@ -3,6 +3,7 @@ package doctor
 import (
 	"fmt"
 	"maps"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -188,4 +189,37 @@ func (v *vhost) queueIDs(queues []string) (all []Head) {
 		all = append(all, Head{v.name, queue})
 	}
 	return all
+}
+
+// inEachVHost makes a [Check].Find that runs find on each virtual host.
+func inEachVHost(find func(*Facts, *vhost) []Finding) func(*Facts) []Finding {
+	return func(f *Facts) (found []Finding) {
+		for _, v := range f.vhosts() {
+			found = append(found, find(f, v)...)
+		}
+		return found
+	}
+}
+
+// hasLengthLimit reports whether a queue is limited in messages or in bytes, whatever it does when it is full.
+func (v *vhost) hasLengthLimit(queue string) bool {
+	q := v.index.Queue(queue)
+	_, length := q.Number(topology.ArgMaxLength)
+	_, bytes := q.Number(topology.ArgMaxLengthBytes)
+	return length || bytes
+}
+
+// withVHostHint returns the steps of a remedy for a holdfast command. Such a command reads only the virtual host in the
+// broker's URL, so if there are several, a first step says which to use.
+func (v *vhost) withVHostHint(command string) []string {
+	if !v.oneOfSeveral {
+		return []string{command}
+	}
+	return []string{fmt.Sprintf("With a broker URL that ends in /%s, for this virtual host:", url.PathEscape(v.name)), command}
+}
+
+// explicitBindings returns the bindings that lead to a queue, without the one that every queue has to the default
+// exchange.
+func (v *vhost) explicitBindings(queue string) []*topology.Binding {
+	return slices.DeleteFunc(slices.Clone(v.index.To(queue)), func(b *topology.Binding) bool { return b.Source == "" })
 }

@@ -87,3 +87,36 @@ func (v *vhost) retryTarget(queue string) string {
 	}
 	return ""
 }
+
+// sourcesOfDeadLetters returns the queues whose dead-letter exchange leads to queue.
+func (v *vhost) sourcesOfDeadLetters(queue string) []string {
+	return slices.Clone(v.deadLetterSources[queue])
+}
+
+// onwardTargets returns the other queues to which the dead letters of queue may go.
+func (v *vhost) onwardTargets(queue string) []string {
+	return slices.DeleteFunc(slices.Clone(v.possibleTargets[queue]), func(next string) bool { return next == queue })
+}
+
+// leadsToQueue reports whether a message with any key can get from an exchange to a queue: by a binding, through other
+// exchanges, or through an alternate exchange.
+func (v *vhost) leadsToQueue(exchange string) bool {
+	return v.reachesQueue(exchange, map[string]bool{})
+}
+
+func (v *vhost) reachesQueue(exchange string, seen map[string]bool) bool {
+	e := v.index.Exchange(exchange)
+	if exchange == "" {
+		return true // to the queue that the key names
+	}
+	if e == nil || seen[exchange] {
+		return false
+	}
+	seen[exchange] = true
+	for _, b := range v.index.From(exchange) {
+		if !b.ToExchange || v.reachesQueue(b.Destination, seen) {
+			return true
+		}
+	}
+	return e.Alternate != "" && v.reachesQueue(e.Alternate, seen)
+}

@@ -1,0 +1,260 @@
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
+)
+
+// These checks follow a failing message on a broker other than RabbitMQ. A Holdfast consumer parks it in a separate
+// queue, where it waits for a person, or holds it through an outage. The broker may also give it up at its own delivery
+// limit (NativeLimit), and move it to a dead-letter queue. See [broker.SourceSurvey] for the facts.
+
+// findStranded finds messages that the broker still stores but will not deliver again, as JetStream does after a
+// consumer's delivery limit.
+func findStranded(f *Facts, s *broker.SourceSurvey) *Finding {
+	total := len(s.Stranded) + s.MoreStranded
+	if total == 0 {
+		return nil
+	}
+	evidence := []string{"sequence numbers: " + cmp.Or(strings.Join(truncateList(s.Stranded), ", "), "not known")}
+	if s.NativeLimit > 0 {
+		evidence = append(evidence, fmt.Sprintf("the broker stops after %d deliveries", s.NativeLimit))
+	}
+	remedy := []string{"See those that can be found, and then replay or discard them:", listParkedCommand(f, s)}
+	// On JetStream, a queue is named STREAM/CONSUMER.
+	if stream, consumer, ok := strings.Cut(s.Queue, "/"); ok && !s.OtherClient {
+		remedy = append(remedy,
+			"Remove the limit, so that no more follow. It does not bring these back.",
+			"nats consumer edit --max-deliver=-1 "+textfmt.ShellOperands(stream, consumer),
+		)
+	}
+	return &Finding{
+		Severity: Error, Summary: fmt.Sprintf("the broker will never deliver at least %s of this queue", count(int64(total), "message")),
+		Evidence: evidence,
+		Notice:   "these messages are never processed, unless somebody replays them",
+		Remedy:   remedy,
+		Limits:   "the doctor cannot tell how far their handlers got",
+	}
+}
+
+// findLostDeadLetters finds a delivery limit whose dead-letter queue is missing or unusable.
+func findLostDeadLetters(_ *Facts, s *broker.SourceSurvey) *Finding {
+	if s.DeadErr == nil {
+		return nil
+	}
+	destination := fmt.Sprintf("it goes to %q", s.Dead)
+	if s.Dead == "" {
+		destination = "it goes nowhere"
+	}
+	return &Finding{
+		Severity: Error, Summary: fmt.Sprintf("the broker removes a message after %d deliveries, and nothing keeps it", s.NativeLimit),
+		Evidence: []string{destination, s.DeadErr.Error()},
+		Notice:   "messages that reach the limit are lost, or are redelivered for ever",
+		Remedy:   []string{"Create a dead-letter queue, and allow the broker to write to it. Then look again:", "holdfast doctor"},
+		Limits:   "messages that are gone already cannot be counted",
+	}
+}
+
+// findShortLivedDeadLetters finds rules of the broker that delete messages from the dead-letter queue.
+func findShortLivedDeadLetters(_ *Facts, s *broker.SourceSurvey) *Finding {
+	if len(s.DeadBounds) == 0 {
+		return nil
+	}
+	return &Finding{
+		Severity: Warning, Summary: "the broker can delete dead letters before anybody has looked at them",
+		Evidence: truncateList(s.DeadBounds),
+		Notice:   "the dead-letter queue is empty, although some messages were never processed",
+		Remedy:   []string{"Raise the retention of the dead-letter queue as far as the broker allows."},
+		Limits:   "few messages end up there, if any, while the service uses Holdfast",
+	}
+}
+
+// findLowDeliveryLimit finds a delivery limit at which the broker removes a message before the Holdfast consumer has
+// made all its attempts and parked it.
+func findLowDeliveryLimit(f *Facts, s *broker.SourceSurvey) *Finding {
+	attempts := (holdfast.Policy{}).Attempts()
+	whose := "the default backoff schedule"
+	if f.Service != nil && len(f.Service.Rungs) > 0 {
+		attempts = len(f.Service.Rungs) + 1 // the first attempt, and one after each delay
+		whose = "the service's backoff schedule"
+	}
+	// On these brokers, a Holdfast consumer sends a message back as a fresh copy before it reaches the limit.
+	consumerAvoidsLimit := f.Broker.Survey.Product == "Amazon SQS" || f.Broker.Survey.Product == "Google Cloud Pub/Sub"
+	limitIsTooLow := s.NativeLimit != 0 && s.NativeLimit <= attempts
+	if s.OtherClient || consumerAvoidsLimit || !limitIsTooLow {
+		return nil
+	}
+	return &Finding{
+		Severity: Warning, Summary: fmt.Sprintf("the broker removes a message after %d deliveries, and the service needs %d attempts", s.NativeLimit, attempts),
+		Evidence: []string{fmt.Sprintf("limit %d, to %s; %d attempts by %s", s.NativeLimit, cmp.Or(s.Dead, "nowhere"), attempts, whose)},
+		Notice:   "messages are dead-lettered or lost, instead of being parked with a reason",
+		Remedy:   []string{"Raise the broker's limit well above the attempts: releases and crashes count, too.", "Or give the service a shorter backoff schedule."},
+		Limits:   "the default backoff schedule is assumed unless you pass --backoff",
+	}
+}
+
+// findNowhereToPark finds a parked or hold queue that the consumer cannot use, for lack of a permission or because of
+// its settings.
+func findNowhereToPark(_ *Facts, s *broker.SourceSurvey) *Finding {
+	if s.ParkedErr == nil {
+		return nil
+	}
+	return &Finding{
+		Severity: Error, Summary: "failed messages of this queue cannot be parked or held",
+		Evidence: []string{s.ParkedErr.Error()},
+		Notice:   "its consumer does not start, or gives failing messages back again and again",
+		Remedy:   []string{"Fix what is named above, and look again:", "holdfast doctor"},
+	}
+}
+
+// findRulesThatDeleteParked finds limits of age, size or number that delete parked or held messages.
+func findRulesThatDeleteParked(f *Facts) (found []Finding) {
+	for _, same := range groupByParkedBounds(f.Broker.Survey.Sources) {
+		first := same[0]
+		evidence := first.ParkedBounds
+		if len(same) > 1 {
+			evidence = append(slices.Clone(evidence), fmt.Sprintf("%d queues have this problem", len(same)))
+		}
+		found = append(found, Finding{
+			Severity: Error, Subject: sourceSubject(first), Summary: "the broker can delete messages that must be kept",
+			Evidence: truncateList(evidence),
+			Notice:   "parked or held messages disappear without a trace",
+			Remedy:   []string{"Remove the rule, or raise it as far as the broker allows. See what is there now:", listParkedCommand(f, first)},
+			Limits:   "messages that are gone already cannot be counted",
+		})
+	}
+	return found
+}
+
+// groupByParkedBounds groups the queues by the rules that can delete their parked messages. Queues that share a parked
+// queue have the same rules, and so get one finding.
+func groupByParkedBounds(sources []broker.SourceSurvey) (groups [][]*broker.SourceSurvey) {
+	groupIndex := map[string]int{}
+	for i := range sources {
+		s := &sources[i]
+		if s.Err != nil || len(s.ParkedBounds) == 0 {
+			continue
+		}
+		key := strings.Join(s.ParkedBounds, "\n")
+		n, ok := groupIndex[key]
+		if !ok {
+			n = len(groups)
+			groupIndex[key] = n
+			groups = append(groups, nil)
+		}
+		groups[n] = append(groups[n], s)
+	}
+	return groups
+}
+
+func findExpiringParked(_ *Facts, s *broker.SourceSurvey) *Finding {
+	if !parkedExpiresSoon(s) {
+		return nil
+	}
+	left := max(s.ParkedRetention-s.ParkedOldest, 0).Round(time.Minute)
+	return &Finding{
+		Severity: Error, Summary: fmt.Sprintf("the broker deletes the oldest parked message in %s", left),
+		Evidence: []string{fmt.Sprintf("%s parked, the oldest for %s; the broker keeps them for %s", count(int64(s.Parked), "message"), formatAge(s.ParkedOldest), formatAge(s.ParkedRetention))},
+		Notice:   "nothing yet; after that nobody can replay it",
+		Remedy:   []string{"Save the parked messages:", "holdfast export --file parked.jsonl " + textfmt.ShellOperands(s.Queue), "Then replay or discard them."},
+	}
+}
+
+// parkedExpiryWarning is how long before a parked message expires somebody must be told.
+const parkedExpiryWarning = 24 * time.Hour
+
+// parkedExpiresSoon reports whether the broker is about to delete a parked message.
+func parkedExpiresSoon(s *broker.SourceSurvey) bool {
+	expiryIsKnown := s.ParkedRetention > 0 && s.ParkedOldest > 0
+	timeLeft := s.ParkedRetention - s.ParkedOldest
+	return s.Parked > 0 && expiryIsKnown && timeLeft < parkedExpiryWarning
+}
+
+// findParked reports the parked messages of a queue. They become a warning once the oldest is [Limits].ParkedAge old.
+func findParked(f *Facts, s *broker.SourceSurvey) *Finding {
+	if s.Parked <= 0 || parkedExpiresSoon(s) { // HF127 reports the latter
+		return nil
+	}
+	severity := Info
+	summary := countWaiting(int64(s.Parked), "failed message") + " for a person"
+	if s.ParkedOldest >= f.Limits.WithDefaults().ParkedAge {
+		severity = Warning
+		summary = "the oldest parked message has waited for " + formatAge(s.ParkedOldest)
+	}
+	return &Finding{
+		Severity: severity, Summary: summary,
+		Evidence: []string{count(int64(s.Parked), "message") + " parked"},
+		Notice:   "these messages have not been processed",
+		Remedy:   []string{listParkedCommand(f, s), "Then replay, discard or export them."},
+	}
+}
+
+// findOtherClientsDeadLetters reports the messages in dead-letter queues that are not Holdfast's.
+func findOtherClientsDeadLetters(f *Facts) (found []Finding) {
+	for _, queue := range slices.Sorted(maps.Keys(f.Broker.Survey.DeadLetters)) {
+		n := int64(f.Broker.Survey.DeadLetters[queue])
+		found = append(found, Finding{
+			Severity: Info, Subject: fmt.Sprintf("queue %q", queue), Summary: countWaiting(n, "failed message") + " for a person",
+			Evidence: []string{count(n, "dead letter")},
+			Notice:   "these messages have not been processed",
+			Remedy:   []string{"holdfast parked --from " + textfmt.ShellWord(queue), "Then replay, discard or export them."},
+			Limits:   "dead letters that your own job has sent again are counted while the broker keeps them",
+		})
+	}
+	return found
+}
+
+// findNoWayOut finds an SQS queue that has no redrive policy, and that Holdfast does not consume. For an empty queue
+// that is only a remark, because its first consumer may yet be Holdfast's, which needs no redrive policy.
+func findNoWayOut(f *Facts, s *broker.SourceSurvey) *Finding {
+	if f.Broker.Survey.Product != "Amazon SQS" || !s.OtherClient {
+		return nil
+	}
+	hasRedrivePolicy := s.NativeLimit > 0
+	if hasRedrivePolicy || isDeadLetterQueue(&f.Broker.Survey, s.Queue) {
+		return nil
+	}
+	severity := Warning
+	if s.Ready+s.Unsettled == 0 {
+		severity = Info
+	}
+	finding := &Finding{
+		Severity: severity, Summary: "a message that always fails has no way out of this queue",
+		Evidence: []string{"it has no redrive policy, and no parked queue of Holdfast", backlogText(s)},
+		Notice:   "such a message comes back again and again, and SQS deletes it after " + formatAge(s.Retention),
+		Remedy: []string{
+			"Give the queue a dead-letter queue and a redrive policy. SQS then also moves the messages that fail now. See docs/consume/keep-your-library.md.",
+			"Then see them, and replay them after the fix:", listParkedCommand(f, s),
+		},
+		Limits: "a service that sets failed messages aside by itself, or uses Holdfast in another namespace, looks the same",
+	}
+	if s.Unsettled > 0 {
+		finding.Remedy = slices.Insert(finding.Remedy, 0, fmt.Sprintf("If messages come back although they succeed, make the service delete each one within the visibility timeout, which is %s. "+
+			"A redrive policy does not cure that.", formatAge(s.AckWait)))
+	}
+	return finding
+}
+
+// isDeadLetterQueue reports whether a queue is named for failures, or another surveyed queue sends its dead letters
+// there.
+func isDeadLetterQueue(survey *broker.Survey, queue string) bool {
+	return queuename.ForFailures(queue) || slices.ContainsFunc(survey.Sources, func(s broker.SourceSurvey) bool { return s.Dead == queue })
+}
+
+// listParkedCommand returns the command that lists a source's parked messages.
+func listParkedCommand(f *Facts, s *broker.SourceSurvey) string {
+	text := "holdfast parked "
+	if given := f.Names.Namespaces; len(given) > 0 && given[0] != "holdfast" { // the command would find nothing in the default namespace
+		text += "--namespace " + textfmt.ShellWord(given[0]) + " "
+	}
+	return text + textfmt.ShellOperands(s.Queue)
+}

@@ -1,0 +1,176 @@
+package doctor
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+)
+
+// These checks find queues whose messages do not get processed, on a broker other than RabbitMQ. The driver has done
+// the observing, and mostly the wording too: see [broker.SourceSurvey]. A check returns nil for a healthy queue.
+
+// findStoppedQueue finds a queue from which the broker delivers nothing, as when somebody has paused it.
+func findStoppedQueue(_ *Facts, s *broker.SourceSurvey) *Finding {
+	if s.Stopped == "" {
+		return nil
+	}
+	remedy := []string{
+		"If somebody has paused it, ask them to resume it.",
+		"If a limit is reached, see the service's log. Restart a consumer that hangs. If a message fails each time, see it and park it:",
+		parkCommand(s.Queue),
+	}
+	if s.StoppedRemedy != "" {
+		remedy = []string{s.StoppedRemedy}
+	}
+	return &Finding{
+		Severity: Error, Summary: "it is " + s.Stopped,
+		Evidence: []string{backlogText(s)},
+		Notice:   "work from this queue has stopped, although its consumers look healthy",
+		Remedy:   remedy,
+	}
+}
+
+func findNoConsumer(_ *Facts, s *broker.SourceSurvey) *Finding {
+	// Consumers is -1 if the broker does not count them. HF129 reports a stopped queue.
+	if s.Consumers != 0 || s.Ready+s.Copies == 0 || s.Stopped != "" {
+		return nil
+	}
+	finding := &Finding{
+		Severity: Error, Summary: countWaiting(int64(s.Ready+s.Copies), "message") + ", and there is no consumer",
+		Evidence: []string{backlogText(s)},
+		Notice:   "work from this queue has stopped, and no service reports an error",
+		Remedy:   []string{"Start the service that consumes it. If it is already running, restart it."},
+		Limits:   "a nightly job looks the same between its runs",
+	}
+	if s.Next != "" { // the driver knows the record at which another library's consumer group has stopped
+		finding.Evidence = append(finding.Evidence, s.Next)
+		finding.Remedy = []string{
+			"Start the service that consumes it. If it runs, it may keep leaving its group. " + whyMembersLeave,
+			"If it crashes on a record, see that one and park it:",
+			parkCommand(s.Queue),
+		}
+	}
+	return finding
+}
+
+// whyMembersLeave names the two causes for which consumers leave a group. Kafka cannot tell them apart.
+const whyMembersLeave = "Members leave if they crash, or if a batch outlasts max.poll.interval.ms. The service's log says which."
+
+// findFullSource reports limits of the broker that delete unread messages or refuse new ones, now or soon.
+func findFullSource(_ *Facts, s *broker.SourceSurvey) *Finding {
+	if len(s.Risks) == 0 {
+		return nil
+	}
+	return &Finding{
+		Severity: Error, Summary: "the broker deletes waiting messages, or refuses new ones",
+		Evidence: truncateList(append(slices.Clone(s.Risks), backlogText(s))),
+		Notice:   "published events never arrive, or services cannot publish",
+		Remedy:   []string{"If a limit is named above, raise it.", "Then find out why so many messages wait."},
+		Limits:   "messages that are gone already cannot be counted",
+	}
+}
+
+// findExpiringBacklog finds a queue whose oldest waiting message has used up three quarters of its retention.
+func findExpiringBacklog(_ *Facts, s *broker.SourceSurvey) *Finding {
+	if s.Retention == 0 || s.Oldest < s.Retention/4*3 {
+		return nil
+	}
+	return &Finding{
+		Severity: Error, Summary: fmt.Sprintf("the oldest message has waited for %s, and the broker deletes it after %s", formatAge(s.Oldest), formatAge(s.Retention)),
+		Evidence: []string{backlogText(s)},
+		Notice:   "published events never arrive",
+		Remedy:   []string{"Raise the retention first: it may help the messages that are stored already.", "Then find out why nothing is consumed, or why it takes so long."},
+	}
+}
+
+// findExpiringSource finds a queue that the broker would delete during an ordinary downtime of its service.
+func findExpiringSource(_ *Facts, s *broker.SourceSurvey) *Finding {
+	if s.Expires == 0 || s.Expires >= longestNormalDowntime {
+		return nil
+	}
+	return &Finding{
+		Severity: Warning, Summary: "the broker deletes this queue after " + formatAge(s.Expires) + " without a consumer, with its place in the stream",
+		Evidence: []string{backlogText(s)},
+		Notice:   "after an outage of the service, the events of that time are never processed",
+		Remedy:   []string{"Ask the owner to remove the expiry, or raise it above the longest outage."},
+	}
+}
+
+// longestNormalDowntime is how long a healthy service may be stopped.
+const longestNormalDowntime = 7 * 24 * time.Hour
+
+// findStalledPartitions finds Kafka partitions whose committed offset did not move although records wait.
+func findStalledPartitions(_ *Facts, s *broker.SourceSurvey) *Finding {
+	if len(s.Stuck) == 0 {
+		return nil
+	}
+	// A short watch and a record's age cannot tell a stall from a slow consumer, and Kafka does not say when a group last
+	// committed. So the finding claims only what was seen.
+	summary := "the committed offset of " + count(int64(len(s.Stuck)), "partition") + " did not move"
+	if s.Watched > 0 {
+		summary += fmt.Sprintf(" in %v", roundSeconds(s.Watched))
+	}
+	finding := &Finding{
+		Severity: Warning, Summary: summary,
+		Evidence: truncateList(s.Stuck),
+		Notice:   "the work for some keys may have stopped, although the consumers look healthy",
+		Remedy: []string{
+			"A slow consumer that commits rarely looks the same: run this again in a few minutes, and compare the offset.",
+			"If it has stayed, search the service's log for it. If a batch outlasts max.poll.interval.ms, raise that, or lower max.poll.records.",
+			"If a handler hangs, restart the service.",
+			"Only if the offset has stayed, and another library fails on the record again and again, see it and park it:",
+			parkCommand(s.Queue),
+		},
+		Limits: "the doctor watches for a few seconds: a consumer that is far behind and commits rarely looks the same",
+	}
+	if s.Left+s.Joined > 0 {
+		churn := fmt.Sprintf("in %v, %s left the group and %d joined", roundSeconds(s.Watched), count(int64(s.Left), "member"), s.Joined)
+		finding.Evidence = append(slices.Clone(finding.Evidence), churn)
+	}
+	return finding
+}
+
+// standingPartitions returns [Report.Standing]. It lists the partitions that have not moved, but for too short a time
+// to call them stuck. It also lists those behind an open transaction, which is no finding, because a healthy producer
+// has open transactions too.
+func (b *BrokerFacts) standingPartitions() (all []string) {
+	for i := range b.Survey.Sources {
+		s := &b.Survey.Sources[i]
+		for _, text := range slices.Concat(truncateList(s.Blocked), truncateList(s.Standing)) {
+			all = append(all, sourceSubject(s)+": "+text)
+		}
+	}
+	return all
+}
+
+// findUnreadRetries finds retries and replays that are never processed. On some brokers they wait in a separate queue,
+// which only Holdfast's consumers read, and this service uses another client.
+func findUnreadRetries(_ *Facts, s *broker.SourceSurvey) *Finding {
+	if s.Unread == "" {
+		return nil
+	}
+	return &Finding{
+		Severity: Warning, Summary: "its consumers do not read Holdfast's retries, holds and replays",
+		Evidence: []string{s.Unread, backlogText(s)},
+		Notice:   "copies that wait are never processed, and replays to this queue are refused",
+		Remedy: []string{
+			"Run a consumer or sidecar of Holdfast until it has finished the copies that wait.",
+			"If the service stays with its client, then delete the retry, hold and parked topics once they are empty; on JetStream, its consumer of the work stream.",
+		},
+	}
+}
+
+func findEndlessRedeliveries(_ *Facts, s *broker.SourceSurvey) *Finding {
+	if s.Looping == "" {
+		return nil
+	}
+	return &Finding{
+		Severity: Warning, Summary: "its consumers get the same messages again and again, without a limit",
+		Evidence: []string{s.Looping, backlogText(s)},
+		Notice:   "these messages are not processed; when they fill the limit of unacknowledged messages, all work stops",
+		Remedy:   []string{ifOneMessageFails, parkCommand(s.Queue), "Then set a delivery limit, or consume with Holdfast."},
+		Limits:   "a service that postpones messages on purpose looks the same",
+	}
+}

@@ -1,4 +1,5 @@
-// Command demo is holdfast demo without the other commands and their drivers, so that it compiles sooner.
+// Command demo does what "holdfast demo" does. It lacks the other commands and their drivers, so it compiles much
+// faster.
 package main
 
 import (
@@ -45,7 +46,7 @@ func run(flags *demorun.Flags) error {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), signals...)
 	defer stop()
-	signal.Ignore(syscall.SIGPIPE) // or a closed pipe would leave the temporary folder behind
+	signal.Ignore(syscall.SIGPIPE) // otherwise a closed pipe kills the demo before it removes its temporary folder
 
 	stdout := int(os.Stdout.Fd())
 	width, _, _ := term.GetSize(stdout) // 0 without a terminal
@@ -56,7 +57,9 @@ func run(flags *demorun.Flags) error {
 	})
 }
 
-// suggestedCommands compile with the flags that this program had, because Go would compile everything again for others.
+// suggestedCommands returns how the user should start the demo and holdfast next. If this program was built with the
+// Makefile's flags, they use scripts/run, which passes the same flags. With other flags, Go would compile everything
+// again.
 func suggestedCommands() (demo, holdfast string) {
 	makefileFlag := debug.BuildSetting{Key: "-gcflags", Value: "all=-dwarf=false"}
 	if build, ok := debug.ReadBuildInfo(); ok && slices.Contains(build.Settings, makefileFlag) {

@@ -22,8 +22,8 @@ const (
 	// pageSize is the most that the API gives in one page.
 	pageSize = 500
 
-	// callTimeout bounds one call where the caller's context does not; a list of
-	// 20,000 bindings takes about a second and has 5 MiB.
+	// callTimeout bounds a call whose context has no deadline. A list of 20,000 bindings has 5 MiB, and takes about a
+	// second.
 	callTimeout = time.Minute
 
 	// maxConcurrentCalls is how many calls run at once. More would only make the broker's own
@@ -34,15 +34,14 @@ const (
 // maxResponseBytes bounds one answer.
 var maxResponseBytes int64 = 64 << 20
 
-// Config says which broker.
+// Config says where a broker's management API is, and how to log in.
 type Config struct {
 	// URL is http(s)://user:password@host:15672, with a path where a proxy adds
 	// one. It may end in /api, list several nodes, and carry the TLS parameters of an AMQP
 	// URL, such as cacertfile. It is never printed.
 	URL string
 
-	// VHost limits the lists to one virtual host; empty is all that the user may
-	// see.
+	// VHost limits the lists to one virtual host. Empty means all that the user may see.
 	VHost string
 
 	// HTTP is the client to use. The default follows no redirect, which could take the password from https to http.
@@ -62,27 +61,27 @@ func (c Config) GoString() string { return c.String() }
 
 // Client reads one broker's management API. It may be used concurrently.
 type Client struct {
-	base     *url.URL // without credentials
-	user     string
+	base     *url.URL // the first node's URL, without credentials; for error messages
+	user     string   // the user in the URL; for error messages
 	login    credentials.Source
 	nodes    []node
-	failover address.Failover
+	failover address.Failover // remembers which node answered last
 	vhost    string
-	http     *http.Client
-	calls    atomic.Int64
+	http     *http.Client // nil unless the caller has given one
+	calls    atomic.Int64 // requests so far, for [Snapshot].Calls
 
-	apiIsPrefix atomic.Bool // see [Client.sendTo]
+	apiIsPrefix atomic.Bool // the /api at the end of the URL is a proxy's prefix: see [Client.sendTo]
 }
 
 // New makes a client, but does not connect. Its error is of class [broker.ErrConfig].
 func New(cfg Config) (*Client, error) {
-	list, err := address.ParseList(cfg.URL)
+	urls, err := address.ParseList(cfg.URL)
 	if err != nil {
 		return nil, fmt.Errorf("%w: the URL of the management API: %w", broker.ErrConfig, err)
 	}
-	c := &Client{user: list[0].User.Username(), login: cfg.Credentials, vhost: cfg.VHost, http: cfg.HTTP}
-	for _, u := range list {
-		n, err := newNode(u, list[0])
+	c := &Client{user: urls[0].User.Username(), login: cfg.Credentials, vhost: cfg.VHost, http: cfg.HTTP}
+	for _, u := range urls {
+		n, err := newNode(u, urls[0])
 		if err != nil {
 			return nil, err
 		}
@@ -90,24 +89,27 @@ func New(cfg Config) (*Client, error) {
 	}
 	c.base = c.nodes[0].base
 	if c.login == nil {
-		if list[0].User == nil {
+		if urls[0].User == nil {
 			return nil, fmt.Errorf("%w: the URL of the management API has no user", broker.ErrConfig)
 		}
+		// If the URL came from a file, rotation.Latest reads it again, so that a changed password is picked up.
 		c.login = credentials.FromFunc(func(context.Context) (string, string, error) { return loginOf(rotation.Latest(cfg.URL)) })
 	}
 	return c, nil
 }
 
-// errDenied means that this user may not see a list, and errNotFound that this broker lacks it.
+// errDenied means that this user may not see a list or an object, and errNotFound that the broker does not have it.
+// errNotFound wraps errDenied, because RabbitMQ also answers 404 to a user without permissions on the virtual host.
 var (
 	errDenied   = errors.New("denied")
 	errNotFound = fmt.Errorf("%w: not found", errDenied)
 )
 
-// errNoPage is how the API refuses a page beyond the last.
+// errNoPage stands for the status 400, with which the API refuses a page beyond the last.
 var errNoPage = errors.New("no such page")
 
-// get makes one call; read takes its answer.
+// get requests path, which is relative to /api/, and passes a successful response to read. It turns any other status
+// into an error.
 func (c *Client) get(ctx context.Context, path string, read func(*http.Response) error) error {
 	if _, bounded := ctx.Deadline(); !bounded {
 		var cancel context.CancelFunc
@@ -158,17 +160,16 @@ func listRefused(body io.Reader) bool {
 		answer.Reason == "User not authorised to access virtual host"
 }
 
-// withoutQuery is a path without its query.
 func withoutQuery(path string) string {
 	path, _, _ = strings.Cut(path, "?")
 	return path
 }
 
-// withoutURL drops what net/http puts before its errors.
+// withoutURL removes the method and the URL that net/http puts before its errors.
 func withoutURL(err error) error {
-	var of *url.Error
-	if errors.As(err, &of) {
-		return of.Err
+	var urlErr *url.Error
+	if errors.As(err, &urlErr) {
+		return urlErr.Err
 	}
 	return err
 }

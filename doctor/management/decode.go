@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// object is one entry of a list. Its fields are read one by one, each by its own
-// type: a field that a version gives another type, or none, is its zero value
-// and spoils nothing else.
+// object is a JSON object from the API, such as one entry of a list. Its fields are decoded one by one, because they
+// differ between versions of RabbitMQ. A field that is missing, or has an unexpected type, reads as the zero value, and
+// does not spoil the others.
 type object map[string]json.RawMessage
 
 func readField[T any](o object, name string) (v T) {
@@ -34,7 +34,7 @@ func (o object) arguments(name string) Arguments { return readField[Arguments](o
 
 func (o object) object(name string) object { return readField[object](o, name) }
 
-// timeLayouts are the forms in which versions write a time.
+// timeLayouts are the forms in which the versions of RabbitMQ write a time.
 var timeLayouts = []string{"2006-01-02T15:04:05.999-07:00", "2006-01-02 15:04:05", time.RFC3339Nano, "2006-01-02T15:04:05.999"}
 
 func (o object) time(name string) time.Time {
@@ -47,7 +47,7 @@ func (o object) time(name string) time.Time {
 	return time.Time{}
 }
 
-// decodeList decodes a list entry by entry, so that no list is in memory twice.
+// decodeList calls take for each entry of a JSON array. It streams, so that a long list is not in memory twice.
 func decodeList(dec *json.Decoder, take func(object)) error {
 	if err := expect(dec, '['); err != nil {
 		return err
@@ -55,8 +55,8 @@ func decodeList(dec *json.Decoder, take func(object)) error {
 	return decodeEntries(dec, take)
 }
 
-// decodePage decodes {"items": […], "page_count": N, …}; an older form is the list
-// alone, which is one page.
+// decodePage calls take for each entry of one page, and returns the number of pages. A page is {"items": […],
+// "page_count": N, …}. A plain array counts as the only page.
 func decodePage(from io.Reader, take func(object)) (pages int, err error) {
 	dec := json.NewDecoder(from)
 	first, err := dec.Token()
@@ -90,8 +90,8 @@ func decodePage(from io.Reader, take func(object)) (pages int, err error) {
 	return pages, expect(dec, '}')
 }
 
-// decodeEntries decodes what follows the beginning of a list. Its end must be there:
-// an answer that was cut off would pass for a broker with less on it.
+// decodeEntries decodes the rest of an array after its opening bracket. It insists on the closing bracket, because an
+// answer that was cut off would otherwise look like a shorter list.
 func decodeEntries(dec *json.Decoder, take func(object)) error {
 	for dec.More() {
 		var o object

@@ -6,15 +6,15 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// lowerWinsArguments are the arguments of which the lower value holds if a policy has one, too. For
-// most others the argument holds.
+// lowerWinsArguments are the settings of which RabbitMQ takes the lower value, if both a queue's argument and a policy
+// have one. For most other settings, the argument wins.
 var lowerWinsArguments = map[string]bool{
 	topology.ArgMessageTTL: true, topology.ArgExpires: true, topology.ArgMaxLength: true,
 	topology.ArgMaxLengthBytes: true, topology.ArgDeliveryLimit: true,
 }
 
-// InForce returns the queue with the arguments that hold once its policies are applied. The delivery limit is the
-// broker's own word where it tells: it reads -1 in a policy, and does not obey it.
+// InForce returns the queue with the arguments that apply once its own are merged with its policies. If the broker
+// reports the delivery limit, that number wins, because a broker may accept a limit of -1 in a policy and not obey it.
 func (q *Queue) InForce() *topology.Queue {
 	args := map[string]any{}
 	maps.Copy(args, q.Arguments)

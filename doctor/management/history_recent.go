@@ -10,13 +10,14 @@ import (
 // Sample has the counters of a queue at one moment.
 type Sample struct {
 	At                            time.Time
-	Delivered, Redelivered, Acked int64 // so far; Delivered counts only deliveries to consumers
-	Messages, Unacked             int64 // that were there
-	Ready                         int64 // of Messages
+	Delivered, Redelivered, Acked int64 // running totals; Delivered leaves out basic.get and auto-ack
+	Messages, Unacked             int64 // how many were in the queue, and how many of those were unacknowledged
+	Ready                         int64 // how many were ready for delivery
 }
 
 // Recent returns a sample of a queue for every five seconds of the last ten minutes, oldest first.
 func (c *Client) Recent(ctx context.Context, vhost, queue string) (all []Sample, err error) {
+	// The ages and increments are in seconds.
 	const query = "?msg_rates_age=600&msg_rates_incr=5&lengths_age=600&lengths_incr=5&columns=" +
 		"message_stats.ack_details,message_stats.deliver_details,message_stats.redeliver_details,messages_details,messages_ready_details,messages_unacknowledged_details"
 	var o object
@@ -28,7 +29,7 @@ func (c *Client) Recent(ctx context.Context, vhost, queue string) (all []Sample,
 	unacked := samplesByTime(o.object("messages_unacknowledged_details"))
 	ready := samplesByTime(o.object("messages_ready_details"))
 	for at, messages := range samplesByTime(o.object("messages_details")) {
-		if _, counted := delivered[at]; !counted { // the lengths are one sample ahead
+		if _, counted := delivered[at]; !counted { // the newest sample of the lengths has no counters yet
 			continue
 		}
 		all = append(all, Sample{

@@ -12,24 +12,26 @@ import (
 type listEndpoint struct {
 	path    string
 	columns string
-	options string // more of the query
+	options string // further query parameters
 	paged   bool
 
-	// required lists make up the topology. A snapshot does without the others.
+	// required is true for the lists that make up the topology. If another list cannot be read, a snapshot just notes
+	// that.
 	required bool
 
-	// perVHost lists exist per virtual host.
+	// perVHost is true if the API can limit the list to one virtual host.
 	perVHost bool
 
-	// grant names the tag that a user needs to see the list.
+	// grant tells people which tag a user needs to see the list.
 	grant string
 
+	// add decodes one entry, and appends it to the snapshot.
 	add func(*Snapshot, object)
 }
 
 const (
-	monitoring    = "the tag monitoring"
-	administrator = "the tag administrator, or monitoring and policymaker"
+	monitoringGrant = "the tag monitoring"
+	policiesGrant   = "the tag administrator, or monitoring and policymaker"
 )
 
 const queueColumns = "vhost,name,type,durable,exclusive,auto_delete,arguments,policy,operator_policy," +
@@ -37,26 +39,26 @@ const queueColumns = "vhost,name,type,durable,exclusive,auto_delete,arguments,po
 	"message_bytes,message_bytes_ready," +
 	"consumer_capacity,consumer_utilisation,head_message_timestamp,idle_since,delivery_limit,message_stats"
 
-// bypassCache gets a list past RabbitMQ's cache, which keeps it for five times as long as it took to
-// make. A busy broker would answer the second snapshot with the first, and its queues would seem to
-// stand still. RabbitMQ does not cache an answer if samples are asked for, and these lists have no
-// samples of nodes.
+// bypassCache are query parameters that get a list past RabbitMQ's cache, which keeps an answer for five times as long
+// as it took to make. A busy broker would otherwise answer the second snapshot with the first, and its queues would
+// seem to stand still. RabbitMQ does not cache an answer if samples are asked for. These parameters ask for samples of
+// nodes, which the lists do not have, so they add nothing to the answer.
 const bypassCache = "node_stats_age=5&node_stats_incr=5"
 
 var listEndpoints = []listEndpoint{
-	{path: "nodes", grant: monitoring, add: addNode, columns: "name,running,mem_alarm,mem_used,mem_limit,disk_free_alarm,disk_free,disk_free_limit," +
+	{path: "nodes", grant: monitoringGrant, add: addNode, columns: "name,running,mem_alarm,mem_used,mem_limit,disk_free_alarm,disk_free,disk_free_limit," +
 		"fd_used,fd_total,sockets_used,sockets_total,partitions,enabled_plugins,uptime"},
 	{path: "queues", required: true, paged: true, perVHost: true, options: bypassCache, add: addQueue, columns: queueColumns},
 	{path: "exchanges", required: true, paged: true, perVHost: true, add: addExchange, columns: "vhost,name,type,durable,auto_delete,internal,arguments,policy,message_stats"},
 	{path: "bindings", required: true, perVHost: true, add: addBinding, columns: "vhost,source,destination,destination_type,routing_key,arguments"},
-	{path: "policies", perVHost: true, grant: administrator, add: addPolicy(false)},
-	{path: "operator-policies", perVHost: true, grant: administrator, add: addPolicy(true)},
+	{path: "policies", perVHost: true, grant: policiesGrant, add: addPolicy(false)},
+	{path: "operator-policies", perVHost: true, grant: policiesGrant, add: addPolicy(true)},
 	{path: "permissions", grant: "the tag administrator", add: addPermission},
 	{path: "topic-permissions", grant: "the tag administrator", add: addTopicPermission},
-	{path: "connections", grant: monitoring, paged: true, options: bypassCache, add: addConnection, columns: "name,client_properties,user_provided_name,vhost,user,state,node,channels,connected_at"},
-	{path: "channels", grant: monitoring, paged: true, options: bypassCache, add: addChannel, columns: "name,connection_details,vhost,user,number,prefetch_count,global_prefetch_count," +
+	{path: "connections", grant: monitoringGrant, paged: true, options: bypassCache, add: addConnection, columns: "name,client_properties,user_provided_name,vhost,user,state,node,channels,connected_at"},
+	{path: "channels", grant: monitoringGrant, paged: true, options: bypassCache, add: addChannel, columns: "name,connection_details,vhost,user,number,prefetch_count,global_prefetch_count," +
 		"messages_unacknowledged,messages_unconfirmed,consumer_count,confirm,state,idle_since,message_stats"},
-	{path: "consumers", grant: monitoring, perVHost: true, add: addConsumer},
+	{path: "consumers", grant: monitoringGrant, perVHost: true, add: addConsumer},
 }
 
 func addNode(s *Snapshot, o object) {
@@ -99,7 +101,7 @@ func addQueue(s *Snapshot, o object) {
 	s.Queues = append(s.Queues, q)
 }
 
-// deliveryLimitOf reads a limit that is a number, or "unlimited".
+// deliveryLimitOf returns [Queue].DeliveryLimit. The API gives a number, or the text "unlimited".
 func deliveryLimitOf(o object) int64 {
 	if o.text("delivery_limit") == "unlimited" {
 		return -1
@@ -193,8 +195,9 @@ func (s *Snapshot) filterVHost(vhost string) {
 	s.Channels = slices.DeleteFunc(s.Channels, func(c Channel) bool { return other(c.VHost) })
 }
 
+// listName names a list in the lines of [Snapshot].Denied. [Snapshot.lacksList] finds those lines by it.
 func listName(path string) string { return "the list of " + strings.ReplaceAll(path, "-", " ") }
 
-func (s *Snapshot) recordDenied(l listEndpoint) {
-	s.Denied = append(s.Denied, listName(l.path)+" may not be read: give the user "+l.grant)
+func (s *Snapshot) recordDenied(endpoint listEndpoint) {
+	s.Denied = append(s.Denied, listName(endpoint.path)+" may not be read: give the user "+endpoint.grant)
 }

@@ -6,22 +6,25 @@ import (
 	"slices"
 )
 
-// Without statistics, RabbitMQ shows no consumers, channels or alarms, and queue lengths only on request.
-// It also leaves out what policies do to most queues, so that a queue with a limit seems to have none.
+// An operator can turn off RabbitMQ's management statistics. The API then shows no consumers, channels or alarms, and
+// queue lengths only on request. It also leaves out what policies do to most queues, so that a queue with a limit seems
+// to have none. This file works out those limits from the list of policies.
 
+// statisticsOff is the line of [Snapshot].Denied for such a broker.
 const statisticsOff = "consumers, alarms, and whether messages move: RabbitMQ's management statistics are off " +
 	"(management_agent.disable_metrics_collector or management.disable_stats)"
 
-// endpointsFor returns the lists to request from a broker.
-func endpointsFor(o Overview) (lists []listEndpoint) {
-	for _, l := range listEndpoints {
+// endpointsFor returns the lists to request from a broker. Queues come without statistics if the broker has none, or
+// has too many queues.
+func endpointsFor(overview Overview) (lists []listEndpoint) {
+	for _, endpoint := range listEndpoints {
 		switch {
-		case o.StatsOff && (l.path == "channels" || l.path == "consumers"):
+		case overview.StatsOff && (endpoint.path == "channels" || endpoint.path == "consumers"):
 			continue
-		case l.path == "queues" && (o.StatsOff || o.Queues > largeBrokerQueues):
-			l = withoutStatistics(l)
+		case endpoint.path == "queues" && (overview.StatsOff || overview.Queues > largeBrokerQueues):
+			endpoint = withoutStatistics(endpoint)
 		}
-		lists = append(lists, l)
+		lists = append(lists, endpoint)
 	}
 	return lists
 }
@@ -41,8 +44,8 @@ func (s *Snapshot) completeWithoutStatistics() {
 }
 
 // resolvePolicies fills in q.Effective. If named is set, q.Policy comes from the broker, and no pattern overrides it.
-func (q *Queue) resolvePolicies(all []Policy, named bool) error {
-	if named {
+func (q *Queue) resolvePolicies(all []Policy, brokerNamedPolicy bool) error {
+	if brokerNamedPolicy {
 		own := Policy{VHost: q.VHost, Name: q.Policy, Definition: (&Snapshot{Policies: all}).policyDefinition(q.VHost, q.Policy)}
 		if own.Name != "" && own.Definition == nil {
 			return fmt.Errorf("policy %q cannot be read", q.Policy)
@@ -52,7 +55,8 @@ func (q *Queue) resolvePolicies(all []Policy, named bool) error {
 	return q.ApplyPolicies(all)
 }
 
-// loadPolicies completes a queue that came without the effect of its policies.
+// loadPolicies completes a queue that came without the effect of its policies. If it cannot, that is an error only on a
+// broker without statistics. With statistics, only a queue that was created seconds ago lacks that effect.
 func (c *Client) loadPolicies(ctx context.Context, q *Queue) error {
 	all, err := c.Policies(ctx)
 	if err == nil {
@@ -62,5 +66,5 @@ func (c *Client) loadPolicies(ctx context.Context, q *Queue) error {
 	if err != nil && c.overview(ctx, &s) == nil && s.Overview.StatsOff {
 		return fmt.Errorf("without statistics, RabbitMQ does not show the limits of queue %q: %w", q.Name, err)
 	}
-	return nil // with statistics, only a queue that is some seconds old lacks them
+	return nil
 }

@@ -9,8 +9,9 @@ import (
 	"strings"
 )
 
-// ApplyPolicies gives q the first matching policy of the highest priority, and likewise an operator policy.
-// It fails if that depends on a pattern that it cannot evaluate.
+// ApplyPolicies works out which policy and which operator policy RabbitMQ applies to q, and sets q.Policy, q.Operator
+// and q.Effective. Of each kind, the first match of the highest priority wins. If both set a number, the lower one
+// applies. It fails if the result depends on a pattern that Go cannot evaluate.
 func (q *Queue) ApplyPolicies(all []Policy) error {
 	user, userErr := winningPolicy(q, all, false)
 	operator, operatorErr := winningPolicy(q, all, true)
@@ -35,7 +36,7 @@ func winningPolicy(q *Queue, all []Policy, operator bool) (Policy, error) {
 		if p.Operator != operator || p.VHost != q.VHost || !slices.Contains([]string{"", "all", "queues", q.Type + "_queues", q.Type + "s"}, p.ApplyTo) {
 			continue
 		}
-		matched, err := match(p.Pattern, q.Name)
+		matched, err := matchPattern(p.Pattern, q.Name)
 		if err != nil {
 			return Policy{}, fmt.Errorf("the pattern of policy %q cannot be evaluated outside RabbitMQ", p.Name)
 		}
@@ -46,8 +47,8 @@ func winningPolicy(q *Queue, all []Policy, operator bool) (Policy, error) {
 	return Policy{}, nil
 }
 
-// match adds leading negative lookaheads to Go's syntax, since that is how a policy says "all but these".
-func match(pattern, name string) (bool, error) {
+// matchPattern adds leading negative lookaheads to Go's syntax, since that is how a policy says "all but these".
+func matchPattern(pattern, name string) (bool, error) {
 	if rest, ahead := strings.CutPrefix(pattern, "^(?!"); ahead {
 		for i, r := range rest {
 			if r != ')' {
@@ -55,9 +56,9 @@ func match(pattern, name string) (bool, error) {
 			}
 			if except, err := regexp.Compile("^(?:" + rest[:i] + ")"); err == nil {
 				if except.MatchString(name) {
-					return match(`[^\s\S]`+strings.ReplaceAll(rest[i+1:], "(?!", "(?:"), name) // only a later alternative can match
+					return matchPattern(`[^\s\S]`+strings.ReplaceAll(rest[i+1:], "(?!", "(?:"), name) // only a later alternative can match
 				}
-				return match("^"+rest[i+1:], name)
+				return matchPattern("^"+rest[i+1:], name)
 			}
 		}
 	}

@@ -21,34 +21,34 @@ var (
 	maxDetailedQueues       = 500
 )
 
-// withoutStatistics is the list of queues without statistics, all at once: for each page the
-// broker would make the whole list anew.
-func withoutStatistics(l listEndpoint) listEndpoint {
-	l.paged = false
-	l.options = "disable_stats=true&enable_queue_totals=true"
-	take := l.add
-	l.add = func(s *Snapshot, o object) {
-		take(s, o)
+// withoutStatistics changes the endpoint of the queues so that it lists them with their lengths, but without
+// statistics. It asks for all at once, because the broker would build the whole list anew for each page.
+func withoutStatistics(endpoint listEndpoint) listEndpoint {
+	endpoint.paged = false
+	endpoint.options = "disable_stats=true&enable_queue_totals=true"
+	add := endpoint.add
+	endpoint.add = func(s *Snapshot, o object) {
+		add(s, o)
 		s.Queues[len(s.Queues)-1].Brief = true
 	}
-	return l
+	return endpoint
 }
 
 // QueueNames lists the names of the queues. It is one cheap call, however many there are.
 func (c *Client) QueueNames(ctx context.Context) (names []string, err error) {
-	take := func(_ *Snapshot, o object) { names = append(names, o.text("name")) }
-	err = c.list(ctx, listEndpoint{path: "queues", required: true, perVHost: true, options: "disable_stats=true", columns: "name", add: take}, nil)
+	addName := func(_ *Snapshot, o object) { names = append(names, o.text("name")) }
+	err = c.list(ctx, listEndpoint{path: "queues", required: true, perVHost: true, options: "disable_stats=true", columns: "name", add: addName}, nil)
 	return names, err
 }
 
-// loadBusyQueueStatistics asks for the statistics of queues with messages or consumers, the longest
-// first.
+// loadBusyQueueStatistics completes the snapshot of a large broker, whose queues were listed without statistics. It
+// requests them for each queue that has messages or consumers, the longest first.
 func (c *Client) loadBusyQueueStatistics(ctx context.Context, s *Snapshot) error {
 	var busy []*Queue
 	for i := range s.Queues {
 		q := &s.Queues[i]
 		if q.Effective == nil {
-			q.Effective = s.policyDefinition(q.VHost, q.Policy) // before RabbitMQ 4 only the statistics have it
+			q.Effective = s.policyDefinition(q.VHost, q.Policy) // before RabbitMQ 4, the short list lacks the definition
 		}
 		if q.Messages > 0 || q.Consumers > 0 {
 			busy = append(busy, q)
@@ -73,7 +73,7 @@ func (c *Client) loadBusyQueueStatistics(ctx context.Context, s *Snapshot) error
 	return firstError(errs)
 }
 
-// loadStatistics completes a queue. One that is gone by now stays as it was.
+// loadStatistics adds the statistics to q. If the queue is gone by now, q stays as it was.
 func (c *Client) loadStatistics(ctx context.Context, q *Queue) error {
 	if _, err := c.readQueue(ctx, q); !errors.Is(err, errDenied) {
 		return err
@@ -81,35 +81,38 @@ func (c *Client) loadStatistics(ctx context.Context, q *Queue) error {
 	return nil
 }
 
-// Queue fills in the queue that has the VHost and the Name of q.
+// Queue reads one queue into q. Set q.VHost and q.Name first.
 func (c *Client) Queue(ctx context.Context, q *Queue) error {
-	hasPolicies, err := c.readQueue(ctx, q)
+	reportsPolicies, err := c.readQueue(ctx, q)
 	if err != nil || len(q.Effective) > 0 {
 		return err
 	}
-	if !hasPolicies {
+	if !reportsPolicies {
 		return c.loadPolicies(ctx, q)
 	}
-	// The statistics may be older than a policy. They stand if the policies cannot be listed or evaluated.
+	// The broker says that no policy applies, but a new one takes some seconds to show. So match the policies here,
+	// as far as they can be listed and evaluated.
 	if all, err := c.Policies(ctx); err == nil {
 		_ = q.ApplyPolicies(all)
 	}
 	return nil
 }
 
-func (c *Client) readQueue(ctx context.Context, q *Queue) (hasPolicies bool, err error) {
+// readQueue replaces q with the broker's details of that queue. reportsPolicies is true if the answer has the field for
+// the effect of policies, even if that is empty.
+func (c *Client) readQueue(ctx context.Context, q *Queue) (reportsPolicies bool, err error) {
 	path := "queues/" + url.PathEscape(q.VHost) + "/" + url.PathEscape(q.Name) + "?columns=" + queueColumns
 	err = c.get(ctx, path, func(resp *http.Response) error {
 		var o object
 		if err := decode(resp.Body, &o); err != nil {
 			return err
 		}
-		_, hasPolicies = o["effective_policy_definition"]
-		var one Snapshot
-		addQueue(&one, o)
+		_, reportsPolicies = o["effective_policy_definition"]
+		var decoded Snapshot
+		addQueue(&decoded, o)
 		listed := q.Consumers
-		*q = one.Queues[0]
-		q.Consumers = max(q.Consumers, listed)
+		*q = decoded.Queues[0]
+		q.Consumers = max(q.Consumers, listed) // keep the count of [Snapshot.countConsumers], which can be newer
 		return nil
 	})
 	if errors.Is(err, errNotFound) { // RabbitMQ also says so to a user who has no permissions on the virtual host
@@ -120,10 +123,10 @@ func (c *Client) readQueue(ctx context.Context, q *Queue) (hasPolicies bool, err
 		return false, fmt.Errorf("%w: the management API at %s does not show queues to %q, who needs the tag monitoring and permissions on the virtual host %q: %w",
 			broker.ErrPermission, c.base.Host, c.user, q.VHost, err)
 	}
-	return hasPolicies, err
+	return reportsPolicies, err
 }
 
-// policyDefinition is that of a policy, and nil for none.
+// policyDefinition returns the definition of the policy with that name, or nil. It ignores operator policies.
 func (s *Snapshot) policyDefinition(vhost, name string) Arguments {
 	for _, p := range s.Policies {
 		if p.VHost == vhost && p.Name == name && !p.Operator {

@@ -9,7 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// Releases returns the release of each consumer of a queue, or "" for one that names none.
+// Releases returns, for each consumer of a queue, the version of its service, which a Holdfast consumer announces in a
+// consumer argument. The entry is "" for a consumer that announces none.
 func (c *Client) Releases(ctx context.Context, vhost, queue string) (releases []string, err error) {
 	details, err := c.consumerDetails(ctx, vhost, queue)
 	for _, consumer := range details {
@@ -18,7 +19,8 @@ func (c *Client) Releases(ctx context.Context, vhost, queue string) (releases []
 	return releases, err
 }
 
-// Consumers returns the consumers of one queue, with only their VHost, Queue and Tag. A new one shows some seconds late.
+// Consumers returns the consumers of one queue, with only their VHost, Queue and Tag. A new consumer shows some seconds
+// late.
 func (c *Client) Consumers(ctx context.Context, vhost, queue string) (consumers []Consumer, err error) {
 	details, err := c.consumerDetails(ctx, vhost, queue)
 	for _, consumer := range details {

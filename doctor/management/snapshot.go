@@ -4,11 +4,11 @@ import "time"
 
 // Snapshot is a broker at one moment, as far as the user may see it.
 type Snapshot struct {
-	// TakenAt is this machine's clock when the lists were complete; ServerTime is
-	// the broker's, of the Date header of the first answer, which has whole
-	// seconds, and AskedAt this machine's in the middle of that call, which took
-	// RoundTrip.
-	TakenAt    time.Time
+	// TakenAt is when the lists were complete, by this machine's clock.
+	TakenAt time.Time
+
+	// These three show whether the broker's clock is right. The first request took RoundTrip, and AskedAt is this
+	// machine's time halfway through it. ServerTime is the Date header of the answer, which has whole seconds.
 	AskedAt    time.Time
 	RoundTrip  time.Duration
 	ServerTime time.Time
@@ -25,11 +25,11 @@ type Snapshot struct {
 	Channels         []Channel
 	Consumers        []Consumer
 
-	// Denied names what could not be seen, each with what to do: mostly lists that
-	// this user may not see.
+	// Denied says, for people, what is missing from the snapshot, and why. Mostly those are lists that this user may
+	// not see.
 	Denied []string
 
-	// Calls is how many requests it took.
+	// Calls is how many requests the snapshot took.
 	Calls int
 }
 
@@ -55,11 +55,11 @@ type Node struct {
 	DiskAlarm     bool
 	DiskFree      int64 // bytes
 	DiskLimit     int64
-	FilesUsed     int64 // 0 of 0 where the version does not tell
+	FilesUsed     int64 // file descriptors; this and FilesTotal are 0 if the version does not report them
 	FilesTotal    int64
 	SocketsUsed   int64
 	SocketsTotal  int64
-	Partitions    []string
+	Partitions    []string // the nodes from which a network partition separates it
 	Plugins       []string
 	Uptime        time.Duration
 	DelayedPlugin bool // the delayed-message exchange plugin is enabled
@@ -76,41 +76,42 @@ type Queue struct {
 	Arguments Arguments
 	Policy    string    // name of the policy in force
 	Operator  string    // name of the operator policy in force
-	Effective Arguments // the definition that policies together give
+	Effective Arguments // the merged definitions of both policies, without Arguments; see [Queue.InForce]
 
-	Node    string   // of the leader
-	Members []string // of a quorum queue or stream
-	Online  []string
-	State   string // running, down, …
+	Node    string   // the node of the queue, or of its leader
+	Members []string // the nodes of a quorum queue or stream
+	Online  []string // the Members that are up
+	State   string   // running, down, …
 
 	Ready      int64
 	Unacked    int64
 	Messages   int64
 	Bytes      int64
 	ReadyBytes int64 // the part of Bytes that counts against x-max-length-bytes
-	DeadLetter int64 // messages_dlx: kept for at-least-once dead-lettering
+	DeadLetter int64 // dead letters that it keeps until their target confirms them (messages_dlx)
 	Consumers  int64
 
 	// Delayed is how many of Messages wait for a delayed retry, which quorum queues have since RabbitMQ 4.3. They are
 	// neither ready nor unacknowledged.
 	Delayed int64
 
-	// Passing is how many of Consumers are not services: Holdfast's scans, and consumers that left some seconds ago.
+	// Passing is how many of Consumers are not services. Those are Holdfast's commands and failure stores, which
+	// subscribe to read failed messages, and consumers that left some seconds ago and are still counted.
 	Passing int64
 
-	// Capacity is 0 to 1: the share of the time in which the queue could deliver
-	// at once. Below 1 something waits for consumers.
+	// Capacity is RabbitMQ's consumer capacity: the share of the time, from 0 to 1, in which the queue could deliver at
+	// once. Below 1, messages wait for consumers.
 	Capacity float64
 
 	// HeadAt is the timestamp property of the message at the head; zero where
 	// the broker or the message has none.
 	HeadAt time.Time
 
-	// IdleSince is when the queue was last used; zero while it is.
+	// IdleSince is when the queue was last used. It is zero while the queue is in use.
 	IdleSince time.Time
 
-	// DeliveryLimit is the effective limit of a quorum queue where the version
-	// tells (4.x), 0 where it does not, -1 for none.
+	// DeliveryLimit is the effective limit of a quorum queue, or -1 for no limit. It is 0 if the broker does not report
+	// it, as before RabbitMQ 4.
 	DeliveryLimit int64
 
 	Totals QueueTotals
@@ -120,19 +121,19 @@ type Queue struct {
 	// Deprecated: Compare the Totals of two snapshots.
 	Rates QueueRates
 
-	// Brief says that the broker has no statistics, or too many queues to ask for those of
-	// each: of this one there are no totals, bytes, capacity and times.
+	// Brief is true if the queue was read without statistics, because the broker has none, or has too many queues.
+	// Totals, bytes, capacity and times are then zero.
 	Brief bool
 }
 
-// QueueTotals count messages since the queue's statistics began. The API has rates,
-// too, which are 0 for whatever happens between two of its samples.
+// QueueTotals count messages since the queue's statistics began. Prefer them to the API's rates, which miss whatever
+// happens between two of its samples.
 type QueueTotals struct {
 	Published   int64
 	Delivered   int64 // to consumers that acknowledge
-	Automatic   int64 // to consumers that do not
-	Fetched     int64 // without a consumer
-	Grabbed     int64 // of these, without an acknowledgement
+	Automatic   int64 // delivered to consumers with auto-ack
+	Fetched     int64 // taken with basic.get
+	Grabbed     int64 // the part of Fetched that was taken with auto-ack
 	Acked       int64
 	Redelivered int64
 }
@@ -146,7 +147,7 @@ type Exchange struct {
 	Name      string // empty is the default exchange
 	Type      string
 	Durable   bool
-	Delete    bool
+	Delete    bool // auto-delete
 	Internal  bool
 	Arguments Arguments
 	Policy    string
@@ -217,16 +218,16 @@ type Channel struct {
 	VHost      string
 	User       string
 	Number     int64
-	Prefetch   int64 // per consumer; 0 is without bound
-	Global     int64 // per channel
+	Prefetch   int64 // for each consumer; 0 means no limit
+	Global     int64 // the prefetch of the whole channel; 0 means no limit
 	Unacked    int64
-	Unconfirm  int64
+	Unconfirm  int64 // published messages that the broker has not confirmed yet
 	Consumers  int64
-	Confirm    bool
+	Confirm    bool // publisher confirms are on
 	State      string
 
-	// Since the channel was opened. Delivered had to be acknowledged. Of what was
-	// published, Dropped reached no queue.
+	// These count messages since the channel was opened. Delivered counts only those that needed an acknowledgement.
+	// Dropped is the part of Published that reached no queue.
 	Delivered int64
 	Acked     int64
 	Published int64
@@ -251,10 +252,11 @@ type Consumer struct {
 	Channel   string // name
 	Prefetch  int64
 	Ack       bool // it acknowledges
-	Active    bool // of a single active consumer
+	Active    bool // false while it stands by for a queue's single active consumer
 	Exclusive bool
 
-	// A consumer of Holdfast names the release of its service, and how long it holds a message.
+	// Holdfast's consumers announce these in consumer arguments. Release is the version of the service. Hold is how
+	// long a message waits between its tries during an outage.
 	Release string
 	Hold    time.Duration
 }

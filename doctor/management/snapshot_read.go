@@ -15,15 +15,14 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
-// Snapshot reads all lists, some concurrently. What the user may not see is named in
-// [Snapshot.Denied]; an error is of class [broker.ErrUnreachable], [broker.ErrCredentials], or
-// [broker.ErrMissing] for a virtual host that is not there or not the user's.
+// Snapshot reads all lists, some concurrently. [Snapshot].Denied names what the user may not see. An error has a class
+// such as [broker.ErrUnreachable] or [broker.ErrCredentials]. It is [broker.ErrMissing] if the virtual host does not
+// exist, or is closed to the user.
 //
-// The number of calls is that of the lists, and one more for each 500 queues, exchanges, connections
-// and channels. Of a broker with more than 2,000 queues, only those with messages or consumers have
-// statistics, 500 at most.
+// It makes one call for each list, and one more for each 500 queues, exchanges, connections or channels. If a broker
+// has more than 2,000 queues, only those with messages or consumers get statistics, 500 at most, with one call each.
 func (c *Client) Snapshot(ctx context.Context) (*Snapshot, error) {
-	before := c.calls.Load()
+	callsBefore := c.calls.Load()
 	s := &Snapshot{}
 	if err := c.overview(ctx, s); err != nil {
 		return nil, err
@@ -32,11 +31,11 @@ func (c *Client) Snapshot(ctx context.Context) (*Snapshot, error) {
 	var errs []error
 	slots := make(chan struct{}, maxConcurrentCalls)
 	var reading sync.WaitGroup
-	for _, l := range endpointsFor(s.Overview) {
+	for _, endpoint := range endpointsFor(s.Overview) {
 		slots <- struct{}{}
 		reading.Go(func() {
 			defer func() { <-slots }()
-			part, err := c.readList(ctx, l)
+			part, err := c.readList(ctx, endpoint)
 			mu.Lock()
 			defer mu.Unlock()
 			errs = append(errs, err)
@@ -61,18 +60,19 @@ func (c *Client) Snapshot(ctx context.Context) (*Snapshot, error) {
 	}
 	slices.Sort(s.Denied)
 	s.Denied = slices.Compact(s.Denied)
-	s.TakenAt, s.Calls = time.Now(), int(c.calls.Load()-before)
+	s.TakenAt, s.Calls = time.Now(), int(c.calls.Load()-callsBefore)
 	return s, nil
 }
 
-// readList reads one list into a partial snapshot. Only the lists of the topology are required.
-func (c *Client) readList(ctx context.Context, l listEndpoint) (*Snapshot, error) {
+// readList reads one list into a partial snapshot. If the list is optional and cannot be read, the result has only a
+// line in Denied.
+func (c *Client) readList(ctx context.Context, endpoint listEndpoint) (*Snapshot, error) {
 	var part, missing Snapshot
-	switch err := c.list(ctx, l, &part); {
+	switch err := c.list(ctx, endpoint, &part); {
 	case errors.Is(err, errDenied):
-		missing.recordDenied(l)
-	case err != nil && !l.required && ctx.Err() == nil:
-		missing.Denied = []string{listName(l.path) + " could not be read: " + err.Error()}
+		missing.recordDenied(endpoint)
+	case err != nil && !endpoint.required && ctx.Err() == nil:
+		missing.Denied = []string{listName(endpoint.path) + " could not be read: " + err.Error()}
 	default:
 		return &part, err
 	}
@@ -88,8 +88,8 @@ func (s *Snapshot) lacksList(path string) bool {
 	return slices.ContainsFunc(s.Denied, func(line string) bool { return strings.HasPrefix(line, listName(path)) })
 }
 
-// countConsumers takes the greater of two numbers: that of a queue is some seconds old,
-// and missing where there are many queues.
+// countConsumers raises each queue's count of consumers to the number in the list of consumers. The queue's own count
+// is some seconds old, and missing on a broker with many queues.
 func (s *Snapshot) countConsumers() {
 	listed := map[[2]string]int64{}
 	for _, c := range s.Consumers {
@@ -101,31 +101,33 @@ func (s *Snapshot) countConsumers() {
 	}
 }
 
-// scanTagPrefix starts the tag of a consumer that scans a queue. broker/rabbitmq sets it.
+// scanTagPrefix starts the tag of a consumer with which Holdfast reads failed messages. Package broker/rabbitmq sets
+// it.
 const scanTagPrefix = "holdfast sift "
 
 // Passing reports whether the consumer is a command or a failure store of Holdfast, and not a service.
 func (c Consumer) Passing() bool { return strings.HasPrefix(c.Tag, scanTagPrefix) }
 
-// countNonServiceConsumers tells the consumers of services from the others. The list of consumers is
-// newer than the number that a queue has; without the list nobody can tell.
+// countNonServiceConsumers fills in [Queue].Passing. The list of consumers is newer than a queue's own count, so a
+// consumer that is counted but not listed has left. Without the complete list, Passing stays 0.
 func (s *Snapshot) countNonServiceConsumers() {
-	if !s.ListsClients() || s.lacksList("nodes") { // without the tag monitoring, the list may have only the user's own
+	if !s.ListsClients() || s.lacksList("nodes") { // a user who may not list nodes may see only their own consumers
 		return
 	}
-	serve := map[[2]string]int64{}
+	services := map[[2]string]int64{}
 	for _, c := range s.Consumers {
 		if !c.Passing() {
-			serve[[2]string{c.VHost, c.Queue}]++
+			services[[2]string{c.VHost, c.Queue}]++
 		}
 	}
 	for i := range s.Queues {
 		q := &s.Queues[i]
-		q.Passing = max(q.Consumers-serve[[2]string{q.VHost, q.Name}], 0)
+		q.Passing = max(q.Consumers-services[[2]string{q.VHost, q.Name}], 0)
 	}
 }
 
-// firstError returns the first error, so that a broker that is down is not reported eleven times.
+// firstError returns the first error that is not nil. Joining them would report a broker that is down once for each
+// call.
 func firstError(errs []error) error {
 	for _, err := range errs {
 		if err != nil {
@@ -150,6 +152,7 @@ func (s *Snapshot) merge(p *Snapshot) {
 	s.Denied = append(s.Denied, p.Denied...)
 }
 
+// overview fills in s.Overview, and the times that show whether the broker's clock is right.
 func (c *Client) overview(ctx context.Context, s *Snapshot) error {
 	asked := time.Now()
 	err := c.get(ctx, "overview", func(resp *http.Response) error {
@@ -171,46 +174,48 @@ func (c *Client) overview(ctx context.Context, s *Snapshot) error {
 		return fmt.Errorf("%w: there is no management API at %s", broker.ErrUnreachable, c.base)
 	}
 	if errors.Is(err, errDenied) {
-		return fmt.Errorf("%w: the management API at %s shows %q nothing: give the user %s", broker.ErrPermission, c.base.Host, c.user, monitoring)
+		return fmt.Errorf("%w: the management API at %s shows %q nothing: give the user %s", broker.ErrPermission, c.base.Host, c.user, monitoringGrant)
 	}
 	return err
 }
 
-func (c *Client) list(ctx context.Context, l listEndpoint, s *Snapshot) error {
-	take := func(o object) { l.add(s, o) }
-	for n := 1; ; n++ {
+// list reads all pages of a list, and passes each entry to endpoint.add, together with s.
+func (c *Client) list(ctx context.Context, endpoint listEndpoint, s *Snapshot) error {
+	take := func(o object) { endpoint.add(s, o) }
+	for page := 1; ; page++ {
 		pages := 0
-		err := c.get(ctx, c.path(l, n), func(resp *http.Response) (err error) {
+		err := c.get(ctx, c.path(endpoint, page), func(resp *http.Response) (err error) {
 			pages, err = decodePage(resp.Body, take)
 			return err
 		})
-		if errors.Is(err, errDenied) && l.required {
+		if errors.Is(err, errDenied) && endpoint.required {
 			return fmt.Errorf("%w: user %[2]q cannot see a virtual host %[3]q. If it exists, let the user look, and nothing else: rabbitmqctl set_permissions -p %[4]s %[5]s '^$' '^$' '^$'",
 				broker.ErrMissing, c.user, c.vhost, textfmt.ShellWord(c.vhost), textfmt.ShellOperands(c.user))
 		}
-		if n > 1 && errors.Is(err, errNoPage) {
-			return nil // what was on it has gone since the page before
+		if page > 1 && errors.Is(err, errNoPage) {
+			return nil // the list has shrunk since we read the previous page
 		}
-		if err != nil || n >= pages {
+		if err != nil || page >= pages {
 			return err
 		}
 	}
 }
 
-func (c *Client) path(l listEndpoint, n int) string {
-	path := l.path
-	if l.perVHost && c.vhost != "" {
+// path returns the path and the query for one page of a list. Pages count from 1.
+func (c *Client) path(endpoint listEndpoint, page int) string {
+	path := endpoint.path
+	if endpoint.perVHost && c.vhost != "" {
 		path += "/" + url.PathEscape(c.vhost)
 	}
 	var query []string
-	if l.paged {
-		query = append(query, fmt.Sprintf("page=%d&page_size=%d", n, pageSize))
+	if endpoint.paged {
+		query = append(query, fmt.Sprintf("page=%d&page_size=%d", page, pageSize))
 	}
-	if l.options != "" {
-		query = append(query, l.options)
+	if endpoint.options != "" {
+		query = append(query, endpoint.options)
 	}
-	if l.columns != "" {
-		query = append(query, "columns="+l.columns)
+	if endpoint.columns != "" {
+		query = append(query, "columns="+endpoint.columns)
 	}
 	if len(query) == 0 {
 		return path

@@ -23,9 +23,10 @@ import (
 // node is one of the servers that answer for a cluster.
 type node struct {
 	base *url.URL   // without credentials
-	tls  url.Values // nil without TLS parameters
+	tls  url.Values // the URL's query if it has TLS parameters, and otherwise nil
 }
 
+// newNode checks one URL of a list, whose first URL decides the scheme and the login.
 func newNode(u, first *url.URL) (node, error) {
 	if u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
 		return node{}, fmt.Errorf("%w: the URL of the management API is http(s)://user:password@host:15672", broker.ErrConfig)
@@ -40,14 +41,14 @@ func newNode(u, first *url.URL) (node, error) {
 	return n, nil
 }
 
-// client returns a client that follows no redirect. With TLS parameters it serves one call, so that renewed
-// certificates are picked up.
+// client returns an HTTP client that follows no redirect. With TLS parameters, it reads the certificates anew and keeps
+// no connection open, so that each call picks up renewed ones.
 func (n node) client() (*http.Client, error) {
 	client := &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	if n.tls == nil {
 		return client, nil
 	}
-	roots, _ := x509.SystemCertPool() // a proxy with a public certificate may stand before the API
+	roots, _ := x509.SystemCertPool() // trust these too: the API may be behind a proxy with a public certificate
 	conf, err := tlsfiles.Config(n.tls, n.base.Hostname(), roots)
 	client.Transport = &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: conf, DisableKeepAlives: true}
 	return client, err
@@ -62,7 +63,8 @@ func loginOf(raw string) (user, password string, err error) {
 	return list[0].User.Username(), password, nil
 }
 
-// send makes a request to the first node that answers. ctx must end when the response has been read.
+// send makes a GET request to the first node that answers. The caller must cancel ctx once it has read the response,
+// which releases the context that [Client.do] derives.
 func (c *Client) send(ctx context.Context, path string) (resp *http.Response, err error) {
 	user, password, err := c.login.Login(ctx)
 	if err != nil {
@@ -108,6 +110,8 @@ func (c *Client) sendTo(n node, req *http.Request, connectWithin time.Duration) 
 	return c.do(n, base+"/api", req, connectWithin)
 }
 
+// do sends req, whose URL is relative to root. Only connecting is limited by connectWithin, so that a dead node is soon
+// given up, while a long list may take its time.
 func (c *Client) do(n node, root string, req *http.Request, connectWithin time.Duration) (resp *http.Response, err error) {
 	client := c.http
 	if client == nil {
@@ -116,9 +120,9 @@ func (c *Client) do(n node, root string, req *http.Request, connectWithin time.D
 		}
 	}
 	ctx, cancel := context.WithCancelCause(req.Context())
-	late := time.AfterFunc(connectWithin, func() { cancel(errors.New("no connection in time")) })
-	defer late.Stop()
-	req = req.Clone(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { late.Stop() }}))
+	connectTimer := time.AfterFunc(connectWithin, func() { cancel(errors.New("no connection in time")) })
+	defer connectTimer.Stop()
+	req = req.Clone(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connectTimer.Stop() }}))
 	if req.URL, err = url.Parse(root + req.URL.String()); err != nil {
 		return nil, err
 	}
@@ -130,7 +134,7 @@ func (c *Client) requestOf(resp *http.Response) *http.Request {
 	return cmp.Or(resp.Request, &http.Request{URL: c.base})
 }
 
-// loginError explains a refused login.
+// loginError explains a refused login, by the kind of credentials that the request had.
 func (c *Client) loginError(resp *http.Response) error {
 	req := c.requestOf(resp)
 	user, password, basic := req.BasicAuth()

@@ -10,7 +10,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// VirtualHosts returns the names of those that the user may see. If there are none, the error is of class [broker.ErrPermission].
+// VirtualHosts returns the names of the virtual hosts that the user may see. If there are none, the error is of class
+// [broker.ErrPermission].
 func (c *Client) VirtualHosts(ctx context.Context) (names []string, err error) {
 	var hosts []object
 	err = c.get(ctx, "vhosts?columns=name", func(r *http.Response) error {

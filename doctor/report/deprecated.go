@@ -12,7 +12,8 @@ const (
 	sarifVersion = "2.1.0"
 )
 
-// The part of SARIF that a report needs. A module for it would be a dependency of every importer.
+// These types cover the part of SARIF, the format of code scanners, that a report needs. We use no library for it,
+// because that would become a dependency of everybody who imports this package.
 type (
 	sarifLog struct {
 		Schema  string     `json:"$schema"`
@@ -80,23 +81,22 @@ var sarifLevels = map[doctor.Severity]string{doctor.Info: "note", doctor.Warning
 // rule. Findings that a baseline accepts are suppressed, with their reason. Anything that
 // could not be examined is a notification.
 //
-// Deprecated: Use [JUnit]. A finding is about a queue or a node, so a code scanner that
-// shows only files does not show it.
+// Deprecated: Use [JUnit]. Code scanners show findings in files, so they do not show one that is about a queue or a node.
 func SARIF(w io.Writer, r doctor.Report, version string) error {
 	run := sarifRun{
 		Tool:    sarifTool{sarifDriver{Name: "holdfast doctor", Version: version, Rules: []sarifRule{}}},
 		Results: []sarifResult{},
 	}
-	index := map[string]int{}
+	ruleIndex := map[string]int{}
 	for _, c := range r.Checks {
-		index[c.ID] = len(run.Tool.Driver.Rules)
+		ruleIndex[c.ID] = len(run.Tool.Driver.Rules)
 		run.Tool.Driver.Rules = append(run.Tool.Driver.Rules, newRule(c))
 	}
 	for _, f := range r.Findings {
-		run.Results = append(run.Results, newResult(f, index[f.ID]))
+		run.Results = append(run.Results, newResult(f, ruleIndex[f.ID]))
 	}
 	for _, a := range r.Accepted {
-		result := newResult(a.Finding, index[a.ID])
+		result := newResult(a.Finding, ruleIndex[a.ID])
 		result.Suppressions = []sarifSuppression{{"external", a.By.Reason + " (" + a.By.Owner + ", until " + a.By.Expires.String() + ")"}}
 		run.Results = append(run.Results, result)
 	}

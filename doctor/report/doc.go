@@ -1,2 +1,2 @@
-// Package report writes a [doctor.Report] for the programs that read one in CI, as JUnit's XML.
+// Package report writes a [doctor.Report] as JUnit's XML, which CI systems display. Start at [JUnit].
 package report

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 )
 
-// The part of JUnit's XML that every reader of it knows.
+// These types cover the part of JUnit's XML that all its readers know.
 type (
 	junitSuites struct {
 		XMLName  xml.Name     `xml:"testsuites"`
@@ -46,18 +46,18 @@ type (
 	}
 )
 
-// JUnit writes r with one suite for each source and one case for each check. A check fails
-// if it has a finding of severity failOn or above; with 0, none fails. Lesser and accepted
-// findings become its output. Checks are errors if their source did not answer, and skipped
-// if it was not asked.
+// JUnit writes r with one suite for each source of facts, and one test case for each check. A case fails if its check
+// has a finding of severity failOn or above. With a failOn of 0, none fails. Lesser findings, and those that a baseline
+// accepts, become the case's output. A case is an error if its source did not answer, and skipped if nobody asked for
+// that source.
 func JUnit(w io.Writer, r doctor.Report, failOn doctor.Severity) error {
 	suites := junitSuites{Name: "holdfast doctor"}
-	at := map[doctor.Source]int{}
+	suiteIndex := map[doctor.Source]int{}
 	for _, c := range r.Checks {
-		i, known := at[c.Needs]
+		i, known := suiteIndex[c.Needs]
 		if !known {
 			i = len(suites.Suites)
-			at[c.Needs] = i
+			suiteIndex[c.Needs] = i
 			suites.Suites = append(suites.Suites, junitSuite{Name: string(c.Needs)})
 		}
 		suites.Suites[i].add(newCase(c, r, failOn))
@@ -115,16 +115,16 @@ func missed(r doctor.Report, s doctor.Source) bool {
 	return false
 }
 
-// addFindings sorts what was found into failures and output. One case has one failure,
-// since some readers take the first only.
+// addFindings sorts the findings of a check into the case's failure and its output. All failing findings share one
+// failure element, since some readers show only the first.
 func (c *junitCase) addFindings(check doctor.Check, r doctor.Report, failOn doctor.Severity) {
-	var bad, other []string
+	var failing, other []string
 	worst := doctor.Severity(0)
 	for _, f := range r.Findings {
 		switch {
 		case f.ID != check.ID:
 		case failOn > 0 && f.Severity >= failOn:
-			bad = append(bad, findingText(f))
+			failing = append(failing, findingText(f))
 			worst = max(worst, f.Severity)
 		default:
 			other = append(other, f.Severity.String()+": "+findingText(f))
@@ -135,12 +135,12 @@ func (c *junitCase) addFindings(check doctor.Check, r doctor.Report, failOn doct
 			other = append(other, "accepted ("+a.By.Reason+"): "+findingText(a.Finding))
 		}
 	}
-	if len(bad) > 0 {
-		first, _, _ := strings.Cut(bad[0], "\n")
-		if n := len(bad) - 1; n > 0 {
+	if len(failing) > 0 {
+		first, _, _ := strings.Cut(failing[0], "\n")
+		if n := len(failing) - 1; n > 0 {
 			first = fmt.Sprintf("%s (and %d more)", first, n)
 		}
-		c.Failure = &junitNote{Message: first, Type: worst.String(), Text: strings.Join(bad, "\n\n")}
+		c.Failure = &junitNote{Message: first, Type: worst.String(), Text: strings.Join(failing, "\n\n")}
 	}
 	if len(other) > 0 {
 		c.Out = &junitPlain{strings.Join(other, "\n\n")}

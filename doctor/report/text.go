@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 )
 
-// findingText is a finding as lines of text.
+// findingText writes a finding as plain text. The first line has its subject and its summary.
 func findingText(f doctor.Finding) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s: %s", f.Subject, f.Summary)

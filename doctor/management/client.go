@@ -116,7 +116,7 @@ func (c *Client) get(ctx context.Context, path string, read func(*http.Response)
 		ctx, cancel = context.WithTimeout(ctx, callTimeout)
 		defer cancel()
 	}
-	ctx, done := context.WithCancel(ctx)
+	ctx, done := context.WithCancel(ctx) // send requires that ctx ends
 	defer done()
 	resp, err := c.send(ctx, path)
 	if err != nil {
@@ -126,7 +126,7 @@ func (c *Client) get(ctx context.Context, path string, read func(*http.Response)
 	defer resp.Body.Close()
 	resp.Body = http.MaxBytesReader(nil, resp.Body, maxResponseBytes)
 	switch resp.StatusCode {
-	case http.StatusOK:
+	case http.StatusOK: // go on below
 	case http.StatusUnauthorized:
 		if listRefused(resp.Body) {
 			return errDenied
@@ -150,14 +150,19 @@ func (c *Client) get(ctx context.Context, path string, read func(*http.Response)
 	return nil
 }
 
-// listRefused reports whether it is the list that is refused, and not the login:
-// RabbitMQ answers 401 to both, and names the tag that is missing. RabbitMQ 3 also
-// answers it to a user who has no permissions on the virtual host.
+// listRefused tells from the body of a 401 whether RabbitMQ has refused one list, and not the login. It answers 401 to
+// both, and names the missing tag in a reason such as "Not administrator user".
 func listRefused(body io.Reader) bool {
 	var answer struct{ Reason string }
 	_ = json.NewDecoder(io.LimitReader(body, 4096)).Decode(&answer)
-	return strings.HasPrefix(answer.Reason, "Not ") && answer.Reason != "Not management user" ||
-		answer.Reason == "User not authorised to access virtual host"
+	switch answer.Reason {
+	case "Not management user": // without any tag, the user may not use the API at all
+		return false
+	case "User not authorised to access virtual host": // RabbitMQ 3; RabbitMQ 4 answers 404
+		return true
+	default:
+		return strings.HasPrefix(answer.Reason, "Not ")
+	}
 }
 
 func withoutQuery(path string) string {

@@ -18,18 +18,26 @@ var lowerWinsArguments = map[string]bool{
 func (q *Queue) InForce() *topology.Queue {
 	args := map[string]any{}
 	maps.Copy(args, q.Arguments)
-	for key, value := range q.Effective {
-		name := "x-" + key
-		own, has := args[name]
-		ownNumber, isNumber := own.(float64)
-		number, alsoNumber := value.(float64)
-		lower := lowerWinsArguments[name] && isNumber && alsoNumber && number < ownNumber
-		if !has || lower || name == topology.ArgOverflow && q.Type == "quorum" {
-			args[name] = value
+	for key, policyValue := range q.Effective {
+		name := "x-" + key // the argument for a policy's key
+		own, hasOwn := args[name]
+		if !hasOwn || q.policyWins(name, policyValue, own) {
+			args[name] = policyValue
 		}
 	}
 	if q.DeliveryLimit != 0 {
 		args[topology.ArgDeliveryLimit] = float64(q.DeliveryLimit)
 	}
 	return &topology.Queue{Name: q.Name, Type: q.Type, Effective: args}
+}
+
+// policyWins reports whether RabbitMQ prefers a policy's value to the value of the queue's own argument.
+func (q *Queue) policyWins(argument string, policyValue, ownValue any) bool {
+	if argument == topology.ArgOverflow {
+		return q.Type == "quorum"
+	}
+	policy, policyIsNumber := policyValue.(float64)
+	own, ownIsNumber := ownValue.(float64)
+	isLower := policyIsNumber && ownIsNumber && policy < own
+	return lowerWinsArguments[argument] && isLower
 }

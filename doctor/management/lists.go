@@ -51,8 +51,8 @@ var listEndpoints = []listEndpoint{
 	{path: "queues", required: true, paged: true, perVHost: true, options: bypassCache, add: addQueue, columns: queueColumns},
 	{path: "exchanges", required: true, paged: true, perVHost: true, add: addExchange, columns: "vhost,name,type,durable,auto_delete,internal,arguments,policy,message_stats"},
 	{path: "bindings", required: true, perVHost: true, add: addBinding, columns: "vhost,source,destination,destination_type,routing_key,arguments"},
-	{path: "policies", perVHost: true, grant: policiesGrant, add: addPolicy(false)},
-	{path: "operator-policies", perVHost: true, grant: policiesGrant, add: addPolicy(true)},
+	{path: "policies", perVHost: true, grant: policiesGrant, add: addPolicy},
+	{path: "operator-policies", perVHost: true, grant: policiesGrant, add: addOperatorPolicy},
 	{path: "permissions", grant: "the tag administrator", add: addPermission},
 	{path: "topic-permissions", grant: "the tag administrator", add: addTopicPermission},
 	{path: "connections", grant: monitoringGrant, paged: true, options: bypassCache, add: addConnection, columns: "name,client_properties,user_provided_name,vhost,user,state,node,channels,connected_at"},
@@ -127,12 +127,18 @@ func addBinding(s *Snapshot, o object) {
 	})
 }
 
-func addPolicy(operator bool) func(*Snapshot, object) {
-	return func(s *Snapshot, o object) {
-		s.Policies = append(s.Policies, Policy{
-			VHost: o.text("vhost"), Name: o.text("name"), Pattern: o.text("pattern"), ApplyTo: o.text("apply-to"),
-			Priority: o.number("priority"), Definition: o.arguments("definition"), Operator: operator,
-		})
+func addPolicy(s *Snapshot, o object) { s.Policies = append(s.Policies, decodePolicy(o)) }
+
+func addOperatorPolicy(s *Snapshot, o object) {
+	p := decodePolicy(o)
+	p.Operator = true
+	s.Policies = append(s.Policies, p)
+}
+
+func decodePolicy(o object) Policy {
+	return Policy{
+		VHost: o.text("vhost"), Name: o.text("name"), Pattern: o.text("pattern"), ApplyTo: o.text("apply-to"),
+		Priority: o.number("priority"), Definition: o.arguments("definition"),
 	}
 }
 
@@ -197,7 +203,3 @@ func (s *Snapshot) filterVHost(vhost string) {
 
 // listName names a list in the lines of [Snapshot].Denied. [Snapshot.lacksList] finds those lines by it.
 func listName(path string) string { return "the list of " + strings.ReplaceAll(path, "-", " ") }
-
-func (s *Snapshot) recordDenied(endpoint listEndpoint) {
-	s.Denied = append(s.Denied, listName(endpoint.path)+" may not be read: give the user "+endpoint.grant)
-}

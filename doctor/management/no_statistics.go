@@ -37,22 +37,26 @@ func (s *Snapshot) completeWithoutStatistics() {
 		if q.Effective != nil {
 			continue
 		}
-		if err := q.resolvePolicies(s.Policies, true); err != nil {
+		const brokerNamedPolicy = true // the list of queues has that name
+		if err := q.resolvePolicies(s.Policies, brokerNamedPolicy); err != nil {
 			s.Denied = append(s.Denied, "the limits and dead-letter routes of some queues: "+err.Error())
 		}
 	}
 }
 
-// resolvePolicies fills in q.Effective. If named is set, q.Policy comes from the broker, and no pattern overrides it.
+// resolvePolicies fills in q.Effective from all policies. If brokerNamedPolicy is true, q.Policy is what the broker has
+// reported, and only the operator policy has to be found by its pattern.
 func (q *Queue) resolvePolicies(all []Policy, brokerNamedPolicy bool) error {
-	if brokerNamedPolicy {
-		own := Policy{VHost: q.VHost, Name: q.Policy, Definition: (&Snapshot{Policies: all}).policyDefinition(q.VHost, q.Policy)}
-		if own.Name != "" && own.Definition == nil {
-			return fmt.Errorf("policy %q cannot be read", q.Policy)
-		}
-		all = append(slices.DeleteFunc(slices.Clone(all), func(p Policy) bool { return !p.Operator }), own)
+	if !brokerNamedPolicy {
+		return q.ApplyPolicies(all)
 	}
-	return q.ApplyPolicies(all)
+	// Offer the named policy as the only ordinary one. Its pattern is left empty, and so matches q.
+	named := Policy{VHost: q.VHost, Name: q.Policy, Definition: (&Snapshot{Policies: all}).policyDefinition(q.VHost, q.Policy)}
+	if named.Name != "" && named.Definition == nil {
+		return fmt.Errorf("policy %q cannot be read", q.Policy)
+	}
+	operatorPolicies := slices.DeleteFunc(slices.Clone(all), func(p Policy) bool { return !p.Operator })
+	return q.ApplyPolicies(append(operatorPolicies, named))
 }
 
 // loadPolicies completes a queue that came without the effect of its policies. If it cannot, that is an error only on a
@@ -60,10 +64,15 @@ func (q *Queue) resolvePolicies(all []Policy, brokerNamedPolicy bool) error {
 func (c *Client) loadPolicies(ctx context.Context, q *Queue) error {
 	all, err := c.Policies(ctx)
 	if err == nil {
-		err = q.resolvePolicies(all, q.Policy != "") // RabbitMQ 3 does not even name the policy of a single queue
+		brokerNamedPolicy := q.Policy != "" // RabbitMQ 3 leaves out even the name when it is asked for a single queue
+		err = q.resolvePolicies(all, brokerNamedPolicy)
+	}
+	if err == nil {
+		return nil
 	}
 	var s Snapshot
-	if err != nil && c.overview(ctx, &s) == nil && s.Overview.StatsOff {
+	overviewErr := c.overview(ctx, &s)
+	if overviewErr == nil && s.Overview.StatsOff {
 		return fmt.Errorf("without statistics, RabbitMQ does not show the limits of queue %q: %w", q.Name, err)
 	}
 	return nil

@@ -1,9 +1,13 @@
 package management
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -23,4 +27,82 @@ func (c *Client) Policies(ctx context.Context) ([]Policy, error) {
 		}
 	}
 	return s.Policies, nil
+}
+
+// ApplyPolicies works out which policy and which operator policy RabbitMQ applies to q, and sets q.Policy, q.Operator
+// and q.Effective. Of each kind, the first match of the highest priority wins. If both set a number, the lower one
+// applies. It fails if the result depends on a pattern that Go cannot evaluate.
+func (q *Queue) ApplyPolicies(all []Policy) error {
+	isOperator := func(p Policy) bool { return p.Operator }
+	isOrdinary := func(p Policy) bool { return !p.Operator }
+	ordinary, ordinaryErr := winningPolicy(q, all, isOrdinary)
+	operator, operatorErr := winningPolicy(q, all, isOperator)
+	q.Policy = ordinary.Name
+	q.Operator = operator.Name
+	q.Effective = Arguments{}
+	maps.Copy(q.Effective, ordinary.Definition)
+	for key, value := range operator.Definition {
+		limit, _ := operator.Definition.Number(key)
+		if own, has := q.Effective.Number(key); !has || limit < own {
+			q.Effective[key] = value
+		}
+	}
+	return cmp.Or(ordinaryErr, operatorErr)
+}
+
+// winningPolicy returns the candidate of the highest priority that matches q, or a zero Policy if none does.
+func winningPolicy(q *Queue, all []Policy, isCandidate func(Policy) bool) (Policy, error) {
+	all = slices.SortedStableFunc(slices.Values(all), func(a, b Policy) int {
+		return cmp.Compare(b.Priority, a.Priority)
+	})
+	// These are the values of apply-to that include q. The last two give classic_queues, quorum_queues and streams.
+	scopes := []string{"", "all", "queues", q.Type + "_queues", q.Type + "s"}
+	for _, p := range all {
+		if !isCandidate(p) || p.VHost != q.VHost || !slices.Contains(scopes, p.ApplyTo) {
+			continue
+		}
+		matched, err := matchPattern(p.Pattern, q.Name)
+		if err != nil {
+			return Policy{}, fmt.Errorf("the pattern of policy %q cannot be evaluated outside RabbitMQ", p.Name)
+		}
+		if matched {
+			return p, nil
+		}
+	}
+	return Policy{}, nil
+}
+
+// matchPattern reports whether the pattern of a policy matches name. RabbitMQ's patterns may have lookaheads, which Go's
+// lack. Policies often begin with negative ones to say "all but these", as in ^(?!amq\.).*, so those are evaluated here.
+// Any other lookahead that matters is an error.
+func matchPattern(pattern, name string) (bool, error) {
+	excluded, rest, found := cutNegativeLookahead(pattern)
+	if !found {
+		return regexp.MatchString(pattern, name)
+	}
+	if !excluded.MatchString(name) {
+		return matchPattern("^"+rest, name)
+	}
+	// Now only an alternative after a | can match. So make the first one fail, and turn its further lookaheads into
+	// groups that Go can compile.
+	const matchesNothing = `[^\s\S]`
+	return matchPattern(matchesNothing+strings.ReplaceAll(rest, "(?!", "(?:"), name)
+}
+
+// cutNegativeLookahead splits a pattern of the form ^(?!excluded)rest.
+func cutNegativeLookahead(pattern string) (excluded *regexp.Regexp, rest string, found bool) {
+	inside, found := strings.CutPrefix(pattern, "^(?!")
+	if !found {
+		return nil, "", false
+	}
+	// The lookahead ends at the first closing parenthesis that follows a valid expression.
+	for i, r := range inside {
+		if r != ')' {
+			continue
+		}
+		if excluded, err := regexp.Compile("^(?:" + inside[:i] + ")"); err == nil {
+			return excluded, inside[i+1:], true
+		}
+	}
+	return nil, "", false
 }

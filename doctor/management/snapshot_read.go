@@ -43,8 +43,8 @@ func (c *Client) Snapshot(ctx context.Context) (*Snapshot, error) {
 		})
 	}
 	reading.Wait()
-	if err := errors.Join(errs...); err != nil {
-		return nil, firstError(errs)
+	if err := firstError(errs); err != nil {
+		return nil, err
 	}
 	s.countConsumers()
 	if s.Overview.StatsOff {
@@ -60,23 +60,24 @@ func (c *Client) Snapshot(ctx context.Context) (*Snapshot, error) {
 	}
 	slices.Sort(s.Denied)
 	s.Denied = slices.Compact(s.Denied)
-	s.TakenAt, s.Calls = time.Now(), int(c.calls.Load()-callsBefore)
+	s.TakenAt = time.Now()
+	s.Calls = int(c.calls.Load() - callsBefore)
 	return s, nil
 }
 
 // readList reads one list into a partial snapshot. If the list is optional and cannot be read, the result has only a
 // line in Denied.
 func (c *Client) readList(ctx context.Context, endpoint listEndpoint) (*Snapshot, error) {
-	var part, missing Snapshot
-	switch err := c.list(ctx, endpoint, &part); {
-	case errors.Is(err, errDenied):
-		missing.recordDenied(endpoint)
+	var part Snapshot
+	err := c.list(ctx, endpoint, &part)
+	switch {
+	case errors.Is(err, errDenied): // for a required list, c.list returns another error
+		return &Snapshot{Denied: []string{listName(endpoint.path) + " may not be read: give the user " + endpoint.grant}}, nil
 	case err != nil && !endpoint.required && ctx.Err() == nil:
-		missing.Denied = []string{listName(endpoint.path) + " could not be read: " + err.Error()}
+		return &Snapshot{Denied: []string{listName(endpoint.path) + " could not be read: " + err.Error()}}, nil
 	default:
 		return &part, err
 	}
-	return &missing, nil
 }
 
 // ListsClients reports whether the lists of channels and consumers could be read.
@@ -91,7 +92,7 @@ func (s *Snapshot) lacksList(path string) bool {
 // countConsumers raises each queue's count of consumers to the number in the list of consumers. The queue's own count
 // is some seconds old, and missing on a broker with many queues.
 func (s *Snapshot) countConsumers() {
-	listed := map[[2]string]int64{}
+	listed := map[[2]string]int64{} // by virtual host and queue
 	for _, c := range s.Consumers {
 		listed[[2]string{c.VHost, c.Queue}]++
 	}
@@ -114,7 +115,7 @@ func (s *Snapshot) countNonServiceConsumers() {
 	if !s.ListsClients() || s.lacksList("nodes") { // a user who may not list nodes may see only their own consumers
 		return
 	}
-	services := map[[2]string]int64{}
+	services := map[[2]string]int64{} // by virtual host and queue
 	for _, c := range s.Consumers {
 		if !c.Passing() {
 			services[[2]string{c.VHost, c.Queue}]++

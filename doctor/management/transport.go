@@ -28,10 +28,12 @@ type node struct {
 
 // newNode checks one URL of a list, whose first URL decides the scheme and the login.
 func newNode(u, first *url.URL) (node, error) {
-	if u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+	isHTTP := u.Scheme == "http" || u.Scheme == "https"
+	if u.Host == "" || !isHTTP {
 		return node{}, fmt.Errorf("%w: the URL of the management API is http(s)://user:password@host:15672", broker.ErrConfig)
 	}
-	if u.Scheme != first.Scheme || u.User != nil && u.User.String() != first.User.String() {
+	hasOtherLogin := u.User != nil && u.User.String() != first.User.String()
+	if u.Scheme != first.Scheme || hasOtherLogin {
 		return node{}, fmt.Errorf("%w: all URLs of the management API need the same scheme and login", broker.ErrConfig)
 	}
 	n := node{base: &url.URL{Scheme: u.Scheme, Host: u.Host, Path: strings.TrimRight(u.Path, "/"), RawPath: u.RawPath}}
@@ -79,8 +81,9 @@ func (c *Client) send(ctx context.Context, path string) (resp *http.Response, er
 		req.Header.Set("Authorization", "Bearer "+password)
 	}
 	c.calls.Add(1)
-	err = c.failover.Try(ctx, len(c.nodes), callTimeout, func(i int, within time.Duration) (bool, error) {
-		if resp, err = c.sendTo(c.nodes[i], req, within); err != nil { //nolint:bodyclose // the caller closes it
+	err = c.failover.Try(ctx, len(c.nodes), callTimeout, func(i int, within time.Duration) (answered bool, err error) {
+		resp, err = c.sendTo(c.nodes[i], req, within) //nolint:bodyclose // the caller closes it
+		if err != nil {
 			return false, fmt.Errorf("%w: the management API at %s does not answer: %w", broker.ErrUnreachable, c.nodes[i].base.Host, tlsfiles.Explain(withoutURL(err)))
 		}
 		return true, nil
@@ -88,26 +91,30 @@ func (c *Client) send(ctx context.Context, path string) (resp *http.Response, er
 	return resp, err
 }
 
-// sendTo finds out what a URL that ends in /api means: usually the API itself, but it may be a proxy's prefix.
+// sendTo sends req to one node. The API is under /api of the node's URL, unless that URL already ends in /api. Then it
+// usually means the API itself, but /api may also be the prefix of a proxy. So after a 404, sendTo tries /api/api, and
+// remembers if that works.
 func (c *Client) sendTo(n node, req *http.Request, connectWithin time.Duration) (*http.Response, error) {
 	base := n.base.String()
-	if strings.HasSuffix(n.base.Path, "/api") && !c.apiIsPrefix.Load() {
-		resp, err := c.do(n, base, req, connectWithin)
-		if err != nil || resp.StatusCode != http.StatusNotFound {
-			return resp, err
-		}
-		again, err := c.do(n, base+"/api", req, connectWithin)
-		if err != nil {
-			return resp, nil
-		}
-		if again.StatusCode == http.StatusOK || again.StatusCode == http.StatusUnauthorized {
-			c.apiIsPrefix.Store(again.StatusCode == http.StatusOK)
-			resp, again = again, resp
-		}
-		_ = again.Body.Close()
-		return resp, nil
+	if !strings.HasSuffix(n.base.Path, "/api") || c.apiIsPrefix.Load() {
+		return c.do(n, base+"/api", req, connectWithin)
 	}
-	return c.do(n, base+"/api", req, connectWithin)
+	direct, err := c.do(n, base, req, connectWithin)
+	if err != nil || direct.StatusCode != http.StatusNotFound {
+		return direct, err
+	}
+	prefixed, err := c.do(n, base+"/api", req, connectWithin)
+	if err != nil {
+		return direct, nil
+	}
+	foundAPI := prefixed.StatusCode == http.StatusOK || prefixed.StatusCode == http.StatusUnauthorized
+	if !foundAPI {
+		_ = prefixed.Body.Close()
+		return direct, nil
+	}
+	c.apiIsPrefix.Store(prefixed.StatusCode == http.StatusOK)
+	_ = direct.Body.Close()
+	return prefixed, nil
 }
 
 // do sends req, whose URL is relative to root. Only connecting is limited by connectWithin, so that a dead node is soon
@@ -122,7 +129,8 @@ func (c *Client) do(n node, root string, req *http.Request, connectWithin time.D
 	ctx, cancel := context.WithCancelCause(req.Context())
 	connectTimer := time.AfterFunc(connectWithin, func() { cancel(errors.New("no connection in time")) })
 	defer connectTimer.Stop()
-	req = req.Clone(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connectTimer.Stop() }}))
+	stopWhenConnected := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connectTimer.Stop() }}
+	req = req.Clone(httptrace.WithClientTrace(ctx, stopWhenConnected))
 	if req.URL, err = url.Parse(root + req.URL.String()); err != nil {
 		return nil, err
 	}

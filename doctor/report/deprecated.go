@@ -97,7 +97,7 @@ func SARIF(w io.Writer, r doctor.Report, version string) error {
 	}
 	for _, a := range r.Accepted {
 		result := newResult(a.Finding, ruleIndex[a.ID])
-		result.Suppressions = []sarifSuppression{{"external", a.By.Reason + " (" + a.By.Owner + ", until " + a.By.Expires.String() + ")"}}
+		result.Suppressions = []sarifSuppression{{Kind: "external", Justification: a.By.Reason + " (" + a.By.Owner + ", until " + a.By.Expires.String() + ")"}}
 		run.Results = append(run.Results, result)
 	}
 	run.Invocations = []sarifInvocation{newInvocation(r)}
@@ -117,7 +117,7 @@ func newRule(c doctor.Check) sarifRule {
 func newResult(f doctor.Finding, rule int) sarifResult {
 	return sarifResult{
 		RuleID: f.ID, RuleIndex: rule, Level: sarifLevels[f.Severity], Message: sarifText{findingText(f)},
-		Locations:    []sarifLocation{{[]sarifLogical{{f.Subject, "resource"}}}},
+		Locations:    []sarifLocation{{[]sarifLogical{{Name: f.Subject, Kind: "resource"}}}},
 		Fingerprints: map[string]string{"subject/v1": f.ID + " " + f.Subject},
 	}
 }
@@ -126,10 +126,10 @@ func newResult(f doctor.Finding, rule int) sarifResult {
 func newInvocation(r doctor.Report) sarifInvocation {
 	i := sarifInvocation{Successful: len(r.Missed) == 0}
 	for _, text := range r.Blind {
-		i.Notifications = append(i.Notifications, sarifNotification{"warning", sarifText{"not looked at: " + text}})
+		i.Notifications = append(i.Notifications, sarifNotification{Level: "warning", Message: sarifText{"not looked at: " + text}})
 	}
 	for _, s := range r.Stale {
-		i.Notifications = append(i.Notifications, sarifNotification{"warning", sarifText{"baseline: " + StaleText(s)}})
+		i.Notifications = append(i.Notifications, sarifNotification{Level: "warning", Message: sarifText{"baseline: " + StaleText(s)}})
 	}
 	return i
 }

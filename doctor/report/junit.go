@@ -4,6 +4,7 @@ import (
 	"encoding/xml"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/doctor"
@@ -98,21 +99,12 @@ func newCase(c doctor.Check, r doctor.Report, failOn doctor.Severity) junitCase 
 	switch {
 	case r.DidRun(c):
 		out.addFindings(c, r, failOn)
-	case missed(r, c.Needs):
+	case slices.Contains(r.Missed, c.Needs):
 		out.Error = &junitNote{Message: "the source did not answer", Type: "blind", Text: strings.Join(r.Blind, "\n")}
 	default:
 		out.Skipped = &junitNote{Message: "there was nothing to look at"}
 	}
 	return out
-}
-
-func missed(r doctor.Report, s doctor.Source) bool {
-	for _, m := range r.Missed {
-		if m == s {
-			return true
-		}
-	}
-	return false
 }
 
 // addFindings sorts the findings of a check into the case's failure and its output. All failing findings share one
@@ -121,12 +113,13 @@ func (c *junitCase) addFindings(check doctor.Check, r doctor.Report, failOn doct
 	var failing, other []string
 	worst := doctor.Severity(0)
 	for _, f := range r.Findings {
-		switch {
-		case f.ID != check.ID:
-		case failOn > 0 && f.Severity >= failOn:
+		if f.ID != check.ID {
+			continue
+		}
+		if failOn > 0 && f.Severity >= failOn {
 			failing = append(failing, findingText(f))
 			worst = max(worst, f.Severity)
-		default:
+		} else {
 			other = append(other, f.Severity.String()+": "+findingText(f))
 		}
 	}

@@ -73,8 +73,8 @@ func winningPolicy(q *Queue, all []Policy, isCandidate func(Policy) bool) (Polic
 }
 
 // matchPattern reports whether the pattern of a policy matches name. RabbitMQ's patterns may have lookaheads, which Go's
-// lack. Policies often begin with negative ones to say "all but these", as in ^(?!amq\.).*, so those are evaluated here.
-// Any other lookahead that matters is an error.
+// lack. A policy says "all but these" by beginning with negative ones, as in ^(?!amq\.).*, so those are evaluated here.
+// A lookahead in another position can cause an error.
 func matchPattern(pattern, name string) (bool, error) {
 	excluded, rest, found := cutNegativeLookahead(pattern)
 	if !found {
@@ -83,10 +83,19 @@ func matchPattern(pattern, name string) (bool, error) {
 	if !excluded.MatchString(name) {
 		return matchPattern("^"+rest, name)
 	}
-	// Now only an alternative after a | can match. So make the first one fail, and turn its further lookaheads into
-	// groups that Go can compile.
-	const matchesNothing = `[^\s\S]`
-	return matchPattern(matchesNothing+strings.ReplaceAll(rest, "(?!", "(?:"), name)
+	// The pattern's first alternative has failed. Another one begins at the first | that follows a valid expression.
+	for i, r := range rest {
+		if r == '|' && checkSyntax(rest[:i]) == nil {
+			return matchPattern(rest[i+1:], name)
+		}
+	}
+	return false, checkSyntax(rest) // syntax that Go cannot read might hide another alternative
+}
+
+// checkSyntax returns an error unless Go can compile the pattern, apart from its negative lookaheads.
+func checkSyntax(pattern string) error {
+	_, err := regexp.Compile(strings.ReplaceAll(pattern, "(?!", "(?:"))
+	return err
 }
 
 // cutNegativeLookahead splits a pattern of the form ^(?!excluded)rest.

@@ -15,21 +15,21 @@ type Order struct {
 	Amount float64
 }
 
-// charge is the handler. It only returns an error, and Holdfast does the rest. holdfast.JSON decodes the
-// order, and parks a body that it cannot decode.
+// charge is the handler. Its result decides what Holdfast does with the message: nil acknowledges it, and a plain error
+// retries it after a delay. [holdfast.Park] moves it to a separate queue, where it waits for a person.
 func charge(_ context.Context, o Order, m *holdfast.Message) error {
 	if o.Amount < 0 {
 		return holdfast.Park(errors.New("the card was declined")) // no retry will help
 	}
 	if o.ID == 5 && m.Attempt == 1 {
-		return errors.New("the connection was reset") // retried
+		return errors.New("the connection was reset") // a simulated fault, which the retry gets past
 	}
 	fmt.Printf("order %d charged on attempt %d\n", o.ID, m.Attempt)
 	return nil
 }
 
-// whenSettled calls done once every message is done, parked or discarded. A real service would keep
-// running.
+// whenSettled returns an observer that calls done once every message is done, parked or discarded. That lets this
+// example exit. A real service would keep running.
 func whenSettled(messages map[string]string, done func()) holdfast.Observer {
 	var mu sync.Mutex
 	settled := map[string]bool{}

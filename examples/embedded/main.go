@@ -1,7 +1,11 @@
-// Embedded is a whole program for a machine with nothing but Go: the broker is
-// a NATS server with JetStream inside the process, without a listener. Five
-// orders are consumed; one is retried. One is declined, one cannot be
-// decoded, and both end up parked, with the reason.
+// Embedded shows a Holdfast consumer that needs no broker installed: it starts a NATS server with JetStream inside its
+// own process. Run it in the root of the repository:
+//
+//	go run ./examples/embedded
+//
+// It publishes five orders, and consumes them. Two are charged at once, and one after a retry. One is declined and one
+// cannot be decoded, so Holdfast parks both: it moves them to a separate queue, with their error, where they wait for a
+// person. Then the program lists those two, and exits. The handler is in charge.go.
 package main
 
 import (
@@ -23,7 +27,7 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	dir, err := os.MkdirTemp("", "orders") // a service names a folder that stays
+	dir, err := os.MkdirTemp("", "orders") // a real service would give the server a permanent folder
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -61,17 +65,18 @@ func run(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	if err := c.Run(ctx); err != nil { // blocks; when ctx ends it drains and returns nil
+	if err := c.Run(ctx); err != nil { // when ctx ends, it lets running handlers finish, and returns nil
 		return err
 	}
-	fmt.Printf("books: %+v\n", c.Books())
+	fmt.Printf("books: %+v\n", c.Books()) // how many deliveries had each outcome
 	return printParked(context.WithoutCancel(ctx), b)
 }
 
 // printParked browses the parked queue, as the person on call would, and changes nothing.
 func printParked(ctx context.Context, b *jetstream.Broker) error {
-	place, _ := b.ParkedPlace(queue)
-	_, err := triage.List(ctx, b, triage.Place{Queue: place}, triage.ListOptions{}, func(m *broker.Stored) error {
+	parkedQueue, _ := b.ParkedPlace(queue) // the name of the queue with the parked messages
+	_, err := triage.List(ctx, b, triage.Place{Queue: parkedQueue}, triage.ListOptions{}, func(m *broker.Stored) error {
+		// Capture has what Holdfast recorded about the failure.
 		fmt.Printf("parked: %s: %s: %s\n", m.Message.ID, m.Capture.Reason, m.Capture.Error)
 		return nil
 	})

@@ -10,22 +10,21 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// queue is a durable consumer of a stream. Both are their owner's: Holdfast
-// never touches them.
+// On JetStream, Holdfast's queue is a durable consumer of a stream, and is named STREAM/CONSUMER. The application
+// creates both.
 const (
 	stream   = "ORDERS"
 	consumer = "billing"
 	queue    = stream + "/" + consumer
 )
 
-// orders are the bodies by message id.
+// orders maps message ids to bodies. Order 3 will be declined, order 4 is not valid JSON, and order 5 fails once.
 var orders = map[string]string{
 	"order-1": `{"ID":1,"Amount":9.99}`, "order-2": `{"ID":2,"Amount":20}`, "order-3": `{"ID":3,"Amount":-1}`,
 	"order-4": `{"ID":4,"Amount":`, "order-5": `{"ID":5,"Amount":5}`,
 }
 
-// embedded is a NATS server that can be reached from this process alone. One
-// folder belongs to one process at a time.
+// embedded is a NATS server that only this process can reach. Only one process at a time may use its folder.
 type embedded struct{ *server.Server }
 
 func startServer(dir string) (embedded, error) {
@@ -46,8 +45,8 @@ func (e embedded) stop() {
 	e.WaitForShutdown()
 }
 
-// publishOrders stands for the rest of the company: the owner who makes stream
-// and consumer, and the producer, who knows nothing of Holdfast.
+// publishOrders plays the rest of the system, which does not use Holdfast. It creates the stream and the consumer, and
+// publishes the orders with the plain NATS client.
 func (e embedded) publishOrders(ctx context.Context) error {
 	conn, err := nats.Connect("", nats.InProcessServer(e))
 	if err != nil {

@@ -1,7 +1,8 @@
-// Everybroker is one handler and one policy on any broker: the flag -broker
-// says which, and nothing else changes. The queue is the owner's and exists
-// already, with some orders in it. Put a URL with a password into
-// HOLDFAST_BROKER instead: other users can see flags.
+// Everybroker shows that the same handler and the same retry policy run on different brokers. The flag -broker picks
+// one, and only the function open depends on it. The program charges orders until you press ctrl-C.
+//
+// Create the queue first, and publish some orders to it, such as {"ID":1,"Amount":9.99}. If the broker's URL has a
+// password, put it into HOLDFAST_BROKER, because other users of the machine can see flags.
 //
 //	go run ./examples/everybroker -broker amqp://127.0.0.1/ -queue orders
 //	go run ./examples/everybroker -broker nats://127.0.0.1:4222 -queue ORDERS/billing
@@ -41,9 +42,11 @@ type Order struct {
 
 var errDeclined = errors.New("the card was declined")
 
+// charge is the handler. A nil result acknowledges the message, and a plain error retries it after a delay.
+// [holdfast.Park] moves it to a separate queue, where it waits for a person.
 func charge(_ context.Context, o Order, m *holdfast.Message) error {
 	if o.Amount < 0 {
-		return holdfast.Park(fmt.Errorf("order %d: %w", o.ID, errDeclined)) // a plain error would be retried
+		return holdfast.Park(fmt.Errorf("order %d: %w", o.ID, errDeclined)) // no retry will help
 	}
 	fmt.Printf("order %d charged on attempt %d\n", o.ID, m.Attempt)
 	return nil
@@ -76,12 +79,12 @@ func run(ctx context.Context, address, queue string) error {
 	if err != nil {
 		return err
 	}
-	err = c.Run(ctx) // until ctrl-C
-	fmt.Printf("books: %+v\n", c.Books())
+	err = c.Run(ctx)                      // until ctrl-C
+	fmt.Printf("books: %+v\n", c.Books()) // how many deliveries had each outcome
 	return err
 }
 
-// open is all that differs.
+// open connects to the broker that the scheme of address names.
 func open(ctx context.Context, address string) (broker.Broker, error) {
 	scheme, rest, _ := strings.Cut(address, ":")
 	switch scheme {

@@ -1,5 +1,11 @@
 // Orders is a billing service. It bills each order once, and announces that in the same transaction.
 // A second queue gives loyalty points for the same orders.
+//
+// Two of Holdfast's tables make that safe. The inbox records each message in the handler's transaction, so a duplicate
+// is skipped. The outbox stores new events in that transaction, and a relay publishes them after the commit.
+//
+// It needs PostgreSQL in DATABASE_URL and RabbitMQ in HOLDFAST_BROKER. Run "holdfast migrate", create the tables ledger
+// and points as docs/consume/go-service.md shows, and then "go run ." in this folder.
 package main
 
 import (
@@ -30,13 +36,13 @@ type Order struct {
 
 var (
 	tables   postgres.Layout                                    // Holdfast's tables, in the schema "holdfast"
-	invoiced = outbox.MustDefine[Order]("stats.invoiced", 1)    // goes to the exchange "stats"
-	refunded = outbox.MustDefine[Order]("payments.refunded", 1) // goes to the exchange "payments"
+	invoiced = outbox.MustDefine[Order]("stats.invoiced", 1)    // version 1; goes to the exchange "stats"
+	refunded = outbox.MustDefine[Order]("payments.refunded", 1) // version 1; goes to the exchange "payments"
 )
 
 func placed(ctx context.Context, tx pgx.Tx, o Order, _ *holdfast.Message) error {
 	if o.Cents < 0 {
-		return holdfast.Park(errors.New("negative amount")) // no retry will help
+		return holdfast.Park(errors.New("negative amount")) // no retry will help, so keep it for a person
 	}
 	if _, err := tx.Exec(ctx, "INSERT INTO ledger VALUES ($1, $2)", o.ID, o.Cents); err != nil {
 		return err // rolled back, and retried
@@ -83,16 +89,16 @@ func main() {
 			Queue:   "loyalty",
 			Declare: &holdfast.Declaration{Bindings: []holdfast.Binding{{Exchange: "shop", Key: "order.placed"}}},
 			Handler: holdfast.Route(holdfast.ByType, map[string]holdfast.Handler{
-				"order.placed": inbox.Handle("loyalty", tables.InTx(pool), reward), // another queue, so another name
+				"order.placed": inbox.Handle("loyalty", tables.InTx(pool), reward), // its own inbox name, or it would skip what "billing" has done
 			}),
 			Concurrency: 4,
 			HealthCheck: pool.Ping,
 			Policy:      holdfast.Policy{Timeout: 30 * time.Second},
 		}},
-		// Only statistics are Optional, because a missing binding drops such events. A refund waits for its subscriber.
+		// An Optional route drops events that no queue takes. That suits statistics, but a refund must wait for its subscriber.
 		Relay:  &outbox.RelayConfig{Routes: map[string]outbox.Route{"payments": {Declare: true}, "stats": {Declare: true, Optional: true}}},
-		Prune:  map[string]inbox.Retention{"billing": {}, "loyalty": {}},
-		Listen: os.Getenv("LISTEN"), // serves /health/ready and /health/live
+		Prune:  map[string]inbox.Retention{"billing": {}, "loyalty": {}}, // removes old inbox records, with the default retention
+		Listen: os.Getenv("LISTEN"),                                      // serves /health/ready and /health/live
 	}
 	must(0, service.Run(ctx, cfg))
 }

@@ -19,23 +19,23 @@ var (
 	errTooManyCalls = errors.New("the bank wants fewer calls")
 )
 
-// charge is the handler. It only returns an error, and Holdfast does the rest. holdfast.JSON decodes the
-// order, and parks a body that it cannot decode.
+// charge is the handler. Its result decides what Holdfast does with the message. A nil result acknowledges it.
 func charge(_ context.Context, o Order, m *holdfast.Message) error {
 	err := bill(o, m.Redelivered)
 	switch {
 	case errors.Is(err, errDeclined):
-		return holdfast.Park(fmt.Errorf("order %d: %w", o.ID, err)) // never
+		return holdfast.Park(fmt.Errorf("order %d: %w", o.ID, err)) // no retry will help: keep it for a person
 	case errors.Is(err, errTooManyCalls):
-		return holdfast.Busy(err, 0) // later, at no attempt
+		return holdfast.Busy(err, 0) // try again later, and count no attempt; 0 asks for no minimum delay
 	case err != nil:
-		return err // retried
+		return err // retry after a delay, and count the attempt
 	}
 	fmt.Printf("order %d charged on attempt %d\n", o.ID, m.Attempt)
 	return nil
 }
 
-// bill stands for the bank. It declines what is below zero, and fails once for two other orders.
+// bill simulates the bank. It declines a negative amount. At the first request, it is too busy for a large amount, and
+// loses the connection for order 5.
 func bill(o Order, askedBefore bool) error {
 	switch {
 	case o.Amount < 0:
@@ -49,5 +49,6 @@ func bill(o Order, askedBefore bool) error {
 	}
 }
 
-// pingBank stands for a check of what all orders need, such as db.PingContext. While it fails, they wait in the queue.
+// pingBank is the health check. A real one tests what all orders need, as db.PingContext does. While it fails, the
+// orders wait in the queue.
 func pingBank(context.Context) error { return nil }

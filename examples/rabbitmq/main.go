@@ -1,16 +1,17 @@
-// Rabbitmq is a whole consumer on RabbitMQ. It makes a queue as its owner
-// would, puts five orders into it, and handles them until each has met its
-// fate:
+// Rabbitmq shows a whole Holdfast consumer on RabbitMQ. Run it in the root of the repository:
+//
+//	AMQP_URL=amqp://guest:guest@127.0.0.1:5672/ go run ./examples/rabbitmq
+//
+// It declares the queue orders.billing, publishes five orders, and exits once each has an outcome:
 //
 //   - one is charged at once;
-//   - one meets an error: it is retried, and charged;
-//   - one finds the bank busy: it is charged later, and spends no attempt;
-//   - one is declined: it is parked;
-//   - one cannot be decoded: it is parked at once.
+//   - one meets an error, and is charged on its retry;
+//   - one finds the bank busy, and is charged later, which does not count as a failed attempt;
+//   - one is declined, so it is parked: moved to a separate queue, where it waits for a person;
+//   - one cannot be decoded, so it is parked too.
 //
-// AMQP_URL says where the broker is. What happens is logged to stderr; the
-// outcome is on stdout. Afterwards `holdfast parked orders.billing` shows what
-// is parked, and why.
+// The handler is in charge.go. The log goes to stderr, and the results to stdout. Afterwards, `holdfast parked
+// orders.billing` shows the parked orders, and why they failed.
 package main
 
 import (
@@ -67,28 +68,29 @@ func run(ctx context.Context, url string) error {
 	if err != nil {
 		return err
 	}
-	if err := c.Run(ctx); err != nil { // blocks; when ctx ends it drains and returns nil
+	if err := c.Run(ctx); err != nil { // when ctx ends, it lets running handlers finish, and returns nil
 		return err
 	}
-	fmt.Printf("books: %+v\n", c.Books())
+	fmt.Printf("books: %+v\n", c.Books()) // how many deliveries had each outcome
 	fmt.Printf("what is parked, and why: holdfast parked %s\n", queue)
 	return nil
 }
 
-// whenSettled calls done once every message is done, parked or discarded. A real service would keep
-// running. Delivery is at least once, so it tracks ids instead of counting.
+// whenSettled returns an observer that calls done once every message is done, parked or discarded. That lets this
+// example exit. A real service would keep running. A message can be delivered twice, so the observer tracks ids instead
+// of counting.
 func whenSettled(ids []string, done func()) holdfast.Observer {
 	var mu sync.Mutex
-	open := map[string]bool{}
+	unsettled := map[string]bool{}
 	for _, id := range ids {
-		open[id] = true
+		unsettled[id] = true
 	}
 	return holdfast.ObserverFunc(func(e holdfast.Event) {
 		switch e.Kind {
 		case holdfast.EventDone, holdfast.EventParked, holdfast.EventDiscarded:
 			mu.Lock()
 			defer mu.Unlock()
-			if delete(open, e.MessageID); len(open) == 0 {
+			if delete(unsettled, e.MessageID); len(unsettled) == 0 {
 				done()
 			}
 		}

@@ -8,9 +8,9 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// publishOrders stands for the rest of the company: the owner who declares the
-// queue, which Holdfast never touches, and the producer, who knows nothing of
-// Holdfast. It returns the ids of what it published, which no other run has.
+// publishOrders plays the rest of the system, which does not use Holdfast. It declares the queue, and publishes five
+// orders with the plain AMQP client. It returns their ids, which contain the time, so that they differ from those of an
+// earlier run.
 func publishOrders(url string) (ids []string, err error) {
 	conn, err := amqp.Dial(url)
 	if err != nil {
@@ -27,11 +27,11 @@ func publishOrders(url string) (ids []string, err error) {
 	if err := ch.Confirm(false); err != nil {
 		return nil, err
 	}
-	run := time.Now().Format("150405")
+	runID := time.Now().Format("150405")
 	for i, body := range []string{
 		`{"ID":1,"Amount":9.99}`, `{"ID":2,"Amount":5000}`, `{"ID":3,"Amount":-1}`, `{"ID":4,"Amount":`, `{"ID":5,"Amount":5}`,
 	} {
-		id := fmt.Sprintf("order-%s-%d", run, i+1)
+		id := fmt.Sprintf("order-%s-%d", runID, i+1)
 		if err := publish(ch, id, body); err != nil {
 			return nil, err
 		}

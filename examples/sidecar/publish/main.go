@@ -1,6 +1,9 @@
-// Publish makes the queue that it is given and puts six orders into it, for
-// the sidecar's targets to handle. It knows nothing of Holdfast: it stands for
-// the owner of the queue and for the producer.
+// Publish is the producer for the examples of the sidecar, "holdfast consume", which hands messages to a service that
+// is not written in Go. It declares a queue on RabbitMQ, and publishes six orders to it. It does not use Holdfast.
+//
+//	AMQP_URL=amqp://guest:guest@127.0.0.1:5672/ go run ./examples/sidecar/publish orders.shell
+//
+// Some orders are meant to fail: ../README.md says how to consume them, and what happens to each.
 package main
 
 import (
@@ -25,7 +28,7 @@ func main() {
 func run(url, queue string) error {
 	conn, err := amqp.Dial(url)
 	if err != nil {
-		return errors.New("AMQP_URL does not lead to a broker that takes us") // its own text may quote the password
+		return errors.New("AMQP_URL does not lead to a broker that takes us") // err itself may quote the password
 	}
 	defer conn.Close()
 	ch, err := conn.Channel()
@@ -42,7 +45,7 @@ func run(url, queue string) error {
 		`{"id":1,"amount":9.99}`, `{"id":2,"amount":5000}`, `{"id":3,"amount":-1}`, `{"id":4,"amount":`, `{"id":5,"amount":5}`, `{"id":6,"amount":1}`,
 	} {
 		id := fmt.Sprintf("order-%d", i+1)
-		headers := amqp.Table{"test": i == 5} // the last is a test order, which nobody is to pay
+		headers := amqp.Table{"test": i == 5} // the last is a test order, which must not be charged
 		if err := publish(ch, queue, amqp.Publishing{MessageId: id, Headers: headers, Body: []byte(body)}); err != nil {
 			return fmt.Errorf("%s: %w", id, err)
 		}

@@ -1,5 +1,8 @@
-// Send-orders is the producer of docs/start/tutorial.md. It creates the queue
-// ORDERS/billing in the folder of an embedded broker, and publishes three orders.
+// Send-orders is the producer of docs/start/tutorial.md. The tutorial uses the broker that is built into the holdfast
+// command: a NATS JetStream server that keeps its data in a folder. This program starts that server on the folder DIR,
+// creates the queue ORDERS/billing (the consumer billing of the stream ORDERS), and publishes three orders.
+//
+//	go run ./examples/tutorial/send-orders DIR
 package main
 
 import (

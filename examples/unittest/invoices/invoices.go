@@ -1,5 +1,7 @@
-// Package invoices is a service's own package, with a handler to be tested:
-// nothing in it knows of a broker. Its test is what this example shows.
+// Package invoices shows how to unit-test a Holdfast handler. This file is the service's code, and knows no broker. Its
+// test runs the handler on an in-memory broker, in fake time, so that retries take no real time:
+//
+//	go test ./examples/unittest/...
 package invoices
 
 import (
@@ -25,8 +27,9 @@ type Ledger interface {
 	Book(ctx context.Context, i Invoice) error
 }
 
-// Handler books each invoice. It parks an impossible amount, and puts the invoice off while the ledger is
-// closed. Other errors are retried on the backoff schedule.
+// Handler books each invoice. An invoice with an impossible amount is parked: it goes to a separate queue, and waits
+// for a person. While the ledger is closed, the invoice is postponed, which does not count as a failed attempt. Other
+// errors are retried after a delay.
 func Handler(ledger Ledger) holdfast.Handler {
 	return holdfast.JSON(func(ctx context.Context, i Invoice, _ *holdfast.Message) error {
 		if i.Cents <= 0 {
@@ -34,7 +37,7 @@ func Handler(ledger Ledger) holdfast.Handler {
 		}
 		err := ledger.Book(ctx, i)
 		if errors.Is(err, ErrBooksClosed) {
-			return holdfast.Busy(err, 0)
+			return holdfast.Busy(err, 0) // 0 asks for no minimum delay
 		}
 		return err
 	})

@@ -38,7 +38,8 @@ func whenSettled(messages map[string]string, done func()) holdfast.Observer {
 		case holdfast.EventDone, holdfast.EventParked, holdfast.EventDiscarded:
 			mu.Lock()
 			defer mu.Unlock()
-			if settled[e.MessageID] = true; len(settled) == len(messages) {
+			settled[e.MessageID] = true
+			if len(settled) == len(messages) {
 				done()
 			}
 		}

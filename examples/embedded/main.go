@@ -58,7 +58,7 @@ func run(ctx context.Context, dir string) error {
 	// A service would call holdfast.Consume. This program needs the consumer itself, to print its counters.
 	c, err := holdfast.NewConsumer(b, holdfast.ConsumerConfig{
 		Queue:    queue,
-		Handler:  holdfast.JSON(charge),
+		Handler:  holdfast.JSON(charge), // decodes the order, and parks a body that is not valid
 		Policy:   holdfast.Policy{Timeout: 30 * time.Second},
 		Observer: holdfast.Observers(holdfast.LogObserver(slog.Default()), whenSettled(orders, done)),
 	})

@@ -59,7 +59,7 @@ func run(ctx context.Context, url string) error {
 	// A service would call holdfast.Consume. This program needs the consumer itself, to print its counters.
 	c, err := holdfast.NewConsumer(rmq, holdfast.ConsumerConfig{
 		Queue:       queue,
-		Handler:     holdfast.JSON(charge),
+		Handler:     holdfast.JSON(charge), // decodes the order, and parks a body that is not valid
 		HealthCheck: pingBank,
 		Concurrency: 8,
 		Policy:      holdfast.Policy{Timeout: 30 * time.Second},
@@ -90,7 +90,8 @@ func whenSettled(ids []string, done func()) holdfast.Observer {
 		case holdfast.EventDone, holdfast.EventParked, holdfast.EventDiscarded:
 			mu.Lock()
 			defer mu.Unlock()
-			if delete(unsettled, e.MessageID); len(unsettled) == 0 {
+			delete(unsettled, e.MessageID)
+			if len(unsettled) == 0 {
 				done()
 			}
 		}

@@ -21,13 +21,14 @@ func publishOrders(url string) (ids []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := ch.QueueDeclare(queue, true, false, false, false, amqp.Table{"x-queue-type": "quorum"}); err != nil {
+	const durable, autoDelete, exclusive, noWait = true, false, false, false
+	if _, err := ch.QueueDeclare(queue, durable, autoDelete, exclusive, noWait, amqp.Table{"x-queue-type": "quorum"}); err != nil {
 		return nil, err
 	}
-	if err := ch.Confirm(false); err != nil {
+	if err := ch.Confirm(noWait); err != nil {
 		return nil, err
 	}
-	runID := time.Now().Format("150405")
+	runID := time.Now().Format("150405") // hour, minute and second
 	for i, body := range []string{
 		`{"ID":1,"Amount":9.99}`, `{"ID":2,"Amount":5000}`, `{"ID":3,"Amount":-1}`, `{"ID":4,"Amount":`, `{"ID":5,"Amount":5}`,
 	} {
@@ -42,7 +43,8 @@ func publishOrders(url string) (ids []string, err error) {
 
 // publish returns once the broker has the order.
 func publish(ch *amqp.Channel, id, body string) error {
-	confirm, err := ch.PublishWithDeferredConfirm("", queue, true, false, amqp.Publishing{
+	const mandatory, immediate = true, false
+	confirm, err := ch.PublishWithDeferredConfirm("", queue, mandatory, immediate, amqp.Publishing{
 		MessageId: id, ContentType: "application/json", DeliveryMode: amqp.Persistent, Body: []byte(body),
 	})
 	if err != nil {

@@ -35,10 +35,11 @@ func run(url, queue string) error {
 	if err != nil {
 		return err
 	}
-	if _, err := ch.QueueDeclare(queue, true, false, false, false, amqp.Table{"x-queue-type": "quorum"}); err != nil {
+	const durable, autoDelete, exclusive, noWait = true, false, false, false
+	if _, err := ch.QueueDeclare(queue, durable, autoDelete, exclusive, noWait, amqp.Table{"x-queue-type": "quorum"}); err != nil {
 		return err
 	}
-	if err := ch.Confirm(false); err != nil {
+	if err := ch.Confirm(noWait); err != nil {
 		return err
 	}
 	for i, body := range []string{
@@ -55,8 +56,10 @@ func run(url, queue string) error {
 
 // publish returns once the broker has the message.
 func publish(ch *amqp.Channel, queue string, m amqp.Publishing) error {
-	m.ContentType, m.DeliveryMode = "application/json", amqp.Persistent
-	confirm, err := ch.PublishWithDeferredConfirm("", queue, true, false, m)
+	m.ContentType = "application/json"
+	m.DeliveryMode = amqp.Persistent
+	const mandatory, immediate = true, false
+	confirm, err := ch.PublishWithDeferredConfirm("", queue, mandatory, immediate, m)
 	if err != nil {
 		return err
 	}

@@ -26,7 +26,9 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	if err := errors.Join(publish(context.Background(), server), server.Close()); err != nil {
+	publishErr := publish(context.Background(), server)
+	closeErr := server.Close()
+	if err := errors.Join(publishErr, closeErr); err != nil {
 		log.Fatal(err)
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// brokerChecks inspect a broker other than RabbitMQ. They read its driver's status report, a [broker.Survey], which calls
-// each queue that a service consumes a source. Most of their functions are in checks_other_brokers_*.go.
+// brokerChecks inspect a broker other than RabbitMQ. They read its driver's status report, a [broker.Survey], which
+// calls each queue that a service consumes a source. Most of their functions are in checks_other_brokers_*.go.
 var brokerChecks = []Check{
 	{
 		ID: "HF120", Title: "queue that is missing, or that the doctor may not look at", Needs: SourceBroker, Runbook: credentialsRunbook,

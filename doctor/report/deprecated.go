@@ -81,7 +81,7 @@ var sarifLevels = map[doctor.Severity]string{doctor.Info: "note", doctor.Warning
 // rule. Findings that a baseline accepts are suppressed, with their reason. Anything that
 // could not be examined is a notification.
 //
-// Deprecated: Use [JUnit]. Code scanners show findings in files, so they do not show one that is about a queue or a node.
+// Deprecated: Use [JUnit]. Code scanners show findings in files, but these are about queues and nodes.
 func SARIF(w io.Writer, r doctor.Report, version string) error {
 	run := sarifRun{
 		Tool:    sarifTool{sarifDriver{Name: "holdfast doctor", Version: version, Rules: []sarifRule{}}},

@@ -95,7 +95,7 @@ func main() {
 			HealthCheck: pool.Ping,
 			Policy:      holdfast.Policy{Timeout: 30 * time.Second},
 		}},
-		// An Optional route drops events that no queue takes. That suits statistics, but a refund must wait for its subscriber.
+		// An Optional route drops events that no queue takes. That suits statistics, but not refunds.
 		Relay:  &outbox.RelayConfig{Routes: map[string]outbox.Route{"payments": {Declare: true}, "stats": {Declare: true, Optional: true}}},
 		Prune:  map[string]inbox.Retention{"billing": {}, "loyalty": {}}, // removes old inbox records, with the default retention
 		Listen: os.Getenv("LISTEN"),                                      // serves /health/ready and /health/live

@@ -86,40 +86,14 @@ func (r rules) read(text string) cause {
 	if isOneLine(text) {
 		return r.readLine(withoutInput(line), text)
 	}
-	if strings.Contains(text, truncationMarker) && strings.Contains(text, truncationMarker+"\n"+line+"\n"+truncationMarker) { // a summary
+	// Between two markers, the line is a [cause.summary] that was written when the text was shortened.
+	isSummary := strings.Contains(text, truncationMarker) && strings.Contains(text, truncationMarker+"\n"+line+"\n"+truncationMarker)
+	if isSummary {
 		rest, place, _ := strings.Cut(line, placeMark)
 		return cause{line: before(rest, outerMark), outer: after(rest, outerMark), place: oneLine(place, maxPlace)}
 	}
 	text, _ = stripSidecarPrefix(strings.TrimSpace(text))
 	return r.readTrace(plainTrace(text), line)
-}
-
-func isOneLine(text string) bool { return !containsAny(text, "\n", `\n`) }
-
-// isShared reports whether an error is one cause, whoever meets it.
-func isShared(line string) bool {
-	lower := strings.ToLower(cut(line, maxJoined))
-	return isOutage(line) && address.MatchString(after(lower, ": ")) || namesSchema(lower)
-}
-
-var address = regexp.MustCompile(`[\w\]]:\d{2,5}\b|://|port[ =]\d|', \d+\)|enotfound \w`)
-
-func isOutage(line string) bool {
-	lower := strings.ToLower(cut(line, maxJoined))
-	return containsAny(lower, "refused", "timed out", "timeout", "timedout", "unavailable", "connection reset", "econnreset", "unreachable", "enotfound", "max retries")
-}
-
-func namesSchema(lower string) bool {
-	return containsAny(lower, `constraint "`, "constraint failed: ", "no such table", "no such column", "no column named", "unknown column", `relation "`, `column "`,
-		"no space left", "outofmemory", "too many connections", "database is locked")
-}
-
-// plainTrace takes a stack trace out of JSON or a web page.
-func plainTrace(text string) string {
-	if containsAny(text, `\n `, `\n\t`) && !hasStack(text) {
-		text = jsonUnescaper.Replace(compactJSON(text))
-	}
-	return strings.ReplaceAll(htmlText(text), "\r\n", "\n")
 }
 
 // withoutInput drops the piece of input that a runtime prints without clear bounds.
@@ -128,7 +102,10 @@ func withoutInput(line string) string {
 		value := afterLast(before(name, " "), ".") + labelled(" ", after(name, " "))
 		return strings.TrimSuffix(line, value) + `"` + value + `"`
 	}
-	if head, rest, ok := strings.Cut(line, "Unexpected token '"); ok && strings.Contains(rest, "', ") && strings.Count(rest, `"`) != 2 || ok && strings.HasSuffix(rest, "valid JSON") {
+	// Node quotes a piece of the JSON without escaping it: Unexpected token 'x', "{"a": x}" is not valid JSON
+	head, rest, _ := strings.Cut(line, "Unexpected token '")
+	hasUnclearQuotes := strings.Contains(rest, "', ") && strings.Count(rest, `"`) != 2
+	if hasUnclearQuotes || strings.HasSuffix(rest, "valid JSON") {
 		return head + "Unexpected token '" + before(rest, "', ") + `', "…" is not valid JSON`
 	}
 	return line

@@ -53,57 +53,6 @@ func groupOf(text string, values []Value) Group {
 	return groupBy(CurrentRules, text, values).withTitle(recorded.of(CurrentRules))
 }
 
-// groupBy applies one version of the rules.
-func groupBy(version int, text string, values []Value) Group {
-	return (&parsedText{text: text}).groupBy(version, values)
-}
-
-func (p *parsedText) groupBy(version int, values []Value) Group {
-	text := p.text
-	if name, _ := cutName(text); name != "" {
-		return Group{ID: hash(nameDomain + name), Title: name, Exact: true}
-	}
-	if version == firstRules {
-		text, _ = cutMessageType(text)
-		s := scanner{in: basicLine(text), values: values, former: true}
-		return s.group("", maxTitle)
-	}
-	if IsErrorless(text) {
-		text, kind := cutMessageType(text)
-		s := scanner{in: basicLine(text), values: values, former: true}
-		g := s.group(labelled(typeMark, oneLine(kind, maxName)), maxTitle)
-		g.Exact = true
-		return g
-	}
-	if version == secondRules {
-		return formerRules.read(text).group(scanner{values: values}, maxTitle)
-	}
-	if version == thirdRules {
-		return p.thirdCause().group(scanner{values: values}, maxTracedTitle)
-	}
-	return p.recentGroup(version, values)
-}
-
-// recentGroup applies the fourth rules or the current ones. They mostly agree, and then share the work.
-func (p *parsedText) recentGroup(version int, values []Value) Group {
-	if p.unmoved.ID != "" {
-		return p.unmoved
-	}
-	c := p.currentCause()
-	name := nameBelow(c.line, p.text)
-	latest := version > fourthRules
-	if latest {
-		c = c.withoutData()
-	}
-	unmoved := latest && c == p.cause && !containsAny(p.text, "$.", "$[")
-	c.line = withoutRecords(c.line) + name
-	g := c.group(scanner{values: values, current: true, keepsPaths: latest}, maxTracedTitle)
-	if unmoved {
-		p.unmoved = g
-	}
-	return g
-}
-
 func (c cause) group(s scanner, most int) Group {
 	s.in = c.line + labelled(outerMark, c.outer)
 	return s.group(labelled(placeMark, c.place), most)
@@ -111,8 +60,10 @@ func (c cause) group(s scanner, most int) Group {
 
 // group scans the line, and ends its title with suffix, in which nothing is replaced.
 func (s *scanner) group(suffix string, most int) Group {
-	title := cmp.Or(cut(s.scan(), most-len(suffix)), "(an error without a text)")
-	values := slices.DeleteFunc(s.values, func(v Value) bool { return v.At >= len(title) || title[v.At] != '#' })
+	scanned := s.scan()
+	title := cmp.Or(cut(scanned, most-len(suffix)), "(an error without a text)")
+	isCutOff := func(v Value) bool { return v.At >= len(title) || title[v.At] != '#' }
+	values := slices.DeleteFunc(s.values, isCutOff)
 	return Group{ID: hash(titleDomain + title + suffix), Title: title + suffix, Values: values}
 }
 
@@ -138,7 +89,9 @@ func Selects(ids []string, text string) bool {
 func Fill(title string, values []Value) string {
 	const longest = 60
 	for _, v := range slices.Backward(values) {
-		if v.Text != "" && len(v.Text) <= longest && v.At < len(title) && title[v.At] == '#' {
+		isPresentable := v.Text != "" && len(v.Text) <= longest
+		hasPlaceholder := v.At < len(title) && title[v.At] == '#'
+		if isPresentable && hasPlaceholder {
 			title = title[:v.At] + v.Text + title[v.At+1:]
 		}
 	}

@@ -51,7 +51,7 @@ type traceback struct {
 func atPlace(text string) string {
 	for l := range strings.Lines(text) {
 		frame, ok := strings.CutPrefix(strings.TrimSpace(l), "at ")
-		if !ok || !indented(l) || strings.HasPrefix(frame, "[") {
+		if !ok || !indented(l) || strings.HasPrefix(frame, "[") { // Jackson's "at [Source: …]" is no frame
 			continue
 		}
 		read := nodePlace
@@ -71,7 +71,9 @@ func goPlace(text string) string {
 	text = text[max(strings.LastIndex(text, "\npanic("), 0):]
 	var call string
 	for l := range strings.Lines(text) {
-		if end := strings.LastIndex(call, "("); indented(l) && end > 0 && !isGoLibrary(call[:end], strings.TrimSpace(l)) {
+		end := strings.LastIndex(call, "(")
+		isFileOfCall := indented(l) && end > 0
+		if isFileOfCall && !isGoLibrary(call[:end], strings.TrimSpace(l)) {
 			return before(afterLast(call[:end], "/"), ".func")
 		}
 		call = l
@@ -107,13 +109,15 @@ func readFormerPython(text, line string) (cause, string) {
 	parts := strings.Split(firstOfGroup(text), "Traceback (most recent call last):")
 	t, outer := parseTraceback(parts[len(parts)-1]), ""
 	for i := len(parts) - 2; i >= 0; i-- {
-		wraps := strings.Contains(parts[i], "\nThe above exception was the direct cause") ||
-			strings.Contains(parts[i], "\nDuring handling of the above") && t.inApplication && strings.HasPrefix(t.source, "raise ")
+		raised := t.inApplication && strings.HasPrefix(t.source, "raise ")
+		raisedInExcept := raised && strings.Contains(parts[i], "\nDuring handling of the above")
+		wraps := raisedInExcept || strings.Contains(parts[i], "\nThe above exception was the direct cause")
 		inner := parseTraceback(parts[i])
 		if !wraps || inner.line == "" || inner.place == "" {
 			break
 		}
-		t, outer = inner, t.line
+		outer = t.line
+		t = inner
 	}
 	c := cause{line: cmp.Or(t.line, line), outer: outer, place: t.place}
 	if t.inApplication && t.source != "" && !strings.Contains(t.source, "raise ") {
@@ -125,8 +129,10 @@ func readFormerPython(text, line string) (cause, string) {
 // withSource uses the statement that failed.
 func (c cause) withSource(source string) cause {
 	key, isKey := strings.CutPrefix(c.line, "KeyError: ")
-	switch name := strings.Trim(key, `'"`); {
-	case isKey && strings.Contains(source, "[") && !containsAny(source, "'"+name+"'", `"`+name+`"`, "{"+name): // the key comes from the data
+	name := strings.Trim(key, `'"`)
+	keyIsFromData := isKey && strings.Contains(source, "[") && !containsAny(source, "'"+name+"'", `"`+name+`"`, "{"+name)
+	switch {
+	case keyIsFromData:
 		c.line = missingKey + key
 		c.place += ": " + source
 	case containsAny(c.line, "'NoneType' object is not", "index out of range"), c.line == "AssertionError":

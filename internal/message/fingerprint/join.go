@@ -45,33 +45,44 @@ func Join(titles []string) map[string]Pattern {
 	fitting := map[Pattern][]string{}
 	for _, title := range slices.Compact(slices.Sorted(slices.Values(titles))) {
 		eachPattern(title, func(p Pattern, spans ...span) {
-			key := candidateKey{p, spans[0].from(), len(title) - spans[len(spans)-1].to(), len(spans)}
-			c := all[key]
 			fitting[p] = append(fitting[p], title)
-			if slices.ContainsFunc(spans, span.isWeak) {
+			if slices.ContainsFunc(spans, span.isWeak) { // the title fits, but is no evidence
 				return
 			}
-			if c == nil {
-				c = &candidate{pattern: p}
-				all[key] = c
+			key := candidateKey{
+				pattern:     p,
+				bytesBefore: spans[0].from(),
+				bytesAfter:  len(title) - spans[len(spans)-1].to(),
+				spans:       len(spans),
 			}
-			if n := len(c.titles); n == 0 || c.titles[n-1] != title {
-				c.titles = append(c.titles, title)
-				for i, s := range spans {
-					c.spans[i] = append(c.spans[i], s)
-				}
+			if all[key] == nil {
+				all[key] = &candidate{pattern: p}
 			}
+			all[key].add(title, spans)
 		})
 	}
 	joined := map[string]Pattern{}
 	for _, c := range proven(all) {
-		if !slices.ContainsFunc(fitting[c.pattern], func(title string) bool { return joined[title] != "" }) {
-			for _, title := range fitting[c.pattern] {
-				joined[title] = c.pattern
-			}
+		someAreTaken := slices.ContainsFunc(fitting[c.pattern], func(title string) bool { return joined[title] != "" })
+		if someAreTaken {
+			continue
+		}
+		for _, title := range fitting[c.pattern] {
+			joined[title] = c.pattern
 		}
 	}
 	return joined
+}
+
+// add counts a title as evidence for c. A title can yield one pattern several times in a row, and counts once.
+func (c *candidate) add(title string, spans []span) {
+	if n := len(c.titles); n > 0 && c.titles[n-1] == title {
+		return
+	}
+	c.titles = append(c.titles, title)
+	for i, s := range spans {
+		c.spans[i] = append(c.spans[i], s)
+	}
 }
 
 // proven returns the candidates whose words vary at each #, largest first.
@@ -88,35 +99,49 @@ func proven(all map[candidateKey]*candidate) (some []*candidate) {
 }
 
 func isCode(text string) bool {
-	return strings.ContainsAny(text, "#0123456789") || isUpper(text[0]) && text == strings.ToUpper(text)
+	if strings.ContainsAny(text, "#0123456789") {
+		return true
+	}
+	return isUpper(text[0]) && text == strings.ToUpper(text)
 }
 
 // varies reports whether the spans take enough values. An end with few values is part of the sentence, unless the spans
 // have clear bounds. beside says that another # of the pattern is proven, so less will do.
 func varies(spans []span, beside bool) bool {
-	first, last := map[string]bool{}, map[string]bool{}
-	need, codes, bounded := minValues, true, true
+	firstWords, lastWords := map[string]bool{}, map[string]bool{}
+	need := minValues
+	allCodes, allBounded := true, true
 	for _, s := range spans {
-		a, z := s[0], s[len(s)-1]
-		first[a.text] = true
-		last[z.text] = true
-		codes = codes && len(s) == 1 && isCode(a.text)
-		bounded = bounded && s.hasClearBounds()
-		if a.doubtful {
+		first, last := s[0], s[len(s)-1]
+		firstWords[first.text] = true
+		lastWords[last.text] = true
+		allCodes = allCodes && len(s) == 1 && isCode(first.text)
+		allBounded = allBounded && s.hasClearBounds()
+		if first.doubtful {
 			need = minDoubtfulValues
 		}
 	}
-	if codes && (first["#"] || beside) { // a code that happens to have no digit
-		need = 2
+	// If the scanner has masked one code here, another such as ABCDEF is a value that happens to have no digit.
+	expectsValue := firstWords["#"] || beside
+	if allCodes && expectsValue {
+		need = minCodeValues
 	}
-	few, many := min(len(first), len(last)), max(len(first), len(last))
-	return few >= need || bounded && many >= need && few > 1
+	fewer := min(len(firstWords), len(lastWords))
+	more := max(len(firstWords), len(lastWords))
+	if fewer >= need {
+		return true
+	}
+	return allBounded && more >= need && fewer > 1
 }
 
 func (c *candidate) isProven() bool {
+	const alone, withOther = false, true
 	a, b := c.spans[0], c.spans[1]
 	if b == nil {
-		return varies(a, false)
+		return varies(a, alone)
 	}
-	return varies(a, false) && varies(b, true) || varies(b, false) && varies(a, true)
+	if varies(a, alone) && varies(b, withOther) {
+		return true
+	}
+	return varies(b, alone) && varies(a, withOther)
 }

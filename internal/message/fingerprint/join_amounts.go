@@ -12,8 +12,10 @@ var pluralVerbs = map[string]string{"is": "are", "was": "were", "has": "have", "
 // does not show that a word is counted.
 func pluralPatterns(title string, words []word, yield func(Pattern, ...span)) {
 	for i, w := range words {
-		if i > 0 && words[i-1].text == "#" && (w.text == "was" || w.text == "were") {
-			yield(Pattern(title[:w.from]+"were"+title[w.to:]), span{{text: "#" + strings.TrimPrefix(w.text, "was"), to: len(title)}})
+		followsNumber := i > 0 && words[i-1].text == "#"
+		if followsNumber && (w.text == "was" || w.text == "were") {
+			form := standIn(title, "#"+strings.TrimPrefix(w.text, "was")) // "#" or "#were"
+			yield(Pattern(title[:w.from]+"were"+title[w.to:]), span{form})
 		}
 		near := words[max(i-2, 0):min(i+2, len(words))]
 		if !mayBeCounted(w.text) || !slices.ContainsFunc(near, func(w word) bool { return w.text == "#" }) {
@@ -30,13 +32,16 @@ func pluralPatterns(title string, words []word, yield func(Pattern, ...span)) {
 		for j, verb := range rest[:min(len(rest), 3)] {
 			rest[j] = cmp.Or(pluralVerbs[verb], verb)
 		}
-		form := word{text: "#" + w.text[len(noun):], to: len(title)} // as with a code, two forms are proof
+		form := standIn(title, "#"+w.text[len(noun):]) // "#", "#s" or "#es"
 		yield(Pattern(title[:w.from]+noun+"(s)"+strings.Join(rest, " ")), span{form})
 	}
 }
 
 func mayBeCounted(text string) bool {
-	return len(text) > 1 && !grammar[text] && !isDigit(text[0]) && strings.Trim(text[1:], "abcdefghijklmnopqrstuvwxyz") == ""
+	if len(text) < 2 || grammar[text] || isDigit(text[0]) {
+		return false
+	}
+	return strings.Trim(text[1:], "abcdefghijklmnopqrstuvwxyz") == ""
 }
 
 // listPatterns gives a list whose items differ only in a name the pattern of a list with one item.
@@ -83,17 +88,26 @@ func listedNames(line string, words []word) (names []span) {
 func listEnds(line string, first span, gap string, names []span) (ends []span) {
 	at := strings.LastIndexAny(gap, ",;")
 	head := line[:first.from()]
-	if at < 0 || strings.HasSuffix(head, gap) || !strings.HasSuffix(head, strings.TrimPrefix(gap[at+1:], " ")) {
+	if at < 0 {
+		return nil
+	}
+	// The gap is the end of one item, a comma or semicolon, and the start of the next item.
+	itemEnd := gap[:at]
+	itemStart := strings.TrimPrefix(gap[at+1:], " ")
+	beginsEarlier := strings.HasSuffix(head, gap)
+	if beginsEarlier || !strings.HasSuffix(head, itemStart) {
 		return nil
 	}
 	next := first.to() + len(gap)
 	for _, name := range names {
+		if name.from() != next {
+			continue
+		}
 		switch tail := line[name.to():]; {
-		case name.from() != next:
-		case strings.HasPrefix(tail, gap):
+		case strings.HasPrefix(tail, gap): // the list goes on
 			next = name.to() + len(gap)
 			ends = nil
-		case strings.HasPrefix(tail, gap[:at]):
+		case strings.HasPrefix(tail, itemEnd):
 			ends = append(ends, name)
 		}
 	}

@@ -15,21 +15,25 @@ func (s span) to() int   { return s[len(s)-1].to }
 
 func eachPattern(title string, yield func(Pattern, ...span)) {
 	line := before(title, placeMark)
-	words := splitWords(line, line != title)
+	hasPlace := line != title
+	words := splitWords(line, hasPlace)
 	assignmentPattern(title, words, yield)
 	pluralPatterns(title, words, yield)
 	listPatterns(title, words, yield)
-	if line != title {
+	if hasPlace {
 		tailPattern(title, line, yield)
 	}
 	spans, total := valueSpans(line, words), span(words).size()
 	for i, a := range spans {
-		if total-a.size() < a.context() && !namesMissingThing(line[:a.from()]) {
+		remaining := total - a.size()
+		if remaining < a.context() && !namesMissingThing(line[:a.from()]) {
 			continue
 		}
 		yield(Pattern(title[:a.from()]+"#"+title[a.to():]), a)
-		for _, b := range spans[i+1 : max(i+1, min(len(spans), maxPairedSpans))] {
-			if b.from() > a.to()+1 && total-a.size()-b.size() > a.context() {
+		for j := i + 1; j < min(len(spans), maxPairedSpans); j++ {
+			b := spans[j]
+			isApart := b.from() > a.to()+1
+			if isApart && remaining-b.size() > a.context() {
 				yield(Pattern(title[:a.from()]+"#"+title[a.to():b.from()]+"#"+title[b.to():]), a, b)
 			}
 		}
@@ -48,10 +52,16 @@ func (s span) size() (n int) {
 
 // context is how many words must remain beside a span.
 func (s span) context() int {
-	if r, _ := utf8.DecodeRuneInString(s[0].text); isWide(r) {
+	if s.beginsWide() {
 		return 4
 	}
 	return 2
+}
+
+// beginsWide reports whether s begins in a script without spaces, such as Chinese.
+func (s span) beginsWide() bool {
+	r, _ := utf8.DecodeRuneInString(s[0].text)
+	return isWide(r)
 }
 
 func valueSpans(line string, words []word) (spans []span) {
@@ -69,11 +79,14 @@ func valueSpans(line string, words []word) (spans []span) {
 // variants returns the ways in which these words can be a value.
 func (s span) variants(line string) []span {
 	last := len(s) - 1
-	if s[last].weak && last > 0 && !isUpper(s[last].text[0]) || s[0].weak && last > 0 && !isUpper(s[0].text[0]) { // a value, and a word about it
+	hasSeveralWords := len(s) > 1
+	isPlainWord := func(w word) bool { return w.weak && !isUpper(w.text[0]) }
+	if hasSeveralWords && (isPlainWord(s[last]) || isPlainWord(s[0])) { // a value with a word about it, as in "tenant acme"
 		return nil
 	}
 	if s.isSentence(line) {
-		if s.context() > 2 || last > 0 && !s.hasClearBounds() || s.isWeak() {
+		mayBePhrase := hasSeveralWords && !s.hasClearBounds()
+		if s.beginsWide() || mayBePhrase || s.isWeak() {
 			return nil
 		}
 		s = slices.Clone(s)
@@ -91,20 +104,29 @@ func (s span) isWeak() bool { return !slices.ContainsFunc(s, func(w word) bool {
 
 // hasClearBounds recognises a name in capitals, and the content of brackets.
 func (s span) hasClearBounds() bool {
-	a, _ := utf8.DecodeRuneInString(s[0].text)
-	z, _ := utf8.DecodeRuneInString(s[len(s)-1].text)
-	return s[0].opens || unicode.IsUpper(a) && unicode.IsUpper(z)
+	firstInitial, _ := utf8.DecodeRuneInString(s[0].text)
+	lastInitial, _ := utf8.DecodeRuneInString(s[len(s)-1].text)
+	isCapitalised := unicode.IsUpper(firstInitial) && unicode.IsUpper(lastInitial)
+	return s[0].opens || isCapitalised
 }
 
 // isSentence reports whether a span may be the whole message of an error: it follows the last colon, and nothing announces a value.
 func (s span) isSentence(line string) bool {
-	head, ok := strings.CutSuffix(line[:s.from()], ": ")
-	if !ok || s.to() < len(line)-1 || s[0].text[0] == '/' || namesMissingThing(head) {
+	head, followsColon := strings.CutSuffix(line[:s.from()], ": ")
+	endsLine := s.to() >= len(line)-1 // a full stop may follow
+	if !followsColon || !endsLine {
+		return false
+	}
+	if isPath := s[0].text[0] == '/'; isPath || namesMissingThing(head) {
 		return false
 	}
 	head = strings.ToLower(afterLast(head, ":"))
-	return containsAny(head, "could not ", "cannot ") ||
-		!containsAny(head, "unknown ", "invalid ", "unsupported ", "unexpected ", "unrecogni", "illegal ", "not ", "no ", "bad ", "duplicate ", "already ", " is ", "out of")
+	if containsAny(head, "could not ", "cannot ") { // a reason follows these, although they contain "not "
+		return true
+	}
+	announcesValue := containsAny(head, "unknown ", "invalid ", "unsupported ", "unexpected ", "unrecogni", "illegal ",
+		"not ", "no ", "bad ", "duplicate ", "already ", " is ", "out of")
+	return !announcesValue
 }
 
 // namesMissingThing recognises an exception whose whole message is a name.
@@ -117,18 +139,34 @@ func assignmentPattern(title string, words []word, yield func(Pattern, ...span))
 	var pattern, values strings.Builder
 	done, pairs := 0, 0
 	for i, w := range words {
-		if i == 0 || title[w.from-1] != '=' || causeKeys[strings.ToLower(words[i-1].text)] || beforeNames[words[i-1].text] || isProgramName(w.text) {
+		if i == 0 || title[w.from-1] != '=' {
+			continue
+		}
+		key := words[i-1].text
+		valueNamesCause := causeKeys[strings.ToLower(key)] || beforeNames[key] || isProgramName(w.text)
+		if valueNamesCause {
 			continue
 		}
 		end := valueEnd(title, words[i:])
 		pattern.WriteString(title[done:w.from] + "#")
 		values.WriteString(" " + title[w.from:end])
 		done = end
-		pairs = pairs + 1
+		pairs++
 	}
 	if pairs > 1 {
-		yield(Pattern(pattern.String()+title[done:]), span{{text: "=" + strings.ReplaceAll(values.String(), "#", ""), to: len(title)}})
+		yield(Pattern(pattern.String()+title[done:]), span{standInForValues(title, values.String())})
 	}
+}
+
+// standIn returns a word that is not in the title, as the evidence for a pattern whose varying part is no run of words.
+// [Join] counts how many different texts it has among the titles. It covers the whole title, so that all titles with the
+// pattern get the same [candidateKey].
+func standIn(title, text string) word { return word{text: text, to: len(title)} }
+
+// standInForValues returns a [standIn] for several words. It leaves out each #, which would make [varies] take them for
+// a code. The "=" keeps the text from being empty.
+func standInForValues(title, values string) word {
+	return standIn(title, "="+strings.ReplaceAll(values, "#", ""))
 }
 
 // valueEnd is where the value that begins with the first word ends: before the next key, or else after that word.
@@ -148,11 +186,18 @@ func valueEnd(title string, words []word) int {
 // and opening words, an end that keeps changing is input, however it is spelled.
 func tailPattern(title, line string, yield func(Pattern, ...span)) {
 	opening, tail, _ := strings.Cut(after(line, ": "), ": ")
-	if tail == "" || !strings.Contains(opening, " ") || strings.HasPrefix(opening, "field ") || strings.Contains(tail, ": ") || containsAny(tail, afterNames...) {
+	if tail == "" || !strings.Contains(opening, " ") {
 		return
 	}
-	value := word{text: "=" + strings.ReplaceAll(tail, "#", ""), to: len(title), doubtful: true}
-	if beforeNames[strings.ToLower(afterLast(opening, " "))] { // only text that cannot be a name of the program proves a value
+	isViolation := strings.HasPrefix(opening, "field ") || containsAny(tail, afterNames...) // of a validator's rule
+	hasInnerError := strings.Contains(tail, ": ")
+	if isViolation || hasInnerError {
+		return
+	}
+	value := standInForValues(title, tail)
+	value.doubtful = true
+	// After a word such as "argument", the tail may name a part of the program. Only free text is evidence of a value.
+	if beforeNames[strings.ToLower(afterLast(opening, " "))] {
 		value.weak = !strings.ContainsAny(tail, " /?!%&") || strings.ContainsAny(tail, `"'.(`)
 		value.doubtful = false
 	}

@@ -9,6 +9,7 @@ import (
 const (
 	minValues         = 3
 	minDoubtfulValues = 5
+	minCodeValues     = 2
 	maxSpanWords      = 6
 	maxPairedSpans    = 40 // bounds the patterns of one title
 )
@@ -32,8 +33,11 @@ func splitWords(line string, placed bool) (words []word) {
 				n = len(line) - at
 			}
 		}
-		if text := strings.TrimRight(line[at:at+n], ".'"); text != "" && (!endsWord(r) || unicode.IsLetter(r)) {
-			w, previous := word{text: text, from: at, to: at + len(text)}, word{}
+		text := strings.TrimRight(line[at:at+n], ".'")
+		isPunctuation := endsWord(r) && !unicode.IsLetter(r)
+		if text != "" && !isPunctuation {
+			w := word{text: text, from: at, to: at + len(text)}
+			var previous word
 			if len(words) > 0 {
 				previous = words[len(words)-1]
 			}
@@ -46,7 +50,10 @@ func splitWords(line string, placed bool) (words []word) {
 
 // endsWord keeps a run of katakana together, because it spells one name.
 func endsWord(r rune) bool {
-	return strings.ContainsRune(" ,;:=()[]{}<>\"`!?", r) || isWide(r) && r != 'ー' && !unicode.Is(unicode.Katakana, r)
+	if strings.ContainsRune(" ,;:=()[]{}<>\"`!?", r) {
+		return true
+	}
+	return isWide(r) && r != 'ー' && !unicode.Is(unicode.Katakana, r)
 }
 
 // loosened lets a common word be part of a value, as in "Bank of Lagos". A known function makes that safer.
@@ -60,19 +67,27 @@ func (w word) loosened(line string, placed bool) word {
 	case lower == "of", lower == "the", lower == "a":
 		w.fixed = false
 	case !grammar[lower]:
-		w.fixed = !capital && (!placed || w.to == len(line))
+		isLast := w.to == len(line)
+		mayBeInValue := capital || (placed && !isLast)
+		w.fixed = !mayBeInValue
 	}
 	return w
 }
 
 func (w word) classified(line string, previous word) word {
-	last, gap, rest := strings.ToLower(previous.text), line[previous.to:w.from], strings.TrimLeft(line[w.to:], "\"'`")
+	if w.text == "#" {
+		return w
+	}
+	last := strings.ToLower(previous.text)
+	gap := line[previous.to:w.from]
+	rest := strings.TrimLeft(line[w.to:], "\"'`")
+	beginsMessage := last == "" || gap == ": "
+	followsValueNoun := beforeValues[last] && gap == " "
 	switch {
-	case w.text == "#":
-	case isProgramName(w.text), statesExcess(w.text, rest), beforeNames[last], hasAnyPrefix(rest, afterNames...) && !beforeOwners[last], isLabel(w.text, last == "" || gap == ": ", rest):
+	case isProgramName(w.text), statesExcess(w.text, rest), standsLikeName(last, rest), isLabel(w.text, beginsMessage, rest):
 		w.fixed = true
-	case isState(w.text, last, line):
-	case beforeValues[last] && gap == " " && !grammar[w.text] && rest != "":
+	case isState(w.text, last, line): // a value, although it is a common word
+	case followsValueNoun && !grammar[w.text] && rest != "":
 		w.doubtful = isCommon(w.text)
 	default:
 		w.fixed = isCommon(w.text)
@@ -82,28 +97,57 @@ func (w word) classified(line string, previous word) word {
 	return w
 }
 
+// standsLikeName reports whether the words around a word show that it names a part of the program, as in
+// "column vat" or "vat is required". last is the word before it, and rest the text after it.
+func standsLikeName(last, rest string) bool {
+	if beforeNames[last] {
+		return true
+	}
+	return hasAnyPrefix(rest, afterNames...) && !beforeOwners[last]
+}
+
 // isState recognises both ends of "from shipped to paid".
 func isState(text, last, line string) bool {
-	return (last == "from" || last == "to") && isCommon(text) && !grammar[text] && strings.Contains(after(line, " from "), " to ") &&
-		(last == "from" || strings.Contains(after(line, " from "), " to "+text))
+	if last != "from" && last != "to" {
+		return false
+	}
+	if !isCommon(text) || grammar[text] {
+		return false
+	}
+	transition := after(line, " from ")
+	if last == "from" {
+		return strings.Contains(transition, " to ")
+	}
+	return strings.Contains(transition, " to "+text)
 }
 
 // isLabel recognises the first word of "coupon # not found" and of "saving order".
 func isLabel(text string, first bool, rest string) bool {
-	return first && (strings.HasPrefix(rest, " #") || !isUpper(text[0]) && strings.HasSuffix(text, "ing") && rest != "")
+	if !first {
+		return false
+	}
+	isActivity := !isUpper(text[0]) && strings.HasSuffix(text, "ing") && rest != ""
+	return strings.HasPrefix(rest, " #") || isActivity
 }
 
 func mayBeField(text, last, gap, rest string) bool {
 	if isCode(text) && !strings.Contains(text, "_") {
 		return false
 	}
-	return last == "" || gap == ": " && rest != "" || strings.ContainsAny(gap, "\"'`") || last == "to" && !isUpper(text[0]) || last == "invalid"
+	isSubject := last == "" || (gap == ": " && rest != "") // "vat was empty"
+	isQuoted := strings.ContainsAny(gap, "\"'`")
+	isObject := last == "invalid" || (last == "to" && !isUpper(text[0])) // "invalid vat", "cannot assign to vat"
+	return isSubject || isQuoted || isObject
 }
 
 // isProgramName recognises a kept number or host, an exception, and a character that states a failure.
 func isProgramName(text string) bool {
-	return isDigit(text[0]) || hasAnyPrefix(text, "//", "$.", "ORA-", "ERR_", "ECONN") || containsAny(text, "Error", "Exception") ||
-		strings.ContainsAny(text, "不已未无無没失败敗错誤误过がはをに")
+	isKeptByScanner := isDigit(text[0]) || hasAnyPrefix(text, "//", "$.", "ORA-") // a status, a host, a path or a code
+	if isKeptByScanner || hasAnyPrefix(text, "ERR_", "ECONN") {
+		return true
+	}
+	// The characters are Chinese ones such as "not", "already" and those of "failure", and Japanese particles.
+	return containsAny(text, "Error", "Exception") || strings.ContainsAny(text, "不已未无無没失败敗错誤误过がはをに")
 }
 
 // statesExcess recognises 超 in words such as 超时 (timeout). Elsewhere it is common in the names of people and shops.
@@ -115,7 +159,9 @@ func statesExcess(text, rest string) bool {
 // isCommon reports whether a word belongs to the language of errors. NotFound and card_declined do, too.
 func isCommon(text string) bool {
 	lower := strings.ToLower(text)
-	if len(text) == 2 && isUpper(text[1]) || len(text) == 1 && isUpper(text[0]) { // a country, or an initial
+	isCountry := len(text) == 2 && isUpper(text[1]) // such as NO or IT
+	isInitial := len(text) == 1 && isUpper(text[0])
+	if isCountry || isInitial {
 		return false
 	}
 	if grammar[lower] || vocabulary[lower] || vocabulary[strings.TrimSuffix(lower, "s")] {
@@ -124,8 +170,9 @@ func isCommon(text string) bool {
 	if strings.ContainsAny(text, "./-") {
 		return false
 	}
-	return text == lower && len(text) > 5 && strings.HasSuffix(text, "ed") ||
-		containsAny(lower, "notfound", "not_", "invalid", "denied", "exceeded", "expired", "failed", "insufficient", "nosuch", "exists")
+	isParticiple := text == lower && len(text) > 5 && strings.HasSuffix(text, "ed") // such as "declined"
+	return isParticiple || containsAny(lower,
+		"notfound", "not_", "invalid", "denied", "exceeded", "expired", "failed", "insufficient", "nosuch", "exists")
 }
 
 var (

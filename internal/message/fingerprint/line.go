@@ -1,14 +1,9 @@
 package fingerprint
 
 import (
-	"html"
-	"regexp"
 	"slices"
 	"strings"
 )
-
-// jsonUnescaper undoes what JSON does to a stack: services answer with one in a field, or with a list of its lines.
-var jsonUnescaper = strings.NewReplacer(`\n","`, "\n", `\n", "`, "\n", `\r`, "", `\n`, "\n", `\t`, "\t", `\"`, `"`, `":"`, "\n")
 
 // killedPrefixes are the sidecar's errors for a program that had no chance to name a cause. The output that follows is
 // its ordinary log, which differs from one message to the next.
@@ -53,70 +48,6 @@ func basicLine(text string) string {
 	return causeAboveFrames(text, program)
 }
 
-// stripSidecarPrefix returns a service's own text: its HTTP response, or the end of its stderr.
-func stripSidecarPrefix(text string) (said string, program bool) {
-	var end string
-	switch {
-	case strings.HasPrefix(text, "the command "):
-		end = ": "
-	case strings.HasPrefix(text, "the worker ended ("):
-		end = "): "
-	default:
-		return strings.TrimPrefix(text, "HTTP 500 Internal Server Error: "), false
-	}
-	if _, output, ok := strings.Cut(text, end); ok {
-		return output, true
-	}
-	return text, true
-}
-
-var (
-	htmlPage       = regexp.MustCompile(`(?i)<!doctype html|<html`)
-	htmlParagraph  = regexp.MustCompile(`(?is)<(?:p|pre)(?: [^>]*)?>(.*?)(?:</p|$)`)
-	htmlTag        = regexp.MustCompile(`<[^>]*>`)
-	htmlWhitespace = strings.NewReplacer("<br>", "\n", "&nbsp;", " ")
-)
-
-// htmlText returns the paragraphs of a web page, because its beginning is the same for every error. Any other text
-// stays as it is.
-func htmlText(text string) string {
-	first, _, _ := strings.Cut(text, "\n")
-	if !strings.Contains(first, "<") { // spares most texts the slow search
-		return text
-	}
-	at := htmlPage.FindStringIndex(first)
-	if at == nil {
-		return text
-	}
-	var said strings.Builder
-	for _, p := range htmlParagraph.FindAllStringSubmatch(text, -1) {
-		said.WriteString(html.UnescapeString(htmlTag.ReplaceAllString(htmlWhitespace.Replace(p[1]), "")) + " ")
-	}
-	if strings.TrimSpace(said.String()) == "" {
-		return text
-	}
-	return strings.TrimSpace(first[:at[0]] + said.String())
-}
-
-// fieldName begins a line of indented JSON.
-var fieldName = regexp.MustCompile(`^("[^"]*") ?: `)
-
-// compactJSON puts indented JSON on one line. Any other text stays as it is.
-func compactJSON(text string) string {
-	first, _, _ := strings.Cut(text, "\n")
-	first = strings.TrimSpace(first)
-	object := strings.HasSuffix(first, "{") && strings.HasSuffix(text, "\n}")
-	list := strings.HasSuffix(first, "[") && strings.HasSuffix(text, "\n]")
-	if !object && !list || hasStack(text) {
-		return text
-	}
-	var said strings.Builder
-	for l := range strings.Lines(text) {
-		said.WriteString(fieldName.ReplaceAllString(strings.TrimSpace(l), "$1:"))
-	}
-	return said.String()
-}
-
 func hasStack(text string) bool {
 	return strings.Contains(text, `  File "`) || lastCausedBy(text) != "" ||
 		slices.ContainsFunc(slices.Collect(strings.Lines(text)), isStackFrame)
@@ -125,7 +56,10 @@ func hasStack(text string) bool {
 // namesCause reports whether a text has a stack with a line that names the cause. Beside bare
 // frames, another field of the JSON names it.
 func namesCause(text string) bool {
-	return pythonCause(text) != "" || lastCausedBy(text) != "" || hasStack(text) && slices.ContainsFunc(linesAboveFrames(text), isErrorLine)
+	if pythonCause(text) != "" || lastCausedBy(text) != "" {
+		return true
+	}
+	return hasStack(text) && slices.ContainsFunc(linesAboveFrames(text), isErrorLine)
 }
 
 // truncationMarker is the line that the sidecar writes where it left out the middle of a long text.
@@ -182,7 +116,10 @@ func nodeCause(text string) string {
 	text = text[from+len(by):]
 	first, _, _ := strings.Cut(text, "\n")
 	lines := linesAboveFrames(text)
-	if len(lines) == 0 || !isErrorLine(first) || strings.HasPrefix(first, "{") || strings.HasSuffix(lines[0], "[") {
+	if len(lines) == 0 || !isErrorLine(first) {
+		return ""
+	}
+	if strings.HasPrefix(first, "{") || strings.HasSuffix(lines[0], "[") {
 		return "" // a plain object, or the bracket of a list, says less than the outer error
 	}
 	return lines[0]
@@ -217,12 +154,13 @@ func linesAboveFrames(text string) (lines []string) {
 			break
 		}
 		l = strings.TrimSpace(l)
-		n := len(lines)
-		switch {
-		case l == "":
-		case n > 0 && strings.HasSuffix(lines[n-1], ":") && len(lines[n-1]) < maxJoined:
-			lines[n-1] += " " + l
-		default:
+		if l == "" {
+			continue
+		}
+		last := len(lines) - 1
+		if last >= 0 && strings.HasSuffix(lines[last], ":") && len(lines[last]) < maxJoined {
+			lines[last] += " " + l
+		} else {
 			lines = append(lines, l)
 		}
 	}
@@ -242,8 +180,6 @@ func isErrorLine(l string) bool {
 	}
 	return false
 }
-
-func indented(l string) bool { return l[0] == ' ' || l[0] == '\t' }
 
 // isStackFrame reports whether a stack begins with this line.
 func isStackFrame(l string) bool {

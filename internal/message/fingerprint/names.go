@@ -1,9 +1,6 @@
 package fingerprint
 
-import (
-	"strings"
-	"unicode/utf8"
-)
+import "strings"
 
 // NoError begins the text that stands for the error of a dead letter without one.
 const NoError = "no error was recorded: "
@@ -52,56 +49,3 @@ func cutMessageType(text string) (rest, kind string) {
 	}
 	return text, kind
 }
-
-func labelled(label, text string) string {
-	if text == "" {
-		return ""
-	}
-	return label + text
-}
-
-func oneLine(text string, most int) string {
-	return strings.Join(strings.Fields(strings.ToValidUTF8(cut(text, most), "?")), " ")
-}
-
-// cut shortens text at a character boundary.
-func cut(text string, most int) string {
-	if len(text) <= most {
-		return text
-	}
-	for most > 0 && !utf8.RuneStart(text[most]) {
-		most--
-	}
-	return text[:most]
-}
-
-func containsAny(text string, parts ...string) bool {
-	for _, part := range parts {
-		if strings.Contains(text, part) {
-			return true
-		}
-	}
-	return false
-}
-
-func hasAnyPrefix(text string, prefixes ...string) bool {
-	for _, prefix := range prefixes {
-		if strings.HasPrefix(text, prefix) {
-			return true
-		}
-	}
-	return false
-}
-
-func before(text, mark string) string {
-	text, _, _ = strings.Cut(text, mark)
-	return text
-}
-
-func after(text, mark string) string {
-	_, text, _ = strings.Cut(text, mark)
-	return text
-}
-
-// afterLast returns what follows the last of these characters, or the whole text.
-func afterLast(text, chars string) string { return text[strings.LastIndexAny(text, chars)+1:] }

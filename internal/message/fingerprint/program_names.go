@@ -22,12 +22,8 @@ func (s *scanner) isProgramName(quoted, rest string) bool {
 	}
 	next := strings.TrimPrefix(rest, " ")
 	undefined := hasAnyPrefix(next, "is not defined", "is not set", "is not a function", "is not callable")
-	return (programNouns[noun] || programNouns[next[:wordLength(next)]] || undefined) && identifier.MatchString(quoted)
-}
-
-// atQuotedPath reports whether the quote at the current position begins the path of a field.
-func (s *scanner) atQuotedPath() bool {
-	return s.keepsPaths && hasAnyPrefix(s.in[s.pos+1:], "$.", "$[")
+	hasProgramNoun := programNouns[noun] || programNouns[next[:wordLength(next)]]
+	return (hasProgramNoun || undefined) && identifier.MatchString(quoted)
 }
 
 var (
@@ -39,7 +35,11 @@ var (
 func nameBelow(line, text string) string {
 	const maxLines, maxBytes = 8, 4 << 10
 	at := strings.LastIndex(text, line)
-	if at < 0 || line == "" || !strings.Contains(text[at:], "\n") || !isErrorLine(line) {
+	if at < 0 || line == "" {
+		return ""
+	}
+	hasLinesBelow := strings.Contains(text[at:], "\n")
+	if !hasLinesBelow || !isErrorLine(line) {
 		return ""
 	}
 	below := cut(text[at+len(line):], maxBytes)
@@ -48,8 +48,12 @@ func nameBelow(line, text string) string {
 	if found == nil {
 		found = namedProperty.FindStringSubmatch(after(below, " {"))
 	}
-	if found == nil || strings.Contains(line, found[2]) || namedPart.MatchString(line) {
+	if found == nil {
 		return ""
 	}
-	return " (" + strings.ToLower(found[1]) + " " + found[2] + ")"
+	noun, name := found[1], found[2]
+	if strings.Contains(line, name) || namedPart.MatchString(line) { // the line already names a part
+		return ""
+	}
+	return " (" + strings.ToLower(noun) + " " + name + ")"
 }

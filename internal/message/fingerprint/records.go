@@ -26,14 +26,20 @@ func withoutJavaRecord(line string) string {
 		return line
 	}
 	at := javaRecord.FindStringSubmatchIndex(cut(line, maxJoined))
-	if at == nil || !strings.HasSuffix(line[:at[0]], " ") || !hasOwnWords(line[:at[3]]) {
+	if at == nil {
 		return line
 	}
-	name, fields := line[at[2]:at[3]], "{"+line[at[4]:at[5]]+"}"
-	if !hasDataFields(fields) || reportKey.MatchString("{"+name+"=") {
+	nameStart, nameEnd, fieldsStart, fieldsEnd := at[2], at[3], at[4], at[5]
+	if !strings.HasSuffix(line[:nameStart], " ") || !hasOwnWords(line[:nameEnd]) {
 		return line
 	}
-	return line[:at[4]] + "…" + line[at[5]:]
+	// The tests for objects expect braces. The class's name, such as BankError, is tested as if it were a key.
+	fields := "{" + line[fieldsStart:fieldsEnd] + "}"
+	nameAsKey := "{" + line[nameStart:nameEnd] + "="
+	if !hasDataFields(fields) || reportKey.MatchString(nameAsKey) {
+		return line
+	}
+	return line[:fieldsStart] + "…" + line[fieldsEnd:]
 }
 
 func hasDataFields(object string) bool {
@@ -82,4 +88,53 @@ func objectLength(text string) int {
 		}
 	}
 	return len(text)
+}
+
+var (
+	recordName = regexp.MustCompile(`^[A-Z](?:\w*[a-z]\w*)?$`)
+	firstField = regexp.MustCompile(`^.\w+=`)
+	loneNumber = regexp.MustCompile(`^\{["']?[A-Za-z_][\w.-]*["']?[:=] ?-?[\d.]+\}$`)
+
+	// A type with such a name, or with such a field, says what has failed or where.
+	reportName   = regexp.MustCompile(`Err|Exception|Fail|Fault|Problem|Violation|Result|Response|Status|Check`)
+	tellingField = regexp.MustCompile(`[(\[{ _](?i:err|exception|message=|msg=|reason|cause|detail=|fail|success=)|Err|Reason|[(\[{ ](?i:(?:status_?)?code|ok|host|port|topic|queue|table|column|field)=|status=[45]\d\d`)
+)
+
+// withoutAllRecords replaces the fields of each record, unless that is all that the error says.
+func withoutAllRecords(line string) string {
+	if !strings.ContainsAny(line, "={") {
+		return line
+	}
+	return rewriteBrackets(line, func(head, brackets, tail string) string {
+		name := afterLast(head, " ([{<=,.$:'\"")
+		head = cut(head, maxTitle)
+		isNamed := firstField.MatchString(brackets) && recordName.MatchString(name)
+		switch {
+		case isNamed && isRecord(name, brackets) && saysMoreThanRecord(head, tail):
+			closing := strings.IndexByte("([{", brackets[0])
+			return brackets[:1] + "…" + ")]}"[closing:closing+1]
+		case brackets[0] != '{':
+			return ""
+		case isDataObject(cut(brackets, maxJoined)) && hasOwnWords(strings.TrimRight(head, "([")):
+			return "{…}"
+		}
+		return brackets // the objects within a report are part of it
+	})
+}
+
+// saysMoreThanRecord reports whether an error with this text before and after a record still says something without
+// the record's fields: it has words of its own, or the record seems to be an item of a list.
+func saysMoreThanRecord(head, tail string) bool {
+	return hasOwnWords(head+tail) || strings.Contains(after(head, ": "), "[")
+}
+
+func isRecord(name, fields string) bool {
+	return strings.Count(fields, "=") > 1 && !reportName.MatchString(name) && !tellingField.MatchString(cut(fields, maxJoined))
+}
+
+func isDataObject(object string) bool {
+	if loneNumber.MatchString(object) { // a map that happens to have one entry
+		return !reportKey.MatchString(object) && !strings.Contains(object, "status")
+	}
+	return hasDataFields(object) && dataValue.MatchString(object)
 }

@@ -63,7 +63,7 @@ func readToken(text string, at, depth int) (token, int) {
 	rest := text[at:]
 	for _, separator := range itemSeparators {
 		if rest[0] == separator[0] && strings.HasPrefix(rest, separator) {
-			return token{separator, separator, true}, len(separator)
+			return token{text: separator, shape: separator, separates: true}, len(separator)
 		}
 	}
 	if strings.IndexByte("([{", rest[0]) >= 0 && depth < maxListDepth {
@@ -84,10 +84,15 @@ func readToken(text string, at, depth int) (token, int) {
 // valueLength keeps a mail address and a number with its sign and fraction in one piece. It is at least 1.
 func valueLength(text string) int {
 	n := 0
-	for n < len(text) && (isWordByte(text[n]) || strings.IndexByte(".@+-", text[n]) >= 0 && n+1 < len(text) && isWordByte(text[n+1])) {
+	for n < len(text) && (isWordByte(text[n]) || connectsWords(text[n:])) {
 		n++
 	}
 	return max(n, 1)
+}
+
+// connectsWords reports whether text begins with punctuation that belongs to the letter or digit after it.
+func connectsWords(text string) bool {
+	return strings.IndexByte(".@+-", text[0]) >= 0 && len(text) > 1 && isWordByte(text[1])
 }
 
 // repeatedLength returns how many tokens at the start of next repeat the end of kept.
@@ -107,8 +112,9 @@ func repeatedLength(kept, next tokens) int {
 
 // isItem asks for a value and something else. The scanner itself makes one # of bare values.
 func (all tokens) isItem() bool {
-	return slices.ContainsFunc(all, func(t token) bool { return strings.ContainsAny(t.shape, "#?…") }) &&
-		slices.ContainsFunc(all, func(t token) bool { return strings.Trim(t.shape, "#"+separators) != "" })
+	hasValue := func(t token) bool { return strings.ContainsAny(t.shape, "#?…") } // ? is a parameter in SQL
+	hasMore := func(t token) bool { return strings.Trim(t.shape, "#"+separators) != "" }
+	return slices.ContainsFunc(all, hasValue) && slices.ContainsFunc(all, hasMore)
 }
 
 // title keeps codes and the names of fields, which the scanner knows by the brace before them.

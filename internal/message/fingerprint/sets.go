@@ -11,11 +11,6 @@ const (
 	maxListDepth = 6
 )
 
-func masked(text string) string {
-	s := scanner{in: text}
-	return s.scan()
-}
-
 // sortedSet keeps the first of the parts that differ only in values, and sorts the rest.
 func sortedSet(parts []string) (set []string) {
 	byKey := map[string]string{}
@@ -80,8 +75,11 @@ func withSets(line string) string {
 		return line
 	}
 	r := listReader{in: line}
-	return r.read(0, 0)
+	return r.read(noBracket, 0)
 }
+
+// noBracket takes the place of the closing bracket for the text outside of all brackets.
+const noBracket = 0
 
 type listReader struct {
 	in  string
@@ -103,8 +101,9 @@ func (r *listReader) read(closing byte, depth int) string {
 		case c == ';':
 			semicolons = append(semicolons, out.Len()-1)
 		case bracket >= 0 && depth < maxListDepth:
-			out.WriteString(r.read("]})"[bracket], depth+1))
-			end := min(r.pos+1, len(r.in))
+			inner := r.read("]})"[bracket], depth+1)
+			out.WriteString(inner)
+			end := min(r.pos+1, len(r.in)) // the closing bracket, unless the line was cut before it
 			out.WriteString(r.in[r.pos:end])
 			r.pos = end
 		}
@@ -136,7 +135,7 @@ func asSet(text string, separators []int, closing byte) string {
 		start = end + 1
 	}
 	var heading string
-	if closing == 0 {
+	if closing == noBracket {
 		heading, items[0] = cutHeading(items[0], items[1])
 	}
 	if !areAlike(items, closing) {
@@ -146,7 +145,8 @@ func asSet(text string, separators []int, closing byte) string {
 	if len(set) == 1 && masked(set[0]) == "#" { // the scanner makes one value of them all
 		return text
 	}
-	separator := text[separators[0] : separators[0]+1+margin(items[1])]
+	first := separators[0]
+	separator := text[first : first+1+margin(items[1])] // with the spaces after it
 	return heading + strings.Join(set, separator)
 }
 
@@ -163,18 +163,28 @@ func areAlike(items []string, closing byte) bool {
 		return !slices.ContainsFunc(items, func(item string) bool { return !is(strings.TrimSpace(item)) })
 	}
 	switch {
-	case closing == ']' && all(func(item string) bool {
-		return item != "" && !strings.Contains(before(item, "{"), "=") && !strings.Contains(before(item, "{"), ":")
-	}):
+	case closing == ']' && all(isUnlabelled):
 		return true
 	case closing == '}':
-		return all(func(item string) bool {
-			return strings.HasSuffix(item, "]") || strings.HasSuffix(item, "}") || isComplaint(item)
-		})
-	case !all(func(item string) bool { return strings.Contains(item, " ") }):
+		return all(isFieldWithProblems)
+	case !all(func(item string) bool { return strings.Contains(item, " ") }): // single words, as in a call's arguments
 		return false
 	}
-	return all(isComplaint) || all(isLabelledPhrase) || len(sortedSet(items)) < len(items)
+	if all(isComplaint) || all(isLabelledPhrase) {
+		return true
+	}
+	someRepeat := len(sortedSet(items)) < len(items)
+	return someRepeat
+}
+
+// isUnlabelled reports whether an item in square brackets is an element, and not a field as in Order[id=1, to=Bo].
+func isUnlabelled(item string) bool {
+	return item != "" && !strings.ContainsAny(before(item, "{"), "=:")
+}
+
+// isFieldWithProblems reports whether a member of an object may be from a validator's report, as 'sku': ['Not valid.'] is.
+func isFieldWithProblems(item string) bool {
+	return strings.HasSuffix(item, "]") || strings.HasSuffix(item, "}") || isComplaint(item)
 }
 
 // isLabelledPhrase recognises "city: too long".

@@ -1,9 +1,6 @@
 package fingerprint
 
-import (
-	"strings"
-	"unicode/utf8"
-)
+import "strings"
 
 const (
 	// MaxRead is how much of a long text is searched for frames: half at its beginning, and half at its end.
@@ -37,10 +34,12 @@ func Shorten(text string, n int) string {
 		return cut(prefix+readCurrent(body).readable().summary(maxTitle), max(n, 0))
 	}
 	formerly := validText(head)
-	if recorded != (recordedTitles{}) || strings.Contains(body, foldedFrames) { // it was shortened before
+	wasShortenedBefore := recorded != (recordedTitles{}) || strings.Contains(body, foldedFrames)
+	if wasShortenedBefore {
 		formerly = whole
 	}
-	return prefix + keepingGroups(prefix, titlesOf(formerly, formerly, whole), n-len(prefix), trace.foldBytes)
+	titles := titlesOf(formerly, formerly, whole)
+	return prefix + keepingGroups(prefix, titles, n-len(prefix), trace.foldBytes)
 }
 
 // ShortenOutput is [Shorten] for a service's output, which the caller will put after prefix. A text without frames keeps
@@ -61,8 +60,11 @@ func ShortenOutput(prefix, text string, n int) string {
 func titlesOf(first, second, current string) recordedTitles {
 	r := Read(current)
 	return recordedTitles{
-		ByRules(firstRules, first).Title, ByRules(secondRules, second).Title,
-		r.Group(thirdRules).Title, r.Group(fourthRules).Title, r.Group(CurrentRules).Title,
+		firstRules:   ByRules(firstRules, first).Title,
+		secondRules:  ByRules(secondRules, second).Title,
+		thirdRules:   r.Group(thirdRules).Title,
+		fourthRules:  r.Group(fourthRules).Title,
+		CurrentRules: r.Group(CurrentRules).Title,
 	}
 }
 
@@ -75,8 +77,12 @@ func keepingGroups(prefix string, titles recordedTitles, n int, shorten func(n i
 		parsed := parsedText{text: prefix + short}
 		for _, version := range []int{thirdRules, fourthRules, CurrentRules, secondRules, firstRules} {
 			title := titles[version]
-			fits := n-len(recorded.String())-len(titleMarks[version]+title) > minFolded
-			if fits && recorded[version] == "" && parsed.groupBy(version, nil).withTitle(recorded.of(version)).Title != title {
+			roomLeft := n - len(recorded.String()) - len(titleMarks[version]+title)
+			if roomLeft <= minFolded || recorded[version] != "" {
+				continue
+			}
+			titleOfShort := parsed.groupBy(version, nil).withTitle(recorded.of(version)).Title
+			if titleOfShort != title {
 				recorded[version] = title
 			}
 		}
@@ -118,22 +124,6 @@ func keepEnds(text string, n int, middle string) string {
 	}
 	half := max(n-len(middle), 0) / 2
 	return cut(text, half) + middle + lastBytes(text, half)
-}
-
-// lastBytes returns the end of text, from a character boundary.
-func lastBytes(text string, most int) string {
-	start := max(len(text)-most, 0)
-	for start < len(text) && !utf8.RuneStart(text[start]) {
-		start++
-	}
-	return text[start:]
-}
-
-func validText(text string) string {
-	if utf8.ValidString(text) {
-		return text
-	}
-	return string([]rune(text))
 }
 
 // Excerpt shortens an error to about n lines for display. It always names the cause.

@@ -53,11 +53,3 @@ func StockPageHint(title string) string {
 	}
 	return ""
 }
-
-// pageTitle replaces the first line of a web page without paragraphs, which is the same for all pages.
-func pageTitle(line, text string) string {
-	if !hasAnyPrefix(line, "<!doctype", "<!DOCTYPE", "<html") || !strings.Contains(text, "<title>") {
-		return line
-	}
-	return oneLine(before(after(text, "<title>"), "<"), maxTitle)
-}

@@ -26,8 +26,10 @@ func (f frames) beginInApplication() bool { return len(f) > 0 && f[0].kind == ap
 // vendor, that may be a library that we do not know, so the next vendor's first function counts too.
 func (f frames) ofApplication() (own frames) {
 	for _, e := range f {
+		if e.kind != applicationFrame || slices.ContainsFunc(own, func(o entry) bool { return o.place == e.place }) {
+			continue
+		}
 		switch {
-		case e.kind != applicationFrame, slices.ContainsFunc(own, func(o entry) bool { return o.place == e.place }):
 		case len(own) < maxFunctions:
 			own = append(own, e)
 		case own[0].vendor != own[len(own)-1].vendor:
@@ -56,12 +58,19 @@ var codeFaults = wordSet(`TypeError AttributeError NameError UnboundLocalError K
 
 // isCodeFault reports whether the application's own statement is wrong. That is one bug, whoever calls the function.
 func (e exception) isCodeFault() bool {
-	return e.frames.beginInApplication() && (codeFaults[typeName(e.line)] || containsAny(e.line, "runtime error: ", "entry in nil map", "interface conversion: "))
+	if !e.frames.beginInApplication() {
+		return false
+	}
+	panicsOfGo := []string{"runtime error: ", "entry in nil map", "interface conversion: "}
+	return codeFaults[typeName(e.line)] || containsAny(e.line, panicsOfGo...)
 }
 
 // needsStatement reports whether other statements of the function could well give the same message.
 func (e exception) needsStatement(source string) bool {
-	return !strings.Contains(source, "raise ") && (!e.isCodeFault() || hasAnyPrefix(e.line, "TypeError", "IndexError", missingKey))
+	if strings.Contains(source, "raise ") { // the author has written this message for this statement
+		return false
+	}
+	return !e.isCodeFault() || hasAnyPrefix(e.line, "TypeError", "IndexError", missingKey)
 }
 
 // place describes the structure of the trace, without line numbers.
@@ -84,8 +93,10 @@ func (e exception) place() string {
 	if len(names) == 0 {
 		return ""
 	}
-	wrappers := slices.DeleteFunc(sortedSet(e.wrappers), func(name string) bool { return name == "" || name == typeName(e.line) })
-	return oneLine(strings.Join(names, callerMark)+labelled(wrapperMark, strings.Join(wrappers, ", ")), maxTracedTitle-maxTitle)
+	addsNothing := func(wrapper string) bool { return wrapper == "" || wrapper == typeName(e.line) }
+	wrappers := slices.DeleteFunc(sortedSet(e.wrappers), addsNothing)
+	place := strings.Join(names, callerMark) + labelled(wrapperMark, strings.Join(wrappers, ", "))
+	return oneLine(place, maxTracedTitle-maxTitle)
 }
 
 // cappedCount matches a count that its author has stopped at a limit.
@@ -97,8 +108,10 @@ func (e exception) cause() cause {
 		c.line = cappedCount.ReplaceAllString(c.line, "$1 $2")
 		c.unsorted = cappedCount.ReplaceAllString(c.unsorted, "$1 $2")
 	}
+	if isShared(c.line) {
+		return c
+	}
 	switch {
-	case isShared(c.line):
 	case !isOutage(c.line):
 		c.outer = e.context
 		c.place = e.place()
@@ -141,12 +154,12 @@ func readChain(text, line string) exception {
 		stack := firstStack(part)
 		e.frames = append(e.frames, stack...)
 		if i < len(chain)-1 && stack.beginInApplication() {
-			e.wrappers = append(e.wrappers, typeName(causeAboveFrames(part, false)))
+			e.wrappers = append(e.wrappers, typeName(errorAboveFrames(part)))
 		}
 	}
 	e.context = libraryContext(text, line)
 	if at := strings.LastIndex(text, innerEnd); at >= 0 && firstStack(text[at:]).beginInApplication() {
-		e.wrappers = append(e.wrappers, typeName(causeAboveFrames(before(text, " ---> "), false)))
+		e.wrappers = append(e.wrappers, typeName(errorAboveFrames(before(text, " ---> "))))
 	}
 	return e
 }
@@ -159,14 +172,20 @@ var angleQuoted = regexp.MustCompile(` <([^<>"]*)>`)
 // libraryContext returns what a .NET library has added to an error that it caught itself, such as the field that it was reading.
 func libraryContext(text, line string) string {
 	inner, outer, wrapped := strings.Cut(text, innerEnd)
-	if !wrapped || len(firstStack(inner).ofApplication()) > 0 || firstStack(outer).beginInApplication() || isOutage(line) {
+	if !wrapped {
 		return ""
 	}
-	wrapper := causeAboveFrames(inner[:max(strings.LastIndex(inner, " ---> "), 0)], false)
+	involvesApplication := len(firstStack(inner).ofApplication()) > 0 || firstStack(outer).beginInApplication()
+	if involvesApplication || isOutage(line) {
+		return ""
+	}
+	outerMessages := inner[:max(strings.LastIndex(inner, " ---> "), 0)]
+	wrapper := errorAboveFrames(outerMessages)
 	if strings.Contains(wrapper, "AggregateException") { // it only repeats its members
 		return ""
 	}
-	return angleQuoted.ReplaceAllString(strings.Replace(after(wrapper, ": "), after(line, ": "), "", 1), ` "$1"`)
+	added := strings.Replace(after(wrapper, ": "), after(line, ": "), "", 1) // without the inner message, if it repeats that
+	return angleQuoted.ReplaceAllString(added, ` "$1"`)
 }
 
 // firstStack leaves out suppressed exceptions, errors in properties, and other goroutines.
@@ -175,12 +194,19 @@ func firstStack(text string) (stack frames) {
 		if e.isFrame() {
 			stack = append(stack, e)
 		}
-		if e.kind == textLine && len(stack) > 0 && (len(stack.ofApplication()) > 0 || strings.HasPrefix(e.text, "goroutine ")) {
+		isTextBelowFrames := e.kind == textLine && len(stack) > 0
+		if !isTextBelowFrames {
+			continue
+		}
+		if len(stack.ofApplication()) > 0 || strings.HasPrefix(e.text, "goroutine ") {
 			break
 		}
 	}
 	return stack
 }
+
+// errorAboveFrames is [causeAboveFrames] for one exception of a chain, which is not a program's whole output.
+func errorAboveFrames(text string) string { return causeAboveFrames(text, false) }
 
 // splitChain returns an exception and its causes, the outermost first.
 func splitChain(text string) []string {
@@ -193,7 +219,7 @@ func outerError(chain []string, line string) (found string) {
 		if address.MatchString(found) {
 			break
 		}
-		if outer := causeAboveFrames(part, false); !strings.HasSuffix(outer, line) && !strings.Contains(outer, "\n") {
+		if outer := errorAboveFrames(part); !strings.HasSuffix(outer, line) && !strings.Contains(outer, "\n") {
 			found = outer
 		}
 	}

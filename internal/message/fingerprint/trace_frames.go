@@ -33,9 +33,12 @@ func placeOf(function, file string) string {
 func nodePlace(frame string) string {
 	function, file, named := strings.Cut(strings.TrimPrefix(frame, "async "), " (")
 	if !named {
-		function, file = "", function
+		file = function
+		function = ""
 	}
-	if isLibraryFile(file) || !strings.Contains(file, ":") || strings.HasPrefix(function, "new ") && strings.HasSuffix(function, "Error") {
+	hasLine := strings.Contains(file, ":")
+	constructsError := strings.HasPrefix(function, "new ") && strings.HasSuffix(function, "Error")
+	if isLibraryFile(file) || !hasLine || constructsError {
 		return ""
 	}
 	return placeOf(afterLast(before(function, " [as "), "."), file) // the receiver depends on the caller
@@ -59,6 +62,12 @@ func methodPlace(frame string) string {
 var goStandard = wordSet("panic runtime internal reflect sync strings bytes strconv slices maps sort math time regexp encoding net database io bufio os fmt log text html context crypto container testing")
 
 func isGoLibrary(function, file string) bool {
-	return goStandard[before(before(function, "/"), ".")] || isLibraryFile(file) || strings.Contains(file, "@v") ||
-		strings.HasPrefix(function, "github.com/holdfast-mq/holdfast.")
+	if goStandard[goRootPackage(function)] || isLibraryFile(file) {
+		return true
+	}
+	isInModuleCache := strings.Contains(file, "@v") // as in gorm.io/gorm@v1.0.0/run.go
+	return isInModuleCache || strings.HasPrefix(function, "github.com/holdfast-mq/holdfast.")
 }
+
+// goRootPackage returns the first part of a Go function's name, such as "net" for net/http.(*Client).Do.
+func goRootPackage(function string) string { return before(before(function, "/"), ".") }

@@ -67,11 +67,6 @@ func parseEntry(lines []string, symbols bool) (entry, int) {
 	return entry{text: line}, 1
 }
 
-// withoutMargin also removes the bars of Python's exception groups.
-func withoutMargin(line string) string { return strings.TrimLeft(line, " \t|") }
-
-func margin(line string) int { return len(line) - len(withoutMargin(line)) }
-
 func parsePythonFrame(lines []string) (entry, int) {
 	file := before(after(lines[0], `File "`), `"`)
 	function := after(lines[0], ", in ")
@@ -81,7 +76,8 @@ func parsePythonFrame(lines []string) (entry, int) {
 		e = newFrame(lines[0], placeOf(function, file))
 	}
 	n := 1
-	for ; n < len(lines) && margin(lines[n]) >= max(margin(lines[0]), 2)+2 && !isPython(lines[n]); n++ {
+	sourceMargin := max(margin(lines[0]), 2) + 2 // Python indents a frame by two spaces, and its source by two more
+	for ; n < len(lines) && margin(lines[n]) >= sourceMargin && !isPython(lines[n]); n++ {
 		if n == 1 { // later lines underline or continue the statement
 			e.source = strings.TrimSpace(withoutMargin(lines[n]))
 			e.text += "\n" + lines[n]
@@ -108,7 +104,10 @@ func parseAtFrame(line string, symbols bool) entry {
 		return newFrame(line, nodePlace(frame))
 	}
 	name = afterLast(name, "/")
-	if symbols && !hasOwnSymbols(line) || hasAnyPrefix(name, moreLibraryPackages...) || containsAny(name, "Proxy$", "_ClientProxy.", "_Subclass.") {
+	// If some frames of a .NET trace have a source file, those without one are from packages.
+	lacksSymbols := symbols && !hasOwnSymbols(line)
+	generatedClasses := []string{"Proxy$", "_ClientProxy.", "_Subclass."}
+	if lacksSymbols || hasAnyPrefix(name, moreLibraryPackages...) || containsAny(name, generatedClasses...) {
 		return newFrame(line, "")
 	}
 	e := newFrame(line, methodPlace(frame))
@@ -136,7 +135,7 @@ func parseGoFrame(call, file string) entry {
 	if strings.Contains(function, " ") && !strings.HasPrefix(function, "created by ") {
 		return entry{text: text}
 	}
-	if strings.HasPrefix(function, "created by ") || moreGoStandard[before(before(function, "/"), ".")] || isGoLibrary(function, strings.TrimSpace(file)) {
+	if strings.HasPrefix(function, "created by ") || moreGoStandard[goRootPackage(function)] || isGoLibrary(function, strings.TrimSpace(file)) {
 		return newFrame(text, "")
 	}
 	return newFrame(text, before(before(afterLast(function, "/"), ".func"), "-range"))
@@ -146,7 +145,11 @@ func parseGoFrame(call, file string) entry {
 func markRecovery(entries []entry) {
 	above := false
 	for i, e := range slices.Backward(entries) {
-		above = e.kind != textLine && (above || strings.HasPrefix(e.text, "panic("))
+		if e.kind == textLine {
+			above = false
+		} else if strings.HasPrefix(e.text, "panic(") {
+			above = true
+		}
 		if above {
 			entries[i].kind = filler
 		}

@@ -14,7 +14,8 @@ func isRuby(text string) bool {
 // readPHP reads the first trace, which is the innermost. Each frame names a function and the file of its caller.
 func readPHP(text, line string) cause {
 	head, frames, _ := strings.Cut(text, "\nStack trace:\n")
-	c, file := cause{line: cmp.Or(after(line, "Uncaught "), line)}, ""
+	c := cause{line: cmp.Or(after(line, "Uncaught "), line)}
+	var file string // the location inside the function that the next frame names
 	if at := strings.LastIndex(head, " in "); at >= 0 {
 		file = head[at+len(" in "):]
 		c.line = before(strings.TrimSuffix(c.line, head[at:]), ", called in ")

@@ -15,7 +15,9 @@ func readPython(text, line string) exception {
 	e := readTraceback(parts[len(parts)-1])
 	for _, part := range slices.Backward(parts[:len(parts)-1]) {
 		raised := e.frames.beginInApplication() && strings.HasPrefix(e.frames[0].source, "raise ")
-		wraps := strings.Contains(part, "\nThe above exception was the direct cause") || raised && strings.Contains(part, "\nDuring handling of the above")
+		// "During handling" also follows a bug in an except block, so it counts only with the application's own raise.
+		raisedInExcept := raised && strings.Contains(part, "\nDuring handling of the above")
+		wraps := raisedInExcept || strings.Contains(part, "\nThe above exception was the direct cause")
 		inner := readTraceback(part)
 		if !wraps || inner.line == "" || len(inner.frames.ofApplication()) == 0 {
 			break

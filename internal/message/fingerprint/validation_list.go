@@ -35,7 +35,8 @@ func (n *reportNode) set(name, rest string) {
 		n.rule = cmp.Or(n.rule, value)
 	case messageKeys[name]:
 		n.message = cmp.Or(n.message, value)
-	case value == "Array", name == "path" && strings.Contains(value, "/"): // Node has left it out; a file or a URL
+	case value == "Array": // no field: Node prints [Array] for a list that is nested too deeply
+	case name == "path" && strings.Contains(value, "/"): // no field either, but a file or a URL
 	default:
 		n.hasField = true
 		n.field = value
@@ -58,7 +59,8 @@ func listedViolations(text string) (found []string) {
 			open = open[:max(last, 1)]
 		default:
 			n := wordLength(text[i:])
-			if last > 0 && open[last-1].isList && !open[last].isList {
+			inListedObject := last > 0 && open[last-1].isList && !open[last].isList
+			if inListedObject {
 				open[last].set(text[i:i+n], text[i+n:])
 			}
 			i += max(n-1, 0)

@@ -1,9 +1,6 @@
 package fingerprint
 
-import (
-	"slices"
-	"strings"
-)
+import "strings"
 
 // The versions of the rules. Stores record them with each group.
 const (
@@ -24,64 +21,68 @@ func MayHaveMoved(text string) bool {
 
 // SameGroup reports whether a later error has the group of an earlier one, which a former release may have cut.
 func SameGroup(earlier, later string) bool {
-	const formerCut = 2<<10 - 3 // at a character boundary
-	lostFrames := strings.Contains(earlier, cutMark) || len(earlier) >= formerCut && len(earlier) <= 2<<10
+	// The first releases cut an error at 2 KiB, or up to three bytes earlier, at the start of a character.
+	const formerLimit = 2 << 10
+	endsAtFormerLimit := len(earlier) >= formerLimit-3 && len(earlier) <= formerLimit
+	lostFrames := strings.Contains(earlier, cutMark) || endsAtFormerLimit
 	sameBy := func(version int) bool { return ByRules(version, earlier).ID == ByRules(version, later).ID }
 	if strings.Contains(earlier, foldedFrames) && (sameBy(thirdRules) || sameBy(fourthRules)) {
 		return true
 	}
-	return ID(earlier) == ID(later) || lostFrames && sameBy(secondRules)
-}
-
-// recordedTitles are the last lines of a shortened text, by version of the rules. A title is recorded only if the rest of
-// the text no longer gives it.
-type recordedTitles [CurrentRules + 1]string
-
-var titleMarks = recordedTitles{"\n[grouped by e3ab7eb as: ", "\n[grouped by be28898d as: ", "\n[grouped as: ", "\n[now grouped as: ", "\n[grouped without its data as: "}
-
-// of returns the title of a version. The later ones mostly agree, and then share the line that release dedfd39e can read.
-func (r recordedTitles) of(version int) string {
-	if version > thirdRules && r[version] == "" {
-		return r.of(version - 1)
+	if ID(earlier) == ID(later) {
+		return true
 	}
-	return r[version]
+	return lostFrames && sameBy(secondRules) // these rules use only the application's innermost frame
 }
 
-func (r recordedTitles) String() string {
-	var lines strings.Builder
-	for version, title := range slices.Backward(r[:]) {
-		if title != "" {
-			lines.WriteString(titleMarks[version] + title + "]")
-		}
+// groupBy applies one version of the rules.
+func groupBy(version int, text string, values []Value) Group {
+	return (&parsedText{text: text}).groupBy(version, values)
+}
+
+func (p *parsedText) groupBy(version int, values []Value) Group {
+	text := p.text
+	if name, _ := cutName(text); name != "" {
+		return Group{ID: hash(nameDomain + name), Title: name, Exact: true}
 	}
-	return lines.String()
-}
-
-func cutRecordedTitles(text string) (rest string, recorded recordedTitles) {
-	for version, mark := range titleMarks {
-		if !strings.HasSuffix(text, "]") {
-			break
-		}
-		at := max(strings.LastIndexByte(text, '\n'), 0)
-		if title, ok := strings.CutPrefix(text[at:len(text)-1], mark); ok {
-			recorded[version] = cut(title, maxTracedTitle)
-			text = text[:at]
-		}
+	if version == firstRules {
+		text, _ = cutMessageType(text)
+		s := scanner{in: basicLine(text), values: values, firstRulesOnly: true}
+		return s.group("", maxTitle)
 	}
-	return text, recorded
-}
-
-// withTitle gives g a recorded title, if there is one. It keeps the values as far as both titles agree.
-func (g Group) withTitle(title string) Group {
-	if title == "" || g.Exact {
+	if IsErrorless(text) {
+		text, kind := cutMessageType(text)
+		s := scanner{in: basicLine(text), values: values, firstRulesOnly: true}
+		g := s.group(labelled(typeMark, oneLine(kind, maxName)), maxTitle)
+		g.Exact = true
 		return g
 	}
-	start := max(strings.Index(g.Title, before(title, "#")), 0) // a summary of be28898d lacks the HTTP status
-	var values []Value
-	for _, v := range g.Values {
-		if v.At >= start && strings.HasPrefix(title, g.Title[start:v.At+1]) {
-			values = append(values, Value{v.At - start, v.Text})
-		}
+	if version == secondRules {
+		return formerRules.read(text).group(scanner{values: values}, maxTitle)
 	}
-	return Group{ID: hash(titleDomain + title), Title: title, Values: values}
+	if version == thirdRules {
+		return p.thirdCause().group(scanner{values: values}, maxTracedTitle)
+	}
+	return p.recentGroup(version, values)
+}
+
+// recentGroup applies the fourth rules or the current ones. They mostly agree, and then share the work.
+func (p *parsedText) recentGroup(version int, values []Value) Group {
+	if p.unmoved.ID != "" {
+		return p.unmoved
+	}
+	c := p.currentCause()
+	name := nameBelow(c.line, p.text)
+	latest := version > fourthRules
+	if latest {
+		c = c.withoutData()
+	}
+	// The current rules differ from the fourth in two ways: they drop more data, and they keep paths such as $.qty.
+	bothAgree := latest && c == p.cause && !containsAny(p.text, "$.", "$[")
+	c.line = withoutRecords(c.line) + name
+	g := c.group(scanner{values: values, sinceFourthRules: true, keepsPaths: latest}, maxTracedTitle)
+	if bothAgree {
+		p.unmoved = g
+	}
+	return g
 }

@@ -44,16 +44,16 @@ func report(byCause map[string]map[string]int, sizes map[string]int, total int) 
 	for _, cause := range slices.Sorted(maps.Keys(byCause)) {
 		for _, group := range slices.Sorted(maps.Keys(byCause[cause])) {
 			n, verdict := byCause[cause][group], "ok"
-			rightPairs = rightPairs + n*(n-1)
-			pairs = pairs + n*(sizes[group]-1)
+			rightPairs += n * (n - 1)
+			pairs += n * (sizes[group] - 1)
 			switch {
 			case n < sizes[group]:
 				verdict = "MERGED"
 			case len(byCause[cause]) > 1:
 				verdict = "SPLIT"
 			default:
-				right = right + 1
-				messages = messages + n
+				right++
+				messages += n
 			}
 			fmt.Printf("%-6s %s: %d × %q\n", verdict, cause, n, group)
 		}

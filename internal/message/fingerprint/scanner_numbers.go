@@ -1,0 +1,93 @@
+package fingerprint
+
+import "strings"
+
+// readNumber reads a word with a digit in it, and what belongs to it: 1.5s, 03:01:22, 80 %.
+func (s *scanner) readNumber(word string) {
+	if s.isErrorCode(word) || isShortName(word) {
+		s.copy(len(word))
+		return
+	}
+	n, dots := len(word), 0
+	for {
+		rest := s.in[s.pos+n:]
+		if len(rest) < 2 || strings.IndexByte(".,:", rest[0]) < 0 {
+			break
+		}
+		next := rest[1 : 1+s.wordLength(rest[1:])]
+		if !strings.ContainsAny(next, "0123456789") {
+			break
+		}
+		if rest[0] == ':' && dots == 3 {
+			s.mask(n)
+			s.readPort(next)
+			return
+		}
+		if rest[0] == '.' {
+			dots++
+		}
+		n += 1 + len(next)
+	}
+	s.mask(n)
+	if s.pos < len(s.in) && s.in[s.pos] == '%' {
+		s.pos++
+	}
+}
+
+// atNumberSign reports whether a number has its sign here.
+func (s *scanner) atNumberSign() bool {
+	rest := s.in[s.pos:]
+	isSign := rest[0] == '-' || rest[0] == '+'
+	if !isSign || len(rest) < 2 {
+		return false
+	}
+	return isDigit(rest[1]) && !s.afterWord()
+}
+
+// isErrorCode reports whether a word with a digit says what went wrong, and is not a value from the message.
+func (s *scanner) isErrorCode(word string) bool {
+	last, before := s.adjacentWord(), strings.ToLower(s.previousWord)
+	inJSONCode := last == "code" && s.in[s.lastWordEnd] == '"' // "code":"E42"
+	switch {
+	case strings.HasPrefix(word, "ORA-"), inJSONCode && len(word) <= 8:
+		return true
+	case strings.Trim(word, "0123456789") != "": // of the other codes, only an SQLSTATE such as 42S22 has letters
+		return last == "sqlstate"
+	case last == "":
+		return false
+	case keepNumberAfter[last], before == "exit": // "errno 2", "exit status 137"
+		return true
+	case last == "error" && s.in[s.lastWordEnd] != ':', last == "code" && before == "error": // "Error 1062", "error code 1062"
+		return len(word) >= 3 && len(word) <= 5
+	default:
+		return keepStatusAfter[last] && isFailureStatus(word)
+	}
+}
+
+// isFailureStatus reports whether a number is an HTTP status from 400 to 599.
+func isFailureStatus(number string) bool {
+	return len(number) == 3 && (number[0] == '4' || number[0] == '5')
+}
+
+// isStatusBeforeText recognises the HTTP status in "404 Client Error", which has no word such as "status" before it.
+func isStatusBeforeText(word, rest string) bool {
+	return isDigit(word[0]) && len(word) == 3 && hasAnyPrefix(rest, " Client Error", " Server Error")
+}
+
+// keepNumberAfter are words whose number always says what went wrong, or where.
+var keepNumberAfter = wordSet("sqlstate port errno exit")
+
+// keepStatusAfter are words before the status code of a response.
+var keepStatusAfter = wordSet("status code http answered returned responded response")
+
+// isShortName reports whether a word with a digit is a name, as S3, EC2 and IPv4 are.
+func isShortName(word string) bool {
+	rest := strings.TrimLeft(word, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ")
+	leadingLetters := len(word) - len(rest)
+	if leadingLetters < 1 || leadingLetters > 5 || !isDigit(rest[0]) {
+		return false
+	}
+	ending := rest[1:]
+	isNoLetter := func(r rune) bool { return r < 'A' || r > 'z' || r == '_' }
+	return len(ending) <= 2 && !strings.ContainsFunc(ending, isNoLetter)
+}

@@ -1,0 +1,118 @@
+package fingerprint
+
+import (
+	"strings"
+	"unicode/utf8"
+)
+
+func labelled(label, text string) string {
+	if text == "" {
+		return ""
+	}
+	return label + text
+}
+
+func oneLine(text string, most int) string {
+	return strings.Join(strings.Fields(strings.ToValidUTF8(cut(text, most), "?")), " ")
+}
+
+// cut shortens text at a character boundary.
+func cut(text string, most int) string {
+	if len(text) <= most {
+		return text
+	}
+	for most > 0 && !utf8.RuneStart(text[most]) {
+		most--
+	}
+	return text[:most]
+}
+
+// lastBytes returns the end of text, from a character boundary.
+func lastBytes(text string, most int) string {
+	start := max(len(text)-most, 0)
+	for start < len(text) && !utf8.RuneStart(text[start]) {
+		start++
+	}
+	return text[start:]
+}
+
+func validText(text string) string {
+	if utf8.ValidString(text) {
+		return text
+	}
+	return string([]rune(text))
+}
+
+func containsAny(text string, parts ...string) bool {
+	for _, part := range parts {
+		if strings.Contains(text, part) {
+			return true
+		}
+	}
+	return false
+}
+
+func hasAnyPrefix(text string, prefixes ...string) bool {
+	for _, prefix := range prefixes {
+		if strings.HasPrefix(text, prefix) {
+			return true
+		}
+	}
+	return false
+}
+
+func before(text, mark string) string {
+	text, _, _ = strings.Cut(text, mark)
+	return text
+}
+
+func after(text, mark string) string {
+	_, text, _ = strings.Cut(text, mark)
+	return text
+}
+
+// afterLast returns what follows the last of these characters, or the whole text.
+func afterLast(text, chars string) string { return text[strings.LastIndexAny(text, chars)+1:] }
+
+func wordSet(list string) map[string]bool {
+	set := map[string]bool{}
+	for _, word := range strings.Fields(list) {
+		set[word] = true
+	}
+	return set
+}
+
+func isOneLine(text string) bool { return !containsAny(text, "\n", `\n`) }
+
+func indented(l string) bool { return l[0] == ' ' || l[0] == '\t' }
+
+// withoutMargin also removes the bars of Python's exception groups.
+func withoutMargin(line string) string { return strings.TrimLeft(line, " \t|") }
+
+func margin(line string) int { return len(line) - len(withoutMargin(line)) }
+
+// wordLength is the length of the word that text begins with.
+func wordLength(text string) int {
+	if text == "" || !isWordByte(text[0]) {
+		return 0
+	}
+	n := 1
+	for n < len(text) && (isWordByte(text[n]) || text[n] == '-') {
+		n++
+	}
+	for n > 0 && text[n-1] == '-' {
+		n--
+	}
+	return n
+}
+
+func isWordByte(c byte) bool {
+	isLetter := isLower(c) || isUpper(c) || c >= utf8.RuneSelf
+	return isLetter || isDigit(c) || c == '_'
+}
+
+func isLower(c byte) bool { return c >= 'a' && c <= 'z' }
+
+func isUpper(c byte) bool { return c >= 'A' && c <= 'Z' }
+
+func isDigit(c byte) bool { return c >= '0' && c <= '9' }

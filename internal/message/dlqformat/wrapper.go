@@ -47,7 +47,7 @@ var jsonWrapper = library{
 	payload: func(l DeadLetter) Payload { return readWrapper(l).unwrap().Payload },
 }
 
-// wrapper is a JSON body that may be a wrapper.
+// wrapper is a parsed JSON body. It may still be an ordinary message, unless certain is true.
 type wrapper struct {
 	letter DeadLetter
 	fields object
@@ -135,6 +135,7 @@ func (w wrapper) kafkaSource() KafkaSource {
 	}
 }
 
+// claim returns the origin that the wrapper's fields name. Moved is true, because the user's code has published it.
 func (w wrapper) claim() Claim {
 	c := Claim{Queue: w.origin, Moved: true, recordKey: w.unwrap().key}
 	c.Exchange = w.fields.text("originalexchange", "exchange")

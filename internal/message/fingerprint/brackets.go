@@ -2,7 +2,11 @@ package fingerprint
 
 import "strings"
 
-// bracketLength returns the length of the brackets with which text begins, or of all text if that is cut off.
+// Helpers that find brackets and quotes in the line of an error. The line may have been cut off, so they need not be
+// balanced.
+
+// bracketLength returns the length of text up to the bracket that closes its first byte, or of all text if there is
+// none. Brackets inside quotes do not count.
 func bracketLength(text string) int {
 	depth := 0
 	for i := 0; i < len(text); i++ {
@@ -21,12 +25,13 @@ func bracketLength(text string) int {
 	return len(text)
 }
 
-// quoteLength returns the length of the quoted text that begins at a byte, or 0. An apostrophe or an inch mark begins none.
+// quoteLength returns the length of the quoted text that begins at text[at], with its quotes, or 0. A quote directly
+// after a word or a digit is an apostrophe or an inch mark, and begins none.
 func quoteLength(text string, at int) int {
 	if strings.IndexByte("\"'`", text[at]) < 0 {
 		return 0
 	}
-	head := strings.TrimSuffix(text[:at], "b") // Python's bytes
+	head := strings.TrimSuffix(text[:at], "b") // Python's b'…' is a quote all the same
 	if head != "" && isWordByte(head[len(head)-1]) {
 		return 0
 	}
@@ -34,13 +39,15 @@ func quoteLength(text string, at int) int {
 	if end < 0 {
 		return 0
 	}
-	return end + 2
+	return end + 2 // with both quotes
 }
 
-// rewriteBrackets replaces each outermost pair of brackets for which rewrite returns a text, and searches within the others.
+// rewriteBrackets calls rewrite for each outermost pair of brackets with its content. head is the output so far, and
+// tail the start of the text after the brackets. The result replaces the brackets. If it is "", they stay, and the
+// search goes on inside them.
 func rewriteBrackets(line string, rewrite func(head, brackets, tail string) string) string {
 	var out strings.Builder
-	searched := 0 // brackets that never close would take quadratic time
+	searched := 0 // bytes that will be read again; without a limit, unclosed brackets would take quadratic time
 	for searched < maxListDepth*maxListBytes {
 		at := strings.IndexAny(line, "([{")
 		if at < 0 {

@@ -7,26 +7,32 @@ import (
 	"strings"
 )
 
+// The first step of grouping: find in an error text, which may be a whole stack trace, what went wrong and where.
+// Values such as ids are still in the result. The scanner masks them afterwards.
+
+// A title has the form "LINE — causing OUTER — in PLACE", of which the last two parts are optional.
 const (
 	outerMark = " — causing "
 	placeMark = " — in "
-	maxPlace  = 100
+	maxPlace  = 100 // bytes of a place under the second rules, or in a summary that is read back
 )
 
-// cause is what an error text says, with its values.
+// cause is what went wrong and where, according to an error text.
 type cause struct {
-	line  string // what went wrong
+	line  string // the innermost error, such as "KeyError: 'sku'"
 	outer string // the error that wraps it, if line alone says too little
-	place string // where in the application
+	place string // the application's functions in which it happened, such as "pay (shop.py)"
 
-	unsorted string // line before its lists became sets; empty for a validator's report
+	// unsorted is line before [withSets] sorted its lists. It may be empty, as for a validator's report.
+	unsorted string
 }
 
-// withoutData starts again from the unsorted line, because sorting tears a list from the words around it.
+// withoutData removes quoted records and rows from c. It starts again from the unsorted line, because sorting has
+// separated the items of a list from the words around them.
 func (c cause) withoutData() cause {
 	unsorted := cmp.Or(c.unsorted, c.line)
 	switch line := withoutData(unsorted); {
-	case hasStatement(line):
+	case hasStatement(line): // the commas in SQL make no list, so it stays unsorted
 		c.line = line
 	case line != unsorted:
 		c.line = withSets(line)
@@ -35,7 +41,8 @@ func (c cause) withoutData() cause {
 	return c
 }
 
-// readable undoes the sorting of a statement, whose commas make no list.
+// readable prepares c for display. If the line quotes SQL, it undoes the sorting, which has taken the statement's
+// commas for a list.
 func (c cause) readable() cause {
 	if c.line != c.unsorted && hasStatement(c.unsorted) {
 		c.line = withoutRows(c.unsorted)
@@ -43,31 +50,35 @@ func (c cause) readable() cause {
 	return c
 }
 
-// Line finds the line that names the cause, with its values.
+// Line returns the line of an error text that names the cause. Unlike a title, it still has its values.
 func Line(text string) string { return Read(text).Line() }
 
-// RaisedLine is like [Line], but for Python it is the exception that was raised last, not its cause.
+// RaisedLine is like [Line], but for a chain of Python exceptions it returns the one that was raised last, not its
+// cause.
 func RaisedLine(text string) string { return basicLine(text) }
 
-// summary is the cause in one line.
-func (c cause) summary(mostPerError int) string {
-	return cut(c.line, mostPerError) + labelled(outerMark, cut(c.outer, mostPerError)) + labelled(placeMark, c.place)
+// summary returns c in one line that has the form of a title, but with its values.
+func (c cause) summary(maxBytesPerError int) string {
+	return cut(c.line, maxBytesPerError) + labelled(outerMark, cut(c.outer, maxBytesPerError)) + labelled(placeMark, c.place)
 }
 
-// rules are the steps of reading an error that differ between releases.
+// rules holds the steps of finding a cause that differ between versions of the rules (see versions.go). In both, text
+// is the whole error, and line is its [basicLine].
 type rules struct {
-	readLine  func(line, text string) cause
-	readTrace func(text, line string) cause
+	readLine  func(line, text string) cause // for a text of one line
+	readTrace func(text, line string) cause // for a longer one
 }
 
+// currentRules find the cause from [thirdRules] on.
 var currentRules = rules{readLine: readLine, readTrace: readTrace}
 
 const assignedCauseMark = "  cause: "
 
-// assignedCause matches an error that Node prints as an ordinary property, because it was not given to the constructor.
+// assignedCause matches an inner error that Node prints as an ordinary property, "  cause: TypeError: …". That happens
+// if the cause was assigned to the error, and not passed to its constructor. Otherwise Node prints "[cause]: ".
 var assignedCause = regexp.MustCompile(`((?:\n|\\n)  +)cause: ([\w.]*(?:rror|xception)[\w \[\]]*: )`)
 
-// readCurrent adds to the steps that are shared with release dedfd39e.
+// readCurrent finds the cause as [fourthRules] and later ones do: an [assignedCause] counts like any other.
 func readCurrent(text string) cause {
 	if strings.Contains(text, assignedCauseMark) {
 		text = assignedCause.ReplaceAllString(text, "${1}[cause]: $2")
@@ -75,8 +86,9 @@ func readCurrent(text string) cause {
 	return currentRules.read(text)
 }
 
+// read finds the cause in an error text.
 func (r rules) read(text string) cause {
-	if strings.HasPrefix(text, "the worker said ") {
+	if strings.HasPrefix(text, "the worker said ") { // the sidecar's prefix, as in "the worker said park: ERROR"
 		text = cmp.Or(after(text, ": "), text)
 	}
 	line := pageTitle(basicLine(text), text)
@@ -96,8 +108,10 @@ func (r rules) read(text string) cause {
 	return r.readTrace(plainTrace(text), line)
 }
 
-// withoutInput drops the piece of input that a runtime prints without clear bounds.
+// withoutInput repairs two errors that print a piece of the input without clear bounds. It puts that piece in quotes,
+// so that the scanner masks it.
 func withoutInput(line string) string {
+	// Java prints the value as the last part of a name: No enum constant com.shop.State.PAID
 	if name := after(line, "No enum constant "); name != "" && !strings.HasSuffix(name, `"`) {
 		value := afterLast(before(name, " "), ".") + labelled(" ", after(name, " "))
 		return strings.TrimSuffix(line, value) + `"` + value + `"`

@@ -6,26 +6,32 @@ import (
 	"unicode"
 )
 
-// qualifiedType matches the type of an error with its package. A bare Error keeps the package, which says whose it is.
+// A group's title has the form "LINE — causing OUTER — in PLACE", in which # masks values. This file prepares its parts
+// for people to read.
+
+// qualifiedType matches an error's type with its package, such as java.net.ConnectException. Its four groups capture
+// all but the package. The first alternative is for names that end in Error or Exception. The second is for other names
+// in camel case that begin the message, such as "errors.UniqueViolation:". A bare Error, as in binascii.Error, does not
+// match, because only its package says whose error it is.
 var qualifiedType = regexp.MustCompile(`(^|[:;\]] |\()(?:[\w#]+\.)+([A-Z][\w$]*(?:Error|Exception))\b|(^|\] )(?:[a-z_#][\w#]*\.)+([A-Z][a-z]+[A-Z]\w*:)`)
 
-// ShortTitle is what people read first of a title: the type of the error without its package, and the message.
+// ShortTitle returns the part of a title that people read first: the error's type without its package, and its message.
 func ShortTitle(title string) string {
 	line := before(before(title, placeMark), outerMark)
-	if rest, unexplained := strings.CutPrefix(line, Unexplained); unexplained { // the body may well say why
+	if rest, unexplained := strings.CutPrefix(line, Unexplained); unexplained { // reworded, since the body may have an error
 		return "no error was recognised" + rest
 	}
 	return qualifiedType.ReplaceAllString(line, "$1$2$3$4")
 }
 
-// Place is the rest of a title, for a second line: where the error happened, and what it caused. It may be empty.
+// Place returns the rest of a title, for a second line: where the error happened, and what it caused. It may be empty.
 func Place(title string) string {
 	line, place, _ := strings.Cut(title, placeMark)
 	text := labelled("in ", place) + labelled(", causing ", ShortTitle(after(line, outerMark)))
 	return strings.TrimPrefix(text, ", ")
 }
 
-// NeedsExample reports whether the message in a title has a # for each of its words, and so says little.
+// NeedsExample reports whether a title says too little by itself, because its message has at least as many #s as words.
 func NeedsExample(title string) bool {
 	message := ShortTitle(title)
 	if typeName(message) != "" && isErrorLine(message) {
@@ -35,15 +41,16 @@ func NeedsExample(title string) bool {
 	return strings.Count(message, "#") >= max(len(words), 1)
 }
 
-// Example shortens the [Line] of an error for display below its title. Mask the line first.
+// Example shortens the [Line] of one message's error, for display below its group's title. The caller must first mask
+// any values that are hidden from the viewer.
 func Example(line string) string { return oneLine(ShortTitle(line), maxTitle) }
 
-// WithQueue fills the blank in a title such as "no error was recorded: rejected, from #". A queue's name becomes a
-// blank if it has an id in it, so such a group can have the dead letters of several queues.
+// WithQueue puts queue in place of the # in a title such as "no error was recorded: rejected, from #". A queue's name
+// is masked there if it has an id in it, so such a group can have the dead letters of several queues.
 func WithQueue(title, queue string) string {
 	rest, kind := cutMessageType(title)
-	start, isBlank := strings.CutSuffix(rest, ", from #")
-	if !isBlank || !IsErrorless(title) {
+	start, isMasked := strings.CutSuffix(rest, ", from #")
+	if !isMasked || !IsErrorless(title) {
 		return title
 	}
 	return start + ", from " + queue + labelled(typeMark, kind)

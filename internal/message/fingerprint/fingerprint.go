@@ -1,8 +1,15 @@
-// Package fingerprint computes the group of a failed message from its error text. It finds the exception and the
-// application's frames, and replaces the parts that differ between messages. It also shortens texts so that they keep their group.
+// Package fingerprint puts failed messages into groups by their error text, so that a thousand failures of one bug show
+// as one line. It reduces the text to a title, and a hash of the title is the group's id. For example:
+//
+//	ValueError: order 4711 is closed — in pay (shop.py)    the error's line, and its place in the application
+//	ValueError: order # is closed — in pay (shop.py)       the title, in which # masks a value
 //
 // The result depends only on the text. So the consumer that logs a failure, and a tool that reads the parked message a
-// day later, get the same group.
+// day later, get the same group. Ids are stored, so a change to any rule needs a new version (versions.go).
+//
+// Start with [Of]. Its steps are to find the cause and its place (cause.go, line.go, trace*.go), to drop quoted data
+// and sort lists (quoted_data.go, sets.go), and to mask values (scanner*.go). [Join] merges titles that differ only in
+// a name, and [Shorten] cuts a long error so that it keeps its group.
 package fingerprint
 
 import (
@@ -12,7 +19,8 @@ import (
 	"slices"
 )
 
-// These are hashed before a title. They never change, so a title that new rules leave alone keeps its id.
+// One of these prefixes is hashed with each title, so that a computed title, a given name and a pattern with the same
+// text get different ids. They are the same for all versions, so a title that new rules leave alone keeps its id.
 const (
 	titleDomain   = "1 "
 	nameDomain    = "name "
@@ -24,16 +32,19 @@ func hash(text string) string {
 	return hex.EncodeToString(sum[:6])
 }
 
-// Group is what one error text says about its group.
+// Group is the group of one error text.
 type Group struct {
 	ID, Title string
-	Values    []Value
-	Exact     bool // it has a name, or stands for a type of message, and is never joined with similar ones
+	Values    []Value // what the title's #s mask in this text
+
+	// Exact says that the group must not be joined with similar ones. Either a handler has named it ([Named]), or its
+	// messages have no error ([IsErrorless]).
+	Exact bool
 }
 
-// Value is the text for which the # at one byte of a title stands.
+// Value is the text that one # of a title masks.
 type Value struct {
-	At   int
+	At   int // the index of the # in the title
 	Text string
 }
 
@@ -44,51 +55,57 @@ func Of(text string) Group { return groupOf(text, []Value{}) }
 // from it.
 func ID(text string) string { return groupOf(text, nil).ID }
 
-// Title is the text of a group: one line, in which # stands for what differs between its
-// messages. It may hold whatever else was in the text: escape it before a terminal sees it.
+// Title returns the title of the group: one line, in which # masks what differs between its messages. It may contain
+// anything else that was in the text, so escape it before a terminal sees it.
 func Title(text string) string { return groupOf(text, nil).Title }
 
+// groupOf applies the current rules. It collects the group's Values only if values is not nil.
 func groupOf(text string, values []Value) Group {
 	text, recorded := cutRecordedTitles(text)
 	return groupBy(CurrentRules, text, values).withTitle(recorded.of(CurrentRules))
 }
 
-func (c cause) group(s scanner, most int) Group {
+// group returns the group of c, with a title of at most maxBytes. s is a new scanner, set up for one version of the
+// rules.
+func (c cause) group(s scanner, maxBytes int) Group {
 	s.in = c.line + labelled(outerMark, c.outer)
-	return s.group(labelled(placeMark, c.place), most)
+	return s.group(labelled(placeMark, c.place), maxBytes)
 }
 
-// group scans the line, and ends its title with suffix, in which nothing is replaced.
-func (s *scanner) group(suffix string, most int) Group {
+// group masks the values in the scanner's input, and appends suffix as it is. That is the title.
+func (s *scanner) group(suffix string, maxBytes int) Group {
 	scanned := s.scan()
-	title := cmp.Or(cut(scanned, most-len(suffix)), "(an error without a text)")
+	title := cmp.Or(cut(scanned, maxBytes-len(suffix)), "(an error without a text)")
 	isCutOff := func(v Value) bool { return v.At >= len(title) || title[v.At] != '#' }
 	values := slices.DeleteFunc(s.values, isCutOff)
 	return Group{ID: hash(titleDomain + title + suffix), Title: title + suffix, Values: values}
 }
 
-// Selects reports whether one of the ids names a group of this text: its own, a former one, or a [Pattern] of those.
+// Selects reports whether one of ids names a group of this text. That may be its group under any version of the rules,
+// or a [Pattern] into which such a group can be joined.
 func Selects(ids []string, text string) bool {
-	named := func(p Pattern) bool { return slices.Contains(ids, p.ID()) }
-	var tried string
+	isInIDs := func(p Pattern) bool { return slices.Contains(ids, p.ID()) }
+	var previousID string
 	for version := CurrentRules; version >= firstRules; version-- {
 		g := ByRules(version, text)
 		if slices.Contains(ids, g.ID) {
 			return true
 		}
-		joins := version != firstRules && !g.Exact && g.ID != tried
-		if joins && slices.ContainsFunc(ids, isPatternID) && slices.ContainsFunc(Patterns(g.Title), named) {
+		// The first rules had no patterns. If this version agrees with the previous one, its patterns were tried already.
+		mayBeJoined := version != firstRules && !g.Exact && g.ID != previousID
+		if mayBeJoined && slices.ContainsFunc(ids, isPatternID) && slices.ContainsFunc(Patterns(g.Title), isInIDs) {
 			return true
 		}
-		tried = g.ID
+		previousID = g.ID
 	}
 	return false
 }
 
-// Fill puts values back into a title, in the order of [Group.Values]. It skips those that are empty or long.
+// Fill puts values back into a title in place of their #s. It skips those that are empty or long. values must be in the
+// order of [Group.Values].
 func Fill(title string, values []Value) string {
 	const longest = 60
-	for _, v := range slices.Backward(values) {
+	for _, v := range slices.Backward(values) { // backwards, so that the earlier indexes stay valid
 		isPresentable := v.Text != "" && len(v.Text) <= longest
 		hasPlaceholder := v.At < len(title) && title[v.At] == '#'
 		if isPresentable && hasPlaceholder {

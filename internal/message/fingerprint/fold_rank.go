@@ -5,6 +5,8 @@ import (
 	"strings"
 )
 
+// To shorten a stack trace, fold.go leaves out its least useful entries (frames and other lines). This file ranks them.
+
 // The ranks of a trace's entries, in the order in which they get room.
 const (
 	rankCause      = iota // the first line, and the innermost error
@@ -13,24 +15,24 @@ const (
 	rankDetail            // the next lines of a message, and properties such as a response's status
 	rankOuterFrame        // the application's other frames
 	rankRaiser            // the library's frame that has raised the error
-	rankText
-	rankLibrary // the library's frames next to the raiser
-	rankNever
+	rankText              // any other line
+	rankLibrary           // the library's frames next to the raiser
+	rankNever             // left out even if there is room
 )
 
 const (
-	maxDetailLines   = 4
-	maxLibraryFrames = 5
+	maxDetailLines   = 4 // below each heading
+	maxLibraryFrames = 5 // in each stack, with the raiser
 )
 
-// rankedTrace decides which entries of a trace are kept.
+// rankedTrace is a trace with a rank for each entry. Its three slices are parallel.
 type rankedTrace struct {
 	entries []entry
 	ranks   []int
-	depths  []int // within a rank, the lowest comes first
+	depths  []int // the order within a rank: the lowest gets room first
 }
 
-// rankTrace returns nil for a text without frames.
+// rankTrace parses and ranks a trace. It returns nil for a text without frames.
 func rankTrace(text string) *rankedTrace {
 	if isOneLine(text) {
 		return nil
@@ -48,19 +50,20 @@ func rankTrace(text string) *rankedTrace {
 			end++
 		}
 		if isText {
-			t.rankText(start, end)
+			t.rankLines(start, end)
 		} else {
 			t.rankStack(start, end, hasOwn)
 		}
 		start = end
 	}
 	t.ranks[0] = rankCause
-	t.rankCause(basicLine(text))
-	t.rankCause(Line(text))
+	t.rankAsCause(basicLine(text))
+	t.rankAsCause(Line(text)) // may be another line, as in a chain of Python exceptions
 	return t
 }
 
-func (t *rankedTrace) rankCause(line string) {
+// rankAsCause gives the best rank to the last text entry that contains the start of line.
+func (t *rankedTrace) rankAsCause(line string) {
 	for i, e := range slices.Backward(t.entries) {
 		if e.kind == textLine && strings.Contains(e.text, cut(line, maxStatement)) {
 			t.ranks[i] = rankCause
@@ -69,16 +72,18 @@ func (t *rankedTrace) rankCause(line string) {
 	}
 }
 
-// rankStack keeps more of the libraries if the trace has nothing else: the application may be installed as a package.
+// rankStack ranks a run of frames, entries[start:end]. Of the libraries' frames, it considers only those between the
+// error and the application's innermost frame. hasOwn says whether the trace has any frame of the application.
 func (t *rankedTrace) rankStack(start, end int, hasOwn bool) {
 	stack := frames(slices.Clone(t.entries[start:end]))
+	// stack has the innermost frame first, which Python prints last. index turns a depth in it into an index of entries.
 	index := func(depth int) int { return start + depth }
 	if slices.ContainsFunc(stack, func(e entry) bool { return isPython(e.text) }) {
 		slices.Reverse(stack)
 		index = func(depth int) int { return end - 1 - depth }
 	}
 	deciding := stack.ofApplication()
-	seen := map[string]bool{}
+	seen := map[string]bool{} // the application's frames so far; a recursion repeats them
 	libraries := 0
 	for depth, e := range stack {
 		rank := rankNever
@@ -90,7 +95,7 @@ func (t *rankedTrace) rankStack(start, end int, hasOwn bool) {
 			if slices.Contains(deciding, e) {
 				rank = rankOwnFrame
 			}
-		case strings.Contains(e.text, "--- End of inner"):
+		case strings.Contains(e.text, "--- End of inner"): // .NET's line between two stacks
 			rank = rankHeading
 		case e.kind == libraryFrame && len(seen) == 0:
 			t.depths[index(depth)] = libraries
@@ -101,6 +106,8 @@ func (t *rankedTrace) rankStack(start, end int, hasOwn bool) {
 	}
 }
 
+// libraryRank ranks a library's frame by its distance from the error. If the trace has no frame of the application,
+// more are kept: the application may be installed as a package, and so look like a library.
 func libraryRank(depth int, hasOwn bool) int {
 	switch {
 	case depth == 0:
@@ -113,19 +120,20 @@ func libraryRank(depth int, hasOwn bool) int {
 	return rankNever
 }
 
-func (t *rankedTrace) rankText(start, end int) {
+// rankLines ranks a run of text lines, entries[start:end].
+func (t *rankedTrace) rankLines(start, end int) {
 	var above string
 	if start > 0 {
 		above = t.entries[start-1].text
 	}
-	if strings.HasSuffix(above, " {") {
+	if strings.HasSuffix(above, " {") { // Node prints an error's properties in braces after its last frame
 		t.rankProperties(start, end)
 		return
 	}
 	heading := start
 	for i := start; i < end; i++ {
 		switch text := t.entries[i].text; {
-		case text == truncationMarker: // two of them would make a summary of the line between
+		case text == truncationMarker: // a line between two of these would later be read as the cause
 			t.ranks[i] = rankNever
 		case i == start, isHeading(text):
 			heading = i
@@ -135,45 +143,55 @@ func (t *rankedTrace) rankText(start, end int) {
 		default:
 			t.ranks[i] = rankText
 		}
-		t.depths[i] = min(i-heading, end-1-i)
+		t.depths[i] = min(i-heading, end-1-i) // the middle of a long text is the first to be left out
 	}
 }
 
+// isHeading reports whether a line begins an error, or links two errors of a chain.
 func isHeading(line string) bool {
 	return isErrorLine(cut(line, maxTitle)) || hasAnyPrefix(withoutMargin(line),
 		"Caused by:", "[cause]:", "[errors]:", "Traceback (", "The above exception", "During handling", "goroutine ", "+-")
 }
 
-// tellingProperties are worth keeping among the hundreds that Node prints for the error of an HTTP client.
-var tellingProperties = wordSet("code status statusCode data body detail details message errors issues")
+// usefulProperties are worth keeping among the hundreds that Node prints for the error of an HTTP client.
+var usefulProperties = wordSet("code status statusCode data body detail details message errors issues")
 
+// rankProperties ranks the indented properties that Node prints below an error. It prefers [usefulProperties] with all
+// that is nested in them, such as data in:
+//
+//	config: { … },
+//	response: {
+//	  data: { reason: 'no such postcode' }
+//	}
 func (t *rankedTrace) rankProperties(start, end int) {
-	top := margin(t.entries[start].text)
-	telling := -1      // the index of the telling property that is open
-	inRequest := false // what the client has sent may hold credentials
+	top := margin(t.entries[start].text) // the indentation of the error's own properties
+	useful := -1                         // the index of the useful property within which the loop is, or -1
+	inRequest := false                   // within the client's request, which may hold credentials
 	for i := start; i < end; i++ {
 		text := t.entries[i].text
 		name := before(withoutMargin(text), ":")
 		if margin(text) <= top {
 			inRequest = hasAnyPrefix(name, "config", "options", "req")
 		}
-		if telling >= 0 && margin(text) <= margin(t.entries[telling].text) {
-			telling = -1
+		if useful >= 0 && margin(text) <= margin(t.entries[useful].text) {
+			useful = -1
 		}
 		isNearTop := margin(text) <= top+2 // a property of the error, or one level below, such as response.data
-		isWorthKeeping := !inRequest && isNearTop && tellingProperties[name]
-		if telling < 0 && isWorthKeeping {
-			telling = i
+		isWorthKeeping := !inRequest && isNearTop && usefulProperties[name]
+		if useful < 0 && isWorthKeeping {
+			useful = i
 		}
 		t.ranks[i] = propertyRank(text, top)
-		if telling >= 0 {
+		if useful >= 0 {
 			t.ranks[i] = min(t.ranks[i], rankDetail)
-			t.depths[i] = i - telling
+			t.depths[i] = i - useful
 		}
 	}
-	t.ranks[end-1] = min(t.ranks[end-1], rankHeading)
+	t.ranks[end-1] = min(t.ranks[end-1], rankHeading) // the last line, such as the closing brace
 }
 
+// propertyRank ranks a line among an error's properties, before [usefulProperties] are considered. top is the
+// indentation of those that are not nested.
 func propertyRank(line string, top int) int {
 	switch {
 	case margin(line) > top:

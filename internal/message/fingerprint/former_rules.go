@@ -7,32 +7,38 @@ import (
 	"strings"
 )
 
-// formerRules are those of release be28898d. They only find the groups that it has stored, so their results must not change.
+// How the second version of the rules (see versions.go) finds the cause of an error and its place. Stores still have
+// groups with the ids of that release, so the results here must not change. trace.go and trace_python.go have the
+// current counterparts, which use several frames where these use one.
+
+// formerRules are those of release be28898d, [secondRules].
 var formerRules = rules{readLine: readFormerLine, readTrace: readFormerTrace}
 
 func readFormerLine(line, text string) cause { return cause{line: withFirstField(line, text)} }
 
+// readFormerTrace finds the cause in a stack trace, and the application's innermost frame. line is the trace's
+// [basicLine].
 func readFormerTrace(text, line string) cause {
-	c, own := cause{line: line}, text
+	c, report := cause{line: line}, text // report is searched for a validator's findings
 	switch {
 	case isPython(text):
-		c, own = readFormerPython(text, line)
+		c, report = readFormerPython(text, line)
 	case strings.Contains(text, "\ngoroutine "):
 		c.place = goPlace(text)
 	case isPHP(text):
 		c = readPHP(text, line)
 	case isRuby(text):
 		c = readRuby(text, line)
-	default:
+	default: // Java, .NET or Node
 		chain := splitChain(text)
 		c = cause{line: withoutThread(line), outer: outerError(chain, line)}
 		for _, part := range chain {
 			c.place = cmp.Or(atPlace(part), c.place)
 		}
 	}
-	c.line = withFirstField(withoutInput(c.line), own)
+	c.line = withFirstField(withoutInput(c.line), report)
 	switch {
-	case isShared(c.line):
+	case isSameForAllCallers(c.line):
 		return cause{line: c.line}
 	case isOutage(c.line) && c.outer != "":
 		return cause{line: c.line, outer: c.outer}
@@ -40,14 +46,14 @@ func readFormerTrace(text, line string) cause {
 	return cause{line: c.line, place: oneLine(c.place, maxPlace)}
 }
 
-// traceback is one exception of a chain.
+// traceback is one exception in a chain of Python exceptions.
 type traceback struct {
-	text, line    string
-	place, source string // of the application's innermost frame
-	inApplication bool   // that frame is the last one
+	text, line    string // the whole traceback, and its line "Type: message"
+	place, source string // the function and the statement of the application's innermost frame
+	inApplication bool   // that frame has raised the exception, and not a library below it
 }
 
-// atPlace reads the frames of Java, .NET and Node, which begin with "at".
+// atPlace returns the application's innermost function in a trace of Java, .NET or Node, whose frames begin with "at".
 func atPlace(text string) string {
 	for l := range strings.Lines(text) {
 		frame, ok := strings.CutPrefix(strings.TrimSpace(l), "at ")
@@ -55,7 +61,7 @@ func atPlace(text string) string {
 			continue
 		}
 		read := nodePlace
-		if name, _, call := strings.Cut(frame, "("); call && !strings.Contains(name, " ") {
+		if name, _, call := strings.Cut(frame, "("); call && !strings.Contains(name, " ") { // Node has a space before its "("
 			read = methodPlace
 		}
 		if place := read(frame); place != "" {
@@ -65,11 +71,12 @@ func atPlace(text string) string {
 	return ""
 }
 
-// goPlace reads the first goroutine, below the code that has recovered.
+// goPlace returns the application's innermost function in the first goroutine of a Go trace. It skips the frames above
+// the panic, which belong to the code that has recovered.
 func goPlace(text string) string {
 	text = before(after(text, "\ngoroutine "), "\n\n")
 	text = text[max(strings.LastIndex(text, "\npanic("), 0):]
-	var call string
+	var call string // the previous line: Go prints each call above its file
 	for l := range strings.Lines(text) {
 		end := strings.LastIndex(call, "(")
 		isFileOfCall := indented(l) && end > 0
@@ -81,6 +88,8 @@ func goPlace(text string) string {
 	return ""
 }
 
+// parseTraceback reads one Python traceback. It goes through the frames from the last, the innermost, until it finds
+// one of the application.
 func parseTraceback(text string) traceback {
 	t := traceback{text: text, line: pythonCause("\n" + text)}
 	for rest, last := text, true; ; last = false {
@@ -103,8 +112,8 @@ func parseTraceback(text string) traceback {
 	}
 }
 
-// readFormerPython follows a chain inwards while an exception only wraps another one. It stops at a library's own chain, whose
-// outer exception says most.
+// readFormerPython follows a chain inwards while an exception only wraps another one. It stops at a chain within a
+// library, whose outer exception says most. It also returns the traceback of the exception that it has chosen.
 func readFormerPython(text, line string) (cause, string) {
 	parts := strings.Split(firstOfGroup(text), "Traceback (most recent call last):")
 	t, outer := parseTraceback(parts[len(parts)-1]), ""
@@ -126,7 +135,8 @@ func readFormerPython(text, line string) (cause, string) {
 	return c, t.text
 }
 
-// withSource uses the statement that failed.
+// withSource adds the statement that failed to the place, for errors whose message does not say which expression was
+// wrong. See also [withKeyFromData].
 func (c cause) withSource(source string) cause {
 	key, isKey := strings.CutPrefix(c.line, "KeyError: ")
 	name := strings.Trim(key, `'"`)
@@ -141,7 +151,8 @@ func (c cause) withSource(source string) cause {
 	return c
 }
 
-// firstOfGroup returns the first exception of an ExceptionGroup, without its margin. Any other text stays as it is.
+// firstOfGroup returns the first exception of Python's ExceptionGroup, without the bars in its margin. Any other text
+// stays as it is.
 func firstOfGroup(text string) string {
 	at := strings.LastIndex(text, "+-+---------------- 1 ")
 	if at < 0 {
@@ -158,6 +169,8 @@ func firstOfGroup(text string) string {
 	return first.String()
 }
 
+// formerValidators are the validators' formats that these rules know, in the order in which they are tried. Some are
+// shared with the current rules, by their index in [textReports].
 var formerValidators = slices.Concat(textReports[:2], []textReport{
 	{`"loc"`, regexp.MustCompile(`"loc": ?\[([^\]]*)`), regexp.MustCompile(`"type": ?"([\w.]+)"`)},                                                    // FastAPI
 	{`"path"`, regexp.MustCompile(`"path": ?\[([^\]]*)`), regexp.MustCompile(`"(?:code|type)": ?"([\w.]+)"`)},                                         // zod, Joi
@@ -166,6 +179,8 @@ var formerValidators = slices.Concat(textReports[:2], []textReport{
 	{"propertyPath=", regexp.MustCompile(`propertyPath=([^,]*)`), regexp.MustCompile(`interpolatedMessage='([^']*)`)}, // Bean Validation
 }, textReports[3:])
 
+// withFirstField replaces the line of a validator's report with its first field and rule. The current rules use all of
+// them.
 func withFirstField(line, text string) string {
 	for _, v := range formerValidators {
 		if found := v.first(text); found != "" {

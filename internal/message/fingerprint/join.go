@@ -6,13 +6,21 @@ import (
 	"strings"
 )
 
-// Pattern is a title with # for one or two names, which only a comparison of several titles shows to be values.
+// Masking misses values that look like ordinary words. "tenant acme is suspended" and "tenant globex is suspended" are
+// therefore two titles, and only a comparison shows that they share one cause. So lists join such groups under a
+// pattern, "tenant # is suspended".
+//
+// join_spans.go and join_amounts.go list the patterns that a title could fit, and join_words.go says which words may be
+// values. This file accepts a pattern if enough titles fit it with different values.
+
+// Pattern is a title with a # in place of the words in which similar titles differ.
 type Pattern string
 
 // patternSuffix ends the id of every pattern, so that a search for most other ids need not compute patterns.
 const patternSuffix = "ff"
 
-// ID differs from the id of an equal title, which must not select more messages than were listed under it.
+// ID returns the id of the joined group. It differs from the id of a title with the same text, because that id must not
+// select more messages than were listed under it.
 func (p Pattern) ID() string {
 	return hash(patternDomain + string(p))[len(patternSuffix):] + patternSuffix
 }
@@ -25,21 +33,22 @@ func Patterns(title string) (all []Pattern) {
 	return all
 }
 
-// candidate is a pattern, with the titles that fit it and their words at each #.
+// candidate is a pattern, with the evidence for it.
 type candidate struct {
 	pattern Pattern
 	titles  []string
-	spans   [2][]span
+	spans   [2][]span // for each of its one or two new #s, the words that the titles have there
 }
 
-// candidateKey tells the # of a value apart from those that the titles had already.
+// candidateKey identifies a candidate. The pattern alone is not enough: titles already contain #s, so one pattern can
+// result from replacing words at different positions.
 type candidateKey struct {
 	pattern                        Pattern
-	bytesBefore, bytesAfter, spans int
+	bytesBefore, bytesAfter, spans int // the bytes before the first new # and after the last, and how many there are
 }
 
-// Join returns the pattern of each title that differs from enough others only in a value. A pattern gets all titles that
-// fit it or none, so that its id selects what was listed.
+// Join returns the pattern of each title that differs from enough others only in a value. Other titles are not in the
+// result. A pattern gets either all titles that fit it or none, so that its id later selects exactly what was listed.
 func Join(titles []string) map[string]Pattern {
 	all := map[candidateKey]*candidate{}
 	fitting := map[Pattern][]string{}
@@ -85,7 +94,7 @@ func (c *candidate) add(title string, spans []span) {
 	}
 }
 
-// proven returns the candidates whose words vary at each #, largest first.
+// proven returns the candidates that have enough evidence, those with the most titles first.
 func proven(all map[candidateKey]*candidate) (some []*candidate) {
 	for _, c := range all {
 		if len(c.titles) > 1 && c.isProven() {
@@ -98,6 +107,7 @@ func proven(all map[candidateKey]*candidate) (some []*candidate) {
 	return some
 }
 
+// isCode reports whether a word looks like an id or a code: it has a # or a digit, or is all in capitals.
 func isCode(text string) bool {
 	if strings.ContainsAny(text, "#0123456789") {
 		return true
@@ -105,9 +115,13 @@ func isCode(text string) bool {
 	return isUpper(text[0]) && text == strings.ToUpper(text)
 }
 
-// varies reports whether the spans take enough values. An end with few values is part of the sentence, unless the spans
-// have clear bounds. beside says that another # of the pattern is proven, so less will do.
-func varies(spans []span, beside bool) bool {
+// varies reports whether spans, the words that several titles have at one #, differ enough to be values. otherIsProven
+// says that the pattern's other # is known to be a value, so that fewer codes will do.
+//
+// Both the first and the last word must vary. In "old acme", "old globex" and "old hooli", the first word belongs to
+// the sentence. If the spans have clear bounds, as the names "Acme Ltd" and "Globex Inc" do, two words are enough at
+// one end.
+func varies(spans []span, otherIsProven bool) bool {
 	firstWords, lastWords := map[string]bool{}, map[string]bool{}
 	need := minValues
 	allCodes, allBounded := true, true
@@ -122,7 +136,7 @@ func varies(spans []span, beside bool) bool {
 		}
 	}
 	// If the scanner has masked one code here, another such as ABCDEF is a value that happens to have no digit.
-	expectsValue := firstWords["#"] || beside
+	expectsValue := firstWords["#"] || otherIsProven
 	if allCodes && expectsValue {
 		need = minCodeValues
 	}
@@ -134,6 +148,7 @@ func varies(spans []span, beside bool) bool {
 	return allBounded && more >= need && fewer > 1
 }
 
+// isProven reports whether the words at each new # vary enough. Of two, one must do so without the other's help.
 func (c *candidate) isProven() bool {
 	const alone, withOther = false, true
 	a, b := c.spans[0], c.spans[1]

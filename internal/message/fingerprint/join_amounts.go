@@ -6,10 +6,15 @@ import (
 	"strings"
 )
 
+// Patterns for titles that differ only in an amount: "# line has" and "# lines have", or a list of one item and a list
+// of three. join.go explains patterns. A # in a title is a value, such as a number, that is masked already.
+
 var pluralVerbs = map[string]string{"is": "are", "was": "were", "has": "have", "does": "do"}
 
-// pluralPatterns yields the pattern that "# line has" and "# lines have" share, for each word near a #. One title alone
-// does not show that a word is counted.
+// pluralPatterns yields patterns in which singular and plural are the same, such as "# line(s) have no rate". One title
+// does not show which word is counted, so it yields one for each word near a #.
+//
+// The evidence is the word's ending after a #. That makes it a code for [varies], so two forms prove the pattern.
 func pluralPatterns(title string, words []word, yield func(Pattern, ...span)) {
 	for i, w := range words {
 		followsNumber := i > 0 && words[i-1].text == "#"
@@ -21,7 +26,7 @@ func pluralPatterns(title string, words []word, yield func(Pattern, ...span)) {
 		if !mayBeCounted(w.text) || !slices.ContainsFunc(near, func(w word) bool { return w.text == "#" }) {
 			continue
 		}
-		if i > 0 && beforeNames[strings.ToLower(words[i-1].text)] {
+		if i > 0 && wordsBeforeProgramName[strings.ToLower(words[i-1].text)] { // "table order" and "table orders" are two names
 			continue
 		}
 		noun := strings.TrimSuffix(w.text, "s")
@@ -29,7 +34,7 @@ func pluralPatterns(title string, words []word, yield func(Pattern, ...span)) {
 			noun = stem + "y"
 		}
 		rest := strings.Split(title[w.to:], " ")
-		for j, verb := range rest[:min(len(rest), 3)] {
+		for j, verb := range rest[:min(len(rest), 3)] { // a verb among the next words becomes plural too
 			rest[j] = cmp.Or(pluralVerbs[verb], verb)
 		}
 		form := standIn(title, "#"+w.text[len(noun):]) // "#", "#s" or "#es"
@@ -37,6 +42,7 @@ func pluralPatterns(title string, words []word, yield func(Pattern, ...span)) {
 	}
 }
 
+// mayBeCounted reports whether a word may be a plain noun.
 func mayBeCounted(text string) bool {
 	if len(text) < 2 || grammar[text] || isDigit(text[0]) {
 		return false
@@ -44,7 +50,9 @@ func mayBeCounted(text string) bool {
 	return strings.Trim(text[1:], "abcdefghijklmnopqrstuvwxyz") == ""
 }
 
-// listPatterns gives a list whose items differ only in a name the pattern of a list with one item.
+// listPatterns gives a list whose items differ only in a name the same pattern as a list of one item. So "no stock for
+// kiwi (need #), lime (need #)" yields "no stock for # (need #)". It tries each pair of names as the first two of such
+// a list.
 func listPatterns(title string, words []word, yield func(Pattern, ...span)) {
 	line := before(title, placeMark)
 	if !strings.ContainsAny(line, ",;") {
@@ -53,7 +61,7 @@ func listPatterns(title string, words []word, yield func(Pattern, ...span)) {
 	names := listedNames(line, words)
 	early := names[:min(len(names), 2*maxPairedSpans)]
 	for i, first := range early {
-		if len(strings.Fields(line[:first.from()])) < first.context() {
+		if len(strings.Fields(line[:first.from()])) < first.minOtherWords() {
 			continue
 		}
 		for j, second := range early[i:] {
@@ -62,7 +70,8 @@ func listPatterns(title string, words []word, yield func(Pattern, ...span)) {
 			}
 			gap := line[first.to():second.from()]
 			for _, last := range listEnds(line, first, gap, names[i+j:]) {
-				list := slices.Clone(first) // its first name is the proof, as in a list of one
+				// The # replaces all from the first name to the last. The evidence is the first name, as in a list of one.
+				list := slices.Clone(first)
 				list[len(list)-1].to = last.to()
 				yield(Pattern(title[:list.from()]+"#"+title[list.to():]), list)
 			}
@@ -70,7 +79,8 @@ func listPatterns(title string, words []word, yield func(Pattern, ...span)) {
 	}
 }
 
-// listedNames returns the spans without a comma, in the order of their first words.
+// listedNames returns each short run of words that may be a name in a list, in the order of their first words. Only a
+// space may separate its words.
 func listedNames(line string, words []word) (names []span) {
 	const maxNameWords = 4
 	for i := range words {
@@ -84,16 +94,17 @@ func listedNames(line string, words []word) (names []span) {
 	return names
 }
 
-// listEnds returns the names that can be the last of a list which begins with first, and has gap between its names.
+// listEnds follows a list that begins with the name first, and has the text gap between each two names, such as " (need
+// #), ". It returns the spans among names that may be the list's last name, or nil if there is no such list.
 func listEnds(line string, first span, gap string, names []span) (ends []span) {
-	at := strings.LastIndexAny(gap, ",;")
+	comma := strings.LastIndexAny(gap, ",;")
 	head := line[:first.from()]
-	if at < 0 {
+	if comma < 0 {
 		return nil
 	}
 	// The gap is the end of one item, a comma or semicolon, and the start of the next item.
-	itemEnd := gap[:at]
-	itemStart := strings.TrimPrefix(gap[at+1:], " ")
+	itemEnd := gap[:comma]
+	itemStart := strings.TrimPrefix(gap[comma+1:], " ")
 	beginsEarlier := strings.HasSuffix(head, gap)
 	if beginsEarlier || !strings.HasSuffix(head, itemStart) {
 		return nil

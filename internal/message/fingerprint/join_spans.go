@@ -7,12 +7,18 @@ import (
 	"unicode/utf8"
 )
 
-// span is adjacent words that may be one value.
+// This file lists the patterns that one title could fit. A pattern is the title with a # in place of words that may be
+// a value: "tenant acme is suspended" fits "tenant # is suspended". Most of them are wrong guesses, and [Join] keeps
+// only those that other titles confirm.
+
+// span is a run of adjacent words that may be one value, such as "Harbour Bakery".
 type span []word
 
 func (s span) from() int { return s[0].from }
 func (s span) to() int   { return s[len(s)-1].to }
 
+// eachPattern yields each pattern that title could fit, with the one or two spans that it replaces. The title's place,
+// the functions after " — in ", is the same in all patterns.
 func eachPattern(title string, yield func(Pattern, ...span)) {
 	line := before(title, placeMark)
 	hasPlace := line != title
@@ -23,25 +29,25 @@ func eachPattern(title string, yield func(Pattern, ...span)) {
 	if hasPlace {
 		tailPattern(title, line, yield)
 	}
-	spans, total := valueSpans(line, words), span(words).size()
+	spans, total := valueSpans(line, words), span(words).unmaskedWords()
 	for i, a := range spans {
-		remaining := total - a.size()
-		if remaining < a.context() && !namesMissingThing(line[:a.from()]) {
+		remaining := total - a.unmaskedWords()
+		if remaining < a.minOtherWords() && !namesMissingThing(line[:a.from()]) {
 			continue
 		}
 		yield(Pattern(title[:a.from()]+"#"+title[a.to():]), a)
 		for j := i + 1; j < min(len(spans), maxPairedSpans); j++ {
 			b := spans[j]
 			isApart := b.from() > a.to()+1
-			if isApart && remaining-b.size() > a.context() {
+			if isApart && remaining-b.unmaskedWords() > a.minOtherWords() {
 				yield(Pattern(title[:a.from()]+"#"+title[a.to():b.from()]+"#"+title[b.to():]), a, b)
 			}
 		}
 	}
 }
 
-// size counts the words that are no #.
-func (s span) size() (n int) {
+// unmaskedWords counts the words of s, except each # that the title already has.
+func (s span) unmaskedWords() (n int) {
 	for _, w := range s {
 		if w.text != "#" {
 			n++
@@ -50,8 +56,9 @@ func (s span) size() (n int) {
 	return n
 }
 
-// context is how many words must remain beside a span.
-func (s span) context() int {
+// minOtherWords is how many words must remain in a pattern without s, so that it still names a failure. In a script
+// without spaces, each character counts as a word, so more are needed.
+func (s span) minOtherWords() int {
 	if s.beginsWide() {
 		return 4
 	}
@@ -64,6 +71,8 @@ func (s span) beginsWide() bool {
 	return isWide(r)
 }
 
+// valueSpans returns each run of words that may be a value. A run has no fixed word, and only spaces, commas and dots
+// between its words.
 func valueSpans(line string, words []word) (spans []span) {
 	for i := range words {
 		for j := i; j < min(len(words), i+maxSpanWords) && !words[j].fixed; j++ {
@@ -76,7 +85,7 @@ func valueSpans(line string, words []word) (spans []span) {
 	return spans
 }
 
-// variants returns the ways in which these words can be a value.
+// variants returns the ways in which these words can be a value: none, as they are, or also with the dot after them.
 func (s span) variants(line string) []span {
 	last := len(s) - 1
 	hasSeveralWords := len(s) > 1
@@ -84,7 +93,7 @@ func (s span) variants(line string) []span {
 	if hasSeveralWords && (isPlainWord(s[last]) || isPlainWord(s[0])) { // a value with a word about it, as in "tenant acme"
 		return nil
 	}
-	if s.isSentence(line) {
+	if s.isSentence(line) { // it may be the reason itself, so rule it out, or ask for more evidence
 		mayBePhrase := hasSeveralWords && !s.hasClearBounds()
 		if s.beginsWide() || mayBePhrase || s.isWeak() {
 			return nil
@@ -100,9 +109,11 @@ func (s span) variants(line string) []span {
 	return []span{s, dotted}
 }
 
+// isWeak reports whether s has only common words, which are no evidence of a value.
 func (s span) isWeak() bool { return !slices.ContainsFunc(s, func(w word) bool { return !w.weak }) }
 
-// hasClearBounds recognises a name in capitals, and the content of brackets.
+// hasClearBounds reports whether it is evident where the value begins and ends: it follows a bracket or a quote, or its
+// first and last words begin with capitals.
 func (s span) hasClearBounds() bool {
 	firstInitial, _ := utf8.DecodeRuneInString(s[0].text)
 	lastInitial, _ := utf8.DecodeRuneInString(s[len(s)-1].text)
@@ -110,7 +121,8 @@ func (s span) hasClearBounds() bool {
 	return s[0].opens || isCapitalised
 }
 
-// isSentence reports whether a span may be the whole message of an error: it follows the last colon, and nothing announces a value.
+// isSentence reports whether s may be the reason for the failure, as in "charge order: deadlock". That is so if it ends
+// the line after a colon, unless the words before announce a value, as in "unknown tenant: acme".
 func (s span) isSentence(line string) bool {
 	head, followsColon := strings.CutSuffix(line[:s.from()], ": ")
 	endsLine := s.to() >= len(line)-1 // a full stop may follow
@@ -129,32 +141,34 @@ func (s span) isSentence(line string) bool {
 	return !announcesValue
 }
 
-// namesMissingThing recognises an exception whose whole message is a name.
+// namesMissingThing reports whether head has an exception whose whole message is usually a name, as in "NoSuchKey:
+// invoices".
 func namesMissingThing(head string) bool {
 	return containsAny(head, "NotFound", "NoSuch", "Unknown", "AlreadyExists")
 }
 
-// assignmentPattern yields the pattern in which every value of several key=value pairs is a #. They count as one span.
+// assignmentPattern yields the pattern in which the values of several key=value pairs are each a #, such as "sku=#
+// shop=#". Together they count as one span.
 func assignmentPattern(title string, words []word, yield func(Pattern, ...span)) {
 	var pattern, values strings.Builder
-	done, pairs := 0, 0
+	copied, pairs := 0, 0
 	for i, w := range words {
 		if i == 0 || title[w.from-1] != '=' {
 			continue
 		}
 		key := words[i-1].text
-		valueNamesCause := causeKeys[strings.ToLower(key)] || beforeNames[key] || isProgramName(w.text)
+		valueNamesCause := causeKeys[strings.ToLower(key)] || wordsBeforeProgramName[key] || identifiesFailure(w.text)
 		if valueNamesCause {
 			continue
 		}
 		end := valueEnd(title, words[i:])
-		pattern.WriteString(title[done:w.from] + "#")
+		pattern.WriteString(title[copied:w.from] + "#")
 		values.WriteString(" " + title[w.from:end])
-		done = end
+		copied = end
 		pairs++
 	}
 	if pairs > 1 {
-		yield(Pattern(pattern.String()+title[done:]), span{standInForValues(title, values.String())})
+		yield(Pattern(pattern.String()+title[copied:]), span{standInForValues(title, values.String())})
 	}
 }
 
@@ -169,7 +183,8 @@ func standInForValues(title, values string) word {
 	return standIn(title, "="+strings.ReplaceAll(values, "#", ""))
 }
 
-// valueEnd is where the value that begins with the first word ends: before the next key, or else after that word.
+// valueEnd returns the index in title at which the value that begins with words[0] ends. If another key follows within
+// a few words, the value reaches up to that key. Otherwise it is that one word.
 func valueEnd(title string, words []word) int {
 	for i := 1; i < min(len(words), maxSpanWords) && title[words[i].from-1] == ' '; i++ {
 		if strings.HasPrefix(title[words[i].to:], "=") {
@@ -182,14 +197,15 @@ func valueEnd(title string, words []word) int {
 	return words[0].to
 }
 
-// tailPattern yields the pattern in which all after the message's first colon is a #. With the same exception, frames
-// and opening words, an end that keeps changing is input, however it is spelled.
+// tailPattern yields the pattern in which all after the colon in the error's message is a #: "Error: Invalid argument:
+// see note" fits "Error: Invalid argument: #". It is used for titles with a place. If the exception, the place and the
+// opening words are the same, a tail that keeps changing is input, whatever its words.
 func tailPattern(title, line string, yield func(Pattern, ...span)) {
 	opening, tail, _ := strings.Cut(after(line, ": "), ": ")
 	if tail == "" || !strings.Contains(opening, " ") {
 		return
 	}
-	isViolation := strings.HasPrefix(opening, "field ") || containsAny(tail, afterNames...) // of a validator's rule
+	isViolation := strings.HasPrefix(opening, "field ") || containsAny(tail, phrasesAfterProgramName...) // of a validator's rule
 	hasInnerError := strings.Contains(tail, ": ")
 	if isViolation || hasInnerError {
 		return
@@ -197,7 +213,7 @@ func tailPattern(title, line string, yield func(Pattern, ...span)) {
 	value := standInForValues(title, tail)
 	value.doubtful = true
 	// After a word such as "argument", the tail may name a part of the program. Only free text is evidence of a value.
-	if beforeNames[strings.ToLower(afterLast(opening, " "))] {
+	if wordsBeforeProgramName[strings.ToLower(afterLast(opening, " "))] {
 		value.weak = !strings.ContainsAny(tail, " /?!%&") || strings.ContainsAny(tail, `"'.(`)
 		value.doubtful = false
 	}

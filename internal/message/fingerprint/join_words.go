@@ -6,28 +6,37 @@ import (
 	"unicode/utf8"
 )
 
+// This file splits a title into words, and judges which of them may be a value. [Join] merges titles that differ only
+// in a value, as "tenant acme is suspended" and "tenant globex is suspended" do. It must not merge those that differ in
+// what went wrong, such as "the card was declined" and "the card was blocked", or "vat is required" and "zip is
+// required".
+
 const (
+	// How many different values prove a pattern: normally, if the word is doubtful, and for codes (see [varies]).
 	minValues         = 3
 	minDoubtfulValues = 5
 	minCodeValues     = 2
-	maxSpanWords      = 6
-	maxPairedSpans    = 40 // bounds the patterns of one title
+
+	maxSpanWords   = 6  // the most words in one value
+	maxPairedSpans = 40 // only so many spans are combined in pairs, which bounds the patterns of one title
 )
 
 // word is a word of a title, or one character of a script without spaces.
 type word struct {
 	text     string
-	from, to int
-	fixed    bool // it says what went wrong
-	weak     bool // a common word: it can fill a pattern, but does not prove one
-	opens    bool // it follows a bracket
-	doubtful bool // the name of a field could stand here, too
+	from, to int  // it is title[from:to]
+	fixed    bool // it says what went wrong, so it is no part of a value
+	weak     bool // a common word: unless it is fixed, it may be in a value, but it is no evidence of one
+	opens    bool // it follows an opening bracket or a quote
+	doubtful bool // it may be a value or a field's name, so it needs more evidence
 }
 
-func splitWords(line string, placed bool) (words []word) {
+// splitWords splits the line of a title into classified words. hasPlace says whether the title also names the function
+// that failed.
+func splitWords(line string, hasPlace bool) (words []word) {
 	for at := 0; at < len(line); {
 		r, n := utf8.DecodeRuneInString(line[at:])
-		if !endsWord(r) && r != '\'' {
+		if !endsWord(r) && r != '\'' { // a word begins; otherwise take one character
 			n = strings.IndexFunc(line[at:], endsWord)
 			if n < 0 {
 				n = len(line) - at
@@ -41,14 +50,15 @@ func splitWords(line string, placed bool) (words []word) {
 			if len(words) > 0 {
 				previous = words[len(words)-1]
 			}
-			words = append(words, w.classified(line, previous).loosened(line, placed))
+			words = append(words, w.classified(line, previous).withCommonWordAllowed(line, hasPlace))
 		}
 		at += n
 	}
 	return words
 }
 
-// endsWord keeps a run of katakana together, because it spells one name.
+// endsWord reports whether r is punctuation, or a character that is a word by itself, as in Chinese. Japanese katakana,
+// with its long-vowel sign, stays together, because a run of it spells one name.
 func endsWord(r rune) bool {
 	if strings.ContainsRune(" ,;:=()[]{}<>\"`!?", r) {
 		return true
@@ -56,92 +66,100 @@ func endsWord(r rune) bool {
 	return isWide(r) && r != 'ー' && !unicode.Is(unicode.Katakana, r)
 }
 
-// loosened lets a common word be part of a value, as in "Bank of Lagos". A known function makes that safer.
-func (w word) loosened(line string, placed bool) word {
+// withCommonWordAllowed lets some common words be part of a value after all, as "of" is in "Bank of Lagos". It allows
+// more if the title has a place, because titles from the same function are safer to join. It also sets w.opens.
+func (w word) withCommonWordAllowed(line string, hasPlace bool) word {
 	w.opens = w.from > 0 && strings.IndexByte("[(\"'", line[w.from-1]) >= 0
 	if !w.weak {
 		return w
 	}
-	capital := isUpper(w.text[0]) && (len(w.text) == 1 || !isUpper(w.text[1]))
+	capital := isUpper(w.text[0]) && (len(w.text) == 1 || !isUpper(w.text[1])) // "Open", but not "OPEN"
 	switch lower := strings.ToLower(w.text); {
 	case lower == "of", lower == "the", lower == "a":
 		w.fixed = false
 	case !grammar[lower]:
 		isLast := w.to == len(line)
-		mayBeInValue := capital || (placed && !isLast)
+		mayBeInValue := capital || (hasPlace && !isLast)
 		w.fixed = !mayBeInValue
 	}
 	return w
 }
 
+// classified sets fixed, weak and doubtful, by the word itself and by its neighbours in line.
 func (w word) classified(line string, previous word) word {
 	if w.text == "#" {
 		return w
 	}
-	last := strings.ToLower(previous.text)
+	previousWord := strings.ToLower(previous.text)
 	gap := line[previous.to:w.from]
 	rest := strings.TrimLeft(line[w.to:], "\"'`")
-	beginsMessage := last == "" || gap == ": "
-	followsValueNoun := beforeValues[last] && gap == " "
+	beginsMessage := previousWord == "" || gap == ": "
+	followsValueNoun := wordsBeforeValue[previousWord] && gap == " "
 	switch {
-	case isProgramName(w.text), statesExcess(w.text, rest), standsLikeName(last, rest), isLabel(w.text, beginsMessage, rest):
+	case identifiesFailure(w.text), statesExcess(w.text, rest),
+		standsLikeName(previousWord, rest), isLabel(w.text, beginsMessage, rest):
 		w.fixed = true
-	case isState(w.text, last, line): // a value, although it is a common word
-	case followsValueNoun && !grammar[w.text] && rest != "":
+	case isState(w.text, previousWord, line): // a value, although it is a common word
+	case followsValueNoun && !grammar[w.text] && rest != "": // a value even if common, as in "status paid is …"
 		w.doubtful = isCommon(w.text)
 	default:
 		w.fixed = isCommon(w.text)
 		w.weak = w.fixed
-		w.doubtful = mayBeField(w.text, last, gap, rest)
+		w.doubtful = mayBeField(w.text, previousWord, gap, rest)
 	}
 	return w
 }
 
-// standsLikeName reports whether the words around a word show that it names a part of the program, as in
-// "column vat" or "vat is required". last is the word before it, and rest the text after it.
-func standsLikeName(last, rest string) bool {
-	if beforeNames[last] {
+// standsLikeName reports whether the words around a word show that it names a part of the program, as in "column vat"
+// or "vat is required". rest is the text after the word.
+func standsLikeName(previousWord, rest string) bool {
+	if wordsBeforeProgramName[previousWord] {
 		return true
 	}
-	return hasAnyPrefix(rest, afterNames...) && !beforeOwners[last]
+	return hasAnyPrefix(rest, phrasesAfterProgramName...) && !wordsBeforeOwner[previousWord]
 }
 
-// isState recognises both ends of "from shipped to paid".
-func isState(text, last, line string) bool {
-	if last != "from" && last != "to" {
+// isState reports whether text is one of the two states in a phrase such as "from shipped to paid".
+func isState(text, previousWord, line string) bool {
+	if previousWord != "from" && previousWord != "to" {
 		return false
 	}
 	if !isCommon(text) || grammar[text] {
 		return false
 	}
 	transition := after(line, " from ")
-	if last == "from" {
+	if previousWord == "from" {
 		return strings.Contains(transition, " to ")
 	}
 	return strings.Contains(transition, " to "+text)
 }
 
-// isLabel recognises the first word of "coupon # not found" and of "saving order".
-func isLabel(text string, first bool, rest string) bool {
-	if !first {
+// isLabel reports whether the first word of a message says which thing or step has failed, as in "coupon # not found"
+// or "saving order".
+func isLabel(text string, beginsMessage bool, rest string) bool {
+	if !beginsMessage {
 		return false
 	}
 	isActivity := !isUpper(text[0]) && strings.HasSuffix(text, "ing") && rest != ""
 	return strings.HasPrefix(rest, " #") || isActivity
 }
 
-func mayBeField(text, last, gap, rest string) bool {
-	if isCode(text) && !strings.Contains(text, "_") {
+// mayBeField reports whether a word stands where errors often name a field. gap is the text between it and the previous
+// word, and rest the text after it.
+func mayBeField(text, previousWord, gap, rest string) bool {
+	if isCode(text) && !strings.Contains(text, "_") { // a code such as EUR, but not a name such as VAT_ID
 		return false
 	}
-	isSubject := last == "" || (gap == ": " && rest != "") // "vat was empty"
+	// For example "vat was empty" as a subject, and "invalid vat" or "cannot assign to vat" as an object.
+	isSubject := previousWord == "" || (gap == ": " && rest != "")
 	isQuoted := strings.ContainsAny(gap, "\"'`")
-	isObject := last == "invalid" || (last == "to" && !isUpper(text[0])) // "invalid vat", "cannot assign to vat"
+	isObject := previousWord == "invalid" || (previousWord == "to" && !isUpper(text[0]))
 	return isSubject || isQuoted || isObject
 }
 
-// isProgramName recognises a kept number or host, an exception, and a character that states a failure.
-func isProgramName(text string) bool {
+// identifiesFailure reports whether a word, by its form alone, is part of what went wrong, such as 503, ECONNRESET or
+// ValueError.
+func identifiesFailure(text string) bool {
 	isKeptByScanner := isDigit(text[0]) || hasAnyPrefix(text, "//", "$.", "ORA-") // a status, a host, a path or a code
 	if isKeptByScanner || hasAnyPrefix(text, "ERR_", "ECONN") {
 		return true
@@ -150,13 +168,15 @@ func isProgramName(text string) bool {
 	return containsAny(text, "Error", "Exception") || strings.ContainsAny(text, "不已未无無没失败敗错誤误过がはをに")
 }
 
-// statesExcess recognises 超 in words such as 超时 (timeout). Elsewhere it is common in the names of people and shops.
+// statesExcess recognises the character 超 (exceed) in words such as 超时 (timeout). Elsewhere it is common in the names
+// of people and shops.
 func statesExcess(text, rest string) bool {
 	next, _ := utf8.DecodeRuneInString(rest)
 	return text == "超" && strings.ContainsRune("时時过過出限额額期长長重载載卖賣售标標量え", next)
 }
 
-// isCommon reports whether a word belongs to the language of errors. NotFound and card_declined do, too.
+// isCommon reports whether a word belongs to the usual language of errors. That includes compounds such as NotFound and
+// card_declined.
 func isCommon(text string) bool {
 	lower := strings.ToLower(text)
 	isCountry := len(text) == 2 && isUpper(text[1]) // such as NO or IT
@@ -167,7 +187,7 @@ func isCommon(text string) bool {
 	if grammar[lower] || vocabulary[lower] || vocabulary[strings.TrimSuffix(lower, "s")] {
 		return true
 	}
-	if strings.ContainsAny(text, "./-") {
+	if strings.ContainsAny(text, "./-") { // such as a file or a host
 		return false
 	}
 	isParticiple := text == lower && len(text) > 5 && strings.HasSuffix(text, "ed") // such as "declined"
@@ -176,15 +196,21 @@ func isCommon(text string) bool {
 }
 
 var (
-	// A name of the program follows beforeNames, and precedes afterNames.
-	beforeNames = wordSet(`attribute column constraint exchange field function header host index invoke method module parameter property queue reading
+	// These show that a word names a part of the program, as vat does in "column vat" and in "vat is required".
+	wordsBeforeProgramName = wordSet(`attribute column constraint exchange field function header host index invoke method module parameter property queue reading
 		relation schema table topic variable argument lookup tcp enotfound sqlstate keyerror failed missing because class`)
-	afterNames = []string{" is required", " is a required", " must ", " should ", " is not defined", " is not a function", " is missing", " can't be", " tag", " service"}
+	phrasesAfterProgramName = []string{" is required", " is a required", " must ", " should ", " is not defined", " is not a function", " is missing", " can't be", " tag", " service"}
 
-	causeKeys    = wordSet("code status reason error err cause msg message desc kind type op operation service error_code errorcode")
-	beforeOwners = wordSet("of for customer tenant user product")
-	beforeValues = wordSet("status state user tenant role")
+	// causeKeys are those whose value says what went wrong, as in reason=expired.
+	causeKeys = wordSet("code status reason error err cause msg message desc kind type op operation service error_code errorcode")
 
+	// These cancel phrasesAfterProgramName: in "price of acme must be positive", acme is a value.
+	wordsBeforeOwner = wordSet("of for customer tenant user product")
+
+	// A value follows these, even if it is a common word.
+	wordsBeforeValue = wordSet("status state user tenant role")
+
+	// grammar and vocabulary are the common words: see [isCommon].
 	grammar = wordSet(`a an the is are was were be been has have had do does did not no cannot can can't could must should will to of in on at for from by with
 		without into or but if than too already still while when after before`)
 	vocabulary = wordSet(`error failure fail invalid valid unknown missing empty null nil none undefined true false found exist bad wrong illegal unavailable

@@ -5,6 +5,10 @@ import (
 	"strings"
 )
 
+// This file finds the one line of an error text that names the cause, such as "KeyError: 'sku'" in a Python traceback.
+// The text may come from Holdfast's sidecar, which runs a user's program or calls their HTTP service, and reports its
+// output as the error.
+
 // killedPrefixes are the sidecar's errors for a program that had no chance to name a cause. The output that follows is
 // its ordinary log, which differs from one message to the next.
 var killedPrefixes = []string{
@@ -14,23 +18,23 @@ var killedPrefixes = []string{
 	"the command ended by a signal (signal: killed)",
 }
 
-// basicLine finds the line that names the cause. The former rules depend on it, so its results must not change.
-// A text without a stack has it first. Stacks
-// differ: Python ends with it, Java has the innermost last, Go and Node have it before
-// the first frame.
+// basicLine finds the line that names the cause. In a text without a stack, that is usually the first. Python prints it
+// at the end, Java has the innermost cause last, and Go and Node print it before the first frame.
+//
+// Every version of the rules starts from this line, so its results must not change.
 func basicLine(text string) string {
-	for _, how := range killedPrefixes {
-		if strings.HasPrefix(text, how) {
-			return how
+	for _, prefix := range killedPrefixes {
+		if strings.HasPrefix(text, prefix) {
+			return prefix
 		}
 	}
 	if parts := strings.SplitN(text, "\n"+truncationMarker+"\n", 3); len(parts) == 3 && !strings.Contains(parts[1], "\n") {
-		return parts[1] // the sidecar has seen the whole text, and kept this line of it
+		return parts[1] // one line between two markers is the cause, which was kept when the text was shortened
 	}
-	text, program := stripSidecarPrefix(strings.TrimSpace(text))
+	text, isProgramOutput := stripSidecarPrefix(strings.TrimSpace(text))
 	text = compactJSON(text)
-	if strings.Contains(text, `\n `) || strings.Contains(text, `\n\t`) {
-		if plain := jsonUnescaper.Replace(text); namesCause(plain) {
+	if strings.Contains(text, `\n `) || strings.Contains(text, `\n\t`) { // perhaps a stack, escaped in a JSON string
+		if plain := jsonUnescaper.Replace(text); hasStackWithCause(plain) {
 			text = plain
 		}
 	}
@@ -45,7 +49,7 @@ func basicLine(text string) string {
 	if !strings.Contains(text, "\n") {
 		return text
 	}
-	return causeAboveFrames(text, program)
+	return causeAboveFrames(text, isProgramOutput)
 }
 
 func hasStack(text string) bool {
@@ -53,19 +57,19 @@ func hasStack(text string) bool {
 		slices.ContainsFunc(slices.Collect(strings.Lines(text)), isStackFrame)
 }
 
-// namesCause reports whether a text has a stack with a line that names the cause. Beside bare
-// frames, another field of the JSON names it.
-func namesCause(text string) bool {
+// hasStackWithCause reports whether a text has a stack with a line that names the cause. If a JSON answer has only bare
+// frames in one field, another field names the cause, and the JSON must stay whole.
+func hasStackWithCause(text string) bool {
 	if pythonCause(text) != "" || lastCausedBy(text) != "" {
 		return true
 	}
 	return hasStack(text) && slices.ContainsFunc(linesAboveFrames(text), isErrorLine)
 }
 
-// truncationMarker is the line that the sidecar writes where it left out the middle of a long text.
+// truncationMarker is the line that replaces a part that was cut out of a long text.
 const truncationMarker = "[…]"
 
-// pythonCause is the first line after the last frame of Python's last stack.
+// pythonCause returns the first line that is not indented after the last frame of a Python traceback, or "".
 func pythonCause(text string) string {
 	from := max(strings.LastIndex(text, "Traceback (most recent call last)"), strings.LastIndex(text, "\n  File \""))
 	if from < 0 {
@@ -73,7 +77,7 @@ func pythonCause(text string) string {
 	}
 	_, rest, _ := strings.Cut(text[from+1:], "\n")
 	for l := range strings.Lines(rest) {
-		if l[0] == '"' { // a field of JSON ends after the last frame
+		if l[0] == '"' { // the traceback was a JSON string, which ends here without the exception
 			break
 		}
 		if text := strings.TrimSpace(l); !indented(l) && text != "" && text != truncationMarker {
@@ -83,8 +87,8 @@ func pythonCause(text string) string {
 	return ""
 }
 
-// lastCausedBy is the last cause of Java ("Caused by: …"), or of Rust, which lists them below
-// that line.
+// lastCausedBy returns the innermost cause of Java or Rust, or "". Java prints "Caused by: ERROR". Rust prints "Caused
+// by:" alone, and lists the causes below it, as in "    0: ERROR".
 func lastCausedBy(text string) string {
 	const by = "\nCaused by:"
 	from := strings.LastIndex(text, by)
@@ -105,8 +109,8 @@ func lastCausedBy(text string) string {
 	return strings.Trim(found, "0123456789: \t\n")
 }
 
-// nodeCause is the last cause that Node prints below a stack, if that cause is an error.
-// Above it, every failure of fetch says only "fetch failed".
+// nodeCause returns the innermost "[cause]: " that Node prints below a stack, or "" unless that is an error. The outer
+// error may say little: for every failure of fetch, it is "fetch failed".
 func nodeCause(text string) string {
 	const by = "  [cause]: "
 	from := strings.LastIndex(text, by)
@@ -125,9 +129,9 @@ func nodeCause(text string) string {
 	return lines[0]
 }
 
-// causeAboveFrames searches the lines above the stack, which may include log lines. If none looks like an error, it
-// takes the last line of a program's output, or the first of any other text.
-func causeAboveFrames(text string, program bool) string {
+// causeAboveFrames returns the last line above the stack that looks like an error. The others may be log lines. If
+// there is none, it takes the last line of a program's output, or the first of any other text.
+func causeAboveFrames(text string, isProgramOutput bool) string {
 	lines := linesAboveFrames(text)
 	for _, l := range slices.Backward(lines) {
 		if isErrorLine(l) {
@@ -137,14 +141,15 @@ func causeAboveFrames(text string, program bool) string {
 	switch {
 	case len(lines) == 0:
 		return text
-	case program:
+	case isProgramOutput:
 		return lines[len(lines)-1]
 	default:
 		return lines[0]
 	}
 }
 
-// maxJoined is the length at which linesAboveFrames stops joining lines.
+// maxJoined is the length in bytes at which [linesAboveFrames] stops joining lines. Other rules also search only this
+// much of a long line.
 const maxJoined = 4 * maxTitle
 
 // linesAboveFrames returns the lines above the first frame. One that ends with a colon is joined with the next.
@@ -167,13 +172,14 @@ func linesAboveFrames(text string) (lines []string) {
 	return lines
 }
 
-// isErrorLine reports whether a line begins as runtimes begin the line of an error.
+// isErrorLine reports whether a line begins as runtimes begin an error, such as "TypeError: …", "panic: …" or C++'s
+// "what(): …".
 func isErrorLine(l string) bool {
 	head, _, ok := strings.Cut(l, ": ")
 	if !ok {
 		return false
 	}
-	for _, word := range []string{"rror", "xception", "panic", "atal", "what()"} {
+	for _, word := range []string{"rror", "xception", "panic", "atal", "what()"} { // without first letters, whose case varies
 		if strings.Contains(head, word) {
 			return true
 		}
@@ -181,15 +187,15 @@ func isErrorLine(l string) bool {
 	return false
 }
 
-// isStackFrame reports whether a stack begins with this line.
+// isStackFrame reports whether a line is a frame of a stack, or the heading above the frames.
 func isStackFrame(l string) bool {
-	marks := []string{"goroutine ", "Stack trace:", "stack backtrace:", "Stack backtrace:"}
+	prefixes := []string{"goroutine ", "Stack trace:", "stack backtrace:", "Stack backtrace:"}
 	if indented(l) {
-		marks = []string{"at ", "from ", "... "}
+		prefixes = []string{"at ", "from ", "... "}
 		l = strings.TrimLeft(l, " \t")
 	}
-	for _, mark := range marks {
-		if strings.HasPrefix(l, mark) {
+	for _, prefix := range prefixes {
+		if strings.HasPrefix(l, prefix) {
 			return true
 		}
 	}

@@ -2,10 +2,14 @@ package fingerprint
 
 import "strings"
 
-// NoError begins the text that stands for the error of a dead letter without one.
+// Two kinds of group do not come from an error. A handler can give a failure's group a name. And a message without any
+// error gets a placeholder text, so that it is grouped by what is known, such as its type.
+
+// NoError begins the placeholder for a dead letter without an error, as in "no error was recorded: rejected, from
+// orders".
 const NoError = "no error was recorded: "
 
-// Unexplained is the text for a message that has no error and was not dead-lettered.
+// Unexplained is the placeholder for a message that has no error and was not dead-lettered.
 const Unexplained = "nothing says why it is here"
 
 const (
@@ -14,7 +18,8 @@ const (
 	maxName  = 120
 )
 
-// Named puts a group's name before an error text. As part of the text, it survives every broker, export and store.
+// Named puts a group's name before an error text, as the line "[group: NAME]". As part of the text, it survives every
+// broker, export and store.
 func Named(name, text string) string {
 	name = oneLine(name, maxName)
 	if name == "" {
@@ -23,6 +28,7 @@ func Named(name, text string) string {
 	return nameMark + name + "]\n" + text
 }
 
+// cutName undoes [Named]. name is "" if the text has none.
 func cutName(text string) (name, rest string) {
 	if after, ok := strings.CutPrefix(text, nameMark); ok {
 		first, rest, _ := strings.Cut(after, "\n")
@@ -33,16 +39,17 @@ func cutName(text string) (name, rest string) {
 	return "", text
 }
 
-// WithMessageType adds the type of a message to a text that stands for a missing error.
+// WithMessageType adds the type of a message to the placeholder for its missing error.
 func WithMessageType(text, kind string) string {
 	return text + labelled(typeMark, oneLine(kind, maxName))
 }
 
-// IsErrorless reports whether a text, or its title, stands for a missing error.
+// IsErrorless reports whether a text, or a title, is the placeholder for a missing error.
 func IsErrorless(text string) bool {
 	return strings.HasPrefix(text, NoError) || strings.HasPrefix(text, Unexplained)
 }
 
+// cutMessageType undoes [WithMessageType].
 func cutMessageType(text string) (rest, kind string) {
 	if IsErrorless(text) {
 		text, kind, _ = strings.Cut(text, typeMark)

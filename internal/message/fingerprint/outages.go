@@ -5,7 +5,10 @@ import (
 	"strings"
 )
 
-// transientError is narrower than isOutage: a refused card or a field named timeout does not heal by itself.
+// Rules that recognise an error which is not the fault of the calling code, such as an outage of another service.
+
+// transientError matches, in lower case, a status of 429 or 502 to 504, a timeout, or a connection that has failed. It
+// is stricter than [isOutage], because a refused card or a field named timeout does not heal by itself.
 var transientError = regexp.MustCompile(`(status|code|http|error|answered|returned)\W{1,3}(429|50[234])\b|bad gateway|too many requests|` +
 	`deadline.?exceeded|timed.?out|(gateway|read|connect|connection|request|socket|i/o).?time-?out|timeout(error|exception| of | exceeded| expired)|` +
 	`conn(ection)?.?(refused|reset)|(service|temporarily|code =).?unavailable|(host|network)( is)?.?unreach|enotfound|max retries`)
@@ -15,22 +18,28 @@ func LooksTransient(line string) bool {
 	return transientError.MatchString(strings.ToLower(cut(line, maxJoined)))
 }
 
-// isShared reports whether an error is one cause, whoever meets it.
-func isShared(line string) bool {
+// isSameForAllCallers reports whether an error has one cause, whichever function meets it: an outage of a named
+// address, or a fault in the database or the machine. Its title then has no place, so that all callers share one group.
+func isSameForAllCallers(line string) bool {
 	lower := strings.ToLower(cut(line, maxJoined))
 	isOutageAtAddress := isOutage(line) && address.MatchString(after(lower, ": "))
-	return isOutageAtAddress || namesSchema(lower)
+	return isOutageAtAddress || namesSchemaOrResource(lower)
 }
 
+// address matches a sign that a line names a server: "db:5432", a URL, "port=443", Python's "('db', 5432)", or Node's
+// "enotfound bank.example".
 var address = regexp.MustCompile(`[\w\]]:\d{2,5}\b|://|port[ =]\d|', \d+\)|enotfound \w`)
 
+// isOutage reports whether a line has a word that suggests that another service is down.
 func isOutage(line string) bool {
 	lower := strings.ToLower(cut(line, maxJoined))
 	return containsAny(lower, "refused", "timed out", "timeout", "timedout", "unavailable",
 		"connection reset", "econnreset", "unreachable", "enotfound", "max retries")
 }
 
-func namesSchema(lower string) bool {
+// namesSchemaOrResource reports whether a line in lower case names a table, column or constraint, or a resource that is
+// exhausted or locked.
+func namesSchemaOrResource(lower string) bool {
 	return containsAny(lower, `constraint "`, "constraint failed: ", "no such table", "no such column", "no column named",
 		"unknown column", `relation "`, `column "`,
 		"no space left", "outofmemory", "too many connections", "database is locked")

@@ -12,7 +12,8 @@ type Frame struct {
 	Location string // the end of the file's path, with the line if the trace has one
 }
 
-// OwnFrames returns up to n of the frames that led to an error's cause, the innermost first. It leaves out those of libraries.
+// OwnFrames returns up to n of the frames that led to an error's cause, the innermost first. It leaves out those of
+// libraries. text is the error with its stack trace.
 func OwnFrames(text string, n int) (own []Frame) {
 	text, _ = cutRecordedTitles(keepEnds(text, MaxRead, cutMark))
 	_, text = cutName(text)
@@ -28,6 +29,7 @@ func OwnFrames(text string, n int) (own []Frame) {
 	return own
 }
 
+// displayed converts an application's frame, whose place is "function (file)" or only one of those.
 func (e entry) displayed() Frame {
 	function, file, _ := strings.Cut(strings.TrimSuffix(e.place, ")"), " (")
 	f := Frame{Function: function, Location: cmp.Or(pathEnd(e.printedLocation()), file)}
@@ -37,32 +39,33 @@ func (e entry) displayed() Frame {
 	return Frame{Function: oneLine(f.Function, maxStatement), Location: oneLine(f.Location, maxStatement)}
 }
 
-// printedLocation is empty for PHP and Ruby, of whose frames only the place is kept.
+// printedLocation returns the file and line as the trace prints them. It is empty for PHP and Ruby, because their
+// parsers do not keep a frame's text.
 func (e entry) printedLocation() string {
 	first, second, _ := strings.Cut(e.text, "\n")
 	first = strings.TrimRight(withoutMargin(first), " {,")
 	switch {
-	case strings.HasPrefix(first, `File "`):
+	case strings.HasPrefix(first, `File "`): // Python: File "tax.py", line 17, in rate
 		return before(after(first, `File "`), `"`) + ":" + before(after(first, `", line `), ",")
-	case isGoFile(second):
+	case isGoFile(second): // Go, on the next line: /src/tax.go:17 +0x1d
 		return before(strings.TrimSpace(second), " +0x")
-	case hasOwnSymbols(first):
+	case hasOwnSymbols(first): // .NET: at Tax.Rate() in C:\Tax.cs:line 17
 		return strings.Replace(after(first, ") in "), ":line ", ":", 1)
-	case strings.Contains(first, "("):
-		return withLine(before(afterLast(first, "("), ")"))
+	case strings.Contains(first, "("): // Java or Node: at Tax.rate(Tax.java:17)
+		return locationIfItHasLine(before(afterLast(first, "("), ")"))
 	}
-	return withLine(afterLast(first, " "))
+	return locationIfItHasLine(afterLast(first, " ")) // Node, without a function: at /src/index.js:4:3
 }
 
-// withLine drops what is no location, such as the parameters of a .NET method.
-func withLine(location string) string {
+// locationIfItHasLine returns "" for text without ":LINE", such as the parameters of a .NET method.
+func locationIfItHasLine(location string) string {
 	if !strings.Contains(location, ":") {
 		return ""
 	}
 	return location
 }
 
-// pathEnd keeps one directory, which tells apart files with common names.
+// pathEnd returns a file's name with its directory, which distinguishes files with common names.
 func pathEnd(path string) string {
 	parts := strings.FieldsFunc(path, func(r rune) bool { return r == '/' || r == '\\' })
 	return strings.Join(parts[max(len(parts)-2, 0):], "/")

@@ -5,19 +5,24 @@ import (
 	"strings"
 )
 
-// A program has few names of its own, and each that fails needs its own fix. So such a name stays in a title.
+// A quoted text in an error is normally a value, and a title masks it. But it may name a part of the program, as in
+// "No bean named 'mailer'". A program has few such names, and each that fails needs its own fix. So they stay in the title.
 
-// programNouns are the parts of a program and its setup. Words that business data also has, such as role or route, are not.
+// programNouns are words for the parts of a program and its setup. Words that business data also uses, such as role or
+// route, are left out.
 var programNouns = wordSet(`attribute bean bucket class collection column command config configuration constraint database dependency directive driver
 	extension field filter function handler header helper macro member method module namespace operation option parameter
 	permission plugin property scope sequence service setting table task template trigger variable view`)
 
+// identifier matches a name such as vat_id, shop.Order or x-tenant. It allows no digits, which suggest an id.
 var identifier = regexp.MustCompile(`^[A-Za-z_$][A-Za-z_$./:-]{0,79}$`)
 
-// isProgramName judges a quoted text by its form, and by a noun on either side of it.
-func (s *scanner) isProgramName(quoted, rest string) bool {
+// quotesProgramName reports whether the quoted text at the current position names a part of the program. It must look
+// like an identifier. It must also have one of [programNouns] on either side, or be called undefined. rest is the text
+// after the closing quote.
+func (s *scanner) quotesProgramName(quoted, rest string) bool {
 	noun := s.adjacentWord()
-	if noun == "named" || noun == "name" || noun == "called" {
+	if noun == "named" || noun == "name" || noun == "called" { // the noun comes one word earlier, as in "bean named"
 		noun = strings.ToLower(s.previousWord)
 	}
 	next := strings.TrimPrefix(rest, " ")
@@ -26,12 +31,16 @@ func (s *scanner) isProgramName(quoted, rest string) bool {
 	return (hasProgramNoun || undefined) && identifier.MatchString(quoted)
 }
 
+// Both capture a noun and a name. namedPart matches prose such as "on the fields: (`email`)". namedProperty matches a
+// property of an error as Node prints it, such as "  column: 'city',".
 var (
 	namedPart     = regexp.MustCompile(`(?i)\b(column|constraint|field|parameter|argument|property|attribute)s?:? \(?["'\x60]([A-Za-z_][A-Za-z_.]*)["'\x60]`)
 	namedProperty = regexp.MustCompile(`\n +(column|constraint|field|param|property): '([A-Za-z_][A-Za-z_.]*)',?\n`)
 )
 
-// nameBelow returns a suffix for an error's line if only its further lines, or its properties in Node, name the part at fault.
+// nameBelow returns a suffix such as " (column city)" for the line of an error, or "". Some errors name the part at
+// fault only in their further lines, or in Node's list of their properties. Without it, failures of different columns
+// would share a group. text is the whole error.
 func nameBelow(line, text string) string {
 	const maxLines, maxBytes = 8, 4 << 10
 	at := strings.LastIndex(text, line)

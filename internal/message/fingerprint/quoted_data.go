@@ -5,8 +5,12 @@ import (
 	"strings"
 )
 
-// withoutData takes the records and rows out of a line, and keeps one of each run of like items. Neither their values nor
-// their number is a cause.
+// Errors often quote the data on which they failed: a record, a list, the rows of an SQL statement. Its fields and its
+// length differ between messages of one cause, so masking the values is not enough to give them one title. This file
+// removes such data. Only the current version of the rules does that.
+
+// withoutData replaces the records and SQL rows in a line with "…", and keeps one of each run of similar items. Of a
+// very long line, it only removes the rows, unless that makes it short enough.
 func withoutData(line string) string {
 	if len(line) > maxListBytes {
 		line = withoutRows(line)
@@ -14,17 +18,18 @@ func withoutData(line string) string {
 	if len(line) > maxListBytes || !mayHaveData(line) {
 		return line
 	}
-	line = withBareDocuments(line)
+	line = withUnquotedDocument(line)
 	line = withoutRows(line)
 	line = withoutAllRecords(line)
 	line = withoutElision(line)
 	line = withoutRepeats(line)
 	line = strings.ReplaceAll(line, ",)", ")") // Python writes a tuple of one as ('a',)
-	return closed(line)
+	return withClosingBracket(line)
 }
 
-// closed completes a line whose data follows below. Node prints it there unless it is short.
-func closed(line string) string {
+// withClosingBracket completes a line that ends with an opening bracket. Node prints long data on the lines below, and
+// short data on the same line. Both must give the same title.
+func withClosingBracket(line string) string {
 	switch {
 	case strings.HasSuffix(line, " [") && hasOwnWords(strings.TrimSuffix(line, "[")):
 		return line + " {…} ]"
@@ -34,29 +39,37 @@ func closed(line string) string {
 	return line
 }
 
+// mayHaveData is a fast test that rules out most lines without brackets or lists.
 func mayHaveData(line string) bool {
 	return strings.ContainsAny(line, "([{") || containsAny(line, itemSeparators...) || strings.Contains(line, " more")
 }
 
+// elision matches the words with which a long list is cut short, such as " and 3 more", ", ... 20 more items" or ", …".
 var elision = regexp.MustCompile(`,? \(?(?:\.\.\. ?|… ?)?(?:and |\+|\.\.\. )\d+ more(?: items?| errors?)?\b\)?|, (?:\.\.\.|…)`)
 
-// withoutElision drops the words that only end a long list, such as "and 3 more".
+// withoutElision drops each [elision], so that a list that was cut short looks like a complete one.
 func withoutElision(line string) string {
 	if !containsAny(line, " more", ", ...", ", …") {
 		return line
 	}
 	return elision.ReplaceAllStringFunc(line, func(words string) string {
-		if strings.HasSuffix(words, ")") && !strings.Contains(words, "(") { // it closes the list
+		if strings.HasSuffix(words, ")") && !strings.Contains(words, "(") { // this bracket belongs to the list
 			return ")"
 		}
 		return ""
 	})
 }
 
+// documentStart matches a quote that opens a JSON or Python document with quotes of the same kind inside, such as "{"id
+// or '['a.
 var documentStart = regexp.MustCompile(`"\[?(?:<EOL>|\s)*\{(?:<EOL>|\s)*"\w|"\["\w|'[\[{]'[\w/]`)
 
-// withBareDocuments takes off quotes around a document whose own quotes are not escaped. They would turn it inside out.
-func withBareDocuments(line string) string {
+// withUnquotedDocument removes the quotes around a document whose own quotes are not escaped, as in:
+//
+//	404 Not Found: "{"id": 1, "error": "no customer"}"
+//
+// With them, the quotes would pair up wrongly, and the punctuation would count as quoted instead of the words.
+func withUnquotedDocument(line string) string {
 	if !containsAny(line, `"{`, `"[`, `'{'`, `'['`) {
 		return line
 	}
@@ -67,10 +80,11 @@ func withBareDocuments(line string) string {
 	start := at[0] + 1
 	quote := line[at[0]:start]
 	end := start + bracketLength(line[start:])
-	document := strings.ReplaceAll(line[start:end], "<EOL>", "") // Spring's line break
+	document := strings.ReplaceAll(line[start:end], "<EOL>", "") // Spring prints a line break so
 	return line[:at[0]] + document + strings.TrimPrefix(line[end:], quote)
 }
 
+// statementStart matches the start of an SQL statement, such as "insert into" or "update t set".
 var statementStart = regexp.MustCompile(`(?i)\b(?:(?:insert|replace|merge)(?: \w+){0,2} into|delete from \S+ where|update \S+ set|select .* from .* where) `)
 
 // hasStatement reports whether a line quotes SQL.
@@ -79,7 +93,7 @@ func hasStatement(line string) bool {
 	return containsAny(line, " into ", " INTO ", " where ", " WHERE ", " set ", " SET ") && statementStart.MatchString(line)
 }
 
-// withoutRows replaces the lists after VALUES and IN of a statement.
+// withoutRows replaces the lists after VALUES and IN of an SQL statement. "values (1, 2), (3, 4)" becomes "values (…)".
 func withoutRows(line string) string {
 	if !hasStatement(line) {
 		return line

@@ -5,21 +5,21 @@ import (
 	"strings"
 )
 
-// Reading answers several questions about one text, and parses its trace only once for the rules that agree on it.
-// It is not safe for concurrent use.
+// Reading gives the [Line] of one error text, and its group under each version of the rules. It parses the trace only
+// once for the versions that read it alike. It is not safe for concurrent use.
 type Reading struct {
 	parsedText
 	recorded recordedTitles
-	groups   [CurrentRules + 1]Group
+	groups   [CurrentRules + 1]Group // by version; the ID is "" until the group is computed
 }
 
-// Read does no work before the first question.
+// Read returns the Reading of an error text. The parsing happens when a method first needs it.
 func Read(text string) *Reading {
 	text, recorded := cutRecordedTitles(text)
 	return &Reading{parsedText: parsedText{text: text}, recorded: recorded}
 }
 
-// Group is [ByRules] for the text. Its Values are shared between calls.
+// Group returns the text's group under one version of the rules. Its Values are shared between calls.
 func (r *Reading) Group(version int) Group {
 	if r.groups[version].ID == "" {
 		r.groups[version] = r.groupBy(version, []Value{}).withTitle(r.recorded.of(version))
@@ -29,19 +29,19 @@ func (r *Reading) Group(version int) Group {
 
 // Line is [Line] for the text.
 func (r *Reading) Line() string {
-	if name, rest := cutName(r.text); rest != r.text {
+	if name, rest := cutName(r.text); rest != r.text { // a handler has named the group
 		return cmp.Or(readCurrent(rest).readable().line, name)
 	}
 	return r.currentCause().readable().line
 }
 
-// parsedText is a text without recorded titles, and its cause once that was needed.
+// parsedText is an error text without its [recordedTitles]. It caches the work that versions of the rules share.
 type parsedText struct {
 	text   string
-	cause  cause
+	cause  cause // valid if parsed
 	parsed bool
 
-	unmoved Group // its current group, once that is known to be the one of [fourthRules]
+	groupOfBoth Group // set once [CurrentRules] have given a group that [fourthRules] would give too
 }
 
 func (p *parsedText) currentCause() cause {
@@ -52,7 +52,8 @@ func (p *parsedText) currentCause() cause {
 	return p.cause
 }
 
-// thirdCause is the cause by [thirdRules], which differ only in ignoring an [assignedCause].
+// thirdCause returns the cause under [thirdRules]. They find it as the current rules do, except that they ignore an
+// [assignedCause].
 func (p *parsedText) thirdCause() cause {
 	if strings.Contains(p.text, assignedCauseMark) {
 		return currentRules.read(p.text)

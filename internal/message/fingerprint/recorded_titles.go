@@ -5,10 +5,15 @@ import (
 	"strings"
 )
 
-// recordedTitles are the last lines of a shortened text, by version of the rules. A title is recorded only if the rest of
-// the text no longer gives it.
+// An error must be shortened to fit into a header, and that may remove the part from which its title came. To keep its
+// group, [Shorten] then appends the title as a last line, such as "[grouped as: TITLE]". Each version of the rules (see
+// versions.go) may need a line of its own. This file writes and reads those lines.
+
+// recordedTitles has the titles in those lines, by version of the rules. A title is recorded only if the rest of the
+// text no longer gives it, and is otherwise "".
 type recordedTitles [CurrentRules + 1]string
 
+// titleMarks begin the line of each version. Released programs read and write them, so they must not change.
 var titleMarks = recordedTitles{
 	firstRules:   "\n[grouped by e3ab7eb as: ",
 	secondRules:  "\n[grouped by be28898d as: ",
@@ -17,7 +22,8 @@ var titleMarks = recordedTitles{
 	CurrentRules: "\n[grouped without its data as: ",
 }
 
-// of returns the title of a version. The later ones mostly agree, and then share the line that release dedfd39e can read.
+// of returns the recorded title for a version, or "". The versions from [thirdRules] on mostly agree, so one without a
+// line of its own uses that of the version before. They thus share the line that release dedfd39e can read.
 func (r recordedTitles) of(version int) string {
 	if version > thirdRules && r[version] == "" {
 		return r.of(version - 1)
@@ -25,6 +31,7 @@ func (r recordedTitles) of(version int) string {
 	return r[version]
 }
 
+// String returns the lines to append, the oldest version last.
 func (r recordedTitles) String() string {
 	var lines strings.Builder
 	for version, title := range slices.Backward(r[:]) {
@@ -35,6 +42,7 @@ func (r recordedTitles) String() string {
 	return lines.String()
 }
 
+// cutRecordedTitles takes those lines off the end of a text.
 func cutRecordedTitles(text string) (rest string, recorded recordedTitles) {
 	for version, mark := range titleMarks {
 		if !strings.HasSuffix(text, "]") {
@@ -49,12 +57,14 @@ func cutRecordedTitles(text string) (rest string, recorded recordedTitles) {
 	return text, recorded
 }
 
-// withTitle gives g a recorded title, if there is one. It keeps the values as far as both titles agree.
+// withTitle replaces the title of g, which was computed from a shortened text, with the recorded one, if there is one.
+// It keeps g's values as far as both titles agree.
 func (g Group) withTitle(title string) Group {
 	if title == "" || g.Exact {
 		return g
 	}
-	start := max(strings.Index(g.Title, before(title, "#")), 0) // a summary of be28898d lacks the HTTP status
+	// The recorded title may begin further into g's, because a summary of release be28898d lacks the HTTP status.
+	start := max(strings.Index(g.Title, before(title, "#")), 0)
 	var values []Value
 	for _, v := range g.Values {
 		if v.At >= start && strings.HasPrefix(title, g.Title[start:v.At+1]) {

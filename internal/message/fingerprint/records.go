@@ -5,20 +5,31 @@ import (
 	"strings"
 )
 
+// An error may quote the record on which it failed, as in "cannot book {'id': 1, 'note': None}". Its fields and nulls
+// differ between messages of one cause, so the title gets "{…}" instead. But an object may also be a report of the
+// failure, such as {"error":"no funds"}, and must then stay. This file tells the two apart.
+//
+// The fourth version of the rules replaces only the first record ([withoutFirstRecord]). The current one first applies
+// [withoutAllRecords].
+
 var (
+	// objectKey matches a key in an object of JSON, Python, Java or Ruby, such as {"id": or , id=.
 	objectKey = regexp.MustCompile(`[{,] ?["']?[A-Za-z_][\w.-]*["']?(?::|=>?)`)
 
-	// An object with one of these reports a failure.
+	// reportKey matches a key that shows that an object reports a failure, such as "error", "message" or "code", or a
+	// status from 400 to 599.
 	reportKey = regexp.MustCompile(`(?i)[{,] ?["']?(?:\w*(?:err|exception|message|msg|reason|cause|detail|fault|fail)\w*|code|title|status_?code|loc|path|ok|success)["']?[:=]|status["']?[:=] ?[45]\d\d`)
 
-	// dataValue is a value that no complaint has: a number, an id or a null.
+	// dataValue matches a value that suggests data and not a list of complaints: a number, an id with a digit, or a
+	// null.
 	dataValue = regexp.MustCompile(`[:=>] ?["']?(?:[\w.-]*\d[\w.-]*|None|null|nil)["']? ?[,}]`)
 )
 
-// withoutRecords replaces the first record that an error quotes. Its fields and nulls differ between messages of one cause.
-func withoutRecords(line string) string { return withoutObject(withoutJavaRecord(line)) }
+// withoutFirstRecord replaces the fields of the first Java record and of the first object in braces, if they are data.
+func withoutFirstRecord(line string) string { return withoutObject(withoutJavaRecord(line)) }
 
-// javaRecord matches the toString of Lombok, Kotlin and Java's records, with one level of nesting. Its texts have no quotes.
+// javaRecord matches an object as Lombok, Kotlin and Java's records print it, such as Parcel(to=Anna Berg, paid=false)
+// or Parcel[id=1]. It captures the class and the fields, and allows one level of nesting. The values have no quotes.
 var javaRecord = regexp.MustCompile(`\b([A-Z]\w*)[(\[](\w+=(?:[^()\[\]'"]|[(\[][^()\[\]'"]*[)\]])*)[)\]]`)
 
 func withoutJavaRecord(line string) string {
@@ -42,10 +53,12 @@ func withoutJavaRecord(line string) string {
 	return line[:fieldsStart] + "…" + line[fieldsEnd:]
 }
 
+// hasDataFields reports whether an object in braces has at least two keys, and no sign of a report.
 func hasDataFields(object string) bool {
 	return len(objectKey.FindAllString(object, 2)) == 2 && !reportKey.MatchString(object) && !isComplaint(object)
 }
 
+// withoutObject replaces the first object in braces with "{…}", if it is data and the error has words of its own.
 func withoutObject(line string) string {
 	start := strings.IndexByte(line, '{')
 	if start < 0 || !hasOwnWords(line[:start]) {
@@ -59,7 +72,8 @@ func withoutObject(line string) string {
 	return line[:start] + "{…}" + line[start+len(object):]
 }
 
-// hasOwnWords reports whether more than a type or an HTTP status comes before an object. If not, the object is the error.
+// hasOwnWords reports whether head, the text before an object, has at least two words besides an error's type or an
+// HTTP status. If it does not, the object itself is the error's message, and must stay.
 func hasOwnWords(head string) bool {
 	if isErrorLine(head) || strings.HasPrefix(head, "HTTP ") {
 		head = after(head, ": ")
@@ -67,7 +81,8 @@ func hasOwnWords(head string) bool {
 	return len(strings.Fields(head)) >= 2
 }
 
-// objectLength returns the length of the object with which text begins, or of all text if that is cut off.
+// objectLength returns the length of the object in braces with which text begins, or of all text if the object is cut
+// off.
 func objectLength(text string) int {
 	depth := 0
 	for i := 0; i < len(text); i++ {
@@ -91,22 +106,23 @@ func objectLength(text string) int {
 }
 
 var (
-	recordName = regexp.MustCompile(`^[A-Z](?:\w*[a-z]\w*)?$`)
-	firstField = regexp.MustCompile(`^.\w+=`)
-	loneNumber = regexp.MustCompile(`^\{["']?[A-Za-z_][\w.-]*["']?[:=] ?-?[\d.]+\}$`)
+	recordName = regexp.MustCompile(`^[A-Z](?:\w*[a-z]\w*)?$`)                        // a class such as Parcel, but not VALUES
+	firstField = regexp.MustCompile(`^.\w+=`)                                         // a bracket and a field, such as "(id="
+	loneNumber = regexp.MustCompile(`^\{["']?[A-Za-z_][\w.-]*["']?[:=] ?-?[\d.]+\}$`) // such as {maple=-1}
 
-	// A type with such a name, or with such a field, says what has failed or where.
-	reportName   = regexp.MustCompile(`Err|Exception|Fail|Fault|Problem|Violation|Result|Response|Status|Check`)
-	tellingField = regexp.MustCompile(`[(\[{ _](?i:err|exception|message=|msg=|reason|cause|detail=|fail|success=)|Err|Reason|[(\[{ ](?i:(?:status_?)?code|ok|host|port|topic|queue|table|column|field)=|status=[45]\d\d`)
+	// A class with such a name or such a field says what has failed or where, and is no data. Examples are
+	// BankError(id=7, kind=frozen) and HTTPConnectionPool(host='bank', port=80).
+	reportName  = regexp.MustCompile(`Err|Exception|Fail|Fault|Problem|Violation|Result|Response|Status|Check`)
+	reportField = regexp.MustCompile(`[(\[{ _](?i:err|exception|message=|msg=|reason|cause|detail=|fail|success=)|Err|Reason|[(\[{ ](?i:(?:status_?)?code|ok|host|port|topic|queue|table|column|field)=|status=[45]\d\d`)
 )
 
-// withoutAllRecords replaces the fields of each record, unless that is all that the error says.
+// withoutAllRecords replaces the fields of each record or object that is data, unless the error says nothing else.
 func withoutAllRecords(line string) string {
 	if !strings.ContainsAny(line, "={") {
 		return line
 	}
 	return rewriteBrackets(line, func(head, brackets, tail string) string {
-		name := afterLast(head, " ([{<=,.$:'\"")
+		name := afterLast(head, " ([{<=,.$:'\"") // the word directly before the bracket
 		head = cut(head, maxTitle)
 		isNamed := firstField.MatchString(brackets) && recordName.MatchString(name)
 		switch {
@@ -114,11 +130,11 @@ func withoutAllRecords(line string) string {
 			closing := strings.IndexByte("([{", brackets[0])
 			return brackets[:1] + "…" + ")]}"[closing:closing+1]
 		case brackets[0] != '{':
-			return ""
+			return "" // search inside these brackets
 		case isDataObject(cut(brackets, maxJoined)) && hasOwnWords(strings.TrimRight(head, "([")):
 			return "{…}"
 		}
-		return brackets // the objects within a report are part of it
+		return brackets // keep a report whole, with the objects inside it
 	})
 }
 
@@ -128,10 +144,12 @@ func saysMoreThanRecord(head, tail string) bool {
 	return hasOwnWords(head+tail) || strings.Contains(after(head, ": "), "[")
 }
 
+// isRecord reports whether a class with these fields is data: it has at least two, and no sign of a report.
 func isRecord(name, fields string) bool {
-	return strings.Count(fields, "=") > 1 && !reportName.MatchString(name) && !tellingField.MatchString(cut(fields, maxJoined))
+	return strings.Count(fields, "=") > 1 && !reportName.MatchString(name) && !reportField.MatchString(cut(fields, maxJoined))
 }
 
+// isDataObject reports whether an object in braces is data, and not a report of the failure.
 func isDataObject(object string) bool {
 	if loneNumber.MatchString(object) { // a map that happens to have one entry
 		return !reportKey.MatchString(object) && !strings.Contains(object, "status")

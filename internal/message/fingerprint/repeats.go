@@ -5,17 +5,21 @@ import (
 	"strings"
 )
 
+// An error may repeat a phrase for each item of a message, as in "no stock: A(1), A(2)". The number of items must not
+// change the title, so this file keeps only the first of such neighbours. It splits the line into tokens, and drops a
+// run of tokens after a separator if the same run, apart from its values, comes just before that separator.
+
 // maxItemTokens is the length of the longest item whose repetition is noticed.
 const maxItemTokens = 60
 
-// itemSeparators lack "and", which mostly joins the two sides of a comparison.
+// itemSeparators stand between the items of a list. They lack "and", which mostly joins the two sides of a comparison.
 var itemSeparators = []string{", ", ",", "; ", ";", " | ", " or ", " OR ", " -> ", " union all ", " UNION ALL "}
 
 // token is a word, a quoted text, a pair of brackets with its content, a separator or another character.
 type token struct {
 	text      string
 	shape     string // the text with # for whatever may be a value
-	separates bool
+	separates bool   // it is one of itemSeparators
 }
 
 type tokens []token
@@ -29,7 +33,8 @@ func (all tokens) joined() token {
 	return token{text: text.String(), shape: shape.String()}
 }
 
-// withoutRepeats keeps the first of neighbours that differ only in values. Unlike [withSets], it needs no bounds of the list.
+// withoutRepeats keeps the first of neighbouring items that differ only in values. Unlike [withSets], it need not know
+// where the list begins and ends.
 func withoutRepeats(line string) string {
 	if !containsAny(line, itemSeparators...) {
 		return line
@@ -37,6 +42,7 @@ func withoutRepeats(line string) string {
 	return foldRepeats(line, 0).text
 }
 
+// foldRepeats returns text without its repeats, as one token. depth counts the brackets around it.
 func foldRepeats(text string, depth int) token {
 	rest := make(tokens, 0, len(text)/2+1)
 	for at := 0; at < len(text); {
@@ -44,7 +50,7 @@ func foldRepeats(text string, depth int) token {
 		rest = append(rest, t)
 		at += n
 	}
-	kept := rest[:0]
+	kept := rest[:0] // filters in place
 	for len(rest) > 0 {
 		repeated := 0
 		if rest[0].separates {
@@ -53,12 +59,13 @@ func foldRepeats(text string, depth int) token {
 		if repeated == 0 {
 			kept = append(kept, rest[0])
 		}
-		rest = rest[1+repeated:]
+		rest = rest[1+repeated:] // a repeat goes with its separator
 	}
 	return kept.joined()
 }
 
-// readToken also returns how many bytes it has read.
+// readToken returns the token at text[at], and how many bytes it has read. Repeats inside brackets are already dropped
+// from the token.
 func readToken(text string, at, depth int) (token, int) {
 	rest := text[at:]
 	for _, separator := range itemSeparators {
@@ -81,7 +88,8 @@ func readToken(text string, at, depth int) (token, int) {
 	return token{text: rest[:n], shape: rest[:n]}, n
 }
 
-// valueLength keeps a mail address and a number with its sign and fraction in one piece. It is at least 1.
+// valueLength returns the length of the word with which text begins, and at least 1. A mail address counts as one word,
+// as does a number with its sign and fraction.
 func valueLength(text string) int {
 	n := 0
 	for n < len(text) && (isWordByte(text[n]) || connectsWords(text[n:])) {
@@ -95,7 +103,8 @@ func connectsWords(text string) bool {
 	return strings.IndexByte(".@+-", text[0]) >= 0 && len(text) > 1 && isWordByte(text[1])
 }
 
-// repeatedLength returns how many tokens at the start of next repeat the end of kept.
+// repeatedLength returns how many tokens at the start of next repeat the end of kept, or 0. It considers only the
+// longest run whose shapes match.
 func repeatedLength(kept, next tokens) int {
 	for n := min(len(kept), len(next), maxItemTokens); n > 0; n-- {
 		last := kept[len(kept)-n:]
@@ -110,12 +119,14 @@ func repeatedLength(kept, next tokens) int {
 	return 0
 }
 
-// isItem asks for a value and something else. The scanner itself makes one # of bare values.
+// isItem reports whether the tokens have a value and also something else. A list of bare values needs no folding,
+// because the scanner masks it with one #.
 func (all tokens) isItem() bool {
 	hasValue := func(t token) bool { return strings.ContainsAny(t.shape, "#?…") } // ? is a parameter in SQL
 	hasMore := func(t token) bool { return strings.Trim(t.shape, "#"+separators) != "" }
 	return slices.ContainsFunc(all, hasValue) && slices.ContainsFunc(all, hasMore)
 }
 
-// title keeps codes and the names of fields, which the scanner knows by the brace before them.
+// title returns the tokens as a title would show them. Unlike their shape, that keeps error codes and the keys of JSON,
+// so "status 404" does not repeat "status 500". The added brace lets the scanner recognise a key at the start.
 func (all tokens) title() string { return masked("{" + all.joined().text) }

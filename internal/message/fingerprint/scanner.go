@@ -6,33 +6,43 @@ import (
 	"unicode/utf8"
 )
 
-// maxTitle is how much of a title tells failures apart, in bytes. What comes later is
-// mostly the message itself.
+// The last step of grouping: the scanner turns the line of an error into a title, by masking its values with #.
+//
+//	dial tcp 10.0.0.1:5432: order "A-17" timed out
+//	dial tcp #:5432: order # timed out
+//
+// Numbers, ids, times, addresses and quoted texts are values. What says which failure it is stays, such as a host, a
+// server's port, a status or a column's name. The other scanner_*.go files have the rules for each kind of token.
+
+// maxTitle is how many bytes of an error's line go into its title. What comes later is mostly the failed message's own
+// content.
 const maxTitle = 256
 
 // scanner reads a line once, from left to right, and writes its title. It runs for every parked message, and a regular
 // expression with the same rules takes twenty times as long.
 type scanner struct {
-	in  string
-	pos int
-	out []byte
+	in  string // the line
+	pos int    // the next byte to read
+	out []byte // the title so far
 
 	// previousWord and lastWord are the last two words without digits. They decide whether a number or a quoted text
 	// after them is kept.
 	previousWord, lastWord string
-	lastWordEnd            int
+	lastWordEnd            int // the position after lastWord
 
-	// closingQuote is the index of the quote that ends a quoted text which is kept.
+	// closingQuote is the index of the quote that ends the latest quoted text which was kept, or -1. Until pos gets
+	// there, the scanner is inside that text.
 	closingQuote int
 
-	firstRulesOnly   bool // leaves out the rules of scanner_values.go
-	sinceFourthRules bool // adds those that release dedfd39e lacks
+	// These choose the version of the rules (see versions.go). With none set, it scans as the second and third do.
+	firstRulesOnly   bool // leaves out later rules, such as those for dates and for Chinese
+	sinceFourthRules bool // keeps the quoted names of a program's parts, and allows a hyphen in a mail address
+	keepsPaths       bool // the current rules: keeps a quoted path such as `$.lines[0].qty`
 
-	keepsPaths bool // such as `$.lines[0].qty`, which release bb6f8e85 took for a value
-
-	values []Value // nil unless somebody asks for them
+	values []Value // collects what each # masks, unless it is nil
 }
 
+// scan returns the title. It also turns each run of white space into one space.
 func (s *scanner) scan() string {
 	s.out = make([]byte, 0, min(len(s.in), maxTitle)+utf8.UTFMax)
 	s.closingQuote = -1
@@ -42,7 +52,7 @@ func (s *scanner) scan() string {
 			s.readWide()
 		case isWordByte(c):
 			s.readWord()
-		case s.atNumberSign():
+		case s.atNumberSign(): // dropped, so that -1 and 1 give the same #
 			s.pos++
 		case s.opensQuote(c):
 			s.readQuote(c)
@@ -57,7 +67,7 @@ func (s *scanner) scan() string {
 	return strings.TrimSpace(string(s.out[:truncatedLength(s.out)]))
 }
 
-// truncatedLength is how much of a title to keep: its last character may be cut.
+// truncatedLength returns how many bytes of a title to keep: at most [maxTitle], without splitting a character.
 func truncatedLength(title []byte) int {
 	n := min(len(title), maxTitle)
 	for n > 0 && n < len(title) && !utf8.RuneStart(title[n]) {
@@ -78,13 +88,14 @@ func (s *scanner) writeSpace() {
 	s.pos++
 }
 
-// mask writes a # for the next n bytes, or lets the one that is there stand for them, too:
-// a list or a date is one thing, however many parts it has.
+// mask consumes the next n bytes, and writes a # for them.
 func (s *scanner) mask(n int) {
 	s.writePlaceholder(s.in[s.pos : s.pos+n])
 	s.pos += n
 }
 
+// writePlaceholder writes a # for text. If only [separators] were written since the last #, it takes them back and lets
+// that # cover text too. So a list or a date is one #, however many parts it has.
 func (s *scanner) writePlaceholder(text string) {
 	var gap []byte
 	if s.afterPlaceholder() {
@@ -107,6 +118,7 @@ func (s *scanner) writePlaceholder(text string) {
 	}
 }
 
+// separators may stand between the parts of one value.
 const separators = " ,;:./|+-="
 
 // afterPlaceholder reports whether nothing but punctuation was written since the last #.
@@ -114,6 +126,7 @@ func (s *scanner) afterPlaceholder() bool {
 	return bytes.HasSuffix(bytes.TrimRight(s.out, separators), []byte("#"))
 }
 
+// afterWord reports whether a word ends directly before the current position.
 func (s *scanner) afterWord() bool { return s.pos > 0 && isWordByte(s.in[s.pos-1]) && !s.afterWide() }
 
 // readWord reads a run of letters, digits, _ and -. A URL and a mail address begin with one.
@@ -124,8 +137,8 @@ func (s *scanner) readWord() {
 		s.readURL(n + len("://"))
 		return
 	}
-	if n := s.emailLength(s.in[s.pos:]); n > 0 {
-		s.mask(s.beforeWide(s.in[s.pos : s.pos+n]))
+	if length := s.emailLength(s.in[s.pos:]); length > 0 {
+		s.mask(s.lengthBeforeWide(s.in[s.pos : s.pos+length]))
 		return
 	}
 	word := s.in[s.pos : s.pos+n]
@@ -148,13 +161,14 @@ func (s *scanner) readWord() {
 
 // adjacentWord returns the last word in lower case, if it comes directly before the current position.
 func (s *scanner) adjacentWord() string {
-	const near = 3 // bytes between them, as ": "
+	const near = 3 // the most bytes between them, such as ": " or a quote
 	if s.pos-s.lastWordEnd > near {
 		return ""
 	}
 	return strings.ToLower(s.lastWord)
 }
 
+// masked returns the title of a piece of text. Callers compare such titles to find pieces that differ only in values.
 func masked(text string) string {
 	s := scanner{in: text}
 	return s.scan()

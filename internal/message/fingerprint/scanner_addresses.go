@@ -2,14 +2,18 @@ package fingerprint
 
 import "strings"
 
-// readURL keeps the host: that is who failed.
-func (s *scanner) readURL(n int) {
-	s.pos += n
+// The scanner's rules for URLs, mail addresses and network addresses. The scanner masks the values in an error's line
+// with #. Of an address, it keeps what says which service has failed: the host's name and the server's port.
+
+// readURL reads a URL, whose scheme with "://" has schemeLength bytes. It keeps the host and the port, and masks the
+// host's labels that have a digit. https://u:pw@db1.shop.example:8443/orders/7 becomes //#.shop.example:8443/.
+func (s *scanner) readURL(schemeLength int) {
+	s.pos += schemeLength
 	end := s.urlLength()
 	if end < 0 {
 		end = len(s.in) - s.pos
 	}
-	url := strings.TrimRight(s.in[s.pos:s.pos+end], ".,:;")
+	url := strings.TrimRight(s.in[s.pos:s.pos+end], ".,:;") // punctuation of the sentence
 	host, _, _ := strings.Cut(url, "/")
 	host, _, _ = strings.Cut(host, "?")
 	host = host[strings.LastIndexByte(host, '@')+1:]
@@ -23,7 +27,7 @@ func (s *scanner) readURL(n int) {
 		}
 		s.out = append(s.out, '.')
 	}
-	s.out = s.out[:len(s.out)-1]
+	s.out = s.out[:len(s.out)-1] // the dot after the last label
 	if port != "" {
 		s.out = append(append(s.out, ':'), port...)
 	}
@@ -32,7 +36,8 @@ func (s *scanner) readURL(n int) {
 	s.pos += len(url)
 }
 
-// urlLength is the length of the rest of a URL, or -1 if it ends with the line. It may contain an apostrophe.
+// urlLength returns the length of the rest of a URL, or -1 if it reaches the end of the line. A quote ends it, but an
+// apostrophe inside a word does not.
 func (s *scanner) urlLength() int {
 	rest := s.in[s.pos:]
 	for i := range len(rest) {
@@ -47,7 +52,9 @@ func (s *scanner) urlLength() int {
 	return -1
 }
 
-// missingResource returns the collection in a URL that was not found, such as "customers/".
+// missingResource returns what kind of thing a URL names, if the error says "Not Found". That is "customers/" for
+// host/v1/customers/42: the first directory that looks like a plural. It keeps a missing customer and a missing product
+// in different groups.
 func (s *scanner) missingResource(url string) string {
 	if s.firstRulesOnly || !strings.Contains(s.in, "Not Found") {
 		return ""
@@ -61,7 +68,7 @@ func (s *scanner) missingResource(url string) string {
 	return ""
 }
 
-// emailLength is the length of the mail address that text begins with, or 0.
+// emailLength returns the length of the mail address with which text begins, or 0.
 func (s *scanner) emailLength(text string) int {
 	inWord := func(c byte) bool {
 		if c == '-' {
@@ -69,22 +76,22 @@ func (s *scanner) emailLength(text string) int {
 		}
 		return isWordByte(c)
 	}
-	name := 0
-	for name < len(text) && (inWord(text[name]) || strings.IndexByte(".+%", text[name]) >= 0) {
-		name++
+	atSign := 0
+	for atSign < len(text) && (inWord(text[atSign]) || strings.IndexByte(".+%", text[atSign]) >= 0) {
+		atSign++
 	}
-	if name == len(text) || text[name] != '@' {
+	if atSign == len(text) || text[atSign] != '@' {
 		return 0
 	}
-	host := name + 1
-	for host < len(text) && (inWord(text[host]) || text[host] == '.') {
-		host++
+	end := atSign + 1
+	for end < len(text) && (inWord(text[end]) || text[end] == '.') {
+		end++
 	}
-	host = len(strings.TrimRight(text[:host], "."))
-	if host == name+1 {
+	end = len(strings.TrimRight(text[:end], "."))
+	if end == atSign+1 {
 		return 0
 	}
-	return host
+	return end
 }
 
 // ipv6Length returns the length of the IPv6 address whose opening bracket is at the current position, or 0.
@@ -111,8 +118,8 @@ func (s *scanner) readIPv6() {
 // firstClientPort begins the range from which Linux gives ports to clients. It is compared as text.
 const firstClientPort = "32768"
 
-// readPort reads the port of an address. It says which service did not answer, unless it
-// is one that the system gave a client.
+// readPort reads the colon and the port after an address. It keeps a server's port, which says which service did not
+// answer. It drops a client's, which differs between connections.
 func (s *scanner) readPort(port string) {
 	if len(port) < len(firstClientPort) || port < firstClientPort {
 		s.copy(1 + len(port))

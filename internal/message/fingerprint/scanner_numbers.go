@@ -2,14 +2,18 @@ package fingerprint
 
 import "strings"
 
-// readNumber reads a word with a digit in it, and what belongs to it: 1.5s, 03:01:22, 80 %.
+// The scanner's rules for words with a digit. The scanner masks the values in an error's line with #, and most such
+// words are values: ids, amounts and times. Error codes and short names such as S3 stay.
+
+// readNumber reads a word with a digit. Unless that is a code or a name, it masks it with all that belongs to it, as in
+// 1.5s, 03:01:22 or 80%.
 func (s *scanner) readNumber(word string) {
 	if s.isErrorCode(word) || isShortName(word) {
 		s.copy(len(word))
 		return
 	}
 	n, dots := len(word), 0
-	for {
+	for { // add each further part that has a digit
 		rest := s.in[s.pos+n:]
 		if len(rest) < 2 || strings.IndexByte(".,:", rest[0]) < 0 {
 			break
@@ -18,7 +22,7 @@ func (s *scanner) readNumber(word string) {
 		if !strings.ContainsAny(next, "0123456789") {
 			break
 		}
-		if rest[0] == ':' && dots == 3 {
+		if rest[0] == ':' && dots == 3 { // an IPv4 address, with its port
 			s.mask(n)
 			s.readPort(next)
 			return
@@ -34,7 +38,7 @@ func (s *scanner) readNumber(word string) {
 	}
 }
 
-// atNumberSign reports whether a number has its sign here.
+// atNumberSign reports whether the current byte is the sign of a number.
 func (s *scanner) atNumberSign() bool {
 	rest := s.in[s.pos:]
 	isSign := rest[0] == '-' || rest[0] == '+'
@@ -44,7 +48,8 @@ func (s *scanner) atNumberSign() bool {
 	return isDigit(rest[1]) && !s.afterWord()
 }
 
-// isErrorCode reports whether a word with a digit says what went wrong, and is not a value from the message.
+// isErrorCode reports whether a word with a digit says what went wrong, and is not a value from the message. Mostly the
+// words before it decide.
 func (s *scanner) isErrorCode(word string) bool {
 	last, before := s.adjacentWord(), strings.ToLower(s.previousWord)
 	inJSONCode := last == "code" && s.in[s.lastWordEnd] == '"' // "code":"E42"
@@ -80,7 +85,8 @@ var keepNumberAfter = wordSet("sqlstate port errno exit")
 // keepStatusAfter are words before the status code of a response.
 var keepStatusAfter = wordSet("status code http answered returned responded response")
 
-// isShortName reports whether a word with a digit is a name, as S3, EC2 and IPv4 are.
+// isShortName reports whether a word with a digit is a name such as S3, IPv4 or k8s: up to five letters, one digit, and
+// up to two more letters.
 func isShortName(word string) bool {
 	rest := strings.TrimLeft(word, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ")
 	leadingLetters := len(word) - len(rest)

@@ -2,17 +2,22 @@ package fingerprint
 
 import "strings"
 
+// The scanner masks the values in an error's line with #, and mostly recognises them by their digits. This file
+// recognises those that are plain words: the parts of a date, units and booleans.
+
 var (
 	dateWords = wordSet(`Mon Tue Wed Thu Fri Sat Sun Monday Tuesday Wednesday Thursday Friday Saturday Sunday
 		Jan Feb Mar Apr May Jun Jul Aug Sep Sept Oct Nov Dec January February March April June July August September October November December`)
 	unitWords = wordSet("AM PM CET CEST EST EDT CST CDT MST MDT PST PDT BST IST JST B KB MB GB TB KiB MiB GiB")
 )
 
-// isKnownValue recognises values that the general rules would keep. rest is the text after word.
+// isKnownValue recognises values that the other rules would keep: those of this file, and a client's port. rest is the
+// text after word.
 func (s *scanner) isKnownValue(word, rest string) bool {
 	return s.isDateOrUnit(word, rest) || s.isFlagInObject(word) || s.isClientPort(word)
 }
 
+// isDateOrUnit recognises a day or a month next to the rest of a date, and a unit or a time zone after a masked number.
 func (s *scanner) isDateOrUnit(word, rest string) bool {
 	if !isUpper(word[0]) {
 		return false
@@ -23,7 +28,7 @@ func (s *scanner) isDateOrUnit(word, rest string) bool {
 	return unitWords[word] && s.afterPlaceholder()
 }
 
-// isFlagInObject recognises a boolean in a message that the error quotes.
+// isFlagInObject recognises a boolean in an object that the error quotes.
 func (s *scanner) isFlagInObject(word string) bool {
 	switch word {
 	case "true", "false", "True", "False":
@@ -32,6 +37,7 @@ func (s *scanner) isFlagInObject(word string) bool {
 	return false
 }
 
+// continuesDate reports whether rest, the text after a day or a month, begins with a number or another such word.
 func continuesDate(rest string) bool {
 	rest = strings.TrimLeft(rest, " ,.")
 	return rest != "" && (isDigit(rest[0]) || dateWords[rest[:wordLength(rest)]])

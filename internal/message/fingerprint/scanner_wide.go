@@ -6,7 +6,12 @@ import (
 	"unicode/utf8"
 )
 
-// isWide reports whether a character ends a word without a space: punctuation, or a script that attaches words to values.
+// The scanner masks the values in an error's line with #, word by word. Scripts such as Chinese put no space between
+// words and values, as in 订单4711已取消, and have their own quotes. So the scanner reads each of their characters, called
+// wide here, by itself. The first version of the rules did not.
+
+// isWide reports whether r ends a word without a space: it is punctuation beyond Latin-1, a guillemet, or from a script
+// that attaches words to values.
 func isWide(r rune) bool {
 	if r <= unicode.MaxLatin1 {
 		return r == '«' || r == '»'
@@ -15,6 +20,7 @@ func isWide(r rune) bool {
 	return r >= firstCJK || unicode.IsPunct(r) || unicode.Is(unicode.Thai, r)
 }
 
+// wideQuotes maps each opening quote to its closing one.
 var wideQuotes = map[rune]string{'「': "」", '『': "』", '“': "”", '‘': "’", '«': "»", '《': "》", '„': "“", '【': "】"}
 
 func (s *scanner) atWide() bool {
@@ -27,8 +33,8 @@ func (s *scanner) afterWide() bool {
 	return !s.firstRulesOnly && isWide(r)
 }
 
-// beforeWide is the number of bytes before the first wide character.
-func (s *scanner) beforeWide(text string) int {
+// lengthBeforeWide returns the number of bytes in text before the first wide character.
+func (s *scanner) lengthBeforeWide(text string) int {
 	for i, r := range text {
 		if r >= utf8.RuneSelf && !s.firstRulesOnly && isWide(r) {
 			return i
@@ -37,17 +43,18 @@ func (s *scanner) beforeWide(text string) int {
 	return len(text)
 }
 
-func (s *scanner) wordLength(text string) int { return s.beforeWide(text[:wordLength(text)]) }
+// wordLength is like the function [wordLength], but a wide character also ends the word.
+func (s *scanner) wordLength(text string) int { return s.lengthBeforeWide(text[:wordLength(text)]) }
 
-// readWide reads one wide character, or the quoted text that it begins.
+// readWide reads one wide character. If that opens a quoted value, it masks the whole value.
 func (s *scanner) readWide() {
 	rest := s.in[s.pos:]
 	r, n := utf8.DecodeRuneInString(rest)
-	closing := wideQuotes[r]
+	closing := wideQuotes[r] // "" for any other character, which makes end 0
 	end := strings.Index(rest, closing)
 	opensQuote := end > 0
 	switch {
-	case opensQuote && !s.keepsQuotedText() && !s.afterWideFieldWord():
+	case opensQuote && !s.lastWordKeepsQuote() && !s.afterWideFieldWord():
 		s.mask(end + len(closing))
 	case unicode.IsDigit(r):
 		s.mask(n)
@@ -56,7 +63,8 @@ func (s *scanner) readWide() {
 	}
 }
 
-// afterWideFieldWord looks for the Chinese and Japanese words for field, parameter and column.
+// afterWideFieldWord reports whether a Chinese or Japanese word such as "field", "parameter" or "column" comes just
+// before the current position.
 func (s *scanner) afterWideFieldWord() bool {
 	for _, word := range []string{"字段", "参数", "属性", "フィールド", "項目", "カラム"} {
 		if strings.HasSuffix(strings.TrimSuffix(s.in[:s.pos], " "), word) {

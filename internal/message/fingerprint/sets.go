@@ -6,12 +6,17 @@ import (
 	"strings"
 )
 
+// An error may list several problems, as in "Invalid: zip: too long, city: is empty". Their order and their number
+// differ between messages of one cause. So this file rewrites such lists as sorted sets, in which items that differ
+// only in values count once.
+
+// Lists are not searched in longer lines, or in brackets that are nested deeper.
 const (
 	maxListBytes = 64 << 10
 	maxListDepth = 6
 )
 
-// sortedSet keeps the first of the parts that differ only in values, and sorts the rest.
+// sortedSet sorts parts by their masked text. Of those that differ only in values, it keeps the first.
 func sortedSet(parts []string) (set []string) {
 	byKey := map[string]string{}
 	for _, part := range slices.Backward(parts) {
@@ -23,7 +28,8 @@ func sortedSet(parts []string) (set []string) {
 	return set
 }
 
-// withBullets completes a line that ends with the first item of a bulleted list.
+// withBullets completes a line that ends with the first item of a bulleted list, such as "Error: failed: - B: long". It
+// adds the other items from the lines of text, as a sorted set.
 func withBullets(line, text string) string {
 	if !containsAny(line, ": - ", ": -- ", ": * ") {
 		return line
@@ -43,12 +49,13 @@ func withBullets(line, text string) string {
 	return strings.TrimSuffix(line, items[0]) + strings.Join(sortedSet(items), " ")
 }
 
-// withSentencesOnce leaves out the sentences that repeat an earlier one with other values.
+// withSentencesOnce leaves out the sentences that repeat an earlier one with other values. "Line 1 is bad. Line 2 is
+// bad." becomes "Line 1 is bad."
 func withSentencesOnce(line string) string {
 	if !strings.Contains(line, ". ") || len(line) > maxListBytes {
 		return line
 	}
-	body, closed := strings.CutSuffix(line, ".")
+	body, endsWithDot := strings.CutSuffix(line, ".")
 	sentences := strings.Split(body, ". ")
 	if len(sentences) < 2 {
 		return line
@@ -58,12 +65,12 @@ func withSentencesOnce(line string) string {
 	seen := map[string]bool{}
 	var kept []string
 	for _, sentence := range sentences {
-		if key := masked(sentence); !seen[key] || !strings.Contains(sentence, " ") {
+		if key := masked(sentence); !seen[key] || !strings.Contains(sentence, " ") { // one word is no sentence
 			seen[key] = true
 			kept = append(kept, sentence)
 		}
 	}
-	if closed {
+	if endsWithDot {
 		return heading + strings.Join(kept, ". ") + "."
 	}
 	return heading + strings.Join(kept, ". ")
@@ -81,15 +88,17 @@ func withSets(line string) string {
 // noBracket takes the place of the closing bracket for the text outside of all brackets.
 const noBracket = 0
 
+// listReader reads a line for [withSets], with one call of read for each level of brackets.
 type listReader struct {
 	in  string
 	pos int
 }
 
-// read rewrites the text up to a closing bracket, or to the end at depth 0.
+// read returns the text up to the closing bracket, or to the end at depth 0, with its lists as sets. If the text has
+// semicolons, those separate the items, and otherwise commas do.
 func (r *listReader) read(closing byte, depth int) string {
 	var out strings.Builder
-	var commas, semicolons []int
+	var commas, semicolons []int // indexes in out
 	for r.pos < len(r.in) && (depth == 0 || r.in[r.pos] != closing) {
 		c := r.in[r.pos]
 		n := 1 + r.quotedLength()
@@ -114,7 +123,8 @@ func (r *listReader) read(closing byte, depth int) string {
 	return asSet(out.String(), commas, closing)
 }
 
-// quotedLength is how many bytes follow an opening quote up to its end. Elsewhere it is 0.
+// quotedLength returns how many bytes follow an opening quote at the current position, up to and with the closing one.
+// Elsewhere it returns 0.
 func (r *listReader) quotedLength() int {
 	s := scanner{in: r.in, pos: r.pos}
 	if c := r.in[r.pos]; s.opensQuote(c) {
@@ -123,14 +133,15 @@ func (r *listReader) quotedLength() int {
 	return 0
 }
 
-// asSet returns text unchanged unless its separators make it a list of like items.
-func asSet(text string, separators []int, closing byte) string {
-	if len(separators) == 0 {
+// asSet splits text at the given indexes, and returns it as a sorted set if the parts are similar items. Otherwise it
+// returns text as it is. closing is the bracket that ends text.
+func asSet(text string, separatorIndexes []int, closing byte) string {
+	if len(separatorIndexes) == 0 {
 		return text
 	}
 	var items []string
 	start := 0
-	for _, end := range append(separators, len(text)) {
+	for _, end := range append(separatorIndexes, len(text)) {
 		items = append(items, text[start:end])
 		start = end + 1
 	}
@@ -142,22 +153,24 @@ func asSet(text string, separators []int, closing byte) string {
 		return text
 	}
 	set := sortedSet(items)
-	if len(set) == 1 && masked(set[0]) == "#" { // the scanner makes one value of them all
+	if len(set) == 1 && masked(set[0]) == "#" { // bare values, which the scanner masks with one # anyway
 		return text
 	}
-	first := separators[0]
+	first := separatorIndexes[0]
 	separator := text[first : first+1+margin(items[1])] // with the spaces after it
 	return heading + strings.Join(set, separator)
 }
 
-// cutHeading separates what introduces a list from its first item, which has as many labels as the second.
+// cutHeading separates the words that introduce a list from its first item. It assumes that the first item has as many
+// colons as the second. So with the second "city: is empty", the heading of "Invalid: zip: too long" is "Invalid: ".
 func cutHeading(first, second string) (heading, item string) {
 	parts := strings.SplitAfter(first, ": ")
 	n := max(len(parts)-1-strings.Count(second, ": "), 0)
 	return strings.Join(parts[:n], ""), strings.Join(parts[n:], "")
 }
 
-// areAlike tells a list from a sentence with commas, a call and a record.
+// areAlike reports whether items form a list, as opposed to a sentence with commas, the arguments of a call, or the
+// fields of a record. closing is the bracket after them.
 func areAlike(items []string, closing byte) bool {
 	all := func(is func(string) bool) bool {
 		return !slices.ContainsFunc(items, func(item string) bool { return !is(strings.TrimSpace(item)) })

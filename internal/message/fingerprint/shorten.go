@@ -2,11 +2,15 @@ package fingerprint
 
 import "strings"
 
+// Errors must be shortened to fit into headers and screens. A plain cut would keep the frames of a framework and lose
+// those of the application, and with them the error's group. So a stack trace is folded instead (fold.go). If that
+// still changes the group's title, the title is appended (recorded_titles.go).
+
 const (
 	// MaxRead is how much of a long text is searched for frames: half at its beginning, and half at its end.
 	MaxRead = 1 << 20
 
-	// minFolded is the least room in which a folded trace says more than the line of its cause.
+	// minFolded is the least room, in bytes, in which a folded trace says more than the line of its cause.
 	minFolded = 400
 
 	cutMark = "\n" + truncationMarker + "\n"
@@ -25,7 +29,7 @@ func Shorten(text string, n int) string {
 	whole := validText(keepEnds(text, MaxRead, cutMark))
 	body, recorded := cutRecordedTitles(whole)
 	name, body := cutName(body)
-	prefix := Named(name, "")
+	prefix := Named(name, "") // the line with the group's name, if a handler has given one
 	trace := rankTrace(body)
 	switch {
 	case trace == nil:
@@ -33,6 +37,8 @@ func Shorten(text string, n int) string {
 	case n-len(prefix) < minFolded:
 		return cut(prefix+readCurrent(body).readable().summary(maxTitle), max(n, 0))
 	}
+	// The first two releases cut off the end, and grouped what was left. Their titles must come from that same part.
+	// A text that was shortened before already gives them.
 	formerly := validText(head)
 	wasShortenedBefore := recorded != (recordedTitles{}) || strings.Contains(body, foldedFrames)
 	if wasShortenedBefore {
@@ -42,13 +48,14 @@ func Shorten(text string, n int) string {
 	return prefix + keepingGroups(prefix, titles, n-len(prefix), trace.foldBytes)
 }
 
-// ShortenOutput is [Shorten] for a service's output, which the caller will put after prefix. A text without frames keeps
-// both ends. n must be at least 1,500.
+// ShortenOutput is like [Shorten], for the output of a user's program or service. The caller will put the result after
+// prefix, which therefore counts for the group. A text without frames keeps both of its ends. n must be at least 1,500.
 func ShortenOutput(prefix, text string, n int) string {
 	if len(text) <= n {
 		return text
 	}
 	shorten := func(n int) string { return keepEndsAndCause(text, n) }
+	// The sidecar of the second release grouped the output after it had cut it. The others group all of it.
 	titles := titlesOf(prefix+text, prefix+shorten(n), prefix+text)
 	if trace := rankTrace(text); trace != nil {
 		shorten = trace.foldBytes
@@ -56,7 +63,8 @@ func ShortenOutput(prefix, text string, n int) string {
 	return keepingGroups(prefix, titles, n, shorten)
 }
 
-// titlesOf takes the part of a text from which each version of the rules gets the group.
+// titlesOf returns the title under each version of the rules. The first two versions each get their own text, because
+// their releases cut errors differently. The later ones get current.
 func titlesOf(first, second, current string) recordedTitles {
 	r := Read(current)
 	return recordedTitles{
@@ -68,13 +76,16 @@ func titlesOf(first, second, current string) recordedTitles {
 	}
 }
 
-// keepingGroups shortens a text, and records each title that it has lost by that, as far as there is room.
+// keepingGroups calls shorten, and appends each of titles that the shortened text no longer gives, as far as there is
+// room. The result has at most n bytes. The appended lines take room from the text, which may then lose another title.
+// So it repeats until nothing changes.
 func keepingGroups(prefix string, titles recordedTitles, n int, shorten func(n int) string) string {
 	var recorded recordedTitles
 	for {
 		lines := recorded.String()
 		short := shorten(n - len(lines))
 		parsed := parsedText{text: prefix + short}
+		// The third version comes first, because the later ones can share its line. The oldest get the room that is left.
 		for _, version := range []int{thirdRules, fourthRules, CurrentRules, secondRules, firstRules} {
 			title := titles[version]
 			roomLeft := n - len(recorded.String()) - len(titleMarks[version]+title)
@@ -92,17 +103,18 @@ func keepingGroups(prefix string, titles recordedTitles, n int, shorten func(n i
 	}
 }
 
+// foldBytes folds the trace into n bytes. One ordinary line may take a seventh of them.
 func (t *rankedTrace) foldBytes(n int) string {
-	cost := func(text string) int { return len(text) + 1 }
+	cost := func(text string) int { return len(text) + 1 } // with its line break
 	return cut(t.fold(budget{room: n, gapCost: maxGapLine, cost: cost, lineBytes: n / 7, worstRank: rankLibrary}), n)
 }
 
-// keepEndsAndCause also keeps a summary if the cause lies between the ends. Release be28898d cut all output this way,
-// so the result must not change.
+// keepEndsAndCause keeps the beginning and the end of text. If that loses the cause, it puts a summary of the cause
+// between them. Release be28898d cut all output this way, so the result must not change.
 func keepEndsAndCause(text string, n int) string {
-	const searched, mostPerError = 64 << 10, 512
-	if len(text) > n+searched {
-		text = cut(text, n) + lastBytes(text, searched)
+	const maxTail, maxBytesPerError = 64 << 10, 512
+	if len(text) > n+maxTail {
+		text = cut(text, n) + lastBytes(text, maxTail)
 	}
 	id := func(text string) string { return groupBy(secondRules, text, nil).ID }
 	ends := keepEnds(text, n, cutMark)
@@ -110,14 +122,15 @@ func keepEndsAndCause(text string, n int) string {
 	if id(ends) == group {
 		return ends
 	}
-	middle := cutMark + formerRules.read(text).summary(mostPerError) + cutMark
+	middle := cutMark + formerRules.read(text).summary(maxBytesPerError) + cutMark
 	if withCause := keepEnds(text, n, middle); len(withCause) <= n && id(withCause) == group {
 		return withCause
 	}
 	return ends
 }
 
-// keepEnds puts middle between as much of the beginning and the end as fits in n bytes.
+// keepEnds returns text if it fits in n bytes. Otherwise it puts middle between as much of the beginning and the end as
+// fits.
 func keepEnds(text string, n int, middle string) string {
 	if len(text) <= n {
 		return text
@@ -131,6 +144,7 @@ func Excerpt(text string, n int) string {
 	text, _ = cutRecordedTitles(keepEnds(text, MaxRead, cutMark))
 	if trace := rankTrace(text); trace != nil {
 		cost := func(text string) int { return strings.Count(text, "\n") + 1 }
+		// Here the budget is in lines.
 		return trace.fold(budget{room: n + 1, gapCost: 1, cost: cost, lineBytes: maxTitle, worstRank: rankText})
 	}
 	lines := strings.Split(strings.TrimRight(text, "\n"), "\n")
@@ -144,8 +158,9 @@ func Excerpt(text string, n int) string {
 	return short
 }
 
-// CauseWithin returns text if it fits in n bytes. Of a longer one with several lines, it returns the cause and its place,
-// unless the first n bytes have all that.
+// CauseWithin prepares an error for a plain cut at n bytes. If the text is longer and has several lines, it returns a
+// summary of the cause and its place. It returns text itself if there is no place, and the cause is within the first n
+// bytes.
 func CauseWithin(text string, n int) string {
 	if len(text) <= n || !strings.Contains(text, "\n") {
 		return text
@@ -156,5 +171,6 @@ func CauseWithin(text string, n int) string {
 	if c.place == "" && strings.Contains(text[:n], c.line) {
 		return text
 	}
+	// The error gets the room that the place leaves, but at least half.
 	return Named(name, c.summary(max(n-len(placeMark+c.place), n/2)))
 }

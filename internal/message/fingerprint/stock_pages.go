@@ -5,6 +5,10 @@ import (
 	"strings"
 )
 
+// If Holdfast's sidecar calls an HTTP service, the service's answer becomes the error. By default, web frameworks
+// answer every exception with the same stock page, so all bugs land in one group. This file recognises those pages, and
+// suggests code that returns the exception instead.
+
 // docs/consume/recipes.md links to these files, and test/neighbours runs them.
 var (
 	//go:embed recipes/flask.txt
@@ -17,7 +21,7 @@ var (
 	springFix string
 )
 
-// stockPages are the titles that the default error pages of web frameworks get, with code that returns the exception.
+// stockPages has the start and the end of the title that each framework's page gets, and the code to suggest.
 var stockPages = []struct{ prefix, suffix, fix string }{
 	{"The server encountered an internal error and was unable", "error in the application.", flaskFix},
 	{"Internal Server Error", "Internal Server Error", fastAPIFix + "\n" + expressFix},
@@ -45,7 +49,7 @@ func StockPageHint(title string) string {
 	for _, p := range stockPages {
 		if strings.HasPrefix(title, p.prefix) && strings.HasSuffix(title, p.suffix) {
 			how := "Return the exception instead, if only Holdfast can reach the service"
-			if strings.Contains(p.fix, "Holdfast-Token") {
+			if strings.Contains(p.fix, "Holdfast-Token") { // this code shows the exception only to a caller with the token
 				how = "Return the exception instead. Give the sidecar and the service the same random HOLDFAST_SIDECAR_TOKEN, and add this"
 			}
 			return "This stock error page names no cause, so the group may mix several bugs.\n" + how + ":\n\n" + strings.TrimSpace(p.fix)

@@ -5,6 +5,7 @@ import (
 	"unicode/utf8"
 )
 
+// labelled returns label+text, or "" if text is empty.
 func labelled(label, text string) string {
 	if text == "" {
 		return ""
@@ -12,30 +13,32 @@ func labelled(label, text string) string {
 	return label + text
 }
 
-func oneLine(text string, most int) string {
-	return strings.Join(strings.Fields(strings.ToValidUTF8(cut(text, most), "?")), " ")
+// oneLine cuts text to maxBytes, makes it valid UTF-8, and turns each run of white space into one space.
+func oneLine(text string, maxBytes int) string {
+	return strings.Join(strings.Fields(strings.ToValidUTF8(cut(text, maxBytes), "?")), " ")
 }
 
 // cut shortens text at a character boundary.
-func cut(text string, most int) string {
-	if len(text) <= most {
+func cut(text string, maxBytes int) string {
+	if len(text) <= maxBytes {
 		return text
 	}
-	for most > 0 && !utf8.RuneStart(text[most]) {
-		most--
+	for maxBytes > 0 && !utf8.RuneStart(text[maxBytes]) {
+		maxBytes--
 	}
-	return text[:most]
+	return text[:maxBytes]
 }
 
 // lastBytes returns the end of text, from a character boundary.
-func lastBytes(text string, most int) string {
-	start := max(len(text)-most, 0)
+func lastBytes(text string, maxBytes int) string {
+	start := max(len(text)-maxBytes, 0)
 	for start < len(text) && !utf8.RuneStart(text[start]) {
 		start++
 	}
 	return text[start:]
 }
 
+// validText replaces each byte that is not valid UTF-8 with U+FFFD.
 func validText(text string) string {
 	if utf8.ValidString(text) {
 		return text
@@ -61,11 +64,13 @@ func hasAnyPrefix(text string, prefixes ...string) bool {
 	return false
 }
 
+// before returns the text before the first mark, or all of it if there is none.
 func before(text, mark string) string {
 	text, _, _ = strings.Cut(text, mark)
 	return text
 }
 
+// after returns the text after the first mark, or "" if there is none.
 func after(text, mark string) string {
 	_, text, _ = strings.Cut(text, mark)
 	return text
@@ -82,16 +87,17 @@ func wordSet(list string) map[string]bool {
 	return set
 }
 
+// isOneLine reports whether text has no line break, not even one that is escaped as in JSON.
 func isOneLine(text string) bool { return !containsAny(text, "\n", `\n`) }
 
 func indented(l string) bool { return l[0] == ' ' || l[0] == '\t' }
 
-// withoutMargin also removes the bars of Python's exception groups.
+// withoutMargin removes a line's indentation, which in Python's exception groups includes bars.
 func withoutMargin(line string) string { return strings.TrimLeft(line, " \t|") }
 
 func margin(line string) int { return len(line) - len(withoutMargin(line)) }
 
-// wordLength is the length of the word that text begins with.
+// wordLength returns the length of the word with which text begins. A word may have hyphens inside.
 func wordLength(text string) int {
 	if text == "" || !isWordByte(text[0]) {
 		return 0

@@ -6,13 +6,21 @@ import (
 	"strings"
 )
 
+// This file finds the cause in a stack trace: the innermost exception, and its place. The place is the application's
+// innermost functions, without line numbers or libraries' frames, so that two bugs with the same message get different
+// groups. For example:
+//
+//	a.GoneException: no — in Db.one ← Tariffs.find, raised as TariffException
+//
+// Start with [readTrace] and [exception.cause]. trace_parse.go splits a trace into frames.
+
 const (
 	// maxFunctions is how many of the application's functions tell groups apart. Those further out are mostly
 	// middleware, and a change there must not start every group anew.
 	maxFunctions = 3
 
-	maxStatement   = 80
-	maxTracedTitle = 500
+	maxStatement   = 80  // bytes of a source line in a title
+	maxTracedTitle = 500 // bytes of a title with its place
 	callerMark     = " ← "
 	wrapperMark    = ", raised as "
 )
@@ -22,8 +30,9 @@ type frames []entry
 
 func (f frames) beginInApplication() bool { return len(f) > 0 && f[0].kind == applicationFrame }
 
-// ofApplication returns the innermost functions as a set, so the depth of a recursion does not count. If they all have one
-// vendor, that may be a library that we do not know, so the next vendor's first function counts too.
+// ofApplication returns the application's innermost functions, up to [maxFunctions]. Each counts once, so the depth of
+// a recursion does not matter. If they all have one vendor, such as org.rare, that may be a library that this package
+// does not know. So the first function of another vendor is then added.
 func (f frames) ofApplication() (own frames) {
 	for _, e := range f {
 		if e.kind != applicationFrame || slices.ContainsFunc(own, func(o entry) bool { return o.place == e.place }) {
@@ -44,19 +53,20 @@ func (f frames) ofApplication() (own frames) {
 // exception is the innermost error of a trace.
 type exception struct {
 	line     string // its type and message
-	report   string // the text that may list a validator's findings
+	report   string // its whole text, which may list a validator's findings
 	outer    string // the line of an error that wraps it
-	context  string // what a library has added to line
+	context  string // see [libraryContext]
 	frames   frames
 	wrappers []string // the types in which the application has wrapped it
 }
 
-// codeFaults are the errors with which a language refuses a statement.
+// codeFaults are the errors that a language's runtime raises for a wrong statement, such as a null pointer.
 var codeFaults = wordSet(`TypeError AttributeError NameError UnboundLocalError KeyError IndexError ZeroDivisionError ReferenceError
 	NullPointerException ClassCastException ArithmeticException ArrayIndexOutOfBoundsException
 	NullReferenceException InvalidCastException DivideByZeroException IndexOutOfRangeException`)
 
-// isCodeFault reports whether the application's own statement is wrong. That is one bug, whoever calls the function.
+// isCodeFault reports whether a statement of the application itself is wrong. That is one bug, whoever calls the
+// function, so the callers are left out of the place.
 func (e exception) isCodeFault() bool {
 	if !e.frames.beginInApplication() {
 		return false
@@ -65,7 +75,9 @@ func (e exception) isCodeFault() bool {
 	return codeFaults[typeName(e.line)] || containsAny(e.line, panicsOfGo...)
 }
 
-// needsStatement reports whether other statements of the function could well give the same message.
+// needsStatement reports whether the place should quote source, the statement that failed. It should if other
+// statements of the function could well give the same message. Most code faults name the attribute or variable, and so
+// need none.
 func (e exception) needsStatement(source string) bool {
 	if strings.Contains(source, "raise ") { // the author has written this message for this statement
 		return false
@@ -73,7 +85,8 @@ func (e exception) needsStatement(source string) bool {
 	return !e.isCodeFault() || hasAnyPrefix(e.line, "TypeError", "IndexError", missingKey)
 }
 
-// place describes the structure of the trace, without line numbers.
+// place returns where e happened, such as "save (repo.py): db.commit() ← book (pay.py)", and the types in which the
+// application has wrapped it.
 func (e exception) place() string {
 	var names []string
 	own := e.frames.ofApplication()
@@ -85,7 +98,7 @@ func (e exception) place() string {
 		switch {
 		case i == 0 && e.needsStatement(f.source):
 			name += labelled(": ", cut(f.source, maxStatement))
-		case i > 0 && after(name, " (") == after(own[i-1].place, " ("):
+		case i > 0 && after(name, " (") == after(own[i-1].place, " ("): // the same file again
 			name = before(name, " (")
 		}
 		names = append(names, name)
@@ -99,16 +112,19 @@ func (e exception) place() string {
 	return oneLine(place, maxTracedTitle-maxTitle)
 }
 
-// cappedCount matches a count that its author has stopped at a limit.
+// cappedCount matches a count that the error's author has capped, as in "found more than 100". Without those words, it
+// gets the same title as "found 7".
 var cappedCount = regexp.MustCompile(`(ed|found|got) (?:more than|over|at least) (\d)`)
 
+// cause decides which parts of e go into the title.
 func (e exception) cause() cause {
 	c := readLine(withoutInput(withoutProperties(e.line)), e.report)
 	if containsAny(c.line, " more than ", " over ", " at least ") && !strings.Contains(c.line, "xpected") {
+		// "Expected at least 3" is excluded, because it states a rule and not a count.
 		c.line = cappedCount.ReplaceAllString(c.line, "$1 $2")
 		c.unsorted = cappedCount.ReplaceAllString(c.unsorted, "$1 $2")
 	}
-	if isShared(c.line) {
+	if isSameForAllCallers(c.line) {
 		return c
 	}
 	switch {
@@ -117,13 +133,14 @@ func (e exception) cause() cause {
 		c.place = e.place()
 	case address.MatchString(e.outer): // only the outer error says what is down
 		c.outer = e.outer
-	default:
+	default: // an outage without an address: the outer error and the place are the best clues
 		c.outer = e.outer
 		c.place = e.place()
 	}
 	return c
 }
 
+// readTrace finds the cause in a text of several lines. line is its [basicLine].
 func readTrace(text, line string) cause {
 	if members := splitAggregate(text); len(members) > 0 {
 		return readAggregate(members)
@@ -143,33 +160,43 @@ func readException(text, line string) exception {
 	default:
 		return readChain(text, line)
 	}
+	// For PHP and Ruby, only the application's innermost frame is known.
 	return exception{line: c.line, report: text, frames: frames{newFrame("", c.place)}}
 }
 
-// readChain reads the runtimes that print the innermost frame first.
+// readChain reads the runtimes that print the innermost frame first, such as Java, .NET, Node and Go. The frames of
+// wrapping exceptions follow those of their cause.
 func readChain(text, line string) exception {
 	chain := splitChain(text)
 	e := exception{line: withoutThread(line), report: text, outer: outerError(chain, line)}
 	for i, part := range slices.Backward(chain) {
 		stack := firstStack(part)
 		e.frames = append(e.frames, stack...)
-		if i < len(chain)-1 && stack.beginInApplication() {
+		if i < len(chain)-1 && stack.beginInApplication() { // the application has thrown this wrapper
 			e.wrappers = append(e.wrappers, typeName(errorAboveFrames(part)))
 		}
 	}
 	e.context = libraryContext(text, line)
+	// The same test for the outermost exception of .NET, whose chain splitChain does not split.
 	if at := strings.LastIndex(text, innerEnd); at >= 0 && firstStack(text[at:]).beginInApplication() {
 		e.wrappers = append(e.wrappers, typeName(errorAboveFrames(before(text, " ---> "))))
 	}
 	return e
 }
 
-// innerEnd ends a stack of .NET, which prints all messages first, and the outermost stack last.
+// innerEnd ends the stack of an inner exception in .NET. That prints all messages first, and the outermost stack last:
+//
+//	OuterException: a ---> InnerException: b
+//	   at …
+//	   --- End of inner exception stack trace ---
+//	   at …
 const innerEnd = "--- End of inner exception stack trace ---"
 
+// angleQuoted matches a value in angle brackets, such as " <abc>". The scanner masks it only if it is in quotes.
 var angleQuoted = regexp.MustCompile(` <([^<>"]*)>`)
 
-// libraryContext returns what a .NET library has added to an error that it caught itself, such as the field that it was reading.
+// libraryContext returns what a .NET library has added when it wrapped an error of its own, or "". The field that the
+// library was reading, for example, is often named only in that outer exception.
 func libraryContext(text, line string) string {
 	inner, outer, wrapped := strings.Cut(text, innerEnd)
 	if !wrapped {
@@ -188,7 +215,8 @@ func libraryContext(text, line string) string {
 	return angleQuoted.ReplaceAllString(added, ` "$1"`)
 }
 
-// firstStack leaves out suppressed exceptions, errors in properties, and other goroutines.
+// firstStack returns the frames of the first stack in text. It stops at the next line of text once it has a frame of
+// the application, or at the next goroutine. That leaves out suppressed exceptions and errors in properties.
 func firstStack(text string) (stack frames) {
 	for _, e := range parseTrace(text) {
 		if e.isFrame() {
@@ -208,12 +236,13 @@ func firstStack(text string) (stack frames) {
 // errorAboveFrames is [causeAboveFrames] for one exception of a chain, which is not a program's whole output.
 func errorAboveFrames(text string) string { return causeAboveFrames(text, false) }
 
-// splitChain returns an exception and its causes, the outermost first.
+// splitChain splits a trace of Java or Node into an exception and its causes, the outermost first.
 func splitChain(text string) []string {
 	return strings.Split(strings.ReplaceAll(text, "  [cause]: ", "\nCaused by: "), "\nCaused by: ")
 }
 
-// outerError returns the nearest wrapper that has an address, or else the outermost that adds to line.
+// outerError chooses the wrapping error that explains an outage best: the nearest that names an address, or else the
+// outermost. It skips those that only repeat line, the innermost error.
 func outerError(chain []string, line string) (found string) {
 	for _, part := range slices.Backward(chain[:len(chain)-1]) {
 		if address.MatchString(found) {
@@ -226,7 +255,7 @@ func outerError(chain []string, line string) (found string) {
 	return found
 }
 
-// withoutProperties unwraps an error without a stack, which Node prints in brackets before its properties.
+// withoutProperties returns "Error: no" for "[Error: no] { code: 'X' }". Node prints an error so if it has no stack.
 func withoutProperties(line string) string {
 	if head, _, ok := strings.Cut(line, "] {"); ok && strings.HasPrefix(head, "[") && isErrorLine(head) {
 		return head[1:]
@@ -234,6 +263,7 @@ func withoutProperties(line string) string {
 	return line
 }
 
+// withoutThread removes Java's prefix, as in `Exception in thread "main" java.lang.Error`.
 func withoutThread(line string) string {
 	if strings.HasPrefix(line, `Exception in thread "`) {
 		return after(line, `" `)

@@ -6,7 +6,11 @@ import (
 	"strings"
 )
 
-// splitAggregate returns the members of Python's ExceptionGroup, Node's AggregateError or .NET's AggregateException.
+// Some exceptions bundle the failures of several parallel tasks. This file splits the trace of such an aggregate into
+// its members, and combines their causes.
+
+// splitAggregate returns the trace of each member of Python's ExceptionGroup, Node's AggregateError or .NET's
+// AggregateException. It returns nil for any other text.
 func splitAggregate(text string) []string {
 	const python, node, dotnet = "+-+---------------- 1 ", "  [errors]: [\n", "\n ---> (Inner Exception #"
 	switch {
@@ -16,6 +20,7 @@ func splitAggregate(text string) []string {
 		return nodeMembers(after(text, node))
 	case strings.Contains(text, dotnet):
 		members := strings.Split(text, dotnet)
+		// The first member is the aggregate's ordinary inner exception. Each other is "N) TRACE<---".
 		for i := 1; i < len(members); i++ {
 			members[i] = before(after(members[i], ") "), "<---")
 		}
@@ -24,33 +29,43 @@ func splitAggregate(text string) []string {
 	return nil
 }
 
+// pythonMembers reads the members of an ExceptionGroup, from the line after the first one's heading:
+//
+//	| Traceback (most recent call last):
+//	| ValueError: no
+//	+---------------- 2 ----------------
+//	| KeyError: 'sku'
+//	+------------------------------------
 func pythonMembers(text string) (members []string) {
 	var member strings.Builder
-	for line := range strings.Lines(text + "\n\n") {
+	for line := range strings.Lines(text + "\n\n") { // the empty line ends the last member
 		line = strings.TrimLeft(line, " ")
 		if content, ok := strings.CutPrefix(line, "|"); ok {
 			member.WriteString(strings.TrimPrefix(content, " "))
 			continue
 		}
-		if text := member.String(); pythonCause("\n"+text) != "" || isErrorLine(before(text, "\n")) { // a shortened text may lack the error
+		// In a shortened text, a member may have lost the line of its error.
+		if text := member.String(); pythonCause("\n"+text) != "" || isErrorLine(before(text, "\n")) {
 			members = append(members, text)
 		}
 		member.Reset()
-		if !strings.HasPrefix(line, "+---------------- ") || strings.Contains(line, "...") {
+		if !strings.HasPrefix(line, "+---------------- ") || strings.Contains(line, "...") { // no numbered member follows
 			break
 		}
 	}
 	return members
 }
 
+// nodeMembers reads the list after "[errors]: [". Each member begins with an error's line at the indentation of the
+// first. Members without a stack are left out.
 func nodeMembers(text string) (members []string) {
-	depth := margin(text)
+	indent := margin(text)
 	var start, end int
 	for line := range strings.Lines(text) {
-		if margin(line) < depth {
+		if margin(line) < indent {
 			break
 		}
-		if end > 0 && margin(line) == depth && isErrorLine(line) {
+		if end > 0 && margin(line) == indent && isErrorLine(line) {
 			members = append(members, text[start:end])
 			start = end
 		}
@@ -59,13 +74,16 @@ func nodeMembers(text string) (members []string) {
 	return slices.DeleteFunc(append(members, text[start:end]), func(member string) bool { return !hasStack(member) })
 }
 
-// readAggregate treats the members as a set: how many tasks have failed, and which one first, differs between messages.
+// readAggregate combines the members' causes as a sorted set. How many tasks have failed, and which one first, differs
+// between messages of one cause.
 func readAggregate(members []string) cause {
 	byLine := map[string]cause{}
 	for _, text := range members[:min(len(members), maxViolations)] {
 		c := readException(text, basicLine(text)).cause()
 		key := masked(c.line)
-		if known, ok := byLine[key]; !ok || c.place > known.place { // .NET prints the waiting caller only for the first
+		// Of equal errors, keep the one whose place sorts last. That prefers a place with one more caller, which .NET
+		// prints only for the first member.
+		if known, ok := byLine[key]; !ok || c.place > known.place {
 			byLine[key] = c
 		}
 	}
@@ -73,7 +91,7 @@ func readAggregate(members []string) cause {
 	all := byLine[keys[0]]
 	for _, key := range keys[1:] {
 		all.line += "; " + byLine[key].line
-		all.unsorted = "" // it has only the first member
+		all.unsorted = "" // it has only the first member's line, and must not replace the combined one
 	}
 	return all
 }

@@ -11,7 +11,15 @@ func isRuby(text string) bool {
 	return strings.Contains(text, ".rb:") && strings.Contains(text, ":in ")
 }
 
-// readPHP reads the first trace, which is the innermost. Each frame names a function and the file of its caller.
+// readPHP returns the error and the application's innermost function. It reads the first trace, which is the innermost:
+//
+//	Exception: no in /app/vendor/x.php:3
+//	Stack trace:
+//	#0 /app/Pay.php(7): f()
+//	#1 /app/run.php(2): App\Pay->run()
+//
+// Each frame names a function, and the file of its caller. So a function's own file is on the line before: here, run is
+// in Pay.php.
 func readPHP(text, line string) cause {
 	head, frames, _ := strings.Cut(text, "\nStack trace:\n")
 	c := cause{line: cmp.Or(after(line, "Uncaught "), line)}
@@ -22,6 +30,7 @@ func readPHP(text, line string) cause {
 	}
 	for l := range strings.Lines(before(frames, "\n\n")) {
 		caller, call, _ := strings.Cut(after(l, " "), ": ")
+		// A built-in function has no file, so the line before has the same location as its caller.
 		builtIn := strings.Replace(strings.TrimSuffix(caller, ")"), "(", ":", 1) == file
 		if file != "" && !isLibraryFile(file) && !builtIn {
 			c.place = placeOf(afterLast(before(call, "("), `\`), before(file, "("))
@@ -32,7 +41,11 @@ func readPHP(text, line string) cause {
 	return c
 }
 
-// readRuby reads the last exception, which is the innermost. Its line begins with a frame.
+// readRuby returns the error and the application's innermost function. It reads the last exception, which is the
+// innermost. An exception's line begins with its first frame:
+//
+//	/app/pay.rb:3:in 'Pay#run': no (RuntimeError)
+//		from /app/main.rb:1:in '<main>'
 func readRuby(text, line string) cause {
 	c := cause{line: line}
 	for l := range strings.Lines(text) {
@@ -41,7 +54,7 @@ func readRuby(text, line string) cause {
 			continue
 		}
 		function, message, _ := strings.Cut(rest, "': ")
-		if message != "" && !indented(l) {
+		if message != "" && !indented(l) { // another exception begins
 			c = cause{line: message}
 		}
 		function = afterLast(strings.Trim(function, "`'"), " #.")
@@ -52,5 +65,5 @@ func readRuby(text, line string) cause {
 	return c
 }
 
-// rubyBuiltIns appear in a trace with the file of their caller.
+// rubyBuiltIns appear in a trace with the file of their caller, and would pass for the application's functions.
 var rubyBuiltIns = wordSet("fetch Integer Float BigDecimal + - * / % < > [] sum each map new initialize open read parse iso8601 strptime")

@@ -8,8 +8,10 @@ import (
 
 func isPython(text string) bool { return strings.Contains(text, `  File "`) }
 
-// readPython follows a chain inwards while an exception only wraps another one. It stops at a library's own chain, whose
-// outer exception says most.
+// readPython returns the exception that is the cause in a Python trace. Python prints a chain with the innermost
+// exception first. readPython starts at the last, and goes inwards while an exception only wraps the one before. It
+// stops at a chain within a library, whose outer exception says most. line is used if the trace has no line of an
+// exception.
 func readPython(text, line string) exception {
 	parts := strings.Split(text, "Traceback (most recent call last):")
 	e := readTraceback(parts[len(parts)-1])
@@ -37,25 +39,31 @@ func readPython(text, line string) exception {
 	return e
 }
 
+// readTraceback reads one exception of a chain.
 func readTraceback(text string) exception {
 	all := slices.DeleteFunc(parseTrace(text), func(e entry) bool { return !e.isFrame() })
-	slices.Reverse(all)
+	slices.Reverse(all) // Python prints the innermost frame last
 	return exception{line: pythonCause("\n" + text), report: text, frames: all}
 }
 
-// withKeyFromData rewords a KeyError whose key is not in the statement, so that the key counts as a value.
+// withKeyFromData rewords a KeyError if its key comes from the data. A title keeps the key in "KeyError: 'amount'",
+// which is right for the statement order['amount']. For rates[code], each currency would get its own group. So that
+// error becomes "KeyError: no entry for 'SEK'", in which the key is masked. source is the statement that failed.
 func withKeyFromData(line, source string) string {
 	key, isKey := strings.CutPrefix(line, "KeyError: ")
 	name := strings.Trim(key, `'"`)
+	// The statement must look something up, and neither raise the error itself nor spell out the key.
 	if isKey && strings.Contains(source, "[") && !containsAny(source, "raise ", "'"+name+"'", `"`+name+`"`, "{"+name) {
 		return missingKey + key
 	}
 	return line
 }
 
+// missingKey begins a KeyError that [withKeyFromData] has reworded.
 const missingKey = "KeyError: no entry for "
 
-// RewordedLine returns the [Line] of an error if that has words which the error lacks, and otherwise "".
+// RewordedLine returns the [Line] of an error if [withKeyFromData] has reworded it, and otherwise "". A search must
+// also match that line, because lists show it.
 func RewordedLine(text string) string {
 	if strings.Contains(text, "\nKeyError: ") {
 		if line := Line(text); strings.Contains(line, missingKey) {

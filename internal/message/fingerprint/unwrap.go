@@ -6,8 +6,12 @@ import (
 	"strings"
 )
 
-// stripSidecarPrefix returns a service's own text: its HTTP response, or the end of its stderr.
-func stripSidecarPrefix(text string) (said string, program bool) {
+// An error from Holdfast's sidecar is a program's output or an HTTP service's answer, after a prefix of the sidecar.
+// The answer may be JSON or a web page, with a stack trace inside. This file takes off those layers.
+
+// stripSidecarPrefix returns the end of a program's stderr, or the body of an answer with status 500, without the
+// sidecar's words before it. Any other text stays as it is.
+func stripSidecarPrefix(text string) (ownText string, isProgramOutput bool) {
 	var end string
 	switch {
 	case strings.HasPrefix(text, "the command "):
@@ -31,10 +35,11 @@ func plainTrace(text string) string {
 	return strings.ReplaceAll(htmlText(text), "\r\n", "\n")
 }
 
-// jsonUnescaper undoes what JSON does to a stack: services answer with one in a field, or with a list of its lines.
+// jsonUnescaper undoes what JSON does to a stack trace. Services answer with one in a string field, or with a list of
+// its lines. It also starts a new line at each string value, so that the trace's first line stands alone.
 var jsonUnescaper = strings.NewReplacer(`\n","`, "\n", `\n", "`, "\n", `\r`, "", `\n`, "\n", `\t`, "\t", `\"`, `"`, `":"`, "\n")
 
-// fieldName begins a line of indented JSON.
+// fieldName matches the key that begins a line of indented JSON, such as `"error" : `.
 var fieldName = regexp.MustCompile(`^("[^"]*") ?: `)
 
 // compactJSON puts indented JSON on one line. Any other text stays as it is.
@@ -47,11 +52,11 @@ func compactJSON(text string) string {
 	if !isIndentedJSON || hasStack(text) {
 		return text
 	}
-	var said strings.Builder
+	var compact strings.Builder
 	for l := range strings.Lines(text) {
-		said.WriteString(fieldName.ReplaceAllString(strings.TrimSpace(l), "$1:"))
+		compact.WriteString(fieldName.ReplaceAllString(strings.TrimSpace(l), "$1:"))
 	}
-	return said.String()
+	return compact.String()
 }
 
 var (
@@ -65,24 +70,25 @@ var (
 // stays as it is.
 func htmlText(text string) string {
 	first, _, _ := strings.Cut(text, "\n")
-	if !strings.Contains(first, "<") { // spares most texts the slow search
+	if !strings.Contains(first, "<") { // avoids the slow search for most texts
 		return text
 	}
 	at := htmlPage.FindStringIndex(first)
 	if at == nil {
 		return text
 	}
-	var said strings.Builder
+	var paragraphs strings.Builder
 	for _, p := range htmlParagraph.FindAllStringSubmatch(text, -1) {
-		said.WriteString(html.UnescapeString(htmlTag.ReplaceAllString(htmlWhitespace.Replace(p[1]), "")) + " ")
+		paragraphs.WriteString(html.UnescapeString(htmlTag.ReplaceAllString(htmlWhitespace.Replace(p[1]), "")) + " ")
 	}
-	if strings.TrimSpace(said.String()) == "" {
+	if strings.TrimSpace(paragraphs.String()) == "" {
 		return text
 	}
-	return strings.TrimSpace(first[:at[0]] + said.String())
+	return strings.TrimSpace(first[:at[0]] + paragraphs.String())
 }
 
-// pageTitle replaces the first line of a web page without paragraphs, which is the same for all pages.
+// pageTitle returns the <title> of a web page without paragraphs, in place of its first line, which is the same for all
+// pages. It returns any other line as it is.
 func pageTitle(line, text string) string {
 	if !hasAnyPrefix(line, "<!doctype", "<!DOCTYPE", "<html") || !strings.Contains(text, "<title>") {
 		return line

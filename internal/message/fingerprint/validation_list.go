@@ -6,22 +6,32 @@ import (
 	"strings"
 )
 
+// Many validators report a list of objects, each with a field and the rule that it has broken:
+//
+//	[{"path":["lines",1,"sku"],"code":"missing"}]
+//	[{ field: 'age', rule: 'min' }]
+//
+// The text may be JSON or a printed object, and may be cut off. So this file only follows its brackets, and picks out
+// the usual keys.
+
 // The usual names for the parts of a violation, in JSON and in printed objects.
 var (
 	fieldKeys   = wordSet("loc path instancePath dataPath propertyPath field property PropertyName propertyName pointer")
 	ruleKeys    = wordSet("code type rule")
 	messageKeys = wordSet("message msg interpolatedMessage defaultMessage ErrorMessage errorMessage detail")
 
+	// memberValue matches what follows a key: its closing quote, a colon or an equals sign, and the value. One of four
+	// groups captures that: a string in double quotes, one in single quotes, the content of a list, or a bare word.
 	memberValue = regexp.MustCompile(`^["']?[:=] ?(?:"((?:[^"\\]|\\.)*)"|'([^']*)'|[\[(]([^\])]*)|([\w.\[\]]+))`)
 )
 
-// reportNode is an open object or list.
+// reportNode is an object or a list whose closing bracket has not come yet.
 type reportNode struct {
 	isList, hasField     bool
 	field, rule, message string
 }
 
-// set reads a member's value from the text after its name.
+// set notes a member of the object, if name is one of the usual keys. rest is the text after name.
 func (n *reportNode) set(name, rest string) {
 	if !fieldKeys[name] && !ruleKeys[name] && !messageKeys[name] {
 		return
@@ -43,12 +53,12 @@ func (n *reportNode) set(name, rest string) {
 	}
 }
 
-// listedViolations reads the report of any validator that lists objects, each with a field and a rule or a message.
+// listedViolations returns the violations in any such list in text.
 func listedViolations(text string) (found []string) {
 	if !strings.Contains(text, "[") || !strings.Contains(text, "{") {
 		return nil
 	}
-	open := []reportNode{{}}
+	open := []reportNode{{}} // a stack, whose first node represents the text outside all brackets
 	for i := 0; i < len(text) && len(found) < maxViolations && len(open) < maxViolations; i++ {
 		last := len(open) - 1
 		switch text[i] {
@@ -66,7 +76,7 @@ func listedViolations(text string) (found []string) {
 			i += max(n-1, 0)
 		}
 	}
-	for _, n := range open { // the text was cut
+	for _, n := range open { // if the text was cut inside the first violation, use what there is of it
 		if len(found) == 0 {
 			found = n.appendTo(found)
 		}
@@ -74,6 +84,7 @@ func listedViolations(text string) (found []string) {
 	return found
 }
 
+// appendTo adds the violation of n, if n has a field and a rule or a message.
 func (n *reportNode) appendTo(found []string) []string {
 	if rule := cmp.Or(n.rule, n.message); n.hasField && rule != "" {
 		return append(found, violation(n.field, rule))

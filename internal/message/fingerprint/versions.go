@@ -2,24 +2,30 @@ package fingerprint
 
 import "strings"
 
-// The versions of the rules. Stores record them with each group.
+// Stores and scripts keep the ids of groups, and an id is a hash of the title. A release that improves the rules
+// changes some titles, so all earlier versions of the rules stay here, to find the groups that they have made.
+
+// The versions of the rules, each with the release (a commit) that used it, and the main things that it added. Stores
+// record the version with each group.
 const (
-	firstRules   = 0 // release e3ab7eb
-	secondRules  = 1 // release be28898d
-	thirdRules   = 2 // release dedfd39e
-	fourthRules  = 3 // release bb6f8e85
-	CurrentRules = 4
+	firstRules   = 0 // e3ab7eb: only the error's line, with its values masked
+	secondRules  = 1 // be28898d: the application's innermost function, and a validator's first field
+	thirdRules   = 2 // dedfd39e: three functions, and lists as sets
+	fourthRules  = 3 // bb6f8e85: keeps the names of a program's parts, and drops the first quoted record
+	CurrentRules = 4 // drops all quoted records, SQL rows and repeats
 )
 
-// ByRules returns the group that a version of the rules gives to this text. Stores and scripts still have the former ids.
+// ByRules returns the group that a version of the rules gives to this text.
 func ByRules(version int, text string) Group { return Read(text).Group(version) }
 
-// MayHaveMoved is false for a text that surely has the same group as in the releases since be28898d. It is much faster than [ByRules].
+// MayHaveMoved reports whether a text may have another group now than under a version from [secondRules] on. It only
+// looks for characters on which the newer rules act, so it is much faster than [ByRules].
 func MayHaveMoved(text string) bool {
 	return strings.ContainsAny(text, "\n\\,;[{@'\"`") || strings.Contains(text, ". ") || mayHaveData(text)
 }
 
-// SameGroup reports whether a later error has the group of an earlier one, which a former release may have cut.
+// SameGroup reports whether a later error has the same group as an earlier one. An older release may have shortened the
+// earlier one, and kept only what its own rules needed. Then the two are also compared by those rules.
 func SameGroup(earlier, later string) bool {
 	// The first releases cut an error at 2 KiB, or up to three bytes earlier, at the start of a character.
 	const formerLimit = 2 << 10
@@ -35,14 +41,14 @@ func SameGroup(earlier, later string) bool {
 	return lostFrames && sameBy(secondRules) // these rules use only the application's innermost frame
 }
 
-// groupBy applies one version of the rules.
+// groupBy applies one version of the rules. It collects the group's Values only if values is not nil.
 func groupBy(version int, text string, values []Value) Group {
 	return (&parsedText{text: text}).groupBy(version, values)
 }
 
 func (p *parsedText) groupBy(version int, values []Value) Group {
 	text := p.text
-	if name, _ := cutName(text); name != "" {
+	if name, _ := cutName(text); name != "" { // a handler has named the group
 		return Group{ID: hash(nameDomain + name), Title: name, Exact: true}
 	}
 	if version == firstRules {
@@ -50,7 +56,7 @@ func (p *parsedText) groupBy(version int, values []Value) Group {
 		s := scanner{in: basicLine(text), values: values, firstRulesOnly: true}
 		return s.group("", maxTitle)
 	}
-	if IsErrorless(text) {
+	if IsErrorless(text) { // a placeholder for a missing error; the message's type is appended without masking
 		text, kind := cutMessageType(text)
 		s := scanner{in: basicLine(text), values: values, firstRulesOnly: true}
 		g := s.group(labelled(typeMark, oneLine(kind, maxName)), maxTitle)
@@ -66,23 +72,24 @@ func (p *parsedText) groupBy(version int, values []Value) Group {
 	return p.recentGroup(version, values)
 }
 
-// recentGroup applies the fourth rules or the current ones. They mostly agree, and then share the work.
+// recentGroup applies the fourth rules or the current ones. If it finds that both give the same group, it keeps that
+// for the next call.
 func (p *parsedText) recentGroup(version int, values []Value) Group {
-	if p.unmoved.ID != "" {
-		return p.unmoved
+	if p.groupOfBoth.ID != "" {
+		return p.groupOfBoth
 	}
 	c := p.currentCause()
-	name := nameBelow(c.line, p.text)
-	latest := version > fourthRules
-	if latest {
+	partAtFault := nameBelow(c.line, p.text)
+	isCurrent := version > fourthRules
+	if isCurrent {
 		c = c.withoutData()
 	}
 	// The current rules differ from the fourth in two ways: they drop more data, and they keep paths such as $.qty.
-	bothAgree := latest && c == p.cause && !containsAny(p.text, "$.", "$[")
-	c.line = withoutRecords(c.line) + name
-	g := c.group(scanner{values: values, sinceFourthRules: true, keepsPaths: latest}, maxTracedTitle)
+	bothAgree := isCurrent && c == p.cause && !containsAny(p.text, "$.", "$[")
+	c.line = withoutFirstRecord(c.line) + partAtFault
+	g := c.group(scanner{values: values, sinceFourthRules: true, keepsPaths: isCurrent}, maxTracedTitle)
 	if bothAgree {
-		p.unmoved = g
+		p.groupOfBoth = g
 	}
 	return g
 }

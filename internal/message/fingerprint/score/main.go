@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
 
+// sample is one line of the input. The error's text is in Error, or else in Trace.
 type sample struct{ Cause, Error, Trace string }
 
 func main() {
@@ -39,8 +40,13 @@ func main() {
 	report(byCause, sizes, len(causes))
 }
 
+// report prints a verdict for each cause and group, and then the totals. byCause counts the messages by cause and
+// group, and sizes by group alone.
+//
+// Accuracy is the share of messages whose cause has exactly one group, with no other cause in it. Precision is the
+// share of the pairs of messages within a group that have the same cause.
 func report(byCause map[string]map[string]int, sizes map[string]int, total int) {
-	var right, messages, rightPairs, pairs int
+	var rightCauses, rightMessages, rightPairs, pairs int
 	for _, cause := range slices.Sorted(maps.Keys(byCause)) {
 		for _, group := range slices.Sorted(maps.Keys(byCause[cause])) {
 			n, verdict := byCause[cause][group], "ok"
@@ -52,12 +58,12 @@ func report(byCause map[string]map[string]int, sizes map[string]int, total int) 
 			case len(byCause[cause]) > 1:
 				verdict = "SPLIT"
 			default:
-				right++
-				messages += n
+				rightCauses++
+				rightMessages += n
 			}
 			fmt.Printf("%-6s %s: %d × %q\n", verdict, cause, n, group)
 		}
 	}
 	fmt.Printf("%d of %d causes have one group of their own; accuracy %.3f precision %.3f\n",
-		right, len(byCause), float64(messages)/float64(total), float64(rightPairs)/float64(pairs))
+		rightCauses, len(byCause), float64(rightMessages)/float64(total), float64(rightPairs)/float64(pairs))
 }

@@ -18,12 +18,13 @@ import (
 // completionTimeout is how long Tab may block a shell.
 var completionTimeout = 2 * time.Second
 
+// asksForCompletion reports whether a shell's completion script has started this process.
 func asksForCompletion(args []string) bool {
 	return slices.Contains(args, cobra.ShellCompRequestCmd) || slices.Contains(args, cobra.ShellCompNoDescRequestCmd)
 }
 
-// addCompletion completes queue names for cmd and all below it. It goes by the usage line and by
-// the names of flags, so a new command needs no entry here.
+// addCompletion makes the shell complete queue names for cmd and its subcommands. It goes by the usage line and by the
+// names of flags, so a new command needs no entry here.
 func addCompletion(r *cmdutil.Runtime, cmd *cobra.Command) {
 	for _, name := range []string{"queue", "to-queue", "reply-to", "ingest", "from"} {
 		// This fails for a flag that cmd does not have.
@@ -43,21 +44,23 @@ func addCompletion(r *cmdutil.Runtime, cmd *cobra.Command) {
 	}
 }
 
-// completerFor returns nil if the operands have no queue.
+// completerFor returns the function that completes a command's operands, or nil if they name no queue. operands is the
+// usage line after the command's name. In it, Q is one queue, Q… is several, and FILTER is a search, which may have a
+// term such as queue:orders.
 func completerFor(r *cmdutil.Runtime, operands string) func(cmd *cobra.Command, args []string, typed string) []string {
-	const field = "queue:"
-	several := strings.Contains(operands, "Q…")
+	const queueTerm = "queue:"
+	takesSeveralQueues := strings.Contains(operands, "Q…")
 	switch {
 	case strings.Contains(operands, "FILTER"):
 		return func(cmd *cobra.Command, _ []string, typed string) []string {
-			if !strings.HasPrefix(typed, field) {
+			if !strings.HasPrefix(typed, queueTerm) {
 				return nil
 			}
-			return completionsWithPrefix(typed, field, completeQueueNames(r, cmd, false))
+			return completionsWithPrefix(typed, queueTerm, completeQueueNames(r, cmd, false))
 		}
-	case several, operands == "Q", strings.HasSuffix(operands, "Q ID"):
+	case takesSeveralQueues, operands == "Q", strings.HasSuffix(operands, "Q ID"):
 		return func(cmd *cobra.Command, args []string, typed string) []string {
-			if len(args) > 0 && !several {
+			if len(args) > 0 && !takesSeveralQueues {
 				return nil
 			}
 			return completionsWithPrefix(typed, "", completeQueueNames(r, cmd, false))
@@ -66,19 +69,21 @@ func completerFor(r *cmdutil.Runtime, operands string) func(cmd *cobra.Command, 
 	return nil
 }
 
-// completionsWithPrefix leaves out names that need quotes. A tenant may choose a name, and each shell's
-// script treats special characters in its own way.
-func completionsWithPrefix(typed, field string, names []string) (words []string) {
+// completionsWithPrefix returns prefix+name for each name that continues what the user has typed. It leaves out names
+// that look like a flag or need quotes. Any user of the broker may choose a queue's name, and each shell's script
+// treats special characters in its own way.
+func completionsWithPrefix(typed, prefix string, names []string) (words []string) {
 	for _, name := range names {
-		if rest := strings.Map(asASCII, name); textfmt.ShellWord(rest) == rest && name[0] != '-' && strings.HasPrefix(field+name, typed) {
-			words = append(words, field+name)
+		if rest := strings.Map(asASCII, name); textfmt.ShellWord(rest) == rest && name[0] != '-' && strings.HasPrefix(prefix+name, typed) {
+			words = append(words, prefix+name)
 		}
 	}
 	slices.Sort(words)
 	return slices.Compact(words)
 }
 
-// asASCII replaces a letter of any alphabet, because none is special to a shell.
+// asASCII turns a letter of any alphabet into 'a'. No shell needs quotes for such a letter, so it must not disqualify a
+// name.
 func asASCII(r rune) rune {
 	if unicode.IsLetter(r) {
 		return 'a'
@@ -86,25 +91,25 @@ func asASCII(r rune) rune {
 	return r
 }
 
-// completeQueueNames returns the names that the broker and the failure store report in time. With
-// includeOwn, it includes Holdfast's own queues. It never opens the broker: that would start an
-// embedded one.
+// completeQueueNames returns the queue names that RabbitMQ's management API and the failure store (Holdfast's database
+// of failed messages) report within completionTimeout. With includeOwn, it includes the queues that Holdfast creates,
+// such as orders.parked. It does not open the broker, because that would start an embedded one.
 func completeQueueNames(r *cmdutil.Runtime, cmd *cobra.Command, includeOwn bool) (names []string) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 	defer cancel()
-	flag := func(name string) string {
+	flagValue := func(name string) string {
 		value, _ := cmd.Flags().GetString(name) // empty if cmd has no such flag
 		return value
 	}
-	api := cmdutil.ManagementFlags{URL: flag("management")}
-	db := storesession.Flags{StoreFlags: cmdutil.StoreFlags{URL: flag("store"), Schema: flag("schema"), Prefix: flag("prefix")}}
+	api := cmdutil.ManagementFlags{URL: flagValue("management")}
+	db := storesession.Flags{StoreFlags: cmdutil.StoreFlags{URL: flagValue("store"), Schema: flagValue("schema"), Prefix: flagValue("prefix")}}
 	answers := make(chan []string, 2)
 	go func() { answers <- api.QueueNames(ctx, r) }()
 	go func() { answers <- db.QueueNames(ctx, r) }()
 	for range cap(answers) {
 		select {
-		case some := <-answers:
-			names = append(names, some...)
+		case answer := <-answers:
+			names = append(names, answer...)
 		case <-ctx.Done(): // a locked SQLite file ignores the context, and the process ends now anyway
 		}
 	}

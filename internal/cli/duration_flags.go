@@ -7,6 +7,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/timetext"
 )
 
+// durationValue wraps pflag's value of a duration flag, so that the flag also accepts forms such as 7d and "30 min".
 type durationValue struct{ pflag.Value }
 
 func (v durationValue) Set(text string) error {
@@ -17,13 +18,14 @@ func (v durationValue) Set(text string) error {
 	return v.Value.Set(d.String())
 }
 
-// newRootWithDurations gives every duration flag the parser of settings and filters.
+// newRootWithDurations is [NewRoot] with flags that accept the same durations as settings and filters do.
 func newRootWithDurations(env Env) *cobra.Command {
 	root := NewRoot(env)
 	eachDurationFlag(root, func(f *pflag.Flag) { f.Value = durationValue{f.Value} })
 	help := root.HelpFunc()
 	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
-		eachDurationFlag(root, func(f *pflag.Flag) { // pflag omits "(default 0s)" only for its own type
+		// Unwrap the values again for the help: pflag omits "(default 0s)" only for its own type.
+		eachDurationFlag(root, func(f *pflag.Flag) {
 			if v, ok := f.Value.(durationValue); ok {
 				f.Value = v.Value
 			}

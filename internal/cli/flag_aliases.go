@@ -10,7 +10,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// flagAliases gives the visible name for each other name of a flag. Both work, on the command line and in the code.
+// flagAliases maps each alias of a flag to the name that the help shows. Both names work, on the command line and in
+// the code.
 var flagAliases = map[string]string{
 	"accept-charge": "allow-side-effects",
 	"health-addr":   "listen",
@@ -20,18 +21,21 @@ var flagAliases = map[string]string{
 }
 
 func addFlagAliases(cmd *cobra.Command) {
-	// The doctor's --watch repeats its checks, and that of the outbox watches relays.
+	// In two families, --watch is a flag of its own and no alias: doctor repeats its checks, and outbox watches relays.
 	family, _, _ := strings.Cut(pathOf(cmd), " ")
-	visible := func(name string) string {
+	visibleName := func(name string) string {
 		if name == "watch" && (family == "doctor" || family == "outbox") {
 			return name
 		}
 		return cmp.Or(flagAliases[name], name)
 	}
-	cmd.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName { return pflag.NormalizedName(visible(name)) })
+	cmd.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+		return pflag.NormalizedName(visibleName(name))
+	})
 }
 
-// rejectBothBackoffNames keeps a schedule from being ignored. The other aliases were released with "the last one wins".
+// rejectBothBackoffNames refuses --backoff together with its alias --ladder, because one of the two schedules would be
+// ignored. The other aliases were released without such a check, so there the last value wins.
 func rejectBothBackoffNames(cmd *cobra.Command, args []string) error {
 	given := func(flag string) bool {
 		return slices.ContainsFunc(args, func(arg string) bool { return arg == flag || strings.HasPrefix(arg, flag+"=") })

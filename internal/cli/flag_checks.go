@@ -11,17 +11,22 @@ import (
 	"github.com/spf13/pflag"
 )
 
+// These checks refuse a command line that the flag parser accepts, but that would do something other than the user
+// meant. Most of them guard against a shell variable that a script has not set. NewRoot runs them before each command.
+
 // scopeFlags are the flags that limit what a command changes, or say where it acts. Their
 // zero value means "no limit" or "the default".
 var scopeFlags = []string{
 	"group", "reason", "error", "replay-id", "class", "type", "consumer", "queue", "from", "to-queue", "archive", "file", "broker", "store", "namespace",
 }
 
-// rejectEmptyValues refuses an empty value for such a flag. It comes from a shell variable that is not
-// set, and discard --group "$GROUP" would remove the messages of every queue.
+// rejectEmptyValues refuses an empty value for one of the scopeFlags. Such a value usually comes from a shell variable
+// that is not set, and discard --group "$GROUP" would then remove the messages of every queue.
 func rejectEmptyValues(cmd *cobra.Command) error {
 	names := scopeFlags
-	if cmd.Flags().Lookup("set-header") != nil { // an edit, whose --body names a file: it would send the old body
+	// A command with --set-header edits a message, and its --body names a file. With an empty name, it would send the old
+	// body.
+	if cmd.Flags().Lookup("set-header") != nil {
 		names = slices.Concat(names, []string{"body"})
 	}
 	for _, name := range names {
@@ -40,8 +45,8 @@ func rejectEmptyValues(cmd *cobra.Command) error {
 	return nil
 }
 
-// rejectZeroLimits refuses a bound of zero where zero stands for "not given". A script that has
-// computed discard --limit 0 means no message, and would remove all.
+// rejectZeroLimits refuses an explicit zero for a limit whose zero value means "no limit". A script that has computed
+// discard --limit 0 means no message, but would remove them all.
 func rejectZeroLimits(cmd *cobra.Command) error {
 	for _, name := range []string{"limit", "since"} {
 		f := cmd.Flags().Lookup(name)
@@ -52,8 +57,8 @@ func rejectZeroLimits(cmd *cobra.Command) error {
 	return nil
 }
 
-// rejectFlagAsValue refuses a flag that stands where another flag's value belongs. If KEYS is not set,
-// replay --refuse-keys $KEYS --dry-run would refuse nothing, and be no dry run.
+// rejectFlagAsValue refuses a flag in the position of another flag's value. If KEYS is not set, replay --refuse-keys
+// $KEYS --dry-run would take --dry-run for the keys, and really replay.
 func rejectFlagAsValue(cmd *cobra.Command, args []string) error {
 	for i := 0; i+1 < len(args) && args[i] != "--"; i++ {
 		name, isFlag := strings.CutPrefix(args[i], "--")
@@ -62,7 +67,7 @@ func rejectFlagAsValue(cmd *cobra.Command, args []string) error {
 		}
 		i++
 		if slices.Contains([]string{"queue", "from", "to-queue"}, name) {
-			continue // a queue may have any name, and a wrong one is not found
+			continue // a queue may be named like a flag, and a wrong name is harmless: it is not found
 		}
 		next, _, _ := strings.Cut(args[i], "=")
 		if other, isFlag := strings.CutPrefix(next, "--"); isFlag && cmd.Flags().Lookup(other) != nil || next == "-y" || next == "-o" {
@@ -72,8 +77,10 @@ func rejectFlagAsValue(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
+// shortOutputFlag matches the valid spellings of -o: alone, with =, or joined to a format.
 var shortOutputFlag = regexp.MustCompile(`^-o(|=.*|text|json|csv)$`)
 
+// plainFlagName matches a name that is safe to quote in an error.
 var plainFlagName = regexp.MustCompile(`^[a-z_-]+$`)
 
 // redactFlagError replaces an error of the flag parser that may quote a secret, as for -broker=URL or -pSECRET.
@@ -89,6 +96,7 @@ func redactFlagError(cmd *cobra.Command, err error) error {
 	return err
 }
 
+// unknownFlag returns an error that does not quote the flag, which may contain a password.
 func unknownFlag(cmd *cobra.Command) error {
 	hint := ""
 	if strings.Contains(cmd.Use, "FILTER") {
@@ -97,8 +105,8 @@ func unknownFlag(cmd *cobra.Command) error {
 	return fmt.Errorf("unknown flag, not shown since it may contain a password. Write flags as --name=value: see %s --help%s", cmd.CommandPath(), hint)
 }
 
-// rejectMisreadWords refuses arguments such as -test.orders, which the flag parser drops as flags of go test, and
-// such as -orders, which it takes for -o.
+// rejectMisreadWords refuses two kinds of argument that the flag parser misreads without an error. It drops a word such
+// as -test.orders as a flag of go test, and it reads a word such as -orders as -o rders.
 func rejectMisreadWords(cmd *cobra.Command, args []string) error {
 	for i := 0; i < len(args) && args[i] != "--" && !cmd.DisableFlagParsing; i++ {
 		name, isFlag := strings.CutPrefix(args[i], "--")

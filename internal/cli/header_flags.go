@@ -12,11 +12,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
-// headerFlags name the headers of a site's own retry code.
+// headerFlags let users describe the dead letters that their own retry code writes. Each flag says where that code
+// records one fact, such as the error.
 var headerFlags = []struct {
 	name, variable, usage string
-	check                 func(string) error
-	list                  func(*dlqformat.Custom) *[]string
+	check                 func(string) error                // validates one value
+	list                  func(*dlqformat.Custom) *[]string // the field that collects the values
 }{
 	{
 		"error-header", "HOLDFAST_ERROR_HEADER", "`NAME` of the header, or body.FIELD, in which your own code records the error",
@@ -36,7 +37,7 @@ var headerFlags = []struct {
 	},
 }
 
-// addHeaderFlags gives these flags to the commands that read or replay dead letters.
+// addHeaderFlags adds the headerFlags to the commands that read or replay dead letters.
 func addHeaderFlags(root *cobra.Command) {
 	for _, cmd := range root.Commands() {
 		switch cmd.Name() {
@@ -48,11 +49,13 @@ func addHeaderFlags(root *cobra.Command) {
 	}
 }
 
-// useHeaderFlags applies the flags, or else their variables, and the file of serve, until the command ends.
+// useHeaderFlags reads the headerFlags, or else their environment variables. It wraps cmd.RunE, so that this process
+// reads dead letters accordingly until the command ends. For that time it also applies the headers and schema
+// registries in the configuration file of holdfast serve.
 func useHeaderFlags(cmd *cobra.Command, r *cmdutil.Runtime) error {
 	var custom dlqformat.Custom
 	for _, f := range headerFlags {
-		given, _ := cmd.Flags().GetStringArray(f.name) // other commands have only the variables
+		given, _ := cmd.Flags().GetStringArray(f.name) // empty if cmd lacks the flag; the variable still applies
 		names := r.FlagOrEnv(strings.Join(given, ","), cmdutil.Variables{f.variable})
 		if names == "" {
 			continue
@@ -70,8 +73,8 @@ func useHeaderFlags(cmd *cobra.Command, r *cmdutil.Runtime) error {
 			defer dlqformat.Use(custom)()
 			config := app.ConfigIn(&settings.File{Name: r.FlagOrEnv("", cmdutil.ConfigVariables), Getenv: r.Getenv})
 			defer dlqformat.Use(config.Headers)()
-			if own := config.Registries(r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)); own != nil {
-				content.UseBrokerRegistries(own)
+			if registries := config.Registries(r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)); registries != nil {
+				content.UseBrokerRegistries(registries)
 				defer content.UseBrokerRegistries(nil)
 			}
 			return run(cmd, args)

@@ -20,7 +20,8 @@ const (
 	maxHelpWidth = 100
 )
 
-// addHelp gives every command the same kind of page.
+// addHelp replaces cobra's help with Holdfast's own layout. The root gets a short overview, unless the user asks for
+// holdfast help --all.
 func addHelp(root *cobra.Command, r *cmdutil.Runtime) {
 	prepareHelp(root)
 	help := newHelpCommand(root)
@@ -33,12 +34,14 @@ func addHelp(root *cobra.Command, r *cmdutil.Runtime) {
 			return
 		}
 		page.writeMain()
+		// A mistyped command ends up here too, as in holdfast help replya.
 		if err := unknownCommand(root, slices.Concat(root.Flags().Args(), help.Flags().Args()), nil); err != nil {
 			cmdutil.PrintError(cmd.ErrOrStderr(), err)
 		}
 	})
 }
 
+// prepareHelp gives cmd and its subcommands their flag aliases, their links to the manual and their examples.
 func prepareHelp(cmd *cobra.Command) {
 	addFlagAliases(cmd)
 	cmd.Long = cmdutil.LinkDocs(cmd.Long)
@@ -49,34 +52,36 @@ func prepareHelp(cmd *cobra.Command) {
 	}
 }
 
+// helpPage writes the help of one command.
 type helpPage struct {
 	out     io.Writer
 	width   int
-	heading func(string) string
+	heading func(string) string // styles a section's title
 }
 
-// write starts with what most people came for: examples, and the flags that they use.
+// write prints the help of cmd. It starts with what most people came for: the examples, and the flags that they use.
 func (p helpPage) write(cmd *cobra.Command) {
 	fmt.Fprintln(p.out, wrap("", cmd.Short+".", p.width))
-	p.section("Examples:", cmp.Or(cmd.Example, exampleOf(cmd))) // cobra adds its own commands late
+	// Cobra adds its own commands, such as completion, after prepareHelp has run. So those have no Example yet.
+	p.section("Examples:", cmp.Or(cmd.Example, exampleOf(cmd)))
 	usage := wrap("  ", cmd.UseLine(), p.width)
 	if cmd.HasAvailableSubCommands() {
 		usage += "\n  " + cmd.CommandPath() + " [command]"
 	}
 	p.section("Usage:", usage)
-	first := plainFlags
+	firstTitle := plainFlagsTitle
 	if len(CommonFlags(cmd)) > 0 {
-		first = commonFlags
+		firstTitle = commonFlagsTitle
 	}
 	groups := groupFlags(cmd)
-	i := slices.IndexFunc(groups, func(group *pflag.FlagSet) bool { return group.Name() == first })
-	p.section(first+":", p.flags(groups[i]))
+	first := slices.IndexFunc(groups, func(group *pflag.FlagSet) bool { return group.Name() == firstTitle })
+	p.section(firstTitle+":", p.flags(groups[first]))
 	for _, group := range cmd.Groups() {
 		p.section(group.Title, p.commands(cmd, group.ID))
 	}
 	p.section("Commands:", p.commands(cmd, ""))
 	p.section("Details:", reflow(strings.TrimSpace(cmd.Long), p.width))
-	for _, group := range slices.Delete(groups, i, i+1) {
+	for _, group := range slices.Delete(groups, first, first+1) {
 		p.section(group.Name()+":", p.flags(group))
 	}
 	if cmd.HasAvailableSubCommands() {
@@ -93,6 +98,7 @@ func (p helpPage) section(title, text string) {
 	}
 }
 
+// commands lists the subcommands of parent that have this group id.
 func (p helpPage) commands(parent *cobra.Command, group string) string {
 	var lines []string
 	for _, cmd := range parent.Commands() {
@@ -103,15 +109,16 @@ func (p helpPage) commands(parent *cobra.Command, group string) string {
 	return strings.Join(lines, "\n")
 }
 
-// flags gives all groups the same columns, which pflag's own wrapping would not.
+// flags lists the flags of a group. It lays out pflag's lines anew, so that all groups have the same columns.
 func (p helpPage) flags(group *pflag.FlagSet) string {
 	const nameWidth = 28
 	var lines []string
 	for line := range strings.Lines(group.FlagUsages()) {
+		// A line looks like "  -o, --output FORMAT   usage". Two spaces after the long name end the first column.
 		start := strings.Index(line, "--")
 		name, usage, _ := strings.Cut(line[start:], "  ")
 		name = line[:start] + name
-		if len(name) > nameWidth {
+		if len(name) > nameWidth { // a long name gets a line of its own
 			lines = append(lines, name)
 			name = ""
 		}
@@ -123,25 +130,26 @@ func (p helpPage) flags(group *pflag.FlagSet) string {
 // reflow wraps each paragraph anew. Indented lines are tables or examples, and keep their layout.
 func reflow(text string, width int) string {
 	var lines []string
-	prose := ""
+	paragraph := ""
 	for line := range strings.SplitSeq(text+"\n", "\n") {
 		if line != "" && line[0] != ' ' && line[0] != '\t' {
-			prose += line + " "
+			paragraph += line + " "
 			continue
 		}
-		if prose != "" {
-			lines = append(lines, wrap("", prose, width))
+		if paragraph != "" {
+			lines = append(lines, wrap("", paragraph, width))
 		}
-		prose = ""
-		if last := strings.LastIndex(line, "  "); last >= 0 { // only the last column is wrapped
-			line = wrap(line[:last+2], line[last+2:], width)
+		paragraph = ""
+		if lastGap := strings.LastIndex(line, "  "); lastGap >= 0 { // two spaces begin a column; wrap only the last one
+			line = wrap(line[:lastGap+2], line[lastGap+2:], width)
 		}
 		lines = append(lines, line)
 	}
 	return strings.TrimRight(strings.Join(lines, "\n"), "\n")
 }
 
-// wrap puts text after prefix, and indents its further lines as far. It breaks no word, such as a URL.
+// wrap puts text after prefix, and indents the following lines by the width of prefix. It does not break a long word,
+// such as a URL.
 func wrap(prefix, text string, width int) string {
 	var out strings.Builder
 	out.WriteString(prefix)
@@ -150,7 +158,7 @@ func wrap(prefix, text string, width int) string {
 	for word := range strings.FieldsSeq(text) {
 		length := utf8.RuneCountInString(word)
 		switch {
-		case column == indent:
+		case column == indent: // the first word needs no separator
 		case column+1+length > width:
 			out.WriteString("\n" + strings.Repeat(" ", indent))
 			column = indent

@@ -6,7 +6,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// examples has what follows the name of a command, for those without an Example of their own.
+// examples has the example command lines of the commands that set no Example themselves. The key is a command's path,
+// and each value is what follows that path. An empty value is the bare command.
 var examples = map[string][]string{
 	"":                 {"demo", "parked", "replay orders --dry-run"},
 	"peek":             {"orders", "orders --filter 'body.qty>1' --limit 3", "orders --columns body.id,header.tenant -o csv > orders.csv"},

@@ -8,14 +8,15 @@ import (
 	"github.com/spf13/pflag"
 )
 
+// The titles of the flag groups that the code refers to.
 const (
-	commonFlags = "Common flags"
-	plainFlags  = "Flags"
-	selectFlags = "Select"
-	globalFlags = "Global flags"
+	commonFlagsTitle = "Common flags"
+	plainFlagsTitle  = "Flags"
+	selectFlagsTitle = "Select"
+	globalFlagsTitle = "Global flags"
 )
 
-// commonFlagNames has an entry for each command with many flags. Its help shows them right after the examples.
+// commonFlagNames lists the most used flags of each command that has many. The help shows them before the other flags.
 var commonFlagNames = map[string]string{
 	"doctor":          "queue management watch explain fail-on",
 	"consume":         "queue http exec health-url backoff concurrency declare config",
@@ -42,12 +43,13 @@ var commonFlagNames = map[string]string{
 // CommonFlags returns the names of the flags that most users of cmd need, or none if it has only a few flags.
 func CommonFlags(cmd *cobra.Command) []string { return strings.Fields(commonFlagNames[pathOf(cmd)]) }
 
-// flagGroups are the headings of the help, with their flags in order. A group with a marker is only for commands that
-// have that flag, because its names mean something else in other commands.
+// flagGroups are the headings under which the help lists flags, each with the names of its flags in order. If a group
+// has a marker, it applies only to the commands that have the flag of that name, because its flags mean something else
+// in other commands.
 var flagGroups = []struct{ title, marker, names string }{
-	{commonFlags, "", ""},
-	{plainFlags, "", "queue http exec worker config file dry-run why limit wait rate columns"},
-	{selectFlags, "", "filter group id since older-than"},
+	{commonFlagsTitle, "", ""},
+	{plainFlagsTitle, "", "queue http exec worker config file dry-run why limit wait rate columns"},
+	{selectFlagsTitle, "", "filter group id since older-than"},
 	{"Change the messages", "rename", "set remove rename convert move edit body set-header remove-header by"},
 	{"Source", "no-store", "from shared no-store allow-side-effects"},
 	{"Destination", "", "to to-queue expiration"},
@@ -62,29 +64,29 @@ var flagGroups = []struct{ title, marker, names string }{
 	{"Logs", "", "log log-level raw-output"},
 	{"Connection", "", "management prometheus password-env password-file"},
 	{"Database", "store", "store schema prefix"},
-	{globalFlags, "", "output yes broker namespace help"},
+	{globalFlagsTitle, "", "output yes broker namespace help"},
 }
 
-// groupOf takes a flag whose help begins with "only" for one that selects.
+// groupOf returns the title of the group in which the help of cmd lists f.
 func groupOf(cmd *cobra.Command, f *pflag.Flag) string {
 	switch {
 	case slices.Contains(CommonFlags(cmd), f.Name):
-		return commonFlags
+		return commonFlagsTitle
 	case f == cmd.Root().PersistentFlags().Lookup(f.Name), f.Name == "help":
-		return globalFlags
-	case strings.HasPrefix(f.Usage, "only "):
-		return selectFlags
+		return globalFlagsTitle
+	case strings.HasPrefix(f.Usage, "only "): // by convention, this is how the help of a flag that selects begins
+		return selectFlagsTitle
 	}
 	for _, g := range flagGroups {
-		applies := g.title != selectFlags && g.title != globalFlags && (g.marker == "" || cmd.Flag(g.marker) != nil)
+		applies := g.title != selectFlagsTitle && g.title != globalFlagsTitle && (g.marker == "" || cmd.Flag(g.marker) != nil)
 		if applies && slices.Contains(strings.Fields(g.names), f.Name) {
 			return g.title
 		}
 	}
-	return plainFlags
+	return plainFlagsTitle
 }
 
-// groupFlags returns a set for each heading. Flags that their group does not name come last in it.
+// groupFlags sorts the flags of cmd into one set for each of the flagGroups. A set has the group's title as its name.
 func groupFlags(cmd *cobra.Command) (sets []*pflag.FlagSet) {
 	members := map[string][]*pflag.Flag{}
 	for _, flags := range []*pflag.FlagSet{cmd.LocalFlags(), cmd.InheritedFlags()} {
@@ -95,9 +97,11 @@ func groupFlags(cmd *cobra.Command) (sets []*pflag.FlagSet) {
 	}
 	for _, g := range flagGroups {
 		names := strings.Fields(g.names)
-		if g.title == commonFlags {
+		if g.title == commonFlagsTitle {
 			names = CommonFlags(cmd)
 		}
+		// Sort as in names, with the flags that it lacks at the end. Their index is -1, so reverse the list and sort by
+		// descending index.
 		slices.Reverse(names)
 		slices.SortStableFunc(members[g.title], func(a, b *pflag.Flag) int { return slices.Index(names, b.Name) - slices.Index(names, a.Name) })
 		set := pflag.NewFlagSet(g.title, pflag.ContinueOnError)

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
-// mainCommands are those of the main help, which must fit one screen.
+// mainCommands are the commands that holdfast --help lists. That page must fit one screen.
 var mainCommands = []struct{ name, summary string }{
 	{"demo", "Watch Holdfast handle failing orders; needs no broker"},
 	{"console", "See a broker's dead letters in your browser"},
@@ -36,7 +36,8 @@ func (p helpPage) writeMain() {
 		"\nManual: ", cmdutil.DocsURL, "README.md\n")
 }
 
-// newHelpCommand returns cobra's own, which completes the names of commands. Cobra adds it again when root runs.
+// newHelpCommand returns cobra's own help command, which can complete the names of commands. It does not leave that
+// command in root: cobra adds it again when root runs.
 func newHelpCommand(root *cobra.Command) *cobra.Command {
 	root.InitDefaultHelpCmd()
 	commands := root.Commands()

@@ -19,6 +19,7 @@ func pathOf(cmd *cobra.Command) string {
 	return path
 }
 
+// checkOutputFlag refuses an unknown --output, and csv for anything but a whole list.
 func checkOutputFlag(cmd *cobra.Command, output string) error {
 	switch {
 	case output == cmdutil.OutputText, output == cmdutil.OutputJSON:

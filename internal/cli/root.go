@@ -82,7 +82,8 @@ func NewRoot(env Env) *cobra.Command {
 	return cmd
 }
 
-// The help lists commands in the order of a task. Cobra has only this global switch for that.
+// The help lists commands in the order in which a task needs them, and not by name. Cobra has only this global switch
+// for that.
 func init() { cobra.EnableCommandSorting = false }
 
 // addCommands adds every command to root, under its heading in the help.

@@ -13,10 +13,15 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
+// This file answers an unknown command or flag with what the user may have meant. For example, holdfast redrive orders
+// is answered with holdfast replay orders. usual_words.go has the tables of such words. A command line may contain a
+// password, so these errors are careful about what they quote.
+
+// hasWord reports whether word is in a list of words that spaces separate.
 func hasWord(words, word string) bool { return slices.Contains(strings.Fields(words), word) }
 
-// rejectUnknownCommands makes root and queue suggest a command. line is the whole command line.
-func rejectUnknownCommands(root *cobra.Command, line []string) {
+// rejectUnknownCommands makes holdfast and holdfast queue answer an unknown subcommand with a suggestion.
+func rejectUnknownCommands(root *cobra.Command, commandLine []string) {
 	for _, cmd := range append([]*cobra.Command{root}, root.Commands()...) {
 		if suggestsCommands(cmd) {
 			cmd.SuggestionsMinimumDistance = root.SuggestionsMinimumDistance
@@ -24,23 +29,26 @@ func rejectUnknownCommands(root *cobra.Command, line []string) {
 				if namesQueue(cmd, operands) {
 					return nil
 				}
-				return unknownCommand(cmd, operands, line)
+				return unknownCommand(cmd, operands, commandLine)
 			}
 		}
 	}
 }
 
-// namesQueue is true for holdfast queue NAME. A word such as list is more likely meant as a command.
+// namesQueue reports whether the command line is holdfast queue NAME. A word such as list does not count as a name,
+// because it is more likely meant as a subcommand.
 func namesQueue(cmd *cobra.Command, operands []string) bool {
 	return pathOf(cmd) == "queue" && len(operands) == 1 && len(commandsMeantBy(cmd, operands[0])) == 0
 }
 
+// suggestsCommands reports whether usualCommands has suggestions for the subcommands of cmd.
 func suggestsCommands(cmd *cobra.Command) bool {
 	return slices.ContainsFunc(usualCommands, func(u usualCommand) bool { return u.parent == pathOf(cmd) })
 }
 
-// unknownCommand returns nil without operands. Unlike cobra, it does not quote the word, which may be a URL with a password.
-func unknownCommand(parent *cobra.Command, operands, line []string) error {
+// unknownCommand returns the error for a first operand that is no subcommand of parent, or nil without operands. Unlike
+// cobra's error, it does not quote the word, which may be a URL with a password.
+func unknownCommand(parent *cobra.Command, operands, commandLine []string) error {
 	if len(operands) == 0 {
 		return nil
 	}
@@ -49,21 +57,22 @@ func unknownCommand(parent *cobra.Command, operands, line []string) error {
 		text = "there is no such command: see " + parent.CommandPath() + " --help"
 	}
 	word := operands[0]
-	rest := without(without(line, parent.CalledAs()), word)
+	otherArgs := without(without(commandLine, parent.CalledAs()), word)
 	meant := commandsMeantBy(parent, word)
-	if word == "dlq" && len(operands) > 1 { // as in dlq redrive orders
+	if word == "dlq" && len(operands) > 1 { // in dlq redrive orders, the second word says what is meant
 		if verbs := commandsMeantBy(parent, operands[1]); len(verbs) > 0 {
 			meant = verbs
-			rest = without(rest, operands[1])
+			otherArgs = without(otherArgs, operands[1])
 		}
 	}
 	if similar := parent.SuggestionsFor(word); len(meant) == 0 && len(similar) > 0 && word != "" {
 		path := parent.CommandPath() + " "
 		text += "\ndid you mean " + path + strings.Join(similar, " or "+path) + "?"
 	}
-	return errors.New(text + pointTo(meant, rest))
+	return errors.New(text + suggestionLines(meant, otherArgs))
 }
 
+// without returns words without the first occurrence of word.
 func without(words []string, word string) []string {
 	i := slices.Index(words, word)
 	if i < 0 {
@@ -72,6 +81,7 @@ func without(words []string, word string) []string {
 	return slices.Concat(words[:i], words[i+1:])
 }
 
+// commandsMeantBy returns the entries of usualCommands that fit word, typed after parent.
 func commandsMeantBy(parent *cobra.Command, word string) (meant []usualCommand) {
 	for _, u := range usualCommands {
 		if u.parent == pathOf(parent) && (hasWord(u.words, word) || u.command == word) {
@@ -81,33 +91,36 @@ func commandsMeantBy(parent *cobra.Command, word string) (meant []usualCommand) 
 	return meant
 }
 
-// pointTo returns a line for each command that takes the user's arguments. If none does, it points to their help.
-func pointTo(meant []usualCommand, args []string) string {
-	var fitting, others strings.Builder
+// suggestionLines returns a complete command line for each of the commands that accepts the user's arguments. If none
+// does, it points to their help instead.
+func suggestionLines(meant []usualCommand, args []string) string {
+	var fitting, helpLines strings.Builder
 	for _, u := range meant {
 		words := slices.Concat(strings.Fields(u.command), args)
 		cmd, rest, err := newRootWithDurations(Env{}).Find(words) // parsing sets flags, so each gets its own tree
-		if err == nil && takes(cmd, rest) {
+		if err == nil && acceptsArgs(cmd, rest) {
 			fmt.Fprintf(&fitting, "\n%s: holdfast %s", u.purpose, quoteWithoutSecrets(cmd, words))
 		} else {
-			fmt.Fprintf(&others, "\n%s: %s --help", u.purpose, cmd.CommandPath())
+			fmt.Fprintf(&helpLines, "\n%s: %s --help", u.purpose, cmd.CommandPath())
 		}
 	}
 	if fitting.Len() > 0 {
 		return fitting.String()
 	}
-	return others.String()
+	return helpLines.String()
 }
 
-func takes(cmd *cobra.Command, args []string) bool {
+func acceptsArgs(cmd *cobra.Command, args []string) bool {
 	if err := cmd.ParseFlags(args); err != nil {
 		return false
 	}
 	operands := cmd.Flags().Args()
-	return cmd.ValidateArgs(operands) == nil && !namesQueue(cmd, operands) // queue show has a line of its own
+	// holdfast queue NAME is valid too, but the suggestion for one queue is queue show NAME.
+	return cmd.ValidateArgs(operands) == nil && !namesQueue(cmd, operands)
 }
 
-// plainValue matches names, filters and reasons, but no login and no NAME=VALUE.
+// plainValue matches values that are safe to repeat, such as names, filters and reasons. It allows neither @ nor =, so
+// it matches no user:password@host and no NAME=VALUE.
 var plainValue = regexp.MustCompile(`^[\pL\pN_./:*,<> -]*$`)
 
 // quoteWithoutSecrets writes a command line for a shell, with placeholders for the values that may hold a secret.
@@ -133,7 +146,8 @@ func flagNamed(cmd *cobra.Command, word string) *pflag.Flag {
 	return nil
 }
 
-// quoteValue takes a nil flag for an operand.
+// quoteValue quotes one word for a shell, or returns a placeholder if the word may hold a secret. flag is the flag
+// whose value this is, and nil for any other word.
 func quoteValue(flag *pflag.Flag, value string) string {
 	switch {
 	case strings.Contains(value, "://"), flag != nil && strings.Contains(flag.Usage, "`URL`"):
@@ -146,10 +160,11 @@ func quoteValue(flag *pflag.Flag, value string) string {
 	return textfmt.ShellWord(value)
 }
 
-// explainFlagError adds what the user may have meant. After an unknown command, the flag is not the mistake.
-func explainFlagError(cmd *cobra.Command, line []string, err error) error {
+// explainFlagError adds to an error of the flag parser what the user may have meant. If the flag follows an unknown
+// command, it reports that command instead, since the flag is then not the mistake.
+func explainFlagError(cmd *cobra.Command, commandLine []string, err error) error {
 	if suggestsCommands(cmd) && cmd.Flags().NArg() > 0 {
-		return unknownCommand(cmd, cmd.Flags().Args(), line)
+		return unknownCommand(cmd, cmd.Flags().Args(), commandLine)
 	}
 	err = redactFlagError(cmd, err)
 	unknown, isUnknown := errors.AsType[*pflag.NotExistError](err)

@@ -14,11 +14,12 @@ var (
 	// nameFlags take the name of a queue or of messages.
 	nameFlags = []string{"queue", "from", "to", "to-queue", "exchange", "destination", "consumer", "namespace", "id", "replay-id", "group", "key", "filter"}
 
+	// commandsWithURL take a URL as their operand.
 	commandsWithURL = []string{"login", "logout", "health"}
 )
 
-// rejectMisplacedURL refuses a URL with a password in the place of a queue, an id or another name. Commands quote
-// those in their results, errors and advice, and the audit log would keep them.
+// rejectMisplacedURL refuses a URL with a password where a queue, an id or another name belongs. Commands quote such
+// names in their results, errors and advice, and the audit log would keep the password.
 func rejectMisplacedURL(cmd *cobra.Command, operands []string) (err error) {
 	const advice = "is a URL with a password. A broker's URL belongs in HOLDFAST_BROKER, and a store's in HOLDFAST_STORE"
 	if at := slices.IndexFunc(operands, textfmt.IsURLWithPassword); at >= 0 && !slices.Contains(commandsWithURL, cmd.Name()) {
@@ -29,7 +30,7 @@ func rejectMisplacedURL(cmd *cobra.Command, operands []string) (err error) {
 			return
 		}
 		values := []string{f.Value.String()}
-		if list, is := f.Value.(pflag.SliceValue); is {
+		if list, isList := f.Value.(pflag.SliceValue); isList {
 			values = list.GetSlice()
 		}
 		if slices.ContainsFunc(values, textfmt.IsURLWithPassword) {

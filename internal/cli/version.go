@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
-// version is set by -ldflags "-X …/internal/cli.version=…". Without it the
-// module's own version counts, which `go install` knows.
+// version is set by -ldflags "-X …/internal/cli.version=…". If it is empty, buildVersion uses the module's version,
+// which `go install` records.
 var version = ""
 
 type versionLine struct {
@@ -36,7 +36,8 @@ func newVersion(r *cmdutil.Runtime) *cobra.Command {
 	}
 }
 
-// addVersionFlag makes the root print its version, or else its help.
+// addVersionFlag adds --version. Without a command, holdfast then prints its version if that flag is given, and its
+// help otherwise.
 func addVersionFlag(root *cobra.Command, r *cmdutil.Runtime) {
 	asked := root.Flags().Bool("version", false, "print the version")
 	root.RunE = func(cmd *cobra.Command, args []string) error {

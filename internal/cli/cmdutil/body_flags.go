@@ -24,8 +24,8 @@ func (f *BodyFlags) Add(cmd *cobra.Command, noun string) {
 	cmd.MarkFlagsMutuallyExclusive("body", "file")
 }
 
-// Read returns the body from --body, --file or stdin. It reads a terminal only with --file -, so
-// that it never seems to hang.
+// Read returns the body from --body, --file or stdin. If stdin is a terminal, it reads that only with --file -, because
+// the command would otherwise seem to hang.
 func (f *BodyFlags) Read(r *Runtime) (body []byte, err error) {
 	switch {
 	case f.cmd.Flags().Changed("body"):
@@ -41,7 +41,7 @@ func (f *BodyFlags) Read(r *Runtime) (body []byte, err error) {
 			return nil, fmt.Errorf("reading the %s from stdin: %w", f.noun, err)
 		}
 	}
-	if len(body) == 0 { // the command that should write it may have failed
+	if len(body) == 0 { // the program that should have written the file or the pipe may have failed
 		return nil, Usagef("the %s is empty, so nothing was sent: if you mean that, give --body ''", f.noun)
 	}
 	return body, nil

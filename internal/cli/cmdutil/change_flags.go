@@ -25,17 +25,19 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// ChangeFlags describe the changes to one message, or with only Fields to many, for edit and plan new.
+// ChangeFlags say how holdfast edit and plan new should change a failed message before it is replayed. There are two
+// ways, which exclude each other. Fields changes single fields, and can apply to many messages. The other flags, or an
+// editor, replace the body or headers of one message. Start with [ChangeFlags.Compose].
 type ChangeFlags struct {
-	Author string
-	Diff   []string // set by Compose
+	Author string   // who makes the edit; if it is empty, user@host
+	Diff   []string // the changes as lines for the user; set by Compose
 	Fields PatchFlags
 
 	bodyFile      string
 	setHeaders    []string
 	removeHeaders []string
 
-	draft        string // the file that the editor wrote
+	draft        string // the temporary file that the editor has opened; empty if there is none
 	bodyRejected bool   // the new body does not fit its message, so the draft needs more work
 }
 
@@ -58,11 +60,12 @@ func (f *ChangeFlags) Args() []string {
 	return slices.Concat(FlagArgs("body", f.bodyFile), FlagArgs("set-header", f.setHeaders...), FlagArgs("remove-header", f.removeHeaders...), f.Fields.Args())
 }
 
-// CleanUpDraft removes the draft, unless the user's text would be lost.
+// CleanUpDraft removes the editor's temporary file, or tells the user how to use it again. err is the result of the
+// edit. The file goes after a success, and after a usage error that is not about the new body.
 func (f *ChangeFlags) CleanUpDraft(r *Runtime, err error) {
 	var usage *usageError
 	switch {
-	case f.draft == "":
+	case f.draft == "": // nothing to clean up
 	case err == nil, errors.As(err, &usage) && !f.bodyRejected:
 		_ = os.RemoveAll(filepath.Dir(f.draft))
 	default:
@@ -70,60 +73,65 @@ func (f *ChangeFlags) CleanUpDraft(r *Runtime, err error) {
 	}
 }
 
-// Compose applies the flags, or the work in an editor, to a copy of m.
-func (f *ChangeFlags) Compose(ctx context.Context, r *Runtime, m *broker.Stored) (e triage.Edit, err error) {
+// Compose returns the edit of m that the flags describe, or that the user makes in an editor. It sets f.Diff, and does
+// not change m.
+func (f *ChangeFlags) Compose(ctx context.Context, r *Runtime, m *broker.Stored) (edit triage.Edit, err error) {
 	if len(f.Fields) > 0 {
 		return f.composeFields(r.Hiding(), m)
 	}
-	e = triage.Edit{Body: m.Message.Body, Headers: maps.Clone(m.Message.Headers), By: authorOrCurrentUser(f.Author)}
-	if e.Headers == nil {
-		e.Headers = map[string]any{}
+	edit = triage.Edit{Body: m.Message.Body, Headers: maps.Clone(m.Message.Headers), By: authorOrCurrentUser(f.Author)}
+	if edit.Headers == nil {
+		edit.Headers = map[string]any{}
 	}
-	if e.Body, err = f.newBody(ctx, r, m); err != nil {
-		return e, err
+	if edit.Body, err = f.newBody(ctx, r, m); err != nil {
+		return edit, err
 	}
-	if len(e.Body) == 0 && len(m.Message.Body) > 0 && f.bodyFile != os.DevNull { // the command that should write it may have failed
-		return e, Usagef("the new body is empty, so nothing was changed: if you mean that, give --body %s", os.DevNull)
+	// The program that should have written the file or the pipe may have failed. So an empty body needs --body /dev/null.
+	if len(edit.Body) == 0 && len(m.Message.Body) > 0 && f.bodyFile != os.DevNull {
+		return edit, Usagef("the new body is empty, so nothing was changed: if you mean that, give --body %s", os.DevNull)
 	}
-	if err := f.applyHeaders(e.Headers); err != nil {
-		return e, err
+	if err := f.applyHeaders(edit.Headers); err != nil {
+		return edit, err
 	}
 	for _, text := range slices.Concat(f.removeHeaders, f.setHeaders) {
 		name, _, _ := strings.Cut(text, "=")
 		if err := msgdiff.CheckHeader(m.Message, name); err != nil {
-			return e, AsUsage(err)
+			return edit, AsUsage(err)
 		}
 	}
-	if e.Body, err = content.Encode(m.Message, e.Body, e.Headers); err != nil {
+	if edit.Body, err = content.Encode(m.Message, edit.Body, edit.Headers); err != nil {
 		f.bodyRejected = true
-		return e, AsUsage(err)
+		return edit, AsUsage(err)
 	}
-	e.What = msgdiff.Summary(m, e)
-	if e.What == "" {
-		return e, Usagef("nothing was changed: to replay the message as it is, use replay --id, or a plan without --edit")
+	edit.What = msgdiff.Summary(m, edit)
+	if edit.What == "" {
+		return edit, Usagef("nothing was changed: to replay the message as it is, use replay --id, or a plan without --edit")
 	}
-	f.Diff = r.Hiding().Diff(m, e)
-	return e, f.checkBody(m.Message, e)
+	f.Diff = r.Hiding().Diff(m, edit)
+	return edit, f.checkBody(m.Message, edit)
 }
 
-func (f *ChangeFlags) composeFields(hiding *Hiding, m *broker.Stored) (e triage.Edit, err error) {
+// composeFields is Compose for the flags that change single fields.
+func (f *ChangeFlags) composeFields(hiding *Hiding, m *broker.Stored) (edit triage.Edit, err error) {
 	changes, err := f.Fields.Parse()
 	if err != nil {
-		return e, err
+		return edit, err
 	}
 	edited, err := changes.Apply(m, hiding.Rules)
 	if err != nil {
-		return e, AsUsage(err)
+		return edit, AsUsage(err)
 	}
-	e = triage.Edit{Body: edited.Message.Body, Headers: edited.Message.Headers, What: changes.What(), By: authorOrCurrentUser(f.Author)}
-	f.Diff = hiding.Diff(m, e)
-	return e, nil
+	edit = triage.Edit{Body: edited.Message.Body, Headers: edited.Message.Headers, What: changes.What(), By: authorOrCurrentUser(f.Author)}
+	f.Diff = hiding.Diff(m, edit)
+	return edit, nil
 }
 
-func (f *ChangeFlags) checkBody(m *broker.Message, e triage.Edit) error {
+// checkBody refuses a new body that the consumer could not use. The user may have copied it from output in which
+// secrets are masked, or it may contradict the message's content type or encoding.
+func (f *ChangeFlags) checkBody(m *broker.Message, edit triage.Edit) error {
 	edited := *m
-	edited.Body = e.Body
-	edited.Headers = e.Headers
+	edited.Body = edit.Body
+	edited.Headers = edit.Headers
 	if hasMask(&edited) && !hasMask(m) {
 		f.bodyRejected = true
 		return Usagef("the new body has %s in the place of a value, and the consumer would get that: use --set, or the editor", redact.Mask)
@@ -135,6 +143,7 @@ func (f *ChangeFlags) checkBody(m *broker.Message, e triage.Edit) error {
 	return nil
 }
 
+// hasMask reports whether the body contains the placeholder that commands print for a hidden value.
 func hasMask(m *broker.Message) bool {
 	return bytes.Contains(content.Decode(m).Text, []byte(redact.Mask))
 }
@@ -156,7 +165,8 @@ func (f *ChangeFlags) applyHeaders(headers map[string]any) (err error) {
 	return nil
 }
 
-// newBody comes from --body or, unless other flags say what to change, from an editor.
+// newBody returns the body of --body. Without that flag, it returns the old body if flags change the headers, and
+// otherwise opens an editor.
 func (f *ChangeFlags) newBody(ctx context.Context, r *Runtime, m *broker.Stored) ([]byte, error) {
 	switch {
 	case f.bodyFile == "-":
@@ -173,15 +183,15 @@ func (f *ChangeFlags) newBody(ctx context.Context, r *Runtime, m *broker.Stored)
 		return nil, Usagef("what should change? Without a terminal for an editor, give --body, --set-header or --remove-header")
 	}
 	if body := content.Decode(m.Message); body.Editable() && body.Problem == nil {
-		return f.runEditor(ctx, r, body.Text)
+		return f.runEditor(ctx, r, body.Text) // the decoded text, which Compose encodes again
 	}
 	return f.runEditor(ctx, r, m.Message.Body)
 }
 
 // runEditor opens body in the user's editor, in a file that only the user can read.
 func (f *ChangeFlags) runEditor(ctx context.Context, r *Runtime, body []byte) ([]byte, error) {
-	chosen := editor.Choose(r.Getenv)
-	if chosen == "" {
+	editorCommand := editor.Choose(r.Getenv)
+	if editorCommand == "" {
 		return nil, Usagef("which editor? Set EDITOR, or give --body")
 	}
 	dir, err := os.MkdirTemp("", "holdfast-edit-")
@@ -192,23 +202,23 @@ func (f *ChangeFlags) runEditor(ctx context.Context, r *Runtime, body []byte) ([
 	if err := os.WriteFile(path, body, 0o600); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
-	cmd := editor.Command(ctx, chosen, path)
+	cmd := editor.Command(ctx, editorCommand, path)
 	cmd.Stdout = r.Stdout
 	cmd.Stderr = r.Stderr
-	if terminal, ok := r.Stdin.(*os.File); ok { // anything else would be read empty
+	if terminal, ok := r.Stdin.(*os.File); ok { // exec would drain any other reader, and leave no input for later questions
 		cmd.Stdin = terminal
 	}
 	r.editing.Store(true)
 	defer r.editing.Store(false)
 	f.draft = path
-	ended := cmd.Run()
+	editorErr := cmd.Run()
 	edited, err := inputfile.Bytes(path, inputfile.Body)
-	if ended != nil {
+	if editorErr != nil {
 		if files, _ := os.ReadDir(dir); bytes.Equal(edited, body) && len(files) == 1 { // else it has saved something
 			f.draft = ""
 			err = os.RemoveAll(dir)
 		}
-		return nil, errors.Join(fmt.Errorf("the editor ended with an error, and nothing was changed: %w", ended), err)
+		return nil, errors.Join(fmt.Errorf("the editor ended with an error, and nothing was changed: %w", editorErr), err)
 	}
 	return editor.WithoutAdditions(edited, body), err
 }

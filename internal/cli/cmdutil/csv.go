@@ -17,7 +17,7 @@ import (
 )
 
 // CSV reports whether --output is csv.
-func (s *Printer) CSV() bool { return s.Output == OutputCSV }
+func (p *Printer) CSV() bool { return p.Output == OutputCSV }
 
 // GivenLimit returns limit if the user has typed --limit, and else 0: a CSV has all rows by default.
 func GivenLimit(cmd *cobra.Command, limit int) int {
@@ -27,20 +27,22 @@ func GivenLimit(cmd *cobra.Command, limit int) int {
 	return 0
 }
 
-// WriteCSV prints a list of at most limit rows; 0 is all. It prints nothing until the list has ended, so a command
-// that fails or is killed meanwhile leaves an empty file, and not one that looks whole.
+// WriteCSV prints the rows that write produces, up to limit; 0 is all. It prints nothing until the list has ended. So a
+// command that fails or is killed meanwhile leaves an empty file, and not one that looks whole.
+//
+// A "gap" is a reason why the list lacks rows, such as a queue that could not be read. The last row names the gaps.
 func (r *Runtime) WriteCSV(limit int, write func(*csvlist.Writer) error) error {
 	var pending spool
 	defer pending.close()
-	line := r.NewProgress("", 0)
+	progress := r.NewProgress("", 0)
 	w := csvlist.NewWriter(&pending)
 	w.Limit = limit
 	w.Progress = func(rows int) {
-		line.Draw(func(time.Time) string { return "read " + textfmt.Amount(int64(rows), "row") + "; Ctrl-C stops it" })
+		progress.Draw(func(time.Time) string { return "read " + textfmt.Amount(int64(rows), "row") + "; Ctrl-C stops it" })
 	}
 	err := write(w)
-	line.Clear()
-	unasked := w.Gaps()
+	progress.Clear()
+	gapsWithoutLimit := w.Gaps() // the user has asked for the limit, so only the other gaps make the command fail
 	if errors.Is(err, csvlist.ErrLimit) {
 		w.AddGap(csvlist.ErrLimit.Error())
 	} else if err != nil {
@@ -53,33 +55,33 @@ func (r *Runtime) WriteCSV(limit int, write func(*csvlist.Writer) error) error {
 		return err
 	}
 	r.Notef("wrote %s", textfmt.Amount(int64(w.Rows()), "row"))
-	if unasked != "" {
+	if gapsWithoutLimit != "" {
 		return Incomplete("the list is incomplete, and its last row says so: " + w.Gaps())
 	}
 	return nil
 }
 
-// printCSV escapes control sequences on a terminal.
-func (s *Printer) printCSV(list io.Reader) error {
-	if !s.StdoutTerminal {
-		_, err := io.Copy(s.Stdout, list)
+// printCSV copies list to stdout. For a terminal, it drops the byte order mark and escapes control sequences.
+func (p *Printer) printCSV(list io.Reader) error {
+	if !p.StdoutTerminal {
+		_, err := io.Copy(p.Stdout, list)
 		return err
 	}
 	text, err := io.ReadAll(list)
 	for line := range strings.Lines(strings.TrimPrefix(string(text), "\ufeff")) {
-		fmt.Fprintln(s.Stdout, render.Printable(strings.TrimRight(line, "\r\n")))
+		fmt.Fprintln(p.Stdout, render.Printable(strings.TrimRight(line, "\r\n")))
 	}
 	return err
 }
 
-// spoolMemory lets a short list do without a writable temporary folder.
+// spoolMemory is how many bytes a spool keeps in memory, so that a short list needs no writable temporary folder.
 const spoolMemory = 1 << 20
 
 // spool keeps the beginning of an output in memory, and the rest in a temporary file.
 type spool struct {
-	head   bytes.Buffer
-	file   *os.File
-	inFile int64
+	head     bytes.Buffer
+	file     *os.File
+	fileSize int64
 }
 
 func (s *spool) Write(p []byte) (n int, err error) {
@@ -91,10 +93,11 @@ func (s *spool) Write(p []byte) (n int, err error) {
 		if err != nil {
 			return 0, fmt.Errorf("a long list needs a temporary file, so set TMPDIR to a writable folder: %w", err)
 		}
-		_ = os.Remove(s.file.Name()) // so a kill leaves nothing behind; Windows refuses until it is closed
+		// Unlink the open file, so that a kill leaves nothing behind. Windows refuses that, so close tries again.
+		_ = os.Remove(s.file.Name())
 	}
 	n, err = s.file.Write(p)
-	s.inFile += int64(n)
+	s.fileSize += int64(n)
 	return n, err
 }
 
@@ -102,11 +105,11 @@ func (s *spool) reader() io.Reader {
 	if s.file == nil {
 		return &s.head
 	}
-	return io.MultiReader(&s.head, io.NewSectionReader(s.file, 0, s.inFile))
+	return io.MultiReader(&s.head, io.NewSectionReader(s.file, 0, s.fileSize))
 }
 
 func (s *spool) close() {
-	if s.file != nil { // its content is no longer needed
+	if s.file != nil { // errors do not matter, since the content is no longer needed
 		_ = s.file.Close()
 		_ = os.Remove(s.file.Name())
 	}

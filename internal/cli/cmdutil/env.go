@@ -18,7 +18,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// Env is everything that a command touches outside of itself.
+// Env is everything that a command touches outside of itself, so that tests can replace it. [SystemEnv] has the real
+// values.
 type Env struct {
 	Args   []string
 	Stdin  io.Reader
@@ -26,38 +27,38 @@ type Env struct {
 	Stderr io.Writer
 	Getenv func(string) string
 
-	// Open opens the broker; [app.Open] in the real program.
-	Open func(context.Context, app.Config) (app.Broker, error)
-
-	// OpenStore opens the database; [app.OpenStore] in the real program.
+	// Open opens the broker, and OpenStore the database.
+	Open      func(context.Context, app.Config) (app.Broker, error)
 	OpenStore func(context.Context, app.StoreConfig) (app.Store, error)
 
-	// ListRabbitMQ describes the queues of a virtual host; [app.ListRabbitMQ] in the
-	// real program, and nil if nobody can be asked.
+	// The next three functions ask RabbitMQ's management API. Each may be nil, and commands then do without its answer.
+
+	// ListRabbitMQ describes the queues of a virtual host.
 	ListRabbitMQ func(ctx context.Context, b app.Broker, management, vhost, namespace string) ([]queues.FailureQueue, error)
 
-	// RabbitMQRules is [app.RabbitMQRules] in the real program, and nil if nobody can be asked.
+	// RabbitMQRules returns a function that looks up a queue's limits and policies.
 	RabbitMQRules func(app.Broker, app.ManagementAPI) queues.RulesFunc
 
-	// FindRemovals finds out when RabbitMQ removes waiting messages; [app.FindRemovals] in the real
-	// program, and nil if nobody can be asked.
+	// FindRemovals says for each queue when RabbitMQ would delete its waiting messages, as by a TTL.
 	FindRemovals func(ctx context.Context, management, vhost string, queues []string) (map[string]string, error)
 
-	// Signals delivers SIGINT, SIGTERM and SIGHUP; nil means none. The second ends
-	// the process through Exit.
+	// Signals delivers SIGINT, SIGTERM and SIGHUP, and may be nil. The first signal cancels the command, and a second
+	// one ends the process through Exit.
 	Signals <-chan os.Signal
 	Exit    func(code int)
 
-	// Which of the three is a terminal, and how wide it is.
+	// Which of the streams are terminals.
 	StdinTerminal  bool
 	StdoutTerminal bool
 	StderrTerminal bool
-	Width          int
+
+	Width int // of stdout's terminal, in columns; 0 if it is unknown
 
 	Now func() time.Time
 
+	// Execute sets these two. They are pointers, so that the signal handler sees what a command sets in its copy of Env.
 	editing        *atomic.Bool // an editor has the terminal
-	ignoresSignals *atomic.Bool
+	ignoresSignals *atomic.Bool // see [Env.IgnoreSignals]
 }
 
 // SystemEnv is the environment of the running process.
@@ -77,7 +78,8 @@ func SystemEnv() Env {
 	return e
 }
 
-// AuditAction names the person for the audit log. Nothing authenticates that name.
+// AuditAction returns who is acting, and why, for the audit log. The name comes from HOLDFAST_ACTOR or the operating
+// system, and nothing authenticates it.
 func (e Env) AuditAction(why string) failures.Act {
 	name := strings.TrimSpace(e.Getenv("HOLDFAST_ACTOR"))
 	if u, err := user.Current(); name == "" && err == nil {
@@ -86,8 +88,8 @@ func (e Env) AuditAction(why string) failures.Act {
 	return failures.Act{By: cmp.Or(name, "uid "+strconv.Itoa(os.Getuid())), Why: why}
 }
 
-// LocalUserName names the user of a console without a login. It is empty for a user called holdfast,
-// who would pass for the store itself in the audit log.
+// LocalUserName returns the name under which the audit log records the user of a web console that has no login. It is
+// empty for a user called holdfast, because the store records its own actions under that name.
 func (e Env) LocalUserName() string {
 	if name := e.AuditAction("").By; !strings.EqualFold(name, "holdfast") {
 		return name

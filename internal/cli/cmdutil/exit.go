@@ -27,12 +27,12 @@ const (
 	ExitOK          = 0
 	ExitIncomplete  = 1 // findings, or less was done than was asked
 	ExitUsage       = 2 // what was asked can never work
-	ExitUnreachable = 3 // the broker or the database does not answer, or refuses who we are
+	ExitUnreachable = 3 // the broker or the database does not answer, or refuses the login or the request
 
 	// What became of replayed messages, with --wait.
 	ExitFailedAgain     = 4 // some failed again, all of them for the same reason as before
 	ExitFailedOtherwise = 5 // some failed for another reason
-	ExitNoNews          = 6 // none is known to have failed, and of some there is no news
+	ExitNoNews          = 6 // none is known to have failed, but the outcome of some is unknown
 
 	ExitClosedPipe = 141 // nobody reads stdout any more; a shell reports the same for SIGPIPE
 )
@@ -59,8 +59,8 @@ func (e *incompleteError) Error() string { return e.text }
 // Incomplete returns the error of a command that did less than was asked. An empty text prints nothing.
 func Incomplete(text string) error { return &incompleteError{text} }
 
-// commandError marks an error that a command returned. All others come from the flag parser, and are
-// usage errors.
+// commandError marks an error that a command's RunE returned. An error without it comes from cobra's parser or from a
+// check before the command, and counts as a usage error.
 type commandError struct{ err error }
 
 func (e *commandError) Error() string { return e.err.Error() }
@@ -69,17 +69,17 @@ func (e *commandError) Unwrap() error { return e.err }
 // ExitCode returns the exit code for the result of a command line.
 func ExitCode(err error) int {
 	var usage *usageError
-	var own *commandError
-	var fate *fateError
+	var fromCommand *commandError
+	var explicit *exitCodeError
 	var refused *moves.RefusedError
 	switch {
 	case err == nil:
 		return ExitOK
-	case errors.As(err, &fate):
-		return fate.code
+	case errors.As(err, &explicit):
+		return explicit.code
 	case errors.As(err, &refused) && refused.Code == queues.FailingAgain:
 		return ExitIncomplete
-	case refused != nil, errors.As(err, &usage), !errors.As(err, &own):
+	case refused != nil, errors.As(err, &usage), !errors.As(err, &fromCommand):
 		return ExitUsage
 	case IsAny(err, broker.ErrUnreachable, broker.ErrCredentials, broker.ErrPermission, store.ErrUnreachable, store.ErrRefused):
 		return ExitUnreachable
@@ -103,30 +103,32 @@ func IsAny(err error, classes ...error) bool {
 	return false
 }
 
-// PrintError writes err, one line for each of its lines, and what to do.
+// PrintError writes each line of err after "holdfast: ", and then the advice of [ErrorAdvice].
 func PrintError(w io.Writer, err error) {
 	text := strings.TrimSpace(WordRefusals(err.Error()))
 	if text == "" {
 		return
 	}
-	if ExitCode(err) == ExitUsage { // other errors may quote a service
+	if ExitCode(err) == ExitUsage { // other errors may quote a service, whose paths must not become links to the manual
 		text = LinkDocs(text)
 	}
 	lines := slices.Compact(strings.Split(text, "\n")) // each queue of a command may report the same refusal
 	for _, line := range lines {
 		if strings.TrimSpace(line) == context.Canceled.Error() {
-			continue // the advice says it in words
+			continue // the advice says "ended by a signal" instead
 		}
 		line = strings.TrimPrefix(strings.TrimPrefix(line, "holdfast: "), "triage: ")
 		fmt.Fprintf(w, "holdfast: %s\n", render.Printable(strings.ReplaceAll(line, "\t", "  ")))
 	}
-	if todo := ErrorAdvice(err); todo != "" {
-		fmt.Fprintf(w, "holdfast: %s\n", todo)
+	if advice := ErrorAdvice(err); advice != "" {
+		fmt.Fprintf(w, "holdfast: %s\n", advice)
 	}
 }
 
-// ErrorAdvice returns what the user can do about err, or "". Libraries cannot say it, because they do
-// not know the command.
+// ErrorAdvice returns what the user can do about err, or "". The libraries cannot give this advice, because they do not
+// know the command's flags and variables.
+//
+// A replay publishes a "copy" of a failed message, and removes the "original" once the broker has confirmed that copy.
 func ErrorAdvice(err error) string {
 	var usage *usageError
 	var missed *app.MissedError
@@ -135,7 +137,7 @@ func ErrorAdvice(err error) string {
 	case errors.As(err, &refused):
 		return refusalAdvice(refused.Risk)
 	case errors.As(err, &usage), errors.As(err, &missed), IsAny(err, triage.ErrCallerGone, store.ErrDamaged):
-		return ""
+		return "" // these explain themselves, and may wrap a class whose advice below would be wrong
 	case IsAboutEmbeddedBroker(err):
 		return embeddedAdvice(err)
 	case errors.Is(err, broker.ErrCredentials):
@@ -157,64 +159,68 @@ func ErrorAdvice(err error) string {
 	}
 }
 
+// unconfirmedAdvice is the advice for a request that the broker has neither confirmed nor refused.
 func unconfirmedAdvice(err error) string {
-	if isOfReading(err) {
+	if isFromReadOnlyCommand(err) {
 		return "a request got no answer. This command only reads, so you can run it again"
 	}
 	return "the broker did not say whether it stored the last copies, so their originals stay: running the same command again may duplicate those"
 }
 
-// IsAboutEmbeddedBroker reports whether err names the folder or the process of an embedded broker as its cause. The usual
-// guesses would then mislead.
+// IsAboutEmbeddedBroker reports whether the cause of err is the folder or the process of an embedded broker, which runs
+// inside a Holdfast program. The usual advice, such as to check the broker's address, would then mislead.
 func IsAboutEmbeddedBroker(err error) bool {
 	return errors.As(err, new(*embedded.OwnerError)) || errors.As(err, new(*embedded.NoBrokerError)) || errors.As(err, new(*app.EmbeddedError))
 }
 
-// embeddedAdvice adds nothing to the errors that have their cure.
+// embeddedAdvice is the advice for an embedded broker. One process, the owner, runs that broker, and others connect to
+// it. The result is empty for the errors whose text already has the remedy.
 func embeddedAdvice(err error) string {
-	owner, isOwner := errors.AsType[*embedded.OwnerError](err)
+	ownerErr, isAboutOwner := errors.AsType[*embedded.OwnerError](err)
 	switch {
 	case errors.As(err, new(*embedded.NoBrokerError)):
 		return "check the folder in --broker or HOLDFAST_BROKER: a relative path starts at the current directory. The first program that publishes or consumes creates the broker"
-	case isOwner && owner.Ended && errors.Is(err, broker.ErrUnknown) && !isOfReading(err):
-		return fmt.Sprintf("the next process takes over from process %d: run the command again, which may duplicate the last messages", owner.PID)
-	case isOwner && owner.Ended:
-		return fmt.Sprintf("the next process takes over from process %d: run the command again", owner.PID)
+	case isAboutOwner && ownerErr.Ended && errors.Is(err, broker.ErrUnknown) && !isFromReadOnlyCommand(err):
+		return fmt.Sprintf("the next process takes over from process %d: run the command again, which may duplicate the last messages", ownerErr.PID)
+	case isAboutOwner && ownerErr.Ended:
+		return fmt.Sprintf("the next process takes over from process %d: run the command again", ownerErr.PID)
 	case errors.Is(err, broker.ErrUnknown):
 		return unconfirmedAdvice(err)
 	}
 	return ""
 }
 
-// fateError reports the result of replayed messages by its exit code.
-type fateError struct {
+// exitCodeError is an error that chooses its own exit code.
+type exitCodeError struct {
 	text string
 	code int
 }
 
-func (e *fateError) Error() string { return e.text }
+func (e *exitCodeError) Error() string { return e.text }
 
-// WithExitCode returns an error that reports the result of a replay by its exit code.
-func WithExitCode(text string, code int) error { return &fateError{text, code} }
+// WithExitCode returns an error that ends the command with this exit code. An empty text prints nothing.
+func WithExitCode(text string, code int) error { return &exitCodeError{text, code} }
 
-// ReplayResultError joins the worst known result of the replayed messages with done, the error of the
-// replay itself. If messages failed again, they decide the exit code.
-func ReplayResultError(ends map[triage.End]int, done error) error {
-	switch silent := ends[triage.EndUnknown] + ends[triage.EndWaiting]; {
+// ReplayResultError returns the error of a replay that has waited for the outcomes of its messages. ends counts the
+// messages by outcome, and replayErr is the error of the replay itself, or nil. If messages failed again, they decide
+// the exit code.
+func ReplayResultError(ends map[triage.End]int, replayErr error) error {
+	switch unresolved := ends[triage.EndUnknown] + ends[triage.EndWaiting]; {
 	case ends[triage.EndOther] > 0:
-		return errors.Join(done, WithExitCode(fmt.Sprintf("%s failed for another reason than before", textfmt.Count(ends[triage.EndOther], "message")), ExitFailedOtherwise))
+		return errors.Join(replayErr, WithExitCode(fmt.Sprintf("%s failed for another reason than before", textfmt.Count(ends[triage.EndOther], "message")), ExitFailedOtherwise))
 	case ends[triage.EndSame] > 0:
-		return errors.Join(done, WithExitCode(fmt.Sprintf("%s failed again for the same reason", textfmt.Count(ends[triage.EndSame], "message")), ExitFailedAgain))
-	case done != nil:
-		return done
-	case silent > 0:
+		return errors.Join(replayErr, WithExitCode(fmt.Sprintf("%s failed again for the same reason", textfmt.Count(ends[triage.EndSame], "message")), ExitFailedAgain))
+	case replayErr != nil:
+		return replayErr
+	case unresolved > 0:
 		return WithExitCode(fmt.Sprintf("no final result yet for %s: they are waiting or running, or their consumer cannot report",
-			textfmt.Count(silent, "message")), ExitNoNews)
+			textfmt.Count(unresolved, "message")), ExitNoNews)
 	}
 	return nil
 }
 
-// MarkCommandErrors applies wrapCommandErrors to a command and all below it.
+// MarkCommandErrors makes cmd and its subcommands mark the errors that they return. [ExitCode] takes an unmarked error
+// for a mistake in the command line.
 func MarkCommandErrors(cmd *cobra.Command) {
 	cmd.RunE = wrapCommandErrors(cmd.RunE)
 	for _, sub := range cmd.Commands() {

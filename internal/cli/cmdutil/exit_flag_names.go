@@ -10,7 +10,12 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// fieldWords replaces the libraries' mentions of fields that have no flag of the same name.
+// Holdfast's libraries name Go fields in their errors, as in "consumer: Config.Prefetch must …". A user of the command
+// cannot set a field, so NameFlags rewrites that to "--prefetch must …". It first replaces whole phrases by fieldWords,
+// and then each remaining field by its flag.
+
+// fieldWords rewords the phrases that cannot be translated field by field, mostly because a field has no flag. A
+// replacement may name another field, such as Config.URL, which then becomes a flag in its turn.
 var fieldWords = strings.NewReplacer(
 	"Config.AWS is not given, and the settings", "the AWS settings",
 	"neither Config.AWS nor the environment names a region", "the environment names none",
@@ -32,22 +37,35 @@ var fieldWords = strings.NewReplacer(
 	"Config.SASL from package mskiam", "AWS credentials",
 )
 
-// fieldFlags has the flags whose names do not follow from their fields.
+// fieldFlags maps a field to its flag, where the flag is not just the field's name in lower case with dashes. A key may
+// include the text before the field.
 var fieldFlags = map[string]string{
 	"Config.URL": "broker", "Ladder": "backoff", "Subscription.Rungs": "backoff", "reaper: Interval": "scan",
 	"brake: Share": "brake", "brake: Min": "brake-min", "brake: Window": "brake-window", "brake: Probe": "brake-probe",
 }
 
 var (
-	// libraryError finds where a library's own words begin.
+	// libraryError matches a line that contains the error of one of Holdfast's libraries, by that library's prefix.
 	libraryError = regexp.MustCompile(`(^|: )(rabbitmq|jetstream|rocketmq|kafka|awssqs|gcppubsub|embedded|holdfast|store|policy|consumer|producer|relay|reaper|brake): `)
-	quotedOrNot  = regexp.MustCompile(`"(?:[^"\\]|\\.)*"?|[^"]+`)
-	goField      = regexp.MustCompile(`(^|[ (])((?:(?:policy|consumer|producer|relay|reaper|brake): )?(?:\w*Config|Policy|Subscription|Default)\.|` +
+
+	// quotedOrNot splits a line into its quoted strings and the text between them.
+	quotedOrNot = regexp.MustCompile(`"(?:[^"\\]|\\.)*"?|[^"]+`)
+
+	// goField matches the mention of a field, such as "Policy.Ladder[2] must" or "brake: Window must". Its groups are:
+	//
+	//  1. the space or parenthesis before the mention
+	//  2. the field's owner: a type and a dot, a library's prefix, or both
+	//  3. the field's name
+	//  4. an index, if there is one
+	//  5. a following " must", " names" or ":", if there is one
+	goField = regexp.MustCompile(`(^|[ (])((?:(?:policy|consumer|producer|relay|reaper|brake): )?(?:\w*Config|Policy|Subscription|Default)\.|` +
 		`(?:policy|consumer|producer|relay|reaper|brake): )(URL|(?:[A-Z][a-z]+)+)\b(?:\[(\d+)\])?( must| names|:)?`)
+
+	// wordStart matches the start of a later word in a CamelCase name.
 	wordStart = regexp.MustCompile(`([a-z])([A-Z])`)
 )
 
-// rewordedError keeps the class of an error under another text.
+// rewordedError gives an error another text. errors.Is and errors.As still see the original.
 type rewordedError struct {
 	text string
 	err  error
@@ -77,11 +95,12 @@ func NameFlags(cmd *cobra.Command, err error) error {
 	return &rewordedError{text.String(), err}
 }
 
+// nameField rewrites one match of goField.
 func nameField(cmd *cobra.Command, match string) string {
 	m := goField.FindStringSubmatch(match)
 	before, owner, field, index, after := m[1], m[2], m[3], m[4], m[5]
 	if after == "" && !strings.HasSuffix(owner, ".") {
-		return match // only a capitalised word
+		return match // probably no field, but a capitalised word after a library's prefix
 	}
 	name := settingName(cmd, cmp.Or(fieldFlags[owner+field], fieldFlags[field], strings.ToLower(wordStart.ReplaceAllString(field, "$1-$2"))))
 	if i, err := strconv.Atoi(index); err == nil {
@@ -90,7 +109,8 @@ func nameField(cmd *cobra.Command, match string) string {
 	return before + name + after
 }
 
-// settingName returns the flag, or the key if the value may have come from a configuration file.
+// settingName returns the name by which the user knows a setting. That is --flag, unless cmd has no such flag, or the
+// value may have come from the file of --config. It is then the key in such a file.
 func settingName(cmd *cobra.Command, flag string) string {
 	if cmd != nil && cmd.Flag(flag) != nil && (cmd.Flags().Changed(flag) || !cmd.Flags().Changed("config")) {
 		return "--" + flag

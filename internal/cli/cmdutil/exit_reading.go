@@ -8,28 +8,33 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// readingCommands ask a broker, and send no message to it.
-var readingCommands = []string{"parked", "peek", "show", "try", "queue", "queue show", "messages", "doctor"}
+// When a broker does not answer a request, the usual advice warns that a second run may duplicate messages. That is
+// wrong for a command that sends none. So Execute marks the errors of such commands, and ErrorAdvice looks for that
+// mark.
 
-// readingError has ended a command that made no copy, so no advice may speak of copies.
-type readingError struct{ error }
+// readOnlyCommands read from a broker, and send no message to it.
+var readOnlyCommands = []string{"parked", "peek", "show", "try", "queue", "queue show", "messages", "doctor"}
 
-func (e *readingError) Unwrap() error { return e.error }
+// readOnlyError marks the error of a command that only reads.
+type readOnlyError struct{ error }
 
-func isOfReading(err error) bool { return errors.As(err, new(*readingError)) }
+func (e *readOnlyError) Unwrap() error { return e.error }
 
+func isFromReadOnlyCommand(err error) bool { return errors.As(err, new(*readOnlyError)) }
+
+// markIfReading wraps err in a readOnlyError if cmd only reads. cmd may be nil.
 func markIfReading(cmd *cobra.Command, err error) error {
 	if cmd == nil {
 		return err
 	}
 	_, path, _ := strings.Cut(cmd.CommandPath(), " ")
-	if slices.Contains(readingCommands, path) || isOn(cmd, "dry-run") || path == "export" && !isOn(cmd, "remove") {
-		return &readingError{err}
+	if slices.Contains(readOnlyCommands, path) || isFlagOn(cmd, "dry-run") || path == "export" && !isFlagOn(cmd, "remove") {
+		return &readOnlyError{err}
 	}
 	return err
 }
 
-func isOn(cmd *cobra.Command, name string) bool {
+func isFlagOn(cmd *cobra.Command, name string) bool {
 	flag := cmd.Flag(name)
 	return flag != nil && flag.Value.String() == "true"
 }

@@ -18,7 +18,7 @@ func CreatePrivateFile(path string) (*os.File, error) {
 	case err != nil:
 		return nil, AsUsage(err)
 	}
-	if runtime.GOOS == "windows" { // it refuses to sync a directory; syncing the file covers its name there
+	if runtime.GOOS == "windows" { // Windows cannot sync a directory. There, syncing the file also saves its name
 		return out, nil
 	}
 	dir, err := os.Open(filepath.Dir(path))

@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
 )
 
-// DefaultListLimit is the default --limit of a listing. Each message is fetched with its body,
-// so reading all of a long queue must be asked for.
+// DefaultListLimit is the default --limit of a listing. A listing fetches each message with its body, so it reads all
+// of a long queue only if the user asks for that.
 const DefaultListLimit = 10_000
 
 // NoArgs rejects all arguments. Unlike cobra.NoArgs it does not quote them: one may be a URL with a
@@ -32,7 +32,8 @@ func AddWhy(cmd *cobra.Command, why *string) {
 	cmd.Flags().StringVar(why, "why", "", "your `REASON`, for the audit log")
 }
 
-// FlagArgs writes a flag once for each value that is not empty.
+// FlagArgs returns --name and the shell-quoted value, for each value that is not empty. Commands build the command
+// lines that they suggest from it.
 func FlagArgs(name string, values ...string) (words []string) {
 	for _, v := range values {
 		if v != "" {
@@ -47,34 +48,35 @@ func AddTimeout(cmd *cobra.Command, timeout *time.Duration) {
 	cmd.Flags().DurationVar(timeout, "timeout", app.DefaultTimeout, "how long one poll may take; a broker with many queues needs more")
 }
 
-// ParseBackoff parses the backoff schedule of --backoff. An empty text is the default for events or
-// requests.
-func ParseBackoff(text string, request bool) ([]time.Duration, error) {
+// ParseBackoff parses the value of --backoff, a list of delays between attempts. An empty text gives the default
+// schedule. Messages whose sender waits for a reply have a default of their own, which forRequests selects.
+func ParseBackoff(text string, forRequests bool) ([]time.Duration, error) {
 	switch strings.TrimSpace(text) {
 	case "":
-		if request {
+		if forRequests {
 			return holdfast.RequestPolicy().Ladder, nil
 		}
 		return defaults.Backoff(), nil
 	case "none":
 		return holdfast.NoRetry, nil
 	}
-	var ladder []time.Duration
-	for i, rung := range strings.Split(text, ",") {
-		d, err := timetext.Duration(strings.TrimSpace(rung))
+	var delays []time.Duration
+	for i, entry := range strings.Split(text, ",") {
+		d, err := timetext.Duration(strings.TrimSpace(entry))
 		if err != nil {
 			return nil, Usagef("--backoff: delay %d is not a duration: write it as 1s,10s,30s,90s, or none", i+1)
 		}
-		ladder = append(ladder, d)
+		delays = append(delays, d)
 	}
-	return ladder, nil
+	return delays, nil
 }
 
-// FormatBackoff writes a backoff schedule for --backoff, in seconds: 90s is easier to read than 1m30s.
+// FormatBackoff writes the backoff schedule of p as a value of --backoff. It uses seconds, because 90s is easier to
+// read than 1m30s.
 func FormatBackoff(p holdfast.Policy) string {
-	rungs := make([]string, len(p.Ladder))
+	delays := make([]string, len(p.Ladder))
 	for i, d := range p.Ladder {
-		rungs[i] = fmt.Sprintf("%gs", d.Seconds())
+		delays[i] = fmt.Sprintf("%gs", d.Seconds())
 	}
-	return strings.Join(rungs, ",")
+	return strings.Join(delays, ",")
 }

@@ -13,38 +13,51 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// MaskedByConsole is a key of a message's Native map, which stays with it through a scan. It is set if a console has
-// left hidden values out.
+// A failed message may contain secrets, so commands print it through Hiding. That masks three things:
+//
+//   - hidden values: the headers and body fields that the setting hide names
+//   - credentials, which are recognised by their shape, such as the password in a URL
+//   - all of a secret message, which is one that the setting sensitive_keys matches
+//
+// The two settings come from the file in HOLDFAST_CONFIG, and from the policy of the failure store (Holdfast's
+// database) if the command has opened one. Text for people gets every mask. Output for programs, such as JSON and
+// --body, gets fewer, because scripts need whole messages. hiding_rules.go loads the settings.
+
+// MaskedByConsole is a key of a message's Native map. It is set if the command got the message from the API of a web
+// console, which has already masked hidden values. Native is used because it stays with the message through a scan.
 const MaskedByConsole = "masked-by-console"
 
-// Hiding gives every printer its view of a message: without credentials, and without what HOLDFAST_CONFIG and the
-// policy of an open store hide. Use it from one goroutine at a time.
+// Hiding masks the messages that a command prints. Get it from [Runtime.Hiding], and use it from one goroutine at a
+// time.
 type Hiding struct {
-	// Rules are those of HOLDFAST_CONFIG. Only they restrict an edit.
+	// Rules are the hidden fields of HOLDFAST_CONFIG. An edit that would reveal one of them is refused. The store's
+	// policy does not restrict edits in this way.
 	Rules redact.Rules
 
-	configured hidingRules
-	all        hidingRules // also those of the store
+	configured hidingRules // of HOLDFAST_CONFIG
+	all        hidingRules // of HOLDFAST_CONFIG and the store's policy
 
-	printer *Printer
-	noted   bool
-	warned  bool
-	last    lastView
+	printer      *Printer
+	notedHidden  bool // the user has been told that values are hidden
+	warnedOfJSON bool // the user has been told that JSON shows such values
+	last         lastView
 }
 
-// lastView saves decoding a body again for each line that a printer writes about it.
+// lastView caches the result of [Hiding.view], so that a body is not decoded again for each line that a command prints
+// about it.
 type lastView struct {
-	of   broker.Stored
-	view *masked.Message
+	original broker.Stored
+	view     *masked.Message
 }
 
-// MayBeSecret reports whether m matches sensitive_keys, or these cannot be read.
+// MayBeSecret reports whether m matches sensitive_keys. It is also true if that setting cannot be read.
 func (h *Hiding) MayBeSecret(m *broker.Stored) bool { return h.all.mayBeSecret(m) }
 
 // IsSecret reports whether m is known to match sensitive_keys, so that a replay refuses it.
 func (h *Hiding) IsSecret(m *broker.Stored) bool { return h.all.isSecret(m) }
 
-// rulesFor does not apply a console's policy twice: a masked body no longer fits its labels, and would be hidden whole.
+// rulesFor returns the rules that apply to m. If a console has masked m, it has applied the store's policy, which must
+// not be applied twice: a masked body may no longer fit its content type or encoding, and would be hidden whole.
 func (h *Hiding) rulesFor(m *broker.Stored) *hidingRules {
 	if m.Native[MaskedByConsole] != "" {
 		return &h.configured
@@ -52,95 +65,105 @@ func (h *Hiding) rulesFor(m *broker.Stored) *hidingRules {
 	return &h.all
 }
 
+// view returns m as people may see it.
 func (h *Hiding) view(m *broker.Stored) *masked.Message {
-	if was := &h.last.of; was.Message != m.Message || was.Position != m.Position || was.Capture != m.Capture || was.Queue != m.Queue {
+	if was := &h.last.original; was.Message != m.Message || was.Position != m.Position || was.Capture != m.Capture || was.Queue != m.Queue {
 		h.last = lastView{*m, h.rulesFor(m).view(m)}
 	}
 	return h.last.view
 }
 
-// stored says once how to see what the view hides.
-func (h *Hiding) stored(m *broker.Stored, view *masked.Message) *broker.Stored {
+// applyView returns the masked copy of m that view has, or m itself if view is nil or hides nothing. The first time, it
+// tells the user how to get the hidden values.
+func (h *Hiding) applyView(m *broker.Stored, view *masked.Message) *broker.Stored {
 	if view == nil || len(view.Hidden()) == 0 {
 		return m
 	}
-	if !h.noted && m.Native[MaskedByConsole] == "" {
-		h.noted = true
+	if !h.notedHidden && m.Native[MaskedByConsole] == "" {
+		h.notedHidden = true
 		h.printer.Notef("some values are hidden: holdfast export writes whole messages")
 	}
 	return view.Stored()
 }
 
 // Stored returns m without its hidden values, or m itself if it has none.
-func (h *Hiding) Stored(m *broker.Stored) *broker.Stored { return h.stored(m, h.view(m)) }
+func (h *Hiding) Stored(m *broker.Stored) *broker.Stored { return h.applyView(m, h.view(m)) }
 
-// ForJSON is for the JSON of a whole message. Scripts import that, so only HOLDFAST_CONFIG changes it.
+// ForJSON returns m for the JSON of a whole message. Scripts import that JSON, so nothing is masked unless
+// HOLDFAST_CONFIG has a rule or the message itself is flagged as secret.
 func (h *Hiding) ForJSON(m *broker.Stored) *broker.Stored {
-	return h.stored(m, h.viewForJSON(m))
+	return h.applyView(m, h.viewForJSON(m))
 }
 
-// viewForJSON warns once if the JSON has what the text would hide.
+// viewForJSON returns the view behind [Hiding.ForJSON], which may be nil. It warns once if the JSON shows a value that
+// text output would hide.
 func (h *Hiding) viewForJSON(m *broker.Stored) *masked.Message {
-	whole := h.configured.wholeView(m)
-	unmasked := func(name string) bool { return whole == nil || !slices.Contains(whole.Hidden(), name) }
-	if !h.warned && slices.ContainsFunc(h.view(m).Hidden(), unmasked) {
-		h.warned = true
+	jsonView := h.configured.viewForPrograms(m)
+	showsInJSON := func(name string) bool { return jsonView == nil || !slices.Contains(jsonView.Hidden(), name) }
+	if !h.warnedOfJSON && slices.ContainsFunc(h.view(m).Hidden(), showsInJSON) {
+		h.warnedOfJSON = true
 		h.printer.Warnf("this JSON has hidden values or credentials in the clear, because scripts need whole messages: protect it")
 	}
-	return whole
+	return jsonView
 }
 
-// ForBody is for --body, which writes the exact bytes unless somebody has set a rule.
+// ForBody returns m for --body. That flag writes the exact bytes, so it masks nothing unless the file or the store has
+// a rule, or the message is flagged as secret.
 func (h *Hiding) ForBody(m *broker.Stored) *broker.Stored {
-	return h.stored(m, h.rulesFor(m).wholeView(m))
+	return h.applyView(m, h.rulesFor(m).viewForPrograms(m))
 }
 
 // Text masks a text that may quote m.
 func (h *Hiding) Text(m *broker.Stored, text string) string { return h.view(m).Mask(text) }
 
-// Line is the line of the error of m that names its cause.
+// Line returns the line of m's error that names the cause, masked.
 func (h *Hiding) Line(m *broker.Stored) string { return h.view(m).Line(triage.Failure(m)) }
 
-// Columns returns the fields of m for a table.
+// Columns returns the masked fields of m for a table. e is the entry of m.
 func (h *Hiding) Columns(m *broker.Stored, e *triage.Entry) columns.Row {
 	row, _ := columns.ReadView(h.view(m), m, e)
 	return row
 }
 
-// Quoted returns the hidden words in the error of m.
+// Quoted returns the words that [Hiding.Text] would mask in failure, the error text of m. With them, a caller can mask
+// an excerpt of that text.
 func (h *Hiding) Quoted(m *broker.Stored, failure string) redact.Words {
 	return h.view(m).Quoted(failure)
 }
 
-// Entry is [triage.NewEntry]. In JSON, its payload is that of [Hiding.ForJSON]. It marks a line whose payload lacks
-// hidden values, so that import and try refuse it.
+// Entry is like [triage.NewEntry], but masks the entry. An entry has two parts, which may get different masks: the
+// payload (body and headers), and the description of the failure. In JSON, the payload is masked as by
+// [Hiding.ForJSON].
 func (h *Hiding) Entry(m *broker.Stored, show triage.Detail) triage.Entry {
-	view := h.view(m)
-	payloadView := view
+	failureView := h.view(m)
+	payloadView := failureView
 	if h.printer.JSON() && show.Body {
 		payloadView = h.viewForJSON(m)
-		if show.Headers { // they have the errors, too
-			view = payloadView
+		if show.Headers { // the headers contain the errors, so more masks on the description would hide nothing
+			failureView = payloadView
 		}
 	}
 	var e triage.Entry
 	if payloadView == nil || !show.Body && !show.Headers || len(payloadView.Hidden()) == 0 {
 		e = triage.NewEntry(m, show)
 	} else {
-		e = h.entryWithout(m, payloadView, show)
+		e = h.entryWithMaskedPayload(m, payloadView, show)
 	}
-	if view == nil {
+	if failureView == nil {
 		return e
 	}
 	if h.MayBeSecret(m) {
-		e.Token = ""
+		e.Token = "" // the producer's message id
 	}
-	return view.Entry(e)
+	return failureView.Entry(e)
 }
 
-func (h *Hiding) entryWithout(m *broker.Stored, view *masked.Message, show triage.Detail) triage.Entry {
-	e := triage.NewEntry(m, triage.Detail{}) // masks could change what the message says of its failure
-	payload := triage.NewEntry(h.stored(m, view), show)
+// entryWithMaskedPayload returns the entry of m with the body and headers of view. It gives the entry a type that
+// import and try refuse, since they would send the masks as if they were values.
+func (h *Hiding) entryWithMaskedPayload(m *broker.Stored, view *masked.Message, show triage.Detail) triage.Entry {
+	// Describe the failure from the original, because masks could change what the message says about it.
+	e := triage.NewEntry(m, triage.Detail{})
+	payload := triage.NewEntry(h.applyView(m, view), show)
 	e.Type = "message_without_hidden_values"
 	e.Headers = payload.Headers
 	e.Body = payload.Body
@@ -155,13 +178,13 @@ func (h *Hiding) entryWithout(m *broker.Stored, view *masked.Message, show triag
 	return e
 }
 
-// Diff is [msgdiff.Of].
+// Diff returns lines that show what the edit e changes in m. It compares the masked versions of the message.
 func (h *Hiding) Diff(m *broker.Stored, e triage.Edit) []string {
 	edited := *m
 	edited.Message = content.Edited(m.Message, e.Body, e.Headers)
 	rules := h.rulesFor(m)
-	before := h.stored(m, rules.view(m, edited.Message))
-	after := h.stored(&edited, rules.view(&edited, m.Message)).Message
+	before := h.applyView(m, rules.view(m, edited.Message))
+	after := h.applyView(&edited, rules.view(&edited, m.Message)).Message
 	lines := msgdiff.Of(before, triage.Edit{Body: after.Body, Headers: after.Headers})
 	if len(lines) == 0 && after != edited.Message {
 		return []string{"  no visible value changes"}
@@ -172,27 +195,29 @@ func (h *Hiding) Diff(m *broker.Stored, e triage.Edit) []string {
 	return lines
 }
 
-// PatchDiff is [patch.Patch.Diff].
+// PatchDiff returns lines that show what changes do to m, as [patch.Patch.Diff] does. It shows only a mask for a secret
+// message, and for a change that is allowed but would reveal a value that the store's policy hides.
 func (h *Hiding) PatchDiff(m *broker.Stored, changes patch.Patch) []string {
 	rules := h.rulesFor(m).values
-	_, refused := changes.Apply(m, h.Rules)
-	_, reveals := changes.Apply(m, rules)
-	if h.MayBeSecret(m) || reveals != nil && refused == nil {
+	_, errByConfig := changes.Apply(m, h.Rules)
+	_, errByAllRules := changes.Apply(m, rules)
+	if h.MayBeSecret(m) || errByAllRules != nil && errByConfig == nil {
 		return []string{"  " + redact.Mask}
 	}
 	return changes.Diff(m, rules)
 }
 
-// WatchExport returns a function that warns of the first exported message with hidden values, and of the first secret one.
+// WatchExport returns a function to call with each exported message. An export is not masked, so that function warns at
+// the first message with hidden values, and at the first secret one.
 func (h *Hiding) WatchExport() func(*broker.Stored) {
-	var hidden, secret bool
+	var warnedOfHidden, warnedOfSecret bool
 	return func(m *broker.Stored) {
-		if !secret && h.all.isSecret(m) {
-			secret = true
+		if !warnedOfSecret && h.all.isSecret(m) {
+			warnedOfSecret = true
 			h.printer.Warnf("this export has messages that match sensitive_keys, with their credentials: protect it, and delete it after use")
 		}
-		if !hidden && !h.all.isSecret(m) && len(masked.Of(h.all.values, m).Hidden()) > 0 {
-			hidden = true
+		if !warnedOfHidden && !h.all.isSecret(m) && len(masked.Of(h.all.values, m).Hidden()) > 0 {
+			warnedOfHidden = true
 			h.printer.Warnf("this export has hidden values or credentials in the clear, because an import needs whole messages: protect it")
 		}
 	}

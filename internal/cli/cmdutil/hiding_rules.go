@@ -17,14 +17,22 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 )
 
-// hidingRules are the settings hide and sensitive_keys of a file, of a store, or of both.
+// This file loads the settings by which Hiding masks messages (see hiding.go). The setting hide names headers and body
+// fields to mask, and sensitive_keys selects messages that are secret as a whole.
+//
+// A rule of sensitive_keys may name a queue. On some brokers, such as SQS and Pub/Sub, failed messages spell that queue
+// differently than the rule does. So the rules are "widened" to a queue's other spellings, once a broker or a store can
+// supply them.
+
+// hidingRules are the settings hide and sensitive_keys of the file in HOLDFAST_CONFIG, of a failure store, or of both.
 type hidingRules struct {
-	hide    failures.Hiding
-	values  redact.Rules // of hide
-	secrets []sensitive.Rule
-	broken  bool // nobody knows what to hide
+	hide         failures.Hiding
+	values       redact.Rules     // hide, compiled
+	secrets      []sensitive.Rule // sensitive_keys, one rule from each source
+	isUnreadable bool             // the file has a mistake, so every message is treated as secret
 }
 
+// with returns r together with the settings of one more source.
 func (r hidingRules) with(hide failures.Hiding, secrets sensitive.Rule) hidingRules {
 	r.hide = failures.Hiding{Headers: slices.Concat(r.hide.Headers, hide.Headers), Fields: slices.Concat(r.hide.Fields, hide.Fields)}
 	r.values = redact.New(r.hide.Headers, r.hide.Fields)
@@ -36,9 +44,9 @@ func (r *hidingRules) isSecret(m *broker.Stored) bool {
 	return sensitive.IsHidden(m) || slices.ContainsFunc(r.secrets, func(rule sensitive.Rule) bool { return moves.RuleCovers(rule, m) })
 }
 
-func (r *hidingRules) mayBeSecret(m *broker.Stored) bool { return r.broken || r.isSecret(m) }
+func (r *hidingRules) mayBeSecret(m *broker.Stored) bool { return r.isUnreadable || r.isSecret(m) }
 
-// view is what people see.
+// view masks m for people. If m is edited, versions are its other versions, whose hidden values its errors may quote.
 func (r *hidingRules) view(m *broker.Stored, versions ...*broker.Message) *masked.Message {
 	if r.mayBeSecret(m) {
 		return masked.Entirely(m)
@@ -46,8 +54,9 @@ func (r *hidingRules) view(m *broker.Stored, versions ...*broker.Message) *maske
 	return masked.Of(r.values, m, versions...)
 }
 
-// wholeView is what programs get. It is nil if there are no rules.
-func (r *hidingRules) wholeView(m *broker.Stored) *masked.Message {
+// viewForPrograms masks m for output that programs read. It returns nil, which means no masks, if m is not secret and
+// the setting hide is empty.
+func (r *hidingRules) viewForPrograms(m *broker.Stored) *masked.Message {
 	switch {
 	case r.mayBeSecret(m):
 		return masked.Entirely(m)
@@ -57,7 +66,7 @@ func (r *hidingRules) wholeView(m *broker.Stored) *masked.Message {
 	return masked.ByRules(r.values, m)
 }
 
-// Hiding reads the configuration at its first call.
+// Hiding returns the command's [Hiding]. Its first call reads the file in HOLDFAST_CONFIG.
 func (r *Runtime) Hiding() *Hiding {
 	if r.hiding == nil {
 		configured := r.configuredHiding()
@@ -67,7 +76,7 @@ func (r *Runtime) Hiding() *Hiding {
 	return r.hiding
 }
 
-// UsePolicy adds the rules of a store that the command has opened to those of [Runtime.Hiding].
+// UsePolicy adds the rules of a failure store that the command has opened to those of [Runtime.Hiding].
 func (r *Runtime) UsePolicy(p failures.Policy) {
 	r.policy = p
 	if h := r.hiding; h != nil {
@@ -78,14 +87,15 @@ func (r *Runtime) UsePolicy(p failures.Policy) {
 	}
 }
 
-// hideSpellingsOf lets the rules for secrets cover each spelling of their queues on the command's broker.
+// hideSpellingsOf widens the rules for secret messages by the spellings of queues on b.
 func (r *Runtime) hideSpellingsOf(ctx context.Context, b app.Broker) {
 	r.widen = func(rule sensitive.Rule) sensitive.Rule { return secretnames.Widen(ctx, rule, b) }
 	r.UsePolicy(r.policy)
 }
 
-// UseSpellings lets the rule of HOLDFAST_CONFIG cover the spellings that a store knows, for a command that opens no
-// broker. The store applies its own rule itself, so load is only called if there is such a file.
+// UseSpellings widens the rule of HOLDFAST_CONFIG by the spellings that a failure store has recorded, which load
+// returns. It does nothing if the rules are widened already, as by an open broker. It also does nothing without that
+// file, because the store applies its own rule itself.
 func (r *Runtime) UseSpellings(load func() (resolve.Table, error)) error {
 	if r.widen != nil || r.FlagOrEnv("", ConfigVariables) == "" {
 		return nil
@@ -96,7 +106,7 @@ func (r *Runtime) UseSpellings(load func() (resolve.Table, error)) error {
 	return err
 }
 
-// widened returns the same rules if widen is nil, as it is while the command knows no other spellings.
+// widened returns r with widen applied to each rule for secret messages. widen may be nil.
 func (r hidingRules) widened(widen func(sensitive.Rule) sensitive.Rule) hidingRules {
 	if widen == nil {
 		return r
@@ -108,12 +118,14 @@ func (r hidingRules) widened(widen func(sensitive.Rule) sensitive.Rule) hidingRu
 	return r
 }
 
+// configuredHiding reads the rules from the file in HOLDFAST_CONFIG.
 func (r *Runtime) configuredHiding() (none hidingRules) {
 	name := r.FlagOrEnv("", ConfigVariables)
 	if name == "" {
 		return none
 	}
-	if info, err := os.Stat(name); err != nil || !info.Mode().IsRegular() { // a pipe can be read only once
+	// A command may read this file several times, and a pipe can be read only once.
+	if info, err := os.Stat(name); err != nil || !info.Mode().IsRegular() {
 		r.Warnf("HOLDFAST_CONFIG names no regular file, so it hides nothing")
 		return none
 	}
@@ -121,5 +133,5 @@ func (r *Runtime) configuredHiding() (none hidingRules) {
 	if err != nil {
 		r.Warnf("all bodies, headers and errors are hidden, because HOLDFAST_CONFIG has a mistake: %v", err)
 	}
-	return hidingRules{broken: err != nil}.with(hide, secrets)
+	return hidingRules{isUnreadable: err != nil}.with(hide, secrets)
 }

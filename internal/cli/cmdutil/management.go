@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/managementurl"
 )
 
-// Timeouts of the management API.
+// Timeouts for RabbitMQ's management API.
 const (
 	GuessedAPITimeout    = 3 * time.Second  // its address is derived from the broker's, so it may not be there
 	ConfiguredAPITimeout = 30 * time.Second // the user has named it
@@ -23,7 +23,7 @@ type ManagementFlags struct {
 	AllVHosts bool
 }
 
-// Add puts the flags on cmd and on all below it.
+// Add registers --management and --all-vhosts for cmd and its subcommands.
 func (f *ManagementFlags) Add(cmd *cobra.Command) {
 	f.AddURL(cmd)
 	cmd.PersistentFlags().BoolVar(&f.AllVHosts, "all-vhosts", false, "check every virtual host that the user may see, not just the one in the broker's URL")
@@ -34,18 +34,18 @@ func (f *ManagementFlags) AddURL(cmd *cobra.Command) {
 	cmd.PersistentFlags().StringVar(&f.URL, "management", "", "`URL` of RabbitMQ's management API, such as http://host:15672; default $HOLDFAST_MANAGEMENT, else the broker's host at port 15672 (15671 for amqps). Prefer the variable: other users can see flags. Give the user the tag monitoring (for topology, management is enough); if the URL has no user, the broker's is used")
 }
 
-// Address returns the management URL, with credentials, for the broker at brokerURL. vhost is empty
-// for all virtual hosts. url is empty for another kind of broker, unless the flag asks for RabbitMQ as well. It sends
-// no request, and its errors match [broker.ErrConfig].
+// Address returns the URL of the management API, with credentials, for the broker at brokerURL. url is empty if that
+// broker is not RabbitMQ, unless --management is given. vhost is empty for all virtual hosts. Address sends no request,
+// and its errors match [broker.ErrConfig].
 func (f *ManagementFlags) Address(r *Runtime, brokerURL string) (url, vhost string, err error) {
 	if f.URL != "" && managementurl.IsOtherBroker(brokerURL) {
-		brokerURL = ""
+		brokerURL = "" // the flag names a RabbitMQ in addition to that broker, so take nothing from its URL
 	}
 	if url, err = app.ManagementURL(r.FlagOrEnv(f.URL, ManagementVariables), brokerURL); err != nil {
 		return "", "", err
 	}
 	if url != "" {
-		if _, err = management.New(management.Config{URL: url}); err != nil {
+		if _, err = management.New(management.Config{URL: url}); err != nil { // only validates the URL
 			return "", "", err
 		}
 	}
@@ -57,11 +57,11 @@ func (f *ManagementFlags) Address(r *Runtime, brokerURL string) (url, vhost stri
 
 // QueueNames lists the broker's queues for shell completion. It returns nil on any error.
 func (f *ManagementFlags) QueueNames(ctx context.Context, r *Runtime) []string {
-	at := r.FlagOrEnv(r.BrokerURL, BrokerVariables)
-	if managementurl.IsOtherBroker(at) { // even with the flag, these would be another broker's queues
+	brokerURL := r.FlagOrEnv(r.BrokerURL, BrokerVariables)
+	if managementurl.IsOtherBroker(brokerURL) { // even with --management, RabbitMQ's queues are not this broker's
 		return nil
 	}
-	url, vhost, err := f.Address(r, at)
+	url, vhost, err := f.Address(r, brokerURL)
 	if err != nil {
 		return nil
 	}

@@ -10,30 +10,33 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 )
 
-// RemovalWarnings describes the policies that delete messages from queues. It asks the management API,
-// since AMQP does not show policies. Other brokers' drivers warn by themselves.
+// RemovalWarnings describes the RabbitMQ policies that would delete waiting messages from queues, such as a TTL. It
+// asks the management API, since AMQP does not show policies. It returns nothing for other brokers, whose drivers warn
+// by themselves.
 func (r *Runtime) RemovalWarnings(ctx context.Context, f *ManagementFlags, queues []string) ([]string, error) {
-	at := r.FlagOrEnv(r.BrokerURL, BrokerVariables)
-	if app.VHostOf(at) == "" || r.FindRemovals == nil || len(queues) == 0 {
+	brokerURL := r.FlagOrEnv(r.BrokerURL, BrokerVariables)
+	if app.VHostOf(brokerURL) == "" || r.FindRemovals == nil || len(queues) == 0 {
 		return nil, nil
 	}
-	url, vhost, err := f.Address(r, at)
+	url, vhost, err := f.Address(r, brokerURL)
 	if err != nil {
 		return nil, err
 	}
-	wait := GuessedAPITimeout
+	timeout := GuessedAPITimeout
 	if r.FlagOrEnv(f.URL, ManagementVariables) != "" {
-		wait = ConfiguredAPITimeout
+		timeout = ConfiguredAPITimeout
 	}
-	ctx, cancel := context.WithTimeout(ctx, wait)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	found, err := r.FindRemovals(ctx, url, vhost, queues)
 	return DescribeRemovals(found), err
 }
 
-// DescribeRemovals writes one sentence for each rule, because one policy may cover hundreds of queues.
+// DescribeRemovals turns the result of [Env.FindRemovals] into sentences. byQueue has a phrase for each queue that says
+// when its messages are deleted, or "" for never. Queues with the same phrase share a sentence, because one policy may
+// cover hundreds of them.
 func DescribeRemovals(byQueue map[string]string) (sentences []string) {
-	const named = 3
+	const maxNames = 3
 	byRule := map[string][]string{}
 	for _, queue := range slices.Sorted(maps.Keys(byQueue)) {
 		byRule[byQueue[queue]] = append(byRule[byQueue[queue]], queue)
@@ -41,9 +44,9 @@ func DescribeRemovals(byQueue map[string]string) (sentences []string) {
 	delete(byRule, "")
 	for _, when := range slices.Sorted(maps.Keys(byRule)) {
 		queues := byRule[when]
-		names := strings.Join(queues[:min(len(queues), named)], ", ")
-		if len(queues) > named {
-			names += fmt.Sprintf(" and %d more", len(queues)-named)
+		names := strings.Join(queues[:min(len(queues), maxNames)], ", ")
+		if len(queues) > maxNames {
+			names += fmt.Sprintf(" and %d more", len(queues)-maxNames)
 		}
 		sentences = append(sentences, "RabbitMQ removes messages from "+names+" "+when)
 	}

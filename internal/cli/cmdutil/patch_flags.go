@@ -8,7 +8,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/patch"
 )
 
-// PatchFlags has the lines of a [patch.Patch], in the order of the flags.
+// PatchFlags collects the flags that change single fields of the messages that a replay sends. Each element is one line
+// of a [patch.Patch], such as "set body.qty=1". They apply in the order of the command line.
 type PatchFlags []string
 
 // PatchFlagNames are the flags of [PatchFlags].
@@ -24,7 +25,7 @@ func (f *PatchFlags) Add(cmd *cobra.Command) {
 	flags.Var(patchFlag{f, "move"}, "move", "move a field in each copy, as `FIELD=FIELD`, such as body.zip=body.address.zip (repeatable)")
 }
 
-// Parse returns a usage error for a change that cannot be read.
+// Parse returns the patch, or a usage error for a change that cannot be read.
 func (f PatchFlags) Parse() (patch.Patch, error) {
 	p, err := patch.Parse(f)
 	if err != nil {
@@ -42,6 +43,7 @@ func (f PatchFlags) Args() (args []string) {
 	return args
 }
 
+// patchFlag is the pflag.Value of one of these flags. All of them append to the same list, which keeps their order.
 type patchFlag struct {
 	lines *PatchFlags
 	verb  string

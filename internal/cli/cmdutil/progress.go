@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Progress is a status line that is redrawn on a terminal, and silent elsewhere. A progress bar
-// library would add more dependencies than it saves lines.
+// Progress is a status line on stderr. It is redrawn in place on a terminal, and prints nothing elsewhere. A progress
+// bar library would add more dependencies than it saves lines.
 type Progress struct {
 	r         *Runtime
 	verb      string
@@ -19,22 +19,24 @@ type Progress struct {
 
 	mu      sync.Mutex
 	drawnAt time.Time
-	shown   bool
+	shown   bool // the line is on the screen
 }
 
 const redrawInterval = 100 * time.Millisecond
 
-// NewProgress returns a status line such as "replayed 3 of 10".
-func (r *Runtime) NewProgress(verb string, goal int) *Progress {
-	return &Progress{r: r, verb: verb, total: goal, startedAt: r.Now()}
+// NewProgress returns a status line such as "replayed 3 of 10". A caller that passes its own text to [Progress.Draw]
+// needs no verb and no total.
+func (r *Runtime) NewProgress(verb string, total int) *Progress {
+	return &Progress{r: r, verb: verb, total: total, startedAt: r.Now()}
 }
 
-// Update draws the number of moved messages. It is called from the driver's goroutines.
+// Update shows how many messages have been replayed or otherwise moved. The broker's driver calls it from its own
+// goroutines.
 func (p *Progress) Update(o triage.Outcome) {
 	p.Draw(func(now time.Time) string { return p.Text(o.Moved, now) })
 }
 
-// Draw replaces the line with text, at most once in redrawInterval.
+// Draw replaces the line with the result of text. It does nothing within redrawInterval of the last time that it drew.
 func (p *Progress) Draw(text func(now time.Time) string) {
 	if !p.r.StderrTerminal {
 		return

@@ -20,11 +20,12 @@ const (
 	HelpExpiration   = "what to do with a message's expiration: drop it, so that the copy waits as long as it takes; keep the time that is left; or restart with the full time"
 )
 
-// DefaultWait is longer than the default backoff schedule takes.
+// DefaultWait is how long --wait waits for the outcomes of a replay. It is longer than all the retries of the default
+// backoff schedule take.
 const DefaultWait = 5 * time.Minute
 
-// HasWaitTime reports whether the person gave --wait a time. The flag's value cannot tell, because --wait alone means
-// [DefaultWait]. Only the default may be lengthened.
+// HasWaitTime reports whether the user gave --wait, or its alias --watch, a time. A command may extend the default, but
+// must obey the user's time. The flag's value cannot tell them apart, because --wait alone sets it to [DefaultWait].
 func HasWaitTime(args []string) bool {
 	return slices.ContainsFunc(args, func(arg string) bool {
 		return strings.HasPrefix(arg, "--wait=") || strings.HasPrefix(arg, "--watch=")
@@ -36,19 +37,19 @@ func AddRetryPermitted(cmd *cobra.Command, permitted *bool) {
 	cmd.Flags().BoolVar(permitted, "retry-permitted", false, "confirm that the user of Celery, comq or a hand-built retry loop may write to the exchange <namespace>.replay.<queue>; if it may not, a copy that fails is lost")
 }
 
-// ReplayFlagArgs writes the options that replay and plan new share.
-func ReplayFlagArgs(r failures.Request) []string {
-	flags := slices.Concat(FlagArgs("to-queue", r.Queue), FlagArgs("refuse-keys", r.RefuseKeys...), FlagArgs("accept-risk", r.AcceptRisks...))
-	if r.Expiration != triage.ExpirationDrop {
-		flags = append(flags, FlagArgs("expiration", string(r.Expiration))...)
+// ReplayFlagArgs returns the options of req as the flags that replay and plan new share, for a suggested command line.
+func ReplayFlagArgs(req failures.Request) []string {
+	flags := slices.Concat(FlagArgs("to-queue", req.Queue), FlagArgs("refuse-keys", req.RefuseKeys...), FlagArgs("accept-risk", req.AcceptRisks...))
+	if req.Expiration != triage.ExpirationDrop {
+		flags = append(flags, FlagArgs("expiration", string(req.Expiration))...)
 	}
-	if r.AcceptOrigin {
+	if req.AcceptOrigin {
 		flags = append(flags, "--accept-origin")
 	}
-	if r.RetryPermitted {
+	if req.RetryPermitted {
 		flags = append(flags, "--retry-permitted")
 	}
-	if r.Malformed {
+	if req.Malformed {
 		flags = append(flags, "--malformed")
 	}
 	return flags

@@ -16,34 +16,43 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
+// Before a command moves messages, as in a replay, a moves.Checker looks for risks, such as a target queue that would
+// drop them. Depending on its level, a risk is a warning, needs a yes, or refuses the move. This file builds that
+// checker for a command, and words its risks with the flags that overcome them.
+
 // AddAcceptRisk registers --accept-risk.
 func AddAcceptRisk(cmd *cobra.Command, codes *[]string) {
 	cmd.Flags().StringSliceVar(codes, "accept-risk", nil, "go ahead despite the risk with this `CODE`, which a refusal names (repeatable); --yes does not")
 }
 
-// NewChecker completes c for a command that has its own rules, or needs none. accepted are the values of --accept-risk.
-func (r *Runtime) NewChecker(c moves.Config, accepted []string) (*moves.Checker, error) {
+// NewChecker returns a checker that obeys --yes and --accept-risk, whose values are in accepted, and that prints its
+// warnings. It adds no facts about the broker to cfg: see [Runtime.NewCopyChecker] for that.
+func (r *Runtime) NewChecker(cfg moves.Config, accepted []string) (*moves.Checker, error) {
 	codes, err := queues.ParseCodes(accepted)
 	if err != nil {
 		return nil, Usagef("--accept-risk: %w", err)
 	}
-	c.Move.Accepted = codes
-	c.Yes = r.Yes || r.StdinTerminal
-	c.Warn = r.warnOfRisk
-	return moves.New(c), nil
+	cfg.Move.Accepted = codes
+	cfg.Yes = r.Yes || r.StdinTerminal // at a terminal, the command will ask
+	cfg.Warn = r.warnOfRisk
+	return moves.New(cfg), nil
 }
 
-// NewCopyChecker is NewChecker for copies on the command's broker.
-func (r *Runtime) NewCopyChecker(b app.Broker, api *ManagementFlags, c moves.Config, accepted []string) (checker *moves.Checker, err error) {
-	c.Driver = b
-	c.Rules = r.QueueRules(b, api)
-	if c.Secrets, err = r.secrets(b); err != nil {
+// NewCopyChecker returns a checker for a command that publishes copies of messages to b. Unlike [Runtime.NewChecker],
+// it also supplies the limits of b's queues, and the setting sensitive_keys, which selects messages that must not be
+// replayed.
+func (r *Runtime) NewCopyChecker(b app.Broker, api *ManagementFlags, cfg moves.Config, accepted []string) (checker *moves.Checker, err error) {
+	cfg.Driver = b
+	cfg.Rules = r.QueueRules(b, api)
+	if cfg.Secrets, err = r.sensitiveKeys(b); err != nil {
 		return nil, Usagef("sensitive_keys in HOLDFAST_CONFIG cannot be used: %w", err)
 	}
-	return r.NewChecker(c, accepted)
+	return r.NewChecker(cfg, accepted)
 }
 
-// WithUnsettled adds to b what RabbitMQ's management API says of unacknowledged and retrying messages.
+// WithUnsettled wraps b, if it is RabbitMQ, so that it can also report a queue's unacknowledged messages and those that
+// wait for a retry. The queue's depth leaves them out, so it asks the management API. replay --wait needs them to tell
+// whether a replayed message may still fail.
 func (r *Runtime) WithUnsettled(b app.Broker, api *ManagementFlags) broker.Sifter {
 	if app.VHostOf(r.FlagOrEnv(r.BrokerURL, BrokerVariables)) == "" || r.RabbitMQRules == nil {
 		return b
@@ -51,6 +60,7 @@ func (r *Runtime) WithUnsettled(b app.Broker, api *ManagementFlags) broker.Sifte
 	return unsettledReporter{b, r.QueueRules(b, api)}
 }
 
+// unsettledReporter adds the optional interfaces UnsettledReporter and RetryReporter of package outcome to a broker.
 type unsettledReporter struct {
 	app.Broker
 	rules queues.RulesFunc
@@ -64,12 +74,14 @@ func (u unsettledReporter) OwnRetries(ctx context.Context, queue string) time.Du
 	return u.rules(ctx, queue).OwnRetries
 }
 
-// QueueRules looks up the rules of the command's broker that its driver cannot see.
+// QueueRules returns a function that looks up what the driver cannot see of a queue, such as its length limit or TTL.
+// For RabbitMQ, it asks the management API. The result is nil if this environment cannot ask that API.
 func (r *Runtime) QueueRules(b app.Broker, f *ManagementFlags) queues.RulesFunc {
-	at := r.FlagOrEnv(r.BrokerURL, BrokerVariables)
-	if app.VHostOf(at) == "" {
+	brokerURL := r.FlagOrEnv(r.BrokerURL, BrokerVariables)
+	if app.VHostOf(brokerURL) == "" { // not RabbitMQ
 		return func(ctx context.Context, queue string) queues.Rules {
-			// A survey is slow, and its limits can only refuse a move to a queue without consumers.
+			// The limits come from the broker's status report, which is slow. They can only refuse a move to a queue without
+			// consumers, so skip the report unless the queue is known to have none.
 			if d, err := broker.DescribeQueue(ctx, b, queue); err != nil || d.Blind || d.Consumers > 0 {
 				return queues.Rules{}
 			}
@@ -84,20 +96,22 @@ func (r *Runtime) QueueRules(b app.Broker, f *ManagementFlags) queues.RulesFunc 
 		api = app.ManagementAPI{Timeout: ConfiguredAPITimeout, Named: true}
 	}
 	var err error
-	if api.URL, api.VHost, err = f.Address(r, at); err != nil {
-		return func(context.Context, string) queues.Rules {
+	if api.URL, api.VHost, err = f.Address(r, brokerURL); err != nil {
+		return func(context.Context, string) queues.Rules { // nothing is known, so assume unacknowledged messages
 			return queues.Rules{Unknown: err.Error(), Required: api.Named, Unsettled: true}
 		}
 	}
 	return r.RabbitMQRules(b, api)
 }
 
-func (r *Runtime) secrets(b app.Broker) (sensitive.Rule, error) {
+// sensitiveKeys reads the setting sensitive_keys from the file in HOLDFAST_CONFIG.
+func (r *Runtime) sensitiveKeys(b app.Broker) (sensitive.Rule, error) {
 	file := &settings.File{Name: r.FlagOrEnv("", ConfigVariables), Getenv: r.Getenv}
 	if file.Name == "" {
 		return sensitive.Rule{}, nil
 	}
-	if info, err := os.Stat(file.Name); err != nil || !info.Mode().IsRegular() { // a pipe can be read only once
+	// A command may read this file several times, and a pipe can be read only once.
+	if info, err := os.Stat(file.Name); err != nil || !info.Mode().IsRegular() {
 		r.Warnf("HOLDFAST_CONFIG names no regular file, so no sensitive_keys apply")
 		return sensitive.Rule{}, nil
 	}
@@ -131,7 +145,8 @@ func refusalAdvice(risk queues.Risk) string {
 	return stay
 }
 
-var waysOn = map[queues.Code]string{
+// remedies says which flag helps with a refusal that --accept-risk cannot override.
+var remedies = map[queues.Code]string{
 	queues.Malformed:       "Once that is fixed, replay it with --malformed",
 	queues.UnknownQueue:    "Choose its queue with --to-queue",
 	queues.UnprovenOrigin:  "If you have checked its origin, add --accept-origin",
@@ -141,12 +156,13 @@ var waysOn = map[queues.Code]string{
 		"or send it whole with --payload-field body",
 }
 
-// WordRefusals names a flag in the place of the code of each refusal in text.
+// WordRefusals replaces the code that ends each refusal in text with advice about the flags of the command. The library
+// that wrote the refusal does not know those flags.
 func WordRefusals(text string) string {
 	return queues.Reword(text, func(code queues.Code) string {
 		if code.Acceptable() {
 			return "To go ahead all the same, add --accept-risk " + string(code)
 		}
-		return waysOn[code]
+		return remedies[code]
 	})
 }

@@ -24,21 +24,25 @@ const (
 // Runtime is passed to every command. It has the environment, the printer and the global flags.
 type Runtime struct {
 	Printer
-	BrokerURL string
-	Namespace string
+	BrokerURL string // of --broker; if it is empty, [BrokerVariables] apply
+	Namespace string // of --namespace
 	Version   string // of this program
 
 	ManagementURL string // of the command's --management, if it has one
 
-	hiding    *Hiding                             // see [Runtime.Hiding]
-	policy    failures.Policy                     // see [Runtime.UsePolicy]
-	widen     func(sensitive.Rule) sensitive.Rule // see [Runtime.hideSpellingsOf]; may be nil
-	warnedURL string                              // see [Runtime.WarnAboutURL]
+	hiding *Hiding         // nil until [Runtime.Hiding] is first called
+	policy failures.Policy // what the open failure store hides; zero without a store
 
-	notedFolder sync.Once // see [Runtime.NoteEmbeddedFolder]
+	// widen extends a rule for secret messages to the other spellings of the queues that it names. It is nil until a
+	// broker or a store can supply those spellings.
+	widen func(sensitive.Rule) sensitive.Rule
+
+	warnedURL   string    // the last URL that [Runtime.WarnAboutURL] has warned about
+	notedFolder sync.Once // limits [Runtime.NoteEmbeddedFolder] to one note
 }
 
-// Execute builds the command tree, runs one command line and returns its exit code.
+// Execute builds the command tree, runs one command line and returns its exit code. A stop signal cancels the command's
+// context. If a write to stdout was lost, as on a full disk, the command fails even if it has ignored that error.
 func Execute(ctx context.Context, env Env, newRoot func(Env) *cobra.Command) int {
 	env.editing = new(atomic.Bool)
 	env.ignoresSignals = new(atomic.Bool)
@@ -70,37 +74,41 @@ func Execute(ctx context.Context, env Env, newRoot func(Env) *cobra.Command) int
 // HasBroker reports whether the flags or the environment name a broker.
 func (r *Runtime) HasBroker() bool { return r.FlagOrEnv(r.BrokerURL, BrokerVariables) != "" }
 
-// BrokerConfig returns the broker that the flags or the environment name.
-func (r *Runtime) BrokerConfig(shared bool) (app.Config, error) {
+// BrokerConfig returns the settings of the broker that the flags or the environment name. sharedParked is the flag
+// --shared: the consumers keep their parked (failed) messages in one queue, and not in one for each source queue.
+func (r *Runtime) BrokerConfig(sharedParked bool) (app.Config, error) {
 	url := r.FlagOrEnv(r.BrokerURL, BrokerVariables)
 	if url == "" {
 		return app.Config{}, Usagef("which broker? Set HOLDFAST_BROKER (or AMQP_URL), such as amqp://user:password@host/vhost: it begins with one of %s", app.URLForms())
 	}
 	r.WarnAboutURL(url)
-	cfg := app.Config{URL: url, Namespace: r.Namespace, SharedParked: shared, RescueDir: UserFolder(r.Getenv)}
-	if r.RabbitMQRules != nil {
-		cfg.Management, _ = app.ManagementURL(r.FlagOrEnv(r.ManagementURL, ManagementVariables), url) // whoever needs the API reports it
+	cfg := app.Config{URL: url, Namespace: r.Namespace, SharedParked: sharedParked, RescueDir: UserFolder(r.Getenv)}
+	if r.RabbitMQRules != nil { // this environment may use RabbitMQ's management API
+		// The driver can do without the API. A command that needs it makes the URL again, and reports the error then.
+		cfg.Management, _ = app.ManagementURL(r.FlagOrEnv(r.ManagementURL, ManagementVariables), url)
 	}
 	return cfg, nil
 }
 
-// NoteEmbeddedFolder goes with an empty answer, which may be about the wrong broker: a relative folder depends on the
-// current directory.
+// NoteEmbeddedFolder tells the user once which folder holds the command's broker, if that is an embedded one, which
+// keeps its data in a local folder. Commands call it when they have found nothing: a relative folder depends on the
+// current directory, so they may have read the wrong broker.
 func (r *Runtime) NoteEmbeddedFolder() {
 	r.notedFolder.Do(func() { r.NoteEmbeddedFolderOf(r.FlagOrEnv(r.BrokerURL, BrokerVariables)) })
 }
 
-// NoteEmbeddedFolderOf prints nothing for another kind of broker.
+// NoteEmbeddedFolderOf prints that note for the broker at url, at each call. It prints nothing for another kind of
+// broker.
 func (r *Runtime) NoteEmbeddedFolderOf(url string) {
 	if dir := app.EmbeddedFolder(url); dir != "" {
 		r.Notef("this is about the embedded broker in %s", dir)
 	}
 }
 
-// OpenBroker opens the command's broker, which the caller must close. It creates no embedded broker, because a mistyped
-// folder would then pass for one without failures.
-func (r *Runtime) OpenBroker(ctx context.Context, shared bool) (app.Broker, error) {
-	cfg, err := r.BrokerConfig(shared)
+// OpenBroker opens the command's broker, which the caller must close. It does not create an embedded broker, because a
+// mistyped folder would then look like a broker without failed messages.
+func (r *Runtime) OpenBroker(ctx context.Context, sharedParked bool) (app.Broker, error) {
+	cfg, err := r.BrokerConfig(sharedParked)
 	if err != nil {
 		return nil, err
 	}
@@ -122,8 +130,8 @@ func (r *Runtime) OpenBroker(ctx context.Context, shared bool) (app.Broker, erro
 func CloseBroker(b app.Broker) { _ = b.Close() }
 
 // WithBroker keeps the broker open while do runs. See [Runtime.OpenBroker].
-func (r *Runtime) WithBroker(ctx context.Context, shared bool, do func(app.Broker) error) error {
-	b, err := r.OpenBroker(ctx, shared)
+func (r *Runtime) WithBroker(ctx context.Context, sharedParked bool, do func(app.Broker) error) error {
+	b, err := r.OpenBroker(ctx, sharedParked)
 	if err != nil {
 		return err
 	}
@@ -131,9 +139,10 @@ func (r *Runtime) WithBroker(ctx context.Context, shared bool, do func(app.Broke
 	return do(b)
 }
 
-// WithBrokerCreated is WithBroker for a command that publishes or consumes, and so may be the first to use an embedded broker.
-func (r *Runtime) WithBrokerCreated(ctx context.Context, shared bool, do func(app.Broker) error) error {
-	cfg, err := r.BrokerConfig(shared)
+// WithBrokerCreated is like [Runtime.WithBroker], but creates an embedded broker if there is none yet. A command that
+// publishes or consumes may be the first to use it.
+func (r *Runtime) WithBrokerCreated(ctx context.Context, sharedParked bool, do func(app.Broker) error) error {
+	cfg, err := r.BrokerConfig(sharedParked)
 	if err != nil {
 		return err
 	}

@@ -10,8 +10,8 @@ import (
 // UseSchemaRegistry makes this process decode bodies with the registry that the environment names, if any.
 func (e Env) UseSchemaRegistry() error {
 	const variable = "HOLDFAST_SCHEMA_REGISTRY"
-	inFile, err := e.urlInFile(variable)
-	url := e.FlagOrEnv(inFile, Variables{variable})
+	fromFile, err := e.urlInFile(variable)
+	url := e.FlagOrEnv(fromFile, Variables{variable})
 	if err != nil || url == "" {
 		return err
 	}

@@ -12,12 +12,12 @@ import (
 // timeout(1) signals its command, and then the whole process group. No person is that fast.
 const duplicateSignalWindow = 100 * time.Millisecond
 
-// stopSignals delivers the signals that ask the process to stop. From the first one on, a closed pipe does
-// not kill it: Ctrl-C also ends the tee(1) that takes its log.
+// stopSignals delivers the signals that ask the process to stop. From the first signal on, a closed pipe no longer
+// kills the process. Ctrl-C also ends a tee(1) that takes its log, and the process must still finish its stop.
 func stopSignals() <-chan os.Signal {
 	caught, signals := make(chan os.Signal, 2), make(chan os.Signal)
 	signal.Notify(caught, os.Interrupt, syscall.SIGTERM)
-	if !signal.Ignored(syscall.SIGHUP) { // Notify would undo nohup(1)
+	if !signal.Ignored(syscall.SIGHUP) { // under nohup(1), Notify would make a hangup count again
 		signal.Notify(caught, syscall.SIGHUP)
 	}
 	go func() {
@@ -30,25 +30,23 @@ func stopSignals() <-chan os.Signal {
 	return signals
 }
 
-// withSignals ends ctx at the first signal, and the process at the second. While an editor has the
-// terminal, the interrupt key is the editor's: the terminal sends it to both. A hangup never counts
-// as the second signal, because a terminal that closes may send several.
+// withSignals returns a context that the first stop signal cancels. A second signal ends the process at once.
 func withSignals(ctx context.Context, env Env) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	if env.Signals == nil {
 		return ctx, cancel
 	}
 	go func() {
-		var stopped time.Time
+		var stoppedAt time.Time
 		for s := range env.Signals {
-			over := ctx.Err() != nil // also without a signal: what is left is the last output
+			isStopping := ctx.Err() != nil // also true if the context has ended without a signal
 			switch {
 			case env.ignoresSignals != nil && env.ignoresSignals.Load():
-			case over && s != syscall.SIGHUP && time.Since(stopped) > duplicateSignalWindow:
+			case isStopping && s != syscall.SIGHUP && time.Since(stoppedAt) > duplicateSignalWindow:
 				env.Exit(128 + signalNumber(s))
 				return
-			case !over && (s != os.Interrupt || !env.editing.Load()):
-				stopped = time.Now()
+			case !isStopping && (s != os.Interrupt || !env.editing.Load()):
+				stoppedAt = time.Now()
 				cancel()
 			}
 		}
@@ -56,15 +54,16 @@ func withSignals(ctx context.Context, env Env) (context.Context, context.CancelF
 	return ctx, cancel
 }
 
-// IgnoreSignals is for a command whose parent decides when it stops. Ctrl-C and systemd signal both.
+// IgnoreSignals makes the command ignore stop signals from now on. A command calls it if its parent process decides
+// when it stops, because Ctrl-C and systemd signal the parent and the child at once.
 func (e Env) IgnoreSignals() { e.ignoresSignals.Store(true) }
 
-// CatchSIGPIPE makes a write to a closed pipe fail, where it would kill the process, until end is
-// called. A command that feeds head(1) must still requeue its unacknowledged messages.
-// Otherwise their order changes, and a quorum queue counts a delivery against its limit.
+// CatchSIGPIPE makes a write to a closed pipe return an error, instead of killing the process, until end is called. A
+// command whose output goes to head(1) must still requeue its unacknowledged messages. Otherwise their order changes,
+// and a quorum queue counts a delivery against its limit.
 func CatchSIGPIPE() (end func()) {
 	unread := make(chan os.Signal, 1)
-	signal.Notify(unread, syscall.SIGPIPE) // an editor would inherit signal.Ignore
+	signal.Notify(unread, syscall.SIGPIPE) // not signal.Ignore, which a child such as an editor would inherit
 	return func() { signal.Stop(unread) }
 }
 

@@ -5,64 +5,69 @@ import (
 	"sync"
 )
 
-// stdoutWriter wraps stdout when that is not a terminal. It remembers a failed write, as on a full
-// disk, because commands do not check each line. After a stop signal, a write no longer waits for the
-// reader: a pager may not read for minutes, and a stopped scan has only seconds to requeue its
-// unacknowledged messages.
+// stdoutWriter wraps stdout when that is not a terminal. It solves two problems.
+//
+// Commands do not check each line that they print, so it remembers a failed write, as on a full disk.
+//
+// A pager may not read for minutes, and a command that is stopped while it scans a queue has only seconds to requeue
+// its unacknowledged messages. So a goroutine does the writing. Write normally waits for that goroutine, but after a
+// stop signal it only appends to a buffer.
 type stdoutWriter struct {
 	w    io.Writer
-	stop <-chan struct{}
+	stop <-chan struct{} // closed at a stop signal
 
 	mu       sync.Mutex
-	pending  []byte
+	pending  []byte        // not yet handed to w
 	flushed  chan struct{} // closed when nothing is pending any more; nil while nothing is being written
 	writeErr error         // the first one
 }
 
-func (o *stdoutWriter) Write(p []byte) (int, error) {
-	o.mu.Lock()
-	o.pending = append(o.pending, p...)
-	if o.flushed == nil {
-		o.flushed = make(chan struct{})
-		go o.drain()
+func (s *stdoutWriter) Write(p []byte) (int, error) {
+	s.mu.Lock()
+	s.pending = append(s.pending, p...)
+	if s.flushed == nil {
+		s.flushed = make(chan struct{})
+		go s.drain()
 	}
-	o.mu.Unlock()
-	if err := o.wait(o.stop); err != nil {
+	s.mu.Unlock()
+	if err := s.wait(s.stop); err != nil {
 		return 0, err
 	}
 	return len(p), nil
 }
 
 // flush waits until the reader has taken everything, and returns the first error of a write.
-func (o *stdoutWriter) flush() error { return o.wait(nil) }
+func (s *stdoutWriter) flush() error { return s.wait(nil) }
 
-func (o *stdoutWriter) wait(stop <-chan struct{}) error {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if written := o.flushed; written != nil {
-		o.mu.Unlock()
+// wait blocks until all pending bytes are written or stop is closed. It returns the first error of a write.
+func (s *stdoutWriter) wait(stop <-chan struct{}) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if flushed := s.flushed; flushed != nil {
+		s.mu.Unlock()
 		select {
-		case <-written:
+		case <-flushed:
 		case <-stop:
 		}
-		o.mu.Lock()
+		s.mu.Lock()
 	}
-	return o.writeErr
+	return s.writeErr
 }
 
-func (o *stdoutWriter) drain() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for len(o.pending) > 0 {
-		p := o.pending
-		o.pending = nil
-		o.mu.Unlock()
-		_, err := o.w.Write(p)
-		o.mu.Lock()
-		if o.writeErr == nil {
-			o.writeErr = err
+// drain writes the pending bytes until there are none. It releases the lock during each write.
+func (s *stdoutWriter) drain() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for len(s.pending) > 0 {
+		p := s.pending
+		s.pending = nil
+		s.mu.Unlock()
+		_, err := s.w.Write(p)
+		s.mu.Lock()
+		if s.writeErr == nil {
+			s.writeErr = err
 		}
 	}
-	close(o.flushed)
-	o.flushed = nil
+	close(s.flushed)
+	s.flushed = nil
 }

@@ -16,7 +16,7 @@ type StoreFlags struct {
 	Prefix string
 }
 
-// Add puts the flags on cmd and on all below it.
+// Add registers --store, --schema and --prefix for cmd and its subcommands.
 func (f *StoreFlags) Add(cmd *cobra.Command) {
 	flags := cmd.PersistentFlags()
 	flags.StringVar(&f.URL, "store", "", "database `URL` (postgres://…, mysql://… or sqlite:FILE); default $HOLDFAST_STORE, else $DATABASE_URL. Prefer the variable: other users can see flags")
@@ -33,7 +33,8 @@ func (f *StoreFlags) Config(r *Runtime) (app.StoreConfig, error) {
 	return app.StoreConfig{URL: url, Schema: f.Schema, Prefix: f.Prefix}, nil
 }
 
-// Guessed reports whether nothing but DATABASE_URL points to a database. That may be meant for another program.
+// Guessed reports whether the user has given neither HOLDFAST_STORE nor one of the flags. A database can then only come
+// from DATABASE_URL, which may be meant for another program.
 func (f *StoreFlags) Guessed(r *Runtime) bool {
 	return r.FlagOrEnv(f.URL, StoreVariables[:1])+f.Schema+f.Prefix == ""
 }
@@ -48,7 +49,7 @@ func (f *StoreFlags) WithStore(ctx context.Context, r *Runtime, do func(app.Stor
 	if err != nil {
 		return err
 	}
-	// What a command did is committed before it returns.
+	// do has committed its work when it returns, so closing cannot lose any.
 	defer s.Close()
 	return do(s)
 }
@@ -56,7 +57,9 @@ func (f *StoreFlags) WithStore(ctx context.Context, r *Runtime, do func(app.Stor
 // WithTables is like WithStore, but first checks that the tables are as expected.
 func (f *StoreFlags) WithTables(ctx context.Context, r *Runtime, do func(app.Store) error) error {
 	return f.WithStore(ctx, r, func(s app.Store) error {
-		if err := s.Check(ctx); err != nil && !IsAny(err, store.ErrNoRelay) { // each statement names the grants that it lacks
+		// ErrNoRelay means that the tables are right, but this login could not run the outbox's relay. It may still suffice
+		// for this command. If it does not, the statement that fails names the missing grant.
+		if err := s.Check(ctx); err != nil && !IsAny(err, store.ErrNoRelay) {
 			return err
 		}
 		return do(s)

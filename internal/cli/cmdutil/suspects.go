@@ -12,25 +12,31 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/parking"
 )
 
-// MaxShownSuspects is how many suspects the text output has.
+// A consumer without Holdfast may fail on the same message for ever, which blocks its queue. A "suspect" is a message
+// that may be the cause. holdfast parked shows the suspects, and holdfast park moves one to the queue's parked
+// messages. This file has what the two commands share.
+
+// MaxShownSuspects is the most suspects that the text output lists.
 const MaxShownSuspects = 10
 
-// NewParker works on the command's broker. accepted are the values of --accept-risk.
+// NewParker returns a parker, which finds and parks the suspects on b. accepted are the values of --accept-risk.
 func (r *Runtime) NewParker(b app.Broker, api *ManagementFlags, accepted []string) (parking.Parker, error) {
 	checker, err := r.NewCopyChecker(b, api, moves.Config{}, accepted)
 	return parking.Parker{Checker: checker, Show: r.WithoutHidden}, err
 }
 
-// WithoutHidden returns m as the command may show it.
+// WithoutHidden returns m with its secrets masked, as the command may show it.
 func (r *Runtime) WithoutHidden(m *broker.Stored) *broker.Stored { return r.Hiding().Stored(m) }
 
-// PrintSuspects writes what a look has found, as text.
+// PrintSuspects writes a report as text: what the consumer was seen to do, the messages, and why the result may be
+// incomplete.
 func (r *Runtime) PrintSuspects(report parking.Report) {
 	for _, text := range report.Evidence {
 		fmt.Fprintln(r.Stdout, r.Heading(render.Printable(report.Queue+": "+text)))
 	}
-	r.printSome(report.Suspects, func(s parking.Suspect) string { return s.Label() + " suspect" })
-	r.printSome(report.Heads, func(parking.Suspect) string { return "first uncommitted record" })
+	r.printSuspectList(report.Suspects, func(s parking.Suspect) string { return s.Label() + " suspect" })
+	// Heads are the next records of a Kafka group that does not seem to fail on them.
+	r.printSuspectList(report.Heads, func(parking.Suspect) string { return "first uncommitted record" })
 	if len(report.Suspects)+len(report.Heads) > 0 {
 		fmt.Fprintln(r.Stdout)
 	}
@@ -39,7 +45,7 @@ func (r *Runtime) PrintSuspects(report parking.Report) {
 	}
 }
 
-func (r *Runtime) printSome(messages []parking.Suspect, label func(parking.Suspect) string) {
+func (r *Runtime) printSuspectList(messages []parking.Suspect, label func(parking.Suspect) string) {
 	for i, s := range messages {
 		if i == MaxShownSuspects {
 			fmt.Fprintf(r.Stdout, "\nand %d more (--output json lists all)\n", len(messages)-i)
@@ -53,14 +59,17 @@ func (r *Runtime) printSome(messages []parking.Suspect, label func(parking.Suspe
 	}
 }
 
-// WaysToSelect returns the commands for a report that shows messages and has chosen none. command adds the queue.
-// Only a message that is shown alone gets a command of its own: the first of several is no better than the others.
+// WaysToSelect suggests command lines with which the user can choose a message to park. report must show at least one
+// message. command builds a line from a command's words and message ids, and adds the queue.
+//
+// A message gets a line with its own id only if it is shown alone, since the first of several is no more likely than
+// the others.
 func WaysToSelect(report parking.Report, command func(words string, ids ...string) string) (lines []string) {
 	shown := slices.Concat(report.Suspects, report.Heads)
 	if len(shown) == 1 {
 		lines = append(lines, "if it fails on this one:  "+command("park", shown[0].ID))
 	}
-	if strings.Contains(shown[0].ID, "@") {
+	if strings.Contains(shown[0].ID, "@") { // a Kafka record
 		lines = append(lines, "by the offset in its log: "+command("park", "PARTITION@OFFSET"))
 	} else {
 		lines = append(lines, "by any of its ids:        "+command("park", "ID"))

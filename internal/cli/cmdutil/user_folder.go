@@ -5,13 +5,14 @@ import (
 	"path/filepath"
 )
 
-// UserFolder is where commands keep a user's files. It is empty if the user has no folder for settings.
+// UserFolder returns the folder in which commands keep a user's files, such as login tokens. It is empty if the user
+// has no folder for settings.
 func UserFolder(getenv func(string) string) string {
 	folder := cmp.Or(getenv("XDG_CONFIG_HOME"), getenv("APPDATA"))
 	if home := getenv("HOME"); folder == "" && home != "" {
 		folder = filepath.Join(home, ".config")
 	}
-	if !filepath.IsAbs(folder) { // a token must not end up in a project's folder
+	if !filepath.IsAbs(folder) { // a relative path could put a token into a project's folder
 		return ""
 	}
 	return filepath.Join(folder, "holdfast")

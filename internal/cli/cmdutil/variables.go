@@ -35,8 +35,10 @@ var credentialVariables = Variables{
 	"GOOGLE_APPLICATION_CREDENTIALS", "PGPASSWORD", "PGPASSFILE", "PGSSLPASSWORD",
 }
 
-// ReadURLFiles makes Getenv answer for HOLDFAST_BROKER with the content of the file in HOLDFAST_BROKER_FILE, and
-// likewise for Holdfast's other URLs. The process's environment stays as it is, so no child inherits them.
+// ReadURLFiles supports variables such as HOLDFAST_BROKER_FILE, which names a file with the URL. From now on,
+// e.Getenv answers for HOLDFAST_BROKER with that file's content, and likewise for Holdfast's other URLs. The process's
+// environment stays as it is, so no child process inherits the URLs.
+//
 // DATABASE_URL_FILE and AMQP_URL_FILE may be meant for another program, and are not read.
 func (e *Env) ReadURLFiles() (mistakes error) {
 	getenv, urls := e.Getenv, map[string]string{}
@@ -49,35 +51,35 @@ func (e *Env) ReadURLFiles() (mistakes error) {
 	return mistakes
 }
 
-// urlInFile reads the file that stands in for a variable, if there is one.
+// urlInFile returns the URL in the file that the variable name+"_FILE" names, or "" if that variable is not set.
 func (e Env) urlInFile(name string) (string, error) {
-	file := name + "_FILE"
-	if e.Getenv(file) == "" {
+	fileVariable := name + "_FILE"
+	if e.Getenv(fileVariable) == "" {
 		return "", nil
 	}
 	if e.Getenv(name) != "" {
-		return "", fmt.Errorf("%s and %s are both set: unset one of them", name, file)
+		return "", fmt.Errorf("%s and %s are both set: unset one of them", name, fileVariable)
 	}
-	content, err := settings.Load(e.Getenv(file))
+	content, err := settings.Load(e.Getenv(fileVariable))
 	if err != nil {
-		return "", fmt.Errorf("the file in %s cannot be read: %w", file, err)
+		return "", fmt.Errorf("the file in %s cannot be read: %w", fileVariable, err)
 	}
 	url := strings.TrimSpace(string(content))
 	if url == "" {
-		return "", fmt.Errorf("the file in %s is empty: put the URL into it", file)
+		return "", fmt.Errorf("the file in %s is empty: put the URL into it", fileVariable)
 	}
-	settings.TrackSecret(url, e.Getenv(file))
+	settings.TrackSecret(url, e.Getenv(fileVariable)) // so that a rotated password is read from the file again
 	return url, nil
 }
 
 // WarnAboutURL names the parameters of a broker's URL that have no effect or are unsafe, once for each URL.
 func (r *Runtime) WarnAboutURL(url string) {
-	at, err := amqpurl.Parse(url)
-	if err != nil || at.Warnings == nil || r.warnedURL == url {
+	parsed, err := amqpurl.Parse(url)
+	if err != nil || parsed.Warnings == nil || r.warnedURL == url {
 		return
 	}
 	r.warnedURL = url
-	for _, warning := range at.Warnings {
+	for _, warning := range parsed.Warnings {
 		fmt.Fprintln(r.Stderr, "warning: the broker's URL:", warning)
 	}
 }
@@ -92,17 +94,17 @@ func (e Env) FlagOrEnv(flag string, from Variables) string {
 	return strings.TrimSpace(flag)
 }
 
-// IsSecretVariable reports whether a variable can have a password or a key that Holdfast
-// uses. A command that handles messages gets none of them unless it is told to.
+// IsSecretVariable reports whether an environment variable may have a password or a key that Holdfast uses. A program
+// that Holdfast starts, such as a message handler, does not inherit such a variable unless the user asks for that.
 func IsSecretVariable(name string) bool {
 	return strings.HasPrefix(name, "HOLDFAST_") ||
 		slices.Contains(slices.Concat(BrokerVariables, StoreVariables, ManagementVariables, PrometheusVariables, WebhookVariables, credentialVariables), name)
 }
 
-// ListenVariable names the address on which a long-running command serves its health.
+// ListenVariable is the variable behind --listen, the address on which a long-running command answers health checks.
 const ListenVariable = "HOLDFAST_LISTEN"
 
-// ApplyListenVariable gives the variable's address to a command that serves its health, unless a flag has another.
+// ApplyListenVariable sets --listen from [ListenVariable], if cmd has that flag and the user has not given it.
 func (e Env) ApplyListenVariable(cmd *cobra.Command) error {
 	flag := cmd.Flags().Lookup("listen")
 	if flag == nil || flag.Changed || e.Getenv(ListenVariable) == "" {

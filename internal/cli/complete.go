@@ -27,9 +27,10 @@ func asksForCompletion(args []string) bool {
 // names of flags, so a new command needs no entry here.
 func addCompletion(r *cmdutil.Runtime, cmd *cobra.Command) {
 	for _, name := range []string{"queue", "to-queue", "reply-to", "ingest", "from"} {
+		includeOwn := name == "from" // --from names the queue in which failed messages lie
 		// This fails for a flag that cmd does not have.
 		_ = cmd.RegisterFlagCompletionFunc(name, func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
-			return completionsWithPrefix(typed, "", completeQueueNames(r, cmd, name == "from")), cobra.ShellCompDirectiveNoFileComp
+			return completionsWithPrefix(typed, "", completeQueueNames(r, cmd, includeOwn)), cobra.ShellCompDirectiveNoFileComp
 		})
 	}
 	_, operands, _ := strings.Cut(cmd.Use, " ")
@@ -74,7 +75,9 @@ func completerFor(r *cmdutil.Runtime, operands string) func(cmd *cobra.Command, 
 // treats special characters in its own way.
 func completionsWithPrefix(typed, prefix string, names []string) (words []string) {
 	for _, name := range names {
-		if rest := strings.Map(asASCII, name); textfmt.ShellWord(rest) == rest && name[0] != '-' && strings.HasPrefix(prefix+name, typed) {
+		ascii := strings.Map(asASCII, name)
+		needsQuotes := textfmt.ShellWord(ascii) != ascii // also true for an empty name
+		if !needsQuotes && name[0] != '-' && strings.HasPrefix(prefix+name, typed) {
 			words = append(words, prefix+name)
 		}
 	}
@@ -114,6 +117,9 @@ func completeQueueNames(r *cmdutil.Runtime, cmd *cobra.Command, includeOwn bool)
 		}
 	}
 	return slices.DeleteFunc(names, func(name string) bool {
-		return topology.ServerNamed(name) || !includeOwn && topology.Namespace(r.Namespace).Place(name) != ""
+		if topology.ServerNamed(name) { // such as amq.gen-…
+			return true
+		}
+		return !includeOwn && topology.Namespace(r.Namespace).Place(name) != "" // only Holdfast's own queues have a Place
 	})
 }

@@ -1,14 +1,12 @@
 package cli
 
 import (
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 )
 
 // These checks refuse a command line that the flag parser accepts, but that would do something other than the user
@@ -50,7 +48,11 @@ func rejectEmptyValues(cmd *cobra.Command) error {
 func rejectZeroLimits(cmd *cobra.Command) error {
 	for _, name := range []string{"limit", "since"} {
 		f := cmd.Flags().Lookup(name)
-		if f != nil && f.Changed && f.Value.String() == f.DefValue && (f.DefValue == "0" || f.DefValue == "0s") {
+		if f == nil || !f.Changed {
+			continue
+		}
+		zeroMeansNoLimit := f.DefValue == "0" || f.DefValue == "0s"
+		if zeroMeansNoLimit && f.Value.String() == f.DefValue {
 			return fmt.Errorf("--%s is 0, which selects nothing: to have no such limit, leave it out", name)
 		}
 	}
@@ -61,58 +63,48 @@ func rejectZeroLimits(cmd *cobra.Command) error {
 // $KEYS --dry-run would take --dry-run for the keys, and really replay.
 func rejectFlagAsValue(cmd *cobra.Command, args []string) error {
 	for i := 0; i+1 < len(args) && args[i] != "--"; i++ {
-		name, isFlag := strings.CutPrefix(args[i], "--")
-		if f := cmd.Flags().Lookup(name); !isFlag || f == nil || f.NoOptDefVal != "" {
+		if !takesNextWord(cmd, args[i]) {
 			continue
 		}
-		i++
+		name := strings.TrimPrefix(args[i], "--")
+		i++ // args[i] is now the flag's value
 		if slices.Contains([]string{"queue", "from", "to-queue"}, name) {
 			continue // a queue may be named like a flag, and a wrong name is harmless: it is not found
 		}
 		next, _, _ := strings.Cut(args[i], "=")
-		if other, isFlag := strings.CutPrefix(next, "--"); isFlag && cmd.Flags().Lookup(other) != nil || next == "-y" || next == "-o" {
+		nextName, hasTwoDashes := strings.CutPrefix(next, "--")
+		isLongFlag := hasTwoDashes && cmd.Flags().Lookup(nextName) != nil
+		if isLongFlag || next == "-y" || next == "-o" {
 			return fmt.Errorf("--%s has no value: if you mean %s as its value, join the two with =", name, next)
 		}
 	}
 	return nil
 }
 
+// takesNextWord reports whether arg is --NAME for a flag of cmd that takes the following argument as its value. A flag
+// with a NoOptDefVal, such as a boolean, does not.
+func takesNextWord(cmd *cobra.Command, arg string) bool {
+	name, isFlag := strings.CutPrefix(arg, "--")
+	f := cmd.Flags().Lookup(name)
+	return isFlag && f != nil && f.NoOptDefVal == ""
+}
+
 // shortOutputFlag matches the valid spellings of -o: alone, with =, or joined to a format.
 var shortOutputFlag = regexp.MustCompile(`^-o(|=.*|text|json|csv)$`)
-
-// plainFlagName matches a name that is safe to quote in an error.
-var plainFlagName = regexp.MustCompile(`^[a-z_-]+$`)
-
-// redactFlagError replaces an error of the flag parser that may quote a secret, as for -broker=URL or -pSECRET.
-func redactFlagError(cmd *cobra.Command, err error) error {
-	unknown, isUnknown := errors.AsType[*pflag.NotExistError](err)
-	_, malformed := errors.AsType[*pflag.InvalidSyntaxError](err)
-	switch {
-	case strings.Contains(err.Error(), "://"):
-		return fmt.Errorf("a flag has one dash instead of two, or does not take a URL: see %s --help", cmd.CommandPath())
-	case malformed, isUnknown && (unknown.GetSpecifiedShortnames() != "" || !plainFlagName.MatchString(unknown.GetSpecifiedName())):
-		return unknownFlag(cmd)
-	}
-	return err
-}
-
-// unknownFlag returns an error that does not quote the flag, which may contain a password.
-func unknownFlag(cmd *cobra.Command) error {
-	hint := ""
-	if strings.Contains(cmd.Use, "FILTER") {
-		hint = `. To leave something out, write NOT before it. To search for a text that begins with a dash, put it in double quotes: '"-text"'`
-	}
-	return fmt.Errorf("unknown flag, not shown since it may contain a password. Write flags as --name=value: see %s --help%s", cmd.CommandPath(), hint)
-}
 
 // rejectMisreadWords refuses two kinds of argument that the flag parser misreads without an error. It drops a word such
 // as -test.orders as a flag of go test, and it reads a word such as -orders as -o rders.
 func rejectMisreadWords(cmd *cobra.Command, args []string) error {
-	for i := 0; i < len(args) && args[i] != "--" && !cmd.DisableFlagParsing; i++ {
-		name, isFlag := strings.CutPrefix(args[i], "--")
-		if f := cmd.Flags().Lookup(name); isFlag && f != nil && f.NoOptDefVal == "" {
-			i++
-		} else if strings.HasPrefix(args[i], "-test.") || strings.HasPrefix(args[i], "-o") && !shortOutputFlag.MatchString(args[i]) {
+	if cmd.DisableFlagParsing {
+		return nil
+	}
+	for i := 0; i < len(args) && args[i] != "--"; i++ {
+		if takesNextWord(cmd, args[i]) {
+			i++ // a flag's value may be any word
+			continue
+		}
+		isMisreadAsOutput := strings.HasPrefix(args[i], "-o") && !shortOutputFlag.MatchString(args[i])
+		if isMisreadAsOutput || strings.HasPrefix(args[i], "-test.") {
 			return unknownFlag(cmd)
 		}
 	}

@@ -78,7 +78,10 @@ func groupOf(cmd *cobra.Command, f *pflag.Flag) string {
 		return selectFlagsTitle
 	}
 	for _, g := range flagGroups {
-		applies := g.title != selectFlagsTitle && g.title != globalFlagsTitle && (g.marker == "" || cmd.Flag(g.marker) != nil)
+		if g.title == selectFlagsTitle || g.title == globalFlagsTitle {
+			continue // the switch above finds their members, and their names only give the order
+		}
+		applies := g.marker == "" || cmd.Flag(g.marker) != nil
 		if applies && slices.Contains(strings.Fields(g.names), f.Name) {
 			return g.title
 		}

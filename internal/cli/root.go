@@ -56,30 +56,46 @@ func NewRoot(env Env) *cobra.Command {
 	flags.StringVarP(&r.Output, "output", "o", cmdutil.OutputText, "`FORMAT`: text, json with one object per line, or csv for a list")
 	flags.BoolVarP(&r.Yes, "yes", "y", false, "answer yes to every question")
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return explainFlagError(cmd, env.Args, err) })
-	cmd.PersistentPreRunE = func(cmd *cobra.Command, operands []string) error {
-		cmd.SetContext(unchecked.WithWarnings(cmd.Context(), func(text string) { r.Warnf("%s", text) }))
-		cmd.SetContext(readcost.WithSession(cmd.Context()))
-		if flag := cmd.Flag("management"); flag != nil {
-			r.ManagementURL = flag.Value.String()
-		}
-		if err := errors.Join(content.LoadSchemas(r.Getenv("HOLDFAST_SCHEMAS")), r.UseSchemaRegistry()); err != nil {
-			return cmdutil.AsUsage(err)
-		}
-		if err := cmp.Or(rejectMisreadWords(cmd, env.Args), rejectMisplacedURL(cmd, operands)); err != nil { // the next check would quote it
-			return err
-		}
-		return errors.Join(checkOutputFlag(cmd, r.Output), r.ApplyListenVariable(cmd), rejectEmptyValues(cmd), rejectZeroLimits(cmd), rejectFlagAsValue(cmd, env.Args),
-			rejectBothBackoffNames(cmd, env.Args), r.ReadURLFiles(), useHeaderFlags(cmd, r))
-	}
+	cmd.PersistentPreRunE = func(cmd *cobra.Command, operands []string) error { return prepareRun(r, cmd, operands, env.Args) }
 	addCommands(cmd, r)
 	rejectUnknownCommands(cmd, env.Args)
 	addHeaderFlags(cmd)
-	if asksForCompletion(env.Args) { // cobra keeps a tree with completions in a global map for ever
+	// Cobra keeps completion functions in a global map, so a tree that has them is never freed. Tests build many trees.
+	if asksForCompletion(env.Args) {
 		addCompletion(r, cmd)
 	}
 	addVersionFlag(cmd, r)
 	addHelp(cmd, r)
 	return cmd
+}
+
+// prepareRun runs before each command. It checks the command line, and applies the environment variables that all
+// commands share.
+func prepareRun(r *cmdutil.Runtime, cmd *cobra.Command, operands, commandLine []string) error {
+	// A scan of a queue warns of the messages that its filter cannot check, such as those with an unreadable body.
+	cmd.SetContext(unchecked.WithWarnings(cmd.Context(), func(text string) { r.Warnf("%s", text) }))
+	// On some queues each read counts as a delivery. A session lets the scans of one command share one read.
+	cmd.SetContext(readcost.WithSession(cmd.Context()))
+	if flag := cmd.Flag("management"); flag != nil {
+		r.ManagementURL = flag.Value.String()
+	}
+	if err := errors.Join(content.LoadSchemas(r.Getenv("HOLDFAST_SCHEMAS")), r.UseSchemaRegistry()); err != nil {
+		return cmdutil.AsUsage(err)
+	}
+	// These two find arguments that may contain a password. They return early, because a later error could quote them.
+	if err := cmp.Or(rejectMisreadWords(cmd, commandLine), rejectMisplacedURL(cmd, operands)); err != nil {
+		return err
+	}
+	return errors.Join(
+		checkOutputFlag(cmd, r.Output),
+		r.ApplyListenVariable(cmd),
+		rejectEmptyValues(cmd),
+		rejectZeroLimits(cmd),
+		rejectFlagAsValue(cmd, commandLine),
+		rejectBothBackoffNames(cmd, commandLine),
+		r.ReadURLFiles(),
+		useHeaderFlags(cmd, r),
+	)
 }
 
 // The help lists commands in the order in which a task needs them, and not by name. Cobra has only this global switch

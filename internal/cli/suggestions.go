@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
-// This file answers an unknown command or flag with what the user may have meant. For example, holdfast redrive orders
+// This file answers an unknown command with what the user may have meant. For example, holdfast redrive orders
 // is answered with holdfast replay orders. usual_words.go has the tables of such words. A command line may contain a
 // password, so these errors are careful about what they quote.
 
@@ -158,29 +158,4 @@ func quoteValue(flag *pflag.Flag, value string) string {
 		return "'" + value + "'"
 	}
 	return textfmt.ShellWord(value)
-}
-
-// explainFlagError adds to an error of the flag parser what the user may have meant. If the flag follows an unknown
-// command, it reports that command instead, since the flag is then not the mistake.
-func explainFlagError(cmd *cobra.Command, commandLine []string, err error) error {
-	if suggestsCommands(cmd) && cmd.Flags().NArg() > 0 {
-		return unknownCommand(cmd, cmd.Flags().Args(), commandLine)
-	}
-	err = redactFlagError(cmd, err)
-	unknown, isUnknown := errors.AsType[*pflag.NotExistError](err)
-	if !isUnknown {
-		return err
-	}
-	err = fmt.Errorf("%w: see %s --help", err, cmd.CommandPath())
-	name := strings.ReplaceAll(unknown.GetSpecifiedName(), "_", "-")
-	for _, u := range usualFlags {
-		if hasWord(u.names, name) && u.appliesTo(cmd) {
-			err = fmt.Errorf("%w\n%s", err, u.advice)
-		}
-	}
-	return err
-}
-
-func (u usualFlag) appliesTo(cmd *cobra.Command) bool {
-	return u.where == pathOf(cmd) || flagNamed(cmd, u.where) != nil
 }

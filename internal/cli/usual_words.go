@@ -1,9 +1,15 @@
 package cli
 
-// This file has the words that people know from other tools. They only point the way: a name that works must work for ever.
+// This file lists the words that people know from other tools, and try on Holdfast. suggestions.go answers them with an
+// error that names the right command or flag. They are not aliases, because a name that works once must work for ever.
 
-// usualCommand leads from words that are no commands of parent to the one that does the job.
-type usualCommand struct{ parent, words, purpose, command string }
+// usualCommand suggests a command to a user who has typed another tool's word for it.
+type usualCommand struct {
+	parent  string // the command after which the word is typed; empty for holdfast itself
+	words   string // what people type, separated by spaces
+	purpose string // begins the suggestion
+	command string // what they should type after holdfast
+}
 
 var usualCommands = []usualCommand{
 	{"", "pause stop suspend", "to pause a queue", "queue pause"},
@@ -33,8 +39,16 @@ var usualCommands = []usualCommand{
 	{"queue", "status stats info describe get", "for the state of one queue", "queue show"},
 }
 
-// usualFlag leads from names that are no flags to advice. It applies to the commands with the flag or the path in where.
-type usualFlag struct{ names, where, advice string }
+// usualFlag gives advice to a user who has typed a flag that the command does not have.
+type usualFlag struct {
+	names string // what people type, without dashes and separated by spaces
+
+	// where selects the commands to which the advice applies. It is the path of one command, or --FLAG for all commands
+	// that have that flag.
+	where string
+
+	advice string
+}
 
 const (
 	retryFlagNames      = "retries retry max-retries attempts max-attempts max-tries max-deliver max-receive-count"

@@ -3,12 +3,9 @@ package cmdutil
 import (
 	"bytes"
 	"context"
-	"errors"
-	"fmt"
 	"maps"
 	"os"
 	"os/user"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -17,7 +14,6 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
-	"github.com/holdfast-mq/holdfast/internal/cli/editor"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/operations/msgdiff"
@@ -58,19 +54,6 @@ func (f *ChangeFlags) Add(cmd *cobra.Command) {
 // Args returns the changes as command-line arguments.
 func (f *ChangeFlags) Args() []string {
 	return slices.Concat(FlagArgs("body", f.bodyFile), FlagArgs("set-header", f.setHeaders...), FlagArgs("remove-header", f.removeHeaders...), f.Fields.Args())
-}
-
-// CleanUpDraft removes the editor's temporary file, or tells the user how to use it again. err is the result of the
-// edit. The file goes after a success, and after a usage error that is not about the new body.
-func (f *ChangeFlags) CleanUpDraft(r *Runtime, err error) {
-	var usage *usageError
-	switch {
-	case f.draft == "": // nothing to clean up
-	case err == nil, errors.As(err, &usage) && !f.bodyRejected:
-		_ = os.RemoveAll(filepath.Dir(f.draft))
-	default:
-		r.Notef("your text is saved: to use it, add --body %s", textfmt.ShellWord(f.draft))
-	}
 }
 
 // Compose returns the edit of m that the flags describe, or that the user makes in an editor. It sets f.Diff, and does
@@ -158,7 +141,8 @@ func (f *ChangeFlags) applyHeaders(headers map[string]any) (err error) {
 		if !ok || name == "" || strings.HasPrefix(name, broker.HeaderPrefix) {
 			return Usagef("--set-header must be NAME=VALUE, for a header that is not Holdfast's own, not %q", text)
 		}
-		if headers[name], err = typed.ParseLike(headers[name], value); err != nil {
+		headers[name], err = typed.ParseLike(headers[name], value)
+		if err != nil {
 			return Usagef("--set-header %s: it keeps its type: %v; to make it text, also give --remove-header %s", name, err, textfmt.ShellWord(name))
 		}
 	}
@@ -186,41 +170,6 @@ func (f *ChangeFlags) newBody(ctx context.Context, r *Runtime, m *broker.Stored)
 		return f.runEditor(ctx, r, body.Text) // the decoded text, which Compose encodes again
 	}
 	return f.runEditor(ctx, r, m.Message.Body)
-}
-
-// runEditor opens body in the user's editor, in a file that only the user can read.
-func (f *ChangeFlags) runEditor(ctx context.Context, r *Runtime, body []byte) ([]byte, error) {
-	editorCommand := editor.Choose(r.Getenv)
-	if editorCommand == "" {
-		return nil, Usagef("which editor? Set EDITOR, or give --body")
-	}
-	dir, err := os.MkdirTemp("", "holdfast-edit-")
-	if err != nil {
-		return nil, err
-	}
-	path := filepath.Join(dir, "body")
-	if err := os.WriteFile(path, body, 0o600); err != nil {
-		return nil, errors.Join(err, os.RemoveAll(dir))
-	}
-	cmd := editor.Command(ctx, editorCommand, path)
-	cmd.Stdout = r.Stdout
-	cmd.Stderr = r.Stderr
-	if terminal, ok := r.Stdin.(*os.File); ok { // exec would drain any other reader, and leave no input for later questions
-		cmd.Stdin = terminal
-	}
-	r.editing.Store(true)
-	defer r.editing.Store(false)
-	f.draft = path
-	editorErr := cmd.Run()
-	edited, err := inputfile.Bytes(path, inputfile.Body)
-	if editorErr != nil {
-		if files, _ := os.ReadDir(dir); bytes.Equal(edited, body) && len(files) == 1 { // else it has saved something
-			f.draft = ""
-			err = os.RemoveAll(dir)
-		}
-		return nil, errors.Join(fmt.Errorf("the editor ended with an error, and nothing was changed: %w", editorErr), err)
-	}
-	return editor.WithoutAdditions(edited, body), err
 }
 
 func authorOrCurrentUser(by string) string {

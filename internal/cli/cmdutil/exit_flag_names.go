@@ -102,7 +102,8 @@ func nameField(cmd *cobra.Command, match string) string {
 	if after == "" && !strings.HasSuffix(owner, ".") {
 		return match // probably no field, but a capitalised word after a library's prefix
 	}
-	name := settingName(cmd, cmp.Or(fieldFlags[owner+field], fieldFlags[field], strings.ToLower(wordStart.ReplaceAllString(field, "$1-$2"))))
+	withDashes := strings.ToLower(wordStart.ReplaceAllString(field, "$1-$2"))
+	name := settingName(cmd, cmp.Or(fieldFlags[owner+field], fieldFlags[field], withDashes))
 	if i, err := strconv.Atoi(index); err == nil {
 		name = fmt.Sprintf("entry %d of %s", i+1, name)
 	}
@@ -112,8 +113,11 @@ func nameField(cmd *cobra.Command, match string) string {
 // settingName returns the name by which the user knows a setting. That is --flag, unless cmd has no such flag, or the
 // value may have come from the file of --config. It is then the key in such a file.
 func settingName(cmd *cobra.Command, flag string) string {
-	if cmd != nil && cmd.Flag(flag) != nil && (cmd.Flags().Changed(flag) || !cmd.Flags().Changed("config")) {
-		return "--" + flag
+	if cmd != nil && cmd.Flag(flag) != nil {
+		mayBeFromFile := !cmd.Flags().Changed(flag) && cmd.Flags().Changed("config")
+		if !mayBeFromFile {
+			return "--" + flag
+		}
 	}
 	if flag == "broker" {
 		return "the broker's URL"

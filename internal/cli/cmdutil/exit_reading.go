@@ -28,7 +28,8 @@ func markIfReading(cmd *cobra.Command, err error) error {
 		return err
 	}
 	_, path, _ := strings.Cut(cmd.CommandPath(), " ")
-	if slices.Contains(readOnlyCommands, path) || isFlagOn(cmd, "dry-run") || path == "export" && !isFlagOn(cmd, "remove") {
+	isPlainExport := path == "export" && !isFlagOn(cmd, "remove")
+	if slices.Contains(readOnlyCommands, path) || isFlagOn(cmd, "dry-run") || isPlainExport {
 		return &readOnlyError{err}
 	}
 	return err

@@ -67,8 +67,10 @@ func (h *Hiding) rulesFor(m *broker.Stored) *hidingRules {
 
 // view returns m as people may see it.
 func (h *Hiding) view(m *broker.Stored) *masked.Message {
-	if was := &h.last.original; was.Message != m.Message || was.Position != m.Position || was.Capture != m.Capture || was.Queue != m.Queue {
-		h.last = lastView{*m, h.rulesFor(m).view(m)}
+	last := &h.last.original
+	isCached := last.Message == m.Message && last.Position == m.Position && last.Capture == m.Capture && last.Queue == m.Queue
+	if !isCached {
+		h.last = lastView{original: *m, view: h.rulesFor(m).view(m)}
 	}
 	return h.last.view
 }
@@ -144,7 +146,8 @@ func (h *Hiding) Entry(m *broker.Stored, show triage.Detail) triage.Entry {
 		}
 	}
 	var e triage.Entry
-	if payloadView == nil || !show.Body && !show.Headers || len(payloadView.Hidden()) == 0 {
+	showsPayload := show.Body || show.Headers
+	if payloadView == nil || !showsPayload || len(payloadView.Hidden()) == 0 {
 		e = triage.NewEntry(m, show)
 	} else {
 		e = h.entryWithMaskedPayload(m, payloadView, show)
@@ -186,7 +189,8 @@ func (h *Hiding) Diff(m *broker.Stored, e triage.Edit) []string {
 	before := h.applyView(m, rules.view(m, edited.Message))
 	after := h.applyView(&edited, rules.view(&edited, m.Message)).Message
 	lines := msgdiff.Of(before, triage.Edit{Body: after.Body, Headers: after.Headers})
-	if len(lines) == 0 && after != edited.Message {
+	isMasked := after != edited.Message // applyView returns its argument if it masks nothing
+	if len(lines) == 0 && isMasked {
 		return []string{"  no visible value changes"}
 	}
 	if !masked.SameCredentials(m.Message, edited.Message) {
@@ -201,7 +205,8 @@ func (h *Hiding) PatchDiff(m *broker.Stored, changes patch.Patch) []string {
 	rules := h.rulesFor(m).values
 	_, errByConfig := changes.Apply(m, h.Rules)
 	_, errByAllRules := changes.Apply(m, rules)
-	if h.MayBeSecret(m) || errByAllRules != nil && errByConfig == nil {
+	revealsStoreValue := errByAllRules != nil && errByConfig == nil // only the store's rules refuse the change
+	if h.MayBeSecret(m) || revealsStoreValue {
 		return []string{"  " + redact.Mask}
 	}
 	return changes.Diff(m, rules)

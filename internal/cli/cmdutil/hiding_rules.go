@@ -119,15 +119,15 @@ func (r hidingRules) widened(widen func(sensitive.Rule) sensitive.Rule) hidingRu
 }
 
 // configuredHiding reads the rules from the file in HOLDFAST_CONFIG.
-func (r *Runtime) configuredHiding() (none hidingRules) {
+func (r *Runtime) configuredHiding() hidingRules {
 	name := r.FlagOrEnv("", ConfigVariables)
 	if name == "" {
-		return none
+		return hidingRules{}
 	}
 	// A command may read this file several times, and a pipe can be read only once.
 	if info, err := os.Stat(name); err != nil || !info.Mode().IsRegular() {
 		r.Warnf("HOLDFAST_CONFIG names no regular file, so it hides nothing")
-		return none
+		return hidingRules{}
 	}
 	hide, secrets, err := app.HidingIn(&settings.File{Name: name, Getenv: r.Getenv})
 	if err != nil {

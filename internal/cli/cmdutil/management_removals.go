@@ -15,7 +15,8 @@ import (
 // by themselves.
 func (r *Runtime) RemovalWarnings(ctx context.Context, f *ManagementFlags, queues []string) ([]string, error) {
 	brokerURL := r.FlagOrEnv(r.BrokerURL, BrokerVariables)
-	if app.VHostOf(brokerURL) == "" || r.FindRemovals == nil || len(queues) == 0 {
+	isRabbitMQ := app.VHostOf(brokerURL) != ""
+	if !isRabbitMQ || r.FindRemovals == nil || len(queues) == 0 {
 		return nil, nil
 	}
 	url, vhost, err := f.Address(r, brokerURL)

@@ -22,7 +22,10 @@ type Progress struct {
 	shown   bool // the line is on the screen
 }
 
-const redrawInterval = 100 * time.Millisecond
+const (
+	redrawInterval = 100 * time.Millisecond
+	eraseLine      = "\r\x1b[K" // returns the cursor to the start of the line, and clears that
+)
 
 // NewProgress returns a status line such as "replayed 3 of 10". A caller that passes its own text to [Progress.Draw]
 // needs no verb and no total.
@@ -49,7 +52,7 @@ func (p *Progress) Draw(text func(now time.Time) string) {
 	}
 	p.drawnAt = now
 	p.shown = true
-	fmt.Fprintf(p.r.Stderr, "\r\x1b[K%s", render.Truncate(text(now), p.r.Width))
+	fmt.Fprintf(p.r.Stderr, eraseLine+"%s", render.Truncate(text(now), p.r.Width))
 }
 
 // Text formats the count, the rate and the time left.
@@ -82,7 +85,7 @@ func (p *Progress) Clear() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.shown {
-		fmt.Fprint(p.r.Stderr, "\r\x1b[K")
+		fmt.Fprint(p.r.Stderr, eraseLine)
 		p.shown = false
 	}
 }

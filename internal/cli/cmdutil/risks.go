@@ -1,13 +1,10 @@
 package cmdutil
 
 import (
-	"context"
 	"os"
-	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
@@ -48,60 +45,6 @@ func (r *Runtime) NewCopyChecker(b app.Broker, api *ManagementFlags, cfg moves.C
 		return nil, Usagef("sensitive_keys in HOLDFAST_CONFIG cannot be used: %w", err)
 	}
 	return r.NewChecker(cfg, accepted)
-}
-
-// WithUnsettled wraps b, if it is RabbitMQ, so that it can also report a queue's unacknowledged messages and those that
-// wait for a retry. The queue's depth leaves them out, so it asks the management API. replay --wait needs them to tell
-// whether a replayed message may still fail.
-func (r *Runtime) WithUnsettled(b app.Broker, api *ManagementFlags) broker.Sifter {
-	if app.VHostOf(r.FlagOrEnv(r.BrokerURL, BrokerVariables)) == "" || r.RabbitMQRules == nil {
-		return b
-	}
-	return unsettledReporter{b, r.QueueRules(b, api)}
-}
-
-// unsettledReporter adds the optional interfaces UnsettledReporter and RetryReporter of package outcome to a broker.
-type unsettledReporter struct {
-	app.Broker
-	rules queues.RulesFunc
-}
-
-func (u unsettledReporter) Unsettled(ctx context.Context, queue string) bool {
-	return u.rules(ctx, queue).Unsettled
-}
-
-func (u unsettledReporter) OwnRetries(ctx context.Context, queue string) time.Duration {
-	return u.rules(ctx, queue).OwnRetries
-}
-
-// QueueRules returns a function that looks up what the driver cannot see of a queue, such as its length limit or TTL.
-// For RabbitMQ, it asks the management API. The result is nil if this environment cannot ask that API.
-func (r *Runtime) QueueRules(b app.Broker, f *ManagementFlags) queues.RulesFunc {
-	brokerURL := r.FlagOrEnv(r.BrokerURL, BrokerVariables)
-	if app.VHostOf(brokerURL) == "" { // not RabbitMQ
-		return func(ctx context.Context, queue string) queues.Rules {
-			// The limits come from the broker's status report, which is slow. They can only refuse a move to a queue without
-			// consumers, so skip the report unless the queue is known to have none.
-			if d, err := broker.DescribeQueue(ctx, b, queue); err != nil || d.Blind || d.Consumers > 0 {
-				return queues.Rules{}
-			}
-			return app.SurveyRules(b)(ctx, queue)
-		}
-	}
-	if r.RabbitMQRules == nil {
-		return nil
-	}
-	api := app.ManagementAPI{Timeout: GuessedAPITimeout}
-	if r.FlagOrEnv(f.URL, ManagementVariables) != "" {
-		api = app.ManagementAPI{Timeout: ConfiguredAPITimeout, Named: true}
-	}
-	var err error
-	if api.URL, api.VHost, err = f.Address(r, brokerURL); err != nil {
-		return func(context.Context, string) queues.Rules { // nothing is known, so assume unacknowledged messages
-			return queues.Rules{Unknown: err.Error(), Required: api.Named, Unsettled: true}
-		}
-	}
-	return r.RabbitMQRules(b, api)
 }
 
 // sensitiveKeys reads the setting sensitive_keys from the file in HOLDFAST_CONFIG.

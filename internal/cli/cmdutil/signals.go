@@ -21,9 +21,10 @@ func stopSignals() <-chan os.Signal {
 		signal.Notify(caught, syscall.SIGHUP)
 	}
 	go func() {
-		s := <-caught
+		first := <-caught
 		CatchSIGPIPE()
-		for ; ; s = <-caught {
+		signals <- first
+		for s := range caught {
 			signals <- s
 		}
 	}()
@@ -40,15 +41,22 @@ func withSignals(ctx context.Context, env Env) (context.Context, context.CancelF
 		var stoppedAt time.Time
 		for s := range env.Signals {
 			isStopping := ctx.Err() != nil // also true if the context has ended without a signal
-			switch {
-			case env.ignoresSignals != nil && env.ignoresSignals.Load():
-			case isStopping && s != syscall.SIGHUP && time.Since(stoppedAt) > duplicateSignalWindow:
-				env.Exit(128 + signalNumber(s))
-				return
-			case !isStopping && (s != os.Interrupt || !env.editing.Load()):
-				stoppedAt = time.Now()
-				cancel()
+			if env.ignoresSignals != nil && env.ignoresSignals.Load() {
+				continue
 			}
+			if isStopping {
+				// A hangup never counts as the second signal, because a terminal that closes may send several.
+				if s != syscall.SIGHUP && time.Since(stoppedAt) > duplicateSignalWindow {
+					env.Exit(128 + signalNumber(s)) // as a shell reports death by a signal
+					return
+				}
+				continue
+			}
+			if s == os.Interrupt && env.editing.Load() {
+				continue // the terminal sends the interrupt key to both, but it is meant for the editor
+			}
+			stoppedAt = time.Now()
+			cancel()
 		}
 	}()
 	return ctx, cancel

@@ -36,7 +36,8 @@ func (f *StoreFlags) Config(r *Runtime) (app.StoreConfig, error) {
 // Guessed reports whether the user has given neither HOLDFAST_STORE nor one of the flags. A database can then only come
 // from DATABASE_URL, which may be meant for another program.
 func (f *StoreFlags) Guessed(r *Runtime) bool {
-	return r.FlagOrEnv(f.URL, StoreVariables[:1])+f.Schema+f.Prefix == ""
+	ownVariable := StoreVariables[:1] // without DATABASE_URL
+	return r.FlagOrEnv(f.URL, ownVariable) == "" && f.Schema == "" && f.Prefix == ""
 }
 
 // WithStore opens the database while do runs. It does not check the tables.

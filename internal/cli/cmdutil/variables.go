@@ -41,10 +41,12 @@ var credentialVariables = Variables{
 //
 // DATABASE_URL_FILE and AMQP_URL_FILE may be meant for another program, and are not read.
 func (e *Env) ReadURLFiles() (mistakes error) {
-	getenv, urls := e.Getenv, map[string]string{}
+	getenv := e.Getenv
+	urls := map[string]string{}
 	for _, from := range []Variables{BrokerVariables, StoreVariables, ManagementVariables, PrometheusVariables, WebhookVariables} {
-		url, err := e.urlInFile(from[0])
-		urls[from[0]] = url
+		name := from[0] // Holdfast's own variable, and not its fallback
+		url, err := e.urlInFile(name)
+		urls[name] = url
 		mistakes = errors.Join(mistakes, err)
 	}
 	e.Getenv = func(name string) string { return cmp.Or(urls[name], getenv(name)) }

@@ -18,7 +18,7 @@ var rowsOfReaders = map[string]string{
 	"internal/app/monitor_oldest_age.go":          "serve",
 	"internal/app/serve_drain_guard.go":           "serve-check",
 	"internal/cli/browsecmd/csv.go":               "peek-csv",
-	"internal/cli/browsecmd/parked.go":            "parked parked-by-name parked-from",
+	"internal/cli/browsecmd/parked_scan.go":       "parked parked-by-name parked-from",
 	"internal/cli/browsecmd/show_peek.go":         "show peek",
 	"internal/cli/browsecmd/try.go":               "try",
 	"internal/cli/movecmd/move.go":                "discard-dry-run resume-declined",

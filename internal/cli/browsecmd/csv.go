@@ -1,21 +1,14 @@
 package browsecmd
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"maps"
-	"slices"
-	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
-	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
 	"github.com/holdfast-mq/holdfast/internal/operations/csvlist"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -23,24 +16,25 @@ import (
 // messageCSV writes the messages of a scan.
 type messageCSV struct {
 	*csvlist.Writer
-	fields []string
-	hiding *cmdutil.Hiding
+	session *queuesession.Session
+	fields  []string
+	hiding  *cmdutil.Hiding
 }
 
 // newMessageCSV warns if the rules of a store are unknown, because a file is made to be passed on.
 func newMessageCSV(w *csvlist.Writer, at *queuesession.Session, fields []string) *messageCSV {
-	c := &messageCSV{Writer: w, fields: fields, hiding: at.Runtime.Hiding()}
+	c := &messageCSV{Writer: w, session: at, fields: fields, hiding: at.Runtime.Hiding()}
 	if err := at.Broker.StoreErr; at.Broker.Store == nil && err != nil && !cmdutil.IsAny(err, storesession.ErrNotConfigured, failures.ErrNoStore) {
 		at.Runtime.Warnf("the failure store cannot be read, so this file does not hide the values that it hides")
 	}
 	return c
 }
 
-func (c *messageCSV) begin() {
+func (c *messageCSV) writeHeader() {
 	c.Header(append([]string{"place", "position", "id", "failed_at", "queue", "group", "reason", "attempts", "error"}, c.fields...)...)
 }
 
-func (c *messageCSV) add(m *broker.Stored) error {
+func (c *messageCSV) writeRow(m *broker.Stored) error {
 	e := c.hiding.Entry(m, triage.Detail{})
 	cells := []any{m.Queue, e.Position, triage.Name(m), e.FailedAt, e.OriginQueue, e.Group, queuesession.ReasonLabel(e), render.UnlessZero("", e.Attempt), c.hiding.Line(m)}
 	if len(c.fields) > 0 {
@@ -49,9 +43,9 @@ func (c *messageCSV) add(m *broker.Stored) error {
 	return c.Row(cells...)
 }
 
-// addGaps puts into the file what the warnings have said.
-func (c *messageCSV) addGaps(at *queuesession.Session) {
-	for _, gap := range at.Scope().NotRead {
+// addSessionGaps puts into the file what the warnings have said.
+func (c *messageCSV) addSessionGaps() {
+	for _, gap := range c.session.Scope().NotRead {
 		c.AddGap(gap)
 	}
 }
@@ -63,13 +57,13 @@ func (p *peekPrinter) writeCSV(ctx context.Context, at *queuesession.Session, so
 	}
 	return p.WriteCSV(limit, func(w *csvlist.Writer) error {
 		list := newMessageCSV(w, at, fields)
-		list.begin()
-		defer list.addGaps(at)
+		list.writeHeader()
+		defer list.addSessionGaps()
 		err := at.Reader.BrowseEach(ctx, source, func(queue queuesession.Browsable) (bool, error) {
 			queue.PrintHeading(p.Runtime)
 			place := queue.Place
 			depth := queue.Depth
-			outcome, err := triage.List(ctx, at.Broker, place, triage.ListOptions{Select: s, Window: triage.WindowOf(depth), Ambiguous: true}, list.add)
+			outcome, err := triage.List(ctx, at.Broker, place, triage.ListOptions{Select: s, Window: triage.WindowOf(depth), Ambiguous: true}, list.writeRow)
 			csvlist.AddUnchecked(w, outcome.Unchecked)
 			at.Coverage.RecordScan(place.Queue, outcome).Print(p.Runtime)
 			if err == nil && outcome.Gone > 0 && !depth.Approximate {
@@ -83,61 +77,4 @@ func (p *peekPrinter) writeCSV(ctx context.Context, at *queuesession.Session, so
 		at.Coverage.Gaps = append(at.Coverage.Gaps, at.Reader.NotBrowsed(ctx, w.Rows())...)
 		return err
 	})
-}
-
-// parkedCSV writes the groups of parked, or its messages.
-type parkedCSV struct {
-	*messageCSV
-	examples map[string]string // of each group, without hidden values; nil in a list of messages
-}
-
-func (c *parkedCSV) add(m *broker.Stored, group string) error {
-	if c.examples == nil {
-		return c.messageCSV.add(m)
-	}
-	if _, known := c.examples[group]; !known {
-		c.examples[group] = c.hiding.Line(m)
-	}
-	return nil
-}
-
-func (c *parkedCSV) writeGroups(groups []*triage.Group) (err error) {
-	c.Header("group", "messages", "example", "queues", "first_failed_at", "last_failed_at")
-	for _, g := range groups {
-		example := c.examples[g.ID]
-		for _, id := range g.Joined {
-			example = cmp.Or(example, c.examples[id])
-		}
-		err = cmp.Or(err, c.Row(g.ID, g.Count, example, strings.Join(slices.Sorted(maps.Keys(g.Queues)), ", "), g.First, g.Last))
-	}
-	return err
-}
-
-func (l *parkedListing) writeCSV(ctx context.Context, b app.Broker) error {
-	var failed error
-	err := l.WriteCSV(0, func(w *csvlist.Writer) error {
-		l.csv = &parkedCSV{messageCSV: newMessageCSV(w, l.session, nil)}
-		if l.listMessages {
-			l.csv.begin()
-		} else {
-			l.csv.examples = map[string]string{}
-		}
-		err := l.run(ctx, b)
-		if err != nil && (l.seen == 0 || ctx.Err() != nil) {
-			return err
-		}
-		failed = err // each queue that failed is a gap
-		for _, gap := range l.allGaps() {
-			w.AddGap(gap.String())
-		}
-		if l.unchecked > 0 {
-			w.AddGap(coverage.Unchecked)
-		}
-		l.csv.addGaps(l.session)
-		if l.listMessages {
-			return nil
-		}
-		return l.csv.writeGroups(l.groups.Sorted())
-	})
-	return errors.Join(failed, err)
 }

@@ -1,174 +1,131 @@
 package browsecmd
 
 import (
+	"cmp"
 	"context"
-	"maps"
 	"slices"
+	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
-	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
-	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// ifStuck introduces holdfast queue. Whoever finds no failed message is often looking for why a queue does not work.
+// This file chooses the commands that holdfast parked suggests at its end. A source is a work queue, such as orders, and a
+// group is the messages that have the same error. parked_advice_replay.go has the rules for replays.
+
+// ifStuck introduces holdfast queue. A user who finds no failed message is often looking for why a queue does not work.
 const ifStuck = "if messages are stuck or missing"
 
 const secretsRemark = "no replay sends the messages that match sensitive_keys. Held ones return by themselves, and the others can only be discarded"
 
-// nextStep is a command with its purpose, or a remark without a command.
-type nextStep struct{ text, command string }
-
-func (l *parkedListing) suggest(purpose, command string) {
-	l.nextSteps = append(l.nextSteps, nextStep{purpose + ":", command})
+// advisor decides on the next steps. It prints nothing, and changes nothing in the session.
+type advisor struct {
+	session  *queuesession.Session
+	req      *parkedRequest
+	scan     *scanResult
+	facts    *textFacts
+	commands commandBuilder
 }
 
-func (l *parkedListing) remark(text string) { l.nextSteps = append(l.nextSteps, nextStep{text: text}) }
+func newAdvisor(session *queuesession.Session, req *parkedRequest, scan *scanResult, facts *textFacts) advisor {
+	return advisor{session: session, req: req, scan: scan, facts: facts, commands: newCommandBuilder(session)}
+}
 
-// advise prints the next commands. It prints none if a flag named the broker, whose URL may have a password.
-func (l *parkedListing) advise(ctx context.Context, groups []listedGroup) {
-	mayBeStuck := l.seen == 0 && !l.suspected && l.selection.Empty() && len(l.sourceStates) > 0
-	if l.BrokerURL != "" || l.where.Management.URL != "" {
+// advise returns the next steps. There are none if a flag has named the broker or its management API, because a command
+// would have to repeat that URL, which may have a password.
+func (a advisor) advise(ctx context.Context, summaries []queuesession.Summary, groups []listedGroup) nextSteps {
+	mayBeStuck := a.scan.hasNoFailures() && !a.req.isFiltered() && len(summaries) > 0
+	if a.session.Runtime.BrokerURL != "" || a.session.Flags.Management.URL != "" {
 		if mayBeStuck {
-			l.Notef("%s, holdfast queue looks for the cause", ifStuck)
+			return nextSteps{note: ifStuck + ", holdfast queue looks for the cause"}
 		}
-		return
+		return nextSteps{}
 	}
+	var steps []nextStep
 	if len(groups) > 0 {
-		l.adviseGroups(ctx, groups)
+		g := groups[max(slices.IndexFunc(groups, listedGroup.isReplayable), 0)] // the largest replayable one, or else the largest
+		steps = append(steps, suggestion("see one", a.showCommand(g.first)))
+		if !a.req.hasFilterOtherThanGroup() { // A suggested replay would lack that filter, and take too much.
+			a.commands.allowsSideEffects = a.repeatsConsent(g) // This also holds for the steps that follow the replay.
+			steps = append(steps, a.newReplayAdvisor().advise(ctx, g, groups)...)
+		}
 	}
 	if mayBeStuck {
-		for _, s := range l.sourceStates[:min(len(l.sourceStates), maxNames)] {
-			l.suggest(ifStuck, l.plainCommand("queue", []string{s.Queue}))
+		for _, s := range firstFew(summaries) {
+			steps = append(steps, suggestion(ifStuck, a.commands.withNamespace("queue", s.Queue)))
 		}
 	}
-	l.adviseRetries()
-	l.printNextSteps()
+	if !a.req.isFiltered() {
+		steps = append(steps, a.retrySteps()...)
+	}
+	return nextSteps{steps: steps}
 }
 
-func (l *parkedListing) printNextSteps() {
-	width := 0
-	for _, step := range l.nextSteps {
-		if step.command != "" {
-			width = max(width, len(step.text))
+// repeatsConsent reports whether the replay of g gets --allow-side-effects. A replay that names no queue searches all of
+// them, and each such scan brings their messages closer to the delivery limit. So it gets the flag only if a queue with
+// messages of g has needed it.
+func (a advisor) repeatsConsent(g listedGroup) bool {
+	replaySearchesAll := g.isReplayable() && a.req.searchesAll() && !a.req.isShared
+	if !a.commands.allowsSideEffects || !replaySearchesAll {
+		return a.commands.allowsSideEffects
+	}
+	return slices.ContainsFunc(sortedKeys(g.foundIn), func(queue string) bool { return a.session.Reader.ReadWithSideEffects[queue] })
+}
+
+func (a advisor) newReplayAdvisor() replayAdvisor {
+	isStored := func(queue string) bool { return a.session.Broker.StoredPlace(queue) != nil }
+	return replayAdvisor{
+		req: a.req, scan: a.scan, archives: a.facts.archives, commands: a.commands, owners: a.session.Queues,
+		needsWhy: !a.session.Runtime.StdinTerminal && slices.ContainsFunc(a.facts.failureQueues(), isStored),
+	}
+}
+
+// showCommand returns the holdfast show for e.
+func (a advisor) showCommand(e triage.Entry) string {
+	id, _ := newIDChooser(a.req, a.scan, a.facts).of(e)
+	source := cmp.Or(e.OriginQueue, e.Queue) // If the source is unknown, any queue name works.
+	parkedQueue, _ := a.session.Driver.ParkedPlace(source)
+	if e.Queue == parkedQueue {
+		if a.req.isShared { // Only that flag has made it the source's parked queue.
+			return a.commands.withAllFlags("show --shared", source, id)
 		}
+		return a.commands.withAllFlags("show", source, id)
 	}
-	if len(l.nextSteps) > 0 {
-		l.Notef("")
+	if !a.req.namesFailureQueue && !queuesession.IsPosition(id) && a.showSearches(source, e.Queue) {
+		return a.commands.withAllFlags("show", source, id)
 	}
-	for _, step := range l.nextSteps {
-		if step.command == "" {
-			l.Notef("%s", step.text)
-		} else {
-			l.Notef("%s  %s", render.Pad(step.text, width), step.command)
-		}
-	}
+	return a.commands.withAllFlags("show --from "+textfmt.ShellWord(e.Queue), source, id)
 }
 
-// adviseGroups is about the largest group that a replay can take. It suggests no replay that would lose a filter.
-func (l *parkedListing) adviseGroups(ctx context.Context, groups []listedGroup) {
-	g := groups[max(slices.IndexFunc(groups, listedGroup.isReplayable), 0)]
-	l.suggest("see one", l.showCommand(g.first))
-	if l.hasFilterBesideGroups() {
-		return
-	}
-	if g.isReplayable() {
-		l.adviseReplay(ctx, g, groups)
-		l.adviseReplayOfAll(groups)
-	}
-	if slices.ContainsFunc(groups, func(g listedGroup) bool { return g.displaced != "" }) {
-		l.remark(cmdutil.LinkDocs("healthy records were parked too. Before you replay those, read docs/fix/blocked-consumer.md"))
-	}
-	if slices.ContainsFunc(groups, func(g listedGroup) bool { return g.secret > 0 }) {
-		l.remark(secretsRemark)
-	}
-	if g.malformed == g.Count && g.secret < g.Count {
-		a := advice.ForMalformed()
-		l.remark(a.Do + ". " + a.Because)
-	}
-}
-
-// showCommand returns the command that shows e. If its source is unknown, any queue name works.
-func (l *parkedListing) showCommand(e triage.Entry) string {
-	id, _ := l.idOf(e)
-	if e.OriginQueue == "" {
-		e.OriginQueue = e.Queue
-	}
-	words := "show"
-	own, _ := l.queueNames.ParkedPlace(e.OriginQueue)
-	switch {
-	case own == e.Queue && l.where.Shared: // only that flag made it the source's parked queue
-		words += " --shared"
-	case own == e.Queue, !l.namesPlace && !queuesession.IsPosition(id) && l.showFinds(e):
-	default:
-		words += " --from " + textfmt.ShellWord(e.Queue)
-	}
-	return l.command(words, []string{e.OriginQueue, id})
-}
-
-// showFinds reports whether the name of its source leads show to e. It reads a hold only where that is free.
-func (l *parkedListing) showFinds(e triage.Entry) bool {
-	if l.session.Reader.AllowsSideEffects || !slices.Contains(l.queues, e.OriginQueue) {
+// showSearches reports whether holdfast show is sure to search failureQueue, given only the name of source. It is not
+// sure if reads have side effects, because show reads a hold queue only where that is harmless.
+func (a advisor) showSearches(source, failureQueue string) bool {
+	if a.commands.allowsSideEffects || !slices.Contains(a.req.sources, source) {
 		return false
 	}
-	return e.Queue == l.queueNames.HoldPlace(e.OriginQueue) || e.Queue == l.session.Queues.PlaceOf(e.OriginQueue).Queue
+	return failureQueue == a.session.Driver.HoldPlace(source) || failureQueue == a.session.Queues.PlaceOf(source).Queue
 }
 
-// command completes a command that somebody can copy, whatever the names of the queues are.
-func (l *parkedListing) command(words string, queues []string) string {
-	words += queuesession.OwnHeaderArgs()
-	if l.where.NoStore {
-		words += " --no-store"
-	}
-	return l.brokerCommand(words, queues)
-}
+// longRetry is a delay for which nobody wants to wait once the cause is gone.
+const longRetry = 5 * time.Minute
 
-// brokerCommand is for a command that reads neither a store nor other libraries' headers.
-func (l *parkedListing) brokerCommand(words string, queues []string) string {
-	if l.session.Reader.AllowsSideEffects {
-		words += " --allow-side-effects"
+// retrySteps returns the commands that end the wait of postponed and retrying messages. Those have not failed for good,
+// so a replay of their source leaves them alone.
+func (a advisor) retrySteps() (steps []nextStep) {
+	for _, source := range firstFew(sortedKeys(a.scan.postponed)) {
+		steps = append(steps, suggestion("retry now", a.commands.withConsent("resume", source)))
 	}
-	return l.plainCommand(words, queues)
-}
-
-// plainCommand is for a command that has none of the flags of parked.
-func (l *parkedListing) plainCommand(words string, queues []string) string {
-	words = "holdfast " + words
-	if l.Namespace != app.DefaultNamespace {
-		words += " --namespace " + textfmt.ShellWord(l.Namespace)
-	}
-	if len(queues) > 0 {
-		words += " " + textfmt.ShellOperands(queues...)
-	}
-	return words
-}
-
-// findArchives notes the places of the named queues that a replay takes only with --from.
-func (l *parkedListing) findArchives(ctx context.Context) {
-	if l.JSON() || l.CSV() {
-		return
-	}
-	for _, listing := range l.session.Queues.Named.Listings {
-		kept := listing.Kept()
-		if l.namesPlace || len(kept) < 2 && !l.session.Reader.AllowsSideEffects { // nobody has consumed a queue that is read without consent
-			continue
+	worthSkipping := slices.DeleteFunc(slices.Clone(a.scan.retries.waiting), func(q queues.FailureQueue) bool {
+		return delayOf(q.Name) < longRetry || q.OnlySource() == ""
+	})
+	for i, q := range firstFew(worthSkipping) {
+		from := " --from " + textfmt.ShellWord(q.Name)
+		if i == 0 && a.scan.listed == 0 {
+			steps = append(steps, suggestion("see why", a.commands.withAllFlags("parked"+from, q.Sources...)))
 		}
-		isArchive := func(q queues.FailureQueue) bool { return l.session.Catalog.ArchiveSign(ctx, listing, q) != "" }
-		archives := slices.DeleteFunc(kept, func(q queues.FailureQueue) bool { return !isArchive(q) })
-		if len(archives) == 0 {
-			continue
-		}
-		if best := l.session.Catalog.Choose(ctx, listing); len(best) > 1 && slices.ContainsFunc(best, isArchive) { // a person must choose
-			archives = append(archives, best...)
-		}
-		for _, q := range archives {
-			l.needsFrom[q.Name] = true
-		}
+		steps = append(steps, suggestion("skip the wait of "+textfmt.Age(delayOf(q.Name)), a.commands.withAllFlags("replay"+from, q.Sources...)))
 	}
+	return steps
 }
-
-func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

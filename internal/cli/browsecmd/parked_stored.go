@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/groupblock"
 	"github.com/holdfast-mq/holdfast/internal/cli/plancmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
@@ -19,83 +20,103 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// showStore is for a person who has a store or a console, but no broker.
-func (l *parkedListing) showStore(ctx context.Context, d *storesession.Session, f failures.Filter) error {
-	switch {
-	case l.CSV() && l.listMessages:
-		return searchcmd.WriteMessagesCSV(ctx, d, f, nil, l.selector.Limit)
-	case l.CSV():
-		return searchcmd.WriteGroupsCSV(ctx, d, f, 0)
-	case !l.JSON() && len(l.queues) == 1 && l.selection.Empty() && l.where.From == "":
-		return l.showStoredQueue(ctx, d, f)
-	}
-	return searchcmd.ShowOverview(ctx, d, f)
+// storeListing is holdfast parked for a person who has no broker, but a failure store: the database into which holdfast
+// serve moves failed messages. They reach it directly, or through a console.
+type storeListing struct {
+	*cmdutil.Runtime
+	req    *parkedRequest
+	store  *storesession.Session
+	filter failures.Filter // has the names and the flags of req
 }
 
-// showStoredQueue answers for one queue as if there were a broker. The overview says which kind of empty a store is.
-func (l *parkedListing) showStoredQueue(ctx context.Context, d *storesession.Session, f failures.Filter) error {
-	list, err := searchcmd.ListFailed(ctx, d, f, render.MaxGroups)
+func (l storeListing) print(ctx context.Context) error {
+	asksForOneSource := len(l.req.sources) == 1 && !l.req.isFiltered() && l.req.from == ""
+	switch {
+	case l.CSV() && l.req.listMessages:
+		return searchcmd.WriteMessagesCSV(ctx, l.store, l.filter, nil, l.req.limit)
+	case l.CSV():
+		return searchcmd.WriteGroupsCSV(ctx, l.store, l.filter, 0)
+	case l.req.isText && asksForOneSource:
+		return l.printSource(ctx, l.req.sources[0])
+	}
+	return searchcmd.ShowOverview(ctx, l.store, l.filter)
+}
+
+// printSource answers for one work queue in the same form as with a broker: a headline, the groups of messages that have
+// the same error, and the next steps.
+func (l storeListing) printSource(ctx context.Context, source string) error {
+	list, err := searchcmd.ListFailed(ctx, l.store, l.filter, render.MaxGroups)
 	if err != nil {
 		return err
 	}
 	if list.Total == 0 {
-		err := searchcmd.ShowOverview(ctx, d, f)
-		l.suggest(ifStuck, d.Command("queue "+textfmt.ShellOperands(l.queues[0]), ""))
-		l.printNextSteps()
+		err := searchcmd.ShowOverview(ctx, l.store, l.filter) // It explains an empty answer.
+		step := suggestion(ifStuck, l.store.Command("queue "+textfmt.ShellOperands(source), ""))
+		nextSteps{steps: []nextStep{step}}.print(l.Runtime)
 		return err
 	}
-	l.printStoredHeadline(ctx, d, list.FailedCount)
-	var blocks []groupblock.Block
+	fmt.Fprintln(l.Stdout, l.Heading(render.Printable(source)+": "+l.countsText(ctx, source, list.FailedCount)))
+	if err := groupblock.Print(&l.Printer, l.blocks(ctx, list)); err != nil {
+		return err
+	}
+	list.PrintNotes(l.store)
+	plancmd.PrintOpenPlans(l.store)
+	l.store.WarnIfIncomplete()
+	if more := list.Total - len(list.Groups); more > 0 {
+		l.Notef("%s: %s", textfmt.Count(more, "smaller group"), l.store.Command("groups", l.filter, fmt.Sprint("--limit ", list.Total)))
+	}
+	steps, err := l.advise(ctx, list)
+	if err != nil {
+		return err
+	}
+	nextSteps{steps: steps}.print(l.Runtime)
+	return nil
+}
+
+// countsText counts the failed messages. If serve watches the queue on just one broker, it adds serve's counts of those
+// that are retrying and waiting.
+func (l storeListing) countsText(ctx context.Context, source string, failed queues.FailedCount) string {
+	watched, _ := l.store.Sources.List(ctx) // An older console has no counts.
+	watched = slices.DeleteFunc(watched, func(s queuestate.Status) bool { return s.Queue != source })
+	if len(watched) != 1 {
+		return failed.FailedMessages() + " in the store"
+	}
+	status := watched[0]
+	summary := queuesession.Summary{Waiting: status.Backlog, Retrying: status.Retrying, Postponed: status.Postponed, FailedCount: failed}
+	return summary.Headline()
+}
+
+func (l storeListing) blocks(ctx context.Context, list searchcmd.FailedGroups) (all []groupblock.Block) {
 	for _, g := range list.Groups {
 		block := groupblock.OfStored(&g.Group)
 		block.AtLeast = list.IsPartial()
-		block.Lead = searchcmd.FindLead(ctx, d, f, &g.Group)
+		block.Lead = searchcmd.FindLead(ctx, l.store, l.filter, &g.Group)
 		if !g.Undated {
-			block.Details = groupblock.Ages(g.FirstAt, g.LastAt, d.Snapshot.At)
+			block.Details = groupblock.Ages(g.FirstAt, g.LastAt, l.store.Snapshot.At)
 		}
-		blocks = append(blocks, block)
+		all = append(all, block)
 	}
-	if err := groupblock.Print(&l.Printer, blocks); err != nil {
-		return err
-	}
-	if more := list.Total - len(list.Groups); more > 0 {
-		l.notes = append(l.notes, textfmt.Count(more, "smaller group")+": "+d.Command("groups", f, fmt.Sprint("--limit ", list.Total)))
-	}
-	list.PrintNotes(d)
-	plancmd.PrintOpenPlans(d)
-	d.WarnIfIncomplete()
-	l.printLeftOut()
-	return l.adviseStored(ctx, d, f, list)
+	return all
 }
 
-// printStoredHeadline adds serve's other counts if it watches the queue on just one broker.
-func (l *parkedListing) printStoredHeadline(ctx context.Context, d *storesession.Session, failed queues.FailedCount) {
-	name := l.queues[0]
-	text := failed.FailedMessages() + " in the store"
-	all, _ := d.Sources.List(ctx) // an older console has no counts
-	all = slices.DeleteFunc(all, func(s queuestate.Status) bool { return s.Queue != name })
-	if len(all) == 1 {
-		s := all[0]
-		text = (&queuesession.Summary{Waiting: s.Backlog, Retrying: s.Retrying, Postponed: s.Postponed, FailedCount: failed}).Headline()
-	}
-	fmt.Fprintln(l.Stdout, l.Heading(render.Printable(name)+": "+text))
-}
-
-func (l *parkedListing) adviseStored(ctx context.Context, d *storesession.Session, f failures.Filter, list searchcmd.FailedGroups) error {
-	isSecret := func(g unstored.Group) bool { return searchcmd.IsSecretGroup(d, &g.Group) }
-	g := list.Groups[max(slices.IndexFunc(list.Groups, func(g unstored.Group) bool { return !isSecret(g) }), 0)]
-	ofGroup := f.And("group", g.ID)
-	if !g.IsOnlyHeld() {
-		found, err := d.Messages.Search(ctx, ofGroup, failures.Paging{Size: 1})
+// advise returns the commands that show and replay the first group that does not match sensitive_keys.
+func (l storeListing) advise(ctx context.Context, list searchcmd.FailedGroups) (steps []nextStep, err error) {
+	isSecret := func(g unstored.Group) bool { return searchcmd.IsSecretGroup(l.store, &g.Group) }
+	firstNotSecret := slices.IndexFunc(list.Groups, func(g unstored.Group) bool { return !isSecret(g) })
+	g := list.Groups[max(firstNotSecret, 0)]
+	ofGroup := l.filter.And("group", g.ID)
+	if !g.IsOnlyHeld() { // Held messages are still on the broker.
+		found, err := l.store.Messages.Search(ctx, ofGroup, failures.Paging{Size: 1})
 		if err != nil {
-			return err
+			return nil, err
 		}
 		for _, m := range found.Items {
-			l.suggest("see one", d.Command(fmt.Sprint("show ", m.Number), ""))
+			steps = append(steps, suggestion("see one", l.store.Command(fmt.Sprint("show ", m.Number), "")))
 		}
 	}
+	toReplay := l.filter
 	if list.Total > 1 {
-		f = ofGroup
+		toReplay = ofGroup
 	}
 	var flags []string
 	if !l.StdinTerminal {
@@ -104,13 +125,13 @@ func (l *parkedListing) adviseStored(ctx context.Context, d *storesession.Sessio
 	if g.Reasons[string(broker.ReasonMalformed)] > 0 {
 		flags = append(flags, "--malformed")
 	}
+	// Displaced Kafka records are healthy, and some may have been processed, so a person must decide about them.
 	isDisplaced := slices.ContainsFunc(queues.Displacements(), func(d queues.Displacement) bool { return d.Group() == g.ID })
 	if !isDisplaced && !isSecret(g) {
-		l.suggest(onceFixed, d.ReplayCommand(f, flags...))
+		steps = append(steps, suggestion(onceFixed, l.store.ReplayCommand(toReplay, flags...)))
 	}
 	if slices.ContainsFunc(list.Groups, isSecret) {
-		l.remark(secretsRemark)
+		steps = append(steps, remark(secretsRemark))
 	}
-	l.printNextSteps()
-	return nil
+	return steps, nil
 }

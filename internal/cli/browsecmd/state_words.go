@@ -1,6 +1,10 @@
 package browsecmd
 
 import (
+	"regexp"
+	"strconv"
+	"time"
+
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
@@ -53,4 +57,17 @@ func reasonText(m *broker.Stored, reason broker.Reason) string {
 		return ""
 	}
 	return " as " + string(reason)
+}
+
+// delayInName matches the names of Holdfast's delay queues on RabbitMQ, which have the delay in milliseconds.
+var delayInName = regexp.MustCompile(`\.retry\.(\d+)\.`)
+
+// delayOf returns the delay in the name of a delay queue, or 0 for another name.
+func delayOf(queue string) time.Duration {
+	match := delayInName.FindStringSubmatch(queue)
+	if match == nil {
+		return 0
+	}
+	milliseconds, _ := strconv.ParseInt(match[1], 10, 64) // Too many digits give the largest number.
+	return time.Duration(milliseconds) * time.Millisecond
 }

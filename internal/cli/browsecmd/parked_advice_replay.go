@@ -1,0 +1,304 @@
+package browsecmd
+
+import (
+	"context"
+	"slices"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/operations/advice"
+)
+
+// This file chooses the holdfast replay that parked suggests for a group, which is the messages that have the same error.
+// A replay takes messages from a failure queue, such as orders.dlq, and sends them back to their source, such as orders.
+// It refuses to guess either, so the suggestion has just the flags that settle those doubts. Where a person must
+// check a guess first, the suggestion is a dry run. Start with [replayAdvisor.advise].
+
+const (
+	onceFixed = "once fixed"
+
+	// whyFlag gives the reason that a replay from the failure store needs. Only on a terminal can it ask for one.
+	whyFlag = "--why REASON"
+)
+
+// replayAdvisor decides which replays to suggest.
+type replayAdvisor struct {
+	req      *parkedRequest
+	scan     *scanResult
+	archives map[string]bool // the failure queues that a replay takes only with --from
+	needsWhy bool            // some messages are in the failure store, and there is no terminal
+	commands commandBuilder
+	owners   ownerFinder
+}
+
+// ownerFinder asks the broker whose dead-letter queue a queue is. [queuesession.FailureQueues] implements it.
+type ownerFinder interface {
+	SourceByName(ctx context.Context, queue string) string
+	IsOwnDeadLetterQueue(ctx context.Context, queue, source string, depth broker.Depth) bool
+}
+
+// replayArgs are the flags and operands of a suggested replay.
+type replayArgs struct {
+	group, from, toQueue      string
+	shared, malformed, dryRun bool
+	sources                   []string
+}
+
+// advise returns the replay of g and perhaps of all groups, and then remarks on messages that need other treatment.
+func (a replayAdvisor) advise(ctx context.Context, g listedGroup, all []listedGroup) (steps []nextStep) {
+	if g.isReplayable() {
+		if g.hasCopies() {
+			steps = append(steps, remark(g.copies.Advice()))
+		}
+		steps = append(steps, a.forGroup(ctx, g, all)...)
+		steps = append(steps, a.forAllGroups(all)...)
+	}
+	if slices.ContainsFunc(all, func(other listedGroup) bool { return other.displaced != "" }) {
+		steps = append(steps, remark(cmdutil.LinkDocs("healthy records were parked too. Before you replay those, read docs/fix/blocked-consumer.md")))
+	}
+	if slices.ContainsFunc(all, func(other listedGroup) bool { return other.secret > 0 }) {
+		steps = append(steps, remark(secretsRemark))
+	}
+	if g.malformed == g.Count && g.secret < g.Count {
+		forMalformed := advice.ForMalformed()
+		steps = append(steps, remark(forMalformed.Do+". "+forMalformed.Because))
+	}
+	return steps
+}
+
+// forGroup returns the replays of g, by what is known of its sources.
+func (a replayAdvisor) forGroup(ctx context.Context, g listedGroup, all []listedGroup) []nextStep {
+	args := a.argsToFind(g)
+	isAllThereIs := len(all) == 1 && !a.req.isFiltered() && !a.scan.hasUnread()
+	if isAllThereIs && a.req.namesSources() { // The names alone select the same messages.
+		args.group = ""
+	}
+	if owner := a.ownerOfSourceless(ctx, g); owner != "" {
+		args.sources = union(g.knownSources(), []string{owner})
+		args.dryRun = !a.req.namesSources() // Only the name of their failure queue suggests that owner.
+		return a.forNamedSources(g, args)
+	}
+	if !a.req.namesSources() {
+		if g.hasUnrecorded {
+			return a.forUnrecorded(g, args)
+		}
+		if steps := a.forAmbiguous(g, args); steps != nil {
+			return steps
+		}
+	}
+	if len(g.knownSources()) == 0 {
+		return a.forSourceless(g, args, "if they failed in ")
+	}
+	// A replay refuses --to-queue while messages with and without a source are mixed, so the former go first.
+	return append(a.forKnownSources(g, args), a.forSourceless(g, args, "then, if the rest failed in ")...)
+}
+
+// argsToFind returns the arguments with which a replay finds the messages of g.
+func (a replayAdvisor) argsToFind(g listedGroup) replayArgs {
+	named := a.req.sources
+	args := replayArgs{group: g.ID, malformed: g.malformed > 0}
+	if len(named) > 0 {
+		args.sources = g.knownSources()
+		if len(g.sourcelessIn) > 0 { // Only the names that the user has given lead to those messages.
+			args.sources = named
+		}
+	}
+	foundIn := sortedKeys(g.foundIn)
+	switch {
+	case a.req.namesFailureQueue:
+		args.from = a.req.from
+	case a.req.isShared, slices.Contains(named, a.commands.namespace): // The shared parked queue is <namespace>.parked.
+		args.shared = true
+	case len(named) == 1 && !slices.Contains(args.sources, named[0]):
+		// The name has led to another source's messages, as a topic or another namespace's shared queue does.
+		args.from = foundIn[0]
+	case len(named) == 0 && a.commands.allowsSideEffects && len(foundIn) == 1:
+		// Without --from, the replay would browse other queues too, with the same side effects.
+		args.from = foundIn[0]
+	}
+	return args
+}
+
+// ownerOfSourceless returns the queue to which a replay sends the messages of g that name no source. That is the only user
+// of their dead-letter queue. It returns "" if there are no such messages, or if a person must choose.
+func (a replayAdvisor) ownerOfSourceless(ctx context.Context, g listedGroup) string {
+	if len(g.sourcelessIn) != 1 || len(g.possibleSources) > 0 || len(a.req.sources) > 1 {
+		return ""
+	}
+	queue := sortedKeys(g.sourcelessIn)[0]
+	var owner string
+	if a.req.namesSources() {
+		owner = a.req.sources[0]
+	} else {
+		owner = a.owners.SourceByName(ctx, queue)
+	}
+	if owner == "" || !a.owners.IsOwnDeadLetterQueue(ctx, queue, owner, a.scan.depthOf(queue)) {
+		return ""
+	}
+	return owner
+}
+
+// forKnownSources returns the replay of those messages of g that name their source.
+func (a replayAdvisor) forKnownSources(g listedGroup, args replayArgs) []nextStep {
+	switch {
+	case a.req.namesSources():
+		return a.forNamedSources(g, args)
+	case g.hasUnprovenSource && len(g.foundIn) == 1: // A replay refuses such messages unless the user names their source.
+		args.from = sortedKeys(g.foundIn)[0]
+		args.sources = g.knownSources()
+		args.dryRun = true
+		return append(a.suggest(onceFixed, args), remark("check the queue first: only the messages name it, and their producer could have chosen it"))
+	}
+	return a.suggest(onceFixed, args)
+}
+
+// forNamedSources returns a replay that has sources as its operands. That leaves out possible archives, so each gets a
+// replay of its own. If some messages are in two queues, there is one replay, so that they are not sent twice.
+func (a replayAdvisor) forNamedSources(g listedGroup, args replayArgs) (steps []nextStep) {
+	archives := a.archivesOf(g)
+	isOnlyInArchives := len(archives) == len(g.foundIn)
+	if g.hasCopies() {
+		if isOnlyInArchives {
+			args.from = g.copies.Preferred
+		}
+		return a.suggest(onceFixed, args)
+	}
+	if !isOnlyInArchives {
+		steps = a.suggest(onceFixed, args)
+	}
+	args.dryRun = true
+	for _, archive := range archives {
+		args.from = archive
+		steps = append(steps, a.suggest("if "+archive+" is no archive", args)...)
+	}
+	return steps
+}
+
+func (a replayAdvisor) archivesOf(g listedGroup) []string {
+	return slices.DeleteFunc(sortedKeys(g.foundIn), func(queue string) bool { return !a.archives[queue] })
+}
+
+// forSourceless returns a dry run for each queue in which the messages of g that name no source may have failed. That
+// queue's name completes purpose.
+func (a replayAdvisor) forSourceless(g listedGroup, args replayArgs, purpose string) (steps []nextStep) {
+	possible := g.possibleSources
+	if len(g.sourcelessIn) > 0 && len(possible) == 0 {
+		if len(a.req.sources) != 1 {
+			return []nextStep{remark("nothing says where they came from: replay sends them to the queue that you give with --to-queue")}
+		}
+		possible = a.req.sources
+	}
+	if len(g.sourcelessIn) == 1 && a.req.namesSources() {
+		args.from = sortedKeys(g.sourcelessIn)[0]
+	}
+	args.sources = nil
+	args.group = g.ID // Without the names of sources, it needs the group in any case.
+	args.dryRun = true
+	for _, source := range possible {
+		args.toQueue = source
+		steps = append(steps, a.suggest(purpose+source, args)...)
+	}
+	return steps
+}
+
+// forAmbiguous returns dry runs for a group whose source may be a delay queue, or whose messages are in two queues. It
+// returns nil for other groups, and if one --from or the headers would not cover all messages.
+func (a replayAdvisor) forAmbiguous(g listedGroup, args replayArgs) []nextStep {
+	foundIn := sortedKeys(g.foundIn)
+	if g.hasCopies() {
+		foundIn = []string{g.copies.Preferred}
+	}
+	if len(foundIn) != 1 || len(g.sourcelessIn) > 0 {
+		return nil
+	}
+	args.from = foundIn[0]
+	args.dryRun = true
+	withSources := args
+	withSources.sources = sortedKeys(g.Queues)
+	switch {
+	case g.mayNameDelayQueue:
+		args.toQueue = "QUEUE"
+		return append(a.suggest("if a service consumes "+topSources(g.Queues), withSources), a.suggest("if it is a delay queue", args)...)
+	case g.hasCopies() && g.hasUnprovenSource:
+		return a.suggest("if they failed in "+topSources(g.Queues)+", as their headers say", withSources)
+	case g.hasCopies():
+		return a.suggest(onceFixed, args)
+	}
+	return nil
+}
+
+// forUnrecorded returns a dry run for each queue of a group in which some messages have no record of a failure.
+func (a replayAdvisor) forUnrecorded(g listedGroup, args replayArgs) []nextStep {
+	steps := []nextStep{
+		remark("messages with no record of a failure may be live work: replay and discard take them only from a queue that you name with --from"),
+		remark("replay sends them to the queue that you give with --to-queue"),
+	}
+	args.toQueue = "QUEUE"
+	args.dryRun = true
+	for _, queue := range sortedKeys(g.foundIn) {
+		args.from = queue
+		steps = append(steps, a.suggest("if they have failed", args)...)
+	}
+	return steps
+}
+
+// forAllGroups returns one replay of the named sources, if there are several groups and none needs a person's decision.
+// Malformed messages need one, unless there are no others.
+func (a replayAdvisor) forAllGroups(all []listedGroup) []nextStep {
+	listsWholeSources := a.req.namesSources() && !a.req.namesFailureQueue && !a.req.isFiltered()
+	if len(all) == 1 || !listsWholeSources || len(a.scan.skipped()) > 0 {
+		return nil
+	}
+	onlyMalformed := !slices.ContainsFunc(all, func(g listedGroup) bool { return g.malformed < g.Count })
+	for _, g := range all {
+		if mixesMalformed := g.malformed > 0 && !onlyMalformed; mixesMalformed || !a.isPlain(g) {
+			return nil
+		}
+	}
+	return a.suggest("all groups", replayArgs{shared: a.req.isShared, malformed: onlyMalformed, sources: a.req.sources})
+}
+
+// isPlain reports whether a replay of the named sources takes the messages of g, and nothing speaks against sending them.
+func (a replayAdvisor) isPlain(g listedGroup) bool {
+	hasOtherSource := slices.ContainsFunc(sortedKeys(g.Queues), func(source string) bool { return !slices.Contains(a.req.sources, source) })
+	needsCare := g.displaced != "" || g.secret > 0 || g.hasCopies()
+	return !hasOtherSource && !needsCare && len(a.archivesOf(g)) == 0
+}
+
+// suggest turns args into a command, or into several for a topic.
+func (a replayAdvisor) suggest(purpose string, args replayArgs) (steps []nextStep) {
+	words := "replay"
+	add := func(flag string, isSet bool) {
+		if isSet {
+			words += " " + flag
+		}
+	}
+	add("--group "+args.group, args.group != "")
+	add("--from "+textfmt.ShellWord(args.from), args.from != "")
+	add("--shared", args.shared && args.from == "")
+	add("--to-queue "+textfmt.ShellWord(args.toQueue), args.toQueue != "")
+	add("--malformed", args.malformed)
+	add("--dry-run", args.dryRun)
+	add(whyFlag, a.needsWhy && !args.dryRun)
+	for _, operands := range a.splitByConsumerGroup(args.sources) {
+		steps = append(steps, suggestion(purpose, a.commands.withAllFlags(words, operands...)))
+	}
+	return steps
+}
+
+// splitByConsumerGroup returns the operands of each suggested command. A user who has typed a topic gets one command for
+// each of its consumer groups that has failures, because those may be different services, of which only one is fixed.
+func (a replayAdvisor) splitByConsumerGroup(sources []string) (operands [][]string) {
+	if !a.req.hasTopic || len(sources) < 2 {
+		return [][]string{sources}
+	}
+	hasFailures := a.scan.sources()
+	anyHasFailures := slices.ContainsFunc(sources, func(source string) bool { return hasFailures[source] })
+	for _, source := range sources {
+		if hasFailures[source] || !anyHasFailures {
+			operands = append(operands, []string{source})
+		}
+	}
+	return operands
+}

@@ -1,0 +1,81 @@
+package browsecmd
+
+import (
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// parkedRequest is what the user has asked of holdfast parked. It does not change once the names are resolved.
+type parkedRequest struct {
+	// sources are the named work queues, such as orders. Their failed messages wait in failure queues, such as a
+	// dead-letter queue. The names are as typed until [parkedRequest.useResolved].
+	sources []string
+
+	// from is the queue of --from, and later [queuesession.Operands.From], which a source's name can set too.
+	from string
+
+	// namesFailureQueue says that the user has chosen that queue: with --from, or by typing its name in place of a source.
+	namesFailureQueue bool
+
+	listings []queues.Listing // all failure queues of each name; empty with --from
+	hasTopic bool             // one of the names was a topic, and sources has its consumer groups
+	isShared bool             // --shared: all consumers park in one queue
+
+	selection triage.Selection
+	limit     int // how many messages to browse in each queue; 0 is all
+
+	isText       bool // the output is neither JSON nor CSV
+	listMessages bool // --messages
+	groupsOnly   bool // --messages=false
+}
+
+func newParkedRequest(r *cmdutil.Runtime, f *parkedFlags, operands []string) (*parkedRequest, error) {
+	typed, err := f.selector.SplitOperands(operands)
+	if err != nil {
+		return nil, err
+	}
+	selection, err := f.selector.Selection()
+	if err != nil {
+		return nil, err
+	}
+	return &parkedRequest{
+		sources: typed, from: f.where.From, namesFailureQueue: f.where.From != "", isShared: f.where.Shared,
+		selection: selection, limit: f.selector.Limit,
+		isText: !r.JSON() && !r.CSV(), listMessages: f.listMessages, groupsOnly: f.groupsOnly,
+	}, nil
+}
+
+// useResolved replaces the typed names by what they mean on the broker.
+func (req *parkedRequest) useResolved(named queuesession.Operands) {
+	req.sources = named.Sources
+	req.from = named.From
+	req.listings = named.Listings
+	req.hasTopic = named.HasTopic()
+	if len(named.Sources) == 0 && named.From != "" {
+		req.namesFailureQueue = true
+	}
+}
+
+func (req *parkedRequest) namesSources() bool { return len(req.sources) > 0 }
+
+// searchesAll reports whether the user has named no queue of any kind.
+func (req *parkedRequest) searchesAll() bool { return !req.namesSources() && req.from == "" }
+
+func (req *parkedRequest) isFiltered() bool { return !req.selection.Empty() }
+
+// hasFilterOtherThanGroup reports whether messages are selected by something other than --group.
+func (req *parkedRequest) hasFilterOtherThanGroup() bool {
+	others := req.selection
+	others.Groups = nil
+	return !others.Empty()
+}
+
+// showsTable reports whether the text lists single messages, if so many match. A search with a short answer does that
+// without --messages, because the user wants those very messages.
+func (req *parkedRequest) showsTable(matches int) bool {
+	isShortSearch := req.hasFilterOtherThanGroup() && matches <= render.ShortList
+	return req.listMessages || isShortSearch && !req.groupsOnly
+}

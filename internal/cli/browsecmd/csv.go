@@ -1,8 +1,6 @@
 package browsecmd
 
 import (
-	"context"
-
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
@@ -13,19 +11,22 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// messageCSV writes the messages of a scan.
+// messageCSV writes a row for each message of peek or parked --messages, without its hidden values.
 type messageCSV struct {
 	*csvlist.Writer
 	session *queuesession.Session
-	fields  []string
+	fields  []string // further columns, such as body.customer.id
 	hiding  *cmdutil.Hiding
 }
 
-// newMessageCSV warns if the rules of a store are unknown, because a file is made to be passed on.
-func newMessageCSV(w *csvlist.Writer, at *queuesession.Session, fields []string) *messageCSV {
-	c := &messageCSV{Writer: w, session: at, fields: fields, hiding: at.Runtime.Hiding()}
-	if err := at.Broker.StoreErr; at.Broker.Store == nil && err != nil && !cmdutil.IsAny(err, storesession.ErrNotConfigured, failures.ErrNoStore) {
-		at.Runtime.Warnf("the failure store cannot be read, so this file does not hide the values that it hides")
+// newMessageCSV warns if a configured failure store cannot be read. The store has rules for which values to hide, and
+// people pass such a file on to others.
+func newMessageCSV(w *csvlist.Writer, session *queuesession.Session, fields []string) *messageCSV {
+	c := &messageCSV{Writer: w, session: session, fields: fields, hiding: session.Runtime.Hiding()}
+	storeErr := session.Broker.StoreErr
+	hasNoStore := cmdutil.IsAny(storeErr, storesession.ErrNotConfigured, failures.ErrNoStore)
+	if session.Broker.Store == nil && storeErr != nil && !hasNoStore {
+		session.Runtime.Warnf("the failure store cannot be read, so this file does not hide the values that it hides")
 	}
 	return c
 }
@@ -43,38 +44,10 @@ func (c *messageCSV) writeRow(m *broker.Stored) error {
 	return c.Row(cells...)
 }
 
-// addSessionGaps puts into the file what the warnings have said.
+// addSessionGaps records in the file's last row what the session could not read. Whoever gets the file does not see the
+// warnings on stderr.
 func (c *messageCSV) addSessionGaps() {
 	for _, gap := range c.session.Scope().NotRead {
 		c.AddGap(gap)
 	}
-}
-
-func (p *peekPrinter) writeCSV(ctx context.Context, at *queuesession.Session, source string, s triage.Selection, limit int) error {
-	fields := p.chosen
-	if len(fields) == 0 {
-		fields = []string{"body"}
-	}
-	return p.WriteCSV(limit, func(w *csvlist.Writer) error {
-		list := newMessageCSV(w, at, fields)
-		list.writeHeader()
-		defer list.addSessionGaps()
-		err := at.Reader.BrowseEach(ctx, source, func(queue queuesession.Browsable) (bool, error) {
-			queue.PrintHeading(p.Runtime)
-			place := queue.Place
-			depth := queue.Depth
-			outcome, err := triage.List(ctx, at.Broker, place, triage.ListOptions{Select: s, Window: triage.WindowOf(depth), Ambiguous: true}, list.writeRow)
-			csvlist.AddUnchecked(w, outcome.Unchecked)
-			at.Coverage.RecordScan(place.Queue, outcome).Print(p.Runtime)
-			if err == nil && outcome.Gone > 0 && !depth.Approximate {
-				w.AddGap("somebody else took messages of " + place.Queue + " meanwhile")
-			}
-			if outcome.Unknown > 0 {
-				w.AddGap(place.Queue + " has messages that do not say whose they are")
-			}
-			return false, err
-		})
-		at.Coverage.Gaps = append(at.Coverage.Gaps, at.Reader.NotBrowsed(ctx, w.Rows())...)
-		return err
-	})
 }

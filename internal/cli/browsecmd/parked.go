@@ -21,6 +21,9 @@ type parkedFlags struct {
 	groupsOnly   bool // --messages=false; without the flag, neither is set
 }
 
+// browsingHelp is part of the help of parked and peek.
+const browsingHelp = "The messages stay in their queues. On SQS, Pub/Sub and some quorum queues, browsing counts as a delivery."
+
 // NewParked returns the command holdfast parked.
 func NewParked(r *cmdutil.Runtime) *cobra.Command {
 	var f parkedFlags

@@ -5,10 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -65,7 +63,9 @@ func tryEach(ctx context.Context, r *cmdutil.Runtime, service consumecmd.Service
 		default:
 			report.Failed++
 		}
-		report.lines = append(report.lines, triedLine{"tried", m.Position + 1, triage.Name(m), answer.Verdict, r.Hiding().Text(m, answer.Error)})
+		report.lines = append(report.lines, triedLine{
+			Type: "tried", Position: m.Position + 1, ID: triage.Name(m), Verdict: answer.Verdict, Error: r.Hiding().Text(m, answer.Error),
+		})
 	}
 	return report
 }
@@ -118,7 +118,7 @@ func (t *tryReport) printText(r *cmdutil.Runtime) {
 		fmt.Fprintf(r.Stdout, "\n%8d  %s\n", len(lines), render.Printable(fingerprint.Line(first.Error)))
 		fmt.Fprintf(r.Stdout, "%sverdict %s, such as #%d %s\n", indent, first.Verdict, first.Position, render.Printable(first.ID))
 		if strings.Contains(first.Error, "\n") {
-			fmt.Fprint(r.Stdout, render.PrintableBody([]byte(fingerprint.Excerpt(first.Error, peekTraceLines)), indent))
+			fmt.Fprint(r.Stdout, render.PrintableBody([]byte(fingerprint.Excerpt(first.Error, shortTraceLines)), indent))
 		}
 	}
 	if more := len(groups) - render.MaxGroups; more > 0 {
@@ -144,15 +144,4 @@ func (t *tryReport) errorGroups() (groups [][]triedLine) {
 	}
 	slices.SortStableFunc(groups, func(a, b []triedLine) int { return len(b) - len(a) })
 	return groups
-}
-
-type lockedWriter struct {
-	mu sync.Mutex
-	w  io.Writer
-}
-
-func (l *lockedWriter) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.w.Write(p)
 }

@@ -10,7 +10,8 @@
 //   - [parkedRequest]: what the user has asked for.
 //   - [foundQueues]: which queues to read.
 //   - [scanner] reads them into a [scanResult], with a [queueRead] for each.
-//   - [textFacts] and [textPrinter], [jsonPrinter] or [parkedCSV]: the output. [messageColumns] is the table of --messages.
+//   - [textFacts] and [textPrinter], [jsonPrinter] or [parkedCSV]: the output.
+//   - [messageColumns]: the table of --messages.
 //   - [headlines], [collectNotes] and [advisor] decide what the text says, and print nothing.
 //   - [storeListing]: the whole command for a user who has no broker.
 package browsecmd

@@ -10,8 +10,8 @@ import (
 )
 
 // holdfast parked lists failed messages: those that a Holdfast consumer has parked in a queue of its own, dead letters,
-// and held ones, which wait in a hold queue for an outage to end. It sorts them into groups that have the same error, and
-// suggests the next commands. Start with [parked], which names each step.
+// and held ones, which wait in a hold queue for an outage to end. It sorts them into groups that have the same error,
+// and suggests the next commands. Start with [parked], which names each step.
 
 // parkedFlags are the flags of holdfast parked.
 type parkedFlags struct {

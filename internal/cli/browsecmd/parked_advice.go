@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// This file chooses the commands that holdfast parked suggests at its end. A source is a work queue, such as orders, and a
-// group is the messages that have the same error. parked_advice_replay.go has the rules for replays.
+// This file chooses the commands that holdfast parked suggests at its end. A source is a work queue, such as orders,
+// and a group is the messages that have the same error. parked_advice_replay.go has the rules for replays.
 
 // ifStuck introduces holdfast queue. A user who finds no failed message is often looking for why a queue does not work.
 const ifStuck = "if messages are stuck or missing"
@@ -63,9 +63,9 @@ func (a advisor) advise(ctx context.Context, summaries []queuesession.Summary, g
 	return nextSteps{steps: steps}
 }
 
-// repeatsConsent reports whether the replay of g gets --allow-side-effects. A replay that names no queue searches all of
-// them, and each such scan brings their messages closer to the delivery limit. So it gets the flag only if a queue with
-// messages of g has needed it.
+// repeatsConsent reports whether the replay of g gets --allow-side-effects. A replay that names no queue searches all
+// of them, and each such scan brings their messages closer to the delivery limit. So it gets the flag only if a queue
+// with messages of g has needed it.
 func (a advisor) repeatsConsent(g listedGroup) bool {
 	replaySearchesAll := g.isReplayable() && a.req.searchesAll() && !a.req.isShared
 	if !a.commands.allowsSideEffects || !replaySearchesAll {

@@ -10,10 +10,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 )
 
-// This file chooses the holdfast replay that parked suggests for a group, which is the messages that have the same error.
-// A replay takes messages from a failure queue, such as orders.dlq, and sends them back to their source, such as orders.
-// It refuses to guess either, so the suggestion has just the flags that settle those doubts. Where a person must
-// check a guess first, the suggestion is a dry run. Start with [replayAdvisor.advise].
+// This file chooses the holdfast replay that parked suggests for a group, which is the messages that have the same
+// error. A replay takes messages from a failure queue, such as orders.dlq, and sends them back to their source, such as
+// orders. It refuses to guess either, so the suggestion has just the flags that settle those doubts. Where a person
+// must check a guess first, the suggestion is a dry run. Start with [replayAdvisor.advise].
 
 const (
 	onceFixed = "once fixed"
@@ -120,8 +120,8 @@ func (a replayAdvisor) argsToFind(g listedGroup) replayArgs {
 	return args
 }
 
-// ownerOfSourceless returns the queue to which a replay sends the messages of g that name no source. That is the only user
-// of their dead-letter queue. It returns "" if there are no such messages, or if a person must choose.
+// ownerOfSourceless returns the queue to which a replay sends the messages of g that name no source. That is the only
+// user of their dead-letter queue. It returns "" if there are no such messages, or if a person must choose.
 func (a replayAdvisor) ownerOfSourceless(ctx context.Context, g listedGroup) string {
 	if len(g.sourcelessIn) != 1 || len(g.possibleSources) > 0 || len(a.req.sources) > 1 {
 		return ""
@@ -259,7 +259,8 @@ func (a replayAdvisor) forAllGroups(all []listedGroup) []nextStep {
 	return a.suggest("all groups", replayArgs{shared: a.req.isShared, malformed: onlyMalformed, sources: a.req.sources})
 }
 
-// isPlain reports whether a replay of the named sources takes the messages of g, and nothing speaks against sending them.
+// isPlain reports whether a replay of the named sources takes the messages of g, and nothing speaks against sending
+// them.
 func (a replayAdvisor) isPlain(g listedGroup) bool {
 	hasOtherSource := slices.ContainsFunc(sortedKeys(g.Queues), func(source string) bool { return !slices.Contains(a.req.sources, source) })
 	needsCare := g.displaced != "" || g.secret > 0 || g.hasCopies()
@@ -287,8 +288,9 @@ func (a replayAdvisor) suggest(purpose string, args replayArgs) (steps []nextSte
 	return steps
 }
 
-// splitByConsumerGroup returns the operands of each suggested command. A user who has typed a topic gets one command for
-// each of its consumer groups that has failures, because those may be different services, of which only one is fixed.
+// splitByConsumerGroup returns the operands of each suggested command. A user who has typed a topic gets one command
+// for each of its consumer groups that has failures, because those may be different services, of which only one is
+// fixed.
 func (a replayAdvisor) splitByConsumerGroup(sources []string) (operands [][]string) {
 	if !a.req.hasTopic || len(sources) < 2 {
 		return [][]string{sources}

@@ -14,8 +14,9 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// writeParkedCSV is the rest of [parked] for --output csv. Its steps run inside [cmdutil.Runtime.WriteCSV], which prints
-// the file only once they have succeeded. If just some queues fail, the file names them, and the command fails after it.
+// writeParkedCSV is the rest of [parked] for --output csv. Its steps run inside [cmdutil.Runtime.WriteCSV], which
+// prints the file only once they have succeeded. If just some queues fail, the file names them, and the command fails
+// after it.
 func writeParkedCSV(ctx context.Context, session *queuesession.Session, req *parkedRequest) error {
 	r := session.Runtime
 	var queueErrors error

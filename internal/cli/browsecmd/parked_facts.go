@@ -90,7 +90,8 @@ func (f *textFacts) failureQueues() (all []string) {
 	return all
 }
 
-// listedGroups returns the groups of failed messages, largest first. Groups whose errors differ only in a name are joined.
+// listedGroups returns the groups of failed messages, largest first. Groups whose errors differ only in a name are
+// joined.
 func (f *textFacts) listedGroups() (all []listedGroup) {
 	for _, g := range f.failed.Sorted() {
 		members := groupblock.Members(g)

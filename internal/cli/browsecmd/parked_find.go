@@ -121,8 +121,8 @@ func hasOnlyCopies(all queues.Listing, q queuesession.ListedQueue) bool {
 	return true
 }
 
-// retryCounts are the messages that wait in delay queues for their next attempt. They are only counted, because browsing
-// them could delay that attempt.
+// retryCounts are the messages that wait in delay queues for their next attempt. They are only counted, because
+// browsing them could delay that attempt.
 type retryCounts struct {
 	waiting []queues.FailureQueue              // the queues that have some
 	byQueue map[string]queuesession.QueueCount // for the summaries; it also has the empty delay queues

@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// jsonPrinter writes holdfast parked --output json, one object on each line. Each message and the summary of each failure
-// queue are printed during the scan. The groups, and what was not read, follow at the end.
+// jsonPrinter writes holdfast parked --output json, one object on each line. Each message and the summary of each
+// failure queue are printed during the scan. The groups, and what was not read, follow at the end.
 type jsonPrinter struct {
 	*cmdutil.Runtime
 	groupsOnly bool // --messages=false: no lines for messages or queues

@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// A list of failed messages must not pass for complete if it is not. This file words the notes, on stderr, that say what
-// holdfast parked has left out or cannot see. A source is a work queue, such as orders.
+// A list of failed messages must not pass for complete if it is not. This file words the notes, on stderr, that say
+// what holdfast parked has left out or cannot see. A source is a work queue, such as orders.
 
 // collectNotes returns the notes that follow the text.
 func collectNotes(ctx context.Context, session *queuesession.Session, req *parkedRequest, scan *scanResult, summaries []queuesession.Summary) []string {
@@ -83,8 +83,8 @@ func otherSourcesNotes(read *queueRead, commandToSeeAll string) (notes []string)
 	return notes
 }
 
-// waitingCopiesNotes keeps --replay-id, which asks whether a replay's copies have failed again, from giving an all-clear
-// while those copies may still be waiting in their queue.
+// waitingCopiesNotes keeps --replay-id, which asks whether a replay's copies have failed again, from giving an
+// all-clear while those copies may still be waiting in their queue.
 func waitingCopiesNotes(req *parkedRequest, summaries []queuesession.Summary) (notes []string) {
 	for _, s := range summaries {
 		if s.Waiting > 0 && len(req.selection.ReplayIDs) > 0 {

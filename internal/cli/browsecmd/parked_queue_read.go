@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// queueRead is what holdfast parked has found in one failure queue. Such a queue may have the failed messages of several
-// sources, which are work queues such as orders.
+// queueRead is what holdfast parked has found in one failure queue. Such a queue may have the failed messages of
+// several sources, which are work queues such as orders.
 type queueRead struct {
 	queuesession.ListedQueue
 	isDoubtful bool // only its name suggests failures, so it may be a work queue

@@ -17,7 +17,8 @@ type parkedRequest struct {
 	// from is the queue of --from, and later [queuesession.Operands.From], which a source's name can set too.
 	from string
 
-	// namesFailureQueue says that the user has chosen that queue: with --from, or by typing its name in place of a source.
+	// namesFailureQueue says that the user has chosen that queue: with --from, or by typing its name in place of a
+	// source.
 	namesFailureQueue bool
 
 	listings []queues.Listing // all failure queues of each name; empty with --from

@@ -23,8 +23,8 @@ type scanResult struct {
 	retries     retryCounts
 	hasSuspects bool // a consumer may be failing on a message that is in no failure queue
 
-	// A gap is a queue that was not read, or not in full. The session's coverage has the gaps that a warning, an error or
-	// the note on --limit reports. gaps has the others, which each need a note.
+	// A gap is a queue that was not read, or not in full. The session's coverage has the gaps that a warning, an error
+	// or the note on --limit reports. gaps has the others, which each need a note.
 	coverage *queuesession.Coverage
 	gaps     []queues.Gap
 

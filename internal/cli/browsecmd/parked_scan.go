@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// This file reads the failure queues of holdfast parked. Each message goes to a [scanSink], which prints or collects it.
-// The counts, and what could not be read, become a [scanResult].
+// This file reads the failure queues of holdfast parked. Each message goes to a [scanSink], which prints or collects
+// it. The counts, and what could not be read, become a [scanResult].
 
 // scanSink is the part of an output format that works while the queues are read.
 type scanSink interface {
@@ -157,8 +157,8 @@ func (s scanner) addMessage(read *queueRead, m *broker.Stored) error {
 	return s.sink.addMessage(read.ListedQueue, m, r.Hiding().Entry(m, triage.Detail{}))
 }
 
-// isPostponed reports whether m waits in a hold queue because its handler has asked for that. It has then not failed, and
-// counts as retrying.
+// isPostponed reports whether m waits in a hold queue because its handler has asked for that. It has then not failed,
+// and counts as retrying.
 func isPostponed(q queuesession.ListedQueue, m *broker.Stored) bool {
 	return q.Found.Role == queues.RoleHold && !contents.HasFailed(m)
 }

@@ -42,8 +42,8 @@ func (l storeListing) print(ctx context.Context) error {
 	return searchcmd.ShowOverview(ctx, l.store, l.filter)
 }
 
-// printSource answers for one work queue in the same form as with a broker: a headline, the groups of messages that have
-// the same error, and the next steps.
+// printSource answers for one work queue in the same form as with a broker: a headline, the groups of messages that
+// have the same error, and the next steps.
 func (l storeListing) printSource(ctx context.Context, source string) error {
 	list, err := searchcmd.ListFailed(ctx, l.store, l.filter, render.MaxGroups)
 	if err != nil {

@@ -125,8 +125,8 @@ func (h headlines) nameTheOnlySource() bool {
 	return len(h.scan.skipped()) == 0 && !othersAreRetrying
 }
 
-// errorsWithoutGroup returns the errors that go below the headlines: those that the summaries have sampled, and those of
-// postponed messages. It leaves out repeats, and errors that one of the groups shows anyway.
+// errorsWithoutGroup returns the errors that go below the headlines: those that the summaries have sampled, and those
+// of postponed messages. It leaves out repeats, and errors that one of the groups shows anyway.
 func errorsWithoutGroup(summaries []queuesession.Summary, postponed []groupblock.Block, groups []listedGroup) (all []queuesession.SummaryError) {
 	var candidates []queuesession.SummaryError
 	for _, s := range summaries {

@@ -27,7 +27,7 @@ var messageColumns = []messageColumn{
 
 type messageColumn struct {
 	header    string
-	canShrink bool // see [render.Table.Shrinkable]
+	canShrink bool // it makes room for the last column on a narrow terminal
 	cell      func(messageRow) string
 }
 
@@ -35,8 +35,8 @@ type messageColumn struct {
 type messageRow struct {
 	listedMessage
 	id           string // by which a command finds the message: see [idChooser.of]
-	shortensID   bool
-	hasOneSource bool // all rows are from the same work queue
+	shortensID   bool   // show only a prefix of it
+	hasOneSource bool   // all rows are from the same work queue
 	now          time.Time
 }
 

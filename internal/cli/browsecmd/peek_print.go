@@ -35,7 +35,8 @@ func newPeekPrinter(r *cmdutil.Runtime, bodyBytes int, chosen []string) *peekPri
 	return &peekPrinter{Runtime: r, detail: triage.Detail{Body: true, Bytes: bodyBytes, Text: true}, chosen: chosen, rows: map[int64]columns.Row{}}
 }
 
-// add prints m, keeps its fields for the table, or both. JSON has no table, so there the chosen fields are printed at once.
+// add prints m, keeps its fields for the table, or both. JSON has no table, so there the chosen fields are printed at
+// once.
 func (p *peekPrinter) add(m *broker.Stored) error {
 	if len(p.chosen) == 0 {
 		if err := p.printMessage(m); err != nil {

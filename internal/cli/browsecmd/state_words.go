@@ -17,7 +17,11 @@ const (
 	stateRetrying = "retrying"
 )
 
-// stateOf says in words what has become of m. inHold is needed because the brake counts no lap.
+// stateOf says in words what has become of m, whose entry is e. A message is parked if Holdfast has given up on it,
+// dead-lettered if the broker or another library has, and held if it has failed and waits for an outage to end.
+//
+// inHold says that m was found in a hold queue. Its headers do not always show that: Lap counts its waits there, but
+// stays 0 if the consumer's brake has held it.
 func stateOf(m *broker.Stored, e triage.Entry, inHold bool) string {
 	switch {
 	case e.Reason != "":
@@ -28,17 +32,18 @@ func stateOf(m *broker.Stored, e triage.Entry, inHold bool) string {
 		return "dead-lettered (" + e.DeadLettered + ")"
 	case e.Library != "" && !inHold:
 		return "dead-lettered (" + e.Library + ")"
-	case m.Capture == nil:
+	case m.Capture == nil: // It has none of Holdfast's failure headers.
 		return "dead-lettered"
 	case (inHold || e.Lap > 0) && contents.HasFailed(m):
 		return stateHeld
 	case inHold, e.Lap > 0, m.Capture.Wait > 0, delayOf(m.Queue) > 0:
 		return stateRetrying
 	}
-	return "failed" // and somebody has put it here, as an import does
+	return "failed" // It has failure headers, but somebody else has put it here, as an import does.
 }
 
-// reasonLabel puts the reason verdict into words, since it means nothing to a newcomer.
+// reasonLabel says why m is in a failure queue. The reason "verdict" means nothing to a newcomer, so it becomes "parked
+// by the handler", or "parked by hand".
 func reasonLabel(m *broker.Stored, e triage.Entry) string {
 	if e.Reason == broker.ReasonVerdict {
 		return stateOf(m, e, false)
@@ -46,7 +51,7 @@ func reasonLabel(m *broker.Stored, e triage.Entry) string {
 	return queuesession.ReasonLabel(e)
 }
 
-// reasonText leaves out the usual reason.
+// reasonText returns the words that follow "parked". It is empty for the usual reason, that the attempts are used up.
 func reasonText(m *broker.Stored, reason broker.Reason) string {
 	switch {
 	case queues.IsParkedByHand(m):

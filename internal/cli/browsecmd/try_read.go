@@ -16,9 +16,9 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// sampleReader fills the sample of holdfast try: from an export, from the failure store, or from the failure queues of a
-// named queue. The store is a database that numbers its messages from 1. There, a message's position is its number minus
-// one.
+// sampleReader fills the sample of holdfast try: from an export, from the failure store, or from the failure queues of
+// a named queue. The store is a database that numbers its messages from 1. There, a message's position is its number
+// minus one.
 type sampleReader struct {
 	*cmdutil.Runtime
 	flags    *tryFlags

@@ -20,16 +20,16 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// triedLine is one message in --output json.
+// triedLine is the service's answer to one message, and a line of --output json.
 type triedLine struct {
 	Type     string `json:"type"`     // always "tried"
-	Position int    `json:"position"` // or its number in the store
+	Position int    `json:"position"` // in its queue or file, or its number in the failure store
 	ID       string `json:"id,omitempty"`
 	Verdict  string `json:"verdict"`
 	Error    string `json:"error,omitempty"`
 }
 
-// tryReport is also the last line of --output json.
+// tryReport is the result of holdfast try, and the last line of --output json.
 type tryReport struct {
 	Type      string `json:"type"` // always "result"
 	Selected  int    `json:"selected"`
@@ -37,12 +37,14 @@ type tryReport struct {
 	Discarded int    `json:"discarded"`
 	Failed    int    `json:"failed"`
 	NotTried  int    `json:"not_tried"`
-	More      bool   `json:"more"`
+	More      bool   `json:"more"` // further messages match, beyond --limit
 
 	lines   []triedLine
-	stopped error // why some were not tried
+	stopped error // why the calls have ended early; nil if they have not
 }
 
+// tryEach calls the service once for each message, as it would get it after a replay. It stops at an interrupt, or if
+// the service does not answer.
 func tryEach(ctx context.Context, r *cmdutil.Runtime, service consumecmd.Service, messages []*broker.Stored) *tryReport {
 	report := &tryReport{Type: "result", Selected: len(messages)}
 	progress := r.NewProgress("tried", len(messages))
@@ -70,7 +72,7 @@ func tryEach(ctx context.Context, r *cmdutil.Runtime, service consumecmd.Service
 	return report
 }
 
-// print returns an error unless the service has dealt with every message.
+// print writes the report. It returns an error if a message has failed again, or if the calls have ended early.
 func (t *tryReport) print(r *cmdutil.Runtime) (err error) {
 	switch {
 	case r.JSON():
@@ -103,7 +105,7 @@ func (t *tryReport) writeCSV(w *csvlist.Writer) error {
 		w.AddGap(textfmt.Count(t.NotTried, "message") + " not tried")
 	}
 	if t.More {
-		return csvlist.ErrLimit
+		return csvlist.ErrLimit // The file's last row then says that it was cut off.
 	}
 	return nil
 }
@@ -128,7 +130,8 @@ func (t *tryReport) printText(r *cmdutil.Runtime) {
 	r.Notef("the messages are still where they were: replay them once the fix is deployed")
 }
 
-// errorGroups puts the most frequent error first.
+// errorGroups sorts the lines that have an error into groups with the same verdict and the same error, apart from
+// details such as ids. The largest group comes first.
 func (t *tryReport) errorGroups() (groups [][]triedLine) {
 	index := map[string]int{}
 	for _, line := range t.lines {

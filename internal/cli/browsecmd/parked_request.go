@@ -77,6 +77,8 @@ func (req *parkedRequest) hasFilterOtherThanGroup() bool {
 // showsTable reports whether the text lists single messages, if so many match. A search with a short answer does that
 // without --messages, because the user wants those very messages.
 func (req *parkedRequest) showsTable(matches int) bool {
-	isShortSearch := req.hasFilterOtherThanGroup() && matches <= render.ShortList
-	return req.listMessages || isShortSearch && !req.groupsOnly
+	if req.listMessages || req.groupsOnly {
+		return req.listMessages
+	}
+	return req.hasFilterOtherThanGroup() && matches <= render.ShortList
 }

@@ -14,11 +14,16 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Erasure says what [Store.Erase] has removed, or would remove. It never has the value.
+// An erasure removes one value, such as a customer's address, from the store, as for a GDPR request. It has three
+// steps. It reads all messages to find those with the value (erase_match.go). In one transaction, it deletes them, and
+// scrubs the other tables, which means replacing the value by *** (erase_texts.go). Then it rewrites the search index,
+// and has the database purge the deleted rows. Start at [Store.EraseByField].
+
+// Erasure says what [Store.Erase] has removed, or would remove. It never contains the erased value.
 type Erasure struct {
 	Erased     bool     `json:"erased"`     // false in a preview
 	Messages   []int64  `json:"messages"`   // their numbers
-	Texts      int64    `json:"texts"`      // of groups, plans and the audit log
+	Texts      int64    `json:"texts"`      // how many texts had the value, as in groups, plans and the audit log
 	Cancelled  []int64  `json:"cancelled"`  // open plans that have the value, or one of the messages
 	Unreadable int64    `json:"unreadable"` // bodies that stay and could not be decoded
 	Remains    []string `json:"remains"`    // where the value may still be
@@ -28,11 +33,15 @@ type Erasure struct {
 	UnreadableCause string `json:"unreadable_cause,omitempty"`
 }
 
+// eraser carries out one erasure or preview, and fills in the result as it goes.
 type eraser struct {
 	Erasure
+
+	// inMessage reports whether a message has the value. unreadable says why a part of it could not be checked.
 	inMessage func(*broker.Stored) (found bool, unreadable error)
 
-	// inRelated finds the value in the related rows, and elsewhere in all others. They differ only for a field.
+	// inRelated finds the value in the rows that are about the erased messages, and elsewhere finds it in all other
+	// rows. The two differ only in an erasure by field, where elsewhere needs the field's name before the value.
 	inRelated, elsewhere scrub.Matcher
 	related              relatedRows
 
@@ -70,9 +79,10 @@ func (s *Store) EraseAsPreviewed(ctx context.Context, value, hash string, by Act
 	return s.EraseByField(ctx, "", value, hash, by)
 }
 
-// EraseByField is like [Store.EraseAsPreviewed], but deletes only the messages in which a field, such as body.customer.id
-// or header.tenant, has the value. That may be as short as 42. It is replaced in the groups and plans of these messages,
-// and elsewhere only after the field's name. With an empty field, the value may be anywhere.
+// EraseByField is like [Store.EraseAsPreviewed], but deletes only the messages in which a field, such as
+// body.customer.id or header.tenant, has the value. The value may then be as short as 42. It is replaced in the groups
+// and plans of these messages, and elsewhere only after the field's name. With an empty field, the value may be
+// anywhere.
 func (s *Store) EraseByField(ctx context.Context, field, value, hash string, by Act) (Erasure, error) {
 	e, err := s.findErasable(ctx, field, value)
 	if err != nil {
@@ -98,22 +108,26 @@ func newEraser(db database, field, value string) (*eraser, error) {
 	}
 	anywhere := scrub.NewMatcher("", value)
 	e := &eraser{inMessage: valueMatcher{anywhere}.inMessage, inRelated: anywhere, elsewhere: anywhere, db: db}
-	e.Remains = []string{"backups, disk snapshots, exports, program logs and sent notifications", "the broker's queues, the outbox, and messages that arrive from now on"}
+	e.Remains = []string{
+		"backups, disk snapshots, exports, program logs and sent notifications",
+		"the broker's queues, the outbox, and messages that arrive from now on",
+	}
 	if field == "" {
 		if len(value) < shortest {
 			return nil, errorf(ErrInvalid, "a value of fewer than %d bytes would match other people's messages: name its field, such as body.customer.id", shortest)
 		}
 		return e, nil
 	}
-	f := fieldMatcher{field, value}
-	if err := f.check(); err != nil {
+	byField := fieldMatcher{field, value}
+	if err := byField.check(); err != nil {
 		return nil, err
 	}
-	e.inMessage, e.elsewhere = f.inMessage, f.afterName()
+	e.inMessage, e.elsewhere = byField.inMessage, byField.afterName()
 	e.Remains = append(e.Remains, "messages that have it outside this field, and texts about other messages")
 	return e, nil
 }
 
+// findErasable reads all messages of the store, and returns an eraser that lists those with the value.
 func (s *Store) findErasable(ctx context.Context, field, value string) (*eraser, error) {
 	if !s.Whole() || s.db.bodies != nil {
 		return nil, errorf(ErrOutside, "erasing needs access to all queues")
@@ -132,7 +146,9 @@ func (s *Store) findErasable(ctx context.Context, field, value string) (*eraser,
 	return e, nil
 }
 
-// scanBatch reads the messages themselves, because the index has no hidden values. It returns the last number.
+// scanBatch checks the next batch of messages, and the edited versions that plans have of them. It returns the last
+// number that it has read, or after if there is no further message. It cannot use the search index, which lacks the
+// values that the policy hides.
 func (e *eraser) scanBatch(t *tx, after int64) int64 {
 	seqs := queryColumn[int64](t, `SELECT seq FROM {messages} WHERE seq > $1 ORDER BY seq LIMIT $2`, after, batchLimits.Messages)
 	var seq int64
@@ -150,7 +166,8 @@ func (e *eraser) scanBatch(t *tx, after int64) int64 {
 		}
 		if found, unreadable := e.inMessage(m.Stored); found || slices.ContainsFunc(edits[m.seq], inEdit) {
 			e.Messages = append(e.Messages, m.seq)
-			if id := triage.NewEntry(m.Stored, triage.Detail{}).Group; !oneOf(id, e.related.groups...) { // it keeps its values after a split
+			// A split moves the message to another group, but the group of its error still has the error's values.
+			if id := triage.NewEntry(m.Stored, triage.Detail{}).Group; !oneOf(id, e.related.groups...) {
 				e.related.groups = append(e.related.groups, id)
 			}
 		} else if unreadable != nil {
@@ -162,13 +179,15 @@ func (e *eraser) scanBatch(t *tx, after int64) int64 {
 	return after
 }
 
+// affectedPlans returns the plans that the erasure must cancel: those that may still send something, and have the value
+// or one of the messages.
 func (e *eraser) affectedPlans(t *tx) []*planRecord {
 	return slices.DeleteFunc(openPlans(t), func(p *planRecord) bool {
 		return p.Stage.Final() && !p.hasUnsettledItems() || len(p.itemsAt(t, e.Messages)) == 0 && !e.elsewhere.In(t.EncodeRecord(p))
 	})
 }
 
-// notePlans records the plans to cancel, which completes the hash.
+// notePlans sets Cancelled, and then Hash, which covers it.
 func (e *eraser) notePlans(plans []*planRecord) {
 	e.Cancelled = nil
 	for _, p := range plans {
@@ -178,6 +197,7 @@ func (e *eraser) notePlans(plans []*planRecord) {
 	e.Hash = fmt.Sprintf("%.6x", sha256.Sum256(fmt.Append(nil, e.Messages, e.Cancelled)))
 }
 
+// erase cancels the affected plans, deletes the messages and scrubs the texts. hash is that of the preview, or empty.
 func (e *eraser) erase(t *tx, hash string, by Act) error {
 	e.findRelated(t)
 	plans := e.affectedPlans(t)
@@ -214,17 +234,18 @@ func (e *eraser) erase(t *tx, hash string, by Act) error {
 	return err
 }
 
-// cleanIndex rewrites each segment that has lost messages, also to retention or an interrupted erasure.
+// cleanIndex takes the words of deleted messages out of the search index. It rewrites each [indexSegment] that has lost
+// a message, even to retention or to an earlier erasure that was interrupted.
 func (e *eraser) cleanIndex(ctx context.Context) (err error) {
 	for more := true; more && err == nil; {
 		more = false
 		err = rewriteSegments(ctx, e.db, func(t *tx) ([]indexSegment, func(int64) bool) {
-			for _, r := range loadSegments(t) {
-				left := queryColumn[int64](t, `SELECT seq FROM {states} WHERE seq BETWEEN $1 AND $2 ORDER BY seq`, r.first, r.last)
-				if n := int64(len(left)); n < r.messages {
-					r.messages = n
+			for _, segment := range loadSegments(t) {
+				remaining := queryColumn[int64](t, `SELECT seq FROM {states} WHERE seq BETWEEN $1 AND $2 ORDER BY seq`, segment.first, segment.last)
+				if n := int64(len(remaining)); n < segment.messages {
+					segment.messages = n
 					more = true
-					return []indexSegment{r}, func(seq int64) bool { return !containsSorted(left, seq) }
+					return []indexSegment{segment}, func(seq int64) bool { return !containsSorted(remaining, seq) }
 				}
 			}
 			return nil, nil

@@ -14,7 +14,10 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// fieldMatcher finds the messages in which one field has a value, hidden or not.
+// This file finds a value that is to be erased (see erase.go): either in one field of a message, or anywhere in it.
+
+// fieldMatcher finds the messages in which one field has a value, even if the policy hides that field. The field is
+// written as body.PATH or header.NAME.
 type fieldMatcher struct{ field, value string }
 
 func (f fieldMatcher) check() error {
@@ -28,8 +31,10 @@ func (f fieldMatcher) is(text string) bool {
 	return strings.EqualFold(strings.TrimSpace(text), f.value)
 }
 
+// inMessage reports whether the field has the value. unreadable says why the field, or an item of it, could not be
+// compared.
 func (f fieldMatcher) inMessage(m *broker.Stored) (found bool, unreadable error) {
-	if wanted, is := strings.CutPrefix(f.field, "header."); is {
+	if wanted, isHeader := strings.CutPrefix(f.field, "header."); isHeader {
 		for name, header := range m.Message.Headers {
 			found = found || strings.EqualFold(name, wanted) && f.is(headerText(header))
 		}
@@ -60,18 +65,21 @@ func headerText(header any) string {
 	return triage.Text(header)
 }
 
-// afterName finds the value only where it follows the name of its field, as in a filter.
+// afterName returns a matcher that finds the value only where it follows the name of its field, as in the filter
+// customer.id=42.
 func (f fieldMatcher) afterName() scrub.Matcher {
 	kind, path, _ := strings.Cut(f.field, ".")
 	return scrub.NewMatcher(`(?:`+kind+`\.)?`+regexp.QuoteMeta(path)+`["'\\ :=!]+`, f.value)
 }
 
-// relatedRows names the groups and plans of the erased messages. In other rows, 42 is probably not customer 42.
+// relatedRows names the groups and plans of the erased messages. An erasure by field replaces the bare value only in
+// these: in other rows, 42 is probably not customer 42.
 type relatedRows struct {
 	groups []string
 	plans  []int64
 }
 
+// findRelated adds to e.related the plans and groups of the messages, and the groups to which those were joined.
 func (e *eraser) findRelated(t *tx) {
 	var id, root string
 	t.Each(`SELECT DISTINCT g.id, g.root FROM {states} s JOIN {bins} b ON b.id = s.bin JOIN {groups} g ON g.id = b.group_id WHERE s.seq = ANY($1)`,
@@ -82,14 +90,21 @@ func (e *eraser) findRelated(t *tx) {
 // valueMatcher finds the messages that have a value anywhere.
 type valueMatcher struct{ scrub.Matcher }
 
+// inMessage looks for the value in the body, the errors, the ids and the headers. unreadable says why the answer is not
+// certain: a part of the body could not be decoded, or the value may be only a part of a word.
 func (v valueMatcher) inMessage(m *broker.Stored) (found bool, unreadable error) {
 	body := content.Decode(m.Message)
-	e := triage.NewEntry(m, triage.Detail{})
-	texts := []string{string(body.Text), triage.Failure(m), e.FirstError, e.ID, e.Key, m.Message.ID, m.Message.CorrelationID, m.Message.Type, m.Message.ReplyTo}
-	body.BinaryTree().Walk(func(field *content.Value) { // the text has these in another form
+	entry := triage.NewEntry(m, triage.Detail{})
+	texts := []string{
+		string(body.Text), triage.Failure(m), entry.FirstError, entry.ID, entry.Key,
+		m.Message.ID, m.Message.CorrelationID, m.Message.Type, m.Message.ReplyTo,
+	}
+	// A field of a binary body, such as protobuf, may have a second form that body.Text lacks. The number behind a date
+	// or an enum is left out, because day 20800 is not customer 20800.
+	body.BinaryTree().Walk(func(field *content.Value) {
 		if field.Own != nil {
 			texts = append(texts, field.Own.Text)
-		} else if field.Encoded != "" && content.ParseNumber(field.Encoded) == nil { // day 20800 is not customer 20800
+		} else if field.Encoded != "" && content.ParseNumber(field.Encoded) == nil {
 			texts = append(texts, field.Encoded)
 		}
 	})
@@ -103,4 +118,5 @@ func (v valueMatcher) inMessage(m *broker.Stored) (found bool, unreadable error)
 	return found, body.Unread()
 }
 
+// errPartOfWord is for scripts without spaces, in which a name can be the start of another person's: 王伟明 is not 王伟.
 var errPartOfWord = errors.New("the value is within a text without spaces, and may be part of another name: search for it, and erase the right messages by their ids")

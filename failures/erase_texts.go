@@ -11,14 +11,19 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
-func recordScrubber[T any](t *tx, v scrub.Matcher) func(string) string {
-	records := scrub.Records{Matcher: v, KeepFields: []string{"ID", "Root", "Queue", "Broker"}, TextType: reflect.TypeFor[Filter]()}
+// Errors, notes and filters may quote a value that is to be erased (see erase.go). This file scrubs the tables that
+// keep such texts: it replaces the value by ***.
+
+// recordScrubber returns a function that scrubs a column with the JSON of a T. It decodes the record, so that keys,
+// numbers, and the fields with ids and names of queues stay intact. A text that is no such JSON is scrubbed as it is.
+func recordScrubber[T any](t *tx, matcher scrub.Matcher) func(string) string {
+	records := scrub.Records{Matcher: matcher, KeepFields: []string{"ID", "Root", "Queue", "Broker"}, TextType: reflect.TypeFor[Filter]()}
 	return func(text string) string {
 		var record T
-		d := json.NewDecoder(strings.NewReader(text))
-		d.UseNumber()
-		if !json.Valid([]byte(text)) || d.Decode(&record) != nil {
-			return v.Scrub(text)
+		decoder := json.NewDecoder(strings.NewReader(text))
+		decoder.UseNumber()
+		if !json.Valid([]byte(text)) || decoder.Decode(&record) != nil {
+			return matcher.Scrub(text)
 		}
 		before := t.EncodeRecord(&record)
 		records.Clean(&record)
@@ -35,23 +40,28 @@ type tableRows struct {
 	args         sqlArgs
 }
 
+// scrubTexts scrubs each column that may quote the value. In a preview it only counts the texts.
 func (e *eraser) scrubTexts(t *tx) error {
-	for test, v := range map[string]scrub.Matcher{"IS TRUE": e.inRelated, "IS NOT TRUE": e.elsewhere} {
+	// These tables are scrubbed twice, with a matcher each: the rows that are related to the erased messages, and the
+	// other rows. The key of the map is the SQL test that selects them.
+	for isRelated, matcher := range map[string]scrub.Matcher{"IS TRUE": e.inRelated, "IS NOT TRUE": e.elsewhere} {
 		rows := func(table, related string, args ...any) tableRows {
-			return tableRows{table, "(" + related + ") " + test, args}
+			return tableRows{table, "(" + related + ") " + isRelated, args}
 		}
-		e.scrubColumn(t, rows("{groups}", "id = ANY($1)", e.related.groups), "record", recordScrubber[groupRecord](t, v))
+		e.scrubColumn(t, rows("{groups}", "id = ANY($1)", e.related.groups), "record", recordScrubber[groupRecord](t, matcher))
 		notes := rows("{settings}", "name = ANY($1)", notesKeys(e.related.groups))
 		notes.where += " AND " + failuredb.ScrubWithGroup.Condition()
-		e.scrubColumn(t, notes, "value", recordScrubber[groupNotes](t, v))
-		e.scrubColumn(t, rows("{plans}", "id = ANY($1)", e.related.plans), "record", recordScrubber[planRecord](t, v))
+		e.scrubColumn(t, notes, "value", recordScrubber[groupNotes](t, matcher))
+		e.scrubColumn(t, rows("{plans}", "id = ANY($1)", e.related.plans), "record", recordScrubber[planRecord](t, matcher))
 		backups := rows("{settings}", "name = ANY($1)", planBackupKeys(e.related.plans))
 		backups.where += " AND " + failuredb.ScrubWithPlan.Condition()
-		e.scrubColumn(t, backups, "value", recordScrubber[planBackup](t, v))
+		e.scrubColumn(t, backups, "value", recordScrubber[planBackup](t, matcher))
 		audit := rows("{audit}", "group_id = ANY($1) OR plan_id = ANY($2) OR message = ANY($3)", e.related.groups, e.related.plans, e.Messages)
-		e.scrubColumn(t, audit, "why", v.Scrub)
-		e.scrubColumn(t, audit, "detail", v.Scrub)
+		e.scrubColumn(t, audit, "why", matcher.Scrub)
+		e.scrubColumn(t, audit, "detail", matcher.Scrub)
 	}
+
+	// In the other tables, no row counts as related.
 	all := func(table string) tableRows { return tableRows{table: table, where: "TRUE"} }
 	settings := tableRows{table: "{settings}", where: failuredb.ScrubTexts.Condition()}
 	e.scrubColumn(t, settings, "value", recordScrubber[any](t, e.elsewhere))
@@ -61,11 +71,12 @@ func (e *eraser) scrubTexts(t *tx) error {
 	return nil
 }
 
-func (e *eraser) scrubColumn(t *tx, rows tableRows, column string, cleaned func(string) string) {
+// scrubColumn counts the texts of a column that scrubText changes. Unless this is a preview, it writes them back.
+func (e *eraser) scrubColumn(t *tx, rows tableRows, column string, scrubText func(string) string) {
 	var text string
-	changes := map[string]string{}
+	changes := map[string]string{} // the scrubbed text, by the old one
 	t.Each(`SELECT `+column+` FROM `+rows.table+` WHERE `+column+` <> '' AND `+rows.where, slices.Clone(rows.args), sqlArgs{&text}, func() {
-		if clean := cleaned(text); clean != text {
+		if clean := scrubText(text); clean != text {
 			changes[text] = clean
 			e.Texts++
 		}
@@ -73,10 +84,11 @@ func (e *eraser) scrubColumn(t *tx, rows tableRows, column string, cleaned func(
 	if !e.Erased || len(changes) == 0 {
 		return
 	}
-	if rows.table == "{audit}" {
-		lock := e.db.UnlockAudit(t.Tx)
-		defer lock()
+	if rows.table == "{audit}" { // a trigger forbids changes of the audit log
+		relock := e.db.UnlockAudit(t.Tx)
+		defer relock()
 	}
+	// This is UPDATE table SET column = clean WHERE column = old AND condition. The condition's arguments come first.
 	update := fmt.Sprintf(`UPDATE %s SET %s = $%d WHERE %[2]s = $%[4]d AND %s`, rows.table, column, len(rows.args)+1, len(rows.args)+2, rows.where)
 	for old, clean := range changes {
 		t.Exec(update, slices.Concat(rows.args, sqlArgs{clean, old})...)

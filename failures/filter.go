@@ -23,7 +23,7 @@ import (
 // A word is found in the error, the headers and the body, as a whole and in any case. Words
 // in quotes, or joined as in ORD-10023, must follow each other. The fields are:
 //
-//	queue:   the queue whose consumer has failed; * and ? are wildcards
+//	queue:   the queue in which the message has failed; * and ? are wildcards
 //	place:   the queue from which the store took the message; likewise
 //	broker:  the name of its broker; likewise
 //	team:    the [Team] that owns its queue
@@ -35,7 +35,7 @@ import (
 //	after:   only higher numbers
 //	since:   when it failed, as an age (90m, 3d), a date in UTC or an RFC 3339 time
 //	before:  likewise
-//	id: host: release: key: type: library:   the whole value; of an id of 16 characters or more also the first eight
+//	id: host: release: key: type: library:   the whole value; for an id of 16 or more characters, its first eight do
 //
 // A message must match every part. If a field from queue to number is repeated, one of its
 // values is enough. A part can also be:
@@ -53,7 +53,8 @@ func (f Filter) And(field, value string) Filter {
 	return Filter(filter.Append(string(f), filter.Part(field, value)))
 }
 
-// parts keeps a filter with a mistake in one piece, so that it is reported as it was typed.
+// parts returns the parts that a message must match. A filter that cannot be parsed stays in one piece, so that its
+// mistake is later reported as it was typed.
 func (f Filter) parts() []*filter.Node {
 	root, err := filter.Parse(string(f), time.Now())
 	if err != nil {
@@ -62,12 +63,13 @@ func (f Filter) parts() []*filter.Node {
 	return root.Children
 }
 
-// Has reports whether a part of f is only about the field.
+// Has reports whether f has a part whose conditions are all on this field.
 func (f Filter) Has(field string) bool {
 	return slices.ContainsFunc(f.parts(), func(p *filter.Node) bool { return p.Only(field) })
 }
 
-// Values returns what f asks for in a field. It leaves out negated values, and alternatives to other conditions.
+// Values returns what f asks for in a field: a and b for "queue:a OR queue:b". It leaves out a value that is negated,
+// or that is an alternative to a condition on another field.
 func (f Filter) Values(field string) (all []string) {
 	for _, p := range f.parts() {
 		all = append(all, p.Values(field)...)
@@ -94,7 +96,8 @@ func (f Filter) Without(field string) Filter {
 	return Filter(strings.Join(kept, " "))
 }
 
-// Pinned keeps a filter to the messages that it selects now: it bounds their numbers, and turns ages into times.
+// Pinned returns a filter that selects no later message, and no longer depends on the time. It limits the numbers to
+// newest, and turns ages such as 2h into times.
 func (f Filter) Pinned(now time.Time, newest int64) Filter {
 	for _, value := range f.Values("upto") {
 		newest = min(newest, messageNumber(value))
@@ -127,22 +130,27 @@ func (f Filter) Describe(now time.Time) string {
 
 var groupIDPattern = regexp.MustCompile(`^[0-9a-f]{4,12}$`)
 
-// parsedFilter is a [Filter], with each part sorted by the cheapest way to answer it.
+// parsedFilter is a [Filter], with each part sorted by the cheapest way to answer it. Parts that are only about
+// [binFields] appear just in root: a search tests them once for each [bin].
 type parsedFilter struct {
 	root          *filter.Node
-	states        []State
-	numbers       []int64
-	after, below  int64 // bounds of the number
-	since, before time.Time
-	terms         map[searchindex.Term]int // each with a guess at how rare it is
-	alternatives  [][]searchindex.Term     // a match also has all terms of one of these
-	scanned       []*filter.Node           // only the message itself answers these
+	states        []State   // those in which a message can match
+	numbers       []int64   // unless it is empty, a match has one of these numbers
+	after, below  int64     // exclusive bounds of the number
+	since, before time.Time // bounds of the time of failure; zero if there is none
+
+	// The search index finds these. A match has all of terms, and all terms of one of the alternatives, if there are
+	// any. Each of terms has a guess at how rare it is: the longer a word, the higher.
+	terms        map[searchindex.Term]int
+	alternatives [][]searchindex.Term
+
+	scanned []*filter.Node // the parts for which each message must be read
 }
 
 const (
 	maxTerms     = filter.MaxWords
 	maxWildcards = filter.MaxWildcards
-	maxNames     = 1000
+	maxNames     = 1000 // conditions, other than those on the state and the number
 )
 
 func (f Filter) parse(now time.Time) (*parsedFilter, error) {
@@ -151,21 +159,21 @@ func (f Filter) parse(now time.Time) (*parsedFilter, error) {
 		return nil, errorf(ErrInvalid, "%v", err)
 	}
 	q := &parsedFilter{root: root, terms: map[searchindex.Term]int{}, below: math.MaxInt64, states: []State{Waiting}}
-	names := 0
+	nameCount := 0
 	for c := range root.Conditions() {
 		switch {
 		case c.Is("state") && c.Value != "all" && !oneOf(State(c.Value), States()...):
 			return nil, errorf(ErrInvalid, "a state is all or one of %s, not %.60q", States(), c.Value)
 		case c.Is("state"):
-			q.states = States()
+			q.states = States() // narrowed below
 		case c.Is("queue", "place", "broker"):
-			c.Value = sanitize(c.Value, maxLine) // as the names in bins
-			names++
+			c.Value = sanitize(c.Value, maxLine) // the stored names were sanitized too
+			nameCount++
 		case !c.Is("number", "upto", "after"):
-			names++
+			nameCount++
 		}
 	}
-	if names > maxNames {
+	if nameCount > maxNames {
 		return nil, errorf(ErrInvalid, "a filter names at most %d groups, queues and other values", maxNames)
 	}
 	q.states = slices.DeleteFunc(q.states, func(s State) bool {
@@ -174,7 +182,8 @@ func (f Filter) parse(now time.Time) (*parsedFilter, error) {
 	return q, q.addParts()
 }
 
-// allows reports whether a message can match, given only the results for some fields.
+// allows reports whether a message can match the filter, if matches decides the conditions on these fields, and all
+// other conditions are unknown.
 func (q *parsedFilter) allows(matches func(*filter.Node) bool, fields ...string) bool {
 	return q.root.Eval(func(c *filter.Node) filter.Result {
 		if c.Is(fields...) {
@@ -184,6 +193,7 @@ func (q *parsedFilter) allows(matches func(*filter.Node) bool, fields ...string)
 	}) != filter.No
 }
 
+// addParts sorts the parts of q.root into the other fields of q.
 func (q *parsedFilter) addParts() error {
 	for _, part := range q.root.Children {
 		if part.Is("since") && !q.since.IsZero() || part.Is("before") && !q.before.IsZero() {
@@ -191,6 +201,7 @@ func (q *parsedFilter) addParts() error {
 		}
 		q.add(part)
 	}
+	// A part such as "a OR b" needs the message itself, but may still narrow down which messages are read.
 	for _, part := range q.scanned {
 		if q.alternatives == nil && part.Kind != filter.Words {
 			q.alternatives = indexCover(part)
@@ -209,7 +220,7 @@ func (q *parsedFilter) addParts() error {
 
 func (q *parsedFilter) add(part *filter.Node) {
 	switch {
-	case part.Only(binFields...), part.Only("state"):
+	case part.Only(binFields...), part.Only("state"): // the choice of bins and states answers it
 	case part.Is("number"):
 		q.numbers = append(q.numbers, messageNumber(part.Value))
 	case part.Is("after"):
@@ -234,6 +245,7 @@ func messageNumber(value string) int64 {
 	return n
 }
 
+// addWords adds a word, or a phrase of several.
 func (q *parsedFilter) addWords(words *filter.Node) {
 	if len(words.Phrase) > 1 { // the index does not know their order
 		q.scanned = append(q.scanned, words)
@@ -242,6 +254,7 @@ func (q *parsedFilter) addWords(words *filter.Node) {
 	for term, length := range searchindex.Tokenize(text) {
 		q.terms[term] = length
 	}
+	// A word with a digit counts as rarer than its length says.
 	for _, word := range wordWithDigit.FindAllString(text, -1) {
 		if term := searchindex.Phrase(word)[0]; q.terms[term] > 0 {
 			q.terms[term] *= 4
@@ -266,21 +279,24 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 
 const day = 24 * time.Hour
 
-// countableFromTallies reports whether the table tallies knows how many messages match.
+// countableFromTallies reports whether the table tallies, which counts the messages of each [stateBucket], knows how
+// many match.
 func (q *parsedFilter) countableFromTallies() bool {
 	return q.matchesWholeBuckets() && q.after == 0 && q.below == math.MaxInt64
 }
 
-// matchesWholeBuckets reports whether all messages of the matching buckets match, within the bounds of the number.
+// matchesWholeBuckets reports whether each message of a matching [stateBucket] matches, provided that its number is
+// between after and below.
 func (q *parsedFilter) matchesWholeBuckets() bool {
 	return len(q.terms) == 0 && len(q.scanned) == 0 && len(q.numbers) == 0 && q.since.IsZero() && q.before.IsZero()
 }
 
 func (q *parsedFilter) usesIndex() bool { return len(q.terms)+len(q.alternatives) > 0 }
 
-// UnmarshalJSON quotes what looks like an operator in a plan from a release whose filters had none.
+// UnmarshalJSON keeps the meaning of a plan's filter from a release that had no operators. There, -acme was a plain
+// word, so it now gets quotes.
 func (p *planRecord) UnmarshalJSON(text []byte) error {
-	type plain planRecord
+	type plain planRecord // without this method
 	err := json.Unmarshal(text, (*plain)(p))
 	if !p.Operators {
 		p.Filter = Filter(filter.QuoteOperators(string(p.Filter)))

@@ -4,6 +4,7 @@ import (
 	"time"
 )
 
+// The lengths of a group's two histograms.
 const (
 	hoursShown   = 24
 	minutesShown = 120
@@ -14,22 +15,22 @@ type Group struct {
 	ID    string `json:"id"`
 	Title string `json:"title"` // the error, with # for what differs between its messages
 
-	// Headline is Title with the values that all of several messages share. Hint says how to get a cause from a service
-	// that answers with a stock error page, or from a library that has recorded none.
+	// Headline is Title with each # filled in for which several messages have had one and the same value. Hint says how
+	// to get a useful error, if a service answers with a stock error page, or a library records none.
 	Headline string `json:"headline,omitempty"`
 	Hint     string `json:"hint,omitempty"`
 
 	// Example is the error of one message, without hidden values. It is set only if Headline is mostly #.
 	Example string `json:"example,omitempty"`
 
-	// Count is how many of its messages match the filter. The maps divide that number.
+	// Count is how many of its messages match the filter. The maps break that number down.
 	Count   int64            `json:"count"`
 	Queues  map[string]int64 `json:"queues"`
 	Reasons map[string]int64 `json:"reasons"`
 	States  map[State]int64  `json:"states"`
 
-	// These describe all failures of the group, even those that were removed. Hours and Minutes end
-	// with the current one.
+	// These describe all failures of the group, even those that were removed. The releases are those of the failing
+	// service. Hours and Minutes count the failures in each hour and minute, and end with the current one.
 	FirstAt      time.Time           `json:"first_failed_at"`
 	LastAt       time.Time           `json:"last_failed_at"`
 	FirstRelease string              `json:"first_release,omitempty"`
@@ -41,17 +42,19 @@ type Group struct {
 	// store got them.
 	Undated bool `json:"undated,omitempty"`
 
-	// Spans has these times and releases for each queue in which messages match. Each may have a service of its own.
+	// Spans has the same times and releases for each source queue that has matching messages. Different services may
+	// consume those queues, each with its own releases.
 	Spans map[Source]Span `json:"-"`
 
-	// New: it began within 24 hours. Back: it has happened since it was resolved or emptied. Growing:
-	// the last two hours had at least ten failures, and twice as many as the two before.
+	// New: it began within 24 hours. Back: it has happened again since a person resolved it, or since all its messages
+	// were dealt with. Growing: the last two hours had at least ten failures, and twice as many as the two before.
 	New     bool `json:"new,omitempty"`
 	Back    bool `json:"back,omitempty"`
 	Growing bool `json:"growing,omitempty"`
 	Muted   bool `json:"muted,omitempty"`
 
-	// Notes has only what holds for all of Teams, which is empty in a store without teams.
+	// Teams has each team's own notes, and is empty in a store without teams. With teams, Notes has all their owners,
+	// and otherwise only what they agree on.
 	Notes
 	Teams []TeamNotes `json:"teams,omitempty"`
 
@@ -59,21 +62,23 @@ type Group struct {
 	Joined []string `json:"joined,omitempty"`
 	Blanks []Blank  `json:"blanks,omitempty"`
 
-	// Split is the #, counted from 1, whose values have a group each. Those groups have its messages.
+	// Split is set after [Groups.Split]. It is the #, counted from 1, for each value of which a new group has taken
+	// over this one's messages.
 	Split int `json:"split,omitempty"`
 
-	// SplitBy is the field whose values have a group each. Those groups name it in PartBy.
+	// SplitBy is set after [Groups.SplitBy]. It is the field whose values have a group each. In those new groups, which
+	// are called parts, PartBy names the field.
 	SplitBy string `json:"split_by,omitempty"`
 	PartBy  string `json:"part_by,omitempty"`
 
-	splitAt   time.Time
-	emptiedAt time.Time
-	madeAt    time.Time // of its first bin
-	titleOf   string    // the group that gave the title
+	splitAt   time.Time // when a split moved messages into this group
+	emptiedAt time.Time // see [emptiedGroup]
+	madeAt    time.Time // when the store made its first bin
+	titleOf   string    // the id of the group that gave the title: see [Group.recordVisibleToTeam]
 
-	visibleBins []int64
+	visibleBins []int64 // its bins in the queues that the caller may see
 
-	// In a store with teams, byTeam has the part of each team as a group of its own. Those have team.
+	// In a store with teams, byTeam has each team's share of the group, as a Group of its own. In those, team is set.
 	byTeam map[string]*Group
 	team   string
 }
@@ -121,11 +126,12 @@ type Blank struct {
 }
 
 const (
-	maxValues = 20
-	maxBlanks = 8
+	maxValues = 20 // the most values that a Blank counts, and the most parts of a split by a field
+	maxBlanks = 8  // how many # of a title have their values counted
 )
 
-// countValue counts a value by the method of Misra and Gries, which keeps the frequent ones.
+// countValue counts a value by the method of Misra and Gries, which keeps the frequent ones: if there is no room for a
+// new value, all counts go down by one instead.
 func (b *Blank) countValue(value string) {
 	if b.Values[value] > 0 || len(b.Values) < maxValues {
 		b.Values[value]++

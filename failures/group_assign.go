@@ -14,25 +14,30 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 )
 
-// A name in an error text must not make 100,000 groups. If a queue has got more than maxNewGroups within an hour,
-// further errors like those go into one group: see [groupLimiter].
+// This file decides into which group a message goes. The group's id is a hash of the message's error without its values
+// (see package fingerprint). Some things change that choice: a person has split the group, older rules have made a
+// group for the same error, or a queue floods the store with different errors. Start at [messageGrouper.binFor].
+
+// If an error has a value that grouping does not recognise, such as a name, each message could get a group of its own.
+// So once a queue has got maxNewGroups within an hour, further errors like those share one group: see [groupLimiter].
 const (
 	maxNewGroups       = 200
 	overflowGroupTitle = "many different errors: too many for a group each"
 )
 
-// bin holds the messages of one group that share their source queue, drained queue and reason.
+// bin represents the messages of one group that share their source queue, drained queue and reason. Each message refers
+// to its bin, so a filter on these things need not read messages.
 type bin struct {
 	binKey
 	id                        int64
-	firstAt, lastAt           time.Time
-	firstRelease, lastRelease string
+	firstAt, lastAt           time.Time // its first and its last failure
+	firstRelease, lastRelease string    // the failing service's release at those times
 }
 
 type binKey struct {
 	group         string
-	queueID       int64
-	queue, reason string
+	queueID       int64  // the parked or dead-letter queue from which the store took the messages
+	queue, reason string // the source queue, in which they failed, and why they were parked
 }
 
 const binColumns = `b.id, b.group_id, b.place, b.queue, b.reason, b.first_at, b.last_at, b.first_release, b.last_release`
@@ -41,41 +46,44 @@ func (b *bin) scanTargets() sqlArgs {
 	return sqlArgs{&b.id, &b.group, &b.queueID, &b.queue, &b.reason, (*micros)(&b.firstAt), (*micros)(&b.lastAt), &b.firstRelease, &b.lastRelease}
 }
 
-// messageGrouper puts the messages of one transaction into bins.
+// messageGrouper puts the messages of one transaction into bins. It caches what it reads, and [messageGrouper.save]
+// writes the changes.
 type messageGrouper struct {
 	t               *tx
-	groups          map[string]*groupRecord // nil for one that is known not to exist
+	groups          map[string]*groupRecord // by id; nil for one that is known not to exist
 	bins            map[binKey]*bin
-	recentBinCounts map[Source]int                 // bins of the last hour, by queue
-	unsavedTitles   map[Source][]string            // titles of new groups, by queue
-	limiters        map[Source]*groupLimiter       // by queue
-	brokers         map[int64]string               // by the id of a drained queue
-	patterns        map[string]fingerprint.Pattern // by title
+	recentBinCounts map[Source]int                 // the new bins of the last hour, and the groups asked for since
+	unsavedTitles   map[Source][]string            // the titles of new groups
+	limiters        map[Source]*groupLimiter       // only for queues that are above maxNewGroups
+	brokers         map[int64]string               // the broker's name, by the id of a drained queue
+	patterns        map[string]fingerprint.Pattern // by title: see [messageGrouper.findPatterns]
 	hide            *redact.Rules                  // loaded for the first split by a field
-	dirtyBins       map[*bin]bool
-	hours           map[[2]int64]int64 // by bin and hour
-	minutes         map[[2]int64]int64
+	dirtyBins       map[*bin]bool                  // those that have gained a message
+	hours           map[[2]int64]int64             // changes to the histograms, by bin and hour
+	minutes         map[[2]int64]int64             // likewise, by bin and minute
 }
 
 func newMessageGrouper(t *tx, parsed []*parsedMessage) *messageGrouper {
-	s := &messageGrouper{
-		t: t, groups: map[string]*groupRecord{}, bins: map[binKey]*bin{}, recentBinCounts: map[Source]int{}, dirtyBins: map[*bin]bool{},
-		hours: map[[2]int64]int64{}, minutes: map[[2]int64]int64{}, unsavedTitles: map[Source][]string{}, limiters: map[Source]*groupLimiter{},
-		brokers: map[int64]string{},
+	mg := &messageGrouper{
+		t: t, groups: map[string]*groupRecord{}, bins: map[binKey]*bin{}, recentBinCounts: map[Source]int{},
+		dirtyBins: map[*bin]bool{}, hours: map[[2]int64]int64{}, minutes: map[[2]int64]int64{},
+		unsavedTitles: map[Source][]string{}, limiters: map[Source]*groupLimiter{}, brokers: map[int64]string{},
 	}
-	for _, r := range parsed {
-		s.groups[r.entry.Group] = nil
+	for _, m := range parsed {
+		mg.groups[m.entry.Group] = nil
 	}
-	s.fetch(slices.Collect(maps.Keys(s.groups)))
-	return s
+	mg.fetch(slices.Collect(maps.Keys(mg.groups)))
+	return mg
 }
 
+// fetch loads groups and their bins into the cache.
 func (mg *messageGrouper) fetch(ids []string) {
 	maps.Copy(mg.groups, groupsByID(mg.t, ids))
 	var b bin
 	mg.t.Each(`SELECT `+binColumns+` FROM {bins} b WHERE group_id = ANY($1)`, sqlArgs{ids}, b.scanTargets(), func() { mg.bins[b.binKey] = new(b) })
 }
 
+// group returns the group with this id, or nil if there is none.
 func (mg *messageGrouper) group(id string) *groupRecord {
 	if _, asked := mg.groups[id]; !asked {
 		mg.groups[id] = nil
@@ -85,69 +93,79 @@ func (mg *messageGrouper) group(id string) *groupRecord {
 }
 
 // binFor returns the bin of a message, and makes it if it is new.
-func (mg *messageGrouper) binFor(r *parsedMessage) *bin {
-	in := mg.sourceOf(r)
-	key := binKey{queueID: r.queueID, queue: in.Queue, reason: r.reason()}
-	key.group = mg.followFieldSplits(mg.groupFor(r, in), r).ID
+func (mg *messageGrouper) binFor(m *parsedMessage) *bin {
+	source := mg.sourceOf(m)
+	key := binKey{queueID: m.queueID, queue: source.Queue, reason: m.reason()}
+	key.group = mg.followFieldSplits(mg.groupFor(m, source), m).ID
 	if mg.bins[key] == nil {
 		mg.bins[key] = &bin{binKey: key, id: mg.t.NextID("bins")}
 	}
 	return mg.bins[key]
 }
 
-func (mg *messageGrouper) sourceOf(r *parsedMessage) Source {
-	if _, asked := mg.brokers[r.queueID]; !asked {
-		mg.brokers[r.queueID] = queryValue[string](mg.t, `SELECT broker FROM {places} WHERE id = $1`, r.queueID)
+func (mg *messageGrouper) sourceOf(m *parsedMessage) Source {
+	if _, asked := mg.brokers[m.queueID]; !asked {
+		mg.brokers[m.queueID] = queryValue[string](mg.t, `SELECT broker FROM {places} WHERE id = $1`, m.queueID)
 	}
-	return Source{mg.brokers[r.queueID], sanitize(r.entry.OriginQueue, maxLine)}
+	return Source{mg.brokers[m.queueID], sanitize(m.entry.OriginQueue, maxLine)}
 }
 
-func (mg *messageGrouper) groupFor(r *parsedMessage, queue Source) *groupRecord {
-	own := mg.group(r.entry.Group)
+// groupFor returns the group for a message's error, and makes it if it is new. It follows a split at a #, but not one
+// by a field.
+func (mg *messageGrouper) groupFor(m *parsedMessage, queue Source) *groupRecord {
+	own := mg.group(m.entry.Group)
 	if own != nil {
-		if old := mg.unjoinedOldGroup(r, own); old.record != nil {
+		if old := mg.unjoinedOldGroup(m, own); old.record != nil {
 			return mg.partFor(old.record, old.reading, queue)
 		}
-		return mg.partFor(own, r.group, queue)
+		return mg.partFor(own, m.group, queue)
 	}
-	g := &groupRecord{ID: r.entry.Group, Title: r.group.Title}
-	old := mg.newestOldGroup(r)
-	parent := old.record // its id, owner and mute go on
+
+	// The group is new. If older rules have made one for the same error, join it to that one, so that its id, owner and
+	// mute still apply.
+	g := &groupRecord{ID: m.entry.Group, Title: m.group.Title}
+	old := mg.newestOldGroup(m)
+	parent := old.record
 	switch {
 	case parent == nil:
-		parent = mg.oldPattern(r)
-	case parent.Split > 0, parent.ByField != nil && parent.Root != parent.ID:
+		parent = mg.oldPattern(m)
+	case parent.Split > 0, parent.ByField != nil && parent.Root != parent.ID: // a joined group would miss the old one's split
 		return mg.partFor(parent, old.reading, queue)
 	default:
 		g.Former = parent.ID
 	}
 	if parent == nil {
-		parent = mg.parentFor(r)
-		g.Joinable = !r.group.Exact
+		parent = mg.parentFor(m)
+		g.Joinable = !m.group.Exact
 	}
 	return mg.create(g, parent, queue)
 }
 
-// partFor returns g, or the part for an error's value if g was split.
-func (mg *messageGrouper) partFor(g *groupRecord, own fingerprint.Group, queue Source) *groupRecord {
-	if g.Split == 0 || g.Split > len(own.Values) {
+// partFor returns g, unless g was split at a # (see [Groups.Split]). Then it returns the part for the value that the
+// error has at that #, and makes it if it is new.
+func (mg *messageGrouper) partFor(g *groupRecord, reading fingerprint.Group, queue Source) *groupRecord {
+	if g.Split == 0 || g.Split > len(reading.Values) {
 		return g
 	}
-	v := own.Values[g.Split-1]
-	sum := sha256.Sum256([]byte(g.ID + v.Text))
+	value := reading.Values[g.Split-1]
+	sum := sha256.Sum256([]byte(g.ID + value.Text))
 	id := hex.EncodeToString(sum[:])[:len(g.ID)]
 	if part := mg.group(id); part != nil {
 		return part
 	}
-	// What was said about the whole holds for each part.
-	part := mg.create(&groupRecord{ID: id, Title: own.Title[:v.At] + v.Text + own.Title[v.At+1:], Mixed: true, Notes: g.Notes, WholeTitle: g.unsplitTitle()}, nil, queue)
-	if part.ID == id {
+	// A part's title has the value in place of the #. It inherits the notes of the whole.
+	part := mg.create(&groupRecord{
+		ID: id, Title: reading.Title[:value.At] + value.Text + reading.Title[value.At+1:],
+		Mixed: true, Notes: g.Notes, WholeTitle: g.unsplitTitle(),
+	}, nil, queue)
+	if part.ID == id { // and not the group for a flood
 		inheritNotes(mg.t, g, id)
 	}
 	return part
 }
 
-// create adds a group, joined to parent if there is one. In a flood it returns the group that takes its messages instead.
+// create adds the group g, joined to parent unless that is nil. If the queue may have no more groups, it returns the
+// one that takes the messages instead: parent, or else the group that all floods share.
 func (mg *messageGrouper) create(g, parent *groupRecord, queue Source) *groupRecord {
 	g.Title = sanitize(g.Title, maxLine)
 	if !mg.admitNewGroup(queue, g.Title) {
@@ -165,6 +183,7 @@ func (mg *messageGrouper) create(g, parent *groupRecord, queue Source) *groupRec
 	return g
 }
 
+// admitNewGroup counts a new group of a queue, and reports whether it may be made.
 func (mg *messageGrouper) admitNewGroup(queue Source, title string) bool {
 	if _, asked := mg.recentBinCounts[queue]; !asked {
 		mg.recentBinCounts[queue] = queryValue[int](mg.t, `SELECT count(*) `+recentBins, queue.Queue, microsOf(mg.t.Now.Add(-time.Hour)), queue.Broker)
@@ -180,25 +199,26 @@ func (mg *messageGrouper) admitNewGroup(queue Source, title string) bool {
 	return mg.limiters[queue].admit(title)
 }
 
-// add notes a message that is new in a bin.
-func (mg *messageGrouper) add(b *bin, r *parsedMessage) {
+// add records a message that is new in a bin: in the bin's times, in the histograms, and in the counts of its group's
+// values.
+func (mg *messageGrouper) add(b *bin, m *parsedMessage) {
 	mg.dirtyBins[b] = true
-	if b.firstAt.IsZero() || r.failedAt.Before(b.firstAt) || r.firstFailedAt().Before(b.firstAt) && r.beganAt().Before(b.firstAt) {
-		b.firstAt = r.beganAt()
-		b.firstRelease = r.entry.Release
+	if b.firstAt.IsZero() || m.failedAt.Before(b.firstAt) || m.firstFailedAt().Before(b.firstAt) && m.beganAt().Before(b.firstAt) {
+		b.firstAt = m.beganAt()
+		b.firstRelease = m.entry.Release
 	}
-	if !r.failedAt.Before(b.lastAt) {
-		b.lastAt = r.failedAt
-		b.lastRelease = r.entry.Release
+	if !m.failedAt.Before(b.lastAt) {
+		b.lastAt = m.failedAt
+		b.lastRelease = m.entry.Release
 	}
-	mg.addToHistograms(b.id, r, 1)
-	if r.undated() {
+	mg.addToHistograms(b.id, m, 1)
+	if m.undated() {
 		mg.groups[b.group].Undated = true
 	}
-	if g := mg.groups[b.group]; !g.Mixed && g.ID == r.group.ID {
-		g.countValues(r.group.Values)
-		if g.Masked {
-			g.Title = sanitize(r.group.Title, maxLine)
+	if g := mg.groups[b.group]; !g.Mixed && g.ID == m.group.ID {
+		g.countValues(m.group.Values)
+		if g.Masked { // the title has lost words of deleted messages, and this message gives it a new one
+			g.Title = sanitize(m.group.Title, maxLine)
 			g.Masked = false
 		}
 	}
@@ -208,14 +228,17 @@ func hourOf(t time.Time) int64 { return t.Unix() / 3600 }
 
 func minuteOf(t time.Time) int64 { return t.Unix() / 60 }
 
-func (mg *messageGrouper) addToHistograms(bin int64, r *parsedMessage, n int64) {
-	if r.undated() && mg.t.mirrored() { // it would show when the console started
+// addToHistograms adds n, which may be negative, to a bin's counts for the hour and the minute in which the message
+// failed.
+func (mg *messageGrouper) addToHistograms(bin int64, m *parsedMessage, n int64) {
+	// A message without a time counts at its arrival. In a [Mirror], that would only show when the console started.
+	if m.undated() && mg.t.mirrored() {
 		return
 	}
-	if hour := hourOf(r.failedAt); hour > hourOf(mg.t.Now)-hoursShown {
+	if hour := hourOf(m.failedAt); hour > hourOf(mg.t.Now)-hoursShown {
 		mg.hours[[2]int64{bin, hour}] += n
 	}
-	if minute := minuteOf(r.failedAt); minute > minuteOf(mg.t.Now)-minutesShown {
+	if minute := minuteOf(m.failedAt); minute > minuteOf(mg.t.Now)-minutesShown {
 		mg.minutes[[2]int64{bin, minute}] += n
 	}
 }
@@ -224,7 +247,8 @@ func (mg *messageGrouper) save() {
 	saved := map[string]bool{}
 	for b := range mg.dirtyBins {
 		mg.t.Upsert(failuredb.Row{Table: "bins", Key: "id", Keep: "group_id place queue reason made_at", Replace: "first_at last_at first_release last_release"},
-			b.id, b.group, b.queueID, b.queue, b.reason, microsOf(mg.t.Now), microsOf(b.firstAt), microsOf(b.lastAt), sanitize(b.firstRelease, maxName), sanitize(b.lastRelease, maxName))
+			b.id, b.group, b.queueID, b.queue, b.reason, microsOf(mg.t.Now),
+			microsOf(b.firstAt), microsOf(b.lastAt), sanitize(b.firstRelease, maxName), sanitize(b.lastRelease, maxName))
 		if !saved[b.group] {
 			saved[b.group] = true
 			mg.groups[b.group].save(mg.t)
@@ -238,8 +262,8 @@ func (mg *messageGrouper) save() {
 	}
 }
 
-// HasEarlierRelease reports whether a message of the queue has failed in another release, before any failed in this one.
-// The store knows of no release in which nothing has failed.
+// HasEarlierRelease reports whether a message of the queue has failed in another release of its service, before any
+// failed in this release. The store does not know the releases in which nothing has failed.
 func (gs Groups) HasEarlierRelease(ctx context.Context, in Source, release string) (found bool, err error) {
 	err = gs.db.read(ctx, "finding an earlier release", func(t *tx) error {
 		first := queryColumn[string](t, `SELECT b.first_release FROM {bins} b JOIN {places} p ON p.id = b.place

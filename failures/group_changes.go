@@ -10,6 +10,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 )
 
+// This file has the changes that people make to groups: notes, joins and splits. A joined group keeps its messages, and
+// is listed under its root, the group to which it was joined. A split moves messages into new groups, called parts.
+
+// findWritableGroup is findGroup, but refuses a group that also occurs in queues which the caller may not see.
 func findWritableGroup(t *tx, id string) (*groupRecord, error) {
 	g, err := findGroup(t, id)
 	if err != nil {
@@ -18,13 +22,14 @@ func findWritableGroup(t *tx, id string) (*groupRecord, error) {
 	return g, t.scope.checkWritable(t, g)
 }
 
-// change runs one action on a group, and logs it with the detail that it returns.
+// change lets do change a group, saves it, and records the action in the audit log, with the detail that do returns.
 func (gs Groups) change(ctx context.Context, id string, by Act, action string, do func(*tx, *groupRecord) (string, error)) error {
 	return by.transact(ctx, gs.db, "changing a group", func(t *tx) error {
 		g, err := findWritableGroup(t, id)
 		if err != nil {
 			return err
 		}
+		// With teams, the event names the group's queues, which decide who sees it. A root includes its joined groups.
 		var sources []Source
 		if t.hasTeams() {
 			sources = sourcesOf(slices.DeleteFunc(binsOfGroups(t, g.Root), func(b *namedBin) bool { return g.ID != g.Root && b.group != g.ID }))
@@ -38,13 +43,13 @@ func (gs Groups) change(ctx context.Context, id string, by Act, action string, d
 	})
 }
 
-// saveChanged saves a group that a person has changed.
+// saveChanged saves a group that a person has changed. Such a group is no longer joined to similar ones automatically.
 func (g *groupRecord) saveChanged(t *tx) {
 	g.Joinable = false
 	g.save(t)
 }
 
-// Annotation changes the [Notes] of a group. Fields that are nil stay. A Mute of 0 ends one.
+// Annotation changes the [Notes] of a group. A field that is nil changes nothing. A Mute of 0 ends a mute.
 type Annotation struct {
 	Owner, Note, Link *string
 	Resolved          *bool
@@ -55,7 +60,7 @@ type Annotation struct {
 	Team *string
 }
 
-// Annotate changes the notes of a group. None of them affects its messages or silences an alert.
+// Annotate changes the notes of a group. None of them affects its messages or silences a Prometheus alert.
 func (gs Groups) Annotate(ctx context.Context, id string, a Annotation, by Act) error {
 	return by.transact(ctx, gs.db, "changing a group", func(t *tx) error {
 		g, err := findGroup(t, id)
@@ -65,7 +70,7 @@ func (gs Groups) Annotate(ctx context.Context, id string, a Annotation, by Act) 
 		switch {
 		case g.Root != g.ID:
 			return errorf(ErrConflict, "group %s was joined to group %s: change that one", g.ID, g.Root)
-		case a == Annotation{Team: a.Team}:
+		case a == Annotation{Team: a.Team}: // all other fields are nil
 			return errorf(ErrInvalid, "say what to change in group %s", g.ID)
 		case t.hasTeams():
 			err = annotateTeams(t, g, a, by)
@@ -91,33 +96,33 @@ func (g *groupRecord) annotate(t *tx, a Annotation, by Act) error {
 	return nil
 }
 
-// applyTo returns the changes in words.
-func (a Annotation) applyTo(n *Notes, by Act, now time.Time) string {
-	var said []string
+// applyTo changes the notes, and describes the changes for the audit log.
+func (a Annotation) applyTo(notes *Notes, by Act, now time.Time) string {
+	var changes []string
 	set := func(name string, field, to *string) {
 		if to != nil {
 			*field = sanitize(*to, maxNote)
-			said = append(said, fmt.Sprintf("%s %q", name, *field))
+			changes = append(changes, fmt.Sprintf("%s %q", name, *field))
 		}
 	}
-	set("owner", &n.Owner, a.Owner)
-	set("note", &n.Note, a.Note)
-	set("link", &n.Link, a.Link)
+	set("owner", &notes.Owner, a.Owner)
+	set("note", &notes.Note, a.Note)
+	set("link", &notes.Link, a.Link)
 	switch {
-	case a.Resolved == nil:
+	case a.Resolved == nil: // unchanged
 	case *a.Resolved:
-		n.ResolvedBy = by.By
-		n.ResolvedAt = now
-		said = append(said, "resolved")
+		notes.ResolvedBy = by.By
+		notes.ResolvedAt = now
+		changes = append(changes, "resolved")
 	default:
-		n.ResolvedBy = ""
-		n.ResolvedAt = time.Time{}
-		said = append(said, "reopened")
+		notes.ResolvedBy = ""
+		notes.ResolvedAt = time.Time{}
+		changes = append(changes, "reopened")
 	}
 	if a.Mute != nil {
-		n.MutedUntil, said = now.Add(*a.Mute), append(said, fmt.Sprintf("muted for %v", *a.Mute))
+		notes.MutedUntil, changes = now.Add(*a.Mute), append(changes, fmt.Sprintf("muted for %v", *a.Mute))
 	}
-	return strings.Join(said, ", ")
+	return strings.Join(changes, ", ")
 }
 
 // Join shows a group as part of another one, with all its later failures.
@@ -130,6 +135,7 @@ func (gs Groups) Join(ctx context.Context, id, to string, by Act) error {
 		if other.Root == g.Root {
 			return "", errorf(ErrConflict, "%s and %s are one group already", g.ID, other.ID)
 		}
+		// The groups that were joined to g go with it.
 		for _, member := range queryRecords[groupRecord](t, `SELECT record FROM {groups} WHERE root = $1`, g.ID) {
 			member.Root = other.Root
 			member.save(t)
@@ -154,8 +160,8 @@ func (gs Groups) Part(ctx context.Context, id string, by Act) error {
 	})
 }
 
-// Split gives each value behind one # of the title a group of its own, now and later. blank
-// counts from 1. If Split is interrupted, call it again. To undo it, join the new groups.
+// Split gives each value behind one # of the title a group of its own, for the stored messages and for later ones.
+// blank says which #, counted from 1. If Split is interrupted, call it again. To undo it, join the new groups.
 func (gs Groups) Split(ctx context.Context, id string, blank int, by Act) error {
 	err := gs.change(ctx, id, by, "group split", func(_ *tx, g *groupRecord) (string, error) {
 		switch {
@@ -168,7 +174,7 @@ func (gs Groups) Split(ctx context.Context, id string, blank int, by Act) error 
 		case g.Blanks[blank-1].Many:
 			return "", errorf(ErrConflict, "this # stands for more than %d values, which are probably ids: search for one of them instead", maxValues)
 		}
-		id = g.ID
+		id = g.ID // the caller may have given only its start
 		g.Split = blank
 		return fmt.Sprintf("at # number %d", blank), nil
 	})
@@ -178,14 +184,15 @@ func (gs Groups) Split(ctx context.Context, id string, blank int, by Act) error 
 	return gs.regroup(ctx, id)
 }
 
+// regroup moves the messages of a group that was just split into its parts.
 func (gs Groups) regroup(ctx context.Context, id string) error {
 	return walkMatches(ctx, gs.db, Filter("state:all").And("group", id), func(seqs []int64) error {
 		return forEachBatch(ctx, gs.db, seqs, func(some []storedMessage) error {
 			parsed := parseMessages(some)
 			return gs.db.write(ctx, "splitting a group", func(t *tx) error {
 				rules := loadPolicy(t).Hide.rules()
-				for _, r := range parsed {
-					r.mask(rules)
+				for _, m := range parsed {
+					m.mask(rules)
 				}
 				for _, part := range groupsByID(t, regroupMessages(t, parsed)) {
 					part.SplitAt = t.Now

@@ -6,13 +6,14 @@ import (
 	"slices"
 )
 
-// countWaitingGroups lets the database count, because every page shows this number.
-func countWaitingGroups(t *tx) (l GroupList) {
+// countWaitingGroups returns how many groups have waiting messages, and how many such messages there are, without the
+// groups themselves. Every page of the console shows this number, so the database does the counting.
+func countWaitingGroups(t *tx) (list GroupList) {
 	query := `SELECT count(DISTINCT g.root), CAST(coalesce(sum(t.n), 0) AS bigint) FROM {tallies} t JOIN {bins} b ON b.id = t.bin
 		JOIN {groups} g ON g.id = b.group_id WHERE t.state = 'waiting' AND t.n > 0`
 	var args sqlArgs
 	if t.scope != nil {
-		var own []string
+		var own []string // PLACE:QUEUE for each pair of a drained queue and a source queue that the caller may see
 		for _, s := range t.knownSources() {
 			if t.scope.has(s.Source) {
 				own = append(own, fmt.Sprint(s.place, ":", s.Queue))
@@ -21,34 +22,36 @@ func countWaitingGroups(t *tx) (l GroupList) {
 		query += ` AND (CAST(b.place AS text) || ':' || b.queue) = ANY($1)`
 		args = sqlArgs{own}
 	}
-	t.Each(query, args, sqlArgs{&l.Total, &l.Messages.N}, func() {})
-	return l
+	t.Each(query, args, sqlArgs{&list.Total, &list.Messages.N}, func() {})
+	return list
 }
 
-func countGroups(t *tx, f Filter) (l GroupList, err error) {
+// countGroups returns the groups of the messages that match, largest first. Joined groups count as one. They have only
+// their ids, counts and Spans: [describeGroups] adds the rest.
+func countGroups(t *tx, f Filter) (list GroupList, err error) {
 	s, err := newReadingSearch(t, f)
 	if err != nil {
-		return l, err
+		return list, err
 	}
 	buckets, more := s.countByBucket(t)
-	all := map[string]*Group{}
-	for at, n := range buckets {
-		b := s.bins[at.bin]
-		if all[b.root] == nil {
-			all[b.root] = newGroup(b.root)
+	byID := map[string]*Group{}
+	for bucket, n := range buckets {
+		b := s.bins[bucket.bin]
+		if byID[b.root] == nil {
+			byID[b.root] = newGroup(b.root)
 		}
-		for _, g := range all[b.root].withTeamPart(t, b) {
-			g.addMessages(b, at.state, n)
+		for _, g := range byID[b.root].withTeamPart(t, b) {
+			g.addMessages(b, bucket.state, n)
 		}
-		l.Messages.N += n
+		list.Messages.N += n
 	}
-	for _, g := range all {
-		l.Groups = append(l.Groups, *g)
+	for _, g := range byID {
+		list.Groups = append(list.Groups, *g)
 	}
-	slices.SortFunc(l.Groups, func(a, b Group) int { return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.ID, b.ID)) })
-	l.Total = len(all)
-	l.Messages.More = more
-	return l, nil
+	slices.SortFunc(list.Groups, func(a, b Group) int { return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.ID, b.ID)) })
+	list.Total = len(byID)
+	list.Messages.More = more
+	return list, nil
 }
 
 func (g *Group) addMessages(b *namedBin, state State, n int64) {
@@ -59,7 +62,8 @@ func (g *Group) addMessages(b *namedBin, state State, n int64) {
 	g.Spans[b.source()] = g.Spans[b.source()].extendedBy(&b.bin)
 }
 
-// withTeamPart returns g, and the part of it that a bin belongs to if the store has teams.
+// withTeamPart returns the groups in which a bin counts: g, and in a store with teams also the share of g that belongs
+// to the bin's team.
 func (g *Group) withTeamPart(t *tx, b *namedBin) []*Group {
 	if !t.hasTeams() {
 		return []*Group{g}

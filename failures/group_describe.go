@@ -9,7 +9,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
 
-// binsOfGroups returns the bins of some groups and of those that were joined to them, whatever the scope.
+// This file fills in a [Group] for people: its title, times, histograms and notes. Start at [describeGroups].
+
+// binsOfGroups returns the bins of some groups, and of the groups that were joined to them. It includes queues that the
+// caller may not see.
 func binsOfGroups(t *tx, roots ...string) (all []*namedBin) {
 	var b namedBin
 	t.Each(`SELECT `+binColumns+`, g.root, p.broker, b.made_at FROM {groups} g JOIN {bins} b ON b.group_id = g.id JOIN {places} p ON p.id = b.place
@@ -17,14 +20,15 @@ func binsOfGroups(t *tx, roots ...string) (all []*namedBin) {
 	return all
 }
 
-// describeGroups fills in what does not depend on a filter.
+// describeGroups fills in what does not depend on a filter. Each group needs only its ID. The titles still need
+// [maskTitles].
 func describeGroups(t *tx, groups []Group) {
 	if len(groups) == 0 {
 		return
 	}
 	byID := map[string]*Group{}
-	byBin := map[int64][]*Group{}
-	binsByID := map[string][]*namedBin{}
+	byBin := map[int64][]*Group{}        // for each bin that the caller may see, the groups in which it counts
+	binsByID := map[string][]*namedBin{} // all bins of each group
 	for i := range groups {
 		byID[groups[i].ID] = &groups[i]
 	}
@@ -40,26 +44,30 @@ func describeGroups(t *tx, groups []Group) {
 	}
 	var records map[string]*groupRecord
 	var notes map[string]groupNotes
-	t.Together(func() { addHistograms(t, byBin) }, func() { records = groupsByID(t, ids) }, func() {
-		if t.hasTeams() {
-			notes = loadSettings[groupNotes](t, notesKeys(ids)...)
-		}
-	})
+	t.Together(
+		func() { addHistograms(t, byBin) },
+		func() { records = groupsByID(t, ids) },
+		func() {
+			if t.hasTeams() {
+				notes = loadSettings[groupNotes](t, notesKeys(ids)...)
+			}
+		})
 	for id, record := range records {
 		g := byID[id]
 		g.describe(t, record, binsByID[id])
 		g.setEmptied(record)
 		if t.hasTeams() {
-			g.describeTeams(t, notes[failuredb.PrefixNotes+id].withFormer(t, record, binsByID[id]))
+			g.describeTeams(t, notes[failuredb.PrefixNotes+id].withNotesBeforeTeams(t, record, binsByID[id]))
 		} else {
 			g.Notes = record.Notes
-			g.judge(t.Now)
+			g.setFlags(t.Now)
 		}
 	}
 }
 
+// addHistograms adds the recent failures of each bin to Hours and Minutes of its groups.
 func addHistograms(t *tx, byBin map[int64][]*Group) {
-	var bin, age, n int64
+	var bin, age, n int64 // an age of 0 is the current hour or minute
 	var unit string
 	t.Each(`SELECT 'hour', bin, $2 - hour, n FROM {hours} WHERE bin = ANY($1) AND hour <= $2 AND hour > $3
 		UNION ALL SELECT 'minute', bin, $4 - minute, n FROM {minutes} WHERE bin = ANY($1) AND minute <= $4 AND minute > $5`,
@@ -78,7 +86,8 @@ func addHistograms(t *tx, byBin map[int64][]*Group) {
 // describe fills in the title, the blanks and the splits.
 func (g *Group) describe(t *tx, record *groupRecord, bins []*namedBin) {
 	g.Undated = record.Undated || anyUndated(t, g.Joined)
-	if t.scope.hasAll(sourcesOf(bins)) { // the values may come from any queue
+	// The values behind each # may come from any of the group's queues, so only a caller who sees them all gets them.
+	if t.scope.hasAll(sourcesOf(bins)) {
 		g.Blanks = record.Blanks
 	} else if t.hasTeams() {
 		record = g.recordVisibleToTeam(t, record, bins)
@@ -95,7 +104,9 @@ func (g *Group) describe(t *tx, record *groupRecord, bins []*namedBin) {
 	}
 }
 
-// recordVisibleToTeam returns root, unless its title is an error that only other teams have had. Then it returns a joined group.
+// recordVisibleToTeam returns the group whose title a team may see. That is root, unless root's error has occurred only
+// in other teams' queues. Then it is a joined group from the team's own. A root whose title is just a pattern of that
+// group's title stays.
 func (g *Group) recordVisibleToTeam(t *tx, root *groupRecord, bins []*namedBin) *groupRecord {
 	if len(g.Joined) == 0 || slices.ContainsFunc(bins, func(b *namedBin) bool { return b.group == root.ID && t.scope.has(b.source()) }) {
 		return root
@@ -108,8 +119,8 @@ func (g *Group) recordVisibleToTeam(t *tx, root *groupRecord, bins []*namedBin) 
 	return own
 }
 
-// judge says whether a group with its notes needs attention.
-func (g *Group) judge(now time.Time) {
+// setFlags sets New, Muted, Back and Growing. The group must already have its notes.
+func (g *Group) setFlags(now time.Time) {
 	g.New = now.Sub(g.FirstAt) < day
 	g.Muted = now.Before(g.MutedUntil)
 	g.Back = g.refilled() || !g.clearedAt().IsZero() && g.LastAt.After(g.clearedAt())
@@ -117,7 +128,8 @@ func (g *Group) judge(now time.Time) {
 	g.Growing = last[2]+last[3] >= max(10, 2*(last[0]+last[1]))
 }
 
-// anyUndated judges by a sample, because a group may have thousands of parts.
+// anyUndated reports whether one of these groups has a message without a time of failure. It checks only the first few,
+// because thousands of groups may be joined to one.
 func anyUndated(t *tx, ids []string) bool {
 	if len(ids) == 0 {
 		return false
@@ -130,6 +142,7 @@ func anyUndated(t *tx, ids []string) bool {
 	return false
 }
 
+// addBin extends the group's times, releases and Joined by one of its bins.
 func (g *Group) addBin(b *namedBin) {
 	g.visibleBins = append(g.visibleBins, b.id)
 	all := Span{g.FirstAt, g.LastAt, g.FirstRelease, g.LastRelease}.extendedBy(&b.bin)

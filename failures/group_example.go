@@ -9,7 +9,11 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// addExamples reads each example anew, so that none outlives its message or misses a new rule for hiding.
+// A group's title may say little. This file then reads one of its messages, to add an example of the error, or a hint
+// on how the service can record a better one.
+
+// addExamples sets Example for each group whose headline is mostly #. Examples are not stored, so that none outlives
+// its message or misses a new rule for hiding.
 func addExamples(t *tx, groups []Group) {
 	for i := range groups {
 		g := &groups[i]
@@ -35,7 +39,8 @@ func addErrorlessHints(t *tx, groups []Group) {
 	}
 }
 
-// addSettingHint says how the library of a group without a stack trace can record more.
+// addSettingHint sets Hint to the setting with which the service's library would record more of its errors. That
+// concerns groups with messages that no Holdfast consumer has parked, and whose title has no place from a stack trace.
 func (g *Group) addSettingHint(t *tx) {
 	if g.Reasons["dead_lettered"]+g.Reasons["other"] == 0 || fingerprint.Place(g.Title) != "" {
 		return
@@ -46,7 +51,8 @@ func (g *Group) addSettingHint(t *tx) {
 	}
 }
 
-// sampleMessage returns at most one recent, small message of the group, from a queue that the reader may see.
+// sampleMessage returns at most one recent, small message of the group, from a queue that the caller may see. It
+// chooses among the newest message of each of a few buckets.
 func (g *Group) sampleMessage(t *tx) []storedMessage {
 	newest := queryColumn[int64](t, `SELECT COALESCE((SELECT seq FROM {states} s WHERE s.bin = t.bin AND s.state = t.state ORDER BY -seq LIMIT 1), 0)
 		FROM {tallies} t WHERE t.bin = ANY($1) AND t.state = ANY($2) AND t.n > 0 ORDER BY t.bin DESC LIMIT $3`, g.visibleBins, stateNames(States()), Samples)

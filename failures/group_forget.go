@@ -11,38 +11,44 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
 )
 
-// groupQuote is what groups may quote of a message. It is read before the message is deleted, and removed afterwards.
+// A group outlives its messages, and it quotes their errors: in its title, and in the values that it counts for each #
+// of the title. This file takes hidden or erased words out of those quotes when messages are deleted. Call [readQuotes]
+// before deleting them, and [forgetQuotes] afterwards.
+
+// groupQuote is what groups may quote of one message.
 type groupQuote struct {
-	group, root string
-	own         fingerprint.Group // not group after a split
-	words       redact.Words
-	erased      bool
+	group, root string            // the group that has the message, and the one under which that is listed
+	own         fingerprint.Group // the group that has counted its error's values; after a split, that is not group
+	words       redact.Words      // the words of its error that must not stay
+	erased      bool              // its values must leave the counts too
 }
 
-// readQuotes finds the hidden words in the errors of messages. Of an erased message, every value in the body counts.
+// readQuotes finds the hidden words in the errors of messages. If the messages are being erased, every word of their
+// bodies counts as hidden.
 func readQuotes(t *tx, seqs []int64, erased bool) (quotes []groupQuote) {
 	rules, bySeq := loadPolicy(t).Hide.rules(), map[int64]groupQuote{}
 	var seq int64
 	var id, root string
 	t.Each(`SELECT s.seq, g.id, g.root FROM {states} s JOIN {bins} b ON b.id = s.bin JOIN {groups} g ON g.id = b.group_id WHERE s.seq = ANY($1)`,
 		sqlArgs{seqs}, sqlArgs{&seq, &id, &root}, func() { bySeq[seq] = groupQuote{group: id, root: root, erased: erased} })
-	for one := range slices.Chunk(seqs, 1) { // each may be large
-		for _, r := range parseMessages(loadMessages(t, one)) {
-			q, text := bySeq[r.seq], strings.ToLower(r.errorText)
-			q.words = masked.Of(rules, r.Stored).Quoted(r.errorText)
+	for one := range slices.Chunk(seqs, 1) { // one at a time, because each may be large
+		for _, m := range parseMessages(loadMessages(t, one)) {
+			quote, lowerError := bySeq[m.seq], strings.ToLower(m.errorText)
+			quote.words = masked.Of(rules, m.Stored).Quoted(m.errorText)
 			if erased {
-				addValueWords(rules, q.words, content.Decode(r.Message))
+				addValueWords(rules, quote.words, content.Decode(m.Message))
 			}
-			maps.DeleteFunc(q.words, func(word string, _ bool) bool { return !strings.Contains(text, word) })
-			for _, own := range r.countedGroups(q.group) {
-				q.own = own
-				quotes = append(quotes, q)
+			maps.DeleteFunc(quote.words, func(word string, _ bool) bool { return !strings.Contains(lowerError, word) })
+			for _, own := range m.countedGroups(quote.group) {
+				quote.own = own
+				quotes = append(quotes, quote)
 			}
 		}
 	}
 	return quotes
 }
 
+// addValueWords adds the words of all values in a body, or of its text if it has no fields.
 func addValueWords(rules redact.Rules, to redact.Words, body content.Body) {
 	tree, _ := body.Tree()
 	if tree == nil {
@@ -53,29 +59,31 @@ func addValueWords(rules redact.Rules, to redact.Words, body content.Body) {
 	}
 }
 
-// forgetQuotes masks the stored titles of groups that have lost their last message, because [maskTitles] needs one.
-// It also takes erased messages out of the counts of values.
+// forgetQuotes masks the stored titles of groups that have lost their last message. From then on [maskTitles] cannot do
+// that, because it needs a message. forgetQuotes also takes erased messages out of the counts of values.
 func forgetQuotes(t *tx, quotes []groupQuote) {
 	var ids []string
-	for _, q := range quotes {
-		ids = append(ids, q.group, q.root, q.own.ID)
+	for _, quote := range quotes {
+		ids = append(ids, quote.group, quote.root, quote.own.ID)
 	}
-	groups, inUse := groupsByID(t, ids), map[string]bool{}
+	groups, hasMessages := groupsByID(t, ids), map[string]bool{}
 	var id, root string
 	t.Each(`SELECT DISTINCT g.id, g.root FROM {tallies} t JOIN {bins} b ON b.id = t.bin JOIN {groups} g ON g.id = b.group_id
 		WHERE (g.id = ANY($1) OR g.root = ANY($1)) AND t.state = ANY($2) AND t.n > 0`, sqlArgs{ids, stateNames(States())}, sqlArgs{&id, &root}, func() {
-		inUse[id] = true
-		if groups[root] != nil && groups[root].Mixed { // a pattern describes its members
-			inUse[root] = true
+		hasMessages[id] = true
+		// A root such as a pattern (see group_join.go) has its title from the groups that are joined to it, so their
+		// messages count for it.
+		if groups[root] != nil && groups[root].Mixed {
+			hasMessages[root] = true
 		}
 	})
-	for _, q := range quotes {
-		if g := groups[q.own.ID]; g != nil && q.erased {
-			g.uncountValues(q.own.Values)
+	for _, quote := range quotes {
+		if g := groups[quote.own.ID]; g != nil && quote.erased {
+			g.uncountValues(quote.own.Values)
 		}
-		for _, id := range []string{q.group, q.root, q.own.ID} {
-			if g := groups[id]; g != nil && !inUse[id] && !inUse[q.group] {
-				g.mask(q.words)
+		for _, id := range []string{quote.group, quote.root, quote.own.ID} {
+			if g := groups[id]; g != nil && !hasMessages[id] && !hasMessages[quote.group] {
+				g.mask(quote.words)
 			}
 		}
 	}
@@ -95,6 +103,7 @@ func (g *groupRecord) uncountValues(values []fingerprint.Value) {
 	}
 }
 
+// mask takes words out of the stored title for good, and drops the counted values that have one of them.
 func (g *groupRecord) mask(words redact.Words) {
 	labels, text := (&Group{PartBy: g.PartBy}).cutPartLabels(g.shownTitle())
 	title := labels + words.Mask(text)

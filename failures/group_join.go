@@ -7,22 +7,28 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
 
+// One title cannot show that a plain word in it is a value, as in "tenant acme is suspended". A comparison of several
+// can. This file joins such groups to a new one, whose title is their pattern: "tenant # is suspended". Each keeps its
+// messages, and is listed under the pattern's group, its root.
+
 // maxCompared is how many of the latest groups a new title is compared with.
 const maxCompared = 500
 
-// findPatterns looks for new titles that differ from others only in a value, and joins the stored ones among those.
+// findPatterns compares the titles that are new in a batch with each other and with recent ones, and fills mg.patterns.
+// It joins the stored groups that fit a pattern at once. The new ones follow in [messageGrouper.parentFor].
+//
 // It compares the titles of each team apart, so that no team's failures rearrange the groups of another.
 func (mg *messageGrouper) findPatterns(parsed []*parsedMessage) {
-	fresh := map[string][]string{}
-	for _, r := range parsed {
-		if mg.groups[r.entry.Group] == nil && !r.group.Exact {
-			team := mg.t.teamOf(mg.sourceOf(r))
-			fresh[team] = append(fresh[team], r.group.Title)
+	newTitlesByTeam := map[string][]string{}
+	for _, m := range parsed {
+		if mg.groups[m.entry.Group] == nil && !m.group.Exact {
+			team := mg.t.teamOf(mg.sourceOf(m))
+			newTitlesByTeam[team] = append(newTitlesByTeam[team], m.group.Title)
 		}
 	}
 	mg.patterns = map[string]fingerprint.Pattern{}
-	for _, team := range slices.Sorted(maps.Keys(fresh)) {
-		mg.findPatternsOf(team, fresh[team])
+	for _, team := range slices.Sorted(maps.Keys(newTitlesByTeam)) {
+		mg.findPatternsOf(team, newTitlesByTeam[team])
 	}
 }
 
@@ -58,7 +64,8 @@ func onlyOfTeam(t *tx, groups []*groupRecord, team string) []*groupRecord {
 	return slices.DeleteFunc(groups, func(g *groupRecord) bool { return elsewhere[g.Root] })
 }
 
-// joinStored leaves a group alone once a person has changed it, or the group that it belongs to.
+// joinStored joins g to the group of a pattern, together with all groups that have the same root. It does nothing if a
+// person has changed that root.
 func (mg *messageGrouper) joinStored(g *groupRecord, p fingerprint.Pattern) {
 	if g.Root != g.ID {
 		if root := mg.group(g.Root); root == nil || !root.Joinable {
@@ -79,6 +86,7 @@ func (mg *messageGrouper) joinStored(g *groupRecord, p fingerprint.Pattern) {
 	}
 }
 
+// patternGroup returns the group of a pattern, and makes it if it is new.
 func (mg *messageGrouper) patternGroup(p fingerprint.Pattern) *groupRecord {
 	id := p.ID()
 	if mg.group(id) == nil {
@@ -88,16 +96,17 @@ func (mg *messageGrouper) patternGroup(p fingerprint.Pattern) *groupRecord {
 	return mg.groups[id]
 }
 
-// parentFor returns the group that a new one is joined to, or nil.
-func (mg *messageGrouper) parentFor(r *parsedMessage) *groupRecord {
-	if r.group.Exact {
+// parentFor returns the pattern's group to which a message's new group is joined, or nil. It prefers a group that
+// exists.
+func (mg *messageGrouper) parentFor(m *parsedMessage) *groupRecord {
+	if m.group.Exact { // such as a group that a handler has named
 		return nil
 	}
-	p := mg.patterns[r.group.Title]
+	p := mg.patterns[m.group.Title]
 	if known := mg.groups[p.ID()]; p != "" && known != nil {
 		return known
 	}
-	if known := mg.storedPattern(r.group.Title); known != nil {
+	if known := mg.storedPattern(m.group.Title); known != nil {
 		return known
 	}
 	if p == "" {
@@ -120,7 +129,8 @@ func (mg *messageGrouper) storedPattern(title string) *groupRecord {
 	return nil
 }
 
-// formerMembers returns the groups that belonged to g before it was joined to a wider pattern. Its id still selects them.
+// formerMembers returns the groups that were joined to the pattern g, before g was itself joined to a wider pattern. A
+// filter with g's id still selects them.
 func formerMembers(t *tx, g *groupRecord) (ids []string) {
 	if g.Root == g.ID || !g.Mixed {
 		return nil

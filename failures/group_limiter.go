@@ -11,16 +11,20 @@ const (
 	// maxFloodGroups bounds a queue's new groups in an hour, however different their titles are.
 	maxFloodGroups = 1000
 
-	// A word is common once commonWordThreshold titles have it. maxSimilarTitles is larger, so that the words of a
-	// second flood become common before it takes the room of unrelated errors.
+	// A word is common once commonWordThreshold titles have it.
 	commonWordThreshold = 20
-	maxSimilarTitles    = 2 * commonWordThreshold
+
+	// maxSimilarTitles is how many titles may have the same [groupLimiter.shape]. Until the words of a second flood are
+	// common, its titles share a shape such as "* * *" with unrelated errors. This is above commonWordThreshold, so
+	// that the flood gets its own shape before it has used up that one.
+	maxSimilarTitles = 2 * commonWordThreshold
 )
 
-// groupLimiter holds the recent titles of a queue that has used up maxNewGroups. It tells a new error from another
-// variant of those that flood the queue. It never changes the id of a group.
+// groupLimiter decides which new errors still get a group, in a queue that has used up [maxNewGroups]. Such a flood is
+// mostly one error with a value that grouping does not recognise. The limiter keeps the queue's recent titles, to tell
+// a really new error from one more variant of the flood. It never changes the id of a group.
 type groupLimiter struct {
-	titles      [][]string
+	titles      [][]string     // each as its words
 	wordCounts  map[string]int // how many titles have a word
 	shapeCounts map[string]int // how many have a shape; nil if that must be counted again
 }
@@ -28,16 +32,18 @@ type groupLimiter struct {
 // recentBins selects the bins of the queue $1 on the broker $3 that were made after $2.
 const recentBins = `FROM {bins} WHERE queue = $1 AND made_at > $2 AND place IN (SELECT id FROM {places} WHERE broker = $3)`
 
+// loadGroupLimiter returns a limiter with the queue's titles of the last hour, and those of this transaction that are
+// still unsaved.
 func loadGroupLimiter(t *tx, queue Source, unsaved []string) *groupLimiter {
-	f := &groupLimiter{wordCounts: map[string]int{}}
+	l := &groupLimiter{wordCounts: map[string]int{}}
 	for _, g := range queryRecords[struct{ Title string }](t, `SELECT record FROM {groups}
 		WHERE id IN (SELECT group_id `+recentBins+`) LIMIT $4`, queue.Queue, microsOf(t.Now.Add(-time.Hour)), queue.Broker, maxFloodGroups) {
-		f.add(titleWords(g.Title))
+		l.add(titleWords(g.Title))
 	}
 	for _, title := range unsaved {
-		f.add(titleWords(title))
+		l.add(titleWords(title))
 	}
-	return f
+	return l
 }
 
 func titleWords(title string) []string {
@@ -52,7 +58,7 @@ func (l *groupLimiter) add(words []string) {
 	}
 }
 
-// shape is a title with only its common words, such as "no stock for *".
+// shape returns a title with * for each word that is not common, such as "no stock for *".
 func (l *groupLimiter) shape(words []string) string {
 	shape := slices.Clone(words)
 	for i, word := range shape {
@@ -63,7 +69,8 @@ func (l *groupLimiter) shape(words []string) string {
 	return strings.Join(shape, " ")
 }
 
-// admit reports whether a title gets its own group: it needs a new word, and a shape that few others have.
+// admit reports whether a title gets its own group, and if so adds it. It needs a word that no other title has, and a
+// shape that few others have.
 func (l *groupLimiter) admit(title string) bool {
 	words := titleWords(title)
 	if len(l.titles) >= maxFloodGroups || !slices.ContainsFunc(words, func(word string) bool { return l.wordCounts[word] == 0 }) {

@@ -22,7 +22,8 @@ type oldGroup struct {
 	reading fingerprint.Group // the error, as those rules read it
 }
 
-// oldGroups yields those that have another id than the message's group, from the newest rules down to oldestRules.
+// oldGroups yields the stored groups that older rules have made for a message's error, from the newest rules down to
+// oldestRules. It leaves out the message's present group.
 func (mg *messageGrouper) oldGroups(m *parsedMessage, oldestRules int) iter.Seq[oldGroup] {
 	return func(yield func(oldGroup) bool) {
 		for version := previousRules; version >= oldestRules; version-- {
@@ -45,7 +46,7 @@ func (mg *messageGrouper) newestOldGroup(m *parsedMessage) oldGroup {
 	return oldGroup{}
 }
 
-// oldPattern returns the pattern to which older rules would have joined this error, or nil.
+// oldPattern returns the pattern's group (see group_join.go) to which older rules would have joined this error, or nil.
 func (mg *messageGrouper) oldPattern(m *parsedMessage) *groupRecord {
 	for version := previousRules; version >= firstJoiningRules; version-- {
 		reading := m.reading.Group(version)
@@ -59,8 +60,10 @@ func (mg *messageGrouper) oldPattern(m *parsedMessage) *groupRecord {
 	return nil
 }
 
-// unjoinedOldGroup matters where newer rules make one group of several. That group was joined to only one of them, so
-// the others must go on getting their failures directly.
+// unjoinedOldGroup returns the old group that must get the message in place of current, if there is one.
+//
+// Newer rules may make one group for errors that had several. The new group was joined to only one of those, so the
+// others must go on getting their failures directly.
 func (mg *messageGrouper) unjoinedOldGroup(m *parsedMessage, current *groupRecord) (unjoined oldGroup) {
 	if m.keptInOldGroup || !fingerprint.MayHaveMoved(m.errorText) {
 		return oldGroup{}
@@ -75,12 +78,14 @@ func (mg *messageGrouper) unjoinedOldGroup(m *parsedMessage, current *groupRecor
 	return unjoined
 }
 
-// continues reports whether the messages of g show where those of old do.
+// continues reports whether g takes over from old, so that its messages are listed where people expect those of old.
 func (g *groupRecord) continues(old *groupRecord) bool {
 	return old.ID == g.ID || old.ID == g.Former || old.Root == g.Root && old.Split <= 0
 }
 
-// keepOldGroups is for messages that are read again.
+// keepOldGroups prepares stored messages for being grouped again. Each one that older rules have grouped gets that old
+// group as its own, so that it need not move. The exception is a message whose group by the present rules was split at
+// a #.
 func (mg *messageGrouper) keepOldGroups(bySeq map[int64]*parsedMessage, states []messageState) {
 	groupOfBin := map[int64]string{}
 	for _, state := range states {
@@ -97,7 +102,8 @@ func (mg *messageGrouper) keepOldGroups(bySeq map[int64]*parsedMessage, states [
 	}
 }
 
-// keepOldGroup prefers the group in which the message is stored, and then the newest.
+// keepOldGroup gives a message one of its old groups, if it has any. It prefers the group in which the message is
+// stored, and then the newest.
 func (mg *messageGrouper) keepOldGroup(m *parsedMessage, storedIn string) {
 	for old := range mg.oldGroups(m, 0) {
 		if !m.keptInOldGroup || old.record.ID == storedIn {
@@ -108,10 +114,12 @@ func (mg *messageGrouper) keepOldGroup(m *parsedMessage, storedIn string) {
 	}
 }
 
-// countedGroups returns the groups that may have counted the values of a message with that group.
-func (r *parsedMessage) countedGroups(storedIn string) (groups []fingerprint.Group) {
+// countedGroups returns the groups in whose blanks the values of this message's error may be counted. storedIn is the
+// group that has the message. If some version of the rules gives that id, it is the only one. Otherwise, as after a
+// split, it may be the group of any version.
+func (m *parsedMessage) countedGroups(storedIn string) (groups []fingerprint.Group) {
 	for version := currentRules; version >= 0; version-- {
-		g := r.reading.Group(version)
+		g := m.reading.Group(version)
 		if g.ID == storedIn {
 			return []fingerprint.Group{g}
 		}

@@ -9,32 +9,37 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
 
-// groupRecord is the stored record of a group. The names of its fields are stored as JSON.
+// groupRecord is the stored record of a group. It is stored as JSON, so its fields must keep their names.
 type groupRecord struct {
-	ID, Title string
-	Root      string // the group that it was joined to, or itself
-	Split     int    // the # whose values have a group each, counted from 1
-	Mixed     bool   // its title is not that of its errors, so it has no blanks
-	Blanks    []Blank
-	Notes     Notes
+	ID, Title string // the title is the error, with # for each value
+	Root      string // the group to which it was joined, and under which it is listed; or its own id
+	Split     int    // after [Groups.Split], the # whose values have a group each, counted from 1
 
-	Rules    int      `json:",omitempty"` // the version of the rules that made it; 0 is release e3ab7eb
-	Former   string   `json:",omitempty"` // the group of former rules that it was joined to when it was made
-	Joinable bool     `json:",omitempty"` // it may be joined with similar groups, because no person has changed it
-	Earlier  []string `json:",omitempty"` // the patterns that it was joined to before Root
+	// Mixed is true if Title is not simply that of its messages' error: in a pattern that joins similar groups (see
+	// group_join.go), in a part of a split, and in the group that floods share. Such a group has no Blanks.
+	Mixed  bool
+	Blanks []Blank // the values that each # has stood for
+	Notes  Notes   // in a store with teams, only those from before the first team: see [groupNotes]
 
-	Masked bool `json:",omitempty"` // Title has lost words of deleted messages, until the failure is back
+	Rules    int      `json:",omitempty"` // the version of the grouping rules that made it; 0 is the first
+	Former   string   `json:",omitempty"` // the group of older rules to which it was joined when it was made
+	Joinable bool     `json:",omitempty"` // it may be joined to a pattern; false once a person has changed it
+	Earlier  []string `json:",omitempty"` // the ids of the patterns to which it was joined before Root
 
-	Shown maskedTitle `json:",omitzero"`
+	// Masked is true while Title lacks words of deleted messages: see [forgetQuotes]. The next failure renews Title.
+	Masked bool `json:",omitempty"`
 
-	Undated bool `json:",omitempty"`
+	Shown maskedTitle `json:",omitzero"` // see [groupRecord.shownTitle]
+
+	Undated bool `json:",omitempty"` // some of its messages do not say when they failed
 
 	EmptiedAt map[string]time.Time `json:",omitempty"` // by team: see [emptiedGroup]
 
-	ByField *fieldSplit `json:",omitempty"`
-	PartBy  string      `json:",omitempty"`
+	ByField *fieldSplit `json:",omitempty"` // set by [Groups.SplitBy]
+	PartBy  string      `json:",omitempty"` // in a part of such a split, its field
 
-	// Only the parts of a split have these. SplitAt is zero for one that a later failure has begun.
+	// Only the parts of a split have these. WholeTitle is the title from before any split. SplitAt is when the split
+	// moved messages here, and zero in a part that only a later failure has created.
 	WholeTitle string    `json:",omitempty"`
 	SplitAt    time.Time `json:",omitzero"`
 }
@@ -43,6 +48,7 @@ const currentRules = fingerprint.CurrentRules
 
 func (g *groupRecord) unsplitTitle() string { return cmp.Or(g.WholeTitle, g.Title) }
 
+// countValues counts the values that one error has behind the # of the title.
 func (g *groupRecord) countValues(values []fingerprint.Value) {
 	for i, v := range values[:min(len(values), maxBlanks)] {
 		if i == len(g.Blanks) {
@@ -64,6 +70,7 @@ func groupsByID(t *tx, ids []string) map[string]*groupRecord {
 	return all
 }
 
+// findGroup returns the only group that the caller may see and whose id has this start.
 func findGroup(t *tx, start string) (*groupRecord, error) {
 	if !groupIDPattern.MatchString(start) {
 		return nil, errorf(ErrInvalid, "a group is named by 4 to 12 characters of its id, not by %.60q: see holdfast groups", start)

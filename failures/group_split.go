@@ -12,16 +12,20 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 )
 
-// fieldSplit is the stored rule of a group that was split by a field. It has no values, because titles and ids are
-// shown to people who may not read bodies. Salt keeps them from testing a guess against an id.
+// Two bugs may have the same error, and differ only in a field of their messages. This file splits such a group by that
+// field: each value gets a new group, called a part.
+
+// fieldSplit is the stored rule of a group that was split by a field. Neither it nor the parts have the field's values,
+// because titles and ids are shown to people who may not read bodies. A part's id is a hash of Salt and the value, so
+// those people cannot test a guess against it.
 type fieldSplit struct {
 	Field, Salt string
-	Parts       []string
+	Parts       []string // their ids, in the order in which they were made
 }
 
-// SplitBy gives each value of a field a group of its own, now and later. Fields are named as in [Messages.Fields].
-// Messages that lack the field stay, and so do those with a value beyond the first 20. If SplitBy is interrupted, call
-// it again. To undo it, join the new groups to the old one.
+// SplitBy gives each value of a field a group of its own, for the stored messages and for later ones. Fields are named
+// as in [Messages.Fields]. Messages that lack the field stay, and so do those with a value beyond the first 20. If
+// SplitBy is interrupted, call it again. To undo it, join the new groups to the old one.
 func (gs Groups) SplitBy(ctx context.Context, id, field string, by Act) error {
 	if err := columns.Check(field); err != nil {
 		return errorf(ErrInvalid, "%v", err)
@@ -35,7 +39,7 @@ func (gs Groups) SplitBy(ctx context.Context, id, field string, by Act) error {
 		return err
 	}
 	err = gs.change(ctx, whole.ID, by, "group split", func(t *tx, g *groupRecord) (string, error) {
-		if g.ByField != nil && g.ByField.Field == field {
+		if g.ByField != nil && g.ByField.Field == field { // a repeated call, which must keep the salt
 			return "by " + field, nil
 		}
 		if g.hasSeparateParts(t) {
@@ -50,6 +54,7 @@ func (gs Groups) SplitBy(ctx context.Context, id, field string, by Act) error {
 	return gs.regroup(ctx, whole.ID)
 }
 
+// hasSeparateParts reports whether g was split by a field, and some part has not been joined back to it.
 func (g *groupRecord) hasSeparateParts(t *tx) bool {
 	return g.ByField != nil && queryValue[int](t, `SELECT count(*) FROM {groups} WHERE id = ANY($1) AND root <> $2`, g.ByField.Parts, g.ID) > 0
 }
@@ -70,9 +75,10 @@ func checkSplittable(rows map[int64]columns.Row, field string) error {
 	return nil
 }
 
-// followFieldSplits returns g, or the part that takes the message. A part may have been split again, or joined back.
-func (mg *messageGrouper) followFieldSplits(g *groupRecord, r *parsedMessage) *groupRecord {
-	var seen []*groupRecord
+// followFieldSplits returns g, or the part that takes the message if g or its root was split by a field. It goes on
+// from that part, which may have been split again.
+func (mg *messageGrouper) followFieldSplits(g *groupRecord, m *parsedMessage) *groupRecord {
+	var seen []*groupRecord // a part that was joined back leads to the same split again
 	for {
 		whole := g
 		if g.ByField == nil && g.Root != g.ID {
@@ -81,20 +87,21 @@ func (mg *messageGrouper) followFieldSplits(g *groupRecord, r *parsedMessage) *g
 		if whole == nil || whole.ByField == nil || slices.Contains(seen, whole) {
 			return g
 		}
-		if part := mg.fieldPart(whole, r); part != nil {
+		if part := mg.fieldPart(whole, m); part != nil {
 			g = part
 		}
 		seen = append(seen, whole)
 	}
 }
 
-// fieldPart returns nil for a message that stays.
-func (mg *messageGrouper) fieldPart(whole *groupRecord, r *parsedMessage) *groupRecord {
+// fieldPart returns the part for the value that the message has in the field, and makes it if it is new. It returns nil
+// if the value is missing or hidden, or if there is no room for another part.
+func (mg *messageGrouper) fieldPart(whole *groupRecord, m *parsedMessage) *groupRecord {
 	if mg.hide == nil {
 		mg.hide = new(loadPolicy(mg.t).Hide.rules())
 	}
 	split := whole.ByField
-	row, _ := r.fieldValues(*mg.hide)
+	row, _ := m.fieldValues(*mg.hide)
 	value, found := columns.Value(row, split.Field)
 	if !found || !columns.Visible(value) {
 		return nil
@@ -112,7 +119,8 @@ func (mg *messageGrouper) fieldPart(whole *groupRecord, r *parsedMessage) *group
 		inheritNotes(mg.t, whole, id)
 		title := fmt.Sprintf("[%s, value %d] %s", split.Field, slices.Index(split.Parts, id)+1, whole.shownTitle())
 		mg.groups[id] = &groupRecord{
-			ID: id, Root: id, Title: sanitize(title, maxLine), Mixed: true, Notes: whole.Notes, Rules: currentRules, PartBy: split.Field, WholeTitle: whole.unsplitTitle(),
+			ID: id, Root: id, Title: sanitize(title, maxLine), Mixed: true, Notes: whole.Notes, Rules: currentRules,
+			PartBy: split.Field, WholeTitle: whole.unsplitTitle(),
 		}
 	}
 	return mg.groups[id]
@@ -143,14 +151,17 @@ func (g *Group) Label() string {
 	return g.filledTitle(false)
 }
 
+// hasOneValue reports whether g is a part of a split by a field, and no other group was joined to it. All its messages
+// then agree in that field.
 func (g *Group) hasOneValue() bool { return g.PartBy != "" && len(g.Joined) == 0 }
 
-// The title of a part begins with one label for each split that has led to it.
+// The title of a part begins with one label, such as "[body.type, value 2] ", for each split that has led to it.
 var (
 	partLabel  = regexp.MustCompile(`\[([^\]]+), value \d+\] `)
 	partLabels = regexp.MustCompile(`^(` + partLabel.String() + `)*`)
 )
 
+// cutPartLabels cuts a title into its labels and the error. The labels are empty unless g is a part.
 func (g *Group) cutPartLabels(title string) (labels, text string) {
 	if g.PartBy != "" {
 		labels = partLabels.FindString(title)
@@ -158,7 +169,8 @@ func (g *Group) cutPartLabels(title string) (labels, text string) {
 	return labels, title[len(labels):]
 }
 
-// titleWithValues keeps the number of a value that is hidden by now.
+// titleWithValues returns the title with a message's values in its labels, as in "[body.type: refund] ". A label stays
+// as it is if its value is hidden by now.
 func (g *Group) titleWithValues(row columns.Row) string {
 	labels, text := g.cutPartLabels(g.Title)
 	return partLabel.ReplaceAllStringFunc(labels, func(label string) string {

@@ -9,23 +9,28 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
 )
 
-// headline fills each # of the title for which several failures have had one and the same value.
+// A group's title is its error with a # for each value, such as a number or an id. This file prepares a title for
+// people. It fills in the values that help, and masks the words that the policy hides.
+
+// headline returns the title with each # filled in for which several failures have had one and the same value.
 func (g *Group) headline() string { return g.filledTitle(true) }
 
-// filledTitle fills each # that is part of a type's name, and with shared also those that [Group.headline] fills.
-func (g *Group) filledTitle(shared bool) string {
+// filledTitle fills in the # that have stood for only one value. It always fills one that is part of a type's name.
+// With withShared, it also fills one whose value several failures have had.
+func (g *Group) filledTitle(withShared bool) string {
 	var values []fingerprint.Value
 	for at := range len(g.Title) {
 		if g.Title[at] == '#' {
 			values = append(values, fingerprint.Value{At: at})
 		}
 	}
-	if len(values) != len(g.Blanks) || len(g.Joined) > 0 { // the error itself has a #, or other groups have other values
+	// The blanks may not line up with the title, as when the error itself has a #. And joined groups have other values.
+	if len(values) != len(g.Blanks) || len(g.Joined) > 0 {
 		return plainTitle(g.Title)
 	}
 	for i, b := range g.Blanks {
 		for text, n := range b.Values {
-			if len(b.Values) == 1 && !b.Many && (shared && n > 1 || namesType(g.Title, values[i])) {
+			if len(b.Values) == 1 && !b.Many && (withShared && n > 1 || namesType(g.Title, values[i])) {
 				values[i].Text = text
 			}
 		}
@@ -34,28 +39,32 @@ func (g *Group) filledTitle(shared bool) string {
 }
 
 var (
+	// typePattern matches a type whose package has become a #, as in #.IntegrityError or #.errors.UniqueViolation.
 	typePattern    = regexp.MustCompile(`^#\.(errors\.[A-Z]|(\w+\.)*([A-Z]\w*)?(Error|Exception)\b)`)
 	statusPattern  = regexp.MustCompile(`^[45]\d\d$`)
 	literalPattern = regexp.MustCompile(`: literal_error\b`)
 )
 
-// namesType reports whether a # stands for the package of an error's type, as in sqlite3.IntegrityError. That is nobody's data.
+// namesType reports whether a # stands for the package of an error's type, as in sqlite3.IntegrityError. Such a value
+// is no personal data, so anybody may see it.
 func namesType(title string, v fingerprint.Value) bool {
 	return v.At < len(title) && typePattern.MatchString(title[v.At:])
 }
 
-// beginsWithStatus reports whether all of the group's errors begin with one HTTP status. That is nobody's data either.
+// beginsWithStatus reports whether v is an HTTP status with which all of the group's errors begin. That is no personal
+// data either.
 func (g *Group) beginsWithStatus(v fingerprint.Value) bool {
 	return v.At == 0 && statusPattern.MatchString(v.Text) && len(g.Blanks) > 0 && len(g.Blanks[0].Values) == 1 && !g.Blanks[0].Many
 }
 
-// plainTitle spells out a code of pydantic that does not explain itself.
+// plainTitle spells out literal_error, a code of Python's pydantic that does not explain itself.
 func plainTitle(title string) string {
 	return literalPattern.ReplaceAllString(title, ": not an allowed value")
 }
 
-// maskTitles adds to [maskGroups], so that a new rule acts at once. Pages are fetched again and again, so it reads one
-// small message of each group.
+// maskTitles takes credentials and hidden values out of titles that are about to be shown. [maskGroups] has masked the
+// stored ones, but a new rule must act at once. Only a message shows which words are hidden. The console's pages
+// refresh themselves, so it reads just one message of each group, a small one if it can.
 func maskTitles(t *tx, groups []Group) {
 	if len(groups) == 0 {
 		return
@@ -63,7 +72,7 @@ func maskTitles(t *tx, groups []Group) {
 	hide := loadPolicy(t).Hide
 	if t.mayBeUnmasked() {
 		for i := range groups {
-			groups[i].maskUnread(t, hide)
+			groups[i].maskUntilReread(t, hide)
 		}
 	}
 	for i := range groups {
@@ -82,6 +91,7 @@ func maskTitles(t *tx, groups []Group) {
 	}
 }
 
+// maskTitle takes the hidden values of these messages out of Title and Headline.
 func (g *Group) maskTitle(rules redact.Rules, sample []storedMessage) {
 	for _, m := range sample {
 		shown := masked.Of(rules, m.Stored)
@@ -92,7 +102,8 @@ func (g *Group) maskTitle(rules redact.Rules, sample []storedMessage) {
 	}
 }
 
-// newestOfGroup returns the newest n messages of each bucket of a group, without those of joined groups. The newest comes first.
+// newestOfGroup returns the numbers of the newest n messages in each [stateBucket] of a group, highest first. It leaves
+// out joined groups.
 func newestOfGroup(t *tx, id string, n int) (seqs []int64) {
 	var buckets []stateBucket
 	var b stateBucket
@@ -104,18 +115,20 @@ func newestOfGroup(t *tx, id string, n int) (seqs []int64) {
 	return descending(seqs)
 }
 
-// notifiedTitle is the title for logs and webhooks, which reach people who cannot see error texts. It has neither
-// hidden values nor those behind its placeholders.
+// notifiedTitle returns a group's title for logs and webhooks, which reach people who may not see errors. It has no
+// hidden values, and each # stays, unless it stands for a type's package or an HTTP status. A part of a split shows the
+// value of its field. The title is empty if the group has no message left by which to mask it.
 func notifiedTitle(t *tx, id string) string {
-	const compared = 20
+	const sampleSize = 20
 	found := []Group{{ID: id}}
 	describeGroups(t, found)
 	maskTitles(t, found)
 	g, rules := &found[0], loadPolicy(t).Hide.rules()
-	own := newestOfGroup(t, g.titleOf, compared)
+	// Sample the group that gave the title, and fill up with one message from each bucket of the joined groups.
+	own := newestOfGroup(t, g.titleOf, sampleSize)
 	seqs := slices.Clone(own)
 	for _, joined := range g.Joined {
-		if len(seqs) < compared {
+		if len(seqs) < sampleSize {
 			seqs = append(seqs, newestOfGroup(t, joined, 1)...)
 		}
 	}
@@ -124,8 +137,10 @@ func notifiedTitle(t *tx, id string) string {
 		return ""
 	}
 	newest := parseMessages(sample[len(sample)-1:])[0]
+	// Without a message of its own, nothing shows which words of the title are hidden. Use that of a joined group then,
+	// unless the title is just its pattern.
 	if len(own) == 0 && !slices.Contains(fingerprint.Patterns(newest.group.Title), fingerprint.Pattern(g.Title)) {
-		g.Title = sanitize(newest.group.Title, maxLine) // nothing says any more which words of its own title were hidden
+		g.Title = sanitize(newest.group.Title, maxLine)
 	}
 	if g.Title == newest.group.Title {
 		harmless := slices.DeleteFunc(slices.Clone(newest.group.Values), func(v fingerprint.Value) bool { return !namesType(g.Title, v) && !g.beginsWithStatus(v) })

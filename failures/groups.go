@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Groups lists groups, and keeps what people say about them.
+// Groups lists and changes the groups of a store. A [Group] is the messages that failed for the same reason.
 type Groups struct{ db database }
 
 // GroupList is the largest groups among those that match.
@@ -35,8 +35,8 @@ func (gs Groups) List(ctx context.Context, f Filter, limit int) (GroupList, erro
 // Then come the older ones that have happened again in that time.
 func (gs Groups) NewFirst(ctx context.Context, f Filter, limit int) (GroupList, error) {
 	return gs.list(ctx, f, limit, func(groups []Group, now time.Time) []Group {
-		old, fresh := partitionGroups(groups, func(g *Group) bool { return g.anySpan(func(s Span) bool { return now.Sub(s.FirstAt) >= day }) })
-		recurring, inactive := partitionGroups(old, func(g *Group) bool { return g.anySpan(func(s Span) bool { return now.Sub(s.LastAt) < day }) })
+		older, fresh := partitionGroups(groups, func(g *Group) bool { return g.anySpan(func(s Span) bool { return now.Sub(s.FirstAt) >= day }) })
+		recurring, inactive := partitionGroups(older, func(g *Group) bool { return g.anySpan(func(s Span) bool { return now.Sub(s.LastAt) < day }) })
 		return slices.Concat(fresh, recurring, inactive)
 	})
 }
@@ -48,31 +48,34 @@ func (g *Group) anySpan(is func(Span) bool) bool {
 // maxMutedSkipped is how many muted groups a list passes over to find others.
 const maxMutedSkipped = 1000
 
-func (gs Groups) list(ctx context.Context, f Filter, limit int, order func([]Group, time.Time) []Group) (l GroupList, err error) {
-	ctx, left := unchecked.Collect(ctx)
+// list counts the matching groups, puts them in order, and describes the first ones. With a limit of 0 it returns only
+// the totals.
+func (gs Groups) list(ctx context.Context, f Filter, limit int, order func([]Group, time.Time) []Group) (list GroupList, err error) {
+	ctx, unjudged := unchecked.Collect(ctx)
 	err = gs.db.read(ctx, "listing groups", func(t *tx) error {
-		if f == "" && limit <= 0 {
-			l = countWaitingGroups(t)
+		if f == "" && limit <= 0 { // one query is enough
+			list = countWaitingGroups(t)
 			return nil
 		}
-		if l, err = countGroups(t, f); err != nil {
+		if list, err = countGroups(t, f); err != nil {
 			return err
 		}
-		l.Unchecked = triage.Unchecked(left.Count())
-		l.Groups = firstWithMutedLast(t, order(l.Groups, t.Now), limit)
-		maskTitles(t, l.Groups)
-		addExamples(t, l.Groups)
-		addErrorlessHints(t, l.Groups)
+		list.Unchecked = triage.Unchecked(unjudged.Count())
+		list.Groups = firstWithMutedLast(t, order(list.Groups, t.Now), limit)
+		maskTitles(t, list.Groups)
+		addExamples(t, list.Groups)
+		addErrorlessHints(t, list.Groups)
 		return nil
 	})
-	return l, err
+	return list, err
 }
 
-// firstWithMutedLast returns up to limit described groups. It goes in batches, because only describing shows which are muted.
+// firstWithMutedLast returns up to limit groups, described, with the muted ones last. Only [describeGroups] shows which
+// are muted, so it describes them in batches until it has enough others.
 func firstWithMutedLast(t *tx, rest []Group, limit int) []Group {
 	var unmuted, muted []Group
 	for len(rest) > 0 && len(unmuted) < limit && len(muted) < maxMutedSkipped {
-		n := min(len(rest), max(limit-len(unmuted), len(muted)))
+		n := min(len(rest), max(limit-len(unmuted), len(muted))) // the batches grow while muted groups keep coming
 		describeGroups(t, rest[:n])
 		moreMuted, moreUnmuted := partitionGroups(rest[:n], func(g *Group) bool { return g.Muted })
 		unmuted = append(unmuted, moreUnmuted...)
@@ -83,7 +86,7 @@ func firstWithMutedLast(t *tx, rest []Group, limit int) []Group {
 	return all[:min(max(limit, 0), len(all))]
 }
 
-// partitionGroups keeps the order.
+// partitionGroups divides groups by a test, and keeps their order.
 func partitionGroups(groups []Group, is func(*Group) bool) (yes, no []Group) {
 	for i := range groups {
 		if is(&groups[i]) {
@@ -102,8 +105,8 @@ func (gs Groups) Get(ctx context.Context, id string) (found Group, err error) {
 		if err != nil {
 			return err
 		}
-		l, err := countGroups(t, Filter("state:all").And("group", g.Root))
-		one := append(l.Groups, Group{ID: g.Root})[:1]
+		list, err := countGroups(t, Filter("state:all").And("group", g.Root))
+		one := append(list.Groups, Group{ID: g.Root})[:1] // the list is empty if the group has no message left
 		describeGroups(t, one)
 		maskTitles(t, one)
 		addExamples(t, one)

@@ -13,16 +13,22 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// incidentState is the stored list and the signs of brakes, as one transaction has them.
+// An incident is a problem that needs a person, such as a new group of failures, a stalled queue or a stopped plan.
+// Package incident has the list of them, and decides when each is announced. This file loads and saves that list, and
+// feeds it with queues, plans and teams. incidents_groups.go feeds it with groups, and server_incidents.go has the
+// tasks that call both.
+
+// incidentState is the stored list of incidents, as one transaction has loaded and changed it.
 type incidentState struct {
 	incident.List
-	brakes incident.Brakes
-	stored map[string]string
+	brakes incident.Brakes   // the signs that consumers have paused themselves: see [brakeSigns]
+	stored map[string]string // the JSON of those two as it was loaded, by the name of its setting
 
-	emptied []emptiedGroup // not saved yet
-	busy    map[incident.Source]bool
+	emptied []emptiedGroup           // to be saved in the groups' records
+	busy    map[incident.Source]bool // for [incident.List.Combine]; set by observeQueues
 }
 
+// records returns pointers to the two stored parts, by the names of their settings.
 func (s *incidentState) records() map[string]any {
 	return map[string]any{failuredb.SettingIncidents: &s.List, failuredb.SettingBrakes: &s.brakes}
 }
@@ -55,8 +61,9 @@ func (s *incidentState) save(t *tx) {
 	}
 }
 
-// updateIncidents applies a change without the lock, and saves it unless another server has changed the same record
-// meanwhile. In that case it begins again.
+// updateIncidents lets change edit the incidents, and saves the result if it differs. change runs in a read, so it does
+// not hold up writers. If another server has changed the same record meanwhile, change is called again. A [Mirror]'s
+// temporary store has no incidents.
 func updateIncidents(ctx context.Context, db database, change func(*tx, *incidentState) error) error {
 	for {
 		var state *incidentState
@@ -88,9 +95,12 @@ func updateIncidents(ctx context.Context, db database, change func(*tx, *inciden
 	}
 }
 
+// observeQueues judges each source queue, and raises and clears the incidents of queues and brokers. seen is the latest
+// poll of the brokers. judged has the keys of the subjects that could be judged; the others keep their last known
+// state.
 func (s *incidentState) observeQueues(t *tx, seen incident.Survey, sources sourceRecords, now time.Time) (statuses []queuestate.Status, judged map[string]bool) {
 	statuses, verdicts := sources.judge(t, s.brakes, now)
-	judged = s.Observe(seen, verdicts, func(in incident.Source) string { return t.teamOf(Source(in)) }, now)
+	judged = s.Observe(seen, verdicts, func(source incident.Source) string { return t.teamOf(Source(source)) }, now)
 	s.busy = map[incident.Source]bool{}
 	for _, v := range verdicts {
 		s.busy[v.Source] = v.Busy
@@ -100,7 +110,8 @@ func (s *incidentState) observeQueues(t *tx, seen incident.Survey, sources sourc
 	return statuses, judged
 }
 
-// observePlansAndTeams raises and clears the incidents that are about neither a group nor a queue.
+// observePlansAndTeams raises and clears the incidents about plans, teams' size limits and restores of the database.
+// Each source of these returns a [Notification] for as long as its problem lasts.
 func (s *incidentState) observePlansAndTeams(t *tx, now time.Time) {
 	all := slices.Concat(limitNotifications(t), resultNotifications(t), restoreNotifications(t))
 	for _, p := range openPlans(t) {
@@ -113,8 +124,9 @@ func (s *incidentState) observePlansAndTeams(t *tx, now time.Time) {
 	}
 	raised := map[string]bool{}
 	for _, n := range all {
+		// The key names the subject, which has one open incident. A new n.ID for it has that announced again.
 		key := n.ID
-		in := incident.Incident{Kind: n.Kind, Text: n.Text, Plan: n.Plan, Team: n.Team, Owner: n.Owner, Link: n.Link}
+		found := incident.Incident{Kind: n.Kind, Text: n.Text, Plan: n.Plan, Team: n.Team, Owner: n.Owner, Link: n.Link}
 		switch n.Kind {
 		case incident.TeamFull:
 			key = "team/" + n.Team
@@ -123,9 +135,9 @@ func (s *incidentState) observePlansAndTeams(t *tx, now time.Time) {
 		case incident.PlanStopped:
 			key = n.Link
 		}
-		in.Sources = incidentSources(n.sources(t))
+		found.Sources = incidentSources(n.sources(t))
 		raised[key] = true
-		s.Raise(key, n.ID, in, now)
+		s.Raise(key, n.ID, found, now)
 	}
 	for key, e := range s.Open {
 		if !e.OfGroup() && !e.OfQueue() && e.Kind != incident.WebhookFailing && !raised[key] {
@@ -134,7 +146,7 @@ func (s *incidentState) observePlansAndTeams(t *tx, now time.Time) {
 	}
 }
 
-// sources returns the queues of a notification's plan, or else those of its team.
+// sources returns the source queues of a notification's plan, or else those of its team.
 func (n Notification) sources(t *tx) (all []Source) {
 	if n.Kind == incident.Restored { // it concerns the whole store
 		return nil
@@ -150,10 +162,10 @@ func (n Notification) sources(t *tx) (all []Source) {
 	return all
 }
 
-// incidentSources returns each source once, in order.
+// incidentSources converts sources for package incident, sorted and without duplicates.
 func incidentSources(sources []Source) (all []incident.Source) {
-	for _, in := range sources {
-		all = append(all, incident.Source(in))
+	for _, source := range sources {
+		all = append(all, incident.Source(source))
 	}
 	slices.SortFunc(all, compareSources)
 	return slices.Compact(all)
@@ -167,16 +179,18 @@ func sourcesOfIncident(in *incident.Incident) (all []Source) {
 }
 
 // Incidents returns what needs a person, the most urgent first. It is the list that a [Server] announces, brought up to
-// date with what the caller has seen on the brokers. It is for package console, and stores nothing.
+// date with what the caller has seen on the brokers. It stores nothing. Only package console is meant to call it.
 func (s *Store) Incidents(ctx context.Context, seen incident.Survey) (all []incident.Incident, err error) {
 	o, err := s.SourceQueues().Overview(ctx, seen)
 	return o.Incidents, err
 }
 
-// visible returns the open incidents of the transaction's scope.
+// visible returns the open incidents that the caller may see: those whose queues are all in its scope. judged comes
+// from [incidentState.observeQueues].
 func (s *incidentState) visible(t *tx, judged map[string]bool) (all []incident.Incident) {
 	for _, e := range s.Entries() {
-		if e.Kind == incident.BrokerLost || e.Kind == incident.WebhookFailing { // their texts name no queue
+		// The texts of these kinds name no queue, so one queue in the scope is enough to see them.
+		if e.Kind == incident.BrokerLost || e.Kind == incident.WebhookFailing {
 			e.Sources = slices.DeleteFunc(e.Sources, func(in incident.Source) bool { return !t.scope.has(Source(in)) })
 		}
 		visible := t.scope == nil || len(e.Sources) > 0 && t.scope.hasAll(sourcesOfIncident(&e.Incident))
@@ -184,7 +198,7 @@ func (s *incidentState) visible(t *tx, judged map[string]bool) (all []incident.I
 			e.NotDue = e.Pending
 			e.IsEvidence = e.PartOf != "" && !e.OfConsumer()
 			e.Unchecked = e.OfQueue() && !judged[e.Key]
-			if e.Since.Equal(t.Now) { // no server has seen it, so it may be much older
+			if e.Since.Equal(t.Now) { // this very call has raised it, so the problem may be much older
 				e.Since = time.Time{}
 			}
 			all = append(all, e.Incident)
@@ -193,12 +207,14 @@ func (s *incidentState) visible(t *tx, judged map[string]bool) (all []incident.I
 	return all
 }
 
-// brakeSigns has the newest sign of each queue's brake in a batch of messages.
+// brakeSigns collects what a batch of messages shows about brakes. A consumer's brake pauses it when most messages
+// fail, and leaves a header on the messages that it parks around that time. The last such sign of each source queue is
+// kept.
 type brakeSigns map[Source]incident.BrakeSign
 
-func (signs brakeSigns) add(grouper *messageGrouper, b *bin, r *parsedMessage) {
-	if c := r.Capture; c != nil && c.Brake != "" && c.Reason != "" {
-		signs[grouper.sourceOf(r)] = incident.BrakeSign{At: r.failedAt.UTC(), Group: grouper.group(b.group).Root, On: c.Brake == broker.BrakeOn}
+func (signs brakeSigns) add(grouper *messageGrouper, b *bin, m *parsedMessage) {
+	if c := m.Capture; c != nil && c.Brake != "" && c.Reason != "" {
+		signs[grouper.sourceOf(m)] = incident.BrakeSign{At: m.failedAt.UTC(), Group: grouper.group(b.group).Root, On: c.Brake == broker.BrakeOn}
 	}
 }
 

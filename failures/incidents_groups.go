@@ -9,13 +9,18 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
-// unfinished are the messages that keep the incident of a group open. A copy on its way may still fail.
+// A group of failures is an incident when it is new, is back, or grows. The incident ends when a person resolves the
+// group, or when the group is emptied: none of its messages waits for a person or for the outcome of a replay. In a
+// store with teams, each team's share of a group has its own incident. Start at [incidentState.observeGroups].
+
+// unfinished selects the messages that keep the incident of a group open. A replayed copy that is on its way may still
+// fail.
 const unfinished Filter = "state:waiting " + awaitingOutcome
 
-// emptiedGroup says that all failures of a team's part of a group up to a time were dealt with. It is back
-// with a later one, or when any message waits again.
+// emptiedGroup records that a team has dealt with all failures of a group up to a time. The group is back with a later
+// failure, or when any of its messages waits again.
 type emptiedGroup struct {
-	id, team string
+	id, team string // team is "" for the queues without one
 	at       time.Time
 }
 
@@ -27,7 +32,8 @@ func (e emptiedGroup) save(t *tx) {
 	if g.EmptiedAt == nil {
 		g.EmptiedAt = map[string]time.Time{}
 	}
-	// The time is in the id of the next notification, so it advances even without a newer failure.
+	// The time is part of the id of the next "back" notification. That id must be new, so the time advances even
+	// without a newer failure.
 	g.EmptiedAt[e.team] = slices.MaxFunc([]time.Time{e.at, g.EmptiedAt[e.team].Add(time.Microsecond)}, time.Time.Compare)
 	g.save(t)
 }
@@ -37,7 +43,8 @@ func (g *Group) clearedAt() time.Time {
 	return slices.MaxFunc([]time.Time{g.ResolvedAt, g.emptiedAt}, time.Time.Compare)
 }
 
-// refilled reports whether messages wait in an emptied group. They may be old, as after an undone discard.
+// refilled reports whether messages wait in a group that was emptied, and not resolved since. They may be old, as after
+// an undone discard.
 func (g *Group) refilled() bool { return g.emptiedAt.After(g.ResolvedAt) && g.States[Waiting] > 0 }
 
 func (g *Group) setEmptied(record *groupRecord) {
@@ -51,16 +58,16 @@ func (g *Group) failedLately(now time.Time) bool {
 	return g.anySpan(func(s Span) bool { return now.Sub(s.LastAt) < day })
 }
 
-// incidentKind is "" if nothing about a group is news.
+// incidentKind returns the kind of incident that the group is now, or "" if there is nothing to announce.
 func (g *Group) incidentKind(now time.Time) string {
 	switch {
 	case g.refilled():
 		return incident.Back
-	case !g.failedLately(now), g.LastAt.Before(g.splitAt): // the person who has split it knows these failures
+	case !g.failedLately(now), g.LastAt.Before(g.splitAt): // whoever has split a group knows the failures until then
 		return ""
 	case g.Back:
 		return incident.Back
-	case !g.clearedAt().IsZero():
+	case !g.clearedAt().IsZero(): // it has not failed since
 		return ""
 	case g.New && g.splitAt.IsZero():
 		return incident.New
@@ -70,16 +77,18 @@ func (g *Group) incidentKind(now time.Time) string {
 	return ""
 }
 
-// returnedUnseen reports whether an old group has only messages of the last day. So it was emptied without an incident.
-func (g *Group) returnedUnseen() bool {
-	var lately int64
+// wasEmptiedUnnoticed reports whether an old group must have been empty, although that was not recorded because it had
+// no incident. It must have if it has no more unfinished messages than failures in the last day.
+func (g *Group) wasEmptiedUnnoticed() bool {
+	var failuresInLastDay int64
 	for _, n := range g.Hours {
-		lately += n
+		failuresInLastDay += n
 	}
-	return !g.New && g.clearedAt().IsZero() && g.Count <= lately
+	return !g.New && g.clearedAt().IsZero() && g.Count <= failuresInLastDay
 }
 
-// incidentEvent has the ids of earlier releases, which share the record of what was sent.
+// incidentEvent returns the id of the event that announces this kind of incident: KIND/GROUP, then the time for "back",
+// and then the team. The form must stay, because servers of earlier releases share the record of what was sent.
 func (g *Group) incidentEvent(kind string) string {
 	event := kind + "/" + g.ID
 	if kind == incident.Back {
@@ -88,18 +97,19 @@ func (g *Group) incidentEvent(kind string) string {
 	return strings.TrimSuffix(event+"/"+g.team, "/")
 }
 
-// observeGroups raises and clears the incidents of groups, for each team.
+// observeGroups raises and clears the incidents of groups.
 func (s *incidentState) observeGroups(t *tx, now time.Time) error {
-	l, err := countGroups(t, unfinished)
+	list, err := countGroups(t, unfinished)
 	if err != nil {
 		return err
 	}
-	l.Groups = slices.DeleteFunc(l.Groups, func(g Group) bool { return wasTakenQuietly(t, &g) })
-	listed := map[string]bool{}
+	list.Groups = slices.DeleteFunc(list.Groups, func(g Group) bool { return wasTakenQuietly(t, &g) })
+	hasIncident := map[string]bool{}
 	for _, e := range s.Open {
-		listed[e.Group] = true
+		hasIncident[e.Group] = true
 	}
-	groups, old := partitionGroups(l.Groups, func(g *Group) bool { return listed[g.ID] || g.failedLately(t.Now) })
+	// Describe only the groups that have an incident, or can get one.
+	groups, old := partitionGroups(list.Groups, func(g *Group) bool { return hasIncident[g.ID] || g.failedLately(t.Now) })
 	groups = append(groups, onceEmptied(t, old)...)
 	describeGroups(t, groups)
 	judged := map[string]bool{}
@@ -109,22 +119,24 @@ func (s *incidentState) observeGroups(t *tx, now time.Time) error {
 			parts = groups[i].teamParts()
 		}
 		for _, g := range parts {
-			key := g.incidentEvent("group")
+			key := g.incidentEvent("group") // names the subject, whatever the kind of its incident
 			judged[key] = true
 			s.observeGroup(key, g, now)
 		}
 	}
-	var gone []*incident.Entry
+	var gone []*incident.Entry // the incidents of groups that no longer have unfinished messages
 	for key, e := range s.Open {
 		if e.OfGroup() && !judged[key] {
 			gone = append(gone, e)
 		}
 	}
-	s.clearEmptied(t, gone, l.Groups, now)
+	s.clearEmptied(t, gone, list.Groups, now)
 	return nil
 }
 
-// wasTakenQuietly reports whether a group has only copies that a consumer without receipts has taken. No report will come.
+// wasTakenQuietly reports whether all unfinished messages of a group were replayed to consumers that report no
+// outcomes, and their copies were consumed without failing again (see [Progress].Quiet). No report will come, so the
+// group counts as emptied.
 func wasTakenQuietly(t *tx, g *Group) bool {
 	if g.States[Sent] < g.Count {
 		return false
@@ -139,7 +151,8 @@ func wasTakenQuietly(t *tx, g *Group) bool {
 	return true
 }
 
-// onceEmptied returns the groups that can be back without a recent failure.
+// onceEmptied keeps the groups that were emptied at some time. These can be back without a recent failure: see
+// [Group.refilled].
 func onceEmptied(t *tx, groups []Group) []Group {
 	if len(groups) == 0 {
 		return nil
@@ -152,6 +165,8 @@ func onceEmptied(t *tx, groups []Group) []Group {
 	return slices.DeleteFunc(groups, func(g Group) bool { return records[g.ID] == nil || len(records[g.ID].EmptiedAt) == 0 })
 }
 
+// observeGroup raises, updates or clears the incident of a group with unfinished messages, or of one team's share of
+// it.
 func (s *incidentState) observeGroup(key string, g *Group, now time.Time) {
 	open := s.Open[key]
 	if g.ResolvedAt.After(g.emptiedAt) && !g.Back {
@@ -160,14 +175,14 @@ func (s *incidentState) observeGroup(key string, g *Group, now time.Time) {
 		}
 		return
 	}
-	if open == nil && g.returnedUnseen() && g.failedLately(now) && !g.LastAt.Before(g.splitAt) {
+	if open == nil && g.wasEmptiedUnnoticed() && g.failedLately(now) && !g.LastAt.Before(g.splitAt) {
 		g.emptiedAt = g.FirstAt
 		g.Back = true
 		s.emptied = append(s.emptied, emptiedGroup{g.ID, g.team, g.emptiedAt})
 	}
 	kind := g.incidentKind(now)
 	event := g.incidentEvent(kind)
-	if open != nil && kind != incident.Back {
+	if open != nil && kind != incident.Back { // an open incident is only updated, unless the group is back
 		kind = open.Kind
 		event = open.Event
 	}
@@ -187,7 +202,9 @@ func (g *Group) incident(kind string) incident.Incident {
 	return in
 }
 
-// clearEmptied clears the incidents whose groups have no unfinished messages, unless those may be elsewhere.
+// clearEmptied clears the incidents whose groups have no unfinished messages, and records those groups as emptied.
+// remaining has the groups that do have some. An incident stays if a join or a split has moved its messages to one of
+// those, or if new failures of its queues may not have been grouped yet.
 func (s *incidentState) clearEmptied(t *tx, gone []*incident.Entry, remaining []Group, now time.Time) {
 	if len(gone) == 0 {
 		return
@@ -204,9 +221,9 @@ func (s *incidentState) clearEmptied(t *tx, gone []*incident.Entry, remaining []
 	for _, e := range gone {
 		sources := sourcesOfIncident(&e.Incident)
 		moved := slices.ContainsFunc(remaining, func(g Group) bool {
-			return records[e.Group].continuesIn(records[g.ID]) && slices.ContainsFunc(sources, func(in Source) bool { return g.Spans[in] != Span{} })
+			return records[e.Group].continuesIn(records[g.ID]) && slices.ContainsFunc(sources, func(source Source) bool { return g.Spans[source] != Span{} })
 		})
-		if moved || slices.ContainsFunc(sources, func(in Source) bool { return unseen[in] }) {
+		if moved || slices.ContainsFunc(sources, func(source Source) bool { return unseen[source] }) {
 			continue
 		}
 		if s.Clear(e.Key, now) {
@@ -216,7 +233,7 @@ func (s *incidentState) clearEmptied(t *tx, gone []*incident.Entry, remaining []
 	}
 }
 
-// continuesIn reports whether other has the messages of g, as after a join or a split.
+// continuesIn reports whether other lists messages of g: g was joined to it, or it is a part of g's split.
 func (g *groupRecord) continuesIn(other *groupRecord) bool {
 	if g == nil || other == nil {
 		return false
@@ -225,23 +242,25 @@ func (g *groupRecord) continuesIn(other *groupRecord) bool {
 	return other.ID == g.Root || split && other.WholeTitle == g.unsplitTitle()
 }
 
-// unseenSources returns the queues whose newest failures may not have reached a group.
+// unseenSources returns the queues whose newest failures may not have reached a group, because grouping is behind or
+// their drain fails.
 func unseenSources(t *tx) map[Source]bool {
 	oldest := oldestUnread(t)
 	behind := !oldest.IsZero() && t.Now.Sub(oldest) > notifyPollInterval
-	troubled := map[int64]bool{}
+	drainFails := map[int64]bool{}
 	for _, p := range loadDrainedQueues(t) {
-		troubled[p.id] = p.Drained && p.Trouble != ""
+		drainFails[p.id] = p.Drained && p.Trouble != ""
 	}
 	unseen := map[Source]bool{}
 	for _, known := range t.knownSources() {
-		if behind || troubled[known.place] {
+		if behind || drainFails[known.place] {
 			unseen[known.Source] = true
 		}
 	}
 	return unseen
 }
 
+// lastFailure returns when a group has last failed in the queues of a team.
 func lastFailure(t *tx, group, team string) (last time.Time) {
 	for _, b := range binsOfGroups(t, group) {
 		if t.teamOf(b.source()) == team && b.lastAt.After(last) {
@@ -251,8 +270,8 @@ func lastFailure(t *tx, group, team string) (last time.Time) {
 	return last
 }
 
-// countSilent notes in an ended incident how many of its replayed messages have no reported outcome.
-// It leaves out those that were without news before it began.
+// countSilent notes in an ended incident how many of its replayed messages have no reported outcome, so that its end
+// claims no success for them. It leaves out those that have been in that state since before the incident began.
 func countSilent(t *tx, e *incident.Entry) {
 	ids := queryColumn[string](t, `SELECT DISTINCT g.root FROM {tallies} t JOIN {bins} b ON b.id = t.bin JOIN {groups} g ON g.id = b.group_id
 		WHERE t.state IN ('sent', 'no_news') AND t.n > 0`)
@@ -271,6 +290,8 @@ func countSilent(t *tx, e *incident.Entry) {
 	}
 }
 
+// silentByPlan counts a team's replayed messages of a group that have no outcome, by plan. It counts those whose state
+// has changed since a time.
 func silentByPlan(t *tx, group, team string, since time.Time) map[int64]int64 {
 	counts := map[int64]int64{}
 	var plan, n int64

@@ -20,13 +20,18 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// batchLimits bounds what one transaction reads or writes. Batches of 100 halve the rate of ingest.
+// Ingest moves messages from a parked or dead-letter queue into the store. It commits a batch, waits for the database's
+// standbys, and only then lets the broker delete the batch. After a crash in between, the broker delivers the batch
+// again, so ingest must recognise duplicates (ingest_duplicates.go). It stores each message as it is: grouping follows
+// later (ingest_parse.go). Start at [Intake.Keep].
+
+// batchLimits bounds what one transaction reads or writes. Batches of only 100 messages would halve the rate of ingest.
 var batchLimits = broker.Batch{Messages: 500, Bytes: 8 << 20, Wait: 200 * time.Millisecond}
 
 // Intake ingests the messages of one queue into the store. A [Server] has one for each queue that it drains.
 type Intake struct {
 	db      database
-	queueID int64
+	queueID int64        // the queue's id in the table places
 	logger  *slog.Logger // nil means the default one
 
 	brokerName, queue string
@@ -51,9 +56,10 @@ func (s *Store) Intake(ctx context.Context, brokerName, queue string) (Intake, e
 	return in, err
 }
 
-// Keep stores a batch of messages in one transaction. It leaves out copies that it certainly has already, and marks
+// Keep stores a batch of messages in one transaction. It leaves out copies that it certainly has already, and flags
 // those that it may have. If you call it again after an error, set Redelivered: the commit may have succeeded. It
-// drops, counts and logs messages that match [Policy].SensitiveKeys. It waits up to ten seconds for PostgreSQL's standbys.
+// drops, counts and logs messages that match [Policy].SensitiveKeys. It waits up to ten seconds for PostgreSQL's
+// standbys.
 func (in Intake) Keep(ctx context.Context, messages []*broker.Stored) error {
 	batch, err := in.keep(ctx, messages, nil)
 	if err != nil {
@@ -62,21 +68,23 @@ func (in Intake) Keep(ctx context.Context, messages []*broker.Stored) error {
 	return in.awaitStandbys(ctx, batch)
 }
 
-// committedBatch is in the primary database. The broker must keep it until [Intake.awaitStandbys] has succeeded.
+// committedBatch describes a batch that the primary database has committed. A failover could still lose it, so the
+// broker must keep the messages until [Intake.awaitStandbys] has succeeded.
 type committedBatch struct {
-	last, lastArrivedAt int64 // of the store's last message
-	primary             string
-	progress            failuredb.Progress
+	last, lastArrivedAt int64              // the number of the store's last message, and its arrival in microseconds
+	primary             string             // identifies the database server that was the primary before the write
+	progress            failuredb.Progress // the counters after the write; a lower one later shows that commits were lost
 }
 
 var errBatchVanished = errorf(store.ErrUnreachable, "the database failed over before its standby had these messages")
 
-// awaitStandbys returns errBatchVanished if the batch must be stored again.
+// awaitStandbys waits until the standbys have the batch. If another server has become the primary meanwhile, it checks
+// that the batch is there. It returns errBatchVanished if the batch must be stored again.
 func (in Intake) awaitStandbys(ctx context.Context, batch committedBatch) error {
 	err := in.db.Standbys.Await(ctx)
 	if err == nil && in.db.Standbys.Primary() != batch.primary {
 		err = in.db.read(ctx, "looking for stored messages", func(t *tx) error {
-			if arrivalTime(t, batch.last) != batch.lastArrivedAt { // another message may have its number by now
+			if arrivalMicros(t, batch.last) != batch.lastArrivedAt { // another message may have its number by now
 				return errBatchVanished
 			}
 			return nil
@@ -88,11 +96,11 @@ func (in Intake) awaitStandbys(ctx context.Context, batch committedBatch) error 
 	return err
 }
 
-func arrivalTime(t *tx, seq int64) int64 {
+func arrivalMicros(t *tx, seq int64) int64 {
 	return queryValue[int64](t, `SELECT arrived_at FROM {messages} WHERE seq = $1`, seq)
 }
 
-// keep asks driver, which may be nil, for the other spellings of queues.
+// keep is [Intake.Keep] without the wait for the standbys. driver may be nil: see [Intake.matchSpellings].
 func (in Intake) keep(ctx context.Context, messages []*broker.Stored, driver any) (batch committedBatch, err error) {
 	batch.primary = in.db.Standbys.Primary()
 	incoming := make([]incomingMessage, len(messages))
@@ -101,41 +109,41 @@ func (in Intake) keep(ctx context.Context, messages []*broker.Stored, driver any
 		scratch = envelope.Append(scratch[:0], m)
 		incoming[i] = newIncomingMessage(m, slices.Clone(scratch))
 	}
-	judgedBy, err := in.matchSpellings(ctx, incoming, driver)
+	appliedPolicy, err := in.matchSpellings(ctx, incoming, driver)
 	if err != nil {
 		return batch, err
 	}
 	var secrets secretReport
 	err = in.db.writeWithLock(ctx, failuredb.LockArrivals, "storing messages", func(t *tx) error {
-		if in.findQueueID(t) != in.queueID { // the number may now mean another queue, on another broker
+		if in.findQueueID(t) != in.queueID { // the id may now mean another queue, on another broker
 			return errorf(store.ErrSchema, "the failure store was restored or created again while this server ran: restart holdfast serve")
 		}
-		if judgedBy != nil && !slices.Equal(judgedBy.SensitiveKeys, loadPolicy(t).SensitiveKeys) {
+		if appliedPolicy != nil && !slices.Equal(appliedPolicy.SensitiveKeys, loadPolicy(t).SensitiveKeys) {
 			return errorf(ErrConflict, "sensitive_keys has just changed")
 		}
 		incoming, report := dropSecrets(t, incoming)
 		secrets = report
 		in.markOvertaken(t, incoming)
-		known, seq := in.findDuplicates(t, incoming), t.Counters[counterArrived]
+		stored, seq := in.findDuplicates(t, incoming), t.Counters[counterArrived]
 		rows := make([]sqlArgs, 0, len(incoming))
-		for _, a := range incoming {
-			waiting, twice := known[a.digest]
-			twice = twice && a.mayBeDuplicate()
-			if twice && (a.Ref != "" || waiting > 0 && a.hasID()) {
-				known[a.digest]--
+		for _, m := range incoming {
+			waiting, seenBefore := stored[m.digest]
+			seenBefore = seenBefore && m.mayBeDuplicate()
+			if seenBefore && (m.Ref != "" || waiting > 0 && m.hasID()) {
+				stored[m.digest]--
 				continue
 			}
-			if a.Ref != "" {
-				known[a.digest] = 1 // a broker may hand out one copy twice in a batch
+			if m.Ref != "" {
+				stored[m.digest] = 1 // a broker may hand out one copy twice in a batch
 			}
 			seq++
-			rows = append(rows, a.row(t, seq, in.queueID, twice))
+			rows = append(rows, m.row(t, seq, in.queueID, seenBefore))
 		}
 		t.Insert("messages", messageColumns, rows)
 		t.SetCounter(counterArrived, seq)
 		batch.last = seq
-		if len(rows) == 0 { // it relies on earlier commits, which the standbys may lack too
-			batch.lastArrivedAt = arrivalTime(t, seq)
+		if len(rows) == 0 { // the duplicates were stored by earlier commits, which the standbys may lack too
+			batch.lastArrivedAt = arrivalMicros(t, seq)
 			batch.progress = t.Progress(counterArrived)
 			return nil
 		}
@@ -149,59 +157,64 @@ func (in Intake) keep(ctx context.Context, messages []*broker.Stored, driver any
 	return batch, err
 }
 
-// markOvertaken finds first deliveries that another server may have stored as redeliveries, while this one was frozen.
-// Without an id, nothing else would show these duplicates. Dedup keys grow with time, so the highest one that was
-// redelivered spares newer messages the search.
+// markOvertaken flags the first deliveries that may be duplicates all the same. While this server was frozen, the
+// broker may have redelivered its batch to another server, which has stored it. It flags only messages without an id,
+// because nothing else would show that those are duplicates.
+//
+// A counter has the highest dedupKey of such a message that was redelivered. Keys grow with time, so a message with a
+// higher one needs no search for duplicates.
 func (in Intake) markOvertaken(t *tx, incoming []incomingMessage) {
 	counter := fmt.Sprint("redelivered_", in.queueID)
-	highest, some := t.Counters[counter]
-	for i, a := range incoming {
-		if a.hasID() {
+	highest, hasHighest := t.Counters[counter]
+	for i, m := range incoming {
+		if m.hasID() {
 			continue
 		}
-		incoming[i].overtaken = some && a.dedupKey <= highest
-		if a.Redelivered && !incoming[i].overtaken {
-			highest = a.dedupKey
-			some = true
+		incoming[i].overtaken = hasHighest && m.dedupKey <= highest
+		if m.Redelivered && !incoming[i].overtaken {
+			highest = m.dedupKey
+			hasHighest = true
 		}
 	}
-	if was, had := t.Counters[counter]; some && (!had || was != highest) {
+	if stored, isStored := t.Counters[counter]; hasHighest && (!isStored || stored != highest) {
 		t.SetCounter(counter, highest)
 	}
 }
 
-// findDuplicates finds the stored messages that equal a possible duplicate. It counts, by digest, those that nobody
-// has dealt with. Any other may have been replayed and have come back unchanged.
+// findDuplicates looks up the messages that may be duplicates. The result has a key for each digest that the store has,
+// and counts the stored messages with that digest which are still waiting. One in another state may have been replayed,
+// so an equal message may be its new failure.
 func (in Intake) findDuplicates(t *tx, incoming []incomingMessage) map[string]int {
-	var marks []int64
-	for _, a := range incoming {
-		if a.mayBeDuplicate() {
-			marks = append(marks, a.dedupKey)
+	var dedupKeys []int64
+	for _, m := range incoming {
+		if m.mayBeDuplicate() {
+			dedupKeys = append(dedupKeys, m.dedupKey)
 		}
 	}
 	known := map[string]int{}
-	if len(marks) > 0 {
+	if len(dedupKeys) > 0 {
 		var digest []byte
 		var waiting int
 		t.Each(`SELECT digest, sum(1 - (SELECT count(*) FROM {states} s WHERE s.seq = m.seq AND s.state <> 'waiting'))
 			FROM {messages} m WHERE mark = ANY($1) AND place = $2 GROUP BY digest`,
-			sqlArgs{marks, in.queueID}, sqlArgs{&digest, &waiting}, func() { known[string(digest)] = waiting })
+			sqlArgs{dedupKeys, in.queueID}, sqlArgs{&digest, &waiting}, func() { known[string(digest)] = waiting })
 	}
 	return known
 }
 
+// incomingMessage is a message on its way into the store.
 type incomingMessage struct {
 	*broker.Stored
-	envelope []byte
-	digest   string
+	envelope []byte // all but the body, in its stored form
+	digest   string // a hash that is the same for each delivery of this copy
 
-	// dedupKey is the indexed part of the digest. It begins with the time of the failure: with
-	// random keys, PostgreSQL logs a whole page for each message.
+	// dedupKey finds a duplicate by an index, in the column mark. It has the second of the failure, and then 31 bits of
+	// the digest. The time comes first, because with random keys PostgreSQL logs a whole page for each message.
 	dedupKey int64
 
-	overtaken bool
+	overtaken bool // see [Intake.markOvertaken]
 
-	// inSecretQueue is true if sensitive_keys names its queue by another spelling.
+	// inSecretQueue is true if sensitive_keys names its queue by another spelling: see [Intake.matchSpellings].
 	inSecretQueue bool
 }
 
@@ -217,11 +230,13 @@ func newIncomingMessage(m *broker.Stored, envelope []byte) incomingMessage {
 
 var messageColumns = []string{"seq", "arrived_at", "mark", "place", "weight", "twice", "digest", "envelope", "body"}
 
-func (a incomingMessage) row(t *tx, seq, queueID int64, twice bool) sqlArgs {
-	return sqlArgs{seq, microsOf(t.Now), a.dedupKey, queueID, len(a.envelope) + len(a.Message.Body), twice, []byte(a.digest), a.envelope, a.Message.Body}
+// row returns the values for messageColumns. The weight is the size in bytes, and twice flags a possible duplicate.
+func (m incomingMessage) row(t *tx, seq, queueID int64, twice bool) sqlArgs {
+	return sqlArgs{seq, microsOf(t.Now), m.dedupKey, queueID, len(m.envelope) + len(m.Message.Body), twice, []byte(m.digest), m.envelope, m.Message.Body}
 }
 
-// withoutRoute is the part of an envelope that every delivery has: the management API may answer for only one.
+// withoutRoute returns the envelope without the queues that the driver has looked up through RabbitMQ's management API.
+// That API may answer for one delivery and not for the next, so the digest must not depend on it.
 func withoutRoute(m *broker.Stored, whole []byte) []byte {
 	if len(expiry.Route(m.Native))+len(dlqformat.BoundQueues(m.Native)) == 0 {
 		return whole
@@ -232,23 +247,25 @@ func withoutRoute(m *broker.Stored, whole []byte) []byte {
 }
 
 // mayBeDuplicate reports whether the store may have seen this very copy.
-func (a incomingMessage) mayBeDuplicate() bool { return a.Redelivered || a.overtaken || a.Ref != "" }
+func (m incomingMessage) mayBeDuplicate() bool { return m.Redelivered || m.overtaken || m.Ref != "" }
 
-// hasID reports whether equal bytes mean the same message.
-func (a incomingMessage) hasID() bool { return a.Capture != nil || a.Message.ID != "" }
+// hasID reports whether the message has failure headers or an id. Without either, two different messages may have the
+// same bytes.
+func (m incomingMessage) hasID() bool { return m.Capture != nil || m.Message.ID != "" }
 
-// storedMessage is a message as it has arrived.
+// storedMessage is a row of the table messages: a message as it has arrived.
 type storedMessage struct {
 	*broker.Stored
-	seq, queueID   int64
-	storedBytes    int // of envelope and body
+	seq, queueID   int64 // its number, and the id of the [Place] from which it was taken
+	storedBytes    int   // of envelope and body
 	arrivedAt      time.Time
-	maybeDuplicate bool
+	maybeDuplicate bool // as [Summary].MaybeTwice
 
-	original *storedMessage // of an edited copy; only an [originalFinder] sets it
+	original *storedMessage // the message of which this is an edited copy; only an [originalFinder] sets it
 }
 
-// loadMessages returns those of the messages that exist, lowest number first. The caller bounds their total size.
+// loadMessages returns those of the messages that exist, lowest number first, and flags the secret ones (see
+// [hideSecrets]). The caller bounds their total size.
 func loadMessages(t *tx, seqs []int64) []storedMessage {
 	all := make([]storedMessage, 0, len(seqs))
 	var m storedMessage
@@ -256,7 +273,7 @@ func loadMessages(t *tx, seqs []int64) []storedMessage {
 	var brokerName string
 	columns := `seq, place, weight, arrived_at, twice, envelope, body`
 	into := sqlArgs{&m.seq, &m.queueID, &m.storedBytes, (*micros)(&m.arrivedAt), &m.maybeDuplicate, &head, &body}
-	if content.HasBrokerRegistries() && !t.rescuing {
+	if content.HasBrokerRegistries() && !t.rescuing { // the broker decides which schema registry decodes the body
 		columns += `, (SELECT p.broker FROM {places} p WHERE p.id = place)`
 		into = append(into, &brokerName)
 	}
@@ -270,7 +287,8 @@ func loadMessages(t *tx, seqs []int64) []storedMessage {
 	return all
 }
 
-// decodeEnvelope does not fail, so that one damaged row stops nobody. Its body can still be exported.
+// decodeEnvelope returns just the body and a CaptureErr if the envelope is damaged. So one bad row does not stop the
+// work on others, and its body can still be exported.
 func decodeEnvelope(head, body []byte) *broker.Stored {
 	m, err := envelope.Read(head, body)
 	if err != nil {
@@ -303,7 +321,7 @@ func countFittingBatch[T any](things []T, size func(T) int) int {
 	return len(things)
 }
 
-// seqRange returns the numbers after one and up to another, and at most a batch of them.
+// seqRange returns the numbers from after+1 to upTo, but no more than a batch has.
 func seqRange(after, upTo int64) (seqs []int64) {
 	for seq := after + 1; seq <= upTo && len(seqs) < batchLimits.Messages; seq++ {
 		seqs = append(seqs, seq)

@@ -16,14 +16,14 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// queueDrainer moves the messages of one queue into the store.
+// queueDrainer moves the messages of one parked or dead-letter queue into the store. A server runs one for each queue.
 type queueDrainer struct {
 	Intake
 	broker *Broker
 	tasks  *periodicTasks
 	turns  *ingestTurns
 
-	lastStored  int64     // the number of its latest message
+	lastStored  int64     // the store's last number after this drainer's latest batch
 	unlimitedAt time.Time // when it last saw that no team has a size limit
 }
 
@@ -31,8 +31,9 @@ func (d *queueDrainer) task() task {
 	return task{name: fmt.Sprintf("taking messages out of %s on %s", d.queue, d.broker.Name), broker: d.broker.Name, queue: d.queue}
 }
 
-// run takes nothing unless the store has room. If it fills up, the batch stays unacknowledged: each requeue would
-// count towards the queue's delivery limit.
+// run drains the queue until ctx ends or something fails. It takes nothing unless the database has room. If that fills
+// up later, run keeps the batch unacknowledged and tries again, because each requeue would count towards the queue's
+// delivery limit.
 func (d *queueDrainer) run(ctx context.Context) error {
 	if err := d.checkTeamLimit(ctx); err != nil {
 		return err
@@ -46,26 +47,27 @@ func (d *queueDrainer) run(ctx context.Context) error {
 	if err := d.probeFreeSpace(ctx); err != nil {
 		return err
 	}
-	// A drain of an empty queue never says that it works. It does if it has not failed for a while.
-	quiet, stop := context.WithCancel(ctx)
+	// A stored batch clears the task's last error, but an empty queue gives no batch. So the error is also cleared once
+	// the drain has run for a while without failing.
+	idle, cancelIdle := context.WithCancel(ctx)
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		if wait.Sleep(quiet, heartbeatInterval) {
+		if wait.Sleep(idle, heartbeatInterval) {
 			d.tasks.RecordResult(d.task(), nil)
 		}
 	}()
-	busy := func() {
-		stop()
+	stopIdleTimer := func() {
+		cancelIdle()
 		<-ended
 	}
-	defer busy()
-	take := d.broker.Drain
-	if take == nil {
-		take = d.broker.Driver.Drain
+	defer stopIdleTimer()
+	drain := d.broker.Drain
+	if drain == nil {
+		drain = d.broker.Driver.Drain
 	}
-	return take(ctx, d.queue, batchLimits, func(ctx context.Context, messages []*broker.Stored) error {
-		busy()
+	return drain(ctx, d.queue, batchLimits, func(ctx context.Context, messages []*broker.Stored) error {
+		stopIdleTimer()
 		d.turns.awaitGrouping(ctx, d.lastStored)
 		if err := d.checkTeamLimit(ctx); err != nil {
 			return err
@@ -74,20 +76,21 @@ func (d *queueDrainer) run(ctx context.Context) error {
 	})
 }
 
-// storeDurably tries until the database and its standbys have the messages.
+// storeDurably tries until the database and its standbys have the messages, or ctx ends. A try that is under way then
+// gets a grace period.
 func (d *queueDrainer) storeDurably(ctx context.Context, messages []*broker.Stored) error {
-	commit, cancel := wait.GracePeriod(ctx, shutdownGrace)
+	graceCtx, cancel := wait.GracePeriod(ctx, shutdownGrace)
 	defer cancel()
 	var batch committedBatch
 	committed := false
 	return d.tasks.RetryUntilDone(ctx, d.task(), func() error {
 		var err error
-		if !committed { // storing them twice would double those without an id
-			if batch, err = d.storeOnce(commit, messages); err != nil {
+		if !committed { // if only the wait has failed, storing them again would double those without an id
+			if batch, err = d.storeOnce(graceCtx, messages); err != nil {
 				return err
 			}
 		}
-		err = d.awaitStandbys(commit, batch)
+		err = d.awaitStandbys(graceCtx, batch)
 		committed = !errors.Is(err, errBatchVanished)
 		return err
 	})
@@ -102,21 +105,24 @@ func (d *queueDrainer) storeOnce(ctx context.Context, messages []*broker.Stored)
 	if errors.Is(err, store.ErrFull) {
 		d.recordNeededSpace(ctx, messages)
 	}
+	// The commit may have succeeded despite an error, so a further try must look for duplicates.
 	for _, m := range messages {
 		m.Redelivered = true
 	}
 	return batch, err
 }
 
-// minFreeBytes is for the headers and index entries of a first batch, in bytes.
+// minFreeBytes is the room that the database needs for the headers and index entries of a first batch.
 const minFreeBytes = 64 << 10
 
-// spaceProbeKey names the counter with the size of a batch that did not fit, and the setting that tries it out.
+// spaceProbeKey names two things: the counter with the size of a batch that did not fit, and the setting into which
+// [queueDrainer.probeFreeSpace] writes its filler.
 func (d *queueDrainer) spaceProbeKey() string {
 	return fmt.Sprint(failuredb.PrefixSpaceProbe, d.queueID)
 }
 
-// recordNeededSpace tells the next server what did not fit. If even that fails, so will its probeFreeSpace.
+// recordNeededSpace stores the size of a batch that did not fit, so that the next drain probes for that much room. It
+// ignores an error: if even this small write fails, so will that probe.
 func (d *queueDrainer) recordNeededSpace(ctx context.Context, messages []*broker.Stored) {
 	var size int64
 	for _, m := range messages {
@@ -128,13 +134,14 @@ func (d *queueDrainer) recordNeededSpace(ctx context.Context, messages []*broker
 	})
 }
 
-// probeFreeSpace commits a filler and removes it. A full disk still takes small writes, so without
-// this each restart would take the same messages, until their delivery limit drops them.
+// probeFreeSpace checks that the database has room for a batch: it commits a filler of that size, and removes it. A
+// full disk still takes small writes. Without the probe, each restart would take the same messages and fail to store
+// them, until the queue's delivery limit drops them.
 func (d *queueDrainer) probeFreeSpace(ctx context.Context) error {
 	const operation = "checking for room"
 	err := d.db.writeWithLock(ctx, failuredb.LockArrivals, operation, func(t *tx) error {
-		filler := make([]byte, (minFreeBytes+t.Counters[d.spaceProbeKey()])*3/4)
-		_, _ = rand.Read(filler) // it never fails; PostgreSQL would compress zeros
+		filler := make([]byte, (minFreeBytes+t.Counters[d.spaceProbeKey()])*3/4) // Base64 makes it 4/3 as long
+		_, _ = rand.Read(filler)                                                 // it never fails; PostgreSQL would compress zeros
 		t.SaveSettingText(d.spaceProbeKey(), base64.StdEncoding.EncodeToString(filler))
 		return nil
 	})
@@ -152,19 +159,20 @@ const (
 	// drainBudgetBytes is how much all drains of a server have in memory, beyond a few messages each.
 	drainBudgetBytes = 64 << 20
 
-	// maxUngroupedBatches is how far a flood may run ahead of grouping. Messages are grouped in the order of their
-	// arrival, so the first failure of another queue waits behind that many.
+	// maxUngroupedBatches is how far the drains may run ahead of grouping. Messages are grouped in the order of their
+	// arrival. So while one queue floods the store, the first failure of another waits behind that many batches.
 	maxUngroupedBatches = 4
 
-	// maxGroupingWait keeps a message that is hard to read from stopping the drains.
+	// maxGroupingWait is how long a drain waits for grouping, so that a message that is slow to parse cannot stop it.
 	maxGroupingWait = 5 * time.Second
 )
 
-// ingestTurns is the database as drains use it. They write one after the other, in the order in which they asked.
-// If they waited for the database's lock instead, they would take up all connections.
+// ingestTurns wraps the database for all drains of a server. It lets them write one after the other, in the order in
+// which they asked. If they waited for the database's lock instead, they would take up all connections. It also keeps
+// them close to grouping.
 type ingestTurns struct {
 	sqldb.DB
-	turn chan struct{}
+	turn chan struct{} // full while a drain writes
 	work *workWatcher
 
 	mu     sync.Mutex
@@ -186,7 +194,7 @@ func (it *ingestTurns) Write(ctx context.Context, doing, lock string, fn func(sq
 	return it.DB.Write(ctx, doing, lock, fn)
 }
 
-// stored records a batch that ends with the message last.
+// stored records a batch that ends with the number last, and has the server look for messages to group.
 func (it *ingestTurns) stored(last int64) {
 	it.mu.Lock()
 	defer it.mu.Unlock()
@@ -195,7 +203,8 @@ func (it *ingestTurns) stored(last int64) {
 	it.work.pollNow()
 }
 
-// awaitGrouping holds a drain back while grouping is behind, unless its own messages, up to ownLast, are grouped.
+// awaitGrouping holds a drain back while grouping is [maxUngroupedBatches] behind. ownLast ends the drain's previous
+// batch. If that is grouped, the drain is not the one that floods the store, and need not wait.
 func (it *ingestTurns) awaitGrouping(ctx context.Context, ownLast int64) {
 	it.mu.Lock()
 	needed := min(ownLast, it.recent[0])

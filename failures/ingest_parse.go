@@ -16,19 +16,23 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// CatchUp groups and indexes messages until none is unread. A [Server] does this by itself.
-// It is a step of its own, so that a message that is hard to read never holds up a broker.
+// Ingest stores messages as they are. This file is the step after it, which parses them, puts each into a group, and
+// adds it to the search index. It goes through the numbers in batches, and a counter records how far it has got. A
+// reread goes through old messages in the same way, with a counter of its own: see ingest_reread.go.
+
+// CatchUp groups and indexes messages until none is left. A [Server] does this by itself. It is a step of its own, so
+// that a message that is slow to parse does not keep its batch on the broker.
 func (s *Store) CatchUp(ctx context.Context) error { return s.catchUp(ctx, func() {}) }
 
 // catchUp calls afterBatch whenever it has written a batch.
 func (s *Store) catchUp(ctx context.Context, afterBatch func()) error {
 	for {
-		fresh, err := groupBatches(ctx, s.db, counterGrouped, counterArrived, afterBatch)
+		hadNew, err := groupBatches(ctx, s.db, counterGrouped, counterArrived, afterBatch)
 		if err != nil {
 			return err
 		}
-		old, err := groupBatches(ctx, s.db, counterReread, counterRereadTo, afterBatch)
-		if err != nil || !fresh && !old {
+		hadOld, err := groupBatches(ctx, s.db, counterReread, counterRereadTo, afterBatch)
+		if err != nil || !hadNew && !hadOld {
 			return err
 		}
 	}
@@ -43,17 +47,20 @@ func (s *Store) Reread(ctx context.Context, by Act) error {
 	})
 }
 
+// startReread has all messages indexed and grouped again.
 func startReread(t *tx, by Act) {
 	startReindex(t)
 	t.SetCounter(counterKeepsGroups, 0)
 	by.audit(t, Event{Action: "reread started", Count: t.Counters[counterGrouped] - t.Counters[counterRemoved]})
 }
 
-// batchesPerTurn is how long new messages and a reread wait for each other.
+// batchesPerTurn is how many batches of new messages are grouped before a reread gets its turn, and the other way
+// round.
 const batchesPerTurn = 16
 
-// groupBatches moves one counter towards another, and reports whether there was something to do. It parses the next
-// batch while the database writes this one.
+// groupBatches groups up to [batchesPerTurn] batches, and reports whether there was something to do. cursor and end
+// name two counters: the number that was reached, and the last number to group. It parses the next batch while the
+// database writes this one.
 func groupBatches(ctx context.Context, db database, cursor, end string, afterBatch func()) (bool, error) {
 	batch, err := parseBatch(ctx, db, cursor, end, 0)
 	found := batch != nil
@@ -77,24 +84,25 @@ func groupBatches(ctx context.Context, db database, cursor, end string, afterBat
 	return found, err
 }
 
-// parsedBatch is the messages after one number and up to another, with their index.
+// parsedBatch is the messages with the numbers from after+1 to upTo, and their part of the search index.
 type parsedBatch struct {
 	after, upTo int64
 	more        bool  // other messages follow
-	hideChanges int64 // when it was indexed
+	hideChanges int64 // counterHideChanges when the messages were masked for the index
 	messages    []*parsedMessage
 	pages       []searchindex.Page
 }
 
 var postingsPool = sync.Pool{New: func() any { return new(searchindex.Postings) }}
 
-// parseBatch reads the messages that follow both the cursor and after. It returns nil if there are none.
+// parseBatch reads and indexes the next batch, which begins above both the counter cursor and the number after. It
+// returns nil if no message is left. It also starts a reindex if an older release has grouped messages.
 func parseBatch(ctx context.Context, db database, cursor, end string, after int64) (b *parsedBatch, err error) {
 	var messages []storedMessage
 	var rules redact.Rules
-	var upgraded bool
+	var needsReindex bool
 	err = db.read(ctx, "reading messages", func(t *tx) error {
-		upgraded = t.indexedByOlderRelease()
+		needsReindex = t.indexedByOlderRelease()
 		after = max(after, t.Counters[cursor])
 		if seqs := seqRange(after, t.Counters[end]); len(seqs) > 0 {
 			var rest []int64
@@ -105,24 +113,25 @@ func parseBatch(ctx context.Context, db database, cursor, end string, after int6
 		}
 		return nil
 	})
-	if err == nil && upgraded {
+	if err == nil && needsReindex {
 		err = reindexAfterUpgrade(ctx, db)
 	}
 	if err != nil || b == nil {
 		return nil, err
 	}
-	lists := postingsPool.Get().(*searchindex.Postings)
-	defer postingsPool.Put(lists)
-	lists.Reset()
+	postings := postingsPool.Get().(*searchindex.Postings)
+	defer postingsPool.Put(postings)
+	postings.Reset()
 	b.messages = parseMessages(messages)
-	for _, r := range b.messages {
-		r.index(lists, rules)
+	for _, m := range b.messages {
+		m.index(postings, rules)
 	}
-	b.pages = lists.Pages()
+	b.pages = postings.Pages()
 	return b, nil
 }
 
-// save does nothing if another server was faster, or if the rules have changed.
+// save stores the batch, and moves the counter cursor. It does nothing if another server was faster, or if the rules
+// for hiding have changed since the batch was parsed.
 func (b *parsedBatch) save(ctx context.Context, db database, cursor string) (saved bool, err error) {
 	err = db.write(ctx, "grouping messages", func(t *tx) error {
 		saved = t.Counters[cursor] == b.after && t.Counters[counterHideChanges] == b.hideChanges
@@ -130,14 +139,14 @@ func (b *parsedBatch) save(ctx context.Context, db database, cursor string) (sav
 			return nil
 		}
 		switch {
-		case cursor == counterGrouped:
+		case cursor == counterGrouped: // new messages
 			groupMessages(t, b.messages)
-			if t.Counters[counterIndexed] == b.after {
+			if t.Counters[counterIndexed] == b.after { // otherwise the gap must stay: see [tx.indexedByOlderRelease]
 				t.SetCounter(counterIndexed, b.upTo)
 			}
-		case t.Counters[counterKeepsGroups] == 1:
+		case t.Counters[counterKeepsGroups] == 1: // a reindex
 			renewFacts(t, b.messages)
-		default:
+		default: // a full reread
 			secrets := quotesOfSecrets(t, b.messages)
 			regroupMessages(t, b.messages)
 			if len(secrets) > 0 {
@@ -156,101 +165,110 @@ func (b *parsedBatch) save(ctx context.Context, db database, cursor string) (sav
 type parsedMessage struct {
 	storedMessage
 	entry     triage.Entry
-	errorText string
-	reading   *fingerprint.Reading // of the unmasked error; shared by the messages of a batch that have the same
-	group     fingerprint.Group
-	failedAt  time.Time // before its arrival, or equal to that if the message does not say
+	errorText string               // unmasked; see [failureToGroup]
+	reading   *fingerprint.Reading // the parsed errorText, shared by the messages of a batch that have the same
+	group     fingerprint.Group    // the group of its error; a join or a split may list the message under another
 
-	libraryID string
-	masked    maskedError // set by mask
+	// failedAt equals arrivedAt if the message does not say when it failed. Otherwise it is made to be earlier, so that
+	// the two cases can be told apart.
+	failedAt time.Time
 
-	keptInOldGroup bool // group is that of former rules
+	libraryID string      // the id that its library has given it, such as that of a Celery task
+	masked    maskedError // set by [parsedMessage.mask]
+
+	keptInOldGroup bool // group is that of older grouping rules: see [messageGrouper.keepOldGroups]
 }
 
 func parseMessages(messages []storedMessage) []*parsedMessage {
 	all := make([]*parsedMessage, len(messages))
 	readings := map[string]*fingerprint.Reading{}
 	for i, m := range messages {
-		r := &parsedMessage{storedMessage: m, entry: triage.NewEntry(m.Stored, triage.Detail{NoGroup: true}), errorText: failureToGroup(m.Stored), failedAt: m.arrivedAt}
-		r.reading = readings[r.errorText]
-		if r.reading == nil {
-			r.reading = fingerprint.Read(r.errorText)
-			readings[r.errorText] = r.reading
+		parsed := &parsedMessage{
+			storedMessage: m, entry: triage.NewEntry(m.Stored, triage.Detail{NoGroup: true}),
+			errorText: failureToGroup(m.Stored), failedAt: m.arrivedAt,
 		}
-		r.group = r.reading.Group(currentRules)
-		r.entry.Group = r.group.ID
-		if at := r.entry.FailedAt; at.Unix() > 0 {
-			r.failedAt = slices.MinFunc([]time.Time{at, m.arrivedAt.Add(-time.Microsecond)}, time.Time.Compare)
+		parsed.reading = readings[parsed.errorText]
+		if parsed.reading == nil {
+			parsed.reading = fingerprint.Read(parsed.errorText)
+			readings[parsed.errorText] = parsed.reading
 		}
-		if r.entry.Library != "" {
-			r.libraryID = triage.LibraryID(m.Stored)
+		parsed.group = parsed.reading.Group(currentRules)
+		parsed.entry.Group = parsed.group.ID
+		if at := parsed.entry.FailedAt; at.Unix() > 0 {
+			parsed.failedAt = slices.MinFunc([]time.Time{at, m.arrivedAt.Add(-time.Microsecond)}, time.Time.Compare)
 		}
-		all[i] = r
+		if parsed.entry.Library != "" {
+			parsed.libraryID = triage.LibraryID(m.Stored)
+		}
+		all[i] = parsed
 	}
 	return all
 }
 
 func indexBySeq(parsed []*parsedMessage) (bySeq map[int64]*parsedMessage, seqs []int64) {
 	bySeq = make(map[int64]*parsedMessage, len(parsed))
-	for _, r := range parsed {
-		bySeq[r.seq] = r
-		seqs = append(seqs, r.seq)
+	for _, m := range parsed {
+		bySeq[m.seq] = m
+		seqs = append(seqs, m.seq)
 	}
 	return bySeq, seqs
 }
 
 // id prefers the library's id, which a message has before and after a replay.
-func (r *parsedMessage) id() string { return cmp.Or(r.libraryID, r.entry.ID, r.entry.MessageID) }
+func (m *parsedMessage) id() string { return cmp.Or(m.libraryID, m.entry.ID, m.entry.MessageID) }
 
-func (r *parsedMessage) messageType() string { return cmp.Or(r.entry.Task, r.entry.MessageType) }
+func (m *parsedMessage) messageType() string { return cmp.Or(m.entry.Task, m.entry.MessageType) }
 
-func (r *parsedMessage) reason() string { return filter.ReasonOf(r.Stored, r.entry.Reason) }
+func (m *parsedMessage) reason() string { return filter.ReasonOf(m.Stored, m.entry.Reason) }
 
-func (r *parsedMessage) undated() bool { return r.failedAt.Equal(r.arrivedAt) }
+func (m *parsedMessage) undated() bool { return m.failedAt.Equal(m.arrivedAt) }
 
 // firstFailedAt is zero if the message does not say.
-func (r *parsedMessage) firstFailedAt() time.Time {
-	return cmp.Or(r.entry.FirstFailedAt, r.entry.FailedAt, r.entry.Timestamp)
+func (m *parsedMessage) firstFailedAt() time.Time {
+	return cmp.Or(m.entry.FirstFailedAt, m.entry.FailedAt, m.entry.Timestamp)
 }
 
-// beganAt is when the message first had its present error. That is before its retries, but not before a replay.
-func (r *parsedMessage) beganAt() time.Time {
-	const longest = day / 2 // so that its group is still new
-	c := r.Capture
-	if c == nil || !c.FirstFailedAt.Before(r.failedAt) || r.failedAt.Sub(c.FirstFailedAt) > longest || triage.ReplayID(r.Stored) != "" {
-		return r.failedAt
+// beganAt returns when the message first had its present error. That is its first attempt, if that had the same error,
+// was not long before, and no replay came between. Otherwise it is failedAt.
+func (m *parsedMessage) beganAt() time.Time {
+	const longest = day / 2 // a group counts as new for a day from this time, and should still be new when it appears
+	c := m.Capture
+	if c == nil || !c.FirstFailedAt.Before(m.failedAt) || m.failedAt.Sub(c.FirstFailedAt) > longest || triage.ReplayID(m.Stored) != "" {
+		return m.failedAt
 	}
-	// The first error is kept in a shorter form.
+	// The headers have the first error in a shorter form, so shorten the last one alike before comparing their groups.
 	if c.FirstError != c.Error && fingerprint.ID(c.FirstError) != fingerprint.ID(broker.CutText(fingerprint.CauseWithin(c.Error, maxLine), maxLine)) {
-		return r.failedAt
+		return m.failedAt
 	}
 	return c.FirstFailedAt
 }
 
+// insertFacts adds the messages to the table facts, which has what lists show. They must have been masked.
 func insertFacts(t *tx, parsed []*parsedMessage) {
 	rows := make([]sqlArgs, len(parsed))
-	for i, r := range parsed {
-		e := &r.entry
+	for i, m := range parsed {
+		e := &m.entry
 		rows[i] = sqlArgs{
-			r.seq, microsOf(r.arrivedAt), microsOf(r.failedAt), microsOf(r.firstFailedAt()), e.Attempt, e.Size, r.maybeDuplicate,
-			sanitize(r.id(), maxLine), sanitize(r.messageType(), maxName), sanitize(e.Host, maxName), sanitize(e.Release, maxName), r.masked.line,
+			m.seq, microsOf(m.arrivedAt), microsOf(m.failedAt), microsOf(m.firstFailedAt()), e.Attempt, e.Size, m.maybeDuplicate,
+			sanitize(m.id(), maxLine), sanitize(m.messageType(), maxName), sanitize(e.Host, maxName), sanitize(e.Release, maxName), m.masked.line,
 		}
 	}
 	t.Insert("facts", []string{"seq", "arrived_at", "failed_at", "first_failed_at", "attempts", "size", "twice", "id", "type", "host", "version", "error"}, rows)
 }
 
-// groupMessages gives new messages a group and a state.
+// groupMessages gives new messages a group and a state. It also records what they show besides: that a consumer's brake
+// has acted, or that a replayed copy has failed again.
 func groupMessages(t *tx, parsed []*parsedMessage) {
 	grouper, change := newMessageGrouper(t, parsed), bucketCounts{}
 	grouper.findPatterns(parsed)
 	rows := make([]sqlArgs, len(parsed))
 	brakes := brakeSigns{}
-	for i, r := range parsed {
-		b := grouper.binFor(r)
-		brakes.add(grouper, b, r)
-		grouper.add(b, r)
+	for i, m := range parsed {
+		b := grouper.binFor(m)
+		brakes.add(grouper, b, m)
+		grouper.add(b, m)
 		change[stateBucket{b.id, Waiting}]++
-		rows[i] = sqlArgs{r.seq, microsOf(t.Now), b.id, 0, string(Waiting)}
+		rows[i] = sqlArgs{m.seq, microsOf(t.Now), b.id, 0, string(Waiting)}
 	}
 	insertFacts(t, parsed)
 	t.Insert("states", []string{"seq", "changed_at", "bin", "plan_id", "state"}, rows)
@@ -260,7 +278,8 @@ func groupMessages(t *tx, parsed []*parsedMessage) {
 	recordOutcomes(t, outcomesFromArrivals(t, parsed))
 }
 
-// regroupMessages moves messages into the groups to which they belong now, and returns those that have got some.
+// regroupMessages moves messages into the groups to which they belong now. It returns the ids of the groups that have
+// gained a message.
 func regroupMessages(t *tx, parsed []*parsedMessage) (groups []string) {
 	bySeq, seqs := indexBySeq(parsed)
 	grouper, change, moved := newMessageGrouper(t, parsed), bucketCounts{}, map[int64][]int64{}
@@ -268,10 +287,10 @@ func regroupMessages(t *tx, parsed []*parsedMessage) (groups []string) {
 	grouper.keepOldGroups(bySeq, states)
 	grouper.findPatterns(parsed)
 	for _, m := range states {
-		r := bySeq[m.seq]
-		if b := grouper.binFor(r); b.id != m.bin {
-			grouper.add(b, r)
-			grouper.addToHistograms(m.bin, r, -1)
+		msg := bySeq[m.seq]
+		if b := grouper.binFor(msg); b.id != m.bin {
+			grouper.add(b, msg)
+			grouper.addToHistograms(m.bin, msg, -1)
 			change[m.stateBucket]--
 			change[stateBucket{b.id, m.state}]++
 			moved[b.id] = append(moved[b.id], m.seq)
@@ -289,15 +308,18 @@ func regroupMessages(t *tx, parsed []*parsedMessage) (groups []string) {
 	return groups
 }
 
-// An older release knows none of these counters. So they also show what it has done after a rollback.
+// These counters track whether the search index and the stored errors are masked by the present rules. An older release
+// knows none of them. So if one of the first two falls behind the counter that it follows, such a release has been at
+// work, before an upgrade or after a rollback.
 const (
 	counterIndexed        = "indexed"         // follows counterGrouped
 	counterIndexedHidings = "indexed_hidings" // follows counterHideChanges
-	counterKeepsGroups    = "keeps_groups"    // 1 if the reread only renews the index and the masks
+	counterKeepsGroups    = "keeps_groups"    // 1 if the reread is only a reindex: see [startReindex]
 	counterUnmaskedPlans  = "unmasked_plans"  // the last plan whose notes may have hidden values
 )
 
-// indexedByOlderRelease reports whether the index may have hidden values, or lack those that Holdfast now decodes.
+// indexedByOlderRelease reports whether an older release has grouped messages, or changed what is hidden. The index may
+// then have hidden values, or lack words of bodies that Holdfast now decodes.
 func (t *tx) indexedByOlderRelease() bool {
 	return t.Counters[counterIndexed] != t.Counters[counterGrouped] || t.Counters[counterIndexedHidings] != t.Counters[counterHideChanges]
 }
@@ -307,7 +329,8 @@ func (t *tx) rereading() bool { return t.Counters[counterReread] < t.Counters[co
 // mayBeUnmasked reports whether readers must distrust the index, and the errors that are stored beside the messages.
 func (t *tx) mayBeUnmasked() bool { return t.rereading() || t.indexedByOlderRelease() }
 
-// startReindex is a reread that moves no message, unless one that does is under way.
+// startReindex starts a reindex: a reread that renews the search index and the masks, but moves no message to another
+// group. If a full reread is under way, that starts again instead.
 func startReindex(t *tx) {
 	if !t.rereading() {
 		t.SetCounter(counterKeepsGroups, 1)
@@ -328,12 +351,12 @@ func reindexAfterUpgrade(ctx context.Context, db database) error {
 	})
 }
 
-// renewFacts skips the messages that were removed meanwhile.
+// renewFacts replaces the rows of messages in the table facts. It skips those that were removed meanwhile.
 func renewFacts(t *tx, parsed []*parsedMessage) {
 	bySeq, seqs := indexBySeq(parsed)
-	var there []*parsedMessage
+	var remaining []*parsedMessage
 	for _, seq := range failuredb.Delete[int64](t.Tx, "facts", "seq", `seq = ANY($1)`, seqs) {
-		there = append(there, bySeq[seq])
+		remaining = append(remaining, bySeq[seq])
 	}
-	insertFacts(t, there)
+	insertFacts(t, remaining)
 }

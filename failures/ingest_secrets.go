@@ -14,7 +14,11 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// counterSecretsDropped is the counter of messages that were not stored. It changes under failuredb.LockArrivals.
+// Some messages carry a credential, such as the token of a password reset. The setting sensitive_keys is the rule that
+// names these secret messages, by routing key or by queue. This file drops them on their way into the store.
+// stored_secrets.go hides those that the store has already.
+
+// counterSecretsDropped counts the secret messages that were not stored. It changes under failuredb.LockArrivals.
 const counterSecretsDropped = "secrets_dropped"
 
 // checkSensitiveKeys refuses a rule that cannot be read, or that could not work on one of the brokers.
@@ -33,6 +37,7 @@ func (p *Policy) checkSensitiveKeys(brokers []Broker) error {
 	return nil
 }
 
+// secrets returns the rule of p, which may be nil. See [secretRule] for that of the store.
 func (p *Policy) secrets() (rule sensitive.Rule) {
 	if p != nil {
 		rule, _ = sensitive.Parse(p.SensitiveKeys) // checkSensitiveKeys reports the error
@@ -40,7 +45,7 @@ func (p *Policy) secrets() (rule sensitive.Rule) {
 	return rule
 }
 
-// secretRule fails the transaction if the stored rule cannot be read.
+// secretRule returns the rule of the store's policy. It fails the transaction if that cannot be parsed.
 func secretRule(t *tx) sensitive.Rule {
 	rule, err := sensitive.Parse(loadPolicy(t).SensitiveKeys)
 	if err != nil {
@@ -49,9 +54,13 @@ func secretRule(t *tx) sensitive.Rule {
 	return rule
 }
 
-// matchSpellings finds the arrivals whose queue the rule spells differently, as shop/orders for SQS's shop-orders. That
-// can take a request to the broker, so it comes before the transaction. It fails while a name cannot be looked up, and
-// the batch then stays on the broker. It returns the policy that it has applied, or nil if queues have only one name.
+// matchSpellings finds the messages whose queue the rule names by another spelling, as shop/orders for SQS's
+// shop-orders. An exact name has them dropped. A wildcard only has them hidden, because it may reach further than its
+// author knew.
+//
+// A lookup can take a request to the broker, so this runs before the transaction that stores the batch. It fails while
+// a name cannot be looked up, and the batch then stays on the broker. It returns the policy that it has applied, or nil
+// if the driver has one name for each queue.
 func (in Intake) matchSpellings(ctx context.Context, incoming []incomingMessage, driver any) (policy *Policy, err error) {
 	if !secretnames.HasSpellings(driver) {
 		return nil, nil
@@ -66,23 +75,25 @@ func (in Intake) matchSpellings(ctx context.Context, incoming []incomingMessage,
 		return policy, err
 	}
 	matcher := secretnames.New(rule, driver)
-	for i, a := range incoming {
-		if moves.RuleCovers(rule, a.Stored) {
+	for i, m := range incoming {
+		if moves.RuleCovers(rule, m.Stored) { // dropSecrets finds it without a lookup
 			continue
 		}
-		match, err := matcher.Match(ctx, broker.Origin{Queue: a.Queue}, a.Message.Origin, triage.Origin(a.Stored))
+		match, err := matcher.Match(ctx, broker.Origin{Queue: m.Queue}, m.Message.Origin, triage.Origin(m.Stored))
 		if err != nil {
 			return nil, err
 		}
 		incoming[i].inSecretQueue = match.Exact
-		if match.Spelling != "" { // The digest stays, so that a copy is recognised under any rule.
-			incoming[i].envelope = envelope.Append(nil, sensitive.HideAs(a.Stored, match.Spelling))
+		if match.Spelling != "" {
+			// The flag goes into the envelope, but not into the digest, so a duplicate is recognised under any rule.
+			incoming[i].envelope = envelope.Append(nil, sensitive.HideAs(m.Stored, match.Spelling))
 		}
 	}
 	return policy, nil
 }
 
-// failureToGroup keeps the error of a hidden message out of titles and the search index.
+// failureToGroup returns the error by which a message is grouped. For one that the store hides as secret, that is a
+// fixed text, which keeps the real error out of titles and the search index.
 func failureToGroup(m *broker.Stored) string {
 	if sensitive.HiddenAs(m) != "" {
 		return sensitive.HiddenError
@@ -93,22 +104,24 @@ func failureToGroup(m *broker.Stored) string {
 // secretReport records what the rule has done with one batch.
 type secretReport struct {
 	dropped   []*broker.Stored
-	unchecked int
+	unchecked int // stored messages that had no routing key to compare
 }
 
-// dropSecrets returns the arrivals that may be stored, and counts the others.
+// dropSecrets returns the messages that may be stored, and counts the others in the store.
 func dropSecrets(t *tx, incoming []incomingMessage) (kept []incomingMessage, report secretReport) {
 	rule := secretRule(t)
 	if !rule.On() {
 		return incoming, report
 	}
-	for _, a := range incoming {
-		if a.inSecretQueue || moves.RuleCovers(rule, a.Stored) { // a mark only hides a message, since a handler may have passed it on to another
-			report.dropped = append(report.dropped, a.Stored)
+	for _, m := range incoming {
+		// Only the rule drops a message. A consumer's flag for secrets (see [sensitive.Mark]) just hides one, because a
+		// handler may have copied that header to another message.
+		if m.inSecretQueue || moves.RuleCovers(rule, m.Stored) {
+			report.dropped = append(report.dropped, m.Stored)
 			continue
 		}
-		kept = append(kept, a)
-		if rule.Unchecked(triage.Origin(a.Stored)) {
+		kept = append(kept, m)
+		if rule.Unchecked(triage.Origin(m.Stored)) {
 			report.unchecked++
 		}
 	}

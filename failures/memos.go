@@ -10,7 +10,7 @@ import (
 // Memos are small key-value records that expire, such as sessions. The consoles of all servers share them.
 type Memos struct{ db database }
 
-// Memo is one expiring record. Its kind and its key name it.
+// Memo is one record, which expires at Until. Kind and Key together are its name.
 type Memo struct {
 	Kind, Key, Value string
 	Until            time.Time
@@ -21,7 +21,7 @@ func (ms Memos) Add(ctx context.Context, m Memo) (stored Memo, err error) {
 	err = ms.db.write(ctx, "storing a memo", func(t *tx) error {
 		t.Exec(`DELETE FROM {memos} WHERE until_at <= $1`, microsOf(t.Now))
 		t.Upsert(failuredb.Row{Table: "memos", Key: "kind name", Keep: "until_at value"}, m.Kind, m.Key, microsOf(m.Until), m.Value)
-		stored = append(queryMemos(t, m.Kind, `AND name = $3`, m.Key), m)[0]
+		stored = append(queryMemos(t, m.Kind, `AND name = $3`, m.Key), m)[0] // the query misses m if that has expired
 		return nil
 	})
 	return stored, err
@@ -50,7 +50,7 @@ func (ms Memos) Change(ctx context.Context, m Memo) error {
 // Remove removes a memo, if there is one.
 func (ms Memos) Remove(ctx context.Context, kind, key string) error {
 	return ms.db.write(ctx, "removing a memo", func(t *tx) error {
-		t.RequireDurable() // it may be a token
+		t.RequireDurable() // it may be a revoked token, so the server must notice if a failover brings it back
 		t.Exec(`DELETE FROM {memos} WHERE kind = $1 AND name = $2`, kind, sanitize(key, maxName))
 		return nil
 	})
@@ -76,6 +76,7 @@ func (ms Memos) List(ctx context.Context, kind string) (all []Memo, err error) {
 	return all, err
 }
 
+// queryMemos returns the memos of a kind that have not expired. rest ends the query, and its arguments begin with $3.
 func queryMemos(t *tx, kind, rest string, args ...any) (all []Memo) {
 	m := Memo{Kind: kind}
 	t.Each(`SELECT name, until_at, value FROM {memos} WHERE kind = $1 AND until_at > $2 `+rest, append(sqlArgs{kind, microsOf(t.Now)}, args...),

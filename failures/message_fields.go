@@ -10,61 +10,64 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
-// Pages are fetched again and again, so a list reads only this much, both before and after decoding.
+// The console's pages refresh themselves, so a list reads only this many bytes of one body, and of all its bodies. The
+// limits apply both before and after decoding.
 const (
 	maxListedBody  = columns.MaxBody
 	maxListedBytes = 2 << 20
 )
 
 // Fields returns the values of listed messages by number and field, such as body.customer.id, header.tenant or type.
-// Hidden values are masked, and messages outside the store's scope are left out. The values of a message are nil
-// if it is larger than 256 KiB, or comes after the first 2 MiB.
+// Hidden values are masked, and messages outside the store's scope are left out. The values of a message are nil if it
+// is larger than 256 KiB, or comes after the first 2 MiB.
 func (ms Messages) Fields(ctx context.Context, listed []Summary) (map[int64]map[string]string, error) {
 	rows := map[int64]columns.Row{}
 	var loaded []storedMessage
 	var rules redact.Rules
 	err := ms.db.read(ctx, "reading fields", func(t *tx) error {
 		var seqs []int64
-		left := maxListedBytes
+		bytesLeft := maxListedBytes
 		for _, m := range listed {
 			if !t.scope.has(Source{m.Broker, m.Queue}) {
 				continue
 			}
 			rows[m.Number] = nil
-			if m.Size <= min(left, maxListedBody) {
+			if m.Size <= min(bytesLeft, maxListedBody) {
 				seqs = append(seqs, m.Number)
-				left = left - m.Size
+				bytesLeft = bytesLeft - m.Size
 			}
 		}
-		var own []int64
-		t.Together(func() { own = seqsInScope(t, seqs) }, func() { loaded = loadMessages(t, seqs) })
-		loaded = slices.DeleteFunc(loaded, func(m storedMessage) bool { return !slices.Contains(own, m.seq) })
+		var inScope []int64
+		t.Together(func() { inScope = seqsInScope(t, seqs) }, func() { loaded = loadMessages(t, seqs) })
+		loaded = slices.DeleteFunc(loaded, func(m storedMessage) bool { return !slices.Contains(inScope, m.seq) })
 		rules = loadPolicy(t).Hide.rules()
 		return nil
 	})
-	left := maxListedBytes
-	for i := len(loaded) - 1; i >= 0 && left > 0; i-- {
-		row, decoded := parseMessages(loaded[i : i+1])[0].fieldValues(rules)
+	// Decoding may inflate a body, so the limit applies again. Like a list, this begins with the newest message.
+	bytesLeft := maxListedBytes
+	for i := len(loaded) - 1; i >= 0 && bytesLeft > 0; i-- {
+		row, decodedBytes := parseMessages(loaded[i : i+1])[0].fieldValues(rules)
 		rows[loaded[i].seq] = row
-		left = left - decoded
+		bytesLeft = bytesLeft - decodedBytes
 	}
 	return rows, err
 }
 
-// seqsInScope goes by the stored queue of each message, since a caller may have made up its Summary.
-func seqsInScope(t *tx, seqs []int64) (own []int64) {
+// seqsInScope returns those of the messages that the caller may see. It goes by the stored queue of each, because a
+// caller of [Messages.Fields] may have made up the queue in a Summary.
+func seqsInScope(t *tx, seqs []int64) (inScope []int64) {
 	if t.scope == nil {
 		return seqs
 	}
 	var seq int64
-	var in Source
+	var source Source
 	t.Each(`SELECT s.seq, p.broker, b.queue FROM {states} s JOIN {bins} b ON b.id = s.bin JOIN {places} p ON p.id = b.place WHERE s.seq = ANY($1)`,
-		sqlArgs{seqs}, sqlArgs{&seq, &in.Broker, &in.Queue}, func() {
-			if t.scope.has(in) {
-				own = append(own, seq)
+		sqlArgs{seqs}, sqlArgs{&seq, &source.Broker, &source.Queue}, func() {
+			if t.scope.has(source) {
+				inScope = append(inScope, seq)
 			}
 		})
-	return own
+	return inScope
 }
 
 // Sample returns the [Messages.Fields] of the newest 200 messages that match, and whether there may be more.
@@ -77,30 +80,32 @@ func (ms Messages) Sample(ctx context.Context, f Filter) (rows map[int64]map[str
 	return rows, found.Next != 0, err
 }
 
-// fieldValues also returns the size of the decoded body.
-func (r *parsedMessage) fieldValues(rules redact.Rules) (columns.Row, int) {
-	return columns.Read(r.Stored, &r.entry, rules)
+// fieldValues returns the masked values of the message by field, and the size of its decoded body.
+func (m *parsedMessage) fieldValues(rules redact.Rules) (columns.Row, int) {
+	return columns.Read(m.Stored, &m.entry, rules)
 }
 
-// Compared returns, by number, the values that f compares in some listed messages, as in `body.tenant is "south"`.
-// For a few messages it adds their own id, such as body.order_id.
-// It is for the sample of a preview. It shows no hidden value, and nothing outside [Store.WithBodiesOf].
+// Compared explains why some listed messages match f, for the sample of a preview. It returns, by number, the values
+// that f compares, as in `body.tenant is "south"`. In a short list it adds a field that identifies each message, such
+// as body.order_id. It shows no hidden value, and nothing outside [Store.WithBodiesOf].
 func (ms Messages) Compared(ctx context.Context, f Filter, listed []Summary) (map[int64]string, error) {
-	const maxNamed = 10
+	const maxIdentified = 10
 	values, err := ms.comparedByFilter(ctx, f, listed)
-	if err != nil || len(listed) == 0 || len(listed) > maxNamed {
+	if err != nil || len(listed) == 0 || len(listed) > maxIdentified {
 		return values, err
 	}
+	// Read the fields only in the queues whose bodies the caller may see.
 	rows, err := storeOn(ms.db).WithinSources(ms.db.bodies.has).Messages.Fields(ctx, listed)
-	name := columns.Identifier(rows)
+	idField := columns.Identifier(rows)
 	for number, row := range rows {
-		if id := row[name]; id != "" && !strings.Contains(values[number], name+" is") {
-			values[number] = joinPresent("; ", values[number], name+" is "+columns.Cell(row, name))
+		if id := row[idField]; id != "" && !strings.Contains(values[number], idField+" is") {
+			values[number] = joinPresent("; ", values[number], idField+" is "+columns.Cell(row, idField))
 		}
 	}
 	return values, err
 }
 
+// comparedByFilter is [Messages.Compared] without the identifying field.
 func (ms Messages) comparedByFilter(ctx context.Context, f Filter, listed []Summary) (map[int64]string, error) {
 	values := map[int64]string{}
 	root := &filter.Node{Children: f.parts()}

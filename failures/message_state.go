@@ -12,7 +12,7 @@ type State string
 
 // The states.
 const (
-	// Waiting: the message needs a person. It stays so until the broker has confirmed a copy.
+	// Waiting: the message needs a person. During a replay, it stays so until the broker has confirmed its copy.
 	Waiting State = "waiting"
 
 	// Sent: a plan has replayed the message, and no outcome is known yet.
@@ -48,24 +48,27 @@ func States() []State {
 
 func oneOf[T comparable](v T, of ...T) bool { return slices.Contains(of, v) }
 
-// stateBucket is the messages of one bin in one state. The store counts and lists by buckets.
+// stateBucket names the messages of one [bin] in one state. The table tallies counts each bucket, and the table states
+// has an index by bucket. So a count or a list need not read other messages.
 type stateBucket struct {
 	bin   int64
 	state State
 }
 
-// messageState is the part of a message that changes.
+// messageState is the part of a message that changes: its row in the table states.
 type messageState struct {
 	stateBucket
 	seq       int64
-	plan      int64 // that has changed it last
+	plan      int64 // the plan that has set the state; 0 for a new message
 	changedAt time.Time
 
-	// hadOutcome is set along with an outcome that is not the first: a slow retry passes through [NoNews].
+	// hadOutcome is not stored. It is set when an outcome is recorded that is not the copy's first. The state alone
+	// cannot show that, because a slow retry passes through [NoNews].
 	hadOutcome bool
 }
 
-// loadStates leaves out messages that were removed, or have no group yet.
+// loadStates returns the states of messages, lowest number first. It leaves out those that were removed, or have no
+// group yet.
 func loadStates(t *tx, seqs []int64) (all []messageState) {
 	var s messageState
 	all = slices.Grow(all, len(seqs))
@@ -75,7 +78,8 @@ func loadStates(t *tx, seqs []int64) (all []messageState) {
 	return all
 }
 
-// changeState is the only way in which the state of a message changes. The caller saves the plan.
+// changeState is the only way in which the state of a message changes. It also updates the tallies, and the counts in
+// the plan by, which the caller must save.
 func changeState(t *tx, messages []messageState, to State, by *planRecord) {
 	if len(messages) == 0 {
 		return
@@ -93,21 +97,22 @@ func changeState(t *tx, messages []messageState, to State, by *planRecord) {
 	change.apply(t)
 }
 
-// bucketCounts are numbers of messages, or changes to them.
+// bucketCounts has a number of messages for each bucket, or a change to that number.
 type bucketCounts map[stateBucket]int64
 
-func (change bucketCounts) total() (sum int64) {
-	for _, n := range change {
+func (counts bucketCounts) total() (sum int64) {
+	for _, n := range counts {
 		sum += n
 	}
 	return sum
 }
 
-func (change bucketCounts) apply(t *tx) {
-	for s, n := range change {
+// apply adds the counts to the table tallies.
+func (counts bucketCounts) apply(t *tx) {
+	for bucket, n := range counts {
 		if n != 0 {
 			t.Upsert(failuredb.Row{Table: "tallies", Key: "bin state", Add: "n"},
-				s.bin, string(s.state), n)
+				bucket.bin, string(bucket.state), n)
 		}
 	}
 }

@@ -22,18 +22,18 @@ type Messages struct{ db database }
 
 // Summary is one line about a stored message.
 type Summary struct {
-	// Number names the message in the store. If it is replayed and fails again, it gets a new number and keeps its ID,
-	// which is that of its failure headers, its library or its producer.
+	// Number names the message in the store. ID comes from its library, its failure headers or its producer. If the
+	// message is replayed and fails again, it gets a new Number and keeps its ID.
 	Number int64  `json:"number"`
 	ID     string `json:"id,omitempty"`
 
-	// State has been so since ChangedAt. Plan has made it so.
+	// ChangedAt is when the message got its State, and Plan is the plan that has set that, if any.
 	State     State     `json:"state"`
 	ChangedAt time.Time `json:"changed_at"`
 	Plan      int64     `json:"plan,omitempty"`
 
-	// Queue is the queue whose consumer has failed, if that is known. Place is the queue from
-	// which the store took the message.
+	// Queue is the queue in which the message has failed, if that is known. Place is the parked or dead-letter queue
+	// from which the store took it.
 	Broker string `json:"broker"`
 	Queue  string `json:"queue"`
 	Place  string `json:"place"`
@@ -73,7 +73,8 @@ type Page[T any] struct {
 	Next  int64
 }
 
-// pageFrom makes a page from items, of which one more than its size was asked for.
+// pageFrom makes a page from items. The caller fetches one item more than the page's size, which shows whether another
+// page follows.
 func pageFrom[T any](items []T, p Paging, key func(T) int64) Page[T] {
 	if n := p.size(); len(items) > n {
 		return Page[T]{items[:n], key(items[n-1])}
@@ -85,15 +86,15 @@ func pageFrom[T any](items []T, p Paging, key func(T) int64) Page[T] {
 type Found struct {
 	Page[Summary]
 
-	// SearchedTo is set if the search ran out of time before the page was full. It has seen the
-	// messages that arrived since then. Next continues it.
+	// SearchedTo is set if the search ran out of time before the page was full. The search has covered the messages
+	// that have arrived since that time, and Next continues it.
 	SearchedTo time.Time
 
-	// Unread is how many messages have arrived but cannot be found yet.
+	// Unread is how many messages are stored, but cannot be found until a server has grouped and indexed them.
 	Unread int64
 
-	// UnreadableBodies is set if the filter has words or comparisons. It counts the bodies that could not be decoded in the
-	// queues, groups and states that were searched, among the newest [MaxCounted] such bodies of the store.
+	// UnreadableBodies is set if the filter has words or comparisons. It counts the bodies that could not be decoded in
+	// the queues, groups and states that were searched, among the newest [MaxCounted] such bodies of the store.
 	UnreadableBodies int64
 
 	// Unchecked counts the messages that the filter could not judge, as far as the search got.
@@ -105,7 +106,7 @@ type Found struct {
 
 // List returns the messages that match, newest first.
 func (ms Messages) List(ctx context.Context, f Filter, p Paging) (found Found, err error) {
-	ctx, left := unchecked.Collect(ctx)
+	ctx, unjudged := unchecked.Collect(ctx)
 	err = ms.db.read(ctx, "listing messages", func(t *tx) error {
 		s, err := newReadingSearch(t, f)
 		if err != nil {
@@ -117,7 +118,7 @@ func (ms Messages) List(ctx context.Context, f Filter, p Paging) (found Found, e
 		s.cursor = min(s.cursor, p.below())
 		found.Page = pageFrom(s.summaries(t, s.take(t, p.size()+1)), p, func(m Summary) int64 { return m.Number })
 		found.Unread = t.Counters[counterArrived] - t.Counters[counterGrouped]
-		if found.Next == 0 && !s.ended() {
+		if found.Next == 0 && !s.ended() { // the time has run out
 			found.Next = s.cursor
 			found.SearchedTo = timeOf(queryValue[int64](t, `SELECT arrived_at FROM {facts} WHERE seq >= $1 ORDER BY seq LIMIT 1`, s.cursor))
 		}
@@ -126,7 +127,7 @@ func (ms Messages) List(ctx context.Context, f Filter, p Paging) (found Found, e
 			found.LongBodies = len(long) > 0 && len(found.Items) == 0
 		}
 		found.UnreadableBodies = s.countUnreadable(t)
-		found.Unchecked = triage.Unchecked(left.Count())
+		found.Unchecked = triage.Unchecked(unjudged.Count())
 		return nil
 	})
 	return found, err
@@ -172,7 +173,8 @@ type Message struct {
 	// Twins are duplicates: other copies of this message from the same failure, as a crash can leave them.
 	Twins []int64 `json:"twins,omitempty"`
 
-	// Items are its parts in plans, and History what people did with it and with these plans. Both begin with the newest.
+	// Items has its entry in each plan that has selected it. History has the events of the audit log about the message
+	// and those plans. Both begin with the newest.
 	Items   []Item  `json:"items,omitempty"`
 	History []Event `json:"history,omitempty"`
 }
@@ -180,19 +182,20 @@ type Message struct {
 // Get returns the message with this number.
 func (ms Messages) Get(ctx context.Context, number int64) (m Message, err error) {
 	err = ms.db.read(ctx, "reading a message", func(t *tx) error {
-		whole := parseMessages(loadMessages(t, []int64{number}))
-		if len(whole) == 0 {
+		loaded := parseMessages(loadMessages(t, []int64{number}))
+		if len(loaded) == 0 {
 			return messageNotFound(t, number)
 		}
-		summary, sameID, err := findWithSameID(t, whole[0])
+		summary, sameID, err := findWithSameID(t, loaded[0])
 		if err != nil {
 			return err
 		}
-		m = Message{Summary: summary, Stored: whole[0].Stored, Items: itemsOf(t, number)}
+		m = Message{Summary: summary, Stored: loaded[0].Stored, Items: itemsOf(t, number)}
+		// Leave out the plans that the caller may not see.
 		m.Items = slices.DeleteFunc(m.Items, func(i Item) bool { return !t.scope.hasEvent(t, loadedEvent{Event: Event{Plan: i.Plan}}) })
 		m.Edited = sentEdited(t, loadStates(t, []int64{number}))[number]
-		m.Original = originalNumber(t, whole[0].storedMessage)
-		m.findRelated(t, whole[0], sameID)
+		m.Original = originalNumber(t, loaded[0].storedMessage)
+		m.findRelated(t, loaded[0], sameID)
 		var plans []int64
 		for _, item := range m.Items {
 			plans = append(plans, item.Plan)
@@ -203,33 +206,35 @@ func (ms Messages) Get(ctx context.Context, number int64) (m Message, err error)
 	return m, err
 }
 
-// findWithSameID returns the summary of a message, and the newest messages with its id. It reads only their bins.
+// findWithSameID returns the summary of a message, and the numbers of the newest messages with its id, which may
+// include itself. To load few bins, it asks the search index for candidates first, and then loads only their bins.
 func findWithSameID(t *tx, own *parsedMessage) (_ Summary, sameID []int64, _ error) {
-	const examined, most = 1000, 20
+	const maxCandidates, maxFound = 1000, 20
 	s, err := parseSearch(t, Filter("state:all").And("id", sanitize(own.id(), maxNote)))
 	if err != nil {
 		return Summary{}, nil, err
 	}
-	seqs := []int64{own.seq}
-	for ahead := *s; len(seqs) < examined && !ahead.ended(); {
-		seqs = append(seqs, ahead.candidates(t, examined)...)
+	seqs := []int64{own.seq} // the candidates follow
+	for indexReader := *s; len(seqs) < maxCandidates && !indexReader.ended(); {
+		seqs = append(seqs, indexReader.candidates(t, maxCandidates)...)
 	}
 	s.findBuckets(t, `AND b.id IN (SELECT bin FROM {states} WHERE seq = ANY($2))`, seqs)
 	found := s.summaries(t, []int64{own.seq})
 	if len(found) == 0 {
 		return Summary{}, nil, messageNotFound(t, own.seq)
 	}
-	if len(seqs) == 2 && seqs[1] == own.seq {
+	if len(seqs) == 2 && seqs[1] == own.seq { // the message is its only candidate
 		return found[0], seqs[1:], nil
 	}
+	// Have the search test these candidates, and read the index no more.
 	s.pending = seqs[1:]
 	s.indexCursor = 0
-	return found[0], s.take(t, most), nil
+	return found[0], s.take(t, maxFound), nil
 }
 
 // findRelated finds Twins and Earlier, given the messages with the same id.
 func (m *Message) findRelated(t *tx, own *parsedMessage, sameID []int64) {
-	id, _ := parseReplayID(own.entry.ReplayID)
+	replay, _ := parseReplayID(own.entry.ReplayID)
 	var others []storedMessage
 	if rest := slices.DeleteFunc(slices.Clone(sameID), func(seq int64) bool { return seq == own.seq }); len(rest) > 0 {
 		others, _ = loadBatch(t, rest)
@@ -239,16 +244,20 @@ func (m *Message) findRelated(t *tx, own *parsedMessage, sameID []int64) {
 			m.Twins = append(m.Twins, other.seq)
 		}
 	}
-	m.Earlier = queryValue[int64](t, `SELECT seq FROM {items} WHERE -seq = ANY($1) AND again = $2`, negated(append(sameID, id.seq)), own.seq)
+	// The plan's item for the earlier message has this one's number in "again". The earlier message has the same id, or
+	// is the one that the replay id names.
+	m.Earlier = queryValue[int64](t, `SELECT seq FROM {items} WHERE -seq = ANY($1) AND again = $2`, negated(append(sameID, replay.seq)), own.seq)
 }
 
-// replayGeneration is equal for copies of one message that were replayed equally often. Two plans may have sent the same stored message.
-func (r *parsedMessage) replayGeneration() [3]string {
-	replay := r.entry.ReplayID
-	if id, ours := parseReplayID(replay); ours {
+// replayGeneration is equal for two stored copies of the same failure. It has the message's id and queue, and the
+// stored message of which it is a replay, if any. The plan is left out, because two plans may have sent the same stored
+// message.
+func (m *parsedMessage) replayGeneration() [3]string {
+	replay := m.entry.ReplayID
+	if id, fromPlan := parseReplayID(replay); fromPlan {
 		replay = fmt.Sprint(id.seq)
 	}
-	return [3]string{r.id(), r.entry.OriginQueue, replay}
+	return [3]string{m.id(), m.entry.OriginQueue, replay}
 }
 
 func messageNotFound(t *tx, number int64) error {
@@ -270,7 +279,8 @@ func (ms Messages) Export(ctx context.Context, f Filter, by Act, write func(*bro
 	return ms.forEachStored(ctx, seqs, func(_ int64, m *broker.Stored) error { return write(m) })
 }
 
-// LogExport leaves that line for a caller that picks n of the matching messages with [Messages.Each].
+// LogExport records an export in the audit log, as [Messages.Export] does. Call it if you export n of the matching
+// messages yourself, with [Messages.Each].
 func (ms Messages) LogExport(ctx context.Context, f Filter, n int64, by Act) error {
 	return by.transact(ctx, ms.db, "exporting messages", func(t *tx) error {
 		by.audit(t, Event{Action: "export started", Count: n, Detail: string(f)})
@@ -302,7 +312,7 @@ func (ms Messages) forEachStored(ctx context.Context, seqs []int64, do func(int6
 func oldestMatches(ctx context.Context, db database, f Filter, n int) (seqs []int64, others int64, err error) {
 	err = walkMatches(ctx, db, f, func(some []int64) error {
 		seqs = append(seqs, some...)
-		if over := len(seqs) - n; over > 0 {
+		if over := len(seqs) - n; over > 0 { // the walk begins with the newest
 			seqs = seqs[over:]
 			others = others + int64(over)
 		}
@@ -312,38 +322,40 @@ func oldestMatches(ctx context.Context, db database, f Filter, n int) (seqs []in
 	return seqs, others, err
 }
 
-// OldestWaiting returns when the oldest message of these source queues failed for the first
-// time, among those that may still reach a consumer. Discarded ones count, because a discard
-// can be undone. An inbox must keep its records since then. Without queues, all count.
+// OldestWaiting returns when the oldest message of these source queues failed for the first time, among those that may
+// still reach a consumer. Discarded ones count, because a discard can be undone. An inbox must keep its records since
+// then, to recognise a replay of a message that it has already processed. Without queues, all queues count.
 func (ms Messages) OldestWaiting(ctx context.Context, queues ...string) (at time.Time, found bool, err error) {
 	return ms.oldestFailureTime(ctx, "queue", queues...)
 }
 
-// oldestFailureTime selects by the field "queue" or "place".
+// oldestFailureTime is [Messages.OldestWaiting] for a field of the filter: "queue" for source queues, or "place" for
+// the queues from which the store has taken the messages.
 func (ms Messages) oldestFailureTime(ctx context.Context, field string, queues ...string) (at time.Time, found bool, err error) {
 	f := Filter("state:waiting state:sent state:retrying state:no_news state:discarded state:returned")
 	for _, queue := range queues {
 		f = f.And(field, queue)
 	}
-	var times []int64
+	var times []int64 // in microseconds; 0 if a message does not say
 	err = ms.db.read(ctx, "finding the oldest message", func(t *tx) error {
 		s, err := newSearch(t, f)
 		if err != nil {
 			return err
 		}
+		// Messages that are not grouped yet have no bin. Up to a batch of them is parsed and tested here.
 		unread, _ := loadBatch(t, seqRange(t.Counters[counterGrouped], t.Counters[counterArrived]))
 		if behind := t.Counters[counterArrived] - t.Counters[counterGrouped]; behind > int64(len(unread)) {
 			return errorf(ErrConflict, "the failure store has not read %d messages yet: try again later, and check that holdfast serve runs", behind)
 		}
-		from := map[int64]Place{}
+		placeByID := map[int64]Place{}
 		for _, p := range loadDrainedQueues(t) {
-			from[p.id] = p
+			placeByID[p.id] = p
 		}
-		for _, r := range parseMessages(unread) {
-			place := from[r.queueID]
-			b := &namedBin{bin: bin{binKey: binKey{queue: r.entry.OriginQueue}}, broker: place.Broker, drainedQueue: place.Queue}
+		for _, m := range parseMessages(unread) {
+			place := placeByID[m.queueID]
+			b := &namedBin{bin: bin{binKey: binKey{queue: m.entry.OriginQueue}}, broker: place.Broker, drainedQueue: place.Queue}
 			if s.allows(func(c *filter.Node) bool { return s.binMatches(c, b) }, "queue", "place") {
-				times = append(times, microsOf(r.firstFailedAt()))
+				times = append(times, microsOf(m.firstFailedAt()))
 			}
 		}
 		times = append(times, queryColumn[int64](t, `SELECT min(first_failed_at) FROM {states} s JOIN {facts} f ON f.seq = s.seq

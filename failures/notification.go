@@ -30,13 +30,14 @@ type Notification struct {
 	Broker string `json:"broker,omitempty"`
 	Queue  string `json:"queue,omitempty"`
 
-	// Incident is the same in all notifications of one incident, up to its over. Site is [ServerConfig].Site.
+	// Incident is the same in all notifications of one incident, from its alarm to its end. Site is
+	// [ServerConfig].Site.
 	Incident string `json:"incident,omitempty"`
 	Site     string `json:"site,omitempty"`
 }
 
-// Digest is what has happened since the last one: up to 20 Events, and how many More there were.
-// Those follow in later digests.
+// Digest is the notifications that a receiver gets at once: up to 20 Events. More counts those that did not fit, and
+// follow in later digests.
 type Digest struct {
 	Events []Notification
 	More   int
@@ -47,32 +48,33 @@ type Notifier interface {
 	Notify(ctx context.Context, d Digest) error
 }
 
-// about names the broker and the queue, if all sources have the same.
+// about returns n with Broker and Queue set, each if all sources agree on it.
 func (n Notification) about(sources []Source) Notification {
 	if len(sources) == 0 {
 		return n
 	}
 	n.Broker = sources[0].Broker
 	n.Queue = sources[0].Queue
-	for _, in := range sources {
-		if in.Broker != n.Broker {
+	for _, source := range sources {
+		if source.Broker != n.Broker {
 			n.Broker = ""
 		}
-		if in.Queue != n.Queue {
+		if source.Queue != n.Queue {
 			n.Queue = ""
 		}
 	}
 	return n
 }
 
-// stopNotification leaves out the plan's note, which quotes one message's error.
+// stopNotification says that a plan has stopped. Its owners are those of the plan's groups. It leaves out the plan's
+// note, because that quotes the error of a message.
 func (p *planRecord) stopNotification(t *tx) Notification {
 	sources := p.sources(t)
 	ownerOf := loadOwners(t, slices.Collect(maps.Keys(p.Groups)))
 	var owners []string
 	for group := range p.Groups {
-		for _, in := range sources {
-			owners = append(owners, ownerOf(group, t.teamOf(in)))
+		for _, source := range sources {
+			owners = append(owners, ownerOf(group, t.teamOf(source)))
 		}
 	}
 	return Notification{
@@ -82,6 +84,7 @@ func (p *planRecord) stopNotification(t *tx) Notification {
 	}.about(sources)
 }
 
+// approvalNotification says that a plan waits for approval. It has the same owners and link as the plan's stop.
 func (p *planRecord) approvalNotification(t *tx) Notification {
 	n := p.stopNotification(t)
 	n.ID = fmt.Sprint(incident.Approval, "/", p.ID)

@@ -21,12 +21,14 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// This file finds the error that an alarm names.
+// An alarm about a queue names the most frequent error of the failed messages. This file finds that error. The messages
+// may be in the store, in a dead-letter queue that a [Mirror] reads, or in the queue's hold, where they wait on the
+// broker after their last attempt. Start at [notificationTexts.sampleErrors].
 
 const (
-	// comparedLetters and comparedHeld are how many messages decide which error is the main one.
-	comparedLetters = 100
-	comparedHeld    = 200
+	// At most this many dead letters, or held messages, are read to find their most frequent error.
+	maxSampledDeadLetters = 100
+	maxSampledHeld        = 200
 )
 
 // errorSample is the most frequent error of some messages. It is zero if they could not be read.
@@ -35,6 +37,7 @@ type errorSample struct {
 	isMain bool // at least half of them have it
 }
 
+// mostFrequent returns the key with the highest count, or "", and whether it has at least half of the total.
 func mostFrequent(counts map[string]int64) (first string, isMain bool) {
 	var all int64
 	for _, n := range counts {
@@ -44,7 +47,9 @@ func mostFrequent(counts map[string]int64) (first string, isMain bool) {
 	return first, all > 0 && 2*counts[first] >= all
 }
 
-// answerQuestions reads the errors of failures that have come during an alarm, outside any transaction.
+// answerQuestions reads the errors of failures that have come during an open alarm. The list of incidents asks for
+// them, to find out whether the alarm hides a second bug. Reading may need the broker, so it happens outside any
+// transaction.
 func (w *incidentWatcher) answerQuestions(ctx context.Context, questions []incident.Question) error {
 	if len(questions) == 0 {
 		return nil
@@ -53,7 +58,7 @@ func (w *incidentWatcher) answerQuestions(ctx context.Context, questions []incid
 	defer cancel()
 	var answers []incident.MainError
 	for _, q := range questions {
-		if reading.Err() != nil { // the others are asked again at the next look
+		if reading.Err() != nil { // the remaining questions come again after the next poll
 			break
 		}
 		sample := w.texts.sampleErrors(reading, q.Of, q.Kind, q.Of.FailuresOf(q.Kind).Unread())
@@ -70,9 +75,11 @@ func (w *incidentWatcher) answerQuestions(ctx context.Context, questions []incid
 	})
 }
 
-// sampleErrors reads an incident's hold for the kind held, and otherwise its newest dead letters.
+// sampleErrors returns the most frequent error of an incident's held messages if kind is [incident.Held], and otherwise
+// that of its newest dead letters. newest is how many of those to read. Dead letters that stay on the broker can only
+// be read if the server has a mirror.
 func (nt *notificationTexts) sampleErrors(ctx context.Context, e *incident.Entry, kind string, newest int64) (sample errorSample) {
-	newest = min(max(newest, 1), comparedLetters)
+	newest = min(max(newest, 1), maxSampledDeadLetters)
 	if kind != incident.Held && nt.mirror != nil && len(e.DeadLetterQueues) > 0 {
 		return nt.mirror.sampleErrors(ctx, e, newest)
 	}
@@ -92,15 +99,16 @@ func (nt *notificationTexts) sampleErrors(ctx context.Context, e *incident.Entry
 	return sample
 }
 
-// sampleStoredErrors asks each recent bin for its newest messages, which an index has in order.
+// sampleStoredErrors returns the most frequent group among the newest waiting messages of an incident's queue. It asks
+// each [bin] with a recent failure for its newest messages, which an index has in order.
 func sampleStoredErrors(t *tx, e *incident.Entry, newest int64) (sample errorSample) {
-	in := e.Sources[0]
+	source := e.Sources[0]
 	groupOfBin := map[int64]string{}
 	var bin int64
 	var group string
 	t.Each(`SELECT b.id, g.root FROM {bins} b JOIN {places} p ON p.id = b.place JOIN {groups} g ON g.id = b.group_id
 		WHERE p.broker = $1 AND b.queue = $2 AND b.last_at > $3 ORDER BY b.last_at DESC LIMIT $4`,
-		sqlArgs{in.Broker, in.Queue, microsOf(t.Now.Add(-recentFailure)), newest}, sqlArgs{&bin, &group}, func() { groupOfBin[bin] = group })
+		sqlArgs{source.Broker, source.Queue, microsOf(t.Now.Add(-recentFailure)), newest}, sqlArgs{&bin, &group}, func() { groupOfBin[bin] = group })
 	groupOfMessage := map[int64]string{}
 	var seqs []int64
 	for bin, group := range groupOfBin {
@@ -121,17 +129,19 @@ func sampleStoredErrors(t *tx, e *incident.Entry, newest int64) (sample errorSam
 	return sample
 }
 
-// sampleHeldErrors reads a hold if that has no side effects. It names a postponed message's error only if none has failed.
-func (nt *notificationTexts) sampleHeldErrors(ctx context.Context, in incident.Source, rules redact.Rules, secrets sensitive.Rule) (sample errorSample) {
-	b := nt.brokers[in.Broker]
+// sampleHeldErrors returns the most frequent error in a queue's hold, if reading that has no side effects. A hold has
+// messages that have failed, and messages that a handler has postponed. The error of postponed ones counts only if none
+// has failed.
+func (nt *notificationTexts) sampleHeldErrors(ctx context.Context, source incident.Source, rules redact.Rules, secrets sensitive.Rule) (sample errorSample) {
+	b := nt.brokers[source.Broker]
 	if b == nil {
 		return sample
 	}
-	driver, can := b.Driver.(interface {
+	driver, canRead := b.Driver.(interface {
 		broker.Sifter
 		broker.Places
 	})
-	if !can {
+	if !canRead {
 		return sample
 	}
 	secrets = secretnames.Widen(ctx, secrets, driver)
@@ -141,26 +151,27 @@ func (nt *notificationTexts) sampleHeldErrors(ctx context.Context, in incident.S
 		}
 		return fingerprint.ShortTitle(plainTitle(sanitize(fingerprint.Of(masked.Of(rules, m).Failure()).Title, maxLine)))
 	}
-	hold := driver.HoldPlace(in.Queue)
+	hold := driver.HoldPlace(source.Queue)
 	holds := contents.HoldsOf(driver)
 	unlock, locked := holds.TryLock(ctx, hold)
-	if !locked { // no alarm waits for another scan
+	if !locked { // somebody else in this process reads the hold, and an alarm must not wait for that
 		if m := holds.LastExample(hold); m != nil {
 			sample.Title = titleOf(m)
 		}
 		return sample
 	}
 	defer unlock()
-	q, err := readcost.Describe(ctx, driver, hold)
-	if err != nil || !q.Empty() && !q.AllowsSample(ctx) {
+	described, err := readcost.Describe(ctx, driver, hold)
+	if err != nil || !described.Empty() && !described.AllowsSample(ctx) {
 		return sample
 	}
-	options := triage.ListOptions{Look: comparedHeld, Window: triage.WindowOf(q.Depth)}
-	if q.Approximate { // each request may be billed
+	options := triage.ListOptions{Look: maxSampledHeld, Window: triage.WindowOf(described.Depth)}
+	if described.Approximate { // as on SQS, where each request may be billed
 		options = triage.ListOptions{Look: 1}
 	}
 	failed, postponed := map[string]int64{}, map[string]int64{}
-	_, _ = triage.List(ctx, driver, triage.Place{Queue: hold}, options, func(m *broker.Stored) error { // the number has to do
+	// If the read fails, the alarm goes by the messages read so far, or names no error.
+	_, _ = triage.List(ctx, driver, triage.Place{Queue: hold}, options, func(m *broker.Stored) error {
 		if contents.HasFailed(m) {
 			failed[titleOf(m)]++
 		} else {
@@ -176,7 +187,8 @@ func (nt *notificationTexts) sampleHeldErrors(ctx context.Context, in incident.S
 	if sample.Title != "" {
 		return sample
 	}
-	if found, _ := new(refused.Finder).Find(ctx, driver, in.Queue, nil); found.Example != nil {
+	// The hold shows nothing. Postponed messages may also wait in the queue's delay queues.
+	if found, _ := new(refused.Finder).Find(ctx, driver, source.Queue, nil); found.Example != nil {
 		return errorSample{incident.MainError{Title: titleOf(found.Example)}, true}
 	}
 	return sample
@@ -188,13 +200,13 @@ const (
 	deadLetterTitleTimeout = 10 * time.Second
 )
 
-// addDeadLetterErrors names the errors of dead letters that stay on their broker, and of those that are news of an open alarm.
+// addDeadLetterErrors fills errs, which is parallel to due, with the errors of dead letters.
 func (nt *notificationTexts) addDeadLetterErrors(ctx context.Context, due []announcement, errs []incident.MainError) {
 	ctx, cancel := context.WithTimeout(ctx, deadLetterTitleTimeout)
 	defer cancel()
 	for i, a := range due {
 		switch {
-		case a.OfFailures && a.Kind == incident.Untaken:
+		case a.OfFailures && a.Kind == incident.Untaken: // they have come during an open alarm
 			errs[i] = nt.sampleErrors(ctx, a.of, a.Kind, a.of.Wave.Sample).MainError
 		case !a.OfFailures && errs[i].Title == "" && !a.Told.Over && len(a.of.DeadLetterQueues) > 0:
 			errs[i].Title = nt.sampleErrors(ctx, a.of, incident.Untaken, a.of.Wave.Count).Title
@@ -202,7 +214,8 @@ func (nt *notificationTexts) addDeadLetterErrors(ctx context.Context, due []anno
 	}
 }
 
-// addHeldErrors keeps the error of dead letters or of a group if the hold cannot be read.
+// addHeldErrors fills errs, which is parallel to due, with the errors of held messages. If a hold cannot be read, the
+// error that errs already has stays.
 func (nt *notificationTexts) addHeldErrors(ctx context.Context, due []announcement, errs []incident.MainError) {
 	ctx, cancel := context.WithTimeout(ctx, heldTitleTimeout)
 	defer cancel()

@@ -14,29 +14,37 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
+// This file sends the notifications about incidents to their receivers: the log, the common webhook, and the teams' own
+// webhooks. Each incident records what each receiver has been sent. A server claims a receiver, sends it a digest of
+// all that is due, and records what has arrived. Start at [notificationSender.send].
+
 const (
-	notifyPollInterval = 10 * time.Second
-	queuePollInterval  = 15 * time.Second
-	notifyTimeout      = 15 * time.Second
-	digestInterval     = time.Minute // also the sender's lease, so it must exceed notifyTimeout
-	maxDigestEvents    = 20
+	notifyPollInterval = 10 * time.Second // how often a server checks groups and plans, and sends what is due
+	queuePollInterval  = 15 * time.Second // how often it asks the brokers about their queues
+	notifyTimeout      = 15 * time.Second // how long a receiver may take for a digest
+
+	// digestInterval is the least time between two digests for a receiver. It is also the lease of the server that
+	// sends one, so it must exceed notifyTimeout.
+	digestInterval  = time.Minute
+	maxDigestEvents = 20
 )
 
-// notificationRecord is what all servers know about one receiver. Sent has the events of the last day, for servers of an
-// earlier release, which know no list of incidents.
+// notificationRecord is what all servers know about one receiver. It is stored as JSON.
 type notificationRecord struct {
+	// Sent has the time of each event of the last day, by id. Servers of an earlier release know no list of incidents,
+	// and go by this instead.
 	Sent    map[string]time.Time
-	NextAt  time.Time
-	Failure string `json:",omitempty"` // of the last delivery
+	NextAt  time.Time // no server sends a digest before this time
+	Failure string    `json:",omitempty"` // why the last delivery has failed
 }
 
 // notificationSender announces incidents to one receiver, once for all servers of a store.
 type notificationSender struct {
 	watcher *incidentWatcher
-	key     string // of its record
-	team    string // empty unless it is a team's own
+	key     string // names the receiver, and the setting with its [notificationRecord]
+	team    string // empty unless the receiver is a team's own
 	to      Notifier
-	hears   func(team string) bool
+	hears   func(team string) bool // whether it gets the incidents of a team
 	logger  *slog.Logger
 }
 
@@ -44,18 +52,26 @@ func receiverKey(name, team string) string {
 	return failuredb.PrefixNotified + joinPresent(" ", name, team)
 }
 
+// newIncidentWatcher returns a watcher with its receivers. The log gets all incidents, a team's webhook those of its
+// team, and the common webhook the rest.
 func newIncidentWatcher(db database, c ServerConfig, brokers map[string]*Broker, logger *slog.Logger) *incidentWatcher {
-	w := &incidentWatcher{db: db, texts: &notificationTexts{db: db, brokers: brokers, site: c.Site, consoleURL: c.ConsoleURL}, clock: func(t *tx) time.Time { return t.Now }}
+	w := &incidentWatcher{
+		db:    db,
+		texts: &notificationTexts{db: db, brokers: brokers, site: c.Site, consoleURL: c.ConsoleURL},
+		clock: func(t *tx) time.Time { return t.Now },
+	}
 	add := func(name, team string, to Notifier, hears func(string) bool) {
 		if to != nil {
-			w.receivers = append(w.receivers, &notificationSender{watcher: w, key: receiverKey(name, team), team: team, to: to, hears: hears, logger: withTeam(logger, team)})
+			w.receivers = append(w.receivers, &notificationSender{
+				watcher: w, key: receiverKey(name, team), team: team, to: to, hears: hears, logger: withTeam(logger, team),
+			})
 		}
 	}
-	hasOwn := map[string]bool{}
+	hasOwnWebhook := map[string]bool{}
 	add("log", "", logNotifier{logger}, func(string) bool { return true })
-	add("webhook", "", c.Notifier, func(team string) bool { return !hasOwn[team] })
+	add("webhook", "", c.Notifier, func(team string) bool { return !hasOwnWebhook[team] })
 	for _, team := range cmp.Or(c.Policy, &Policy{}).Teams {
-		hasOwn[team.Name] = team.Notifier != nil
+		hasOwnWebhook[team.Name] = team.Notifier != nil
 		add("webhook", team.Name, team.Notifier, func(name string) bool { return name == team.Name })
 	}
 	return w
@@ -66,7 +82,8 @@ func (s *Server) SetDefaultConsoleURL(url string) {
 	s.incidents.texts.consoleURL = cmp.Or(s.incidents.texts.consoleURL, url)
 }
 
-// concerns sends the failure of a team's webhook to the common one, and never to itself.
+// concerns reports whether an incident is for this receiver. That a webhook fails is told to the receivers without a
+// team, except for that webhook itself.
 func (s *notificationSender) concerns(e *incident.Entry) bool {
 	if e.Kind == incident.WebhookFailing {
 		return s.team == "" && e.Key != incident.WebhookFailing+"/"+s.key
@@ -74,28 +91,30 @@ func (s *notificationSender) concerns(e *incident.Entry) bool {
 	return s.hears(e.Team)
 }
 
-// subscribe adds the receiver to its open incidents. What a server of an earlier release has sent counts as told.
-func (s *notificationSender) subscribe(l *incident.List, r notificationRecord) {
-	for key, e := range l.Open {
+// subscribe adds the receiver to the open incidents that concern it. An event that a server of an earlier release has
+// sent counts as sent, unless the list still has an ended incident of the same subject.
+func (s *notificationSender) subscribe(list *incident.List, record notificationRecord) {
+	for key, e := range list.Open {
 		told := e.Told[s.key]
 		if !s.concerns(e) || told.Event == e.Event {
 			continue
 		}
-		_, sent := r.Sent[e.Event]
-		if sent && !slices.ContainsFunc(l.Ended, func(earlier *incident.Entry) bool { return earlier.Key == key }) {
+		_, sent := record.Sent[e.Event]
+		if sent && !slices.ContainsFunc(list.Ended, func(earlier *incident.Entry) bool { return earlier.Key == key }) {
 			told = incident.Told{Event: e.Event, Count: e.Count}
 		}
 		e.Tell(s.key, told)
 	}
 }
 
-// announcement is a change of an incident.
+// announcement is one notification that is due, with the incident that it is about.
 type announcement struct {
 	incident.Change
 	of *incident.Entry
 }
 
-// due gives a receiver that has lost a queue to another team only the end of what it has heard.
+// due returns what the receiver has not been sent yet. If a queue has moved to another team, the receiver still gets
+// the end of an incident whose alarm it has got.
 func (s *notificationSender) due(entries []*incident.Entry) (due []announcement) {
 	for _, e := range entries {
 		for _, change := range e.Due(s.key) {
@@ -107,29 +126,30 @@ func (s *notificationSender) due(entries []*incident.Entry) (due []announcement)
 	return due
 }
 
+// update lets change edit the incidents and the receiver's record, and saves both.
 func (s *notificationSender) update(ctx context.Context, change func(*incident.List, *notificationRecord, time.Time)) error {
 	return s.watcher.db.write(ctx, "recording notifications", func(t *tx) error {
 		state := loadIncidents(t)
-		r := loadSettings[notificationRecord](t, s.key)[s.key]
-		if r.Sent == nil {
-			r.Sent = map[string]time.Time{}
+		record := loadSettings[notificationRecord](t, s.key)[s.key]
+		if record.Sent == nil {
+			record.Sent = map[string]time.Time{}
 		}
-		change(&state.List, &r, s.watcher.clock(t))
-		t.SaveSetting(s.key, r)
+		change(&state.List, &record, s.watcher.clock(t))
+		t.SaveSetting(s.key, record)
 		state.save(t)
 		return nil
 	})
 }
 
-// claim returns what is due, and keeps the other servers from sending it.
+// claim returns what is due, and keeps the other servers from sending it for [digestInterval].
 func (s *notificationSender) claim(ctx context.Context) (due []announcement, err error) {
-	err = s.update(ctx, func(l *incident.List, r *notificationRecord, now time.Time) {
+	err = s.update(ctx, func(list *incident.List, record *notificationRecord, now time.Time) {
 		due = nil
-		if !now.Before(r.NextAt) {
-			due = takingTurns(s.due(l.Entries()))
+		if !now.Before(record.NextAt) {
+			due = interleaveTeams(s.due(list.Entries()))
 		}
 		if len(due) > 0 {
-			r.NextAt = now.Add(digestInterval)
+			record.NextAt = now.Add(digestInterval)
 		}
 	})
 	return due, err
@@ -138,7 +158,7 @@ func (s *notificationSender) claim(ctx context.Context) (due []announcement, err
 // send delivers one digest. What does not fit stays due.
 func (s *notificationSender) send(ctx context.Context) error {
 	due, err := s.claim(ctx)
-	if err != nil || len(due) == 0 { // another server was faster
+	if err != nil || len(due) == 0 { // nothing is due if another server was faster
 		return err
 	}
 	ctx, stop := wait.GracePeriod(ctx, shutdownGrace)
@@ -161,32 +181,34 @@ func (s *notificationSender) deliver(ctx context.Context, due []announcement, d 
 	if err == nil {
 		return due, ""
 	}
-	// A chat that is down must not make serve unhealthy.
+	// The error is logged and not returned, because a chat that is down must not make the server unhealthy.
 	s.logger.Warn("a notification was not delivered; trying again in a minute", "error", err)
 	refusal, printable := errors.AsType[*incident.DeliveryError](err)
-	if !printable {
+	if !printable { // only the text of a DeliveryError is known to have no secret
 		return nil, "the log of serve says why"
 	}
 	isMissing := func(a announcement) bool { return !slices.Contains(refusal.Delivered, a.ID) }
 	return slices.DeleteFunc(slices.Clone(due), isMissing), refusal.Error()
 }
 
+// recordSent records the announcements that have arrived. titles has the error that each has named, by its id, and
+// failure comes from [notificationSender.deliver].
 func (s *notificationSender) recordSent(ctx context.Context, sent []announcement, titles map[string]string, failure string) error {
-	return s.update(ctx, func(l *incident.List, r *notificationRecord, now time.Time) {
-		r.Failure = failure
-		maps.DeleteFunc(r.Sent, func(_ string, at time.Time) bool { return now.Sub(at) > day })
+	return s.update(ctx, func(list *incident.List, record *notificationRecord, now time.Time) {
+		record.Failure = failure
+		maps.DeleteFunc(record.Sent, func(_ string, at time.Time) bool { return now.Sub(at) > day })
 		byID := map[string]*incident.Entry{}
-		for _, e := range l.Entries() {
+		for _, e := range list.Entries() {
 			byID[e.ID()] = e
 		}
 		for _, a := range sent {
 			if e := byID[a.of.ID()]; e != nil {
-				delete(r.Sent, e.Told[s.key].Event)
+				delete(record.Sent, e.Told[s.key].Event)
 				e.Tell(s.key, a.Told)
 				e.NoteNamed(titles[a.ID])
 			}
 			if !a.Told.Over && !a.of.OfQueue() && a.of.Kind != incident.WebhookFailing {
-				r.Sent[a.Told.Event] = now
+				record.Sent[a.Told.Event] = now
 			}
 		}
 	})
@@ -199,8 +221,9 @@ func withTeam(logger *slog.Logger, team string) *slog.Logger {
 	return logger.With("team", team)
 }
 
-// takingTurns puts the first notification of each team first, so that no team waits behind another's flood.
-func takingTurns(due []announcement) []announcement {
+// interleaveTeams puts the first notification of each team first, then the second of each, and so on. So no team waits
+// behind another's flood.
+func interleaveTeams(due []announcement) []announcement {
 	counts, turns := map[string]int{}, map[announcement]int{}
 	for _, a := range due {
 		counts[a.of.Team]++

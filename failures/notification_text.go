@@ -17,29 +17,29 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// allowHint names a button of the console.
+// allowHint is added to an alarm about a wait that may be normal. It names a button on the queue's page in the console.
 const allowHint = `If this wait is normal, choose "Allow it" on its page`
 
-// notificationTexts puts the changes of incidents into words.
+// notificationTexts puts the changes of incidents into words. Start at [notificationTexts.notifications].
 type notificationTexts struct {
 	db               database
 	brokers          map[string]*Broker
 	site, consoleURL string
 
-	hosts  atomic.Pointer[map[string]string] // as in [incident.Survey]
-	mirror *Mirror                           // may be nil
+	hosts  atomic.Pointer[map[string]string] // what people see in place of each broker's name
+	mirror *Mirror                           // reads the dead letters that stay on the broker; may be nil
 }
 
-// notifications also returns the title of the error that each names, by its id.
+// notifications returns a notification for each announcement. titles has the error that each names, by its id.
 func (nt *notificationTexts) notifications(ctx context.Context, due []announcement) (all []Notification, titles map[string]string, err error) {
 	errs := make([]incident.MainError, len(due))
-	var failed []string
+	var failedTexts []string
 	var secrets sensitive.Rule
 	err = nt.db.read(ctx, "reading titles", func(t *tx) error {
-		failed = describeFailed(t, due)
+		failedTexts = describeFailed(t, due)
 		secrets = secretRule(t)
 		for i, a := range due {
-			if a.OfFailures {
+			if a.OfFailures { // it is about dead letters or held messages, whose error is read below
 				continue
 			}
 			errs[i].Group = a.of.Group
@@ -57,7 +57,7 @@ func (nt *notificationTexts) notifications(ctx context.Context, due []announceme
 	titles = map[string]string{}
 	all = make([]Notification, len(due))
 	for i, a := range due {
-		all[i] = nt.notification(a, errs[i], failed[i])
+		all[i] = nt.notification(a, errs[i], failedTexts[i])
 		titles[a.ID] = errs[i].Title
 	}
 	nt.adviseNoReplayOfSecrets(ctx, secrets, due, titles, all)
@@ -67,7 +67,8 @@ func (nt *notificationTexts) notifications(ctx context.Context, due []announceme
 // secretLookupTimeout is how long a digest waits to learn which of its queues are secret.
 const secretLookupTimeout = 3 * time.Second
 
-// adviseNoReplayOfSecrets corrects the texts of those notifications whose failed messages no replay would send.
+// adviseNoReplayOfSecrets corrects the advice to replay, in the notifications about messages that are or may be secret.
+// No replay sends a message that matches the rule sensitive_keys. all is parallel to due.
 func (nt *notificationTexts) adviseNoReplayOfSecrets(ctx context.Context, rule sensitive.Rule, due []announcement, titles map[string]string, all []Notification) {
 	ctx, cancel := context.WithTimeout(ctx, secretLookupTimeout)
 	defer cancel()
@@ -78,13 +79,14 @@ func (nt *notificationTexts) adviseNoReplayOfSecrets(ctx context.Context, rule s
 		switch {
 		case hasSecretError, isSecret:
 			all[i].Text = incident.ForSecrets(all[i].Text)
-		case mayBeSecret, title == "" && rule.HasKeys():
+		case mayBeSecret, title == "" && rule.HasKeys(): // no message was read, so any may have a secret routing key
 			all[i].Text = incident.ForSomeSecrets(all[i].Text)
 		}
 	}
 }
 
-// coversQueue reports whether the rule covers all failed messages of an incident, or may do so because a lookup has failed.
+// coversQueue reports whether the rule makes all failed messages of an incident secret, because it names their queue or
+// dead-letter queue. mayCover is true if a name could not be looked up.
 func (nt *notificationTexts) coversQueue(ctx context.Context, rule sensitive.Rule, e *incident.Entry) (covers, mayCover bool) {
 	if len(e.Sources) != 1 {
 		return false, false
@@ -104,24 +106,27 @@ func (nt *notificationTexts) coversQueue(ctx context.Context, rule sensitive.Rul
 	return match.Spelling != "", err != nil
 }
 
-// subject is the incident as this announcement is about it.
+// subject returns the incident to describe. A further notification about an incident's dead letters or held messages
+// gets their kind and texts.
 func (a announcement) subject() incident.Incident {
-	in := a.of.Incident
+	subject := a.of.Incident
 	switch {
 	case a.OfFailures:
-		f := a.of.FailuresOf(a.Kind)
-		in.Kind = a.Kind
-		in.Text = f.Text
-		in.Advice = f.Advice
-		in.MayBeLive = f.MayBeLive
-		in.Evidence = nil
-	case a.Kind == incident.Growing && in.OfGroup():
-		in.Kind = incident.Growing
+		failures := a.of.FailuresOf(a.Kind)
+		subject.Kind = a.Kind
+		subject.Text = failures.Text
+		subject.Advice = failures.Advice
+		subject.MayBeLive = failures.MayBeLive
+		subject.Evidence = nil
+	case a.Kind == incident.Growing && subject.OfGroup():
+		subject.Kind = incident.Growing
 	}
-	return in
+	return subject
 }
 
-// describeFailed gives each alarm about one queue's failures the number that its page and the commands show.
+// describeFailed returns a text for each announcement, such as "The queue has 86 failed messages". It is the number
+// that the queue's page and the commands show. The text is empty unless the announcement is an alarm about one queue's
+// failures.
 func describeFailed(t *tx, due []announcement) []string {
 	texts := make([]string, len(due))
 	sources := sync.OnceValue(func() sourceRecords { return loadSources(t, t.Now) })
@@ -135,33 +140,36 @@ func describeFailed(t *tx, due []announcement) []string {
 		return kept
 	})
 	for i, a := range due {
-		in := a.subject()
-		aboutFailures := in.OfGroup() || in.IsWave() || oneOf(in.Kind, incident.Held, incident.Failing, incident.Braked)
-		if !aboutFailures || a.Told.Over || len(in.Sources) != 1 || sources()[in.Sources[0]] == nil {
+		subject := a.subject()
+		aboutFailures := subject.OfGroup() || subject.IsWave() || oneOf(subject.Kind, incident.Held, incident.Failing, incident.Braked)
+		if !aboutFailures || a.Told.Over || len(subject.Sources) != 1 || sources()[subject.Sources[0]] == nil {
 			continue
 		}
-		s, _ := sources()[in.Sources[0]].Judge(nil, t.Now)
-		stored().Count(&s)
-		texts[i] = failedSentences(in, &s)
+		status, _ := sources()[subject.Sources[0]].Judge(nil, t.Now)
+		stored().Count(&status)
+		texts[i] = failedSentences(subject, &status)
 	}
 	return texts
 }
 
-// failedSentences returns "" if the queue's number would add nothing to the text of the incident.
-func failedSentences(in incident.Incident, s *queuestate.Status) string {
-	saidAlready := in.OfGroup() && s.Failed == in.Count && !s.FailedAtLeast
-	mayHaveNone := in.MayBeLive && s.Failed < 0
-	if s.Failed == 0 || saidAlready || mayHaveNone {
+// failedSentences says how many failed messages a queue has. It returns "" if that would add nothing to the text of the
+// incident.
+func failedSentences(subject incident.Incident, status *queuestate.Status) string {
+	saidAlready := subject.OfGroup() && status.Failed == subject.Count && !status.FailedAtLeast
+	mayHaveNone := subject.MayBeLive && status.Failed < 0 // the count is unknown, and the messages may be live work
+	if status.Failed == 0 || saidAlready || mayHaveNone {
 		return ""
 	}
-	text := joinPresent(". ", "The queue has "+s.FailedMessages(), s.WhyUncounted())
-	for _, letters := range s.Unnamed {
+	text := joinPresent(". ", "The queue has "+status.FailedMessages(), status.WhyUncounted())
+	for _, letters := range status.Unnamed {
 		text += ". " + sanitize(letters.String(), maxLine)
 	}
 	return text
 }
 
-// titleGroup returns the group whose error leads the text, or "". The report of a plan has one if the plan has only one.
+// titleGroup returns the group whose error a notification names, or "". That is usually the incident's own group. The
+// report of a plan takes the plan's only group, and new dead letters in the store take the group of their queue's last
+// failure.
 func titleGroup(t *tx, e *incident.Entry) string {
 	if e.IsReport() {
 		if p, err := findPlan(t, e.Plan); err == nil && len(p.Groups) == 1 {
@@ -174,32 +182,37 @@ func titleGroup(t *tx, e *incident.Entry) string {
 	return e.Group
 }
 
+// notification builds one notification. Its text has the form "LABEL site: queue on broker: error | details". failed
+// comes from [describeFailed].
 func (nt *notificationTexts) notification(a announcement, named incident.MainError, failed string) Notification {
-	in := a.subject()
+	subject := a.subject()
 	n := Notification{
-		ID: a.ID, Kind: a.Kind, Incident: a.of.ID(), Site: nt.site, Group: named.Group, Plan: in.Plan, Owner: in.Owner, Team: in.Team,
-	}.about(sourcesOfIncident(&in))
+		ID: a.ID, Kind: a.Kind, Incident: a.of.ID(), Site: nt.site, Group: named.Group, Plan: subject.Plan, Owner: subject.Owner, Team: subject.Team,
+	}.about(sourcesOfIncident(&subject))
 	if nt.consoleURL != "" {
 		n.Link = strings.TrimSuffix(nt.consoleURL, "/") + "/" + a.of.AlarmLink()
 	}
-	where := sanitize(in.Where(), maxName)
-	if where != "" || in.Kind == incident.BrokerLost && a.Told.Over {
+	where := sanitize(subject.Where(), maxName)
+	if where != "" || subject.Kind == incident.BrokerLost && a.Told.Over {
 		where = joinPresent(" on ", where, nt.shownBroker(n.Broker))
 	}
-	news := joinPresent(". ", in.Summary(), failed, strings.Join(in.Evidence, ". "), in.Remedy())
+	details := joinPresent(". ", subject.Summary(), failed, strings.Join(subject.Evidence, ". "), subject.Remedy())
 	if a.of.MayBeNormal && !a.OfFailures {
-		news += ". " + allowHint
+		details += ". " + allowHint
 	}
 	if a.Told.Over {
-		news = a.of.Ending()
+		details = a.of.Ending()
 	}
-	isGuess := in.MayBeLive && named.Title == "" // an error that was read in the queue is more than its name
+	// If only a queue's name suggests that its messages have failed, the label says so. An error that was read in the
+	// queue settles that.
+	isGuess := subject.MayBeLive && named.Title == ""
 	label := incident.Incident{Kind: a.Kind, MayBeLive: isGuess}.Label()
-	n.Text = strings.ToUpper(label) + " " + joinPresent(": ", nt.site, where, joinPresent(" | ", named.Title, news))
+	n.Text = strings.ToUpper(label) + " " + joinPresent(": ", nt.site, where, joinPresent(" | ", named.Title, details))
 	return n
 }
 
-// shownBroker is empty if nothing tells the only broker from those of other serves.
+// shownBroker returns what a notification calls a broker: its host if that is known, or else its name. The name is left
+// out if the server has only one broker.
 func (nt *notificationTexts) shownBroker(name string) string {
 	if hosts := nt.hosts.Load(); hosts != nil && (*hosts)[name] != "" {
 		return (*hosts)[name]
@@ -210,6 +223,7 @@ func (nt *notificationTexts) shownBroker(name string) string {
 	return ""
 }
 
+// joinPresent joins the parts that are not empty.
 func joinPresent(separator string, parts ...string) string {
 	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), separator)
 }

@@ -13,15 +13,16 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/storememo"
 )
 
-// A stored message has its queue's resolved name, such as shop-orders, while people write shop/orders in filters, teams
-// and grants. A transaction cannot ask a broker, so each server looks up the spellings of the queues that the store
-// knows, and keeps them in a memo for each broker.
+// On some brokers, a queue has several spellings. A stored message has the resolved name, such as shop-orders on SQS,
+// while people write shop/orders in filters, teams and grants. A transaction cannot ask a broker. So each server looks
+// up the spellings of the queues that the store knows, and keeps them in one [Memo] for each broker.
 
 const (
-	// counterQueueNames is zero while there is no such memo, which spares most stores a query.
+	// counterQueueNames counts the changes of these memos. While it is zero, as in most stores, no query is needed.
 	counterQueueNames = "queue names"
 
-	// keepQueueNames is in effect for ever, because stored messages can outlast their server.
+	// keepQueueNames is the lifetime of the memos. It amounts to for ever, because stored messages can outlast their
+	// server.
 	keepQueueNames = 100 * 365 * day
 
 	// namesPollInterval is how often a server checks for new queues, and namesMaxAge how often it asks about each again.
@@ -35,7 +36,8 @@ const (
 	maxNamesPerPoll = 50
 )
 
-// queueNames asks the database once in a transaction, so its first call must not be within [sqldb.Tx.Each].
+// queueNames returns the known spellings, by broker. Its first call in a transaction makes a query, so that call must
+// not be within a callback of [sqldb.Tx.Each].
 func (t *tx) queueNames() resolve.Table {
 	if t.loadedNames != nil || t.Counters[counterQueueNames] == 0 {
 		return t.loadedNames
@@ -58,17 +60,19 @@ type nameFinder struct {
 	hasWarned  bool
 }
 
-// findQueueNames runs until ctx ends. It returns at once for a broker on which each queue has one spelling.
+// findQueueNames keeps a broker's memo up to date until ctx ends. If each queue of the broker has one spelling, it
+// returns early: it only records whether the broker has topics, which filters need to know.
 func (s *Server) findQueueNames(ctx context.Context, b *Broker) {
 	f := &nameFinder{db: s.store.db, broker: b.Name, driver: b.unwrapped(), tasks: s.tasks, askAgainAt: map[string]time.Time{}}
 	t := task{name: "looking up the names of queues on " + b.Name, broker: b.Name}
-	if _, spells := f.driver.(resolve.Speller); spells {
+	if _, hasSpellings := f.driver.(resolve.Speller); hasSpellings {
 		s.tasks.Repeat(ctx, t, namesPollInterval, f.poll)
 	} else if resolve.HasTopics(f.driver) {
 		_ = s.tasks.RetryUntilDone(ctx, t, func() error { return f.save(ctx, nil) }) // it only fails when ctx ends
 	}
 }
 
+// poll looks up the names that are due, and saves the answers. If the broker fails, it saves those that it has got.
 func (f *nameFinder) poll(ctx context.Context) error {
 	var due []string
 	var isStored bool
@@ -98,8 +102,8 @@ func (f *nameFinder) poll(ctx context.Context) error {
 	return lookupErr
 }
 
-// dueNames begins with the names in the teams' filters, so that a team owns its queue before that first fails.
-// Those of sensitive_keys follow, so that stored secrets are hidden soon.
+// dueNames returns the next names to look up. The names in the teams' filters come first, so that a team owns its queue
+// before a message first fails there. Those of sensitive_keys follow, so that stored secrets are hidden soon.
 func (f *nameFinder) dueNames(t *tx) (due []string) {
 	names := slices.Concat(t.rules().teams.index.ExactNames(), exactSecretNames(t))
 	for _, known := range t.knownSources() {
@@ -122,25 +126,27 @@ func (f *nameFinder) dueNames(t *tx) (due []string) {
 
 // nameAnswer is what a broker has said about a name.
 type nameAnswer struct {
-	name, queue string
-	others      []string
+	name, queue string   // the name that was asked about, and its resolved name
+	others      []string // the other spellings that resolve to queue
 	validFor    time.Duration
 
-	// isComplete says that the queue has no spellings beside these. A deleted queue keeps the ones that it had.
+	// isComplete says that the queue has no further spellings. It is false for a deleted queue, which so keeps the
+	// spellings that it had.
 	isComplete bool
 
 	// isRefused says that the name no longer means any queue.
 	isRefused bool
 }
 
-// lookUp only fails if the broker does not answer.
+// lookUp asks the broker about a name. An invalid name, a missing queue and a lack of permission count as answers, not
+// as errors.
 func (f *nameFinder) lookUp(ctx context.Context, name string) (nameAnswer, error) {
 	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 	defer cancel()
 	queue, others, err := resolve.Spellings(ctx, f.driver.(resolve.Speller), name)
 	a := nameAnswer{name: name, queue: queue, others: others, validFor: namesMaxAge, isComplete: err == nil}
 	switch {
-	case err == nil:
+	case err == nil: // the answer is complete
 	case resolve.IsRefusal(err):
 		a.isRefused = len(others) == 0
 	case errors.Is(err, broker.ErrMissing):
@@ -161,11 +167,12 @@ func (f *nameFinder) warnOnce(name string, err error) {
 	f.hasWarned = true
 }
 
+// applyTo updates resolved, which has the resolved name for each other spelling.
 func (a nameAnswer) applyTo(resolved map[string]string) {
 	if a.isRefused {
 		delete(resolved, a.name)
 	}
-	if a.isComplete && a.name == a.queue {
+	if a.isComplete && a.name == a.queue { // the answer replaces all that was known about the queue
 		maps.DeleteFunc(resolved, func(name, queue string) bool { return queue == a.queue || name == a.queue })
 	}
 	for _, other := range a.others {
@@ -173,7 +180,8 @@ func (a nameAnswer) applyTo(resolved map[string]string) {
 	}
 }
 
-// save writes only what has changed.
+// save adds the answers to the broker's memo, and writes that if it has changed. A new spelling may give stored
+// messages to another team, or make them secret.
 func (f *nameFinder) save(ctx context.Context, answers []nameAnswer) error {
 	return f.db.write(ctx, "recording the names of queues", func(t *tx) error {
 		before := t.queueNames()
@@ -199,12 +207,12 @@ func (f *nameFinder) save(ctx context.Context, answers []nameAnswer) error {
 	})
 }
 
-// spareReassigned is for a new spelling that gives stored messages to another team. That may have a shorter retention,
-// and must be warned first, as after a change of the teams.
+// spareReassigned delays the removal of waiting messages if a new spelling gives some to another team. That team may
+// have a shorter retention, and must be warned first, as after a change of the teams.
 func spareReassigned(t *tx, brokerName string, before, after resolve.Table) {
 	rules := t.rules()
-	waits := rules.policy.retentions(Waiting)
-	if len(waits) == 0 || !t.hasTeams() {
+	retentions := rules.policy.retentions(Waiting)
+	if len(retentions) == 0 || !t.hasTeams() {
 		return
 	}
 	index := rules.teams.index
@@ -212,11 +220,12 @@ func spareReassigned(t *tx, brokerName string, before, after resolve.Table) {
 		return s.Broker == brokerName && index.Of(before, s.Broker, s.Queue) != index.Of(after, s.Broker, s.Queue)
 	}
 	if slices.ContainsFunc(t.knownSources(), changesTeam) {
-		spareWaiting(t, slices.Max(waits))
+		spareWaiting(t, slices.Max(retentions))
 	}
 }
 
-// resolvedNamesByPlace resolves names for the broker of each drained queue.
+// resolvedNamesByPlace resolves names once for each drained queue, by the spellings of its broker. The result is by the
+// id of that [Place].
 func resolvedNamesByPlace(t *tx, names []string) map[int64][]string {
 	if len(names) == 0 || len(t.queueNames()) == 0 {
 		return nil
@@ -233,14 +242,16 @@ func resolvedNamesByPlace(t *tx, names []string) map[int64][]string {
 // namesExactly reports whether a condition has the name of one queue, and no pattern.
 func namesExactly(c *filter.Node) bool { return c.Is("queue", "place") && !c.Wild() && c.Value != "" }
 
-// matchesSource tests queue: for the messages of one queue.
-func (s *messageSearch) matchesSource(c *filter.Node, in Source) bool {
+// matchesSource tests a condition queue: on the messages of one source queue.
+func (s *messageSearch) matchesSource(c *filter.Node, source Source) bool {
 	onlyReads := s.topicGroups != nil
-	isSparedList := !onlyReads && s.names[in.Broker].HasLists && c.SparesList(in.Queue)
-	return isSparedList || c.MatchesSource(s.names, in.Broker, in.Queue) || slices.Contains(s.topicGroups[c.Value], in)
+	// Kafka's queue */GROUP reads a list of topics, which the store does not know. A plan that leaves out a topic must
+	// leave out that queue too.
+	isSparedList := !onlyReads && s.names[source.Broker].HasLists && c.SparesList(source.Queue)
+	return isSparedList || c.MatchesSource(s.names, source.Broker, source.Queue) || slices.Contains(s.topicGroups[c.Value], source)
 }
 
-// selectedNames returns the exact names that f asks for, also under two negations.
+// selectedNames returns the queues that f asks for without a wildcard. A name under two negations counts.
 func (f Filter) selectedNames() (names []string) {
 	for _, part := range f.parts() {
 		for c := range part.Conditions() {
@@ -252,7 +263,8 @@ func (f Filter) selectedNames() (names []string) {
 	return names
 }
 
-// groupsOfTopics returns the groups of each topic that a filter asks for. The result is never nil.
+// groupsOfTopics returns, for each topic that a filter asks for, the queues of its consumer groups that have had
+// failures. The result is never nil.
 func groupsOfTopics(t *tx, f Filter) map[string][]Source {
 	groups := map[string][]Source{}
 	for _, topic := range f.selectedNames() {
@@ -265,7 +277,7 @@ func groupsOfTopics(t *tx, f Filter) map[string][]Source {
 	return groups
 }
 
-// queuesByBroker returns the queues that have failed, on the brokers that have topics.
+// queuesByBroker returns the source queues that have had failures, on the brokers that have topics.
 func queuesByBroker(t *tx) map[string][]string {
 	queues := map[string][]string{}
 	for brokerName, known := range t.queueNames() {
@@ -281,17 +293,18 @@ func queuesByBroker(t *tx) map[string][]string {
 	return queues
 }
 
-// topicInPlanError returns nil unless a plan that has found no message was given a topic. A list shows the messages of
-// all its groups, but a plan takes only those of a group that it names.
+// topicInPlanError explains why a plan has found no message, if its filter names a topic. A list shows the messages of
+// all the topic's consumer groups, but a plan takes only those of a group that it names. The error offers those groups.
+// It is nil if the filter names no topic.
 func topicInPlanError(ctx context.Context, db database, f Filter) error {
 	var topic resolve.Name
 	err := db.read(ctx, "listing the groups of a topic", func(t *tx) error {
 		groups := groupsOfTopics(t, f)
 		for _, name := range f.selectedNames() {
 			topic = resolve.Name{Queue: name}
-			for _, in := range groups[name] {
-				if t.scope.has(in) && !slices.Contains(topic.Groups, in.Queue) {
-					topic.Groups = append(topic.Groups, in.Queue)
+			for _, source := range groups[name] {
+				if t.scope.has(source) && !slices.Contains(topic.Groups, source.Queue) {
+					topic.Groups = append(topic.Groups, source.Queue)
 				}
 			}
 			if len(topic.Groups) > 0 {

@@ -11,13 +11,18 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
 )
 
-// maskedTitle is a title without the hidden values of the message that it came from, which may be removed long before
-// its group. The title itself stays, since ids and patterns depend on it.
+// A group quotes its messages' errors: in its title, and in the values that it counts for each # of the title, its
+// blanks. These may have values that the policy hides. [maskGroups] masks the stored group whenever messages are
+// grouped. The functions at the end of the file mask a group on its way to a reader.
+
+// maskedTitle is a group's title without hidden values. It is stored, because the message that shows which words are
+// hidden may be removed long before its group. The title itself must stay, since ids and patterns depend on it.
 type maskedTitle struct {
-	Of, Text    string
-	HideChanges int64
+	Of, Text    string // the title, and its masked form; Text is void once the group has another title
+	HideChanges int64  // counterHideChanges when it was masked by the group's own error
 }
 
+// shownTitle returns the masked title, or the title itself if it has no masked form.
 func (g *groupRecord) shownTitle() string {
 	if g.Shown.Of == g.Title {
 		return g.Shown.Text
@@ -25,26 +30,27 @@ func (g *groupRecord) shownTitle() string {
 	return g.Title
 }
 
-// maskGroups takes the hidden values of messages out of the records of their groups. It follows their grouping.
+// maskGroups takes the hidden values of messages out of the records of their groups. Call it after masking and grouping
+// them. In a reread, messages without hidden values count too, because a rule may have been dropped.
 func maskGroups(t *tx, parsed []*parsedMessage, reread bool) {
 	if !reread {
-		parsed = slices.DeleteFunc(slices.Clone(parsed), func(r *parsedMessage) bool { return !r.masked.hasHidden })
+		parsed = slices.DeleteFunc(slices.Clone(parsed), func(m *parsedMessage) bool { return !m.masked.hasHidden })
 	}
 	if len(parsed) == 0 {
 		return
 	}
 	rules := loadPolicy(t).Hide.rules()
-	ids := quotingGroups(t, parsed)
-	groups := groupsByID(t, slices.Compact(slices.Sorted(slices.Values(slices.Concat(slices.Collect(maps.Values(ids))...)))))
+	groupsOfMessage := quotingGroups(t, parsed)
+	groups := groupsByID(t, slices.Compact(slices.Sorted(slices.Values(slices.Concat(slices.Collect(maps.Values(groupsOfMessage))...)))))
 	before := map[string]string{}
 	for id, g := range groups {
 		before[id] = t.EncodeRecord(g)
 	}
-	for _, r := range parsed {
-		for _, id := range ids[r.seq] {
+	for _, m := range parsed {
+		for _, id := range groupsOfMessage[m.seq] {
 			if g := groups[id]; g != nil {
-				g.maskTitle(r, rules, t.Counters[counterHideChanges], reread)
-				g.maskBlanks(r, reread)
+				g.maskTitle(m, rules, t.Counters[counterHideChanges], reread)
+				g.maskBlanks(m, reread)
 			}
 		}
 	}
@@ -55,7 +61,8 @@ func maskGroups(t *tx, parsed []*parsedMessage, reread bool) {
 	}
 }
 
-// quotingGroups returns for each message its group, the pattern that joins that, and the group from before a split.
+// quotingGroups returns, by number, the groups that may quote each message: the one that has it, the one to which that
+// was joined, and those of its error from before a split or a change of the rules.
 func quotingGroups(t *tx, parsed []*parsedMessage) map[int64][]string {
 	bySeq, seqs := indexBySeq(parsed)
 	ids := map[int64][]string{}
@@ -63,53 +70,54 @@ func quotingGroups(t *tx, parsed []*parsedMessage) map[int64][]string {
 	var id, root string
 	t.Each(`SELECT s.seq, g.id, g.root FROM {states} s JOIN {bins} b ON b.id = s.bin JOIN {groups} g ON g.id = b.group_id WHERE s.seq = ANY($1)`,
 		sqlArgs{seqs}, sqlArgs{&seq, &id, &root}, func() {
-			r := bySeq[seq]
-			own := []string{id, root, r.group.ID}
-			if id != r.group.ID && len(r.masked.quoted) > 0 {
-				for _, counted := range r.countedGroups(id) {
-					own = append(own, counted.ID)
+			m := bySeq[seq]
+			quoting := []string{id, root, m.group.ID}
+			if id != m.group.ID && len(m.masked.quoted) > 0 {
+				for _, counted := range m.countedGroups(id) {
+					quoting = append(quoting, counted.ID)
 				}
 			}
-			ids[seq] = slices.Compact(own)
+			ids[seq] = slices.Compact(quoting)
 		})
 	return ids
 }
 
-// maskTitle goes by the first message whose error has hidden values, since the values of all would wear the title away.
-// A pattern or a part has no message of its own, and loses what any of its members quotes.
-func (g *groupRecord) maskTitle(r *parsedMessage, rules redact.Rules, hideChanges int64, reread bool) {
+// maskTitle updates g.Shown by one message. An ordinary group's title is masked by the first message whose error has
+// hidden values, since the values of all its messages would wear the title away. Any other group, such as a pattern or
+// a part of a split, loses the hidden words of each message.
+func (g *groupRecord) maskTitle(m *parsedMessage, rules redact.Rules, hideChanges int64, reread bool) {
 	mask := func(title string) {
 		labels, text := (&Group{PartBy: g.PartBy}).cutPartLabels(title)
 		g.Shown.Of = g.Title
-		g.Shown.Text = labels + masked.Of(rules, r.Stored).Mask(text)
+		g.Shown.Text = labels + masked.Of(rules, m.Stored).Mask(text)
 	}
-	ownTitle := sanitize(r.group.Title, maxLine)
+	ownTitle := sanitize(m.group.Title, maxLine)
 	switch {
-	case g.ID != r.group.ID || g.Mixed:
-		if len(r.masked.quoted) > 0 && r.masked.quoted.Mask(g.shownTitle()) != g.shownTitle() {
+	case g.ID != m.group.ID || g.Mixed: // the title is not that of this message's error
+		if len(m.masked.quoted) > 0 && m.masked.quoted.Mask(g.shownTitle()) != g.shownTitle() {
 			mask(g.shownTitle())
 		}
-	case g.Shown.Of == g.Title && g.Shown.HideChanges == hideChanges:
-	case len(r.masked.quoted) > 0:
-		mask(ownTitle) // the message that gave the title may be gone
+	case g.Shown.Of == g.Title && g.Shown.HideChanges == hideChanges: // it is already masked by the present rules
+	case len(m.masked.quoted) > 0:
+		mask(ownTitle) // g.Title may have hidden words of another message, which may be gone
 		g.Shown.HideChanges = hideChanges
-	case reread && ownTitle == g.Title:
+	case reread && ownTitle == g.Title: // nothing in the title is hidden any more
 		g.Shown = maskedTitle{}
 	}
 }
 
-// maskBlanks counts the hidden values behind each # as one. In a reread it masks the others of that #, too: they may
-// be from messages that are gone.
-func (g *groupRecord) maskBlanks(r *parsedMessage, reread bool) {
-	if len(r.masked.quoted) == 0 {
+// maskBlanks replaces the hidden values behind each # by one mask, and adds up their counts. In a reread it also masks
+// the other values of such a #, because they may come from messages that are gone.
+func (g *groupRecord) maskBlanks(m *parsedMessage, reread bool) {
+	if len(m.masked.quoted) == 0 {
 		return
 	}
-	isHidden := func(value string) bool { return value != redact.Mask && r.masked.quoted.Mask(value) != value }
+	isHidden := func(value string) bool { return value != redact.Mask && m.masked.quoted.Mask(value) != value }
 	for i, b := range g.Blanks {
 		values := slices.Collect(maps.Keys(b.Values))
 		hidden := slices.DeleteFunc(slices.Clone(values), func(value string) bool { return !isHidden(value) })
-		if g.ID == r.group.ID && i < len(r.group.Values) && isHidden(r.group.Values[i].Text) {
-			hidden = append(hidden, sanitize(r.group.Values[i].Text, maxName)) // it may be cut within a word
+		if g.ID == m.group.ID && i < len(m.group.Values) && isHidden(m.group.Values[i].Text) {
+			hidden = append(hidden, sanitize(m.group.Values[i].Text, maxName)) // the stored form may be cut within a word
 		}
 		if reread && len(hidden) > 0 {
 			hidden = values
@@ -118,6 +126,7 @@ func (g *groupRecord) maskBlanks(r *parsedMessage, reread bool) {
 	}
 }
 
+// mask moves the counts of these values to [redact.Mask].
 func (b Blank) mask(values []string) {
 	for _, value := range values {
 		if n := b.Values[value]; n > 0 {
@@ -127,21 +136,24 @@ func (b Blank) mask(values []string) {
 	}
 }
 
-// maskUnread stands in for [maskGroups] until a reread has finished. Any value behind a # may be a hidden one.
-func (g *Group) maskUnread(t *tx, hide Hiding) {
+// maskUntilReread stands in for [maskGroups] until a reread has brought the stored groups up to date. Any value behind
+// a # may be a hidden one by now, so it masks them all, if there are rules or the group's oldest message has something
+// to hide.
+func (g *Group) maskUntilReread(t *tx, hide Hiding) {
 	hasHidden := hide.hasRules()
+	// Take the oldest message, from the group that gave the title if that has any.
 	oldest := queryColumn[int64](t, `SELECT (SELECT seq FROM {states} s WHERE s.bin = t.bin AND s.state = t.state ORDER BY -seq DESC LIMIT 1) AS oldest
 		FROM {groups} g JOIN {bins} b ON b.group_id = g.id JOIN {tallies} t ON t.bin = b.id
 		WHERE g.root = $1 AND t.state = ANY($2) AND t.n > 0 ORDER BY g.id <> $3, oldest LIMIT 1`, g.ID, stateNames(States()), g.titleOf)
 	sample := loadMessages(t, oldest)
-	for _, r := range parseMessages(sample) {
-		r.mask(hide.rules())
-		if len(r.masked.quoted) == 0 && !sensitive.IsHidden(r.Stored) {
+	for _, m := range parseMessages(sample) {
+		m.mask(hide.rules())
+		if len(m.masked.quoted) == 0 && !sensitive.IsHidden(m.Stored) {
 			continue
 		}
 		hasHidden = true
-		if r.group.ID == g.titleOf {
-			g.Title = sanitize(r.group.Title, maxLine)
+		if m.group.ID == g.titleOf { // use this message's title, whose hidden words are known
+			g.Title = sanitize(m.group.Title, maxLine)
 		}
 	}
 	if hasHidden {
@@ -153,24 +165,25 @@ func (g *Group) maskUnread(t *tx, hide Hiding) {
 	}
 }
 
-// maskCredentials is for the groups of an older release, whose titles and values still have them.
+// maskCredentials masks credentials in the title and the blanks. An older release has stored them unmasked.
 func (g *Group) maskCredentials() {
-	var places []int
+	var offsets []int // of each # in the title
 	for at := range len(g.Title) {
 		if g.Title[at] == '#' {
-			places = append(places, at)
+			offsets = append(offsets, at)
 		}
 	}
-	for i, b := range g.Blanks[:min(len(g.Blanks), len(places))] {
+	for i, b := range g.Blanks[:min(len(g.Blanks), len(offsets))] {
 		b.mask(slices.DeleteFunc(slices.Collect(maps.Keys(b.Values)), func(value string) bool {
-			return !isCredential(g.Title, fingerprint.Value{At: places[i], Text: value})
+			return !isCredential(g.Title, fingerprint.Value{At: offsets[i], Text: value})
 		}))
 	}
 	g.Title = textfmt.WithoutCredentials(g.Title)
 	g.Headline = textfmt.WithoutCredentials(g.Headline)
 }
 
-// isCredential reports whether a value has one, or is one at its place in a title.
+// isCredential reports whether a value overlaps a credential, once it is put back into the title. The text around it
+// may decide that, as in password=#.
 func isCredential(title string, v fingerprint.Value) bool {
 	found := textfmt.FindCredentials(title[:v.At] + v.Text + title[v.At+1:])
 	return v.Text != redact.Mask && slices.ContainsFunc(found, func(s textfmt.Span) bool { return s.Start < v.At+len(v.Text) && s.End > v.At })

@@ -13,6 +13,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
+// Retention removes a message once it has been in its state for as long as the [Policy] allows. A waiting message still
+// needs a person, so it counts as expiring for some days first, and the status warns of it. Start at [Store.Prune].
+
 // Policy is the rules of a store. They are kept in it, so that all its users obey the same ones.
 type Policy struct {
 	// Approval lets a plan start only after a second person has approved it.
@@ -32,7 +35,7 @@ type Policy struct {
 	// drops them when they arrive. No plan replays or gives back those that it has already.
 	SensitiveKeys []string `json:"sensitive_keys,omitempty"`
 
-	// Teams divide the source queues among them. A scoped store does not show them.
+	// Teams divide the source queues among them. A view from [Store.Within] does not show them.
 	Teams []Team `json:"-"`
 }
 
@@ -40,7 +43,7 @@ const (
 	// Warning is how long before its removal a waiting message counts as expiring.
 	Warning = 3 * day
 
-	// groupRetention is long enough to see that a failure of last year is back.
+	// groupRetention is how long an empty group stays: long enough to see that a failure of last year is back.
 	groupRetention = 400 * day
 
 	// A plan is cancelled if nobody has started it for unstartedPlanTimeout, or if whoever makes it has
@@ -56,20 +59,20 @@ func (p Policy) withDefaults() Policy {
 
 // String describes the policy for people.
 func (p Policy) String() string {
-	waiting, approval := "for ever", "need no approval"
+	waiting, rest := "for ever", "need no approval"
 	if p.KeepWaiting > 0 {
 		waiting = "for " + formatPeriod(p.KeepWaiting)
 	}
 	if p.Approval {
-		approval = "need the approval of a second person"
+		rest = "need the approval of a second person"
 	}
 	if hidden := slices.Concat(p.Hide.Headers, p.Hide.Fields); len(hidden) > 0 {
-		approval += "; hidden are " + strings.Join(hidden, ", ")
+		rest += "; hidden are " + strings.Join(hidden, ", ")
 	}
 	if len(p.SensitiveKeys) > 0 {
-		approval += "; never stored or replayed are " + strings.Join(p.SensitiveKeys, ", ") + topicListCaveat(p.secrets())
+		rest += "; never stored or replayed are " + strings.Join(p.SensitiveKeys, ", ") + topicListCaveat(p.secrets())
 	}
-	return fmt.Sprintf("failed messages stay %s, others for %s; plans %s", waiting, formatPeriod(p.withDefaults().KeepClosed), approval)
+	return fmt.Sprintf("failed messages stay %s, others for %s; plans %s", waiting, formatPeriod(p.withDefaults().KeepClosed), rest)
 }
 
 func formatPeriod(d time.Duration) string {
@@ -115,7 +118,8 @@ func (s *Store) SetPolicy(ctx context.Context, p Policy, by Act) error {
 	})
 }
 
-// spareWaiting keeps a new retention from removing messages before anybody was warned.
+// spareWaiting suspends the removal of waiting messages for the time of a [Warning], or for keep if that is shorter. So
+// a new retention removes no message before anybody was warned.
 func spareWaiting(t *tx, keep time.Duration) {
 	t.SetCounter(counterSparedTo, microsOf(t.Now.Add(min(Warning, keep))))
 }
@@ -125,13 +129,14 @@ func (p Policy) retentionFor(s State) time.Duration {
 	switch s {
 	case Waiting:
 		return p.KeepWaiting
-	case Sent, Retrying:
+	case Sent, Retrying: // the outcome is open; [Store.Expire] ends that wait
 		return 0
 	}
 	return p.KeepClosed
 }
 
-// retentions returns each period for which some messages stay in a state, except for ever.
+// retentions returns the different periods for which the store and its teams keep messages in a state, shortest first.
+// It leaves out 0, which is for ever.
 func (p Policy) retentions(s State) []time.Duration {
 	all := []time.Duration{p.retentionFor(s)}
 	for _, team := range p.Teams {
@@ -144,8 +149,8 @@ func (p Policy) retentions(s State) []time.Duration {
 // shortestFor returns the policy with the shortest retention that applies to any of these queues.
 func (p Policy) shortestFor(t *tx, sources []Source) Policy {
 	shortest := p
-	for i, in := range sources {
-		own := p.forTeam(t.teamOf(in))
+	for i, source := range sources {
+		own := p.forTeam(t.teamOf(source))
 		if i == 0 || own.KeepClosed < shortest.KeepClosed {
 			shortest.KeepClosed = own.KeepClosed
 		}
@@ -156,16 +161,17 @@ func (p Policy) shortestFor(t *tx, sources []Source) Policy {
 	return shortest
 }
 
-// forEachExpiring is [forEachOverdue] for the messages whose retention in a state ends within some time.
+// forEachExpiring is [forEachOverdue] for the messages whose retention in a state ends within some time. Teams may have
+// different retentions, so it goes through those, each time with a view of only the queues that have it.
 func forEachExpiring(ctx context.Context, db database, rules *storedRules, state State, within time.Duration, do func(*tx, []messageState)) error {
 	for _, keep := range rules.policy.retentions(state) {
-		part := db
+		view := db
 		if len(rules.teams.Teams) > 0 {
-			part.scope = &queueScope{outer: db.scope, includes: func(in Source) bool {
-				return rules.policy.forTeam(rules.teams.index.Of(rules.names, in.Broker, in.Queue)).retentionFor(state) == keep
+			view.scope = &queueScope{outer: db.scope, includes: func(source Source) bool {
+				return rules.policy.forTeam(rules.teams.index.Of(rules.names, source.Broker, source.Queue)).retentionFor(state) == keep
 			}}
 		}
-		if err := forEachOverdue(ctx, part, state, keep-within, do); err != nil {
+		if err := forEachOverdue(ctx, view, state, keep-within, do); err != nil {
 			return err
 		}
 	}
@@ -180,14 +186,14 @@ func sourcesOfBins(t *tx, messages []messageState) map[int64]Source {
 	}
 	sources := map[int64]Source{}
 	var bin int64
-	var in Source
+	var source Source
 	t.Each(`SELECT b.id, p.broker, b.queue FROM {bins} b JOIN {places} p ON p.id = b.place WHERE b.id = ANY($1)`, sqlArgs{bins},
-		sqlArgs{&bin, &in.Broker, &in.Queue}, func() { sources[bin] = in })
+		sqlArgs{&bin, &source.Broker, &source.Queue}, func() { sources[bin] = source })
 	return sources
 }
 
-// Prune removes what the policy no longer keeps, with a line in the audit log for each batch.
-// A [Server] does this once an hour.
+// Prune removes what the policy no longer keeps, with a line in the audit log for each batch. A [Server] does this once
+// an hour.
 func (s *Store) Prune(ctx context.Context) error {
 	var rules *storedRules
 	var segments []indexSegment
@@ -221,11 +227,14 @@ func (s *Store) Prune(ctx context.Context) error {
 	})
 }
 
+// sourceCount is how many messages of a source queue are expiring. It is stored as JSON.
 type sourceCount struct {
 	Source
 	N int64
 }
 
+// countExpiring counts the waiting messages that retention will remove within [Warning], and stores the result for the
+// status.
 func (s *Store) countExpiring(ctx context.Context, rules *storedRules) error {
 	soon := map[Source]int64{}
 	err := forEachExpiring(ctx, s.db, rules, Waiting, Warning, func(t *tx, old []messageState) {
@@ -238,8 +247,8 @@ func (s *Store) countExpiring(ctx context.Context, rules *storedRules) error {
 		return err
 	}
 	var counts []sourceCount
-	for in, n := range soon {
-		counts = append(counts, sourceCount{in, n})
+	for source, n := range soon {
+		counts = append(counts, sourceCount{source, n})
 	}
 	return s.db.write(ctx, "counting old messages", func(t *tx) error {
 		t.SetCounter(counterExpiring, sum(soon))
@@ -248,6 +257,7 @@ func (s *Store) countExpiring(ctx context.Context, rules *storedRules) error {
 	})
 }
 
+// countExpiring returns the scope's share of the stored count.
 func (s *queueScope) countExpiring(t *tx) (n int64) {
 	for _, c := range loadSettings[[]sourceCount](t, failuredb.SettingExpiring)[failuredb.SettingExpiring] {
 		if s.has(c.Source) {
@@ -257,8 +267,8 @@ func (s *queueScope) countExpiring(t *tx) (n int64) {
 	return n
 }
 
-// forEachOverdue calls do with the messages that have been in a state for longer than age, in short
-// transactions. It only takes the lock if there are some.
+// forEachOverdue calls do with the messages that have been in a state for longer than age, in short write transactions.
+// It finds them by reads, so it takes the lock only if there are some.
 func forEachOverdue(ctx context.Context, db database, state State, age time.Duration, do func(*tx, []messageState)) error {
 	return walkMatches(ctx, db, Filter("").And("state", string(state)), func(seqs []int64) error {
 		err := db.read(ctx, "looking for old messages", func(t *tx) error {
@@ -270,6 +280,7 @@ func forEachOverdue(ctx context.Context, db database, state State, age time.Dura
 				break
 			}
 			err = db.write(ctx, "dealing with old messages", func(t *tx) error {
+				// A message may have changed since the read.
 				do(t, slices.DeleteFunc(loadStates(t, some), func(m messageState) bool { return m.state != state || t.Now.Sub(m.changedAt) < age }))
 				return nil
 			})
@@ -278,8 +289,9 @@ func forEachOverdue(ctx context.Context, db database, state State, age time.Dura
 	})
 }
 
-// removeMessages spares the messages of open plans, and those that a changed policy keeps. It also
-// spares waiting messages while their limit is so new that nobody was warned.
+// removeMessages removes those of the messages whose retention has ended. It spares those that an open plan has yet to
+// deal with, the originals that a replay may need, and those that a changed policy keeps. It also spares waiting
+// messages while their limit is so new that nobody was warned.
 func removeMessages(t *tx, messages []messageState) {
 	if microsOf(t.Now) < t.Counters[counterSparedTo] {
 		messages = slices.DeleteFunc(messages, func(m messageState) bool { return m.state == Waiting })
@@ -293,7 +305,7 @@ func removeMessages(t *tx, messages []messageState) {
 	policy := loadPolicy(t)
 	sources := sourcesOfBins(t, messages)
 	var due []messageState
-	var kept time.Duration // the same for all, unless the policy has just changed
+	var kept time.Duration // for the audit log; the same for all, unless the policy has just changed
 	for _, m := range messages {
 		keep := policy.forTeam(t.teamOf(sources[m.bin])).retentionFor(m.state)
 		if taken[m.seq] == nil && keep > 0 && t.Now.Sub(m.changedAt) >= keep {
@@ -306,11 +318,12 @@ func removeMessages(t *tx, messages []messageState) {
 	}
 }
 
-// removeAndLog needs at least one message.
+// removeAndLog deletes messages, and records that in the audit log. It needs at least one message, and the lowest
+// number first.
 func removeAndLog(t *tx, messages []messageState, by Act) {
 	var seqs []int64
 	change := bucketCounts{}
-	samples := map[int64]int64{} // by bin
+	samples := map[int64]int64{} // one message of each bin, by which to mask the title of a group that becomes empty
 	for _, m := range messages {
 		seqs = append(seqs, m.seq)
 		change[m.stateBucket]--
@@ -327,6 +340,8 @@ func removeAndLog(t *tx, messages []messageState, by Act) {
 	by.audit(t, Event{Action: "removed", Count: int64(len(seqs)), Detail: fmt.Sprintf("numbers between %d and %d", seqs[0], seqs[len(seqs)-1])})
 }
 
+// removeGroups removes old histograms, the empty bins that have had no failure for [groupRetention], and the groups
+// that then have neither a bin nor a joined group.
 func removeGroups(t *tx) {
 	t.Exec(`DELETE FROM {hours} WHERE hour <= $1`, hourOf(t.Now)-hoursShown)
 	t.Exec(`DELETE FROM {minutes} WHERE minute <= $1`, minuteOf(t.Now)-minutesShown)
@@ -348,10 +363,10 @@ func (s *Store) Expire(ctx context.Context) error {
 			return err
 		}
 	}
-	var warned *storedRules
+	var rulesIfExpiring *storedRules
 	err := s.db.write(ctx, "cancelling unused plans", func(t *tx) error {
 		if t.Counters[counterExpiring] > 0 {
-			warned = t.rules()
+			rulesIfExpiring = t.rules()
 		}
 		expireHeldItems(t)
 		for _, p := range openPlans(t) {
@@ -370,12 +385,14 @@ func (s *Store) Expire(ctx context.Context) error {
 	if err == nil {
 		err = makeRoom(ctx, s.db)
 	}
-	if err != nil || warned == nil {
+	if err != nil || rulesIfExpiring == nil {
 		return err
 	}
-	return s.countExpiring(ctx, warned) // somebody may have heeded the warning
+	// The status warns of expiring messages. Count them again, because somebody may have dealt with them.
+	return s.countExpiring(ctx, rulesIfExpiring)
 }
 
+// markNoNews gives replayed messages the state [NoNews], so that their plans stop waiting for an outcome.
 func markNoNews(t *tx, messages []messageState) {
 	byPlan := map[int64][]messageState{}
 	for _, m := range messages {
@@ -389,7 +406,8 @@ func markNoNews(t *tx, messages []messageState) {
 	}
 }
 
-// Drops returns the protections of was that p lacks, by the names of their settings.
+// Drops compares p with the earlier policy was. It returns the rules for hiding, the teams and the approval that p
+// lacks. Each begins with the name of its setting.
 func (p Policy) Drops(was Policy) (dropped []string) {
 	compare := func(setting string, before, now []string) {
 		for _, rule := range before {
@@ -407,7 +425,8 @@ func (p Policy) Drops(was Policy) (dropped []string) {
 	return dropped
 }
 
-// applyPolicy warns before it writes, so that no crash can drop a protection in silence.
+// applyPolicy replaces the store's policy by that of the server's configuration. It warns of dropped rules before it
+// writes, so that no crash can drop one in silence.
 func (s *Server) applyPolicy(ctx context.Context) error {
 	var was Policy
 	err := s.store.db.read(ctx, "reading the policy", func(t *tx) error {

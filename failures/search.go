@@ -13,11 +13,24 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/teams"
 )
 
-// namedBin is a bin with the names of its root group, its broker and its drained queue.
+// A search finds the messages that match a [Filter], newest first. It applies the cheap conditions first:
+//
+//  1. It picks the matching buckets. A bucket is the messages that share their state and their [bin], and so their
+//     group, queues and reason.
+//  2. It takes candidates from those buckets, or from the search index if the filter has words.
+//  3. It tests their times in the table facts, and reads the messages only if a condition needs that (search_scan.go).
+//
+// Start at [startSearch] and [messageSearch.next].
+
+// namedBin is a [bin], with the names that other tables have for it.
 type namedBin struct {
 	bin
+
+	// root is the group to which the bin's group was joined, or that group itself. drainedQueue is the parked or
+	// dead-letter queue from which the store took the messages.
 	root, broker, drainedQueue string
-	madeAt                     time.Time // only [binsOfGroups] sets it
+
+	madeAt time.Time // only [binsOfGroups] sets it
 }
 
 func (b *namedBin) source() Source { return Source{b.broker, b.queue} }
@@ -26,15 +39,15 @@ func (b *namedBin) source() Source { return Source{b.broker, b.queue} }
 // go on in another transaction.
 type messageSearch struct {
 	*parsedFilter
-	groups  map[string][]string // the ids for each value of group:
-	bins    map[int64]*namedBin
-	buckets bucketCounts
+	groups  map[string][]string // by the value of a condition group:, the ids of the groups that it selects
+	bins    map[int64]*namedBin // the bins that can have matches, by id
+	buckets bucketCounts        // their buckets in the filter's states, with the number of all messages in each
 
-	// cursor is the number below which nothing was examined. It is 0 at the end.
+	// cursor moves down: the messages with a lower number are still to be examined. See [messageSearch.ended].
 	cursor int64
 
-	// pending are candidates that the filter names or the index has given, highest first. The index was read down to
-	// indexCursor, and is read in growing steps.
+	// pending has the next candidates, highest first: the numbers that the filter names, or that the search index has
+	// given. The index was read down to indexCursor, which is 0 if it has nothing more to give.
 	pending         []int64
 	indexCursor     int64
 	segmentsPerRead int
@@ -43,17 +56,22 @@ type messageSearch struct {
 	teams *teams.Index  // nil unless the filter names a team, and the store has some
 	names resolve.Table // nil unless the filter names a queue or a team
 
-	topicGroups map[string][]Source // by the value of queue:, and nil unless the search just reads
+	// topicGroups has the consumer groups of each topic that a condition queue: names. It is nil unless the search
+	// comes from [newReadingSearch].
+	topicGroups map[string][]Source
 
 	onProgress func() // may be nil
 
-	printsValues bool // so they lose their credentials, which a filter sees
+	// printsValues is true if the values of messages are read to be shown. Credentials in them are then masked, which
+	// a filter would otherwise see.
+	printsValues bool
 }
 
-// newSearch selects the same messages as a plan with this filter.
+// newSearch returns a search for the messages that a plan with this filter would take.
 func newSearch(t *tx, f Filter) (*messageSearch, error) { return startSearch(t, f, nil) }
 
-// newReadingSearch is for lists and counts, in which a topic stands for its groups.
+// newReadingSearch returns a search for a list or a count. Unlike in a plan, queue:TOPIC also selects the messages of
+// the topic's consumer groups, whose queues are named TOPIC/GROUP.
 func newReadingSearch(t *tx, f Filter) (*messageSearch, error) {
 	return startSearch(t, f, groupsOfTopics(t, f))
 }
@@ -76,7 +94,8 @@ func startSearch(t *tx, f Filter, topicGroups map[string][]Source) (*messageSear
 	return s, nil
 }
 
-// requiredGroups returns some groups, if each match is in one of them.
+// requiredGroups returns the groups that the filter names, if each match must be in one of them. Otherwise it returns
+// nil.
 func (s *messageSearch) requiredGroups() []string {
 	if !slices.ContainsFunc(s.root.Children, func(part *filter.Node) bool { return len(part.Values("group")) > 0 }) {
 		return nil
@@ -86,7 +105,7 @@ func (s *messageSearch) requiredGroups() []string {
 	return ids
 }
 
-// parseSearch returns a search that has no buckets yet.
+// parseSearch returns a search that has no buckets yet. The caller adds them with [messageSearch.findBuckets].
 func parseSearch(t *tx, f Filter) (*messageSearch, error) {
 	q, err := f.parse(t.Now)
 	if err != nil {
@@ -100,7 +119,7 @@ func parseSearch(t *tx, f Filter) (*messageSearch, error) {
 		if c.Is("group") {
 			g, err := findGroup(t, c.Value)
 			if errors.Is(err, ErrNotFound) && oneOf(c.Value, t.heldGroups...) {
-				continue
+				continue // all its messages are still on the broker
 			}
 			if err != nil {
 				return nil, err
@@ -108,7 +127,10 @@ func parseSearch(t *tx, f Filter) (*messageSearch, error) {
 			groups[c.Value] = append(formerMembers(t, g), g.ID)
 		}
 	}
-	s := &messageSearch{parsedFilter: q, groups: groups, bins: map[int64]*namedBin{}, buckets: bucketCounts{}, cursor: min(q.below, t.Counters[counterGrouped]+1), segmentsPerRead: 1}
+	s := &messageSearch{
+		parsedFilter: q, groups: groups, bins: map[int64]*namedBin{}, buckets: bucketCounts{},
+		cursor: min(q.below, t.Counters[counterGrouped]+1), segmentsPerRead: 1,
+	}
 	if q.usesIndex() {
 		s.indexCursor = s.cursor
 	} else {
@@ -120,7 +142,8 @@ func parseSearch(t *tx, f Filter) (*messageSearch, error) {
 	return s, s.loadTeams(t)
 }
 
-// loadTeams refuses a mistyped name, which would look like a team without failures. A scoped store does not tell which teams exist.
+// loadTeams loads the teams if the filter names one. It refuses an unknown name, because a typo would look like a team
+// without failures. A view that is limited to some queues does not, so that it does not reveal which teams exist.
 func (s *messageSearch) loadTeams(t *tx) error {
 	for c := range s.root.Conditions() {
 		if !c.Is("team") {
@@ -156,28 +179,33 @@ func stateNames(states []State) (names []string) {
 	return names
 }
 
-// findBuckets takes a further condition, whose arguments begin with $2.
-func (s *messageSearch) findBuckets(t *tx, and string, args ...any) {
+// findBuckets fills s.bins and s.buckets with those that can have matches, and that the caller may see. andWhere is a
+// further SQL condition, or empty. Its arguments begin with $2.
+func (s *messageSearch) findBuckets(t *tx, andWhere string, args ...any) {
 	var b namedBin
 	var state string
 	var n int64
 	t.Each(`SELECT `+binColumns+`, g.root, p.broker, p.queue, t.state, t.n
 		FROM {tallies} t JOIN {bins} b ON b.id = t.bin JOIN {groups} g ON g.id = b.group_id JOIN {places} p ON p.id = b.place
-		WHERE t.state = ANY($1) AND t.n > 0 `+and, append(sqlArgs{s.stateNames()}, args...), append(b.scanTargets(), &b.root, &b.broker, &b.drainedQueue, &state, &n), func() {
-		if s.matches(&b) && t.scope.has(b.source()) {
-			s.bins[b.id] = new(b)
-			s.buckets[stateBucket{b.id, State(state)}] = n
-		}
-	})
+		WHERE t.state = ANY($1) AND t.n > 0 `+andWhere,
+		append(sqlArgs{s.stateNames()}, args...), append(b.scanTargets(), &b.root, &b.broker, &b.drainedQueue, &state, &n), func() {
+			if s.mayMatchIn(&b) && t.scope.has(b.source()) {
+				s.bins[b.id] = new(b)
+				s.buckets[stateBucket{b.id, State(state)}] = n
+			}
+		})
 	if len(s.buckets) == 0 {
 		s.cursor = 0
 	}
 }
 
-func (s *messageSearch) matches(b *namedBin) bool {
+// mayMatchIn reports whether a message in this bin can match.
+func (s *messageSearch) mayMatchIn(b *namedBin) bool {
 	return s.allows(func(c *filter.Node) bool { return s.binMatches(c, b) }, binFields...)
 }
 
+// ended reports whether no number is left between the filter's lower bound and the cursor. Setting the cursor to 0 ends
+// the search.
 func (s *messageSearch) ended() bool { return s.cursor <= s.after+1 }
 
 // next examines up to n more messages, and returns those that match.
@@ -206,8 +234,9 @@ func (s *messageSearch) next(t *tx, n int) []int64 {
 	return s.filterByContent(t, seqs)
 }
 
-// newestInBuckets returns the n highest numbers below the cursor. It asks each bucket for its highest, and reads on
-// only in those that can contribute. So it needs one index, and never skips rows.
+// newestInBuckets returns the n highest numbers below the cursor in the matching buckets. It merges the buckets: it
+// asks each for its highest number, its head, and reads on only in those that can contribute. So it needs only the
+// index by bucket, and does not pass over the rows of other buckets.
 func (s *messageSearch) newestInBuckets(t *tx, n int) (seqs []int64) {
 	const fewBuckets = 16
 	if len(s.buckets) <= fewBuckets && t.SharesRoundTrips() {
@@ -228,11 +257,11 @@ func (s *messageSearch) newestInBuckets(t *tx, n int) (seqs []int64) {
 			}
 		})
 	for _, h := range heads {
-		floor := s.after
+		floor := s.after // only a higher number can get into the result
 		if len(seqs) == n {
 			floor = seqs[n-1]
 		}
-		if h.seq <= floor {
+		if h.seq <= floor { // the remaining heads are lower still
 			break
 		}
 		seqs = descending(append(seqs, newestBetween(t, h.stateBucket, floor, h.seq, n)...))
@@ -254,15 +283,19 @@ func (s *messageSearch) newestOfEachBucket(t *tx, n int) (seqs []int64) {
 	return descending(seqs)[:min(n, len(seqs))]
 }
 
-func newestBetween(t *tx, in stateBucket, above, below int64, n int) []int64 {
+// newestBetween returns up to n numbers of a bucket between two exclusive bounds, highest first. The index is on -seq,
+// so the query compares that.
+func newestBetween(t *tx, bucket stateBucket, above, below int64, n int) []int64 {
 	return queryColumn[int64](t, `SELECT seq FROM {states} WHERE bin = $1 AND state = $2 AND -seq > $3 AND -seq < $4 ORDER BY -seq LIMIT $5`,
-		in.bin, string(in.state), -below, -above, n)
+		bucket.bin, string(bucket.state), -below, -above, n)
 }
 
-// candidates returns the next messages that have all terms, or that the filter names.
+// candidates returns up to n more numbers that the search index gives for the filter's terms, or that the filter names,
+// and moves the cursor past them. They may be in any bucket.
 func (s *messageSearch) candidates(t *tx, n int) []int64 {
-	if s.lastBatchMissed && len(s.pending) > n { // a common word: skip what is in no matching bucket
-		next := append(s.newestInBuckets(t, 1), 0)
+	// A common word has many candidates in other buckets. Jump to the next message that is in a matching one.
+	if s.lastBatchMissed && len(s.pending) > n {
+		next := append(s.newestInBuckets(t, 1), 0) // the 0 ends the search if there is none
 		s.cursor = next[0] + 1
 	}
 	for len(s.pending) > 0 && s.pending[0] >= s.cursor {
@@ -271,10 +304,11 @@ func (s *messageSearch) candidates(t *tx, n int) []int64 {
 	if len(s.pending) == 0 && s.indexCursor > 0 {
 		s.pending, s.indexCursor = s.lookUp(t)
 		s.segmentsPerRead = min(2*s.segmentsPerRead, 8)
-		if len(s.pending) == 0 { // a rare word
+		if len(s.pending) == 0 { // the word is rare, so many segments will give few candidates
 			s.segmentsPerRead = 128
 		}
 	}
+	// The next call drops what this one returns, because the cursor has passed it by then.
 	if len(s.pending) <= n {
 		s.cursor = s.indexCursor
 		return s.pending
@@ -283,9 +317,11 @@ func (s *messageSearch) candidates(t *tx, n int) []int64 {
 	return s.pending[:n]
 }
 
+// filterByFacts keeps the messages whose bucket, time of failure and number match. It ends the search at a message that
+// has arrived before s.since, because all older ones have failed before that too.
 func (s *messageSearch) filterByFacts(t *tx, seqs []int64) (matching []int64) {
 	for _, m := range s.storedSummaries(t, seqs) {
-		if m.ArrivedAt.Before(s.since) { // older messages have failed even earlier
+		if m.ArrivedAt.Before(s.since) {
 			s.cursor = 0
 		}
 		inTime := !m.FailedAt.Before(s.since) && (s.before.IsZero() || m.FailedAt.Before(s.before))
@@ -296,7 +332,8 @@ func (s *messageSearch) filterByFacts(t *tx, seqs []int64) (matching []int64) {
 	return matching
 }
 
-// storedSummaries may have hidden values in their errors: see [messageSearch.summaries].
+// storedSummaries returns those of the messages that are in a matching bucket, newest first. Their errors may quote
+// values that the policy hides, so use [messageSearch.summaries] to show them.
 func (s *messageSearch) storedSummaries(t *tx, seqs []int64) (all []Summary) {
 	var m Summary
 	var bin int64
@@ -328,6 +365,7 @@ func (s *messageSearch) take(t *tx, n int) []int64 {
 	return s.takeUntil(t, n, time.Now().Add(searchTimeout))
 }
 
+// takeUntil is take with a deadline. It examines n messages first, and twice as many in each further step.
 func (s *messageSearch) takeUntil(t *tx, n int, deadline time.Time) (seqs []int64) {
 	for step := min(n, walkStep); len(seqs) < n && !s.ended() && time.Now().Before(deadline); step = min(2*step, walkStep) {
 		seqs = append(seqs, s.next(t, step)...)
@@ -338,10 +376,11 @@ func (s *messageSearch) takeUntil(t *tx, n int, deadline time.Time) (seqs []int6
 	return seqs[:min(n, len(seqs))]
 }
 
+// walkStep is the most messages that a search examines in one step.
 const walkStep = 2000
 
-// walkMatches calls visit with all matches, newest first. No transaction is open meanwhile. Messages
-// that arrive during the walk are not part of it.
+// walkMatches calls visit with all matches, newest first. No transaction is open while visit runs. Messages that arrive
+// during the walk are not part of it.
 func walkMatches(ctx context.Context, db database, f Filter, visit func(seqs []int64) error) error {
 	for s := (*messageSearch)(nil); s == nil || !s.ended(); {
 		var seqs []int64
@@ -368,7 +407,8 @@ func walkMatches(ctx context.Context, db database, f Filter, visit func(seqs []i
 	return nil
 }
 
-// forEachBatch calls visit with the messages, a batch at a time. No transaction is open meanwhile.
+// forEachBatch loads the messages a batch at a time, and calls visit with each batch. No transaction is open while
+// visit runs.
 func forEachBatch(ctx context.Context, db database, seqs []int64, visit func([]storedMessage) error) error {
 	for len(seqs) > 0 {
 		var some []storedMessage

@@ -6,12 +6,16 @@ import (
 	"time"
 )
 
+// This file counts the matches of a [messageSearch] for each [stateBucket]. The table tallies has the size of each
+// bucket, which answers a filter that matches whole buckets. Other matches are counted one by one, up to [MaxCounted].
+
 func (s *messageSearch) count(t *tx) Count {
 	buckets, more := s.countByBucket(t)
 	return Count{N: buckets.total(), More: more}
 }
 
-// countByBucket counts the matches in each bucket, and reports whether it had to stop.
+// countByBucket counts the matches in each bucket. more is true if it had to stop, at [MaxCounted] or at the time
+// limit.
 func (s *messageSearch) countByBucket(t *tx) (buckets bucketCounts, more bool) {
 	if s.countableFromTallies() {
 		return s.buckets, false
@@ -22,7 +26,7 @@ func (s *messageSearch) countByBucket(t *tx) (buckets bucketCounts, more bool) {
 	deadline := time.Now().Add(searchTimeout)
 	buckets = s.countFromIndex(t, deadline)
 	left := MaxCounted - int(buckets.total())
-	seqs := s.takeUntil(t, left+1, deadline)
+	seqs := s.takeUntil(t, left+1, deadline) // the extra one shows whether there are more
 	if counted := seqs[:min(len(seqs), left)]; len(counted) > 0 {
 		s.addCounts(t, buckets, counted)
 	}
@@ -30,22 +34,23 @@ func (s *messageSearch) countByBucket(t *tx) (buckets bucketCounts, more bool) {
 	return buckets, len(seqs) > left || !s.ended()
 }
 
-// countWithoutNewer counts up to a recent number. It takes the few messages above that from the tallies.
-// Without the + 0, SQLite would read the whole index of bins to get them in order.
+// countWithoutNewer counts whole buckets up to a recent number. It subtracts the few newer messages from the size of
+// each bucket, and so changes s.buckets. Without the + 0, SQLite would read the whole index of bins to get them in
+// order.
 func (s *messageSearch) countWithoutNewer(t *tx) bucketCounts {
-	var at stateBucket
+	var bucket stateBucket
 	var n int64
-	t.Each(`SELECT bin + 0, state, count(*) FROM {states} WHERE seq >= $1 GROUP BY 1, 2`, sqlArgs{s.below}, sqlArgs{&at.bin, (*string)(&at.state), &n}, func() {
-		s.buckets[at] -= n
-		if s.buckets[at] <= 0 {
-			delete(s.buckets, at)
+	t.Each(`SELECT bin + 0, state, count(*) FROM {states} WHERE seq >= $1 GROUP BY 1, 2`, sqlArgs{s.below}, sqlArgs{&bucket.bin, (*string)(&bucket.state), &n}, func() {
+		s.buckets[bucket] -= n
+		if s.buckets[bucket] <= 0 {
+			delete(s.buckets, bucket)
 		}
 	})
 	return s.buckets
 }
 
-// countFromIndex counts up to [MaxCounted] matches within the database, if the index and the buckets decide what
-// matches. It may leave the last few to the caller.
+// countFromIndex counts up to [MaxCounted] matches without loading their rows, if the search index and the buckets
+// alone decide what matches. Otherwise it counts none. It may leave the last few to the caller.
 func (s *messageSearch) countFromIndex(t *tx, deadline time.Time) bucketCounts {
 	const smallestStep = 200
 	counts := bucketCounts{}
@@ -69,22 +74,24 @@ func (s *messageSearch) countFromIndex(t *tx, deadline time.Time) bucketCounts {
 	return counts
 }
 
-// addCounts counts those of the messages, highest first, that are in a matching bucket. In an outage most neighbours
-// match. It is then much cheaper to count their whole range, and to subtract the others.
+// addCounts adds to counts those of the messages that are in a matching bucket. seqs is in descending order.
+//
+// In an outage, most neighbouring messages match. It is then much cheaper to count their whole range in the database's
+// index, and to subtract the gaps.
 func (s *messageSearch) addCounts(t *tx, counts bucketCounts, seqs []int64) {
 	add := func(sign int64, query string, args ...any) {
-		var at stateBucket
+		var bucket stateBucket
 		var n int64
-		t.Each(query, args, sqlArgs{&at.bin, (*string)(&at.state), &n}, func() {
-			if s.buckets[at] > 0 {
-				counts[at] += sign * n
+		t.Each(query, args, sqlArgs{&bucket.bin, (*string)(&bucket.state), &n}, func() {
+			if s.buckets[bucket] > 0 {
+				counts[bucket] += sign * n
 			}
 		})
 	}
-	const listed = `SELECT bin + 0, state, count(*) FROM {states} WHERE seq = ANY($1) GROUP BY 1, 2`
+	const countListed = `SELECT bin + 0, state, count(*) FROM {states} WHERE seq = ANY($1) GROUP BY 1, 2`
 	high, low := seqs[0], seqs[len(seqs)-1]
-	if others := int(high-low) + 1 - len(seqs); others+len(s.buckets) > len(seqs)/2 {
-		add(1, listed, seqs)
+	if gapCount := int(high-low) + 1 - len(seqs); gapCount+len(s.buckets) > len(seqs)/2 {
+		add(1, countListed, seqs)
 		return
 	}
 	add(1, `SELECT bin, state, (SELECT count(*) FROM {states} s WHERE s.bin = t.bin AND s.state = t.state AND -seq >= $1 AND -seq <= $2)
@@ -96,6 +103,6 @@ func (s *messageSearch) addCounts(t *tx, counts bucketCounts, seqs []int64) {
 		}
 	}
 	if len(gaps) > 0 {
-		add(-1, listed, gaps)
+		add(-1, countListed, gaps)
 	}
 }

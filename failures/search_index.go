@@ -15,6 +15,10 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// The search index lists the messages that have each term, which is a word or the value of a field. It is stored in
+// segments, each for a range of message numbers. The table runs has a row for each segment, and the table words has its
+// pages (see package searchindex). Grouping writes a segment for each batch, and small segments are merged later.
+
 const (
 	// Searched is how many bytes of a body a search sees.
 	Searched = 256 << 10
@@ -22,7 +26,7 @@ const (
 	// idPrefixLength is how many characters of an id are enough to find it.
 	idPrefixLength = 8
 
-	// minBinaryWordLength is the shortest word in a text that is not UTF-8. Shorter ones occur by chance.
+	// minBinaryWordLength is the shortest word that is indexed in binary data. Shorter ones occur there by chance.
 	minBinaryWordLength = 4
 )
 
@@ -32,17 +36,20 @@ var truncatedBodyTerm = searchindex.Field("body", "too long")
 // unreadableBodyTerm is the term of the messages whose bodies could not be decoded.
 var unreadableBodyTerm = searchindex.Field("body", "unreadable")
 
-// searchableTexts returns everything of a message that a search sees. r is [parsedMessage.asShown].
-func (r *parsedMessage) searchableTexts(body []byte) []string {
+// searchableTexts returns the texts in which a search finds words. Pass them masked: call it on the result of
+// [parsedMessage.asShown], with the masked body.
+func (m *parsedMessage) searchableTexts(body []byte) []string {
 	searched := broker.CutText(string(body[:min(len(body), Searched+utf8.UTFMax)]), Searched)
 	const usualTexts = 24
-	texts := append(make([]string, 0, usualTexts), searched, r.errorText)
-	texts = append(texts, searchedFields(&r.entry)...)
-	if start := idPrefix(r.id()); len(searchindex.Phrase(start)) == 1 { // "order-20" would add the word 20
+	texts := append(make([]string, 0, usualTexts), searched, m.errorText)
+	texts = append(texts, searchedFields(&m.entry)...)
+	// The start of an id counts only if it is one word. The start of order-20481… would add the word 20.
+	if start := idPrefix(m.id()); len(searchindex.Phrase(start)) == 1 {
 		texts = append(texts, start)
 	}
-	for name, v := range dlqformat.DecodedHeaders(r.Message.Headers, nil) { // body has those of an envelope, masked
-		if r.Capture != nil && broker.CaptureField(name) {
+	// The nil leaves out the headers that a library wraps into the body. The body above has those, and has them masked.
+	for name, v := range dlqformat.DecodedHeaders(m.Message.Headers, nil) {
+		if m.Capture != nil && broker.CaptureField(name) { // one of Holdfast's failure headers
 			continue
 		}
 		if text := triage.Text(v); text != redact.Mask {
@@ -52,7 +59,8 @@ func (r *parsedMessage) searchableTexts(body []byte) []string {
 	return filter.WithLiterals(texts)
 }
 
-// idPrefix only cuts long ids. The start of ORD-10023 is the whole id of another message.
+// idPrefix returns the start by which a long id can be found. A short id stays whole, because the start of ORD-10023 is
+// the whole id of another message.
 func idPrefix(id string) string {
 	if len(id) < 2*idPrefixLength {
 		return id
@@ -60,11 +68,13 @@ func idPrefix(id string) string {
 	return broker.CutText(id, idPrefixLength)
 }
 
-func (r *parsedMessage) ids() []string {
-	return []string{r.libraryID, r.entry.ID, r.entry.MessageID, idPrefix(r.libraryID), idPrefix(r.entry.ID), idPrefix(r.entry.MessageID)}
+// ids returns the values that a condition id: matches. Some may be empty.
+func (m *parsedMessage) ids() []string {
+	return []string{m.libraryID, m.entry.ID, m.entry.MessageID, idPrefix(m.libraryID), idPrefix(m.entry.ID), idPrefix(m.entry.MessageID)}
 }
 
-// indexedFields are the fields of a [Filter] that the search index answers. Bins answer the others.
+// indexedFields has the fields of a [Filter] that the search index answers, each with a function that returns a
+// message's values. See also [binFields].
 var indexedFields = func() map[string]func(*parsedMessage) []string {
 	all := map[string]func(*parsedMessage) []string{"id": (*parsedMessage).ids}
 	for name, read := range fields.Readers[triage.Entry](fields.Filter) {
@@ -73,53 +83,56 @@ var indexedFields = func() map[string]func(*parsedMessage) []string {
 	return all
 }()
 
+// searchedFields returns those details of a failure in which a plain word is found.
 var searchedFields = fields.Searched[triage.Entry]()
 
-func (r *parsedMessage) index(lists *searchindex.Postings, rules redact.Rules) {
-	shown := r.mask(rules)
+// index adds the terms of the message to postings, without the values that rules hide. It also sets the masked error:
+// see [parsedMessage.mask].
+func (m *parsedMessage) index(postings *searchindex.Postings, rules redact.Rules) {
+	shown := m.mask(rules)
 	body := shown.Body()
-	for _, text := range r.asShown(shown).searchableTexts(body.Text) {
+	for _, text := range m.asShown(shown).searchableTexts(body.Text) {
 		binary := !utf8.ValidString(text) && !mostlyText(text)
 		for term, length := range searchindex.Tokenize(text) {
 			if !binary || length >= minBinaryWordLength {
-				lists.Add(term, r.seq)
+				postings.Add(term, m.seq)
 			}
 		}
 	}
 	for name, values := range indexedFields {
-		for _, value := range values(r) {
+		for _, value := range values(m) {
 			if value != "" {
-				lists.Add(searchindex.Field(name, value), r.seq)
+				postings.Add(searchindex.Field(name, value), m.seq)
 			}
 		}
 	}
-	if term, ok := r.identityTerm(); ok {
-		lists.Add(term, r.seq)
+	if term, ok := m.identityTerm(); ok {
+		postings.Add(term, m.seq)
 	}
 	if body.Problem != nil {
-		lists.Add(unreadableBodyTerm, r.seq)
+		postings.Add(unreadableBodyTerm, m.seq)
 	}
 	if len(body.Text) > Searched {
-		lists.Add(truncatedBodyTerm, r.seq)
+		postings.Add(truncatedBodyTerm, m.seq)
 	}
 }
 
-// mostlyText tells Latin-1 and protocol buffers from what is compressed or encrypted, where
-// every second byte is not ASCII.
+// mostlyText reports whether less than a third of the bytes are outside ASCII. That tells Latin-1 and protocol buffers
+// from compressed or encrypted data, where every second byte is.
 func mostlyText(text string) bool {
-	high := 0
+	nonASCII := 0
 	for i := range len(text) {
-		high += int(text[i] >> 7)
+		nonASCII += int(text[i] >> 7)
 	}
-	return high < len(text)/3
+	return nonASCII < len(text)/3
 }
 
-// indexSegment is the index of the messages from first to last. It is written once, in order, which costs a fraction
-// of a GIN index. Small segments are merged, so that a search reads few.
+// indexSegment is the index of the messages with the numbers from first to last. It is written once, in order, which
+// costs a fraction of PostgreSQL's GIN index. Small segments are merged, so that a search reads few.
 type indexSegment struct {
 	id, first, last int64
-	messages        int64 // when it was written
-	size            int64
+	messages        int64 // how many it had when it was written; some may have been removed since
+	size            int64 // in bytes
 }
 
 const (
@@ -128,39 +141,41 @@ const (
 )
 
 func loadSegments(t *tx) (all []indexSegment) {
-	var r indexSegment
+	var segment indexSegment
 	t.Each(`SELECT id, first_seq, last_seq, messages, size FROM {runs} ORDER BY first_seq`, nil,
-		sqlArgs{&r.id, &r.first, &r.last, &r.messages, &r.size}, func() { all = append(all, r) })
+		sqlArgs{&segment.id, &segment.first, &segment.last, &segment.messages, &segment.size}, func() { all = append(all, segment) })
 	return all
 }
 
-// saveSegment replaces the index of some messages. A segment that begins before them must end before them.
-func saveSegment(t *tx, r indexSegment, pages []searchindex.Page) {
-	for _, id := range failuredb.Delete[int64](t.Tx, "runs", "id", `first_seq >= $1 AND last_seq <= $2`, r.first, r.last) {
+// saveSegment stores a segment in place of what the index had for its range. An older segment that reaches beyond the
+// range keeps its upper part. There must be none that begins below the range and reaches into it.
+func saveSegment(t *tx, segment indexSegment, pages []searchindex.Page) {
+	for _, id := range failuredb.Delete[int64](t.Tx, "runs", "id", `first_seq >= $1 AND last_seq <= $2`, segment.first, segment.last) {
 		t.Exec(`DELETE FROM {words} WHERE run = $1`, id)
 	}
-	t.Exec(`UPDATE {runs} SET first_seq = $2 WHERE first_seq >= $1 AND first_seq < $2`, r.first, r.last+1)
+	t.Exec(`UPDATE {runs} SET first_seq = $2 WHERE first_seq >= $1 AND first_seq < $2`, segment.first, segment.last+1)
 	if len(pages) == 0 {
 		return
 	}
-	r.id = t.NextID("runs")
+	segment.id = t.NextID("runs")
 	rows := make([]sqlArgs, len(pages))
 	for i, p := range pages {
-		rows[i] = sqlArgs{r.id, int64(p.High), int64(p.Low), p.Lists}
-		r.size += int64(len(p.Lists))
+		rows[i] = sqlArgs{segment.id, int64(p.High), int64(p.Low), p.Lists}
+		segment.size += int64(len(p.Lists))
 	}
-	t.Exec(`INSERT INTO {runs} (id, first_seq, last_seq, messages, size) VALUES ($1, $2, $3, $4, $5)`, r.id, r.first, r.last, r.messages, r.size)
+	t.Exec(`INSERT INTO {runs} (id, first_seq, last_seq, messages, size) VALUES ($1, $2, $3, $4, $5)`, segment.id, segment.first, segment.last, segment.messages, segment.size)
 	t.Insert("words", []string{"run", "high", "low", "lists"}, rows)
 }
 
-// mergeSegments merges neighbours of a similar size, so that each word is rewritten only a few times.
+// mergeSegments merges the first run of neighbouring segments that have a similar size, if there is one. By leaving out
+// much larger segments, it rewrites each word only a few times.
 func mergeSegments(ctx context.Context, db database) error {
 	return rewriteSegments(ctx, db, func(t *tx) ([]indexSegment, func(int64) bool) {
 		for segments := loadSegments(t); len(segments) >= segmentsPerMerge; segments = segments[1:] {
 			var sum, largest int64
-			for _, r := range segments[:segmentsPerMerge] {
-				sum = sum + r.size
-				largest = max(largest, r.size)
+			for _, segment := range segments[:segmentsPerMerge] {
+				sum = sum + segment.size
+				largest = max(largest, segment.size)
 			}
 			if sum <= maxSegmentBytes && largest <= sum/4 && !rereadWithin(t, segments[:segmentsPerMerge]) {
 				return segments[:segmentsPerMerge], func(int64) bool { return false }
@@ -170,22 +185,22 @@ func mergeSegments(ctx context.Context, db database) error {
 	})
 }
 
-// rereadWithin reports whether a reread would go on in the middle of the merged segments, which saveSegment does not
-// allow.
+// rereadWithin reports whether a reread (see [Store.Reread]) has got to the middle of these segments. They must not be
+// merged then: its next batch would begin inside the result, which [saveSegment] does not allow.
 func rereadWithin(t *tx, segments []indexSegment) bool {
 	at := t.Counters[counterReread]
 	return at < t.Counters[counterRereadTo] && segments[0].first <= at && at < segments[len(segments)-1].last
 }
 
 // compactSegment rewrites a segment without its removed messages, once they are half of it.
-func compactSegment(ctx context.Context, db database, r indexSegment) error {
+func compactSegment(ctx context.Context, db database, segment indexSegment) error {
 	return rewriteSegments(ctx, db, func(t *tx) ([]indexSegment, func(int64) bool) {
-		if queryValue[int64](t, `SELECT count(*) FROM {states} WHERE seq BETWEEN $1 AND $2`, r.first, r.last) > r.messages/2 {
+		if queryValue[int64](t, `SELECT count(*) FROM {states} WHERE seq BETWEEN $1 AND $2`, segment.first, segment.last) > segment.messages/2 {
 			return nil, nil
 		}
-		left := queryColumn[int64](t, `SELECT seq FROM {states} WHERE seq BETWEEN $1 AND $2 ORDER BY seq`, r.first, r.last)
-		r.messages = int64(len(left))
-		return []indexSegment{r}, func(seq int64) bool { return !containsSorted(left, seq) }
+		remaining := queryColumn[int64](t, `SELECT seq FROM {states} WHERE seq BETWEEN $1 AND $2 ORDER BY seq`, segment.first, segment.last)
+		segment.messages = int64(len(remaining))
+		return []indexSegment{segment}, func(seq int64) bool { return !containsSorted(remaining, seq) }
 	})
 }
 
@@ -194,7 +209,8 @@ func containsSorted(sorted []int64, seq int64) bool {
 	return there
 }
 
-// rewriteSegments replaces the chosen segments by one. It only holds the lock to write the result.
+// rewriteSegments replaces the neighbouring segments that choose returns by one, without the messages that are gone. It
+// takes the lock only to write the result, and drops that if the segments have changed meanwhile.
 func rewriteSegments(ctx context.Context, db database, choose func(*tx) (segments []indexSegment, gone func(int64) bool)) error {
 	var segments []indexSegment
 	var gone func(int64) bool
@@ -202,12 +218,12 @@ func rewriteSegments(ctx context.Context, db database, choose func(*tx) (segment
 	var messages int64
 	err := db.read(ctx, "reading the search index", func(t *tx) error {
 		segments, gone = choose(t)
-		for _, r := range segments {
-			all := make([]byte, 0, r.size)
+		for _, segment := range segments {
+			all := make([]byte, 0, segment.size)
 			var page []byte
-			t.Each(`SELECT lists FROM {words} WHERE run = $1 ORDER BY high`, sqlArgs{r.id}, sqlArgs{&page}, func() { all = append(all, page...) })
-			contents = append(contents, searchindex.Segment{Lists: all, First: r.first})
-			messages = messages + r.messages
+			t.Each(`SELECT lists FROM {words} WHERE run = $1 ORDER BY high`, sqlArgs{segment.id}, sqlArgs{&page}, func() { all = append(all, page...) })
+			contents = append(contents, searchindex.Segment{Lists: all, First: segment.first})
+			messages = messages + segment.messages
 		}
 		return nil
 	})
@@ -216,46 +232,50 @@ func rewriteSegments(ctx context.Context, db database, choose func(*tx) (segment
 	}
 	merged, pages := indexSegment{first: segments[0].first, last: segments[len(segments)-1].last, messages: messages}, searchindex.Merge(contents, gone)
 	return db.write(ctx, "writing the search index", func(t *tx) error {
-		now := slices.DeleteFunc(loadSegments(t), func(r indexSegment) bool { return r.last < merged.first || r.first > merged.last })
-		if slices.EqualFunc(now, segments, func(a, b indexSegment) bool { return a.id == b.id && a.first == b.first }) && !rereadWithin(t, segments) {
+		current := slices.DeleteFunc(loadSegments(t), func(segment indexSegment) bool { return segment.last < merged.first || segment.first > merged.last })
+		if slices.EqualFunc(current, segments, func(a, b indexSegment) bool { return a.id == b.id && a.first == b.first }) && !rereadWithin(t, segments) {
 			saveSegment(t, merged, pages)
 		}
 		return nil
 	})
 }
 
-// termPageSQL is the page of segment r that may have the term $1.
+// termPageSQL selects the page of the segment r whose range of terms has the term $1. It is NULL if there is none.
 const termPageSQL = `(SELECT CASE WHEN low <= $1 THEN lists END FROM {words} WHERE run = r.id AND high >= $1 ORDER BY high LIMIT 1)`
 
-// lookUpTerms returns the messages below a number that have all terms, highest first. It reads that many segments, and
-// returns where they begin, or 0 if there are no others. Name the rarest term first.
-func lookUpTerms(t *tx, terms []searchindex.Term, below int64, segments int) (found []int64, from int64) {
+// lookUpTerms returns the messages below a number that have all terms, highest first. Put the rarest term first,
+// because the others are only looked up in the segments that have it.
+//
+// It reads at most maxSegments, from the newest. from is where the oldest of those begins, and 0 if the index had
+// fewer.
+func lookUpTerms(t *tx, terms []searchindex.Term, below int64, maxSegments int) (found []int64, from int64) {
 	var id int64
 	var page searchindex.Segment
-	var hit []int64
+	var hitSegments []int64
 	t.Each(`SELECT id, first_seq, `+termPageSQL+` FROM {runs} r WHERE first_seq < $2 ORDER BY first_seq DESC LIMIT $3`,
-		sqlArgs{int64(terms[0]), below, segments}, sqlArgs{&id, &page.First, &page.Lists}, func() {
-			segments--
-			if segments == 0 {
+		sqlArgs{int64(terms[0]), below, maxSegments}, sqlArgs{&id, &page.First, &page.Lists}, func() {
+			maxSegments--
+			if maxSegments == 0 {
 				from = page.First
 			}
 			if seqs := page.Find(terms[0], below); len(seqs) > 0 {
 				slices.Reverse(seqs)
 				found = append(found, seqs...)
-				hit = append(hit, id)
+				hitSegments = append(hitSegments, id)
 			}
 		})
 	for _, term := range terms[1:] {
 		if len(found) == 0 {
 			break
 		}
-		var also []int64
-		t.Each(`SELECT first_seq, `+termPageSQL+` FROM {runs} r WHERE id = ANY($2) ORDER BY first_seq`, sqlArgs{int64(term), hit},
+		var withTerm []int64
+		t.Each(`SELECT first_seq, `+termPageSQL+` FROM {runs} r WHERE id = ANY($2) ORDER BY first_seq`, sqlArgs{int64(term), hitSegments},
 			sqlArgs{&page.First, &page.Lists}, func() {
+				// Only the range from the lowest candidate to the highest matters.
 				page.First = max(page.First, found[len(found)-1])
-				also = append(also, page.Find(term, found[0]+1)...)
+				withTerm = append(withTerm, page.Find(term, found[0]+1)...)
 			})
-		found = slices.DeleteFunc(found, func(seq int64) bool { return !containsSorted(also, seq) })
+		found = slices.DeleteFunc(found, func(seq int64) bool { return !containsSorted(withTerm, seq) })
 	}
 	return found, from
 }

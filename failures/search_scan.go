@@ -20,9 +20,9 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// WithBodiesOf returns a view of the store for a person who may read the bodies and headers of only these source queues.
-// On others, a filter with a comparison or with a wildcard in a word is an [ErrOutside]: it could spell out a value.
-// Plans and the audit log hide the values that their filters compare.
+// WithBodiesOf returns a view of the store for a person who may read the bodies and headers of only these source
+// queues. On other queues, a filter with a comparison or with a wildcard in a word is an [ErrOutside], because repeated
+// searches could spell out a value. Plans and the audit log hide the values that their filters compare.
 func (s *Store) WithBodiesOf(queues ...string) *Store {
 	if slices.Contains(queues, "*") {
 		return s
@@ -30,13 +30,16 @@ func (s *Store) WithBodiesOf(queues ...string) *Store {
 	return s.WithBodiesOfSources(matchingQueues(queues))
 }
 
-// WithBodiesOfSources is [Store.WithBodiesOf] for the queues that has accepts, as in [Store.WithinSources].
+// WithBodiesOfSources is [Store.WithBodiesOf] for the queues that the function has accepts, as in
+// [Store.WithinSources].
 func (s *Store) WithBodiesOfSources(has func(Source) bool) *Store {
 	db := s.db
 	db.bodies = &queueScope{includes: has, outer: db.bodies}
 	return storeOn(db)
 }
 
+// readsValues reports whether a condition is a comparison, or a word with a wildcard. By repeating such a search, a
+// person could spell out a value that they may not read.
 func readsValues(c *filter.Node) bool {
 	return c.Kind == filter.Comparison || c.Kind == filter.Words && c.Wild()
 }
@@ -56,13 +59,15 @@ func (s *messageSearch) checkBodyAccess(t *tx) error {
 
 type progressKey struct{}
 
-// WithProgress returns a context in which a plan, an export, and a list or count of messages report how far their selection has got.
+// WithProgress returns a context in which a plan, an export, and a list or count of messages report how far their
+// selection has got.
 func WithProgress(ctx context.Context, report func(percent int)) context.Context {
 	return context.WithValue(ctx, progressKey{}, report)
 }
 
-// reportProgress makes the search report to the function in ctx, if there is one. It counts from the newest message
-// that it may match, so a later page goes on where the last one ended.
+// reportProgress makes the search report to the function of [WithProgress], if ctx has one. Progress is the share of
+// the numbers that the cursor has passed. Call it before moving the cursor to a later page, so that this page's
+// progress goes on where that of the last one ended.
 func (s *messageSearch) reportProgress(ctx context.Context, t *tx) {
 	report, wanted := ctx.Value(progressKey{}).(func(int))
 	if !wanted {
@@ -95,7 +100,9 @@ func (ms Messages) Numbers(ctx context.Context, f Filter, limit int) ([]int64, e
 	return seqs, err
 }
 
-// indexCover returns sets of terms, so that each match of n has all terms of one set. It is nil if there are none.
+// indexCover finds out how the search index can narrow down the matches of n. It returns sets of terms, so that each
+// match has all terms of at least one set: for "a OR (b c)", these could be {a} and {b}. It returns nil if a match need
+// not have any term.
 func indexCover(n *filter.Node) (sets [][]searchindex.Term) {
 	switch {
 	case n.Kind == filter.Not, n.Wild():
@@ -117,7 +124,8 @@ func indexCover(n *filter.Node) (sets [][]searchindex.Term) {
 	return sets
 }
 
-// lookUp reads the next segments of the index, the same ones for each alternative.
+// lookUp returns the candidates in the next segments of the search index, highest first. from is as in [lookUpTerms],
+// and the same for each alternative, because they read the same segments.
 func (s *messageSearch) lookUp(t *tx) (found []int64, from int64) {
 	below := min(s.indexCursor, s.cursor)
 	if len(s.alternatives) == 0 {
@@ -131,6 +139,7 @@ func (s *messageSearch) lookUp(t *tx) (found []int64, from int64) {
 	return found, from
 }
 
+// binFields are the fields of a [Filter] in which all messages of a [bin] agree.
 var binFields = []string{"queue", "place", "broker", "team", "group", "reason"}
 
 // binMatches tests a condition on one of binFields.
@@ -147,11 +156,12 @@ func (s *messageSearch) binMatches(c *filter.Node, b *namedBin) bool {
 	case "reason":
 		return c.Value == b.reason
 	}
+	// The remaining field is "group".
 	return oneOf(b.root, s.groups[c.Value]...) || oneOf(b.group, s.groups[c.Value]...)
 }
 
-// filterByContent reads the messages, for the parts that neither bins nor the index answer. If they are too large for
-// one batch, it leaves the others for the next call.
+// filterByContent reads the messages, and keeps those that match the parts which neither bins nor the index answer. If
+// the messages are too large for one batch, it moves the cursor back, so that the next step gets the rest.
 func (s *messageSearch) filterByContent(t *tx, seqs []int64) (matching []int64) {
 	if len(s.scanned) == 0 || len(seqs) == 0 {
 		return seqs
@@ -170,54 +180,57 @@ func (s *messageSearch) filterByContent(t *tx, seqs []int64) (matching []int64) 
 	return matching
 }
 
-// eachVisible reads one batch of the messages that are in a matching bin, and returns the numbers that it has not reached.
+// eachVisible loads as many of the messages as fit into a batch, and calls visit for each that is in a matching bin,
+// newest first. It returns the numbers that it has not loaded.
 func (s *messageSearch) eachVisible(t *tx, seqs []int64, visit func(int64, *namedBin, *filter.Message)) (rest []int64) {
 	some, rest := loadBatch(t, seqs)
 	rules, bins := loadPolicy(t).Hide.rules(), map[int64]*namedBin{}
 	for _, m := range loadStates(t, seqs[:len(seqs)-len(rest)]) {
 		bins[m.seq] = s.bins[m.bin]
 	}
-	for _, r := range slices.Backward(parseMessages(some)) {
-		if b := bins[r.seq]; b != nil {
-			visit(r.seq, b, s.visiblePart(r, b, rules))
+	for _, m := range slices.Backward(parseMessages(some)) {
+		if b := bins[m.seq]; b != nil {
+			visit(m.seq, b, s.visiblePart(m, b, rules))
 		}
 	}
 	return rest
 }
 
-// visiblePart is all that a filter gets of a message, so no result depends on a hidden value.
-func (s *messageSearch) visiblePart(r *parsedMessage, b *namedBin, rules redact.Rules) *filter.Message {
-	view := masked.ByRules
+// visiblePart returns the message as a filter sees it, which is without the values that the policy hides. So no result
+// depends on a hidden value. Each part is decoded and masked only when a condition asks for it.
+func (s *messageSearch) visiblePart(m *parsedMessage, b *namedBin, rules redact.Rules) *filter.Message {
+	mask := masked.ByRules
 	if s.printsValues {
-		view = masked.Of
+		mask = masked.Of
 	}
-	shown := sync.OnceValue(func() *masked.Message { return view(rules, r.Stored) })
+	shown := sync.OnceValue(func() *masked.Message { return mask(rules, m.Stored) })
 	body := func() content.Body { return shown().Body() }
-	seen := sync.OnceValue(func() *parsedMessage { return r.asShown(shown()) })
+	details := sync.OnceValue(func() *parsedMessage { return m.asShown(shown()) })
 	return &filter.Message{
-		FailedAt: r.failedAt, Format: triage.Text,
+		FailedAt: m.failedAt, Format: triage.Text,
 		Headers: sync.OnceValue(func() any { return shown().DecodedHeaders() }),
-		Texts:   sync.OnceValue(func() []string { return seen().searchableTexts(body().Text) }),
+		Texts:   sync.OnceValue(func() []string { return details().searchableTexts(body().Text) }),
 		Body:    body, Searched: Searched,
 		Field: func(c *filter.Node) bool {
 			switch {
 			case c.Is(binFields...):
 				return s.binMatches(c, b)
 			case c.Is("number"):
-				return c.Value == strconv.FormatInt(r.seq, 10)
+				return c.Value == strconv.FormatInt(m.seq, 10)
 			case c.Is("error"):
-				return c.Matches(seen().entry.Error, seen().entry.Cause, fingerprint.RewordedLine(seen().entry.Error))
+				return c.Matches(details().entry.Error, details().entry.Cause, fingerprint.RewordedLine(details().entry.Error))
 			case c.Is("replay"):
-				return c.Matches(seen().entry.ReplayID)
-			case c.Is("id") && c.Wild(): // not their first characters, which would match *42
-				return c.Matches(seen().libraryID, seen().entry.ID, r.entry.MessageID)
+				return c.Matches(details().entry.ReplayID)
+			case c.Is("id") && c.Wild(): // whole ids only: *42 must not match an id whose indexed prefix ends with 42
+				return c.Matches(details().libraryID, details().entry.ID, m.entry.MessageID)
 			}
-			return c.Matches(indexedFields[c.Name](seen())...)
+			return c.Matches(indexedFields[c.Name](details())...)
 		},
 	}
 }
 
-// countUnreadable counts the undecoded bodies in the buckets of a search that depends on bodies.
+// countUnreadable counts the bodies in the matching buckets that could not be decoded. It returns 0 if the filter has
+// no condition on bodies.
 func (s *messageSearch) countUnreadable(t *tx) int64 {
 	if len(s.bins) == 0 || !s.root.Contains(func(c *filter.Node) bool { return c.Kind == filter.Words || readsValues(c) }) {
 		return 0
@@ -226,15 +239,19 @@ func (s *messageSearch) countUnreadable(t *tx) int64 {
 	if len(seqs) == 0 {
 		return 0
 	}
-	// Only the newest are examined, so that a store full of them does not slow every search. The + 0 keeps SQLite on the index of seq.
+	// Only the newest are examined, so that a store full of them does not slow every search. The + 0 keeps SQLite on
+	// the index of seq.
 	return queryValue[int64](t, `SELECT count(*) FROM {states} WHERE seq = ANY($1) AND bin + 0 = ANY($2) AND state = ANY($3)`,
 		seqs[:min(len(seqs), MaxCounted)], slices.Collect(maps.Keys(s.bins)), s.stateNames())
 }
 
 var errNotIndexed = errors.New("its body could not be decoded when it was indexed: run holdfast store reread")
 
-// noteMissedByIndex notes the undecoded bodies that a search for words never visits, because the index lacks their words.
-// It reads only the newest, so that a store full of them does not slow every search. The others are assumed to be like those.
+// noteMissedByIndex adds to t.unchecked the messages that a search for words would miss in silence. If a body could not
+// be decoded, the index lacks its words, so the search never visits it.
+//
+// It reads only the newest of these messages, and leaves out those that fail another condition. So a store full of them
+// does not slow every search. The older ones all count, with the last cause that it has found.
 func (s *messageSearch) noteMissedByIndex(t *tx) {
 	const mostRead = 100
 	if t.unchecked == nil || t.unchecked.IndexRead || !s.usesIndex() || !s.root.Contains(func(c *filter.Node) bool { return c.Kind == filter.Words }) {
@@ -264,7 +281,8 @@ func (s *messageSearch) noteMissedByIndex(t *tx) {
 	}
 }
 
-// missedByIndex returns those bodies, newest first, among the store's newest [MaxCounted] undecoded ones.
+// missedByIndex returns the messages that have an undecoded body and a matching bucket and time, and that the index
+// does not offer as candidates. They come newest first, from the store's newest [MaxCounted] undecoded ones.
 func (s *messageSearch) missedByIndex(t *tx) []int64 {
 	undecoded := []searchindex.Term{unreadableBodyTerm}
 	seqs, _ := lookUpTerms(t, undecoded, s.cursor, math.MaxInt32)
@@ -274,13 +292,13 @@ func (s *messageSearch) missedByIndex(t *tx) []int64 {
 	seqs = seqs[:min(len(seqs), MaxCounted)]
 	alternatives := s.alternatives
 	if len(alternatives) == 0 {
-		alternatives = append(alternatives, nil)
+		alternatives = append(alternatives, nil) // one lookup, with only the required terms
 	}
 	for _, terms := range alternatives {
 		visited, _ := lookUpTerms(t, slices.Concat(undecoded, terms, s.rarestFirst()), s.cursor, math.MaxInt32)
 		slices.Reverse(visited)
 		seqs = slices.DeleteFunc(seqs, func(seq int64) bool { return containsSorted(visited, seq) })
 	}
-	aside := *s // filterByFacts may move the cursor
-	return aside.filterByFacts(t, seqs)
+	searchCopy := *s // filterByFacts may move the cursor
+	return searchCopy.filterByFacts(t, seqs)
 }

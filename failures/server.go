@@ -17,7 +17,11 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// Driver is the interface that a server needs from a broker. If it is also a [broker.Collector], plans get receipts.
+// A [Server] runs the store's background tasks, each in a goroutine that repeats it. [Server.Run] lists them. One task
+// polls the database, and wakes the others when they have work (server_work.go).
+
+// Driver is the interface that a server needs from a broker. If it is also a [broker.Collector], plans get receipts, in
+// which consumers report the outcome of a replayed message.
 type Driver interface {
 	broker.Drainer
 	Depth(ctx context.Context, queue string) (broker.Depth, error)
@@ -39,24 +43,25 @@ type Broker struct {
 	// Drain is called instead of the driver's Drain, so that it can refuse a queue or a batch. It may be nil.
 	Drain func(ctx context.Context, queue string, most broker.Batch, keep func(context.Context, []*broker.Stored) error) error
 
-	// NoReceipts keeps the server from creating a receipt queue. It is for a store that has no messages.
+	// NoReceipts keeps the server from creating a receipt queue. A store that takes no messages needs none.
 	NoReceipts bool
 
-	// Inboxes show which copies were processed where receipts are missing.
+	// Inboxes show which replayed messages were processed, where receipts are missing.
 	Inboxes []Inbox
 
 	// Rules looks up those rules of a queue that the driver cannot see. Without it, a plan on RabbitMQ warns that
 	// the limits are unknown.
 	Rules func(ctx context.Context, queue string) QueueRules
 
-	// Limits is the older form of Rules, and is only used without that. A replay that may not fit stops once if a sentence
-	// says "drops its oldest messages", and then "at a length of N" or "at N bytes".
+	// Limits is the older form of Rules, and is only used if that is nil. It describes a queue's limits in sentences.
+	// If one says "drops its oldest messages", and then "at a length of N" or "at N bytes", a replay that may not fit
+	// into the queue stops once, to warn.
 	Limits func(ctx context.Context, queue string) []string
 
 	// Releases returns the release of each consumer of a queue, or "" for one that names none. It may be nil.
 	Releases func(ctx context.Context, queue string) ([]string, error)
 
-	// MissingHint is appended to the error about one of Queues that does not exist. It may be nil.
+	// MissingHint returns a text to append to the error about one of Queues that does not exist. It may be nil.
 	MissingHint func(queue string) string
 }
 
@@ -73,7 +78,7 @@ type Inbox struct {
 type ServerConfig struct {
 	Brokers []Broker
 
-	// Policy replaces that of the store when the server starts. With nil, that one stays.
+	// Policy replaces the store's policy when the server starts. With nil, the stored one stays.
 	Policy *Policy
 
 	// Lease is how long a server may be silent before another one continues its plans. It is
@@ -84,7 +89,8 @@ type ServerConfig struct {
 	// beforehand. All servers of a store need the same name, and no other store may have it.
 	ReceiptQueue string
 
-	// Logger is told when something begins to fail and when it works again, and of dropped secrets. nil means [slog.Default].
+	// Logger gets a line when something begins to fail and when it works again, and for each dropped secret message.
+	// nil means [slog.Default].
 	Logger *slog.Logger
 
 	// Notifier gets the notifications, as Logger does. It may be nil. Their links begin with ConsoleURL.
@@ -95,11 +101,12 @@ type ServerConfig struct {
 	Site string
 }
 
-// Server does the work of a store. Several may serve one store.
+// Server does the background work of a store. It takes messages out of queues, groups them, carries out plans, sends
+// notifications, and removes old data. Several may serve one store.
 type Server struct {
 	store     *Store
-	policy    *Policy
-	receipts  string
+	policy    *Policy // from the configuration; may be nil
+	receipts  string  // [ServerConfig].ReceiptQueue
 	brokers   map[string]*Broker
 	scheduler *planScheduler
 	tasks     *periodicTasks
@@ -141,8 +148,9 @@ func NewServer(s *Store, c ServerConfig) (*Server, error) {
 		store: s, policy: c.Policy, receipts: c.ReceiptQueue, brokers: brokers,
 		incidents: incidents, writeAlarm: newWriteAlarm(incidents),
 		scheduler: &planScheduler{
-			db: s.db, brokers: brokers, lease: c.Lease, secrets: c.Policy.secrets(), serverName: sanitize(host, maxName/2) + "/" + randomToken()[:6],
-			newSender: func() batchSender { return storeSender{} },
+			db: s.db, brokers: brokers, lease: c.Lease, secrets: c.Policy.secrets(),
+			serverName: sanitize(host, maxName/2) + "/" + randomToken()[:6],
+			newSender:  func() batchSender { return storeSender{} },
 		},
 		tasks:    tasks,
 		work:     work,
@@ -178,7 +186,7 @@ func (s *Server) Run(ctx context.Context) error {
 	if err != nil || ctx.Err() != nil {
 		return err
 	}
-	s.lastHeartbeat.Store(new(time.Now())) // even the first one may hang
+	s.lastHeartbeat.Store(new(time.Now())) // so that hangError also notices if the first heartbeat hangs
 	var running, receiptQueues sync.WaitGroup
 	every := func(pause time.Duration, name string, do func(context.Context) error) {
 		running.Go(func() { s.tasks.Repeat(ctx, task{name: name}, pause, do) })
@@ -190,7 +198,8 @@ func (s *Server) Run(ctx context.Context) error {
 		s.trackOutcomes(ctx, &outcomeTracker{Broker: b, store: s.store, tasks: s.tasks, receiptQueue: receiptQueue}, &running, &receiptQueues)
 	}
 	running.Go(func() {
-		group := func(ctx context.Context) error { return s.store.catchUp(ctx, s.work.pollNow) } // drains wait for its progress
+		// Drains wait for grouping, so poll after each batch to wake them.
+		group := func(ctx context.Context) error { return s.store.catchUp(ctx, s.work.pollNow) }
 		s.whileDue(ctx, task{name: "grouping messages"}, groupingPollInterval, func(w pendingWork) bool { return w.ungrouped }, group)
 	})
 	running.Go(func() {
@@ -209,7 +218,9 @@ func (s *Server) Run(ctx context.Context) error {
 		defer func() { s.lastHeartbeat.Store(new(time.Now())) }()
 		return s.heartbeat(ctx, true)
 	})
-	receiptQueues.Wait() // a receipt is lost if the receipt queue does not exist
+
+	// Plans start only when each broker has its receipt queue, because a receipt is lost without that.
+	receiptQueues.Wait()
 	hasPlans := func(w pendingWork) bool { return w.open }
 	running.Go(func() {
 		s.whileDue(ctx, task{name: "looking for releases"}, time.Second, hasPlans, s.scheduler.watchReleases)
@@ -220,8 +231,9 @@ func (s *Server) Run(ctx context.Context) error {
 	return nil
 }
 
-// recordStop tries several times, because the pool has dead connections after a switchover. If it fails, the stop
-// counts as a kill.
+// recordStop records a clean stop. Without that record, the stop counts as a kill, and the next start may suspect a
+// restore from a backup. It tries several times, because the pool has dead connections after a switchover of the
+// database.
 func (s *Server) recordStop(ctx context.Context) {
 	const tries = 5
 	s.history.awaitPredecessors(context.WithoutCancel(ctx), s.store.db)
@@ -243,7 +255,7 @@ func (s *Server) standbyLogger() func(context.Context) error {
 		}
 		text, warn := s.store.db.Standbys.Describe()
 		switch {
-		case text == logged:
+		case text == logged: // no change
 		case warn:
 			s.tasks.Logger.Warn("holdfast: " + text)
 		default:
@@ -254,7 +266,8 @@ func (s *Server) standbyLogger() func(context.Context) error {
 	}
 }
 
-// whileDue repeats a task until ctx ends, but rests while it has no work and its last run has succeeded.
+// whileDue repeats a task until ctx ends. Before each run it waits until due says that there is work, unless the last
+// run has failed.
 func (s *Server) whileDue(ctx context.Context, t task, pause time.Duration, due func(pendingWork) bool, do func(context.Context) error) {
 	s.tasks.Repeat(ctx, t, pause, func(ctx context.Context) error {
 		if s.tasks.ErrorOf(t) == nil {
@@ -264,29 +277,32 @@ func (s *Server) whileDue(ctx context.Context, t task, pause time.Duration, due 
 	})
 }
 
-// trackOutcomes starts the tasks of one broker.
-func (s *Server) trackOutcomes(ctx context.Context, o *outcomeTracker, running, receiptQueues *sync.WaitGroup) {
+// trackOutcomes starts the tasks that find out what became of the messages that were replayed to one broker. If the
+// broker has receipts, it adds to receiptQueues until their queue exists.
+func (s *Server) trackOutcomes(ctx context.Context, tracker *outcomeTracker, running, receiptQueues *sync.WaitGroup) {
 	start := func(t task, pause time.Duration, due func(pendingWork) bool, do func(context.Context) error) {
-		t.broker = o.Name
+		t.broker = tracker.Name
 		running.Go(func() { s.whileDue(ctx, t, pause, due, do) })
 	}
-	start(task{name: "looking at the queues of " + o.Name}, pollInterval, func(w pendingWork) bool { return w.targeted[o.Name] }, o.pollTargetQueues)
-	start(task{name: "watching finished plans on " + o.Name}, silenceInterval, func(w pendingWork) bool { return w.silent }, o.watchSilence)
-	if len(o.Inboxes) > 0 {
-		start(task{name: "reading the inboxes of " + o.Name, ownDatabase: true}, time.Second,
-			func(w pendingWork) bool { return w.awaited }, o.inboxReader(o.perInboxFilters()...))
+	start(task{name: "looking at the queues of " + tracker.Name}, pollInterval, func(w pendingWork) bool { return w.targeted[tracker.Name] }, tracker.pollTargetQueues)
+	start(task{name: "watching finished plans on " + tracker.Name}, silenceInterval, func(w pendingWork) bool { return w.silent }, tracker.watchSilence)
+	if len(tracker.Inboxes) > 0 {
+		start(task{name: "reading the inboxes of " + tracker.Name, ownDatabase: true}, time.Second,
+			func(w pendingWork) bool { return w.awaited }, tracker.inboxReader(tracker.perInboxFilters()...))
 		// This finds late copies and those in another queue. It is slower, because some stay without an outcome
 		// for weeks.
-		start(task{name: "searching the inboxes of " + o.Name, ownDatabase: true}, periodic.MaxRetryDelay,
-			func(w pendingWork) bool { return w.awaited || w.noNews }, o.inboxReader(awaitingOutcome, "state:no_news"))
+		start(task{name: "searching the inboxes of " + tracker.Name, ownDatabase: true}, periodic.MaxRetryDelay,
+			func(w pendingWork) bool { return w.awaited || w.noNews }, tracker.inboxReader(awaitingOutcome, "state:no_news"))
 	}
-	if _, can := o.Driver.(broker.Collector); can && !o.NoReceipts {
+	if _, can := tracker.Driver.(broker.Collector); can && !tracker.NoReceipts {
 		receiptQueues.Add(1)
-		o.signalReady = sync.OnceFunc(receiptQueues.Done)
-		running.Go(func() { s.tasks.Repeat(ctx, o.collectTask(), 0, o.collectReceipts) })
+		tracker.signalReady = sync.OnceFunc(receiptQueues.Done)
+		running.Go(func() { s.tasks.Repeat(ctx, tracker.collectTask(), 0, tracker.collectReceipts) })
 	}
 }
 
+// open calls [Server.prepare] until that succeeds, or fails with an error that waiting cannot cure. It returns no error
+// if ctx ends.
 func (s *Server) open(ctx context.Context) (receiptQueue string, err error) {
 	began := time.Now()
 	for try := 0; ; try++ {
@@ -302,8 +318,10 @@ func (s *Server) open(ctx context.Context) (receiptQueue string, err error) {
 	}
 }
 
+// prepare makes the store ready for this server. began is when the server started to open it.
 func (s *Server) prepare(ctx context.Context, began time.Time) (receiptQueue string, err error) {
-	if err := s.store.db.Tables.Verify(ctx); err != nil { // the backup that replaces a damaged file lacks all that we take now
+	// Take no message into a damaged file: the backup that replaces it would not have them.
+	if err := s.store.db.Tables.Verify(ctx); err != nil {
 		return "", err
 	}
 	if err := s.store.Migrate(ctx); err != nil {
@@ -354,6 +372,8 @@ func (s *Store) Box(ctx context.Context) (name string, err error) {
 	return name, err
 }
 
+// receiptQueueName returns the stored name of the receipt queue. If there is none, it stores a random one, so t must be
+// a write.
 func receiptQueueName(t *tx) string {
 	name := t.SettingText(failuredb.SettingReceipts)
 	if name == "" {
@@ -363,8 +383,8 @@ func receiptQueueName(t *tx) string {
 	return name
 }
 
-// heartbeat records that this server is running. When it shuts down, its last heartbeat counts only until any other
-// server has sent one.
+// heartbeat records that this server is running, and the error of each of its drains. If staying is false, it records a
+// clean stop instead: see [serverHistory.report].
 func (s *Server) heartbeat(ctx context.Context, staying bool) error {
 	if err := s.store.db.Standbys.Refresh(ctx); err != nil {
 		return err
@@ -376,13 +396,13 @@ func (s *Server) heartbeat(ctx context.Context, staying bool) error {
 		t.RecordWrite()
 		history = s.history.report(t, s.store.db.Standbys, staying)
 		s.scheduler.offerHoldReads(t, staying)
-		byTrouble := map[string][]int64{}
+		queuesByError := map[string][]int64{}
 		for _, d := range s.drains.current() {
 			trouble := storedTrouble(s.tasks.ErrorOf(d.task()))
-			byTrouble[trouble] = append(byTrouble[trouble], d.queueID)
+			queuesByError[trouble] = append(queuesByError[trouble], d.queueID)
 		}
-		for trouble, ids := range byTrouble {
-			// While another server takes the messages, this one's error is not recorded for the queue.
+		for trouble, ids := range queuesByError {
+			// An error does not overwrite another server's recent success with the same queue.
 			t.Exec(`UPDATE {places} SET seen_at = $1, trouble = $2, seen_by = $4 WHERE id = ANY($3) AND ($2 = '' OR trouble <> '' OR seen_by = $4 OR seen_at < $5)`,
 				microsOf(history.own.At), sanitize(trouble, maxNote), ids, s.Name(), microsOf(t.Now.Add(-3*heartbeatInterval)))
 		}
@@ -392,21 +412,22 @@ func (s *Server) heartbeat(ctx context.Context, staying bool) error {
 		return err
 	}
 	s.history = history
-	// Another server may end together with the primary. If it waits for the standbys, the broker still has what they lack.
+	// Another server may die together with the primary database, so this one also watches for the loss of messages that
+	// others have stored. That is needless if servers wait for the standbys: the broker still has what those lack.
 	if !s.store.db.Standbys.Covered() {
 		s.store.db.ExpectProgress(arrived)
 	}
 	return nil
 }
 
-// Carry executes one plan that was started, for a caller that does not [Server.Run]. It returns when the plan is no
-// longer active, even if another server does the work. It collects no outcomes, so it is not for replays.
+// Carry executes one plan that was started, for a caller that does not call [Server.Run]. It returns when the plan is
+// no longer active, even if another server does the work. It collects no outcomes, so do not use it for a replay.
 func (s *Server) Carry(ctx context.Context, id int64) error {
 	for {
-		c, err := s.scheduler.claim(ctx, id)
-		if c != nil {
-			if err = c.run(ctx); err == nil && !errors.Is(c.stopErr, errUnsent) {
-				err = c.stopErr
+		executor, err := s.scheduler.claim(ctx, id)
+		if executor != nil {
+			if err = executor.run(ctx); err == nil && !errors.Is(executor.stopErr, errUnsent) {
+				err = executor.stopErr
 			}
 		}
 		if err != nil {

@@ -9,23 +9,24 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/drainbudget"
 )
 
-// drainSet runs a drain for each queue that a server should empty now.
+// drainSet runs a [queueDrainer] for each queue that a server should empty into the store: those of its configuration,
+// and those that [Server.SetFoundQueues] has named.
 type drainSet struct {
 	store   *Store
 	brokers map[string]*Broker
 	tasks   *periodicTasks
 	turns   *ingestTurns
-	changed chan struct{}
+	changed chan struct{} // wakes run when found has changed
 
 	mu     sync.Mutex
-	found  map[string][]string // by broker
-	drains map[drainKey]*queueDrainer
+	found  map[string][]string        // the queues of SetFoundQueues, by broker
+	drains map[drainKey]*queueDrainer // the registered ones, running or not
 }
 
 type drainKey struct{ broker, queue string }
 
-// SetFoundQueues has the server empty these queues of a broker, beside its [Broker].Queues. It stops the drains of
-// queues that only an earlier call named. It may be called at any time, and does not wait.
+// SetFoundQueues has the server empty these queues of a broker, in addition to its [Broker].Queues. It stops the drains
+// of queues that only an earlier call named. It may be called at any time, and does not wait.
 func (s *Server) SetFoundQueues(brokerName string, queues []string) {
 	ds := s.drains
 	ds.mu.Lock()
@@ -54,20 +55,20 @@ func (ds *drainSet) current() map[drainKey]*queueDrainer {
 	return maps.Clone(ds.drains)
 }
 
-// register adds the wanted queues to the store. It starts no drain.
+// register adds the wanted queues to the store, and makes a drainer for each new one. It starts none.
 func (ds *drainSet) register(ctx context.Context) error {
 	known := ds.current()
 	for _, key := range ds.wanted() {
 		if known[key] != nil {
 			continue
 		}
-		in, err := ds.store.Intake(ctx, key.broker, key.queue)
+		intake, err := ds.store.Intake(ctx, key.broker, key.queue)
 		if err != nil {
 			return err
 		}
-		in.logger = ds.tasks.Logger
-		in.db.Tables = ds.turns
-		known[key] = &queueDrainer{Intake: in, broker: ds.brokers[key.broker], tasks: ds.tasks, turns: ds.turns}
+		intake.logger = ds.tasks.Logger
+		intake.db.Tables = ds.turns // so that its writes take turns with those of the other drains
+		known[key] = &queueDrainer{Intake: intake, broker: ds.brokers[key.broker], tasks: ds.tasks, turns: ds.turns}
 	}
 	ds.mu.Lock()
 	defer ds.mu.Unlock()
@@ -78,7 +79,7 @@ func (ds *drainSet) register(ctx context.Context) error {
 // run starts and stops drains until ctx ends, and then waits for them.
 func (ds *drainSet) run(ctx context.Context) {
 	ctx = drainbudget.With(ctx, drainbudget.New(drainBudgetBytes))
-	stops := map[drainKey]func(){}
+	stops := map[drainKey]func(){} // of the running drains
 	for ctx.Err() == nil {
 		wanted := ds.wanted()
 		for key, d := range ds.current() {
@@ -95,7 +96,8 @@ func (ds *drainSet) run(ctx context.Context) {
 		}
 		select {
 		case <-ds.changed:
-			_ = ds.tasks.RetryUntilDone(ctx, task{name: "adding queues"}, func() error { return ds.register(ctx) }) // it fails only when ctx ends
+			// This fails only when ctx ends.
+			_ = ds.tasks.RetryUntilDone(ctx, task{name: "adding queues"}, func() error { return ds.register(ctx) })
 		case <-ctx.Done():
 		}
 	}

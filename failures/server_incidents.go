@@ -14,36 +14,41 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
-// incidentWatcher keeps the list of incidents up to date, and has its changes announced.
+// incidentWatcher keeps the list of incidents up to date (see incidents.go), and has its changes announced. It has two
+// tasks. [incidentWatcher.watchQueues] polls the brokers. [incidentWatcher.announce] checks groups, plans and teams in
+// the store, and sends the notifications.
 type incidentWatcher struct {
 	db        database
 	receivers []*notificationSender
 	texts     *notificationTexts
 
-	look    func(context.Context, []incident.Source) incident.Survey // may be nil
-	known   atomic.Pointer[[]incident.Source]                        // see sourcesOfFailures
-	watched atomic.Pointer[[]incident.Source]                        // those that have a state
-	busy    atomic.Pointer[map[incident.Source]bool]
-	alarms  atomic.Pointer[judgedQueues]
+	pollBrokers func(context.Context, []incident.Source) incident.Survey // from [Server.WatchQueues]; may be nil
 
-	// clock returns the time of a transaction.
+	// watchQueues stores these. Each is nil until then.
+	withFailures atomic.Pointer[[]incident.Source]        // see [sourcesOfFailures]
+	watched      atomic.Pointer[[]incident.Source]        // the queues that have a state
+	busy         atomic.Pointer[map[incident.Source]bool] // whether each one's consumers have had messages lately
+	alarms       atomic.Pointer[judgedQueues]
+
+	// clock returns the time of a transaction. Tests replace it.
 	clock func(*tx) time.Time
 }
 
-// WatchQueues has the server follow and announce the states of queues. look should also ask about the queues
-// that it is given. It is for holdfast serve. Call it before [Server.Run].
+// WatchQueues has the server follow and announce the states of queues. The server calls look to poll the brokers. It
+// passes the queues that have had failures, which look should ask about in addition to its own. Only holdfast serve and
+// the demo are meant to call WatchQueues, before [Server.Run].
 func (s *Server) WatchQueues(look func(ctx context.Context, troubled []incident.Source) incident.Survey) {
-	s.incidents.look = look
+	s.incidents.pollBrokers = look
 }
 
-// judgedQueues is what [Server.Alarms] returns, and when that was.
+// judgedQueues is the result of [Server.Alarms], with the time at which the queues were judged.
 type judgedQueues struct {
 	at    time.Time
 	kinds map[incident.Source]string
 }
 
-// Alarms has an entry for each queue with a state: the kind of its announced incident, or "". It is empty while the server
-// cannot judge them. It is for holdfast serve, and does not block.
+// Alarms has an entry for each queue with a state: the kind of its announced incident, or "". It is empty while the
+// server cannot judge them. It does not block. Only holdfast serve is meant to call it.
 func (s *Server) Alarms() map[incident.Source]string {
 	judged := s.incidents.alarms.Load()
 	if judged == nil || time.Since(judged.at) > unwatchedAfter {
@@ -52,27 +57,29 @@ func (s *Server) Alarms() map[incident.Source]string {
 	return judged.kinds
 }
 
-func (w *incidentWatcher) keepAlarms(l *incident.List, sources sourceRecords) {
-	kinds := l.Alarms()
-	for in := range sources {
-		if _, alarms := kinds[in]; !alarms {
-			kinds[in] = ""
+// keepAlarms stores the result for [Server.Alarms].
+func (w *incidentWatcher) keepAlarms(list *incident.List, sources sourceRecords) {
+	kinds := list.Alarms()
+	for source := range sources {
+		if _, hasAlarm := kinds[source]; !hasAlarm {
+			kinds[source] = ""
 		}
 	}
 	w.alarms.Store(&judgedQueues{time.Now(), kinds})
 }
 
-// watchQueues is a task of its own, so that a broker that hangs delays no notification.
+// watchQueues polls the brokers, records the result, and updates the incidents of the queues. It is a task of its own,
+// so that a broker that hangs delays no notification.
 func (w *incidentWatcher) watchQueues(ctx context.Context) error {
-	if w.look == nil {
+	if w.pollBrokers == nil {
 		return nil
 	}
-	if w.known.Load() == nil {
+	if w.withFailures.Load() == nil {
 		if _, _, err := w.record(ctx, nil); err != nil {
 			return err
 		}
 	}
-	seen := w.look(ctx, *w.known.Load())
+	seen := w.pollBrokers(ctx, *w.withFailures.Load())
 	w.texts.hosts.Store(&seen.Hosts)
 	sources, isFirst, err := w.record(ctx, &seen)
 	if err != nil {
@@ -81,8 +88,8 @@ func (w *incidentWatcher) watchQueues(ctx context.Context) error {
 	unwatched := sources.dropUnwatched()
 	var questions []incident.Question
 	err = updateIncidents(ctx, w.db, func(t *tx, s *incidentState) error {
-		for _, in := range unwatched {
-			s.Withdraw(in, w.clock(t))
+		for _, source := range unwatched {
+			s.Withdraw(source, w.clock(t))
 		}
 		if isFirst {
 			s.NoteFirstLook(w.clock(t))
@@ -100,7 +107,9 @@ func (w *incidentWatcher) watchQueues(ctx context.Context) error {
 	return w.answerQuestions(ctx, questions)
 }
 
-// record stores a look, if there is one, and notes what the next must ask about. isFirst says that no broker had answered before.
+// record adds a poll to the stored records of the source queues, and returns those. It also notes which queues the next
+// poll must ask about, which is all that it learns if seen is nil. isFirst says that this is the first poll that any
+// broker has answered.
 func (w *incidentWatcher) record(ctx context.Context, seen *incident.Survey) (sources sourceRecords, isFirst bool, err error) {
 	err = w.db.writeWithLock(ctx, failuredb.LockSources, "recording the states of queues", func(t *tx) error {
 		now := w.clock(t)
@@ -110,16 +119,17 @@ func (w *incidentWatcher) record(ctx context.Context, seen *incident.Survey) (so
 			sources.save(t, sources.observe(t, *seen, now), now)
 			isFirst = !hadAnswers && sources.haveAnswers()
 		}
-		w.known.Store(new(sourcesOfFailures(t)))
+		w.withFailures.Store(new(sourcesOfFailures(t)))
 		w.watched.Store(new(slices.SortedFunc(maps.Keys(sources), compareSources)))
 		return nil
 	})
 	return sources, isFirst, err
 }
 
-// sourcesOfFailures returns the queues whose failures have come through a queue that is drained now.
+// sourcesOfFailures returns the source queues whose failures have reached the store through a queue that a server
+// drains now.
 func sourcesOfFailures(t *tx) (all []incident.Source) {
-	const most = 200 // producers can make up the names of queues
+	const most = 200 // the names come from messages, so a producer can make up any number
 	drained := map[int64]bool{}
 	for _, p := range loadDrainedQueues(t) {
 		drained[p.id] = p.Drained
@@ -132,7 +142,8 @@ func sourcesOfFailures(t *tx) (all []incident.Source) {
 	return all
 }
 
-// announce serves the receivers side by side, so that one that hangs does not keep this digest from the others.
+// announce updates the incidents that come from the store, and sends each receiver what is due. The receivers are
+// served in parallel, so that one that hangs does not keep this digest from the others.
 func (w *incidentWatcher) announce(ctx context.Context) error {
 	var due []*notificationSender
 	err := updateIncidents(ctx, w.db, func(t *tx, s *incidentState) error {
@@ -140,7 +151,7 @@ func (w *incidentWatcher) announce(ctx context.Context) error {
 		s.Prune(now)
 		s.observePlansAndTeams(t, now)
 		err := s.observeGroups(t, now)
-		s.Combine(*cmp.Or(w.busy.Load(), &s.busy), now)
+		s.Combine(*cmp.Or(w.busy.Load(), &s.busy), now) // s.busy is nil here, and stands in until the first poll
 		due = w.subscribe(t, s)
 		return err
 	})
@@ -168,7 +179,7 @@ func (w *incidentWatcher) subscribe(t *tx, s *incidentState) (due []*notificatio
 	}
 	records := loadSettings[notificationRecord](t, keys...)
 	w.observeReceivers(t, s, records)
-	entries = s.Entries()
+	entries = s.Entries() // observeReceivers may have changed them
 	for _, receiver := range w.receivers {
 		record := records[receiver.key]
 		receiver.subscribe(&s.List, record)
@@ -179,7 +190,8 @@ func (w *incidentWatcher) subscribe(t *tx, s *incidentState) (due []*notificatio
 	return due
 }
 
-// observeReceivers keeps an incident for each webhook whose last delivery has failed.
+// observeReceivers keeps an incident open for each receiver whose last delivery has failed, while it still has
+// notifications due.
 func (w *incidentWatcher) observeReceivers(t *tx, s *incidentState, records map[string]notificationRecord) {
 	raised := map[string]bool{}
 	for _, receiver := range w.receivers {
@@ -187,11 +199,11 @@ func (w *incidentWatcher) observeReceivers(t *tx, s *incidentState, records map[
 		if record.Failure == "" || len(receiver.due(s.Entries())) == 0 {
 			continue
 		}
-		in := incident.Incident{Kind: incident.WebhookFailing, Team: receiver.team, Owner: receiver.team, Sources: w.sourcesOf(t, receiver)}
-		in.Text = joinPresent(" for team ", "Notifications", receiver.team) + " are not delivered: " + record.Failure
+		failing := incident.Incident{Kind: incident.WebhookFailing, Team: receiver.team, Owner: receiver.team, Sources: w.sourcesOf(t, receiver)}
+		failing.Text = joinPresent(" for team ", "Notifications", receiver.team) + " are not delivered: " + record.Failure
 		key := incident.WebhookFailing + "/" + receiver.key
 		raised[key] = true
-		s.Raise(key, key, in, w.clock(t))
+		s.Raise(key, key, failing, w.clock(t))
 	}
 	for key, e := range s.Open {
 		if e.Kind == incident.WebhookFailing && !raised[key] {
@@ -200,16 +212,16 @@ func (w *incidentWatcher) observeReceivers(t *tx, s *incidentState, records map[
 	}
 }
 
-// sourcesOf returns the queues whose people rely on a receiver.
+// sourcesOf returns the known queues whose incidents go to a receiver.
 func (w *incidentWatcher) sourcesOf(t *tx, receiver *notificationSender) []incident.Source {
 	var all []Source
 	for _, known := range t.knownSources() {
 		all = append(all, known.Source)
 	}
 	if watched := w.watched.Load(); watched != nil {
-		for _, in := range *watched {
-			all = append(all, Source(in))
+		for _, source := range *watched {
+			all = append(all, Source(source))
 		}
 	}
-	return incidentSources(slices.DeleteFunc(all, func(in Source) bool { return !receiver.hears(t.teamOf(in)) }))
+	return incidentSources(slices.DeleteFunc(all, func(source Source) bool { return !receiver.hears(t.teamOf(source)) }))
 }

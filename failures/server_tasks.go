@@ -12,20 +12,22 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// task identifies a background task. It has a broker if it depends on that, and a queue if it depends on that too.
+// task identifies a background task of a server. broker and queue are set if it works on one broker or one queue.
 type task struct {
 	name, broker, queue string
-	ownDatabase         bool // it asks a database other than the store's
+	ownDatabase         bool // it asks a database other than the store's, such as a consumer's inbox
 }
 
 func (t task) String() string { return t.name }
 
 type periodicTasks = periodic.Tasks[task]
 
+// currentErrors returns the errors of the failing tasks. An error of the store's database is not blamed on the task's
+// broker or queue.
 func (s *Server) currentErrors() (all []TaskError) {
 	for t, err := range s.tasks.Failing() {
 		failed := TaskError{Err: fmt.Errorf("%s: %w", t.name, err)}
-		if !ofDatabase(err) || t.ownDatabase {
+		if !isDatabaseError(err) || t.ownDatabase {
 			failed.Broker = t.broker
 			failed.Queue = t.queue
 		}
@@ -35,7 +37,7 @@ func (s *Server) currentErrors() (all []TaskError) {
 	return all
 }
 
-func ofDatabase(err error) bool { return sqldb.HasClass(err) || errors.Is(err, ErrNoStore) }
+func isDatabaseError(err error) bool { return sqldb.HasClass(err) || errors.Is(err, ErrNoStore) }
 
 // TaskError is the error of a task that a server keeps trying.
 type TaskError struct {
@@ -47,14 +49,15 @@ type TaskError struct {
 // TaskErrors returns the errors of the tasks that fail now.
 func (s *Server) TaskErrors() []TaskError {
 	all := s.currentErrors()
-	known := slices.ContainsFunc(all, func(e TaskError) bool { return e.Broker == "" })
-	if err := s.hangError(); err != nil && !known {
+	serverFails := slices.ContainsFunc(all, func(e TaskError) bool { return e.Broker == "" })
+	if err := s.hangError(); err != nil && !serverFails {
 		all = append(all, TaskError{Err: err})
 	}
 	return all
 }
 
-// hangError shows a database that hangs, which gives no error of its own for a long time.
+// hangError returns an error if no heartbeat has ended for too long. That shows a database that hangs, which gives no
+// error of its own for a long time.
 func (s *Server) hangError() error {
 	at := s.lastHeartbeat.Load()
 	if at == nil || time.Since(*at) <= heartbeatTimeout {

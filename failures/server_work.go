@@ -9,40 +9,42 @@ import (
 )
 
 const (
-	// A server reads the store's counters at these intervals: while it has nothing to do, and while it groups messages.
+	// A server reads the store's counters at these intervals: usually, and while it has messages to group.
 	idlePollInterval     = 500 * time.Millisecond
 	groupingPollInterval = 50 * time.Millisecond
 
-	// maxPlansAge is how long a server trusts its knowledge of plans while none is saved. Some of it depends on the time.
+	// maxPlansAge is how often a server reads the plans even if none has changed, because some of [pendingPlans]
+	// depends on the time.
 	maxPlansAge = time.Minute
 )
 
 // pendingWork says which tasks of a server have something to do.
 type pendingWork struct {
-	grouped   int64 // as counterGrouped
-	ungrouped bool
+	grouped   int64 // the number up to which messages are grouped
+	ungrouped bool  // there are messages to group, or to index again
 
-	holdRequests bool // somebody waits for a server to read a hold
+	holdRequests bool // somebody waits for a server to read held messages on a broker: see hold_request.go
 	pendingPlans
 }
 
+// pendingPlans is the part of [pendingWork] that comes from plans.
 type pendingPlans struct {
-	open     bool
+	open     bool            // some plan may still send something
 	targeted map[string]bool // the brokers to which open plans send
-	silent   bool            // a finished replay awaits silence
-	awaited  bool            // a copy is on its way
-	noNews   bool            // a copy has had no outcome for long
+	silent   bool            // a finished replay will get no reports, and is watched for new failures instead
+	awaited  bool            // a replayed message waits for its outcome
+	noNews   bool            // a replayed message has the state [NoNews]
 }
 
-// workWatcher asks the database on behalf of all tasks, so that an idle server costs the same with any number of
-// brokers.
+// workWatcher polls the database on behalf of a server's tasks, and wakes those that have work. So an idle server costs
+// the same with any number of brokers.
 type workWatcher struct {
 	db   database
-	wake chan struct{}
+	wake chan struct{} // see pollNow
 
 	// Only poll uses these.
-	counters map[string]int64
-	plansAt  time.Time
+	counters map[string]int64 // as of the last poll
+	plansAt  time.Time        // when it has last read the plans
 
 	mu      sync.Mutex
 	latest  pendingWork
@@ -53,6 +55,7 @@ func newWorkWatcher(db database) *workWatcher {
 	return &workWatcher{db: db, wake: make(chan struct{}, 1), changed: make(chan struct{})}
 }
 
+// current returns the result of the last poll, and a channel that is closed after the next one.
 func (w *workWatcher) current() (pendingWork, <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -81,7 +84,7 @@ func (w *workWatcher) pollNow() {
 	}
 }
 
-// pollAndPause is the watcher's task.
+// pollAndPause is one run of the watcher's task. It pauses by itself, so that pollNow can end the pause.
 func (w *workWatcher) pollAndPause(ctx context.Context) error {
 	if err := w.poll(ctx); err != nil {
 		return err
@@ -98,6 +101,7 @@ func (w *workWatcher) pollAndPause(ctx context.Context) error {
 	return nil
 }
 
+// poll reads the store's counters, and makes a further query only if they or the time suggest a change.
 func (w *workWatcher) poll(ctx context.Context) error {
 	const operation = "looking for work"
 	work, _ := w.current()

@@ -37,8 +37,9 @@ func (s *Server) WriteError() error {
 	return s.hangError()
 }
 
-// Succeed lets s end the alarm that previous has raised because it could not write. It is for a reload of holdfast
-// serve. Call it before [Server.Run], and run s only after previous has stopped.
+// Succeed makes s the successor of previous, so that s can end the alarm that previous has raised because it could not
+// write. holdfast serve calls it when it reloads its configuration. Call it before [Server.Run], and run s only after
+// previous has stopped.
 func (s *Server) Succeed(previous *Server) { s.writeAlarm.outage = previous.writeAlarm.outage }
 
 // writeAlarm tells people that a server cannot write, and later that it can again. All that it knows is in memory, so
@@ -60,8 +61,8 @@ func newWriteAlarm(w *incidentWatcher) *writeAlarm {
 	}
 }
 
-// receiversOfOwnTroubles returns the log and the common webhook. If only teams have webhooks, it returns theirs too,
-// because otherwise nobody would hear.
+// receiversOfOwnTroubles returns who gets the alarm: the log and the common webhook. If only teams have webhooks, it
+// returns theirs too, because otherwise nobody would hear.
 func receiversOfOwnTroubles(all []*notificationSender) []*notificationSender {
 	common := slices.DeleteFunc(slices.Clone(all), func(r *notificationSender) bool { return r.team != "" })
 	hasWebhook := slices.ContainsFunc(common, func(r *notificationSender) bool { return r.key == receiverKey("webhook", "") })
@@ -81,13 +82,15 @@ func (s *Server) watchWrites(ctx context.Context) {
 func (s *Server) checkWrites(ctx context.Context, now time.Time) {
 	err := s.WriteError()
 	isOpening := s.tasks.ErrorOf(taskOpenStore) != nil
-	if err != nil || !isOpening { // A server that has not tried to write yet must not end its predecessor's alarm.
+	// A server that has not tried to write yet has no error either. That must not end its predecessor's alarm.
+	if err != nil || !isOpening {
 		s.writeAlarm.outage.Observe(err, now)
 	}
 	s.writeAlarm.announce(ctx, now)
 }
 
-// announce serves the receivers side by side, so that one that hangs does not delay the others.
+// announce sends each receiver what is due. They are served in parallel, so that one that hangs does not delay the
+// others.
 func (a *writeAlarm) announce(ctx context.Context, now time.Time) {
 	due := make([][]announcement, len(a.receivers))
 	delivered := make([][]announcement, len(a.receivers))
@@ -108,7 +111,8 @@ func (a *writeAlarm) announce(ctx context.Context, now time.Time) {
 	}
 }
 
-// due returns what a receiver has not heard yet, unless it has just refused that.
+// due subscribes a receiver to the alarm, and returns what it has not been sent yet. After a failed delivery, it
+// returns nothing for a while.
 func (a *writeAlarm) due(receiver *notificationSender, now time.Time) (due []announcement) {
 	a.outage.Subscribe(receiver.key)
 	if now.Before(a.retryAt[receiver.key]) {
@@ -123,8 +127,8 @@ func (a *writeAlarm) due(receiver *notificationSender, now time.Time) (due []ann
 }
 
 func (a *writeAlarm) digest(due []announcement) (d Digest) {
-	for _, news := range due {
-		d.Events = append(d.Events, a.texts.notification(news, incident.MainError{}, ""))
+	for _, item := range due {
+		d.Events = append(d.Events, a.texts.notification(item, incident.MainError{}, ""))
 	}
 	return d
 }

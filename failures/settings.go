@@ -12,22 +12,23 @@ import (
 // storedRules is the policy and the teams, as one transaction sees them.
 type storedRules struct {
 	policy       Policy
-	teams        *teamsRecord  // shared between transactions, so never changed
-	names        resolve.Table // nil without teams
-	teamBySource map[Source]string
+	teams        *teamsRecord      // shared between transactions, so never changed
+	names        resolve.Table     // the spellings of queues, by which teams are matched; nil without teams
+	teamBySource map[Source]string // caches the results of [tx.teamOf]
 }
 
-// rules asks the database once in a transaction, so its first call must not be within [sqldb.Tx.Each].
+// rules returns the policy and the teams. Its first call in a transaction makes a query, so that call must not be
+// within a callback of [sqldb.Tx.Each].
 func (t *tx) rules() *storedRules {
 	if t.loadedRules != nil {
 		return t.loadedRules
 	}
 	r := &storedRules{teams: &teamsRecord{}, teamBySource: map[Source]string{}}
 	texts := t.SettingTexts(failuredb.SettingPolicy, failuredb.SettingTeams)
-	if text, there := texts[failuredb.SettingPolicy]; there {
+	if text, isStored := texts[failuredb.SettingPolicy]; isStored {
 		t.noteDamage(failuredb.SettingPolicy, json.Unmarshal([]byte(text), &r.policy))
 	}
-	if text, there := texts[failuredb.SettingTeams]; there {
+	if text, isStored := texts[failuredb.SettingTeams]; isStored {
 		decoded, err := decodeTeams(text)
 		if err == nil {
 			r.teams = decoded
@@ -41,13 +42,14 @@ func (t *tx) rules() *storedRules {
 	return r
 }
 
+// noteDamage fails the transaction if err, from decoding a stored record, is not nil.
 func (t *tx) noteDamage(setting string, err error) {
 	if err != nil {
 		t.Fail(fmt.Errorf("%w: the record %q is damaged: %s", store.ErrSchema, setting, err.Error()))
 	}
 }
 
-// loadSettings returns those of the records that exist, by name.
+// loadSettings decodes those of the settings that exist from JSON, and returns them by name.
 func loadSettings[T any](t *tx, names ...string) map[string]T {
 	all := map[string]T{}
 	for name, text := range t.SettingTexts(names...) {

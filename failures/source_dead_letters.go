@@ -7,14 +7,17 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// deadLetterCounts has the failed messages of all source queues, in the store and on the brokers.
+// A source queue raises an alarm when it gets new dead letters. Package queuestate notices that from counts, and this
+// file gathers them for each poll: from the store, and from the dead-letter queues that stay on the broker.
+
+// deadLetterCounts has the numbers of failed messages of all source queues, at one poll.
 type deadLetterCounts struct {
-	takes    bool // the store takes failed messages
-	stored   map[incident.Source]incident.LetterCount
-	listed   map[incident.Source][]incident.FailureQueue
-	complete map[string]bool          // by broker
-	followed map[incident.Source]bool // the dead-letter queues that some queue has counted before
-	full     map[incident.Source]bool
+	takes    bool                                        // the store takes failed messages
+	stored   map[incident.Source]incident.LetterCount    // the store's messages, by source queue
+	listed   map[incident.Source][]incident.FailureQueue // the dead-letter queues that it does not take, likewise
+	complete map[string]bool                             // by broker: whether listed has all of those
+	followed map[incident.Source]bool                    // the dead-letter queues that an earlier poll has counted
+	full     map[incident.Source]bool                    // the dead-letter queues that are at their length limit
 }
 
 func countDeadLetters(t *tx, all sourceRecords, listings []incident.Listing) *deadLetterCounts {
@@ -36,42 +39,46 @@ func countDeadLetters(t *tx, all sourceRecords, listings []incident.Listing) *de
 			c.listed[owner] = append(c.listed[owner], q)
 		}
 	}
-	for in, q := range all {
+	for source, q := range all {
 		for _, place := range q.Track.DeadLetterQueues() {
-			c.followed[incident.Source{Broker: in.Broker, Queue: place}] = true
+			c.followed[incident.Source{Broker: source.Broker, Queue: place}] = true
 		}
 	}
 	return c
 }
 
-// of takes a dead-letter queue for new if it was missing from a complete list. Many libraries create one with its first message.
+// of returns the counts for one source queue. isNew says that this queue has just appeared.
+//
+// Many libraries create a dead-letter queue with its first message. So one that was missing from an earlier, complete
+// list is flagged as new, as is that of a new source queue.
 func (c *deadLetterCounts) of(q *queuestate.Queue, isNew bool) incident.DeadLetters {
 	letters := incident.DeadLetters{Complete: c.complete[q.Broker]}
 	if c.takes {
 		letters.Counts = append(letters.Counts, c.stored[q.Source])
 	}
 	for _, place := range c.listed[q.Source] {
-		in := incident.Source{Broker: q.Broker, Queue: place.Queue}
-		wasMissing := (isNew || q.Track.HasListedDeadLetters()) && !c.followed[in]
+		deadLetterQueue := incident.Source{Broker: q.Broker, Queue: place.Queue}
+		wasMissing := (isNew || q.Track.HasListedDeadLetters()) && !c.followed[deadLetterQueue]
 		letters.Counts = append(letters.Counts, incident.LetterCount{
-			Place: place.Queue, Messages: place.Messages, Waiting: place.Messages, IsNew: wasMissing, IsFull: c.full[in], MayBeLive: place.MayBeLive,
+			Place: place.Queue, Messages: place.Messages, Waiting: place.Messages, IsNew: wasMissing, IsFull: c.full[deadLetterQueue], MayBeLive: place.MayBeLive,
 		})
 	}
 	return letters
 }
 
-// countStored counts the messages in any state, so that only a new one raises the count.
+// countStored counts each source queue's messages in the store. It includes all states, so that only a new failure
+// raises a count. It flags a rise as no news if the queue has no recent failure, or the group of its last one is muted.
 func countStored(t *tx, all sourceRecords) map[incident.Source]incident.LetterCount {
 	counts := map[incident.Source]incident.LetterCount{}
-	var in incident.Source
+	var source incident.Source
 	var c incident.LetterCount
 	t.Each(`SELECT p.broker, b.queue, CAST(sum(t.n) AS bigint), CAST(sum(CASE WHEN t.state = 'waiting' THEN t.n ELSE 0 END) AS bigint)
 		FROM {tallies} t JOIN {bins} b ON b.id = t.bin JOIN {places} p ON p.id = b.place WHERE t.n <> 0 GROUP BY p.broker, b.queue`,
-		nil, sqlArgs{&in.Broker, &in.Queue, &c.Messages, &c.Waiting}, func() { counts[in] = c })
+		nil, sqlArgs{&source.Broker, &source.Queue, &c.Messages, &c.Waiting}, func() { counts[source] = c })
 	var grown []incident.Source
-	for in, c := range counts {
-		if q := all[in]; q != nil && c.Messages > q.Track.StoredDeadLetters() {
-			grown = append(grown, in)
+	for source, c := range counts {
+		if q := all[source]; q != nil && c.Messages > q.Track.StoredDeadLetters() {
+			grown = append(grown, source)
 		}
 	}
 	if len(grown) == 0 {
@@ -79,37 +86,39 @@ func countStored(t *tx, all sourceRecords) map[incident.Source]incident.LetterCo
 	}
 	latest := latestGroups(t)
 	muted := mutedGroups(t, latest, grown)
-	for _, in := range grown {
-		c := counts[in]
-		c.NoNews = latest[in] == "" || muted[in]
-		counts[in] = c
+	for _, source := range grown {
+		c := counts[source]
+		c.NoNews = latest[source] == "" || muted[source]
+		counts[source] = c
 	}
 	return counts
 }
 
-// recentFailure outlasts a restart of serve. What has failed before that only reaches the store late.
+// recentFailure is how long a failure counts as recent. That outlasts a restart of the server. A message that has
+// failed earlier is no new failure, even if it only reaches the store now.
 const recentFailure = time.Hour
 
 // latestGroups returns the group of each queue's last failure, if that is recent.
 func latestGroups(t *tx) map[incident.Source]string {
 	latest := map[incident.Source]string{}
-	var in incident.Source
+	var source incident.Source
 	var group string
 	t.Each(`SELECT p.broker, b.queue, g.root FROM {bins} b JOIN {places} p ON p.id = b.place JOIN {groups} g ON g.id = b.group_id
-		WHERE b.last_at > $1 ORDER BY b.last_at`, sqlArgs{microsOf(t.Now.Add(-recentFailure))}, sqlArgs{&in.Broker, &in.Queue, &group}, func() { latest[in] = group })
+		WHERE b.last_at > $1 ORDER BY b.last_at`, sqlArgs{microsOf(t.Now.Add(-recentFailure))}, sqlArgs{&source.Broker, &source.Queue, &group}, func() { latest[source] = group })
 	return latest
 }
 
-// mutedGroups asks as the team of each queue, since a team mutes only its own part.
-func mutedGroups(t *tx, latest map[incident.Source]string, of []incident.Source) map[incident.Source]bool {
+// mutedGroups reports, for some source queues, whether the latest group of each is muted. It asks as the team of each
+// queue, since a team mutes only its own share of a group.
+func mutedGroups(t *tx, latest map[incident.Source]string, sources []incident.Source) map[incident.Source]bool {
 	muted := map[incident.Source]bool{}
-	for _, in := range of {
-		if latest[in] == "" {
+	for _, source := range sources {
+		if latest[source] == "" {
 			continue
 		}
-		found := []Group{{ID: latest[in]}}
-		t.asTeam(t.teamOf(Source(in)), func() { describeGroups(t, found) })
-		muted[in] = found[0].Muted
+		found := []Group{{ID: latest[source]}}
+		t.asTeam(t.teamOf(Source(source)), func() { describeGroups(t, found) })
+		muted[source] = found[0].Muted
 	}
 	return muted
 }

@@ -15,25 +15,33 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
+// Servers poll the brokers about each source queue, which is a queue that a service consumes. Package queuestate folds
+// the polls into a record for each queue, and judges from that whether the queue is flowing, stalled and so on. This
+// file loads and saves those records, so that all servers agree.
+
 const (
-	// A queue is no longer shown once its broker's other queues have been asked about for unwatchedAfter without it.
+	// unwatchedAfter is how long the polls of a broker may leave a queue out, before that is no longer shown.
 	unwatchedAfter = 2 * time.Minute
 
-	// unservedRetention is how long the queues of a broker that no server asks about are shown as unknown.
+	// unservedRetention is how long a queue's record stays after its last poll. So the queues of a broker that no
+	// server polls are shown as unknown for that long.
 	unservedRetention = time.Hour
 )
 
 // sourceRecords is what the store has of the source queues, as one transaction sees it.
 type sourceRecords map[incident.Source]*queuestate.Queue
 
-func (all sourceRecords) of(in incident.Source) *queuestate.Queue {
-	if all[in] == nil {
-		all[in] = &queuestate.Queue{Source: in}
+// of returns the record of a queue, and adds an empty one if there is none.
+func (all sourceRecords) of(source incident.Source) *queuestate.Queue {
+	if all[source] == nil {
+		all[source] = &queuestate.Queue{Source: source}
 	}
-	return all[in]
+	return all[source]
 }
 
-// loadSources reads the queues with these names, or all.
+// loadSources reads the records of the queues with these names, or of all queues. A record has three parts, each in its
+// own table: what the polls have shown, the controls that operators have set, and the last report of each consumer, or
+// replica.
 func loadSources(t *tx, now time.Time, names ...string) sourceRecords {
 	all := sourceRecords{}
 	if !t.HasSourceQueues() {
@@ -44,14 +52,15 @@ func loadSources(t *tx, now time.Time, names ...string) sourceRecords {
 		where, args = " WHERE queue = ANY($1)", sqlArgs{names}
 	}
 	var kind, record string
-	var in incident.Source
+	var source incident.Source
 	t.Each(`SELECT 'state', broker, queue, record FROM {source_states}`+where+` UNION ALL SELECT 'control', broker, queue, record FROM {source_controls}`+where+
-		` UNION ALL SELECT 'replica', broker, queue, record FROM {replicas}`+where, args, sqlArgs{&kind, &in.Broker, &in.Queue, &record}, func() {
-		t.noteDamage("of a source queue", addSourceRecord(all.of(in), kind, []byte(record), now))
+		` UNION ALL SELECT 'replica', broker, queue, record FROM {replicas}`+where, args, sqlArgs{&kind, &source.Broker, &source.Queue, &record}, func() {
+		t.noteDamage("of a source queue", addSourceRecord(all.of(source), kind, []byte(record), now))
 	})
 	return all
 }
 
+// addSourceRecord decodes one row of [loadSources] into q.
 func addSourceRecord(q *queuestate.Queue, kind string, record []byte, now time.Time) error {
 	switch kind {
 	case "state":
@@ -59,11 +68,11 @@ func addSourceRecord(q *queuestate.Queue, kind string, record []byte, now time.T
 	case "control":
 		return json.Unmarshal(record, &q.Control)
 	}
-	var r queuestate.Replica
-	err := json.Unmarshal(record, &r)
-	r.Silent = now.Sub(r.At) > queuestate.SilentAfter
-	if now.Sub(r.At) < queuestate.ForgetAfter {
-		q.Replicas = append(q.Replicas, r)
+	var replica queuestate.Replica
+	err := json.Unmarshal(record, &replica)
+	replica.Silent = now.Sub(replica.At) > queuestate.SilentAfter
+	if now.Sub(replica.At) < queuestate.ForgetAfter {
+		q.Replicas = append(q.Replicas, replica)
 	}
 	return err
 }
@@ -78,29 +87,31 @@ func (all sourceRecords) haveAnswers() bool {
 	return false
 }
 
-// dropUnwatched removes the queues that servers have stopped asking about, unless they are paused or have replicas.
+// dropUnwatched removes from the map the queues that were deleted, or that servers do not poll. A queue stays while it
+// is paused, or its consumers report.
 func (all sourceRecords) dropUnwatched() (dropped []incident.Source) {
-	lastAsked := map[string]time.Time{}
-	for in, q := range all {
-		if q.Track.AskedAt.After(lastAsked[in.Broker]) {
-			lastAsked[in.Broker] = q.Track.AskedAt
+	lastAsked := map[string]time.Time{} // by broker
+	for source, q := range all {
+		if q.Track.AskedAt.After(lastAsked[source.Broker]) {
+			lastAsked[source.Broker] = q.Track.AskedAt
 		}
 	}
-	for in, q := range all {
-		unwatched := q.Track.AskedAt.IsZero() || q.Track.Trouble == incident.Deleted || lastAsked[in.Broker].Sub(q.Track.AskedAt) > unwatchedAfter
+	for source, q := range all {
+		unwatched := q.Track.AskedAt.IsZero() || q.Track.Trouble == incident.Deleted || lastAsked[source.Broker].Sub(q.Track.AskedAt) > unwatchedAfter
 		if unwatched && !q.Control.Paused() && len(q.Replicas) == 0 {
-			delete(all, in)
-			dropped = append(dropped, in)
+			delete(all, source)
+			dropped = append(dropped, source)
 		}
 	}
 	return dropped
 }
 
-// judge returns the statuses and the verdicts, each in the order of the queues' names.
+// judge returns each queue's status, which people see, and its verdict, from which incidents are raised. Both are in
+// the order of the queues' names.
 func (all sourceRecords) judge(t *tx, brakes incident.Brakes, now time.Time) (statuses []queuestate.Status, verdicts []incident.Verdict) {
-	for _, in := range slices.SortedFunc(maps.Keys(all), compareSources) {
-		status, verdict := all[in].Judge(brakes, now)
-		status.Team = t.teamOf(Source(in))
+	for _, source := range slices.SortedFunc(maps.Keys(all), compareSources) {
+		status, verdict := all[source].Judge(brakes, now)
+		status.Team = t.teamOf(Source(source))
 		statuses = append(statuses, status)
 		verdicts = append(verdicts, verdict)
 	}
@@ -111,35 +122,38 @@ func compareSources(a, b incident.Source) int {
 	return cmp.Or(cmp.Compare(a.Queue, b.Queue), cmp.Compare(a.Broker, b.Broker))
 }
 
-// observe adds a server's look, and returns the rows of the minutes that have ended.
+// observe adds a poll to the records. It returns a row for the table source_minutes for each queue whose minute of
+// history has ended.
 func (all sourceRecords) observe(t *tx, seen incident.Survey, now time.Time) (minutes [][]any) {
 	letters := countDeadLetters(t, all, seen.Listings)
-	for in, q := range all {
-		// A server that starts while its broker is down finds no queues to ask about.
-		if seen.Unreachable[in.Broker] && !q.Track.AskedAt.IsZero() && q.Track.Trouble != incident.Deleted {
+	for source, q := range all {
+		// A server that starts while its broker is down finds no queues, so its poll has none. Record the outage for
+		// the queues that are known.
+		if seen.Unreachable[source.Broker] && !q.Track.AskedAt.IsZero() && q.Track.Trouble != incident.Deleted {
 			q.Track.AskedAt = now
 			q.Track.Trouble = incident.Unreachable
 		}
 	}
-	for _, numbers := range seen.Queues {
-		q := all.of(numbers.Source)
-		numbers.DeadLetters = letters.of(q, numbers.IsNew)
-		if p := q.Observe(numbers, letters.stored[numbers.Source].Messages, now); !p.IsEmpty() {
-			minutes = append(minutes, []any{microsOf(p.At), p.Done, p.Failed, p.Backlog, numbers.Queue, numbers.Broker, sanitize(p.Release, maxName)})
+	for _, polled := range seen.Queues {
+		q := all.of(polled.Source)
+		polled.DeadLetters = letters.of(q, polled.IsNew)
+		if minute := q.Observe(polled, letters.stored[polled.Source].Messages, now); !minute.IsEmpty() {
+			minutes = append(minutes, []any{microsOf(minute.At), minute.Done, minute.Failed, minute.Backlog, polled.Queue, polled.Broker, sanitize(minute.Release, maxName)})
 		}
 	}
 	queuestate.MarkReplaced(all)
 	return minutes
 }
 
-// save takes the same few statements for any number of queues.
+// save replaces what the store has of the queues' polls, and adds the ended minutes. It takes the same few statements
+// for any number of queues.
 func (all sourceRecords) save(t *tx, minutes [][]any, now time.Time) {
 	if !t.HasSourceQueues() {
 		return
 	}
 	var rows [][]any
-	changed := false
-	for in, q := range all {
+	changed := false // the console's open pages need an update
+	for source, q := range all {
 		if now.Sub(q.Track.AskedAt) > unservedRetention {
 			q.Track = queuestate.Track{}
 			continue
@@ -150,7 +164,7 @@ func (all sourceRecords) save(t *tx, minutes [][]any, now time.Time) {
 		changed = changed || status.Failed != q.Track.ShownFailed
 		q.Track.Shown = status.State
 		q.Track.ShownFailed = status.Failed
-		rows = append(rows, []any{in.Queue, in.Broker, t.EncodeRecord(q.Track)})
+		rows = append(rows, []any{source.Queue, source.Broker, t.EncodeRecord(q.Track)})
 	}
 	t.Exec(`DELETE FROM {source_states}`)
 	insertRows(t, "source_states", "queue broker record", rows)
@@ -166,6 +180,7 @@ func insertRows(t *tx, table, columns string, rows [][]any) {
 	}
 }
 
+// pruneSources removes the old history of queues, and the reports of consumers that have long been silent.
 func pruneSources(ctx context.Context, db database) error {
 	return db.writeWithLock(ctx, failuredb.LockSources, "removing the old history of queues", func(t *tx) error {
 		if t.HasSourceQueues() {

@@ -16,40 +16,44 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// SourceQueues has the states and the controls of the queues that services consume. It is for package console and the
-// command, and its result may change in any release.
+// SourceQueues has the states and the controls of the queues that services consume. Only package console and the
+// command are meant to call it, and its result may change in any release.
 func (s *Store) SourceQueues() queuestate.Store { return sourceQueues{db: s.db.lasting()} }
 
+// sourceQueues implements [queuestate.Store], whose comments describe its methods. See source_records.go for the
+// records.
 type sourceQueues struct{ db database }
 
-// currentSources adds what the caller has seen to the stored records, and stores nothing.
+// currentSources returns the records of the watched queues with these names, or of all. It adds what the caller has
+// just seen on the brokers, and stores nothing.
 func currentSources(t *tx, seen incident.Survey, names ...string) sourceRecords {
 	all := loadSources(t, t.Now, names...)
 	dropped := all.dropUnwatched()
-	for _, numbers := range seen.Queues {
-		if numbers.Guessed && slices.Contains(dropped, numbers.Source) {
+	for _, polled := range seen.Queues {
+		// The caller's guess that a service consumes a queue does not bring back one that servers no longer watch.
+		if polled.Guessed && slices.Contains(dropped, polled.Source) {
 			continue
 		}
-		if len(names) == 0 || slices.Contains(names, numbers.Queue) {
-			all.of(numbers.Source).GlanceBeside(numbers, t.Now)
+		if len(names) == 0 || slices.Contains(names, polled.Queue) {
+			all.of(polled.Source).GlanceBeside(polled, t.Now)
 		}
 	}
 	return all
 }
 
-func (s sourceQueues) Overview(ctx context.Context, seen incident.Survey, names ...string) (o queuestate.Overview, err error) {
+func (s sourceQueues) Overview(ctx context.Context, seen incident.Survey, names ...string) (overview queuestate.Overview, err error) {
 	err = s.db.read(ctx, "listing queues and incidents", func(t *tx) error {
 		state := loadIncidents(t)
 		statuses, judged := state.observeQueues(t, seen, currentSources(t, seen, names...), t.Now)
-		o.Queues = slices.DeleteFunc(statuses, func(q queuestate.Status) bool { return !t.scope.has(Source(q.Source)) })
-		for i := range o.Queues {
-			contents.CountAsPolled(&o.Queues[i])
+		overview.Queues = slices.DeleteFunc(statuses, func(q queuestate.Status) bool { return !t.scope.has(Source(q.Source)) })
+		for i := range overview.Queues {
+			contents.CountAsPolled(&overview.Queues[i])
 		}
-		slices.SortStableFunc(o.Queues, func(a, b queuestate.Status) int { return a.State.Rank() - b.State.Rank() })
-		o.Incidents = state.visible(t, judged)
+		slices.SortStableFunc(overview.Queues, func(a, b queuestate.Status) int { return a.State.Rank() - b.State.Rank() })
+		overview.Incidents = state.visible(t, judged)
 		return nil
 	})
-	return o, err
+	return overview, err
 }
 
 func (s sourceQueues) Record(ctx context.Context, seen incident.Survey) error {
@@ -62,33 +66,36 @@ func unknownSource(in incident.Source) error {
 	return errorf(ErrNotFound, "serve watches no queue %.60q of yours on the broker %.60q", in.Queue, in.Broker)
 }
 
-func (s sourceQueues) Detail(ctx context.Context, seen incident.Survey, in incident.Source, history time.Duration) (d queuestate.Detail, err error) {
+func (s sourceQueues) Detail(ctx context.Context, seen incident.Survey, source incident.Source, history time.Duration) (detail queuestate.Detail, err error) {
 	err = s.db.read(ctx, "reading a queue", func(t *tx) error {
-		q := currentSources(t, seen, sanitize(in.Queue, maxNote))[in]
-		if q == nil || !t.scope.has(Source(in)) {
-			return unknownSource(in)
+		q := currentSources(t, seen, sanitize(source.Queue, maxNote))[source]
+		if q == nil || !t.scope.has(Source(source)) {
+			return unknownSource(source)
 		}
-		d = queuestate.Detail{Replicas: slices.DeleteFunc(slices.Clone(q.Replicas), func(r queuestate.Replica) bool { return r.Stopped })}
-		slices.SortFunc(d.Replicas, func(a, b queuestate.Replica) int {
+		detail = queuestate.Detail{Replicas: slices.DeleteFunc(slices.Clone(q.Replicas), func(r queuestate.Replica) bool { return r.Stopped })}
+		slices.SortFunc(detail.Replicas, func(a, b queuestate.Replica) int {
 			return cmp.Or(cmp.Compare(a.Host, b.Host), cmp.Compare(a.Instance, b.Instance))
 		})
-		d.Status, _ = q.Judge(loadIncidents(t).brakes, t.Now)
-		contents.CountAsPolled(&d.Status)
-		d.Partitions = q.Partitions()
-		d.Findings = q.Track.Findings
-		d.Team = t.teamOf(Source(in))
-		d.History = loadHistory(t, q, history)
-		d.Why = queryValue[string](t, `SELECT why FROM {audit} WHERE seq = $1 AND queue = $2`, q.Control.Version, in.Queue)
-		for i, c := range d.Causes {
-			if slices.Contains(sourcesOf(binsOfGroups(t, c.Group)), Source(in)) {
-				t.asTeam(d.Team, func() { d.Causes[i].Title = notifiedTitle(t, c.Group) })
+		detail.Status, _ = q.Judge(loadIncidents(t).brakes, t.Now)
+		contents.CountAsPolled(&detail.Status)
+		detail.Partitions = q.Partitions()
+		detail.Findings = q.Track.Findings
+		detail.Team = t.teamOf(Source(source))
+		detail.History = loadHistory(t, q, history)
+		// The version of a queue's controls is the number of their last change in the audit log.
+		detail.Why = queryValue[string](t, `SELECT why FROM {audit} WHERE seq = $1 AND queue = $2`, q.Control.Version, source.Queue)
+		// A cause gets the title of its group only if that group has occurred in this very queue.
+		for i, cause := range detail.Causes {
+			if slices.Contains(sourcesOf(binsOfGroups(t, cause.Group)), Source(source)) {
+				t.asTeam(detail.Team, func() { detail.Causes[i].Title = notifiedTitle(t, cause.Group) })
 			}
 		}
 		return nil
 	})
-	return d, err
+	return detail, err
 }
 
+// loadHistory returns a point for each recent minute of a queue, including the current one.
 func loadHistory(t *tx, q *queuestate.Queue, length time.Duration) (all []queuestate.Point) {
 	if !t.HasSourceQueues() {
 		return nil
@@ -104,64 +111,67 @@ func loadHistory(t *tx, q *queuestate.Queue, length time.Duration) (all []queues
 
 var errNoSourceTables = errorf(ErrConflict, "%s", failuredb.PendingMigration)
 
-func (s sourceQueues) Steer(ctx context.Context, in incident.Source, c queuestate.Change) (warnings []string, err error) {
-	if err := c.Check(); err != nil {
+func (s sourceQueues) Steer(ctx context.Context, source incident.Source, change queuestate.Change) (warnings []string, err error) {
+	if err := change.Check(); err != nil {
 		return nil, errorf(ErrInvalid, "%v", err)
 	}
-	by := Act{By: c.By, Why: c.Why}
+	by := Act{By: change.By, Why: change.Why}
 	err = by.transact(ctx, s.db, "steering a queue", func(t *tx) error {
 		if !t.HasSourceQueues() {
 			return errNoSourceTables
 		}
-		q := loadSources(t, t.Now, sanitize(in.Queue, maxNote))[in]
-		if q == nil || !t.scope.has(Source(in)) {
-			return unknownSource(in)
+		q := loadSources(t, t.Now, sanitize(source.Queue, maxNote))[source]
+		if q == nil || !t.scope.has(Source(source)) {
+			return unknownSource(source)
 		}
 		var refusal error
-		warnings, refusal = q.Warnings(c)
+		warnings, refusal = q.Warnings(change)
 		if refusal != nil {
 			return &classError{class: errors.Join(ErrConflict, refusal), text: refusal.Error()}
 		}
-		action, detail := q.Apply(c, t.Now)
-		by.auditFor(t, []Source{Source(in)}, Event{Action: action, Queue: in.Queue, Detail: cmp.Or(detail, strings.Join(warnings, "; "))})
-		q.Control.Version = t.Counters[failuredb.CounterAudit]
-		t.Upsert(failuredb.Row{Table: "source_controls", Key: "queue broker", Replace: "record"}, in.Queue, in.Broker, t.EncodeRecord(q.Control))
+		action, detail := q.Apply(change, t.Now)
+		by.auditFor(t, []Source{Source(source)}, Event{Action: action, Queue: source.Queue, Detail: cmp.Or(detail, strings.Join(warnings, "; "))})
+		q.Control.Version = t.Counters[failuredb.CounterAudit] // the number of that event
+		t.Upsert(failuredb.Row{Table: "source_controls", Key: "queue broker", Replace: "record"}, source.Queue, source.Broker, t.EncodeRecord(q.Control))
 		return nil
 	})
 	return warnings, err
 }
 
-func (s sourceQueues) Directory(ctx context.Context) (d queuestate.Directory, err error) {
+func (s sourceQueues) Directory(ctx context.Context) (directory queuestate.Directory, err error) {
 	err = s.db.read(ctx, "reading the controls of queues", func(t *tx) error {
 		if !t.HasSourceQueues() {
 			return errNoSourceTables
 		}
-		d = queuestate.Directory{At: t.Now, Queues: map[incident.Source]queuestate.Listing{}, BrokerIDs: map[string]queues.BrokerID{}}
-		var in incident.Source
+		directory = queuestate.Directory{At: t.Now, Queues: map[incident.Source]queuestate.Listing{}, BrokerIDs: map[string]queues.BrokerID{}}
+		var source incident.Source
 		var control string
 		var running, active, reported, expected, unwell, keeps int64
-		has := func(field string) string { return `, CASE WHEN record LIKE '%"` + field + `":%' THEN 1 ELSE 0 END` }
+		// One query reads three tables, and each row has zeros in the columns of the other two. A queue's record is not
+		// decoded: its JSON leaves out a field that is not set, so hasField just looks for the name.
+		hasField := func(field string) string { return `, CASE WHEN record LIKE '%"` + field + `":%' THEN 1 ELSE 0 END` }
 		t.Each(`SELECT broker, queue, '', CAST(sum(running) AS bigint), CAST(sum(active) AS bigint), 1, 0, 0, 0 FROM {replicas} WHERE at > $1 GROUP BY broker, queue
 			UNION ALL SELECT broker, queue, record, 0, 0, 0, 0, 0, 0 FROM {source_controls}
-			UNION ALL SELECT broker, queue, '', 0, 0`+has("ReportedAt")+has("Expected")+has("Unwell")+has("KeepsDeadLetters")+` FROM {source_states}`,
-			sqlArgs{microsOf(t.Now.Add(-queuestate.SilentAfter))}, sqlArgs{&in.Broker, &in.Queue, &control, &running, &active, &reported, &expected, &unwell, &keeps}, func() {
-				l := d.Queues[in]
-				l.Replicas += running
-				l.Active += active
-				l.HasReported = l.HasReported || reported > 0
-				l.Expected = l.Expected || expected > 0
-				l.Unwell = l.Unwell || unwell > 0
-				l.KeepsDeadLetters = l.KeepsDeadLetters || keeps > 0
-				t.noteDamage("of a source queue", json.Unmarshal([]byte(cmp.Or(control, "{}")), &l.Control))
-				d.Queues[in] = l
+			UNION ALL SELECT broker, queue, '', 0, 0`+hasField("ReportedAt")+hasField("Expected")+hasField("Unwell")+hasField("KeepsDeadLetters")+` FROM {source_states}`,
+			sqlArgs{microsOf(t.Now.Add(-queuestate.SilentAfter))},
+			sqlArgs{&source.Broker, &source.Queue, &control, &running, &active, &reported, &expected, &unwell, &keeps}, func() {
+				listing := directory.Queues[source]
+				listing.Replicas += running
+				listing.Active += active
+				listing.HasReported = listing.HasReported || reported > 0
+				listing.Expected = listing.Expected || expected > 0
+				listing.Unwell = listing.Unwell || unwell > 0
+				listing.KeepsDeadLetters = listing.KeepsDeadLetters || keeps > 0
+				t.noteDamage("of a source queue", json.Unmarshal([]byte(cmp.Or(control, "{}")), &listing.Control))
+				directory.Queues[source] = listing
 			})
 		keys := queryColumn[string](t, `SELECT name FROM {settings} WHERE name LIKE $1`, failuredb.PrefixBrokerID+"%")
 		for key, id := range t.SettingTexts(keys...) {
-			d.BrokerIDs[strings.TrimPrefix(key, failuredb.PrefixBrokerID)] = queues.BrokerID(id)
+			directory.BrokerIDs[strings.TrimPrefix(key, failuredb.PrefixBrokerID)] = queues.BrokerID(id)
 		}
 		return nil
 	})
-	return d, err
+	return directory, err
 }
 
 func (s sourceQueues) SaveReplicas(ctx context.Context, replicas []queuestate.Replica, changed bool) error {
@@ -170,8 +180,9 @@ func (s sourceQueues) SaveReplicas(ctx context.Context, replicas []queuestate.Re
 		var ids []string
 		var rows [][]any
 		for _, r := range replicas {
-			r.At = t.Now.Add(-time.Since(r.At))
-			id := r.Instance + " " + r.Source.Link() // so that no token can replace a replica of another queue
+			r.At = t.Now.Add(-time.Since(r.At)) // from this machine's clock to the database's
+			// The id includes the queue, so that a token for one queue cannot replace a replica of another.
+			id := r.Instance + " " + r.Source.Link()
 			ids = append(ids, id)
 			rows = append(rows, []any{id, microsOf(r.At), oneIf[!r.Stopped], oneIf[r.Active && !r.Stopped], r.Source.Queue, r.Source.Broker, t.EncodeRecord(r)})
 		}

@@ -23,7 +23,7 @@ type Books struct {
 	Arrived int64           `json:"arrived"`
 	Unread  int64           `json:"unread"` // stored, but not grouped yet
 	States  map[State]int64 `json:"states"`
-	Removed int64           `json:"removed"` // by retention
+	Removed int64           `json:"removed"` // by retention, an erasure, or a team's size limit
 }
 
 // Balanced reports whether Arrived is the sum of the other numbers. It always is, unless
@@ -36,10 +36,10 @@ type Status struct {
 	Books  Books     `json:"books"`
 	Policy Policy    `json:"policy"`
 
-	// UnreadSince is when the oldest unread message has arrived.
+	// UnreadSince is when the oldest message that is not grouped yet has arrived.
 	UnreadSince time.Time `json:"unread_since,omitzero"`
 
-	// Served is true if a server is at work. One has last reported at ServedAt.
+	// Served is true if a server is at work. ServedAt is the last heartbeat of any server.
 	Served   bool      `json:"served"`
 	ServedAt time.Time `json:"served_at,omitzero"`
 
@@ -47,12 +47,13 @@ type Status struct {
 	// every minute while there are some.
 	Expiring int64 `json:"expiring,omitempty"`
 
-	// SecretsDropped is how many messages matched [Policy].SensitiveKeys and were not stored. It is 0 in a scoped
-	// store.
+	// SecretsDropped is how many messages matched [Policy].SensitiveKeys and were not stored. It is 0 in a view from
+	// [Store.Within].
 	SecretsDropped int64 `json:"secrets_dropped,omitempty"`
 
-	// LeftOut has warnings of failed messages that no search finds: those in queues that no server takes, and those that
-	// a recent restore has lost. RestoredAt is when a server noticed the latest restore, unless a person has dismissed it.
+	// LeftOut has warnings of failed messages that no search finds: those in queues that no server takes, and those
+	// that were lost when the database was recently restored from a backup. RestoredAt is when a server noticed the
+	// latest restore, unless a person has dismissed it.
 	LeftOut    []string  `json:"left_out,omitempty"`
 	RestoredAt time.Time `json:"restored_at,omitzero"`
 
@@ -72,7 +73,7 @@ type Status struct {
 	// ReplaysHeld is true if a server has lately offered to carry out [Request].IncludeHeld.
 	ReplaysHeld bool `json:"replays_held,omitempty"`
 
-	mirrored bool
+	mirrored bool // the store is the temporary one of a [Mirror]
 }
 
 // Place is a parked or dead-letter queue from which the store takes messages, or once did.
@@ -87,13 +88,13 @@ type Place struct {
 	// BrokerID is the last [Broker].ID with which a server has started.
 	BrokerID string `json:"-"`
 
-	// Refused is true if the server leaves the queue alone, because it seems to have live work.
+	// Refused is true if the server leaves the queue alone, because it seems to have live work and not failed messages.
 	Refused bool `json:"refused,omitempty"`
 
 	id int64
 }
 
-// refusedCode begins the stored trouble of a refused queue.
+// refusedCode is put before the stored error of a queue, to record [Place].Refused.
 const refusedCode = string(queues.LiveWork) + ": "
 
 // storedTrouble returns the text that the store keeps for the error of a drain.
@@ -107,21 +108,22 @@ func storedTrouble(err error) string {
 	return err.Error()
 }
 
-// Backlog is the waiting messages of one source queue that came through one drained queue.
+// Backlog counts the waiting messages of one source queue that came through one parked or dead-letter queue, its Place.
 type Backlog struct {
 	Broker  string `json:"broker"`
 	Place   string `json:"place"`
 	Queue   string `json:"queue"`
 	Waiting int64  `json:"waiting"`
 
-	// Oldest is when the oldest has failed. It looks at the first arrival of each group.
+	// Oldest is when the oldest of them has failed. Only the first arrival of each group is considered.
 	Oldest time.Time `json:"oldest"`
 
 	// Undated is true if that message does not say when it failed. Oldest is then when the store got it.
 	Undated bool `json:"undated,omitempty"`
 
-	// Owner is set only if Queue is empty. A replay that names Owner sends the messages there, because Place is that queue's
-	// own dead-letter queue. It may be a topic, and then stands for the only group of that topic.
+	// Owner is set only if Queue is empty, because the messages do not say where they failed. It is the source queue
+	// whose own dead-letter queue is Place. A replay that names Owner sends the messages there. It may be a topic, and
+	// then means the only consumer group of that topic.
 	Owner string `json:"owner,omitempty"`
 }
 
@@ -134,7 +136,8 @@ const (
 // Status returns the status. Its cost depends on the number of groups, not of messages.
 func (s *Store) Status(ctx context.Context) (Status, error) { return s.status(ctx, true) }
 
-// BriefStatus is [Store.Status] without Places, Backlogs, QueueIncidents and LeftOut, so its Troubles lack those of queues.
+// BriefStatus is [Store.Status] without Places, Backlogs, QueueIncidents and LeftOut. So the warnings that come from it
+// lack those about queues.
 func (s *Store) BriefStatus(ctx context.Context) (Status, error) { return s.status(ctx, false) }
 
 func (s *Store) status(ctx context.Context, withQueues bool) (status Status, err error) {
@@ -161,7 +164,7 @@ func (s *Store) status(ctx context.Context, withQueues bool) (status Status, err
 		}
 		t.Together(loads...)
 		addOwners(t, status.Backlogs)
-		status.Expiring = min(status.Expiring, status.Books.States[Waiting])
+		status.Expiring = min(status.Expiring, status.Books.States[Waiting]) // it was counted earlier
 		status.Served = t.Now.Sub(status.ServedAt) < heartbeatTimeout
 		for _, p := range open {
 			if t.scope.hasPlan(t, p) {
@@ -177,13 +180,14 @@ func (s *Store) status(ctx context.Context, withQueues bool) (status Status, err
 	return status, err
 }
 
-// Pulse returns a change counter, which changes whenever messages, plans or the audit log change. It costs one small
-// query.
+// Pulse returns a number that changes whenever messages, plans or the audit log change. It costs one small query.
 func (s *Store) Pulse(ctx context.Context) (n int64, err error) {
 	err = s.db.read(ctx, "looking for changes", func(t *tx) error {
-		n = t.Counters[counterGrouped] + t.Counters[counterReread] + t.Counters[counterPlanSaves] + t.Counters[counterSourceChanges] + t.Counters[failuredb.CounterAudit]
+		n = t.Counters[counterGrouped] + t.Counters[counterReread] + t.Counters[counterPlanSaves] +
+			t.Counters[counterSourceChanges] + t.Counters[failuredb.CounterAudit]
 		return nil
 	})
+	// The temporary store of a mirror adds the changes in its server's store.
 	if lasting := s.Lasting(); err == nil && lasting != s {
 		more, err := lasting.Pulse(ctx)
 		return n + more, err
@@ -206,13 +210,15 @@ func countByState(t *tx, query string) map[State]int64 {
 	return counts
 }
 
+// oldestUnread returns when the oldest message that is not grouped yet has arrived, or zero if there is none.
 func oldestUnread(t *tx) time.Time {
 	if t.Counters[counterGrouped] == t.Counters[counterArrived] {
 		return time.Time{}
 	}
-	return timeOf(arrivalTime(t, t.Counters[counterGrouped]+1))
+	return timeOf(arrivalMicros(t, t.Counters[counterGrouped]+1))
 }
 
+// loadDrainedQueues returns all queues from which the store takes messages or once did, whatever the scope.
 func loadDrainedQueues(t *tx) (all []Place) {
 	var p Place
 	var seen time.Time
@@ -227,6 +233,7 @@ func loadDrainedQueues(t *tx) (all []Place) {
 func loadBacklogs(t *tx) (all []Backlog) {
 	var b Backlog
 	var arrived time.Time
+	// This ends a subquery for a column of the first message in the bucket t.
 	const ofFirst = ` FROM {facts} WHERE seq = (SELECT seq FROM {states} s WHERE s.bin = t.bin AND s.state = t.state ORDER BY -seq DESC LIMIT 1)`
 	t.Each(`SELECT p.broker, p.queue, b.queue, CAST(sum(n) AS bigint), min((SELECT failed_at`+ofFirst+`)), min((SELECT arrived_at`+ofFirst+`))
 		FROM {tallies} t JOIN {bins} b ON b.id = t.bin JOIN {places} p ON p.id = b.place WHERE state = 'waiting' AND n > 0 GROUP BY 1, 2, 3`,
@@ -244,18 +251,18 @@ func loadBacklogs(t *tx) (all []Backlog) {
 // message, so it takes about a second for a million.
 func (s *Store) Recount(ctx context.Context) (differences []string, err error) {
 	err = s.db.read(ctx, "counting the store", func(t *tx) error {
-		b := loadCounts(t)
-		differ := func(what string, rows, counted int64) {
+		books := loadCounts(t)
+		compare := func(what string, rows, counted int64) {
 			if rows != counted {
 				differences = append(differences, fmt.Sprintf("the counters say %d %s, but there are %d", counted, what, rows))
 			}
 		}
-		differ("stored messages", queryValue[int64](t, `SELECT count(*) FROM {messages}`), b.Arrived-b.Removed)
-		differ("grouped messages", queryValue[int64](t, `SELECT count(*) FROM {facts}`), b.Arrived-b.Removed-b.Unread)
+		compare("stored messages", queryValue[int64](t, `SELECT count(*) FROM {messages}`), books.Arrived-books.Removed)
+		compare("grouped messages", queryValue[int64](t, `SELECT count(*) FROM {facts}`), books.Arrived-books.Removed-books.Unread)
 		rows := countByState(t, `SELECT state, count(*) FROM {states} GROUP BY bin, state`)
-		differ("messages with a state", sum(rows), b.Arrived-b.Removed-b.Unread)
-		for _, state := range slices.Sorted(maps.Keys(b.States)) {
-			differ("messages in the state "+string(state), rows[state], b.States[state])
+		compare("messages with a state", sum(rows), books.Arrived-books.Removed-books.Unread)
+		for _, state := range slices.Sorted(maps.Keys(books.States)) {
+			compare("messages in the state "+string(state), rows[state], books.States[state])
 		}
 		return nil
 	})
@@ -275,7 +282,8 @@ func withBrokerIDs(t *tx, places []Place) []Place {
 	return places
 }
 
-// queueIncidentTexts leaves out untaken queues, which [Status].LeftOut has.
+// queueIncidentTexts returns [Status].QueueIncidents. It leaves out the incidents of the kind Untaken, about dead
+// letters. [Status].LeftOut has the queues that the store does not take.
 func queueIncidentTexts(t *tx) (all []string) {
 	var list incident.List
 	stored := cmp.Or(t.SettingText(failuredb.SettingIncidents), "{}")
@@ -290,17 +298,18 @@ func queueIncidentTexts(t *tx) (all []string) {
 	return all
 }
 
-// untakenWarnings says which failed messages of the scope stay on their brokers, as the servers last saw it.
+// untakenWarnings warns of the failed messages that stay on their brokers, because the store does not take their
+// queues. It goes by the servers' last scan of each broker, which is in a memo with the broker's name as its key.
 func untakenWarnings(t *tx) (all []string) {
 	var failed, mayBeLive untakenSum
-	unlisted := false
+	incomplete := false
 	for _, memo := range queryMemos(t, storememo.Untaken, `ORDER BY name`) {
 		var scan storememo.Scan
 		damage := json.Unmarshal([]byte(memo.Value), &scan)
-		unlisted = unlisted || scan.Incomplete || damage != nil
+		incomplete = incomplete || scan.Incomplete || damage != nil
 		for _, q := range scan.Queues {
 			switch {
-			case !t.scope.has(Source{memo.Key, cmp.Or(q.Source, q.Queue)}):
+			case !t.scope.has(Source{memo.Key, cmp.Or(q.Source, q.Queue)}): // the caller may not see it
 			case q.MayBeLive:
 				mayBeLive.add(memo.Key, q)
 			default:
@@ -316,7 +325,7 @@ func untakenWarnings(t *tx) (all []string) {
 		all = append(all, fmt.Sprintf("this leaves out %s in queues whose names suggest failures, but which may have live work: %s",
 			textfmt.Amount(mayBeLive.messages, "message"), mayBeLive.names()))
 	}
-	if unlisted {
+	if incomplete {
 		all = append(all, "serve could not list all queues, so the failures of a new service may be missing")
 	}
 	return all
@@ -334,10 +343,10 @@ func (u *untakenSum) add(brokerName string, q storememo.Queue) {
 }
 
 func (u *untakenSum) names() string {
-	const named = 3
+	const maxNamed = 3
 	places := slices.Sorted(slices.Values(u.places))
-	if len(places) > named {
-		places = append(places[:named], textfmt.Count(len(places)-named, "other queue"))
+	if len(places) > maxNamed {
+		places = append(places[:maxNamed], textfmt.Count(len(places)-maxNamed, "other queue"))
 	}
 	return strings.Join(places, ", ")
 }

@@ -15,14 +15,16 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// The store can have secrets that arrived before their rule, or that an older release did not recognise by their
-// queue's name. They are never deleted or rewritten. Instead, each is hidden when it is loaded, so that pages, searches,
-// plans and commands all treat it as a secret for as long as the rule matches it.
+// The setting sensitive_keys is a rule that names secret messages, which the store drops when they arrive. But it can
+// have secrets that arrived before their rule, or that an older release did not recognise by their queue's name. The
+// rule neither deletes nor rewrites those. Instead, each is flagged as hidden when it is loaded, so that pages,
+// searches, plans and commands all treat it as a secret for as long as the rule matches it.
 
 // counterHiddenSecrets is the [secretsDigest] for which the groups and the index were made.
 const counterHiddenSecrets = "hidden_secrets"
 
-// hideSecrets hides the messages that the rule matches, and no longer those that only an earlier rule has matched.
+// hideSecrets flags the loaded messages that the rule matches. It takes the flag off a message that was stored with
+// one, if the rule no longer matches it.
 func hideSecrets(t *tx, messages []storedMessage) {
 	if len(messages) == 0 || t.rescuing {
 		return
@@ -30,17 +32,18 @@ func hideSecrets(t *tx, messages []storedMessage) {
 	rule := secretRule(t)
 	isSecret := matchStored(t, rule)
 	for i, m := range messages {
-		spelling := sensitive.HiddenAs(m.Stored)
+		spelling := sensitive.HiddenAs(m.Stored) // the flag: the name of its queue that a rule has matched
 		switch {
 		case spelling != "" && !rule.Covers(spelling) && !isSecret(m):
 			messages[i].Stored = sensitive.HideAs(m.Stored, "")
 		case !sensitive.IsHidden(m.Stored) && isSecret(m):
-			messages[i].Stored = sensitive.HideAs(m.Stored, cmp.Or(m.Queue, "*"))
+			messages[i].Stored = sensitive.HideAs(m.Stored, cmp.Or(m.Queue, "*")) // an empty name would be no flag
 		}
 	}
 }
 
-// matchStored applies the rule with the spellings of each message's own broker.
+// matchStored returns a test of whether the rule covers a stored message. It also knows the other spellings of queues
+// that servers have looked up on the message's broker: see queue_names.go.
 func matchStored(t *tx, rule sensitive.Rule) func(storedMessage) bool {
 	byPlace := map[int64]sensitive.Rule{}
 	if len(rule.QueuePatterns()) > 0 && len(t.queueNames()) > 0 {
@@ -57,7 +60,7 @@ func matchStored(t *tx, rule sensitive.Rule) func(storedMessage) bool {
 	}
 }
 
-// exactSecretNames returns the names that the rule gives without a wildcard.
+// exactSecretNames returns the queues that the rule names without a wildcard.
 func exactSecretNames(t *tx) (names []string) {
 	for _, pattern := range secretRule(t).QueuePatterns() {
 		if pattern.IsExact() {
@@ -67,7 +70,8 @@ func exactSecretNames(t *tx) (names []string) {
 	return names
 }
 
-// secretsDigest changes when the rule may match other stored messages. It is zero without a rule.
+// secretsDigest returns a hash that changes when the rule may match other stored messages: with the rule itself, or
+// with a newly known spelling of a queue. It is zero only without a rule.
 func secretsDigest(p Policy, names resolve.Table) int64 {
 	if len(p.SensitiveKeys) == 0 {
 		return 0
@@ -86,7 +90,7 @@ func secretsDigest(p Policy, names resolve.Table) int64 {
 	return int64(digest.Sum32()) + 1
 }
 
-// noteSecrets records which messages are secret from now on, and reports whether that has changed.
+// noteSecrets stores the [secretsDigest], and reports whether it has changed. The caller then calls [hideAgain].
 func noteSecrets(t *tx, p Policy, names resolve.Table) (changed bool) {
 	digest := secretsDigest(p, names)
 	if digest == t.Counters[counterHiddenSecrets] {
@@ -96,17 +100,19 @@ func noteSecrets(t *tx, p Policy, names resolve.Table) (changed bool) {
 	return true
 }
 
-// hideAgain has the groups and the index made anew, after a change of what is hidden.
+// hideAgain has all messages grouped and indexed again, after a change of what is hidden. Both the groups and the index
+// quote errors.
 func hideAgain(t *tx, by Act) {
-	t.SetCounter(counterIndexedHidings, t.NextID(counterHideChanges))
+	t.SetCounter(counterIndexedHidings, t.NextID(counterHideChanges)) // see [tx.indexedByOlderRelease]
 	if t.Counters[counterGrouped] > 0 {
 		startReread(t, by)
 	}
 }
 
-// quotesOfSecrets returns what newly hidden messages have left in the groups of their errors. Call it before they move.
+// quotesOfSecrets returns what the groups of newly hidden messages quote of them, for [forgetQuotes]. A reread moves
+// such a message from the group of its real error to that of [sensitive.HiddenError], so call this before.
 func quotesOfSecrets(t *tx, parsed []*parsedMessage) (quotes []groupQuote) {
-	hidden := slices.DeleteFunc(slices.Clone(parsed), func(r *parsedMessage) bool { return sensitive.HiddenAs(r.Stored) == "" })
+	hidden := slices.DeleteFunc(slices.Clone(parsed), func(m *parsedMessage) bool { return sensitive.HiddenAs(m.Stored) == "" })
 	if len(hidden) == 0 {
 		return nil
 	}
@@ -115,12 +121,12 @@ func quotesOfSecrets(t *tx, parsed []*parsedMessage) (quotes []groupQuote) {
 	var id, root string
 	t.Each(`SELECT s.seq, g.id, g.root FROM {states} s JOIN {bins} b ON b.id = s.bin JOIN {groups} g ON g.id = b.group_id WHERE s.seq = ANY($1)`,
 		sqlArgs{seqs}, sqlArgs{&seq, &id, &root}, func() {
-			r := bySeq[seq]
-			if oneOf(r.group.ID, id, root) {
+			m := bySeq[seq]
+			if oneOf(m.group.ID, id, root) { // it was already grouped as hidden
 				return
 			}
-			failure := triage.Failure(r.Stored)
-			words := masked.Entirely(r.Stored).Quoted(failure)
+			failure := triage.Failure(m.Stored)
+			words := masked.Entirely(m.Stored).Quoted(failure)
 			unhidden := parsedMessage{reading: fingerprint.Read(failure)}
 			for _, own := range unhidden.countedGroups(id) {
 				quotes = append(quotes, groupQuote{group: id, root: root, own: own, words: words, erased: true})

@@ -20,15 +20,16 @@ type Team struct {
 	// Name has up to 63 lower-case letters, digits, - and _, with a letter first.
 	Name string `json:"name"`
 
-	// Owns has only the fields broker and queue. A queue belongs to the first team whose filter matches it.
+	// Owns selects the team's queues. It may use only the fields broker and queue. A queue belongs to the first team
+	// whose filter matches it.
 	Owns Filter `json:"owns"`
 
 	// KeepClosed and KeepWaiting replace those of the [Policy], unless they are 0.
 	KeepClosed  time.Duration `json:"keep_closed_ns,omitempty"`
 	KeepWaiting time.Duration `json:"keep_waiting_ns,omitempty"`
 
-	// MaxBytes limits the headers and bodies of its stored messages, in all states. At the limit, a [Server] removes finished
-	// ones, and until there is room leaves new ones on the broker. 0 means no limit.
+	// MaxBytes limits the headers and bodies of its stored messages, in all states. At the limit, a [Server] removes
+	// messages that have been dealt with. Until there is room, it leaves new ones on the broker. 0 means no limit.
 	MaxBytes int64 `json:"max_bytes,omitempty"`
 
 	// Notifier gets its notifications instead of [ServerConfig].Notifier. It may be nil, and is not stored.
@@ -42,10 +43,11 @@ type teamsRecord struct {
 	// Since is when the store got its first team. Until then, a group had the same notes for all its queues.
 	Since time.Time
 
-	text  string
-	index *teams.Index
+	text  string       // the JSON from which it was decoded
+	index *teams.Index // finds the team of a queue
 }
 
+// indexTeams checks the teams, and parses their filters.
 func indexTeams(all []Team) (*teams.Index, error) {
 	index := &teams.Index{}
 	for _, team := range all {
@@ -59,7 +61,7 @@ func indexTeams(all []Team) (*teams.Index, error) {
 	return index, nil
 }
 
-// lastTeams spares each transaction the parsing of all filters.
+// lastTeams caches the last result of decodeTeams, so that not every transaction has to parse all filters.
 var lastTeams atomic.Pointer[teamsRecord]
 
 func decodeTeams(text string) (*teamsRecord, error) {
@@ -81,16 +83,16 @@ func decodeTeams(text string) (*teamsRecord, error) {
 
 func (t *tx) hasTeams() bool { return len(t.rules().teams.Teams) > 0 }
 
-// teamOf returns "" for a queue without a team. All such queues count as one more team.
-func (t *tx) teamOf(in Source) string {
+// teamOf returns the team that owns a queue, or "". All queues without a team count as one more team, named "".
+func (t *tx) teamOf(source Source) string {
 	if !t.hasTeams() {
 		return ""
 	}
 	rules := t.rules()
-	name, known := rules.teamBySource[in]
+	name, known := rules.teamBySource[source]
 	if !known {
-		name = rules.teams.index.Of(rules.names, in.Broker, in.Queue)
-		rules.teamBySource[in] = name
+		name = rules.teams.index.Of(rules.names, source.Broker, source.Queue)
+		rules.teamBySource[source] = name
 	}
 	return name
 }
@@ -101,17 +103,18 @@ func (t *tx) teamOfAll(sources []Source) string {
 		return ""
 	}
 	first := t.teamOf(sources[0])
-	if slices.ContainsFunc(sources, func(in Source) bool { return t.teamOf(in) != first }) {
+	if slices.ContainsFunc(sources, func(source Source) bool { return t.teamOf(source) != first }) {
 		return ""
 	}
 	return first
 }
 
-// asTeam narrows the transaction to the queues of a team while do runs.
+// asTeam narrows the transaction's scope to the queues of a team while do runs.
 func (t *tx) asTeam(name string, do func()) {
 	outer := t.scope
 	if t.hasTeams() {
-		t.scope = &queueScope{includes: func(in Source) bool { return in.Broker != "" && t.teamOf(in) == name }, outer: outer}
+		// An empty Broker asks whether the scope has a queue on every broker, and the answer here is no.
+		t.scope = &queueScope{includes: func(source Source) bool { return source.Broker != "" && t.teamOf(source) == name }, outer: outer}
 	}
 	do()
 	t.scope = outer
@@ -135,15 +138,16 @@ func (p Policy) forTeam(name string) Policy {
 	return p
 }
 
-// saveTeams does nothing if the store has these teams already.
+// saveTeams stores the teams of p, and records that in the audit log. It does nothing if the store has these teams
+// already.
 func saveTeams(t *tx, p Policy, by Act) {
 	was := t.rules().teams
 	if len(was.Teams)+len(p.Teams) == 0 || t.EncodeRecord(was.Teams) == t.EncodeRecord(p.Teams) {
 		return
 	}
 	// Any change may move a queue to a shorter retention, and its team must be warned first.
-	if waits := p.retentions(Waiting); len(waits) > 0 {
-		spareWaiting(t, slices.Max(waits))
+	if retentions := p.retentions(Waiting); len(retentions) > 0 {
+		spareWaiting(t, slices.Max(retentions))
 	}
 	since := was.Since
 	if len(was.Teams) == 0 {
@@ -172,8 +176,9 @@ func (team Team) describe() string {
 	return text
 }
 
-// followRenamedTeams keeps the incidents of each team whose filter has got a new name. Otherwise its webhook would hear
-// of them twice, and never of the end of the first.
+// followRenamedTeams moves the incidents of a renamed team to its new name. A team counts as renamed if its name is
+// gone, and a new team has the same filter. Otherwise its webhook would get each alarm again, and never the end of the
+// first one.
 func followRenamedTeams(t *tx, before, after []Team) {
 	added := teamsMissingFrom(before, after)
 	for _, old := range teamsMissingFrom(after, before) {

@@ -9,23 +9,31 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
-const (
-	// A transaction adds up the sizes of at most maxMeasured messages. A drain stores the sums after unsavedSizes.
-	maxMeasured  = 100_000
-	unsavedSizes = 5000
+// A [Team] may have a limit on the bytes of its stored messages. This file measures them, and stops the drains of a
+// team that is at its limit. team_limit_room.go then removes messages that have been dealt with.
 
-	// limitPollInterval spares the batches of a store without limits a transaction each.
+const (
+	// maxMeasured is the most messages whose sizes one transaction adds up.
+	maxMeasured = 100_000
+
+	// maxUnsavedSizes is how many messages the stored sums may lack before a drain brings them up to date.
+	maxUnsavedSizes = 5000
+
+	// limitPollInterval is how long a drain assumes that there is still no limit. That saves a transaction for each
+	// batch.
 	limitPollInterval = 5 * time.Second
 )
 
-// sizeRecord has the bytes of the grouped messages up to a number. The names of its fields are stored as JSON.
-// It is derived from the rows, and not kept in step with each write, so it is right whichever release has written them.
+// sizeRecord has the bytes of the grouped messages up to the number UpTo. It is stored as JSON. It is added up from the
+// rows from time to time, and not changed with each write. So it is right even if an older release has written those
+// rows.
 type sizeRecord struct {
 	UpTo    int64
-	Removed int64 // the counter when the sums began
+	Removed int64 // counterRemoved when the sums began; if that has changed, they are too high
 	Sources []sourceSize
 }
 
+// sourceSize is the bytes of one source queue's messages that came through the drained queue with the id Place.
 type sourceSize struct {
 	Source
 	Place, Bytes int64
@@ -35,7 +43,7 @@ func loadSizes(t *tx) sizeRecord {
 	return loadSettings[sizeRecord](t, failuredb.SettingSizes)[failuredb.SettingSizes]
 }
 
-// addNewer adds messages that were grouped since.
+// addNewer adds up to [maxMeasured] of the messages that were grouped after UpTo.
 func (r *sizeRecord) addNewer(t *tx) {
 	upTo := min(t.Counters[counterGrouped], r.UpTo+maxMeasured)
 	if upTo <= r.UpTo {
@@ -95,9 +103,10 @@ func measureSizes(ctx context.Context, db database) error {
 
 // teamUsage says how much each team has stored.
 type teamUsage struct {
-	bytes map[string]int64
+	bytes map[string]int64 // by team
 
-	// teamOfPlace has "" for a drained queue that several teams share, or that has messages of no team.
+	// teamOfPlace has the only team whose messages have come through each drained queue, by that queue's id. It is ""
+	// if several teams share the queue, or if it has messages of no team.
 	teamOfPlace map[int64]string
 
 	unsaved int64 // messages that the stored sums lack
@@ -105,25 +114,27 @@ type teamUsage struct {
 
 func loadUsage(t *tx) teamUsage {
 	sizes := loadSizes(t)
-	u := teamUsage{bytes: map[string]int64{}, teamOfPlace: map[int64]string{}, unsaved: t.Counters[counterGrouped] - sizes.UpTo}
+	usage := teamUsage{bytes: map[string]int64{}, teamOfPlace: map[int64]string{}, unsaved: t.Counters[counterGrouped] - sizes.UpTo}
 	sizes.addNewer(t)
 	byPlace := map[int64][]Source{}
-	for _, s := range sizes.Sources {
-		team := t.teamOf(s.Source)
-		u.bytes[team] += s.Bytes
-		if s.Queue != "" || team != "" { // one message of unknown origin must not lift a limit
-			byPlace[s.Place] = append(byPlace[s.Place], s.Source)
+	for _, size := range sizes.Sources {
+		team := t.teamOf(size.Source)
+		usage.bytes[team] += size.Bytes
+		// A message that names no source queue would make its drained queue look shared, and so lift the team's limit.
+		if size.Queue != "" || team != "" {
+			byPlace[size.Place] = append(byPlace[size.Place], size.Source)
 		}
 	}
 	for place, sources := range byPlace {
-		u.teamOfPlace[place] = t.teamOfAll(sources)
+		usage.teamOfPlace[place] = t.teamOfAll(sources)
 	}
-	if grouped := t.Counters[counterGrouped]; grouped < t.Counters[counterArrived] { // in a flood, grouping is far behind
+	// In a flood, grouping is far behind. So a message that is not grouped yet counts for the team of its drained queue.
+	if grouped := t.Counters[counterGrouped]; grouped < t.Counters[counterArrived] {
 		var place, n int64
 		t.Each(`SELECT place, CAST(sum(weight) AS bigint) FROM {messages} WHERE seq > $1 GROUP BY place`, sqlArgs{grouped},
-			sqlArgs{&place, &n}, func() { u.bytes[u.teamOfPlace[place]] += n })
+			sqlArgs{&place, &n}, func() { usage.bytes[usage.teamOfPlace[place]] += n })
 	}
-	return u
+	return usage
 }
 
 func (u teamUsage) atLimit(team Team) bool {
@@ -132,23 +143,25 @@ func (u teamUsage) atLimit(team Team) bool {
 
 const limitRemedy = "raise its max_size, or replay or discard messages"
 
-// checkTeamLimit returns an error if the queue has only the messages of a team that is at its limit. A drain then ends.
-// If it held its batch instead, the broker's timeout would requeue that again and again, up to a delivery limit.
-// Errors of the database are left to [Intake.Keep], which waits until it works.
+// checkTeamLimit returns an error if the queue has only the messages of one team, and that team is at its limit. The
+// drain then ends. If it held its batch instead, the broker's timeout would requeue that again and again, until a
+// delivery limit drops it.
+//
+// It ignores errors of the database. Storing the batch meets them too, and waits until the database works.
 func (d *queueDrainer) checkTeamLimit(ctx context.Context) (refusal error) {
 	if time.Since(d.unlimitedAt) < limitPollInterval {
 		return nil
 	}
-	var u teamUsage
+	var usage teamUsage
 	err := d.db.read(ctx, "checking a team's limit", func(t *tx) error {
 		policy := loadPolicy(t)
 		if !policy.limitsSize() {
 			d.unlimitedAt = time.Now()
 			return nil
 		}
-		u = loadUsage(t)
+		usage = loadUsage(t)
 		for _, team := range policy.Teams {
-			if u.teamOfPlace[d.queueID] == team.Name && u.atLimit(team) {
+			if usage.teamOfPlace[d.queueID] == team.Name && usage.atLimit(team) {
 				refusal = fmt.Errorf("team %s is at its limit of %s, so its messages stay on the broker: %s", team.Name, formatBytes(team.MaxBytes), limitRemedy)
 			}
 		}
@@ -157,22 +170,23 @@ func (d *queueDrainer) checkTeamLimit(ctx context.Context) (refusal error) {
 	if err != nil {
 		return nil
 	}
-	if u.unsaved > unsavedSizes {
+	if usage.unsaved > maxUnsavedSizes {
 		_ = measureSizes(ctx, d.db) // it only makes the next check cheaper
 	}
 	return refusal
 }
 
+// limitNotifications returns a notification for each team that is at its limit.
 func limitNotifications(t *tx) (all []Notification) {
 	policy := loadPolicy(t)
 	if !policy.limitsSize() {
 		return nil
 	}
-	u := loadUsage(t)
+	usage := loadUsage(t)
 	for _, team := range policy.Teams {
-		if u.atLimit(team) {
+		if usage.atLimit(team) {
 			text := fmt.Sprintf("Team %s has stored %s, and its limit is %s. New failures stay on the broker, except in queues that it shares: %s",
-				team.Name, formatBytes(u.bytes[team.Name]), formatBytes(team.MaxBytes), limitRemedy)
+				team.Name, formatBytes(usage.bytes[team.Name]), formatBytes(team.MaxBytes), limitRemedy)
 			id := fmt.Sprintf("team_full/%s/%d", team.Name, team.MaxBytes)
 			all = append(all, Notification{ID: id, Kind: "team_full", Text: text, Team: team.Name, Owner: team.Name, Link: "queues"})
 		}
@@ -183,7 +197,7 @@ func limitNotifications(t *tx) (all []Notification) {
 func formatBytes(n int64) string {
 	size, unit := float64(n), "bytes"
 	for _, larger := range []string{"KB", "MB", "GB", "TB"} {
-		if size >= 999.5 {
+		if size >= 999.5 { // with three digits, it would be rounded to 1000
 			size = size / 1000
 			unit = larger
 		}

@@ -6,24 +6,26 @@ import (
 	"slices"
 )
 
-// finishedStates are in the order of their removal. Discards come last, because they can be undone until then.
+// finishedStates are the states in which a message may be removed to make room, in that order. Discarded messages come
+// last, because a discard can be undone as long as they are there.
 var finishedStates = []State{Done, Answered, Returned, Discarded}
 
-// makeRoom removes the oldest finished messages of each team at its limit, until a tenth of the limit is free.
+// makeRoom removes the oldest finished messages of each [Team] that is at its size limit, until a tenth of the limit is
+// free.
 func makeRoom(ctx context.Context, db database) error {
 	if err := measureSizes(ctx, db); err != nil {
 		return err
 	}
-	excess := map[string]int64{}
+	excess := map[string]int64{} // the bytes to free, by team
 	err := db.read(ctx, "checking the teams' limits", func(t *tx) error {
 		policy := loadPolicy(t)
 		if !policy.limitsSize() {
 			return nil
 		}
-		u := loadUsage(t)
+		usage := loadUsage(t)
 		for _, team := range policy.Teams {
-			if u.atLimit(team) {
-				excess[team.Name] = u.bytes[team.Name] - team.MaxBytes/10*9
+			if usage.atLimit(team) {
+				excess[team.Name] = usage.bytes[team.Name] - team.MaxBytes/10*9
 			}
 		}
 		return nil
@@ -39,6 +41,7 @@ func makeRoom(ctx context.Context, db database) error {
 	return measureSizes(ctx, db)
 }
 
+// removeFinished removes finished messages of a team until it has freed that many bytes, or none is left.
 func removeFinished(ctx context.Context, db database, team string, bytes int64) error {
 	for _, state := range finishedStates {
 		seqs, _, err := oldestMatches(ctx, db, Filter("").And("team", team).And("state", string(state)), math.MaxInt)
@@ -60,8 +63,11 @@ func removeFinished(ctx context.Context, db database, team string, bytes int64) 
 	return nil
 }
 
-// removeBytes removes the first of these messages that are still in the state, and in no open plan. If one is gone, another
-// server is making room, so it reports all bytes as freed.
+// removeBytes removes the first of these messages until it has freed that many bytes. It skips those that have left the
+// state, or that an open plan has yet to deal with.
+//
+// If one of the messages is already gone, it assumes that another server is making room. It then removes nothing, and
+// reports all bytes as freed, so that the caller stops.
 func removeBytes(t *tx, seqs []int64, state State, bytes int64, by Act) (freed int64) {
 	states := map[int64]messageState{}
 	for _, m := range loadStates(t, seqs) {

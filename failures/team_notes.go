@@ -11,6 +11,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
+// One group may have failures in the queues of several teams. Each team has its own notes on the group, such as its
+// owner and a mute, so that one team's mute does not silence the others. This file stores those notes, and combines
+// them for a reader who sees several teams.
+
 // TeamNotes is what one team has said about a group. Team is empty for the queues without a team.
 type TeamNotes struct {
 	Team  string `json:"team"`
@@ -25,10 +29,11 @@ type sourceNotes struct {
 	Notes   Notes
 }
 
-// groupNotes are all notes of a group, oldest first. They are kept apart from its record, because an older release
-// would write that without them.
+// groupNotes are all teams' notes on a group, oldest first. They are a setting of their own, because an older release
+// would drop them when it rewrites the group's record.
 type groupNotes []sourceNotes
 
+// notesKeys returns the names of the settings that have the notes on these groups.
 func notesKeys(groups []string) (keys []string) {
 	for _, id := range groups {
 		keys = append(keys, failuredb.PrefixNotes+id)
@@ -36,8 +41,9 @@ func notesKeys(groups []string) (keys []string) {
 	return keys
 }
 
-// withFormer puts the notes from before the first team in front. They hold for the queues that the group had then.
-func (all groupNotes) withFormer(t *tx, g *groupRecord, bins []*namedBin) groupNotes {
+// withNotesBeforeTeams puts the notes in the group's own record in front, which were written before the store had
+// teams. They apply to the queues in which the group had occurred by then.
+func (all groupNotes) withNotesBeforeTeams(t *tx, g *groupRecord, bins []*namedBin) groupNotes {
 	former := sourceNotes{Notes: g.Notes}
 	for _, b := range bins {
 		if t.predatesTeams(b) {
@@ -50,49 +56,51 @@ func (all groupNotes) withFormer(t *tx, g *groupRecord, bins []*namedBin) groupN
 	return append(groupNotes{former}, all...)
 }
 
+// predatesTeams reports whether a bin was made before the store got its first team.
 func (t *tx) predatesTeams(b *namedBin) bool { return !b.madeAt.After(t.rules().teams.Since) }
 
 // of returns the latest notes that were written for one of a team's queues.
 func (all groupNotes) of(t *tx, team string) Notes {
 	for _, entry := range slices.Backward(all) {
-		if slices.ContainsFunc(entry.Sources, func(in Source) bool { return t.teamOf(in) == team }) {
+		if slices.ContainsFunc(entry.Sources, func(source Source) bool { return t.teamOf(source) == team }) {
 			return entry.Notes
 		}
 	}
 	return Notes{}
 }
 
-// with replaces the notes of some queues.
-func (all groupNotes) with(sources []Source, n Notes) (changed groupNotes) {
+// with returns all with new notes for some queues, in place of their old ones.
+func (all groupNotes) with(sources []Source, notes Notes) (changed groupNotes) {
 	for _, entry := range all {
-		entry.Sources = slices.DeleteFunc(slices.Clone(entry.Sources), func(in Source) bool { return slices.Contains(sources, in) })
+		entry.Sources = slices.DeleteFunc(slices.Clone(entry.Sources), func(source Source) bool { return slices.Contains(sources, source) })
 		if len(entry.Sources) > 0 {
 			changed = append(changed, entry)
 		}
 	}
-	return append(changed, sourceNotes{sources, n})
+	return append(changed, sourceNotes{sources, notes})
 }
 
 func storedNotes(t *tx, group string) groupNotes {
 	return loadSettings[groupNotes](t, failuredb.PrefixNotes+group)[failuredb.PrefixNotes+group]
 }
 
-// inheritNotes gives a new part of a split what each team has said about the whole.
+// inheritNotes copies each team's notes on a split group to a new part of it.
 func inheritNotes(t *tx, whole *groupRecord, part string) {
 	if !t.hasTeams() {
 		return
 	}
-	if all := storedNotes(t, whole.ID).withFormer(t, whole, binsOfGroups(t, whole.Root)); len(all) > 0 {
+	if all := storedNotes(t, whole.ID).withNotesBeforeTeams(t, whole, binsOfGroups(t, whole.Root)); len(all) > 0 {
 		t.SaveSetting(failuredb.PrefixNotes+part, all)
 	}
 }
 
-// annotateTeams changes the notes of the team that a names, or else of each team that the scope has in the group.
+// annotateTeams changes the notes of the team in a.Team. If that is nil, it changes those of each team in whose queues
+// the caller sees the group. The caller must see all of that team's queues in the group.
 func annotateTeams(t *tx, g *groupRecord, a Annotation, by Act) error {
 	bins := binsOfGroups(t, g.Root)
 	byTeam := map[string][]Source{}
-	for _, in := range sourcesOf(bins) {
-		byTeam[t.teamOf(in)] = append(byTeam[t.teamOf(in)], in)
+	for _, source := range sourcesOf(bins) {
+		byTeam[t.teamOf(source)] = append(byTeam[t.teamOf(source)], source)
 	}
 	maps.DeleteFunc(byTeam, func(team string, sources []Source) bool {
 		return a.Team != nil && *a.Team != team || !slices.ContainsFunc(sources, t.scope.has)
@@ -101,7 +109,7 @@ func annotateTeams(t *tx, g *groupRecord, a Annotation, by Act) error {
 		return errorf(ErrNotFound, "group %s has not occurred in the queues of that team", g.ID)
 	}
 	stored := storedNotes(t, g.ID)
-	before := stored.withFormer(t, g, bins)
+	before := stored.withNotesBeforeTeams(t, g, bins)
 	for _, team := range slices.Sorted(maps.Keys(byTeam)) {
 		if !t.scope.hasAll(byTeam[team]) {
 			return errSharedGroup(g)
@@ -118,7 +126,7 @@ func annotateTeams(t *tx, g *groupRecord, a Annotation, by Act) error {
 	return nil
 }
 
-// teamPart returns the part of g that is in the queues of a team, and adds it if it is new.
+// teamPart returns a team's share of g, and adds it if it is new.
 func (g *Group) teamPart(team string) *Group {
 	if g.byTeam == nil {
 		g.byTeam = map[string]*Group{}
@@ -130,7 +138,7 @@ func (g *Group) teamPart(team string) *Group {
 	return g.byTeam[team]
 }
 
-// teamParts returns the parts of g that have matching messages, or all if none has.
+// teamParts returns the teams' shares of g that have matching messages, or all if none has.
 func (g *Group) teamParts() []*Group {
 	all := slices.SortedFunc(maps.Values(g.byTeam), func(a, b *Group) int { return cmp.Compare(a.team, b.team) })
 	if g.Count == 0 {
@@ -139,7 +147,8 @@ func (g *Group) teamParts() []*Group {
 	return slices.DeleteFunc(all, func(part *Group) bool { return part.Count == 0 })
 }
 
-// describeTeams judges a group for each team. As a whole it needs attention if it does for any of them.
+// describeTeams gives each team's share of g its notes and flags, and then combines them. g is new, back or growing if
+// any share is, and muted only if all are.
 func (g *Group) describeTeams(t *tx, notes groupNotes) {
 	parts := g.teamParts()
 	if len(parts) == 0 {
@@ -148,10 +157,11 @@ func (g *Group) describeTeams(t *tx, notes groupNotes) {
 	for _, part := range parts {
 		part.Notes = notes.of(t, part.team)
 		part.Owner = cmp.Or(part.Owner, part.team)
-		if !part.madeAt.After(g.splitAt) { // a team that came later does not know of the split
+		// Failures from before a split are not announced as new. But a team that got the group later has not seen it.
+		if !part.madeAt.After(g.splitAt) {
 			part.splitAt = g.splitAt
 		}
-		part.judge(t.Now)
+		part.setFlags(t.Now)
 		g.Teams = append(g.Teams, TeamNotes{part.team, part.Muted, part.Notes})
 	}
 	g.Notes = commonNotes(parts)
@@ -161,7 +171,8 @@ func (g *Group) describeTeams(t *tx, notes groupNotes) {
 	g.Muted = t.Now.Before(g.MutedUntil)
 }
 
-// commonNotes has all owners, and otherwise only what holds for every team.
+// commonNotes combines the teams' notes. It lists all owners. It has a note or a link only if all teams have the same,
+// and is resolved or muted only as far as all are.
 func commonNotes(parts []*Group) Notes {
 	common := parts[0].Notes
 	var owners []string
@@ -188,10 +199,11 @@ func joinOwners(owners []string) string {
 	return strings.Join(slices.DeleteFunc(slices.Compact(owners), func(owner string) bool { return owner == "" }), ", ")
 }
 
-// Ownership says that an owner's groups have waiting messages from a parked or dead-letter queue.
+// Ownership is a key of [Groups.Owners]: an owner, and the parked or dead-letter queue through which messages came.
 type Ownership struct{ Broker, Queue, Owner string }
 
-// Owners counts the waiting messages of the groups that have an owner. A [Team] owns its own, unless it names somebody.
+// Owners counts the waiting messages of the groups that have an owner. A [Team] is the owner of its messages, unless
+// its notes name somebody.
 func (gs Groups) Owners(ctx context.Context) (counts map[Ownership]int64, err error) {
 	err = gs.db.read(ctx, "listing owners", func(t *tx) error {
 		s, err := newSearch(t, "")
@@ -204,8 +216,8 @@ func (gs Groups) Owners(ctx context.Context) (counts map[Ownership]int64, err er
 		}
 		ownerOf := loadOwners(t, slices.Collect(maps.Keys(roots)))
 		counts = map[Ownership]int64{}
-		for at, n := range s.buckets {
-			b := s.bins[at.bin]
+		for bucket, n := range s.buckets {
+			b := s.bins[bucket.bin]
 			if owner := ownerOf(b.root, t.teamOf(b.source())); owner != "" {
 				counts[Ownership{b.broker, b.drainedQueue, owner}] += n
 			}
@@ -215,7 +227,8 @@ func (gs Groups) Owners(ctx context.Context) (counts map[Ownership]int64, err er
 	return counts, err
 }
 
-// loadOwners returns a function that names the owner of one of these groups within a team.
+// loadOwners returns a function that names the owner of one of these groups within a team. Without an owner in the
+// notes, that is the team.
 func loadOwners(t *tx, ids []string) func(group, team string) string {
 	records := groupsByID(t, ids)
 	var stored map[string]groupNotes
@@ -234,6 +247,6 @@ func loadOwners(t *tx, ids []string) func(group, team string) string {
 		case !t.hasTeams():
 			return g.Notes.Owner
 		}
-		return cmp.Or(stored[failuredb.PrefixNotes+group].withFormer(t, g, bins[group]).of(t, team).Owner, team)
+		return cmp.Or(stored[failuredb.PrefixNotes+group].withNotesBeforeTeams(t, g, bins[group]).of(t, team).Owner, team)
 	}
 }

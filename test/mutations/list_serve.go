@@ -6,7 +6,7 @@ var serveMutations = []mutation{
 		name: "secret-by-another-name-is-stored", part: store,
 		harm: "Serve stores the messages of a queue that sensitive_keys names as the program does.",
 		file: "failures/ingest_secrets.go",
-		from: "a.inSecretQueue || ",
+		from: "m.inSecretQueue || ",
 		to:   "",
 		pkg:  "console", test: "TestSecrets_are_dropped_and_their_hold_is_hidden_under_each_name",
 	},

@@ -88,11 +88,13 @@ func (s *Store) EraseByField(ctx context.Context, field, value, hash string, by 
 	if err != nil {
 		return Erasure{}, err
 	}
-	e.Erased, by.Why = true, e.inRelated.Scrub(by.Why)
+	e.Erased = true
+	by.Why = e.inRelated.Scrub(by.Why) // the reason goes into the audit log
 	if err := by.transact(ctx, s.db, "erasing", func(t *tx) error { return e.erase(t, hash, by) }); err != nil {
 		return Erasure{}, err
 	}
-	if err = e.cleanIndex(ctx); err == nil {
+	err = e.cleanIndex(ctx)
+	if err == nil {
 		err = s.db.PurgeDeleted(ctx)
 	}
 	if err != nil {
@@ -103,7 +105,8 @@ func (s *Store) EraseByField(ctx context.Context, field, value, hash string, by 
 
 func newEraser(db database, field, value string) (*eraser, error) {
 	const shortest = 3
-	if value == "" || len(value) > maxName || !utf8.ValidString(value) || strings.ContainsAny(value, "\r\n") {
+	isOneLine := utf8.ValidString(value) && !strings.ContainsAny(value, "\r\n")
+	if value == "" || len(value) > maxName || !isOneLine {
 		return nil, errorf(ErrInvalid, "the value to erase must be one line of 1 to %d bytes", maxName)
 	}
 	anywhere := scrub.NewMatcher("", value)
@@ -122,7 +125,8 @@ func newEraser(db database, field, value string) (*eraser, error) {
 	if err := byField.check(); err != nil {
 		return nil, err
 	}
-	e.inMessage, e.elsewhere = byField.inMessage, byField.afterName()
+	e.inMessage = byField.inMessage
+	e.elsewhere = byField.afterName()
 	e.Remains = append(e.Remains, "messages that have it outside this field, and texts about other messages")
 	return e, nil
 }
@@ -137,13 +141,20 @@ func (s *Store) findErasable(ctx context.Context, field, value string) (*eraser,
 		return nil, err
 	}
 	e.Remains = append(e.Remains, s.db.Unpurged()...)
-	for after, before := int64(0), int64(-1); after != before; {
-		before = after
-		if err := s.db.read(ctx, "looking for a value", func(t *tx) error { after = e.scanBatch(t, after); return nil }); err != nil {
+	var scannedTo int64
+	for {
+		before := scannedTo
+		err := s.db.read(ctx, "looking for a value", func(t *tx) error {
+			scannedTo = e.scanBatch(t, scannedTo)
+			return nil
+		})
+		if err != nil {
 			return nil, err
 		}
+		if scannedTo == before {
+			return e, nil
+		}
 	}
-	return e, nil
 }
 
 // scanBatch checks the next batch of messages, and the edited versions that plans have of them. It returns the last
@@ -183,7 +194,10 @@ func (e *eraser) scanBatch(t *tx, after int64) int64 {
 // or one of the messages.
 func (e *eraser) affectedPlans(t *tx) []*planRecord {
 	return slices.DeleteFunc(openPlans(t), func(p *planRecord) bool {
-		return p.Stage.Final() && !p.hasUnsettledItems() || len(p.itemsAt(t, e.Messages)) == 0 && !e.elsewhere.In(t.EncodeRecord(p))
+		if p.Stage.Final() && !p.hasUnsettledItems() {
+			return true
+		}
+		return len(p.itemsAt(t, e.Messages)) == 0 && !e.elsewhere.In(t.EncodeRecord(p))
 	})
 }
 
@@ -205,7 +219,8 @@ func (e *eraser) erase(t *tx, hash string, by Act) error {
 	if hash != "" && hash != e.Hash {
 		return errorf(ErrConflict, "nothing was erased: the messages or plans have changed since the preview, so check a new one")
 	}
-	if n := len(e.Messages); n > 0 && e.Messages[n-1] > t.Counters[counterGrouped] || t.Counters[counterReread] < t.Counters[counterRereadTo] {
+	hasUngrouped := len(e.Messages) > 0 && e.Messages[len(e.Messages)-1] > t.Counters[counterGrouped]
+	if hasUngrouped || t.rereading() {
 		return errorf(ErrConflict, "holdfast serve has yet to index some messages: erase when it has")
 	}
 	for _, p := range plans {
@@ -217,8 +232,11 @@ func (e *eraser) erase(t *tx, hash string, by Act) error {
 	}
 	// No plan may go on waiting for the outcome of a deleted message.
 	markNoNews(t, slices.DeleteFunc(loadStates(t, e.Messages), func(m messageState) bool { return !oneOf(m.state, Sent, Retrying) }))
-	quotes := readQuotes(t, e.Messages, true)
-	states, change := loadStates(t, e.Messages), bucketCounts{}
+
+	const erased = true
+	quotes := readQuotes(t, e.Messages, erased)
+	states := loadStates(t, e.Messages)
+	change := bucketCounts{}
 	for _, m := range states {
 		change[m.stateBucket]--
 	}
@@ -229,6 +247,7 @@ func (e *eraser) erase(t *tx, hash string, by Act) error {
 	change.apply(t)
 	t.SetCounter(counterRemoved, t.Counters[counterRemoved]+int64(len(states)))
 	by.audit(t, Event{Action: "erased", Count: int64(len(states))})
+
 	err := e.scrubTexts(t)
 	forgetQuotes(t, quotes)
 	return err

@@ -36,16 +36,19 @@ func (f fieldMatcher) is(text string) bool {
 func (f fieldMatcher) inMessage(m *broker.Stored) (found bool, unreadable error) {
 	if wanted, isHeader := strings.CutPrefix(f.field, "header."); isHeader {
 		for name, header := range m.Message.Headers {
-			found = found || strings.EqualFold(name, wanted) && f.is(headerText(header))
+			if strings.EqualFold(name, wanted) && f.is(headerText(header)) {
+				return true, nil
+			}
 		}
-		return found, nil
+		return false, nil
 	}
 	body := content.Decode(m.Message)
 	tree, unreadable := body.Tree()
 	if tree == nil && len(body.Text) > 0 {
 		return false, cmp.Or(unreadable, errors.New("its body is a text without fields"))
 	}
-	tree.At(strings.ReplaceAll(strings.TrimPrefix(f.field, "body."), `"`, ""), func(v *content.Value) {
+	path := strings.ReplaceAll(strings.TrimPrefix(f.field, "body."), `"`, "")
+	tree.At(path, func(v *content.Value) {
 		switch scalar := v.Scalar(); {
 		case v.Kind == content.Unreadable:
 			unreadable = cmp.Or(unreadable, content.ErrField)

@@ -148,9 +148,8 @@ type parsedFilter struct {
 }
 
 const (
-	maxTerms     = filter.MaxWords
-	maxWildcards = filter.MaxWildcards
-	maxNames     = 1000 // conditions, other than those on the state and the number
+	maxTerms = filter.MaxWords
+	maxNames = 1000 // conditions, other than those on the state and the number
 )
 
 func (f Filter) parse(now time.Time) (*parsedFilter, error) {
@@ -196,7 +195,9 @@ func (q *parsedFilter) allows(matches func(*filter.Node) bool, fields ...string)
 // addParts sorts the parts of q.root into the other fields of q.
 func (q *parsedFilter) addParts() error {
 	for _, part := range q.root.Children {
-		if part.Is("since") && !q.since.IsZero() || part.Is("before") && !q.before.IsZero() {
+		repeatsSince := part.Is("since") && !q.since.IsZero()
+		repeatsBefore := part.Is("before") && !q.before.IsZero()
+		if repeatsSince || repeatsBefore {
 			return errorf(ErrInvalid, "a filter names %s only once", part.Name)
 		}
 		q.add(part)
@@ -265,7 +266,9 @@ func (q *parsedFilter) addWords(words *filter.Node) {
 var wordWithDigit = regexp.MustCompile(`[A-Za-z]*[0-9][0-9A-Za-z]*`)
 
 func (q *parsedFilter) rarestFirst() []searchindex.Term {
-	return slices.SortedFunc(maps.Keys(q.terms), func(a, b searchindex.Term) int { return cmp.Or(q.terms[b]-q.terms[a], cmp.Compare(a, b)) })
+	return slices.SortedFunc(maps.Keys(q.terms), func(a, b searchindex.Term) int {
+		return cmp.Or(q.terms[b]-q.terms[a], cmp.Compare(a, b))
+	})
 }
 
 // ParseTime reads an age such as 90m or 3d, or a date with or without a time. The default zone is UTC.
@@ -288,8 +291,15 @@ func (q *parsedFilter) countableFromTallies() bool {
 // matchesWholeBuckets reports whether each message of a matching [stateBucket] matches, provided that its number is
 // between after and below.
 func (q *parsedFilter) matchesWholeBuckets() bool {
-	return len(q.terms) == 0 && len(q.scanned) == 0 && len(q.numbers) == 0 && q.since.IsZero() && q.before.IsZero()
+	return len(q.terms) == 0 && q.needsOnlyIndexAndBuckets()
 }
+
+// needsOnlyIndexAndBuckets reports whether the filter has no condition on a message's content, exact number or time.
+func (q *parsedFilter) needsOnlyIndexAndBuckets() bool {
+	return len(q.scanned) == 0 && len(q.numbers) == 0 && !q.hasTimeBounds()
+}
+
+func (q *parsedFilter) hasTimeBounds() bool { return !q.since.IsZero() || !q.before.IsZero() }
 
 func (q *parsedFilter) usesIndex() bool { return len(q.terms)+len(q.alternatives) > 0 }
 

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
 func FuzzFilter(f *testing.F) {
@@ -18,7 +20,7 @@ func FuzzFilter(f *testing.F) {
 		_ = Filter(text).Pinned(time.Now(), 1).Describe(time.Now())
 		name := sanitize(text, maxLine)
 		q, err := Filter("").And("queue", name).parse(time.Now())
-		if strings.Count(name, "*")+strings.Count(name, "?") > maxWildcards {
+		if strings.Count(name, "*")+strings.Count(name, "?") > filter.MaxWildcards {
 			if !errors.Is(err, ErrInvalid) {
 				t.Errorf("the name %q has too many wildcards, and was not refused: %v", name, err)
 			}

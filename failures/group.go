@@ -130,6 +130,8 @@ const (
 	maxBlanks = 8  // how many # of a title have their values counted
 )
 
+func (b Blank) hasOneValue() bool { return len(b.Values) == 1 && !b.Many }
+
 // countValue counts a value by the method of Misra and Gries, which keeps the frequent ones: if there is no room for a
 // new value, all counts go down by one instead.
 func (b *Blank) countValue(value string) {

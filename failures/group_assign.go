@@ -203,7 +203,7 @@ func (mg *messageGrouper) admitNewGroup(queue Source, title string) bool {
 // values.
 func (mg *messageGrouper) add(b *bin, m *parsedMessage) {
 	mg.dirtyBins[b] = true
-	if b.firstAt.IsZero() || m.failedAt.Before(b.firstAt) || m.firstFailedAt().Before(b.firstAt) && m.beganAt().Before(b.firstAt) {
+	if b.firstAt.IsZero() || m.beganBefore(b.firstAt) {
 		b.firstAt = m.beganAt()
 		b.firstRelease = m.entry.Release
 	}
@@ -215,7 +215,9 @@ func (mg *messageGrouper) add(b *bin, m *parsedMessage) {
 	if m.undated() {
 		mg.groups[b.group].Undated = true
 	}
-	if g := mg.groups[b.group]; !g.Mixed && g.ID == m.group.ID {
+	g := mg.groups[b.group]
+	titleIsOfThisError := !g.Mixed && g.ID == m.group.ID
+	if titleIsOfThisError {
 		g.countValues(m.group.Values)
 		if g.Masked { // the title has lost words of deleted messages, and this message gives it a new one
 			g.Title = sanitize(m.group.Title, maxLine)

@@ -32,7 +32,8 @@ func (gs Groups) change(ctx context.Context, id string, by Act, action string, d
 		// With teams, the event names the group's queues, which decide who sees it. A root includes its joined groups.
 		var sources []Source
 		if t.hasTeams() {
-			sources = sourcesOf(slices.DeleteFunc(binsOfGroups(t, g.Root), func(b *namedBin) bool { return g.ID != g.Root && b.group != g.ID }))
+			isOfOtherGroup := func(b *namedBin) bool { return g.ID != g.Root && b.group != g.ID }
+			sources = sourcesOf(slices.DeleteFunc(binsOfGroups(t, g.Root), isOfOtherGroup))
 		}
 		detail, err := do(t, g)
 		if err == nil {
@@ -120,7 +121,8 @@ func (a Annotation) applyTo(notes *Notes, by Act, now time.Time) string {
 		changes = append(changes, "reopened")
 	}
 	if a.Mute != nil {
-		notes.MutedUntil, changes = now.Add(*a.Mute), append(changes, fmt.Sprintf("muted for %v", *a.Mute))
+		notes.MutedUntil = now.Add(*a.Mute)
+		changes = append(changes, fmt.Sprintf("muted for %v", *a.Mute))
 	}
 	return strings.Join(changes, ", ")
 }
@@ -194,11 +196,13 @@ func (gs Groups) regroup(ctx context.Context, id string) error {
 				for _, m := range parsed {
 					m.mask(rules)
 				}
-				for _, part := range groupsByID(t, regroupMessages(t, parsed)) {
+				parts := regroupMessages(t, parsed)
+				for _, part := range groupsByID(t, parts) {
 					part.SplitAt = t.Now
 					part.save(t)
 				}
-				maskGroups(t, parsed, false)
+				const isReread = false
+				maskGroups(t, parsed, isReread)
 				return nil
 			})
 		})

@@ -123,9 +123,13 @@ func (g *Group) recordVisibleToTeam(t *tx, root *groupRecord, bins []*namedBin) 
 func (g *Group) setFlags(now time.Time) {
 	g.New = now.Sub(g.FirstAt) < day
 	g.Muted = now.Before(g.MutedUntil)
-	g.Back = g.refilled() || !g.clearedAt().IsZero() && g.LastAt.After(g.clearedAt())
-	last := g.Hours[hoursShown-4:]
-	g.Growing = last[2]+last[3] >= max(10, 2*(last[0]+last[1]))
+	failedSinceCleared := !g.clearedAt().IsZero() && g.LastAt.After(g.clearedAt())
+	g.Back = g.refilled() || failedSinceCleared
+
+	const minGrowing = 10
+	lastTwoHours := g.Hours[hoursShown-2] + g.Hours[hoursShown-1]
+	twoHoursBefore := g.Hours[hoursShown-4] + g.Hours[hoursShown-3]
+	g.Growing = lastTwoHours >= max(minGrowing, 2*twoHoursBefore)
 }
 
 // anyUndated reports whether one of these groups has a message without a time of failure. It checks only the first few,

@@ -26,14 +26,16 @@ type groupQuote struct {
 // readQuotes finds the hidden words in the errors of messages. If the messages are being erased, every word of their
 // bodies counts as hidden.
 func readQuotes(t *tx, seqs []int64, erased bool) (quotes []groupQuote) {
-	rules, bySeq := loadPolicy(t).Hide.rules(), map[int64]groupQuote{}
+	rules := loadPolicy(t).Hide.rules()
+	bySeq := map[int64]groupQuote{}
 	var seq int64
 	var id, root string
 	t.Each(`SELECT s.seq, g.id, g.root FROM {states} s JOIN {bins} b ON b.id = s.bin JOIN {groups} g ON g.id = b.group_id WHERE s.seq = ANY($1)`,
 		sqlArgs{seqs}, sqlArgs{&seq, &id, &root}, func() { bySeq[seq] = groupQuote{group: id, root: root, erased: erased} })
 	for one := range slices.Chunk(seqs, 1) { // one at a time, because each may be large
 		for _, m := range parseMessages(loadMessages(t, one)) {
-			quote, lowerError := bySeq[m.seq], strings.ToLower(m.errorText)
+			quote := bySeq[m.seq]
+			lowerError := strings.ToLower(m.errorText)
 			quote.words = masked.Of(rules, m.Stored).Quoted(m.errorText)
 			if erased {
 				addValueWords(rules, quote.words, content.Decode(m.Message))
@@ -66,7 +68,8 @@ func forgetQuotes(t *tx, quotes []groupQuote) {
 	for _, quote := range quotes {
 		ids = append(ids, quote.group, quote.root, quote.own.ID)
 	}
-	groups, hasMessages := groupsByID(t, ids), map[string]bool{}
+	groups := groupsByID(t, ids)
+	hasMessages := map[string]bool{}
 	var id, root string
 	t.Each(`SELECT DISTINCT g.id, g.root FROM {tallies} t JOIN {bins} b ON b.id = t.bin JOIN {groups} g ON g.id = b.group_id
 		WHERE (g.id = ANY($1) OR g.root = ANY($1)) AND t.state = ANY($2) AND t.n > 0`, sqlArgs{ids, stateNames(States())}, sqlArgs{&id, &root}, func() {
@@ -94,7 +97,8 @@ func forgetQuotes(t *tx, quotes []groupQuote) {
 
 func (g *groupRecord) uncountValues(values []fingerprint.Value) {
 	for i, v := range values[:min(len(values), len(g.Blanks))] {
-		counts, text := g.Blanks[i].Values, sanitize(v.Text, maxName)
+		counts := g.Blanks[i].Values
+		text := sanitize(v.Text, maxName)
 		if counts[text] > 1 {
 			counts[text]--
 		} else {

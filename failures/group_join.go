@@ -72,7 +72,8 @@ func (mg *messageGrouper) joinStored(g *groupRecord, p fingerprint.Pattern) {
 			return
 		}
 	}
-	from, to := mg.group(g.ID).Root, mg.patternGroup(p).Root
+	from := mg.group(g.ID).Root // the cached record has the joins of this transaction
+	to := mg.patternGroup(p).Root
 	if from == to {
 		return
 	}

@@ -47,7 +47,10 @@ func loadGroupLimiter(t *tx, queue Source, unsaved []string) *groupLimiter {
 }
 
 func titleWords(title string) []string {
-	return strings.FieldsFunc(title, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) && r != '-' && r != '_' })
+	return strings.FieldsFunc(title, func(r rune) bool {
+		isInWord := unicode.IsLetter(r) || unicode.IsDigit(r) || r == '-' || r == '_'
+		return !isInWord
+	})
 }
 
 func (l *groupLimiter) add(words []string) {
@@ -73,7 +76,8 @@ func (l *groupLimiter) shape(words []string) string {
 // shape that few others have.
 func (l *groupLimiter) admit(title string) bool {
 	words := titleWords(title)
-	if len(l.titles) >= maxFloodGroups || !slices.ContainsFunc(words, func(word string) bool { return l.wordCounts[word] == 0 }) {
+	isNewWord := func(word string) bool { return l.wordCounts[word] == 0 }
+	if len(l.titles) >= maxFloodGroups || !slices.ContainsFunc(words, isNewWord) {
 		return false
 	}
 	if l.shapeCounts == nil {

@@ -80,7 +80,8 @@ func (mg *messageGrouper) unjoinedOldGroup(m *parsedMessage, current *groupRecor
 
 // continues reports whether g takes over from old, so that its messages are listed where people expect those of old.
 func (g *groupRecord) continues(old *groupRecord) bool {
-	return old.ID == g.ID || old.ID == g.Former || old.Root == g.Root && old.Split <= 0
+	listedTogether := old.Root == g.Root && old.Split <= 0
+	return old.ID == g.ID || old.ID == g.Former || listedTogether
 }
 
 // keepOldGroups prepares stored messages for being grouped again. Each one that older rules have grouped gets that old

@@ -30,7 +30,8 @@ func (g *Group) filledTitle(withShared bool) string {
 	}
 	for i, b := range g.Blanks {
 		for text, n := range b.Values {
-			if len(b.Values) == 1 && !b.Many && (withShared && n > 1 || namesType(g.Title, values[i])) {
+			isShared := withShared && n > 1
+			if b.hasOneValue() && (isShared || namesType(g.Title, values[i])) {
 				values[i].Text = text
 			}
 		}
@@ -54,7 +55,8 @@ func namesType(title string, v fingerprint.Value) bool {
 // beginsWithStatus reports whether v is an HTTP status with which all of the group's errors begin. That is no personal
 // data either.
 func (g *Group) beginsWithStatus(v fingerprint.Value) bool {
-	return v.At == 0 && statusPattern.MatchString(v.Text) && len(g.Blanks) > 0 && len(g.Blanks[0].Values) == 1 && !g.Blanks[0].Many
+	isLeadingStatus := v.At == 0 && statusPattern.MatchString(v.Text)
+	return isLeadingStatus && len(g.Blanks) > 0 && g.Blanks[0].hasOneValue()
 }
 
 // plainTitle spells out literal_error, a code of Python's pydantic that does not explain itself.
@@ -123,7 +125,8 @@ func notifiedTitle(t *tx, id string) string {
 	found := []Group{{ID: id}}
 	describeGroups(t, found)
 	maskTitles(t, found)
-	g, rules := &found[0], loadPolicy(t).Hide.rules()
+	g := &found[0]
+	rules := loadPolicy(t).Hide.rules()
 	// Sample the group that gave the title, and fill up with one message from each bucket of the joined groups.
 	own := newestOfGroup(t, g.titleOf, sampleSize)
 	seqs := slices.Clone(own)
@@ -143,7 +146,8 @@ func notifiedTitle(t *tx, id string) string {
 		g.Title = sanitize(newest.group.Title, maxLine)
 	}
 	if g.Title == newest.group.Title {
-		harmless := slices.DeleteFunc(slices.Clone(newest.group.Values), func(v fingerprint.Value) bool { return !namesType(g.Title, v) && !g.beginsWithStatus(v) })
+		mayBePersonal := func(v fingerprint.Value) bool { return !namesType(g.Title, v) && !g.beginsWithStatus(v) }
+		harmless := slices.DeleteFunc(slices.Clone(newest.group.Values), mayBePersonal)
 		g.Title = fingerprint.Fill(g.Title, harmless)
 	}
 	g.Title = plainTitle(g.Title)

@@ -35,8 +35,9 @@ func (gs Groups) List(ctx context.Context, f Filter, limit int) (GroupList, erro
 // Then come the older ones that have happened again in that time.
 func (gs Groups) NewFirst(ctx context.Context, f Filter, limit int) (GroupList, error) {
 	return gs.list(ctx, f, limit, func(groups []Group, now time.Time) []Group {
-		older, fresh := partitionGroups(groups, func(g *Group) bool { return g.anySpan(func(s Span) bool { return now.Sub(s.FirstAt) >= day }) })
-		recurring, inactive := partitionGroups(older, func(g *Group) bool { return g.anySpan(func(s Span) bool { return now.Sub(s.LastAt) < day }) })
+		beganEarlier := func(s Span) bool { return now.Sub(s.FirstAt) >= day }
+		older, fresh := partitionGroups(groups, func(g *Group) bool { return g.anySpan(beganEarlier) })
+		recurring, inactive := partitionGroups(older, func(g *Group) bool { return g.failedLately(now) })
 		return slices.Concat(fresh, recurring, inactive)
 	})
 }
@@ -57,7 +58,8 @@ func (gs Groups) list(ctx context.Context, f Filter, limit int, order func([]Gro
 			list = countWaitingGroups(t)
 			return nil
 		}
-		if list, err = countGroups(t, f); err != nil {
+		list, err = countGroups(t, f)
+		if err != nil {
 			return err
 		}
 		list.Unchecked = triage.Unchecked(unjudged.Count())

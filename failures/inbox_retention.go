@@ -82,7 +82,8 @@ func (s *Store) checkNoneElsewhere(ctx context.Context, b triage.Parking, queues
 	for _, queue := range queues {
 		name, _ := b.ParkedPlace(queue)
 		drainer, canDrain := b.(broker.Drainer)
-		if !canDrain || slices.ContainsFunc(status.Places, func(p Place) bool { return p.Queue == name && p.Drained && p.Trouble == "" }) {
+		isDrainedHere := func(p Place) bool { return p.Queue == name && p.Drained && p.Trouble == "" }
+		if !canDrain || slices.ContainsFunc(status.Places, isDrainedHere) {
 			continue
 		}
 		flagged, err := drainer.Drained(ctx, name)

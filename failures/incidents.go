@@ -140,7 +140,8 @@ func (s *incidentState) observePlansAndTeams(t *tx, now time.Time) {
 		s.Raise(key, n.ID, found, now)
 	}
 	for key, e := range s.Open {
-		if !e.OfGroup() && !e.OfQueue() && e.Kind != incident.WebhookFailing && !raised[key] {
+		isObservedElsewhere := e.OfGroup() || e.OfQueue() || e.Kind == incident.WebhookFailing
+		if !isObservedElsewhere && !raised[key] {
 			s.Clear(key, now)
 		}
 	}
@@ -193,8 +194,7 @@ func (s *incidentState) visible(t *tx, judged map[string]bool) (all []incident.I
 		if e.Kind == incident.BrokerLost || e.Kind == incident.WebhookFailing {
 			e.Sources = slices.DeleteFunc(e.Sources, func(in incident.Source) bool { return !t.scope.has(Source(in)) })
 		}
-		visible := t.scope == nil || len(e.Sources) > 0 && t.scope.hasAll(sourcesOfIncident(&e.Incident))
-		if visible && e.ClearSince.IsZero() && !e.IsReport() {
+		if t.scope.hasIncident(&e.Incident) && e.ClearSince.IsZero() && !e.IsReport() {
 			e.NotDue = e.Pending
 			e.IsEvidence = e.PartOf != "" && !e.OfConsumer()
 			e.Unchecked = e.OfQueue() && !judged[e.Key]
@@ -205,6 +205,14 @@ func (s *incidentState) visible(t *tx, judged map[string]bool) (all []incident.I
 		}
 	}
 	return all
+}
+
+// hasIncident reports whether all queues of an incident are in the scope. Only the whole store has one without a queue.
+func (s *queueScope) hasIncident(in *incident.Incident) bool {
+	if s == nil {
+		return true
+	}
+	return len(in.Sources) > 0 && s.hasAll(sourcesOfIncident(in))
 }
 
 // brakeSigns collects what a batch of messages shows about brakes. A consumer's brake pauses it when most messages

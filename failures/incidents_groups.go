@@ -169,13 +169,16 @@ func onceEmptied(t *tx, groups []Group) []Group {
 // it.
 func (s *incidentState) observeGroup(key string, g *Group, now time.Time) {
 	open := s.Open[key]
-	if g.ResolvedAt.After(g.emptiedAt) && !g.Back {
-		if s.Clear(key, now) {
+	staysResolved := g.ResolvedAt.After(g.emptiedAt) && !g.Back
+	if staysResolved {
+		ended := s.Clear(key, now)
+		if ended {
 			open.Resolved = true
 		}
 		return
 	}
-	if open == nil && g.wasEmptiedUnnoticed() && g.failedLately(now) && !g.LastAt.Before(g.splitAt) {
+	hasNewFailures := g.failedLately(now) && !g.LastAt.Before(g.splitAt)
+	if open == nil && g.wasEmptiedUnnoticed() && hasNewFailures { // record that now, so that the group is back
 		g.emptiedAt = g.FirstAt
 		g.Back = true
 		s.emptied = append(s.emptied, emptiedGroup{g.ID, g.team, g.emptiedAt})
@@ -221,12 +224,14 @@ func (s *incidentState) clearEmptied(t *tx, gone []*incident.Entry, remaining []
 	for _, e := range gone {
 		sources := sourcesOfIncident(&e.Incident)
 		moved := slices.ContainsFunc(remaining, func(g Group) bool {
-			return records[e.Group].continuesIn(records[g.ID]) && slices.ContainsFunc(sources, func(source Source) bool { return g.Spans[source] != Span{} })
+			hasMessagesIn := func(source Source) bool { return g.Spans[source] != Span{} }
+			return records[e.Group].continuesIn(records[g.ID]) && slices.ContainsFunc(sources, hasMessagesIn)
 		})
 		if moved || slices.ContainsFunc(sources, func(source Source) bool { return unseen[source] }) {
 			continue
 		}
-		if s.Clear(e.Key, now) {
+		ended := s.Clear(e.Key, now)
+		if ended {
 			countSilent(t, e)
 			s.emptied = append(s.emptied, emptiedGroup{e.Group, e.Team, lastFailure(t, e.Group, e.Team)})
 		}
@@ -238,8 +243,9 @@ func (g *groupRecord) continuesIn(other *groupRecord) bool {
 	if g == nil || other == nil {
 		return false
 	}
-	split := g.Split > 0 || g.ByField != nil
-	return other.ID == g.Root || split && other.WholeTitle == g.unsplitTitle()
+	wasSplit := g.Split > 0 || g.ByField != nil
+	isPart := wasSplit && other.WholeTitle == g.unsplitTitle()
+	return other.ID == g.Root || isPart
 }
 
 // unseenSources returns the queues whose newest failures may not have reached a group, because grouping is behind or

@@ -124,13 +124,17 @@ func (in Intake) keep(ctx context.Context, messages []*broker.Stored, driver any
 		incoming, report := dropSecrets(t, incoming)
 		secrets = report
 		in.markOvertaken(t, incoming)
-		stored, seq := in.findDuplicates(t, incoming), t.Counters[counterArrived]
+		stored := in.findDuplicates(t, incoming)
+		seq := t.Counters[counterArrived]
 		rows := make([]sqlArgs, 0, len(incoming))
 		for _, m := range incoming {
 			waiting, seenBefore := stored[m.digest]
 			seenBefore = seenBefore && m.mayBeDuplicate()
-			if seenBefore && (m.Ref != "" || waiting > 0 && m.hasID()) {
-				stored[m.digest]--
+			// Only a certain duplicate is left out: one with the broker's own name for this copy, or one that has an id
+			// and equals a waiting message. Any other is stored, and flagged if it was seen before.
+			equalsWaiting := waiting > 0 && m.hasID()
+			if seenBefore && (m.Ref != "" || equalsWaiting) {
+				stored[m.digest]-- // each waiting message accounts for one duplicate
 				continue
 			}
 			if m.Ref != "" {
@@ -176,7 +180,9 @@ func (in Intake) markOvertaken(t *tx, incoming []incomingMessage) {
 			hasHighest = true
 		}
 	}
-	if stored, isStored := t.Counters[counter]; hasHighest && (!isStored || stored != highest) {
+	stored, isStored := t.Counters[counter]
+	isUpToDate := isStored && stored == highest
+	if hasHighest && !isUpToDate {
 		t.SetCounter(counter, highest)
 	}
 }

@@ -86,7 +86,8 @@ func (d *queueDrainer) storeDurably(ctx context.Context, messages []*broker.Stor
 	return d.tasks.RetryUntilDone(ctx, d.task(), func() error {
 		var err error
 		if !committed { // if only the wait has failed, storing them again would double those without an id
-			if batch, err = d.storeOnce(graceCtx, messages); err != nil {
+			batch, err = d.storeOnce(graceCtx, messages)
+			if err != nil {
 				return err
 			}
 		}

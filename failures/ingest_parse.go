@@ -32,8 +32,11 @@ func (s *Store) catchUp(ctx context.Context, afterBatch func()) error {
 			return err
 		}
 		hadOld, err := groupBatches(ctx, s.db, counterReread, counterRereadTo, afterBatch)
-		if err != nil || !hadNew && !hadOld {
+		if err != nil {
 			return err
+		}
+		if !hadNew && !hadOld {
+			return nil
 		}
 	}
 }
@@ -233,7 +236,11 @@ func (m *parsedMessage) firstFailedAt() time.Time {
 func (m *parsedMessage) beganAt() time.Time {
 	const longest = day / 2 // a group counts as new for a day from this time, and should still be new when it appears
 	c := m.Capture
-	if c == nil || !c.FirstFailedAt.Before(m.failedAt) || m.failedAt.Sub(c.FirstFailedAt) > longest || triage.ReplayID(m.Stored) != "" {
+	if c == nil {
+		return m.failedAt
+	}
+	beganShortlyBefore := c.FirstFailedAt.Before(m.failedAt) && m.failedAt.Sub(c.FirstFailedAt) <= longest
+	if !beganShortlyBefore || triage.ReplayID(m.Stored) != "" {
 		return m.failedAt
 	}
 	// The headers have the first error in a shorter form, so shorten the last one alike before comparing their groups.
@@ -241,6 +248,14 @@ func (m *parsedMessage) beganAt() time.Time {
 		return m.failedAt
 	}
 	return c.FirstFailedAt
+}
+
+// beganBefore reports whether the message had its present error before a time.
+func (m *parsedMessage) beganBefore(at time.Time) bool {
+	if m.failedAt.Before(at) {
+		return true
+	}
+	return m.firstFailedAt().Before(at) && m.beganAt().Before(at)
 }
 
 // insertFacts adds the messages to the table facts, which has what lists show. They must have been masked.
@@ -259,7 +274,8 @@ func insertFacts(t *tx, parsed []*parsedMessage) {
 // groupMessages gives new messages a group and a state. It also records what they show besides: that a consumer's brake
 // has acted, or that a replayed copy has failed again.
 func groupMessages(t *tx, parsed []*parsedMessage) {
-	grouper, change := newMessageGrouper(t, parsed), bucketCounts{}
+	grouper := newMessageGrouper(t, parsed)
+	change := bucketCounts{}
 	grouper.findPatterns(parsed)
 	rows := make([]sqlArgs, len(parsed))
 	brakes := brakeSigns{}
@@ -268,7 +284,7 @@ func groupMessages(t *tx, parsed []*parsedMessage) {
 		brakes.add(grouper, b, m)
 		grouper.add(b, m)
 		change[stateBucket{b.id, Waiting}]++
-		rows[i] = sqlArgs{m.seq, microsOf(t.Now), b.id, 0, string(Waiting)}
+		rows[i] = sqlArgs{m.seq, microsOf(t.Now), b.id, 0, string(Waiting)} // no plan has changed it yet
 	}
 	insertFacts(t, parsed)
 	t.Insert("states", []string{"seq", "changed_at", "bin", "plan_id", "state"}, rows)
@@ -282,18 +298,21 @@ func groupMessages(t *tx, parsed []*parsedMessage) {
 // gained a message.
 func regroupMessages(t *tx, parsed []*parsedMessage) (groups []string) {
 	bySeq, seqs := indexBySeq(parsed)
-	grouper, change, moved := newMessageGrouper(t, parsed), bucketCounts{}, map[int64][]int64{}
+	grouper := newMessageGrouper(t, parsed)
+	change := bucketCounts{}
+	moved := map[int64][]int64{} // the numbers of the messages, by their new bin
 	states := loadStates(t, seqs)
 	grouper.keepOldGroups(bySeq, states)
 	grouper.findPatterns(parsed)
-	for _, m := range states {
-		msg := bySeq[m.seq]
-		if b := grouper.binFor(msg); b.id != m.bin {
-			grouper.add(b, msg)
-			grouper.addToHistograms(m.bin, msg, -1)
-			change[m.stateBucket]--
-			change[stateBucket{b.id, m.state}]++
-			moved[b.id] = append(moved[b.id], m.seq)
+	for _, state := range states {
+		m := bySeq[state.seq]
+		b := grouper.binFor(m)
+		if b.id != state.bin {
+			grouper.add(b, m)
+			grouper.addToHistograms(state.bin, m, -1)
+			change[state.stateBucket]--
+			change[stateBucket{b.id, state.state}]++
+			moved[b.id] = append(moved[b.id], state.seq)
 		}
 	}
 	for bin, seqs := range moved {

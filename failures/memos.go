@@ -59,10 +59,12 @@ func (ms Memos) Remove(ctx context.Context, kind, key string) error {
 // Get returns a memo, or [ErrNotFound].
 func (ms Memos) Get(ctx context.Context, kind, key string) (m Memo, err error) {
 	err = ms.db.read(ctx, "reading a memo", func(t *tx) error {
-		for _, m = range queryMemos(t, kind, `AND name = $3`, sanitize(key, maxName)) {
-			return nil
+		found := queryMemos(t, kind, `AND name = $3`, sanitize(key, maxName))
+		if len(found) == 0 {
+			return errorf(ErrNotFound, "there is no such %s", kind)
 		}
-		return errorf(ErrNotFound, "there is no such %s", kind)
+		m = found[0]
+		return nil
 	})
 	return m, err
 }

@@ -34,7 +34,7 @@ func (ms Messages) Fields(ctx context.Context, listed []Summary) (map[int64]map[
 			rows[m.Number] = nil
 			if m.Size <= min(bytesLeft, maxListedBody) {
 				seqs = append(seqs, m.Number)
-				bytesLeft = bytesLeft - m.Size
+				bytesLeft -= m.Size
 			}
 		}
 		var inScope []int64
@@ -48,7 +48,7 @@ func (ms Messages) Fields(ctx context.Context, listed []Summary) (map[int64]map[
 	for i := len(loaded) - 1; i >= 0 && bytesLeft > 0; i-- {
 		row, decodedBytes := parseMessages(loaded[i : i+1])[0].fieldValues(rules)
 		rows[loaded[i].seq] = row
-		bytesLeft = bytesLeft - decodedBytes
+		bytesLeft -= decodedBytes
 	}
 	return rows, err
 }

@@ -64,7 +64,15 @@ type Paging struct {
 	Size int
 }
 
-func (p Paging) size() int    { return min(cmp.Or(max(p.Size, 0), 50), 1000) }
+func (p Paging) size() int {
+	const defaultSize, maxSize = 50, 1000
+	if p.Size <= 0 {
+		return defaultSize
+	}
+	return min(p.Size, maxSize)
+}
+
+// below returns the exclusive upper bound of the page's keys.
 func (p Paging) below() int64 { return cmp.Or(p.From, math.MaxInt64) }
 
 // Page is a part of a list. Next is 0 if it is the last.
@@ -116,14 +124,16 @@ func (ms Messages) List(ctx context.Context, f Filter, p Paging) (found Found, e
 			s.reportProgress(ctx, t)
 		}
 		s.cursor = min(s.cursor, p.below())
-		found.Page = pageFrom(s.summaries(t, s.take(t, p.size()+1)), p, func(m Summary) int64 { return m.Number })
+		seqs := s.take(t, p.size()+1)
+		found.Page = pageFrom(s.summaries(t, seqs), p, func(m Summary) int64 { return m.Number })
 		found.Unread = t.Counters[counterArrived] - t.Counters[counterGrouped]
 		if found.Next == 0 && !s.ended() { // the time has run out
 			found.Next = s.cursor
 			found.SearchedTo = timeOf(queryValue[int64](t, `SELECT arrived_at FROM {facts} WHERE seq >= $1 ORDER BY seq LIMIT 1`, s.cursor))
 		}
-		if len(found.Items) == 0 && s.usesIndex() || s.root.Contains(readsValues) {
-			long, _ := lookUpTerms(t, []searchindex.Term{truncatedBodyTerm}, math.MaxInt64, math.MaxInt32)
+		missedInIndex := len(found.Items) == 0 && s.usesIndex()
+		if missedInIndex || s.root.Contains(readsValues) {
+			long, _ := lookUpTerms(t, []searchindex.Term{truncatedBodyTerm}, math.MaxInt64, allSegments)
 			found.LongBodies = len(long) > 0 && len(found.Items) == 0
 		}
 		found.UnreadableBodies = s.countUnreadable(t)
@@ -215,7 +225,8 @@ func findWithSameID(t *tx, own *parsedMessage) (_ Summary, sameID []int64, _ err
 		return Summary{}, nil, err
 	}
 	seqs := []int64{own.seq} // the candidates follow
-	for indexReader := *s; len(seqs) < maxCandidates && !indexReader.ended(); {
+	indexReader := *s        // a copy, so that the cursor of s stays
+	for len(seqs) < maxCandidates && !indexReader.ended() {
 		seqs = append(seqs, indexReader.candidates(t, maxCandidates)...)
 	}
 	s.findBuckets(t, `AND b.id IN (SELECT bin FROM {states} WHERE seq = ANY($2))`, seqs)
@@ -314,7 +325,7 @@ func oldestMatches(ctx context.Context, db database, f Filter, n int) (seqs []in
 		seqs = append(seqs, some...)
 		if over := len(seqs) - n; over > 0 { // the walk begins with the newest
 			seqs = seqs[over:]
-			others = others + int64(over)
+			others += int64(over)
 		}
 		return nil
 	})

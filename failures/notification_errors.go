@@ -162,7 +162,10 @@ func (nt *notificationTexts) sampleHeldErrors(ctx context.Context, source incide
 	}
 	defer unlock()
 	described, err := readcost.Describe(ctx, driver, hold)
-	if err != nil || !described.Empty() && !described.AllowsSample(ctx) {
+	if err != nil {
+		return sample
+	}
+	if !described.Empty() && !described.AllowsSample(ctx) {
 		return sample
 	}
 	options := triage.ListOptions{Look: maxSampledHeld, Window: triage.WindowOf(described.Depth)}
@@ -189,7 +192,7 @@ func (nt *notificationTexts) sampleHeldErrors(ctx context.Context, source incide
 	}
 	// The hold shows nothing. Postponed messages may also wait in the queue's delay queues.
 	if found, _ := new(refused.Finder).Find(ctx, driver, source.Queue, nil); found.Example != nil {
-		return errorSample{incident.MainError{Title: titleOf(found.Example)}, true}
+		return errorSample{MainError: incident.MainError{Title: titleOf(found.Example)}, isMain: true}
 	}
 	return sample
 }
@@ -205,10 +208,11 @@ func (nt *notificationTexts) addDeadLetterErrors(ctx context.Context, due []anno
 	ctx, cancel := context.WithTimeout(ctx, deadLetterTitleTimeout)
 	defer cancel()
 	for i, a := range due {
+		isAlarmWithoutError := !a.OfFailures && !a.Told.Over && errs[i].Title == ""
 		switch {
 		case a.OfFailures && a.Kind == incident.Untaken: // they have come during an open alarm
 			errs[i] = nt.sampleErrors(ctx, a.of, a.Kind, a.of.Wave.Sample).MainError
-		case !a.OfFailures && errs[i].Title == "" && !a.Told.Over && len(a.of.DeadLetterQueues) > 0:
+		case isAlarmWithoutError && len(a.of.DeadLetterQueues) > 0:
 			errs[i].Title = nt.sampleErrors(ctx, a.of, incident.Untaken, a.of.Wave.Count).Title
 		}
 	}
@@ -220,7 +224,8 @@ func (nt *notificationTexts) addHeldErrors(ctx context.Context, due []announceme
 	ctx, cancel := context.WithTimeout(ctx, heldTitleTimeout)
 	defer cancel()
 	for i, a := range due {
-		if a.Kind == incident.Held || a.Kind == incident.Failing && errs[i].Title == "" {
+		failsWithoutError := a.Kind == incident.Failing && errs[i].Title == ""
+		if a.Kind == incident.Held || failsWithoutError {
 			errs[i].Title = cmp.Or(nt.sampleErrors(ctx, a.of, incident.Held, 0).Title, errs[i].Title)
 		}
 	}

@@ -118,7 +118,8 @@ type announcement struct {
 func (s *notificationSender) due(entries []*incident.Entry) (due []announcement) {
 	for _, e := range entries {
 		for _, change := range e.Due(s.key) {
-			if s.concerns(e) || change.Told.Over && e.Told[s.key].Event != "" {
+			endsSentAlarm := change.Told.Over && e.Told[s.key].Event != ""
+			if s.concerns(e) || endsSentAlarm {
 				due = append(due, announcement{change, e})
 			}
 		}
@@ -207,7 +208,8 @@ func (s *notificationSender) recordSent(ctx context.Context, sent []announcement
 				e.Tell(s.key, a.Told)
 				e.NoteNamed(titles[a.ID])
 			}
-			if !a.Told.Over && !a.of.OfQueue() && a.of.Kind != incident.WebhookFailing {
+			isAlarmFromStore := !a.Told.Over && !a.of.OfQueue() && a.of.Kind != incident.WebhookFailing
+			if isAlarmFromStore { // so that a server of an earlier release does not send it too
 				record.Sent[a.Told.Event] = now
 			}
 		}
@@ -224,7 +226,8 @@ func withTeam(logger *slog.Logger, team string) *slog.Logger {
 // interleaveTeams puts the first notification of each team first, then the second of each, and so on. So no team waits
 // behind another's flood.
 func interleaveTeams(due []announcement) []announcement {
-	counts, turns := map[string]int{}, map[announcement]int{}
+	counts := map[string]int{}      // by team
+	turns := map[announcement]int{} // the position of each among those of its team
 	for _, a := range due {
 		counts[a.of.Team]++
 		turns[a] = counts[a.of.Team]

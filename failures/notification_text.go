@@ -74,7 +74,8 @@ func (nt *notificationTexts) adviseNoReplayOfSecrets(ctx context.Context, rule s
 	defer cancel()
 	for i, a := range due {
 		title := titles[a.ID]
-		hasSecretError := incident.IsSecretTitle(title) || title == "" && a.of.NamedOnlySecrets()
+		wasSecretBefore := title == "" && a.of.NamedOnlySecrets() // without a new error, go by the earlier ones
+		hasSecretError := incident.IsSecretTitle(title) || wasSecretBefore
 		isSecret, mayBeSecret := nt.coversQueue(ctx, rule, a.of)
 		switch {
 		case hasSecretError, isSecret:
@@ -142,10 +143,14 @@ func describeFailed(t *tx, due []announcement) []string {
 	for i, a := range due {
 		subject := a.subject()
 		aboutFailures := subject.OfGroup() || subject.IsWave() || oneOf(subject.Kind, incident.Held, incident.Failing, incident.Braked)
-		if !aboutFailures || a.Told.Over || len(subject.Sources) != 1 || sources()[subject.Sources[0]] == nil {
+		if !aboutFailures || a.Told.Over || len(subject.Sources) != 1 {
 			continue
 		}
-		status, _ := sources()[subject.Sources[0]].Judge(nil, t.Now)
+		queue := sources()[subject.Sources[0]]
+		if queue == nil {
+			continue
+		}
+		status, _ := queue.Judge(nil, t.Now)
 		stored().Count(&status)
 		texts[i] = failedSentences(subject, &status)
 	}
@@ -193,7 +198,8 @@ func (nt *notificationTexts) notification(a announcement, named incident.MainErr
 		n.Link = strings.TrimSuffix(nt.consoleURL, "/") + "/" + a.of.AlarmLink()
 	}
 	where := sanitize(subject.Where(), maxName)
-	if where != "" || subject.Kind == incident.BrokerLost && a.Told.Over {
+	brokerIsBack := subject.Kind == incident.BrokerLost && a.Told.Over
+	if where != "" || brokerIsBack {
 		where = joinPresent(" on ", where, nt.shownBroker(n.Broker))
 	}
 	details := joinPresent(". ", subject.Summary(), failed, strings.Join(subject.Evidence, ". "), subject.Remedy())

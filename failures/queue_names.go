@@ -81,14 +81,18 @@ func (f *nameFinder) poll(ctx context.Context) error {
 		_, isStored = t.queueNames()[f.broker]
 		return nil
 	})
-	if err != nil || len(due) == 0 && isStored {
+	if err != nil {
 		return err
+	}
+	if len(due) == 0 && isStored {
+		return nil
 	}
 	var answers []nameAnswer
 	var lookupErr error
 	for _, name := range due {
 		var answer nameAnswer
-		if answer, lookupErr = f.lookUp(ctx, name); lookupErr != nil {
+		answer, lookupErr = f.lookUp(ctx, name)
+		if lookupErr != nil {
 			break
 		}
 		answers = append(answers, answer)
@@ -200,7 +204,8 @@ func (f *nameFinder) save(ctx context.Context, answers []nameAnswer) error {
 		after := resolve.Table{}
 		maps.Copy(after, before)
 		after[f.broker] = known
-		if noteSecrets(t, loadPolicy(t), after) {
+		secretsChanged := noteSecrets(t, loadPolicy(t), after)
+		if secretsChanged {
 			hideAgain(t, systemAct)
 		}
 		return nil
@@ -255,7 +260,8 @@ func (s *messageSearch) matchesSource(c *filter.Node, source Source) bool {
 func (f Filter) selectedNames() (names []string) {
 	for _, part := range f.parts() {
 		for c := range part.Conditions() {
-			if c.Is("queue") && namesExactly(c) && !c.Negated && !slices.Contains(names, c.Value) {
+			selectsQueue := c.Is("queue") && namesExactly(c) && !c.Negated
+			if selectsQueue && !slices.Contains(names, c.Value) {
 				names = append(names, c.Value)
 			}
 		}

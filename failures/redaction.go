@@ -114,7 +114,8 @@ func maskItems(t *tx, items []Item) {
 	byPlan := map[int64]map[int64]string{}
 	for i, item := range items {
 		items[i].Note = textfmt.WithoutCredentials(item.Note) // an older release has left them in
-		if oneOf(item.Mark, "", Repeated) && !oneOf(item.Note, "", sentBeforeNote) && t.mayHaveUnmaskedNotes(item.Plan) {
+		noteIsError := oneOf(item.Mark, "", Repeated) && !oneOf(item.Note, "", sentBeforeNote)
+		if noteIsError && t.mayHaveUnmaskedNotes(item.Plan) {
 			if byPlan[item.Plan] == nil {
 				byPlan[item.Plan] = map[int64]string{}
 			}

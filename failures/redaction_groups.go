@@ -41,8 +41,10 @@ func maskGroups(t *tx, parsed []*parsedMessage, reread bool) {
 	}
 	rules := loadPolicy(t).Hide.rules()
 	groupsOfMessage := quotingGroups(t, parsed)
-	groups := groupsByID(t, slices.Compact(slices.Sorted(slices.Values(slices.Concat(slices.Collect(maps.Values(groupsOfMessage))...)))))
-	before := map[string]string{}
+	ids := slices.Concat(slices.Collect(maps.Values(groupsOfMessage))...)
+	slices.Sort(ids)
+	groups := groupsByID(t, slices.Compact(ids))
+	before := map[string]string{} // the JSON of each group, so that only changed ones are saved
 	for id, g := range groups {
 		before[id] = t.EncodeRecord(g)
 	}
@@ -186,5 +188,6 @@ func (g *Group) maskCredentials() {
 // may decide that, as in password=#.
 func isCredential(title string, v fingerprint.Value) bool {
 	found := textfmt.FindCredentials(title[:v.At] + v.Text + title[v.At+1:])
-	return v.Text != redact.Mask && slices.ContainsFunc(found, func(s textfmt.Span) bool { return s.Start < v.At+len(v.Text) && s.End > v.At })
+	overlapsValue := func(s textfmt.Span) bool { return s.Start < v.At+len(v.Text) && s.End > v.At }
+	return v.Text != redact.Mask && slices.ContainsFunc(found, overlapsValue)
 }

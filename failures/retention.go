@@ -59,20 +59,22 @@ func (p Policy) withDefaults() Policy {
 
 // String describes the policy for people.
 func (p Policy) String() string {
-	waiting, rest := "for ever", "need no approval"
+	waiting := "for ever"
 	if p.KeepWaiting > 0 {
 		waiting = "for " + formatPeriod(p.KeepWaiting)
 	}
+	approval := "need no approval"
 	if p.Approval {
-		rest = "need the approval of a second person"
+		approval = "need the approval of a second person"
 	}
+	text := fmt.Sprintf("failed messages stay %s, others for %s; plans %s", waiting, formatPeriod(p.withDefaults().KeepClosed), approval)
 	if hidden := slices.Concat(p.Hide.Headers, p.Hide.Fields); len(hidden) > 0 {
-		rest += "; hidden are " + strings.Join(hidden, ", ")
+		text += "; hidden are " + strings.Join(hidden, ", ")
 	}
 	if len(p.SensitiveKeys) > 0 {
-		rest += "; never stored or replayed are " + strings.Join(p.SensitiveKeys, ", ") + topicListCaveat(p.secrets())
+		text += "; never stored or replayed are " + strings.Join(p.SensitiveKeys, ", ") + topicListCaveat(p.secrets())
 	}
-	return fmt.Sprintf("failed messages stay %s, others for %s; plans %s", waiting, formatPeriod(p.withDefaults().KeepClosed), rest)
+	return text
 }
 
 func formatPeriod(d time.Duration) string {
@@ -102,7 +104,7 @@ func (s *Store) SetPolicy(ctx context.Context, p Policy, by Act) error {
 	}
 	return by.transact(ctx, s.db, "setting the policy", func(t *tx) error {
 		was := loadPolicy(t)
-		if p.KeepWaiting > 0 && (was.KeepWaiting == 0 || p.KeepWaiting < was.KeepWaiting) {
+		if isShorterRetention(p.KeepWaiting, was.KeepWaiting) {
 			spareWaiting(t, p.KeepWaiting)
 		}
 		secretsChanged := noteSecrets(t, p, t.queueNames())
@@ -122,6 +124,11 @@ func (s *Store) SetPolicy(ctx context.Context, p Policy, by Act) error {
 // a new retention removes no message before anybody was warned.
 func spareWaiting(t *tx, keep time.Duration) {
 	t.SetCounter(counterSparedTo, microsOf(t.Now.Add(min(Warning, keep))))
+}
+
+// isShorterRetention reports whether a is shorter than b, where 0 is for ever.
+func isShorterRetention(a, b time.Duration) bool {
+	return a > 0 && (b == 0 || a < b)
 }
 
 // retentionFor returns how long a message stays in a state; 0 is for ever.
@@ -154,7 +161,7 @@ func (p Policy) shortestFor(t *tx, sources []Source) Policy {
 		if i == 0 || own.KeepClosed < shortest.KeepClosed {
 			shortest.KeepClosed = own.KeepClosed
 		}
-		if i == 0 || shortest.KeepWaiting == 0 || own.KeepWaiting > 0 && own.KeepWaiting < shortest.KeepWaiting {
+		if i == 0 || isShorterRetention(own.KeepWaiting, shortest.KeepWaiting) {
 			shortest.KeepWaiting = own.KeepWaiting
 		}
 	}
@@ -168,7 +175,8 @@ func forEachExpiring(ctx context.Context, db database, rules *storedRules, state
 		view := db
 		if len(rules.teams.Teams) > 0 {
 			view.scope = &queueScope{outer: db.scope, includes: func(source Source) bool {
-				return rules.policy.forTeam(rules.teams.index.Of(rules.names, source.Broker, source.Queue)).retentionFor(state) == keep
+				team := rules.teams.index.Of(rules.names, source.Broker, source.Queue)
+				return rules.policy.forTeam(team).retentionFor(state) == keep
 			}}
 		}
 		if err := forEachOverdue(ctx, view, state, keep-within, do); err != nil {
@@ -198,28 +206,31 @@ func (s *Store) Prune(ctx context.Context) error {
 	var rules *storedRules
 	var segments []indexSegment
 	err := s.db.read(ctx, "reading the policy", func(t *tx) error {
-		rules, segments = t.rules(), loadSegments(t)
+		rules = t.rules()
+		segments = loadSegments(t)
 		return nil
 	})
-	for _, state := range States() {
-		if err == nil {
-			err = forEachExpiring(ctx, s.db, rules, state, 0, removeMessages)
-		}
-	}
-	if err == nil {
-		err = s.countExpiring(ctx, rules)
-	}
-	if err == nil {
-		err = pruneHeldItems(ctx, s.db)
-	}
-	if err == nil {
-		err = measureSizes(ctx, s.db)
-	}
-	for i := 0; err == nil && i < len(segments); i++ {
-		err = compactSegment(ctx, s.db, segments[i])
-	}
 	if err != nil {
 		return err
+	}
+	for _, state := range States() {
+		if err := forEachExpiring(ctx, s.db, rules, state, 0, removeMessages); err != nil {
+			return err
+		}
+	}
+	if err := s.countExpiring(ctx, rules); err != nil {
+		return err
+	}
+	if err := pruneHeldItems(ctx, s.db); err != nil {
+		return err
+	}
+	if err := measureSizes(ctx, s.db); err != nil {
+		return err
+	}
+	for _, segment := range segments {
+		if err := compactSegment(ctx, s.db, segment); err != nil {
+			return err
+		}
 	}
 	return s.db.write(ctx, "removing old groups", func(t *tx) error {
 		removeGroups(t)
@@ -275,17 +286,20 @@ func forEachOverdue(ctx context.Context, db database, state State, age time.Dura
 			seqs = queryColumn[int64](t, `SELECT seq FROM {states} WHERE seq = ANY($1) AND changed_at < $2`, seqs, microsOf(t.Now.Add(-age)))
 			return nil
 		})
+		if err != nil {
+			return err
+		}
 		for some := range slices.Chunk(seqs, batchLimits.Messages) {
-			if err != nil {
-				break
-			}
-			err = db.write(ctx, "dealing with old messages", func(t *tx) error {
+			err := db.write(ctx, "dealing with old messages", func(t *tx) error {
 				// A message may have changed since the read.
 				do(t, slices.DeleteFunc(loadStates(t, some), func(m messageState) bool { return m.state != state || t.Now.Sub(m.changedAt) < age }))
 				return nil
 			})
+			if err != nil {
+				return err
+			}
 		}
-		return err
+		return nil
 	})
 }
 
@@ -329,7 +343,8 @@ func removeAndLog(t *tx, messages []messageState, by Act) {
 		change[m.stateBucket]--
 		samples[m.bin] = m.seq
 	}
-	quotes := readQuotes(t, slices.Collect(maps.Values(samples)), false)
+	const erased = false
+	quotes := readQuotes(t, slices.Collect(maps.Values(samples)), erased)
 	for _, table := range []string{"{messages}", "{facts}", "{states}", "{edits}"} {
 		t.Exec(`DELETE FROM `+table+` WHERE seq = ANY($1)`, seqs)
 	}

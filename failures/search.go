@@ -290,6 +290,13 @@ func newestBetween(t *tx, bucket stateBucket, above, below int64, n int) []int64
 		bucket.bin, string(bucket.state), -below, -above, n)
 }
 
+// A search reads one segment of the index first, and twice as many each time, up to maxSegmentsPerRead. After a read
+// without any candidate it reads many more, because the word is rare.
+const (
+	maxSegmentsPerRead        = 8
+	segmentsPerReadOfRareWord = 128
+)
+
 // candidates returns up to n more numbers that the search index gives for the filter's terms, or that the filter names,
 // and moves the cursor past them. They may be in any bucket.
 func (s *messageSearch) candidates(t *tx, n int) []int64 {
@@ -303,9 +310,9 @@ func (s *messageSearch) candidates(t *tx, n int) []int64 {
 	}
 	if len(s.pending) == 0 && s.indexCursor > 0 {
 		s.pending, s.indexCursor = s.lookUp(t)
-		s.segmentsPerRead = min(2*s.segmentsPerRead, 8)
-		if len(s.pending) == 0 { // the word is rare, so many segments will give few candidates
-			s.segmentsPerRead = 128
+		s.segmentsPerRead = min(2*s.segmentsPerRead, maxSegmentsPerRead)
+		if len(s.pending) == 0 {
+			s.segmentsPerRead = segmentsPerReadOfRareWord
 		}
 	}
 	// The next call drops what this one returns, because the cursor has passed it by then.
@@ -325,7 +332,8 @@ func (s *messageSearch) filterByFacts(t *tx, seqs []int64) (matching []int64) {
 			s.cursor = 0
 		}
 		inTime := !m.FailedAt.Before(s.since) && (s.before.IsZero() || m.FailedAt.Before(s.before))
-		if inTime && m.Number > s.after && (len(s.numbers) == 0 || oneOf(m.Number, s.numbers...)) {
+		hasNamedNumber := len(s.numbers) == 0 || oneOf(m.Number, s.numbers...)
+		if inTime && m.Number > s.after && hasNamedNumber {
 			matching = append(matching, m.Number)
 		}
 	}
@@ -367,8 +375,10 @@ func (s *messageSearch) take(t *tx, n int) []int64 {
 
 // takeUntil is take with a deadline. It examines n messages first, and twice as many in each further step.
 func (s *messageSearch) takeUntil(t *tx, n int, deadline time.Time) (seqs []int64) {
-	for step := min(n, walkStep); len(seqs) < n && !s.ended() && time.Now().Before(deadline); step = min(2*step, walkStep) {
+	step := min(n, walkStep)
+	for len(seqs) < n && !s.ended() && time.Now().Before(deadline) {
 		seqs = append(seqs, s.next(t, step)...)
+		step = min(2*step, walkStep)
 		if s.onProgress != nil && len(seqs) < n {
 			s.onProgress()
 		}
@@ -382,7 +392,8 @@ const walkStep = 2000
 // walkMatches calls visit with all matches, newest first. No transaction is open while visit runs. Messages that arrive
 // during the walk are not part of it.
 func walkMatches(ctx context.Context, db database, f Filter, visit func(seqs []int64) error) error {
-	for s := (*messageSearch)(nil); s == nil || !s.ended(); {
+	var s *messageSearch // the first transaction starts it
+	for s == nil || !s.ended() {
 		var seqs []int64
 		err := db.read(ctx, "selecting messages", func(t *tx) (err error) {
 			if s == nil {

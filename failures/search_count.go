@@ -20,7 +20,8 @@ func (s *messageSearch) countByBucket(t *tx) (buckets bucketCounts, more bool) {
 	if s.countableFromTallies() {
 		return s.buckets, false
 	}
-	if s.matchesWholeBuckets() && s.after == 0 && t.Counters[counterGrouped]-s.below < MaxCounted {
+	excludesFewNewer := t.Counters[counterGrouped]-s.below < MaxCounted
+	if s.matchesWholeBuckets() && s.after == 0 && excludesFewNewer {
 		return s.countWithoutNewer(t), false
 	}
 	deadline := time.Now().Add(searchTimeout)
@@ -54,7 +55,7 @@ func (s *messageSearch) countWithoutNewer(t *tx) bucketCounts {
 func (s *messageSearch) countFromIndex(t *tx, deadline time.Time) bucketCounts {
 	const smallestStep = 200
 	counts := bucketCounts{}
-	if !s.usesIndex() || len(s.scanned)+len(s.numbers) > 0 || !s.since.IsZero() || !s.before.IsZero() {
+	if !s.usesIndex() || !s.needsOnlyIndexAndBuckets() {
 		return counts
 	}
 	for left := MaxCounted; left >= smallestStep && !s.ended() && time.Now().Before(deadline); {
@@ -67,8 +68,9 @@ func (s *messageSearch) countFromIndex(t *tx, deadline time.Time) bucketCounts {
 		}
 		if len(seqs) > 0 {
 			s.addCounts(t, counts, seqs)
-			now := MaxCounted - int(counts.total())
-			left, s.lastBatchMissed = now, now == left
+			stillLeft := MaxCounted - int(counts.total())
+			s.lastBatchMissed = stillLeft == left
+			left = stillLeft
 		}
 	}
 	return counts
@@ -90,7 +92,9 @@ func (s *messageSearch) addCounts(t *tx, counts bucketCounts, seqs []int64) {
 	}
 	const countListed = `SELECT bin + 0, state, count(*) FROM {states} WHERE seq = ANY($1) GROUP BY 1, 2`
 	high, low := seqs[0], seqs[len(seqs)-1]
-	if gapCount := int(high-low) + 1 - len(seqs); gapCount+len(s.buckets) > len(seqs)/2 {
+	gapCount := int(high-low) + 1 - len(seqs)
+	rangeLookups := gapCount + len(s.buckets)
+	if rangeLookups > len(seqs)/2 { // the range would save too little
 		add(1, countListed, seqs)
 		return
 	}

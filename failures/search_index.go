@@ -2,6 +2,7 @@ package failures
 
 import (
 	"context"
+	"math"
 	"slices"
 	"unicode/utf8"
 
@@ -122,7 +123,9 @@ func (m *parsedMessage) index(postings *searchindex.Postings, rules redact.Rules
 func mostlyText(text string) bool {
 	nonASCII := 0
 	for i := range len(text) {
-		nonASCII += int(text[i] >> 7)
+		if text[i] >= utf8.RuneSelf {
+			nonASCII++
+		}
 	}
 	return nonASCII < len(text)/3
 }
@@ -174,10 +177,11 @@ func mergeSegments(ctx context.Context, db database) error {
 		for segments := loadSegments(t); len(segments) >= segmentsPerMerge; segments = segments[1:] {
 			var sum, largest int64
 			for _, segment := range segments[:segmentsPerMerge] {
-				sum = sum + segment.size
+				sum += segment.size
 				largest = max(largest, segment.size)
 			}
-			if sum <= maxSegmentBytes && largest <= sum/4 && !rereadWithin(t, segments[:segmentsPerMerge]) {
+			haveSimilarSizes := largest <= sum/4
+			if sum <= maxSegmentBytes && haveSimilarSizes && !rereadWithin(t, segments[:segmentsPerMerge]) {
 				return segments[:segmentsPerMerge], func(int64) bool { return false }
 			}
 		}
@@ -223,17 +227,19 @@ func rewriteSegments(ctx context.Context, db database, choose func(*tx) (segment
 			var page []byte
 			t.Each(`SELECT lists FROM {words} WHERE run = $1 ORDER BY high`, sqlArgs{segment.id}, sqlArgs{&page}, func() { all = append(all, page...) })
 			contents = append(contents, searchindex.Segment{Lists: all, First: segment.first})
-			messages = messages + segment.messages
+			messages += segment.messages
 		}
 		return nil
 	})
 	if err != nil || len(segments) == 0 {
 		return err
 	}
-	merged, pages := indexSegment{first: segments[0].first, last: segments[len(segments)-1].last, messages: messages}, searchindex.Merge(contents, gone)
+	merged := indexSegment{first: segments[0].first, last: segments[len(segments)-1].last, messages: messages}
+	pages := searchindex.Merge(contents, gone)
 	return db.write(ctx, "writing the search index", func(t *tx) error {
 		current := slices.DeleteFunc(loadSegments(t), func(segment indexSegment) bool { return segment.last < merged.first || segment.first > merged.last })
-		if slices.EqualFunc(current, segments, func(a, b indexSegment) bool { return a.id == b.id && a.first == b.first }) && !rereadWithin(t, segments) {
+		unchanged := slices.EqualFunc(current, segments, func(a, b indexSegment) bool { return a.id == b.id && a.first == b.first })
+		if unchanged && !rereadWithin(t, segments) {
 			saveSegment(t, merged, pages)
 		}
 		return nil
@@ -242,6 +248,9 @@ func rewriteSegments(ctx context.Context, db database, choose func(*tx) (segment
 
 // termPageSQL selects the page of the segment r whose range of terms has the term $1. It is NULL if there is none.
 const termPageSQL = `(SELECT CASE WHEN low <= $1 THEN lists END FROM {words} WHERE run = r.id AND high >= $1 ORDER BY high LIMIT 1)`
+
+// allSegments makes [lookUpTerms] read the whole index.
+const allSegments = math.MaxInt32
 
 // lookUpTerms returns the messages below a number that have all terms, highest first. Put the rarest term first,
 // because the others are only looked up in the segments that have it.

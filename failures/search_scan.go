@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
@@ -41,7 +42,8 @@ func (s *Store) WithBodiesOfSources(has func(Source) bool) *Store {
 // readsValues reports whether a condition is a comparison, or a word with a wildcard. By repeating such a search, a
 // person could spell out a value that they may not read.
 func readsValues(c *filter.Node) bool {
-	return c.Kind == filter.Comparison || c.Kind == filter.Words && c.Wild()
+	isWildWord := c.Kind == filter.Words && c.Wild()
+	return c.Kind == filter.Comparison || isWildWord
 }
 
 func (s *messageSearch) checkBodyAccess(t *tx) error {
@@ -73,7 +75,8 @@ func (s *messageSearch) reportProgress(ctx context.Context, t *tx) {
 	if !wanted {
 		return
 	}
-	top, bottom := s.cursor, max(s.after, queryValue[int64](t, `SELECT seq FROM {states} ORDER BY seq LIMIT 1`))
+	top := s.cursor
+	bottom := max(s.after, queryValue[int64](t, `SELECT seq FROM {states} ORDER BY seq LIMIT 1`))
 	if top > bottom {
 		s.onProgress = func() { report(int(100 * (top - max(s.cursor, bottom)) / (top - bottom))) }
 	}
@@ -89,14 +92,17 @@ func (ms Messages) Search(ctx context.Context, f Filter, p Paging) (Found, error
 		found.Items = slices.Concat(earlier, found.Items)
 	}
 	if err == nil {
-		found.SearchedTo = timeOf(0)
+		found.SearchedTo = time.Time{}
 	}
 	return found, err
 }
 
 // Numbers returns the numbers of the oldest messages that match, in order. A limit of 0 takes all.
 func (ms Messages) Numbers(ctx context.Context, f Filter, limit int) ([]int64, error) {
-	seqs, _, err := oldestMatches(ctx, ms.db, f, cmp.Or(max(limit, 0), math.MaxInt))
+	if limit <= 0 {
+		limit = math.MaxInt
+	}
+	seqs, _, err := oldestMatches(ctx, ms.db, f, limit)
 	return seqs, err
 }
 
@@ -116,8 +122,11 @@ func indexCover(n *filter.Node) (sets [][]searchindex.Term) {
 	}
 	for _, child := range n.Children {
 		some := indexCover(child)
-		if n.Kind == filter.All && some != nil || n.Kind == filter.Any && some == nil {
+		if n.Kind == filter.All && some != nil { // each match also matches this child
 			return some
+		}
+		if n.Kind == filter.Any && some == nil { // a match of this child need not have any term
+			return nil
 		}
 		sets = append(sets, some...)
 	}
@@ -184,7 +193,8 @@ func (s *messageSearch) filterByContent(t *tx, seqs []int64) (matching []int64) 
 // newest first. It returns the numbers that it has not loaded.
 func (s *messageSearch) eachVisible(t *tx, seqs []int64, visit func(int64, *namedBin, *filter.Message)) (rest []int64) {
 	some, rest := loadBatch(t, seqs)
-	rules, bins := loadPolicy(t).Hide.rules(), map[int64]*namedBin{}
+	rules := loadPolicy(t).Hide.rules()
+	bins := map[int64]*namedBin{} // by the message's number
 	for _, m := range loadStates(t, seqs[:len(seqs)-len(rest)]) {
 		bins[m.seq] = s.bins[m.bin]
 	}
@@ -235,7 +245,7 @@ func (s *messageSearch) countUnreadable(t *tx) int64 {
 	if len(s.bins) == 0 || !s.root.Contains(func(c *filter.Node) bool { return c.Kind == filter.Words || readsValues(c) }) {
 		return 0
 	}
-	seqs, _ := lookUpTerms(t, []searchindex.Term{unreadableBodyTerm}, s.below, math.MaxInt32)
+	seqs, _ := lookUpTerms(t, []searchindex.Term{unreadableBodyTerm}, s.below, allSegments)
 	if len(seqs) == 0 {
 		return 0
 	}
@@ -254,7 +264,10 @@ var errNotIndexed = errors.New("its body could not be decoded when it was indexe
 // does not slow every search. The older ones all count, with the last cause that it has found.
 func (s *messageSearch) noteMissedByIndex(t *tx) {
 	const mostRead = 100
-	if t.unchecked == nil || t.unchecked.IndexRead || !s.usesIndex() || !s.root.Contains(func(c *filter.Node) bool { return c.Kind == filter.Words }) {
+	if t.unchecked == nil || t.unchecked.IndexRead { // nobody asks, or an earlier search has added them
+		return
+	}
+	if !s.usesIndex() || !s.root.Contains(func(c *filter.Node) bool { return c.Kind == filter.Words }) {
 		return
 	}
 	t.unchecked.IndexRead = true
@@ -285,7 +298,7 @@ func (s *messageSearch) noteMissedByIndex(t *tx) {
 // does not offer as candidates. They come newest first, from the store's newest [MaxCounted] undecoded ones.
 func (s *messageSearch) missedByIndex(t *tx) []int64 {
 	undecoded := []searchindex.Term{unreadableBodyTerm}
-	seqs, _ := lookUpTerms(t, undecoded, s.cursor, math.MaxInt32)
+	seqs, _ := lookUpTerms(t, undecoded, s.cursor, allSegments)
 	if len(seqs) == 0 {
 		return nil
 	}
@@ -295,7 +308,7 @@ func (s *messageSearch) missedByIndex(t *tx) []int64 {
 		alternatives = append(alternatives, nil) // one lookup, with only the required terms
 	}
 	for _, terms := range alternatives {
-		visited, _ := lookUpTerms(t, slices.Concat(undecoded, terms, s.rarestFirst()), s.cursor, math.MaxInt32)
+		visited, _ := lookUpTerms(t, slices.Concat(undecoded, terms, s.rarestFirst()), s.cursor, allSegments)
 		slices.Reverse(visited)
 		seqs = slices.DeleteFunc(seqs, func(seq int64) bool { return containsSorted(visited, seq) })
 	}

@@ -216,7 +216,8 @@ func (s *Server) Run(ctx context.Context) error {
 	every(time.Hour, "removing the old history of queues", func(ctx context.Context) error { return pruneSources(ctx, s.store.db) })
 	every(heartbeatInterval, taskHeartbeat.name, func(ctx context.Context) error {
 		defer func() { s.lastHeartbeat.Store(new(time.Now())) }()
-		return s.heartbeat(ctx, true)
+		const staying = true
+		return s.heartbeat(ctx, staying)
 	})
 
 	// Plans start only when each broker has its receipt queue, because a receipt is lost without that.
@@ -225,7 +226,8 @@ func (s *Server) Run(ctx context.Context) error {
 	running.Go(func() {
 		s.whileDue(ctx, task{name: "looking for releases"}, time.Second, hasPlans, s.scheduler.watchReleases)
 	})
-	s.whileDue(ctx, task{name: "looking for plans"}, pollInterval, hasPlans, func(ctx context.Context) error { return s.scheduler.startAll(ctx, s.tasks, &running) })
+	startPlans := func(ctx context.Context) error { return s.scheduler.startAll(ctx, s.tasks, &running) }
+	s.whileDue(ctx, task{name: "looking for plans"}, pollInterval, hasPlans, startPlans) // until ctx ends
 	running.Wait()
 	s.recordStop(ctx)
 	return nil
@@ -240,7 +242,9 @@ func (s *Server) recordStop(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownGrace)
 	defer cancel()
 	for range tries {
-		if s.heartbeat(ctx, false) == nil {
+		const staying = false
+		err := s.heartbeat(ctx, staying)
+		if err == nil {
 			return
 		}
 	}
@@ -311,7 +315,8 @@ func (s *Server) open(ctx context.Context) (receiptQueue string, err error) {
 			return "", nil
 		}
 		s.tasks.RecordResult(taskOpenStore, err)
-		if !errors.Is(err, store.ErrUnreachable) && !errors.Is(err, store.ErrBusy) && !errors.Is(err, store.ErrFull) {
+		mayPass := errors.Is(err, store.ErrUnreachable) || errors.Is(err, store.ErrBusy) || errors.Is(err, store.ErrFull)
+		if !mayPass {
 			return receiptQueue, err
 		}
 		wait.Sleep(ctx, periodic.RetryDelay(try))
@@ -426,7 +431,8 @@ func (s *Server) Carry(ctx context.Context, id int64) error {
 	for {
 		executor, err := s.scheduler.claim(ctx, id)
 		if executor != nil {
-			if err = executor.run(ctx); err == nil && !errors.Is(executor.stopErr, errUnsent) {
+			err = executor.run(ctx)
+			if err == nil && !errors.Is(executor.stopErr, errUnsent) {
 				err = executor.stopErr
 			}
 		}

@@ -116,7 +116,8 @@ func (w *incidentWatcher) record(ctx context.Context, seen *incident.Survey) (so
 		sources = loadSources(t, now)
 		if seen != nil {
 			hadAnswers := sources.haveAnswers()
-			sources.save(t, sources.observe(t, *seen, now), now)
+			minutes := sources.observe(t, *seen, now)
+			sources.save(t, minutes, now)
 			isFirst = !hadAnswers && sources.haveAnswers()
 		}
 		w.withFailures.Store(new(sourcesOfFailures(t)))
@@ -135,8 +136,12 @@ func sourcesOfFailures(t *tx) (all []incident.Source) {
 		drained[p.id] = p.Drained
 	}
 	for _, known := range t.knownSources() {
-		if in := incident.Source(known.Source); drained[known.place] && in.Queue != "" && len(all) < most && !slices.Contains(all, in) {
-			all = append(all, in)
+		source := incident.Source(known.Source)
+		if !drained[known.place] || source.Queue == "" {
+			continue
+		}
+		if len(all) < most && !slices.Contains(all, source) {
+			all = append(all, source)
 		}
 	}
 	return all

@@ -115,7 +115,8 @@ func (w *workWatcher) poll(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if counters[counterPlanSaves] != w.counters[counterPlanSaves] || time.Since(w.plansAt) > maxPlansAge {
+	hasChanged := func(counter string) bool { return counters[counter] != w.counters[counter] }
+	if hasChanged(counterPlanSaves) || time.Since(w.plansAt) > maxPlansAge {
 		err := w.db.read(ctx, operation, func(t *tx) error {
 			work.pendingPlans = loadPendingPlans(t)
 			return nil
@@ -125,7 +126,7 @@ func (w *workWatcher) poll(ctx context.Context) error {
 		}
 		w.plansAt = time.Now()
 	}
-	if work.holdRequests || counters[counterHoldRequests] != w.counters[counterHoldRequests] {
+	if work.holdRequests || hasChanged(counterHoldRequests) {
 		err := w.db.read(ctx, operation, func(t *tx) error {
 			work.holdRequests = len(queryMemos(t, memoHoldRequest, `LIMIT 1`)) > 0
 			return nil

@@ -96,7 +96,8 @@ func (a *writeAlarm) announce(ctx context.Context, now time.Time) {
 	delivered := make([][]announcement, len(a.receivers))
 	var sending sync.WaitGroup
 	for i, receiver := range a.receivers {
-		if due[i] = a.due(receiver, now); len(due[i]) > 0 {
+		due[i] = a.due(receiver, now)
+		if len(due[i]) > 0 {
 			sending.Go(func() { delivered[i], _ = receiver.deliver(ctx, due[i], a.digest(due[i])) }) // it logs a failure
 		}
 	}

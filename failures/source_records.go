@@ -47,9 +47,11 @@ func loadSources(t *tx, now time.Time, names ...string) sourceRecords {
 	if !t.HasSourceQueues() {
 		return all
 	}
-	where, args := "", sqlArgs(nil)
+	var where string
+	var args sqlArgs
 	if len(names) > 0 {
-		where, args = " WHERE queue = ANY($1)", sqlArgs{names}
+		where = " WHERE queue = ANY($1)"
+		args = sqlArgs{names}
 	}
 	var kind, record string
 	var source incident.Source
@@ -97,7 +99,8 @@ func (all sourceRecords) dropUnwatched() (dropped []incident.Source) {
 		}
 	}
 	for source, q := range all {
-		unwatched := q.Track.AskedAt.IsZero() || q.Track.Trouble == incident.Deleted || lastAsked[source.Broker].Sub(q.Track.AskedAt) > unwatchedAfter
+		isLeftOutOfPolls := lastAsked[source.Broker].Sub(q.Track.AskedAt) > unwatchedAfter
+		unwatched := q.Track.AskedAt.IsZero() || q.Track.Trouble == incident.Deleted || isLeftOutOfPolls
 		if unwatched && !q.Control.Paused() && len(q.Replicas) == 0 {
 			delete(all, source)
 			dropped = append(dropped, source)
@@ -137,7 +140,8 @@ func (all sourceRecords) observe(t *tx, seen incident.Survey, now time.Time) (mi
 	for _, polled := range seen.Queues {
 		q := all.of(polled.Source)
 		polled.DeadLetters = letters.of(q, polled.IsNew)
-		if minute := q.Observe(polled, letters.stored[polled.Source].Messages, now); !minute.IsEmpty() {
+		minute := q.Observe(polled, letters.stored[polled.Source].Messages, now)
+		if !minute.IsEmpty() {
 			minutes = append(minutes, []any{microsOf(minute.At), minute.Done, minute.Failed, minute.Backlog, polled.Queue, polled.Broker, sanitize(minute.Release, maxName)})
 		}
 	}
@@ -160,8 +164,12 @@ func (all sourceRecords) save(t *tx, minutes [][]any, now time.Time) {
 		}
 		status, _ := q.Judge(nil, now)
 		contents.CountAsPolled(&status)
-		changed = changed || status.State.Well() != q.Track.Shown.Well() || !status.State.Well() && status.State != q.Track.Shown || q.Track.Alarm.Since.Equal(now)
-		changed = changed || status.Failed != q.Track.ShownFailed
+		staysWell := status.State.Well() && q.Track.Shown.Well() // as from flowing to idle
+		stateChanged := status.State != q.Track.Shown && !staysWell
+		alarmBegins := q.Track.Alarm.Since.Equal(now)
+		if stateChanged || alarmBegins || status.Failed != q.Track.ShownFailed {
+			changed = true
+		}
 		q.Track.Shown = status.State
 		q.Track.ShownFailed = status.Failed
 		rows = append(rows, []any{source.Queue, source.Broker, t.EncodeRecord(q.Track)})

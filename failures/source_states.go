@@ -176,7 +176,7 @@ func (s sourceQueues) Directory(ctx context.Context) (directory queuestate.Direc
 
 func (s sourceQueues) SaveReplicas(ctx context.Context, replicas []queuestate.Replica, changed bool) error {
 	return s.db.writeWithLock(ctx, failuredb.LockSources, "recording reports", func(t *tx) error {
-		oneIf := map[bool]int64{true: 1}
+		oneIf := map[bool]int64{true: 1, false: 0} // the columns running and active are numbers, which Directory adds up
 		var ids []string
 		var rows [][]any
 		for _, r := range replicas {

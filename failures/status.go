@@ -134,11 +134,17 @@ const (
 )
 
 // Status returns the status. Its cost depends on the number of groups, not of messages.
-func (s *Store) Status(ctx context.Context) (Status, error) { return s.status(ctx, true) }
+func (s *Store) Status(ctx context.Context) (Status, error) {
+	const withQueues = true
+	return s.status(ctx, withQueues)
+}
 
 // BriefStatus is [Store.Status] without Places, Backlogs, QueueIncidents and LeftOut. So the warnings that come from it
 // lack those about queues.
-func (s *Store) BriefStatus(ctx context.Context) (Status, error) { return s.status(ctx, false) }
+func (s *Store) BriefStatus(ctx context.Context) (Status, error) {
+	const withQueues = false
+	return s.status(ctx, withQueues)
+}
 
 func (s *Store) status(ctx context.Context, withQueues bool) (status Status, err error) {
 	err = s.db.read(ctx, "reading the status", func(t *tx) error {
@@ -291,7 +297,11 @@ func queueIncidentTexts(t *tx) (all []string) {
 		return []string{"the list of incidents is damaged, so stalled queues are not shown"}
 	}
 	for _, e := range list.Entries() {
-		if e.OfQueue() && e.Kind != incident.Untaken && !e.Muted && e.ClearSince.IsZero() && t.scope.has(Source(e.Sources[0])) {
+		if !e.OfQueue() || e.Kind == incident.Untaken {
+			continue
+		}
+		stillAlarms := !e.Muted && e.ClearSince.IsZero()
+		if stillAlarms && t.scope.has(Source(e.Sources[0])) {
 			all = append(all, joinPresent(" on ", e.Where(), e.Sources[0].Broker)+": "+joinPresent(". ", e.Summary(), e.Remedy()))
 		}
 	}

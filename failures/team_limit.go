@@ -79,9 +79,9 @@ func measureSizes(ctx context.Context, db database) error {
 			}
 			if first {
 				sizes = loadSizes(t)
-			}
-			if removed := t.Counters[counterRemoved]; first && sizes.Removed != removed {
-				sizes = sizeRecord{Removed: removed}
+				if removed := t.Counters[counterRemoved]; sizes.Removed != removed {
+					sizes = sizeRecord{Removed: removed}
+				}
 			}
 			changed = changed || sizes.UpTo < t.Counters[counterGrouped]
 			sizes.addNewer(t)
@@ -195,10 +195,11 @@ func limitNotifications(t *tx) (all []Notification) {
 }
 
 func formatBytes(n int64) string {
-	size, unit := float64(n), "bytes"
+	size := float64(n)
+	unit := "bytes"
 	for _, larger := range []string{"KB", "MB", "GB", "TB"} {
 		if size >= 999.5 { // with three digits, it would be rounded to 1000
-			size = size / 1000
+			size /= 1000
 			unit = larger
 		}
 	}

@@ -103,7 +103,8 @@ func annotateTeams(t *tx, g *groupRecord, a Annotation, by Act) error {
 		byTeam[t.teamOf(source)] = append(byTeam[t.teamOf(source)], source)
 	}
 	maps.DeleteFunc(byTeam, func(team string, sources []Source) bool {
-		return a.Team != nil && *a.Team != team || !slices.ContainsFunc(sources, t.scope.has)
+		isOtherTeam := a.Team != nil && *a.Team != team
+		return isOtherTeam || !slices.ContainsFunc(sources, t.scope.has)
 	})
 	if len(byTeam) == 0 {
 		return errorf(ErrNotFound, "group %s has not occurred in the queues of that team", g.ID)

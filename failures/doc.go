@@ -34,5 +34,6 @@ package failures
 //	retention, erase, inbox         the policy, and removing data
 //	restore, rescue                 a store that went back in time, or is damaged
 //	status, warnings                whether all is well
+//	source, queue_names             the states of source queues, and their names
 //	server                          the background tasks
 //	mirror                          a temporary copy of queues that keep their messages

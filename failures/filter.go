@@ -1,19 +1,13 @@
 package failures
 
 import (
-	"cmp"
-	"context"
 	"encoding/json"
-	"maps"
-	"math"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
-	"github.com/holdfast-mq/holdfast/internal/rules/searchindex"
 )
 
 // Filter selects messages. It is a line of text, as people type it:
@@ -128,149 +122,6 @@ func (f Filter) Describe(now time.Time) string {
 	}
 }
 
-var groupIDPattern = regexp.MustCompile(`^[0-9a-f]{4,12}$`)
-
-// parsedFilter is a [Filter], with each part sorted by the cheapest way to answer it. Parts that are only about
-// [binFields] appear just in root: a search tests them once for each [bin].
-type parsedFilter struct {
-	root          *filter.Node
-	states        []State   // those in which a message can match
-	numbers       []int64   // unless it is empty, a match has one of these numbers
-	after, below  int64     // exclusive bounds of the number
-	since, before time.Time // bounds of the time of failure; zero if there is none
-
-	// The search index finds these. A match has all of terms, and all terms of one of the alternatives, if there are
-	// any. Each of terms has a guess at how rare it is: the longer a word, the higher.
-	terms        map[searchindex.Term]int
-	alternatives [][]searchindex.Term
-
-	scanned []*filter.Node // the parts for which each message must be read
-}
-
-const (
-	maxTerms = filter.MaxWords
-	maxNames = 1000 // conditions, other than those on the state and the number
-)
-
-func (f Filter) parse(now time.Time) (*parsedFilter, error) {
-	root, err := filter.Parse(string(f), now)
-	if err != nil {
-		return nil, errorf(ErrInvalid, "%v", err)
-	}
-	q := &parsedFilter{root: root, terms: map[searchindex.Term]int{}, below: math.MaxInt64, states: []State{Waiting}}
-	nameCount := 0
-	for c := range root.Conditions() {
-		switch {
-		case c.Is("state") && c.Value != "all" && !oneOf(State(c.Value), States()...):
-			return nil, errorf(ErrInvalid, "a state is all or one of %s, not %.60q", States(), c.Value)
-		case c.Is("state"):
-			q.states = States() // narrowed below
-		case c.Is("queue", "place", "broker"):
-			c.Value = sanitize(c.Value, maxLine) // the stored names were sanitized too
-			nameCount++
-		case !c.Is("number", "upto", "after"):
-			nameCount++
-		}
-	}
-	if nameCount > maxNames {
-		return nil, errorf(ErrInvalid, "a filter names at most %d groups, queues and other values", maxNames)
-	}
-	q.states = slices.DeleteFunc(q.states, func(s State) bool {
-		return !q.allows(func(c *filter.Node) bool { return c.Matches("all", string(s)) }, "state")
-	})
-	return q, q.addParts()
-}
-
-// allows reports whether a message can match the filter, if matches decides the conditions on these fields, and all
-// other conditions are unknown.
-func (q *parsedFilter) allows(matches func(*filter.Node) bool, fields ...string) bool {
-	return q.root.Eval(func(c *filter.Node) filter.Result {
-		if c.Is(fields...) {
-			return filter.If(matches(c))
-		}
-		return filter.Unknown
-	}) != filter.No
-}
-
-// addParts sorts the parts of q.root into the other fields of q.
-func (q *parsedFilter) addParts() error {
-	for _, part := range q.root.Children {
-		repeatsSince := part.Is("since") && !q.since.IsZero()
-		repeatsBefore := part.Is("before") && !q.before.IsZero()
-		if repeatsSince || repeatsBefore {
-			return errorf(ErrInvalid, "a filter names %s only once", part.Name)
-		}
-		q.add(part)
-	}
-	// A part such as "a OR b" needs the message itself, but may still narrow down which messages are read.
-	for _, part := range q.scanned {
-		if q.alternatives == nil && part.Kind != filter.Words {
-			q.alternatives = indexCover(part)
-		}
-		if len(q.numbers) == 0 {
-			for _, value := range part.Values("number") {
-				q.numbers = append(q.numbers, messageNumber(value))
-			}
-		}
-	}
-	if len(q.terms) > maxTerms {
-		return errorf(ErrInvalid, "a filter has at most %d words", maxTerms)
-	}
-	return nil
-}
-
-func (q *parsedFilter) add(part *filter.Node) {
-	switch {
-	case part.Only(binFields...), part.Only("state"): // the choice of bins and states answers it
-	case part.Is("number"):
-		q.numbers = append(q.numbers, messageNumber(part.Value))
-	case part.Is("after"):
-		q.after = max(q.after, messageNumber(part.Value))
-	case part.Is("upto"):
-		q.below = min(q.below, messageNumber(part.Value)+1)
-	case part.Is("since"):
-		q.since = part.Time
-	case part.Is("before"):
-		q.before = part.Time
-	case len(part.Phrase) > 0:
-		q.addWords(part)
-	case part.Kind == filter.Field && indexedFields[part.Name] != nil && !part.Wild():
-		q.terms[searchindex.Field(part.Name, part.Value)] = len(part.Value)
-	default:
-		q.scanned = append(q.scanned, part)
-	}
-}
-
-func messageNumber(value string) int64 {
-	n, _ := strconv.ParseInt(value, 10, 64) // the parser has checked it
-	return n
-}
-
-// addWords adds a word, or a phrase of several.
-func (q *parsedFilter) addWords(words *filter.Node) {
-	if len(words.Phrase) > 1 { // the index does not know their order
-		q.scanned = append(q.scanned, words)
-	}
-	text := filter.LiteralBackslashes.Replace(words.Value)
-	for term, length := range searchindex.Tokenize(text) {
-		q.terms[term] = length
-	}
-	// A word with a digit counts as rarer than its length says.
-	for _, word := range wordWithDigit.FindAllString(text, -1) {
-		if term := searchindex.Phrase(word)[0]; q.terms[term] > 0 {
-			q.terms[term] *= 4
-		}
-	}
-}
-
-var wordWithDigit = regexp.MustCompile(`[A-Za-z]*[0-9][0-9A-Za-z]*`)
-
-func (q *parsedFilter) rarestFirst() []searchindex.Term {
-	return slices.SortedFunc(maps.Keys(q.terms), func(a, b searchindex.Term) int {
-		return cmp.Or(q.terms[b]-q.terms[a], cmp.Compare(a, b))
-	})
-}
-
 // ParseTime reads an age such as 90m or 3d, or a date with or without a time. The default zone is UTC.
 func ParseTime(text string, now time.Time) (time.Time, error) {
 	at, err := filter.ParseTime(text, now)
@@ -279,29 +130,6 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 	}
 	return at, nil
 }
-
-const day = 24 * time.Hour
-
-// countableFromTallies reports whether the table tallies, which counts the messages of each [stateBucket], knows how
-// many match.
-func (q *parsedFilter) countableFromTallies() bool {
-	return q.matchesWholeBuckets() && q.after == 0 && q.below == math.MaxInt64
-}
-
-// matchesWholeBuckets reports whether each message of a matching [stateBucket] matches, provided that its number is
-// between after and below.
-func (q *parsedFilter) matchesWholeBuckets() bool {
-	return len(q.terms) == 0 && q.needsOnlyIndexAndBuckets()
-}
-
-// needsOnlyIndexAndBuckets reports whether the filter has no condition on a message's content, exact number or time.
-func (q *parsedFilter) needsOnlyIndexAndBuckets() bool {
-	return len(q.scanned) == 0 && len(q.numbers) == 0 && !q.hasTimeBounds()
-}
-
-func (q *parsedFilter) hasTimeBounds() bool { return !q.since.IsZero() || !q.before.IsZero() }
-
-func (q *parsedFilter) usesIndex() bool { return len(q.terms)+len(q.alternatives) > 0 }
 
 // UnmarshalJSON keeps the meaning of a plan's filter from a release that had no operators. There, -acme was a plain
 // word, so it now gets quotes.
@@ -313,22 +141,4 @@ func (p *planRecord) UnmarshalJSON(text []byte) error {
 		p.Operators = true
 	}
 	return err
-}
-
-// Samples is how many messages a preview shows.
-const Samples = 3
-
-// Sample returns the first few messages that a plan takes.
-func (ps Plans) Sample(ctx context.Context, id int64) (some []Summary, err error) {
-	err = ps.db.read(ctx, "reading a plan's messages", func(t *tx) error {
-		if _, err := findPlanInScope(t, id); err != nil {
-			return err
-		}
-		s, err := newSearch(t, "state:all")
-		if err == nil {
-			some = s.summaries(t, queryColumn[int64](t, `SELECT seq FROM {items} WHERE plan_id = $1 AND mark <> $2 ORDER BY seq LIMIT $3`, id, string(Refused), Samples))
-		}
-		return err
-	})
-	return some, err
 }

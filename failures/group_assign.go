@@ -2,7 +2,6 @@ package failures
 
 import (
 	"cmp"
-	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"maps"
@@ -24,27 +23,6 @@ const (
 	maxNewGroups       = 200
 	overflowGroupTitle = "many different errors: too many for a group each"
 )
-
-// bin represents the messages of one group that share their source queue, drained queue and reason. Each message refers
-// to its bin, so a filter on these things need not read messages.
-type bin struct {
-	binKey
-	id                        int64
-	firstAt, lastAt           time.Time // its first and its last failure
-	firstRelease, lastRelease string    // the failing service's release at those times
-}
-
-type binKey struct {
-	group         string
-	queueID       int64  // the parked or dead-letter queue from which the store took the messages
-	queue, reason string // the source queue, in which they failed, and why they were parked
-}
-
-const binColumns = `b.id, b.group_id, b.place, b.queue, b.reason, b.first_at, b.last_at, b.first_release, b.last_release`
-
-func (b *bin) scanTargets() sqlArgs {
-	return sqlArgs{&b.id, &b.group, &b.queueID, &b.queue, &b.reason, (*micros)(&b.firstAt), (*micros)(&b.lastAt), &b.firstRelease, &b.lastRelease}
-}
 
 // messageGrouper puts the messages of one transaction into bins. It caches what it reads, and [messageGrouper.save]
 // writes the changes.
@@ -262,16 +240,4 @@ func (mg *messageGrouper) save() {
 	for at, n := range mg.minutes {
 		mg.t.Upsert(failuredb.Row{Table: "minutes", Key: "bin minute", Add: "n"}, at[0], at[1], n)
 	}
-}
-
-// HasEarlierRelease reports whether a message of the queue has failed in another release of its service, before any
-// failed in this release. The store does not know the releases in which nothing has failed.
-func (gs Groups) HasEarlierRelease(ctx context.Context, in Source, release string) (found bool, err error) {
-	err = gs.db.read(ctx, "finding an earlier release", func(t *tx) error {
-		first := queryColumn[string](t, `SELECT b.first_release FROM {bins} b JOIN {places} p ON p.id = b.place
-			WHERE b.queue = $1 AND p.broker = $2 AND b.first_release NOT IN ('', $3) ORDER BY b.first_at LIMIT 1`, in.Queue, in.Broker, UnknownRelease)
-		found = t.scope.has(in) && len(first) > 0 && first[0] != release
-		return nil
-	})
-	return found, err
 }

@@ -11,15 +11,6 @@ import (
 
 // This file fills in a [Group] for people: its title, times, histograms and notes. Start at [describeGroups].
 
-// binsOfGroups returns the bins of some groups, and of the groups that were joined to them. It includes queues that the
-// caller may not see.
-func binsOfGroups(t *tx, roots ...string) (all []*namedBin) {
-	var b namedBin
-	t.Each(`SELECT `+binColumns+`, g.root, p.broker, b.made_at FROM {groups} g JOIN {bins} b ON b.group_id = g.id JOIN {places} p ON p.id = b.place
-		WHERE g.root = ANY($1)`, sqlArgs{roots}, append(b.scanTargets(), &b.root, &b.broker, (*micros)(&b.madeAt)), func() { all = append(all, new(b)) })
-	return all
-}
-
 // describeGroups fills in what does not depend on a filter. Each group needs only its ID. The titles still need
 // [maskTitles].
 func describeGroups(t *tx, groups []Group) {

@@ -2,6 +2,7 @@ package failures
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 	"time"
 
@@ -69,6 +70,8 @@ func groupsByID(t *tx, ids []string) map[string]*groupRecord {
 	}
 	return all
 }
+
+var groupIDPattern = regexp.MustCompile(`^[0-9a-f]{4,12}$`)
 
 // findGroup returns the only group that the caller may see and whose id has this start.
 func findGroup(t *tx, start string) (*groupRecord, error) {

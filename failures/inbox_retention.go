@@ -3,11 +3,14 @@ package failures
 import (
 	"context"
 	"errors"
+	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -96,4 +99,54 @@ func (s *Store) checkNoneElsewhere(ctx context.Context, b triage.Parking, queues
 		}
 	}
 	return nil
+}
+
+// OldestWaiting returns when the oldest message of these source queues failed for the first time, among those that may
+// still reach a consumer. Discarded ones count, because a discard can be undone. An inbox must keep its records since
+// then, to recognise a replay of a message that it has already processed. Without queues, all queues count.
+func (ms Messages) OldestWaiting(ctx context.Context, queues ...string) (at time.Time, found bool, err error) {
+	return ms.oldestFailureTime(ctx, "queue", queues...)
+}
+
+// oldestFailureTime is [Messages.OldestWaiting] for a field of the filter: "queue" for source queues, or "place" for
+// the queues from which the store has taken the messages.
+func (ms Messages) oldestFailureTime(ctx context.Context, field string, queues ...string) (at time.Time, found bool, err error) {
+	f := Filter("state:waiting state:sent state:retrying state:no_news state:discarded state:returned")
+	for _, queue := range queues {
+		f = f.And(field, queue)
+	}
+	var times []int64 // in microseconds; 0 if a message does not say
+	err = ms.db.read(ctx, "finding the oldest message", func(t *tx) error {
+		s, err := newSearch(t, f)
+		if err != nil {
+			return err
+		}
+		// Messages that are not grouped yet have no bin. Up to a batch of them is parsed and tested here.
+		unread, _ := loadBatch(t, seqRange(t.Counters[counterGrouped], t.Counters[counterArrived]))
+		if behind := t.Counters[counterArrived] - t.Counters[counterGrouped]; behind > int64(len(unread)) {
+			return errorf(ErrConflict, "the failure store has not read %d messages yet: try again later, and check that holdfast serve runs", behind)
+		}
+		placeByID := map[int64]Place{}
+		for _, p := range loadDrainedQueues(t) {
+			placeByID[p.id] = p
+		}
+		for _, m := range parseMessages(unread) {
+			place := placeByID[m.queueID]
+			b := &namedBin{bin: bin{binKey: binKey{queue: m.entry.OriginQueue}}, broker: place.Broker, drainedQueue: place.Queue}
+			if s.allows(func(c *filter.Node) bool { return s.binMatches(c, b) }, "queue", "place") {
+				times = append(times, microsOf(m.firstFailedAt()))
+			}
+		}
+		times = append(times, queryColumn[int64](t, `SELECT min(first_failed_at) FROM {states} s JOIN {facts} f ON f.seq = s.seq
+			WHERE bin = ANY($1) AND state = ANY($2) GROUP BY bin`, slices.Collect(maps.Keys(s.bins)), s.stateNames())...)
+		return nil
+	})
+	if err != nil || len(times) == 0 {
+		return at, false, err
+	}
+	at = timeOf(slices.Min(times))
+	if at.IsZero() {
+		return at, false, fmt.Errorf("a stored message of %q does not say when it failed, so nobody knows which records its replay needs", queues)
+	}
+	return at, true, nil
 }

@@ -3,8 +3,6 @@ package failures
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/binary"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -12,12 +10,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
-	"github.com/holdfast-mq/holdfast/internal/message/content"
-	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/envelope"
-	"github.com/holdfast-mq/holdfast/internal/message/expiry"
 	"github.com/holdfast-mq/holdfast/store"
-	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // Ingest moves messages from a parked or dead-letter queue into the store. It commits a batch, waits for the database's
@@ -35,10 +29,6 @@ type Intake struct {
 	logger  *slog.Logger // nil means the default one
 
 	brokerName, queue string
-}
-
-func (in Intake) findQueueID(t *tx) int64 {
-	return queryValue[int64](t, `SELECT id FROM {places} WHERE broker = $1 AND queue = $2`, in.brokerName, in.queue)
 }
 
 // Intake returns the intake for a queue of the broker with this name.
@@ -161,79 +151,6 @@ func (in Intake) keep(ctx context.Context, messages []*broker.Stored, driver any
 	return batch, err
 }
 
-// markOvertaken flags the first deliveries that may be duplicates all the same. While this server was frozen, the
-// broker may have redelivered its batch to another server, which has stored it. It flags only messages without an id,
-// because nothing else would show that those are duplicates.
-//
-// A counter has the highest dedupKey of such a message that was redelivered. Keys grow with time, so a message with a
-// higher one needs no search for duplicates.
-func (in Intake) markOvertaken(t *tx, incoming []incomingMessage) {
-	counter := fmt.Sprint("redelivered_", in.queueID)
-	highest, hasHighest := t.Counters[counter]
-	for i, m := range incoming {
-		if m.hasID() {
-			continue
-		}
-		incoming[i].overtaken = hasHighest && m.dedupKey <= highest
-		if m.Redelivered && !incoming[i].overtaken {
-			highest = m.dedupKey
-			hasHighest = true
-		}
-	}
-	stored, isStored := t.Counters[counter]
-	isUpToDate := isStored && stored == highest
-	if hasHighest && !isUpToDate {
-		t.SetCounter(counter, highest)
-	}
-}
-
-// findDuplicates looks up the messages that may be duplicates. The result has a key for each digest that the store has,
-// and counts the stored messages with that digest which are still waiting. One in another state may have been replayed,
-// so an equal message may be its new failure.
-func (in Intake) findDuplicates(t *tx, incoming []incomingMessage) map[string]int {
-	var dedupKeys []int64
-	for _, m := range incoming {
-		if m.mayBeDuplicate() {
-			dedupKeys = append(dedupKeys, m.dedupKey)
-		}
-	}
-	known := map[string]int{}
-	if len(dedupKeys) > 0 {
-		var digest []byte
-		var waiting int
-		t.Each(`SELECT digest, sum(1 - (SELECT count(*) FROM {states} s WHERE s.seq = m.seq AND s.state <> 'waiting'))
-			FROM {messages} m WHERE mark = ANY($1) AND place = $2 GROUP BY digest`,
-			sqlArgs{dedupKeys, in.queueID}, sqlArgs{&digest, &waiting}, func() { known[string(digest)] = waiting })
-	}
-	return known
-}
-
-// incomingMessage is a message on its way into the store.
-type incomingMessage struct {
-	*broker.Stored
-	envelope []byte // all but the body, in its stored form
-	digest   string // a hash that is the same for each delivery of this copy
-
-	// dedupKey finds a duplicate by an index, in the column mark. It has the second of the failure, and then 31 bits of
-	// the digest. The time comes first, because with random keys PostgreSQL logs a whole page for each message.
-	dedupKey int64
-
-	overtaken bool // see [Intake.markOvertaken]
-
-	// inSecretQueue is true if sensitive_keys names its queue by another spelling: see [Intake.matchSpellings].
-	inSecretQueue bool
-}
-
-func newIncomingMessage(m *broker.Stored, envelope []byte) incomingMessage {
-	h := sha256.New()
-	h.Write(withoutRoute(m, envelope))
-	h.Write(m.Message.Body)
-	h.Write([]byte(m.Ref))
-	digest := h.Sum(nil)[:16]
-	dedupKey := triage.FailedAt(m).Unix()<<31 | int64(binary.BigEndian.Uint32(digest)>>1)
-	return incomingMessage{Stored: m, envelope: envelope, digest: string(digest), dedupKey: dedupKey}
-}
-
 var messageColumns = []string{"seq", "arrived_at", "mark", "place", "weight", "twice", "digest", "envelope", "body"}
 
 // row returns the values for messageColumns. The weight is the size in bytes, and twice flags a possible duplicate.
@@ -241,96 +158,6 @@ func (m incomingMessage) row(t *tx, seq, queueID int64, twice bool) sqlArgs {
 	return sqlArgs{seq, microsOf(t.Now), m.dedupKey, queueID, len(m.envelope) + len(m.Message.Body), twice, []byte(m.digest), m.envelope, m.Message.Body}
 }
 
-// withoutRoute returns the envelope without the queues that the driver has looked up through RabbitMQ's management API.
-// That API may answer for one delivery and not for the next, so the digest must not depend on it.
-func withoutRoute(m *broker.Stored, whole []byte) []byte {
-	if len(expiry.Route(m.Native))+len(dlqformat.BoundQueues(m.Native)) == 0 {
-		return whole
-	}
-	bare := *m
-	bare.Native = dlqformat.WithBoundQueues(expiry.WithRoute(m.Native, nil), nil)
-	return envelope.Append(nil, &bare)
-}
-
-// mayBeDuplicate reports whether the store may have seen this very copy.
-func (m incomingMessage) mayBeDuplicate() bool { return m.Redelivered || m.overtaken || m.Ref != "" }
-
-// hasID reports whether the message has failure headers or an id. Without either, two different messages may have the
-// same bytes.
-func (m incomingMessage) hasID() bool { return m.Capture != nil || m.Message.ID != "" }
-
-// storedMessage is a row of the table messages: a message as it has arrived.
-type storedMessage struct {
-	*broker.Stored
-	seq, queueID   int64 // its number, and the id of the [Place] from which it was taken
-	storedBytes    int   // of envelope and body
-	arrivedAt      time.Time
-	maybeDuplicate bool // as [Summary].MaybeTwice
-
-	original *storedMessage // the message of which this is an edited copy; only an [originalFinder] sets it
-}
-
-// loadMessages returns those of the messages that exist, lowest number first, and flags the secret ones (see
-// [hideSecrets]). The caller bounds their total size.
-func loadMessages(t *tx, seqs []int64) []storedMessage {
-	all := make([]storedMessage, 0, len(seqs))
-	var m storedMessage
-	var head, body []byte
-	var brokerName string
-	columns := `seq, place, weight, arrived_at, twice, envelope, body`
-	into := sqlArgs{&m.seq, &m.queueID, &m.storedBytes, (*micros)(&m.arrivedAt), &m.maybeDuplicate, &head, &body}
-	if content.HasBrokerRegistries() && !t.rescuing { // the broker decides which schema registry decodes the body
-		columns += `, (SELECT p.broker FROM {places} p WHERE p.id = place)`
-		into = append(into, &brokerName)
-	}
-	where, args := t.seqIn(seqs)
-	t.Each(`SELECT `+columns+` FROM {messages} WHERE `+where+` ORDER BY seq`, args, into, func() {
-		m.Stored = decodeEnvelope(head, body)
-		m.Message.Broker = brokerName
-		all = append(all, m)
-	})
-	hideSecrets(t, all)
-	return all
-}
-
-// decodeEnvelope returns just the body and a CaptureErr if the envelope is damaged. So one bad row does not stop the
-// work on others, and its body can still be exported.
-func decodeEnvelope(head, body []byte) *broker.Stored {
-	m, err := envelope.Read(head, body)
-	if err != nil {
-		return &broker.Stored{Message: &broker.Message{Body: body}, CaptureErr: err}
-	}
-	return m
-}
-
-// loadBatch loads as many of the first messages as fit into a batch, and returns the other numbers.
-func loadBatch(t *tx, seqs []int64) (some []storedMessage, rest []int64) {
-	n := min(len(seqs), batchLimits.Messages)
-	sizes := make(map[int64]int, n)
-	var seq int64
-	var size int
-	where, args := t.seqIn(seqs[:n])
-	t.Each(`SELECT seq, weight FROM {messages} WHERE `+where, args, sqlArgs{&seq, &size}, func() { sizes[seq] = size })
-	n = countFittingBatch(seqs[:n], func(seq int64) int { return sizes[seq] })
-	return loadMessages(t, seqs[:n]), seqs[n:]
-}
-
-// countFittingBatch returns how many of the first things fit into a batch, and at least one if there is one.
-func countFittingBatch[T any](things []T, size func(T) int) int {
-	sum := 0
-	for i, thing := range things {
-		sum += size(thing)
-		if i > 0 && sum > batchLimits.Bytes {
-			return i
-		}
-	}
-	return len(things)
-}
-
-// seqRange returns the numbers from after+1 to upTo, but no more than a batch has.
-func seqRange(after, upTo int64) (seqs []int64) {
-	for seq := after + 1; seq <= upTo && len(seqs) < batchLimits.Messages; seq++ {
-		seqs = append(seqs, seq)
-	}
-	return seqs
+func (in Intake) findQueueID(t *tx) int64 {
+	return queryValue[int64](t, `SELECT id FROM {places} WHERE broker = $1 AND queue = $2`, in.brokerName, in.queue)
 }

@@ -1,19 +1,12 @@
 package failures
 
 import (
-	"cmp"
 	"context"
-	"slices"
 	"sync"
-	"time"
 
-	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
-	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
-	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/internal/rules/searchindex"
-	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // Ingest stores messages as they are. This file is the step after it, which parses them, puts each into a group, and
@@ -39,22 +32,6 @@ func (s *Store) catchUp(ctx context.Context, afterBatch func()) error {
 			return nil
 		}
 	}
-}
-
-// Reread has all messages read again, so that a newer Holdfast applies its rules to them.
-// Their states stay. [Store.CatchUp] does the work.
-func (s *Store) Reread(ctx context.Context, by Act) error {
-	return by.transact(ctx, s.db, "starting to read again", func(t *tx) error {
-		startReread(t, by)
-		return nil
-	})
-}
-
-// startReread has all messages indexed and grouped again.
-func startReread(t *tx, by Act) {
-	startReindex(t)
-	t.SetCounter(counterKeepsGroups, 0)
-	by.audit(t, Event{Action: "reread started", Count: t.Counters[counterGrouped] - t.Counters[counterRemoved]})
 }
 
 // batchesPerTurn is how many batches of new messages are grouped before a reread gets its turn, and the other way
@@ -164,100 +141,6 @@ func (b *parsedBatch) save(ctx context.Context, db database, cursor string) (sav
 	return saved, err
 }
 
-// parsedMessage is a stored message with the details of its failure, read from its headers and body.
-type parsedMessage struct {
-	storedMessage
-	entry     triage.Entry
-	errorText string               // unmasked; see [failureToGroup]
-	reading   *fingerprint.Reading // the parsed errorText, shared by the messages of a batch that have the same
-	group     fingerprint.Group    // the group of its error; a join or a split may list the message under another
-
-	// failedAt equals arrivedAt if the message does not say when it failed. Otherwise it is made to be earlier, so that
-	// the two cases can be told apart.
-	failedAt time.Time
-
-	libraryID string      // the id that its library has given it, such as that of a Celery task
-	masked    maskedError // set by [parsedMessage.mask]
-
-	keptInOldGroup bool // group is that of older grouping rules: see [messageGrouper.keepOldGroups]
-}
-
-func parseMessages(messages []storedMessage) []*parsedMessage {
-	all := make([]*parsedMessage, len(messages))
-	readings := map[string]*fingerprint.Reading{}
-	for i, m := range messages {
-		parsed := &parsedMessage{
-			storedMessage: m, entry: triage.NewEntry(m.Stored, triage.Detail{NoGroup: true}),
-			errorText: failureToGroup(m.Stored), failedAt: m.arrivedAt,
-		}
-		parsed.reading = readings[parsed.errorText]
-		if parsed.reading == nil {
-			parsed.reading = fingerprint.Read(parsed.errorText)
-			readings[parsed.errorText] = parsed.reading
-		}
-		parsed.group = parsed.reading.Group(currentRules)
-		parsed.entry.Group = parsed.group.ID
-		if at := parsed.entry.FailedAt; at.Unix() > 0 {
-			parsed.failedAt = slices.MinFunc([]time.Time{at, m.arrivedAt.Add(-time.Microsecond)}, time.Time.Compare)
-		}
-		if parsed.entry.Library != "" {
-			parsed.libraryID = triage.LibraryID(m.Stored)
-		}
-		all[i] = parsed
-	}
-	return all
-}
-
-func indexBySeq(parsed []*parsedMessage) (bySeq map[int64]*parsedMessage, seqs []int64) {
-	bySeq = make(map[int64]*parsedMessage, len(parsed))
-	for _, m := range parsed {
-		bySeq[m.seq] = m
-		seqs = append(seqs, m.seq)
-	}
-	return bySeq, seqs
-}
-
-// id prefers the library's id, which a message has before and after a replay.
-func (m *parsedMessage) id() string { return cmp.Or(m.libraryID, m.entry.ID, m.entry.MessageID) }
-
-func (m *parsedMessage) messageType() string { return cmp.Or(m.entry.Task, m.entry.MessageType) }
-
-func (m *parsedMessage) reason() string { return filter.ReasonOf(m.Stored, m.entry.Reason) }
-
-func (m *parsedMessage) undated() bool { return m.failedAt.Equal(m.arrivedAt) }
-
-// firstFailedAt is zero if the message does not say.
-func (m *parsedMessage) firstFailedAt() time.Time {
-	return cmp.Or(m.entry.FirstFailedAt, m.entry.FailedAt, m.entry.Timestamp)
-}
-
-// beganAt returns when the message first had its present error. That is its first attempt, if that had the same error,
-// was not long before, and no replay came between. Otherwise it is failedAt.
-func (m *parsedMessage) beganAt() time.Time {
-	const longest = day / 2 // a group counts as new for a day from this time, and should still be new when it appears
-	c := m.Capture
-	if c == nil {
-		return m.failedAt
-	}
-	beganShortlyBefore := c.FirstFailedAt.Before(m.failedAt) && m.failedAt.Sub(c.FirstFailedAt) <= longest
-	if !beganShortlyBefore || triage.ReplayID(m.Stored) != "" {
-		return m.failedAt
-	}
-	// The headers have the first error in a shorter form, so shorten the last one alike before comparing their groups.
-	if c.FirstError != c.Error && fingerprint.ID(c.FirstError) != fingerprint.ID(broker.CutText(fingerprint.CauseWithin(c.Error, maxLine), maxLine)) {
-		return m.failedAt
-	}
-	return c.FirstFailedAt
-}
-
-// beganBefore reports whether the message had its present error before a time.
-func (m *parsedMessage) beganBefore(at time.Time) bool {
-	if m.failedAt.Before(at) {
-		return true
-	}
-	return m.firstFailedAt().Before(at) && m.beganAt().Before(at)
-}
-
 // insertFacts adds the messages to the table facts, which has what lists show. They must have been masked.
 func insertFacts(t *tx, parsed []*parsedMessage) {
 	rows := make([]sqlArgs, len(parsed))
@@ -325,49 +208,6 @@ func regroupMessages(t *tx, parsed []*parsedMessage) (groups []string) {
 		groups = append(groups, b.group)
 	}
 	return groups
-}
-
-// These counters track whether the search index and the stored errors are masked by the present rules. An older release
-// knows none of them. So if one of the first two falls behind the counter that it follows, such a release has been at
-// work, before an upgrade or after a rollback.
-const (
-	counterIndexed        = "indexed"         // follows counterGrouped
-	counterIndexedHidings = "indexed_hidings" // follows counterHideChanges
-	counterKeepsGroups    = "keeps_groups"    // 1 if the reread is only a reindex: see [startReindex]
-	counterUnmaskedPlans  = "unmasked_plans"  // the last plan whose notes may have hidden values
-)
-
-// indexedByOlderRelease reports whether an older release has grouped messages, or changed what is hidden. The index may
-// then have hidden values, or lack words of bodies that Holdfast now decodes.
-func (t *tx) indexedByOlderRelease() bool {
-	return t.Counters[counterIndexed] != t.Counters[counterGrouped] || t.Counters[counterIndexedHidings] != t.Counters[counterHideChanges]
-}
-
-func (t *tx) rereading() bool { return t.Counters[counterReread] < t.Counters[counterRereadTo] }
-
-// mayBeUnmasked reports whether readers must distrust the index, and the errors that are stored beside the messages.
-func (t *tx) mayBeUnmasked() bool { return t.rereading() || t.indexedByOlderRelease() }
-
-// startReindex starts a reindex: a reread that renews the search index and the masks, but moves no message to another
-// group. If a full reread is under way, that starts again instead.
-func startReindex(t *tx) {
-	if !t.rereading() {
-		t.SetCounter(counterKeepsGroups, 1)
-	}
-	t.SetCounter(counterReread, 0)
-	t.SetCounter(counterRereadTo, t.Counters[counterGrouped])
-	t.SetCounter(counterIndexed, t.Counters[counterGrouped])
-	t.SetCounter(counterIndexedHidings, t.Counters[counterHideChanges])
-	t.SetCounter(counterUnmaskedPlans, t.Counters["plans"])
-}
-
-func reindexAfterUpgrade(ctx context.Context, db database) error {
-	return db.write(ctx, "starting to index again", func(t *tx) error {
-		if t.indexedByOlderRelease() {
-			startReindex(t)
-		}
-		return nil
-	})
 }
 
 // renewFacts replaces the rows of messages in the table facts. It skips those that were removed meanwhile.

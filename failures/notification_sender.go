@@ -52,36 +52,6 @@ func receiverKey(name, team string) string {
 	return failuredb.PrefixNotified + joinPresent(" ", name, team)
 }
 
-// newIncidentWatcher returns a watcher with its receivers. The log gets all incidents, a team's webhook those of its
-// team, and the common webhook the rest.
-func newIncidentWatcher(db database, c ServerConfig, brokers map[string]*Broker, logger *slog.Logger) *incidentWatcher {
-	w := &incidentWatcher{
-		db:    db,
-		texts: &notificationTexts{db: db, brokers: brokers, site: c.Site, consoleURL: c.ConsoleURL},
-		clock: func(t *tx) time.Time { return t.Now },
-	}
-	add := func(name, team string, to Notifier, hears func(string) bool) {
-		if to != nil {
-			w.receivers = append(w.receivers, &notificationSender{
-				watcher: w, key: receiverKey(name, team), team: team, to: to, hears: hears, logger: withTeam(logger, team),
-			})
-		}
-	}
-	hasOwnWebhook := map[string]bool{}
-	add("log", "", logNotifier{logger}, func(string) bool { return true })
-	add("webhook", "", c.Notifier, func(team string) bool { return !hasOwnWebhook[team] })
-	for _, team := range cmp.Or(c.Policy, &Policy{}).Teams {
-		hasOwnWebhook[team.Name] = team.Notifier != nil
-		add("webhook", team.Name, team.Notifier, func(name string) bool { return name == team.Name })
-	}
-	return w
-}
-
-// SetDefaultConsoleURL sets where links lead without [ServerConfig].ConsoleURL. Call it before [Server.Run].
-func (s *Server) SetDefaultConsoleURL(url string) {
-	s.incidents.texts.consoleURL = cmp.Or(s.incidents.texts.consoleURL, url)
-}
-
 // concerns reports whether an incident is for this receiver. That a webhook fails is told to the receivers without a
 // team, except for that webhook itself.
 func (s *notificationSender) concerns(e *incident.Entry) bool {

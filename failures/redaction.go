@@ -1,17 +1,13 @@
 package failures
 
 import (
-	"iter"
 	"maps"
-	"regexp"
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
-	"github.com/holdfast-mq/holdfast/internal/operations/patch"
-	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -25,8 +21,8 @@ import (
 // not matter.
 type Hiding struct {
 	Headers []string `json:"headers,omitempty"`
-	// Fields are paths in decoded bodies, such as card or customer.email. They match at any depth, and in all items of a list.
-	// With Fields, a body is hidden entirely if it cannot be decoded, or is plain text with one of the names.
+	// Fields are paths in decoded bodies, such as card or customer.email. They match at any depth, and in all items of
+	// a list. With Fields, a body is hidden entirely if it cannot be decoded, or is plain text with one of the names.
 	Fields []string `json:"fields,omitempty"`
 }
 
@@ -60,100 +56,6 @@ func (h Hiding) Same(a, b *broker.Message) bool {
 	_, _, inA := rules.Message(a)
 	_, _, inB := rules.Message(b)
 	return slices.Equal(inA, inB) && maps.Equal(hiddenHeaders(a), hiddenHeaders(b))
-}
-
-// maskNotes masks the errors with which the copies of a plan have failed, in place. notes has them by the message's
-// number. An error quotes the copy that was sent, so it may also have hidden values of the plan's edit, or of the
-// original from which the plan has started.
-func maskNotes(t *tx, plan int64, notes map[int64]string) {
-	if len(notes) == 0 {
-		return
-	}
-	hide := loadPolicy(t).Hide
-	var edits []*broker.Message
-	var head, body []byte
-	t.Each(`SELECT envelope, body FROM {edits} WHERE plan_id = $1`, sqlArgs{plan}, sqlArgs{&head, &body}, func() {
-		edits = append(edits, decodeEnvelope(head, body).Message)
-	})
-	var changes patch.Patch
-	originals := map[int64]*storedMessage{}
-	if p, err := findPlan(t, plan); err == nil {
-		changes = p.parsedChanges()
-		originals = (&actionBuilder{planRecord: p}).loadOriginals(t, slices.Sorted(maps.Keys(notes)))
-	}
-	missing := maps.Clone(notes) // in the end, those whose messages were removed
-	for m := range eachMessage(t, slices.Sorted(maps.Keys(notes))) {
-		if original := originals[m.seq]; original != nil { // the error quotes what was sent
-			m.Stored = original.Stored
-		}
-		for _, edit := range edits {
-			edit.Broker = m.Message.Broker
-		}
-		versions := edits // the edited forms of the message: written out, or made by the plan's changes
-		if changed, err := changes.Apply(m.Stored, redact.Rules{}); err == nil && len(changes) > 0 {
-			versions = []*broker.Message{changed.Message}
-		}
-		notes[m.seq] = masked.Of(hide.rules(), m.Stored, versions...).Mask(notes[m.seq])
-		delete(missing, m.seq)
-	}
-	if hide.hasRules() {
-		for seq := range missing { // without the message, any word may be a hidden one
-			notes[seq] = redact.Mask
-		}
-	}
-}
-
-// mayHaveUnmaskedNotes reports whether a plan may be older than the rules for hiding. The errors that it has recorded
-// are then masked when they are read, because the audit log, which has some of them, cannot be rewritten.
-func (t *tx) mayHaveUnmaskedNotes(plan int64) bool {
-	return plan <= t.Counters[counterUnmaskedPlans] || t.indexedByOlderRelease()
-}
-
-// maskItems masks the notes of a plan's items for display.
-func maskItems(t *tx, items []Item) {
-	byPlan := map[int64]map[int64]string{}
-	for i, item := range items {
-		items[i].Note = textfmt.WithoutCredentials(item.Note) // an older release has left them in
-		noteIsError := oneOf(item.Mark, "", Repeated) && !oneOf(item.Note, "", sentBeforeNote)
-		if noteIsError && t.mayHaveUnmaskedNotes(item.Plan) {
-			if byPlan[item.Plan] == nil {
-				byPlan[item.Plan] = map[int64]string{}
-			}
-			byPlan[item.Plan][item.Number] = item.Note
-		}
-	}
-	for plan, notes := range byPlan {
-		maskNotes(t, plan, notes)
-	}
-	for i, item := range items {
-		if note, found := byPlan[item.Plan][item.Number]; found {
-			items[i].Note = note
-		}
-	}
-}
-
-// maskTrialError masks the error with which a copy has failed in a plan's trial, the first few messages that it sends.
-// It finds the message by the item whose note has the same text.
-func maskTrialError(t *tx, plan int64, text string) string {
-	if text == "" || !t.mayHaveUnmaskedNotes(plan) {
-		return textfmt.WithoutCredentials(text)
-	}
-	seq := queryValue[int64](t, `SELECT seq FROM {items} WHERE plan_id = $1 AND note = $2 LIMIT 1`, plan, text)
-	notes := map[int64]string{seq: text}
-	maskNotes(t, plan, notes)
-	return notes[seq]
-}
-
-// stopReason matches the start of the reason with which a plan stops after a failed trial, in every release. An error
-// follows.
-var stopReason = regexp.MustCompile(`^\d+ of \d+ failed again[a-z ]*: `)
-
-func maskStopReason(t *tx, plan int64, text string) string {
-	start := stopReason.FindString(text)
-	if start == "" {
-		return text
-	}
-	return start + maskTrialError(t, plan, text[len(start):])
 }
 
 // maskedError is what grouping needs of a [masked.Message]. A batch does not keep that itself, because its decoded body
@@ -194,21 +96,6 @@ func (m *parsedMessage) asShown(shown *masked.Message) *parsedMessage {
 	return &seen
 }
 
-// eachMessage yields those of the messages that exist. It loads a batch at a time.
-func eachMessage(t *tx, seqs []int64) iter.Seq[storedMessage] {
-	return func(yield func(storedMessage) bool) {
-		for rest := seqs; len(rest) > 0; {
-			var some []storedMessage
-			some, rest = loadBatch(t, rest)
-			for _, m := range some {
-				if !yield(m) {
-					return
-				}
-			}
-		}
-	}
-}
-
 // summaries returns those of the messages that are in a matching bucket, newest first, with their errors masked. While
 // the stored errors may be older than the rules for hiding, it masks them anew from the messages.
 func (s *messageSearch) summaries(t *tx, seqs []int64) []Summary {
@@ -232,14 +119,4 @@ func (s *messageSearch) summaries(t *tx, seqs []int64) []Summary {
 		}
 	}
 	return all
-}
-
-// distrustIndex makes a search check each word in the masked message too. It is needed while the search index may still
-// have hidden values.
-func (q *parsedFilter) distrustIndex() {
-	for _, part := range q.root.Children {
-		if part.Kind == filter.Words && !slices.Contains(q.scanned, part) {
-			q.scanned = append(q.scanned, part)
-		}
-	}
 }

@@ -1,43 +1,19 @@
 package failures
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
 // Retention removes a message once it has been in its state for as long as the [Policy] allows. A waiting message still
 // needs a person, so it counts as expiring for some days first, and the status warns of it. Start at [Store.Prune].
 
-// Policy is the rules of a store. They are kept in it, so that all its users obey the same ones.
-type Policy struct {
-	// Approval lets a plan start only after a second person has approved it.
-	Approval bool `json:"approval"`
-
-	// KeepClosed is how long a message stays after a plan has dealt with it, and so how long a
-	// discard can be undone. 0 means 14 days.
-	KeepClosed time.Duration `json:"keep_closed_ns"`
-
-	// KeepWaiting is how long a message may wait in the store. 0 means for ever.
-	KeepWaiting time.Duration `json:"keep_waiting_ns"`
-
-	// Hide names sensitive values. If it changes, the store indexes all messages again.
-	Hide Hiding `json:"hide,omitzero"`
-
-	// SensitiveKeys names messages that carry a credential, with the patterns of a consumer's SensitiveKeys. The store
-	// drops them when they arrive. No plan replays or gives back those that it has already.
-	SensitiveKeys []string `json:"sensitive_keys,omitempty"`
-
-	// Teams divide the source queues among them. A view from [Store.Within] does not show them.
-	Teams []Team `json:"-"`
-}
+const day = 24 * time.Hour
 
 const (
 	// Warning is how long before its removal a waiting message counts as expiring.
@@ -51,154 +27,6 @@ const (
 	unstartedPlanTimeout = day
 	planBuildTimeout     = 2 * time.Minute
 )
-
-func (p Policy) withDefaults() Policy {
-	p.KeepClosed = cmp.Or(p.KeepClosed, 14*day)
-	return p
-}
-
-// String describes the policy for people.
-func (p Policy) String() string {
-	waiting := "for ever"
-	if p.KeepWaiting > 0 {
-		waiting = "for " + formatPeriod(p.KeepWaiting)
-	}
-	approval := "need no approval"
-	if p.Approval {
-		approval = "need the approval of a second person"
-	}
-	text := fmt.Sprintf("failed messages stay %s, others for %s; plans %s", waiting, formatPeriod(p.withDefaults().KeepClosed), approval)
-	if hidden := slices.Concat(p.Hide.Headers, p.Hide.Fields); len(hidden) > 0 {
-		text += "; hidden are " + strings.Join(hidden, ", ")
-	}
-	if len(p.SensitiveKeys) > 0 {
-		text += "; never stored or replayed are " + strings.Join(p.SensitiveKeys, ", ") + topicListCaveat(p.secrets())
-	}
-	return text
-}
-
-func formatPeriod(d time.Duration) string {
-	if d%day == 0 {
-		return textfmt.Count(int64(d/day), "day")
-	}
-	return d.String()
-}
-
-func loadPolicy(t *tx) Policy {
-	p := t.rules().policy
-	p.Teams = slices.Clone(p.Teams) // callers may change them
-	return p
-}
-
-// SetPolicy replaces the policy, and logs it if that changes something.
-func (s *Store) SetPolicy(ctx context.Context, p Policy, by Act) error {
-	p = p.withDefaults()
-	if p.KeepClosed < 0 || p.KeepWaiting < 0 {
-		return errorf(ErrInvalid, "a retention cannot be negative")
-	}
-	if err := p.checkSensitiveKeys(nil); err != nil {
-		return err
-	}
-	if _, err := indexTeams(p.Teams); err != nil {
-		return err
-	}
-	return by.transact(ctx, s.db, "setting the policy", func(t *tx) error {
-		was := loadPolicy(t)
-		if isShorterRetention(p.KeepWaiting, was.KeepWaiting) {
-			spareWaiting(t, p.KeepWaiting)
-		}
-		secretsChanged := noteSecrets(t, p, t.queueNames())
-		if secretsChanged || !was.Hide.equal(p.Hide) {
-			hideAgain(t, by)
-		}
-		if t.EncodeRecord(was) != t.EncodeRecord(p) {
-			t.SaveSetting(failuredb.SettingPolicy, p)
-			by.audit(t, Event{Action: "policy changed", Detail: p.String()})
-		}
-		saveTeams(t, p, by)
-		return nil
-	})
-}
-
-// spareWaiting suspends the removal of waiting messages for the time of a [Warning], or for keep if that is shorter. So
-// a new retention removes no message before anybody was warned.
-func spareWaiting(t *tx, keep time.Duration) {
-	t.SetCounter(counterSparedTo, microsOf(t.Now.Add(min(Warning, keep))))
-}
-
-// isShorterRetention reports whether a is shorter than b, where 0 is for ever.
-func isShorterRetention(a, b time.Duration) bool {
-	return a > 0 && (b == 0 || a < b)
-}
-
-// retentionFor returns how long a message stays in a state; 0 is for ever.
-func (p Policy) retentionFor(s State) time.Duration {
-	switch s {
-	case Waiting:
-		return p.KeepWaiting
-	case Sent, Retrying: // the outcome is open; [Store.Expire] ends that wait
-		return 0
-	}
-	return p.KeepClosed
-}
-
-// retentions returns the different periods for which the store and its teams keep messages in a state, shortest first.
-// It leaves out 0, which is for ever.
-func (p Policy) retentions(s State) []time.Duration {
-	all := []time.Duration{p.retentionFor(s)}
-	for _, team := range p.Teams {
-		all = append(all, p.forTeam(team.Name).retentionFor(s))
-	}
-	slices.Sort(all)
-	return slices.DeleteFunc(slices.Compact(all), func(keep time.Duration) bool { return keep == 0 })
-}
-
-// shortestFor returns the policy with the shortest retention that applies to any of these queues.
-func (p Policy) shortestFor(t *tx, sources []Source) Policy {
-	shortest := p
-	for i, source := range sources {
-		own := p.forTeam(t.teamOf(source))
-		if i == 0 || own.KeepClosed < shortest.KeepClosed {
-			shortest.KeepClosed = own.KeepClosed
-		}
-		if i == 0 || isShorterRetention(own.KeepWaiting, shortest.KeepWaiting) {
-			shortest.KeepWaiting = own.KeepWaiting
-		}
-	}
-	return shortest
-}
-
-// forEachExpiring is [forEachOverdue] for the messages whose retention in a state ends within some time. Teams may have
-// different retentions, so it goes through those, each time with a view of only the queues that have it.
-func forEachExpiring(ctx context.Context, db database, rules *storedRules, state State, within time.Duration, do func(*tx, []messageState)) error {
-	for _, keep := range rules.policy.retentions(state) {
-		view := db
-		if len(rules.teams.Teams) > 0 {
-			view.scope = &queueScope{outer: db.scope, includes: func(source Source) bool {
-				team := rules.teams.index.Of(rules.names, source.Broker, source.Queue)
-				return rules.policy.forTeam(team).retentionFor(state) == keep
-			}}
-		}
-		if err := forEachOverdue(ctx, view, state, keep-within, do); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// sourcesOfBins returns the source queues of some messages, by bin.
-func sourcesOfBins(t *tx, messages []messageState) map[int64]Source {
-	var bins []int64
-	for _, m := range messages {
-		bins = append(bins, m.bin)
-	}
-	sources := map[int64]Source{}
-	var bin int64
-	var source Source
-	t.Each(`SELECT b.id, p.broker, b.queue FROM {bins} b JOIN {places} p ON p.id = b.place WHERE b.id = ANY($1)`, sqlArgs{bins},
-		sqlArgs{&bin, &source.Broker, &source.Queue}, func() { sources[bin] = source })
-	return sources
-}
 
 // Prune removes what the policy no longer keeps, with a line in the audit log for each batch. A [Server] does this once
 // an hour.
@@ -238,44 +66,28 @@ func (s *Store) Prune(ctx context.Context) error {
 	})
 }
 
-// sourceCount is how many messages of a source queue are expiring. It is stored as JSON.
-type sourceCount struct {
-	Source
-	N int64
+// spareWaiting suspends the removal of waiting messages for the time of a [Warning], or for keep if that is shorter. So
+// a new retention removes no message before anybody was warned.
+func spareWaiting(t *tx, keep time.Duration) {
+	t.SetCounter(counterSparedTo, microsOf(t.Now.Add(min(Warning, keep))))
 }
 
-// countExpiring counts the waiting messages that retention will remove within [Warning], and stores the result for the
-// status.
-func (s *Store) countExpiring(ctx context.Context, rules *storedRules) error {
-	soon := map[Source]int64{}
-	err := forEachExpiring(ctx, s.db, rules, Waiting, Warning, func(t *tx, old []messageState) {
-		sources := sourcesOfBins(t, old)
-		for _, m := range old {
-			soon[sources[m.bin]]++
+// forEachExpiring is [forEachOverdue] for the messages whose retention in a state ends within some time. Teams may have
+// different retentions, so it goes through those, each time with a view of only the queues that have it.
+func forEachExpiring(ctx context.Context, db database, rules *storedRules, state State, within time.Duration, do func(*tx, []messageState)) error {
+	for _, keep := range rules.policy.retentions(state) {
+		view := db
+		if len(rules.teams.Teams) > 0 {
+			view.scope = &queueScope{outer: db.scope, includes: func(source Source) bool {
+				team := rules.teams.index.Of(rules.names, source.Broker, source.Queue)
+				return rules.policy.forTeam(team).retentionFor(state) == keep
+			}}
 		}
-	})
-	if err != nil {
-		return err
-	}
-	var counts []sourceCount
-	for source, n := range soon {
-		counts = append(counts, sourceCount{source, n})
-	}
-	return s.db.write(ctx, "counting old messages", func(t *tx) error {
-		t.SetCounter(counterExpiring, sum(soon))
-		t.SaveSetting(failuredb.SettingExpiring, counts)
-		return nil
-	})
-}
-
-// countExpiring returns the scope's share of the stored count.
-func (s *queueScope) countExpiring(t *tx) (n int64) {
-	for _, c := range loadSettings[[]sourceCount](t, failuredb.SettingExpiring)[failuredb.SettingExpiring] {
-		if s.has(c.Source) {
-			n += c.N
+		if err := forEachOverdue(ctx, view, state, keep-within, do); err != nil {
+			return err
 		}
 	}
-	return n
+	return nil
 }
 
 // forEachOverdue calls do with the messages that have been in a state for longer than age, in short write transactions.
@@ -355,6 +167,20 @@ func removeAndLog(t *tx, messages []messageState, by Act) {
 	by.audit(t, Event{Action: "removed", Count: int64(len(seqs)), Detail: fmt.Sprintf("numbers between %d and %d", seqs[0], seqs[len(seqs)-1])})
 }
 
+// sourcesOfBins returns the source queues of some messages, by bin.
+func sourcesOfBins(t *tx, messages []messageState) map[int64]Source {
+	var bins []int64
+	for _, m := range messages {
+		bins = append(bins, m.bin)
+	}
+	sources := map[int64]Source{}
+	var bin int64
+	var source Source
+	t.Each(`SELECT b.id, p.broker, b.queue FROM {bins} b JOIN {places} p ON p.id = b.place WHERE b.id = ANY($1)`, sqlArgs{bins},
+		sqlArgs{&bin, &source.Broker, &source.Queue}, func() { sources[bin] = source })
+	return sources
+}
+
 // removeGroups removes old histograms, the empty bins that have had no failure for [groupRetention], and the groups
 // that then have neither a bin nor a joined group.
 func removeGroups(t *tx) {
@@ -368,6 +194,46 @@ func removeGroups(t *tx) {
 		t.DeleteSettings(notesKeys(gone)...)
 		systemActf("retention: no failure for %s", formatPeriod(groupRetention)).audit(t, Event{Action: "groups removed", Detail: fmt.Sprint(gone)})
 	}
+}
+
+// sourceCount is how many messages of a source queue are expiring. It is stored as JSON.
+type sourceCount struct {
+	Source
+	N int64
+}
+
+// countExpiring counts the waiting messages that retention will remove within [Warning], and stores the result for the
+// status.
+func (s *Store) countExpiring(ctx context.Context, rules *storedRules) error {
+	soon := map[Source]int64{}
+	err := forEachExpiring(ctx, s.db, rules, Waiting, Warning, func(t *tx, old []messageState) {
+		sources := sourcesOfBins(t, old)
+		for _, m := range old {
+			soon[sources[m.bin]]++
+		}
+	})
+	if err != nil {
+		return err
+	}
+	var counts []sourceCount
+	for source, n := range soon {
+		counts = append(counts, sourceCount{source, n})
+	}
+	return s.db.write(ctx, "counting old messages", func(t *tx) error {
+		t.SetCounter(counterExpiring, sum(soon))
+		t.SaveSetting(failuredb.SettingExpiring, counts)
+		return nil
+	})
+}
+
+// countExpiring returns the scope's share of the stored count.
+func (s *queueScope) countExpiring(t *tx) (n int64) {
+	for _, c := range loadSettings[[]sourceCount](t, failuredb.SettingExpiring)[failuredb.SettingExpiring] {
+		if s.has(c.Source) {
+			n += c.N
+		}
+	}
+	return n
 }
 
 // Expire stops waiting for outcomes that are overdue, cancels plans that nobody uses, and removes finished messages of
@@ -419,41 +285,4 @@ func markNoNews(t *tx, messages []messageState) {
 			p.save(t)
 		}
 	}
-}
-
-// Drops compares p with the earlier policy was. It returns the rules for hiding, the teams and the approval that p
-// lacks. Each begins with the name of its setting.
-func (p Policy) Drops(was Policy) (dropped []string) {
-	compare := func(setting string, before, now []string) {
-		for _, rule := range before {
-			if !slices.ContainsFunc(now, func(kept string) bool { return strings.EqualFold(kept, rule) }) {
-				dropped = append(dropped, setting+": "+rule)
-			}
-		}
-	}
-	compare("hide.headers", was.Hide.Headers, p.Hide.Headers)
-	compare("hide.fields", was.Hide.Fields, p.Hide.Fields)
-	compare("teams", was.teamNames(), p.teamNames())
-	if was.Approval && !p.Approval {
-		dropped = append(dropped, "approval")
-	}
-	return dropped
-}
-
-// applyPolicy replaces the store's policy by that of the server's configuration. It warns of dropped rules before it
-// writes, so that no crash can drop one in silence.
-func (s *Server) applyPolicy(ctx context.Context) error {
-	var was Policy
-	err := s.store.db.read(ctx, "reading the policy", func(t *tx) error {
-		was = loadPolicy(t)
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	if dropped := s.policy.Drops(was); len(dropped) > 0 {
-		s.tasks.Logger.Warn("holdfast: dropping rules of the failure store that this configuration lacks; to keep them, add them and restart",
-			"dropped", strings.Join(dropped, ", "))
-	}
-	return s.store.SetPolicy(ctx, *s.policy, systemActf("the configuration of %s", s.scheduler.serverName))
 }

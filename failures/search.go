@@ -2,11 +2,9 @@ package failures
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
@@ -21,19 +19,6 @@ import (
 //  3. It tests their times in the table facts, and reads the messages only if a condition needs that (search_scan.go).
 //
 // Start at [startSearch] and [messageSearch.next].
-
-// namedBin is a [bin], with the names that other tables have for it.
-type namedBin struct {
-	bin
-
-	// root is the group to which the bin's group was joined, or that group itself. drainedQueue is the parked or
-	// dead-letter queue from which the store took the messages.
-	root, broker, drainedQueue string
-
-	madeAt time.Time // only [binsOfGroups] sets it
-}
-
-func (b *namedBin) source() Source { return Source{b.broker, b.queue} }
 
 // messageSearch walks through the messages that match a filter, from the newest to the oldest. It may
 // go on in another transaction.
@@ -165,20 +150,6 @@ func (s *messageSearch) teamOf(in Source) string {
 	return s.teams.Of(s.names, in.Broker, in.Queue)
 }
 
-func descending(seqs []int64) []int64 {
-	slices.SortFunc(seqs, func(a, b int64) int { return cmp.Compare(b, a) })
-	return seqs
-}
-
-func (s *messageSearch) stateNames() []string { return stateNames(s.states) }
-
-func stateNames(states []State) (names []string) {
-	for _, state := range states {
-		names = append(names, string(state))
-	}
-	return names
-}
-
 // findBuckets fills s.bins and s.buckets with those that can have matches, and that the caller may see. andWhere is a
 // further SQL condition, or empty. Its arguments begin with $2.
 func (s *messageSearch) findBuckets(t *tx, andWhere string, args ...any) {
@@ -234,96 +205,6 @@ func (s *messageSearch) next(t *tx, n int) []int64 {
 	return s.filterByContent(t, seqs)
 }
 
-// newestInBuckets returns the n highest numbers below the cursor in the matching buckets. It merges the buckets: it
-// asks each for its highest number, its head, and reads on only in those that can contribute. So it needs only the
-// index by bucket, and does not pass over the rows of other buckets.
-func (s *messageSearch) newestInBuckets(t *tx, n int) (seqs []int64) {
-	const fewBuckets = 16
-	if len(s.buckets) <= fewBuckets && t.SharesRoundTrips() {
-		return s.newestOfEachBucket(t, n)
-	}
-	type head struct {
-		stateBucket
-		seq int64
-	}
-	var heads []head
-	var h head
-	t.Each(`SELECT bin, state, coalesce((SELECT seq FROM {states} s WHERE s.bin = t.bin AND s.state = t.state AND -seq > $1 ORDER BY -seq LIMIT 1), 0) AS head
-		FROM {tallies} t WHERE state = ANY($2) AND bin = ANY($3) AND n > 0 ORDER BY head DESC LIMIT $4`,
-		sqlArgs{-s.cursor, s.stateNames(), slices.Collect(maps.Keys(s.bins)), n}, sqlArgs{&h.bin, (*string)(&h.state), &h.seq}, func() {
-			if h.seq > s.after {
-				heads = append(heads, h)
-				seqs = append(seqs, h.seq)
-			}
-		})
-	for _, h := range heads {
-		floor := s.after // only a higher number can get into the result
-		if len(seqs) == n {
-			floor = seqs[n-1]
-		}
-		if h.seq <= floor { // the remaining heads are lower still
-			break
-		}
-		seqs = descending(append(seqs, newestBetween(t, h.stateBucket, floor, h.seq, n)...))
-		seqs = seqs[:min(n, len(seqs))]
-	}
-	return seqs
-}
-
-// newestOfEachBucket has the result of [messageSearch.newestInBuckets]. It reads more rows, in one round trip.
-func (s *messageSearch) newestOfEachBucket(t *tx, n int) (seqs []int64) {
-	var reads []func()
-	for bucket := range s.buckets {
-		reads = append(reads, func() {
-			some := newestBetween(t, bucket, s.after, s.cursor, n)
-			seqs = append(seqs, some...)
-		})
-	}
-	t.Together(reads...)
-	return descending(seqs)[:min(n, len(seqs))]
-}
-
-// newestBetween returns up to n numbers of a bucket between two exclusive bounds, highest first. The index is on -seq,
-// so the query compares that.
-func newestBetween(t *tx, bucket stateBucket, above, below int64, n int) []int64 {
-	return queryColumn[int64](t, `SELECT seq FROM {states} WHERE bin = $1 AND state = $2 AND -seq > $3 AND -seq < $4 ORDER BY -seq LIMIT $5`,
-		bucket.bin, string(bucket.state), -below, -above, n)
-}
-
-// A search reads one segment of the index first, and twice as many each time, up to maxSegmentsPerRead. After a read
-// without any candidate it reads many more, because the word is rare.
-const (
-	maxSegmentsPerRead        = 8
-	segmentsPerReadOfRareWord = 128
-)
-
-// candidates returns up to n more numbers that the search index gives for the filter's terms, or that the filter names,
-// and moves the cursor past them. They may be in any bucket.
-func (s *messageSearch) candidates(t *tx, n int) []int64 {
-	// A common word has many candidates in other buckets. Jump to the next message that is in a matching one.
-	if s.lastBatchMissed && len(s.pending) > n {
-		next := append(s.newestInBuckets(t, 1), 0) // the 0 ends the search if there is none
-		s.cursor = next[0] + 1
-	}
-	for len(s.pending) > 0 && s.pending[0] >= s.cursor {
-		s.pending = s.pending[1:]
-	}
-	if len(s.pending) == 0 && s.indexCursor > 0 {
-		s.pending, s.indexCursor = s.lookUp(t)
-		s.segmentsPerRead = min(2*s.segmentsPerRead, maxSegmentsPerRead)
-		if len(s.pending) == 0 {
-			s.segmentsPerRead = segmentsPerReadOfRareWord
-		}
-	}
-	// The next call drops what this one returns, because the cursor has passed it by then.
-	if len(s.pending) <= n {
-		s.cursor = s.indexCursor
-		return s.pending
-	}
-	s.cursor = s.pending[n-1]
-	return s.pending[:n]
-}
-
 // filterByFacts keeps the messages whose bucket, time of failure and number match. It ends the search at a message that
 // has arrived before s.since, because all older ones have failed before that too.
 func (s *messageSearch) filterByFacts(t *tx, seqs []int64) (matching []int64) {
@@ -365,74 +246,37 @@ func (s *messageSearch) storedSummaries(t *tx, seqs []int64) (all []Summary) {
 	return all
 }
 
-// searchTimeout is how long a person waits for a page or a count.
-const searchTimeout = 3 * time.Second
+// binFields are the fields of a [Filter] in which all messages of a [bin] agree.
+var binFields = []string{"queue", "place", "broker", "team", "group", "reason"}
 
-// take returns up to n matches. With fewer, the search has ended or has run out of time.
-func (s *messageSearch) take(t *tx, n int) []int64 {
-	return s.takeUntil(t, n, time.Now().Add(searchTimeout))
+// binMatches tests a condition on one of binFields.
+func (s *messageSearch) binMatches(c *filter.Node, b *namedBin) bool {
+	switch c.Name {
+	case "queue":
+		return s.matchesSource(c, b.source())
+	case "place":
+		return c.MatchesQueue(s.names, b.broker, b.drainedQueue)
+	case "broker":
+		return c.Matches(b.broker)
+	case "team":
+		return c.Matches(s.teamOf(b.source()))
+	case "reason":
+		return c.Value == b.reason
+	}
+	// The remaining field is "group".
+	return oneOf(b.root, s.groups[c.Value]...) || oneOf(b.group, s.groups[c.Value]...)
 }
 
-// takeUntil is take with a deadline. It examines n messages first, and twice as many in each further step.
-func (s *messageSearch) takeUntil(t *tx, n int, deadline time.Time) (seqs []int64) {
-	step := min(n, walkStep)
-	for len(seqs) < n && !s.ended() && time.Now().Before(deadline) {
-		seqs = append(seqs, s.next(t, step)...)
-		step = min(2*step, walkStep)
-		if s.onProgress != nil && len(seqs) < n {
-			s.onProgress()
-		}
-	}
-	return seqs[:min(n, len(seqs))]
+func descending(seqs []int64) []int64 {
+	slices.SortFunc(seqs, func(a, b int64) int { return cmp.Compare(b, a) })
+	return seqs
 }
 
-// walkStep is the most messages that a search examines in one step.
-const walkStep = 2000
+func (s *messageSearch) stateNames() []string { return stateNames(s.states) }
 
-// walkMatches calls visit with all matches, newest first. No transaction is open while visit runs. Messages that arrive
-// during the walk are not part of it.
-func walkMatches(ctx context.Context, db database, f Filter, visit func(seqs []int64) error) error {
-	var s *messageSearch // the first transaction starts it
-	for s == nil || !s.ended() {
-		var seqs []int64
-		err := db.read(ctx, "selecting messages", func(t *tx) (err error) {
-			if s == nil {
-				if s, err = newSearch(t, f); err != nil {
-					return err
-				}
-				s.reportProgress(ctx, t)
-			}
-			seqs = s.next(t, walkStep)
-			return nil
-		})
-		if err == nil && len(seqs) > 0 {
-			err = visit(seqs)
-		}
-		if err != nil {
-			return err
-		}
-		if s.onProgress != nil {
-			s.onProgress()
-		}
+func stateNames(states []State) (names []string) {
+	for _, state := range states {
+		names = append(names, string(state))
 	}
-	return nil
-}
-
-// forEachBatch loads the messages a batch at a time, and calls visit with each batch. No transaction is open while
-// visit runs.
-func forEachBatch(ctx context.Context, db database, seqs []int64, visit func([]storedMessage) error) error {
-	for len(seqs) > 0 {
-		var some []storedMessage
-		err := db.read(ctx, "reading messages", func(t *tx) error {
-			some, seqs = loadBatch(t, seqs)
-			return nil
-		})
-		if err == nil {
-			err = visit(some)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return names
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -32,6 +33,31 @@ type incidentWatcher struct {
 
 	// clock returns the time of a transaction. Tests replace it.
 	clock func(*tx) time.Time
+}
+
+// newIncidentWatcher returns a watcher with its receivers. The log gets all incidents, a team's webhook those of its
+// team, and the common webhook the rest.
+func newIncidentWatcher(db database, c ServerConfig, brokers map[string]*Broker, logger *slog.Logger) *incidentWatcher {
+	w := &incidentWatcher{
+		db:    db,
+		texts: &notificationTexts{db: db, brokers: brokers, site: c.Site, consoleURL: c.ConsoleURL},
+		clock: func(t *tx) time.Time { return t.Now },
+	}
+	add := func(name, team string, to Notifier, hears func(string) bool) {
+		if to != nil {
+			w.receivers = append(w.receivers, &notificationSender{
+				watcher: w, key: receiverKey(name, team), team: team, to: to, hears: hears, logger: withTeam(logger, team),
+			})
+		}
+	}
+	hasOwnWebhook := map[string]bool{}
+	add("log", "", logNotifier{logger}, func(string) bool { return true })
+	add("webhook", "", c.Notifier, func(team string) bool { return !hasOwnWebhook[team] })
+	for _, team := range cmp.Or(c.Policy, &Policy{}).Teams {
+		hasOwnWebhook[team.Name] = team.Notifier != nil
+		add("webhook", team.Name, team.Notifier, func(name string) bool { return name == team.Name })
+	}
+	return w
 }
 
 // WatchQueues has the server follow and announce the states of queues. The server calls look to poll the brokers. It
@@ -229,4 +255,9 @@ func (w *incidentWatcher) sourcesOf(t *tx, receiver *notificationSender) []incid
 		}
 	}
 	return incidentSources(slices.DeleteFunc(all, func(source Source) bool { return !receiver.hears(t.teamOf(source)) }))
+}
+
+// SetDefaultConsoleURL sets where links lead without [ServerConfig].ConsoleURL. Call it before [Server.Run].
+func (s *Server) SetDefaultConsoleURL(url string) {
+	s.incidents.texts.consoleURL = cmp.Or(s.incidents.texts.consoleURL, url)
 }

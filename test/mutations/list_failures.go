@@ -12,7 +12,7 @@ var failureStoreMutations = []mutation{
 	{
 		name: "drop-twin", part: store,
 		harm: "It drops a new message because it has an equal one already.",
-		file: "failures/ingest.go",
+		file: "failures/ingest_duplicates.go",
 		from: `return m.Redelivered || m.overtaken || m.Ref != ""`,
 		to:   "return true",
 		pkg:  "test/failures", test: "TestStore_drops_a_second_delivery_only_if_it_is_certain/sqlite",
@@ -268,7 +268,7 @@ var failureStoreMutations = []mutation{
 	{
 		name: "retention-removes-waiting", part: store,
 		harm: "It removes waiting failures after 14 days, although the policy keeps them for ever.",
-		file: "failures/retention.go",
+		file: "failures/retention_policy.go",
 		from: "return p.KeepWaiting",
 		to:   "return cmp.Or(p.KeepWaiting, p.KeepClosed)",
 		pkg:  "test/failures", test: "TestRetention_removes_only_what_the_policy_names_and_logs_it/sqlite",
@@ -276,7 +276,7 @@ var failureStoreMutations = []mutation{
 	{
 		name: "retention-removes-sent", part: store,
 		harm: "It removes a replayed message while it still waits for its outcome.",
-		file: "failures/retention.go",
+		file: "failures/retention_policy.go",
 		from: "case Sent, Retrying:",
 		to:   "case Retrying:",
 		pkg:  "test/failures", test: "TestRetention_keeps_what_waits_for_an_outcome/sqlite",

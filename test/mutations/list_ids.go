@@ -108,7 +108,7 @@ var idMutations = []mutation{
 	{
 		name: "id-store-without-body", part: ids,
 		harm: "The failure store drops a message that differs from another only in its body.",
-		file: "failures/ingest.go",
+		file: "failures/ingest_duplicates.go",
 		from: "h.Write(m.Message.Body)",
 		to:   "",
 		pkg:  "failures", test: "TestIncomingMessagesThatDifferAreNoDuplicates",

@@ -1,0 +1,107 @@
+package failures
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/message/envelope"
+	"github.com/holdfast-mq/holdfast/internal/message/expiry"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// The broker deletes a batch only after the store has committed it. After a crash in between, it delivers the batch
+// again. This file finds the stored messages that equal such a delivery, and [Intake.keep] decides which to leave out.
+
+// incomingMessage is a message on its way into the store.
+type incomingMessage struct {
+	*broker.Stored
+	envelope []byte // all but the body, in its stored form
+	digest   string // a hash that is the same for each delivery of this copy
+
+	// dedupKey finds a duplicate by an index, in the column mark. It has the second of the failure, and then 31 bits of
+	// the digest. The time comes first, because with random keys PostgreSQL logs a whole page for each message.
+	dedupKey int64
+
+	overtaken bool // see [Intake.markOvertaken]
+
+	// inSecretQueue is true if sensitive_keys names its queue by another spelling: see [Intake.matchSpellings].
+	inSecretQueue bool
+}
+
+func newIncomingMessage(m *broker.Stored, envelope []byte) incomingMessage {
+	h := sha256.New()
+	h.Write(withoutRoute(m, envelope))
+	h.Write(m.Message.Body)
+	h.Write([]byte(m.Ref))
+	digest := h.Sum(nil)[:16]
+	dedupKey := triage.FailedAt(m).Unix()<<31 | int64(binary.BigEndian.Uint32(digest)>>1)
+	return incomingMessage{Stored: m, envelope: envelope, digest: string(digest), dedupKey: dedupKey}
+}
+
+// withoutRoute returns the envelope without the queues that the driver has looked up through RabbitMQ's management API.
+// That API may answer for one delivery and not for the next, so the digest must not depend on it.
+func withoutRoute(m *broker.Stored, whole []byte) []byte {
+	if len(expiry.Route(m.Native))+len(dlqformat.BoundQueues(m.Native)) == 0 {
+		return whole
+	}
+	bare := *m
+	bare.Native = dlqformat.WithBoundQueues(expiry.WithRoute(m.Native, nil), nil)
+	return envelope.Append(nil, &bare)
+}
+
+// mayBeDuplicate reports whether the store may have seen this very copy.
+func (m incomingMessage) mayBeDuplicate() bool { return m.Redelivered || m.overtaken || m.Ref != "" }
+
+// hasID reports whether the message has failure headers or an id. Without either, two different messages may have the
+// same bytes.
+func (m incomingMessage) hasID() bool { return m.Capture != nil || m.Message.ID != "" }
+
+// markOvertaken flags the first deliveries that may be duplicates all the same. While this server was frozen, the
+// broker may have redelivered its batch to another server, which has stored it. It flags only messages without an id,
+// because nothing else would show that those are duplicates.
+//
+// A counter has the highest dedupKey of such a message that was redelivered. Keys grow with time, so a message with a
+// higher one needs no search for duplicates.
+func (in Intake) markOvertaken(t *tx, incoming []incomingMessage) {
+	counter := fmt.Sprint("redelivered_", in.queueID)
+	highest, hasHighest := t.Counters[counter]
+	for i, m := range incoming {
+		if m.hasID() {
+			continue
+		}
+		incoming[i].overtaken = hasHighest && m.dedupKey <= highest
+		if m.Redelivered && !incoming[i].overtaken {
+			highest = m.dedupKey
+			hasHighest = true
+		}
+	}
+	stored, isStored := t.Counters[counter]
+	isUpToDate := isStored && stored == highest
+	if hasHighest && !isUpToDate {
+		t.SetCounter(counter, highest)
+	}
+}
+
+// findDuplicates looks up the messages that may be duplicates. The result has a key for each digest that the store has,
+// and counts the stored messages with that digest which are still waiting. One in another state may have been replayed,
+// so an equal message may be its new failure.
+func (in Intake) findDuplicates(t *tx, incoming []incomingMessage) map[string]int {
+	var dedupKeys []int64
+	for _, m := range incoming {
+		if m.mayBeDuplicate() {
+			dedupKeys = append(dedupKeys, m.dedupKey)
+		}
+	}
+	known := map[string]int{}
+	if len(dedupKeys) > 0 {
+		var digest []byte
+		var waiting int
+		t.Each(`SELECT digest, sum(1 - (SELECT count(*) FROM {states} s WHERE s.seq = m.seq AND s.state <> 'waiting'))
+			FROM {messages} m WHERE mark = ANY($1) AND place = $2 GROUP BY digest`,
+			sqlArgs{dedupKeys, in.queueID}, sqlArgs{&digest, &waiting}, func() { known[string(digest)] = waiting })
+	}
+	return known
+}

@@ -1,0 +1,124 @@
+package failures
+
+import (
+	"context"
+	"iter"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/message/envelope"
+)
+
+// This file reads whole messages from the store. A body may be large, so most callers read a batch at a time, within
+// [batchLimits].
+
+// storedMessage is a row of the table messages: a message as it has arrived.
+type storedMessage struct {
+	*broker.Stored
+	seq, queueID   int64 // its number, and the id of the [Place] from which it was taken
+	storedBytes    int   // of envelope and body
+	arrivedAt      time.Time
+	maybeDuplicate bool // as [Summary].MaybeTwice
+
+	original *storedMessage // the message of which this is an edited copy; only an [originalFinder] sets it
+}
+
+// loadMessages returns those of the messages that exist, lowest number first, and flags the secret ones (see
+// [hideSecrets]). The caller bounds their total size.
+func loadMessages(t *tx, seqs []int64) []storedMessage {
+	all := make([]storedMessage, 0, len(seqs))
+	var m storedMessage
+	var head, body []byte
+	var brokerName string
+	columns := `seq, place, weight, arrived_at, twice, envelope, body`
+	into := sqlArgs{&m.seq, &m.queueID, &m.storedBytes, (*micros)(&m.arrivedAt), &m.maybeDuplicate, &head, &body}
+	if content.HasBrokerRegistries() && !t.rescuing { // the broker decides which schema registry decodes the body
+		columns += `, (SELECT p.broker FROM {places} p WHERE p.id = place)`
+		into = append(into, &brokerName)
+	}
+	where, args := t.seqIn(seqs)
+	t.Each(`SELECT `+columns+` FROM {messages} WHERE `+where+` ORDER BY seq`, args, into, func() {
+		m.Stored = decodeEnvelope(head, body)
+		m.Message.Broker = brokerName
+		all = append(all, m)
+	})
+	hideSecrets(t, all)
+	return all
+}
+
+// decodeEnvelope returns just the body and a CaptureErr if the envelope is damaged. So one bad row does not stop the
+// work on others, and its body can still be exported.
+func decodeEnvelope(head, body []byte) *broker.Stored {
+	m, err := envelope.Read(head, body)
+	if err != nil {
+		return &broker.Stored{Message: &broker.Message{Body: body}, CaptureErr: err}
+	}
+	return m
+}
+
+// loadBatch loads as many of the first messages as fit into a batch, and returns the other numbers.
+func loadBatch(t *tx, seqs []int64) (some []storedMessage, rest []int64) {
+	n := min(len(seqs), batchLimits.Messages)
+	sizes := make(map[int64]int, n)
+	var seq int64
+	var size int
+	where, args := t.seqIn(seqs[:n])
+	t.Each(`SELECT seq, weight FROM {messages} WHERE `+where, args, sqlArgs{&seq, &size}, func() { sizes[seq] = size })
+	n = countFittingBatch(seqs[:n], func(seq int64) int { return sizes[seq] })
+	return loadMessages(t, seqs[:n]), seqs[n:]
+}
+
+// countFittingBatch returns how many of the first things fit into a batch, and at least one if there is one.
+func countFittingBatch[T any](things []T, size func(T) int) int {
+	sum := 0
+	for i, thing := range things {
+		sum += size(thing)
+		if i > 0 && sum > batchLimits.Bytes {
+			return i
+		}
+	}
+	return len(things)
+}
+
+// seqRange returns the numbers from after+1 to upTo, but no more than a batch has.
+func seqRange(after, upTo int64) (seqs []int64) {
+	for seq := after + 1; seq <= upTo && len(seqs) < batchLimits.Messages; seq++ {
+		seqs = append(seqs, seq)
+	}
+	return seqs
+}
+
+// eachMessage yields those of the messages that exist. It loads a batch at a time.
+func eachMessage(t *tx, seqs []int64) iter.Seq[storedMessage] {
+	return func(yield func(storedMessage) bool) {
+		for rest := seqs; len(rest) > 0; {
+			var some []storedMessage
+			some, rest = loadBatch(t, rest)
+			for _, m := range some {
+				if !yield(m) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// forEachBatch loads the messages a batch at a time, and calls visit with each batch. No transaction is open while
+// visit runs.
+func forEachBatch(ctx context.Context, db database, seqs []int64, visit func([]storedMessage) error) error {
+	for len(seqs) > 0 {
+		var some []storedMessage
+		err := db.read(ctx, "reading messages", func(t *tx) error {
+			some, seqs = loadBatch(t, seqs)
+			return nil
+		})
+		if err == nil {
+			err = visit(some)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

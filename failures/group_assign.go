@@ -24,8 +24,8 @@ const (
 	overflowGroupTitle = "many different errors: too many for a group each"
 )
 
-// messageGrouper puts the messages of one transaction into bins. It caches what it reads, and [messageGrouper.save]
-// writes the changes.
+// messageGrouper puts the messages of one transaction into bins. A [bin] is the part of a group that shares its queues
+// and its reason. The grouper caches what it reads, and [messageGrouper.save] writes the changes.
 type messageGrouper struct {
 	t               *tx
 	groups          map[string]*groupRecord // by id; nil for one that is known not to exist
@@ -37,14 +37,16 @@ type messageGrouper struct {
 	patterns        map[string]fingerprint.Pattern // by title: see [messageGrouper.findPatterns]
 	hide            *redact.Rules                  // loaded for the first split by a field
 	dirtyBins       map[*bin]bool                  // those that have gained a message
-	hours           map[[2]int64]int64             // changes to the histograms, by bin and hour
-	minutes         map[[2]int64]int64             // likewise, by bin and minute
+	hours, minutes  map[histogramKey]int64         // the changes to the counts of failures
 }
+
+// histogramKey names one hour or one minute of a bin. period comes from [hourOf] or [minuteOf].
+type histogramKey struct{ bin, period int64 }
 
 func newMessageGrouper(t *tx, parsed []*parsedMessage) *messageGrouper {
 	mg := &messageGrouper{
 		t: t, groups: map[string]*groupRecord{}, bins: map[binKey]*bin{}, recentBinCounts: map[Source]int{},
-		dirtyBins: map[*bin]bool{}, hours: map[[2]int64]int64{}, minutes: map[[2]int64]int64{},
+		dirtyBins: map[*bin]bool{}, hours: map[histogramKey]int64{}, minutes: map[histogramKey]int64{},
 		unsavedTitles: map[Source][]string{}, limiters: map[Source]*groupLimiter{}, brokers: map[int64]string{},
 	}
 	for _, m := range parsed {
@@ -88,8 +90,8 @@ func (mg *messageGrouper) sourceOf(m *parsedMessage) Source {
 	return Source{mg.brokers[m.queueID], sanitize(m.entry.OriginQueue, maxLine)}
 }
 
-// groupFor returns the group for a message's error, and makes it if it is new. It follows a split at a #, but not one
-// by a field.
+// groupFor returns the group for a message's error, and makes it if it is new. It follows a split by a value in the
+// error ([Groups.Split]), but not one by a field of the message.
 func (mg *messageGrouper) groupFor(m *parsedMessage, queue Source) *groupRecord {
 	own := mg.group(m.entry.Group)
 	if own != nil {
@@ -107,16 +109,23 @@ func (mg *messageGrouper) groupFor(m *parsedMessage, queue Source) *groupRecord 
 	switch {
 	case parent == nil:
 		parent = mg.oldPattern(m)
-	case parent.Split > 0, parent.ByField != nil && parent.Root != parent.ID: // a joined group would miss the old one's split
+	case parent.hasSplitThatJoiningSkips():
 		return mg.partFor(parent, old.reading, queue)
 	default:
 		g.Former = parent.ID
 	}
-	if parent == nil {
+	if parent == nil { // older rules have nothing for it, so it may join groups with similar titles
 		parent = mg.parentFor(m)
 		g.Joinable = !m.group.Exact
 	}
 	return mg.create(g, parent, queue)
+}
+
+// hasSplitThatJoiningSkips reports whether g was split in a way that would not apply to a new group joined to it. The
+// new group would follow only a split of its root by a field: see [messageGrouper.followFieldSplits].
+func (g *groupRecord) hasSplitThatJoiningSkips() bool {
+	isSplitBelowRoot := g.ByField != nil && g.Root != g.ID
+	return g.Split > 0 || isSplitBelowRoot
 }
 
 // partFor returns g, unless g was split at a # (see [Groups.Split]). Then it returns the part for the value that the
@@ -216,10 +225,10 @@ func (mg *messageGrouper) addToHistograms(bin int64, m *parsedMessage, n int64) 
 		return
 	}
 	if hour := hourOf(m.failedAt); hour > hourOf(mg.t.Now)-hoursShown {
-		mg.hours[[2]int64{bin, hour}] += n
+		mg.hours[histogramKey{bin, hour}] += n
 	}
 	if minute := minuteOf(m.failedAt); minute > minuteOf(mg.t.Now)-minutesShown {
-		mg.minutes[[2]int64{bin, minute}] += n
+		mg.minutes[histogramKey{bin, minute}] += n
 	}
 }
 
@@ -235,9 +244,9 @@ func (mg *messageGrouper) save() {
 		}
 	}
 	for at, n := range mg.hours {
-		mg.t.Upsert(failuredb.Row{Table: "hours", Key: "bin hour", Add: "n"}, at[0], at[1], n)
+		mg.t.Upsert(failuredb.Row{Table: "hours", Key: "bin hour", Add: "n"}, at.bin, at.period, n)
 	}
 	for at, n := range mg.minutes {
-		mg.t.Upsert(failuredb.Row{Table: "minutes", Key: "bin minute", Add: "n"}, at[0], at[1], n)
+		mg.t.Upsert(failuredb.Row{Table: "minutes", Key: "bin minute", Add: "n"}, at.bin, at.period, n)
 	}
 }

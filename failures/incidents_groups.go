@@ -77,8 +77,8 @@ func (g *Group) incidentKind(now time.Time) string {
 	return ""
 }
 
-// wasEmptiedUnnoticed reports whether an old group must have been empty, although that was not recorded because it had
-// no incident. It must have if it has no more unfinished messages than failures in the last day.
+// wasEmptiedUnnoticed reports whether an old group seems to have been empty, although that was not recorded because it
+// had no incident. The sign is that the failures of the last day can account for all its unfinished messages.
 func (g *Group) wasEmptiedUnnoticed() bool {
 	var failuresInLastDay int64
 	for _, n := range g.Hours {

@@ -31,7 +31,8 @@ func (g *groupRecord) shownTitle() string {
 }
 
 // maskGroups takes the hidden values of messages out of the records of their groups. Call it after masking and grouping
-// them. In a reread, messages without hidden values count too, because a rule may have been dropped.
+// them. reread is true if stored messages are parsed again (see ingest_reread.go). Those without hidden values then
+// count too, because a rule may have been dropped.
 func maskGroups(t *tx, parsed []*parsedMessage, reread bool) {
 	if !reread {
 		parsed = slices.DeleteFunc(slices.Clone(parsed), func(m *parsedMessage) bool { return !m.masked.hasHidden })
@@ -96,7 +97,8 @@ func (g *groupRecord) maskTitle(m *parsedMessage, rules redact.Rules, hideChange
 	ownTitle := sanitize(m.group.Title, maxLine)
 	switch {
 	case g.ID != m.group.ID || g.Mixed: // the title is not that of this message's error
-		if len(m.masked.quoted) > 0 && m.masked.quoted.Mask(g.shownTitle()) != g.shownTitle() {
+		showsHiddenWord := len(m.masked.quoted) > 0 && m.masked.quoted.Mask(g.shownTitle()) != g.shownTitle()
+		if showsHiddenWord {
 			mask(g.shownTitle())
 		}
 	case g.Shown.Of == g.Title && g.Shown.HideChanges == hideChanges: // it is already masked by the present rules

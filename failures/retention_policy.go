@@ -114,8 +114,8 @@ func (s *Store) SetPolicy(ctx context.Context, p Policy, by Act) error {
 	})
 }
 
-// Drops compares p with the earlier policy was. It returns the rules for hiding, the teams and the approval that p
-// lacks. Each begins with the name of its setting.
+// Drops compares p with the earlier policy was. It returns the rules for hiding, the patterns for secrets, the teams
+// and the approval that p lacks. Each begins with the name of its setting.
 func (p Policy) Drops(was Policy) (dropped []string) {
 	compare := func(setting string, before, now []string) {
 		for _, rule := range before {
@@ -126,6 +126,11 @@ func (p Policy) Drops(was Policy) (dropped []string) {
 	}
 	compare("hide.headers", was.Hide.Headers, p.Hide.Headers)
 	compare("hide.fields", was.Hide.Fields, p.Hide.Fields)
+	for _, pattern := range was.SensitiveKeys {
+		if !slices.Contains(p.SensitiveKeys, pattern) { // unlike in the other rules, case matters
+			dropped = append(dropped, "sensitive_keys: "+pattern)
+		}
+	}
 	compare("teams", was.teamNames(), p.teamNames())
 	if was.Approval && !p.Approval {
 		dropped = append(dropped, "approval")

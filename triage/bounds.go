@@ -2,7 +2,7 @@ package triage
 
 import "github.com/holdfast-mq/holdfast/broker"
 
-// Bounds are the settings that all operations share which move or remove messages, such as [Replay] and [Discard].
+// Bounds are the common settings of the operations that move or remove messages, such as [Replay] and [Discard].
 type Bounds struct {
 	// Select selects the messages.
 	Select Selection
@@ -35,8 +35,8 @@ type Bounds struct {
 	// Risks adjust Holdfast's own check of each copy.
 	Risks RiskOptions
 
-	// SkipDueHolds passes over the held messages that a consumer is about to return by itself: see
-	// [broker.SiftOptions].
+	// SkipDueHolds applies to a scan of a hold queue. It passes over the messages whose wait is over or nearly so,
+	// which a consumer is about to return by itself: see [broker.SiftOptions].
 	SkipDueHolds bool
 }
 
@@ -52,8 +52,8 @@ func WindowOf(d broker.Depth) int {
 // approximateCount returns the count that [WindowOf] has encoded in a negative window, or 0 for any other window.
 func approximateCount(window int) int { return max(^window, 0) }
 
-// Veto is asked just before a message is copied or removed. With a refusal, that message stays. An error ends the
-// operation.
+// Veto is asked just before a message is copied or removed. If it returns a refusal, that message stays in its queue.
+// An error ends the operation.
 type Veto func(m *broker.Stored, a broker.Action) (refusal string, err error)
 
 // apply returns a, unless v refuses it or fails. A nil Veto allows everything.

@@ -24,8 +24,11 @@ type Condition struct {
 	Value Glob
 }
 
-// A condition has no operator but =. Without these patterns, qty!=1 would silently look for a field named "qty!", and
-// $.lines[0] for one of that name. They recognise the usual operators and paths of other languages.
+// A condition has no operator but =. These patterns recognise the operators and paths of other languages, so that
+// ParseCondition can refuse them. Otherwise qty!=1 would silently look for a field named "qty!".
+//
+// operatorInPath matches paths such as -qty, qty!, $.lines and lines[0]. operatorInValue matches values such as =1, >1
+// and "a OR b".
 var (
 	operatorInPath  = regexp.MustCompile(`^([-!\s]|\$?\.|(?i:not) )|[!<>~^$:\s]$|\[(\d*|\*)\]`)
 	operatorInValue = regexp.MustCompile(`^([=!>]|~[^/]|<[^>]*$)| (OR|AND|\|\||&&) `)

@@ -18,7 +18,7 @@ func (c Copies) Add(m *broker.Stored) (first string) {
 	if id == "" {
 		return ""
 	}
-	key := contentHash([]byte(id))
+	key := contentHash([]byte(id)) // a conversion: id has the bytes of a hash
 	if c[key] == "" {
 		c[key] = m.Queue
 	}
@@ -30,10 +30,10 @@ func (c Copies) Add(m *broker.Stored) (first string) {
 
 // CopyID returns an opaque value that the [Copies] of m share, or "" if m can have none. Do not store it.
 func CopyID(m *broker.Stored) string {
-	if parkedByHoldfast(m) {
+	if parkedByHoldfast(m) { // Holdfast parks a message in one queue
 		return ""
 	}
-	// Equal content alone is no proof of a copy. It needs an id, or a record of the failure.
+	// Equal content alone is no proof of a copy. The message must also have an id, or a record of its failure.
 	isIdentifiable := m.DeadLettered != "" || Name(m) != "" || libraryRecord(m).Library != ""
 	if !isIdentifiable {
 		return ""

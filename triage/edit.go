@@ -74,9 +74,11 @@ func EditAndReplay(
 	return m, editError(p, outcome, cmp.Or(copyErr, err))
 }
 
-// applyEdit asks change for the edit, and returns the edited message. It adjusts a, the replay of m, and records the
-// edit in its stamp. It refuses an edit that would not reach the service as the person sees it, such as a change
-// outside the payload of a wrapper, since a replay sends only that payload.
+// applyEdit asks change for the edit, and returns the edited message. It adjusts a, the action that replays m, and adds
+// a record of the edit to the headers in a.Stamp.
+//
+// It refuses an edit that would not reach the service as the person sees it. For example, if a library has wrapped the
+// message in a report, a replay sends only the payload, and a change outside that would be lost.
 func applyEdit(m *broker.Stored, a *broker.Action, change func(*broker.Stored) (Edit, error)) (*broker.Message, error) {
 	e, err := change(m)
 	if err != nil {
@@ -95,8 +97,8 @@ func applyEdit(m *broker.Stored, a *broker.Action, change func(*broker.Stored) (
 }
 
 // editingSifter returns a scan that publishes edited copies. A driver's own scan would copy the bytes that it has read.
-// The copies usually go through the driver's [broker.Courier]. A caller's own Importer may have none, and they then go
-// through Publish, as in an import.
+// The copies go through the driver's publisher for replays ([broker.Courier]). If b has none, they go through Publish,
+// as in an import.
 func editingSifter(b Importer) broker.Sifter {
 	return sift.EditingSifter{Sifter: b, WithoutCourier: func(ctx context.Context, m *broker.Stored, a broker.Action) error {
 		return b.Publish(ctx, a.Target, freshCopy(m, a))

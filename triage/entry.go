@@ -110,7 +110,8 @@ type Entry struct {
 	BodyCut  bool   `json:"body_cut,omitempty"`
 
 	// Envelope names a wrapping that the driver has taken off the body, such as "SNS". Wire is the message as it was
-	// written ([broker.Message].Wire), from which an import restores that wrapping. Only an export has Wire.
+	// written ([broker.Message].Wire), from which an import restores that wrapping. Wire is set if [Detail] asks for
+	// Headers and Body without Text, as an export does.
 	Envelope string `json:"envelope,omitempty"`
 	Wire     string `json:"wire,omitempty"`
 
@@ -159,7 +160,7 @@ func NewEntry(m *broker.Stored, show Detail) Entry {
 	if !show.NoGroup {
 		e.Group = fingerprint.ID(failureText(m, record))
 	}
-	if e.Timestamp.IsZero() && !m.Message.Timestamp.IsZero() {
+	if e.Timestamp.IsZero() && !m.Message.Timestamp.IsZero() { // jsonSafeTime has dropped it
 		e.FarTimestamp = m.Message.Timestamp.Unix()
 	}
 	if m.CaptureErr != nil {
@@ -189,7 +190,8 @@ func NewEntry(m *broker.Stored, show Detail) Entry {
 	return e
 }
 
-// priorityOf returns the priority of m. A message from Holdfast's database of failed messages has it in m.Native.
+// priorityOf returns the priority of m. A message that was loaded from Holdfast's database of failed messages has its
+// priority among the driver's own fields, in m.Native.
 func priorityOf(m *broker.Stored) uint8 {
 	stored, _ := strconv.ParseUint(cmp.Or(m.Native["priority"], "0"), 10, 8)
 	return cmp.Or(m.Message.Priority, uint8(stored))
@@ -293,6 +295,8 @@ func trimPartialRune(body []byte, cut bool) []byte {
 	return body
 }
 
+// setDecoded adds the readable text of a body that is encoded, as with gzip or protobuf. It also says what could not be
+// read.
 func (e *Entry) setDecoded(m *broker.Message, show Detail) {
 	body := content.Decode(m)
 	if err := body.Unread(); err != nil {

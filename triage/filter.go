@@ -63,7 +63,8 @@ func filterView(m *broker.Stored, names filterNames) *filter.Message {
 	}
 }
 
-// Package fields has one table of a message's fields, which the failure store's filters use too.
+// These read the fields of an [Entry]. They come from the table in package fields, which the filters of the failure
+// store use too.
 var (
 	filterFields   = fields.Readers[Entry](fields.Filter) // by the field's name in a filter
 	searchedFields = fields.Searched[Entry]()
@@ -82,6 +83,7 @@ func searchedTexts(m *broker.Stored, e *Entry, body []byte) []string {
 	return filter.WithLiterals(texts)
 }
 
+// isInGroup reports whether the failure of m belongs to the [Group] with this id, which may be abbreviated.
 func isInGroup(m *broker.Stored, id string) bool {
 	failure := Failure(m)
 	if fingerprint.Selects([]string{id}, failure) {
@@ -98,7 +100,7 @@ func matchField(c *filter.Node, m *broker.Stored, entry func() *Entry, names fil
 	}
 	e := entry()
 	switch c.Name {
-	case "id":
+	case "id": // any of its ids, a prefix of the id in its failure headers, or the id that was given to holdfast park
 		return c.Matches(e.ID, e.MessageID, LibraryID(m)) || matchByID(m, c.Value) == prefixMatch || queues.WasParkedAs(m, c.Value)
 	case "queue": // where it has failed
 		return names.matchesSource(c, e.OriginQueue, m)

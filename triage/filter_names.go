@@ -16,7 +16,8 @@ import (
 // names a queue TOPIC/GROUP, a topic can mean all its consumer groups. So before a scan, the broker is asked what the
 // names in a filter mean.
 
-// scannedBroker is the key of the only broker in a scan's [resolve.Table], which is made to hold several.
+// scannedBroker is the key of the scanned broker in a [resolve.Table]. Such a table can have the names of several
+// brokers, but a scan has just one.
 const scannedBroker = ""
 
 // filterNames is what the names of queues in a filter mean on one broker. In the zero value, each means only itself.
@@ -43,12 +44,14 @@ func (s Selection) resolveNames(ctx context.Context, sifter broker.Sifter) (filt
 			continue
 		}
 		queue, err := resolve.Queue(ctx, driver, c.Value)
+		// ErrMismatch is not a failed lookup: the broker has answered, and a consumer would refuse the name.
 		if c.Negated && err != nil && !errors.Is(err, broker.ErrMismatch) {
 			return names, fmt.Errorf("looking up which queue the filter leaves out with %.200s: %w", c.Text, err)
 		}
 		known.Resolved[c.Value] = queue
 		names.listsReading[c.Value] = sync.OnceValue(func() []string {
-			lists, _ := resolve.ListsReading(ctx, driver, c.Value) // after an error, each message still names its topic
+			// After an error, matchesSource can still go by the topic that each message names.
+			lists, _ := resolve.ListsReading(ctx, driver, c.Value)
 			return lists
 		})
 	}
@@ -60,7 +63,8 @@ func (n filterNames) matchesSource(c *filter.Node, source string, m *broker.Stor
 	if c.MatchesSource(n.table, scannedBroker, source) {
 		return true
 	}
-	// What remains is a topic that also selects its groups: under a negation, or if the caller has asked for that.
+	// NAME may still be a topic, and source one of its consumer groups. That counts as a match if the condition is
+	// negated, or with byTopic.
 	meansOnlyItself := !c.Negated && !n.byTopic
 	if c.Wild() || meansOnlyItself {
 		return false

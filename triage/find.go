@@ -40,10 +40,10 @@ func find(ctx context.Context, s broker.Sifter, p Place, ref string, window int)
 // finder collects the messages that ref names during a scan. It prefers an exact match to any number of prefixes.
 type finder struct {
 	ref   string
-	best  *broker.Stored // the first message of names
-	match idMatch        // how well all of names match
-	seen  hashesByID     // recognises copies of one message
-	names []string       // of the different messages that match best so far
+	best  *broker.Stored // the first of the messages that match best so far
+	match idMatch        // how well those match
+	seen  hashesByID     // recognises a second copy of one of them
+	names []string       // a name for each of them, but not for second copies
 }
 
 func (f *finder) visit(m *broker.Stored) error {
@@ -51,7 +51,7 @@ func (f *finder) visit(m *broker.Stored) error {
 	if fit == noMatch || fit < f.match {
 		return nil
 	}
-	if fit > f.match {
+	if fit > f.match { // forget the worse matches
 		f.match = fit
 		f.best = nil
 		f.names = nil
@@ -85,7 +85,8 @@ func (f *finder) result(queue string) (*broker.Stored, error) {
 	}
 }
 
-// findAt returns the message at a position, which counts from 1 and among the messages of all sources.
+// findAt returns the message at a position. Positions count from 1, and count all messages of the queue, even if p is
+// limited to some sources.
 func findAt(ctx context.Context, s broker.Sifter, p Place, position string, window int) (*broker.Stored, error) {
 	n, err := strconv.Atoi(position)
 	if err != nil || n < 1 {

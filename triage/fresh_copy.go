@@ -50,19 +50,18 @@ func freshHeaders(m *broker.Stored, to broker.Target) map[string]any {
 			headers[name] = v
 		}
 	}
-	// Remove the traces of a failure that a header's name does not reveal. Then add back Holdfast's record of what went
-	// wrong, without the counts of attempts.
-	broker.Renew(headers)
+	broker.Renew(headers) // removes the traces of a failure that a header's name does not reveal
+	// Add back Holdfast's record of what went wrong, without the counts of attempts.
 	m.History(to).Each(func(name string, v any) { headers[name] = v })
-	if m.Hearsay {
+	if m.Hearsay { // its origin may be forged, and the copy must say so too
 		headers[broker.HeaderHearsay] = true
 	}
 	return headers
 }
 
-// freshWire returns the [broker.Message].Wire of a fresh copy of m, which is an SQS message as it was written, with any
-// SNS envelope. It is empty if the message got its envelope only after it had failed, so that its consumer has never
-// seen that.
+// freshWire returns the [broker.Message].Wire for a fresh copy of m. Wire is an SQS message as it was written, with any
+// SNS envelope. The result is empty if the message got its envelope only after it had failed, because its consumer has
+// then never seen that envelope.
 func freshWire(m *broker.Stored) string {
 	if dlqformat.EnvelopeName(m.Native) != "" && !parkedByHoldfast(m) && dlqformat.ReportedThroughSNS(deadLetterOf(m)) {
 		return ""
@@ -70,9 +69,9 @@ func freshWire(m *broker.Stored) string {
 	return m.Native[dlqformat.SQSWireKey]
 }
 
-// kafkaHome returns TOPIC/PARTITION for the partition in which a record has failed, or "". That is where Holdfast first
-// read the record, unless it read it in a dead-letter topic. Then only the headers of the library that put it there can
-// tell.
+// kafkaHome returns TOPIC/PARTITION for the partition in which a Kafka record has failed, or "". The driver needs that
+// for the copy. It is usually where Holdfast first read the record. If Holdfast read it in a dead-letter topic, the
+// answer comes from the headers of the library that put it there.
 func kafkaHome(m *broker.Stored) string {
 	position := dlqformat.KafkaPosition(m.Message.Headers)
 	isInSourceTopic := position.Topic == m.Message.Origin.Exchange && position.Topic != m.Queue

@@ -23,11 +23,13 @@ type Group struct {
 	Title string `json:"title"` // the error, with # for what differs between its messages
 	Count int    `json:"count"`
 
-	// Headline is Title with each # filled in on whose value all messages agree, if there are several. Hint tells people
-	// how to get a real error text, if the service answers with a framework's stock error page, or its library has
-	// recorded no error.
+	// Headline is Title for people. If the group has several messages, and all have the same value behind a #, it shows
+	// that value.
 	Headline string `json:"headline,omitempty"`
-	Hint     string `json:"hint,omitempty"`
+
+	// Hint tells people how to get a better error text, as when the service answers with a framework's stock error page,
+	// or its library has recorded no error.
+	Hint string `json:"hint,omitempty"`
 
 	// Queues has the number of messages for each source queue. Messages without a known
 	// source count under the empty name.
@@ -132,8 +134,9 @@ func (all Groups) joined() Groups {
 // Failure returns the text that decides the group of m: the error, or what is known without one.
 func Failure(m *broker.Stored) string { return failureText(m, libraryRecord(m)) }
 
-// failureText is [Failure] for a caller that has already read another library's record of m. That record outranks
-// Holdfast's headers unless Holdfast has parked m, because a replayed message may have failed in that library since.
+// failureText is [Failure] for a caller that has already read another library's record of m. Unless Holdfast has parked
+// m, that record outranks Holdfast's headers: those may be left from before a replay, after which the message failed in
+// that library.
 func failureText(m *broker.Stored, record dlqformat.Record) string {
 	capture := m.Capture
 	switch {

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/typed"
 )
 
-// An operation often scans a queue twice: once to show or count messages, and again to act on them. Positions change
+// A queue is often scanned twice: once to show or count its messages, and again to act on them. Positions change
 // meanwhile, and ids are missing or repeat. This file recognises a message by its content instead.
 
 // contentHash is a hash of a message's id, type, body and headers. It leaves out the headers that failures and brokers

@@ -13,10 +13,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// An import publishes the lines of an export again. It can be repeated after a kill, because it skips the messages that
-// are already in their queue. This file has the loop over the lines. import_entry.go rebuilds a message from its line,
-// import_replay.go decides what to send, import_index.go recognises the messages that are already there, and
-// import_window.go waits for the confirmations and counts the results.
+// An import publishes the lines of an export again. It gives each message a mark, which is a header that identifies its
+// line. So an import can be repeated after a kill: it skips the messages whose mark is already in their queue.
+//
+// This file has the loop over the lines. import_entry.go rebuilds a message from its line, import_replay.go decides
+// what to send, import_index.go recognises the messages that are already there, and import_window.go waits for the
+// confirmations and counts the results.
 
 // Importer is the part of a driver that [Import] needs.
 type Importer interface {

@@ -26,7 +26,8 @@ func readEntry(line []byte, to string) (e Entry, m *broker.Message, err error) {
 	if err := cmp.Or(unmarshalEntry(line, &e), json.Unmarshal(line, &raw)); err != nil {
 		return e, nil, fmt.Errorf("triage: not a JSON line of an export: %w", err)
 	}
-	// A line with the field store comes from holdfast show. That may mask values, without saying so in the line's type.
+	// A line with the field "store" was printed by holdfast show. It may have masked values, although its "type" does
+	// not say so.
 	if raw.Store != nil && bytes.Contains(line, []byte(content.Mask)) {
 		return e, nil, errMasked
 	}
@@ -49,7 +50,8 @@ func readEntry(line []byte, to string) (e Entry, m *broker.Message, err error) {
 	preserveOrigin(e, m, cmp.Or(to, e.Queue))
 	_, hasFailureHeaders := m.Headers[broker.HeaderVersion]
 	if e.OriginKnown && !e.QueueHearsay && !hasFailureHeaders {
-		// An import cannot restore the broker's own record of a dead letter, so keep its facts in failure headers.
+		// The line has a confirmed origin, as from the broker's own record of a dead letter. An import cannot restore
+		// that record, so keep the origin and the error in Holdfast's failure headers.
 		capture := (&broker.Stored{Message: m}).History(broker.Target{})
 		capture.FirstFailedAt = e.FailedAt
 		capture.FailedAt = e.FailedAt
@@ -58,7 +60,7 @@ func readEntry(line []byte, to string) (e Entry, m *broker.Message, err error) {
 		capture.Each(func(name string, v any) { m.Headers[name] = v })
 	}
 	preserveGroup(e, m)
-	if e.OriginHearsay {
+	if e.OriginHearsay { // its origin may be forged, and the imported message must say so too
 		m.Headers[broker.HeaderHearsay] = true
 	}
 	return e, m, nil

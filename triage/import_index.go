@@ -24,8 +24,8 @@ type queueIndex struct {
 	returned map[string][]messageKey // the keys of those others that a failure store gave back, by the store's mark
 }
 
-// add indexes a message of the queue. One that a failure store has marked is also indexed by its content, because its
-// export may be older than that mark.
+// add indexes a message of the queue. A message with the mark of a failure store is indexed by its content too, because
+// it may have been exported before it got that mark.
 func (idx *queueIndex) add(m *broker.Stored) {
 	mark := textOf(m.Message.Headers[broker.HeaderImported])
 	_, err := hex.DecodeString(mark)
@@ -48,12 +48,13 @@ func (idx *queueIndex) add(m *broker.Stored) {
 // takeMatch reports whether the message of a line is already in queue. If it finds the message by its content, it uses
 // that message up, so that a second, equal line is still imported.
 func (idx *queueIndex) takeMatch(mark string, e Entry, m *broker.Message, queue string) bool {
-	// In a work queue, equal content proves nothing: a topic still has the original, which its consumers have passed.
+	// Only a failure queue is searched by content. In a work queue, equal content proves nothing: a topic still has the
+	// original, which its consumers have passed.
 	isFailureQueue := queue == e.Queue || queuename.ForFailures(queue)
 	if idx.marks[mark] {
 		return true
 	}
-	for _, key := range idx.returned[mark] {
+	for _, key := range idx.returned[mark] { // the line may have kept the mark of a failure store
 		if found := idx.take(key); found {
 			return true
 		}

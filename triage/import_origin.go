@@ -19,7 +19,7 @@ import (
 func preserveOrigin(e Entry, m *broker.Message, to string) {
 	if to != e.OriginQueue { // an operator who imports it into the queue that it names has confirmed that queue
 		switch {
-		case e.QueueHearsay:
+		case e.QueueHearsay: // its producer may have chosen the queue that it names
 			m.Origin = broker.Origin{Queue: e.Queue}
 			// A library's headers still name a queue, and might pass for confirmed without the broker's record.
 			m.Headers[broker.HeaderUnconfirmed] = true
@@ -32,8 +32,9 @@ func preserveOrigin(e Entry, m *broker.Message, to string) {
 		return // it goes back as it was, because a later version of Holdfast may be able to read its headers
 	}
 	if e.QueueHearsay && to == e.Queue && movedAfterReplay(&broker.Stored{Queue: to, Message: m}) {
-		// A library such as Spring names only the exchange by which the replayed copy came. These two headers say the
-		// rest, so they stay. Alone, they are not failure headers that a driver could trust.
+		// A library such as Spring has recorded only Holdfast's replay exchange as the origin. Holdfast's headers for
+		// the queue and the first exchange have the real one, so those two stay. The other failure headers go, and
+		// without them a driver does not trust the two.
 		maps.DeleteFunc(m.Headers, func(name string, _ any) bool {
 			return broker.CaptureField(name) && name != broker.HeaderQueue && name != broker.HeaderExchange
 		})
@@ -41,10 +42,10 @@ func preserveOrigin(e Entry, m *broker.Message, to string) {
 	}
 	capture, _ := readCapture(m)
 	if capture != nil && capture.Origin == m.Origin {
-		return
+		return // the failure headers are right
 	}
-	// Invalid failure headers are removed too, because publishing could make them valid. SQS, for example, gets a binary
-	// value as base64, which may read as a number.
+	// Replace the failure headers. Invalid ones (capture is nil) are removed too, because publishing could make them
+	// valid. SQS, for example, gets a binary value as base64, which may read as a number.
 	maps.DeleteFunc(m.Headers, func(name string, _ any) bool { return broker.CaptureField(name) })
 	if capture != nil {
 		capture.History(m.Origin).Each(func(name string, v any) { m.Headers[name] = v })
@@ -69,7 +70,8 @@ func preserveGroup(e Entry, m *broker.Message) {
 		return
 	}
 	capture.Error = Failure(&broker.Stored{Message: m, Capture: capture, DeadLettered: e.DeadLettered})
-	// The exported group may be named after another queue of the x-death record, such as a delay queue.
+	// That text names a queue. If it does not lead to the exported group (e.Group), try the other queues of the x-death
+	// record, such as a delay queue.
 	exportedGroup := []string{e.Group}
 	for _, d := range e.Deaths {
 		text := fingerprint.WithMessageType(fingerprint.NoError+e.DeadLettered+", from "+d.Queue, typeForGroup(m))

@@ -52,9 +52,9 @@ func originOf(m *broker.Stored) provenance {
 	}
 }
 
-// originAfterReplay handles a replayed copy that its consumer has itself published to the dead-letter queue. Holdfast's
-// headers still name the queue to which it was replayed, but the driver does not trust them there. So they count only
-// as much as a library's claim. For any other message, it returns p.
+// originAfterReplay returns the origin of a replayed copy that its consumer has itself published to the dead-letter
+// queue. Holdfast's headers still name the queue to which it was replayed, but the driver does not trust them in a
+// dead-letter queue. So they count only as much as a library's claim. For any other message, the result is p.
 func originAfterReplay(m *broker.Stored, p provenance) provenance {
 	headers := m.Message.Headers
 	claim := dlqformat.Claim{
@@ -74,8 +74,8 @@ func originAfterReplay(m *broker.Stored, p provenance) provenance {
 }
 
 // recordedOrigin returns the origin that the driver has read from the failure headers or from the broker's dead-letter
-// record. The origin is unknown if it is only the queue in which m waits now, which a driver reports when a consumer
-// has itself published a replayed message there.
+// record. If a consumer has itself published a replayed message to the dead-letter queue, the driver reports that very
+// queue as the origin. That says nothing, so the origin is then unknown.
 func recordedOrigin(m *broker.Stored) provenance {
 	p := provenance{Origin: m.Message.Origin}
 	if m.Hearsay {
@@ -112,28 +112,30 @@ func statedOrigin(m *broker.Stored) provenance {
 	return p
 }
 
-// movedOrigin returns the origin of a message whose headers claim that a library has moved it here. If the claim is
-// true, the library has copied all headers, including any dead-letter record that the producer made up. If it is false,
-// the producer has made up the claim. So neither can be trusted alone. The queue is only confirmed if the record or the
-// dead-letter queue's name agrees with the claim, and nothing contradicts it.
+// movedOrigin returns the origin of a message whose headers claim that a library has moved it to its present queue.
+//
+// Neither the claim nor the broker's dead-letter record can be trusted alone. If the claim is true, the library has
+// copied all headers, including any record that the producer made up. If it is false, the producer has made up the
+// claim. So the claimed queue is confirmed only if the record or the dead-letter queue's name agrees with it, and no
+// other record contradicts it.
 func movedOrigin(m *broker.Stored, recorded provenance, claim dlqformat.Claim) provenance {
 	// A record about one of the library's own delay queues says nothing about where the message has failed.
 	recordIsOfDelay := claim.Delays != "" && strings.HasPrefix(recorded.Queue, claim.Delays)
 	hasRecord := m.DeadLettered != "" && !recordIsOfDelay
 	recordAgrees := recorded.Queue == claim.Queue
-	nameAgrees := claim.Owns(m.Queue)
+	nameAgrees := claim.Owns(m.Queue) // as orders_error agrees with orders
 	// An expiry does not outweigh the claim, because it may be the end of some other delay.
 	recordOutweighsClaim := !nameAgrees && m.DeadLettered != "expired"
 	if hasRecord && (recordAgrees || recordOutweighsClaim) {
 		recorded.routeTrust = routeClaimed
-		if claim.Disputed || !recordAgrees {
+		if claim.Disputed || !recordAgrees { // Disputed: several libraries claim to have moved it
 			recorded.queueTrust = queueClaimed
 		}
 		return recorded
 	}
 	p := claimedOrigin(claim)
-	// If there is a record at this point, it names another queue than the claim. Disputed says that several libraries
-	// claim the message. HeaderUnconfirmed keeps such a doubt across an export and an import.
+	// If there is a record at this point, it names another queue than the claim. An import loses that record, and keeps
+	// the doubt in HeaderUnconfirmed.
 	isContradicted := hasRecord || claim.Disputed || m.Message.Headers[broker.HeaderUnconfirmed] != nil
 	if !nameAgrees || isContradicted {
 		p.queueTrust = queueClaimed

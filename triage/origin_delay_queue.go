@@ -14,8 +14,8 @@ import (
 
 // Many services retry by publishing a failed message to a delay queue, from which RabbitMQ routes it back when it
 // expires. After the last attempt, the service publishes it to a dead-letter queue. Its x-death record then names the
-// delay queue, exactly as if it had expired in a work queue. A copy that is replayed to a delay queue may never expire,
-// and then blocks the retries behind it. This file finds the real work queue, by routes and by names.
+// delay queue, exactly as if it had expired in a work queue. A copy that was replayed to the delay queue could
+// block the retries behind it. So this file finds the real work queue, by routes and by names.
 
 // originAfterExpiry returns the origin of a message whose dead-letter record shows only expiries. p is the origin that
 // the driver has read from that record. Either the last expiry has brought m here, or it only ended a delay, and a
@@ -57,9 +57,9 @@ func sentByHoldfast(m *broker.Stored, d Death) bool {
 	return m.Capture != nil && !expiry.IsDelay(d.Queue) && ours
 }
 
-// endedADelay reports whether an expiry in queue was the end of a delay. route has the queues to which that expiry
-// leads, and the message is in none of them now. If one of them is named like a dead-letter queue, the expiry was a
-// real failure, and somebody has moved the message on from there. Without a route, the queue's name decides.
+// endedADelay reports whether an expiry in queue was the end of a delay, for a message that is not where that expiry
+// leads. route has the queues to which it leads. If one of them is named like a dead-letter queue, the expiry was a
+// real failure, and somebody has moved the message on from there. Without a route, the name of queue decides.
 func endedADelay(queue string, route []string) bool {
 	if len(route) == 0 {
 		return expiry.IsDelay(queue)

@@ -30,8 +30,8 @@ type Place struct {
 	Strict bool
 }
 
-// has reports whether m belongs to p. unknown says that it does not only because p is Strict, and the source of m is
-// not certain.
+// has reports whether m belongs to p. If the source of m is not certain, m belongs to p unless p is Strict. In that
+// case, unknown is true.
 func (p Place) has(m *broker.Stored) (belongs, unknown bool) {
 	if p.Of == "" {
 		return true, false

@@ -39,7 +39,7 @@ type queueScan struct {
 	matcher          *matcher
 
 	seen           int        // messages that pick was shown
-	movesRequested int        // messages that act chose to move
+	movesRequested int        // messages that act chose to copy, remove or answer
 	inexact        int        // messages that match the selection loosely, but not exactly; see [Selection].LeftOut
 	stopped        bool       // pick ended the scan
 	pickedByID     hashesByID // the messages that were picked by an id
@@ -52,8 +52,8 @@ func newQueueScan(place Place, b Bounds, a actionFunc) *queueScan {
 	return &queueScan{Bounds: b, place: place, act: a, pickedByID: hashesByID{}}
 }
 
-// newRemoval is newQueueScan for an operation that leaves no copy of the messages on the broker. A mistake is then
-// final, so it takes only exact matches of the selection.
+// newRemoval is newQueueScan for an operation that leaves no copy of the messages on the broker. It takes only exact
+// matches of the selection: see [Selection].
 func newRemoval(place Place, b Bounds, a actionFunc) *queueScan {
 	b.Select.Exact = true
 	return newQueueScan(place, b, a)
@@ -97,7 +97,7 @@ func (scan *queueScan) run(ctx context.Context, s broker.Sifter) (Outcome, error
 		SkipDueHolds: scan.SkipDueHolds, Exhaustive: estimate.Dismiss, Rescue: defaultRescue,
 	}, scan.pick)
 
-	scan.onSettled(done)
+	scan.onSettled(done) // the final counts
 	if scan.Select.LeftOut != nil {
 		scan.Select.LeftOut(scan.place.Queue, scan.inexact)
 	}
@@ -133,7 +133,7 @@ func (scan *queueScan) pick(ctx context.Context, m *broker.Stored) (broker.Actio
 			"another message has this id, too. Positions change when messages leave: name this one by its new position, which peek shows"))
 		return keepMessage, nil
 	}
-	if scan.Counted != nil {
+	if scan.Counted != nil { // take only what a preview has counted
 		wasCounted := scan.Counted.take(m)
 		if !wasCounted {
 			scan.mu.Lock()
@@ -142,8 +142,8 @@ func (scan *queueScan) pick(ctx context.Context, m *broker.Stored) (broker.Actio
 			return keepMessage, nil
 		}
 	}
-	// Wait, and notice a cancellation, before act. It may write the message to a file or publish it, and a stop after
-	// that would leave the message both there and in its queue.
+	// Wait for the rate, and notice a cancellation, before calling act. An export's act writes the message to a file,
+	// and a stop after that would leave it both there and in its queue.
 	if err := scan.awaitTurn(ctx); err != nil {
 		scan.stopped = true
 		return broker.Action{Verb: broker.VerbStop}, err
@@ -163,7 +163,7 @@ func (scan *queueScan) pick(ctx context.Context, m *broker.Stored) (broker.Actio
 		scan.stopped = true
 		return a, nil
 	}
-	// The time that act took is slack, so that a slow act does not lower the rate.
+	// The next move may make up for the time that act took, so that a slow act does not lower the rate.
 	scan.limiter.Take(1, scan.Rate, timerSlack+time.Since(turnBegan))
 	scan.connecting = scan.movesRequested == 0
 	scan.movesRequested++

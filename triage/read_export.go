@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
-// errMasked refuses a line in which the web console has masked values, such as personal data.
+// errMasked refuses a line in which the web console or a command has masked values, such as personal data.
 var errMasked = errors.New("a console has left hidden values out of this message, so it is not the one that failed")
 
 // ReadExport calls visit for each message that [Export] has written. It stops at an error of visit, at a line that is
@@ -37,7 +37,8 @@ func ReadExport(r io.Reader, visit func(*broker.Stored) error) error {
 	}
 }
 
-// readExported returns the message of a line, or nil for an empty line or a summary.
+// readExported returns the message of a line. It returns nil for an empty line, and for the summary with which the
+// console's export may end.
 func readExported(line []byte) (*broker.Stored, error) {
 	var head struct {
 		Type string `json:"type"`

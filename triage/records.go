@@ -74,12 +74,12 @@ func FailedAt(m *broker.Stored) (at time.Time) {
 	}
 	libraryTime := dlqformat.Read(deadLetterOf(m)).FailedAt
 	if libraryTime.IsZero() && (dlqformat.IsKafkaRecord(m.Message.Headers) || dlqformat.KafkaSourceOf(m.Message.Headers).Topic != "") {
-		libraryTime = m.Message.Timestamp // Kafka's libraries record no other time
+		libraryTime = m.Message.Timestamp // on Kafka, fall back on the timestamp of the dead letter itself
 	}
 	if libraryTime.After(at) && isPlausibleTime(libraryTime) {
 		at = libraryTime.UTC()
 	}
-	if m.Capture != nil && !isDeadLettered(m) {
+	if m.Capture != nil && !isDeadLettered(m) { // the broker has not put it here, so its x-death does not count
 		return at
 	}
 	if deaths := Deaths(m); len(deaths) > 0 && deaths[0].Time.After(at) {

@@ -60,8 +60,8 @@ type ReplayOptions struct {
 	RefuseKeys []Glob
 
 	// AcceptOrigin believes the origin in a message's headers even if its producer may have forged them
-	// ([broker.Stored.Hearsay]). Without it, such a message is refused by [RouteOrigin] and by RefuseKeys. If even its
-	// queue is in doubt ([Entry].QueueHearsay), it only goes to that queue if Queue or Named has it.
+	// ([broker.Stored.Hearsay]). Without it, [RouteOrigin] and RefuseKeys refuse such a message. And a message whose
+	// queue is in doubt ([Entry].QueueHearsay) then goes to that queue only if Queue or Named confirms it.
 	AcceptOrigin bool
 
 	// Named are queues that a person has named as sources, which confirms a message that claims to come from one of
@@ -84,8 +84,9 @@ type ReplayOptions struct {
 	// [Republisher] and [NeedsRetryPermission]. It may be nil.
 	Republished func(library, queue string)
 
-	// RetryPermitted says that the service's broker user may write to Holdfast's replay exchange, as a [Republisher]
-	// must for its retries. Without it, such a copy avoids that exchange or gets no retry, or the message is refused.
+	// RetryPermitted says that the service's broker user may write to Holdfast's replay exchange. A library that
+	// publishes its retries to the exchange of a delivery ([Republisher]) needs that. Without it, the copy for such a
+	// library avoids that exchange or gets no retry, or the message is refused.
 	RetryPermitted bool
 
 	// LargeHeaders is called before a message that has [LargeHeaders] is replayed. It may be nil.
@@ -180,7 +181,7 @@ func newReplayRun(ctx context.Context, s broker.Sifter, o ReplayOptions, dryRun 
 	return &replayRun{ReplayOptions: o, ctx: ctx, sifter: s, exchangeErrs: map[string]error{}}
 }
 
-// send scans p, and sends the copies that plan asks for. It registers each with r.Follow, whose methods accept nil.
+// send scans p, and sends the copies that plan asks for. It registers each copy with r.Follow, which may be nil.
 func (r *replayRun) send(s broker.Sifter, p Place, plan actionFunc) (Outcome, error) {
 	bounds := r.Bounds
 	bounds.Failed = func(m *broker.Stored, err error) {
@@ -201,7 +202,7 @@ func (r *replayRun) send(s broker.Sifter, p Place, plan actionFunc) (Outcome, er
 	return outcome, err
 }
 
-// planCopy is the actionFunc of a replay: it returns how to copy m, or why m is refused.
+// planCopy returns how to copy m, or why m is refused.
 func (r *replayRun) planCopy(m *broker.Stored) (broker.Action, string, error) {
 	if ReplayID(m) == r.ID {
 		return keepMessage, "", nil // this very replay has sent it, and it has failed again already

@@ -38,7 +38,7 @@ func (o *ReplayOptions) action(m *broker.Stored, from provenance) (a broker.Acti
 	}
 	maps.Copy(a.Stamp, wrappedHeaders(m))
 	if from.fromLibrary {
-		a.Claimed = from.Origin // the driver has no such record, so it needs this for the copy's failure headers
+		a.Claimed = from.Origin // the driver does not know this origin, and needs it for the copy's failure headers
 	} else if o.Route == RouteQueue {
 		a.Target.Key = m.Message.Origin.Key // the consumer sees the key, so use the one that the broker recorded
 	}

@@ -16,8 +16,8 @@ const (
 	EndSame  End = "failed_again"
 	EndOther End = "failed_otherwise"
 
-	// EndTaken: the message has probably succeeded. Its consumer cannot report outcomes, but it has taken the message,
-	// and that has not failed again for as long as its first failure took.
+	// EndTaken: the message has probably succeeded. Its consumer cannot report outcomes, but has taken the copy. No
+	// failure has shown up since, for about as long as the original took to fail.
 	EndTaken End = "taken"
 
 	// EndWaiting: the message failed again and will be retried.
@@ -46,9 +46,9 @@ type Fate struct {
 	Error  string `json:"error,omitempty"`
 	Before string `json:"error_before,omitempty"`
 
-	// These two are set only if nobody will report on the copy, so that a failure shows only in these queues.
-	returnsTo string // the dead-letter queue or parked queue in which it would turn up
-	hold      string // Holdfast's hold queue, in which it may turn up instead; may be empty
+	// If nobody will report on the copy, these are the queues in which it would turn up after another failure.
+	returnsTo string // a dead-letter queue, or Holdfast's parked queue
+	hold      string // Holdfast's hold queue, where a failed message waits for a later attempt; may be empty
 }
 
 func (f *Fate) isFinal() bool { return f.End != EndWaiting && f.End != EndUnknown }

@@ -39,9 +39,9 @@ func (o *ReplayOptions) guardAgainstLoss(m *broker.Stored, from provenance, a *b
 		return why
 	}
 	inner, _ := m.Unwrapped()
-	isReport := inner != m.Message // a library has wrapped the failed message in a report
-	originIsTheReports := m.DeadLettered != "" && !from.fromLibrary
-	if isReport && originIsTheReports && !o.Force {
+	isReport := inner != m.Message                                // a library has wrapped the failed message in a report
+	originIsOfReport := m.DeadLettered != "" && !from.fromLibrary // from says where the report has failed
+	if isReport && originIsOfReport && !o.Force {
 		return queues.UnknownQueue.Refusef("it is a library's report of a failure, and was dead-lettered itself, so the queue of the message inside is not known")
 	}
 	library := Republisher(m)
@@ -52,7 +52,7 @@ func (o *ReplayOptions) guardAgainstLoss(m *broker.Stored, from provenance, a *b
 	switch {
 	case library == handBuiltLoop: // keep the used-up counter, so that a copy which fails is dead-lettered at once
 		maps.Copy(a.Stamp, dlqformat.GuessedCounters(m.Message.Headers))
-	case hasComqCounter: // with these headers, the library comq rejects a failed copy instead of publishing a retry
+	case hasComqCounter: // keep a final count, with which the library comq rejects a failed copy and publishes no retry
 		maps.Copy(a.Stamp, lastAttemptHeaders)
 	case from.isDirect(): // it first came through the default exchange, so the copy can do the same
 		a.Target.Direct = true

@@ -20,8 +20,8 @@ import (
 // up if it failed again, and [Following.Wait] watches those queues: if no copy turns up for long enough, that silence
 // counts as success.
 
-// Following tracks the outcomes of the messages of one replay. Holdfast's consumers report them. With other consumers,
-// a copy that fails again is found in its dead-letter queue.
+// Following tracks the outcomes of the messages of one replay. Holdfast's consumers report each outcome. With other
+// consumers, a copy that fails again is found in its dead-letter queue.
 type Following struct {
 	replayID string
 	stop     func()
@@ -43,8 +43,8 @@ type Following struct {
 	targets    map[string]*outcome.Target // the queues that got such copies, by name
 	timeToFail time.Duration              // the longest time that one of the copies may take to fail again
 
-	// holds has the hold queues of those targets, on brokers without reports. Its value is true if the target is known
-	// to have a Holdfast consumer, which may put a failed copy there.
+	// A Holdfast consumer may put a failed copy into its hold queue, to try it again later. On brokers without reports,
+	// holds has the hold queue of each target. The value is true if the target is known to have such a consumer.
 	holds map[string]bool
 }
 
@@ -183,7 +183,7 @@ func latestError(m *broker.Stored) string {
 		return ""
 	}
 	if strings.HasPrefix(m.Capture.Error, fingerprint.NoError) {
-		return "" // not a real error, but the text that preserveGroup writes during an import
+		return "" // a placeholder, as an import writes for a dead letter without an error
 	}
 	return m.Capture.Error
 }

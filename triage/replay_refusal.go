@@ -12,7 +12,7 @@ import (
 
 // This file decides whether a message may be replayed. Most rules concern its origin: the queue in which it has failed,
 // and the exchange and key with which it was first published. These come from headers, some of which a producer can
-// forge (see origin.go). Each function returns a refusal for people, or "" if it has no objection.
+// forge (see origin.go). A refusal is a sentence for people, and "" means that there is no objection.
 
 // refusal says why m must not be replayed.
 func (o *ReplayOptions) refusal(m *broker.Stored, from provenance) string {
@@ -20,7 +20,7 @@ func (o *ReplayOptions) refusal(m *broker.Stored, from provenance) string {
 		return why
 	}
 	switch {
-	case m.CaptureErr != nil:
+	case m.CaptureErr != nil: // Capture is Holdfast's failure headers
 		return queues.Unreplayable.Refusef("its failure headers are invalid: export it, inspect it, and discard it")
 	case m.Message.Headers[broker.HeaderPart] != nil:
 		return queues.Unreplayable.Refusef("it is only a part of a large message, which can only be replayed from a queue that has all its parts")
@@ -38,8 +38,8 @@ func (o *ReplayOptions) refusal(m *broker.Stored, from provenance) string {
 	return ""
 }
 
-// callerVouches asks o.BelongsToQueue about a message that names no queue, or only the topic of o.Queue, which is then
-// TOPIC/GROUP. It is false for any other message.
+// callerVouches reports whether o.BelongsToQueue confirms that m belongs to o.Queue. It asks only about a message that
+// names no queue, or that names just TOPIC while o.Queue is TOPIC/GROUP.
 func (o *ReplayOptions) callerVouches(m *broker.Stored, from provenance) bool {
 	isUnknown := from.Queue == "" && len(boundQueues(m)) == 0
 	lacksGroup := from.Queue != "" && strings.HasPrefix(o.Queue, from.Queue+"/")

@@ -49,7 +49,7 @@ const (
 	batchBytes = 8 << 20
 )
 
-// confirmGrace is how long a cancelled replay still waits for the confirms of copies in flight.
+// confirmGrace is how long a cancelled replay or import still waits for the confirms of copies in flight.
 const confirmGrace = 2 * time.Second
 
 // ReplayAsides replays messages that were set aside to their queues, in batches. rows are as
@@ -176,7 +176,8 @@ func (r *asideReplay) sendCopy(row store.Aside) (confirm func() error, err error
 	to := broker.Target{Queue: queue, Key: row.Key}
 	// Without failure headers, the consumer would mistake the route of this replay for the origin.
 	history := (&broker.Stored{Message: m}).History(to)
-	// If the message is parked or set aside again, the inbox must keep its records for deduplication from this time on.
+	// The inbox recognises duplicates by its records, and keeps those back to the first failure of the oldest waiting
+	// message. If this message is parked or set aside again, they must still reach back to row.At.
 	history.FirstFailedAt = row.At
 	history.Each(func(name string, v any) { m.Headers[name] = v })
 	m.Headers[broker.HeaderReplayID] = r.ID

@@ -77,8 +77,9 @@ type replayWait struct {
 	concluded   bool            // the wait for silence is over, and further polls would show nothing
 }
 
-// poll checks the broker once. While the copies may still fail, it only scans the failure queues that are due. After
-// that it scans all of them, and concludes.
+// poll checks the broker once, unless a consumer has reported. While the copies may still fail, it only scans the
+// failure queues that are due. After that it scans all of them, and concludes: a copy that has turned up nowhere ends
+// as [EndTaken], if it was taken from its queue and its failure would have been noticed.
 func (w *replayWait) poll(ctx context.Context) error {
 	if w.anyConsumerReported() || w.concluded {
 		return nil
@@ -112,13 +113,13 @@ func (w *replayWait) observeTargets(ctx context.Context) bool {
 	for _, t := range w.targets {
 		depth, err := w.sifter.Depth(ctx, t.Queue)
 		t.At = time.Now()
-		t.Trouble = depth.Unread // with a Trouble, silence proves nothing about this target
+		t.Trouble = depth.Unread // why its consumers would not get the copies. With any Trouble, silence proves nothing
 		hasHoldfastConsumer := w.hasOurConsumer(t.Queue)
-		// An empty queue without a consumer can mean that a polling worker has taken the copies. That proves nothing if
-		// they are meant for Holdfast's consumers, which do not poll.
+		// A worker that polls never shows as a consumer, so an emptied queue may count as a sign of one. That does not
+		// apply if only Holdfast's consumers get the copies, as when they wait in a queue of their own (Detour).
 		t.OnlyHoldfastReads = depth.Detour || hasHoldfastConsumer
 		w.uncountable[t.Queue] = errors.Is(err, broker.ErrUnsupported)
-		t.Expires = t.Expires || depth.Keeps > 0
+		t.Expires = t.Expires || depth.Keeps > 0 // Keeps is the queue's TTL
 		t.Ready = depth.Messages
 		t.Consumers = depth.Consumers
 		if time.Since(w.silence.SentAt) > w.silence.TimeToFail/2 {
@@ -132,8 +133,8 @@ func (w *replayWait) observeTargets(ctx context.Context) bool {
 		case t.Ready == 0 && t.Consumers == 0:
 			t.EmptyAt = t.At
 		}
-		// Another client may fail by not acknowledging. The broker then redelivers the copy for a while before it
-		// dead-letters it, so the silence must last that much longer. Holdfast's consumer does not fail in that way.
+		// A client other than Holdfast may fail by not acknowledging. The broker then redelivers the copy for a while
+		// before it dead-letters it, so the silence must last that much longer.
 		if !hasHoldfastConsumer {
 			redelivers = max(redelivers, depth.Redelivers)
 		}

@@ -30,8 +30,9 @@ func (w *replayWait) scanFailureQueues(ctx context.Context, due func(watchedQueu
 			w.consumed = append(w.consumed, queue)
 		}
 		q := watchedQueue{depth, depth.Cost(ctx, readcost.OwnQueue)}
-		nothingArrived := !q.Approximate && q.Messages == w.kept[queue]
-		if q.cost.Level == readcost.Costs && nothingArrived { // the count is proof enough, which saves a counted delivery
+		nothingArrived := !q.Approximate && q.Messages == w.kept[queue] // it has just what the replay left there
+		if q.cost.Level == readcost.Costs && nothingArrived {
+			// The count shows that no copy has failed, so a scan is not worth its cost.
 			w.watched[queue] = !slices.Contains(w.consumed, queue)
 			continue
 		}
@@ -54,7 +55,7 @@ type watchedQueue struct {
 
 // isRefused reports whether a scan has a known cost that a command's user has not accepted.
 func (q watchedQueue) isRefused(session *readcost.Session) bool {
-	if session == nil { // only a command has a session, and can ask a person
+	if session == nil { // a session records what a person has accepted. A program that calls Wait has none
 		return false
 	}
 	return !q.Empty() && q.cost.NeedsConsent() && !session.Accepts(q.Name)
@@ -86,7 +87,8 @@ type observation struct {
 // scan browses one failure queue, and records the copies that it finds there as failed.
 func (w *replayWait) scan(ctx context.Context, queue string) error {
 	w.scans++
-	// marked have this replay's headers. alike lack them, as when a consumer drops headers, but look like a copy.
+	// The messages in marked have this replay's headers. Those in alike lack them, as when a consumer drops headers, but
+	// have the id or the body of a copy.
 	var marked, alike []observation
 	var newestMayBeCopy bool // of the last message without those headers
 	// arrived becomes the number of new messages without those headers: all that are seen, minus those that the

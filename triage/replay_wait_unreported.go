@@ -50,9 +50,11 @@ func (f *Following) hasOurConsumer(queue string) bool {
 	return f.places != nil && f.holds[f.places.HoldPlace(queue)]
 }
 
-// backoffOf estimates how long the attempts of m took, as the span between the two times of its result. That is at
-// least the default backoff for its number of attempts. The times in its headers may show less, because a retry on
-// these brokers records nothing. They also span any hold or earlier replay, so they count only without those.
+// backoffOf estimates how long the attempts of m took. The result only expresses that duration, as Ended minus Began.
+//
+// It is at least the default backoff for the number of attempts. The times in the failure headers may show less,
+// because a retry on these brokers records nothing. If they show more, they count, unless they also span a hold or an
+// earlier replay.
 func backoffOf(m *broker.Stored) outcome.Failure {
 	capture := m.Capture
 	if capture == nil {
@@ -99,8 +101,8 @@ func inspectHold(ctx context.Context, s broker.Sifter, name string) (isEmpty boo
 	if watched.isRefused(readcost.SessionOf(ctx)) {
 		return false, errHoldCosts
 	}
-	// SQS, which reports no consumers (Blind), also counts the messages that a consumer has hidden. Pub/Sub's count
-	// misses those, so its 0 proves nothing.
+	// A count of 0 is trusted on SQS, where it includes the messages that a consumer has hidden. Pub/Sub's count
+	// misses those. Blind, which means that the broker reports no consumers, tells SQS from the others here.
 	return hold.Messages == 0 && hold.Blind, nil
 }
 

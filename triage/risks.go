@@ -14,9 +14,9 @@ import (
 type QueueRules = queues.Rules
 
 // RiskOptions adjust the check that an operation makes before it publishes each copy of a message. The check refuses a
-// message if its copy would expire, stay unread, push out another message or overwrite a newer value. It only reports
-// other risks. Its facts come from optional methods of the driver, so pass the driver itself to the operation, or a
-// type that embeds it.
+// message if its copy would miss its queue, expire, stay unread, push out another message or overwrite a newer value.
+// It only reports other risks. Its facts come from optional methods of the driver, so pass the driver itself to the
+// operation, or a type that embeds it.
 type RiskOptions struct {
 	// Accept has the codes of risks that should not refuse a message, such as "expiry".
 	Accept []string
@@ -25,8 +25,8 @@ type RiskOptions struct {
 	// bytes are reported as "unknown-limits".
 	Rules func(ctx context.Context, queue string) QueueRules
 
-	// Warn gets each risk that is only reported, once for each target queue. If it is nil, the grave ones go to
-	// [slog.Default].
+	// Warn gets each risk that is only reported, once for each target queue. If it is nil, the grave ones and
+	// "unknown-limits" go to [slog.Default].
 	Warn func(code, text string)
 
 	// CheckedByVeto turns the check off, for a caller whose [Veto] knows more facts and refuses the same losses.
@@ -97,8 +97,9 @@ func (c *riskCheck) admit(ctx context.Context, m *broker.Stored, a broker.Action
 	// The total is not known in advance, so judge the move as if it ended with this copy.
 	move.Count = t.copies + 1
 	move.Size = (t.bytes + size) / move.Count
-	move.Ours = parkedByHoldfast(m) || move.Kind == queues.Resume
-	if a.Fresh { // such as an import into the queue in which the message has failed
+	move.Ours = parkedByHoldfast(m) || move.Kind == queues.Resume // its service uses Holdfast
+	// A fresh copy starts its attempts again. It has the risks of a replay, even if an import sends it.
+	if a.Fresh {
 		move.Kind = queues.Replay
 	}
 	if c.inspect != nil {
@@ -108,7 +109,7 @@ func (c *riskCheck) admit(ctx context.Context, m *broker.Stored, a broker.Action
 	}
 	for _, r := range queues.Check(move, queues.FailureQueue{}, t.Target) {
 		if r.Level == queues.Refuse && slices.Contains(provenLosses, r.Code) {
-			r.OfMessage = true // here even a risk of the whole move refuses one message at a time
+			r.OfMessage = true // this check refuses one message at a time, and never the whole operation
 			return r.String(), nil
 		}
 		c.report(ctx, t, r)
@@ -142,6 +143,7 @@ func (c *riskCheck) target(ctx context.Context, m *broker.Stored, a broker.Actio
 	return t, err
 }
 
+// report passes a risk on to the caller, unless it is routine (Info) or was already reported for t.
 func (c *riskCheck) report(ctx context.Context, t *checkedTarget, r queues.Risk) {
 	if r.Level == queues.Info || slices.Contains(t.reported, r.Code) {
 		return

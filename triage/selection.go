@@ -133,6 +133,7 @@ const (
 // positionRef returns the position of m as people write it, such as "#1".
 func positionRef(m *broker.Stored) string { return fmt.Sprintf("#%d", m.Position+1) }
 
+// matchByID compares id with each id by which a person may know m, and with its position.
 func matchByID(m *broker.Stored, id string) idMatch {
 	switch {
 	case id == "":

@@ -117,7 +117,8 @@ func (compiled *matcher) match(m *broker.Stored) verdict {
 	if len(compiled.parts)+len(compiled.values) == 0 {
 		return verdict{selected: true}
 	}
-	// Results are ordered No < Unknown < Yes. So min is AND, and max is OR.
+	// loosely and exactly are the results so far under each reading. Results are ordered No < Unknown < Yes, so min is
+	// AND, and max is OR. view.Doubt says why a filter's result is Unknown.
 	view := filterView(m, compiled.names)
 	loosely := filter.EvalAll(compiled.parts, view.Test)
 	exactly := loosely

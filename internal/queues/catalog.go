@@ -12,8 +12,8 @@ import (
 // ErrNoList says that a broker has no way to list its queues.
 var ErrNoList = errors.New("this broker cannot list its queues")
 
-// Driver is what a catalog needs of a broker's driver. A catalog also uses [broker.FailureQueueFinder] and
-// [broker.Surveyor], if the driver has them.
+// Driver is what a catalog needs of a broker's driver. A catalog also uses optional interfaces of the driver, such as
+// [broker.FailureQueueFinder] and [broker.Surveyor].
 type Driver interface {
 	broker.Sifter
 	broker.Places
@@ -69,7 +69,7 @@ func (c *Catalog) All(ctx context.Context) (l Listing, err error) {
 	l.addGap("", err)
 	var unexplained []string
 	for _, q := range listed {
-		if q.Role == "" && q.Evidence == EvidenceName && q.Messages > 0 {
+		if q.Role == "" && q.Evidence == EvidenceName && q.Messages > 0 { // only its name suggests failures
 			q = c.judgeByRecords(ctx, q)
 		}
 		if q.Role != "" {
@@ -79,7 +79,7 @@ func (c *Catalog) All(ctx context.Context) (l Listing, err error) {
 		}
 	}
 	l.addUnexplained(unexplained)
-	if c.CostlyList { // these drivers leave hold queues out of their lists
+	if c.CostlyList { // the drivers of SQS and Pub/Sub do not list hold queues (see [RoleHold])
 		for _, q := range listed {
 			if q.Role == RoleParked && len(q.Sources) > 0 {
 				c.addHold(ctx, &l, q.Sources[0])
@@ -133,7 +133,7 @@ func (c *Catalog) askDriver(ctx context.Context, source string) (all []FailureQu
 			q.Role = RoleRetry
 		case f.ByName:
 			q = c.namedForFailures(ctx, f.Queue, f.Sources...)
-		case !f.Parked:
+		case !f.Parked: // the broker dead-letters into it
 			q = c.routedQueue(f.Queue, f.Sources...)
 		}
 		all = append(all, q)
@@ -151,11 +151,12 @@ func (c *Catalog) routedQueue(queue string, sources ...string) FailureQueue {
 	return FailureQueue{Broker: c.Broker, Name: queue, Role: RoleDead, Evidence: EvidenceRoute, Sources: sources}
 }
 
-// namedForFailures describes a queue that is named like a dead-letter queue, while no route is known to lead there.
+// namedForFailures describes a queue that is named like a dead-letter queue, while no route is known to lead there. The
+// result is Conventional if nobody would give that name to a work queue.
 func (c *Catalog) namedForFailures(ctx context.Context, queue string, sources ...string) FailureQueue {
 	conventional := queuename.Conventional(queue, func(owner string) bool { return c.exists(ctx, owner) })
 	if source := ParkedSource(c.Driver, queue); source != "" {
-		conventional = c.exists(ctx, source) // a name such as cars.parked may also be that of a work queue
+		conventional = c.exists(ctx, source) // cars.parked may be a work queue, unless there is a queue cars
 	}
 	return FailureQueue{Broker: c.Broker, Name: queue, Role: RoleDead, Evidence: EvidenceName, Sources: sources, Conventional: conventional}
 }

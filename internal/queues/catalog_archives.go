@@ -52,7 +52,7 @@ func (c *Catalog) Rivals(ctx context.Context, l Listing, q FailureQueue) (rivals
 	for _, source := range sources {
 		before := len(rivals)
 		for _, other := range l.Queues {
-			isTwin := slices.Contains(q.Twins[source], other.Name)
+			isTwin := slices.Contains(q.Twins[source], other.Name) // it gets some of the same dead letters
 			if isTwin && c.rankAsOriginal(ctx, other, source) >= c.rankAsOriginal(ctx, q, source) {
 				rivals = append(rivals, other.Name)
 			}
@@ -101,9 +101,11 @@ func likelySources(q FailureQueue) []string {
 	return q.Sources
 }
 
-// ArchiveSign tells people why q may be an archive of another queue of l, or returns "". A replay takes such a queue
-// only if a person names it. The answer must not depend on which queues are empty: once a replay has emptied the queue
-// with the originals, a second one would otherwise send the archive's copies.
+// ArchiveSign tells people why q may be an archive of another queue of l, or returns "". A replay of l.Source prefers
+// the queues without such a sign, and does not go on from those to q.
+//
+// The answer must not depend on which queues are empty. Otherwise, once a replay has emptied the queue with the
+// originals, a second replay would send the archive's copies.
 func (c *Catalog) ArchiveSign(ctx context.Context, l Listing, q FailureQueue) string {
 	if q.Role != RoleDead {
 		return ""
@@ -128,13 +130,13 @@ func (c *Catalog) ArchiveSign(ctx context.Context, l Listing, q FailureQueue) st
 // isConsumed reports whether another client uses the messages of q. Holdfast's failure store, which moves failed
 // messages into a database, does not count.
 func (c *Catalog) isConsumed(ctx context.Context, q FailureQueue) bool {
-	depth, _ := broker.DescribeQueue(ctx, c.Driver, q.Name) // whoever reads it reports an error
+	depth, _ := broker.DescribeQueue(ctx, c.Driver, q.Name) // the caller meets an error when it reads the queue
 	return (depth.Consumers > 0 || q.InUse != "") && !c.stored(q.Name)
 }
 
 // sharesRoute reports whether the broker routes dead letters both to q and to one of the others, and the names do not
-// single q out. They do if q is the only one of those queues that is named after the source, apart from any that is
-// named like an archive.
+// show that q has the originals. They show that if q is named after the source, as orders.dlq is after orders, and none
+// of those others is, unless its name also suggests an archive.
 func (c *Catalog) sharesRoute(source string, q FailureQueue, others []FailureQueue) bool {
 	if q.Evidence != EvidenceRoute {
 		return false

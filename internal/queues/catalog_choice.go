@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
-// HasMessages is false only if a queue is certainly empty, or is gone. It is true for a queue whose messages a failure
-// store takes, because they may be in that database.
+// HasMessages is false only if a queue is certainly empty, or is gone. It is true for a queue that Holdfast empties
+// into its database of failed messages (the failure store), because the messages may be there.
 func (c *Catalog) HasMessages(ctx context.Context, queue string) bool {
 	depth, err := broker.DescribeQueue(ctx, c.Driver, queue)
 	switch {
@@ -23,7 +23,8 @@ func (c *Catalog) HasMessages(ctx context.Context, queue string) bool {
 }
 
 // Choose picks the failure queue on which a command such as discard works, if a person has named only the work queue
-// (l.Source). If it returns several queues, the person must choose.
+// (l.Source). If it returns several queues, the person must choose. It leaves out the queues that another client
+// consumes, so it may return none.
 //
 // Holdfast's own parked queue wins even if it is empty, so that running a command twice does not empty a second queue.
 func (c *Catalog) Choose(ctx context.Context, l Listing) []FailureQueue {
@@ -41,18 +42,20 @@ func (c *Catalog) Choose(ctx context.Context, l Listing) []FailureQueue {
 	}
 	candidates := slices.DeleteFunc(kept, hasOtherConsumer)
 
-	// Each preference narrows the candidates, unless it would leave none. So the earlier ones weigh more.
+	// Each preference narrows the candidates, unless it would leave none. So the earlier ones weigh more. Prefer a queue
+	// that may have messages of this consumer group, then one that is not shared and has only failures, and then one
+	// that is named after the source.
 	candidates = prefer(candidates, func(q FailureQueue) bool { return !c.HasOnlyOthers(ctx, q, l.Source) })
 	candidates = prefer(candidates, func(q FailureQueue) bool { return !q.Shared && c.holdsFailures(ctx, q) })
 	candidates = prefer(candidates, func(q FailureQueue) bool {
-		topologyShowsRoute := q.Evidence == EvidenceRoute && q.Counted
+		topologyShowsRoute := q.Evidence == EvidenceRoute && q.Counted // only RabbitMQ's list has counts
 		return queuename.NamedAfter(q.Name, l.Source) && (topologyShowsRoute || mayHaveMessages(q))
 	})
 	if len(candidates) > 1 && !slices.ContainsFunc(candidates, mayHaveMessages) {
 		return candidates[:1] // all are empty, so the choice does not matter
 	}
 	candidates = prefer(candidates, mayHaveMessages)
-	return prefer(candidates, func(q FailureQueue) bool {
+	return prefer(candidates, func(q FailureQueue) bool { // for a source TOPIC/GROUP, the messages break a tie
 		return c.isGroup(l.Source) && c.contents(ctx, q).mayHaveMessagesOf(l.Source)
 	})
 }

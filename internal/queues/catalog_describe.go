@@ -16,7 +16,7 @@ func (c *Catalog) Describe(ctx context.Context, queue string) FailureQueue {
 		q = c.namedForFailures(ctx, queue)
 	}
 	if q.Conventional && c.CostlyList {
-		return q // the name is proof enough, which saves the list
+		return q // a name such as orders.dlq is proof enough, and listing the queues would take many requests
 	}
 	if listed, found := c.Listed(ctx, queue); found {
 		q = listed
@@ -27,7 +27,7 @@ func (c *Catalog) Describe(ctx context.Context, queue string) FailureQueue {
 	if mayBeWorkQueue && q.Live == "" {
 		q.Live = c.failurePath(ctx, queue)
 	}
-	if q.Live != "" {
+	if q.Live != "" { // Live says why it seems to be a work queue
 		q.Role = ""
 	}
 	return q
@@ -43,8 +43,8 @@ func (c *Catalog) failurePath(ctx context.Context, queue string) string {
 	parked, shared := c.Driver.ParkedPlace(queue)
 	depth, err := broker.DescribeQueue(ctx, c.Driver, parked)
 	hasOwnParkedQueue := err == nil && !shared
-	// An empty parked queue shows a consumer only if somebody had to declare it. JetStream and RocketMQ, whose queues
-	// have a slash in their names, report an empty one for any queue.
+	// An empty parked queue proves that Holdfast consumes queue only on brokers where it had to be declared. JetStream
+	// and RocketMQ, whose queues have a slash in their names, report an empty parked queue for any queue.
 	wasDeclared := !strings.Contains(queue, "/") && strings.HasPrefix(parked, queue)
 	if hasOwnParkedQueue && (depth.Messages > 0 || wasDeclared) {
 		return "its consumer parks messages in " + parked

@@ -60,7 +60,7 @@ func (c *Catalog) WorkQueues(ctx context.Context) (names []string, err error) {
 		}
 	}
 	for _, q := range listed {
-		if q.Role == "" {
+		if q.Role == "" { // RabbitMQ's list has the work queues too
 			names = append(names, q.Name)
 		} else if q.Role == RoleParked || q.Evidence == EvidenceRoute {
 			names = append(names, q.Sources...) // a failure queue reveals the work queues that feed it

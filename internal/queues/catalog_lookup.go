@@ -26,7 +26,7 @@ func (c *Catalog) Of(ctx context.Context, name string) Listing {
 	switch {
 	case errors.Is(err, broker.ErrUnreachable), errors.Is(err, broker.ErrCredentials):
 		l.add(parkedQueue) // the caller meets the same error when it reads that queue
-		l.final = true
+		l.final = true     // further lookups would fail too
 		return l
 	case err == nil, shared, c.stored(parked): // it exists, many sources share it, or a failure store has its messages
 		l.add(parkedQueue)
@@ -54,12 +54,12 @@ func (c *Catalog) asFailureQueue(ctx context.Context, name string) (l Listing, i
 		return Listing{Source: source, Queues: []FailureQueue{c.ownQueue(name, RoleParked, source)}, final: true}, true
 	}
 	if c.CostlyList && !queuename.ForFailures(name) && !c.stored(name) {
-		// Only the costly list could tell. Of first looks for failure queues of this name, and comes back to the
-		// question in asFailureQueueByContent if there are none.
+		// On SQS and Pub/Sub, finding out would take a list of all queues. So assume a work queue for now. If it turns
+		// out to have no failure queues, asFailureQueueByContent asks again.
 		return Listing{}, false
 	}
 	q, is := c.deadLetterQueue(ctx, name)
-	if is && q.Doubtful() {
+	if is && q.Doubtful() { // only an ambiguous name suggests failures
 		// Without the broker's list, nothing shows whether a service is behind a name such as payment.failed. So the
 		// queue counts only if it is named after a queue that exists.
 		if _, listed := c.Listed(ctx, name); !listed {
@@ -70,8 +70,8 @@ func (c *Catalog) asFailureQueue(ctx context.Context, name string) (l Listing, i
 	return Listing{Queues: []FailureQueue{q}}, is
 }
 
-// deadLetterQueue reports whether a queue exists and keeps failed messages for a person. It also describes the queue,
-// unless that could not be found.
+// deadLetterQueue reports whether a queue exists and keeps failed messages for a person. q describes the queue in
+// either case, and is zero if the broker could not find it.
 func (c *Catalog) deadLetterQueue(ctx context.Context, name string) (q FailureQueue, is bool) {
 	if c.stored(name) {
 		return FailureQueue{Broker: c.Broker, Name: name, Role: RoleDead, Evidence: EvidenceStated}, true
@@ -91,8 +91,8 @@ func (c *Catalog) deadLetterQueue(ctx context.Context, name string) (q FailureQu
 func (c *Catalog) asFailureQueueByContent(ctx context.Context, l Listing) Listing {
 	q, is := c.deadLetterQueue(ctx, l.Source)
 	exists := q.Name != ""
-	isUndecided := q.Doubtful() && q.Live == ""
-	inTopology := q.Counted // that list would have shown a dead-letter route to the queue
+	isUndecided := q.Doubtful() && q.Live == "" // nothing proves that it has failures, or that it has live work
+	inTopology := q.Counted                     // RabbitMQ's list has it, and would have shown a dead-letter route
 	if exists && isUndecided && !inTopology {
 		q.Role = ""
 		q = c.judgeByRecords(ctx, q)
@@ -167,7 +167,7 @@ func (c *Catalog) addSurveyed(ctx context.Context, l *Listing) error {
 	}
 	if _, err := broker.DescribeQueue(ctx, c.Driver, dead); !isAbsent(err) {
 		q := c.routedQueue(dead, l.Source)
-		q.Shared = c.isGroup(l.Source) // the group's other topics have the same dead-letter queue
+		q.Shared = c.isGroup(l.Source) // for TOPIC/GROUP, the group's other topics have the same dead-letter queue
 		l.add(q)
 	}
 	return nil
@@ -177,7 +177,7 @@ func (c *Catalog) addSurveyed(ctx context.Context, l *Listing) error {
 // have missed it.
 func (c *Catalog) addGuessed(ctx context.Context, l *Listing) {
 	if c.Topology == nil && len(l.Kept()) > 0 {
-		return // the driver has found a queue
+		return // the broker is not RabbitMQ, and a queue was found already
 	}
 	_, driverLists := c.Driver.(broker.FailureQueueFinder)
 	isTopicAndGroup := !c.CostlyList && strings.Contains(l.Source, "/")

@@ -28,10 +28,11 @@ func (c *Catalog) Returning(ctx context.Context, l *Listing, role Role) (found [
 		depth, err := c.Driver.Depth(ctx, q.Name)
 		switch {
 		case err == nil:
+			// A depth leaves out unacknowledged messages, and those that have expired but not yet moved on (Overdue).
 			q.Messages = depth.Messages + q.UnackedBeyond(depth) + q.Overdue
 		case errors.Is(err, broker.ErrMissing):
 			continue
-		case !q.Counted:
+		case !q.Counted: // the list has no number either
 			l.addGap(q.Name, err)
 		}
 		if q.Messages > 0 {
@@ -41,9 +42,9 @@ func (c *Catalog) Returning(ctx context.Context, l *Listing, role Role) (found [
 	return found
 }
 
-// UnackedBeyond estimates how many messages a client has received and not acknowledged, because the queue's present
-// depth (now) leaves those out. The listed q.Unacked is some seconds old, and such messages may have gone back to the
-// queue since. So it counts no more than the depth lacks of the listed total.
+// UnackedBeyond estimates how many messages a client has received and not acknowledged, which the queue's present depth
+// (now) leaves out. q.Unacked has that number, but comes from a list that is some seconds old, and those messages may
+// have gone back to the queue since. So the result is at most the listed total minus the present depth.
 func (q FailureQueue) UnackedBeyond(now broker.Depth) int {
 	return max(min(q.Unacked, q.Messages-now.Messages), 0)
 }

@@ -50,7 +50,7 @@ func (c *Catalog) sample(ctx context.Context, q FailureQueue, limit int) (s samp
 			s.recorded++
 			s.sources[source]++
 		}
-		return broker.Action{}, nil
+		return broker.Action{}, nil // keep it
 	})
 	s.whole = err == nil && s.read < limit && sum.Incomplete == ""
 	return s, err
@@ -119,7 +119,7 @@ func (c *Catalog) holdsFailures(ctx context.Context, q FailureQueue) bool {
 }
 
 // judgeByRecords returns q as a dead-letter queue if its first messages all have a record of a failure, and otherwise
-// unchanged. Its Evidence stays, so a later message without a record still does not count as failed.
+// unchanged. It does not raise q.Evidence, so each message that is taken from q must still have a record of its own.
 func (c *Catalog) judgeByRecords(ctx context.Context, q FailureQueue) FailureQueue {
 	if c.HasOnlyFailures(ctx, q) {
 		q.Role = RoleDead

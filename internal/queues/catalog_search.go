@@ -22,7 +22,7 @@ import (
 // Search adds to l the dead-letter queues that no route or name connects with any source, but that have messages of
 // l.Source. Spring's error.queue is an example. It browses them where that has no side effects.
 func (c *Catalog) Search(ctx context.Context, l *Listing) {
-	if l.Source == "" || l.final || c.CostlyList {
+	if l.Source == "" || l.final || c.CostlyList { // see [Listing.IsFinal] and [Catalog].CostlyList
 		return
 	}
 	listed, _ := c.list(ctx) // Of has reported the error
@@ -36,6 +36,7 @@ func (c *Catalog) Search(ctx context.Context, l *Listing) {
 			continue
 		}
 		s, err := c.sample(ctx, q, searchSize)
+		// If Holdfast has moved the messages of q into its database, a sample cannot show whose they are.
 		if c.stored(q.Name) || s.hasMessagesOf(l.Source) {
 			q.Shared = true
 			l.add(q)
@@ -97,7 +98,7 @@ func (c *Catalog) addGapsOfUnrouted(ctx context.Context, l *Listing, listed []Fa
 			continue
 		}
 		unrouted, err := c.ReadUnrouted(ctx, q)
-		finding := unrouted.Describe(l.Source)
+		finding := unrouted.Describe(l.Source) // empty if q certainly has no retry of l.Source
 		mayHaveRetries := err == nil && finding != ""
 		isForbiddenButEmpty := errors.Is(err, broker.ErrPermission) && q.Messages == 0
 		switch {

@@ -21,7 +21,8 @@ type Unrouted struct {
 // of the messages that a failure store has moved from that queue into its database.
 func (c *Catalog) ReadUnrouted(ctx context.Context, q FailureQueue) (Unrouted, error) {
 	s, err := c.sample(ctx, q, searchSize)
-	// A read that ends early may have missed messages that another reader, such as serve, has taken for a moment.
+	// If the read has found fewer messages than were listed, another reader, such as holdfast serve, may have taken the
+	// others for a moment.
 	sawAllListed := s.whole && s.read >= q.Messages
 	s.whole = c.stored(q.Name) || sawAllListed
 	if s.sources == nil {

@@ -63,20 +63,20 @@ func (c *checker) addOfMessage(code Code, level Level, names ...string) {
 	c.add(Risk{Code: code, Level: level, OfMessage: true, Names: names})
 }
 
-// askIfGiveBack returns the level of a risk that is only suspected. A [GiveBack] then needs a confirmation, because it
-// leaves its messages in the target for good, with nobody watching.
-func (c *checker) askIfGiveBack(otherwise Level) Level {
+// askIfGiveBack returns the level of a risk that is only suspected: usual, or Ask for a [GiveBack]. That move returns
+// messages from Holdfast's database to their failure queue, and leaves them there for good, with nobody watching.
+func (c *checker) askIfGiveBack(usual Level) Level {
 	if c.move.Kind == GiveBack {
 		return Ask
 	}
-	return otherwise
+	return usual
 }
 
 // checkLiveWork refuses to take messages that may not have failed, but may still wait for their service.
 func (c *checker) checkLiveWork() {
 	from := &c.from
 	switch {
-	case from.Live != "" && from.Evidence != EvidenceStated:
+	case from.Live != "" && from.Evidence != EvidenceStated: // it looks like a work queue, and no person says otherwise
 		c.add(Risk{Code: LiveWork, Level: Refuse, Queue: from.Name, Detail: from.Live})
 	case c.move.Message.Unrecorded && from.Evidence.NeedsRecord():
 		c.add(Risk{Code: LiveWork, Level: Refuse, OfMessage: true, Queue: from.Name, Detail: "a message there has no record of a failure"})
@@ -118,7 +118,8 @@ func (c *checker) room() int64 {
 	return max(room, 0)
 }
 
-// checkExpiry checks whether the copies could expire, or lie unread, in a target without consumers.
+// checkExpiry checks whether the copies could expire, or lie unread, in a target without consumers. After to.TTL, the
+// broker dead-letters or deletes a message. After to.Expires, it deletes the unused queue, and dead-letters nothing.
 func (c *checker) checkExpiry() {
 	to := &c.to
 	idle := to.Consumers == 0 && to.Name != ""
@@ -155,7 +156,7 @@ func (c *checker) checkIdleLimit(limit *time.Duration, deadLetters []string) {
 		r.Level = Refuse
 	case *limit < safeTTL && c.move.Message.NoDeadLetterRoute: // only this message would be lost
 		r = Risk{Code: Expiry, Level: Refuse, TTL: *limit, OfMessage: true}
-	case !c.to.Retention: // the limit is not one that the broker has for every queue
+	case !c.to.Retention: // it is not just a retention period, such as every SQS queue has
 		r.Level = c.askIfGiveBack(Note)
 	}
 	c.add(r)
@@ -170,7 +171,7 @@ func (c *checker) checkReaders() {
 	case c.to.Detour && !c.move.Kind.toWork():
 		c.add(Risk{Code: OtherRule, Level: c.askIfGiveBack(Note), Detail: "the messages wait beside it, where only Holdfast sees them"})
 		return
-	case c.to.Detour && !c.move.Ours:
+	case c.to.Detour && !c.move.Ours: // nothing shows that the target's service uses Holdfast
 		c.add(Risk{Code: Detour, Level: Note})
 	}
 	if c.to.Fanout != "" {
@@ -183,7 +184,7 @@ func (c *checker) checkRules() {
 	to := &c.to
 	if to.Unknown != "" {
 		r := Risk{Code: UnknownLimits, Level: c.askIfGiveBack(Note), Detail: to.Unknown}
-		if to.Required {
+		if to.Required { // a person has said where to look them up
 			r.Level = Ask
 		}
 		c.add(r)

@@ -70,8 +70,10 @@ type Message struct {
 	// if it fails again.
 	StuckCounter string
 
-	// Dropped names the properties that a copy would lack. Some libraries wrap a dead letter in a document of their own,
-	// and a replay sends only the payload. LeftInWrapper then names the wrapper's fields that only look like properties.
+	// Dropped names the properties that a copy would lack.
+	//
+	// Some libraries wrap a dead letter in a document of their own, and a replay sends only the payload. LeftInWrapper
+	// names the wrapper's fields that only look like properties, and are not sent.
 	Dropped, LeftInWrapper []string
 
 	// Superseded says that the target is compacted, and has a newer value or a tombstone for its key.
@@ -116,8 +118,8 @@ type Message struct {
 	// a copy, that is an exchange of Holdfast, so the library needs permission to write there.
 	Republisher string
 
-	LargeHeaders   bool   // the broker may need some headers of its copy cut short
-	OtherNamespace string // as in [broker.Stored]
+	LargeHeaders   bool   // the driver may have to cut some headers of its copy short
+	OtherNamespace string // the consumer that parked it uses this other prefix for its names on the broker
 }
 
 // Headroom is a limit at which a broker rejects copies, and for which nothing shows exactly how many will fit. Unlike a

@@ -34,7 +34,7 @@ func CheckPause(rules Rules, accepted []Code) []Risk {
 		add(Limit, Note, "the broker refuses publishers above %s", rules.capacity())
 	}
 	if rules.TTL != nil {
-		if *rules.TTL >= safeTTL {
+		if *rules.TTL >= safeTTL { // there is enough time to end the pause
 			level = Note
 		}
 		add(Expiry, level, "the broker %s a message that has waited for %s", removes, textfmt.Age(*rules.TTL))
@@ -76,8 +76,8 @@ func GatherForPause(ctx context.Context, driver Counter, rules RulesFunc, queue 
 	return &target.Rules
 }
 
-// useSourceRules sets t.TTL to the retention of the queue itself. With t.Detour, replayed copies wait in another queue,
-// and [Gather] has reported the retention of that one. A pause concerns the queue's own messages.
+// useSourceRules sets t.TTL to the retention of the queue itself, because a pause concerns the queue's own messages.
+// With t.Detour, [Gather] has reported the retention of another queue, in which replayed copies wait.
 func (t *Target) useSourceRules(ctx context.Context, surveyor broker.Surveyor) {
 	source, err := SurveySettings(ctx, surveyor, t.Name)
 	if err == nil {

@@ -9,12 +9,12 @@ import (
 // Uncounted takes the place of a number of messages if they could not be counted.
 const Uncounted = -1
 
-// FailedCount is the total of a queue's failed messages, wherever they lie: in Holdfast's parked queue, in a
-// dead-letter queue, in the failure store's database, or, after their last attempt, in a hold queue. contents.Failed
-// adds them up. The zero value means that none has failed.
+// FailedCount is the total of a queue's failed messages, wherever they lie. The locations are Holdfast's parked queue,
+// a dead-letter queue, Holdfast's database of failed messages, and the hold queue for messages that have had their last
+// attempt. contents.Failed adds them up. The zero value means that none has failed.
 type FailedCount struct {
-	// Failed is [Uncounted] if no message was found, but one of those locations could not be counted. So 0 proves that
-	// nothing has failed.
+	// Failed is [Uncounted] if no message was found, but some may exist: a location could not be counted, or has dead
+	// letters that do not name their queue. So 0 proves that nothing has failed.
 	Failed int64 `json:"failed"`
 
 	// FailedAtLeast says that one of the locations could not be counted.

@@ -31,7 +31,7 @@ type Evidence uint8
 const (
 	EvidenceNone   Evidence = iota // somebody has asked for the queue, and nothing else is known
 	EvidenceName                   // it is named like a dead-letter queue, but so is the work queue payment.failed
-	EvidenceStated                 // a person has said so, with the flag --from or the setting unchecked_dead_letters
+	EvidenceStated                 // a person has said so, as with the flag --from or the setting unchecked_dead_letters
 	EvidenceRoute                  // the broker sends dead letters there
 	EvidenceOurs                   // Holdfast has declared it
 )
@@ -76,11 +76,11 @@ type FailureQueue struct {
 	// Live tells people why this seems to be a work queue, such as "a service consumes it", or is empty.
 	Live string
 
-	// Unexplained says that the queue has messages, but neither a role nor any sign of a service.
+	// Unexplained says that the queue has messages, but neither a Role nor any sign of a service that consumes it.
 	Unexplained bool
 
 	// InUse is like Live, for a queue whose messages are known to have failed: it tells people why somebody else seems
-	// to use them, or is empty. A failure store must not keep emptying such a queue.
+	// to use them, or is empty. Holdfast must not keep emptying such a queue into its database of failed messages.
 	InUse string
 
 	// Forwards says that its messages go on to another queue when they expire, so they may be waiting retries.

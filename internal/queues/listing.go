@@ -41,7 +41,8 @@ func (l *Listing) Kept() []FailureQueue {
 // the person has named that parked queue, or if the broker is unreachable or refuses the login.
 func (l *Listing) IsFinal() bool { return l.final }
 
-// IsUnlisted reports whether whole failure queues may be missing from the listing.
+// IsUnlisted reports whether entire failure queues may be missing from the listing, as when the broker's list has
+// failed.
 func (l *Listing) IsUnlisted() bool {
 	return slices.ContainsFunc(l.Gaps, func(g Gap) bool { return g.Queue == "" })
 }

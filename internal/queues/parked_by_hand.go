@@ -49,7 +49,7 @@ func WasParkedAs(m *broker.Stored, id string) bool {
 	if !IsParkedByHand(m) || !strings.Contains(m.Capture.Cause, parkedBy) {
 		return false
 	}
-	const hashLength = 12 // of a suspect's id on RabbitMQ, which may happen to have only decimal digits
+	const hashLength = 12 // on RabbitMQ, holdfast park uses a hash as the id, which may have only decimal digits
 	isSequence := len(id) < hashLength && strings.Trim(id, "0123456789") == ""
 	causeNamesIt := !isSequence && strings.HasPrefix(m.Capture.Cause, id+parkedBy)
 	return causeNamesIt || wasParkedAt(m, id) || HasIDInHeader(m, id)
@@ -67,7 +67,7 @@ func wasParkedAt(m *broker.Stored, id string) bool {
 // parking one failing record (a culprit) also parks those before it. The value is the start of their error text.
 type Displacement string
 
-// A consumer may have processed the records before the first culprit, but not those between that and a later one.
+// A consumer may have processed the records before the first culprit. It has not reached those between two culprits.
 const (
 	BeforeCulprit Displacement = "parked by hand to reach a later record, and perhaps processed already"
 	BehindCulprit Displacement = "never processed: it waited behind a failing record, and was parked by hand with it"

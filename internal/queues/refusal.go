@@ -40,7 +40,7 @@ const (
 // refusalCode matches the two endings that [Code.Refusef] writes.
 var refusalCode = regexp.MustCompile(` \[refusal: ([a-z-]+)\]|\. Or accept the risk "([a-z-]+)"`)
 
-// Refusef returns a refusal with this code.
+// Refusef returns a refusal with this code. If a person can accept the risk, the ending says so.
 func (c Code) Refusef(format string, args ...any) string {
 	text := fmt.Sprintf(format, args...)
 	if c.Acceptable() {

@@ -11,14 +11,14 @@ type Level uint8
 
 // The levels.
 const (
-	Info   Level = iota // routine: only the preview of a plan (a move of messages in the failure store) lists it
+	Info   Level = iota // routine: it may be listed with a move's details, but is no reason for a warning
 	Note                // a warning
 	Ask                 // the move needs a confirmation, or --yes
 	Refuse              // the move is refused, unless a person accepts this very risk; see [Acceptable]
 )
 
-// Code names a kind of risk. People type these words, and the failure store keeps them. The texts in risk_text.go say
-// what each one means.
+// Code names a kind of risk. People type these words, and Holdfast's database of failed messages keeps them. The texts
+// in risk_text.go say what each one means.
 type Code string
 
 // The risks of a whole move.

@@ -65,7 +65,8 @@ type limitKey struct{ queue, limit string }
 
 // capacityUse is the free space under one [Capacity], in its unit.
 type capacityUse struct {
-	// Each is what was free at that count, minus the copies that the move has admitted since.
+	// These are what was free at the move's first count and at its latest one, minus the copies admitted since. Only the
+	// second includes the room that consumers have made during the move.
 	leftOfFirstCount, leftOfLastCount int64
 
 	taken   bool      // a copy was admitted since the latest count
@@ -79,7 +80,8 @@ func (r *Room) Take(ctx context.Context, move Move, to *Target) (refusal string,
 		return Limit.Refusef("%s", move.Message.Oversized), nil
 	}
 	all := r.capacities(move, to)
-	// No count includes the copies in flight. So only a paced move may use the room that a service makes meanwhile.
+	// No count includes the copies in flight. So only a move with a rate limit (Paced) may use the room that a service
+	// makes meanwhile.
 	serviceKeepsUp := move.Paced && to.Consumers > 0
 	var uses []*capacityUse
 	for _, c := range all {
@@ -105,8 +107,8 @@ func (r *Room) Take(ctx context.Context, move Move, to *Target) (refusal string,
 	return "", nil
 }
 
-// TakeHeadroom counts a copy that [Room.Take] has admitted against its headrooms, and returns a warning for each that
-// it may exceed.
+// TakeHeadroom counts a copy that [Room.Take] has admitted against each [Headroom] of its message, and returns a
+// warning for each that it may exceed.
 func (r *Room) TakeHeadroom(m Message) (risks []Risk) {
 	if r.copies == nil {
 		r.copies = map[limitKey]int64{}
@@ -121,7 +123,8 @@ func (r *Room) TakeHeadroom(m Message) (risks []Risk) {
 	return risks
 }
 
-// capacities returns the limits that the copy of move.Message must keep.
+// capacities returns the limits that the copy of move.Message must keep. It leaves out those that delete messages if a
+// person has accepted an overflow, and those that reject copies unless r.Predicts.
 func (r *Room) capacities(move Move, to *Target) []Capacity {
 	all := slices.Concat(move.Message.Capacities, r.lengthLimit(to))
 	return slices.DeleteFunc(all, func(c Capacity) bool {

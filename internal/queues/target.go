@@ -167,7 +167,7 @@ func GatherForCopies(ctx context.Context, driver Counter, rules RulesFunc, queue
 		return Target{}, nil
 	}
 	t, err := gather(ctx, driver, rules, queue, byExchange)
-	if byExchange { // the copies then take the producer's way to the queue, and need no detour
+	if byExchange { // the copies reach the queue itself, as the producer's messages do
 		t.Detour = false
 		t.Unread = ""
 	}

@@ -128,11 +128,11 @@ func (run *importRun) beginLine(ctx context.Context, line []byte) importedLine {
 	}
 	mark := run.markOf(line, e, m)
 	original := storedOf(e, m)
-	m, action, err := importedCopy(e, m, queue)
+	outgoing, action, err := importedCopy(e, m, queue)
 	if err != nil {
 		return importedLine{err: err, unreadable: true}
 	}
-	m.Headers[broker.HeaderImported] = mark
+	outgoing.Headers[broker.HeaderImported] = mark
 	result := importedLine{queue: queue, mark: mark}
 	// Finish the earlier lines first in two cases. If an equal line is in flight, its result decides whether this one is
 	// needed. And before the first scan of a queue, Enter may keep us waiting for a person.
@@ -146,9 +146,9 @@ func (run *importRun) beginLine(ctx context.Context, line []byte) importedLine {
 	if result.err != nil {
 		return result
 	}
-	result.there = result.index.takeMatch(mark, e, m, queue)
+	result.there = result.index.takeMatch(mark, e, outgoing, queue)
 	if !result.there {
-		result.confirm, result.err = run.send(original, action, m)
+		result.confirm, result.err = run.send(original, action, outgoing)
 	}
 	return result
 }

@@ -48,9 +48,6 @@ func (idx *queueIndex) add(m *broker.Stored) {
 // takeMatch reports whether the message of a line is already in queue. If it finds the message by its content, it uses
 // that message up, so that a second, equal line is still imported.
 func (idx *queueIndex) takeMatch(mark string, e Entry, m *broker.Message, queue string) bool {
-	// Only a failure queue is searched by content. In a work queue, equal content proves nothing: a topic still has the
-	// original, which its consumers have passed.
-	isFailureQueue := queue == e.Queue || queuename.ForFailures(queue)
 	if idx.marks[mark] {
 		return true
 	}
@@ -59,6 +56,9 @@ func (idx *queueIndex) takeMatch(mark string, e Entry, m *broker.Message, queue 
 			return true
 		}
 	}
+	// Only a failure queue is searched by content. In a work queue, equal content proves nothing: a topic still has the
+	// original, which its consumers have passed.
+	isFailureQueue := queue == e.Queue || queuename.ForFailures(queue)
 	// If the export has removed the message, an equal one in the queue is another message, unless it has the same id.
 	mayStillBeThere := e.ID != "" || e.Removal == ""
 	if !isFailureQueue || !mayStillBeThere {

@@ -111,31 +111,10 @@ func (w *replayWait) observeTargets(ctx context.Context) bool {
 	var seen []outcome.Target
 	var redelivers time.Duration
 	for _, t := range w.targets {
-		depth, err := w.sifter.Depth(ctx, t.Queue)
-		t.At = time.Now()
-		t.Trouble = depth.Unread // why its consumers would not get the copies. With any Trouble, silence proves nothing
-		hasHoldfastConsumer := w.hasOurConsumer(t.Queue)
-		// A worker that polls never shows as a consumer, so an emptied queue may count as a sign of one. That does not
-		// apply if only Holdfast's consumers get the copies, as when they wait in a queue of their own (Detour).
-		t.OnlyHoldfastReads = depth.Detour || hasHoldfastConsumer
-		w.uncountable[t.Queue] = errors.Is(err, broker.ErrUnsupported)
-		t.Expires = t.Expires || depth.Keeps > 0 // Keeps is the queue's TTL
-		t.Ready = depth.Messages
-		t.Consumers = depth.Consumers
-		if time.Since(w.silence.SentAt) > w.silence.TimeToFail/2 {
-			t.Unsettled = w.isUnsettled(ctx, t.Queue)
-		}
-		switch {
-		case err != nil, depth.Retained: // a topic keeps consumed messages, so its depth is no backlog
-			t.Trouble = "its backlog is not known"
-		case depth.Blind: // the broker does not report consumers
-			t.Consumers = -1
-		case t.Ready == 0 && t.Consumers == 0:
-			t.EmptyAt = t.At
-		}
+		depth := w.refresh(ctx, t)
 		// A client other than Holdfast may fail by not acknowledging. The broker then redelivers the copy for a while
 		// before it dead-letters it, so the silence must last that much longer.
-		if !hasHoldfastConsumer {
+		if !w.hasOurConsumer(t.Queue) {
 			redelivers = max(redelivers, depth.Redelivers)
 		}
 		seen = append(seen, *t)
@@ -150,6 +129,32 @@ func (w *replayWait) observeTargets(ctx context.Context) bool {
 		return false
 	}
 	return time.Since(w.silence.QuietAt) > outcome.OutlastRetries(period, w.longestOwnRetries(ctx))
+}
+
+// refresh asks the broker about a target queue, and updates t with the answer, which it also returns.
+func (w *replayWait) refresh(ctx context.Context, t *outcome.Target) broker.Depth {
+	depth, err := w.sifter.Depth(ctx, t.Queue)
+	t.At = time.Now()
+	t.Trouble = depth.Unread // why its consumers would not get the copies. With any Trouble, silence proves nothing
+	// A worker that polls never shows as a consumer, so an emptied queue may count as a sign of one. That does not
+	// apply if only Holdfast's consumers get the copies, as when they wait in a queue of their own (Detour).
+	t.OnlyHoldfastReads = depth.Detour || w.hasOurConsumer(t.Queue)
+	w.uncountable[t.Queue] = errors.Is(err, broker.ErrUnsupported)
+	t.Expires = t.Expires || depth.Keeps > 0 // Keeps is the queue's TTL
+	t.Ready = depth.Messages
+	t.Consumers = depth.Consumers
+	if time.Since(w.silence.SentAt) > w.silence.TimeToFail/2 {
+		t.Unsettled = w.isUnsettled(ctx, t.Queue)
+	}
+	switch {
+	case err != nil, depth.Retained: // a topic keeps consumed messages, so its depth is no backlog
+		t.Trouble = "its backlog is not known"
+	case depth.Blind: // the broker does not report consumers
+		t.Consumers = -1
+	case t.Ready == 0 && t.Consumers == 0:
+		t.EmptyAt = t.At
+	}
+	return depth
 }
 
 // longestOwnRetries returns the longest time that a target's service takes for its own retries through delay queues. It

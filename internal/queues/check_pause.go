@@ -34,10 +34,11 @@ func CheckPause(rules Rules, accepted []Code) []Risk {
 		add(Limit, Note, "the broker refuses publishers above %s", rules.capacity())
 	}
 	if rules.TTL != nil {
+		ttlLevel := level
 		if *rules.TTL >= safeTTL { // there is enough time to end the pause
-			level = Note
+			ttlLevel = Note
 		}
-		add(Expiry, level, "the broker %s a message that has waited for %s", removes, textfmt.Age(*rules.TTL))
+		add(Expiry, ttlLevel, "the broker %s a message that has waited for %s", removes, textfmt.Age(*rules.TTL))
 	}
 	if rules.Expires != nil { // only a warning, because a paused consumer keeps its queue in use
 		add(Limit, Note, "the broker deletes the queue if no replica runs for %s", textfmt.Age(*rules.Expires))

@@ -1,4 +1,7 @@
-// Package consoleapi sends requests to the JSON API of a console, and keeps the logins of a user.
+// Package consoleapi lets commands reach the failure store, Holdfast's database of failed messages, through the JSON API
+// of its web console. The user then needs no database password, and the console applies that user's roles.
+//
+// [Open] returns a [Client]. [Logins] keeps the tokens that holdfast login has saved.
 package consoleapi
 
 import (
@@ -15,13 +18,13 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/connection/address"
 )
 
-// IsURL reports whether the address of a store names a console.
+// IsURL reports whether the address of a failure store, as in --store, names a console and not a database.
 func IsURL(raw string) bool {
 	scheme, _, _ := strings.Cut(strings.ToLower(raw), ":")
 	return scheme == "http" || scheme == "https"
 }
 
-// ParseURL returns the address of a console in the one spelling under which its token is saved.
+// ParseURL checks the address of a console. It returns a canonical spelling, under which that console's token is saved.
 func ParseURL(raw string) (string, error) {
 	u, err := address.Parse(strings.TrimSpace(raw))
 	if err != nil || !IsURL(u.Scheme) || u.Hostname() == "" || u.User != nil || u.RawQuery+u.Fragment != "" {
@@ -40,7 +43,8 @@ type Client struct {
 	Token string // empty for a console without a login
 }
 
-// A redirect may lead to another host or to plain HTTP. There is no time limit, because a search may take minutes.
+// httpClient follows no redirect, which could lead a request with its token to another host or to plain HTTP. It has no
+// time limit, because a search may take minutes.
 var httpClient = &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 
 // Get reads the answer of a route, such as "plans/42", into result.
@@ -48,17 +52,17 @@ func (c *Client) Get(ctx context.Context, route string, params url.Values, resul
 	return c.call(ctx, http.MethodGet, route, params, result)
 }
 
-// Post runs an action. result may be nil.
+// Post sends a POST request, and reads the JSON answer into result, which may be nil.
 func (c *Client) Post(ctx context.Context, route string, params url.Values, result any) error {
 	return c.call(ctx, http.MethodPost, route, params, result)
 }
 
-// Download runs an action that answers with a file. The caller closes it.
+// Download sends a POST request whose answer is a file. The caller closes it.
 func (c *Client) Download(ctx context.Context, route string, params url.Values) (io.ReadCloser, error) {
 	return c.send(ctx, http.MethodPost, route, params, "application/octet-stream")
 }
 
-// Stream reads a route that answers with a file. The caller closes it.
+// Stream sends a GET request whose answer is a file. The caller closes it.
 func (c *Client) Stream(ctx context.Context, route string, params url.Values) (io.ReadCloser, error) {
 	return c.send(ctx, http.MethodGet, route, params, "application/octet-stream")
 }
@@ -78,25 +82,28 @@ func (c *Client) call(ctx context.Context, method, route string, params url.Valu
 	return nil
 }
 
-func (c *Client) send(ctx context.Context, method, route string, params url.Values, contentType string) (io.ReadCloser, error) {
+// send returns the body of a successful answer that has the content type wantType. Any other answer becomes an error.
+func (c *Client) send(ctx context.Context, method, route string, params url.Values, wantType string) (io.ReadCloser, error) {
 	request, err := c.newRequest(ctx, method, route, params)
 	if err != nil {
 		return nil, err
 	}
 	response, err := httpClient.Do(request)
-	if failed, is := errors.AsType[*url.Error](err); is { // it quotes the URL, whose filter may have a customer's data
-		return nil, c.noAnswer(ctx, method, failed.Err)
+	// Unwrap a url.Error, because it quotes the URL, and a filter in the query may contain a customer's data.
+	if urlErr, ok := errors.AsType[*url.Error](err); ok {
+		return nil, c.noAnswer(ctx, method, urlErr.Err)
 	} else if err != nil {
 		return nil, err
 	}
-	if response.StatusCode == http.StatusOK && strings.HasPrefix(response.Header.Get("Content-Type"), contentType) {
+	if response.StatusCode == http.StatusOK && strings.HasPrefix(response.Header.Get("Content-Type"), wantType) {
 		return response.Body, nil
 	}
 	defer func() { _ = response.Body.Close() }() // it was only read
 	return nil, c.refusal(ctx, method, response)
 }
 
-// newRequest sends a form, because JSON cannot carry a text that is not UTF-8.
+// newRequest puts params into the query of a GET, or into the body of a POST. That body is a form, because JSON cannot
+// carry a text that is not UTF-8.
 func (c *Client) newRequest(ctx context.Context, method, route string, params url.Values) (*http.Request, error) {
 	target, form := c.URL+"/api/v1/"+route, params.Encode()
 	if method == http.MethodGet && form != "" {

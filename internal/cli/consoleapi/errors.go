@@ -14,7 +14,8 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// Error is a refusal by the console. It wraps the error that the database would have given, so the exit code is the same.
+// Error is an error answer of the console. It wraps the error that direct use of the database would have given, so a
+// command has the same exit code either way.
 type Error struct {
 	Status int    `json:"status"`
 	Text   string `json:"error"`
@@ -30,13 +31,14 @@ var errorByStatus = map[int]error{
 	http.StatusServiceUnavailable: cmdutil.WithExitCode("", cmdutil.ExitUnreachable),
 }
 
-// IsSignedOut reports whether the console has asked for a token, or for another one.
+// IsSignedOut reports whether the console has refused a request because its token is missing or invalid.
 func IsSignedOut(err error) bool {
-	refused, is := errors.AsType[*Error](err)
-	return is && refused.Status == http.StatusUnauthorized
+	refused, ok := errors.AsType[*Error](err)
+	return ok && refused.Status == http.StatusUnauthorized
 }
 
-// refusal never quotes the answer of another server, which may repeat the request with its token.
+// refusal turns an unsuccessful response into an error. It quotes the response only if that is a console's JSON error.
+// Another server, such as a proxy, may repeat the request with its token.
 func (c *Client) refusal(ctx context.Context, method string, response *http.Response) error {
 	refused := &Error{}
 	err := json.NewDecoder(io.LimitReader(response.Body, 1<<20)).Decode(refused)
@@ -54,6 +56,8 @@ func (c *Client) refusal(ctx context.Context, method string, response *http.Resp
 	return refused
 }
 
+// noAnswer returns the error for a request that got no usable answer. If the request may have changed something, the
+// error says so.
 func (c *Client) noAnswer(ctx context.Context, method string, cause error) error {
 	text := fmt.Sprintf("the console at %s does not answer: %v", c.URL, cause)
 	err := cmdutil.WithExitCode(text, cmdutil.ExitUnreachable)
@@ -66,7 +70,7 @@ func (c *Client) noAnswer(ctx context.Context, method string, cause error) error
 	return errors.Join(err, errors.New("the console may have carried out the request: see holdfast audit"))
 }
 
-// TooOld is the error for a console that lacks a route which the command needs.
-func TooOld(at string) error {
-	return cmdutil.Usagef("the console at %s runs an older Holdfast, which commands cannot use: upgrade it", at)
+// TooOld returns the error for a console that lacks a route which the command needs.
+func TooOld(consoleURL string) error {
+	return cmdutil.Usagef("the console at %s runs an older Holdfast, which commands cannot use: upgrade it", consoleURL)
 }

@@ -13,15 +13,16 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
-// TokenVariable has a token that replaces the saved one.
+// TokenVariable names the environment variable whose token overrides the saved one.
 const TokenVariable = "HOLDFAST_TOKEN"
 
-// Logins are the consoles to which a user has logged in.
+// Logins are the consoles to which a user has logged in. They are saved as logins.json in the user's folder for
+// settings.
 type Logins struct {
 	Current string            `json:"current,omitempty"` // the console of commands that name no store
 	Tokens  map[string]string `json:"tokens"`            // by the address of the console
 
-	// Path is empty if the user has no folder for settings.
+	// Path is the file's path. It is empty if the user has no folder for settings.
 	Path string `json:"-"`
 }
 
@@ -33,10 +34,11 @@ func loginsPath(getenv func(string) string) string {
 	return filepath.Join(folder, "logins.json")
 }
 
-// LoadLogins returns no logins if there is no file.
+// LoadLogins reads the user's logins. The result is empty if there is no file.
 func LoadLogins(getenv func(string) string) (*Logins, error) {
 	l := &Logins{Path: loginsPath(getenv)}
-	if _, err := os.Stat(l.Path); err == nil { // a service's account often may not enter its $HOME
+	// Any error of Stat counts as "no file", because a service's account often has no permission to enter its $HOME.
+	if _, err := os.Stat(l.Path); err == nil {
 		if err := l.read(); err != nil {
 			return nil, cmdutil.Usagef("your logins in %s cannot be read: %w. Remove the file, and run holdfast login again", l.Path, err)
 		}
@@ -49,12 +51,12 @@ func LoadLogins(getenv func(string) string) (*Logins, error) {
 
 func (l *Logins) read() error {
 	text, err := inputfile.Text(l.Path, inputfile.Small)
-	if failed, is := errors.AsType[*fs.PathError](err); is {
-		return failed.Err
+	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
+		return pathErr.Err // the caller names the path
 	}
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.DisallowUnknownFields()
-	if err != nil || !json.Valid(text) || decoder.Decode(l) != nil { // its error may quote a token
+	if err != nil || !json.Valid(text) || decoder.Decode(l) != nil { // the decoder's own error could quote a token
 		return errors.New("it is not the JSON that holdfast login writes")
 	}
 	return nil
@@ -80,7 +82,7 @@ func (l *Logins) Save() error {
 	return nil
 }
 
-// CleanToken trims a pasted token, and refuses what no header can carry.
+// CleanToken trims a pasted token. It refuses control characters, which an HTTP header cannot carry.
 func CleanToken(text string) (string, error) {
 	token := strings.TrimSpace(strings.TrimPrefix(text, "\ufeff"))
 	if strings.ContainsFunc(token, func(r rune) bool { return r < ' ' || r == 0x7f }) {
@@ -91,7 +93,7 @@ func CleanToken(text string) (string, error) {
 
 // Open returns a client with the user's token for a console. It sends no request.
 func Open(raw string, getenv func(string) string) (*Client, error) {
-	at, err := ParseURL(raw)
+	consoleURL, err := ParseURL(raw)
 	if err != nil {
 		return nil, err
 	}
@@ -101,8 +103,8 @@ func Open(raw string, getenv func(string) string) (*Client, error) {
 		if err != nil {
 			return nil, err
 		}
-		token = logins.Tokens[at]
+		token = logins.Tokens[consoleURL]
 	}
 	token, err = CleanToken(token)
-	return &Client{URL: at, Token: token}, err
+	return &Client{URL: consoleURL, Token: token}, err
 }

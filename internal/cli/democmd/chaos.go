@@ -39,7 +39,7 @@ func NewChaos(r *cmdutil.Runtime) *cobra.Command {
 				cfg.Seed = uint64(rand.Uint32())
 			}
 			if cmd.Flags().Changed("faults") && !cmd.Flags().Changed("duration") {
-				cfg.Duration = 0
+				cfg.Duration = 0 // no limit
 			}
 			cfg.Commands = map[string]string{}
 			for _, given := range commands {
@@ -63,21 +63,22 @@ func NewChaos(r *cmdutil.Runtime) *cobra.Command {
 }
 
 func runChaos(ctx context.Context, r *cmdutil.Runtime, cfg chaos.Config) error {
-	at, err := r.BrokerConfig(false)
+	brokerConfig, err := r.BrokerConfig(false)
 	if err != nil {
 		return err
 	}
 	if cfg.Program, err = os.Executable(); err != nil {
 		return err
 	}
-	cfg.URL = at.URL
-	cfg.Namespace = at.Namespace
+	cfg.URL = brokerConfig.URL
+	cfg.Namespace = brokerConfig.Namespace
+	// The child processes get this environment.
 	cfg.Environ = slices.DeleteFunc(os.Environ(), func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
 		return cmdutil.IsSecretVariable(name)
 	})
 	cfg.Logf = func(format string, args ...any) { fmt.Fprintf(r.Stderr, "holdfast: "+format+"\n", args...) }
-	defer cmdutil.CatchSIGPIPE()() // it must live to remove its queues
+	defer cmdutil.CatchSIGPIPE()() // a closed pipe must not kill this process before it has removed its queues
 	report, err := chaos.Run(ctx, cfg)
 	if err != nil {
 		return err
@@ -91,12 +92,13 @@ func runChaos(ctx context.Context, r *cmdutil.Runtime, cfg chaos.Config) error {
 func newChildCommand(r *cmdutil.Runtime, name string, run func(context.Context, func(string) string, io.Writer) error) *cobra.Command {
 	return &cobra.Command{
 		Use: name, Args: cmdutil.NoArgs,
-		// Not r.Stdout: after a stop, that no longer waits until a line is written.
+		// This uses os.Stdout, because after a stop signal r.Stdout no longer waits until a line is written.
 		RunE: func(cmd *cobra.Command, _ []string) error { return run(cmd.Context(), r.Getenv, os.Stdout) },
 	}
 }
 
-// asChildProcess makes cmd a process that chaos starts. It stops when its stdin ends.
+// asChildProcess turns cmd into a hidden subcommand, which chaos runs as a child process. The child stops when its
+// stdin is closed.
 func asChildProcess(r *cmdutil.Runtime, cmd *cobra.Command) *cobra.Command {
 	run := cmd.RunE
 	cmd.Hidden = true

@@ -21,115 +21,118 @@ import (
 type demoRun struct {
 	Env
 	flags *Flags
-	dir   string
+	dir   string // has the demo's broker and its database of failed messages
 
-	console, queuePage string // their URLs, with --keep
+	consoleURL, queuePageURL string // of the web console; empty without --keep
 }
 
-func (s *demoRun) config(store *failures.Store) demo.Config {
-	cfg := demo.Config{Orders: s.flags.orders, Ledger: demo.LedgerIn(s.dir), Store: store, ConsoleURL: s.console, Pace: demo.ScriptPace(), OnStep: s.printLine}
-	if s.StdoutTerminal && !s.flags.json {
+func (d *demoRun) config(store *failures.Store) demo.Config {
+	cfg := demo.Config{Orders: d.flags.orders, Ledger: demo.LedgerIn(d.dir), Store: store, ConsoleURL: d.consoleURL, Pace: demo.ScriptPace(), OnStep: d.printLine}
+	if d.StdoutTerminal && !d.flags.json { // a person is watching
 		cfg.Pace = demo.InteractivePace()
-		cfg.OnExample = s.printLine
+		cfg.OnExample = d.printLine
 	}
 	return cfg
 }
 
-func (s *demoRun) run(ctx context.Context, play *demo.Demo) error {
-	result, err := play.Run(ctx)
+func (d *demoRun) run(ctx context.Context, scenario *demo.Demo) error {
+	result, err := scenario.Run(ctx)
 	switch {
 	case err != nil && ctx.Err() != nil:
-		return s.stoppedError()
+		return d.stoppedError()
 	case err != nil:
 		return err
 	}
-	sights, err := play.ExampleIDs(context.WithoutCancel(ctx))
+	examples, err := scenario.ExampleIDs(context.WithoutCancel(ctx))
 	if err != nil {
 		return err
 	}
-	if err := s.report(result, s.nextSteps(sights)); err != nil {
+	if err := d.report(result, d.nextSteps(examples)); err != nil {
 		return err
 	}
 	if why := result.Problem(); why != "" {
 		return errors.New(why)
 	}
-	if s.flags.keep {
-		return play.KeepRunning(ctx, s.printLine)
+	if d.flags.keep {
+		return scenario.KeepRunning(ctx, d.printLine)
 	}
 	return nil
 }
 
-func (s *demoRun) stoppedError() error {
-	if s.flags.dir != "" {
+func (d *demoRun) stoppedError() error {
+	if d.flags.dir != "" {
 		return errors.New("stopped before the end; run the same command again to continue")
 	}
 	return errors.New("stopped before the end")
 }
 
-func (s *demoRun) report(r demo.Result, next string) error {
-	if s.flags.json {
-		if err := json.NewEncoder(s.Stdout).Encode(r); err != nil {
+// report prints the result and the suggested commands. With --json, stdout has only the result.
+func (d *demoRun) report(result demo.Result, nextSteps string) error {
+	if d.flags.json {
+		if err := json.NewEncoder(d.Stdout).Encode(result); err != nil {
 			return err
 		}
-		if s.flags.keep {
-			fmt.Fprintln(s.Stderr, strings.TrimSpace(next))
+		if d.flags.keep {
+			fmt.Fprintln(d.Stderr, strings.TrimSpace(nextSteps))
 		}
 		return nil
 	}
-	_, err := fmt.Fprintf(s.Stdout, "\n%s\n%s", r.Report(s.Width), next)
+	_, err := fmt.Fprintf(d.Stdout, "\n%s\n%s", result.Report(d.Width), nextSteps)
 	return err
 }
 
-func (s *demoRun) printLine(l string) {
-	if s.flags.json {
+func (d *demoRun) printLine(line string) {
+	if d.flags.json {
 		return
 	}
-	fmt.Fprintln(s.Stdout, l)
+	fmt.Fprintln(d.Stdout, line)
 }
 
 // nextSteps suggests commands that can be pasted as they are.
-func (s *demoRun) nextSteps(in demo.ExampleIDs) string {
+func (d *demoRun) nextSteps(examples demo.ExampleIDs) string {
 	switch {
-	case s.flags.keep:
-		return "The service and the store's server run until Ctrl-C.\nOpen the console: " + s.queuePage +
+	case d.flags.keep:
+		return "The service and the store's server run until Ctrl-C.\nOpen the console: " + d.queuePageURL +
 			"\nIts charts begin with a staged hour. The rest has really happened.\nOr, in another terminal:\n\n" +
-			s.browseSuggestions(in) + s.replaySuggestions(in)
-	case s.flags.dir != "":
-		return "The folder is kept. To look into its failure store:\n\n" + s.browseSuggestions(in)
+			d.browseSuggestions(examples) + d.replaySuggestions(examples)
+	case d.flags.dir != "":
+		return "The folder is kept. To look into its failure store:\n\n" + d.browseSuggestions(examples)
 	default:
 		return "Next:\n\n" +
-			formatCommands(s.DemoCommand+" --keep", "keeps running, with the web console", s.HoldfastCommand+" consume --help", "the sidecar, for a service in any language",
-				s.HoldfastCommand+" console --help", "the dead letters that your broker has today")
+			formatCommands(d.DemoCommand+" --keep", "keeps running, with the web console", d.HoldfastCommand+" consume --help", "the sidecar, for a service in any language",
+				d.HoldfastCommand+" console --help", "the dead letters that your broker has today")
 	}
 }
 
 // browseSuggestions lists the commands that only read.
-func (s *demoRun) browseSuggestions(in demo.ExampleIDs) string {
-	me := s.HoldfastCommand
+func (d *demoRun) browseSuggestions(examples demo.ExampleIDs) string {
+	program := d.HoldfastCommand
 	pairs := []string{
-		"export HOLDFAST_STORE=" + textfmt.ShellWord(demo.StoreIn(s.dir)), "",
-		"export HOLDFAST_BROKER=" + textfmt.ShellWord("embedded:"+demo.BrokerIn(s.dir)), "",
-		me + " groups state:all", "what has failed, in groups",
+		"export HOLDFAST_STORE=" + textfmt.ShellWord(demo.StoreIn(d.dir)), "",
+		"export HOLDFAST_BROKER=" + textfmt.ShellWord("embedded:"+demo.BrokerIn(d.dir)), "",
+		program + " groups state:all", "what has failed, in groups",
 	}
-	if in.Plan != 0 {
+	if examples.Plan != 0 {
 		pairs = append(pairs,
-			me+" messages state:all "+in.Order, "find an order",
-			fmt.Sprint(me, " show ", in.Message), "everything about it",
-			fmt.Sprint(me, " plan show ", in.Plan), "the plan that came too early")
+			program+" messages state:all "+examples.Order, "find an order",
+			fmt.Sprint(program, " show ", examples.Message), "everything about it",
+			fmt.Sprint(program, " plan show ", examples.Plan), "the plan that came too early")
 	}
-	return formatCommands(append(pairs, me+" audit", "who did what, and why")...)
+	return formatCommands(append(pairs, program+" audit", "who did what, and why")...)
 }
 
-// replaySuggestions lists the commands that replay the orders that the decoder can read now.
-func (s *demoRun) replaySuggestions(in demo.ExampleIDs) string {
-	if in.ReplayableGroup == "" {
+// replaySuggestions suggests a replay of the orders that failed as malformed, and that the sample service can decode by
+// now.
+func (d *demoRun) replaySuggestions(examples demo.ExampleIDs) string {
+	if examples.ReplayableGroup == "" {
 		return ""
 	}
 	return "\nThe decoder is fixed now, too. Replay the orders whose amount is text:\n\n" + formatCommands(
-		s.HoldfastCommand+" replay group:"+in.ReplayableGroup+" --malformed --why 'the decoder is fixed' --wait", "")
+		d.HoldfastCommand+" replay group:"+examples.ReplayableGroup+" --malformed --why 'the decoder is fixed' --wait", "")
 }
 
-// formatCommands aligns pairs of a command and its comment.
+// formatCommands writes command lines with aligned comments. pairs alternates between a command and its comment, which
+// may be empty.
 func formatCommands(pairs ...string) string {
 	width := 0
 	for i := 0; i < len(pairs); i += 2 {
@@ -151,16 +154,18 @@ func formatCommands(pairs ...string) string {
 // builtByGoRun matches a path in Go's temporary folder or in its build cache, wherever GOCACHE points.
 var builtByGoRun = regexp.MustCompile(`/go-build|/[0-9a-f]{64}-d/`)
 
-// ProgramName returns the command with which the user started this program, whose source is in folder.
-func ProgramName(folder string) string {
+// ProgramName returns the command with which the user has started this program. If that was go run, the result names
+// sourceFolder.
+func ProgramName(sourceFolder string) string {
 	if builtByGoRun.MatchString(filepath.ToSlash(os.Args[0])) {
-		return "go run " + folder
+		return "go run " + sourceFolder
 	}
 	return textfmt.ShellWord(nameOnPath(os.Args[0]))
 }
 
-// nameOnPath drops the folder if the bare name starts the same program. Packages for Python and Node put a launcher on
-// the PATH, which runs the binary in their own folder.
+// nameOnPath returns the bare name of program if that starts the same program, and otherwise its whole path. Holdfast's
+// packages for Python and Node put a launcher on the PATH, which runs the binary in the package's own folder. That
+// counts as the same program.
 func nameOnPath(program string) string {
 	name := strings.TrimSuffix(filepath.Base(program), ".exe")
 	found, err := exec.LookPath(name)
@@ -170,6 +175,7 @@ func nameOnPath(program string) string {
 	return program
 }
 
+// inPackage matches the path of a binary that came with the package for Python or Node.
 var inPackage = regexp.MustCompile(`/(holdfast_mq|node_modules)/`)
 
 func isSameFile(a, b string) bool {

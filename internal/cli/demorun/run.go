@@ -1,4 +1,8 @@
-// Package demorun is what holdfast demo and cmd/demo share. It must not import cmdutil or app, which compile every driver.
+// Package demorun has the flags and the output of the demo, which runs a sample shop whose orders fail in several ways.
+// Start with [Flags.Run].
+//
+// holdfast demo and the small program cmd/demo share this package. That program should compile quickly, so this package
+// must not import cmdutil or app, which bring in the driver of every broker.
 package demorun
 
 import (
@@ -26,9 +30,9 @@ import (
 type Env struct {
 	Stdout, Stderr io.Writer
 	StdoutTerminal bool
-	Width          int
-	JSON           bool   // as with --json
-	User           string // of the console
+	Width          int    // of the terminal
+	JSON           bool   // has the same effect as --json
+	User           string // the name under which the web console records its user's actions
 
 	// DemoCommand and HoldfastCommand begin the suggested command lines.
 	DemoCommand, HoldfastCommand string
@@ -37,7 +41,7 @@ type Env struct {
 // UsageError is a mistake in the command line.
 type UsageError struct{ error }
 
-// Flags are those of the demo.
+// Flags are the demo's command-line flags.
 type Flags struct {
 	set    *pflag.FlagSet
 	orders int
@@ -62,47 +66,49 @@ func (f *Flags) Run(ctx context.Context, env Env) (err error) {
 		return &UsageError{fmt.Errorf("--orders must be 1 to %d, not %d", demo.MaxOrders, f.orders)}
 	}
 	f.json = f.json || env.JSON
-	dir, remove, err := f.makeDir()
+	dir, cleanUp, err := f.makeDir()
 	if err != nil {
 		return err
 	}
-	defer remove()
-	stage, err := f.openBroker(ctx, dir)
+	defer cleanUp()
+	demoBroker, err := f.openBroker(ctx, dir)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, stage.Close()) }()
+	defer func() { err = errors.Join(err, demoBroker.Close()) }()
 	// The broker has locked the folder, so no other demo uses this store.
 	db, err := demo.OpenStore(ctx, dir)
 	if err != nil {
 		return err
 	}
 	defer db.Close()
-	show := &demoRun{Env: env, flags: f, dir: dir}
+	run := &demoRun{Env: env, flags: f, dir: dir}
 	if f.keep {
-		if err := demo.StageHour(ctx, db, stage); err != nil {
+		// The demo takes only seconds, so invent an hour of earlier counts for the console's charts.
+		if err := demo.StageHour(ctx, db, demoBroker); err != nil {
 			return err
 		}
-		url, stop, err := startConsole(env.User, stage, failures.New(db))
+		url, stop, err := startConsole(env.User, demoBroker, failures.New(db))
 		if err != nil {
 			return err
 		}
 		defer stop()
-		show.console = url
-		show.queuePage = url + incident.Source{Broker: demo.BrokerName, Queue: stage.Queue()}.Link()
+		run.consoleURL = url
+		run.queuePageURL = url + incident.Source{Broker: demo.BrokerName, Queue: demoBroker.Queue()}.Link()
 	}
-	play, err := demo.New(stage, show.config(failures.New(db)))
+	scenario, err := demo.New(demoBroker, run.config(failures.New(db)))
 	if err != nil {
 		return &UsageError{err}
 	}
-	defer func() { err = errors.Join(err, play.Close()) }()
-	return show.run(ctx, play)
+	defer func() { err = errors.Join(err, scenario.Close()) }()
+	return run.run(ctx, scenario)
 }
 
-func startConsole(user string, stage *demo.Embedded, store *failures.Store) (url string, stop func(), err error) {
+// startConsole serves the web console on a free port of this machine, until stop is called.
+func startConsole(user string, demoBroker *demo.Embedded, store *failures.Store) (url string, stop func(), err error) {
 	pages, err := console.Handler(console.Config{
 		Store: store, Name: "demo", Access: console.Access{Local: user},
-		Brokers: []console.Broker{demo.ConsoleBroker(stage)},
+		Brokers: []console.Broker{demo.ConsoleBroker(demoBroker)},
 	})
 	if err != nil {
 		return "", nil, err
@@ -113,7 +119,7 @@ func startConsole(user string, stage *demo.Embedded, store *failures.Store) (url
 	}
 	server := &http.Server{Handler: pages, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute}
 	var serving sync.WaitGroup
-	serving.Go(func() { _ = server.Serve(listener) }) // it reports the Close
+	serving.Go(func() { _ = server.Serve(listener) }) // Serve returns an error when stop closes the server
 	stop = func() {
 		_ = server.Close()
 		serving.Wait()
@@ -121,10 +127,10 @@ func startConsole(user string, stage *demo.Embedded, store *failures.Store) (url
 	return "http://" + listener.Addr().String() + "/", stop, nil
 }
 
-// makeDir makes the folder, and says how to remove it if it is a temporary one.
-func (f *Flags) makeDir() (dir string, remove func(), err error) {
+// makeDir creates the demo's folder. cleanUp deletes it if it is a temporary one.
+func (f *Flags) makeDir() (dir string, cleanUp func(), err error) {
 	if f.dir != "" {
-		// Absolute, since it is printed for terminals in other directories.
+		// The suggested commands contain this path, and the user may run them in another directory.
 		if dir, err = filepath.Abs(f.dir); err != nil {
 			return "", nil, err
 		}
@@ -134,14 +140,15 @@ func (f *Flags) makeDir() (dir string, remove func(), err error) {
 	return dir, func() { _ = os.RemoveAll(dir) }, err
 }
 
+// openBroker starts the demo's broker inside this process. With --keep, it also listens on a local port.
 func (f *Flags) openBroker(ctx context.Context, dir string) (*demo.Embedded, error) {
 	listen := ""
 	if f.keep {
 		listen = "127.0.0.1:0"
 	}
-	stage, err := demo.OpenEmbedded(ctx, dir, listen)
+	demoBroker, err := demo.OpenEmbedded(ctx, dir, listen)
 	if errors.Is(err, embedded.ErrInUse) {
 		return nil, &UsageError{err}
 	}
-	return stage, err
+	return demoBroker, err
 }

@@ -33,13 +33,14 @@ func main() {
 	}
 }
 
+// newRoot returns the command tree, with its help texts prepared for cobra/doc.
 func newRoot() *cobra.Command {
 	root := cli.NewRoot(cli.Env{})
 	root.InitDefaultCompletionCmd()
 	for _, cmd := range visibleCommands(root) {
-		cmd.DisableAutoGenTag = true // it has today's date
+		cmd.DisableAutoGenTag = true // the tag has today's date, so the pages would change each day
 		cmd.Long = helpToMarkdown(cmd.Long)
-		cmd.Example = strings.ReplaceAll(strings.TrimSpace(cmd.Example), "\n  ", "\n")
+		cmd.Example = strings.ReplaceAll(strings.TrimSpace(cmd.Example), "\n  ", "\n") // without the help's indent
 	}
 	return root
 }

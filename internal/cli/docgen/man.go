@@ -10,12 +10,13 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// roff would print the dashes and quotes of a command as characters that a shell does not take.
-// The first two pairs keep existing escapes intact.
+// roffEscapes keeps the commands in a page fit for pasting. roff would otherwise print their dashes and quotes as
+// typographic characters, which a shell does not accept. The first two pairs keep existing escapes intact.
 var roffEscapes = strings.NewReplacer(`\\`, `\\`, `\-`, `\-`,
 	"-", `\-`, "'", `\(aq`, "`", `\(ga`, "~", `\(ti`, "^", `\(ha`, "…", `\&...`)
 
-// alignLeft keeps man from stretching the spaces in a line, also those of a command. Newer groff resets .ad from AD.
+// alignLeft keeps man from stretching the spaces in a line, such as a command line. It also sets the string AD, from
+// which newer versions of groff reset the alignment.
 const alignLeft = ".ds AD l\n.ad l\n"
 
 // writeManPages writes one page for each command into dir.

@@ -17,17 +17,20 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
-// minSharedUses is how many commands must have a flag for the page to describe it only once.
+// minSharedUses is how many commands must have the same flag before the page describes it only once, under "Shared
+// flags".
 const minSharedUses = 4
 
 //go:embed reference.tmpl
 var referenceTemplate string
 
+// pageURL matches a URL of the manual in a help text. The reference is part of the manual, so it uses a relative link
+// instead.
 var pageURL = regexp.MustCompile(regexp.QuoteMeta(cmdutil.DocsURL) + `([a-z/-]+\.md)`)
 
-// reference returns the content of docs/reference/commands.md. It runs in this package's folder.
+// reference returns the content of docs/reference/commands.md. The current directory must be this package's folder.
 func reference() (string, error) {
-	variables, err := variableRows(os.DirFS("../.."))
+	variables, err := variableRows(os.DirFS("../..")) // the folder internal
 	if err != nil {
 		return "", err
 	}
@@ -35,8 +38,9 @@ func reference() (string, error) {
 	page := struct{ Index, Global, Shared, Commands, Variables string }{
 		Index: commandIndex(root), Global: flagTable(root.PersistentFlags()), Variables: variables,
 	}
+	// Leave out the root, and the subcommands of completion, which are a page of cobra's own text for each shell.
 	commands := slices.DeleteFunc(visibleCommands(root)[1:], func(cmd *cobra.Command) bool {
-		return cmd.Parent().Name() == "completion" // a page of cobra's own text for each shell
+		return cmd.Parent().Name() == "completion"
 	})
 	shared := sharedFlags(commands)
 	page.Shared = flagTable(shared)
@@ -69,6 +73,8 @@ func commandIndex(root *cobra.Command) (rows string) {
 // flagKey tells apart flags with the same name and different meanings.
 func flagKey(f *pflag.Flag) [3]string { return [3]string{f.Name, f.Usage, f.DefValue} }
 
+// sharedFlags returns the flags that at least minSharedUses of the commands have. If several such flags have the same
+// name, it takes the first to reach that number.
 func sharedFlags(commands []*cobra.Command) *pflag.FlagSet {
 	shared, uses := new(pflag.FlagSet), map[[3]string]int{}
 	shared.SortFlags = true
@@ -83,16 +89,18 @@ func sharedFlags(commands []*cobra.Command) *pflag.FlagSet {
 	return shared
 }
 
-// Cobra writes a whole page for a command. A section needs neither its subheadings nor its links.
+// pageOnlyParts matches the parts of cobra's page for a command that a section of the reference does without: the
+// heading Synopsis, and all from the options on.
 var pageOnlyParts = regexp.MustCompile(`(?s)### Synopsis\n\n|### Options.*`)
 
+// describeCommand returns the section of cmd, without its flags.
 func describeCommand(cmd *cobra.Command) (string, error) {
 	var page strings.Builder
 	err := doc.GenMarkdown(cmd, &page)
 	text := strings.Replace(pageOnlyParts.ReplaceAllString(page.String(), ""), "### Examples\n\n", "", 1)
 	text = strings.Replace(text, "```\n"+cmd.UseLine()+"\n```", "Usage: `"+cmd.UseLine()+"`", 1)
 	if cmd.Parent().HasParent() {
-		text = "#" + text
+		text = "#" + text // a subcommand's heading is one level deeper
 	}
 	return text, err
 }
@@ -100,19 +108,19 @@ func describeCommand(cmd *cobra.Command) (string, error) {
 // describeFlags lists the command's own flags, and only names the shared and inherited ones.
 func describeFlags(cmd *cobra.Command, shared *pflag.FlagSet) (text string) {
 	own := new(pflag.FlagSet)
-	var common, inherited []string
+	var sharedNames, inheritedNames []string
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		switch other := shared.Lookup(f.Name); {
-		case f.Hidden, f.Name == "help":
+		case f.Hidden, f.Name == "help": // not documented
 		case other != nil && flagKey(other) == flagKey(f):
-			common = append(common, "`--"+f.Name+"`")
+			sharedNames = append(sharedNames, "`--"+f.Name+"`")
 		default:
 			own.AddFlag(f)
 		}
 	})
 	cmd.InheritedFlags().VisitAll(func(f *pflag.Flag) {
-		if cmd.Root().PersistentFlags().Lookup(f.Name) == nil {
-			inherited = append(inherited, "`--"+f.Name+"`")
+		if cmd.Root().PersistentFlags().Lookup(f.Name) == nil { // the global flags have their own table
+			inheritedNames = append(inheritedNames, "`--"+f.Name+"`")
 		}
 	})
 	if names := cli.CommonFlags(cmd); len(names) > 0 {
@@ -121,11 +129,11 @@ func describeFlags(cmd *cobra.Command, shared *pflag.FlagSet) (text string) {
 	if own.HasFlags() {
 		text += flagTable(own) + "\n"
 	}
-	if len(common) > 0 {
-		text += "[Shared flags](#shared-flags): " + strings.Join(common, ", ") + ".\n\n"
+	if len(sharedNames) > 0 {
+		text += "[Shared flags](#shared-flags): " + strings.Join(sharedNames, ", ") + ".\n\n"
 	}
-	if len(inherited) > 0 {
-		text += "From `" + cmd.Parent().Name() + "`: " + strings.Join(inherited, ", ") + ".\n\n"
+	if len(inheritedNames) > 0 {
+		text += "From `" + cmd.Parent().Name() + "`: " + strings.Join(inheritedNames, ", ") + ".\n\n"
 	}
 	return text
 }

@@ -10,7 +10,8 @@ import (
 	"strings"
 )
 
-// meanings explains each variable that the source names. An empty text is for one that users do not set.
+// meanings explains each environment variable that the source names. A variable that users do not set has an empty
+// text, and stays out of the reference.
 var meanings = map[string]string{
 	"HOLDFAST_BROKER":          "default of `--broker`",
 	"AMQP_URL":                 "used if `HOLDFAST_BROKER` is not set",
@@ -46,12 +47,14 @@ var meanings = map[string]string{
 	"HOLDFAST_CHAOS_ORDER": "", "HOLDFAST_CONTENT_ENCODING": "", "HOLDFAST_CONTENT_TYPE": "", // set for child processes
 }
 
-// variableUse finds a variable of Holdfast, with its fallback if it has one, and any other that is read by name.
+// variableUse finds the names of environment variables in Go source. It has three groups: a string that begins with
+// HOLDFAST_, the fallback variable that may follow that string in a list, and the argument of a call such as Getenv.
 var variableUse = regexp.MustCompile(`"(HOLDFAST_\w*[A-Z])"(?:, "([A-Z_]+)")?|(?:[gG]etenv|LookupEnv)\("(\w+)"\)`)
 
-// variableRows lists the variables that the source names. It fails for one without a meaning, so that none is left out.
+// variableRows returns a Markdown table row for each environment variable that the Go files in source name, with
+// Holdfast's own first. It fails for a variable that meanings lacks, so that none stays undocumented.
 func variableRows(source fs.FS) (rows string, err error) {
-	found := map[string]string{}
+	found := map[string]string{} // for each variable, a file that names it
 	err = fs.WalkDir(source, ".", func(path string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
@@ -69,7 +72,7 @@ func variableRows(source fs.FS) (rows string, err error) {
 		}
 		return err
 	})
-	delete(found, "")
+	delete(found, "") // from the groups that did not match
 	others := ""
 	for _, name := range slices.Sorted(maps.Keys(found)) {
 		meaning, known := meanings[name]
@@ -77,7 +80,7 @@ func variableRows(source fs.FS) (rows string, err error) {
 		switch {
 		case !known:
 			err = errors.Join(err, fmt.Errorf("%s names the variable %s: explain it in docgen/variables.go", found[name], name))
-		case meaning == "":
+		case meaning == "": // not for users
 		case strings.HasPrefix(name, "HOLDFAST_"):
 			rows += row
 		default:

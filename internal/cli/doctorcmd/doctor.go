@@ -79,8 +79,8 @@ func NewDoctor(r *cmdutil.Runtime) *cobra.Command {
 	flags.DurationVar(&f.every, "every", defaultDoctorEvery, "how often to poll with --watch: 1s to 24h")
 	f.addSARIF(cmd)
 	cmd.MarkFlagsMutuallyExclusive("only", "skip")
-	for _, once := range []string{"write-baseline", "junit"} {
-		cmd.MarkFlagsMutuallyExclusive("watch", once)
+	for _, singleRunFlag := range []string{"write-baseline", "junit"} {
+		cmd.MarkFlagsMutuallyExclusive("watch", singleRunFlag)
 	}
 	return cmd
 }
@@ -88,12 +88,12 @@ func NewDoctor(r *cmdutil.Runtime) *cobra.Command {
 // doctorRun is one run of the command.
 type doctorRun struct {
 	*cmdutil.Runtime
-	gather   app.GatherConfig // what flags and variables say
-	targets  []app.GatherTarget
-	console  *consoleapi.Client // is asked if there are no targets
+	gather   app.GatherConfig   // the sources that flags and variables name, such as a broker or a database
+	targets  []app.GatherTarget // what this process examines itself: one set of sources for each broker
+	console  *consoleapi.Client // a web console that has findings; set only if there are no targets
 	checks   []doctor.Check
-	baseline *doctor.Baseline
-	failOn   doctor.Severity // 0: never
+	baseline *doctor.Baseline // the findings that the user has accepted; may be nil
+	failOn   doctor.Severity  // the lowest severity that fails the command; 0 is never
 	explain  bool
 }
 
@@ -122,6 +122,7 @@ func (f *doctorFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 	return d.exitError(rep)
 }
 
+// prepare checks the flags, and returns a run that has no targets yet.
 func (f *doctorFlags) prepare(r *cmdutil.Runtime) (*doctorRun, error) {
 	d := &doctorRun{Runtime: r, explain: f.explain}
 	var err error
@@ -138,7 +139,7 @@ func (f *doctorFlags) prepare(r *cmdutil.Runtime) (*doctorRun, error) {
 		return nil, err
 	}
 	d.gather, err = f.sources.config(r)
-	d.gather.Recount = !f.watch
+	d.gather.Recount = !f.watch // recounting the rows of a large failure store is slow
 	return d, err
 }
 
@@ -153,8 +154,8 @@ func parseFailOn(text string) (doctor.Severity, error) {
 	return s, nil
 }
 
-// selectChecks refuses an id that no check has: one mistyped in CI would pass for
-// ever.
+// selectChecks applies --only or --skip. It refuses an id that no check has, because a CI job with a mistyped id would
+// pass for ever.
 func selectChecks(all []doctor.Check, only, skip []string) ([]doctor.Check, error) {
 	named := map[string]bool{}
 	for _, id := range append(slices.Clone(only), skip...) {
@@ -201,8 +202,8 @@ func (d *doctorRun) runChecks(ctx context.Context) (doctor.Report, error) {
 	return rep, err
 }
 
-// exitError decides the exit code. A source that did not answer counts as a failure, so that CI does
-// not pass on a partial check.
+// exitError returns the error that sets the exit code, or nil. A source that did not answer counts as a failure, so
+// that CI does not pass on a partial check.
 func (d *doctorRun) exitError(rep doctor.Report) error {
 	if d.failOn > 0 && (rep.Worst() >= d.failOn || len(rep.Missed) > 0) {
 		return cmdutil.Incomplete("")
@@ -212,10 +213,11 @@ func (d *doctorRun) exitError(rep doctor.Report) error {
 
 // writeJUnit writes the file of --junit, if there is one.
 func (f *doctorFlags) writeJUnit(rep doctor.Report) error {
-	failOn, _ := parseFailOn(f.failOn)
+	failOn, _ := parseFailOn(f.failOn) // prepare has checked it
 	return writeReport(f.junit, func(w io.Writer) error { return report.JUnit(w, rep, failOn) })
 }
 
+// writeReport saves the output of write in file. It does nothing if file is empty.
 func writeReport(file string, write func(io.Writer) error) error {
 	if file == "" {
 		return nil

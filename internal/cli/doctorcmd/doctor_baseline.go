@@ -14,10 +14,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
-// baselineFlags say which findings are accepted.
+// baselineFlags name a baseline: a file of findings that people have accepted, so that those no longer fail the doctor.
 type baselineFlags struct {
-	file  string
-	write string
+	file  string // to read
+	write string // to create
 }
 
 func (f *baselineFlags) add(cmd *cobra.Command) {
@@ -25,6 +25,7 @@ func (f *baselineFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.write, "write-baseline", "", "write the findings to a new `FILE`; fill in reasons and owners there")
 }
 
+// load returns nil without --baseline.
 func (f *baselineFlags) load() (*doctor.Baseline, error) {
 	if f.file == "" {
 		return nil, nil
@@ -40,7 +41,8 @@ func (f *baselineFlags) load() (*doctor.Baseline, error) {
 	return b, nil
 }
 
-// save never overwrites a file, because people have written their reasons into it.
+// save writes the file of --write-baseline, if there is one. It does not overwrite a file, because people may have
+// written their reasons into it.
 func (f *baselineFlags) save(r *cmdutil.Runtime, rep doctor.Report) error {
 	if f.write == "" {
 		return nil

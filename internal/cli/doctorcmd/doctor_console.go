@@ -10,9 +10,13 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/consoleapi"
 )
 
+// holdfast serve runs the doctor's checks on its brokers at intervals. A user who has a login to serve's web console,
+// but no broker's URL, gets the findings from there.
+
 const sourceConsole doctor.Source = "console"
 
-// useConsole refuses the flags that need to know which checks have run, or the service's login.
+// useConsole makes the run ask the console at url. It refuses --watch and --junit, which need to know which checks have
+// run, and --queue, which needs the service's login to the broker.
 func (d *doctorRun) useConsole(url string, f *doctorFlags) (err error) {
 	if f.watch || f.junit != "" || len(f.sources.queues) > 0 {
 		return cmdutil.Usagef("--watch, --junit and --queue do not work through a console: give --broker")
@@ -30,9 +34,9 @@ func (d *doctorRun) askConsole(ctx context.Context) (rep doctor.Report, err erro
 		LookedAt time.Time        `json:"looked_at"`
 		Error    string           `json:"error"`
 		Findings []doctor.Finding `json:"findings"`
-		Blind    []string         `json:"blind"`
-		Standing []string         `json:"standing"`
-		Checks   int              `json:"checks"`
+		Blind    []string         `json:"blind"`    // what could not be inspected
+		Standing []string         `json:"standing"` // what does not move, but may be healthy
+		Checks   int              `json:"checks"`   // how many have run
 	}
 	ctx, cancel := context.WithTimeout(ctx, d.gather.Timeout)
 	defer cancel()

@@ -20,11 +20,11 @@ import (
 const (
 	red = "\x1b[31m"
 
-	// doctorWidth is the widest that text is set, however wide the terminal is:
-	// longer lines are hard to read. A command is never broken.
+	// doctorWidth limits the width of text, however wide the terminal is, because longer lines are hard to read. A command
+	// line may be wider, since it is not wrapped.
 	doctorWidth = 80
 
-	// doctorIndent is where the text of a finding begins, behind its labels.
+	// doctorIndent is the width of the labels of a finding, such as "to do", including their indent.
 	doctorIndent = 14
 )
 
@@ -37,7 +37,7 @@ func (d *doctorRun) printReport(rep doctor.Report) error {
 	for _, s := range []doctor.Severity{doctor.Error, doctor.Warning, doctor.Info} {
 		d.writeSection(&b, s, rep.Findings)
 	}
-	lines := func(heading string, texts []string) {
+	writeList := func(heading string, texts []string) {
 		if len(texts) == 0 {
 			return
 		}
@@ -47,10 +47,10 @@ func (d *doctorRun) printReport(rep doctor.Report) error {
 		}
 		b.WriteString("\n")
 	}
-	lines("accepted by the baseline", acceptedTexts(rep.Accepted))
-	lines("baseline entries that have no effect", staleTexts(rep.Stale))
-	lines("not moving, but a healthy batch or transaction can take minutes", rep.Standing)
-	lines("not looked at", rep.Blind)
+	writeList("accepted by the baseline", acceptedTexts(rep.Accepted))
+	writeList("baseline entries that have no effect", staleTexts(rep.Stale))
+	writeList("not moving, but a healthy batch or transaction can take minutes", rep.Standing)
+	writeList("not looked at", rep.Blind)
 	b.WriteString(doctorSummary(rep) + "\n")
 	_, err := io.WriteString(d.Stdout, b.String())
 	for _, t := range d.targets {
@@ -59,18 +59,19 @@ func (d *doctorRun) printReport(rep doctor.Report) error {
 	return err
 }
 
-func (d *doctorRun) writeSection(b *strings.Builder, s doctor.Severity, findings []doctor.Finding) {
-	var of []doctor.Finding
+// writeSection writes those of the findings that have this severity, under a heading.
+func (d *doctorRun) writeSection(b *strings.Builder, severity doctor.Severity, findings []doctor.Finding) {
+	var matching []doctor.Finding
 	for _, f := range findings {
-		if f.Severity == s {
-			of = append(of, f)
+		if f.Severity == severity {
+			matching = append(matching, f)
 		}
 	}
-	if len(of) == 0 {
+	if len(matching) == 0 {
 		return
 	}
-	fmt.Fprintf(b, "%s\n\n", d.colourBySeverity(textfmt.Count(len(of), severityNoun[s]), s))
-	for _, f := range of {
+	fmt.Fprintf(b, "%s\n\n", d.colourBySeverity(textfmt.Count(len(matching), severityNoun[severity]), severity))
+	for _, f := range matching {
 		d.writeFinding(b, f)
 		b.WriteString("\n")
 	}
@@ -95,7 +96,7 @@ func (d *doctorRun) writeFinding(b *strings.Builder, f doctor.Finding) {
 	}
 }
 
-// runbooksURL serves users who have the binary but no clone.
+// runbooksURL is where the runbooks are online. A user of the binary may have no clone of the repository.
 const runbooksURL = "https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/"
 
 // asSentence gives a summary a capital letter and a full stop.
@@ -118,12 +119,12 @@ func (d *doctorRun) writeLabelled(b *strings.Builder, label string, texts []stri
 		if i == 0 {
 			head = label
 		}
-		// One space at least, also behind the longest label.
+		// The 1 leaves a space after the longest label.
 		d.writeIndented(b, render.Pad("  "+head, doctorIndent+1), text)
 	}
 }
 
-// writeIndented writes a text behind head, and its further lines as far to the right.
+// writeIndented writes text after head, and indents its following lines by the width of head.
 func (d *doctorRun) writeIndented(b *strings.Builder, head, text string) {
 	width := doctorWidth
 	if d.StdoutTerminal && d.Width > 0 {
@@ -132,8 +133,7 @@ func (d *doctorRun) writeIndented(b *strings.Builder, head, text string) {
 	b.WriteString(render.Indented(head, text, width))
 }
 
-// colourBySeverity colours text on stdout by a severity, where that is a terminal and
-// NO_COLOR is not set.
+// colourBySeverity colours text if stdout is a terminal and NO_COLOR is not set.
 func (d *doctorRun) colourBySeverity(text string, s doctor.Severity) string {
 	colour := map[doctor.Severity]string{doctor.Error: red, doctor.Warning: cmdutil.Yellow, doctor.Info: cmdutil.Bold}[s]
 	if !d.StdoutTerminal || d.Getenv("NO_COLOR") != "" {
@@ -170,7 +170,7 @@ func doctorSummary(rep doctor.Report) string {
 	}
 	n := countBySeverity(rep)
 	found := "nothing found"
-	if len(rep.Standing) > 0 {
+	if len(rep.Standing) > 0 { // a partition does not move, but that may be a healthy batch or transaction
 		found = "too early to tell"
 	}
 	if len(rep.Findings) > 0 {
@@ -197,7 +197,7 @@ func countBySeverity(rep doctor.Report) map[doctor.Severity]int {
 // The lines of --output json.
 type (
 	findingLine struct {
-		Type string `json:"type"` // finding, or with --watch new or gone
+		Type string `json:"type"` // "finding"; with --watch also "new" or "gone"
 		doctor.Finding
 	}
 	acceptedLine struct {
@@ -209,7 +209,7 @@ type (
 		doctor.Stale
 	}
 	uncheckedLine struct {
-		Type string `json:"type"` // always "blind"
+		Type string `json:"type"` // always "blind": something could not be checked
 		Text string `json:"text"`
 	}
 	summaryLine struct {
@@ -240,7 +240,9 @@ func (d *doctorRun) emitReport(rep doctor.Report) error {
 	for _, text := range rep.Blind {
 		errs = append(errs, d.EmitJSON(uncheckedLine{"blind", text}))
 	}
-	for _, text := range rep.Standing { // scripts know a question that is still open as a blind spot
+	// These partitions do not move, but it is too early for a finding. They get the type "blind", which scripts already
+	// know as something that could not be checked.
+	for _, text := range rep.Standing {
 		errs = append(errs, d.EmitJSON(uncheckedLine{"blind", text}))
 	}
 	return errors.Join(append(errs, d.emitSummary(rep))...)

@@ -24,6 +24,7 @@ type sourceFlags struct {
 	observe    time.Duration
 	timeout    time.Duration
 
+	// These describe the service whose login and permissions the doctor checks with --queue.
 	queues       []string
 	backoff      string
 	shared       bool
@@ -58,12 +59,11 @@ func (f *sourceFlags) config(r *cmdutil.Runtime) (app.GatherConfig, error) {
 	if f.timeout <= 0 {
 		return c, cmdutil.Usagef("--timeout must be the time for one poll, not %v", f.timeout)
 	}
-	// No broker and no store are no mistakes here: which sources there are is
-	// for the caller to say.
+	// BrokerConfig and store.Config fail if there is no URL. That is no mistake here, because each source is optional.
 	c.Broker, _ = r.BrokerConfig(f.shared)
 	c.Broker.Namespace = r.Namespace
 	c.Broker.SharedParked = f.shared
-	c.Broker.MustExist = true
+	c.Broker.MustExist = true // do not create an embedded broker in a mistyped folder
 	c.Store, _ = f.store.Config(r)
 	c.StoreOptional = f.store.Guessed(r)
 	var err error
@@ -74,6 +74,8 @@ func (f *sourceFlags) config(r *cmdutil.Runtime) (app.GatherConfig, error) {
 	return c, err
 }
 
+// service describes the user's service to the doctor. The result's Stored reads the second copy of that service's
+// password, if a flag names one.
 func (f *sourceFlags) service(r *cmdutil.Runtime) (app.ServiceConfig, error) {
 	s := app.ServiceConfig{Queues: f.queues}
 	if slices.Contains(f.queues, "") {
@@ -100,7 +102,7 @@ func (f *sourceFlags) service(r *cmdutil.Runtime) (app.ServiceConfig, error) {
 			return "", errors.New("the variable that --password-env names is not set") // the name may be the password, given by mistake
 		}
 	}
-	if s.Stored != nil {
+	if s.Stored != nil { // read it once now, so that a wrong name is a usage error
 		if _, err := s.Stored(); err != nil {
 			return s, cmdutil.AsUsage(err)
 		}

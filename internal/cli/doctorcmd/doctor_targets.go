@@ -16,15 +16,19 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
 )
 
-// maxConcurrentTargets spares a server that has many virtual hosts.
+// maxConcurrentTargets limits the load on a RabbitMQ server with many virtual hosts, each of which may be a target.
 const maxConcurrentTargets = 8
 
-// findTargets decides what to examine: what flags, variables and serve's file name, or else a console, or else this machine.
+// findTargets decides what to examine, and sets d.targets or d.console. It takes the first of these that exists:
+//
+//   - the sources that flags, variables and the configuration file of holdfast serve name
+//   - a web console, which --store names or to which the user has logged in
+//   - RabbitMQ on this machine
 func (d *doctorRun) findTargets(ctx context.Context, f *doctorFlags) (err error) {
 	base := d.gather
-	console := ""
+	consoleURL := ""
 	if consoleapi.IsURL(base.Store.URL) {
-		console = base.Store.URL
+		consoleURL = base.Store.URL
 		base.Store = app.StoreConfig{}
 	}
 	if d.targets, err = f.sources.targets(ctx, d.Runtime, base); err != nil {
@@ -38,8 +42,8 @@ func (d *doctorRun) findTargets(ctx context.Context, f *doctorFlags) (err error)
 	if err != nil {
 		return err
 	}
-	if console = cmp.Or(console, logins.Current); console != "" {
-		return d.useConsole(console, f)
+	if consoleURL = cmp.Or(consoleURL, logins.Current); consoleURL != "" {
+		return d.useConsole(consoleURL, f)
 	}
 	d.Notef("looking at RabbitMQ on this machine; for another one give --broker or --management")
 	base.Management = app.LocalManagement
@@ -47,13 +51,15 @@ func (d *doctorRun) findTargets(ctx context.Context, f *doctorFlags) (err error)
 	return nil
 }
 
-// targets adds the store and the brokers of serve's file, unless a flag picks one broker.
+// targets returns base, followed by the brokers in the configuration file of holdfast serve. It ignores that file if a
+// flag picks one broker. The first target also gets the file's failure store, unless base names a database that can
+// hold one.
 func (f *sourceFlags) targets(ctx context.Context, r *cmdutil.Runtime, base app.GatherConfig) ([]app.GatherTarget, error) {
-	name := r.FlagOrEnv("", cmdutil.ConfigVariables)
-	if name == "" || r.BrokerURL+f.management.URL != "" {
+	configFile := r.FlagOrEnv("", cmdutil.ConfigVariables)
+	if configFile == "" || r.BrokerURL+f.management.URL != "" {
 		return []app.GatherTarget{{GatherConfig: base}}, nil
 	}
-	all, err := app.ConfiguredTargets(ctx, base, r.FlagOrEnv("", cmdutil.ManagementVariables), &settings.File{Name: name, Getenv: r.Getenv})
+	all, err := app.ConfiguredTargets(ctx, base, r.FlagOrEnv("", cmdutil.ManagementVariables), &settings.File{Name: configFile, Getenv: r.Getenv})
 	if err != nil {
 		return nil, err
 	}
@@ -65,20 +71,21 @@ func (f *sourceFlags) targets(ctx context.Context, r *cmdutil.Runtime, base app.
 	if base.Store.URL != "" && !base.Store.IsMySQL() {
 		return all, nil
 	}
-	named, err := app.StoreIn(&settings.File{Name: name, Getenv: r.Getenv})
+	fileStore, err := app.StoreIn(&settings.File{Name: configFile, Getenv: r.Getenv})
 	if err != nil {
 		r.Warnf("the store in HOLDFAST_CONFIG is not looked at: %v", err)
 	}
-	if base.Store.IsMySQL() {
-		all[0].FailureStore = named
+	if base.Store.IsMySQL() { // MySQL can hold an outbox, but no failure store, so check both databases
+		all[0].FailureStore = fileStore
 		return all, nil
 	}
-	all[0].Store = named
+	all[0].Store = fileStore
 	all[0].StoreOptional = false
 	return all, nil
 }
 
-// examineTargets returns one report for all. It fails only if none of them answers.
+// examineTargets examines the targets concurrently, and merges their reports. It fails if none of them answers, or if
+// ctx ends.
 func (d *doctorRun) examineTargets(ctx context.Context) (doctor.Report, error) {
 	reports := make([]doctor.Report, len(d.targets))
 	errs := make([]error, len(d.targets))
@@ -98,7 +105,8 @@ func (d *doctorRun) examineTargets(ctx context.Context) (doctor.Report, error) {
 	return mergeReports(d.checks, reports), nil
 }
 
-// examine also returns a report with an error, which names the target as missed.
+// examine runs the checks on one target, and puts that target's name before each result. If the target does not answer,
+// it returns the error together with a report that lists the target as missed.
 func (d *doctorRun) examine(ctx context.Context, t *app.GatherTarget) (doctor.Report, error) {
 	prefix := ""
 	if t.Name != "" {
@@ -121,7 +129,7 @@ func (d *doctorRun) examine(ctx context.Context, t *app.GatherTarget) (doctor.Re
 	rep := doctor.Run(facts, d.checks)
 	for i := range rep.Findings {
 		rep.Findings[i].Subject = prefix + rep.Findings[i].Subject
-		rep.Findings[i].Remedy = onBroker(t.Name, rep.Findings[i].Remedy)
+		rep.Findings[i].Remedy = withBrokerHint(t.Name, rep.Findings[i].Remedy)
 	}
 	for i := range rep.Blind {
 		rep.Blind[i] = prefix + rep.Blind[i]
@@ -132,8 +140,9 @@ func (d *doctorRun) examine(ctx context.Context, t *app.GatherTarget) (doctor.Re
 	return rep, nil
 }
 
-// onBroker says which broker the commands of a remedy need. Its URL may have a password.
-func onBroker(name string, remedy []string) []string {
+// withBrokerHint adds a line to a remedy that suggests a holdfast command, which would otherwise go to the default
+// broker. The line has the broker's name, and not its URL, which may contain a password.
+func withBrokerHint(name string, remedy []string) []string {
 	if name == "" || !slices.ContainsFunc(remedy, func(line string) bool { return strings.HasPrefix(line, "holdfast ") }) {
 		return remedy
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 )
 
-// watch polls until ctx ends, and returns the result of the last poll. It reports a source that is
-// down, and continues.
+// watch implements --watch. It prints the first report in full, and then only the changes. A source that is down is
+// reported, and does not end the watch. When ctx ends, the last poll decides the exit code.
 func (d *doctorRun) watch(ctx context.Context, every time.Duration) error {
 	ticks := time.NewTicker(every)
 	defer ticks.Stop()
@@ -35,14 +35,15 @@ func (d *doctorRun) watch(ctx context.Context, every time.Duration) error {
 type doctorWatcher struct {
 	*doctorRun
 	findings  map[subjectKey]doctor.Finding // nil before the first successful poll
-	last      doctor.Report
-	unchecked string // the unchecked sources, as last reported
-	err       error  // why the last poll failed
+	last      doctor.Report                 // of the last successful poll
+	unchecked string                        // what could not be checked, as last reported
+	err       error                         // why the last poll failed
 }
 
 // subjectKey identifies a finding across polls.
 type subjectKey struct{ id, subject string }
 
+// poll runs the checks once, and prints what has changed. It returns an error only if the watch must end.
 func (w *doctorWatcher) poll(ctx context.Context) error {
 	rep, err := w.runChecks(ctx)
 	switch {
@@ -66,25 +67,26 @@ func (w *doctorWatcher) poll(ctx context.Context) error {
 	return w.reportChanges(rep)
 }
 
-// reportChanges prints new findings, and those that are gone although their check ran.
+// reportChanges prints the findings that are new or have another severity, and those that are gone. A finding is gone
+// only if its check has run.
 func (w *doctorWatcher) reportChanges(rep doctor.Report) error {
 	var errs []error
-	now := bySubject(rep.Findings)
+	current := bySubject(rep.Findings)
 	for _, f := range rep.Findings {
 		if before, known := w.findings[subjectKey{f.ID, f.Subject}]; !known || before.Severity != f.Severity {
 			errs = append(errs, w.reportFinding("new", f))
 		}
 	}
 	for key, f := range w.findings {
-		switch _, still := now[key]; {
+		switch _, still := current[key]; {
 		case still:
 		case checkDidRun(rep, f.ID):
 			errs = append(errs, w.reportFinding("gone", f))
 		default:
-			now[key] = f // nobody knows
+			current[key] = f // nobody knows
 		}
 	}
-	w.findings = now
+	w.findings = current
 	return errors.Join(errs...)
 }
 
@@ -105,13 +107,14 @@ func checkDidRun(rep doctor.Report, id string) bool {
 	return false
 }
 
-func (w *doctorWatcher) reportFinding(what string, f doctor.Finding) error {
+// reportFinding prints a finding whose change is "new" or "gone".
+func (w *doctorWatcher) reportFinding(change string, f doctor.Finding) error {
 	if w.JSON() {
-		return w.EmitJSON(findingLine{what, f})
+		return w.EmitJSON(findingLine{change, f})
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s %s\n", render.Timestamp(w.Now()), what)
-	if what == "new" {
+	fmt.Fprintf(&b, "%s %s\n", render.Timestamp(w.Now()), change)
+	if change == "new" {
 		w.writeFinding(&b, f)
 	} else {
 		fmt.Fprintf(&b, "%s  %s\n", f.ID, render.Printable(f.Subject))

@@ -11,7 +11,7 @@ import (
 
 // NewRules returns the command holdfast rules.
 func NewRules(r *cmdutil.Runtime) *cobra.Command {
-	var dashboard, broker bool
+	var dashboard, onlyBroker bool
 	cmd := &cobra.Command{
 		Use:   "rules",
 		Short: "Print the alert rules for Prometheus, or the dashboard for Grafana",
@@ -30,8 +30,8 @@ func NewRules(r *cmdutil.Runtime) *cobra.Command {
 			case dashboard:
 				file = alerts.Dashboard
 			case r.JSON():
-				return emitRules(r, broker)
-			case broker:
+				return emitRules(r, onlyBroker)
+			case onlyBroker:
 				file = alerts.Broker
 			}
 			_, err := r.Stdout.Write(file)
@@ -39,7 +39,7 @@ func NewRules(r *cmdutil.Runtime) *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVar(&dashboard, "dashboard", false, "print the Grafana dashboard")
-	cmd.Flags().BoolVar(&broker, "broker", false, "print only the rules about the broker")
+	cmd.Flags().BoolVar(&onlyBroker, "broker", false, "print only the rules about the broker")
 	cmd.MarkFlagsMutuallyExclusive("broker", "dashboard")
 	return cmd
 }
@@ -53,10 +53,10 @@ type ruleLine struct {
 	Texts    map[string]string `json:"annotations"`
 }
 
-func emitRules(r *cmdutil.Runtime, broker bool) error {
+func emitRules(r *cmdutil.Runtime, onlyBroker bool) error {
 	var errs []error
 	for _, a := range alerts.All() {
-		if broker && !a.Broker {
+		if onlyBroker && !a.Broker {
 			continue
 		}
 		errs = append(errs, r.EmitJSON(ruleLine{a.Group, a.Name, a.Labels["severity"], a.Expr, a.For.Seconds(), a.Annotations}))

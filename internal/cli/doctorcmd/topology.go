@@ -33,8 +33,8 @@ func NewTopology(r *cmdutil.Runtime) *cobra.Command {
 }
 
 func newTopologyExport(r *cmdutil.Runtime) *cobra.Command {
-	var at topologyFlags
-	var m topology.Manifest
+	var source topologyFlags
+	var manifest topology.Manifest
 	var prefix string
 	cmd := &cobra.Command{
 		Use:   "export --service NAME",
@@ -46,21 +46,21 @@ func newTopologyExport(r *cmdutil.Runtime) *cobra.Command {
 			"  holdfast topology export --service billing --prefix billing. --definitions definitions.json",
 		Args: cmdutil.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if m.Service == "" {
+			if manifest.Service == "" {
 				return cmdutil.Usagef("which service? --service names it")
 			}
-			seen, err := loadTopology(cmd.Context(), r, &at)
+			loaded, err := loadTopology(cmd.Context(), r, &source)
 			if err != nil {
 				return err
 			}
-			m.Version, m.VHost, m.Declares = topology.ManifestVersion, seen.vhost, seen.topology.Without(isHoldfastName(r.Namespace)).Of(prefix)
-			if m.VHost == "/" {
-				m.VHost = ""
+			manifest.Version, manifest.VHost, manifest.Declares = topology.ManifestVersion, loaded.vhost, loaded.topology.Without(isHoldfastName(r.Namespace)).Of(prefix)
+			if manifest.VHost == "/" {
+				manifest.VHost = "" // a manifest leaves out the default virtual host
 			}
-			for _, q := range m.Declares.Queues {
-				m.Consumes = append(m.Consumes, topology.Consumption{Queue: q.Name})
+			for _, q := range manifest.Declares.Queues {
+				manifest.Consumes = append(manifest.Consumes, topology.Consumption{Queue: q.Name})
 			}
-			text, err := m.Encode()
+			text, err := manifest.Encode()
 			if err != nil {
 				return err
 			}
@@ -68,11 +68,11 @@ func newTopologyExport(r *cmdutil.Runtime) *cobra.Command {
 			return err
 		},
 	}
-	at.add(cmd)
+	source.add(cmd)
 	flags := cmd.Flags()
-	flags.StringVar(&m.Service, "service", "", "`NAME` of the service")
-	flags.StringVar(&m.Owner, "owner", "", "who is on call for the service")
-	flags.StringVar(&m.User, "user", "", "the user that the service logs in as")
+	flags.StringVar(&manifest.Service, "service", "", "`NAME` of the service")
+	flags.StringVar(&manifest.Owner, "owner", "", "who is on call for the service")
+	flags.StringVar(&manifest.User, "user", "", "the user that the service logs in as")
 	flags.StringVar(&prefix, "prefix", "", "only names that begin with this, and the exchanges that they are bound to; empty means all")
 	return cmd
 }
@@ -124,7 +124,7 @@ func showFault(r *cmdutil.Runtime, f topology.Fault) error {
 }
 
 func newTopologyDiff(r *cmdutil.Runtime) *cobra.Command {
-	var at topologyFlags
+	var source topologyFlags
 	var prefix string
 	cmd := &cobra.Command{
 		Use:   "diff OLD [NEW]",
@@ -140,17 +140,17 @@ func newTopologyDiff(r *cmdutil.Runtime) *cobra.Command {
 				return err
 			}
 			from, to := manifests[0].Declares, manifests[len(manifests)-1].Declares
-			if len(files) == 1 {
-				seen, err := loadTopology(cmd.Context(), r, &at)
+			if len(files) == 1 { // compare the broker with that one manifest
+				loaded, err := loadTopology(cmd.Context(), r, &source)
 				if err != nil {
 					return err
 				}
-				from = seen.topology.Without(isHoldfastName(r.Namespace)).Of(prefix)
+				from = loaded.topology.Without(isHoldfastName(r.Namespace)).Of(prefix)
 			}
 			return showChanges(r, topology.Diff(from, to))
 		},
 	}
-	at.add(cmd)
+	source.add(cmd)
 	cmd.Flags().StringVar(&prefix, "prefix", "", "compare only names on the broker that begin with this, and the exchanges that they are bound to")
 	return cmd
 }
@@ -182,7 +182,7 @@ func showChanges(r *cmdutil.Runtime, changes []topology.Change) error {
 }
 
 func newTopologyGraph(r *cmdutil.Runtime) *cobra.Command {
-	var at topologyFlags
+	var source topologyFlags
 	var format string
 	cmd := &cobra.Command{
 		Use:   "graph [MANIFEST…]",
@@ -192,7 +192,7 @@ func newTopologyGraph(r *cmdutil.Runtime) *cobra.Command {
 			"hop is: confirmed, at-most-once, or a black hole.",
 		Example: "  holdfast topology graph > topology.mmd\n  holdfast topology graph --format dot manifests/*.json | dot -Tsvg > topology.svg",
 		RunE: func(cmd *cobra.Command, files []string) error {
-			t, rules, err := topologyToDraw(cmd.Context(), r, &at, files)
+			t, rules, err := topologyToDraw(cmd.Context(), r, &source, files)
 			if err != nil {
 				return err
 			}
@@ -202,15 +202,17 @@ func newTopologyGraph(r *cmdutil.Runtime) *cobra.Command {
 			return nil
 		},
 	}
-	at.add(cmd)
+	source.add(cmd)
 	cmd.Flags().StringVar(&format, "format", string(topology.Mermaid), "mermaid or dot")
 	return cmd
 }
 
-func topologyToDraw(ctx context.Context, r *cmdutil.Runtime, at *topologyFlags, files []string) (topology.Topology, topology.Rules, error) {
+// topologyToDraw returns what the manifests in files declare together or, without files, the virtual host that source
+// names. The rules are those that depend on RabbitMQ's version.
+func topologyToDraw(ctx context.Context, r *cmdutil.Runtime, source *topologyFlags, files []string) (topology.Topology, topology.Rules, error) {
 	if len(files) == 0 {
-		seen, err := loadTopology(ctx, r, at)
-		return seen.topology, seen.rules, err
+		loaded, err := loadTopology(ctx, r, source)
+		return loaded.topology, loaded.rules, err
 	}
 	manifests, err := readManifests(files)
 	if err != nil {

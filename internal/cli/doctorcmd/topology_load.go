@@ -32,7 +32,7 @@ func (f *topologyFlags) add(cmd *cobra.Command) {
 type vhostTopology struct {
 	vhost    string
 	topology topology.Topology
-	rules    topology.Rules
+	rules    topology.Rules // what depends on RabbitMQ's version, such as the default delivery limit
 }
 
 func loadTopology(ctx context.Context, r *cmdutil.Runtime, f *topologyFlags) (vhostTopology, error) {
@@ -43,23 +43,23 @@ func loadTopology(ctx context.Context, r *cmdutil.Runtime, f *topologyFlags) (vh
 }
 
 func (f *topologyFlags) loadDefinitions() (vhostTopology, error) {
-	s := vhostTopology{vhost: f.vhost, rules: topology.RulesOf("")}
-	if s.vhost == "" {
-		s.vhost = "/"
+	loaded := vhostTopology{vhost: f.vhost, rules: topology.RulesOf("")}
+	if loaded.vhost == "" {
+		loaded.vhost = "/"
 	}
 	text, err := inputfile.Text(f.definitions, inputfile.Document)
 	if err != nil {
 		return vhostTopology{}, cmdutil.AsUsage(err)
 	}
-	if s.topology, err = topology.ParseDefinitions(text, s.vhost); err != nil {
+	if loaded.topology, err = topology.ParseDefinitions(text, loaded.vhost); err != nil {
 		return vhostTopology{}, cmdutil.AsUsage(fmt.Errorf("%s: %w", f.definitions, err))
 	}
-	return s, nil
+	return loaded, nil
 }
 
 func loadLiveTopology(ctx context.Context, r *cmdutil.Runtime, f *topologyFlags) (vhostTopology, error) {
-	cfg, _ := r.BrokerConfig(false)           // without a broker's URL that of the API may do
-	if managementurl.IsOtherBroker(cfg.URL) { // the command is not about that one
+	cfg, _ := r.BrokerConfig(false)           // it fails without a broker's URL, but --management alone may be enough
+	if managementurl.IsOtherBroker(cfg.URL) { // a topology is RabbitMQ's, so ignore the URL of any other broker
 		cfg.URL = ""
 	}
 	address, vhost, err := f.management.Address(r, cfg.URL)
@@ -76,13 +76,13 @@ func loadLiveTopology(ctx context.Context, r *cmdutil.Runtime, f *topologyFlags)
 	if err != nil {
 		return vhostTopology{}, err
 	}
-	s, err := client.Snapshot(ctx)
+	snapshot, err := client.Snapshot(ctx)
 	if err != nil {
 		return vhostTopology{}, err
 	}
-	t := doctor.Topologies(s)[vhost]
+	t := doctor.Topologies(snapshot)[vhost]
 	if t == nil {
 		return vhostTopology{}, cmdutil.Usagef("there is no virtual host %q, or this user may not see it", vhost)
 	}
-	return vhostTopology{vhost: vhost, topology: *t, rules: topology.RulesOf(s.Overview.Version)}, nil
+	return vhostTopology{vhost: vhost, topology: *t, rules: topology.RulesOf(snapshot.Overview.Version)}, nil
 }

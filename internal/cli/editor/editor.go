@@ -10,19 +10,20 @@ import (
 	"time"
 )
 
-// grace is how long an editor may take to save after SIGTERM.
-const grace = 5 * time.Second
+// saveTimeout is how long an editor may take to save after SIGTERM.
+const saveTimeout = 5 * time.Second
 
 // Choose returns the editor's command line, or "" if there is none.
 func Choose(getenv func(string) string) string {
 	return cmp.Or(getenv("VISUAL"), getenv("EDITOR"), systemEditor)
 }
 
-// Command opens path with editor. A shell reads editor, since it may have flags.
+// Command returns the command that opens path in editor. editor is a command line that may have flags, so a shell runs
+// it.
 func Command(ctx context.Context, editor, path string) *exec.Cmd {
 	cmd := shellCommand(ctx, editor, path)
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // it may save what it has
-	cmd.WaitDelay = grace
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // unlike a kill, this lets the editor save its text
+	cmd.WaitDelay = saveTimeout
 	return cmd
 }
 

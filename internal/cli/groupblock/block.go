@@ -4,6 +4,9 @@
 //	56  TaxError: no rate for order #                     e03ae33fa455
 //	    in with_tax (tax.py) ← handle (checkout.py)
 //	    7m to 16s ago; 55 held, 1 parked
+//
+// A group is the messages that failed for the same reason. Its title is their error, with # for what differs between
+// them. [Collector] makes a [Block] for each group of the messages that a command reads, and [Print] writes the blocks.
 package groupblock
 
 import (
@@ -30,21 +33,22 @@ const (
 	minErrorWidth = 20 // on a narrow terminal
 )
 
-// Block describes one group. Its texts must be masked already, and need not be printable.
+// Block describes one group. The caller must have masked the secrets in its texts. They may contain control characters,
+// which are escaped when they are printed.
 type Block struct {
 	ID       string
 	Count    int64
 	AtLeast  bool   // messages that were not read may add to Count
-	Headline string // with the frames, as a group has it
+	Headline string // the error, followed by the stack frames in which it happened
 
 	// Only [Print] shows these. Each may be empty.
-	Example string // the error of one message, if Headline says too little
-	Details string // when the messages failed, and where they are
-	Lead    *columns.Lead
-	Hint    string // may have several lines
+	Example string        // the error of one message, if Headline says too little
+	Details string        // when the messages failed, and where they are
+	Lead    *columns.Lead // a value that most of the messages share, if they have no error
+	Hint    string        // how to get a more useful error; may have several lines
 }
 
-// CountText words a count that unread messages may add to.
+// CountText formats a count. atLeast says that messages which were not read may add to it.
 func CountText(n int64, atLeast bool) string {
 	if atLeast {
 		return "at least " + textfmt.Number(n)
@@ -52,12 +56,14 @@ func CountText(n int64, atLeast bool) string {
 	return textfmt.Number(n)
 }
 
-// OfStored describes a group of a failure store, which has masked it.
+// OfStored describes a group of the failure store, Holdfast's database of failed messages. The store has already masked
+// its secrets.
 func OfStored(g *failures.Group) Block {
 	return Block{ID: g.ID, Count: g.Count, Headline: WithQueues(cmp.Or(g.Headline, g.Title), g.Queues), Example: g.Example, Hint: g.Hint}
 }
 
-// WithQueues says where the dead letters of a group come from, if its headline has only a blank for that.
+// WithQueues fills in the queue of a headline such as "rejected, from #". queues counts the group's messages by the
+// queue in which they failed. If there are several, it fills in their number.
 func WithQueues[N int | int64](headline string, queues map[string]N) string {
 	names := slices.Collect(maps.Keys(queues))
 	switch {
@@ -69,14 +75,14 @@ func WithQueues[N int | int64](headline string, queues map[string]N) string {
 	return headline
 }
 
-// PrintShort writes one line for each of the largest groups. w is the printer's Stdout or Stderr.
+// PrintShort writes one line for each of the largest groups to w, which is the Stdout or Stderr of p.
 func PrintShort(p *cmdutil.Printer, w io.Writer, blocks []Block) error {
 	l := newLayout(p, blocks)
 	var lines []string
 	for _, b := range l.shown {
 		lines = append(lines, l.firstLine(b))
 	}
-	return write(w, append(lines, l.rest()...))
+	return write(w, append(lines, l.othersSummary()...))
 }
 
 // Print writes the whole blocks of the largest groups to stdout, with an empty line before each.
@@ -101,8 +107,8 @@ func Print(p *cmdutil.Printer, blocks []Block) error {
 			lines = append(lines, l.indent()+render.Printable(strings.TrimSuffix(hint, "\n")))
 		}
 	}
-	if rest := l.rest(); len(rest) > 0 {
-		lines = append(append(lines, ""), rest...)
+	if summary := l.othersSummary(); len(summary) > 0 {
+		lines = append(append(lines, ""), summary...)
 	}
 	return write(p.Stdout, lines)
 }
@@ -129,8 +135,8 @@ func write(w io.Writer, lines []string) error {
 
 // layout has the widths that all blocks share.
 type layout struct {
-	shown, others []Block
-	width         int // of the terminal; 0 is no limit
+	shown, others []Block // the largest groups, and those that are only counted
+	width         int     // of the terminal; 0 is no limit
 	countWidth    int
 }
 
@@ -151,7 +157,8 @@ func (l layout) indented(text string) string {
 	return render.Truncate(l.indent()+render.Printable(text), l.width)
 }
 
-// firstLine shortens the error and never the id, which people copy.
+// firstLine has the count, the error and the id. On a narrow terminal it shortens the error, and never the id, which
+// people copy.
 func (l layout) firstLine(b Block) string {
 	id := render.Printable(b.ID)
 	title := render.Printable(fingerprint.ShortTitle(b.Headline))
@@ -165,8 +172,9 @@ func (l layout) firstLine(b Block) string {
 	return strings.TrimRight(line, " ")
 }
 
-// rest counts the messages of the groups that are left out, so that the counts still add up.
-func (l layout) rest() []string {
+// othersSummary returns a line that counts the messages of the groups that are left out, so that the counts still add
+// up. It returns nil if all groups are shown.
+func (l layout) othersSummary() []string {
 	if len(l.others) == 0 {
 		return nil
 	}

@@ -8,20 +8,25 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Collector sorts messages into groups, and keeps none of them. Use it from one goroutine at a time.
+// Collector sorts the messages that a command reads into groups. It keeps counts and a sample, but not the messages.
+// Use it from one goroutine at a time.
+//
+// Groups whose titles differ only in a value, such as a tenant's name, are shown as one "joined" group with an id of
+// its own.
 type Collector struct {
 	runtime *cmdutil.Runtime
 	groups  triage.Groups
-	samples map[string]*sample // by the id of a group that is not joined
+	samples map[string]*sample // by the id of a group before joining
 }
 
-// sample is what the messages of a group add to its title.
+// sample is what the collector keeps of a group's messages, in order to print the group.
 type sample struct {
 	errorLine string       // of the first message, masked
-	hidden    redact.Words // that an error quotes
+	hidden    redact.Words // the secrets that one of the errors quotes, which the title must not show
 }
 
-// NewCollector masks by the [cmdutil.Hiding] of r, with the rules that it has when a message is added.
+// NewCollector returns a collector that masks secrets with the [cmdutil.Hiding] of r. It uses the rules that r has at
+// the time when a message is added.
 func NewCollector(r *cmdutil.Runtime) *Collector {
 	return &Collector{runtime: r, groups: triage.Groups{}, samples: map[string]*sample{}}
 }
@@ -37,16 +42,17 @@ func (c *Collector) Add(m *broker.Stored) {
 		s = &sample{errorLine: fingerprint.Example(hiding.Line(m))}
 		c.samples[id] = s
 	}
-	if len(s.hidden) == 0 { // a title has only what all its errors share, so one of them is enough
+	// A title has only the words that all its errors share. So the secrets of one error are enough to mask it.
+	if len(s.hidden) == 0 {
 		s.hidden = hiding.Quoted(m, failure)
 	}
 }
 
-// Sorted returns the groups without hidden values, largest first.
+// Sorted returns the groups, joined and largest first, with the secrets in their titles masked.
 func (c *Collector) Sorted() []*triage.Group {
 	groups := c.groups.Sorted()
 	for i, g := range groups {
-		g = new(*g) // the next call joins by the titles again
+		g = new(*g) // mask a copy, because the next call needs the original titles to join groups
 		groups[i] = g
 		for _, id := range Members(g) {
 			g.Title = c.samples[id].hidden.Mask(g.Title)
@@ -56,7 +62,8 @@ func (c *Collector) Sorted() []*triage.Group {
 	return groups
 }
 
-// Members returns the ids that the messages of g have. They differ from its own if it joins several groups.
+// Members returns the ids of the groups that were joined into g, or else the id of g itself. Each message of g has one
+// of these ids.
 func Members(g *triage.Group) []string {
 	if len(g.Joined) > 0 {
 		return g.Joined

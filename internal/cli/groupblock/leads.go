@@ -7,19 +7,21 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Leads counts a few fields of the messages of each group that has no error. It is apart from [Collector], because it
-// decodes bodies, which JSON and previews do not need. The key is the id of a group.
+// Leads finds a clue for each group whose messages have no error text, such as dead letters from a plain reject. That
+// clue, the "lead", is a field value that most of the messages share. The key is the id of a group.
+//
+// It is separate from [Collector], because it decodes bodies, which JSON output and previews do not need.
 type Leads map[string]*groupLead
 
 type groupLead struct {
 	counter columns.LeadCounter
 
-	// isWithheld is true if a console has left hidden values out of a message. The command then cannot tell whether
-	// another field repeats one of them.
+	// isWithheld says that the group gets no lead. It is set if a message came from a web console that had masked its
+	// secrets. The command then cannot tell whether another field repeats one of those secrets.
 	isWithheld bool
 }
 
-// Add reads m through the masks of hiding, unless its group has an error. e is the entry of m.
+// Add counts the masked field values of m, unless m has an error text. e is the entry of m.
 func (all Leads) Add(hiding *cmdutil.Hiding, m *broker.Stored, e *triage.Entry) {
 	if !columns.WantsLead(triage.Failure(m)) {
 		return
@@ -37,7 +39,8 @@ func (all Leads) Add(hiding *cmdutil.Hiding, m *broker.Stored, e *triage.Entry) 
 	}
 }
 
-// Of returns the lead of g, or nil. A group without an error is never joined with others, so its id finds all counts.
+// Of returns the lead of g, or nil. A group without an error is never joined with other groups, so all its counts are
+// under its own id.
 func (all Leads) Of(g *triage.Group) *columns.Lead {
 	group := all[g.ID]
 	if group == nil || group.isWithheld {

@@ -1,4 +1,5 @@
-// Package logincmd implements holdfast login and holdfast logout.
+// Package logincmd implements holdfast login and holdfast logout. A login saves a personal token for a web console.
+// Commands then reach the failure store, Holdfast's database of failed messages, through that console's API.
 package logincmd
 
 import (
@@ -39,7 +40,7 @@ func NewLogin(r *cmdutil.Runtime) *cobra.Command {
 	}
 }
 
-// atMostOneURL does not quote the operands, because one may be a token.
+// atMostOneURL checks the number of operands. Its error does not quote them, because one may be a token.
 func atMostOneURL(cmd *cobra.Command, args []string) error {
 	if len(args) > 1 {
 		return fmt.Errorf("type it as: %s", cmd.UseLine())
@@ -48,7 +49,7 @@ func atMostOneURL(cmd *cobra.Command, args []string) error {
 }
 
 func logIn(ctx context.Context, r *cmdutil.Runtime, raw string) error {
-	at, err := consoleapi.ParseURL(raw)
+	consoleURL, err := consoleapi.ParseURL(raw)
 	if err != nil {
 		return err
 	}
@@ -59,43 +60,44 @@ func logIn(ctx context.Context, r *cmdutil.Runtime, raw string) error {
 	if logins.Path == "" {
 		return cmdutil.Usagef("there is no folder for your token: set HOME, or use HOLDFAST_STORE and %s instead of a login", consoleapi.TokenVariable)
 	}
-	c := &consoleapi.Client{URL: at}
-	who, err := identify(ctx, c) // it also shows that this is a console, before that gets a token
+	c := &consoleapi.Client{URL: consoleURL}
+	// Ask without a token first. The console may need none, and a server that is no console must not get one.
+	who, err := identify(ctx, c)
 	if consoleapi.IsSignedOut(err) {
-		if c.Token, err = readToken(ctx, r, at); err == nil {
+		if c.Token, err = readToken(ctx, r, consoleURL); err == nil {
 			who, err = identify(ctx, c)
 		}
 	}
 	if consoleapi.IsSignedOut(err) {
-		return cmdutil.WithExitCode("the console does not accept this token: create one at "+at+"/tokens", cmdutil.ExitUnreachable)
+		return cmdutil.WithExitCode("the console does not accept this token: create one at "+consoleURL+"/tokens", cmdutil.ExitUnreachable)
 	} else if err != nil {
 		return err
 	}
-	logins.Current = at
-	logins.Tokens[at] = c.Token
+	logins.Current = consoleURL
+	logins.Tokens[consoleURL] = c.Token
 	if err := logins.Save(); err != nil {
 		return fmt.Errorf("the login cannot be saved: %w", err)
 	}
 	if r.Getenv(consoleapi.TokenVariable) != "" {
 		r.Warnf("commands send the token in %s instead: unset it", consoleapi.TokenVariable)
 	}
-	warnIfOutranked(r, at)
+	warnIfOtherStoreApplies(r, consoleURL)
 	return who.print(r)
 }
 
 func showLogin(ctx context.Context, r *cmdutil.Runtime) error {
-	at := configuredConsole(r)
-	if at == "" {
+	consoleURL := configuredConsole(r)
+	if consoleURL == "" {
 		logins, err := consoleapi.LoadLogins(r.Getenv)
 		if err != nil {
 			return err
 		}
-		at = logins.Current
+		consoleURL = logins.Current
 	}
-	if at == "" {
+	if consoleURL == "" {
 		return cmdutil.Incomplete("you are not logged in: run holdfast login URL, with the address of your console")
 	}
-	c, err := consoleapi.Open(at, r.Getenv)
+	c, err := consoleapi.Open(consoleURL, r.Getenv)
 	if err != nil {
 		return err
 	}
@@ -103,43 +105,45 @@ func showLogin(ctx context.Context, r *cmdutil.Runtime) error {
 	if err != nil {
 		return err
 	}
-	warnIfOutranked(r, c.URL)
+	warnIfOtherStoreApplies(r, c.URL)
 	return who.print(r)
 }
 
-// configuredConsole returns the console that commands use here, or "" if they use none.
+// configuredConsole returns the console that commands use with this environment and directory, or "" if they use none.
 func configuredConsole(r *cmdutil.Runtime) string {
-	store, _ := new(storesession.Flags).Resolve(r) // such a command reports the error
-	at, _ := consoleapi.ParseURL(store.URL)
-	return at
+	store, _ := new(storesession.Flags).Resolve(r) // a command that needs the store will report the error
+	consoleURL, _ := consoleapi.ParseURL(store.URL)
+	return consoleURL
 }
 
-func warnIfOutranked(r *cmdutil.Runtime, at string) {
-	if configuredConsole(r) != at {
-		r.Warnf("here, commands use another store, from HOLDFAST_CONFIG, HOLDFAST_STORE or ./holdfast-data. To use this console, give --store %s", at)
+// warnIfOtherStoreApplies warns if commands would not use this console, because another setting takes precedence over a
+// login.
+func warnIfOtherStoreApplies(r *cmdutil.Runtime, consoleURL string) {
+	if configuredConsole(r) != consoleURL {
+		r.Warnf("here, commands use another store, from HOLDFAST_CONFIG, HOLDFAST_STORE or ./holdfast-data. To use this console, give --store %s", consoleURL)
 	}
 }
 
-func readToken(ctx context.Context, r *cmdutil.Runtime, at string) (string, error) {
-	text, err := readSecret(ctx, r, fmt.Sprintf("Create a token at %s/tokens and paste it here:", at))
+func readToken(ctx context.Context, r *cmdutil.Runtime, consoleURL string) (string, error) {
+	text, err := readSecret(ctx, r, fmt.Sprintf("Create a token at %s/tokens and paste it here:", consoleURL))
 	if err != nil {
 		return "", err
 	}
 	token, err := consoleapi.CleanToken(text)
 	if err == nil && token == "" {
-		err = cmdutil.Usagef("no token was given: create one at %s/tokens, and paste it or pass it on stdin", at)
+		err = cmdutil.Usagef("no token was given: create one at %s/tokens, and paste it or pass it on stdin", consoleURL)
 	}
 	return token, err
 }
 
-// readSecret does not echo what a person types.
+// readSecret reads all of stdin or, on a terminal, asks for one line without echoing it.
 func readSecret(ctx context.Context, r *cmdutil.Runtime, question string) (string, error) {
 	if !r.StdinTerminal {
 		text, err := inputfile.ReadText(r.Stdin, inputfile.Small)
 		return string(text), err
 	}
-	terminal, is := r.Stdin.(*os.File)
-	if !is {
+	terminal, isFile := r.Stdin.(*os.File)
+	if !isFile { // a simulated terminal has no echo to turn off
 		return r.Ask(ctx, question), ctx.Err()
 	}
 	fd := int(terminal.Fd())
@@ -148,9 +152,9 @@ func readSecret(ctx context.Context, r *cmdutil.Runtime, question string) (strin
 		return "", err
 	}
 	fmt.Fprint(r.Stderr, render.Printable(question), " ")
-	defer r.Notef("")
+	defer r.Notef("") // ends the question's line
 	typed := make(chan []byte, 1)
-	go func() { // it stays behind if ctx ends first, as that of Ask does
+	go func() { // leaks if ctx ends first, because a read of a terminal cannot be interrupted
 		line, _ := term.ReadPassword(fd) // an error gives no token
 		typed <- line
 	}()
@@ -158,7 +162,7 @@ func readSecret(ctx context.Context, r *cmdutil.Runtime, question string) (strin
 	case line := <-typed:
 		return string(line), nil
 	case <-ctx.Done():
-		_ = term.Restore(fd, state) // nothing else can be done
+		_ = term.Restore(fd, state) // turns the echo on again, since ReadPassword has not returned
 		return "", ctx.Err()
 	}
 }
@@ -172,6 +176,7 @@ type login struct {
 	ExpiresAt time.Time `json:"expires_at,omitzero"`
 }
 
+// identify asks the console for the name and roles of the client's user, and for when the token expires.
 func identify(ctx context.Context, c *consoleapi.Client) (login, error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()

@@ -23,51 +23,53 @@ func NewLogout(r *cmdutil.Runtime) *cobra.Command {
 		Short: "Revoke your personal token for a console, and remove it from this machine",
 		Args:  atMostOneURL,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			var at string
+			var consoleURL string
 			if len(args) == 1 {
-				if at, err = consoleapi.ParseURL(args[0]); err != nil {
+				if consoleURL, err = consoleapi.ParseURL(args[0]); err != nil {
 					return err
 				}
 			}
-			return logOut(cmd.Context(), r, at)
+			return logOut(cmd.Context(), r, consoleURL)
 		},
 	}
 }
 
-// logOut removes the token even if the console is down.
-func logOut(ctx context.Context, r *cmdutil.Runtime, at string) error {
+// logOut revokes the token for consoleURL, or for the current console if that is empty. It removes the token from this
+// machine even if the console is down.
+func logOut(ctx context.Context, r *cmdutil.Runtime, consoleURL string) error {
 	logins, err := consoleapi.LoadLogins(r.Getenv)
 	if err != nil {
 		return err
 	}
-	at = cmp.Or(at, logins.Current)
-	token, known := logins.Tokens[at]
+	consoleURL = cmp.Or(consoleURL, logins.Current)
+	token, known := logins.Tokens[consoleURL]
 	if !known {
-		return cmdutil.Incomplete("you are not logged in" + render.UnlessZero(" to ", at))
+		return cmdutil.Incomplete("you are not logged in" + render.UnlessZero(" to ", consoleURL))
 	}
-	revokeErr := revoke(ctx, at, token)
-	delete(logins.Tokens, at)
-	if logins.Current == at {
+	revokeErr := revoke(ctx, consoleURL, token)
+	delete(logins.Tokens, consoleURL)
+	if logins.Current == consoleURL {
 		logins.Current = ""
 	}
 	if err := logins.Save(); err != nil {
 		return errors.Join(revokeErr, fmt.Errorf("the token cannot be removed: %w", err))
 	}
 	if revokeErr != nil {
-		return fmt.Errorf("%w\nthe token is removed from this machine, but may still be valid: revoke it at %s/tokens", revokeErr, at)
+		return fmt.Errorf("%w\nthe token is removed from this machine, but may still be valid: revoke it at %s/tokens", revokeErr, consoleURL)
 	}
-	return r.PrintResult(map[string]string{"type": "result", "verb": "logged out", "url": at}, render.Printable("logged out of "+at), 0, 0)
+	return r.PrintResult(map[string]string{"type": "result", "verb": "logged out", "url": consoleURL}, render.Printable("logged out of "+consoleURL), 0, 0)
 }
 
-// revoke leaves a token of the console's configuration alone.
-func revoke(ctx context.Context, at, secret string) error {
-	at, err := consoleapi.ParseURL(at) // somebody may have edited the file
+// revoke makes the console invalidate a personal token. It does nothing for a token that is already invalid. Nor does
+// it revoke a token that is listed in the console's configuration file, which is no personal one.
+func revoke(ctx context.Context, consoleURL, secret string) error {
+	consoleURL, err := consoleapi.ParseURL(consoleURL) // check it again: somebody may have edited the file of logins
 	if err != nil || secret == "" {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
-	c := &consoleapi.Client{URL: at, Token: secret}
+	c := &consoleapi.Client{URL: consoleURL, Token: secret}
 	token, err := currentToken(ctx, c)
 	if consoleapi.IsSignedOut(err) {
 		return nil
@@ -81,10 +83,10 @@ func revoke(ctx context.Context, at, secret string) error {
 type personalToken struct {
 	ID        string
 	ExpiresAt time.Time `json:"expires_at"`
-	Current   bool
+	Current   bool      // this is the token that the request was sent with
 }
 
-// currentToken is zero unless the client has a personal token.
+// currentToken returns the console's record of the client's token. The result is zero unless that is a personal token.
 func currentToken(ctx context.Context, c *consoleapi.Client) (personalToken, error) {
 	var page struct{ Tokens []personalToken }
 	err := c.Get(ctx, "tokens", nil, &page)

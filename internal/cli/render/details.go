@@ -12,18 +12,18 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Details writes the labelled fields of one message, row or plan.
+// Details writes the labelled fields of one item, such as a message, an outbox row or a plan for a replay.
 type Details struct {
 	W io.Writer
 
-	traces map[string]string // the name under which each text of several lines was written
-	opened bool              // see [Details.Opening]
+	traces     map[string]string // for each text of several lines that was written, the name of its field
+	hasOpening bool              // [Details.Opening] was called, so later fields must not repeat it
 }
 
 // Field writes one escaped line, unless value is empty.
-func (v *Details) Field(name, value string) {
+func (d *Details) Field(name, value string) {
 	if value != "" {
-		fmt.Fprintf(v.W, "  %-12s %s\n", name, Printable(truncateLongValue(value)))
+		fmt.Fprintf(d.W, "  %-12s %s\n", name, Printable(truncateLongValue(value)))
 	}
 }
 
@@ -38,91 +38,94 @@ func truncateLongValue(text string) string {
 }
 
 // Lines writes a field whose text may have several lines.
-func (v *Details) Lines(name, text string) {
+func (d *Details) Lines(name, text string) {
 	if text == "" {
 		return
 	}
-	first, rest, many := strings.Cut(folded(v.once(name, text)), "\n")
-	v.Field(name, strings.TrimRight(first, "\r"))
-	if many {
-		fmt.Fprint(v.W, PrintableBody([]byte(truncateLongValue(rest)), strings.Repeat(" ", 15)))
+	first, rest, hasMoreLines := strings.Cut(foldLongTrace(d.unlessRepeated(name, text)), "\n")
+	d.Field(name, strings.TrimRight(first, "\r"))
+	if hasMoreLines {
+		fmt.Fprint(d.W, PrintableBody([]byte(truncateLongValue(rest)), strings.Repeat(" ", 15)))
 	}
 }
 
-// once replaces a text of several lines that was written before, as a stack trace is among the headers.
-func (v *Details) once(name, text string) string {
+// unlessRepeated returns text, or a reference to the earlier field if the same text of several lines was written
+// before. A stack trace would otherwise appear twice: as the error, and among the headers. It records the texts that it
+// returns.
+func (d *Details) unlessRepeated(name, text string) string {
 	trace := strings.TrimSpace(text)
 	if !strings.Contains(trace, "\n") {
 		return text
 	}
-	if earlier, written := v.traces[trace]; written {
+	if earlier, written := d.traces[trace]; written {
 		return "(see " + earlier + " above)"
 	}
-	if v.traces == nil {
-		v.traces = map[string]string{}
+	if d.traces == nil {
+		d.traces = map[string]string{}
 	}
-	v.traces[trace] = name
+	d.traces[trace] = name
 	return text
 }
 
 // Time writes a timestamp and its age, unless t is zero.
-func (v *Details) Time(name string, t, now time.Time) {
+func (d *Details) Time(name string, t, now time.Time) {
 	if !t.IsZero() {
-		v.Field(name, fmt.Sprintf("%s (%s ago)", Timestamp(t), Age(t, now)))
+		d.Field(name, fmt.Sprintf("%s (%s ago)", Timestamp(t), Age(t, now)))
 	}
 }
 
 // Failure writes why, when and where a message failed, and its properties.
-func (v *Details) Failure(e triage.Entry, now time.Time) {
+func (d *Details) Failure(e triage.Entry, now time.Time) {
 	label := libraryLabel(e)
-	if v.opened {
+	if d.hasOpening {
 		e = withoutOpening(e)
 	}
-	v.Field("group", e.Group)
-	v.Field(label, e.Library)
-	v.Field("task", e.Task)
+	d.Field("group", e.Group)
+	d.Field(label, e.Library)
+	d.Field("task", e.Task)
 	switch {
-	case e.Attempt == 0: // nobody has counted
-	case e.Library != "" || e.ID == "":
-		v.Field("counts", fmt.Sprintf("attempt %d", e.Attempt))
+	case e.Attempt == 0: // the attempts are unknown, or the opening has them
+	case e.Library != "" || e.ID == "": // only Holdfast's own consumer counts holds and crashes
+		d.Field("counts", fmt.Sprintf("attempt %d", e.Attempt))
 	default:
-		v.Field("counts", fmt.Sprintf("attempt %d, holds %d, crashes %d", e.Attempt, e.Lap, e.Crashes))
+		d.Field("counts", fmt.Sprintf("attempt %d, holds %d, crashes %d", e.Attempt, e.Lap, e.Crashes))
 	}
-	v.Time("failed", e.FailedAt, now)
+	d.Time("failed", e.FailedAt, now)
 	if !e.FirstFailedAt.IsZero() && !e.FirstFailedAt.Equal(e.FailedAt) {
-		v.Field("first", Timestamp(e.FirstFailedAt))
+		d.Field("first", Timestamp(e.FirstFailedAt))
 	}
-	v.Field("deleted by", e.DeletedBy)
-	v.Field("host", e.Host)
-	v.Field("release", e.Release)
-	v.origin(e)
-	v.Field("type", e.ErrorType)
-	v.Lines("error", e.Error)
-	v.Lines("cause", e.Cause)
+	d.Field("deleted by", e.DeletedBy)
+	d.Field("host", e.Host)
+	d.Field("release", e.Release)
+	d.origin(e)
+	d.Field("type", e.ErrorType)
+	d.Lines("error", e.Error)
+	d.Lines("cause", e.Cause)
 	if e.Failures > 1 {
-		v.Field("failures", fmt.Sprint(e.Failures))
-		v.Lines("first error", e.FirstError)
+		d.Field("failures", fmt.Sprint(e.Failures))
+		d.Lines("first error", e.FirstError)
 	}
-	v.Field("bad headers", e.CaptureError)
-	for _, d := range e.Deaths {
-		v.Field("death", fmt.Sprintf("%s from queue %q, %d times, first %s; exchange %q key %q",
-			d.Reason, d.Queue, d.Count, Timestamp(d.Time), d.Exchange, strings.Join(d.Keys, ", ")))
+	d.Field("bad headers", e.CaptureError)
+	for _, death := range e.Deaths {
+		d.Field("death", fmt.Sprintf("%s from queue %q, %d times, first %s; exchange %q key %q",
+			death.Reason, death.Queue, death.Count, Timestamp(death.Time), death.Exchange, strings.Join(death.Keys, ", ")))
 	}
 	if e.Replays > 0 {
-		v.Field("replayed", fmt.Sprintf("%s, last as %s", textfmt.Count(int(e.Replays), "time"), OrDash(e.ReplayID)))
+		d.Field("replayed", fmt.Sprintf("%s, last as %s", textfmt.Count(int(e.Replays), "time"), OrDash(e.ReplayID)))
 	}
-	v.Field("message id", e.MessageID)
-	v.Field("reply to", e.ReplyTo)
-	v.Field("correlation", e.CorrelationID)
-	v.Field("type", e.MessageType)
-	v.Field("app", e.AppID)
+	d.Field("message id", e.MessageID)
+	d.Field("reply to", e.ReplyTo)
+	d.Field("correlation", e.CorrelationID)
+	d.Field("type", e.MessageType)
+	d.Field("app", e.AppID)
 	if !e.Timestamp.IsZero() {
-		v.Field("published", Timestamp(e.Timestamp))
+		d.Field("published", Timestamp(e.Timestamp))
 	}
 }
 
+// withoutOpening clears the fields of e that [Details.Opening] has written.
 func withoutOpening(e triage.Entry) triage.Entry {
-	if e.Lap+e.Crashes == 0 {
+	if e.Lap+e.Crashes == 0 { // otherwise the line of counts still has something new to say
 		e.Attempt = 0
 	}
 	if e.FirstError == e.Error {
@@ -135,7 +138,8 @@ func withoutOpening(e triage.Entry) triage.Entry {
 	return e
 }
 
-// libraryLabel claims a failure only if the message shows one. A task that waits for its turn has the same headers.
+// libraryLabel returns the label for the other library, such as Celery, whose headers the message has. It says "given
+// up by" only if the message shows a failure, because a task that has not run yet has the same headers.
 func libraryLabel(e triage.Entry) string {
 	if e.Error != "" || e.DeadLettered == "rejected" {
 		return "given up by"
@@ -143,7 +147,9 @@ func libraryLabel(e triage.Entry) string {
 	return "library"
 }
 
-func (v *Details) origin(e triage.Entry) {
+// origin writes where the message was first published, and in which queue it failed. These facts may come from headers
+// that a producer can forge, which e flags as "hearsay".
+func (d *Details) origin(e triage.Entry) {
 	text := fmt.Sprintf("exchange %q key %q", e.Exchange, e.Key)
 	if e.OriginKnown {
 		text += fmt.Sprintf(" queue %q", e.OriginQueue)
@@ -156,33 +162,34 @@ func (v *Details) origin(e triage.Entry) {
 	case !e.OriginKnown:
 		text += " (as it came here: nothing says where it was first published)"
 	}
-	v.Field("origin", text)
+	d.Field("origin", text)
 }
 
 // Headers writes the headers, sorted by name.
-func (v *Details) Headers(headers map[string]any) {
+func (d *Details) Headers(headers map[string]any) {
 	if len(headers) == 0 {
 		return
 	}
-	fmt.Fprintln(v.W, "  headers")
+	fmt.Fprintln(d.W, "  headers")
 	for _, name := range slices.Sorted(maps.Keys(headers)) {
 		text := triage.Text(headers[name])
-		fmt.Fprintf(v.W, "    %s: %s\n", Printable(truncateLongValue(name)), Printable(truncateLongValue(v.once(name, text))))
+		fmt.Fprintf(d.W, "    %s: %s\n", Printable(truncateLongValue(name)), Printable(truncateLongValue(d.unlessRepeated(name, text))))
 	}
 }
 
 // Body writes the size, type and content of the body, if show asks for it.
-func (v *Details) Body(e triage.Entry, show triage.Detail) {
+func (d *Details) Body(e triage.Entry, show triage.Detail) {
 	if !show.Body {
 		return
 	}
 	about, body := describeBody(e)
-	v.Field("not decoded", e.NotDecoded)
-	v.Field("body", about)
-	fmt.Fprint(v.W, PrintableBody(body, "    "))
+	d.Field("not decoded", e.NotDecoded)
+	d.Field("body", about)
+	fmt.Fprint(d.W, PrintableBody(body, "    "))
 }
 
-// describeBody returns the size and type of a body, and what to show of it.
+// describeBody returns a line with the size and type of a body, and the bytes to show. For an encoded body, those are
+// the decoded text.
 func describeBody(e triage.Entry) (string, []byte) {
 	about := []string{textfmt.Count(e.Size, "byte")}
 	for _, s := range []string{e.ContentType, e.ContentEncoding} {
@@ -205,7 +212,7 @@ func describeBody(e triage.Entry) (string, []byte) {
 	return strings.Join(about, ", "), bodyOf(e)
 }
 
-// bodyOf prefers the text, which ends on a whole character.
+// bodyOf prefers BodyText to Body. Both may be cut off, but the text ends on a whole character.
 func bodyOf(e triage.Entry) []byte {
 	if e.BodyText != "" {
 		return []byte(e.BodyText)

@@ -17,10 +17,14 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// holdfast show prints a message in three steps: Opening has what people look for first, Failure has the other facts as
+// labelled fields, and OtherHeaders has the remaining headers. Each step leaves out what the earlier ones have said.
+
 // Opening writes what follows the title of a message: what became of it, its body, and its error if the title leaves
-// some of that out. [Details.Failure] then repeats none of them.
-func (v *Details) Opening(e triage.Entry, title, state string, show triage.Detail, now time.Time) {
-	v.opened = true
+// some of that out. title is the line that the caller has printed, and state begins the first line, as "parked" does in
+// "parked 5m ago after 3 attempts".
+func (d *Details) Opening(e triage.Entry, title, state string, show triage.Detail, now time.Time) {
+	d.hasOpening = true
 	if !e.FailedAt.IsZero() {
 		state += " " + Age(e.FailedAt, now) + " ago"
 	}
@@ -29,41 +33,44 @@ func (v *Details) Opening(e triage.Entry, title, state string, show triage.Detai
 	}
 	where := strings.TrimSpace(UnlessZero("release ", advice.KnownRelease(e.Release)) + UnlessZero(" on ", e.Host))
 	parts := slices.DeleteFunc([]string{state, where, UnlessZero("group ", e.Group)}, func(part string) bool { return part == "" })
-	fmt.Fprintln(v.W, Printable(truncateLongValue(strings.Join(parts, "; "))))
+	fmt.Fprintln(d.W, Printable(truncateLongValue(strings.Join(parts, "; "))))
 	about, body := describeBody(e)
 	if show.Body {
-		fmt.Fprint(v.W, "\n", PrintableBody(body, "  "))
+		fmt.Fprint(d.W, "\n", PrintableBody(body, "  "))
 	}
 	if text := strings.TrimSpace(e.Error); text != "" && Printable(text) != title {
-		fmt.Fprint(v.W, "\n", PrintableBody([]byte(truncateLongValue(folded(v.once("error", text)))), "  "))
+		fmt.Fprint(d.W, "\n", PrintableBody([]byte(truncateLongValue(foldLongTrace(d.unlessRepeated("error", text)))), "  "))
 	}
-	fmt.Fprintln(v.W)
-	v.Field("id", e.ID)
+	fmt.Fprintln(d.W)
+	d.Field("id", e.ID)
 	if show.Body {
-		v.Field("not decoded", e.NotDecoded)
-		v.Field("body", about)
+		d.Field("not decoded", e.NotDecoded)
+		d.Field("body", about)
 	}
 }
 
-// ErrorTitle is the escaped line of a masked error that names its cause.
+// ErrorTitle returns the title of a message. line is the line of its error that names the cause, with secrets already
+// masked.
 func ErrorTitle(line string) string {
-	if strings.HasPrefix(line, fingerprint.Unexplained) { // as a list words it
+	if strings.HasPrefix(line, fingerprint.Unexplained) { // no real error: shorten this stand-in as a list of groups does
 		line = fingerprint.ShortTitle(line)
 	}
 	return Printable(truncateLongValue(cmp.Or(line, "no error was recorded")))
 }
 
-// folded leaves out the frames of libraries if a trace is too long.
-func folded(text string) string {
+// foldLongTrace leaves the frames of libraries out of a stack trace that is too long. If Shorten would only cut off the
+// end of text, it returns text whole: truncateLongValue cuts it later, and says that it has.
+func foldLongTrace(text string) string {
 	if short := fingerprint.Shorten(text, maxValueBytes); !strings.HasPrefix(text, short) {
 		return short
 	}
 	return text
 }
 
-// toldValues returns what [Details.Opening] and [Details.Failure] have written for Holdfast's own headers. A header
-// may differ, if it is invalid or is left from an earlier failure.
-func toldValues(e triage.Entry) map[string]any {
+// writtenHeaderValues returns the values that [Details.Opening] and [Details.Failure] have written, by the name of the
+// Holdfast header in which each is recorded. The header itself may have another value, if it is invalid or is left from
+// an earlier failure.
+func writtenHeaderValues(e triage.Entry) map[string]any {
 	return map[string]any{
 		broker.HeaderID: e.ID, broker.HeaderAttempt: e.Attempt, broker.HeaderLap: e.Lap, broker.HeaderCrashes: e.Crashes, broker.HeaderReason: e.Reason,
 		broker.HeaderType: e.ErrorType, broker.HeaderQueue: e.OriginQueue, broker.HeaderExchange: e.Exchange, broker.HeaderKey: e.Key,
@@ -72,24 +79,28 @@ func toldValues(e triage.Entry) map[string]any {
 	}
 }
 
-// OtherHeaders writes the headers of m as filters see them, except those whose values were written for e.
-func (v *Details) OtherHeaders(m *broker.Message, e triage.Entry) {
+// OtherHeaders writes the headers of m, including those that an envelope in its body carries. It leaves out the headers
+// whose values [Details.Opening] and [Details.Failure] have written for e.
+func (d *Details) OtherHeaders(m *broker.Message, e triage.Entry) {
 	headers := maps.Clone(dlqformat.DecodedHeaders(m.Headers, m.Body))
-	maps.DeleteFunc(headers, func(name string, value any) bool { return isTold(e, name, strings.TrimSpace(triage.Text(value))) })
-	v.Headers(headers)
+	maps.DeleteFunc(headers, func(name string, value any) bool {
+		return isAlreadyWritten(e, name, strings.TrimSpace(triage.Text(value)))
+	})
+	d.Headers(headers)
 }
 
-func isTold(e triage.Entry, name, text string) bool {
-	if value, isOurs := toldValues(e)[name]; isOurs {
+// isAlreadyWritten reports whether the fields of e have already shown the header with this name and text.
+func isAlreadyWritten(e triage.Entry, name, text string) bool {
+	if value, isHoldfastHeader := writtenHeaderValues(e)[name]; isHoldfastHeader {
 		return fmt.Sprint(value) == text
 	}
 	switch {
 	case name == broker.HeaderVersion, name == broker.HeaderFailedAt, name == broker.HeaderFirstFailedAt:
 		return e.CaptureError == "" && e.Library == "" && (e.Reason != "" || e.DeadLettered == "")
-	case name == "x-death":
+	case name == "x-death": // RabbitMQ's list of the times that it has dead-lettered the message
 		return len(e.Deaths) > 0
 	case strings.HasPrefix(name, "x-first-death-"), strings.HasPrefix(name, "x-last-death-"):
-		return len(e.Deaths) == 1 // else they say which of several was the first
+		return len(e.Deaths) == 1 // with several entries, these headers add which came first and last
 	}
 	return text != "" && text != redact.Mask && (text == strings.TrimSpace(e.Error) || text == strings.TrimSpace(e.Cause))
 }

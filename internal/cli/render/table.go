@@ -17,20 +17,19 @@ const (
 	MaxGroups = 20
 )
 
-// Table aligns columns. The last one takes the remaining width, and the columns in Shrinkable make
-// room for it.
+// Table prints rows in aligned columns. The last column takes the remaining width of the terminal.
 type Table struct {
 	Headers    []string
-	Shrinkable []int
+	Shrinkable []int // the indexes of the columns that may be cut to make room for the last one
 	Rows       [][]string
 }
 
 // AddRow appends a row.
 func (t *Table) AddRow(cells ...string) { t.Rows = append(t.Rows, cells) }
 
-// DropColumn takes a column out.
-func (t *Table) DropColumn(head string) {
-	i := slices.Index(t.Headers, head)
+// DropColumn removes the column with this header, which must exist.
+func (t *Table) DropColumn(header string) {
+	i := slices.Index(t.Headers, header)
 	t.Headers = slices.Delete(t.Headers, i, i+1)
 	for n, row := range t.Rows {
 		t.Rows[n] = slices.Delete(row, i, i+1)
@@ -39,14 +38,14 @@ func (t *Table) DropColumn(head string) {
 
 // DropEmptyColumns takes out each column that has only blanks and dashes.
 func (t *Table) DropEmptyColumns() {
-	for i, head := range slices.Backward(slices.Clone(t.Headers)) {
+	for i, header := range slices.Backward(slices.Clone(t.Headers)) {
 		if !slices.ContainsFunc(t.Rows, func(row []string) bool { return row[i] != "" && row[i] != "-" }) {
-			t.DropColumn(head)
+			t.DropColumn(header)
 		}
 	}
 }
 
-// Write prints the table at most width columns wide; 0 is no limit.
+// Write prints the table at most width characters wide; 0 is no limit. heading styles the line of headers.
 func (t *Table) Write(w io.Writer, width int, heading func(string) string) error {
 	widths := make([]int, len(t.Headers))
 	for _, row := range append([][]string{t.Headers}, t.Rows...) {
@@ -68,7 +67,7 @@ func (t *Table) Write(w io.Writer, width int, heading func(string) string) error
 	return nil
 }
 
-func formatRow(cells []string, widths []int, width int) string {
+func formatRow(cells []string, widths []int, maxWidth int) string {
 	var b strings.Builder
 	for i, cell := range cells {
 		if i == len(cells)-1 {
@@ -77,21 +76,21 @@ func formatRow(cells []string, widths []int, width int) string {
 		}
 		b.WriteString(Pad(Truncate(cell, widths[i]), widths[i]) + "  ")
 	}
-	return Truncate(strings.TrimRight(b.String(), " "), width)
+	return Truncate(strings.TrimRight(b.String(), " "), maxWidth)
 }
 
-// shrink keeps a column of long words (a routing key may have 255 characters)
-// from pushing the last one off the screen.
-func (t *Table) shrink(widths []int, width int) {
-	const leastLast, leastElastic = 24, 8
-	total := 2 * (len(widths) - 1)
+// shrink narrows the Shrinkable columns in widths, widest first, until the last column has room. Otherwise a column of
+// long words would push it off the screen: a routing key may have 255 characters.
+func (t *Table) shrink(widths []int, maxWidth int) {
+	const minLastWidth, minShrunkWidth = 24, 8
+	beforeLast := 2 * (len(widths) - 1) // two spaces follow each column
 	for _, w := range widths[:len(widths)-1] {
-		total += w
+		beforeLast += w
 	}
-	for over := total + leastLast - width; over > 0; over-- {
+	for excess := beforeLast + minLastWidth - maxWidth; excess > 0; excess-- {
 		widest := -1
 		for _, i := range t.Shrinkable {
-			if widths[i] > leastElastic && (widest < 0 || widths[i] > widths[widest]) {
+			if widths[i] > minShrunkWidth && (widest < 0 || widths[i] > widths[widest]) {
 				widest = i
 			}
 		}

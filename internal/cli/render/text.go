@@ -14,9 +14,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
-// Printable makes untrusted text safe for a terminal: control characters,
-// escape sequences, characters that turn the writing direction round and bytes
-// that are no text become visible escapes. One line stays one line.
+// Printable makes untrusted text safe for a terminal. Control characters, escape sequences, characters that reverse the
+// writing direction, and invalid UTF-8 become visible escapes. The result is one line.
 func Printable(s string) string {
 	if isPrintable(s) {
 		return s
@@ -72,7 +71,7 @@ func FirstLine(s string) string {
 	return Printable(strings.TrimRight(line, "\r"))
 }
 
-// Truncate shortens s to width columns; 0 is no limit.
+// Truncate shortens s to width columns, of which the last is then an ellipsis. A width of 0 is no limit.
 func Truncate(s string, width int) string {
 	if width <= 0 || uniseg.StringWidth(s) <= width {
 		return s

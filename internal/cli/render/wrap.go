@@ -8,14 +8,15 @@ import (
 	"github.com/rivo/uniseg"
 )
 
-// remedyCommands are the programs that the doctor's remedies name. A line that begins with one is meant to be copied whole.
+// remedyCommands are the programs that the advice of holdfast doctor tells people to run. A line that begins with one
+// of them is meant to be copied, so it is not wrapped.
 var remedyCommands = []string{
 	"rabbitmqctl", "rabbitmq-diagnostics", "rabbitmq-plugins", "rabbitmq-queues", "rabbitmqadmin", "holdfast", "psql", "sqlite3",
 	"nats", "aws", "gcloud", "kubectl", "curl", "promtool", "chronyc", "timedatectl", "df", "SELECT", "export",
 }
 
-// Indented escapes text and sets it behind head, with its further lines as far to the right. Each line ends with a newline.
-// A width of 0 is no limit.
+// Indented escapes text, puts it after head, and wraps it to width. The following lines are indented by the width of
+// head. Each line ends with a newline. A width of 0 is no limit.
 func Indented(head, text string, width int) string {
 	if width == 0 {
 		width = math.MaxInt

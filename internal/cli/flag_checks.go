@@ -22,8 +22,8 @@ var scopeFlags = []string{
 // that is not set, and discard --group "$GROUP" would then remove the messages of every queue.
 func rejectEmptyValues(cmd *cobra.Command) error {
 	names := scopeFlags
-	// A command with --set-header edits a message, and its --body names a file. With an empty name, it would send the old
-	// body.
+	// A command with --set-header edits a message, and its --body names a file. With an empty name, it would send the
+	// old body.
 	if cmd.Flags().Lookup("set-header") != nil {
 		names = slices.Concat(names, []string{"body"})
 	}

@@ -1,6 +1,6 @@
 package cli
 
-// This file lists the words that people know from other tools, and try on Holdfast. suggestions.go answers them with an
+// This file lists the words that people know from other tools, and try on Holdfast. The command answers them with an
 // error that names the right command or flag. They are not aliases, because a name that works once must work for ever.
 
 // usualCommand suggests a command to a user who has typed another tool's word for it.

@@ -56,7 +56,8 @@ type Env struct {
 
 	Now func() time.Time
 
-	// Execute sets these two. They are pointers, so that the signal handler sees what a command sets in its copy of Env.
+	// Execute sets these two. They are pointers, so that the signal handler sees what a command sets in its copy of
+	// Env.
 	editing        *atomic.Bool // an editor has the terminal
 	ignoresSignals *atomic.Bool // see [Env.IgnoreSignals]
 }

@@ -90,7 +90,8 @@ func (p *Printer) Ask(ctx context.Context, question string) string {
 	fmt.Fprintf(p.Stderr, "%s ", render.Printable(question))
 	answer := make(chan string, 1)
 	go func() {
-		// This goroutine leaks if ctx ends first. A read of a terminal cannot be interrupted, and the process ends soon.
+		// This goroutine leaks if ctx ends first. A read of a terminal cannot be interrupted, and the process ends
+		// soon.
 		line, _ := bufio.NewReader(p.Stdin).ReadString('\n')
 		answer <- strings.TrimSpace(line)
 	}()

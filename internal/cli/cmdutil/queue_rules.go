@@ -15,8 +15,8 @@ func (r *Runtime) QueueRules(b app.Broker, f *ManagementFlags) queues.RulesFunc 
 	brokerURL := r.FlagOrEnv(r.BrokerURL, BrokerVariables)
 	if app.VHostOf(brokerURL) == "" { // not RabbitMQ
 		return func(ctx context.Context, queue string) queues.Rules {
-			// The limits come from the broker's status report, which is slow. They can only refuse a move to a queue without
-			// consumers, so skip the report unless the queue is known to have none.
+			// The limits come from the broker's status report, which is slow. They can only refuse a move to a queue
+			// without consumers, so skip the report unless the queue is known to have none.
 			if d, err := broker.DescribeQueue(ctx, b, queue); err != nil || d.Blind || d.Consumers > 0 {
 				return queues.Rules{}
 			}

@@ -58,8 +58,8 @@ func (f *StoreFlags) WithStore(ctx context.Context, r *Runtime, do func(app.Stor
 // WithTables is like WithStore, but first checks that the tables are as expected.
 func (f *StoreFlags) WithTables(ctx context.Context, r *Runtime, do func(app.Store) error) error {
 	return f.WithStore(ctx, r, func(s app.Store) error {
-		// ErrNoRelay means that the tables are right, but this login could not run the outbox's relay. It may still suffice
-		// for this command. If it does not, the statement that fails names the missing grant.
+		// ErrNoRelay means that the tables are right, but this login could not run the outbox's relay. It may still
+		// suffice for this command. If it does not, the statement that fails names the missing grant.
 		if err := s.Check(ctx); err != nil && !IsAny(err, store.ErrNoRelay) {
 			return err
 		}

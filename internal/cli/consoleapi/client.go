@@ -1,5 +1,5 @@
-// Package consoleapi lets commands reach the failure store, Holdfast's database of failed messages, through the JSON API
-// of its web console. The user then needs no database password, and the console applies that user's roles.
+// Package consoleapi lets commands reach the failure store, Holdfast's database of failed messages, through the JSON
+// API of its web console. The user then needs no database password, and the console applies that user's roles.
 //
 // [Open] returns a [Client]. [Logins] keeps the tokens that holdfast login has saved.
 package consoleapi
@@ -27,7 +27,7 @@ func IsURL(raw string) bool {
 // ParseURL checks the address of a console. It returns a canonical spelling, under which that console's token is saved.
 func ParseURL(raw string) (string, error) {
 	u, err := address.Parse(strings.TrimSpace(raw))
-	if err != nil || !IsURL(u.Scheme) || u.Hostname() == "" || u.User != nil || u.RawQuery+u.Fragment != "" {
+	if err != nil || !isPlainWebAddress(u) {
 		return "", cmdutil.Usagef("the address of a console looks like https://ops.example.com/holdfast, without a user, a password or parameters")
 	}
 	u.Host = strings.ToLower(u.Host)
@@ -35,6 +35,12 @@ func ParseURL(raw string) (string, error) {
 		return "", cmdutil.Usagef("%s would get your token and your messages in the clear: use https, or a tunnel to localhost", address.Show(u))
 	}
 	return u.Scheme + "://" + u.Host + strings.TrimRight(u.EscapedPath(), "/"), nil
+}
+
+// isPlainWebAddress reports whether u is an HTTP URL with a host, and with no more than a path after that.
+func isPlainWebAddress(u *url.URL) bool {
+	hasExtras := u.User != nil || u.RawQuery != "" || u.Fragment != ""
+	return IsURL(u.Scheme) && u.Hostname() != "" && !hasExtras
 }
 
 // Client sends requests to one console, as one person.
@@ -105,7 +111,8 @@ func (c *Client) send(ctx context.Context, method, route string, params url.Valu
 // newRequest puts params into the query of a GET, or into the body of a POST. That body is a form, because JSON cannot
 // carry a text that is not UTF-8.
 func (c *Client) newRequest(ctx context.Context, method, route string, params url.Values) (*http.Request, error) {
-	target, form := c.URL+"/api/v1/"+route, params.Encode()
+	target := c.URL + "/api/v1/" + route
+	form := params.Encode()
 	if method == http.MethodGet && form != "" {
 		target += "?" + form
 		form = ""

@@ -40,12 +40,15 @@ func IsSignedOut(err error) bool {
 // refusal turns an unsuccessful response into an error. It quotes the response only if that is a console's JSON error.
 // Another server, such as a proxy, may repeat the request with its token.
 func (c *Client) refusal(ctx context.Context, method string, response *http.Response) error {
+	const maxErrorBytes = 1 << 20
+	code := response.StatusCode
 	refused := &Error{}
-	err := json.NewDecoder(io.LimitReader(response.Body, 1<<20)).Decode(refused)
-	switch code := response.StatusCode; {
-	case (err != nil || refused.Status != code) && code >= http.StatusInternalServerError:
+	err := json.NewDecoder(io.LimitReader(response.Body, maxErrorBytes)).Decode(refused)
+	isFromConsole := err == nil && refused.Status == code // a console repeats the status in its JSON
+	switch {
+	case !isFromConsole && code >= http.StatusInternalServerError:
 		return c.noAnswer(ctx, method, fmt.Errorf("status %d", code))
-	case err != nil || refused.Status != code || refused.Text == "":
+	case !isFromConsole || refused.Text == "":
 		return cmdutil.WithExitCode(fmt.Sprintf("%s answers with status %d, but not as a Holdfast console does. Check the address. "+
 			"A proxy in front of it must pass on requests to /api/v1/ without a redirect", c.URL, code), cmdutil.ExitUnreachable)
 	case code == http.StatusUnauthorized && c.Token == "":
@@ -64,7 +67,9 @@ func (c *Client) noAnswer(ctx context.Context, method string, cause error) error
 	if errors.Is(ctx.Err(), context.Canceled) {
 		err = ctx.Err()
 	}
-	if failed, is := errors.AsType[*net.OpError](cause); method == http.MethodGet || is && failed.Op == "dial" {
+	netErr, isNetErr := errors.AsType[*net.OpError](cause)
+	neverSent := isNetErr && netErr.Op == "dial"
+	if method == http.MethodGet || neverSent {
 		return err
 	}
 	return errors.Join(err, errors.New("the console may have carried out the request: see holdfast audit"))

@@ -58,7 +58,11 @@ func NewChaos(r *cmdutil.Runtime) *cobra.Command {
 	flags.BoolVar(&cfg.Serve, "serve", false, "also run and kill holdfast serve, on a temporary store, and replay parked messages by plans")
 	flags.IntVar(&cfg.Replicas, "replicas", 1, "on JetStream, give the streams `N` replicas: 1 to 5; on Kafka, 1 means the cluster's default")
 	flags.DurationVar(&cfg.Patience, "patience", 4*time.Minute, "count a missing message as lost when nothing has happened for this long")
-	cmd.AddCommand(asChildProcess(r, newChildCommand(r, "consumer", chaos.Consume)), asChildProcess(r, newChildCommand(r, "broker", chaos.Embed)), asChildProcess(r, servecmd.NewServe(r)))
+	cmd.AddCommand(
+		asChildProcess(r, newChildCommand(r, "consumer", chaos.Consume)),
+		asChildProcess(r, newChildCommand(r, "broker", chaos.Embed)),
+		asChildProcess(r, servecmd.NewServe(r)),
+	)
 	return cmd
 }
 
@@ -83,8 +87,11 @@ func runChaos(ctx context.Context, r *cmdutil.Runtime, cfg chaos.Config) error {
 	if err != nil {
 		return err
 	}
-	if err := r.EmitJSON(report); err != nil || report.OK {
+	if err := r.EmitJSON(report); err != nil {
 		return err
+	}
+	if report.OK {
+		return nil
 	}
 	return cmdutil.Incomplete(strings.Join(report.Problems, "\n"))
 }

@@ -63,7 +63,8 @@ var markdownEscapes = strings.NewReplacer(`\`, `\\`, "*", `\*`, "<", `\<`)
 func helpToMarkdown(text string) string {
 	paragraphs := strings.Split(text, "\n\n")
 	for i, p := range paragraphs {
-		if strings.Contains("\n"+p, "\n ") || strings.HasPrefix(p, "\t") {
+		hasIndentedLine := strings.Contains("\n"+p, "\n ") || strings.HasPrefix(p, "\t")
+		if hasIndentedLine {
 			paragraphs[i] = "```\n" + p + "\n```"
 		} else {
 			paragraphs[i] = markdownEscapes.Replace(p)

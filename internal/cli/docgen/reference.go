@@ -76,8 +76,8 @@ func flagKey(f *pflag.Flag) [3]string { return [3]string{f.Name, f.Usage, f.DefV
 // sharedFlags returns the flags that at least minSharedUses of the commands have. If several such flags have the same
 // name, it takes the first to reach that number.
 func sharedFlags(commands []*cobra.Command) *pflag.FlagSet {
-	shared, uses := new(pflag.FlagSet), map[[3]string]int{}
-	shared.SortFlags = true
+	shared := &pflag.FlagSet{SortFlags: true}
+	uses := map[[3]string]int{} // by flagKey
 	for _, cmd := range commands {
 		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 			uses[flagKey(f)]++

@@ -172,9 +172,10 @@ func selectChecks(all []doctor.Check, only, skip []string) ([]doctor.Check, erro
 	if len(named) == 0 {
 		return all, nil
 	}
+	keepNamed := len(only) > 0 // otherwise the ids are those of --skip
 	var picked []doctor.Check
 	for _, c := range all {
-		if named[c.ID] == (len(only) > 0) {
+		if named[c.ID] == keepNamed {
 			picked = append(picked, c)
 		}
 	}

@@ -44,9 +44,11 @@ func (d *doctorRun) askConsole(ctx context.Context) (rep doctor.Report, err erro
 		return rep, err
 	}
 	rep = doctor.Report{Checks: d.checks, Blind: page.Blind, Standing: page.Standing, Ran: min(page.Checks, len(d.checks))}
+	// Apply --only and --skip. A newer serve may have checks that this program does not know, and their findings stay.
 	rep.Findings = slices.DeleteFunc(page.Findings, func(f doctor.Finding) bool {
-		same := func(c doctor.Check) bool { return c.ID == f.ID }
-		return slices.ContainsFunc(doctor.Checks(), same) && !slices.ContainsFunc(d.checks, same) // a newer serve has more checks
+		isItsCheck := func(c doctor.Check) bool { return c.ID == f.ID }
+		isKnown := slices.ContainsFunc(doctor.Checks(), isItsCheck)
+		return isKnown && !slices.ContainsFunc(d.checks, isItsCheck)
 	})
 	if page.LookedAt.IsZero() {
 		rep.Blind = append(rep.Blind, "serve has not examined its brokers yet")

@@ -1,11 +1,9 @@
 package doctorcmd
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"strings"
-	"time"
 	"unicode"
 	"unicode/utf8"
 
@@ -20,8 +18,8 @@ import (
 const (
 	red = "\x1b[31m"
 
-	// doctorWidth limits the width of text, however wide the terminal is, because longer lines are hard to read. A command
-	// line may be wider, since it is not wrapped.
+	// doctorWidth limits the width of text, however wide the terminal is, because longer lines are hard to read. A
+	// command line may be wider, since it is not wrapped.
 	doctorWidth = 80
 
 	// doctorIndent is the width of the labels of a finding, such as "to do", including their indent.
@@ -192,66 +190,4 @@ func countBySeverity(rep doctor.Report) map[doctor.Severity]int {
 		n[f.Severity]++
 	}
 	return n
-}
-
-// The lines of --output json.
-type (
-	findingLine struct {
-		Type string `json:"type"` // "finding"; with --watch also "new" or "gone"
-		doctor.Finding
-	}
-	acceptedLine struct {
-		Type string `json:"type"` // always "accepted"
-		doctor.Accepted
-	}
-	staleLine struct {
-		Type string `json:"type"` // always "baseline"
-		doctor.Stale
-	}
-	uncheckedLine struct {
-		Type string `json:"type"` // always "blind": something could not be checked
-		Text string `json:"text"`
-	}
-	summaryLine struct {
-		Type       string          `json:"type"` // always "summary"
-		ExaminedAt time.Time       `json:"examined_at"`
-		Errors     int             `json:"errors"`
-		Warnings   int             `json:"warnings"`
-		Infos      int             `json:"infos"`
-		Accepted   int             `json:"accepted"`
-		Ran        int             `json:"ran"`
-		Skipped    int             `json:"skipped"`
-		Sources    []doctor.Source `json:"sources"`
-		Missed     []doctor.Source `json:"missed,omitempty"`
-	}
-)
-
-func (d *doctorRun) emitReport(rep doctor.Report) error {
-	var errs []error
-	for _, f := range rep.Findings {
-		errs = append(errs, d.EmitJSON(findingLine{"finding", f}))
-	}
-	for _, a := range rep.Accepted {
-		errs = append(errs, d.EmitJSON(acceptedLine{"accepted", a}))
-	}
-	for _, s := range rep.Stale {
-		errs = append(errs, d.EmitJSON(staleLine{"baseline", s}))
-	}
-	for _, text := range rep.Blind {
-		errs = append(errs, d.EmitJSON(uncheckedLine{"blind", text}))
-	}
-	// These partitions do not move, but it is too early for a finding. They get the type "blind", which scripts already
-	// know as something that could not be checked.
-	for _, text := range rep.Standing {
-		errs = append(errs, d.EmitJSON(uncheckedLine{"blind", text}))
-	}
-	return errors.Join(append(errs, d.emitSummary(rep))...)
-}
-
-func (d *doctorRun) emitSummary(rep doctor.Report) error {
-	n := countBySeverity(rep)
-	return d.EmitJSON(summaryLine{
-		Type: "summary", ExaminedAt: d.Now().UTC(), Errors: n[doctor.Error], Warnings: n[doctor.Warning], Infos: n[doctor.Info],
-		Accepted: len(rep.Accepted), Ran: rep.Ran, Skipped: rep.Skipped, Sources: rep.Sources, Missed: rep.Missed,
-	})
 }

@@ -56,7 +56,8 @@ func (d *doctorRun) findTargets(ctx context.Context, f *doctorFlags) (err error)
 // hold one.
 func (f *sourceFlags) targets(ctx context.Context, r *cmdutil.Runtime, base app.GatherConfig) ([]app.GatherTarget, error) {
 	configFile := r.FlagOrEnv("", cmdutil.ConfigVariables)
-	if configFile == "" || r.BrokerURL+f.management.URL != "" {
+	flagPicksBroker := r.BrokerURL != "" || f.management.URL != ""
+	if configFile == "" || flagPicksBroker {
 		return []app.GatherTarget{{GatherConfig: base}}, nil
 	}
 	all, err := app.ConfiguredTargets(ctx, base, r.FlagOrEnv("", cmdutil.ManagementVariables), &settings.File{Name: configFile, Getenv: r.Getenv})
@@ -99,7 +100,8 @@ func (d *doctorRun) examineTargets(ctx context.Context) (doctor.Report, error) {
 		})
 	}
 	running.Wait()
-	if !slices.Contains(errs, nil) || ctx.Err() != nil {
+	allFailed := !slices.Contains(errs, nil)
+	if allFailed || ctx.Err() != nil {
 		return doctor.Report{}, cmp.Or(errors.Join(errs...), ctx.Err())
 	}
 	return mergeReports(d.checks, reports), nil

@@ -78,12 +78,13 @@ func (w *doctorWatcher) reportChanges(rep doctor.Report) error {
 		}
 	}
 	for key, f := range w.findings {
-		switch _, still := current[key]; {
-		case still:
-		case checkDidRun(rep, f.ID):
+		if _, persists := current[key]; persists {
+			continue
+		}
+		if checkDidRun(rep, f.ID) {
 			errs = append(errs, w.reportFinding("gone", f))
-		default:
-			current[key] = f // nobody knows
+		} else {
+			current[key] = f // it may still be there, so keep it for the next poll
 		}
 	}
 	w.findings = current

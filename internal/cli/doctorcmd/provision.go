@@ -13,11 +13,14 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
+// defaultReceiptQueue is the default name of the queue in which consumers report the outcomes of replays to holdfast
+// serve.
 const defaultReceiptQueue = "main"
 
 type provisionFlags struct {
-	roles, from []string
-	receipts    string
+	roles    []string // each ROLE or ROLE=WHO
+	from     []string // further dead-letter queues
+	receipts string   // the name of the receipt queue; empty if none is needed
 }
 
 // NewProvision returns the command holdfast provision.
@@ -36,8 +39,8 @@ func NewProvision(r *cmdutil.Runtime) *cobra.Command {
 				return err
 			}
 			return r.WithBroker(cmd.Context(), false, func(b app.Broker) error {
-				p, can := b.(broker.Provisioner)
-				if !can {
+				p, canProvision := b.(broker.Provisioner)
+				if !canProvision {
 					return cmdutil.Usagef("provision is for SQS, Pub/Sub and Kafka: the manual lists the permissions for this broker")
 				}
 				script, err := p.Provision(cmd.Context(), needs)
@@ -62,14 +65,17 @@ func NewProvision(r *cmdutil.Runtime) *cobra.Command {
 	return cmd
 }
 
+// needs returns an entry for each pair of a role and a queue. If the role store is among them, it also sets f.receipts
+// to its default.
 func (f *provisionFlags) needs(queues []string) (all []broker.Needs, err error) {
 	if len(queues)+len(f.from) == 0 || slices.Contains(queues, "") {
 		return nil, cmdutil.Usagef("provision needs the name of a queue, or --from")
 	}
 	roles := []string{string(broker.RoleConsumer), string(broker.RoleOperator)}
 	if len(queues) == 0 {
+		// With only --from, there is no queue to consume. Each role gets one entry without a queue.
 		queues = []string{""}
-		roles = roles[1:]
+		roles = []string{string(broker.RoleOperator)}
 	}
 	if len(f.roles) > 0 {
 		roles = f.roles
@@ -91,7 +97,8 @@ func (f *provisionFlags) needs(queues []string) (all []broker.Needs, err error) 
 		case queues[0] == "":
 			return nil, cmdutil.Usagef("a consumer needs the name of a queue")
 		}
-		for _, n.Queue = range queues {
+		for _, queue := range queues {
+			n.Queue = queue
 			all = append(all, n)
 		}
 	}

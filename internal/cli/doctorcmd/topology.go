@@ -53,7 +53,9 @@ func newTopologyExport(r *cmdutil.Runtime) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			manifest.Version, manifest.VHost, manifest.Declares = topology.ManifestVersion, loaded.vhost, loaded.topology.Without(isHoldfastName(r.Namespace)).Of(prefix)
+			manifest.Version = topology.ManifestVersion
+			manifest.Declares = loaded.topology.Without(isHoldfastName(r.Namespace)).Of(prefix)
+			manifest.VHost = loaded.vhost
 			if manifest.VHost == "/" {
 				manifest.VHost = "" // a manifest leaves out the default virtual host
 			}
@@ -139,7 +141,8 @@ func newTopologyDiff(r *cmdutil.Runtime) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			from, to := manifests[0].Declares, manifests[len(manifests)-1].Declares
+			from := manifests[0].Declares
+			to := manifests[len(manifests)-1].Declares
 			if len(files) == 1 { // compare the broker with that one manifest
 				loaded, err := loadTopology(cmd.Context(), r, &source)
 				if err != nil {
@@ -223,7 +226,7 @@ func topologyToDraw(ctx context.Context, r *cmdutil.Runtime, source *topologyFla
 			return topology.Topology{}, topology.Rules{}, cmdutil.Usagef("a graph shows one virtual host, but these manifests are for %q and %q", manifests[0].VHost, m.VHost)
 		}
 	}
-	return topology.Join(manifests), topology.RulesOf(""), nil
+	return topology.Join(manifests), topology.RulesOf(unknownVersion), nil
 }
 
 func readManifests(files []string) (all []topology.Manifest, err error) {

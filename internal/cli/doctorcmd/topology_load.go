@@ -28,6 +28,9 @@ func (f *topologyFlags) add(cmd *cobra.Command) {
 	flags.StringVar(&f.vhost, "vhost", "", "the virtual `HOST`; default the one in the broker's URL, or / for a file")
 }
 
+// unknownVersion is the RabbitMQ version of a topology that comes from a file. It gets the rules of a recent version.
+const unknownVersion = ""
+
 // vhostTopology is one virtual host as a broker or a file has it.
 type vhostTopology struct {
 	vhost    string
@@ -43,7 +46,7 @@ func loadTopology(ctx context.Context, r *cmdutil.Runtime, f *topologyFlags) (vh
 }
 
 func (f *topologyFlags) loadDefinitions() (vhostTopology, error) {
-	loaded := vhostTopology{vhost: f.vhost, rules: topology.RulesOf("")}
+	loaded := vhostTopology{vhost: f.vhost, rules: topology.RulesOf(unknownVersion)}
 	if loaded.vhost == "" {
 		loaded.vhost = "/"
 	}

@@ -19,8 +19,8 @@ func shellCommand(ctx context.Context, editor, path string) *exec.Cmd {
 		return unixShellCommand(ctx, editor, path)
 	}
 	cmd := exec.CommandContext(ctx, cmp.Or(os.Getenv("ComSpec"), "cmd.exe"))
-	// cmd.exe does not understand Go's quoting, so write its command line here. The path goes through a variable, so that
-	// cmd.exe does not expand a % in it.
+	// cmd.exe does not understand Go's quoting, so write its command line here. The path goes through a variable, so
+	// that cmd.exe does not expand a % in it.
 	cmd.SysProcAttr = &syscall.SysProcAttr{CmdLine: `cmd.exe /d /s /c "` + editor + ` "%HOLDFAST_DRAFT%""`}
 	cmd.Env = append(os.Environ(), "HOLDFAST_DRAFT="+path)
 	return cmd

@@ -31,6 +31,8 @@ import (
 const (
 	errorWidth    = 48 // to which short errors are padded, so that the ids line up
 	minErrorWidth = 20 // on a narrow terminal
+	minCountWidth = 4
+	gapWidth      = 2 // between the count, the error and the id
 )
 
 // Block describes one group. The caller must have masked the secrets in its texts. They may contain control characters,
@@ -108,7 +110,8 @@ func Print(p *cmdutil.Printer, blocks []Block) error {
 		}
 	}
 	if summary := l.othersSummary(); len(summary) > 0 {
-		lines = append(append(lines, ""), summary...)
+		lines = append(lines, "")
+		lines = append(lines, summary...)
 	}
 	return write(p.Stdout, lines)
 }
@@ -144,14 +147,14 @@ func newLayout(p *cmdutil.Printer, blocks []Block) layout {
 	blocks = slices.Clone(blocks)
 	slices.SortStableFunc(blocks, func(a, b Block) int { return cmp.Compare(b.Count, a.Count) })
 	n := min(len(blocks), render.MaxGroups)
-	l := layout{shown: blocks[:n], others: blocks[n:], width: p.TextWidth(), countWidth: 4}
+	l := layout{shown: blocks[:n], others: blocks[n:], width: p.TextWidth(), countWidth: minCountWidth}
 	for _, b := range blocks {
 		l.countWidth = max(l.countWidth, len(CountText(b.Count, b.AtLeast))+1)
 	}
 	return l
 }
 
-func (l layout) indent() string { return strings.Repeat(" ", l.countWidth+2) }
+func (l layout) indent() string { return strings.Repeat(" ", l.countWidth+gapWidth) }
 
 func (l layout) indented(text string) string {
 	return render.Truncate(l.indent()+render.Printable(text), l.width)
@@ -164,7 +167,7 @@ func (l layout) firstLine(b Block) string {
 	title := render.Printable(fingerprint.ShortTitle(b.Headline))
 	padding := errorWidth
 	if l.width > 0 {
-		room := max(l.width-len(l.indent())-2-uniseg.StringWidth(id), minErrorWidth)
+		room := max(l.width-len(l.indent())-gapWidth-uniseg.StringWidth(id), minErrorWidth)
 		title = render.Truncate(title, room)
 		padding = min(padding, room)
 	}

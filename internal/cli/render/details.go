@@ -42,10 +42,12 @@ func (d *Details) Lines(name, text string) {
 	if text == "" {
 		return
 	}
-	first, rest, hasMoreLines := strings.Cut(foldLongTrace(d.unlessRepeated(name, text)), "\n")
+	text = d.unlessRepeated(name, text)
+	first, rest, hasMoreLines := strings.Cut(foldLongTrace(text), "\n")
 	d.Field(name, strings.TrimRight(first, "\r"))
 	if hasMoreLines {
-		fmt.Fprint(d.W, PrintableBody([]byte(truncateLongValue(rest)), strings.Repeat(" ", 15)))
+		const valueColumn = 15 // where Field puts the value
+		fmt.Fprint(d.W, PrintableBody([]byte(truncateLongValue(rest)), strings.Repeat(" ", valueColumn)))
 	}
 }
 
@@ -172,8 +174,8 @@ func (d *Details) Headers(headers map[string]any) {
 	}
 	fmt.Fprintln(d.W, "  headers")
 	for _, name := range slices.Sorted(maps.Keys(headers)) {
-		text := triage.Text(headers[name])
-		fmt.Fprintf(d.W, "    %s: %s\n", Printable(truncateLongValue(name)), Printable(truncateLongValue(d.unlessRepeated(name, text))))
+		text := d.unlessRepeated(name, triage.Text(headers[name]))
+		fmt.Fprintf(d.W, "    %s: %s\n", Printable(truncateLongValue(name)), Printable(truncateLongValue(text)))
 	}
 }
 

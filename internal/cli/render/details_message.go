@@ -39,7 +39,8 @@ func (d *Details) Opening(e triage.Entry, title, state string, show triage.Detai
 		fmt.Fprint(d.W, "\n", PrintableBody(body, "  "))
 	}
 	if text := strings.TrimSpace(e.Error); text != "" && Printable(text) != title {
-		fmt.Fprint(d.W, "\n", PrintableBody([]byte(truncateLongValue(foldLongTrace(d.unlessRepeated("error", text)))), "  "))
+		text = d.unlessRepeated("error", text)
+		fmt.Fprint(d.W, "\n", PrintableBody([]byte(truncateLongValue(foldLongTrace(text))), "  "))
 	}
 	fmt.Fprintln(d.W)
 	d.Field("id", e.ID)
@@ -96,11 +97,17 @@ func isAlreadyWritten(e triage.Entry, name, text string) bool {
 	}
 	switch {
 	case name == broker.HeaderVersion, name == broker.HeaderFailedAt, name == broker.HeaderFirstFailedAt:
-		return e.CaptureError == "" && e.Library == "" && (e.Reason != "" || e.DeadLettered == "")
+		// The fields represent these headers only if those are valid and describe the latest failure. They may be left
+		// from an earlier one, if another library or the broker has given up on the message since.
+		deadLetteredByBroker := e.Reason == "" && e.DeadLettered != ""
+		return e.CaptureError == "" && e.Library == "" && !deadLetteredByBroker
 	case name == "x-death": // RabbitMQ's list of the times that it has dead-lettered the message
 		return len(e.Deaths) > 0
 	case strings.HasPrefix(name, "x-first-death-"), strings.HasPrefix(name, "x-last-death-"):
 		return len(e.Deaths) == 1 // with several entries, these headers add which came first and last
 	}
-	return text != "" && text != redact.Mask && (text == strings.TrimSpace(e.Error) || text == strings.TrimSpace(e.Cause))
+	if text == "" || text == redact.Mask { // two masks are equal, although the values behind them may differ
+		return false
+	}
+	return text == strings.TrimSpace(e.Error) || text == strings.TrimSpace(e.Cause)
 }

@@ -21,9 +21,9 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// ChangeFlags say how holdfast edit and plan new should change a failed message before it is replayed. There are two
-// ways, which exclude each other. Fields changes single fields, and can apply to many messages. The other flags, or an
-// editor, replace the body or headers of one message. Start with [ChangeFlags.Compose].
+// ChangeFlags say how a command such as holdfast edit should change a failed message before it is replayed. There are
+// two ways, which exclude each other. Fields changes single fields, and can apply to many messages. The other flags, or
+// an editor, replace the body or headers of one message. Start with [ChangeFlags.Compose].
 type ChangeFlags struct {
 	Author string   // who makes the edit; if it is empty, user@host
 	Diff   []string // the changes as lines for the user; set by Compose

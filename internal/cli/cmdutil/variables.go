@@ -96,8 +96,9 @@ func (e Env) FlagOrEnv(flag string, from Variables) string {
 	return strings.TrimSpace(flag)
 }
 
-// IsSecretVariable reports whether an environment variable may have a password or a key that Holdfast uses. A program
-// that Holdfast starts, such as a message handler, does not inherit such a variable unless the user asks for that.
+// IsSecretVariable reports whether an environment variable may have a password or a key that Holdfast uses. For
+// example, a program that holdfast consume runs as its handler does not inherit such a variable unless the user asks
+// for that.
 func IsSecretVariable(name string) bool {
 	return strings.HasPrefix(name, "HOLDFAST_") ||
 		slices.Contains(slices.Concat(BrokerVariables, StoreVariables, ManagementVariables, PrometheusVariables, WebhookVariables, credentialVariables), name)

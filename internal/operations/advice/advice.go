@@ -54,7 +54,7 @@ type Queue struct {
 // Advisor holds the facts on which advice is based.
 type Advisor struct {
 	Now   time.Time
-	Plans []failures.Plan // the replays and discards that have not ended
+	Plans []failures.Plan // the plans, such as replays and discards, that have not ended
 
 	// Queues is optional. Without it, no advice mentions a release or a stopped consumer.
 	Queues []Queue
@@ -92,8 +92,10 @@ func Lookup(ctx context.Context, store *failures.Store, status *failures.Status,
 
 // Load reads the facts that the store has. The advisor may query the store later, so it must not outlive ctx.
 func Load(ctx context.Context, store *failures.Store, status *failures.Status) (_ Advisor, err error) {
+	// The store's counters (Books) show whether any replayed message is retrying. A view of only some queues has no
+	// counters, so it must ask.
 	var retrying failures.GroupList
-	if status.Books.States[failures.Retrying] > 0 || !store.Whole() { // a view of only some queues has no counters
+	if status.Books.States[failures.Retrying] > 0 || !store.Whole() {
 		retrying, err = store.Groups.List(ctx, failures.Filter("").And("state", string(failures.Retrying)), 200)
 	}
 	hasEarlierRelease := func(in failures.Source, release string) bool {
@@ -120,9 +122,9 @@ func (a *Advisor) ForGroup(g *failures.Group) Advice {
 	return a.advise(g)
 }
 
-// WithFilter returns an advisor for the messages that match f. It leaves out the plans that may have other messages. A
-// plan records only the groups and queues of its messages. So if f also selects by something else, a plan counts only
-// if it was made with the same filter.
+// WithFilter returns an advisor for the messages that match f. It keeps only the plans that can be matched to those
+// messages. A plan records the groups and queues of its messages, and nothing finer. So if f also selects by something
+// else, such as a header, a plan is kept only if it was made with the same filter.
 func (a *Advisor) WithFilter(f failures.Filter) *Advisor {
 	otherConditions := f
 	for _, field := range []string{"group", "queue", "broker", "state", "upto"} {
@@ -137,9 +139,9 @@ func (a *Advisor) WithFilter(f failures.Filter) *Advisor {
 	return &narrowed
 }
 
-// newOtherReleaseCheck returns the function for Advisor.failedInOtherRelease. That judges a group by its newest
-// message. It reads nothing if the group has more messages than have ever failed after a replay. If the store does not
-// answer, it reports false.
+// newOtherReleaseCheck returns the function for Advisor.failedInOtherRelease, which judges a group by its newest
+// message. It loads no message if the store has too few failed replays to explain the whole group. If the store does
+// not answer, it reports false.
 func newOtherReleaseCheck(ctx context.Context, store *failures.Store, status *failures.Status) func(*failures.Group) bool {
 	failedAgain := sync.OnceValue(func() int64 {
 		if store.Whole() {

@@ -39,8 +39,8 @@ type evidence struct {
 	// alsoFailedIn is one of newReleases in which the group has failed, too.
 	alsoFailedIn string
 
-	// outage says that most of the messages were parked because they still failed after being held and tried again as
-	// often as their consumer allows. Then no release is blamed.
+	// outage says that most of the messages were held in the broker and tried again until their consumer gave up, and
+	// parked them. Then no release is blamed.
 	outage bool
 
 	// transient says that the error names a service that is down or busy. Then no release is blamed either.
@@ -107,8 +107,8 @@ func (a *Advisor) canRollBack(q *Queue, release string) bool {
 	return a.hasEarlierRelease != nil && a.hasEarlierRelease(failures.Source{Broker: q.Broker, Queue: q.Name}, release)
 }
 
-// keepIfTrueOfMost completes the evidence from the single queues. It drops what is not true of most of the group's
-// messages.
+// keepIfTrueOfMost judges the group as a whole, after each of its queues has added to e. For example, new releases
+// count only if they run in queues that have most of the messages.
 func (e evidence) keepIfTrueOfMost(g *failures.Group) evidence {
 	if e.outage || e.transient {
 		e.failingRelease = ""

@@ -28,7 +28,7 @@ func StageName(p failures.Plan) string {
 		return "scheduled"
 	case p.Stage != failures.Finished:
 		return string(p.Stage)
-	case p.Awaited() > 0 && !p.Quiet: // all copies are out, but their results are still expected
+	case p.Awaited() > 0 && !p.Quiet: // it has sent its messages, and still waits for their results
 		return "sent"
 	}
 	return "finished"
@@ -75,7 +75,7 @@ func ForPlan(p *failures.Plan) Advice {
 
 // planCovers reports whether a plan may still have at least half of a group's messages.
 func planCovers(p *failures.Plan, g *failures.Group) bool {
-	resendsOthers := len(p.Again()) > 0 // it takes messages that were replayed or returned before
+	resendsOthers := len(p.Again()) > 0 // it resends messages that were replayed or returned before
 	if !sharesQueue(p, g) || p.Stage.Final() || resendsOthers {
 		return false
 	}

@@ -8,6 +8,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
+// A group of failed messages may have begun with a new release (a version of the service) by chance. This file checks
+// the queue's history before that release is blamed.
+
 const (
 	// A release counts as working if it has processed successesPerFailure messages for each failed one in the group.
 	successesPerFailure = 20
@@ -29,9 +32,9 @@ func againstRollback(d *queuestate.Detail, release string, messages int64) strin
 	if failed >= minFailedAttempts && failed > done {
 		return "Most attempts failed before that release, so a rollback may be worse."
 	}
-	done, failed = sumAttempts(d.History[deployed+1:]) // the minute of the deploy has the work of both releases
-	// The successes count only if no other release runs, and they are more than acknowledgements, which also follow a
-	// failure.
+	done, failed = sumAttempts(d.History[deployed+1:]) // skip the minute of the deploy, in which both releases ran
+	// While a second release runs, the successes may be that one's. If d.Acknowledged is true, they are only
+	// acknowledgements, which a consumer may also send after a failure.
 	areItsSuccesses := len(d.Releases) == 1 && !d.Acknowledged
 	mostlySucceeds := done > failed && done >= successesPerFailure*messages
 	if areItsSuccesses && d.State.Well() && mostlySucceeds {

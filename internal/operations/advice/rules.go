@@ -20,7 +20,7 @@ import (
 const ongoingWindow = 5 * time.Minute
 
 // When many messages fail with one error, a consumer parks one as a sample, and holds the others in the broker to try
-// them later. With its defaults, it parks no second sample for sampleInterval.
+// them later. With its defaults, a process parks no second sample of that error for sampleInterval.
 const sampleInterval = 2 * time.Hour
 
 // advise returns the advice for a group whose messages wait for a person's decision.
@@ -36,7 +36,9 @@ func (a *Advisor) advise(g *failures.Group) Advice {
 	}
 	e := a.gatherEvidence(g)
 	if e.beganInRelease && a.failedInOtherRelease != nil && a.failedInOtherRelease(g) {
-		e.beganInRelease = false // this release may have fixed their first failure, which a rollback would bring back
+		// These are replayed messages that had first failed in another release. This release may be the fix for that
+		// failure, and a rollback would bring it back.
+		e.beganInRelease = false
 	}
 	allAreMalformed := g.Reasons[string(broker.ReasonMalformed)] == g.Count
 	if allAreMalformed && !e.blamesConsumer() {
@@ -105,7 +107,7 @@ func (e evidence) adviseMalformed() Advice {
 	}
 }
 
-// trialNote reassures the reader that a replay (a "plan") begins with a trial.
+// trialNote tells the user that a replay from the failure store (a "plan") begins with one message, as a trial.
 const trialNote = " The plan tries one message first, unless its preview says otherwise."
 
 func (e evidence) advise() Advice {

@@ -11,6 +11,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
+// This file compares the fields of many messages, to pick the columns of a list and to say what the messages share. Its
+// functions take one [Row] for each message, by the message's number. Start with [Differing] and [Compare].
+
 // SampleSize is how many of a group's newest messages are compared.
 const SampleSize = 200
 
@@ -44,7 +47,7 @@ func countFields(rows map[int64]Row) (all []*fieldCounts, read int64) {
 			read++
 		}
 		for name, value := range row {
-			if strings.HasPrefix(name, aliasPrefix) {
+			if strings.HasPrefix(name, aliasPrefix) { // a second name of another field
 				continue
 			}
 			if byName[name] == nil {
@@ -67,9 +70,9 @@ func countFields(rows map[int64]Row) (all []*fieldCounts, read int64) {
 	return withoutCredentials(all, byName), read
 }
 
-// withoutCredentials removes the fields that are named like a password or a token, because people paste lists into
-// chats. If the body has such a field, the whole body is removed too. byName also has the fields that all has lost
-// already.
+// withoutCredentials removes from all the fields that are named like a password or a token, because people paste lists
+// into chats. If the body shows such a field, the whole body is removed too. byName has every field, also one that was
+// too rare for all.
 func withoutCredentials(all []*fieldCounts, byName map[string]*fieldCounts) []*fieldCounts {
 	bodyShowsCredential := false
 	for name, field := range byName {
@@ -98,7 +101,7 @@ func Names(rows map[int64]Row, n int) (names []string) {
 
 // Differing picks up to n fields that tell the messages apart. The first is the one with the most different values,
 // which best identifies a message. Then come those with the fewest, which sort the messages into kinds. It never picks
-// the field type.
+// the field "type".
 func Differing(rows map[int64]Row, n int) (names []string) {
 	all, read := countFields(rows)
 	all = slices.DeleteFunc(all, func(field *fieldCounts) bool { return field.name == "type" || field.isSameInAll(read) })
@@ -106,7 +109,8 @@ func Differing(rows map[int64]Row, n int) (names []string) {
 		return nil
 	}
 	slices.SortStableFunc(all, mostValuesFirst)
-	kinds := func(field *fieldCounts) int { return min(len(field.values), maxFewValues+1) } // all with many values tie
+	// Beyond maxFewValues, the number of values makes no difference, and the rank decides.
+	kinds := func(field *fieldCounts) int { return min(len(field.values), maxFewValues+1) }
 	slices.SortStableFunc(all[1:], func(a, b *fieldCounts) int { return cmp.Or(kinds(a)-kinds(b), a.rank()-b.rank()) })
 	for _, field := range all[:min(len(all), n)] {
 		names = append(names, field.name)

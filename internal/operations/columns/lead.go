@@ -187,7 +187,7 @@ func (c *LeadCounter) Lead(title string, total int64) *Lead {
 // Lead is a value that most messages of a group have. It has no exported fields, so that no JSON can carry it.
 type Lead struct {
 	field, value    string
-	count, compared int64 // count of the compared messages have the value
+	count, compared int64 // how many messages have the value, and how many were compared
 	isSample        bool  // the group has more messages than were compared
 	isOfNewest      bool  // the sample is the group's newest messages, without a gap
 }

@@ -39,7 +39,7 @@ func ReadView(shown *masked.Message, stored *broker.Stored, e *triage.Entry) (Ro
 		row = Flatten(tree)
 		row["body"] = string(body.Text)
 	}
-	size += shown.HiddenBytes
+	size += shown.HiddenBytes // the masked text lacks the hidden values
 	headers := shown.DecodedHeaders()
 	for _, name := range slices.Sorted(maps.Keys(headers)) {
 		row["header."+strings.ToLower(name)] = triage.Text(headers[name])

@@ -24,9 +24,9 @@ type Counter struct {
 	// Statistics returns what RabbitMQ's management API has reported about a queue. It may be nil.
 	Statistics func(ctx context.Context, queue string) queues.FailureQueue
 
-	// Stored reports whether a failure store takes the messages of a queue, and how many wait in that store. The number
-	// is [Uncounted] if the store is not open. answered says that the broker has just returned the queue's depth. If it
-	// has not, Stored should not ask the broker. It may be nil.
+	// Stored may be nil. It reports whether a failure store takes the messages of a queue, and how many wait in that
+	// store. The number is [Uncounted] if the store is not open. answered says that the broker has just returned the
+	// queue's depth. If answered is false, Stored should not ask the broker again.
 	Stored func(ctx context.Context, queue string, answered bool) (messages int, taken bool)
 
 	refused refused.Finder // finds the messages that a busy service has postponed
@@ -97,7 +97,7 @@ func (c *Counter) countParkedQueues(ctx context.Context, all []queues.Listing, k
 func (c *Counter) countSource(ctx context.Context, l queues.Listing, known map[string]QueueCount) Contents {
 	sum := Contents{Waiting: Uncounted, Places: map[string]QueueCount{}, roles: map[string]queues.Role{}}
 	depth, err := c.Driver.Depth(ctx, l.Source)
-	if err == nil && !depth.Retained {
+	if err == nil && !depth.Retained { // a topic retains consumed messages, so its depth is no backlog
 		c.countWaiting(ctx, &sum, l.Source, depth)
 	}
 	for _, q := range l.Queues {
@@ -117,7 +117,7 @@ func (c *Counter) countSource(ctx context.Context, l queues.Listing, known map[s
 			count = QueueCount{Messages: Uncounted}
 		}
 		if q.Role == queues.RoleDead && count.Read < count.Messages && hasOtherSource(q, l.Source) {
-			count.AtMost = true
+			count.AtMost = true // the unread dead letters may be the other source's
 		}
 		sum.add(q, count)
 	}
@@ -138,7 +138,8 @@ func isAbsent(err error) bool {
 }
 
 // countWaiting sets the numbers of the source itself. A depth leaves out the messages that consumers have, and those
-// that the broker delays. If no statistics show those, a depth of 0 proves nothing, and Waiting stays [Uncounted].
+// that the broker delays, so those numbers come from the broker's statistics. If it asks for the statistics in vain, a
+// depth of 0 may hide a consumer's messages, and Waiting stays [Uncounted].
 func (c *Counter) countWaiting(ctx context.Context, sum *Contents, source string, depth broker.Depth) {
 	knowsUnacked := true
 	if counter, can := c.Driver.(optional.TotalsCounter); can {

@@ -122,13 +122,13 @@ func (c *Counter) countHold(ctx context.Context, how HoldCount) holdResult {
 // RabbitMQ's statistics show them. messages is [Uncounted] if the depth cannot be trusted.
 func (c *Counter) depthOfHold(ctx context.Context, how HoldCount) (q readcost.Queue, messages int, err error) {
 	listed := how.Listed
-	if c.Holds.recall(listed.Name).hasShrunkSince(how.ListedAt) {
+	if c.Holds.recall(listed.Name).hasShrunkSince(how.ListedAt) { // the statistics may include messages that have left
 		listed.Messages = 0
 		listed.Unacked = 0
 	}
 	q, busy, err := c.Holds.Inspect(ctx, listed.Name)
-	// A classic queue does not show that a consumer has some of its messages for a moment. If the depth is lower than
-	// the statistics say, that may be the reason, so ask again.
+	// On RabbitMQ, a consumer takes some held messages for a moment (a "sweep"), and a classic queue does not show
+	// that. A depth below the statistics may be due to a sweep, so ask again.
 	mayBeInSweep := !busy && c.Holds.Swept && q.Messages < listed.Messages
 	if err == nil && mayBeInSweep && wait.Sleep(ctx, sweepPoll) {
 		q, busy, err = c.Holds.Inspect(ctx, listed.Name)
@@ -136,7 +136,7 @@ func (c *Counter) depthOfHold(ctx context.Context, how HoldCount) (q readcost.Qu
 	if err != nil || IsShort(q) || wasNotCounted(ctx, q) {
 		return q, Uncounted, err
 	}
-	messages = q.Messages + listed.UnackedBeyond(q.Depth) + listed.Overdue
+	messages = q.Messages + listed.UnackedBeyond(q.Depth) + listed.Overdue // a depth also lacks expired messages
 	if busy {
 		messages = cmp.Or(max(messages, listed.Messages), Uncounted) // 0 cannot be right while a client has messages
 	}
@@ -193,8 +193,8 @@ func wasNotCounted(ctx context.Context, q readcost.Queue) bool {
 	return isEstimatedZero && !q.Blind && q.Cost(ctx, readcost.OwnQueue).NeedsConsent()
 }
 
-// addSampleOfHold is for a caller that has counted a hold queue, but has read only a few of its messages. If a sample
-// shows more, it replaces the numbers of read and postponed messages in known.
+// addSampleOfHold improves known, the count of a hold queue of which the caller has read only a few messages. If a
+// sample covers more, its numbers of read and postponed messages replace those in known.
 func (c *Counter) addSampleOfHold(ctx context.Context, q queues.FailureQueue, known QueueCount) QueueCount {
 	if known.Read >= holdSampleSize || known.Approximate {
 		return known

@@ -20,11 +20,11 @@ func HasFailed(held *broker.Stored) bool {
 	case c == nil:
 		return false
 	case c.Lap == 0:
-		// Lap counts a message's holds. It stays 0 if the consumer's brake, which acts when most messages fail, has
-		// held a message instead of parking it. The other two fields would show that the handler has asked for a wait.
+		// Lap counts a message's holds. When most messages fail, the consumer's "brake" holds a failed message instead
+		// of parking it, and counts no lap. RefusedSince or Wait would show that the message is only postponed.
 		return c.RefusedSince.IsZero() && c.Wait == 0
 	}
-	return c.Attempt > 1 || c.Exhausted // it is held after its last attempt
+	return c.Attempt > 1 || c.Exhausted // it has spent attempts; Exhausted shows that if it had only one
 }
 
 // Hold is what [Holds.Read] has found in one hold queue.
@@ -73,7 +73,7 @@ func (h *Holds) readOnce(ctx context.Context, q queues.FailureQueue, depth readc
 	switch {
 	case depth.Empty(): // an approximate 0 is not enough, since a consumer or another count may be hiding messages
 		return found, seen, nil
-	case !depth.Cost(ctx, readcost.OwnQueue).AllowsExtraRead(): // a person's consent covers only queues that they have named
+	case !depth.Cost(ctx, readcost.OwnQueue).AllowsExtraRead(): // nobody has named this queue, or accepted the cost
 		found.Unread += depth.Messages
 		return found, seen, nil
 	}

@@ -8,10 +8,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 )
 
-// On RabbitMQ, a consumer "sweeps" its hold queue for messages that are due: it takes a batch, and puts copies of the
-// others at the end. That disturbs a scan. The depth leaves the batch out, and a scan of as many messages as the depth
-// had ends before it reaches the copies. So a scan first waits for the sweep to end, and is repeated if one came
-// between. A sweep of a quorum queue can be seen, because that counts whoever has messages as a consumer.
+// Messages wait in a hold queue until their consumer tries them again. On RabbitMQ, the consumer "sweeps" that queue:
+// it takes a batch, returns the messages that are due, and puts copies of the others at the end.
+//
+// A sweep disturbs a scan. The depth leaves the batch out, and the scan stops after that many messages, before it
+// reaches the copies. So a scan first waits for a sweep to end, and is repeated if one came between. A quorum queue
+// shows a sweep, because it counts any client that has messages as a consumer.
 
 const (
 	maxHoldScans = 3
@@ -51,8 +53,9 @@ func (h *Holds) inspect(ctx context.Context, queue string, maxPolls int) (q read
 // WasBusy reports whether another client had messages of a hold queue when it was last inspected.
 func (h *Holds) WasBusy(queue string) bool { return h.recall(queue).wasBusy }
 
-// Scan locks a hold queue, and calls scan with its depth. It repeats that, up to maxHoldScans calls, until no sweep has
-// disturbed the scan. complete is false if none was undisturbed. scan must remove no message.
+// Scan locks a hold queue, and calls scan with its depth. If a sweep has disturbed the scan, it calls scan again, up to
+// maxHoldScans times in all. complete is false if the last scan may still have missed messages. scan must remove no
+// message.
 func (h *Holds) Scan(ctx context.Context, queue string, scan func(readcost.Queue) (HoldScan, error)) (complete bool, err error) {
 	unlock, err := h.Lock(ctx, queue)
 	if err != nil {
@@ -90,7 +93,8 @@ func (h *Holds) scanUndisturbed(ctx context.Context, queue string, scan func(rea
 			return false, nil
 		}
 		sawSweep := busy || stillBusy || result.Gone != 0
-		hasGrown := after.Messages > before.Messages-result.Removed // a sweep may have put back what it had taken
+		// The scan has not seen the additional messages. They may be new, or copies from a sweep that did not show.
+		hasGrown := after.Messages > before.Messages-result.Removed
 		if !sawSweep && !hasGrown {
 			return true, nil
 		}

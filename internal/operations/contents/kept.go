@@ -116,13 +116,15 @@ func (k *Kept) backlogsOf(s *queuestate.Status) []Backlog {
 		named = slices.Concat(named, k.byOrigin[onThisBroker(topic)])
 	}
 	all := slices.Clone(named)
-	for _, b := range k.byOrigin[onThisBroker("")] { // these name no queue
+	// Messages that name no queue may have failed here if their failure queue is named after this queue, or also has
+	// messages that name it.
+	for _, b := range k.byOrigin[onThisBroker("")] {
 		sharesPlaceWithNamed := slices.ContainsFunc(named, func(own Backlog) bool { return own.Place == b.Place })
 		if sharesPlaceWithNamed || queuename.NamedAfter(b.Place, s.Queue) || queuename.NamedAfter(b.Place, topic) {
 			all = append(all, b)
 		}
 	}
-	// Take a copied dead-letter queue as a whole. The broker's routes show that all its messages belong to s, even if
+	// Take a copied dead-letter queue whole. The broker's routes show that all its messages belong to s, even if
 	// they name one of its delay queues.
 	all = slices.DeleteFunc(all, func(b Backlog) bool { return k.hasCopyOf(s, b.Place) })
 	for _, place := range s.DeadLetterQueues {

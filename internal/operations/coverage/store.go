@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-// The phrases for gaps that several lists can have. Unread gives no number, because the messages may belong to a team
-// whose queues the reader may not see.
+// The phrases for gaps (what a list has not read) that several lists share. Unread gives no number, because the
+// messages may belong to a team whose queues the reader may not see.
 const (
 	Unread      = "the store has not read its newest messages yet"
 	Unchecked   = "the filter could not check some messages"
@@ -26,8 +26,8 @@ func OfStore(status *failures.Status, whole bool) (s Scope) {
 	}
 	s.AddGap(Behind(status)...)
 	s.AddGap(status.LeftOut...)
-	// Usually holdfast serve moves failed messages into the store. If the store has queues although no serve has ever
-	// run, a Go program fills it by [failures.Store.Intake].
+	// Usually holdfast serve drains the failure queues (Places) into the store. If the store has such queues although
+	// no serve has ever run, a Go program fills it by [failures.Store.Intake].
 	fedByIntake := status.ServedAt.IsZero() && len(status.Places) > 0
 	s.AddGapIf(!status.Served && !fedByIntake, "no holdfast serve runs, so new failures stay in their queues")
 	isNoLongerTaken := func(p failures.Place) bool { return !p.Drained && status.WaitingIn(p) > 0 }

@@ -112,8 +112,8 @@ func timeUnless(unknown bool, at time.Time) time.Time {
 	return at
 }
 
-// AddStore records what the failure store lacks. A command fails if [Writer.Gaps] is not empty before Close. It should
-// if the store is falling behind. Other gaps may last for good, so they only appear in the file's last row.
+// AddStore records what the failure store lacks. If the store is falling behind, that shows in [Writer.Gaps] at once,
+// and makes a command fail. Other gaps may last for good, so only Close adds them, for the file's last row.
 func AddStore(w *Writer, status *failures.Status) {
 	w.scope.AddGap(coverage.Behind(status)...)
 	const wholeStore = true

@@ -36,7 +36,7 @@ type Writer struct {
 	lastingGaps []string       // gaps that only Close adds to scope; see [AddStore]
 }
 
-// NewWriter buffers its output until Close.
+// NewWriter returns a buffered writer, which the caller must close.
 func NewWriter(w io.Writer) *Writer { return &Writer{out: bufio.NewWriterSize(w, 64<<10)} }
 
 // Header names the columns. An error of the output is reported by the next Row, or by Close.

@@ -9,8 +9,9 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 )
 
-// This file picks the doctor's findings that concern one queue, and ranks them. The lists have the ids of checks, which
-// docs/reference/checks.md describes. A new check that finds a loss or a delay must join its list.
+// The doctor checks a broker for problems. This file picks its findings that concern one queue, and ranks them. The
+// lists have the ids of checks, which docs/reference/checks.md describes. A new check that finds a loss or a delay must
+// join its list.
 
 var (
 	// lossChecks find messages that the broker deletes, or that never reach a queue.
@@ -89,7 +90,7 @@ func (c concern) isOtherTopic(subject string) bool {
 	return isTopic && own != "*" && topic != own
 }
 
-// blindSpotsOf picks the texts that name the queue from all, which says what the doctor could not inspect.
+// blindSpotsOf returns the texts that name the queue. all has a text for each thing that the doctor could not inspect.
 func blindSpotsOf(all []string, queue string) (own []string) {
 	name := fmt.Sprintf("queue %q", queue)
 	for _, text := range all {

@@ -155,12 +155,12 @@ func (q rabbitQueue) describeTraffic(moved management.QueueTotals) []string {
 // describeLag reports messages that stand still or pile up. The doctor may have no finding for those, because a few
 // seconds prove no fault.
 func (q rabbitQueue) describeLag(moved management.QueueTotals) (lines []string) {
-	finished := moved.Acked + moved.Automatic + moved.Fetched
+	finished := moved.Acked + moved.Automatic + moved.Fetched // Automatic counts auto-acks, and Fetched basic.get
 	hadMessages := min(q.now.Messages, q.before.Messages) > 0
 	hadWork := hadMessages || max(moved.Published, moved.Delivered) > 1 // a single message may have come at the last moment
 	growth := q.now.Messages - q.before.Messages
 	switch {
-	case q.now.Messages > 0 && q.now.Consumers <= q.now.Passing: // Passing counts consumers that are no service, such as scans
+	case q.now.Messages > 0 && q.now.Consumers <= q.now.Passing: // Passing counts those that are not services, such as scans
 		return []string{"messages wait, and nobody consumes them now", mayBeRestart}
 	case finished == 0 && hadWork && q.now.Unacked > 0:
 		return []string{"no message was acknowledged in that time", "A slow handler looks the same. The service's log says what it does."}
@@ -186,9 +186,9 @@ func (q rabbitQueue) consumersHoard(finished int64) bool {
 func (q rabbitQueue) describeBindings() string {
 	var bindings []string
 	for _, b := range q.facts.RabbitMQ.Bindings {
-		// Leave out the default exchange, and Holdfast's own exchanges, which are not "foreign".
-		isOwn := b.VHost == q.now.VHost && b.Destination == q.now.Name && !b.ToExchange
-		if isOwn && b.Source != "" && q.facts.Names.Role(b.Source) == doctor.RoleForeign {
+		// Leave out the default exchange, and Holdfast's own exchanges. All others have the role RoleForeign.
+		bindsThisQueue := b.VHost == q.now.VHost && b.Destination == q.now.Name && !b.ToExchange
+		if bindsThisQueue && b.Source != "" && q.facts.Names.Role(b.Source) == doctor.RoleForeign {
 			bindings = append(bindings, fmt.Sprintf("to exchange %q with the key %q", b.Source, b.Key))
 		}
 	}

@@ -24,7 +24,7 @@ func (q rabbitQueue) describeConsumers() []string {
 		all = append(all, now.describe(c))
 	}
 	lines := describeConsumers(all)
-	counted := q.now.Consumers - q.now.Passing // Passing counts consumers that are no service, such as scans
+	counted := q.now.Consumers - q.now.Passing // Passing counts those that are not services, such as Holdfast's scans
 	switch {
 	case counted > int64(len(all)):
 		lines = append(lines, textfmt.Amount(counted-int64(len(all)), "consumer")+" that the management API does not list")

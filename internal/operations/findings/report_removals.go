@@ -71,8 +71,9 @@ func (q rabbitQueue) describeUndelivered() []string {
 	deliveriesPerSecond := float64(deliveries(moved)) / q.watched().Seconds()
 	tolerance := int64(deliveriesPerSecond * minWatch.Seconds())
 
-	// There are two estimates for the watch, and the lower one counts. undelivered goes by Ready, which also falls when
-	// a requeued message is delivered again. The other goes by Messages, which does not.
+	// The "watch" is the time between the doctor's two snapshots. There are two estimates for it, and the lower one
+	// counts, because each can be too high. undelivered also grows when a requeued message is delivered again.
+	// leftUnfinished also includes the messages that a consumer has rejected.
 	leftUnfinished := q.before.Messages + moved.Published - moved.Finished() - q.now.Messages
 	duringWatch := min(undelivered(q.now)-undelivered(q.before), leftUnfinished)
 	beforeWatch := min(undelivered(q.now), undelivered(q.before))

@@ -35,7 +35,7 @@ func surveyReport(survey *broker.Survey, queue string) QueueReport {
 		NotChecked: slices.Concat(survey.Unknown, s.Unknown),
 		Lagging:    slices.Concat(describeOpenTransactions(s), describeStandingPartitions(s), describeReachedLimit(s), describeNoRequests(s)),
 	}
-	if s.Missed != "" {
+	if s.Missed != "" { // the broker has deleted messages that the consumers never got
 		r.Lagging = append(r.Lagging, s.Missed)
 	} else if len(s.PastLimits) > 0 {
 		r.NotChecked = append(r.NotChecked, "earlier losses, which the broker does not count: "+strings.Join(s.PastLimits, "; "))
@@ -59,9 +59,9 @@ func surveyReport(survey *broker.Survey, queue string) QueueReport {
 // mayStandStill reports whether messages wait in a queue that was only counted once, so that nothing shows if they
 // move.
 func mayStandStill(s *broker.SourceSurvey) bool {
-	redelivers := s.AckWaitName != "" // then even a new message may be delivered again and again
+	redelivers := s.AckWaitName != "" // it has an ack timeout, so even a new message may be in a loop
 	allAreNew := s.Oldest > 0 && s.Oldest < newMessageAge && !redelivers
-	isExplained := s.Consumers == 0 || s.Stopped != "" || s.Looping != ""
+	isExplained := s.Consumers == 0 || s.Stopped != "" || s.Looping != "" // the survey already names a cause
 	wasCountedOnce := s.Ready+s.Unsettled > 0 && s.Watched == 0
 	return wasCountedOnce && !allAreNew && !isExplained
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
-// Some readers cannot ask the broker: a command that has only the monitoring server's database, or a user who may see
-// only some queues. So the server stores a short form of each queue's findings. This file writes that, and reads it
-// back.
+// This file keeps the doctor's findings (the problems that it has found on a broker) for readers who get no full
+// report. A command that has only the monitoring server's database reads a short form in the queue's record: see
+// [AddToQueues]. For a user who may see only some queues, [FromIncidents] recovers them from the list of incidents.
 
 // maxStored bounds the findings in a queue's record, which the server writes at each poll.
 const maxStored = 3

@@ -15,8 +15,8 @@ import (
 )
 
 // ErrorMasker returns a masker for texts about the message. It masks the hidden values and any credentials. If a header
-// shows a credential, it also masks that value wherever else it occurs. This is the masker of [Of], so a caller of
-// [ByRules] need not read the body a second time.
+// shows a credential, it also masks that value wherever else it occurs. A caller of [ByRules] thus gets the masker of
+// [Of], without reading the body a second time.
 func (m *Message) ErrorMasker() *redact.Masker {
 	var known []string
 	for _, version := range append([]*broker.Message{m.original.Message}, m.versions...) {

@@ -168,6 +168,7 @@ func (m *Message) maskErrorsInHeaders(changed map[string]any) {
 	}
 }
 
+// maskHeader is maskText for a header's value of any type. shown means nothing unless changed is true.
 func (f errorFinder) maskHeader(value any, isError bool) (shown any, changed bool) {
 	switch plain := typed.Plain(value).(type) {
 	case []any, map[string]any:

@@ -53,7 +53,7 @@ func Of(rules redact.Rules, stored *broker.Stored, versions ...*broker.Message) 
 	return m.withHeaders(changed)
 }
 
-// ByRules is [Of] for searches and exports. It leaves the credentials within texts, such as the password of a URL.
+// ByRules is [Of] for searches and exports. It does not mask credentials in texts, such as the password of a URL.
 // Masking those would change an error's text, so the message could get another group, fall out of a filter, or become
 // unfit for an import.
 func ByRules(rules redact.Rules, stored *broker.Stored, versions ...*broker.Message) *Message {
@@ -146,8 +146,8 @@ func Entirely(stored *broker.Stored) *Message {
 func (m *Message) addHeaders(rules redact.Rules, from *broker.Message) map[string]any {
 	masks := map[string]any{}
 	for name, value := range from.Headers {
-		// A message has about twenty of Holdfast's failure headers. Only a rule for their name hides them, so save the
-		// work of reading their text.
+		// A parked message has about twenty of Holdfast's failure headers. Only a rule for their name hides them, so
+		// save the work of reading their text.
 		if broker.CaptureField(name) && !rules.Header(name, nil, "") {
 			continue
 		}
@@ -211,8 +211,8 @@ func (m *Message) Stored() *broker.Stored {
 	return &stored
 }
 
-// maskErrors masks a message's three error texts. If the last one may quote something hidden, it also clears digest,
-// the SHA-256 of its uncut text. With that, somebody could confirm a guess of the hidden value.
+// maskErrors masks a message's three error texts. digest is the SHA-256 of the uncut text of last. It is cleared if
+// last may quote something hidden, because somebody could use it to confirm a guess of the hidden value.
 func (m *Message) maskErrors(last, first, cause, digest *string) {
 	if *digest != "" && m.mayMaskPartOf(*last) {
 		*digest = ""

@@ -13,9 +13,9 @@ import (
 )
 
 // Config says what somebody wants to do, and where the facts come from. A "move" is a replay, a discard, an import or a
-// similar operation. To move a message, it publishes a "copy" to the target queue, and then removes the message.
+// similar operation. A replay publishes a "copy" of each message to the target queue, and then removes the message.
 type Config struct {
-	// Move needs its Kind. The caller may also set Paced, Expires, Ours and Accepted. The checker fills in the rest.
+	// The caller must set Move.Kind, and may set Paced, Expires, Ours and Accepted. The checker fills in the rest.
 	Move queues.Move
 
 	// Driver must not be wrapped, because its optional interfaces supply facts. Rules looks up what the driver cannot
@@ -113,7 +113,7 @@ func New(cfg Config) *Checker {
 		Config: cfg, began: time.Now(),
 		targets: map[string]*target{}, failureQueues: map[string]queues.FailureQueue{}, warned: map[warningKey]bool{},
 	}
-	c.sourceIsGone = map[string]bool{"": true} // an unknown source does not count either
+	c.sourceIsGone = map[string]bool{"": true} // AddOrigin ignores an unknown source, like one that is gone
 	c.room = queues.Room{Driver: cfg.Driver, DryRun: cfg.DryRun, Predicts: cfg.DryRun}
 	c.duplicates = newDuplicateTracker(c)
 	if inspector, can := cfg.Driver.(queues.MessageInspector); can {
@@ -205,8 +205,8 @@ func (c *Checker) simulateRoom() (end func()) {
 	return func() { c.room = before }
 }
 
-// TakeRefusal returns the code of a risk that would have ended the move, had it not been a dry run, and forgets that
-// code. It returns "" if there was none.
+// TakeRefusal returns the code of the last risk that would have refused the whole move, had it not been a dry run, and
+// forgets that code. It returns "" if there was none. A risk that only needs confirmation does not count.
 func (c *Checker) TakeRefusal() queues.Code {
 	code := c.refusal
 	c.refusal = ""

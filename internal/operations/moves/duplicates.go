@@ -68,7 +68,7 @@ func (dt *duplicateTracker) lookUp(ctx context.Context, m *broker.Stored, t *tar
 			dt.others[queue] = append(dt.others[queue], origin.Queue)
 		}
 	}
-	if t.Name != origin.Queue { // an earlier replay to the source is not repeated by a copy for another queue
+	if t.Name != origin.Queue { // a copy for another queue cannot repeat an earlier replay to the source
 		return nil
 	}
 	facts.AbsentFrom, err = dt.findQueueWithout(ctx, id, m.Queue, origin.Queue, facts.AlsoIn)
@@ -88,7 +88,7 @@ func (dt *duplicateTracker) findQueueWithout(ctx context.Context, id, from, sour
 			return "", nil
 		}
 		others = namedAfterSource
-		dt.removeFrom[namedAfterSource[0]] = true
+		dt.removeFrom[namedAfterSource[0]] = true // so it must lose its duplicate when this dead letter is sent
 	}
 	for _, queue := range others {
 		t, err := dt.checker.target(ctx, queue)

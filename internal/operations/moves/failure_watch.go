@@ -32,9 +32,10 @@ type failureWatch struct {
 	depths     map[string]depthHistory // by watched queue
 
 	// These are two lower bounds for the number of new failures. risen sums how far a depth has risen between polls.
-	// That can miss failures that return to the very queue which the replay is emptying. On RabbitMQ it does not,
-	// because the depth already leaves out what the scan has fetched. On other brokers, such failures only slow the
-	// fall of the depth. notFallen is how much higher that depth is than it should be.
+	// notFallen is how far the queue that the replay is emptying is above its expected depth.
+	//
+	// notFallen is needed because copies may fail into that same queue, and then only slow the fall of its depth. On
+	// RabbitMQ they do raise it, because the depth leaves out the messages that the scan has fetched.
 	risen, notFallen int64
 
 	// found is how many of the replay's copies browsing has found. countAtSearch is the result of count at the last
@@ -78,6 +79,7 @@ func (w *failureWatch) poll(ctx context.Context, driver queues.Counter, t *targe
 		w.depths[queue] = history
 		if queue == from && removes {
 			// The depth should have fallen by what was sent, apart from the messages whose removal it does not show yet.
+			// A depth that includes the fetched messages is allowed to lag by only one poll.
 			lag := int64(maxScanLag)
 			depthIncludesFetched := depth.Consumers == 0 && history.first+history.sentAtFirst >= t.expected
 			if depthIncludesFetched {

@@ -12,8 +12,9 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Each method here runs the operation of package triage with the same name, and installs the checker as its veto: the
-// function that triage asks before it copies or removes a message. CheckedByVeto turns triage's own, weaker check off.
+// This file runs the operations of package triage, such as a replay or a discard, with the checker as their "veto".
+// That is the function that triage asks before it publishes a copy of a message, or removes one. CheckedByVeto turns
+// triage's own, weaker check off. Start with [Checker.Replay].
 
 // BeginCount begins a count of what a move would send, which may take one [Checker.Rehearse] for each of several
 // queues. Until end, the checker remembers the messages as sent, so a message with a dead letter in each queue counts

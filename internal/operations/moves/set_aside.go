@@ -10,8 +10,10 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// ReplayAsides is [triage.ReplayAsides], which replays messages that were set aside. A dry run leaves their rows as
-// they are.
+// A consumer can set a message aside in its database until the message can be applied. This file puts the replay of
+// such messages behind the [Checker].
+
+// ReplayAsides is [triage.ReplayAsides]. A dry run leaves the rows as they are.
 func ReplayAsides(ctx context.Context, s store.SetAsides, p Publisher, rows []store.Aside, o triage.AsideOptions) (string, triage.AsideOutcome, error) {
 	if p.checker.DryRun {
 		s = unchangedAsides{s}
@@ -43,8 +45,7 @@ func (s unchangedAsides) ReplayAsides(ctx context.Context, ids []string, send fu
 	return nil
 }
 
-// Publisher publishes only what its checker admits, and nothing in a dry run. It replays messages that are in no queue,
-// such as those that a consumer has set aside in its database.
+// Publisher publishes only what its checker admits, and nothing in a dry run. It replays messages that are in no queue.
 type Publisher struct {
 	checker *Checker
 	next    broker.Publisher
@@ -64,7 +65,7 @@ func (p Publisher) Publish(ctx context.Context, to broker.Target, m *broker.Mess
 // PublishMany implements [broker.Serial].
 func (p Publisher) PublishMany(ctx context.Context) (broker.Send, func()) {
 	if p.checker.DryRun {
-		return broker.PublishMany(ctx, struct{ broker.Publisher }{p})
+		return broker.PublishMany(ctx, struct{ broker.Publisher }{p}) // the wrapper hides this method, so Publish is used
 	}
 	send, end := broker.PublishMany(ctx, p.next)
 	return func(to broker.Target, m *broker.Message) (func() error, error) {

@@ -38,7 +38,7 @@ func diffMessage(m *broker.Stored, e triage.Edit, mostAdded int) (lines []string
 	oldBody := content.Decode(m.Message)
 	newBody := content.Decode(content.Edited(m.Message, e.Body, e.Headers))
 	body := diffLines(Readable(oldBody.Text), Readable(newBody.Text), mostAdded)
-	if len(body) == 0 && !bytes.Equal(m.Message.Body, e.Body) { // mention even such a change, because it breaks a signature
+	if len(body) == 0 && !bytes.Equal(m.Message.Body, e.Body) { // even this change would break a signature of the body
 		body = []string{"in the body, only white space changes"}
 		if oldBody.Form()+newBody.Form() != "" { // one of the bodies was decoded, as from gzip
 			body = []string{"in the body, only the encoding or white space changes"}

@@ -33,8 +33,8 @@ const (
 	// through a proxy. To wait longer, the caller repeats its request.
 	stopWait = 20 * time.Second
 
-	// stopPoll is how often that is checked. It is short, to catch the moment between a consumer's crash and its
-	// restart.
+	// stopPoll is how often a waiting request checks whether the consumers have stopped. It is short, to catch the
+	// moment between a consumer's crash and its restart.
 	stopPoll = 100 * time.Millisecond
 )
 
@@ -112,8 +112,8 @@ func (p Parker) Preview(ctx context.Context, req Request) (Report, error) {
 	})
 }
 
-// inReadSession calls do within a [readcost.Session], so that its scans together count as one delivery of each message.
-// A command already has a session. A request to the console gets a new one.
+// inReadSession calls do within a [readcost.Session]. Where a scan counts as a delivery, the driver can then serve all
+// scans of do with one. A command already has a session. A request to the console gets a new one.
 func inReadSession(ctx context.Context, do func(context.Context) (Report, error)) (Report, error) {
 	if readcost.SessionOf(ctx) != nil {
 		return do(ctx)
@@ -140,7 +140,7 @@ func (p Parker) park(ctx context.Context, req Request) (Report, error) {
 	if limit := cmp.Or(req.Limit, len(req.IDs)); report.Count > limit {
 		report.refuse(fmt.Sprintf("this would park %s, and the preview had %d", textfmt.Count(report.Count, "message"), limit))
 	}
-	if err != nil || report.Count == 0 || report.MustStop {
+	if err != nil || report.Count == 0 || report.MustStop { // a refusal has set Count to 0
 		return report, err
 	}
 	if err := p.audit(ctx, "park started", report, report.Count); err != nil {
@@ -233,8 +233,8 @@ func (p Parker) findAndCheck(ctx context.Context, req Request, parks bool) (Repo
 
 const culpritError = "parked by hand because its consumer did not get past it"
 
-// CulpritGroup returns the id of the error group of the messages that were parked because they block a consumer. The
-// healthy Kafka records that are parked with them have other groups.
+// CulpritGroup returns the id of the error group of the "culprits": the messages that were parked because they block a
+// consumer. The healthy Kafka records that are parked with them have other groups.
 func CulpritGroup() string { return fingerprint.ID(culpritError) }
 
 // captureOf returns the failure headers for the parked copy of m. A record that was only in the way gets another error

@@ -65,6 +65,7 @@ func (s *selector) matches(m *broker.Stored) bool {
 	return false
 }
 
+// hasID reports whether m has this id. An id in a header counts only if the view shows that header.
 func (s *selector) hasID(m *broker.Stored, id string) bool {
 	isInVisibleHeader := queues.HasIDInHeader(m, id) && queues.HasIDInHeader(s.view(m), id)
 	return isInVisibleHeader || triage.Selection{IDs: []string{id}}.Match(m, time.Now())

@@ -22,9 +22,9 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Besides making the changes, this file refuses two kinds of edit. One would let a person read a value that the
-// configuration hides, for example by renaming its field. The other changes a part of a dead letter that a replay does
-// not send: some libraries wrap a failed message in a report, and a replay sends only the message inside.
+// This file applies a patch to a message. Most of its checks are against two kinds of edit. One would let a person read
+// a value that the configuration hides, for example by renaming its field. The other changes a part of a dead letter
+// that is not sent: some libraries wrap a failed message in a report, and a replay sends only the message inside.
 
 var errReveals = errors.New("that could reveal a hidden value")
 
@@ -53,7 +53,9 @@ func (p Patch) Apply(m *broker.Stored, rules redact.Rules) (*broker.Stored, erro
 // Stamp adds headers to the replay's action a, so that the copy of m says what was changed, and by whom.
 func (p Patch) Stamp(m *broker.Message, a broker.Action, by string) {
 	for _, c := range p {
-		if c.header { // the replay may set this header itself, such as a retry counter, and that would undo the change
+		// a.Stamp has the headers that the replay sets on the copy. It may repeat the old value of one, such as a
+		// library's used-up retry counter, and that would undo the change.
+		if c.header {
 			delete(a.Stamp, headerName(m, c.Path))
 		}
 	}

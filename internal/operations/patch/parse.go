@@ -162,8 +162,8 @@ func (c *change) name() string {
 	return string(c.Verb) + " body." + c.Path
 }
 
-// Lines returns the changes as [Parse] reads them. It masks a value that is set if the rules would hide it, and masks
-// all of them unless withValues is true.
+// Lines returns the changes as [Parse] reads them. The value of a set is masked if the rules would hide it, or if
+// withValues is false.
 func (p Patch) Lines(rules redact.Rules, withValues bool) (lines []string) {
 	for _, c := range p {
 		line := c.name()

@@ -32,7 +32,7 @@ func (v *maskedView) Sift(
 ) (broker.Sifted, error) {
 	return v.Sifter.Sift(ctx, queue, o, func(ctx context.Context, m *broker.Stored) (broker.Action, error) {
 		v.seen++
-		// The name selects the schema registry. With another broker's, the fields to hide could have other names.
+		// The broker's name selects the schema registry. With the wrong one, the fields to hide could have other names.
 		m.Message.Broker = v.brokerName
 		if moves.IsSecret(v.secrets, m) {
 			v.withheld++

@@ -40,7 +40,7 @@ func newQuery(f failures.Filter, policy *failures.Policy) (q query, err error) {
 	if q.root, err = filter.Parse(string(f), now); err != nil {
 		return q, err
 	}
-	// Leave out the conditions that covers checks for a whole queue, and those that only mean something in the store.
+	// Leave out the conditions on a whole queue (see [query.covers]), and those that only mean something in the store.
 	var parts []string
 	for _, part := range q.root.Children {
 		if !part.Only("broker", "team", "queue") && !part.Only("state", "upto", "after") {

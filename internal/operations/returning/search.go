@@ -21,6 +21,9 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// A failed message waits in a delay queue for its next retry, or in a hold queue for some minutes. This file browses
+// both kinds of queue, and records each reason why some messages could not be searched. Start with [Search].
+
 const (
 	// Timeout limits a whole search. It is short, because on RabbitMQ a message cannot return to its queue while the
 	// search has it.

@@ -7,7 +7,8 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-// Group is a stored group whose counts and times include its held messages.
+// Group is an error group of the failure store, whose counts and times include its held messages. Those wait on the
+// broker until their consumer tries them again.
 type Group struct {
 	failures.Group
 	Held int64 // the part of Count that is held

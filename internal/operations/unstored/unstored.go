@@ -62,18 +62,20 @@ func MayBeHeld(states []queuestate.Status) bool {
 type Read struct {
 	failures.HeldCount
 
-	// MayLackHolds says that the server has chosen which hold queues to read by older states than the caller has. So it
-	// may have skipped one that has messages now.
+	// MayLackHolds says that the server has chosen the hold queues to read by older counts than the caller has. So it
+	// may have skipped a queue that has messages now.
 	MayLackHolds bool
 }
 
-// silenceMeansNoMatch reports whether no held message of s matches, given that the read does not mention s. Otherwise
-// its hold queue may not have been read. r may be nil.
+// silenceMeansNoMatch is asked about a queue s that the read does not mention. It returns true if none of its held
+// messages matches, and false if its hold queue may not have been read. covered says how much of s the filter selects.
+// r may be nil.
 func (r *Read) silenceMeansNoMatch(s *queuestate.Status, covered filter.Result) bool {
-	if r == nil || s.HeldAfterLastAttempt() < 0 {
+	if r == nil || s.HeldAfterLastAttempt() < 0 { // there was no read, or the hold queue could not even be counted
 		return false
 	}
-	// If the filter selects the whole queue, any failed message in its hold queue would have matched.
+	// If the filter selects the whole queue, a read would have found any failed message in its hold queue. So if s
+	// counts some, the read has missed them.
 	mayHaveSkipped := r.MayLackHolds && covered == filter.Yes
 	return !mayHaveSkipped
 }
@@ -91,8 +93,8 @@ func WithGroups(f failures.Filter, states []queuestate.Status, names resolve.Tab
 	return f
 }
 
-// Of returns the unstored messages that match f. states has the monitoring server's counts for each queue, and read the
-// errors of the held messages. read is nil if those were not read, and then they are only counted.
+// Of returns the unstored messages that match f. states has the monitoring server's counts for each queue. read has the
+// errors of the held messages. If it is nil, those messages are only counted.
 func Of(f failures.Filter, states []queuestate.Status, names resolve.Table, read *Read) Messages {
 	root, err := filter.Parse(string(f), time.Now())
 	if err != nil || !canMatchUnstored(f) { // an invalid filter is reported by the list of stored groups

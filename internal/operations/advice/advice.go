@@ -96,7 +96,8 @@ func Load(ctx context.Context, store *failures.Store, status *failures.Status) (
 	// counters, so it must ask.
 	var retrying failures.GroupList
 	if status.Books.States[failures.Retrying] > 0 || !store.Whole() {
-		retrying, err = store.Groups.List(ctx, failures.Filter("").And("state", string(failures.Retrying)), 200)
+		const maxGroups = 200
+		retrying, err = store.Groups.List(ctx, failures.Filter("").And("state", string(failures.Retrying)), maxGroups)
 	}
 	hasEarlierRelease := func(in failures.Source, release string) bool {
 		found, err := store.Groups.HasEarlierRelease(ctx, in, release)

@@ -79,8 +79,8 @@ func planCovers(p *failures.Plan, g *failures.Group) bool {
 	if !sharesQueue(p, g) || p.Stage.Final() || resendsOthers {
 		return false
 	}
-	mostLeft := min(p.Groups[g.ID], p.ToGo())
-	return 2*mostLeft >= g.Count
+	leftAtMost := min(p.Groups[g.ID], p.ToGo()) // Groups counts all its messages, also those that it has reached
+	return 2*leftAtMost >= g.Count
 }
 
 // sharesQueue reports whether a plan has messages from one of the group's queues. A plan records its source queues

@@ -119,11 +119,12 @@ func (m *Message) maskErrorsInBody() {
 func (m *Message) maskBody(maskData func(string) string) (changed bool) {
 	finder := m.errorFinder()
 	finder.maskData = maskData
+	const isError = false // of the body as a whole
 	if tree := m.body.BinaryTree(); tree != nil {
-		changed = finder.maskTree(tree, false)
+		changed = finder.maskTree(tree, isError)
 		m.body.SetTree(tree)
 	} else {
-		m.body.Text, changed = finder.maskJSON(m.body.Text, false)
+		m.body.Text, changed = finder.maskJSON(m.body.Text, isError)
 	}
 	return changed
 }
@@ -185,7 +186,7 @@ func (f errorFinder) maskHeader(value any, isError bool) (shown any, changed boo
 	case string:
 		masked := f.maskText(plain, isError)
 		if !isError && strings.HasPrefix(masked, "{") {
-			text, _ := f.maskJSON([]byte(masked), false)
+			text, _ := f.maskJSON([]byte(masked), isError)
 			masked = string(text)
 		}
 		return masked, masked != plain

@@ -46,7 +46,8 @@ func (c *Checker) CheckPark(ctx context.Context, queue, parked string, found *qu
 // because a blocked queue loses the same messages without a stop.
 func (c *Checker) risksOfStop(ctx context.Context, queue string) (risks []queues.Risk) {
 	rules := queues.GatherForPause(ctx, c.Driver, c.Rules, queue)
-	grave := slices.DeleteFunc(queues.CheckPause(*rules, nil), func(r queues.Risk) bool { return r.Level < queues.Refuse })
+	var noneAccepted []queues.Code
+	grave := slices.DeleteFunc(queues.CheckPause(*rules, noneAccepted), func(r queues.Risk) bool { return r.Level < queues.Refuse })
 	if rules.Expires != nil {
 		grave = append(grave, queues.Risk{Detail: fmt.Sprintf("the broker deletes the queue after %s without a consumer", textfmt.Age(*rules.Expires))})
 	}

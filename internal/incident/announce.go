@@ -21,7 +21,7 @@ type Told struct {
 	Count int64  `json:",omitempty"` // of messages; for a wave of dead letters, their rate
 	Over  bool   `json:",omitempty"` // the receiver has got the end
 
-	WaveNews, HoldNews int `json:",omitempty"` // the [FollowedFailures.News] that it has got
+	WaveNews, HoldNews int `json:",omitempty"` // further notifications so far: see [FollowedFailures.News]
 }
 
 // Due returns the notifications that a receiver has not got yet, in order. It gets none until [Entry.Tell] has
@@ -75,18 +75,19 @@ func (e *Entry) hasGrownFrom(toldCount int64) bool {
 	if !e.ClearSince.IsZero() {
 		return false
 	}
-	if e.IsWave() {
+	if e.IsWave() { // new dead letters are compared by their rate
 		return e.alarmKind() == Untaken && e.DeadLetterRate >= growthFactor*toldCount
 	}
 	countsFailures := e.OfGroup() || e.Kind == Untaken
 
-	// On a busy queue, failures pile up at a steady rate without anything getting worse.
+	// On a busy queue, failures pile up at a steady rate without anything getting worse. So expect toldCount for each
+	// minute of the incident. SteadyFor has those minutes, and is 0 on other queues.
 	atSteadyRate := toldCount * max(e.SteadyFor, 1)
 	return countsFailures && e.Count >= max(minGrown, growthFactor*atSteadyRate)
 }
 
-// eventID is the id of the notification for Event. If the same Event can occur again in a later incident, it adds the
-// time.
+// eventID is the id of the notification for Event. The events of a new or returning group and of a plan are unique.
+// Others can occur again in a later incident, and so get its time too.
 func (e *Entry) eventID() string {
 	if e.Kind == New || e.Kind == Back || e.Plan != 0 {
 		return e.Event

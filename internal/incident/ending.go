@@ -90,8 +90,8 @@ func (in Incident) endKind() string {
 func (e *Entry) Ending() string {
 	in := e.Incident
 
-	// A queue's state can change without a new alarm. If dead letters or held messages are involved, word the end for
-	// the kind that people were told.
+	// A queue's state can change without a new alarm. If the state is about new dead letters or held messages, or the
+	// alarm was about held ones, word the end for the kind of alarm that people have got.
 	if in.IsWave() || in.Kind == Held || e.alarmKind() == Held {
 		in.Kind = e.alarmKind()
 	}

@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// Entry is an incident in the [List], with what serve must remember to announce it once. It is stored as JSON.
+// Entry is an incident in the [List], with what serve (the monitoring server) must remember to announce it once. It is
+// stored as JSON.
 type Entry struct {
 	Incident
 
@@ -29,32 +30,32 @@ type Entry struct {
 	ClearSince time.Time `json:",omitzero"`  // since when the problem has been gone; zero while it lasts
 	EndedAt    time.Time `json:",omitzero"`
 
-	// PartOf is the id of the incident that is announced instead of this one. See [List.Combine].
+	// PartOf is the id of the incident that is announced instead of this one, and so covers it. See [List.Combine].
 	PartOf string `json:",omitempty"`
 
 	JoinedCount int64     `json:",omitempty"` // Count, when that other incident last covered this one
 	Began       time.Time `json:",omitzero"`  // when a queue's problem began, which may be before Since
 	Deferred    bool      `json:",omitempty"` // its alarm waits, because an alarm of its queue may soon cover it
-	SteadyFor   int64     `json:",omitempty"` // its age in minutes, on a busy queue; see [Entry.hasGrownFrom]
+	SteadyFor   int64     `json:",omitempty"` // its age in minutes if its queue is busy; see [Entry.hasGrownFrom]
 
-	// NamedQueues are the Sources that a group of failed messages had when it was announced.
+	// NamedQueues are the Sources that the incident had when it was announced. They are kept for a group (the stored
+	// messages with the same error), and for a reminder of a dead-letter queue.
 	NamedQueues []Source `json:",omitempty"`
 
-	// LeadsQueue is true for a group whose alarm also covers other groups that begin with it in the same watched queue.
+	// LeadsQueue is true for a group whose alarm also covers other groups that begin at the same time in its queue.
 	LeadsQueue bool `json:",omitempty"`
 
-	// These describe the dead letters that came during a queue's incident. DeadLettersIn names a dead-letter queue that
-	// has grown, and that the queue shares with others. The next three are about the queue's own dead letters, and come
-	// from [DeadLetterNews].
-	DeadLettersIn    string   `json:",omitempty"`
-	DeadLetterQueues []string `json:",omitempty"`
-	DeadLetterEnding string   `json:",omitempty"`
-	DeadLetterRate   int64    `json:",omitempty"`
+	// These describe the dead letters that came during a queue's incident.
+	DeadLettersIn    string   `json:",omitempty"` // a dead-letter queue that has grown, and that other queues share
+	DeadLetterQueues []string `json:",omitempty"` // those that have got the queue's own dead letters
+	DeadLetterEnding string   `json:",omitempty"` // what the incident's end says about the queue's own
+	DeadLetterRate   int64    `json:",omitempty"` // how many of its own come in five minutes, at the peak
 
 	DeadLettersMayBeLive bool `json:",omitempty"` // only the name of DeadLettersIn suggests failures
 
-	// Wave follows the queue's new dead letters, and Hold its held messages, so that an open alarm hides no second bug.
-	// NamedErrors has a hash of each error that was announced. See failures.go.
+	// These keep an open alarm from hiding a second bug: see failures.go. Wave follows the queue's new dead letters.
+	// Hold follows the messages that are still retried after their last attempt, or were postponed. NamedErrors has a
+	// hash of each error that was announced.
 	Wave, Hold  FollowedFailures `json:",omitzero"`
 	NamedErrors []string         `json:",omitempty"`
 
@@ -64,11 +65,10 @@ type Entry struct {
 	MayHaveLost bool `json:",omitempty"` // the broker may have dropped messages during the incident
 	HasLost     bool `json:",omitempty"` // it was seen to delete unread messages
 
-	// These are copied from the queue's [Verdict].
-	MayBeNormal bool   `json:",omitempty"`
-	Learnt      string `json:",omitempty"`
+	MayBeNormal bool   `json:",omitempty"` // the alarm is only about a wait, which a person could accept as normal
+	Learnt      string `json:",omitempty"` // a sentence for its end, if serve has learnt to allow longer waits
 
-	Told map[string]Told `json:",omitempty"` // by receiver
+	Told map[string]Told `json:",omitempty"` // what the log and each webhook have been sent, by receiver
 }
 
 // ID identifies the incident. Unlike Key, it differs from that of an earlier incident of the same subject.

@@ -10,7 +10,8 @@ import (
 // One bug can open several entries for the same queue: the queue's state, groups of stored messages with the same
 // error, a dead-letter queue that the store does not take, and the doctor's findings. People should get one alarm. So
 // one entry, the leader, is announced and covers the others, which name it in PartOf. Usually the queue's state leads.
-// But a group that is announced first can lead too. Start with [List.Combine].
+// But a group that is announced first can lead too. A wave is a queue's incident about new dead letters. Start with
+// [List.Combine].
 
 const (
 	// sameIncident is how long after a queue's incident began its other problems count as the same incident.
@@ -67,7 +68,7 @@ func (l *List) prepareLeaders() (leaders map[Source][]*Entry, candidates []*Entr
 		}
 		source := e.Sources[0]
 		switch {
-		case e.IsWave():
+		case e.IsWave(): // it keeps the PartOf that coverWaves has given it
 			leaders[source] = append(leaders[source], e)
 		case e.OfConsumer():
 			e.PartOf = "" // coverQueueStates may set it again
@@ -97,8 +98,8 @@ func (l *List) coverQueueStates() {
 	}
 }
 
-// coverWaves lets a group cover the waves (runs of new dead letters) of its queues that are not announced yet, because
-// the group's alarm says more. A group that is already announced does not cover a wave that began much later.
+// coverWaves lets a group cover the waves of its queues that are not announced yet, because the group's alarm says
+// more. A group that is already announced does not cover a wave that began much later.
 func (l *List) coverWaves(group *Entry) {
 	groupIsDue := group.PartOf == "" && !group.wasAnnounced() && !group.Muted
 	for _, source := range group.NamedQueues {
@@ -112,7 +113,8 @@ func (l *List) coverWaves(group *Entry) {
 	}
 }
 
-// isRecentFor reports whether e began less than queueDelay before the problem of a queue, or later.
+// isRecentFor reports whether e is recent enough to be the same bug as a queue's state: it began after the queue's
+// problem, or less than queueDelay before.
 func (e *Entry) isRecentFor(state *Entry) bool { return e.Since.After(state.Began.Add(-queueDelay)) }
 
 // coverQueueState lets the alarm that e has sent cover a queue's state, which may be nil. On a queue with little
@@ -173,14 +175,14 @@ func (e *Entry) covers(other *Entry, now time.Time) bool {
 	if sendsNoAlarm || other.Muted || e.Kind == Paused {
 		return false
 	}
-	if e.Kind == Failing || e.Kind == Braked {
+	if e.Kind == Failing || e.Kind == Braked { // most messages fail, which covers even what was announced before
 		return true
 	}
 	if other.wasAnnounced() {
 		return false
 	}
 	switch {
-	case e.IsWave():
+	case e.IsWave(): // it covers only the reminder that the store does not take the dead-letter queue
 		return other.Kind == Untaken
 	case e.OfGroup():
 		beganTogether := other.Since.Sub(e.Since) < groupDelay
@@ -189,8 +191,8 @@ func (e *Entry) covers(other *Entry, now time.Time) bool {
 	return now.Sub(e.Since) < sameIncident
 }
 
-// outlastLeader gives e its own alarm if it has no leader any more, and its problem goes on. Failed messages that were
-// part of a queue's incident need none, because its end has mentioned them, unless more keep coming.
+// outlastLeader gives e its own alarm if it has no leader any more, and its problem goes on. The end of a queue's
+// incident has already mentioned its failed messages. So those get an alarm only if more keep coming.
 func (e *Entry) outlastLeader() {
 	const stragglers = 10 // fewer further messages than this do not count as coming
 	wasLedByQueue := strings.HasPrefix(e.PartOf, consumerPrefix) || strings.HasPrefix(e.PartOf, legacyHoldPrefix)

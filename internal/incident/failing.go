@@ -6,9 +6,10 @@ import (
 	"time"
 )
 
-// Some libraries dead-letter a message at its first failure. One bug then alarms for its dead letters, and minutes
-// later the counters show that most attempts fail. That deserves a second alarm only if the error differs. The list
-// stores no errors, so [List.Questions] asks serve to read the current one, and the second alarm waits for the answer.
+// Some libraries dead-letter a message at its first failure. One bug then alarms for its dead letters, with the kind
+// [Untaken], and minutes later the counters show that most attempts fail. That deserves a second alarm only if the
+// error differs. So [List.Questions] asks serve, the monitoring server, to read the current error from the dead
+// letters, and the second alarm waits for the answer.
 
 // failingCheck says how far that comparison of errors has got. It is empty while none is needed.
 type failingCheck string
@@ -19,12 +20,13 @@ const (
 )
 
 // mayRepeatDeadLetters reports whether the verdict "failing" may be the same bug as the dead letters that e has
-// announced. Dead letters must still be coming for a comparison, since old ones do not show why attempts fail now. A
-// queue can still count as failing after its work has stopped altogether, and that is always worth an alarm.
+// announced.
 func (v Verdict) mayRepeatDeadLetters(e *Entry) bool {
+	// A queue can still count as failing when its work stands still altogether. That is worth an alarm in any case.
 	if v.Incident.Kind != Failing || e.alarmKind() != Untaken || v.StandsStill {
 		return false
 	}
+	// Only new dead letters show why attempts fail now.
 	areComing := v.DeadLetters.Rate >= minUnread
 	canCompareErrors := e.wasAnnounced() && len(e.NamedErrors) > 0 && areComing
 	return e.FailingCheck == failingIsKnown || canCompareErrors

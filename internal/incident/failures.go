@@ -15,15 +15,18 @@ import (
 // (its run of new dead letters) and its hold (its held or postponed messages). If those seem to come from another bug,
 // they get a further notification within the same incident.
 //
-// Errors tell two bugs apart. The list cannot read messages, so [List.Questions] says which to read, and [List.Answer]
-// takes the result. Without an error, the time at which the failures began decides.
+// Errors tell two bugs apart. The list cannot read messages, so [List.Questions] tells serve, the monitoring server,
+// which to read, and [List.Answer] takes the result. Without an error, the time at which the failures began decides.
+//
+// Where a function takes a kind, [Untaken] means the wave, and [Held] the hold.
 
 const (
 	// sameBug is how long after an alarm new failures still count as its bug. It outlasts the default backoff schedule,
 	// after which the messages that were failing at the alarm become dead letters.
 	sameBug = 5 * time.Minute
 
-	// maxSamples is how many messages a consumer dead-letters when everything fails. It holds the rest.
+	// When everything fails, each consumer dead-letters a few messages as samples of the error, and holds the rest.
+	// Fewer than maxSamples dead letters are taken for such samples.
 	maxSamples = 10
 
 	// Errors are read again after minUnread more failures, and not before readPause has passed, because a read hides
@@ -41,7 +44,7 @@ type Failures struct {
 	Since        time.Time `json:",omitzero"` // also tells this wave or hold from the next
 	Count        int64     `json:",omitempty"`
 	Text, Advice string    `json:",omitempty"`
-	AreRetries   bool      `json:",omitempty"` // no held message is known to have had its last attempt
+	AreRetries   bool      `json:",omitempty"` // they are only postponed, or may be ordinary retries
 	MayBeLive    bool      `json:",omitempty"` // only a queue's name suggests that they have failed
 }
 
@@ -68,7 +71,7 @@ func (f *FollowedFailures) follow(current Failures) {
 // Unread counts the failures that have come since their error was last read.
 func (f *FollowedFailures) Unread() int64 { return f.Count - f.ReadCount }
 
-// FailuresOf returns the hold for the kind [Held], and otherwise the wave.
+// FailuresOf returns the entry's hold for the kind [Held], and otherwise its wave.
 func (e *Entry) FailuresOf(kind string) *FollowedFailures {
 	if kind == Held {
 		return &e.Hold
@@ -83,7 +86,7 @@ func (e *Entry) followFailures(v Verdict) {
 	if e.alarmIsAboutFailures() && e.beganWithAlarm(e.Wave.Failures) {
 		e.Wave.Covered = e.Wave.Since
 	}
-	// Any other alarm covers the hold, but one about dead letters does so only if both seem to be the same bug.
+	// An alarm about dead letters covers the hold only if both seem to be the same bug. Any other alarm covers it.
 	holdIsSameBug := !e.Hold.AreRetries && e.beganWithAlarm(e.Hold.Failures)
 	if e.alarmKind() != Untaken || holdIsSameBug {
 		e.Hold.Covered = e.Hold.Since

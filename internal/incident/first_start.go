@@ -64,8 +64,8 @@ func (o observer) reportLeftovers(s Survey, verdicts []Verdict) {
 	}
 	byTeam := map[string][]Verdict{}
 	for _, v := range verdicts {
-		// If serve fills a failure store, dead letters have other incidents: those of their groups, or a reminder that
-		// the store does not take their queue.
+		// If serve takes dead letters into a failure store, old ones need no report. They get an incident for their
+		// error, or a reminder that the store does not take their queue.
 		if !onlyWatched[v.Broker] {
 			v.Leftovers.DeadLetters = 0
 			v.Leftovers.MayBeLive = 0

@@ -31,12 +31,13 @@ const (
 	Braked        = "braked"  // a consumer has paused itself, because most messages failed
 	Stalled       = "stalled" // nobody consumes the backlog, or the queue has vanished
 	Held          = "held"    // messages are still retried after their last attempt, or were postponed
-	Stuck         = "stuck"
+	Stuck         = "stuck"   // messages wait, and none leaves
 	Failing       = "failing"
 	FallingBehind = "falling_behind"
 	Paused        = "paused" // by an operator
 
-	// Untaken is about dead letters, and has two forms. See [Incident.IsWave].
+	// Untaken is about a queue's new dead letters, or about a dead-letter queue whose messages the failure store does
+	// not take. [Incident.IsWave] tells the two apart.
 	Untaken = "untaken"
 
 	TeamFull       = "team_full"    // a team's stored messages have reached its size limit
@@ -60,8 +61,8 @@ type Source struct {
 	Queue  string `json:"queue"`
 }
 
-// Incident is a problem that needs a person. It is stored, and so quotes no error of a message: an erasure of personal
-// data would miss that copy.
+// Incident is a problem that needs a person. It is stored as JSON. It does not quote the error of any message, because
+// an erasure of personal data would miss that copy.
 type Incident struct {
 	Kind    string    `json:"kind"`
 	Since   time.Time `json:"since,omitzero"`  // when a server first saw it
@@ -94,12 +95,13 @@ type Incident struct {
 	// Resolved is true if it has ended because a person has marked its group as resolved.
 	Resolved bool `json:"resolved,omitempty"`
 
-	// These count the replayed messages whose outcome nobody had reported when the incident ended. The Quiet ones were
-	// seen to leave the queue of a consumer that never reports outcomes. Unreported has the rest.
+	// These count the replayed messages whose outcome nobody had reported when the incident ended. Quiet counts those
+	// that were consumed, and have not failed again in time. Unreported counts the rest.
 	Quiet      int64 `json:"quiet,omitempty"`
 	Unreported int64 `json:"unreported,omitempty"`
 
-	// Unchecked is true if its broker has given no current numbers, so that this is only the last known state.
+	// Unchecked is true if its broker has given no current numbers, so that this is only the last known state. In an
+	// ended incident, it means that the queue was deleted, or is no longer watched.
 	Unchecked bool `json:"unchecked,omitempty"`
 }
 

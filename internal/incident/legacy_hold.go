@@ -3,7 +3,7 @@ package incident
 import "cmp"
 
 // legacyHoldPrefix begins the key under which releases up to 0.0.7 kept a separate incident for a queue's held
-// messages. Such an entry may still be open after an upgrade.
+// messages, which wait for another try after their last attempt. Such an entry may still be open after an upgrade.
 const legacyHoldPrefix = "hold/"
 
 func (s Source) legacyHoldKey() string { return legacyHoldPrefix + s.key() }
@@ -18,7 +18,7 @@ func (o observer) observeLegacyHold(v Verdict) {
 	}
 	queueEntry := o.dueEntry(v.consumerKey())
 	switch {
-	case e.Pending:
+	case e.Pending: // it was never announced
 		delete(o.list.Open, key)
 	case queueEntry == nil:
 		delete(o.list.Open, key)
@@ -30,7 +30,7 @@ func (o observer) observeLegacyHold(v Verdict) {
 		o.dismiss(key, v.Dismissal)
 	case v.Held == 0:
 		o.clear(key)
-	case v.Held > 0:
+	case v.Held > 0: // otherwise their number is unknown, and the entry stays as it is
 		queueEntry.Hold.Covered = v.Hold.Since // the old entry has announced these messages
 		o.raise(key, v.Source, Incident{Kind: Held, Count: v.Held, Link: v.Link(), Snoozed: v.Incident.Snoozed})
 	}

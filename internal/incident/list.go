@@ -19,12 +19,12 @@ const (
 	// paused consumer tries a message, or while a replayed message that has failed again is on its way to the store.
 	endDelay = 30 * time.Second
 
-	// holdEndDelay replaces endDelay for held messages. A message is not counted as held while it is being retried, and
-	// such an attempt may run into the default timeout.
+	// holdEndDelay replaces endDelay for held messages, which wait for another try after their last attempt. A message
+	// is not counted as held during such a try, which may last for the sidecar's default timeout of a minute.
 	holdEndDelay = 2 * time.Minute
 
-	// retention is how long the list keeps an end that a receiver refuses, or the incident of a queue that no server
-	// can see.
+	// retention is how long the list keeps an ended incident whose last notification a webhook refuses. It keeps the
+	// incident of a queue that no server can see for as long.
 	retention = 7 * 24 * time.Hour
 
 	// An incident is announced again at growthFactor times the announced count, and at least minGrown messages.
@@ -68,8 +68,8 @@ func (l *List) Raise(key, event string, in Incident, now time.Time) {
 	}
 }
 
-// isOldEnough reports whether a pending entry is due by its age alone. Most states of a queue never are: they wait for
-// [Verdict.Due].
+// isOldEnough reports whether a pending entry has lasted long enough to be announced. For most states of a queue it is
+// false, because [Verdict.Due] decides about those.
 func (e *Entry) isOldEnough(now time.Time) bool {
 	switch e.Kind {
 	case Stuck, Stalled, Failing, FallingBehind, Paused, Held:
@@ -114,7 +114,7 @@ func (e *Entry) endDelay() time.Duration {
 	return endDelay
 }
 
-// Prune forgets the ended entries that no receiver waits for, and the entries that have outlived retention.
+// Prune forgets the ended entries about which nothing is left to send, and the entries that have outlived retention.
 func (l *List) Prune(now time.Time) {
 	maps.DeleteFunc(l.Open, func(_ string, e *Entry) bool { return e.OfQueue() && now.Sub(e.SeenAt) > retention })
 	l.Ended = slices.DeleteFunc(l.Ended, func(e *Entry) bool { return !e.isDueToAnybody() || now.Sub(e.EndedAt) > retention })

@@ -8,7 +8,7 @@ import (
 
 // After each poll of the brokers, package queuestate gives a [Verdict] on each queue. This file turns those verdicts
 // into entries of the list. A queue has one entry, whose kind follows its state, so that one outage is announced once,
-// whichever forms it takes.
+// whichever forms it takes. An entry is pending at first, and becomes due once it has lasted long enough for an alarm.
 
 // Observe raises and clears the incidents of queues and brokers, after a poll. It returns the keys of the subjects that
 // it could judge. The entries of the others keep their last known state.
@@ -94,13 +94,13 @@ func (o observer) observeConsumer(v Verdict) {
 		o.raiseConsumer(v)
 	case !v.Undecided:
 		o.clear(key)
-	case e == nil: // an unknown state drops a pending entry, but ends no alarm
+	case e == nil: // the state is unknown, which drops a pending entry, but ends no alarm
 		delete(o.list.Open, key)
 	}
 }
 
-// letsEnd reports whether the alarm of e may end even if the verdict names a problem, such as a short wait, because
-// that problem is not due. A pause and failures keep the alarm open even then.
+// letsEnd reports whether the verdict allows the alarm of e to end. A problem that is not due, such as a short wait,
+// does not keep an alarm open. The exceptions are a pause and failed messages.
 func (v Verdict) letsEnd(e *Entry) bool {
 	switch v.Incident.Kind {
 	case Paused, Failing, Untaken, Held:
@@ -118,8 +118,8 @@ func (o observer) dismiss(key, why string) {
 	}
 }
 
-// raiseConsumer opens or updates the entry for a queue's state. An entry that is already due keeps its event, and so is
-// not announced again, unless the verdict needs a new alarm.
+// raiseConsumer opens or updates the entry for a queue's state. A change of [Entry.Event] announces an incident again.
+// So an entry that is already due keeps its event, unless the verdict needs a new alarm.
 func (o observer) raiseConsumer(v Verdict) {
 	key := v.consumerKey()
 	keptEvent := ""
@@ -154,7 +154,9 @@ func (v Verdict) needsNewAlarm(e *Entry, now time.Time) bool {
 		return true
 	case FallingBehind: // work has stopped, long after this mild alarm
 		return v.Incident.StopsWork() && now.Sub(e.Since) > sameIncident
-	case Untaken, Held: // these have not said that messages wait, or that most attempts fail with another error
+	case Untaken, Held:
+		// An alarm about dead letters or held messages has not said that messages wait, or that most attempts fail
+		// with another error.
 		isOtherProblem := v.Incident.Kind != Untaken && v.Incident.Kind != Held
 		return isOtherProblem && !v.Lingers && !v.mayRepeatDeadLetters(e)
 	}

@@ -22,7 +22,7 @@ func (o observer) observeBrokers(s Survey, verdicts []Verdict) {
 			unanswered[v.Broker] = append(unanswered[v.Broker], v.Source)
 		}
 	}
-	// If no queue tells how a broker does, go by the survey.
+	// If no queue's verdict says whether a broker answers, go by what the poll says about the broker itself.
 	for name, lost := range s.Unreachable {
 		if len(unanswered[name]) == 0 && !answered[name] {
 			answered[name] = !lost
@@ -78,7 +78,8 @@ func (o observer) observeFindings(brokerName string, findings []DoctorFinding, v
 		source := Source{Broker: brokerName, Queue: f.Queue}
 		key := prefix + f.ID + "/" + f.Subject
 		isWatched := slices.ContainsFunc(verdicts, func(v Verdict) bool { return v.Source == source && !v.Unwatched })
-		if isWatched && f.OfState { // the queue's state decides about an alarm, since it knows what is normal there
+		// If the queue's state shows the same problem, let that decide about an alarm: it knows what is normal there.
+		if isWatched && f.OfState {
 			o.addEvidence(source, f)
 			continue
 		}

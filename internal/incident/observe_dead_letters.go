@@ -31,8 +31,8 @@ func (o observer) observeListing(listing Listing) {
 	}
 }
 
-// reminderOf returns the reminder for q. Its text calls the messages failed only if more than the queue's name suggests
-// that.
+// reminderOf returns the reminder for q. A queue with a name such as payment.failed may have live work instead of
+// failures. If that is in doubt, the text says so.
 func (l Listing) reminderOf(q FailureQueue) Incident {
 	in := Incident{Kind: Untaken, Count: q.Messages, Place: q.Queue, Link: "#untaken"}
 	isRefused := slices.Contains(l.Refused, q.Queue)
@@ -67,15 +67,15 @@ func (l Listing) endingOf(queue string) string {
 	return ""
 }
 
-// noteDeadLetters records the verdict's dead letters in the open incidents that they concern. The end of those
-// incidents is then no all-clear.
+// noteDeadLetters records the verdict's dead letters in the open incidents that they concern. The notification that
+// ends such an incident then mentions them.
 func (o observer) noteDeadLetters(v Verdict, listings []Listing) {
 	for _, key := range []string{v.consumerKey(), v.legacyHoldKey()} {
 		if e := o.list.Open[key]; e != nil {
 			e.noteDeadLetters(v.DeadLetters)
 		}
 	}
-	if o.now.Sub(v.DeadLetters.LastAt) > groupDelay {
+	if o.now.Sub(v.DeadLetters.LastAt) > groupDelay { // none has come lately
 		return
 	}
 	// A dead-letter queue that several queues share has its own verdict. Its new messages may come from any of them.

@@ -10,7 +10,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// These types carry the result of one poll of the brokers, a [Survey], to packages queuestate and incident.
+// Serve, the monitoring server, polls the brokers. These types carry the result of one poll, a [Survey], to packages
+// queuestate and incident.
 
 // Unknown stands for a number that a broker has not given.
 const Unknown = -1
@@ -33,14 +34,14 @@ type Queue struct {
 	TotalsAge time.Duration
 
 	Trouble Trouble       // why Ready is unknown; empty if the broker was not asked
-	Every   time.Duration // the extra time between two polls if queues must take turns; usually 0
+	Every   time.Duration // the extra time between its polls, if one poll cannot ask all queues
 	Guessed bool          // it may never have had a service that consumes it
 	Ignored bool          // serve's configuration excludes it, but its consumers report
 	MaxWait time.Duration // how long a message may wait, if serve's configuration says so
 	Limits  *queues.Rules // such as its TTL and length limit; nil unless this poll has looked them up
 
 	IsNew               bool // an earlier list of the broker's queues lacked it
-	MayHoldDelayedTasks bool // its library keeps a delayed task unacknowledged until that is due
+	MayHoldDelayedTasks bool // its library, such as Celery, keeps a delayed task unacknowledged until due
 	KeepsDeadLetters    bool // it is a dead-letter queue that belongs to no single watched queue
 	HasOtherGroups      bool // other watched consumer groups read the same topic
 

@@ -7,7 +7,7 @@ type Verdict struct {
 	Source
 	Held int64 // the number of its held or postponed messages; may be [Unknown]
 
-	Incident  Incident // has no Kind if the queue is well, or Undecided
+	Incident  Incident // has no Kind if the queue is well, or its state is unknown
 	Undecided bool     // the queue's state is unknown
 	Due       bool     // the incident has lasted long enough to be announced
 	Reminder  string   // a suffix for [Entry.Event], so a new value announces the incident again
@@ -29,7 +29,8 @@ type Verdict struct {
 	StandsStill bool   // messages wait too long, and none has left lately
 	MayBeNormal bool   // the alarm is only about a wait, which a person could accept as normal
 	Learnt      string // a sentence for the end of an alarm from which serve has learnt to allow longer waits
-	Leftovers   Leftovers
+
+	Leftovers Leftovers // its old messages, for the report at the first start
 
 	DeadLetters DeadLetterNews
 	Wave, Hold  Failures // its new dead letters, and its held messages

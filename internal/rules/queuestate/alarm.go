@@ -2,14 +2,15 @@ package queuestate
 
 import "time"
 
-// alarm is the stored record of a queue's current incident, or else of its last. Held messages and new dead letters
-// have their own records, [hold] and [wave].
+// alarm is the stored record of a queue's current incident, or else of its last. It begins when a finding is due, which
+// means that it has lasted long enough to be announced. Held messages and new dead letters have their own records,
+// [hold] and [wave].
 type alarm struct {
 	Since   time.Time     `json:",omitzero"`
 	DueAt   time.Time     `json:",omitzero"` // the last poll at which its cause was due
 	EndedAt time.Time     `json:",omitzero"`
 	Peak    time.Duration `json:",omitempty"` // the longest wait during the alarm
-	Limit   time.Duration `json:",omitempty"` // the max wait at DueAt
+	Limit   time.Duration `json:",omitempty"` // how long a message was allowed to wait at DueAt
 	Backlog int64         `json:",omitempty"` // when the alarm began
 
 	// BeganAsBreak is true if all work had stopped, as between the runs of a periodic job. Such a wait may be learnt as
@@ -65,7 +66,8 @@ func (q *Queue) recordJudgement(now time.Time) {
 	excused := f.state == Paused || j.silence.covers(f)
 	switch {
 	case t.NeverConsumed:
-		// No alarm is raised. But the wait is not excused, so it counts if the queue turns out to have a service.
+		// The queue may be abandoned, and raises no alarm. But its wait is not excused, so it counts if the queue turns
+		// out to have a service.
 	case excused:
 		t.ExcusedAt = now
 		t.Alarm.end(now)

@@ -70,7 +70,7 @@ type pollInfo struct {
 }
 
 // update takes the backlog's new size, and how many messages were finished since the last poll, if the broker counts
-// those. Messages that vanish unfinished, as by a TTL, then do not shorten the wait.
+// those. With that count, messages that vanish unfinished, as by a TTL, do not shorten the wait.
 func (b *backlog) update(size int64, finished optional.Count, poll pollInfo) {
 	before := b.size()
 	shrunk := max(before-size, 0)
@@ -115,7 +115,7 @@ func (b *backlog) noteDrain(size, drained int64, poll pollInfo) {
 	}
 }
 
-// trim drops the oldest drop messages. If more than size are left, it then drops the newest.
+// trim removes drop messages, the oldest first. If more than size are left, it then removes the newest.
 func (b *backlog) trim(drop, size int64) {
 	var kept []arrival
 	for _, a := range b.Arrivals {
@@ -130,8 +130,9 @@ func (b *backlog) trim(drop, size int64) {
 	b.Arrivals = kept
 }
 
-// mergeClosest merges one arrival into the next if there are more than maxArrivals. It picks the one whose neighbours
-// are closest in time, and never the oldest. The later time stays, so that a wait is not overstated.
+// mergeClosest merges one arrival into the next if there are more than maxArrivals. It picks the arrival whose
+// neighbours are closest in time, and never the oldest. The merged one has the later time, so that a wait is not
+// overstated.
 func (b *backlog) mergeClosest() {
 	all := b.Arrivals
 	if len(all) <= maxArrivals {

@@ -113,7 +113,8 @@ func (c *Control) applyToAlarms(change Change, now time.Time) (action, detail st
 	}
 }
 
-// setMaxWait sets the max wait. A limit of 0 removes the one that an operator has set, or else forgets the learnt one.
+// setMaxWait sets the max wait. A limit of 0 removes the one that an operator has set. If there is none, it forgets the
+// one that was learnt from the queue's long waits.
 func (c *Control) setMaxWait(limit time.Duration, now time.Time) (action, detail string) {
 	wasSet := c.MaxWaitSeconds > 0 || !c.AcceptedAt.IsZero()
 	c.MaxWaitSeconds = int64(limit.Seconds())

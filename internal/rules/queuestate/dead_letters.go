@@ -36,7 +36,7 @@ type deadLetterHistory struct {
 	// Some queues get a few dead letters all the time. These fields learn such a trickle.
 	Usual      int64     `json:",omitempty"` // how many may come within waveWindow without an alarm
 	SmallWaves int       `json:",omitempty"` // how many waves were small enough to be a trickle
-	DayBegan   time.Time `json:",omitzero"`
+	DayBegan   time.Time `json:",omitzero"`  // once a day, Usual is lowered to what that day has needed
 	DayPeak    int64     `json:",omitempty"` // the most within waveWindow since DayBegan
 
 	// These sum the new dead letters and the finished messages of about the last hour. They decay exponentially.
@@ -55,7 +55,8 @@ type deadLetterMark struct {
 	MayBeLive bool `json:",omitempty"` // only the queue's name suggests failures, so it may have live work
 }
 
-// add takes the place's current count, and returns how many messages are new. Mark follows a fall only after dipTime.
+// add takes the place's current count, and returns how many messages are new. A lower count replaces Mark only after
+// dipTime. For example, if 50 falls to 0 while somebody reads the queue, the return to 50 is nothing new.
 func (m *deadLetterMark) add(count int64, now time.Time) int64 {
 	if count < m.Mark {
 		if m.LowSince.IsZero() || count < m.Low {
@@ -103,7 +104,8 @@ func (h *deadLetterHistory) count(seen incident.DeadLetters, now time.Time) (add
 	return added, places
 }
 
-// forgetUnlisted empties, and later drops, the marks of the places that complete lists no longer have.
+// forgetUnlisted deals with the places that a complete list no longer has. They count as empty after dipTime, and are
+// forgotten after markLifetime.
 func (h *deadLetterHistory) forgetUnlisted(now time.Time) {
 	for place, m := range h.Marks {
 		switch missing := now.Sub(m.SeenAt); {

@@ -43,11 +43,11 @@ type wave struct {
 	Peak           int64     `json:",omitempty"` // the most within waveWindow
 	Places         []string  `json:",omitempty"` // the dead-letter queues that have got them; "" is the failure store
 
-	// WasPartial is true once the wave has been due while most attempts did not fail. If most fail later, that must
-	// last for its own delay before it alarms.
+	// WasPartial is true if the wave has alarmed before most attempts failed. If most fail later, that must last for
+	// its own delay before it alarms.
 	WasPartial bool `json:",omitempty"`
 
-	BusyAt time.Time `json:",omitzero"`  // when dead letters last came too fast for a wave that has ebbed
+	BusyAt time.Time `json:",omitzero"`  // when dead letters last came faster than Peak/ebbFactor
 	Done   []arrival `json:",omitempty"` // the queue's finished messages within waveWindow
 }
 
@@ -91,7 +91,7 @@ func (h *deadLetterHistory) addToWave(added int64, places []string, countsSucces
 	switch {
 	case w.isOn():
 		w.Count += added
-	case h.recent() > h.Usual, countsSuccesses && h.hasLargeShare():
+	case h.recent() > h.Usual, countsSuccesses && h.hasLargeShare(): // they exceed a trickle, by number or by share
 		*w = wave{Since: now, Count: h.recent()}
 	default:
 		return
@@ -105,8 +105,8 @@ func (h *deadLetterHistory) addToWave(added int64, places []string, countsSucces
 	w.Places = slices.Compact(slices.Sorted(slices.Values(append(w.Places, places...))))
 }
 
-// hasLargeShare reports whether the dead letters of about the last hour have more than twice a trickle's share of the
-// finished messages. On a quiet queue, they may otherwise stay within Usual although a large share fails.
+// hasLargeShare reports whether the dead letters of about the last hour are too many for the finished messages: more
+// than twice the share of a trickle. On a quiet queue, they may stay within Usual although a large share fails.
 func (h *deadLetterHistory) hasLargeShare() bool {
 	return h.HourLetters >= smallWave && h.HourLetters*trickleShare/2 > h.HourDone
 }
@@ -129,7 +129,7 @@ func (h *deadLetterHistory) endWave(countsSuccesses bool, now time.Time) {
 	}
 	isTrickle := h.waveIsTrickle(countsSuccesses)
 	switch {
-	case now.Sub(h.LastAt) >= h.quietTime():
+	case now.Sub(h.LastAt) >= h.quietTime(): // it has fallen silent; several small waves make a trickle
 		if isTrickle && w.Peak <= max(smallWave, h.Usual+1) {
 			h.SmallWaves++
 			if h.SmallWaves >= trickleWaves {

@@ -19,16 +19,20 @@ type Directory struct {
 
 // Listing is one queue of a [Directory].
 type Listing struct {
-	Control
+	Control // the operators' settings
+
 	Replicas    int64 // the running consumers that have reported lately
 	Active      int64 // those of them that have had messages since their last report
 	HasReported bool  // some consumer has reported, perhaps long ago
 
 	// These are copied from the queue's [Track].
-	Expected, Unwell, KeepsDeadLetters bool
+	Expected, // it would be missed if it vanished
+	Unwell, // it may alarm
+	KeepsDeadLetters bool // it is a dead-letter queue with a state of its own
 }
 
-// Answer returns the settings for a replica that has just reported. active says whether it has work.
+// Answer returns the settings for a replica, which is a consumer that has just sent a report. active says whether it
+// has work.
 //
 // The queue's rate is divided among the replicas that have work. An idle replica gets the rate divided by all replicas,
 // since a burst may reach them all at once.

@@ -25,8 +25,8 @@ type FailedParts struct {
 	// identify it.
 	HasOtherGroups bool
 
-	// Package contents sets these. Unread counts the dead letters that were only counted on the broker, and not read.
-	// Adopted are stored dead letters that count for the queue, although they do not name it as their origin.
+	// Package contents sets these. Unread has the dead letters that were only counted on the broker, and not read.
+	// Adopted are stored dead letters that count for the queue, although they do not name it as where they failed.
 	Unread  queues.FailedCount
 	Adopted []queues.UnnamedLetters
 }
@@ -93,7 +93,7 @@ func (b *statusBuilder) describeFailed() {
 		parts.InHold = queues.CountFailed(incident.Unknown)
 	}
 	b.status.FailedParts = parts
-	if parts.InHold.Failed >= 0 {
+	if parts.InHold.Failed >= 0 { // it is known
 		b.status.Postponed = max(b.status.Held-parts.InHold.Failed, 0)
 	}
 }

@@ -16,8 +16,8 @@ import (
 
 const (
 	// holdDelay is how long a hold must last to be due, and how long a due hold must stay empty to end. It outlasts a
-	// dependency's restart. It also outlasts an attempt that runs into the default timeout, during which its message is
-	// not counted as held.
+	// dependency's restart. It also outlasts an attempt that runs into the sidecar's default timeout of a minute,
+	// during which its message is not counted as held.
 	holdDelay = 2 * time.Minute
 
 	// guessDelay replaces holdDelay for a failing queue whose held messages may be ordinary retries. It lets the alarm
@@ -106,7 +106,8 @@ func (r *holdRules) dueAfter(f finding) time.Duration {
 }
 
 // beginsWithHold reports whether the problem f has begun together with the hold, so that the hold's alarm can cover
-// both. It is false if the hold is a guess, because no alarm may wait for a milder one that may be wrong.
+// both. It is false if the held messages may be ordinary retries, because the alarm for f must not wait for a milder
+// one that may be wrong.
 func (r *holdRules) beginsWithHold(f finding) bool {
 	problemIsYoung := cmp.Or(f.since, r.now).After(r.hold.Since.Add(-time.Minute))
 	holdIsYoung := !lasted(r.hold.Since, holdDelay, r.now)
@@ -150,7 +151,8 @@ func (r *holdRules) holdsOnlyRetries() bool {
 	return r.isGuess || r.status.HeldAfterLastAttempt() == 0
 }
 
-// orHold returns the finding about the hold in place of f, unless f is due and the hold does not explain it.
+// orHold returns the finding about the hold in place of f, which the other rules have found. It does so if the hold
+// explains f, if the queue is merely catching up, or if the hold is due and f raises no alarm.
 func (r *holdRules) orHold(f finding) finding {
 	h := r.hold
 	hasRelapsed := r.alarm.isOn() && r.alarm.Relapses != 0
@@ -161,7 +163,7 @@ func (r *holdRules) orHold(f finding) finding {
 		return r.orUncountedHold(f)
 	case held == 0, f.state == Paused:
 		return f
-	case isExplained: // f raises no alarm, and waits for that of the hold
+	case isExplained: // even if f is due, the alarm waits until the hold is
 		return r.holdFinding(h.Due)
 	case f.isCatchingUp(), h.Due && !raisesAlarm:
 		const due = true

@@ -90,8 +90,8 @@ func (q *Queue) newJudge(brakes incident.Brakes, now time.Time) *judge {
 	return j
 }
 
-// find returns the finding of the state rules. Held messages fail again at each retry, and such failures alone are not
-// due.
+// find returns the finding of the state rules. Held messages fail again at each retry. If only those fail, the finding
+// is not due.
 func (j *judge) find() finding {
 	f := j.rules.firstThatApplies()
 	f.due = f.due && !j.hold.onlyHeldMessagesFail(f)
@@ -113,7 +113,8 @@ type silence struct {
 	muted           []State // by a person
 }
 
-// covers reports whether f raises no alarm. Dead letters and held messages alarm even if the queue needs no consumer.
+// covers reports whether f raises no alarm. Dead letters (the kind Untaken) and held messages alarm even if the queue
+// needs no consumer.
 func (s silence) covers(f finding) bool {
 	isExpected := s.needsNoConsumer && f.kind != incident.Untaken && f.kind != incident.Held
 	return s.unwatched || isExpected || slices.Contains(s.muted, f.state)

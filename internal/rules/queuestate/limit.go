@@ -15,10 +15,11 @@ const (
 	// defaultLimit is the max wait until something raises it. It outlasts a deploy, and a commit interval of a minute.
 	defaultLimit = 2 * time.Minute
 
-	// peakLifetime is how long a learnt wait counts. It outlasts a weekly rhythm.
+	// peakLifetime is how long a learnt wait counts. It outlasts the break of a weekly job.
 	peakLifetime = 8 * 24 * time.Hour
 
-	// maxLearntLimit bounds a learnt max wait. Two outages can pass for a rhythm, and a third must still alarm soon.
+	// maxLearntLimit bounds a learnt max wait. Two outages can pass for a periodic job, and a third must still alarm
+	// soon.
 	maxLearntLimit = 10 * time.Minute
 )
 
@@ -49,7 +50,7 @@ func (q *Queue) limitByRole() time.Duration {
 	if t.Consumers == 0 {
 		return 0
 	}
-	if t.holdsOnlyDelayedTasks() {
+	if t.holdsOnlyDelayedTasks() { // as Celery does, the consumer keeps tasks unacknowledged until they are due
 		return queuerole.UnknownDelay
 	}
 	if delay := queuerole.RetryDelay(q.Queue); delay > 0 {
@@ -64,8 +65,8 @@ var roundLimits = []time.Duration{
 	13 * time.Hour, 26 * time.Hour, 3 * 24 * time.Hour, 8 * 24 * time.Hour, MostMaxWait,
 }
 
-// roundLimitAbove returns a round max wait for a wait that somebody calls normal. That wait has seldom ended yet, so it
-// leaves room: twice a short wait, an hour for a longer one, and a quarter of a very long one.
+// roundLimitAbove returns a round max wait for a wait that somebody calls normal. That wait is usually still growing,
+// so the result leaves room above it: twice a short wait, an hour for a longer one, and a quarter of a very long one.
 func roundLimitAbove(wait time.Duration) time.Duration {
 	room := min(2*wait, max(time.Hour, wait/4))
 	i, _ := slices.BinarySearch(roundLimits, wait+room)

@@ -10,18 +10,19 @@ import (
 
 // A queue alarms when a message has waited for its max wait, here called its limit. But messages wait that long by
 // design between the runs of a periodic job. So long waits that come again and end without help are learnt as the
-// queue's rhythm, and raise its limit. Start with [Queue.followHabit].
+// queue's rhythm, and raise its limit. Help is anything that may have ended a wait, such as a deploy or a person who
+// takes the incident. Start with [Queue.followHabit].
 
 // habit is what has been learnt of a queue's waits. It is stored as JSON.
 type habit struct {
 	Peaks   []peak        `json:",omitempty"` // the two longest waits that have ended without help, the longest first
 	Current time.Duration `json:",omitempty"` // the peak of the wait that has not ended
 
-	// HelpedAt is when somebody last acted on the queue, or when it failed. A wait that began before then is not
-	// learnt.
+	// HelpedAt is when the queue last got help, or had a worse problem than a wait. A wait that began before then is
+	// not learnt.
 	HelpedAt time.Time `json:",omitzero"`
 
-	releasedAcceptance
+	releasedAcceptance // the fields of release 0.0.6
 }
 
 // peak is the length of one long wait, and when it or a similar one last ended.
@@ -102,8 +103,8 @@ func (h *habit) noteHelp(at time.Time) {
 	h.Current = 0
 }
 
-// learntRhythm returns the rhythm if that is what has raised the max wait, and if such waits used to alarm. Otherwise
-// it returns 0.
+// learntRhythm returns the rhythm if that is what has raised the max wait. It returns 0 otherwise, and for a rhythm
+// that is too short to alarm even at the default limit.
 func (b *statusBuilder) learntRhythm() time.Duration {
 	h := b.habit()
 	if b.status.MaxWaitOrigin != Learnt || h.rhythm() < defaultLimit || h.limit() != b.limit {

@@ -18,8 +18,8 @@ const (
 	// missedFor is how long a queue that has vanished stays an incident.
 	missedFor = 24 * time.Hour
 
-	// A backlog counts as abandoned if it seems to have piled up for abandonedAfter. Its growth is spread over an extra
-	// burstTime, so that a short burst does not pass for its usual pace.
+	// A backlog counts as abandoned if, at its current pace, it has taken abandonedAfter to pile up. burstTime is added
+	// to the time over which that pace is measured, so that a short burst does not pass for it.
 	abandonedAfter = 24 * time.Hour
 	burstTime      = 10 * time.Minute
 
@@ -55,9 +55,9 @@ func (q *Queue) notePresence(hadTraffic bool, now time.Time) {
 	t.Expected = inUse && !t.NeverConsumed && hasStableName
 }
 
-// decideIfMissed returns the Trouble to record for a poll, and updates Expected. A deleted queue that was in use counts
-// as missing for missedFor, because its producers may not have noticed that it is gone. That ends early if somebody
-// stops watching it.
+// decideIfMissed returns the Trouble to record for a poll, and updates Expected. A deleted queue is no incident, but a
+// missing one is. If a deleted queue was in use, its producers may not have noticed that it is gone. So it counts as
+// missing for missedFor, or until somebody stops watching it.
 func (q *Queue) decideIfMissed(seen incident.Queue, now time.Time) incident.Trouble {
 	t := &q.Track
 	if seen.Trouble != incident.Deleted {
@@ -70,8 +70,8 @@ func (q *Queue) decideIfMissed(seen incident.Queue, now time.Time) incident.Trou
 	return incident.Deleted
 }
 
-// suggestsService reports whether the backlog suggests that something consumes a queue on which no consumer shows: it
-// has shrunk while the number of consumers is unknown, or it is too young to be abandoned.
+// suggestsService reports whether a queue seems to have a service, although no consumer shows. Either its backlog has
+// shrunk while the number of consumers is unknown, or the backlog is too young to be abandoned.
 func (t *Track) suggestsService(sizeBefore int64) bool {
 	shrinksUnseen := t.Consumers == incident.Unknown && t.backlog() < sizeBefore
 	return shrinksUnseen || t.backlogIsYoung()
@@ -90,8 +90,8 @@ func (t *Track) backlogIsYoung() bool {
 // MarkReplaced sets Replaced for the queues of single processes that a deploy has left behind. Such a queue has a
 // generated name and has lost its consumer, while a newer queue of the same family (see [queuerole.Family]) has one.
 //
-// A generated name alone proves nothing, since it may belong to a tenant. For the same reason, a newer queue ends no
-// alarm that is already on.
+// A generated name alone proves nothing, since a service may have such a queue for each tenant. For the same reason, a
+// newer queue ends no alarm that is already on.
 func MarkReplaced(all map[incident.Source]*Queue) {
 	familyOf := func(source incident.Source) incident.Source {
 		return incident.Source{Broker: source.Broker, Queue: queuerole.Family(source.Queue)}

@@ -26,7 +26,7 @@ const (
 	// message fails several times.
 	failuresPerSuccess = 4
 
-	// maxOwed bounds [baseline.Owed], unless the interval itself had more copies than that.
+	// maxOwed bounds the failures that a poll carries over ([baseline.Owed]), unless its interval had more copies.
 	maxOwed = 32
 
 	// rateWindow is how long a step counts towards the rates.

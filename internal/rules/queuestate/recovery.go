@@ -37,7 +37,7 @@ func (r *recoveryRules) follow(f finding) {
 	switch {
 	case r.hasCaughtUp(f):
 		a.end(r.now)
-	case !r.backlogIsTooLarge():
+	case !r.backlogIsTooLarge(): // only held messages, which wait for a later try, keep the alarm on
 		a.OnlyHeldSince = earlier(a.OnlyHeldSince, r.now)
 	}
 }
@@ -65,22 +65,20 @@ func (r *recoveryRules) isWithinRaisedLimit() bool {
 
 func (r *recoveryRules) limitHasRisen() bool { return r.limit > r.alarm.Limit }
 
-// backlogIsTooLarge reports whether the backlog is still too large for a recovery: above three quarters of its size
-// when the alarm began, and above half a minute's work, which may just be in flight. A short wait alone proves no
-// recovery, because a library that retries by publishing again acknowledges each failure.
-//
-// Any backlog is accepted once the waits have been short for newNormalAfter, or are within a max wait that a person has
-// raised.
+// backlogIsTooLarge reports whether the backlog is still too large for a recovery. A short wait alone proves none,
+// because a library that retries by publishing again acknowledges each failure.
 func (r *recoveryRules) backlogIsTooLarge() bool {
 	s, a := r.status, r.alarm
 	if r.isWithinRaisedLimit() || lasted(a.ShortWaitsSince, newNormalAfter, r.now) {
 		return false
 	}
+	// It must have shrunk by a quarter since the alarm began, or be at most half a minute's work, which may just be in
+	// flight.
 	return s.Backlog > max(a.Backlog*3/4, s.DonePerMinute/2)
 }
 
-// untilCaughtUp makes a finding due if the queue's alarm is still on although its cause has gone. Other findings stay
-// as they are.
+// untilCaughtUp keeps an open alarm on after its cause has gone, by making the finding due. If the finding names no
+// problem, or only a backlog that shrinks, it returns one that says why the queue has not caught up.
 func (r *recoveryRules) untilCaughtUp(f finding) finding {
 	isExcused := f.state == Paused || r.silence.covers(f)
 	if f.due || isExcused || r.lacksNumbers(f) {

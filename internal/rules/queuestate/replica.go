@@ -43,7 +43,7 @@ func (r Replica) LastSuccess() time.Time { return r.timeOfAge(r.SuccessSeconds) 
 
 // Label is the replica's condition for people.
 func (r Replica) Label() string {
-	// Failing is only a guess from the latest calls, and the counts of the last minute say more.
+	// The condition Failing comes from the latest calls alone. The counts of the last minute say more.
 	mostlySucceeds := r.is(condition.Failing) && r.RecentDone > r.RecentFailed
 	switch {
 	case r.Silent:
@@ -70,7 +70,7 @@ func (r Replica) is(states ...condition.State) bool {
 // even if it gets no messages. So there must also be a sign that the failures go on.
 func (r Replica) fails() bool {
 	failedLately := r.FailureSeconds < int64(failureLifetime.Seconds())
-	goesOn := failedLately || r.Active || r.HandedOver
+	goesOn := failedLately || r.Active || r.HandedOver // HandedOver: it cannot work, and has left its Kafka group
 	return r.is(condition.Failing) && goesOn
 }
 

@@ -25,8 +25,8 @@ const (
 )
 
 // stateRules find a queue's state in its numbers and in the reports of its replicas (the consumers that report to
-// serve, the monitoring server). They write nothing. [judge.current] weighs their finding against an open alarm, held
-// messages and new dead letters.
+// serve, the monitoring server). They write nothing. A finding is due once it has lasted long enough to be announced.
+// [judge.current] weighs it against an open alarm, held messages and new dead letters.
 type stateRules struct {
 	track     *Track
 	control   *Control
@@ -37,7 +37,10 @@ type stateRules struct {
 	fresh     bool // the broker's last answer is recent enough to judge by
 
 	// These are the results of the methods of [Queue] that have the same names.
-	pauseIsEffective, replicasAreGone, reportsCover, onlyFailuresShow bool
+	pauseIsEffective, // an operator has paused the queue, and it stands still
+	replicasAreGone, // consumers used to report, and none does now
+	reportsCover, // the reports count the queue's work better than the broker does
+	onlyFailuresShow bool // dead letters come, and nothing counts successes
 }
 
 // firstThatApplies tries the rules in their order. The last one applies to any queue.
@@ -107,7 +110,8 @@ func (r *stateRules) byReportsAlone() finding {
 // replicas' own reports can end it sooner.
 func (r *stateRules) failing() finding {
 	run := &r.track.Progress.Run
-	// Where the reports are the better count, their rates say whether most attempts still fail.
+	// If the reports are the better count, go by their rates. With fewer than failuresPerSuccess failures for each
+	// success, the queue has recovered.
 	recovered := r.reportsCover && r.status.DonePerMinute*failuresPerSuccess > r.status.FailedPerMinute
 	if run.Failed < minFailures || recovered {
 		return finding{}

@@ -24,7 +24,7 @@ func (r *stateRules) paused() finding {
 	if r.fresh {
 		f.reason += ", and has " + r.status.backlogText()
 		f.hasFigures = true
-		f.remark = reason
+		f.remark = reason // for a list of queues, which has a column for the backlog
 	}
 	return f
 }
@@ -55,8 +55,8 @@ func (q *Queue) pauseIsEffective(now time.Time) bool {
 	}
 	stillMoves := t.MovedAfter.After(q.Control.PausedAt.Add(settleTime)) && now.Sub(t.MovedAfter) < maxGap
 
-	// If the queue expires without a consumer, paused replicas take a message now and then and give it back. That is no
-	// work.
+	// A broker may delete a queue that is unused for a while. To prevent that, paused consumers take a message now and
+	// then and give it back. That is no work.
 	keptAlive := t.Limits != nil && t.Limits.Expires != nil && t.Consumers == 0
 	return !stillMoves || keptAlive
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // These are the state rules for messages that wait. A queue is late once a message has waited for its max wait.
-// [waitTimer] says whether that is so, and the rules here say why.
+// [waitTimer] says whether that is so, and the rules here say why. A rule that does not apply returns the zero finding.
 
 // withoutConsumer is the rule for a backlog that nobody consumes.
 func (r *stateRules) withoutConsumer() finding {

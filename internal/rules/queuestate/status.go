@@ -81,7 +81,7 @@ type Status struct {
 	// FailedCount is the total of the queue's failed messages. Package contents adds it up from FailedParts.
 	queues.FailedCount
 	FailedParts FailedParts `json:"-"`
-	Postponed   int64       `json:"postponed,omitempty"` // the part of Held that has not failed
+	Postponed   int64       `json:"postponed,omitempty"` // the part of Held that a handler has postponed
 
 	// Unnamed are dead letters that may have failed in this queue too, but nothing proves it. The total leaves them
 	// out, and so does a replay.
@@ -95,7 +95,8 @@ type Status struct {
 	NewDeadLetters   bool     `json:"new_dead_letters,omitempty"`   // new ones are the reason of the state
 	UsualDeadLetters int64    `json:"usual_dead_letters,omitempty"` // so many in five minutes raise no alarm
 
-	// Acknowledged says that DonePerMinute and LastSuccess are about acknowledgements, which prove no success.
+	// Acknowledged says that DonePerMinute and LastSuccess are about acknowledgements. Those prove no success, because
+	// a library may also acknowledge a failed message that it has published again.
 	Acknowledged     bool  `json:"acknowledged,omitempty"`
 	ArrivedPerMinute int64 `json:"arrived_per_minute"`
 
@@ -113,7 +114,7 @@ type Status struct {
 	// These are about replicas, which are the consumers that send reports to serve, the monitoring server.
 	Reporting int      `json:"reporting"`
 	Confirmed int      `json:"confirmed"`        // those of Reporting that have applied the current Control
-	Silent    int      `json:"silent,omitempty"` // those whose reports have ceased without a stop
+	Silent    int      `json:"silent,omitempty"` // those that no longer report, and have announced no stop
 	Releases  []string `json:"releases,omitempty"`
 	Causes    []Cause  `json:"causes,omitempty"` // their most frequent errors
 }

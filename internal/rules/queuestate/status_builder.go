@@ -65,8 +65,8 @@ func (b *statusBuilder) describeCounters(brakes incident.Brakes) {
 		s.Consumers = 0
 	}
 	if t.countsAcknowledgements() {
-		// Baseline has the broker's latest counters. The held messages have their own number, and Baseline.Retrying
-		// adds the retry queues of other libraries.
+		// Baseline has the broker's latest counters. Held messages, which have had their last attempt or were
+		// postponed, are shown apart. Baseline.Retrying adds the retry queues of other libraries.
 		delayed := max(t.Baseline.DelayedOrHeld-max(t.Held, 0), 0)
 		s.Retrying = delayed + t.Baseline.Retrying
 		s.DonePerMinute = t.Progress.perMinute(func(one step) int64 { return one.Done })
@@ -76,7 +76,8 @@ func (b *statusBuilder) describeCounters(brakes incident.Brakes) {
 			s.Warnings = append(s.Warnings, t.Baseline.Warning)
 		}
 	}
-	// A consumer's brake pauses it when most messages fail. Without reports, only the signs in brakes can show that.
+	// A consumer's brake pauses it when most messages fail. Without reports, only the headers of its dead letters show
+	// that. brakes has what those have said.
 	if len(b.reporting) == 0 {
 		s.BrakedBy, _ = brakes.Observe(incident.Queue{Source: b.Source, Ready: t.Ready, Consumers: t.Consumers}, b.now)
 	}

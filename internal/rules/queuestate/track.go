@@ -28,14 +28,14 @@ type Track struct {
 	AskedAt time.Time // the last poll, even if that has failed
 
 	// These are copied from the polls. See [incident.Queue].
-	Trouble incident.Trouble `json:",omitempty"`
-	Every   time.Duration    `json:",omitempty"` // the extra time between two polls, if queues must take turns
-	Limits  *queues.Rules    `json:",omitempty"`
-	MaxWait time.Duration    `json:",omitempty"`
-	Ignored bool             `json:",omitempty"`
+	Trouble incident.Trouble `json:",omitempty"` // why the last poll has given no numbers
+	Every   time.Duration    `json:",omitempty"` // the extra time between its polls, if one poll cannot ask all queues
+	Limits  *queues.Rules    `json:",omitempty"` // such as its TTL; nil until they were looked up
+	MaxWait time.Duration    `json:",omitempty"` // how long a message may wait, if serve's configuration says so
+	Ignored bool             `json:",omitempty"` // serve's configuration excludes it
 
-	// NeverConsumed is true until a queue that may have no service shows a sign of one. Its wait does not alarm
-	// meanwhile.
+	// Serve also finds queues that may be abandoned. NeverConsumed is true for such a queue until it shows a sign of a
+	// service. Its waiting messages raise no alarm meanwhile.
 	NeverConsumed bool  `json:",omitempty"`
 	FirstBacklog  int64 `json:",omitempty"` // at the first poll; 0 if the queue was created while serve watched
 	presence
@@ -45,9 +45,9 @@ type Track struct {
 	KeepsDeadLetters bool `json:",omitempty"`
 
 	// These are copied from the polls too.
-	HasOtherGroups bool                    `json:",omitempty"`
-	Unrouted       string                  `json:",omitempty"`
-	Findings       []incident.ShortFinding `json:",omitempty"`
+	HasOtherGroups bool                    `json:",omitempty"` // other consumer groups read the same topic
+	Unrouted       string                  `json:",omitempty"` // a warning that its retries could not return to it
+	Findings       []incident.ShortFinding `json:",omitempty"` // the faults that a scan of the broker has found
 
 	// MayHoldDelayedTasks says that the queue's library, such as Celery, keeps a delayed task unacknowledged until it
 	// is due. Prompt is true once a task of such a queue was done as soon as it came.
@@ -59,7 +59,7 @@ type Track struct {
 	AnsweredAt             time.Time `json:",omitzero"`
 	Ready, Consumers, Held int64
 	HeldIsGuess            bool      `json:",omitempty"` // they may all be ordinary retries
-	Passed                 int64     `json:",omitempty"` // the part of Ready that a Kafka group may never read
+	Passed                 int64     `json:",omitempty"` // old records in Ready that a Kafka group may have skipped
 	Baseline               *baseline `json:",omitempty"` // the broker's counters, or nil
 
 	HeldFailed heldCount `json:",omitzero"` // the part of Held that has had its last attempt
@@ -69,13 +69,13 @@ type Track struct {
 	DeadLetterHistory deadLetterHistory `json:"Letters,omitzero"`
 	Abandoned         int64             `json:",omitempty"` // messages that the broker has given up on since WellAt
 
-	Progress   progress
-	MovedAfter time.Time `json:",omitzero"` // the last poll after which a delivery has ended, in success or failure
+	Progress   progress  // the recent successes and failures
+	MovedAfter time.Time `json:",omitzero"` // a delivery has last ended just after this poll, in success or failure
 
-	Waits     waits     `json:",omitzero"`
-	Habit     habit     `json:",omitzero"`
-	Hold      hold      `json:",omitzero"`
-	Alarm     alarm     `json:",omitzero"`
+	Waits     waits     `json:",omitzero"` // how long its messages have waited
+	Habit     habit     `json:",omitzero"` // which long waits are normal for it
+	Hold      hold      `json:",omitzero"` // since when it has had held messages
+	Alarm     alarm     `json:",omitzero"` // the current one, or else the last
 	WellAt    time.Time `json:",omitzero"` // the last poll at which the queue was flowing or idle
 	ExcusedAt time.Time `json:",omitzero"` // when it was last paused or muted; the wait until then does not count
 
@@ -133,5 +133,5 @@ func (t *Track) countsAcknowledgements() bool {
 }
 
 // holdsOnlyDelayedTasks reports whether the queue's unacknowledged messages are taken for tasks that are not due yet.
-// That ends once a task has run at once: if such tasks begin to wait, they may be retries.
+// It is false once the queue has run a task without a delay: if tasks begin to wait there, they may be retries.
 func (t *Track) holdsOnlyDelayedTasks() bool { return t.MayHoldDelayedTasks && !t.Prompt }

@@ -8,11 +8,12 @@ import (
 )
 
 // This file takes the broker's counters at one poll, and updates a queue's waits and progress from them. A baseline is
-// the counters at one poll, and a step is the work between two polls: see progress_step.go.
+// the counters at one poll, and a step is the work between two polls: see progress_step.go. A zero [optional.Count] is
+// an unknown number.
 
 // advance replaces the baseline, updates the waits and the progress, and returns the step. deadLetters is the queue's
-// running total of dead letters. reported is the work that the consumers have reported to serve, the monitoring server,
-// and has the time of the poll.
+// running total of dead letters. reported is the work since the last poll by the consumers' own reports, and its At is
+// the time of this poll.
 func (q *Queue) advance(seen incident.Queue, deadLetters int64, reported step) step {
 	t := &q.Track
 	now := reported.At
@@ -39,7 +40,7 @@ func (q *Queue) advance(seen incident.Queue, deadLetters int64, reported step) s
 		s.Done = reported.Done
 	}
 	t.updateWaits(s, finished, poll)
-	t.Waits.applyInherited()
+	t.Waits.applyInherited() // such as the wait that bridgeGap has carried over
 	s.Backlog = t.backlog()
 	s.Arrived = t.arrivedIn(s, last)
 	if t.isUsableStep(finished) {
@@ -68,21 +69,22 @@ func (t *Track) arrivedIn(s step, last *baseline) int64 {
 }
 
 // stepSince returns the step from last to the current baseline, and how many messages have left the queue for good.
-// That count is unknown if the two cannot be compared. It also updates Prompt, MovedAfter and the detection of a retry
-// loop.
+// That count is unknown if the two baselines cannot be compared. It also updates t.Prompt, t.MovedAfter and the
+// detection of a retry loop.
 func (t *Track) stepSince(last *baseline, poll pollInfo) (s step, finished optional.Count) {
 	next := t.Baseline
 	noWork := step{At: poll.now, Took: min(poll.took, maxGap)}
 	if last == nil || next == nil {
 		return noWork, optional.Count{}
 	}
-	if last.awaitsFirstDelivery() && next.Delivered > 0 { // so that a queue's first run counts as work
+	// RabbitMQ has no count of acknowledgements before the first delivery. Assume 0, so that the first work counts.
+	if last.awaitsFirstDelivery() && next.Delivered > 0 {
 		last.Finished = optional.Counted(0)
 	}
 	if !next.Finished.Since(last.Finished).Known() {
 		return noWork, optional.Count{}
 	}
-	if t.Progress.Run.Failed == 0 { // failures carry over only within a run of them
+	if t.Progress.Run.Failed == 0 { // the last poll's failures offset new successes only while most attempts fail
 		last.Owed = 0
 	}
 	s = last.stepTo(next)
@@ -95,7 +97,7 @@ func (t *Track) stepSince(last *baseline, poll pollInfo) (s step, finished optio
 		t.MovedAfter = last.At
 	}
 	inRetryLoop := t.Progress.Circle.add(s, grown(last.Delayed, next.Delayed), grown(last.Published, next.Published))
-	if inRetryLoop { // the acknowledgements have followed failures
+	if inRetryLoop { // another library acknowledges each failure, and retries it through its delay queue
 		s.Failed += s.Done
 		s.Done = 0
 	}
@@ -125,12 +127,13 @@ func (t *Track) updateWaits(s step, finished optional.Count, poll pollInfo) {
 	}
 	size := t.Ready + totals.Unsettled - w.Overtaken
 
+	// Without a count of acknowledgements, guess whether the messages in flight are others than at the last poll.
 	if !t.countsAcknowledgements() && t.Ready == 0 {
 		guess := w.guessTurnover(size, poll.alarmed)
 		finished = cmp.Or(guess, finished)
 	}
 	w.Queue.update(size, finished, poll)
-	w.Overdue.update(totals.Overdue, optional.Count{}, poll)
+	w.Overdue.update(totals.Overdue, optional.Count{}, poll) // retries that should have returned by now
 	if t.isUsableStep(finished) {
 		w.noteRequeues(s, poll)
 	}

@@ -8,7 +8,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// Glance takes the broker's current numbers, but does not update the waits, the progress or the alarm.
+// Glance copies the broker's current numbers into the queue's record. Unlike [Queue.Observe], it does not work out the
+// waits, the progress or the alarm from them.
 func (q *Queue) Glance(seen incident.Queue, now time.Time) {
 	t := &q.Track
 	t.noteHeld(seen, now)
@@ -27,8 +28,8 @@ func (q *Queue) Glance(seen incident.Queue, now time.Time) {
 	t.HeldIsGuess = seen.HeldIsGuess
 }
 
-// forgetCounters drops what cannot be compared across a long gap between polls. It keeps a very long wait, and what an
-// open alarm rests on, because a gap is no recovery.
+// forgetCounters drops what cannot be compared across a long gap between polls. But a gap is no recovery. So it keeps a
+// very long wait, and during an alarm it keeps all waits and the current run of failures.
 func (t *Track) forgetCounters() {
 	w := &t.Waits
 	last := t.Baseline
@@ -49,11 +50,12 @@ func (t *Track) forgetCounters() {
 	w.Queue = backlog{}
 }
 
-// GlanceBeside is [Queue.Glance] for numbers that a reader of the record, such as the console, has got from the broker
-// itself. Where those are poorer than what the servers have recorded, the record stays.
+// GlanceBeside is [Queue.Glance] for numbers that the console or a command has got from the broker itself. Those may
+// say less than the monitoring servers have recorded, and then the record stays.
 func (q *Queue) GlanceBeside(seen incident.Queue, now time.Time) {
 	t := &q.Track
-	if seen.HeldFailed == nil { // the reader has not counted the failed messages in the hold
+	// The hold has the messages that are still retried after their last attempt, or that a handler has postponed.
+	if seen.HeldFailed == nil { // the caller has not counted the failed ones among those
 		if seen.Held == incident.Unknown && t.fresh(now) {
 			seen.Held = t.Held
 			seen.HeldIsGuess = t.HeldIsGuess
@@ -77,8 +79,8 @@ func (q *Queue) GlanceBeside(seen incident.Queue, now time.Time) {
 	}
 }
 
-// subtractReturned takes a newer count of the hold. The number of retries is DelayedOrHeld minus the hold. So if
-// messages have left the hold since the last poll, as by a replay, DelayedOrHeld must fall too, or they would pass for
+// subtractReturned takes a newer count of the hold. Messages may have left the hold since the last poll, as by a
+// replay. The broker's counter DelayedOrHeld must then fall too, because whatever it has beyond the hold passes for
 // retries.
 func (t *Track) subtractReturned(held int64) {
 	if t.Baseline != nil && held >= 0 && held < t.Held {

@@ -9,8 +9,8 @@ import (
 
 // This file keeps a queue's history for the console's charts: one [Point] and the longest wait for each minute.
 
-// turnMinute starts a new minute of the history if now lies in one, and returns the minute that has ended. It also
-// moves RecentWaits on.
+// turnMinute starts a new minute of the history if the current one is over, and returns the one that has ended. It also
+// moves RecentWaits on, in which a minute without a poll stays unknown.
 func (t *Track) turnMinute(now time.Time) (ended Point) {
 	minute := now.Truncate(time.Minute)
 	if !minute.After(t.Minute.At) {

@@ -15,7 +15,8 @@ import (
 func (q *Queue) Observe(seen incident.Queue, stored int64, now time.Time) (ended Point) {
 	t := &q.Track
 
-	// These need the record as it was before this poll. A queue that has passed for a dead-letter queue starts anew.
+	// These need the record as it was before this poll. Earlier polls do not count if they took the queue for a
+	// dead-letter queue.
 	mayHaveNoService := t.mayHaveNoService(seen)
 	isFirstAnswer := t.AnsweredAt.IsZero() || t.KeepsDeadLetters
 	sizeBefore := t.backlog()
@@ -40,10 +41,10 @@ func (q *Queue) Observe(seen incident.Queue, stored int64, now time.Time) (ended
 		counted = q.advance(seen, t.DeadLetters, reported)
 		hadTraffic := counted.Done+counted.Arrived+reported.Done > 0
 		q.notePresence(hadTraffic, now)
-	case t.Trouble == incident.Uncounted:
+	case t.Trouble == incident.Uncounted: // the broker cannot count messages
 		q.updateWaitByReplicas(now)
 	}
-	if isFirstAnswer && t.AppearedAt.IsZero() {
+	if isFirstAnswer && t.AppearedAt.IsZero() { // the queue was there before serve
 		t.FirstBacklog = t.backlog()
 	}
 	showsConsumer := seen.Consumers > 0 || counted.Done != 0
@@ -79,8 +80,9 @@ func (t *Track) mayHaveNoService(seen incident.Queue) bool {
 	return seen.Guessed && (t.NeverConsumed || isFirstPoll)
 }
 
-// uncountedDeadLetters returns the rejected deliveries that count as dead letters during a wave (a run of new dead
-// letters that alarms). They keep the wave on if its dead-letter queue is gone, or loses messages as fast as they come.
+// uncountedDeadLetters returns the rejected deliveries that stand in for dead letters which cannot be counted. That
+// happens if a dead-letter queue is gone, or loses messages as fast as they come. They keep an alarm about new dead
+// letters (a wave) on, and begin none.
 func (t *Track) uncountedDeadLetters(counted step, now time.Time) int64 {
 	countHasStopped := now.Sub(t.DeadLetterAt) > maxGap
 	if t.DeadLetterHistory.Wave.isOn() && countHasStopped && t.Progress.rejectsSteadily() {
@@ -110,7 +112,8 @@ func (t *Track) takeSettings(seen incident.Queue, now time.Time) {
 	t.Limits = cmp.Or(seen.Limits, t.Limits)
 }
 
-// noteAbandoned adds to Abandoned, or clears it if this poll has found the queue well.
+// noteAbandoned counts the messages that the broker has given up on. It starts again if this poll has found the queue
+// well.
 func (t *Track) noteAbandoned(n int64) {
 	t.Abandoned += n
 	if t.WellAt.Equal(t.AskedAt) {

@@ -20,8 +20,9 @@ func (q *Queue) Judge(brakes incident.Brakes, now time.Time) (Status, incident.V
 	v := j.verdict(f, lossWarning)
 	s.Advice = v.Incident.Remedy()
 
-	// Held messages show in the state only once they are due. But the list needs a pending incident before that, so
-	// that the queue's new groups of errors wait for its alarm, and do not send their own.
+	// The state may not yet show the held messages, which wait for another try after their last attempt or were
+	// postponed. But the list needs a pending incident for them already. Then a new error among the queue's stored
+	// messages waits for that alarm, and does not send its own.
 	if f.kind == "" && j.hold.held() > 0 {
 		v.Incident.Kind = incident.Held
 		v.Incident.Text = j.hold.describeHold()
@@ -126,11 +127,11 @@ func (j *judge) incident(f finding) incident.Incident {
 	return in
 }
 
-// isSnoozed asks the status, from which a snooze that has ended was removed.
+// isSnoozed reports whether a snooze is on. The status, unlike the queue's record, has none that has ended.
 func (j *judge) isSnoozed() bool { return !j.status.Control.SnoozedUntil.IsZero() }
 
 // reminder returns a value that changes whenever the incident must be announced again: when the finding asks for that,
-// when the problem has returned, and when a snooze has ended before the incident.
+// when the problem has returned, and when the incident has outlasted a snooze.
 func (j *judge) reminder(f finding) string {
 	t := &j.queue.Track
 	reminder := f.reminder

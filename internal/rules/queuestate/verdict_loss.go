@@ -12,13 +12,13 @@ import (
 func (j *judge) lossWarning(f finding) string {
 	t := &j.queue.Track
 	onlyHeld := f.kind == incident.Held && j.status.Backlog == 0
-	concernsBacklog := f.kind != "" && f.kind != incident.Untaken && !onlyHeld
+	concernsBacklog := f.kind != "" && f.kind != incident.Untaken && !onlyHeld // Untaken is about dead letters
 	switch {
 	case !concernsBacklog, !j.fresh:
 		return ""
 	case f.state == Paused: // the status has the warnings of a pause already
 		return ""
-	case t.Waits.LostAt.After(t.WellAt):
+	case t.Waits.LostAt.After(t.WellAt): // since the queue was last well
 		return "The broker has deleted unread messages"
 	case t.Abandoned > 0:
 		return "The broker has given up on " + textfmt.Amount(t.Abandoned, "message") + ", and will not deliver them again"

@@ -27,7 +27,8 @@ func (w *waitTimer) lateness(p queuePart) time.Duration {
 	sinceExcused := t.Waits.CountedAt.Sub(t.ExcusedAt)
 	wait := min(p.wait(t.Waits.CountedAt), sinceExcused)
 
-	// A burst that is being worked off may take up to maxDrainTime, unless a person has set the max wait.
+	// A burst that is being worked off may take up to maxDrainTime, unless a person has set the max wait. Until then,
+	// only the time since it last shrank fast enough counts.
 	if w.isLearnt && wait < maxDrainTime {
 		sinceDrained := t.Waits.CountedAt.Sub(time.Unix(p.DrainedAt, 0))
 		return min(wait, sinceDrained)

@@ -11,8 +11,8 @@ import (
 type waits struct {
 	CountedAt time.Time `json:",omitzero"` // the poll that has last updated the backlogs
 
-	// Inherited is set if a wait from before a gap between polls, or from before an upgrade, goes on. The oldest
-	// messages of the next poll then count as waiting since that time.
+	// Inherited is the start of a wait that goes on after a gap between polls, or after an upgrade of Holdfast. It is
+	// set only until [waits.applyInherited] has dated the oldest messages back to it.
 	Inherited time.Time `json:",omitzero"`
 
 	BeforeGap beforeGap `json:",omitzero"`
@@ -126,7 +126,8 @@ func (w *waits) updatePartitions(seen []optional.Partition, poll pollInfo) (left
 	return leftOut
 }
 
-// deletedUnread is how far retention has moved the start of a partition past its group's commit.
+// deletedUnread is how many records of a partition retention has deleted before the group read them. offset is that of
+// the first unfinished record that still exists, and finished counts the records that the group has finished.
 func deletedUnread(offset, finished optional.Count) int64 { return grown(finished.Or(0), offset.Or(0)) }
 
 // noteOvertaken updates Overtaken. Unacknowledged messages count as overtaken once the queue has nothing ready, and two
@@ -150,8 +151,8 @@ func (w *waits) noteOvertaken(ready, unsettled int64, s step, alarmed bool) {
 // finished. Otherwise the result is unknown. It also updates UsualInFlight.
 func (w *waits) guessTurnover(inFlight int64, alarmed bool) optional.Count {
 	before := w.Queue.size()
-	if inFlight < before && !alarmed { // the number has fallen again, so it was a usual one; older peaks fade
-		w.UsualInFlight = max(before, w.UsualInFlight*9/10)
+	if inFlight < before && !alarmed { // the number has fallen again, so it was a usual one
+		w.UsualInFlight = max(before, w.UsualInFlight*9/10) // an older peak fades by a tenth
 	}
 	isUnchanged := inFlight == before
 	growsDuringAlarm := alarmed && inFlight > before
@@ -163,9 +164,9 @@ func (w *waits) guessTurnover(inFlight int64, alarmed bool) optional.Count {
 }
 
 // noteRequeues times a message that is requeued without end. Others may succeed meanwhile, so the queue's own backlog
-// does not show its wait. Requeued gets one stand-in message once a step has at least minFailures redeliveries, and at
-// least as many as successes. From then on, a quarter as many suffice.
+// does not show its wait. Requeued therefore has one stand-in message while redeliveries are frequent.
 func (w *waits) noteRequeues(s step, poll pollInfo) {
+	// It takes threshold redeliveries since the last poll to begin, and a quarter of that to go on.
 	threshold := max(s.Done, minFailures)
 	goesOn := w.Requeued.size() > 0 && 4*s.requeued >= threshold
 	if goesOn || s.requeued >= threshold {

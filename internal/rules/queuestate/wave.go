@@ -21,8 +21,8 @@ type waveRules struct {
 	isCurrent bool // the dead letters were counted lately
 }
 
-// orDeadLetters returns the finding about a wave in place of f, unless f raises an alarm itself. If new dead letters
-// cannot be counted, it does not let the queue pass for well.
+// orDeadLetters returns the finding about a wave in place of f, which the other rules have found. f stays if it raises
+// an alarm itself, or is a pause. If new dead letters cannot be counted, the state is unknown instead of well.
 func (r *waveRules) orDeadLetters(f finding) finding {
 	h := r.history
 	if !h.Wave.isOn() {
@@ -47,12 +47,14 @@ func (r *waveRules) orDeadLetters(f finding) finding {
 	return f
 }
 
-// waveFinding returns the finding for a wave, in place of f. But if f says that most attempts fail, f stays and becomes
-// due with the wave. Otherwise one bug would alarm twice: for its dead letters, and soon afterwards for its failures.
+// waveFinding returns the finding for a wave, in place of f. But if most attempts have failed from the start of the
+// wave, f says so, and becomes due with the wave. Otherwise one bug would alarm twice: for its dead letters, and soon
+// afterwards for its failures.
 func (r *waveRules) waveFinding(f finding) finding {
 	h, s := r.history, r.status
 	due := lasted(h.Wave.Since, waveDelay, r.now)
 	if f.kind != incident.Failing || h.Wave.WasPartial || r.silence.covers(f) {
+		// Untaken is the kind of incident for dead letters.
 		return finding{
 			state: Failing, kind: incident.Untaken, since: h.Wave.Since, advice: h.advice(), due: due,
 			reason: h.describe(r.now), hasFigures: true, remark: h.describeBriefly(),
@@ -65,7 +67,7 @@ func (r *waveRules) waveFinding(f finding) finding {
 	return f
 }
 
-// follow sets [wave.WasPartial] if the wave is due while f does not say that attempts fail.
+// follow sets [wave.WasPartial] if the wave has lasted long enough to alarm, and f does not say that the queue fails.
 func (r *waveRules) follow(f finding) {
 	if w := &r.history.Wave; w.isOn() && lasted(w.Since, waveDelay, r.now) && f.kind != incident.Failing {
 		w.WasPartial = true

@@ -66,7 +66,8 @@ func (m *Message) eachCompared(c *Node, visit func(*content.Value)) error {
 	}
 	tree, err := m.bodyTree()
 	lookIn := func(v *content.Value) {
-		// At can skip the root element of XML. A bare path must not, because the walk below comes to that element.
+		// A path may leave out the root element of XML, and At then starts within that element. A bare path must not
+		// do so here, because the search at every depth gets there later.
 		skipsXMLRoot := isBarePath && v.StartOf(c.Name) != v
 		if !skipsXMLRoot {
 			v.At(c.Name, each)
@@ -156,7 +157,8 @@ var (
 
 // satisfiedByScalar is [Node.satisfiedBy] for a single value.
 func (n *Node) satisfiedByScalar(v *content.Value) bool {
-	// A value such as a date or an enum may have a number behind it, in Encoded. A number is compared with that.
+	// A value such as a date or an enum may have a number behind it, in Encoded. If the condition has a number, it is
+	// compared with that one.
 	text := v.Text
 	hasNumberBehind := v.Kind == content.String && v.Encoded != ""
 	if hasNumberBehind && n.number != nil && text != n.Value {
@@ -175,7 +177,7 @@ func (n *Node) satisfiedByScalar(v *content.Value) bool {
 		}
 	}
 	order, ok := n.orderOf(text)
-	sign := "<=>"[order+1] // order is -1, 0 or 1
+	sign := "<=>"[order+1] // order is -1, 0 or 1; the operator <= accepts the signs < and =
 	return ok && strings.IndexByte(n.operator, sign) >= 0
 }
 

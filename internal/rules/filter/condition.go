@@ -28,6 +28,7 @@ var (
 )
 
 const (
+	// These are pieces of regular expressions. pathRest matches a path such as lines[0].qty after its first character.
 	inQuotes  = `"(?:[^"\\]|\\.)*"`
 	pathRest  = `(?:[\pL\pN_.*$@/\[\]-]|` + inQuotes + `)*`
 	operators = `!=|<>|<=|>=|==|=|<|>`

@@ -14,7 +14,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/searchindex"
 )
 
-// These functions take a condition whose name and value have been read, and do what is special to its kind.
+// These functions take a condition whose name and value have been read, and do what is special to its kind. The kinds
+// are words ("no funds"), a field (queue:orders) and a comparison (body.qty>1).
 
 // finishWords checks the words of a condition, and sets Phrase.
 func (n *Node) finishWords() error {
@@ -33,7 +34,8 @@ func (n *Node) finishWords() error {
 // finishField checks the name and the value of a field, and brings the value into its standard form.
 func (n *Node) finishField(now time.Time) (err error) {
 	switch {
-	case n.Is("team"): // valid, though it is not among fieldNames: that would make the comparison team=x ambiguous
+	case n.Is("team"):
+		// This is a valid field. It is not among fieldNames, so that team=x can compare a header or a body's field.
 	case n.Is("state") && n.Value == "failed": // the store calls this state waiting
 		n.Value = "waiting"
 	case !n.Is(fieldNames...):

@@ -43,7 +43,7 @@ func (n *Node) hasForeignOperator() bool {
 		return false
 	case n.Kind == Words:
 		return foreignInWord.MatchString(value) || isMistypedField(value)
-	case n.Is("id"): // ids may have these characters, as auth0|5f7c and -NxQ3 do
+	case n.Is("id"): // an id may have a | or a leading -, as auth0|5f7c and -NxQ3 do
 		return foreignInValue.MatchString(strings.ReplaceAll(strings.TrimLeft(value, "-"), "|", ""))
 	case n.Kind == Comparison && content.ParseNumber(value) != nil: // a minus is the number's sign
 		return false

@@ -126,8 +126,8 @@ func (n *Node) matchesValue(value string) bool {
 }
 
 // MatchesQueue is [Node.Matches] for the name of a queue on one broker. Some brokers have several spellings of a
-// queue's name, and names lists those. An exact name matches in any spelling, while a pattern sees only the one that is
-// given here.
+// queue's name, and the table lists those. An exact name matches in any spelling, while a pattern is matched against
+// queue alone.
 func (n *Node) MatchesQueue(names resolve.Table, broker, queue string) bool {
 	if n.Matches(queue) {
 		return true
@@ -143,8 +143,8 @@ func (n *Node) MatchesSource(names resolve.Table, broker, queue string) bool {
 	return isExcludedGroup || n.MatchesQueue(names, broker, queue)
 }
 
-// MayBePartOf reports whether the condition names a topic that Kafka's queue */GROUP may read, alone or with that
-// group.
+// MayBePartOf reports whether the condition names a topic that queue may include. That concerns a Kafka group which
+// reads a list of topics, and whose queue is named */GROUP. The condition may have TOPIC or TOPIC/GROUP.
 func (n *Node) MayBePartOf(queue string) bool {
 	return n.Is("queue") && !n.Wild() && resolve.TopicInList(n.Value, queue) != ""
 }

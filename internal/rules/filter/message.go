@@ -9,14 +9,15 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
 
-// WithLiterals returns the texts of a message with further forms in which words are to be found. The tokenizer reads a
-// backslash as an escape of JSON. A text that is not JSON may quote JSON, but may also name C:\temp, so it is searched
-// both ways.
+// WithLiterals returns the texts of a message, and adds further forms of them in which words are to be found.
 func WithLiterals(texts []string) []string {
 	for _, text := range texts {
-		if line := fingerprint.RewordedLine(text); line != "" { // a list rewords some errors, and people search for that
+		// A list of failures rewords some errors, and people search for what it shows.
+		if line := fingerprint.RewordedLine(text); line != "" {
 			texts = append(texts, line)
 		}
+		// The tokenizer reads a backslash as an escape of JSON. A text that is not JSON may quote JSON, but may also
+		// name C:\temp. So it is searched both ways.
 		if strings.Contains(text, `\`) && utf8.ValidString(text) && !json.Valid([]byte(text)) {
 			texts = append(texts, LiteralBackslashes.Replace(text))
 		}
@@ -24,8 +25,8 @@ func WithLiterals(texts []string) []string {
 	return texts
 }
 
-// ReasonOf returns what the field reason: sees of m. That is parked, the reason for which Holdfast has moved m to a
-// failure queue, or else a word that says why there is none.
+// ReasonOf returns the value that a condition on reason: sees for m. parked says why Holdfast has moved m to a failure
+// queue, and is empty if it has not. If that reason is missing or unreadable, the result says so in one word.
 func ReasonOf(m *broker.Stored, parked broker.Reason) string {
 	switch {
 	case m.CaptureErr != nil:

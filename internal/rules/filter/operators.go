@@ -28,7 +28,7 @@ var (
 // read differently, or refused.
 func QuoteOperators(text string) string {
 	seen := map[string]bool{} // by field
-	afterTime := false
+	afterTime := false        // the part before has a time
 	return simplePart.ReplaceAllStringFunc(text, func(part string) string {
 		match := simplePart.FindStringSubmatch(part)
 		field, value := match[1], match[2]

@@ -65,8 +65,8 @@ func Parse(text string, now time.Time) (*Node, error) {
 	return root, nil
 }
 
-// checkScope refuses a part that nests a condition which applies to the whole filter. state: may be combined only with
-// other states, and upto: and after: with nothing.
+// checkScope refuses a part that nests a condition which applies to the whole filter, as in "state:all OR bank". state:
+// may be combined only with other states, and upto: and after: with nothing.
 func checkScope(part *Node) error {
 	for c := range part.Conditions() {
 		isMixedState := c.Is("state") && !part.Only("state")
@@ -130,8 +130,8 @@ func (p *parser) all() (*Node, error) {
 	return n, err
 }
 
-// mergeRepeated fills in n.merged. Some fields may be repeated to give alternatives, as in queue:a queue:b. It refuses
-// two values for another field of which a message has only one, as in id:a id:b, since that could match nothing.
+// mergeRepeated fills in n.merged. Some fields may be repeated to give alternatives, as in queue:a queue:b. Others have
+// one value for each message, so that id:a id:b could match nothing, and is refused.
 func (n *Node) mergeRepeated() error {
 	firstOf := map[string]*Node{} // by field
 	for i, c := range n.Children {

@@ -11,7 +11,7 @@ import (
 // On Kafka, a queue is one consumer group of a topic, and is named TOPIC/GROUP. A group that reads a list of topics has
 // one queue for all of them, named */GROUP. People often write just the topic in a filter. This file deals with that.
 
-// NameGroups replaces each topic that a filter requires by those of queues that are its groups. A list of messages
+// NameGroups rewrites queue:TOPIC as a condition on each of queues that is a group of that topic. A list of messages
 // takes a topic for all its groups, but a replay or discard does not. So a command that a list suggests has to name the
 // groups.
 func NameGroups(text string, queues []string) string {
@@ -24,8 +24,8 @@ func NameGroups(text string, queues []string) string {
 		if part.Values("queue") == nil {
 			continue
 		}
-		// Repeated queue: parts are alternatives to each other. A part that is one of them must not turn into an OR,
-		// which would have to match in addition to the others.
+		// "queue:a queue:b" means either queue. But "queue:a queue:b/x OR queue:b/y" would require a, and a group of b
+		// too. So a part with a single queue is replaced by repeated parts.
 		separator := " OR "
 		if part.Is("queue") && !strings.HasPrefix(part.Text, "(") {
 			separator = " "

@@ -67,8 +67,9 @@ func isLiteral(field, value string) bool {
 	return c.Value == value && !quotesWouldEndWildcards
 }
 
-// Append adds a part to a filter. If the filter is invalid and ends with an operator, that operator would take the new
-// part as its operand. So it stays as it is, and its mistake is reported later.
+// Append adds a part to a filter. If the filter is invalid and ends with an operator, as "a OR" does, that operator
+// would take the new part as its operand. Such a filter is returned without the part, so that its mistake is reported
+// later.
 func Append(text, part string) string {
 	const tailBytes = 8 // enough for a keyword and what comes before it
 	text = strings.TrimSpace(text)

@@ -25,7 +25,8 @@ type Failure struct {
 func (f Failure) TimeToRepeat() time.Duration {
 	isUntimed := f.Began.IsZero() || f.Ended.IsZero() || f.Replayed
 
-	// Retries of unknown length may be long. By default, Celery's take nine minutes.
+	// Allow longer if the consumer should report, or if the original had retries of unknown length. By default,
+	// Celery's retries take nine minutes.
 	hasUntimedRetries := isUntimed && f.Attempts > 1
 	least := 30 * time.Second
 	if f.Reports || hasUntimedRetries {
@@ -65,8 +66,8 @@ type Target struct {
 	// each copy, so its silence is no success.
 	ReportsOutcomes bool
 
-	// OnlyHoldfastReads is true if no other client takes the copies, as when they wait in a retry topic beside the
-	// queue.
+	// OnlyHoldfastReads is true if only consumers that use Holdfast take the copies, as when those wait in one of its
+	// retry topics.
 	OnlyHoldfastReads bool
 
 	Expires bool // the copies can expire there

@@ -14,7 +14,7 @@ import (
 )
 
 // Apply fills in the policies that a queue will get when it is declared; see [management.Queue.ApplyPolicies]. Among
-// equal priorities RabbitMQ may choose any, so it prefers one that removes messages.
+// policies of equal priority RabbitMQ may choose any, so Apply assumes one that removes messages.
 func Apply(q *management.Queue, all []management.Policy) error {
 	// The length of the description is a rough measure: it is 0 for a harmless policy.
 	harm := func(p management.Policy) int { return len(Removals(&management.Queue{Effective: p.Definition})) }

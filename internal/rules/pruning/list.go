@@ -24,8 +24,7 @@ type Place struct {
 type Lister func(ctx context.Context, s broker.Sifter, p Place, depth broker.Depth, each func(*broker.Stored) error) error
 
 // List is the Lister for a program that does not link package triage and its decoders. It cannot read the source from
-// another library's headers, so in a shared queue it counts such a message for any source. That can only make the inbox
-// keep more records.
+// another library's headers, so in a shared queue such a message has an unknown source. See [Place.Strict].
 func List(ctx context.Context, s broker.Sifter, p Place, depth broker.Depth, each func(*broker.Stored) error) error {
 	// An exact count limits the scan. An approximate one cannot, but shows afterwards whether the scan has missed some.
 	var estimate sift.Estimate
@@ -56,6 +55,6 @@ func (p Place) has(m *broker.Stored) bool {
 	}
 	_, hasDeathHeader := m.Message.Headers["x-death"] // the copies that Holdfast parks have none
 	parkedByHoldfast := m.Capture != nil && !hasDeathHeader
-	known := parkedByHoldfast && source != "" && source != m.Queue
-	return !known && !p.Strict
+	hasOtherSource := parkedByHoldfast && source != "" && source != m.Queue
+	return !hasOtherSource && !p.Strict
 }

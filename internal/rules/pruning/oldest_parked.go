@@ -2,7 +2,7 @@
 //
 // An inbox records each processed message, so that a repeat has no effect, and prunes old records. A parked message has
 // failed and waits for a person, who may replay it much later. If its record were gone by then, it could take effect
-// twice. So whatever might hide a parked message is an error here. Start with [OldestParked].
+// twice. So a parked queue that cannot be read completely is an error here. Start with [OldestParked].
 //
 // The package decodes no body, so a service that prunes does not link the decoders.
 package pruning

@@ -25,8 +25,7 @@ const (
 	// minAge is how long a message must have been refused, including the wait that is still ahead, to count.
 	minAge = 10 * time.Second
 
-	// A message that stays refused spends most of its time in delays of longDelay or more. So only those delay queues
-	// are sampled.
+	// A message that stays refused spends most of its time in delays of longDelay or more.
 	longDelay = 30 * time.Second
 
 	sampleSize = 30
@@ -64,8 +63,8 @@ type delayQueue struct {
 // Without it, the delay queues of another backoff schedule or namespace on RabbitMQ are missed.
 func (f *Finder) Find(ctx context.Context, driver broker.Sifter, source string, listed []string) (found Found, err error) {
 	for i, queue := range delayQueuesOf(driver, source, listed) {
-		// The longest delay comes first, and is sampled in any case. The short delays are only counted, and only if a
-		// long one has had messages that count.
+		// Only the queues with long delays are sampled. The longest comes first, and counts as long in any case. The
+		// short ones are just counted, and only if messages were found in a long one.
 		isLong := i == 0 || queue.delay >= longDelay
 		if !isLong && found.Messages == 0 {
 			break

@@ -16,7 +16,8 @@ const (
 	// sureSteps is how many samples with redeliveries prove a loop. The redeliveries of one restart can span two.
 	sureSteps = 3
 
-	// sureRounds is how many redeliveries for each message of the queue prove a loop, in however few samples.
+	// sureRounds is how many redeliveries for each message of the queue suggest a loop, in however few samples. They
+	// prove it if they also outnumber the acknowledgements.
 	sureRounds = 10
 )
 

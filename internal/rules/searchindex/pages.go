@@ -73,16 +73,16 @@ func (s *Segment) cutList() []byte {
 	return list
 }
 
-// pop removes the first list, and appends its numbers to numbers. It takes those from First on that are less than
-// below.
-func (s *Segment) pop(numbers []int64, below int64) []int64 {
+// pop removes the first list, and appends its numbers to numbers. It takes only those from First up to limit,
+// exclusive.
+func (s *Segment) pop(numbers []int64, limit int64) []int64 {
 	list := s.cutList()
-	atMost := min(int64(len(list)), below-s.First) // each number takes at least one byte
+	atMost := min(int64(len(list)), limit-s.First) // each number takes at least one byte
 	numbers = slices.Grow(numbers, int(max(atMost, 0)))
 	for n := int64(0); ; {
 		distance, size := binary.Uvarint(list)
 		n += int64(distance)
-		if size <= 0 || n >= below {
+		if size <= 0 || n >= limit {
 			return numbers
 		}
 		list = list[size:]
@@ -92,11 +92,11 @@ func (s *Segment) pop(numbers []int64, below int64) []int64 {
 	}
 }
 
-// Find returns the numbers of the messages that have the term, lowest first, as far as they are less than below.
-func (s Segment) Find(want Term, below int64) []int64 {
+// Find returns the numbers of the messages that have the term, lowest first. It takes only those below limit.
+func (s Segment) Find(want Term, limit int64) []int64 {
 	for term, more := s.peekTerm(); more && term <= want; term, more = s.peekTerm() {
 		if term == want {
-			return s.pop(nil, below)
+			return s.pop(nil, limit)
 		}
 		s.cutList()
 	}

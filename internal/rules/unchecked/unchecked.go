@@ -42,8 +42,8 @@ type Set struct {
 
 	reported int // the largest count from [Set.Report]
 
-	// A search by the index of words never meets a message whose words could not be indexed. The store adds those
-	// separately, and then sets IndexRead, so that it does so only once.
+	// A search by the index of words does not meet a message whose words could not be indexed. The store adds those to
+	// the set separately, and sets IndexRead so that it does so only once.
 	IndexRead bool
 }
 

@@ -63,7 +63,8 @@ func (l *List) prepareLeaders() (leaders map[Source][]*Entry, candidates []*Entr
 			e.PartOf = ""
 			e.Deferred = false
 		}
-		if !e.EndedAt.IsZero() || len(e.Sources) != 1 || e.Sources[0].Queue == "" {
+		isOfOneQueue := len(e.Sources) == 1 && e.Sources[0].Queue != ""
+		if !e.EndedAt.IsZero() || !isOfOneQueue {
 			continue
 		}
 		source := e.Sources[0]

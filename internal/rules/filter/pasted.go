@@ -35,7 +35,8 @@ func rewritePasted(text string, with func(c *Node, part string) string) string {
 	}
 	for _, c := range slices.Backward(root.Children) { // backwards, so that the offsets stay valid
 		isBareComparison := c.Kind == Comparison && c.source == ""
-		if isBareComparison && !c.Wild() && isLiteral("", c.Name) {
+		const asWords = "" // no field
+		if isBareComparison && !c.Wild() && isLiteral(asWords, c.Name) {
 			text = text[:c.start] + with(c, text[c.start:c.end]) + text[c.end:]
 		}
 	}

@@ -35,7 +35,8 @@ func NameGroups(text string, queues []string) string {
 			for _, group := range resolve.GroupsAmong(queues, c.Value) {
 				groups = append(groups, Part("queue", group))
 			}
-			if len(groups) > 0 && !c.Wild() && !slices.Contains(queues, c.Value) {
+			namesOnlyTopic := len(groups) > 0 && !c.Wild() && !slices.Contains(queues, c.Value)
+			if namesOnlyTopic {
 				text = text[:c.start] + strings.Join(groups, separator) + text[c.end:]
 			}
 		}

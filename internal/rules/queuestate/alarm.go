@@ -1,6 +1,10 @@
 package queuestate
 
-import "time"
+import (
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/incident"
+)
 
 // alarm is the stored record of a queue's current incident, or else of its last. It begins when a finding is due, which
 // means that it has lasted long enough to be announced. Held messages and new dead letters have their own records,
@@ -58,7 +62,8 @@ func (a *alarm) end(now time.Time) {
 // letters, the alarm, whether the queue is well, and the waits from which the max wait is learnt.
 func (q *Queue) recordJudgement(now time.Time) {
 	t := &q.Track
-	j := q.newJudge(nil, now)
+	var noBrakeSigns incident.Brakes
+	j := q.newJudge(noBrakeSigns, now)
 	f := j.find()
 	j.hold.follow(f)
 	j.wave.follow(f)

@@ -130,7 +130,8 @@ func (h *deadLetterHistory) endWave(countsSuccesses bool, now time.Time) {
 	isTrickle := h.waveIsTrickle(countsSuccesses)
 	switch {
 	case now.Sub(h.LastAt) >= h.quietTime(): // it has fallen silent; several small waves make a trickle
-		if isTrickle && w.Peak <= max(smallWave, h.Usual+1) {
+		isSmallWave := isTrickle && w.Peak <= max(smallWave, h.Usual+1)
+		if isSmallWave {
 			h.SmallWaves++
 			if h.SmallWaves >= trickleWaves {
 				h.allowTrickle(w.Peak)

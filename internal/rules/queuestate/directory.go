@@ -26,8 +26,8 @@ type Listing struct {
 	HasReported bool  // some consumer has reported, perhaps long ago
 
 	// These are copied from the queue's [Track].
-	Expected, // it would be missed if it vanished
-	Unwell, // it may alarm
+	Expected         bool // it would be missed if it vanished
+	Unwell           bool // it may alarm
 	KeepsDeadLetters bool // it is a dead-letter queue with a state of its own
 }
 

@@ -69,7 +69,7 @@ func (h *habit) observe(wait time.Duration, mayEnd bool, now time.Time) {
 	if !hasEnded {
 		return
 	}
-	if h.Current > defaultLimit/2 && h.Current < max(maxLearntLimit, h.limit()) {
+	if h.Current > defaultLimit/2 && h.Current < max(maxLearntLimit, h.limit()) { // neither too short nor too long
 		h.learn(peak{now, h.Current})
 	}
 	h.Current = wait

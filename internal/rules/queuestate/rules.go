@@ -37,9 +37,9 @@ type stateRules struct {
 	fresh     bool // the broker's last answer is recent enough to judge by
 
 	// These are the results of the methods of [Queue] that have the same names.
-	pauseIsEffective, // an operator has paused the queue, and it stands still
-	replicasAreGone, // consumers used to report, and none does now
-	reportsCover, // the reports count the queue's work better than the broker does
+	pauseIsEffective bool // an operator has paused the queue, and it stands still
+	replicasAreGone  bool // consumers used to report, and none does now
+	reportsCover     bool // the reports count the queue's work better than the broker does
 	onlyFailuresShow bool // dead letters come, and nothing counts successes
 }
 

@@ -162,8 +162,9 @@ func (b *statusBuilder) describeControl() {
 		s.Warnings = append(s.Warnings, "the pause does not stop this queue: it has consumers that do not report to serve")
 	}
 	if b.Track.Limits != nil {
-		for _, r := range queues.CheckPause(*b.Track.Limits, nil) {
-			s.Warnings = append(s.Warnings, r.Detail)
+		var noneAccepted []queues.Code
+		for _, risk := range queues.CheckPause(*b.Track.Limits, noneAccepted) {
+			s.Warnings = append(s.Warnings, risk.Detail)
 		}
 	}
 }

@@ -35,7 +35,8 @@ func (q *Queue) advance(seen incident.Queue, deadLetters int64, reported step) s
 	limit, _ := q.limit()
 	poll := pollInfo{now: now, took: now.Sub(t.Waits.CountedAt), limit: limit, alarmed: t.Alarm.isOn()}
 	s, finished := t.stepSince(last, poll)
-	if !finished.Known() && len(q.Replicas.reporting()) > 0 && reported.Done > 0 { // the reports replace the counters
+	onlyReportsShowWork := !finished.Known() && len(q.Replicas.reporting()) > 0 && reported.Done > 0
+	if onlyReportsShowWork {
 		finished = optional.Counted(reported.Done)
 		s.Done = reported.Done
 	}
@@ -90,7 +91,9 @@ func (t *Track) stepSince(last *baseline, poll pollInfo) (s step, finished optio
 	s = last.stepTo(next)
 
 	// If more tasks were done than were waiting at the last poll, some have run as soon as they came.
-	if steps := t.Progress.Steps; t.MayHoldDelayedTasks && len(steps) > 0 && s.Done > steps[len(steps)-1].Backlog {
+	steps := t.Progress.Steps
+	ranTasksAtOnce := t.MayHoldDelayedTasks && len(steps) > 0 && s.Done > steps[len(steps)-1].Backlog
+	if ranTasksAtOnce {
 		t.Prompt = true
 	}
 	if next.LastTaken > 0 {

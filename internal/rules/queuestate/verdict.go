@@ -138,7 +138,9 @@ func (j *judge) reminder(f finding) string {
 	if t.Alarm.isOn() && t.Alarm.Relapses > 0 {
 		reminder += fmt.Sprint("/again/", t.Alarm.Relapses)
 	}
-	if until := j.queue.Control.SnoozedUntil; !j.isSnoozed() && until.After(t.WellAt) {
+	until := j.queue.Control.SnoozedUntil
+	outlastedSnooze := !j.isSnoozed() && until.After(t.WellAt)
+	if outlastedSnooze {
 		reminder += fmt.Sprint("/snoozed/", until.Unix())
 	}
 	return reminder

@@ -51,7 +51,8 @@ func (j *judge) lossWithoutDeadLetterQueue(f finding) string {
 // riskOfWaiting warns of a setting that endangers a waiting backlog, such as a short TTL, or returns "". The same
 // settings make Holdfast refuse to pause a queue, so it uses that check.
 func (j *judge) riskOfWaiting() string {
-	for _, risk := range queues.CheckPause(*j.queue.Track.Limits, nil) {
+	var noneAccepted []queues.Code
+	for _, risk := range queues.CheckPause(*j.queue.Track.Limits, noneAccepted) {
 		if risk.Level == queues.Refuse && j.status.Backlog > 0 {
 			return "Note that " + risk.Detail
 		}

@@ -114,7 +114,8 @@ func (w *waits) updatePartitions(seen []optional.Partition, poll pollInfo) (left
 			size = min(size, grown(p.FirstEnd, current.End))
 		}
 		leftOut += current.Backlog - size
-		if p.size() > 0 && deletedUnread(current.Offset, current.Finished) > deletedUnread(p.Offset, p.Finished) {
+		lostWaitingRecords := p.size() > 0 && deletedUnread(current.Offset, current.Finished) > deletedUnread(p.Offset, p.Finished)
+		if lostWaitingRecords {
 			w.LostAt = poll.now
 		}
 		p.update(size, current.Finished.Since(p.Finished), poll)

@@ -15,7 +15,8 @@ func (l *List) RenameTeam(from, to string) {
 		if e.Owner == from {
 			e.Owner = to
 		}
-		if e.OfGroup() || e.Kind == TeamFull { // only their keys and events name the team
+		// These are raised again and again, under keys and events that have the team's name.
+		if e.OfGroup() || e.Kind == TeamFull || e.Kind == BrokerLost {
 			l.rekey(e, from, to)
 		}
 	}

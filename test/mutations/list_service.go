@@ -53,8 +53,8 @@ var serviceMutations = []mutation{
 		name: "prune-ignores-unknown-source", part: inbox,
 		harm: "A service removes the record of a message in a shared parked queue that names no source.",
 		file: "internal/rules/pruning/list.go",
-		from: "return !known && !p.Strict",
-		to:   "return !known && p.Strict",
+		from: "return !hasOtherSource && !p.Strict",
+		to:   "return !hasOtherSource && p.Strict",
 		pkg:  "internal/rules/pruning", test: "TestOldestParked_counts_what_may_belong_to_the_queue",
 	},
 	{

@@ -28,7 +28,7 @@ type site struct {
 	downUntil                             int64             // serve
 	busyUntil                             int64             // the consumer
 	maxWait                               time.Duration
-	guessed, noAcknowledgements      bool
+	guessed, noAcknowledgements           bool
 	phase                                 int64 // of the snapshots
 	uncounted                             bool
 	trouble                               incident.Trouble

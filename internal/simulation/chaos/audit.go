@@ -9,7 +9,11 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// audit counts the messages, even if the faults have ended early.
+// The audit ends a run. It waits until the consumers are idle, reads the messages that they have parked (moved to a
+// queue for failed messages), and asks the ledger what became of each message.
+
+// audit puts the final counts into the report. It also counts if a signal has cut its wait short, and then returns an
+// error which says that the counts may be too early.
 func (r *run) audit(ctx context.Context) error {
 	err := r.awaitIdle(ctx)
 	if err != nil && !errors.Is(err, errGraceOver) {
@@ -29,15 +33,15 @@ func (r *run) audit(ctx context.Context) error {
 	return nil
 }
 
-// awaitIdle waits until the work is over and no message is missing, or until nothing has happened for
-// [Config.Patience]. The producer must be stopped.
+// awaitIdle waits until the consumers are idle and no message is missing, or until they have been idle for
+// [Config.Patience]. The caller must stop the producer first.
 func (r *run) awaitIdle(ctx context.Context) error {
 	began, sent := time.Now(), r.ledger.sent()
 	for sleep(ctx, 250*time.Millisecond) == nil {
 		lastCall := r.ledger.lastCallTime()
 		idle := time.Since(lastCall)
 		if idle < idlePeriod {
-			// A replay and its retries are a few calls for each message.
+			// The limit grows with the number of messages, because replays and their retries may still have to run.
 			if time.Since(began) > r.Patience+recoveryTimeout+time.Duration(sent)*handlerTime {
 				return errors.New("the work does not end: messages go round and round")
 			}
@@ -53,7 +57,8 @@ func (r *run) awaitIdle(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// collectParked enters the parked messages into the ledger, and takes them out of their queue.
+// collectParked records the newly parked messages in the ledger. It takes them out of their queue, or reads them from
+// serve's database if serve has done that.
 func (r *run) collectParked(ctx context.Context) error {
 	if r.storeServer != nil {
 		return r.storeServer.collect(ctx, r.ledger)
@@ -64,18 +69,18 @@ func (r *run) collectParked(ctx context.Context) error {
 			r.ledger.recordParked(m)
 			return broker.Action{Verb: broker.VerbDrop}, nil
 		})
-		if errors.Is(err, broker.ErrMissing) { // it was deleted, and nothing has been parked since
+		if errors.Is(err, broker.ErrMissing) { // a fault has deleted the queue, and nothing has been parked since
 			return nil
 		}
 		return err
 	})
 }
 
-// searchUnrouted notes which messages could not return from a delay queue. The run deletes its queues at the end,
-// so nobody could tell later whether the broker still had a missing message.
+// searchUnrouted looks for the missing messages in the queue where RabbitMQ puts a retry that cannot return from its
+// delay queue. The run deletes its queues at the end, so nobody could tell later whether the broker still had them.
 func (r *run) searchUnrouted(ctx context.Context) error {
-	sandbox, is := r.sandbox().(unroutedSandbox)
-	if !is {
+	sandbox, ok := r.sandbox().(unroutedSandbox)
+	if !ok {
 		return nil
 	}
 	queue := sandbox.unroutedQueue()

@@ -15,62 +15,68 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/simulation/supervise"
 )
 
+// This file runs in the consumer processes that a chaos run starts. Each message says how the handler must treat it,
+// and the handler prints a line for each call, which the parent process records in its ledger.
+
 const (
-	// childConfigEnv holds a child's configuration. Other users of the machine could see an argument.
+	// childConfigEnv is the variable that holds a [childConfig]. Its URL may have a password, which other users of the
+	// machine could see in an argument.
 	childConfigEnv = "HOLDFAST_CHAOS_ORDER"
 
-	// handlerTime is how long a call takes. It bounds the load on the broker: 200 calls in a second.
+	// handlerTime is how long a call takes. It bounds the load on the broker: two consumers with four handlers each make
+	// 200 calls a second.
 	handlerTime = 40 * time.Millisecond
 	concurrency = 4
 	prefetch    = 20
 )
 
-// policy has short waits, and the default limit of crashes.
+// policy is the consumers' retry policy. It has short waits, and the default limit of crashes.
 var policy = holdfast.Policy{
-	Ladder:  []time.Duration{100 * time.Millisecond, 100 * time.Millisecond, 300 * time.Millisecond, 300 * time.Millisecond},
-	Hold:    500 * time.Millisecond,
+	Ladder:  []time.Duration{100 * time.Millisecond, 100 * time.Millisecond, 300 * time.Millisecond, 300 * time.Millisecond}, // the backoff
+	Hold:    500 * time.Millisecond,                                                                                          // the wait of a message that the handler asks to hold
 	Timeout: 2 * time.Second,
 	Crashes: 5,
 }
 
-// childConfig tells a consumer where to work.
+// childConfig tells a child process where to work. The embedded broker uses only URL.
 type childConfig struct {
-	URL   string
-	Name  string
-	Proxy string
+	URL   string // of the broker
+	Name  string // of the run
+	Proxy string // the result of [proxyNodes]
 }
 
-func (o childConfig) envEntry() string {
-	text, _ := json.Marshal(o) // strings cannot fail
+func (c childConfig) envEntry() string {
+	text, _ := json.Marshal(c) // strings cannot fail
 	return childConfigEnv + "=" + string(text)
 }
 
-func readChildConfig(getenv func(string) string) (o childConfig, err error) {
-	if json.Unmarshal([]byte(getenv(childConfigEnv)), &o) != nil {
-		return o, fmt.Errorf("%w: only holdfast chaos starts this command", broker.ErrConfig)
+func readChildConfig(getenv func(string) string) (cfg childConfig, err error) {
+	if json.Unmarshal([]byte(getenv(childConfigEnv)), &cfg) != nil {
+		return cfg, fmt.Errorf("%w: only holdfast chaos starts this command", broker.ErrConfig)
 	}
-	return o, nil
+	return cfg, nil
 }
 
-// Consume is a consumer of a run, until ctx ends. It reports to out, which must not buffer.
+// Consume runs one consumer process until ctx ends. It writes a [handlerCall] to out for each call of the handler. out
+// must not buffer, because the process may be killed at any moment.
 func Consume(ctx context.Context, getenv func(string) string, out io.Writer) error {
-	o, err := readChildConfig(getenv)
+	cfg, err := readChildConfig(getenv)
 	if err != nil {
 		return err
 	}
-	s, err := newSandbox(o.URL, o.Name)
+	sandbox, err := newSandbox(cfg.URL, cfg.Name)
 	if err != nil {
 		return err
 	}
-	b, err := s.open(ctx, o.Proxy)
+	driver, err := sandbox.open(ctx, cfg.Proxy)
 	if err != nil {
 		return err
 	}
-	defer b.Close()
+	defer driver.Close()
 	h := &handler{out: json.NewEncoder(out)}
-	c, err := holdfast.NewConsumer(b, holdfast.ConsumerConfig{
-		Queue: s.queue(), Handler: h.handle, Policy: policy, Concurrency: concurrency, Prefetch: prefetch,
-		Observer: holdfast.Observers(), // the failures are deliberate, and stderr must show why the process ended
+	c, err := holdfast.NewConsumer(driver, holdfast.ConsumerConfig{
+		Queue: sandbox.queue(), Handler: h.handle, Policy: policy, Concurrency: concurrency, Prefetch: prefetch,
+		Observer: holdfast.Observers(), // log nothing: the failures are deliberate, and stderr must show why the process ended
 	})
 	if err != nil {
 		return err
@@ -84,25 +90,26 @@ type handler struct {
 }
 
 func (h *handler) handle(_ context.Context, m *holdfast.Message) error {
-	var b messageBody
-	if err := json.Unmarshal(m.Body, &b); err != nil {
+	var body messageBody
+	if err := json.Unmarshal(m.Body, &body); err != nil {
 		return holdfast.Malformed(err)
 	}
 	time.Sleep(handlerTime)
-	verdict := b.Kind.verdict(m)
+	verdict := body.Kind.verdict(m)
 	h.mu.Lock()
-	err := h.out.Encode(handlerCall{ID: b.ID, Done: verdict == nil, Marked: m.Redelivered})
+	err := h.out.Encode(handlerCall{ID: body.ID, Done: verdict == nil, Marked: m.Redelivered})
 	h.mu.Unlock()
 	switch {
-	case err != nil, b.Kind == killer:
+	case err != nil, body.Kind == killer:
 		os.Exit(supervise.CrashCode)
-	case b.Kind == hanging && verdict != nil:
-		time.Sleep(policy.Timeout + 3*time.Second) // so long that the consumer leaves it behind
+	case body.Kind == hanging && verdict != nil:
+		time.Sleep(policy.Timeout + 3*time.Second) // so long that the consumer stops waiting for this call
 	}
 	return verdict
 }
 
-// verdict needs no memory: all counts come with the message.
+// verdict returns the handler's result for this delivery of a message. It keeps no state, because the message carries
+// its own counts: Attempt, and Lap for how often it was held.
 func (k messageKind) verdict(m *holdfast.Message) error {
 	failure := errors.New("a " + string(k) + " message fails on purpose")
 	switch {

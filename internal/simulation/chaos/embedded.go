@@ -13,14 +13,17 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/simulation/supervise"
 )
 
-// Embed is the embedded broker of a run, until ctx ends. It works in the current folder, and
-// writes its URL to out, with the token.
+// With the URL embedded:DIR, a run needs no broker of the user's. It starts Holdfast's built-in NATS server as a child
+// process, which it may restart and kill.
+
+// Embed is that child process. It runs the broker in the current folder until ctx ends, and writes the broker's URL,
+// with its access token, to out.
 func Embed(ctx context.Context, getenv func(string) string, out io.Writer) error {
-	o, err := readChildConfig(getenv)
+	cfg, err := readChildConfig(getenv)
 	if err != nil {
 		return err
 	}
-	_, options, err := app.ParseEmbedded(o.URL)
+	_, options, err := app.ParseEmbedded(cfg.URL)
 	if err != nil {
 		return err
 	}
@@ -36,8 +39,8 @@ func Embed(ctx context.Context, getenv func(string) string, out io.Writer) error
 	return server.Close()
 }
 
-// startEmbedded starts a broker for the run alone, in a new folder inside the user's. So it has their disk
-// and their options, and it may be killed.
+// startEmbedded starts a broker that only this run uses, in a new folder inside the one that the URL names. So the
+// broker has the user's disk and options, and killing it harms nobody.
 func (r *run) startEmbedded(ctx context.Context) error {
 	parent, _, err := app.ParseEmbedded(r.URL)
 	if err != nil {
@@ -45,7 +48,7 @@ func (r *run) startEmbedded(ctx context.Context) error {
 	}
 	if os.Mkdir(parent, 0o700) == nil {
 		r.onCleanup(func() error {
-			_ = os.Remove(parent) // unless somebody else uses it by now
+			_ = os.Remove(parent) // this fails if somebody else has put files there meanwhile
 			return nil
 		})
 	}
@@ -55,7 +58,7 @@ func (r *run) startEmbedded(ctx context.Context) error {
 	}
 	r.embeddedURLs = make(chan string, 1)
 	r.embeddedBroker = (&supervise.Supervisor{Name: "the embedded broker", Fail: r.fail, OnLine: func(line []byte) { r.embeddedURLs <- string(line) }, Command: func() *exec.Cmd {
-		cmd := r.command([]string{childConfig{URL: r.URL}.envEntry()}, "broker")
+		cmd := r.childCommand([]string{childConfig{URL: r.URL}.envEntry()}, "broker")
 		cmd.Dir = dir
 		return cmd
 	}}).Start()
@@ -63,7 +66,7 @@ func (r *run) startEmbedded(ctx context.Context) error {
 	return r.awaitEmbedded(ctx)
 }
 
-// awaitEmbedded waits for the broker that has just been started. Its port and its token are new.
+// awaitEmbedded waits until the broker has started, and switches the run to its new port and token.
 func (r *run) awaitEmbedded(ctx context.Context) error {
 	select {
 	case url := <-r.embeddedURLs:
@@ -73,7 +76,8 @@ func (r *run) awaitEmbedded(ctx context.Context) error {
 	}
 }
 
-// restartEmbedded also restarts the broker's clients, because their URL has its port and token.
+// restartEmbedded stops or kills the broker, and starts it again. It also restarts the consumers and serve, because
+// their URL has the old port and token.
 func (r *run) restartEmbedded(ctx context.Context, gracefully bool) error {
 	r.embeddedBroker.Terminate(gracefully, true)
 	if err := r.awaitEmbedded(ctx); err != nil {

@@ -15,13 +15,15 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/simulation/supervise"
 )
 
-// fault is one way to break things. A fault without inject affects other users of the broker, so only a
-// command from the user causes it.
+// fault is one way to break things during a run. docs/dev/chaos.md describes each.
 type fault struct {
 	name string
 
-	// inject returns when the fault is over. An error of class [broker.ErrPermission] or
-	// [broker.ErrUnsupported] means that nothing has happened, and that the fault is skipped.
+	// inject causes the fault, and returns when it is over. [broker.ErrPermission] or [broker.ErrUnsupported] means
+	// that nothing has happened, and that the fault is skipped.
+	//
+	// inject is nil for a fault that affects other users of the broker. A shell command from the user causes such a
+	// fault, except that the run restarts and kills an embedded broker by itself.
 	inject func(r *run, ctx context.Context, rng *rand.Rand) error
 }
 
@@ -61,7 +63,7 @@ func Names() (names []string) {
 	return names
 }
 
-// CommandFaults returns the names of the faults that take a command.
+// CommandFaults returns the names of the faults for which the user can supply a shell command.
 func CommandFaults() (names []string) {
 	for _, f := range faults {
 		if f.inject == nil {
@@ -71,7 +73,7 @@ func CommandFaults() (names []string) {
 	return names
 }
 
-// skipReason says why a fault is skipped from the start. It is empty if it is not.
+// skipReason says why this run cannot cause f. It is empty if the run should try.
 func (r *run) skipReason(f fault) string {
 	switch {
 	case len(r.Only) > 0 && !slices.Contains(r.Only, f.name):
@@ -89,22 +91,23 @@ func (r *run) skipReason(f fault) string {
 	}
 }
 
+// inject causes f, and returns when it is over.
 func (r *run) inject(ctx context.Context, f fault, rng *rand.Rand) error {
-	kills := f.name == killBroker || f.name == loseLeader
-	if kills && strings.HasPrefix(schemeOf(r.URL), "amqp") {
-		// RabbitMQ can lose a whole quorum queue that it has just declared: see docs/brokers/rabbitmq.md.
+	killsServer := f.name == killBroker || f.name == loseLeader
+	if killsServer && strings.HasPrefix(schemeOf(r.URL), "amqp") {
+		// A killed RabbitMQ can lose a whole quorum queue that it has just declared: see docs/brokers/rabbitmq-faults.md.
 		if err := sleep(ctx, time.Until(r.declaredAt.Add(15*time.Second))); err != nil {
 			return err
 		}
 	}
-	r.ledger.beginFault(kills && r.sandbox().forgetsDeliveries())
+	r.ledger.beginFault(killsServer && r.sandbox().forgetsDeliveries())
 	switch {
 	case f.inject != nil:
 		return f.inject(r, ctx, rng)
 	case r.Commands[f.name] != "":
 		return r.runUserCommand(ctx, f.name)
 	default:
-		return r.restartEmbedded(ctx, !kills)
+		return r.restartEmbedded(ctx, !killsServer)
 	}
 }
 
@@ -113,7 +116,7 @@ func (r *run) inject(ctx context.Context, f fault, rng *rand.Rand) error {
 func (r *run) runUserCommand(ctx context.Context, name string) error {
 	cmd := shell(r.Commands[name])
 	cmd.Env = append(os.Environ(), "HOLDFAST_CHAOS_NAME="+r.report.Name, "HOLDFAST_CHAOS_QUEUE="+r.sandbox().queue())
-	if cluster, is := r.sandbox().(clusterSandbox); is {
+	if cluster, ok := r.sandbox().(clusterSandbox); ok {
 		var node int32
 		if err := r.retry(ctx, "find the node for "+name, func() (err error) {
 			node, err = cluster.nodeFor(ctx, name, r.report.Faults[name].Count)
@@ -131,7 +134,7 @@ func (r *run) runUserCommand(ctx context.Context, name string) error {
 	return nil
 }
 
-// victims are one consumer, or all.
+// victims picks one consumer at random, or all of them.
 func (r *run) victims(rng *rand.Rand) []consumer {
 	if i := rng.IntN(len(r.consumers) + 1); i < len(r.consumers) {
 		return r.consumers[i : i+1]
@@ -164,7 +167,8 @@ func (r *run) cut(_ context.Context, rng *rand.Rand) error {
 	return nil
 }
 
-// silence is sometimes too short to be noticed, and sometimes ends the sessions.
+// silence freezes the victims' connections. The time is sometimes too short to be noticed, and sometimes long enough to
+// end their sessions.
 func (r *run) silence(ctx context.Context, rng *rand.Rand) error {
 	for _, c := range r.victims(rng) {
 		c.proxy.Freeze(true)
@@ -173,6 +177,7 @@ func (r *run) silence(ctx context.Context, rng *rand.Rand) error {
 	return sleep(ctx, randomDuration(rng, time.Second, 8*time.Second))
 }
 
+// drop discards the bytes in one direction of the victims' connections for a while, and then closes the connections.
 func (r *run) drop(ctx context.Context, rng *rand.Rand) error {
 	for _, c := range r.victims(rng) {
 		c.proxy.Drop([]netfault.Direction{netfault.ToServer, netfault.ToClient}[rng.IntN(2)], true)
@@ -181,7 +186,8 @@ func (r *run) drop(ctx context.Context, rng *rand.Rand) error {
 	return sleep(ctx, randomDuration(rng, 100*time.Millisecond, time.Second))
 }
 
-// oversize sends a message that leaves no room for failure headers.
+// oversize sends a failing message of nearly the largest size. Holdfast retries and parks a message by publishing a
+// copy with headers that describe the failure, and this one leaves no room for them.
 func (r *run) oversize(ctx context.Context, _ *rand.Rand) error {
 	size, err := r.sandbox().maxMessageSize(ctx)
 	if err != nil {
@@ -190,8 +196,9 @@ func (r *run) oversize(ctx context.Context, _ *rand.Rand) error {
 	return r.sendAndAwait(ctx, bad, max(0, size-200))
 }
 
-// deleteParked first lets the work come to rest. Otherwise it would itself destroy messages
-// that the ledger has not seen.
+// deleteParked deletes the queue of the parked (finally failed) messages, and checks that a message can be parked
+// afterwards. It first lets the consumers finish and reads that queue. Otherwise the deletion itself would destroy
+// messages that the ledger has not seen.
 func (r *run) deleteParked(ctx context.Context, _ *rand.Rand) error {
 	r.stopProducer()
 	if err := r.awaitIdle(ctx); err != nil {
@@ -206,12 +213,13 @@ func (r *run) deleteParked(ctx context.Context, _ *rand.Rand) error {
 		return err
 	}
 	err = r.sendAndAwait(ctx, bad, 0)
-	r.declaredAt = time.Now()
+	r.declaredAt = time.Now() // a consumer has declared the queue again
 	return err
 }
 
 var errLoss = errors.New("messages are missing already")
 
+// fillParked makes the broker refuse to park messages for a few seconds.
 func (r *run) fillParked(ctx context.Context, rng *rand.Rand) error {
 	if err := r.sandbox().fillParked(ctx, true); err != nil {
 		return err

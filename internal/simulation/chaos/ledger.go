@@ -10,19 +10,24 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
+// The ledger records what happens to each message of a run: the broker's confirm, each call of a handler, and each copy
+// that was parked (moved to a queue for failed messages). [ledger.account] then checks two promises. Each message ends
+// as its kind demands, and each call after the first has Message.Redelivered set. A call with that flag is "marked".
+
 // messageKind says what the handler does with a message.
 type messageKind string
 
 const (
-	good    messageKind = "good"
+	good    messageKind = "good"    // succeeds at once
 	flaky   messageKind = "flaky"   // fails twice
-	held    messageKind = "held"    // is held once
-	bad     messageKind = "bad"     // fails until it is replayed
+	held    messageKind = "held"    // is postponed once, with holdfast.Hold
+	bad     messageKind = "bad"     // fails until it has been parked and replayed
 	hanging messageKind = "hanging" // its first attempt outlasts the timeout
 	killer  messageKind = "killer"  // ends the process
 )
 
-// expectedReason is the only reason for which a message may be parked. It is empty for the innocent.
+// expectedReason is the only reason for which a message of this kind may be parked. It is empty if the message must not
+// be parked at all.
 func (k messageKind) expectedReason() broker.Reason {
 	return map[messageKind]broker.Reason{bad: broker.ReasonExhausted, killer: broker.ReasonCrashLoop}[k]
 }
@@ -37,23 +42,23 @@ type messageBody struct {
 // handlerCall is the line that a consumer prints before its handler returns.
 type handlerCall struct {
 	ID     int  `json:"id"`
-	Done   bool `json:"done"`
-	Marked bool `json:"marked"` // as a redelivery
+	Done   bool `json:"done"`   // the call succeeds
+	Marked bool `json:"marked"` // Message.Redelivered was set
 }
 
 // ledgerEntry records the history of one message.
 type ledgerEntry struct {
-	kind      messageKind
-	confirmed bool
-	calls     int
-	done      int
-	parked    []broker.Reason
-	copies    int    // parked ones
-	foundIn   string // a queue from which no consumer takes it
+	kind         messageKind
+	confirmed    bool            // by the broker, to the producer
+	calls        int             // of a handler
+	done         int             // how many of those calls succeeded
+	parked       []broker.Reason // the distinct reasons of its parked copies
+	parkedCopies int
+	foundIn      string // the queue in which the audit found it stranded, if any
 
-	unmarked  int // calls, without those that a killed broker explains
-	round     int // of the last unmarked call
-	forgotten bool
+	unmarked       int  // unmarked calls, except the repetitions that a killed broker explains
+	lastUnmarkedAt int  // the number of the latest fault at its last unmarked call
+	forgotten      bool // a killed broker explains a repeated unmarked call
 }
 
 func (e *ledgerEntry) String() string {
@@ -66,14 +71,14 @@ func (e *ledgerEntry) String() string {
 
 // ledger knows every message of a run. Its methods may be called concurrently.
 type ledger struct {
-	replays bool // a bad message must be done in the end, by a plan
+	replays bool // the run replays parked messages, so a bad message must succeed in the end
 
 	mu              sync.Mutex
 	entries         []ledgerEntry  // by id - 1
 	newest          map[string]int // the highest id that each consumer has reported
-	lastCall        time.Time      // of the last call
-	round           int            // how many faults have begun
-	forgetfulRounds []int          // the rounds in which the broker may have forgotten deliveries
+	lastCall        time.Time
+	faultNumber     int   // of the latest fault that has begun, counted from 1
+	forgetfulFaults []int // the numbers of the faults in which the broker may have forgotten deliveries
 }
 
 func newLedger(replays bool) *ledger { return &ledger{replays: replays, newest: map[string]int{}} }
@@ -86,7 +91,8 @@ func (l *ledger) add(k messageKind) int {
 	return len(l.entries)
 }
 
-// update ignores an id that was never sent: the message that it stands for will be missed.
+// update calls do with the entry of id, under the lock. It ignores an id that was never sent, such as the 0 of a
+// damaged message. The real message then shows up as missing.
 func (l *ledger) update(id int, do func(*ledgerEntry)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -97,59 +103,61 @@ func (l *ledger) update(id int, do func(*ledgerEntry)) {
 
 func (l *ledger) confirm(id int) { l.update(id, func(e *ledgerEntry) { e.confirmed = true }) }
 
-// recordCall takes a line from a consumer. The order of two consumers' lines means nothing, so the rule
-// is that only one call of a message may be unmarked, whichever it is.
+// recordCall records a [handlerCall] that a consumer has printed. The lines of two consumers can arrive in any order,
+// so the first line of a message need not be its first call. The ledger therefore allows one unmarked call, whichever
+// it is.
 func (l *ledger) recordCall(consumer string, line []byte) {
-	var c handlerCall
-	_ = json.Unmarshal(line, &c) // a line that a kill has cut off has the id 0, and its message was not acknowledged
-	l.update(c.ID, func(e *ledgerEntry) {
-		l.newest[consumer] = max(l.newest[consumer], c.ID)
+	var call handlerCall
+	_ = json.Unmarshal(line, &call) // a line that a kill has cut off has the id 0, and its message was not acknowledged
+	l.update(call.ID, func(e *ledgerEntry) {
+		l.newest[consumer] = max(l.newest[consumer], call.ID)
 		l.lastCall = time.Now()
 		e.calls++
-		if c.Done {
+		if call.Done {
 			e.done++
 		}
-		if c.Marked {
+		if call.Marked {
 			return
 		}
-		if e.unmarked > 0 && l.forgotSince(e.round) {
+		if e.unmarked > 0 && l.mayHaveForgotten(e.lastUnmarkedAt) {
 			e.forgotten = true
 		} else {
 			e.unmarked++
 		}
-		e.round = l.round
+		e.lastUnmarkedAt = l.faultNumber
 	})
 }
 
-// forgotSince reports whether the broker was killed during that round, or to begin the next.
-func (l *ledger) forgotSince(round int) bool {
-	return slices.Contains(l.forgetfulRounds, round) || slices.Contains(l.forgetfulRounds, round+1)
+// mayHaveForgotten reports whether the broker may have forgotten a delivery that it made while faultNumber was the
+// latest fault. A killed JetStream server forgets its last deliveries, so the kill must be that fault or the next.
+func (l *ledger) mayHaveForgotten(faultNumber int) bool {
+	return slices.Contains(l.forgetfulFaults, faultNumber) || slices.Contains(l.forgetfulFaults, faultNumber+1)
 }
 
-// beginFault notes that a fault begins.
-func (l *ledger) beginFault(forgets bool) {
+func (l *ledger) beginFault(brokerMayForget bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.round++
-	if forgets {
-		l.forgetfulRounds = append(l.forgetfulRounds, l.round)
+	l.faultNumber++
+	if brokerMayForget {
+		l.forgetfulFaults = append(l.forgetfulFaults, l.faultNumber)
 	}
 }
 
-// recordParked enters a copy that was found in the parked queue or in the failure store.
+// recordParked records a copy that was found in the parked queue or in serve's database. A copy that lacks its failure
+// headers (Capture), or was parked before its last attempt, gets a made-up reason that no kind expects.
 func (l *ledger) recordParked(m *broker.Stored) {
-	var b messageBody
-	_ = json.Unmarshal(m.Message.Body, &b) // a damaged copy has the id 0
+	var body messageBody
+	_ = json.Unmarshal(m.Message.Body, &body) // a damaged copy has the id 0
 	reason := broker.Reason("no capture")
 	if m.Capture != nil {
 		reason = m.Capture.Reason
 	}
-	// The calls cannot show this: an attempt that times out may be killed before it reports.
+	// Counting the reported calls would not do: an attempt that times out may be killed before it reports.
 	if reason == broker.ReasonExhausted && m.Capture.Attempt <= len(policy.Ladder) {
 		reason = broker.Reason(fmt.Sprintf("exhausted at attempt %d", m.Capture.Attempt))
 	}
-	l.update(b.ID, func(e *ledgerEntry) {
-		e.copies++
+	l.update(body.ID, func(e *ledgerEntry) {
+		e.parkedCopies++
 		if !slices.Contains(e.parked, reason) {
 			e.parked = append(e.parked, reason)
 		}
@@ -158,9 +166,9 @@ func (l *ledger) recordParked(m *broker.Stored) {
 
 // recordFound enters a copy that is still on the broker, in a queue from which no consumer takes it.
 func (l *ledger) recordFound(m *broker.Stored, queue string) {
-	var b messageBody
-	_ = json.Unmarshal(m.Message.Body, &b) // a damaged copy has the id 0
-	l.update(b.ID, func(e *ledgerEntry) { e.foundIn = queue })
+	var body messageBody
+	_ = json.Unmarshal(m.Message.Body, &body) // a damaged copy has the id 0
+	l.update(body.ID, func(e *ledgerEntry) { e.foundIn = queue })
 }
 
 // sent is the id of the last message.
@@ -184,11 +192,12 @@ func (l *ledger) lastCallTime() time.Time {
 }
 
 // isSettled reports whether a message is done or parked.
-func (l *ledger) isSettled(id int) (is bool) {
-	l.update(id, func(e *ledgerEntry) { is = e.done > 0 || len(e.parked) > 0 })
-	return is
+func (l *ledger) isSettled(id int) (settled bool) {
+	l.update(id, func(e *ledgerEntry) { settled = e.done > 0 || len(e.parked) > 0 })
+	return settled
 }
 
+// account counts the messages by their outcome so far.
 func (l *ledger) account() *Account {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -202,7 +211,7 @@ func (l *ledger) account() *Account {
 		if e.done > 1 {
 			a.Repeated++
 		}
-		if e.copies > 1 {
+		if e.parkedCopies > 1 {
 			a.ParkedTwice++
 		}
 		if e.forgotten {
@@ -214,13 +223,13 @@ func (l *ledger) account() *Account {
 
 // classify adds the outcome of one message to a.
 func (l *ledger) classify(a *Account, id int, e *ledgerEntry) {
-	wantsDone := e.kind.expectedReason() == "" || e.kind == bad && l.replays
+	mustSucceed := e.kind.expectedReason() == "" || e.kind == bad && l.replays
 	switch {
-	case slices.ContainsFunc(e.parked, func(r broker.Reason) bool { return r != e.kind.expectedReason() }), e.done > 0 && !wantsDone:
+	case slices.ContainsFunc(e.parked, func(r broker.Reason) bool { return r != e.kind.expectedReason() }), e.done > 0 && !mustSucceed:
 		a.WrongFate.add(id, e)
 	case e.done > 0:
 		a.Done++
-	case len(e.parked) > 0 && !wantsDone:
+	case len(e.parked) > 0 && !mustSucceed:
 		a.Parked++
 	case !e.confirmed && e.calls == 0 && len(e.parked) == 0:
 		a.Unconfirmed++

@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	// backlog is how far the producer runs ahead: enough to fill the consumers' prefetch.
+	// backlog is how many messages the producer runs ahead of the consumers: enough to fill their prefetch.
 	backlog = 3 * prefetch
 
-	// maxSendInterval keeps messages coming even with a full backlog, since that may have been lost.
+	// maxSendInterval keeps messages coming even when the backlog seems full, because a fault may have destroyed it.
 	maxSendInterval = 200 * time.Millisecond
 )
 
-// kindOf makes one in twenty messages bad, one flaky and one held.
+// kindOf picks the kind of the n-th message. On average, one in twenty is bad, one flaky and one held.
 func kindOf(seed uint64, n int) messageKind {
 	if i := rand.New(rand.NewPCG(seed, uint64(n))).IntN(20); i < 3 {
 		return []messageKind{bad, flaky, held}[i]
@@ -33,12 +33,14 @@ func kindOf(seed uint64, n int) messageKind {
 // work of Holdfast or of the broker.
 func (r *run) produce(ctx context.Context) {
 	for ; ctx.Err() == nil; _ = sleep(ctx, time.Second) {
-		_ = r.withOutlet(ctx, func(out broker.Outlet) error { // if it never works again, the consumers seem to stand still
-			var last time.Time
+		// Faults break the publisher, so it is opened again after any error. If it never works again, the run fails while
+		// it waits for the consumers to get new messages.
+		_ = r.withOutlet(ctx, func(out broker.Outlet) error {
+			var lastSent time.Time
 			for out.Err() == nil && sleep(ctx, 20*time.Millisecond) == nil {
-				for r.ledger.sent()-r.highestID() < backlog || time.Since(last) > maxSendInterval {
+				for r.ledger.sent()-r.highestID() < backlog || time.Since(lastSent) > maxSendInterval {
 					r.send(out, kindOf(r.Seed, r.ledger.sent()), 0, func(error) {})
-					last = time.Now()
+					lastSent = time.Now()
 				}
 			}
 			return nil
@@ -54,7 +56,8 @@ func (r *run) highestID() (id int) {
 	return id
 }
 
-// withOutlet goes around the proxies, and returns when the outcome of each message is known.
+// withOutlet calls do with an outlet: an asynchronous publisher for the source queue, which bypasses the proxies. It
+// then waits up to five seconds for the outstanding confirms.
 func (r *run) withOutlet(ctx context.Context, do func(broker.Outlet) error) error {
 	return r.withDriver(ctx, func(d driver) error {
 		destination, _ := r.sandbox().publishTarget()
@@ -70,9 +73,10 @@ func (r *run) withOutlet(ctx context.Context, do func(broker.Outlet) error) erro
 	})
 }
 
-func (r *run) send(out broker.Outlet, k messageKind, padding int, done func(error)) (id int) {
-	id = r.ledger.add(k)
-	text, _ := json.Marshal(messageBody{ID: id, Kind: k, Padding: strings.Repeat("x", padding)}) // numbers and strings cannot fail
+// send records a new message in the ledger and publishes it, with padding extra bytes. done gets the broker's answer.
+func (r *run) send(out broker.Outlet, kind messageKind, padding int, done func(error)) (id int) {
+	id = r.ledger.add(kind)
+	text, _ := json.Marshal(messageBody{ID: id, Kind: kind, Padding: strings.Repeat("x", padding)}) // numbers and strings cannot fail
 	_, key := r.sandbox().publishTarget()
 	out.Publish(key, &broker.Message{ID: strconv.Itoa(id), Body: text}, func(err error) {
 		if err == nil {
@@ -83,13 +87,13 @@ func (r *run) send(out broker.Outlet, k messageKind, padding int, done func(erro
 	return id
 }
 
-// sendAndAwait sends one message, and waits until it is done or parked.
-func (r *run) sendAndAwait(ctx context.Context, k messageKind, padding int) error {
+// sendAndAwait sends one message, and waits until a consumer has handled it successfully or parked it as failed.
+func (r *run) sendAndAwait(ctx context.Context, kind messageKind, padding int) error {
 	var id int
-	err := r.retry(ctx, "send a "+string(k)+" message", func() error {
+	err := r.retry(ctx, "send a "+string(kind)+" message", func() error {
 		outcome := make(chan error, 1)
 		return r.withOutlet(ctx, func(out broker.Outlet) error {
-			id = r.send(out, k, padding, func(err error) { outcome <- err })
+			id = r.send(out, kind, padding, func(err error) { outcome <- err })
 			select {
 			case err := <-outcome:
 				return err
@@ -101,7 +105,7 @@ func (r *run) sendAndAwait(ctx context.Context, k messageKind, padding int) erro
 	if err != nil {
 		return err
 	}
-	return r.retry(ctx, "see the end of a "+string(k)+" message", func() error {
+	return r.retry(ctx, "see the end of a "+string(kind)+" message", func() error {
 		err := r.collectParked(ctx)
 		if r.ledger.isSettled(id) {
 			return nil

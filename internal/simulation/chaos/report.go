@@ -8,21 +8,22 @@ type Report struct {
 	OK      bool    `json:"ok"`
 	Seed    uint64  `json:"seed"`
 	Broker  string  `json:"broker"`
-	Name    string  `json:"name"`
+	Name    string  `json:"name"` // of the run; the prefix of its queues
 	Elapsed float64 `json:"elapsed_seconds"`
 
 	Faults  map[string]Tally  `json:"faults"`
-	Skipped map[string]string `json:"skipped"` // why, by fault
+	Skipped map[string]string `json:"skipped"` // the reason, by the fault's name
 
 	// Messages is nil if the run ended before they could be counted.
 	Messages *Account `json:"messages"`
-	Plans    int      `json:"plans"`
+	Plans    int      `json:"plans"` // how many replay jobs were started; see [Config.Serve]
 
 	// Problems are all reasons why OK is false, as sentences.
 	Problems []string `json:"problems"`
 }
 
-// markUntriedSkipped names the faults that had no turn. Otherwise a short run would seem to have tried all that it could.
+// markUntriedSkipped lists as skipped the faults that the run did not get to. Otherwise a short run would seem to have
+// tried all that it could.
 func (r *Report) markUntriedSkipped() {
 	for _, name := range Names() {
 		if r.Faults[name].Count == 0 && r.Skipped[name] == "" {
@@ -31,8 +32,8 @@ func (r *Report) markUntriedSkipped() {
 	}
 }
 
-// Tally is how often a fault was caused. Recovery is the longest time from its end until every
-// consumer worked on new messages.
+// Tally sums up one kind of fault. Count is how often it was caused. Recovery is the longest time from its end until
+// every consumer worked on new messages.
 type Tally struct {
 	Count    int     `json:"count"`
 	Recovery float64 `json:"longest_recovery_seconds"`
@@ -41,24 +42,25 @@ type Tally struct {
 // Account counts all messages by outcome: Sent = Done + Parked + Unconfirmed + Lost + WrongFate.
 type Account struct {
 	Sent        int `json:"sent"`
-	Done        int `json:"done"`
-	Parked      int `json:"parked"`
+	Done        int `json:"done"`        // a handler succeeded
+	Parked      int `json:"parked"`      // they failed on purpose, and were moved to the queue for failed messages
 	Unconfirmed int `json:"unconfirmed"` // the broker did not confirm them, and they never arrived
 
-	// Repeated were done more than once. Forgotten ran twice without a mark, because a JetStream
-	// server was killed just after the first time: see docs/brokers/jetstream.md.
+	// Repeated counts the messages that succeeded more than once. Forgotten counts those that ran twice without the
+	// flag Redelivered, because a JetStream server was killed just after the first call: see docs/brokers/jetstream.md.
 	Repeated  int `json:"repeated"`
 	Forgotten int `json:"forgotten"`
 
-	// ParkedTwice had several parked copies. A lost confirm is enough for that.
+	// ParkedTwice counts the messages with several parked copies. That does not fail the run, because a lost confirm
+	// causes it.
 	ParkedTwice int `json:"parked_twice"`
 
 	Lost      Finding `json:"lost"`       // neither done nor parked
-	WrongFate Finding `json:"wrong_fate"` // parked although innocent, too early, or for the wrong reason
-	Unmarked  Finding `json:"unmarked"`   // ran twice, and neither call was marked as a redelivery
+	WrongFate Finding `json:"wrong_fate"` // parked needlessly, too early or for the wrong reason, or done although they must fail
+	Unmarked  Finding `json:"unmarked"`   // ran twice, and neither call had the flag Redelivered
 }
 
-// Finding counts messages, and names the first of them.
+// Finding counts the messages that broke one rule, and describes the first few.
 type Finding struct {
 	Count    int      `json:"count"`
 	Examples []string `json:"examples,omitempty"`

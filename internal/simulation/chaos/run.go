@@ -30,11 +30,11 @@ const (
 	// reminderInterval is how often a long wait says why it lasts.
 	reminderInterval = 30 * time.Second
 
-	// idlePeriod is how long no handler may have run before the work counts as over.
+	// idlePeriod is how long no handler must have run before the consumers count as idle.
 	idlePeriod = 3 * time.Second
 
-	// signalGrace is how long the current fault may go on after a signal, and then the count. Without
-	// a bound, people would send a second signal, which leaves the queues behind.
+	// signalGrace is how long the current fault may continue after Ctrl-C. The final audit then gets as long again.
+	// Without a bound, people would send a second signal, which leaves the queues behind.
 	signalGrace = 30 * time.Second
 )
 
@@ -48,56 +48,58 @@ type run struct {
 	Config
 	report   Report
 	ledger   *ledger
-	fail     context.CancelCauseFunc
+	fail     context.CancelCauseFunc // aborts the run, as when a child process dies unexpectedly
 	cleanups []func() error
 
 	endpoint   atomic.Pointer[brokerEndpoint]
-	declaredAt time.Time // when the last queue was made
+	declaredAt time.Time // when the consumers last declared a queue
 
 	consumers      []consumer
 	stopProducer   func()
-	storeServer    *storeServer          // with Serve
-	embeddedBroker *supervise.Supervisor // with the embedded broker
-	embeddedURLs   chan string
+	storeServer    *storeServer          // nil without [Config.Serve]
+	embeddedBroker *supervise.Supervisor // nil unless the run starts its own broker
+	embeddedURLs   chan string           // gets that broker's URL after each of its starts
 }
 
-// brokerEndpoint changes when the embedded broker restarts.
+// brokerEndpoint is how the run reaches the broker. It is replaced when the embedded broker restarts on a new port.
 type brokerEndpoint struct {
 	url     string
 	sandbox sandbox
 }
 
+// consumer is the run's handle on one consumer process.
 type consumer struct {
 	*supervise.Supervisor
-	proxy *netfault.Proxy // its own, so that a network fault hits nobody else
+	proxy *netfault.Proxy // each consumer has its own, so that a network fault hits nobody else
 }
 
-// Run makes one run. When signal ends, no further fault begins, but the run still counts its
-// messages and removes what it has created. It returns an error if it could not begin. All later
-// trouble is in the report.
+// Run causes faults until a limit in cfg is reached, and then accounts for the messages. signal is a context that ends
+// at Ctrl-C. No further fault begins then, but the run still counts its messages and removes what it has created. Run
+// returns an error if it could not begin. Later problems are in the report.
 func Run(signal context.Context, cfg Config) (*Report, error) {
 	if err := cfg.check(); err != nil {
 		return nil, err
 	}
 	began := time.Now()
 	r := &run{Config: cfg, ledger: newLedger(cfg.Serve), report: Report{
-		// Not from the seed: two runs with one seed must not share a queue.
+		// The name does not come from the seed, because two runs with one seed must not share a queue.
 		Seed: cfg.Seed, Name: cfg.Namespace + ".chaos-" + strings.ToLower(cryptorand.Text()[:10]),
 		Faults: map[string]Tally{}, Skipped: map[string]string{}, Problems: []string{},
 	}}
 	ctx, fail := context.WithCancelCause(context.WithoutCancel(signal))
 	defer fail(nil)
 	r.fail = fail
-	outliveSignal := context.AfterFunc(signal, func() { fail(errSignal) }) // there is nothing to count yet
+	// During the setup there is nothing to count yet, so a signal aborts the run at once.
+	stopAbortingOnSignal := context.AfterFunc(signal, func() { fail(errSignal) })
 	if err := r.setUp(ctx); err != nil {
 		return nil, errors.Join(err, r.cleanUp())
 	}
-	outliveSignal()
+	stopAbortingOnSignal()
 	defer context.AfterFunc(signal, func() {
 		r.Logf("a signal has come: finishing this fault, counting the messages and cleaning up. A second signal leaves the queues behind")
 	})()
 	err := withGrace(ctx, signal, func(ctx context.Context) error { return r.runFaults(ctx, signal) })
-	if !errors.Is(err, context.Cause(ctx)) { // which the audit reports
+	if !errors.Is(err, context.Cause(ctx)) { // if the run was aborted, the audit reports why
 		r.addProblem(err)
 	}
 	r.report.markUntriedSkipped()
@@ -127,7 +129,7 @@ func (r *run) setUp(ctx context.Context) (err error) {
 		err = r.openStoreServer(ctx)
 	}
 	if err == nil {
-		err = r.create(ctx)
+		err = r.createQueues(ctx)
 	}
 	if err != nil {
 		return err
@@ -135,32 +137,34 @@ func (r *run) setUp(ctx context.Context) (err error) {
 	return r.startChildren(ctx)
 }
 
-// create attaches once, as a consumer would. So a missing permission shows before anything runs.
-func (r *run) create(ctx context.Context) error {
+// createQueues creates the source queue, and attaches to it once as a consumer would, which declares Holdfast's own
+// queues. So a missing permission shows before any child process consumes.
+func (r *run) createQueues(ctx context.Context) error {
 	r.Logf("seed %d; the names of all that this run creates begin with %s", r.Seed, r.report.Name)
-	// A request that Ctrl-C has cut off could still be carried out after the removal.
+	// Ctrl-C must not cut off a request: the broker could still carry it out after the cleanup, and leave a queue behind.
 	ctx = context.WithoutCancel(ctx)
 	err := r.sandbox().create(ctx, r.Replicas)
-	if r.embeddedBroker == nil { // the embedded broker goes with its folder
-		refused := errors.Is(err, broker.ErrPermission)
-		r.onCleanup(func() error { return r.remove(ctx, refused) })
+	if r.embeddedBroker == nil { // an embedded broker's queues are deleted with its folder
+		creationRefused := errors.Is(err, broker.ErrPermission)
+		r.onCleanup(func() error { return r.removeQueues(ctx, creationRefused) })
 	}
 	if err != nil {
 		return fmt.Errorf("creating %s: %w", r.sandbox().queue(), err)
 	}
 	return r.withDriver(ctx, func(d driver) error {
-		s, err := d.Open(ctx, broker.Subscription{Queue: r.sandbox().queue(), Rungs: slices.Compact(slices.Clone(policy.Ladder)), Hold: policy.Hold})
+		session, err := d.Open(ctx, broker.Subscription{Queue: r.sandbox().queue(), Rungs: slices.Compact(slices.Clone(policy.Ladder)), Hold: policy.Hold})
 		if err != nil {
 			return err
 		}
-		r.report.Broker = s.Capabilities().Broker
+		r.report.Broker = session.Capabilities().Broker
 		r.declaredAt = time.Now()
-		return s.Close(ctx)
+		return session.Close(ctx)
 	})
 }
 
-// remove does not complain that it may not remove what it was not allowed to create.
-func (r *run) remove(ctx context.Context, refused bool) error {
+// removeQueues deletes what the run has created on the broker, and keeps trying for a minute. If the broker refused the
+// creation for lack of permission, then a refused deletion is no error.
+func (r *run) removeQueues(ctx context.Context, creationRefused bool) error {
 	receiptQueue := ""
 	if r.storeServer != nil {
 		receiptQueue = r.storeServer.receiptQueue
@@ -170,7 +174,7 @@ func (r *run) remove(ctx context.Context, refused bool) error {
 	for {
 		err := r.sandbox().remove(ctx, receiptQueue)
 		forbidden := errors.Is(err, broker.ErrPermission)
-		if err == nil || forbidden && refused {
+		if err == nil || forbidden && creationRefused {
 			return nil
 		}
 		if forbidden || sleep(ctx, time.Second) != nil {
@@ -179,32 +183,33 @@ func (r *run) remove(ctx context.Context, refused bool) error {
 	}
 }
 
+// startChildren starts the consumers, each behind its own proxy, and serve if the run uses it.
 func (r *run) startChildren(ctx context.Context) error {
 	for _, name := range []string{"consumer 1", "consumer 2"} {
-		p, err := netfault.Start(r.dialBroker)
+		proxy, err := netfault.Start(r.dialBroker)
 		if err != nil {
 			return err
 		}
 		r.onCleanup(func() error {
-			p.Close()
+			proxy.Close()
 			return nil
 		})
-		proxy, err := proxyNodes(ctx, r.sandbox(), p)
+		proxyAddress, err := proxyNodes(ctx, r.sandbox(), proxy)
 		if err != nil {
 			return err
 		}
-		c := &supervise.Supervisor{Name: name, Fail: r.fail, OnLine: func(line []byte) { r.ledger.recordCall(name, line) }, Command: func() *exec.Cmd {
-			return r.command([]string{childConfig{r.endpoint.Load().url, r.report.Name, proxy}.envEntry()}, "consumer")
+		child := &supervise.Supervisor{Name: name, Fail: r.fail, OnLine: func(line []byte) { r.ledger.recordCall(name, line) }, Command: func() *exec.Cmd {
+			return r.childCommand([]string{childConfig{r.endpoint.Load().url, r.report.Name, proxyAddress}.envEntry()}, "consumer")
 		}}
-		r.killOnCleanup(c.Start())
-		r.consumers = append(r.consumers, consumer{c, p})
+		r.killOnCleanup(child.Start())
+		r.consumers = append(r.consumers, consumer{child, proxy})
 	}
 	if r.storeServer != nil {
 		r.killOnCleanup(r.storeServer.Start())
 		stop := background(ctx, r.storeServer.runPlans)
 		r.onCleanup(func() error {
 			stop()
-			r.report.Plans = r.storeServer.plans
+			r.report.Plans = r.storeServer.plansStarted
 			return nil
 		})
 	}
@@ -222,8 +227,8 @@ func (r *run) dialBroker(ctx context.Context) (conn net.Conn, err error) {
 	return conn, err
 }
 
-// runFaults causes one fault after the other, in rounds: each round has every fault once. A signal
-// does not cut a fault short, because a fault that is not undone keeps messages from their end.
+// runFaults causes one fault after another, in rounds. Each round has every possible fault once, in random order. A
+// signal lets the current fault finish, because messages could not be handled or parked while a fault remains in place.
 func (r *run) runFaults(ctx, signal context.Context) error {
 	for _, f := range faults {
 		if why := r.skipReason(f); why != "" {
@@ -237,7 +242,7 @@ func (r *run) runFaults(ctx, signal context.Context) error {
 	}
 	rng, began := rand.New(rand.NewPCG(r.Seed, 0)), time.Now()
 	var round []fault
-	for n := 0; r.wantsMore(n, time.Since(began)); round = round[1:] {
+	for caused := 0; r.wantsMore(caused, time.Since(began)); round = round[1:] {
 		if signal.Err() != nil {
 			return errSignal
 		}
@@ -250,23 +255,23 @@ func (r *run) runFaults(ctx, signal context.Context) error {
 		}
 		name := round[0].name
 		if err := r.runFault(ctx, round[0], rng); err != nil {
-			return fmt.Errorf("fault %d, %s: %w", n+1, name, err)
+			return fmt.Errorf("fault %d, %s: %w", caused+1, name, err)
 		}
 		if r.report.Skipped[name] == "" {
-			n++
-			r.Logf("fault %d, %s: work goes on; %d messages so far", n, name, r.ledger.sent())
+			caused++
+			r.Logf("fault %d, %s: work goes on; %d messages so far", caused, name, r.ledger.sent())
 		}
 	}
 	return nil
 }
 
-// wantsMore reports whether another fault follows the first n. Every run has at least one.
-func (r *run) wantsMore(n int, elapsed time.Duration) bool {
-	return n == 0 || n != r.Faults && (r.Duration == 0 || elapsed < r.Duration)
+// wantsMore reports whether the run's limits allow another fault. Every run has at least one.
+func (r *run) wantsMore(caused int, elapsed time.Duration) bool {
+	return caused == 0 || caused != r.Faults && (r.Duration == 0 || elapsed < r.Duration)
 }
 
-// runFault causes one fault, and waits until the work goes on. Faults do not overlap, because
-// five lost deliveries in a row rightly park any message.
+// runFault causes one fault, and waits until the consumers work again. Faults must not overlap: Holdfast rightly parks
+// any message after five deliveries without an outcome, and the run could not tell that from a defect.
 func (r *run) runFault(ctx context.Context, f fault, rng *rand.Rand) error {
 	if err := sleep(ctx, randomDuration(rng, 200*time.Millisecond, time.Second)); err != nil {
 		return err
@@ -276,21 +281,21 @@ func (r *run) runFault(ctx context.Context, f fault, rng *rand.Rand) error {
 		r.report.Skipped[f.name] = err.Error()
 		return nil
 	}
-	over := time.Now()
+	faultEnded := time.Now()
 	if err == nil {
 		err = r.awaitRecovery(ctx)
 	}
-	was := r.report.Faults[f.name]
-	r.report.Faults[f.name] = Tally{Count: was.Count + 1, Recovery: max(was.Recovery, seconds(time.Since(over)))}
+	earlier := r.report.Faults[f.name]
+	r.report.Faults[f.name] = Tally{Count: earlier.Count + 1, Recovery: max(earlier.Recovery, seconds(time.Since(faultEnded)))}
 	return err
 }
 
-// awaitRecovery waits until every consumer has run a message that is not sent yet.
+// awaitRecovery waits until every consumer has handled a message that was sent after this call began.
 func (r *run) awaitRecovery(ctx context.Context) error {
-	sent := r.ledger.sent()
+	lastSentID := r.ledger.sent()
 	return r.retry(ctx, "see every consumer at work", func() error {
 		for _, c := range r.consumers {
-			if r.ledger.highestID(c.Name) <= sent {
+			if r.ledger.highestID(c.Name) <= lastSentID {
 				return fmt.Errorf("%s has had no new message", c.Name)
 			}
 		}
@@ -308,6 +313,7 @@ func (r *run) setEndpoint(url string) error {
 	return err
 }
 
+// withDriver calls do with a new connection to the broker, which bypasses the proxies.
 func (r *run) withDriver(ctx context.Context, do func(driver) error) error {
 	d, err := r.sandbox().open(ctx, "")
 	if err != nil {
@@ -317,14 +323,14 @@ func (r *run) withDriver(ctx context.Context, do func(driver) error) error {
 	return do(d)
 }
 
-// command is a child of the run, with these variables.
-func (r *run) command(variables []string, args ...string) *exec.Cmd {
+// childCommand returns the command "holdfast chaos ARGS", with these additional environment variables.
+func (r *run) childCommand(variables []string, args ...string) *exec.Cmd {
 	cmd := exec.Command(r.Program, append([]string{"chaos"}, args...)...)
 	cmd.Env = slices.Concat(r.Environ, variables)
 	return cmd
 }
 
-// tempDir makes a folder that goes with the run. Without a parent, it is among the temporary ones.
+// tempDir makes a folder that the cleanup removes. An empty parent means the system's temporary folder.
 func (r *run) tempDir(parent string) (string, error) {
 	dir, err := os.MkdirTemp(parent, "holdfast-chaos-")
 	if err == nil {
@@ -333,17 +339,17 @@ func (r *run) tempDir(parent string) (string, error) {
 	return dir, err
 }
 
-// killOnCleanup ends a child with the run.
-func (r *run) killOnCleanup(c *supervise.Supervisor) {
+func (r *run) killOnCleanup(child *supervise.Supervisor) {
 	r.onCleanup(func() error {
-		c.Kill()
+		child.Kill()
 		return nil
 	})
 }
 
 func (r *run) onCleanup(do func() error) { r.cleanups = append(r.cleanups, do) }
 
-// cleanUp undoes everything, the last thing first. So no consumer can declare its queues again.
+// cleanUp runs the cleanups in reverse order. So the consumers are dead before their queues are deleted, and cannot
+// declare them again.
 func (r *run) cleanUp() (err error) {
 	for _, do := range slices.Backward(r.cleanups) {
 		err = errors.Join(err, do())

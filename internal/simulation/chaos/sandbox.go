@@ -11,8 +11,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/simulation/netfault"
 )
 
-// sandbox is the part of a broker that belongs to one run. Every name in it begins with the run's name,
-// and no method touches any other. It keeps no connection, so a fault cannot break it.
+// sandbox is the part of a broker that belongs to one run: a source queue, and the queues that Holdfast adds for its
+// retries and its parked (finally failed) messages. Their names begin with the run's name, and no method touches any
+// other queue. A sandbox keeps no connection open, so a fault cannot break it.
 type sandbox interface {
 	// queue is the source queue, and publishTarget is where its messages are published.
 	queue() string
@@ -21,17 +22,21 @@ type sandbox interface {
 	// servers are the broker's addresses, as host:port.
 	servers() []string
 
-	// open opens the driver. It connects through the proxy at that address, unless that is empty.
+	// open opens Holdfast's driver for the broker. proxy is the result of [proxyNodes], or empty to connect directly.
 	open(ctx context.Context, proxy string) (driver, error)
 
-	// create makes the source. remove removes it with all that Holdfast has added, including the failure
-	// store's receipt queue, if one is named. It may be repeated.
+	// create makes the source queue.
 	create(ctx context.Context, replicas int) error
+
+	// remove deletes the source queue and all that Holdfast has added. It may be repeated. receiptQueue identifies the
+	// queue in which consumers report the outcomes of replays to serve. It is empty if serve does not run.
 	remove(ctx context.Context, receiptQueue string) error
+
+	// deleteParked deletes the parked queue.
 
 	deleteParked(ctx context.Context) error
 
-	// fillParked makes the broker refuse copies for the parked queue, or take them again.
+	// fillParked makes the broker refuse messages for the parked queue, or with full false accept them again.
 	fillParked(ctx context.Context, full bool) error
 
 	// maxMessageSize is the size of the largest message that the broker takes.
@@ -41,43 +46,47 @@ type sandbox interface {
 	forgetsDeliveries() bool
 }
 
-// clusterSandbox is a sandbox whose clients connect to each node. Its open takes the result of proxyNodes.
+// clusterSandbox is a sandbox whose clients connect to each node of the cluster, as Kafka's do.
 type clusterSandbox interface {
+	// nodes returns the addresses to which a client may connect, as host:port.
 	nodes(ctx context.Context) ([]string, error)
 
-	// nodeFor returns the id of the node that a fault should hit. choice picks among equal ones.
+	// nodeFor returns the id of the node that a fault should hit. If several would do, choice picks one.
 	nodeFor(ctx context.Context, fault string, choice int) (int32, error)
 }
 
-// unroutedSandbox is a sandbox whose broker puts a retry into a queue of its own if it finds no way back to the source.
+// unroutedSandbox is a sandbox with an extra queue for the retries that the broker could not route back to the source
+// queue, as on RabbitMQ.
 type unroutedSandbox interface {
 	unroutedQueue() string
 }
 
-// proxyNodes returns what open needs to connect through p.
+// proxyNodes returns the argument with which the sandbox's open connects through p. That is usually p's address. For a
+// cluster, p opens a port for each node, and the result maps nodes to these ports, encoded as a URL query.
 func proxyNodes(ctx context.Context, s sandbox, p *netfault.Proxy) (string, error) {
-	cluster, is := s.(clusterSandbox)
-	if !is {
+	cluster, ok := s.(clusterSandbox)
+	if !ok {
 		return p.Addr(), nil
 	}
 	nodes, err := cluster.nodes(ctx)
 	proxies := url.Values{}
 	for _, node := range nodes {
-		at, err := p.Also(netfault.TCP(node))
+		proxyAddress, err := p.Also(netfault.TCP(node))
 		if err != nil {
 			return "", err
 		}
-		proxies.Set(node, at)
+		proxies.Set(node, proxyAddress)
 	}
 	return proxies.Encode(), err
 }
 
+// driver is what a run needs from Holdfast's driver for a broker.
 type driver interface {
 	broker.Broker
-	broker.Door
-	broker.Outlets
-	broker.Places
-	broker.Sifter
+	broker.Door    // checks the login
+	broker.Outlets // publishes asynchronously
+	broker.Places  // names the parked queue
+	broker.Sifter  // scans a queue
 }
 
 // connectionName tells an operator whose connections these are.

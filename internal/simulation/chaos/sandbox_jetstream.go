@@ -17,15 +17,16 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/connection/address"
 )
 
-// ackWait is how long the messages of a killed consumer stay away. With 2 s, a machine that stalled
-// let them lapse again and again, until innocent ones were parked.
+// ackWait is how long the server waits before it redelivers the messages of a killed consumer. A short wait such as 2 s
+// expires again and again on a machine that stalls, until Holdfast parks healthy messages as the cause of crashes.
 const ackWait = 10 * time.Second
 
-// jetStreamSandbox is a sandbox on JetStream.
+// jetStreamSandbox is a [sandbox] on JetStream. The source is the consumer "work" of the stream NAME-in. Holdfast's
+// driver adds the streams NAME-work for retries, and NAME-parked for messages that have finally failed.
 type jetStreamSandbox struct {
 	url       string
-	name      string
-	addresses []string
+	name      string   // of the run
+	addresses []string // of the servers, as host:port
 }
 
 func newJetStreamSandbox(url, name string) (sandbox, error) {
@@ -44,7 +45,7 @@ func newJetStreamSandbox(url, name string) (sandbox, error) {
 	return j, nil
 }
 
-// stream names a stream as the driver does.
+// stream returns the name of one of the run's streams, spelt as the driver spells it.
 func (j jetStreamSandbox) stream(suffix string) string {
 	return strings.ReplaceAll(j.name, ".", "_") + "-" + suffix
 }
@@ -56,8 +57,9 @@ func (j jetStreamSandbox) publishTarget() (destination, key string) {
 func (j jetStreamSandbox) servers() []string       { return j.addresses }
 func (j jetStreamSandbox) forgetsDeliveries() bool { return true }
 
-// proxyDialer dials a proxy, whichever server is meant. With only another URL, the client would check
-// the wrong name in a certificate, and could go around the proxy to a server that it has heard of.
+// proxyDialer dials the proxy at this address, whichever server the client asks for. Putting the proxy into the URL
+// would not do: the client would check the wrong name in a certificate, and could bypass the proxy to reach a server
+// that the cluster has advertised.
 type proxyDialer string
 
 func (d proxyDialer) Dial(network, _ string) (net.Conn, error) {
@@ -74,13 +76,13 @@ func (j jetStreamSandbox) open(ctx context.Context, proxy string) (driver, error
 
 // withConn runs the calls on a connection of their own.
 func (j jetStreamSandbox) withConn(ctx context.Context, calls func(context.Context, natsjs.JetStream) error) error {
-	ctx, refuse := context.WithCancelCause(ctx)
-	defer refuse(nil)
-	// A forbidden request gets no answer. The server only complains beside it.
+	ctx, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
+	// The server does not answer a forbidden request, and only reports an asynchronous error. So that error ends ctx.
 	conn, err := nats.Connect(j.url, nats.Name(connectionName), nats.Timeout(requestTimeout), nats.NoReconnect(),
 		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) {
 			if errors.Is(err, nats.ErrPermissionViolation) {
-				refuse(fmt.Errorf("%w: %w", broker.ErrPermission, err))
+				abort(fmt.Errorf("%w: %w", broker.ErrPermission, err))
 			}
 		}))
 	if err != nil {
@@ -131,8 +133,8 @@ func (j jetStreamSandbox) deleteParked(ctx context.Context) error {
 	return j.deleteStream(ctx, "parked")
 }
 
-// fillParked lets the stream take no message above one byte. A limit on its length would make
-// the server delete what is there.
+// fillParked makes the parked stream refuse every message above one byte, or lifts that limit. A limit on the stream's
+// length would make the server delete what is there.
 func (j jetStreamSandbox) fillParked(ctx context.Context, full bool) error {
 	return j.withConn(ctx, func(ctx context.Context, js natsjs.JetStream) error {
 		s, err := js.Stream(ctx, j.stream("parked"))

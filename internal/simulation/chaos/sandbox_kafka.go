@@ -25,17 +25,17 @@ import (
 const (
 	kafkaPartitions = 6
 
-	// kafkaSession is the shortest session timeout that a broker allows by default.
-	kafkaSession = 6 * time.Second
+	// kafkaSessionTimeout is the shortest session timeout that a broker allows by default.
+	kafkaSessionTimeout = 6 * time.Second
 
-	kafkaMaxBytes = "max.message.bytes"
+	kafkaMaxBytesSetting = "max.message.bytes"
 )
 
-// kafkaSandbox is a sandbox on Kafka.
+// kafkaSandbox is a [sandbox] on Kafka. Its source queue is the topic NAME.in, as read by the consumer group NAME.
 type kafkaSandbox struct {
-	url, name string
-	seeds     []string
-	session   time.Duration // 0 if the URL has one
+	url, name      string // of the broker, and of the run
+	seeds          []string
+	sessionTimeout time.Duration // 0 if the URL sets its own
 }
 
 func newKafkaSandbox(url, name string) (sandbox, error) {
@@ -48,7 +48,7 @@ func newKafkaSandbox(url, name string) (sandbox, error) {
 	}
 	k := kafkaSandbox{url: url, name: name}
 	if !list[0].Query().Has("session_timeout") {
-		k.session = kafkaSession
+		k.sessionTimeout = kafkaSessionTimeout
 	}
 	for _, u := range list {
 		k.seeds = append(k.seeds, net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "9092")))
@@ -66,16 +66,17 @@ func (k kafkaSandbox) open(ctx context.Context, proxies string) (driver, error) 
 	return k.openKafka(ctx, proxies)
 }
 
+// openKafka opens the driver. proxies maps each node to its proxy, in the encoding of [proxyNodes].
 func (k kafkaSandbox) openKafka(ctx context.Context, proxies string) (*kafka.Broker, error) {
 	conf, err := app.KafkaConfig(ctx, app.Config{URL: k.url, Namespace: k.name, Name: "holdfast-chaos"})
 	if err != nil {
 		return nil, err
 	}
-	byNode, _ := url.ParseQuery(proxies) // proxyNodes has written it
+	proxyByNode, _ := url.ParseQuery(proxies) // proxyNodes has encoded it, so it parses
 	conf.Start = kafka.StartEarliest
-	conf.SessionTimeout = k.session
+	conf.SessionTimeout = k.sessionTimeout
 	conf.Dial = func(ctx context.Context, network, node string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, network, cmp.Or(byNode.Get(node), node))
+		return new(net.Dialer).DialContext(ctx, network, cmp.Or(proxyByNode.Get(node), node))
 	}
 	return kafka.Open(ctx, conf)
 }
@@ -83,7 +84,7 @@ func (k kafkaSandbox) openKafka(ctx context.Context, proxies string) (*kafka.Bro
 // kafkaAdmin is a connection for one step of a run.
 type kafkaAdmin struct {
 	*kadm.Client
-	parked string
+	parkedTopic string // where Holdfast puts the messages that have finally failed
 }
 
 func (k kafkaSandbox) withAdmin(ctx context.Context, calls func(context.Context, kafkaAdmin) error) error {
@@ -118,7 +119,8 @@ func (k kafkaSandbox) nodes(ctx context.Context) (all []string, err error) {
 	return append(all, k.seeds...), err
 }
 
-// nodeFor returns the id of the group's coordinator, or else that of a leader of the source.
+// nodeFor returns the id of the group's coordinator for the fault lose-coordinator. For other faults, it returns the
+// leader of the source's partition that choice selects.
 func (k kafkaSandbox) nodeFor(ctx context.Context, fault string, choice int) (id int32, err error) {
 	err = k.withAdmin(ctx, func(ctx context.Context, admin kafkaAdmin) error {
 		if fault == loseCoordinator {
@@ -134,14 +136,15 @@ func (k kafkaSandbox) nodeFor(ctx context.Context, fault string, choice int) (id
 	return id, err
 }
 
-// create takes the cluster's default replication, unless replicas is above 1.
+// create makes the source topic, and waits until it can be used. With replicas 1 it takes the cluster's default
+// replication.
 func (k kafkaSandbox) create(ctx context.Context, replicas int) error {
 	if replicas == 1 {
-		replicas = -1
+		replicas = -1 // Kafka's value for the default
 	}
 	return k.withAdmin(ctx, func(ctx context.Context, admin kafkaAdmin) error {
 		_, err := admin.CreateTopic(ctx, kafkaPartitions, int16(replicas), nil, k.topic())
-		for err == nil { // until every leader knows it, and a new cluster has coordinators
+		for err == nil { // until every leader knows the topic, and a new cluster has group coordinators
 			_, groupErr := admin.FetchOffsets(ctx, k.name)
 			if ends, err := admin.ListEndOffsets(ctx, k.topic()); err == nil && ends.Error() == nil && !kerr.IsRetriable(groupErr) {
 				break
@@ -152,7 +155,7 @@ func (k kafkaSandbox) create(ctx context.Context, replicas int) error {
 	})
 }
 
-// remove leaves the group to the broker, which forgets it with its topics.
+// remove deletes the run's topics. It leaves the consumer group to the broker, which forgets a group with its topics.
 func (k kafkaSandbox) remove(ctx context.Context, _ string) error {
 	return k.withAdmin(ctx, func(ctx context.Context, admin kafkaAdmin) error {
 		topics, err := admin.ListTopics(ctx)
@@ -166,23 +169,24 @@ func (k kafkaSandbox) remove(ctx context.Context, _ string) error {
 
 func (k kafkaSandbox) deleteParked(ctx context.Context) error {
 	return k.withAdmin(ctx, func(ctx context.Context, admin kafkaAdmin) error {
-		_, err := admin.DeleteTopic(ctx, admin.parked)
+		_, err := admin.DeleteTopic(ctx, admin.parkedTopic)
 		return err
 	})
 }
 
-// fillParked lets the topic take no record. A limit on its size would make the broker delete what is there.
+// fillParked makes the parked topic refuse every record, or accept them again. A limit on the topic's size would make
+// the broker delete what is there.
 func (k kafkaSandbox) fillParked(ctx context.Context, full bool) error {
 	limit, err := k.maxMessageSize(ctx)
 	if err != nil {
 		return err
 	}
-	limit *= 2
+	limit *= 2 // a parked copy is larger than its original, by the headers that describe the failure
 	if full {
 		limit = 1
 	}
 	return k.withAdmin(ctx, func(ctx context.Context, admin kafkaAdmin) error {
-		answers, err := admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: kafkaMaxBytes, Value: new(strconv.Itoa(limit))}}, admin.parked)
+		answers, err := admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: kafkaMaxBytesSetting, Value: new(strconv.Itoa(limit))}}, admin.parkedTopic)
 		for _, a := range answers {
 			err = cmp.Or(err, a.Err)
 		}
@@ -194,7 +198,7 @@ func (k kafkaSandbox) maxMessageSize(ctx context.Context) (size int, err error) 
 	err = k.withAdmin(ctx, func(ctx context.Context, admin kafkaAdmin) error {
 		topics, err := admin.DescribeTopicConfigs(ctx, k.topic())
 		for _, t := range topics {
-			if i := slices.IndexFunc(t.Configs, func(c kadm.Config) bool { return c.Key == kafkaMaxBytes }); i >= 0 {
+			if i := slices.IndexFunc(t.Configs, func(c kadm.Config) bool { return c.Key == kafkaMaxBytesSetting }); i >= 0 {
 				size, err = strconv.Atoi(t.Configs[i].MaybeValue())
 			}
 			err = cmp.Or(t.Err, err)

@@ -20,19 +20,19 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// rabbitSandbox is a sandbox on RabbitMQ.
+// rabbitSandbox is a [sandbox] on RabbitMQ. The source is the queue NAME.work, bound to the exchange NAME.in.
 type rabbitSandbox struct {
-	raw string
-	url *amqpurl.URL
-	ns  topology.Namespace
+	rawURL string
+	url    *amqpurl.URL
+	ns     topology.Namespace // the run's name, from which Holdfast derives the names of its own queues and exchanges
 }
 
-func newRabbitSandbox(at, name string) (sandbox, error) {
-	u, err := amqpurl.Parse(at)
+func newRabbitSandbox(rawURL, name string) (sandbox, error) {
+	u, err := amqpurl.Parse(rawURL)
 	if err != nil {
 		return nil, fmt.Errorf("%w: the broker's URL: %w", broker.ErrConfig, err)
 	}
-	return rabbitSandbox{at, &u, topology.Namespace(name)}, nil
+	return rabbitSandbox{rawURL, &u, topology.Namespace(name)}, nil
 }
 
 func (r rabbitSandbox) queue() string                            { return string(r.ns) + ".work" }
@@ -45,27 +45,27 @@ func (r rabbitSandbox) forgetsDeliveries() bool                  { return false 
 func (r rabbitSandbox) servers() []string { return r.url.Hosts }
 
 func (r rabbitSandbox) open(ctx context.Context, proxy string) (driver, error) {
-	list, err := address.ParseList(r.raw)
+	urls, err := address.ParseList(r.rawURL)
 	if err != nil {
 		return nil, err
 	}
-	if proxy != "" {
-		u, query := list[0], list[0].Query()
+	if proxy != "" { // the proxy replaces all hosts
+		u, query := urls[0], urls[0].Query()
 		maps.Copy(query, r.url.TLS)
 		query.Set(tlsfiles.ServerName, cmp.Or(query.Get(tlsfiles.ServerName), u.Hostname())) // the certificate is the broker's, not the proxy's
 		u.Host = proxy
 		u.RawQuery = query.Encode()
-		list = list[:1]
+		urls = urls[:1]
 	}
 	return rabbitmq.Open(ctx, rabbitmq.Config{
-		URL: address.Join(list), Credentials: rotation.Credentials(r.raw, amqpurl.Login), Namespace: string(r.ns), Name: connectionName,
-		Heartbeat: 2 * time.Second, // with the default, a silence would have to last 15 s to be noticed
+		URL: address.Join(urls), Credentials: rotation.Credentials(r.rawURL, amqpurl.Login), Namespace: string(r.ns), Name: connectionName,
+		Heartbeat: 2 * time.Second, // with the default, the fault "silence" would have to last 15 s to be noticed
 	})
 }
 
-// dial connects to the first host that lets it in.
+// dial connects with the plain AMQP client to the first host that accepts the login.
 func (r rabbitSandbox) dial() (conn *amqp.Connection, err error) {
-	user, password, err := amqpurl.Login(rotation.Latest(r.raw))
+	user, password, err := amqpurl.Login(rotation.Latest(r.rawURL))
 	if err != nil {
 		return nil, err
 	}
@@ -110,18 +110,19 @@ func (r rabbitSandbox) withChannel(ctx context.Context, calls func(*amqp.Channel
 	return err
 }
 
-// create gives the source the lowest delivery limit that docs/brokers/rabbitmq.md advises.
+// create declares the source as a quorum queue. Its delivery limit is the lowest that docs/brokers/rabbitmq.md advises:
+// one above the number of crashes after which Holdfast gives up on a message.
 func (r rabbitSandbox) create(ctx context.Context, _ int) error {
 	exchange, key := r.publishTarget()
 	return r.withChannel(ctx, func(ch *amqp.Channel) error {
 		if err := ch.ExchangeDeclare(exchange, "direct", true, false, false, false, nil); err != nil {
 			return err
 		}
-		return declare(ch, r.queue(), exchange, key, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": policy.Crashes + 1})
+		return declareAndBind(ch, r.queue(), exchange, key, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": policy.Crashes + 1})
 	})
 }
 
-func declare(ch *amqp.Channel, queue, exchange, key string, arguments amqp.Table) error {
+func declareAndBind(ch *amqp.Channel, queue, exchange, key string, arguments amqp.Table) error {
 	if _, err := ch.QueueDeclare(queue, true, false, false, false, arguments); err != nil {
 		return err
 	}
@@ -131,6 +132,7 @@ func declare(ch *amqp.Channel, queue, exchange, key string, arguments amqp.Table
 func (r rabbitSandbox) remove(ctx context.Context, receiptQueue string) error {
 	exchange, _ := r.publishTarget()
 	queues := []string{r.queue(), r.fullQueue()}
+	// serve declares two more exchanges: one for replays, and one as a flag that it empties the parked queue.
 	exchanges := []string{exchange, r.ns.Replay(r.queue()), topology.DrainMark(r.parkedQueue()).Name}
 	if receiptQueue != "" {
 		queues = append(queues, r.ns.Box(receiptQueue))
@@ -142,18 +144,18 @@ func (r rabbitSandbox) remove(ctx context.Context, receiptQueue string) error {
 	for _, x := range declared.Exchanges {
 		exchanges = append(exchanges, x.Name)
 	}
-	var failures []error
-	for _, name := range queues { // each by itself: a refusal closes the channel
+	var errs []error
+	for _, name := range queues { // each on a new channel, because a refusal closes the channel
 		err := r.deleteQueue(ctx, name)
 		if errors.Is(err, broker.ErrUnreachable) {
 			return err
 		}
-		failures = append(failures, err)
+		errs = append(errs, err)
 	}
 	for _, name := range exchanges {
-		failures = append(failures, r.withChannel(ctx, func(ch *amqp.Channel) error { return ch.ExchangeDelete(name, false, false) }))
+		errs = append(errs, r.withChannel(ctx, func(ch *amqp.Channel) error { return ch.ExchangeDelete(name, false, false) }))
 	}
-	return cmp.Or(failures...)
+	return cmp.Or(errs...)
 }
 
 func (r rabbitSandbox) deleteQueue(ctx context.Context, name string) error {
@@ -167,14 +169,15 @@ func (r rabbitSandbox) deleteParked(ctx context.Context) error {
 	return r.deleteQueue(ctx, r.parkedQueue())
 }
 
-// fillParked binds a full queue beside the parked one. A limit on the parked queue itself would
-// take a policy, and so an administrator.
+// fillParked binds a second queue, which rejects every message, with the same routing key as the queue for failed
+// messages. The broker then nacks each attempt to park a message. A limit on the parked queue itself would need a
+// policy, and so an administrator.
 func (r rabbitSandbox) fillParked(ctx context.Context, full bool) error {
 	if !full {
 		return r.deleteQueue(ctx, r.fullQueue())
 	}
 	return r.withChannel(ctx, func(ch *amqp.Channel) error {
-		return declare(ch, r.fullQueue(), r.ns.Exchange(), r.parkedQueue(), amqp.Table{"x-queue-type": "classic", "x-max-length": 0, "x-overflow": "reject-publish"})
+		return declareAndBind(ch, r.fullQueue(), r.ns.Exchange(), r.parkedQueue(), amqp.Table{"x-queue-type": "classic", "x-max-length": 0, "x-overflow": "reject-publish"})
 	})
 }
 

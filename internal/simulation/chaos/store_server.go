@@ -16,29 +16,34 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/simulation/supervise"
 )
 
-// unreachableManagement is an address where nobody can listen. With a real management API, serve would
-// browse the heads of other people's parked queues.
+// With [Config.Serve], a run also tests "holdfast serve". That server moves parked (finally failed) messages from the
+// broker into a database, the failure store. It also carries out plans, which are stored jobs that replay such
+// messages.
+
+// unreachableManagement is a URL for RabbitMQ's management API at which nobody can listen. With a real one, serve would
+// browse the first messages of other people's parked queues.
 const unreachableManagement = "http://nobody:nothing@127.0.0.1:0"
 
+// operator is the author and reason that the store records for the run's plans.
 var operator = failures.Act{By: "holdfast chaos", Why: "a replay succeeds"}
 
 // storeServer runs holdfast serve on its own store, and makes replay plans as an operator would.
 type storeServer struct {
 	*supervise.Supervisor
 	store        *failures.Store
-	receiptQueue string
-	plans        int   // that were started
-	lastNumber   int64 // the number of the last message that the ledger has
+	receiptQueue string // identifies the queue in which consumers report the outcomes of replays
+	plansStarted int
+	lastNumber   int64 // the store's number for the last message that collect has read
 }
 
-// openStoreServer does not start serve yet.
+// openStoreServer creates a temporary SQLite store and serve's configuration. It does not start serve yet.
 func (r *run) openStoreServer(ctx context.Context) error {
 	dir, err := r.tempDir("")
 	if err != nil {
 		return err
 	}
-	url, file := app.SQLiteURL(filepath.Join(dir, "store.db")), filepath.Join(dir, "serve.yaml")
-	db, err := app.OpenStore(ctx, app.StoreConfig{URL: url})
+	storeURL, configFile := app.SQLiteURL(filepath.Join(dir, "store.db")), filepath.Join(dir, "serve.yaml")
+	db, err := app.OpenStore(ctx, app.StoreConfig{URL: storeURL})
 	if err != nil {
 		return err
 	}
@@ -46,30 +51,33 @@ func (r *run) openStoreServer(ctx context.Context) error {
 		db.Close()
 		return nil
 	})
-	k := &storeServer{store: failures.New(db)}
-	k.Supervisor = &supervise.Supervisor{Name: "serve", Fail: r.fail, OnLine: func([]byte) {}, Command: func() *exec.Cmd {
-		return r.command([]string{"HOLDFAST_BROKER=" + r.endpoint.Load().url, "HOLDFAST_STORE=" + url, "HOLDFAST_MANAGEMENT=" + unreachableManagement},
-			"serve", "--config", file, "--namespace", r.report.Name, "--listen", "127.0.0.1:0", "--console", "off", "--log-level", "error")
+	s := &storeServer{store: failures.New(db)}
+	s.Supervisor = &supervise.Supervisor{Name: "serve", Fail: r.fail, OnLine: func([]byte) {}, Command: func() *exec.Cmd {
+		return r.childCommand([]string{"HOLDFAST_BROKER=" + r.endpoint.Load().url, "HOLDFAST_STORE=" + storeURL, "HOLDFAST_MANAGEMENT=" + unreachableManagement},
+			"serve", "--config", configFile, "--namespace", r.report.Name, "--listen", "127.0.0.1:0", "--console", "off", "--log-level", "error")
 	}}
-	if err := k.store.Migrate(ctx); err != nil {
+	if err := s.store.Migrate(ctx); err != nil {
 		return err
 	}
-	if k.receiptQueue, err = k.store.Box(ctx); err != nil {
+	if s.receiptQueue, err = s.store.Box(ctx); err != nil {
 		return err
 	}
-	r.storeServer = k
-	return os.WriteFile(file, fmt.Appendf(nil, "brokers: {default: {queues: [%q]}}\nlease: 2s\n", r.sandbox().queue()), 0o600)
+	r.storeServer = s
+	return os.WriteFile(configFile, fmt.Appendf(nil, "brokers: {default: {queues: [%q]}}\nlease: 2s\n", r.sandbox().queue()), 0o600)
 }
 
-// runPlans keeps a plan at work, until ctx ends. The plans are slow, so that faults hit them.
-func (k *storeServer) runPlans(ctx context.Context) {
+// runPlans starts one replay after another, until ctx ends. The replays are slow, so that faults hit them.
+func (s *storeServer) runPlans(ctx context.Context) {
 	for sleep(ctx, 500*time.Millisecond) == nil {
-		_ = k.nextPlan(ctx) // usually nothing waits. If it never works, the bad messages count as lost
+		// An error usually means that there is nothing to replay. If no plan ever works, the parked messages count as lost.
+		_ = s.startNextPlan(ctx)
 	}
 }
 
-func (k *storeServer) nextPlan(ctx context.Context) error {
-	status, err := k.store.Status(ctx)
+// startNextPlan starts a replay of the messages that have used up their attempts, unless a plan is still running. It
+// first cancels the open plans that do not run, such as one that has stopped itself.
+func (s *storeServer) startNextPlan(ctx context.Context) error {
+	status, err := s.store.Status(ctx)
 	if err != nil {
 		return err
 	}
@@ -77,37 +85,37 @@ func (k *storeServer) nextPlan(ctx context.Context) error {
 		if p.Stage.Active() {
 			return nil
 		}
-		err = errors.Join(err, k.store.Plans.Cancel(ctx, p.ID, operator)) // its messages go into the next
+		err = errors.Join(err, s.store.Plans.Cancel(ctx, p.ID, operator)) // the next plan takes over its messages
 	}
 	if err != nil {
 		return err
 	}
-	p, err := k.store.Plans.New(ctx, failures.Request{Kind: failures.Replay, Filter: "reason:exhausted", Rate: 30, Patience: 2 * time.Second}, operator)
+	p, err := s.store.Plans.New(ctx, failures.Request{Kind: failures.Replay, Filter: "reason:exhausted", Rate: 30, Patience: 2 * time.Second}, operator)
 	if err == nil {
-		err = k.store.Plans.Start(ctx, p.ID, operator)
+		err = s.store.Plans.Start(ctx, p.ID, operator)
 	}
 	if err == nil {
-		k.plans++
+		s.plansStarted++
 	}
 	return err
 }
 
-// collect enters the messages that have arrived since the last time.
-func (k *storeServer) collect(ctx context.Context, l *ledger) error {
+// collect records in l the messages that have reached the store since the last call.
+func (s *storeServer) collect(ctx context.Context, l *ledger) error {
 	filter := "state:all"
-	if k.lastNumber > 0 {
-		filter += fmt.Sprintf(" after:%d", k.lastNumber)
+	if s.lastNumber > 0 {
+		filter += fmt.Sprintf(" after:%d", s.lastNumber)
 	}
-	return k.store.Messages.Each(ctx, failures.Filter(filter), func(number int64, m *broker.Stored) error {
-		k.lastNumber = number
+	return s.store.Messages.Each(ctx, failures.Filter(filter), func(number int64, m *broker.Stored) error {
+		s.lastNumber = number
 		l.recordParked(m)
 		return nil
 	})
 }
 
 // checkCounters compares the store's counters with its rows.
-func (k *storeServer) checkCounters(ctx context.Context) error {
-	differences, err := k.store.Recount(ctx)
+func (s *storeServer) checkCounters(ctx context.Context) error {
+	differences, err := s.store.Recount(ctx)
 	if len(differences) > 0 {
 		return fmt.Errorf("the counters of the failure store are wrong: %s", strings.Join(differences, "; "))
 	}

@@ -14,10 +14,11 @@ func sleep(ctx context.Context, d time.Duration) error {
 	return context.Cause(ctx)
 }
 
-// retry tries until it works, for up to recoveryTimeout. Its error has no class, so that a refusal
-// in the middle of a fault is not taken for a fault that is impossible.
+// retry calls try until it succeeds, for up to recoveryTimeout. what completes the phrase "waiting to". The error keeps
+// only the text of try's error. If it wrapped a [broker.ErrPermission] from the middle of a fault, [isSkippable] would
+// conclude that the fault had never begun.
 func (r *run) retry(ctx context.Context, what string, try func() error) error {
-	for began, said := time.Now(), time.Now(); ; {
+	for began, lastReminder := time.Now(), time.Now(); ; {
 		err := try()
 		if err == nil {
 			return nil
@@ -25,9 +26,9 @@ func (r *run) retry(ctx context.Context, what string, try func() error) error {
 		if time.Since(began) > recoveryTimeout {
 			return fmt.Errorf("waited %v to %s: %s", recoveryTimeout, what, err.Error())
 		}
-		if time.Since(said) > reminderInterval {
+		if time.Since(lastReminder) > reminderInterval {
 			r.Logf("still waiting to %s: %v", what, err)
-			said = time.Now()
+			lastReminder = time.Now()
 		}
 		if cause := sleep(ctx, 250*time.Millisecond); cause != nil {
 			return fmt.Errorf("%w; it was waiting to %s: %s", cause, what, err.Error())
@@ -35,7 +36,8 @@ func (r *run) retry(ctx context.Context, what string, try func() error) error {
 	}
 }
 
-// withGrace runs do. Its context ends with errGraceOver when signal has ended and do has had its grace since.
+// withGrace runs do, and gives it signalGrace to finish once signal has ended. After that, do's context ends with
+// errGraceOver.
 func withGrace(ctx, signal context.Context, do func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -13,12 +13,18 @@ import (
 // maxChunksInTransit bounds one direction of a connection, as TCP's window would.
 const maxChunksInTransit = 4096
 
-// Link is the network between one client and its servers. It delays bytes without limiting the bandwidth, and counts
-// serial round trips. The zero value has no delay. Its methods may be called concurrently.
+// Link simulates a distant network between one client and its servers. It delays bytes without limiting the bandwidth.
+// It also counts serial round trips, because a test can assert a count more reliably than a time.
+//
+// To count them, each chunk of bytes carries the number of its round trip. A request's number is one above that of the
+// latest answer that has reached the client. An answer has the number of the latest request that has reached the
+// server.
+//
+// The zero value has no delay. The methods may be called concurrently.
 type Link struct {
 	mu        sync.Mutex
 	roundTrip time.Duration
-	arrived   [2]int // by Direction: the longest chain of round trips that has reached that end
+	arrived   [2]int // by Direction: the highest number of a round trip that has reached that end
 }
 
 // NewLink returns a link with that round trip.
@@ -32,23 +38,23 @@ func (l *Link) SetRoundTrip(d time.Duration) {
 }
 
 // RoundTrips returns the length of the longest chain of requests, over all connections, in which each was sent after
-// the answer to the one before. Requests in flight together count once. It is an upper bound on how often the client had
-// to wait: one that is still sending when an answer arrives seems to have waited for it.
+// the answer to the one before. Requests in flight together count once. The result is an upper bound on how often the
+// client had to wait, because a client that is still sending when an answer arrives seems to have waited for it.
 func (l *Link) RoundTrips() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.arrived[ToClient]
 }
 
-// Before starts a proxy that reaches the server of a URL over the link, and returns the URL that leads through it.
-// A Kafka must have one node, on 127.0.0.1.
-func (l *Link) Before(serverURL string) (p *Proxy, through string, err error) {
+// Before puts the link in front of a server. It starts a proxy that reaches the server over the link, and returns
+// serverURL with the proxy's address in it. A Kafka server must be a single node on 127.0.0.1: see [kafkaConn].
+func (l *Link) Before(serverURL string) (p *Proxy, proxiedURL string, err error) {
 	u, err := url.Parse(serverURL)
 	if err != nil || u.Port() == "" {
 		return nil, "", errors.New("netfault: the server's URL needs a host and a port") // err may show a password
 	}
 	server := u.Host
-	listening := make(chan struct{})
+	listening := make(chan struct{}) // the dialer reads u.Host, which is set only after Start
 	defer close(listening)
 	p, err = Start(func(ctx context.Context) (net.Conn, error) {
 		<-listening
@@ -67,6 +73,7 @@ func (l *Link) Before(serverURL string) (p *Proxy, through string, err error) {
 
 // Dial connects over the link. The handshake takes a round trip.
 func (l *Link) Dial(ctx context.Context, network, address string) (net.Conn, error) {
+	// An empty chunk in each direction simulates the handshake.
 	l.arrive(ToServer, l.depart(ToServer, nil))
 	l.arrive(ToClient, l.depart(ToClient, nil))
 	server, err := new(net.Dialer).DialContext(ctx, network, address)
@@ -79,27 +86,30 @@ func (l *Link) Dial(ctx context.Context, network, address string) (net.Conn, err
 	return client, nil
 }
 
+// chunk is the bytes of one read, on their way over the link.
 type chunk struct {
-	data  []byte
-	due   time.Time
-	chain int // the number of the round trip to which it belongs
+	data []byte
+	due  time.Time // when it reaches the other end
+	trip int       // the number of the round trip to which it belongs
 }
 
+// depart stamps data with its time of arrival and its round trip.
 func (l *Link) depart(d Direction, data []byte) chunk {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	c := chunk{data: data, due: time.Now().Add(l.roundTrip / 2), chain: l.arrived[ToServer]}
+	c := chunk{data: data, due: time.Now().Add(l.roundTrip / 2), trip: l.arrived[ToServer]}
 	if d == ToServer {
-		c.chain = l.arrived[ToClient] + 1
+		c.trip = l.arrived[ToClient] + 1
 	}
 	return c
 }
 
+// arrive waits until c is due, and counts its round trip.
 func (l *Link) arrive(d Direction, c chunk) {
 	time.Sleep(time.Until(c.due))
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.arrived[d] = max(l.arrived[d], c.chain)
+	l.arrived[d] = max(l.arrived[d], c.trip)
 }
 
 // carry copies one direction. When from ends, it delivers what is in transit, and closes to.
@@ -110,7 +120,7 @@ func (l *Link) carry(to, from net.Conn, d Direction) {
 		defer to.Close()
 		for c := range chunks {
 			l.arrive(d, c)
-			_, _ = to.Write(c.data) // the other direction notices the end
+			_, _ = to.Write(c.data) // if the connection is broken, the read in the other direction fails too
 		}
 	}()
 	buffer := make([]byte, 32<<10)

@@ -1,5 +1,5 @@
 // Package netfault is a TCP proxy on loopback that injects network faults into real connections.
-// holdfast chaos, the tests and the benchmarks share it.
+// holdfast chaos, the tests and the benchmarks share it. [Proxy] breaks connections, and [Link] adds latency.
 package netfault
 
 import (
@@ -37,11 +37,11 @@ type Proxy struct {
 	running     sync.WaitGroup
 
 	mu       sync.Mutex
-	unfrozen *sync.Cond
-	conns    map[net.Conn]bool
-	silenced map[net.Conn]bool
+	unfrozen *sync.Cond        // wakes the connections that wait while the proxy is frozen
+	conns    map[net.Conn]bool // the open sockets, on the clients' side and on the server's
+	silenced map[net.Conn]bool // see [Proxy.SilenceOpenConnections]
 	faults   faults
-	dropped  int
+	dropped  int // bytes
 	closed   bool
 }
 
@@ -68,7 +68,8 @@ func Start(dial Dialer) (*Proxy, error) {
 	return p, nil
 }
 
-// Also listens on a further port for another server, and returns its address. Faults hit all ports.
+// Also listens on a further port for another server, such as a second node of a cluster, and returns that port's
+// address. Faults hit all ports.
 func (p *Proxy) Also(dial Dialer) (string, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -116,8 +117,8 @@ func (p *Proxy) CutFor(d time.Duration) {
 	})
 }
 
-// CutTwice is [Proxy.Cut], and if any connection was open it also refuses the next one. Some clients
-// report nothing when their first reconnect succeeds.
+// CutTwice is [Proxy.Cut], and if any connection was open it also refuses the next one. Use it to make a client notice
+// the cut: some report nothing when their first reconnect succeeds.
 func (p *Proxy) CutTwice() {
 	p.update(func() {
 		p.faults.refuseNext = len(p.conns) > 0
@@ -137,7 +138,8 @@ func (p *Proxy) Reset() {
 // Freeze stops or resumes forwarding. Nothing is closed or lost, so connections seem half-open.
 func (p *Proxy) Freeze(frozen bool) { p.update(func() { p.faults.frozen = frozen }) }
 
-// SilenceOpenConnections discards all further bytes of the open connections, as after a hung server was replaced.
+// SilenceOpenConnections discards all further bytes of the open connections, while new connections work. That is what a
+// client sees after a hung server was replaced.
 func (p *Proxy) SilenceOpenConnections() { p.update(func() { p.silenced = maps.Clone(p.conns) }) }
 
 // Drop starts or stops discarding the bytes in one direction.
@@ -153,8 +155,8 @@ func (p *Proxy) Dropped() int {
 // Slow limits new connections to rate bytes per second in each direction. 0 is no limit.
 func (p *Proxy) Slow(rate int) { p.update(func() { p.faults.rate = rate }) }
 
-// Change replaces bytes that a client sends, if they arrive in one read. Both strings must have the
-// same length.
+// Change replaces from by to in the bytes that clients send. It misses an occurrence that is split between two reads.
+// Both strings must have the same length.
 func (p *Proxy) Change(from, to string) {
 	p.update(func() { p.faults.replacer = strings.NewReplacer(from, to) })
 }
@@ -173,6 +175,7 @@ func (p *Proxy) closeConns() {
 	}
 }
 
+// serve connects a new client to the server and starts forwarding, unless a fault refuses the connection.
 func (p *Proxy) serve(dial Dialer, client net.Conn) {
 	server, err := dial(p.ctx)
 	if err != nil {
@@ -207,7 +210,7 @@ func (p *Proxy) forward(to, from net.Conn, d Direction, delayPerByte time.Durati
 	for {
 		n, err := from.Read(buf)
 		if out := p.applyFaults(buf[:n], from, d); len(out) > 0 {
-			if _, failed := to.Write(out); failed != nil {
+			if _, writeErr := to.Write(out); writeErr != nil {
 				break
 			}
 		}

@@ -11,88 +11,93 @@ import (
 	"time"
 )
 
-// CrashCode is the exit code of a process that crashes on purpose. It is started again.
+// CrashCode is the exit code of a process that crashes on purpose. Its [Supervisor] starts it again.
 const CrashCode = 70
 
 // stopTimeout is how long a child may take to stop gracefully.
 const stopTimeout = time.Minute
 
-// Supervisor keeps one process running, as an orchestrator would. The process stops when its stdin
-// ends, so it does not outlive a run that is killed. Call its methods from one goroutine.
+// Supervisor keeps one process running, as an orchestrator would. The program must stop when its stdin ends: that is
+// how the supervisor stops it gracefully, and it keeps the process from outliving a parent that is killed. Call the
+// methods from one goroutine.
 type Supervisor struct {
-	Name    string
-	Command func() *exec.Cmd
-	OnLine  func(line []byte) // of its stdout
-	Fail    func(error)       // it has ended without a reason, and is not started again
+	Name    string            // of the process, for errors
+	Command func() *exec.Cmd  // is called for each start
+	OnLine  func(line []byte) // gets each line of the process's stdout
 
-	requests chan func(*process) (again bool)
-	done     chan struct{}
+	// Fail is called if the process cannot start or ends unexpectedly, and supervision then ends. It is also called if a
+	// graceful stop fails.
+	Fail func(error)
+
+	requests chan func(*process) (again bool) // each ends the process, and says whether to start another
+	done     chan struct{}                    // closed when supervision has ended
 }
 
-// Start starts the first process, and returns c.
-func (c *Supervisor) Start() *Supervisor {
-	c.requests = make(chan func(*process) bool)
-	c.done = make(chan struct{})
+// Start starts the first process, and returns s.
+func (s *Supervisor) Start() *Supervisor {
+	s.requests = make(chan func(*process) bool)
+	s.done = make(chan struct{})
 	go func() {
-		defer close(c.done)
-		for c.runOnce() {
+		defer close(s.done)
+		for s.runOnce() {
 		}
 	}()
-	return c
+	return s
 }
 
 // runOnce runs one process, and reports whether another should follow.
-func (c *Supervisor) runOnce() (again bool) {
-	p, err := startProcess(c.Command(), c.OnLine)
+func (s *Supervisor) runOnce() (again bool) {
+	p, err := startProcess(s.Command(), s.OnLine)
 	if err != nil {
-		c.Fail(fmt.Errorf("%s cannot start: %w", c.Name, err))
+		s.Fail(fmt.Errorf("%s cannot start: %w", s.Name, err))
 		return false
 	}
 	select {
-	case request := <-c.requests:
+	case request := <-s.requests:
 		return request(p)
 	case <-p.ended:
 	}
 	if p.cmd.ProcessState.ExitCode() != CrashCode {
-		c.Fail(fmt.Errorf("%s has ended by itself: %v", c.Name, p))
+		s.Fail(fmt.Errorf("%s has ended by itself: %v", s.Name, p))
 		return false
 	}
 	return true
 }
 
-// Terminate returns when the process has ended and all its output has been read.
-func (c *Supervisor) Terminate(gracefully, again bool) {
+// Terminate stops the process gracefully or kills it, and starts a new one if again is true. It returns when the old
+// process has ended and all its output has been read.
+func (s *Supervisor) Terminate(gracefully, again bool) {
 	done := make(chan struct{})
 	request := func(p *process) bool {
 		defer close(done)
 		if !gracefully {
 			p.kill()
 		} else if err := p.stop(); err != nil {
-			c.Fail(fmt.Errorf("%s: %w", c.Name, err))
+			s.Fail(fmt.Errorf("%s: %w", s.Name, err))
 		}
 		return again
 	}
 	select {
-	case c.requests <- request:
+	case s.requests <- request:
 		<-done
-	case <-c.done:
+	case <-s.done:
 	}
 }
 
 // KillAndStart replaces the process, as after a crash.
-func (c *Supervisor) KillAndStart() { c.Terminate(false, true) }
+func (s *Supervisor) KillAndStart() { s.Terminate(false, true) }
 
 // StopAndStart replaces the process, as in a deploy.
-func (c *Supervisor) StopAndStart() { c.Terminate(true, true) }
+func (s *Supervisor) StopAndStart() { s.Terminate(true, true) }
 
 // Kill ends the process for good.
-func (c *Supervisor) Kill() { c.Terminate(false, false) }
+func (s *Supervisor) Kill() { s.Terminate(false, false) }
 
 type process struct {
 	cmd    *exec.Cmd
 	stdin  io.Closer
 	stderr tailBuffer
-	ended  chan struct{}
+	ended  chan struct{} // closed when the process has ended and its output has been read
 }
 
 func startProcess(cmd *exec.Cmd, onLine func([]byte)) (*process, error) {
@@ -131,18 +136,18 @@ func (p *process) stop() error {
 		p.kill()
 		return fmt.Errorf("it did not stop within %v", stopTimeout)
 	}
-	if p.cmd.ProcessState.ExitCode() == 2 { // as after a panic
+	if p.cmd.ProcessState.ExitCode() == 2 { // a Go program's exit code after a panic
 		return fmt.Errorf("it has crashed while it stopped: %v", p)
 	}
 	return nil
 }
 
-// String is for a process that has ended.
+// String returns how the process has ended, with the end of its stderr. Call it only after that end.
 func (p *process) String() string {
 	return fmt.Sprintf("%v: %s", p.cmd.ProcessState, strings.TrimSpace(string(p.stderr)))
 }
 
-// tailBuffer keeps the end of what is written to it.
+// tailBuffer keeps the last 4 KiB that were written to it.
 type tailBuffer []byte
 
 func (t *tailBuffer) Write(b []byte) (int, error) {

@@ -7,7 +7,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
-// The sentences that announce the steps of the demo.
+// These are the sentences that the demo prints as it goes. An order is parked when it has finally failed, and then
+// waits in a database, the failure store. A plan is a job that replays parked orders. It tries one first, and stops by
+// itself if that one fails again.
+
 const (
 	answersText  = "an error is retried, Busy means later, and Park means never"
 	outageText   = "billing is down: the health check fails, so orders wait and spend no attempt"
@@ -34,7 +37,7 @@ func trialText(p failures.Plan) string {
 }
 
 func tooEarlyText(p failures.Plan) string {
-	if p.Stage != failures.Stopped { // it had no second order to hold back
+	if p.Stage != failures.Stopped { // a plan with one order has nothing left to stop
 		return fmt.Sprintf("plan %d came too early: %v", p.ID, errNoRate)
 	}
 	return fmt.Sprintf("plan %d has stopped by itself: %s", p.ID, p.Note)
@@ -42,7 +45,7 @@ func tooEarlyText(p failures.Plan) string {
 
 func replayText(p failures.Plan) string {
 	orders := count(int(p.ToGo()), "order")
-	if p.Stage == failures.Ready {
+	if p.Stage == failures.Ready { // a new plan, and not the one that has stopped
 		return fmt.Sprintf("plan %d replays the %s that failed again", p.ID, orders)
 	}
 	return fmt.Sprintf("the bug is fixed: plan %d continues with %s", p.ID, orders)
@@ -57,7 +60,7 @@ func endText(malformed int) string {
 
 func count(n int, noun string) string { return textfmt.Count(n, noun) }
 
-// countWithVerb is a count as the beginning of a sentence.
+// countWithVerb returns a text such as "1 order is" or "2 orders are".
 func countWithVerb(n int, noun string) string {
 	if n == 1 {
 		return count(n, noun) + " is"

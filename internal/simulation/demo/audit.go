@@ -7,11 +7,12 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-// Result is the outcome of the demo. The counters belong to this run's consumer. Lost and Duplicates cover
-// all orders in the ledger, including those of earlier runs.
+// Result is the outcome of the demo. Lost and Duplicates cover all orders in the ledger, including those of earlier
+// runs. The other counts cover only this run.
 type Result struct {
-	// Received counts deliveries without those that were given back to the
-	// broker and came again, so that
+	// These count the consumer's deliveries by outcome. Delayed ones wait for a retry, held ones are put aside while a
+	// dependency is busy or down, and parked ones have finally failed. Received leaves out the deliveries that were
+	// given back to the broker, so that
 	//
 	//	received = done + delayed + held + parked + discarded
 	Received  int64 `json:"received"`
@@ -21,7 +22,8 @@ type Result struct {
 	Parked    int64 `json:"parked"`
 	Discarded int64 `json:"discarded"`
 
-	// Replayed is how many copies this run's plans have sent.
+	// Replayed is how many parked orders this run has sent back to the queue. An order that was replayed twice counts
+	// twice.
 	Replayed int `json:"replayed"`
 
 	// Lost counts orders that are neither charged, discarded nor parked. Duplicates counts deliveries that the
@@ -29,7 +31,8 @@ type Result struct {
 	Lost       int `json:"lost"`
 	Duplicates int `json:"duplicates"`
 
-	// Balanced says that these counters and the store's balance, and that nothing is in flight.
+	// Balanced says that the consumer's counters add up, that the failure store's do too, and that nothing is in
+	// flight.
 	Balanced bool `json:"balanced"`
 
 	// Elapsed is in seconds.
@@ -46,61 +49,63 @@ type outcomeCounts struct {
 	orders, charged, discarded, parked, lost, duplicates int
 }
 
-// finish computes the result. It recounts the orders from the ledger and the store alone.
-func (p *Demo) finish(ctx context.Context) (Result, error) {
-	f, err := p.audit(ctx)
+// finish announces the end, and computes the result.
+func (d *Demo) finish(ctx context.Context) (Result, error) {
+	outcomes, err := d.audit(ctx)
 	if err != nil {
 		return Result{}, err
 	}
-	status, err := p.cfg.Store.Status(ctx)
+	status, err := d.cfg.Store.Status(ctx)
 	if err != nil {
 		return Result{}, err
 	}
-	p.announce(endText(f.parked))
-	b := p.consumer.Books()
+	d.announce(endText(outcomes.parked))
+	counters := d.consumer.Books()
 	return Result{
-		Received: b.Received - b.Released, Done: b.Done, Delayed: b.Delayed, Held: b.Held, Parked: b.Parked, Discarded: b.Discarded,
-		Replayed: int(p.replayed.Load()), Lost: f.lost, Duplicates: f.duplicates,
-		Balanced: b.Balanced() && b.InFlight == 0 && status.Books.Balanced(),
-		Elapsed:  float64(time.Since(p.began).Milliseconds()) / 1000,
-		outcomes: f,
+		Received: counters.Received - counters.Released, Done: counters.Done, Delayed: counters.Delayed, Held: counters.Held, Parked: counters.Parked, Discarded: counters.Discarded,
+		Replayed: int(d.replayed.Load()), Lost: outcomes.lost, Duplicates: outcomes.duplicates,
+		Balanced: counters.Balanced() && counters.InFlight == 0 && status.Books.Balanced(),
+		Elapsed:  float64(time.Since(d.began).Milliseconds()) / 1000,
+		outcomes: outcomes,
 	}, nil
 }
 
-// audit reads the ledger again and the parked orders, and finds the outcome of
-// each order that was ever sent.
-func (p *Demo) audit(ctx context.Context) (outcomeCounts, error) {
-	l, err := openLedger(p.cfg.Ledger, 0)
+// audit finds the outcome of each order. It uses only what is stored: the ledger's file, which it reads again, and the
+// failure store.
+func (d *Demo) audit(ctx context.Context) (outcomeCounts, error) {
+	ledger, err := openLedger(d.cfg.Ledger, 0)
 	if err != nil {
 		return outcomeCounts{}, err
 	}
-	defer func() { _ = l.close() }()
-	waiting, err := p.countStored(ctx, failures.Waiting)
+	defer func() { _ = ledger.close() }()
+	parked, err := d.countStored(ctx, failures.Waiting)
 	if err != nil {
 		return outcomeCounts{}, err
 	}
-	byHand, err := p.countStored(ctx, failures.Discarded)
+	discardedByPerson, err := d.countStored(ctx, failures.Discarded)
 	if err != nil {
 		return outcomeCounts{}, err
 	}
-	f := outcomeCounts{orders: l.orders}
-	for n := range l.orders {
+	outcomes := outcomeCounts{orders: ledger.orders}
+	for n := range ledger.orders {
 		id := idOf(n + 1)
-		f.add(l.times(charged, id), l.times(discarded, id)+byHand[id], waiting[id], l.times(duplicate, id))
+		outcomes.add(ledger.times(charged, id), ledger.times(discarded, id)+discardedByPerson[id], parked[id], ledger.times(duplicate, id))
 	}
-	return f, nil
+	return outcomes, nil
 }
 
-func (f *outcomeCounts) add(charged, discarded, parked, again int) {
+// add counts one order, given how often it has each outcome. It should have exactly one. again is how often the service
+// has recognised the order as already done.
+func (c *outcomeCounts) add(charged, discarded, parked, again int) {
 	switch {
 	case charged > 0:
-		f.charged++
+		c.charged++
 	case discarded > 0:
-		f.discarded++
+		c.discarded++
 	case parked > 0:
-		f.parked++
+		c.parked++
 	default:
-		f.lost++
+		c.lost++
 	}
-	f.duplicates += again + max(charged+discarded+parked-1, 0)
+	c.duplicates += again + max(charged+discarded+parked-1, 0)
 }

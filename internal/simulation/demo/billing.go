@@ -10,15 +10,16 @@ import (
 // errDown is returned while billing is down.
 var errDown = errors.New("billing is down")
 
-// billing is the service's dependency. It has one outage, which begins after a number of charges.
+// billing simulates the payment system that the demo's service depends on. It has one outage, which begins after a
+// number of charges.
 type billing struct {
-	failAfter int           // how many charges go well before
-	downFor   time.Duration // counted from the first charge that fails, so that one does
-	onChange  func(down bool)
+	failAfter int             // how many charges succeed before the outage
+	downFor   time.Duration   // counted from the first charge that fails, so that the service cannot miss the outage
+	onChange  func(down bool) // is called when the outage begins, and when it ends
 
 	mu        sync.Mutex
 	charges   int
-	until     time.Time // zero before the outage
+	downUntil time.Time // zero before the outage
 	recovered bool
 }
 
@@ -34,10 +35,10 @@ func (b *billing) charge(now time.Time) error {
 	return nil
 }
 
-// ping is the service's health check. It can see the end of the outage, but does not begin it.
+// ping is the service's health check. It can notice that the outage is over, but only a real charge begins the outage.
 func (b *billing) ping(context.Context) error {
 	b.mu.Lock()
-	hasBegun := !b.until.IsZero()
+	hasBegun := !b.downUntil.IsZero()
 	b.mu.Unlock()
 	if !hasBegun {
 		return nil
@@ -53,10 +54,10 @@ func (b *billing) advance(now time.Time) (down, changed bool) {
 	case b.charges < b.failAfter, b.recovered:
 		b.charges++
 		return false, false
-	case b.until.IsZero():
-		b.until = now.Add(b.downFor)
+	case b.downUntil.IsZero():
+		b.downUntil = now.Add(b.downFor)
 		return true, true
-	case now.Before(b.until):
+	case now.Before(b.downUntil):
 		return true, false
 	default:
 		b.recovered = true

@@ -10,26 +10,27 @@ import (
 // Backend is the demo's broker, with one source queue.
 type Backend interface {
 	broker.Broker
-	broker.Places
-	broker.Sifter
+	broker.Places // names the queues in which failed messages wait
+	broker.Sifter // scans a queue
 
-	// Its Depth of the parked queue includes a drain's unacknowledged messages.
+	// The failure store moves failed messages into its database through this driver. Its Depth must also count the
+	// messages that the store has read but not yet acknowledged.
 	failures.Driver
 
-	// Queue is the source queue. It is there.
+	// Queue returns the name of the source queue, which already exists.
 	Queue() string
 
-	// Send publishes one order and returns when the broker has it. Sent again
-	// soon, an id that the broker has already is no second order.
+	// Send publishes one order, and returns when the broker has it. The broker drops an order whose id it has seen
+	// recently.
 	Send(ctx context.Context, id string, body []byte) error
 
 	// Underway counts the messages that will reach the service by themselves: those that are ready,
-	// unacknowledged, delayed or held.
+	// unacknowledged, or waiting to be tried again.
 	Underway(ctx context.Context) (int, error)
 }
 
-// parkedQueue is where the service's orders are parked.
-func parkedQueue(s Backend) string {
-	name, _ := s.ParkedPlace(s.Queue())
+// parkedQueue returns the queue for the orders that have finally failed.
+func parkedQueue(backend Backend) string {
+	name, _ := backend.ParkedPlace(backend.Queue())
 	return name
 }

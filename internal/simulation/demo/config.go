@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-// The number of orders. More than the most would take longer than a minute.
+// The number of orders. More than MaxOrders would take longer than a minute.
 const (
 	DefaultOrders = 300
 	MaxOrders     = 20_000
@@ -15,17 +15,18 @@ const (
 
 // Config configures the demo.
 type Config struct {
-	// Orders is how many orders the shop sends: 1 to 20,000. 0 means 300, or
-	// as many as the ledger says if there is one already.
+	// Orders is how many orders the shop sends, up to [MaxOrders]. 0 means as many as in the earlier run that wrote the
+	// ledger, or else [DefaultOrders].
 	Orders int
 
-	// Ledger is the path of the ledger. It is made if it is not there.
+	// Ledger is the path of the file in which the demo records what was done for each order. A missing file is created.
 	Ledger string
 
-	// Store takes the parked orders. The demo creates its tables.
+	// Store is the database that takes the parked orders: those that have finally failed. The demo creates its tables.
 	Store *failures.Store
 
-	// ConsoleURL is where the consumer reports. If it is set, the server also follows the queue.
+	// ConsoleURL is the address of the web console, to which the consumer sends its reports. If it is set, the demo
+	// also polls the queue's counters for the console.
 	ConsoleURL string
 
 	// Pace sets the speed.
@@ -49,7 +50,7 @@ type Pace struct {
 	// Outage is how long billing is down, from the first order that it fails.
 	Outage time.Duration
 
-	// Pause is the time to read a sentence about the store or a plan.
+	// Pause is the time that a person gets to read an announcement about the failed orders or their replay.
 	Pause time.Duration
 }
 
@@ -61,7 +62,7 @@ func InteractivePace() Pace {
 	}
 }
 
-// ScriptPace is the pace for a script: only what must take time does.
+// ScriptPace is the pace for a script. It adds no waits, except for a short outage.
 func ScriptPace() Pace { return Pace{Outage: 1500 * time.Millisecond} }
 
 func (c Config) validate() error {
@@ -71,8 +72,8 @@ func (c Config) validate() error {
 	return nil
 }
 
-// work returns the time to charge one of n orders. It shrinks so that many orders take no longer than a
-// few.
+// work returns the time to charge one of n orders. With many orders it is less than Work, so that the concurrent
+// handlers can charge them all in half the time over which they arrive.
 func (p Pace) work(n int) time.Duration {
 	return min(p.Work, p.Arrivals*concurrency/time.Duration(2*n))
 }

@@ -13,22 +13,23 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-// The consumer of the demo: the production code with short waits.
+// The settings of the demo's consumer, which is the production code with short waits.
 const (
 	concurrency = 8
 	prefetch    = 64
-	hold        = time.Second // the shortest that a policy may ask for
+	hold        = time.Second // how long an order is put aside when a dependency is busy or down
 )
 
 // confirmTimeout bounds the wait for the broker's confirmation of an order.
 const confirmTimeout = 10 * time.Second
 
-// backoffSchedule has an attempt to spare, for an order that meets both a locked stock and the last moment of the outage.
+// backoffSchedule allows four attempts. An order whose stock is locked needs three. The fourth is for such an order
+// that also meets the last moment of billing's outage.
 func backoffSchedule() []time.Duration {
 	return []time.Duration{200 * time.Millisecond, 300 * time.Millisecond, 500 * time.Millisecond}
 }
 
-// Demo is one run of the demo. [Demo.Run] runs it; [Demo.Close] stops its consumer and the store's server.
+// Demo is one run of the demo. [Demo.Run] runs it, and [Demo.Close] stops it.
 type Demo struct {
 	backend  Backend
 	cfg      Config
@@ -36,118 +37,120 @@ type Demo struct {
 	events   *eventPrinter
 	service  *service
 	consumer *holdfast.Consumer
-	server   *failures.Server
+	server   *failures.Server // moves parked (finally failed) orders into the store, and replays them
 	tasks    taskGroup
 	began    time.Time
-	replayed atomic.Int64
+	replayed atomic.Int64 // how many orders this run has replayed
 
-	closed sync.Once
-	err    error // of Close
+	closeOnce sync.Once
+	closeErr  error
 }
 
 // New opens the ledger and prepares everything. It starts nothing.
-func New(stage Backend, cfg Config) (*Demo, error) {
+func New(backend Backend, cfg Config) (*Demo, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	server, err := newServer(stage, cfg.Store)
+	server, err := newServer(backend, cfg.Store)
 	if err != nil {
 		return nil, err
 	}
 	if cfg.ConsoleURL != "" {
-		watchQueue(server, stage)
+		watchQueue(server, backend)
 	}
-	l, err := openLedger(cfg.Ledger, cfg.Orders)
+	ledger, err := openLedger(cfg.Ledger, cfg.Orders)
 	if err != nil {
 		return nil, err
 	}
-	p := &Demo{backend: stage, cfg: cfg, ledger: l, server: server, tasks: taskGroup{ended: make(chan error, 1)}, began: time.Now()}
-	p.events = newEventPrinter(cfg.OnExample)
-	p.service = &service{
-		ledger: l, work: cfg.Pace.work(l.orders),
-		billing: &billing{failAfter: l.orders / 4, downFor: cfg.Pace.Outage, onChange: p.billingChanged},
+	d := &Demo{backend: backend, cfg: cfg, ledger: ledger, server: server, tasks: taskGroup{ended: make(chan error, 1)}, began: time.Now()}
+	d.events = newEventPrinter(cfg.OnExample)
+	d.service = &service{
+		ledger: ledger, work: cfg.Pace.work(ledger.orders),
+		billing: &billing{failAfter: ledger.orders / 4, downFor: cfg.Pace.Outage, onChange: d.billingChanged},
 	}
-	p.consumer, err = holdfast.NewConsumer(stage, holdfast.ConsumerConfig{
-		Queue: stage.Queue(), Handler: p.service.handler(), Observer: p.events, Name: "holdfast demo", Release: "v1.4",
-		Policy: holdfast.Policy{Ladder: backoffSchedule(), Hold: hold}, HealthCheck: p.service.billing.ping,
+	d.consumer, err = holdfast.NewConsumer(backend, holdfast.ConsumerConfig{
+		Queue: backend.Queue(), Handler: d.service.handler(), Observer: d.events, Name: "holdfast demo", Release: "v1.4",
+		Policy: holdfast.Policy{Ladder: backoffSchedule(), Hold: hold}, HealthCheck: d.service.billing.ping,
 		Prefetch: prefetch, Concurrency: concurrency, Grace: time.Second, Serve: holdfast.ServeConfig{URL: cfg.ConsoleURL},
 	})
 	if err != nil {
-		return nil, errors.Join(err, l.close())
+		return nil, errors.Join(err, ledger.close())
 	}
-	return p, nil
+	return d, nil
 }
 
 // ConsoleBroker describes the demo's broker to a console.
-func ConsoleBroker(stage Backend) console.Broker {
-	return console.Broker{Name: BrokerName, Driver: stage, Queues: []string{stage.Queue()}}
+func ConsoleBroker(backend Backend) console.Broker {
+	return console.Broker{Name: BrokerName, Driver: backend, Queues: []string{backend.Queue()}}
 }
 
 // Close stops the consumer and the server, and waits for them. It may be called
 // at any time after Run, and more than once.
-func (p *Demo) Close() error {
-	p.closed.Do(func() { p.err = errors.Join(p.tasks.stop(), p.ledger.close()) })
-	return p.err
+func (d *Demo) Close() error {
+	d.closeOnce.Do(func() { d.closeErr = errors.Join(d.tasks.stop(), d.ledger.close()) })
+	return d.closeErr
 }
 
 // announce prints the sentence that opens a step.
-func (p *Demo) announce(sentence string) {
-	if p.cfg.OnStep != nil {
-		p.cfg.OnStep(sentence)
+func (d *Demo) announce(sentence string) {
+	if d.cfg.OnStep != nil {
+		d.cfg.OnStep(sentence)
 	}
 }
 
-// announceAndWait also leaves time to read the sentence.
-func (p *Demo) announceAndWait(ctx context.Context, sentence string) error {
-	p.announce(sentence)
-	return sleep(ctx, p.cfg.Pace.Pause)
+// announceAndWait prints the sentence, and leaves time to read it.
+func (d *Demo) announceAndWait(ctx context.Context, sentence string) error {
+	d.announce(sentence)
+	return sleep(ctx, d.cfg.Pace.Pause)
 }
 
-func (p *Demo) billingChanged(down bool) {
+func (d *Demo) billingChanged(down bool) {
 	if down {
-		p.announce(outageText)
+		d.announce(outageText)
 	} else {
-		p.announce(recoveryText)
+		d.announce(recoveryText)
 	}
 }
 
-// loadEarlierRun reads which orders an earlier run has sent and parked.
-func (p *Demo) loadEarlierRun(ctx context.Context) (sentBefore int, err error) {
-	for n := range p.ledger.orders {
-		sentBefore += p.ledger.times(sent, idOf(n+1))
+// loadEarlierRun continues from an earlier run on the same ledger. It returns how many orders that run has sent, and
+// tells the event printer which of them are parked.
+func (d *Demo) loadEarlierRun(ctx context.Context) (sentBefore int, err error) {
+	for n := range d.ledger.orders {
+		sentBefore += d.ledger.times(sent, idOf(n+1))
 	}
-	waiting, err := p.countStored(ctx, failures.Waiting)
+	waiting, err := d.countStored(ctx, failures.Waiting)
 	for id := range waiting {
-		p.events.parkedBefore(id)
+		d.events.noteParkedEarlier(id)
 	}
 	return sentBefore, err
 }
 
 // send publishes the orders that the ledger does not know as sent.
-func (p *Demo) send(ctx context.Context) error {
-	every := p.cfg.Pace.Arrivals / time.Duration(p.ledger.orders)
-	for n := range p.ledger.orders {
+func (d *Demo) send(ctx context.Context) error {
+	interval := d.cfg.Pace.Arrivals / time.Duration(d.ledger.orders)
+	for n := range d.ledger.orders {
 		id := idOf(n + 1)
-		if p.ledger.times(sent, id) > 0 {
+		if d.ledger.times(sent, id) > 0 {
 			continue
 		}
-		if err := sleep(ctx, every); err != nil {
+		if err := sleep(ctx, interval); err != nil {
 			return err
 		}
-		if err := p.sendOne(ctx, id, bodyOf(n+1)); err != nil {
+		if err := d.sendOne(ctx, id, bodyOf(n+1)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// sendOne waits for the broker's confirmation even if ctx ends. The next run sends an order again that the ledger lacks, and
-// a broker that has restarted no longer knows the ids of consumed messages.
-func (p *Demo) sendOne(ctx context.Context, id string, body []byte) error {
+// sendOne publishes an order and records it as sent. It waits for the broker's confirmation even if ctx ends. Otherwise
+// the next run would send the order again, and the broker might not drop that duplicate: after a restart, it no longer
+// knows the ids of consumed messages.
+func (d *Demo) sendOne(ctx context.Context, id string, body []byte) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), confirmTimeout)
 	defer cancel()
-	if err := p.backend.Send(ctx, id, body); err != nil {
+	if err := d.backend.Send(ctx, id, body); err != nil {
 		return fmt.Errorf("demo: sending %s: %w", id, err)
 	}
-	return p.ledger.record(sent, id)
+	return d.ledger.record(sent, id)
 }

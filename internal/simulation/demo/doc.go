@@ -4,4 +4,7 @@
 //
 // The service is idempotent: it writes each effect to a ledger on disk before the message is acknowledged.
 // So the demo can account for every order, and it can be killed and restarted at any moment.
+//
+// Start reading at [Demo.Run]. order.go decides which orders fail, service.go has the handler, and replay.go replays the
+// failed orders after their bug is fixed.
 package demo

@@ -26,16 +26,17 @@ const (
 	// ackWait is how long the next run waits for the unacknowledged messages of a killed run.
 	ackWait = 3 * time.Second
 
-	// dedupWindow is how long the broker remembers an id: longer than the gap between a killed run and the
-	// next. A restart keeps only the ids of messages that still wait.
+	// dedupWindow is how long the broker remembers an order's id. A killed run may have sent an order without recording
+	// it, and the next run sends it again, so this must outlast the gap between them. After a restart, the broker
+	// remembers only the ids of messages that still wait.
 	dedupWindow = 24 * time.Hour
 )
 
-// Embedded is a [Backend] on the embedded broker.
+// Embedded is a [Backend] on Holdfast's built-in NATS server, which runs in this process.
 type Embedded struct {
 	*jetstream.Broker
 	server *embedded.Server
-	client *nats.Conn
+	client *nats.Conn // the shop's own connection
 	js     natsjs.JetStream
 }
 
@@ -55,8 +56,8 @@ func OpenStore(ctx context.Context, dir string) (*sqlite.Store, error) {
 // BrokerIn is the folder of the embedded broker in a demo's folder.
 func BrokerIn(dir string) string { return filepath.Join(dir, "broker") }
 
-// OpenEmbedded starts the broker in the demo's folder and makes the source, as
-// its owner would. listen is as in [embedded.Options].
+// OpenEmbedded starts the broker in the demo's folder, and creates the stream and the consumer for the orders. listen
+// is as in [embedded.Options].
 func OpenEmbedded(ctx context.Context, dir, listen string) (*Embedded, error) {
 	server, err := embedded.Start(BrokerIn(dir), embedded.Options{Listen: listen})
 	if err != nil {
@@ -104,45 +105,46 @@ func (s *Embedded) Send(ctx context.Context, id string, body []byte) error {
 	return err
 }
 
-// Underway implements [Backend]. It asks the consumers rather than the streams, because a killed server can
-// keep a settled message that is never delivered again.
+// Underway implements [Backend]. It asks JetStream's consumers rather than the streams, because after a kill a stream
+// can keep an acknowledged message that is never delivered again.
 //
-// One poll of the source is enough, since nothing returns to it. A copy that fails again moves from the
-// driver's consumer to a schedule and back. If that consumer delivers nothing between two polls, no copy
-// was missed.
+// Holdfast retries an order by scheduling a copy in a stream of its own. When the copy is due, a second consumer
+// delivers it, and if it fails again, a new copy is scheduled. Separate counts can miss a copy that moves meanwhile. So
+// Underway reads that consumer before and after the schedules, and trusts a total of zero only if the consumer has
+// delivered nothing in between. The source needs one read, since nothing returns to it.
 func (s *Embedded) Underway(ctx context.Context) (int, error) {
 	total, _, err := s.outstanding(ctx, stream, consumer, subject)
 	if err != nil {
 		return 0, err
 	}
-	work, back := jetstream.DefaultNamespace+"-work", stream+"+"+consumer
-	returned := jetstream.DefaultNamespace + ".back." + stream + "." + consumer
+	retryStream, retryConsumer := jetstream.DefaultNamespace+"-work", stream+"+"+consumer
+	dueSubject := jetstream.DefaultNamespace + ".back." + stream + "." + consumer
 	for {
-		first, stood, err := s.outstanding(ctx, work, back, returned)
+		dueBefore, deliveredBefore, err := s.outstanding(ctx, retryStream, retryConsumer, dueSubject)
 		if err != nil {
 			return 0, err
 		}
-		waiting, err := s.scheduled(ctx, work)
+		scheduled, err := s.scheduled(ctx, retryStream)
 		if err != nil {
 			return 0, err
 		}
-		last, stands, err := s.outstanding(ctx, work, back, returned)
-		total += waiting + max(first, last)
-		if err != nil || total > 0 || stands == stood {
+		dueAfter, deliveredAfter, err := s.outstanding(ctx, retryStream, retryConsumer, dueSubject)
+		total += scheduled + max(dueBefore, dueAfter)
+		if err != nil || total > 0 || deliveredAfter == deliveredBefore {
 			return total, err
 		}
 	}
 }
 
 // outstanding returns a consumer's pending and unacknowledged messages, and its total of deliveries.
-func (s *Embedded) outstanding(ctx context.Context, stream, name, filter string) (messages int, handedOut uint64, err error) {
-	newest, err := s.lastSequence(ctx, stream, filter)
+func (s *Embedded) outstanding(ctx context.Context, stream, consumerName, subject string) (messages int, delivered uint64, err error) {
+	newest, err := s.lastSequence(ctx, stream, subject)
 	if err != nil {
 		return 0, 0, fmt.Errorf("demo: counting what is under way: %w", err)
 	}
-	c, err := s.js.Consumer(ctx, stream, name)
+	c, err := s.js.Consumer(ctx, stream, consumerName)
 	if errors.Is(err, natsjs.ErrStreamNotFound) || errors.Is(err, natsjs.ErrConsumerNotFound) {
-		return 0, 0, nil // the driver makes its own when a consumer attaches
+		return 0, 0, nil // Holdfast creates its stream and its consumer only when the service attaches
 	}
 	if err != nil {
 		return 0, 0, fmt.Errorf("demo: counting what is under way: %w", err)
@@ -156,11 +158,11 @@ func (s *Embedded) outstanding(ctx context.Context, stream, name, filter string)
 }
 
 // lastSequence is the sequence of the last message with a subject, or 0 if there is none.
-func (s *Embedded) lastSequence(ctx context.Context, name, filter string) (uint64, error) {
+func (s *Embedded) lastSequence(ctx context.Context, streamName, subject string) (uint64, error) {
 	m := &natsjs.RawStreamMsg{}
-	str, err := s.js.Stream(ctx, name)
+	str, err := s.js.Stream(ctx, streamName)
 	if err == nil && str.CachedInfo().State.Msgs > 0 { // a stream that is being created may not answer a read
-		m, err = str.GetLastMsgForSubject(ctx, filter)
+		m, err = str.GetLastMsgForSubject(ctx, subject)
 	}
 	switch {
 	case errors.Is(err, natsjs.ErrStreamNotFound), errors.Is(err, natsjs.ErrMsgNotFound):
@@ -171,9 +173,9 @@ func (s *Embedded) lastSequence(ctx context.Context, name, filter string) (uint6
 	return m.Sequence, nil
 }
 
-// scheduled is how many copies wait for their time.
-func (s *Embedded) scheduled(ctx context.Context, name string) (n int, err error) {
-	str, err := s.js.Stream(ctx, name)
+// scheduled counts the copies of failed orders that are not due yet.
+func (s *Embedded) scheduled(ctx context.Context, streamName string) (n int, err error) {
+	str, err := s.js.Stream(ctx, streamName)
 	if errors.Is(err, natsjs.ErrStreamNotFound) {
 		return 0, nil
 	}

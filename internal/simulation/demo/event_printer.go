@@ -8,58 +8,59 @@ import (
 	"github.com/holdfast-mq/holdfast"
 )
 
-// exampleEvery is how soon the next example of the same outcome may come, so that a person can read them.
-const exampleEvery = 1500 * time.Millisecond
+// exampleInterval is the least time between two lines about the same kind of event, so that a person can read them.
+const exampleInterval = 1500 * time.Millisecond
 
 // eventPrinter turns the events of the consumer into lines for people.
 type eventPrinter struct {
 	mu          sync.Mutex
-	lastKind    map[string]holdfast.EventKind // the latest of each order
+	lastKind    map[string]holdfast.EventKind // by the order's id: its latest event that was worth a line
 	lastPrinted map[holdfast.EventKind]time.Time
-	all         bool              // not only examples
+	unthrottled bool              // ignore exampleInterval
 	printLine   func(line string) // may be nil
 }
 
-func newEventPrinter(say func(string)) *eventPrinter {
-	return &eventPrinter{lastKind: map[string]holdfast.EventKind{}, lastPrinted: map[holdfast.EventKind]time.Time{}, printLine: say}
+func newEventPrinter(printLine func(string)) *eventPrinter {
+	return &eventPrinter{lastKind: map[string]holdfast.EventKind{}, lastPrinted: map[holdfast.EventKind]time.Time{}, printLine: printLine}
 }
 
 // Observe implements [holdfast.Observer].
-func (c *eventPrinter) Observe(e holdfast.Event) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	text := describe(e, c.lastKind[e.MessageID])
+func (p *eventPrinter) Observe(e holdfast.Event) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	text := describe(e, p.lastKind[e.MessageID])
 	if text == "" {
 		return
 	}
-	c.lastKind[e.MessageID] = e.Kind
-	if c.printLine != nil && (c.all || e.Time.Sub(c.lastPrinted[e.Kind]) >= exampleEvery) {
-		c.lastPrinted[e.Kind] = e.Time
-		c.printLine(fmt.Sprintf("  %-9s  %s  %.66s", e.Kind, e.MessageID, text)) // cut to fit a line
+	p.lastKind[e.MessageID] = e.Kind
+	if p.printLine != nil && (p.unthrottled || e.Time.Sub(p.lastPrinted[e.Kind]) >= exampleInterval) {
+		p.lastPrinted[e.Kind] = e.Time
+		p.printLine(fmt.Sprintf("  %-9s  %s  %.66s", e.Kind, e.MessageID, text)) // cut to fit a line
 	}
 }
 
-// parkedBefore notes an order that an earlier run has parked.
-func (c *eventPrinter) parkedBefore(id string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.lastKind[id] = holdfast.EventParked
+// noteParkedEarlier records that an earlier run has parked an order (given up on it), so that its success is described
+// as a replay.
+func (p *eventPrinter) noteParkedEarlier(id string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.lastKind[id] = holdfast.EventParked
 }
 
-// printAll leaves nothing out from now on.
-func (c *eventPrinter) printAll(say func(string)) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.printLine = say
-	c.all = true
+// printAll sends all further lines to printLine, however fast they come.
+func (p *eventPrinter) printAll(printLine func(string)) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.printLine = printLine
+	p.unthrottled = true
 }
 
-// describe says what an event means to an order, given its outcome before. An
-// order that is done at once is not worth a line: most are.
-func describe(e holdfast.Event, was holdfast.EventKind) string {
+// describe says what an event means for an order, given the order's previous event. It returns "" for an event that is
+// not worth a line, such as a success at the first attempt.
+func describe(e holdfast.Event, previous holdfast.EventKind) string {
 	switch e.Kind {
 	case holdfast.EventDone:
-		return describeDone(e, was)
+		return describeDone(e, previous)
 	case holdfast.EventDelayed:
 		return fmt.Sprintf("attempt %d: %v; again in %v", e.Attempt, e.Err, e.Wait)
 	case holdfast.EventHeld:
@@ -75,16 +76,16 @@ func describe(e holdfast.Event, was holdfast.EventKind) string {
 
 func describePark(e holdfast.Event) string {
 	if e.Reason == holdfast.ReasonMalformed {
-		return fmt.Sprint(e.Err) // which begins with that word
+		return fmt.Sprint(e.Err) // the error already begins with "malformed"
 	}
 	return fmt.Sprintf("%s: %v", e.Reason, e.Err)
 }
 
-func describeDone(e holdfast.Event, was holdfast.EventKind) string {
+func describeDone(e holdfast.Event, previous holdfast.EventKind) string {
 	switch {
-	case was == holdfast.EventHeld:
+	case previous == holdfast.EventHeld:
 		return "came back from its hold and is charged"
-	case was == holdfast.EventParked:
+	case previous == holdfast.EventParked:
 		return "replayed, and charged"
 	case e.Attempt > 1:
 		return fmt.Sprintf("charged on attempt %d", e.Attempt)

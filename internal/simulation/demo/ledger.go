@@ -13,27 +13,30 @@ import (
 type effect string
 
 const (
-	sent      effect = "sent"      // the broker has confirmed it
+	sent      effect = "sent"      // the broker has confirmed the order
 	charged   effect = "charged"   // the service did its work
 	discarded effect = "discarded" // the service dropped it on purpose
-	duplicate effect = "again"     // it came once more after that, and nothing was done
-	rateAdded effect = "learned"   // not of an order: the service has got the rate of this currency
+	duplicate effect = "again"     // the order came again after one of those two, and nothing was done
+	rateAdded effect = "learned"   // the service's bug is fixed; this line has a currency in place of an order's id
 )
 
-const header = "orders"
+// headerWord begins the first line, which has the number of orders.
+const headerWord = "orders"
 
-// ledger is an append-only file of what was done for each order. A line is one
-// write, so that a kill leaves whole lines and at most one torn one, at the
-// end. It is not synced: a power cut is not part of the demo.
+// ledger is an append-only file of what was done for each order, with lines such as "charged order-001". It makes the
+// demo's service idempotent, and lets a new run continue after a kill.
+//
+// Each line is one write, so a kill leaves whole lines and at most one torn line, at the end. The file is not synced,
+// because a power cut is not part of the demo.
 type ledger struct {
 	mu     sync.Mutex
 	file   *os.File
-	orders int // how many the folder is about
-	counts map[string]map[effect]int
+	orders int                       // how many the shop sends, over all runs
+	counts map[string]map[effect]int // by the order's id
 }
 
-// openLedger opens the ledger at path. A new one is about n orders, or the
-// default for 0; an old one keeps its number, and another n is an error.
+// openLedger opens or creates the ledger at path. A new one is for n orders, or for [DefaultOrders] if n is 0. An
+// existing one keeps its number, and n must be 0 or that number.
 func openLedger(path string, n int) (*ledger, error) {
 	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -51,7 +54,7 @@ func openLedger(path string, n int) (*ledger, error) {
 	return l, nil
 }
 
-// read takes in all whole lines and cuts off what a kill tore.
+// read loads all whole lines, and truncates a torn last line.
 func (l *ledger) read() error {
 	content, err := io.ReadAll(l.file)
 	if err != nil {
@@ -73,7 +76,7 @@ func (l *ledger) read() error {
 func (l *ledger) parseLine(line string) error {
 	word, rest, _ := strings.Cut(line, " ")
 	switch e := effect(word); e {
-	case header:
+	case headerWord:
 		if _, err := fmt.Sscanf(rest, "%d", &l.orders); err != nil {
 			return fmt.Errorf("%q is not a number of orders", rest)
 		}
@@ -92,7 +95,7 @@ func (l *ledger) setOrderCount(n int) error {
 		if n == 0 {
 			l.orders = DefaultOrders
 		}
-		return l.write(fmt.Sprintf("%s %d", header, l.orders))
+		return l.write(fmt.Sprintf("%s %d", headerWord, l.orders))
 	case n != 0 && n != l.orders:
 		return fmt.Errorf("it is about %d orders and not %d: leave the number out, or use another folder", l.orders, n)
 	default:
@@ -100,12 +103,12 @@ func (l *ledger) setOrderCount(n int) error {
 	}
 }
 
-// recordOnce records e for an order. If the order is already settled, it records a duplicate instead and
+// recordOnce records e for an order. If the order is already charged or discarded, it records a duplicate instead and
 // returns false.
-func (l *ledger) recordOnce(e effect, id string) (did bool, err error) {
+func (l *ledger) recordOnce(e effect, id string) (recorded bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.settled(id) {
+	if l.isDoneLocked(id) {
 		e = duplicate
 	}
 	if err := l.write(string(e) + " " + id); err != nil {
@@ -115,7 +118,7 @@ func (l *ledger) recordOnce(e effect, id string) (did bool, err error) {
 	return e != duplicate, nil
 }
 
-// record records an effect that settles no order.
+// record records an effect other than charged and discarded, and so does not check for a duplicate.
 func (l *ledger) record(e effect, id string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -145,7 +148,7 @@ func (l *ledger) times(e effect, id string) int {
 	return l.counts[id][e]
 }
 
-func (l *ledger) settled(id string) bool {
+func (l *ledger) isDoneLocked(id string) bool {
 	return l.counts[id][charged] > 0 || l.counts[id][discarded] > 0
 }
 
@@ -153,7 +156,7 @@ func (l *ledger) settled(id string) bool {
 func (l *ledger) done(id string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.settled(id)
+	return l.isDoneLocked(id)
 }
 
 func (l *ledger) close() error { return l.file.Close() }

@@ -14,20 +14,21 @@ type order struct {
 	Test      bool    `json:"test,omitempty"`
 }
 
-// What makes an order fail.
+// These values make an order fail in the demo's service.
 const (
-	unknownCurrency = "SEK"   // a bug: there is no rate for it, until the fix
+	unknownCurrency = "SEK"   // a bug: the service has no exchange rate for it, until the demo fixes that
 	busyWarehouse   = "north" // its stock is locked, so that the first two attempts fail
 	limitedCurrency = "USD"   // its bank refuses the first call
 )
 
-// firstWithBug is the first order in the unknown currency.
+// firstWithBug is the number of the first order in the unknown currency.
 const firstWithBug = 7
 
 // idOf is the id of the n-th order, counted from 1.
 func idOf(n int) string { return fmt.Sprintf("order-%03d", n) }
 
-// bodyOf returns the payload of the n-th order. It depends on n alone, so a restarted shop sends the same.
+// bodyOf returns the payload of the n-th order. It depends on n alone, so a restarted shop sends the same orders. The
+// failures repeat every 20 orders, and the amounts are arbitrary.
 func bodyOf(n int) []byte {
 	o := order{ID: idOf(n), Amount: 5 + float64(n*37%200) + 0.9, Currency: "EUR", Warehouse: "south"}
 	switch n % 20 {
@@ -38,25 +39,25 @@ func bodyOf(n int) []byte {
 	case 13:
 		o.Currency = limitedCurrency
 	case 16:
-		o.Test = n%40 == 16
+		o.Test = n%40 == 16 // every second time; the service discards test orders
 	case 18:
-		return malformed(o, n%40 == 18)
+		return malformed(o, n%40 == 18) // truncated every second time
 	}
 	body, _ := json.Marshal(o) // strings and a number always marshal
 	return body
 }
 
-// malformed is an order of a release of the shop that sends amounts as text,
-// and some orders cut off besides.
-func malformed(o order, cut bool) []byte {
+// malformed encodes o as a faulty release of the shop would, with the amount as text. If truncate is true, it also cuts
+// the JSON in half.
+func malformed(o order, truncate bool) []byte {
 	body := fmt.Appendf(nil, `{"id":%q,"amount":"%.2f","currency":%q,"warehouse":%q}`, o.ID, o.Amount, o.Currency, o.Warehouse)
-	if cut {
+	if truncate {
 		return body[:len(body)/2]
 	}
 	return body
 }
 
-// textOrder is an order for the lenient decoder: the amount may be text.
+// textOrder decodes an order whose amount may be text. The service uses it during [Demo.KeepRunning].
 type textOrder struct {
 	order
 	Amount json.Number `json:"amount"`

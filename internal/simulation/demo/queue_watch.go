@@ -8,24 +8,24 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
-// watchQueue gives the console the state of the demo's one queue. Serve's watch, which first finds its queues, would
-// compile every driver into the demo.
-func watchQueue(server *failures.Server, stage Backend) {
+// watchQueue makes the server poll the demo's one queue, so that the console can show its state. It does not use the
+// poller of "holdfast serve", which finds queues by itself and would compile every driver into the demo.
+func watchQueue(server *failures.Server, backend Backend) {
 	server.WatchQueues(func(ctx context.Context, _ []incident.Source) incident.Survey {
 		return incident.Survey{
-			Queues:   []incident.Queue{countQueue(ctx, stage)},
+			Queues:   []incident.Queue{countQueue(ctx, backend)},
 			Listings: []incident.Listing{{Broker: BrokerName, Complete: true}},
 		}
 	})
 }
 
-func countQueue(ctx context.Context, stage Backend) incident.Queue {
-	q := incident.Queue{Source: incident.Source{Broker: BrokerName, Queue: stage.Queue()}}
-	depth, err := stage.Depth(ctx, q.Queue)
+func countQueue(ctx context.Context, backend Backend) incident.Queue {
+	q := incident.Queue{Source: incident.Source{Broker: BrokerName, Queue: backend.Queue()}}
+	depth, err := backend.Depth(ctx, q.Queue)
 	q.Ready, q.Consumers = incident.Numbers(depth, err)
 	q.Trouble = incident.TroubleOf(err)
-	q.Held, _ = incident.Numbers(stage.Depth(ctx, stage.HoldPlace(q.Queue)))
-	if counter, can := stage.(optional.TotalsCounter); can {
+	q.Held, _ = incident.Numbers(backend.Depth(ctx, backend.HoldPlace(q.Queue)))
+	if counter, can := backend.(optional.TotalsCounter); can {
 		if totals, err := counter.Totals(ctx, q.Queue); err == nil {
 			q.Totals = &totals
 			q.Ready = totals.Ready.Or(q.Ready)

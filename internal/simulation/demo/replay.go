@@ -8,73 +8,83 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
+// The last part of the demo replays the orders that the service's bug has parked in the failure store. A replay is a
+// stored job, called a plan. A plan begins with a trial: it sends one order, waits for the consumer's report on it (a
+// receipt), and stops by itself if the order fails again.
+
 const (
-	// actor tells the demo's plans from those of a person who has tried the commands.
+	// actor is the author of the demo's plans. It sets them apart from those of a person who has tried the commands.
 	actor = "holdfast demo"
 
+	// exhaustedOrders selects the orders that have used up their attempts, and so leaves out the malformed ones.
 	exhaustedOrders failures.Filter = "reason:exhausted"
 
 	// receiptTimeout is how long the demo waits for a receipt, which may be lost.
 	receiptTimeout = stallTimeout / 2
 )
 
+// auditAct returns who acts and why, for the store's audit log.
 func auditAct(why string) failures.Act { return failures.Act{By: actor, Why: why} }
 
-// repair replays the orders that the bug has parked: first too early, and then after the fix.
-func (p *Demo) repair(ctx context.Context) error {
-	groups, err := p.cfg.Store.Groups.List(ctx, "", 1)
+// fixAndReplay replays the orders that the bug has parked: first too early, to show a plan that stops by itself, and
+// then after the fix.
+func (d *Demo) fixAndReplay(ctx context.Context) error {
+	groups, err := d.cfg.Store.Groups.List(ctx, "", 1)
 	if err != nil {
 		return err
 	}
-	if err := p.announceAndWait(ctx, parkedText(groups)); err != nil {
+	if err := d.announceAndWait(ctx, parkedText(groups)); err != nil {
 		return err
 	}
-	if !p.service.fixed() {
-		if err := p.replayTooEarly(ctx); err != nil {
+	if !d.service.fixed() {
+		if err := d.replayTooEarly(ctx); err != nil {
 			return err
 		}
-		if err := p.service.fix(); err != nil {
+		if err := d.service.fix(); err != nil {
 			return err
 		}
 	}
-	// The order that has failed the trial is a new message in the store, and needs a second plan.
+	// Continue the stopped plan. The order that failed its trial was parked again as a new message, which that plan does
+	// not contain, so a second plan follows.
 	for {
-		plan, found, err := p.nextPlan(ctx, "parked again before the fix")
+		plan, found, err := d.nextPlan(ctx, "parked again before the fix")
 		if err != nil || !found {
 			return err
 		}
-		p.announce(replayText(plan))
-		if _, err := p.runPlan(ctx, plan.ID, "the bug is fixed"); err != nil {
+		d.announce(replayText(plan))
+		if _, err := d.runPlan(ctx, plan.ID, "the bug is fixed"); err != nil {
 			return err
 		}
-		if err := p.awaitIdle(ctx); err != nil {
+		if err := d.awaitIdle(ctx); err != nil {
 			return err
 		}
 	}
 }
 
-func (p *Demo) replayTooEarly(ctx context.Context) error {
-	plan, found, err := p.nextPlan(ctx, "the exchange rate should be there by now")
+// replayTooEarly runs a plan while the bug is still there.
+func (d *Demo) replayTooEarly(ctx context.Context) error {
+	plan, found, err := d.nextPlan(ctx, "the exchange rate should be there by now")
 	if err != nil || !found {
 		return err
 	}
-	if plan.Stage != failures.Stopped {
-		if err := p.announceAndWait(ctx, trialText(plan)); err != nil {
+	if plan.Stage != failures.Stopped { // an earlier run may have got that far
+		if err := d.announceAndWait(ctx, trialText(plan)); err != nil {
 			return err
 		}
-		if plan, err = p.runPlan(ctx, plan.ID, ""); err != nil {
+		if plan, err = d.runPlan(ctx, plan.ID, ""); err != nil {
 			return err
 		}
 	}
-	if err := p.announceAndWait(ctx, tooEarlyText(plan)); err != nil {
+	if err := d.announceAndWait(ctx, tooEarlyText(plan)); err != nil {
 		return err
 	}
-	return p.awaitIdle(ctx) // otherwise the fix would race with the retries of the trial
+	return d.awaitIdle(ctx) // otherwise the fix would race with the retries of the trial's order
 }
 
-// nextPlan returns the demo's open plan, or makes one if exhausted orders wait.
-func (p *Demo) nextPlan(ctx context.Context, why string) (plan failures.Plan, found bool, err error) {
-	status, err := p.cfg.Store.Status(ctx)
+// nextPlan returns the demo's unfinished plan, or makes a new one for the exhausted orders. found is false if there is
+// nothing to replay.
+func (d *Demo) nextPlan(ctx context.Context, why string) (plan failures.Plan, found bool, err error) {
+	status, err := d.cfg.Store.Status(ctx)
 	if err != nil {
 		return plan, false, err
 	}
@@ -83,7 +93,7 @@ func (p *Demo) nextPlan(ctx context.Context, why string) (plan failures.Plan, fo
 			return open, true, nil
 		}
 	}
-	plan, err = p.cfg.Store.Plans.New(ctx, failures.Request{Kind: failures.Replay, Filter: exhaustedOrders, Patience: receiptTimeout}, auditAct(why))
+	plan, err = d.cfg.Store.Plans.New(ctx, failures.Request{Kind: failures.Replay, Filter: exhaustedOrders, Patience: receiptTimeout}, auditAct(why))
 	if errors.Is(err, failures.ErrNotFound) {
 		return plan, false, nil
 	}
@@ -91,23 +101,23 @@ func (p *Demo) nextPlan(ctx context.Context, why string) (plan failures.Plan, fo
 }
 
 // runPlan starts a plan, and returns it when it has ended or stopped and its receipts have arrived.
-func (p *Demo) runPlan(ctx context.Context, id int64, why string) (plan failures.Plan, err error) {
-	if err := p.cfg.Store.Plans.Start(ctx, id, auditAct(why)); err != nil {
+func (d *Demo) runPlan(ctx context.Context, id int64, why string) (plan failures.Plan, err error) {
+	if err := d.cfg.Store.Plans.Start(ctx, id, auditAct(why)); err != nil {
 		return plan, err
 	}
-	before := p.replayed.Load()
-	err = p.awaitZero(ctx, func(ctx context.Context) (_ int, err error) {
-		if plan, err = p.cfg.Store.Plans.Get(ctx, id); err != nil {
+	replayedBefore := d.replayed.Load()
+	err = d.awaitZero(ctx, func(ctx context.Context) (_ int, err error) {
+		if plan, err = d.cfg.Store.Plans.Get(ctx, id); err != nil {
 			return 0, err
 		}
-		p.replayed.Store(before + plan.Trial.Sent)
+		d.replayed.Store(replayedBefore + plan.Trial.Sent)
 		switch {
 		case plan.Stage.Active():
-			return max(int(plan.ToGo()), 1), nil
+			return max(int(plan.ToGo()), 1), nil // keep waiting, even if it has sent its last order
 		case time.Since(plan.ChangedAt) > receiptTimeout:
-			return 0, nil
+			return 0, nil // give up on the missing receipts
 		default:
-			return int(plan.Trial.Sent - plan.Trial.Heard), nil
+			return int(plan.Trial.Sent - plan.Trial.Heard), nil // the missing receipts
 		}
 	})
 	return plan, err

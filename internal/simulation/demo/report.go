@@ -9,12 +9,13 @@ import (
 // maxWidth is the most columns that a line of the report takes.
 const maxWidth = 78
 
-// Report describes the counters in sentences no wider than width columns.
+// Report describes the counters in sentences, wrapped for a terminal of width columns. 0 means that the width is
+// unknown.
 func (r Result) Report(width int) string {
-	f := r.outcomes
+	outcomes := r.outcomes
 	sentences := []string{
 		fmt.Sprintf("%s: %d charged, %d discarded, %d parked, %d lost; %s.",
-			count(f.orders, "order"), f.charged, f.discarded, f.parked, r.Lost, r.duplicatesText()),
+			count(outcomes.orders, "order"), outcomes.charged, outcomes.discarded, outcomes.parked, r.Lost, r.duplicatesText()),
 		fmt.Sprintf("%s: received %d = %d done + %d delayed + %d held + %d parked + %d discarded; %d of those parked were replayed.",
 			r.balanceText(), r.Received, r.Done, r.Delayed, r.Held, r.Parked, r.Discarded, r.Replayed),
 	}

@@ -15,92 +15,97 @@ const (
 	stallTimeout = 30 * time.Second
 )
 
-// Run runs the demo and returns its result. An error means that it could not finish; unbalanced counters
-// show only in the result. The consumer and the server keep running until [Demo.Close].
-func (p *Demo) Run(ctx context.Context) (Result, error) {
-	if err := p.serve(ctx); err != nil {
+// Run sends the orders, and waits until each is charged, discarded or parked (set aside after it has finally failed).
+// It then fixes the service's bug, replays the orders that the bug has parked, and accounts for every order. An error
+// means that it could not finish; counters that do not add up show only in the result. The consumer and the store's
+// server keep running until [Demo.Close].
+func (d *Demo) Run(ctx context.Context) (Result, error) {
+	if err := d.startStoreServer(ctx); err != nil {
 		return Result{}, err
 	}
-	before, err := p.loadEarlierRun(ctx)
+	sentBefore, err := d.loadEarlierRun(ctx)
 	if err != nil {
 		return Result{}, err
 	}
-	p.announce(arrivalsText(p.ledger.orders, before))
-	p.announce(answersText)
-	p.tasks.start(ctx, "the consumer", p.consumer.Run)
-	if err := p.send(ctx); err != nil {
+	d.announce(arrivalsText(d.ledger.orders, sentBefore))
+	d.announce(answersText)
+	d.tasks.start(ctx, "the consumer", d.consumer.Run)
+	if err := d.send(ctx); err != nil {
 		return Result{}, err
 	}
-	if err := p.awaitIdle(ctx); err != nil {
+	if err := d.awaitIdle(ctx); err != nil {
 		return Result{}, err
 	}
-	if err := p.repair(ctx); err != nil {
+	if err := d.fixAndReplay(ctx); err != nil {
 		return Result{}, err
 	}
-	return p.finish(ctx)
+	return d.finish(ctx)
 }
 
-// awaitIdle waits until nothing is under way any more, and the store has all parked orders.
-func (p *Demo) awaitIdle(ctx context.Context) error {
-	err := p.awaitZero(ctx, func(ctx context.Context) (int, error) {
-		n, err := p.backend.Underway(ctx)
-		return max(n, int(p.consumer.Books().InFlight)), err
+// awaitIdle waits until no order is left for the consumer, and the store has all parked orders.
+func (d *Demo) awaitIdle(ctx context.Context) error {
+	err := d.awaitZero(ctx, func(ctx context.Context) (int, error) {
+		n, err := d.backend.Underway(ctx)
+		return max(n, int(d.consumer.Books().InFlight)), err
 	})
 	if err != nil {
 		return err
 	}
-	return p.awaitZero(ctx, p.countUnstored)
+	return d.awaitZero(ctx, d.countUnstored)
 }
 
-// awaitZero waits until a count of messages has fallen to zero.
-func (p *Demo) awaitZero(ctx context.Context, underway func(context.Context) (int, error)) error {
+// awaitZero polls a count of messages until it has fallen to zero. It fails if the consumer or the store's server ends,
+// or if nothing happens for stallTimeout.
+func (d *Demo) awaitZero(ctx context.Context, underway func(context.Context) (int, error)) error {
 	poll := time.NewTicker(pollInterval)
 	defer poll.Stop()
-	var seen stallDetector
+	var progress stallDetector
 	for {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case err := <-p.tasks.ended:
+		case err := <-d.tasks.ended:
 			return err
 		case <-poll.C:
 			n, err := underway(ctx)
 			if err != nil || n <= 0 {
 				return err
 			}
-			if seen.stalled(n, p.consumer.Books().Received) {
+			if progress.observe(n, d.consumer.Books().Received) {
 				err := fmt.Errorf("demo: nothing has happened for %v, and %s still under way", stallTimeout, countWithVerb(n, "message"))
-				return errors.Join(err, p.server.Trouble())
+				return errors.Join(err, d.server.Trouble())
 			}
 		}
 	}
 }
 
-// KeepRunning keeps the demo running with a lenient decoder, so that some malformed orders can be replayed. It
-// reports every further event to each, and returns when ctx, the consumer or the server ends.
-func (p *Demo) KeepRunning(ctx context.Context, each func(line string)) error {
-	p.service.lenientDecoder.Store(true)
-	p.events.printAll(each)
+// KeepRunning lets a person try commands after [Demo.Run]. The service now also accepts amounts as text, so a replay of
+// those malformed orders succeeds. KeepRunning passes each further event to printLine, and returns when ctx, the
+// consumer or the store's server ends.
+func (d *Demo) KeepRunning(ctx context.Context, printLine func(line string)) error {
+	d.service.lenientDecoder.Store(true)
+	d.events.printAll(printLine)
 	select {
 	case <-ctx.Done():
 		return nil
-	case err := <-p.tasks.ended:
+	case err := <-d.tasks.ended:
 		return err
 	}
 }
 
-// stallDetector notices when nothing happens.
+// stallDetector notices when two counts have stood still for stallTimeout.
 type stallDetector struct {
-	underway int
-	received int64
-	idle     time.Duration
+	underway int           // the messages that the demo waits for
+	received int64         // the consumer's deliveries
+	idle     time.Duration // since either has changed
 }
 
-// stalled counts polls instead of reading the clock, because the process may have been suspended.
-func (p *stallDetector) stalled(underway int, received int64) bool {
-	if underway != p.underway || received != p.received {
-		*p = stallDetector{underway, received, 0}
+// observe records one poll, and reports whether the counts have stalled. It adds up polls instead of reading the clock,
+// so that a time in which the process was suspended does not count.
+func (s *stallDetector) observe(underway int, received int64) bool {
+	if underway != s.underway || received != s.received {
+		*s = stallDetector{underway, received, 0}
 	}
-	p.idle += pollInterval
-	return p.idle > stallTimeout
+	s.idle += pollInterval
+	return s.idle > stallTimeout
 }

@@ -20,18 +20,19 @@ var (
 	errTest   = errors.New("a test order")
 )
 
-// service charges orders. It is idempotent by its ledger, and keeps no count
-// of its own: which attempt this is comes with the message.
+// service is the demo's consumer, which charges orders. Its ledger makes it idempotent. It counts no attempts, because
+// each message carries that count.
 type service struct {
 	ledger  *ledger
 	billing *billing
-	work    time.Duration
+	work    time.Duration // the time to charge one order
 
 	// lenientDecoder simulates the release that accepts amounts as text.
 	lenientDecoder atomic.Bool
 }
 
-// fix fixes the bug. That is in the ledger, so that a kill does not bring the bug back.
+// fix fixes the service's bug, a missing exchange rate. It records the fix in the ledger, so that a kill does not bring
+// the bug back.
 func (s *service) fix() error { return s.ledger.record(rateAdded, unknownCurrency) }
 
 func (s *service) fixed() bool { return s.ledger.times(rateAdded, unknownCurrency) > 0 }
@@ -61,19 +62,21 @@ func (s *service) handle(ctx context.Context, o order, m *holdfast.Message) erro
 	case o.Warehouse == busyWarehouse && m.Attempt <= flakyAttempts:
 		return errLocked
 	case o.Currency == limitedCurrency && m.Lap == 0:
-		return holdfast.Busy(errBusy, 0) // a hold, since the demo's delays are too short for a turn
+		// Busy postpones the order. No delay of the demo's backoff reaches a second, so Holdfast uses its hold queue for
+		// that. Lap counts those holds, so the order succeeds when it comes back.
+		return holdfast.Busy(errBusy, 0)
 	}
 	if err := sleep(ctx, s.work); err != nil {
 		return err
 	}
 	if err := s.billing.charge(time.Now()); err != nil {
-		return err // the health check tells that the order is not at fault
+		return err // the health check fails too, so Holdfast does not blame the order
 	}
 	return s.record(charged, o.ID, nil)
 }
 
-// record writes to the ledger before the message may be acknowledged. What
-// cannot be recorded was not done.
+// record writes e to the ledger, and then returns verdict, which may acknowledge the message. If the write fails, the
+// effect counts as not done, and the order comes back later.
 func (s *service) record(e effect, id string, verdict error) error {
 	if _, err := s.ledger.recordOnce(e, id); err != nil {
 		return holdfast.Busy(fmt.Errorf("the ledger: %w", err), 0)

@@ -11,38 +11,42 @@ import (
 	"github.com/holdfast-mq/holdfast/store/sqlite"
 )
 
-// stagedRelease is the release before the demo's own. Its name tells the reader of the chart that the hour is invented.
+// stagedRelease is the service's release before the demo's own. Its name tells the reader of the chart that the hour is
+// invented.
 const stagedRelease = "v1.3 (staged)"
 
-// StageHour gives the console's charts an hour before the demo, in which the shop had no bug. It invents counts, but no
-// message. It leaves alone a store that has watched the queue before.
-func StageHour(ctx context.Context, db *sqlite.Store, stage Backend) error {
+// StageHour invents the queue's history for the hour before the demo, in which the shop had no bug. The demo itself
+// takes seconds, so the console's charts would otherwise have one bar. It writes only counts, and no messages. It does
+// nothing if the store already has a state or a history of a queue.
+func StageHour(ctx context.Context, db *sqlite.Store, backend Backend) error {
 	if err := failures.New(db).Migrate(ctx); err != nil {
 		return err
 	}
 	now := time.Now()
+	// The track is what the store remembers of a queue between two polls.
 	track := queuestate.Track{AskedAt: now, Minute: queuestate.Point{At: now.Truncate(time.Minute)}}
 	var rows [][]any
 	for _, p := range stagedMinutes(track.Minute.At) {
-		rows = append(rows, []any{p.At.UnixMicro(), p.Done, p.Failed, p.Backlog, p.Release, stage.Queue(), BrokerName})
-		track.RecentWaits = append(track.RecentWaits, 1+p.Backlog/2)
+		rows = append(rows, []any{p.At.UnixMicro(), p.Done, p.Failed, p.Backlog, p.Release, backend.Queue(), BrokerName})
+		track.RecentWaits = append(track.RecentWaits, 1+p.Backlog/2) // in seconds
 	}
 	record, err := json.Marshal(track)
 	if err != nil {
 		return err
 	}
-	return db.FailureTables().Write(ctx, "staging the demo's first hour", "", func(t sqldb.Tx) error {
-		var known int64
-		t.Each(`SELECT (SELECT count(*) FROM {source_states}) + (SELECT count(*) FROM {source_minutes})`, nil, []any{&known}, func() {})
-		if known == 0 {
-			t.Insert("source_minutes", []string{"at", "done", "failed", "backlog", "release", "queue", "broker"}, rows)
-			t.Insert("source_states", []string{"queue", "broker", "record"}, [][]any{{stage.Queue(), BrokerName, string(record)}})
+	return db.FailureTables().Write(ctx, "staging the demo's first hour", "", func(tx sqldb.Tx) error {
+		var existingRows int64
+		tx.Each(`SELECT (SELECT count(*) FROM {source_states}) + (SELECT count(*) FROM {source_minutes})`, nil, []any{&existingRows}, func() {})
+		if existingRows == 0 {
+			tx.Insert("source_minutes", []string{"at", "done", "failed", "backlog", "release", "queue", "broker"}, rows)
+			tx.Insert("source_states", []string{"queue", "broker", "record"}, [][]any{{backend.Queue(), BrokerName, string(record)}})
 		}
 		return nil
 	})
 }
 
-// stagedMinutes rise to about the demo's own number of orders. A locked stock fails an attempt now and then.
+// stagedMinutes returns the 59 minutes before end. Their counts rise to about the demo's own number of orders, and an
+// attempt fails now and then. The constants have no meaning beyond the look of the chart.
 func stagedMinutes(end time.Time) []queuestate.Point {
 	minutes := make([]queuestate.Point, 59)
 	for i := range minutes {

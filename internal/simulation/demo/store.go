@@ -10,71 +10,76 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
+// The demo uses a failure store: a database for the parked orders, which have finally failed. The store's server moves
+// them there from the broker, and carries out plans, which are jobs that replay them.
+
 // textAmounts selects the orders whose amount is text, by the words of the decoder's error.
 const textAmounts failures.Filter = `reason:malformed "unmarshal string"`
 
 // BrokerName is the name of the broker in the failure store.
 const BrokerName = "demo"
 
-func newServer(stage Backend, store *failures.Store) (*failures.Server, error) {
+func newServer(backend Backend, store *failures.Store) (*failures.Server, error) {
 	return failures.NewServer(store, failures.ServerConfig{
-		Brokers: []failures.Broker{{Name: BrokerName, Driver: stage, Queues: []string{parkedQueue(stage)}}},
-		Lease:   time.Second, // the next run waits that long for the plan of a killed one
+		Brokers: []failures.Broker{{Name: BrokerName, Driver: backend, Queues: []string{parkedQueue(backend)}}},
+		Lease:   time.Second, // after a kill, the next run waits that long before it can take over a plan
 		Logger:  slog.New(slog.DiscardHandler),
 	})
 }
 
-// serve starts the store's server, and waits until the store has all parked orders.
+// startStoreServer starts the store's server, and waits until the store has all parked orders.
 //
-// It first clears up after a killed run. A server would get over that by itself, but only after
-// timeouts that are too long to watch.
-func (p *Demo) serve(ctx context.Context) error {
-	if err := p.cfg.Store.Migrate(ctx); err != nil {
+// It first cleans up after a killed run. The server would recover by itself, but only after timeouts that are too long
+// to watch.
+func (d *Demo) startStoreServer(ctx context.Context) error {
+	if err := d.cfg.Store.Migrate(ctx); err != nil {
 		return err
 	}
-	if err := p.haltPlans(ctx); err != nil {
+	if err := d.haltPlans(ctx); err != nil {
 		return err
 	}
-	// This makes JetStream redeliver the killed run's unacknowledged batch at once.
-	if err := p.backend.Undrain(ctx, parkedQueue(p.backend)); err != nil {
+	// Undrain deletes the JetStream consumer through which the server reads parked orders. So a batch that a killed run
+	// has left unacknowledged is delivered again at once.
+	if err := d.backend.Undrain(ctx, parkedQueue(d.backend)); err != nil {
 		return err
 	}
-	p.tasks.start(ctx, "the store's server", p.server.Run)
-	return p.awaitZero(ctx, p.countUnstored)
+	d.tasks.start(ctx, "the store's server", d.server.Run)
+	return d.awaitZero(ctx, d.countUnstored)
 }
 
-// haltPlans pauses the plans that were at work: their trials may wait for receipts that died
-// with the process, and a new start begins a new trial. It cancels those that were half made.
-func (p *Demo) haltPlans(ctx context.Context) error {
-	status, err := p.cfg.Store.Status(ctx)
-	by := auditAct("the demo was interrupted")
+// haltPlans pauses the plans that a killed run has left running. They may be waiting for reports on replayed orders
+// that were lost with the process, and a plan that is started again no longer waits for those. It cancels the plans
+// that were still selecting their messages.
+func (d *Demo) haltPlans(ctx context.Context) error {
+	status, err := d.cfg.Store.Status(ctx)
+	act := auditAct("the demo was interrupted")
 	for _, plan := range status.Plans {
 		switch {
 		case plan.Stage.Active():
-			err = errors.Join(err, p.cfg.Store.Plans.Pause(ctx, plan.ID, by))
+			err = errors.Join(err, d.cfg.Store.Plans.Pause(ctx, plan.ID, act))
 		case plan.Stage == failures.Choosing:
-			err = errors.Join(err, p.cfg.Store.Plans.Cancel(ctx, plan.ID, by))
+			err = errors.Join(err, d.cfg.Store.Plans.Cancel(ctx, plan.ID, act))
 		}
 	}
 	return err
 }
 
-// countUnstored counts the parked orders that the store cannot show yet. It counts in the direction in
-// which they move, so that it misses none.
-func (p *Demo) countUnstored(ctx context.Context) (int, error) {
-	depth, err := p.backend.Depth(ctx, parkedQueue(p.backend))
-	if err != nil && !errors.Is(err, broker.ErrMissing) { // missing until something is parked
+// countUnstored counts the parked orders that the store cannot show yet: those on the broker, and those that are stored
+// but not yet grouped (Unread). It counts the broker first, so that it cannot miss an order that moves meanwhile.
+func (d *Demo) countUnstored(ctx context.Context) (int, error) {
+	depth, err := d.backend.Depth(ctx, parkedQueue(d.backend))
+	if err != nil && !errors.Is(err, broker.ErrMissing) { // the queue is missing until something is parked
 		return 0, err
 	}
-	status, err := p.cfg.Store.Status(ctx)
+	status, err := d.cfg.Store.Status(ctx)
 	return depth.Messages + int(status.Books.Unread), err
 }
 
-// countStored counts the copies in this state, by the id of their order.
-func (p *Demo) countStored(ctx context.Context, state failures.State) (map[string]int, error) {
+// countStored counts the store's messages in this state, by the id of their order.
+func (d *Demo) countStored(ctx context.Context, state failures.State) (map[string]int, error) {
 	copies := map[string]int{}
-	err := p.cfg.Store.Messages.Each(ctx, failures.Filter("state:"+state), func(_ int64, m *broker.Stored) error {
-		if m.Capture != nil { // the service has parked all orders, so anything else is not an order
+	err := d.cfg.Store.Messages.Each(ctx, failures.Filter("state:"+state), func(_ int64, m *broker.Stored) error {
+		if m.Capture != nil { // the service parks each order with failure headers, so anything else is no order
 			copies[m.Message.ID]++
 		}
 		return nil
@@ -85,27 +90,30 @@ func (p *Demo) countStored(ctx context.Context, state failures.State) (map[strin
 // ExampleIDs are example ids from the store, for the commands that the demo suggests. A field is zero if there
 // is no example, as after a run with very few orders.
 type ExampleIDs struct {
-	// Order has met the bug. Message is the number of its last failure, and Plan has replayed it first.
+	// Order is the id of an order that met the bug. Message is the store's number for its last failure, and Plan is the
+	// first plan that replayed it.
 	Order         string
 	Message, Plan int64
 
-	// ReplayableGroup is the group of waiting orders that work during [Demo.KeepRunning].
+	// ReplayableGroup is the store's group of the orders whose amount is text. Their replay succeeds during
+	// [Demo.KeepRunning].
 	ReplayableGroup string
 }
 
 // ExampleIDs reads example ids from the store after [Demo.Run].
-func (p *Demo) ExampleIDs(ctx context.Context) (ExampleIDs, error) {
-	s, store := ExampleIDs{}, p.cfg.Store
-	mendable, mendableErr := store.Messages.List(ctx, textAmounts, failures.Paging{Size: 1})
-	for _, m := range mendable.Items {
-		s.ReplayableGroup = m.Group
+func (d *Demo) ExampleIDs(ctx context.Context) (ExampleIDs, error) {
+	ids, store := ExampleIDs{}, d.cfg.Store
+	replayable, replayableErr := store.Messages.List(ctx, textAmounts, failures.Paging{Size: 1})
+	for _, m := range replayable.Items {
+		ids.ReplayableGroup = m.Group
 	}
 	order := idOf(firstWithBug)
-	lives, err := store.Messages.List(ctx, failures.Filter("state:all "+order), failures.Paging{})
-	if n := len(lives.Items); n > 0 {
-		s.Order = order
-		s.Message = lives.Items[0].Number
-		s.Plan = lives.Items[n-1].Plan
+	// Each time that the order was parked, the store got a new message. The list has the newest first.
+	parkings, err := store.Messages.List(ctx, failures.Filter("state:all "+order), failures.Paging{})
+	if n := len(parkings.Items); n > 0 {
+		ids.Order = order
+		ids.Message = parkings.Items[0].Number
+		ids.Plan = parkings.Items[n-1].Plan
 	}
-	return s, errors.Join(mendableErr, err)
+	return ids, errors.Join(replayableErr, err)
 }

@@ -10,25 +10,27 @@ import (
 	"time"
 )
 
-// CLI runs holdfast as an operator does.
+// CLI runs the holdfast command in a child process, as an operator does.
 type CLI struct {
 	T        testing.TB
-	Patience time.Duration // for a command to end
+	Patience time.Duration // how long a command may take to end
 
-	// Command adds the test's folder, variables and flags. It must use [exec.CommandContext].
+	// Command builds the process for these arguments, with the test's folder, variables and flags. It must use
+	// [exec.CommandContext].
 	Command func(ctx context.Context, args ...string) *exec.Cmd
 }
 
-// Try returns all that a command prints, and its exit code.
+// Try runs a command, and returns its stdout and stderr together, and its exit code.
 func (c CLI) Try(args ...string) (out string, code int) {
 	ctx, cancel := context.WithTimeout(c.T.Context(), c.Patience)
 	defer cancel()
 	cmd := c.Command(ctx, args...)
-	text, _ := cmd.CombinedOutput() // the code says it
+	text, _ := cmd.CombinedOutput() // the exit code shows a failure
 	return string(text), cmd.ProcessState.ExitCode()
 }
 
-// Run wants an exit code, and each of the texts in the output. A text after "!" must not be there.
+// Run runs a command, and fails the test unless it exits with code and prints each of texts. A text that begins with
+// "!" must not be printed. Each run of white space in the output counts as one space.
 func (c CLI) Run(code int, args []string, texts ...string) {
 	c.T.Helper()
 	out, got := c.Try(args...)
@@ -44,7 +46,7 @@ func (c CLI) Run(code int, args []string, texts ...string) {
 	}
 }
 
-// Start runs a command until stop is called or the test ends.
+// Start runs a command in the background, and interrupts it when stop is called or the test ends.
 func (c CLI) Start(args ...string) (stop func()) {
 	c.T.Helper()
 	ctx, cancel := context.WithCancel(c.T.Context())
@@ -54,7 +56,7 @@ func (c CLI) Start(args ...string) (stop func()) {
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	stop = sync.OnceFunc(func() {
 		cancel()
-		_ = cmd.Wait() // it reports the cancellation
+		_ = cmd.Wait() // the error is the cancellation itself
 	})
 	c.T.Cleanup(stop)
 	if err := cmd.Start(); err != nil {

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// Command returns the path of this tree's holdfast command. The file belongs to Go's build cache: do not change it or
-// its folder.
+// Command builds this checkout's holdfast command once, and returns its path. The file belongs to Go's build cache: do
+// not change it or its folder.
 func Command(t testing.TB) string {
 	t.Helper()
 	path, err := BuildCommand()
@@ -26,7 +26,7 @@ func BuildCommand() (string, error) { return command() }
 
 var command = sync.OnceValues(func() (string, error) { return BuildTool("github.com/holdfast-mq/holdfast/cmd/holdfast") })
 
-// startDir is read before any test can change the working directory.
+// startDir is the package's folder. It is read before any test can change the working directory.
 var startDir, _ = os.Getwd()
 
 // script returns the path of the script that runs a server.
@@ -40,26 +40,30 @@ func script(t testing.TB, server string) string {
 	return filepath.Join(root, file)
 }
 
-// ToolsVariable lists programs that test/runner has built, with a line PACKAGE=PATH for each.
+// ToolsVariable is the environment variable in which test/runner lists the programs that it has built, with a line
+// PACKAGE=PATH for each.
 const ToolsVariable = "HOLDFAST_BUILT_TOOLS"
 
-// BuildTool returns the path of a program of the main module or its dependencies. Go caches such a program, so it is
-// linked once for all test packages.
+// BuildTool builds a program of the main module or of its dependencies, and returns its path in Go's build cache. So
+// the program is linked once for all test packages.
 func BuildTool(pkg string) (string, error) {
 	if path := parseEnv(os.Getenv(ToolsVariable))[pkg]; path != "" {
 		return path, nil
 	}
 	path, err := pathUnderGoRun(pkg)
-	if err == nil && !isFile(filepath.Split(path)) { // the run that fills the cache uses a temporary copy
+	if err == nil && !isFile(filepath.Split(path)) {
+		// The go run that fills the cache uses a temporary copy, which is gone by now. The next one uses the cache.
 		return pathUnderGoRun(pkg)
 	}
 	return path, err
 }
 
-// pathUnderGoRun does not use go tool -n, which ignores the compiler's flags in GOFLAGS and so compiles everything again.
+// pathUnderGoRun returns the path of the binary that "go run pkg" would execute, without executing it. "go tool -n"
+// would print such a path too, but it ignores the compiler's flags in GOFLAGS, and so compiles everything again.
 func pathUnderGoRun(pkg string) (string, error) {
 	root, _ := findUp(startDir, func(dir string) bool { return isFile(dir, filepath.Join("cmd", "holdfast", "main.go")) })
-	cmd := exec.Command("go", "run", "-exec", "go version", pkg) // prints PATH: VERSION
+	// With -exec, go run passes the binary to "go version", which prints "PATH: VERSION".
+	cmd := exec.Command("go", "run", "-exec", "go version", pkg)
 	var stderr strings.Builder
 	cmd.Dir, cmd.Stderr = root, &stderr
 	out, err := cmd.Output()
@@ -70,7 +74,7 @@ func pathUnderGoRun(pkg string) (string, error) {
 	return path, nil
 }
 
-// LinkCommand puts the command into dir, and returns its path there.
+// LinkCommand creates a symbolic link to the holdfast command in dir, and returns the link's path.
 func LinkCommand(dir string) (string, error) {
 	path, err := BuildCommand()
 	if err != nil {

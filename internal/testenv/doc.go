@@ -1,9 +1,10 @@
-// Package testenv gives tests the servers they need, and tells what could not run for want of one.
+// Package testenv gives tests the servers and processes that they need, and records which tests could not run because
+// a server is missing. A test starts from a function such as [EachRabbitMQ], [EachKafka], [NeedPostgres] or [Command].
 //
-// The servers are private nodes that scripts/services runs for this tree; a test may break them. They are found
-// through the environment (HOLDFAST_RABBITMQ4_URL and its like) or, where that is silent, through .services.env at the
-// root of the module, so that a plain `go test` finds them as well.
+// scripts/services runs the servers for this checkout alone, so a test may break them. Environment variables such as
+// HOLDFAST_RABBITMQ4_URL say where they are. A variable that is not set is read from .services.env at the root of the
+// module, so that a plain `go test` finds the servers too.
 //
-// A missing server is never a silent skip: each one is appended to the file that HOLDFAST_NOT_RUN names, and
-// test/runner lists them at the end and fails where one was required.
+// A missing server does not cause a silent skip. [Skip] appends it to the file that HOLDFAST_NOT_RUN names. test/runner
+// prints that list at the end, and fails if one of those servers was required.
 package testenv

@@ -9,9 +9,11 @@ import (
 	"strings"
 )
 
+// envFile is where scripts/services writes the addresses of the servers that it has started.
 const envFile = ".services.env"
 
-// settings answers what a variable of the services is set to: the environment first, then the file.
+// settings holds the variables that describe the test servers. A variable in the environment overrides the one in
+// [envFile].
 type settings struct {
 	lookup func(string) (string, bool)
 	file   map[string]string
@@ -24,7 +26,7 @@ func (s settings) get(key string) string {
 	return s.file[key]
 }
 
-// currentSettings reads afresh each time: a test that starts a server changes the file.
+// currentSettings reads the file on each call, because a test that starts a server changes it.
 func currentSettings() (settings, error) {
 	s := settings{lookup: os.LookupEnv}
 	dir, err := os.Getwd()
@@ -35,8 +37,8 @@ func currentSettings() (settings, error) {
 	return s, err
 }
 
-// readEnvAbove reads the file beside a go.mod in dir or above it. A nested module has none of its own, so the walk goes
-// on past its go.mod. No file is no error: then nothing runs.
+// readEnvAbove reads the nearest [envFile] that lies next to a go.mod, in dir or above. A nested module has no such
+// file, and uses that of the module around it. A missing file is no error: it means that no server runs.
 func readEnvAbove(dir string) (map[string]string, error) {
 	root, ok := findUp(dir, func(d string) bool { return isFile(d, "go.mod") && isFile(d, envFile) })
 	if !ok {
@@ -50,7 +52,7 @@ func readEnvAbove(dir string) (map[string]string, error) {
 		return nil, err
 	}
 	env := parseEnv(string(content))
-	// A copied tree brings the file along; its servers are another tree's, and not ours to break.
+	// If the checkout was copied, the file still names the servers of the original. These tests must not break those.
 	if env["HOLDFAST_SERVICES"] != filepath.Join(root, "scripts", "services") {
 		return nil, nil
 	}
@@ -70,13 +72,14 @@ func parseEnv(content string) map[string]string {
 	return env
 }
 
-// packageDir names the package under test by its folder in the module: go test runs each test in its package's folder.
+// packageDir returns dir relative to the module's root. go test runs each test in its package's folder, so for the
+// working directory this names the package under test.
 func packageDir(dir string) string {
 	root, ok := findUp(dir, func(d string) bool { return isFile(d, "go.mod") })
 	if !ok {
 		return dir
 	}
-	// A nested module is a folder of the one around it.
+	// In a nested module, use the root of the outer one.
 	if outer, ok := findUp(filepath.Dir(root), func(d string) bool { return isFile(d, "go.mod") }); ok {
 		root = outer
 	}
@@ -87,8 +90,9 @@ func packageDir(dir string) string {
 	return filepath.ToSlash(rel)
 }
 
+// findUp returns the first folder for which found is true, among dir and its parents.
 func findUp(dir string, found func(string) bool) (string, bool) {
-	// scripts/services writes the tree's physical path; a working directory may come through a link.
+	// Resolve links, because readEnvAbove compares the result with the physical path that scripts/services has written.
 	if real, err := filepath.EvalSymlinks(dir); err == nil {
 		dir = real
 	}

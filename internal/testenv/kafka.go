@@ -26,10 +26,10 @@ type Kafka struct {
 	Name string // kafka3 or kafka4
 	URL  string // kafka:// and Address
 
-	// These ask for no login, and allow everything.
+	// These listeners ask for no login, and allow everything.
 	Address, TLSAddress string
 
-	// ACLs apply to these. SASL is PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, or OAUTHBEARER with an unsigned JWT.
+	// ACLs apply to these listeners. SASL is PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, or OAUTHBEARER with an unsigned JWT.
 	MutualTLSAddress, SASLAddress, SASLTLSAddress string
 
 	// PEM files: the authority behind the server's certificate, and the client's certificate.
@@ -60,7 +60,7 @@ func Kafkas(t *testing.T) []Kafka {
 	return running
 }
 
-// EachKafka runs test on all of [Kafkas] at once, after the caller has returned.
+// EachKafka runs test on each of [Kafkas], in parallel subtests, which start when the calling test function returns.
 func EachKafka(t *testing.T, test func(t *testing.T, k Kafka)) {
 	t.Helper()
 	eachKafka(t, false, test)
@@ -97,14 +97,16 @@ func NeedKafka(t testing.TB, name string) Kafka {
 	return k
 }
 
-// lock locks a file of the broker, because go test runs packages side by side, each in its own process.
+// lock keeps other tests off a broker while one test stops it. That test takes the lock exclusively, and the others
+// share it. It is a file lock, on the broker's CA file, because go test runs packages side by side, each in its own
+// process.
 func (k Kafka) lock(t testing.TB, exclusive bool) (unlock func()) {
 	t.Helper()
 	if k.services == "" { // somebody else runs it, so no test can stop it
 		return func() {}
 	}
 	f, err := os.Open(k.CAFile)
-	if errors.Is(err, os.ErrNotExist) { // it was removed
+	if errors.Is(err, os.ErrNotExist) { // the broker was removed
 		return func() {}
 	} else if err == nil {
 		err = lockFile(f, exclusive)
@@ -132,8 +134,8 @@ func findKafka(t testing.TB, name string) (k Kafka, reason string) {
 	if k.Address == "" {
 		return Kafka{}, "not running (make services)"
 	}
-	defer k.lock(t, false)() // a broker that restarts is not missing
-	if err := accepts(k.URL); err != nil {
+	defer k.lock(t, false)() // wait for a test that restarts the broker, which would seem to be missing meanwhile
+	if err := checkReachable(k.URL); err != nil {
 		return Kafka{}, err.Error()
 	}
 	return k, ""
@@ -152,7 +154,7 @@ func (k Kafka) Start(t testing.TB) {
 	k.service(t, "start")
 }
 
-// Restart stops the broker in good order, starts it again and returns when it is ready.
+// Restart stops the broker gracefully, starts it again and returns when it is ready.
 func (k Kafka) Restart(t testing.TB) {
 	t.Helper()
 	k.service(t, "restart")
@@ -164,6 +166,7 @@ func (k Kafka) Ctl(t testing.TB, tool string, args ...string) string {
 	return k.service(t, "ctl", append([]string{tool}, args...)...)
 }
 
+// service runs one verb of scripts/services on this broker, and returns what it printed.
 func (k Kafka) service(t testing.TB, verb string, args ...string) string {
 	t.Helper()
 	if k.services == "" {

@@ -7,5 +7,5 @@ import (
 	"os"
 )
 
-// lockFile is only needed for the servers of scripts/services, which does not run here.
+// lockFile is needed only for the servers of scripts/services, which does not run on this system.
 func lockFile(*os.File, bool) error { return errors.ErrUnsupported }

@@ -24,9 +24,9 @@ type MySQL struct {
 	// User owns the database and has no other privilege.
 	User     string
 	Password string
-	// URL leads to the database as its owner.
+	// URL connects to the database as its owner.
 	URL string
-	// AdminURL leads to it as a user with all privileges.
+	// AdminURL connects to it as a user with all privileges.
 	AdminURL string
 }
 
@@ -46,7 +46,7 @@ func EachMySQL(t *testing.T, test func(t *testing.T, m MySQL)) {
 	}
 }
 
-// NeedMySQL returns a new database on the shared server of that name, and drops it when the test ends. Where the server
+// NeedMySQL returns a new database on the shared server of that name, and drops it when the test ends. If the server
 // does not run, NeedMySQL records that and skips the test.
 func NeedMySQL(t testing.TB, name string) MySQL {
 	t.Helper()
@@ -58,17 +58,19 @@ func NeedMySQL(t testing.TB, name string) MySQL {
 	if server.AdminURL == "" {
 		Skip(t, name, "not running (make services)")
 	}
-	if err := accepts(server.AdminURL); err != nil {
+	if err := checkReachable(server.AdminURL); err != nil {
 		Skip(t, name, err.Error())
 	}
 	m := server.createDatabase(t)
 	t.Cleanup(func() {
-		// A transaction that the test has left open must fail it, not hang it.
+		// A transaction that the test has left open blocks the DROP. The timeout makes that fail the test, and not hang it.
 		server.SQL(t, "SET lock_wait_timeout = 30; DROP USER IF EXISTS "+m.User+"; DROP DATABASE IF EXISTS "+m.Database)
 	})
 	return m
 }
 
+// createDatabase creates a database and its owner on the server at m.AdminURL, and returns a copy of m that describes
+// them.
 func (m MySQL) createDatabase(t testing.TB) MySQL {
 	t.Helper()
 	m.Database = "test" + strings.ToLower(rand.Text()[:16])
@@ -108,6 +110,7 @@ func (m MySQL) SQL(t testing.TB, statements string) string {
 		"--host="+u.Hostname(), "--port="+u.Port(), "--user="+u.User.Username(), strings.TrimPrefix(u.Path, "/"))
 }
 
+// runMySQLScript runs scripts/mysql with additional environment variables and this stdin, and returns its stdout.
 func runMySQLScript(t testing.TB, env []string, input string, args ...string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), serviceTimeout)

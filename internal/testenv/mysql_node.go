@@ -9,11 +9,11 @@ import (
 type MySQLNode struct {
 	MySQL
 
-	home string
+	home string // the folder with the server's data
 }
 
-// StartMySQLNode makes and starts the server mariadb or mysql with these options, such as "--read-only". It is removed
-// when the test ends.
+// StartMySQLNode creates and starts a new server, with options such as "--read-only". name is mariadb or mysql. The
+// server is removed when the test ends.
 func StartMySQLNode(t testing.TB, name string, options ...string) *MySQLNode {
 	t.Helper()
 	if exec.Command(script(t, "mysql"), name, "available").Run() != nil {

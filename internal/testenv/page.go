@@ -13,7 +13,8 @@ func PostJSON(url, body string) string {
 	return bodyOf(http.Post(url, "application/json", strings.NewReader(body)))
 }
 
-// AwaitPage returns a page once it has the text.
+// AwaitPage polls url until the page contains text, and returns that page. If the time runs out, it logs the last page
+// and fails the test.
 func AwaitPage(t testing.TB, within time.Duration, url, text string) (page string) {
 	t.Helper()
 	defer func() {
@@ -33,6 +34,6 @@ func bodyOf(response *http.Response, err error) string {
 		return err.Error()
 	}
 	defer response.Body.Close()
-	body, _ := io.ReadAll(response.Body) // the caller misses its text
+	body, _ := io.ReadAll(response.Body) // after an error, the caller will not find the text that it expects
 	return string(body)
 }

@@ -8,27 +8,28 @@ import (
 	"testing"
 )
 
-// Below the ports that the system gives to outgoing connections, which could
-// take one while its server is still starting, or restarts.
+// The ports for tests lie below those that the system gives to outgoing connections. Otherwise such a connection could
+// take a server's port while that server starts or restarts.
 const (
 	firstPort = 10_000
-	ports     = 10_000
+	portCount = 10_000
 )
 
-// given are the ports that [FreePort] has returned: nobody may listen there yet.
-var given sync.Map
+// returnedPorts keeps [FreePort] from returning a port twice. A port can look free because its server has not started
+// yet.
+var returnedPorts sync.Map
 
-// FreePort returns a port of the loopback address that nobody has.
+// FreePort returns a loopback port on which nobody listens.
 func FreePort(t testing.TB) int {
 	t.Helper()
 	for range 100 {
-		port := firstPort + rand.IntN(ports)
+		port := firstPort + rand.IntN(portCount)
 		l, err := net.Listen("tcp", LoopbackAddress(port))
 		if err != nil {
 			continue
 		}
 		_ = l.Close()
-		if _, taken := given.LoadOrStore(port, true); !taken {
+		if _, taken := returnedPorts.LoadOrStore(port, true); !taken {
 			return port
 		}
 	}

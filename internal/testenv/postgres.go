@@ -11,13 +11,13 @@ import (
 
 // Postgres is a private PostgreSQL that the tests may break.
 type Postgres struct {
-	// URL leads to the database postgres as the superuser, with credentials.
+	// URL connects to the database postgres as the superuser, with credentials.
 	URL string
 
 	script string // path of scripts/postgres, or "" for a server that somebody else runs
 }
 
-// NeedPostgres returns the server. Where it does not run, NeedPostgres records that and skips the test.
+// NeedPostgres returns the server. If it does not run, NeedPostgres records that and skips the test.
 func NeedPostgres(t testing.TB) Postgres {
 	t.Helper()
 	const name = "postgres"
@@ -32,21 +32,21 @@ func NeedPostgres(t testing.TB) Postgres {
 	if p.URL == "" {
 		Skip(t, name, "not running (make services)")
 	}
-	if err := accepts(p.URL); err != nil {
+	if err := checkReachable(p.URL); err != nil {
 		Skip(t, name, err.Error())
 	}
 	return p
 }
 
-// Kill ends the server with SIGKILL. When the test ends it is started again, should the test not have done so.
+// Kill ends the server with SIGKILL. When the test ends, the server is started again if necessary.
 func (p Postgres) Kill(t testing.TB) {
 	t.Helper()
 	t.Cleanup(func() { p.Start(t) })
 	p.run(t, "kill")
 }
 
-// Start starts the server after Kill, on its port and with its data, and returns when it is ready. Of one that runs it
-// does nothing.
+// Start starts the server after Kill, on its port and with its data, and returns when it is ready. It does nothing if
+// the server is running.
 func (p Postgres) Start(t testing.TB) {
 	t.Helper()
 	p.run(t, "start")

@@ -16,8 +16,8 @@ type PostgresNode struct {
 	Address string
 
 	t        testing.TB
-	programs string
-	home     string
+	programs string // the folder with PostgreSQL's binaries
+	home     string // the folder with the server's data and log
 }
 
 // StartPostgresNode makes and starts a server. It is removed when the test ends.
@@ -47,7 +47,7 @@ func postgresPrograms(t testing.TB) string {
 
 func newPostgresNode(t testing.TB) *PostgresNode {
 	t.Helper()
-	// The server's user cannot enter the folders of a test.
+	// The server may run as another user (see command), who cannot enter t.TempDir. So that user creates the folder.
 	n := &PostgresNode{t: t, programs: postgresPrograms(t), home: os.TempDir()}
 	n.home = n.run("mktemp", "-d", filepath.Join(n.home, "holdfast-postgres-XXXXXXXX"))
 	t.Cleanup(func() {
@@ -59,14 +59,15 @@ func newPostgresNode(t testing.TB) *PostgresNode {
 	return n
 }
 
-func (n *PostgresNode) data() string { return filepath.Join(n.home, "data") }
+func (n *PostgresNode) dataDir() string { return filepath.Join(n.home, "data") }
 
 func (n *PostgresNode) adminURL(database string) string {
 	return "postgres://admin@" + n.Address + "/" + database
 }
 
+// command prepares a program to run in the node's folder, with a clean environment that points to its data.
 func (n *PostgresNode) command(args ...string) *exec.Cmd {
-	args = append([]string{"env", "-i", "PATH=" + n.programs + ":/usr/bin:/bin", "PGDATA=" + n.data()}, args...)
+	args = append([]string{"env", "-i", "PATH=" + n.programs + ":/usr/bin:/bin", "PGDATA=" + n.dataDir()}, args...)
 	if os.Geteuid() == 0 { // PostgreSQL refuses to run as root
 		const nobody = "65534"
 		args = append([]string{"setpriv", "--reuid=" + nobody, "--regid=" + nobody, "--clear-groups", "--"}, args...)
@@ -96,7 +97,7 @@ func (n *PostgresNode) SQL(statement string) string {
 	return n.run("psql", n.adminURL("ops"), "-Atc", statement)
 }
 
-// Start starts the server with these settings, such as "fsync=off".
+// Start starts the server on a new port, with settings such as "fsync=off".
 func (n *PostgresNode) Start(settings ...string) {
 	n.t.Helper()
 	l, err := net.Listen("tcp", LoopbackAddress(0))
@@ -110,17 +111,17 @@ func (n *PostgresNode) Start(settings ...string) {
 	n.run("pg_ctl", "start", "-l", "log", "-o", "-c "+strings.Join(settings, " -c "))
 }
 
-// Stop ends the server after its standbys have all commits.
+// Stop shuts the server down cleanly, after its standbys have received all commits.
 func (n *PostgresNode) Stop() { n.run("pg_ctl", "stop", "-m", "fast") }
 
 // Crash ends the server at once.
 func (n *PostgresNode) Crash() { n.run("pg_ctl", "stop", "-m", "immediate") }
 
-// Backup returns a copy of the running server's files, which is not started.
+// Backup copies the running server's files into a new node, and returns that node without starting it.
 func (n *PostgresNode) Backup() *PostgresNode {
 	n.t.Helper()
 	backup := newPostgresNode(n.t)
-	backup.run("pg_basebackup", "-d", n.adminURL("ops"), "-D", backup.data(), "--checkpoint=fast", "--no-sync", "--no-manifest")
+	backup.run("pg_basebackup", "-d", n.adminURL("ops"), "-D", backup.dataDir(), "--checkpoint=fast", "--no-sync", "--no-manifest")
 	return backup
 }
 
@@ -130,7 +131,8 @@ func (n *PostgresNode) StartInRecovery(settings ...string) {
 	n.Start(settings...)
 }
 
-// StartStandby returns a standby that streams from this server, which it reaches at address. slot may be empty.
+// StartStandby starts a standby that streams from this server. The standby connects to address, which may be a proxy's.
+// Unless slot is empty, it uses a new replication slot of that name.
 func (n *PostgresNode) StartStandby(address, slot string) *PostgresNode {
 	n.t.Helper()
 	if slot != "" {
@@ -144,7 +146,8 @@ func (n *PostgresNode) StartStandby(address, slot string) *PostgresNode {
 	return standby
 }
 
-// StartArchiver runs pg_receivewal until the test ends. name is that of its slot and of its connection.
+// StartArchiver runs pg_receivewal until the test ends, and returns when it has confirmed its first WAL segment. name
+// names both its replication slot and its connection.
 func (n *PostgresNode) StartArchiver(name string) {
 	n.t.Helper()
 	n.SQL("SELECT pg_create_physical_replication_slot('" + name + "')")
@@ -175,7 +178,7 @@ func (n *PostgresNode) Upgrade() *PostgresNode {
 	n.Stop()
 	next := newPostgresNode(n.t)
 	next.initialize()
-	next.run("pg_upgrade", "-b", n.programs, "-d", n.data(), "-D", next.data(), "-U", "admin", "--no-sync") // through sockets in its own folder
+	next.run("pg_upgrade", "-b", n.programs, "-d", n.dataDir(), "-D", next.dataDir(), "-U", "admin", "--no-sync") // it needs no port: it uses sockets in next's folder
 	next.Start()
 	return next
 }

@@ -10,20 +10,21 @@ import (
 	"time"
 )
 
-// Process is a second process of the test binary. Its TestMain reads from the environment what to do.
+// Process is a second process of the test binary, which the test can kill. The package's TestMain reads from the
+// environment what that process should do.
 type Process struct {
-	t        testing.TB
-	patience time.Duration
-	cmd      *exec.Cmd
-	input    io.Closer
-	lines    chan string // what it prints; closed when it has ended
-	stderr   bytes.Buffer
+	t           testing.TB
+	lineTimeout time.Duration // how long Line waits
+	cmd         *exec.Cmd
+	input       io.Closer
+	lines       chan string // its stdout; closed at the end of that
+	stderr      bytes.Buffer
 }
 
-// StartSelf starts the test binary with more variables. It is killed when the test ends.
-func StartSelf(t testing.TB, patience time.Duration, env ...string) *Process {
+// StartSelf starts the test binary with additional environment variables. The process is killed when the test ends.
+func StartSelf(t testing.TB, lineTimeout time.Duration, env ...string) *Process {
 	t.Helper()
-	p := &Process{t: t, patience: patience, cmd: exec.Command(os.Args[0]), lines: make(chan string, 1<<16)}
+	p := &Process{t: t, lineTimeout: lineTimeout, cmd: exec.Command(os.Args[0]), lines: make(chan string, 1<<16)}
 	p.cmd.Env = append(os.Environ(), env...)
 	p.cmd.Stderr = &p.stderr
 	output, err := p.cmd.StdoutPipe()
@@ -50,7 +51,7 @@ func StartSelf(t testing.TB, patience time.Duration, env ...string) *Process {
 // PID returns its process id.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 
-// Line returns the next line that it prints.
+// Line returns the next line that the process prints. It fails the test if none comes.
 func (p *Process) Line() string {
 	p.t.Helper()
 	select {
@@ -59,8 +60,8 @@ func (p *Process) Line() string {
 			p.t.Fatalf("it ended: %v\n%s", p.cmd.Wait(), &p.stderr)
 		}
 		return line
-	case <-time.After(p.patience):
-		p.t.Fatalf("it prints nothing for %v", p.patience)
+	case <-time.After(p.lineTimeout):
+		p.t.Fatalf("it prints nothing for %v", p.lineTimeout)
 		return ""
 	}
 }
@@ -68,7 +69,8 @@ func (p *Process) Line() string {
 // CloseInput ends its standard input.
 func (p *Process) CloseInput() { _ = p.input.Close() } // it may be closed already
 
-// End closes its input, wants it to exit without an error, and returns what else it has printed.
+// End closes the process's input, and fails the test unless it then exits without an error. It returns the lines that
+// have not been read.
 func (p *Process) End() []string {
 	p.t.Helper()
 	p.CloseInput()
@@ -79,13 +81,14 @@ func (p *Process) End() []string {
 	return rest
 }
 
-// Kill ends it with SIGKILL, and returns what else it has printed. After End or Kill, it does nothing.
+// Kill ends the process with SIGKILL, and returns the lines that have not been read. It fails the test if the process
+// had already exited by itself. After End or Kill, it does nothing.
 func (p *Process) Kill() []string {
 	p.t.Helper()
 	if p.cmd.ProcessState != nil {
 		return nil
 	}
-	_ = p.cmd.Process.Kill() // its state shows whether that came too late
+	_ = p.cmd.Process.Kill() // the check below notices a process that had already exited
 	rest, err := p.wait()
 	if p.cmd.ProcessState.Exited() {
 		p.t.Errorf("it ended before it was killed: %v\n%s", err, &p.stderr)

@@ -20,8 +20,8 @@ import (
 
 const (
 	requestTimeout = 30 * time.Second
-	serviceTimeout = 5 * time.Minute // above what scripts/services itself waits for a start
-	logLines       = 60
+	serviceTimeout = 5 * time.Minute // longer than scripts/services itself waits for a start
+	logLines       = 60              // how much of the broker's log a failed test shows
 )
 
 // RabbitMQ is a private broker that the tests may break.
@@ -39,7 +39,7 @@ func (r RabbitMQ) Ctl(t testing.TB, args ...string) string {
 	return r.service(t, "ctl", args...)
 }
 
-// CtlCommand is what a shell runs for rabbitmqctl against the broker.
+// CtlCommand returns the shell command that runs rabbitmqctl against the broker. Append the arguments.
 func (r RabbitMQ) CtlCommand(t testing.TB) string {
 	t.Helper()
 	if r.services == "" {
@@ -48,21 +48,21 @@ func (r RabbitMQ) CtlCommand(t testing.TB) string {
 	return r.services + " ctl " + r.Name
 }
 
-// Kill ends the broker with SIGKILL. When the test ends it is started again, should the test not have done so.
+// Kill ends the broker with SIGKILL. When the test ends, the broker is started again if necessary.
 func (r RabbitMQ) Kill(t testing.TB) {
 	t.Helper()
 	t.Cleanup(func() { r.Start(t) })
 	r.service(t, "kill")
 }
 
-// Start starts the broker after Kill, on its ports and with its data, and returns when it is ready. Of a broker that
-// runs it does nothing.
+// Start starts the broker after Kill, on its ports and with its data, and returns when it is ready. It does nothing if
+// the broker is running.
 func (r RabbitMQ) Start(t testing.TB) {
 	t.Helper()
 	r.service(t, "start")
 }
 
-// Restart stops the broker in good order, starts it again and returns when it is ready.
+// Restart stops the broker gracefully, starts it again and returns when it is ready.
 func (r RabbitMQ) Restart(t testing.TB) {
 	t.Helper()
 	r.service(t, "restart")
@@ -118,23 +118,27 @@ func (r RabbitMQ) Management(t testing.TB, method, path string, body, out any) {
 	}
 }
 
-var errGone = errors.New("it is not there")
+var errNotFound = errors.New("it is not there")
 
-// remove is for cleanups, where the rest must still be cleaned up after an error. A virtual host with a thousand queues
-// takes the broker minutes. It goes on when nobody waits for the answer, and is asked again until all is gone.
+// remove deletes a virtual host or a user. It reports an error without stopping the test, so that the other cleanups
+// can go on.
+//
+// Deleting a virtual host with a thousand queues takes minutes, so a request can time out. The broker continues all the
+// same, and remove asks again until the path is gone.
 func (r RabbitMQ) remove(t testing.TB, path string) {
 	t.Helper()
-	end := time.Now().Add(serviceTimeout)
+	deadline := time.Now().Add(serviceTimeout)
 	err := r.call(http.MethodDelete, path, nil, nil)
-	for err != nil && !errors.Is(err, errGone) && time.Now().Before(end) {
+	for err != nil && !errors.Is(err, errNotFound) && time.Now().Before(deadline) {
 		time.Sleep(time.Second)
 		err = r.call(http.MethodDelete, path, nil, nil)
 	}
-	if err != nil && !errors.Is(err, errGone) {
+	if err != nil && !errors.Is(err, errNotFound) {
 		t.Errorf("testenv: %s: cleaning up: %v", r.Name, err)
 	}
 }
 
+// call is [RabbitMQ.Management], but returns the error. A 404 is errNotFound.
 func (r RabbitMQ) call(method, path string, body, out any) error {
 	var payload io.Reader
 	if body != nil {
@@ -144,7 +148,7 @@ func (r RabbitMQ) call(method, path string, body, out any) error {
 		}
 		payload = bytes.NewReader(encoded)
 	}
-	// Not the test's own context: cleanups run after its end.
+	// The test's own context would not do, because it ends before the cleanups run.
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(r.ManagementURL, "/")+path, payload)
@@ -164,7 +168,7 @@ func (r RabbitMQ) call(method, path string, body, out any) error {
 		return fmt.Errorf("%s %s: %w", method, path, err)
 	}
 	if resp.StatusCode == http.StatusNotFound {
-		return fmt.Errorf("%s %s: %w", method, path, errGone)
+		return fmt.Errorf("%s %s: %w", method, path, errNotFound)
 	}
 	if resp.StatusCode/100 != 2 {
 		return fmt.Errorf("%s %s: %s: %s", method, path, resp.Status, answer)
@@ -183,7 +187,7 @@ func (r RabbitMQ) service(t testing.TB, verb string, args ...string) string {
 	t.Helper()
 	if r.services == "" {
 		reason := "not run by scripts/services, so it cannot be told to " + verb
-		notRun(t, r.Name, reason)
+		recordNotRun(t, r.Name, reason)
 		t.Skipf("%s: %s", r.Name, reason)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), serviceTimeout)
@@ -198,8 +202,8 @@ func (r RabbitMQ) service(t testing.TB, verb string, args ...string) string {
 	return stdout.String()
 }
 
-// logging holds which broker's log a test will already show.
-var logging sync.Map
+// logsRegistered has a [logKey] for each test and broker for which logOnFailure has registered its cleanup.
+var logsRegistered sync.Map
 
 type logKey struct {
 	t    testing.TB
@@ -209,11 +213,11 @@ type logKey struct {
 // logOnFailure shows the end of the broker's log, once, if the test fails.
 func (r RabbitMQ) logOnFailure(t testing.TB) {
 	key := logKey{t, r.Name}
-	if _, twice := logging.LoadOrStore(key, true); twice || r.services == "" {
+	if _, already := logsRegistered.LoadOrStore(key, true); already || r.services == "" {
 		return
 	}
 	t.Cleanup(func() {
-		logging.Delete(key)
+		logsRegistered.Delete(key)
 		if t.Failed() {
 			t.Logf("the end of %s's log:\n%s", r.Name, r.logTail())
 		}
@@ -264,7 +268,7 @@ func setVHost(u *url.URL, vhost string) string {
 	return u.String()
 }
 
-// uniqueName keeps of s what needs no escaping anywhere, and makes it unique.
+// uniqueName returns the start of s with a random suffix. Characters that might need escaping become "-".
 func uniqueName(s string) string {
 	const longest = 60
 	plain := strings.Map(func(c rune) rune {

@@ -11,21 +11,20 @@ import (
 	"time"
 )
 
-// names are the servers of scripts/services, oldest version first: 3.10, 4.2 and 4.3.
-var names = []string{"rabbitmq3", "rabbitmq4.2", "rabbitmq4"}
+// rabbitMQNames are the RabbitMQ servers of scripts/services, oldest version first: 3.10, 4.2 and 4.3.
+var rabbitMQNames = []string{"rabbitmq3", "rabbitmq4.2", "rabbitmq4"}
 
-// RabbitMQs returns the brokers that run, oldest version first. For each that does not, it records that and
-// leaves a skipped subtest of that name; where none runs, it skips the test. HOLDFAST_RABBITMQS narrows the choice to
-// the names that it lists.
+// RabbitMQs returns the brokers that run, oldest version first. For each missing one, it records that and adds a
+// skipped subtest. If none runs, it skips the test. HOLDFAST_RABBITMQS narrows the choice to the names that it lists.
 func RabbitMQs(t *testing.T) []RabbitMQ {
 	t.Helper()
 	var running []RabbitMQ
 	chosen := os.Getenv("HOLDFAST_RABBITMQS")
-	for _, name := range names {
+	for _, name := range rabbitMQNames {
 		if chosen != "" && !slices.Contains(strings.Split(chosen, ","), name) {
 			continue
 		}
-		r, reason := find(t, name)
+		r, reason := findRabbitMQ(t, name)
 		if reason != "" {
 			t.Run(name, func(t *testing.T) { Skip(t, name, reason) })
 			continue
@@ -38,8 +37,8 @@ func RabbitMQs(t *testing.T) []RabbitMQ {
 	return running
 }
 
-// EachRabbitMQ runs test on all of [RabbitMQs] at once, after the caller has returned. Unless the caller is parallel
-// itself, test has its broker to itself and may break it.
+// EachRabbitMQ runs test on each of [RabbitMQs], in parallel subtests, which start when the calling test function
+// returns. Unless the calling test is parallel itself, test has its broker to itself and may break it.
 func EachRabbitMQ(t *testing.T, test func(t *testing.T, r RabbitMQ)) {
 	t.Helper()
 	for _, r := range RabbitMQs(t) {
@@ -50,40 +49,41 @@ func EachRabbitMQ(t *testing.T, test func(t *testing.T, r RabbitMQ)) {
 	}
 }
 
-// Need is [NeedExactly], except that rabbitmq4.2 stands in where rabbitmq4 does not run. That is recorded too.
+// Need is [NeedExactly], except that it returns rabbitmq4.2 if rabbitmq4 does not run. It records that substitution
+// too.
 func Need(t testing.TB, name string) RabbitMQ {
 	t.Helper()
 	if name != "rabbitmq4" {
 		return NeedExactly(t, name)
 	}
-	r, reason := find(t, name)
+	r, reason := findRabbitMQ(t, name)
 	if reason == "" {
 		return r
 	}
-	standIn, alsoMissing := find(t, "rabbitmq4.2")
+	standIn, alsoMissing := findRabbitMQ(t, "rabbitmq4.2")
 	if alsoMissing != "" {
 		Skip(t, name, reason)
 	}
-	notRun(t, name, "rabbitmq4.2 stood in for it")
+	recordNotRun(t, name, "rabbitmq4.2 stood in for it")
 	return standIn
 }
 
-// NeedExactly returns the broker of that name: rabbitmq3, rabbitmq4.2 or rabbitmq4. Where it does not run, NeedExactly
+// NeedExactly returns the broker of that name: rabbitmq3, rabbitmq4.2 or rabbitmq4. If it does not run, NeedExactly
 // records that and skips the test.
 func NeedExactly(t testing.TB, name string) RabbitMQ {
 	t.Helper()
-	if !slices.Contains(names, name) {
-		t.Fatalf("testenv: no server is named %q; there are %v", name, names)
+	if !slices.Contains(rabbitMQNames, name) {
+		t.Fatalf("testenv: no server is named %q; there are %v", name, rabbitMQNames)
 	}
-	r, reason := find(t, name)
+	r, reason := findRabbitMQ(t, name)
 	if reason != "" {
 		Skip(t, name, reason)
 	}
 	return r
 }
 
-// Eventually polls ok every 10 ms until it is true, and fails the test after within, naming what did not happen. It is
-// the only way a test waits for something that gives no signal.
+// Eventually calls ok every 10 ms until it returns true. If that takes longer than within, it fails the test and says
+// what did not happen. Use it in place of a sleep, to wait for something that gives no signal.
 func Eventually(t testing.TB, within time.Duration, what string, ok func() bool) {
 	t.Helper()
 	deadline := time.Now().Add(within)
@@ -96,16 +96,16 @@ func Eventually(t testing.TB, within time.Duration, what string, ok func() bool)
 	}
 }
 
-// Skip skips the test, and records in the list at the end of a run what could not run here and why. It is the only way
-// in which a test is skipped.
+// Skip skips the test because name, such as a server, is not available. It records that in the list which test/runner
+// prints at the end. Use it in place of t.Skip, so that no test is skipped unnoticed.
 func Skip(t testing.TB, name, reason string) {
 	t.Helper()
-	notRun(t, name, reason)
+	recordNotRun(t, name, reason)
 	t.Skipf("%s: %s", name, reason)
 }
 
-// find returns the broker, or the reason why there is none.
-func find(t testing.TB, name string) (r RabbitMQ, reason string) {
+// findRabbitMQ returns the broker of that name, or the reason why it is not available.
+func findRabbitMQ(t testing.TB, name string) (r RabbitMQ, reason string) {
 	t.Helper()
 	env, err := currentSettings()
 	if err != nil {
@@ -121,7 +121,7 @@ func find(t testing.TB, name string) (r RabbitMQ, reason string) {
 	if r.URL == "" || r.ManagementURL == "" {
 		return RabbitMQ{}, "not running (make services)"
 	}
-	if err := accepts(r.URL); err != nil {
+	if err := checkReachable(r.URL); err != nil {
 		return RabbitMQ{}, err.Error()
 	}
 	r.logOnFailure(t)
@@ -132,9 +132,10 @@ func variablePrefix(name string) string {
 	return "HOLDFAST_" + strings.ToUpper(strings.ReplaceAll(name, ".", "_"))
 }
 
-// accepts tells a broker that runs from one that a file still names after a reboot.
-func accepts(brokerURL string) error {
-	u, err := url.Parse(brokerURL)
+// checkReachable returns an error unless a server accepts connections at the URL's address. The settings alone do not
+// prove that one runs, because .services.env survives a reboot.
+func checkReachable(serverURL string) error {
+	u, err := url.Parse(serverURL)
 	if err != nil {
 		return fmt.Errorf("its URL cannot be read")
 	}
@@ -145,8 +146,9 @@ func accepts(brokerURL string) error {
 	return conn.Close()
 }
 
-// notRun appends one line to the list that test/runner shows at the end.
-func notRun(t testing.TB, name, reason string) {
+// recordNotRun appends one line to the list that test/runner prints at the end. It does nothing without
+// HOLDFAST_NOT_RUN.
+func recordNotRun(t testing.TB, name, reason string) {
 	t.Helper()
 	path := os.Getenv("HOLDFAST_NOT_RUN")
 	if path == "" {

@@ -123,7 +123,7 @@ func TestNothingPassesWithoutServers(t *testing.T) {
 	list := filepath.Join(t.TempDir(), "not-run")
 	again := exec.Command(os.Args[0], "-test.run=^TestRunningBrokers$", "-test.v")
 	again.Env = append(os.Environ(), "HOLDFAST_NOT_RUN="+list)
-	for _, name := range names {
+	for _, name := range rabbitMQNames {
 		key := variablePrefix(name)
 		again.Env = append(again.Env, key+"_URL=amqp://127.0.0.1:1/", key+"_MANAGEMENT_URL=http://127.0.0.1:1")
 	}
@@ -138,7 +138,7 @@ func TestNothingPassesWithoutServers(t *testing.T) {
 	if strings.Contains(string(out), "--- PASS") || !strings.Contains(string(out), "--- SKIP: TestRunningBrokers ") {
 		t.Errorf("not skipped:\n%s", out)
 	}
-	for _, name := range names {
+	for _, name := range rabbitMQNames {
 		if !strings.Contains(string(out), "--- SKIP: TestRunningBrokers/"+name) || !strings.Contains(string(recorded), name+": nobody answers") {
 			t.Errorf("%s is missing from the output or from the list:\n%s%s", name, out, recorded)
 		}
@@ -234,7 +234,7 @@ func TestRunningBrokers(t *testing.T) {
 				r.Management(t, "GET", "/api/permissions/"+vhost+"/guest", nil, nil)
 			})
 			for _, path := range []string{"/api/vhosts/" + vhost, "/api/users/" + user} {
-				if err := r.call("GET", path, nil, nil); !errors.Is(err, errGone) {
+				if err := r.call("GET", path, nil, nil); !errors.Is(err, errNotFound) {
 					t.Errorf("after the test, GET %s: %v", path, err)
 				}
 			}

@@ -3,7 +3,7 @@ package idtest
 
 import "testing"
 
-// Distinct fails the test if two of the ids are equal. Their keys say how each message differs.
+// Distinct fails the test if two of the ids are equal. The key of each id describes its message, for the error.
 func Distinct[ID comparable](t testing.TB, ids map[string]ID) {
 	t.Helper()
 	seen := map[ID]string{}

@@ -1,5 +1,6 @@
-// Package wholemessage makes a message with every field set, and compares a copy with it. It finds the fields by
-// reflection, so a new field of [broker.Message] fails the test of each way that forgets it.
+// Package wholemessage checks that nothing is lost when Holdfast copies a message, as for a retry or a replay. [New]
+// makes a message with every field set, and [Check] compares a copy with it. The fields are found by reflection, so a
+// new field of [broker.Message] fails the tests of any code that forgets to copy it.
 package wholemessage
 
 import (
@@ -29,7 +30,8 @@ var notCarried = map[string]string{
 	"Broker":          "the failure store knows it from the message's place",
 }
 
-// NotUTF8 ends each property that may have any bytes, as a binary id has.
+// NotUTF8 is appended to each string field that may hold arbitrary bytes, such as a binary id. It shows whether a copy
+// keeps bytes that are not valid UTF-8.
 const NotUTF8 = "\xff"
 
 // Fields returns the names of the fields that every copy must keep.
@@ -61,7 +63,8 @@ func TypedHeaders() map[string]any {
 	return headers
 }
 
-// New returns a message with these headers and a body of every byte, in which each of [Fields] has a value of its own.
+// New returns a message with these headers, and with a distinct value in each of [Fields]. Its body has all 256 byte
+// values.
 func New(t testing.TB, headers map[string]any) *broker.Message {
 	t.Helper()
 	m := &broker.Message{
@@ -77,7 +80,7 @@ func New(t testing.TB, headers map[string]any) *broker.Message {
 	}
 	for _, name := range Fields() {
 		switch field := reflect.ValueOf(m).Elem().FieldByName(name); {
-		case !field.IsZero():
+		case !field.IsZero(): // it was set above
 		case field.Kind() == reflect.String:
 			field.SetString("the-" + name + NotUTF8)
 		default:
@@ -88,7 +91,8 @@ func New(t testing.TB, headers map[string]any) *broker.Message {
 	return m
 }
 
-// Check compares a message that a handler has got with want. Only Holdfast and the broker may have added headers.
+// Check compares the message that a handler has received with want. got may have additional headers only from Holdfast
+// or the broker.
 func Check(t testing.TB, got, want *broker.Message) {
 	t.Helper()
 	for _, name := range Fields() {
@@ -99,7 +103,7 @@ func Check(t testing.TB, got, want *broker.Message) {
 		}
 	}
 	for name, wanted := range want.Headers {
-		if has, there := got.Headers[name]; !there {
+		if has, ok := got.Headers[name]; !ok {
 			t.Errorf("the header %q is missing", name)
 		} else if !same(has, wanted) {
 			t.Errorf("the header %q is %T %#v, want %T %#v", name, has, has, wanted, wanted)
@@ -112,7 +116,8 @@ func Check(t testing.TB, got, want *broker.Message) {
 	}
 }
 
-// CheckStored is [Check] for a message that waits somewhere, which has its ordering key only in the header.
+// CheckStored is [Check] for a message that was read from a queue or a database without being delivered to a handler.
+// Such a message has its ordering key only in a header.
 func CheckStored(t testing.TB, got *broker.Stored, want *broker.Message) {
 	t.Helper()
 	m := *got.Message
@@ -120,14 +125,15 @@ func CheckStored(t testing.TB, got *broker.Stored, want *broker.Message) {
 	Check(t, &m, want)
 }
 
-// addedPrefixes begin the headers of Holdfast, and those that RabbitMQ writes.
+// addedPrefixes are the prefixes of the headers that Holdfast and RabbitMQ add to a message.
 var addedPrefixes = []string{broker.HeaderPrefix, "x-death", "x-first-death-", "x-last-death-", "x-delivery-count", "x-acquired-count"}
 
 func isAdded(name string) bool {
 	return slices.ContainsFunc(addedPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }
 
-// same ignores only the zone of a time, and a driver's own names for a table and a decimal.
+// same is reflect.DeepEqual, except that it ignores the zone of a time, and accepts a driver's own types for an AMQP
+// table and a decimal.
 func same(a, b any) bool {
 	switch b := b.(type) {
 	case time.Time:
@@ -147,6 +153,7 @@ func same(a, b any) bool {
 	}
 }
 
+// convert converts v to T, if Go allows that conversion.
 func convert[T any](v any) (converted T, ok bool) {
 	if v == nil || !reflect.TypeOf(v).ConvertibleTo(reflect.TypeFor[T]()) {
 		return converted, false

@@ -40,7 +40,9 @@ func (c CLI) Run(code int, args []string, texts ...string) {
 	}
 	out = strings.Join(strings.Fields(out), " ")
 	for _, text := range texts {
-		if bare, absent := strings.CutPrefix(text, "!"); strings.Contains(out, bare) == absent {
+		phrase, mustBeAbsent := strings.CutPrefix(text, "!")
+		isAbsent := !strings.Contains(out, phrase)
+		if isAbsent != mustBeAbsent {
 			c.T.Errorf("holdfast %s does not fit %q", args, text)
 		}
 	}

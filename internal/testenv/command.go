@@ -65,7 +65,8 @@ func pathUnderGoRun(pkg string) (string, error) {
 	// With -exec, go run passes the binary to "go version", which prints "PATH: VERSION".
 	cmd := exec.Command("go", "run", "-exec", "go version", pkg)
 	var stderr strings.Builder
-	cmd.Dir, cmd.Stderr = root, &stderr
+	cmd.Dir = root
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
 		return "", fmt.Errorf("building %s: %w\n%s", pkg, err, &stderr)

@@ -3,10 +3,14 @@ package testenv
 import (
 	"bufio"
 	"errors"
+	"fmt"
 	"io/fs"
+	"net"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 )
 
 // envFile is where scripts/services writes the addresses of the servers that it has started.
@@ -111,4 +115,18 @@ func findUp(dir string, found func(string) bool) (string, bool) {
 func isFile(dir, name string) bool {
 	info, err := os.Stat(filepath.Join(dir, name))
 	return err == nil && info.Mode().IsRegular()
+}
+
+// checkReachable returns an error unless a server accepts connections at the URL's address. The settings alone do not
+// prove that one runs, because .services.env survives a reboot.
+func checkReachable(serverURL string) error {
+	u, err := url.Parse(serverURL)
+	if err != nil {
+		return fmt.Errorf("its URL cannot be read")
+	}
+	conn, err := net.DialTimeout("tcp", u.Host, 2*time.Second)
+	if err != nil {
+		return fmt.Errorf("nobody answers at %s", u.Host)
+	}
+	return conn.Close()
 }

@@ -21,6 +21,14 @@ const (
 // kafkaNames are the single nodes of scripts/kafka, oldest version first.
 var kafkaNames = []string{"kafka3", "kafka4"}
 
+// lockMode says whether a test shares a broker with other tests. See [Kafka.lock].
+type lockMode int
+
+const (
+	sharedLock lockMode = iota
+	exclusiveLock
+)
+
 // Kafka is a private broker that the tests may break. Its addresses are host:port.
 type Kafka struct {
 	Name string // kafka3 or kafka4
@@ -63,21 +71,21 @@ func Kafkas(t *testing.T) []Kafka {
 // EachKafka runs test on each of [Kafkas], in parallel subtests, which start when the calling test function returns.
 func EachKafka(t *testing.T, test func(t *testing.T, k Kafka)) {
 	t.Helper()
-	eachKafka(t, false, test)
+	eachKafka(t, sharedLock, test)
 }
 
 // EachKafkaAlone is [EachKafka] for a test that stops the broker. No other test uses it meanwhile, even in another package.
 func EachKafkaAlone(t *testing.T, test func(t *testing.T, k Kafka)) {
 	t.Helper()
-	eachKafka(t, true, test)
+	eachKafka(t, exclusiveLock, test)
 }
 
-func eachKafka(t *testing.T, alone bool, test func(t *testing.T, k Kafka)) {
+func eachKafka(t *testing.T, mode lockMode, test func(t *testing.T, k Kafka)) {
 	t.Helper()
 	for _, k := range Kafkas(t) {
 		t.Run(k.Name, func(t *testing.T) {
 			t.Parallel()
-			t.Cleanup(k.lock(t, alone))
+			t.Cleanup(k.lock(t, mode))
 			test(t, k)
 		})
 	}
@@ -93,14 +101,14 @@ func NeedKafka(t testing.TB, name string) Kafka {
 	if reason != "" {
 		Skip(t, name, reason)
 	}
-	t.Cleanup(k.lock(t, false))
+	t.Cleanup(k.lock(t, sharedLock))
 	return k
 }
 
 // lock keeps other tests off a broker while one test stops it. That test takes the lock exclusively, and the others
 // share it. It is a file lock, on the broker's CA file, because go test runs packages side by side, each in its own
 // process.
-func (k Kafka) lock(t testing.TB, exclusive bool) (unlock func()) {
+func (k Kafka) lock(t testing.TB, mode lockMode) (unlock func()) {
 	t.Helper()
 	if k.services == "" { // somebody else runs it, so no test can stop it
 		return func() {}
@@ -108,8 +116,9 @@ func (k Kafka) lock(t testing.TB, exclusive bool) (unlock func()) {
 	f, err := os.Open(k.CAFile)
 	if errors.Is(err, os.ErrNotExist) { // the broker was removed
 		return func() {}
-	} else if err == nil {
-		err = lockFile(f, exclusive)
+	}
+	if err == nil {
+		err = lockFile(f, mode == exclusiveLock)
 	}
 	if err != nil {
 		t.Fatalf("testenv: lock %s: %v", k.Name, err)
@@ -134,7 +143,9 @@ func findKafka(t testing.TB, name string) (k Kafka, reason string) {
 	if k.Address == "" {
 		return Kafka{}, "not running (make services)"
 	}
-	defer k.lock(t, false)() // wait for a test that restarts the broker, which would seem to be missing meanwhile
+	// Wait for a test that is restarting the broker, which would seem to be missing meanwhile.
+	unlock := k.lock(t, sharedLock)
+	defer unlock()
 	if err := checkReachable(k.URL); err != nil {
 		return Kafka{}, err.Error()
 	}

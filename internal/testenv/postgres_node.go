@@ -178,7 +178,8 @@ func (n *PostgresNode) Upgrade() *PostgresNode {
 	n.Stop()
 	next := newPostgresNode(n.t)
 	next.initialize()
-	next.run("pg_upgrade", "-b", n.programs, "-d", n.dataDir(), "-D", next.dataDir(), "-U", "admin", "--no-sync") // it needs no port: it uses sockets in next's folder
+	// pg_upgrade needs no free port: it uses sockets in next's folder.
+	next.run("pg_upgrade", "-b", n.programs, "-d", n.dataDir(), "-D", next.dataDir(), "-U", "admin", "--no-sync")
 	next.Start()
 	return next
 }

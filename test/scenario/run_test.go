@@ -87,7 +87,7 @@ func (r *run) play() {
 	}
 	r.fixAndReplay()
 	for _, replica := range r.running {
-		replica.Terminate(true, false)
+		replica.Stop()
 	}
 	must(r.t, r.log.failure())
 	r.report()

@@ -36,13 +36,14 @@ func (r *run) audit(ctx context.Context) error {
 // awaitIdle waits until the consumers are idle and no message is missing, or until they have been idle for
 // [Config.Patience]. The caller must stop the producer first.
 func (r *run) awaitIdle(ctx context.Context) error {
-	began, sent := time.Now(), r.ledger.sent()
+	began := time.Now()
+	// The limit for busy consumers grows with the number of messages, because replays and their retries may have to run.
+	busyLimit := r.Patience + recoveryTimeout + time.Duration(r.ledger.sent())*handlerTime
 	for sleep(ctx, 250*time.Millisecond) == nil {
 		lastCall := r.ledger.lastCallTime()
 		idle := time.Since(lastCall)
 		if idle < idlePeriod {
-			// The limit grows with the number of messages, because replays and their retries may still have to run.
-			if time.Since(began) > r.Patience+recoveryTimeout+time.Duration(sent)*handlerTime {
+			if time.Since(began) > busyLimit {
 				return errors.New("the work does not end: messages go round and round")
 			}
 			continue
@@ -50,7 +51,12 @@ func (r *run) awaitIdle(ctx context.Context) error {
 		if err := r.retry(ctx, "read the parked messages", func() error { return r.collectParked(ctx) }); err != nil {
 			return err
 		}
-		if r.ledger.lastCallTime().Equal(lastCall) && (r.ledger.account().Lost.Count == 0 || min(idle, time.Since(began)) > r.Patience) {
+		if !r.ledger.lastCallTime().Equal(lastCall) { // a handler has run meanwhile
+			continue
+		}
+		noneMissing := r.ledger.account().Lost.Count == 0
+		waitedEnough := min(idle, time.Since(began)) > r.Patience
+		if noneMissing || waitedEnough {
 			return nil
 		}
 	}

@@ -61,13 +61,15 @@ func (c *Config) check() error {
 			mistakes = append(mistakes, fmt.Errorf("%w: %s", broker.ErrConfig, fmt.Sprintf(format, args...)))
 		}
 	}
-	require(c.Duration >= 0 && c.Faults >= 0 && (c.Duration > 0 || c.Faults > 0), "--duration or --faults must be above 0, and neither below")
+	hasLimit := c.Duration > 0 || c.Faults > 0
+	require(c.Duration >= 0 && c.Faults >= 0 && hasLimit, "--duration or --faults must be above 0, and neither below")
 	require(c.Patience >= time.Second, "--patience must be at least 1s, not %v", c.Patience)
 	require(c.Replicas >= 1 && c.Replicas <= 5, "--replicas must be 1 to 5, not %d", c.Replicas)
 	// These errors do not quote the unknown name, because it may be part of a shell command with a password in it.
 	require(allIn(c.Only, Names()), "--only takes %s", strings.Join(Names(), ", "))
-	require(allIn(slices.Collect(maps.Keys(c.Commands)), CommandFaults()) && !slices.Contains(slices.Collect(maps.Values(c.Commands)), ""),
-		"--command takes FAULT=COMMAND, where FAULT is one of %s", strings.Join(CommandFaults(), ", "))
+	namesKnownFaults := allIn(slices.Collect(maps.Keys(c.Commands)), CommandFaults())
+	hasEmptyCommand := slices.Contains(slices.Collect(maps.Values(c.Commands)), "")
+	require(namesKnownFaults && !hasEmptyCommand, "--command takes FAULT=COMMAND, where FAULT is one of %s", strings.Join(CommandFaults(), ", "))
 	return errors.Join(mistakes...)
 }
 

@@ -30,10 +30,11 @@ const (
 	prefetch    = 20
 )
 
-// policy is the consumers' retry policy. It has short waits, and the default limit of crashes.
+// policy is the consumers' retry policy, with short waits and the default limit of crashes. Ladder is the backoff, and
+// Hold is the wait of a message that the handler postpones with [holdfast.Hold].
 var policy = holdfast.Policy{
-	Ladder:  []time.Duration{100 * time.Millisecond, 100 * time.Millisecond, 300 * time.Millisecond, 300 * time.Millisecond}, // the backoff
-	Hold:    500 * time.Millisecond,                                                                                          // the wait of a message that the handler asks to hold
+	Ladder:  []time.Duration{100 * time.Millisecond, 100 * time.Millisecond, 300 * time.Millisecond, 300 * time.Millisecond},
+	Hold:    500 * time.Millisecond,
 	Timeout: 2 * time.Second,
 	Crashes: 5,
 }
@@ -100,7 +101,9 @@ func (h *handler) handle(_ context.Context, m *holdfast.Message) error {
 	err := h.out.Encode(handlerCall{ID: body.ID, Done: verdict == nil, Marked: m.Redelivered})
 	h.mu.Unlock()
 	switch {
-	case err != nil, body.Kind == killer:
+	case err != nil: // the ledger would miss this call, so the message must not be acknowledged
+		os.Exit(supervise.CrashCode)
+	case body.Kind == killer:
 		os.Exit(supervise.CrashCode)
 	case body.Kind == hanging && verdict != nil:
 		time.Sleep(policy.Timeout + 3*time.Second) // so long that the consumer stops waiting for this call
@@ -115,7 +118,10 @@ func (k messageKind) verdict(m *holdfast.Message) error {
 	switch {
 	case k == held && m.Lap == 0:
 		return holdfast.Hold(failure)
-	case k == killer, k == flaky && m.Attempt <= 2, k == hanging && m.Attempt == 1, k == bad && m.Headers[broker.HeaderReplayID] == nil:
+	case k == killer,
+		k == flaky && m.Attempt <= 2,
+		k == hanging && m.Attempt == 1,
+		k == bad && m.Headers[broker.HeaderReplayID] == nil: // it has not been replayed yet
 		return failure
 	default:
 		return nil

@@ -46,7 +46,8 @@ func (r *run) startEmbedded(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", broker.ErrConfig, err)
 	}
-	if os.Mkdir(parent, 0o700) == nil {
+	createdParent := os.Mkdir(parent, 0o700) == nil
+	if createdParent {
 		r.onCleanup(func() error {
 			_ = os.Remove(parent) // this fails if somebody else has put files there meanwhile
 			return nil
@@ -57,11 +58,17 @@ func (r *run) startEmbedded(ctx context.Context) error {
 		return err
 	}
 	r.embeddedURLs = make(chan string, 1)
-	r.embeddedBroker = (&supervise.Supervisor{Name: "the embedded broker", Fail: r.fail, OnLine: func(line []byte) { r.embeddedURLs <- string(line) }, Command: func() *exec.Cmd {
-		cmd := r.childCommand([]string{childConfig{URL: r.URL}.envEntry()}, "broker")
-		cmd.Dir = dir
-		return cmd
-	}}).Start()
+	r.embeddedBroker = &supervise.Supervisor{
+		Name:   "the embedded broker",
+		Fail:   r.fail,
+		OnLine: func(line []byte) { r.embeddedURLs <- string(line) },
+		Command: func() *exec.Cmd {
+			cmd := r.childCommand([]string{childConfig{URL: r.URL}.envEntry()}, "broker")
+			cmd.Dir = dir
+			return cmd
+		},
+	}
+	r.embeddedBroker.Start()
 	r.killOnCleanup(r.embeddedBroker)
 	return r.awaitEmbedded(ctx)
 }
@@ -79,7 +86,11 @@ func (r *run) awaitEmbedded(ctx context.Context) error {
 // restartEmbedded stops or kills the broker, and starts it again. It also restarts the consumers and serve, because
 // their URL has the old port and token.
 func (r *run) restartEmbedded(ctx context.Context, gracefully bool) error {
-	r.embeddedBroker.Terminate(gracefully, true)
+	if gracefully {
+		r.embeddedBroker.StopAndStart()
+	} else {
+		r.embeddedBroker.KillAndStart()
+	}
 	if err := r.awaitEmbedded(ctx); err != nil {
 		return err
 	}

@@ -38,8 +38,8 @@ const (
 var faults = []fault{
 	{"kill", (*run).kill},
 	{"deploy", (*run).deploy},
-	{"crash", func(r *run, ctx context.Context, _ *rand.Rand) error { return r.sendAndAwait(ctx, killer, 0) }},
-	{"hang", func(r *run, ctx context.Context, _ *rand.Rand) error { return r.sendAndAwait(ctx, hanging, 0) }},
+	{"crash", func(r *run, ctx context.Context, _ *rand.Rand) error { return r.sendAndAwait(ctx, killer, noPadding) }},
+	{"hang", func(r *run, ctx context.Context, _ *rand.Rand) error { return r.sendAndAwait(ctx, hanging, noPadding) }},
 	{"oversize", (*run).oversize},
 	{"cut", (*run).cut},
 	{"silence", (*run).silence},
@@ -75,6 +75,8 @@ func CommandFaults() (names []string) {
 
 // skipReason says why this run cannot cause f. It is empty if the run should try.
 func (r *run) skipReason(f fault) string {
+	restartsEmbedded := r.embeddedBroker != nil && (f.name == restartBroker || f.name == killBroker)
+	canCause := f.inject != nil || r.Commands[f.name] != "" || restartsEmbedded
 	switch {
 	case len(r.Only) > 0 && !slices.Contains(r.Only, f.name):
 		return "--only does not name it"
@@ -82,7 +84,7 @@ func (r *run) skipReason(f fault) string {
 		return "only Kafka has coordinators"
 	case f.name == killServe && !r.Serve:
 		return "serve does not run: pass --serve"
-	case f.inject != nil, r.Commands[f.name] != "", r.embeddedBroker != nil && (f.name == restartBroker || f.name == killBroker):
+	case canCause:
 		return ""
 	case r.embeddedBroker != nil:
 		return "the embedded broker has no cluster, no alarms and no permissions"
@@ -106,7 +108,7 @@ func (r *run) inject(ctx context.Context, f fault, rng *rand.Rand) error {
 		return f.inject(r, ctx, rng)
 	case r.Commands[f.name] != "":
 		return r.runUserCommand(ctx, f.name)
-	default:
+	default: // skipReason has left only restart-broker and kill-broker, on the embedded broker
 		return r.restartEmbedded(ctx, !killsServer)
 	}
 }
@@ -127,7 +129,8 @@ func (r *run) runUserCommand(ctx context.Context, name string) error {
 		cmd.Env = append(cmd.Env, fmt.Sprint("HOLDFAST_CHAOS_NODE=", node))
 	}
 	supervise.SetProcessGroup(cmd)
-	defer context.AfterFunc(ctx, func() { r.Logf("waiting for the end of the command for %s", name) })()
+	stopNotice := context.AfterFunc(ctx, func() { r.Logf("waiting for the end of the command for %s", name) })
+	defer stopNotice()
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("its command has failed, so check that the broker is in order: %w", err)
 	}
@@ -180,7 +183,8 @@ func (r *run) silence(ctx context.Context, rng *rand.Rand) error {
 // drop discards the bytes in one direction of the victims' connections for a while, and then closes the connections.
 func (r *run) drop(ctx context.Context, rng *rand.Rand) error {
 	for _, c := range r.victims(rng) {
-		c.proxy.Drop([]netfault.Direction{netfault.ToServer, netfault.ToClient}[rng.IntN(2)], true)
+		direction := []netfault.Direction{netfault.ToServer, netfault.ToClient}[rng.IntN(2)]
+		c.proxy.Drop(direction, true)
 		defer c.proxy.Reset()
 	}
 	return sleep(ctx, randomDuration(rng, 100*time.Millisecond, time.Second))
@@ -193,7 +197,8 @@ func (r *run) oversize(ctx context.Context, _ *rand.Rand) error {
 	if err != nil {
 		return err
 	}
-	return r.sendAndAwait(ctx, bad, max(0, size-200))
+	const overhead = 200 // bytes that are left for the rest of the message, so that the broker accepts it
+	return r.sendAndAwait(ctx, bad, max(0, size-overhead))
 }
 
 // deleteParked deletes the queue of the parked (finally failed) messages, and checks that a message can be parked
@@ -212,7 +217,7 @@ func (r *run) deleteParked(ctx context.Context, _ *rand.Rand) error {
 	if err != nil {
 		return err
 	}
-	err = r.sendAndAwait(ctx, bad, 0)
+	err = r.sendAndAwait(ctx, bad, noPadding)
 	r.declaredAt = time.Now() // a consumer has declared the queue again
 	return err
 }

@@ -223,15 +223,19 @@ func (l *ledger) account() *Account {
 
 // classify adds the outcome of one message to a.
 func (l *ledger) classify(a *Account, id int, e *ledgerEntry) {
-	mustSucceed := e.kind.expectedReason() == "" || e.kind == bad && l.replays
+	isReplayed := e.kind == bad && l.replays
+	mustSucceed := e.kind.expectedReason() == "" || isReplayed
+	wronglyParked := slices.ContainsFunc(e.parked, func(r broker.Reason) bool { return r != e.kind.expectedReason() })
+	wronglyDone := e.done > 0 && !mustSucceed
+	neverSeen := e.calls == 0 && len(e.parked) == 0
 	switch {
-	case slices.ContainsFunc(e.parked, func(r broker.Reason) bool { return r != e.kind.expectedReason() }), e.done > 0 && !mustSucceed:
+	case wronglyParked, wronglyDone:
 		a.WrongFate.add(id, e)
 	case e.done > 0:
 		a.Done++
 	case len(e.parked) > 0 && !mustSucceed:
 		a.Parked++
-	case !e.confirmed && e.calls == 0 && len(e.parked) == 0:
+	case !e.confirmed && neverSeen: // the broker may never have had it
 		a.Unconfirmed++
 	default:
 		a.Lost.add(id, e)

@@ -19,6 +19,8 @@ const (
 
 	// maxSendInterval keeps messages coming even when the backlog seems full, because a fault may have destroyed it.
 	maxSendInterval = 200 * time.Millisecond
+
+	noPadding = 0 // see [run.send]
 )
 
 // kindOf picks the kind of the n-th message. On average, one in twenty is bad, one flaky and one held.
@@ -32,19 +34,20 @@ func kindOf(seed uint64, n int) messageKind {
 // produce sends messages until ctx ends. It never sends one again, so every repetition is the
 // work of Holdfast or of the broker.
 func (r *run) produce(ctx context.Context) {
-	for ; ctx.Err() == nil; _ = sleep(ctx, time.Second) {
+	for ctx.Err() == nil {
 		// Faults break the publisher, so it is opened again after any error. If it never works again, the run fails while
 		// it waits for the consumers to get new messages.
 		_ = r.withOutlet(ctx, func(out broker.Outlet) error {
 			var lastSent time.Time
 			for out.Err() == nil && sleep(ctx, 20*time.Millisecond) == nil {
 				for r.ledger.sent()-r.highestID() < backlog || time.Since(lastSent) > maxSendInterval {
-					r.send(out, kindOf(r.Seed, r.ledger.sent()), 0, func(error) {})
+					r.send(out, kindOf(r.Seed, r.ledger.sent()), noPadding, func(error) {})
 					lastSent = time.Now()
 				}
 			}
 			return nil
 		})
+		_ = sleep(ctx, time.Second)
 	}
 }
 

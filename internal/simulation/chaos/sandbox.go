@@ -22,7 +22,7 @@ type sandbox interface {
 	// servers are the broker's addresses, as host:port.
 	servers() []string
 
-	// open opens Holdfast's driver for the broker. proxy is the result of [proxyNodes], or empty to connect directly.
+	// open opens Holdfast's driver for the broker. proxy is the result of [proxyNodes], or [noProxy].
 	open(ctx context.Context, proxy string) (driver, error)
 
 	// create makes the source queue.
@@ -45,6 +45,9 @@ type sandbox interface {
 	// forgetsDeliveries reports whether a killed server may forget its last deliveries.
 	forgetsDeliveries() bool
 }
+
+// noProxy makes a sandbox connect to the broker directly.
+const noProxy = ""
 
 // clusterSandbox is a sandbox whose clients connect to each node of the cluster, as Kafka's do.
 type clusterSandbox interface {

@@ -68,7 +68,7 @@ func (d proxyDialer) Dial(network, _ string) (net.Conn, error) {
 
 func (j jetStreamSandbox) open(ctx context.Context, proxy string) (driver, error) {
 	conf := jetstream.Config{URL: j.url, Namespace: j.name, Name: connectionName}
-	if proxy != "" {
+	if proxy != noProxy {
 		conf.Options = []nats.Option{nats.SetCustomDialer(proxyDialer(proxy))}
 	}
 	return jetstream.Open(ctx, conf)
@@ -142,7 +142,7 @@ func (j jetStreamSandbox) fillParked(ctx context.Context, full bool) error {
 			return err
 		}
 		conf := s.CachedInfo().Config
-		conf.MaxMsgSize = -1
+		conf.MaxMsgSize = -1 // no limit
 		if full {
 			conf.MaxMsgSize = 1
 		}

@@ -88,7 +88,7 @@ type kafkaAdmin struct {
 }
 
 func (k kafkaSandbox) withAdmin(ctx context.Context, calls func(context.Context, kafkaAdmin) error) error {
-	b, err := k.openKafka(ctx, "")
+	b, err := k.openKafka(ctx, noProxy)
 	if err != nil {
 		return err
 	}
@@ -144,15 +144,19 @@ func (k kafkaSandbox) create(ctx context.Context, replicas int) error {
 	}
 	return k.withAdmin(ctx, func(ctx context.Context, admin kafkaAdmin) error {
 		_, err := admin.CreateTopic(ctx, kafkaPartitions, int16(replicas), nil, k.topic())
-		for err == nil { // until every leader knows the topic, and a new cluster has group coordinators
-			_, groupErr := admin.FetchOffsets(ctx, k.name)
-			if ends, err := admin.ListEndOffsets(ctx, k.topic()); err == nil && ends.Error() == nil && !kerr.IsRetriable(groupErr) {
-				break
-			}
+		for err == nil && !k.isReady(ctx, admin) {
 			err = sleep(ctx, 100*time.Millisecond)
 		}
 		return err
 	})
+}
+
+// isReady reports whether every partition's leader knows the source topic, and the group has a coordinator, which a new
+// cluster lacks at first.
+func (k kafkaSandbox) isReady(ctx context.Context, admin kafkaAdmin) bool {
+	_, groupErr := admin.FetchOffsets(ctx, k.name)
+	ends, err := admin.ListEndOffsets(ctx, k.topic())
+	return err == nil && ends.Error() == nil && !kerr.IsRetriable(groupErr)
 }
 
 // remove deletes the run's topics. It leaves the consumer group to the broker, which forgets a group with its topics.
@@ -162,7 +166,8 @@ func (k kafkaSandbox) remove(ctx context.Context, _ string) error {
 		if err != nil {
 			return err
 		}
-		deleted, err := admin.DeleteTopics(ctx, slices.DeleteFunc(topics.Names(), func(name string) bool { return !strings.HasPrefix(name, k.name+".") })...)
+		runTopics := slices.DeleteFunc(topics.Names(), func(name string) bool { return !strings.HasPrefix(name, k.name+".") })
+		deleted, err := admin.DeleteTopics(ctx, runTopics...)
 		return cmp.Or(err, deleted.Error())
 	})
 }

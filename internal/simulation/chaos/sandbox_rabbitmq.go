@@ -49,7 +49,7 @@ func (r rabbitSandbox) open(ctx context.Context, proxy string) (driver, error) {
 	if err != nil {
 		return nil, err
 	}
-	if proxy != "" { // the proxy replaces all hosts
+	if proxy != noProxy { // the proxy replaces all hosts
 		u, query := urls[0], urls[0].Query()
 		maps.Copy(query, r.url.TLS)
 		query.Set(tlsfiles.ServerName, cmp.Or(query.Get(tlsfiles.ServerName), u.Hostname())) // the certificate is the broker's, not the proxy's

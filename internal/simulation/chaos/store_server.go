@@ -42,7 +42,8 @@ func (r *run) openStoreServer(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	storeURL, configFile := app.SQLiteURL(filepath.Join(dir, "store.db")), filepath.Join(dir, "serve.yaml")
+	storeURL := app.SQLiteURL(filepath.Join(dir, "store.db"))
+	configFile := filepath.Join(dir, "serve.yaml")
 	db, err := app.OpenStore(ctx, app.StoreConfig{URL: storeURL})
 	if err != nil {
 		return err

@@ -18,7 +18,9 @@ func sleep(ctx context.Context, d time.Duration) error {
 // only the text of try's error. If it wrapped a [broker.ErrPermission] from the middle of a fault, [isSkippable] would
 // conclude that the fault had never begun.
 func (r *run) retry(ctx context.Context, what string, try func() error) error {
-	for began, lastReminder := time.Now(), time.Now(); ; {
+	began := time.Now()
+	lastReminder := began
+	for {
 		err := try()
 		if err == nil {
 			return nil
@@ -41,10 +43,11 @@ func (r *run) retry(ctx context.Context, what string, try func() error) error {
 func withGrace(ctx, signal context.Context, do func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(signal, func() {
+	stopWatching := context.AfterFunc(signal, func() {
 		_ = sleep(ctx, signalGrace) // it ends early when do has returned
 		cancel(errGraceOver)
-	})()
+	})
+	defer stopWatching()
 	return do(ctx)
 }
 

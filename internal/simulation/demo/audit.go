@@ -89,7 +89,8 @@ func (d *Demo) audit(ctx context.Context) (outcomeCounts, error) {
 	outcomes := outcomeCounts{orders: ledger.orders}
 	for n := range ledger.orders {
 		id := idOf(n + 1)
-		outcomes.add(ledger.times(charged, id), ledger.times(discarded, id)+discardedByPerson[id], parked[id], ledger.times(duplicate, id))
+		discards := ledger.times(discarded, id) + discardedByPerson[id]
+		outcomes.add(ledger.times(charged, id), discards, parked[id], ledger.times(duplicate, id))
 	}
 	return outcomes, nil
 }
@@ -107,5 +108,6 @@ func (c *outcomeCounts) add(charged, discarded, parked, again int) {
 	default:
 		c.lost++
 	}
-	c.duplicates += again + max(charged+discarded+parked-1, 0)
+	extraOutcomes := max(charged+discarded+parked-1, 0)
+	c.duplicates += again + extraOutcomes
 }

@@ -65,7 +65,8 @@ func New(backend Backend, cfg Config) (*Demo, error) {
 	d := &Demo{backend: backend, cfg: cfg, ledger: ledger, server: server, tasks: taskGroup{ended: make(chan error, 1)}, began: time.Now()}
 	d.events = newEventPrinter(cfg.OnExample)
 	d.service = &service{
-		ledger: ledger, work: cfg.Pace.work(ledger.orders),
+		ledger:  ledger,
+		work:    cfg.Pace.work(ledger.orders),
 		billing: &billing{failAfter: ledger.orders / 4, downFor: cfg.Pace.Outage, onChange: d.billingChanged},
 	}
 	d.consumer, err = holdfast.NewConsumer(backend, holdfast.ConsumerConfig{

@@ -33,7 +33,8 @@ func (p *eventPrinter) Observe(e holdfast.Event) {
 		return
 	}
 	p.lastKind[e.MessageID] = e.Kind
-	if p.printLine != nil && (p.unthrottled || e.Time.Sub(p.lastPrinted[e.Kind]) >= exampleInterval) {
+	isDue := p.unthrottled || e.Time.Sub(p.lastPrinted[e.Kind]) >= exampleInterval
+	if p.printLine != nil && isDue {
 		p.lastPrinted[e.Kind] = e.Time
 		p.printLine(fmt.Sprintf("  %-9s  %s  %.66s", e.Kind, e.MessageID, text)) // cut to fit a line
 	}

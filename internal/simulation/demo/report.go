@@ -1,7 +1,6 @@
 package demo
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
 )
@@ -19,9 +18,13 @@ func (r Result) Report(width int) string {
 		fmt.Sprintf("%s: received %d = %d done + %d delayed + %d held + %d parked + %d discarded; %d of those parked were replayed.",
 			r.balanceText(), r.Received, r.Done, r.Delayed, r.Held, r.Parked, r.Discarded, r.Replayed),
 	}
+	lineWidth := maxWidth
+	if width != 0 {
+		lineWidth = min(width-1, maxWidth)
+	}
 	var b strings.Builder
 	for _, s := range sentences {
-		b.WriteString(strings.Join(wrap(s, min(cmp.Or(width, maxWidth+1)-1, maxWidth)), "\n") + "\n")
+		b.WriteString(strings.Join(wrap(s, lineWidth), "\n") + "\n")
 	}
 	return b.String()
 }

@@ -71,7 +71,8 @@ func (d *Demo) awaitZero(ctx context.Context, underway func(context.Context) (in
 			if err != nil || n <= 0 {
 				return err
 			}
-			if progress.observe(n, d.consumer.Books().Received) {
+			stalled := progress.observe(n, d.consumer.Books().Received)
+			if stalled {
 				err := fmt.Errorf("demo: nothing has happened for %v, and %s still under way", stallTimeout, countWithVerb(n, "message"))
 				return errors.Join(err, d.server.Trouble())
 			}
@@ -104,7 +105,7 @@ type stallDetector struct {
 // so that a time in which the process was suspended does not count.
 func (s *stallDetector) observe(underway int, received int64) bool {
 	if underway != s.underway || received != s.received {
-		*s = stallDetector{underway, received, 0}
+		*s = stallDetector{underway: underway, received: received}
 	}
 	s.idle += pollInterval
 	return s.idle > stallTimeout

@@ -102,7 +102,8 @@ type ExampleIDs struct {
 
 // ExampleIDs reads example ids from the store after [Demo.Run].
 func (d *Demo) ExampleIDs(ctx context.Context) (ExampleIDs, error) {
-	ids, store := ExampleIDs{}, d.cfg.Store
+	var ids ExampleIDs
+	store := d.cfg.Store
 	replayable, replayableErr := store.Messages.List(ctx, textAmounts, failures.Paging{Size: 1})
 	for _, m := range replayable.Items {
 		ids.ReplayableGroup = m.Group

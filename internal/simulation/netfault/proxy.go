@@ -184,7 +184,8 @@ func (p *Proxy) serve(dial Dialer, client net.Conn) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.closed || p.faults.refuseNext || time.Now().Before(p.faults.refuseUntil) {
+	refused := p.faults.refuseNext || time.Now().Before(p.faults.refuseUntil)
+	if p.closed || refused {
 		p.faults.refuseNext = false
 		client.Close()
 		server.Close()

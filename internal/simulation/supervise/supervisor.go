@@ -18,8 +18,10 @@ const CrashCode = 70
 const stopTimeout = time.Minute
 
 // Supervisor keeps one process running, as an orchestrator would. The program must stop when its stdin ends: that is
-// how the supervisor stops it gracefully, and it keeps the process from outliving a parent that is killed. Call the
-// methods from one goroutine.
+// how the supervisor stops it gracefully, and it keeps the process from outliving a parent that is killed.
+//
+// Call the methods from one goroutine. Those that end a process return when it has ended and all its output has been
+// read.
 type Supervisor struct {
 	Name    string            // of the process, for errors
 	Command func() *exec.Cmd  // is called for each start
@@ -39,7 +41,8 @@ func (s *Supervisor) Start() *Supervisor {
 	s.done = make(chan struct{})
 	go func() {
 		defer close(s.done)
-		for s.runOnce() {
+		for again := true; again; {
+			again = s.runOnce()
 		}
 	}()
 	return s
@@ -64,9 +67,8 @@ func (s *Supervisor) runOnce() (again bool) {
 	return true
 }
 
-// Terminate stops the process gracefully or kills it, and starts a new one if again is true. It returns when the old
-// process has ended and all its output has been read.
-func (s *Supervisor) Terminate(gracefully, again bool) {
+// terminate stops the process gracefully or kills it, and starts a new one if again is true.
+func (s *Supervisor) terminate(gracefully, again bool) {
 	done := make(chan struct{})
 	request := func(p *process) bool {
 		defer close(done)
@@ -84,14 +86,17 @@ func (s *Supervisor) Terminate(gracefully, again bool) {
 	}
 }
 
-// KillAndStart replaces the process, as after a crash.
-func (s *Supervisor) KillAndStart() { s.Terminate(false, true) }
+// KillAndStart kills the process and starts a new one, as after a crash.
+func (s *Supervisor) KillAndStart() { s.terminate(false, true) }
 
-// StopAndStart replaces the process, as in a deploy.
-func (s *Supervisor) StopAndStart() { s.Terminate(true, true) }
+// StopAndStart stops the process gracefully and starts a new one, as in a deploy.
+func (s *Supervisor) StopAndStart() { s.terminate(true, true) }
 
-// Kill ends the process for good.
-func (s *Supervisor) Kill() { s.Terminate(false, false) }
+// Stop ends the process gracefully, for good.
+func (s *Supervisor) Stop() { s.terminate(true, false) }
+
+// Kill ends the process with SIGKILL, for good.
+func (s *Supervisor) Kill() { s.terminate(false, false) }
 
 type process struct {
 	cmd    *exec.Cmd

@@ -68,7 +68,7 @@ func (r Rules) Header(name string, value any, text string) bool {
 	case isHoldfasts && ownName != "aside", name == "x-death":
 		// Holdfast's and RabbitMQ's records of a failure are hidden only if a rule names them. "aside" is no such
 		// record: it has headers of the producer that the broker would refuse in their usual place.
-		return slices.Contains(r.headers, name)
+		return slices.Contains(r.headers, strings.ToLower(name))
 	}
 	return r.isHiddenHeader(name) ||
 		r.mayQuoteField(text) ||

@@ -79,6 +79,18 @@ func TestHeader(t *testing.T) {
 	}
 }
 
+func TestHeader_ignores_the_case_of_a_name_with_the_prefix_of_Holdfast(t *testing.T) {
+	t.Parallel()
+	spellings := []string{"x-holdfast-foo", "x-holdfast-Foo", "X-Holdfast-Foo"}
+	for _, rule := range spellings {
+		for _, name := range spellings {
+			if !New([]string{rule}, nil).Header(name, "a", "a") {
+				t.Errorf("the rule %s does not hide %s", rule, name)
+			}
+		}
+	}
+}
+
 // TestBody_never_shows_a_card puts one beside many kinds of neighbours.
 func TestBody_never_shows_a_card(t *testing.T) {
 	t.Parallel()

@@ -141,3 +141,17 @@ func TestAYesLeadsToThePreviewIfThatHasMoreToSay(t *testing.T) {
 		})
 	}
 }
+
+func TestTheNextStepAfterARefusalQuotesALabelOfTheForm(t *testing.T) {
+	t.Parallel()
+	draft := draftPage{Kind: failures.Replay, Foreign: true, Malformed: 1}
+	draft.Total = 1
+	draft.Messages.N = 2
+	form := renderMain(t, "draft", draft)
+	quoted := regexp.MustCompile(`“(.*?)”`)
+	for code, step := range nextSteps {
+		if label := quoted.FindStringSubmatch(step); label != nil && !strings.Contains(form, label[1]) {
+			t.Errorf("the step after %s names %q, which the form lacks", code, label[1])
+		}
+	}
+}

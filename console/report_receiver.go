@@ -106,7 +106,7 @@ func (r *reportReceiver) save() {
 func (r *reportReceiver) takeBatch() (batch []queuestate.Replica, changed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, replicas := range r.latestReports {
+	for source, replicas := range r.latestReports {
 		for instance, replica := range replicas {
 			if !replica.At.Before(r.savedAt) {
 				batch = append(batch, replica)
@@ -115,6 +115,9 @@ func (r *reportReceiver) takeBatch() (batch []queuestate.Replica, changed bool) 
 				delete(replicas, instance)
 				r.count--
 			}
+		}
+		if len(replicas) == 0 {
+			delete(r.latestReports, source)
 		}
 	}
 	changed = r.changed

@@ -62,11 +62,15 @@ const readWait = 3 * time.Second
 // [refreshCopy], it needs a role only for that queue.
 func readDeadLetters(rc *requestContext) (actionResult, error) {
 	source := rc.params.source()
+	acceptsSideEffects := rc.params.flag("side_effects")
+	if rc.params.err != nil {
+		return actionResult{}, rc.params.err
+	}
 	deadLetterQueues, err := deadLetterQueuesOf(rc, source)
 	if err != nil {
 		return actionResult{}, err
 	}
-	if err := rc.Mirror.RefreshQueues(source.Broker, deadLetterQueues, rc.params.flag("side_effects")); err != nil {
+	if err := rc.Mirror.RefreshQueues(source.Broker, deadLetterQueues, acceptsSideEffects); err != nil {
 		return actionResult{}, err
 	}
 	deadline := time.Now().Add(readWait)

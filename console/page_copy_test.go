@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -14,6 +15,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 	"github.com/holdfast-mq/holdfast/store/sqlite"
 )
@@ -74,5 +77,33 @@ func TestAFormOfAnotherCopyIsRefused(t *testing.T) {
 	}
 	if strings.Contains(send(before, http.MethodPost, "/messages/1/plan", form), refusal) {
 		t.Error("its own copy refuses the form")
+	}
+}
+
+func TestAnInvalidRequestStartsNoReadOfDeadLetters(t *testing.T) {
+	s := newCopySite(t)
+	db, err := sqlite.Open(t.Context(), sqlite.Config{Path: filepath.Join(t.TempDir(), "copy.db")})
+	s.must(err)
+	t.Cleanup(db.Close)
+	s.store = failures.New(db)
+	findNothing := func(context.Context) ([]failures.MirrorSource, error) { return nil, nil }
+	m, err := failures.NewMirror(t.Context(), s.store, failures.MirrorConfig{Broker: "main", Driver: s.broker, Find: findNothing})
+	s.must(err)
+
+	// The mirror stops after its first read, so a later one would stay pending.
+	ctx, stop := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	running.Go(func() { _ = m.Run(ctx) })
+	testenv.Eventually(t, time.Minute, "the end of the read", func() bool { return !m.Status().Reading })
+	stop()
+	running.Wait()
+
+	replica := queuestate.Replica{Source: incident.Source{Broker: "main", Queue: "orders"}, At: time.Now()}
+	s.must(s.store.SourceQueues().SaveReplicas(t.Context(), []queuestate.Replica{replica}, true))
+	s.console, err = Handler(Config{Store: s.store, Mirror: m})
+	s.must(err)
+	s.open("api/v1/queue/read", url.Values{"broker": {"main"}, "queue": {"orders"}, "side_effects": {"maybe"}}, "side_effects must be true or false")
+	if m.Status().Reading {
+		t.Error("the refused request has started a read")
 	}
 }

@@ -98,17 +98,16 @@ func sortByUrgency(groups []advisedGroup) {
 	slices.SortStableFunc(groups, func(a, b advisedGroup) int { return cmp.Or(b.urgency()-a.urgency(), cmp.Compare(b.Count, a.Count)) })
 }
 
-// showSplitValues calls [requestContext.showSplitValue] for each group.
 func (rc *requestContext) showSplitValues(groups []advisedGroup) {
 	for i := range groups {
 		rc.showSplitValue(&groups[i].Group)
 	}
 }
 
-// showSplitValue is for a group that was split off from another by a field, such as body.currency. It puts the field's
-// value into the group's headline. That value comes from a message, so only operators get it.
+// showSplitValue completes the headline of a group that was made by splitting another one by a field, such as
+// body.currency. It adds the field's value. That value comes from a message's content, so only operators get it.
 func (rc *requestContext) showSplitValue(g *failures.Group) {
 	if g.PartBy != "" && rc.user.Role() >= Operator {
-		_ = rc.storeFor(Operator).Groups.ShowValue(rc.ctx, g) // fails for a queue that the user does not operate
+		_ = rc.storeFor(Operator).Groups.ShowValue(rc.ctx, g) // without the value, the headline stays as it is
 	}
 }

@@ -16,16 +16,16 @@ import (
 // These routes let the holdfast command read whole messages through a console, when it has no access to the database.
 // They send a message as an [envelope.Transfer], from which the command can restore it.
 
-// streamDrained sends the stored messages that serve has drained from one parked or dead-letter queue, without their
-// hidden values. So the command can scan that queue as if its messages were still on the broker.
+// streamDrained sends the stored messages that holdfast serve has moved into the store from one parked or dead-letter
+// queue, without their hidden values. So the command can scan that queue as if its messages were still on the broker.
 func streamDrained(rc *requestContext) (rawResponse, error) {
 	drained := failures.Place{Broker: rc.params.text("broker"), Queue: rc.params.text("queue")}
 	if drained.Broker == "" || drained.Queue == "" {
 		return nil, httpErrorf(http.StatusBadRequest, "name the broker, and the queue from which the store took the messages")
 	}
 	status, err := rc.storeFor(Reader).Status(rc.ctx)
-	// The command has counted all messages that the user can see. Refuse, rather than send only the ones that they
-	// operate.
+	// Each backlog is the messages of one source queue that came through one failure queue, its Place. The command has
+	// counted all that the user can see. So refuse, rather than send only the ones that the user operates.
 	for _, b := range status.Backlogs {
 		if b.Broker == drained.Broker && b.Place == drained.Queue && !rc.canOperate(b.Broker, b.Queue) {
 			return nil, rc.missingRoleError(Operator, " for each queue that has messages there")
@@ -50,8 +50,8 @@ func streamDrained(rc *requestContext) (rawResponse, error) {
 
 // transferOf packs a message for the command. hidden names the values that are masked in it.
 //
-// m.Native has the driver's own data, which may repeat hidden headers. So only the message's routes are kept of it, and
-// the record that a rule for secrets has matched the message.
+// m.Native has the driver's own data, which may repeat hidden headers. So only two things are kept of it: the message's
+// routes, and the record that a rule for secrets has matched the message.
 func transferOf(number int64, m broker.Stored, hidden []string) envelope.Transfer {
 	spelling := sensitive.HiddenAs(&m)
 	routes := expiry.WithRoute(nil, expiry.Route(m.Native))

@@ -15,9 +15,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// A running consumer can report to serve every few seconds: how it is doing, and what it has processed. The answer has
-// its queue's controls, such as a pause or a rate limit. This file reads a report and finds the queue that it is about.
-// [reportReceiver] batches the work on the database.
+// A running consumer can report to holdfast serve every few seconds: how it is doing, and what it has processed. The
+// answer has its queue's controls, such as a pause or a rate limit. They come from the directory, a cached summary of
+// all watched queues. This file reads a report and finds the queue that it is about. [reportReceiver] batches the work
+// on the database.
 
 var errOnlyReports = httpErrorf(http.StatusForbidden, "this token can only send the reports of consumers")
 
@@ -35,7 +36,7 @@ func receiveReport(rc *requestContext) (report.Answer, error) {
 	if err != nil {
 		return report.Answer{}, err
 	}
-	if r.CheckOnly {
+	if r.CheckOnly { // the sender wants an answer, but does not count as a consumer
 		const active = false
 		return directory.Queues[source].Answer(active, directory.At), nil
 	}
@@ -98,9 +99,9 @@ func sourceOfReport(rc *requestContext, r *report.Report, directory queuestate.D
 	return incident.Source{}, httpErrorf(http.StatusConflict, "several brokers have a queue of this name: add ?broker=NAME to serve's URL")
 }
 
-// matchBroker returns the candidates that a report may be about. A report identifies its broker by serve's name for it,
-// or else by hashes of its address. If that matches some candidates, the result is certain. Otherwise, for a report
-// without a broker's name, it has those that the hashes do not rule out.
+// matchBroker returns the candidates that a report may be about. A report identifies its broker by the name in serve's
+// configuration, or else by hashes of its address. If that matches some candidates, the result is certain. If the
+// hashes match none, the result has the candidates that they do not rule out.
 func matchBroker(r *report.Report, candidates []incident.Source, directory queuestate.Directory) (possible []incident.Source, certain bool) {
 	var same []incident.Source
 	for _, source := range candidates {
@@ -119,8 +120,8 @@ func matchBroker(r *report.Report, candidates []incident.Source, directory queue
 }
 
 // watchedQueuesNamed returns the watched queues with this name, on all brokers. A serve that has just started may not
-// have stored them in the directory yet. So it adds the configured queues and, if the directory has none of that name,
-// those that a poll has found.
+// have stored them in the directory yet, so the configured queues count too. If the directory has no queue of that
+// name, so do the queues that a poll of the brokers has found.
 func watchedQueuesNamed(rc *requestContext, name string, directory queuestate.Directory) (all []incident.Source) {
 	for source := range directory.Queues {
 		if source.Queue == name {

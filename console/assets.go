@@ -43,8 +43,8 @@ func serveAsset(rc *requestContext) (rawResponse, error) {
 	}, nil
 }
 
-// writeCompressed uses gzip if the client accepts it. It is for assets and not for pages, because the size of a
-// compressed page could reveal the secrets in it. It ignores errors, which mean that the client has left.
+// writeCompressed uses gzip if the client accepts it. Do not use it for pages: the size of a compressed page could
+// reveal the secrets in it. It ignores errors, which mean that the client has left.
 func writeCompressed(w http.ResponseWriter, r *http.Request, content []byte) {
 	w.Header().Add("Vary", "Accept-Encoding")
 	accepted := strings.Split(strings.ReplaceAll(r.Header.Get("Accept-Encoding"), " ", ""), ",")

@@ -55,8 +55,8 @@ func (a *authenticator) authenticate(r *http.Request) (*principal, error) {
 	return nil, errSignIn
 }
 
-// authenticateLocal is for a console without a login. It makes everybody on this machine an admin, and refuses the
-// rest.
+// authenticateLocal handles the requests to a console without a login. It makes everybody on this machine an admin, and
+// refuses the rest.
 //
 // A loopback address does not prove enough. A web page from anywhere can make its own name resolve to 127.0.0.1 (DNS
 // rebinding), so the Host header must be local too. And a proxy on this machine may be open to the world, so a request

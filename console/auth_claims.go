@@ -119,8 +119,9 @@ func (a *Access) identify(c claims, userinfo func() (claims, error)) (session, e
 	return s, nil
 }
 
-// noteUnread records which claims may be missing only because userinfo has failed. The user's personal tokens then keep
-// those: see [authenticator.narrowTokens].
+// noteUnread records which claims may be missing only because the userinfo endpoint has failed. A sign-in takes the
+// groups and the domain that a user has lost out of their personal tokens ([authenticator.narrowTokens]), and must not
+// mistake these for lost.
 func (s *session) noteUnread(userinfoErr error, groups any) {
 	s.unreadGroups = userinfoErr != nil && groups == nil
 	s.unreadDomain = userinfoErr != nil && s.Domain == ""

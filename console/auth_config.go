@@ -23,7 +23,7 @@ const (
 
 	Reader   // sees errors, replays, discards and the audit log, but no headers and no bodies
 	Operator // also sees headers and bodies, reveals hidden values, and replays and discards messages
-	Admin    // also exports, replays without a trial of a few messages or to other queues, and ends sessions
+	Admin    // also exports, erases, replays to other queues or without a trial run, and ends sessions
 )
 
 // Reporter is the role for a consumer's token. It can only send the consumer's status reports, and includes no other
@@ -135,7 +135,7 @@ func (a *Access) Check() error {
 	for i, g := range a.Grants {
 		errs.require(g.valid() && len(g.Users)+len(g.Groups) > 0, "grant %d needs a role, and users or groups", i+1)
 	}
-	a.indexTeams(&errs)
+	a.indexTeams(&errs) // only for its errors
 	namesUsers := a.OIDC != nil || a.Proxy != nil
 	errs.require(namesUsers || len(a.Grants) == 0, "grants are for people who sign in with OpenID Connect or through a proxy: configure one of them")
 	errs.require(!namesUsers || len(a.Grants) > 0, "nobody who signs in would have a role: add a grant")

@@ -20,7 +20,7 @@ import (
 const (
 	personalTokenKind = storememo.PersonalToken
 
-	// personalTokenPrefix lets secret scanners find a token. A bearer token without it is refused without a query.
+	// personalTokenPrefix lets secret scanners find a token. It also saves a query for other unknown bearer tokens.
 	personalTokenPrefix = "hfp_"
 
 	viaPersonalToken = "a personal token"
@@ -82,6 +82,8 @@ func (a *authenticator) authenticateBearer(ctx context.Context, secret string) (
 	if p == nil { // the owner's way to sign in has left the configuration
 		return nil, errTokenGone
 	}
+	// If the owner had signed in with a token of the configuration, principalOf has just checked that it is still
+	// there.
 	if t.Via != viaToken && time.Since(t.SeenAt) > maxOwnerAbsence {
 		return nil, errOwnerAbsent
 	}
@@ -99,8 +101,8 @@ func (p *principal) identity() (name, via string) {
 	return p.Name, p.Via
 }
 
-// ownerRecord returns the Owner to store in a personal token of p. secret is that of the personal token, and salts the
-// [tokenProof] as a session's id does.
+// ownerRecord returns the Owner to store in a personal token of p. secret is the personal token's own. It salts the
+// [tokenProof], as a session's id does.
 func (a *authenticator) ownerRecord(p *principal, secret string) session {
 	owner := session{Name: p.Name, Groups: p.Groups, Domain: p.domain}
 	switch p.Via {
@@ -124,7 +126,7 @@ func (a *authenticator) personalTokens(ctx context.Context) ([]personalToken, er
 
 // narrowTokens updates a user's personal tokens with what a provider or a proxy has just said about the user. It takes
 // away the groups and the domain that they have lost, and adds none. A claim that could not be read does not count as
-// lost. It also renews SeenAt, at most once an hour.
+// lost. If the groups could be read, it also renews SeenAt, at most once an hour.
 func (a *authenticator) narrowTokens(ctx context.Context, current session, via string) error {
 	all, err := a.personalTokens(ctx)
 	if errors.Is(err, failures.ErrNoStore) {

@@ -44,8 +44,8 @@ func (a *Access) principalFor(name, domain, via string, groups []string) *princi
 	return p
 }
 
-// lowerASCII is for comparing names without regard to case. strings.ToLower would let a user pass for another, because
-// it also turns the Kelvin sign into k.
+// lowerASCII lowers only A to Z, to compare names without regard to case. strings.ToLower would let a user pass for
+// another, because it also turns the Kelvin sign into k.
 func lowerASCII(s string) string {
 	return strings.Map(func(r rune) rune {
 		if 'A' <= r && r <= 'Z' {

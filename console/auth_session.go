@@ -70,8 +70,8 @@ func (a *authenticator) authenticateSession(ctx context.Context, id string) (p *
 	return p, nil
 }
 
-// principalOf gives the owner of a session the permissions of the present configuration. It returns nil if that no
-// longer has the token or the provider with which they have signed in.
+// principalOf gives the owner of a session the permissions of the present configuration. It returns nil if the
+// configuration no longer has the token or the provider with which they have signed in. id is the salt of s.Proof.
 func (a *authenticator) principalOf(id string, s session) (p *principal) {
 	isProven := func(t Token) bool { return tokenProof(id, t.Secret) == s.Proof }
 	if i := slices.IndexFunc(a.Tokens, isProven); i >= 0 {

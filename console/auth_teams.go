@@ -77,8 +77,8 @@ func sourcesFor(rc *requestContext, role Role) func(failures.Source) bool {
 	byPattern := rc.Store.Within(granted...)
 	ownTeams := rc.user.teams(role)
 
-	// A queue can have several spellings, and an exact name in a grant or a team may be any of them. Patterns use no
-	// spellings, so a request that has only patterns saves the transaction that loads them.
+	// A queue can have several spellings, such as a short and a full name. A grant or a team that names it exactly may
+	// use any of them. Loading the spellings takes a transaction, so it is skipped if there are only wildcard patterns.
 	exactNames := slices.DeleteFunc(slices.Clone(granted), func(name string) bool { return strings.ContainsAny(name, "*?") })
 	teamsHaveExactNames := len(ownTeams) > 0 && len(rc.teams.ExactNames()) > 0
 	var spellings resolve.Table

@@ -10,8 +10,9 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-// The program that runs the console polls each broker for the doctor, which checks the broker's settings and state. It
-// passes the last result in as a [Look]. The functions here read those results, and ask no broker themselves.
+// The doctor checks a broker's settings and state. The program that runs the console, such as holdfast serve, polls
+// each broker for those checks, and passes the last result in as a [Look]. The functions here read those results, and
+// ask no broker themselves.
 
 // Untaken is a parked or dead-letter queue that has messages, and that serve does not move into the failure store.
 type Untaken struct {

@@ -73,13 +73,13 @@ func (rc *requestContext) withdrawGoodState(s *queuestate.Status) {
 	}
 }
 
-// withWriteError adds the server's write error to a response with a 5xx status. Only users who have signed in get it,
-// since it may name the database's address and user.
+// withWriteError adds the server's write error to a response with a 5xx status. Only users with a role get it, since it
+// may name the database's address and user.
 func (rc *requestContext) withWriteError(failure *httpError) *httpError {
-	if rc.cannotWrite == nil || failure.status < http.StatusInternalServerError || !rc.hasSignedIn() {
+	if rc.cannotWrite == nil || failure.status < http.StatusInternalServerError || !rc.hasAnyRole() {
 		return failure
 	}
 	return &httpError{status: failure.status, text: fmt.Sprintf("%s. %s", failure.text, rc.cannotWrite.Text), cause: failure.cause}
 }
 
-func (rc *requestContext) hasSignedIn() bool { return rc.user != nil && rc.user.Role() >= Reader }
+func (rc *requestContext) hasAnyRole() bool { return rc.user != nil && rc.user.Role() >= Reader }

@@ -34,11 +34,12 @@ type changeNotifier struct {
 	token    atomic.Pointer[string]
 }
 
-// cachedToken returns the last token without asking the store. An outdated one only costs a page one needless refresh.
+// cachedToken returns the last token without asking the store. If that is outdated, a page refreshes once more than it
+// needs to.
 func (cn *changeNotifier) cachedToken() string { return *cmp.Or(cn.token.Load(), new("none")) }
 
-// currentToken returns the token, and computes it again if it is older than changePollInterval. It changes with the
-// store and the brokers, and once a minute, so that the ages on a page stay right.
+// currentToken returns the token, and computes it again if it is older than changePollInterval. The token changes with
+// the store and the brokers. It also changes once a minute, so that the ages on a page stay right.
 func (cn *changeNotifier) currentToken() string {
 	cn.pollMu.Lock()
 	defer cn.pollMu.Unlock()

@@ -8,7 +8,7 @@
 // and to carry out plans, which are the replays and discards that people ask for. See the manual's page on
 // [the console].
 //
-// To read the code, start with the table in routes.go and with a request's path in request.go. Each page has a file
+// To read the code, start with the table in routes.go and with a request's path in request.go. Most pages have a file
 // page_*.go, whose handler returns a struct. The API sends that struct as JSON, and a template in pages/ shows it. The
 // struct's exported methods, and its fields with the tag `json:"-"`, are for the template.
 //
@@ -48,7 +48,7 @@ type Config struct {
 	Access Access
 
 	// Brokers let the console show backlogs, consumers and held messages, which wait on the broker for a later attempt.
-	// It asks the brokers only while somebody has a page open.
+	// It asks the brokers only while somebody uses it.
 	Brokers []Broker
 
 	// Look returns the result of the doctor's last poll. The doctor checks a broker for settings and states that lose
@@ -67,7 +67,7 @@ type Config struct {
 	Logger *slog.Logger
 
 	// Mirror is set if Store is only a temporary copy, which this mirror fills with messages that stay on the broker.
-	// ServeConfig may then return a configuration file with which holdfast serve would store them for good.
+	// ServeConfig then returns a configuration file with which holdfast serve would store them for good. It may be nil.
 	Mirror      *failures.Mirror
 	ServeConfig func() string
 }
@@ -136,7 +136,7 @@ type console struct {
 	heldReads   heldReadCache // caches the reads of hold queues
 	replayLocks replayLocks
 
-	suspects sync.Map // caches what may block a queue: incident.Source to cachedSuspects
+	suspects sync.Map // caches the checks for a message that blocks a queue: incident.Source to cachedSuspects
 }
 
 // Handler returns a console. It returns an error if the configuration can never work, and connects to nothing.
@@ -195,7 +195,7 @@ func Handler(config Config) (http.Handler, error) {
 const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"form-action 'self'; frame-ancestors 'none'; base-uri 'none'"
 
-// withSecurityHeaders sets the headers that every response has.
+// withSecurityHeaders sets the headers that every response has. It also makes the request's path begin with a slash.
 func withSecurityHeaders(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()

@@ -17,8 +17,8 @@ import (
 // editDiff returns the lines that show what a plan changes, without hidden values. Removed and added lines begin with -
 // and +. A user who does not operate the messages' queue gets none.
 func (rc *requestContext) editDiff(p *failures.Plan, status *failures.Status) ([]string, error) {
-	// Edit is the new content of a single message. Without it, the plan may have rules that change each of its
-	// messages.
+	// A plan is a stored replay. Its Edit is the new content of a single message. Without one, the plan may have rules
+	// that change each of its messages.
 	if p.Edit == nil {
 		return rc.scopedStore.Plans.SampleDiff(rc.ctx, p.ID)
 	}

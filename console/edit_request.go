@@ -61,9 +61,10 @@ func editRequest(rc *requestContext) (failures.Request, error) {
 	}, nil
 }
 
-// auditHiddenEdit refuses an edit that still has a mask in it, and logs one that replaces hidden values as it would log
-// revealing them. An edit that changes nothing is refused, so a user could otherwise test guesses at a hidden value
-// without a trace.
+// auditHiddenEdit guards the values that the store's policy hides. It refuses an edit that still has their mask in it.
+//
+// It logs an edit that replaces such values, as if they had been revealed. [editRequest] refuses an edit that changes
+// nothing, and so tells a user that they have guessed a hidden value. That must leave a trace.
 func auditHiddenEdit(rc *requestContext, m *loadedMessage) error {
 	set := strings.Join(rc.params.form["set"], "\n")
 	bodyHasMask := m.bodyRedacted() && strings.Contains(rc.params.text("body"), redact.Mask)

@@ -59,8 +59,8 @@ func (s errorSample) LeadBeside(queue string) *columns.Lead {
 	return s.Lead
 }
 
-// setError takes the frames from an error's text, or else its first lines. It takes no lines from the placeholder for a
-// message without an error.
+// setError takes the stack frames from an error's text, or else its first lines. A message without an error has a
+// placeholder as its text, which is not shown.
 func (s *errorSample) setError(text string) {
 	s.Frames = fingerprint.OwnFrames(text, cardFrames)
 	if len(s.Frames) == 0 && !strings.HasPrefix(text, fingerprint.Unexplained) {
@@ -109,8 +109,8 @@ func (rc *requestContext) sampleOf(g *advisedGroup, f failures.Filter, status *f
 	return s, err
 }
 
-// fillFromHeld shows one of the group's held messages, and returns the fields of some for the comparison. Rows go by a
-// stored message's number. Held messages have none, so they get negative numbers.
+// fillFromHeld shows one of the group's held messages, and returns the fields of some for the comparison. The key of a
+// row is usually a stored message's number. Held messages have none, so they get negative keys.
 func (s *errorSample) fillFromHeld(rc *requestContext, g *advisedGroup) map[int64]columns.Row {
 	rows := map[int64]columns.Row{}
 	for _, example := range g.heldExamples {

@@ -16,7 +16,8 @@ import (
 // A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
 // rc.isAPI says that the answer is JSON. rc.w is the ResponseWriter.
 
-// httpError is an error with the status and the text that the user gets. Its cause goes only into the log.
+// httpError is an error with the status and the text that the user gets. Its cause goes only into the log. Without a
+// cause, nothing is logged.
 type httpError struct {
 	status int
 	text   string
@@ -57,7 +58,7 @@ type errorResponse struct {
 	Status int    `json:"status"`
 }
 
-func (rc *requestContext) writeError(err error) {
+func (rc *requestContext) respondWithError(err error) {
 	failure := rc.withWriteError(httpErrorOf(rc.explainNotFound(err)))
 	if failure.cause != nil && rc.r.Context().Err() == nil {
 		rc.Logger.Error("holdfast: the console could not answer", "route", rc.r.Pattern, "error", failure.cause)
@@ -88,6 +89,6 @@ func (rc *requestContext) explainNotFound(err error) error {
 	if !isLink || !hasOnlySomeQueues || !errors.Is(err, failures.ErrNotFound) {
 		return err
 	}
-	missing, _, _ := strings.Cut(err.Error(), ": ")
+	missing, _, _ := strings.Cut(err.Error(), ": ") // the part that says what was not found
 	return httpErrorf(http.StatusNotFound, "%s in your queues. If it belongs to another team, ask %s", missing, rc.whomToAsk())
 }

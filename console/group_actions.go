@@ -34,8 +34,8 @@ func unjoinGroup(rc *requestContext) (actionResult, error) {
 	return changeGroup(rc, func(id string) error { return rc.scopedStore.Groups.Part(rc.ctx, id, rc.whoAndWhy()) })
 }
 
-// splitGroup makes a group for each value of a field, or else for each value behind one # of the group's title. The
-// parameter "blank" says which #.
+// splitGroup makes a group for each value of a field. Without a field, it splits by a varying part of the error: the
+// group's title has a # for each such part, and the parameter "blank" says which one.
 func splitGroup(rc *requestContext) (actionResult, error) {
 	blank := int(rc.params.number("blank"))
 	_, err := changeGroup(rc, func(id string) error {

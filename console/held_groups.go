@@ -21,7 +21,7 @@ const (
 	// maxHeldForLists is the most held messages that are read for a page about many queues.
 	maxHeldForLists = 10_000
 
-	// maxHeldOnlyGroups bounds the groups that held messages add to a list.
+	// maxHeldOnlyGroups bounds the groups that held messages add to a list. Only the largest can be added.
 	maxHeldOnlyGroups = 30
 )
 

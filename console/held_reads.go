@@ -11,9 +11,9 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-// Held messages wait in hold queues on the broker, and the failure store does not have them. To learn their errors, the
-// console asks a server, through the store, to read those queues. That is slow, and hides the messages from their
-// consumer meanwhile. So reads run in the background, and their results are cached. Start with
+// Held messages wait for a later attempt in hold queues on the broker, and the failure store does not have them. To
+// learn their errors, the console asks a server, through the store, to read those queues. That is slow, and hides the
+// messages from their consumer meanwhile. So reads run in the background, and their results are cached. Start with
 // [requestContext.readHeld].
 //
 // A [requestContext], rc, is one HTTP request. rc.storeFor limits the store to the queues in which the user has a role.
@@ -27,8 +27,8 @@ const (
 	heldCountWaitOfAPI = 20 * time.Second
 
 	// A read hides the messages from their consumer while it runs. So even if the holds have changed, the next read
-	// waits heldReadShare times as long as the last one took.
-	heldReadShare = 5
+	// waits heldReadPauseFactor times as long as the last one took.
+	heldReadPauseFactor = 5
 
 	// maxStandInAge is how long a result may be shown in place of a slow read. It is longer than the pause between two
 	// reads for an open page.
@@ -54,15 +54,17 @@ func (r heldRead) failedLeftOut() []failures.HeldLeftOut {
 	return slices.DeleteFunc(slices.Clone(r.LeftOut), func(l failures.HeldLeftOut) bool { return l.Postponed })
 }
 
-// hasAllOf reports whether the read has every failed message of holds that now count inHolds. It is false if the holds
-// have shrunk since the read, as after a replay. Otherwise the replayed messages would seem to be back.
+// hasAllOf reports whether the read has found every failed message in the holds, whose count is now inHolds. It is
+// false if the holds have shrunk since the read, as after a replay. Otherwise the replayed messages would seem to be
+// back.
 func (r heldRead) hasAllOf(inHolds int64) bool {
 	hasSeenAny := r.Total > 0 || len(r.LeftOut) > 0 // a read is also empty if no server could make it
 	return r.complete && hasSeenAny && r.inHolds <= inHolds && len(r.failedLeftOut()) == 0
 }
 
 // readHeld finds the held messages that match f in the user's queues. inHolds is how many failed messages the holds of
-// those queues have. For the API it reads nothing, because the API's groups count only stored messages.
+// those queues have. For the API it reads nothing, because the API's groups count only stored messages. A program can
+// ask for the held ones separately: see [requestContext.findUnstored].
 func (rc *requestContext) readHeld(f failures.Filter, inHolds int64, policy *failures.Policy) heldRead {
 	if inHolds <= 0 || rc.isAPI {
 		return heldRead{complete: true}
@@ -154,14 +156,14 @@ func (task *heldReadTask) hasExpired() bool {
 	return age > brokerReadLifetime || (!task.complete && age > emptyReadLifetime)
 }
 
-// isCurrent reports whether holds that now count inHolds need no new read: this one still runs, their count has not
-// changed, or it is too soon for [heldReadShare].
+// isCurrent reports whether the task still serves for holds whose count is now inHolds. It does if it is running, if
+// the count has not changed, or if the pause of [heldReadPauseFactor] is not over.
 func (task *heldReadTask) isCurrent(inHolds int64) bool {
-	return !task.hasEnded() || task.inHolds == inHolds || time.Since(task.at) < heldReadShare*task.took
+	return !task.hasEnded() || task.inHolds == inHolds || time.Since(task.at) < heldReadPauseFactor*task.took
 }
 
-// canStandIn reports whether a task that has ended may be shown in place of the next one. An expired one still may for
-// a while, unless the holds have shrunk since.
+// canStandIn reports whether the result of a task that has ended may be shown while the next one runs. An expired
+// result may still be shown for a while, unless the holds have shrunk since.
 func (task *heldReadTask) canStandIn(inHolds int64) bool {
 	isStillPlausible := task.inHolds <= inHolds && time.Since(task.at) < maxStandInAge
 	return !task.hasExpired() || isStillPlausible

@@ -41,7 +41,7 @@ type historyChart struct {
 type chartPlot struct {
 	Name, Title string  // for the URL, and for people
 	Top, Middle string  // the labels of its axis
-	Limit       percent // the line of the max wait, from the top; 0 if it is not drawn
+	Limit       percent // the line for the longest wait that the queue allows, from the top; 0 if it is not drawn
 	Columns     []chartColumn
 }
 
@@ -72,7 +72,7 @@ type timeSpan struct{ from, to time.Time }
 // newHistoryChart returns the chart for at most length before now, or nil if there is nothing to plot.
 func newHistoryChart(detail *queuestate.Detail, pauses []timeSpan, now time.Time, length time.Duration) *historyChart {
 	c := &historyChart{step: length / chartColumns}
-	// A short history gets fewer and wider columns, instead of empty ones. Its first and last column may be partial.
+	// A short history gets fewer and wider columns, instead of empty ones. Add 2 for a partial column at each end.
 	neededColumns := int(knownFor(detail, now)/c.step) + 2
 	c.columns = min(max(neededColumns, minChartColumns), chartColumns)
 	lastColumn := now.Truncate(c.step)
@@ -259,13 +259,13 @@ func barTop(n, top int64) percent {
 	return 100 - max(100*percent(n)/percent(top), 2)
 }
 
-// loadPauses returns the times at which the queue was paused, for the chart. Its controls only know when a pause began
-// while it lasts, so earlier pauses come from the audit log.
+// loadPauses returns the times at which the queue was paused, for the chart. The queue's Control has the beginning of a
+// pause only while that lasts, so earlier pauses come from the audit log.
 func loadPauses(rc *requestContext, s *queuestate.Status, shown timeSpan) (all []timeSpan, err error) {
 	if s.Control.Paused() {
 		all = append(all, timeSpan{s.Control.PausedAt, shown.to})
 	}
-	if !s.Control.ResumedAt.After(shown.from) {
+	if !s.Control.ResumedAt.After(shown.from) { // no pause has ended within the chart
 		return all, nil
 	}
 	weekBefore := shown.from.AddDate(0, 0, -7) // a pause may have begun before the chart does

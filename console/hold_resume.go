@@ -21,8 +21,8 @@ import (
 // service is fixed, an operator can resume the messages, which returns them at once. The console moves them itself,
 // within the request.
 
-// resumeHold finds the queue that the request names, and resumes its held messages. The queue must be a known source
-// queue, or one whose state has held messages.
+// resumeHold finds the queue that the request names, and resumes its held messages. The queue must be among the
+// broker's source queues, or be known to have held messages.
 func resumeHold(rc *requestContext) (actionResult, error) {
 	name := rc.params.text("queue")
 	i := slices.IndexFunc(rc.Brokers, func(b Broker) bool {
@@ -53,7 +53,7 @@ func resumeOn(rc *requestContext, b Broker, name string) (actionResult, error) {
 	switch {
 	case err != nil:
 		return actionResult{}, httpErrorf(http.StatusBadGateway, "nothing was resumed: %v", err)
-	case cost.Level == readcost.Costs: // as where the broker counts each read as a delivery
+	case cost.Level == readcost.Costs: // for example, the broker counts each read as a delivery
 		return actionResult{}, httpErrorf(http.StatusConflict, "nothing was resumed, because it has a side effect: %s. To accept that: holdfast resume --allow-side-effects %s",
 			cost.Warning(), textfmt.ShellOperands(name))
 	case depth.Empty() && busy:

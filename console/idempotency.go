@@ -53,6 +53,7 @@ func (rc *requestContext) runIdempotent(key string, r route) (result any, err er
 		var first actionResult
 		if err := json.Unmarshal([]byte(stored.Value), &first); err == nil { // the first request has finished
 			if resubmitsCancelledDraft(rc, r, first) {
+				// The new key is derived from the old one, so a double click still makes only one new plan.
 				return rc.runIdempotent(fmt.Sprint(key, " after ", first.Plan), r)
 			}
 			return first, nil

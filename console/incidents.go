@@ -10,13 +10,14 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// A queue's state, such as "stuck" or "failing", is judged by the store, from serve's records and from what this
-// console has just heard from the brokers. An incident is something that needs a person, such as a bad state or a
-// finding of the doctor. It is due once it can no longer be normal. This file adds both to a [snapshot]: start with
-// loadStates.
+// The store judges each queue's state, such as "stuck" or "failing". It uses the records of holdfast serve, and what
+// this console has just heard from the brokers. An incident is a problem, such as a bad state or a finding of the
+// doctor's checks of a broker. Some may be normal for a while. An incident is due once it needs a person.
+//
+// This file adds the states and the incidents to a [snapshot]. Start with [snapshot.loadStates].
 
-// survey tells the store what this console has just heard from the brokers and the doctor. It passes outdated numbers
-// on as unknown.
+// survey collects, for the store, what this console has just heard from the brokers and the doctor. Outdated numbers
+// count as unknown.
 func (p *queuePoller) survey(polled []queueStatus) incident.Survey {
 	seen := incident.Survey{Findings: map[string][]incident.DoctorFinding{}}
 	for _, q := range polled {
@@ -106,12 +107,13 @@ func (s *snapshot) assignIncidents(all []incident.Incident, position map[inciden
 	measuresWaits := slices.ContainsFunc(s.queues, func(q queueStatus) bool { return q.Status != nil && q.Status.WaitSeconds >= 0 })
 	s.incidents = nil
 	for _, inc := range all {
-		// An incident becomes due while a server follows it. Without a server it never would, so it is due at once.
+		// It takes a server to measure how long a problem lasts. Without one, an incident would never become due, so it
+		// is due at once.
 		hasNoServer := !measuresWaits && inc.Since.IsZero()
 		shown := overviewIncident{Incident: inc, Due: !inc.Muted && (!inc.NotDue || hasNoServer)}
 		if q := s.queueOf(&inc, position); q != nil {
 			shown.inRow = true
-			isCurrentState := inc.OfConsumer() && !inc.Unchecked
+			isCurrentState := inc.OfConsumer() && !inc.Unchecked // the queue's state, and not just its last known one
 			if isCurrentState {
 				shown.Due = needsPerson(q.Status)
 			} else if shown.Due {
@@ -134,7 +136,7 @@ func (s *snapshot) queueOf(inc *incident.Incident, position map[incident.Source]
 }
 
 // teamDistance returns a sort key that puts the user's own teams first. The key is 1 if the user has a team and all the
-// sources are outside their teams, and 0 otherwise.
+// sources are known to be outside their teams, and 0 otherwise.
 func teamDistance(rc *requestContext) func(...incident.Source) int {
 	own := rc.user.teams(Reader)
 	return func(sources ...incident.Source) int {
@@ -157,8 +159,8 @@ func (q *queueStatus) takeReportedReleases(state *queuestate.Status) {
 	}
 }
 
-// loadStatesOfBacklogs loads the states of the queues that have a backlog. Advice needs them to know whether the brake,
-// which pauses a consumer when most messages fail, has stopped such a queue.
+// loadStatesOfBacklogs loads the states of the queues that have a backlog. The advice on failed messages needs to know
+// whether the brake has stopped such a queue. The brake pauses a consumer when most messages fail.
 func (s *snapshot) loadStatesOfBacklogs(rc *requestContext) (err error) {
 	var names []string
 	for _, q := range s.queues {

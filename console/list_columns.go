@@ -93,8 +93,8 @@ func (rc *requestContext) sampleValues(l *messageList) (rows map[int64]map[strin
 	return rc.storeFor(Operator).Messages.Sample(rc.ctx, l.Pinned)
 }
 
-// ShowsIDs reports whether the list needs a column of ids. It does not if fields tell the messages apart, and Holdfast
-// has parked all of them, so that it has made up their ids.
+// ShowsIDs reports whether the list needs a column of ids. The column is left out if fields tell the messages apart,
+// and the ids say nothing. That is so if Holdfast has parked all the messages, because it then makes up their ids.
 func (l messageList) ShowsIDs() bool {
 	return len(l.Columns) == 0 || slices.ContainsFunc(l.Messages, func(m failures.Summary) bool { return !broker.Reason(m.Reason).Valid() })
 }

@@ -9,15 +9,13 @@ import (
 
 // An empty list must not pass for an all-clear if some failed messages could not be read. So each list has a
 // [coverage.Scope], which says what was read and what was not.
-//
-// A [requestContext], rc, is one HTTP request. .
 
 // temporaryCopy is how a scope names a store that only has copies of the messages on a broker.
 const temporaryCopy = "this copy"
 
 // listScope returns the part of the scope that is the same for every list of the user's messages.
 func (rc *requestContext) listScope(status *failures.Status) (s coverage.Scope) {
-	banner := rc.copyBanner()
+	banner := rc.copyBanner() // nil unless the store is a temporary copy
 	if banner == nil {
 		return rc.storeCoverage(status)
 	}

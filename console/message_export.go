@@ -8,7 +8,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// downloadBody sends a message's body as a file. The file's name says if hidden values are masked in it.
+// downloadBody sends a message's body as a file. Values that the store's policy hides are masked in it, and the file's
+// name then says so.
 func downloadBody(rc *requestContext) (rawResponse, error) {
 	m, err := rc.requestedMessage()
 	return func() error {
@@ -35,6 +36,8 @@ func exportMessages(rc *requestContext) (rawResponse, error) {
 		searchCtx, uncheckedMessages := unchecked.Collect(rc.ctx)
 		err := rc.scopedStore.Messages.Export(searchCtx, rc.params.filter(), rc.whoAndWhy(), func(m *broker.Stored) error {
 			shown := maskForExport(&status, m)
+			// The ids and the errors come from the whole message, and the errors are then masked. The headers and the
+			// body come from the masked message.
 			line := shown.Entry(triage.NewEntry(m, triage.Detail{}))
 			payload := triage.NewEntry(shown.Stored(), triage.Detail{Headers: true, Body: true, NoGroup: true})
 			line.Headers = payload.Headers

@@ -27,7 +27,7 @@ type loadedMessage struct {
 
 	shown       *broker.Stored // for pages
 	maskedNames []string       // of the values that are masked in shown, wholly or in part
-	entry       triage.Entry   // the ids and failure headers, masked like shown
+	entry       triage.Entry   // the ids and failure headers, with the errors masked like shown
 	failure     string         // the whole error, masked like shown
 }
 

@@ -45,7 +45,7 @@ func (s schemaRegistry) schemaRef(t reflect.Type) jsonObject {
 	if s[name] == nil {
 		fields := jsonObject{}
 		schema := jsonObject{"type": "object", "properties": fields}
-		s[name] = schema
+		s[name] = schema // before its fields, which may refer to it
 		setRequired(schema, s.addFields(t, fields))
 	}
 	return jsonObject{"$ref": "#/components/schemas/" + name}

@@ -43,7 +43,7 @@ var headlineTitles = map[string]string{
 }
 
 // chooseHeadline returns the first incident that can lead. It returns nil if there is none, or if the new group or an
-// outage should lead instead. distance is from [teamDistance].
+// outage should lead instead. distance is from [teamDistance], and is lower for the user's own teams.
 func (page *overviewPage) chooseHeadline(distance func(...incident.Source) int) *headline {
 	i := slices.IndexFunc(page.shownIncidents, page.canLead)
 	if i < 0 {
@@ -52,8 +52,11 @@ func (page *overviewPage) chooseHeadline(distance func(...incident.Source) int) 
 	inc := page.shownIncidents[i].Incident
 	isSevere := inc.StopsWork() || inc.Kind == incident.WebhookFailing || inc.Kind == incident.CannotWrite
 
-	// A serve that only watches shows a temporary copy, in which even old dead letters make a new group. So there, a minor
-	// incident does not give way to the group.
+	// Between the incident and the new group, the one in the user's own team leads. With a tie, only a severe incident
+	// does.
+	//
+	// A serve that only watches the queues has no store, but a temporary copy. In that, even old dead letters make a
+	// new group. So there, a minor incident does not give way to the group.
 	if page.Top != nil && (isSevere || !page.OnlyWatches) {
 		incidentDistance := distance(inc.Sources...)
 		groupDistance := distance(page.Top.sources()...)

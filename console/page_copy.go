@@ -32,7 +32,8 @@ func copyRoutes() []route {
 
 type copyPage struct {
 	failures.MirrorStatus
-	// ServeConfig: a configuration with which holdfast serve would store the messages for good.
+
+	// ServeConfig is a configuration with which holdfast serve would store the messages for good.
 	ServeConfig string `json:"serve_config,omitempty"`
 }
 
@@ -87,8 +88,9 @@ func deadLetterQueuesOf(rc *requestContext, source incident.Source) ([]string, e
 	return detail.DeadLetterQueues, err
 }
 
-// isTemporary is true in the command holdfast console, where nothing outlasts the copy. It is false for a serve that
-// only watches. That has a Mirror too, but keeps the queues' states, the sign-ins and the audit log in a lasting store.
+// isTemporary is true in the command holdfast console, where nothing outlasts the copy. It is false for a holdfast
+// serve that only watches the queues. That has a Mirror too, but keeps the queues' states, the sign-ins and the audit
+// log in a lasting store.
 func (c *console) isTemporary() bool { return c.Mirror != nil && c.Store.Lasting() == c.Store }
 
 // noteVisit tells the mirror that somebody is looking at the copy, which may make it count and read the queues. A
@@ -117,8 +119,8 @@ func unreadOf(status failures.MirrorStatus, source *queuestate.Status) (unread u
 			continue
 		}
 		isCounted = isCounted || q.Read > 0 || q.ReadAt.After(source.FailedParts.LastNewAt)
-		// The last read has found messages without a record of a failure. The unread ones may be ordinary work too, so
-		// they do not count as dead letters. The copy's banner says why they were not read.
+		// Live messages are those in which the last read has found no record of a failure, so they may be ordinary
+		// work. So may the unread ones, which therefore do not count as dead letters. The copy's banner says why.
 		if q.Live > 0 {
 			isCounted = true
 			continue

@@ -45,9 +45,9 @@ func editableMessage(rc *requestContext) (loadedMessage, error) {
 	return rc.withOriginalContent(m)
 }
 
-// withOriginalContent handles a message that is an edited copy, and has failed too. A new replay starts from the
-// original, so that it does not deliver the wrong edit again. So the result has the original's content, and m's number
-// and state. Any other message is returned as it is.
+// withOriginalContent undoes a failed edit. If m is an edited copy that has failed too, a new replay starts from the
+// original, so that the wrong edit does not stay in the message. The result then has the original's content, and m's
+// number and state. Any other message is returned as it is.
 func (rc *requestContext) withOriginalContent(m loadedMessage) (loadedMessage, error) {
 	if m.Original == 0 {
 		return m, nil

@@ -17,6 +17,7 @@ type erasePage struct {
 // client may store that.
 func (p erasePage) Value() string { return p.value }
 
+// showErase returns the empty form, or an error if the store is only a temporary copy of a broker's messages.
 func showErase(rc *requestContext) (erasePage, error) {
 	if rc.Mirror != nil {
 		return erasePage{}, httpErrorf(http.StatusNotFound, "a temporary copy cannot erase: the messages are on the broker")
@@ -24,6 +25,7 @@ func showErase(rc *requestContext) (erasePage, error) {
 	return erasePage{}, nil
 }
 
+// eraseValue shows what an erasure would remove. With "confirm" and the hash of that preview, it erases.
 func eraseValue(rc *requestContext) (erasePage, error) {
 	page, err := showErase(rc)
 	if err != nil {

@@ -12,7 +12,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/sqldb"
 )
 
-// groupPage shows one group: its error, its messages, and what people have done about it.
+// groupPage shows one group, which is the failed messages with one error. It has the error, the messages, and what
+// people have done about them. A group's messages are stored, or held: those wait on the broker for a later attempt.
 type groupPage struct {
 	advisedGroup
 	Waiting    int64            `json:"waiting"`           // its stored messages that are still failed
@@ -65,7 +66,7 @@ func loadGroupPage(rc *requestContext, id string) (page groupPage, err error) {
 	}
 	readOperated := func() (err error) {
 		operated, err = rc.storeFor(Operator).Groups.Get(rc.ctx, id)
-		page.MayOperate = err == nil
+		page.MayOperate = err == nil // the group is not found if the user operates none of its queues
 		return nil
 	}
 	readHistory := func() error {
@@ -93,8 +94,8 @@ func loadGroupPage(rc *requestContext, id string) (page groupPage, err error) {
 	if hasCard(page.Plans, page.Advice.Plan) { // the advice would only repeat that plan's card
 		page.Advice = advice.Advice{}
 	}
-	// Blanks are the values behind each # of the title. They come from all messages that the group ever had, and the
-	// operator's view of the store knows whether those are all the user's.
+	// The title has a # for each part of the error that varies, and Blanks are the values behind them. They come from
+	// all messages that the group ever had, so they are taken from the view of the queues that the user operates.
 	page.Blanks = operated.Blanks
 	page.Movable = page.Waiting // for the disabled buttons that a reader sees
 	if page.MayOperate {

@@ -29,7 +29,8 @@ type groupList struct {
 
 	Unchecked triage.Unchecked `json:"unchecked,omitzero"` // messages that the filter could not judge
 	Warnings  []string         `json:"warnings,omitempty"` // why the store may lack failed messages
-	// Scope: what was read and what was not, so that an empty list is no false all-clear.
+
+	// Scope says what was read and what was not, so that an empty list is no false all-clear.
 	Scope coverage.Scope `json:"scope,omitzero"`
 
 	// Unstored has the failed messages that the store does not have, if a program has asked for them.
@@ -49,7 +50,7 @@ func newGroupList(advisor *advice.Advisor, f failures.Filter, groups failures.Gr
 	list := groupList{Filter: f, Failures: []advisedGroup{}, Total: groups.Total, Messages: groups.Messages, Unchecked: groups.Unchecked}
 	for _, g := range groups.Groups {
 		advised := advisedGroup{Group: g, Advice: advisor.ForGroup(&g)}
-		advised.Blanks = nil // the values behind each # are only shown to operators, on the group's own page
+		advised.Blanks = nil // the varying parts of the error are only shown to operators, on the group's own page
 		list.Failures = append(list.Failures, advised)
 	}
 	return list

@@ -109,7 +109,8 @@ func buildMessagePage(rc *requestContext, prepare func(*loadedMessage) error) (p
 		return page, err
 	}
 	page = messagePage{Message: m.Message, Record: m.entry, Failure: fingerprint.Shorten(m.failure, maxShownBytes), traceURL: rc.TraceURL}
-	// DeletedBy says what will delete the message from its queue on the broker. That does not apply to the store.
+	// DeletedBy says what would delete the message from its dead-letter queue, such as an expiry. This page does not
+	// show the message in that queue, but the store's record of it.
 	page.Record.DeletedBy = ""
 	page.Matched = matchedFields(rc.params.text("found"), &m, &status.Policy, rc.canOperate(m.Broker, m.Queue))
 	if rc.canOperate(m.Broker, m.Queue) {
@@ -179,7 +180,7 @@ func payloadOf(m *loadedMessage, raw bool) *payload {
 		p.DecodedFrom = decoded.Form()
 		if decoded.Unread() != nil {
 			p.Unreadable = decoded.Unread().Error()
-		} else if decoded.Guessed && m.bodyRedacted() { // its field names come from a schema that merely fits
+		} else if decoded.Guessed && m.bodyRedacted() { // its field names come from a guessed schema
 			p.Unreadable = content.ErrGuessed.Error()
 		}
 		if bytes.Equal(body, m.Stored.Message.Body) { // otherwise masking has decoded it already

@@ -37,7 +37,7 @@ type messageList struct {
 	Next     int64              `json:"next,omitempty"` // where the next page begins, or 0
 	listColumns
 
-	// These say what the search could not see, as in [failures.Found].
+	// These five say what the search could not see, as in [failures.Found].
 	SearchedTo time.Time `json:"searched_to,omitzero"`
 	Unread     int64     `json:"unread,omitempty"`
 	LongBodies bool      `json:"long_bodies,omitempty"`
@@ -52,7 +52,7 @@ type messageList struct {
 	// Warnings name failed messages that the store may lack.
 	Warnings []string `json:"warnings,omitempty"`
 
-	// Scope: what was read and what was not, so that an empty list is no false all-clear.
+	// Scope says what was read and what was not, so that an empty list is no false all-clear.
 	Scope coverage.Scope `json:"scope,omitzero"`
 
 	// Returning has the matches among the held and retrying messages, which are on a broker. It is only set if the
@@ -82,7 +82,8 @@ type filterSuggestion struct {
 }
 
 // combineFilters returns a filter for the messages that match both. If the user's filter is invalid, it returns that
-// alone, so that the search reports the error. Otherwise "OR x" would become valid behind the page's filter.
+// alone, so that the search reports the error. Otherwise an input such as "OR x" would become valid once it follows the
+// page's filter.
 func combineFilters(pageFilter, userFilter failures.Filter) failures.Filter {
 	if _, err := userFilter.States(); err != nil { // States is called only to validate the filter
 		return userFilter
@@ -119,13 +120,14 @@ func (rc *requestContext) listMessages(pageFilter failures.Filter, describe func
 	}
 	l, err = fillList(rc, l, pageFilter, l.ErrorText.Filter, describe)
 	l.Unchecked = l.ErrorText.Unchecked
-	if rc.isAPI { // a script could pass Pinned on to a discard, without seeing that this reading is a guess
+	if rc.isAPI { // a script could pass Pinned on to a discard, without seeing that this filter is a guess
 		l.Pinned = ""
 	}
 	return l, err
 }
 
-// fillList searches for f, and completes l with the result. pageFilter is only for the suggestions of an empty list.
+// fillList searches for f, and completes l with the result. It needs pageFilter only to suggest other filters if the
+// list is empty.
 func fillList(rc *requestContext, l messageList, pageFilter, f failures.Filter, describe func(*messageList) error) (_ messageList, err error) {
 	messages := rc.scopedStore.Messages
 	if l.UpTo != 0 {

@@ -116,8 +116,8 @@ func showOutages(rc *requestContext) (page outagesPage, err error) {
 	return page, nil
 }
 
-// countRetrying counts the messages that wait in delay queues. The queues' states only cover what a server watches, so
-// it takes the doctor's count if that is higher.
+// countRetrying counts the messages that wait in delay queues. The queues' states only cover what a server watches. The
+// doctor, which inspects the whole broker, may have seen more, and then its count is taken.
 func (s *snapshot) countRetrying(rc *requestContext) (n int64) {
 	for _, q := range s.queues {
 		if q.Status != nil {
@@ -136,7 +136,7 @@ func (rc *requestContext) countDelayed() (n int64) {
 		}
 		for i := range poll.Facts.RabbitMQ.Queues {
 			q := &poll.Facts.RabbitMQ.Queues[i]
-			if q.VHost == poll.VHost && poll.Facts.RoleOf(q) == doctor.RoleRung { // a rung is a delay queue
+			if q.VHost == poll.VHost && poll.Facts.RoleOf(q) == doctor.RoleRung { // Holdfast's name for a delay queue
 				n += q.Messages
 			}
 		}

@@ -67,7 +67,7 @@ func showOutbox(rc *requestContext) (page outboxPage, err error) {
 		return page, nil
 	}
 	status, err := rc.Outbox.Status(rc.ctx)
-	if errors.Is(err, store.ErrSchema) { // the database lacks the outbox's tables
+	if errors.Is(err, store.ErrSchema) { // the outbox's tables are missing, or of another version
 		return page, nil
 	}
 	if err != nil {
@@ -99,7 +99,7 @@ func (page *outboxPage) addStatus(status store.Status, now time.Time) {
 		}
 	}
 	for _, relay := range status.Relays {
-		if now.Sub(relay.SeenAt) < 2*relay.Lease { // it counts as running
+		if now.Sub(relay.SeenAt) < 2*relay.Lease { // a relay that was silent for longer counts as gone
 			page.Relays = append(page.Relays, relay.Name)
 		}
 	}

@@ -42,7 +42,7 @@ type overviewPage struct {
 	// Retrying is how many messages wait in delay queues.
 	Retrying int64 `json:"retrying,omitempty"`
 
-	// Untaken are the parked and dead-letter queues whose messages serve does not move into the store.
+	// Untaken are the parked and dead-letter queues whose messages holdfast serve does not move into the store.
 	Untaken untakenQueues `json:"untaken"`
 
 	// LastFailure is when the newest stored message failed. It is only set if no message is failed now.
@@ -60,11 +60,12 @@ type overviewPage struct {
 	shownIncidents []overviewIncident // Incidents, with what the page needs to know of each
 }
 
-// maxFindingRows bounds the rows for the doctor's findings that are not due, so that they do not bury the failures.
+// maxFindingRows bounds the rows for minor findings of the doctor, which checks the brokers' settings. Otherwise they
+// would bury the failures.
 const maxFindingRows = 5
 
-// Rows returns the incidents that need a row of their own: either the due ones, which stand above the groups, or the
-// others, which stand below.
+// Rows returns the incidents that need a row of their own. With due, it returns those that need a person now, which
+// stand above the groups. Otherwise it returns the rest, which stand below.
 func (page overviewPage) Rows(due bool) (rows []overviewIncident) {
 	minorFindings := 0
 	for _, inc := range page.shownIncidents {
@@ -99,16 +100,17 @@ func (page overviewPage) Watched() int {
 	return len(page.Queues) - countRanked(page.Queues, rankUnwatched)
 }
 
-// QueuesLead reports whether the list of queues stands above the groups. It does unless no queue needs a person, and
-// something else does.
+// QueuesLead reports whether the list of queues stands above the groups. It does if a queue needs a person, or if
+// nothing else does.
 func (page overviewPage) QueuesLead() bool {
 	const due = true
 	hasOtherProblem := page.Top != nil || len(page.Rows(due)) > 0
 	return page.Unwell() > 0 || !hasOtherProblem
 }
 
-// DueOutages returns the outages that need a person. A young one may only be a restart, so an outage counts once one of
-// its queues has an incident. It also counts if no server measures a queue's wait, because it would then never get one.
+// DueOutages returns the outages that need a person. A young outage may only be a restart, so it counts once one of its
+// queues has an incident. If no server measures a queue's wait, that incident would never come, so the outage counts at
+// once.
 func (page overviewPage) DueOutages() []outage {
 	isUnmeasured := func(q queueStatus) bool { return q.Status != nil && q.Status.Watched && hasUnmeasuredWait(q.Status) }
 	return slices.DeleteFunc(slices.Clone(page.Outages), func(o outage) bool {
@@ -148,8 +150,8 @@ func (page overviewPage) Unknown() []queueStatus {
 }
 
 func showOverview(rc *requestContext) (page overviewPage, err error) {
-	// Both this and the snapshot read the doctor's last poll. This comes first, so that the snapshot has the queues of
-	// that poll.
+	// Both calls use the last poll of the brokers, and a new one may end between them. In this order, the snapshot is
+	// not older than untaken, and so has its queues.
 	untaken := rc.poller.untaken(rc.scopedStore)
 	s, status, err := rc.loadSnapshot()
 	if err != nil {

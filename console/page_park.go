@@ -41,8 +41,8 @@ type parkPage struct {
 	Asked    parking.Request `json:"-"` // so that the page's forms can repeat it
 }
 
-// Shown returns the suspects, followed by the heads: the records at which a Kafka group stands, although nothing
-// suggests that they fail.
+// Shown returns the suspects, followed by the heads. Those are the first uncommitted records of a Kafka group that does
+// not seem to fail on them.
 func (p parkPage) Shown() []parking.Suspect { return slices.Concat(p.Suspects, p.Heads) }
 
 // IsHead reports whether the entry of [parkPage.Shown] at index i is a head.
@@ -70,7 +70,7 @@ func parkByHand(rc *requestContext) (parkPage, error) {
 		rc.poller.invalidate()
 		rc.suspects.Delete(page.Source)
 		if rc.Mirror != nil {
-			_ = rc.Mirror.Refresh("") // copies the parked messages; the page /copy shows any problem
+			_ = rc.Mirror.Refresh("") // copies the parked messages, unless that needs consent; /copy shows any problem
 		}
 	}
 	return page, err
@@ -107,7 +107,7 @@ func (rc *requestContext) runParker(run func(parking.Parker, context.Context, pa
 	}
 	page.Report, err = run(parker, rc.ctx, request)
 	switch {
-	case err == nil, !broker.HasClass(err): // no error of the broker
+	case err == nil, !broker.HasClass(err): // only the broker's errors get a status here
 		return page, err
 	case broker.Permanent(err):
 		return page, httpErrorf(http.StatusConflict, "parked %d: %v", page.Parked, err)
@@ -152,8 +152,9 @@ type cachedSuspects struct {
 	at time.Time
 }
 
-// addSuspects adds what suggests that a message blocks the queue, and decides whether the page offers to look for it.
-// It only does so if no consumer reports to serve, since the consumers may then be another library's.
+// addSuspects adds the evidence that a message blocks the queue, and decides whether the page offers to look for that
+// message. It does nothing if a consumer reports to holdfast serve (Replicas), because parking by hand is meant for the
+// consumers of other libraries.
 func (page *queuePage) addSuspects(rc *requestContext) {
 	if page.NewDeadLetters || slices.Contains(page.DeadLetterQueues, page.Queue) {
 		// Nothing blocks a queue whose failures are being dead-lettered, or that is a dead-letter queue itself.

@@ -12,8 +12,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// planPage shows one plan: a preview before its start, and its progress and results afterwards. The pages of a queue
-// and of a group also use it for a plan's card, with only Plan and Outcomes.
+// planPage shows one plan, which is a replay or a discard of failed messages. It has a preview before the start, and
+// the progress and the results afterwards. The pages of a queue and of a group also use it for a plan's card, with only
+// Plan and Outcomes.
 type planPage struct {
 	Plan     *failures.Plan     `json:"plan"`
 	Outcomes []planOutcome      `json:"outcomes"`
@@ -22,10 +23,12 @@ type planPage struct {
 	Titles   map[string]string  `json:"titles"`            // of its groups, by id; a group is the messages with one error
 	Selects  string             `json:"selects"`           // its filter in words
 	Sample   []failures.Summary `json:"sample,omitempty"`  // a few of its messages
-	// Compared: the values of Sample that the filter compares, by number; only for operators.
+
+	// Compared has the values of Sample that the filter compares, by message number. Only operators get it.
 	Compared map[int64]string `json:"compared,omitempty"`
 	History  []failures.Event `json:"history"` // from the audit log, oldest first
-	// Items: what became of its messages; without All, only of those with a problem.
+
+	// Items say what became of its messages. Without All, they list only those with a problem.
 	Items []failures.Item `json:"items"`
 	Next  int64           `json:"next,omitempty"` // where the next page of Items begins, or 0
 
@@ -91,8 +94,8 @@ func showPlan(rc *requestContext) (page planPage, err error) {
 	return page, err
 }
 
-// noteGrowth explains why the plan has not started: the user has agreed to replay a certain number of messages, shown,
-// and the plan has more. [makePlan] then leads to this page.
+// noteGrowth adds a warning if the plan has more messages than the question before it has shown. [makePlan] does not
+// start such a plan, but leads to this page.
 func (page *planPage) noteGrowth(shown int64) {
 	if p := page.Plan; shown > 0 && p.Total > shown && p.Stage == failures.Ready {
 		page.Warnings = slices.Insert(page.Warnings, 0, fmt.Sprintf("it has not started, because it now has %d messages and you were asked about %d", p.Total, shown))
@@ -136,8 +139,9 @@ func (page planPage) Refusals() (codes []queues.Code) {
 	return codes
 }
 
-// ConfirmsOverflow reports whether pressing Start also accepts the risk that the copies overflow the queue's length
-// limit. It does if the page warns of that limit, and the plan paces its copies for a running service.
+// ConfirmsOverflow reports whether pressing Start also accepts the risk that the replayed messages overflow the queue's
+// length limit. It does if the page warns of that limit, and the plan sends at a limited rate while a service makes
+// room.
 func (page planPage) ConfirmsOverflow() bool {
 	return queues.YesAcceptsOverflow(page.Plan.Risks(page.Status))
 }

@@ -32,7 +32,7 @@ func showPlans(rc *requestContext) (planList, error) {
 // planRow is a plan in a list, with the error that tells it from the other plans.
 type planRow struct {
 	*failures.Plan
-	Error string // the title of its largest group; empty if retention has removed that group
+	Error string // the title of its largest group of messages; empty if retention has removed that group
 }
 
 // planRows returns the rows for plans that the user may see. It reads each group's title once, since a list often has

@@ -28,7 +28,7 @@ type queuePage struct {
 	Failed    int64 `json:"failed"`
 	AllFailed int64 `json:"all_failed"`
 
-	// Incidents are the queue's problems other than its state, such as the doctor's findings.
+	// Incidents are the queue's problems other than its state, such as findings of the doctor, which checks the broker.
 	Incidents []incident.Incident `json:"incidents,omitempty"`
 
 	// Evidence has the doctor's findings that explain the state, unless Incidents has them.
@@ -44,7 +44,7 @@ type queuePage struct {
 	Returning   *retryingMessages `json:"-"` // its retrying and held messages; nil unless they were searched for
 	Resumed     int64             `json:"-"` // how many held messages the user has just returned to the queue
 	JustResumed bool              `json:"-"` // a pause has ended within showObstaclesFor
-	OnlyWatches bool              `json:"-"` // serve raises alarms, but stores no messages
+	OnlyWatches bool              `json:"-"` // holdfast serve raises alarms, but stores no messages
 	Chart       *historyChart     `json:"-"`
 	Hours       int64             `json:"-"` // of history in Chart
 	MayOperate  bool              `json:"-"`
@@ -73,8 +73,8 @@ func (page queuePage) IsRepaired() bool {
 	return newest.Tone() == "good" && newest.Plan.MadeAt.After(page.FailedParts.LastNewAt)
 }
 
-// CountsFailedMessages reports whether the state's Reason is itself a count of failed messages. Below a heading with
-// their whole number, the page then leaves it out.
+// CountsFailedMessages reports whether the state's Reason is itself a count of failed messages. If the heading has
+// their total, the page then leaves the Reason out.
 func (page queuePage) CountsFailedMessages() bool { return countsFailedMessages(&page.Status) }
 
 // HasReplicaInTrouble reports whether one of the consumers that report to serve is silent, or in another condition than
@@ -93,7 +93,7 @@ func (page queuePage) Waits() bool {
 	return looksUnwell(&page.Status) && page.State != queuestate.Failing
 }
 
-// NeedsPerson is [needsPerson] for the template.
+// NeedsPerson reports whether somebody should act on its state now.
 func (page queuePage) NeedsPerson() bool { return needsPerson(&page.Status) }
 
 // LooksUnwell reports whether its state is an incident, or may become one.
@@ -146,7 +146,8 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 	return page, err
 }
 
-// countStored counts the stored messages that name source as their queue, or that were copied from its dead-letter queues.
+// countStored counts the stored messages that name source as their queue. On a temporary copy, it also counts the other
+// messages from the queue's dead-letter queues.
 func countStored(rc *requestContext, s *queuestate.Status, source incident.Source, backlogs []failures.Backlog) (n int64) {
 	for _, b := range backlogs {
 		isOfQueue := b.Queue == source.Queue || slices.Contains(rc.copiedDeadLetterQueues(s), b.Place)

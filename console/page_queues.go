@@ -16,13 +16,13 @@ type queuesPage struct {
 	Places      []failures.Place `json:"places"` // the parked and dead-letter queues from which the store takes messages
 	Warnings    []string         `json:"warnings,omitempty"`
 	List        queueList        `json:"-"` // the rows of Queues that the page shows
-	OnlyWatches bool             `json:"-"` // serve raises alarms, but stores no messages
+	OnlyWatches bool             `json:"-"` // holdfast serve raises alarms, but stores no messages
 	Unwell      int              `json:"-"` // how many queues need attention
 	Troubled    int              `json:"-"` // how many have failed messages
 	Uncounted   int              `json:"-"` // how many may have some that could not be counted
 
-	// ParksOn is a broker's name if the page has a form to look for a message that blocks a queue there. A temporary
-	// copy needs that form, because it lists no queue before its first failure.
+	// ParksOn is a broker's name if the page has a form to look for a message that blocks a queue there. A console
+	// without a failure store needs that form, because it lists no queue before the queue's first failure.
 	ParksOn string `json:"-"`
 }
 

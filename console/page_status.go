@@ -26,7 +26,8 @@ type statusPage struct {
 // placeDetail lets the command recognise that a failure queue on its broker is one that the store drains.
 type placeDetail struct {
 	BrokerID string `json:"broker_id"` // hashes of the broker's address
-	// Own: the user has the source queue after which it is named, such as orders for orders.parked.
+
+	// Own is true if the user has a role in the source queue after which it is named, such as orders for orders.parked.
 	Own bool `json:"own"`
 }
 
@@ -34,8 +35,8 @@ func showStatus(rc *requestContext) (page statusPage, err error) {
 	if rc.isTemporary() {
 		return page, httpErrorf(http.StatusConflict, "this console is a temporary copy, and has no failure store: run the commands on the broker")
 	}
-	// A serve that only watches shows a temporary copy of the dead letters. Describe its real store instead, or the
-	// command would think that the copied queues are drained.
+	// If holdfast serve only watches the queues, its console shows a temporary copy of the dead letters. Describe its
+	// real store instead, or the command would think that the messages have left the copied queues.
 	rc.scopedStore = rc.scopedStore.Lasting()
 	if page.Status, err = rc.scopedStore.Status(rc.ctx); err != nil {
 		return page, err
@@ -51,6 +52,7 @@ func showStatus(rc *requestContext) (page statusPage, err error) {
 		page.Newest = page.Books.Arrived - page.Books.Unread
 		return page, nil
 	}
+	// This user gets no counters, so search for their newest message.
 	newest, err := rc.scopedStore.Messages.Search(rc.ctx, "state:all", failures.Paging{Size: 1})
 	for _, m := range newest.Items {
 		page.Newest = m.Number

@@ -46,8 +46,8 @@ func readForm(r *http.Request, maxBytes int64) (url.Values, error) {
 		if !isList {
 			list = []any{value}
 		} else if len(list) == 0 && name == "number" {
-			// A script whose search has found nothing would send this. Without numbers, a plan takes all that its
-			// filter matches.
+			// "number" lists the messages to replay or discard. A script whose search has found none would send an
+			// empty list. If that were ignored, the request would take all that its filter matches.
 			return nil, errors.New("number is an empty list")
 		}
 		for _, one := range list {
@@ -69,8 +69,8 @@ func (p *params) filter() failures.Filter {
 	return failures.Filter(strings.TrimSpace(p.text("q")))
 }
 
-// parseParam reads a wildcard of the path, or else a parameter. A missing one is zero. If parse fails, it sets p.err,
-// whose text says that the value must be want.
+// parseParam reads a wildcard of the path, or else a parameter. A missing one is zero. If parse fails, it sets p.err.
+// want describes a valid value for that error, as in "a whole number".
 func parseParam[T any](p *params, name, want string, parse func(string) (T, error)) (value T) {
 	text := cmp.Or(p.pathValue(name), strings.TrimSpace(p.text(name)))
 	if text == "" {

@@ -40,8 +40,8 @@ func makePlan(rc *requestContext) (actionResult, error) {
 	return result, nil
 }
 
-// targetPollWait is how long a yes waits for a server to poll the queues to which the plan sends. Until then their
-// risks, such as a missing consumer, are unknown.
+// targetPollWait is how long a press of Replay waits for a server to poll the queues to which the plan sends. Until
+// then their risks, such as a missing consumer, are unknown.
 const targetPollWait = 5 * time.Second
 
 // isRoutine reports whether a new plan may start without its preview. It waits until a server has polled the plan's
@@ -75,7 +75,7 @@ func isRoutine(ctx context.Context, store *failures.Store, id, shownWithoutTrial
 // send all matching messages, unchanged, to where they have failed, and to skip the trial for at most shownWithoutTrial
 // of them.
 func differsFromQuestion(p *failures.Plan, shownWithoutTrial int64) bool {
-	withoutTrial := p.Held.WithoutTrial
+	withoutTrial := p.Held.WithoutTrial // held messages wait on the broker, and some of them cannot have a trial
 	if p.NoTrial {
 		withoutTrial = p.Total
 	}
@@ -84,7 +84,7 @@ func differsFromQuestion(p *failures.Plan, shownWithoutTrial int64) bool {
 	}
 	isReadyReplay := p.Kind == failures.Replay && p.Stage == failures.Ready
 	editsOrRedirects := len(p.Changes) > 0 || p.Queue != "" || p.AcceptOrigin
-	leavesOutStored := len(p.Refused) > 0 || len(p.Taken) > 0
+	leavesOutStored := len(p.Refused) > 0 || len(p.Taken) > 0 // Taken: by other plans
 	leavesOutHeld := slices.ContainsFunc(p.Held.LeftOut, func(l failures.HeldLeftOut) bool { return !l.Postponed })
 	if !isReadyReplay || editsOrRedirects || leavesOutStored || leavesOutHeld {
 		return true
@@ -93,13 +93,13 @@ func differsFromQuestion(p *failures.Plan, shownWithoutTrial int64) bool {
 	return sendsAgain || len(p.SideEffects) > 0
 }
 
-// hasWarning reports whether the plan's preview would have a warning that matters. Risks of the level Info do not. Nor
-// does the warning that the release in which the messages failed still runs: the question's advice covers that, and the
-// trial tests it.
+// hasWarning reports whether the plan's preview would have a warning that matters. It ignores risks of the level Info.
+// It also ignores that the service may still run the release in which the messages failed: the question's advice covers
+// that, and the trial tests it.
 func hasWarning(p failures.Plan, status *failures.Status) bool {
 	p.Targets = slices.Clone(p.Targets)
 	for i := range p.Targets {
-		p.Targets[i].FailedIn = "" // without that release, there is no such warning
+		p.Targets[i].FailedIn = "" // the release in which they failed; clearing it removes that warning
 	}
 	routine := 0
 	for _, r := range p.Risks(status) {

@@ -110,8 +110,8 @@ func announceRelease(rc *requestContext) (actionResult, error) {
 	return actionResult{Location: "plans", Count: n}, err
 }
 
-// changeEdit replaces a plan that edits messages by one with other changes. If the old plan sends them to a queue of
-// somebody's choice, so does the new one. It then needs an admin, as choosing that queue did.
+// changeEdit replaces a plan that edits messages by one with other changes. If the old plan sends them to another queue
+// than their own, so does the new one. That needs an admin, as it did for the old plan.
 func changeEdit(rc *requestContext) (actionResult, error) {
 	old, err := rc.scopedStore.Plans.Get(rc.ctx, rc.params.number("plan"))
 	if err := cmp.Or(rc.params.err, err); err != nil {

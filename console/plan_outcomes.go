@@ -64,7 +64,7 @@ func (page planPage) Headline() string {
 		return name + " is ready"
 	case !p.Stage.Active() && !p.Stage.Final(): // such as paused, or waiting for an approval
 		return name + " " + advice.StagePhrase(p)
-	case p.Fates[failures.Waiting] > 0: // it has discarded them, and they are failed again
+	case p.Fates[failures.Waiting] > 0: // they count as failed again after an undo
 		return name + " was undone"
 	case p.Stage == failures.Cancelled:
 		return name + " was cancelled"
@@ -94,7 +94,7 @@ func replayResult(p *failures.Plan) string {
 		add(silent, "without news")
 	case done > 0:
 		add(done, "done, none failed again")
-	case p.Quiet: // a consumer was seen to take the copies
+	case p.Quiet: // the copies were consumed, and have not failed again in time
 		add(silent, "taken without a new failure")
 	case p.Awaited() > 0:
 		add(silent, "sent, no news yet")

@@ -22,11 +22,11 @@ const (
 	maxSearchedPlans = 20 // how many of the newest plans are considered
 )
 
-// recentPlans returns the cards for a page: the open plans for which concerns is true, and one that has just ended, if
-// it is the newest.
+// recentPlans returns the cards for a page. Of the plans for which concerns is true, it takes the open ones. It takes
+// one that has just ended only if no newer plan has a card.
 //
-// A plan that has ended may have replayed held messages, so it also drops the cached counts of those. Call it before
-// the page counts them, or the page would offer the same messages again.
+// It also drops the cached counts of held messages, which wait on the broker, when it first sees that a plan has ended.
+// That plan may have replayed them. So call it before the page counts them, or the page would offer them again.
 func (rc *requestContext) recentPlans(now time.Time, concerns func(*failures.Plan) bool) (shown []planPage, err error) {
 	newest, err := rc.scopedStore.Plans.List(rc.ctx, failures.Paging{Size: maxSearchedPlans})
 	for i := range newest.Items {

@@ -30,7 +30,8 @@ type draftPage struct {
 	Kind      failures.Kind
 	Malformed int64 // messages that their consumer could not decode; a replay takes those only on request
 	Again     bool  // it includes messages that were replayed before
-	// Foreign: some messages were dead-lettered by the broker or another library, and not parked by Holdfast.
+
+	// Foreign is true if some messages were dead-lettered by the broker or another library, and not parked by Holdfast.
 	Foreign bool
 	Held    failures.HeldCount // the held messages that it takes
 	Holding []queueStatus      // its queues that have held messages, if it leaves those alone
@@ -39,7 +40,7 @@ type draftPage struct {
 	// Unread is only set on a temporary copy. It has the failure queues with messages that the copy lacks.
 	Unread []unreadQueue
 
-	TakesMalformed bool // the box for those is ticked: the link has asked for it, or there are no other messages
+	TakesMalformed bool // the box for the Malformed is ticked: the link has asked for it, or there are no others
 	takesHeld      bool // it is a replay without changes, and a server can replay held messages
 
 	Policy failures.Policy
@@ -159,7 +160,7 @@ func (page draftPage) WellFormed() int64 { return page.Messages.N - page.Malform
 // Tried is how many of the messages a trial can test. A replay's trial sends a few first, and stops if they fail again.
 func (page draftPage) Tried() int64 { return page.Messages.N - page.Held.WithoutTrial }
 
-// addCautions sets Foreign and Holding. It overwrites the elements of polled.
+// addCautions sets Foreign and Holding. It filters polled in place.
 func (page *draftPage) addCautions(polled []queueStatus) {
 	for _, g := range page.Failures {
 		for reason := range g.Reasons {
@@ -215,8 +216,8 @@ func (page draftPage) IsNarrowed() bool {
 	return (rest != "" || hasWildcard) && page.Origin.Queue == ""
 }
 
-// MessageRisks returns the risks that the form has a box for. A plan leaves out the messages with such a risk when it
-// is made, so the user must accept it before.
+// MessageRisks returns the risks that the form has a box for. The user must accept them beforehand, because a new plan
+// leaves out the messages that have such a risk.
 func (page draftPage) MessageRisks() []queues.Code {
 	if page.Foreign {
 		return queues.AcceptableOfMessage()

@@ -148,9 +148,9 @@ func changeLines(rc *requestContext) (lines []string) {
 	return lines
 }
 
-// includesHeld reports whether a plan also takes held messages. A replay does by default, unless a program has fixed
-// its selection among the stored messages, with upto: or place:. Released versions of the holdfast command send such
-// filters, and then replay the held messages themselves.
+// includesHeld reports whether a plan also takes held messages, which wait on the broker for a later attempt. A replay
+// does by default, unless a program has fixed its selection among the stored messages, with upto: or place:. Released
+// versions of the holdfast command send such filters, and then replay the held messages themselves.
 func includesHeld(rc *requestContext, r *failures.Request) bool {
 	if rc.params.text("include_held") != "" {
 		return rc.params.flag("include_held")

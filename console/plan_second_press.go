@@ -62,7 +62,7 @@ func earlierReplays(ctx context.Context, store *failures.Store, r failures.Reque
 	if err != nil && !errors.Is(err, failures.ErrNotFound) { // the group is gone if a replay has taken its last message
 		return nil, err
 	}
-	hasFreeMessages := dryRun.Moved > 0 || dryRun.Refusal != ""
+	hasFreeMessages := dryRun.Moved > 0 || dryRun.Refusal != "" // free: no other plan has them
 	// The dry run could not judge some messages, or could not read some that are held on the broker.
 	mayHaveOthers := dryRun.Unchecked.Count > 0 || dryRun.Held.Missed()
 	if hasFreeMessages || mayHaveOthers {
@@ -72,7 +72,7 @@ func earlierReplays(ctx context.Context, store *failures.Store, r failures.Reque
 	if len(ids) == 0 {
 		ids = candidates.newestCovering(r.Filter)
 	}
-	if !candidates.explain(ids, dryRun.Refused) {
+	if !candidates.canStandIn(ids, dryRun.Refused) {
 		return nil, nil
 	}
 	return ids, nil
@@ -122,9 +122,10 @@ func pinnedNumber(f failures.Filter) (newest int64) {
 	return newest
 }
 
-// explain reports whether the plans with these ids can stand in for a new one. Each must be among the replays. And each
-// reason for which the new plan would refuse messages must be on one of their pages, with at least as many messages.
-func (all replaysByID) explain(ids []int64, refused map[string]int64) bool {
+// canStandIn reports whether the plans with these ids can stand in for a new one. Each must be in all. refused counts
+// the messages that the new plan would refuse, by reason. The user must still learn of those, so one of the plans must
+// have refused at least as many for each reason.
+func (all replaysByID) canStandIn(ids []int64, refused map[string]int64) bool {
 	unexplained := maps.Clone(refused)
 	for _, id := range ids {
 		p := all[id]
@@ -141,7 +142,8 @@ func (all replaysByID) explain(ids []int64, refused map[string]int64) bool {
 // plan may be made, but it takes no message from the first.
 type replayLocks struct {
 	mu sync.Mutex
-	// released: for each search that is locked, a channel that is closed when it is unlocked.
+
+	// released has a channel for each filter that is locked. Unlocking closes it.
 	released map[failures.Filter]chan struct{}
 }
 

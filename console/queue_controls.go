@@ -45,7 +45,8 @@ func steerQueue(action queuestate.Action) func(*requestContext) (actionResult, e
 // readChange reads the parameters of an action.
 func readChange(rc *requestContext, action queuestate.Action) (c queuestate.Change, err error) {
 	p := &rc.params
-	// Without a duration, passing the brake and a snooze both last DefaultPassBrake.
+	// DefaultPassBrake is the default duration both for suspending the brake, which pauses a failing consumer, and for
+	// snoozing an alarm.
 	c = queuestate.Change{Action: action, By: rc.whoAndWhy().By, Why: rc.whoAndWhy().Why, Rate: p.rate(), For: queuestate.DefaultPassBrake}
 	hasDuration := strings.TrimSpace(p.text("duration")) != ""
 	if hasDuration {

@@ -63,8 +63,9 @@ func (page *queuePage) addErrors(rc *requestContext, status *failures.Status, po
 	if rc.Mirror != nil {
 		e.Unread = unreadOf(rc.Mirror.Status(), &page.Status)
 	} else {
-		e.NotTaken = max(page.FailedParts.Unread.Failed, 0)
+		e.NotTaken = max(page.FailedParts.Unread.Failed, 0) // negative if they were not counted
 	}
+	// Adopted are the stored dead letters that count for the queue, although they do not name it.
 	e.NameOnlyTopic = slices.DeleteFunc(slices.Clone(page.FailedParts.Adopted), func(letters queues.UnnamedLetters) bool {
 		isSelectedByFilter := letters.Topic == "" || slices.Contains(rc.copiedDeadLetterQueues(&page.Status), letters.Place)
 		return isSelectedByFilter
@@ -85,8 +86,8 @@ func (page *queuePage) addErrors(rc *requestContext, status *failures.Status, po
 	if err := rc.addHeld(&groups, s.advisor, held.HeldCount); err != nil {
 		return err
 	}
-	// The queue's state counts the failed ones among the held messages from a sample, which may also be older than the
-	// cards. A complete read is exact, so the heading takes its number, and agrees with the cards.
+	// The heading's count comes from the queue's state, which estimates the failed held messages from a sample, and may
+	// be older than the cards. A complete read is exact. So the heading takes its number, and agrees with the cards.
 	if held.hasAllOf(polledQueue.failedInHold()) {
 		page.FailedParts.InHold = queues.CountFailed(held.Total)
 		s.kept.Count(&page.Status)
@@ -202,8 +203,8 @@ func (page queuePage) Card(c errorCard) cardView {
 	return view
 }
 
-// ReplayLink leads to the page that asks whether to replay the messages of f. It names the queue, so that a yes leads
-// back here.
+// ReplayLink leads to the page that asks whether to replay the messages of f. The link names the queue, so that the
+// user comes back here once the replay has started.
 func (page queuePage) ReplayLink(f failures.Filter) string {
 	return "plans/new?" + url.Values{"kind": {"replay"}, "q": {string(f)}, "broker": {page.Broker}, "queue": {page.Queue}}.Encode()
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// A queue's state has its number of failed messages as of serve's last poll, which may be older than a replay. So pages
-// count again, with what the store has now. Package contents does the sums.
+// A queue's state counts its failed messages as of the last poll of holdfast serve. A replay may have removed some
+// since. So pages count again, with what the store has now. Package contents does the sums.
 //
 // A [requestContext], rc, is one HTTP request. rc.Mirror is set if the store is only a temporary copy.
 
@@ -30,8 +30,8 @@ func (rc *requestContext) failedInStore(backlogs []failures.Backlog) *contents.K
 	return kept
 }
 
-// unreadIn counts the messages of a queue that the copy lacks: those that the last read has missed, and newer ones.
-// Those that it has left out because they may be ordinary work (Live) do not count.
+// unreadIn counts the messages of a queue that the copy lacks: those that the last read has missed, and newer ones. It
+// does not count the Live ones, which that read has left out because they may be ordinary work.
 func unreadIn(q failures.MirrorQueue) int { return max(q.Messages-q.Read-q.Live, 0) + q.Newer }
 
 // failedInAll counts the failed messages of all the user's queues, also in the failure queues that the store does not

@@ -112,7 +112,7 @@ func (q queueStatus) hasWords(words []string) bool {
 	return true
 }
 
-// countRanked counts the queues that have one of these ranks.
+// countRanked counts the queues that have one of these ranks of urgency, such as [rankDue].
 func countRanked(queues []queueStatus, ranks ...int) (n int) {
 	for i := range queues {
 		if slices.Contains(ranks, queues[i].rank()) {

@@ -11,10 +11,9 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// The doctor's page has a map in three columns: exchanges, the queues that they feed, and where each queue's failed
-// messages go. This file lays it out, and a template draws it as SVG. Start with [requestContext.drawMap].
-//
-// A [requestContext], rc, is one HTTP request. .
+// The doctor checks the brokers' settings. Its page has a map in three columns: exchanges, the queues that they feed,
+// and where each queue's failed messages go. This file lays it out, and a template draws it as SVG. Start with
+// [requestContext.drawMap].
 
 // queueMap shows where the messages of each queue come from, and where they go if they fail.
 type queueMap struct {
@@ -61,7 +60,7 @@ func (m *queueMap) addNode(n mapNode) int {
 		return i
 	}
 	// An exchange or a failure queue stands beside the queue that was added last, or lower if that row is taken. A new
-	// queue begins below the failure queues of the last.
+	// queue stands below the previous queue and its failure queues.
 	row := max(m.rows[n.Column], m.rows[queueColumn]-1)
 	if n.Column == queueColumn {
 		row = max(m.rows[queueColumn], m.rows[failedColumn])
@@ -176,7 +175,7 @@ func (m *queueMap) addQueue(key queueKey, namesBroker bool, stored []string, rab
 // drawExchanges links the user's own exchanges to the queue whose node has this index.
 func (t *rabbitTopology) drawExchanges(m *queueMap, queue int) {
 	for _, binding := range t.index.To(m.Nodes[queue].Name) {
-		if binding.Source != "" && t.names.Role(binding.Source) == doctor.RoleForeign {
+		if binding.Source != "" && t.names.Role(binding.Source) == doctor.RoleForeign { // not Holdfast's
 			exchange := m.addNode(mapNode{Name: binding.Source, Column: exchangeColumn})
 			m.addLink(exchange, queue, "")
 		}

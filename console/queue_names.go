@@ -8,9 +8,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/spellings"
 )
 
-// On some brokers one queue has several spellings, such as shop/orders for a queue of SQS or a subscription of Pub/Sub.
-// A grant, a team or a request may use any of them. Serve asks the brokers what each means and keeps the answers in the
-// store, from which the console reads them.
+// On some brokers one queue has several spellings. On SQS, for example, shop/orders means the queue shop-orders. A
+// grant, a team or a request may use any of them. The command holdfast serve asks the brokers what each means, and
+// keeps the answers in the store, from which the console reads them.
 //
 // A [requestContext], rc, is one HTTP request. rc.Store is the whole failure store, whoever asks.
 

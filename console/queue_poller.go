@@ -34,8 +34,7 @@ const (
 	// billedPollInterval is for SQS, which bills each request.
 	billedPollInterval = 2 * pollInterval
 
-	// pollWait is how long a page waits for a poll if the last one is outdated. A broker that hangs must not hold up
-	// the console.
+	// pollWait is how long a page waits for a poll if the last one is outdated.
 	pollWait = 300 * time.Millisecond
 
 	// pollStaleAge is the age at which a broker's numbers count as old. They only reach it if no page was open.
@@ -46,7 +45,7 @@ const (
 	maxUnconfiguredQueues = 200
 
 	// maxPolledQueues bounds the queues of one broker that are polled. For its other queues, pages show the numbers
-	// that serve has stored.
+	// that holdfast serve has stored.
 	maxPolledQueues = 2 * maxUnconfiguredQueues
 )
 
@@ -57,12 +56,13 @@ type queuePoller struct {
 
 	store      *failures.Store
 	brokers    []Broker
-	doctorPoll func() Look // Config.Look, for brokers without a Look of their own
-	temporary  bool        // see [console.isTemporary]
+	doctorPoll func() Look // Config.Look, which is used if no broker has a Look of its own
+	temporary  bool        // the console has no lasting store: see [console.isTemporary]
 
 	mu     sync.Mutex               // guards the rest
 	latest map[queueKey]queueStatus // the last poll's result; never changed, only replaced
-	// failing: the queues that have failed messages in the store, as pages have last seen them.
+
+	// failing is the set of queues that have failed messages in the store, as pages have last seen them.
 	failing        map[queueKey]bool
 	startedAt      time.Time     // of the last poll; zero after invalidate
 	planEndedAt    time.Time     // the latest end of a plan that a page has seen, by the store's clock
@@ -166,7 +166,8 @@ func (p *queuePoller) queuesToPoll(brokerName string, sources []string, failing 
 	return names[:min(len(names), maxPolledQueues)]
 }
 
-// pollQueue asks the broker about one queue. It asks about held messages only for a configured one.
+// pollQueue asks the broker about one queue. configured says that the queue is one of [Broker.sources], and not only
+// named by a failed message. Only then does it ask about held messages.
 func (b *Broker) pollQueue(ctx context.Context, name string, configured bool, holds holdPoll) queueStatus {
 	q := unknownQueue(queueKey{b.Name, name})
 	q.configured = configured
@@ -236,8 +237,8 @@ func (p *queuePoller) invalidate() {
 	}
 }
 
-// recordPlanEnd remembers that a plan (a replay or a discard) has ended. It reports whether that is news: the plan has
-// ended, and later than any that a page has seen.
+// recordPlanEnd remembers when a plan (a replay or a discard) has ended. It returns true if the plan has ended later
+// than any that it has seen before.
 func (p *queuePoller) recordPlanEnd(plan *failures.Plan) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -21,7 +21,9 @@ type holdStatus struct {
 	Since   time.Time `json:"since,omitzero"`   // when it began to fail; zero if that is not known
 	Lap     int       `json:"lap,omitempty"`    // how often it has been held
 	Returns time.Time `json:"returns,omitzero"` // when its present hold ends; known only on RabbitMQ
-	// Charge: the side effect of reading the hold queue, if that needs a person's consent.
+
+	// Charge describes the side effect of reading the hold queue, such as a counted delivery. It is empty if there is
+	// none that needs a person's consent.
 	Charge string `json:"charge,omitempty"`
 
 	// Refused is how many of Held a busy service has postponed. Those wait in a delay queue, from which nobody can
@@ -51,7 +53,9 @@ type holdPoll struct {
 
 func (p *queuePoller) newHoldPoll(b *Broker, errorLine func(*broker.Stored) string) holdPoll {
 	h := holdPoll{driver: b.Driver, errorLine: errorLine, how: contents.HoldCount{Reading: contents.ReadOneIfBilled}}
-	if p.temporary { // it reads no sample where the broker bills that, and serve reads one message
+	// Where the broker bills each read, a console with a lasting store reads one held message, and a temporary one
+	// none.
+	if p.temporary {
 		h.how.Reading = contents.ReadUnbilled
 	}
 	for _, doctorPoll := range p.doctorPolls() {

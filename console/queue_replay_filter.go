@@ -34,7 +34,7 @@ func (rc *requestContext) copiedDeadLetterQueues(s *queuestate.Status) []string 
 func (rc *requestContext) failedFilter(s *queuestate.Status) failures.Filter {
 	if copied := rc.copiedDeadLetterQueues(s); len(copied) > 0 {
 		f := filterOfQueueOrFailureQueues(s.Queue, copied).And("broker", s.Broker)
-		for _, ambiguous := range s.Unnamed { // these may be another service's
+		for _, ambiguous := range s.Unnamed { // dead letters that name no queue, and may be another service's
 			f = failures.Filter(filter.Append(string(f), "NOT ("+string(filterOfUnnamed(ambiguous))+")"))
 		}
 		return f
@@ -47,8 +47,8 @@ func (rc *requestContext) failedFilter(s *queuestate.Status) failures.Filter {
 		}
 	}
 	if len(ownFailureQueues) > 0 {
-		// The two calls of And("queue", ...) add the part "this queue, or none". It is needed because a plan trusts the
-		// queue that a message names without proof only if one part of its filter consists of nothing but queues.
+		// A message's claim to have failed in a queue may lack proof. A replay believes it only if one part of its
+		// filter names nothing but queues. The two calls of And("queue", ...) add such a part: "this queue, or none".
 		return filterOfQueueOrFailureQueues(s.Queue, ownFailureQueues).And("queue", s.Queue).And("queue", "").And("broker", s.Broker)
 	}
 	return filterOfQueue(s.Source)

@@ -22,7 +22,7 @@ const (
 	maxRetryingErrors = 3
 
 	// brokerReadLifetime is how long the result of reading messages on a broker is reused. Otherwise an open page would
-	// read them at each update. For delay queues, that delays the retries on RabbitMQ.
+	// read them at each update. On RabbitMQ, each read of a delay queue holds up its retries.
 	brokerReadLifetime = time.Minute
 
 	// emptyReadLifetime is shorter, because the first failures may still be on their way to the queue that was read.
@@ -35,6 +35,7 @@ func (page *queuePage) lacksErrorText() bool {
 	hasCard := func(c queuestate.Cause) bool {
 		return slices.ContainsFunc(page.Errors.Cards, func(card errorCard) bool { return card.ID == c.Group })
 	}
+	// Causes are the errors that the consumers report.
 	unexplained := slices.ContainsFunc(page.Causes, func(c queuestate.Cause) bool { return c.Title == "" && !hasCard(c) })
 	attemptsFail := page.State == queuestate.Failing && !page.NewDeadLetters
 	mayHaveRetries := attemptsFail || page.Retrying > 0 || page.Held > 0
@@ -135,9 +136,11 @@ func (page queuePage) RetryingErrors() (all []retryingError) {
 	})
 }
 
-// withErrorText gives an error's text from a message to the reported error that it belongs to, or else appends it. The
-// text has no stack frames, so its fingerprint may differ from the one that the consumer reports. If there is just one
-// reported error, the text is therefore taken to be that one's.
+// withErrorText adds the text of a retrying message's error to all. If a consumer has reported that error, its entry
+// gets the text. Otherwise the text gets a new entry.
+//
+// The text has no stack frames, so its fingerprint may differ from the reported one. If just one error was reported,
+// the text is therefore taken to be that one's.
 func withErrorText(all []retryingError, text string) []retryingError {
 	i := slices.IndexFunc(all, func(r retryingError) bool { return r.Group == fingerprint.ID(text) })
 	if i < 0 && len(all) == 1 && !all[0].hasText {

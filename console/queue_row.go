@@ -14,9 +14,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// This file decides how a queue looks in a table: its rank, its colour, and the one thing that its row says. A bad
-// state, such as "stuck", may be normal for a while. Serve measures how long the messages wait, and makes the state due
-// once it has lasted too long. Only then is it an incident. A tone is a colour: bad, warn, dim or good.
+// This file decides how a queue looks in a table: its rank, its colour, and the one thing that its row says. A tone is
+// a colour: bad, warn, dim or good.
+//
+// A bad state, such as "stuck", may be normal for a while. A server (holdfast serve) measures how long the messages
+// wait. Once that is too long, the state is due: it is an incident, and needs a person.
 
 // hasUnmeasuredWait is true if the broker gives a backlog, but no server measures the wait. The state of such a queue
 // would never become due.
@@ -128,7 +130,7 @@ func (q queueStatus) causeOfState() rowCause {
 	s := q.Status
 	c := rowCause{Label: s.State.Label(), Tone: stateTone(*s), Text: s.Remark, Error: cmp.Or(q.newGroup, q.Hold.Error), Due: needsPerson(s)}
 	if s.BrakedBy != "" {
-		c.Label = incident.Label(incident.Braked)
+		c.Label = incident.Label(incident.Braked) // its consumer has paused itself, because most messages fail
 	}
 	if s.State == queuestate.Failing && len(s.Causes) > 0 { // the errors that its consumers report
 		c.Error = cmp.Or(c.Error, s.Causes[0].Type)
@@ -143,7 +145,7 @@ func (q queueStatus) causeOfState() rowCause {
 		c.Text = capitalize(cmp.Or(truncate(90, q.Trouble), firstWarning, settings))
 	case s.Muted && slices.Contains(s.Control.Muted, s.State):
 		c.Text = joinSentences(c.Text, "This state is muted")
-	case s.Muted:
+	case s.Muted: // it raises no alarm, although nobody has muted this state
 		c.Text = capitalize(cmp.Or(firstWarning, s.Remark))
 	}
 	return c

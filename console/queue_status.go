@@ -18,7 +18,7 @@ import (
 type queueKey struct{ broker, name string }
 
 // queueStatus is one source queue, which a service consumes, as a page shows it. The poller fills in the numbers from
-// the broker, the store and the doctor. [snapshot.loadStates] adds Status.
+// the broker, the store and the doctor, which checks the broker's settings. [snapshot.loadStates] adds Status.
 type queueStatus struct {
 	Broker string `json:"broker"`
 	Name   string `json:"name"`
@@ -88,8 +88,8 @@ func (q queueStatus) asIncidentQueue() incident.Queue {
 	return numbers
 }
 
-// failedInHold returns how many of the queue's messages are held after their last attempt. If that is not known, it
-// returns all held messages, which include those that a handler has only postponed.
+// failedInHold returns how many of the queue's messages are held on the broker after their last attempt. If that is not
+// known, it returns all held messages, which include those that a handler has only postponed.
 func (q queueStatus) failedInHold() int64 {
 	switch {
 	case q.Status != nil && q.Status.HeldAfterLastAttempt() >= 0:
@@ -173,7 +173,7 @@ func (l Look) annotateQueue(q queueStatus, seesAll bool) queueStatus {
 }
 
 // addConsumers adds what a queue's consumers say about themselves in RabbitMQ's management API: their releases, and how
-// long a hold lasts, from which it follows when the held messages return.
+// long they hold a failed message. The latter gives the time at which the held messages return.
 func (l Look) addConsumers(q *queueStatus) {
 	q.releasesAt = l.Facts.RabbitMQ.AskedAt
 	for i := range l.Facts.RabbitMQ.Consumers {

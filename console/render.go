@@ -31,7 +31,7 @@ type templateData struct {
 	Params            url.Values // the query of this page
 	You               *principal // the user; nil before they have signed in
 	Access            *Access
-	Live              string // the request's changeToken; empty if the browser should not update the page
+	Live              string // the token of the changeNotifier; empty if the browser should not update the page
 	View              any    // the handler's result
 
 	// These are for the navigation: the number of the doctor's findings, whether the user sees all queues, and whether
@@ -45,7 +45,7 @@ type templateData struct {
 	Outage *incident.Incident
 
 	Copy      *copyBanner // nil unless the store is a temporary copy
-	Temporary bool        // see [console.isTemporary]
+	Temporary bool        // nothing outlasts that copy: see [console.isTemporary]
 }
 
 // With returns the URL of this page with some parameters changed. It takes names and values in turn. A value that is
@@ -75,7 +75,8 @@ func (d templateData) Of(view any) templateData {
 // "../" for each depth of the URL, and a page is parsed once for each depth.
 var templates sync.Map
 
-// maxPathDepth bounds that cache, since the error page can be asked for at any depth.
+// maxPathDepth bounds that cache. An unknown path of any depth gets the error page, so the depths have no other limit.
+// A deeper path gets its error as plain text.
 const maxPathDepth = 4
 
 // templateFor returns the template of a page, whose links begin with root: see [requestContext.relativeRoot].
@@ -109,7 +110,7 @@ func (rc *requestContext) render(status int, page string, view any) error {
 	if page == "sign-in" {
 		data.Path = rc.returnPath()
 	}
-	if rc.hasSignedIn() && status < http.StatusInternalServerError {
+	if rc.hasAnyRole() && status < http.StatusInternalServerError {
 		addNavigationCounts(rc, &data)
 		data.Outage = rc.cannotWrite
 		data.Copy = rc.copyBanner()

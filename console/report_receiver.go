@@ -24,9 +24,10 @@ const (
 	maxReplicasOfQueue = 2_000
 )
 
-// reportReceiver keeps the status reports of many consumers from loading the database. It collects the reports and
-// writes them in batches. It also caches the directory from which they are answered, which has each queue's controls,
-// such as a pause. A replica is one running consumer. It is safe for concurrent use.
+// reportReceiver takes the status reports of replicas, which are the running consumers. There may be thousands, so it
+// writes their reports to the database in batches. The answer to a report has its queue's controls, such as a pause.
+// Those come from the store's directory of queues, which the receiver caches. A reportReceiver is safe for concurrent
+// use.
 type reportReceiver struct {
 	store  queuestate.Store
 	logger *slog.Logger
@@ -40,7 +41,8 @@ type reportReceiver struct {
 	latestReports map[incident.Source]map[string]queuestate.Replica // by queue and instance, until a replica falls silent
 	count         int                                               // of the replicas in latestReports
 	savedAt       time.Time                                         // when the last batch was taken
-	// changed: a replica has reported a change since then, so open pages should refresh.
+
+	// changed is true if a replica has reported a change since savedAt, so that open pages should refresh.
 	changed bool
 	saveDue bool // a timer will call save
 }
@@ -62,7 +64,8 @@ func (r *reportReceiver) currentDirectory(ctx context.Context, maxAge time.Durat
 	return r.directory, r.directoryErr
 }
 
-// add keeps a report for the next batch. It refuses one that comes too soon, or from one replica too many.
+// add keeps a report for the next batch. It refuses a report that comes too soon, or that would exceed the limits on
+// replicas.
 func (r *reportReceiver) add(next queuestate.Replica) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -101,8 +104,8 @@ func (r *reportReceiver) save() {
 	}
 }
 
-// takeBatch returns the reports that have come since the last batch, and forgets the replicas that have been silent for
-// a minute.
+// takeBatch returns the reports that have come since the last batch. It forgets the replicas that have been silent for
+// a minute, and the queues that then have none.
 func (r *reportReceiver) takeBatch() (batch []queuestate.Replica, changed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -47,8 +47,8 @@ type requestContext struct {
 	changeToken string
 }
 
-// actionTimeout bounds a POST. A browser drops its request at a second click, so a POST does not end with its
-// connection: that could leave an action half done.
+// actionTimeout bounds a POST. A POST goes on when its client leaves. A browser drops its request at a second click,
+// which could otherwise leave an action half done.
 const actionTimeout = 10 * time.Minute
 
 // serve returns the HTTP handler of a route, either for its page or for its path in the API.
@@ -73,7 +73,7 @@ func (c *console) serve(r route, isAPI bool) http.HandlerFunc {
 		}
 		// A pause that was refused for its risks is shown as a question, and not as an error.
 		if asked := askAboutPause(rc, err); !asked {
-			rc.writeError(err)
+			rc.respondWithError(err)
 		}
 	}
 }
@@ -133,7 +133,8 @@ func (r route) checkParams(form url.Values) error {
 // authorize finds the sender, checks their role, and sets rc.user and rc.scopedStore. It is the only place that lets a
 // request in.
 func (rc *requestContext) authorize(r route) (err error) {
-	// A console without a login answers only on localhost, which authenticate checks. So there, no route skips it.
+	// A console without a login answers only on localhost, which authenticate checks. So there, even these routes call
+	// it.
 	if r.role == anyone && rc.Access.Guarded() {
 		return nil
 	}

@@ -47,7 +47,7 @@ func (r route) apiPath() string { return apiPrefix + cmp.Or(r.path, "overview") 
 func (r route) autoRefreshes() bool { return r.page != "" && r.servesAPI && r.method == http.MethodGet }
 
 // maxBody returns the most bytes that a request's body may have. Parsing a body may take sixty times its size in
-// memory, so a route that needs less than an operator accepts little.
+// memory, so only the routes for operators and admins accept a large one.
 func (r route) maxBody() int64 {
 	if r.role < Operator {
 		return 16 << 10

@@ -27,7 +27,8 @@ func quickSearch(rc *requestContext) (actionResult, error) {
 	if hasOneStoredMatch && !comparisonLeftOut(f, found) && !rc.alsoReturning(f) {
 		return actionResult{Location: fmt.Sprint("messages/", found.Items[0].Number, "?found=", url.QueryEscape(string(f)))}, nil
 	}
-	// Elsewhere four characters name a group. Here only the whole id does, because a short one may be an order number.
+	// A group is the failed messages with one error. Elsewhere the first four characters of its id name it. Here only
+	// the whole id does, because a short one may be an order number.
 	if id := strings.TrimSpace(string(rc.params.filter())); len(found.Items) == 0 && len(id) == groupIDLength {
 		if g, err := rc.scopedStore.Groups.Get(rc.ctx, id); err == nil {
 			return actionResult{Location: "failures/" + g.ID}, nil
@@ -46,8 +47,8 @@ func comparisonLeftOut(f failures.Filter, found failures.Found) bool {
 // match.
 //
 // Pasted text often looks like a filter by accident, as "NOT NULL constraint failed" does. So an input with operators
-// is tried as text first. But a search ignores punctuation, and the text qty != 1 would find the messages with qty 1.
-// So the text wins only if its match has those very characters.
+// is tried as text first. But a search for text ignores punctuation, so "qty != 1" would find the messages with
+// "qty 1". The text therefore wins only if its match contains the operators too.
 func (rc *requestContext) searchPasted() (failures.Filter, failures.Found, error) {
 	input := rc.params.filter()
 	asText := failures.Filter("").And("", string(input)) // one quoted phrase

@@ -11,9 +11,9 @@ import (
 //
 // A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
 
-// searchReturning searches the held and retrying messages of the user's queues. It returns nil if f does not look for a
-// certain message, as by an id or a word. It also returns nil on a temporary copy, whose lists say that they have only
-// read the copy.
+// searchReturning searches the held and retrying messages of the user's queues. It returns nil unless f looks for a
+// certain message, for example by an id or a word. It also returns nil in the command holdfast console, whose lists say
+// that they have only read its temporary copy.
 func (rc *requestContext) searchReturning(f failures.Filter, policy *failures.Policy) *returning.Matches {
 	if !returning.Wanted(f) || rc.isTemporary() {
 		return nil

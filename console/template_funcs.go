@@ -80,8 +80,8 @@ func reasonLabel(reason string) string {
 	return cmp.Or(reasonLabels[broker.Reason(reason)], strings.ReplaceAll(reason, "_", " "))
 }
 
-// ordinal returns "1st", "2nd" and so on, and is correct up to 20. It numbers the # signs in a group's title, of which
-// there are fewer.
+// ordinal returns "1st", "2nd" and so on, and is correct up to 20. Pages use it to number the varying parts of an
+// error, of which there are fewer.
 func ordinal(n int) string {
 	return fmt.Sprint(n) + cmp.Or(map[int]string{1: "st", 2: "nd", 3: "rd"}[n], "th")
 }

@@ -162,7 +162,8 @@ func (rc *requestContext) sampleOfMessage(m *loadedMessage) errorSample {
 	s := errorSample{Number: m.Number}
 	s.setError(m.failure)
 	if rc.canOperate(m.Broker, m.Queue) {
-		s.setBody(payloadOf(m, false).Body)
+		const raw = false
+		s.setBody(payloadOf(m, raw).Body)
 	}
 	return s
 }

@@ -54,7 +54,8 @@ func changeGroup(rc *requestContext, change func(id string) error) (actionResult
 	if err != nil || rc.params.err != nil {
 		return actionResult{}, err
 	}
-	return actionResult{Location: fmt.Sprint("failures/", g.ID)}, change(rc.r.PathValue("group"))
+	err = change(rc.r.PathValue("group"))
+	return actionResult{Location: fmt.Sprint("failures/", g.ID)}, err
 }
 
 // optionalParam returns a pointer to value, or nil if the request does not have the parameter.

@@ -86,27 +86,27 @@ func (rc *requestContext) awaitHeld(f failures.Filter, inHolds int64, policy *fa
 
 // heldReadCache keeps an open page from causing a read of the holds at each of its updates.
 type heldReadCache struct {
-	mu     sync.Mutex
-	counts map[heldReadKey]*heldReadTask
+	mu    sync.Mutex
+	tasks map[heldReadKey]*heldReadTask
 }
 
 // get returns the last read for key, or starts a new one in the background if the last is outdated.
 func (c *heldReadCache) get(plans failures.Plans, key heldReadKey, inHolds int64) *heldReadTask {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	last := c.counts[key]
-	maps.DeleteFunc(c.counts, func(_ heldReadKey, task *heldReadTask) bool { return task.hasExpired() })
+	last := c.tasks[key]
+	maps.DeleteFunc(c.tasks, func(_ heldReadKey, task *heldReadTask) bool { return task.hasExpired() })
 	if last != nil && !last.hasExpired() && last.isCurrent(inHolds) {
 		return last
 	}
-	if c.counts == nil {
-		c.counts = map[heldReadKey]*heldReadTask{}
+	if c.tasks == nil {
+		c.tasks = map[heldReadKey]*heldReadTask{}
 	}
 	task := &heldReadTask{done: make(chan struct{})}
 	if last != nil && last.canStandIn(inHolds) {
 		task.previous = last.heldRead
 	}
-	c.counts[key] = task
+	c.tasks[key] = task
 	go func() {
 		defer close(task.done)
 		began := time.Now()
@@ -125,7 +125,7 @@ func (c *heldReadCache) get(plans failures.Plans, key heldReadKey, inHolds int64
 func (c *heldReadCache) forget() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	clear(c.counts)
+	clear(c.tasks)
 }
 
 // heldReadTask is a read that may still be running. Only previous and done may be used before done is closed.

@@ -51,9 +51,11 @@ func refreshCopy(rc *requestContext) (actionResult, error) {
 	queue := rc.params.text("queue")
 	if name := rc.params.text("broker"); name != "" {
 		const acceptSideEffects = true
-		return actionResult{Location: "copy"}, rc.Mirror.RefreshQueues(name, []string{queue}, acceptSideEffects)
+		err := rc.Mirror.RefreshQueues(name, []string{queue}, acceptSideEffects)
+		return actionResult{Location: "copy"}, err
 	}
-	return actionResult{Location: "copy"}, rc.Mirror.Refresh(queue)
+	err := rc.Mirror.Refresh(queue)
+	return actionResult{Location: "copy"}, err
 }
 
 // readWait is how long a request waits for a read that it has begun. The page shows the progress of a longer one.

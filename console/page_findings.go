@@ -26,8 +26,9 @@ func showFindings(rc *requestContext) (page findingsPage, err error) {
 		return page, err
 	}
 	doctorPolls := rc.poller.doctorPolls()
+	namesBroker := len(doctorPolls) > 1
 	for _, poll := range doctorPolls {
-		page.add(poll, len(doctorPolls) > 1)
+		page.add(poll, namesBroker)
 	}
 	slices.SortStableFunc(page.Findings, func(a, b doctor.Finding) int { return cmp.Compare(b.Severity, a.Severity) })
 	page.Map = rc.drawMap(doctorPolls, s.queues, status.Backlogs)

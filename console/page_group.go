@@ -70,7 +70,8 @@ func loadGroupPage(rc *requestContext, id string) (page groupPage, err error) {
 		return nil
 	}
 	readHistory := func() error {
-		history, err := rc.scopedStore.Audit(rc.ctx, failures.AuditFilter{Group: id}, failures.Paging{Size: 8})
+		const maxEvents = 8
+		history, err := rc.scopedStore.Audit(rc.ctx, failures.AuditFilter{Group: id}, failures.Paging{Size: maxEvents})
 		page.History = history.Items
 		return err
 	}

@@ -119,6 +119,12 @@ func buildMessagePage(rc *requestContext, prepare func(*loadedMessage) error) (p
 			addPayload(&page.Record, &m, int(min(rc.params.number("bytes"), math.MaxInt32)))
 		}
 	}
+	err = page.addFromGroup(rc, s, &m)
+	return page, err
+}
+
+// addFromGroup sets Title, Advice and Older. It removes plans from the snapshot's advisor.
+func (page *messagePage) addFromGroup(rc *requestContext, s *snapshot, m *loadedMessage) error {
 	// Of the open plans, the advice should only know those that have this message, and have not left it out.
 	s.advisor.Plans = slices.DeleteFunc(s.advisor.Plans, func(p failures.Plan) bool {
 		return !slices.ContainsFunc(m.Items, func(i failures.Item) bool {
@@ -129,7 +135,7 @@ func buildMessagePage(rc *requestContext, prepare func(*loadedMessage) error) (p
 	// The title and the advice are those of the message's group, narrowed to its own state and queue.
 	sameState := group.And("state", string(m.State))
 	siblings, err := rc.listGroups(rc.ctx, s, sameState.And("broker", m.Broker).And("queue", m.Queue), 1)
-	for _, g := range siblings.Failures {
+	for _, g := range siblings.Failures { // at most one
 		page.Title = g.Label()
 		page.Advice = g.Advice
 	}
@@ -140,7 +146,7 @@ func buildMessagePage(rc *requestContext, prepare func(*loadedMessage) error) (p
 	for _, next := range older.Items {
 		page.Older = next.Number
 	}
-	return page, cmp.Or(err, olderErr)
+	return cmp.Or(err, olderErr)
 }
 
 // addPayload gives a record its typed headers and up to maxBytes of its body, without hidden values. With 0, it gives

@@ -77,5 +77,6 @@ func endSession(rc *requestContext) (actionResult, error) {
 	if err := rc.Store.Record(rc.ctx, failures.Event{Action: "session ended", Detail: "of " + s.Name}, rc.whoAndWhy()); err != nil {
 		return actionResult{}, err
 	}
-	return actionResult{Location: "permissions"}, rc.Store.Memos.Remove(rc.ctx, sessionKind, memo.Key)
+	err = rc.Store.Memos.Remove(rc.ctx, sessionKind, memo.Key)
+	return actionResult{Location: "permissions"}, err
 }

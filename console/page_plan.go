@@ -66,14 +66,8 @@ func showPlan(rc *requestContext) (page planPage, err error) {
 	page.MayOperate = err == nil
 	page.Admin = rc.user.Role() >= Admin
 	page.addTitles(rc)
-	history, err := rc.scopedStore.Audit(rc.ctx, failures.AuditFilter{Plan: p.ID}, failures.Paging{Size: 20})
-	items, itemsErr := rc.scopedStore.Plans.Items(rc.ctx, p.ID, !page.All, rc.params.paging())
-	page.History = history.Items
-	page.Items = items.Items
-	page.Next = items.Next
-	slices.Reverse(page.History)
-	if err != nil || itemsErr != nil {
-		return page, cmp.Or(err, itemsErr)
+	if err := page.addHistoryAndItems(rc); err != nil {
+		return page, err
 	}
 	page.Selects = p.Filter.Describe(p.MadeAt)
 	if page.Sample, err = rc.scopedStore.Plans.Sample(rc.ctx, p.ID); err != nil {
@@ -92,6 +86,19 @@ func showPlan(rc *requestContext) (page planPage, err error) {
 	page.noteGrowth(rc.params.number("shown"))
 	page.Changes, err = rc.editDiff(&p, &status)
 	return page, err
+}
+
+func (page *planPage) addHistoryAndItems(rc *requestContext) error {
+	const maxEvents = 20
+	id := page.Plan.ID
+	onlyTroubled := !page.All
+	history, historyErr := rc.scopedStore.Audit(rc.ctx, failures.AuditFilter{Plan: id}, failures.Paging{Size: maxEvents})
+	items, itemsErr := rc.scopedStore.Plans.Items(rc.ctx, id, onlyTroubled, rc.params.paging())
+	page.History = history.Items
+	slices.Reverse(page.History)
+	page.Items = items.Items
+	page.Next = items.Next
+	return cmp.Or(historyErr, itemsErr)
 }
 
 // noteGrowth adds a warning if the plan has more messages than the question before it has shown. [makePlan] does not

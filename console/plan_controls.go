@@ -66,7 +66,8 @@ func controlPlan(rc *requestContext, action func(failures.Plans, context.Context
 	if rc.params.err != nil {
 		return actionResult{}, rc.params.err
 	}
-	return actionResult{Location: fmt.Sprint("plans/", id), Plan: id}, action(rc.scopedStore.Plans, rc.ctx, id, rc.whoAndWhy())
+	err := action(rc.scopedStore.Plans, rc.ctx, id, rc.whoAndWhy())
+	return actionResult{Location: fmt.Sprint("plans/", id), Plan: id}, err
 }
 
 func approvePlan(rc *requestContext) (actionResult, error) {

@@ -31,7 +31,10 @@ func looksUnwell(s *queuestate.Status) bool {
 
 // countsFailedMessages is true if the reason of the state is a number of dead letters or of held messages.
 func countsFailedMessages(s *queuestate.Status) bool {
-	return s.NewDeadLetters || s.Holding && s.HeldAfterLastAttempt() > 0
+	if s.NewDeadLetters {
+		return true
+	}
+	return s.Holding && s.HeldAfterLastAttempt() > 0
 }
 
 // needsPerson reports whether the state is due, or looks bad and has no server that could make it due.
@@ -207,7 +210,8 @@ func waitTrend(s *queuestate.Status) template.HTML {
 		}
 		// The drawing is 120 wide and 18 high: a minute takes 2 units, and the line stays 1 unit from the top and the
 		// bottom.
-		x := 2 * (chartColumns - len(s.RecentWaits) + i)
+		const minutes = 60
+		x := 2 * (minutes - len(s.RecentWaits) + i)
 		y := 17 - 16*wait/top
 		if beginsLine := i == 0 || s.RecentWaits[i-1] < 0; beginsLine {
 			fmt.Fprintf(&path, "M%d %d %d %[2]d", x, y, x+1)

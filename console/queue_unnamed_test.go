@@ -82,7 +82,7 @@ func TestAnExpiredCountOfAHoldStandsInForTheNext(t *testing.T) {
 		expired := &heldReadTask{done: make(chan struct{}), at: time.Now().Add(-brokerReadLifetime - time.Second)}
 		expired.heldRead = heldRead{HeldCount: failures.HeldCount{HeldPart: failures.HeldPart{Total: 6000}}, complete: true, inHolds: 6000}
 		close(expired.done)
-		cache := heldReadCache{counts: map[heldReadKey]*heldReadTask{{}: expired}}
+		cache := heldReadCache{tasks: map[heldReadKey]*heldReadTask{{}: expired}}
 		next := cache.get(failures.New(db).Plans, heldReadKey{}, inHolds)
 		<-next.done
 		if next == expired || next.previous.Total != want {

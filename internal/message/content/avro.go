@@ -9,8 +9,8 @@ import (
 )
 
 // This file reads Avro's binary encoding. It has no names or tags: the values follow each other in the order of the
-// schema. An integer, which Avro calls a long, is a zigzag varint. Strings and bytes begin with their length, and a
-// union with the index of its branch. An enum is the index of its symbol.
+// schema. An int or a long is a zigzag varint. Strings and bytes begin with their length, and a union with the index of
+// its branch. An enum is the index of its symbol. Lengths and indexes are written as longs.
 
 const (
 	// avroSingleObject is the marker of Avro's single-object encoding. A fingerprint of 8 bytes follows it.
@@ -32,7 +32,8 @@ func (t *avroType) readPrefixed(body []byte) (document, error) {
 	return d, err
 }
 
-// read decodes body, which the type t must use up entirely. An edit is written behind the same prefix.
+// read decodes body, which the type t must use up entirely. prefix has the bytes that stood before body, and is written
+// again before an edit.
 func (t *avroType) read(prefix, body []byte) (document, error) {
 	r := avroReader{rest: string(body)}
 	tree := r.value(t, 0)
@@ -168,7 +169,7 @@ func (r *avroReader) scalar(t *avroType) *Value {
 			return stringValue(t.symbols[i])
 		}
 	}
-	r.require(t.kind == "null")
+	r.require(t.kind == "null") // null takes no bytes, and any other kind is unknown here
 	return nullValue()
 }
 

@@ -21,8 +21,8 @@ func loadAvro(path string) ([]schema, error) {
 	return []schema{s}, err
 }
 
-// parseAvro compiles the text of an Avro schema. goavro only checks the schema, and does not read the bodies. It has no
-// limits on depth or size, and does not say which bytes belong to a value, which an edit needs.
+// parseAvro compiles the text of an Avro schema. goavro only checks the schema, and does not read the bodies: it has no
+// limit on their depth, and does not say which bytes belong to a value, which an edit needs.
 func parseAvro(text []byte) (schema, error) {
 	codec, err := goavro.NewCodec(string(text))
 	if err != nil {

@@ -20,8 +20,8 @@ type avroWriter struct {
 	// inDefault is true while a missing field's default is written. A schema gives the default of a decimal as its raw
 	// bytes, and not as a number.
 	inDefault bool
-	// wasIsGuess is true within a changed item of a list whose original is not certain: was is merely the most similar
-	// item, so it must not choose among the records of a union.
+	// wasIsGuess is true within a changed item of a list whose items may have moved. was is then merely the most similar
+	// original item, so its branch must not decide which record of a union is meant.
 	wasIsGuess bool
 }
 
@@ -238,7 +238,7 @@ func (w *avroWriter) float(t *avroType, v *Value) error {
 
 func (w *avroWriter) bytes(t *avroType, v *Value) error {
 	data, err := t.bytesOf(v)
-	if w.inDefault && v.Kind == String {
+	if w.inDefault && v.Kind == String { // a default gives the bytes themselves, whatever the logical type
 		data, err = charmap.ISO8859_1.NewEncoder().Bytes([]byte(v.Text))
 	}
 	switch {

@@ -30,7 +30,7 @@ const (
 	insert Verb = "insert"
 )
 
-// Verbs are those that people can write.
+// Verbs are those that people can write, which insert is not.
 var Verbs = []Verb{Set, Remove, Rename, Convert, Move}
 
 // Change changes the fields at a path, which is read as by [Value.At].
@@ -107,8 +107,8 @@ type splicer struct {
 	replaced int      // the number of replacements
 }
 
-// replace puts with in the place of text[start:end]. The calls must follow the order of the text, but a part may begin
-// within the previous one.
+// replace puts with in the place of text[start:end]. Calls must follow the order of the text, but start may lie within
+// the part that the previous call has replaced.
 func (s *splicer) replace(start, end int, with string) error {
 	if s.out == nil {
 		s.out = make([]byte, 0, len(s.text)+len(with))
@@ -132,7 +132,8 @@ func (c Change) newName(path string) (name string, adds bool) {
 }
 
 // jsonInPlaceOf returns the JSON that a Set writes in place of a value whose JSON begins with the byte old. Unless the
-// new value was given as JSON, it must have the old one's type. Any type may replace null.
+// new value was given as JSON, it must have the old one's type: 7 replaces a string as "7", and abc cannot replace a
+// number. Any type may replace null.
 func (c Change) jsonInPlaceOf(old byte) (string, error) {
 	if c.IsJSON {
 		return c.Value, nil

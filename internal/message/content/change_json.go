@@ -196,7 +196,8 @@ func (s *splicer) changeEntry(e jsonEntry, depth int) error {
 	case e.rest != "":
 		return s.changeJSON(e.valueStart, e.decoded, e.rest, depth+1)
 	case s.Verb == Move:
-		// A move is made in moveJSON, where its two paths part. It gets here if a name with a dot has skipped that point.
+		// moveJSON makes a move at the point where its two paths part. A move gets here if a member whose name has a
+		// dot has led past that point.
 		return errNoField
 	case s.Verb == Convert:
 		return s.convertEntry(e, depth)

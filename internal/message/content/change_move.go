@@ -13,7 +13,8 @@ import (
 
 var errSeveral = errors.New("a path leads to several fields: name one item of the list, as in lines.0.sku")
 
-// splitMove drops the names with which both paths begin. It leaves each path at least one name.
+// splitMove drops the names with which both paths begin, so .lines.sku and .lines.item.sku become .sku and .item.sku.
+// It leaves each path at least one name.
 func splitMove(from, to string) (restOfFrom, restOfTo string) {
 	for {
 		name, _, more := strings.Cut(strings.TrimPrefix(from, "."), ".")
@@ -148,7 +149,8 @@ func (s *splicer) relocate(moved, into *xmlNode, text string) error {
 	if err := s.replace(moved.start, moved.end, ""); err != nil {
 		return err
 	}
-	if into.start < moved.start { // into contains moved, so the splicer has passed its attributes
+	// If into contains moved, the splicer has passed into's attributes, which setContent might change.
+	if into.start < moved.start {
 		return s.replace(into.contentEnd, into.contentEnd, text)
 	}
 	return s.setContent(into, into.contentEnd, text)

@@ -53,12 +53,13 @@ func checkCharset(charset string, body, original []byte) ([]byte, error) {
 	}
 	name := strings.NewReplacer("-", "", "_", "").Replace(charset)
 	switch fits := inCharset(name, body); {
-	case !fits && inCharset(name, original): // if the original does not fit either, the label is wrong
+	case !fits && inCharset(name, original): // if the original does not fit either, the declared charset is wrong
 		return nil, fmt.Errorf("the message is labelled %.60q, but the edited body has another charset: convert it first, and give that file with --body", charset)
 	case fits && strings.HasPrefix(name, "utf16"):
 		return bytes.TrimPrefix(fromUTF16(body, utf16Order(name, body)), bomUTF8), nil
 	case hasBOM(original):
-		// Many parsers refuse a byte order mark. One that an editor has added stays, so that CheckJSON reports it.
+		// Many parsers refuse a byte order mark, so it is overlooked only if the original has one too. Otherwise it
+		// stays in the result, and CheckJSON reports it.
 		return WithoutBOM(body), nil
 	}
 	return body, nil

@@ -11,6 +11,9 @@ import (
 	"io"
 )
 
+// This file has the compression side of [Check]: an edited body must be encoded as its message declares. decompress.go
+// has the compressions that [Decode] removes.
+
 // maxDecodedBytes bounds the memory for one unpacked or decoded body. [Decode] reports a larger body as a problem, and
 // [Check] accepts it unchecked.
 const maxDecodedBytes = 16 << 20
@@ -27,7 +30,7 @@ func unpackForCheck(encoding string, body, original []byte) (plain []byte, reada
 	switch {
 	case encoding == "":
 		return body, true, nil
-	case err != nil, !bytes.HasPrefix(body, []byte(magicBytes[encoding])):
+	case err != nil, !bytes.HasPrefix(body, []byte(magicBytes[encoding])): // without magic bytes, any start will do
 		return nil, false, errNotEncoded
 	case r != nil:
 		if plain, err = io.ReadAll(io.LimitReader(r, maxDecodedBytes)); err != nil {

@@ -75,7 +75,7 @@ func Check(original, edited *broker.Message) error {
 	if sameFormat && bytes.Equal(original.Body, edited.Body) {
 		return nil
 	}
-	// Many producers compress without declaring it. A compressed edit then needs the compression of the original.
+	// Many producers compress without declaring it. So check a compressed edit against the original's compression.
 	if sameFormat && format.encodings == "" && compressionOf(edited.Body, "") != "" {
 		format.encodings = compressionOf(original.Body, "")
 		originalFormat = format
@@ -87,7 +87,7 @@ func Check(original, edited *broker.Message) error {
 	if isPrefixedJSON(body) {
 		return nil
 	}
-	// A broken original may be the reason for the edit.
+	// Ignore an error here, because a broken original may be the reason for the edit.
 	originalBody, _, _ := unpackForCheck(originalFormat.encodings, original.Body, original.Body)
 	if binaryFormat.MatchString(format.mediaType) {
 		// A binary format is not validated. This only catches an edit that was left as JSON.

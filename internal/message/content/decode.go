@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// maxDepth limits how deeply lists and objects may be nested.
+	// maxDepth limits how deeply lists and objects may be nested. Reading JSON is exempt, but changing it is not.
 	maxDepth = 64
 	// maxEnvelopes limits how many envelopes, such as that of SNS, may lie within each other.
 	maxEnvelopes = 6
@@ -36,14 +36,14 @@ type Body struct {
 	Text []byte
 	// Problem says why the body, or a part of it, could not be read.
 	Problem error
-	// FieldProblem is set if single fields could not be read. The others can be filtered, hidden and edited.
+	// FieldProblem is set if single fields could not be read. The other fields can still be filtered, hidden and edited.
 	FieldProblem error
 	// Guessed is true if the names of fields come from a schema that fits the body, but that neither the message nor
 	// the user has named. The names may then be wrong.
 	Guessed bool
 
 	layers       []layer // from the outside in
-	labelledJSON bool    // the content type says JSON; not set for a body that begins like a JSON object
+	labelledJSON bool    // the content type says JSON; it is not consulted for a body that begins with {"
 	brokerName   string  // selects the schema registry
 
 	tree     *Value // the values of a binary format, with the types that Text lacks; nil for a text format
@@ -104,6 +104,7 @@ func (b *Body) decodeFormat(m *broker.Message, format declaredFormat) error {
 			return err
 		}
 	}
+	// If nothing can read a body that seems to begin with a schema id, the failed lookup of that id says most.
 	decoded, lookupErr := b.readFramed(m)
 	if decoded {
 		return nil

@@ -17,11 +17,12 @@ import (
 
 const gzipMagic = "\x1f\x8b\x08"
 
-// zlibHeaders are the first two bytes that zlib writes, one for each of its four groups of compression levels.
+// zlibHeaders are the first two bytes that zlib writes with its default window size, one for each of its four groups of
+// compression levels.
 var zlibHeaders = []string{"x\x01", "x\x9c", "x\xda", "x^"}
 
-// compressionOf returns the name of a body's compression, or "" if it has none. It goes by the first bytes, because the
-// label, which is the content encoding, is often missing.
+// compressionOf returns the name of a body's compression, or "" if it has none that [Decode] can unpack. It goes by the
+// first bytes, because label, the declared content encoding, is often missing.
 func compressionOf(body []byte, label string) string {
 	starts := func(prefix string) bool { return bytes.HasPrefix(body, []byte(prefix)) }
 	switch {

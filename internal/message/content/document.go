@@ -8,7 +8,7 @@ import (
 
 // This file has what Avro, protobuf and MessagePack share. A body in such a format is shown and edited as JSON. To
 // encode the edit, the format's writer compares each value before the edit (was) with the value after it (now), and
-// copies the original bytes of those that are unchanged. So an edit loses nothing that JSON cannot express.
+// copies the original bytes of those that are unchanged. So these keep even what JSON cannot express.
 
 // document is a decoded body in a binary format.
 type document struct {
@@ -124,7 +124,7 @@ func formerItems(was, now []*Value) []*Value {
 		if former[i] == nil && len(left) > 0 {
 			best := mostSimilar(left, item)
 			former[i] = left[best]
-			// Remove left[best] by shifting the few items before it.
+			// Remove left[best]. It is near the front, so shift the few items before it, and not the many after it.
 			copy(left[1:], left[:best])
 			left = left[1:]
 		}

@@ -62,7 +62,7 @@ func looksLikeJSONOrXML(body []byte) bool {
 }
 
 // isUndecodedBinary reports whether b, the body of m, is in a binary format that could not be decoded, as when its
-// schema is missing. An edit may replace a broken text with another text, but not such a body.
+// schema is missing. An edit must not replace such a body with JSON or XML, whereas it may replace a broken text.
 func (b Body) isUndecodedBinary(m *broker.Message) bool {
 	mediaType := declaredFormatOf(m).mediaType
 	declaresText := strings.Contains(mediaType, "json") || strings.Contains(mediaType, "xml") ||

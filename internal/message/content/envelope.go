@@ -45,8 +45,9 @@ func (b *Body) openEnvelope(envelopesLeft int) error {
 	return nil
 }
 
-// open replaces the payload's string in b.Text with the decoded payload. It leaves a payload that is not JSON, or that
-// is only a JSON string. That is an error if the payload is in Base64, because it then stays unreadable.
+// open replaces the payload's string in b.Text with the decoded payload. It changes nothing if the payload is not JSON,
+// or is only a JSON string. If such a payload is in Base64, open returns an error, because the payload then stays
+// unreadable.
 func (e envelope) open(b *Body, envelopesLeft int) (opened bool, err error) {
 	text, start, end := dlqformat.JSONMember(b.Text, e.member)
 	if text == "" {
@@ -90,7 +91,7 @@ func (e envelope) joinTrees(b *Body, outer, inner Body) error {
 	if envelopeErr != nil || payload == nil {
 		return cmp.Or(envelopeErr, payloadErr)
 	}
-	// An edit is compared with the envelope's own tree, so that must not change.
+	// Change a copy, because the encoder of a binary envelope compares an edit with the original tree.
 	joined := &Value{Kind: Object, Children: slices.Clone(tree.Children)}
 	payload.Name = e.member
 	joined.Children[slices.Index(tree.Children, tree.Member(e.member))] = payload

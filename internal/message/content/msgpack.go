@@ -20,8 +20,8 @@ import (
 // which gives its type. MessagePack has types that JSON lacks, such as bytes, times, two sizes of float, and keys that
 // are not strings. So the writer looks at the original's code to give an edited value the same type.
 
-// msgpackReader uses the library for single values, but walks maps and arrays itself. The library limits neither their
-// depth nor the size that they claim to have.
+// msgpackReader uses the library for single values, but walks maps and arrays itself. The library has no limit on their
+// depth, and allocates an array of whatever length the body claims.
 type msgpackReader struct {
 	valueCounter
 	*msgpack.Decoder
@@ -111,7 +111,7 @@ func msgpackFloat(f float64, code byte) *Value {
 		v = floatValue(f, 32)
 		v.Encoded = widened
 	}
-	if v.Kind == Number && !strings.ContainsAny(v.Text, ".e") { // or an edit would write it as an integer
+	if v.Kind == Number && !strings.ContainsAny(v.Text, ".e") { // without a point, an edit would write it as an integer
 		v.Text += ".0"
 	}
 	return v
@@ -156,7 +156,7 @@ func (r *msgpackReader) object(depth int) (*Value, error) {
 	n, err := r.DecodeMapLen()
 	for range n {
 		// A key may itself be a map, and its JSON is then the member's name. Keys within keys would double the escapes
-		// in that name at each level, so a key is read as if it were just above the depth limit.
+		// in that name at each level. So a key is read at a depth that leaves it at most one more level.
 		key, err := r.value(max(depth+1, maxDepth-1))
 		if err != nil {
 			return nil, err
@@ -173,8 +173,8 @@ func (r *msgpackReader) object(depth int) (*Value, error) {
 	return v, err
 }
 
-// isShownInBase64 reports whether a string or bytes were converted to Base64 because they are not UTF-8. Otherwise the
-// original bytes end with the text.
+// isShownInBase64 reports whether a string or bytes were converted to Base64 because they are not UTF-8. Without that
+// conversion, the original bytes are a header followed by the Text.
 func isShownInBase64(v *Value) bool { return !strings.HasSuffix(v.raw, v.Text) }
 
 // msgpackWriter encodes an edited tree. In its methods, now is the value to write, and was is that value before the
@@ -282,7 +282,7 @@ func (w *msgpackWriter) number(was, now *Value) error {
 	return cmp.Or(err, w.EncodeUint(n))
 }
 
-// text writes a JSON string as the type that was had: a time, bytes or a string.
+// text writes an edited string. JSON shows times and bytes as strings too, so the original's code decides the type.
 func (w *msgpackWriter) text(was *Value, text string) error {
 	switch code := was.raw[0]; {
 	case was.Kind == Unreadable:

@@ -46,8 +46,8 @@ import (
 const (
 	anyName = "google.protobuf.Any"
 
-	// In JSON, an Any has the URL of its content's type in the member anyType, followed by the content's fields.
-	// A content that has a JSON form of its own, or that is unreadable, is in the member anyValue instead.
+	// In JSON, an Any is an object with the URL of a type in the member anyType, followed by the fields of the message
+	// inside. If that message has a JSON form of its own, or is unreadable, it is in the member anyValue instead.
 	anyType  = "@type"
 	anyValue = "value"
 
@@ -132,8 +132,8 @@ func (r *protobufReader) anyMessage(d protoreflect.MessageDescriptor, data strin
 	return v
 }
 
-// withUnreadable adds to the Any v a content that cannot be decoded. It counts as Unnamed, because it may have fields
-// of any name.
+// withUnreadable adds a message that cannot be decoded to the Any v, and returns v. That message counts as Unnamed,
+// because it may have fields of any name.
 func (v *Value) withUnreadable(data string) *Value {
 	content := unreadableValue(data)
 	content.Unnamed = true

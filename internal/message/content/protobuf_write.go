@@ -23,7 +23,8 @@ type protobufWriter struct{ types *dynamicpb.Types }
 type replacements map[protowire.Number][]byte
 
 // applyTo returns message with the replacements. A field's new records take the position of its first old one, and new
-// fields go to the end. applyTo empties the entries that it has written in such a position.
+// fields go to the end. It sets an entry to nil once it has written it, which also drops that field's other old
+// records.
 func (changed replacements) applyTo(message string) (out []byte) {
 	records, _ := splitRecords(message) // a damaged message is replaced entirely
 	for _, record := range records {
@@ -147,7 +148,7 @@ func (w protobufWriter) field(f protoreflect.FieldDescriptor, was, now *Value) (
 		return w.entries(f, was, now)
 	case f.IsList():
 		return w.list(f, was, now)
-	case !f.HasPresence() && unchanged(defaultValue(f), now): // protobuf leaves out such a field if it has its default
+	case !f.HasPresence() && unchanged(defaultValue(f), now): // without presence, protobuf does not write a default
 		return nil, nil
 	}
 	return w.record(f, was, now)

@@ -74,7 +74,8 @@ func registryOf(brokerName string) *schemaCache {
 	}
 	own, listed := (*caches)[brokerName]
 	if !listed {
-		// `holdfast serve` names a virtual host that it has discovered ENTRY.HOST, after the configured broker.
+		// `holdfast serve` can discover further virtual hosts of a configured broker. It calls each ENTRY.HOST, where
+		// ENTRY is the name of that broker.
 		entry, _, _ := strings.Cut(brokerName, ".")
 		own = (*caches)[entry]
 	}

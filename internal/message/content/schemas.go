@@ -136,8 +136,9 @@ func (b *Body) readWithOneOf(candidates []schema, format string) error {
 	return b.addDocument(name, found)
 }
 
-// reconcile reports whether a and b, which two schemas have read from one body, have the same values. Unset protobuf
-// fields do not count, since they come from the schema. It removes from a those in which b differs.
+// reconcile reports whether a and b, which two schemas have read from one body, have the same values. An unset protobuf
+// field does not count, since its value is only the schema's default. reconcile removes such a field from a unless b
+// has it with the same value.
 func reconcile(a, b *Value) (agree bool) {
 	if a.Kind != b.Kind || a.Text != b.Text {
 		return false
@@ -161,9 +162,9 @@ func reconcile(a, b *Value) (agree bool) {
 	return true
 }
 
-// fits reports whether s is a believable schema for d, which it has read. Nearly any protobuf body would fit if it
-// could have fields that the schema lacks. So those are allowed only if the message names the schema, or if the user
-// has confirmed it and it is the only one of the declared format.
+// fits reports whether s is a believable schema for d, which it has read. Nearly any protobuf body would fit if unknown
+// fields were allowed. So they are allowed in two cases: the message names s, or the user has confirmed s and there is
+// no other schema of the declared format.
 func (s schema) fits(d document, onlyOfDeclaredFormat bool) bool {
 	switch {
 	case s.namedByMessage:

@@ -38,8 +38,8 @@ type Value struct {
 	unset bool
 	// xmlDocument is true for the Object that represents a whole XML document. Its member is the root element.
 	xmlDocument bool
-	// number is the number of a protobuf field, which a path may use in place of the Name. It is 0 if the schema covers
-	// the whole body.
+	// number is the number of a protobuf field, which a path may use in place of the Name. That is allowed only if the
+	// schema does not cover the whole body, so number is 0 otherwise.
 	number int32
 	// field is set if the value is a field of a protobuf message. It is nil for an entry of a map.
 	field protoreflect.FieldDescriptor
@@ -186,8 +186,8 @@ func (v *Value) Walk(visit func(*Value)) {
 	}
 }
 
-// Forms returns the texts as which a program may print a single value: its Text, its Encoded, and a decimal without
-// trailing zeros.
+// Forms returns the ways in which a program may print a single value: as its Text, as its Encoded, and for a decimal
+// also without trailing zeros.
 func (v *Value) Forms() []string {
 	forms := []string{v.Text}
 	if v.Encoded != "" {

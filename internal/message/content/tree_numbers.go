@@ -15,7 +15,7 @@ var decimalNumber = regexp.MustCompile(`^[-+]?(\d+\.?\d*|\.\d+)([eE][-+]?\d{1,3}
 // ParseNumber returns the exact value of a decimal number, or nil for other text. A float would not do, because it
 // cannot tell 64-bit ids apart.
 func ParseNumber(text string) *big.Rat {
-	const maxLength = 1100
+	const maxLength = 1100 // a longer text counts as no number
 	if len(text) > maxLength || !decimalNumber.MatchString(text) {
 		return nil
 	}

@@ -88,7 +88,8 @@ func (v *Value) OtherNames() (names []string) {
 // at visits the values at path within v. The path may begin with v's Branch or leave it out, so at tries both.
 func (v *Value) at(path string, visit func(*Value)) {
 	rest, startsWithBranch := v.cutBranch(path)
-	// If the last name could be both, a member wins: address.address is a field, even in a record of the type Address.
+	// If the last name fits both the Branch and a member, the member wins: address.address is a field, even in a
+	// record of the type Address.
 	namesMember := startsWithBranch && rest == "" && v.Member(path[1:]) != nil
 	if startsWithBranch && !namesMember {
 		v.within(rest, visit)
@@ -123,8 +124,8 @@ func (v *Value) within(path string, visit func(*Value)) {
 	switch {
 	case v.Kind == List:
 		for i, item := range v.Children {
-			// A path that does not begin with this item's index is passed on whole, since even a number may be the
-			// name of a member. But a nested list would take another item's index for its own.
+			// If the path does not begin with this item's index, rest is the whole path, since even a number may be the
+			// name of a member. But skip a nested list, which would mistake another item's index for one of its own.
 			rest, isChosen := cutName(path, strconv.Itoa(i))
 			if item.Kind == List && !isChosen && startsWithIndex.MatchString(path) {
 				continue
@@ -174,7 +175,7 @@ func (v *Value) cutAnyName(path string) (rest string, ok bool) {
 
 var startsWithIndex = regexp.MustCompile(`^\.\d+(\.|$)`)
 
-// cutName removes the first name from a path, if it is this one or *.
+// cutName removes the first name from a path, if that is name or *. Otherwise it returns the whole path and false.
 func cutName(path, name string) (rest string, ok bool) {
 	if rest, ok := cutExactName(path, name); ok {
 		return rest, true

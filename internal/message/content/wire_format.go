@@ -18,12 +18,11 @@ import (
 // readFramed.
 
 const (
-	// schemaIDHeader has the prefix if Confluent's serializer is set to keep it out of the body.
+	// schemaIDHeader has the bytes that otherwise begin the body, if Confluent's serializer is set to keep them out of it.
 	schemaIDHeader       = "__value_schema_id"
 	apicurioHeaderPrefix = "apicurio.value."
 
-	// glueVersion is the kind of an id of AWS Glue. Holdfast does not call Glue, so such a schema must come from a
-	// file.
+	// glueVersion is the schemaID.kind for AWS Glue. Holdfast does not call Glue, so such a schema must come from a file.
 	glueVersion = "Glue schema version"
 )
 
@@ -114,7 +113,8 @@ func (b *Body) skipPrefix(payload []byte) {
 // unpackFrame removes Glue's prefix and the compression behind it, and sets f.rest to the unpacked bytes. It does
 // nothing if f is not compressed.
 func (b *Body) unpackFrame(f *frame) error {
-	if !f.compressed || len(f.rest) > len(b.Text) { // rest is longer if it begins within a header
+	// If the prefix came from a header, rest may begin within that header, and is then longer than Text.
+	if !f.compressed || len(f.rest) > len(b.Text) {
 		return nil
 	}
 	b.skipPrefix(f.rest)
@@ -209,7 +209,7 @@ func (b *Body) readFrameWithFiles(m *broker.Message, f frame) bool {
 	if len(payload) > 0 && b.readPayload(payload, protobuf) {
 		return true
 	}
-	// Avro without a prefix may begin with any bytes, so try the whole text before what follows the supposed id.
+	// Avro without a prefix may begin with any bytes. So try the whole text first, and then what follows the supposed id.
 	avro := slices.DeleteFunc(schemasFor(m, "Avro"), func(s schema) bool { return s.descriptor != nil })
 	if len(f.rest) > 0 && (b.readPayload(b.Text, avro) || b.readPayload(f.rest, avro)) {
 		return true

@@ -17,8 +17,8 @@ import (
 // messageMatcher reports whether a message type is the one that a frame selects.
 type messageMatcher func(protoreflect.MessageDescriptor) bool
 
-// cutMessageType splits f.rest into the selection of a message type, and the payload. The matcher is nil if the
-// selection is broken.
+// cutMessageType splits f.rest, the bytes after the schema id, into the selection of a message type and the payload.
+// The matcher is nil if the selection is broken.
 func (f frame) cutMessageType() (messageMatcher, []byte) {
 	if f.id.kind == glueVersion {
 		rank, size := protowire.ConsumeVarint(f.rest)
@@ -50,8 +50,8 @@ func (f frame) cutMessageType() (messageMatcher, []byte) {
 	return func(d protoreflect.MessageDescriptor) bool { return slices.Equal(messageIndexes(d), indexes) }, payload
 }
 
-// skipIndexes drops the indexes that Apicurio may write after a name. It can tell them from the start of the payload,
-// because their small count would be read as a field with the invalid number 0.
+// skipIndexes drops the indexes that Apicurio may write after a name. They cannot be the start of the payload: as a
+// protobuf tag, their small count would give the field number 0, which is invalid.
 func skipIndexes(data []byte) []byte {
 	if indexes, rest := cutMessageIndexes(data); indexes != nil && !isProtobufMessage(data) && isProtobufMessage(rest) {
 		return rest
@@ -70,8 +70,8 @@ func isProtobufMessage(data []byte) bool {
 	return true
 }
 
-// hasName matches the message types with this short name. If one is at the top of its file, it matches no nested one in
-// that file.
+// hasName matches the message types with this short name. A type at the top of a file wins over nested ones of the same
+// name.
 func hasName(name string) messageMatcher {
 	return func(d protoreflect.MessageDescriptor) bool {
 		top := d.ParentFile().Messages().ByName(d.Name())

@@ -1,5 +1,5 @@
-// Package edit turns the replay of a failed message into the replay of its edited form. The commands and the failure
-// store's plans share it.
+// Package edit turns the replay of a failed message into the replay of its edited form. It is shared by the replays
+// from a broker and those from the failure store, Holdfast's database of failed messages.
 package edit
 
 import (
@@ -15,10 +15,11 @@ import (
 // Apply returns a copy of m's message with another body and other headers. It also adjusts replay, the action that
 // would have sent m unedited.
 //
-// The copy keeps the headers that the failure has added, even if headers lacks them, because a driver learns from them
-// the dead letter's format and its partition.
+// The copy keeps the headers that the failure has added, even if the new headers lack them. A driver needs them to
+// learn which library has written the dead letter, and from which partition it came.
 func Apply(m *broker.Stored, replay *broker.Action, body []byte, headers map[string]any) *broker.Message {
 	was := deadLetterOf(m)
+	// Capture has Holdfast's failure headers. They have a Reason if Holdfast has parked the message for an operator.
 	notParkedByHoldfast := m.Capture == nil || m.Capture.Reason == ""
 	added := dlqformat.AddedFields(was.Headers) // another library's failure headers that have ordinary names
 	edited := *m.Message
@@ -67,8 +68,8 @@ func followWrapper(was, now dlqformat.DeadLetter, replay *broker.Action) {
 	}
 }
 
-// Stamp has the replay of m add headers that say what was edited, and by whom. what is appended to the description of
-// earlier edits.
+// Stamp adds headers to the replay of m that say what was edited, and by whom. If m was edited before, what is appended
+// to the earlier description.
 func Stamp(m *broker.Message, replay broker.Action, what, by string) {
 	earlier, _ := m.Headers[broker.HeaderEdited].(string)
 	if raw, ok := m.Headers[broker.HeaderEdited].([]byte); ok {

@@ -28,8 +28,8 @@ const (
 	// flagCaptureInHeaders means that the Capture can be parsed from the headers again, so it is not stored twice.
 	flagCaptureInHeaders
 
-	// flagCaptureSeparate means that the Capture is stored in a table of its own. It differs from the headers, because
-	// the driver did not trust all of them.
+	// flagCaptureSeparate means that the envelope has the Capture as a second table of headers. The Capture can differ
+	// from the message's headers, as when the driver did not trust all of them.
 	flagCaptureSeparate
 
 	// flagCaptureInvalid means that the envelope ends with the text of CaptureErr.
@@ -93,7 +93,7 @@ func flagsOf(m *broker.Stored) (flags byte) {
 	return flags | flagCaptureSeparate
 }
 
-// readCapture parses failure headers, whichever queue they name.
+// readCapture parses failure headers. It gives ReadCapture no queue, so that it accepts the headers of any queue.
 func readCapture(fields map[string]any) (*broker.Capture, error) {
 	return broker.ReadCapture(func(name string) (any, bool) {
 		v, ok := fields[name]

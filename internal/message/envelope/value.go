@@ -74,7 +74,7 @@ func appendValue(b []byte, value any) []byte {
 		return b
 	default:
 		tag := slices.IndexFunc(fixedSizeTypes, func(zero any) bool { return reflect.TypeOf(zero) == reflect.TypeOf(v) })
-		if tag < 0 { // no broker delivers such a type, so its text will do
+		if tag < 0 { // any other type is stored as its text, such as the json.Number of an SQS attribute
 			return appendValue(b, fmt.Sprint(v))
 		}
 		b, _ = binary.Append(append(b, byte(tag)), binary.BigEndian, v) // this cannot fail for a type of fixed size

@@ -1,6 +1,6 @@
 // Package expiry tells the delay queue of a hand-built retry loop from a work queue whose consumer was too slow.
 // RabbitMQ records an expiry in both in the same way, in x-death. The difference matters for a replay: a message that
-// is sent back to a delay queue never expires there, and blocks the retries behind it.
+// is sent back to a delay queue could block the retries behind it.
 //
 // The evidence is the queue's name, and its route: the queues to which it dead-letters expired messages.
 package expiry
@@ -14,12 +14,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
-// routeKey is the key of the route in a stored message's Native map. Failure stores keep that map, so the key must not
-// change.
+// routeKey is the key of the route in a message's Native map, which has the broker's own details about it. Failure
+// stores keep that map in their databases, so the key must not change.
 const routeKey = "expires-to"
 
 // WithRoute returns a copy of a message's Native map that records a route: the queues that get the expired messages of
-// the queue in which it last expired. No queues remove the route.
+// the queue in which the message last expired. If queues is empty, it removes the route.
 func WithRoute(native map[string]string, queues []string) map[string]string {
 	copied := map[string]string{}
 	maps.Copy(copied, native)
@@ -39,7 +39,8 @@ var (
 	// wordPattern splits a name into words, at punctuation and also in camelCase.
 	wordPattern = regexp.MustCompile(`\p{Lu}*[\p{Ll}\p{Lo}\d]+|\p{Lu}+`)
 	delayWord   = regexp.MustCompile(`(?i)^(retry|retries|delay|delays|delayed|wait|waiting|backoff|ttl)(\d+[a-z]*)?$`)
-	fillerWord  = regexp.MustCompile(`(?i)^(\d+(ms|s|sec|m|min|h)?|q|queue)$`)
+	// fillerWord matches the other words that a delay queue's name may add, such as 5s or queue.
+	fillerWord = regexp.MustCompile(`(?i)^(\d+(ms|s|sec|m|min|h)?|q|queue)$`)
 )
 
 // IsDelay reports whether a queue's name has a word such as retry, delay or wait.
@@ -48,10 +49,10 @@ func IsDelay(queue string) bool {
 }
 
 // WorkQueue returns the work queue of a retry loop, or "" if that is unclear. A message has expired in the queue delay,
-// whose route may be unknown, and now lies in deadLetterQueue.
+// and now lies in deadLetterQueue. route is that of delay, and is empty if it is unknown.
 //
-// The work queue is the one after which deadLetterQueue is named, if the route leads there. Without a route, delay must
-// be named after it too. Otherwise it is the route's only queue, unless that is a delay queue too.
+// For orders.dlq, the work queue is orders if the route leads there. Without a route, it is orders if delay has a name
+// such as orders.retry.5s. Otherwise it is the route's only queue, unless that is a delay queue too.
 func WorkQueue(deadLetterQueue, delay string, route []string) string {
 	namedAfter := queuename.Source(deadLetterQueue)
 	switch {

@@ -1,5 +1,6 @@
-// Package fields has the one table of the plain fields that users can name, such as type or host, and says which
-// members of a triage.Entry have their values. Filters, the search index and the columns of lists all read it.
+// Package fields has the one table of the plain fields that users can name, such as type or host. It says which members
+// of a triage.Entry, the description of a failed message, have their values. Filters, the search index and the columns
+// of lists all read it.
 package fields
 
 import (

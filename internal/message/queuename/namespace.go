@@ -6,8 +6,7 @@ import "strings"
 // and orders. A namespace is the prefix of the queues that Holdfast creates. If name is queue itself, the namespace is
 // "".
 //
-// It reports false if name, or any of its endings that is longer than queue, exists as a queue. eu-orders is then a
-// queue in its own right, and not orders in the namespace eu.
+// It reports false if a queue eu-orders exists, since name then means that queue, and not orders in the namespace eu.
 func NamespaceBefore(name, queue string, exists func(queue string) bool) (namespace string, ok bool) {
 	if name == queue {
 		return "", true
@@ -16,7 +15,7 @@ func NamespaceBefore(name, queue string, exists func(queue string) bool) (namesp
 	if !ok || namespace == "" {
 		return "", false
 	}
-	// For acme-eu-orders, this asks about acme-eu-orders and eu-orders.
+	// A namespace may have hyphens too. For acme-eu-orders, this asks about acme-eu-orders and eu-orders.
 	for rest := name; rest != queue; _, rest, _ = strings.Cut(rest, "-") {
 		if exists(rest) {
 			return "", false

@@ -61,7 +61,8 @@ var (
 	suggestive   = regexp.MustCompile(`(?i)^` + wordsWith(hintAtStart) + `[._]|` + wordStart + wordsWith(hintAtEnd) + optionalNoun + `$`)
 	camelCase    = regexp.MustCompile(`([a-z])([A-Z])`)
 
-	// These match what a dead-letter queue's name adds to the name of its source. infix includes all after the word.
+	// These match what a dead-letter queue's name adds to the name of its source: .dlq in orders.dlq, dlq. in
+	// dlq.orders, and .dlq.eu in orders.dlq.eu.
 	suffix = regexp.MustCompile(`(?i)` + wordStart + wordsWith(noTrait) + optionalNoun + `$`)
 	prefix = regexp.MustCompile(`(?i)^` + wordsWith(noTrait) + optionalNoun + separator)
 	infix  = regexp.MustCompile(`(?i)` + separator + `(?:` + wordsWith(sureEvenInWord) + `|` + wordsWith(sureAsWord) + `)` + separator + `.*`)
@@ -89,7 +90,8 @@ func ForFailures(name string) bool {
 // Unmistakable reports whether a name has a word that nobody uses for a work queue, such as dlq.
 func Unmistakable(name string) bool { return unmistakable.MatchString(name) }
 
-// Conventional reports whether a name is unmistakable, or is what libraries call the error queue of a queue that exists.
+// Conventional reports whether a name is [Unmistakable], or is a library's name for the error queue of a queue that
+// exists, such as orders_error.
 func Conventional(name string, exists func(queue string) bool) bool {
 	owner := Owner(name)
 	if Unmistakable(name) {
@@ -115,8 +117,9 @@ func Source(name string) string {
 // NamedAfter reports whether name is that of a dead-letter queue for queue.
 func NamedAfter(name, queue string) bool { return queue != "" && Source(name) == queue }
 
-// Owner is [Source] for only the few conventions that libraries follow. It must stay narrow, because a replay trusts a
-// message's claim about its origin if the name of its dead-letter queue agrees with it.
+// Owner is [Source] for only the few conventions that libraries follow. It must stay narrow for safety: a dead letter's
+// headers may claim any queue as its origin, and a replay trusts that claim if it names the Owner of the dead-letter
+// queue.
 func Owner(name string) string {
 	for _, start := range []string{comqPrefix, springPrefix} {
 		if queue, ok := strings.CutPrefix(name, start); ok {
@@ -142,7 +145,8 @@ func Guesses(source string) (names []string) {
 	return names
 }
 
-// Overlap reports whether two names are equal, or one is a topic or stream and the other is TOPIC/GROUP.
+// Overlap reports whether two names are equal, or one is a topic or stream and the other is one of its consumer groups,
+// written TOPIC/GROUP.
 func Overlap(a, b string) bool {
 	return a == b || strings.HasPrefix(a, b+"/") || strings.HasPrefix(b, a+"/")
 }

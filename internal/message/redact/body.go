@@ -9,8 +9,9 @@ import (
 
 // This file hides the values in a JSON body, and keeps all its other bytes. redact.go has the rules that decide which.
 
-// Body returns a body without its hidden values, and the names of those. All other bytes stay as they are. It does not
-// decode the body, and hides all of it if it is not JSON and may have a hidden field. See also [Rules.Message].
+// Body returns a body without its hidden values, and the rules or other reasons that have hidden them. All other bytes
+// stay as they are. Unlike [Rules.Message], it does not decode the body. So it hides all of a body that is not JSON and
+// may have a hidden field.
 func (r Rules) Body(body []byte) (shown []byte, hidden []string) {
 	shown, hidden, _ = r.redactBody(body)
 	return shown, hidden
@@ -24,7 +25,7 @@ func (r Rules) Values(body []byte) []string {
 
 func (r Rules) redactBody(body []byte) (shown []byte, hidden, values []string) {
 	hidesFields := len(r.fields) > 0
-	isBinary := hidesFields && looksBinary(body) // it may have a hidden field without that field's name
+	isBinary := hidesFields && looksBinary(body) // binary data may have a field's value without its name
 	mayHaveField := hidesFields && !isBinary && r.mayContainField(body)
 	text := bytes.TrimPrefix(body, []byte("\ufeff")) // without a byte order mark
 	switch {
@@ -41,7 +42,8 @@ func (r Rules) redactBody(body []byte) (shown []byte, hidden, values []string) {
 	return body, nil, nil
 }
 
-// looksBinary also counts control characters, because protobuf may be all ASCII.
+// looksBinary reports whether body is not UTF-8, or has control characters. The second test catches protobuf, which may
+// be all ASCII.
 func looksBinary(body []byte) bool {
 	isControl := func(c rune) bool { return c < ' ' && c != '\t' && c != '\r' && c != '\n' }
 	return !utf8.Valid(body) || bytes.ContainsFunc(body, isControl)

@@ -17,8 +17,8 @@ import (
 type Masker struct {
 	rules Rules
 
-	// words has the words of the hidden values, in lower case. A distinctive one, such as a surname, is true, and is
-	// masked wherever it stands. A common one, such as "not", is false, and needs more evidence, such as quotes.
+	// words has the words of the hidden values, in lower case. A distinctive word, such as a surname, maps to true, and
+	// is masked wherever it stands. A common word, such as "not", maps to false, and needs more evidence, such as quotes.
 	words map[string]bool
 	// pairs has the words that are neighbours in a value, in either order.
 	pairs map[[2]string]bool
@@ -109,8 +109,9 @@ func (m *Masker) Mask(text string) string {
 	return out.String() + text[done:]
 }
 
-// Quoted returns the words that [Masker.Mask] takes out of text, with and without their escapes. With them, a caller
-// can mask an excerpt of text, such as a group's title, in which Mask would lack the context to find them.
+// Quoted returns the words that [Masker.Mask] takes out of text, with and without their escapes. A caller can use them
+// to mask an excerpt of text, such as a title that is made from an error. Mask itself might miss them there, because it
+// also goes by their context.
 func (m *Masker) Quoted(text string) Words {
 	quoted := Words{}
 	for _, s := range m.find(text) {

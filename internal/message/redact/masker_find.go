@@ -57,7 +57,7 @@ func (m *Masker) findPlain(text string) []span {
 	return append(m.findKnown(text, words), m.guess(text, words)...)
 }
 
-// findKnown finds the values that were added, in a text that has these words.
+// findKnown finds the values that were added to m. words are those of text.
 func (m *Masker) findKnown(text string, words []word) []span {
 	spans := append(m.findFragments(words), m.findNumbers(text)...)
 	for i, w := range words {
@@ -78,7 +78,7 @@ func (m *Masker) isValue(text string, w word) bool {
 	if !known {
 		return false
 	}
-	distinctive = distinctive || m.words[w.text] // 0504 may be distinctive although its key, 504, is not
+	distinctive = distinctive || m.words[w.text] // 0504 may be distinctive although its key without zeros, 504, is not
 	if distinctive && len(w.text) > 1 {
 		return true
 	}
@@ -101,12 +101,14 @@ func (m *Masker) isShortened(text string, words []word) bool {
 	if !known {
 		return false
 	}
-	if !distinctive && len(words) > 1 { // it also counts if the word before it is from a hidden value
+	// A common piece of a word counts as distinctive if the word before it is from a hidden value too.
+	if !distinctive && len(words) > 1 {
 		_, distinctive = m.words[words[len(words)-2].key()]
 	}
 	before := strings.TrimSuffix(text[:w.start], " ")
 	after := strings.TrimLeft(text[w.end:], " [\n")
-	// The text may have been cut off here. But every text ends somewhere, so its end alone is too weak a sign.
+	// If w is the last word, the text may have been cut off within the value. But every text ends somewhere, so that
+	// needs a second sign.
 	if after == "" && (distinctive || m.followsName(text, w)) {
 		return true
 	}

@@ -36,18 +36,19 @@ func (m *Masker) AddBody(message *broker.Message) (body content.Body, hidden, va
 	case len(values) == 0:
 		return body, hidden, values
 	case slices.Contains(hidden, WholeBody) && body.Problem != nil && !errors.Is(body.Problem, content.ErrGuessed):
-		// The body could not be decoded, and is the only value. If it is JSON, such as the form in which protobuf without
-		// a schema is shown, its values can still be added.
+		// The body could not be decoded, so values[0] is all of it. Its values can still be added if it is JSON, which
+		// is how protobuf without a schema is shown.
 		m.addUnreadable(values[0])
 		if !json.Valid([]byte(values[0])) {
 			named = nil
 		}
 	case slices.Contains(hidden, quotingText):
-		// A string was hidden because it quotes a hidden field. It may be the error itself, whose other words must stay
-		// readable. So take only that field from it, and redact again to get the values that are hidden by their names.
+		// A whole string was hidden because it quotes a hidden field. That string may be the error itself, whose other
+		// words must stay readable. So take only the quoted field from it.
 		for _, value := range values {
 			m.addEncoded(value, 0)
 		}
+		// Redact again without such strings, to get the values that are hidden for their own names.
 		onlyNamed := m.rules
 		onlyNamed.onlyNamed = true
 		_, _, named = onlyNamed.Message(message)
@@ -72,7 +73,7 @@ func (m *Masker) addUnreadable(data string) {
 // behind a date. It decodes the body again, because the first tree is masked by now.
 func (m *Masker) addBinaryForms(message *broker.Message) {
 	tree := content.Decode(message).BinaryTree()
-	if tree == nil { // the schema registry has failed since the first decoding
+	if tree == nil { // decoding can fail this time, if it needs the schema registry again
 		return
 	}
 	raw := string(message.Body)
@@ -104,9 +105,10 @@ func (m *Masker) AddHeader(name, text string) {
 	}
 }
 
-// addEncoded adds all values in a piece of JSON or XML, or else the text itself. depth counts the JSON strings around
-// it. Below maxQuoteDepth, a JSON string that seems to quote hidden fields gives only those fields. At that depth, it
-// is added whole.
+// addEncoded adds all values in a piece of JSON or XML, or else the text itself.
+//
+// depth counts the JSON strings around value. From a JSON string that seems to quote hidden fields, only those fields
+// are added. At maxQuoteDepth such a string is added whole, so callers pass that depth if every word is hidden.
 func (m *Masker) addEncoded(value string, depth int) {
 	if json.Valid([]byte(value)) {
 		m.addJSON(value, depth)

@@ -14,14 +14,14 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
-// Message decodes the body of m, and hides its values. It also returns the rules or other reasons that have hidden
-// something, and the hidden values themselves. Filters and lists may use the Tree of that body, in which a hidden value
-// is [Mask].
+// Message decodes the body of m, and replaces its hidden values with [Mask], both in its Text and in its Tree. It also
+// returns the rules or other reasons that have hidden something, and the hidden values themselves.
 func (r Rules) Message(m *broker.Message) (body content.Body, hidden, values []string) {
 	body = content.Decode(m)
 	text := body.Text
 
-	// Without all fields and their true names, a hidden field could be anywhere. So hide the whole body.
+	// If decoding has failed, or has only guessed the names of fields, a hidden field could be anywhere. So hide the
+	// whole body.
 	if body.Guessed && body.Problem == nil && len(r.fields) > 0 {
 		body.Problem = content.ErrGuessed
 	}

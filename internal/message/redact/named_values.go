@@ -27,7 +27,7 @@ var (
 	printedValue = regexp.MustCompile(`^(?:b?"[^"]*"?|b?'[^']*'?|[\w.&]*[{(\[]|[^\s,;&})\]]+)`)
 )
 
-// ignoredValues are not masked behind a hidden name.
+// ignoredValues stay visible even behind a hidden name, as in card=null.
 var ignoredValues = []string{"", "null", "none", "nil", "<nil>", "true", "false", Mask}
 
 // namedValues finds the values behind hidden names, as programming languages print their objects. It leaves sentences

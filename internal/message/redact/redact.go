@@ -29,11 +29,12 @@ type Rules struct {
 	headers []string   // in lower case
 	fields  [][]string // the names along each field's path, in lower case
 
-	// The rest is set on copies, during one call.
+	// The fields below are set only on a temporary copy of the rules, for the time of one search.
 
 	// quoteDepth counts the JSON strings around the document that is being read. A string may quote a whole document.
 	quoteDepth int
-	// onlyNamed leaves a string visible although it seems to quote a hidden field.
+	// onlyNamed leaves a string visible although it seems to quote a hidden field. [Masker.AddBody] sets it to get just
+	// the values that are hidden for their own names.
 	onlyNamed bool
 }
 
@@ -66,8 +67,8 @@ func (r Rules) Header(name string, value any, text string) bool {
 		// The RabbitMQ driver keeps the raw bytes of headers that it cannot parse here. They may contain any header.
 		return true
 	case isHoldfasts && ownName != "aside", name == "x-death":
-		// Holdfast's and RabbitMQ's records of a failure are hidden only if a rule names them. "aside" is no such
-		// record: it has headers of the producer that the broker would refuse in their usual place.
+		// Holdfast's and RabbitMQ's records of a failure are hidden only if a rule names them. x-holdfast-aside is
+		// searched like any other header, because it carries the producer's headers that RabbitMQ would refuse on a copy.
 		return slices.Contains(r.headers, strings.ToLower(name))
 	}
 	return r.isHiddenHeader(name) ||
@@ -77,7 +78,8 @@ func (r Rules) Header(name string, value any, text string) bool {
 		r.assignsHiddenHeader(text)
 }
 
-// assignsHiddenHeader reports whether text has NAME= for a header that a rule names, as the header baggage may.
+// assignsHiddenHeader reports whether text has NAME= for a header that a rule names. W3C's header baggage lists values
+// in that form.
 func (r Rules) assignsHiddenHeader(text string) bool {
 	return slices.ContainsFunc(r.headers, func(name string) bool { return strings.Contains(strings.ToLower(text), name+"=") })
 }
@@ -140,11 +142,11 @@ func (r Rules) mayQuoteField(text string) bool {
 	return false
 }
 
-// maxPathDepth bounds the time that one body takes. Anything deeper is hidden.
+// maxPathDepth bounds the time that one body takes. A value with more names in its path is hidden.
 const maxPathDepth = 64
 
-// matchingRule returns the rule that hides the value at path, or "". A rule must end with the last name of path. Its
-// other names must occur in path in order, but may have other names between them.
+// matchingRule returns the rule that hides the value at path, or "". A rule must end with the last name of path, and
+// its other names must occur before that, in order. So customer.email also hides customer.home.email.
 func (r Rules) matchingRule(path []string) (rule string) {
 	if len(path) > maxPathDepth {
 		return "what is nested too deeply"
@@ -166,6 +168,7 @@ func (r Rules) matchingRule(path []string) (rule string) {
 // enter steps from path into the member with this name. It returns the member's path, or else the rule that hides it. A
 // name with dots counts as several names.
 func (r Rules) enter(path []string, name string) (inner []string, rule string) {
+	// A body may repeat the message's headers, as in {"headers":{"Cookie":"…"}}.
 	holdsHeaders := func(outer string) bool { return strings.HasSuffix(outer, headersMember) }
 	if r.isHiddenHeader(name) && slices.ContainsFunc(path, holdsHeaders) {
 		return nil, "a header in the body"
@@ -182,6 +185,7 @@ func (r Rules) enter(path []string, name string) (inner []string, rule string) {
 // quotingText is the reason for hiding a whole string that seems to quote a hidden field or header.
 const quotingText = "a text that contains a hidden field"
 
+// quotesHidden reports whether a string in a body seems to quote a hidden field, or is JSON with a hidden header.
 func (r Rules) quotesHidden(text string) bool {
 	if r.mayQuoteField(text) {
 		return true

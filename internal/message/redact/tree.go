@@ -25,7 +25,7 @@ func (r Rules) redactTree(tree *content.Value) *treeRedactor {
 
 func (w *treeRedactor) value(v *content.Value, path []string) {
 	var rule string
-	if v.Branch != "" { // a rule may name the type that an Avro union has taken
+	if v.Branch != "" { // the type that an Avro union has taken, which a rule may name too
 		path, rule = w.enter(path, v.Branch)
 	}
 	switch {
@@ -49,7 +49,7 @@ func (w *treeRedactor) children(v *content.Value, path []string) {
 		} else {
 			w.value(child, inner)
 		}
-		if v.Own != nil && child.Hidden() { // Own, such as the amount of a Money, is computed from the members
+		if v.Own != nil && child.Hidden() { // Own, such as a Money's amount, would give the hidden member away
 			v.Own.Hide()
 		}
 	}

@@ -117,7 +117,8 @@ func (c *Client) fetchReferences(ctx context.Context, pending []reference) (map[
 }
 
 // handleError replaces err with an error that is safe to show: it has neither the URL nor the answer's body, which may
-// repeat a secret. After a 401, it also forgets the OAuth token, so that the next call gets a new one.
+// repeat a secret. After a 401, it also forgets the OAuth token, so that the next call gets a new one. It returns nil
+// for nil.
 func (c *Client) handleError(err error) error {
 	if answer, ok := errors.AsType[*sr.ResponseError](err); ok {
 		if answer.StatusCode == http.StatusUnauthorized {
@@ -146,7 +147,8 @@ type noAnswerError struct{ cause error }
 
 func (e noAnswerError) Error() string { return "no answer: " + e.cause.Error() }
 
-// Unreachable is a marker. Package content pauses its lookups after such an error, since they would fail too.
+// Unreachable is a marker. After an error with this method, package content pauses its lookups in the registry, because
+// those would fail too.
 func (noAnswerError) Unreachable() {}
 
 // confluent is the API that Confluent, Karapace and Redpanda share.
@@ -173,8 +175,8 @@ func (c confluent) byVersion(ref sr.SchemaReference) fetcher {
 	})
 }
 
-// fetcher makes a fetcher of get. It asks for a protobuf schema as source, because Karapace has no descriptors for
-// imports, and loses the maps in its other descriptors. It asks for the descriptor only if the source is unusable.
+// fetcher turns get into a fetcher. For protobuf it prefers the .proto source, and asks for the compiled descriptor
+// only if the source is unusable. Karapace has no descriptors for imports, and loses the maps in its other descriptors.
 func (c confluent) fetcher(get func(context.Context) (sr.Schema, error)) fetcher {
 	return func(ctx context.Context) (document, error) {
 		found, err := get(ctx)

@@ -74,7 +74,8 @@ func parseConfig(rawURL string) (*config, error) {
 
 func (c *config) checkParameters(scheme string) error {
 	for name := range c.query {
-		if !slices.Contains(parameters, name) { // not quoted: after an unescaped ?, it may be the rest of a password
+		// The error must not quote the name. If a password has an unescaped ?, the name may be the rest of that password.
+		if !slices.Contains(parameters, name) {
 			return fmt.Errorf("it has an unknown parameter: use only %s", strings.Join(parameters, ", "))
 		}
 		if scheme != "https" && slices.Contains(tlsfiles.Parameters, name) {

@@ -17,6 +17,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/connection/tlsfiles"
 )
 
+// This file sets up the requests to a registry: their login, which may need an OAuth token, and their HTTP client.
+
 const maxAnswerBytes = 1 << 20
 
 // newAPI returns a client for the API at base, which adds header to each request.

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 )
 
-// rootName is the file name for the schema that was asked for. Only its imports come with names.
+// rootName is the file name that the requested schema gets. A registry supplies names only for its imports.
 const rootName = "(root)"
 
 // describeProtobuf turns a schema and its imports into file descriptors in Base64, as package content expects them. It

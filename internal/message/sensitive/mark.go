@@ -8,8 +8,8 @@ import (
 )
 
 // Not every reader of a failed message has the rule that makes it secret. So the message can say so itself, in two
-// ways. A consumer calls [Mark] on the copy that it publishes, which replaces its errors for good. The failure store
-// calls [HideAs], which can be undone if the rule changes.
+// ways. A consumer calls [Mark] on the copy that it publishes, as for a retry, which replaces its errors for good. The
+// failure store, Holdfast's database of failed messages, calls [HideAs], which can be undone if the rule changes.
 
 // HiddenError replaces the error of a secret message, because that may quote the body. Readers recognise a secret
 // message by this text, so it is a stored format and must not change.
@@ -49,9 +49,11 @@ func IsMarked(c *broker.Capture) bool { return c != nil && IsMarkedError(c.Error
 // that map, so the key must not change.
 const hiddenAsKey = "sensitive-spelling"
 
-// HideAs returns a copy of m that is flagged as secret. spelling is the name of m's queue that the rule has matched. A
-// queue may have several names, which only its broker can confirm, so the flag lets readers without a broker hide m
-// too. Unlike [Mark], it keeps the errors. An empty spelling removes the flag.
+// HideAs returns a copy of m that is flagged as secret. Unlike [Mark], it keeps the errors. spelling is the name of m's
+// queue that the rule has matched, and an empty one removes the flag.
+//
+// A queue may have several names, such as its ARN, and only its broker can say that they mean the same queue. With the
+// flag, a reader that has no broker can hide m too.
 func HideAs(m *broker.Stored, spelling string) *broker.Stored {
 	copied := *m
 	copied.Native = map[string]string{}

@@ -50,8 +50,8 @@ func (p QueuePattern) Matches(name string) bool { return p.re.MatchString(name) 
 var wildcardsAsCommas = strings.NewReplacer("??", ", ", "?", ",")
 
 // AsTopicList returns the list of Kafka topics that the pattern may mean, such as a,b/GROUP for a?b/GROUP, or else "".
-// A pattern cannot have a comma, so people write ? for it. Such a pattern needs special care, because it does not match
-// */GROUP, which is the queue that the list's failed messages name.
+// A pattern cannot have a comma, so people write ? for it. But the failed messages of that list give their queue as
+// */GROUP, which the pattern does not match.
 func (p QueuePattern) AsTopicList() string {
 	topics, group, hasGroup := strings.Cut(p.Text, "/")
 	if !hasGroup || !strings.Contains(strings.Trim(topics, "?"), "?") {
@@ -60,8 +60,8 @@ func (p QueuePattern) AsTopicList() string {
 	return wildcardsAsCommas.Replace(topics) + "/" + group
 }
 
-// MatchesListOf returns the pattern's list of topics (see AsTopicList) with the group of queue, if the pattern matches
-// that, or else "". queue must be */GROUP or a list of topics, and may have other topics than the pattern.
+// MatchesListOf compares a pattern for a list of topics with a queue by their consumer group alone. For the pattern
+// a?b/g, it returns a,b/g if queue is */g or has several topics, such as b,c/g. Otherwise it returns "".
 func (p QueuePattern) MatchesListOf(queue string) string {
 	topics, _, _ := strings.Cut(p.AsTopicList(), "/")
 	queueTopics, group, _ := strings.Cut(queue, "/")
@@ -137,7 +137,8 @@ func (r Rule) On() bool { return len(r.keys)+len(r.queues) > 0 }
 // ErrKeyless says that a rule needs routing keys, and the broker has none.
 var ErrKeyless = errors.New("this broker has no routing keys: give secret messages their own queue, and write queue:NAME")
 
-// Check returns an error if a pattern is invalid, or if all are for routing keys and the driver's broker has none.
+// Check returns an error if a pattern is invalid. It returns [ErrKeyless] if all patterns are for routing keys, and the
+// driver's broker has none.
 func Check(patterns []string, driver any) error {
 	r, err := Parse(patterns)
 	if r.HasKeys() && len(r.queues) == 0 && Keyless(driver) {
@@ -170,8 +171,8 @@ func (r Rule) CoversPart(queue string) bool {
 	return slices.ContainsFunc(strings.Split(topics, ","), func(topic string) bool { return r.Covers(strings.TrimSpace(topic) + "/" + group) })
 }
 
-// coversTopic reports whether a message from a Kafka queue of several topics is covered as TOPIC/GROUP, by its own
-// topic.
+// coversTopic handles a message from a Kafka queue of several topics, which gives its queue as */GROUP. It reports
+// whether the rule covers TOPIC/GROUP for the message's own topic.
 func (r Rule) coversTopic(from broker.Origin) bool {
 	group, listed := strings.CutPrefix(from.Queue, "*/")
 	return listed && r.Covers(from.Exchange+"/"+group)

@@ -16,7 +16,6 @@ import (
 	"unicode"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
 // A Kafka queue is written TOPIC/GROUP, and in place of TOPIC it may have a list (a,b) or a regular expression (^a.*).
@@ -32,54 +31,6 @@ type Rule struct {
 	queues []QueuePattern
 
 	alsoCovers func(broker.Origin) bool // see [Rule.AlsoCovering]; may be nil
-}
-
-// QueuePattern is a pattern for the names of queues.
-type QueuePattern struct {
-	Text string // without "queue:"
-	re   *regexp.Regexp
-}
-
-// IsExact reports whether the pattern has no wildcard.
-func (p QueuePattern) IsExact() bool { return !strings.ContainsAny(p.Text, "*?") }
-
-// Matches reports whether the pattern matches name. It does not know the other spellings that the same queue may have.
-func (p QueuePattern) Matches(name string) bool { return p.re.MatchString(name) }
-
-// wildcardsAsCommas reads a?b as the list a,b, and a??b as the same list with a space.
-var wildcardsAsCommas = strings.NewReplacer("??", ", ", "?", ",")
-
-// AsTopicList returns the list of Kafka topics that the pattern may mean, such as a,b/GROUP for a?b/GROUP, or else "".
-// A pattern cannot have a comma, so people write ? for it. But the failed messages of that list give their queue as
-// */GROUP, which the pattern does not match.
-func (p QueuePattern) AsTopicList() string {
-	topics, group, hasGroup := strings.Cut(p.Text, "/")
-	if !hasGroup || !strings.Contains(strings.Trim(topics, "?"), "?") {
-		return ""
-	}
-	return wildcardsAsCommas.Replace(topics) + "/" + group
-}
-
-// MatchesListOf compares a pattern for a list of topics with a queue by their consumer group alone. For the pattern
-// a?b/g, it returns a,b/g if queue is */g or has several topics, such as b,c/g. Otherwise it returns "".
-func (p QueuePattern) MatchesListOf(queue string) string {
-	topics, _, _ := strings.Cut(p.AsTopicList(), "/")
-	queueTopics, group, _ := strings.Cut(queue, "/")
-	isList := queueTopics == "*" || isTopicList(queue)
-	if list := topics + "/" + group; topics != "" && isList && p.Matches(list) {
-		return list
-	}
-	return ""
-}
-
-// QueuePatterns returns the patterns for queues. The result is read-only.
-func (r Rule) QueuePatterns() []QueuePattern { return r.queues }
-
-// AlsoCovering returns a rule that also covers each queue for which covers is true. One queue may have several
-// spellings, such as its name and its ARN, and a caller that can ask the broker adds them this way.
-func (r Rule) AlsoCovering(covers func(broker.Origin) bool) Rule {
-	r.alsoCovers = covers
-	return r
 }
 
 // Parse reads patterns for a routing key or, after "queue:", for a queue. * matches any run of characters, and ?
@@ -106,11 +57,6 @@ func Parse(patterns []string) (Rule, error) {
 var errTopicList = errors.New("looks like a list or a pattern of Kafka's topics: write queue:*/GROUP for all that the group reads, " +
 	"or queue:TOPIC/GROUP for each secret topic. Give other queues each in a pattern of its own")
 
-func isTopicList(queue string) bool {
-	topics, _, hasGroup := strings.Cut(queue, "/")
-	return hasGroup && queuename.IsSeveralTopics(topics)
-}
-
 // compile turns a pattern into a regular expression. It refuses the special characters of RabbitMQ's bindings, NATS
 // subjects and regular expressions, because a pattern with those would silently match nothing.
 func compile(glob string) (*regexp.Regexp, error) {
@@ -129,6 +75,16 @@ func compile(glob string) (*regexp.Regexp, error) {
 		return nil, errors.New("is not valid text")
 	}
 	return re, nil
+}
+
+// QueuePatterns returns the patterns for queues. The result is read-only.
+func (r Rule) QueuePatterns() []QueuePattern { return r.queues }
+
+// AlsoCovering returns a rule that also covers each queue for which covers is true. One queue may have several
+// spellings, such as its name and its ARN, and a caller that can ask the broker adds them this way.
+func (r Rule) AlsoCovering(covers func(broker.Origin) bool) Rule {
+	r.alsoCovers = covers
+	return r
 }
 
 // On reports whether the rule has a pattern.

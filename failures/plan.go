@@ -48,7 +48,7 @@ type Plan struct {
 
 	Stage     Stage     `json:"stage"`
 	Note      string    `json:"note,omitempty"` // why the plan has stopped or was cancelled, or what it waits for
-	ChangedAt time.Time `json:"changed_at"`     // of the stage
+	ChangedAt time.Time `json:"changed_at"`     // when it entered its stage
 
 	Author   string    `json:"author"`
 	Why      string    `json:"why"`
@@ -69,6 +69,7 @@ type Plan struct {
 	Preview
 	Progress
 
+	// Held is about those of its messages that are not in the store, but wait on the broker.
 	Held HeldPart `json:"held,omitzero"`
 
 	// Server names the server that carries the plan out. It has last renewed its lease at SeenAt.
@@ -151,7 +152,7 @@ type Target struct {
 	// reports what becomes of each copy.
 	Ours bool `json:"ours,omitempty"`
 
-	// Republisher names the consumer's library if it needs a further permission to retry a copy: see
+	// Republisher names the consumer's library, if that library needs a further permission to retry a copy: see
 	// [triage.Republisher] and [triage.NeedsRetryPermission].
 	Republisher string `json:"republisher,omitempty"`
 
@@ -177,8 +178,8 @@ type Progress struct {
 	// their outcome yet. Their copies may have arrived.
 	Unconfirmed int64 `json:"unconfirmed,omitempty"`
 
-	// Quiet is true once the copies on which nobody has reported were consumed, and have not failed again in time: see
-	// [triage.EndTaken]. A later failure still counts.
+	// Quiet concerns the copies on which no consumer has reported. It is true once they have left their queue, and have
+	// had time to fail without doing so: see [triage.EndTaken]. A later failure still counts.
 	Quiet bool `json:"quiet,omitempty"`
 
 	Trial Trial `json:"trial,omitzero"`

@@ -26,8 +26,8 @@ type actionBuilder struct {
 	secrets sensitive.Rule // the messages that no plan may send
 	hidden  redact.Rules   // the values that a change must not reveal
 
-	// named has the queues of the filter as the broker spells them, by the id of a [Place] on that broker. It may be
-	// nil.
+	// named has the queues that the filter names, as each broker spells them. The key is the id of a message's parked
+	// or dead-letter queue, its [Place], which implies the broker. It may be nil.
 	named map[int64][]string
 }
 
@@ -83,6 +83,7 @@ func (b *actionBuilder) action(m storedMessage) (a broker.Action, refusal string
 	if a.Target.Direct && changesKey {
 		return a, queues.RetryPermission.Refusef("its copy goes by the default exchange, where the key cannot change, unless its library may write to the exchange of the replay")
 	}
+	// If m is an edited copy that has failed, the new edit applies to its original.
 	sent := m.unedited().Stored
 	b.applyEdit(sent, &a)
 	dlqformat.RestoreSQSNumbers(sent.Message.Headers, sent.Native)
@@ -95,7 +96,9 @@ func (b *actionBuilder) replayAction(m storedMessage) (a broker.Action, refusal 
 	options := b.replay
 	options.ID = b.replayIDFor(m)
 	options.Named = slices.Concat(options.Named, b.named[m.queueID])
-	if owner := b.Owners[m.Queue]; owner != "" && triage.Source(m.Stored) == "" { // see plan_own_letters.go
+	// A dead letter that does not say where it failed goes to the only queue that uses its dead-letter queue: see
+	// plan_own_letters.go.
+	if owner := b.Owners[m.Queue]; owner != "" && triage.Source(m.Stored) == "" {
 		options.Queue = owner
 		options.BelongsToQueue = b.adopts
 	}

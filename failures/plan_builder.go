@@ -107,13 +107,13 @@ type planBuilder struct {
 	hash           hash.Hash              // becomes [Preview].Hash
 	seed           maphash.Seed           // for seenIdentities
 	seenIdentities map[uint64]bool        // see [planBuilder.recordIdentity]
-	copies         *replayHistory         // finds the dead letters that repeat one in another queue
+	history        *replayHistory         // finds the dead letters that repeat one in another queue
 	origins        queues.Origins         // where the messages of a redirected replay have failed
 	patience       time.Duration          // the longest time that a message may take to fail again
 	limit          int                    // the most messages to take
 	tried          map[int64]changeResult // what Changes do to the current batch, by message number
 	earlierEdits   []*planRecord          // the other plans that edit; nil until a message needs them
-	holds          []holdAnswer           // the matching messages that are held on the broker
+	holds          []holdAnswer           // the matching messages that wait on the broker: see plan_held.go
 	dry            *dryRun                // if it is set, nothing is written
 }
 
@@ -140,7 +140,7 @@ func (pb *planBuilder) loadFacts(t *tx) {
 	for _, place := range loadDrainedQueues(t) {
 		pb.brokerNames[place.id] = place.Broker
 	}
-	pb.copies = newReplayHistory(pb.brokerNames)
+	pb.history = newReplayHistory(pb.brokerNames)
 	pb.loadRules(t)
 }
 
@@ -215,7 +215,7 @@ func (pb *planBuilder) build(ctx context.Context, by Act) error {
 	return err
 }
 
-// addAll adds messages until the plan has reached its limit, and counts the rest as Beyond.
+// addAll adds messages until the plan has reached its limit, and counts the rest in [Preview].Beyond.
 func (pb *planBuilder) addAll(ctx context.Context, seqs []int64) (err error) {
 	report := progressOf(ctx, min(len(seqs), pb.limit))
 	for err == nil && len(seqs) > 0 && int(pb.Total) < pb.limit {
@@ -315,9 +315,9 @@ func (pb *planBuilder) updatePlan(ctx context.Context, do func(*tx)) error {
 	})
 }
 
-// followRedirect corrects Places for a plan that sends its messages to another queue. A copy that fails there may not
-// come back through the failure queue of its original. So the trial must watch the one in which the target's failures
-// have last arrived, if the store has seen any.
+// followRedirect corrects Places, the failure queues that a trial watches, for a plan that redirects its messages. A
+// copy that fails in the new queue may reach another failure queue than its original did. So the trial watches the one
+// in which the new queue's failures have last arrived, if the store has seen any.
 func (pb *planBuilder) followRedirect(t *tx) {
 	if pb.Queue == "" {
 		return
@@ -332,7 +332,7 @@ func (pb *planBuilder) followRedirect(t *tx) {
 	}
 }
 
-// finish completes the preview, and makes the plan [Ready]. It cancels a plan without messages.
+// finish adds the held messages, completes the preview, and makes the plan [Ready]. It cancels a plan without messages.
 func (pb *planBuilder) finish(t *tx, by Act) {
 	pb.addHeld(t)
 	pb.Hash = hex.EncodeToString(pb.hash.Sum(nil)[:6])

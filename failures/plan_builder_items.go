@@ -59,7 +59,7 @@ func (pb *planBuilder) choose(t *tx, parsed []*parsedMessage) (items []planItem)
 		case edited[current.seq] && !pb.edits():
 			countText(&pb.Refused, "an edited copy was sent, and this plan would send the original: edit it again")
 		case taken[current.seq] != nil && taken[current.seq].Stage.Final():
-			// Not in Taken, for which people are advised to cancel that plan.
+			// Counting it in Taken would advise people to cancel a plan that is cancelled already.
 			countText(&pb.Refused, fmt.Sprintf("plan %d is cancelled, but a copy may be on its way: try again in a moment", taken[current.seq].ID))
 		case taken[current.seq] != nil:
 			pb.Taken[taken[current.seq].ID]++
@@ -101,8 +101,8 @@ func sentEdited(t *tx, messages []messageState) map[int64]bool {
 	return edited
 }
 
-// linkGroups records that the plan has messages of these groups, so that a group's audit log shows the plan. It returns
-// the id of the root group of each message's bin.
+// linkGroups records that the plan has messages of these groups, so that a group's audit log shows the plan. For each
+// message's [bin], it returns the group that people see: the message's own, or the one to which that was joined.
 func (pb *planBuilder) linkGroups(t *tx, messages []messageState) map[int64]string {
 	var bins []int64
 	for _, m := range messages {
@@ -171,7 +171,7 @@ func (pb *planBuilder) checkMessage(t *tx, m *parsedMessage, a broker.Action, re
 	move := pb.move()
 	move.Message = moves.FactsOf(m.Stored, a, pb.secrets)
 	if pb.Edit == nil && !repeat {
-		move.Message.SentFrom = pb.copies.sentFrom(t, m)
+		move.Message.SentFrom = pb.history.sentFrom(t, m)
 	}
 	if move.Message.SentFrom != "" {
 		pb.CopiesIn[m.Queue] = true
@@ -189,11 +189,13 @@ func (pb *planBuilder) checkMessage(t *tx, m *parsedMessage, a broker.Action, re
 // body, the same source queue, and an id in common. It does not matter how often each was replayed, because after a
 // restore the store may have both an original and its copy that failed again.
 func (pb *planBuilder) recordIdentity(m *parsedMessage) (duplicate bool) {
-	// A message has several ids, because a copy may have gained failure headers, with an id that its original lacks.
+	// Each of a message's ids is compared, because a copy may have gained failure headers, with an id that its original
+	// lacks.
 	//
-	// Without a message id, the header that a replay, a give-back or an import has added links the two. The first two
-	// contain the number of the original. So a copy from another store may be mistaken for a duplicate of the message
-	// with that number and the same body. A needless warning is better than a missing one.
+	// If a message has no message id, only a header from a replay, a give-back or an import links it to its copy. Those
+	// of replays and give-backs contain the number of the original, so "#" and that number serve as an id. A copy from
+	// another store may thus be mistaken for a duplicate of our message with that number and the same body. A needless
+	// warning is better than a missing one.
 	names := []string{m.id(), m.entry.MessageID}
 	if m.entry.MessageID == "" {
 		imported, _ := m.Message.Headers[broker.HeaderImported].(string)
@@ -250,10 +252,10 @@ func (pb *planBuilder) targetIndex(brokerName, queue string) int {
 
 // timeToFailAgain is how long a copy of the message may take to fail again: see [Request].Patience. receipts says
 // whether the store collects the reports of Holdfast's consumers.
-func (r *parsedMessage) timeToFailAgain(receipts bool) time.Duration {
-	e := &r.entry
+func (m *parsedMessage) timeToFailAgain(receipts bool) time.Duration {
+	e := &m.entry
 	reports := receipts && e.Reason != "" && e.ErrorType != queues.ParkedByHandType
 	return outcome.Failure{
-		Began: cmp.Or(e.FirstFailedAt, e.Timestamp), Ended: r.failedAt, Attempts: e.Attempt, Replayed: e.Replays > 0, Reports: reports,
+		Began: cmp.Or(e.FirstFailedAt, e.Timestamp), Ended: m.failedAt, Attempts: e.Attempt, Replayed: e.Replays > 0, Reports: reports,
 	}.TimeToRepeat()
 }

@@ -56,8 +56,8 @@ func (ps Plans) ChangeEdit(ctx context.Context, id int64, changes []string, by A
 }
 
 // unfinishedMessages returns the numbers of the plan's messages that still need a replay: those that it has not sent,
-// and the stored copies of those that have failed again. The plan's filter might not find a failed copy, which has a
-// new number, and often another group.
+// and the stored copies of those that have failed again. It finds such a copy by the column again, and not by the
+// plan's filter, because the copy has a new number, and often another group.
 func (p *planRecord) unfinishedMessages(t *tx) (seqs []int64) {
 	states := []string{string(Waiting)}
 	for _, state := range p.Again {

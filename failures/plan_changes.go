@@ -52,8 +52,8 @@ type changeResult struct {
 	growth  int    // of its body, in bytes; may be negative
 }
 
-// tryChanges applies the changes to a batch for the preview, and keeps the results in tried. It needs no transaction,
-// so that decoding the bodies need not hold a lock.
+// tryChanges applies the changes to a batch for the preview, and keeps the results in pb.tried. It needs no
+// transaction, so that decoding the bodies need not hold a lock.
 func (pb *planBuilder) tryChanges(parsed []*parsedMessage) {
 	if len(pb.Changes) == 0 {
 		return

@@ -25,7 +25,8 @@ func (ps Plans) Get(ctx context.Context, id int64) (found Plan, err error) {
 			found.blocked = true
 			found.Note = fmt.Sprint("is scheduled after plan ", other.ID, ", which sends to the same queue")
 		}
-		// upto: would hide the newer messages. The search fails if retention has removed a group that the filter names.
+		// Count the messages that have arrived since, which a condition upto: in the filter would hide. The search
+		// fails if retention has removed a group that the filter names, and then Newer stays zero.
 		if s, err := newSearch(t, p.Filter.Without("upto")); err == nil && p.Beyond == 0 {
 			found.Newer = p.countNewer(t, s)
 		}
@@ -56,8 +57,8 @@ func (ps Plans) List(ctx context.Context, p Paging) (page Page[Plan], err error)
 
 var unfinishedStages = []Stage{Choosing, Ready, Asked, Trying, Running, Paused, Stopped}
 
-// change applies do to a plan in one transaction, and saves the plan. The plan must be in one of these stages.
-// Otherwise the error says that one cannot verb it.
+// change applies do to a plan in one transaction, and saves the plan. The plan must be in one of these stages. verb is
+// for the error if it is not, as in "you cannot pause plan 7".
 func (ps Plans) change(ctx context.Context, id int64, by Act, verb string, stages []Stage, do func(*tx, *planRecord) error) error {
 	return by.transact(ctx, ps.db, "changing a plan", func(t *tx) error {
 		p, err := findPlanInScope(t, id)
@@ -82,8 +83,8 @@ func (ps Plans) Start(ctx context.Context, id int64, by Act) error {
 		if p.Stage == Asked && loadPolicy(t).Approval { // if the policy no longer demands one, it may start
 			return errorf(ErrConflict, "you cannot start plan %d, because it needs the approval of a second person", id)
 		}
-		// A start by hand ends the wait for a release. A plan that keeps trying goes on doing so, unless its time is
-		// over.
+		// A start by hand ends the wait for a release. A plan that retries at intervals goes on doing so, unless its
+		// time is over.
 		p.AwaitsRelease = false
 		if p.Retry != nil {
 			if p.Retry.AfterRelease || t.Now.After(p.Retry.Until) {
@@ -91,7 +92,9 @@ func (ps Plans) Start(ctx context.Context, id int64, by Act) error {
 			}
 		}
 		p.Starter = by.By
-		if p.Stage != Asked { // a waiver holds for one start, and an Asked plan has not had that yet
+		// A new start ends an earlier [Plans.ContinueDespiteFailures]. In the stage Asked, that request is still
+		// pending.
+		if p.Stage != Asked {
 			p.Trial.Waived = false
 		}
 		if loadPolicy(t).Approval && p.Approver == "" && p.Kind != GiveBack {
@@ -104,7 +107,7 @@ func (ps Plans) Start(ctx context.Context, id int64, by Act) error {
 }
 
 // start moves a plan that needs no more approval to its trial, or straight to [Running] if it has none. A plan that
-// awaits a release is paused instead. happened is as in [planRecord.enterStage].
+// awaits a release is paused instead. happened is for the audit log, such as "started".
 func (p *planRecord) start(t *tx, by Act, happened string) {
 	if p.AwaitsRelease {
 		p.enterStage(t, Paused, by, happened)
@@ -143,7 +146,7 @@ func (ps Plans) Approve(ctx context.Context, id int64, hash string, by Act) erro
 // Pause pauses a plan within a second. No other plan can take its messages meanwhile.
 func (ps Plans) Pause(ctx context.Context, id int64, by Act) error {
 	return ps.change(ctx, id, by, "pause", []Stage{Trying, Running, Paused}, func(t *tx, p *planRecord) error {
-		if p.Stage == Paused && !p.Waits() { // one that waits would go on by itself, so it can still be paused
+		if p.Stage == Paused && !p.Waits() { // a plan that Waits would go on by itself, so it can be paused
 			return errorf(ErrConflict, "you cannot pause plan %d, because its stage is %q", id, p.Stage)
 		}
 		p.AwaitsRelease = false

@@ -141,7 +141,7 @@ func (d *dryRun) checkMessages(ctx context.Context, items []planItem) error {
 		if why, refused := errors.AsType[refusal](err); refused {
 			d.result.Moved--
 			countText(&d.builder.Refused, sanitize(why.Error(), maxLine))
-		} else if err != nil { // the broker has failed, which refuses nothing; it is not asked again
+		} else if err != nil { // a failing broker is no refusal; do not ask it again
 			d.warn(sanitize(err.Error(), maxLine))
 			delete(d.publisher.brokers, brokerName)
 		}
@@ -165,19 +165,19 @@ func (d *dryRun) checkExists(ctx context.Context, i int) error {
 
 // checkTargets polls each target queue, and records the warnings and the refusal that a plan would get at its start.
 func (d *dryRun) checkTargets(ctx context.Context) {
-	p := d.builder
-	for i, target := range p.Targets {
+	pb := d.builder
+	for i, target := range pb.Targets {
 		if b := d.publisher.brokers[target.Broker]; b != nil {
 			target.Seen, _ = b.pollQueue(ctx, target.Queue) // Trouble has the error
-			target.Seen.At = p.MadeAt
+			target.Seen.At = pb.MadeAt
 		} else {
 			d.warn(fmt.Sprintf("queue %s was not checked, because this dry run cannot reach the broker %s: a plan may refuse more", target.Queue, target.Broker))
 		}
-		if target.Seen.Rules.CountsHeaders { // towards the queue's limit in bytes, but Bytes has only the bodies
+		if target.Seen.Rules.CountsHeaders { // the queue's limit counts headers, but Bytes has only the bodies
 			target.Bytes = d.storedBytes[i]
 		}
-		d.result.Warnings = append(d.result.Warnings, p.targetWarnings(target, p.MadeAt)...)
-		for _, risk := range p.risksAt(target, target.Count) {
+		d.result.Warnings = append(d.result.Warnings, pb.targetWarnings(target, pb.MadeAt)...)
+		for _, risk := range pb.risksAt(target, target.Count) {
 			if risk.Level == queues.Refuse && d.result.Refusal == "" {
 				d.result.Refusal = risk.String()
 				d.result.Moved = 0
@@ -190,18 +190,18 @@ func (d *dryRun) checkTargets(ctx context.Context) {
 
 // describe copies the preview into the result, and adds the sample.
 func (d *dryRun) describe(t *tx) error {
-	p := d.builder
-	d.result.Warnings = slices.Concat(p.wrapperWarnings(), p.earlierEditWarnings(), d.result.Warnings)
-	d.result.Groups = p.Groups
-	d.result.Held = p.Held
-	d.result.Wrappers = p.Wrappers
-	d.result.FirstBody = p.firstBody(t, d.sample)
-	d.result.Warnings = append(d.result.Warnings, d.result.FirstBody.Warnings(p.Wrappers)...)
-	d.result.Refused = p.Refused
-	d.result.Taken = p.Taken
-	d.result.Beyond = p.Beyond
-	d.result.Unchecked = p.Unchecked
-	d.result.Difference = p.diffOf(t, d.sample)
+	pb := d.builder
+	d.result.Warnings = slices.Concat(pb.wrapperWarnings(), pb.earlierEditWarnings(), d.result.Warnings)
+	d.result.Groups = pb.Groups
+	d.result.Held = pb.Held
+	d.result.Wrappers = pb.Wrappers
+	d.result.FirstBody = pb.firstBody(t, d.sample)
+	d.result.Warnings = append(d.result.Warnings, d.result.FirstBody.Warnings(pb.Wrappers)...)
+	d.result.Refused = pb.Refused
+	d.result.Taken = pb.Taken
+	d.result.Beyond = pb.Beyond
+	d.result.Unchecked = pb.Unchecked
+	d.result.Difference = pb.diffOf(t, d.sample)
 	var seqs []int64
 	for _, it := range d.sample {
 		seqs = append(seqs, it.seq)

@@ -33,7 +33,8 @@ var errTakenOver = errors.New("another server has taken the plan over")
 
 // planExecutor carries out a plan under one lease. It alternates between a transaction, [planExecutor.step], and
 // waiting for its publisher's goroutine to finish a batch. After a failed send, it settles the batches in flight, and
-// ends. The next lease goes on from the plan's cursor.
+// ends. The next lease goes on from the plan's Cursor, the message number up to which all is settled. plan_lease.go
+// explains reserving and settling.
 type planExecutor struct {
 	db        database
 	id, token int64 // the plan's id, and this lease's fencing token
@@ -47,7 +48,7 @@ type planExecutor struct {
 	cancelPublishing func()
 
 	inFlight []*reservedBatch // reserved and not settled, oldest first
-	held     *heldBacklog     // nil until it has sent the stored messages
+	held     *heldBacklog     // what is left to send from a hold queue; nil until the stored messages are sent
 	stopErr  error            // why it reserves no more; errUnsent for an orderly stop
 	finished bool             // it has released the lease
 
@@ -204,7 +205,8 @@ func (e *planExecutor) releaseLease(t *tx, p *planRecord) {
 		return
 	}
 	needsPerson := broker.Permanent(e.stopErr) && !inDoubt
-	scansBroker := !e.publisher.sender.fromStore() // each new scan may count as a delivery, so none is made unasked
+	// A mirror's plan scans a queue for each try, which may count as a delivery. So a person must ask for the next.
+	scansBroker := !e.publisher.sender.fromStore()
 	switch {
 	case inDoubt && p.Doubts >= maxUnconfirmedLeases:
 		p.enterStage(t, Stopped, systemActf("copies got no confirm %d times in a row, and each time may have left duplicates: %v", p.Doubts, e.stopErr), "stopped")
@@ -212,6 +214,6 @@ func (e *planExecutor) releaseLease(t *tx, p *planRecord) {
 		p.enterStage(t, Stopped, systemActf("%v", e.stopErr), "stopped")
 	default:
 		p.Note = sanitize("needs the broker: "+e.stopErr.Error(), maxNote)
-		p.Until = t.Now.Add(brokerRetryDelay) // other servers wait that long too
+		p.Until = t.Now.Add(brokerRetryDelay) // no server claims the plan before then
 	}
 }

@@ -165,8 +165,8 @@ func (s *Server) clearDrainedFlags(ctx context.Context) error {
 	return err
 }
 
-// returnMark returns the value of [broker.HeaderImported] for a message that is given back. If the message has one from
-// an import, that stays, because the import looks for it when it is run again, to avoid duplicates.
+// returnMark returns the value of [broker.HeaderImported] for a message that is given back. A value from an import or
+// an earlier give-back stays. An import that is run again looks for its value, to avoid duplicates.
 func (b *actionBuilder) returnMark(m storedMessage) string {
 	if mark, _ := m.Message.Headers[broker.HeaderImported].(string); importMarkPattern.MatchString(mark) {
 		return mark

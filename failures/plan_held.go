@@ -78,7 +78,7 @@ const (
 
 // heldItem is one held message in one plan.
 type heldItem struct {
-	number  int64 // counts from 1 in each plan; its [replayID] has it negated, to tell it from a stored message
+	number  int64 // counts from 1 in each plan; a [replayID] has it negated, unlike a stored message's number
 	target  int   // an index into the plan's Targets
 	state   State
 	onTrial bool       // the current trial has counted it as sent
@@ -175,8 +175,8 @@ func (p heldView) beginTrial(t *tx) {
 	}
 }
 
-// applyOutcomes is [planRecord.applyOutcomes] for held items. It also accepts an outcome for an item that is not
-// recorded as sent, because the outcome proves that a copy has arrived.
+// applyOutcomes records the consumers' reports on held items, as [planRecord.applyOutcomes] does for stored ones. It
+// also accepts an outcome for an item that is not recorded as sent, because the outcome proves that a copy has arrived.
 func (p heldView) applyOutcomes(t *tx, bySeq map[int64][]replayOutcome) {
 	if p.Held.Total == 0 {
 		return
@@ -211,23 +211,23 @@ func (p heldView) errorLine(t *tx, report replayOutcome) string {
 	return sanitize(lines[report.failedAgainSeq], maxLine)
 }
 
-// leave takes the unsent held messages out of a plan that is to go on by itself. Their consumer tries them again
-// anyway, just as that plan would.
-func (p heldView) leave(t *tx) {
+// leaveToConsumer takes the unsent held messages out of a plan that keeps trying or waits for a release. Their consumer
+// tries them again anyway, just as that plan would.
+func (p heldView) leaveToConsumer(t *tx) {
 	if p.Held.ToGo > 0 {
 		p.change(t, p.items(t, `state = $2`, string(Waiting)), heldLeft)
 	}
 }
 
-// leaveIfScheduled catches up on leave for a plan that an older release has scheduled, which does not know held
-// messages.
+// leaveIfScheduled calls leaveToConsumer for a plan that goes on by itself. An older release, which does not know held
+// messages, may have scheduled the plan without that.
 func (p heldView) leaveIfScheduled(t *tx) {
 	if p.Retry != nil || p.Release != "" {
-		p.leave(t)
+		p.leaveToConsumer(t)
 	}
 }
 
-// checkSchedule refuses to schedule a plan that would have nothing to send after leave.
+// checkSchedule refuses to schedule a plan that would have nothing to send after leaveToConsumer.
 func (p heldView) checkSchedule() error {
 	if p.Held.ToGo > 0 && p.Cursor >= p.Last {
 		return errorf(ErrConflict, "plan %d has only held messages left, which their consumer tries again by itself: start it now, or cancel it", p.ID)

@@ -37,7 +37,8 @@ func (pb *planBuilder) addHeld(t *tx) {
 	}
 }
 
-// reportedFirst moves the answers that are [holdAnswer].Unreported to the end, and otherwise keeps their order.
+// reportedFirst sorts the answers for a plan. The queues from which no consumer's report can arrive go to the end,
+// because their messages get no trial. Otherwise the order stays.
 func reportedFirst(answers []holdAnswer) []holdAnswer {
 	var reported, unreported []holdAnswer
 	for _, a := range answers {

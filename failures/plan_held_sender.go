@@ -181,7 +181,7 @@ func (b *heldBatch) finish(result triage.Outcome, err error) {
 	defer b.mu.Unlock()
 	picked := slices.Concat(slices.Collect(maps.Values(b.picked))...)
 	if _, refused := errors.AsType[*moves.RefusedError](err); refused {
-		// The checker is asked after a pick, so the last one was not sent.
+		// The checker has refused the whole replay. It is asked after a pick, so the last picked message was not sent.
 		picked = slices.DeleteFunc(picked, func(number int64) bool { return number == b.lastPicked })
 	}
 	var outcome error
@@ -215,7 +215,7 @@ func (p heldView) settle(t *tx, b *heldBatch) (retryErr error) {
 		waiting = p.items(t, `state = $2 AND target = $3`, string(Waiting), b.target)
 	}
 	changes := map[State][]heldItem{}
-	for _, it := range waiting { // not those for which a consumer's report has come first
+	for _, it := range waiting { // this lacks the items that a consumer's report has changed already
 		err, tried := b.outcomes[it.number]
 		if !tried {
 			err = b.restOutcome

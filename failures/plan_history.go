@@ -18,7 +18,7 @@ import (
 type replayHistory struct {
 	brokerNames map[int64]string            // by the id of a [Place]
 	seen        map[string]*moves.Originals // by broker name
-	searched    map[[2]int64]bool           // the arguments for which addReplayed has run: a place's id, and a second
+	searched    map[[2]int64]bool           // what addReplayed has covered: a place's id, and the second of a failure
 }
 
 func newReplayHistory(brokers map[int64]string) *replayHistory {

@@ -44,7 +44,7 @@ func (ps Plans) Items(ctx context.Context, id int64, troubled bool, p Paging) (p
 	return page, err
 }
 
-// itemsOf returns the items of one message in all plans, newest plan first. The minus in the query: see [negated].
+// itemsOf returns the items of one message in all plans, newest plan first. [negated] explains the minus signs.
 func itemsOf(t *tx, seq int64) []Item {
 	return describeItems(t, `-i.seq = $1 ORDER BY -i.plan_id`, -seq)
 }
@@ -154,7 +154,8 @@ func owningPlans(t *tx, seqs []int64) map[int64]*planRecord {
 	taken := map[int64]*planRecord{}
 	for _, p := range openPlans(t) {
 		for _, it := range p.itemsAt(t, seqs) {
-			// A cancelled plan keeps only the messages that may be in flight.
+			// A plan has dealt with its messages up to Cursor. A cancelled one keeps only those that may be in flight,
+			// which are up to Reserved.
 			isReleased := p.Stage.Final() && it.seq > p.Reserved
 			if it.seq > p.Cursor && !isReleased && p.maySend(it) {
 				taken[it.seq] = p
@@ -164,8 +165,9 @@ func owningPlans(t *tx, seqs []int64) map[int64]*planRecord {
 	return taken
 }
 
-// sentBeforeNote is the note of an item whose first copy in this plan must already have [broker.HeaderRepeat]. The mark
-// [InDoubt] cannot say that: it is about this plan's own copy, and may keep the plan from sending.
+// sentBeforeNote is the note of an item that an earlier plan may have delivered. Even its first copy in this plan gets
+// [broker.HeaderRepeat]. The mark [InDoubt] cannot say that: it is about this plan's own copy, and may keep the plan
+// from sending.
 const sentBeforeNote = "an earlier plan may have delivered it"
 
 // leftInDoubt returns the set of those messages that some plan has marked [InDoubt].

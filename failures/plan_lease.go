@@ -12,8 +12,9 @@ import (
 // batch of messages, publishes their copies, and then settles the batch, by recording the broker's confirm or error for
 // each.
 //
-// If the server dies in between, the next one finds the reservation. So it knows exactly which messages are "in doubt":
-// their copies may or may not have arrived.
+// The plan's messages are settled up to the number Cursor, and reserved from there up to Reserved. If the server dies,
+// the next one finds the reservation. So it knows exactly which messages are "in doubt": their copies may or may not
+// have arrived.
 
 func (p *planRecord) leased(t *tx) bool { return t.Now.Before(p.Until) }
 
@@ -170,7 +171,9 @@ func (p *planRecord) settleBatch(t *tx, batch *reservedBatch) (retryErr error) {
 	changeState(t, arrived, stateAfterKind[p.Kind], p)
 	if retryErr == nil && p.Cursor == batch.after { // otherwise this batch or an earlier one is incomplete
 		p.Cursor = batch.upTo
-		if len(batch.items) > 0 || !p.LeaveDoubtful { // passing over messages in doubt is no progress
+		// Progress resets the count of leases that ended in doubt. A batch that only passes over messages in doubt is
+		// no progress.
+		if len(batch.items) > 0 || !p.LeaveDoubtful {
 			p.Doubts = 0
 		}
 	}
@@ -204,7 +207,8 @@ func (p *planRecord) recordSendFailure(t *tx, it planItem, err error) (final boo
 	}
 	if !isRefusal(err) && !oneOf(it.seq, p.Ahead...) {
 		p.Trial.recordUnsent(t.Now, err)
-		if it.mark == InDoubt { // or a report on its first copy would count in the trial a second time
+		// The trial must now ignore a report on the first copy, or it would count the message twice.
+		if it.mark == InDoubt {
 			p.Ahead = append(p.Ahead, it.seq)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
-// memoReleased is the kind of the memos that list the plans which have gone on by themselves, and have finished.
+// memoReleased is the kind of a [Memo] that names a finished plan which has kept trying, or has waited for a release.
 const memoReleased = "released plan"
 
 // rememberResult lists a finished plan in a memo for a day, so that [resultNotifications] finds it although it is no
@@ -22,6 +22,7 @@ func (p retrySchedule) rememberResult(t *tx) {
 // due if a plan has given up on messages, and one when it has finished and its outcomes are in or overdue.
 func resultNotifications(t *tx) (all []Notification) {
 	for _, p := range openPlans(t) {
+		// Both loops start from the notification of a stopped plan, which has the plan's owners, and reword it.
 		if at := p.Followed.GaveUpAt; t.Now.Sub(at) < day {
 			n := p.stopNotification(t)
 			n.Kind = "gave_up"

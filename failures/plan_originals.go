@@ -27,9 +27,9 @@ const noPlan = 0
 type originalFinder struct {
 	plans map[int64]*planRecord // a cache, by id; nil for a plan that is gone
 
-	// Some consumers drop the headers of a replay. unmarked leads from the number of a failed copy to the plan and the
-	// message from which it was made, without the plan's secret. It has the copies of all plans that edit, up to the
-	// message number unmarkedUpTo.
+	// Some consumers drop the headers of a replay, so their failed copies have no replay id. unmarked stands in for it:
+	// by the number of a failed copy, it has the plan and the message from which the copy was made. It covers all plans
+	// that edit, and the copies up to the number unmarkedUpTo.
 	unmarked     map[int64]replayID
 	unmarkedUpTo int64
 }
@@ -103,7 +103,7 @@ func (f *originalFinder) plan(t *tx, id int64) *planRecord {
 
 // find sets the field original of each message that is an edited copy, unless the plan with the id exceptPlan has sent
 // it. The message from which a copy was made, its parent, may be an edited copy too. So find calls itself for the
-// parents, and goes back at most so many generations.
+// parents, and generations limits how often.
 func (f *originalFinder) find(t *tx, messages []storedMessage, exceptPlan int64, generations int) {
 	// Both are by index into messages.
 	senders := map[int]*planRecord{}

@@ -92,7 +92,7 @@ func isOwnQueue(t *tx, place Place, source string) bool {
 	return t.scope.has(Source{place.Broker, source}) && letters.BelongTo(source)
 }
 
-// sourcesIn returns the queues in which the messages from a place have failed, as far as they say.
+// sourcesIn returns the queues in which the messages of a dead-letter queue have failed, as far as they say.
 func sourcesIn(t *tx, place Place) (names []string) {
 	for _, known := range t.knownSources() {
 		if known.place == place.id && known.Queue != "" {

@@ -44,7 +44,8 @@ func (bp *batchPublisher) checker(brokerName string) *moves.Checker {
 	if bp.checkers[brokerName] == nil {
 		b := bp.brokers[brokerName]
 		move := bp.move()
-		// Whoever sets a rate relies on the service to make room, and has not agreed to lose messages.
+		// A person knows that the copies may overflow a full queue. That counts as consent only if the plan has no
+		// rate. Whoever sets one relies on the service to make room, and has not agreed to lose messages.
 		if bp.OverflowKnown && !move.Paced {
 			move.Accepted = append(move.Accepted, queues.Overflow)
 		}

@@ -18,8 +18,8 @@ type planRecord struct {
 	// Secret is part of each [replayID] of the plan, so that a stranger cannot forge a report on its messages.
 	Secret string
 
-	// Operators is false in a record from a release whose filters had no operators, so that -acme was a plain word. See
-	// [planRecord.UnmarshalJSON].
+	// Operators is false in a record from an older release, whose filters had no operators. There, -acme was the word
+	// acme, and no negation. See [planRecord.UnmarshalJSON].
 	Operators bool
 
 	// These are message numbers. The plan has dealt with its messages up to Cursor, and those from there up to Reserved
@@ -159,8 +159,9 @@ func (p *planRecord) enterStage(t *tx, stage Stage, by Act, happened string) {
 	p.auditStage(t, by, happened)
 }
 
-// auditStage logs a change of stage. For a new or started plan, the event counts the messages that are to go. Otherwise
-// it counts those that are dealt with. So does an event by plain systemAct, such as that of a passed trial.
+// auditStage logs a change of stage. The event counts the messages that are to go if the plan was made or started, and
+// otherwise those that are dealt with. A passed trial also enters [Running], but is no start. It shows by having the
+// plain systemAct, without a reason.
 func (p *planRecord) auditStage(t *tx, by Act, happened string) {
 	n := sum(p.Fates) - p.Followed.Retaken
 	if oneOf(p.Stage, Ready, Asked, Trying, Running) && by != systemAct {

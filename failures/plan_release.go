@@ -62,8 +62,8 @@ func (ps Plans) AnnounceRelease(ctx context.Context, queue, release string, by A
 	return ps.AnnounceReleaseIn(ctx, Source{Queue: queue}, release, by)
 }
 
-// AnnounceReleaseIn is [Plans.AnnounceRelease] for the queue of one broker. An empty Broker means each one on which the
-// store's scope has the queue.
+// AnnounceReleaseIn is [Plans.AnnounceRelease] for the queue of one broker. An empty Broker means each broker on which
+// the caller may see the queue.
 func (ps Plans) AnnounceReleaseIn(ctx context.Context, in Source, release string, by Act) (plans int64, err error) {
 	if in.Queue == "" || strings.TrimSpace(release) == "" || release != sanitize(release, maxName) {
 		return 0, errorf(ErrInvalid, "name a queue, and a release of at most %d bytes", maxName)

@@ -54,9 +54,9 @@ type Request struct {
 	NoTrial bool `json:"no_trial,omitempty"`
 
 	// Patience is the timeout of a trial: how long it waits for a report before it assumes success. With 0, it is as
-	// long as the messages took from their first failure to their last, but at least 30 seconds. It is at least 5
-	// minutes if Holdfast has parked them, because its consumers should report, or if they were retried and do not say
-	// for how long.
+	// long as the messages took from their first failure to their last, between 30 seconds and 30 minutes. The minimum
+	// is 5 minutes if reports are expected, because Holdfast has parked the messages. It is also 5 minutes if they were
+	// retried, and do not say for how long.
 	Patience time.Duration `json:"patience_ns,omitempty"`
 
 	// LeaveDoubtful lets a message wait for a person if nobody knows whether its copy has arrived. Otherwise the plan

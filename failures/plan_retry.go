@@ -129,12 +129,12 @@ func (p retrySchedule) whyImpossible(t *tx) string {
 
 // schedule starts a plan that goes on by itself, or asks for its approval.
 func (p retrySchedule) schedule(t *tx, afterRelease bool, by Act) {
-	// A plan from an older release has no Origins. Later messages would add theirs, and that part would pass for the
-	// whole.
+	// A plan from an older release has no list of the queues in which its messages failed. Fill it now, or the queues
+	// of the messages that join later would look like the whole list.
 	if len(p.Origins) == 0 && !p.redirects() {
 		p.Origins = p.sources(t)
 	}
-	p.held().leave(t)
+	p.held().leaveToConsumer(t)
 	p.Starter = by.By
 	p.Trial.Waived = false
 	p.AwaitsRelease = afterRelease
@@ -203,7 +203,7 @@ func (p retrySchedule) needsPerson(t *tx) bool {
 	return !outcome.SameCause(originalError, p.Trial.Error)
 }
 
-// awaitNextTrial pauses the plan until its next trial. by and happened are for [planRecord.enterStage].
+// awaitNextTrial pauses the plan until its next trial. by and happened are for the audit log.
 func (p retrySchedule) awaitNextTrial(t *tx, by Act, happened string) {
 	retry := p.Retry
 	switch {

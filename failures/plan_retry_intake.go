@@ -61,10 +61,10 @@ func (p retrySchedule) mayGrow(t *tx) bool {
 
 // planIntake is one batch of new messages for a waiting plan. It is read in one transaction, and applied in another.
 type planIntake struct {
-	after, upTo int64 // it covers the message numbers above after, up to and including upTo
-	messages    []*parsedMessage
-	originals   map[int64]int64 // for the number of each failed copy of the plan, that of the message which was replayed
-	more        bool            // the store has messages beyond upTo
+	after, upTo  int64 // it covers the message numbers above after, up to and including upTo
+	messages     []*parsedMessage
+	replayedFrom map[int64]int64 // by the number of each failed copy of the plan, the message that was replayed
+	more         bool            // the store has messages beyond upTo
 }
 
 // tendWaiting gives a waiting plan its new messages, and then ends it or starts its next trial if that is due. Several
@@ -90,7 +90,7 @@ func (s *planScheduler) tendWaiting(ctx context.Context, id int64) error {
 }
 
 func (p retrySchedule) nextIntake(t *tx) (*planIntake, error) {
-	intake := &planIntake{after: p.followedUpTo(), upTo: p.followedUpTo(), originals: map[int64]int64{}}
+	intake := &planIntake{after: p.followedUpTo(), upTo: p.followedUpTo(), replayedFrom: map[int64]int64{}}
 	if t.Counters[counterGrouped] <= intake.after || t.Now.After(p.Retry.Until) {
 		return intake, nil
 	}
@@ -101,7 +101,7 @@ func (p retrySchedule) nextIntake(t *tx) (*planIntake, error) {
 	}
 	if p.awaitsCopies() {
 		for _, it := range p.items(t, `again > 0`) {
-			intake.originals[it.failedAgainSeq] = it.seq
+			intake.replayedFrom[it.failedAgainSeq] = it.seq
 			if it.failedAgainSeq > intake.after && it.failedAgainSeq <= intake.upTo {
 				seqs = append(seqs, it.failedAgainSeq)
 			}
@@ -160,7 +160,7 @@ func (intake *planIntake) apply(t *tx, id int64) error {
 		}
 	}
 	p.Followed.UpTo = intake.upTo
-	if p.Retry.TakesNewer && p.Newest == intake.after { // so they are not shown as Newer, which a plan leaves out
+	if p.Retry.TakesNewer && p.Newest == intake.after { // or [Preview].Newer would count them as left out
 		p.Newest = intake.upTo
 	}
 	if !intake.more {
@@ -201,7 +201,7 @@ func (intake *planIntake) addTo(t *tx, p *planRecord) error {
 func (intake *planIntake) partition(t *tx, p *planRecord) (copies, newer []*parsedMessage) {
 	givenUp := map[string]int64{}
 	for _, m := range intake.messages {
-		isCopy := intake.originals[m.seq] != 0
+		isCopy := intake.replayedFrom[m.seq] != 0
 		if isCopy {
 			p.Followed.Returned++
 		}
@@ -229,7 +229,7 @@ func (intake *planIntake) partition(t *tx, p *planRecord) (copies, newer []*pars
 func (intake *planIntake) whyGiveUp(t *tx, bounds *Retry, m *parsedMessage) string {
 	// A consumer may drop the header that counts replays, so also count the plan's own chain of copies.
 	tries := 0
-	for seq := intake.originals[m.seq]; seq != 0 && tries < maxTries; seq = intake.originals[seq] {
+	for seq := intake.replayedFrom[m.seq]; seq != 0 && tries < maxTries; seq = intake.replayedFrom[seq] {
 		tries++
 	}
 	switch {
@@ -237,12 +237,12 @@ func (intake *planIntake) whyGiveUp(t *tx, bounds *Retry, m *parsedMessage) stri
 		return "they have had all their tries"
 	case tries == 0 && t.Now.Sub(cmp.Or(m.firstFailedAt(), m.failedAt)) > bounds.For:
 		return "they first failed too long ago"
-	case tries == 0 || bounds.AfterRelease: // it is no copy, or needsPerson compares the errors
+	case tries == 0 || bounds.AfterRelease: // it is no copy, or [retrySchedule.needsPerson] compares the errors
 		return ""
 	}
 	errorOf := func(seq int64) string { return queryValue[string](t, `SELECT error FROM {facts} WHERE seq = $1`, seq) }
 	newError := errorOf(m.seq)
-	oldError := errorOf(intake.originals[m.seq])
+	oldError := errorOf(intake.replayedFrom[m.seq])
 	if !outcome.SameCause(oldError, newError) && !fingerprint.LooksTransient(newError) {
 		return "they now fail with another error"
 	}

@@ -39,15 +39,15 @@ func (r *Request) keepsExpiration() bool {
 }
 
 // risksAt returns the risks at one target. left is how many messages it has yet to get.
-func (p *Plan) risksAt(t Target, left int64) []Risk {
+func (p *Plan) risksAt(target Target, left int64) []Risk {
 	move := p.move()
 	move.Count = left
-	move.Size = t.Bytes / max(t.Count, 1)
-	move.Ours = t.Ours
+	move.Size = target.Bytes / max(target.Count, 1)
+	move.Ours = target.Ours
 	move.Origins = queues.Origins{Seen: p.MixedOrigins}
-	move.Message.Republisher = t.Republisher
-	to := t.Seen.target(p.targetName(t))
-	if len(to.DeadLetters) > 1 && !t.Ours { // the broker puts a rejected message into each of these queues
+	move.Message.Republisher = target.Republisher
+	to := target.Seen.target(p.targetName(target))
+	if len(to.DeadLetters) > 1 && !target.Ours { // the broker puts a rejected message into each of these queues
 		move.Message.AlsoIn = to.DeadLetters
 	}
 	return queues.Check(move, queues.FailureQueue{}, to)
@@ -67,11 +67,11 @@ func (p *Plan) Risks(s *Status) (all []Risk) {
 	if p.Kind != Replay || p.Stage.Final() {
 		return nil
 	}
-	for _, t := range p.Targets {
-		if !p.Sighted(t, s) {
-			t.Seen = Sighting{}
+	for _, target := range p.Targets {
+		if !p.Sighted(target, s) {
+			target.Seen = Sighting{}
 		}
-		all = append(all, p.risksAt(t, min(t.Count, p.ToGo()))...)
+		all = append(all, p.risksAt(target, min(target.Count, p.ToGo()))...)
 	}
 	slices.SortStableFunc(all, func(a, b Risk) int { return cmp.Compare(b.Level, a.Level) })
 	return all
@@ -145,8 +145,9 @@ func (p *planRecord) stopIfRefused(t *tx, targets []Target) {
 			switch {
 			case overflows && !overflowAccepted:
 				reasons = append(reasons, risk.String())
-				// If the check only demands a yes, as with a rate, a server cannot ask for it. So it stops the plan,
-				// and takes the next start for that yes.
+				// The check may only want a confirmation, as for a plan with a rate. A server cannot ask for one. So it
+				// stops the plan once, and takes the next start as the answer. It does the same for a limit that comes
+				// from [Broker].Limits.
 				if risk.Level == queues.Ask || target.Seen.stopsOnce() {
 					p.OverflowKnown = true
 				}

@@ -11,9 +11,9 @@ import (
 // This file saves and loads plans, in a way that is safe while a server of an older release shares the store.
 //
 // Such a server does not know all fields of a plan, such as Changes and Retry. It would carry the plan out without
-// them, and it drops them whenever it saves the plan, as after a receipt. So a suffix is added to the broker of each
-// stored target, because a server leaves a plan alone if it lacks one of its brokers. And the fields are also kept in a
-// setting.
+// them, and it drops them whenever it saves the plan, as after a receipt. So the fields are also kept in a setting. And
+// the broker of each stored target gets a suffix, because a server leaves a plan alone if it does not know one of the
+// plan's brokers.
 
 // newerBrokerSuffix marks a plan that has a [planBackup].
 const newerBrokerSuffix = " (for a newer holdfast serve)"

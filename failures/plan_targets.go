@@ -73,7 +73,7 @@ func updateQueueStatus(t *tx, of Target, change func(*Sighting)) {
 		target.Queue, target.Broker, t.EncodeRecord(target))
 }
 
-// emptyAt returns the value of EmptyAt for a new poll, given that of the previous one.
+// emptyAt returns the value of EmptyAt for the new poll s. previous is the stored value.
 func (s *Sighting) emptyAt(previous time.Time) time.Time {
 	if s.Trouble == "" && s.Consumers == 0 && s.Ready == 0 {
 		return s.At
@@ -140,7 +140,8 @@ func (b *Broker) pollQueue(ctx context.Context, queue string) (Sighting, error) 
 	ctx, cancel := context.WithTimeout(ctx, periodic.MaxRetryDelay)
 	defer cancel()
 	rules := b.Rules
-	if rules == nil && b.Limits != nil { // nil would mean that the limits are unknown, but addSentences adds them
+	// A nil function would report the limits as unknown. But addSentences adds them, from the older b.Limits.
+	if rules == nil && b.Limits != nil {
 		rules = func(context.Context, string) QueueRules { return QueueRules{} }
 	}
 	facts, err := queues.Gather(ctx, b.unwrapped(), rules, queue)

@@ -133,8 +133,8 @@ type nameAnswer struct {
 	others      []string // the other spellings that resolve to queue
 	validFor    time.Duration
 
-	// isComplete says that the queue has no further spellings. It is false for a deleted queue, which so keeps the
-	// spellings that it had.
+	// isComplete says that the queue has no further spellings. It is false after any error, so that a deleted queue
+	// keeps the spellings that it had.
 	isComplete bool
 
 	// isRefused says that the name no longer means any queue.
@@ -228,8 +228,8 @@ func spareReassigned(t *tx, brokerName string, before, after resolve.Table) {
 	}
 }
 
-// resolvedNamesByPlace resolves names once for each drained queue, by the spellings of its broker. The result is by the
-// id of that [Place].
+// resolvedNamesByPlace returns what names resolve to on each broker. A stored message knows its broker only through its
+// parked or dead-letter queue, so the key is the id of that [Place].
 func resolvedNamesByPlace(t *tx, names []string) map[int64][]string {
 	if len(names) == 0 || len(t.queueNames()) == 0 {
 		return nil

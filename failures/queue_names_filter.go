@@ -15,8 +15,8 @@ import (
 // matchesSource tests a condition queue: on the messages of one source queue.
 func (s *messageSearch) matchesSource(c *filter.Node, source Source) bool {
 	onlyReads := s.topicGroups != nil
-	// Kafka's queue */GROUP reads a list of topics, which the store does not know. A plan that leaves out a topic must
-	// leave out that queue too.
+	// A Kafka group that reads several topics has the queue */GROUP, and the store does not know which topics those
+	// are. So a plan with -queue:TOPIC must leave out that queue too: the negated condition counts as a match.
 	isSparedList := !onlyReads && s.names[source.Broker].HasLists && c.SparesList(source.Queue)
 	return isSparedList || c.MatchesSource(s.names, source.Broker, source.Queue) || slices.Contains(s.topicGroups[c.Value], source)
 }

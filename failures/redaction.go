@@ -96,8 +96,8 @@ func (m *parsedMessage) asShown(shown *masked.Message) *parsedMessage {
 	return &seen
 }
 
-// summaries returns those of the messages that are in a matching bucket, newest first, with their errors masked. While
-// the stored errors may be older than the rules for hiding, it masks them anew from the messages.
+// summaries is [messageSearch.storedSummaries] with the errors masked. While the stored errors may be older than the
+// rules for hiding, it masks them anew from the messages.
 func (s *messageSearch) summaries(t *tx, seqs []int64) []Summary {
 	all := s.storedSummaries(t, seqs)
 	for i := range all {

@@ -11,9 +11,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
 )
 
-// A group quotes its messages' errors: in its title, and in the values that it counts for each # of the title, its
-// blanks. These may have values that the policy hides. [maskGroups] masks the stored group whenever messages are
-// grouped. The functions at the end of the file mask a group on its way to a reader.
+// A group quotes its messages' errors. Its title may be "no account #", and for each # a [Blank] counts the values that
+// have stood there. Both may have values that the policy hides. [maskGroups] masks the stored group whenever messages
+// are grouped. The functions at the end of the file mask a group on its way to a reader.
 
 // maskedTitle is a group's title without hidden values. It is stored, because the message that shows which words are
 // hidden may be removed long before its group. The title itself must stay, since ids and patterns depend on it.
@@ -85,9 +85,9 @@ func quotingGroups(t *tx, parsed []*parsedMessage) map[int64][]string {
 	return ids
 }
 
-// maskTitle updates g.Shown by one message. An ordinary group's title is masked by the first message whose error has
-// hidden values, since the values of all its messages would wear the title away. Any other group, such as a pattern or
-// a part of a split, loses the hidden words of each message.
+// maskTitle updates g.Shown by one message. An ordinary group's title is masked only by the first message whose error
+// has hidden values. Masking the values of all its messages could leave nothing of the title. Any other group, such as
+// a pattern or a part of a split, loses the hidden words of each message.
 func (g *groupRecord) maskTitle(m *parsedMessage, rules redact.Rules, hideChanges int64, reread bool) {
 	mask := func(title string) {
 		labels, text := (&Group{PartBy: g.PartBy}).cutPartLabels(title)
@@ -140,9 +140,9 @@ func (b Blank) mask(values []string) {
 	}
 }
 
-// maskUntilReread stands in for [maskGroups] until a reread has brought the stored groups up to date. Any value behind
-// a # may be a hidden one by now, so it masks them all, if there are rules or the group's oldest message has something
-// to hide.
+// maskUntilReread masks a group for a reader while its stored record may be older than the rules for hiding. Any value
+// behind a # may be a hidden one by now. So it masks them all, if there are rules or the group's oldest message has
+// something to hide.
 func (g *Group) maskUntilReread(t *tx, hide Hiding) {
 	hasHidden := hide.hasRules()
 	// Take the oldest message, from the group that gave the title if that has any.

@@ -19,8 +19,8 @@ type Rescued struct {
 	// Settled counts the messages that were left out because they no longer wait.
 	Settled int64 `json:"settled"`
 
-	// Removed counts the messages of which nothing is left, if retention has removed at least that many. Otherwise the
-	// damage may have destroyed any of them, and they are all in Unreadable.
+	// Removed counts the messages of which nothing is left, if the store has removed at least that many, as by
+	// retention. Otherwise the damage may have destroyed any of them, and they are all in Unreadable.
 	Removed int64 `json:"removed"`
 
 	// Unsure counts the rescued messages whose state cannot be read. A plan may have sent them.
@@ -73,7 +73,7 @@ type rescuer struct {
 	keep        func(string, *broker.Stored) error
 	brokerNames map[int64]string // by the id of a [Place]
 	counters    map[string]int64
-	missingSeqs []int64 // numbers with neither a message nor a state: removed by retention, or destroyed
+	missingSeqs []int64 // numbers with neither a message nor a state: removed on purpose, or destroyed
 }
 
 // tryRead runs a read, and reports damage apart from other errors.
@@ -134,7 +134,7 @@ func (r *rescuer) rescueMessage(ctx context.Context, seq int64) error {
 	if err != nil {
 		return err
 	}
-	if destroyed && len(state) == 0 { // deliver would count it as missing, for which retention may be blamed
+	if destroyed && len(state) == 0 { // deliver would count it as missing, and so perhaps as Removed
 		r.Unreadable = append(r.Unreadable, seq)
 		return nil
 	}

@@ -64,7 +64,7 @@ func (s *Store) DismissRestore(ctx context.Context, by Act) error {
 }
 
 // recordRestore records a restore that is certain. It signs everybody out, because the backup does not know which
-// tokens were revoked since. from is as in [beginRestoreWarning].
+// tokens were revoked since. from is the time of the backup in microseconds, or 0 if that is not known.
 func recordRestore(t *tx, from int64, by Act) {
 	beginRestoreWarning(t, from)
 	t.SetCounter(counterSuspectedAt, 0)

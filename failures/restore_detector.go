@@ -69,7 +69,8 @@ func (d *restoreDetector) suspicion(t *tx, began time.Time) (from time.Time, why
 		if mayHaveLostCommits(t, s, timeline) {
 			return s.At, failoverReason(s)
 		}
-		// A server of an older release knows no records. Its stop is just one more write to counterServedAt.
+		// A server of an older release does not remove its record when it stops. It only writes counterServedAt once
+		// more.
 		mayHaveStopped := id == failuredb.OlderServer && t.OlderServerWroteLast()
 		if s.At.After(last.At) && !mayHaveStopped {
 			last = s
@@ -78,7 +79,7 @@ func (d *restoreDetector) suspicion(t *tx, began time.Time) (from time.Time, why
 	if last.At.IsZero() {
 		return time.Time{}, ""
 	}
-	// A server that has outlived it would have noticed a restore.
+	// If another server has run on after that heartbeat, it would have noticed a restore.
 	wasOutlived := timeOf(t.Counters[counterServedAt]).Sub(last.At) > outlivedAfter
 	if wasOutlived || d.isPromptRestart(t, last, timeline, began) {
 		return time.Time{}, ""
@@ -92,12 +93,13 @@ func (d *restoreDetector) isPromptRestart(t *tx, last failuredb.Server, timeline
 	failedOver := last.Precedes(timeline)
 	limit := heartbeatTimeout
 	if failedOver && last.Coverage != failuredb.CoversAll {
-		// After that time, the killed server may have gone on without the standby that is now the primary.
+		// A server waits only that long for a standby. After that, the killed server may have gone on without the
+		// standby that is now the primary.
 		limit = failuredb.MaxStandbyWait
 	}
 	silence := t.Now.Sub(last.At)
-	// This server's wait for the database is not held against it, unless that is a database server which was away
-	// without a failover. It may then have been down for a restore.
+	// The time that this server has waited for its database does not count as silence. The exception is a PostgreSQL
+	// that was away without a failover, because it may have been down for a restore.
 	if !d.db.Standbys.Possible() || failedOver {
 		silence -= time.Since(began)
 	}

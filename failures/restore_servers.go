@@ -11,8 +11,8 @@ import (
 
 // Each running server keeps a record with its last heartbeat in the store, and removes it at a clean stop. A record
 // that stays behind means a crash, a failover or a restored backup, and makes the next server suspect a restore (see
-// [restoreDetector]). This file maintains these records. A "timeline" is PostgreSQL's count of promotions, so a new one
-// shows a failover.
+// [restoreDetector]). This file maintains these records. PostgreSQL's "timeline" is a number that rises when a standby
+// is promoted, so a new one shows a failover. A server's "coverage" says which of its commits wait for the standbys.
 
 // outlivedAfter is how long one server must run after the last heartbeat of another, to show that the other has ended,
 // and that the store was not restored meanwhile.
@@ -94,7 +94,7 @@ func (h serverHistory) followOlder(t *tx, previous time.Time) {
 	}
 	older := failuredb.Server{ID: failuredb.OlderServer, At: timeOf(t.Counters[counterServedAt]), Timeline: h.own.Timeline}
 	if h.own.Coverage == failuredb.CoversAll {
-		older.Coverage = failuredb.CoversAll
+		older.Coverage = failuredb.CoversAll // the database itself waits for a standby, whoever commits
 	}
 	isSincePrevious := !previous.IsZero() && older.At.After(previous)
 	if t.OlderServerRuns() || isSincePrevious {
@@ -132,8 +132,8 @@ func (h serverHistory) awaitPredecessors(ctx context.Context, db database) {
 }
 
 // mayHaveLostCommits reports whether s has sent no heartbeat since a failover, and may have had commits that the
-// promoted standby lacks. A server may wait for the standbys when it stores failures, but it does not for the steps of
-// a plan.
+// promoted standby lacks. With CoversFailures, a server waits for the standbys when it stores failures, but not when it
+// records the progress of a plan. So it is then only at risk while a plan sends.
 func mayHaveLostCommits(t *tx, s failuredb.Server, timeline int64) bool {
 	if !s.Precedes(timeline) || s.Coverage == failuredb.CoversAll {
 		return false

@@ -16,7 +16,7 @@ import (
 // which could hide a copy from this release, but it does not know the counter.
 type storageIdentity struct {
 	value    string // "" if the database has none
-	timeline int64  // PostgreSQL's count of promotions; 0 if it is not known
+	timeline int64  // rises when PostgreSQL promotes a standby; 0 if it is not known
 }
 
 func identifyStorage(ctx context.Context, db database) (storageIdentity, error) {
@@ -33,8 +33,9 @@ func (id storageIdentity) save(t *tx) (copied bool) {
 		return false
 	}
 	setting := loadSettings[string](t, failuredb.SettingIdentity)[failuredb.SettingIdentity]
-	matches := strings.HasPrefix(setting+"/", id.value+"/") // with any timeline, or none
-	if id.timeline != 0 {                                   // an older release expects the timeline here, and takes an outdated one for a restore
+	matches := strings.HasPrefix(setting+"/", id.value+"/") // the setting is VALUE or VALUE/TIMELINE
+	// An older release expects the timeline in the setting, and takes an outdated one for a restore.
+	if id.timeline != 0 {
 		t.SaveSetting(failuredb.SettingIdentity, fmt.Sprintf("%s/%08X", id.value, id.timeline))
 	} else if !matches {
 		t.SaveSetting(failuredb.SettingIdentity, id.value)

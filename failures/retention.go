@@ -72,8 +72,8 @@ func spareWaiting(t *tx, keep time.Duration) {
 	t.SetCounter(counterSparedTo, microsOf(t.Now.Add(min(Warning, keep))))
 }
 
-// forEachExpiring is [forEachOverdue] for the messages whose retention in a state ends within some time. Teams may have
-// different retentions, so it goes through those, each time with a view of only the queues that have it.
+// forEachExpiring is [forEachOverdue] for the messages whose retention in a state has ended, or ends within some time.
+// Teams may have different retentions. So it makes one pass for each retention, over the queues to which that applies.
 func forEachExpiring(ctx context.Context, db database, rules *storedRules, state State, within time.Duration, do func(*tx, []messageState)) error {
 	for _, keep := range rules.policy.retentions(state) {
 		view := db
@@ -149,12 +149,14 @@ func removeMessages(t *tx, messages []messageState) {
 func removeAndLog(t *tx, messages []messageState, by Act) {
 	var seqs []int64
 	change := bucketCounts{}
-	samples := map[int64]int64{} // one message of each bin, by which to mask the title of a group that becomes empty
+	samples := map[int64]int64{} // one message of each bin, for quotes below
 	for _, m := range messages {
 		seqs = append(seqs, m.seq)
 		change[m.stateBucket]--
 		samples[m.bin] = m.seq
 	}
+	// A title is masked by the hidden values of one of its group's messages. So do that now for each group that becomes
+	// empty.
 	const erased = false
 	quotes := readQuotes(t, slices.Collect(maps.Values(samples)), erased)
 	for _, table := range []string{"{messages}", "{facts}", "{states}", "{edits}"} {
@@ -181,7 +183,7 @@ func sourcesOfBins(t *tx, messages []messageState) map[int64]Source {
 	return sources
 }
 
-// removeGroups removes old histograms, the empty bins that have had no failure for [groupRetention], and the groups
+// removeGroups removes old histograms, each empty [bin] that has had no failure for [groupRetention], and the groups
 // that then have neither a bin nor a joined group.
 func removeGroups(t *tx) {
 	t.Exec(`DELETE FROM {hours} WHERE hour <= $1`, hourOf(t.Now)-hoursShown)

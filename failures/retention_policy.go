@@ -61,9 +61,9 @@ func (p Policy) String() string {
 	return text
 }
 
-// topicListCaveat returns a caveat to the policy's claim that secret messages are never stored, or "". A pattern cannot
-// have a comma, so people write a?b/GROUP for Kafka's list of topics a,b/GROUP. But that is a wildcard which matches
-// only another name of the queue, so its messages are hidden and kept.
+// topicListCaveat returns a caveat to the policy's claim that secret messages are never stored, or "". Kafka's queue
+// */GROUP is also called a,b/GROUP, after the topics that it reads. A pattern cannot have a comma, so people write
+// a?b/GROUP. But a wildcard that matches only another name of a queue hides its messages, and does not drop them.
 func topicListCaveat(rule sensitive.Rule) string {
 	if !slices.ContainsFunc(rule.QueuePatterns(), func(p sensitive.QueuePattern) bool { return p.AsTopicList() != "" }) {
 		return ""

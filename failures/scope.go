@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// Within returns a view of the store for a person who may see only some source queues, on all brokers. In their names,
-// * and ? are wildcards. Do not give the view to a [Server].
+// Within returns a view of the store for a person who may see only some source queues, which are the queues in which
+// messages have failed. Their names apply on all brokers, and in them * and ? are wildcards. Do not give the view to a
+// [Server].
 //
 // The view has only the messages and groups of these queues, and the plans and events that concern no other queue.
 // Anything else is not found. If a group also occurs in other queues, the view cannot change it, except for the notes
@@ -20,8 +21,8 @@ func (s *Store) Within(queues ...string) *Store {
 	return s.WithinSources(matchingQueues(queues))
 }
 
-// WithinSources is [Store.Within] for the queues that the function has accepts. That function may be called
-// concurrently. Given an empty Broker, it must report whether it accepts the queue on every broker.
+// WithinSources is [Store.Within] for the queues that a function accepts. The function may be called concurrently.
+// Given an empty Broker, it must report whether it accepts the queue on every broker.
 func (s *Store) WithinSources(has func(Source) bool) *Store {
 	db := s.db
 	db.scope = &queueScope{includes: has, outer: db.scope}
@@ -71,7 +72,8 @@ func (s *queueScope) hasAll(sources []Source) bool {
 	return !slices.ContainsFunc(sources, func(in Source) bool { return !s.has(in) })
 }
 
-// hasPlan reports whether all queues of a plan are in the scope. Only the whole store has a plan without any queue.
+// hasPlan reports whether all queues of a plan are in the scope. A plan without any queue is outside every scope but
+// nil.
 func (s *queueScope) hasPlan(t *tx, p *planRecord) bool {
 	if s == nil {
 		return true
@@ -117,8 +119,8 @@ func (s *queueScope) hasEvent(t *tx, e loadedEvent) bool {
 	if !t.hasTeams() {
 		return true
 	}
-	// With teams, a change of a group is recorded with its queues. This event has none, so it is shown only where the
-	// group occurred before there were teams.
+	// With teams, a change of a group is recorded with its queues. This event has none, so it is shown only to those
+	// who see a queue in which the group occurred before there were teams.
 	return slices.ContainsFunc(binsOfGroups(t, g.Root), func(b *namedBin) bool { return s.has(b.source()) && t.predatesTeams(b) })
 }
 

@@ -15,7 +15,8 @@ type placedSource struct {
 	place int64 // the id of that [Place]
 }
 
-// knownSources returns the source queues that have a [bin], whatever the scope. Callers must not change the list.
+// knownSources returns the source queues whose failures have reached the store, whatever the scope. It takes them from
+// the bins: each [bin] names one. Callers must not change the list.
 func (t *tx) knownSources() []placedSource {
 	usesCache := t.sources != nil && !t.mirrored()
 	if t.loadedSources == nil && usesCache {
@@ -68,8 +69,8 @@ func (c *sourceCache) set(lastBin int64, sources []placedSource) {
 }
 
 // sourcesNamed finds the brokers for a record that names a queue without one, as older releases did. It returns the
-// known sources of that name which among accepts. If there is none, it returns one with an empty Broker, which means
-// any.
+// known sources of that name, if the function among accepts them. If there is none, it returns one with an empty
+// Broker, which means any.
 func (t *tx) sourcesNamed(queue string, among func(placedSource) bool) (found []Source) {
 	for _, s := range t.knownSources() {
 		if s.Queue == queue && among(s) {
@@ -86,7 +87,9 @@ func (t *tx) sourcesNamed(queue string, among func(placedSource) bool) (found []
 // redirects them.
 func (p *planRecord) sources(t *tx) []Source {
 	all := slices.Clone(p.Origins)
-	if len(all) == 0 { // an older release has stored only the names, so each broker counts that the plan may have touched
+	// An older release has stored the queues without their brokers. Then each broker counts that the plan may have
+	// touched.
+	if len(all) == 0 {
 		brokers := map[string]bool{}
 		for _, s := range t.knownSources() {
 			brokers[s.Broker] = brokers[s.Broker] || p.Places[s.place]

@@ -23,7 +23,9 @@ import (
 // messageSearch walks through the messages that match a filter, from the newest to the oldest. It may
 // go on in another transaction.
 type messageSearch struct {
+	// The filter has the bounds after, below, since and before, the terms for the index, and the conditions in scanned.
 	*parsedFilter
+
 	groups  map[string][]string // by the value of a condition group:, the ids of the groups that it selects
 	bins    map[int64]*namedBin // the bins that can have matches, by id
 	buckets bucketCounts        // their buckets in the filter's states, with the number of all messages in each
@@ -47,8 +49,8 @@ type messageSearch struct {
 
 	onProgress func() // may be nil
 
-	// printsValues is true if the values of messages are read to be shown. Credentials in them are then masked, which
-	// a filter would otherwise see.
+	// printsValues is true if the values of messages are read to be shown. Credentials within texts, such as the
+	// password of a URL, are then masked. A filter sees them unmasked.
 	printsValues bool
 }
 
@@ -128,7 +130,7 @@ func parseSearch(t *tx, f Filter) (*messageSearch, error) {
 }
 
 // loadTeams loads the teams if the filter names one. It refuses an unknown name, because a typo would look like a team
-// without failures. A view that is limited to some queues does not, so that it does not reveal which teams exist.
+// without failures. A view that is limited to some queues accepts any name, to keep secret which teams exist.
 func (s *messageSearch) loadTeams(t *tx) error {
 	for c := range s.root.Conditions() {
 		if !c.Is("team") {
@@ -186,7 +188,7 @@ func (s *messageSearch) next(t *tx, n int) []int64 {
 	}
 	var seqs []int64
 	if !s.usesIndex() && len(s.numbers) == 0 {
-		if len(s.scanned) > 0 {
+		if len(s.scanned) > 0 { // each message will be loaded, so take at most a batch
 			n = min(n, batchLimits.Messages)
 		}
 		seqs = s.newestInBuckets(t, n)

@@ -16,8 +16,7 @@ func (s *Store) WithBodiesOf(queues ...string) *Store {
 	return s.WithBodiesOfSources(matchingQueues(queues))
 }
 
-// WithBodiesOfSources is [Store.WithBodiesOf] for the queues that the function has accepts, as in
-// [Store.WithinSources].
+// WithBodiesOfSources is [Store.WithBodiesOf] for the queues that a function accepts, as in [Store.WithinSources].
 func (s *Store) WithBodiesOfSources(has func(Source) bool) *Store {
 	db := s.db
 	db.bodies = &queueScope{includes: has, outer: db.bodies}

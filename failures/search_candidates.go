@@ -10,7 +10,7 @@ import (
 
 // A [messageSearch] gets its candidates, newest first, in one of two ways. If the filter has words or names numbers,
 // [messageSearch.candidates] takes them from the search index or the filter. Otherwise [messageSearch.newestInBuckets]
-// lists the matching buckets: see [stateBucket].
+// lists the matching buckets. A [stateBucket] is the messages with the same state, group, queues and reason.
 
 // newestInBuckets returns the n highest numbers below the cursor in the matching buckets. It merges the buckets: it
 // asks each for its highest number, its head, and reads on only in those that can contribute. So it needs only the
@@ -102,8 +102,9 @@ func (s *messageSearch) candidates(t *tx, n int) []int64 {
 	return s.pending[:n]
 }
 
-// lookUp returns the candidates in the next segments of the search index, highest first. from is as in [lookUpTerms],
-// and the same for each alternative, because they read the same segments.
+// lookUp returns the candidates in the next segments of the search index, highest first. from is the number at which
+// the oldest of those segments begins, or 0 at the end of the index. If the filter has alternatives, as with OR, each
+// is looked up in the same segments.
 func (s *messageSearch) lookUp(t *tx) (found []int64, from int64) {
 	below := min(s.indexCursor, s.cursor)
 	if len(s.alternatives) == 0 {

@@ -35,9 +35,9 @@ func (s *messageSearch) countByBucket(t *tx) (buckets bucketCounts, more bool) {
 	return buckets, len(seqs) > left || !s.ended()
 }
 
-// countWithoutNewer counts whole buckets up to a recent number. It subtracts the few newer messages from the size of
-// each bucket, and so changes s.buckets. Without the + 0, SQLite would read the whole index of bins to get them in
-// order.
+// countWithoutNewer counts whole buckets, but only the numbers below s.below, which is a recent one. It subtracts the
+// few newer messages from the size of each bucket, and so changes s.buckets. Without the + 0, SQLite would read the
+// whole index of bins to get them in order.
 func (s *messageSearch) countWithoutNewer(t *tx) bucketCounts {
 	var bucket stateBucket
 	var n int64
@@ -50,7 +50,7 @@ func (s *messageSearch) countWithoutNewer(t *tx) bucketCounts {
 	return s.buckets
 }
 
-// countFromIndex counts up to [MaxCounted] matches without loading their rows, if the search index and the buckets
+// countFromIndex counts up to [MaxCounted] matches without loading their summaries, if the search index and the buckets
 // alone decide what matches. Otherwise it counts none. It may leave the last few to the caller.
 func (s *messageSearch) countFromIndex(t *tx, deadline time.Time) bucketCounts {
 	const smallestStep = 200

@@ -79,7 +79,7 @@ func (m *parsedMessage) ids() []string {
 var indexedFields = func() map[string]func(*parsedMessage) []string {
 	all := map[string]func(*parsedMessage) []string{"id": (*parsedMessage).ids}
 	for name, read := range fields.Readers[triage.Entry](fields.Filter) {
-		all[name] = func(r *parsedMessage) []string { return read(&r.entry) }
+		all[name] = func(m *parsedMessage) []string { return read(&m.entry) }
 	}
 	return all
 }()
@@ -170,7 +170,7 @@ func saveSegment(t *tx, segment indexSegment, pages []searchindex.Page) {
 	t.Insert("words", []string{"run", "high", "low", "lists"}, rows)
 }
 
-// mergeSegments merges the first run of neighbouring segments that have a similar size, if there is one. By leaving out
+// mergeSegments merges the first segmentsPerMerge neighbours that have a similar size, if there are any. By leaving out
 // much larger segments, it rewrites each word only a few times.
 func mergeSegments(ctx context.Context, db database) error {
 	return rewriteSegments(ctx, db, func(t *tx) ([]indexSegment, func(int64) bool) {
@@ -182,7 +182,7 @@ func mergeSegments(ctx context.Context, db database) error {
 			}
 			haveSimilarSizes := largest <= sum/4
 			if sum <= maxSegmentBytes && haveSimilarSizes && !rereadWithin(t, segments[:segmentsPerMerge]) {
-				return segments[:segmentsPerMerge], func(int64) bool { return false }
+				return segments[:segmentsPerMerge], func(int64) bool { return false } // a merge drops no message
 			}
 		}
 		return nil, nil

@@ -16,8 +16,9 @@ import (
 // Some conditions, such as a comparison with a field of the body, need the message itself. This file is that last and
 // slowest step of a [messageSearch].
 
-// filterByContent reads the messages, and keeps those that match the parts which neither bins nor the index answer. If
-// the messages are too large for one batch, it moves the cursor back, so that the next step gets the rest.
+// filterByContent reads the messages, and keeps those that match the conditions in s.scanned: those that neither a
+// [bin] nor the search index can answer. If the messages are too large for one batch, it moves the cursor back, so that
+// the next step gets the rest.
 func (s *messageSearch) filterByContent(t *tx, seqs []int64) (matching []int64) {
 	if len(s.scanned) == 0 || len(seqs) == 0 {
 		return seqs

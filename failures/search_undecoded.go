@@ -53,7 +53,7 @@ func (s *messageSearch) noteMissedByIndex(t *tx) {
 	read := min(len(seqs), mostRead)
 	rest := s.eachVisible(t, seqs[:read], func(seq int64, _ *namedBin, seen *filter.Message) {
 		result := s.root.Eval(func(c *filter.Node) filter.Result {
-			if c.Is("state", "upto", "after") { // missedByIndex has applied these
+			if c.Is("state", "upto", "after") { // missedByIndex has applied these, so they rule nothing out here
 				return filter.Unknown
 			}
 			return seen.Test(c)

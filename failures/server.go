@@ -24,13 +24,13 @@ import (
 type Server struct {
 	store     *Store
 	policy    *Policy // from the configuration; may be nil
-	receipts  string  // [ServerConfig].ReceiptQueue
+	receipts  string  // [ServerConfig].ReceiptQueue; may be empty
 	brokers   map[string]*Broker
 	scheduler *planScheduler
 	tasks     *periodicTasks
 	work      *workWatcher
 	drains    *drainSet
-	restores  *restoreDetector
+	restores  *restoreDetector // notices that the database was restored from a backup
 	incidents *incidentWatcher
 
 	writeAlarm *writeAlarm
@@ -116,7 +116,7 @@ func (s *Server) Run(ctx context.Context) error {
 		s.trackOutcomes(ctx, &outcomeTracker{Broker: b, store: s.store, tasks: s.tasks, receiptQueue: receiptQueue}, &running, &receiptQueues)
 	}
 	running.Go(func() {
-		// Drains wait for grouping, so poll after each batch to wake them.
+		// The drains, which empty queues into the store, wait for grouping. So poll after each batch, to wake them.
 		group := func(ctx context.Context) error { return s.store.catchUp(ctx, s.work.pollNow) }
 		s.whileDue(ctx, task{name: "grouping messages"}, groupingPollInterval, func(w pendingWork) bool { return w.ungrouped }, group)
 	})
@@ -138,7 +138,8 @@ func (s *Server) Run(ctx context.Context) error {
 		return s.heartbeat(ctx, staying)
 	})
 
-	// Plans start only when each broker has its receipt queue, because a receipt is lost without that.
+	// Plans start only when each broker has its receipt queue. Consumers report there on replayed messages, and without
+	// the queue a report is lost.
 	receiptQueues.Wait()
 	hasPlans := func(w pendingWork) bool { return w.open }
 	running.Go(func() {
@@ -174,8 +175,8 @@ func (s *Server) trackOutcomes(ctx context.Context, tracker *outcomeTracker, run
 	if len(tracker.Inboxes) > 0 {
 		start(task{name: "reading the inboxes of " + tracker.Name, ownDatabase: true}, time.Second,
 			func(w pendingWork) bool { return w.awaited }, tracker.inboxReader(tracker.perInboxFilters()...))
-		// This finds late copies and those in another queue. It is slower, because some stay without an outcome
-		// for weeks.
+		// This wider search also finds late copies, and those in another queue. It runs less often, because some
+		// messages stay without an outcome for weeks.
 		start(task{name: "searching the inboxes of " + tracker.Name, ownDatabase: true}, periodic.MaxRetryDelay,
 			func(w pendingWork) bool { return w.awaited || w.noNews }, tracker.inboxReader(awaitingOutcome, "state:no_news"))
 	}

@@ -13,8 +13,8 @@ const (
 	heartbeatTimeout  = 15 * time.Second
 )
 
-// heartbeat records that this server is running, and the error of each of its drains. If staying is false, it records a
-// clean stop instead: see [serverHistory.report].
+// heartbeat records that this server is running, and for each queue that it empties, the error of that task. If staying
+// is false, it records a clean stop instead: see [serverHistory.report].
 func (s *Server) heartbeat(ctx context.Context, staying bool) error {
 	if err := s.store.db.Standbys.Refresh(ctx); err != nil {
 		return err
@@ -43,7 +43,8 @@ func (s *Server) heartbeat(ctx context.Context, staying bool) error {
 	}
 	s.history = history
 	// Another server may die together with the primary database, so this one also watches for the loss of messages that
-	// others have stored. That is needless if servers wait for the standbys: the broker still has what those lack.
+	// others have stored. That is needless if servers wait for the standbys before they acknowledge a message, because
+	// the broker then still has what the standbys lack.
 	if !s.store.db.Standbys.Covered() {
 		s.store.db.ExpectProgress(arrived)
 	}

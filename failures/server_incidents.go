@@ -60,9 +60,9 @@ func newIncidentWatcher(db database, c ServerConfig, brokers map[string]*Broker,
 	return w
 }
 
-// WatchQueues has the server follow and announce the states of queues. The server calls look to poll the brokers. It
-// passes the queues that have had failures, which look should ask about in addition to its own. Only holdfast serve and
-// the demo are meant to call WatchQueues, before [Server.Run].
+// WatchQueues has the server follow and announce the states of queues. The server calls the function look to poll the
+// brokers. troubled has the queues that have had failures, which look should ask about in addition to its own. Only
+// holdfast serve and the demo are meant to call WatchQueues, before [Server.Run].
 func (s *Server) WatchQueues(look func(ctx context.Context, troubled []incident.Source) incident.Survey) {
 	s.incidents.pollBrokers = look
 }
@@ -100,7 +100,7 @@ func (w *incidentWatcher) watchQueues(ctx context.Context) error {
 	if w.pollBrokers == nil {
 		return nil
 	}
-	if w.withFailures.Load() == nil {
+	if w.withFailures.Load() == nil { // before the first poll, find out which queues to ask about
 		if _, _, err := w.record(ctx, nil); err != nil {
 			return err
 		}
@@ -124,6 +124,7 @@ func (w *incidentWatcher) watchQueues(ctx context.Context) error {
 		w.busy.Store(&s.busy)
 		w.keepAlarms(&s.List, sources)
 		w.subscribe(t, s)
+		// These name the queues whose errors should be read, to tell whether an open alarm hides another bug.
 		questions = s.Questions(w.clock(t))
 		return nil
 	})
@@ -134,8 +135,8 @@ func (w *incidentWatcher) watchQueues(ctx context.Context) error {
 }
 
 // record adds a poll to the stored records of the source queues, and returns those. It also notes which queues the next
-// poll must ask about, which is all that it learns if seen is nil. isFirst says that this is the first poll that any
-// broker has answered.
+// poll must ask about. If seen is nil, there was no poll, and it stores nothing. isFirst says that this is the first
+// poll that any broker has answered.
 func (w *incidentWatcher) record(ctx context.Context, seen *incident.Survey) (sources sourceRecords, isFirst bool, err error) {
 	err = w.db.writeWithLock(ctx, failuredb.LockSources, "recording the states of queues", func(t *tx) error {
 		now := w.clock(t)
@@ -182,7 +183,9 @@ func (w *incidentWatcher) announce(ctx context.Context) error {
 		s.Prune(now)
 		s.observePlansAndTeams(t, now)
 		err := s.observeGroups(t, now)
-		s.Combine(*cmp.Or(w.busy.Load(), &s.busy), now) // s.busy is nil here, and stands in until the first poll
+		// Decide which incidents are announced as part of another. Until the first poll, the nil map s.busy stands in
+		// for w.busy.
+		s.Combine(*cmp.Or(w.busy.Load(), &s.busy), now)
 		due = w.subscribe(t, s)
 		return err
 	})

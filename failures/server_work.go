@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// A server reads the store's counters at these intervals: usually, and while it has messages to group.
+	// A server reads the store's counters every idlePollInterval, and more often while it has messages to group.
 	idlePollInterval     = 500 * time.Millisecond
 	groupingPollInterval = 50 * time.Millisecond
 

@@ -14,7 +14,7 @@ import (
 type deadLetterCounts struct {
 	takes    bool                                        // the store takes failed messages
 	stored   map[incident.Source]incident.LetterCount    // the store's messages, by source queue
-	listed   map[incident.Source][]incident.FailureQueue // the dead-letter queues that it does not take, likewise
+	listed   map[incident.Source][]incident.FailureQueue // by source queue, its dead-letter queues on the broker
 	complete map[string]bool                             // by broker: whether listed has all of those
 	followed map[incident.Source]bool                    // the dead-letter queues that an earlier poll has counted
 	full     map[incident.Source]bool                    // the dead-letter queues that are at their length limit
@@ -67,7 +67,8 @@ func (c *deadLetterCounts) of(q *queuestate.Queue, isNew bool) incident.DeadLett
 }
 
 // countStored counts each source queue's messages in the store. It includes all states, so that only a new failure
-// raises a count. It flags a rise as no news if the queue has no recent failure, or the group of its last one is muted.
+// raises a count. It sets NoNews, so that a rise raises no alarm, if the queue has no recent failure, or the group of
+// its last one is muted.
 func countStored(t *tx, all sourceRecords) map[incident.Source]incident.LetterCount {
 	counts := map[incident.Source]incident.LetterCount{}
 	var source incident.Source

@@ -20,7 +20,7 @@ import (
 // file loads and saves those records, so that all servers agree.
 
 const (
-	// unwatchedAfter is how long the polls of a broker may leave a queue out, before that is no longer shown.
+	// unwatchedAfter is how long a queue is still shown once the polls of its broker have stopped asking about it.
 	unwatchedAfter = 2 * time.Minute
 
 	// unservedRetention is how long a queue's record stays after its last poll. So the queues of a broker that no

@@ -20,8 +20,8 @@ import (
 // command are meant to call it, and its result may change in any release.
 func (s *Store) SourceQueues() queuestate.Store { return sourceQueues{db: s.db.lasting()} }
 
-// sourceQueues implements [queuestate.Store], whose comments describe its methods. See source_records.go for the
-// records.
+// sourceQueues implements [queuestate.Store], whose comments describe its methods. source_records.go explains a queue's
+// record, with its polls (Track), controls and replicas.
 type sourceQueues struct{ db database }
 
 // currentSources returns the records of the watched queues with these names, or of all. It adds what the caller has

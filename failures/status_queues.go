@@ -97,7 +97,7 @@ type Backlog struct {
 func loadBacklogs(t *tx) (all []Backlog) {
 	var b Backlog
 	var arrived time.Time
-	// This ends a subquery for a column of the first message in the bucket t.
+	// "SELECT column" + ofFirst reads that column of the first message that a row t of the table tallies counts.
 	const ofFirst = ` FROM {facts} WHERE seq = (SELECT seq FROM {states} s WHERE s.bin = t.bin AND s.state = t.state ORDER BY -seq DESC LIMIT 1)`
 	t.Each(`SELECT p.broker, p.queue, b.queue, CAST(sum(n) AS bigint), min((SELECT failed_at`+ofFirst+`)), min((SELECT arrived_at`+ofFirst+`))
 		FROM {tallies} t JOIN {bins} b ON b.id = t.bin JOIN {places} p ON p.id = b.place WHERE state = 'waiting' AND n > 0 GROUP BY 1, 2, 3`,
@@ -111,8 +111,8 @@ func loadBacklogs(t *tx) (all []Backlog) {
 	return all
 }
 
-// queueIncidentTexts returns [Status].QueueIncidents. It leaves out the incidents of the kind Untaken, about dead
-// letters. [Status].LeftOut has the queues that the store does not take.
+// queueIncidentTexts returns [Status].QueueIncidents. It leaves out the incidents about dead letters, whose kind is
+// Untaken. Queues that the store does not take are in [Status].LeftOut instead.
 func queueIncidentTexts(t *tx) (all []string) {
 	var list incident.List
 	stored := cmp.Or(t.SettingText(failuredb.SettingIncidents), "{}")

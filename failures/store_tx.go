@@ -14,8 +14,9 @@ type database struct {
 	scope  *queueScope // the source queues whose messages the caller may see; nil for all
 	bodies *queueScope // the source queues whose bodies the caller may read: see [Store.WithBodiesOf]
 
-	// heldGroups are group ids that a filter may name although the store does not know them, because all their
-	// messages are still held on the broker. It may be nil. A slice would keep programs from comparing a Store with ==.
+	// heldGroups are group ids that a filter may name although the store does not know them, because all their messages
+	// are still held on the broker. It may be nil. It is a pointer, because a plain slice would keep programs from
+	// comparing a Store with ==.
 	heldGroups *[]string
 
 	sources *sourceCache // shared by all views
@@ -92,11 +93,11 @@ const (
 	counterArrived = failuredb.CounterArrived
 
 	counterGrouped       = "grouped"   // the message number up to which all have a group and a state
-	counterReread        = "reread"    // when stored messages are parsed again, the number that is reached
-	counterRereadTo      = "reread_to" // the number at which that ends
-	counterRemoved       = "removed"   // how many messages retention has removed
-	counterExpiring      = "expiring"  // how many waiting messages it will remove soon
-	counterSparedTo      = "spared_to" // the time before which it removes no waiting message
+	counterReread        = "reread"    // how far a [Store.Reread] has got, as a message number
+	counterRereadTo      = "reread_to" // the number at which that reread ends
+	counterRemoved       = "removed"   // how many messages were removed, as by retention or an erasure
+	counterExpiring      = "expiring"  // how many waiting messages retention will remove soon
+	counterSparedTo      = "spared_to" // the time before which retention removes no waiting message
 	counterServedAt      = failuredb.CounterServedAt
 	counterPlanSaves     = "steps"          // how often a plan, or what is known of its queues, was saved
 	counterSourceChanges = "source_changes" // how often a source queue or a replica has changed its state

@@ -23,8 +23,8 @@ import (
 // counterHiddenSecrets is the [secretsDigest] for which the groups and the index were made.
 const counterHiddenSecrets = "hidden_secrets"
 
-// hideSecrets flags the loaded messages that the rule matches. It takes the flag off a message that was stored with
-// one, if the rule no longer matches it.
+// hideSecrets flags the loaded messages that the rule matches, except during a [Store.Rescue]. It takes the flag off a
+// message that was stored with one, if the rule no longer matches it.
 func hideSecrets(t *tx, messages []storedMessage) {
 	if len(messages) == 0 || t.rescuing {
 		return

@@ -176,9 +176,9 @@ func (team Team) describe() string {
 	return text
 }
 
-// followRenamedTeams moves the incidents of a renamed team to its new name. A team counts as renamed if its name is
-// gone, and a new team has the same filter. Otherwise its webhook would get each alarm again, and never the end of the
-// first one.
+// followRenamedTeams moves the incidents of a renamed team to its new name. Without that, its webhook would get each
+// alarm again, and never the end of the first one. A team counts as renamed if its name is gone, and a new team has the
+// same filter.
 func followRenamedTeams(t *tx, before, after []Team) {
 	added := teamsMissingFrom(before, after)
 	for _, old := range teamsMissingFrom(after, before) {

@@ -9,8 +9,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
-// A [Team] may have a limit on the bytes of its stored messages. This file measures them, and stops the drains of a
-// team that is at its limit. team_limit_room.go then removes messages that have been dealt with.
+// A [Team] may have a limit on the bytes of its stored messages. This file measures them, and stops the drains, which
+// empty failure queues into the store, for a team that is at its limit. team_limit_room.go then removes messages that
+// have been dealt with.
 
 const (
 	// maxMeasured is the most messages whose sizes one transaction adds up.
@@ -29,7 +30,7 @@ const (
 // rows.
 type sizeRecord struct {
 	UpTo    int64
-	Removed int64 // counterRemoved when the sums began; if that has changed, they are too high
+	Removed int64 // counterRemoved when the sums began; if that has changed, they may be too high
 	Sources []sourceSize
 }
 

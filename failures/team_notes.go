@@ -41,8 +41,8 @@ func notesKeys(groups []string) (keys []string) {
 	return keys
 }
 
-// withNotesBeforeTeams puts the notes in the group's own record in front, which were written before the store had
-// teams. They apply to the queues in which the group had occurred by then.
+// withNotesBeforeTeams adds, as the oldest entry, the notes from before the store had teams, which are in the group's
+// own record. They apply to the queues in which the group had occurred by then.
 func (all groupNotes) withNotesBeforeTeams(t *tx, g *groupRecord, bins []*namedBin) groupNotes {
 	former := sourceNotes{Notes: g.Notes}
 	for _, b := range bins {
@@ -158,7 +158,8 @@ func (g *Group) describeTeams(t *tx, notes groupNotes) {
 	for _, part := range parts {
 		part.Notes = notes.of(t, part.team)
 		part.Owner = cmp.Or(part.Owner, part.team)
-		// Failures from before a split are not announced as new. But a team that got the group later has not seen it.
+		// A group that comes from a split is not announced as new. That does not hold for a team whose first failure in
+		// the group came after the split.
 		if !part.madeAt.After(g.splitAt) {
 			part.splitAt = g.splitAt
 		}

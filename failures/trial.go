@@ -110,8 +110,8 @@ type trialView struct{ *planRecord }
 
 func (p *planRecord) trial() trialView { return trialView{p} }
 
-// sentAhead returns the messages beyond the cursor that the plan has already sent, in batches that it could not
-// complete. Their outcomes must neither pass nor stop a new trial.
+// sentAhead returns the messages that the plan has already sent, in batches that it could not complete. They lie beyond
+// its Cursor, which only passes whole batches. Their outcomes must neither pass nor stop a new trial.
 func (p trialView) sentAhead(t *tx) (seqs []int64) {
 	for _, it := range withStates(t, p.itemsAfter(t, p.Cursor, maxBatchesInFlight*p.batchSize())) {
 		if it.message.plan == p.ID {
@@ -170,7 +170,8 @@ func (p trialView) failed() bool {
 	return p.applies() && !p.Trial.Waived && !p.Trial.tolerates(p.Trial.Failed)
 }
 
-// countRetry keeps Retried up to date when a message changes its state. A retry that succeeds takes its failure back.
+// countRetry updates Retried, the number of failed copies that their consumers still retry, when a message changes its
+// state. A retry that succeeds takes its failure back.
 func (p trialView) countRetry(from, to State) {
 	if from == to {
 		return

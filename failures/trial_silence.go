@@ -26,7 +26,8 @@ func (p trialView) trackSilence(t *tx) (elapsed bool) {
 	end := p.Trial.QuietAt.Add(p.silence(t))
 	p.Note = fmt.Sprintf("expects news; at %s UTC it takes silence for success", end.Format(time.TimeOnly))
 
-	// A failed copy is only recognised when it is grouped, so all that has arrived during the wait must be grouped.
+	// The store recognises a failed copy only when it sorts that into a group, which happens some time after its
+	// arrival. So all that has arrived during the wait must be grouped.
 	oldestUngrouped := oldestUnread(t)
 	allGrouped := oldestUngrouped.IsZero() || oldestUngrouped.After(end)
 	return t.Now.After(end) && allGrouped && !p.mayBeRequeued(t)

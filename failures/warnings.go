@@ -65,7 +65,8 @@ func (p *Plan) Awaited() int64 { return p.Fates[Sent] + p.Fates[Retrying] }
 // Failed counts the messages whose copy has failed, whether or not its consumer still retries it.
 func (p *Plan) Failed() int64 { return p.Fates[FailedAgain] + p.Fates[Retrying] }
 
-// Sighted reports whether t.Seen is current, which means that a server is polling this target of the plan.
+// Sighted reports whether t.Seen, the polled status of one of the plan's target queues, is current. Servers do not poll
+// for a plan that has ended, and usually not for one that is [Running].
 func (p *Plan) Sighted(t Target, s *Status) bool {
 	isPolled := s.Served && !p.Stage.Final() && p.Stage != Running
 	return isPolled && !t.Seen.At.Before(p.MadeAt)
@@ -116,11 +117,11 @@ func (p *Plan) replayWarnings(s *Status) (all []string) {
 	if p.Twins > 0 {
 		all = append(all, fmt.Sprintf("%s of its messages may be second copies of others: their consumer gets both", textfmt.Number(p.Twins)))
 	}
-	for _, t := range p.Targets {
-		if p.Sighted(t, s) {
-			all = append(all, p.targetWarnings(t, s.At)...)
+	for _, target := range p.Targets {
+		if p.Sighted(target, s) {
+			all = append(all, p.targetWarnings(target, s.At)...)
 		} else if s.Served && !p.Stage.Active() && s.At.Sub(p.MadeAt) > heartbeatInterval {
-			all = append(all, fmt.Sprintf("no serve has looked at %s yet: check that one has the broker %s", t.Queue, t.Broker))
+			all = append(all, fmt.Sprintf("no serve has looked at %s yet: check that one has the broker %s", target.Queue, target.Broker))
 		}
 	}
 	// The console folds away all but the first two warnings, so grave risks come first, and routine ones last.
@@ -139,21 +140,21 @@ func (p *Plan) replayWarnings(s *Status) (all []string) {
 }
 
 // targetName returns the name of a target queue. It adds the broker if the plan has that name on two brokers.
-func (p *Plan) targetName(t Target) string {
+func (p *Plan) targetName(target Target) string {
 	for _, other := range p.Targets {
-		if other.Queue == t.Queue && other.Broker != t.Broker {
-			return t.Queue + " on " + t.Broker
+		if other.Queue == target.Queue && other.Broker != target.Broker {
+			return target.Queue + " on " + target.Broker
 		}
 	}
-	return t.Queue
+	return target.Queue
 }
 
-func (p *Plan) targetWarnings(t Target, now time.Time) []string {
+func (p *Plan) targetWarnings(target Target, now time.Time) []string {
 	// A plan that keeps trying, or that changes its messages, does not count on a new release of the consumer.
 	if p.Retry != nil || len(p.Changes) > 0 {
-		t.FailedIn = ""
+		target.FailedIn = ""
 	}
-	return t.warnings(p.targetName(t), now)
+	return target.warnings(p.targetName(target), now)
 }
 
 // warnings says if the queue could not be polled, or if its consumer still runs the release in which the messages

@@ -190,6 +190,12 @@ func (p *Plan) ToGo() int64 {
 	return p.Total - sum(p.Fates) - sum(p.Skipped) - p.InDoubt - p.Unconfirmed - p.Held.Gone - p.Held.Left
 }
 
+// Awaited returns how many of the copies that the plan has sent have no final result yet.
+func (p *Plan) Awaited() int64 { return p.Fates[Sent] + p.Fates[Retrying] }
+
+// Failed counts the messages whose copy has failed, whether or not its consumer still retries it.
+func (p *Plan) Failed() int64 { return p.Fates[FailedAgain] + p.Fates[Retrying] }
+
 func sum[K comparable](counts map[K]int64) (all int64) {
 	for _, n := range counts {
 		all += n

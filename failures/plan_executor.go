@@ -147,7 +147,7 @@ func (e *planExecutor) step(t *tx, completed *reservedBatch) (next *reservedBatc
 		}
 		return nil, pollInterval, nil
 	}
-	if p.Cursor >= p.Last && p.Held.ToGo > 0 { // held messages come after the stored ones
+	if p.reachedAllStored() && p.Held.ToGo > 0 { // held messages come after the stored ones
 		next, pause = e.nextHeldBatch(t, p)
 		return next, pause, nil
 	}

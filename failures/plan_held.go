@@ -91,12 +91,12 @@ type heldView struct{ *planRecord }
 func (p *planRecord) held() heldView { return heldView{p} }
 
 // reachedAll reports whether the plan has dealt with all its messages, stored and held.
-func (p *planRecord) reachedAll() bool { return p.Cursor >= p.Last && p.Held.ToGo == 0 }
+func (p *planRecord) reachedAll() bool { return p.reachedAllStored() && p.Held.ToGo == 0 }
 
 // restNeedsNoTrial reports whether all that the plan has left to send are the messages of [HeldPart].WithoutTrial,
 // which come last.
 func (p heldView) restNeedsNoTrial() bool {
-	return p.Cursor >= p.Last && p.Held.ToGo > 0 && p.Held.ToGo <= p.Held.WithoutTrial
+	return p.reachedAllStored() && p.Held.ToGo > 0 && p.Held.ToGo <= p.Held.WithoutTrial
 }
 
 // items returns held items of the plan, in order. The condition's parameters begin at $2.
@@ -229,7 +229,7 @@ func (p heldView) leaveIfScheduled(t *tx) {
 
 // checkSchedule refuses to schedule a plan that would have nothing to send after leaveToConsumer.
 func (p heldView) checkSchedule() error {
-	if p.Held.ToGo > 0 && p.Cursor >= p.Last {
+	if p.Held.ToGo > 0 && p.reachedAllStored() {
 		return errorf(ErrConflict, "plan %d has only held messages left, which their consumer tries again by itself: start it now, or cancel it", p.ID)
 	}
 	return nil

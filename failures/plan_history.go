@@ -90,7 +90,7 @@ func sentForOtherGroups(t *tx, m storedMessage) (all []sentLetter) {
 	if !moves.SharedByGroups(m.Stored) {
 		return nil
 	}
-	const anyNumber, allSegments = math.MaxInt64, math.MaxInt32
+	const anyNumber = math.MaxInt64
 	sameID := searchindex.Field("id", triage.LibraryID(m.Stored))
 	seqs, _ := lookUpTerms(t, []searchindex.Term{sameID}, anyNumber, allSegments)
 	if len(seqs) < 2 { // one is m itself

@@ -99,6 +99,10 @@ func openPlans(t *tx) []*planRecord {
 	return queryPlans(t, `WHERE open ORDER BY id`)
 }
 
+// reachedAllStored reports whether the plan has dealt with all of its messages that are in the store. Held messages may
+// remain: see [planRecord.reachedAll].
+func (p *planRecord) reachedAllStored() bool { return p.Cursor >= p.Last }
+
 // hasUnsettledItems reports whether a server has reserved messages, and has not yet recorded whether it has sent them.
 func (p *planRecord) hasUnsettledItems() bool { return p.Reserved > p.Cursor }
 

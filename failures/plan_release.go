@@ -121,7 +121,7 @@ func (p retrySchedule) startIfReleased(t *tx) {
 		names = append(names, release)
 	}
 	// After a failed trial, the plan must first get its failed copies back, or have something else to send.
-	sentAll := p.Cursor >= p.Last
+	sentAll := p.reachedAllStored()
 	copiesAreDue := p.awaitsCopies() && t.Now.Sub(p.ChangedAt) < returnTimeout
 	mustWait := sentAll || copiesAreDue
 	if p.Retry != nil && mustWait {

@@ -169,7 +169,7 @@ func (p retrySchedule) advance(t *tx) (decided bool) {
 	case p.trial().failed():
 		p.awaitNextTrial(t, systemActf("%d of %d failed again: %s", tr.Failed, tr.Sent, tr.Error), "failed its trial")
 		return true
-	case p.Cursor < p.Last:
+	case !p.reachedAllStored():
 		return false
 	}
 
@@ -232,7 +232,7 @@ func (r *Retry) pause() time.Duration {
 
 func (p retrySchedule) waitingNote() string {
 	switch {
-	case p.Cursor < p.Last:
+	case !p.reachedAllStored():
 		return "tries again at " + p.Retry.NextAt.Format(time.TimeOnly) + " UTC"
 	case p.Awaited() > 0 || p.awaitsCopies():
 		return "expects the results of its copies"
@@ -243,7 +243,7 @@ func (p retrySchedule) waitingNote() string {
 // advanceWaiting ends a plan that is between two trials, or starts its next trial if that is due.
 func (p retrySchedule) advanceWaiting(t *tx) {
 	retry := p.Retry
-	sentAll := p.Cursor >= p.Last
+	sentAll := p.reachedAllStored()
 	heardAll := p.Awaited() == 0 && !p.awaitsCopies()
 	watchesForNewer := retry.TakesNewer && !retry.AfterRelease
 	switch {
@@ -264,7 +264,7 @@ func (p retrySchedule) advanceWaiting(t *tx) {
 // end is called when the time to keep trying is over. A plan with messages left stops, and becomes an ordinary one that
 // a person can start.
 func (p retrySchedule) end(t *tx) {
-	if p.Cursor >= p.Last {
+	if p.reachedAllStored() {
 		p.enterStage(t, Finished, systemAct, "finished")
 		return
 	}

@@ -181,7 +181,7 @@ func (intake *planIntake) addTo(t *tx, p *planRecord) error {
 	pb.limit = MaxPlan
 	pb.loadFacts(t)
 	pb.tryChanges(intake.messages)
-	hadSentAll := p.Cursor >= p.Last
+	hadSentAll := p.reachedAllStored()
 	copies, newer := intake.partition(t, p)
 	pb.retake(t, copies)
 	totalBefore := p.Total

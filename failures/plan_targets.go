@@ -125,7 +125,7 @@ func (p *planRecord) needsQueuePoll(t *tx, target int, lastPoll time.Time) bool 
 	age := t.Now.Sub(lastPoll)
 
 	// A plan that keeps trying also waits for silence after its last message.
-	awaitsLastOutcomes := p.Stage == Running && p.Retry != nil && p.Cursor >= p.Last
+	awaitsLastOutcomes := p.Stage == Running && p.Retry != nil && p.reachedAllStored()
 	if p.Stage == Trying || awaitsLastOutcomes {
 		outdated := !lastPoll.After(p.Trial.SentAt) || age > time.Second
 		return p.Trial.Targets[target] && outdated

@@ -162,7 +162,8 @@ func (all sourceRecords) save(t *tx, minutes [][]any, now time.Time) {
 			q.Track = queuestate.Track{}
 			continue
 		}
-		status, _ := q.Judge(nil, now)
+		var noBrakes incident.Brakes
+		status, _ := q.Judge(noBrakes, now)
 		contents.CountAsPolled(&status)
 		staysWell := status.State.Well() && q.Track.Shown.Well() // as from flowing to idle
 		stateChanged := status.State != q.Track.Shown && !staysWell

@@ -59,12 +59,6 @@ func (s *Status) Troubles() (all []string) {
 	return all
 }
 
-// Awaited returns how many of the copies that the plan has sent have no final result yet.
-func (p *Plan) Awaited() int64 { return p.Fates[Sent] + p.Fates[Retrying] }
-
-// Failed counts the messages whose copy has failed, whether or not its consumer still retries it.
-func (p *Plan) Failed() int64 { return p.Fates[FailedAgain] + p.Fates[Retrying] }
-
 // Sighted reports whether t.Seen, the polled status of one of the plan's target queues, is current. Servers do not poll
 // for a plan that has ended, and usually not for one that is [Running].
 func (p *Plan) Sighted(t Target, s *Status) bool {

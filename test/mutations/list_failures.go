@@ -316,7 +316,7 @@ var failureStoreMutations = []mutation{
 	{
 		name: "silence-is-done", part: store,
 		harm: "A replayed message counts as done if nobody has reported on it.",
-		file: "failures/retention.go",
+		file: "failures/retention_timeouts.go",
 		from: "silent, NoNews, p)",
 		to:   "silent, Done, p)",
 		pkg:  "test/failures", test: "TestRetention_keeps_what_waits_for_an_outcome/sqlite",

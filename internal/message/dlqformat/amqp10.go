@@ -32,8 +32,8 @@ var amqp10 = library{
 }
 
 // HidesProperties reports whether a copy of RabbitMQ's dead letter l may lose properties of AMQP 1.0: l shows a sign of
-// that protocol, and lacks [AMQP10Properties]. It is false for a copy that Holdfast has made, which has nothing more to
-// lose.
+// that protocol, and lacks [AMQP10Properties]. native is the message's Native map, or nil. The result is false for a
+// copy that Holdfast has made, which has nothing more to lose.
 func HidesProperties(l DeadLetter, native map[string]string) bool {
 	h := table(l.Headers)
 	if !h.has("x-death") || h.has(AMQP10Properties) || h.has("x-holdfast-id") {

@@ -11,11 +11,11 @@ import (
 // Lambda and EventBridge send an event that they could not process or deliver to an SQS queue. They describe the
 // failure in attributes, except that Lambda's "destination on failure" gets a JSON record with the event inside.
 
-// The SQS driver adds these headers to the messages of queues that are not Holdfast's.
+// Headers that the SQS driver adds. The first two appear only in queues that are not Holdfast's.
 const (
-	SQSSentAt = "x-sqs-sent-at" // when the message was first sent
-	SQSTarget = "x-sqs-target"  // the result of [AWSTarget], in the form in which the driver names queues
-	sqsID     = "x-sqs-message-id"
+	SQSSentAt = "x-sqs-sent-at"    // when the message was first sent
+	SQSTarget = "x-sqs-target"     // the result of [AWSTarget], in the form in which the driver names queues
+	sqsID     = "x-sqs-message-id" // shows that a message was read from SQS
 )
 
 // The attributes that each service adds. The first three of a list identify the service.
@@ -108,7 +108,7 @@ var lambda = library{
 		return Claim{Queue: strings.TrimSuffix(v.RequestContext.text("functionArn"), ":$LATEST"), KeyOnly: true, Moved: true}
 	},
 	payload: lambdaPayload,
-	added:   func(h table) []string { return AWSFields(h) },
+	added:   func(h table) []string { return AWSFields(h) }, // also those of EventBridge and Scheduler
 }
 
 // invocation is the record that Lambda sends to a destination:
@@ -152,7 +152,8 @@ func lambdaPayload(l DeadLetter) Payload {
 	}
 }
 
-// withSQS fills in a missing time of failure with the time at which the message was sent. SQS records no other.
+// withSQS fills in a missing time of failure with the time at which the message was sent, because SQS does not record
+// when a message fails.
 func withSQS(r Record, h table) Record {
 	if h.has(SQSSentAt) {
 		r.FailedAt = cmp.Or(r.FailedAt, h.time(SQSSentAt))

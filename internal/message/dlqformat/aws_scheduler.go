@@ -98,7 +98,7 @@ func callOfRequest(action string, request table, schedule string) (call schedule
 	}
 	call.group = request.take("MessageGroupId")
 	unused := slices.Sorted(maps.Keys(request))
-	// These do not count as lost: Resources is copied above, and the others only say how to deliver the message.
+	// These are not reported as dropped. Resources is copied above, and the others are options of the delivery.
 	notLost := []string{"InvocationType", "DelaySeconds", "MessageDeduplicationId", "Resources"}
 	call.Dropped = slices.DeleteFunc(unused, func(name string) bool { return slices.Contains(notLost, name) })
 	return call

@@ -20,8 +20,8 @@ var celery = library{
 			ID:             h.text("id"),
 			Task:           h.text("task"),
 			Attempts:       h.count("retries") + 1,
-			Republishes:    !enveloped, // only RabbitMQ has exchanges, and it needs no envelope
-			GroupedByQueue: enveloped,  // an earlier release could not read the task in an envelope
+			Republishes:    !enveloped, // a task without an envelope is on RabbitMQ, where retries use an exchange
+			GroupedByQueue: enveloped,  // an earlier release of Holdfast could not read the task in an envelope
 		}, isTask
 	},
 	renew: func(h table) {
@@ -33,5 +33,6 @@ var celery = library{
 	},
 }
 
-// isCeleryTask wants a second header of Celery's, because any producer may write one named "task".
+// isCeleryTask reports whether h describes a task. It requires a second header of Celery's, because any producer may
+// write one named "task".
 func isCeleryTask(h table) bool { return h.has("task") && (h.has("argsrepr") || h.has("lang")) }

@@ -9,11 +9,12 @@ import (
 // celeryEnvelope is the JSON in which Celery packs a task's headers and body if the broker is not RabbitMQ. The whole
 // envelope may be in base64.
 //
-//	{"body": "…", "headers": {"task": "shop.thumbnail", "retries": 2}, "properties": {"body_encoding": "base64"}}
+//	{"body": "…", "headers": {"lang": "py", "task": "shop.thumbnail", "retries": 2},
+//	 "properties": {"body_encoding": "base64"}}
 type celeryEnvelope struct {
 	text       []byte // the JSON
 	start, end int    // the value of "headers" is text[start:end]; end is 0 if there is none
-	base64     bool   // the message has text in base64
+	base64     bool   // the JSON was encoded in base64
 }
 
 // openCeleryEnvelope finds the headers in an envelope. For any other body it returns the zero envelope, mostly after

@@ -29,7 +29,7 @@ func binaryCloudEventID(h table) string {
 // structuredCloudEventID returns the id of a CloudEvent in structured mode, whose attributes are in the JSON body, or
 // "". It recognises one by the four required attributes, because many producers set no content type.
 func structuredCloudEventID(body []byte) string {
-	var event map[string]json.RawMessage // not a struct, whose fields would match names in any case
+	var event map[string]json.RawMessage // a struct would ignore the case of names, and take "ID" for "id"
 	if !bytes.Contains(body, []byte(`"specversion"`)) || json.Unmarshal(body, &event) != nil {
 		return ""
 	}

@@ -54,8 +54,8 @@ func decodeNumbers(name string, value any) (decoded any, ok bool) {
 	return nil, false
 }
 
-// binaryNumber reads a big-endian int (4 bytes), a long (8), or a time in milliseconds as a BigInteger (6). Such a
-// number begins with a byte below that of a tab, and no text does.
+// binaryNumber reads a big-endian int (4 bytes), a long (8), or a time in milliseconds as a BigInteger (6). To tell a
+// number from text, it requires one of [numberSuffixes], and a first byte that is lower than a tab.
 func binaryNumber[Bytes string | []byte](name string, value Bytes) (int64, bool) {
 	hasSizeOfNumber := len(value) == 4 || len(value) == 6 || len(value) == 8
 	if !hasSizeOfNumber || value[0] >= '\t' {

@@ -3,8 +3,8 @@
 // formats, and what a replay must remove so that the library processes the message afresh.
 //
 // Start with [Read] (why the message failed), [Origin] (where it failed), [PayloadOf] (what a replay sends) and
-// [Refusal] (why it cannot be replayed). They go through the list [libraries], whose entries are in files named after
-// them. custom.go and wrapper.go read what a user's own retry code writes.
+// [Refusal] (why it cannot be replayed). Each format is an entry of [libraries], mostly in a file named after its
+// library. custom.go and wrapper.go read what a user's own retry code writes.
 //
 // Any producer can write the same headers. So this package only reports what a message says. Package triage decides
 // what to believe.
@@ -52,9 +52,9 @@ type Record struct {
 	// unless the service may write there.
 	Republishes bool
 
-	// GroupedByQueue concerns dead letters without an error, which Holdfast groups by Task. It is true if an earlier
-	// release could not read the task in this format, and grouped by the source queue. The group ids of that release
-	// must still select these dead letters, so their group's title keeps the queue.
+	// GroupedByQueue concerns dead letters without an error, which Holdfast normally groups by Task. It is true if an
+	// earlier release of Holdfast grouped this format by the source queue instead. The group ids of that release must
+	// still select these dead letters, so their group's title keeps the queue.
 	GroupedByQueue bool
 }
 

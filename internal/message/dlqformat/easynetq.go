@@ -74,7 +74,7 @@ func unwrapEasyNetQ(l DeadLetter) (*Original, error) {
 		return nil, err
 	}
 	props := report.BasicProperties
-	delete(props.Headers, "$type") // no header: the serializer Json.NET adds the dictionary's class
+	delete(props.Headers, "$type") // this is not a header, but the dictionary's class, added by Json.NET
 	for name, v := range props.Headers {
 		value, isClear := easyNetQHeader(v)
 		if !isClear && !isDeathHeader(name) { // x-death is a list, but [Unwrap] drops it anyway
@@ -133,7 +133,7 @@ func easyNetQBody(text string) ([]byte, error) {
 		return decoded, nil
 	case err == nil:
 		return nil, errors.New("its body may be text or base64: retry it with EasyNetQ.Hosepipe")
-	case bytes.ContainsRune(body, utf8.RuneError): // it has replaced bytes that were not UTF-8
+	case bytes.ContainsRune(body, utf8.RuneError): // this character has replaced bytes that were not UTF-8
 		return nil, errors.New("its body was binary, and EasyNetQ has saved it as text")
 	}
 	return body, nil

@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
 
-// exceptionClass returns the class of the exception that a stack trace reports as raised, such as KeyError for the line
-// "KeyError: 'sku'". It returns "" if the words before the colon are a sentence.
+// exceptionClass returns the class of a stack trace's exception, such as KeyError for the line "KeyError: 'sku'". Of a
+// chain, it takes the one that Java or Python prints last. It returns "" if the words before the colon are a sentence.
 func exceptionClass(trace string) string {
 	class, _, _ := strings.Cut(fingerprint.RaisedLine(trace), ":")
 	if strings.ContainsAny(class, " \t") {

@@ -126,7 +126,7 @@ func (s KafkaSource) id() string {
 	return s.Topic + "-" + strconv.FormatInt(s.Partition, 10) + "@" + strconv.FormatInt(s.Offset, 10)
 }
 
-// kafkaClaim makes a library's claimOfLetter of its function that reads the source.
+// kafkaClaim returns the claimOfLetter function for a library whose headers source can read.
 func kafkaClaim(source func(table) KafkaSource) func(DeadLetter) Claim {
 	return func(l DeadLetter) Claim { return source(l.Headers).claim(l) }
 }
@@ -143,11 +143,11 @@ func (s KafkaSource) withoutGroupIfTopicIsConfigured(h table) KafkaSource {
 
 // claim returns the claim that l failed in the queue TOPIC/GROUP, or in the whole topic if the group is not known.
 func (s KafkaSource) claim(l DeadLetter) Claim {
-	if s.Topic == "" || strings.Contains(s.Topic, "/") { // no topic has a slash, and it would be read as TOPIC/GROUP
+	if s.Topic == "" || strings.Contains(s.Topic, "/") { // invalid in a topic, and it would pass for TOPIC/GROUP
 		return Claim{}
 	}
 	c := Claim{Queue: s.Topic, Exchange: s.Topic, Key: l.Key, Moved: true, topic: s.Topic}
-	// A dead letter may name its own topic as the source. Without the group, triage sees that, and ignores the queue.
+	// Package triage ignores a claim that names the dead-letter topic itself. An added group would hide that case.
 	if s.Group != "" && s.Topic != l.Queue {
 		c.Queue += "/" + s.Group
 	}

@@ -2,8 +2,8 @@ package dlqformat
 
 import "cmp"
 
-// MessageID returns the id that a library has given a message in a header or in the body, or "". Such libraries do not
-// rely on the broker's message id property. The message need not have failed.
+// MessageID returns the id that a library has given a message in a header or in the body, or "". It ignores the
+// broker's message id property. The message need not have failed.
 func MessageID(headers map[string]any, body []byte) string {
 	h := table(headers)
 	if id := cmp.Or(h.text(watermillID), h.text("NServiceBus.MessageId"), h.text("rbs2-msg-id"), binaryCloudEventID(h)); id != "" {

@@ -77,7 +77,7 @@ func Origin(l DeadLetter) (found Claim) {
 	nameTooLong := max(len(found.Queue), len(found.Exchange)) > MaxRoute
 	keyTooLong := len(found.Key) > MaxRoute && found.Key != l.Key // the broker has accepted the letter's own key
 	if nameTooLong || keyTooLong {
-		// Drop the route: publishing one copy with it would fail, and end the whole replay.
+		// Drop the queue and the route: publishing one copy with them would fail, and end the whole replay.
 		return Claim{Moved: found.Moved}.OnKafka(l)
 	}
 	return found

@@ -34,7 +34,7 @@ var quarkus = library{
 	claimOfLetter: func(l DeadLetter) Claim {
 		s := quarkusSource(l.Headers)
 		c := s.claim(l)
-		c.named = c.Moved && l.Queue == "dead-letter-topic-"+s.Topic
+		c.named = c.Moved && l.Queue == "dead-letter-topic-"+s.Topic // named after the source, which confirms the claim
 		return c
 	},
 	payload: quarkusPayload,

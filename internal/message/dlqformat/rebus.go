@@ -11,8 +11,8 @@ const (
 	rebusError = "rbs2-error-details"
 )
 
-// The header with the error's details begins with the number of attempts. Each attempt's exception follows, in some
-// versions after its time:
+// The header with the error's details begins with the number of attempts. Each attempt's exception follows. Some
+// versions put a time before each.
 //
 //	5 unhandled exceptions
 //	System.InvalidOperationException: card declined

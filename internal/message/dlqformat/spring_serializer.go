@@ -62,15 +62,16 @@ func springValue(h table, body []byte) Payload {
 		return unclearEncoding(asText)
 	case isBase64 && failedToDeserialize(h, springValueFailurePrefixes):
 		return undeserializedValue(h, decoded)
-	case isBase64 && mayBeBytes: // a listener of bytes may have got them by deserializing that very string
+	case isBase64 && mayBeBytes: // the producer may have sent this very string to a listener of bytes
 		return unclearEncoding(asBase64)
 	}
 	return Payload{Body: body}
 }
 
 // undeserializedValue restores a value that Spring could not deserialize. The caller has removed the outer layer of
-// base64, but each retry topic may have added another. A further layer may also be the producer's own, so the result is
-// then accepted only if it is a JSON object or array.
+// base64, but each retry topic may have added another, and a layer may also be the producer's own. The result is
+// certain if there was one layer, and the type header says bytes. Any other is accepted only if it is a JSON object or
+// array.
 func undeserializedValue(h table, value []byte) Payload {
 	certain := h.last(springType) == javaBytes
 	for {

@@ -78,7 +78,7 @@ func readWrapper(l DeadLetter) wrapper {
 	return w
 }
 
-// showsFailure reports whether the body has two signs of a wrapper. These are an error, with an origin, a Kafka
+// showsFailure reports whether the body has two signs of a wrapper. One is an error. The other is an origin, a Kafka
 // position or one of [originalFields]. If the body has the payload field that the user has named, an error or an origin
 // is enough.
 func (w wrapper) showsFailure(settings Custom) bool {

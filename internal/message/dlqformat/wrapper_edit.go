@@ -19,7 +19,7 @@ var ErrOutsidePayload = errors.New("that is part of the report of its failure, a
 // ordinary message look like a wrapper.
 func CheckEdit(was, now DeadLetter) error {
 	if !sendsOnlyPayload(was) {
-		if sendsOnlyPayload(now) && !NeedsPayloadField(was) { // an edit may turn an unclear wrapper into a clear one
+		if sendsOnlyPayload(now) && !NeedsPayloadField(was) { // allowed if it was an unclear wrapper before
 			return errors.New("the message would then pass for a wrapper, and a replay would send only a part of it")
 		}
 		return nil

@@ -68,7 +68,7 @@ func wrapperRefusal(l DeadLetter) string {
 	return ""
 }
 
-// mayBeUnknownWrapper reports whether it is still open what the body of l is: no format has recognised l, the broker
+// mayBeUnknownWrapper reports whether nothing settles how to read the body of l: no format has recognised l, the broker
 // has not dead-lettered it, and the user has not asked for the whole body.
 func mayBeUnknownWrapper(l DeadLetter) bool {
 	lib, _ := libraryOf(l)

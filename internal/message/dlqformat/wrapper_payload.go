@@ -49,7 +49,7 @@ type payloadField struct {
 func (w wrapper) unwrap() (m innerMessage) {
 	candidates := w.payloadCandidates()
 	switch {
-	case sendsWholeBody() && namedField(w.letter.Body, InUse().Payload) == nil:
+	case sendsWholeBody() && namedField(w.letter.Body, InUse().Payload) == nil: // a named field would take precedence
 		m.Body = w.letter.Body
 		return m
 	case len(candidates) != 1:

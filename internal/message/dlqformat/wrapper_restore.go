@@ -20,14 +20,14 @@ func propertyFields(o object) []string {
 	return slices.DeleteFunc(names, func(name string) bool { return o[name] == nil })
 }
 
-// restorable matches the name of a header that a replay may restore. It needs a lower-case letter, because RabbitMQ and
-// RocketMQ route a message by names in capitals, such as CC.
+// restorable matches the name of a header that a replay may restore. The name must have a lower-case letter, because
+// RabbitMQ and RocketMQ route a message by names in capitals, such as CC.
 var restorable = regexp.MustCompile(`^[\w.-]{0,100}[a-z][\w.-]{0,100}$`)
 
 // restoreHeaders sets m.Headers from the JSON object in which the wrapper has saved them.
 func (m *innerMessage) restoreHeaders(saved json.RawMessage) {
 	all := members(saved)
-	lost := all == nil && saved != nil && string(saved) != "[]" // the headers are saved, but not as an object
+	lost := all == nil && saved != nil && string(saved) != "[]" // there are headers, but they are not an object
 	m.Headers = map[string]any{}
 	for name, value := range all {
 		isReserved := CheckName(name) != nil || strings.HasPrefix(strings.ToLower(name), "nats-")

@@ -14,7 +14,7 @@ import (
 const (
 	outerMark = " — causing "
 	placeMark = " — in "
-	maxPlace  = 100 // bytes of a place under the second rules, or in a summary that is read back
+	maxPlace  = 100 // bytes of a place under [secondRules], or in a [cause.summary] that is read back
 )
 
 // cause is what went wrong and where, according to an error text.
@@ -27,7 +27,7 @@ type cause struct {
 	unsorted string
 }
 
-// withoutData removes quoted records and rows from c. It starts again from the unsorted line, because sorting has
+// withoutData removes quoted records and SQL rows from c. It starts again from the unsorted line, because sorting has
 // separated the items of a list from the words around them.
 func (c cause) withoutData() cause {
 	unsorted := cmp.Or(c.unsorted, c.line)
@@ -98,7 +98,7 @@ func (r rules) read(text string) cause {
 	if isOneLine(text) {
 		return r.readLine(withoutInput(line), text)
 	}
-	// Between two markers, the line is a [cause.summary] that was written when the text was shortened.
+	// A line between two truncation markers is a [cause.summary], which was put there when the text was shortened.
 	isSummary := strings.Contains(text, truncationMarker) && strings.Contains(text, truncationMarker+"\n"+line+"\n"+truncationMarker)
 	if isSummary {
 		rest, place, _ := strings.Cut(line, placeMark)

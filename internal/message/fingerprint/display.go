@@ -18,7 +18,8 @@ var qualifiedType = regexp.MustCompile(`(^|[:;\]] |\()(?:[\w#]+\.)+([A-Z][\w$]*(
 // ShortTitle returns the part of a title that people read first: the error's type without its package, and its message.
 func ShortTitle(title string) string {
 	line := before(before(title, placeMark), outerMark)
-	if rest, unexplained := strings.CutPrefix(line, Unexplained); unexplained { // reworded, since the body may have an error
+	// The placeholder says that nothing explains the failure. That may be untrue, since the message's body may say why.
+	if rest, unexplained := strings.CutPrefix(line, Unexplained); unexplained {
 		return "no error was recognised" + rest
 	}
 	return qualifiedType.ReplaceAllString(line, "$1$2$3$4")
@@ -46,7 +47,8 @@ func NeedsExample(title string) bool {
 func Example(line string) string { return oneLine(ShortTitle(line), maxTitle) }
 
 // WithQueue puts queue in place of the # in a title such as "no error was recorded: rejected, from #". A queue's name
-// is masked there if it has an id in it, so such a group can have the dead letters of several queues.
+// is masked there if it has an id in it. Such a group can have the dead letters of several queues, so queue may also be
+// a phrase such as "3 queues".
 func WithQueue(title, queue string) string {
 	rest, kind := cutMessageType(title)
 	start, isMasked := strings.CutSuffix(rest, ", from #")

@@ -85,18 +85,18 @@ func (s *scanner) group(suffix string, maxBytes int) Group {
 // or a [Pattern] into which such a group can be joined.
 func Selects(ids []string, text string) bool {
 	isInIDs := func(p Pattern) bool { return slices.Contains(ids, p.ID()) }
-	var previousID string
+	var newerID string
 	for version := CurrentRules; version >= firstRules; version-- {
 		g := ByRules(version, text)
 		if slices.Contains(ids, g.ID) {
 			return true
 		}
-		// The first rules had no patterns. If this version agrees with the previous one, its patterns were tried already.
-		mayBeJoined := version != firstRules && !g.Exact && g.ID != previousID
+		// The first rules had no patterns. If this version agrees with the newer one, its patterns were tried already.
+		mayBeJoined := version != firstRules && !g.Exact && g.ID != newerID
 		if mayBeJoined && slices.ContainsFunc(ids, isPatternID) && slices.ContainsFunc(Patterns(g.Title), isInIDs) {
 			return true
 		}
-		previousID = g.ID
+		newerID = g.ID
 	}
 	return false
 }

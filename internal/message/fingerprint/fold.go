@@ -120,6 +120,6 @@ func frameCount(e entry) int {
 	if count == "" || !isDigit(count[0]) {
 		return 1
 	}
-	n, _ := strconv.ParseUint(count, 10, 16)
+	n, _ := strconv.ParseUint(count, 10, 16) // 0 if it is no number, and at most 65,535
 	return int(n)
 }

@@ -8,8 +8,8 @@ import (
 )
 
 // How the second version of the rules (see versions.go) finds the cause of an error and its place. Stores still have
-// groups with the ids of that release, so the results here must not change. trace.go and trace_python.go have the
-// current counterparts, which use several frames where these use one.
+// groups with the ids of that version, so the results here must not change. The trace*.go files have the current
+// counterparts, which use several frames where these use one.
 
 // formerRules are those of release be28898d, [secondRules].
 var formerRules = rules{readLine: readFormerLine, readTrace: readFormerTrace}
@@ -92,7 +92,7 @@ func goPlace(text string) string {
 // one of the application.
 func parseTraceback(text string) traceback {
 	t := traceback{text: text, line: pythonCause("\n" + text)}
-	for rest, last := text, true; ; last = false {
+	for rest, isInnermost := text, true; ; isInnermost = false {
 		at := strings.LastIndex(rest, `  File "`)
 		if at < 0 {
 			return t
@@ -104,7 +104,7 @@ func parseTraceback(text string) traceback {
 			continue
 		}
 		t.place = placeOf(function, file)
-		t.inApplication = last
+		t.inApplication = isInnermost
 		if strings.HasPrefix(below, "    ") {
 			t.source = strings.TrimSpace(before(below, "\n"))
 		}
@@ -179,8 +179,8 @@ var formerValidators = slices.Concat(textReports[:2], []textReport{
 	{"propertyPath=", regexp.MustCompile(`propertyPath=([^,]*)`), regexp.MustCompile(`interpolatedMessage='([^']*)`)}, // Bean Validation
 }, textReports[3:])
 
-// withFirstField replaces the line of a validator's report with its first field and rule. The current rules use all of
-// them.
+// withFirstField replaces the line of a validator's report with its first field and rule. The current counterpart,
+// [readLine], uses all fields.
 func withFirstField(line, text string) string {
 	for _, v := range formerValidators {
 		if found := v.first(text); found != "" {

@@ -7,8 +7,8 @@ import (
 )
 
 // Masking misses values that look like ordinary words. "tenant acme is suspended" and "tenant globex is suspended" are
-// therefore two titles, and only a comparison shows that they share one cause. So lists join such groups under a
-// pattern, "tenant # is suspended".
+// therefore two titles, and only a comparison shows that they share one cause. So a list of groups joins them
+// under a pattern, "tenant # is suspended".
 //
 // join_spans.go and join_amounts.go list the patterns that a title could fit, and join_words.go says which words may be
 // values. This file accepts a pattern if enough titles fit it with different values.
@@ -44,7 +44,7 @@ type candidate struct {
 // result from replacing words at different positions.
 type candidateKey struct {
 	pattern                        Pattern
-	bytesBefore, bytesAfter, spans int // the bytes before the first new # and after the last, and how many there are
+	bytesBefore, bytesAfter, spans int // the bytes before the first new # and after the last, and the number of new #s
 }
 
 // Join returns the pattern of each title that differs from enough others only in a value. Other titles are not in the
@@ -118,9 +118,9 @@ func isCode(text string) bool {
 // varies reports whether spans, the words that several titles have at one #, differ enough to be values. otherIsProven
 // says that the pattern's other # is known to be a value, so that fewer codes will do.
 //
-// Both the first and the last word must vary. In "old acme", "old globex" and "old hooli", the first word belongs to
-// the sentence. If the spans have clear bounds, as the names "Acme Ltd" and "Globex Inc" do, two words are enough at
-// one end.
+// Both the first and the last word must vary. In "vendor acme", "vendor globex" and "vendor hooli", the first word
+// belongs to the sentence. If the spans have clear bounds, as the names "Acme Ltd" and "Globex Inc" do, one end needs
+// only two different words.
 func varies(spans []span, otherIsProven bool) bool {
 	firstWords, lastWords := map[string]bool{}, map[string]bool{}
 	need := minValues
@@ -135,7 +135,7 @@ func varies(spans []span, otherIsProven bool) bool {
 			need = minDoubtfulValues
 		}
 	}
-	// If the scanner has masked one code here, another such as ABCDEF is a value that happens to have no digit.
+	// If one title already has a # here, a code such as ABCDEF in another is a value that happens to have no digit.
 	expectsValue := firstWords["#"] || otherIsProven
 	if allCodes && expectsValue {
 		need = minCodeValues

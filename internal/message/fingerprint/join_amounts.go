@@ -7,14 +7,18 @@ import (
 )
 
 // Patterns for titles that differ only in an amount: "# line has" and "# lines have", or a list of one item and a list
-// of three. join.go explains patterns. A # in a title is a value, such as a number, that is masked already.
+// of three. A # in a title is a value, such as a number, that is masked already.
+//
+// Each pattern is yielded with its evidence: the words in which titles of that pattern may differ. [Join] accepts a
+// pattern if the evidence of several titles varies enough.
 
 var pluralVerbs = map[string]string{"is": "are", "was": "were", "has": "have", "does": "do"}
 
 // pluralPatterns yields patterns in which singular and plural are the same, such as "# line(s) have no rate". One title
 // does not show which word is counted, so it yields one for each word near a #.
 //
-// The evidence is the word's ending after a #. That makes it a code for [varies], so two forms prove the pattern.
+// The evidence is "#" for the singular, and "#" with the ending for the plural. [varies] takes those for codes, of
+// which two are enough.
 func pluralPatterns(title string, words []word, yield func(Pattern, ...span)) {
 	for i, w := range words {
 		followsNumber := i > 0 && words[i-1].text == "#"
@@ -105,8 +109,8 @@ func listEnds(line string, first span, gap string, names []span) (ends []span) {
 	// The gap is the end of one item, a comma or semicolon, and the start of the next item.
 	itemEnd := gap[:comma]
 	itemStart := strings.TrimPrefix(gap[comma+1:], " ")
-	beginsEarlier := strings.HasSuffix(head, gap)
-	if beginsEarlier || !strings.HasSuffix(head, itemStart) {
+	hasItemBeforeFirst := strings.HasSuffix(head, gap)
+	if hasItemBeforeFirst || !strings.HasSuffix(head, itemStart) {
 		return nil
 	}
 	next := first.to() + len(gap)

@@ -142,7 +142,7 @@ func (s span) isSentence(line string) bool {
 }
 
 // namesMissingThing reports whether head has an exception whose whole message is usually a name, as in "NoSuchKey:
-// invoices".
+// acme".
 func namesMissingThing(head string) bool {
 	return containsAny(head, "NotFound", "NoSuch", "Unknown", "AlreadyExists")
 }
@@ -177,8 +177,8 @@ func assignmentPattern(title string, words []word, yield func(Pattern, ...span))
 // pattern get the same [candidateKey].
 func standIn(title, text string) word { return word{text: text, to: len(title)} }
 
-// standInForValues returns a [standIn] for several words. It leaves out each #, which would make [varies] take them for
-// a code. The "=" keeps the text from being empty.
+// standInForValues returns a [standIn] for several words. It leaves out each #, so texts that differ only in masked
+// values count as one. The "=" keeps the text from being empty.
 func standInForValues(title, values string) word {
 	return standIn(title, "="+strings.ReplaceAll(values, "#", ""))
 }
@@ -205,9 +205,9 @@ func tailPattern(title, line string, yield func(Pattern, ...span)) {
 	if tail == "" || !strings.Contains(opening, " ") {
 		return
 	}
-	isViolation := strings.HasPrefix(opening, "field ") || containsAny(tail, phrasesAfterProgramName...) // of a validator's rule
+	isFromValidator := strings.HasPrefix(opening, "field ") || containsAny(tail, phrasesAfterProgramName...)
 	hasInnerError := strings.Contains(tail, ": ")
-	if isViolation || hasInnerError {
+	if isFromValidator || hasInnerError {
 		return
 	}
 	value := standInForValues(title, tail)

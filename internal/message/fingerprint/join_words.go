@@ -119,7 +119,7 @@ func standsLikeName(previousWord, rest string) bool {
 	return hasAnyPrefix(rest, phrasesAfterProgramName...) && !wordsBeforeOwner[previousWord]
 }
 
-// isState reports whether text is one of the two states in a phrase such as "from shipped to paid".
+// isState reports whether text is one of the two states in a phrase such as "cannot go from shipped to paid".
 func isState(text, previousWord, line string) bool {
 	if previousWord != "from" && previousWord != "to" {
 		return false

@@ -19,7 +19,8 @@ func LooksTransient(line string) bool {
 }
 
 // isSameForAllCallers reports whether an error has one cause, whichever function meets it: an outage of a named
-// address, or a fault in the database or the machine. Its title then has no place, so that all callers share one group.
+// address, or a fault in the database or the machine. Its group's title then names no function, so that all callers
+// share one group.
 func isSameForAllCallers(line string) bool {
 	lower := strings.ToLower(cut(line, maxJoined))
 	isOutageAtAddress := isOutage(line) && address.MatchString(after(lower, ": "))

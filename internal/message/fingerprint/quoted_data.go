@@ -6,8 +6,8 @@ import (
 )
 
 // Errors often quote the data on which they failed: a record, a list, the rows of an SQL statement. Its fields and its
-// length differ between messages of one cause, so masking the values is not enough to give them one title. This file
-// removes such data. Only the current version of the rules does that.
+// length differ between messages of one cause, so masking the values is not enough to give them one title. The current
+// version of the rules (see versions.go) therefore removes such data, with [withoutData].
 
 // withoutData replaces the records and SQL rows in a line with "…", and keeps one of each run of similar items. Of a
 // very long line, it only removes the rows, unless that makes it short enough.

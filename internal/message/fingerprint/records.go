@@ -9,8 +9,8 @@ import (
 // differ between messages of one cause, so the title gets "{…}" instead. But an object may also be a report of the
 // failure, such as {"error":"no funds"}, and must then stay. This file tells the two apart.
 //
-// The fourth version of the rules replaces only the first record ([withoutFirstRecord]). The current one first applies
-// [withoutAllRecords].
+// There are two sets of tests, because older versions of the rules must keep their results (see versions.go). The fourth
+// version uses [withoutFirstRecord]. The current one uses [withoutAllRecords] before that.
 
 var (
 	// objectKey matches a key in an object of JSON, Python, Java or Ruby, such as {"id": or , id=.

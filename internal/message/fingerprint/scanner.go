@@ -11,8 +11,8 @@ import (
 //	dial tcp 10.0.0.1:5432: order "A-17" timed out
 //	dial tcp #:5432: order # timed out
 //
-// Numbers, ids, times, addresses and quoted texts are values. What says which failure it is stays, such as a host, a
-// server's port, a status or a column's name. The other scanner_*.go files have the rules for each kind of token.
+// Numbers, ids, times, addresses and quoted texts are values. The parts that identify the failure stay, such as a host,
+// a server's port, a status or a column's name. The other scanner_*.go files have the rules for each kind of token.
 
 // maxTitle is how many bytes of an error's line go into its title. What comes later is mostly the failed message's own
 // content.

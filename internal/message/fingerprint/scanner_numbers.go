@@ -51,7 +51,7 @@ func (s *scanner) atNumberSign() bool {
 // isErrorCode reports whether a word with a digit says what went wrong, and is not a value from the message. Mostly the
 // words before it decide.
 func (s *scanner) isErrorCode(word string) bool {
-	last, before := s.adjacentWord(), strings.ToLower(s.previousWord)
+	last, beforeLast := s.adjacentWord(), strings.ToLower(s.previousWord)
 	inJSONCode := last == "code" && s.in[s.lastWordEnd] == '"' // "code":"E42"
 	switch {
 	case strings.HasPrefix(word, "ORA-"), inJSONCode && len(word) <= 8:
@@ -60,9 +60,9 @@ func (s *scanner) isErrorCode(word string) bool {
 		return last == "sqlstate"
 	case last == "":
 		return false
-	case keepNumberAfter[last], before == "exit": // "errno 2", "exit status 137"
+	case keepNumberAfter[last], beforeLast == "exit": // "errno 2", "exit status 137"
 		return true
-	case last == "error" && s.in[s.lastWordEnd] != ':', last == "code" && before == "error": // "Error 1062", "error code 1062"
+	case last == "error" && s.in[s.lastWordEnd] != ':', last == "code" && beforeLast == "error": // "Error 1062", "error code 1062"
 		return len(word) >= 3 && len(word) <= 5
 	default:
 		return keepStatusAfter[last] && isFailureStatus(word)

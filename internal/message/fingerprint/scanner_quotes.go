@@ -113,8 +113,8 @@ var keepQuoteAlsoAfter = wordSet("argument because class claim element enum mode
 
 // isJSONKey reports whether the quoted text of n bytes at the current position is a key in an object.
 func (s *scanner) isJSONKey(n int) bool {
-	before := bytes.TrimRight(s.out, " ")
-	beginsMember := bytes.HasSuffix(before, []byte("{")) || bytes.HasSuffix(before, []byte(","))
+	written := bytes.TrimRight(s.out, " ")
+	beginsMember := bytes.HasSuffix(written, []byte("{")) || bytes.HasSuffix(written, []byte(","))
 	return beginsMember && strings.HasPrefix(s.in[s.pos+n+2:], ":")
 }
 

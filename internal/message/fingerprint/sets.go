@@ -16,7 +16,8 @@ const (
 	maxListDepth = 6
 )
 
-// sortedSet sorts parts by their masked text. Of those that differ only in values, it keeps the first.
+// sortedSet sorts parts by their [masked] text, which has # for each value. Of those that differ only in values, it
+// keeps the first.
 func sortedSet(parts []string) (set []string) {
 	byKey := map[string]string{}
 	for _, part := range slices.Backward(parts) {

@@ -37,14 +37,14 @@ func Shorten(text string, n int) string {
 	case n-len(prefix) < minFolded:
 		return cut(prefix+readCurrent(body).readable().summary(maxTitle), max(n, 0))
 	}
-	// The first two releases cut off the end, and grouped what was left. Their titles must come from that same part.
-	// A text that was shortened before already gives them.
-	formerly := validText(head)
+	// The releases with the first two versions of the rules cut off an error's end, and grouped what was left. So their
+	// titles must come from that part. A text that was shortened before already gives those titles as a whole.
+	textOfOldReleases := validText(head)
 	wasShortenedBefore := recorded != (recordedTitles{}) || strings.Contains(body, foldedFrames)
 	if wasShortenedBefore {
-		formerly = whole
+		textOfOldReleases = whole
 	}
-	titles := titlesOf(formerly, formerly, whole)
+	titles := titlesOf(textOfOldReleases, textOfOldReleases, whole)
 	return prefix + keepingGroups(prefix, titles, n-len(prefix), trace.foldBytes)
 }
 
@@ -55,7 +55,7 @@ func ShortenOutput(prefix, text string, n int) string {
 		return text
 	}
 	shorten := func(n int) string { return keepEndsAndCause(text, n) }
-	// The sidecar of the second release grouped the output after it had cut it. The others group all of it.
+	// The release with the second version of the rules cut the output before it grouped it. The others group all of it.
 	titles := titlesOf(prefix+text, prefix+shorten(n), prefix+text)
 	if trace := rankTrace(text); trace != nil {
 		shorten = trace.foldBytes
@@ -158,9 +158,9 @@ func Excerpt(text string, n int) string {
 	return short
 }
 
-// CauseWithin prepares an error for a plain cut at n bytes. If the text is longer and has several lines, it returns a
-// summary of the cause and its place. It returns text itself if there is no place, and the cause is within the first n
-// bytes.
+// CauseWithin prepares an error for a plain cut at n bytes. For a longer text of several lines, it returns a summary of
+// the cause and its place in the application. It returns text itself if the cut would lose neither: there is no place,
+// and the cause is within the first n bytes.
 func CauseWithin(text string, n int) string {
 	if len(text) <= n || !strings.Contains(text, "\n") {
 		return text

@@ -12,7 +12,8 @@ import (
 //
 //	a.GoneException: no — in Db.one ← Tariffs.find, raised as TariffException
 //
-// Start with [readTrace] and [exception.cause]. trace_parse.go splits a trace into frames.
+// Start with [readTrace] and [exception.cause]. trace_parse.go splits a trace into frames, and [readException] chooses
+// the reader for its runtime.
 
 const (
 	// maxFunctions is how many of the application's functions tell groups apart. Those further out are mostly
@@ -119,8 +120,8 @@ var cappedCount = regexp.MustCompile(`(ed|found|got) (?:more than|over|at least)
 // cause decides which parts of e go into the title.
 func (e exception) cause() cause {
 	c := readLine(withoutInput(withoutProperties(e.line)), e.report)
+	// "Expected at least 3" states a rule and not a count, so a line with "expected" stays as it is.
 	if containsAny(c.line, " more than ", " over ", " at least ") && !strings.Contains(c.line, "xpected") {
-		// "Expected at least 3" is excluded, because it states a rule and not a count.
 		c.line = cappedCount.ReplaceAllString(c.line, "$1 $2")
 		c.unsorted = cappedCount.ReplaceAllString(c.unsorted, "$1 $2")
 	}
@@ -177,7 +178,7 @@ func readChain(text, line string) exception {
 		}
 	}
 	e.context = libraryContext(text, line)
-	// The same test for the outermost exception of .NET, whose chain splitChain does not split.
+	// splitChain does not split a chain of .NET. There, the application may have thrown the outermost exception.
 	if at := strings.LastIndex(text, innerEnd); at >= 0 && firstStack(text[at:]).beginInApplication() {
 		e.wrappers = append(e.wrappers, typeName(errorAboveFrames(before(text, " ---> "))))
 	}

@@ -107,7 +107,7 @@ func hasOwnSymbols(line string) bool {
 }
 
 // parseAtFrame parses a frame that begins with "at". The JVM and .NET print "at shop.Pay.run(…)". Node prints "at pay
-// (file)" with a space, or only "at file".
+// (file)" with a space, or only "at file". traceHasSymbols says whether any frame of the trace passes [hasOwnSymbols].
 func parseAtFrame(line string, traceHasSymbols bool) entry {
 	frame := strings.TrimRight(strings.TrimPrefix(withoutMargin(line), "at "), " {,")
 	name, _, call := strings.Cut(frame, "(")

@@ -17,7 +17,8 @@ func readPython(text, line string) exception {
 	e := readTraceback(parts[len(parts)-1])
 	for _, part := range slices.Backward(parts[:len(parts)-1]) {
 		raised := e.frames.beginInApplication() && strings.HasPrefix(e.frames[0].source, "raise ")
-		// "During handling" also follows a bug in an except block, so it counts only with the application's own raise.
+		// Python prints "During handling" for any exception in an except block, even one from an unrelated bug.
+		// That exception counts as a wrapper only if it comes from a raise statement of the application.
 		raisedInExcept := raised && strings.Contains(part, "\nDuring handling of the above")
 		wraps := raisedInExcept || strings.Contains(part, "\nThe above exception was the direct cause")
 		inner := readTraceback(part)

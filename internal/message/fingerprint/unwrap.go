@@ -6,8 +6,9 @@ import (
 	"strings"
 )
 
-// An error from Holdfast's sidecar is a program's output or an HTTP service's answer, after a prefix of the sidecar.
-// The answer may be JSON or a web page, with a stack trace inside. This file takes off those layers.
+// Holdfast's sidecar hands messages to a user's program or HTTP service. If that fails, the error is its output or its
+// answer, after a prefix of the sidecar. The answer may be JSON or a web page, with a stack trace inside. This file
+// takes off those layers.
 
 // stripSidecarPrefix returns the end of a program's stderr, or the body of an answer with status 500, without the
 // sidecar's words before it. Any other text stays as it is.

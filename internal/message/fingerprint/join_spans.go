@@ -214,7 +214,8 @@ func tailPattern(title, line string, yield func(Pattern, ...span)) {
 	value.doubtful = true
 	// After a word such as "argument", the tail may name a part of the program. Only free text is evidence of a value.
 	if wordsBeforeProgramName[strings.ToLower(afterLast(opening, " "))] {
-		value.weak = !strings.ContainsAny(tail, " /?!%&") || strings.ContainsAny(tail, `"'.(`)
+		isFreeText := strings.ContainsAny(tail, " /?!%&") && !strings.ContainsAny(tail, `"'.(`)
+		value.weak = !isFreeText
 		value.doubtful = false
 	}
 	yield(Pattern(title[:len(line)-len(tail)]+"#"+title[len(line):]), span{value})

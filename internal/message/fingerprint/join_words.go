@@ -46,6 +46,7 @@ func splitWords(line string, hasPlace bool) (words []word) {
 		isPunctuation := endsWord(r) && !unicode.IsLetter(r)
 		if text != "" && !isPunctuation {
 			w := word{text: text, from: at, to: at + len(text)}
+			w.opens = w.from > 0 && strings.IndexByte("[(\"'", line[w.from-1]) >= 0
 			var previous word
 			if len(words) > 0 {
 				previous = words[len(words)-1]
@@ -67,9 +68,8 @@ func endsWord(r rune) bool {
 }
 
 // withCommonWordAllowed lets some common words be part of a value after all, as "of" is in "Bank of Lagos". It allows
-// more if the title has a place, because titles from the same function are safer to join. It also sets w.opens.
+// more if the title has a place, because titles from the same function are safer to join.
 func (w word) withCommonWordAllowed(line string, hasPlace bool) word {
-	w.opens = w.from > 0 && strings.IndexByte("[(\"'", line[w.from-1]) >= 0
 	if !w.weak {
 		return w
 	}

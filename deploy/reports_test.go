@@ -19,7 +19,7 @@ func TestASidecarThatRequiresServeIsReadyOnlyWithItsToken(t *testing.T) {
 	t.Parallel()
 	rabbit := testenv.Need(t, "rabbitmq4")
 	s := secrets{"holdfast-broker": rabbit.VHost(t), "management": rabbit.ManagementURL, "holdfast-reporter": token + "\n"}
-	rabbit.Management(t, http.MethodPut, "/api/queues"+must(url.Parse(s["holdfast-broker"]))(t).EscapedPath()+"/orders", map[string]any{"durable": true}, nil)
+	rabbit.ManagementPut(t, "/api/queues"+must(url.Parse(s["holdfast-broker"]))(t).EscapedPath()+"/orders", map[string]any{"durable": true})
 	serve := start(t, render(t, "values/serve-sqlite.yaml", `serve:
   secrets: {management: {name: management, key: url}, reporter: {name: holdfast-reporter, key: token}}
   config: {console: {tokens: [{name: consumers, secret: {file: secrets/reporter}, role: reporter}]}}`).pods()[0], s)

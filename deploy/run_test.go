@@ -90,7 +90,7 @@ func TestAPodBecomesReady(t *testing.T) {
 			if strings.HasPrefix(example, "serve") {
 				queue = "orders.parked"
 			}
-			rabbit.Management(t, http.MethodPut, "/api/queues"+must(url.Parse(broker))(t).EscapedPath()+"/"+queue, map[string]any{"durable": true}, nil)
+			rabbit.ManagementPut(t, "/api/queues"+must(url.Parse(broker))(t).EscapedPath()+"/"+queue, map[string]any{"durable": true})
 			if example == "relay" {
 				migrate := exec.Command(must(binary())(t), "migrate")
 				migrate.Env = []string{"HOLDFAST_STORE=" + database}

@@ -95,8 +95,8 @@ func (s listedStore) List(_ context.Context, f store.Filter) (rows []store.Row, 
 func TestTheReaperWarnsAndChangesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newRelayFixture(t)
-		b.add("money", "", 1)
-		b.add("orders", "", 2)
+		b.add("money", unordered, 1)
+		b.add("orders", unordered, 2)
 		for _, row := range b.rows.rows {
 			row.State, row.PublishingSince = store.Publishing, time.Now()
 		}

@@ -49,7 +49,7 @@ func TestRelaysWarnOfEachOthersBroker(t *testing.T) {
 				}
 				own.start(slowPolling, func(cfg *RelayConfig) { cfg.Broker = brokerOfKind{own.broker, "RabbitMQ", "production"} })
 				other.start(slowPolling, func(cfg *RelayConfig) { cfg.Broker, cfg.Name = otherBroker, "laptop" })
-				own.add("orders", "", 100)
+				own.add("orders", unordered, 100)
 				advanceTime(time.Minute)
 				own.wantStates(map[string]int{"orders published": 100})
 				own.end()

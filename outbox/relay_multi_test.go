@@ -238,7 +238,7 @@ var relaysTests = map[string]func(*relayFixture){
 	"give_channels_to_the_destinations_that_have_rows": func(a *relayFixture) {
 		a.broker.hang = func(sentMessage) bool { time.Sleep(500 * time.Millisecond); return false }
 		for _, destination := range numbers(20 * maxOpenOutlets) {
-			a.add(destination, "", 1)
+			a.add(destination, unordered, 1)
 		}
 		a.start()
 		advanceTime(time.Second)
@@ -262,12 +262,12 @@ var relaysTests = map[string]func(*relayFixture){
 			return broker.ErrUnrouted
 		}
 		for _, destination := range numbers(2 * maxOpenOutlets) {
-			a.add(destination, "", breakerThreshold)
+			a.add(destination, unordered, breakerThreshold)
 		}
 		a.start()
 		for i := range 4 {
 			advanceTime(3 * time.Second)
-			a.add("good", "", 1)
+			a.add("good", unordered, 1)
 			advanceTime(time.Second)
 			if n := a.rows.states()["good published"]; n != i+1 {
 				a.Errorf("%d of %d are published after a second", n, i+1)

@@ -79,7 +79,10 @@ func (b *relayFixture) end() {
 	}
 }
 
-// add writes rows to destination with the given ordering key.
+// unordered is the ordering key of rows that may be sent in any order.
+const unordered = ""
+
+// add writes n rows to destination with the given ordering key.
 func (b *relayFixture) add(destination, ordering string, n int, change ...func(*Message)) {
 	b.Helper()
 	for i := range n {
@@ -167,7 +170,7 @@ var relayTests = map[string]func(*relayFixture){
 		for _, key := range []string{"a", "b", "c"} {
 			b.add("orders", key, 700)
 		}
-		b.add("orders", "", 1000)
+		b.add("orders", unordered, 1000)
 		b.start()
 		advanceTime(20 * time.Second)
 		b.wantStates(map[string]int{"orders published": 3100})
@@ -322,8 +325,8 @@ var relayTests = map[string]func(*relayFixture){
 		b.end()
 	},
 	"a_destination_that_takes_nothing_stops_no_other": func(b *relayFixture) {
-		b.add("bad", "", 2000)
-		b.add("good", "", 100)
+		b.add("bad", unordered, 2000)
+		b.add("good", unordered, 100)
 		b.broker.answer = func(s sentMessage) error {
 			if s.destination == "bad" {
 				return broker.ErrUnrouted
@@ -345,7 +348,7 @@ var relayTests = map[string]func(*relayFixture){
 		b.end()
 	},
 	"a_key_that_no_queue_takes_starves_no_other_of_its_exchange": func(b *relayFixture) {
-		b.add("orders", "", 5000, func(m *Message) { m.Key = "bad" })
+		b.add("orders", unordered, 5000, func(m *Message) { m.Key = "bad" })
 		b.broker.answer = func(s sentMessage) error {
 			if s.key == "bad" {
 				return broker.ErrUnrouted
@@ -355,7 +358,7 @@ var relayTests = map[string]func(*relayFixture){
 		b.start()
 		for i := range 20 {
 			advanceTime(2 * time.Second)
-			b.add("orders", "", 1)
+			b.add("orders", unordered, 1)
 			advanceTime(time.Second)
 			if n := b.rows.states()["orders published"]; n != i+1 {
 				b.Errorf("%d of %d are published after a second", n, i+1)
@@ -365,10 +368,10 @@ var relayTests = map[string]func(*relayFixture){
 	},
 	"a_destination_whose_confirms_do_not_come_stops_no_other": func(b *relayFixture) {
 		b.broker.hang = func(s sentMessage) bool { return s.destination == "bad" }
-		b.add("bad", "", 2000)
+		b.add("bad", unordered, 2000)
 		b.start()
 		advanceTime(time.Second)
-		b.add("good", "", 100)
+		b.add("good", unordered, 100)
 		advanceTime(time.Second)
 		if n := b.rows.states()["good published"]; n != 100 {
 			b.Errorf("%d good rows are published, want 100", n)
@@ -377,7 +380,7 @@ var relayTests = map[string]func(*relayFixture){
 	},
 	"locked_rows_are_recorded_when_they_are_free_and_stop_nobody": func(b *relayFixture) {
 		b.add("orders", "a", 3)
-		b.add("orders", "", 1000)
+		b.add("orders", unordered, 1000)
 		b.rows.locked = map[string]bool{b.rows.row(0).ID: true, b.rows.row(500).ID: true}
 		b.start()
 		advanceTime(10 * time.Second)
@@ -394,7 +397,7 @@ var relayTests = map[string]func(*relayFixture){
 	},
 	"more_destinations_than_a_connection_has_channels_take_turns": func(b *relayFixture) {
 		for i := range 500 {
-			b.add(fmt.Sprint("d", i), "", 1)
+			b.add(fmt.Sprint("d", i), unordered, 1)
 		}
 		b.broker.open = func(string) error {
 			if len(b.broker.live) >= maxOpenOutlets {
@@ -407,7 +410,7 @@ var relayTests = map[string]func(*relayFixture){
 		if n := len(b.broker.log()); n != 500 || b.count(RelayClosed) != 0 {
 			b.Errorf("%d rows are published, want 500; %d destinations were closed", n, b.count(RelayClosed))
 		}
-		b.add("d0", "", 1)
+		b.add("d0", unordered, 1)
 		advanceTime(time.Second)
 		if n := len(b.broker.log()); n != 501 {
 			b.Errorf("%d rows are published, want 501: %+v", n, b.relay.Status().Destinations[0])
@@ -415,8 +418,8 @@ var relayTests = map[string]func(*relayFixture){
 		b.end()
 	},
 	"does_not_claim_what_it_may_not_write": func(b *relayFixture) {
-		b.add("foreign", "", 10)
-		b.add("own", "", 10)
+		b.add("foreign", unordered, 10)
+		b.add("own", unordered, 10)
 		b.broker.open = func(d string) error {
 			if d == "foreign" {
 				return broker.ErrPermission
@@ -528,10 +531,10 @@ var relayTests = map[string]func(*relayFixture){
 	},
 	"a_block_is_told_and_nothing_is_claimed_meanwhile": func(b *relayFixture) {
 		b.start()
-		b.add("orders", "", 1)
+		b.add("orders", unordered, 1)
 		advanceTime(time.Second)
 		b.broker.notifyAll(broker.Notice{Kind: broker.NoticeBlocked, Text: "low on memory"})
-		b.add("orders", "", 10)
+		b.add("orders", unordered, 10)
 		advanceTime(time.Minute)
 		s := b.relay.Status()
 		if s.State != RelayHeldUp || s.Err == nil || s.Err.Error() != "low on memory" || s.Lanes != store.Lanes {
@@ -546,12 +549,12 @@ var relayTests = map[string]func(*relayFixture){
 	},
 	"a_block_ends_although_an_outlet_was_closed_during_it": func(b *relayFixture) {
 		for i := range maxOpenOutlets {
-			b.add("to"+strconv.Itoa(i), "", 1)
+			b.add("to"+strconv.Itoa(i), unordered, 1)
 		}
 		b.start(slowPolling)
 		advanceTime(2 * time.Second)
 		b.broker.notifyAll(broker.Notice{Kind: broker.NoticeBlocked, Text: "low on memory"})
-		b.add("late", "", 1) // takes the place of another outlet
+		b.add("late", unordered, 1) // takes the place of another outlet
 		advanceTime(2 * time.Second)
 		b.broker.notifyAll(broker.Notice{Kind: broker.NoticeUnblocked})
 		advanceTime(2 * time.Second)
@@ -561,8 +564,8 @@ var relayTests = map[string]func(*relayFixture){
 		b.end()
 	},
 	"a_block_ends_when_its_outlets_report_that_at_once": func(b *relayFixture) {
-		b.add("orders", "", 1)
-		b.add("invoices", "", 1)
+		b.add("orders", unordered, 1)
+		b.add("invoices", unordered, 1)
 		b.start(slowPolling)
 		advanceTime(2 * time.Second)
 		for round := range 5000 {
@@ -581,11 +584,11 @@ var relayTests = map[string]func(*relayFixture){
 	"destinations_that_confirm_nothing_stop_no_other": func(b *relayFixture) {
 		b.broker.hang = func(s sentMessage) bool { return s.destination != "good" }
 		for i := range maxBatches/DefaultRelayParallel + 1 {
-			b.add("stuck"+strconv.Itoa(i), "", 200)
+			b.add("stuck"+strconv.Itoa(i), unordered, 200)
 		}
 		b.start(slowPolling)
 		advanceTime(2 * time.Second)
-		b.add("good", "", 100)
+		b.add("good", unordered, 100)
 		advanceTime(2 * time.Second)
 		if n := b.rows.states()["good published"]; n != 100 {
 			b.Errorf("%d good rows are published, want 100", n)
@@ -593,7 +596,7 @@ var relayTests = map[string]func(*relayFixture){
 		b.end()
 	},
 	"a_destination_is_open_again_when_its_refused_rows_have_failed": func(b *relayFixture) {
-		b.add("orders", "", 20)
+		b.add("orders", unordered, 20)
 		b.broker.answer = func(sentMessage) error { return broker.ErrUnrouted }
 		b.start(func(c *RelayConfig) { c.Poll, c.Default.Refusals = time.Second, 8 })
 		advanceTime(time.Minute)
@@ -608,7 +611,7 @@ var relayTests = map[string]func(*relayFixture){
 		b.end()
 	},
 	"one_slow_count_does_not_end_the_counting": func(b *relayFixture) {
-		b.add("orders", "", 20)
+		b.add("orders", unordered, 20)
 		b.broker.answer = func(sentMessage) error { return broker.ErrUnrouted }
 		b.start(func(c *RelayConfig) { c.Poll, c.Default.Refusals = time.Second, 8 })
 		advanceTime(time.Minute)
@@ -631,7 +634,7 @@ var relayTests = map[string]func(*relayFixture){
 	},
 	"a_block_gives_back_what_is_not_under_way": func(b *relayFixture) {
 		b.broker.hang = func(s sentMessage) bool { return s.body == "2" }
-		b.add("orders", "", 10) // first, so that one in the lane of the key is claimed with it
+		b.add("orders", unordered, 10) // first, so that one in the lane of the key is claimed with it
 		b.add("orders", "a", 10)
 		b.start()
 		advanceTime(time.Second)
@@ -649,7 +652,7 @@ var relayTests = map[string]func(*relayFixture){
 	},
 	"removes_what_was_published_long_ago_and_tells_what_is_closed": func(b *relayFixture) {
 		b.broker.open = func(string) error { return broker.ErrMissing }
-		b.add("gone", "", 1)
+		b.add("gone", unordered, 1)
 		b.start(slowPolling)
 		advanceTime(150 * time.Second)
 		if len(b.rows.pruned) != 2 || b.rows.pruned[0] != DefaultRelayKeep {
@@ -775,7 +778,7 @@ var relayTests = map[string]func(*relayFixture){
 		b.end()
 	},
 	"large_payloads_are_claimed_a_few_at_a_time": func(b *relayFixture) {
-		b.add("orders", "", 40, func(m *Message) { m.Payload = make([]byte, 3<<20) })
+		b.add("orders", unordered, 40, func(m *Message) { m.Payload = make([]byte, 3<<20) })
 		b.start(func(c *RelayConfig) { c.Poll = time.Minute })
 		advanceTime(30 * time.Second)
 		b.wantStates(map[string]int{"orders published": 40})

@@ -59,10 +59,10 @@ func TestEditAndReplay_leaves_the_original(t *testing.T) {
 }
 
 func TestEditAndReplay_removes_the_message_that_was_edited(t *testing.T) {
-	for name, c := range map[string]*broker.Capture{"among_those_of_one_id": newCapture("a", nil), "without_an_id": nil} {
+	for name, c := range map[string]*broker.Capture{"among_those_of_one_id": newCapture("a"), "without_an_id": nil} {
 		t.Run(name, func(t *testing.T) {
 			d := newFixture(t)
-			d.put(parked, c, nil)
+			d.put(parked, c)
 			d.put(parked, c, func(m *broker.Message) { m.Headers["tenant"] = "globex" })
 			change := func(m *broker.Stored) (triage.Edit, error) { return triage.Edit{Headers: m.Message.Headers}, nil }
 			if _, err := triage.EditAndReplay(t.Context(), d, place, "#2", triage.ReplayOptions{Queue: source, Force: true}, change); err != nil {

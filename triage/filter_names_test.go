@@ -33,7 +33,7 @@ func newTopicFixture(t *testing.T) *fixture {
 		{"mailer", "resets", "*/mailer"},
 		{"bank", "payment.failed", "payment.failed/bank"},
 	} {
-		d.put(parked, newCapture(m[0], func(c *broker.Capture) { c.Origin = broker.Origin{Exchange: m[1], Queue: m[2]} }), nil)
+		d.put(parked, newCapture(m[0], func(c *broker.Capture) { c.Origin = broker.Origin{Exchange: m[1], Queue: m[2]} }))
 	}
 	return d
 }

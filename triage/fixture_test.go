@@ -34,29 +34,34 @@ func newFixture(t *testing.T) *fixture {
 	return &fixture{Broker: b, t: t}
 }
 
-// newCapture returns failure headers, modified by change.
-func newCapture(id string, change func(*broker.Capture)) *broker.Capture {
+// newCapture returns failure headers, after the changes.
+func newCapture(id string, changes ...func(*broker.Capture)) *broker.Capture {
 	c := &broker.Capture{
 		ID: id, Attempt: 5, Reason: broker.ReasonExhausted, Error: "the bank said no",
 		Origin:        broker.Origin{Queue: source, Exchange: "shop", Key: "orders.created"},
 		FirstFailedAt: time.Now().Add(-2 * time.Hour), FailedAt: time.Now().Add(-time.Hour),
 	}
-	if change != nil {
+	for _, change := range changes {
 		change(c)
 	}
 	return c
 }
 
-// put stores a message with or without failure headers.
-func (d *fixture) put(queue string, c *broker.Capture, change func(*broker.Message)) {
+// noCapture makes put store a message without failure headers.
+var noCapture *broker.Capture
+
+// put stores a message with the failure headers c, after the changes.
+func (d *fixture) put(queue string, c *broker.Capture, changes ...func(*broker.Message)) {
 	d.t.Helper()
 	m := &broker.Message{Body: []byte(`{"n":1}`), ContentType: "application/json", Headers: map[string]any{"tenant": "acme"}}
 	if c != nil {
 		c.Each(func(name string, v any) { m.Headers[name] = v })
 		m.Body = fmt.Appendf(nil, `{"id":%q}`, c.ID)
 	}
-	if change != nil {
-		change(m)
+	for _, change := range changes {
+		if change != nil { // a case of a table may have none
+			change(m)
+		}
 	}
 	d.Bind(membroker.Exchange, queue, queue)
 	if err := d.Publish(context.Background(), broker.Target{Exchange: membroker.Exchange, Key: queue}, m); err != nil {
@@ -68,7 +73,7 @@ func (d *fixture) put(queue string, c *broker.Capture, change func(*broker.Messa
 func (d *fixture) fill(n int) {
 	d.t.Helper()
 	for i := range n {
-		d.put(parked, newCapture(fmt.Sprintf("p%d", i+1), nil), nil)
+		d.put(parked, newCapture(fmt.Sprintf("p%d", i+1)))
 	}
 }
 

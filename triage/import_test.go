@@ -17,7 +17,7 @@ import (
 func TestImport_reverses_an_export(t *testing.T) {
 	d := newFixture(t)
 	d.fill(2)
-	d.put(parked, nil, func(m *broker.Message) {
+	d.put(parked, noCapture, func(m *broker.Message) {
 		m.ID, m.CorrelationID, m.ReplyTo, m.Type, m.AppID = "m-\xff", "\x9a\x00c", "caller", "order", "shop"
 		m.Timestamp = time.Unix(1_798_223_000_123, 0) // milliseconds, as from Date.now() in Node
 		m.Headers = map[string]any{"n": int32(7), "raw": []byte{0, 255}, "table": map[string]any{"a": []any{true, nil}}}
@@ -51,8 +51,8 @@ func TestImport_reverses_an_export(t *testing.T) {
 func TestImport_run_again(t *testing.T) {
 	d := newFixture(t)
 	d.fill(2)
-	d.put(parked, nil, nil)
-	d.put(parked, nil, nil) // equal messages without an id are two messages
+	d.put(parked, noCapture)
+	d.put(parked, noCapture) // equal messages without an id are two messages
 	var file bytes.Buffer
 	if _, err := triage.Export(t.Context(), d, place, triage.Bounds{}, &file, false); err != nil {
 		t.Fatal(err)
@@ -121,7 +121,7 @@ func TestImport_of_another_librarys_dead_letter(t *testing.T) {
 func TestImport_of_messages_that_differ_in_their_headers(t *testing.T) {
 	d := newFixture(t)
 	for _, what := range []string{"created", "cancelled"} {
-		d.put(parked, newCapture("one", nil), func(m *broker.Message) { m.Headers["what"] = what })
+		d.put(parked, newCapture("one"), func(m *broker.Message) { m.Headers["what"] = what })
 	}
 	var file bytes.Buffer
 	if _, err := triage.Export(t.Context(), d, place, triage.Bounds{}, &file, false); err != nil {
@@ -163,9 +163,9 @@ func TestImport_of_what_was_imported_before(t *testing.T) {
 func TestImport_of_several_exports(t *testing.T) {
 	d := newFixture(t)
 	d.fill(2)
-	d.put(parked, newCapture("precise", func(c *broker.Capture) { c.FailedAt = time.Unix(7, 123456789) }), nil)
-	d.put(parked, nil, nil)
-	d.put(parked, nil, nil)
+	d.put(parked, newCapture("precise", func(c *broker.Capture) { c.FailedAt = time.Unix(7, 123456789) }))
+	d.put(parked, noCapture)
+	d.put(parked, noCapture)
 	export := func(remove int) []byte {
 		var file bytes.Buffer
 		if _, err := triage.Export(t.Context(), d, place, triage.Bounds{}, &file, false); err != nil {
@@ -206,8 +206,8 @@ func TestImport_of_equal_messages(t *testing.T) {
 	d := newFixture(t)
 	same := func(m *broker.Message) { m.Body = []byte("refresh") }
 	for i := range 3 {
-		d.put(parked, nil, same)
-		d.put(parked, newCapture(fmt.Sprintf("p%d", i), nil), same)
+		d.put(parked, noCapture, same)
+		d.put(parked, newCapture(fmt.Sprintf("p%d", i)), same)
 	}
 	var files [3]memoryFile
 	for i := range files {
@@ -236,7 +236,7 @@ func TestImport_of_equal_messages(t *testing.T) {
 func TestImport_skips_one_line_for_each_equal_message_in_the_queue(t *testing.T) {
 	d := newFixture(t)
 	for range 3 {
-		d.put(parked, nil, func(m *broker.Message) { m.Body = []byte("refresh") })
+		d.put(parked, noCapture, func(m *broker.Message) { m.Body = []byte("refresh") })
 	}
 	var file memoryFile
 	if _, err := triage.Export(t.Context(), d, place, triage.Bounds{}, &file, false); err != nil {
@@ -254,7 +254,7 @@ func TestImport_skips_one_line_for_each_equal_message_in_the_queue(t *testing.T)
 // TestImport_to_the_source lets messages begin anew, as a replay does: they have no attempt left.
 func TestImport_to_the_source(t *testing.T) {
 	d := newFixture(t)
-	d.put(parked, newCapture("spent", func(c *broker.Capture) { c.Lap, c.Crashes = 3, 5 }), nil)
+	d.put(parked, newCapture("spent", func(c *broker.Capture) { c.Lap, c.Crashes = 3, 5 }))
 	var file memoryFile
 	if _, err := triage.Export(t.Context(), d, place, triage.Bounds{}, &file, true); err != nil {
 		t.Fatal(err)
@@ -441,7 +441,7 @@ func TestImport_after_a_give_back(t *testing.T) {
 func TestImport_of_a_dead_letter_that_equals_a_later_one(t *testing.T) {
 	d := newFixture(t)
 	die := func(second int64) {
-		d.put(parked, nil, func(m *broker.Message) {
+		d.put(parked, noCapture, func(m *broker.Message) {
 			m.Headers["x-death"] = []any{map[string]any{"queue": source, "reason": "rejected", "count": int64(1), "time": time.Unix(second, 0)}}
 		})
 	}
@@ -480,7 +480,7 @@ func TestImport_publishes_no_mask_of_a_console(t *testing.T) {
 func TestImport_takes_no_equal_message_in_a_live_queue_for_its_own(t *testing.T) {
 	d := newFixture(t)
 	for _, queue := range []string{source, parked} {
-		d.put(queue, nil, func(m *broker.Message) { m.ID = "order-1" })
+		d.put(queue, noCapture, func(m *broker.Message) { m.ID = "order-1" })
 	}
 	var file bytes.Buffer
 	if _, err := triage.Export(t.Context(), d, place, triage.Bounds{}, &file, false); err != nil {

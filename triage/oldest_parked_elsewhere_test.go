@@ -28,7 +28,7 @@ func TestOldestParked_beside_other_parked_queues(t *testing.T) {
 	defer slog.SetDefault(slog.Default())
 	slog.SetDefault(slog.New(slog.NewTextHandler(&log, nil)))
 	d := newFixture(t)
-	d.put("holdfast.parked", newCapture("a", nil), nil)
+	d.put("holdfast.parked", newCapture("a"))
 	empty := []optional.OtherParkedQueue{{Name: "acme-parked", Namespace: "acme", Empty: true}}
 	shared := []optional.OtherParkedQueue{{Name: "holdfast.parked", Namespace: "holdfast", Shared: true}}
 	for name, c := range map[string]struct {

@@ -17,13 +17,13 @@ func TestOldestParked(t *testing.T) {
 		t.Errorf("nothing is parked: %v, %v, %v", at, found, err)
 	}
 	long := time.Now().Add(-72 * time.Hour).Truncate(time.Millisecond)
-	d.put(parked, newCapture("a", nil), nil)
-	d.put(parked, newCapture("b", func(c *broker.Capture) { c.FirstFailedAt = long }), nil) // replayed, and here again
-	d.put(parked, newCapture("c", nil), nil)
+	d.put(parked, newCapture("a"))
+	d.put(parked, newCapture("b", func(c *broker.Capture) { c.FirstFailedAt = long })) // replayed, and here again
+	d.put(parked, newCapture("c"))
 	if at, found, err := ask(t.Context()); !found || err != nil || !at.Equal(long) {
 		t.Errorf("%v, %v, %v, want %v", at, found, err, long)
 	}
-	d.put(parked, nil, nil)
+	d.put(parked, noCapture)
 	if _, _, err := ask(t.Context()); err == nil || !strings.Contains(err.Error(), "message 4 in "+parked) {
 		t.Errorf("a message of unknown age: %v", err)
 	}

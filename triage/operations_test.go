@@ -19,8 +19,8 @@ import (
 func TestResume_keeps_the_capture(t *testing.T) {
 	d := newFixture(t)
 	held := newCapture("h1", func(c *broker.Capture) { c.Reason, c.Attempt, c.Lap = "", 2, 3 })
-	d.put("orders.hold", held, nil)
-	d.put("orders.hold", newCapture("theirs", func(c *broker.Capture) { c.Reason, c.Origin.Queue = "", "bills" }), nil)
+	d.put("orders.hold", held)
+	d.put("orders.hold", newCapture("theirs", func(c *broker.Capture) { c.Reason, c.Origin.Queue = "", "bills" }))
 	o, err := triage.Resume(t.Context(), d, triage.Place{Queue: "orders.hold"}, source, triage.Bounds{})
 	if err != nil || o.Moved != 1 || o.Refused != 1 {
 		t.Fatalf("outcome %+v, %v", o, err)
@@ -35,7 +35,7 @@ func TestResume_keeps_the_capture(t *testing.T) {
 func TestDiscard_removes_what_is_picked(t *testing.T) {
 	d := newFixture(t)
 	d.fill(2)
-	d.put(parked, newCapture("v", func(c *broker.Capture) { c.Reason = broker.ReasonVerdict }), nil)
+	d.put(parked, newCapture("v", func(c *broker.Capture) { c.Reason = broker.ReasonVerdict }))
 	o, err := triage.Discard(t.Context(), d, place, triage.Bounds{
 		Select: triage.Selection{Reasons: []broker.Reason{broker.ReasonVerdict}},
 	})
@@ -58,7 +58,7 @@ func TestDiscard_of_nothing(t *testing.T) {
 
 func TestExport_is_the_whole_message(t *testing.T) {
 	d := newFixture(t)
-	d.put(parked, newCapture("p1", nil), func(m *broker.Message) {
+	d.put(parked, newCapture("p1"), func(m *broker.Message) {
 		m.Body = []byte("\x00\xff<b>")
 		m.Headers["n"] = int32(7)
 		m.Headers["raw"] = []byte{1, 2}
@@ -180,11 +180,11 @@ func TestExport_that_is_stopped_removes_what_it_has_written(t *testing.T) {
 
 func TestFind(t *testing.T) {
 	d := newFixture(t)
-	d.put(parked, newCapture("abcdefgh-1", nil), nil)
-	d.put(parked, newCapture("abcdefgh-2", nil), func(m *broker.Message) { m.ID = "order-7" })
-	d.put(parked, newCapture("abcdefgh-2", nil), func(m *broker.Message) { m.ID = "order-7" }) // a crash's duplicate
-	d.put(parked, nil, func(m *broker.Message) { m.ID = "twice" })
-	d.put(parked, nil, func(m *broker.Message) { m.ID = "twice" })
+	d.put(parked, newCapture("abcdefgh-1"))
+	d.put(parked, newCapture("abcdefgh-2"), func(m *broker.Message) { m.ID = "order-7" })
+	d.put(parked, newCapture("abcdefgh-2"), func(m *broker.Message) { m.ID = "order-7" }) // a crash's duplicate
+	d.put(parked, noCapture, func(m *broker.Message) { m.ID = "twice" })
+	d.put(parked, noCapture, func(m *broker.Message) { m.ID = "twice" })
 	for ref, want := range map[string]int{"abcdefgh-1": 0, "abcdefgh-2": 1, "order-7": 1, "#1": 0, "#4": 3} {
 		m, err := triage.Find(t.Context(), d, place, ref)
 		if err != nil || m.Position != want {
@@ -209,10 +209,10 @@ func TestAnswer(t *testing.T) {
 	d := newFixture(t)
 	d.DeclareQueue("caller")
 	request := func(m *broker.Message) { m.ReplyTo, m.CorrelationID = "caller", "c-1" }
-	d.put(parked, newCapture("earlier-1", nil), request)
-	d.put(parked, newCapture("request-1", nil), request)
-	d.put(parked, newCapture("event-1", nil), nil)
-	d.put(parked, newCapture("orphan-1", nil), func(m *broker.Message) { m.ReplyTo, m.CorrelationID = "gone", "c-2" })
+	d.put(parked, newCapture("earlier-1"), request)
+	d.put(parked, newCapture("request-1"), request)
+	d.put(parked, newCapture("event-1"))
+	d.put(parked, newCapture("orphan-1"), func(m *broker.Message) { m.ReplyTo, m.CorrelationID = "gone", "c-2" })
 	reply := &broker.Reply{Body: []byte("42")}
 
 	m, err := triage.Answer(t.Context(), d, place, "request-1", reply, sure)
@@ -237,7 +237,7 @@ func TestAnswer(t *testing.T) {
 // seconds.
 func TestEntry_of_a_time_that_JSON_has_no_form_for(t *testing.T) {
 	d := newFixture(t)
-	d.put(parked, newCapture("p1", nil), func(m *broker.Message) { m.Timestamp = time.Unix(time.Now().UnixMilli(), 0) })
+	d.put(parked, newCapture("p1"), func(m *broker.Message) { m.Timestamp = time.Unix(time.Now().UnixMilli(), 0) })
 	stored := d.Messages(parked)[0]
 	if _, err := json.Marshal(triage.NewEntry(&stored, triage.Detail{})); err != nil {
 		t.Error(err)
@@ -247,9 +247,9 @@ func TestEntry_of_a_time_that_JSON_has_no_form_for(t *testing.T) {
 // TestAnIDOfTwoMessages: a producer can give his message the capture id of somebody else's failure.
 func TestAnIDOfTwoMessages(t *testing.T) {
 	d := newFixture(t)
-	d.put(parked, newCapture("one", nil), nil)
-	d.put(parked, newCapture("one", nil), nil) // a copy that a crash has left
-	d.put(parked, newCapture("one", nil), func(m *broker.Message) { m.Type = "another" })
+	d.put(parked, newCapture("one"))
+	d.put(parked, newCapture("one")) // a copy that a crash has left
+	d.put(parked, newCapture("one"), func(m *broker.Message) { m.Type = "another" })
 	var ambiguous *triage.AmbiguousError
 	if _, err := triage.Find(t.Context(), d, place, "one"); !errors.As(err, &ambiguous) || len(ambiguous.Fits) != 2 {
 		t.Errorf("found: %v", err)
@@ -268,7 +268,7 @@ func TestAnIDOfTwoMessages(t *testing.T) {
 func TestDiscard_of_counted_messages_that_have_equals(t *testing.T) {
 	d := newFixture(t)
 	for range 3 {
-		d.put(parked, nil, nil)
+		d.put(parked, noCapture)
 	}
 	counted := triage.Counted{}
 	counted.Add(&d.Messages(parked)[0])

@@ -221,7 +221,7 @@ func TestForeign_headers_do_not_choose_where_a_replay_goes(t *testing.T) {
 		"its_own_place":      {place: "error", headers: h{failedQ: "error"}, options: triage.ReplayOptions{AcceptOrigin: true}},
 		"too_long_a_key":     {place: "orders_error", headers: h{"x-comq-queue": "orders", "x-comq-key": strings.Repeat("k", 256)}},
 		"two_libraries":      {place: "admin_error", headers: h{"MT-Reason": "fault", failedQ: "orders"}},
-		"parked_by_holdfast": {place: "admin_error", capture: newCapture("x", nil), headers: h{failedQ: "admin"}, want: "orders orders.created"},
+		"parked_by_holdfast": {place: "admin_error", capture: newCapture("x"), headers: h{failedQ: "admin"}, want: "orders orders.created"},
 		"the_broker_agrees": {
 			place: "dead", diedIn: "orders", reason: "rejected", headers: h{"x-comq-queue": "orders", "x-comq-key": "admin"}, want: "orders orders",
 		},
@@ -230,7 +230,7 @@ func TestForeign_headers_do_not_choose_where_a_replay_goes(t *testing.T) {
 			place: "errors", diedIn: "admin", reason: "rejected", headers: h{"x-original-exchange": "shop", "x-original-routingKey": "k"},
 		},
 		"such_a_death_that_makes_the_driver_believe_a_capture": {
-			place: "error", capture: newCapture("x", nil), headers: h{failedQ: "bills", "x-death": []any{}},
+			place: "error", capture: newCapture("x"), headers: h{failedQ: "bills", "x-death": []any{}},
 		},
 		"such_a_death_with_a_false_witness": {
 			place: "errors", diedIn: "admin", reason: "rejected", headers: h{failedQ: "admin", "x-original-routingKey": "orders"},
@@ -266,7 +266,7 @@ func TestForeign_time_in_the_future_is_ignored(t *testing.T) {
 func TestForeign_body_stays_if_Holdfast_parked_it(t *testing.T) {
 	t.Parallel()
 	m := brokerHeaderPattern(t, "dramatiq")[1]
-	if m.Capture = newCapture("x", nil); !slices.Equal(m.FreshBody(), m.Message.Body) {
+	if m.Capture = newCapture("x"); !slices.Equal(m.FreshBody(), m.Message.Body) {
 		t.Errorf("the body became %s", m.FreshBody())
 	}
 }

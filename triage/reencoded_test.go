@@ -67,7 +67,7 @@ func TestReencodedLetter_takes_changes_and_its_type(t *testing.T) {
 
 func TestReencodedLetter_is_not_imported_as_it_is_to_a_work_queue(t *testing.T) {
 	d := newFixture(t)
-	d.put(parked, nil, func(m *broker.Message) { *m = *reencodedLetter(t) })
+	d.put(parked, noCapture, func(m *broker.Message) { *m = *reencodedLetter(t) })
 	var file bytes.Buffer
 	if _, err := triage.Export(t.Context(), d, place, triage.Bounds{}, &file, false); err != nil {
 		t.Fatal(err)

@@ -59,7 +59,7 @@ func TestReplay_of_what_expires(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				d := newFixture(t)
-				d.put(parked, newCapture("a", nil), tc.message)
+				d.put(parked, newCapture("a"), tc.message)
 				var got time.Duration
 				why := ""
 				o := triage.ReplayOptions{Queue: source, Expiration: tc.expiration}

@@ -32,7 +32,7 @@ func eachCopy(t *testing.T, dead *broker.Message, ok func(*broker.Message) bool)
 	t.Helper()
 	for name, send := range copyPaths {
 		d := newFixture(t)
-		d.put(parked, nil, func(m *broker.Message) { *m = *dead })
+		d.put(parked, noCapture, func(m *broker.Message) { *m = *dead })
 		if err := send(d); err != nil || len(d.bodies(source)) != 1 {
 			t.Fatalf("%s made no copy: %v", name, err)
 		}
@@ -116,7 +116,7 @@ func TestCopy_is_refused_if_it_could_be_lost(t *testing.T) {
 func TestCopy_of_an_edit_that_breaks_the_envelope_is_refused(t *testing.T) {
 	t.Parallel()
 	d := newFixture(t)
-	d.put(parked, nil, func(m *broker.Message) { *m = *brokerHeaderPattern(t, "symfony")[1].Message })
+	d.put(parked, noCapture, func(m *broker.Message) { *m = *brokerHeaderPattern(t, "symfony")[1].Message })
 	_, err := triage.EditAndReplay(t.Context(), d, place, "#1", triage.ReplayOptions{Queue: source, Force: true}, func(m *broker.Stored) (triage.Edit, error) {
 		return triage.Edit{Body: bytes.Replace(m.Message.Body, []byte("Charge"), []byte("Pay"), 1)}, nil
 	})

@@ -40,7 +40,7 @@ func TestFollow_reports_each_outcome(t *testing.T) {
 		d := newFixture(t)
 		ids := []string{"done", "discard", "same", "other", "retry"}
 		for _, id := range ids {
-			d.put(parked, newCapture(id, func(c *broker.Capture) { c.Error = "order 17: the bank said no" }), nil)
+			d.put(parked, newCapture(id, func(c *broker.Capture) { c.Error = "order 17: the bank said no" }))
 		}
 		handler := func(_ context.Context, m *holdfast.Message) error {
 			switch string(m.Body) {

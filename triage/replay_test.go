@@ -45,7 +45,7 @@ func TestReplay_moves_everything_in_order(t *testing.T) {
 
 func TestReplay_counts_replays(t *testing.T) {
 	d := newFixture(t)
-	d.put(parked, newCapture("p1", nil), func(m *broker.Message) { m.Headers[broker.HeaderReplays] = int32(4) })
+	d.put(parked, newCapture("p1"), func(m *broker.Message) { m.Headers[broker.HeaderReplays] = int32(4) })
 	if _, _, err := triage.Replay(t.Context(), d, place, triage.ReplayOptions{Queue: source}); err != nil {
 		t.Fatal(err)
 	}
@@ -87,13 +87,13 @@ func TestReplay_refuses(t *testing.T) {
 		why     string
 	}{
 		"malformed":        {capture: newCapture("x", func(c *broker.Capture) { c.Reason = broker.ReasonMalformed }), why: "malformed"},
-		"a_broken_capture": {capture: newCapture("x", nil), message: func(m *broker.Message) { m.Headers[broker.HeaderAttempt] = "many" }, why: "headers are invalid"},
+		"a_broken_capture": {capture: newCapture("x"), message: func(m *broker.Message) { m.Headers[broker.HeaderAttempt] = "many" }, why: "headers are invalid"},
 		"a_broken_capture_even_when_malformed_is_allowed": {
-			capture: newCapture("x", nil), message: func(m *broker.Message) { m.Headers[broker.HeaderAttempt] = "many" },
+			capture: newCapture("x"), message: func(m *broker.Message) { m.Headers[broker.HeaderAttempt] = "many" },
 			options: triage.ReplayOptions{Malformed: true, Force: true}, why: "headers are invalid",
 		},
 		"a_part_of_a_large_message": {
-			capture: newCapture("x", nil), message: func(m *broker.Message) { m.Headers[broker.HeaderPart] = "1 of 2 x" },
+			capture: newCapture("x"), message: func(m *broker.Message) { m.Headers[broker.HeaderPart] = "1 of 2 x" },
 			options: triage.ReplayOptions{Malformed: true, Force: true}, why: "only a part",
 		},
 		"an_unknown_origin": {why: "nothing says where it came from"},
@@ -113,7 +113,7 @@ func TestReplay_refuses(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			d := newFixture(t)
 			d.put(parked, tc.capture, tc.message)
-			d.put(parked, newCapture("good", nil), nil)
+			d.put(parked, newCapture("good"))
 			o := tc.options
 			o.Queue = source
 			var why []string
@@ -177,7 +177,7 @@ func TestReplay_decides_on_the_key_and_not_on_the_body(t *testing.T) {
 	d := newFixture(t)
 	d.put(parked, newCapture("a", func(c *broker.Capture) { c.Origin.Key = "invite.created" }),
 		func(m *broker.Message) { m.Body = []byte("\x00 not even JSON") })
-	d.put(parked, newCapture("b", nil), func(m *broker.Message) { m.Body = []byte(`{"key":"invite.created"}`) })
+	d.put(parked, newCapture("b"), func(m *broker.Message) { m.Body = []byte(`{"key":"invite.created"}`) })
 	_, o, err := triage.Replay(t.Context(), d, place,
 		triage.ReplayOptions{Queue: source, RefuseKeys: []triage.Glob{glob(t, "invite.*")}})
 	if err != nil || o.Moved != 1 || o.Refused != 1 {
@@ -187,7 +187,7 @@ func TestReplay_decides_on_the_key_and_not_on_the_body(t *testing.T) {
 
 func TestReplay_allows_malformed_when_told(t *testing.T) {
 	d := newFixture(t)
-	d.put(parked, newCapture("a", func(c *broker.Capture) { c.Reason = broker.ReasonMalformed }), nil)
+	d.put(parked, newCapture("a", func(c *broker.Capture) { c.Reason = broker.ReasonMalformed }))
 	_, o, err := triage.Replay(t.Context(), d, place, triage.ReplayOptions{Queue: source, Malformed: true})
 	if err != nil || o.Moved != 1 {
 		t.Fatalf("outcome %+v, %v", o, err)
@@ -196,7 +196,7 @@ func TestReplay_allows_malformed_when_told(t *testing.T) {
 
 func TestReplay_forces_a_foreign_message_to_a_queue(t *testing.T) {
 	d := newFixture(t)
-	d.put(parked, nil, nil)
+	d.put(parked, noCapture)
 	_, o, err := triage.Replay(t.Context(), d, place, triage.ReplayOptions{Queue: source, Force: true})
 	if err != nil || o.Moved != 1 {
 		t.Fatalf("outcome %+v, %v", o, err)
@@ -217,13 +217,13 @@ func TestReplay_stops_at_its_limit(t *testing.T) {
 func TestReplay_leaves_later_arrivals(t *testing.T) {
 	d := newFixture(t)
 	d.fill(2)
-	late := newCapture("late", nil)
+	late := newCapture("late")
 	first := true
 	_, o, err := triage.Replay(t.Context(), d, place, triage.ReplayOptions{Queue: source, Bounds: triage.Bounds{
 		Moved: func(triage.Outcome) {
 			if first {
 				first = false
-				d.put(parked, late, nil)
+				d.put(parked, late)
 			}
 		},
 	}})
@@ -282,11 +282,11 @@ func TestReplay_to_origin_matches_its_dry_run(t *testing.T) {
 	d.Bind("shop", "orders.created", source)
 	d.Bind("secret", "orders.created", source)
 	d.Forbid("secret", true)
-	d.put(parked, newCapture("gone", from("old-shop", "orders.created")), nil)
-	d.put(parked, newCapture("forbidden", from("secret", "orders.created")), nil)
-	d.put(parked, newCapture("no-queue", from("", "deleted")), nil)
-	d.put(parked, newCapture("straight", from("", source)), nil)
-	d.put(parked, newCapture("good", nil), nil)
+	d.put(parked, newCapture("gone", from("old-shop", "orders.created")))
+	d.put(parked, newCapture("forbidden", from("secret", "orders.created")))
+	d.put(parked, newCapture("no-queue", from("", "deleted")))
+	d.put(parked, newCapture("straight", from("", source)))
+	d.put(parked, newCapture("good"))
 	var why []string
 	o := triage.ReplayOptions{Route: triage.RouteOrigin, Bounds: triage.Bounds{Refused: func(r triage.Refusal) { why = append(why, r.Message.Capture.ID) }}}
 	would, err := triage.Rehearse(t.Context(), d, place, o, nil)
@@ -335,9 +335,9 @@ func TestReplay_keeps_its_rate(t *testing.T) {
 
 func TestReplay_of_a_shared_queue_leaves_others_alone(t *testing.T) {
 	d := newFixture(t)
-	d.put("holdfast.parked", newCapture("mine", nil), nil)
-	d.put("holdfast.parked", newCapture("theirs", func(c *broker.Capture) { c.Origin.Queue = "bills" }), nil)
-	d.put("holdfast.parked", nil, func(m *broker.Message) { m.Body = []byte(`{"id":"whose"}`) })
+	d.put("holdfast.parked", newCapture("mine"))
+	d.put("holdfast.parked", newCapture("theirs", func(c *broker.Capture) { c.Origin.Queue = "bills" }))
+	d.put("holdfast.parked", noCapture, func(m *broker.Message) { m.Body = []byte(`{"id":"whose"}`) })
 	shared := triage.Place{Queue: "holdfast.parked", Of: source, Strict: true}
 	_, o, err := triage.Replay(t.Context(), d, shared, triage.ReplayOptions{Queue: source})
 	if err != nil || o.Moved != 1 || o.Elsewhere != 1 || o.Unknown != 1 || o.Refused != 0 {
@@ -350,7 +350,7 @@ func TestReplay_of_a_shared_queue_leaves_others_alone(t *testing.T) {
 func TestRehearse_changes_nothing(t *testing.T) {
 	d := newFixture(t)
 	d.fill(3)
-	d.put(parked, newCapture("m", func(c *broker.Capture) { c.Reason = broker.ReasonMalformed }), nil)
+	d.put(parked, newCapture("m", func(c *broker.Capture) { c.Reason = broker.ReasonMalformed }))
 	var would []string
 	o, err := triage.Rehearse(t.Context(), d, place, triage.ReplayOptions{Queue: source, Bounds: triage.Bounds{Limit: 2}},
 		func(m *broker.Stored) { would = append(would, m.Capture.ID) })
@@ -386,7 +386,7 @@ func TestReplay_checks_its_options(t *testing.T) {
 func TestReplay_leaves_its_own_failures(t *testing.T) {
 	d := newFixture(t)
 	d.fill(1)
-	d.put(parked, newCapture("again", nil), func(m *broker.Message) { m.Headers[broker.HeaderReplayID] = "r1" })
+	d.put(parked, newCapture("again"), func(m *broker.Message) { m.Headers[broker.HeaderReplayID] = "r1" })
 	if _, done, err := triage.Replay(t.Context(), d, place, triage.ReplayOptions{Queue: source, ID: "r1"}); err != nil || done.Moved != 1 {
 		t.Errorf("%+v, %v", done, err)
 	}

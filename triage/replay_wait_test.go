@@ -61,8 +61,8 @@ func TestWait_for_another_library(t *testing.T) {
 				}
 				d := newFixture(t)
 				d.DeclareQueue(dead)
-				d.put(dead, nil, c.before)
-				d.put(dead, nil, c.before)
+				d.put(dead, noCapture, c.before)
+				d.put(dead, noCapture, c.before)
 				f, err := triage.Follow(t.Context(), d, "r1")
 				must(err)
 				defer f.Stop()
@@ -76,7 +76,7 @@ func TestWait_for_another_library(t *testing.T) {
 					must(err)
 				}
 				if c.after != nil {
-					time.AfterFunc(c.retries+29*time.Second, func() { d.put(dead, nil, c.after) })
+					time.AfterFunc(c.retries+29*time.Second, func() { d.put(dead, noCapture, c.after) })
 				}
 				must(f.Wait(t.Context(), retryingService{d, c.retries}, []string{dead}, time.Hour, nil))
 				if !maps.Equal(f.Ends(), map[triage.End]int{c.want: 1}) {

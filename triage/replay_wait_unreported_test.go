@@ -80,7 +80,7 @@ func TestWait_for_our_consumer_where_it_cannot_report(t *testing.T) {
 				if c.retriesUnseen {
 					b.retriesUntil = time.Now().Add(backoff)
 				}
-				d.put(parked, failure, nil)
+				d.put(parked, failure)
 				f, err := triage.Follow(t.Context(), b, "r1")
 				must(err)
 				_, _, err = triage.Replay(t.Context(), d, triage.Place{Queue: parked}, triage.ReplayOptions{Queue: source, ID: "r1", Follow: f})

@@ -218,7 +218,7 @@ func TestEmptyKnowsEveryFieldOfASelection(t *testing.T) {
 func TestList_with_an_exact_selection_previews_a_removal(t *testing.T) {
 	d := newFixture(t)
 	for id, key := range map[string]string{"same": "order.eu", "other-case": "Order.EU"} {
-		d.put(parked, newCapture(id, func(c *broker.Capture) { c.Origin.Key = key }), nil)
+		d.put(parked, newCapture(id, func(c *broker.Capture) { c.Origin.Key = key }))
 	}
 	key, err := triage.ParseGlob("order.eu")
 	if err != nil {

@@ -126,7 +126,7 @@ func TestCloud_a_doubtful_total_says_so(t *testing.T) {
 
 func TestCloud_a_replay_by_URL_scans_once(t *testing.T) {
 	f, b := newCloudFake(t, 1)
-	f.park("orders.dlq", "a", nil)
+	f.park("orders.dlq", "a")
 	f.want(f.run("replay", "https://host/orders", "--from", "https://host/orders.dlq", "--yes"), cmdutil.ExitOK, "replayed 1")
 	if b.scans != 1 {
 		t.Errorf("%d scans", b.scans)

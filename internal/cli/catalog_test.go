@@ -14,7 +14,7 @@ import (
 
 func TestAnEmptyParkedQueueHidesNoDeadLetters(t *testing.T) {
 	f := newFake(t)
-	f.park("orders.dlq", "from-before", nil)
+	f.park("orders.dlq", "from-before")
 	f.want(f.run("parked", "orders"), cmdutil.ExitOK, "orders: 1 failed", "1  bank down", "holdfast replay orders\n")
 	f.want(f.run("peek", "orders"), cmdutil.ExitOK, "1 of 1 shown")
 	f.want(f.run("show", "orders", "from-before"), cmdutil.ExitOK, "bank down")

@@ -105,8 +105,8 @@ func (f *fake) want(r result, code int, contains ...string) {
 	}
 }
 
-// park stores a parked message; change may be nil.
-func (f *fake) park(queue, id string, change func(*broker.Capture, *broker.Message)) {
+// park stores a parked message, after the changes.
+func (f *fake) park(queue, id string, changes ...func(*broker.Capture, *broker.Message)) {
 	f.t.Helper()
 	c := &broker.Capture{
 		ID: id, Attempt: 5, Reason: broker.ReasonExhausted, Error: "bank down", Host: "web-1",
@@ -114,7 +114,7 @@ func (f *fake) park(queue, id string, change func(*broker.Capture, *broker.Messa
 		FirstFailedAt: now.Add(-2 * time.Hour), FailedAt: now.Add(-time.Hour),
 	}
 	m := &broker.Message{ID: "m-" + id, Body: fmt.Appendf(nil, `{"id":%q}`, id), ContentType: "application/json", Headers: map[string]any{"tenant": "acme"}}
-	if change != nil {
+	for _, change := range changes {
 		change(c, m)
 	}
 	c.Each(func(name string, v any) { m.Headers[name] = v })
@@ -126,7 +126,7 @@ func (f *fake) park(queue, id string, change func(*broker.Capture, *broker.Messa
 
 func (f *fake) parkMany(n int) {
 	for i := range n {
-		f.park("orders.parked", fmt.Sprintf("capture-%02d", i+1), nil)
+		f.park("orders.parked", fmt.Sprintf("capture-%02d", i+1))
 	}
 }
 
@@ -309,7 +309,7 @@ func TestParked_fits_a_terminal(t *testing.T) {
 
 func TestParked_of_a_shared_queue(t *testing.T) {
 	f := newFake(t)
-	f.park("holdfast.parked", "mine", nil)
+	f.park("holdfast.parked", "mine")
 	f.park("holdfast.parked", "theirs", func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = "bills" })
 	r := f.run("parked", "orders", "--shared", "--messages")
 	f.want(r, cmdutil.ExitOK, "1 belong to other queues", "mine")
@@ -410,7 +410,7 @@ func (fullDiskWriter) Write([]byte) (int, error) { return 0, syscall.ENOSPC }
 
 func TestAFailedWriteToStdoutFailsTheCommand(t *testing.T) {
 	f := newFake(t)
-	f.park("orders.parked", "0123456789abcdef", nil)
+	f.park("orders.parked", "0123456789abcdef")
 	for _, args := range [][]string{{"show", "orders", "#1"}, {"peek", "orders"}, {"parked", "orders"}, {"version"}} {
 		var errOut bytes.Buffer
 		env := f.env

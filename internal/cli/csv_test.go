@@ -92,7 +92,7 @@ func TestCSV_says_what_it_lacks(t *testing.T) {
 	if got := o.download("messages.csv?columns=body.order"); got != r.out {
 		t.Errorf("a reader downloads %s", got)
 	}
-	o.park("orders.parked", "unread", nil)
+	o.park("orders.parked", "unread")
 	o.drainOnce("orders.parked")
 	o.vars["HOLDFAST_ACTOR"] = "anna"
 	for _, line := range []string{"messages", "groups", "peek orders", "parked orders"} {

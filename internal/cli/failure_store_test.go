@@ -217,7 +217,7 @@ func TestShow_finds_a_stored_message_by_any_name(t *testing.T) {
 		o.runLine("show c0000002-x", cmdutil.ExitIncomplete, "no such message")
 		o.runLine(o.suggestedCommand(o.runLine("show ORD-3", cmdutil.ExitIncomplete), "messages"), cmdutil.ExitOK, "bank 4")
 		for _, id := range []string{"twins-of-a-crash", "twins-of-a-crash", "twins-of-another", "3"} {
-			o.park("orders.parked", id, nil)
+			o.park("orders.parked", id)
 		}
 		o.storeFailures()
 		o.runLine("show twins-of", cmdutil.ExitIncomplete, "several messages fit")

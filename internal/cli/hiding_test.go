@@ -58,7 +58,7 @@ func TestConfiguration_hides_values_in_every_command(t *testing.T) {
 
 func TestJSON_of_a_whole_message_warns_of_its_credentials(t *testing.T) {
 	o := newStoreFixture(t)
-	o.park("orders.parked", "plain", nil)
+	o.park("orders.parked", "plain")
 	o.wantUnsaid(o.runLine("peek orders -o json", cmdutil.ExitOK), "in the clear")
 	o.park("orders.parked", "a", func(_ *broker.Capture, m *broker.Message) { m.Body = []byte(`{"dsn":"db://shop:hunter@db"}`) })
 	o.runLine("peek orders -o json", cmdutil.ExitOK, "in the clear")

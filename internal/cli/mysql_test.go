@@ -38,7 +38,7 @@ func TestMySQL_is_left_alone_by_commands_that_need_no_store(t *testing.T) {
 	for _, variable := range cmdutil.StoreVariables {
 		t.Run(variable, func(t *testing.T) {
 			o := newMySQLFixture(t, variable, "mysql2")
-			o.park("orders.parked", "a", nil)
+			o.park("orders.parked", "a")
 			o.runLine("parked orders", cmdutil.ExitOK, "orders: 1 failed")
 			o.runLine("peek orders", cmdutil.ExitOK)
 			o.runLine("replay orders", cmdutil.ExitOK, "replayed 1")

@@ -17,7 +17,7 @@ import (
 
 func TestReplay_asks_about_each_queue_of_a_shared_dead_letter_queue(t *testing.T) {
 	f := newFakeWithSharedDLQ(t)
-	f.park("b", "of unknown size", nil)
+	f.park("b", "of unknown size")
 	f.setRules("b", queues.Rules{MaxLength: new(int64(1000)), MaxBytes: new(int64(5000))})
 	const warning = "oldest messages of b above a length of 1000 or 5000 bytes"
 	f.want(f.run("replay", "--from", "orders.dlq", "--dry-run"), cmdutil.ExitOK, warning)
@@ -32,7 +32,7 @@ func TestSetAside_asks_before_a_replay_into_a_queue_with_a_limit(t *testing.T) {
 	f.DeclareQueue("roomy")
 	putAside(t, db, "1", "paid")
 	putAside(t, db, "2", "paid")
-	f.park("orders", "of unknown size", nil)
+	f.park("orders", "of unknown size")
 	f.setRules("orders", queues.Rules{MaxBytes: new(int64(9000))})
 	const warning = "oldest messages of orders above 9000 bytes"
 	f.want(f.run("setaside", "replay", "--all"), cmdutil.ExitUsage, warning, "--yes")
@@ -45,12 +45,12 @@ func TestEveryCommandThatCopiesAsksAboutALimit(t *testing.T) {
 	f := newFake(t)
 	f.parkMany(2)
 	f.DeclareQueue("orders.hold")
-	f.park("orders.hold", "held", nil)
+	f.park("orders.hold", "held")
 	file := filepath.Join(t.TempDir(), "orders.jsonl")
 	if err := os.WriteFile(file, []byte(f.run("export", "orders", "--limit=1").out), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	f.park("orders", "of unknown size", nil)
+	f.park("orders", "of unknown size")
 	f.setRules("orders", queues.Rules{MaxBytes: new(int64(5000))})
 	const warning = "oldest messages of orders above 5000 bytes"
 	f.want(f.run("replay", "orders", "--key=none"), cmdutil.ExitOK, "replayed 0,")

@@ -41,7 +41,7 @@ func TestParked_suggests_a_replay_with_just_the_options_that_it_needs(t *testing
 		sent  int
 	}{
 		"parked":         {func(f *fake) { f.parkMany(2) }, "replay orders", 2},
-		"two places":     {func(f *fake) { f.parkMany(2); f.park("orders.dlq", "dead", nil) }, "replay orders", 3},
+		"two places":     {func(f *fake) { f.parkMany(2); f.park("orders.dlq", "dead") }, "replay orders", 3},
 		"some malformed": {func(f *fake) { f.parkMany(2); f.park("orders.parked", "bad", malformed) }, "replay --malformed orders", 3},
 		"no origin":      {func(f *fake) { f.addBareDeadLetter(nil) }, "replay orders", 1},
 	} {
@@ -86,7 +86,7 @@ func TestParked_names_an_archive_because_a_replay_leaves_it(t *testing.T) {
 	f.DeclareQueue(archive)
 	f.waiting = append(f.waiting, queues.FailureQueue{Name: archive, Role: queues.RoleDead, Evidence: queues.EvidenceRoute, Sources: []string{"orders"}, Counted: true})
 	f.parkMany(2)
-	f.park(archive, "old", nil)
+	f.park(archive, "old")
 	listed := f.run("parked", "orders")
 	f.want(listed, cmdutil.ExitOK, "2 parked, 1 parked in "+archive)
 	f.runSuggested(listed, "once fixed")

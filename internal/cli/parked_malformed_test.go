@@ -19,7 +19,7 @@ func TestParked_suggests_one_replay_only_if_all_groups_are_malformed(t *testing.
 	}
 	onlyMalformed := f.run("parked", "orders")
 
-	f.park("orders.parked", "well-formed", nil)
+	f.park("orders.parked", "well-formed")
 	if mixed := f.run("parked", "orders"); strings.Contains(mixed.out+mixed.errOut, "all groups") {
 		t.Errorf("it suggests a replay of all: %+v", mixed)
 	}

@@ -67,7 +67,7 @@ func TestReplay_warns_when_messages_enter_a_delay_queue(t *testing.T) {
 		f := newFake(t)
 		f.parkMany(2)
 		f.DeclareQueue("orders.retry.10s")
-		f.park("orders.retry.10s", "earlier", nil)
+		f.park("orders.retry.10s", "earlier")
 		f.waiting = append(f.waiting, queues.FailureQueue{Name: "orders.retry.10s", Role: queues.RoleRetry, Sources: []string{"orders"}})
 		f.env.Open = func(context.Context, app.Config) (app.Broker, error) { return retryingBroker{f.Peer(), retries}, nil }
 		return f, f.run("replay", "orders", "--yes", "--wait=10ms")

@@ -176,7 +176,7 @@ func TestParked_asks_in_a_terminal_before_a_look_that_counts(t *testing.T) {
 // TestParked_names_the_queue_where_browsing_counts_as_a_delivery, so that those of others are left alone.
 func TestParked_names_the_queue_where_browsing_counts_as_a_delivery(t *testing.T) {
 	f := newFake(t)
-	f.park("orders.dlq", "dead-1", nil)
+	f.park("orders.dlq", "dead-1")
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 		return sideEffectBroker{Broker: f.Peer(), depth: broker.Depth{Charge: "a look is counted"}}, nil
 	}
@@ -306,7 +306,7 @@ func TestSeveralQueuesAtOnce(t *testing.T) {
 // TestParked_lists_the_whole_shared_queue says how to go on in the shared queue. The doctor names it so.
 func TestParked_lists_the_whole_shared_queue(t *testing.T) {
 	f := newFake(t)
-	f.park("holdfast.parked", "capture-01", nil)
+	f.park("holdfast.parked", "capture-01")
 	r := f.run("parked", "holdfast")
 	f.want(r, cmdutil.ExitOK, "   1  bank down", "holdfast replay --shared orders\n")
 	f.want(f.runSuggested(r, "once fixed"), cmdutil.ExitOK)
@@ -341,13 +341,13 @@ func TestParked_says_in_which_namespace_nothing_waits(t *testing.T) {
 func TestParked_suggests_a_replay_that_finds_the_shared_queue_of_another_namespace(t *testing.T) {
 	f := newFake(t)
 	f.DeclareQueue("shop.parked")
-	f.park("shop.parked", "capture-01", nil)
+	f.park("shop.parked", "capture-01")
 	f.want(f.run("parked", "shop"), cmdutil.ExitOK, "holdfast replay --from shop.parked orders\n")
 }
 
 func TestParked_suggests_a_show_that_finds_the_shared_queue(t *testing.T) {
 	f := newFake(t)
-	f.park("holdfast.parked", "capture-01", nil)
+	f.park("holdfast.parked", "capture-01")
 	f.want(f.run("parked", "--shared"), cmdutil.ExitOK, "holdfast show --shared orders m-capture-01\n")
 	f.want(f.run("parked", "orders", "--shared"), cmdutil.ExitOK, "holdfast show --shared orders m-capture-01\n")
 	f.want(f.run("show", "--shared", "orders", "capture-01"), cmdutil.ExitOK, "capture-01")

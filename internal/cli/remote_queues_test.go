@@ -22,7 +22,7 @@ import (
 func (o *storeFixture) serveTwoBrokers() {
 	o.t.Helper()
 	other := newFake(o.t)
-	other.park("orders.parked", "of-south", nil)
+	other.park("orders.parked", "of-south")
 	at := func(name, address string, driver *membroker.Broker) failures.Broker {
 		return failures.Broker{Name: name, ID: string(app.BrokerIDOf(address)), Driver: driver, Queues: []string{"orders.parked"}}
 	}

@@ -123,7 +123,7 @@ func TestParked_summarizes_a_queue_beside_dead_letters_of_unknown_origin(t *test
 	f := newFake(t)
 	f.DeclareQueue("bills")
 	f.publishWork("bills")
-	f.park("orders.dlq", "unreadable", nil)
+	f.park("orders.dlq", "unreadable")
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 		return unreadableQueueBroker{f.Peer(), "orders.dlq"}, nil
 	}

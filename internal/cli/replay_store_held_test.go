@@ -66,7 +66,7 @@ func TestReplay_in_a_store_takes_every_place(t *testing.T) {
 	inBothForms(t, func(t *testing.T, o *storeFixture) {
 		o.waiting[1].Sources = []string{"orders"}
 		o.storeFailures("the database is down")
-		o.park("orders.dlq", "dead", nil)
+		o.park("orders.dlq", "dead")
 		o.runLine("replay orders --dry-run", cmdutil.ExitOK, "the database is down", "bank down", "would replay 2 of 2")
 		o.drainOnce("orders.dlq")
 		o.must(o.store.CatchUp(t.Context()))

@@ -20,7 +20,7 @@ func (o *storeFixture) failOnBothSides(stored int) {
 	if stored > 0 {
 		o.storeFailures(slices.Repeat([]string{"the database is down"}, stored)...)
 	}
-	o.park("orders.dlq", "dead-1", nil)
+	o.park("orders.dlq", "dead-1")
 	o.park("orders.dlq", "dead-2", func(c *broker.Capture, m *broker.Message) {
 		c.Origin.Key = "password.reset"
 		m.Origin.Key = c.Origin.Key

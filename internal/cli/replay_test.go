@@ -131,7 +131,7 @@ func TestUntrustedTextIsEscapedOnATerminal(t *testing.T) {
 
 func TestReplay_from_elsewhere(t *testing.T) {
 	f := newFake(t)
-	f.park("orders.dlq", "mine", nil)
+	f.park("orders.dlq", "mine")
 	f.park("orders.dlq", "theirs", func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = "bills" })
 	f.want(f.run("replay", "orders", "--from", "orders.dlq"), cmdutil.ExitOK, "replayed 1, kept 1 (of other queues 1)")
 	f.want(f.run("replay", "bills", "--from", "orders.dlq", "--to-queue", "orders"), cmdutil.ExitOK, "replayed 1, kept 0")
@@ -169,7 +169,7 @@ func TestResume(t *testing.T) {
 // TestDiscard_of_an_id_that_different_messages_have: a producer has sent one event to two tenants.
 func TestDiscard_of_an_id_that_different_messages_have(t *testing.T) {
 	f := newFake(t)
-	f.park("orders.parked", "one-event", nil)
+	f.park("orders.parked", "one-event")
 	f.park("orders.parked", "one-event", func(_ *broker.Capture, m *broker.Message) { m.Headers["tenant"] = "globex" })
 	f.want(f.run("discard", "orders", "--id", "one-event", "--yes"), cmdutil.ExitIncomplete, "nothing was discarded", "by its position")
 	f.wantDepth("orders.parked", 2)
@@ -177,7 +177,7 @@ func TestDiscard_of_an_id_that_different_messages_have(t *testing.T) {
 	f.want(f.run("peek", "orders", "--id", "one-event"), cmdutil.ExitOK, "2 of 2 shown")
 	f.want(f.run("parked", "orders", "--id", "one-event"), cmdutil.ExitOK, "   2  bank down")
 	f.want(f.run("discard", "orders", "--id", "one-event", "--header", "tenant=globex", "--yes"), cmdutil.ExitOK, "discarded 1, kept 1")
-	f.park("orders.parked", "one-event", nil) // the copy that a crash leaves
+	f.park("orders.parked", "one-event") // the copy that a crash leaves
 	f.want(f.run("discard", "orders", "--id", "one-event", "--yes"), cmdutil.ExitOK, "discarded 2, kept 0")
 }
 
@@ -208,7 +208,7 @@ func TestDiscard_takes_only_what_was_counted(t *testing.T) {
 				t.Error(err)
 			}
 			for i := range 3 {
-				f.park("orders.parked", fmt.Sprint("another-", i), nil)
+				f.park("orders.parked", fmt.Sprint("another-", i))
 			}
 			return "y\n"
 		})

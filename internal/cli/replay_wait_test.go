@@ -58,7 +58,7 @@ func TestReplay_names_the_next_command(t *testing.T) {
 	for _, q := range []string{"it's dead", "bills"} {
 		f.DeclareQueue(q)
 	}
-	f.park("it's dead", "mine", nil)
+	f.park("it's dead", "mine")
 	f.park("it's dead", "another", func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = "bills" })
 	f.want(f.run("replay", "orders"), cmdutil.ExitOK, "fail again", ":   holdfast parked --replay-id ", " orders\n")
 	f.want(f.run("replay", "bills", "--from", "it's dead"), cmdutil.ExitOK, ` --from $'it\x27s\x20dead' bills`+"\n")
@@ -152,7 +152,7 @@ func TestReplay_names_the_shared_queue_of_what_failed_again(t *testing.T) {
 	for _, where := range []string{"--shared", "--from=holdfast.parked"} {
 		f := newFake(t)
 		f.DeleteQueue("orders.parked")
-		f.park("holdfast.parked", "capture-01", nil)
+		f.park("holdfast.parked", "capture-01")
 		open := f.env.Open
 		f.env.Open = func(ctx context.Context, cfg app.Config) (app.Broker, error) {
 			b, err := open(ctx, cfg)

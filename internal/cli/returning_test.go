@@ -60,7 +60,7 @@ func TestReturning_a_search_only_counts_where_browsing_does_harm(t *testing.T) {
 func TestReturning_a_search_admits_its_limit(t *testing.T) {
 	o := newStoreFixture(t)
 	for i := range 1000 {
-		o.park("orders.hold", fmt.Sprint("earlier-", i), nil)
+		o.park("orders.hold", fmt.Sprint("earlier-", i))
 	}
 	o.holdOrder(o.Peer())
 	o.runLine("messages ORD-77", cmdutil.ExitOK, "not everything was read", "held message")

@@ -62,7 +62,7 @@ func TestScope_on_SQS_only_a_harmful_browse_needs_consent(t *testing.T) {
 		f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 			return countingBroker{Broker: f.Peer(), limit: limit}, nil
 		}
-		f.park("orders.dlq", "dead", nil)
+		f.park("orders.dlq", "dead")
 		f.sendPlain("work")
 		f.want(f.run("peek", "--from", "orders.dlq", "--broker", "sqs://eu-west-1"), code)
 		f.want(f.run("peek", "--from", "work", "--broker", "sqs://eu-west-1"), cmdutil.ExitUsage, "--allow-side-effects")

@@ -131,8 +131,8 @@ func TestServe_takes_only_the_named_queues_of_each_broker(t *testing.T) {
 	t.Parallel()
 	f, env := newFakeWithConfig(t, "approval: true\nretention: {closed_days: 3}\nbrokers: {eu: {url: {file: url}, dead_letters: [orders.dlq]}}")
 	f.parkMany(2)
-	f.park("orders.dlq", "dead", nil)
-	f.park("holdfast.parked", "not named", nil)
+	f.park("orders.dlq", "dead")
+	f.park("holdfast.parked", "not named")
 	f.want(f.run("serve", "--ingest", "orders", "--check"), cmdutil.ExitOK, "for 3 days; plans need the approval", `orders.dlq on the broker "eu"`)
 	f.wantDepth("orders.parked", 2)
 	await := f.startServe("--ingest", "orders")
@@ -177,7 +177,7 @@ func TestServe_stays_ready_and_names_a_missing_queue(t *testing.T) {
 	await("/metrics", http.StatusOK, `holdfast_store_broker_trouble{broker="default",queue="refunds.parked"} 1`)
 	await("/metrics", http.StatusOK, "holdfast_store_trouble 1")
 	f.DeclareQueue("refunds.parked")
-	f.park("refunds.parked", "a", nil)
+	f.park("refunds.parked", "a")
 	await("/metrics", http.StatusOK, "holdfast_store_trouble 0")
 }
 
@@ -242,7 +242,7 @@ func TestGroups_finds_the_store_in_the_file_of_serve(t *testing.T) {
 func TestServe_has_the_console(t *testing.T) {
 	t.Parallel()
 	f, _ := newFakeWithConfig(t, "console: {name: staging}")
-	f.park("orders.parked", "a", nil)
+	f.park("orders.parked", "a")
 	await := f.startServe("--ingest", "orders")
 	await("/", http.StatusOK, "1 failed message · Holdfast staging")
 	await("/doctor", http.StatusOK, "orders.parked")

@@ -74,7 +74,7 @@ func TestServe_finds_new_queues_by_pattern_and_counts_the_others(t *testing.T) {
 	for _, queue := range []string{"hr.payroll.parked", "shop.orders.parked", "mail.dlq"} {
 		f.DeclareQueue(queue)
 	}
-	f.park("hr.payroll.parked", "a", nil)
+	f.park("hr.payroll.parked", "a")
 	list.set(nil, parkedQueueOf("hr.payroll"))
 	if page := await("/", http.StatusOK, "The store does not take 1 failed message"); strings.Contains(page, "accounted for") {
 		t.Error("the overview gives an all-clear")
@@ -86,8 +86,8 @@ func TestServe_finds_new_queues_by_pattern_and_counts_the_others(t *testing.T) {
 	}
 	f.want(f.run("messages", "a"), cmdutil.ExitOK, "not everything was read", leftOut)
 
-	f.park("shop.orders.parked", "b", nil)
-	f.park("mail.dlq", "c", nil)
+	f.park("shop.orders.parked", "b")
+	f.park("mail.dlq", "c")
 	f.publishWork("payment.failed")
 	f.publishWork("shop.cars.parked")
 	list.set(nil, parkedQueueOf("hr.payroll"), parkedQueueOf("shop.orders"), parkedQueueOf("shop.cars"),
@@ -102,7 +102,7 @@ func TestServe_finds_new_queues_by_pattern_and_counts_the_others(t *testing.T) {
 	list.set(errors.New("the list is down"))
 	await("/", http.StatusOK, "Other queues on default may have failed messages: the list is down")
 	await("/health", http.StatusOK, "finding the queues of default: the list is down")
-	f.park("shop.orders.parked", "d", nil)
+	f.park("shop.orders.parked", "d")
 	await("/", http.StatusOK, "arrived = 3 failed")
 }
 
@@ -193,7 +193,7 @@ func TestServe_reloads_its_file_unless_that_is_bad(t *testing.T) {
 	await("a deleted file ends its token", func() bool { return !accepts(third) })
 	write("token", third)
 	await("the file is back", func() bool { return accepts(third) })
-	f.park("orders.parked", "later", nil)
+	f.park("orders.parked", "later")
 	await("the broker is still open", func() bool { return len(f.Messages("orders.parked")) == 0 })
 }
 

@@ -19,7 +19,7 @@ import (
 func TestDrained_queues_are_read_from_the_store(t *testing.T) {
 	o := newStoreFixture(t)
 	o.storeUsualFailures()
-	o.park("orders.dlq", "on-the-broker", nil)
+	o.park("orders.dlq", "on-the-broker")
 	o.runLine("parked", cmdutil.ExitOK, "orders: 5 failed", "holdfast replay ")
 	o.runLine("parked orders --field odd=1", cmdutil.ExitOK, "orders: 5 failed", "   2  ", "its messages are in the failure store")
 	o.runLine("peek orders --limit 1", cmdutil.ExitOK, "ORD-1", "1 of 4 shown")
@@ -55,12 +55,12 @@ func TestDrained_queues_never_seem_empty(t *testing.T) {
 
 func TestDrained_messages_on_their_way_are_not_denied(t *testing.T) {
 	o := newStoreFixture(t)
-	o.park("orders.parked", "unread", nil)
+	o.park("orders.parked", "unread")
 	o.drainOnce("orders.parked")
 	o.runLine("parked orders", cmdutil.ExitIncomplete, "on their way")
 	o.runLine("parked", cmdutil.ExitIncomplete, "on their way")
 	o.storeFailures("x")
-	o.park("orders.parked", "left-behind", nil)
+	o.park("orders.parked", "left-behind")
 	o.runLine("parked orders", cmdutil.ExitOK, "1 message that the store has not taken yet")
 	o.runLine("export orders", cmdutil.ExitIncomplete)
 	o.runLine(o.suggestedCommand(o.runLine("parked orders --no-store", cmdutil.ExitOK), "show"), cmdutil.ExitOK, "left-behind")
@@ -78,7 +78,7 @@ func TestDrained_other_queues_need_no_database(t *testing.T) {
 	o.must(os.WriteFile(empty, nil, 0o600))
 	for _, url := range []string{o.vars["HOLDFAST_STORE"], "sqlite:" + empty, "postgres://u:secret@127.0.0.1:1/x", "mysql://u:secret@127.0.0.1:1/"} {
 		o.vars["HOLDFAST_STORE"], o.vars["DATABASE_URL"] = "", url
-		o.park("orders.parked", "a", nil)
+		o.park("orders.parked", "a")
 		o.runLine("parked orders", cmdutil.ExitOK, "orders: 1 failed")
 		o.runLine("replay orders", cmdutil.ExitOK, "replayed 1")
 	}
@@ -139,7 +139,7 @@ func TestDrained_requests_are_answered_by_a_plan(t *testing.T) {
 
 func TestDrained_verbs_suggest_no_plan_for_an_id_that_different_messages_have(t *testing.T) {
 	o := newStoreFixture(t)
-	o.park("orders.parked", "one-event", nil)
+	o.park("orders.parked", "one-event")
 	o.park("orders.parked", "one-event", func(_ *broker.Capture, m *broker.Message) { m.Headers["tenant"] = "globex" })
 	o.storeFailures()
 	for _, line := range []string{"discard orders --id one-event", "replay orders --id one-event", "edit orders one-event --set-header a=b"} {
@@ -160,7 +160,7 @@ func (b consumedBroker) Depth(ctx context.Context, queue string) (broker.Depth, 
 
 func TestDrained_serve_is_not_taken_for_another_consumer(t *testing.T) {
 	o := newStoreFixture(t)
-	o.park("orders.dlq", "a", nil)
+	o.park("orders.dlq", "a")
 	o.drainOnce("orders.dlq")
 	o.vars["HOLDFAST_STORE"] = ""
 	o.env.Open = func(context.Context, app.Config) (app.Broker, error) { return consumedBroker{o.Peer()}, nil }
@@ -174,7 +174,7 @@ func TestDrained_queue_still_has_a_summary(t *testing.T) {
 	o := newStoreFixture(t)
 	o.DeclareQueue("bills")
 	o.DeclareQueue("bills.dlq")
-	o.park("bills.dlq", "a", nil)
+	o.park("bills.dlq", "a")
 	o.drainOnce("bills.dlq")
 	o.vars["HOLDFAST_STORE"] = ""
 	o.env.Open = func(context.Context, app.Config) (app.Broker, error) { return consumedBroker{o.Peer()}, nil }

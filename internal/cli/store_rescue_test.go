@@ -58,7 +58,7 @@ func TestRescue_goes_around_the_damage(t *testing.T) {
 	o.must(o.store.Plans.Start(t.Context(), p.ID, failures.Act{By: "anna"}))
 	o.waitUntil("messages state:discarded", "c0000002")
 	o.park("orders.parked", "destroyed", func(_ *broker.Capture, m *broker.Message) { m.Body = bytes.Repeat([]byte("#"), 1<<20) })
-	o.park("orders.parked", "the-last", nil)
+	o.park("orders.parked", "the-last")
 	o.drainOnce("orders.parked")
 	o.must(o.store.CatchUp(t.Context()))
 

@@ -10,7 +10,7 @@ import (
 func TestAFilterThatMatchesNothingWarns(t *testing.T) {
 	f := newFake(t)
 	f.parkMany(3)
-	f.park("orders.hold", "held", nil)
+	f.park("orders.hold", "held")
 	const none, comma = "the filter matches none", "a comma does not make a list"
 	for _, line := range []string{"replay", "replay --dry-run", "discard", "export", "resume"} {
 		for _, filter := range []string{"--field qty=20,21", "--header v=1,2", "--key a,b", "--error a,b"} {

@@ -28,7 +28,7 @@ func (r RabbitMQ) VHost(t testing.TB) string {
 		t.Fatalf("testenv: %s: %v", r.Name, err)
 	}
 	path := "/api/vhosts/" + name
-	r.Management(t, http.MethodPut, path, struct{}{}, nil)
+	r.ManagementPut(t, path, struct{}{})
 	t.Cleanup(func() { r.remove(t, path) })
 	r.permit(t, name, user, ".*", ".*", ".*")
 	return vhostURL
@@ -46,7 +46,7 @@ func (r RabbitMQ) User(t testing.TB, vhostURL, name, configure, write, read stri
 		t.Fatalf("testenv: %s: %v", r.Name, err)
 	}
 	path := "/api/users/" + name
-	r.Management(t, http.MethodPut, path, map[string]string{"password": password, "tags": ""}, nil)
+	r.ManagementPut(t, path, map[string]string{"password": password, "tags": ""})
 	t.Cleanup(func() { r.remove(t, path) })
 	r.permit(t, vhost, name, configure, write, read)
 	return userURL
@@ -55,8 +55,8 @@ func (r RabbitMQ) User(t testing.TB, vhostURL, name, configure, write, read stri
 func (r RabbitMQ) permit(t testing.TB, vhost, user, configure, write, read string) {
 	t.Helper()
 	path := "/api/permissions/" + url.PathEscape(vhost) + "/" + url.PathEscape(user)
-	r.Management(t, http.MethodPut, path,
-		map[string]string{"configure": configure, "write": write, "read": read}, nil)
+	r.ManagementPut(t, path,
+		map[string]string{"configure": configure, "write": write, "read": read})
 }
 
 // Management makes one call to the management API. The path begins with /api/, its parts escaped (the default vhost is
@@ -67,6 +67,18 @@ func (r RabbitMQ) Management(t testing.TB, method, path string, body, out any) {
 	if err := r.call(method, path, body, out); err != nil {
 		t.Fatalf("testenv: %s: %v", r.Name, err)
 	}
+}
+
+// ManagementGet reads the JSON at a path of the management API into out. See [RabbitMQ.Management].
+func (r RabbitMQ) ManagementGet(t testing.TB, path string, out any) {
+	t.Helper()
+	r.Management(t, http.MethodGet, path, nil, out)
+}
+
+// ManagementPut sends body as JSON to a path of the management API. See [RabbitMQ.Management].
+func (r RabbitMQ) ManagementPut(t testing.TB, path string, body any) {
+	t.Helper()
+	r.Management(t, http.MethodPut, path, body, nil)
 }
 
 var errNotFound = errors.New("it is not there")

@@ -227,7 +227,7 @@ func TestRunningBrokers(t *testing.T) {
 				}
 				vhost, user = strings.TrimPrefix(u.Path, "/"), u.User.Username()
 				var permissions struct{ Configure, Write, Read string }
-				r.Management(t, "GET", "/api/permissions/"+vhost+"/"+user, nil, &permissions)
+				r.ManagementGet(t, "/api/permissions/"+vhost+"/"+user, &permissions)
 				if got := fmt.Sprint(permissions); got != `{^billing\.  .*}` {
 					t.Errorf("permissions %s", got)
 				}

@@ -169,7 +169,7 @@ func TestServiceARunOnAnAccountLeavesItAsItWas(t *testing.T) {
 		noError(t, err)
 		return len(out.QueueUrls)
 	}
-	newTestEnv(t, p.url, false).create(t, theirs.name(), nil)
+	newTestEnv(t, p.url, standardQueues).create(t, theirs.name(), nil)
 	attach(t, openPatient(t, p.url), broker.Subscription{Queue: theirs.name(), Hold: time.Hour})
 	before := count()
 	if p.cleanUp(t); before != 3 || count() != 0 {

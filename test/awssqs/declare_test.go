@@ -53,7 +53,7 @@ func TestFirstHour(t *testing.T) {
 func TestDeclare(t *testing.T) {
 	t.Parallel()
 	t.Run("kumo", func(t *testing.T) { declarations(t, kumoEnv(t), "1209600") })
-	t.Run("elasticmq", func(t *testing.T) { declarations(t, newTestEnv(t, elasticMQ(t).url, false), "") }) // it has no retention
+	t.Run("elasticmq", func(t *testing.T) { declarations(t, newTestEnv(t, elasticMQ(t).url, standardQueues), "") }) // it has no retention
 }
 
 func declarations(t *testing.T, s *testEnv, retention string) {

@@ -11,7 +11,7 @@ import (
 
 func TestDeduplication_drops_only_what_a_retry_repeats(t *testing.T) {
 	t.Parallel()
-	s := newTestEnv(t, kumoURL(t), true)
+	s := newTestEnv(t, kumoURL(t), fifoQueues)
 	orders := s.newQueue(t)
 	mail := s.newQueue(t)
 	s.publish(t, orders, &broker.Message{Body: []byte("order")})

@@ -31,7 +31,7 @@ func startConsumer(t *testing.T, url string, cfg holdfast.ConsumerConfig) (c *ho
 
 func TestServiceDeploysSpendNoDelivery(t *testing.T) {
 	t.Parallel()
-	s := newTestEnv(t, kumoURL(t), false)
+	s := newTestEnv(t, kumoURL(t), standardQueues)
 	queue := s.newLimitedQueue(t, usualReceiveLimit)
 	const jobs = 8
 	for i := range jobs {
@@ -83,7 +83,7 @@ func TestServiceARefusedMessageKeepsItsPlaceInItsGroup(t *testing.T) {
 	for _, retryAfter := range []time.Duration{0, time.Second} {
 		t.Run(retryAfter.String(), func(t *testing.T) {
 			t.Parallel()
-			s := newTestEnv(t, kumoURL(t), true)
+			s := newTestEnv(t, kumoURL(t), fifoQueues)
 			queue := s.newLimitedQueue(t, usualReceiveLimit)
 			for _, body := range strings.Fields("a1 a2 a3 b1 b2") {
 				s.publishTo(t, queue, body[:1], body)

@@ -29,6 +29,6 @@ func TestTheDoctorReportsAQueueWithNoWayOut(t *testing.T) {
 	attach(t, openWith(t, s.url, unchanged), broker.Subscription{Queue: ours, Hold: time.Hour})
 
 	finding := func(queue string) string { return fmt.Sprintf("HF139 queue %q", queue) }
-	cli.Run(0, []string{"doctor", "--only", "HF139", "--queue", bare}, finding(bare), "1 warning", "keep-your-library.md")
-	cli.Run(0, []string{"doctor", "--only", "HF139"}, finding(bare), "!"+finding(ours), "!"+finding(limited), "!"+finding(dead))
+	cli.Run(testenv.ExitOK, []string{"doctor", "--only", "HF139", "--queue", bare}, finding(bare), "1 warning", "keep-your-library.md")
+	cli.Run(testenv.ExitOK, []string{"doctor", "--only", "HF139"}, finding(bare), "!"+finding(ours), "!"+finding(limited), "!"+finding(dead))
 }

@@ -25,7 +25,7 @@ func (s *testEnv) newDeadLetters(t *testing.T, limit int) (queue, dead string) {
 
 func TestA_returned_dead_letter_names_only_a_source_that_leads_there(t *testing.T) {
 	t.Parallel()
-	s := newTestEnv(t, kumoURL(t), false)
+	s := newTestEnv(t, kumoURL(t), standardQueues)
 	queue, dead := s.newDeadLetters(t, 1)
 	b, outcome := s.open(t).(broker.Drainer), make(chan error, 1)
 	courier, err := b.OpenCourier(t.Context())

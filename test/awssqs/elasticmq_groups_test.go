@@ -29,7 +29,7 @@ func TestWhichEmulatorStarvesMessageGroups(t *testing.T) {
 func starvedGroups(t *testing.T, emulator string) int {
 	t.Helper()
 	const backlog = 50
-	s := newTestEnv(t, emulator, true)
+	s := newTestEnv(t, emulator, fifoQueues)
 	name := s.newQueue(t)
 	var url *string
 	s.do(t, "find the queue", func(ctx context.Context, c *sqs.Client) error {

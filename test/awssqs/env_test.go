@@ -76,6 +76,12 @@ func settings(url string) awssqs.Config {
 	}
 }
 
+// The kinds of queue that a testEnv creates.
+const (
+	standardQueues = false
+	fifoQueues     = true
+)
+
 func newTestEnv(t *testing.T, url string, fifo bool) *testEnv {
 	t.Helper()
 	s := &testEnv{url: url, fifo: fifo, lease: lease, names: &queueNames, cuts: map[broker.Broker]func(){}}

@@ -43,7 +43,7 @@ func receivesNothing(t *testing.T, session broker.Session, within time.Duration)
 // which the first fails, and one of another group, which waits for nobody.
 func TestAGroupKeepsItsOrderAroundAFailure(t *testing.T) {
 	t.Parallel()
-	s := newTestEnv(t, elasticMQ(t).url, true)
+	s := newTestEnv(t, elasticMQ(t).url, fifoQueues)
 	for _, batch := range []int{1, 10} {
 		t.Run(fmt.Sprintf("received_by_%d", batch), func(t *testing.T) {
 			t.Parallel()
@@ -80,7 +80,7 @@ func TestAGroupKeepsItsOrderAroundAFailure(t *testing.T) {
 // receives until the session is paused settles the first only after that.
 func TestAPauseEndsWithOneOfAGroupUnsettled(t *testing.T) {
 	t.Parallel()
-	s := newTestEnv(t, elasticMQ(t).url, true)
+	s := newTestEnv(t, elasticMQ(t).url, fifoQueues)
 	queue := s.newQueue(t)
 	s.publishTo(t, queue, "a", "a1", "a2", "a3")
 	session := attach(t, openWith(t, s.url, func(c *awssqs.Config) { c.GroupBatch = 10 }), broker.Subscription{Queue: queue, Hold: time.Hour})
@@ -106,7 +106,7 @@ func TestAPauseEndsWithOneOfAGroupUnsettled(t *testing.T) {
 func TestManyOfOneGroupCanBeBrowsed(t *testing.T) {
 	t.Parallel()
 	const n = 15
-	s := newTestEnv(t, elasticMQ(t).url, true)
+	s := newTestEnv(t, elasticMQ(t).url, fifoQueues)
 	queue := s.newQueue(t)
 	b := openWith(t, s.url, nil)
 	for i := range n {
@@ -150,7 +150,7 @@ func keep(context.Context, *broker.Stored) (broker.Action, error) { return broke
 
 func TestALeaseIsKeptWhileAHandlerRuns(t *testing.T) {
 	t.Parallel()
-	s := newTestEnv(t, elasticMQ(t).url, false)
+	s := newTestEnv(t, elasticMQ(t).url, standardQueues)
 	queue := s.newQueue(t)
 	s.publishTo(t, queue, "", "runs", "unread")
 	session := attach(t, openWith(t, s.url, nil), broker.Subscription{Queue: queue, Hold: time.Hour})
@@ -165,7 +165,7 @@ func TestALeaseIsKeptWhileAHandlerRuns(t *testing.T) {
 
 func TestARedrivePolicyIsSeenAndItsMovesAreRecognised(t *testing.T) {
 	t.Parallel()
-	s := newTestEnv(t, elasticMQ(t).url, false)
+	s := newTestEnv(t, elasticMQ(t).url, standardQueues)
 	dead, source := s.newQueue(t), fmt.Sprintf("source-%d", s.names.Add(1))
 	s.create(t, source, map[string]string{
 		"RedrivePolicy": fmt.Sprintf(`{"deadLetterTargetArn":%q,"maxReceiveCount":"2"}`, s.arn(t, dead)),
@@ -202,7 +202,7 @@ func TestARedrivePolicyIsSeenAndItsMovesAreRecognised(t *testing.T) {
 // With this lease, a scan that waited for what its own messages block would take 20 minutes.
 func TestAScanDoesNotWaitForAGroupThatItBlocks(t *testing.T) {
 	t.Parallel()
-	s := newTestEnv(t, elasticMQ(t).url, true)
+	s := newTestEnv(t, elasticMQ(t).url, fifoQueues)
 	b := openWith(t, s.url, func(c *awssqs.Config) { c.Lease = 10 * time.Minute }).(*awssqs.Broker)
 	hold := b.HoldPlace(s.newName())
 	s.create(t, hold, nil)

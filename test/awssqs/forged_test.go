@@ -41,7 +41,7 @@ func (s *testEnv) send(t *testing.T, queue, body, capture string) {
 // others of its batch anything.
 func TestForgedMessagesEndAsOthersDo(t *testing.T) {
 	t.Parallel()
-	s := newTestEnv(t, elasticMQ(t).url, false)
+	s := newTestEnv(t, elasticMQ(t).url, standardQueues)
 	queue := s.newQueue(t)
 	long := strings.Repeat("x", 5000)
 	forged := []string{

@@ -46,7 +46,7 @@ func TestAnImportedMessageKeepsItsIDAndItsNumbers(t *testing.T) {
 // A scan sees only the first ten messages of a group.
 func TestAnImportedParkedMessageIsAGroupOfItsOwn(t *testing.T) {
 	t.Parallel()
-	s := newTestEnv(t, kumoEnv(t).url, true)
+	s := newTestEnv(t, kumoEnv(t).url, fifoQueues)
 	queue := s.newQueue(t)
 	b := openWith(t, s.url, withHTTPClient(denyingClient{}))
 	attach(t, b, broker.Subscription{Queue: queue})

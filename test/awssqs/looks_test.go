@@ -32,7 +32,7 @@ func TestLooks(t *testing.T) {
 // newQueueToLookAt gives a limit to the source, and to the dead letters if the cell reads them.
 func newQueueToLookAt(t *testing.T, url string, place looks.Place) looks.Queue {
 	const limit = 5
-	s := newTestEnv(t, url, false)
+	s := newTestEnv(t, url, standardQueues)
 	source := s.newName()
 	dead := source + "-dlq"
 	last := s.newQueue(t)

@@ -119,7 +119,7 @@ func (s *testEnv) setUp(t *testing.T, call, format string, args ...any) {
 
 func TestDeadLettersOfOtherServicesAreFoundAndReplayed(t *testing.T) {
 	t.Parallel()
-	s := newTestEnv(t, moto(t).url, false)
+	s := newTestEnv(t, moto(t).url, standardQueues)
 	queue, redriven := s.newDeadLetters(t, 9)
 	ofTopic, ofRule, ofFunction, destination, tp := s.newQueue(t), s.newQueue(t), s.newQueue(t), s.newQueue(t), newTopic(t, s)
 	ofStream := s.newQueue(t)
@@ -177,7 +177,7 @@ func TestDeadLettersOfOtherServicesAreFoundAndReplayed(t *testing.T) {
 // Lambda turns every other call away, as it does at its quota.
 func TestAFunctionGetsItsEventBackThroughSNSDespiteThrottling(t *testing.T) {
 	t.Parallel()
-	s := newTestEnv(t, moto(t).url, false)
+	s := newTestEnv(t, moto(t).url, standardQueues)
 	dead := s.newQueue(t)
 	tp := newTopic(t, s)
 	_, err := tp.client.Subscribe(t.Context(), &sns.SubscribeInput{TopicArn: &tp.arn, Protocol: new("sqs"), Endpoint: new(s.arn(t, dead))})
@@ -221,7 +221,7 @@ func TestAFunctionGetsItsEventBackThroughSNSDespiteThrottling(t *testing.T) {
 
 func TestTheDeadLetterQueueOfAScheduleIsFound(t *testing.T) {
 	t.Parallel()
-	s := newTestEnv(t, moto(t).url, false)
+	s := newTestEnv(t, moto(t).url, standardQueues)
 	dead := s.newQueue(t)
 	target := function + "-nightly"
 	api := scheduler.New(scheduler.Options{Region: "eu-west-1", BaseEndpoint: &s.url, Credentials: s.plain.Options().Credentials})

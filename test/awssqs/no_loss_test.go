@@ -18,7 +18,7 @@ import (
 // The queues are FIFO, so that SQS drops a copy with the deduplication id of another.
 func TestNoLoss(t *testing.T) {
 	t.Parallel()
-	s := newTestEnv(t, kumoURL(t), true)
+	s := newTestEnv(t, kumoURL(t), fifoQueues)
 	losstest.Run(t, losstest.Env{
 		Env:    env("SQS", s),
 		Faults: []losstest.Fault{losstest.Refused, losstest.EntryRefused, losstest.Unknown},

@@ -10,7 +10,7 @@ import (
 func TestSpellings(t *testing.T) {
 	t.Parallel()
 	onebug.RunSpellings(t, func(t *testing.T) (onebug.Queue, []string) {
-		s := newTestEnv(t, newEmulatorProxy().start(t), false)
+		s := newTestEnv(t, newEmulatorProxy().start(t), standardQueues)
 		shop := s.newName()
 		b := s.open(t)
 		noError(t, b.(broker.Declarer).Declare(t.Context(), shop+"/orders", broker.Declaration{}))

@@ -22,7 +22,7 @@ func TestOneBug(t *testing.T) {
 
 func newBuggyQueue(t *testing.T) onebug.Queue {
 	proxy := newEmulatorProxy()
-	s := newTestEnv(t, proxy.start(t), false)
+	s := newTestEnv(t, proxy.start(t), standardQueues)
 	queue, dead := s.newDeadLetters(t, 5)
 	proxy.deadLetterSources.Store(dead, s.arn(t, queue))
 	send := func(queue, body string) {

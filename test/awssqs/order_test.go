@@ -14,7 +14,7 @@ import (
 
 func TestServiceOutboxRowsAreGroupedByKeyAndDeduplicated(t *testing.T) {
 	t.Parallel()
-	s := newTestEnv(t, kumoURL(t), true)
+	s := newTestEnv(t, kumoURL(t), fifoQueues)
 	queue, again, b := s.newQueue(t), s.newQueue(t), openPatient(t, newContractLayer(t, s.url, behaviour{}).url)
 	for _, text := range []string{"1,a,placed", "2,b ü,placed", "1,a,placed", "3,a,cancelled", "4,,placed", "5,,placed"} {
 		row := strings.Split(text, ",")
@@ -37,7 +37,7 @@ func TestServiceOutboxRowsAreGroupedByKeyAndDeduplicated(t *testing.T) {
 
 func TestAReplayKeepsTheOrderOfALongGroup(t *testing.T) {
 	t.Parallel()
-	s := newTestEnv(t, elasticMQ(t).url, true)
+	s := newTestEnv(t, elasticMQ(t).url, fifoQueues)
 	from, to, b := s.newQueue(t), s.newQueue(t), openPatient(t, s.url)
 	for i := range 35 {
 		s.publishTo(t, from, "a", fmt.Sprint(i))
@@ -73,7 +73,7 @@ func handled(t *testing.T, b broker.Broker, conf holdfast.ConsumerConfig, n int)
 
 func TestServiceStrictOrderOnAFIFOQueue(t *testing.T) {
 	t.Parallel()
-	s := newTestEnv(t, kumoURL(t), true)
+	s := newTestEnv(t, kumoURL(t), fifoQueues)
 	queue := s.newQueue(t)
 	s.publishTo(t, queue, "a", "bad", "good")
 	if got := handled(t, openPatient(t, s.url), holdfast.ConsumerConfig{Queue: queue, StrictOrder: true}, 4); got != "bad:1 bad:2 bad:3 good:1 " {

@@ -10,7 +10,7 @@ import (
 
 func TestServiceTheOrderingKeyIsTheMessageGroup(t *testing.T) {
 	t.Parallel()
-	s := newTestEnv(t, kumoURL(t), true)
+	s := newTestEnv(t, kumoURL(t), fifoQueues)
 	queue := s.newQueue(t)
 	b := openPatient(t, newContractLayer(t, s.url, behaviour{}).url)
 	row := &broker.OutboxRow{ID: "1", OrderingKey: "b"}
@@ -34,7 +34,7 @@ func TestServiceTheOrderingKeyIsTheMessageGroup(t *testing.T) {
 
 func TestServiceTheOrderingKeyHidesNoAttributeFromOtherClients(t *testing.T) {
 	t.Parallel()
-	s := newTestEnv(t, kumoURL(t), false)
+	s := newTestEnv(t, kumoURL(t), standardQueues)
 	queue := s.newQueue(t)
 	b := openPatient(t, newContractLayer(t, s.url, behaviour{}).url)
 	m := &broker.Message{Body: []byte("full"), OrderingKey: "a", Headers: map[string]any{}}

@@ -48,7 +48,7 @@ func patientWith(transport aws.HTTPClient) func(*awssqs.Config) {
 
 func kumoEnv(t *testing.T) *testEnv {
 	t.Helper()
-	return newTestEnv(t, kumoURL(t), false)
+	return newTestEnv(t, kumoURL(t), standardQueues)
 }
 
 // notices collects what a session tells.

@@ -91,7 +91,7 @@ func TestServiceACheckNamesEachMissingGrant(t *testing.T) {
 
 func TestTerraformNamesItsProviderAndTheKeyOfATopic(t *testing.T) {
 	t.Parallel()
-	s := newTestEnv(t, moto(t).url, false)
+	s := newTestEnv(t, moto(t).url, standardQueues)
 	queue := s.newQueue(t)
 	topic, err := newTopic(t, s).client.CreateTopic(t.Context(), &sns.CreateTopicInput{Name: &queue, Attributes: map[string]string{"KmsMasterKeyId": "alias/shop"}})
 	noError(t, err)

@@ -39,7 +39,7 @@ func TestSenders(t *testing.T) {
 }
 
 func newPlainQueue(t *testing.T) senders.Queue {
-	s := newTestEnv(t, kumoURL(t), true)
+	s := newTestEnv(t, kumoURL(t), fifoQueues)
 	queue, dead := s.newDeadLetters(t, 5)
 	send := func(queue string, m senders.Message) string {
 		s.do(t, "send", func(ctx context.Context, c *sqs.Client) error {

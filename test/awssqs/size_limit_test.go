@@ -178,7 +178,7 @@ func TestAReplayDropsItsStampAtTheSizeLimit(t *testing.T) {
 // others.
 func TestAHeldMessageThatFailsBlocksOnlyItsGroup(t *testing.T) {
 	t.Parallel()
-	s := newTestEnv(t, kumoURL(t), true)
+	s := newTestEnv(t, kumoURL(t), fifoQueues)
 	queue := s.newQueue(t)
 	hold := companionName(holdSuffix)(queue)
 	s.recreateQueue(t, hold)

@@ -101,7 +101,7 @@ func (s *testEnv) arn(t *testing.T, queue string) (arn string) {
 // envelope.
 func TestWhatSNSDeliversIsRetriedParkedAndReplayed(t *testing.T) {
 	t.Parallel()
-	s := newTestEnv(t, moto(t).url, false)
+	s := newTestEnv(t, moto(t).url, standardQueues)
 	queue := s.newQueue(t)
 	from := newTopic(t, s)
 	from.subscribe(t, s, queue, false)
@@ -155,7 +155,7 @@ func replayed(t *testing.T, b broker.Broker, queue, body string) {
 // other, whichever of them it is.
 func TestSubscribersParkIndependently(t *testing.T) {
 	t.Parallel()
-	s := newTestEnv(t, moto(t).url, false)
+	s := newTestEnv(t, moto(t).url, standardQueues)
 	for name, rawParks := range map[string]bool{"raw_parks": true, "enveloped_parks": false} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -37,7 +37,7 @@ func TestRabbitMQ(t *testing.T) {
 			must(t, err)
 			names := func(what string) (all string) {
 				var list []struct{ Name string }
-				rabbit.Management(t, "GET", "/api/"+what+u.EscapedPath(), nil, &list)
+				rabbit.ManagementGet(t, "/api/"+what+u.EscapedPath(), &list)
 				for _, item := range list {
 					all += item.Name + " "
 				}

@@ -14,6 +14,8 @@ import (
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 // TestFind knows neither which queues there are nor whose dead letters are in them, finds a
@@ -117,7 +119,7 @@ func TestBrowse_stopped_while_nobody_reads(t *testing.T) {
 				s.t.Errorf("%v: the line that it had begun is not whole (%v)", stop, err)
 			}
 			s.wait(r)
-			s.want(r, 1, "ended by a signal")
+			s.want(r, testenv.ExitIncomplete, "ended by a signal")
 		}
 		s.wantOrder(n)
 	})

@@ -107,7 +107,7 @@ func TestSidecar_sits_out_an_outage(t *testing.T) {
 		s.wantDepth(queue, 1000) // all went back
 		service.start()
 		s.wait(r)
-		s.want(r, 0, "done 1000, delayed 0, held 0, parked 0")
+		s.want(r, testenv.ExitOK, "done 1000, delayed 0, held 0, parked 0")
 		for id, attempt := range service.done {
 			if attempt != "1" {
 				t.Errorf("%s was done on attempt %s", id, attempt)
@@ -132,7 +132,7 @@ func TestSidecar_waits_for_its_command(t *testing.T) {
 		s.must(os.WriteFile(command+".new", []byte("#!/bin/sh\n[ \"$HOLDFAST_ATTEMPT\" = 1 ]\n"), 0o700))
 		s.must(os.Rename(command+".new", command))
 		s.wait(r)
-		s.want(r, 0, "done 200, delayed 0, held 0, parked 0")
+		s.want(r, testenv.ExitOK, "done 200, delayed 0, held 0, parked 0")
 	})
 }
 
@@ -159,7 +159,7 @@ func TestSidecar_parks_what_kills_its_target(t *testing.T) {
 				return false
 			}
 		})
-		s.want(r, 0, "done 50,", "parked 1,")
+		s.want(r, testenv.ExitOK, "done 50,", "parked 1,")
 		for _, m := range s.drain(parked) {
 			if m.MessageId != "killer" {
 				t.Errorf("%s is parked", m.MessageId)

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"net/http"
 	"net/url"
 	"os"
 	"slices"
@@ -15,6 +14,8 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 // attach lets a consumer declare what it needs, and goes: the parked queue is
@@ -22,7 +23,7 @@ import (
 // that sets none has one of 20, and each killed replay counts.
 func (s *fixture) attach() {
 	s.t.Helper()
-	s.want(s.holdfast("consume", "--queue", queue, "--exec", "exit 0", "--until-idle", "10ms"), 0, "received 0")
+	s.want(s.holdfast("consume", "--queue", queue, "--exec", "exit 0", "--until-idle", "10ms"), testenv.ExitOK, "received 0")
 }
 
 // park parks the orders from first to last.
@@ -123,7 +124,7 @@ func (s *fixture) declaredNames() (names []string) {
 		var list []struct {
 			Name string `json:"name"`
 		}
-		s.broker.Management(s.t, http.MethodGet, "/api/"+kind+vhost, nil, &list)
+		s.broker.ManagementGet(s.t, "/api/"+kind+vhost, &list)
 		for _, one := range list {
 			names = append(names, one.Name)
 		}
@@ -142,11 +143,11 @@ func TestReplay_stops_cleanly_at_a_signal(t *testing.T) {
 		s.eventually(func() bool { return s.depth(queue) >= 3 })
 		s.must(r.cmd.Process.Signal(syscall.SIGINT))
 		s.wait(r)
-		s.want(r, 1, "stopped after ", "run the same command again to continue")
+		s.want(r, testenv.ExitIncomplete, "stopped after ", "run the same command again to continue")
 		moved := s.depth(queue)
-		s.want(r, 1, fmt.Sprintf("replayed %d, kept %d", moved, 100-moved))
+		s.want(r, testenv.ExitIncomplete, fmt.Sprintf("replayed %d, kept %d", moved, 100-moved))
 		s.wantDepth(parked, 100-moved)
-		s.want(s.holdfast("replay", queue), 0, fmt.Sprintf("replayed %d, kept 0", 100-moved))
+		s.want(s.holdfast("replay", queue), testenv.ExitOK, fmt.Sprintf("replayed %d, kept 0", 100-moved))
 		s.wantDepth(queue, 100)
 	})
 }
@@ -170,16 +171,16 @@ func TestReplay_from_a_plain_dead_letter_queue(t *testing.T) {
 		s.wantDepth(dlq, 4)
 
 		look := []string{"--from", dlq, "--accept-charge"}
-		s.want(s.holdfast(append([]string{"parked", queue, "--messages"}, look...)...), 0,
+		s.want(s.holdfast(append([]string{"parked", queue, "--messages"}, look...)...), testenv.ExitOK,
 			": 4 messages", "3  no error was recorded: rejected, from "+queue, "1  no error was recognised", "orders.invited")
-		s.want(s.holdfast(append([]string{"show", queue, "o-1"}, look...)...), 0, `rejected from queue "billing-service.orders", 1 times`, `key "orders.created"`)
+		s.want(s.holdfast(append([]string{"show", queue, "o-1"}, look...)...), testenv.ExitOK, `rejected from queue "billing-service.orders", 1 times`, `key "orders.created"`)
 		refuse := append([]string{"replay", queue, "--refuse-keys", "orders.invited"}, look...)
 		if s.name == "rabbitmq3" { // it believes an x-death that a producer sends
-			s.want(s.holdfast(append([]string{"show", queue, "o-1"}, look...)...), 0, "its producer may have chosen that")
-			s.want(s.holdfast(refuse...), 1, "refused #1 o-1", "its producer may have chosen the original key", "replayed 0, kept 4 (refused 4)")
+			s.want(s.holdfast(append([]string{"show", queue, "o-1"}, look...)...), testenv.ExitOK, "its producer may have chosen that")
+			s.want(s.holdfast(refuse...), testenv.ExitIncomplete, "refused #1 o-1", "its producer may have chosen the original key", "replayed 0, kept 4 (refused 4)")
 			refuse = append(refuse, "--accept-origin")
 		}
-		s.want(s.holdfast(refuse...), 1,
+		s.want(s.holdfast(refuse...), testenv.ExitIncomplete,
 			`refused #3 o-3 key "orders.invited"`, "refused #4 o-4", "replayed 2, kept 2 (refused 2)")
 		s.wantDepth(queue, 2)
 		for _, m := range s.drain(queue) {
@@ -190,7 +191,7 @@ func TestReplay_from_a_plain_dead_letter_queue(t *testing.T) {
 				s.t.Errorf("headers %v: the producer's are lost", m.Headers)
 			}
 		}
-		s.want(s.holdfast(append([]string{"replay", queue, "--id", "o-4", "--to-queue", queue}, look...)...), 0, "replayed 1")
+		s.want(s.holdfast(append([]string{"replay", queue, "--id", "o-4", "--to-queue", queue}, look...)...), testenv.ExitOK, "replayed 1")
 	})
 }
 
@@ -215,11 +216,11 @@ func TestReplay_to_origin_needs_the_right_to_it(t *testing.T) {
 		s.attach()
 		s.park(1, 1)
 		s.wantDepth(parked, 1)
-		s.want(s.holdfast("replay", queue, "--to", "origin"), 1, "every subscriber", `needs write on exchange "shop"`, "replayed 0, kept 1 (refused 1)")
+		s.want(s.holdfast("replay", queue, "--to", "origin"), testenv.ExitIncomplete, "every subscriber", `needs write on exchange "shop"`, "replayed 0, kept 1 (refused 1)")
 		s.wantDepth(parked, 1)
 		r, _ := s.startAs(s.admin, "\x00", "replay", queue, "--to", "origin")
 		s.wait(r)
-		s.want(r, 0, "replayed 1, kept 0")
+		s.want(r, testenv.ExitOK, "replayed 1, kept 0")
 		s.wantDepth(queue, 1)
 
 		// The dry run finds what the replay would.
@@ -242,14 +243,14 @@ func TestUnreachable(t *testing.T) {
 		wrong := s.url[:at] + "x" + s.url[at:]
 		r, _ := s.startAs(wrong, "\x00", "parked", queue)
 		s.wait(r)
-		s.want(r, 3, "refuses the login")
+		s.want(r, testenv.ExitUnreachable, "refuses the login")
 		secret := wrong[strings.LastIndex(wrong[:strings.LastIndex(wrong, "@")], ":")+1 : strings.LastIndex(wrong, "@")]
 		if strings.Contains(r.out.String()+r.errOut.buf.String(), secret) {
 			s.t.Error("the password was printed")
 		}
 		r, _ = s.startAs("amqp://u:p@127.0.0.1:1/", "\x00", "replay", queue)
 		s.wait(r)
-		s.want(r, 3, "check that the broker is up")
+		s.want(r, testenv.ExitUnreachable, "check that the broker is up")
 	})
 }
 
@@ -264,9 +265,9 @@ func TestReplay_waits_for_what_becomes_of_each(t *testing.T) {
 			"--exec", `case $(cat) in *order-7*) echo no such customer >&2; exit 65;; *order-8*) echo bank down >&2; exit 65;; esac`)
 		<-attached
 		r := s.holdfast("replay", queue, "--wait")
-		s.want(r, 5, "of 20 messages: processed 18, failed again for the same reason 1, failed for another reason 1, no news 0",
+		s.want(r, testenv.ExitFailedOtherwise, "of 20 messages: processed 18, failed again for the same reason 1, failed for another reason 1, no news 0",
 			"capture-order-7 failed for another reason", "no such customer", "capture-order-8 failed again for the same reason", "next: holdfast show --namespace "+namespace+" "+queue+" capture-order-7")
-		s.want(s.holdfast("replay", queue, "--wait", "--output", "json"), 4, `"ends":{"failed_again":2}`)
+		s.want(s.holdfast("replay", queue, "--wait", "--output", "json"), testenv.ExitFailedAgain, `"ends":{"failed_again":2}`)
 		s.must(consumer.cmd.Process.Signal(syscall.SIGTERM))
 		s.wait(consumer)
 	})
@@ -285,11 +286,11 @@ func TestReplay_while_somebody_else_has_them(t *testing.T) {
 		s.must(err)
 		s.wantDepth(parked, 0)
 		for _, verb := range []string{"replay", "discard", "export"} {
-			s.want(s.holdfast(verb, queue), 1, "somebody else has unacknowledged messages of "+parked, "run the same command again")
+			s.want(s.holdfast(verb, queue), testenv.ExitIncomplete, "somebody else has unacknowledged messages of "+parked, "run the same command again")
 		}
 		s.must(look.Close())
 		s.wantDepth(parked, 3)
-		s.want(s.holdfast("replay", queue), 0, "replayed 3, kept 0")
+		s.want(s.holdfast("replay", queue), testenv.ExitOK, "replayed 3, kept 0")
 	})
 }
 
@@ -310,9 +311,9 @@ func TestReplay_from_an_error_queue(t *testing.T) {
 				_ = ch.Publish("", failed, false, false, amqp.Publishing{MessageId: m.MessageId, Body: m.Body, Headers: m.Headers})
 			}
 		}()
-		s.want(s.holdfast("parked", queue, "--from", failed), 0, "unknown queue", "holdfast replay --from "+failed+" --namespace "+namespace+" "+queue+"\n")
-		s.want(s.holdfast("replay", "--from", failed, "--to-queue", queue, "--wait=10s"), 4, "failed again for the same reason 1")
-		s.want(s.holdfast("replay", queue, "--from", failed, "--wait=10s"), 4, "failed again for the same reason 1")
+		s.want(s.holdfast("parked", queue, "--from", failed), testenv.ExitOK, "unknown queue", "holdfast replay --from "+failed+" --namespace "+namespace+" "+queue+"\n")
+		s.want(s.holdfast("replay", "--from", failed, "--to-queue", queue, "--wait=10s"), testenv.ExitFailedAgain, "failed again for the same reason 1")
+		s.want(s.holdfast("replay", queue, "--from", failed, "--wait=10s"), testenv.ExitFailedAgain, "failed again for the same reason 1")
 		s.wantDepth(failed, 1)
 	})
 }
@@ -327,7 +328,7 @@ func TestReplay_asks_before_it_overflows_a_queue(t *testing.T) {
 		s.declare("small", amqp.Table{"x-queue-type": "classic", "x-max-length-bytes": int32(3 * len(parkedOrder("order-12").Body))}) // it counts only bodies
 		u, err := url.Parse(s.admin)
 		s.must(err)
-		s.broker.Management(s.t, http.MethodPut, "/api/policies"+u.Path+"/short", map[string]any{"pattern": "^short$", "definition": map[string]any{"max-length": 3}}, nil)
+		s.broker.ManagementPut(s.t, "/api/policies"+u.Path+"/short", map[string]any{"pattern": "^short$", "definition": map[string]any{"max-length": 3}})
 		replay := func(to string, args ...string) *commandRun {
 			r, _ := s.startAs(s.admin, "\x00", append([]string{"replay", queue, "--to-queue", to, "--management", s.broker.ManagementURL}, args...)...)
 			s.wait(r)
@@ -337,10 +338,10 @@ func TestReplay_asks_before_it_overflows_a_queue(t *testing.T) {
 			s.eventually(func() bool { // the statistics are some seconds late
 				return strings.Contains(replay(to, "--dry-run").errOut.buf.String(), why)
 			})
-			s.want(replay(to, "--yes"), 2, why, "--accept-risk overflow")
+			s.want(replay(to, "--yes"), testenv.ExitUsage, why, "--accept-risk overflow")
 			s.wantDepth(to, 0)
 		}
-		s.want(replay("short", "--limit=3", "--yes"), 0, "replayed 3,")
+		s.want(replay("short", "--limit=3", "--yes"), testenv.ExitOK, "replayed 3,")
 		s.wantDepth(parked, 9)
 	})
 }
@@ -357,8 +358,8 @@ func TestReplay_knows_a_declared_length_whatever_the_name(t *testing.T) {
 			s.wait(r)
 			return r
 		}
-		s.want(replay(strings.Repeat("long", 20)), 2, "above a length of 3")
-		s.want(replay("q"), 2, "above a length of 3")
+		s.want(replay(strings.Repeat("long", 20)), testenv.ExitUsage, "above a length of 3")
+		s.want(replay("q"), testenv.ExitUsage, "above a length of 3")
 		s.wantDepth(parked, 9)
 	})
 }
@@ -375,18 +376,18 @@ func TestMessagesOfAnotherNamespace(t *testing.T) {
 			s.publish(other, place, parkedOrder("theirs"))
 			s.publish(namespace, place, parkedOrder("ours"))
 		}
-		s.want(s.holdfast("resume", queue), 1, `the namespace "`+other+`"`, "resumed 1, kept 1 (refused 1)")
+		s.want(s.holdfast("resume", queue), testenv.ExitIncomplete, `the namespace "`+other+`"`, "resumed 1, kept 1 (refused 1)")
 		s.wantDepth(hold, 1)
 
 		s.wantDepth(parked, 2)
-		s.want(s.holdfast("replay", queue, "--id", "theirs", "--dry-run"), 0, "give --namespace "+other)
+		s.want(s.holdfast("replay", queue, "--id", "theirs", "--dry-run"), testenv.ExitOK, "give --namespace "+other)
 		s.wantDepth(parked, 2)
 		r := s.holdfast("replay", queue, "--id", "ours")
-		if s.want(r, 0, "replayed 1"); strings.Contains(r.errOut.buf.String(), other) {
+		if s.want(r, testenv.ExitOK, "replayed 1"); strings.Contains(r.errOut.buf.String(), other) {
 			s.t.Errorf("a warning about a message that was not replayed:\n%s", &r.errOut.buf)
 		}
 		s.wantDepth(parked, 1)
-		s.want(s.holdfast("replay", queue), 0, "give --namespace "+other, "replayed 1") // the service may have changed it since
+		s.want(s.holdfast("replay", queue), testenv.ExitOK, "give --namespace "+other, "replayed 1") // the service may have changed it since
 	})
 }
 
@@ -403,7 +404,7 @@ func TestDeadLettersInTheParkedQueueHaveNoNamespace(t *testing.T) {
 		s.publish("", queue, retried)
 		s.wantDepth(parked, 1)
 		r := s.holdfast("replay", queue)
-		if s.want(r, 0, "replayed 1"); strings.Contains(r.errOut.buf.String(), "another namespace") {
+		if s.want(r, testenv.ExitOK, "replayed 1"); strings.Contains(r.errOut.buf.String(), "another namespace") {
 			s.t.Errorf("the dead-letter exchange was taken for a namespace:\n%s", &r.errOut.buf)
 		}
 	})
@@ -420,9 +421,9 @@ func TestReplayWarnsOfALibraryThatRetriesThroughItsExchange(t *testing.T) {
 		}
 		s.wantDepth(dead, 3)
 		r := s.holdfast("replay", queue, "--from", dead, "--id", "plain", "--dry-run")
-		if s.want(r, 0); strings.Contains(r.errOut.buf.String(), warning) {
+		if s.want(r, testenv.ExitOK); strings.Contains(r.errOut.buf.String(), warning) {
 			s.t.Errorf("a warning about a message of no library:\n%s", &r.errOut.buf)
 		}
-		s.want(s.holdfast("replay", queue, "--from", dead, "--dry-run", "--retry-permitted"), 0, "the user of Celery "+warning, "the user of comq "+warning)
+		s.want(s.holdfast("replay", queue, "--from", dead, "--dry-run", "--retry-permitted"), testenv.ExitOK, "the user of Celery "+warning, "the user of comq "+warning)
 	})
 }

@@ -91,7 +91,7 @@ func TestHandBuiltLoop_gets_each_message_back_once(t *testing.T) {
 			for range 2 {
 				l.fail(s, 3)
 				replay := append(s.suggestedReplay(s.withAPI(api, look...)), "--rate", "100")
-				if s.want(s.withAPI(api, replay...), 0, "replayed 3, kept 0"); s.t.Failed() {
+				if s.want(s.withAPI(api, replay...), testenv.ExitOK, "replayed 3, kept 0"); s.t.Failed() {
 					return
 				}
 				s.wantDepth(l.work, 3)
@@ -128,13 +128,13 @@ func TestFanout_copies_are_replayed_once(t *testing.T) {
 		s.wantDepth("pay.dlq", 1)
 		api := s.broker.ManagementURL
 		replay := s.suggestedReplay(s.withAPI(api, "parked"))
-		s.want(s.withAPI(api, append(replay[:3:3], "--dry-run")...), 0, "would replay 1 of 2")
-		s.want(s.withAPI(api, "replay", "pay", "--from", "pay.dlq", "--key", "p*", "--dry-run"), 0, "also go to mail.dlq", "peek --key 'p*' --from mail.dlq")
+		s.want(s.withAPI(api, append(replay[:3:3], "--dry-run")...), testenv.ExitOK, "would replay 1 of 2")
+		s.want(s.withAPI(api, "replay", "pay", "--from", "pay.dlq", "--key", "p*", "--dry-run"), testenv.ExitOK, "also go to mail.dlq", "peek --key 'p*' --from mail.dlq")
 		replayed := s.withAPI(api, replay...)
-		s.want(replayed, 0, "replayed 1", "also go to mail.dlq")
+		s.want(replayed, testenv.ExitOK, "replayed 1", "also go to mail.dlq")
 		_, rest, _ := strings.Cut(replayed.errOut.buf.String(), "holdfast discard ")
 		discard, _, _ := strings.Cut(strings.Replace(rest, "--namespace "+namespace, "", 1), "\n")
-		s.want(s.withAPI(api, strings.Fields("discard --yes "+discard)...), 0, "discarded 1")
+		s.want(s.withAPI(api, strings.Fields("discard --yes "+discard)...), testenv.ExitOK, "discarded 1")
 		if n := s.depth("pay"); n != 1 {
 			s.t.Errorf("the service gets %d copies", n)
 		}
@@ -150,7 +150,7 @@ func TestADeadLetterQueueIsFoundByItsRoute_and_an_unknown_loop_keeps_its_counter
 		s.publish("", "pay", m)
 		s.rejectAll("pay", 1)
 		s.wantDepth("graveyard", 1)
-		s.want(s.withAPI(s.broker.ManagementURL, "replay", "pay", "--yes"), 0, "in graveyard", "replayed 1")
+		s.want(s.withAPI(s.broker.ManagementURL, "replay", "pay", "--yes"), testenv.ExitOK, "in graveyard", "replayed 1")
 		if got := s.drain("pay"); len(got) != 1 || got[0].Headers["x-retry-count"] != int32(3) {
 			s.t.Errorf("the service gets %v", got)
 		}

@@ -1,6 +1,10 @@
 package cli
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
+)
 
 // A retry comes back by another exchange, and must still be known by its first key.
 func TestSensitiveKeys_survive_retries(t *testing.T) {
@@ -9,7 +13,7 @@ func TestSensitiveKeys_survive_retries(t *testing.T) {
 		s.publish("shop", "orders.created", order("o-1", "1"))
 		s.publish("shop", "orders.invited", order("o-2", "a token"))
 		r := s.holdfast("consume", "--queue", queue, "--exec", "exit 1", "--ladder", "100ms", "--sensitive-keys", "*.invited", "--until-idle", "3s")
-		s.want(r, 0, "delayed 2, held 0, parked 1, discarded 1")
+		s.want(r, testenv.ExitOK, "delayed 2, held 0, parked 1, discarded 1")
 		s.wantDepth(parked, 1)
 	})
 }

@@ -73,10 +73,10 @@ func TestSidecar_http(t *testing.T) {
 			order("override", `{"status":200,"verdict":"park"}`),
 			order("drop", `{"status":200,"verdict":"discard"}`))
 		r := s.holdfast("consume", "--queue", queue, "--http", server.URL, "--ladder", "100ms,1s", "--hold", "1h", "--until-idle", "3s")
-		s.want(r, 0, "done 2,", "held 1, parked 3, discarded 1, given back 0, in flight 0")
+		s.want(r, testenv.ExitOK, "done 2,", "held 1, parked 3, discarded 1, given back 0, in flight 0")
 
 		r = s.holdfast("parked", queue, "--messages")
-		s.want(r, 0, "ago; parked\n", "parked as malformed", "parked by the handler", "HTTP 422 Unprocessable Entity: answered 422", "answered 500")
+		s.want(r, testenv.ExitOK, "ago; parked\n", "parked as malformed", "parked by the handler", "HTTP 422 Unprocessable Entity: answered 422", "answered 500")
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		second := e.seen["retry"][1]
@@ -112,7 +112,7 @@ func TestSidecar_stops_gracefully(t *testing.T) {
 		<-stopping
 		close(release)
 		s.wait(r)
-		s.want(r, 0, "done 1", "in flight 0")
+		s.want(r, testenv.ExitOK, "done 1", "in flight 0")
 		s.wantDepth(queue, 1)
 	})
 }
@@ -136,7 +136,7 @@ func TestSidecar_stops_gracefully_without_its_log(t *testing.T) {
 		s.must(log.Close())
 		s.must(r.cmd.Process.Signal(syscall.SIGINT))
 		s.wait(r)
-		s.want(r, 0, "in flight 0")
+		s.want(r, testenv.ExitOK, "in flight 0")
 	})
 }
 
@@ -156,14 +156,14 @@ func TestSidecar_answers_and_the_operator_answers_later(t *testing.T) {
 		r, _ := s.startAs(s.admin, "\x00", "consume", "--queue", queue, "--request", "--ladder", "100ms", "--until-idle", "2s",
 			"--exec", `[ "$HOLDFAST_MESSAGE_ID" != bad ] || exit 1; printf 42`)
 		s.wait(r)
-		s.want(r, 0, "done 1, delayed 1, held 0, parked 1")
+		s.want(r, testenv.ExitOK, "done 1, delayed 1, held 0, parked 1")
 		s.reply(replies.Name, "c-r-1", "42")
 
-		s.want(s.holdfast("answer", queue, "bad", "--body", "sorry"), 3, "amq.default")
+		s.want(s.holdfast("answer", queue, "bad", "--body", "sorry"), testenv.ExitUnreachable, "amq.default")
 		s.wantDepth(parked, 1)
 		r, _ = s.startAs(s.admin, "\x00", "answer", queue, "bad", "--body", "sorry")
 		s.wait(r)
-		s.want(r, 0, "answered ")
+		s.want(r, testenv.ExitOK, "answered ")
 		s.reply(replies.Name, "c-bad", "sorry")
 		s.wantDepth(parked, 0)
 
@@ -172,7 +172,7 @@ func TestSidecar_answers_and_the_operator_answers_later(t *testing.T) {
 		s.publish(namespace, parked, gone)
 		r, _ = s.startAs(s.admin, "\x00", "answer", queue, "late", "--body", "sorry")
 		s.wait(r)
-		s.want(r, 1, "the caller is gone")
+		s.want(r, testenv.ExitIncomplete, "the caller is gone")
 		s.wantDepth(parked, 1)
 	})
 }

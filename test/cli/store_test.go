@@ -154,17 +154,17 @@ func TestStore_finds_the_order_number_from_the_ticket(t *testing.T) {
 	s := newStoreFixture(t)
 	s.fail(30)
 	for _, id := range []string{"ORD-10023", "cus_23x", "rq77f3a 10023"} {
-		s.runLine(suggestion(s.runLine("messages "+id, 0, "1 of 1 message"), "show"), 0, `"order":"ORD-10023"`, "bank answered 503")
+		s.runLine(suggestion(s.runLine("messages "+id, testenv.ExitOK, "1 of 1 message"), "show"), testenv.ExitOK, `"order":"ORD-10023"`, "bank answered 503")
 	}
-	s.runLine("parked "+billing, 0, "30 failed", "failure store")
+	s.runLine("parked "+billing, testenv.ExitOK, "30 failed", "failure store")
 	s.env = append(s.env, "HOLDFAST_STORE=", "DATABASE_URL=")
-	s.runLine("parked "+billing, 1, "a failure store has taken the messages")
+	s.runLine("parked "+billing, testenv.ExitIncomplete, "a failure store has taken the messages")
 }
 
 func TestStore_replays_what_was_seen_and_nothing_else(t *testing.T) {
 	s := newStoreFixture(t)
 	s.fail(500)
-	seen := s.runLine("messages bank --limit 2", 0, "of 500 messages")
+	seen := s.runLine("messages bank --limit 2", testenv.ExitOK, "of 500 messages")
 	s.fail(300)
 	s.deploy(func(body string) error {
 		if body > `{"order":"ORD-10500"}` {
@@ -173,21 +173,21 @@ func TestStore_replays_what_was_seen_and_nothing_else(t *testing.T) {
 		return nil
 	})
 	dryRun := suggestion(seen, "replay")
-	s.runLine(dryRun, 0, "would replay 500 stored messages")
-	s.runLine(strings.Replace(dryRun, "--dry-run", "--why fixed --yes --wait", 1), 0, "replay of 500 messages", "300 newer ones are not part of this", "done 500")
+	s.runLine(dryRun, testenv.ExitOK, "would replay 500 stored messages")
+	s.runLine(strings.Replace(dryRun, "--dry-run", "--why fixed --yes --wait", 1), testenv.ExitOK, "replay of 500 messages", "300 newer ones are not part of this", "done 500")
 	s.wantCalls(500)
-	s.runLine("groups", 0, `arrived 800 = failed 300 \+ done 500. The counters add up`)
+	s.runLine("groups", testenv.ExitOK, `arrived 800 = failed 300 \+ done 500. The counters add up`)
 }
 
 func TestStore_a_fix_that_is_not_out_costs_one_message(t *testing.T) {
 	s := newStoreFixture(t)
 	s.fail(30)
 	s.deploy(func(string) error { return errBank }) // the plan waits for a retry only as long as its patience
-	s.runLine("plan new bank --patience 10s --why 'is the bank back?'", 0)
-	stopped := s.runLine("plan start 1 --watch", 4, "stopped by itself: 1 of 1 failed again: bank answered 503", "to go 29", "release 1.43, the same")
+	s.runLine("plan new bank --patience 10s --why 'is the bank back?'", testenv.ExitOK)
+	stopped := s.runLine("plan start 1 --watch", testenv.ExitFailedAgain, "stopped by itself: 1 of 1 failed again: bank answered 503", "to go 29", "release 1.43, the same")
 	s.wantCalls(1)
 	s.deploy(func(string) error { return library.Park(errors.New("no such account")) })
-	s.runLine(suggestion(stopped, "plan start"), 5, "no such account", "to go 28")
+	s.runLine(suggestion(stopped, "plan start"), testenv.ExitFailedOtherwise, "no such account", "to go 28")
 	s.wantCalls(1)
 }
 
@@ -203,50 +203,50 @@ func TestStore_tells_what_became_of_each_message(t *testing.T) {
 		}
 		return nil
 	})
-	s.runLine("plan new --all --no-trial --why fixed", 0)
-	s.runLine("plan start 1", 0)
+	s.runLine("plan new --all --no-trial --why fixed", testenv.ExitOK)
+	s.runLine("plan start 1", testenv.ExitOK)
 	s.stored(4)
 	testenv.Eventually(t, within, "the first receipt is in", func() bool {
 		p, _ := s.store.Plans.Get(t.Context(), 1)
 		return p.Stage.Final() && p.Fates[failures.Done] == 1
 	})
-	s.runLine("plan show 1 --watch=1ms", 4, "no news yet 1, done 1, failed again 1")
-	s.runLine("plan show 1 --messages", 0, `\n1 .* done`, `\n2 .* failed again, now message 4: bank answered 503`, `\n3 .* no news yet`)
-	s.runLine(suggestion(s.runLine("plan show 1 --troubled", 0), "replay"), 0, "would replay 1 stored message")
-	s.runLine("show 4", 0, "the failed replay of message 2")
-	s.runLine("show 2", 0, "now message 4")
+	s.runLine("plan show 1 --watch=1ms", testenv.ExitFailedAgain, "no news yet 1, done 1, failed again 1")
+	s.runLine("plan show 1 --messages", testenv.ExitOK, `\n1 .* done`, `\n2 .* failed again, now message 4: bank answered 503`, `\n3 .* no news yet`)
+	s.runLine(suggestion(s.runLine("plan show 1 --troubled", testenv.ExitOK), "replay"), testenv.ExitOK, "would replay 1 stored message")
+	s.runLine("show 4", testenv.ExitOK, "the failed replay of message 2")
+	s.runLine("show 2", testenv.ExitOK, "now message 4")
 }
 
 func TestStore_takes_a_discard_back(t *testing.T) {
 	s := newStoreFixture(t)
 	s.fail(3)
-	preview := s.runLine(suggestion(s.runLine("discard --yes "+billing, 1, "nothing was done"), "plan new"), 0, "discard of 3 messages")
-	done := s.runLine(suggestion(preview, "plan start"), 0, "discarded 3", "14d")
-	s.runLine("messages", 0, " in the store", "In other states, it would be 3")
-	s.runLine(suggestion(done, "plan undo"), 0, "brought back 3 messages")
+	preview := s.runLine(suggestion(s.runLine("discard --yes "+billing, testenv.ExitIncomplete, "nothing was done"), "plan new"), testenv.ExitOK, "discard of 3 messages")
+	done := s.runLine(suggestion(preview, "plan start"), testenv.ExitOK, "discarded 3", "14d")
+	s.runLine("messages", testenv.ExitOK, " in the store", "In other states, it would be 3")
+	s.runLine(suggestion(done, "plan undo"), testenv.ExitOK, "brought back 3 messages")
 	s.deploy(fixed)
-	s.runLine("plan new --all --why 'they were real'", 0)
-	s.runLine("plan start 2 --watch", 0, "done 3")
+	s.runLine("plan new --all --why 'they were real'", testenv.ExitOK)
+	s.runLine("plan start 2 --watch", testenv.ExitOK, "done 3")
 }
 
 func TestStore_replays_in_one_command(t *testing.T) {
 	s := newStoreFixture(t)
 	s.fail(3)
 	s.deploy(fixed)
-	s.runLine("replay 'NOT number:2' --why fixed --wait", 0, "the number is not 2", "done 2")
+	s.runLine("replay 'NOT number:2' --why fixed --wait", testenv.ExitOK, "the number is not 2", "done 2")
 }
 
 func TestStore_says_who_did_it_and_why(t *testing.T) {
 	s := newStoreFixture(t)
 	s.fail(2)
-	group := suggestion(s.runLine("groups", 0), "groups show")
-	s.runLine("plan new number:1 --discard --why 'a test order'", 0)
+	group := suggestion(s.runLine("groups", testenv.ExitOK), "groups show")
+	s.runLine("plan new number:1 --discard --why 'a test order'", testenv.ExitOK)
 	s.env = append(s.env, "HOLDFAST_ACTOR=ben")
-	s.runLine("plan start 1 --why INC-2291", 0)
+	s.runLine("plan start 1 --why INC-2291", testenv.ExitOK)
 	for _, line := range []string{"audit", "audit --plan 1", "show 1", group} {
-		s.runLine(line, 0, `anna +discard planned +plan 1 +1 +a test order`, `ben +discard started +plan 1 +1 +INC-2291`)
+		s.runLine(line, testenv.ExitOK, `anna +discard planned +plan 1 +1 +a test order`, `ben +discard started +plan 1 +1 +INC-2291`)
 	}
-	if out := s.runLine("show 2", 0); strings.Contains(out, "anna") {
+	if out := s.runLine("show 2", testenv.ExitOK); strings.Contains(out, "anna") {
 		t.Error("a message shows the history of another")
 	}
 }

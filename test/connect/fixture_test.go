@@ -76,7 +76,7 @@ func newSite(t *testing.T) *site {
 func (s *site) user(name string) *url.URL {
 	u := parse(s.t, s.User(s.t, s.url, name, ".*", ".*", ".*"))
 	password, _ := u.User.Password()
-	s.Management(s.t, "PUT", "/api/users/"+u.User.Username(), map[string]string{"password": password, "tags": "monitoring"}, nil)
+	s.ManagementPut(s.t, "/api/users/"+u.User.Username(), map[string]string{"password": password, "tags": "monitoring"})
 	return u
 }
 

@@ -46,7 +46,7 @@ func TestRotation_of_a_RabbitMQ_user(t *testing.T) {
 	replace(next.String())
 	replaceHere(next.String())
 	s.Management(t, "DELETE", "/api/users/"+old.User.Username(), nil, nil)
-	s.Management(t, "PUT", "/api/users/"+old.User.Username(), map[string]string{"password": "other", "tags": ""}, nil) // for the cleanup
+	s.ManagementPut(t, "/api/users/"+old.User.Username(), map[string]string{"password": "other", "tags": ""}) // for the cleanup
 	deliver("after")
 	askAPI()
 }

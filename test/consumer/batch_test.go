@@ -144,7 +144,7 @@ func TestBatch_that_is_refused_runs_again(t *testing.T) {
 		return nil
 	}
 	f.run(t, func() {
-		f.send(20, "")
+		f.send(20, noTenant)
 		f.wantDone(20, time.Minute)
 	})
 }

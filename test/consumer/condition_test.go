@@ -29,7 +29,7 @@ func TestBusy_behind_a_rate_limit_spends_nothing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f.answer = takesPerSecond(10)
 			f.run(t, func() {
-				f.send(600, "")
+				f.send(600, noTenant)
 				if r := f.wantDone(600, 100*time.Second); r.charged > 0 || r.failed > 4*600 || f.copies() > 12*600 {
 					f.Error("the refusals have cost too much")
 				}
@@ -42,7 +42,7 @@ func TestBusy_uses_the_rate_limit_until_a_long_backlog_is_done(t *testing.T) {
 	t.Parallel()
 	f := &fleet{answer: takesPerSecond(10), replicas: 2, config: holdfast.ConsumerConfig{Concurrency: 32}}
 	f.run(t, func() {
-		f.send(3000, "")
+		f.send(3000, noTenant)
 		if r := f.wantDone(3000, 320*time.Second); r.charged > 0 || r.failed > 3*3000 || f.copies() > 15*3000 {
 			f.Error("the refusals have cost too much")
 		}
@@ -56,7 +56,7 @@ func TestRate_avoids_refusals(t *testing.T) {
 		cfg := holdfast.ConsumerConfig{Concurrency: 32, Policy: holdfast.Policy{Timeout: time.Second}}
 		f := &fleet{answer: takesPerSecond(10), rate: 10, config: with(cfg)}
 		f.run(t, func() {
-			f.send(600, "")
+			f.send(600, noTenant)
 			if r := f.wantDone(600, 65*time.Second); r.failed >= 30 || r.charged > 0 {
 				f.Error("5 % or more were refused, or some have timed out")
 			}
@@ -69,7 +69,7 @@ func TestRate_gives_waiting_messages_back_at_a_stop(t *testing.T) {
 	eachDispatcher(t, func(t *testing.T, with dispatcherOption) {
 		f := &fleet{answer: takesPerSecond(10), rate: 0.02, config: with(holdfast.ConsumerConfig{Concurrency: 4})}
 		f.run(t, func() {
-			f.send(10, "")
+			f.send(10, noTenant)
 			f.wantDone(1, time.Second)
 			f.cancel()
 			f.wantDone(1, 2*time.Second)
@@ -86,10 +86,10 @@ func TestSickTenant_stalls_nobody(t *testing.T) {
 		f := &fleet{answer: failsForTenant(err), healthy: unhealthyUntil(0)}
 		f.run(t, func() {
 			f.send(n, "sick")
-			f.send(20, "")
+			f.send(20, noTenant)
 			f.wantDone(20, time.Duration(n+20)*callTime+time.Second)
 			for sent := 21; sent < 30; sent++ {
-				f.send(1, "")
+				f.send(1, noTenant)
 				f.wantDone(sent, 8*time.Second)
 			}
 		})
@@ -109,7 +109,7 @@ func TestUnavailableService_catches_up_soon(t *testing.T) {
 	} {
 		c.answer = failsUntil(outage, errUnavailable)
 		c.run(t, func() {
-			c.send(600, "")
+			c.send(600, noTenant)
 			if r := c.wantDone(600, outage+c.recovery); r.charged > c.replicas || c.copies() > 14*600 {
 				c.Error("messages have paid for the outage, or the broker has paid too much")
 			}
@@ -150,7 +150,7 @@ func TestExplicitWaitsAreObeyed(t *testing.T) {
 	} {
 		f := &fleet{answer: failsUntil(time.Second, err), healthy: unhealthyUntil(time.Second)}
 		f.run(t, func() {
-			f.send(30, "")
+			f.send(30, noTenant)
 			f.wantDone(0, wait)
 			if r := f.wantDone(30, 15*time.Second); (r.charged > 0) != (wait == 10*time.Minute) {
 				f.Error("only the hold should cost anything")
@@ -172,7 +172,7 @@ func TestFailover_keeps_the_order(t *testing.T) {
 			f.healthy = unhealthyUntil(c.lasts)
 		}
 		f.run(t, func() {
-			f.send(1200, "")
+			f.send(1200, noTenant)
 			f.advance(c.lasts)
 			f.wantConditions("waiting")
 			if r := f.wantDone(1200, time.Minute); r.late > c.maxLate || r.charged > 0 {
@@ -188,7 +188,7 @@ func TestDeclaredOutage_a_pause_gives_waiting_messages_back(t *testing.T) {
 	for _, policy := range []holdfast.Policy{{}, {Hold: time.Hour}, {Ladder: []time.Duration{100 * time.Millisecond}}} {
 		f := &fleet{answer: failsUntil(10*time.Second, errOutage), config: holdfast.ConsumerConfig{Concurrency: 4, Policy: policy}}
 		f.run(t, func() {
-			f.send(20, "")
+			f.send(20, noTenant)
 			f.advance(5 * time.Second)
 			f.consumer.Pause()
 			f.advance(10 * time.Second)
@@ -208,7 +208,7 @@ func TestDeclaredOutage_outlasts_the_brokers_timeout(t *testing.T) {
 		}}
 		f.run(t, func() {
 			f.redeclare(membroker.WithConsumerTimeout(timeout))
-			f.send(150, "") // these open the prefetch
+			f.send(150, noTenant) // these open the prefetch
 			f.send(100, "sick")
 			f.wantDone(250, 42*time.Minute)
 		})
@@ -221,7 +221,7 @@ func TestHangingService_parks_nothing(t *testing.T) {
 	for _, f := range []*fleet{{config: cfg}, {config: strictDispatcher(cfg)}, {config: cfg, options: countsAttempts}} {
 		f.answer = failsUntil(15*time.Minute, errNoAnswer)
 		f.run(t, func() {
-			f.send(20, "")
+			f.send(20, noTenant)
 			f.wantDone(20, 17*time.Minute)
 			f.wantConditions("failing", "well")
 		})
@@ -234,7 +234,7 @@ func TestHangingMessages_are_parked_while_others_succeed(t *testing.T) {
 	f.run(t, func() {
 		f.send(4, "sick")
 		for range 16 {
-			f.send(1, "")
+			f.send(1, noTenant)
 			f.advance(30 * time.Second)
 		}
 		if n := len(f.parked()); n != 4 {
@@ -247,7 +247,7 @@ func TestBusy_is_reported_once(t *testing.T) {
 	t.Parallel()
 	f := &fleet{answer: takesPerSecond(10)}
 	f.run(t, func() {
-		f.send(200, "")
+		f.send(200, noTenant)
 		f.advance(5 * time.Second)
 		f.wantConditions("busy")
 		if r := f.wantDone(200, 3*time.Minute); f.consumer.Health().Refused != int64(r.failed) {
@@ -265,7 +265,7 @@ func TestIdleConsumer_notices_an_unhealthy_service(t *testing.T) {
 		if h := f.consumer.Health(); h.Ready() || h.Condition != "outage" || !strings.Contains(h.Outage, errDatabaseDown.Error()) {
 			f.Errorf("%+v", h)
 		}
-		f.send(5, "")
+		f.send(5, noTenant)
 		if r := f.wantDone(5, 50*time.Second); r.failed > 0 {
 			f.Error("the service got calls")
 		}
@@ -284,7 +284,7 @@ func TestBusy_turns_go_on_while_others_succeed(t *testing.T) {
 		return nil
 	}
 	f.run(t, func() {
-		f.send(80, "")
+		f.send(80, noTenant)
 		f.wantDone(80, 3*time.Hour)
 	})
 }
@@ -301,7 +301,7 @@ func TestRate_keeps_batches_whole(t *testing.T) {
 		return nil
 	}}
 	f.run(t, func() {
-		f.send(500, "")
+		f.send(500, noTenant)
 		f.wantDone(200, 35*time.Second)
 		f.wantDone(500, time.Minute)
 	})

@@ -182,9 +182,15 @@ func (g *podGroup) traffic(d time.Duration) {
 
 var nextMessageID atomic.Int64
 
-func (g *podGroup) setSick(sick bool, pods ...*pod) {
+func (g *podGroup) makeSick(pods ...*pod) {
 	for _, p := range pods {
-		p.sick.Store(sick)
+		p.sick.Store(true)
+	}
+}
+
+func (g *podGroup) heal(pods ...*pod) {
+	for _, p := range pods {
+		p.sick.Store(false)
 	}
 }
 
@@ -214,7 +220,7 @@ func TestHandover_of_one_sick_pod(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withPods(t, fail, func(*podGroup) {}, func(g *podGroup) {
 				sick := g.pods[0]
-				g.setSick(true, sick)
+				g.makeSick(sick)
 				if n := g.rebalancesDuring(20 * time.Second); n > 0 {
 					g.Fatalf("%d rebalances in a short outage", n)
 				}
@@ -225,7 +231,7 @@ func TestHandover_of_one_sick_pod(t *testing.T) {
 				if n := g.rebalancesDuring(30 * time.Minute); n > 10 {
 					g.Errorf("%d rebalances in half an hour", n)
 				}
-				g.setSick(false, sick)
+				g.heal(sick)
 				g.traffic(12 * time.Minute)
 				if h := sick.consumer.Health(); !sick.isMember() || !h.Ready() || h.Books.Done == 0 {
 					g.Errorf("it has not come back: %+v", h)
@@ -240,7 +246,7 @@ func TestHandover_leaves_a_sick_group_at_rest(t *testing.T) {
 	for name, fail := range sicknesses {
 		t.Run(name, func(t *testing.T) {
 			withPods(t, fail, func(*podGroup) {}, func(g *podGroup) {
-				g.setSick(true, g.pods...)
+				g.makeSick(g.pods...)
 				g.traffic(5 * time.Minute)
 				if n := g.rebalancesDuring(50 * time.Minute); n > 0 {
 					g.Errorf("%d rebalances", n)
@@ -250,7 +256,7 @@ func TestHandover_leaves_a_sick_group_at_rest(t *testing.T) {
 						g.Errorf("%+v", b)
 					}
 				}
-				g.setSick(false, g.pods...)
+				g.heal(g.pods...)
 				g.traffic(3 * time.Minute)
 				if n := g.memberCount(); n != 3 {
 					g.Errorf("%d members have come back", n)
@@ -273,9 +279,9 @@ func TestHandover_is_not_for_a_pause(t *testing.T) {
 func TestHandover_ends_with_Resume(t *testing.T) {
 	t.Parallel()
 	withPods(t, sicknesses["brake"], func(*podGroup) {}, func(g *podGroup) {
-		g.setSick(true, g.pods...)
+		g.makeSick(g.pods...)
 		g.traffic(5 * time.Minute)
-		g.setSick(false, g.pods...)
+		g.heal(g.pods...)
 		for _, p := range g.pods {
 			p.consumer.Resume()
 		}
@@ -288,13 +294,13 @@ func TestHandover_ends_with_Resume(t *testing.T) {
 
 func TestPod_joins_when_its_service_answers(t *testing.T) {
 	t.Parallel()
-	withPods(t, sicknesses["await"], func(g *podGroup) { g.setSick(true, g.pods[0]) }, func(g *podGroup) {
+	withPods(t, sicknesses["await"], func(g *podGroup) { g.makeSick(g.pods[0]) }, func(g *podGroup) {
 		late := g.pods[0]
 		n := g.rebalancesDuring(time.Minute)
 		if h := late.consumer.Health(); n > 0 || late.isMember() || h.Outage == "" {
 			g.Fatalf("%d rebalances: %+v", n, h)
 		}
-		g.setSick(false, late)
+		g.heal(late)
 		g.traffic(3 * time.Second)
 		if !late.isMember() {
 			g.Error("it has not joined")
@@ -315,7 +321,7 @@ func TestHandover_of_a_pod_without_progress(t *testing.T) {
 		t.Run(err.Error(), func(t *testing.T) {
 			withPods(t, func(*pod) error { return err }, withoutProbes, func(g *podGroup) {
 				sick := g.pods[0]
-				g.setSick(true, sick)
+				g.makeSick(sick)
 				// New messages must not tie with a retry: one message that hangs twice says nothing about the service.
 				<-time.After(time.Second / 2)
 				g.traffic(within)
@@ -325,7 +331,7 @@ func TestHandover_of_a_pod_without_progress(t *testing.T) {
 				if n := g.rebalancesDuring(10 * time.Minute); n > 6 || sick.consumer.Books().Parked > 0 {
 					g.Errorf("%d rebalances: %+v", n, sick.consumer.Books())
 				}
-				g.setSick(false, sick)
+				g.heal(sick)
 				g.traffic(9 * time.Minute)
 				if h := sick.consumer.Health(); !sick.isMember() || h.Condition != "well" || h.Books.Done == 0 {
 					g.Errorf("it has not come back: %+v", h)
@@ -338,7 +344,7 @@ func TestHandover_of_a_pod_without_progress(t *testing.T) {
 func TestHandover_is_not_for_a_rate_limit(t *testing.T) {
 	t.Parallel()
 	withPods(t, func(*pod) error { return errThrottled }, withoutProbes, func(g *podGroup) {
-		g.setSick(true, g.pods[0])
+		g.makeSick(g.pods[0])
 		if n := g.rebalancesDuring(3 * time.Minute); n > 0 {
 			g.Errorf("%d rebalances", n)
 		}
@@ -348,12 +354,12 @@ func TestHandover_is_not_for_a_rate_limit(t *testing.T) {
 func TestHandover_rests_while_all_pods_fail_and_goes_on_when_one_is_left(t *testing.T) {
 	t.Parallel()
 	withPods(t, func(*pod) error { return errUnavailable }, withoutProbes, func(g *podGroup) {
-		g.setSick(true, g.pods...)
+		g.makeSick(g.pods...)
 		g.traffic(4 * time.Minute)
 		if n := g.rebalancesDuring(5 * time.Minute); n > 0 || g.memberCount() != 3 {
 			g.Errorf("%d rebalances, %d members", n, g.memberCount())
 		}
-		g.setSick(false, g.pods[1:]...)
+		g.heal(g.pods[1:]...)
 		g.traffic(time.Minute)
 		if g.pods[0].isMember() {
 			g.Error("the last sick pod keeps its partitions")
@@ -367,11 +373,11 @@ func TestHandover_is_not_put_off_by_events_that_the_service_ignores(t *testing.T
 		withoutProbes(g)
 		g.ignoresSome = true
 	}, func(g *podGroup) {
-		g.setSick(true, g.pods[0])
+		g.makeSick(g.pods[0])
 		if n := g.rebalancesDuring(90 * time.Second); n == 0 || g.pods[0].consumer.Health().Condition == "well" {
 			g.Errorf("%d rebalances: %+v", n, g.pods[0].consumer.Health())
 		}
-		g.setSick(true, g.pods...)
+		g.makeSick(g.pods...)
 		g.traffic(7 * time.Minute)
 		if n := g.rebalancesDuring(4 * time.Minute); n > 0 {
 			g.Errorf("%d rebalances while all fail", n)
@@ -396,9 +402,9 @@ func TestHandover_of_a_pod_whose_call_hangs(t *testing.T) {
 		withPods(t, hang, withTimeout, func(g *podGroup) {
 			g.traffic(10 * time.Second)
 			sick := g.pods[0]
-			g.setSick(true, sick)
+			g.makeSick(sick)
 			g.traffic(2 * time.Minute)
-			g.setSick(false, sick)
+			g.heal(sick)
 			if n := g.rebalancesDuring(10 * time.Minute); n > 0 || sick.isMember() != staysMember || sick.longCalls.Load() != 1 {
 				g.Errorf("timeout %v: member %v, %d more rebalances, %d warnings", timeout, sick.isMember(), n, sick.longCalls.Load())
 			}

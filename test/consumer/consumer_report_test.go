@@ -69,7 +69,7 @@ func TestSteering_a_pause_holds_from_the_start_and_while_serve_is_broken(t *test
 	f := s.fleet(neverFails)
 	f.replicas = 2
 	f.run(t, func() {
-		f.send(100, "")
+		f.send(100, noTenant)
 		f.consumer.Resume() // the program cannot end it
 		for _, body := range []string{"", "{}", "<html>"} {
 			s.change(func() { s.body = body })
@@ -92,7 +92,7 @@ func TestSteering_a_serve_that_hangs_stops_only_a_consumer_that_requires_it(t *t
 		f := s.fleet(neverFails)
 		f.config.Serve.Required = required
 		f.run(t, func() {
-			f.send(500, "")
+			f.send(500, noTenant)
 			f.wantDone(want, 10*time.Second)
 			s.change(func() { s.hangs = false })
 			f.wantDone(500, 20*time.Second)
@@ -105,11 +105,11 @@ func TestSteering_a_limit_bounds_the_prefetch_and_ends_at_once(t *testing.T) {
 	f := s.fleet(neverFails)
 	f.config.Concurrency = 4
 	f.run(t, func() {
-		f.send(200, "")
+		f.send(200, noTenant)
 		f.wantDone(200, time.Minute)
 		s.change(func() { s.answer.Rate = 0.02 })
 		f.advance(time.Minute)
-		f.send(200, "")
+		f.send(200, noTenant)
 		f.wantDone(220, 975*time.Second)
 		if depth, err := f.broker.Depth(f.Context(), queue); err != nil || depth.Messages < 160 {
 			t.Errorf("only %d are left with the broker: %v", depth.Messages, err)

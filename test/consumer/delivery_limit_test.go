@@ -12,7 +12,7 @@ func TestADeployGivesAPrefetchBackForFreeWhereTheBrokerCounts(t *testing.T) {
 	t.Parallel()
 	f := &fleet{options: countsAttempts, answer: failsUntil(0, nil)}
 	f.run(t, func() {
-		f.send(300, "")
+		f.send(300, noTenant)
 		f.advance(150 * callTime) // the first hundred open the prefetch
 		f.cancel()
 		f.advance(time.Second)

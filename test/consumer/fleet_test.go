@@ -121,6 +121,9 @@ func (f *fleet) serve(m *holdfast.Message) error {
 	return nil
 }
 
+// noTenant is for tests in which it does not matter whose messages they are.
+const noTenant = ""
+
 func (f *fleet) send(n int, tenant string) {
 	for range n {
 		f.published++

@@ -15,7 +15,7 @@ func TestAnOutageShowsTheErrorOfTheHealthCheck(t *testing.T) {
 	t.Parallel()
 	f := fleet{answer: failsUntil(time.Hour, errors.New("out of range")), healthy: unhealthyUntil(time.Hour)}
 	f.run(t, func() {
-		f.send(1, "")
+		f.send(1, noTenant)
 		f.advance(time.Second)
 		if shown := f.consumer.Health().Outage; !strings.Contains(shown, "out of range") || !strings.Contains(shown, errDatabaseDown.Error()) {
 			t.Errorf("the health shows %q", shown)
@@ -38,7 +38,7 @@ func TestARateLimitAsksNoHealthCheck(t *testing.T) {
 	t.Parallel()
 	f := fleet{answer: failsUntil(time.Hour, holdfast.Busy(errors.New("slow down"), time.Minute)), healthy: unhealthyUntil(time.Hour)}
 	f.run(t, func() {
-		f.send(1, "")
+		f.send(1, noTenant)
 		f.advance(time.Second)
 		if shown := f.consumer.Health().Outage; shown != "" {
 			t.Errorf("it has begun an outage: %s", shown)

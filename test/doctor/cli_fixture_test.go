@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"net/http"
 	"net/url"
 	"os"
 	"os/exec"
@@ -77,7 +76,7 @@ func (c *cliFixture) user(tag string) (management, amqpURL string) {
 		c.t.Fatal("an URL cannot be read")
 	}
 	password, _ := u.User.Password()
-	c.server.Management(c.t, http.MethodPut, "/api/users/"+u.User.Username(), map[string]string{"password": password, "tags": tag}, nil)
+	c.server.ManagementPut(c.t, "/api/users/"+u.User.Username(), map[string]string{"password": password, "tags": tag})
 	c.recordSecret(amqpURL)
 	return c.managementAs(u.User), amqpURL
 }

@@ -3,7 +3,6 @@ package doctor
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -104,8 +103,8 @@ func (s *seeder) open() *amqp.Channel {
 
 func (s *seeder) policy(name, pattern string, definition map[string]any) {
 	s.t.Helper()
-	s.server.Management(s.t, http.MethodPut, "/api/policies/"+s.vhost()+"/"+name,
-		map[string]any{"pattern": pattern, "definition": definition, "apply-to": "queues"}, nil)
+	s.server.ManagementPut(s.t, "/api/policies/"+s.vhost()+"/"+name,
+		map[string]any{"pattern": pattern, "definition": definition, "apply-to": "queues"})
 }
 
 func (s *seeder) vhost() string {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -58,7 +57,7 @@ func statisticsReady(t *testing.T, server testenv.RabbitMQ, all []*runningSystem
 		Consumers   int
 		Stats       any `json:"message_stats"` // an empty list while there are none
 	}
-	server.Management(t, http.MethodGet, "/api/queues?columns=name,vhost,consumers,message_stats.deliver_get", nil, &queues)
+	server.ManagementGet(t, "/api/queues?columns=name,vhost,consumers,message_stats.deliver_get", &queues)
 	systems := map[string]*runningSystem{}
 	for _, l := range all {
 		systems[l.vhost] = l

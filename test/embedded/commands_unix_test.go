@@ -40,7 +40,7 @@ func newSite(t *testing.T) *site {
 
 func (s *site) publish(body string) {
 	s.t.Helper()
-	s.Run(0, []string{"publish", "--queue", shopQueue, "--declare", "--body", body})
+	s.Run(testenv.ExitOK, []string{"publish", "--queue", shopQueue, "--declare", "--body", body})
 }
 
 // consumeArgs record each body in the file seen, and then run a shell command.
@@ -118,18 +118,18 @@ func TestCommands_that_read_or_move_create_no_broker(t *testing.T) {
 		"parked", "parked shop/orders", "peek shop/orders", "export shop/orders", "replay shop/orders --yes", "discard shop/orders --reason malformed --yes",
 		"import export.jsonl", "queue", "doctor",
 	} {
-		s.Run(3, strings.Fields(line), s.data+" does not exist", "!no failed messages", "!broker is up")
+		s.Run(testenv.ExitUnreachable, strings.Fields(line), s.data+" does not exist", "!no failed messages", "!broker is up")
 		if _, err := os.Stat(s.data); err == nil {
 			t.Fatalf("%s has created the folder", line)
 		}
 	}
 	must(t, os.Mkdir(s.data, 0o700))
-	s.Run(3, []string{"parked"}, s.data+" has no broker's data")
+	s.Run(testenv.ExitUnreachable, []string{"parked"}, s.data+" has no broker's data")
 	if entries, err := os.ReadDir(s.data); len(entries) > 0 || err != nil {
 		t.Fatalf("the folder has %v: %v", entries, err)
 	}
 	s.publish("one")
-	s.Run(0, []string{"parked"})
+	s.Run(testenv.ExitOK, []string{"parked"})
 }
 
 func TestCommands_console_names_the_folder_that_it_creates(t *testing.T) {
@@ -145,8 +145,8 @@ func TestCommands_name_an_owner_that_is_paused(t *testing.T) {
 	owner.Line()
 	s.publish("one")
 	pause(t, owner.PID())
-	s.Run(3, []string{"parked"}, processName(owner.PID()), s.data, "paused", "!broker is up", "!name the queues")
-	s.Run(3, []string{"replay", "orders", "--yes"}, processName(owner.PID()), "paused")
+	s.Run(testenv.ExitUnreachable, []string{"parked"}, processName(owner.PID()), s.data, "paused", "!broker is up", "!name the queues")
+	s.Run(testenv.ExitUnreachable, []string{"replay", "orders", "--yes"}, processName(owner.PID()), "paused")
 }
 
 func TestCommands_name_an_owner_that_has_ended(t *testing.T) {
@@ -158,7 +158,7 @@ func TestCommands_name_an_owner_that_has_ended(t *testing.T) {
 			for _, body := range []string{"one", "two", "three"} {
 				s.publish(body)
 			}
-			s.Run(0, append(consumeArgs("exit 65"), "--until-idle", "2s"))
+			s.Run(testenv.ExitOK, append(consumeArgs("exit 65"), "--until-idle", "2s"))
 			replay := s.startLogged("replay", shopQueue, "--yes", "--rate", "0.2")
 			s.await("log", "exit code 65") // its preview
 			end(owner)
@@ -166,7 +166,7 @@ func TestCommands_name_an_owner_that_has_ended(t *testing.T) {
 			if log := s.read("log"); err == nil || !strings.Contains(log, processName(owner.PID())+" has ended") || !strings.Contains(log, "run the command again") {
 				t.Errorf("the replay ends with %v", err)
 			}
-			s.Run(0, []string{"replay", shopQueue, "--yes"})
+			s.Run(testenv.ExitOK, []string{"replay", shopQueue, "--yes"})
 			must(t, os.Remove(filepath.Join(s.dir, "seen")))
 			s.Start(consumeArgs("true")...)
 			s.await("seen", "one", "two", "three")
@@ -191,9 +191,9 @@ func TestCommands_name_the_owner_to_restart_after_a_full_disk(t *testing.T) {
 	s.publish("one")
 	restart := "restart " + processName(owner.PID())
 	must(t, os.WriteFile(filepath.Join(s.dir, "body"), make([]byte, 60_000), 0o600))
-	s.Run(1, []string{"publish", "--queue", shopQueue, "--file", "body"}, restart, "disk")
-	s.Run(1, []string{"publish", "--exchange", "shop", "--key", "shop.order", "--file", "body"}, restart, "disk")
-	s.Run(1, []string{"doctor"}, "has room, and "+restart, "!nats-server", "!Tell whoever")
+	s.Run(testenv.ExitIncomplete, []string{"publish", "--queue", shopQueue, "--file", "body"}, restart, "disk")
+	s.Run(testenv.ExitIncomplete, []string{"publish", "--exchange", "shop", "--key", "shop.order", "--file", "body"}, restart, "disk")
+	s.Run(testenv.ExitIncomplete, []string{"doctor"}, "has room, and "+restart, "!nats-server", "!Tell whoever")
 	owner.End()
 	s.publish("two")
 	s.Start(consumeArgs("true")...)
@@ -202,11 +202,11 @@ func TestCommands_name_the_owner_to_restart_after_a_full_disk(t *testing.T) {
 
 func TestCommands_count_a_large_body_once_and_name_the_limit(t *testing.T) {
 	s := newSite(t)
-	s.Run(0, append(consumeArgs("true"), "--until-idle", "1s"))
+	s.Run(testenv.ExitOK, append(consumeArgs("true"), "--until-idle", "1s"))
 	must(t, os.WriteFile(filepath.Join(s.dir, "body"), make([]byte, 2_000_000), 0o600))
-	s.Run(0, []string{"publish", "--queue", shopQueue, "--file", "body"})
-	s.Run(0, []string{"parked", shopQueue}, " 0 retrying", "1 waiting")
-	s.Run(2, []string{"publish", "--exchange", "shop", "--key", "shop.order", "--file", "body"}, "takes 1048576 bytes", "has 2000000")
+	s.Run(testenv.ExitOK, []string{"publish", "--queue", shopQueue, "--file", "body"})
+	s.Run(testenv.ExitOK, []string{"parked", shopQueue}, " 0 retrying", "1 waiting")
+	s.Run(testenv.ExitUsage, []string{"publish", "--exchange", "shop", "--key", "shop.order", "--file", "body"}, "takes 1048576 bytes", "has 2000000")
 }
 
 func TestCommands_take_a_broker_without_streams_for_none(t *testing.T) {
@@ -215,7 +215,7 @@ func TestCommands_take_a_broker_without_streams_for_none(t *testing.T) {
 		t.Fatalf("the queue exists: %s", out)
 	}
 	for _, line := range []string{"parked", "replay shop/orders --yes", "queue", "doctor"} {
-		s.Run(3, strings.Fields(line), s.data+" has no broker's data", "!nothing is parked")
+		s.Run(testenv.ExitUnreachable, strings.Fields(line), s.data+" has no broker's data", "!nothing is parked")
 	}
 	s.startLogged("console", "--listen", "127.0.0.1:0")
 	s.await("log", "is created empty", s.data)
@@ -240,15 +240,15 @@ func TestCommands_give_no_all_clear_for_a_damaged_message(t *testing.T) {
 			for _, body := range bodies {
 				s.publish(body)
 			}
-			s.Run(0, append(consumeArgs("exit 65"), "--until-idle", "2s"))
+			s.Run(testenv.ExitOK, append(consumeArgs("exit 65"), "--until-idle", "2s"))
 			const block = "data/jetstream/$G/streams/holdfast-parked/msgs/1.blk"
 			must(t, os.WriteFile(filepath.Join(s.dir, block), []byte(strings.Replace(s.read(block), "damaged", "Damaged", 1)), 0o600))
 			texts := []string{"may be damaged", "!somebody else", "!another client", "!no failed messages", "!nothing is parked", "!nothing to export"}
 			for _, look := range []string{"parked", "parked shop/orders", "peek shop/orders"} {
-				s.Run(0, strings.Fields(look), texts...)
+				s.Run(testenv.ExitOK, strings.Fields(look), texts...)
 			}
 			for _, move := range []string{"export shop/orders", "replay shop/orders --yes"} {
-				s.Run(1, strings.Fields(move), texts...)
+				s.Run(testenv.ExitIncomplete, strings.Fields(move), texts...)
 			}
 		})
 	}

@@ -185,7 +185,7 @@ func BenchmarkLarge(b *testing.B) {
 		"list by a word that all have": list("bank"),
 		"list by age":                  list("since:2h"),
 		"list by group":                list(failures.Filter("").And("group", broker.Fingerprint("order 1: bank answered 503"))),
-		"list of groups":               func(s *testStore) { s.groups("") },
+		"list of groups":               func(s *testStore) { s.groups(noFilter) },
 		"search by id":                 list("ORD-1000123"),
 		"search by either of two ids":  list("ORD-1000123 OR ORD-1000124"),
 		"search by id and a negation":  list("ORD-1000123 -globex header.tenant!=globex"),
@@ -397,9 +397,9 @@ func BenchmarkPlan(b *testing.B) {
 		})
 		stop()
 		shovel := timed(func() {
-			r.server.Management(b, "PUT", "/api/parameters/shovel/"+r.vhost+"/bench", map[string]any{"value": map[string]any{
+			r.server.ManagementPut(b, "/api/parameters/shovel/"+r.vhost+"/bench", map[string]any{"value": map[string]any{
 				"src-uri": "amqp:///" + r.vhost, "src-queue": "bare", "dest-uri": "amqp:///" + r.vhost, "dest-queue": "shovelled", "ack-mode": "on-confirm",
-			}}, nil)
+			}})
 			until(full("shovelled"))
 		})
 		t.rates("replay by a plan / a bare pipelined loop", plan, bare)

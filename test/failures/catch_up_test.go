@@ -15,6 +15,6 @@ func TestCatchUp_drops_what_it_has_read_ahead_if_another_server_was_faster(t *te
 				must(s, s.CatchUp(s.ctx))
 			}
 		}}).CatchUp(s.ctx))
-		equal(s, "by tallies and by the index", []int64{s.count(""), s.count("bank")}, []int64{1600, 1600})
+		equal(s, "by tallies and by the index", []int64{s.count(noFilter), s.count("bank")}, []int64{1600, 1600})
 	})
 }

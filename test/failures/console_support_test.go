@@ -22,7 +22,7 @@ func TestWithin_has_nothing_of_other_queues(t *testing.T) {
 		equal(s, "the messages", mine.find("state:all queue:*"), []int64{3})
 		equal(s, "without any queue", (&testStore{TB: s.TB, Store: s.Within(), ctx: s.ctx}).count("state:all"), 0)
 		equal(s, "a part of the part", mine.Within("*").Has("payroll") || mine.Within("payroll").Has("payroll"), false)
-		g := mine.groups("")[0]
+		g := mine.groups(noFilter)[0]
 		equal(s, "the shared group", []any{g.Count, len(g.Blanks), g.Hours[22] + g.Hours[23], g.Minutes[117] + g.Minutes[118] + g.Minutes[119]}, []any{int64(1), 0, int64(1), int64(1)})
 
 		_, err := mine.Messages.Get(s.ctx, 1)

@@ -18,7 +18,7 @@ func damagedStore(t *testing.T) *testStore {
 	db := openSQLite(t, file)
 	s := &testStore{TB: t, Store: failures.New(db), ctx: t.Context()}
 	must(s, s.Migrate(s.ctx))
-	s.ingestAndGroup(parked("orders", "old", strings.Repeat("#", 1<<20)), parked("orders", "old", ""))
+	s.ingestAndGroup(parked("orders", "old", strings.Repeat("#", 1<<20)), parked("orders", "old", noBody))
 	db.Close()
 
 	// No chore reads the body of an old message, so none would meet this hole.

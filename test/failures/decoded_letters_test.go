@@ -21,7 +21,7 @@ func TestSearch_reads_decoded_headers_without_hidden_values(t *testing.T) {
 		for _, f := range []failures.Filter{"swordfish", "header.x-api-key=swordfish", "-header.x-api-key=swordfish"} {
 			equal(s, string(f), s.count(f), 0)
 		}
-		g, err := s.Groups.Get(s.ctx, s.groups("")[0].ID)
+		g, err := s.Groups.Get(s.ctx, s.groups(noFilter)[0].ID)
 		must(s, err)
 		equal(s, "the hint names Celery's setting", strings.Contains(g.Hint, "result_backend"), true)
 	})

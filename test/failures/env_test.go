@@ -110,6 +110,8 @@ func equal[T any](t testing.TB, what string, got, want T) {
 	}
 }
 
+const noBody = ""
+
 // parked is a message that Holdfast has parked a moment ago.
 func parked(queue, failure, body string) *broker.Stored {
 	return parkedAt(time.Now(), queue, failure, body)
@@ -183,6 +185,9 @@ func (s *testStore) message(number int64) failures.Message {
 	must(s, err)
 	return m
 }
+
+// noFilter selects all waiting messages.
+const noFilter failures.Filter = ""
 
 func (s *testStore) groups(f failures.Filter) []failures.Group {
 	s.Helper()

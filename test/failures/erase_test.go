@@ -21,10 +21,10 @@ var erasedPattern = regexp.MustCompile(`[^b]c42@example`)
 
 func eraseCustomer(s *testStore, stored func() string) {
 	must(s, s.SetPolicy(s.ctx, failures.Policy{Hide: failures.Hiding{Fields: []string{"to"}}}, anna))
-	s.ingestAndGroup(parked("orders", "no user "+erasedValue, ""), parked("orders", "no", `{"to":"C42\u0040example.com"}`),
+	s.ingestAndGroup(parked("orders", "no user "+erasedValue, noBody), parked("orders", "no", `{"to":"C42\u0040example.com"}`),
 		parked("orders", "no", base64.StdEncoding.EncodeToString([]byte(`{"to":"c42@example.com"}`))),
 		parked("orders", "no", "c421@example.com abc42@example.com"))
-	must(s, s.Groups.Annotate(s.ctx, s.groups("")[0].ID, failures.Annotation{Note: new("ask " + erasedValue)}, failures.Act{By: "anna", Why: "for " + erasedValue}))
+	must(s, s.Groups.Annotate(s.ctx, s.groups(noFilter)[0].ID, failures.Annotation{Note: new("ask " + erasedValue)}, failures.Act{By: "anna", Why: "for " + erasedValue}))
 	s.discard(erasedValue)
 	open := s.plan(failures.Request{Kind: failures.Discard})
 	e, err := s.PreviewErase(s.ctx, erasedValue)

@@ -20,12 +20,12 @@ func TestGroups_show_a_new_error_during_a_flood(t *testing.T) {
 			var all []*broker.Stored
 			for _, format := range floods {
 				for i := range 400 {
-					all = append(all, parked(queue, fingerprint.Named(fmt.Sprintf(format, 'g'+i%10, 'g'+i/10%10, 'g'+i/100), ""), "")) // names are never joined
+					all = append(all, parked(queue, fingerprint.Named(fmt.Sprintf(format, 'g'+i%10, 'g'+i/10%10, 'g'+i/100), ""), noBody)) // names are never joined
 				}
 			}
 			for _, text := range []string{"card refused%c", "handle order: charge: card expired%c", "column total%c does not exist"} {
 				text = fmt.Sprintf(text, 'x'+q)
-				s.ingestAndGroup(append(all, parked(queue, text, ""))...)
+				s.ingestAndGroup(append(all, parked(queue, text, noBody))...)
 				all = nil
 				equal(s, text, s.count(failures.Filter("group:"+broker.Fingerprint(text))), 1)
 			}

@@ -34,7 +34,7 @@ func TestTitlesLeaveOutHiddenValuesThatAnErrorQuotes(t *testing.T) {
 			"no card for (hidden)": "new", "cannot parse (hidden)": "new", "# has expired": "new",
 		}
 		equal(s, "notifications", s.announced(), want)
-		for _, g := range s.groups("") {
+		for _, g := range s.groups(noFilter) {
 			one, err := s.Groups.Get(s.ctx, g.ID)
 			must(s, err)
 			equal(s, g.Title, []string{want[g.Title], one.Title, g.Headline}, []string{"new", g.Title, strings.Replace(g.Title, "#", "(hidden)", 1)})
@@ -63,7 +63,7 @@ func TestSplitAnnouncesOnlyLaterValuesAndKeepsTheHint(t *testing.T) {
 		g := s.groups(failures.Filter("number:2"))[0]
 		must(s, s.Groups.Split(s.ctx, g.ID, len(g.Blanks), anna))
 		s.ingestAndGroup(parked("orders", flask, `{"country":"NO"}`), parked("orders", flask, `{"country":"SE","via":"app"}`))
-		for _, g := range s.groups("") {
+		for _, g := range s.groups(noFilter) {
 			if g.Hint == "" {
 				s.Errorf("%s has no hint", g.Title)
 			}

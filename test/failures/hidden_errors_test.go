@@ -17,7 +17,7 @@ func (s *testStore) hide(fields ...string) {
 func (s *testStore) mentions(word string) int {
 	found, err := s.Messages.List(s.ctx, "", failures.Paging{})
 	must(s, err)
-	return strings.Count(strings.ToLower(fmt.Sprint(found.Items, s.groups(""))), word) + int(s.count(failures.Filter(word)))
+	return strings.Count(strings.ToLower(fmt.Sprint(found.Items, s.groups(noFilter))), word) + int(s.count(failures.Filter(word)))
 }
 
 func (s *testStore) ingestQuotes(names ...string) {

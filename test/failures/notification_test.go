@@ -53,7 +53,7 @@ func TestNotificationsOfAGrowingAndAReturningGroup(t *testing.T) {
 		for range 10 {
 			fail(time.Now())
 		}
-		id := s.groups("")[0].ID
+		id := s.groups(noFilter)[0].ID
 		must(s, s.Groups.Annotate(s.ctx, id, failures.Annotation{Owner: new("billing")}, anna))
 		owners, err := s.Groups.Owners(s.ctx)
 		must(s, err)
@@ -83,7 +83,7 @@ func TestNotificationsOfAFloodAreOneDigest(t *testing.T) {
 func TestNotificationOfAStoppedPlan(t *testing.T) {
 	onBothDatabases(t, func(s *testStore) {
 		s.ingestAndGroup(orders("orders", 3)...)
-		must(s, s.Groups.Annotate(s.ctx, s.groups("")[0].ID, failures.Annotation{Owner: new("billing")}, anna))
+		must(s, s.Groups.Annotate(s.ctx, s.groups(noFilter)[0].ID, failures.Annotation{Owner: new("billing")}, anna))
 		b := membroker.New()
 		defer func() { _ = b.Close() }()
 		b.DeclareQueue("orders")

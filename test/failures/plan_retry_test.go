@@ -75,7 +75,7 @@ func TestKeepTrying_sends_all_once_a_trial_succeeds(t *testing.T) {
 		s.awaitFates(id, fates{failures.Done: 9})
 		p := s.awaitNote(id, "watches for new failures")
 		equal(s, "handled", service.bodies(), upTo(9))
-		equal(s, "total, to go, given up, waiting", []int64{p.Total, p.ToGo(), p.GaveUp, s.count("")}, []int64{9, 0, 1, 3})
+		equal(s, "total, to go, given up, waiting", []int64{p.Total, p.ToGo(), p.GaveUp, s.count(noFilter)}, []int64{9, 0, 1, 3})
 		equal(s, "its queues", p.Sources, map[string]bool{"orders": true})
 	})
 }
@@ -87,7 +87,7 @@ func TestKeepTrying_gives_up_on_a_message_after_its_tries(t *testing.T) {
 		id := s.plan(failures.Request{Kind: failures.Replay, Limit: 1}).ID
 		must(s, s.Plans.KeepTrying(s.ctx, id, failures.RetryOptions{Interval: time.Second, Tries: 2}, anna))
 		p := s.awaitStage(id, failures.Finished)
-		equal(s, "calls, given up, failed, waiting", []int64{service.calls.Load(), p.GaveUp, p.Failed(), s.count("")}, []int64{2, 1, 1, 1})
+		equal(s, "calls, given up, failed, waiting", []int64{service.calls.Load(), p.GaveUp, p.Failed(), s.count(noFilter)}, []int64{2, 1, 1, 1})
 		equal(s, "logged", slices.Contains(s.auditActions(failures.AuditFilter{Plan: id}), "holdfast: gave up on messages 1"), true)
 	})
 }

@@ -142,7 +142,7 @@ func TestPlan_sends_what_was_chosen_once_and_in_order(t *testing.T) {
 		p = s.awaitStage(p.ID, failures.Finished)
 		first, repeats := s.copies()
 		equal(s, "the copies", append(first, repeats...), upTo(500))
-		equal(s, "newer, to go, waiting", []int64{p.Newer.N, p.ToGo(), s.count("")}, []int64{300, 0, 300})
+		equal(s, "newer, to go, waiting", []int64{p.Newer.N, p.ToGo(), s.count(noFilter)}, []int64{300, 0, 300})
 
 		s.ageMessages(31 * time.Minute)
 		must(s, s.Expire(s.ctx))
@@ -174,7 +174,9 @@ func TestPlan_stops_after_one_message_while_the_bug_remains(t *testing.T) {
 			return nil
 		})
 		must(s, s.Plans.Start(s.ctx, id, ben))
-		s.await(id, "the last one is back", func(p failures.Plan) bool { return p.Fates[failures.Done] >= 38 && s.count("") == 1 && p.Stage.Final() })
+		s.await(id, "the last one is back", func(p failures.Plan) bool {
+			return p.Fates[failures.Done] >= 38 && s.count(noFilter) == 1 && p.Stage.Final()
+		})
 		old := s.message(40)
 		equal(s, "the links", []any{old.State, old.Items[0].Again, old.Items[0].Note, s.message(41).Earlier},
 			[]any{failures.FailedAgain, int64(41), "no such customer", int64(40)})
@@ -279,7 +281,7 @@ func TestServer_drains_a_queue_that_it_cannot_count(t *testing.T) {
 		s.config.Brokers[0].Driver = fixedDepthDriver{Driver: s.broker, err: broker.ErrUnsupported}
 		s.park(1)
 		s.serve()
-		testenv.Eventually(s, patience, "the message arrives", func() bool { return s.count("") == 1 })
+		testenv.Eventually(s, patience, "the message arrives", func() bool { return s.count(noFilter) == 1 })
 	})
 }
 
@@ -311,7 +313,7 @@ func TestTrial_gives_the_broker_time_to_dead_letter_its_copy(t *testing.T) {
 
 func TestPlan_learns_from_an_inbox(t *testing.T) {
 	withBrokerEnv(t, 0, func(s *brokerEnv) {
-		m := parked("orders", "boom", "")
+		m := parked("orders", "boom", noBody)
 		m.Message.ID = "order-1"
 		s.ingestAndGroup(m)
 		records := s.db.(store.Inbox)
@@ -331,7 +333,7 @@ func TestPlan_learns_from_an_inbox(t *testing.T) {
 func TestPlan_learns_from_an_inbox_late_and_in_another_queue(t *testing.T) {
 	withBrokerEnv(t, 0, func(s *brokerEnv) {
 		for _, queue := range []string{"orders", "old-orders"} {
-			m := parked(queue, "boom", "")
+			m := parked(queue, "boom", noBody)
 			m.Message.ID = queue + "-1"
 			s.ingestAndGroup(m)
 		}
@@ -364,7 +366,7 @@ func TestPlan_ignores_forged_receipts(t *testing.T) {
 		s.awaitFates(id, fates{failures.Sent: 1})
 		genuine := triage.ReplayID(&s.broker.Messages("orders")[0])
 		for replayID, queue := range map[string]string{"1-guessed.1": "orders", strings.TrimSuffix(genuine, "1") + "2": "orders", genuine: "downstream"} {
-			m := parked(queue, "boom", "")
+			m := parked(queue, "boom", noBody)
 			m.Message.Headers[broker.HeaderReplayID] = replayID
 			s.ingestAndGroup(m)
 		}
@@ -374,8 +376,8 @@ func TestPlan_ignores_forged_receipts(t *testing.T) {
 
 func TestPlan_previews_what_it_leaves_out(t *testing.T) {
 	withBrokerEnv(t, 4, func(s *brokerEnv) {
-		twin := parked("gone", "boom", "")
-		s.ingestAndGroup(&broker.Stored{Message: &broker.Message{}}, twin, twin, parked("orders", "boom", ""))
+		twin := parked("gone", "boom", noBody)
+		s.ingestAndGroup(&broker.Stored{Message: &broker.Message{}}, twin, twin, parked("orders", "boom", noBody))
 		_, err := s.Plans.New(s.ctx, replay, ben)
 		wantErrorIs(s, err, failures.ErrInvalid)
 		other := s.plan(failures.Request{Kind: failures.Discard, Filter: "upto:3"})
@@ -466,7 +468,7 @@ func TestPlan_stops_if_the_queue_is_gone(t *testing.T) {
 		p := s.awaitStage(s.start(replay), failures.Stopped)
 		items, err := s.Plans.Items(s.ctx, p.ID, true, failures.Paging{})
 		must(s, err)
-		equal(s, "troubled, waiting, to go", []int64{int64(len(items.Items)), s.count(""), p.ToGo()}, []int64{1, 5, 4})
+		equal(s, "troubled, waiting, to go", []int64{int64(len(items.Items)), s.count(noFilter), p.ToGo()}, []int64{1, 5, 4})
 	})
 }
 
@@ -528,7 +530,7 @@ func TestTrial_ignores_outcomes_of_copies_from_before_its_start(t *testing.T) {
 				s.ageMessages(31 * time.Minute)
 				must(s, s.Expire(s.ctx))
 			}
-			m := parked("orders", "the old bug", "")
+			m := parked("orders", "the old bug", noBody)
 			m.Message.Headers[broker.HeaderReplayID] = triage.ReplayID(&old)
 			s.ingestAndGroup(m)
 		}
@@ -638,7 +640,7 @@ func TestDiscard_is_undone(t *testing.T) {
 		undo(first, 2100)
 		s.discard("upto:5")
 		undo(first, 0)
-		equal(s, "waiting", s.count(""), 2095)
+		equal(s, "waiting", s.count(noFilter), 2095)
 	})
 }
 
@@ -841,14 +843,14 @@ func TestServer_loses_nothing_and_complains_while_the_database_is_gone(t *testin
 	server := far.server()
 	far.background(server.Run)
 	s.park(10)
-	testenv.Eventually(s, patience, "the first ones arrive", func() bool { return s.count("") == 10 })
+	testenv.Eventually(s, patience, "the first ones arrive", func() bool { return s.count(noFilter) == 10 })
 	proxy.CutFor(patience)
 	s.park(700)
 	testenv.Eventually(s, patience, "it complains", func() bool {
 		return strings.Contains(fmt.Sprint(server.Trouble()), "taking messages out of orders.parked")
 	})
 	proxy.CutFor(0)
-	testenv.Eventually(s, patience, "it recovers", func() bool { return s.count("") >= 710 && server.Trouble() == nil })
+	testenv.Eventually(s, patience, "it recovers", func() bool { return s.count(noFilter) >= 710 && server.Trouble() == nil })
 	equal(s, "arrived", s.status().Books.Arrived, 710)
 }
 
@@ -857,7 +859,7 @@ func TestGiveBack_returns_each_message_once_no_server_drains_its_queue(t *testin
 		s.park(120)
 		before := s.broker.Messages("orders.parked")
 		stop := s.serve()
-		testenv.Eventually(s, patience, "they arrive", func() bool { return s.count("") == 120 && s.status().Places[0].Drained })
+		testenv.Eventually(s, patience, "they arrive", func() bool { return s.count(noFilter) == 120 && s.status().Places[0].Drained })
 		_, err := s.server().GiveBack(s.ctx, "", anna)
 		wantErrorIs(s, err, failures.ErrConflict)
 		if timed(stop) >= 1 { // a server gives up its last report after a second, and then counts as killed
@@ -873,7 +875,7 @@ func TestGiveBack_returns_each_message_once_no_server_drains_its_queue(t *testin
 		}
 		equal(s, "can still be replayed", s.plan(failures.Request{Kind: failures.Replay, Filter: "state:returned", Queue: "orders"}).Total, 120)
 		s.serve()
-		testenv.Eventually(s, patience, "they arrive again", func() bool { return s.count("") == 120 })
+		testenv.Eventually(s, patience, "they arrive again", func() bool { return s.count(noFilter) == 120 })
 	})
 }
 

@@ -142,7 +142,7 @@ func TestGroups_show_an_incident_in_twelve_queues_as_one(t *testing.T) {
 			s.ingest(orders(fmt.Sprint("orders.", i), 25)...)
 		}
 		must(s, s.CatchUp(s.ctx))
-		groups := s.groups("")
+		groups := s.groups(noFilter)
 		g := groups[0]
 		equal(s, "the incident", []any{len(groups), g.Title, g.Count, len(g.Queues), g.FirstRelease, g.New, g.Growing, g.Blanks[0].Many, g.Hours[22] + g.Hours[23]},
 			[]any{2, "order #: bank answered 503", int64(300), 12, "1.43", true, true, true, int64(300)})
@@ -157,12 +157,12 @@ func TestGroups_show_an_incident_in_twelve_queues_as_one(t *testing.T) {
 func TestGroups_keep_notes_and_say_when_a_failure_is_back(t *testing.T) {
 	onBothDatabases(t, func(s *testStore) {
 		s.ingestAndGroup(parkedAt(time.Now().Add(-time.Hour), "orders", "boom", ""))
-		id := s.groups("")[0].ID
+		id := s.groups(noFilter)[0].ID
 		must(s, s.Groups.Annotate(s.ctx, id, failures.Annotation{Note: new("see the ticket"), Resolved: new(true), Mute: new(time.Hour)}, ben))
-		equal(s, "back", s.groups("")[0].Back, false)
+		equal(s, "back", s.groups(noFilter)[0].Back, false)
 		s.discard("")
-		s.ingestAndGroup(parked("orders", "boom", ""), parked("orders", "boom", ""), parked("orders", "bang", ""))
-		g := s.groups("")[1]
+		s.ingestAndGroup(parked("orders", "boom", noBody), parked("orders", "boom", noBody), parked("orders", "bang", noBody))
+		g := s.groups(noFilter)[1]
 		equal(s, "the group", []any{g.Back, g.Muted, g.ResolvedBy, g.Note}, []any{true, true, "ben", "see the ticket"})
 		equal(s, "its history", s.auditActions(failures.AuditFilter{Group: id}),
 			[]string{"ben: group changed 0", "anna: discard planned 1", "anna: discard started 1", "holdfast: discard finished 1"})
@@ -174,16 +174,16 @@ func TestGroups_are_joined_and_split_for_later_messages_too(t *testing.T) {
 		arrive := func(want map[string]int64, texts ...string) {
 			s.Helper()
 			for _, text := range texts {
-				s.ingestAndGroup(parked("orders", text, ""))
+				s.ingestAndGroup(parked("orders", text, noBody))
 			}
 			got := map[string]int64{}
-			for _, g := range s.groups("") {
+			for _, g := range s.groups(noFilter) {
 				got[g.Title] = s.count(failures.Filter("").And("group", g.ID))
 			}
 			equal(s, "the groups", got, want)
 		}
 		arrive(map[string]int64{"version #": 3, "acme": 1, "globex": 1}, "version 3", "version 3", "version 4", "acme", "globex")
-		equal(s, "the values", s.groups("")[0].Blanks, []failures.Blank{{Values: map[string]int64{"3": 2, "4": 1}}})
+		equal(s, "the values", s.groups(noFilter)[0].Blanks, []failures.Blank{{Values: map[string]int64{"3": 2, "4": 1}}})
 		must(s, s.Groups.Split(s.ctx, broker.Fingerprint("version 3"), 1, anna))
 		must(s, s.Groups.Join(s.ctx, broker.Fingerprint("globex"), broker.Fingerprint("acme"), anna))
 		wantErrorIs(s, s.Groups.Join(s.ctx, broker.Fingerprint("acme"), broker.Fingerprint("globex"), anna), failures.ErrConflict)
@@ -198,9 +198,9 @@ func TestGroups_stay_few_in_a_flood_of_different_errors(t *testing.T) {
 	onBothDatabases(t, func(s *testStore) {
 		var flood []*broker.Stored
 		for i := range 1200 {
-			flood = append(flood, parked("orders", strings.Map(func(r rune) rune { return r - '0' + 'k' }, fmt.Sprint(i))+" is required", ""))
+			flood = append(flood, parked("orders", strings.Map(func(r rune) rune { return r - '0' + 'k' }, fmt.Sprint(i))+" is required", noBody))
 		}
-		s.ingestAndGroup(append(flood, parked("mail", "boom", ""))...)
+		s.ingestAndGroup(append(flood, parked("mail", "boom", noBody))...)
 		groups := s.groups("queue:orders")
 		equal(s, "groups, and messages in the last resort", []int{len(groups), int(groups[0].Count)}, []int{201, 1000})
 		equal(s, "another queue", s.groups("queue:mail")[0].Title, "boom")

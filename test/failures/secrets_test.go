@@ -21,9 +21,9 @@ func TestSecrets_are_dropped_counted_and_logged(t *testing.T) {
 		}
 		s.consume(func(*holdfast.Message) error { return holdfast.Malformed(nil) })
 		stop := s.serve()
-		testenv.Eventually(s, patience, "both are taken", func() bool { return s.count("")+s.status().SecretsDropped == 2 })
+		testenv.Eventually(s, patience, "both are taken", func() bool { return s.count(noFilter)+s.status().SecretsDropped == 2 })
 		stop()
-		equal(s, "stored", s.count(""), 1)
+		equal(s, "stored", s.count(noFilter), 1)
 		equal(s, "its key", s.message(1).Stored.Message.Origin.Key, "order.created")
 		if !strings.Contains(out.String(), "key=invite.sent") || strings.Contains(out.String(), "hunter2") {
 			s.Errorf("the log:\n%s", &out)

@@ -168,7 +168,7 @@ func TestIntake_stops_when_the_file_was_removed_or_replaced(t *testing.T) {
 	wantErrorIs(s, in.Keep(s.ctx, orders("orders", 1)), store.ErrUnreachable)
 	must(s, os.Rename(path+".old", path))
 	s.ingestAndGroup(orders("orders", 1)...)
-	equal(s, "waiting", s.count(""), 1)
+	equal(s, "waiting", s.count(noFilter), 1)
 }
 
 func TestStore_refuses_a_file_that_is_not_synced(t *testing.T) {
@@ -202,7 +202,7 @@ func TestStore_says_that_the_disk_is_full_and_stores_no_part_of_the_batch(t *tes
 	wantErrorIs(s, in.Keep(s.ctx, orders("orders", 500)), store.ErrFull)
 	resize(1 << 20)
 	s.ingestAndGroup(orders("orders", 500)...)
-	equal(s, "waiting", s.count(""), 500)
+	equal(s, "waiting", s.count(noFilter), 500)
 }
 
 func TestAudit_cannot_be_changed(t *testing.T) {
@@ -255,7 +255,7 @@ func TestRetention_warns_before_a_new_limit_removes_anything(t *testing.T) {
 		for _, want := range []int64{2, 2, 0} {
 			must(s, s.SetPolicy(s.ctx, failures.Policy{KeepWaiting: 30 * day}, ben))
 			must(s, s.Prune(s.ctx))
-			equal(s, "waiting, expiring", []int64{s.count(""), s.status().Expiring}, []int64{want, want})
+			equal(s, "waiting, expiring", []int64{s.count(noFilter), s.status().Expiring}, []int64{want, want})
 			s.ageMessages(2 * day)
 		}
 	})
@@ -264,7 +264,7 @@ func TestRetention_warns_before_a_new_limit_removes_anything(t *testing.T) {
 func TestRetention_keeps_a_group_for_400_days(t *testing.T) {
 	onBothDatabases(t, func(s *testStore) {
 		s.ingestAndGroup(orders("orders", 1)...)
-		id := s.groups("")[0].ID
+		id := s.groups(noFilter)[0].ID
 		s.discard("")
 		s.ageMessages(15 * day)
 		for _, want := range []error{nil, failures.ErrNotFound} {
@@ -287,7 +287,7 @@ func TestOldestWaiting_counts_what_may_still_be_replayed(t *testing.T) {
 		s.ingestAndGroup(parkedAt(time.Now().Add(-99*day), "others", "boom", ""))
 		oldest("of another queue", time.Time{})
 		old := parkedAt(time.Now().Add(-30*day), "orders", "boom", "")
-		s.ingest(parked("orders", "boom", ""), old)
+		s.ingest(parked("orders", "boom", noBody), old)
 		oldest("unread", old.Capture.FailedAt)
 		must(s, s.CatchUp(s.ctx))
 		s.discard("")

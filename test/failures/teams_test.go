@@ -53,7 +53,7 @@ func TestTeams_inherit_only_the_notes_that_they_had(t *testing.T) {
 		s.ingestOn("hr", parked("tasks", timeout, "3"))
 		must(s, s.execSQL(`UPDATE {bins} SET made_at = made_at + 1000 WHERE id = 3`)) // SQLite's clock has only milliseconds
 		notes := func(brokerName string) string {
-			g := s.on(brokerName).groups("")[0]
+			g := s.on(brokerName).groups(noFilter)[0]
 			return fmt.Sprintf("%s %s %t %d", g.Owner, g.Note, g.Muted, len(s.on(brokerName).auditActions(failures.AuditFilter{})))
 		}
 		equal(s, "at first", []string{notes("shop"), notes("mail"), notes("hr")}, []string{"shop harmless true 1", " harmless true 1", "hr  false 0"})
@@ -72,17 +72,17 @@ func TestTeams_keep_their_notes_in_a_split_and_lose_erased_values(t *testing.T) 
 		s.setTeams(twoTeams()...)
 		s.ingestOn("shop", parked("tasks", "order 1 failed", `{"id":"c4711"}`), parked("tasks", "order 2 failed", `{"id":"c4712"}`))
 		s.ingestOn("hr", parked("tasks", "order 1 failed", `{"id":"c4713"}`))
-		id := s.groups("")[0].ID
+		id := s.groups(noFilter)[0].ID
 		must(s, s.on("shop").Groups.Annotate(s.ctx, id, failures.Annotation{Note: new("ask c4711")}, ben))
 		wantErrorIs(s, s.on("shop").Groups.Split(s.ctx, id, 1, ben), failures.ErrOutside)
 		must(s, s.Groups.Split(s.ctx, id, 1, anna))
-		equal(s, "the parts", []string{s.on("shop").groups("number:2")[0].Note, s.on("hr").groups("")[0].Note}, []string{"ask c4711", ""})
+		equal(s, "the parts", []string{s.on("shop").groups("number:2")[0].Note, s.on("hr").groups(noFilter)[0].Note}, []string{"ask c4711", ""})
 		_, err := s.Erase(s.ctx, "c4711", anna)
 		must(s, err)
 		_, err = s.Erase(s.ctx, "shop", anna) // also the name of a team and of a broker
 		must(s, err)
 		s.ingestOn("shop", parked("tasks", "order 2 failed", "{}"))
-		g := s.on("shop").groups("")[0]
+		g := s.on("shop").groups(noFilter)[0]
 		equal(s, "after erasures", []any{g.Owner, strings.HasPrefix(g.Note, "ask "), strings.Contains(g.Note, "c4711")}, []any{"shop", true, false})
 	})
 }
@@ -190,7 +190,7 @@ func TestTeam_at_its_limit_keeps_its_messages_on_the_broker(t *testing.T) {
 			}
 		}
 		awaitStored := func(name string, n int64) {
-			testenv.Eventually(s, patience, "the messages of "+name+" are stored", func() bool { return s.on(name).count("") == n })
+			testenv.Eventually(s, patience, "the messages of "+name+" are stored", func() bool { return s.on(name).count(noFilter) == n })
 		}
 		teams := twoTeams()
 		teams[0].MaxBytes = 2000
@@ -209,14 +209,14 @@ func TestTeam_at_its_limit_keeps_its_messages_on_the_broker(t *testing.T) {
 		stop()
 		depth, err := brokers["shop"].Depth(s.ctx, "tasks.parked")
 		must(s, err)
-		equal(s, "stored and left", []int64{s.on("shop").count(""), int64(depth.Messages)}, []int64{2, 5})
+		equal(s, "stored and left", []int64{s.on("shop").count(noFilter), int64(depth.Messages)}, []int64{2, 5})
 		told := slices.ContainsFunc(s.nextDigest().Events, func(n failures.Notification) bool { return n.Kind == "team_full" && n.Team == "shop" })
 		equal(s, "it is told", told, true)
 
 		s.discard("broker:shop")
 		s.ageMessages(15 * day)
 		s.serveTeams(brokers, teams)
-		testenv.Eventually(s, patience, "retention makes room", func() bool { return s.on("shop").count("") > 0 })
+		testenv.Eventually(s, patience, "retention makes room", func() bool { return s.on("shop").count(noFilter) > 0 })
 	})
 }
 

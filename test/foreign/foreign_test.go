@@ -197,11 +197,11 @@ func start(t *testing.T, service service) *fixture {
 }
 
 func addDeadLetterQueue(t *testing.T, r testenv.RabbitMQ, vhost string) {
-	r.Management(t, http.MethodPut, "/api/queues/"+vhost+"/dead", map[string]any{"durable": true}, nil)
-	r.Management(t, http.MethodPut, "/api/policies/"+vhost+"/dead", map[string]any{
+	r.ManagementPut(t, "/api/queues/"+vhost+"/dead", map[string]any{"durable": true})
+	r.ManagementPut(t, "/api/policies/"+vhost+"/dead", map[string]any{
 		"pattern": "^orders", "apply-to": "queues",
 		"definition": map[string]any{"dead-letter-exchange": "", "dead-letter-routing-key": "dead"},
-	}, nil)
+	})
 }
 
 // installed returns the folder with the services of a language, or skips the test.

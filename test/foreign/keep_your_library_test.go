@@ -112,7 +112,7 @@ func TestKeepYourLibrary_on_RabbitMQ(t *testing.T) {
 			r := testenv.Need(t, "rabbitmq4")
 			url := r.VHost(t)
 			vhost := path.Base(url)
-			r.Management(t, http.MethodPut, "/api/queues/"+vhost+"/orders", map[string]any{"durable": true}, nil)
+			r.ManagementPut(t, "/api/queues/"+vhost+"/orders", map[string]any{"durable": true})
 			if name == "NestJS" {
 				addDeadLetterQueue(t, r, vhost)
 			}
@@ -188,7 +188,7 @@ func (s *fixture) replayTwice(kept keptService, queue string, flags ...string) {
 			return strings.Contains(out, kept.shows)
 		})
 		s.fixed.Store(fixed)
-		cli.Run(0, []string{"replay", queue}, "replayed 1")
+		cli.Run(testenv.ExitOK, []string{"replay", queue}, "replayed 1")
 	}
 	s.await("the order is charged", func() bool { return s.charged.Load() == 1 })
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 // The orders of the recipes that retry. A [loggingBank] accepts any other at once.
@@ -115,11 +116,11 @@ func (s *fixture) wantRetriesThenDeadLetter(r retryingRecipe) {
 		if calls, letters := r.bank.callsOf(hopelessOrder), r.queue.deadLetters(); calls != round*r.attempts || letters != 1 {
 			s.Fatalf("after %d replays: %d calls and %d dead letters, want %d and 1", round-1, calls, letters, round*r.attempts)
 		}
-		cli.Run(0, []string{"parked", r.name}, r.shows)
+		cli.Run(testenv.ExitOK, []string{"parked", r.name}, r.shows)
 		if round == 2 {
 			r.bank.fix()
 		}
-		cli.Run(0, []string{"replay", r.name}, "replayed 1")
+		cli.Run(testenv.ExitOK, []string{"replay", r.name}, "replayed 1")
 		if r.replayed != nil {
 			r.replayed()
 		}
@@ -138,5 +139,5 @@ func (s *fixture) wantRetriesThenDeadLetter(r retryingRecipe) {
 }
 
 func (s *fixture) wantNoFinding(r retryingRecipe, flags ...string) {
-	s.cli(r.env, r.flags...).Run(0, append([]string{"doctor", "--queue", r.name}, flags...), "nothing found")
+	s.cli(r.env, r.flags...).Run(testenv.ExitOK, append([]string{"doctor", "--queue", r.name}, flags...), "nothing found")
 }

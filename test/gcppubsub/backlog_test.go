@@ -12,7 +12,7 @@ func TestStream_that_is_full_does_not_block_returned_copies(t *testing.T) {
 	t.Parallel()
 	s := newTestEnv(t, sourceKind{mode: driver.ModeStreaming})
 	s.make(t, "orders", withLongAckDeadline)
-	at := s.openSession(t, "orders", nil)
+	at := s.openSession(t, "orders")
 	for range 10 { // the prefetch
 		s.publish(t, at.queue, &broker.Message{Body: []byte("new")})
 		at.receive()

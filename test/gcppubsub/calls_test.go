@@ -55,7 +55,7 @@ func TestCalls(t *testing.T) {
 			t.Parallel()
 			m := &callCounter{calls: map[string]int{}}
 			s := newTestEnv(t, k)
-			at := s.openSession(t, s.newQueue(t), func(c *driver.Config) {
+			at := s.openSessionWith(t, s.newQueue(t), func(c *driver.Config) {
 				c.Options = []option.ClientOption{option.WithGRPCDialOption(grpc.WithChainUnaryInterceptor(m.intercept))}
 			})
 			retry := map[string]int{"Pull": 1, "ModifyAckDeadline": 1}

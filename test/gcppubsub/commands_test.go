@@ -33,7 +33,7 @@ func (s *testEnv) command(t *testing.T, line string, want ...string) string {
 func TestCommands_replay_dead_letters_beside_a_parked_subscription(t *testing.T) {
 	t.Parallel()
 	s, _ := newOrders(t, counting)
-	s.openSession(t, "orders", nil)
+	s.openSession(t, "orders")
 	s.fill(t, "orders-dead", 2, deadOfOrders)
 	s.command(t, "replay orders --yes", "replayed 2,", "this takes the dead letters in orders-dead")
 }

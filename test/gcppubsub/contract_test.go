@@ -155,7 +155,7 @@ func TestContract_retries_end_without_a_count(t *testing.T) {
 func TestContract_copies_keep_the_id_the_schema_and_the_trace(t *testing.T) {
 	t.Parallel()
 	s, b := newOrders(t, sourceKind{})
-	at := s.openSession(t, "orders", nil)
+	at := s.openSession(t, "orders")
 	s.fill(t, "orders", 1, map[string]string{"googclient_schemaencoding": "JSON", "googclient_traceparent": "00-1-2-01", "x-pubsub-message-id": "forwarded"})
 	d := at.receive()
 	id := d.Message().ID
@@ -190,7 +190,7 @@ func TestContract_held_message_is_downloaded_three_times_at_most(t *testing.T) {
 func TestContract_failures_cost_six_administrator_calls_a_minute_at_most(t *testing.T) {
 	t.Parallel()
 	s, _ := newOrders(t, sourceKind{})
-	at, began := s.openSession(t, "orders", nil), time.Now()
+	at, began := s.openSession(t, "orders"), time.Now()
 	s.behave(t, behaviour{})
 	s.fill(t, "orders", 10, nil)
 	for range 30 {
@@ -202,7 +202,7 @@ func TestContract_failures_cost_six_administrator_calls_a_minute_at_most(t *test
 	if t.Logf("%d calls", s.counted("admin")); s.counted("admin") > 6*int(1+time.Since(began)/time.Minute) {
 		t.Fail()
 	}
-	idle := s.openSession(t, "orders", nil)
+	idle := s.openSession(t, "orders")
 	s.behave(t, behaviour{quotaSpent: true})
 	must(t, idle.session.Probe(ctx(t)))
 }
@@ -240,7 +240,7 @@ func TestContract_park_between_lookups_notices_a_deleted_subscription(t *testing
 	for _, first := range []bool{false, true} {
 		s, _ := newOrders(t, counting)
 		s.behave(t, behaviour{validatesFirst: first})
-		at := s.openSession(t, "orders", nil)
+		at := s.openSession(t, "orders")
 		s.fill(t, "orders", 2, nil)
 		must(t, settle(t, at.receive(), at.stamped(broker.FatePark, 1)))
 		must(t, s.subs.DeleteSubscription(ctx(t), &pubsubpb.DeleteSubscriptionRequest{Subscription: subName("orders-parked")}))
@@ -316,7 +316,7 @@ func TestContract_an_edited_copy_must_pass_the_filter(t *testing.T) {
 func TestContract_outbox_rows_keep_their_ordering_key_and_id(t *testing.T) {
 	t.Parallel()
 	s, b := newOrders(t, sourceKind{ordering: true})
-	at := s.openSession(t, "orders", nil)
+	at := s.openSession(t, "orders")
 	for event, key := range map[string]string{"placed": "customer-1", "cancelled": "customer-1", "viewed": ""} {
 		must(t, b.Publish(ctx(t), broker.Target{Exchange: "orders", Key: event}, &broker.Message{ID: "row", Outbox: &broker.OutboxRow{ID: "row", OrderingKey: key}}))
 		d := at.receive()

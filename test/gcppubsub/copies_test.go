@@ -21,7 +21,7 @@ import (
 func TestCopies_drop_per_delivery_attributes(t *testing.T) {
 	t.Parallel()
 	s := newTestEnv(t, counting)
-	at := s.openSession(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t))
 	s.fill(t, at.queue, 1, map[string]string{"googclient_deliveryattempt": "4", "CloudPubSubDeadLetterSourceDeliveryCount": "9", "own": "kept"})
 	must(t, settle(t, at.receive(), at.stamped(broker.FatePark, 1)))
 	m := at.parked()
@@ -39,7 +39,7 @@ func TestCopies_drop_per_delivery_attributes(t *testing.T) {
 func TestSift_shows_what_the_broker_dead_lettered(t *testing.T) {
 	t.Parallel()
 	s := newTestEnv(t, counting)
-	at := s.openSession(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t))
 	s.send(t, at.queue+"-parked", "", &broker.Message{Body: []byte("a"), Headers: map[string]any{
 		"CloudPubSubDeadLetterSourceSubscription": "orders", "CloudPubSubDeadLetterSourceDeliveryCount": "5",
 	}})
@@ -56,7 +56,7 @@ func TestOrdering_keeps_the_key_together(t *testing.T) {
 		t.Run(string(mode), func(t *testing.T) {
 			t.Parallel()
 			s := newTestEnv(t, sourceKind{mode: mode, ordering: true, policy: true})
-			at := s.openSession(t, s.newQueue(t), nil)
+			at := s.openSession(t, s.newQueue(t))
 			for _, body := range []string{"o0", "o1", "o2"} {
 				s.send(t, at.queue, "key", &broker.Message{Body: []byte(body)})
 			}
@@ -104,7 +104,7 @@ func TestOrdering_lets_a_pause_end(t *testing.T) {
 	s := newTestEnv(t, sourceKind{mode: driver.ModePull, ordering: true, policy: true},
 		pstest.ServerReactorOption{FuncName: "Pull", Reactor: pulled},
 		on("ModifyAckDeadline", func(any) error { return nil }))
-	at := s.openSession(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t))
 	testenv.Eventually(t, patience, "they are in hand", pulled.given.Load)
 	must(t, at.session.Pause(ctx(t)))
 	if got := string(at.receive().Message().Body); got != "o0" {
@@ -137,7 +137,7 @@ func (s *testSession) wantParkedKeys(key string, n int) {
 func TestStreaming_goes_on_while_a_prefetch_of_messages_is_delayed(t *testing.T) {
 	t.Parallel()
 	s := newTestEnv(t, sourceKind{mode: driver.ModeStreaming, policy: true})
-	at := s.openSession(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t))
 	long := at.stamped(broker.FateDelay, 2)
 	long.Delay = 20 * time.Minute
 	for range 25 { // more than the prefetch twice over
@@ -154,7 +154,7 @@ func TestStreaming_goes_on_while_a_prefetch_of_messages_is_delayed(t *testing.T)
 func TestReply_goes_only_where_the_responder_allows(t *testing.T) {
 	t.Parallel()
 	s := newTestEnv(t, counting)
-	at := s.openSession(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t))
 	s.make(t, "callers-one", nil)
 	s.make(t, "payouts", nil)
 	reply := broker.Settlement{Fate: broker.FateDone, Reply: &broker.Reply{Body: []byte("answer")}}
@@ -176,7 +176,7 @@ func TestHold_that_is_short_ends_among_many_that_are_long(t *testing.T) {
 	t.Parallel()
 	s := newTestEnv(t, counting)
 	queue := s.newQueue(t)
-	must(t, s.openSession(t, queue, nil).session.Close(ctx(t))) // it creates the driver's queue
+	must(t, s.openSession(t, queue).session.Close(ctx(t))) // it creates the driver's queue
 	held := func(body string, wait time.Duration) *pubsubpb.PubsubMessage {
 		return &pubsubpb.PubsubMessage{Data: []byte(body), Attributes: map[string]string{"holdfast-wait": fmt.Sprint(wait.Milliseconds())}}
 	}
@@ -186,7 +186,7 @@ func TestHold_that_is_short_ends_among_many_that_are_long(t *testing.T) {
 	}
 	_, err := s.topics.Publish(ctx(t), &pubsubpb.PublishRequest{Topic: topicName(queue + "-hold"), Messages: all})
 	must(t, err)
-	if d := s.openSession(t, queue, nil).receive(); string(d.Message().Body) != "short" {
+	if d := s.openSession(t, queue).receive(); string(d.Message().Body) != "short" {
 		t.Errorf("%q came", d.Message().Body)
 	}
 }

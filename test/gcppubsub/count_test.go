@@ -18,7 +18,7 @@ func TestCount_survives_a_restart_between_deliveries(t *testing.T) {
 	queue := s.newQueue(t)
 	s.publish(t, queue, &broker.Message{Body: []byte("a")})
 	for attempt := 1; attempt <= 4; attempt++ {
-		at := s.openSession(t, queue, nil)
+		at := s.openSession(t, queue)
 		d := at.receive()
 		if m := d.Message(); m.Attempt != attempt || m.Redelivered != (attempt > 1) || d.Facts().Crashes != 0 {
 			t.Errorf("delivery %d is attempt %d, redelivered %v, %+v", attempt, m.Attempt, m.Redelivered, d.Facts())
@@ -32,7 +32,7 @@ func TestCount_is_one_for_two_competing_consumers(t *testing.T) {
 	t.Parallel()
 	s := newTestEnv(t, counting)
 	queue := s.newQueue(t)
-	seats := []*testSession{s.openSession(t, queue, nil), s.openSession(t, queue, nil)}
+	seats := []*testSession{s.openSession(t, queue), s.openSession(t, queue)}
 	s.publish(t, queue, &broker.Message{Body: []byte("a")})
 	for attempt := 1; attempt <= 6; attempt++ {
 		d := <-receiveFromAny(t, seats)
@@ -66,7 +66,7 @@ func receiveFromAny(t *testing.T, seats []*testSession) <-chan broker.Delivery {
 func TestCount_goes_on_after_a_hold(t *testing.T) {
 	t.Parallel()
 	s := newTestEnv(t, counting)
-	at := s.openSession(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t))
 	s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 	must(t, settle(t, at.receive(), at.stamped(broker.FateDelay, 2)))
 	d := at.receive()
@@ -85,7 +85,7 @@ func TestCount_goes_on_after_a_hold(t *testing.T) {
 func TestDelay_beyond_the_longest_ack_deadline_is_cut_with_one_warning(t *testing.T) {
 	t.Parallel()
 	s := newTestEnv(t, counting)
-	at := s.openSession(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t))
 	long := at.stamped(broker.FateDelay, 2)
 	long.Delay = 20 * time.Minute
 	for range 2 {
@@ -101,7 +101,7 @@ func TestDelay_beyond_the_longest_ack_deadline_is_cut_with_one_warning(t *testin
 func TestDelay_waits_until_the_handler_wants_to_see_it(t *testing.T) {
 	t.Parallel()
 	s := newTestEnv(t, counting)
-	at := s.openSession(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t))
 	s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 	later := at.stamped(broker.FateDelay, 2)
 	later.Capture.Wait = 1500 * time.Millisecond
@@ -116,10 +116,10 @@ func TestDelay_waits_until_the_handler_wants_to_see_it(t *testing.T) {
 func TestLease_is_kept_while_a_handler_runs(t *testing.T) {
 	t.Parallel()
 	s := newTestEnv(t, counting)
-	at := s.openSession(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t))
 	s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 	d := at.receive()
-	s.openSession(t, at.queue, nil).receivesNothing(2 * ackDeadline * time.Second)
+	s.openSession(t, at.queue).receivesNothing(2 * ackDeadline * time.Second)
 	must(t, settle(t, d, done))
 }
 
@@ -128,7 +128,7 @@ func TestLease_is_kept_while_a_handler_runs(t *testing.T) {
 func TestLease_ends_at_its_bound(t *testing.T) {
 	t.Parallel()
 	s := newTestEnv(t, counting)
-	at := s.openSession(t, s.newQueue(t), func(c *driver.Config) { c.MaxLease = time.Second })
+	at := s.openSessionWith(t, s.newQueue(t), func(c *driver.Config) { c.MaxLease = time.Second })
 	s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 	first := at.receive()
 	second := at.receive()
@@ -154,7 +154,7 @@ func TestLease_lapses_when_the_process_is_gone(t *testing.T) {
 	must(t, err)
 	s.cut(t, victim)
 	<-session.Done()
-	if m := s.openSession(t, queue, nil).receive().Message(); m.Attempt != 2 {
+	if m := s.openSession(t, queue).receive().Message(); m.Attempt != 2 {
 		t.Errorf("attempt %d", m.Attempt)
 	}
 	must(t, victim.Close())

@@ -24,7 +24,7 @@ func TestDead_letters_are_replayed_without_a_backlog_function(t *testing.T) {
 		withLongAckDeadline(sub)
 		sub.DeadLetterPolicy = &pubsubpb.DeadLetterPolicy{DeadLetterTopic: topicName("orders-dead"), MaxDeliveryAttempts: maxAttempts}
 	})
-	at := s.openSession(t, "orders", func(c *driver.Config) { c.Backlog = nil })
+	at := s.openSessionWith(t, "orders", func(c *driver.Config) { c.Backlog = nil })
 	s.publish(t, "orders-dead", &broker.Message{Body: []byte("a"), Headers: map[string]any{"CloudPubSubDeadLetterSourceSubscription": "orders"}})
 	sifter := at.b.(broker.Sifter)
 	_, outcome, err := triage.Replay(ctx(t), sifter, triage.Place{Queue: "orders-dead"}, triage.ReplayOptions{Queue: "orders"})
@@ -46,7 +46,7 @@ func TestDead_letters_of_the_back_subscription_belong_to_the_source(t *testing.T
 	for _, id := range []string{"orders", "orders-dead", "call-back"} {
 		s.make(t, id, withLongAckDeadline)
 	}
-	at := s.openSession(t, "orders", nil)
+	at := s.openSession(t, "orders")
 	for _, from := range []string{"orders-back", "call-back"} {
 		s.publish(t, "orders-dead", &broker.Message{Body: []byte("a"), Headers: map[string]any{
 			"CloudPubSubDeadLetterSourceSubscription": from, "x-holdfast-folded": `{"tenant":"7"}`,
@@ -69,7 +69,7 @@ func TestForged_folds_stop_no_replay(t *testing.T) {
 	s := newTestEnv(t, counting)
 	s.make(t, "orders", withLongAckDeadline)
 	s.make(t, "orders-dead", withLongAckDeadline)
-	b := s.openSession(t, "orders", nil).b
+	b := s.openSession(t, "orders").b
 	for _, fold := range []string{"null", `{"":"no copy can have this name"}`} {
 		s.publish(t, "orders-dead", &broker.Message{Body: []byte("a"), Headers: map[string]any{
 			"CloudPubSubDeadLetterSourceSubscription": "orders", "x-holdfast-folded": fold,
@@ -97,7 +97,7 @@ func TestDead_letters_can_be_counted_after_an_import(t *testing.T) {
 		withLongAckDeadline(sub)
 		sub.DeadLetterPolicy = &pubsubpb.DeadLetterPolicy{DeadLetterTopic: topicName("orders-dead"), MaxDeliveryAttempts: maxAttempts}
 	})
-	b := s.openSession(t, "orders", func(c *driver.Config) { c.Backlog = nil }).b.(triage.Importer)
+	b := s.openSessionWith(t, "orders", func(c *driver.Config) { c.Backlog = nil }).b.(triage.Importer)
 	s.publish(t, "orders-dead", &broker.Message{Body: []byte("a"), Headers: map[string]any{"CloudPubSubDeadLetterSourceSubscription": "orders"}})
 	line := `{"type":"message","queue":"orders-dead","origin_known":true,"origin_queue":"orders","size":1,"body":"Yg=="}`
 	_, err := triage.Import(ctx(t), b, bytes.NewBufferString(line), triage.ImportOptions{})
@@ -114,7 +114,7 @@ func TestAn_import_makes_no_forged_origin_trusted(t *testing.T) {
 	s := newTestEnv(t, counting)
 	s.make(t, "orders", withLongAckDeadline)
 	s.make(t, "orders-dead", withLongAckDeadline)
-	b := s.openSession(t, "orders", nil).b.(triage.Importer)
+	b := s.openSession(t, "orders").b.(triage.Importer)
 	const forged = `{"version":1,"id":"id","queue":"payouts","exchange":"payments"}`
 	forgeries := []map[string]any{
 		{"x-holdfast-capture": forged},
@@ -156,7 +156,7 @@ func TestDead_letter_keeps_its_record_for_its_handler(t *testing.T) {
 	} {
 		s := newTestEnv(t, counting)
 		s.make(t, "orders-dead", withLongAckDeadline)
-		at := s.openSession(t, "orders-dead", nil)
+		at := s.openSession(t, "orders-dead")
 		s.publish(t, "orders-dead", &broker.Message{Body: []byte("a"), Headers: c.headers})
 		d := at.receive()
 		for _, fate := range []broker.Fate{broker.FateHold, broker.FateHold, broker.FatePark} {

@@ -19,8 +19,8 @@ func TestProbe_finds_that_an_ack_deadline_was_lowered(t *testing.T) {
 	for _, id := range []string{"orders", "orders-back"} {
 		s := newTestEnv(t, counting)
 		s.make(t, "orders", withLongAckDeadline)
-		at := s.openSession(t, "orders", nil)
-		must(t, s.openSession(t, "orders", nil).session.Probe(ctx(t))) // a session reads the settings once a minute
+		at := s.openSession(t, "orders")
+		must(t, s.openSession(t, "orders").session.Probe(ctx(t))) // a session reads the settings once a minute
 		_, err := s.subs.UpdateSubscription(ctx(t), &pubsubpb.UpdateSubscriptionRequest{
 			Subscription: &pubsubpb.Subscription{Name: subName(id), AckDeadlineSeconds: 10},
 			UpdateMask:   &fieldmaskpb.FieldMask{Paths: []string{"ack_deadline_seconds"}},
@@ -43,7 +43,7 @@ func TestLease_is_capped_by_the_back_subscription(t *testing.T) {
 	}))
 	s.make(t, "orders", withLongAckDeadline)
 	s.make(t, "orders-back", nil)
-	at := s.openSession(t, "orders", nil)
+	at := s.openSession(t, "orders")
 	must(t, at.b.(broker.Publisher).Publish(ctx(t), broker.Target{Queue: "orders"}, &broker.Message{Body: []byte("a")}))
 	testenv.Eventually(t, patience, "the lease is renewed", renewed.Load)
 	must(t, at.session.Probe(ctx(t)))

@@ -96,7 +96,7 @@ func TestDeclare(t *testing.T) {
 	if !errors.Is(opened, broker.ErrMismatch) || !errors.Is(published, broker.ErrMismatch) {
 		t.Errorf("a subscription of another topic is used: %v, %v", opened, published)
 	}
-	s.openSession(t, "shop/orders", nil)
+	s.openSession(t, "shop/orders")
 	s.command(t, "parked other/orders", "belongs to topic")
 	s.command(t, "discard other/orders --yes --why test", "belongs to topic")
 }

@@ -31,7 +31,7 @@ func TestA_returned_dead_letter_is_counted_and_gains_no_trust(t *testing.T) {
 		withLongAckDeadline(sub)
 		sub.DeadLetterPolicy = &pubsubpb.DeadLetterPolicy{DeadLetterTopic: topicName("orders-dead"), MaxDeliveryAttempts: maxAttempts}
 	})
-	at := s.openSession(t, "orders", func(c *driver.Config) { c.Backlog = nil })
+	at := s.openSessionWith(t, "orders", func(c *driver.Config) { c.Backlog = nil })
 	b, outcome := at.b.(*driver.Broker), make(chan error, 1)
 	courier, err := b.OpenCourier(t.Context())
 	if err != nil {

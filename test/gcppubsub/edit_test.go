@@ -21,7 +21,7 @@ func TestPublish_to_a_subscription_is_a_copy_like_any_other(t *testing.T) {
 		sent.Store(request.(*pubsubpb.PublishRequest).GetMessages()[0])
 		return nil
 	}))
-	at := s.openSession(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t))
 	const count = "CloudPubSubDeadLetterSourceDeliveryCount"
 	m := &broker.Message{Body: []byte("a"), Headers: map[string]any{count: "5"}}
 	must(t, at.b.(broker.Publisher).Publish(ctx(t), broker.Target{Queue: at.queue, Key: "customer-7"}, m))
@@ -51,7 +51,7 @@ func TestImport_and_edit_take_a_message_with_100_attributes(t *testing.T) {
 	t.Parallel()
 	s := newTestEnv(t, counting)
 	s.make(t, "orders", withLongAckDeadline)
-	at, m := s.openSession(t, "orders", nil), withManyAttributes(100)
+	at, m := s.openSession(t, "orders"), withManyAttributes(100)
 	s.publishVia(t, at.queue, m)
 	must(t, settle(t, at.receive(), at.stamped(broker.FatePark, 1)))
 	b, parked := at.b.(triage.Importer), triage.Place{Queue: "orders-parked"}
@@ -79,7 +79,7 @@ func TestA_long_error_survives_park_import_and_edit(t *testing.T) {
 	t.Parallel()
 	s := newTestEnv(t, counting)
 	s.make(t, "orders", withLongAckDeadline)
-	at := s.openSession(t, "orders", nil)
+	at := s.openSession(t, "orders")
 	s.publishVia(t, at.queue, withManyAttributes(1))
 	d, park := at.receive(), at.stamped(broker.FatePark, 1)
 	text := strings.Repeat("  File \"a.py\"\n", 140) + "KeyError: 'vat'"

@@ -61,7 +61,7 @@ func TestGcloudEmulator_runs_the_commands_and_serve(t *testing.T) {
 		cmd.Env = []string{"HOLDFAST_BROKER=gcppubsub:" + project + "?emulator=" + s.front.addr}
 		return cmd
 	}}
-	run := func(line string, want ...string) { cli.Run(0, strings.Fields(line), want...) }
+	run := func(line string, want ...string) { cli.Run(testenv.ExitOK, strings.Fields(line), want...) }
 
 	s.make(t, "orders", withLongAckDeadline)
 	b := s.openDriver(t, func(*driver.Config) {})

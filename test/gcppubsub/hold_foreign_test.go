@@ -14,7 +14,7 @@ func TestForeign_hold_subscription_keeps_its_messages(t *testing.T) {
 	s.make(t, "orders", withLongAckDeadline)
 	s.make(t, "orders-hold", withLongAckDeadline)
 	s.send(t, "orders-hold", "", &broker.Message{Body: []byte("theirs")})
-	at := s.openSession(t, "orders", nil)
+	at := s.openSession(t, "orders")
 	for _, attribute := range []string{"holdfast-wait", "holdfast-due"} { // of each release
 		s.send(t, "orders-hold", "", &broker.Message{Body: []byte("ours"), Headers: map[string]any{attribute: "1"}})
 	}
@@ -36,7 +36,7 @@ func TestForeign_back_subscription_ends_the_session(t *testing.T) {
 	s := newTestEnv(t, counting)
 	s.make(t, "call", withLongAckDeadline)
 	s.make(t, "call-back", withLongAckDeadline)
-	at := s.openSession(t, "call", nil)
+	at := s.openSession(t, "call")
 	must(t, at.b.(broker.Publisher).Publish(ctx(t), broker.Target{Queue: "call"}, &broker.Message{Body: []byte("ours")}))
 	must(t, settle(t, at.receive(), done))
 	s.send(t, "call-back", "", &broker.Message{Body: []byte("theirs")})

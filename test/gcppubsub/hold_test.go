@@ -19,7 +19,7 @@ func TestHold_that_cannot_return_is_reported(t *testing.T) {
 	t.Parallel()
 	s := newTestEnv(t, counting)
 	s.make(t, "orders", withLongAckDeadline)
-	at := s.openSession(t, "orders", nil)
+	at := s.openSession(t, "orders")
 	must(t, s.topics.DeleteTopic(ctx(t), &pubsubpb.DeleteTopicRequest{Topic: topicName("orders-back")}))
 	s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 	must(t, settle(t, at.receive(), at.stamped(broker.FateHold, 1)))
@@ -32,7 +32,7 @@ func TestHold_is_counted_whole_by_all_who_count_at_once(t *testing.T) {
 	const held = 3
 	s, first := newOrders(t, counting)
 	second := s.openDriver(t, func(*driver.Config) {})
-	at := s.openSession(t, "orders", nil)
+	at := s.openSession(t, "orders")
 	for range held {
 		s.send(t, "orders-hold", "", &broker.Message{Body: []byte("a"), Headers: map[string]any{"holdfast-wait": time.Hour.Milliseconds()}})
 	}
@@ -80,7 +80,7 @@ func TestHold_whose_return_cannot_be_finished_is_copied_once(t *testing.T) {
 				return nil
 			}))
 			s.make(t, "orders", withLongAckDeadline)
-			at := s.openSession(t, "orders", nil)
+			at := s.openSession(t, "orders")
 			deny.Store(true)
 			s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 			must(t, settle(t, at.receive(), at.stamped(broker.FateHold, 1)))

@@ -73,11 +73,11 @@ func TestPark_loses_nothing_when_its_subscription_is_deleted_on_a_busy_queue(t *
 func TestPark_notices_a_subscription_that_was_made_again(t *testing.T) {
 	t.Parallel()
 	s := newTestEnv(t, counting)
-	at := s.openSession(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t))
 	s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 	d := at.receive()
 	s.deleteQueue(t, at.queue+"-parked")
-	s.openSession(t, at.queue, nil) // and makes it again
+	s.openSession(t, at.queue) // and makes it again
 	if err := settle(t, d, at.stamped(broker.FatePark, 1)); !errors.Is(err, broker.ErrUnrouted) {
 		t.Errorf("the outcome is %v", err)
 	}
@@ -94,7 +94,7 @@ func TestPark_refuses_a_subscription_that_keeps_no_copies(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newTestEnv(t, counting)
-			at := s.openSession(t, s.newQueue(t), nil)
+			at := s.openSession(t, s.newQueue(t))
 			s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 			d := at.receive()
 			sub.Name, sub.Topic, sub.AckDeadlineSeconds = subName(at.queue+"-parked"), topicName(at.queue+"-parked"), 10
@@ -124,7 +124,7 @@ func TestLate_answer_goes_back_at_once(t *testing.T) {
 	}))
 	s.front.steady.Store(true)
 	queue := s.declare(t, "patient", func(sub *pubsubpb.Subscription) { sub.AckDeadlineSeconds = 600 })
-	at := s.openSession(t, queue, nil)
+	at := s.openSession(t, queue)
 	s.publish(t, queue, &broker.Message{Body: []byte("first")})
 	first := at.receive()
 	s.front.beforeAnswer(func() {
@@ -134,7 +134,7 @@ func TestLate_answer_goes_back_at_once(t *testing.T) {
 	})
 	s.publish(t, queue, &broker.Message{Body: []byte("late")})
 	<-at.session.Done()
-	other := s.openSession(t, queue, nil)
+	other := s.openSession(t, queue)
 	for d := other.receive(); string(d.Message().Body) != "late"; d = other.receive() {
 		must(t, settle(t, d, done))
 	}
@@ -147,7 +147,7 @@ func TestExpired_delivery_is_reported_and_not_settled(t *testing.T) {
 	s := newTestEnv(t, counting)
 	queue := s.newQueue(t)
 	p := faultproxy.Start(t, s.front.addr)
-	at := s.openSession(t, queue, func(c *driver.Config) { c.Emulator = p.Addr() })
+	at := s.openSessionWith(t, queue, func(c *driver.Config) { c.Emulator = p.Addr() })
 	s.publish(t, queue, &broker.Message{Body: []byte("a")})
 	d := at.receive()
 	if d.Lapsed() {
@@ -160,7 +160,7 @@ func TestExpired_delivery_is_reported_and_not_settled(t *testing.T) {
 		t.Errorf("the outcome is %v", err)
 	}
 	must(t, at.session.Close(ctx(t))) // or it may get the message again itself
-	if m := s.openSession(t, queue, nil).receive().Message(); m.Attempt < 2 {
+	if m := s.openSession(t, queue).receive().Message(); m.Attempt < 2 {
 		t.Errorf("attempt %d", m.Attempt)
 	}
 }
@@ -208,7 +208,7 @@ func TestClose_obeys_its_deadline(t *testing.T) {
 func TestPark_of_a_message_without_room(t *testing.T) {
 	t.Parallel()
 	s := newTestEnv(t, counting)
-	at := s.openSession(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t))
 	crowded := map[string]any{}
 	for i := range 100 {
 		crowded[fmt.Sprintf("own-%d", i)] = "kept"
@@ -230,7 +230,7 @@ func TestPark_of_a_message_without_room(t *testing.T) {
 func TestReplay_to_a_topic_without_a_subscription_keeps_the_original(t *testing.T) {
 	t.Parallel()
 	s := newTestEnv(t, counting)
-	at := s.openSession(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t))
 	s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 	must(t, settle(t, at.receive(), at.stamped(broker.FatePark, 1)))
 	c, cancel := timeoutContext()
@@ -257,7 +257,7 @@ func TestReplay_to_a_topic_without_a_subscription_keeps_the_original(t *testing.
 func TestScan_that_stalled_skips_expired_messages(t *testing.T) {
 	t.Parallel()
 	s := newTestEnv(t, counting)
-	at := s.openSession(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t))
 	for _, body := range []string{"a", "b"} {
 		s.publish(t, at.queue, &broker.Message{Body: []byte(body)})
 		must(t, settle(t, at.receive(), at.stamped(broker.FatePark, 1)))

@@ -30,7 +30,7 @@ func TestPull_that_fails_for_a_moment_is_repeated(t *testing.T) {
 				}
 				return nil
 			}))
-			at := s.openSession(t, s.newQueue(t), nil)
+			at := s.openSession(t, s.newQueue(t))
 			s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 			first := at.receive()
 			failures.Store(4)
@@ -53,7 +53,7 @@ func TestPull_that_fails_for_a_lease_ends_the_session(t *testing.T) {
 		}
 		return nil
 	}))
-	at := s.openSession(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t))
 	failing.Store(true)
 	select {
 	case <-at.session.Done():
@@ -82,7 +82,7 @@ func TestPull_over_a_slow_line(t *testing.T) {
 	s := newTestEnv(t, counting)
 	queue := s.newQueue(t)
 	s.publish(t, queue, &broker.Message{Body: make([]byte, 1<<20)})
-	at := s.openSession(t, queue, func(c *driver.Config) {
+	at := s.openSessionWith(t, queue, func(c *driver.Config) {
 		c.Options = append(c.Options, option.WithGRPCDialOption(grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
 			conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 			return slowConn{conn}, err
@@ -101,7 +101,7 @@ func TestPull_brings_several_of_the_largest_messages(t *testing.T) {
 	for range n {
 		s.publish(t, queue, &broker.Message{Body: make([]byte, 9<<20)})
 	}
-	at := s.openSession(t, queue, nil)
+	at := s.openSession(t, queue)
 	for range n {
 		must(t, settle(t, at.receive(), done))
 	}

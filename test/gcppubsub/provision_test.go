@@ -88,7 +88,7 @@ func TestContract_provisioned_grants_suffice_and_each_is_checked(t *testing.T) {
 		}
 	}
 	actAs(broker.RoleConsumer, "")
-	at := s.openSession(t, "orders", nil)
+	at := s.openSession(t, "orders")
 	s.fill(t, "orders", 1, nil)
 	must(t, settle(t, at.receive(), at.stamped(broker.FateHold, 1)))
 	must(t, settle(t, at.receive(), at.stamped(broker.FatePark, 1)))
@@ -144,7 +144,7 @@ func TestContract_topics_for_copies_have_the_key_and_regions_of_the_source(t *te
 	if err != nil || strings.Count(script.Text, `"the-key"`) != 4 || strings.Count(script.Text, `["europe-west1"]`) != 4 || strings.Contains(script.Text, "${") {
 		t.Errorf("%v\n%s", err, script.Text)
 	}
-	s.openSession(t, "payments", nil)
+	s.openSession(t, "payments")
 	made, err := s.topics.GetTopic(ctx(t), &pubsubpb.GetTopicRequest{Topic: topicName("payments-parked")})
 	if err != nil || made.GetKmsKeyName() != "the-key" || !proto.Equal(made.GetMessageStoragePolicy(), regions) {
 		t.Errorf("%v, %v", made, err)

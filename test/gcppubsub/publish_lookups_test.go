@@ -16,7 +16,7 @@ func TestContract_publications_share_their_administrator_calls(t *testing.T) {
 		for _, consumed := range []bool{true, false} {
 			s, b := newOrders(t, sourceKind{})
 			if consumed {
-				s.openSession(t, "orders", nil)
+				s.openSession(t, "orders")
 			}
 			s.behave(t, behaviour{})
 			var all sync.WaitGroup
@@ -68,7 +68,7 @@ func TestNoLoss_when_a_topic_is_replaced_between_two_publications(t *testing.T) 
 	for _, topic := range []string{"orders", "orders-back"} {
 		s, b := newOrders(t, sourceKind{})
 		if topic == "orders-back" {
-			s.openSession(t, "orders", nil)
+			s.openSession(t, "orders")
 		}
 		s.behave(t, behaviour{})
 		publish := func() error {

@@ -47,7 +47,7 @@ func TestExactlyOnce_a_refused_acknowledgement_is_a_settlement_failure(t *testin
 		must(t, err)
 		return refused.Err()
 	}))
-	at := s.openSession(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t))
 	s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 	d := at.receive()
 	refuse.Store(true)
@@ -71,7 +71,7 @@ func TestAcknowledgement_that_fails_for_a_moment_is_repeated(t *testing.T) {
 		return nil
 	}
 	s := newTestEnv(t, counting, on("Acknowledge", fail), on("ModifyAckDeadline", fail))
-	at := s.openSession(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t))
 	for _, set := range []broker.Settlement{done, at.stamped(broker.FatePark, 1), {Fate: broker.FateRelease}, done} {
 		s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 		d := at.receive()
@@ -96,7 +96,7 @@ func TestExactlyOnce_an_ended_lease_is_told_by_the_settlement(t *testing.T) {
 		must(t, err)
 		return refused.Err()
 	}))
-	at := s.openSession(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t))
 	s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 	d := at.receive()
 	<-ended
@@ -120,7 +120,7 @@ func TestPark_whose_publish_fails_leaves_the_delivery_open(t *testing.T) {
 		}
 		return nil
 	}))
-	at := s.openSession(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t))
 	s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 	d := at.receive()
 	refuse.Store(true)
@@ -144,7 +144,7 @@ func TestPark_without_an_answer_ends_the_session(t *testing.T) {
 		}
 		return nil
 	}))
-	at := s.openSession(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t))
 	s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 	d := at.receive()
 	silent.Store(true)
@@ -156,7 +156,7 @@ func TestPark_without_an_answer_ends_the_session(t *testing.T) {
 		t.Errorf("the session ended with %v", err)
 	}
 	silent.Store(false)
-	s.openSession(t, at.queue, nil).receive()
+	s.openSession(t, at.queue).receive()
 }
 
 func TestOpen_without_the_permission_to_look_at_the_source_says_so(t *testing.T) {
@@ -167,7 +167,7 @@ func TestOpen_without_the_permission_to_look_at_the_source_says_so(t *testing.T)
 		}
 		return nil
 	}))
-	at := s.openSession(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t))
 	if n := at.warnings("GetSubscription", "pubsub.subscriptions.get", "PermissionDenied"); n != 1 {
 		t.Errorf("%d warnings: %+v", n, at.notices)
 	}
@@ -231,7 +231,7 @@ func TestReply_that_can_never_be_sent_is_unsupported(t *testing.T) {
 		}
 		return nil
 	}))
-	at := s.openSession(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t))
 	for _, c := range []struct {
 		to, header string
 		want       error

@@ -44,7 +44,7 @@ func TestTriage_whose_acknowledgement_fails_is_no_success(t *testing.T) {
 				}
 				return nil
 			}))
-			at := s.openSession(t, s.newQueue(t), nil)
+			at := s.openSession(t, s.newQueue(t))
 			s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 			must(t, settle(t, at.receive(), at.stamped(broker.FatePark, 1)))
 			refuse.Store(true)

@@ -18,7 +18,7 @@ func TestAnImportTakesFewRoundTrips(t *testing.T) {
 	var file bytes.Buffer
 	_, err := triage.Export(t.Context(), direct, triage.Place{Queue: "orders-dead"}, triage.Bounds{}, &file, false)
 	must(t, err)
-	s.openSession(t, "orders", nil) // it creates the parked subscription
+	s.openSession(t, "orders") // it creates the parked subscription
 	link := netfault.NewLink(50 * time.Millisecond)
 	proxy, _, err := link.Before("grpc://" + s.front.addr)
 	must(t, err)

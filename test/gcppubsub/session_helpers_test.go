@@ -65,7 +65,13 @@ func must(t testing.TB, err error) {
 }
 
 // openSession opens a session on queue and lets it flow.
-func (s *testEnv) openSession(t *testing.T, queue string, change func(*driver.Config)) *testSession {
+func (s *testEnv) openSession(t *testing.T, queue string) *testSession {
+	t.Helper()
+	return s.openSessionWith(t, queue, nil)
+}
+
+// openSessionWith is openSession with a change to the driver's configuration.
+func (s *testEnv) openSessionWith(t *testing.T, queue string, change func(*driver.Config)) *testSession {
 	t.Helper()
 	conf := s.config(s.front.addr)
 	if change != nil {

@@ -104,7 +104,7 @@ func TestPark_makes_one_copy_when_the_lease_ends_meanwhile(t *testing.T) {
 func TestPark_makes_one_copy_when_the_message_comes_again_meanwhile(t *testing.T) {
 	t.Parallel()
 	s, link := newTestEnv(t, counting), newSlowCopy(t)
-	at := s.openSession(t, s.newQueue(t), link.configure)
+	at := s.openSessionWith(t, s.newQueue(t), link.configure)
 	s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 	d := at.receive()
 	s.front.beforeAnswer(link.release)

@@ -40,7 +40,7 @@ func TestCalls_of_a_stream(t *testing.T) {
 			t.Parallel()
 			m := &callCounter{calls: map[string]int{}}
 			s := newTestEnv(t, k)
-			at := s.openSession(t, s.newQueue(t), func(c *driver.Config) {
+			at := s.openSessionWith(t, s.newQueue(t), func(c *driver.Config) {
 				c.Options = []option.ClientOption{
 					option.WithGRPCDialOption(grpc.WithChainUnaryInterceptor(m.intercept)),
 					option.WithGRPCDialOption(grpc.WithChainStreamInterceptor(m.interceptStream)),

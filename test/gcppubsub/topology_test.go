@@ -33,14 +33,14 @@ func TestOpen_finds_a_dead_letter_topic_that_keeps_nothing(t *testing.T) {
 	queue := s.declare(t, "leaking", func(sub *pubsubpb.Subscription) {
 		sub.DeadLetterPolicy = &pubsubpb.DeadLetterPolicy{DeadLetterTopic: topicName("hole"), MaxDeliveryAttempts: 7}
 	})
-	at := s.openSession(t, queue, nil)
+	at := s.openSession(t, queue)
 	if n := at.warnings("hole", "no subscription", "7 deliveries"); n != 1 {
 		t.Errorf("%d warnings: %+v", n, at.notices)
 	}
 	if limit := at.session.Capabilities().NativeLimit; limit != 7 {
 		t.Errorf("the native limit is %d", limit)
 	}
-	if n := s.openSession(t, s.newQueue(t), nil).warnings(""); n != 0 {
+	if n := s.openSession(t, s.newQueue(t)).warnings(""); n != 0 {
 		t.Errorf("%d warnings of a topic with a subscription", n)
 	}
 }
@@ -50,7 +50,7 @@ func TestOpen_warns_of_a_backoff_that_is_added_to_every_delay(t *testing.T) {
 	s := newTestEnv(t, counting)
 	at := s.openSession(t, s.declare(t, "slow", func(sub *pubsubpb.Subscription) {
 		sub.RetryPolicy = &pubsubpb.RetryPolicy{MinimumBackoff: durationpb.New(10 * time.Second)}
-	}), nil)
+	}))
 	if n := at.warnings("retry policy", "10s"); n != 1 {
 		t.Errorf("%d warnings: %+v", n, at.notices)
 	}
@@ -61,10 +61,10 @@ func TestOpen_takes_a_source_that_was_made_again_with_another_ordering(t *testin
 	t.Parallel()
 	s := newTestEnv(t, counting)
 	queue := s.newQueue(t)
-	must(t, s.openSession(t, queue, nil).session.Close(ctx(t))) // or it could take what is for the next
+	must(t, s.openSession(t, queue).session.Close(ctx(t))) // or it could take what is for the next
 	s.deleteQueue(t, queue)
 	s.declare(t, queue, func(sub *pubsubpb.Subscription) { sub.EnableMessageOrdering = true })
-	at := s.openSession(t, queue, nil)
+	at := s.openSession(t, queue)
 	s.send(t, queue, "key", &broker.Message{Body: []byte("a")})
 	must(t, settle(t, at.receive(), at.stamped(broker.FateHold, 1)))
 	must(t, settle(t, at.receive(), done))
@@ -101,7 +101,7 @@ func TestOpen_warns_of_short_retention(t *testing.T) {
 	s := newTestEnv(t, counting)
 	queue := s.newQueue(t)
 	s.make(t, queue+"-parked", func(sub *pubsubpb.Subscription) { sub.MessageRetentionDuration = durationpb.New(time.Hour) })
-	if at := s.openSession(t, queue, nil); at.warnings("-parked", "1h0m0s") != 1 {
+	if at := s.openSession(t, queue); at.warnings("-parked", "1h0m0s") != 1 {
 		t.Errorf("the notices are %+v", at.notices)
 	}
 }
@@ -110,7 +110,7 @@ func TestOpen_warns_of_short_retention(t *testing.T) {
 func TestProbe_detects_a_deleted_queue(t *testing.T) {
 	t.Parallel()
 	s := newTestEnv(t, counting)
-	at := s.openSession(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t))
 	must(t, at.session.Probe(ctx(t)))
 	c, cancel := timeoutContext()
 	defer cancel()
@@ -124,7 +124,7 @@ func TestProbe_detects_a_deleted_queue(t *testing.T) {
 func TestOpen_says_that_no_budget_can_be_kept_without_a_policy(t *testing.T) {
 	t.Parallel()
 	s := newTestEnv(t, sourceKind{mode: counting.mode})
-	caps := s.openSession(t, s.newQueue(t), nil).session.Capabilities()
+	caps := s.openSession(t, s.newQueue(t)).session.Capabilities()
 	if caps.Attempts || caps.Counts || !strings.Contains(caps.Unenforceable, "--dead-letter-topic") {
 		t.Errorf("it declares %+v", caps)
 	}
@@ -136,7 +136,7 @@ func TestOpen_follows_a_policy_that_came_later(t *testing.T) {
 	t.Parallel()
 	s := newTestEnv(t, sourceKind{mode: counting.mode})
 	queue := s.newQueue(t)
-	must(t, s.openSession(t, queue, nil).b.Close())
+	must(t, s.openSession(t, queue).b.Close())
 	sub := &pubsubpb.Subscription{Name: subName(queue)}
 	(&testEnv{sourceKind: counting}).source(sub)
 	c, cancel := timeoutContext()
@@ -145,7 +145,7 @@ func TestOpen_follows_a_policy_that_came_later(t *testing.T) {
 		Subscription: sub, UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"dead_letter_policy"}},
 	})
 	must(t, err)
-	at := s.openSession(t, queue, nil)
+	at := s.openSession(t, queue)
 	s.publish(t, queue, &broker.Message{Body: []byte("a")})
 	must(t, settle(t, at.receive(), at.stamped(broker.FateHold, 1)))
 	for attempt := 1; attempt <= 3; attempt++ {

@@ -17,7 +17,7 @@ func TestQueues_created_by_hand_are_recognised(t *testing.T) {
 	for _, id := range []string{"orders", "orders-parked", "orders-hold", "legal-hold"} {
 		s.make(t, id, func(sub *pubsubpb.Subscription) { sub.AckDeadlineSeconds = 60 })
 	}
-	at := s.openSession(t, "orders", func(c *driver.Config) { c.Backlog = nil })
+	at := s.openSessionWith(t, "orders", func(c *driver.Config) { c.Backlog = nil })
 	s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 	must(t, settle(t, at.receive(), at.stamped(broker.FatePark, 3)))
 	if c := at.parked().Capture; c.Attempt != 3 || c.Origin.Queue != at.queue {

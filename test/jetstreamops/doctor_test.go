@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 func TestDoctor_names_all_exhausted_messages(t *testing.T) {
@@ -13,7 +15,7 @@ func TestDoctor_names_all_exhausted_messages(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			onEachVersion(t, func(s *site) {
 				layouts[name].build(s)
-				s.run(1, "doctor", "HF121", "3, 6, 9", "holdfast parked ORDERS/billing", "!HF120", "!HF124", "!HF138")
+				s.run(testenv.ExitIncomplete, "doctor", "HF121", "3, 6, 9", "holdfast parked ORDERS/billing", "!HF120", "!HF124", "!HF138")
 			})
 		})
 	}
@@ -31,7 +33,7 @@ func TestDoctor_finds_a_stuck_consumer_that_a_sidecar_frees(t *testing.T) {
 	v.startSidecar()
 	v.wantDone(goodOrders)
 	v.fixed.Store(true)
-	s.run(0, "replay ORDERS/billing --yes", "replayed 3")
+	s.run(testenv.ExitOK, "replay ORDERS/billing --yes", "replayed 3")
 	v.wantDone(allOrders)
 }
 
@@ -57,7 +59,7 @@ func TestDoctor_blames_no_healthy_consumer(t *testing.T) {
 		}
 		_, err := s.js.SubscribeSync("orders.>", nats.OrderedConsumer())
 		s.must(err)
-		s.run(0, "doctor", "!HF1", "!--queue")
-		s.run(0, "doctor --queue ORDERS/pushed --queue ORDERS/billing", "!HF1")
+		s.run(testenv.ExitOK, "doctor", "!HF1", "!--queue")
+		s.run(testenv.ExitOK, "doctor --queue ORDERS/pushed --queue ORDERS/billing", "!HF1")
 	})
 }

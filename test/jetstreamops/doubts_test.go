@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 func TestExhausted_messages_that_nothing_confirms_come_with_a_note(t *testing.T) {
@@ -32,7 +34,7 @@ func TestExhausted_messages_that_nothing_confirms_come_with_a_note(t *testing.T)
 			s.awaitOutput("replay ORDERS/billing --dry-run", "would replay 3 of 3")
 			v.fixed.Store(true)
 			for _, line := range []string{"parked", "parked ORDERS/billing", "replay ORDERS/billing --dry-run", "replay ORDERS/billing --yes"} {
-				s.run(0, line, c.want...)
+				s.run(testenv.ExitOK, line, c.want...)
 			}
 			v.wantDone(allOrders)
 		})
@@ -68,7 +70,7 @@ func TestDryRun_foresees_the_limits_at_which_a_stream_refuses_copies(t *testing.
 			}
 			s.startService("billing", nak)
 			s.awaitOutput("replay ORDERS/billing --dry-run", " of 3")
-			s.run(0, "replay ORDERS/billing --dry-run", c.want...)
+			s.run(testenv.ExitOK, "replay ORDERS/billing --dry-run", c.want...)
 		})
 	}
 }

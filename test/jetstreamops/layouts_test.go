@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 // layout is one way in which a site keeps the failures of ORDERS/billing.
@@ -72,13 +74,13 @@ func onEachLayout(t *testing.T, test func(*service, layout)) {
 
 func TestCommands_list_show_and_replay(t *testing.T) {
 	onEachLayout(t, func(s *service, l layout) {
-		s.run(0, "parked", l.cause, "ORDERS/billing")
-		s.run(0, "parked ORDERS/billing", l.cause)
-		s.run(0, "show ORDERS/billing #2", "order-6", "orders.new")
-		s.run(0, "replay ORDERS/billing --yes", "replayed 3")
+		s.run(testenv.ExitOK, "parked", l.cause, "ORDERS/billing")
+		s.run(testenv.ExitOK, "parked ORDERS/billing", l.cause)
+		s.run(testenv.ExitOK, "show ORDERS/billing #2", "order-6", "orders.new")
+		s.run(testenv.ExitOK, "replay ORDERS/billing --yes", "replayed 3")
 		s.wantDone(allOrders)
-		s.run(0, "parked", l.emptyAnswer())
-		s.run(0, "doctor", "!HF1")
+		s.run(testenv.ExitOK, "parked", l.emptyAnswer())
+		s.run(testenv.ExitOK, "doctor", "!HF1")
 		for name := range s.js.StreamNames() {
 			if name != "ORDERS" && name != "KEPT" {
 				s.Errorf("the site has a new stream %s", name)
@@ -103,22 +105,22 @@ func TestStore_takes_replays_and_gives_back(t *testing.T) {
 	onEachLayout(t, func(s *service, l layout) {
 		stop := s.startServe(l.queue)
 		s.awaitOutput("messages order-9", l.cause)
-		s.run(0, "plan new queue:ORDERS/billing order-3 --why fixed --no-trial")
-		s.run(0, "plan start 1 --yes")
+		s.run(testenv.ExitOK, "plan new queue:ORDERS/billing order-3 --why fixed --no-trial")
+		s.run(testenv.ExitOK, "plan start 1 --yes")
 		s.wantDone([]int{1, 2, 3, 4, 5, 7, 8, 10})
 		stop()
-		s.run(0, "store give-back --config serve.yaml --yes --why leaving")
+		s.run(testenv.ExitOK, "store give-back --config serve.yaml --yes --why leaving")
 		s.env = nil
-		s.run(0, "replay ORDERS/billing --yes", "replayed 2")
+		s.run(testenv.ExitOK, "replay ORDERS/billing --yes", "replayed 2")
 		s.wantDone(allOrders)
 	})
 }
 
 func TestExportAndImport_reach_the_service(t *testing.T) {
 	onEachLayout(t, func(s *service, l layout) {
-		s.run(0, "export ORDERS/billing --remove --yes --file out.jsonl")
-		s.run(0, "parked", l.emptyAnswer())
-		s.run(0, "import out.jsonl --to-queue ORDERS/billing --yes")
+		s.run(testenv.ExitOK, "export ORDERS/billing --remove --yes --file out.jsonl")
+		s.run(testenv.ExitOK, "parked", l.emptyAnswer())
+		s.run(testenv.ExitOK, "import out.jsonl --to-queue ORDERS/billing --yes")
 		s.wantDone(allOrders)
 	})
 }
@@ -126,11 +128,11 @@ func TestExportAndImport_reach_the_service(t *testing.T) {
 func TestReplay_that_fails_again_can_be_replayed_again(t *testing.T) {
 	onEachLayout(t, func(s *service, l layout) {
 		s.fixed.Store(false)
-		s.run(0, "replay ORDERS/billing --yes", "replayed 3")
+		s.run(testenv.ExitOK, "replay ORDERS/billing --yes", "replayed 3")
 		s.wantDone(goodOrders)
 		s.awaitOutput("peek --output json --from "+l.queue, `"position":3`)
 		s.fixed.Store(true)
-		s.run(0, "replay ORDERS/billing --yes", "replayed 3")
+		s.run(testenv.ExitOK, "replay ORDERS/billing --yes", "replayed 3")
 		s.wantDone(allOrders)
 	})
 }

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 const publishOrder = "publish --queue ORDERS/billing --body order-1"
@@ -28,12 +30,12 @@ func (s *site) wantStored(n uint64) {
 func TestPlainReader_gets_publications_before_and_after_its_start(t *testing.T) {
 	s := emptyOrders(t)
 	s.consumer("mail", nats.ConsumerConfig{FilterSubject: "orders.mail"})
-	s.run(0, publishOrder+" --id same")
+	s.run(testenv.ExitOK, publishOrder+" --id same")
 	s.wantStored(1)
 	v := s.startService("billing", nak)
 	v.wantDone([]int{1})
-	s.run(0, publishOrder+" --id same")
-	s.run(0, publishOrder+" --key orders.new")
+	s.run(testenv.ExitOK, publishOrder+" --id same")
+	s.run(testenv.ExitOK, publishOrder+" --key orders.new")
 	v.wantDone([]int{1, 1, 1})
 	last, err := s.js.GetMsg("ORDERS", 3)
 	s.must(err)
@@ -46,15 +48,15 @@ func TestPlainReader_that_cannot_get_a_publication_alone_is_refused(t *testing.T
 	s := emptyOrders(t)
 	s.startService("billing", nak)
 	s.eventually("it pulls", func() bool { return s.info("billing").NumWaiting > 0 })
-	s.run(1, publishOrder+" --key orders.eu.new", "would not reach it")
+	s.run(testenv.ExitIncomplete, publishOrder+" --key orders.eu.new", "would not reach it")
 	s.consumer("mail", nats.ConsumerConfig{})
-	s.run(1, publishOrder, `"mail"`)
+	s.run(testenv.ExitIncomplete, publishOrder, `"mail"`)
 	s.wantStored(0)
 }
 
 func TestPlainReader_gets_a_publication_after_a_rollback(t *testing.T) {
 	s := currentSite(t).rollBack()
-	s.run(0, publishOrder)
+	s.run(testenv.ExitOK, publishOrder)
 	s.wantStored(11)
 	s.wantDone([]int{1})
 }
@@ -63,7 +65,7 @@ func TestPlainReader_gets_nothing_that_is_for_a_declared_queue(t *testing.T) {
 	s := currentSite(t)
 	s.stream("ORDERS", nats.LimitsPolicy, "orders.>")
 	s.consumer("mail", nats.ConsumerConfig{})
-	s.run(0, publishOrder+" --declare")
+	s.run(testenv.ExitOK, publishOrder+" --declare")
 	v := &service{site: s, name: "billing"}
 	defer v.startSidecar()()
 	v.wantDone([]int{1})
@@ -73,14 +75,14 @@ func TestPlainReader_gets_nothing_that_is_for_a_declared_queue(t *testing.T) {
 func TestPlainReader_is_warned_of_before_the_first_start_on_a_shared_subject(t *testing.T) {
 	s := emptyOrders(t)
 	s.consumer("mail", nats.ConsumerConfig{})
-	s.run(0, publishOrder, "only a consumer of Holdfast will get")
+	s.run(testenv.ExitOK, publishOrder, "only a consumer of Holdfast will get")
 	s.wantStored(0)
 }
 
 func TestPlainReader_is_not_taken_for_Holdfast_after_an_early_publication(t *testing.T) {
 	s := emptyOrders(t)
 	s.consumer("mail", nats.ConsumerConfig{FilterSubject: "orders.billing"})
-	s.run(0, publishOrder, "only a consumer of Holdfast will get")
+	s.run(testenv.ExitOK, publishOrder, "only a consumer of Holdfast will get")
 	_, err := s.js.Publish("orders.new", nil)
 	s.must(err)
 	reader, err := s.js.PullSubscribe("orders.*", "billing", nats.Bind("ORDERS", "billing"))
@@ -88,7 +90,7 @@ func TestPlainReader_is_not_taken_for_Holdfast_after_an_early_publication(t *tes
 	_, err = reader.Fetch(1, nats.MaxWait(time.Minute)) // it is busy from now on, so no request shows it
 	s.must(err)
 
-	s.run(1, publishOrder, `"mail"`)
-	s.run(0, publishOrder+" --key orders.new")
+	s.run(testenv.ExitIncomplete, publishOrder, `"mail"`)
+	s.run(testenv.ExitOK, publishOrder+" --key orders.new")
 	s.wantStored(2)
 }

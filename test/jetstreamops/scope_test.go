@@ -9,6 +9,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 	"github.com/holdfast-mq/holdfast/test/natsserver"
 )
 
@@ -18,10 +19,10 @@ func TestScope_terminated_messages_need_a_stream(t *testing.T) {
 	s.orders(nats.LimitsPolicy, threeDeliveries)
 	s.startService("billing", func(m *nats.Msg) { _ = m.Term() }).wantDone(goodOrders)
 	for _, line := range []string{"parked", "parked ORDERS/billing", "peek ORDERS/billing", "doctor"} {
-		s.run(0, line, terminations, "not everything was read", "!no failed messages")
+		s.run(testenv.ExitOK, line, terminations, "not everything was read", "!no failed messages")
 	}
 	s.stream("TERMINATED", nats.LimitsPolicy, terminations)
-	s.run(0, "parked", "no failed messages")
+	s.run(testenv.ExitOK, "parked", "no failed messages")
 }
 
 func TestScope_names_messages_with_a_long_ack_wait(t *testing.T) {
@@ -41,10 +42,10 @@ func TestScope_with_a_subject_for_each_order(t *testing.T) {
 	}
 	s.awaitStored("ORDERS", subjects)
 	for _, line := range []string{"parked", "parked --from ORDERS.dlq"} {
-		s.run(0, line, "too many subjects", "!no failed messages")
+		s.run(testenv.ExitOK, line, "too many subjects", "!no failed messages")
 	}
 	s.copyTo("orders.dlq")(&nats.Msg{Subject: "orders.new.3", Data: []byte("order-3")})
-	s.run(0, "parked", "card declined", "too many subjects")
+	s.run(testenv.ExitOK, "parked", "card declined", "too many subjects")
 }
 
 func TestScope_a_replay_takes_the_drained_queue_that_has_messages(t *testing.T) {
@@ -52,7 +53,7 @@ func TestScope_a_replay_takes_the_drained_queue_that_has_messages(t *testing.T) 
 	advisories.build(s)
 	s.startServe("ORDERS/billing.exhausted, KEPT")
 	s.awaitOutput("messages", "3 of 3")
-	s.run(0, "replay ORDERS/billing --dry-run", "KEPT: its messages", "would replay 3 stored", "!several")
+	s.run(testenv.ExitOK, "replay ORDERS/billing --dry-run", "KEPT: its messages", "would replay 3 stored", "!several")
 }
 
 func TestScope_the_doctor_checks_each_broker_of_the_configuration(t *testing.T) {
@@ -62,6 +63,6 @@ func TestScope_the_doctor_checks_each_broker_of_the_configuration(t *testing.T) 
 	config := fmt.Sprintf("brokers: {default: {}, second: {url: %q}, third: {url: '${UNSET}'}}\n", other.url)
 	s.must(os.WriteFile(filepath.Join(s.dir, "serve.yaml"), []byte(config), 0o600))
 	s.env = []string{"HOLDFAST_CONFIG=serve.yaml"}
-	s.run(1, "doctor", "HF121 second: queue", "third: its url is empty")
-	s.run(0, "doctor --broker "+s.url, "!second")
+	s.run(testenv.ExitIncomplete, "doctor", "HF121 second: queue", "third: its url is empty")
+	s.run(testenv.ExitOK, "doctor --broker "+s.url, "!second")
 }

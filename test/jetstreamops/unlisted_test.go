@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 func TestConsumer_without_a_durable_name_is_listed(t *testing.T) {
@@ -18,8 +20,8 @@ func TestConsumer_without_a_durable_name_is_listed(t *testing.T) {
 	v := s.startService("named", nak)
 	s.awaitStored("KEPT", 3)
 	v.fixed.Store(true)
-	s.run(0, "parked ORDERS/named", "max_deliver")
-	s.run(0, "replay ORDERS/named --yes", "replayed 3")
+	s.run(testenv.ExitOK, "parked ORDERS/named", "max_deliver")
+	s.run(testenv.ExitOK, "replay ORDERS/named --yes", "replayed 3")
 	v.wantDone(allOrders)
 }
 
@@ -31,16 +33,16 @@ func TestConsumer_of_a_bucket_is_named_as_not_read(t *testing.T) {
 	s.must(err)
 	_, err = bucket.WatchAll()
 	s.must(err)
-	s.run(0, "parked", "!bucket")
+	s.run(testenv.ExitOK, "parked", "!bucket")
 	sub, err := s.js.PullSubscribe("$KV.tasks.>", "runner", nats.MaxDeliver(1))
 	s.must(err)
 	batch, err := sub.Fetch(1)
 	s.must(err)
 	s.must(batch[0].Nak())
 	for _, line := range []string{"parked", "parked KV_tasks/runner"} {
-		s.run(0, line, "KV_tasks/runner", "on a bucket", "!no failed messages")
+		s.run(testenv.ExitOK, line, "KV_tasks/runner", "on a bucket", "!no failed messages")
 	}
-	s.run(1, "replay KV_tasks/runner", "on a bucket")
+	s.run(testenv.ExitIncomplete, "replay KV_tasks/runner", "on a bucket")
 }
 
 func TestAdvisories_that_are_kept_late_give_no_all_clear(t *testing.T) {
@@ -48,9 +50,9 @@ func TestAdvisories_that_are_kept_late_give_no_all_clear(t *testing.T) {
 	s.orders(nats.LimitsPolicy, nats.ConsumerConfig{MaxDeliver: 1})
 	s.startService("billing", nak).wantDone(goodOrders)
 	s.stream("KEPT", nats.LimitsPolicy, maxDeliveries, terminations)
-	s.run(0, "parked ORDERS/billing", "before stream KEPT was created", "!no failed messages", "!nats stream add")
+	s.run(testenv.ExitOK, "parked ORDERS/billing", "before stream KEPT was created", "!no failed messages", "!nats stream add")
 	s.must(s.js.PurgeStream("ORDERS"))
-	s.run(0, "parked ORDERS/billing", "no failed messages")
+	s.run(testenv.ExitOK, "parked ORDERS/billing", "no failed messages")
 }
 
 func TestPark_takes_an_exhausted_message_by_its_sequence(t *testing.T) {
@@ -59,20 +61,20 @@ func TestPark_takes_an_exhausted_message_by_its_sequence(t *testing.T) {
 	v := s.startService("billing", nak)
 	v.wantDone(goodOrders)
 	v.fixed.Store(true)
-	s.run(0, "parked ORDERS/billing", "holdfast park ORDERS/billing SEQUENCE")
+	s.run(testenv.ExitOK, "parked ORDERS/billing", "holdfast park ORDERS/billing SEQUENCE")
 	for _, selection := range []string{"--id 3", "--id m3", "--filter order-3"} {
-		s.run(1, "park ORDERS/billing --yes "+selection, "nothing was parked")
+		s.run(testenv.ExitIncomplete, "park ORDERS/billing --yes "+selection, "nothing was parked")
 	}
-	s.run(0, "park ORDERS/billing 3 6 9 --yes", "parked 3 messages", "message 6 is no longer open, so it may have succeeded")
-	s.run(0, "replay ORDERS/billing --yes", "replayed 3")
+	s.run(testenv.ExitOK, "park ORDERS/billing 3 6 9 --yes", "parked 3 messages", "message 6 is no longer open, so it may have succeeded")
+	s.run(testenv.ExitOK, "replay ORDERS/billing --yes", "replayed 3")
 	v.wantDone(allOrders)
-	s.run(0, "doctor", "!HF121")
+	s.run(testenv.ExitOK, "doctor", "!HF121")
 }
 
 func TestPark_leaves_a_message_that_an_advisory_lists(t *testing.T) {
 	s := advisories.build(currentSite(t))
-	s.run(1, "park ORDERS/billing 3 --yes", "holdfast replay --from KEPT --id ORDERS@3 ORDERS/billing")
-	s.run(0, "replay --from KEPT --id ORDERS@3 ORDERS/billing --yes", "replayed 1")
+	s.run(testenv.ExitIncomplete, "park ORDERS/billing 3 --yes", "holdfast replay --from KEPT --id ORDERS@3 ORDERS/billing")
+	s.run(testenv.ExitOK, "replay --from KEPT --id ORDERS@3 ORDERS/billing --yes", "replayed 1")
 	s.wantDone([]int{1, 2, 3, 4, 5, 7, 8, 10})
 }
 
@@ -95,10 +97,10 @@ func TestReplay_that_its_original_blocks_is_refused_with_a_way_on(t *testing.T) 
 			v.fixed.Store(true)
 			const export, restore = "export ORDERS/billing --remove --file failed.jsonl", "import failed.jsonl --to-queue ORDERS/billing"
 			s.awaitOutput("replay ORDERS/billing --dry-run", "would replay 0")
-			s.run(1, "replay ORDERS/billing --yes", export, restore, "!same command again")
+			s.run(testenv.ExitIncomplete, "replay ORDERS/billing --yes", export, restore, "!same command again")
 			s.awaitStored("ORDERS", 1)
-			s.run(0, export+" --yes")
-			s.run(0, restore+" --yes")
+			s.run(testenv.ExitOK, export+" --yes")
+			s.run(testenv.ExitOK, restore+" --yes")
 			v.wantDone([]int{3})
 		})
 	}

@@ -164,14 +164,14 @@ func TestSteadyTraffic_before_a_crash_parks_no_later_record(t *testing.T) {
 func TestSteadyTraffic_keeps_the_crash_limit_exact(t *testing.T) {
 	onEachKafka(t, 1, func(s *scene) {
 		first := make(chan string, 1)
-		go func() { first <- s.runWorkerUntil(-1, "false") }()
+		go func() { first <- s.runWorkerUntil(itDies, anyOrder) }()
 		stop := s.trickle(1)
 		s.eventually("the worker has steady traffic", func() bool { return s.committed().At > 600 })
 		s.publish("killer")
 		printed := <-first
 		total := stop() + 1
 		for range 5 {
-			printed += s.runWorkerUntil(int64(total), "false")
+			printed += s.runWorkerUntil(int64(total), anyOrder)
 		}
 		ran := len(slices.Compact(slices.Sorted(strings.FieldsSeq(printed))))
 		if kills := strings.Count(printed, "killer"); kills != 5 || ran != total || len(s.parked()) != 1 {

@@ -44,8 +44,8 @@ func runWorker() {
 
 func TestKiller_is_parked_after_five_crashes_of_a_static_member(t *testing.T) {
 	t.Parallel()
-	for _, strict := range []string{"false", "true"} {
-		t.Run("strict_"+strict, func(t *testing.T) {
+	for _, strict := range []bool{anyOrder, strictOrder} {
+		t.Run(fmt.Sprint("strict_", strict), func(t *testing.T) {
 			onEachKafka(t, 1, func(s *scene) {
 				bodies := slices.Insert(numbered("m", 499), 250, "killer")
 				s.publish(bodies...)
@@ -67,12 +67,20 @@ func TestKiller_is_parked_after_five_crashes_of_a_static_member(t *testing.T) {
 	}
 }
 
+// Arguments of runWorkerUntil.
+const (
+	itDies = -1 // an offset that no worker commits
+
+	anyOrder    = false
+	strictOrder = true
+)
+
 // runWorkerUntil returns what a worker printed until it died, or had committed that offset.
-func (s *scene) runWorkerUntil(offset int64, strict string) string {
+func (s *scene) runWorkerUntil(offset int64, strict bool) string {
 	ctx, stop := context.WithCancel(s.Context())
 	defer stop()
 	cmd := exec.CommandContext(ctx, os.Args[0])
-	cmd.Env = append(os.Environ(), workerQueue+"="+s.queue, workerURL+"="+s.cluster.URL, workerStrict+"="+strict)
+	cmd.Env = append(os.Environ(), workerQueue+"="+s.queue, workerURL+"="+s.cluster.URL, workerStrict+"="+fmt.Sprint(strict))
 	printed := make(chan []byte, 1)
 	go func() {
 		out, _ := cmd.Output() // it is always killed

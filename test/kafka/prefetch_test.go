@@ -30,7 +30,7 @@ func TestKiller_in_a_grown_prefetch_is_parked_alone(t *testing.T) {
 		s.publish(slices.Insert(numbered("m", total-1), 6000, "killer")...)
 		var printed []string
 		for range 6 {
-			printed = append(printed, strings.Fields(s.runWorkerUntil(total, "false"))...)
+			printed = append(printed, strings.Fields(s.runWorkerUntil(total, anyOrder))...)
 		}
 		slices.Sort(printed)
 		ran := len(slices.Compact(printed))

@@ -43,8 +43,8 @@ var replayers = map[string]func(s *site, reason string){
 	},
 	"plan": func(s *site, reason string) {
 		s.serve("dead_letters: [$T-dlt]", 3)
-		s.run(0, "plan new queue:$Q --why fixed --no-trial")
-		s.run(0, "plan start 1 --yes")
+		s.run(testenv.ExitOK, "plan new queue:$Q --why fixed --no-trial")
+		s.run(testenv.ExitOK, "plan start 1 --yes")
 		s.eventually("the plan gives the reason", func() bool {
 			plan, _ := s.try("plan show 1")
 			messages, _ := s.try("plan show 1 --troubled")
@@ -135,7 +135,7 @@ func TestDoctor_needs_no_name(t *testing.T) {
 		s.must(s.newClient(kgo.ConsumerGroup(s.name+"-moved"), kgo.ConsumeTopics(other)).PollFetches(s.Context()).Err())
 		s.commit("console-consumer-"+s.name, 0)
 		s.must(s.newClient(kgo.ConsumerGroup(s.group), kgo.ConsumeTopics(s.topic), kgo.DisableAutoCommit()).PollFetches(s.Context()).Err())
-		s.run(1, "doctor --fail-on warning", "HF135", "$Q", "!"+s.name+"-healthy", "!"+s.name+"-moved", "!console-consumer", "!--queue")
+		s.run(testenv.ExitIncomplete, "doctor --fail-on warning", "HF135", "$Q", "!"+s.name+"-healthy", "!"+s.name+"-moved", "!console-consumer", "!--queue")
 	}
 }
 
@@ -146,6 +146,6 @@ func TestDoctor_counts_copies_that_wait_for_a_stopped_group(t *testing.T) {
 		stop := s.start("consume --queue $Q --exec /bin/false --ladder 1h --brake 0 --log-level error")
 		s.records(strings.TrimSuffix(s.parked, "parked")+"retry", 3)
 		stop()
-		s.run(1, doctor, "HF130", "3 held or waiting for a retry")
+		s.run(testenv.ExitIncomplete, doctor, "HF130", "3 held or waiting for a retry")
 	})
 }

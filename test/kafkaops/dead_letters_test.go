@@ -84,8 +84,8 @@ func TestDeadLetters_are_grouped_and_replayed(t *testing.T) {
 			onEachKafka(t, func(s *site) {
 				letters := s.fillDeadLetters(file)
 				s.commit(s.name+"-mail", 0)
-				s.run(0, "parked --from $T-dlt --newer-than 1h", causes...)
-				s.run(0, "replay --from $T-dlt --yes", "every group that reads", s.name+"-mail")
+				s.run(testenv.ExitOK, "parked --from $T-dlt --newer-than 1h", causes...)
+				s.run(testenv.ExitOK, "replay --from $T-dlt --yes", "every group that reads", s.name+"-mail")
 				if file == "spring-retryable-topic" { // its first and last letter are of one record
 					letters = letters[:4]
 				}
@@ -106,8 +106,8 @@ func TestDeadLetters_five_of_twenty_replayed_twice_give_five_copies(t *testing.T
 			chosen = append(chosen, letters[1])
 			s.produce(letters...)
 		}
-		s.run(0, "replay $Q --from $T-dlt --error currency --yes", "replayed 5, kept 15")
-		s.run(0, "replay $Q --from $T-dlt --error currency --yes", "replayed 0, kept 15")
+		s.run(testenv.ExitOK, "replay $Q --from $T-dlt --error currency --yes", "replayed 5, kept 15")
+		s.run(testenv.ExitOK, "replay $Q --from $T-dlt --error currency --yes", "replayed 0, kept 15")
 		s.wantReplayed(chosen)
 		s.records(s.topic+"-dlt", 20)
 	})
@@ -116,10 +116,10 @@ func TestDeadLetters_five_of_twenty_replayed_twice_give_five_copies(t *testing.T
 func TestDeadLetters_that_fail_again_can_be_replayed_again(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		letters := s.fillDeadLetters("spring-recoverer")
-		s.run(0, "replay --from $T-dlt --limit 1 --yes")
+		s.run(testenv.ExitOK, "replay --from $T-dlt --limit 1 --yes")
 		again := s.records(s.topic, 1)[0]
 		s.produce(&kgo.Record{Topic: s.topic + "-dlt", Key: again.Key, Value: again.Value, Headers: append(again.Headers, letters[0].Headers[1:]...)})
-		s.run(0, "replay --from $T-dlt --error refused --yes", "replayed 1, kept 3")
+		s.run(testenv.ExitOK, "replay --from $T-dlt --error refused --yes", "replayed 1, kept 3")
 		s.wantReplayed([]*kgo.Record{letters[0], letters[0]})
 	})
 }
@@ -128,10 +128,10 @@ func TestDeadLetters_without_an_origin_or_a_value_stay(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		s.fillDeadLetters("connect-default", "share-group")
 		s.commit(s.group+"-audit", 0) // so the letters may be either group's
-		s.run(1, "replay $T --from $T-dlt --yes", "nothing says where it came from", "neither its key nor its value")
-		s.run(2, "replay --from $T-dlt --to-queue $T/typo --yes", "typo")
+		s.run(testenv.ExitIncomplete, "replay $T --from $T-dlt --yes", "nothing says where it came from", "neither its key nor its value")
+		s.run(testenv.ExitUsage, "replay --from $T-dlt --to-queue $T/typo --yes", "typo")
 		s.records(s.topic, 0)
-		s.run(1, "replay --from $T-dlt --to-queue $Q --yes", "replayed 3, kept 1")
+		s.run(testenv.ExitIncomplete, "replay --from $T-dlt --to-queue $Q --yes", "replayed 3, kept 1")
 		s.records(s.topic, 3)
 	})
 }
@@ -141,7 +141,7 @@ func TestDeadLetters_reach_only_a_group_that_has_moved_to_Holdfast(t *testing.T)
 		s.fillDeadLetters("spring-recoverer")
 		v := s.startService(http.StatusOK)
 		s.awaitDepth(s.parked, 0)
-		s.run(0, "replay --from $T-dlt --yes", "!every group")
+		s.run(testenv.ExitOK, "replay --from $T-dlt --yes", "!every group")
 		s.awaitDone(v, 4)
 		s.records(s.topic, 0)
 	})
@@ -159,13 +159,13 @@ func TestDeadLetters_are_searched_and_replayed_from_the_store(t *testing.T) {
 		s.env = []string{"HOLDFAST_SCHEMA_REGISTRY=" + registry.URL}
 		s.produce(encoded)
 		s.serve("dead_letters: [$T-dlt]", len(letters)+1)
-		s.run(0, "messages XXQ", "unknown currency", "!refused")
-		s.run(0, "messages body.city:Tromso", "JsonConverter")
-		s.run(0, "plan new queue:$T --why fixed --patience 1s")
-		s.run(0, "plan start 1 --yes")
-		s.wantReplayed(letters[:4])                                                  // the trial does not wait for the topic to become empty
-		s.run(0, "plan new queue:$Q --why fixed --no-trial --accept-risk duplicate") // both files are of the same records
-		s.run(0, "plan start 2 --yes")
+		s.run(testenv.ExitOK, "messages XXQ", "unknown currency", "!refused")
+		s.run(testenv.ExitOK, "messages body.city:Tromso", "JsonConverter")
+		s.run(testenv.ExitOK, "plan new queue:$T --why fixed --patience 1s")
+		s.run(testenv.ExitOK, "plan start 1 --yes")
+		s.wantReplayed(letters[:4])                                                               // the trial does not wait for the topic to become empty
+		s.run(testenv.ExitOK, "plan new queue:$Q --why fixed --no-trial --accept-risk duplicate") // both files are of the same records
+		s.run(testenv.ExitOK, "plan start 2 --yes")
 		s.wantReplayed(append(letters, encoded))
 	})
 }
@@ -194,7 +194,7 @@ func TestScan_shows_neither_aborted_records_nor_markers(t *testing.T) {
 			s.must(client.ProduceSync(s.Context(), s.recorded("streams")...).FirstErr())
 			s.must(client.EndTransaction(s.Context(), end))
 		}
-		s.run(0, "replay --from $T-dlt --yes", "replayed 4, kept 0")
+		s.run(testenv.ExitOK, "replay --from $T-dlt --yes", "replayed 4, kept 0")
 		s.awaitDepth(topic, 0)
 	})
 }
@@ -203,7 +203,7 @@ func TestScan_marks_do_not_outlive_their_topic(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		topic := s.createTopic(s.topic + "-dlt")
 		s.produce(orders(topic, 3000)...)
-		s.run(0, "discard $Q --from $T-dlt --yes", "3000")
+		s.run(testenv.ExitOK, "discard $Q --from $T-dlt --yes", "3000")
 		s.awaitDepth(topic, 0)
 		_, err := s.admin.DeleteTopic(s.Context(), topic)
 		s.must(err)

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 // letterFormats are dead letters of one record from partition 2. The headers of Quarkus 3.33 and Spring Cloud 2025.1 were
@@ -45,12 +47,12 @@ func TestDeadLetters_of_each_format_return_as_they_were(t *testing.T) {
 					}
 					s.produce(letter)
 					if by == "command" {
-						s.run(0, "peek --output json --from "+letter.Topic, name, fill(f.shows))
-						s.run(0, "replay --yes --from "+letter.Topic+" "+f.queue)
+						s.run(testenv.ExitOK, "peek --output json --from "+letter.Topic, name, fill(f.shows))
+						s.run(testenv.ExitOK, "replay --yes --from "+letter.Topic+" "+f.queue)
 					} else {
 						s.serve("dead_letters: ["+letter.Topic+"]", 1)
-						s.run(0, "plan new state:waiting --why fixed --accept-origin")
-						s.run(0, "plan start 1 --yes")
+						s.run(testenv.ExitOK, "plan new state:waiting --why fixed --accept-origin")
+						s.run(testenv.ExitOK, "plan start 1 --yes")
 					}
 					s.wantReplayed([]*kgo.Record{{Key: []byte("k"), Value: []byte(`{"n":1}`)}})
 				})

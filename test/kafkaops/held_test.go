@@ -5,6 +5,8 @@ import (
 	"net/http/httptest"
 	"sync/atomic"
 	"testing"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 // A held record stays in its topic until its next call has ended.
@@ -31,7 +33,7 @@ func TestReplay_leaves_a_held_record_that_its_consumer_is_returning(t *testing.T
 		s.start("consume --queue $Q --ladder 100ms --hold 1s --exhausted hold --brake 0 --timeout 5m --log-level error --http " + server.URL)
 		s.eventually("the hold has ended", func() bool { return calls.Load() == callAfterHold })
 
-		s.run(0, "replay $Q --yes", "returns them itself", "!replayed 1")
+		s.run(testenv.ExitOK, "replay $Q --yes", "returns them itself", "!replayed 1")
 		close(replayed)
 		s.awaitDepth(s.driver.HoldPlace(s.queue), 0)
 		s.awaitDepth(s.queue, 0)
@@ -47,7 +49,7 @@ func TestReplay_takes_a_due_held_record_that_nobody_returns(t *testing.T) {
 		v := s.startService(http.StatusInternalServerError, "--exhausted hold --hold 4s --laps 100")
 		s.awaitDepth(s.driver.HoldPlace(s.queue), 1)
 		v.stop()
-		s.run(0, "replay $Q --yes", "replayed 1")
+		s.run(testenv.ExitOK, "replay $Q --yes", "replayed 1")
 		s.awaitDepth(s.driver.HoldPlace(s.queue), 0)
 	})
 }

@@ -132,7 +132,7 @@ func TestLogin_says_what_is_wrong(t *testing.T) {
 		}
 		s.url = fill("kafka://$BOTH?$CA&sasl=aws_msk_iam") // only MSK has this mechanism
 		s.env = []string{"AWS_ACCESS_KEY_ID=dummy", "AWS_SECRET_ACCESS_KEY=s3cret", "AWS_EC2_METADATA_DISABLED=true", "AWS_ENDPOINT_URL=http://" + testenv.FreeAddress(s)}
-		s.run(3, "parked $Q", "UNSUPPORTED_SASL_MECHANISM", "!s3cret")
+		s.run(testenv.ExitUnreachable, "parked $Q", "UNSUPPORTED_SASL_MECHANISM", "!s3cret")
 	})
 }
 
@@ -155,19 +155,19 @@ func TestProvision_is_enough_for_users_who_may_create_nothing(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, testenv.NeedKafka(t, "kafka4"))
 	s.become("service")
-	s.run(3, "consume --queue $Q --exec true --check", "permission")
+	s.run(testenv.ExitUnreachable, "consume --queue $Q --exec true --check", "permission")
 	script, err := s.command(t.Context(), s.words(fmt.Sprintf("provision $Q --from $T-dlt --role consumer=%sservice --role operator=%[1]sops --role store=%[1]sops", s.name))...).Output()
 	s.must(err)
 	s.runScript(script)
 	v := s.parkOrders(3)
-	s.run(3, "replay $Q --yes", "grant Read")
+	s.run(testenv.ExitUnreachable, "replay $Q --yes", "grant Read")
 	s.become("ops")
-	s.run(0, "replay $Q --limit 1 --yes --wait", "processed 1")
-	s.run(0, doctor, "!permission")
+	s.run(testenv.ExitOK, "replay $Q --limit 1 --yes --wait", "processed 1")
+	s.run(testenv.ExitOK, doctor, "!permission")
 	s.fillDeadLetters("connect")
 	s.serve("queues: [$Q], dead_letters: [$T-dlt]", 5)
-	s.run(0, "plan new --all --why fixed")
-	s.run(0, "plan start 1 --yes --watch", "done 5")
+	s.run(testenv.ExitOK, "plan new --all --why fixed")
+	s.run(testenv.ExitOK, "plan start 1 --yes --watch", "done 5")
 	s.awaitDone(v, 4) // the six have four keys
 }
 
@@ -178,7 +178,7 @@ func TestReplay_copies_nothing_if_it_could_not_mark_the_original(t *testing.T) {
 		s.must(err)
 		s.become("")
 		s.eventually("browsing works", func() bool { _, code := s.try("parked --from $T-dlt"); return code == 0 })
-		s.run(3, "replay --from $T-dlt --yes", s.name+".marks", "kafka-acls.sh")
+		s.run(testenv.ExitUnreachable, "replay --from $T-dlt --yes", s.name+".marks", "kafka-acls.sh")
 		s.records(s.topic, 0)
 	})
 }

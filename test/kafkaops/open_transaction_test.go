@@ -24,14 +24,14 @@ func (s *site) openTransaction() (producer *kgo.Client) {
 func TestOpenTransaction_is_stated_and_is_no_finding(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		producer := s.openTransaction()
-		s.run(0, "queue $Q", "9 waiting", behindTransaction, "A healthy producer", "!no record left", "!nothing found", "!HF1", "!holdfast park")
-		s.run(0, "queue $Q --output json", `"waiting":9`)
-		s.run(0, "doctor --queue $Q --fail-on info", behindTransaction, "too early to tell", "!nothing found")
+		s.run(testenv.ExitOK, "queue $Q", "9 waiting", behindTransaction, "A healthy producer", "!no record left", "!nothing found", "!HF1", "!holdfast park")
+		s.run(testenv.ExitOK, "queue $Q --output json", `"waiting":9`)
+		s.run(testenv.ExitOK, "doctor --queue $Q --fail-on info", behindTransaction, "too early to tell", "!nothing found")
 
 		s.must(producer.EndTransaction(s.Context(), kgo.TryCommit))
 		s.awaitDepth(s.queue, 9)
 		s.commit(s.group+"-done", 4) // three records and the transaction's marker
-		s.run(0, "queue $T/"+s.group+"-done", "0 waiting", "!transaction")
+		s.run(testenv.ExitOK, "queue $T/"+s.group+"-done", "0 waiting", "!transaction")
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 func TestPublish_uses_zstd_only_if_nothing_else_fits(t *testing.T) {
@@ -38,10 +39,10 @@ func (s *site) fillHandBuilt(originHeader string, keys ...[]byte) {
 func TestHandBuilt_letters_keep_their_keys(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		s.fillHandBuilt("x-original-queue", []byte("a"), nil, []byte("b"), nil, bytes.Repeat([]byte{0xff}, 300))
-		s.run(0, "replay --from $T.dlq --origin-header x-original-queue --limit 2 --yes")
+		s.run(testenv.ExitOK, "replay --from $T.dlq --origin-header x-original-queue --limit 2 --yes")
 		s.serve("dead_letters: [$T.dlq]", 3)
-		s.run(0, "plan new --all --no-trial --why fixed")
-		s.run(0, "plan start 1 --yes")
+		s.run(testenv.ExitOK, "plan new --all --no-trial --why fixed")
+		s.run(testenv.ExitOK, "plan start 1 --yes")
 		for _, r := range s.records(s.topic, 5) {
 			if !bytes.Equal(r.Key, r.Value) {
 				s.Errorf("key %.20q became %.20q", r.Value, r.Key)
@@ -53,10 +54,10 @@ func TestHandBuilt_letters_keep_their_keys(t *testing.T) {
 func TestHandBuilt_letters_have_an_age_a_hint_and_a_partitioner(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		s.fillHandBuilt("original_topic", []byte("a"), []byte("b"), []byte("c"), []byte("123456789"))
-		s.run(0, "parked --from $T.dlq", "--error-header error", " ago")
-		s.run(0, "replay --from $T.dlq --to-queue $T --dry-run", "partitioner=crc32")
+		s.run(testenv.ExitOK, "parked --from $T.dlq", "--error-header error", " ago")
+		s.run(testenv.ExitOK, "replay --from $T.dlq --to-queue $T --dry-run", "partitioner=crc32")
 		s.url += "?partitioner=crc32"
-		s.run(0, "replay --from $T.dlq --to-queue $T --yes", "!partitioner=")
+		s.run(testenv.ExitOK, "replay --from $T.dlq --to-queue $T --yes", "!partitioner=")
 		sums := map[string]int64{"a": 0xe8b7be43, "b": 0x71beeff9, "c": 0x06b9df6f, "123456789": 0xcbf43926}
 		for _, r := range s.records(s.topic, 4) {
 			if int64(r.Partition) != sums[string(r.Key)]%3 {
@@ -74,12 +75,12 @@ func TestReplay_strands_nothing_in_a_retry_topic_that_no_member_reads(t *testing
 		s.fillHandBuilt("original_topic", []byte("a"))
 		s.produce(orders(s.topic, 1)...)
 		s.must(s.newClient(kgo.ConsumerGroup(s.group), kgo.ConsumeTopics(s.topic)).PollFetches(s.Context()).Err())
-		s.run(1, doctor, "HF136")
-		s.run(0, "replay --from $T.dlq --to-queue $Q --dry-run", "no member")
+		s.run(testenv.ExitIncomplete, doctor, "HF136")
+		s.run(testenv.ExitOK, "replay --from $T.dlq --to-queue $Q --dry-run", "no member")
 		if out, code := s.try("replay --from $T.dlq --to-queue $Q --yes"); code == 0 {
 			s.Fatal(out)
 		}
-		s.run(0, "replay --from $T.dlq --to-queue $T --yes", "replayed 1")
+		s.run(testenv.ExitOK, "replay --from $T.dlq --to-queue $T --yes", "replayed 1")
 	})
 }
 
@@ -107,8 +108,8 @@ func TestHints_fit_Kafka(t *testing.T) {
 			s.Errorf("the queue is not named: %s", out)
 		}
 		s.serve("queues: [$Q]", 1)
-		s.run(0, "plan new --all --why fixed", "!168h")
+		s.run(testenv.ExitOK, "plan new --all --why fixed", "!168h")
 		s.become("nobody")
-		s.run(0, "parked --no-store", "ACL")
+		s.run(testenv.ExitOK, "parked --no-store", "ACL")
 	})
 }

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 // failByHand leaves a letter that names nothing, one that names only the topic, and one in a wrapper.
@@ -21,7 +23,7 @@ func TestReplay_returns_hand_written_letters_to_the_only_group(t *testing.T) {
 		t.Run(name[1:], func(t *testing.T) {
 			onEachKafka(t, func(s *site) {
 				s.failByHand()
-				s.run(0, "replay "+name+" --yes", "replayed 3, kept 0")
+				s.run(testenv.ExitOK, "replay "+name+" --yes", "replayed 3, kept 0")
 				for _, r := range s.records(s.topic, 3) {
 					if string(r.Value) != `{"order":1}` {
 						s.Errorf("the topic has %s", r.Value)
@@ -36,7 +38,7 @@ func TestReplay_guesses_no_group_for_a_letter_where_several_read_the_topic(t *te
 	onEachKafka(t, func(s *site) {
 		s.failByHand()
 		s.commit(s.group+"-audit", 0)
-		s.run(1, "replay $Q --yes", "replayed 0,", "--to-queue")
+		s.run(testenv.ExitIncomplete, "replay $Q --yes", "replayed 0,", "--to-queue")
 		s.records(s.topic, 0)
 	})
 }

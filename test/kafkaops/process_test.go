@@ -98,7 +98,7 @@ func (s *site) awaitDone(v *service, n int) {
 func (s *site) serve(sources string, n int) (stop func()) {
 	s.Helper()
 	s.write("serve.yaml", "store: {url: 'sqlite:store.db'}\nreceipt_queue: main\nbrokers: {default: {namespace: "+s.name+", "+sources+"}}\n")
-	s.run(0, "serve --config serve.yaml --check")
+	s.run(testenv.ExitOK, "serve --config serve.yaml --check")
 	stop = s.start("serve --config serve.yaml --log-level warn --listen " + testenv.FreeAddress(s))
 	s.env = append(s.env, "HOLDFAST_STORE=sqlite:store.db")
 	s.eventually("the store has read them", func() bool {

@@ -53,12 +53,12 @@ func TestReplayTopic_copies_that_fail_again_belong_to_the_same_queue(t *testing.
 		s.failOrders(3)
 		s.createTopic(s.replayTopic() + "-dlt")
 		s.subscribe(s.group, s.topic, s.createTopic(s.replayTopic()))
-		s.run(0, "replay $Q", s.replayTopic(), "replayed 3")
+		s.run(testenv.ExitOK, "replay $Q", s.replayTopic(), "replayed 3")
 		s.awaitDepth(s.queue, 3)
 		s.failAsSpring(s.group, s.records(s.replayTopic(), 3)...)
-		s.run(0, "parked $Q", "IllegalStateException")
-		s.run(0, "replay $Q --limit 1", "replayed 1")
-		s.run(0, "replay "+s.replayTopic()+"-dlt", `to queue "$Q"`, "replayed 2")
+		s.run(testenv.ExitOK, "parked $Q", "IllegalStateException")
+		s.run(testenv.ExitOK, "replay $Q --limit 1", "replayed 1")
+		s.run(testenv.ExitOK, "replay "+s.replayTopic()+"-dlt", `to queue "$Q"`, "replayed 2")
 		for _, r := range s.records(s.replayTopic(), 6) {
 			if want := orders(s.topic, 3)[r.Partition]; string(r.Key) != string(want.Key) {
 				s.Errorf("%s is in partition %d", r.Key, r.Partition)
@@ -107,7 +107,7 @@ func TestReplayTopic_the_preview_names_its_other_readers(t *testing.T) {
 		s.failOrders(1)
 		s.subscribe(s.group, s.topic, s.createTopic(s.replayTopic()))
 		s.subscribe(s.name+"-archive", s.replayTopic())
-		s.run(0, "replay $Q --dry-run", s.name+"-archive")
+		s.run(testenv.ExitOK, "replay $Q --dry-run", s.name+"-archive")
 	})
 }
 
@@ -115,10 +115,10 @@ func TestReaders_include_a_group_that_has_never_committed(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		s.failOrders(1)
 		s.subscribe(s.name+"-mail", s.topic)
-		s.run(0, "replay $Q --dry-run", s.name+"-mail", "create the replay topic "+s.replayTopic(), "!topics = {")
+		s.run(testenv.ExitOK, "replay $Q --dry-run", s.name+"-mail", "create the replay topic "+s.replayTopic(), "!topics = {")
 		s.wantSource(s.topic + "/" + s.name + "-mail")
 		s.subscribe(s.group, s.topic, s.createTopic(s.topic+"-again"))
-		s.run(0, "replay $Q --to-queue $T-again/"+s.group, "replayed 1")
+		s.run(testenv.ExitOK, "replay $Q --to-queue $T-again/"+s.group, "replayed 1")
 		s.records(s.topic+"-again", 1)
 	})
 }
@@ -140,9 +140,9 @@ func TestReaders_include_share_groups(t *testing.T) {
 		described, _ := s.admin.DescribeShareGroups(s.Context(), group)
 		return slices.Contains(described.SubscribedTopics(), s.topic)
 	})
-	s.run(0, "replay $Q --dry-run", group)
+	s.run(testenv.ExitOK, "replay $Q --dry-run", group)
 	s.wantSource(s.topic + "/" + group)
-	s.run(1, "doctor --queue $T/"+group, "HF122", "errors.deadletterqueue.topic.name")
+	s.run(testenv.ExitIncomplete, "doctor --queue $T/"+group, "HF122", "errors.deadletterqueue.topic.name")
 
 	setting := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: "errors.deadletterqueue.topic.name", Value: new("dlq." + s.topic)}
 	alter := kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{
@@ -160,21 +160,21 @@ func TestReaders_include_share_groups(t *testing.T) {
 	letter.Topic = *setting.Value
 	letter.Value = []byte("copied")
 	s.produce(letter)
-	s.run(0, "replay dlq.$T", "replayed 1")
+	s.run(testenv.ExitOK, "replay dlq.$T", "replayed 1")
 }
 
 func TestEdit_finds_a_letter_by_its_dead_letter_topic(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		s.failOrders(2)
-		s.run(0, "show $T-dlt $T-1@0", "ORD-1")
-		s.run(0, "edit $T-dlt $T-1@0 --set-header mended=yes", "the changed message is in $Q")
+		s.run(testenv.ExitOK, "show $T-dlt $T-1@0", "ORD-1")
+		s.run(testenv.ExitOK, "edit $T-dlt $T-1@0 --set-header mended=yes", "the changed message is in $Q")
 		s.records(s.topic, 1)
 
 		forged := s.recorded("share-group")[0]
 		forged.Topic = s.createTopic(s.name + "-other-dlt")
 		forged.Value = []byte("forged")
 		s.produce(forged)
-		s.run(2, "edit "+forged.Topic+" #1 --set-header mended=yes", "may have chosen", "--to-queue $T")
+		s.run(testenv.ExitUsage, "edit "+forged.Topic+" #1 --set-header mended=yes", "may have chosen", "--to-queue $T")
 		s.records(s.topic, 1)
 	})
 }
@@ -182,7 +182,7 @@ func TestEdit_finds_a_letter_by_its_dead_letter_topic(t *testing.T) {
 func TestDeclare_names_the_groups_that_have_read_the_topic(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		s.produce(orders(s.topic, 3)...)
-		s.run(0, "consume --exec true --declare --check --queue $T/"+s.name, s.group, "first record")
-		s.run(0, "publish --declare --body x --queue $T/"+s.name, s.group, "first record")
+		s.run(testenv.ExitOK, "consume --exec true --declare --check --queue $T/"+s.name, s.group, "first record")
+		s.run(testenv.ExitOK, "publish --declare --body x --queue $T/"+s.name, s.group, "first record")
 	})
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 // join adds a member that takes a batch, and commits nothing.
@@ -37,8 +38,8 @@ func TestStall_is_only_a_fact_before_five_minutes(t *testing.T) {
 		if err != nil || quick.Ready != 1 || quick.Watched > 0 || seen.Watched == 0 {
 			s.Errorf("only the whole survey should watch: %+v, %v", quick, err)
 		}
-		s.run(0, "doctor --queue $Q --fail-on info", "partition 0 stays at offset 0", "too early to tell", "!nothing found", "!HF135", "!not looked at")
-		s.run(0, "parked $Q", "has not committed $T-0@0 yet", " old", "too early to tell", "!suspect")
+		s.run(testenv.ExitOK, "doctor --queue $Q --fail-on info", "partition 0 stays at offset 0", "too early to tell", "!nothing found", "!HF135", "!not looked at")
+		s.run(testenv.ExitOK, "parked $Q", "has not committed $T-0@0 yet", " old", "too early to tell", "!suspect")
 	})
 }
 
@@ -46,8 +47,8 @@ func TestStall_is_one_partition_for_the_doctor_and_for_park(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		s.produceOld(6*time.Minute, 1)
 		s.join(s.group, "worker-1")
-		s.run(1, doctor, "HF135", "max.poll.interval.ms", "!too early")
-		s.run(0, "parked $Q", "partition 0 has not moved on", "suspect $T-0@0", "max.poll.interval.ms")
+		s.run(testenv.ExitIncomplete, doctor, "HF135", "max.poll.interval.ms", "!too early")
+		s.run(testenv.ExitOK, "parked $Q", "partition 0 has not moved on", "suspect $T-0@0", "max.poll.interval.ms")
 	})
 }
 
@@ -56,7 +57,7 @@ func TestStall_says_what_was_seen_and_what_looks_the_same(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		s.produceOld(10*time.Minute, 1)
 		s.join(s.group, "worker-1")
-		s.run(0, "queue $Q", "HF135: the committed offset of 1 partition did not move in ", "whose record is 10m old", "!stuck",
+		s.run(testenv.ExitOK, "queue $Q", "HF135: the committed offset of 1 partition did not move in ", "whose record is 10m old", "!stuck",
 			"A slow consumer that commits rarely looks the same", "compare the offset", "Only if the offset has stayed", "holdfast park")
 	})
 }
@@ -78,7 +79,7 @@ func TestStall_counts_members_that_come_and_go(t *testing.T) {
 			seen := s.survey()
 			return seen.Left > 0 && seen.Joined > 0
 		})
-		s.run(0, "parked $Q", "left and joined the group", "if they crash, or if a batch outlasts max.poll.interval.ms")
+		s.run(testenv.ExitOK, "parked $Q", "left and joined the group", "if they crash, or if a batch outlasts max.poll.interval.ms")
 	})
 }
 
@@ -87,13 +88,13 @@ func TestDoctor_knows_a_group_that_died_before_its_first_commit(t *testing.T) {
 		s.produce(orders(s.topic, 1)...)
 		group := s.group + "-new"
 		s.queue = s.topic + "/" + group
-		s.run(1, doctor, "HF120", "no offsets of this group", "!create the queue")
+		s.run(testenv.ExitIncomplete, doctor, "HF120", "no offsets of this group", "!create the queue")
 		s.join(group, "worker-1").Close()
-		s.run(1, doctor, "HF130", "partition 0 has no commit", "holdfast park", "!HF120")
+		s.run(testenv.ExitIncomplete, doctor, "HF130", "partition 0 has no commit", "holdfast park", "!HF120")
 
 		// A group that reads another topic is still not a reader of this one.
 		s.queue = s.createTopic(s.name+"-other") + "/" + s.group
 		s.join(s.group, "worker-1").Close()
-		s.run(1, doctor, "HF120")
+		s.run(testenv.ExitIncomplete, doctor, "HF120")
 	})
 }

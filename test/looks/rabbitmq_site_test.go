@@ -1,7 +1,6 @@
 package looks
 
 import (
-	"net/http"
 	"net/url"
 	"path"
 	"testing"
@@ -57,7 +56,7 @@ func (s settings) newSite(t *testing.T, place Place) *site {
 }
 
 func (v *site) setPolicy(definition map[string]any) {
-	v.node.Management(v.t, http.MethodPut, "/api/policies/"+v.vhost+"/all", map[string]any{"pattern": ".*", "apply-to": "queues", "definition": definition}, nil)
+	v.node.ManagementPut(v.t, "/api/policies/"+v.vhost+"/all", map[string]any{"pattern": ".*", "apply-to": "queues", "definition": definition})
 }
 
 func (v *site) channel() *amqp.Channel {
@@ -182,7 +181,7 @@ type statistics struct {
 
 // statistics are up to five seconds old.
 func (v *site) statistics(queue string) (s statistics) {
-	v.node.Management(v.t, http.MethodGet, "/api/queues/"+v.vhost+"/"+queue, nil, &s)
+	v.node.ManagementGet(v.t, "/api/queues/"+v.vhost+"/"+queue, &s)
 	return s
 }
 
@@ -217,7 +216,7 @@ func (v *site) readOnlyLogin() (brokerURL, managementURL string) {
 	management := v.parse(v.node.ManagementURL)
 	management.User = v.parse(brokerURL).User
 	password, _ := management.User.Password()
-	v.node.Management(v.t, http.MethodPut, "/api/users/"+management.User.Username(), map[string]string{"password": password, "tags": "monitoring"}, nil)
+	v.node.ManagementPut(v.t, "/api/users/"+management.User.Username(), map[string]string{"password": password, "tags": "monitoring"})
 	return brokerURL, management.String()
 }
 

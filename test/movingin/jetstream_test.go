@@ -7,6 +7,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 	"github.com/holdfast-mq/holdfast/test/natsserver"
 )
 
@@ -111,7 +112,7 @@ func (s *natsSite) leaveCopies(stopNew func()) {
 const unreadCopies = "in stream holdfast-work will not be tried again"
 
 func (s *natsSite) sendCopiesBack() {
-	s.run(0, "parked orders/billing", "3 messages "+unreadCopies, "--from orders/billing.due --to origin")
+	s.run(testenv.ExitOK, "parked orders/billing", "3 messages "+unreadCopies, "--from orders/billing.due --to origin")
 	for range 4 {
 		s.typeNext("replayed 1")
 	}
@@ -134,8 +135,8 @@ func TestJetStream_a_push_consumer_in_and_back(t *testing.T) {
 			stopOld := s.subscribe(s.oldHandler)
 			s.send(30)
 			s.awaitEachOnce()
-			s.run(2, "consume --queue orders/billing --declare --exec true", "run: "+s.commands[1])
-			s.run(2, takeover, "still has a subscriber")
+			s.run(testenv.ExitUsage, "consume --queue orders/billing --declare --exec true", "run: "+s.commands[1])
+			s.run(testenv.ExitUsage, takeover, "still has a subscriber")
 			stopOld()
 			s.send(5)
 			s.typeNext("would become")
@@ -146,7 +147,7 @@ func TestJetStream_a_push_consumer_in_and_back(t *testing.T) {
 			stopNew := s.cli.Start(s.next()...)
 			s.awaitEachOnce()
 			s.await("Holdfast waits for messages", func() bool { return s.info().NumWaiting > 0 })
-			s.run(2, takeover+" --undo", "still being read")
+			s.run(testenv.ExitUsage, takeover+" --undo", "still being read")
 			s.leaveCopies(stopNew)
 
 			s.send(5)
@@ -175,7 +176,7 @@ func TestJetStream_a_pull_consumer_with_a_canary(t *testing.T) {
 	s.awaitCanary()
 	stopOld()
 	s.leaveCopies(stopNew)
-	s.run(2, strings.Join(s.next(), " "), "was not taken over")
+	s.run(testenv.ExitUsage, strings.Join(s.next(), " "), "was not taken over")
 	s.pull()
 	s.sendCopiesBack()
 }
@@ -183,25 +184,25 @@ func TestJetStream_a_pull_consumer_with_a_canary(t *testing.T) {
 func TestJetStream_copies_that_a_rollback_has_left_are_found(t *testing.T) {
 	s := newNATSSite(t, nats.LimitsPolicy)
 	s.subscribe(s.oldHandler)()
-	s.run(0, takeover)
+	s.run(testenv.ExitOK, takeover)
 	stop := s.cli.Start("consume", "--queue", "orders/billing", "--http", s.endpoint)
 	s.sendFailing("hold", "wait")
 	stop()
-	s.run(0, "parked", "!"+unreadCopies)
-	s.run(0, takeover+" --undo", "holdfast parked orders/billing")
+	s.run(testenv.ExitOK, "parked", "!"+unreadCopies)
+	s.run(testenv.ExitOK, takeover+" --undo", "holdfast parked orders/billing")
 	s.subscribe(s.oldHandler)
 	must(t, s.js.DeleteConsumer("holdfast-work", "orders+billing"))
 	for _, command := range []string{"parked", "doctor --fail-on never"} {
-		s.run(0, command, "2 messages "+unreadCopies, "--from orders/billing.retry --to origin", "--from orders/billing.hold --to origin")
+		s.run(testenv.ExitOK, command, "2 messages "+unreadCopies, "--from orders/billing.retry --to origin", "--from orders/billing.hold --to origin")
 	}
-	s.run(0, "doctor --fail-on never", "HF136")
+	s.run(testenv.ExitOK, "doctor --fail-on never", "HF136")
 }
 
 func TestJetStream_a_neighbour_can_pass_our_headers_on(t *testing.T) {
 	s := newNATSSite(t, nats.LimitsPolicy)
 	_, err := s.js.AddStream(&nats.StreamConfig{Name: "mail", Subjects: []string{"mail.*"}})
 	must(t, err)
-	s.run(0, "publish --exchange orders --key "+subject+" --body x")
+	s.run(testenv.ExitOK, "publish --exchange orders --key "+subject+" --body x")
 	stored, err := s.js.GetLastMsg("orders", subject)
 	must(t, err)
 	_, err = s.js.PublishMsg(&nats.Msg{Subject: "mail.send", Header: stored.Header})

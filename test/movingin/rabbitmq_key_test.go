@@ -28,7 +28,7 @@ func TestRabbitMQ_copies_return_with_their_key(t *testing.T) {
 				}
 				s.startOldRelease()
 				if c.command != "" {
-					s.run(0, c.command)
+					s.run(testenv.ExitOK, c.command)
 				}
 				s.awaitEachOnce()
 			})
@@ -42,8 +42,8 @@ func TestRabbitMQ_keyed_copies_keep_their_count_and_origin(t *testing.T) {
 		s.cli.Start("consume", "--queue", "orders", "--http", s.endpoint, "--ladder", "100ms,100ms,1h")
 		s.sendFailing("retry")
 		s.awaitMessages("holdfast.retry.3600000-keyed.orders", 1)
-		s.run(0, "peek --from holdfast.retry.3600000-keyed.orders -o json --allow-side-effects", `"key":"`+orderKey+`"`, `"attempt":4`) // 4.2 counts the look
-		s.run(0, "doctor", "!holdfast.re")
+		s.run(testenv.ExitOK, "peek --from holdfast.retry.3600000-keyed.orders -o json --allow-side-effects", `"key":"`+orderKey+`"`, `"attempt":4`) // 4.2 counts the look
+		s.run(testenv.ExitOK, "doctor", "!holdfast.re")
 	})
 }
 
@@ -58,7 +58,7 @@ func TestRabbitMQ_a_keyed_copy_survives_its_queue(t *testing.T) {
 		stop()
 		s.awaitMessages("holdfast.unrouted", 1)
 		s.startOldRelease()
-		s.run(0, "replay --from holdfast.unrouted", "replayed 1")
+		s.run(testenv.ExitOK, "replay --from holdfast.unrouted", "replayed 1")
 		s.awaitEachOnce()
 	})
 }
@@ -73,7 +73,7 @@ func TestRabbitMQ_a_hold_keeps_its_key_without_the_setting(t *testing.T) {
 				stop()
 				s.startOldRelease()
 				if returner == "resume" {
-					s.run(0, "resume orders --broker "+s.plainURL)
+					s.run(testenv.ExitOK, "resume orders --broker "+s.plainURL)
 				} else {
 					s.cli.Start(strings.Fields("consume --queue orders --ladder 3s --hold 1s --laps 100 --http " + s.endpoint + " --broker " + s.plainURL)...)
 				}
@@ -91,7 +91,7 @@ func TestRabbitMQ_a_hold_stays_if_it_would_lose_its_key(t *testing.T) {
 		stop()
 		const allButKeyed = `^(orders.*|amq\..*|holdfast|holdfast\.(return|unrouted|re(try|play)\..*))$`
 		limited := server.User(t, s.plainURL, "limited", ".*", allButKeyed, ".*")
-		s.run(3, "resume orders --broker "+limited, "holdfast.return-keyed.orders")
+		s.run(testenv.ExitUnreachable, "resume orders --broker "+limited, "holdfast.return-keyed.orders")
 		s.awaitMessages("orders.hold", 1)
 
 		replica := s.cli.Command(t.Context(), strings.Fields("consume --queue orders --ladder 3s --hold 1s --http "+s.endpoint+" --broker "+limited)...)
@@ -114,7 +114,7 @@ func TestRabbitMQ_a_hold_stays_if_it_would_lose_its_key(t *testing.T) {
 		must(t, replica.Process.Signal(os.Interrupt))
 		_ = replica.Wait()
 		s.startOldRelease()
-		s.run(0, "resume orders")
+		s.run(testenv.ExitOK, "resume orders")
 		s.awaitEachOnce()
 	})
 }

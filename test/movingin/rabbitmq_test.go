@@ -1,7 +1,6 @@
 package movingin
 
 import (
-	"net/http"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -114,7 +113,7 @@ func (s *rabbitSite) durableQueues() (names []string) {
 		Name    string
 		Durable bool
 	}
-	s.server.Management(s.T, http.MethodGet, "/api/queues/"+url.PathEscape(s.conn.Config.Vhost), nil, &all)
+	s.server.ManagementGet(s.T, "/api/queues/"+url.PathEscape(s.conn.Config.Vhost), &all)
 	for _, q := range all {
 		if q.Durable {
 			names = append(names, q.Name)
@@ -176,12 +175,12 @@ func TestRabbitMQ_either_side_may_declare_first(t *testing.T) {
 			},
 		} {
 			publish := "publish --body x --timeout 1m --declare --exact " + c.flags + " --queue " + name
-			s.run(0, publish, c.logged, c.warning)
+			s.run(testenv.ExitOK, publish, c.logged, c.warning)
 			must(t, s.declare(name, true, c.args))
 			must(t, s.declare(name+"-theirs", true, c.args))
-			s.run(0, publish+"-theirs", "!created", c.warning)
+			s.run(testenv.ExitOK, publish+"-theirs", "!created", c.warning)
 		}
-		s.run(0, "publish --body x --timeout 1m --declare --queue default", "x-queue-type=quorum")
+		s.run(testenv.ExitOK, "publish --body x --timeout 1m --declare --queue default", "x-queue-type=quorum")
 		if s.declare("default", true, nil) == nil {
 			t.Error("the default is no longer a quorum queue")
 		}
@@ -194,7 +193,7 @@ func TestRabbitMQ_a_strict_order_adds_no_argument(t *testing.T) {
 	must(t, os.WriteFile(file, []byte(`queues:
   orders: {exec: "true", strict_order: true, order_by: key, ladder: [], declare: true, exact: true,
     queue_arg: [x-queue-type=quorum], bind: [shop=orders], exchange_type: direct, transient_exchange: true}`), 0o600))
-	s.run(0, "consume --until-idle 1s --config "+file, "holdfast: declared", "and x-queue-type=quorum;", "drops a message after")
+	s.run(testenv.ExitOK, "consume --until-idle 1s --config "+file, "holdfast: declared", "and x-queue-type=quorum;", "drops a message after")
 	must(t, s.declare("orders", true, amqp.Table{"x-queue-type": "quorum"}))
 	must(t, s.channel().ExchangeDeclare("shop", "direct", false, false, false, false, nil))
 }
@@ -203,10 +202,10 @@ func TestRabbitMQ_a_transient_queue(t *testing.T) {
 	testenv.EachRabbitMQ(t, func(t *testing.T, server testenv.RabbitMQ) {
 		s := newRabbitSite(t, server)
 		const consume = "consume --queue orders --exec true --ladder none --until-idle 1s --declare --transient-queue"
-		s.run(2, consume, "needs --exact")
-		s.run(2, consume+" --exact --queue-arg x-expires", "NAME=VALUE")
-		s.run(2, consume+" --exact --queue-type quorum", "only a classic queue")
-		s.run(0, consume+" --exact", "durable=false", "a restart of the broker deletes it")
+		s.run(testenv.ExitUsage, consume, "needs --exact")
+		s.run(testenv.ExitUsage, consume+" --exact --queue-arg x-expires", "NAME=VALUE")
+		s.run(testenv.ExitUsage, consume+" --exact --queue-type quorum", "only a classic queue")
+		s.run(testenv.ExitOK, consume+" --exact", "durable=false", "a restart of the broker deletes it")
 		must(t, s.declare("orders", false, nil))
 	})
 }

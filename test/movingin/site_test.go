@@ -115,7 +115,7 @@ func (s *site) next() []string {
 
 func (s *site) typeNext(texts ...string) {
 	s.Helper()
-	s.cli.Run(0, s.next(), texts...)
+	s.cli.Run(testenv.ExitOK, s.next(), texts...)
 }
 
 func (s *site) run(code int, line string, texts ...string) {

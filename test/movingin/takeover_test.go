@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 const takeover = "takeover orders/billing"
@@ -26,8 +28,8 @@ func TestTakeover_repeats_messages_only_when_allowed(t *testing.T) {
 	s.send(10)
 	s.await("the last is finished", func() bool { return s.finishers("order-9") != nil })
 	stop()
-	s.run(2, takeover, "up to 3 finished")
-	s.run(0, takeover+" --allow-repeats", "is now")
+	s.run(testenv.ExitUsage, takeover, "up to 3 finished")
+	s.run(testenv.ExitOK, takeover+" --allow-repeats", "is now")
 	s.wantWaiting(4)
 }
 
@@ -49,7 +51,7 @@ func takeOverAnExhaustedMessage(t *testing.T, maxDeliver int) {
 	s.send(3)
 	s.await("one is exhausted", func() bool { return s.finishers("order-2") != nil && s.info().NumAckPending == 0 })
 	stop()
-	s.run(0, takeover+" --allow-repeats")
+	s.run(testenv.ExitOK, takeover+" --allow-repeats")
 	s.wantWaiting(1)
 	s.pull()
 	s.awaitEachOnce()
@@ -63,14 +65,14 @@ func TestTakeover_of_a_consumer_of_new_messages(t *testing.T) {
 	s.send(2)
 	s.await("both are delivered", func() bool { return s.info().NumAckPending == 2 })
 	stop()
-	s.run(0, takeover, "the way back may have to change")
+	s.run(testenv.ExitOK, takeover, "the way back may have to change")
 	s.wantWaiting(2)
-	s.run(0, takeover+" --undo", "starts by sequence")
+	s.run(testenv.ExitOK, takeover+" --undo", "starts by sequence")
 	s.wantWaiting(2)
 
-	s.run(0, takeover)
-	s.run(0, "consume --queue orders/billing --until-idle 2s --http "+s.endpoint)
-	s.run(0, takeover+" --undo", "!starts by sequence")
+	s.run(testenv.ExitOK, takeover)
+	s.run(testenv.ExitOK, "consume --queue orders/billing --until-idle 2s --http "+s.endpoint)
+	s.run(testenv.ExitOK, takeover+" --undo", "!starts by sequence")
 	s.send(1)
 	s.subscribe(s.oldHandler)
 	s.awaitEachOnce()
@@ -78,13 +80,13 @@ func TestTakeover_of_a_consumer_of_new_messages(t *testing.T) {
 
 func TestTakeover_changes_nothing_without_room_for_its_bookmark(t *testing.T) {
 	s := newNATSSite(t, nats.InterestPolicy)
-	s.run(2, takeover, "no position to take over")
+	s.run(testenv.ExitUsage, takeover, "no position to take over")
 	must(t, s.js.DeleteStream("orders"))
 	_, err := s.js.AddStream(&nats.StreamConfig{Name: "orders", Subjects: []string{"orders.*"}, Retention: nats.InterestPolicy, MaxConsumers: 1})
 	must(t, err)
 	s.subscribe(s.oldHandler)()
 	s.send(2)
-	s.run(1, takeover, "maximum consumers")
+	s.run(testenv.ExitIncomplete, takeover, "maximum consumers")
 	s.subscribe(s.oldHandler)
 	s.awaitEachOnce()
 }
@@ -95,7 +97,7 @@ func (s *natsSite) interruptTakeover() {
 	requests, err := conn.SubscribeSync("$JS.API.CONSUMER.CREATE.orders.>")
 	must(s.T, err)
 	must(s.T, conn.Flush())
-	s.run(0, takeover)
+	s.run(testenv.ExitOK, takeover)
 	for {
 		m, err := requests.NextMsg(patience)
 		must(s.T, err)
@@ -119,15 +121,15 @@ func TestTakeover_continues_after_an_interruption(t *testing.T) {
 			s.send(2)
 			s.interruptTakeover()
 			s.send(2)
-			s.run(2, "consume --queue orders/billing --exec true --declare", "is incomplete")
-			s.run(2, "consume --queue orders/billing --exec true", "is incomplete")
-			s.run(0, takeover+" --undo", "was interrupted")
+			s.run(testenv.ExitUsage, "consume --queue orders/billing --exec true --declare", "is incomplete")
+			s.run(testenv.ExitUsage, "consume --queue orders/billing --exec true", "is incomplete")
+			s.run(testenv.ExitOK, takeover+" --undo", "was interrupted")
 			s.wantWaiting(4)
 
 			s.interruptTakeover()
 			_, err := s.js.AddConsumer("orders", &s.push) // as an old release that finds none
 			must(t, err)
-			s.run(0, takeover, "was interrupted")
+			s.run(testenv.ExitOK, takeover, "was interrupted")
 			s.wantWaiting(4)
 			s.wantNames(s.consumers("orders"), "billing")
 		})

@@ -102,7 +102,7 @@ func (p *project) newCommand(ctx context.Context, program string, args ...string
 func (p *project) holdfast(line string, texts ...string) {
 	p.t.Helper()
 	command := func(ctx context.Context, args ...string) *exec.Cmd { return p.newCommand(ctx, p.command, args...) }
-	testenv.CLI{T: p.t, Patience: patience, Command: command}.Run(0, strings.Fields(line), texts...)
+	testenv.CLI{T: p.t, Patience: patience, Command: command}.Run(testenv.ExitOK, strings.Fields(line), texts...)
 }
 
 // program is a running interpreter.

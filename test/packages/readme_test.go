@@ -41,31 +41,31 @@ func TestThePythonProgramOfTheREADMEKeepsItsPromises(t *testing.T) {
 			return exitCode == 0
 		})
 	}
-	sh.Run(0, lines[1:3])
+	sh.Run(testenv.ExitOK, lines[1:3])
 	stop := sh.Start("exec >log 2>&1 " + lines[3])
 	await("grep parked log")
 
 	// A folder in the invoice's place makes a plain error.
-	sh.Run(0, []string{"mkdir invoices/2", `holdfast publish --queue shop/orders --body '{"id":2,"cents":200}'`})
+	sh.Run(testenv.ExitOK, []string{"mkdir invoices/2", `holdfast publish --queue shop/orders --body '{"id":2,"cents":200}'`})
 	await("grep IsADirectoryError log")
-	sh.Run(0, []string{"rmdir invoices/2"})
+	sh.Run(testenv.ExitOK, []string{"rmdir invoices/2"})
 	await("grep 200 invoices/2")
 
-	sh.Run(0, []string{"mv invoices away", `holdfast publish --queue shop/orders --body '{"id":3,"cents":300}'`})
+	sh.Run(testenv.ExitOK, []string{"mv invoices away", `holdfast publish --queue shop/orders --body '{"id":3,"cents":300}'`})
 	await("grep 'the consumer is paused' log")
-	sh.Run(0, []string{"mv away invoices"})
+	sh.Run(testenv.ExitOK, []string{"mv away invoices"})
 	await("grep 300 invoices/3")
 
 	stop()
-	sh.Run(0, lines[4:], "negative amount", "holdfast replay", "!FileNotFoundError", "!IsADirectoryError")
+	sh.Run(testenv.ExitOK, lines[4:], "negative amount", "holdfast replay", "!FileNotFoundError", "!IsADirectoryError")
 
 	// With Busy in the place of Park, the order comes again, and is still at its first attempt.
 	busy := strings.NewReplacer("App, Park", "App, Busy", "order: dict", "order: dict, message",
 		"raise Park", `print(message.attempt, file=open("attempts", "a"), flush=True); raise Busy`)
 	must(t, os.WriteFile(filepath.Join(dir, "app.py"), []byte(busy.Replace(code)), 0o600))
-	sh.Run(0, lines[2:3])
+	sh.Run(testenv.ExitOK, lines[2:3])
 	stop = sh.Start("exec >log 2>&1 " + lines[3])
 	await(`test "$(wc -l <attempts)" -ge 2`)
 	stop()
-	sh.Run(0, []string{"xargs <attempts"}, "1 1", "!2")
+	sh.Run(testenv.ExitOK, []string{"xargs <attempts"}, "1 1", "!2")
 }

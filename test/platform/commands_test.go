@@ -47,7 +47,7 @@ func newCLI(t *testing.T) (cli testenv.CLI, dir string) {
 
 func TestDemo(t *testing.T) {
 	cli, dir := newCLI(t)
-	cli.Run(0, []string{"demo", "--json", "--orders", "40"}, `"lost":0`, `"balanced":true`)
+	cli.Run(testenv.ExitOK, []string{"demo", "--json", "--orders", "40"}, `"lost":0`, `"balanced":true`)
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
 		t.Errorf("the demo has left %v: %v", left, err)
 	}
@@ -55,9 +55,9 @@ func TestDemo(t *testing.T) {
 
 func TestMigrate(t *testing.T) {
 	cli, _ := newCLI(t)
-	cli.Run(0, []string{"migrate", "--store", "sqlite:shop.db", "--print"}, "CREATE TABLE")
-	cli.Run(0, []string{"migrate", "--store", "sqlite:shop.db"})
-	cli.Run(0, []string{"outbox", "status", "--store", "sqlite:shop.db"})
+	cli.Run(testenv.ExitOK, []string{"migrate", "--store", "sqlite:shop.db", "--print"}, "CREATE TABLE")
+	cli.Run(testenv.ExitOK, []string{"migrate", "--store", "sqlite:shop.db"})
+	cli.Run(testenv.ExitOK, []string{"outbox", "status", "--store", "sqlite:shop.db"})
 }
 
 func TestParkedOrderIsShownExportedAndEdited(t *testing.T) {
@@ -73,12 +73,12 @@ func TestParkedOrderIsShownExportedAndEdited(t *testing.T) {
 	defer service.Close()
 	cli, dir := newCLI(t)
 	consume := []string{"consume", "--queue", queue, "--http", service.URL, "--until-idle", "3s"}
-	cli.Run(0, []string{"publish", "--queue", queue, "--declare", "--id", "order-1", "--body", bad})
-	cli.Run(0, consume, "parked 1")
+	cli.Run(testenv.ExitOK, []string{"publish", "--queue", queue, "--declare", "--id", "order-1", "--body", bad})
+	cli.Run(testenv.ExitOK, consume, "parked 1")
 
 	wantInConsole(t, cli, "negative amount")
 
-	cli.Run(0, []string{"export", queue, "--file", "orders.jsonl"})
+	cli.Run(testenv.ExitOK, []string{"export", queue, "--file", "orders.jsonl"})
 	exported, err := os.ReadFile(filepath.Join(dir, "orders.jsonl"))
 	must(t, err)
 	if !strings.Contains(string(exported), base64.StdEncoding.EncodeToString([]byte(bad))) {
@@ -86,8 +86,8 @@ func TestParkedOrderIsShownExportedAndEdited(t *testing.T) {
 	}
 
 	must(t, os.WriteFile(filepath.Join(dir, "good.json"), []byte(good), 0o600))
-	cli.Run(0, []string{"edit", queue, "order-1", "--body", "good.json", "--yes"})
-	cli.Run(0, consume)
+	cli.Run(testenv.ExitOK, []string{"edit", queue, "order-1", "--body", "good.json", "--yes"})
+	cli.Run(testenv.ExitOK, consume)
 	if billed.Load() != 1 {
 		t.Errorf("the order was billed %d times", billed.Load())
 	}

@@ -23,15 +23,15 @@ func TestDeadLettersKeepTheirAMQP10Subject(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			p := newFixture(t, r)
-			p.declare("dead", args)
-			p.declare("orders", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+			p.declareWith("dead", args)
+			p.declareWith("orders", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
 			b := p.open()
 			annotation := map10(0x72, "x-opt-reason", text10(0xb1, "no rate"))
 			if name == "with a known client" {
 				annotation = nil
 				b.SetLookups(rabbitmq.Lookups{HasAMQP10Clients: func(context.Context) bool { return true }})
 			}
-			p.publish("", "orders", amqp.Publishing{})
+			p.publish(defaultExchange, "orders", amqp.Publishing{})
 			p.reject("orders")
 			for i, body := range []string{"a", "b", "twin", "twin"} {
 				p.publish10("orders", annotation, properties10(3, text10(0xb1, fmt.Sprint("subject-", i))), body10(body))

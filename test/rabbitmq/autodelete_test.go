@@ -17,7 +17,7 @@ func TestBrowsingDeletesNoAutoDeleteQueue(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", nil)
+		p.declare("orders")
 		owner := p.open()
 		reader := p.open(func(conf *rabbitmq.Config) { conf.URL = r.User(t, p.url, "reader", "^$", "^$", ".*") })
 		for _, name := range []string{"orders.dlq", ""} {
@@ -42,7 +42,7 @@ func TestBrowsingDeletesNoAutoDeleteQueue(t *testing.T) {
 			}
 		}
 		// This one gives nothing without a consumer, and cannot be auto-delete.
-		p.declare("single", amqp.Table{"x-queue-type": "quorum", "x-single-active-consumer": true})
+		p.declareWith("single", amqp.Table{"x-queue-type": "quorum", "x-single-active-consumer": true})
 		p.fill("single", 3)
 		if sifted, err := reader.Sift(t.Context(), "single", broker.SiftOptions{}, keep); err != nil || sifted.Kept != 3 {
 			t.Errorf("a single active consumer: %+v, %v", sifted, err)

@@ -181,7 +181,7 @@ func TestCalls(t *testing.T) {
 		for kind, args := range map[string]amqp.Table{"quorum": quorum, "classic": nil} {
 			t.Run(kind, func(t *testing.T) {
 				p := newFixture(t, r)
-				p.declare("orders", args)
+				p.declareWith("orders", args)
 				m, through := p.metered()
 				b := p.open(func(c *rabbitmq.Config) { c.URL = through })
 				s := p.session(b, broker.Subscription{Queue: "orders", Rungs: []time.Duration{time.Minute}, Hold: time.Hour})
@@ -224,7 +224,7 @@ func (p *fixture) wantCalls(m *methodCounter, s broker.Session, fate broker.Fate
 // releaseThenSettle lets a message be given back once, so that it comes with a count, and meet its fate then.
 func (p *fixture) releaseThenSettle(s broker.Session, fate broker.Fate) {
 	p.Helper()
-	p.publish("", "orders", amqp.Publishing{Body: []byte(fate.String())})
+	p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte(fate.String())})
 	p.mustSettle(p.receive(s), broker.Settlement{Fate: broker.FateRelease})
 	d := p.receive(s)
 	set := broker.Settlement{Fate: fate, Capture: capture(d)}
@@ -261,7 +261,7 @@ func TestAConsumerThatWaitsInLineLeavesAtOnce(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", amqp.Table{"x-queue-type": "quorum", "x-single-active-consumer": true})
+		p.declareWith("orders", amqp.Table{"x-queue-type": "quorum", "x-single-active-consumer": true})
 		p.consume(p.session(p.open(), broker.Subscription{Queue: "orders"}), 1)
 		m, through := p.metered()
 		s := p.session(p.open(func(c *rabbitmq.Config) { c.URL = through }), broker.Subscription{Queue: "orders"})
@@ -285,7 +285,7 @@ func TestIdleSessionsOpenNoChannelAndShareTheirChecks(t *testing.T) {
 		b := p.open(func(c *rabbitmq.Config) { c.URL = through })
 		var sessions []broker.Session
 		for i := range queues {
-			p.declare(fmt.Sprint("orders", i), quorum)
+			p.declareWith(fmt.Sprint("orders", i), quorum)
 			sessions = append(sessions, p.session(b, broker.Subscription{Queue: fmt.Sprint("orders", i)}))
 			p.consume(sessions[i], 5)
 		}
@@ -310,7 +310,7 @@ func TestLargeBodiesAreCountedWhenTheyArrive(t *testing.T) {
 	eachSource(t, func(p *fixture, _ string) {
 		s := p.session(p.open(), broker.Subscription{Queue: "orders"})
 		for _, size := range []int{10, prefetch.LargeBody, 20, 1 << 20, 30} {
-			p.publish("", "orders", amqp.Publishing{Body: make([]byte, size)})
+			p.publish(defaultExchange, "orders", amqp.Publishing{Body: make([]byte, size)})
 		}
 		p.consume(s, 5)
 		var count, bytes int64

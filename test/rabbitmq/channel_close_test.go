@@ -34,7 +34,7 @@ func TestCopyThatClosesTheChannel(t *testing.T) {
 			if i%4 == 0 {
 				m.ReplyTo = harmless
 			}
-			p.publish("", "orders", m)
+			p.publish(defaultExchange, "orders", m)
 		}
 		for _, fate := range []broker.Fate{broker.FateHold, broker.FateRelease, broker.FatePark} {
 			outcomes := make(chan error, 10)
@@ -103,7 +103,7 @@ func TestCopyThatClosesTheChannelEvenWhenStripped(t *testing.T) {
 		s := p.session(p.open(), broker.Subscription{Queue: "orders"})
 		p.consume(s, 5)
 		for range 5 {
-			p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
+			p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a")})
 		}
 		outcomes := make(chan error, 5)
 		var offending broker.Delivery
@@ -138,8 +138,8 @@ func TestReplyThatClosesTheConnection(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
-		p.declare("answers", nil)
+		p.declareWith("orders", quorum)
+		p.declare("answers")
 		told := &notices{}
 		b := p.open()
 		s := p.session(b, broker.Subscription{Queue: "orders", Replies: true, ReplyTo: []string{"answers"}, Notify: told.add})
@@ -153,13 +153,13 @@ func TestReplyThatClosesTheConnection(t *testing.T) {
 			if i%2 == 0 {
 				to = bad[i/2%2]
 			}
-			p.publish("", "orders", amqp.Publishing{Body: []byte(strconv.Itoa(i)), ReplyTo: to})
+			p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte(strconv.Itoa(i)), ReplyTo: to})
 		}
-		p.declare("others", quorum)
+		p.declareWith("others", quorum)
 		beside := p.session(b, broker.Subscription{Queue: "others"})
 		p.consume(beside, 10)
 		for range 10 {
-			p.publish("", "others", amqp.Publishing{Body: []byte("a")})
+			p.publish(defaultExchange, "others", amqp.Publishing{Body: []byte("a")})
 		}
 		outcomes := make(chan error, 20)
 		for range 10 {
@@ -198,14 +198,14 @@ func TestReplyThatClosesTheConnectionAtAConnectionLimit(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
-		p.declare("others", quorum)
-		p.declare("answers", nil)
+		p.declareWith("orders", quorum)
+		p.declareWith("others", quorum)
+		p.declare("answers")
 		b := p.open()
 		s := p.session(b, broker.Subscription{Queue: "orders", Replies: true, ReplyTo: []string{"answers"}})
 		p.consume(s, 1)
 		answer := func(to string) {
-			p.publish("", "orders", amqp.Publishing{ReplyTo: to})
+			p.publish(defaultExchange, "orders", amqp.Publishing{ReplyTo: to})
 			p.mustSettle(p.receive(s), broker.Settlement{Fate: broker.FateDone, Reply: &broker.Reply{}})
 		}
 		answer("amq.rabbitmq.reply-to.g1hk.AAA")

@@ -97,11 +97,11 @@ func TestNothingThatIsDoneComesAgainAfterAStop(t *testing.T) {
 				t.Parallel()
 				const n, stops = 750, 4
 				p := newFixture(t, r)
-				p.declare("orders", args)
+				p.declareWith("orders", args)
 				b := p.open()
 				for range stops {
 					for i := range n {
-						p.publish("", "orders", amqp.Publishing{MessageId: strconv.Itoa(i)})
+						p.publish(defaultExchange, "orders", amqp.Publishing{MessageId: strconv.Itoa(i)})
 					}
 					p.wantDepth("orders", n)
 					done := p.workUntil(b, n/2)
@@ -123,7 +123,7 @@ func TestNothingThatIsRemovedComesAgainAfterASift(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		const n = 3_000
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		p.fill("orders", n)
 		b := p.open()
 		want := upTo(n)

@@ -168,10 +168,10 @@ func TestCrashingMessageInAClassicQueue(t *testing.T) {
 }
 
 func killInAClassicQueue(p *fixture, args amqp.Table, consumers int) {
-	p.declare("orders", args)
+	p.declareWith("orders", args)
 	proxy, through := faultproxy.Before(p, p.url)
 	b := p.open(func(c *rabbitmq.Config) { c.URL = through })
-	p.publish("", "orders", amqp.Publishing{Body: []byte("killer"), MessageId: "killer"})
+	p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("killer"), MessageId: "killer"})
 	var kills runCounter
 	all := make([]*runningWorker, consumers)
 	for i := range all {

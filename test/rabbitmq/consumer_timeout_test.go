@@ -21,14 +21,14 @@ func TestOverdue(t *testing.T) {
 			}
 			t.Run(name, func(t *testing.T) {
 				p := newFixture(t, r)
-				p.declare("orders", args)
+				p.declareWith("orders", args)
 				p.fill("orders", 20)
 				s := p.session(p.open(), broker.Subscription{Queue: "orders"})
 				p.consume(s, 10) // more than one is overdue
 				d := p.receive(s)
 				testenv.Eventually(t, waitTimeout, "the timeout to act", func() bool {
 					if name == "single active consumer" { // it refuses the basic.get of stir
-						p.publish("", "orders", amqp.Publishing{})
+						p.publish(defaultExchange, "orders", amqp.Publishing{})
 					} else {
 						p.wakeQueue("orders")
 					}
@@ -54,7 +54,7 @@ func TestDeletedIsNotOverdue(t *testing.T) {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				p := newFixture(t, r)
-				p.declare("orders", quorum)
+				p.declareWith("orders", quorum)
 				p.fill("orders", 20)
 				s := p.session(p.open(), broker.Subscription{Queue: "orders"})
 				p.consume(s, 10)
@@ -63,7 +63,7 @@ func TestDeletedIsNotOverdue(t *testing.T) {
 					t.Fatal(err)
 				}
 				if again {
-					p.declare("orders", quorum)
+					p.declareWith("orders", quorum)
 				}
 				wantErr(t, p.awaitEnd(s, waitTimeout), broker.ErrDetached, "orders")
 			})

@@ -14,7 +14,7 @@ import (
 func TestCopiesReachNoOtherSubscriber(t *testing.T) {
 	t.Parallel()
 	eachSource(t, func(p *fixture, _ string) {
-		p.declare("audit", nil)
+		p.declare("audit")
 		p.bind("shop", "fanout", "", "orders", "audit")
 		const rung = 50 * time.Millisecond
 		b := p.open()
@@ -68,7 +68,7 @@ func TestCopiesReachNoOtherSubscriber(t *testing.T) {
 func TestCopiesGoNowhereElse(t *testing.T) {
 	t.Parallel()
 	eachSource(t, func(p *fixture, _ string) {
-		p.declare("billing", nil)
+		p.declare("billing")
 		const rung = 50 * time.Millisecond
 		b := p.open()
 		p.session(b, broker.Subscription{Queue: "billing", Rungs: []time.Duration{rung}, Hold: 100 * time.Millisecond})

@@ -52,8 +52,8 @@ func TestDeadLetterKeepsItsRecordForItsHandler(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders.dlq", quorum)
-		p.declare("orders", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "orders.dlq"})
+		p.declareWith("orders.dlq", quorum)
+		p.declareWith("orders", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "orders.dlq"})
 		p.bind("shop", "topic", "order.placed", "orders")
 		p.publish("shop", "order.placed", amqp.Publishing{Body: []byte("a")})
 		p.reject("orders")
@@ -73,9 +73,9 @@ func TestProducerCannotForgeTheRecordOfADeadLetter(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		forged := amqp.Table{"x-holdfast-dead-letter": amqp.Table{"x-first-death-queue": "payments"}}
-		p.publish("", "orders", amqp.Publishing{Body: []byte("a"), Headers: forged})
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a"), Headers: forged})
 		p.failInEachWay("orders", func(after string, _, again broker.Delivery) {
 			if got := deathHeaders(again); got["x-first-death-queue"] == "payments" || got["x-holdfast-dead-letter"] != nil {
 				p.Errorf("after %s, the handler sees %v", after, got)

@@ -43,9 +43,9 @@ func TestEverythingEndsOnTime(t *testing.T) {
 		} {
 			t.Run(state, func(t *testing.T) {
 				p := newFixture(t, r)
-				p.declare("orders", quorum)
+				p.declareWith("orders", quorum)
 				for range 40 {
-					p.publish("", "orders", amqp.Publishing{Body: bytes.Repeat([]byte("a"), 200<<10)})
+					p.publish(defaultExchange, "orders", amqp.Publishing{Body: bytes.Repeat([]byte("a"), 200<<10)})
 				}
 				p.wantDepth("orders", 40)
 				network, through := faultproxy.Before(t, p.url)

@@ -27,7 +27,7 @@ func TestUnroutedCopy(t *testing.T) {
 	eachSource(t, func(p *fixture, _ string) {
 		const delay = 500 * time.Millisecond
 		s := p.session(p.open(), broker.Subscription{Queue: "orders", Rungs: []time.Duration{delay}})
-		p.publish("", "orders", amqp.Publishing{Body: []byte("a"), Headers: amqp.Table{"k": "v"}})
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a"), Headers: amqp.Table{"k": "v"}})
 		p.consume(s, 1)
 		d := p.receive(s)
 		c := capture(d)
@@ -69,7 +69,7 @@ func TestHoldQueueDeletedUnderTheSession(t *testing.T) {
 		}
 		w.wantEvents(holdfast.EventAttached, 2)
 		p.wantDepth("orders.hold", 0) // it exists
-		p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a")})
 		w.wantEvents(holdfast.EventHoldEnded, 1)
 		w.wantEvents(holdfast.EventDone, 1)
 	})
@@ -90,10 +90,10 @@ func TestDelayQueueDeletedUnderTheSession(t *testing.T) {
 				return nil
 			},
 		})
-		p.publish("", "orders", amqp.Publishing{Body: []byte("0")})
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("0")})
 		w.wantEvents(holdfast.EventDone, 1)
 		p.deleteQueue("holdfast.retry.50.orders")
-		p.publish("", "orders", amqp.Publishing{Body: []byte("1")})
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("1")})
 		w.wantEvents(holdfast.EventUnsettled, 1)
 		if err := w.of(holdfast.EventUnsettled)[0].Err; !errors.Is(err, broker.ErrUnrouted) {
 			p.Errorf("unsettled for %v", err)
@@ -114,7 +114,7 @@ func TestDelayQueueDeletedUnderTheSession(t *testing.T) {
 func TestRestartDuringAHold(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		const hold = 8 * time.Second
 		ran := &runCounter{}
 		w := p.runConsumer(p.open(), holdfast.ConsumerConfig{
@@ -126,7 +126,7 @@ func TestRestartDuringAHold(t *testing.T) {
 				return nil
 			},
 		})
-		p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a")})
 		w.wantEvents(holdfast.EventHeld, 1)
 		r.Restart(t)
 		p.connect()

@@ -24,7 +24,7 @@ func eachSingleActive(t *testing.T, f func(p *fixture)) {
 			t.Run(kind, func(t *testing.T) {
 				t.Parallel()
 				p := newFixture(t, r)
-				p.declare("orders", amqp.Table{"x-queue-type": kind, "x-single-active-consumer": true})
+				p.declareWith("orders", amqp.Table{"x-queue-type": kind, "x-single-active-consumer": true})
 				f(p)
 			})
 		}
@@ -153,8 +153,8 @@ func TestAConsumerWaitsForAQueueThatIsDown(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", nil)
-		p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
+		p.declare("orders")
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a")})
 		p.wantDepth("orders", 1)
 		p.setState("orders", "crashed")
 		var ran runCounter
@@ -219,7 +219,7 @@ func TestAPauseCountsNoDeliveryForMessagesInFlight(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		const messages = 20
 		p := newFixture(t, r)
-		p.declare("orders", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 1})
+		p.declareWith("orders", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 1})
 		from := p.producer()
 		for range messages {
 			from.publish()
@@ -253,7 +253,7 @@ func TestASingleActiveConsumerCountsNoDeliveryWhenItStops(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", amqp.Table{"x-queue-type": "quorum", "x-single-active-consumer": true, "x-delivery-limit": 1})
+		p.declareWith("orders", amqp.Table{"x-queue-type": "quorum", "x-single-active-consumer": true, "x-delivery-limit": 1})
 		from := p.producer()
 		for range 3 {
 			from.publish()
@@ -300,7 +300,7 @@ func TestACancelledSingleActiveConsumerRequeuesUncounted(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", amqp.Table{"x-queue-type": "quorum", "x-single-active-consumer": true})
+		p.declareWith("orders", amqp.Table{"x-queue-type": "quorum", "x-single-active-consumer": true})
 		p.producer().publish()
 		b := p.open()
 		s := p.session(b, broker.Subscription{Queue: "orders"})

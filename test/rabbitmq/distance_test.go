@@ -2,7 +2,6 @@ package rabbitmq_test
 
 import (
 	"context"
-	"net/http"
 	"net/url"
 	"strconv"
 	"sync/atomic"
@@ -31,8 +30,8 @@ func TestTheFirstMessageComesWithinTwentyRoundTrips(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
-		p.publish("", "orders", amqp.Publishing{})
+		p.declareWith("orders", quorum)
+		p.publish(defaultExchange, "orders", amqp.Publishing{})
 		link := netfault.NewLink(200 * time.Millisecond) // so long that requests in flight together count once
 		p.runConsumer(p.openOver(link), holdfast.ConsumerConfig{Queue: "orders", Handler: func(context.Context, *holdfast.Message) error {
 			n := link.RoundTrips()
@@ -49,13 +48,13 @@ func TestAUserWithFewChannelsCanConsume(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
-		p.publish("", "orders", amqp.Publishing{})
+		p.declareWith("orders", quorum)
+		p.publish(defaultExchange, "orders", amqp.Publishing{})
 		limited, err := url.Parse(r.User(t, p.url, "limited", ".*", ".*", ".*"))
 		if err != nil {
 			t.Fatal("the user's URL cannot be read")
 		}
-		r.Management(t, http.MethodPut, "/api/user-limits/"+limited.User.Username()+"/max-channels", map[string]int{"value": 5}, nil)
+		r.ManagementPut(t, "/api/user-limits/"+limited.User.Username()+"/max-channels", map[string]int{"value": 5})
 		b := p.open(func(c *rabbitmq.Config) { c.URL = limited.String() })
 		cfg := holdfast.ConsumerConfig{Queue: "orders", Handler: func(context.Context, *holdfast.Message) error { return nil }}
 		p.runConsumer(b, cfg).wantEvents(holdfast.EventDone, 1)
@@ -69,9 +68,9 @@ func TestTheDefaultPrefetchLeavesTheBacklogToOtherReplicas(t *testing.T) {
 			t.Run(name, func(t *testing.T) {
 				const total, unprefetched, fast = 2500, 99, 1200
 				p := newFixture(t, r)
-				p.declare("orders", args)
+				p.declareWith("orders", args)
 				for i := range total {
-					p.publish("", "orders", amqp.Publishing{MessageId: strconv.Itoa(i)})
+					p.publish(defaultExchange, "orders", amqp.Publishing{MessageId: strconv.Itoa(i)})
 				}
 				p.wantDepth("orders", total)
 				link := netfault.NewLink(0)

@@ -94,7 +94,7 @@ func TestDrainAndCourierKeepTheOrder(t *testing.T) {
 		const n = 504
 		b := p.open()
 		for queue, args := range map[string]amqp.Table{"quorum": quorum, "classic": nil, "single": {"x-single-active-consumer": true}} {
-			p.declare(queue, args)
+			p.declareWith(queue, args)
 			p.fill(queue, n)
 			list := p.ingest(b, queue, n, func(taken int) {
 				if taken > 4 {
@@ -125,7 +125,7 @@ func TestDrainAndCourierKeepTheOrder(t *testing.T) {
 
 func TestDrainSparesTheDeliveryLimit(t *testing.T) {
 	eachFixture(t, func(p *fixture) {
-		p.declare("dead", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 2})
+		p.declareWith("dead", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 2})
 		p.fill("dead", 20)
 		b, failures := p.open(), 5
 		if p.broker.Name != "rabbitmq4" { // before 4.3, it charges whatever goes back
@@ -144,11 +144,11 @@ func TestDrainSparesTheDeliveryLimit(t *testing.T) {
 func TestDrainGivesBackWhatItHasNoRoomFor(t *testing.T) {
 	eachFixture(t, func(p *fixture) {
 		const small, large, size = 104, 20, 120 << 10
-		p.declare("dead", nil)
+		p.declare("dead")
 		p.fill("dead", small)
 		body := make([]byte, size)
 		for i := range large {
-			p.publish("", "dead", amqp.Publishing{Body: body, DeliveryMode: amqp.Transient, Headers: amqp.Table{"n": int64(small + i)}})
+			p.publish(defaultExchange, "dead", amqp.Publishing{Body: body, DeliveryMode: amqp.Transient, Headers: amqp.Table{"n": int64(small + i)}})
 		}
 		p.wantDepth("dead", small+large)
 		meter, through := p.metered()
@@ -173,7 +173,7 @@ func TestDrainRefusesWhatItCouldDestroy(t *testing.T) {
 		_, err := p.plain.QueueDeclare("fleeting", true, true, false, false, nil)
 		wantErr(p, err, nil)
 		p.fill("fleeting", 1)
-		p.declare("stream", amqp.Table{"x-queue-type": "stream"})
+		p.declareWith("stream", amqp.Table{"x-queue-type": "stream"})
 		b, reader := p.open(), p.open(func(c *rabbitmq.Config) { c.URL = p.broker.User(p, p.url, "reader", "drained$", "^$", ".*") })
 		wantErr(p, b.Drain(p.Context(), "fleeting", batch, noStore), broker.ErrConfig, "auto-delete")
 		wantErr(p, reader.Drain(p.Context(), "fleeting", batch, noStore), broker.ErrPermission, "grant configure")
@@ -189,7 +189,7 @@ func TestDrainEndsWithItsQueueOrItsBroker(t *testing.T) {
 	eachFixture(t, func(p *fixture) {
 		b := p.open()
 		ends := func(args amqp.Table, by func() error) error {
-			p.declare("dead", args)
+			p.declareWith("dead", args)
 			p.fill("dead", 1)
 			ctx, cancel := context.WithTimeout(p.Context(), waitTimeout)
 			defer cancel()
@@ -212,14 +212,14 @@ func TestDrainOfWhatCannotBeRead(t *testing.T) {
 	eachFixture(t, func(p *fixture) {
 		b := p.open()
 		for queue, args := range map[string]amqp.Table{"quorum": quorum, "classic": nil} {
-			p.declare(queue, args)
+			p.declareWith(queue, args)
 			p.fill(queue, 4)
 			n := 5
 			if p.broker.Name != "rabbitmq3" {
 				p.publish10(queue, map10(0x74, "id", uuid10), body10("bad"))
 				n++
 			}
-			p.publish("", queue, amqp.Publishing{Body: []byte("bad"), Headers: amqp.Table{"deep": nested(40)}})
+			p.publish(defaultExchange, queue, amqp.Publishing{Body: []byte("bad"), Headers: amqp.Table{"deep": nested(40)}})
 			p.wantDepth(queue, n)
 			for _, m := range p.ingest(b, queue, n) {
 				if _, marked := m.Message.Headers[headerUnreadable]; marked != (string(m.Message.Body) == "bad") {
@@ -233,8 +233,8 @@ func TestDrainOfWhatCannotBeRead(t *testing.T) {
 func TestDrainWithTheGrantsOfAService(t *testing.T) {
 	eachFixture(t, func(p *fixture) {
 		const own, queue = `^billing\.`, "billing.dead"
-		p.declare(queue, nil)
-		p.declare("others", nil)
+		p.declare(queue)
+		p.declare("others")
 		p.fill(queue, 1)
 		b := p.open(func(c *rabbitmq.Config) {
 			c.URL, c.Namespace = p.broker.User(p, p.url, "billing", own, own, own), "billing.holdfast"
@@ -258,8 +258,8 @@ func TestDrainWithTheGrantsOfAService(t *testing.T) {
 
 func TestCourierReturnsADeadLetterAsItWas(t *testing.T) {
 	eachFixture(t, func(p *fixture) {
-		p.declare("orders", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
-		p.declare("dead", quorum)
+		p.declareWith("orders", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+		p.declareWith("dead", quorum)
 		p.bind("shop", "topic", "#", "orders")
 		p.bind("errors", "topic", "#", "dead")
 		p.publish("shop", "placed", amqp.Publishing{Priority: 3, Expiration: "3600000"})
@@ -294,7 +294,7 @@ func TestCourierReturnsADeadLetterAsItWas(t *testing.T) {
 // Watermill requeues a message for ever if one header is not a string.
 func TestCourierReturnsAMessageThatWatermillCanRead(t *testing.T) {
 	eachFixture(t, func(p *fixture) {
-		p.declare("poison", nil)
+		p.declare("poison")
 		p.bind("errors", "topic", "#", "poison")
 		b := p.open()
 		c := p.courier(b)
@@ -317,7 +317,7 @@ func TestCourierReturnsAMessageThatWatermillCanRead(t *testing.T) {
 
 func TestAReceiptThatClosesItsChannelEndsNoSession(t *testing.T) {
 	eachFixture(t, func(p *fixture) {
-		p.declare("orders", nil)
+		p.declare("orders")
 		p.fill("orders", 1)
 		s := p.session(p.open(), broker.Subscription{Queue: "orders"})
 		wantErr(p, p.plain.ExchangeDelete("holdfast", false, false), nil)
@@ -332,7 +332,7 @@ func TestAReceiptThatClosesItsChannelEndsNoSession(t *testing.T) {
 func TestAnAlarmEndsACourierAndNoDrain(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("dead", quorum)
+		p.declareWith("dead", quorum)
 		p.fill("dead", 10)
 		b := p.open(func(c *rabbitmq.Config) { c.ConfirmTimeout = time.Second })
 		defer p.raiseMemoryAlarm()()

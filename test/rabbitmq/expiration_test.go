@@ -17,10 +17,10 @@ func TestExpirationOfACopy(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
-		p.declare("dead", nil)
+		p.declareWith("orders", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+		p.declare("dead")
 		b := p.open()
-		p.publish("", "orders", amqp.Publishing{Body: []byte("a"), Expiration: "3600000"})
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a"), Expiration: "3600000"})
 		p.reject("orders")
 		move := func(from, to string, left time.Duration) {
 			t.Helper()

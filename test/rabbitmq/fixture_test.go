@@ -5,7 +5,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"net/http"
 	"net/url"
 	"path"
 	"strings"
@@ -68,7 +67,12 @@ func (p *fixture) vhost() string {
 
 var quorum = amqp.Table{"x-queue-type": "quorum"}
 
-func (p *fixture) declare(queue string, args amqp.Table) {
+func (p *fixture) declare(queue string) {
+	p.Helper()
+	p.declareWith(queue, nil)
+}
+
+func (p *fixture) declareWith(queue string, args amqp.Table) {
 	p.Helper()
 	if _, err := p.plain.QueueDeclare(queue, true, false, false, false, args); err != nil {
 		p.Fatal(err)
@@ -87,6 +91,9 @@ func (p *fixture) bind(exchange, kind, key string, queues ...string) {
 		}
 	}
 }
+
+// defaultExchange routes a message to the queue that its key names.
+const defaultExchange = ""
 
 func (p *fixture) publish(exchange, key string, m amqp.Publishing) {
 	p.Helper()
@@ -272,5 +279,5 @@ func capture(d broker.Delivery) *broker.Capture {
 
 func (p *fixture) api(suffix string, out any) {
 	p.Helper()
-	p.broker.Management(p, http.MethodGet, path.Join("/api", suffix), nil, out)
+	p.broker.ManagementGet(p, path.Join("/api", suffix), out)
 }

@@ -18,8 +18,8 @@ func TestCloseOfAFrozenBroker(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
-		p.declare("parked", quorum)
+		p.declareWith("orders", quorum)
+		p.declareWith("parked", quorum)
 		p.fill("orders", 40)
 		p.fill("parked", 500)
 		proxy, through := faultproxy.Before(t, p.url)

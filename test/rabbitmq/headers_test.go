@@ -58,7 +58,7 @@ func TestLargeHeaders(t *testing.T) {
 			body := make([]byte, 4<<10)
 			_, _ = rand.Read(body)
 			bodies[name] = body
-			p.publish("", "orders", amqp.Publishing{
+			p.publish(defaultExchange, "orders", amqp.Publishing{
 				MessageId: name, Body: body, Headers: amqp.Table{"own": strings.Repeat("h", size)},
 			})
 		}
@@ -109,8 +109,8 @@ func TestLargeHeadersOnARedelivery(t *testing.T) {
 			t.Parallel()
 			each(t, func(t *testing.T, r testenv.RabbitMQ) {
 				p := newFixture(t, r)
-				p.declare("orders", tt.queue)
-				p.publish("", "orders", amqp.Publishing{Headers: amqp.Table{"own": strings.Repeat("h", 100_000)}})
+				p.declareWith("orders", tt.queue)
+				p.publish(defaultExchange, "orders", amqp.Publishing{Headers: amqp.Table{"own": strings.Repeat("h", 100_000)}})
 				p.crashWith("orders")
 				w := p.runConsumer(p.open(), holdfast.ConsumerConfig{
 					Queue: "orders", Handler: func(context.Context, *holdfast.Message) error { return nil },

@@ -4,7 +4,6 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"net/http"
 	"net/url"
 	"runtime"
 	"strconv"
@@ -127,7 +126,7 @@ func (h *holdBenchmark) deliveries(vhost string) (count float64) {
 				Deliveries float64 `json:"deliver_get"`
 			} `json:"message_stats"`
 		}
-		h.server.Management(h, http.MethodGet, "/api/queues/"+url.PathEscape(vhost)+"/orders.hold", nil, &queue)
+		h.server.ManagementGet(h, "/api/queues/"+url.PathEscape(vhost)+"/orders.hold", &queue)
 		if queue.Stats.Deliveries != count {
 			count = queue.Stats.Deliveries
 			changed = time.Now()

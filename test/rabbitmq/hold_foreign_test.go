@@ -13,10 +13,10 @@ import (
 func TestNeighbourWithTheNameOfAHoldKeepsItsMessages(t *testing.T) {
 	t.Parallel()
 	p := newFixture(t, testenv.NeedExactly(t, "rabbitmq4")) // on 4.2 each look counts, so the consumer warns and stops looking
-	p.declare("orders", nil)
-	p.declare("orders.hold", quorum)
-	p.publish("", "orders.hold", amqp.Publishing{Body: []byte("theirs")})
-	p.publish("", "orders", amqp.Publishing{Body: []byte("ours")})
+	p.declare("orders")
+	p.declareWith("orders.hold", quorum)
+	p.publish(defaultExchange, "orders.hold", amqp.Publishing{Body: []byte("theirs")})
+	p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("ours")})
 	s := p.session(p.open(), broker.Subscription{Queue: "orders", Hold: 200 * time.Millisecond})
 	p.consume(s, 1)
 	for range 25 { // more looks than the default delivery limit

@@ -29,7 +29,7 @@ var noRedelivery = map[string]any{"delivery-limit": 0}
 func newHoldFixture(t *testing.T, r testenv.RabbitMQ, policy map[string]any) *fixture {
 	p := newFixture(t, r)
 	p.setQueuePolicy("orders.hold", policy)
-	p.declare("orders", nil)
+	p.declare("orders")
 	closeSession(p, p.session(p.open(), broker.Subscription{Queue: "orders", Hold: time.Hour}))
 	return p
 }
@@ -64,7 +64,7 @@ func (p *fixture) startReturner(b *rabbitmq.Broker, hold time.Duration) (broker.
 
 // tapHold makes the queue "tap" get each further copy for the hold queue.
 func (p *fixture) tapHold() {
-	p.declare("tap", nil)
+	p.declare("tap")
 	p.bind("holdfast", amqp.ExchangeDirect, "orders.hold", "tap")
 }
 
@@ -174,7 +174,7 @@ func TestNoLoss_of_held_messages_whose_source_is_full(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newHoldFixture(t, r, noRedelivery)
 		p.deleteQueue("orders")
-		p.declare("orders", amqp.Table{"x-max-length": 0, "x-overflow": "reject-publish"})
+		p.declareWith("orders", amqp.Table{"x-max-length": 0, "x-overflow": "reject-publish"})
 		s, told := p.startReturner(p.open(), 50*time.Millisecond)
 		p.fillHold(0, 20, ageDue, 0)
 		testenv.Eventually(t, waitTimeout, "each is refused three times", func() bool { return len(told.of(broker.NoticeWarning)) >= 60 })

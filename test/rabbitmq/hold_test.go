@@ -18,7 +18,7 @@ func TestHoldReturns(t *testing.T) {
 		told := &notices{}
 		const hold = 500 * time.Millisecond
 		s := p.session(p.open(), broker.Subscription{Queue: "orders", Hold: hold, Notify: told.add})
-		p.publish("", "orders", amqp.Publishing{Body: []byte("a"), Headers: amqp.Table{"k": "v"}})
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a"), Headers: amqp.Table{"k": "v"}})
 		p.consume(s, 1)
 		d := p.receive(s)
 		c := capture(d)
@@ -55,9 +55,9 @@ func TestHoldOutlivesTheConsumerTimeout(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		lowerConsumerTimeout(t, r)
 		p := newFixture(t, r)
-		p.declare("orders", nil)
-		p.declare("control", quorum)
-		p.publish("", "control", amqp.Publishing{Body: []byte("a")})
+		p.declare("orders")
+		p.declareWith("control", quorum)
+		p.publish(defaultExchange, "control", amqp.Publishing{Body: []byte("a")})
 		ended := p.plain.NotifyClose(make(chan *amqp.Error, 1))
 		cancelled := p.plain.NotifyCancel(make(chan string, 1))
 		if _, err := p.plain.Consume("control", "", false, false, false, false, nil); err != nil {
@@ -73,7 +73,7 @@ func TestHoldOutlivesTheConsumerTimeout(t *testing.T) {
 			t.Fatal("the broker's timeout does not act: nothing is proven")
 		}
 		p.connect()
-		p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a")})
 		d := p.receive(s)
 		p.mustSettle(d, broker.Settlement{Fate: broker.FateHold, Capture: capture(d)})
 		d = p.receive(s)
@@ -90,7 +90,7 @@ func TestHoldOfAHostWithAWrongClock(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		const hold = 5 * time.Second
 		var wrong atomic.Int64
 		wrong.Store(int64(time.Hour))
@@ -105,7 +105,7 @@ func TestHoldOfAHostWithAWrongClock(t *testing.T) {
 		}
 		p.consume(held, 1)
 		for range 2 {
-			p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
+			p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a")})
 			d := p.receive(held)
 			c := capture(d)
 			c.FailedAt = clock()
@@ -126,7 +126,7 @@ func TestHoldThatCannotReturnYet(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"})
+		p.declareWith("orders", amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"})
 		told := &notices{}
 		s := p.session(p.open(), broker.Subscription{Queue: "orders", Hold: time.Second, Notify: told.add})
 		p.consume(s, 1)
@@ -137,12 +137,12 @@ func TestHoldThatCannotReturnYet(t *testing.T) {
 			}
 			return d
 		}
-		p.publish("", "orders", amqp.Publishing{Body: []byte("held")})
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("held")})
 		d := next("held")
 		p.mustSettle(d, broker.Settlement{Fate: broker.FateHold, Capture: capture(d)})
-		p.publish("", "orders", amqp.Publishing{Body: []byte("in work")})
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("in work")})
 		d = next("in work")
-		p.publish("", "orders", amqp.Publishing{Body: []byte("waiting")})
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("waiting")})
 		testenv.Eventually(t, waitTimeout, "the refusal is told", func() bool { return len(told.of(broker.NoticeWarning)) > 0 })
 		p.mustSettle(d, broker.Settlement{Fate: broker.FateDone})
 		p.mustSettle(next("waiting"), broker.Settlement{Fate: broker.FateDone})
@@ -156,12 +156,12 @@ func TestReleaseToAFullSource(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"})
+		p.declareWith("orders", amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"})
 		s := p.session(p.open(), broker.Subscription{Queue: "orders", Hold: time.Second})
 		p.consume(s, 1)
-		p.publish("", "orders", amqp.Publishing{Body: []byte("charged")})
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("charged")})
 		d := p.receive(s)
-		p.publish("", "orders", amqp.Publishing{Body: []byte("next")})
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("next")})
 		p.wantDepth("orders", 1)
 		c := capture(d)
 		c.Crashes = 1
@@ -184,8 +184,8 @@ func TestDelayQueueOfAFullSource(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
 		const stuck, rung = 50, 50 * time.Millisecond
-		p.declare("full", amqp.Table{"x-max-length": stuck, "x-overflow": "reject-publish"})
-		p.declare("orders", nil)
+		p.declareWith("full", amqp.Table{"x-max-length": stuck, "x-overflow": "reject-publish"})
+		p.declare("orders")
 		b := p.open()
 		open := func(queue string) broker.Session {
 			s := p.session(b, broker.Subscription{Queue: queue, Rungs: []time.Duration{rung}})
@@ -197,7 +197,7 @@ func TestDelayQueueOfAFullSource(t *testing.T) {
 		}
 		fill := func() {
 			for range stuck {
-				p.publish("", "full", amqp.Publishing{Body: []byte("a")})
+				p.publish(defaultExchange, "full", amqp.Publishing{Body: []byte("a")})
 			}
 		}
 		fill()
@@ -215,7 +215,7 @@ func TestDelayQueueOfAFullSource(t *testing.T) {
 			delay(d)
 		}
 		orders := open("orders")
-		p.publish("", "orders", amqp.Publishing{Body: []byte("b")})
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("b")})
 		delay(p.receive(orders))
 		p.mustSettle(p.receive(orders), broker.Settlement{Fate: broker.FateDone})
 	})
@@ -226,12 +226,12 @@ func TestResume(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		b := p.open()
 		s := p.session(b, broker.Subscription{Queue: "orders", Hold: time.Hour})
 		p.consume(s, 10)
 		for range 10 {
-			p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
+			p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a")})
 		}
 		for range 10 {
 			d := p.receive(s)

@@ -52,8 +52,8 @@ func TestProbeOfAQueueWithoutAMajority(t *testing.T) {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				p := newFixture(t, r)
-				p.declare("orders", args)
-				p.declare("healthy", quorum)
+				p.declareWith("orders", args)
+				p.declareWith("healthy", quorum)
 				b := p.open(func(c *rabbitmq.Config) { c.CallTimeout = 2 * time.Second })
 				s, err := b.Open(t.Context(), broker.Subscription{Queue: "orders"})
 				if err != nil {
@@ -108,8 +108,8 @@ func TestAQueueWithNoMajorityAtAll(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
-		p.declare("healthy", nil)
+		p.declareWith("orders", quorum)
+		p.declare("healthy")
 		p.stopQueue("orders")
 		for name, try := range map[string]func(*rabbitmq.Broker) error{
 			"consumer": func(b *rabbitmq.Broker) error {
@@ -143,7 +143,7 @@ func TestRepairScanOfAQueueThatIsDown(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		b := p.open()
 		s := p.session(b, broker.Subscription{Queue: "orders"})
 		p.consume(s, 5)
@@ -171,14 +171,14 @@ func TestACopyTargetWithoutAMajority(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
-		p.declare("healthy", quorum)
+		p.declareWith("orders", quorum)
+		p.declareWith("healthy", quorum)
 		b := p.open(func(c *rabbitmq.Config) { c.Name, c.ConfirmTimeout = "spares", 3*time.Second })
 		const copies = 50
 		for range copies {
-			p.publish("", "healthy", amqp.Publishing{Body: []byte("a")})
+			p.publish(defaultExchange, "healthy", amqp.Publishing{Body: []byte("a")})
 		}
-		p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a")})
 		park := func() {
 			s := p.session(b, broker.Subscription{Queue: "orders"})
 			p.consume(s, 1)
@@ -220,7 +220,7 @@ func TestAnUrgentCopyBypassesAQueueWithoutAMajority(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int32(3)})
+		p.declareWith("orders", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int32(3)})
 		p.fill("orders", 2)
 		network, url := faultproxy.Before(t, p.url)
 		first := p.session(p.open(func(c *rabbitmq.Config) { c.URL = url }), broker.Subscription{Queue: "orders"})
@@ -251,12 +251,12 @@ func TestConnectionLimit(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		b := p.open(func(c *rabbitmq.Config) { c.ConfirmTimeout = 3 * time.Second })
 		closeSession(p, p.session(b, broker.Subscription{Queue: "orders"}))
 		p.loseMajority("orders.parked")
 		p.broker.Ctl(p, "set_vhost_limits", "-p", p.vhost(), `{"max-connections": 3}`) // this test's, and the consumer's two
-		p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a")})
 		s := p.session(b, broker.Subscription{Queue: "orders"})
 		p.consume(s, 1)
 		d := p.receive(s)
@@ -277,7 +277,7 @@ func TestHalfAConnectionPairIsClosed(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		userURL := r.User(t, p.url, "limited", ".*", ".*", ".*")
 		u, err := url.Parse(userURL)
 		if err != nil {
@@ -310,13 +310,13 @@ func TestProbesTouchNoMessage(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		s := p.session(p.open(), broker.Subscription{Queue: "orders"})
 		p.consume(s, 3)
 		const n = 100
 		p.wantDepth("orders", 0)
 		for i := range n {
-			p.publish("", "orders", amqp.Publishing{Body: []byte(fmt.Sprint(i))})
+			p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte(fmt.Sprint(i))})
 		}
 		probe := func() {
 			if err := p.probe(s); err != nil {
@@ -347,7 +347,7 @@ func TestProbesOfAConsumerWithBufferedDeliveries(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		p.fill("orders", 10)
 		s := p.session(p.open(), broker.Subscription{Queue: "orders"})
 		p.consume(s, 1)
@@ -371,7 +371,7 @@ func TestProbeWithoutAnotherConnection(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		userURL := r.User(t, p.url, "limited", ".*", ".*", ".*")
 		u, err := url.Parse(userURL)
 		if err != nil {
@@ -394,7 +394,7 @@ func TestProbeOfAnUnknownQueue(t *testing.T) {
 		userURL := r.User(t, p.url, "service", "^(?!orders-(quorum|classic)$)", ".*", ".*")
 		b := p.open(func(c *rabbitmq.Config) { c.URL = userURL })
 		for queue, args := range map[string]amqp.Table{"orders-quorum": quorum, "orders-classic": nil} {
-			p.declare(queue, args)
+			p.declareWith(queue, args)
 			s := p.session(b, broker.Subscription{Queue: queue})
 			p.consume(s, 5)
 			for range 3 {
@@ -402,7 +402,7 @@ func TestProbeOfAnUnknownQueue(t *testing.T) {
 					t.Errorf("%s: %v", queue, err)
 				}
 			}
-			p.publish("", queue, amqp.Publishing{Body: []byte("a")})
+			p.publish(defaultExchange, queue, amqp.Publishing{Body: []byte("a")})
 			p.mustSettle(p.receive(s), broker.Settlement{Fate: broker.FateDone})
 		}
 	})
@@ -413,9 +413,9 @@ func TestOutletBesideAQueueWithoutAMajority(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
-		p.declare("copies", nil)
-		p.declare("healthy", nil)
+		p.declareWith("orders", quorum)
+		p.declare("copies")
+		p.declare("healthy")
 		p.bind("stuck.out", "direct", "k", "orders")
 		p.bind("stuck.out", "direct", "k", "copies")
 		p.bind("healthy.out", "direct", "k", "healthy")

@@ -19,7 +19,7 @@ import (
 
 func (p *fixture) openFaulty(injector *losstest.Injector) *rabbitmq.Broker {
 	p.Helper()
-	p.declare(losstest.FullQueue, amqp.Table{"x-max-length": 0, "x-overflow": "reject-publish"})
+	p.declareWith(losstest.FullQueue, amqp.Table{"x-max-length": 0, "x-overflow": "reject-publish"})
 	return p.open(func(c *rabbitmq.Config) { c.URL = injector.BeforeRabbitMQ(p.T, p.url) })
 }
 
@@ -32,7 +32,7 @@ func TestNoLoss_in_a_repair_whose_copy_fails(t *testing.T) {
 		for _, fault := range []losstest.Fault{losstest.Refused, losstest.Unknown} {
 			t.Run(string(fault), func(t *testing.T) {
 				p := newFixture(t, r)
-				p.declare("dead", nil)
+				p.declare("dead")
 				body := losstest.LargeBody()
 				p.publish10("dead", map10(0x74, "id", uuid10), body10(body))
 				injector := &losstest.Injector{Fault: fault}
@@ -52,16 +52,16 @@ func TestNoLoss_in_a_repair_whose_copy_fails(t *testing.T) {
 func TestNoLoss_if_a_part_of_a_parked_copy_is_refused(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", nil)
+		p.declare("orders")
 		body := []byte(losstest.LargeBody())
-		p.declare("payments", nil)
-		p.publish("", "payments", amqp.Publishing{Body: body})
+		p.declare("payments")
+		p.publish(defaultExchange, "payments", amqp.Publishing{Body: body})
 		holder := p.session(p.open(), broker.Subscription{Queue: "payments", Hold: time.Hour})
 		p.consume(holder, 1)
 		held := p.receive(holder)
 		p.mustSettle(held, broker.Settlement{Fate: broker.FateHold, Capture: capture(held)})
 		closeSession(p, holder)
-		p.publish("", "orders", amqp.Publishing{Body: body})
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: body})
 		p.wantDepth("orders", 1)
 		p.setMaxMessage(len(body) - 100) // so the last part is small, and arrives
 
@@ -89,7 +89,7 @@ func TestNoLoss_because_publications_are_persistent(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", nil)
+		p.declare("orders")
 		if err := p.open().Publish(t.Context(), broker.Target{Queue: "orders"}, &broker.Message{Body: []byte("a")}); err != nil {
 			t.Fatal(err)
 		}
@@ -104,7 +104,7 @@ func TestNoLoss_in_a_long_scan(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		const n = 300 // more than the first consumer of a scan takes
 		p := newFixture(t, r)
-		p.declare("dead", quorum)
+		p.declareWith("dead", quorum)
 		p.fill("dead", n)
 		b := p.open()
 		for range 2 {
@@ -120,7 +120,7 @@ func TestNoLoss_of_a_message_that_a_probe_gets(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		u, err := url.Parse(p.url)
 		if err != nil {
 			t.Fatal("the server's URL cannot be read")
@@ -129,8 +129,8 @@ func TestNoLoss_of_a_message_that_a_probe_gets(t *testing.T) {
 		dial := netfault.TCP(u.Host)
 		proxy, err := netfault.Start(func(ctx context.Context) (net.Conn, error) {
 			if probing.Swap(false) {
-				p.publish("", "orders", amqp.Publishing{})
-				p.publish("", "orders", amqp.Publishing{})
+				p.publish(defaultExchange, "orders", amqp.Publishing{})
+				p.publish(defaultExchange, "orders", amqp.Publishing{})
 				p.wantDepth("orders", 1)
 			}
 			return dial(ctx)

@@ -21,7 +21,7 @@ func TestOrder_is_strict_for_replicas_that_start_together(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
 		c := &sequenceChecker{t: t, last: map[string]int32{}}
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		p.publishSequences(600, func(i int) int { return i % 10 })
 		cfg := c.config()
 		cfg.StrictOrder = true
@@ -52,7 +52,7 @@ func TestOrder_parks_nothing_for_deploys_during_an_outage(t *testing.T) {
 		for _, strict := range []bool{false, true} {
 			t.Run(fmt.Sprint("strict=", strict), func(t *testing.T) {
 				p := newFixture(t, r)
-				p.declare("orders", quorum)
+				p.declareWith("orders", quorum)
 				p.publishSequences(6, func(i int) int { return i % 2 })
 				var calls, done atomic.Int32
 				down := errors.New("down")
@@ -80,7 +80,7 @@ func TestOrder_parks_nothing_for_deploys_during_an_outage(t *testing.T) {
 func TestOrder_parks_the_message_that_ends_each_session(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		proxy, url := faultproxy.Before(t, p.url)
 		var kills, done, parked atomic.Int32
 		defer p.startOrdered(url, holdfast.ConsumerConfig{
@@ -112,7 +112,7 @@ func TestOrder_warns_only_of_a_queue_without_a_single_active_consumer(t *testing
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		for _, single := range []bool{false, true} {
 			p := newFixture(t, r)
-			p.declare("orders", amqp.Table{"x-queue-type": "quorum", "x-single-active-consumer": single})
+			p.declareWith("orders", amqp.Table{"x-queue-type": "quorum", "x-single-active-consumer": single})
 			var heard notices
 			p.consume(p.session(p.open(), broker.Subscription{Queue: "orders", StrictOrder: true, Notify: heard.add}), 5)
 			if text := fmt.Sprint(heard.of(broker.NoticeWarning)); strings.Contains(text, "lacks x-single-active-consumer") == single {
@@ -125,7 +125,7 @@ func TestOrder_warns_only_of_a_queue_without_a_single_active_consumer(t *testing
 func TestOrder_notices_a_second_consumer(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		strict := p.session(p.open(), broker.Subscription{Queue: "orders", StrictOrder: true})
 		p.consume(strict, 5)
 		alone := errors.Join(p.probe(strict), p.probe(strict))
@@ -140,8 +140,8 @@ func TestOrder_notices_a_second_consumer(t *testing.T) {
 func TestOrder_frees_its_lock_while_the_connection_stays(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
-		p.publish("", "orders", amqp.Publishing{})
+		p.declareWith("orders", quorum)
+		p.publish(defaultExchange, "orders", amqp.Publishing{})
 		for range 3 {
 			s := p.session(p.open(), broker.Subscription{Queue: "orders", StrictOrder: true})
 			p.consume(s, 5)

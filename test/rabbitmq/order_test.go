@@ -65,7 +65,7 @@ func (p *fixture) publishSequences(n int, keyOf func(i int) int) {
 	for i := range n {
 		key := keyOf(i)
 		numbers[key]++
-		p.publish("", "orders", amqp.Publishing{Type: fmt.Sprint(key), MessageId: fmt.Sprint(i), Headers: amqp.Table{"number": numbers[key]}})
+		p.publish(defaultExchange, "orders", amqp.Publishing{Type: fmt.Sprint(key), MessageId: fmt.Sprint(i), Headers: amqp.Table{"number": numbers[key]}})
 	}
 }
 
@@ -89,7 +89,7 @@ func (p *fixture) startOrdered(url string, cfg holdfast.ConsumerConfig) (stop fu
 func TestOrder_of_consecutive_messages(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p, c := newFixture(t, r), &sequenceChecker{t: t, last: map[string]int32{}}
-		p.declare("orders", nil)
+		p.declare("orders")
 		p.publishSequences(1000, func(i int) int { return i / 4 })
 		defer p.startOrdered(p.url, c.config())()
 		c.await(1000)
@@ -103,7 +103,7 @@ func TestOrder_is_strict_through_failures_cuts_and_deploys(t *testing.T) {
 			t.Run(fmt.Sprintf("seed=%d/single_active=%v", seed, singleActive), func(t *testing.T) {
 				random := rand.New(rand.NewPCG(seed, 0))
 				p, c := newFixture(t, r), &sequenceChecker{t: t, last: map[string]int32{}, failing: random}
-				p.declare("orders", amqp.Table{"x-queue-type": "quorum", "x-single-active-consumer": singleActive})
+				p.declareWith("orders", amqp.Table{"x-queue-type": "quorum", "x-single-active-consumer": singleActive})
 				p.publishSequences(2000, func(int) int { return random.IntN(10) })
 				proxy, url := faultproxy.Before(t, p.url)
 				stop := p.startOrdered(url, c.config())
@@ -130,7 +130,7 @@ func TestOrder_is_strict_through_failures_cuts_and_deploys(t *testing.T) {
 func TestOrder_is_not_strict_on_a_classic_queue(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p, cfg := newFixture(t, r), new(sequenceChecker).config()
-		p.declare("orders", nil)
+		p.declare("orders")
 		cfg.StrictOrder = true
 		c, err := holdfast.NewConsumer(p.open(), cfg)
 		if err != nil {
@@ -142,7 +142,7 @@ func TestOrder_is_not_strict_on_a_classic_queue(t *testing.T) {
 
 func TestOrder_holds_through_a_restart_on_a_quorum_queue(t *testing.T) {
 	p, c := newFixture(t, testenv.Need(t, "rabbitmq4")), &sequenceChecker{t: t, last: map[string]int32{}}
-	p.declare("orders", quorum)
+	p.declareWith("orders", quorum)
 	p.publishSequences(6000, func(i int) int { return i / 4 % 10 })
 	for _, n := range []int{1000, 2000, 3000, 4000, 6000} {
 		stop := p.startOrdered(p.url, c.config())

@@ -66,7 +66,7 @@ func (p *fixture) deadLetterRecorded(r recorded) (source string) {
 	death := r.headers["x-death"].([]any)[0].(map[string]any)
 	source = death["queue"].(string)
 	exchange, key := death["exchange"].(string), death["routing-keys"].([]any)[0].(string)
-	p.declare(source, amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	p.declareWith(source, amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
 	if exchange != "" {
 		p.bind(exchange, "topic", key, source)
 	}
@@ -92,7 +92,7 @@ func TestReplayOfWhatOthersDeadLettered(t *testing.T) {
 			}
 			t.Run(fmt.Sprintf("%s_%d", m.Library, i), func(t *testing.T) {
 				p := newFixture(t, r)
-				p.declare("dead", nil)
+				p.declare("dead")
 				source := p.deadLetterRecorded(m)
 				b := p.open()
 				sifted, err := b.Sift(p.Context(), "dead", broker.SiftOptions{}, copyTo(broker.Target{Queue: source, Key: "k"}))

@@ -26,9 +26,9 @@ import (
 func TestBlocked(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		for range 40 {
-			p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
+			p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a")})
 		}
 		p.wantDepth("orders", 40)
 		told := &notices{}
@@ -75,9 +75,9 @@ func TestBlocked(t *testing.T) {
 func TestServerGone(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		for range 20 {
-			p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
+			p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a")})
 		}
 		p.wantDepth("orders", 20)
 		b := p.open()
@@ -117,7 +117,7 @@ func TestQueueDeletedUnderTheSession(t *testing.T) {
 	t.Parallel()
 	eachSource(t, func(p *fixture, _ string) {
 		s := p.session(p.open(), broker.Subscription{Queue: "orders"})
-		p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a")})
 		p.consume(s, 1)
 		p.receive(s)
 		if err := s.Probe(p.Context()); err != nil {
@@ -139,7 +139,7 @@ func TestHalfOpen(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		proxy, through := faultproxy.Before(t, p.url)
 		const heartbeat = time.Second
 		b := p.open(func(c *rabbitmq.Config) {
@@ -163,7 +163,7 @@ func TestCallDeadline(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", nil)
+		p.declare("orders")
 		proxy, through := faultproxy.Before(t, p.url)
 		b := p.open(func(c *rabbitmq.Config) {
 			c.URL, c.Heartbeat, c.CallTimeout = through, time.Minute, 500*time.Millisecond
@@ -186,8 +186,8 @@ func TestConfirmThatDoesNotCome(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
-		p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
+		p.declareWith("orders", quorum)
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a")})
 		proxy, through := faultproxy.Before(t, p.url)
 		b := p.open(func(c *rabbitmq.Config) {
 			c.URL, c.Heartbeat, c.ConfirmTimeout = through, time.Minute, 500*time.Millisecond
@@ -213,8 +213,8 @@ func TestConnectionClosedByAnOperator(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
-		p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
+		p.declareWith("orders", quorum)
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a")})
 		b := p.open(func(c *rabbitmq.Config) { c.Name = "to be closed" })
 		s := p.session(b, broker.Subscription{Queue: "orders"})
 		p.consume(s, 1)
@@ -269,7 +269,7 @@ func TestCutsUnderLoad(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		const n, rung = 300, 50 * time.Millisecond
 		p.fill("orders", n)
 		proxy, through := faultproxy.Before(t, p.url)
@@ -327,7 +327,7 @@ func TestDeletedTopology(t *testing.T) {
 			{func() error { return p.plain.ExchangeDelete("holdfast", false, false) }, broker.ErrUnknown},
 		} {
 			s := p.session(b, broker.Subscription{Queue: "orders"})
-			p.publish("", "orders", amqp.Publishing{Body: []byte(fmt.Sprint(i))})
+			p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte(fmt.Sprint(i))})
 			p.consume(s, 1)
 			d := p.receive(s)
 			if err := c.lose(); err != nil {
@@ -364,10 +364,12 @@ func TestBlockedWithLargeBodies(t *testing.T) {
 }
 
 func blockedWithLargeBodies(p *fixture, first string) {
-	p.declare("orders", quorum)
+	p.declareWith("orders", quorum)
 	const large, good = 100, 50
 	bodies := map[string][]byte{"huge": bytes.Repeat([]byte("h"), 8<<20), "large": bytes.Repeat([]byte("l"), 64<<10), "good": []byte("g")}
-	publish := func(kind string) { p.publish("", "orders", amqp.Publishing{Type: kind, Body: bodies[kind]}) }
+	publish := func(kind string) {
+		p.publish(defaultExchange, "orders", amqp.Publishing{Type: kind, Body: bodies[kind]})
+	}
 	if first == "huge" {
 		publish("huge")
 	}
@@ -455,7 +457,7 @@ func mustReturn(t *testing.T, call func() error) error {
 func TestAConsumerStopsDuringABlock(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		p.fill("orders", 3)
 		b, restore := p.open(), p.raiseMemoryAlarm()
 		var ran runCounter
@@ -484,10 +486,10 @@ func TestCloseDuringABlock(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			each(t, func(t *testing.T, r testenv.RabbitMQ) {
 				p := newFixture(t, r)
-				p.declare("orders", quorum)
+				p.declareWith("orders", quorum)
 				const large = 20
 				for range large {
-					p.publish("", "orders", amqp.Publishing{Body: bytes.Repeat([]byte("h"), 1<<20)})
+					p.publish(defaultExchange, "orders", amqp.Publishing{Body: bytes.Repeat([]byte("h"), 1<<20)})
 				}
 				p.wantDepth("orders", large)
 				told := &notices{}
@@ -528,14 +530,14 @@ func TestCloseDuringABlock(t *testing.T) {
 func TestCloseWithHoldsDueDuringABlock(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		const held = 20
 		told := &notices{}
 		b := p.open(longestTimeouts)
 		s := p.session(b, broker.Subscription{Queue: "orders", Hold: time.Hour})
 		p.consume(s, held)
 		for range held {
-			p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
+			p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a")})
 		}
 		for range held {
 			d := p.receive(s)
@@ -568,7 +570,7 @@ func TestProbeWhileTheFlowChanges(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", nil)
+		p.declare("orders")
 		s := p.session(p.open(), broker.Subscription{Queue: "orders"})
 		changed := make(chan error, 1)
 		go func() {
@@ -596,7 +598,7 @@ func TestRemovedReturnBinding(t *testing.T) {
 		s := p.session(p.open(), broker.Subscription{Queue: "orders", Rungs: []time.Duration{time.Millisecond}, Notify: told.add})
 		p.consume(s, 1)
 		retry := func() {
-			p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
+			p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a")})
 			d := p.receive(s)
 			p.mustSettle(d, broker.Settlement{Fate: broker.FateDelay, Delay: time.Millisecond, Capture: capture(d)})
 		}
@@ -642,7 +644,7 @@ func TestDeletedReturnRoute(t *testing.T) {
 				p.consume(s, 1)
 				unbind := func() error { return p.plain.QueueUnbind("orders", "orders", "holdfast.return", nil) }
 				retry := func() {
-					p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
+					p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a")})
 					d := p.receive(s)
 					p.mustSettle(d, broker.Settlement{Fate: broker.FateDelay, Delay: time.Millisecond, Capture: capture(d)})
 				}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
@@ -157,7 +156,7 @@ func TestOutletChecksItsDestination(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", nil)
+		p.declare("orders")
 		p.bind("orders.out", "topic", "#", "orders")
 		p.bind("orders.in", "direct", "#")
 		if err := p.plain.ExchangeBind("orders.out", "k", "orders.in", false, nil); err != nil {
@@ -224,8 +223,8 @@ func TestOutletWhoseExchangeIsDeleted(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", nil)
-		p.declare("other", nil)
+		p.declare("orders")
+		p.declare("other")
 		p.bind("orders.out", "topic", "#", "orders")
 		p.bind("other.out", "topic", "#", "other")
 		b := p.open()
@@ -269,7 +268,7 @@ func TestOutletWhoseGrantIsTakenAway(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", nil)
+		p.declare("orders")
 		p.bind("orders.out", "topic", "#", "orders")
 		p.bind("other.out", "topic", "#", "orders")
 		user := r.User(t, p.url, "relay", "^$", ".*", "^$")
@@ -307,7 +306,7 @@ func (p *fixture) permit(userURL, kind string, what any) {
 	if err != nil {
 		p.Fatal("the URL cannot be read")
 	}
-	p.broker.Management(p, http.MethodPut, "/api/"+kind+"/"+p.vhost()+"/"+u.User.Username(), what, nil)
+	p.broker.ManagementPut(p, "/api/"+kind+"/"+p.vhost()+"/"+u.User.Username(), what)
 }
 
 // TestOutletWithTopicPermissions: they are about one key at a time, so that no
@@ -316,7 +315,7 @@ func TestOutletWithTopicPermissions(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", nil)
+		p.declare("orders")
 		p.bind("orders.out", "topic", "#", "orders")
 		user := r.User(t, p.url, "relay", "^$", ".*", "^$")
 		p.permit(user, "topic-permissions", map[string]string{"exchange": "orders.out", "write": `^orders\.`, "read": "^$"})
@@ -362,7 +361,7 @@ func TestOutletToACallerWhoIsGone(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", nil)
+		p.declare("orders")
 		p.bind("orders.out", "topic", "#", "orders")
 		b := p.open()
 		answers, orders := p.outlet(b, ""), p.outlet(b, "orders.out")
@@ -390,12 +389,12 @@ func TestOutletToACaller(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("requests", nil)
+		p.declare("requests")
 		got, err := p.plain.Consume("amq.rabbitmq.reply-to", "", true, false, false, false, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		p.publish("", "requests", amqp.Publishing{ReplyTo: "amq.rabbitmq.reply-to"})
+		p.publish(defaultExchange, "requests", amqp.Publishing{ReplyTo: "amq.rabbitmq.reply-to"})
 		caller := p.get("requests").ReplyTo
 		answers := p.outlet(p.open(), "")
 		if err := p.send(answers, caller, &broker.Message{}); err != nil {
@@ -416,7 +415,7 @@ func TestOutletWithManyForbiddenKeys(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", nil)
+		p.declare("orders")
 		p.bind("orders.out", "topic", "#", "orders")
 		user := r.User(t, p.url, "relay", "^$", ".*", "^$")
 		p.permit(user, "topic-permissions", map[string]string{"exchange": "orders.out", "write": `^orders\.`, "read": "^$"})
@@ -454,8 +453,8 @@ func TestOutletThatIsRefused(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("full", amqp.Table{"x-max-length": int32(1), "x-overflow": "reject-publish"})
-		p.declare("orders", nil)
+		p.declareWith("full", amqp.Table{"x-max-length": int32(1), "x-overflow": "reject-publish"})
+		p.declare("orders")
 		p.bind("orders.out", "direct", "full", "full")
 		p.bind("orders.out", "direct", "orders", "orders")
 		o := p.outlet(p.open(), "orders.out")
@@ -488,7 +487,7 @@ func (p *fixture) maxMessage() int {
 func TestOutletRefusesUnsendableMessages(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", nil)
+		p.declare("orders")
 		p.bind("orders.out", "direct", "k", "orders")
 		limit := p.maxMessage()
 		o := p.outlet(p.open(), "orders.out")
@@ -542,7 +541,7 @@ func TestOutletWhoseConfirmDoesNotCome(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", nil)
+		p.declare("orders")
 		p.bind("orders.out", "direct", "k", "orders")
 		proxy, through := faultproxy.Before(t, p.url)
 		b := p.open(func(c *rabbitmq.Config) {
@@ -582,7 +581,7 @@ func TestOutletWhoseConfirmDoesNotCome(t *testing.T) {
 func TestOutletOfAServerThatGoes(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", nil)
+		p.declare("orders")
 		p.bind("orders.out", "direct", "k", "orders")
 		b := p.open()
 		o := p.outlet(b, "orders.out")
@@ -617,7 +616,7 @@ func TestOutletCarriesTheExpiry(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", nil)
+		p.declare("orders")
 		o := p.outlet(p.open(), "")
 		const tenYears = 10 * 365 * 24 * time.Hour
 		for _, c := range []struct {
@@ -646,7 +645,7 @@ func TestReplayFindsTheExpiryOfAMessageThatWasPublishedLate(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", nil)
+		p.declare("orders")
 		now := time.Now().Truncate(time.Second)
 		sent := &broker.Message{Body: []byte("late"), Timestamp: now.Add(-24*time.Hour + time.Second/2), Expires: now.Add(time.Hour)}
 		if err := p.send(p.outlet(p.open(), ""), "orders", sent); err != nil {

@@ -21,7 +21,7 @@ func TestAConsumerTimeoutRepeatsOnlyTheOverdueMessage(t *testing.T) {
 			return // before 4.3, it closes the channel
 		}
 		p := newFixture(t, r)
-		p.declare("orders", amqp.Table{"x-queue-type": "quorum", "x-consumer-timeout": 4000})
+		p.declareWith("orders", amqp.Table{"x-queue-type": "quorum", "x-consumer-timeout": 4000})
 		ran, finish, over := &runCounter{}, make(chan struct{}), make(chan struct{})
 		c := p.runConsumer(p.open(), holdfast.ConsumerConfig{
 			Queue: "orders", Concurrency: 5, Prefetch: 5, Policy: holdfast.Policy{Tries: 1, Ladder: []time.Duration{time.Hour}},
@@ -38,7 +38,7 @@ func TestAConsumerTimeoutRepeatsOnlyTheOverdueMessage(t *testing.T) {
 			},
 		})
 		send := func(body string) {
-			p.publish("", "orders", amqp.Publishing{Body: []byte(body)})
+			p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte(body)})
 			testenv.Eventually(t, waitTimeout, body+" to start", func() bool { return ran.of(body) > 0 })
 		}
 		send("slow")

@@ -16,9 +16,9 @@ import (
 func TestAMessageAboveTheSizeLimitGetsAllItsAttempts(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		for _, id := range []string{"waits", "flaky", "bad"} {
-			p.publish("", "orders", amqp.Publishing{MessageId: id, Body: make([]byte, 128<<10)})
+			p.publish(defaultExchange, "orders", amqp.Publishing{MessageId: id, Body: make([]byte, 128<<10)})
 		}
 		p.wantDepth("orders", 3)
 		p.setMaxMessage(64 << 10)

@@ -56,7 +56,7 @@ func TestParkWhateverTheBrokerTook(t *testing.T) {
 // park publishes m, parks it, and returns what was parked.
 func (p *fixture) park(s broker.Session, m amqp.Publishing) amqp.Delivery {
 	p.Helper()
-	p.publish("", "orders", m)
+	p.publish(defaultExchange, "orders", m)
 	d := p.receive(s)
 	p.mustSettle(d, broker.Settlement{Fate: broker.FatePark, Capture: longCapture(d)})
 	got := p.get("orders.parked")
@@ -74,7 +74,7 @@ func (p *fixture) park(s broker.Session, m amqp.Publishing) amqp.Delivery {
 func TestParkTheLargestBody(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		largest := 16 << 20
 		if r.Name == "rabbitmq3" {
 			largest = 128 << 20
@@ -101,11 +101,11 @@ func (p *fixture) setMaxMessage(size int) {
 func TestReplyThatIsTooLarge(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", nil)
+		p.declare("orders")
 		p.setMaxMessage(1000)
 		s := p.session(p.open(), broker.Subscription{Queue: "orders", Replies: true, ReplyTo: []string{"answers"}})
 		p.consume(s, 1)
-		p.publish("", "orders", amqp.Publishing{ReplyTo: "answers"})
+		p.publish(defaultExchange, "orders", amqp.Publishing{ReplyTo: "answers"})
 		err := p.settle(p.receive(s), broker.Settlement{Fate: broker.FateDone, Reply: &broker.Reply{Body: make([]byte, 1001)}})
 		if !errors.Is(err, broker.ErrUnsupported) || s.Err() != nil {
 			t.Errorf("%v, session: %v", err, s.Err())
@@ -119,12 +119,12 @@ func TestParkOnceALimitIsGone(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", nil)
+		p.declare("orders")
 		p.broker.Ctl(p, "set_policy", "-p", p.vhost(), "limit", "parked$", `{"max-length": 1, "overflow": "reject-publish"}`)
 		s := p.session(p.open(), broker.Subscription{Queue: "orders"})
 		p.consume(s, 1)
 		for err := error(nil); err == nil; {
-			p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
+			p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a")})
 			d := p.receive(s)
 			park := broker.Settlement{Fate: broker.FatePark, Capture: capture(d)}
 			if err = p.settle(d, park); err != nil {

@@ -62,12 +62,12 @@ func TestParkAboveALoweredLimit(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		const limit, small, parts = 3000, 20, 2 + 3 + 334 + 2
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		bodies := map[string][]byte{"retry": noise(limit + 1), "hold": noise(3 * limit), "park": noise(1_000_000), "held": noise(limit + 1)}
 		for i := range small {
 			bodies[fmt.Sprint(i)] = noise(limit)
 		}
-		p.publish("", "orders", amqp.Publishing{MessageId: "held", Body: bodies["held"]})
+		p.publish(defaultExchange, "orders", amqp.Publishing{MessageId: "held", Body: bodies["held"]})
 		s := p.session(p.open(), broker.Subscription{Queue: "orders", Hold: time.Hour})
 		p.consume(s, 1)
 		d := p.receive(s)
@@ -75,7 +75,7 @@ func TestParkAboveALoweredLimit(t *testing.T) {
 		closeSession(p, s)
 		for id, body := range bodies {
 			if id != "held" {
-				p.publish("", "orders", amqp.Publishing{MessageId: id, Body: body})
+				p.publish(defaultExchange, "orders", amqp.Publishing{MessageId: id, Body: body})
 			}
 		}
 
@@ -147,7 +147,7 @@ func (p *fixture) putParts(queue string, messages ...string) {
 		if _, err := fmt.Sscan(m, &body, &number, &parts, &id); err == nil {
 			headers[broker.HeaderPart] = number + " of " + parts + " " + id
 		}
-		p.publish("", queue, amqp.Publishing{Headers: headers, Body: []byte(body)})
+		p.publish(defaultExchange, queue, amqp.Publishing{Headers: headers, Body: []byte(body)})
 	}
 }
 
@@ -161,8 +161,8 @@ func bodiesOf(list []*broker.Stored) (bodies []string) {
 // Parts can be mixed with others, out of order, there twice, or left behind by a consumer that died.
 func TestSiftJoinsParts(t *testing.T) {
 	eachFixture(t, func(p *fixture) {
-		p.declare("orders", quorum)
-		p.declare("orders.parked", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 1000})
+		p.declareWith("orders", quorum)
+		p.declareWith("orders.parked", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 1000})
 		p.putParts("orders.parked", "b 2 3 x", "d 1 2 y", "one", "stray 1 2 z", "a 1 3 x", "a 1 3 x", "e 2 2 y", "c 3 3 x", "two", "odd 3 2 y")
 		p.wantDepth("orders.parked", 10)
 		b := p.open()
@@ -190,7 +190,7 @@ func TestSiftJoinsParts(t *testing.T) {
 // Somebody moves parts back by hand, or a failure store takes them in and gives them back.
 func TestNoHandlerGetsAPart(t *testing.T) {
 	eachFixture(t, func(p *fixture) {
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		b := p.open()
 		closeSession(p, p.session(b, broker.Subscription{Queue: "orders"})) // declares the parked queue
 		p.putParts("orders", "a 1 2 x", "b 2 2 x")

@@ -21,7 +21,7 @@ func TestPausesOfASingleActiveConsumer(t *testing.T) {
 			t.Run(kind, func(t *testing.T) {
 				t.Parallel()
 				p := newFixture(t, r)
-				p.declare("orders", amqp.Table{"x-queue-type": kind, "x-single-active-consumer": true})
+				p.declareWith("orders", amqp.Table{"x-queue-type": kind, "x-single-active-consumer": true})
 				var mu sync.Mutex
 				var ran []int
 				const messages = 1000 // TestAPauseKeepsTheOrderOfASingleActiveConsumer has the rule; this has the brokers
@@ -36,7 +36,7 @@ func TestPausesOfASingleActiveConsumer(t *testing.T) {
 					t.Fatal(err)
 				}
 				for i := range messages {
-					p.publish("", "orders", amqp.Publishing{Body: []byte(strconv.Itoa(i))})
+					p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte(strconv.Itoa(i))})
 				}
 				p.runWorker(func(holdfast.Observer) (worker, error) { return c, nil })
 				paused := false
@@ -80,7 +80,7 @@ func TestAPauseKeepsTheOrderOfAQueueThatExpires(t *testing.T) {
 
 func pauseBeyondExpiry(p *fixture, kind string) {
 	const expires, messages = 6000, 30
-	p.declare("orders", amqp.Table{"x-queue-type": kind, "x-single-active-consumer": true, "x-expires": expires})
+	p.declareWith("orders", amqp.Table{"x-queue-type": kind, "x-single-active-consumer": true, "x-expires": expires})
 	if _, err := p.plain.Consume("orders", "keeps it", false, false, false, false, nil); err != nil {
 		p.Fatal(err)
 	}
@@ -104,9 +104,9 @@ func pauseBeyondExpiry(p *fixture, kind string) {
 		p.Fatal(err)
 	}
 	for i := range messages {
-		p.publish("", "orders", amqp.Publishing{Body: []byte(strconv.Itoa(i))})
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte(strconv.Itoa(i))})
 	}
-	p.declare("nobody's", amqp.Table{"x-queue-type": "quorum", "x-expires": expires}) // each passive declaration would renew a classic one
+	p.declareWith("nobody's", amqp.Table{"x-queue-type": "quorum", "x-expires": expires}) // each passive declaration would renew a classic one
 	other := newQueueChecker(p)
 	testenv.Eventually(p, waitTimeout, "a queue without a consumer expires", func() bool { return !other.exists("nobody's") })
 	c.Resume()

@@ -2,7 +2,6 @@ package rabbitmq_test
 
 import (
 	"context"
-	"net/http"
 	"sync/atomic"
 	"testing"
 
@@ -14,8 +13,8 @@ import (
 
 func (p *fixture) setQueuePolicy(queue string, definition map[string]any) {
 	p.Helper()
-	p.broker.Management(p, http.MethodPut, "/api/policies/"+p.vhost()+"/"+queue,
-		map[string]any{"pattern": "^" + queue + "$", "apply-to": "queues", "definition": definition}, nil)
+	p.broker.ManagementPut(p, "/api/policies/"+p.vhost()+"/"+queue,
+		map[string]any{"pattern": "^" + queue + "$", "apply-to": "queues", "definition": definition})
 }
 
 // crashHolding takes n messages on a channel that then ends.
@@ -39,7 +38,7 @@ func TestADeliveryLimitInAPolicyCostsNoInnocent(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
 		p.setQueuePolicy("orders", map[string]any{"delivery-limit": 2})
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		p.fill("orders", 3)
 		p.crashHolding("orders", 3)
 		p.crashHolding("orders", 3)

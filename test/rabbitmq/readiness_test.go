@@ -34,7 +34,7 @@ func (p *fixture) newConsumerSet(b *rabbitmq.Broker, queues ...string) *consumer
 	p.Helper()
 	var all []health.Checker
 	for _, queue := range queues {
-		p.declare(queue, quorum)
+		p.declareWith(queue, quorum)
 		p.runWorker(func(o holdfast.Observer) (worker, error) {
 			c, err := holdfast.NewConsumer(b, holdfast.ConsumerConfig{
 				Queue: queue, Observer: o, Handler: func(context.Context, *holdfast.Message) error { return nil },
@@ -91,7 +91,7 @@ func TestAConsumerThatDoesNotComeBackIsNotReady(t *testing.T) {
 		}
 		permit := func(read string) {
 			path := "/api/permissions/" + url.PathEscape(p.vhost()) + "/" + url.PathEscape(u.User.Username())
-			r.Management(t, http.MethodPut, path, map[string]string{"configure": ".*", "write": ".*", "read": read}, nil)
+			r.ManagementPut(t, path, map[string]string{"configure": ".*", "write": ".*", "read": read})
 		}
 		c := p.newConsumerSet(p.open(func(cfg *rabbitmq.Config) { cfg.URL = userURL }), "q1", "q2", "q3", "q4", "q5")
 		permit("^(?!q3$)")
@@ -102,7 +102,7 @@ func TestAConsumerThatDoesNotComeBackIsNotReady(t *testing.T) {
 		c.wantNotReady()
 		for i := range 5 {
 			queue := fmt.Sprintf("q%d", i+1)
-			p.publish("", queue, amqp.Publishing{Body: []byte("a")})
+			p.publish(defaultExchange, queue, amqp.Publishing{Body: []byte("a")})
 			p.wantDepth(queue, 0)
 		}
 	})
@@ -118,9 +118,9 @@ func TestAQueueDeletedUnderItsConsumerIsNotReady(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.wantNotReady("deleted: not_attached")
-		p.declare("deleted", quorum)
+		p.declareWith("deleted", quorum)
 		c.wantNotReady()
-		p.publish("", "deleted", amqp.Publishing{Body: []byte("a")})
+		p.publish(defaultExchange, "deleted", amqp.Publishing{Body: []byte("a")})
 		p.wantDepth("deleted", 0)
 	})
 }
@@ -131,9 +131,9 @@ func TestTheBrake(t *testing.T) {
 		for kind, args := range map[string]amqp.Table{"quorum": quorum, "classic": nil} {
 			t.Run(kind, func(t *testing.T) {
 				p := newFixture(t, r)
-				p.declare("orders", args)
+				p.declareWith("orders", args)
 				for i := range 200 {
-					p.publish("", "orders", amqp.Publishing{MessageId: fmt.Sprint(i), Body: []byte("a")})
+					p.publish(defaultExchange, "orders", amqp.Publishing{MessageId: fmt.Sprint(i), Body: []byte("a")})
 				}
 				p.wantDepth("orders", 200)
 				var well atomic.Bool
@@ -217,7 +217,7 @@ func TestAQueueThatExpiresOutlivesAStandstill(t *testing.T) {
 				t.Parallel()
 				p := newFixture(t, r)
 				expires := amqp.Table{"x-queue-type": "quorum", "x-expires": 5000} // each passive declaration would renew a classic one
-				p.declare("orders", expires)
+				p.declareWith("orders", expires)
 				if _, err := p.plain.Consume("orders", "keeps it", false, false, false, false, nil); err != nil {
 					t.Fatal(err)
 				}
@@ -233,10 +233,10 @@ func TestAQueueThatExpiresOutlivesAStandstill(t *testing.T) {
 				}
 				const n = 30
 				for range n {
-					p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
+					p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a")})
 				}
 				told.wantEvents(c.event, 1)
-				p.declare("nobody's", expires)
+				p.declareWith("nobody's", expires)
 				other := newQueueChecker(p)
 				testenv.Eventually(t, waitTimeout, "a queue without a consumer expires", func() bool { return !other.exists("nobody's") })
 				told.stop()
@@ -251,7 +251,7 @@ func TestAQueueMadeAgainAtOnceIsConsumed(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		b := p.open()
 		const n = 20
 		p.fill("orders", n)
@@ -266,9 +266,9 @@ func TestAQueueMadeAgainAtOnceIsConsumed(t *testing.T) {
 		if _, err := p.plain.QueueDelete("orders", false, false, false); err != nil {
 			t.Fatal(err)
 		}
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		for range n {
-			p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
+			p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a")})
 		}
 		go func() {
 			for d, err := first, error(nil); err == nil; d, err = s.Receive(t.Context()) {

@@ -40,7 +40,7 @@ func TestAConsumerContinuesAfterAnUnconvertibleMessage(t *testing.T) {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				p := newFixture(t, r)
-				p.declare("orders", args)
+				p.declareWith("orders", args)
 				const good = 50
 				bad := map[int][]byte{
 					0: properties10(6, text10(0xb3, strings.Repeat("x", 300))), // the connection ends before the consumer is there
@@ -50,7 +50,7 @@ func TestAConsumerContinuesAfterAnUnconvertibleMessage(t *testing.T) {
 					if section := bad[i]; section != nil {
 						p.publish10("orders", section, body10(fmt.Sprint("bad ", i)))
 					}
-					p.publish("", "orders", amqp.Publishing{Body: fmt.Append(nil, i)})
+					p.publish(defaultExchange, "orders", amqp.Publishing{Body: fmt.Append(nil, i)})
 				}
 				p.wantDepth("orders", good+3)
 				ran := &runCounter{}
@@ -97,7 +97,7 @@ func TestAnAMQP10MessageCannotForgeItsOrigin(t *testing.T) {
 			return
 		}
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		text := func(s string) []byte { return text10(0xb1, s) }
 		death := compound10(0xd1, text("exchange"), text("holdfast.return"), text("queue"), text("orders"), text("reason"), text("rejected"))
 		forged := [][]byte{text("id"), uuid10}
@@ -125,13 +125,13 @@ func TestAConsumerContinuesAfterAnUndeliverableMessage(t *testing.T) {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				p := newFixture(t, r)
-				p.declare("orders", args)
+				p.declareWith("orders", args)
 				const good = 20
 				for i := range good {
 					if i == 0 || i == 12 {
 						p.publish10("orders", undeliverable10, body10("lost"))
 					}
-					p.publish("", "orders", amqp.Publishing{Body: fmt.Append(nil, i)})
+					p.publish(defaultExchange, "orders", amqp.Publishing{Body: fmt.Append(nil, i)})
 				}
 				p.wantDepth("orders", good+2)
 				ran := &runCounter{}
@@ -164,8 +164,8 @@ func TestWhatCannotBeReadCutsOffNoOtherQueue(t *testing.T) {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				p := newFixture(t, r)
-				p.declare("open", nil)
-				p.declare("orders", quorum)
+				p.declare("open")
+				p.declareWith("orders", quorum)
 				b := p.open()
 				nothing := func(context.Context, *holdfast.Message) error { return nil }
 				strangers := p.runConsumer(b, holdfast.ConsumerConfig{Queue: "open", Handler: nothing})
@@ -196,7 +196,7 @@ func TestAFullQueueContinuesAfterAnUnconvertibleMessage(t *testing.T) {
 			return
 		}
 		p := newFixture(t, r)
-		p.declare("orders", amqp.Table{"x-max-length": 20, "x-overflow": "reject-publish"})
+		p.declareWith("orders", amqp.Table{"x-max-length": 20, "x-overflow": "reject-publish"})
 		p.publish10("orders", map10(0x74, "id", uuid10), body10("bad"))
 		conn, err := amqp.Dial(p.url)
 		if err != nil {
@@ -246,9 +246,9 @@ func TestAnotherConsumerIsTheActiveOne(t *testing.T) {
 			return
 		}
 		p := newFixture(t, r)
-		p.declare("orders", amqp.Table{"x-queue-type": "quorum", "x-single-active-consumer": true})
-		p.declare("other", quorum)
-		p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
+		p.declareWith("orders", amqp.Table{"x-queue-type": "quorum", "x-single-active-consumer": true})
+		p.declareWith("other", quorum)
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a")})
 		feed, err := p.plain.Consume("orders", "active", false, false, false, false, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -278,7 +278,7 @@ func TestAnotherConsumerIsTheActiveOne(t *testing.T) {
 		if err := p.plain.Cancel("active", false); err != nil {
 			t.Fatal(err)
 		}
-		p.publish("", "orders", amqp.Publishing{Body: []byte("b")})
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("b")})
 		testenv.Eventually(t, waitTimeout, "the next in line runs", func() bool { return ran.of("b") == 1 })
 	})
 }
@@ -299,14 +299,14 @@ func TestRepairOfAFaultHiddenFromAMQP10(t *testing.T) {
 				p := newFixture(t, r)
 				const good = 12
 				for _, queue := range []string{"orders", "looked"} {
-					p.declare(queue, args)
-					p.declare("before "+queue, amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue, "x-message-ttl": 1})
+					p.declareWith(queue, args)
+					p.declareWith("before "+queue, amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue, "x-message-ttl": 1})
 					for i := range good {
 						if i == 0 || i == 5 {
 							p.publish10("before "+queue, map10(0x72, "x-first-death-queue", uuid10), body10(fmt.Sprint("hidden ", i)))
 							p.wantDepth(queue, i+i/5+1)
 						}
-						p.publish("", queue, amqp.Publishing{Body: fmt.Append(nil, i), Headers: amqp.Table{"list": []any{"only 0.9.1 has it"}}})
+						p.publish(defaultExchange, queue, amqp.Publishing{Body: fmt.Append(nil, i), Headers: amqp.Table{"list": []any{"only 0.9.1 has it"}}})
 						if i == 4 {
 							p.wantDepth(queue, i+2)
 						}
@@ -351,7 +351,7 @@ func TestRepairWithoutAMQP10(t *testing.T) {
 			return
 		}
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		p.publish10("orders", map10(0x74, "id", uuid10), body10("bad"))
 		p.wantDepth("orders", 1)
 		u, err := url.Parse(p.url)
@@ -423,16 +423,16 @@ func TestSiftOfWhatTheBrokerCannotConvert(t *testing.T) {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				p := newFixture(t, r)
-				p.declare("orders", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead", "x-message-ttl": 1})
-				p.declare("dead", args)
-				p.declare("target", nil)
+				p.declareWith("orders", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead", "x-message-ttl": 1})
+				p.declareWith("dead", args)
+				p.declare("target")
 				const good = 600 // more than a scan takes at once
 				for i := range good {
 					if i == 5 || i == 500 {
 						p.publish10("orders", map10(0x74, "id", uuid10), body10("bad"))
 						p.wantDepth("dead", i+i/500+1)
 					}
-					p.publish("", "orders", amqp.Publishing{Body: fmt.Append(nil, i)})
+					p.publish(defaultExchange, "orders", amqp.Publishing{Body: fmt.Append(nil, i)})
 					if i == 4 || i == 499 {
 						p.wantDepth("dead", i+1+i/499)
 					}
@@ -473,13 +473,13 @@ func TestSiftOfAnUndeliverableMessage(t *testing.T) {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				p := newFixture(t, r)
-				p.declare("dead", args)
+				p.declareWith("dead", args)
 				const good = 30
 				for i := range good {
 					if i == 0 || i == 17 {
 						p.publish10("dead", undeliverable10, body10("lost"))
 					}
-					p.publish("", "dead", amqp.Publishing{Body: fmt.Append(nil, i)})
+					p.publish(defaultExchange, "dead", amqp.Publishing{Body: fmt.Append(nil, i)})
 				}
 				p.wantDepth("dead", good+2)
 				seen := map[string]int{}
@@ -524,8 +524,8 @@ func TestWhatTheBrokerCannotConvert(t *testing.T) {
 			return
 		}
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
-		p.declare("probe", nil)
+		p.declareWith("orders", quorum)
+		p.declare("probe")
 		want := map[string]bool{}
 		for name, section := range oddSections() {
 			p.publish10("probe", section, body10(name))
@@ -534,7 +534,7 @@ func TestWhatTheBrokerCannotConvert(t *testing.T) {
 		}
 		// What it takes over 0.9.1 it converts for our scan.
 		want["own"] = true
-		p.publish("", "orders", amqp.Publishing{
+		p.publish(defaultExchange, "orders", amqp.Publishing{
 			Body: []byte("own"), Type: "a", MessageId: strings.Repeat("x", 200), ContentType: "a", Priority: 3, Expiration: "3600000", Timestamp: time.Now(),
 			Headers: amqp.Table{
 				"decimal": amqp.Decimal{Scale: 1, Value: 2}, "list": []any{int64(1), amqp.Table{"a": []any{nil, true}}},

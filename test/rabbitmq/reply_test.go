@@ -22,15 +22,15 @@ func TestReplies(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
-		p.declare("answers", nil)
+		p.declareWith("orders", quorum)
+		p.declare("answers")
 		told := &notices{}
 		b := p.open()
 		s := p.session(b, broker.Subscription{Queue: "orders", Replies: true, ReplyTo: []string{"answers", "gone*"}, Notify: told.add})
 		p.consume(s, 1)
 		answer := &broker.Reply{Body: []byte("42"), ContentType: "text/plain", Type: "answer", Headers: map[string]any{"n": 1}}
 		for _, to := range []string{"answers", "gone"} {
-			p.publish("", "orders", amqp.Publishing{Body: []byte("?"), ReplyTo: to, CorrelationId: "c1"})
+			p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("?"), ReplyTo: to, CorrelationId: "c1"})
 			p.mustSettle(p.receive(s), broker.Settlement{Fate: broker.FateDone, Reply: answer})
 		}
 		got := p.get("answers")
@@ -40,7 +40,7 @@ func TestReplies(t *testing.T) {
 		if gone := told.of(broker.NoticeReplyUnrouted); len(gone) != 1 || gone[0] != "gone" {
 			t.Errorf("unrouted: %v", gone)
 		}
-		p.publish("", "orders", amqp.Publishing{Body: []byte("?"), ReplyTo: "answers", CorrelationId: "c2"})
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("?"), ReplyTo: "answers", CorrelationId: "c2"})
 		d := p.receive(s)
 		bad := &broker.Reply{Headers: map[string]any{"c": make(chan int)}}
 		wantErr(t, p.settle(d, broker.Settlement{Fate: broker.FateDone, Reply: bad}), broker.ErrUnsupported)
@@ -57,7 +57,7 @@ func TestReplies(t *testing.T) {
 		}
 
 		without := p.session(b, broker.Subscription{Queue: "answers"})
-		p.publish("", "answers", amqp.Publishing{Body: []byte("?"), ReplyTo: "answers"})
+		p.publish(defaultExchange, "answers", amqp.Publishing{Body: []byte("?"), ReplyTo: "answers"})
 		p.consume(without, 1)
 		wantErr(t, p.settle(p.receive(without), broker.Settlement{Fate: broker.FateDone, Reply: answer}), broker.ErrUnsupported)
 	})
@@ -69,15 +69,15 @@ func TestReplyGoesWhereItMay(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
-		p.declare("payouts", nil)
-		p.declare("answers.shop", nil)
+		p.declareWith("orders", quorum)
+		p.declare("payouts")
+		p.declare("answers.shop")
 		told := &notices{}
 		s := p.session(p.open(), broker.Subscription{Queue: "orders", Replies: true, ReplyTo: []string{"answers.*"}, Notify: told.add})
 		p.consume(s, 1)
 		reply := broker.Settlement{Fate: broker.FateDone, Reply: &broker.Reply{Body: []byte("1")}}
 
-		p.publish("", "orders", amqp.Publishing{ReplyTo: "payouts"})
+		p.publish(defaultExchange, "orders", amqp.Publishing{ReplyTo: "payouts"})
 		d := p.receive(s)
 		wantErr(t, p.settle(d, reply), broker.ErrUnsupported, "payouts")
 		p.mustSettle(d, broker.Settlement{Fate: broker.FateDone})
@@ -91,7 +91,7 @@ func TestReplyGoesWhereItMay(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, to := range []string{own.Name, "answers.shop", "amq.rabbitmq.reply-to"} {
-			p.publish("", "orders", amqp.Publishing{ReplyTo: to})
+			p.publish(defaultExchange, "orders", amqp.Publishing{ReplyTo: to})
 			p.mustSettle(p.receive(s), reply)
 		}
 		p.get(own.Name)
@@ -116,7 +116,7 @@ func TestLostRepliesAreMatched(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("requests", quorum)
+		p.declareWith("requests", quorum)
 		answers, err := p.plain.QueueDeclare("", true, false, true, false, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -128,7 +128,7 @@ func TestLostRepliesAreMatched(t *testing.T) {
 				to = fmt.Sprintf("amq.gen-gone.%d", i)
 			}
 			// A message id may repeat: nothing may be matched by it.
-			p.publish("", "requests", amqp.Publishing{Body: []byte("?"), ReplyTo: to, CorrelationId: strconv.Itoa(i), MessageId: "same"})
+			p.publish(defaultExchange, "requests", amqp.Publishing{Body: []byte("?"), ReplyTo: to, CorrelationId: strconv.Itoa(i), MessageId: "same"})
 		}
 		w := p.runConsumer(p.open(), holdfast.ConsumerConfig{
 			Queue: "requests", Prefetch: 200, Concurrency: 50,
@@ -165,8 +165,8 @@ func TestReplyThatTheCallerRefuses(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
 		full := amqp.Table{"x-max-length": int32(0), "x-overflow": "reject-publish"}
-		p.declare("requests", nil)
-		p.declare("answers", full)
+		p.declare("requests")
+		p.declareWith("answers", full)
 		own, err := p.plain.QueueDeclare("", true, false, true, false, full)
 		if err != nil {
 			t.Fatal(err)
@@ -175,9 +175,9 @@ func TestReplyThatTheCallerRefuses(t *testing.T) {
 		s := p.session(p.open(), broker.Subscription{Queue: "requests", Replies: true, ReplyTo: []string{"answers"}, Notify: told.add})
 		p.consume(s, 1)
 		done := broker.Settlement{Fate: broker.FateDone, Reply: &broker.Reply{Body: []byte("42")}}
-		p.publish("", "requests", amqp.Publishing{ReplyTo: own.Name})
+		p.publish(defaultExchange, "requests", amqp.Publishing{ReplyTo: own.Name})
 		p.mustSettle(p.receive(s), done)
-		p.publish("", "requests", amqp.Publishing{ReplyTo: "answers"})
+		p.publish(defaultExchange, "requests", amqp.Publishing{ReplyTo: "answers"})
 		wantErr(t, p.settle(p.receive(s), done), broker.ErrRefused)
 		if lost := told.of(broker.NoticeReplyUnrouted); len(lost) != 1 || lost[0] != own.Name {
 			t.Errorf("told as lost: %v", lost)

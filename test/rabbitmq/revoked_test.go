@@ -42,7 +42,7 @@ func TestARevokedWritePermissionStopsNoHealthyMessage(t *testing.T) {
 				r.Ctl(t, "close_all_connections", "--vhost", p.vhost(), "cut by a test")
 				p.connect()
 				for _, id := range []string{"flaky", "a", "b"} {
-					p.publish("", "orders", amqp.Publishing{MessageId: id})
+					p.publish(defaultExchange, "orders", amqp.Publishing{MessageId: id})
 				}
 				c.wantEvents(holdfast.EventDone, 2)
 				c.wantEvents(holdfast.EventUnsettled, 1)

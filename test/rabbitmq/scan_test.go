@@ -36,7 +36,7 @@ func keep(context.Context, *broker.Stored) (broker.Action, error) { return broke
 func (p *fixture) fill(queue string, n int) {
 	p.Helper()
 	for i := range n {
-		p.publish("", queue, amqp.Publishing{Body: []byte(strconv.Itoa(i)), Headers: amqp.Table{"n": int64(i)}})
+		p.publish(defaultExchange, queue, amqp.Publishing{Body: []byte(strconv.Itoa(i)), Headers: amqp.Table{"n": int64(i)}})
 	}
 	p.wantDepth(queue, n)
 }
@@ -88,7 +88,7 @@ func TestDepthTellsHowLongMessagesStay(t *testing.T) {
 				if ttl > 0 {
 					args["x-message-ttl"] = ttl.Milliseconds()
 				}
-				p.declare(queue, args)
+				p.declareWith(queue, args)
 				if depth, err := b.Depth(t.Context(), queue); err != nil || depth.Keeps != ttl {
 					t.Errorf("%s: it keeps messages for %v, and %v, %v is told", queue, ttl, depth.Keeps, err)
 				}
@@ -102,7 +102,7 @@ func TestBrowsingWithoutPermission(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("theirs", nil)
+		p.declare("theirs")
 		p.fill("theirs", 1)
 		stranger := p.open(func(conf *rabbitmq.Config) { conf.URL = r.User(t, p.url, "stranger", "^$", "^$", "^$") })
 		_, err := stranger.Sift(t.Context(), "theirs", broker.SiftOptions{}, keep)
@@ -149,7 +149,7 @@ func TestSiftSomeOutOfTheMiddle(t *testing.T) {
 	t.Parallel()
 	eachSource(t, func(p *fixture, kind string) {
 		const n = 1000
-		p.declare("target", nil)
+		p.declare("target")
 		p.fill("orders", n)
 		told := 0
 		sifted, err := p.open().Sift(p.Context(), "orders", broker.SiftOptions{Settled: func(broker.Sifted) { told++ }},
@@ -192,7 +192,7 @@ func TestSiftsToOneQueueAtOnce(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("target", quorum)
+		p.declareWith("target", quorum)
 		one, other := p.open(), p.open()
 		brokers := []*rabbitmq.Broker{one, one, other}
 		const n = 50
@@ -201,7 +201,7 @@ func TestSiftsToOneQueueAtOnce(t *testing.T) {
 		var wg sync.WaitGroup
 		for i, b := range brokers {
 			parked := fmt.Sprintf("parked.%d", i)
-			p.declare(parked, nil)
+			p.declare(parked)
 			p.fill(parked, n)
 			wg.Go(func() {
 				sifted, err := b.Sift(p.Context(), parked, broker.SiftOptions{}, func(ctx context.Context, m *broker.Stored) (broker.Action, error) {
@@ -242,8 +242,8 @@ func TestSiftCut(t *testing.T) {
 		if r.Name != "rabbitmq3" {
 			endless = amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int32(-1)}
 		}
-		p.declare("parked", endless)
-		p.declare("target", quorum)
+		p.declareWith("parked", endless)
+		p.declareWith("target", quorum)
 		const n = 400
 		p.fill("parked", n)
 		proxy, through := faultproxy.Before(t, p.url)
@@ -289,8 +289,8 @@ func TestSiftCutAfterItsRemovals(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("parked", nil)
-		p.declare("target", nil)
+		p.declare("parked")
+		p.declare("target")
 		p.fill("parked", 2)
 		proxy, through := faultproxy.Before(t, p.url)
 		removed := make(chan struct{}, 2)
@@ -315,7 +315,7 @@ func TestSiftCutAfterItsDrops(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("parked", nil)
+		p.declare("parked")
 		p.fill("parked", 2)
 		proxy, through := faultproxy.Before(t, p.url)
 		removed := make(chan struct{}, 2)
@@ -341,7 +341,7 @@ func TestSiftRemovesWhatItHasCopied(t *testing.T) {
 	t.Parallel()
 	eachSource(t, func(p *fixture, _ string) {
 		const n = 300 // more than one window
-		p.declare("target", nil)
+		p.declare("target")
 		p.fill("orders", n)
 		copied := make(chan int, n)
 		sifted, err := p.open().Sift(p.Context(), "orders", broker.SiftOptions{Settled: func(s broker.Sifted) { copied <- s.Copied }},
@@ -376,7 +376,7 @@ func (p *fixture) awaitNoUnacked(queue string) {
 func TestSiftFailures(t *testing.T) {
 	t.Parallel()
 	eachSource(t, func(p *fixture, kind string) {
-		p.declare("full", amqp.Table{"x-max-length": 0, "x-overflow": "reject-publish"})
+		p.declareWith("full", amqp.Table{"x-max-length": 0, "x-overflow": "reject-publish"})
 		p.fill("orders", 10)
 		b := p.open()
 		errStop := errors.New("enough")
@@ -412,8 +412,8 @@ func TestSiftGoesOnAfterCopiesThatFail(t *testing.T) {
 	t.Parallel()
 	eachSource(t, func(p *fixture, _ string) {
 		const n = 1200
-		p.declare("full", amqp.Table{"x-max-length": 0, "x-overflow": "reject-publish"})
-		p.declare("target", nil)
+		p.declareWith("full", amqp.Table{"x-max-length": 0, "x-overflow": "reject-publish"})
+		p.declare("target")
 		p.fill("orders", n)
 		ways := []struct {
 			to    broker.Target
@@ -456,7 +456,7 @@ func TestReplayPushesNothingOut(t *testing.T) {
 	eachSource(t, func(p *fixture, source string) {
 		small := amqp.Table{"x-max-length": 60, "x-overflow": "reject-publish-dlx"}
 		maps.Copy(small, sources[source])
-		p.declare("small", small)
+		p.declareWith("small", small)
 		p.fill("orders", 100)
 		o := triage.ReplayOptions{Queue: "small", Force: true}
 		p.wantReplay("orders", o, 60, 40)
@@ -486,12 +486,12 @@ func (p *fixture) wantReplay(from string, o triage.ReplayOptions, moved, overflo
 func TestReplayPushesNothingOut_of_the_queue_that_an_exchange_leads_to(t *testing.T) {
 	t.Parallel()
 	eachSource(t, func(p *fixture, source string) {
-		p.declare("dead", nil)
+		p.declare("dead")
 		small := amqp.Table{"x-max-length": 60, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
 		maps.Copy(small, sources[source])
-		p.declare("small", small)
+		p.declareWith("small", small)
 		for range 100 {
-			p.publish("", "small", amqp.Publishing{})
+			p.publish(defaultExchange, "small", amqp.Publishing{})
 		}
 		p.wantDepth("dead", 40)
 		p.wantReplay("dead", triage.ReplayOptions{Route: triage.RouteOrigin, AcceptOrigin: true}, 0, 40)
@@ -504,14 +504,14 @@ func TestReplayPushesNothingOut_that_came_meanwhile(t *testing.T) {
 	eachSource(t, func(p *fixture, source string) {
 		small := amqp.Table{"x-max-length": 10}
 		maps.Copy(small, sources[source])
-		p.declare("small", small)
+		p.declareWith("small", small)
 		p.fill("orders", 10)
 		o := triage.ReplayOptions{Queue: "small", Force: true}
 		o.Rate = 0.5
 		o.Veto = func(m *broker.Stored, _ broker.Action) (string, error) {
 			if m.Position == 1 {
 				for range 8 {
-					p.publish("", "small", amqp.Publishing{})
+					p.publish(defaultExchange, "small", amqp.Publishing{})
 				}
 				p.wantDepth("small", 9)
 			}
@@ -526,8 +526,8 @@ func TestReplayOfADeadLetter(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
-		p.declare("dead", nil)
+		p.declareWith("orders", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+		p.declare("dead")
 		p.bind("shop", "topic", "#", "orders")
 		p.publish("shop", "order.new", amqp.Publishing{Body: []byte("a"), Headers: amqp.Table{
 			"rejectionReason": "None", "kept": "yes",
@@ -612,8 +612,8 @@ func TestForgedCaptureInADeadLetterQueue(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead", "x-message-ttl": 1})
-		p.declare("dead", nil)
+		p.declareWith("orders", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead", "x-message-ttl": 1})
+		p.declare("dead")
 		p.bind("shop", "topic", "#", "orders")
 		forged := amqp.Table{}
 		(&broker.Capture{
@@ -622,8 +622,8 @@ func TestForgedCaptureInADeadLetterQueue(t *testing.T) {
 		p.publish("shop", "order.new", amqp.Publishing{Body: []byte("a"), Headers: forged})
 		p.wantDepth("dead", 1)
 		// Nor may it be put into a queue of ours by the default exchange.
-		p.declare("orders.parked", nil)
-		p.publish("", "orders.parked", amqp.Publishing{Body: []byte("a"), Headers: forged})
+		p.declare("orders.parked")
+		p.publish(defaultExchange, "orders.parked", amqp.Publishing{Body: []byte("a"), Headers: forged})
 		p.wantDepth("orders.parked", 1)
 		for _, queue := range []string{"dead", "orders.parked"} {
 			_, err := p.open().Sift(t.Context(), queue, broker.SiftOptions{}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
@@ -645,8 +645,8 @@ func TestForgedDeath(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
-		p.declare("dead", nil)
+		p.declareWith("orders", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+		p.declare("dead")
 		p.bind("shop", "topic", "#", "orders")
 		hearsay := r.Name == "rabbitmq3"
 		forge := func(exchange string) amqp.Table {
@@ -703,7 +703,7 @@ func TestDepth(t *testing.T) {
 		p := newFixture(t, r)
 		b := p.open()
 		for name, args := range map[string]amqp.Table{"quorum": quorum, "classic": nil} {
-			p.declare(name, args)
+			p.declareWith(name, args)
 			p.fill(name, 3)
 			depth, err := b.Depth(t.Context(), name)
 			charged := name == "quorum" && r.Name != "rabbitmq4"
@@ -720,7 +720,7 @@ func TestSiftEndsWithItsContext(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		p.fill("orders", 5)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -740,7 +740,7 @@ func TestSiftEndsWithItsContext(t *testing.T) {
 func TestTheKeyBeforeADelay(t *testing.T) {
 	t.Parallel()
 	eachSource(t, func(p *fixture, _ string) {
-		p.declare("delay", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "orders", "x-message-ttl": 1})
+		p.declareWith("delay", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "orders", "x-message-ttl": 1})
 		p.bind("shop", "topic", "#", "delay")
 		p.publish("shop", "invite.new", amqp.Publishing{Body: []byte("a")})
 		b := p.open()
@@ -765,10 +765,10 @@ func TestTheKeyBeforeADelay(t *testing.T) {
 func TestRejectedAfterADelay(t *testing.T) {
 	t.Parallel()
 	eachSource(t, func(p *fixture, _ string) {
-		p.declare("delay", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "work", "x-message-ttl": 1})
-		p.declare("work", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
-		p.declare("dead", nil)
-		p.publish("", "delay", amqp.Publishing{Body: []byte("a")})
+		p.declareWith("delay", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "work", "x-message-ttl": 1})
+		p.declareWith("work", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+		p.declare("dead")
+		p.publish(defaultExchange, "delay", amqp.Publishing{Body: []byte("a")})
 		p.wantDepth("work", 1)
 		p.reject("work")
 		p.wantDepth("dead", 1)
@@ -795,8 +795,8 @@ func TestSiftOutlastsTheConsumerTimeout(t *testing.T) {
 		}
 		p := newFixture(t, r)
 		const n, timeout = 40, 5 * time.Second
-		p.declare("target", nil)
-		p.declare("orders", amqp.Table{"x-queue-type": "quorum", "x-consumer-timeout": timeout.Milliseconds()})
+		p.declare("target")
+		p.declareWith("orders", amqp.Table{"x-queue-type": "quorum", "x-consumer-timeout": timeout.Milliseconds()})
 		p.fill("orders", n)
 		slow := time.NewTicker(2 * timeout / n)
 		defer slow.Stop()
@@ -821,7 +821,7 @@ func TestAForbiddenTargetStopsNoOther(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
 		for _, queue := range []string{"dead", "ours", "theirs", "half"} {
-			p.declare(queue, nil)
+			p.declare(queue)
 		}
 		user := r.User(t, p.url, "operator", ".*", "ours$|^half$", ".*")
 		p.wantOnlyFirstReplayed(user, broker.Target{Queue: "ours"}, broker.Target{Queue: "theirs"}, broker.Target{Queue: "half"})
@@ -856,8 +856,8 @@ func TestAForbiddenKeyStopsNoOther(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("dead", nil)
-		p.declare("ours", nil)
+		p.declare("dead")
+		p.declare("ours")
 		p.bind("open", "topic", "#", "ours")
 		p.bind("guarded", "topic", "#", "ours")
 		user := r.User(t, p.url, "operator", ".*", ".*", ".*")

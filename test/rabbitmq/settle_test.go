@@ -22,7 +22,7 @@ func eachSource(t *testing.T, f func(p *fixture, source string)) {
 			t.Run(kind, func(t *testing.T) {
 				t.Parallel()
 				p := newFixture(t, r)
-				p.declare("orders", args)
+				p.declareWith("orders", args)
 				f(p, kind)
 			})
 		}
@@ -35,7 +35,7 @@ func TestDone(t *testing.T) {
 		s := p.session(p.open(), broker.Subscription{Queue: "orders"})
 		const n = 200
 		for range n {
-			p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
+			p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a")})
 		}
 		p.consume(s, 50)
 		for range n {
@@ -88,7 +88,7 @@ func TestParkKeepsBodyAndHeaders(t *testing.T) {
 			"table": amqp.Table{"in": amqp.Table{"n": int64(1)}}, "array": []any{"a", int32(1), amqp.Table{"k": nil}},
 			"x-death": []any{amqp.Table{"queue": "orders", "reason": "expired", "exchange": "", "count": int64(1)}},
 		}
-		p.publish("", "orders", amqp.Publishing{
+		p.publish(defaultExchange, "orders", amqp.Publishing{
 			Body: body, Headers: headers, ContentType: "application/x", ContentEncoding: "none", CorrelationId: "c", ReplyTo: "r",
 			MessageId: "m", Type: "t", AppId: "app", UserId: "guest", Timestamp: at, Priority: 3, DeliveryMode: amqp.Transient,
 		})
@@ -143,7 +143,7 @@ func TestExpirationDoesNotShortenTheDelay(t *testing.T) {
 		const delay = 500 * time.Millisecond
 		s := p.session(p.open(), broker.Subscription{Queue: "orders", Rungs: []time.Duration{delay}})
 		p.consume(s, 1)
-		p.publish("", "orders", amqp.Publishing{Body: []byte("a"), Expiration: "50"})
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a"), Expiration: "50"})
 		d := p.receive(s)
 		start := time.Now()
 		p.mustSettle(d, broker.Settlement{Fate: broker.FateDelay, Delay: delay, Capture: capture(d)})
@@ -166,13 +166,13 @@ func TestCycleIsDropped(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
 		const ttl = int64(200)
-		p.declare("home", nil)
-		p.declare("cycle", amqp.Table{"x-message-ttl": ttl, "x-dead-letter-exchange": ""})
-		p.declare("control", amqp.Table{"x-message-ttl": ttl, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "home"})
+		p.declare("home")
+		p.declareWith("cycle", amqp.Table{"x-message-ttl": ttl, "x-dead-letter-exchange": ""})
+		p.declareWith("control", amqp.Table{"x-message-ttl": ttl, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "home"})
 		for range 2 {
-			p.publish("", "cycle", amqp.Publishing{Body: []byte("a")})
+			p.publish(defaultExchange, "cycle", amqp.Publishing{Body: []byte("a")})
 			p.wantDepth("cycle", 1)
-			p.publish("", "control", amqp.Publishing{Body: []byte("a")})
+			p.publish(defaultExchange, "control", amqp.Publishing{Body: []byte("a")})
 			p.get("home") // later than the other's time was up
 			p.wantDepth("cycle", 0)
 		}

@@ -18,8 +18,8 @@ func TestHandlerSlowerThanTheConsumerTimeout(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		lowerConsumerTimeout(t, r)
 		p := newFixture(t, r)
-		p.declare("slow", quorum)
-		p.declare("other", quorum)
+		p.declareWith("slow", quorum)
+		p.declareWith("other", quorum)
 		const n = 8
 		p.fill("slow", n)
 		b := p.open()
@@ -48,7 +48,7 @@ func TestHandlerSlowerThanTheConsumerTimeout(t *testing.T) {
 			},
 		})
 		publish := func(i int) {
-			p.publish("", "other", amqp.Publishing{Body: []byte(fmt.Sprint(i))})
+			p.publish(defaultExchange, "other", amqp.Publishing{Body: []byte(fmt.Sprint(i))})
 			other.wantEvents(holdfast.EventDone, i+1)
 		}
 		publish(0)

@@ -22,8 +22,8 @@ func TestSlowNetwork(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("scans", quorum)
-		p.publish("", "scans", amqp.Publishing{Body: make([]byte, 12<<20)})
+		p.declareWith("scans", quorum)
+		p.publish(defaultExchange, "scans", amqp.Publishing{Body: make([]byte, 12<<20)})
 		proxy, through := faultproxy.Before(t, p.url)
 		proxy.Slow(4 << 20)
 		b := p.open(func(c *rabbitmq.Config) { c.URL, c.CallTimeout, c.Heartbeat = through, 2*time.Second, 10*time.Second })
@@ -46,7 +46,7 @@ func TestStopOfASiftThatWaitsForAnAnswer(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		const halfWindow = 128 // a scan that has kept more ends its consumer
 		p := newFixture(t, r)
-		p.declare("scans", quorum)
+		p.declareWith("scans", quorum)
 		p.fill("scans", 3*halfWindow)
 		proxy, through := faultproxy.Before(t, p.url)
 		b := p.open(func(c *rabbitmq.Config) { c.URL, c.CallTimeout, c.Heartbeat = through, 10*time.Minute, 5*time.Minute })

@@ -38,14 +38,14 @@ func TestSourceArgumentsAreDetected(t *testing.T) {
 			"quorum with a single active":   {args: amqp.Table{"x-queue-type": "quorum", "x-single-active-consumer": true}, limit: byDefault, singleActive: true},
 			"quorum with several arguments": {args: amqp.Table{"x-queue-type": "quorum", "x-max-length": 9, "x-dead-letter-exchange": "", "x-delivery-limit": 7}, limit: 8},
 		} {
-			p.declare(name, c.args)
+			p.declareWith(name, c.args)
 			s := p.session(b, broker.Subscription{Queue: name})
 			if got := s.Capabilities(); got.NativeLimit != c.limit || got.SingleActive != c.singleActive {
 				t.Errorf("%s: %+v", name, got)
 			}
 		}
 		if r.Name != "rabbitmq3" {
-			p.declare("without a limit", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": -1})
+			p.declareWith("without a limit", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": -1})
 			if got := p.session(b, broker.Subscription{Queue: "without a limit"}).Capabilities(); got.NativeLimit != 0 {
 				t.Errorf("without a limit: %+v", got)
 			}
@@ -66,7 +66,7 @@ func TestSourcesWithLongNames(t *testing.T) {
 		_, err := b.Open(t.Context(), broker.Subscription{Queue: long})
 		wantErr(t, err, broker.ErrConfig, "auto-delete")
 		cyrillic := strings.Repeat("заказы", 20)
-		p.declare(cyrillic, quorum)
+		p.declareWith(cyrillic, quorum)
 		p.consume(p.session(b, broker.Subscription{Queue: cyrillic, Rungs: []time.Duration{time.Second}}), 1)
 	})
 }
@@ -81,8 +81,8 @@ func TestCrashesAreCounted(t *testing.T) {
 				t.Run(kind+" "+user, func(t *testing.T) {
 					t.Parallel()
 					p := newFixture(t, r)
-					p.declare("orders", args)
-					p.publish("", "orders", amqp.Publishing{Headers: amqp.Table{"x-delivery-count": int64(0), "x-acquired-count": int64(0)}})
+					p.declareWith("orders", args)
+					p.publish(defaultExchange, "orders", amqp.Publishing{Headers: amqp.Table{"x-delivery-count": int64(0), "x-acquired-count": int64(0)}})
 					url := r.User(t, p.url, "service", configure, ".*", ".*")
 					network, url := faultproxy.Before(t, url)
 					for want := range 4 {
@@ -120,7 +120,7 @@ func TestASingleActiveConsumerHandsOverInOrder(t *testing.T) {
 				t.Parallel()
 				const n = 30
 				p := newFixture(t, r)
-				p.declare("orders", amqp.Table{"x-queue-type": kind, "x-single-active-consumer": true})
+				p.declareWith("orders", amqp.Table{"x-queue-type": kind, "x-single-active-consumer": true})
 				p.fill("orders", n)
 				b := p.open()
 				next := func() broker.Session {
@@ -150,7 +150,7 @@ func TestAQueueDeclaredAnewWhileTheConnectionIsLost(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", nil)
+		p.declare("orders")
 		network, through := faultproxy.Before(t, p.url)
 		b := p.open(func(c *rabbitmq.Config) { c.URL = through })
 		s := p.session(b, broker.Subscription{Queue: "orders"})
@@ -159,7 +159,7 @@ func TestAQueueDeclaredAnewWhileTheConnectionIsLost(t *testing.T) {
 		if _, err := p.plain.QueueDelete("orders", false, false, false); err != nil {
 			t.Fatal(err)
 		}
-		p.declare("orders", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 2, "x-single-active-consumer": true})
+		p.declareWith("orders", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 2, "x-single-active-consumer": true})
 		got := p.session(b, broker.Subscription{Queue: "orders"}).Capabilities()
 		if got.NativeLimit != 3 || !got.SingleActive || !got.Counts {
 			t.Errorf("%+v", got)
@@ -186,8 +186,8 @@ func TestAMessageKeepsDeliveriesToSpare(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 5})
-		p.publish("", "orders", amqp.Publishing{})
+		p.declareWith("orders", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 5})
+		p.publish(defaultExchange, "orders", amqp.Publishing{})
 		for range 4 {
 			p.crashWith("orders")
 		}
@@ -218,8 +218,8 @@ func TestADeliveryCountFromAnotherQueue(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
-		p.publish("", "orders", amqp.Publishing{Headers: amqp.Table{"x-delivery-count": int64(50)}})
+		p.declareWith("orders", quorum)
+		p.publish(defaultExchange, "orders", amqp.Publishing{Headers: amqp.Table{"x-delivery-count": int64(50)}})
 		first := p.session(p.open(), broker.Subscription{Queue: "orders"})
 		p.consume(first, 1)
 		p.receive(first)
@@ -238,7 +238,7 @@ func TestAnExclusiveConsumerIsWaitedFor(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", nil)
+		p.declare("orders")
 		if _, err := p.plain.Consume("orders", "old", false, true, false, false, nil); err != nil {
 			t.Fatal(err)
 		}
@@ -259,7 +259,7 @@ func TestAStreamIsRefusedToEveryUser(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("events", amqp.Table{"x-queue-type": "stream"})
+		p.declareWith("events", amqp.Table{"x-queue-type": "stream"})
 		b := p.open(func(c *rabbitmq.Config) { c.URL = r.User(t, p.url, "service", `^holdfast|^events\.`, ".*", ".*") })
 		_, err := b.Open(t.Context(), broker.Subscription{Queue: "events"})
 		wantErr(t, err, broker.ErrUnsupported, "is a stream")

@@ -53,7 +53,7 @@ func TestTLS(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		u, err := url.Parse(p.url)
 		if err != nil {
 			t.Fatal(err)
@@ -63,8 +63,8 @@ func TestTLS(t *testing.T) {
 		s := p.session(p.open(func(c *rabbitmq.Config) {
 			c.URL, c.TLS = u.String(), &tls.Config{RootCAs: roots}
 		}), broker.Subscription{Queue: "orders"})
-		p.publish("", "orders", amqp.Publishing{Headers: amqp.Table{"deep": nested(40)}, Body: make([]byte, 300<<10)})
-		p.publish("", "orders", amqp.Publishing{Body: []byte("behind")})
+		p.publish(defaultExchange, "orders", amqp.Publishing{Headers: amqp.Table{"deep": nested(40)}, Body: make([]byte, 300<<10)})
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("behind")})
 		p.consume(s, 2)
 		if d := p.receive(s); d.Facts().Unreadable == nil || len(d.Message().Body) != 300<<10 {
 			t.Errorf("%d bytes, %+v", len(d.Message().Body), d.Facts())

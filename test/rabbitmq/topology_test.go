@@ -55,7 +55,7 @@ func TestTopology(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", nil)
+		p.declare("orders")
 		before := p.queues()["orders"]
 		s := p.session(p.open(), broker.Subscription{Queue: "orders", Rungs: []time.Duration{time.Second, 90 * time.Second}})
 		endless := map[string]any{"x-queue-type": "quorum"}
@@ -146,7 +146,7 @@ func TestTopologyOptions(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", nil)
+		p.declare("orders")
 		b := p.open(func(c *rabbitmq.Config) { c.Namespace, c.SharedParked, c.Rungs = "shop", true, rabbitmq.RungClassic })
 		s := p.session(b, broker.Subscription{Queue: "orders", Rungs: []time.Duration{50 * time.Millisecond}})
 		queues := p.queues()
@@ -157,7 +157,7 @@ func TestTopologyOptions(t *testing.T) {
 		if _, own := queues["orders.parked"]; own || queues["shop.parked"].Name == "" {
 			t.Errorf("queues: %v", queues)
 		}
-		p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
+		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a")})
 		p.consume(s, 1)
 		d := p.receive(s)
 		p.mustSettle(d, broker.Settlement{Fate: broker.FateDelay, Delay: 50 * time.Millisecond, Capture: capture(d)})
@@ -181,7 +181,7 @@ func TestServerNamedSource(t *testing.T) {
 		if c := s.Capabilities(); c.Hold || c.Counts || !c.Delay {
 			t.Errorf("capabilities %+v", c)
 		}
-		p.publish("", q.Name, amqp.Publishing{Body: []byte("a")})
+		p.publish(defaultExchange, q.Name, amqp.Publishing{Body: []byte("a")})
 		p.consume(s, 1)
 		d := p.receive(s)
 		wantErr(t, p.settle(d, broker.Settlement{Fate: broker.FateHold, Capture: capture(d)}), broker.ErrUnsupported)
@@ -201,7 +201,7 @@ func TestOpenSaysWhatToDo(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", nil)
+		p.declare("orders")
 		sub := broker.Subscription{Queue: "orders", Rungs: []time.Duration{time.Second}}
 		refuse := func(name string, b *rabbitmq.Broker, sub broker.Subscription, class error, texts ...string) {
 			t.Run(name, func(t *testing.T) {
@@ -234,7 +234,7 @@ func TestOpenSaysWhatToDo(t *testing.T) {
 			u.User = v.User
 		}), sub, broker.ErrPermission, "grant access")
 
-		p.declare("holdfast.retry.1000.orders", amqp.Table{
+		p.declareWith("holdfast.retry.1000.orders", amqp.Table{
 			"x-queue-type": "quorum", "x-message-ttl": int64(2000), "x-dead-letter-exchange": "holdfast.return", "x-dead-letter-routing-key": "orders",
 			"x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish",
 		})
@@ -248,7 +248,7 @@ func TestOpenSaysWhatToDo(t *testing.T) {
 		}
 		refuse("another exchange type", p.open(func(c *rabbitmq.Config) { c.Namespace = "shop" }), sub, broker.ErrMismatch,
 			`exchange "shop"`, "type", "direct", "topic")
-		p.declare("log", amqp.Table{"x-queue-type": "stream"})
+		p.declareWith("log", amqp.Table{"x-queue-type": "stream"})
 		refuse("a stream", p.open(), broker.Subscription{Queue: "log"}, broker.ErrUnsupported, "stream")
 	})
 }
@@ -258,7 +258,7 @@ func TestMissingGrantsAreNamed(t *testing.T) {
 	const all = ".*"
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", nil)
+		p.declare("orders")
 		sub := broker.Subscription{Queue: "orders", Rungs: []time.Duration{time.Second}}
 		for name, c := range map[string]struct {
 			configure, write, read string
@@ -293,7 +293,7 @@ func TestLeastPrivilege(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
 		const queue, own = "billing-service.orders", `^(billing-service\..*)$`
-		p.declare(queue, quorum)
+		p.declareWith(queue, quorum)
 		user := r.User(t, p.url, "billing", own, own, own)
 		b := p.open(func(c *rabbitmq.Config) { c.URL, c.Namespace = user, "billing-service.holdfast" })
 		s := p.everyFate(b, queue)
@@ -317,16 +317,16 @@ func TestUpgradedQueues(t *testing.T) {
 	t.Parallel()
 	r := testenv.Need(t, "rabbitmq4")
 	p := newFixture(t, r)
-	p.declare("orders", nil)
-	p.declare("orders.parked", quorum)
+	p.declare("orders")
+	p.declareWith("orders.parked", quorum)
 	told := &notices{}
 	p.session(p.open(), broker.Subscription{Queue: "orders", Notify: told.add})
 	warnings := told.of(broker.NoticeWarning)
 	if len(warnings) != 1 || !strings.Contains(warnings[0], `"orders.parked"`) || !strings.Contains(warnings[0], "20") {
 		t.Errorf("warnings: %q", warnings)
 	}
-	p.declare("other", nil)
-	p.declare("other.parked", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 5})
+	p.declare("other")
+	p.declareWith("other.parked", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 5})
 	_, err := p.open().Open(t.Context(), broker.Subscription{Queue: "other"})
 	wantErr(t, err, broker.ErrMismatch, "x-delivery-limit", "-1", "5")
 }
@@ -385,7 +385,7 @@ func TestTransientSource(t *testing.T) {
 		if _, there := p.queues()["brief.hold"]; there {
 			t.Error("a hold was declared")
 		}
-		p.publish("", "brief", amqp.Publishing{Body: []byte("a")})
+		p.publish(defaultExchange, "brief", amqp.Publishing{Body: []byte("a")})
 		p.consume(s, 1)
 		d := p.receive(s)
 		wantErr(t, p.settle(d, broker.Settlement{Fate: broker.FateHold, Capture: capture(d)}), broker.ErrUnsupported, `"brief"`)
@@ -402,7 +402,7 @@ func TestDocumentedGrants(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		const (
 			own  = `^(svc\.holdfast|svc\.holdfast\..*|orders\..*)$`
 			used = `^(svc\.holdfast|svc\.holdfast\..*|orders\..*|orders)$`
@@ -419,7 +419,7 @@ func (p *fixture) everyFate(b *rabbitmq.Broker, queue string) broker.Session {
 	p.Helper()
 	const rung = 50 * time.Millisecond
 	s := p.session(b, broker.Subscription{Queue: queue, Rungs: []time.Duration{rung}, Hold: 100 * time.Millisecond})
-	p.publish("", queue, amqp.Publishing{Body: []byte("a")})
+	p.publish(defaultExchange, queue, amqp.Publishing{Body: []byte("a")})
 	p.consume(s, 1)
 	for _, what := range []broker.Settlement{
 		{Fate: broker.FateDelay, Delay: rung}, {Fate: broker.FateHold}, {Fate: broker.FateRelease}, {Fate: broker.FatePark},
@@ -447,7 +447,7 @@ func TestDeclarationThatVanishes(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", nil)
+		p.declare("orders")
 		proxy, through := faultproxy.Before(t, p.url)
 		const exchange = "\x08holdfast" // behind the queue's name it is there in the binding alone
 		proxy.Change("orders.hold"+exchange, "orders.gone"+exchange)

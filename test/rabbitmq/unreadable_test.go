@@ -85,7 +85,7 @@ func TestUnreadableHeaders(t *testing.T) {
 				t.Parallel()
 				const before, behind = 20, 200
 				p := newFixture(t, r)
-				p.declare("orders", args)
+				p.declareWith("orders", args)
 				// The broker takes a frame that is two bytes larger than the client reads.
 				const large = 131_066 - 43
 				bad := []amqp.Table{
@@ -95,10 +95,10 @@ func TestUnreadableHeaders(t *testing.T) {
 				}
 				p.fill("orders", before)
 				for _, headers := range bad {
-					p.publish("", "orders", amqp.Publishing{Headers: headers, Body: []byte("bad")})
+					p.publish(defaultExchange, "orders", amqp.Publishing{Headers: headers, Body: []byte("bad")})
 				}
 				for range behind {
-					p.publish("", "orders", amqp.Publishing{Body: []byte("good")})
+					p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("good")})
 				}
 				p.wantDepth("orders", before+behind+len(bad))
 
@@ -150,15 +150,15 @@ func TestAConsumerGoesOnBehindAnUnreadableMessage(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
+		p.declareWith("orders", quorum)
 		const before, behind = 20, 200
 		p.fill("orders", before)
 		bad := []amqp.Table{{"deep": nested(40)}, manyHeaders("x-holdfast-"), manyHeaders("own-")}
 		for _, headers := range bad {
-			p.publish("", "orders", amqp.Publishing{Headers: headers, Body: []byte("bad")})
+			p.publish(defaultExchange, "orders", amqp.Publishing{Headers: headers, Body: []byte("bad")})
 		}
 		for range behind {
-			p.publish("", "orders", amqp.Publishing{Body: []byte("good")})
+			p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("good")})
 		}
 		ran := &runCounter{}
 		c := p.runConsumer(p.open(), holdfast.ConsumerConfig{Queue: "orders", Handler: func(_ context.Context, m *holdfast.Message) error {
@@ -184,8 +184,8 @@ func TestUnreadableHeadersInTheWayOfAnOperator(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
-		p.declare("orders", quorum)
-		p.publish("", "orders", amqp.Publishing{Headers: amqp.Table{"deep": nested(40)}, Body: []byte("bad")})
+		p.declareWith("orders", quorum)
+		p.publish(defaultExchange, "orders", amqp.Publishing{Headers: amqp.Table{"deep": nested(40)}, Body: []byte("bad")})
 		p.wantDepth("orders", 1)
 		sifted, err := p.open().Sift(t.Context(), "orders", broker.SiftOptions{}, func(context.Context, *broker.Stored) (broker.Action, error) {
 			return broker.Action{Verb: broker.VerbDrop}, nil
@@ -205,7 +205,7 @@ func TestNumbersThatTheClientDoesNotKnow(t *testing.T) {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				p := newFixture(t, r)
-				p.declare("orders", args)
+				p.declareWith("orders", args)
 				headers := amqp.Table{"odd": int64(7), "list": []any{amqp.Table{"odd": int64(8)}}}
 				p.publishEdited("orders", amqp.Publishing{Headers: headers}, "\x03oddl", "\x03oddL")
 				s := p.session(p.open(), broker.Subscription{Queue: "orders"})

@@ -33,7 +33,7 @@ func TestTheGuideForCodingAgentsWorksAsTyped(t *testing.T) {
 
 	address := testenv.FreeAddress(t)
 	production := site.shell("HOLDFAST_BROKER=embedded:broker")
-	production.Run(0, []string{`holdfast publish --queue shop/orders --declare --body '{"currency":"SEK"}'`, consume})
+	production.Run(testenv.ExitOK, []string{`holdfast publish --queue shop/orders --declare --body '{"currency":"SEK"}'`, consume})
 	production.Start("exec holdfast serve --config serve.yaml --store sqlite:store.db --ingest shop/orders --listen " + address)
 	console := "HOLDFAST_STORE=http://" + address
 	var group string
@@ -45,20 +45,20 @@ func TestTheGuideForCodingAgentsWorksAsTyped(t *testing.T) {
 	person := site.shell(console, "HOLDFAST_TOKEN="+personToken, "GROUP="+group)
 	agent := site.shell(console, "HOLDFAST_TOKEN="+agentToken, "GROUP="+group, "NUMBER=1")
 
-	person.Run(0, steps["export"])
-	agent.Run(0, steps["list"], "unknown currency", "!SEK")
-	agent.Run(0, steps["show"], "unknown currency", "!SEK")
-	agent.Run(1, steps["try"], "unknown currency")
+	person.Run(testenv.ExitOK, steps["export"])
+	agent.Run(testenv.ExitOK, steps["list"], "unknown currency", "!SEK")
+	agent.Run(testenv.ExitOK, steps["show"], "unknown currency", "!SEK")
+	agent.Run(testenv.ExitIncomplete, steps["try"], "unknown currency")
 	site.write("handle-order", "#!/bin/sh\ngrep -e EUR -e SEK >> invoices\n")
-	agent.Run(0, steps["try"])
-	agent.Run(0, []string{"cat invoices", "rm invoices examples.jsonl"}, "SEK")
+	agent.Run(testenv.ExitOK, steps["try"])
+	agent.Run(testenv.ExitOK, []string{"cat invoices", "rm invoices examples.jsonl"}, "SEK")
 
 	for _, forbidden := range [][]string{steps["replay"], steps["export"], {`holdfast discard "group:$GROUP" --why test --yes`}} {
 		agent.Run(cmdutil.ExitUnreachable, forbidden, "role")
 	}
-	production.Run(0, []string{consume, "test ! -e invoices"})
+	production.Run(testenv.ExitOK, []string{consume, "test ! -e invoices"})
 
-	person.Run(0, steps["replay"])
+	person.Run(testenv.ExitOK, steps["replay"])
 	testenv.Eventually(t, time.Minute, "the replayed order", func() bool {
 		_, code := production.Try(consume, "grep SEK invoices")
 		return code == 0

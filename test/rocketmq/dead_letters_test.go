@@ -48,10 +48,10 @@ func TestDeadLetters_are_found_by_their_queue_and_kept_apart_by_topic(t *testing
 	awaitDepth(t, b, "%DLQ%billing", 2)
 
 	cli := s.cli(t, t.TempDir())
-	cli.Run(0, strings.Fields("parked orders/billing"), "%DLQ%billing", "!nothing is parked")
-	cli.Run(0, strings.Fields("peek orders/billing"), "an-order", "!a-refund")
-	cli.Run(0, strings.Fields("discard orders/billing --yes"), "discarded 1")
-	cli.Run(0, strings.Fields("peek --from %DLQ%billing"), "a-refund", "!an-order")
+	cli.Run(testenv.ExitOK, strings.Fields("parked orders/billing"), "%DLQ%billing", "!nothing is parked")
+	cli.Run(testenv.ExitOK, strings.Fields("peek orders/billing"), "an-order", "!a-refund")
+	cli.Run(testenv.ExitOK, strings.Fields("discard orders/billing --yes"), "discarded 1")
+	cli.Run(testenv.ExitOK, strings.Fields("peek --from %DLQ%billing"), "a-refund", "!an-order")
 }
 
 func TestDeadLetters_of_a_named_queue_raise_an_alarm(t *testing.T) {

@@ -1,7 +1,6 @@
 package runbooks
 
 import (
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -67,7 +66,7 @@ func TestBindingNothingPublishes_deletes_only_the_wrong_key(t *testing.T) {
 		var left []struct {
 			Key string `json:"routing_key"`
 		}
-		d.rmq.Management(t, http.MethodGet, "/api/bindings/"+d.env["VHOST"]+"/e/shop/q/"+queue, nil, &left)
+		d.rmq.ManagementGet(t, "/api/bindings/"+d.env["VHOST"]+"/e/shop/q/"+queue, &left)
 		if len(left) != 1 || left[0].Key != "order." {
 			t.Fatalf("after deleting %s, the bindings are %v", key, left)
 		}

@@ -19,7 +19,7 @@ func TestCredentialDrift(t *testing.T) {
 	d.must(err)
 	password, _ := u.User.Password()
 	password += `\n"9` // JSON must escape these
-	d.rmq.Management(t, http.MethodPut, "/api/users/"+u.User.Username(), map[string]string{"password": password, "tags": ""}, nil)
+	d.rmq.ManagementPut(t, "/api/users/"+u.User.Username(), map[string]string{"password": password, "tags": ""})
 	u.User = url.UserPassword(u.User.Username(), password)
 	d.env["HOLDFAST_BROKER"], d.env["SERVICE_USER"] = u.String(), u.User.Username()
 	d.env["PASSWORD_FILE"] = filepath.Join(t.TempDir(), "password")
@@ -28,7 +28,7 @@ func TestCredentialDrift(t *testing.T) {
 	consumer := d.consume(done.handler())
 	d.want(page, "Detection", 0, 0)
 
-	d.rmq.Management(t, http.MethodPut, "/api/users/"+u.User.Username(), map[string]string{"password": "another one", "tags": ""}, nil)
+	d.rmq.ManagementPut(t, "/api/users/"+u.User.Username(), map[string]string{"password": "another one", "tags": ""})
 	if code, _ := consumer.state(); code != http.StatusOK {
 		t.Error("what is connected does not stay connected")
 	}

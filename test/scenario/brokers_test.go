@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/http"
 	"net/netip"
 	"net/url"
 	"path"
@@ -96,7 +95,7 @@ func createOnRabbitMQ(r *run) {
 	vhost := server.VHost(r.t)
 	if r.limitsHold {
 		policy := map[string]any{"pattern": `\.hold$`, "apply-to": "queues", "definition": map[string]any{"delivery-limit": 0}}
-		server.Management(r.t, http.MethodPut, "/api/policies/"+path.Base(vhost)+"/limit", policy, nil)
+		server.ManagementPut(r.t, "/api/policies/"+path.Base(vhost)+"/limit", policy)
 	}
 	r.createInVirtualHost(vhost)
 }

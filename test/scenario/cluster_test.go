@@ -3,7 +3,6 @@ package scenario
 import (
 	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
 	"os"
 	"os/exec"
@@ -60,7 +59,7 @@ func (n clusterNode) server(t *testing.T) testenv.RabbitMQ {
 
 func (n clusterNode) name(t *testing.T) string {
 	var overview struct{ Node string }
-	n.server(t).Management(t, http.MethodGet, "/api/overview", nil, &overview)
+	n.server(t).ManagementGet(t, "/api/overview", &overview)
 	return overview.Node
 }
 
@@ -125,7 +124,7 @@ func (e election) create(r *run) {
 	cluster.take(t)
 	stable := stableNode.server(t)
 	r.config.ManagementURL = stable.ManagementURL
-	stable.Management(t, http.MethodPut, "/api/vhosts/"+r.name, struct{}{}, nil) // it goes with the cluster
+	stable.ManagementPut(t, "/api/vhosts/"+r.name, struct{}{}) // it goes with the cluster
 	vhost := func(n clusterNode) string { return "amqp://guest:guest@" + n.address(t) + "/" + r.name }
 	r.createInVirtualHost(vhost(leaderNode))
 	must(t, r.driver.Close())
@@ -135,7 +134,7 @@ func (e election) create(r *run) {
 			Leader string
 			Online []string
 		}
-		stable.Management(t, http.MethodGet, "/api/queues/"+r.name+"/"+consumerName, nil, &queue)
+		stable.ManagementGet(t, "/api/queues/"+r.name+"/"+consumerName, &queue)
 		return queue.Leader == leaderNode.name(t) && len(queue.Online) == 3
 	})
 	r.firstNode = stableNode.address(t)
@@ -147,7 +146,7 @@ func (e election) create(r *run) {
 
 func (r *run) hasOnlyFirstLock() bool {
 	var queues []struct{ Name string }
-	stableNode.server(r.t).Management(r.t, http.MethodGet, "/api/queues/"+r.name+"?disable_stats=true", nil, &queues)
+	stableNode.server(r.t).ManagementGet(r.t, "/api/queues/"+r.name+"?disable_stats=true", &queues)
 	var locks []string
 	for _, q := range queues {
 		if strings.HasPrefix(q.Name, "holdfast.lock.") {

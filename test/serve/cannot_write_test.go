@@ -34,7 +34,7 @@ type writeSite struct {
 func newWriteSite(t *testing.T, config string, env ...string) *writeSite {
 	env = append(env, "HOLDFAST_BROKER="+startJetStreamWithQueues(t, 0).ClientURL())
 	s := &writeSite{watchSite: newWatchSite(t, env...), t: t}
-	s.Run(0, []string{"consume", "--queue=shop/orders", "--declare", "--until-idle=1s", "--exec=true"})
+	s.Run(testenv.ExitOK, []string{"consume", "--queue=shop/orders", "--declare", "--until-idle=1s", "--exec=true"})
 	receiver := httptest.NewServer(http.HandlerFunc(s.receive))
 	t.Cleanup(receiver.Close)
 	s.webhook = receiver.URL + webhookSecret

@@ -61,10 +61,10 @@ func TestMainJobOnTheEmbeddedBroker(t *testing.T) {
 	defer endpoint.Close()
 	h := &host{t: t, dir: t.TempDir(), env: []string{"HOLDFAST_STORE=" + app.LocalStore, "HOLDFAST_BROKER=" + app.LocalBroker}}
 	for id, currency := range []string{"EUR", "SEK", "EUR", "SEK"} {
-		h.run(0, fmt.Sprintf(`publish --queue shop/orders --declare --body {"id":%d,"currency":%q}`, id, currency))
+		h.run(testenv.ExitOK, fmt.Sprintf(`publish --queue shop/orders --declare --body {"id":%d,"currency":%q}`, id, currency))
 	}
 	consume := "consume --queue shop/orders --until-idle 2s --http " + endpoint.URL
-	h.run(0, consume)
+	h.run(testenv.ExitOK, consume)
 	if !service.hasBilled(map[int]int{0: 1, 2: 1}) {
 		t.Fatalf("before the fix, the service has billed %v", service.billed)
 	}
@@ -74,12 +74,12 @@ func TestMainJobOnTheEmbeddedBroker(t *testing.T) {
 	p.await("/messages/2", "SEK")
 
 	service.fix()
-	h.run(0, "plan new queue:shop/orders --why fixed")
-	h.run(0, "plan start 1")
+	h.run(testenv.ExitOK, "plan new queue:shop/orders --why fixed")
+	h.run(testenv.ExitOK, "plan start 1")
 	testenv.Eventually(t, patience, "each order is billed once", func() bool {
-		h.run(0, consume)
+		h.run(testenv.ExitOK, consume)
 		return service.hasBilled(map[int]int{0: 1, 1: 1, 2: 1, 3: 1})
 	})
-	h.run(0, "plan show 1 --watch")
+	h.run(testenv.ExitOK, "plan show 1 --watch")
 	p.stop()
 }

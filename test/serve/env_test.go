@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -50,6 +51,14 @@ func (h *host) command(args ...string) *exec.Cmd {
 	cmd := exec.Command(binary, args...)
 	cmd.Dir, cmd.Env = h.dir, append([]string{"HOLDFAST_ACTOR=anna"}, h.env...)
 	return cmd
+}
+
+// keepOnlyVariables takes all other variables out of the host's environment.
+func (h *host) keepOnlyVariables(names ...string) {
+	h.env = slices.DeleteFunc(h.env, func(variable string) bool {
+		name, _, _ := strings.Cut(variable, "=")
+		return !slices.Contains(names, name)
+	})
 }
 
 func (h *host) run(code int, line string, says ...string) string {

@@ -65,13 +65,13 @@ func TestAFailoverToAHiddenStandbyIsAnnounced(t *testing.T) {
 	t.Parallel()
 	c := newDatabasePair(t)
 	s := newPayments(t, c.url)
-	s.run(0, "serve --check", "serve sees no standby")
+	s.run(testenv.ExitOK, "serve --check", "serve sees no standby")
 	c.sql("SELECT pg_create_physical_replication_slot('zone_b', true)")
-	s.run(0, "serve --check", "warning: no standby is connected to the replication slot zone_b")
+	s.run(testenv.ExitOK, "serve --check", "warning: no standby is connected to the replication slot zone_b")
 	c.sql("SELECT pg_drop_replication_slot('zone_b')")
 	p := s.serve()
 	c.addStandby("")
-	s.run(0, "serve --check", "warning: serve cannot see", "GRANT pg_read_all_stats TO app")
+	s.run(testenv.ExitOK, "serve --check", "warning: serve cannot see", "GRANT pg_read_all_stats TO app")
 	stop := s.flood()
 	c.stream.Freeze(true)
 	c.awaitMoreMessages()
@@ -83,9 +83,9 @@ func TestAFailoverToAHiddenStandbyIsAnnounced(t *testing.T) {
 	if strings.Contains(p.get("/"), allClear) {
 		t.Error("the overview gives the all-clear")
 	}
-	s.run(0, "audit", "store restored", "have vanished")
+	s.run(testenv.ExitOK, "audit", "store restored", "have vanished")
 	c.sql("REVOKE EXECUTE ON FUNCTION pg_current_wal_flush_lsn() FROM public")
-	s.run(0, "serve --check", "warning: serve cannot see", "permission denied")
+	s.run(testenv.ExitOK, "serve --check", "warning: serve cannot see", "permission denied")
 }
 
 func TestAFrozenStandbyDoesNotStopIngest(t *testing.T) {
@@ -93,7 +93,7 @@ func TestAFrozenStandbyDoesNotStopIngest(t *testing.T) {
 	c := newDatabasePair(t)
 	c.addStandby("frozen")
 	s := newPayments(t, c.url)
-	s.run(0, "serve --check", "these standbys: frozen")
+	s.run(testenv.ExitOK, "serve --check", "these standbys: frozen")
 	p := s.serve()
 	s.connect()
 	c.stream.Freeze(true)
@@ -107,10 +107,10 @@ func TestAnArchiverWithItsOwnNameIsNotCalledAStandby(t *testing.T) {
 	c := newDatabasePair(t)
 	c.primary.Load().StartArchiver("vault")
 	s := newPayments(t, c.url)
-	s.run(0, "serve --check", "warning: serve cannot tell whether vault is a standby or a WAL archiver", "GRANT pg_read_all_stats TO app")
+	s.run(testenv.ExitOK, "serve --check", "warning: serve cannot tell whether vault is a standby or a WAL archiver", "GRANT pg_read_all_stats TO app")
 	c.addStandby("zone_b")
 	c.sql("GRANT pg_read_all_stats TO app")
-	s.run(0, "serve --check", "these standbys: zone_b")
+	s.run(testenv.ExitOK, "serve --check", "these standbys: zone_b")
 }
 
 func TestRoutineWorkEndsNoTokenAndStopsNoPlan(t *testing.T) {
@@ -127,7 +127,7 @@ func TestRoutineWorkEndsNoTokenAndStopsNoPlan(t *testing.T) {
 		t.Helper()
 		s.connect()
 		s.fail(1)
-		if audit := s.run(0, "audit"); strings.Contains(audit, "restore") || !s.hasToken() || !s.plan().Waits() {
+		if audit := s.run(testenv.ExitOK, "audit"); strings.Contains(audit, "restore") || !s.hasToken() || !s.plan().Waits() {
 			t.Fatalf("%s counts as a restore:\n%s", work, audit)
 		}
 		p.await("/", allClear)

@@ -22,15 +22,15 @@ func TestARoleThatMayNotMigrateKeepsWorkingAndIsToldWhatToRun(t *testing.T) {
 		CREATE ROLE limited LOGIN; GRANT USAGE ON SCHEMA holdfast TO limited; GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA holdfast TO limited`)
 
 	s := newPayments(t, strings.Replace(c.url, "app@", "limited@", 1))
-	s.run(0, "serve --check", "holdfast store migrate")
+	s.run(testenv.ExitOK, "serve --check", "holdfast store migrate")
 	p := s.serve()
 	p.awaitLog("holdfast store migrate")
 	s.connect()
 	s.fail(2)
-	s.run(1, "store migrate", "may create tables")
+	s.run(testenv.ExitIncomplete, "store migrate", "may create tables")
 
-	owner.run(0, "store migrate", "were added")
-	owner.run(0, "store migrate", "nothing was changed")
+	owner.run(testenv.ExitOK, "store migrate", "were added")
+	owner.run(testenv.ExitOK, "store migrate", "nothing was changed")
 	s.fail(2)
 	if c.sql("SELECT count(*) FROM holdfast.failure_server_commits") == "0" {
 		t.Error("the running serve does not use the new table")
@@ -58,7 +58,7 @@ func (h *host) migrateBesideAHungHandler(migration string, endTransaction func()
 	}
 	h.runWithoutAllClear(0, "migrate --check", migration)
 	must(h.t, endTransaction())
-	h.run(0, "migrate", allMigrated)
+	h.run(testenv.ExitOK, "migrate", allMigrated)
 }
 
 func TestMigrate_says_what_it_has_skipped_on_PostgreSQL(t *testing.T) {

@@ -44,27 +44,27 @@ func TestMySQL_in_the_commands(t *testing.T) {
 	testenv.EachMySQL(t, func(t *testing.T, m testenv.MySQL) {
 		h, v := newMySQLHost(t, "DATABASE_URL="+m.URL)
 		v.bindOrders()
-		h.run(2, "outbox status", "holdfast migrate")
-		h.run(0, "migrate", "as this version expects")
+		h.run(testenv.ExitUsage, "outbox status", "holdfast migrate")
+		h.run(testenv.ExitOK, "migrate", "as this version expects")
 		id := m.SQL(t, addOrder)
-		h.run(0, "outbox status", "amq.topic", "pending")
-		h.run(0, "outbox list --state pending", id)
-		h.run(0, "outbox show "+id, "orders.placed")
-		h.run(0, "relay --until-idle 1s")
+		h.run(testenv.ExitOK, "outbox status", "amq.topic", "pending")
+		h.run(testenv.ExitOK, "outbox list --state pending", id)
+		h.run(testenv.ExitOK, "outbox show "+id, "orders.placed")
+		h.run(testenv.ExitOK, "relay --until-idle 1s")
 		v.awaitOrders(1)
-		h.run(0, "outbox republish --yes --type placed --since 1h")
-		h.run(0, "relay --until-idle 1s")
+		h.run(testenv.ExitOK, "outbox republish --yes --type placed --since 1h")
+		h.run(testenv.ExitOK, "relay --until-idle 1s")
 		v.awaitOrders(2)
 
 		setOrderAside(t, m)
-		h.run(0, "setaside list", "not_final")
-		h.run(0, "setaside replay --yes --consumer billing --reason not_final")
+		h.run(testenv.ExitOK, "setaside list", "not_final")
+		h.run(testenv.ExitOK, "setaside replay --yes --consumer billing --reason not_final")
 		v.awaitOrders(3)
 
-		h.run(0, "migrate --down --yes", "the tables are gone")
-		h.run(2, "migrate --check", "holdfast migrate")
-		m.SQL(t, h.run(0, "migrate --print"))
-		h.run(0, "migrate --check", "as this version expects")
+		h.run(testenv.ExitOK, "migrate --down --yes", "the tables are gone")
+		h.run(testenv.ExitUsage, "migrate --check", "holdfast migrate")
+		m.SQL(t, h.run(testenv.ExitOK, "migrate --print"))
+		h.run(testenv.ExitOK, "migrate --check", "as this version expects")
 	})
 }
 
@@ -72,19 +72,19 @@ func TestMySQL_in_the_commands(t *testing.T) {
 func TestMySQL_migrate_knows_a_server_that_is_too_old(t *testing.T) {
 	node := testenv.StartMySQLNode(t, "mariadb", "--version=10.6.21-MariaDB")
 	h, _ := newMySQLHost(t, "DATABASE_URL="+node.URL)
-	h.run(2, "migrate --check", "too old", "MariaDB 10.6.21 lacks RANDOM_BYTES")
-	h.run(0, "migrate", "lacks RANDOM_BYTES") // Go services work there
-	h.run(2, "migrate --check", "too old", "upgrade to 10.11")
-	h.run(0, "relay --until-idle 1s")
+	h.run(testenv.ExitUsage, "migrate --check", "too old", "MariaDB 10.6.21 lacks RANDOM_BYTES")
+	h.run(testenv.ExitOK, "migrate", "lacks RANDOM_BYTES") // Go services work there
+	h.run(testenv.ExitUsage, "migrate --check", "too old", "upgrade to 10.11")
+	h.run(testenv.ExitOK, "relay --until-idle 1s")
 }
 
 func TestMySQL_a_relay_is_idle_while_rows_wait_behind_a_failed_one(t *testing.T) {
 	testenv.EachMySQL(t, func(t *testing.T, m testenv.MySQL) {
 		const addUnrouted = "CALL holdfast_add('amq.topic', 'nowhere', '{}', 'customer-7', NULL);"
 		h, _ := newMySQLHost(t, "DATABASE_URL="+m.URL)
-		h.run(0, "migrate")
+		h.run(testenv.ExitOK, "migrate")
 		m.SQL(t, "BEGIN;"+addUnrouted+addUnrouted+"COMMIT")
-		h.run(0, "relay --strict amq.topic --refusals 1 --until-idle 3s", "published 0, failed 1")
+		h.run(testenv.ExitOK, "relay --strict amq.topic --refusals 1 --until-idle 3s", "published 0, failed 1")
 	})
 }
 
@@ -111,9 +111,9 @@ func TestMySQL_with_the_URLs_of_frameworks(t *testing.T) {
 			fmt.Sprintf("jdbc:mysql://%s/%s?user=%s&password=%s", m.Address, m.Database, m.User, m.Password),
 		} {
 			h := &host{t: t, dir: t.TempDir(), env: []string{"DATABASE_URL=" + url}}
-			h.run(0, "migrate", "as this version expects")
+			h.run(testenv.ExitOK, "migrate", "as this version expects")
 			h.env[0] = strings.Replace(h.env[0], m.Password, m.Password+"x", 1)
-			if out := h.run(3, "outbox status", "denied"); strings.Contains(out, m.Password) {
+			if out := h.run(testenv.ExitUnreachable, "outbox status", "denied"); strings.Contains(out, m.Password) {
 				t.Errorf("the password is printed: %s", out)
 			}
 		}
@@ -142,7 +142,7 @@ func TestMySQL_user_rotates_under_a_relay(t *testing.T) {
 		v.bindOrders()
 		url := "pdo_" + m.URL
 		must(t, os.WriteFile(filepath.Join(h.dir, "url"), []byte(url), 0o600))
-		h.run(0, "migrate")
+		h.run(testenv.ExitOK, "migrate")
 		relay := &process{t: t, cmd: h.command("relay")}
 		relay.cmd.Stderr = t.Output()
 		must(t, relay.cmd.Start())
@@ -175,8 +175,8 @@ func TestMySQL_beside_a_failure_store(t *testing.T) {
 		s.env = append(s.env, h.env...)
 		s.configure(s.entry("default", v.url, "queues: [tasks]"))
 		v.startService("tasks", "")
-		s.run(2, "serve --check", "the outbox in the database", "holdfast migrate")
-		s.run(0, "migrate")
+		s.run(testenv.ExitUsage, "serve --check", "the outbox in the database", "holdfast migrate")
+		s.run(testenv.ExitOK, "migrate")
 		m.SQL(t, addOrder+"; UPDATE holdfast_outbox SET created_at = created_at - INTERVAL 1 DAY")
 		p := s.serve("--every", "1s")
 		s.await(failures.Waiting, 1)
@@ -184,16 +184,16 @@ func TestMySQL_beside_a_failure_store(t *testing.T) {
 		p.await("/metrics", `destination="amq.topic"`)
 		p.await("/metrics", `holdfast_store_messages{state="waiting"} 1`)
 		p.await("/findings", m.Database)
-		s.run(0, "serve --check", "will show the outbox in "+m.Address)
-		s.run(0, "groups", "the bank is down")
-		s.run(1, "doctor --observe 0", m.Database, "failure store")
+		s.run(testenv.ExitOK, "serve --check", "will show the outbox in "+m.Address)
+		s.run(testenv.ExitOK, "groups", "the bank is down")
+		s.run(testenv.ExitIncomplete, "doctor --observe 0", m.Database, "failure store")
 
 		const prune = "inbox prune --consumer billing --queue tasks"
 		m.SQL(t, "BEGIN; CALL holdfast_once('billing', 'old'); UPDATE holdfast_inbox SET at = at - INTERVAL 40 DAY; CALL holdfast_once('billing', 'new'); COMMIT")
-		s.run(0, prune, "second day")
+		s.run(testenv.ExitOK, prune, "second day")
 		m.SQL(t, "UPDATE holdfast_marks SET time = time - 86400000000000")
-		h.run(1, prune, "a failure store empties tasks.parked", "HOLDFAST_CONFIG")
-		s.run(0, prune, "removed 1 record")
+		h.run(testenv.ExitIncomplete, prune, "a failure store empties tasks.parked", "HOLDFAST_CONFIG")
+		s.run(testenv.ExitOK, prune, "removed 1 record")
 		if left := m.SQL(t, "SELECT id FROM holdfast_inbox"); left != "new" {
 			t.Errorf("the inbox has %q", left)
 		}
@@ -209,12 +209,12 @@ func TestMySQL_under_a_serve_that_only_watches(t *testing.T) {
 		defer webhook.Close()
 		h, _ := newMySQLHost(t, "DATABASE_URL="+m.URL)
 		must(t, os.WriteFile(filepath.Join(h.dir, "serve.yaml"), fmt.Appendf(nil, "webhook: {url: %q}", webhook.URL), 0o600))
-		h.run(0, "serve --check --config serve.yaml", "watch.db")
+		h.run(testenv.ExitOK, "serve --check --config serve.yaml", "watch.db")
 		p := h.serve("--every", "1s")
 		p.await("/findings", "none of Holdfast's tables")
 		p.stop()
 
-		h.run(0, "migrate")
+		h.run(testenv.ExitOK, "migrate")
 		m.SQL(t, addOrder)
 		h.serve().await("/metrics", `destination="amq.topic"`)
 		h.serve("--webhook", webhook.URL, "--store", m.URL).await("/outbox", "amq.topic")

@@ -34,8 +34,8 @@ func TestAPlanStartedAtOncePushesOutNoLiveMessage(t *testing.T) {
 	if first, _, err := s.channel.Get("small", true); err != nil || string(first.Body) != "live order" {
 		t.Fatalf("the queue begins with %q: %v", first.Body, err)
 	}
-	s.run(0, "plan show 1", "stopped by itself", "oldest messages of small above 30 bytes")
-	s.run(0, "plan start 1 --accept-risk overflow")
+	s.run(testenv.ExitOK, "plan show 1", "stopped by itself", "oldest messages of small above 30 bytes")
+	s.run(testenv.ExitOK, "plan start 1 --accept-risk overflow")
 	s.await(failures.Sent)
 }
 
@@ -70,18 +70,18 @@ func TestAPlanWaitsForTheNextReleaseAcrossARestart(t *testing.T) {
 		must(t, s.channel.Publish("", "billing", false, false, amqp.Publishing{}))
 	}
 	s.await(failures.Waiting)
-	s.run(0, "plan new --all --why fixed")
-	s.run(0, "plan start 1 --after-release", "check on it")
+	s.run(testenv.ExitOK, "plan new --all --why fixed")
+	s.run(testenv.ExitOK, "plan start 1 --after-release", "check on it")
 	testenv.Eventually(t, patience, "serve sees the old release", func() bool { return strings.Contains(s.plan(1).Note, "has replaced 1.43") })
-	s.run(0, "plan list", "is scheduled for a release", "has replaced 1.43 on all consumers of billing")
+	s.run(testenv.ExitOK, "plan list", "is scheduled for a release", "has replaced 1.43 on all consumers of billing")
 	p.stop()
 
 	s.deploy("1.44")
 	s.serve()
-	s.run(0, "plan show 1", "to go 3")
+	s.run(testenv.ExitOK, "plan show 1", "to go 3")
 	stopOld()
 	s.await(failures.Done)
-	s.run(0, "audit --plan 1", "release 1.44 is deployed")
+	s.run(testenv.ExitOK, "audit --plan 1", "release 1.44 is deployed")
 }
 
 func TestAPlanWaitsUntilADeployNamesItsRelease(t *testing.T) {
@@ -90,10 +90,10 @@ func TestAPlanWaitsUntilADeployNamesItsRelease(t *testing.T) {
 	s.serve()
 	s.publishOrders(3)
 	s.await(failures.Waiting)
-	s.run(0, "plan new --all --why fixed")
-	s.run(0, "plan start 1 --after-release")
-	s.run(0, "plan deployed mail 1.44", "new for 0 scheduled plans")
-	s.run(0, "plan list", "is scheduled for a release", "0 of 3")
-	s.run(0, "plan deployed orders 1.44", "new for 1 scheduled plan")
+	s.run(testenv.ExitOK, "plan new --all --why fixed")
+	s.run(testenv.ExitOK, "plan start 1 --after-release")
+	s.run(testenv.ExitOK, "plan deployed mail 1.44", "new for 0 scheduled plans")
+	s.run(testenv.ExitOK, "plan list", "is scheduled for a release", "0 of 3")
+	s.run(testenv.ExitOK, "plan deployed orders 1.44", "new for 1 scheduled plan")
 	s.await(failures.Done)
 }

@@ -44,8 +44,8 @@ func TestARestoredDumpShowsItsLossAndRevivesNoToken(t *testing.T) {
 
 	s.runPostgresTool("pg_restore", "--clean", "--if-exists", "--single-transaction", "store.dump")
 	s.serve().await("/", restoreWarning)
-	s.run(0, "messages later", restoreWarning)
-	s.run(0, "audit", "store restored")
+	s.run(testenv.ExitOK, "messages later", restoreWarning)
+	s.run(testenv.ExitOK, "audit", "store restored")
 	if tokens, err := s.store.Memos.List(t.Context(), token.Kind); err != nil || len(tokens) > 0 {
 		t.Errorf("tokens after the restore: %v, %v", tokens, err)
 	}
@@ -70,7 +70,7 @@ func TestARestoredSQLiteFileShowsItsLoss(t *testing.T) {
 	live, restored := host{t: t, dir: t.TempDir()}, host{t: t, dir: t.TempDir()}
 	live.serve().stop()
 	live.serve().stop()
-	if out := live.run(0, "messages"); strings.Contains(out, restoreWarning) {
+	if out := live.run(testenv.ExitOK, "messages"); strings.Contains(out, restoreWarning) {
 		t.Errorf("a restart counts as a restore: %s", out)
 	}
 	must(t, os.Mkdir(filepath.Join(restored.dir, "holdfast-data"), 0o700))

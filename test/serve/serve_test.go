@@ -20,8 +20,8 @@ import (
 func TestWithNothingConfigured(t *testing.T) {
 	t.Parallel()
 	h := &host{t: t, dir: t.TempDir()}
-	h.run(0, "serve --check", "will create a failure store in holdfast-data/store.db")
-	h.run(2, "store give-back", "has no failure store")
+	h.run(testenv.ExitOK, "serve --check", "will create a failure store in holdfast-data/store.db")
+	h.run(testenv.ExitUsage, "store give-back", "has no failure store")
 	if made, err := os.ReadDir(h.dir); len(made) > 0 || err != nil {
 		t.Errorf("they have made %v: %v", made, err)
 	}
@@ -31,7 +31,7 @@ func TestWithNothingConfigured(t *testing.T) {
 	if !strings.Contains(p.log(), strings.Join(h.env, " ")) {
 		t.Error("it does not say what it uses")
 	}
-	h.run(0, "doctor", "nothing found; looked at: failures, broker")
+	h.run(testenv.ExitOK, "doctor", "nothing found; looked at: failures, broker")
 	p.stop()
 }
 
@@ -39,8 +39,8 @@ func TestIntoTheStoreAndBack(t *testing.T) {
 	t.Parallel()
 	at := onPostgres(t)
 	s := newTestEnv(t, at, "5m")
-	s.run(0, "serve --check", "will empty orders.parked")
-	s.run(2, "serve --check --ingest typo", "typo.parked")
+	s.run(testenv.ExitOK, "serve --check", "will empty orders.parked")
+	s.run(testenv.ExitUsage, "serve --check --ingest typo", "typo.parked")
 	if err := s.store.Check(t.Context()); !errors.Is(err, failures.ErrNoStore) {
 		t.Errorf("after --check: %v", err)
 	}
@@ -49,10 +49,10 @@ func TestIntoTheStoreAndBack(t *testing.T) {
 	s.await(failures.Waiting)
 
 	const doctor = "doctor --observe 0 --fail-on never"
-	if out := s.run(0, doctor+" --schema "+at.Schema, "HF142", "3 failed messages"); strings.Contains(out, "HF108") {
+	if out := s.run(testenv.ExitOK, doctor+" --schema "+at.Schema, "HF142", "3 failed messages"); strings.Contains(out, "HF108") {
 		t.Errorf("the doctor misses an outbox:\n%s", out)
 	}
-	s.run(0, doctor+" --schema another", `the failed messages of "orders.parked"`)
+	s.run(testenv.ExitOK, doctor+" --schema another", `the failed messages of "orders.parked"`)
 	if _, _, err := triage.OldestParked(s.broker, "orders")(t.Context()); err == nil {
 		t.Error("an emptied queue counts as empty")
 	}
@@ -81,11 +81,11 @@ func TestIntoTheStoreAndBack(t *testing.T) {
 			return !status.Places[0].Drained
 		})
 	}
-	s.run(1, "store give-back", "returned 2 messages", "1 message stayed in plan 1")
-	s.run(1, "store give-back", "plan 1")
+	s.run(testenv.ExitIncomplete, "store give-back", "returned 2 messages", "1 message stayed in plan 1")
+	s.run(testenv.ExitIncomplete, "store give-back", "plan 1")
 	must(t, s.store.Plans.Cancel(t.Context(), plan.ID, anna))
-	s.run(0, "store give-back queue:orders", "returned 1 message")
-	s.run(0, "parked orders", "the bank is down")
+	s.run(testenv.ExitOK, "store give-back queue:orders", "returned 1 message")
+	s.run(testenv.ExitOK, "parked orders", "the bank is down")
 	if _, found, err := triage.OldestParked(s.broker, "orders")(t.Context()); !found || err != nil {
 		t.Errorf("after give-back: %v, %v", found, err)
 	}
@@ -103,7 +103,7 @@ func TestGiveBackAsksBeforeAQueueMayDeleteMessages(t *testing.T) {
 		must(t, err)
 		must(t, in.Keep(t.Context(), []*broker.Stored{{Queue: queue, Message: &broker.Message{Body: []byte("x")}}}))
 	}
-	s.run(2, "store give-back", "oldest messages of drops above 10 bytes", "nothing was returned")
-	s.run(0, "store give-back place:refuses", "returned 1 message")
-	s.run(0, "store give-back --yes", "above 10 bytes", "returned 1 message")
+	s.run(testenv.ExitUsage, "store give-back", "oldest messages of drops above 10 bytes", "nothing was returned")
+	s.run(testenv.ExitOK, "store give-back place:refuses", "returned 1 message")
+	s.run(testenv.ExitOK, "store give-back --yes", "above 10 bytes", "returned 1 message")
 }

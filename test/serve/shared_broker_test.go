@@ -32,7 +32,7 @@ func TestTwoServesTakeDeadLettersAndNoLiveWork(t *testing.T) {
 	s := newTestEnv(t, onSQLite(t), "5m")
 	s.withMail()
 	s.deadLetters("orders, mail, attic")
-	if s.run(2, "serve --check", "nothing out of orders", "nothing out of mail", "will empty attic"); t.Failed() {
+	if s.run(testenv.ExitUsage, "serve --check", "nothing out of orders", "nothing out of mail", "will empty attic"); t.Failed() {
 		return
 	}
 	for n := 1; n <= 2; n++ {
@@ -47,17 +47,17 @@ func TestTwoServesTakeDeadLettersAndNoLiveWork(t *testing.T) {
 	}
 	testenv.Eventually(t, patience, "only the dead letter is stored", func() bool { return s.counters().States[failures.Waiting] == 1 && s.depth("mail") == 1 })
 	s.deadLetters("attic")
-	s.run(0, "serve --check")
+	s.run(testenv.ExitOK, "serve --check")
 }
 
 func TestASiteWideTTLIsReported(t *testing.T) {
 	t.Parallel()
 	s := newTestEnv(t, onSQLite(t), "5m")
 	s.withMail()
-	s.env = s.env[1:3] // the broker and its management API
+	s.keepOnlyVariables("HOLDFAST_BROKER", "HOLDFAST_MANAGEMENT")
 	const consume, says = "consume --queue mail --exec true", "after 25m0s"
-	s.run(0, consume+" --check")
-	vhost := app.VHostOf(strings.TrimPrefix(s.env[0], "HOLDFAST_BROKER="))
+	s.run(testenv.ExitOK, consume+" --check")
+	vhost := app.VHostOf(s.brokerURL)
 	put, err := http.NewRequestWithContext(t.Context(), http.MethodPut, testenv.Need(t, "rabbitmq4").ManagementURL+"/api/policies/"+url.PathEscape(vhost)+"/all",
 		strings.NewReader(`{"pattern": "^(?!amq[.]).*", "definition": {"message-ttl": 1500000}}`))
 	must(t, err)
@@ -65,14 +65,14 @@ func TestASiteWideTTLIsReported(t *testing.T) {
 	answer, err := http.DefaultClient.Do(put)
 	must(t, err)
 	must(t, answer.Body.Close())
-	if s.run(2, consume+" --check", "mail.parked "+says); t.Failed() {
+	if s.run(testenv.ExitUsage, consume+" --check", "mail.parked "+says); t.Failed() {
 		return
 	}
 	const doctor = "doctor --observe 0 --fail-on never --queue mail"
-	s.run(0, doctor, `policy "all"`, `queue "mail.parked": it removes them`)
-	s.run(0, "parked orders", "orders.parked "+says)
+	s.run(testenv.ExitOK, doctor, `policy "all"`, `queue "mail.parked": it removes them`)
+	s.run(testenv.ExitOK, "parked orders", "orders.parked "+says)
 	testenv.Eventually(t, patience, "the statistics show the policy", func() bool {
-		return strings.Contains(s.run(0, "parked"), says) && strings.Contains(s.run(0, doctor), `queue "attic": it removes them`)
+		return strings.Contains(s.run(testenv.ExitOK, "parked"), says) && strings.Contains(s.run(testenv.ExitOK, doctor), `queue "attic": it removes them`)
 	})
 	log, err := os.CreateTemp(t.TempDir(), "log")
 	must(t, err)

@@ -40,13 +40,13 @@ func (s *payments) planAcrossRestore(backUp func(*process), restore func()) {
 	}
 	p.await("/", "Confirm the restore")
 	p.await("/", "at risk")
-	s.run(0, "store declare-restore --why snapshot --yes")
+	s.run(testenv.ExitOK, "store declare-restore --why snapshot --yes")
 	if s.hasToken() {
 		t.Error("a token outlives the confirmed restore")
 	}
-	s.run(0, "store dismiss-restore --why checked")
+	s.run(testenv.ExitOK, "store dismiss-restore --why checked")
 	p.await("/", allClear)
-	s.run(0, "audit", "restore suspected", "store restored", "restore dismissed")
+	s.run(testenv.ExitOK, "audit", "restore suspected", "store restored", "restore dismissed")
 	must(t, s.store.Plans.Start(t.Context(), 1, anna))
 	testenv.Eventually(t, patience, "a person has let the plan go on", func() bool { return s.depth("pay") > 20 })
 }

@@ -65,7 +65,7 @@ func (c *cluster) configure(rest string) {
 // createHost creates a virtual host that nobody may open.
 func (c *cluster) createHost(name string) (remove func()) {
 	escaped := url.PathEscape(name)
-	c.rabbit.Management(c.t, http.MethodPut, "/api/vhosts/"+escaped, struct{}{}, nil)
+	c.rabbit.ManagementPut(c.t, "/api/vhosts/"+escaped, struct{}{})
 	c.rabbit.Management(c.t, http.MethodDelete, c.permissions(name), nil, nil) // its creator gets them
 	removed := false
 	remove = func() {
@@ -86,7 +86,7 @@ func (c *cluster) permissions(name string) string {
 
 // openHost grants access to a virtual host, and puts one dead letter there.
 func (c *cluster) openHost(name string) virtualHost {
-	c.rabbit.Management(c.t, http.MethodPut, c.permissions(name), map[string]string{"configure": ".*", "write": ".*", "read": ".*"}, nil)
+	c.rabbit.ManagementPut(c.t, c.permissions(name), map[string]string{"configure": ".*", "write": ".*", "read": ".*"})
 	conn, err := amqp.DialConfig(c.url, amqp.Config{Vhost: name})
 	must(c.t, err)
 	c.t.Cleanup(func() { _ = conn.Close() })
@@ -129,7 +129,7 @@ func TestServeFindsVirtualHosts(t *testing.T) {
 	unmatched := c.addHost("other-" + c.prefix)
 	odd := c.addHost(c.prefix + "EU/west, @1?#%ü")
 	c.configure(c.entry("own", own.url, `dead_letters: [mail.dlq]`))
-	c.run(0, "serve --check", `"all.`+c.prefix+"eu-west-1-.")
+	c.run(testenv.ExitOK, "serve --check", `"all.`+c.prefix+"eu-west-1-.")
 	p := c.serve("--every", "1s")
 	c.awaitMessages("broker:own", 1)
 	c.awaitMessages("broker:all."+c.prefix+"eu-west*", 1)
@@ -152,8 +152,8 @@ func TestServeFindsVirtualHosts(t *testing.T) {
 	p.stop()
 
 	c.configure(c.entry("own", own.url, `dead_letters: [mail.dlq]`))
-	c.run(0, "serve --check", `cannot replay 1 failed message of the broker "all.`+name)
-	c.run(0, "store give-back --yes broker:all."+c.prefix+"eu-west*", "returned 1 message")
+	c.run(testenv.ExitOK, "serve --check", `cannot replay 1 failed message of the broker "all.`+name)
+	c.run(testenv.ExitOK, "store give-back --yes broker:all."+c.prefix+"eu-west*", "returned 1 message")
 	if odd.deadLetters() != 1 || unmatched.deadLetters() != 1 {
 		t.Error("a message was not given back, or was taken from a host that does not match")
 	}
@@ -170,7 +170,7 @@ func TestServeKeepsVirtualHostsThatItCannotList(t *testing.T) {
 	shop := c.addHost(name)
 	c.configure("")
 	c.down.Store(true)
-	c.run(3, "serve --check", trouble)
+	c.run(testenv.ExitUnreachable, "serve --check", trouble)
 	p := c.serve("--every", "1s")
 	p.await("/health", trouble)
 	p.await("/health", `"ready":true`)
@@ -189,7 +189,7 @@ func TestServeKeepsVirtualHostsThatItCannotList(t *testing.T) {
 		t.Error("serve has dropped a broker because it could not look")
 	}
 
-	out := c.run(2, "store give-back --yes", trouble, "which is not configured")
+	out := c.run(testenv.ExitUsage, "store give-back --yes", trouble, "which is not configured")
 	api, err := url.Parse(c.management)
 	must(t, err)
 	if strings.Contains(p.log()+out, api.User.String()) {

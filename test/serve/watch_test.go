@@ -94,19 +94,19 @@ func TestWatch_needs_only_a_webhook_and_changes_nothing(t *testing.T) {
 	brokerURL := r.VHost(t)
 	vhost := url.PathEscape(brokerURL[strings.LastIndex(brokerURL, "/")+1:])
 	for _, queue := range []string{"orders", "orders.dlq", "mail"} {
-		r.Management(t, "PUT", "/api/queues/"+vhost+"/"+queue, json.RawMessage(`{"durable": true}`), nil)
+		r.ManagementPut(t, "/api/queues/"+vhost+"/"+queue, json.RawMessage(`{"durable": true}`))
 		message := fmt.Sprintf(`{"routing_key": %q, "properties": {}, "payload": "x", "payload_encoding": "string"}`, queue)
 		r.Management(t, "POST", "/api/exchanges/"+vhost+"/amq.default/publish", json.RawMessage(message), nil)
 	}
 	declared := func() []struct{ Name string } {
 		var queues, exchanges []struct{ Name string }
-		r.Management(t, "GET", "/api/queues/"+vhost+"?sort=name", nil, &queues)
-		r.Management(t, "GET", "/api/exchanges/"+vhost+"?sort=name", nil, &exchanges)
+		r.ManagementGet(t, "/api/queues/"+vhost+"?sort=name", &queues)
+		r.ManagementGet(t, "/api/exchanges/"+vhost+"?sort=name", &exchanges)
 		return append(queues, exchanges...)
 	}
 	before := declared()
 	s := newWatchSite(t, "HOLDFAST_BROKER="+brokerURL, "HOLDFAST_MANAGEMENT="+r.ManagementURL, "DATABASE_URL=sqlite:other.db")
-	s.Run(0, []string{"serve", "--webhook", s.webhook, "--check"}, "move no message", "!"+webhookSecret, "!other.db")
+	s.Run(testenv.ExitOK, []string{"serve", "--webhook", s.webhook, "--check"}, "move no message", "!"+webhookSecret, "!other.db")
 	serve := s.start("serve", "--webhook", s.webhook)
 	for _, queue := range []string{"orders", "mail"} {
 		serve.await("/metrics", `holdfast_queue_wait_seconds{broker="default",queue="`+queue+`"}`)
@@ -134,12 +134,12 @@ func TestWatch_takes_the_webhook_from_a_flag_or_a_variable(t *testing.T) {
 	t.Parallel()
 	s := newWatchSite(t)
 	const hidden = "!" + webhookSecret
-	s.Run(2, []string{"serve", "--webhook", s.webhook}, "HOLDFAST_BROKER", hidden)
-	s.Run(2, []string{"serve", "--test-webhooks", "--webhook", "localhost" + webhookSecret}, "--webhook", hidden)
-	s.Run(0, []string{"serve", "--test-webhooks", "--webhook", s.webhook}, hidden)
+	s.Run(testenv.ExitUsage, []string{"serve", "--webhook", s.webhook}, "HOLDFAST_BROKER", hidden)
+	s.Run(testenv.ExitUsage, []string{"serve", "--test-webhooks", "--webhook", "localhost" + webhookSecret}, "--webhook", hidden)
+	s.Run(testenv.ExitOK, []string{"serve", "--test-webhooks", "--webhook", s.webhook}, hidden)
 	byFlag := s.notifications.Swap(0)
 	s.env = []string{"HOLDFAST_WEBHOOK=" + s.webhook}
-	s.Run(0, []string{"serve", "--test-webhooks"}, hidden)
+	s.Run(testenv.ExitOK, []string{"serve", "--test-webhooks"}, hidden)
 	if byVariable := s.notifications.Load(); byFlag == 0 || byVariable != byFlag {
 		t.Errorf("%d notifications by the flag, and %d by the variable", byFlag, byVariable)
 	}
@@ -166,8 +166,8 @@ func TestWatch_shows_and_replays_dead_letters_for_those_who_may(t *testing.T) {
 	vhost := url.PathEscape(brokerURL[strings.LastIndex(brokerURL, "/")+1:])
 	for _, queue := range []string{"team.orders", "other.orders"} {
 		route := fmt.Sprintf(`{"durable": true, "arguments": {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "%s.dlq"}}`, queue)
-		r.Management(t, "PUT", "/api/queues/"+vhost+"/"+queue+".dlq", json.RawMessage(`{"durable": true}`), nil)
-		r.Management(t, "PUT", "/api/queues/"+vhost+"/"+queue, json.RawMessage(route), nil)
+		r.ManagementPut(t, "/api/queues/"+vhost+"/"+queue+".dlq", json.RawMessage(`{"durable": true}`))
+		r.ManagementPut(t, "/api/queues/"+vhost+"/"+queue, json.RawMessage(route))
 		message := fmt.Sprintf(`{"routing_key": %q, "properties": {}, "payload": "iban DE89", "payload_encoding": "string"}`, queue)
 		r.Management(t, "POST", "/api/exchanges/"+vhost+"/amq.default/publish", json.RawMessage(message), nil)
 		r.Management(t, "POST", "/api/queues/"+vhost+"/"+queue+"/get", json.RawMessage(`{"count": 1, "ackmode": "reject_requeue_false", "encoding": "auto"}`), nil)

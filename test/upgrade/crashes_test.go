@@ -87,7 +87,7 @@ func (s *deployment) expectParkedWithoutARun() {
 	s.awaitParked()
 	stop()
 	wait()
-	s.run(0, "parked --no-store -o json "+s.queue, "crash_loop")
+	s.run(testenv.ExitOK, "parked --no-store -o json "+s.queue, "crash_loop")
 }
 
 func (s *deployment) awaitParked() {

@@ -133,22 +133,22 @@ func finishWork(s *deployment) {
 	})()
 	defer stop()
 
-	s.run(0, "migrate")
-	s.run(0, "replay "+s.queue+" --no-store --yes")
-	s.run(0, "import export.jsonl --to-queue "+s.queue)
-	s.run(0, "setaside replay --all --yes")
+	s.run(testenv.ExitOK, "migrate")
+	s.run(testenv.ExitOK, "replay "+s.queue+" --no-store --yes")
+	s.run(testenv.ExitOK, "import export.jsonl --to-queue "+s.queue)
+	s.run(testenv.ExitOK, "setaside replay --all --yes")
 	defer s.relay(current)()
 	defer s.serve(current)()
 	expected := map[string][2]int{"delayed": {2, 0}, "held": {1, 1}, "parked": {1, 0}, "exported": {1, 0}, "outbox": {1, 0}, "aside": {1, 0}}
 	if hasFailureStore(t, s.dir) {
 		expected["stored"], expected["planned"] = [2]int{1, 0}, [2]int{1, 0}
 		s.awaitStored(failures.Done, 1)
-		s.run(0, "groups declined", "payments")
-		s.run(0, "groups show "+broker.Fingerprint(declined.Error()), "payments") // the same error still gets the stored id
-		s.run(0, "audit --plan 1", "anna", "fixed")
-		s.run(0, "plan new 4711 id:stored --why upgraded")
-		s.run(0, "plan start 2 --watch")
-		s.run(0, "store status --recount")
+		s.run(testenv.ExitOK, "groups declined", "payments")
+		s.run(testenv.ExitOK, "groups show "+broker.Fingerprint(declined.Error()), "payments") // the same error still gets the stored id
+		s.run(testenv.ExitOK, "audit --plan 1", "anna", "fixed")
+		s.run(testenv.ExitOK, "plan new 4711 id:stored --why upgraded")
+		s.run(testenv.ExitOK, "plan start 2 --watch")
+		s.run(testenv.ExitOK, "store status --recount")
 	}
 	s.transact(func(ctx context.Context, tx transaction) error {
 		_, err := inbox.Once(ctx, tx, "billing", inbox.Of(s.order("handled")), func(context.Context) error {
@@ -178,10 +178,10 @@ func TestConfigurationOfEachReleaseIsAccepted(t *testing.T) {
 	eachRelease(t, func(t *testing.T, from string) {
 		s := restore(t, from)
 		s.env = append(s.env, "DEPLOY_TOKEN="+strings.Repeat("x", 32), "REPORTER_TOKEN="+strings.Repeat("y", 32))
-		s.run(0, "migrate")
+		s.run(testenv.ExitOK, "migrate")
 		s.serve(current)()
 		for line := range strings.Lines(read(t, from, "commands.txt")) {
-			s.run(0, line)
+			s.run(testenv.ExitOK, line)
 		}
 	})
 }
@@ -206,9 +206,9 @@ func TestPostgresOfEachReleaseMigrates(t *testing.T) {
 	eachRelease(t, func(t *testing.T, from string) {
 		earlier := read(t, from, "postgres.sql")
 		for name, migrate := range map[string]func(*deployment){
-			"by_the_command": func(s *deployment) { s.run(0, "migrate") },
+			"by_the_command": func(s *deployment) { s.run(testenv.ExitOK, "migrate") },
 			"by_the_rest_of_the_script": func(s *deployment) {
-				script := s.run(0, printScript)
+				script := s.run(testenv.ExitOK, printScript)
 				rest, found := strings.CutPrefix(script, earlier)
 				if !found { // f5b250d's version table had another name, and needs the block that renames it
 					rest, found = strings.CutPrefix(script, strings.ReplaceAll(earlier, "holdfast.migrations", "holdfast.holdfast_migrations"))

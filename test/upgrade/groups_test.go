@@ -15,7 +15,7 @@ func TestStoredGroupKeepsItsIDAndTakesNewMessages(t *testing.T) {
 	s := restore(t, "testdata/e3ab7eb")
 	var id string
 	must(t, s.db.QueryRowContext(t.Context(), "SELECT id FROM holdfast_failure_groups").Scan(&id))
-	s.run(0, "migrate")
+	s.run(testenv.ExitOK, "migrate")
 	defer s.serve(current)()
 	errs := map[string]string{
 		"same": "card 815 was declined",
@@ -45,5 +45,5 @@ func TestStoredGroupKeepsItsIDAndTakesNewMessages(t *testing.T) {
 			return len(found.Items) > 0
 		})
 	}
-	s.run(0, "groups show "+id, "payments")
+	s.run(testenv.ExitOK, "groups show "+id, "payments")
 }

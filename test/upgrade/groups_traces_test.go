@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 var recordGroups = flag.String("record-groups", "", "the binary of be28898d, to write its groups.zip")
@@ -42,7 +43,7 @@ func (s *deployment) failThroughSidecar(program string, total int64, orders ...s
 		http.Error(w, tracedError(string(order)), http.StatusUnprocessableEntity)
 	}))
 	defer service.Close()
-	s.runAs(program, 0, "migrate")
+	s.runAs(program, testenv.ExitOK, "migrate")
 	defer s.start(program, fmt.Sprintf("consume --queue %s --http %s --brake 0", s.queue, service.URL), "--health-addr", "/ready")()
 	defer s.serve(program)()
 	for _, order := range orders {
@@ -53,9 +54,9 @@ func (s *deployment) failThroughSidecar(program string, total int64, orders ...s
 
 func (s *deployment) recordGroups(program, to string) {
 	s.failThroughSidecar(program, 9, "deep-1", "compiled-1", "pattern-acme", "pattern-globex", "pattern-hooli", "split-31", "split-41", "sorted-1", "unsorted-1")
-	s.runAs(program, 0, "groups split "+s.groupOf("id:split-31")+" 1 --yes")
+	s.runAs(program, testenv.ExitOK, "groups split "+s.groupOf("id:split-31")+" 1 --yes")
 	for _, order := range laterOrders {
-		s.runAs(program, 0, fmt.Sprintf("groups set %s --owner %s --mute %s", s.groupOf(failures.Filter("id:"+order)), order, 50*365*24*time.Hour))
+		s.runAs(program, testenv.ExitOK, fmt.Sprintf("groups set %s --owner %s --mute %s", s.groupOf(failures.Filter("id:"+order)), order, 50*365*24*time.Hour))
 	}
 	dir := s.t.TempDir()
 	s.exec("VACUUM INTO '" + filepath.Join(dir, "store.db") + "'")
@@ -80,7 +81,7 @@ func TestStoredGroupsOfTracesKeepTheirOwnersAndTakeNewMessages(t *testing.T) {
 		newDeployment(t, t.TempDir()).onJetStream().onSQLite().recordGroups(*recordGroups, filepath.Join(from, "groups.zip"))
 	}
 	s := unpack(t, from, "groups.zip").onJetStream().onSQLite()
-	s.run(0, "migrate")
+	s.run(testenv.ExitOK, "migrate")
 	ids := map[string]string{}
 	var orders []string
 	for later, stored := range laterOrders {

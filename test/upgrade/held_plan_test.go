@@ -52,12 +52,12 @@ func (s *deployment) holdAfterOnlyAttempt(name string, n int) {
 
 // leaveHeldPlan leaves a plan that has not started, with one stored message and several that are held on the broker.
 func (s *deployment) leaveHeldPlan() *deployment {
-	s.run(0, "migrate")
+	s.run(testenv.ExitOK, "migrate")
 	s.fail(map[string]error{"stored": declined})
 	s.holdAfterOnlyAttempt("held", recordedHeld)
 	defer s.serve(current)()
 	s.awaitStored(failures.Waiting, 1)
-	s.run(0, "plan new queue:"+s.queue+" --no-trial --why fixed") // a trial would wait for a consumer
+	s.run(testenv.ExitOK, "plan new queue:"+s.queue+" --no-trial --why fixed") // a trial would wait for a consumer
 	s.expectHeldPlan()
 	return s
 }
@@ -78,7 +78,7 @@ func (s *deployment) finishHeldPlan() {
 	s.makeRecent()
 	s.expectHeldPlan()
 	defer s.serve(current)()
-	s.run(0, "plan start 1")
+	s.run(testenv.ExitOK, "plan start 1")
 	testenv.Eventually(t, waitTimeout, "the plan has come to its held messages", func() bool {
 		plan, err := failures.New(s.tables).Plans.Get(t.Context(), 1)
 		must(t, err)
@@ -90,7 +90,7 @@ func (s *deployment) finishHeldPlan() {
 		handled <- string(m.Body)
 		return nil
 	}})
-	s.run(0, "plan show 1 --watch", "finished")
+	s.run(testenv.ExitOK, "plan show 1 --watch", "finished")
 	testenv.Eventually(t, waitTimeout, "each message is handled", func() bool { return len(handled) >= 1+recordedHeld })
 	plan, err := failures.New(s.tables).Plans.Get(t.Context(), 1)
 	if err != nil || plan.Fates[failures.Done]+plan.Held.Gone != 1+recordedHeld {

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 var outOfStock = holdfast.Park(errors.New("the article is out of stock"))
@@ -38,7 +39,7 @@ func payment(currency string, n int) string {
 
 // leaveIncident leaves sent notifications, a group that is split by a field, and a plan that waits for a release.
 func (s *deployment) leaveIncident() {
-	s.run(0, "migrate")
+	s.run(testenv.ExitOK, "migrate")
 	s.fail(map[string]error{payment("SEK", 1): declined, payment("EUR", 2): declined, "notified": outOfStock})
 	stop := s.serve(current)
 	s.awaitStored(failures.Waiting, 3)
@@ -47,24 +48,24 @@ func (s *deployment) leaveIncident() {
 		s.t.Fatalf("want a notification for each group: %v", sent)
 	}
 	defer s.serve(current)()
-	s.run(0, "groups split "+broker.Fingerprint(declined.Error())+" body.currency --yes")
-	s.run(0, "groups set "+s.groupOf("body.n=2")+" --owner europe")
-	s.run(0, "plan new body.currency=SEK --why fixed")
-	s.run(0, "plan start 1 --after-release")
+	s.run(testenv.ExitOK, "groups split "+broker.Fingerprint(declined.Error())+" body.currency --yes")
+	s.run(testenv.ExitOK, "groups set "+s.groupOf("body.n=2")+" --owner europe")
+	s.run(testenv.ExitOK, "plan new body.currency=SEK --why fixed")
+	s.run(testenv.ExitOK, "plan start 1 --after-release")
 }
 
 func (s *deployment) finishIncident() {
 	t := s.t
 	s.keepStorage()
 	s.makeRecent()
-	s.run(0, "migrate")
+	s.run(testenv.ExitOK, "migrate")
 	s.fail(map[string]error{payment("EUR", 3): declined})
 	stop := s.serve(current)
 	s.awaitStored(failures.Waiting, 4)
 	if group := s.groupOf("body.n=3"); group != s.groupOf("body.n=2") || group == s.groupOf("body.n=1") {
 		t.Errorf("the split does not apply to a new failure, which is in group %s", group)
 	}
-	s.run(0, "groups show "+s.groupOf("body.n=3"), "europe", "EUR")
+	s.run(testenv.ExitOK, "groups show "+s.groupOf("body.n=3"), "europe", "EUR")
 
 	plan, err := failures.New(s.tables).Plans.Get(t.Context(), 1)
 	if err != nil || !plan.PausedForRelease() {
@@ -76,12 +77,12 @@ func (s *deployment) finishIncident() {
 		handled = append(handled, string(m.Body))
 		return nil
 	})
-	s.run(0, "plan deployed "+s.queue+" 2.0.0")
+	s.run(testenv.ExitOK, "plan deployed "+s.queue+" 2.0.0")
 	s.awaitStored(failures.Done, 1)
-	s.run(0, "plan show 1 --watch")
+	s.run(testenv.ExitOK, "plan show 1 --watch")
 	stopConsumer()
 	wait()
-	s.run(0, "store status --recount") // it fails unless a serve runs
+	s.run(testenv.ExitOK, "store status --recount") // it fails unless a serve runs
 	stop()
 	if !slices.Equal(handled, []string{payment("SEK", 1)}) {
 		t.Errorf("the plan has replayed %v", handled)

@@ -31,7 +31,7 @@ func TestWorkOnAListOfTopicsIsFinished(t *testing.T) {
 		k := unpack(t, from, "kafka-list.zip").onKafka().onList()
 		k.load()
 		expect := k.handleRecords()
-		k.run(0, "replay --no-store --yes */"+kafkaGroup, "replayed 1,")
+		k.run(testenv.ExitOK, "replay --no-store --yes */"+kafkaGroup, "replayed 1,")
 		expect(
 			"delayed: attempt 2, lap 0, redelivered true",
 			"held: attempt 1, lap 1, redelivered true",
@@ -71,7 +71,7 @@ func (k *kafkaDeployment) leaveWork() {
 		}}
 		must(k.t, k.client.ProduceSync(k.t.Context(), letter).FirstErr())
 	}
-	k.run(0, "discard --no-store --yes --error discarded --from "+kafkaDeadLetters, "discarded 1")
+	k.run(testenv.ExitOK, "discard --no-store --yes --error discarded --from "+kafkaDeadLetters, "discarded 1")
 	k.fail(map[string]error{"stored": declined})
 	stop := k.serve(current)
 	k.awaitStored(failures.Waiting, 1)
@@ -122,11 +122,11 @@ func (k *kafkaDeployment) finishWork() {
 	}
 	expect := k.handleRecords()
 	k.publish("new")
-	k.run(0, "replay --no-store --yes --from "+kafkaDeadLetters, "replayed 1,")
+	k.run(testenv.ExitOK, "replay --no-store --yes --from "+kafkaDeadLetters, "replayed 1,")
 	defer k.serve(current)()
 	k.awaitStored(failures.Waiting, 2)
-	k.run(0, "plan new declined --why upgraded")
-	k.run(0, "plan start 1 --watch")
+	k.run(testenv.ExitOK, "plan new declined --why upgraded")
+	k.run(testenv.ExitOK, "plan start 1 --watch")
 	expect(
 		"dead: attempt 1, lap 0, redelivered true",
 		"delayed: attempt 2, lap 0, redelivered true",

@@ -63,7 +63,7 @@ func TestHeldDeadLetterKeepsItsDeath(t *testing.T) {
 const binaryID = "order-\xff\xfe"
 
 func (s *deployment) leaveBinaryProperty() {
-	s.onJetStream().onSQLite().run(0, "migrate")
+	s.onJetStream().onSQLite().run(testenv.ExitOK, "migrate")
 	aside := s.order("aside")
 	aside.CorrelationID = binaryID
 	s.transact(func(ctx context.Context, tx transaction) error {
@@ -74,8 +74,8 @@ func (s *deployment) leaveBinaryProperty() {
 func TestSetAsideRowKeepsABinaryProperty(t *testing.T) {
 	eachWith(t, "binary-property.zip", func(t *testing.T, from string) {
 		s := unpack(t, from, "binary-property.zip").onJetStream().onSQLite()
-		s.run(0, "migrate")
-		s.run(0, "setaside replay --all --yes")
+		s.run(testenv.ExitOK, "migrate")
+		s.run(testenv.ExitOK, "setaside replay --all --yes")
 		if got := s.nextMessage(); got.CorrelationID != binaryID {
 			t.Errorf("the correlation id is %q, want %q", got.CorrelationID, binaryID)
 		}
@@ -88,7 +88,7 @@ const jobsQueue = "JOBS/worker"
 // so the stored message has x-jetstream-inferred.
 func (s *deployment) leaveInferredFailure() {
 	t := s.t
-	s.onJetStream().onSQLite().run(0, "migrate")
+	s.onJetStream().onSQLite().run(testenv.ExitOK, "migrate")
 	jobs, err := s.js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "JOBS", Subjects: []string{"jobs"}, Retention: jetstream.WorkQueuePolicy})
 	must(t, err)
 	worker, err := jobs.CreateConsumer(t.Context(), jetstream.ConsumerConfig{Durable: "worker", MaxDeliver: 1})
@@ -114,6 +114,6 @@ func TestStoredFailureStaysInferred(t *testing.T) {
 	eachWith(t, "inferred.zip", func(t *testing.T, from string) {
 		s := unpack(t, from, "inferred.zip").onJetStream().onSQLite()
 		s.migrateAndCompare(listSQLiteTables)
-		s.run(0, "parked "+jobsQueue, "may have succeeded")
+		s.run(testenv.ExitOK, "parked "+jobsQueue, "may have succeeded")
 	})
 }

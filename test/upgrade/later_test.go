@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 // These tests play a later version. This version meets its data during a deploy, and after a rollback.
@@ -25,7 +26,7 @@ func TestLaterTables(t *testing.T) {
 		const later = " (version_id, is_applied) VALUES (999, true)"
 		t.Run(name+"/outbox", func(t *testing.T) {
 			s := db.open(newDeployment(t, t.TempDir())).onJetStream()
-			s.run(0, "migrate")
+			s.run(testenv.ExitOK, "migrate")
 			stop := s.relay(current)
 			s.addToOutbox("before")
 			s.awaitPublished(1)
@@ -35,16 +36,16 @@ func TestLaterTables(t *testing.T) {
 			s.addToOutbox("while it runs")
 			s.awaitPublished(2)
 			stop()
-			s.run(0, "migrate")
+			s.run(testenv.ExitOK, "migrate")
 			s.addToOutbox("after a restart")
 			stop = s.relay(current)
 			s.awaitPublished(3)
 			stop()
 
-			s.run(1, "migrate --down --yes")
+			s.run(testenv.ExitIncomplete, "migrate --down --yes")
 			s.awaitPublished(3)
 			s.exec("ALTER TABLE " + db.table + "outbox RENAME COLUMN reply_to TO answer_to")
-			s.run(2, "relay", "version 999", "a newer Holdfast", "outbox.reply_to is missing")
+			s.run(testenv.ExitUsage, "relay", "version 999", "a newer Holdfast", "outbox.reply_to is missing")
 		})
 		t.Run(name+"/failure_store", func(t *testing.T) {
 			s := db.open(newDeployment(t, t.TempDir())).onJetStream()
@@ -61,8 +62,8 @@ func TestLaterTables(t *testing.T) {
 
 			s.exec("UPDATE " + db.table + "failure_counters SET n = 999 WHERE name = 'version'")
 			s.fail(map[string]error{"too late": declined})
-			s.run(2, "serve --listen 127.0.0.1:0 --ingest "+s.queue, "version 999")
-			s.run(0, "peek --no-store "+s.queue, "too late")
+			s.run(testenv.ExitUsage, "serve --listen 127.0.0.1:0 --ingest "+s.queue, "version 999")
+			s.run(testenv.ExitOK, "peek --no-store "+s.queue, "too late")
 		})
 	}
 }
@@ -83,10 +84,10 @@ func TestALaterExportIsImported(t *testing.T) {
 	t.Parallel()
 	s := newDeployment(t, t.TempDir()).onJetStream()
 	s.fail(map[string]error{"order": declined})
-	s.run(0, "export "+s.queue+" --remove --yes --file now.jsonl")
+	s.run(testenv.ExitOK, "export "+s.queue+" --remove --yes --file now.jsonl")
 	must(t, os.WriteFile(filepath.Join(s.dir, "later.jsonl"), []byte(`{"later":[1],`+read(t, s.dir, "now.jsonl")[1:]), 0o600))
-	s.run(0, "import later.jsonl")
-	s.run(0, "peek "+s.queue, "card 4711 was declined")
+	s.run(testenv.ExitOK, "import later.jsonl")
+	s.run(testenv.ExitOK, "peek "+s.queue, "card 4711 was declined")
 }
 
 func TestALaterCaptureSurvivesTheStore(t *testing.T) {
@@ -107,7 +108,7 @@ func TestALaterCaptureSurvivesTheStore(t *testing.T) {
 			stop := s.serve(current)
 			s.awaitStored(failures.Waiting, 2)
 			stop()
-			s.run(0, "store give-back reason:unreadable --yes", "returned 1 message")
+			s.run(testenv.ExitOK, "store give-back reason:unreadable --yes", "returned 1 message")
 			parked, err := s.js.Stream(t.Context(), "holdfast-parked")
 			must(t, err)
 			back, err := parked.GetLastMsgForSubject(t.Context(), later.Subject)

@@ -22,14 +22,14 @@ func TestWorkOnMySQLIsFinished(t *testing.T) {
 			s := unpack(t, from, "mysql.zip").onJetStream().onMySQL(server)
 			server.SQL(t, read(t, s.dir, "tables.sql"))
 			server.SQL(t, read(t, s.dir, "rows.sql"))
-			s.compareRows(listMySQLTables, func() { s.run(0, "migrate") })
+			s.compareRows(listMySQLTables, func() { s.run(testenv.ExitOK, "migrate") })
 			s.transact(func(ctx context.Context, tx transaction) error {
 				_, err := inbox.Once(ctx, tx, "billing", inbox.Of(s.order("handled")), func(context.Context) error {
 					return errors.New("the inbox has forgotten a message")
 				})
 				return err
 			})
-			s.run(0, "setaside replay --all --yes")
+			s.run(testenv.ExitOK, "setaside replay --all --yes")
 			s.addToOutbox("new")
 			defer s.relay(current)()
 			s.expectHandled("aside", "new", "outbox")
@@ -47,8 +47,8 @@ func (s *deployment) leaveWorkOnMySQL() {
 	server := testenv.NeedMySQL(s.t, "mariadb")
 	s.onJetStream().onMySQL(server)
 	s.orderingKey = "customer-1"
-	s.write("tables.sql", s.run(0, "migrate --print"))
-	s.run(0, "migrate")
+	s.write("tables.sql", s.run(testenv.ExitOK, "migrate --print"))
+	s.run(testenv.ExitOK, "migrate")
 	s.leaveRows()
 	var dump strings.Builder
 	for table := range strings.FieldsSeq(server.SQL(s.t, listMySQLTables)) {

@@ -64,7 +64,7 @@ func (s *deployment) parkByHandOnJetStream() {
 	must(s.t, err)
 	_, err = consumer.Next()
 	must(s.t, err)
-	s.run(0, parkByHand+s.queue+" 1")
+	s.run(testenv.ExitOK, parkByHand+s.queue+" 1")
 }
 
 func (s *deployment) parkByHandOnRabbitMQ() {
@@ -72,8 +72,8 @@ func (s *deployment) parkByHandOnRabbitMQ() {
 	for range 5 {
 		must(s.t, s.getFromSource().Reject(true))
 	}
-	suspects := s.run(0, parkByHand+"--dry-run "+s.queue)
-	s.run(0, parkByHand+s.queue+" "+suspectID.FindString(suspects))
+	suspects := s.run(testenv.ExitOK, parkByHand+"--dry-run "+s.queue)
+	s.run(testenv.ExitOK, parkByHand+s.queue+" "+suspectID.FindString(suspects))
 	s.saveRabbitMQ()
 }
 
@@ -87,16 +87,16 @@ func (s *deployment) parkByHandOnKafka() {
 	}
 	must(k.t, k.admin.CommitAllOffsets(k.t.Context(), kafkaGroup, offsets))
 	k.publish("replayed")
-	k.run(0, parkByHand+k.queue+" "+kafkaTopic+"-0@0")
+	k.run(testenv.ExitOK, parkByHand+k.queue+" "+kafkaTopic+"-0@0")
 	k.replayParkedByHand()
 	k.publish("blocker")
-	k.run(0, parkByHand+k.queue+" "+kafkaTopic+"-0@1")
+	k.run(testenv.ExitOK, parkByHand+k.queue+" "+kafkaTopic+"-0@1")
 	k.save()
 }
 
 func (s *deployment) replayParkedByHand() {
-	s.run(0, "export --no-store "+s.queue, "parked by hand", "anna", "loops")
-	s.run(0, "replay --no-store --yes "+s.queue, "replayed 1,")
+	s.run(testenv.ExitOK, "export --no-store "+s.queue, "parked by hand", "anna", "loops")
+	s.run(testenv.ExitOK, "replay --no-store --yes "+s.queue, "replayed 1,")
 }
 
 // expectHandled runs a consumer until it has had these messages.

@@ -58,7 +58,7 @@ func (s *deployment) onRabbitMQWith(query string) *deployment {
 // saveRabbitMQ writes the declarations and the messages into the deployment's folder.
 func (s *deployment) saveRabbitMQ() {
 	var declared definitions
-	s.vhost.server.Management(s.t, http.MethodGet, s.vhost.definitions, nil, &declared)
+	s.vhost.server.ManagementGet(s.t, s.vhost.definitions, &declared)
 	// The export leaves out exclusive queues, such as the lock of a strict order, but it has their bindings.
 	declared.Bindings = slices.DeleteFunc(declared.Bindings, func(binding map[string]any) bool {
 		isDestination := func(queue map[string]any) bool { return queue["name"] == binding["destination"] }

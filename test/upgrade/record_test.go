@@ -24,6 +24,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/inbox"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 	"github.com/holdfast-mq/holdfast/outbox"
 	"github.com/holdfast-mq/holdfast/topology"
 )
@@ -96,8 +97,8 @@ func (s *deployment) restartPlan() *deployment {
 	s.write("no-queues.yaml", "{}")
 	stop := s.start(current, "serve --config no-queues.yaml", "--listen", "/health/ready")
 	stop()
-	s.run(0, "audit", "store restored")
-	s.run(0, "plan start 1")
+	s.run(testenv.ExitOK, "audit", "store restored")
+	s.run(testenv.ExitOK, "plan start 1")
 	return s
 }
 
@@ -106,7 +107,7 @@ func record(t *testing.T, to string) {
 	must(t, os.CopyFS(to, os.DirFS("testdata/config")))
 	write := func(name, text string) { must(t, os.WriteFile(filepath.Join(to, name), []byte(text), 0o600)) }
 	recordDeployment(t, filepath.Join(to, "site.zip"), func(s *deployment) { s.onJetStream().onSQLite().leaveWork() })
-	write("postgres.sql", newDeployment(t, to).run(0, printScript))
+	write("postgres.sql", newDeployment(t, to).run(testenv.ExitOK, printScript))
 	write("migrations.sha256", migrations(t))
 	for name, v := range map[string]any{"rabbitmq.json": declarations(), "capture.json": fieldsOf(&capture), "receipt.json": receipt} {
 		text, err := json.MarshalIndent(v, "", "  ")
@@ -133,13 +134,13 @@ var sessionLines = regexp.MustCompile(`(?m)^(\\|--|SET \w+ = |SELECT pg_catalog.
 func (s *deployment) leaveWorkOnServers() {
 	s.onRabbitMQ().onPostgres().leaveWork()
 	s.saveRabbitMQ()
-	s.run(0, "doctor --write-baseline written-baseline.json --fail-on never")
+	s.run(testenv.ExitOK, "doctor --write-baseline written-baseline.json --fail-on never")
 	s.savePostgres()
-	s.write("written-manifest.json", s.run(0, "topology export --service billing --owner payments"))
+	s.write("written-manifest.json", s.run(testenv.ExitOK, "topology export --service billing --owner payments"))
 }
 
 func (s *deployment) savePostgres() {
-	dump := s.runAs("pg_dump", 0, "--column-inserts --no-owner --no-privileges "+s.dbURL)
+	dump := s.runAs("pg_dump", testenv.ExitOK, "--column-inserts --no-owner --no-privileges "+s.dbURL)
 	s.write("dump.sql", "SET LOCAL check_function_bodies = false;\n"+sessionLines.ReplaceAllString(dump, ""))
 }
 
@@ -149,17 +150,17 @@ var declined = holdfast.Park(errors.New("card 4711 was declined"))
 func (s *deployment) leaveWork() {
 	s.orderingKey = "customer-1"
 	s.write("ordering-key.txt", s.orderingKey)
-	s.run(0, "migrate")
+	s.run(testenv.ExitOK, "migrate")
 	s.fail(map[string]error{"stored": declined, "planned": declined})
 	stop := s.serve(current)
 	s.awaitStored(failures.Waiting, 2)
-	s.run(0, "plan new id:planned --why fixed")
+	s.run(testenv.ExitOK, "plan new id:planned --why fixed")
 	stop()
-	s.run(0, "plan start 1")
-	s.run(0, "groups set "+broker.Fingerprint(declined.Error())+" --owner payments")
+	s.run(testenv.ExitOK, "plan start 1")
+	s.run(testenv.ExitOK, "groups set "+broker.Fingerprint(declined.Error())+" --owner payments")
 
 	s.fail(map[string]error{"exported": declined})
-	s.run(0, "export "+s.queue+" --no-store --remove --yes --file export.jsonl")
+	s.run(testenv.ExitOK, "export "+s.queue+" --no-store --remove --yes --file export.jsonl")
 	s.leaveRows()
 	s.fail(map[string]error{"parked": declined, "delayed": errors.New("not yet"), "held": holdfast.Hold(errors.New("the bank is down"))})
 }

@@ -38,7 +38,7 @@ func (k *kafkaDeployment) rollUnderLoad(previous string) {
 			parked := service.reached("park")
 			testenv.Eventually(k.t, waitTimeout, "more records are parked", func() bool { return service.reached("park") > parked+200 })
 			pods[i] = start(program)
-			k.run(0, replay+" --accept-risk failing-again") // new records are parked meanwhile
+			k.run(testenv.ExitOK, replay+" --accept-risk failing-again") // new records are parked meanwhile
 			stop()
 		}
 	}
@@ -47,7 +47,7 @@ func (k *kafkaDeployment) rollUnderLoad(previous string) {
 	for _, stop := range pods {
 		stop()
 	}
-	k.runAs(previous, 0, replay)
+	k.runAs(previous, testenv.ExitOK, replay)
 	stop := start(previous)
 	testenv.Eventually(k.t, waitTimeout, "all records are done", func() bool { return service.reached("done") == sent })
 	stop()

@@ -8,11 +8,12 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 // editBeside lets the previous release start, rewrite and serve a plan that edits and keeps trying.
 func (s *deployment) editBeside(previous string) {
-	s.run(0, "migrate")
+	s.run(testenv.ExitOK, "migrate")
 	s.fail(map[string]error{payment("sek", 1): declined, payment("NOK", 2): declined})
 	defer s.serve(previous)()
 	s.awaitStored(failures.Waiting, 2)
@@ -22,14 +23,14 @@ func (s *deployment) editBeside(previous string) {
 		handled = append(handled, string(m.Body))
 		return nil
 	})
-	s.run(0, "plan new body.n=1 --set body.currency=SEK --why typo")
-	s.run(0, "plan start 1 --keep-trying --tries 3")
-	s.runAs(previous, 0, "plan pause 1")
-	s.runAs(previous, 0, "plan start 1")
-	s.runAs(previous, 0, "plan new NOK --why later") // a server takes the older plan first, if it can
-	s.runAs(previous, 0, "plan start 2 --watch")
+	s.run(testenv.ExitOK, "plan new body.n=1 --set body.currency=SEK --why typo")
+	s.run(testenv.ExitOK, "plan start 1 --keep-trying --tries 3")
+	s.runAs(previous, testenv.ExitOK, "plan pause 1")
+	s.runAs(previous, testenv.ExitOK, "plan start 1")
+	s.runAs(previous, testenv.ExitOK, "plan new NOK --why later") // a server takes the older plan first, if it can
+	s.runAs(previous, testenv.ExitOK, "plan start 2 --watch")
 	defer s.serve(current)()
-	s.run(0, "plan show 1 --watch", "set body.currency=SEK", "at most 3 times", "done 1")
+	s.run(testenv.ExitOK, "plan show 1 --watch", "set body.currency=SEK", "at most 3 times", "done 1")
 	stopConsumer()
 	wait()
 	slices.Sort(handled)

@@ -59,7 +59,7 @@ func (s *deployment) deploy(previous string) {
 	s.t.Cleanup(endpoint.Close)
 	ladder := strings.Repeat("4s,", 31) + "4s"
 	start := func(program, version string) (stop func()) {
-		s.runAs(program, 0, "migrate")
+		s.runAs(program, testenv.ExitOK, "migrate")
 		consume := fmt.Sprintf("consume --queue %s --http %s/%s --ladder %s --hold 2s --laps 100", s.queue, endpoint.URL, version, ladder)
 		stops := []func(){s.start(program, consume, "--health-addr", "/ready"), s.relay(program), s.serve(program)}
 		return func() {
@@ -74,20 +74,20 @@ func (s *deployment) deploy(previous string) {
 		orders++
 		s.addToOutbox(fmt.Sprint("order", orders))
 		testenv.Eventually(s.t, waitTimeout, "the order is stored", func() bool {
-			return strings.Contains(s.runAs(program, 0, fmt.Sprint("messages --output json order", orders)), `"type":"stored"`)
+			return strings.Contains(s.runAs(program, testenv.ExitOK, fmt.Sprint("messages --output json order", orders)), `"type":"stored"`)
 		})
 		if orders > 1 {
-			s.runAs(program, 0, fmt.Sprint("plan new --why deployed order", orders-1))
-			s.runAs(program, 0, fmt.Sprint("plan start --watch ", orders-1))
+			s.runAs(program, testenv.ExitOK, fmt.Sprint("plan new --why deployed order", orders-1))
+			s.runAs(program, testenv.ExitOK, fmt.Sprint("plan start --watch ", orders-1))
 		}
-		s.runAs(program, 0, "store status --recount")
+		s.runAs(program, testenv.ExitOK, "store status --recount")
 		testenv.Eventually(s.t, waitTimeout, fmt.Sprint("the failing messages have reached ", versions), func() bool { return service.reached(since, versions) })
 	}
 
 	stopOld := start(previous, "old")
 	s.publish("retry")
 	s.publish("hold")
-	s.run(0, "migrate") // only after it can this version add to the outbox
+	s.run(testenv.ExitOK, "migrate") // only after it can this version add to the outbox
 	step(previous, "old")
 	stopNew := start(current, "new")
 	step(current, "old", "new")

@@ -23,7 +23,7 @@ func TestKeyedCopiesReachAnotherClientWithTheirKey(t *testing.T) {
 	eachWith(t, "keyed-rabbitmq.zip", func(t *testing.T, from string) {
 		s := unpack(t, from, "keyed-rabbitmq.zip").onRabbitMQ()
 		s.loadRabbitMQ()
-		s.run(0, "resume --yes "+s.queue)
+		s.run(testenv.ExitOK, "resume --yes "+s.queue)
 		keys := map[string]string{}
 		for range 2 {
 			m := s.getFromSource()

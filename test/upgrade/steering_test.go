@@ -44,17 +44,17 @@ func TestControlsOnPostgresAreObeyed(t *testing.T) {
 
 // leaveSteering leaves a paused queue with a backlog, every other control, its history, and a replica that has confirmed.
 func (s *deployment) leaveSteering() *deployment {
-	s.run(0, "migrate")
+	s.run(testenv.ExitOK, "migrate")
 	s.fail(map[string]error{"stored": declined})
 	defer s.serve(current)() // before the consumer, whose last report would remove its replica
 	s.awaitStored(failures.Waiting, 1)
 	s.startReplica("1.43.0", nil)
 	s.publish("done")
 	s.awaitQueue("the success is reported", func(q queuestate.Detail) bool { return len(q.Replicas) == 1 && q.Replicas[0].Done == 1 })
-	s.run(0, fmt.Sprint("queue limit ", s.queue, " ", recordedRate))
-	s.run(0, "queue pass-brake --for 24h "+s.queue)
-	s.run(0, "queue mute "+s.queue+" falling_behind")
-	s.run(0, "queue pause --why deploy --accept-risk unknown-limits "+s.queue) // serve may not have looked yet
+	s.run(testenv.ExitOK, fmt.Sprint("queue limit ", s.queue, " ", recordedRate))
+	s.run(testenv.ExitOK, "queue pass-brake --for 24h "+s.queue)
+	s.run(testenv.ExitOK, "queue mute "+s.queue+" falling_behind")
+	s.run(testenv.ExitOK, "queue pause --why deploy --accept-risk unknown-limits "+s.queue) // serve may not have looked yet
 	for n := range pausedBacklog {
 		s.publish(fmt.Sprint("backlog", n))
 	}
@@ -107,7 +107,7 @@ func (s *deployment) finishSteering() {
 	_, err := failures.New(s.tables).SourceQueues().Steer(t.Context(), s.queueDetail().Source, queuestate.Change{Action: queuestate.Resume, By: "anna"})
 	must(t, err)
 	s.awaitStored(failures.Waiting, 1+pausedBacklog) // the brake would keep most of them in the queue
-	if audit := s.run(0, "audit", "queue paused", "queue resumed"); strings.Contains(audit, "restored") {
+	if audit := s.run(testenv.ExitOK, "audit", "queue paused", "queue resumed"); strings.Contains(audit, "restored") {
 		t.Errorf("serve took the upgrade for a restore:\n%s", audit)
 	}
 }

@@ -63,19 +63,19 @@ func (s *deployment) laptop() *deployment {
 // leaveTeamWork leaves a login with a personal token, a team's notes, a plan that edits, a plan between two trials, and
 // announced incidents, one of them a brake.
 func (s *deployment) leaveTeamWork() {
-	s.run(0, "migrate")
+	s.run(testenv.ExitOK, "migrate")
 	s.fail(map[string]error{payment("SEK", 1): declined, "tried": bankDown})
 	webhook, next := s.webhook()
 	defer s.serveTeams(webhook)()
 	s.awaitStored(failures.Waiting, 2)
 	user := s.logIn()
-	user.run(0, "groups set "+broker.Fingerprint(declined.Error())+" --team billing --owner europe")
-	user.run(0, "plan new body.currency=SEK --set body.currency=EUR --why currency")
-	user.run(0, "plan new id:tried --why outage")
+	user.run(testenv.ExitOK, "groups set "+broker.Fingerprint(declined.Error())+" --team billing --owner europe")
+	user.run(testenv.ExitOK, "plan new body.currency=SEK --set body.currency=EUR --why currency")
+	user.run(testenv.ExitOK, "plan new id:tried --why outage")
 
 	ctx, stop := context.WithCancel(s.t.Context())
 	wait := s.consume(ctx, 1, func(context.Context, *holdfast.Message) error { return bankDown })
-	user.run(0, "plan start 2 --keep-trying --interval 30m")
+	user.run(testenv.ExitOK, "plan start 2 --keep-trying --interval 30m")
 	testenv.Eventually(s.t, waitTimeout, "the first trial has failed", func() bool {
 		plan, err := failures.New(s.tables).Plans.Get(s.t.Context(), 2)
 		return err == nil && plan.Waits() && plan.Retry.FailedTrials == 1
@@ -146,22 +146,22 @@ func (s *deployment) finishTeamWork() {
 	defer s.serveTeams(webhook)()
 	s.write("holdfast/logins.json", consoleAddress.ReplaceAllString(read(t, s.dir, "holdfast/logins.json"), s.address))
 	user := s.laptop()
-	user.run(0, "login", "bea")
-	user.run(0, "groups show "+broker.Fingerprint(declined.Error()), "europe")
+	user.run(testenv.ExitOK, "login", "bea")
+	user.run(testenv.ExitOK, "groups show "+broker.Fingerprint(declined.Error()), "europe")
 	s.awaitStored(failures.Done, 1) // by the plan that keeps trying
-	user.run(0, "plan start 1 --watch")
+	user.run(testenv.ExitOK, "plan start 1 --watch")
 	if got := []string{<-handled, <-handled}; !slices.Equal(got, []string{"tried", payment("EUR", 1)}) || len(handled) > 0 {
 		t.Errorf("the plans have replayed %v, and %d more", got, len(handled))
 	}
 	// The end of the announced group gives serve something to send, so that a repeated alarm would come with it.
-	user.run(0, "plan new id:braked --why fixed")
-	user.run(0, "plan start 3 --watch")
+	user.run(testenv.ExitOK, "plan new id:braked --why fixed")
+	user.run(testenv.ExitOK, "plan start 3 --watch")
 	for _, event := range next() {
 		if event.Kind == incident.Braked || event.Kind == incident.New && event.Group != broker.Fingerprint(outOfStock.Error()) {
 			t.Errorf("announced again: %+v", event)
 		}
 	}
-	s.run(0, "store status --recount")
+	s.run(testenv.ExitOK, "store status --recount")
 }
 
 func (s *deployment) expectIncidents(want ...string) {

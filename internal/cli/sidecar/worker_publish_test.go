@@ -17,12 +17,12 @@ func TestWorker_publishes_only_with_done_and_fails_if_that_does(t *testing.T) {
 	b.DeclareQueue("out")
 	publisher := NewPublisher(b)
 	defer publisher.Close()
-	c := newWorkerFixture(t, `ready; while next; do say "${body% *}" ",\"publish\":[{\"queue\":\"${body#* }\",\"body\":\"eA==\"}]"; done`,
+	c := newWorkerFixtureWith(t, `ready; while next; do say "${body% *}" ",\"publish\":[{\"queue\":\"${body#* }\",\"body\":\"eA==\"}]"; done`,
 		func(w *Workers) { w.cfg.Publisher = publisher })
-	c.wants("park out", "park", "")
+	c.wants("park out", "park", anyError)
 	c.wants("done missing", "retry", `publishing to "missing"`)
 	c.wants("done ", "retry", "either an Exchange or a Queue")
-	c.wants("done out", "done", "")
+	c.wants("done out", "done", anyError)
 	if depth, err := b.Depth(t.Context(), "out"); depth.Messages != 1 {
 		t.Errorf("%+v, %v", depth, err)
 	}

@@ -16,11 +16,11 @@ while next; do case $body in retry|park) verdict=$body;; esac; say $verdict; don
 
 func TestWorker_is_replaced_after_failures_in_a_row(t *testing.T) {
 	t.Parallel()
-	w := newWorkerFixture(t, breakableWorker, nil)
+	w := newWorkerFixture(t, breakableWorker)
 	for _, body := range []string{"retry", "retry", "retry", "a", "b"} {
-		w.wants(body, "retry", "")
+		w.wants(body, "retry", anyError)
 	}
-	w.wants("c", "done", "")
+	w.wants("c", "done", anyError)
 	if starts := len(w.read("starts")); starts != 2 {
 		t.Errorf("%d starts", starts)
 	}
@@ -28,12 +28,12 @@ func TestWorker_is_replaced_after_failures_in_a_row(t *testing.T) {
 
 func TestWorker_is_replaced_before_a_call_that_decides(t *testing.T) {
 	t.Parallel()
-	w := newWorkerFixture(t, breakableWorker, nil)
-	w.wants("retry", "retry", "")
+	w := newWorkerFixture(t, breakableWorker)
+	w.wants("retry", "retry", anyError)
 	if _, err := w.Handle(t.Context(), &holdfast.Message{Body: []byte("a"), Attempt: lateAttempt}); err != nil {
 		t.Errorf("a late attempt: %v", err)
 	}
-	w.wants("park", "park", "")
+	w.wants("park", "park", anyError)
 	if _, err := w.Handle(handlercall.AsBrakeProbe(t.Context(), handlercall.BrakeProbe{}), &holdfast.Message{Body: []byte("a")}); err != nil {
 		t.Errorf("the brake's probe: %v", err)
 	}
@@ -41,7 +41,7 @@ func TestWorker_is_replaced_before_a_call_that_decides(t *testing.T) {
 
 func TestWorker_is_not_replaced_for_poison_that_the_brake_ignores(t *testing.T) {
 	t.Parallel()
-	w := newWorkerFixture(t, `echo >> starts; ready; while next; do say $body; done`, nil)
+	w := newWorkerFixture(t, `echo >> starts; ready; while next; do say $body; done`)
 	probe := handlercall.AsBrakeProbe(t.Context(), handlercall.BrakeProbe{IgnoresPoison: true})
 	for i, c := range []struct {
 		verdict string

@@ -43,7 +43,13 @@ type workerFixture struct {
 	stop func()
 }
 
-func newWorkerFixture(t *testing.T, script string, change func(*Workers)) *workerFixture {
+func newWorkerFixture(t *testing.T, script string) *workerFixture {
+	t.Helper()
+	return newWorkerFixtureWith(t, script, nil)
+}
+
+// newWorkerFixtureWith changes the workers before it starts them.
+func newWorkerFixtureWith(t *testing.T, script string, change func(*Workers)) *workerFixture {
 	t.Helper()
 	dir := t.TempDir()
 	log, err := os.Create(filepath.Join(dir, "log"))
@@ -92,6 +98,9 @@ func (c *workerFixture) awaitDead(name string) {
 	testenv.Eventually(c.t, waitTimeout, name+" is dead", func() bool { return !running(pid) })
 }
 
+// anyError makes wants check only the verdict, and not the text of the error.
+const anyError = ""
+
 func (c *workerFixture) wants(body, verdict, text string) {
 	c.t.Helper()
 	_, err := c.Handle(c.t.Context(), &holdfast.Message{Body: []byte(body)})
@@ -104,15 +113,15 @@ func (c *workerFixture) wants(body, verdict, text string) {
 func (c *workerFixture) together(verdicts map[string]string) {
 	var all sync.WaitGroup
 	for body, verdict := range verdicts {
-		all.Go(func() { c.wants(body, verdict, "") })
+		all.Go(func() { c.wants(body, verdict, anyError) })
 	}
 	all.Wait()
 }
 
 func TestWorker_stays_alive(t *testing.T) {
 	t.Parallel()
-	c := newWorkerFixture(t, `echo start >>starts; ready; while next; do say "$body" ',"error":"why"'; done; echo bye >end`, nil)
-	c.wants("done", "done", "")
+	c := newWorkerFixture(t, `echo start >>starts; ready; while next; do say "$body" ',"error":"why"'; done; echo bye >end`)
+	c.wants("done", "done", anyError)
 	c.wants("park", "park", "the worker said park: why")
 	c.wants("yes", "retry", "the worker's answer is wrong")
 	c.stop()
@@ -123,8 +132,8 @@ func TestWorker_stays_alive(t *testing.T) {
 
 func TestWorker_may_begin_with_a_byte_order_mark(t *testing.T) {
 	t.Parallel()
-	c := newWorkerFixture(t, `printf '\357\273\277'; ready; while next; do say done; done`, nil)
-	c.wants("x", "done", "")
+	c := newWorkerFixture(t, `printf '\357\273\277'; ready; while next; do say done; done`)
+	c.wants("x", "done", anyError)
 }
 
 func TestWorker_stray_lines_decide_nothing(t *testing.T) {
@@ -134,9 +143,9 @@ func TestWorker_stray_lines_decide_nothing(t *testing.T) {
 			echo "$body"; echo; echo 42; ready; echo '{"verdict":"done"}'; echo "{\"id\":\"$id\"}"; echo oops >&2
 			(id=$last; say done)
 			say park; say done; last=$id
-		done`, nil)
+		done`)
 	for i := range 3 {
-		c.wants(fmt.Sprintf(`{"id":"%d","verdict":"done"}`, i+1), "park", "")
+		c.wants(fmt.Sprintf(`{"id":"%d","verdict":"done"}`, i+1), "park", anyError)
 	}
 	c.await("log", "stdout=banner")
 	c.await("log", "stderr=oops")
@@ -157,10 +166,10 @@ func TestWorker_that_fails_with_a_message_is_replaced(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := newWorkerFixture(t, `ready; while next; do if [ "$body" = bad ]; then `+tc.script+`; fi; say done; done`, nil)
-			c.wants("good", "done", "")
+			c := newWorkerFixture(t, `ready; while next; do if [ "$body" = bad ]; then `+tc.script+`; fi; say done; done`)
+			c.wants("good", "done", anyError)
 			c.wants("bad", "retry", tc.text)
-			c.wants("good", "done", "")
+			c.wants("good", "done", anyError)
 		})
 	}
 }
@@ -172,7 +181,7 @@ const escape = `$(command -v setsid)`
 func TestWorker_that_is_killed_forms_one_group(t *testing.T) {
 	t.Parallel()
 	for _, end := range []string{`kill -9 $$`, `sleep 1000`} {
-		c := newWorkerFixture(t, `ready; next || exit; echo "mail to $body"; `+end, func(w *Workers) { w.cfg.Timeout = 200 * time.Millisecond })
+		c := newWorkerFixtureWith(t, `ready; next || exit; echo "mail to $body"; `+end, func(w *Workers) { w.cfg.Timeout = 200 * time.Millisecond })
 		var err error
 		testenv.Eventually(t, waitTimeout, "the message fails after the worker has printed", func() bool {
 			_, err = c.Handle(t.Context(), &holdfast.Message{Body: []byte("Alice")})
@@ -186,16 +195,16 @@ func TestWorker_that_is_killed_forms_one_group(t *testing.T) {
 
 func TestWorker_children_are_killed_with_it(t *testing.T) {
 	t.Parallel()
-	c := newWorkerFixture(t, `ready; next || exit; sleep 1000 & echo $! >child; exit 3`, nil)
-	c.wants("x", "retry", "")
+	c := newWorkerFixture(t, `ready; next || exit; sleep 1000 & echo $! >child; exit 3`)
+	c.wants("x", "retry", anyError)
 	c.awaitDead("child")
 }
 
 func TestWorker_may_exit_between_messages(t *testing.T) {
 	t.Parallel()
 	// It exits only when the next line is on its way.
-	c := newWorkerFixture(t, `ready; next || exit; say done; until [ -e go ]; do sleep 0.01; done`, nil)
-	c.wants("first", "done", "")
+	c := newWorkerFixture(t, `ready; next || exit; say done; until [ -e go ]; do sleep 0.01; done`)
+	c.wants("first", "done", anyError)
 	second := &call{ctx: t.Context(), message: message(), result: make(chan callResult, 1)}
 	c.calls.Fresh <- second
 	if err := os.WriteFile(filepath.Join(c.dir, "go"), nil, 0o600); err != nil {
@@ -205,13 +214,13 @@ func TestWorker_may_exit_between_messages(t *testing.T) {
 		t.Errorf("a message that nobody has read ended with %+v", e)
 	}
 	for range 10 {
-		c.wants("more", "done", "")
+		c.wants("more", "done", anyError)
 	}
 }
 
 func TestWorker_that_ends_after_an_idle_time_is_no_outage(t *testing.T) {
 	t.Parallel()
-	c := newWorkerFixture(t, `ready; [ -e second ] && exec cat; : >second; until [ -e go ]; do sleep 0.01; done`, func(w *Workers) { w.minUptime = 0 })
+	c := newWorkerFixtureWith(t, `ready; [ -e second ] && exec cat; : >second; until [ -e go ]; do sleep 0.01; done`, func(w *Workers) { w.minUptime = 0 })
 	testenv.Eventually(t, waitTimeout, "it is ready", func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -226,7 +235,7 @@ func TestWorker_that_ends_after_an_idle_time_is_no_outage(t *testing.T) {
 // The consumer's limit ends a call before --timeout does once the broker has taken a message away.
 func TestWorker_that_uses_up_the_consumers_time_fails_its_message(t *testing.T) {
 	t.Parallel()
-	c := newWorkerFixture(t, `ready; next; echo read >seen; next`, nil)
+	c := newWorkerFixture(t, `ready; next; echo read >seen; next`)
 	ctx, cancel := context.WithCancelCause(t.Context())
 	began, ended := time.Now(), make(chan error, 1)
 	go func() {
@@ -246,27 +255,27 @@ func TestWorker_that_cannot_start_is_an_outage(t *testing.T) {
 		`echo no module >&2; exit 1`: "no worker can start: the worker ended (exit status 1): no module",
 		`./no-such-worker`:           "exit status 127",
 	} {
-		c := newWorkerFixture(t, `[ -e mended ] || { `+script+`; exit; }; ready; while next; do say done; done`, nil)
+		c := newWorkerFixture(t, `[ -e mended ] || { `+script+`; exit; }; ready; while next; do say done; done`)
 		c.wants("x", "away", text)
 		c.await("log", "wait=200ms")
 		if err := os.WriteFile(filepath.Join(c.dir, "mended"), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		testenv.Eventually(t, waitTimeout, "the outage ends", func() bool { return c.probe(t.Context()) == nil })
-		c.wants("x", "done", "")
+		c.wants("x", "done", anyError)
 	}
 }
 
 func TestWorker_that_never_gets_ready_is_an_outage(t *testing.T) {
 	t.Parallel()
-	c := newWorkerFixture(t, `cat`, func(w *Workers) { w.cfg.StartTimeout = time.Millisecond })
+	c := newWorkerFixtureWith(t, `cat`, func(w *Workers) { w.cfg.StartTimeout = time.Millisecond })
 	c.wants("x", "away", "does it flush its stdout?")
 }
 
 func TestWorker_that_never_reads_costs_no_attempt(t *testing.T) {
 	t.Parallel()
 	for _, script := range []string{`ready; exit 1`, `ready; sleep 1000`} {
-		c := newWorkerFixture(t, script, func(w *Workers) { w.cfg.Timeout, w.minUptime = 10*time.Millisecond, time.Hour })
+		c := newWorkerFixtureWith(t, script, func(w *Workers) { w.cfg.Timeout, w.minUptime = 10*time.Millisecond, time.Hour })
 		for _, size := range []int{1, 1 << 20} { // the second does not fit into a pipe
 			// Between two starts it is away; at other times the message is held.
 			if _, err := c.Handle(t.Context(), &holdfast.Message{Body: make([]byte, size)}); !slices.Contains([]string{"away", "hold"}, verdictOf(err)) {
@@ -278,7 +287,7 @@ func TestWorker_that_never_reads_costs_no_attempt(t *testing.T) {
 
 func TestWorker_that_cannot_start_stops_no_other(t *testing.T) {
 	t.Parallel()
-	c := newWorkerFixture(t, `mkdir port || exit; ready; while next; do say done; done`, func(w *Workers) { w.cfg.Processes = 2 })
+	c := newWorkerFixtureWith(t, `mkdir port || exit; ready; while next; do say done; done`, func(w *Workers) { w.cfg.Processes = 2 })
 	c.await("log", "could not start")
 	testenv.Eventually(t, waitTimeout, "one is ready", func() bool {
 		c.mu.Lock()
@@ -286,14 +295,14 @@ func TestWorker_that_cannot_start_stops_no_other(t *testing.T) {
 		return c.ready == 1
 	})
 	for range 5 {
-		c.wants("x", "done", "")
+		c.wants("x", "done", anyError)
 	}
 }
 
 // TestWorker_that_hangs_is_killed. On a slow machine the first workers are killed before they have read.
 func TestWorker_that_hangs_is_killed(t *testing.T) {
 	t.Parallel()
-	c := newWorkerFixture(t, `ready; next && sleep 1000`, func(w *Workers) { w.cfg.Timeout = 200 * time.Millisecond })
+	c := newWorkerFixtureWith(t, `ready; next && sleep 1000`, func(w *Workers) { w.cfg.Timeout = 200 * time.Millisecond })
 	var err error
 	testenv.Eventually(t, waitTimeout, "the message fails", func() bool {
 		_, err = c.Handle(t.Context(), message())
@@ -306,13 +315,13 @@ func TestWorker_that_hangs_is_killed(t *testing.T) {
 
 func TestWorker_is_killed_when_the_grace_period_ends(t *testing.T) {
 	t.Parallel()
-	c := newWorkerFixture(t, `ready; next || exit; say done; next; say done; next; sleep 1000 & echo $! >child; wait`, nil)
+	c := newWorkerFixture(t, `ready; next || exit; say done; next; say done; next; sleep 1000 & echo $! >child; wait`)
 	earlier, end := context.WithCancel(t.Context())
 	if _, err := c.Handle(earlier, message()); err != nil {
 		t.Fatal(err)
 	}
 	end() // of a message that has its verdict
-	c.wants("x", "done", "")
+	c.wants("x", "done", anyError)
 	ctx, cut := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() {
@@ -336,7 +345,7 @@ func TestWorker_is_killed_when_the_grace_period_ends(t *testing.T) {
 
 func TestWorker_that_ignores_the_end_of_stdin_is_killed(t *testing.T) {
 	t.Parallel()
-	c := newWorkerFixture(t, `echo $$ >pid; ready; sleep 1000`, nil)
+	c := newWorkerFixture(t, `echo $$ >pid; ready; sleep 1000`)
 	c.await("pid", "\n")
 	c.stop()
 	c.awaitDead("pid")
@@ -344,7 +353,7 @@ func TestWorker_that_ignores_the_end_of_stdin_is_killed(t *testing.T) {
 
 func TestWorkers_run_side_by_side(t *testing.T) {
 	t.Parallel()
-	c := newWorkerFixture(t, `ready; while next; do : >"$body"; until [ -e park -a -e hold -a -e done ]; do sleep 0.01; done; say "$body"; done`,
+	c := newWorkerFixtureWith(t, `ready; while next; do : >"$body"; until [ -e park -a -e hold -a -e done ]; do sleep 0.01; done; say "$body"; done`,
 		func(w *Workers) { w.cfg.Processes = 3 })
 	c.together(map[string]string{"park": "park", "hold": "hold", "done": "done"})
 }
@@ -357,7 +366,7 @@ func batchWithin(n int, wait time.Duration) func(*Workers) {
 
 func TestBatch_has_a_verdict_for_each_in_any_order(t *testing.T) {
 	t.Parallel()
-	c := newWorkerFixture(t, `ready; while read -r line; do echo line >>lines; split | sort | while next; do say "$body"; done; done`,
+	c := newWorkerFixtureWith(t, `ready; while read -r line; do echo line >>lines; split | sort | while next; do say "$body"; done; done`,
 		func(w *Workers) { batchOf(5)(w); w.cfg.Processes = 2 })
 	c.together(map[string]string{"park": "park", "hold": "hold", "done": "done", "discard": "discard", "retry": "retry"})
 	if got := c.read("lines"); got != "line\n" {
@@ -367,14 +376,14 @@ func TestBatch_has_a_verdict_for_each_in_any_order(t *testing.T) {
 
 func TestBatch_does_not_wait_until_it_is_full(t *testing.T) {
 	t.Parallel()
-	c := newWorkerFixture(t, `ready; while read -r line; do split | while next; do say done; done; done`, batchWithin(5, 0))
-	c.wants("x", "done", "")
+	c := newWorkerFixtureWith(t, `ready; while read -r line; do split | while next; do say done; done; done`, batchWithin(5, 0))
+	c.wants("x", "done", anyError)
 }
 
 func TestBatch_fails_only_the_message_that_kills_its_worker(t *testing.T) {
 	t.Parallel()
 	// The bodies are sorted: a is done before bad ends the worker, and c and d are not.
-	c := newWorkerFixture(t, `ready; while read -r line; do split | LC_ALL=C sort -t'"' -k8 | while next; do
+	c := newWorkerFixtureWith(t, `ready; while read -r line; do split | LC_ALL=C sort -t'"' -k8 | while next; do
 			case $rest in *'"redelivered":true'*) echo "$body again" ;; *) echo "$body" ;; esac >>seen
 			[ "$body" != bad ] || exit; say done
 		done || exit; done`, batchOf(4))
@@ -389,7 +398,7 @@ func TestBatch_fails_only_the_message_that_kills_its_worker(t *testing.T) {
 // back to the broker then, it would come again as a batch, until all its messages are parked.
 func TestBatch_runs_alone_after_a_start_that_fails(t *testing.T) {
 	t.Parallel()
-	c := newWorkerFixture(t, `if rm lock 2>/dev/null; then exit 1; fi; ready; while read -r line; do
+	c := newWorkerFixtureWith(t, `if rm lock 2>/dev/null; then exit 1; fi; ready; while read -r line; do
 			split | while next; do [ "$body" != bad ] || { : >lock; exit 1; }; done || exit
 			split | while next; do say done; done
 		done`, func(w *Workers) { batchOf(3)(w); w.outageWait = time.Hour })
@@ -398,7 +407,7 @@ func TestBatch_runs_alone_after_a_start_that_fails(t *testing.T) {
 
 func TestBatch_goes_back_when_no_worker_starts_for_long(t *testing.T) {
 	t.Parallel()
-	c := newWorkerFixture(t, `mkdir once || exit; ready; read -r line; exit 1`, func(w *Workers) { batchOf(2)(w); w.outageWait = 50 * time.Millisecond })
+	c := newWorkerFixtureWith(t, `mkdir once || exit; ready; read -r line; exit 1`, func(w *Workers) { batchOf(2)(w); w.outageWait = 50 * time.Millisecond })
 	c.together(map[string]string{"a": "away", "b": "away"})
 }
 
@@ -412,7 +421,7 @@ func requireProgram(t *testing.T, program string) {
 func TestWorker_gets_and_returns_any_bytes(t *testing.T) {
 	t.Parallel()
 	requireProgram(t, "python3")
-	c := newWorkerFixture(t, `ready; exec python3 -c '
+	c := newWorkerFixtureWith(t, `ready; exec python3 -c '
 import json, sys
 for line in sys.stdin:
     [m] = json.loads(line)
@@ -446,7 +455,7 @@ func TestExampleWorkers_give_their_verdicts(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			c := newWorkerFixture(t, "'"+path+"'", batchOf(tc.batch))
+			c := newWorkerFixtureWith(t, "'"+path+"'", batchOf(tc.batch))
 			c.together(orders)
 			c.stop()
 			if log := c.read("log"); log != "" {
@@ -459,25 +468,25 @@ func TestExampleWorkers_give_their_verdicts(t *testing.T) {
 // TestWorker_that_recycles_itself_fails_no_message that it has read meanwhile, as Node's readline does.
 func TestWorker_that_recycles_itself_fails_no_message(t *testing.T) {
 	t.Parallel()
-	c := newWorkerFixture(t, `ready; next || exit; say done; next; exit 0`, nil)
+	c := newWorkerFixture(t, `ready; next || exit; say done; next; exit 0`)
 	for range 3 {
-		c.wants("x", "done", "")
+		c.wants("x", "done", anyError)
 	}
 }
 
 // TestWorkers_that_recycle_themselves_fail_no_message, although each that has worked is leaving.
 func TestWorkers_that_recycle_themselves_fail_no_message(t *testing.T) {
 	t.Parallel()
-	c := newWorkerFixture(t, `ready; next || exit; say done; next; exit 0`, func(w *Workers) { w.cfg.Processes = 4 })
+	c := newWorkerFixtureWith(t, `ready; next || exit; say done; next; exit 0`, func(w *Workers) { w.cfg.Processes = 4 })
 	for range 30 {
-		c.wants("x", "done", "")
+		c.wants("x", "done", anyError)
 	}
 }
 
 func TestWorker_that_leaves_and_has_no_successor_gives_its_message_back(t *testing.T) {
 	t.Parallel()
-	c := newWorkerFixture(t, `mkdir once || exit; ready; next; say done; next; exit 0`, nil)
-	c.wants("x", "done", "")
+	c := newWorkerFixture(t, `mkdir once || exit; ready; next; say done; next; exit 0`)
+	c.wants("x", "done", anyError)
 	if _, err := c.Handle(t.Context(), &holdfast.Message{}); !strings.Contains(fmt.Sprint(err), "no worker can start") {
 		t.Error(err)
 	}
@@ -485,8 +494,8 @@ func TestWorker_that_leaves_and_has_no_successor_gives_its_message_back(t *testi
 
 func TestWorker_that_starts_slowly_does_not_keep_a_message_at_a_stop(t *testing.T) {
 	t.Parallel()
-	c := newWorkerFixture(t, `mkdir once || { echo slow >second; next; exit; }; ready; next; say done; next; exit 0`, nil)
-	c.wants("x", "done", "")
+	c := newWorkerFixture(t, `mkdir once || { echo slow >second; next; exit; }; ready; next; say done; next; exit 0`)
+	c.wants("x", "done", anyError)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() {
@@ -520,7 +529,7 @@ func TestBatch_does_not_gather_while_messages_wait_to_run_alone(t *testing.T) {
 // TestWorker_that_ends_after_each_ready_is_one_outage. Each new outage would cost the messages a lap.
 func TestWorker_that_ends_after_each_ready_is_one_outage(t *testing.T) {
 	t.Parallel()
-	c := newWorkerFixture(t, `ready; until [ -e go ]; do sleep 0.01; done; sleep 0.01; exit 1`, func(w *Workers) { w.minUptime = time.Hour })
+	c := newWorkerFixtureWith(t, `ready; until [ -e go ]; do sleep 0.01; done; sleep 0.01; exit 1`, func(w *Workers) { w.minUptime = time.Hour })
 	testenv.Eventually(t, waitTimeout, "it is ready", func() bool { return c.AwaySince().IsZero() })
 	if err := os.WriteFile(filepath.Join(c.dir, "go"), nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -537,7 +546,7 @@ func TestWorker_that_ends_after_each_ready_is_one_outage(t *testing.T) {
 // after another aside for ten minutes.
 func TestWorker_that_starts_slower_than_a_message_may_wait_is_an_outage(t *testing.T) {
 	t.Parallel()
-	c := newWorkerFixture(t, `until [ -e go ]; do sleep 0.01; done; ready; next`, nil)
+	c := newWorkerFixture(t, `until [ -e go ]; do sleep 0.01; done; ready; next`)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
 	_, err := c.Handle(ctx, message())
@@ -552,7 +561,7 @@ func TestWorker_that_starts_slower_than_a_message_may_wait_is_an_outage(t *testi
 
 func TestBatch_ends_before_the_brokers_timeout(t *testing.T) {
 	t.Parallel()
-	c := newWorkerFixture(t, `ready; read -r line; read -r line`, batchWithin(2, 0))
+	c := newWorkerFixtureWith(t, `ready; read -r line; read -r line`, batchWithin(2, 0))
 	ctx := handlercall.WithAttemptLimit(t.Context(), func() time.Duration { return 3 * time.Second })
 	_, err := c.Handle(ctx, &holdfast.Message{})
 	if verdictOf(err) != "retry" || !errors.Is(err, handlercall.ErrTimeoutLowered) {

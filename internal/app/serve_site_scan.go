@@ -14,12 +14,16 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
+// firstScanRetry is the pause after a scan that has failed. It doubles with each further failure in a row, up to the
+// usual interval.
+const firstScanRetry = time.Second
+
 // scanLoop lists and counts a broker's failure queues at intervals, until ctx ends. After each scan, it tells the
 // server which queues the configuration's patterns match, so that the server moves their messages into the failure
 // store. It also records in the store how many failed messages remain on the broker.
 func (s *Site) scanLoop(ctx context.Context, b *siteBroker) {
 	recorder := untakenRecorder{memos: s.Service.store.Memos, broker: b.ServedBroker}
-	retry := time.Second // the pause while something fails; it doubles up to the usual one
+	retry := firstScanRetry
 	for {
 		catalog := b.guard.newCatalog()
 		before := b.finder.current()
@@ -39,6 +43,8 @@ func (s *Site) scanLoop(ctx context.Context, b *siteBroker) {
 		case len(b.troubles()) > 0:
 			pause = min(pause, retry)
 			retry = 2 * pause
+		default:
+			retry = firstScanRetry
 		}
 		next := time.Now().Add(pause)
 		recorder.recordWithRetries(ctx, found, pause+b.monitor.cfg.Timeout, next)

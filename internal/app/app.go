@@ -42,12 +42,13 @@ type Config struct {
 	// towards a delivery limit. It may be empty, and is never printed.
 	Management string
 
-	// RescueDir is a folder for exports. Browsing can push a message over RabbitMQ's delivery limit, and the driver
-	// saves such a dropped message there if it cannot publish it again. It may be empty.
+	// RescueDir is a folder for messages that would otherwise be lost. Browsing can push a message over RabbitMQ's
+	// delivery limit, so that the broker drops it. If the driver cannot publish it again, it saves it there. Empty means
+	// the temporary folder.
 	RescueDir string
 
-	// MustExist refuses the folder of an embedded broker that has no stream. With a mistyped path, a command would
-	// otherwise create an empty broker, and report that nothing has failed.
+	// MustExist makes [Open] fail for an embedded broker that does not exist, or has no stream. With a mistyped path, a
+	// command would otherwise create an empty broker, and report that nothing has failed.
 	MustExist bool
 
 	// Name is shown to operators beside the connection.

@@ -9,42 +9,44 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// BrokerIDOf identifies the broker of a URL, whatever its user and its parameters are.
+// BrokerIDOf identifies the broker of a URL, so that two URLs can be compared whatever their users and parameters are.
+// It ignores mistakes in the URL, which opening the broker reports.
 func BrokerIDOf(url string) queues.BrokerID {
 	if url == "" {
 		return ""
 	}
-	if amqp, _ := amqpurl.Parse(url); amqp.Hosts != nil { // the driver reports a wrong parameter
+	if amqp, _ := amqpurl.Parse(url); amqp.Hosts != nil {
 		return queues.NewBrokerID("amqp "+amqp.VHost, amqp.Hosts)
 	}
 	scheme, rest, _ := strings.Cut(url, ":")
 	location, _, _ := strings.Cut(rest, "?")
 	switch scheme {
 	case "embedded":
-		folder, _ := filepath.Abs(location) // opening it reports the error
+		folder, _ := filepath.Abs(location)
 		return queues.NewBrokerID("nats", []string{folder})
 	case "sqs", "gcppubsub":
 		return queues.NewBrokerID(scheme, []string{location})
-	case "tls":
+	case "tls": // NATS over TLS
 		scheme = "nats"
 	}
 	var hosts []string
-	list, _ := address.ParseList(url) // the driver reports the error
+	list, _ := address.ParseList(url)
 	for _, u := range list {
 		hosts = append(hosts, u.Host)
 	}
 	return queues.NewBrokerID(scheme, hosts)
 }
 
-// hostOf names the broker of a URL for people, without the login and the parameters.
+// hostOf names the broker of a URL for people, without the login and the parameters. It returns "" if it cannot parse
+// the URL.
 func hostOf(url string) string {
-	if amqp, _ := amqpurl.Parse(url); len(amqp.Hosts) > 0 { // the driver reports a wrong parameter
+	if amqp, _ := amqpurl.Parse(url); len(amqp.Hosts) > 0 {
 		return strings.TrimSuffix(amqp.Hosts[0]+"/"+strings.TrimPrefix(amqp.VHost, "/"), "/")
 	}
 	if schemeOf(url) == "embedded" {
 		return "the embedded broker"
 	}
-	list, _ := address.ParseList(url) // the driver reports the error
+	list, _ := address.ParseList(url)
 	if len(list) == 0 {
 		return ""
 	}

@@ -49,7 +49,7 @@ func HasFailureRecord(m *broker.Stored) bool {
 		return source != m.Queue
 	}
 	letter := dlqformat.DeadLetter{Queue: m.Queue, Headers: m.Message.Headers, Body: m.Message.Body}
-	claim := dlqformat.Origin(letter)
+	claim := dlqformat.Origin(letter) // where another library says that m has failed
 	if claim.Queue == m.Queue {
 		return false
 	}

@@ -26,7 +26,7 @@ const DefaultObserve = 10 * time.Second
 // DefaultTimeout bounds the probe of one source, not counting the time between two snapshots.
 const DefaultTimeout = 45 * time.Second
 
-// GatherConfig lists the sources to probe. Each is optional, but one is required.
+// GatherConfig lists the sources to probe. It must name at least one.
 type GatherConfig struct {
 	// Broker is probed unless its URL is empty.
 	Broker Config
@@ -36,10 +36,10 @@ type GatherConfig struct {
 	Management string
 	VHost      string
 
-	Store      StoreConfig // a database with an outbox, an inbox or a failure store
-	Prometheus string      // URL
-	Manifests  []string    // files that describe a topology
-	Service    ServiceConfig
+	Store      StoreConfig   // a database with an outbox, an inbox or a failure store
+	Prometheus string        // URL
+	Manifests  []string      // files that describe a topology
+	Service    ServiceConfig // the service whose queues and login are checked
 
 	// Observe is the time between two snapshots of RabbitMQ. Only one is taken if Observe is 0, or if Before supplies
 	// the earlier one.
@@ -71,7 +71,8 @@ type GatherConfig struct {
 	// outbox.
 	ExpectFailureStore bool
 
-	// FailureStore is a second database, for the failure store. It is set if Store is MySQL, which cannot hold that.
+	// FailureStore is a second database, which has the failure store: the tables into which serve moves failed
+	// messages. It is set if Store is MySQL, which cannot hold those.
 	FailureStore StoreConfig
 
 	// StoreOptional says that Store comes from DATABASE_URL, and so may belong to another program.
@@ -110,7 +111,7 @@ type sourceProbe struct {
 	source doctor.Source
 	name   string // for people
 
-	// auxiliary is true if an answer from this source is not enough for Gather to succeed while the others fail.
+	// auxiliary is true if this source's answer does not count as a success: Gather still fails if all the others do.
 	auxiliary bool
 
 	// run asks the source. Probes run concurrently, so run does not touch the facts itself: it returns a function that
@@ -118,9 +119,9 @@ type sourceProbe struct {
 	run func(context.Context) (fill func(*doctor.Facts), err error)
 }
 
-// Gather probes all sources concurrently. A source that does not answer is named in [doctor.Facts.Blind] and Missed.
-// Gather fails if no source answers, wrapping the error of each, or with [broker.ErrConfig] if the request can never
-// work.
+// Gather probes all sources concurrently. If one does not answer, the facts list it in Missed, and say why in Blind.
+// Gather fails if no source answers, and then wraps the error of each. It fails with [broker.ErrConfig] if the request
+// can never work.
 func Gather(ctx context.Context, cfg GatherConfig) (*doctor.Facts, error) {
 	cfg = cfg.withDefaults()
 	manifests, err := readManifests(cfg.Manifests)
@@ -135,7 +136,7 @@ func Gather(ctx context.Context, cfg GatherConfig) (*doctor.Facts, error) {
 	if err := runProbes(ctx, probes, facts); err != nil {
 		return nil, err
 	}
-	if facts.RabbitMQ != nil {
+	if facts.RabbitMQ != nil { // these steps need the list of queues that a probe has fetched
 		facts.Names.Namespaces = discoverNamespaces(facts.RabbitMQ, cfg.Broker.Namespace)
 		cfg.gatherOldestAges(ctx, facts)
 		cfg.gatherHistory(ctx, facts)
@@ -158,7 +159,7 @@ func (c GatherConfig) probes() []sourceProbe {
 			all = append(all, c.brokerProbe())
 		}
 	}
-	// The facts have room for one outbox, and the later probe wins. That should be the outbox in Store.
+	// Both databases may have an outbox, but the facts keep only that of the later probe. So Store comes second.
 	if c.FailureStore.URL != "" {
 		all = append(all, c.failureStoreProbe())
 	}

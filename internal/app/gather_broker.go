@@ -60,6 +60,7 @@ func (c GatherConfig) surveyedQueues(ctx context.Context, b Broker) (names []str
 		}
 		return names, ""
 	}
+	// Some drivers list just the queues that have consumers (sources), some list all queues, and the rest list none.
 	lister, listsSources := b.(optional.SourceLister)
 	if !listsSources && len(c.KnownQueues) > 0 {
 		return c.KnownQueues, "only those that the configuration names were examined"
@@ -71,7 +72,7 @@ func (c GatherConfig) surveyedQueues(ctx context.Context, b Broker) (names []str
 		return nil, advice
 	}
 	names, err := lister.Sources(ctx)
-	names = slices.DeleteFunc(names, readsFailures)
+	names = slices.DeleteFunc(names, readsFailures) // a consumer of dead letters is not a service
 	switch {
 	case err != nil:
 		return names, err.Error() + "; " + advice
@@ -99,7 +100,7 @@ func workQueues(ctx context.Context, b Broker, lister optional.QueueLister) (nam
 }
 
 // countDeadLetters adds the depths of dead-letter queues to a survey: those of the queues that Service names, or else
-// all.
+// all. It does that only with c.Discover, and only on JetStream and Kafka, whose drivers list their sources.
 func (c GatherConfig) countDeadLetters(ctx context.Context, b Broker, survey *broker.Survey) {
 	if _, can := b.(optional.SourceLister); !can || !c.Discover {
 		return
@@ -117,7 +118,7 @@ func (c GatherConfig) countDeadLetters(ctx context.Context, b Broker, survey *br
 		switch depth, err := b.Depth(ctx, q.Name); {
 		case err != nil:
 			survey.Unknown = append(survey.Unknown, "the dead letters in "+q.Name+": "+err.Error())
-		case depth.Messages > strandedIn(survey, q):
+		case depth.Messages > strandedIn(survey, q): // otherwise the survey has reported them all
 			survey.DeadLetters[q.Name] = depth.Messages
 		}
 	}
@@ -132,8 +133,8 @@ func hasDeadLetters(ctx context.Context, catalog *queues.Catalog, q queues.Failu
 	return !q.Doubtful() || catalog.HasOnlyFailures(ctx, q)
 }
 
-// failureQueues lists the failure queues of the queues that Service names, or else all. The listing's gaps include the
-// failures that no queue shows.
+// failureQueues lists the parked and dead-letter queues of the queues that Service names, or else all. The listing's
+// gaps say what may be missing from it, including failures that lie in no queue.
 func (c GatherConfig) failureQueues(ctx context.Context, catalog *queues.Catalog) (listing queues.Listing) {
 	if len(c.Service.Queues) == 0 {
 		all, err := catalog.All(ctx)
@@ -162,8 +163,8 @@ func strandedIn(survey *broker.Survey, q queues.FailureQueue) (n int) {
 	return n
 }
 
-// drainedParkedQueues returns the parked queues whose messages serve moves into a failure store. That such a queue is
-// empty does not mean that nothing has failed.
+// drainedParkedQueues returns the parked queues whose messages serve moves into its database, the failure store. Such a
+// queue is empty even though messages have failed. Where it cannot find that out, it adds a note to the survey.
 func drainedParkedQueues(ctx context.Context, b Broker, survey *broker.Survey) (names []string) {
 	drainer, can := b.(broker.Drainer)
 	for i := range survey.Sources {

@@ -14,7 +14,7 @@ import (
 type GatherTarget struct {
 	GatherConfig
 	Name string // goes before its findings, unless it is empty
-	Err  error  // why it cannot be examined
+	Err  error  // why the broker cannot be examined; usually nil
 }
 
 var errUnknownURL = errors.New("its url is empty, or names a variable or a file that this command does not have")
@@ -38,7 +38,7 @@ func ConfiguredTargets(ctx context.Context, base GatherConfig, givenAPI string, 
 	if len(c.Brokers) == 0 {
 		return all, nil
 	}
-	c.Watched().Management = cmp.Or(c.Watched().Management, givenAPI)
+	c.Watched().Management = cmp.Or(c.Watched().Management, givenAPI) // Watched is the primary broker
 	var usable []*ServedBroker
 	for _, b := range c.Brokers {
 		if err := b.completeForDoctor(base.Broker); err != nil {
@@ -51,8 +51,8 @@ func ConfiguredTargets(ctx context.Context, base GatherConfig, givenAPI string, 
 	if err := c.FindVirtualHosts(ctx, base.Timeout); err != nil {
 		all = append(all, GatherTarget{Err: fmt.Errorf("other virtual hosts: %w", err)})
 	}
-	// The entry for base's own broker joins the first target, which has no name. A name would change the text of its
-	// findings, and a saved baseline of known findings would no longer match them.
+	// If the file has base's own broker too, that entry is merged into the first target, which stays without a name. A
+	// name would change the text of its findings, so a saved baseline of known findings would no longer match them.
 	ofBase := slices.IndexFunc(c.Brokers, func(b *ServedBroker) bool {
 		if b.Config.URL == base.Broker.URL {
 			return true
@@ -92,6 +92,7 @@ func (c GatherConfig) withoutSources() GatherConfig {
 	return c
 }
 
+// forBroker returns c with b as its broker.
 func (c GatherConfig) forBroker(b *ServedBroker) GatherConfig {
 	c.Broker = b.Config
 	c.Management = b.Management

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// databaseProbe asks c.Store about all that Holdfast may keep there: an outbox, an inbox, messages that are set aside,
-// and a failure store.
+// databaseProbe asks c.Store about all that Holdfast may keep there: an outbox, an inbox, messages that consumers have
+// set aside, and the failure store, into which serve moves failed messages.
 func (c GatherConfig) databaseProbe() sourceProbe {
 	name := c.Store.displayName()
 	return sourceProbe{source: doctor.SourceStore, name: "the database " + name, run: func(ctx context.Context) (func(*doctor.Facts), error) {
@@ -64,7 +64,8 @@ func (c GatherConfig) gatherFailureStore(ctx context.Context, db Store, tables *
 	}
 	hasNoStore := errors.Is(err, failures.ErrNoStore)
 	return func(f *doctor.Facts) {
-		// That the outbox's tables are absent is no fault in a database that is there for the failure store.
+		// Report the outbox if its tables exist. If they are absent, that is a fault only in a database that has no
+		// other purpose, because it neither has a failure store nor is meant to get one.
 		shouldHaveOutbox := hasNoStore && !c.ExpectFailureStore
 		if shouldHaveOutbox || !errors.Is(tables.Err, schema.ErrAbsent) {
 			f.Store = tables
@@ -74,7 +75,7 @@ func (c GatherConfig) gatherFailureStore(ctx context.Context, db Store, tables *
 		}
 		if failed := errors.Join(err, recountErr); failed != nil && !hasNoStore {
 			f.Blind = append(f.Blind, fmt.Sprintf("the failure store in %s: %v", facts.Name, failed))
-			// The database role of an outbox relay need not have access to the failure store.
+			// The role of an outbox relay may be refused access to the failure store. That counts as no failed probe.
 			isOutboxOnlyRole := f.Store != nil && errors.Is(failed, store.ErrRefused)
 			if !isOutboxOnlyRole {
 				f.Missed = append(f.Missed, doctor.SourceFailures)

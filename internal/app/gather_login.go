@@ -25,17 +25,18 @@ type ServiceConfig struct {
 }
 
 // loginProbe logs in to RabbitMQ as the service does. A refused login is a fact for the doctor to report, not an error
-// of the probe. If queues are named, this probe alone is enough for Gather to succeed, because a service's user seldom
-// has the tag that the management API requires.
+// of the probe.
 func (c GatherConfig) loginProbe() sourceProbe {
-	login, _ := parseAMQP(rotation.Latest(c.Broker.URL))
+	login, _ := parseAMQP(rotation.Latest(c.Broker.URL)) // the URL may come from a file whose password rotates
+	// If queues are named, this probe alone is enough for Gather to succeed, because a service's user seldom has the tag
+	// that the management API requires.
 	namesQueues := len(c.Service.Queues) > 0
 	return sourceProbe{source: doctor.SourceService, name: "the login of user " + login.user, auxiliary: !namesQueues, run: func(ctx context.Context) (func(*doctor.Facts), error) {
 		service := &doctor.ServiceFacts{
 			User: login.user, VHost: login.vhost, Queues: c.Service.Queues, Rungs: c.Service.Rungs,
 			Namespace: c.Broker.Namespace, SharedParked: c.Broker.SharedParked,
 		}
-		var blind []string
+		var blind []string // what could not be checked
 		if c.Service.Stored != nil {
 			stored, err := c.Service.Stored()
 			if err != nil {
@@ -70,7 +71,7 @@ func (c GatherConfig) login(ctx context.Context) (cluster string, err error) {
 		return "", err
 	}
 	defer func() { _ = b.Close() }()
-	authenticator, ok := b.(broker.Door)
+	authenticator, ok := b.(broker.Door) // a driver that can try its login
 	if !ok {
 		return "", errors.New("this driver cannot try a login")
 	}

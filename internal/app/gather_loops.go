@@ -17,8 +17,8 @@ import (
 // maxLoopRequests bounds the requests for the recent statistics of single queues.
 const maxLoopRequests = 100
 
-// gatherLoops fills f.Loops. Only a single run of the doctor needs it, and sets c.OldestAges: serve follows each queue
-// over time instead.
+// gatherLoops fills f.Loops, whose keys are a virtual host and a queue. It runs only with c.OldestAges, which the
+// doctor's command sets. Serve does not: it follows each queue over time instead.
 func (c GatherConfig) gatherLoops(ctx context.Context, f *doctor.Facts) {
 	client, err := management.New(management.Config{URL: c.Management, VHost: c.VHost})
 	if err != nil || !c.OldestAges {
@@ -32,12 +32,13 @@ func (c GatherConfig) gatherLoops(ctx context.Context, f *doctor.Facts) {
 	for i := range f.RabbitMQ.Queues {
 		q := &f.RabbitMQ.Queues[i]
 		isDelayQueue := f.RoleOf(q) == doctor.RoleWaiting
-		// The count is some seconds old, so a delay queue that seems empty is still searched where the login allows it.
+		// The count is some seconds old. So even a delay queue that seems empty is searched, if it is in the virtual
+		// host of the AMQP login.
 		canRead := f.Service != nil && f.Service.VHost == q.VHost
 		mayHaveMessages := q.Messages > 0 || canRead
 		switch {
 		case isDelayQueue && mayHaveMessages:
-			for _, source := range f.DeadLetterSources(q.VHost, q.Name) {
+			for _, source := range f.DeadLetterSources(q.VHost, q.Name) { // the queues that dead-letter into q
 				suspected[doctor.Head{VHost: q.VHost, Queue: source}] = true
 			}
 		case mayRequeue(f, q):
@@ -90,9 +91,10 @@ func (c GatherConfig) addSuspects(ctx context.Context, f *doctor.Facts, suspecte
 	for queue := range suspected {
 		err := fmt.Errorf("give a broker URL for virtual host %q", queue.VHost)
 		if finder != nil && queue.VHost == f.Service.VHost {
+			// Unasked keeps the search from taking a message out of a work queue.
 			err = addSuspectsOf(ctx, f, finder, queues.Search{Queue: queue.Queue, Rules: rules, Unasked: true})
 		}
-		if _, known := f.Loops[queue]; err != nil && !known {
+		if _, known := f.Loops[queue]; err != nil && !known { // a loop that the statistics show is reported anyway
 			f.Blind = append(f.Blind, fmt.Sprintf("whether the delayed messages of queue %q go round without end: %v", queue.Queue, err))
 		}
 	}
@@ -112,7 +114,7 @@ func addSuspectsOf(ctx context.Context, f *doctor.Facts, finder queues.SuspectFi
 	}
 	at := doctor.Head{VHost: f.Service.VHost, Queue: search.Queue}
 	loop, requeued := f.Loops[at]
-	loop.Delayed = !requeued // the statistics showed no requeues, so the messages come back through a delay queue
+	loop.Delayed = !requeued // without requeues in the statistics, the messages come back through a delay queue
 	loop.Evidence = found.Evidence
 	for _, m := range found.Messages {
 		loop.Sure = loop.Sure || m.Likely

@@ -28,8 +28,8 @@ func (n NamedQueues) Watches() bool {
 	return !surveys
 }
 
-// Gather returns the facts that it has by the deadline of ctx. Other drivers report on their queues themselves, but for
-// RabbitMQ it asks the management API.
+// Gather returns the facts that it has by the deadline of ctx. On RabbitMQ it asks the management API. On other brokers
+// it asks the driver for a survey, which is its status report about the queues.
 func (n NamedQueues) Gather(ctx context.Context) (f *doctor.Facts, err error) {
 	f = &doctor.Facts{Names: doctor.Names{Namespaces: []string{n.Config.Namespace}}}
 	if surveyor, can := n.Driver.(broker.Surveyor); can {
@@ -101,14 +101,14 @@ func addHistoryOf(ctx context.Context, client *management.Client, f *doctor.Fact
 		switch {
 		case q.Name == queue.Queue && mayRequeue(f, q):
 			addRequeueLoop(ctx, client, f, q)
-		case q.Messages > 0 && delaysMessagesOf(f, q, queue.Queue): // finding a loop there would need a read of its messages
+		case q.Messages > 0 && delaysMessagesOf(f, q, queue.Queue): // a loop there shows only if its messages are read
 			f.Blind = append(f.Blind, fmt.Sprintf("queue %q: whether the messages in %q go round without end: holdfast doctor reads them", queue.Queue, q.Name))
 		}
 	}
 }
 
-// pathsOf returns the API paths of the history that is worth fetching for one queue and its consumers' channels.
-// [doctor.Facts.Open] has those of all queues.
+// pathsOf returns the API paths of the history that is worth fetching for one queue and its consumers' channels. It
+// picks them from [doctor.Facts.Open], which lists the queues and channels for which two snapshots are inconclusive.
 func pathsOf(f *doctor.Facts, queue doctor.Head) []string {
 	own := map[string]bool{management.PathOfQueue(queue.VHost, queue.Queue): true}
 	for _, c := range f.RabbitMQ.Consumers {

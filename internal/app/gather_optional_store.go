@@ -12,8 +12,9 @@ import (
 )
 
 // optionalIfGuessed wraps the probe of a database that only DATABASE_URL names. That may be another program's database,
-// so a failure becomes a note in the facts, and does not fail the command. If the database is the only source, its
-// errors still count, except that it lacks Holdfast's tables.
+// so a failure becomes a note in the facts, and does not fail the command.
+//
+// If the database is the only source, it must answer. Even then, the absence of Holdfast's tables is only a note.
 func (c GatherConfig) optionalIfGuessed(database sourceProbe) sourceProbe {
 	if !c.StoreOptional {
 		return database

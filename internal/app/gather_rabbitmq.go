@@ -72,8 +72,8 @@ func discoverNamespaces(s *management.Snapshot, given string) []string {
 	return all
 }
 
-// gatherOldestAges adds when the oldest message of each parked queue failed. It runs after the probes, because it needs
-// the list of queues and a successful login.
+// gatherOldestAges fills f.Heads with the time at which the oldest message of each parked queue failed. It needs the
+// list of queues, and a successful login over AMQP.
 func (c GatherConfig) gatherOldestAges(ctx context.Context, f *doctor.Facts) {
 	if !c.OldestAges || f.Service == nil || f.Service.Login != nil {
 		return
@@ -93,7 +93,7 @@ func (c GatherConfig) gatherOldestAges(ctx context.Context, f *doctor.Facts) {
 	}
 }
 
-// gatherHistory fetches the last hour's statistics of the queues and channels for which two snapshots are inconclusive
+// gatherHistory fetches the past statistics of the queues and channels for which two snapshots are inconclusive
 // ([doctor.Facts.Open]). It stops at the first error, and the checks then report less.
 func (c GatherConfig) gatherHistory(ctx context.Context, f *doctor.Facts) {
 	client, err := management.New(management.Config{URL: c.Management, VHost: c.VHost})

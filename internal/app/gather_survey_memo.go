@@ -22,8 +22,8 @@ type SurveyMemo struct {
 	at    time.Time           // when the last survey began; zero if it must not be reused
 	apply func(*doctor.Facts) // adds its results
 
-	// pingRefused says that the last ping failed although the broker answered. That is normal for a login which may not
-	// list the queues, so only a change calls for a new survey.
+	// pingRefused says that the broker answered the last ping with an error. That is normal for a login which may not
+	// list the queues. So the survey is reused as long as the pings agree, and repeated when one differs from the last.
 	pingRefused bool
 }
 
@@ -36,7 +36,7 @@ func (m *SurveyMemo) around(brokerURL string, ping func(context.Context) error, 
 		return survey
 	}
 	return func(ctx context.Context) (func(*doctor.Facts), error) {
-		const slack = 5 * time.Second // so that a poll which comes a little early does not wait for the next one
+		const slack = 5 * time.Second // so that a poll which comes a little early still gets a new survey
 		if time.Since(m.at) < billedSurveyInterval-slack {
 			err := ping(ctx)
 			if errors.Is(err, broker.ErrUnreachable) || errors.Is(err, broker.ErrCredentials) {

@@ -59,8 +59,8 @@ func (l *LazyStore) Status(ctx context.Context) (store.Status, error) {
 	return status, err
 }
 
-// Failures returns the metrics of the failure store: its messages by state, queue and owner, and the wait in each
-// watched queue.
+// Failures returns the metrics of the failure store, into which serve moves failed messages: their number by state,
+// queue and owner, and how long messages wait in each queue that serve watches.
 func (l *LazyStore) Failures(ctx context.Context) (telemetry.StoreLook, error) {
 	s, err := l.get(ctx)
 	if err != nil {
@@ -93,11 +93,11 @@ func storeMetrics(status *failures.Status) telemetry.StoreLook {
 		metrics.States[string(state)] = status.Books.States[state]
 	}
 	for i := range status.Plans {
-		if status.Plans[i].Stage == failures.Stopped {
+		if status.Plans[i].Stage == failures.Stopped { // a plan is a replay or discard of stored messages
 			metrics.StoppedPlans++
 		}
 	}
-	// A place is a failure queue from which the store takes messages. Each gets an entry, even if it has no backlog.
+	// A place is a failure queue from which the store takes messages. Each gets an entry, even if none of them waits.
 	index := map[[2]string]int{} // into metrics.Queues, by broker and queue
 	for i, p := range status.Places {
 		index[[2]string{p.Broker, p.Queue}] = i

@@ -18,7 +18,7 @@ import (
 // Each of names is a work queue, a topic or a failure queue. Without names, the mirror finds all failure queues.
 // acceptCharge allows a first read that has side effects, such as counting as a delivery.
 func (svc *StoreService) Mirror(ctx context.Context, names []string, acceptCharge bool, logger *slog.Logger) (*failures.Mirror, error) {
-	b := svc.Config.Watched()
+	b := svc.Config.Watched() // the primary broker
 	existing := Config{URL: b.Config.URL, MustExist: true}
 	if missing, isNew := errors.AsType[*embedded.NoBrokerError](existing.checkExists()); isNew { // the path may be mistyped
 		cmp.Or(logger, slog.Default()).Warn("holdfast: the embedded broker does not exist, and is created empty", "folder", missing.Dir)
@@ -44,6 +44,7 @@ func (svc *StoreService) Mirror(ctx context.Context, names []string, acceptCharg
 	svc.Config.Console.Mirror = m
 	svc.Config.Console.ServeConfig = func() string { return b.serveConfig(sources.latest.Load(), len(names) == 0) }
 	svc.store = failures.New(db)
+	// The watch gives the queues their states: see [StoreService.WatchForMirror].
 	b.watch = sources.newWatch(svc.consoleBrokers[0])
 	b.watch.deadLetters = func() *foundQueues { return sources.counted(m.Status()) }
 	svc.polledSources = func() []string { return sources.withHolds(m.Status()) }

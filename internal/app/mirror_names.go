@@ -15,7 +15,8 @@ import (
 // This file turns the operands of `holdfast console` into the failure queues whose messages it shows. People type what
 // they know: a work queue, a topic or a dead-letter queue.
 
-// list returns the failure queues for the names on the command line, or all if there are none.
+// list returns the failure queues for the names on the command line, or all if there are none. It records in s.named
+// what those names mean.
 func (s *mirrorSources) list(ctx context.Context, catalog *queues.Catalog) (all queues.Listing, err error) {
 	if len(s.names) == 0 {
 		all, err = catalog.All(ctx)
@@ -76,11 +77,11 @@ func (s *mirrorSources) lookUpName(ctx context.Context, catalog *queues.Catalog,
 	for _, group := range name.Groups {
 		l := catalog.Of(ctx, group)
 		catalog.Search(ctx, &l)
-		catalog.AddBlindSpots(ctx, &l)
+		catalog.AddBlindSpots(ctx, &l) // notes the failures that lie in no queue
 		all.Merge(l)
 	}
 	all.Merge(catalog.TopicOnlyListing(ctx, name))
-	if len(all.Kept()) == 0 {
+	if len(all.Kept()) == 0 { // Kept are the queues whose messages wait for a person
 		all.Gaps = append(all.Gaps, queues.Gap{Queue: name.Queue, Why: noFailureQueue})
 	}
 	return all, nil
@@ -96,7 +97,7 @@ func (s *mirrorSources) lookUp(ctx context.Context, catalog *queues.Catalog, nam
 	if slices.Contains([]topology.Place{topology.PlaceRung, topology.PlaceHold, topology.PlaceBox, topology.PlaceOrder}, place) {
 		return listing, fmt.Errorf("%w: its messages are still on their way: name the queue that the service consumes", broker.ErrConfig)
 	}
-	if containsQueue(s.served.Unchecked, name) {
+	if containsQueue(s.served.Unchecked, name) { // serve's file says that all its messages have failed
 		q := catalog.Describe(ctx, name)
 		q.Evidence = queues.EvidenceStated
 		return queues.Listing{Queues: []queues.FailureQueue{q}}, nil
@@ -107,7 +108,7 @@ func (s *mirrorSources) lookUp(ctx context.Context, catalog *queues.Catalog, nam
 	if len(listing.Kept()) == 0 {
 		listing.Gaps = append(listing.Gaps, queues.Gap{Queue: name, Why: noFailureQueue})
 		q := catalog.Describe(ctx, name)
-		if q.Live != "" || catalog.IsGroupOfWork(ctx, name) {
+		if q.Live != "" || catalog.IsGroupOfWork(ctx, name) { // it is a work queue
 			return listing, nil
 		}
 		listing.Queues = append(listing.Queues, q) // it may be a failure queue itself, which its messages will show

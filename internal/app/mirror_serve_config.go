@@ -8,13 +8,13 @@ import (
 )
 
 // serveConfig returns the output of `holdfast console --print-config`: a configuration file with which serve would move
-// the messages of the found queues into a store. whole says that no queue was named. The file has no URL, because that
-// may have a password.
-func (b *ServedBroker) serveConfig(found *mirrorListing, whole bool) string {
+// the messages of the found queues into a store. allQueues says that the command named no queue. The file has no URL,
+// because that may have a password.
+func (b *ServedBroker) serveConfig(found *mirrorListing, allQueues bool) string {
 	text := "# holdfast serve --config serve.yaml\n# It moves the messages of these queues into the store.\n" +
 		"# It takes the broker's URL from HOLDFAST_BROKER.\nstore:\n  url: sqlite:failures.db\nbrokers:\n  " + DefaultBroker + ":\n" +
 		fmt.Sprintf("    namespace: %q\n", b.Config.Namespace)
-	if whole {
+	if allQueues {
 		text += "    queues: [\"*\"] # watches every queue, and takes what Holdfast's consumers park\n"
 	} else if len(found.consumed) > 0 {
 		text += "    queues:\n"
@@ -40,7 +40,8 @@ func (b *ServedBroker) serveConfig(found *mirrorListing, whole bool) string {
 	return text + formatHeaders(dlqformat.InUse())
 }
 
-// formatHeaders returns h as a section of serve's file, or nothing if h is empty.
+// formatHeaders returns the section "headers" of serve's file, or "" if h is empty. That section names the headers in
+// which the user's own code records a failure.
 func formatHeaders(h dlqformat.Custom) string {
 	text := formatHeaderList("error", h.Error) + formatHeaderList("origin", h.Origin) +
 		formatHeaderList("counter", h.Counter) + formatHeaderList("remove", h.Remove) + formatHeaderList("payload", h.Payload)

@@ -27,14 +27,14 @@ type mirrorSources struct {
 
 // mirrorListing is the result of the last search.
 type mirrorListing struct {
-	kept     []queues.FailureQueue // the queues to copy, whose messages wait for a person
-	stored   []string              // those of kept whose messages a failure store has taken
-	archives []string              // left out, because they only get copies of another queue's dead letters
-	gaps     []queues.Gap          // what else the copy lacks, and why
-	costly   bool                  // each request to the broker is paid for: see [queues.Catalog].CostlyList
-	failureSources
+	kept           []queues.FailureQueue // the queues to copy, whose messages wait for a person
+	stored         []string              // those of kept whose messages a failure store has taken
+	archives       []string              // left out, because they only get copies of another queue's dead letters
+	gaps           []queues.Gap          // what else the copy lacks, and why
+	costly         bool                  // each request to the broker is paid for: see [queues.Catalog].CostlyList
+	failureSources                       // the work queues whose failures go to kept
 
-	// These sort kept for the file that --print-config writes.
+	// For the file that --print-config writes, each queue of kept goes into one of these.
 	consumed  []string // the work queues of parked queues, for the setting "queues"
 	drainable []string // for the setting dead_letters
 	doubtful  []string // left out, because a service may need their messages
@@ -56,7 +56,7 @@ func (s *mirrorSources) find(ctx context.Context) (sources []failures.MirrorSour
 		found.addSourcesOf(q, s.broker)
 		s.noteIfStored(ctx, q, found)
 		parkedFor := queues.ParkedSource(s.broker, q.Name)
-		// The shared parked queue is named after the namespace, not after a work queue.
+		// If all queues share one parked queue, that is named after the namespace, not after a work queue.
 		isParkedQueueOfOne := q.Role == queues.RoleParked && parkedFor != "" && parkedFor != s.served.Config.Namespace
 		switch {
 		case mayBeNeeded(ctx, catalog, q):
@@ -67,6 +67,7 @@ func (s *mirrorSources) find(ctx context.Context) (sources []failures.MirrorSour
 			found.drainable = append(found.drainable, q.Name)
 		}
 	}
+	// The other queues with failed messages become gaps: warnings that the copy lacks their messages.
 	listing.Queues = slices.DeleteFunc(listing.Queues, func(q queues.FailureQueue) bool { return s.isCountedByPages(q, found) })
 	found.gaps = append(catalog.NotKept(ctx, listing), found.gaps...)
 	s.latest.Store(found)
@@ -82,8 +83,9 @@ func mayBeNeeded(ctx context.Context, catalog *queues.Catalog, q queues.FailureQ
 	return q.Doubtful() && !catalog.HasOnlyFailures(ctx, q)
 }
 
-// isCountedByPages reports whether the messages of q, which the mirror does not copy, need no warning that they are
-// missing. Retries have not failed for good, and the console's pages read a known hold queue from the broker.
+// isCountedByPages reports whether the messages of q need no warning that the copy lacks them. That is so for retries,
+// which have not failed for good. It is also so for the hold queue of a known work queue, which the console's pages
+// read from the broker.
 func (s *mirrorSources) isCountedByPages(q queues.FailureQueue, found *mirrorListing) bool {
 	holdsFor := func(source string) bool { return s.broker.HoldPlace(source) == q.Name }
 	isKnownHold := q.Role == queues.RoleHold && slices.ContainsFunc(found.parking, holdsFor)
@@ -91,8 +93,10 @@ func (s *mirrorSources) isCountedByPages(q queues.FailureQueue, found *mirrorLis
 }
 
 // leaveOutArchives removes archives from listing, unless the command line names them. An archive gets copies of another
-// queue's dead letters: each failure would count twice, and a replay would empty the archive. It returns the queues
-// that the routes prove to be archives. For one that only may be, it adds a gap.
+// queue's dead letters: each failure would count twice, and a replay would empty the archive.
+//
+// It returns the queues that the routes prove to be archives. A queue that only seems to be one is removed too, but
+// gets a gap in listing instead.
 func (s *mirrorSources) leaveOutArchives(ctx context.Context, catalog *queues.Catalog, listing *queues.Listing) (archives []string) {
 	whole := queues.Listing{Queues: slices.Clone(listing.Queues)}
 	listing.Queues = slices.DeleteFunc(listing.Queues, func(q queues.FailureQueue) bool {
@@ -103,6 +107,7 @@ func (s *mirrorSources) leaveOutArchives(ctx context.Context, catalog *queues.Ca
 			archives = append(archives, q.Name)
 			return true
 		}
+		// original names the queue of which q seems to be an archive, if any.
 		original := cmp.Or(whole.OriginalByName(q), strings.Join(catalog.Rivals(ctx, whole, q), " or "))
 		if original != "" {
 			why := fmt.Sprintf("it may be an archive of %s: to read it, run holdfast console %s", original, textfmt.ShellOperands(q.Name))

@@ -16,11 +16,11 @@ import (
 // WatchForMirror polls the queues until ctx ends, so that `holdfast console` shows the same states as serve would. It
 // polls more often at first. Call [StoreService.Mirror] before.
 func (svc *StoreService) WatchForMirror(ctx context.Context, monitor *BrokerMonitor) error {
-	b := svc.Config.Watched()
+	b := svc.Config.Watched() // the primary broker
 	b.watch.Look = func() console.Look { return monitor.consoleLook(b) }
 	for pause := time.Second; wait.Sleep(ctx, pause); pause = min(2*pause, queueWatchInterval) {
-		survey := surveyQueues(ctx, svc.store, []*queueWatch{b.watch}, nil)
-		_ = svc.store.SourceQueues().Record(ctx, survey) // if this keeps failing, the states become unknown
+		survey := surveyQueues(ctx, svc.store, []*queueWatch{b.watch}, nil) // nil adds no queues to those that it chooses
+		_ = svc.store.SourceQueues().Record(ctx, survey)                    // if this keeps failing, the states become unknown
 	}
 	return nil
 }
@@ -37,7 +37,7 @@ func (s *mirrorSources) newWatch(b console.Broker) *queueWatch {
 		w.matches = s.isNamed
 	}
 	if s.served.catalog(s.broker, DefaultTimeout).CostlyList {
-		w.holdInterval = minCostlyScanInterval
+		w.holdInterval = minCostlyScanInterval // each request to this broker is paid for
 	}
 	return w
 }
@@ -50,20 +50,23 @@ func (s *mirrorSources) counted(status failures.MirrorStatus) *foundQueues {
 	}
 	found := &foundQueues{left: s.latest.Load().kept, counts: map[string]int64{}}
 	for _, q := range status.Queues {
-		found.counts[q.Queue] = int64(q.Messages + q.Newer)
-		if q.Live > 0 { // some messages may be live work, whose growth must not be taken for new dead letters
+		found.counts[q.Queue] = int64(q.Messages + q.Newer) // at the last read, and since
+		// If some messages may be live work, their growth must not be taken for new dead letters. So count only those
+		// that were copied.
+		if q.Live > 0 {
 			found.counts[q.Queue] = int64(q.Read)
 		}
 	}
-	for _, queue := range s.latest.Load().stored {
+	for _, queue := range s.latest.Load().stored { // a serve empties these, so their counts mean nothing
 		delete(found.counts, queue)
 		found.err = errStoreTakes
 	}
 	return found
 }
 
-// withHolds returns the work queues whose hold queues an open page of the console counts. Where each request is paid
-// for, those are only the queues with parked messages. For the others, pages show the count of the watch's last poll.
+// withHolds returns the work queues whose held messages an open page of the console counts. (Holdfast's consumers hold
+// failing messages in a separate queue while their service seems to be at fault.) Where each request is paid for, it
+// returns only the queues with parked messages. For the others, pages show the count of the watch's last poll.
 func (s *mirrorSources) withHolds(status failures.MirrorStatus) []string {
 	found := s.latest.Load()
 	coverage := s.served.watch.latest.Load()

@@ -40,8 +40,8 @@ type BrokerMonitorConfig struct {
 	// a reload, where one mistake must not end the whole process.
 	keepRunning bool
 
-	// storeMonitor is set if serve has several brokers, on all monitors but the first. It is that first monitor, which
-	// alone polls the failure store and reports the findings about it.
+	// storeMonitor is the monitor of serve's primary broker, or nil if this is that monitor. It alone polls the failure
+	// store, the database of failed messages, and reports the findings about it.
 	storeMonitor *BrokerMonitor
 }
 
@@ -64,9 +64,9 @@ type pollResult struct {
 	report     doctor.Report // the doctor's findings in facts
 	err        error         // why the last poll failed; nil if it succeeded
 
-	// A broker may answer, and yet refuse to describe its queues. readAllAt is like completeAt, but also needs access
-	// to have no error. The metrics report readAllAt. Readiness uses completeAt, because a serve that is not ready
-	// would hide the findings too.
+	// A broker may answer, and yet refuse to describe its queues, which access records. readAllAt is the last complete
+	// poll without such a refusal, and the metrics report it. Readiness goes by completeAt instead, because a serve that
+	// is not ready would hide the findings too.
 	access    queueAccess
 	readAllAt time.Time
 }
@@ -97,6 +97,7 @@ func (m *BrokerMonitor) Run(ctx context.Context) error {
 	}
 }
 
+// poll gathers and examines the facts once, and records the result.
 func (m *BrokerMonitor) poll(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.Timeout)
 	defer cancel()
@@ -128,7 +129,7 @@ func (m *BrokerMonitor) poll(ctx context.Context) {
 		r.report = report
 		r.err = nil
 		r.access = r.access.after(facts.Broker)
-		if len(facts.Missed) > 0 {
+		if len(facts.Missed) > 0 { // some source has not answered
 			return
 		}
 		r.completeAt = time.Now()

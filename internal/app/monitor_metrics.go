@@ -15,7 +15,7 @@ func queueMetrics(f *doctor.Facts) []telemetry.QueueLook {
 	metrics := make([]telemetry.QueueLook, 0, len(f.RabbitMQ.Queues))
 	for i := range f.RabbitMQ.Queues {
 		q := &f.RabbitMQ.Queues[i]
-		if !hasMeaningfulMetrics(q) {
+		if !isOrdinaryQueue(q) {
 			continue
 		}
 		consumers := q.Consumers
@@ -31,8 +31,8 @@ func queueMetrics(f *doctor.Facts) []telemetry.QueueLook {
 	return metrics
 }
 
-// hasMeaningfulMetrics leaves out temporary queues, whose names are ids, and streams, which keep consumed messages.
-func hasMeaningfulMetrics(q *management.Queue) bool {
+// isOrdinaryQueue is false for temporary queues, whose names are ids, and for streams, which keep consumed messages.
+func isOrdinaryQueue(q *management.Queue) bool {
 	return !q.Exclusive && !strings.HasPrefix(q.Name, "amq.") && q.Type != "stream"
 }
 
@@ -74,7 +74,7 @@ func surveyMetrics(b *doctor.BrokerFacts) []telemetry.QueueLook {
 				Ready: int64(s.Ready), Unacked: int64(s.Unsettled), Consumers: int64(s.Consumers),
 			},
 			telemetry.QueueLook{Queue: s.Queue, Role: string(doctor.RoleParked), Messages: int64(s.Parked), Ready: int64(s.Parked)})
-		if s.Copies > 0 {
+		if s.Copies > 0 { // a retry or a held message waits as a copy
 			metrics = append(metrics, telemetry.QueueLook{Queue: s.Queue, Role: string(doctor.RoleWaiting), Messages: int64(s.Copies), Ready: int64(s.Copies)})
 		}
 	}

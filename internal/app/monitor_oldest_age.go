@@ -31,7 +31,7 @@ const (
 type oldestAgeCache struct {
 	sifter broker.Sifter
 	vhost  string
-	asked  bool // a person has run the doctor, which justifies a read that serve would not repeat by itself
+	asked  bool // a person has run the doctor, which allows some reads that serve would not make by itself
 
 	mu      sync.Mutex
 	entries map[string]oldestAgeEntry
@@ -43,11 +43,12 @@ type oldestAgeEntry struct {
 	checkedAt time.Time // of the last try to read it
 	current   bool      // it was read, and no message has left since
 
-	// waitingSince is since when no message has left the queue, judged by the last values of messages and acked. If
-	// refused is true, a read would do harm, and waitingSince gives a lower bound for the age instead.
+	// No message has left the queue since waitingSince, as far as its counts show. So the oldest message is at least
+	// that old.
 	waitingSince    time.Time
-	messages, acked int64
-	refused         bool
+	messages, acked int64 // the counts at the last poll
+
+	refused bool // the last try made no read, because of errCostlyRead; the age then counts from waitingSince
 }
 
 // follow returns the entry updated by the queue's latest counts. If a message has left, the entry is no longer current.
@@ -98,8 +99,8 @@ func (c *oldestAgeCache) dueQueues(f *doctor.Facts, now time.Time) []string {
 			continue
 		}
 		c.entries[q.Name] = before[q.Name].follow(q, now)
-		// With a TTL or a length limit, the broker itself may remove the oldest message, which the counts need not
-		// show.
+		// A queue from which the broker itself removes messages, as by a TTL or a length limit, is read again even if
+		// its counts show no change. A new message may have replaced the oldest one, without an acknowledgement.
 		mayHaveChanged := !c.entries[q.Name].current || policies.Removals(q) != ""
 		if mayHaveChanged && now.Sub(before[q.Name].checkedAt) >= oldestAgeInterval {
 			due = append(due, q.Name)
@@ -125,6 +126,7 @@ func (c *oldestAgeCache) oldest(ctx context.Context, queue string) (at time.Time
 		return at, err
 	}
 	cost := q.Cost(ctx, readcost.OwnQueue)
+	// A person's command may make a harmless read. Serve, which nobody watches, must pass the stricter AllowsSample.
 	harmlessOnce := c.asked && cost.Level <= readcost.Harmless && cost.AllowsExtraRead()
 	if q.Empty() {
 		return at, errCostlyRead

@@ -38,6 +38,7 @@ func sqsConfig(cfg Config) (awssqs.Config, error) {
 	_, rest, _ := strings.Cut(cfg.URL, ":")
 	region, query, _ := strings.Cut(strings.TrimPrefix(rest, "//"), "?")
 	settings, err := url.ParseQuery(query)
+	// These characters suggest a login or another kind of URL.
 	if err != nil || strings.ContainsAny(region, "/@:") || strings.Contains(query, "@") {
 		return awssqs.Config{}, fmt.Errorf("%w: the URL of SQS is %s (yours is not shown, since it may hold a password)", broker.ErrConfig, sqsForm)
 	}

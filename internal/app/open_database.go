@@ -167,7 +167,7 @@ func (c StoreConfig) displayName() string {
 	}
 	u, err := address.Parse(address.Database(c.URL))
 	if _, unknown := c.backend(); err != nil || unknown != nil {
-		return "of --store"
+		return "of --store" // as in "the database of --store"
 	}
 	return u.Host + u.Path
 }

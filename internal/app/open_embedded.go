@@ -35,15 +35,15 @@ type embeddedBroker struct {
 // notice if some of them publish to a folder and others to a NATS server.
 func (*embeddedBroker) BrokerKind() (kind, virtualHost string) { return "the embedded broker", "" }
 
-// CheckOwnerAnswers fails if the process that runs an embedded broker is still there but unusable, such as one paused
-// by Ctrl-Z. A command would otherwise wait for a timeout at each name that it looks up, and those lookups report no
-// error.
+// CheckOwnerAnswers fails if the process that runs an embedded broker still exists but is unusable, as after Ctrl-Z.
+// Without this check, a command would wait for a timeout at each queue name that it looks up, and those lookups report
+// no error.
 func CheckOwnerAnswers(ctx context.Context, b Broker) error {
 	local, isEmbedded := b.(*embeddedBroker)
 	if !isEmbedded {
 		return nil
 	}
-	_, err := local.Sources(ctx)
+	_, err := local.Sources(ctx) // only as a test
 	if owner, ok := errors.AsType[*embedded.OwnerError](err); ok && !owner.Ended {
 		return err
 	}
@@ -131,8 +131,8 @@ func ParseEmbedded(address string) (dir string, opts embedded.Options, err error
 	return dir, opts, opts.Check()
 }
 
-// checkExists fails if the URL names a folder in which no embedded broker has run, or with MustExist one that has no
-// streams. Opening the broker would create it, which a check must not do. For other URLs it returns nil.
+// checkExists fails if the URL names a folder in which no embedded broker has run. With MustExist, it also fails if
+// that broker has no streams. Unlike opening the broker, it creates nothing. For other URLs it returns nil.
 func (c Config) checkExists() error {
 	dir := EmbeddedFolder(c.URL)
 	if dir == "" {

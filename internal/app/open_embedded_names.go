@@ -43,8 +43,8 @@ func isPlainName(queue string) bool { return queue != "" && !strings.Contains(qu
 // stream.
 func consumerName(queue string) string { return strings.ReplaceAll(queue, ".", "_") }
 
-// fullName returns STREAM/CONSUMER for a plain name. If no such consumer exists yet, the stream is the one that d first
-// binds the queue to, or else a stream named after the queue.
+// fullName returns STREAM/CONSUMER for a plain name. If no such consumer exists yet, the stream is the exchange of the
+// first binding in d. Without a binding, the stream is named after the queue.
 func (b *embeddedBroker) fullName(ctx context.Context, queue string, d broker.Declaration) (string, error) {
 	if !isPlainName(queue) {
 		return queue, nil
@@ -104,7 +104,7 @@ func (*embeddedBroker) OtherSpellings(_ context.Context, queue string) ([]string
 		return nil, nil
 	}
 	words := strings.Split(consumer, "_")
-	if len(words) > maxUnderscores+1 {
+	if len(words) > maxUnderscores+1 { // leave out the spellings that mix dots and underscores
 		return []string{consumer, strings.Join(words, ".")}, nil
 	}
 	names := words[:1]
@@ -126,14 +126,14 @@ func cutOwnSuffix(queue string) (source, suffix string) {
 	return queue, ""
 }
 
-// QueueName implements [broker.QueueNamer]. It returns the full name for a plain one. But if the plain name is also
-// that of a stream with other consumers, it stays as it is, and so means the whole stream.
+// QueueName implements [broker.QueueNamer]. It returns the full name for a plain one, with one exception: if a stream
+// has that name too, and has other consumers, the name stays as it is, and so means the whole stream.
 func (b *embeddedBroker) QueueName(ctx context.Context, queue string) string {
 	if !isPlainName(queue) {
 		return queue
 	}
 	consumer, suffix := cutOwnSuffix(queue)
-	found, _ := b.findConsumer(ctx, consumer) // the caller's next request fails too
+	found, _ := b.findConsumer(ctx, consumer) // after an error, the caller's next request fails too
 	if found == "" {
 		return queue
 	}

@@ -35,7 +35,7 @@ func (b *ServedBroker) rules(opened Broker) queues.RulesFunc {
 	if b.Management == "" {
 		return SurveyRules(opened)
 	}
-	guess, _ := ManagementURL("", b.Config.URL) // the driver reports a wrong URL
+	guess, _ := ManagementURL("", b.Config.URL) // the URL that is used if nobody gives one
 	return RabbitMQRules(opened, ManagementAPI{URL: b.Management, VHost: VHostOf(b.Config.URL), Timeout: routesTimeout, Named: b.Management != guess})
 }
 
@@ -52,11 +52,13 @@ func RabbitMQRules(_ Broker, api ManagementAPI) queues.RulesFunc {
 		if err == nil {
 			err = client.Queue(ctx, &q)
 		}
-		// Errors such as an outage have a class. The one for a queue that the API does not show has none.
+		// Errors such as an outage wrap one of package broker's sentinels, their class. A 404 wraps none.
 		notFound := configErr == nil && err != nil && !broker.HasClass(err)
 		if notFound && strings.HasSuffix(queue, topology.ParkedSuffix) {
 			err = applyFuturePolicies(ctx, client, &q)
 		}
+		// Unknown tells people why the limits could not be read. Unsettled says that consumers may hold messages
+		// unacknowledged, which must be assumed without an answer.
 		switch {
 		case !api.Named && errors.Is(err, broker.ErrUnreachable):
 			return queues.Rules{Unknown: managementurl.NotFound, Unsettled: true}
@@ -64,7 +66,7 @@ func RabbitMQRules(_ Broker, api ManagementAPI) queues.RulesFunc {
 			return queues.Rules{Unknown: err.Error(), Required: api.Named, Unsettled: true}
 		}
 		rules := limitsOf(q.InForce())
-		rules.Unsettled = q.Messages > 0 // consumers may hold some of them unacknowledged
+		rules.Unsettled = q.Messages > 0
 		rules.Loops = loopFacts{routes: routes, api: api, queue: q.InForce()}
 		if _, has := q.InForce().DeadLetter(); has {
 			routes.addDeadLetters(ctx, &rules, q.InForce())
@@ -132,8 +134,8 @@ func SurveyRules(b Broker) queues.RulesFunc {
 		}
 		source, err := queues.SurveySettings(ctx, surveyor, queue)
 		err = cmp.Or(err, source.Err)
-		rules.Others = source.Risks
-		if source.Detour { // replays go into another queue, which only Holdfast's consumers read
+		rules.Others = source.Risks // further rules, as texts for people
+		if source.Detour {          // replays go into another queue, which only Holdfast's consumers read
 			source.Retention = source.DetourRetention
 		}
 		if source.Retention > 0 {

@@ -70,9 +70,10 @@ func originalQueue(index *topology.Index, source, archive string) (original stri
 	keys := keysThatReach(index, source, archive)
 	for i, key := range keys {
 		reached := deadLetterDestinations(index, source, key)
-		if !slices.Contains(reached, archive) { // Holdfast's own queues list a source too, but get no dead letters from it
+		if !slices.Contains(reached, archive) { // as for a parked queue, which has a source but gets no dead letters
 			return ""
 		}
+		// Keep the names such as orders.dlq, but not those that suggest an archive.
 		candidates := slices.DeleteFunc(reached, func(name string) bool {
 			return !queuename.NamedAfter(name, source) || queues.NamedAsArchive(name, source)
 		})
@@ -88,8 +89,8 @@ func originalQueue(index *topology.Index, source, archive string) (original stri
 }
 
 // keysThatReach returns routing keys that together cover all dead letters of source that may reach queue, or nil if the
-// bindings do not tell. A topic pattern cannot serve as such a key: another binding may match the pattern's text, and
-// yet not match all keys that the pattern does.
+// bindings do not tell. They do not on a topic exchange, unless source sets a fixed key: a test with the text of a
+// pattern proves nothing about all the keys that it matches.
 func keysThatReach(index *topology.Index, source, queue string) (keys []string) {
 	from := index.Queue(source)
 	if from == nil {

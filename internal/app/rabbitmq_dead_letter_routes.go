@@ -84,8 +84,9 @@ func (r *deadLetterRoutes) refresh(ctx context.Context) {
 }
 
 // ownRetryTime returns how long a service without Holdfast takes over its own retries: the broker's delayed retries of
-// source, plus the TTLs of the delay queues that lead back to it. A replay waits that long before it takes silence for
-// success. The result is 0 while no message waits for such a retry: see [queues.Rules].OwnRetries.
+// source, plus the TTLs of the delay queues that lead back to it. Such a service reports no success, so a replay waits
+// to see whether its messages fail again, and that wait must outlast these retries. The result is 0 while no message
+// waits for such a retry: see [queues.Rules].OwnRetries.
 func (r *deadLetterRoutes) ownRetryTime(ctx context.Context, source *management.Queue) (total time.Duration) {
 	total = requeues.DelayedRetryOf(source.InForce()).Total()
 	anyWaiting := source.Delayed > 0

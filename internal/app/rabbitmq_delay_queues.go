@@ -15,7 +15,7 @@ const retryWords = `retry|retries|backoff|redeliver|requeue`
 
 var (
 	retryQueueName = regexp.MustCompile(`(?i)` + retryWords)
-	retrySuffix    = regexp.MustCompile(`(?i)[._-](` + retryWords + `)([._-]?\d+[a-z]*)?$`)
+	retrySuffix    = regexp.MustCompile(`(?i)[._-](` + retryWords + `)([._-]?\d+[a-z]*)?$`) // such as .retry or -retry-30s
 )
 
 // delayQueue is a queue whose messages expire into a service's work queue. Other libraries and plain clients use such
@@ -59,10 +59,11 @@ func findDelayQueues(facts *doctor.Facts, vhost string) map[string]delayQueue {
 			// still count for it, so go by the name: orders.retry belongs to orders.
 			reached = []string{retrySuffix.ReplaceAllString(name, "")}
 		}
+		// RoleWaiting is the doctor's term for a queue whose messages expire into another.
 		if facts.RoleOf(q) != doctor.RoleWaiting || !slices.ContainsFunc(reached, hasService) {
 			continue
 		}
-		if len(reached) > 1 {
+		if len(reached) > 1 { // a delay queue, but of no single work queue
 			found[name] = delayQueue{}
 			continue
 		}

@@ -16,8 +16,8 @@ import (
 )
 
 // ListRabbitMQ describes the queues of one virtual host for a [queues.Catalog]: which of them hold failed messages,
-// whose those are, and how many. Work queues are in the result too, without a role. It may return queues together with
-// an error.
+// whose those are, and how many. Work queues are in the result too, without a role. If a stream seems to have dead
+// letters, it returns the other queues together with an error.
 //
 // It reads the lists of the management API ([ManagementURL]), and makes no request for a single queue. It fails if the
 // API belongs to another cluster than the driver b does. b may be nil.
@@ -38,7 +38,7 @@ func ListRabbitMQ(ctx context.Context, b Broker, managementURL, vhost, namespace
 	var found []queues.FailureQueue
 	for i := range facts.RabbitMQ.Queues {
 		q := &facts.RabbitMQ.Queues[i]
-		if hasMeaningfulMetrics(q) {
+		if isOrdinaryQueue(q) {
 			found = append(found, list.describe(q))
 		} else if q.Type == "stream" && (queuename.Unmistakable(q.Name) || len(facts.DeadLetterSources(q.VHost, q.Name)) > 0) {
 			err = errors.Join(err, fmt.Errorf("%s is a stream, which Holdfast does not read", q.Name))
@@ -59,7 +59,7 @@ type rabbitMQList struct {
 	namespaces map[string]string // for each queue that is bound to the exchange of a Holdfast namespace, that namespace
 	delays     map[string]delayQueue
 
-	// These are the results of unackedByQueue.
+	// These are upper bounds for the unacknowledged messages: see unackedByQueue.
 	unacked      map[string]int64
 	unackedOfAny int64
 }
@@ -79,11 +79,13 @@ func newRabbitMQList(facts *doctor.Facts, vhost string) *rabbitMQList {
 	return list
 }
 
-// ownRoles translates the roles of the queues that Holdfast declares. A rung is one of its delay queues.
+// ownRoles translates the roles of the queues that Holdfast declares. A rung is one of its delay queues, and strays are
+// copies that no binding could route.
 var ownRoles = map[doctor.Role]queues.Role{
 	doctor.RoleParked: queues.RoleParked, doctor.RoleStrays: queues.RoleStrays, doctor.RoleHold: queues.RoleHold, doctor.RoleRung: queues.RoleRetry,
 }
 
+// describe returns the catalog's entry for q.
 func (l *rabbitMQList) describe(q *management.Queue) queues.FailureQueue {
 	out := queues.FailureQueue{
 		Name: q.Name, Role: ownRoles[l.facts.RoleOf(q)], Messages: int(q.Messages), Unacked: int(q.Unacked), Counted: true,
@@ -132,6 +134,7 @@ func (l *rabbitMQList) describeForeign(q *management.Queue, out *queues.FailureQ
 	whyLive, getsDeadLetters := l.facts.LiveOrDead(q.VHost, q.Name)
 	namedForFailures := queuename.ForFailures(q.Name)
 	out.Sources = l.facts.DeadLetterSources(q.VHost, q.Name)
+	// Conventional means that nobody would give this name to a work queue, as with orders.dlq.
 	out.Conventional = queuename.Conventional(q.Name, func(owner string) bool { return l.exists[owner] })
 	switch {
 	case namedForFailures && len(out.Sources) == 0:
@@ -164,14 +167,14 @@ func (l *rabbitMQList) foreignRole(q *management.Queue, known *queues.FailureQue
 	switch role := l.facts.RoleOf(q); {
 	case role == doctor.RoleDead:
 		return queues.RoleDead
-	case role == doctor.RoleWaiting && known.Conventional:
+	case role == doctor.RoleWaiting && known.Conventional: // such as orders.dlq with a TTL
 		return queues.RoleDead
-	case role == doctor.RoleWaiting && len(known.Sources) > 0:
+	case role == doctor.RoleWaiting && len(known.Sources) > 0: // it delays another queue's dead letters
 		return queues.RoleRetry
 	case (l.consumed[q.Name] || known.Conventional) && q.Ready+q.Unacked > 0:
-		// A dead-letter queue with a consumer looks like a work queue to the doctor, so it counts only while it has
-		// messages. Unacknowledged ones count too: a client that has just browsed the queue stays in the statistics for
-		// some seconds.
+		// The doctor takes a dead-letter queue with a consumer for a work queue. While that consumer keeps up, nothing
+		// waits there, so the queue counts only if it has messages. Unacknowledged ones count too, because a client
+		// that has given them back stays in the statistics for some seconds.
 		return queues.RoleDead
 	}
 	return ""

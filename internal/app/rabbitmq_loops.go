@@ -19,7 +19,7 @@ type loopFacts struct {
 	queue  *topology.Queue
 }
 
-// Requeues sums up the queue's recent redeliveries. The error's text is about the broker's statistics.
+// Requeues sums up the queue's recent redeliveries. The error says why the broker's statistics are of no use.
 func (l loopFacts) Requeues(ctx context.Context) (queues.Requeues, error) {
 	ctx, cancel := context.WithTimeout(ctx, l.api.Timeout)
 	defer cancel()
@@ -30,8 +30,11 @@ func (l loopFacts) Requeues(ctx context.Context) (queues.Requeues, error) {
 	return requeues.Judge(samples, requeues.DelayedRetryOf(l.queue)), err
 }
 
-// HasUnacknowledged reports whether a client seems to hold messages of the queue. ready is a fresh count over AMQP. The
-// API's numbers are some seconds old: if their total equals ready, the messages have come back since.
+// HasUnacknowledged reports whether a client seems to hold messages of the queue. It is false if the API does not
+// answer.
+//
+// ready is a fresh count over AMQP, while the API's numbers are some seconds old. If ready equals the API's total,
+// which includes the unacknowledged messages, those are taken to have come back since.
 func (l loopFacts) HasUnacknowledged(ctx context.Context, ready int) bool {
 	ctx, cancel := context.WithTimeout(ctx, l.api.Timeout)
 	defer cancel()

@@ -27,10 +27,11 @@ func FindRemovals(ctx context.Context, managementURL, vhost string, queues []str
 		if errors.Is(lookupErr, broker.ErrCredentials) {
 			return found, lookupErr
 		}
-		if len(q.Effective) == 0 { // a new queue shows its policy only with its first statistics
+		// The queue may be missing, or too new to show its policy. So match the policies against it here.
+		if len(q.Effective) == 0 {
 			all, err := listPolicies()
 			err = cmp.Or(err, policies.Apply(&q, all))
-			if lookupErr != nil { // the policies were the only way to know
+			if lookupErr != nil { // an error counts only if the queue's own lookup has failed too
 				firstErr = cmp.Or(firstErr, err)
 			}
 		}

@@ -9,8 +9,11 @@ import (
 // RelayRoutes says how an outbox relay publishes to each destination (an exchange, topic or stream), in the form that
 // flags and settings have. The fields set those of the same names in [outbox.Route].
 type RelayRoutes struct {
-	Strict, Optional []string // destinations; an entry may list several, with commas
-	Declare          bool     // for all destinations
+	// Strict lists the destinations where a failed row stops the later rows of its key, and Optional those that may
+	// have no subscriber. An entry may list several, with commas.
+	Strict, Optional []string
+
+	Declare bool // creates each destination that is missing
 }
 
 // ApplyTo replaces the routes of cfg.
@@ -19,7 +22,7 @@ func (r RelayRoutes) ApplyTo(cfg *outbox.RelayConfig) {
 	cfg.Routes = map[string]outbox.Route{}
 	change := func(lists []string, set func(*outbox.Route)) {
 		for _, list := range lists {
-			// A flag that split the list itself would drop the destination with the empty name.
+			// The list is split here, because a slice flag would drop the destination with the empty name.
 			for destination := range strings.SplitSeq(list, ",") {
 				route := cfg.Routes[destination]
 				route.Declare = r.Declare

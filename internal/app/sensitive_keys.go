@@ -12,7 +12,7 @@ import (
 
 // Two settings in the configuration file of `holdfast serve` protect private data. sensitive_keys has patterns for the
 // messages that carry secrets, and so must not be kept or replayed. hide names the headers and fields that must not be
-// shown. Other commands obey both too, so they read just these settings from that file.
+// shown. Other commands need them too, and read just these settings from that file.
 
 // ReadSensitiveKeys reads the setting sensitive_keys, for serve and for the sidecar.
 func ReadSensitiveKeys(v settings.Value) []string {
@@ -27,8 +27,8 @@ func ReadSensitiveKeys(v settings.Value) []string {
 	return patterns
 }
 
-// checkSensitiveKeys fails if the patterns cannot work with a driver, such as routing keys on a broker that has none. A
-// server checks that at its start, but `serve --check` must find it too.
+// checkSensitiveKeys fails if the patterns cannot work with a driver, as when all are for routing keys and its broker
+// has none. The failure store's server checks that at its start, but `serve --check` must find it too.
 func (c *ServeConfig) checkSensitiveKeys(driver any) error {
 	if c.Policy == nil {
 		return nil

@@ -37,9 +37,9 @@ func (svc *StoreService) resolveAddresses(ctx context.Context, b *ServedBroker, 
 	}
 }
 
-// replaceAddresses does the work of resolveAddresses. drained are the queues from which the store has taken messages
-// before. If one is recorded under its address, that stays: a second name would split the queue's stored messages, and
-// commands would ask which half is meant.
+// replaceAddresses does the work of resolveAddresses. drained are the queues from which the failure store has taken
+// messages before. A queue that the store knows by its address keeps that address. A second name would split its stored
+// messages, and commands would ask which half is meant.
 func (b *ServedBroker) replaceAddresses(ctx context.Context, driver Broker, drained []failures.Place) {
 	resolved := map[string]string{} // each is looked up once, so that the three lists agree even if a lookup fails
 	replace := func(ctx context.Context, name string) (string, error) {

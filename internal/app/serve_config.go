@@ -26,8 +26,8 @@ const (
 	// LocalFile is the file of LocalStore.
 	LocalFile = localFolder + "/store.db"
 
-	// WatchStore is the database in which a serve that only watches keeps what it learns. It is not LocalStore, whose
-	// pending replays belong to the embedded broker, and must not be carried out on another.
+	// WatchStore is the default database of a serve that only watches queues, and moves no message. Such a serve must
+	// not use LocalStore: it could carry out the replays there, which are meant for the embedded broker.
 	WatchStore = "sqlite:" + localFolder + "/watch.db"
 
 	localFolder = "holdfast-data"
@@ -86,12 +86,12 @@ type ServedBroker struct {
 	// Complete moves the entries with a * from Queues and DeadLetters to here.
 	queuePatterns, deadLetterPatterns []queuePattern
 
-	watchSettings
+	watchSettings // for alarms
 
 	// An entry with the setting virtual_hosts has hostPattern and hostList. Each broker that is made for a matching
 	// virtual host has foundHost instead.
 	hostPattern triage.Glob
-	hostList    *virtualHostList
+	hostList    *virtualHostList // the cluster's virtual hosts
 	foundHost   string
 
 	// These are nil until the broker is opened.
@@ -146,7 +146,7 @@ func (b *ServedBroker) Surveyed() (queues []string) {
 		queues = append(queues, q.Name)
 	}
 	if b.finder != nil {
-		queues = append(queues, b.finder.current().sources()...) // the watch may not have polled these yet
+		queues = append(queues, b.finder.current().sources()...) // matched by patterns, and perhaps not watched yet
 	}
 	if b.watch != nil {
 		queues = append(queues, b.watch.current().examined...)

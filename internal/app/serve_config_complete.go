@@ -20,7 +20,7 @@ func (c *ServeConfig) Complete() (mistakes error) {
 		mistakes = errors.Join(mistakes, patternErr, b.checkVirtualHosts())
 	}
 	hasExternalBroker := false
-	definedAt := map[Config]string{}
+	definedAt := map[Config]string{} // the line or flag that gives each broker
 	for _, b := range c.Brokers {
 		hasExternalBroker = hasExternalBroker || schemeOf(b.Config.URL) != "embedded"
 		hasURL := strings.Contains(b.Config.URL, ":") // it is neither empty nor invalidURL
@@ -36,15 +36,16 @@ func (c *ServeConfig) Complete() (mistakes error) {
 		return errors.Join(mistakes, errors.New("which database should keep the messages? It will have their only copy. Set store.url or HOLDFAST_STORE to "+failureStoreForms))
 	}
 	c.Store.URL = cmp.Or(c.Store.URL, LocalStore)
-	if mistakes == nil { // a wrong URL of the store may have been reported already
+	if mistakes == nil { // otherwise a wrong URL of the store could be reported twice
 		mistakes = c.checkDatabases()
 	}
 	return mistakes
 }
 
-// isUnconfigured reports whether nothing names a broker or a store, so that serve runs its own embedded broker. If
-// somebody has chosen a store, a missing broker URL may be a forgotten variable instead. An embedded broker would then
-// take the real one's name, and get the replays that are meant for it.
+// isUnconfigured reports whether nothing names a broker or a store, so that serve runs its own embedded broker.
+//
+// With a store but no broker, somebody may just have forgotten a variable. An embedded broker would then take the real
+// one's name, and get the replays that are meant for it.
 func (c *ServeConfig) isUnconfigured() bool {
 	b := c.Watched()
 	hasOnlyDefault := len(c.Brokers) == 1 && b.Name == DefaultBroker
@@ -83,8 +84,8 @@ var errNoQueueName = errors.New("this is not the name of a queue")
 
 var errInternalQueue = errors.New("this queue is one of Holdfast's own, and its messages are still on their way: name the queue that the service consumes, under queues")
 
-// checkQueues refuses the names under "queues" and "dead_letters" whose messages the store must not take. sources is
-// the result of sourcesAt.
+// checkQueues refuses the names under "queues" and "dead_letters" whose messages the store must not take. sources has
+// the queues that services consume: see sourcesAt.
 func (b *ServedBroker) checkQueues(sources map[string]string) (mistakes error) {
 	for i, q := range slices.Concat(b.Queues, b.DeadLetters) {
 		var err error

@@ -35,7 +35,7 @@ func (svc *StoreService) Console(ctx context.Context, monitor *BrokerMonitor, lo
 		c.Store = svc.mirror.store
 	}
 	c.Look = func() console.Look { return monitor.consoleLook(primary) }
-	if svc.polledSources != nil {
+	if svc.polledSources != nil { // `holdfast console`: the mirror knows the work queues
 		c.Brokers = slices.Clone(c.Brokers)
 		c.Brokers[0].Look = func() console.Look {
 			look := monitor.consoleLook(primary)
@@ -66,9 +66,9 @@ func (s *Site) Console(ctx context.Context, localUser string) (http.Handler, err
 func (b *siteBroker) consoleLook() console.Look {
 	look := b.monitor.consoleLook(b.ServedBroker)
 	found := b.finder.current()
-	look.Sources = found.sources()
+	look.Sources = found.sources() // the work queues that patterns have matched
 	if b.watch.onlyWatches {
-		look.Sources = slices.Clone(found.parking)
+		look.Sources = slices.Clone(found.parking) // no pattern takes a queue, so show those that have a parked queue
 	}
 	look.Sources = slices.DeleteFunc(look.Sources, b.leavesOut)
 	look.Unwatched = b.watch.current().gaps

@@ -47,10 +47,10 @@ func (g *drainGuard) watchConsumers(queue string) *consumerWatch {
 	return w
 }
 
-// beforeAttach checks the queue before serve begins to consume it.
+// beforeAttach checks the queue before serve begins to consume it, and so expects no consumer.
 func (w *consumerWatch) beforeAttach(ctx context.Context) error { return w.awaitOthers(ctx, 0) }
 
-// beforeBatch checks a dead-letter queue again while serve is one of its consumers.
+// beforeBatch checks a dead-letter queue again while serve consumes it, and so expects one consumer.
 func (w *consumerWatch) beforeBatch(ctx context.Context) error {
 	if !w.deadLetters {
 		return nil
@@ -87,7 +87,7 @@ func (w *consumerWatch) checkOthers(ctx context.Context, ownConsumers int) error
 		return nil
 	}
 	depth, _ := w.driver.Depth(ctx, w.queue) // the drain itself reports an error
-	w.off = depth.Blind
+	w.off = depth.Blind                      // this broker does not report consumers, so there is no use in asking again
 	if depth.Blind || depth.Consumers <= ownConsumers {
 		return nil
 	}
@@ -99,7 +99,7 @@ func (w *consumerWatch) checkOthers(ctx context.Context, ownConsumers int) error
 		return w.refuse("somebody consumes it")
 	}
 	if !w.deadLetters {
-		return nil // several serves may share a parked queue
+		return nil // the others are taken for serves, several of which may share a parked queue
 	}
 	return w.identify(ctx, depth.Consumers)
 }

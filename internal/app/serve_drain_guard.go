@@ -34,17 +34,21 @@ const (
 // messages into the failure store. If the configuration named a work queue by mistake, a service would lose its
 // messages that way.
 //
-// So the guard wraps the driver's Drain, and checks three things: the queue's role in the topology (admit), its other
-// consumers (consumerWatch), and, unless the queue is known to hold failures, that each message has a record of a
-// failure (checkBatch).
+// So the guard wraps the driver's Drain, and checks three things:
+//
+//   - the queue's role in the topology (admit);
+//   - its other consumers (consumerWatch);
+//   - that each message has a record of a failure, unless the queue is known to hold failures (checkBatch).
+//
+// The setting unchecked_dead_letters (served.Unchecked) turns these checks off for a queue.
 type drainGuard struct {
 	served *ServedBroker
 	broker Broker
 	driver failures.Driver // the same value as broker
 	logger *slog.Logger
 
-	// stopped maps the name of each queue that has shown a live message to the error. It lasts as long as the process,
-	// because each new try would count towards that message's delivery limit.
+	// stopped maps the name of each queue that has shown a live message to the error. Such a queue is not tried again,
+	// even after a reload, because each try would count towards that message's delivery limit.
 	stopped *sync.Map
 
 	mu        sync.Mutex
@@ -54,7 +58,7 @@ type drainGuard struct {
 
 // drain implements [failures.Broker].Drain: it passes batches of the queue's messages to keep, until ctx ends or a
 // check fails. While the queue has a consumer that cannot be identified, drain waits.
-func (g *drainGuard) drain(ctx context.Context, queue string, most broker.Batch, keep func(context.Context, []*broker.Stored) error) error {
+func (g *drainGuard) drain(ctx context.Context, queue string, limits broker.Batch, keep func(context.Context, []*broker.Stored) error) error {
 	stopped, _ := g.stopped.Load(queue)
 	if err, ok := stopped.(error); ok && !containsQueue(g.served.Unchecked, queue) {
 		return err
@@ -63,7 +67,7 @@ func (g *drainGuard) drain(ctx context.Context, queue string, most broker.Batch,
 	for {
 		q, err := g.admit(ctx, others)
 		if err == nil {
-			err = g.drainChecked(ctx, q, others, most, keep)
+			err = g.drainChecked(ctx, q, others, limits, keep)
 		}
 		if !errors.Is(err, errUnknownConsumer) {
 			return err
@@ -91,8 +95,8 @@ func (g *drainGuard) admit(ctx context.Context, others *consumerWatch) (queues.F
 		// Only a pattern has found this parked queue, and a work queue may be called cars.parked too.
 		q.Evidence = queues.EvidenceName
 	case strings.HasSuffix(strings.TrimSuffix(q.Name, ".fifo"), "-parked"):
-		// On SQS and Pub/Sub, parked queues have this ending. If somebody's work queue has it too, those brokers would
-		// not show its consumers.
+		// On SQS and Pub/Sub, parked queues have this ending, but somebody's work queue may have it too. Those brokers
+		// do not show consumers, so only the messages can tell.
 		q.Evidence = queues.EvidenceName
 	}
 	if err := checkQueueItself(q); err != nil {
@@ -104,7 +108,7 @@ func (g *drainGuard) admit(ctx context.Context, others *consumerWatch) (queues.F
 // drainChecked drains q, and checks each batch before it passes it to keep. For a dead-letter queue, it also checks the
 // consumers again each time, because a service may come back at any time.
 func (g *drainGuard) drainChecked(
-	ctx context.Context, q queues.FailureQueue, others *consumerWatch, most broker.Batch, keep func(context.Context, []*broker.Stored) error,
+	ctx context.Context, q queues.FailureQueue, others *consumerWatch, limits broker.Batch, keep func(context.Context, []*broker.Stored) error,
 ) error {
 	// Drain first flags the queue on the broker, which tells commands that a store has its messages. If the queue then
 	// turns out to have live work, and nothing was ever stored from it, the flag is wrong and must be removed.
@@ -114,7 +118,7 @@ func (g *drainGuard) drainChecked(
 		keepFlag = wasFlagged || flagErr != nil
 	}
 	var refusal error
-	err := g.driver.Drain(ctx, q.Name, most, func(ctx context.Context, batch []*broker.Stored) error {
+	err := g.driver.Drain(ctx, q.Name, limits, func(ctx context.Context, batch []*broker.Stored) error {
 		consumerErr := others.beforeBatch(ctx)
 		batchErr := g.checkBatch(q, batch)
 		refusal = cmp.Or(consumerErr, batchErr)
@@ -147,8 +151,8 @@ func (g *drainGuard) checkBatch(q queues.FailureQueue, batch []*broker.Stored) e
 
 // checkMessage fails if m has no record of a failure.
 func (g *drainGuard) checkMessage(q queues.FailureQueue, m *broker.Stored) error {
-	// In one of Holdfast's parked queues, any of its failure headers will do, even unreadable ones. So will a body that
-	// may have left no room for them.
+	// In a parked queue, any of Holdfast's failure headers (Capture) will do, even unreadable ones. So will a body so
+	// large that there may have been no room for them.
 	isParkedQueue := !g.served.isDeadLetters(q.Name)
 	hasFailureHeaders := m.Capture != nil || m.CaptureErr != nil
 	seemsParked := isParkedQueue && (hasFailureHeaders || len(m.Message.Body) >= nearSQSLimitBytes)

@@ -22,8 +22,8 @@ type queueFinder struct {
 	driver Broker
 	named  []string // the failure queues that serve takes because the configuration names them
 
-	// neighbours are the finders of all entries that see the same queues, in the file's order. This one is among them.
-	// See [ServeConfig.linkFinders].
+	// Several brokers of the configuration may see the same queues. neighbours are their finders, in the file's order,
+	// and include this one. See [ServeConfig.linkFinders].
 	neighbours []*queueFinder
 
 	latest atomic.Pointer[foundQueues] // nil before the first scan
@@ -32,7 +32,7 @@ type queueFinder struct {
 // foundQueues is the result of a scan. A source is the work queue whose failures go to a failure queue.
 type foundQueues struct {
 	listed         []queues.FailureQueue // the failure queues; after an error, also some from earlier scans
-	failureSources                       // of listed
+	failureSources                       // their sources
 
 	// These describe the queues that serve takes.
 	matched           map[string]matchedQueue // those that a pattern matches, by name
@@ -45,7 +45,7 @@ type foundQueues struct {
 	counts         map[string]int64     // messages, for each that could be counted
 	uncountedSince map[string]time.Time // for each that should be countable, but is not
 	countedAt      time.Time            // when the counting began
-	gone           map[string]bool      // those that no longer exist
+	gone           map[string]bool      // true for those that no longer exist
 
 	unrouted []unroutedRead // retries that could not return to their queue
 
@@ -94,13 +94,13 @@ func (f *queueFinder) sortQueues(ctx context.Context, catalog *queues.Catalog, t
 	listed, err := f.list(ctx, catalog)
 	found := &foundQueues{matched: f.stillMatched(ctx, catalog), listErr: err, noList: err != nil && len(listed) == 0}
 	for _, q := range listed {
-		if f.served.takesNothing && f.served.leavesOutFailures(q) {
+		if f.served.takesNothing && f.served.leavesOutFailures(q) { // serve only watches, and not this queue
 			continue
 		}
 		found.listed = append(found.listed, q)
 		found.addSourcesOf(q, f.driver)
-		taker, match := f.takerOf(ctx, catalog, q)
-		_, isStillTaken := found.matched[q.Name] // since an earlier scan
+		taker, match := f.takerOf(ctx, catalog, q) // f, a neighbour, or nil
+		_, isStillTaken := found.matched[q.Name]   // since an earlier scan
 		if q.Role == queues.RoleDead && (taker == f || isStillTaken) {
 			found.deadLetterSources = append(found.deadLetterSources, q.Sources...)
 		}
@@ -111,7 +111,7 @@ func (f *queueFinder) sortQueues(ctx context.Context, catalog *queues.Catalog, t
 			f.take(q, match, found)
 		}
 	}
-	if err != nil {
+	if err != nil { // make up for what the list may lack
 		f.addLiteralNames(ctx, found)
 		f.remember(found)
 	}
@@ -188,9 +188,9 @@ func nameSet(all []queues.FailureQueue) map[string]bool {
 	return names
 }
 
-// completeSources returns found.deadLetterSources with two additions: the source that each taken dead-letter queue is
-// named after, as orders.dlq is after orders, and the sources of the last scan if the list is incomplete. A wrong guess
-// does no harm, because the watch drops a queue that does not exist.
+// completeSources returns found.deadLetterSources with two additions. It guesses a source from the name of each
+// dead-letter queue that serve takes, such as orders from orders.dlq. If the list is incomplete, it also keeps the
+// sources of the last scan. A wrong guess does no harm, because serve stops watching a queue that does not exist.
 func (f *queueFinder) completeSources(found *foundQueues) []string {
 	all := found.deadLetterSources
 	for _, name := range slices.Concat(f.named, found.names()) {

@@ -34,7 +34,7 @@ func (f *queueFinder) count(ctx context.Context, found *foundQueues, timeout tim
 	found.countedAt = time.Now()
 	found.uncountedSince = map[string]time.Time{}
 	found.gone = map[string]bool{}
-	if f != f.neighbours[0] { // of the entries that see the same queues, only the first counts them
+	if f != f.neighbours[0] { // of the finders that see the same queues, only the first counts them
 		return
 	}
 	counter := contents.Counter{Driver: f.driver}
@@ -63,8 +63,8 @@ func (found *foundQueues) addCount(q queues.FailureQueue, messages int64) {
 	}
 }
 
-// noteUncounted records that a queue could not be counted, and since when. A queue that serve has never had the
-// permission to count gets no such time, which would raise a warning: it may be another team's.
+// noteUncounted records that a queue could not be counted. It also records since when, which raises a warning. But if
+// serve has never had the permission to count the queue, it may be another team's, and gets no such time.
 func (found *foundQueues) noteUncounted(queue string, err error, before *foundQueues) {
 	found.err = cmp.Or(found.err, fmt.Errorf("%s: %w", queue, err))
 	since, known := before.uncountedSince[queue]

@@ -22,7 +22,7 @@ func (f *queueFinder) takerOf(ctx context.Context, catalog *queues.Catalog, q qu
 		}
 	}
 	consumed := slices.ContainsFunc(f.neighbours, func(neighbour *queueFinder) bool { return neighbour.served.consumes(q.Name) })
-	mayHaveLiveWork := consumed || q.Doubtful() || mayBeInUse(q)
+	mayHaveLiveWork := consumed || q.Doubtful() || mayBeInUse(q) // doubtful is a name such as payment.failed
 	if f.served.takesNothing || mayHaveLiveWork {
 		return nil, matchedQueue{}
 	}
@@ -66,8 +66,8 @@ func (f *queueFinder) parkedQueue(source string) string {
 }
 
 // stillMatched returns the queues that patterns matched in the last scan, except those that are certainly gone or in
-// use. Matching them anew would lose some: a list may be incomplete, and RabbitMQ's shows a dead-letter queue as a work
-// queue while serve consumes it and keeps it empty.
+// use. Matching them anew would lose some, because a list may be incomplete. Also, RabbitMQ's list shows a dead-letter
+// queue as a work queue while serve consumes it and keeps it empty.
 func (f *queueFinder) stillMatched(ctx context.Context, catalog *queues.Catalog) map[string]matchedQueue {
 	kept := map[string]matchedQueue{}
 	for name, match := range f.current().matched {
@@ -82,8 +82,8 @@ func (f *queueFinder) stillMatched(ctx context.Context, catalog *queues.Catalog)
 	return kept
 }
 
-// addLiteralNames handles a list that has failed. On RabbitMQ, an entry with a * may be the very name of a queue, and
-// serve can find such a queue over AMQP, without the management API.
+// addLiteralNames is called if the list has failed. On RabbitMQ, a pattern may in fact be the name of a queue that has
+// a * in it. Serve can find such a queue over AMQP, without the management API, and adds it to found.matched.
 func (f *queueFinder) addLiteralNames(ctx context.Context, found *foundQueues) {
 	add := func(queue string, match matchedQueue) {
 		if _, err := f.driver.Depth(ctx, queue); err == nil {

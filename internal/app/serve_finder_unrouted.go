@@ -16,6 +16,7 @@ import (
 // rare, because each hides the messages from commands for a moment.
 const unroutedLifetime = 5 * time.Minute
 
+// unroutedRead says whose retries were in an unrouted queue, and when it was read.
 type unroutedRead struct {
 	queues.Unrouted
 	at time.Time
@@ -40,8 +41,9 @@ func (f *queueFinder) readUnrouted(ctx context.Context, catalog *queues.Catalog,
 	return all
 }
 
-// unroutedRetriesOf returns a warning if retries of the work queue source could not return, or "". If the read was
-// incomplete and showed none, it warns only for a queue that has a parked queue, and so has Holdfast's consumers.
+// unroutedRetriesOf returns a warning if retries of the work queue source could not return, or "". After an incomplete
+// read, any queue's retries may be there. That doubt is reported only for a queue with a parked queue, which shows that
+// its consumers use Holdfast.
 func (found *foundQueues) unroutedRetriesOf(source string) string {
 	for _, u := range found.unrouted {
 		text := u.Describe(source)

@@ -11,7 +11,7 @@ import (
 // OnlyWatches reports whether serve only raises alarms, and moves no message from any broker into a store.
 func (c *ServeConfig) OnlyWatches() bool {
 	watchesAll := c.Webhook != nil && c.namesNoQueue()
-	return watchesAll || c.queuesOnlyChoose
+	return watchesAll || c.queuesOnlyChoose // see chooseMode
 }
 
 // chooseMode decides what the setting "queues" means. Usually serve moves the parked messages of those queues into its
@@ -29,7 +29,7 @@ func (c *ServeConfig) chooseMode(hasExternalBroker bool) {
 	}
 }
 
-// IngestFlag is the [Named].Where of a queue that was given with that flag.
+// IngestFlag is the flag that asks serve to store a queue's parked messages. Such a queue has it as its [Named].Where.
 const IngestFlag = "--ingest"
 
 // namesNoQueue reports whether no broker's entry names a queue. Serve then watches all queues.
@@ -44,5 +44,5 @@ func (b *ServedBroker) namesNoQueue() bool {
 }
 
 // needsReceipts reports whether serve needs a receipt queue, on which consumers report the outcome of replayed
-// messages. A serve that only watches needs none with its own WatchStore, which has no message to replay.
+// messages. It needs one unless it only watches and uses [WatchStore], which has no message to replay.
 func (c *ServeConfig) needsReceipts() bool { return c.Store.URL != WatchStore || !c.OnlyWatches() }

@@ -19,14 +19,16 @@ import (
 // maxWatchedQueues bounds the watched queues of each broker.
 const maxWatchedQueues = 2000
 
-// watchReason is why serve asks about a queue. A greater one outranks a smaller one.
+// watchReason is why serve asks about a queue. A greater one outranks a smaller one. From usesHoldfast on, serve also
+// counts the queue's hold queue, where Holdfast's consumers keep failing messages while their service seems to be at
+// fault.
 type watchReason int
 
 const (
 	mayHaveService watchReason = iota + 1 // no service is known to consume it, so it may be abandoned
 	hasService                            // a service consumes it, or has done so
-	usesHoldfast                          // its consumers use Holdfast, so it may have a hold queue, which is counted too
-	isNamed                               // the configuration names it; its hold queue is counted too
+	usesHoldfast                          // its consumers use Holdfast
+	isNamed                               // the configuration names it
 )
 
 // watchList has the watched queues, each with the strongest reason to watch it.
@@ -57,6 +59,7 @@ func (w *queueWatch) choose(ctx context.Context, view *brokerView, stored stored
 	for _, name := range slices.Concat(w.drainedSources(), stored.failed) {
 		w.addFailureSource(ctx, watched, name, view)
 	}
+	// Serve has found a parked queue of these, or their consumers have reported to it.
 	watched.add(usesHoldfast, slices.Concat(view.Sources, stored.reported)...)
 	for _, name := range w.failureSources().parking {
 		if watched[name] != 0 { // a parked queue raises the reason of a watched queue, but adds no queue
@@ -67,7 +70,8 @@ func (w *queueWatch) choose(ctx context.Context, view *brokerView, stored stored
 		watched.add(isNamed, w.queuesMeantBy(ctx, name)...)
 	}
 	maps.DeleteFunc(watched, func(name string, _ watchReason) bool { return matchesAny(w.settings.ignored, name) })
-	watched.add(usesHoldfast, stored.controlled...) // even if they are ignored, so that they can still be paused
+	// A queue that is paused, or can be, is watched even if it is ignored, so that people can still control it.
+	watched.add(usesHoldfast, stored.controlled...)
 	return watched
 }
 
@@ -85,15 +89,15 @@ func (w *queueWatch) queuesMeantBy(ctx context.Context, name string) []string {
 // topic, or something that is no work queue.
 func (w *queueWatch) addFailureSource(ctx context.Context, to watchList, name string, view *brokerView) {
 	if q := view.listed[name]; q != nil && !isConsumed(view.Facts, q) {
-		// It does not look like a work queue. But one with a TTL looks like a delay queue once its consumer has died,
-		// so it is still watched unless it is clearly something else.
+		// It does not look like a work queue. But a work queue with a TTL looks like a delay queue once its consumer has
+		// died. So watch it, unless it is a stream, a failure queue, or a delay queue that leads to a service.
 		if q.Type != "stream" && !view.Facts.RoleOf(q).Kept() && !view.leadsToService[name] {
 			to.add(mayHaveService, name)
 		}
 		return
 	}
 	groups := w.names.groupsOf(ctx, w.Driver, name)
-	to.add(mayHaveService, groups...)
+	to.add(mayHaveService, groups...) // the failures may be those of any group
 	switch len(groups) {
 	case 0: // it is no topic, or no group of it is known
 		to.add(hasService, name)
@@ -129,7 +133,8 @@ func (w *queueWatch) discover(ctx context.Context, view *brokerView, stored stor
 		}
 	}
 	all.add(usesHoldfast, sources.parking...)
-	if view.VHost == "" && !w.names.listable { // without any list, work queues show only by their failure queues
+	// This is not RabbitMQ, and the driver has no list either. So work queues show only by their failure queues.
+	if view.VHost == "" && !w.names.listable {
 		all.add(mayHaveService, sources.deadLettering...)
 	}
 	all.add(mayHaveService, w.stillTracked(view, stored.tracked)...)
@@ -141,8 +146,8 @@ func (w *queueWatch) discover(ctx context.Context, view *brokerView, stored stor
 	return all
 }
 
-// stillTracked returns the queues of earlier polls that stay watched. While the list is incomplete, all do. Otherwise
-// those do that RabbitMQ still lists, unless they have turned out to be failure queues or delay queues.
+// stillTracked returns the queues of earlier polls that stay watched. While the list is incomplete, all of them stay.
+// Otherwise a queue stays if RabbitMQ still lists it, unless it has turned out to be a failure queue or a delay queue.
 func (w *queueWatch) stillTracked(view *brokerView, tracked []string) []string {
 	if w.whyUnlisted(view) != nil {
 		return tracked
@@ -153,8 +158,8 @@ func (w *queueWatch) stillTracked(view *brokerView, tracked []string) []string {
 	})
 }
 
-// keepsFailures reports whether q is a failure queue. It disagrees with the doctor if only q's name says so, because a
-// work queue such as payment.failed looks like a dead-letter queue once its consumer has died.
+// keepsFailures reports whether q is a failure queue. It follows the doctor, unless only an ambiguous name suggests
+// that: a work queue such as payment.failed looks like a dead-letter queue once its consumer has died.
 func (v *brokerView) keepsFailures(q *management.Queue) bool {
 	role := v.Facts.RoleOf(q)
 	exists := func(name string) bool { return v.listed[name] != nil }
@@ -169,7 +174,7 @@ func (w *queueWatch) whyUnlisted(view *brokerView) error {
 	switch {
 	case w.names.listable:
 		return w.names.err
-	case view.VHost == "":
+	case view.VHost == "": // not RabbitMQ, whose management API has a list
 		return errNoQueueList
 	case view.Facts == nil && view.Err == nil:
 		return errNotScanned
@@ -187,8 +192,8 @@ func isConsumed(facts *doctor.Facts, q *management.Queue) bool {
 	return hasReaders && q.Type != "stream"
 }
 
-// deadLetterSources returns the work queues whose dead letters serve takes. It adds those that the doctor's facts show
-// to the finder's, because RabbitMQ's list of failure queues leaves out an empty queue that serve consumes.
+// deadLetterSources returns the work queues whose dead letters serve takes. The finder knows most of them. But on
+// RabbitMQ, it misses an empty dead-letter queue that serve consumes, so the routes in the doctor's facts are added.
 func (b *siteBroker) deadLetterSources() []string {
 	found, look := b.finder.current(), b.consoleLook()
 	all := slices.Clone(found.deadLetterSources)

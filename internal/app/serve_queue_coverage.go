@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// watchCoverage says what the last poll has covered.
+// watchCoverage says which queues the last poll of a [queueWatch] has covered.
 type watchCoverage struct {
 	examined []string // the watched queues that are known to exist, which the doctor should examine
 	gaps     []string // sentences for people about what is not watched
@@ -24,7 +24,7 @@ func (w *queueWatch) noteCoverage(ranked []string, view *brokerView) {
 	if n := len(ranked) - maxWatchedQueues; n > 0 {
 		coverage.gaps = append(coverage.gaps, fmt.Sprintf("Serve watches at most %d queues of %s. It leaves out %d, such as %.100q: list some under ignore", maxWatchedQueues, w.Name, n, ranked[maxWatchedQueues]))
 	}
-	// On RabbitMQ, the doctor gets all queues from the management API at once.
+	// RabbitMQ, which has a VHost, needs no such limit: the doctor gets all queues from the management API at once.
 	if n := len(coverage.examined); n > maxAskedQueues && view.VHost == "" {
 		coverage.examined = coverage.examined[:maxAskedQueues]
 		coverage.gaps = append(coverage.gaps, fmt.Sprintf("The doctor examines only %d of the %d watched queues of %s", maxAskedQueues, n, w.Name))
@@ -48,7 +48,7 @@ func (w *queueWatch) shouldReportUnlisted(err error) bool {
 		return false
 	case errors.Is(err, errNotScanned): // serve has only just started
 		return false
-	case errors.Is(err, errNoQueueList):
+	case errors.Is(err, errNoQueueList): // this broker never has a list
 		return w.onlyWatches
 	}
 	return true

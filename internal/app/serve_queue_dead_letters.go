@@ -10,9 +10,11 @@ import (
 )
 
 // addDeadLetters lists the failure queues that serve leaves on the broker, with their counts, so that new dead letters
-// can raise an alarm. Each is attributed to the watched queue whose failures it gets. If there is not exactly one such
-// owner and serve only watches, the failure queue gets a state of its own: it is appended to watched, which is the
-// second result.
+// can raise an alarm. Each is attributed to its owner, the watched queue whose failures it gets.
+//
+// If a failure queue has no single owner and serve only watches, it gets a state of its own. The second result is
+// watched with an entry appended for each such queue. addDeadLetters also sets HasOtherGroups and Unrouted on the
+// watched queues.
 func (w *queueWatch) addDeadLetters(watched []incident.Queue, stored storedQueues) (incident.Listing, []incident.Queue) {
 	found := w.deadLetters()
 	listing := incident.Listing{Broker: w.Name, Complete: found.err == nil, OnlyWatched: w.onlyWatches, Sources: map[string][]string{}}
@@ -25,7 +27,7 @@ func (w *queueWatch) addDeadLetters(watched []incident.Queue, stored storedQueue
 	for _, q := range found.left {
 		count, counted := found.counts[q.Name]
 		source := onlySource(q)
-		isWatched := slices.Contains(byTopic[q.Name], q.Name) // as if it were a work queue
+		isWatched := slices.Contains(byTopic[q.Name], q.Name) // q itself is watched, as if it were a work queue
 		hasOwnState := isWatched && w.onlyWatches
 		if !counted || hasOwnState || w.ignoresAny(q.Name, source) {
 			continue
@@ -65,7 +67,8 @@ func hasOtherGroups(queue string, byTopic map[string][]string) bool {
 	return isGroup && slices.ContainsFunc(byTopic[topic], func(other string) bool { return other != queue && other != topic })
 }
 
-// entryForDeadLetterQueue returns the entry by which a dead-letter queue is watched under its own name.
+// entryForDeadLetterQueue returns the entry by which a dead-letter queue is watched under its own name. ready is 0, or
+// [incident.Unknown] if the queue could not be counted. Its messages are reported as dead letters, not as a backlog.
 func (w *queueWatch) entryForDeadLetterQueue(name string, ready int64) incident.Queue {
 	return incident.Queue{
 		Source: incident.Source{Broker: w.Name, Queue: name}, Ready: ready, Consumers: incident.Unknown, KeepsDeadLetters: true,

@@ -14,8 +14,8 @@ import (
 // queue, and try them again later. The work queue then looks empty, so each poll of a [queueWatch] counts the hold
 // queue too.
 
-// askHold counts the held messages of q. While the hold queue is skipped, it repeats the last count. allNames are the
-// queues that RabbitMQ lists.
+// askHold counts the held messages of q. Where a count costs money, the hold queue is skipped for some polls, and q
+// gets the last count. allNames are the queues that RabbitMQ lists.
 func (w *queueWatch) askHold(ctx context.Context, q *incident.Queue, view *brokerView, allNames []string) {
 	hold := w.Driver.HoldPlace(q.Queue)
 	w.mu.Lock()
@@ -34,7 +34,7 @@ func (w *queueWatch) askHold(ctx context.Context, q *incident.Queue, view *broke
 	q.Held = held.Messages
 	q.HeldIsGuess = held.IsGuess
 	q.HeldFailed = &held.Failed
-	if errors.Is(held.Err, broker.ErrMissing) && view.lacks(hold) {
+	if errors.Is(held.Err, broker.ErrMissing) && view.lacks(hold) { // AMQP and the management API agree that there is none
 		q.Held = 0
 	}
 }
@@ -47,11 +47,11 @@ func (w *queueWatch) keepHeld(queue string, held *contents.Held) {
 	w.answers[queue] = last
 }
 
-// lastFailedInHold returns the last known number of failed messages in a queue's hold. It stays in use unless the
-// queue's turn comes in this poll.
+// lastFailedInHold returns how many of a queue's held messages had used up their attempts at the last count. A poll
+// reports that number unless it counts the hold queue again.
 func (w *queueWatch) lastFailedInHold(queue string, why watchReason) *queues.FailedCount {
 	switch held := w.answers[queue].held; {
-	case why < usesHoldfast:
+	case why < usesHoldfast: // it has no hold queue, as far as serve knows
 		return &queues.FailedCount{}
 	case held == nil:
 		return new(queues.CountFailed(queues.Uncounted))

@@ -46,7 +46,8 @@ func (c *queueNameCache) current(ctx context.Context, driver any) []string {
 	return c.queues
 }
 
-// forgetFailure lets the next call of current try again at once, if it has failed and has no old list to offer.
+// forgetFailure lets the next call of current ask the broker at once, if the last try has failed and no older list
+// exists.
 func (c *queueNameCache) forgetFailure() {
 	if c.err != nil && len(c.queues) == 0 {
 		c.at = time.Time{}

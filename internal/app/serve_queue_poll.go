@@ -16,9 +16,10 @@ import (
 
 // This file has one poll of a [queueWatch]: it gets the numbers of each watched queue. On RabbitMQ, most come from the
 // doctor's last snapshot of the management API. For the rest, the watch asks the driver about one queue at a time,
-// which is called a question here. It also asks about the hold queue of each queue that may have one, where Holdfast's
-// consumers keep messages while the service seems to be at fault. Questions are limited in number and time, so many
-// queues take turns.
+// which is called a question here. Questions are limited in number and time, so many queues take turns.
+//
+// If a queue's consumers may use Holdfast (its reason is at least usesHoldfast), the watch also counts its hold queue.
+// They keep failing messages there while their service seems to be at fault.
 
 const (
 	maxConcurrentQuestions = 4
@@ -64,12 +65,12 @@ func (w *queueWatch) poll(ctx context.Context, look console.Look, stored storedQ
 		q := &all[i]
 		*q = uncountedQueue
 		q.Source = incident.Source{Broker: w.Name, Queue: name}
-		q.Guessed = watched[name] == mayHaveService
+		q.Guessed = watched[name] == mayHaveService // it may never have had a consumer
 		q.MaxWait = w.settings.maxWaitOf(name)
 		q.Ignored = matchesAny(w.settings.ignored, name)
 		q.MayHoldDelayedTasks = view.withDelayedTasks[name]
 		q.HeldFailed = w.lastFailedInHold(name, watched[name])
-		view.describe(q)
+		view.describe(q) // adds the management API's numbers
 		if w.connectionLost {
 			q.Ready = incident.Unknown // ask the driver, so that the management API's number does not hide the outage
 		}
@@ -127,20 +128,20 @@ func (w *queueWatch) askInTurn(ctx context.Context, all []*incident.Queue, watch
 		w.pace = askingPace{queues: reached, took: time.Since(began)}
 	}
 	for _, q := range withoutNumbers {
-		q.Every = w.pace.extraWait(len(all)) // their numbers come only with their turn
+		q.Every = w.pace.extraWait(len(all)) // these get numbers only when their turn comes, and so less often
 	}
 }
 
-// askSource counts the work queue q, and records when it did so. It also decides whether a missing queue was deleted,
-// and so is no longer expected. One that the configuration names stays missing.
+// askSource counts the work queue q, and records when it did so. It also decides whether a missing queue counts as
+// deleted, which means that nobody expects it any more. A queue that the configuration names is always expected.
 func (w *queueWatch) askSource(ctx context.Context, q *incident.Queue, why watchReason, view *brokerView) {
 	listed := view.listed[q.Queue]
 	// A question over AMQP counts as a use, and would keep a queue with x-expires from expiring.
 	if listed == nil || !expires(listed) {
 		w.countSource(ctx, q)
 	}
-	// RabbitMQ also calls a queue missing while its node is down. So a queue of Holdfast's consumers counts as gone
-	// there only if the management API confirms it. For any other, it is enough that no list shows it.
+	// RabbitMQ also calls a queue missing while its node is down. So there, a queue of Holdfast's consumers counts as
+	// gone only if the management API confirms that. Any other queue counts as gone unless that API lists it.
 	needsConfirmation := view.VHost != "" && why >= usesHoldfast
 	gone := listed == nil
 	if needsConfirmation {
@@ -199,15 +200,15 @@ func (w *queueWatch) isSkipped(queue string) bool {
 	return skipped
 }
 
-// scheduleNextQuestion has the next polls skip a queue for delay. The trouble of the last question can change that: an
-// unreachable broker is asked again at once, and a missing or uncountable queue less often.
+// scheduleNextQuestion has the next polls skip a queue for delay, which may be 0. The trouble of the last question can
+// change that delay.
 func (w *queueWatch) scheduleNextQuestion(queue string, trouble incident.Trouble, delay time.Duration) {
 	switch {
-	case trouble == incident.Unreachable:
+	case trouble == incident.Unreachable: // ask again in the next poll
 		return
 	case trouble == incident.Missing && w.Look().VHost != "": // on RabbitMQ
 		delay = max(delay, missingQueueInterval)
-	case trouble == incident.Uncounted:
+	case trouble == incident.Uncounted: // the broker cannot count it; this delay is 0 unless questions cost money
 		delay = w.holdInterval
 	}
 	w.mu.Lock()

@@ -8,7 +8,7 @@ import (
 // storedQueues is what serve's database knows about one broker's queues.
 type storedQueues struct {
 	failed     []string // the store has failed messages of them
-	controlled []string // their consumers report to serve now, and so can be paused, or they are paused
+	controlled []string // they are paused, or can be because their consumers report to serve now
 	tracked    []string // the work queues that have a state from earlier polls
 	reported   []string // their consumers have reported at some time
 

@@ -47,9 +47,10 @@ func newBrokerView(look console.Look) *brokerView {
 	for _, q := range v.listed {
 		if source := v.totals[returnsTo(look.Facts, q)]; source != nil {
 			source.DelayedOrHeld += q.Messages
-			source.Overdue += q.DeadLetter
-			// Each publish to a delay queue is a failure. That is not so for a hold queue, whose messages are published
-			// again up to three times a minute. There, only the growth of DelayedOrHeld shows new failures.
+			source.Overdue += q.DeadLetter // they have expired, but have not reached the work queue
+			// Copies counts failures, and each publish to a delay queue is one. That is not so for a hold queue, whose
+			// messages are published again up to three times a minute. There, only the growth of DelayedOrHeld shows new
+			// failures.
 			if look.Facts.RoleOf(q) == doctor.RoleRung {
 				source.Copies += q.Totals.Published
 			}
@@ -64,8 +65,8 @@ func newBrokerView(look console.Look) *brokerView {
 	return v
 }
 
-// totalsOf returns the counters of q. Finished stays unknown until the queue has counted some delivery: RabbitMQ counts
-// neither deliveries nor acknowledgements for AMQP 1.0, so a zero would prove nothing.
+// totalsOf returns the counters of q. Finished stays unknown if q has no statistics (Brief), or has counted no delivery
+// yet. RabbitMQ counts neither deliveries nor acknowledgements for AMQP 1.0, so a zero would prove nothing.
 func totalsOf(q *management.Queue) *optional.Totals {
 	t := q.Totals
 	totals := &optional.Totals{Delivered: t.Delivered + t.Automatic, Redelivered: t.Redelivered, Unsettled: q.Unacked, Retrying: q.Delayed, Published: t.Published}
@@ -85,9 +86,9 @@ func (v *brokerView) addDelayQueue(q *management.Queue, delay delayQueue) {
 	}
 	totals.Overdue += q.DeadLetter
 	if delay.isNamedForRetries {
-		totals.Copies += q.Totals.Published
+		totals.Copies += q.Totals.Published // these count as failures
 	} else {
-		totals.Delayed += q.Totals.Published
+		totals.Delayed += q.Totals.Published // these may be a producer's scheduled messages
 	}
 	if delay.hasRetries() {
 		totals.Retrying += q.Messages
@@ -139,7 +140,7 @@ func (v *brokerView) describe(q *incident.Queue) {
 	if q.Totals != nil {
 		q.TotalsAge = time.Since(v.Facts.RabbitMQ.AskedAt)
 	}
-	countsConsumers := !listed.Brief || v.Facts.RabbitMQ.ListsClients() // Brief means without statistics
+	countsConsumers := !listed.Brief || v.Facts.RabbitMQ.ListsClients()
 	isRecentAndComplete := q.Totals != nil && countsConsumers
 	// The driver is not asked about a queue that expires (see askSource), so there these numbers must do.
 	isUsable := isRecentAndComplete || expires(listed)

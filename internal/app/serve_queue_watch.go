@@ -23,9 +23,11 @@ const (
 	queueWatchInterval = 15 * time.Second // the interval at which the failure store's server polls the watches
 	queueWatchTimeout  = 15 * time.Second // for the questions about one queue
 
-	// These say how often a queue's limits, such as its TTL, are looked up again. For a queue that can be paused, they
-	// decide whether a pause is safe. For one that may raise an alarm, they only add a sentence to that.
-	limitsLifetime       = time.Minute
+	// limitsLifetime is how long the limits of a queue that can be paused, such as its TTL, are reused. They decide
+	// whether a pause is safe.
+	limitsLifetime = time.Minute
+
+	// unwellLimitsLifetime is the same for a queue that may raise an alarm. Its limits only add a sentence to the alarm.
 	unwellLimitsLifetime = 10 * time.Minute
 )
 
@@ -56,7 +58,7 @@ type queueWatch struct {
 	connectionLost bool          // the server cannot connect to the broker, whatever the management API says
 	holdInterval   time.Duration // between two counts of a hold queue, where those cost money; otherwise 0
 
-	pace     askingPace
+	pace     askingPace        // how many queues one poll reaches
 	counter  *contents.Counter // counts held messages; nil before the first poll
 	names    queueNameCache
 	limitsAt map[string]time.Time // when each queue's limits were looked up
@@ -88,7 +90,7 @@ func (c *ServeConfig) newQueueWatch(b *ServedBroker, opened console.Broker) *que
 	w := newQueueWatch(opened)
 	w.settings = b.watchSettings
 	w.onlyWatches = c.OnlyWatches()
-	if b.Name == DefaultBroker {
+	if b.Name == DefaultBroker { // that name would tell people nothing
 		w.host = hostOf(b.Config.URL)
 	} else {
 		w.host = b.Name
@@ -129,8 +131,8 @@ func (s *Site) watchQueues() {
 	})
 }
 
-// isUnreachable reports whether serve has lost sight of the broker: none of its work queues in polled has a number, and
-// something shows that the broker or the login fails.
+// isUnreachable reports whether serve has lost sight of the broker. That takes two things: none of its work queues in
+// polled has a number, and something shows that the broker or the login fails.
 func (w *queueWatch) isUnreachable(polled []incident.Queue) bool {
 	answered := slices.ContainsFunc(polled, func(q incident.Queue) bool {
 		return q.Broker == w.Name && q.Ready != incident.Unknown && !q.KeepsDeadLetters
@@ -145,8 +147,8 @@ func (w *queueWatch) isUnreachable(polled []incident.Queue) bool {
 	return w.onlyWatches && refused
 }
 
-// cannotListQueues reports whether a serve that only watches has failed to list the broker's queues. Such a serve
-// drains no queue, so no failing drain would tell it that the broker is lost.
+// cannotListQueues reports whether a serve that only watches has failed to list the broker's queues. Other serves
+// notice a lost broker when they fail to take messages from it, but this one takes none.
 func (w *queueWatch) cannotListQueues() bool {
 	look := w.Look()
 	polledWithoutAPI := look.Facts != nil && look.Facts.RabbitMQ == nil
@@ -205,7 +207,7 @@ func (w *queueWatch) findingsOf(look console.Look, watched []incident.Queue) []i
 }
 
 // noteNew sets IsNew on the queues that earlier polls have not seen. A backlog without a consumer raises no alarm if
-// its queue seems long abandoned, but that cannot be true of a new queue.
+// its queue seems long abandoned, but a new queue cannot be that.
 func (w *queueWatch) noteNew(all []incident.Queue, look console.Look) {
 	for i, q := range all {
 		all[i].IsNew = w.seen != nil && !w.seen[q.Queue]
@@ -216,7 +218,8 @@ func (w *queueWatch) noteNew(all []incident.Queue, look console.Look) {
 	if w.seen == nil && isPartial {
 		return // the queues that this list lacks would later seem new
 	}
-	if w.seen == nil || len(w.seen) > 10*maxWatchedQueues { // the limit bounds the memory for deleted queues
+	// Nothing else removes deleted queues from w.seen. Once it is very large, it starts again with those of this poll.
+	if w.seen == nil || len(w.seen) > 10*maxWatchedQueues {
 		w.seen = map[string]bool{}
 	}
 	for _, q := range all {

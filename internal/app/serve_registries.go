@@ -35,10 +35,12 @@ func (name unusableRegistry) Schema(context.Context, string, string) (format, te
 	return "", "", nil, fmt.Errorf("schema_registry of the broker %q is wrong, or names a variable or a file that this command does not have", string(name))
 }
 
-// Registries returns the schema registries by broker name, for [content.UseBrokerRegistries]. The entry "" is for
-// messages that are read straight from a broker, and so name none. It is the registry of the broker with the URL
-// browsed, or else of the default broker if the file gives that no URL. The result is nil if no broker has its own
-// registry.
+// Registries returns the schema registries by broker name, for [content.UseBrokerRegistries]. The result is nil if no
+// broker has its own registry.
+//
+// A message that a command reads straight from a broker has no broker name, and uses the entry "". That is the registry
+// of the broker whose URL is browsed. Without such a broker, it is the default broker's, if the file gives that one no
+// URL.
 func (c *ServeConfig) Registries(browsed string) map[string]content.Registry {
 	if !slices.ContainsFunc(c.Brokers, func(b *ServedBroker) bool { return b.registry != nil }) {
 		return nil

@@ -46,7 +46,8 @@ type siteBroker struct {
 	*ServedBroker
 	monitor *BrokerMonitor
 
-	// A receipt is a consumer's report on a replayed message: see [Site.bindReceipts].
+	// A receipt is a consumer's report on a replayed message. Consumers in other namespaces need a binding to send
+	// one: see [Site.bindReceipts].
 	mu         sync.Mutex
 	receiptErr error    // why the consumers of some namespace cannot send receipts
 	bound      []string // the namespaces whose consumers can; only scanLoop uses it, so it needs no lock
@@ -59,7 +60,7 @@ func (svc *StoreService) Site(ctx context.Context, c SiteConfig) (*Site, error) 
 		return nil, err
 	}
 	if c.Previous != nil {
-		server.Succeed(c.Previous.Server)
+		server.Succeed(c.Previous.Server) // so that it can end that server's alarm about failed writes
 	}
 	svc.Config.Console.WriteError = server.WriteError
 	svc.Config.logFoundHosts(c.Previous, c.Logger)
@@ -94,13 +95,12 @@ func (s *Site) addBroker(b *ServedBroker, c SiteConfig) {
 	s.brokers = append(s.brokers, added)
 }
 
-// continueFrom takes over what the previous site knew about the same broker. With the last poll, a reload resets no
-// alert. With the queues that the guard has refused, it does not deliver their live messages again.
+// continueFrom takes over what the previous site knew about the same broker.
 func (b *siteBroker) continueFrom(previous *Site) {
 	for _, old := range previous.brokers {
 		if old.Name == b.Name && old.Config == b.Config {
-			b.monitor.latest = old.monitor.lastResult()
-			b.guard.stopped = old.guard.stopped
+			b.monitor.latest = old.monitor.lastResult() // so that a reload resets no alert
+			b.guard.stopped = old.guard.stopped         // so that serve does not read again a queue where it has met live work
 		}
 	}
 }
@@ -136,7 +136,7 @@ func (s *Site) Troubles() []failures.TaskError {
 	all := s.Server.TaskErrors()
 	for _, b := range s.brokers {
 		all = append(all, b.troubles()...)
-		if err := b.hostList.current().err; err != nil {
+		if err := b.hostList.current().err; err != nil { // from listing the virtual hosts
 			all = append(all, failures.TaskError{Broker: b.Name, Err: err})
 		}
 	}

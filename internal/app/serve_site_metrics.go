@@ -35,14 +35,14 @@ func (s *Site) WatchBrokers(t *telemetry.Telemetry) (stop func()) {
 	}
 }
 
-// reportUnseenQueues keeps the metrics from looking healthy while serve cannot see its queues. The monitor cannot know
-// that, because it asks only about the work queues that serve has found. So the broker counts as down if no queue is
-// known and the watch cannot reach it. And the time of the last complete poll stands still while a failure queue cannot
-// be counted.
+// reportUnseenQueues keeps the metrics from looking healthy while serve cannot see its queues. The monitor cannot
+// notice that, because it asks only about the work queues that serve has found.
 func (b *siteBroker) reportUnseenQueues(metrics *telemetry.BrokerLook) {
+	// With no queue to ask about, the monitor would miss that the broker is down.
 	if len(metrics.Queues) == 0 && b.watch.unreachable.Load() {
 		metrics.Up = false
 	}
+	// The time of the last complete poll stands still while a failure queue cannot be counted.
 	for _, since := range b.finder.current().uncountedSince {
 		if since.Before(metrics.ExaminedAt) {
 			metrics.ExaminedAt = since
@@ -54,8 +54,10 @@ func (b *siteBroker) reportUnseenQueues(metrics *telemetry.BrokerLook) {
 var alarmStates = map[string]string{incident.Stalled: string(queuestate.NoConsumer), incident.Untaken: "dead_letters"}
 
 // addAlarms exports serve's own verdict on each queue that it watches. alarms has the kind of each such queue's
-// incident, or "" for none. Prometheus's alert rules follow that verdict, and judge a queue by its numbers only if it
-// has no entry. So a queue that the file leaves out gets an entry too, without a state.
+// incident, or "" for none.
+//
+// Prometheus's alert rules follow that verdict. They judge a queue by its numbers only if it has no entry. So a queue
+// that the configuration leaves out gets an entry without a state, which keeps those rules quiet.
 func (b *siteBroker) addAlarms(metrics *telemetry.BrokerLook, alarms map[incident.Source]string) {
 	vhost := VHostOf(b.Config.URL)
 	roles := map[string]string{}
@@ -78,8 +80,9 @@ func (b *siteBroker) addAlarms(metrics *telemetry.BrokerLook, alarms map[inciden
 	}
 }
 
-// dropFindingsThatAlarmsCover removes the doctor's findings that say the same as a queue's state, if serve judges that
-// queue itself or the file leaves it out. Prometheus would otherwise alert on them in spite of serve's verdict.
+// dropFindingsThatAlarmsCover removes the doctor's findings that a queue's state shows too, such as a missing consumer.
+// It does so for the queues that serve watches, and for those that the configuration leaves out. The alert rule
+// HoldfastFindings goes by this metric alone, so it could otherwise fire whatever serve's verdict on the queue is.
 func (b *siteBroker) dropFindingsThatAlarmsCover(metrics *telemetry.BrokerLook, alarms map[incident.Source]string) {
 	if len(metrics.Findings) == 0 {
 		return

@@ -29,7 +29,7 @@ func (s *Site) scanLoop(ctx context.Context, b *siteBroker) {
 		before := b.finder.current()
 		found := b.finder.scan(ctx, catalog, b.monitor.cfg.Timeout)
 		limited, cancel := context.WithTimeout(ctx, b.monitor.cfg.Timeout)
-		b.guard.useCatalog(catalog)
+		b.guard.useCatalog(catalog) // the guard checks each queue before its messages are moved
 		if ctx.Err() == nil {
 			s.logChanges(b, before, found)
 			s.Server.SetFoundQueues(b.Name, found.names())
@@ -38,7 +38,7 @@ func (s *Site) scanLoop(ctx context.Context, b *siteBroker) {
 		cancel()
 		pause := b.monitor.cfg.Every
 		switch {
-		case catalog.CostlyList:
+		case catalog.CostlyList: // each request is paid for, so there are no early retries
 			pause = max(pause, minCostlyScanInterval)
 		case len(b.troubles()) > 0:
 			pause = min(pause, retry)
@@ -85,8 +85,9 @@ func (s *Site) logChanges(b *siteBroker, before, now *foundQueues) {
 }
 
 // bindReceipts lets the consumers of other namespaces reach serve's receipt queue, on which they report the outcome of
-// replayed messages. Only RabbitMQ needs it: a parked queue's name has no namespace there, so serve may take and replay
-// the messages of consumers in any namespace.
+// replayed messages. A namespace is the prefix of the names that a set of consumers shares. Only RabbitMQ needs this: a
+// parked queue's name has no such prefix there, so serve may take and replay the messages of consumers in any
+// namespace.
 func (s *Site) bindReceipts(ctx context.Context, b *siteBroker, namespaces []string) {
 	driver, isRabbitMQ := b.guard.broker.(*rabbitmq.Broker)
 	b.bound = slices.DeleteFunc(b.bound, func(bound string) bool { return !slices.Contains(namespaces, bound) })

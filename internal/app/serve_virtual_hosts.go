@@ -63,9 +63,10 @@ func (c *ServeConfig) expandedBrokers() []*ServedBroker {
 }
 
 // takesHost reports whether the entry b should make a broker for host, which its pattern matches. It should not if the
-// host has an entry of its own, or an earlier entry for the same cluster matches it too. That is decided from the
-// patterns, not from the hosts that other entries have listed, so that a broker's name does not depend on which
-// management API has answered.
+// host has an entry of its own, or an earlier entry for the same cluster matches it too.
+//
+// It goes by the other entries' patterns, not by the hosts that they have listed. So a broker's name does not depend on
+// which management API has answered.
 func (b *ServedBroker) takesHost(host string, entries []*ServedBroker) bool {
 	id := BrokerIDOf(withVHost(b.Config.URL, host))
 	earlier := true // other comes before b in the file
@@ -118,8 +119,8 @@ var (
 const maxHostStem = 48
 
 // foundBrokerName returns the name of the broker for a virtual host. It is stored with each message, so the rule must
-// never change. Characters that a name cannot have are replaced, and a hash keeps apart the hosts that differ only in
-// those.
+// never change. If the host has characters that a name cannot have, they are replaced to make a stem. A hash then keeps
+// apart the hosts that have the same stem.
 func foundBrokerName(entry, host string) string {
 	if plainHostPattern.MatchString(host) {
 		return entry + "." + host

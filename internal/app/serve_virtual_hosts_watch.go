@@ -125,6 +125,7 @@ func (c *ServeConfig) logFoundHosts(previous *Site, logger *slog.Logger) {
 	if previous != nil {
 		before = previous.Service.Config.Brokers
 	}
+	// logMissing logs text for each virtual host that is among these, but not in absentFrom.
 	logMissing := func(text string, these, absentFrom []*ServedBroker) {
 		for _, b := range these {
 			if b.foundHost != "" && !slices.ContainsFunc(absentFrom, func(other *ServedBroker) bool { return other.Name == b.Name }) {

@@ -103,7 +103,8 @@ func (s *watchSettings) maxWaitOf(queue string) (limit time.Duration) {
 	return limit
 }
 
-// watchesByPattern reports whether a pattern under "queues" matches queue. An entry that names no queue matches all.
+// watchesByPattern reports whether a pattern under "queues" matches queue. If the broker's configuration names no queue
+// at all, it is true for every queue.
 func (b *ServedBroker) watchesByPattern(queue string) bool {
 	return b.namesNoQueue() || matchesAny(b.queuePatterns, queue)
 }
@@ -119,8 +120,9 @@ func (b *ServedBroker) leavesOut(queue string) bool {
 	return b.takesNothing && !chosen
 }
 
-// leavesOutFailures reports whether serve should disregard the failure queue q, because it is ignored, all its sources
-// are ignored, or neither q nor any of its sources is watched. A source is a work queue whose failures go to q.
+// leavesOutFailures reports whether serve should disregard the failure queue q. It should if q is ignored, or if all
+// its sources are, which are the work queues whose failures go to q. It also should if it watches neither q nor any of
+// them.
 func (b *ServedBroker) leavesOutFailures(q queues.FailureQueue) bool {
 	sources := q.Sources
 	if len(sources) == 0 {

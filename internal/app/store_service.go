@@ -20,17 +20,19 @@ type StoreService struct {
 	Open      func(context.Context, Config) (Broker, error)
 	OpenStore func(context.Context, StoreConfig) (Store, error)
 
-	// Files are those from which Config was read. Config's custom failure headers are registered for the whole process,
-	// and ForgetHeaders undoes that.
-	Files         settings.Versions
+	// Files are those from which Config was read.
+	Files settings.Versions
+
+	// Config.Headers names the headers in which the user's own code records failures. They are registered for the whole
+	// process, and ForgetHeaders undoes that.
 	ForgetHeaders func()
 
 	store          *failures.Store // set by Server or Mirror
 	mirror         *siteMirror     // set by Site if serve only watches; may be nil
 	inherited      *StoreService   // after a reload, has the connections of the previous service; otherwise nil
 	brokers        map[Config]Broker
-	consoleBrokers []console.Broker
-	polledSources  func() []string // set by Mirror: the queues whose held messages the console's pages count
+	consoleBrokers []console.Broker // the opened brokers, as the console needs them
+	polledSources  func() []string  // set by Mirror: the queues whose held messages the console's pages count
 	databases      map[StoreConfig]Store
 }
 
@@ -71,7 +73,7 @@ func (svc *StoreService) openDriver(ctx context.Context, b *ServedBroker) (Broke
 // openStoreDatabase opens the database of the failure store.
 func (svc *StoreService) openStoreDatabase(ctx context.Context) (Store, error) {
 	c := svc.Config.Store
-	c.Bulk = true
+	c.Bulk = true // the store writes in large batches
 	return svc.openDatabase(ctx, c)
 }
 

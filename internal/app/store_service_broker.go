@@ -14,9 +14,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 )
 
-// openBroker opens b's driver, resolves the names in its entry, and gives it its guard and finder. It returns the
-// broker as the failure store's server needs it. After an error, out has as much as could be opened, so that --check
-// can go on.
+// openBroker opens b's driver, and resolves the names in its entry. It gives b a guard, which keeps serve from taking
+// live work, and a finder for its failure queues. It returns the broker as the failure store's server needs it. After
+// an error, out has as much as could be opened, so that --check can go on.
 func (svc *StoreService) openBroker(ctx context.Context, b *ServedBroker) (out failures.Broker, all error) {
 	b.takesNothing = svc.Config.OnlyWatches()
 	opened, err := svc.openDriver(ctx, b)
@@ -104,6 +104,7 @@ func isHoldQueue(driver broker.Places, queue string) bool {
 	return false
 }
 
+// openInboxes opens the tables in which b's consumers record the messages that they have processed. driver may be nil.
 func (svc *StoreService) openInboxes(ctx context.Context, b *ServedBroker, driver Broker) (out []failures.Inbox, all error) {
 	for _, in := range b.Inboxes {
 		records, err := svc.openInbox(ctx, in.Store)
@@ -118,8 +119,8 @@ func (svc *StoreService) openInboxes(ctx context.Context, b *ServedBroker, drive
 	return out, all
 }
 
-// openInbox opens the database of a consumer's inbox. What c leaves out comes from the failure store's settings: all of
-// them if c is zero, and otherwise only the URL.
+// openInbox opens the database of a consumer's inbox. If c is zero, that is the failure store's database, with its
+// schema and prefix. If c lacks only the URL, it gets the store's.
 func (svc *StoreService) openInbox(ctx context.Context, c StoreConfig) (Store, error) {
 	c = cmp.Or(c, svc.Config.Store)
 	c.URL = cmp.Or(c.URL, svc.Config.Store.URL)

@@ -100,8 +100,8 @@ func (svc *StoreService) checkOutbox(ctx context.Context, say func(string, ...an
 	return nil
 }
 
-// checkStandbys says whether a failover of the database could lose messages that serve has already taken from the
-// broker.
+// checkStandbys says whether a failover of PostgreSQL to a standby could lose messages that serve has already taken
+// from the broker.
 func (svc *StoreService) checkStandbys(ctx context.Context, say func(string, ...any)) error {
 	if errors.Is(svc.Config.Store.checkExists(), os.ErrNotExist) { // opening it would create the file
 		return nil

@@ -48,14 +48,15 @@ func (svc *StoreService) checkBroker(ctx context.Context, b *ServedBroker, say f
 // checkGrants tests the permissions that serve needs, on a broker whose driver can do that.
 func (svc *StoreService) checkGrants(ctx context.Context, b *ServedBroker, opened failures.Broker) error {
 	grants, can := opened.Driver.(broker.GrantChecker)
-	if !can || !svc.Config.needsReceipts() {
+	if !can || !svc.Config.needsReceipts() { // without receipts, serve only watches
 		return nil
 	}
 	receiptQueue := svc.Config.ReceiptQueue
 	if s, err := svc.Store(ctx); err == nil && receiptQueue == "" {
 		receiptQueue, _ = s.Box(ctx) // checkStore reports the error
 	}
-	// A store that does not exist yet will choose a random name, so any name of a missing queue tests the same rights.
+	// Consumers report the outcome of replays on the receipt queue. A store that does not exist yet will choose a random
+	// name for it, so "new" tests the same rights.
 	needs := broker.Needs{Role: broker.RoleStore, Receipts: cmp.Or(receiptQueue, "new")}
 	for _, q := range slices.Concat(b.DeadLetters, b.Unchecked) {
 		needs.DeadLetters = append(needs.DeadLetters, q.Name)
@@ -85,7 +86,7 @@ func (b *ServedBroker) checkInboxes(ctx context.Context, inboxes []failures.Inbo
 func (b *ServedBroker) checkDrains(ctx context.Context, opened failures.Broker, say func(string, ...any)) (all error) {
 	for _, queue := range opened.Queues {
 		depth, err := opened.Driver.Depth(ctx, queue)
-		if err == nil || errors.Is(err, broker.ErrUnsupported) {
+		if err == nil || errors.Is(err, broker.ErrUnsupported) { // the latter only means that it cannot be counted
 			refusal := b.guard.check(ctx, queue, say)
 			err = cmp.Or(refusal, err)
 		}
@@ -152,7 +153,7 @@ func (b *ServedBroker) checkFound(ctx context.Context, say func(string, ...any))
 		}
 	}
 	switch {
-	case !b.HasPatterns(): // then a list that fails does no harm
+	case !b.HasPatterns(): // the cases below concern only patterns
 	case errors.Is(found.err, queues.ErrNoList):
 		return b.errorf("%w: %w, so patterns find nothing: name the queues", broker.ErrConfig, found.err)
 	case found.noList && len(found.matched) == 0:

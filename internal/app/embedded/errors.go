@@ -78,7 +78,7 @@ func accessAdvice(dir string, err error) string {
 	if runtime.GOOS == "windows" {
 		return "; give this user full control of " + dir
 	}
-	// A folder that belongs to root was usually left by sudo, so it gets the advice below.
+	// otherOwner is also 0 for root. A folder of root's was usually left by sudo, so it gets the advice about chown.
 	if owner := otherOwner(dir); owner != 0 {
 		return fmt.Sprintf("; the folder belongs to user %d: run this as its owner", owner)
 	}

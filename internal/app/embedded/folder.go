@@ -29,7 +29,7 @@ func CheckHasStreams(dir string) error {
 	if err != nil {
 		return err
 	}
-	// After a start that was killed, a stream may exist only in the backup.
+	// Each stream is a folder. After a start that was killed, one may exist only in the backup that the start had made.
 	if hasNoFolders(streamsDir(dir)) && hasNoFolders(backup{dir: dir}.path()) {
 		return &NoBrokerError{Dir: dir, folderExists: true}
 	}

@@ -16,8 +16,8 @@ const lockName = "holdfast.lock"
 // dirLock is an exclusive lock on a folder, by a lock file in it. The operating system releases the lock however the
 // process ends, so it is never stale, and the file stays.
 //
-// While a server runs, the file has a [lockOwner], which tells other processes how to connect. After a clean stop it is
-// empty, and anything else tells the next start that the server's indexes may be outdated.
+// While a server runs, the file has a [lockOwner], which tells other processes how to connect. A clean stop empties the
+// file. So if the next start finds any content, the indexes that the server keeps of its messages may be outdated.
 type dirLock struct {
 	file   *os.File
 	folder *os.File // locked too where that is possible, because somebody may delete the file
@@ -67,7 +67,8 @@ func lockDir(dir string) (*dirLock, error) {
 		return nil, errors.Join(err, unlock(f), f.Close())
 	}
 	l := &dirLock{file: f, folder: folder}
-	l.hasFileIDs = !l.isReplaced() // the file was just opened, so only unstable ids can make it seem replaced
+	// The file was just opened. If it seems replaced already, this file system has no stable ids for its files.
+	l.hasFileIDs = !l.isReplaced()
 	if info, err := f.Stat(); err == nil {
 		l.wasReleased = !isNew && info.Size() == 0
 	}
@@ -137,13 +138,13 @@ func (l *dirLock) writeOwner(owner lockOwner) error {
 }
 
 // noteWriteFailure records in the lock file that the server cannot write, so that other processes can say why they
-// fail. It reports whether this is the first failure. That usually works on a full disk too, because the file's one
-// block has room for the reason.
+// fail. That usually works on a full disk too, because the file's one block has room for the reason. It reports whether
+// this is the first failure.
 func (l *dirLock) noteWriteFailure(reason string) (first bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	owner := l.owner
-	if owner.PID == 0 || owner.WriteFailure != "" {
+	if owner.PID == 0 || owner.WriteFailure != "" { // the lock is released, or a failure is recorded already
 		return false
 	}
 	owner.WriteFailure = reason
@@ -192,7 +193,7 @@ func readOwner(dir string) (owner lockOwner) {
 func (l *dirLock) release() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	// A server that never got through its start leaves the indexes as it found them.
+	// A server that never got through its start has not repaired the indexes after an unclean stop.
 	isStillUnclean := !l.wasReleased && !l.hasServed
 	var content []byte
 	if l.owner.WriteFailure != "" || isStillUnclean {
@@ -200,7 +201,7 @@ func (l *dirLock) release() error {
 	}
 	l.owner = lockOwner{}
 	l.written = nil
-	_, _ = l.file.WriteAt(content, 0) // if this fails, the length that Truncate leaves still means the same
+	_, _ = l.file.WriteAt(content, 0) // the next start asks only whether the file is empty, which Truncate decides
 	_ = unlock(l.folder)              // it fails where folders cannot be locked
 	closeFolder(l.folder)
 	return errors.Join(l.file.Truncate(int64(len(content))), unlock(l.file), l.file.Close())

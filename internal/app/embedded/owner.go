@@ -46,7 +46,7 @@ func (p ownerProcess) String() string {
 func (p ownerProcess) Explain(symptom optional.Symptom) error {
 	now := readOwner(p.dir)
 	hasStopped := symptom == optional.Disconnected || now.Token != p.owner.Token // each start has a new token
-	if !hasStopped && symptom == optional.Unspecific {
+	if !hasStopped && symptom == optional.Unspecific {                           // the failure itself gives no hint
 		hasStopped = p.refusesConnections()
 	}
 	switch {
@@ -115,7 +115,7 @@ const refusalsAfter = 3 * time.Second
 // add records a failed connection to owner, and reports whether that owner has refused every one for refusalsAfter.
 func (r *refusals) add(owner lockOwner, err error) (hasLasted bool) {
 	switch {
-	case os.IsTimeout(err):
+	case os.IsTimeout(err): // that is no refusal
 		*r = refusals{}
 	case r.since.IsZero() || r.token != owner.Token:
 		*r = refusals{token: owner.Token, since: time.Now()}

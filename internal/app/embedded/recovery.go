@@ -16,7 +16,8 @@ import (
 //   - It deletes a stream if any step of opening it fails. listStreams refuses the causes that can be seen beforehand,
 //     and a backup undoes the others, such as a disk that is full or fails.
 //   - It skips a stream whose description it cannot read: checkRestored.
-//   - It skips a consumer whose files it cannot read, and an interest stream then drops that consumer's messages: prepareConsumers.
+//   - It skips a consumer whose files it cannot read, and an interest stream then drops that consumer's messages:
+//     prepareConsumers.
 //   - It cuts a block off at the first damaged message: warnOfShortenedBlocks.
 //   - It goes on without a block that is missing or empty: warnOfMissingBlocks.
 
@@ -39,7 +40,7 @@ func (s *Server) recoverFolder() error {
 	}
 	s.nats.Start()
 	s.warnOfShortenedBlocks(streams, b)
-	restored, err := b.restore()
+	restored, err := b.restore() // the streams that the server has just deleted
 	if err != nil {
 		return err
 	}

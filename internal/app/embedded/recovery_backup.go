@@ -67,9 +67,9 @@ func linkFile(from, to string) error {
 	return err
 }
 
-// bytesCutOff returns by how much the server has truncated a stream's file, which was as in before. It measures the
-// same file as before, under either of its links. So it returns 0 if the server has replaced or removed the file, as it
-// does in normal work.
+// bytesCutOff returns by how much the server has truncated a stream's file. before describes the file as it was before
+// the start. The function measures that same file, under either of its links. So it returns 0 if the server has
+// replaced or removed the file, as it does in normal work.
 func (b backup) bytesCutOff(s storedStream, name string, before fs.FileInfo) int64 {
 	for _, path := range []string{b.path(s.name, name), s.path(name)} {
 		if now, err := os.Stat(path); err == nil && os.SameFile(before, now) {

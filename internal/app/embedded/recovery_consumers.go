@@ -66,6 +66,7 @@ func (s *storedStream) prepareConsumer(folder string, log *slog.Logger) error {
 		// The position is damaged. Without it, such a consumer could start after messages that it has not got.
 		return unreadableConsumerError(s.path(folder), errors.New(positionName+" is damaged"))
 	}
+	// The position is damaged, but this consumer starts from the beginning, so it misses nothing.
 	log.Warn("holdfast: the embedded broker has found a consumer's position damaged, and delivers the messages of its stream again", "file", s.path(positionFile))
 	return s.remove(positionFile)
 }

@@ -29,8 +29,8 @@ func (s *storedStream) warnOfMissingBlocks(stoppedCleanly bool, log *slog.Logger
 		name := filepath.Join(messagesName, strconv.FormatUint(number, 10)+blockSuffix)
 		file := s.files[name]
 		isEmptied := file != nil && file.Size() == 0
-		// After a kill the index may be old, and the server may since have removed a block whose messages were all
-		// done. But it begins a newer block first, so a missing block is still lost if no newer one exists.
+		// After a kill the index may be old, so a missing block need not be lost: the server removes a block once all
+		// its messages are done. But it creates a newer block before that. If none exists, the block is lost.
 		isRemoved := file == nil && (stoppedCleanly || number > newest)
 		if isEmptied || isRemoved {
 			log.Warn(text, "file", s.path(name))

@@ -119,8 +119,8 @@ func (s *Server) watchFolder() {
 	}
 }
 
-// stopIfDisplaced stops the server if its folder or lock file is gone, because other processes could no longer find it,
-// and would start a second one. It reports whether the server has stopped, now or earlier.
+// stopIfDisplaced stops the server if it is displaced, because other processes could no longer find it, and would start
+// a second one. It reports whether the server has stopped, now or earlier.
 func (s *Server) stopIfDisplaced() bool {
 	if s.lock.isInPlace() && !s.isStopping() {
 		return false

@@ -57,8 +57,8 @@ func Share(ctx context.Context, dir string, o Options) (*Shared, error) {
 	if err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
-	// If the folder is deleted later, reconnecting must fail. A new, empty broker would hide that the messages are
-	// gone.
+	// If the folder is deleted later, reconnecting must not create it again. A new, empty broker would hide that the
+	// messages are gone.
 	s.options.MustExist = true
 	if conn != nil { // another process is the owner
 		_ = conn.Close() // it was only a test
@@ -101,7 +101,7 @@ func (s *Shared) InProcessConn() (net.Conn, error) {
 	return s.server.InProcessConn()
 }
 
-// Token returns the token for the owner that InProcessConn last connected to. It is a secret.
+// Token returns the token that a TCP connection from InProcessConn must send. It is a secret.
 func (s *Shared) Token() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -124,12 +124,13 @@ func (s *Shared) dialOrStart(ctx context.Context) (conn net.Conn, err error) {
 		}
 		inUse, hasOwner := errors.AsType[*InUseError](err)
 		if !hasOwner || inUse.owner.isPrivate() {
-			return nil, err // nil if the server has started
+			// The server has started (err is nil), or has failed to, or its owner has no listener to connect to.
+			return nil, err
 		}
 		if inUse.URL != "" { // otherwise the owner is starting or stopping
 			s.owner = inUse.owner
 			s.process.Store(&ownerProcess{dir: s.dir, owner: s.owner})
-			// If this process takes over later, it must not weaken what the owner has promised.
+			// If this process takes over later, it must flush to the disk as often as the owner has.
 			s.options.SyncAlways = s.options.SyncAlways || s.owner.SyncAlways
 			conn, err = new(net.Dialer).DialContext(ctx, "tcp", strings.TrimPrefix(inUse.URL, "nats://"))
 			if err == nil {
@@ -142,7 +143,7 @@ func (s *Shared) dialOrStart(ctx context.Context) (conn net.Conn, err error) {
 			}
 		}
 		if !wait.Sleep(ctx, ownerPoll) {
-			if inUse.PID == 0 {
+			if inUse.PID == 0 { // the lock file names no process
 				return nil, fmt.Errorf("%w: %w", inUse, ctx.Err())
 			}
 			return nil, fmt.Errorf("embedded: %w: %w", ctx.Err(), ownerProcess{dir: s.dir, owner: inUse.owner}.silenceError())

@@ -58,7 +58,8 @@ type loadedEvent struct {
 	sources []Source
 }
 
-// auditFor logs an event with the queues that it concerns. A scoped store shows the event only if it has one of them.
+// auditFor logs an event with the source queues that it concerns. A view that is limited to some queues (see
+// [Store.Within]) shows the event only if one of these is among them.
 func (a Act) auditFor(t *tx, sources []Source, e Event) {
 	a.audit(t, e)
 	if len(sources) > 0 {
@@ -93,8 +94,8 @@ type AuditFilter struct {
 	Since time.Time
 }
 
-// A scoped store filters events after it has read them. For one page it reads at most maxEventBatches batches, each of
-// at least scopedEventBatch events.
+// A view that is limited to some queues filters events after it has read them. For one page it reads at most
+// maxEventBatches batches, each of at least scopedEventBatch events.
 const (
 	scopedEventBatch = 200
 	maxEventBatches  = 20
@@ -103,7 +104,8 @@ const (
 // Audit returns events, newest first.
 func (s *Store) Audit(ctx context.Context, f AuditFilter, p Paging) (page Page[Event], err error) {
 	db := s.db
-	// A mirror forwards events to its server's log, but without their plans and groups. Only its own log has those.
+	// The temporary store of [Server.NewMirror] forwards its events to the server's log, which is therefore the one to
+	// read. But they lose their plans and groups on the way, so a filter on those must read the temporary log.
 	if f.Plan == 0 && f.Group == "" {
 		db = db.lasting()
 	}
@@ -153,25 +155,25 @@ func eventsInScope(t *tx, events []Event) []Event {
 		}
 	}
 	stored := loadSettings[[]Source](t, keys...)
-	var own []Event
-	inScope := map[Event]bool{} // caches the answers by subject, since most events are about a few plans and groups
+	var visible []Event
+	inScope := map[Event]bool{} // a cache, since most events are about the same few plans and groups
 	for _, e := range events {
 		sources := stored[eventKey(e.Number)]
 		if e.Queue != "" && len(sources) == 1 {
 			e.Broker = sources[0].Broker
 		}
-		subject := Event{Plan: e.Plan, Group: e.Group, Queue: e.Queue}
+		cacheKey := Event{Plan: e.Plan, Group: e.Group, Queue: e.Queue}
 		if len(sources) > 0 { // the answer then holds for this event alone
-			subject.Number = e.Number
+			cacheKey.Number = e.Number
 		}
-		if _, asked := inScope[subject]; !asked {
-			inScope[subject] = t.scope.hasEvent(t, loadedEvent{e, sources})
+		if _, asked := inScope[cacheKey]; !asked {
+			inScope[cacheKey] = t.scope.hasEvent(t, loadedEvent{e, sources})
 		}
-		if inScope[subject] {
-			own = append(own, e)
+		if inScope[cacheKey] {
+			visible = append(visible, e)
 		}
 	}
-	return own
+	return visible
 }
 
 // queryEvents reads events, and masks the values in their texts that the caller may not see.

@@ -13,9 +13,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// This file keeps released names working. Most of it concerns a queue's limits, which are typed in [QueueRules].
-// Earlier releases store them as English sentences, and [Broker].Limits supplies such sentences. So both forms are
-// converted here.
+// This file keeps released names working. Most of it concerns the limits of a replay's target queue, which a server
+// polls into a [Sighting]. Today they are the fields of [QueueRules]. Earlier releases store them as English sentences,
+// and [Broker].Limits supplies such sentences. So this file converts between the two forms.
 
 // WarnsOfOverflow reports whether a server has polled all queues of a replay, and one of them drops its oldest messages
 // when it is full. [Plan.Warnings] then names that queue. [Plan.Risks] says more.

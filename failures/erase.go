@@ -40,8 +40,9 @@ type eraser struct {
 	// inMessage reports whether a message has the value. unreadable says why a part of it could not be checked.
 	inMessage func(*broker.Stored) (found bool, unreadable error)
 
-	// inRelated finds the value in the rows that are about the erased messages, and elsewhere finds it in all other
-	// rows. The two differ only in an erasure by field, where elsewhere needs the field's name before the value.
+	// These find the value in the texts of other tables. inRelated is used for the groups and plans of the erased
+	// messages, and elsewhere for all other rows. They differ only in an erasure by field: inRelated then finds a bare
+	// 42, and elsewhere only customer.id=42.
 	inRelated, elsewhere scrub.Matcher
 	related              relatedRows
 
@@ -157,11 +158,10 @@ func (s *Store) findErasable(ctx context.Context, field, value string) (*eraser,
 	}
 }
 
-// scanBatch checks the next batch of messages, and the edited versions that plans have of them. It returns the last
-// number that it has read, or after if there is no further message. It cannot use the search index, which lacks the
-// values that the policy hides.
-func (e *eraser) scanBatch(t *tx, after int64) int64 {
-	seqs := queryColumn[int64](t, `SELECT seq FROM {messages} WHERE seq > $1 ORDER BY seq LIMIT $2`, after, batchLimits.Messages)
+// scanBatch checks the next batch of messages, and the edited versions that plans have of them. It returns the highest
+// message number that is checked so far. It cannot use the search index, which lacks the values that the policy hides.
+func (e *eraser) scanBatch(t *tx, scannedTo int64) int64 {
+	seqs := queryColumn[int64](t, `SELECT seq FROM {messages} WHERE seq > $1 ORDER BY seq LIMIT $2`, scannedTo, batchLimits.Messages)
 	var seq int64
 	var head, body []byte
 	edits := map[int64][]*broker.Stored{}
@@ -171,13 +171,14 @@ func (e *eraser) scanBatch(t *tx, after int64) int64 {
 	batch, _ := loadBatch(t, seqs)
 	for _, m := range batch {
 		inEdit := func(edit *broker.Stored) bool {
-			edit.Message.Broker = m.Message.Broker
+			edit.Message.Broker = m.Message.Broker // selects the schema registry that decodes the body
 			found, _ := e.inMessage(edit)
 			return found
 		}
 		if found, unreadable := e.inMessage(m.Stored); found || slices.ContainsFunc(edits[m.seq], inEdit) {
 			e.Messages = append(e.Messages, m.seq)
-			// A split moves the message to another group, but the group of its error still has the error's values.
+			// If a person has split the message's group, the message is now in another one. The first group still
+			// quotes the values of its error, so it is related too.
 			if id := triage.NewEntry(m.Stored, triage.Detail{}).Group; !oneOf(id, e.related.groups...) {
 				e.related.groups = append(e.related.groups, id)
 			}
@@ -185,9 +186,9 @@ func (e *eraser) scanBatch(t *tx, after int64) int64 {
 			e.Unreadable++
 			e.UnreadableCause = unchecked.JoinCauses(e.UnreadableCause, unreadable.Error())
 		}
-		after = m.seq
+		scannedTo = m.seq
 	}
-	return after
+	return scannedTo
 }
 
 // affectedPlans returns the plans that the erasure must cancel: those that may still send something, and have the value
@@ -254,7 +255,7 @@ func (e *eraser) erase(t *tx, hash string, by Act) error {
 }
 
 // cleanIndex takes the words of deleted messages out of the search index. It rewrites each [indexSegment] that has lost
-// a message, even to retention or to an earlier erasure that was interrupted.
+// a message. That includes those which retention has removed, or an earlier erasure that was interrupted.
 func (e *eraser) cleanIndex(ctx context.Context) (err error) {
 	for more := true; more && err == nil; {
 		more = false

@@ -102,8 +102,8 @@ func (v valueMatcher) inMessage(m *broker.Stored) (found bool, unreadable error)
 		string(body.Text), triage.Failure(m), entry.FirstError, entry.ID, entry.Key,
 		m.Message.ID, m.Message.CorrelationID, m.Message.Type, m.Message.ReplyTo,
 	}
-	// A field of a binary body, such as protobuf, may have a second form that body.Text lacks. The number behind a date
-	// or an enum is left out, because day 20800 is not customer 20800.
+	// A field of a binary body, such as protobuf, may have a second form that body.Text lacks, so search that too. But
+	// leave out the number that encodes a date or an enum, because day 20800 is not customer 20800.
 	body.BinaryTree().Walk(func(field *content.Value) {
 		if field.Own != nil {
 			texts = append(texts, field.Own.Text)
@@ -121,5 +121,6 @@ func (v valueMatcher) inMessage(m *broker.Stored) (found bool, unreadable error)
 	return found, body.Unread()
 }
 
-// errPartOfWord is for scripts without spaces, in which a name can be the start of another person's: 王伟明 is not 王伟.
+// errPartOfWord reports an uncertain match in a language that is written without spaces. There, one name can be the
+// start of another person's: 王伟明 is not 王伟.
 var errPartOfWord = errors.New("the value is within a text without spaces, and may be part of another name: search for it, and erase the right messages by their ids")

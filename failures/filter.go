@@ -131,8 +131,8 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 	return at, nil
 }
 
-// UnmarshalJSON keeps the meaning of a plan's filter from a release that had no operators. There, -acme was a plain
-// word, so it now gets quotes.
+// UnmarshalJSON decodes a stored plan, and keeps the meaning of its filter. In a release whose filters had no
+// operators, -acme was a plain word and no negation, so it now gets quotes.
 func (p *planRecord) UnmarshalJSON(text []byte) error {
 	type plain planRecord // without this method
 	err := json.Unmarshal(text, (*plain)(p))

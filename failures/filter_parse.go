@@ -13,8 +13,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/searchindex"
 )
 
-// parsedFilter is a [Filter], with each part sorted by the cheapest way to answer it. Parts that are only about
-// [binFields] appear just in root: a search tests them once for each [bin].
+// parsedFilter is a [Filter] that is prepared for a search. Each part of the filter goes into the field by which a
+// search can answer it most cheaply. Parts that are only about [binFields], such as queue:orders, just stay in root. A
+// search tests those once for each [bin], whose messages all agree in these fields.
 type parsedFilter struct {
 	root          *filter.Node
 	states        []State   // those in which a message can match
@@ -22,8 +23,8 @@ type parsedFilter struct {
 	after, below  int64     // exclusive bounds of the number
 	since, before time.Time // bounds of the time of failure; zero if there is none
 
-	// The search index finds these. A match has all of terms, and all terms of one of the alternatives, if there are
-	// any. Each of terms has a guess at how rare it is: the longer a word, the higher.
+	// These are looked up in the search index. A match has each key of terms. The values guess how rare each is: a
+	// longer word gets a higher one. If there are alternatives, a match also has all terms of one of them.
 	terms        map[searchindex.Term]int
 	alternatives [][]searchindex.Term
 
@@ -32,7 +33,7 @@ type parsedFilter struct {
 
 const (
 	maxTerms = filter.MaxWords
-	maxNames = 1000 // conditions, other than those on the state and the number
+	maxNames = 1000 // the most conditions in a filter, not counting those on the state and the number
 )
 
 func (f Filter) parse(now time.Time) (*parsedFilter, error) {
@@ -64,8 +65,8 @@ func (f Filter) parse(now time.Time) (*parsedFilter, error) {
 	return q, q.addParts()
 }
 
-// allows reports whether a message can match the filter, if matches decides the conditions on these fields, and all
-// other conditions are unknown.
+// allows reports whether the filter can still match a message of which only some fields are known. matches tests a
+// condition on one of those fields. Any other condition may turn out either way.
 func (q *parsedFilter) allows(matches func(*filter.Node) bool, fields ...string) bool {
 	return q.root.Eval(func(c *filter.Node) filter.Result {
 		if c.Is(fields...) {
@@ -154,8 +155,8 @@ func (q *parsedFilter) rarestFirst() []searchindex.Term {
 	})
 }
 
-// countableFromTallies reports whether the table tallies, which counts the messages of each [stateBucket], knows how
-// many match.
+// countableFromTallies reports whether the matches can be counted from the table tallies alone. That table has the
+// number of messages for each bin and state: see [stateBucket].
 func (q *parsedFilter) countableFromTallies() bool {
 	return q.matchesWholeBuckets() && q.after == 0 && q.below == math.MaxInt64
 }

@@ -15,8 +15,8 @@ type Group struct {
 	ID    string `json:"id"`
 	Title string `json:"title"` // the error, with # for what differs between its messages
 
-	// Headline is Title with each # filled in for which several messages have had one and the same value. Hint says how
-	// to get a useful error, if a service answers with a stock error page, or a library records none.
+	// Headline is Title with some # filled in, such as those that have had the same value in all of several messages.
+	// Hint says how to get a useful error, if a service answers with a stock error page, or a library records none.
 	Headline string `json:"headline,omitempty"`
 	Hint     string `json:"hint,omitempty"`
 
@@ -53,8 +53,8 @@ type Group struct {
 	Growing bool `json:"growing,omitempty"`
 	Muted   bool `json:"muted,omitempty"`
 
-	// Teams has each team's own notes, and is empty in a store without teams. With teams, Notes has all their owners,
-	// and otherwise only what they agree on.
+	// Teams has each team's own notes, and is empty in a store without teams. In a store with teams, Notes sums them
+	// up: its Owner lists all owners, and its other fields have only what the teams agree on.
 	Notes
 	Teams []TeamNotes `json:"teams,omitempty"`
 
@@ -62,8 +62,8 @@ type Group struct {
 	Joined []string `json:"joined,omitempty"`
 	Blanks []Blank  `json:"blanks,omitempty"`
 
-	// Split is set after [Groups.Split]. It is the #, counted from 1, for each value of which a new group has taken
-	// over this one's messages.
+	// Split is the # of the title, counted from 1, at which [Groups.Split] has split the group, or else 0. Each value
+	// of that # now has a group of its own.
 	Split int `json:"split,omitempty"`
 
 	// SplitBy is set after [Groups.SplitBy]. It is the field whose values have a group each. In those new groups, which
@@ -72,8 +72,8 @@ type Group struct {
 	PartBy  string `json:"part_by,omitempty"`
 
 	splitAt   time.Time // when a split moved messages into this group
-	emptiedAt time.Time // see [emptiedGroup]
-	madeAt    time.Time // when the store made its first bin
+	emptiedAt time.Time // the last failure up to which all its messages were dealt with: see [emptiedGroup]
+	madeAt    time.Time // when the store made its first [bin]
 	titleOf   string    // the id of the group that gave the title: see [Group.recordVisibleToTeam]
 
 	visibleBins []int64 // its bins in the queues that the caller may see

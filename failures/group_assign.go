@@ -18,7 +18,8 @@ import (
 // group for the same error, or a queue floods the store with different errors. Start at [messageGrouper.binFor].
 
 // If an error has a value that grouping does not recognise, such as a name, each message could get a group of its own.
-// So once a queue has got maxNewGroups within an hour, further errors like those share one group: see [groupLimiter].
+// That is called a flood. Once a queue has got maxNewGroups within an hour, a [groupLimiter] decides which errors still
+// get a group. The others share the overflow group.
 const (
 	maxNewGroups       = 200
 	overflowGroupTitle = "many different errors: too many for a group each"
@@ -30,12 +31,12 @@ type messageGrouper struct {
 	t               *tx
 	groups          map[string]*groupRecord // by id; nil for one that is known not to exist
 	bins            map[binKey]*bin
-	recentBinCounts map[Source]int                 // the new bins of the last hour, and the groups asked for since
-	unsavedTitles   map[Source][]string            // the titles of new groups
+	recentBinCounts map[Source]int                 // the last hour's new bins, plus this transaction's new errors
+	unsavedTitles   map[Source][]string            // of this transaction's new groups, to fill a new limiter
 	limiters        map[Source]*groupLimiter       // only for queues that are above maxNewGroups
 	brokers         map[int64]string               // the broker's name, by the id of a drained queue
-	patterns        map[string]fingerprint.Pattern // by title: see [messageGrouper.findPatterns]
-	hide            *redact.Rules                  // loaded for the first split by a field
+	patterns        map[string]fingerprint.Pattern // by title, what joins it to similar ones: see group_join.go
+	hide            *redact.Rules                  // the policy's; nil until a split by a field needs them
 	dirtyBins       map[*bin]bool                  // those that have gained a message
 	hours, minutes  map[histogramKey]int64         // the changes to the counts of failures
 }
@@ -92,13 +93,13 @@ func (mg *messageGrouper) sourceOf(m *parsedMessage) Source {
 
 // groupFor returns the group for a message's error, and makes it if it is new. It follows a split by a value in the
 // error ([Groups.Split]), but not one by a field of the message.
-func (mg *messageGrouper) groupFor(m *parsedMessage, queue Source) *groupRecord {
-	own := mg.group(m.entry.Group)
-	if own != nil {
-		if old := mg.unjoinedOldGroup(m, own); old.record != nil {
-			return mg.partFor(old.record, old.reading, queue)
+func (mg *messageGrouper) groupFor(m *parsedMessage, source Source) *groupRecord {
+	existing := mg.group(m.entry.Group)
+	if existing != nil {
+		if old := mg.unjoinedOldGroup(m, existing); old.record != nil {
+			return mg.partFor(old.record, old.reading, source)
 		}
-		return mg.partFor(own, m.group, queue)
+		return mg.partFor(existing, m.group, source)
 	}
 
 	// The group is new. If older rules have made one for the same error, join it to that one, so that its id, owner and
@@ -110,7 +111,7 @@ func (mg *messageGrouper) groupFor(m *parsedMessage, queue Source) *groupRecord 
 	case parent == nil:
 		parent = mg.oldPattern(m)
 	case parent.hasSplitThatJoiningSkips():
-		return mg.partFor(parent, old.reading, queue)
+		return mg.partFor(parent, old.reading, source)
 	default:
 		g.Former = parent.ID
 	}
@@ -118,19 +119,20 @@ func (mg *messageGrouper) groupFor(m *parsedMessage, queue Source) *groupRecord 
 		parent = mg.parentFor(m)
 		g.Joinable = !m.group.Exact
 	}
-	return mg.create(g, parent, queue)
+	return mg.create(g, parent, source)
 }
 
-// hasSplitThatJoiningSkips reports whether g was split in a way that would not apply to a new group joined to it. The
-// new group would follow only a split of its root by a field: see [messageGrouper.followFieldSplits].
+// hasSplitThatJoiningSkips reports whether a new group would escape a split of g if it were joined to g. A joined group
+// follows just one kind of split: that of its root, by a field (see [messageGrouper.followFieldSplits]).
 func (g *groupRecord) hasSplitThatJoiningSkips() bool {
 	isSplitBelowRoot := g.ByField != nil && g.Root != g.ID
 	return g.Split > 0 || isSplitBelowRoot
 }
 
-// partFor returns g, unless g was split at a # (see [Groups.Split]). Then it returns the part for the value that the
-// error has at that #, and makes it if it is new.
-func (mg *messageGrouper) partFor(g *groupRecord, reading fingerprint.Group, queue Source) *groupRecord {
+// partFor returns g, unless g was split at a # of its title (see [Groups.Split]). Each value of that # then has a group
+// of its own, called a part. partFor returns the part for the value in reading, the parsed error, and makes it if it is
+// new.
+func (mg *messageGrouper) partFor(g *groupRecord, reading fingerprint.Group, source Source) *groupRecord {
 	if g.Split == 0 || g.Split > len(reading.Values) {
 		return g
 	}
@@ -144,18 +146,19 @@ func (mg *messageGrouper) partFor(g *groupRecord, reading fingerprint.Group, que
 	part := mg.create(&groupRecord{
 		ID: id, Title: reading.Title[:value.At] + value.Text + reading.Title[value.At+1:],
 		Mixed: true, Notes: g.Notes, WholeTitle: g.unsplitTitle(),
-	}, nil, queue)
-	if part.ID == id { // and not the group for a flood
+	}, nil, source)
+	if part.ID == id { // create may have returned the overflow group instead
 		inheritNotes(mg.t, g, id)
 	}
 	return part
 }
 
-// create adds the group g, joined to parent unless that is nil. If the queue may have no more groups, it returns the
-// one that takes the messages instead: parent, or else the group that all floods share.
-func (mg *messageGrouper) create(g, parent *groupRecord, queue Source) *groupRecord {
+// create adds the group g. If parent is not nil, it joins g to that group, so that both are listed as one under their
+// root. If the queue may have no more groups, it returns the one that takes the messages instead: parent, or else the
+// overflow group.
+func (mg *messageGrouper) create(g, parent *groupRecord, source Source) *groupRecord {
 	g.Title = sanitize(g.Title, maxLine)
-	if !mg.admitNewGroup(queue, g.Title) {
+	if !mg.admitNewGroup(source, g.Title) {
 		g = &groupRecord{ID: fingerprint.ID(overflowGroupTitle), Title: overflowGroupTitle, Mixed: true}
 		if instead := cmp.Or(parent, mg.group(g.ID)); instead != nil {
 			return instead
@@ -171,19 +174,19 @@ func (mg *messageGrouper) create(g, parent *groupRecord, queue Source) *groupRec
 }
 
 // admitNewGroup counts a new group of a queue, and reports whether it may be made.
-func (mg *messageGrouper) admitNewGroup(queue Source, title string) bool {
-	if _, asked := mg.recentBinCounts[queue]; !asked {
-		mg.recentBinCounts[queue] = queryValue[int](mg.t, `SELECT count(*) `+recentBins, queue.Queue, microsOf(mg.t.Now.Add(-time.Hour)), queue.Broker)
+func (mg *messageGrouper) admitNewGroup(source Source, title string) bool {
+	if _, asked := mg.recentBinCounts[source]; !asked {
+		mg.recentBinCounts[source] = queryValue[int](mg.t, `SELECT count(*) `+recentBins, source.Queue, microsOf(mg.t.Now.Add(-time.Hour)), source.Broker)
 	}
-	mg.recentBinCounts[queue]++
-	if mg.recentBinCounts[queue] <= maxNewGroups {
-		mg.unsavedTitles[queue] = append(mg.unsavedTitles[queue], title)
+	mg.recentBinCounts[source]++
+	if mg.recentBinCounts[source] <= maxNewGroups {
+		mg.unsavedTitles[source] = append(mg.unsavedTitles[source], title)
 		return true
 	}
-	if mg.limiters[queue] == nil {
-		mg.limiters[queue] = loadGroupLimiter(mg.t, queue, mg.unsavedTitles[queue])
+	if mg.limiters[source] == nil {
+		mg.limiters[source] = loadGroupLimiter(mg.t, source, mg.unsavedTitles[source])
 	}
-	return mg.limiters[queue].admit(title)
+	return mg.limiters[source].admit(title)
 }
 
 // add records a message that is new in a bin: in the bin's times, in the histograms, and in the counts of its group's
@@ -206,7 +209,7 @@ func (mg *messageGrouper) add(b *bin, m *parsedMessage) {
 	titleIsOfThisError := !g.Mixed && g.ID == m.group.ID
 	if titleIsOfThisError {
 		g.countValues(m.group.Values)
-		if g.Masked { // the title has lost words of deleted messages, and this message gives it a new one
+		if g.Masked { // words of deleted messages were taken out of the title, so take this message's instead
 			g.Title = sanitize(m.group.Title, maxLine)
 			g.Masked = false
 		}
@@ -220,7 +223,8 @@ func minuteOf(t time.Time) int64 { return t.Unix() / 60 }
 // addToHistograms adds n, which may be negative, to a bin's counts for the hour and the minute in which the message
 // failed.
 func (mg *messageGrouper) addToHistograms(bin int64, m *parsedMessage, n int64) {
-	// A message without a time counts at its arrival. In a [Mirror], that would only show when the console started.
+	// A message without a time of failure counts at its arrival in the store. A [Mirror] is a temporary copy of the
+	// queues, so there its arrival would only show when the copy was made.
 	if m.undated() && mg.t.mirrored() {
 		return
 	}

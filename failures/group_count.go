@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// countWaitingGroups returns how many groups have waiting messages, and how many such messages there are, without the
-// groups themselves. Every page of the console shows this number, so the database does the counting.
+// countWaitingGroups is a cheaper [countGroups] for the empty filter. It returns only the totals: how many groups have
+// waiting messages, and how many such messages there are.
 func countWaitingGroups(t *tx) (list GroupList) {
 	query := `SELECT count(DISTINCT g.root), CAST(coalesce(sum(t.n), 0) AS bigint) FROM {tallies} t JOIN {bins} b ON b.id = t.bin
 		JOIN {groups} g ON g.id = b.group_id WHERE t.state = 'waiting' AND t.n > 0`
@@ -62,8 +62,8 @@ func (g *Group) addMessages(b *namedBin, state State, n int64) {
 	g.Spans[b.source()] = g.Spans[b.source()].extendedBy(&b.bin)
 }
 
-// withTeamPart returns the groups in which a bin counts: g, and in a store with teams also the share of g that belongs
-// to the bin's team.
+// withTeamPart returns the groups in which a [bin] counts. That is g, and in a store with teams also the share of g
+// that belongs to the team of the bin's queue.
 func (g *Group) withTeamPart(t *tx, b *namedBin) []*Group {
 	if !t.hasTeams() {
 		return []*Group{g}

@@ -18,7 +18,7 @@ func describeGroups(t *tx, groups []Group) {
 		return
 	}
 	byID := map[string]*Group{}
-	byBin := map[int64][]*Group{}        // for each bin that the caller may see, the groups in which it counts
+	byBin := map[int64][]*Group{}        // for each [bin] that the caller may see: its group, and its team's share
 	binsByID := map[string][]*namedBin{} // all bins of each group
 	for i := range groups {
 		byID[groups[i].ID] = &groups[i]
@@ -74,7 +74,7 @@ func addHistograms(t *tx, byBin map[int64][]*Group) {
 		})
 }
 
-// describe fills in the title, the blanks and the splits.
+// describe fills in the title, the values behind each # of it, and the splits.
 func (g *Group) describe(t *tx, record *groupRecord, bins []*namedBin) {
 	g.Undated = record.Undated || anyUndated(t, g.Joined)
 	// The values behind each # may come from any of the group's queues, so only a caller who sees them all gets them.
@@ -95,9 +95,9 @@ func (g *Group) describe(t *tx, record *groupRecord, bins []*namedBin) {
 	}
 }
 
-// recordVisibleToTeam returns the group whose title a team may see. That is root, unless root's error has occurred only
-// in other teams' queues. Then it is a joined group from the team's own. A root whose title is just a pattern of that
-// group's title stays.
+// recordVisibleToTeam returns the group whose title a team may see. That is usually root, the group to which the others
+// were joined. But root's error may have occurred only in other teams' queues. Then the team gets the title of a joined
+// group from its own queues, unless root's title is just that title with more # in it.
 func (g *Group) recordVisibleToTeam(t *tx, root *groupRecord, bins []*namedBin) *groupRecord {
 	if len(g.Joined) == 0 || slices.ContainsFunc(bins, func(b *namedBin) bool { return b.group == root.ID && t.scope.has(b.source()) }) {
 		return root

@@ -39,8 +39,9 @@ func addErrorlessHints(t *tx, groups []Group) {
 	}
 }
 
-// addSettingHint sets Hint to the setting with which the service's library would record more of its errors. That
-// concerns groups with messages that no Holdfast consumer has parked, and whose title has no place from a stack trace.
+// addSettingHint sets Hint to the setting with which the service's library would record more of its errors. A group
+// needs no hint if Holdfast's own consumers have parked all its messages, or if its title already says where the error
+// happened.
 func (g *Group) addSettingHint(t *tx) {
 	if g.Reasons["dead_lettered"]+g.Reasons["other"] == 0 || fingerprint.Place(g.Title) != "" {
 		return
@@ -51,8 +52,8 @@ func (g *Group) addSettingHint(t *tx) {
 	}
 }
 
-// sampleMessage returns at most one recent, small message of the group, from a queue that the caller may see. It
-// chooses among the newest message of each of a few buckets.
+// sampleMessage returns at most one recent, small message of the group, from a queue that the caller may see. It takes
+// the newest message from each of a few buckets (see [stateBucket]), and returns the newest of those that is small.
 func (g *Group) sampleMessage(t *tx) []storedMessage {
 	newest := queryColumn[int64](t, `SELECT COALESCE((SELECT seq FROM {states} s WHERE s.bin = t.bin AND s.state = t.state ORDER BY -seq LIMIT 1), 0)
 		FROM {tallies} t WHERE t.bin = ANY($1) AND t.state = ANY($2) AND t.n > 0 ORDER BY t.bin DESC LIMIT $3`, g.visibleBins, stateNames(States()), Samples)

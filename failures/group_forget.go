@@ -18,9 +18,9 @@ import (
 // groupQuote is what groups may quote of one message.
 type groupQuote struct {
 	group, root string            // the group that has the message, and the one under which that is listed
-	own         fingerprint.Group // the group that has counted its error's values; after a split, that is not group
+	own         fingerprint.Group // the group that has counted its error's values; differs from group after a split
 	words       redact.Words      // the words of its error that must not stay
-	erased      bool              // its values must leave the counts too
+	erased      bool              // the values of its error must also be taken out of own's counts
 }
 
 // readQuotes finds the hidden words in the errors of messages. If the messages are being erased, every word of their
@@ -61,8 +61,9 @@ func addValueWords(rules redact.Rules, to redact.Words, body content.Body) {
 	}
 }
 
-// forgetQuotes masks the stored titles of groups that have lost their last message. From then on [maskTitles] cannot do
-// that, because it needs a message. forgetQuotes also takes erased messages out of the counts of values.
+// forgetQuotes masks the stored titles of groups that have lost their last message. [maskTitles] can no longer mask
+// those when they are shown, because it needs a message to know the hidden words. forgetQuotes also takes erased
+// messages out of the counts of values.
 func forgetQuotes(t *tx, quotes []groupQuote) {
 	var ids []string
 	for _, quote := range quotes {

@@ -64,8 +64,8 @@ func onlyOfTeam(t *tx, groups []*groupRecord, team string) []*groupRecord {
 	return slices.DeleteFunc(groups, func(g *groupRecord) bool { return elsewhere[g.Root] })
 }
 
-// joinStored joins g to the group of a pattern, together with all groups that have the same root. It does nothing if a
-// person has changed that root.
+// joinStored joins g to the group of a pattern, together with all groups that have the same root. If g has another root
+// that may not be joined, as after a person has changed it, joinStored does nothing.
 func (mg *messageGrouper) joinStored(g *groupRecord, p fingerprint.Pattern) {
 	if g.Root != g.ID {
 		if root := mg.group(g.Root); root == nil || !root.Joinable {
@@ -130,8 +130,8 @@ func (mg *messageGrouper) storedPattern(title string) *groupRecord {
 	return nil
 }
 
-// formerMembers returns the groups that were joined to the pattern g, before g was itself joined to a wider pattern. A
-// filter with g's id still selects them.
+// formerMembers returns the groups that were joined to the pattern g, before g was itself joined to a wider pattern.
+// They have that pattern as their root now, but a filter with g's id must still select them.
 func formerMembers(t *tx, g *groupRecord) (ids []string) {
 	if g.Root == g.ID || !g.Mixed {
 		return nil

@@ -14,9 +14,9 @@ const (
 	// A word is common once commonWordThreshold titles have it.
 	commonWordThreshold = 20
 
-	// maxSimilarTitles is how many titles may have the same [groupLimiter.shape]. Until the words of a second flood are
-	// common, its titles share a shape such as "* * *" with unrelated errors. This is above commonWordThreshold, so
-	// that the flood gets its own shape before it has used up that one.
+	// maxSimilarTitles is how many titles may have the same [groupLimiter.shape]. The words of a second flood are not
+	// common at first, so its titles share a shape such as "* * *" with unrelated errors. The limit is above
+	// commonWordThreshold, so that the flood gets a shape of its own before it has used up the shared one.
 	maxSimilarTitles = 2 * commonWordThreshold
 )
 
@@ -29,7 +29,8 @@ type groupLimiter struct {
 	shapeCounts map[string]int // how many have a shape; nil if that must be counted again
 }
 
-// recentBins selects the bins of the queue $1 on the broker $3 that were made after $2.
+// recentBins selects each [bin] of the source queue $1 on the broker $3 that was made after $2. A group gets a bin
+// when it first occurs in a queue.
 const recentBins = `FROM {bins} WHERE queue = $1 AND made_at > $2 AND place IN (SELECT id FROM {places} WHERE broker = $3)`
 
 // loadGroupLimiter returns a limiter with the queue's titles of the last hour, and those of this transaction that are

@@ -60,10 +60,9 @@ func (mg *messageGrouper) oldPattern(m *parsedMessage) *groupRecord {
 	return nil
 }
 
-// unjoinedOldGroup returns the old group that must get the message in place of current, if there is one.
-//
-// Newer rules may make one group for errors that had several. The new group was joined to only one of those, so the
-// others must go on getting their failures directly.
+// unjoinedOldGroup returns the old group that must get the message in place of current, its group by the present rules.
+// The result is zero if there is none. Newer rules may make one group for errors that had several. The new group was
+// joined to only one of those, so the others must go on getting their failures directly.
 func (mg *messageGrouper) unjoinedOldGroup(m *parsedMessage, current *groupRecord) (unjoined oldGroup) {
 	if m.keptInOldGroup || !fingerprint.MayHaveMoved(m.errorText) {
 		return oldGroup{}
@@ -78,15 +77,16 @@ func (mg *messageGrouper) unjoinedOldGroup(m *parsedMessage, current *groupRecor
 	return unjoined
 }
 
-// continues reports whether g takes over from old, so that its messages are listed where people expect those of old.
+// continues reports whether g takes over from old, a group of older rules. People then find the messages of g where
+// they used to find those of old.
 func (g *groupRecord) continues(old *groupRecord) bool {
 	listedTogether := old.Root == g.Root && old.Split <= 0
 	return old.ID == g.ID || old.ID == g.Former || listedTogether
 }
 
-// keepOldGroups prepares stored messages for being grouped again. Each one that older rules have grouped gets that old
-// group as its own, so that it need not move. The exception is a message whose group by the present rules was split at
-// a #.
+// keepOldGroups prepares stored messages for being grouped again. If older rules have made a group for a message, it
+// changes the parsed message to name that group, so that the message need not move. It skips a message whose group by
+// the present rules was split at a #.
 func (mg *messageGrouper) keepOldGroups(bySeq map[int64]*parsedMessage, states []messageState) {
 	groupOfBin := map[int64]string{}
 	for _, state := range states {
@@ -115,9 +115,9 @@ func (mg *messageGrouper) keepOldGroup(m *parsedMessage, storedIn string) {
 	}
 }
 
-// countedGroups returns the groups in whose blanks the values of this message's error may be counted. storedIn is the
-// group that has the message. If some version of the rules gives that id, it is the only one. Otherwise, as after a
-// split, it may be the group of any version.
+// countedGroups returns the groups that may have counted the values of this message's error (see [Blank]). storedIn is
+// the id of the group that has the message. If some version of the rules gives the error that id, only that group is
+// returned. Otherwise, as after a split, the groups of all versions are.
 func (m *parsedMessage) countedGroups(storedIn string) (groups []fingerprint.Group) {
 	for version := currentRules; version >= 0; version-- {
 		g := m.reading.Group(version)

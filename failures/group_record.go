@@ -27,14 +27,15 @@ type groupRecord struct {
 	Joinable bool     `json:",omitempty"` // it may be joined to a pattern; false once a person has changed it
 	Earlier  []string `json:",omitempty"` // the ids of the patterns to which it was joined before Root
 
-	// Masked is true while Title lacks words of deleted messages: see [forgetQuotes]. The next failure renews Title.
+	// Masked is true after words of deleted messages were taken out of Title: see [forgetQuotes]. The next failure
+	// renews Title.
 	Masked bool `json:",omitempty"`
 
-	Shown maskedTitle `json:",omitzero"` // see [groupRecord.shownTitle]
+	Shown maskedTitle `json:",omitzero"` // Title without the values that the policy hides
 
 	Undated bool `json:",omitempty"` // some of its messages do not say when they failed
 
-	EmptiedAt map[string]time.Time `json:",omitempty"` // by team: see [emptiedGroup]
+	EmptiedAt map[string]time.Time `json:",omitempty"` // by team, up to when all failures were dealt with: see [emptiedGroup]
 
 	ByField *fieldSplit `json:",omitempty"` // set by [Groups.SplitBy]
 	PartBy  string      `json:",omitempty"` // in a part of such a split, its field

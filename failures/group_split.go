@@ -15,9 +15,9 @@ import (
 // Two bugs may have the same error, and differ only in a field of their messages. This file splits such a group by that
 // field: each value gets a new group, called a part.
 
-// fieldSplit is the stored rule of a group that was split by a field. Neither it nor the parts have the field's values,
-// because titles and ids are shown to people who may not read bodies. A part's id is a hash of Salt and the value, so
-// those people cannot test a guess against it.
+// fieldSplit is the stored rule of a group that was split by a field. The field's values are stored neither here nor in
+// the parts, because titles and ids are shown to people who may not read bodies. A part's id is a hash of Salt and the
+// value, so those people cannot test a guess against it.
 type fieldSplit struct {
 	Field, Salt string
 	Parts       []string // their ids, in the order in which they were made
@@ -34,7 +34,7 @@ func (gs Groups) SplitBy(ctx context.Context, id, field string, by Act) error {
 	if err != nil {
 		return err
 	}
-	rows, _, err := Messages(gs).Sample(ctx, Filter("state:all").And("group", whole.ID))
+	sample, _, err := Messages(gs).Sample(ctx, Filter("state:all").And("group", whole.ID))
 	if err != nil {
 		return err
 	}
@@ -46,7 +46,7 @@ func (gs Groups) SplitBy(ctx context.Context, id, field string, by Act) error {
 			return "", errorf(ErrConflict, "group %s is already split by %s: split one of the new groups, or join them to it first", g.ID, g.ByField.Field)
 		}
 		g.ByField = &fieldSplit{Field: field, Salt: rand.Text()}
-		return "by " + field, checkSplittable(rows, field)
+		return "by " + field, checkSplittable(sample, field)
 	})
 	if err != nil {
 		return err
@@ -75,8 +75,9 @@ func checkSplittable(rows map[int64]columns.Row, field string) error {
 	return nil
 }
 
-// followFieldSplits returns g, or the part that takes the message if g or its root was split by a field. It goes on
-// from that part, which may have been split again.
+// followFieldSplits returns the group that takes a message of g. That is g itself, unless g was split by a field, or
+// was joined to a group that was. Then it is the part for the message's value. That part may have been split again, so
+// the search goes on from there.
 func (mg *messageGrouper) followFieldSplits(g *groupRecord, m *parsedMessage) *groupRecord {
 	var seen []*groupRecord // a part that was joined back leads to the same split again
 	for {

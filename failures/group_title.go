@@ -12,11 +12,11 @@ import (
 // A group's title is its error with a # for each value, such as a number or an id. This file prepares a title for
 // people. It fills in the values that help, and masks the words that the policy hides.
 
-// headline returns the title with each # filled in for which several failures have had one and the same value.
+// headline returns the title for [Group].Headline.
 func (g *Group) headline() string { return g.filledTitle(true) }
 
-// filledTitle fills in the # that have stood for only one value. It always fills one that is part of a type's name.
-// With withShared, it also fills one whose value several failures have had.
+// filledTitle puts values back into the title, at a # that has had only one value. It does so if that value is part of
+// a type's name. With withShared, it also does so if more than one failure has had the value.
 func (g *Group) filledTitle(withShared bool) string {
 	var values []fingerprint.Value
 	for at := range len(g.Title) {
@@ -24,7 +24,8 @@ func (g *Group) filledTitle(withShared bool) string {
 			values = append(values, fingerprint.Value{At: at})
 		}
 	}
-	// The blanks may not line up with the title, as when the error itself has a #. And joined groups have other values.
+	// g.Blanks has the values of each #, in order. They may not line up with the title, as when the error itself has a
+	// #. They also lack the values of groups that were joined to this one.
 	if len(values) != len(g.Blanks) || len(g.Joined) > 0 {
 		return plainTitle(g.Title)
 	}
@@ -65,8 +66,8 @@ func plainTitle(title string) string {
 }
 
 // maskTitles takes credentials and hidden values out of titles that are about to be shown. [maskGroups] has masked the
-// stored ones, but a new rule must act at once. Only a message shows which words are hidden. The console's pages
-// refresh themselves, so it reads just one message of each group, a small one if it can.
+// stored titles, but a new rule for hiding must act at once. Only a message shows which words are hidden, so maskTitles
+// reads one for each group. It prefers a small one, because the console's pages refresh themselves.
 func maskTitles(t *tx, groups []Group) {
 	if len(groups) == 0 {
 		return
@@ -140,8 +141,8 @@ func notifiedTitle(t *tx, id string) string {
 		return ""
 	}
 	newest := parseMessages(sample[len(sample)-1:])[0]
-	// Without a message of its own, nothing shows which words of the title are hidden. Use that of a joined group then,
-	// unless the title is just its pattern.
+	// If the group that gave the title has no message left, nothing shows which of its words are hidden. Use the title
+	// of a joined group's message then. A title that is just that one with more # in it can stay.
 	if len(own) == 0 && !slices.Contains(fingerprint.Patterns(newest.group.Title), fingerprint.Pattern(g.Title)) {
 		g.Title = sanitize(newest.group.Title, maxLine)
 	}

@@ -72,8 +72,8 @@ func (gs Groups) list(ctx context.Context, f Filter, limit int, order func([]Gro
 	return list, err
 }
 
-// firstWithMutedLast returns up to limit groups, described, with the muted ones last. Only [describeGroups] shows which
-// are muted, so it describes them in batches until it has enough others.
+// firstWithMutedLast returns up to limit groups, with the muted ones last. It fills them in with [describeGroups]. Only
+// that shows which groups are muted, so it describes them in batches until it has enough unmuted ones.
 func firstWithMutedLast(t *tx, rest []Group, limit int) []Group {
 	var unmuted, muted []Group
 	for len(rest) > 0 && len(unmuted) < limit && len(muted) < maxMutedSkipped {
@@ -119,8 +119,8 @@ func (gs Groups) Get(ctx context.Context, id string) (found Group, err error) {
 	return found, err
 }
 
-// HasEarlierRelease reports whether a message of the queue has failed in another release of its service, before any
-// failed in this release. The store does not know the releases in which nothing has failed.
+// HasEarlierRelease reports whether the queue's first failure with a known release was in another release of its
+// service than this one. The store does not know the releases in which nothing has failed.
 func (gs Groups) HasEarlierRelease(ctx context.Context, in Source, release string) (found bool, err error) {
 	err = gs.db.read(ctx, "finding an earlier release", func(t *tx) error {
 		first := queryColumn[string](t, `SELECT b.first_release FROM {bins} b JOIN {places} p ON p.id = b.place

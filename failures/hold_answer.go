@@ -12,8 +12,8 @@ import (
 // broker after their last attempt, and answers the requests of those who make a plan. Offers, requests and answers are
 // memos: records in the database that expire.
 
-// offerHoldReads renews this server's offer to read holds, with each heartbeat. If the server is not staying, the offer
-// ends.
+// offerHoldReads renews this server's offer to read hold queues, with each heartbeat. staying is false in the last
+// heartbeat of a server that stops, which ends the offer.
 func (s *planScheduler) offerHoldReads(t *tx, staying bool) {
 	var names []string
 	for name, b := range s.brokers {
@@ -66,7 +66,7 @@ func (s *planScheduler) answerHoldRequest(ctx context.Context, memo Memo) error 
 		answers = append(answers, answer)
 	}
 	return s.db.write(ctx, "answering with held messages", func(t *tx) error {
-		// If the request is gone, its asker has left, and would not remove the answer.
+		// Answer only if the request is still there. Otherwise its asker has left, and would not remove the answer.
 		if len(queryMemos(t, memoHoldRequest, `AND name = $3`, memo.Key)) > 0 {
 			saveMemo(t, memoHoldAnswer, memo.Key, t.EncodeRecord(answers), holdReadTimeout)
 		}

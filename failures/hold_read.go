@@ -53,8 +53,8 @@ func newHeldSearch(t *tx, f Filter) (heldSearch, error) {
 	return heldSearch{s}, err
 }
 
-// judge applies the filter to a held message, which would be in the bin b if it were stored. named has the group ids in
-// the filter that match the message, and that the store does not know.
+// judge applies the filter to a held message. b has its group and queues, as the [bin] of a stored message would. The
+// filter may name groups that the store does not know, and named returns those to which the message belongs.
 func (s heldSearch) judge(m *parsedMessage, b *namedBin, rules redact.Rules) (result filter.Result, named []string) {
 	visible := s.visiblePart(m, b, rules)
 	isInGroup := func(idPrefix string) bool {
@@ -66,7 +66,7 @@ func (s heldSearch) judge(m *parsedMessage, b *namedBin, rules redact.Rules) (re
 			return filter.If(c.Matches("all", string(Waiting)))
 		case c.Is("upto"): // it only bounds the stored messages
 			return filter.Yes
-		case c.Is("after", "number"):
+		case c.Is("after", "number"): // a held message has no number
 			return filter.No
 		case c.Is("group") && len(s.groups[c.Value]) == 0 && isInGroup(c.Value):
 			named = append(named, c.Value)
@@ -126,7 +126,7 @@ func (s *planScheduler) readHold(ctx context.Context, request holdRequest, in So
 	return r.answer
 }
 
-// reset forgets what was read so far. The read starts again if the consumer goes through its hold meanwhile.
+// reset forgets what was read so far. A scan is repeated if a running consumer has disturbed it.
 func (r *holdRead) reset() {
 	r.batch = nil
 	r.batchBytes = 0
@@ -137,7 +137,8 @@ func (r *holdRead) reset() {
 func (r *holdRead) add(ctx context.Context, m *broker.Stored) {
 	copied := *m
 	copied.Message = new(*m.Message)
-	copied.Message.Broker = r.source.Broker // selects the schema registry; another one could give hidden fields other names
+	// The broker selects the schema registry. With another registry, hidden fields could get other names, and show.
+	copied.Message.Broker = r.source.Broker
 	r.batch = append(r.batch, storedMessage{Stored: &copied, arrivedAt: time.Now()})
 	r.batchBytes += copySize(m)
 	if batchLimits.Full(len(r.batch), r.batchBytes) {
@@ -241,12 +242,12 @@ func (c heldChooser) take(m *parsedMessage, group string, named []string) {
 	answer.Release = sanitize(m.entry.Release, maxName)
 }
 
-// heldDigest identifies a held message. It is the key of a [triage.Counted]. It stays the same when a consumer renews
-// the hold, and a replayed copy that fails gets another.
+// heldDigest identifies a held message. It stays the same when a consumer sends the message back into the hold for
+// another wait. A replayed copy that fails gets a new digest.
 type heldDigest = [32]byte
 
-// digestOfHeld takes the key out of a [triage.Counted] with one message, because package triage does not export its
-// hash.
+// digestOfHeld returns the key under which [triage.Counted] counts a message. Package triage does not export that hash,
+// so this counts the one message, and takes the only key.
 func digestOfHeld(m *broker.Stored) (digest heldDigest) {
 	one := triage.Counted{}
 	one.Add(m)

@@ -14,8 +14,8 @@ import (
 
 // A replay can also take "held" messages, which wait in a hold queue on the broker after their last attempt. Whoever
 // makes the plan may have only the database. So they ask a server to read the hold queues, by way of memos: records in
-// the database that expire. Only a server that can also send held messages offers that, so no plan counts any that
-// nobody would send.
+// the database that expire. A server offers to read them only if it can also replay them. So no plan includes held
+// messages that nobody would send.
 //
 // This file asks, starting with [findHeld]. hold_answer.go is the server's side.
 
@@ -44,16 +44,17 @@ type holdRequest struct {
 type holdAnswer struct {
 	Source   Source
 	Messages []heldMessage
-	Titles   map[string]string // of their groups, by id, masked
+	Titles   map[string]string // of their groups, by id, without hidden values
 	Named    []string          // the group ids in the filter that match held messages, and that the store does not know
 	Refused  map[string]int64  // the matching messages that a replay refuses, by reason
 	LeftOut  []HeldLeftOut
 
-	Release string // in which the last of Messages has failed
-	Body    string // of the first of Messages, masked
+	Release string // the service's release in which the last of Messages has failed
+	Body    string // of the first of Messages, without hidden values
 
-	// Unreported is true if no consumer's report on their copies can reach the plan. A copy that fails goes back into
-	// the hold, where the plan does not see it either. So a trial would learn nothing, and they get none.
+	// Unreported is true if the plan cannot get the consumer's reports on the replayed copies. It would not see a copy
+	// that fails either, because that goes back into the hold. A [Trial], the gradual start of a replay, would then
+	// learn nothing, so these messages get none.
 	Unreported bool `json:",omitempty"`
 
 	Examples map[string]*HeldExample // by group

@@ -15,7 +15,7 @@ import (
 
 // holdSurvey says which holds may have messages of a filter, and who can read them.
 type holdSurvey struct {
-	counts  map[Source]int64  // the queues to ask about, with their held messages at a server's last count, or 0
+	counts  map[Source]int64  // the queues to ask about, each with a server's last count of its held messages, or 0
 	readers map[string]string // the name of a server, by the broker whose holds it offers to read
 
 	whyNoReader string // what to tell a person about a broker that has none
@@ -28,7 +28,8 @@ func surveyHolds(ctx context.Context, db database, f Filter) (survey holdSurvey,
 	counts := map[Source]int64{}
 	err = db.lasting().read(ctx, "counting held messages", func(t *tx) error {
 		for in, q := range loadSources(t, t.Now) {
-			if held := max(q.Track.Held, q.Track.HeldFailed.Failed); held > 0 { // Pub/Sub gives only the second number
+			// These count all held messages, and those that have failed. Pub/Sub gives only the second number.
+			if held := max(q.Track.Held, q.Track.HeldFailed.Failed); held > 0 {
 				counts[Source(in)] = held
 			}
 		}
@@ -76,7 +77,7 @@ func parkingSources(t *tx, f Filter) (all []Source) {
 		return nil
 	}
 	for _, b := range s.bins {
-		if broker.Reason(b.reason).Valid() && b.queue != "" {
+		if broker.Reason(b.reason).Valid() && b.queue != "" { // only Holdfast's consumers record such a reason
 			all = append(all, b.source())
 		}
 	}

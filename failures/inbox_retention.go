@@ -49,8 +49,9 @@ func (s *Store) OldestParked(b triage.Parking, queues ...string) func(context.Co
 	}
 }
 
-// withoutDrainMarks hides a driver's [broker.Drainer]. By that interface, [triage.OldestParked] would see that a
-// failure store empties the queue, and refuse to answer. The methods pass on the optional interfaces that it does need.
+// withoutDrainMarks hides a driver's [broker.Drainer]. With that interface, [triage.OldestParked] would see that a
+// failure store empties the queue, and refuse to answer. Here that does not matter, because the store is asked too. The
+// two methods pass on the optional interfaces that triage.OldestParked does need.
 type withoutDrainMarks struct{ triage.Parking }
 
 func (w withoutDrainMarks) FindParkedQueues(ctx context.Context, queue string) (optional.ParkedQueues, error) {
@@ -62,8 +63,8 @@ func (w withoutDrainMarks) SourceName(ctx context.Context, queue string) (string
 }
 
 // filterFieldsFor returns the values, by the field of a [Filter], that find the stored messages of these source queues.
-// As on the broker, everything from a queue's own parked queue counts, because a message with broken failure headers
-// names no source queue.
+// A message with broken failure headers names no source queue. So, as on the broker, all messages from a parked queue
+// count if only one source queue uses it.
 func filterFieldsFor(b triage.Parking, queues []string) map[string][]string {
 	fields := map[string][]string{"queue": queues}
 	for _, queue := range queues {
@@ -74,9 +75,10 @@ func filterFieldsFor(b triage.Parking, queues []string) map[string][]string {
 	return fields
 }
 
-// checkNoneElsewhere returns an error if parked messages may be where neither the broker nor this store shows them: in
-// another store, or unacknowledged at a server that cannot commit them. That is so if the broker has a parked queue
-// flagged as drained, but no server of this store drains it successfully.
+// checkNoneElsewhere returns an error if parked messages may be where neither the broker nor this store shows them.
+// They could be in another store, or unacknowledged at a server that cannot commit them. The sign of that is a parked
+// queue which the broker has flagged as emptied by a failure store, while no server of this store empties it
+// successfully.
 func (s *Store) checkNoneElsewhere(ctx context.Context, b triage.Parking, queues []string) error {
 	status, err := s.Status(ctx)
 	if err != nil && !errors.Is(err, ErrNoStore) {
@@ -121,16 +123,17 @@ func (ms Messages) oldestFailureTime(ctx context.Context, field string, queues .
 		if err != nil {
 			return err
 		}
-		// Messages that are not grouped yet have no bin. Up to a batch of them is parsed and tested here.
-		unread, _ := loadBatch(t, seqRange(t.Counters[counterGrouped], t.Counters[counterArrived]))
-		if behind := t.Counters[counterArrived] - t.Counters[counterGrouped]; behind > int64(len(unread)) {
+		// A search does not find the messages that are not grouped yet. Parse and test those here, if they fit into one
+		// batch.
+		ungrouped, _ := loadBatch(t, seqRange(t.Counters[counterGrouped], t.Counters[counterArrived]))
+		if behind := t.Counters[counterArrived] - t.Counters[counterGrouped]; behind > int64(len(ungrouped)) {
 			return errorf(ErrConflict, "the failure store has not read %d messages yet: try again later, and check that holdfast serve runs", behind)
 		}
 		placeByID := map[int64]Place{}
 		for _, p := range loadDrainedQueues(t) {
 			placeByID[p.id] = p
 		}
-		for _, m := range parseMessages(unread) {
+		for _, m := range parseMessages(ungrouped) {
 			place := placeByID[m.queueID]
 			b := &namedBin{bin: bin{binKey: binKey{queue: m.entry.OriginQueue}}, broker: place.Broker, drainedQueue: place.Queue}
 			if s.allows(func(c *filter.Node) bool { return s.binMatches(c, b) }, "queue", "place") {

@@ -24,8 +24,8 @@ type incidentState struct {
 	brakes incident.Brakes   // the signs that consumers have paused themselves: see [brakeSigns]
 	stored map[string]string // the JSON of those two as it was loaded, by the name of its setting
 
-	emptied []emptiedGroup           // to be saved in the groups' records
-	busy    map[incident.Source]bool // for [incident.List.Combine]; set by observeQueues
+	emptied []emptiedGroup           // groups whose messages are now all dealt with; save records that
+	busy    map[incident.Source]bool // whether each queue's consumers have had messages lately; set by observeQueues
 }
 
 // records returns pointers to the two stored parts, by the names of their settings.
@@ -96,8 +96,8 @@ func updateIncidents(ctx context.Context, db database, change func(*tx, *inciden
 }
 
 // observeQueues judges each source queue, and raises and clears the incidents of queues and brokers. seen is the latest
-// poll of the brokers. judged has the keys of the subjects that could be judged; the others keep their last known
-// state.
+// poll of the brokers. An incident's key names its subject, such as a queue. judged has the keys of the subjects that
+// could be judged; the others keep their last known state.
 func (s *incidentState) observeQueues(t *tx, seen incident.Survey, sources sourceRecords, now time.Time) (statuses []queuestate.Status, judged map[string]bool) {
 	statuses, verdicts := sources.judge(t, s.brakes, now)
 	judged = s.Observe(seen, verdicts, func(source incident.Source) string { return t.teamOf(Source(source)) }, now)
@@ -110,8 +110,8 @@ func (s *incidentState) observeQueues(t *tx, seen incident.Survey, sources sourc
 	return statuses, judged
 }
 
-// observePlansAndTeams raises and clears the incidents about plans, teams' size limits and restores of the database.
-// Each source of these returns a [Notification] for as long as its problem lasts.
+// observePlansAndTeams raises and clears the incidents about plans, teams' size limits and restores of the database. It
+// collects a [Notification] for each such problem that exists now, and clears the incidents that no longer have one.
 func (s *incidentState) observePlansAndTeams(t *tx, now time.Time) {
 	all := slices.Concat(limitNotifications(t), resultNotifications(t), restoreNotifications(t))
 	for _, p := range openPlans(t) {
@@ -124,7 +124,8 @@ func (s *incidentState) observePlansAndTeams(t *tx, now time.Time) {
 	}
 	raised := map[string]bool{}
 	for _, n := range all {
-		// The key names the subject, which has one open incident. A new n.ID for it has that announced again.
+		// Each key has at most one open incident. If the key stays and n.ID changes, as when a plan stops for a second
+		// time, that incident is announced again.
 		key := n.ID
 		found := incident.Incident{Kind: n.Kind, Text: n.Text, Plan: n.Plan, Team: n.Team, Owner: n.Owner, Link: n.Link}
 		switch n.Kind {
@@ -207,7 +208,8 @@ func (s *incidentState) visible(t *tx, judged map[string]bool) (all []incident.I
 	return all
 }
 
-// hasIncident reports whether all queues of an incident are in the scope. Only the whole store has one without a queue.
+// hasIncident reports whether all queues of an incident are in the scope. An incident without a queue needs access to
+// the whole store.
 func (s *queueScope) hasIncident(in *incident.Incident) bool {
 	if s == nil {
 		return true

@@ -32,8 +32,8 @@ func (e emptiedGroup) save(t *tx) {
 	if g.EmptiedAt == nil {
 		g.EmptiedAt = map[string]time.Time{}
 	}
-	// The time is part of the id of the next "back" notification. That id must be new, so the time advances even
-	// without a newer failure.
+	// The time is part of the id of the next notification that the group is back. That id must differ from the last
+	// one, so the time advances by at least a microsecond, even without a newer failure.
 	g.EmptiedAt[e.team] = slices.MaxFunc([]time.Time{e.at, g.EmptiedAt[e.team].Add(time.Microsecond)}, time.Time.Compare)
 	g.save(t)
 }
@@ -77,8 +77,9 @@ func (g *Group) incidentKind(now time.Time) string {
 	return ""
 }
 
-// wasEmptiedUnnoticed reports whether an old group seems to have been empty, although that was not recorded because it
-// had no incident. The sign is that the failures of the last day can account for all its unfinished messages.
+// wasEmptiedUnnoticed reports whether an old group seems to have been empty before its recent failures. That is not
+// recorded for a group without an incident. The sign is that the group has no more unfinished messages than it had
+// failures in the last day.
 func (g *Group) wasEmptiedUnnoticed() bool {
 	var failuresInLastDay int64
 	for _, n := range g.Hours {
@@ -119,7 +120,7 @@ func (s *incidentState) observeGroups(t *tx, now time.Time) error {
 			parts = groups[i].teamParts()
 		}
 		for _, g := range parts {
-			key := g.incidentEvent("group") // names the subject, whatever the kind of its incident
+			key := g.incidentEvent("group") // the key must not depend on the kind, so "group" takes its place
 			judged[key] = true
 			s.observeGroup(key, g, now)
 		}
@@ -171,7 +172,7 @@ func (s *incidentState) observeGroup(key string, g *Group, now time.Time) {
 	open := s.Open[key]
 	staysResolved := g.ResolvedAt.After(g.emptiedAt) && !g.Back
 	if staysResolved {
-		ended := s.Clear(key, now)
+		ended := s.Clear(key, now) // false at first: the group must stay resolved for a while
 		if ended {
 			open.Resolved = true
 		}
@@ -238,7 +239,8 @@ func (s *incidentState) clearEmptied(t *tx, gone []*incident.Entry, remaining []
 	}
 }
 
-// continuesIn reports whether other lists messages of g: g was joined to it, or it is a part of g's split.
+// continuesIn reports whether messages of g are listed under other. That is so if other is the root of g, to which g
+// was joined, or if a split of g has made it.
 func (g *groupRecord) continuesIn(other *groupRecord) bool {
 	if g == nil || other == nil {
 		return false
@@ -276,8 +278,9 @@ func lastFailure(t *tx, group, team string) (last time.Time) {
 	return last
 }
 
-// countSilent notes in an ended incident how many of its replayed messages have no reported outcome, so that its end
-// claims no success for them. It leaves out those that have been in that state since before the incident began.
+// countSilent notes in an ended incident how many of its replayed messages have no reported outcome, so that the
+// notification of its end claims no success for them. It leaves out those that got their state before the incident
+// began.
 func countSilent(t *tx, e *incident.Entry) {
 	ids := queryColumn[string](t, `SELECT DISTINCT g.root FROM {tallies} t JOIN {bins} b ON b.id = t.bin JOIN {groups} g ON g.id = b.group_id
 		WHERE t.state IN ('sent', 'no_news') AND t.n > 0`)

@@ -61,9 +61,9 @@ func (in Intake) Keep(ctx context.Context, messages []*broker.Stored) error {
 // committedBatch describes a batch that the primary database has committed. A failover could still lose it, so the
 // broker must keep the messages until [Intake.awaitStandbys] has succeeded.
 type committedBatch struct {
-	last, lastArrivedAt int64              // the number of the store's last message, and its arrival in microseconds
+	last, lastArrivedAt int64              // the number of the store's newest message, and its arrival in microseconds
 	primary             string             // identifies the database server that was the primary before the write
-	progress            failuredb.Progress // the counters after the write; a lower one later shows that commits were lost
+	progress            failuredb.Progress // the counters after the write; if one is lower later, commits were lost
 }
 
 var errBatchVanished = errorf(store.ErrUnreachable, "the database failed over before its standby had these messages")
@@ -111,24 +111,25 @@ func (in Intake) keep(ctx context.Context, messages []*broker.Stored, driver any
 		if appliedPolicy != nil && !slices.Equal(appliedPolicy.SensitiveKeys, loadPolicy(t).SensitiveKeys) {
 			return errorf(ErrConflict, "sensitive_keys has just changed")
 		}
-		incoming, report := dropSecrets(t, incoming)
+		allowed, report := dropSecrets(t, incoming)
 		secrets = report
-		in.markOvertaken(t, incoming)
-		stored := in.findDuplicates(t, incoming)
+		in.markOvertaken(t, allowed)
+		waitingByDigest := in.findDuplicates(t, allowed)
 		seq := t.Counters[counterArrived]
-		rows := make([]sqlArgs, 0, len(incoming))
-		for _, m := range incoming {
-			waiting, seenBefore := stored[m.digest]
+		rows := make([]sqlArgs, 0, len(allowed))
+		for _, m := range allowed {
+			waiting, seenBefore := waitingByDigest[m.digest]
 			seenBefore = seenBefore && m.mayBeDuplicate()
-			// Only a certain duplicate is left out: one with the broker's own name for this copy, or one that has an id
-			// and equals a waiting message. Any other is stored, and flagged if it was seen before.
+			// Leave a message out only if it is surely a duplicate. That is so if the store has the same Ref, which is
+			// the broker's own name for this copy. It is also so if the message has an id, and equals one that still
+			// waits for a person. Any other message is stored, and flagged if it was seen before.
 			equalsWaiting := waiting > 0 && m.hasID()
 			if seenBefore && (m.Ref != "" || equalsWaiting) {
-				stored[m.digest]-- // each waiting message accounts for one duplicate
+				waitingByDigest[m.digest]-- // each waiting message accounts for one duplicate
 				continue
 			}
 			if m.Ref != "" {
-				stored[m.digest] = 1 // a broker may hand out one copy twice in a batch
+				waitingByDigest[m.digest] = 1 // a broker may hand out one copy twice in a batch
 			}
 			seq++
 			rows = append(rows, m.row(t, seq, in.queueID, seenBefore))
@@ -136,7 +137,7 @@ func (in Intake) keep(ctx context.Context, messages []*broker.Stored, driver any
 		t.Insert("messages", messageColumns, rows)
 		t.SetCounter(counterArrived, seq)
 		batch.last = seq
-		if len(rows) == 0 { // the duplicates were stored by earlier commits, which the standbys may lack too
+		if len(rows) == 0 { // earlier commits have stored any duplicates, and the standbys may still lack those commits
 			batch.lastArrivedAt = arrivalMicros(t, seq)
 			batch.progress = t.Progress(counterArrived)
 			return nil

@@ -29,9 +29,9 @@ func (d *queueDrainer) task() task {
 	return task{name: fmt.Sprintf("taking messages out of %s on %s", d.queue, d.broker.Name), broker: d.broker.Name, queue: d.queue}
 }
 
-// run drains the queue until ctx ends or something fails. It takes nothing unless the database has room. If that fills
-// up later, run keeps the batch unacknowledged and tries again, because each requeue would count towards the queue's
-// delivery limit.
+// run drains the queue until ctx ends or something fails. It takes nothing unless the database has room. If the
+// database fills up later, run keeps the batch unacknowledged and tries again. It does not give the batch back, because
+// each requeue would count towards the queue's delivery limit.
 func (d *queueDrainer) run(ctx context.Context) error {
 	if err := d.checkTeamLimit(ctx); err != nil {
 		return err
@@ -45,8 +45,8 @@ func (d *queueDrainer) run(ctx context.Context) error {
 	if err := d.probeFreeSpace(ctx); err != nil {
 		return err
 	}
-	// A stored batch clears the task's last error, but an empty queue gives no batch. So the error is also cleared once
-	// the drain has run for a while without failing.
+	// The server reports the error of this task's previous run until a batch is stored. An empty queue gives no batch,
+	// so a timer also clears that error once the drain has run for a while without failing.
 	idle, cancelIdle := context.WithCancel(ctx)
 	ended := make(chan struct{})
 	go func() {
@@ -74,8 +74,8 @@ func (d *queueDrainer) run(ctx context.Context) error {
 	})
 }
 
-// storeDurably tries until the database and its standbys have the messages, or ctx ends. A try that is under way then
-// gets a grace period.
+// storeDurably tries until the database and its standbys have the messages, or ctx ends. A try that is under way when
+// ctx ends gets a grace period to finish.
 func (d *queueDrainer) storeDurably(ctx context.Context, messages []*broker.Stored) error {
 	graceCtx, cancel := wait.GracePeriod(ctx, shutdownGrace)
 	defer cancel()
@@ -83,7 +83,8 @@ func (d *queueDrainer) storeDurably(ctx context.Context, messages []*broker.Stor
 	committed := false
 	return d.tasks.RetryUntilDone(ctx, d.task(), func() error {
 		var err error
-		if !committed { // if only the wait has failed, storing them again would double those without an id
+		// If only the wait for the standbys has failed, storing the messages again would double those without an id.
+		if !committed {
 			batch, err = d.storeOnce(graceCtx, messages)
 			if err != nil {
 				return err
@@ -99,7 +100,7 @@ func (d *queueDrainer) storeOnce(ctx context.Context, messages []*broker.Stored)
 	batch, err := d.keep(ctx, messages, d.broker.Driver)
 	if err == nil {
 		d.lastStored = batch.last
-		d.turns.stored(batch.last)
+		d.turns.noteBatch(batch.last)
 	}
 	if errors.Is(err, store.ErrFull) {
 		d.recordNeededSpace(ctx, messages)
@@ -139,8 +140,9 @@ func (d *queueDrainer) recordNeededSpace(ctx context.Context, messages []*broker
 func (d *queueDrainer) probeFreeSpace(ctx context.Context) error {
 	const operation = "checking for room"
 	err := d.db.writeWithLock(ctx, failuredb.LockArrivals, operation, func(t *tx) error {
-		filler := make([]byte, (minFreeBytes+t.Counters[d.spaceProbeKey()])*3/4) // Base64 makes it 4/3 as long
-		_, _ = rand.Read(filler)                                                 // it never fails; PostgreSQL would compress zeros
+		// The filler is random, because PostgreSQL would compress zeros. Base64 then makes it 4/3 as long.
+		filler := make([]byte, (minFreeBytes+t.Counters[d.spaceProbeKey()])*3/4)
+		_, _ = rand.Read(filler) // it never fails
 		t.SaveSettingText(d.spaceProbeKey(), base64.StdEncoding.EncodeToString(filler))
 		return nil
 	})

@@ -21,13 +21,15 @@ type incomingMessage struct {
 	envelope []byte // all but the body, in its stored form
 	digest   string // a hash that is the same for each delivery of this copy
 
-	// dedupKey finds a duplicate by an index, in the column mark. It has the second of the failure, and then 31 bits of
-	// the digest. The time comes first, because with random keys PostgreSQL logs a whole page for each message.
+	// dedupKey is stored in the indexed column mark, by which duplicates are looked up. It has the time of the failure
+	// in seconds, followed by 31 bits of the digest. The time comes first, because with random keys PostgreSQL logs a
+	// whole page for each message.
 	dedupKey int64
 
-	overtaken bool // see [Intake.markOvertaken]
+	overtaken bool // another server may have stored it meanwhile: see [Intake.markOvertaken]
 
-	// inSecretQueue is true if sensitive_keys names its queue by another spelling: see [Intake.matchSpellings].
+	// inSecretQueue is true if it must be dropped, because the setting sensitive_keys names its queue by another
+	// spelling: see [Intake.matchSpellings].
 	inSecretQueue bool
 }
 
@@ -52,19 +54,20 @@ func withoutRoute(m *broker.Stored, whole []byte) []byte {
 	return envelope.Append(nil, &bare)
 }
 
-// mayBeDuplicate reports whether the store may have seen this very copy.
+// mayBeDuplicate reports whether the store may have seen this very copy. A message with a Ref, the broker's own name
+// for the copy, is always looked up.
 func (m incomingMessage) mayBeDuplicate() bool { return m.Redelivered || m.overtaken || m.Ref != "" }
 
 // hasID reports whether the message has failure headers or an id. Without either, two different messages may have the
 // same bytes.
 func (m incomingMessage) hasID() bool { return m.Capture != nil || m.Message.ID != "" }
 
-// markOvertaken flags the first deliveries that may be duplicates all the same. While this server was frozen, the
-// broker may have redelivered its batch to another server, which has stored it. It flags only messages without an id,
-// because nothing else would show that those are duplicates.
+// markOvertaken flags messages that may be duplicates although the broker has not marked them as redelivered. While
+// this server was frozen, the broker may have redelivered its batch to another server, which has stored it. Only
+// messages without an id are flagged, because nothing else would show that those are duplicates.
 //
-// A counter has the highest dedupKey of such a message that was redelivered. Keys grow with time, so a message with a
-// higher one needs no search for duplicates.
+// To find them, all servers keep the highest dedupKey of a redelivered message without an id in a counter. Keys grow
+// with time, and no server has stored a redelivery with a higher key, so such a message needs no flag.
 func (in Intake) markOvertaken(t *tx, incoming []incomingMessage) {
 	counter := fmt.Sprint("redelivered_", in.queueID)
 	highest, hasHighest := t.Counters[counter]
@@ -85,9 +88,9 @@ func (in Intake) markOvertaken(t *tx, incoming []incomingMessage) {
 	}
 }
 
-// findDuplicates looks up the messages that may be duplicates. The result has a key for each digest that the store has,
-// and counts the stored messages with that digest which are still waiting. One in another state may have been replayed,
-// so an equal message may be its new failure.
+// findDuplicates looks up the messages that may be duplicates. The result has a key for each of their digests that the
+// store has. The value counts only the stored messages with that digest which still wait for a person. One in another
+// state may have been replayed, and an equal message may then be its new failure.
 func (in Intake) findDuplicates(t *tx, incoming []incomingMessage) map[string]int {
 	var dedupKeys []int64
 	for _, m := range incoming {

@@ -10,8 +10,8 @@ import (
 )
 
 // Ingest stores messages as they are. This file is the step after it, which parses them, puts each into a group, and
-// adds it to the search index. It goes through the numbers in batches, and a counter records how far it has got. A
-// reread goes through old messages in the same way, with a counter of its own: see ingest_reread.go.
+// adds it to the search index. It goes through the message numbers in batches, and a counter records how far it has
+// got. A "reread" parses old messages again in the same way, with a counter of its own: see ingest_reread.go.
 
 // CatchUp groups and indexes messages until none is left. A [Server] does this by itself. It is a step of its own, so
 // that a message that is slow to parse does not keep its batch on the broker.
@@ -68,15 +68,16 @@ func groupBatches(ctx context.Context, db database, cursor, end string, afterBat
 type parsedBatch struct {
 	after, upTo int64
 	more        bool  // other messages follow
-	hideChanges int64 // counterHideChanges when the messages were masked for the index
+	hideChanges int64 // the version of the rules for hiding (counterHideChanges) by which they were masked
 	messages    []*parsedMessage
 	pages       []searchindex.Page
 }
 
 var postingsPool = sync.Pool{New: func() any { return new(searchindex.Postings) }}
 
-// parseBatch reads and indexes the next batch, which begins above both the counter cursor and the number after. It
-// returns nil if no message is left. It also starts a reindex if an older release has grouped messages.
+// parseBatch reads and indexes the next batch. cursor and end are as in [groupBatches]. If the previous batch is not
+// saved yet, after is its last number, and otherwise 0. parseBatch returns nil if no message is left. If an older
+// release has grouped messages, it also has the index rebuilt.
 func parseBatch(ctx context.Context, db database, cursor, end string, after int64) (b *parsedBatch, err error) {
 	var messages []storedMessage
 	var rules redact.Rules
@@ -121,10 +122,11 @@ func (b *parsedBatch) save(ctx context.Context, db database, cursor string) (sav
 		switch {
 		case cursor == counterGrouped: // new messages
 			groupMessages(t, b.messages)
-			if t.Counters[counterIndexed] == b.after { // otherwise the gap must stay: see [tx.indexedByOlderRelease]
+			// If this counter is behind, it must stay behind, because that is how [tx.indexedByOlderRelease] knows.
+			if t.Counters[counterIndexed] == b.after {
 				t.SetCounter(counterIndexed, b.upTo)
 			}
-		case t.Counters[counterKeepsGroups] == 1: // a reindex
+		case t.Counters[counterKeepsGroups] == 1: // a reread that moves no message to another group
 			renewFacts(t, b.messages)
 		default: // a full reread
 			secrets := quotesOfSecrets(t, b.messages)

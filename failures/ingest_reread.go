@@ -44,9 +44,9 @@ func reindexAfterUpgrade(ctx context.Context, db database) error {
 	})
 }
 
-// These counters track whether the search index and the stored errors are masked by the present rules. An older release
-// knows none of them. So if one of the first two falls behind the counter that it follows, such a release has been at
-// work, before an upgrade or after a rollback.
+// These counters track whether the search index and the stored errors are masked by the present rules. This release
+// keeps each of the first two equal to another counter, but an older release advances only that other one. So a
+// difference shows that an older release has been at work, before an upgrade or after a rollback.
 const (
 	counterIndexed        = "indexed"         // follows counterGrouped
 	counterIndexedHidings = "indexed_hidings" // follows counterHideChanges

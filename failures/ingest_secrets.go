@@ -55,8 +55,8 @@ func secretRule(t *tx) sensitive.Rule {
 }
 
 // matchSpellings finds the messages whose queue the rule names by another spelling, as shop/orders for SQS's
-// shop-orders. An exact name has them dropped. A wildcard only has them hidden, because it may reach further than its
-// author knew.
+// shop-orders. If the rule has the exact name, it flags them to be dropped. If only a wildcard matches, they are stored
+// but hidden, because the wildcard may reach further than its author knew.
 //
 // A lookup can take a request to the broker, so this runs before the transaction that stores the batch. It fails while
 // a name cannot be looked up, and the batch then stays on the broker. It returns the policy that it has applied, or nil
@@ -85,7 +85,7 @@ func (in Intake) matchSpellings(ctx context.Context, incoming []incomingMessage,
 		}
 		incoming[i].inSecretQueue = match.Exact
 		if match.Spelling != "" {
-			// The flag goes into the envelope, but not into the digest, so a duplicate is recognised under any rule.
+			// Flag it as hidden. The digest stays as it is, so a duplicate is recognised even if the rule changes.
 			incoming[i].envelope = envelope.Append(nil, sensitive.HideAs(m.Stored, match.Spelling))
 		}
 	}

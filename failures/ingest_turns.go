@@ -26,7 +26,7 @@ const (
 
 // ingestTurns wraps the database for all drains of a server. It lets them write one after the other, in the order in
 // which they asked. If they waited for the database's lock instead, they would take up all connections. It also keeps
-// them close to grouping.
+// them from running far ahead of grouping.
 type ingestTurns struct {
 	sqldb.DB
 	turn chan struct{} // full while a drain writes
@@ -51,8 +51,8 @@ func (it *ingestTurns) Write(ctx context.Context, doing, lock string, fn func(sq
 	return it.DB.Write(ctx, doing, lock, fn)
 }
 
-// stored records a batch that ends with the number last, and has the server look for messages to group.
-func (it *ingestTurns) stored(last int64) {
+// noteBatch records a stored batch whose last message has the number last, and wakes the server to group it.
+func (it *ingestTurns) noteBatch(last int64) {
 	it.mu.Lock()
 	defer it.mu.Unlock()
 	copy(it.recent[:], it.recent[1:])
@@ -60,8 +60,9 @@ func (it *ingestTurns) stored(last int64) {
 	it.work.pollNow()
 }
 
-// awaitGrouping holds a drain back while grouping is [maxUngroupedBatches] behind. ownLast ends the drain's previous
-// batch. If that is grouped, the drain is not the one that floods the store, and need not wait.
+// awaitGrouping holds a drain back while grouping is [maxUngroupedBatches] behind. ownLast is the last message number
+// of the drain's previous batch. If that message is grouped, the drain is not the one that floods the store, and need
+// not wait.
 func (it *ingestTurns) awaitGrouping(ctx context.Context, ownLast int64) {
 	it.mu.Lock()
 	needed := min(ownLast, it.recent[0])

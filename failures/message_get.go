@@ -60,7 +60,8 @@ func (ms Messages) Get(ctx context.Context, number int64) (m Message, err error)
 }
 
 // findWithSameID returns the summary of a message, and the numbers of the newest messages with its id, which may
-// include itself. To load few bins, it asks the search index for candidates first, and then loads only their bins.
+// include itself. An ordinary search would first load each [bin] of the store. This one asks the search index for
+// candidates first, and then loads only their bins.
 func findWithSameID(t *tx, own *parsedMessage) (_ Summary, sameID []int64, _ error) {
 	const maxCandidates, maxFound = 1000, 20
 	s, err := parseSearch(t, Filter("state:all").And("id", sanitize(own.id(), maxNote)))
@@ -98,14 +99,14 @@ func (m *Message) findRelated(t *tx, own *parsedMessage, sameID []int64) {
 			m.Twins = append(m.Twins, other.seq)
 		}
 	}
-	// The plan's item for the earlier message has this one's number in "again". The earlier message has the same id, or
-	// is the one that the replay id names.
+	// When a replayed copy fails again, its number is stored in the column "again" of the plan's item for the earlier
+	// message. That earlier message has the same id, or is the one that the replay id names.
 	m.Earlier = queryValue[int64](t, `SELECT seq FROM {items} WHERE -seq = ANY($1) AND again = $2`, negated(append(sameID, replay.seq)), own.seq)
 }
 
-// replayGeneration is equal for two stored copies of the same failure. It has the message's id and queue, and the
-// stored message of which it is a replay, if any. The plan is left out, because two plans may have sent the same stored
-// message.
+// replayGeneration returns a key that is equal for two stored copies of the same failure. It has the message's id and
+// queue. For a replayed copy it also has the number of the message that was replayed, but not the plan, because two
+// plans may have sent the same stored message.
 func (m *parsedMessage) replayGeneration() [3]string {
 	replay := m.entry.ReplayID
 	if id, fromPlan := parseReplayID(replay); fromPlan {

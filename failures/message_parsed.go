@@ -16,11 +16,11 @@ type parsedMessage struct {
 	storedMessage
 	entry     triage.Entry
 	errorText string               // unmasked; see [failureToGroup]
-	reading   *fingerprint.Reading // the parsed errorText, shared by the messages of a batch that have the same
+	reading   *fingerprint.Reading // the parsed errorText; the messages of a batch with equal errors share it
 	group     fingerprint.Group    // the group of its error; a join or a split may list the message under another
 
-	// failedAt equals arrivedAt if the message does not say when it failed. Otherwise it is made to be earlier, so that
-	// the two cases can be told apart.
+	// failedAt equals arrivedAt if the message does not say when it failed. If it does say, failedAt is capped at a
+	// microsecond before arrivedAt, so that the two cases can be told apart.
 	failedAt time.Time
 
 	libraryID string      // the id that its library has given it, such as that of a Celery task
@@ -78,8 +78,8 @@ func (m *parsedMessage) firstFailedAt() time.Time {
 	return cmp.Or(m.entry.FirstFailedAt, m.entry.FailedAt, m.entry.Timestamp)
 }
 
-// beganAt returns when the message first had its present error. That is its first attempt, if that had the same error,
-// was not long before, and no replay came between. Otherwise it is failedAt.
+// beganAt returns when the message first had its present error. That is the time of its first failed attempt, if that
+// attempt had the same error and was not long ago, and if the message is not a replayed copy. Otherwise it is failedAt.
 func (m *parsedMessage) beganAt() time.Time {
 	const longest = day / 2 // a group counts as new for a day from this time, and should still be new when it appears
 	c := m.Capture

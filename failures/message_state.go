@@ -62,8 +62,8 @@ type messageState struct {
 	plan      int64 // the plan that has set the state; 0 for a new message
 	changedAt time.Time
 
-	// hadOutcome is not stored. It is set when an outcome is recorded that is not the copy's first. The state alone
-	// cannot show that, because a slow retry passes through [NoNews].
+	// hadOutcome is not stored. While an outcome of a replayed copy is recorded, it says that the copy has had an
+	// earlier one. The state alone cannot show that, because a slow retry passes through [NoNews].
 	hadOutcome bool
 }
 
@@ -78,8 +78,8 @@ func loadStates(t *tx, seqs []int64) (all []messageState) {
 	return all
 }
 
-// changeState is the only way in which the state of a message changes. It also updates the tallies, and the counts in
-// the plan by, which the caller must save.
+// changeState is the only way in which the state of a message changes. by is the plan that causes the change. It
+// updates the table tallies too, and the plan's own counts. The caller must save the plan.
 func changeState(t *tx, messages []messageState, to State, by *planRecord) {
 	if len(messages) == 0 {
 		return

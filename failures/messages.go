@@ -141,7 +141,7 @@ func (ms Messages) List(ctx context.Context, f Filter, p Paging) (found Found, e
 
 // Search is [Messages.List] without its time limit. It goes on until the page is full, or ctx ends.
 func (ms Messages) Search(ctx context.Context, f Filter, p Paging) (Found, error) {
-	ctx, _ = unchecked.Collect(ctx)
+	ctx, _ = unchecked.Collect(ctx) // so that Unchecked adds up over all calls of List
 	found, err := ms.List(ctx, f, p)
 	for err == nil && !found.SearchedTo.IsZero() && len(found.Items) < p.size() {
 		earlier := found.Items

@@ -37,8 +37,8 @@ type MirrorConfig struct {
 	// Unread returns texts for people about what the last Find has left out. It must not block, and may be nil.
 	Unread func() []string
 
-	// AcceptCharge allows the first read to have side effects, such as counting towards a delivery limit. It allows
-	// that for no later read.
+	// AcceptCharge allows the first read to have side effects, such as counting towards a delivery limit. It does not
+	// apply to later reads.
 	AcceptCharge bool
 
 	// These work as in [ServerConfig].
@@ -56,8 +56,9 @@ type MirrorSource struct {
 	// CountedAt is when the count of Messages began. It may be zero if Find has just counted them.
 	CountedAt time.Time
 
-	// Check is set for a queue that may have live work, and is otherwise nil. Its error for a message ends the read.
-	// Only if Holdfast's own check takes the message for live work does the read go on without it.
+	// Check is set for a queue that may have live work, which means messages that have not failed. Otherwise it is nil.
+	// An error for a message ends the read. The exception is the error with which Holdfast's own check reports live
+	// work: the read then goes on without that message.
 	Check func(*broker.Stored) error
 }
 
@@ -82,8 +83,8 @@ type Mirror struct {
 	problem string           // see [MirrorStatus].Problem
 }
 
-// refreshRequest is a person's request to read queues again. wants selects the queues, and accepts those for which the
-// person accepts side effects.
+// refreshRequest is a person's request to read queues again. wants reports whether a queue is to be read. accepts
+// reports whether the person accepts the side effects of reading it.
 type refreshRequest struct {
 	wants, accepts func(brokerName, queue string) bool
 }
@@ -115,7 +116,9 @@ func newMirror(ctx context.Context, s *Store, brokers []MirrorConfig) (*Mirror, 
 		return nil, err
 	}
 	m := &Mirror{brokers: brokers, store: s, server: server, requests: make(chan refreshRequest, 1), samples: make(chan sampleRequest)}
-	server.writeAlarm.receivers = nil // no alarm depends on a temporary store, and Status shows a failed write
+	// A server raises an alarm if it cannot write. But no alarm depends on a temporary store, and [Mirror.Status] shows
+	// a failed write.
+	server.writeAlarm.receivers = nil
 	server.scheduler.newSender = func() batchSender { return &mirrorSender{mirror: m} }
 	if _, err := server.prepare(ctx, time.Now()); err != nil {
 		return nil, err
@@ -126,9 +129,9 @@ func newMirror(ctx context.Context, s *Store, brokers []MirrorConfig) (*Mirror, 
 	})
 }
 
-// scanOnlyDriver makes a [Driver] of one that can only scan. It also hides [broker.Collector], because a receipt queue
-// would outlive the mirror. Drainer is nil, and is not called: the mirror's server drains no queue, and its plans send
-// by scanning.
+// scanOnlyDriver lets a driver that can only scan pass as a [Driver]. Drainer is nil, and is not called: the mirror's
+// server drains no queue, and its plans send by scanning. The wrapper also hides [broker.Collector], with which the
+// server would create a queue for the consumers' receipts. That queue would outlive the mirror.
 type scanOnlyDriver struct {
 	broker.Sifter
 	broker.Drainer
@@ -223,7 +226,7 @@ func (m *Mirror) findQueuesOf(ctx context.Context, c MirrorConfig) error {
 	for _, q := range m.allQueues() {
 		if q.brokerName == c.Broker {
 			known[q.queue] = q
-			// The broker's policy may have changed, so only the new listing can say that a read is free.
+			// The broker's settings may have changed, so a read counts as free only if the new listing says so again.
 			q.update(func(s *mirrorState) { s.source.Free = false })
 		}
 	}

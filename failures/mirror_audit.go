@@ -8,12 +8,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 )
 
-// forwardAudit copies the events of people's actions from the mirror's temporary audit log to that of its server, which
-// lasts. It does so each second, and once more when ctx ends.
+// forwardAudit copies people's actions from the mirror's temporary audit log to the lasting log of the server that has
+// made the mirror (see [Server.NewMirror]). It does so each second, and once more when ctx ends.
 func (m *Mirror) forwardAudit(ctx context.Context) {
 	var forwardedUpTo int64
 	for wait.Sleep(ctx, time.Second) {
-		// The next round tries again, and the server reports a database that fails.
+		// An error can be ignored: the next round tries again, and the server reports a database that fails.
 		forwardedUpTo, _ = m.forwardEvents(ctx, forwardedUpTo)
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownGrace)

@@ -11,12 +11,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 )
 
-// mirrorOutcomes collects the consumers' reports on the copies that a mirror's plans send. A failure store has a
-// receipt queue for that, but such a queue would outlive the mirror. So the mirror listens as replay --wait does, by a
-// [broker.Watcher].
+// mirrorOutcomes collects the consumers' reports on the copies that the plans of a [Mirror] replay. A failure store has
+// a queue for such reports, but that queue would outlive the temporary mirror. So the mirror listens as replay --wait
+// does, by a [broker.Watcher].
 //
-// A watcher listens for one replay id. All copies of a plan therefore share an id, and each has its own [replayID] in
-// [broker.HeaderWatched].
+// A watcher listens for one value of [broker.HeaderReplayID]. All copies of a plan therefore share that value, and the
+// [replayID] that names a single copy goes into [broker.HeaderWatched] instead.
 type mirrorOutcomes struct {
 	stops sync.Map // by broker name and shared id: the func() that ends the watch, or nil if that could not begin
 
@@ -36,7 +36,7 @@ func (o *mirrorOutcomes) canWatch(b *Broker) bool {
 }
 
 // watch asks for the outcome of the copy that the action sends. It begins to watch at a plan's first copy, and sets the
-// copy's headers. If the broker does not allow that, the plan's trial can only wait for failures.
+// copy's headers. If the broker does not allow watching, the plan hears of no success, and can only wait for failures.
 func (o *mirrorOutcomes) watch(ctx context.Context, b *Broker, a broker.Action, logger *slog.Logger) {
 	watcher, can := b.unwrapped().(broker.Watcher)
 	if !can {
@@ -64,7 +64,7 @@ func (o *mirrorOutcomes) watch(ctx context.Context, b *Broker, a broker.Action, 
 func (o *mirrorOutcomes) add(n broker.News) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if len(o.pending) < MaxPlan {
+	if len(o.pending) < MaxPlan { // a watcher's callback must not block, so any further report is dropped
 		o.pending = append(o.pending, n)
 	}
 }
@@ -101,9 +101,9 @@ func (o *mirrorOutcomes) close() {
 
 // copyID returns the replay id that names this copy alone, or "" if it has none. The copy of a mirror's plan has it in
 // a header of its own: see [mirrorOutcomes].
-func (r *parsedMessage) copyID() string {
-	if own, _ := r.Message.Headers[broker.HeaderWatched].(string); strings.HasPrefix(own, r.entry.ReplayID+".") {
+func (m *parsedMessage) copyID() string {
+	if own, _ := m.Message.Headers[broker.HeaderWatched].(string); strings.HasPrefix(own, m.entry.ReplayID+".") {
 		return own
 	}
-	return r.entry.ReplayID
+	return m.entry.ReplayID
 }

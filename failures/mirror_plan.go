@@ -17,21 +17,21 @@ import (
 // publish from the store. For each batch they scan the queues, recognise the originals by their digests, and have the
 // driver replay or drop them. [mirrorSender.send] starts a [planScan] for each queue.
 
-// adaptToMirror adjusts a new plan in a mirror. The plan never repeats a message in doubt, because a second scan could
-// take an equal one that is not part of the plan. If scans have side effects, it gets no trial, because each step would
-// be another scan.
+// adaptToMirror adjusts a new plan in a mirror. If it is unknown whether a message was sent, the plan does not send it
+// again, because a second scan could take an equal message that is not part of the plan. And if scans have side
+// effects, the plan gets no [Trial]: a trial sends in several steps, and each would be another scan.
 func (pb *planBuilder) adaptToMirror(t *tx) {
 	pb.LeaveDoubtful = true
-	if pb.Total > 0 && pb.Held.WithoutTrial == pb.Total {
+	if pb.Total > 0 && pb.Held.WithoutTrial == pb.Total { // all are held messages whose outcomes it cannot learn
 		pb.NoTrial = true
 	}
 	for _, place := range loadDrainedQueues(t) {
 		if !pb.Places[place.id] {
 			continue
 		}
-		if cost := t.SettingText(sideEffectKey(place.id)); cost != "" {
+		if sideEffect := t.SettingText(sideEffectKey(place.id)); sideEffect != "" {
 			pb.NoTrial = true
-			pb.SideEffects = append(pb.SideEffects, fmt.Sprintf("each start of this plan browses %s once more: %s", place.Queue, cost))
+			pb.SideEffects = append(pb.SideEffects, fmt.Sprintf("each start of this plan browses %s once more: %s", place.Queue, sideEffect))
 		}
 	}
 }
@@ -42,7 +42,7 @@ type mirrorSender struct {
 	rate    atomic.Uint64 // the plan's latest Rate, as the bits of a float64; it may change during a scan
 	limiter wait.Limiter
 
-	originals map[int64]*storedMessage // the unedited originals of the current batch's edited copies, by their number
+	originals map[int64]*storedMessage // for each edited copy in the batch, by number, the message before the edit
 }
 
 func (*mirrorSender) fromStore() bool { return false }
@@ -53,14 +53,14 @@ func (ms *mirrorSender) askForOutcome(ctx context.Context, bp *batchPublisher, b
 
 func (ms *mirrorSender) hearsOutcomes(b *Broker) bool { return ms.mirror.outcomes.canWatch(b) }
 
-// fitting returns all items, because a mirror's batch loads no bodies.
+// fitting returns all items. Their bodies come from the scan, so the batch need not hold them in memory.
 func (*mirrorSender) fitting(items []planItem) []planItem { return items }
 
 // finish has nothing to do, because send calls removeCopies after each batch.
 func (*mirrorSender) finish(context.Context, *batchPublisher) error { return nil }
 
-// batchSize allows one batch at a time. It does not wait for the plan's rate, because the scan paces each message: see
-// awaitTurn.
+// batchSize returns how many messages the next batch may have, and when to ask again. It allows one batch at a time. It
+// does not wait for the plan's rate, because the scan paces each message: see awaitTurn.
 func (ms *mirrorSender) batchSize(executor *planExecutor, p *planRecord) (int, time.Duration) {
 	ms.rate.Store(math.Float64bits(p.Rate))
 	if len(executor.inFlight) > 0 || p.Reserved >= p.Last {
@@ -133,7 +133,7 @@ func (ms *mirrorSender) send(ctx context.Context, bp *batchPublisher, batch *res
 			err = s.run(ctx, q)
 		}
 		if bp.Kind == Replay && bp.Places[q.queueID] {
-			q.extendWatch()
+			q.extendWatch() // a copy that fails again arrives in this queue
 		}
 	}
 	for brokerName, checker := range bp.checkers {
@@ -145,8 +145,8 @@ func (ms *mirrorSender) send(ctx context.Context, bp *batchPublisher, batch *res
 	}
 }
 
-// removeCopies removes from the broker the other dead letters of the messages that were sent, as after a fanout to
-// several dead-letter queues. Otherwise the next mirror, which knows nothing of this plan, would send them again.
+// removeCopies removes duplicates of the sent messages from the broker. A fanout to several dead-letter queues leaves
+// such duplicates. A later mirror knows nothing of this plan, and would send them again.
 func (ms *mirrorSender) removeCopies(ctx context.Context, brokerName string, checker *moves.Checker) {
 	if !checker.MayRemoveCopies() {
 		return
@@ -162,7 +162,7 @@ func (ms *mirrorSender) removeCopies(ctx context.Context, brokerName string, che
 	}
 	for _, q := range all {
 		if q.brokerName == brokerName && removed[q.queue] > 0 {
-			q.extendWatch() // so that their copies leave the store too
+			q.extendWatch() // has the queue read again, so that the removed messages leave the store too
 		}
 	}
 }

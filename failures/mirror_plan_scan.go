@@ -15,9 +15,9 @@ import (
 // A plan in a [Mirror] acts on messages that are still in their queues, and the mirror's store has only their copies.
 // This file has the scan by which the plan finds them again.
 
-// planScan is one scan of a queue that looks for the originals of a plan's batch, and has the driver replay or drop
-// each. The driver removes a replayed message once its copy is confirmed. Equal messages have the same digest, so a
-// digest may have several items.
+// planScan is one scan of a queue. It looks for the originals of a plan's batch, and has the driver replay or drop
+// each. The driver removes a replayed message once its copy is confirmed. The scan recognises a message by its digest:
+// see [identify]. Equal messages have the same digest, so several items of the batch may share one.
 type planScan struct {
 	sender  *mirrorSender
 	queue   *mirroredQueue
@@ -44,11 +44,11 @@ func (s *planScan) run(ctx context.Context, q *mirroredQueue) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	removed := result.Copied + result.Dropped
-	q.update(func(s *mirrorState) {
-		s.Messages = max(0, s.Messages-removed)
-		s.Read = max(0, s.Read-removed)
+	q.update(func(state *mirrorState) {
+		state.Messages = max(0, state.Messages-removed)
+		state.Read = max(0, state.Read-removed)
 		if removed > 0 {
-			s.removedAt = time.Now()
+			state.removedAt = time.Now()
 		}
 	})
 	if removed == s.pickedCount {
@@ -57,8 +57,9 @@ func (s *planScan) run(ctx context.Context, q *mirroredQueue) error {
 		s.checker.ForgetSent()
 		s.setOutcomes(s.picked, errorf(broker.ErrUnknown, "%d of %d have left %s; refresh to see which are left: %v", removed, s.pickedCount, q.queue, err))
 	}
+	// The items that are still wanted were not found, and so were certainly not sent.
 	switch {
-	case err != nil: // it is not wrapped, because a class such as ErrUnknown is not true of the messages that were not reached
+	case err != nil: // not wrapped, because an ErrUnknown would put these items in doubt
 		s.setOutcomes(s.wanted, errorf(ErrConflict, "%s: %v", q.queue, err))
 	case !s.stopped:
 		s.setOutcomes(s.wanted, refusal("it is no longer in its queue, or another client has it"))
@@ -93,10 +94,10 @@ func (s *planScan) pick(ctx context.Context, m *broker.Stored) (broker.Action, e
 	if len(indexes) == 1 {
 		delete(s.wanted, digest)
 	}
-	it := s.batch.items[indexes[0]]
-	planned := storedMessage{Stored: s.editable(m), seq: it.seq, original: s.sender.originals[it.seq]}
-	a, out, err := s.plan.checkedAction(ctx, s.queue.brokerName, planned, m)
-	if err == nil && s.plan.Kind == Replay && sanitize(a.Target.Queue, maxLine) != s.plan.Targets[it.target].Queue {
+	item := s.batch.items[indexes[0]]
+	planned := storedMessage{Stored: s.editable(m), seq: item.seq, original: s.sender.originals[item.seq]}
+	action, toSend, err := s.plan.checkedAction(ctx, s.queue.brokerName, planned, m)
+	if err == nil && s.plan.Kind == Replay && sanitize(action.Target.Queue, maxLine) != s.plan.Targets[item.target].Queue {
 		s.checker.Failed(m) // the checker has admitted it, and would count it as sent
 		err = refusal("it would now go to another queue than in the preview")
 	}
@@ -108,12 +109,12 @@ func (s *planScan) pick(ctx context.Context, m *broker.Stored) (broker.Action, e
 		s.batch.outcomes[indexes[0]] = errorf(ErrConflict, "%v", err)
 		return broker.Action{}, err
 	}
-	s.prepareCopy(ctx, it, m, out, a)
+	s.prepareCopy(ctx, item, m, toSend, action)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.picked[digest] = append(s.picked[digest], indexes[0])
 	s.pickedCount++
-	return a, nil
+	return action, nil
 }
 
 func (s *planScan) replacesMessages() bool { return s.plan.edits() || s.plan.FromOriginals > 0 }
@@ -130,19 +131,19 @@ func (s *planScan) editable(m *broker.Stored) *broker.Stored {
 	return &copied
 }
 
-// prepareCopy gives the scan the edited message, out, in place of m. It also asks for the outcome wherever the trial
-// expects one: if Holdfast has parked m, or another message of the same target. Such a consumer also reports on the
-// copy of a dead letter.
-func (s *planScan) prepareCopy(ctx context.Context, it planItem, m, out *broker.Stored, a broker.Action) {
+// prepareCopy puts the edited message, toSend, in place of m, so that the driver sends that. It also asks for a report
+// on the copy if the target's consumer uses Holdfast. That is known if Holdfast has parked m, or another message of the
+// same target.
+func (s *planScan) prepareCopy(ctx context.Context, item planItem, m, toSend *broker.Stored, action broker.Action) {
 	if s.replacesMessages() {
-		m.Message = out.Message
+		m.Message = toSend.Message
 	}
 	if s.plan.Kind != Replay {
 		return
 	}
 	wasParked := m.Capture != nil && m.Capture.Reason != ""
-	if s.plan.Targets[it.target].Ours || wasParked {
-		s.sender.askForOutcome(ctx, s.plan, s.queue.brokerName, a)
+	if s.plan.Targets[item.target].Ours || wasParked {
+		s.sender.askForOutcome(ctx, s.plan, s.queue.brokerName, action)
 	}
 }
 

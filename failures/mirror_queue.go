@@ -25,7 +25,7 @@ type mirroredQueue struct {
 	logger *slog.Logger
 	scanMu sync.Mutex // held during a scan, because two scans would hide messages from each other
 
-	countedAt time.Time // its last count; only the goroutine of [Mirror.readLoop] uses it
+	countedAt time.Time // when it was last counted; only the goroutine of [Mirror.readLoop] uses this
 
 	mu    sync.Mutex
 	state mirrorState
@@ -54,14 +54,15 @@ func (q *mirroredQueue) snapshot() mirrorState {
 	return q.state
 }
 
-// extendWatch has [mirroredQueue.watchForFailedReplays] poll the queue for as long as one step of a trial may last.
+// extendWatch has [mirroredQueue.watchForFailedReplays] poll the queue for as long as a replay may wait for failures,
+// in one step of its [Trial].
 func (q *mirroredQueue) extendWatch() {
 	q.update(func(s *mirrorState) { s.watchUntil = time.Now().Add(3 * outcomeTimeout) })
 }
 
-// watchForFailedReplays looks for copies that have failed again, for a while after a replay. It reads the queue if that
-// may have changed, and records that the queue is watched, because a trial takes silence for success only then. It does
-// neither if a read has side effects.
+// watchForFailedReplays looks for replayed messages that have failed again, for a while after a replay. It reads the
+// queue if that may have changed. Then it records that the queue is watched: only while it is does a [Trial] take the
+// lack of failures for success. If a read has side effects, it does nothing.
 func (q *mirroredQueue) watchForFailedReplays(ctx context.Context) {
 	state := q.snapshot()
 	if time.Now().After(state.watchUntil) {
@@ -71,7 +72,7 @@ func (q *mirroredQueue) watchForFailedReplays(ctx context.Context) {
 	if err != nil {
 		return
 	}
-	if cost, _ := state.source.sideEffect(ctx, depth); cost != "" {
+	if sideEffect, _ := state.source.sideEffect(ctx, depth); sideEffect != "" {
 		return
 	}
 	if depth.Messages != state.Messages || depth.Approximate || state.failed {
@@ -99,13 +100,13 @@ func (s MirrorSource) sideEffect(ctx context.Context, q readcost.Queue) (text st
 	}
 	cost := q.Cost(ctx, kind)
 	switch {
-	case s.Free: // the listing knows better than the driver
+	case s.Free: // the driver's cost does not apply: see [MirrorSource].Free
 	case cost.NeedsConsent():
 		all = append(all, cost.WithRemedy(cost.Warning()))
 		needsConsent = true
 	case cost.Warning() != "":
 		all = append(all, cost.Warning())
-	case cost.Effect != "" && q.Approximate: // where counts are approximate, each scan is slow
+	case cost.Effect != "" && q.Approximate: // on a broker that counts only approximately, each scan is slow
 		all = append(all, cost.Effect)
 	}
 	return strings.Join(all, "; "), needsConsent
@@ -136,8 +137,8 @@ func identify(m *broker.Stored) incomingMessage {
 // mirrorRoom is how much one read may copy.
 type mirrorRoom struct{ messages, bytes int }
 
-// roomFor returns how much a read of q may copy. In an unattended mirror, that is what the other queues leave of its
-// limits.
+// roomFor returns how much a read of q may copy. Only the long-lived mirror of [Server.NewMirror] has limits, which all
+// its queues share.
 func (m *Mirror) roomFor(q *mirroredQueue) mirrorRoom {
 	if !m.unattended {
 		return mirrorRoom{math.MaxInt, math.MaxInt}

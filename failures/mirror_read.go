@@ -26,8 +26,8 @@ import (
 type readRequest struct {
 	consent bool // a person accepts the read's side effects
 
-	// statisticsDue is the deadline for counting the messages that other clients have, or that the broker delays. That
-	// needs the broker's statistics, which lag. If it is zero, they are not counted.
+	// A scan cannot see the messages that other clients have, or that the broker delays. Only the broker's statistics
+	// count those, and they lag. statisticsDue is how long to wait for them. If it is zero, they are not asked.
 	statisticsDue time.Time
 }
 
@@ -50,16 +50,16 @@ func (q *mirroredQueue) read(ctx context.Context, request readRequest) error {
 		return err
 	}
 	source := q.snapshot().source
-	hidden := 0
+	unavailable := 0 // the messages that other clients have, or that the broker delays
 	if !request.statisticsDue.IsZero() {
-		hidden, _ = depth.Hidden(ctx, request.statisticsDue)
+		unavailable, _ = depth.Hidden(ctx, request.statisticsDue)
 	}
-	cost, needsConsent := source.sideEffect(ctx, depth)
+	sideEffect, needsConsent := source.sideEffect(ctx, depth)
 	skip := needsConsent && !depth.Empty() && !request.consent
 	q.update(func(s *mirrorState) {
-		s.Messages = depth.Messages + hidden
+		s.Messages = depth.Messages + unavailable
 		s.Newer = 0
-		s.SideEffect = cost
+		s.SideEffect = sideEffect
 		s.NeedsConsent = skip
 		s.Problem = ""
 		s.failed = false
@@ -69,15 +69,15 @@ func (q *mirroredQueue) read(ctx context.Context, request readRequest) error {
 		check:         source.Check,
 		unseen:        map[string][]int64{},
 		began:         time.Now().UTC(),
-		hidden:        hidden,
+		unavailable:   unavailable,
 		room:          q.mirror.roomFor(q),
 	}
-	if err := r.begin(ctx, cost); err != nil || skip {
+	if err := r.begin(ctx, sideEffect); err != nil || skip {
 		return err
 	}
 	estimate := sift.Estimate{Messages: depth.Messages}
 	if depth.Approximate {
-		depth.Messages = 0 // so the scan has no limit
+		depth.Messages = 0 // this becomes the scan's limit, and an approximate count must not end it early
 	}
 	if !depth.Empty() {
 		ctx := readcost.WithSession(ctx)
@@ -89,11 +89,13 @@ func (q *mirroredQueue) read(ctx context.Context, request readRequest) error {
 			return err
 		}
 		q.update(func(s *mirrorState) {
-			s.Messages = max(depth.Messages, r.seen) + hidden
+			s.Messages = max(depth.Messages, r.seen) + unavailable
 			s.Problem = estimate.Incomplete(result)
-			s.SideEffect = strings.TrimSuffix(strings.Join(append(warnings, cost), "; "), "; ")
+			s.SideEffect = strings.TrimSuffix(strings.Join(append(warnings, sideEffect), "; "), "; ")
 		})
-		if lossErr != nil { // the copies may be all that is left of the lost messages, so none is removed
+		// Giving the messages back has failed, and some may be lost. Their copies may be all that is left of them, so
+		// skip finish, which removes copies.
+		if lossErr != nil {
 			q.logger.Error("a read has cost messages", "error", lossErr)
 			return errors.Join(lossErr, r.flush(ctx))
 		}
@@ -109,14 +111,14 @@ type mirrorRead struct {
 	began  time.Time
 	unseen map[string][]int64 // the numbers of the waiting copies that the scan has not met yet, by digest
 	batch  []incomingMessage  // new messages that are not stored yet
-	rule   sensitive.Rule     // sensitive_keys, widened to the broker's other spellings of a queue's name
+	rule   sensitive.Rule     // which messages are secret: sensitive_keys, with the other spellings of its queues
 
 	batchBytes int
 
-	seen       int // the messages that it has met, without unrecorded; each part of a split message counts
-	secrets    int // those of seen that it has left out, because they match sensitive_keys
-	unrecorded int // those that it has left out, because they may be live work
-	hidden     int // those that it cannot meet, because another client has them or the broker delays them
+	seen        int // the messages that it has met, except unrecorded ones; one in several parts counts for each
+	secrets     int // those of seen that it has left out, because they match sensitive_keys
+	unrecorded  int // those that it has left out, because they record no failure and may be live work
+	unavailable int // those that it cannot meet, because another client has them or the broker delays them
 
 	room  mirrorRoom
 	bytes int  // of the messages seen
@@ -124,9 +126,9 @@ type mirrorRead struct {
 }
 
 // begin stores the read's side effect, and loads the digests of the copies that earlier reads have made.
-func (r *mirrorRead) begin(ctx context.Context, cost string) error {
+func (r *mirrorRead) begin(ctx context.Context, sideEffect string) error {
 	return r.db.write(ctx, "listing copies", func(t *tx) error {
-		t.SaveSettingText(sideEffectKey(r.queueID), cost)
+		t.SaveSettingText(sideEffectKey(r.queueID), sideEffect)
 		r.rule = secretnames.Widen(ctx, secretRule(t), r.driver)
 		if r.snapshot().ReadAt.IsZero() {
 			return nil
@@ -140,7 +142,8 @@ func (r *mirrorRead) begin(ctx context.Context, cost string) error {
 	})
 }
 
-// add is the scan's callback. It leaves each message in its queue, which is what the zero action keep does.
+// add is the scan's callback, which adds a new message to the batch. The result keep stays the zero action, which
+// leaves the message in its queue.
 func (r *mirrorRead) add(ctx context.Context, m *broker.Stored) (keep broker.Action, err error) {
 	if r.check != nil {
 		err := r.check(m)
@@ -186,7 +189,7 @@ func (r *mirrorRead) skipUnrecorded() broker.Action {
 // queue's name. Looking up a spelling can take a request to the broker, so this comes before the transaction of flush.
 func (r *mirrorRead) dropSecretsByName() {
 	size := len(r.batch)
-	r.batch = slices.DeleteFunc(r.batch, func(a incomingMessage) bool { return moves.IsSecret(r.rule, a.Stored) })
+	r.batch = slices.DeleteFunc(r.batch, func(m incomingMessage) bool { return moves.IsSecret(r.rule, m.Stored) })
 	r.secrets += size - len(r.batch)
 }
 
@@ -233,8 +236,8 @@ func (r *mirrorRead) finish(ctx context.Context, depth broker.Depth) error {
 			s.Problem = "serve has no room for a copy of the rest: holdfast parked and holdfast replay work on any number"
 		case r.unrecorded > 0:
 			s.Problem = "it seems to have live work: messages with no record of a failure are left out. If they have failed, list the queue under unchecked_dead_letters"
-		case r.hidden > 0:
-			s.Problem = "another client has " + textfmt.Count(r.hidden, "message") + " of this queue, or the broker delays them: refresh later"
+		case r.unavailable > 0:
+			s.Problem = "another client has " + textfmt.Count(r.unavailable, "message") + " of this queue, or the broker delays them: refresh later"
 		case r.seen < depth.Messages || depth.Consumers > 0:
 			s.Problem = "another client, such as a replay or holdfast serve, may have messages of this queue"
 		case r.secrets > 0:
@@ -253,8 +256,8 @@ func (r *mirrorRead) finish(ctx context.Context, depth broker.Depth) error {
 	return nil
 }
 
-// removeCopies removes the copies of messages that have left their queue. It keeps those that a plan has or has dealt
-// with, because the plan reports on them.
+// removeCopies removes the copies of messages that have left their queue. It keeps those that an open plan has
+// selected, or that a plan has dealt with, because the plan reports on them.
 func removeCopies(t *tx, candidates []int64) {
 	taken := owningPlans(t, candidates)
 	change := bucketCounts{}

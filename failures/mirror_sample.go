@@ -19,7 +19,8 @@ type sampleRequest struct {
 	queues     []string
 	done       chan []int64 // gets the ids of the queues whose copies are then current
 
-	// byPerson lifts the limit on a queue's length. That limit exists because each alarm repeats its read.
+	// byPerson has a queue read however long it is. A read for an alarm skips long queues, because each alarm repeats
+	// it.
 	byPerson bool
 }
 
@@ -65,8 +66,10 @@ func (m *Mirror) awaitSample(ctx context.Context, request sampleRequest) (curren
 
 // sample answers a [sampleRequest].
 func (m *Mirror) sample(ctx context.Context, request sampleRequest) {
-	if m.unattended { // for any other mirror, this would list the whole broker
-		_ = m.findQueues(ctx) // the list comes from the server, which reports its own errors
+	// The mirror inside serve gets its list of queues from the server, which reports its own errors. Any other mirror
+	// would have to list the whole broker, so it keeps its list.
+	if m.unattended {
+		_ = m.findQueues(ctx)
 	}
 	var current []int64
 	for _, q := range m.allQueues() {
@@ -75,7 +78,7 @@ func (m *Mirror) sample(ctx context.Context, request sampleRequest) {
 		}
 		described, counted := q.count(ctx)
 		switch {
-		case !counted: // a read that was just made may still do
+		case !counted: // do not read it; its copy may still be recent enough
 		case request.byPerson:
 			q.readIfOutdated(ctx, described)
 		case !q.wasJustRead():

@@ -9,7 +9,8 @@ import (
 )
 
 // This file has what a [Mirror] does without being asked. While somebody looks at its pages, it counts the queues, to
-// show that the copies are outdated. The mirror inside holdfast serve also reads them again, where that is harmless.
+// show that the copies are outdated. The mirror inside holdfast serve, which is called unattended, also reads them
+// again, where that is harmless.
 
 const (
 	// A mirror counts its queues every recountInterval, until visitLasts after a visit.
@@ -47,8 +48,9 @@ func (s *Server) NewMirror(ctx context.Context, copies Database, brokers ...Mirr
 	}
 	m.unattended = true
 	s.incidents.texts.mirror = m
-	s.restores.onlyWatches = true
-	linked := m.store.db // see [Store.Lasting]
+	s.restores.onlyWatches = true // tells the detector of restored backups that the server leaves messages on the broker
+	// Link the temporary store to the server's own, for [Store.Lasting].
+	linked := m.store.db
 	linked.ofServer = &s.store.db
 	m.store = storeOn(linked)
 	return m, m.store, nil
@@ -79,7 +81,7 @@ func (m *Mirror) recount(ctx context.Context) {
 	}
 	due := slices.DeleteFunc(slices.Clone(m.allQueues()), func(q *mirroredQueue) bool {
 		state := q.snapshot()
-		// An unattended mirror skips the queues that are unchanged by the server's own count.
+		// An unattended mirror skips a queue if the server's own count shows no change.
 		return m.unattended && state.source.Messages == state.Messages && state.Newer == 0
 	})
 	slices.SortStableFunc(due, func(a, b *mirroredQueue) int { return a.countedAt.Compare(b.countedAt) })
@@ -113,6 +115,8 @@ func (q *mirroredQueue) count(ctx context.Context) (described readcost.Queue, co
 	return described, true
 }
 
+// noteCount records how many messages are newer than the copy. If the copy has just become outdated, or there is none
+// yet, it also records what a read would cost.
 func (q *mirroredQueue) noteCount(ctx context.Context, described readcost.Queue) {
 	before := q.snapshot()
 	count := described.Messages

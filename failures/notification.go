@@ -48,7 +48,7 @@ type Notifier interface {
 	Notify(ctx context.Context, d Digest) error
 }
 
-// about returns n with Broker and Queue set, each if all sources agree on it.
+// about returns n with Broker set if all sources are on one broker, and with Queue set if they all have one name.
 func (n Notification) about(sources []Source) Notification {
 	if len(sources) == 0 {
 		return n

@@ -47,9 +47,9 @@ func mostFrequent(counts map[string]int64) (first string, isMain bool) {
 	return first, all > 0 && 2*counts[first] >= all
 }
 
-// answerQuestions reads the errors of failures that have come during an open alarm. The list of incidents asks for
-// them, to find out whether the alarm hides a second bug. Reading may need the broker, so it happens outside any
-// transaction.
+// answerQuestions reads the errors of failures that have come while their queue already had an alarm. The list of
+// incidents asks for them, to find out whether that alarm hides a second bug. An error is only an answer if at least
+// half of the failures have it. Reading may need the broker, so it happens outside any transaction.
 func (w *incidentWatcher) answerQuestions(ctx context.Context, questions []incident.Question) error {
 	if len(questions) == 0 {
 		return nil
@@ -75,9 +75,10 @@ func (w *incidentWatcher) answerQuestions(ctx context.Context, questions []incid
 	})
 }
 
-// sampleErrors returns the most frequent error of an incident's held messages if kind is [incident.Held], and otherwise
-// that of its newest dead letters. newest is how many of those to read. Dead letters that stay on the broker can only
-// be read if the server has a mirror.
+// sampleErrors returns the most frequent error of an incident's held messages if kind is [incident.Held]. For any other
+// kind, such as [incident.Untaken], it returns that of the newest dead letters, and newest says how many to read. Those
+// are in the store, unless the incident names DeadLetterQueues. Then they stay on the broker, and can only be read if
+// the server has a mirror.
 func (nt *notificationTexts) sampleErrors(ctx context.Context, e *incident.Entry, kind string, newest int64) (sample errorSample) {
 	newest = min(max(newest, 1), maxSampledDeadLetters)
 	if kind != incident.Held && nt.mirror != nil && len(e.DeadLetterQueues) > 0 {
@@ -154,7 +155,7 @@ func (nt *notificationTexts) sampleHeldErrors(ctx context.Context, source incide
 	hold := driver.HoldPlace(source.Queue)
 	holds := contents.HoldsOf(driver)
 	unlock, locked := holds.TryLock(ctx, hold)
-	if !locked { // somebody else in this process reads the hold, and an alarm must not wait for that
+	if !locked { // somebody else in this process is still reading the hold, and an alarm must not wait long
 		if m := holds.LastExample(hold); m != nil {
 			sample.Title = titleOf(m)
 		}
@@ -169,7 +170,7 @@ func (nt *notificationTexts) sampleHeldErrors(ctx context.Context, source incide
 		return sample
 	}
 	options := triage.ListOptions{Look: maxSampledHeld, Window: triage.WindowOf(described.Depth)}
-	if described.Approximate { // as on SQS, where each request may be billed
+	if described.Approximate { // read just one: on such a broker, as on SQS, each request may be billed
 		options = triage.ListOptions{Look: 1}
 	}
 	failed, postponed := map[string]int64{}, map[string]int64{}
@@ -210,7 +211,7 @@ func (nt *notificationTexts) addDeadLetterErrors(ctx context.Context, due []anno
 	for i, a := range due {
 		isAlarmWithoutError := !a.OfFailures && !a.Told.Over && errs[i].Title == ""
 		switch {
-		case a.OfFailures && a.Kind == incident.Untaken: // they have come during an open alarm
+		case a.OfFailures && a.Kind == incident.Untaken: // it announces dead letters that have come during an open alarm
 			errs[i] = nt.sampleErrors(ctx, a.of, a.Kind, a.of.Wave.Sample).MainError
 		case isAlarmWithoutError && len(a.of.DeadLetterQueues) > 0:
 			errs[i].Title = nt.sampleErrors(ctx, a.of, incident.Untaken, a.of.Wave.Count).Title

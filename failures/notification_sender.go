@@ -31,8 +31,8 @@ const (
 
 // notificationRecord is what all servers know about one receiver. It is stored as JSON.
 type notificationRecord struct {
-	// Sent has the time of each event of the last day, by id. Servers of an earlier release know no list of incidents,
-	// and go by this instead.
+	// Sent says when the alarms about groups, plans and the like were sent in the last day, by the id of their event.
+	// Servers of an earlier release know no list of incidents, and go by this instead.
 	Sent    map[string]time.Time
 	NextAt  time.Time // no server sends a digest before this time
 	Failure string    `json:",omitempty"` // why the last delivery has failed
@@ -52,8 +52,8 @@ func receiverKey(name, team string) string {
 	return failuredb.PrefixNotified + joinPresent(" ", name, team)
 }
 
-// concerns reports whether an incident is for this receiver. That a webhook fails is told to the receivers without a
-// team, except for that webhook itself.
+// concerns reports whether an incident is for this receiver. An incident about a failing webhook goes to the receivers
+// without a team, except for that webhook itself.
 func (s *notificationSender) concerns(e *incident.Entry) bool {
 	if e.Kind == incident.WebhookFailing {
 		return s.team == "" && e.Key != incident.WebhookFailing+"/"+s.key
@@ -61,8 +61,9 @@ func (s *notificationSender) concerns(e *incident.Entry) bool {
 	return s.hears(e.Team)
 }
 
-// subscribe adds the receiver to the open incidents that concern it. An event that a server of an earlier release has
-// sent counts as sent, unless the list still has an ended incident of the same subject.
+// subscribe adds the receiver to the open incidents that concern it. An incident's Told records what each receiver has
+// been sent. If record shows that a server of an earlier release has sent the alarm, subscribe notes it there. It does
+// not if the list still has an ended incident of the same subject.
 func (s *notificationSender) subscribe(list *incident.List, record notificationRecord) {
 	for key, e := range list.Open {
 		told := e.Told[s.key]
@@ -77,7 +78,8 @@ func (s *notificationSender) subscribe(list *incident.List, record notificationR
 	}
 }
 
-// announcement is one notification that is due, with the incident that it is about.
+// announcement is one notification that is due, with the incident that it is about. If Told.Over is true, it announces
+// the incident's end.
 type announcement struct {
 	incident.Change
 	of *incident.Entry
@@ -154,15 +156,15 @@ func (s *notificationSender) deliver(ctx context.Context, due []announcement, d 
 	}
 	// The error is logged and not returned, because a chat that is down must not make the server unhealthy.
 	s.logger.Warn("a notification was not delivered; trying again in a minute", "error", err)
-	refusal, printable := errors.AsType[*incident.DeliveryError](err)
+	deliveryErr, printable := errors.AsType[*incident.DeliveryError](err)
 	if !printable { // only the text of a DeliveryError is known to have no secret
 		return nil, "the log of serve says why"
 	}
-	isMissing := func(a announcement) bool { return !slices.Contains(refusal.Delivered, a.ID) }
-	return slices.DeleteFunc(slices.Clone(due), isMissing), refusal.Error()
+	isMissing := func(a announcement) bool { return !slices.Contains(deliveryErr.Delivered, a.ID) }
+	return slices.DeleteFunc(slices.Clone(due), isMissing), deliveryErr.Error()
 }
 
-// recordSent records the announcements that have arrived. titles has the error that each has named, by its id, and
+// recordSent records the announcements that have arrived. titles has, by the id of each, the error that it has named.
 // failure comes from [notificationSender.deliver].
 func (s *notificationSender) recordSent(ctx context.Context, sent []announcement, titles map[string]string, failure string) error {
 	return s.update(ctx, func(list *incident.List, record *notificationRecord, now time.Time) {

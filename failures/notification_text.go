@@ -30,7 +30,7 @@ type notificationTexts struct {
 	mirror *Mirror                           // reads the dead letters that stay on the broker; may be nil
 }
 
-// notifications returns a notification for each announcement. titles has the error that each names, by its id.
+// notifications returns a notification for each announcement. titles has, by the id of each, the error that it names.
 func (nt *notificationTexts) notifications(ctx context.Context, due []announcement) (all []Notification, titles map[string]string, err error) {
 	errs := make([]incident.MainError, len(due))
 	var failedTexts []string
@@ -68,7 +68,8 @@ func (nt *notificationTexts) notifications(ctx context.Context, due []announceme
 const secretLookupTimeout = 3 * time.Second
 
 // adviseNoReplayOfSecrets corrects the advice to replay, in the notifications about messages that are or may be secret.
-// No replay sends a message that matches the rule sensitive_keys. all is parallel to due.
+// A message is secret if it matches rule, the setting sensitive_keys, and no replay sends such a message. all is
+// parallel to due.
 func (nt *notificationTexts) adviseNoReplayOfSecrets(ctx context.Context, rule sensitive.Rule, due []announcement, titles map[string]string, all []Notification) {
 	ctx, cancel := context.WithTimeout(ctx, secretLookupTimeout)
 	defer cancel()
@@ -107,8 +108,8 @@ func (nt *notificationTexts) coversQueue(ctx context.Context, rule sensitive.Rul
 	return match.Spelling != "", err != nil
 }
 
-// subject returns the incident to describe. A further notification about an incident's dead letters or held messages
-// gets their kind and texts.
+// subject returns the incident to describe. An incident that is already announced may get a further notification about
+// its dead letters or held messages. The result then has the kind and the texts of those failures.
 func (a announcement) subject() incident.Incident {
 	subject := a.of.Incident
 	switch {
@@ -209,8 +210,8 @@ func (nt *notificationTexts) notification(a announcement, named incident.MainErr
 	if a.Told.Over {
 		details = a.of.Ending()
 	}
-	// If only a queue's name suggests that its messages have failed, the label says so. An error that was read in the
-	// queue settles that.
+	// Sometimes only a queue's name suggests that its messages have failed. The label then says that this is a guess,
+	// unless an error was read in the queue.
 	isGuess := subject.MayBeLive && named.Title == ""
 	label := incident.Incident{Kind: a.Kind, MayBeLive: isGuess}.Label()
 	n.Text = strings.ToUpper(label) + " " + joinPresent(": ", nt.site, where, joinPresent(" | ", named.Title, details))

@@ -54,8 +54,8 @@ func outcomesFromArrivals(t *tx, parsed []*parsedMessage) (all []replayOutcome) 
 }
 
 // recoverReplayID returns the replay id of a new failure whose consumer has dropped the headers of the replay, or "".
-// It looks for an equal message that was sent to the same queue, and has no outcome. Without it, a trial would miss the
-// failure, and assume success.
+// It looks for an equal message that was replayed to the same queue, and has no outcome yet. Otherwise the plan would
+// miss the failure, and its [Trial] would take the silence for success.
 func recoverReplayID(t *tx, failed *parsedMessage) string {
 	term, ok := failed.identityTerm()
 	if !ok {
@@ -80,9 +80,9 @@ const maxCandidateOriginals = 1000
 // identityTerm returns the term under which the search index has the messages with the same [outcome.Identity]. It
 // reports false if the message has none. If the identity is a library's message id, it uses the field "id", which every
 // release has indexed.
-func (r *parsedMessage) identityTerm() (_ searchindex.Term, ok bool) {
-	id := outcome.Identity(r.Stored)
-	if id == r.libraryID {
+func (m *parsedMessage) identityTerm() (_ searchindex.Term, ok bool) {
+	id := outcome.Identity(m.Stored)
+	if id == m.libraryID {
 		return searchindex.Field("id", id), id != ""
 	}
 	return searchindex.Field("identity", id), id != ""
@@ -111,7 +111,7 @@ func recordOutcomes(t *tx, all []replayOutcome) {
 	}
 	for id, bySeq := range byPlan {
 		if p, err := findPlan(t, id.plan); err == nil && p.Secret == id.secret && p.Kind == Replay {
-			t.RequireDurable() // the broker deletes a receipt once it is acknowledged
+			t.RequireDurable() // the broker deletes an acknowledged receipt, so a loss of this write must be noticed
 			p.applyOutcomes(t, bySeq)
 			p.held().applyOutcomes(t, bySeq)
 			p.save(t)
@@ -119,8 +119,8 @@ func recordOutcomes(t *tx, all []replayOutcome) {
 	}
 }
 
-// applyOutcomes gives the plan's stored messages the states that their outcomes call for, and notes each error in the
-// item. It also records which release each target's consumer runs.
+// applyOutcomes gives the plan's stored messages the states that their outcomes call for. It notes each error in the
+// message's item, which is its entry in the plan. It also records which release each target's consumer runs.
 func (p *planRecord) applyOutcomes(t *tx, bySeq map[int64][]replayOutcome) {
 	var seqs []int64
 	for seq := range bySeq {
@@ -198,7 +198,7 @@ func highestPriorityOutcome(t *tx, all []replayOutcome, target Target) (best rep
 }
 
 // hasOutcome reports whether the item's note shows that a consumer has reported on the copy. If the item has a mark,
-// the note may explain that instead, and so proves nothing.
+// such as [InDoubt], the note may be the reason for that mark, and so proves nothing.
 func (i planItem) hasOutcome() bool { return i.mark == "" && !oneOf(i.note, "", sentBeforeNote) }
 
 func (i planItem) withOutcome(report replayOutcome, errorLine string) planItem {

@@ -37,7 +37,7 @@ func (p trialView) awaitsSilence(now time.Time) bool {
 // after a restart.
 type silenceWatch struct {
 	outcome.Silence
-	emptyAt map[string]time.Time // [Sighting].EmptyAt, by target queue
+	emptyAt map[string]time.Time // by target queue, when a poll last found neither messages nor consumers there
 }
 
 func latestPlans(t *tx) []*planRecord {
@@ -85,8 +85,8 @@ func (o *outcomeTracker) pollSilence(ctx context.Context, p *planRecord, watch *
 	return watch.Observe(time.Now(), p.Silence(), observed)
 }
 
-// markQuiet sets [Progress].Quiet, unless failed copies may be among the messages that are not grouped yet, or among a
-// target's new failures.
+// markQuiet sets [Progress].Quiet, unless a copy may have failed without being recognised. That is possible while some
+// messages are not grouped yet, or if a target has had unusually many new failures.
 func (o *outcomeTracker) markQuiet(ctx context.Context, id int64) error {
 	return o.store.db.write(ctx, "recording the silence after a plan", func(t *tx) error {
 		p, err := findPlan(t, id)

@@ -21,8 +21,8 @@ type outcomeTracker struct {
 
 	receiptQueue string
 
-	// signalReady lets the server start plans. It is called once the receipt queue exists, or cannot be made for now.
-	// Further calls do nothing.
+	// The server starts no plan until signalReady is called. That happens once the receipt queue exists, or cannot be
+	// made for now. Further calls do nothing.
 	signalReady func()
 
 	silences map[int64]*silenceWatch // by plan; only watchSilence uses it
@@ -50,9 +50,9 @@ func (o *outcomeTracker) collectReceipts(ctx context.Context) error {
 	})
 }
 
-// withResolvedNames adds a second receipt, with the driver's name of the queue, for each one that spells its queue in
-// another way, such as shop/orders. A receipt only counts if it names the plan's target. That is the driver's name,
-// unless the plan's author has typed the target, so both are kept.
+// withResolvedNames adds a second receipt for each one whose queue the driver spells in another way, as shop-orders for
+// shop/orders. A receipt only counts if it names the plan's target. The target usually has the driver's spelling, but
+// one that the plan's author has typed may not, so both receipts are kept.
 func (o *outcomeTracker) withResolvedNames(ctx context.Context, receipts []broker.News) ([]broker.News, error) {
 	all := slices.Clone(receipts)
 	resolved := map[string]string{}

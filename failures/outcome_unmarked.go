@@ -10,8 +10,9 @@ import (
 )
 
 // Some consumers publish a failed message to their dead-letter queue themselves, and drop its headers. A replayed copy
-// then comes back "unmarked", without its replay id. This file recognises such a copy by its body if a plan has edited
-// it ([editedCopies]), and otherwise suspects such copies when a queue has unusually many failures.
+// then comes back "unmarked", without its replay id. [recoverReplayID] finds an equal stored message for it, and this
+// file has what else can be done. [editedCopies] recognises a copy that a plan has edited, and
+// [trialView.unexplainedFailures] suspects unmarked copies when a queue has unusually many failures.
 
 const (
 	// editMemory is how long after a plan a new failure may be one of its edited copies.
@@ -20,8 +21,8 @@ const (
 	// maxComparedCopies is how many of a plan's edited copies are rebuilt, to compare new failures with them.
 	maxComparedCopies = 100
 
-	// A queue's usual failures in a minute are the median of the last usualMinutes. The count goes back at most
-	// usualMessages before the plan's newest message.
+	// A queue's usual rate of failures is taken from this many minutes. The query leaves out messages that are more
+	// than usualMessages older than the plan's newest.
 	usualMinutes  = 9
 	usualMessages = 20_000
 )
@@ -38,8 +39,8 @@ func (p *planRecord) mayHaveEditIn(queue string, at time.Time) bool {
 }
 
 // editedCopies finds the replay id of an edited copy from its body. The search index cannot, because it has only the
-// body of the original. The keys are the target queue, and then the [outcome.Values] of the body. A queue's entry is
-// filled at its first use.
+// body of the original. The map has the replay ids by target queue, and then by a digest of the body's values
+// ([outcome.Values]). A queue's entry is filled at its first use.
 type editedCopies map[string]map[string][]string
 
 // take returns the replay id of the edited copy that has the same body as a new failure, or "". It returns each id only
@@ -108,8 +109,9 @@ func (pb *planBuilder) mayKeepEdit(t *tx, m *parsedMessage) bool {
 const failuresOfQueue = ` FROM {facts} f JOIN {states} s ON s.seq = f.seq JOIN {bins} b ON b.id = s.bin WHERE b.queue = $1 AND f.seq > $2`
 
 // unexplainedFailures looks for copies that have failed without being recognised. It returns a target queue and the
-// number of its new failures, if those may be unmarked copies, and exceed the usual by enough to fail the trial.
-// Otherwise n is 0. It does not look if the trial has heard any outcome, or was waived.
+// number of its new failures, if two things are true: those may be unmarked copies, and there are so many more than
+// usual that they would fail the [Trial]. Otherwise n is 0. It is also 0 once the trial has had any outcome, or if a
+// person has waived the trial.
 func (p trialView) unexplainedFailures(t *tx, since time.Time) (queue string, n int64) {
 	if p.Trial.Heard > 0 || p.Trial.Waived {
 		return "", 0

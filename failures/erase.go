@@ -259,7 +259,7 @@ func (e *eraser) erase(t *tx, hash string, by Act) error {
 func (e *eraser) cleanIndex(ctx context.Context) (err error) {
 	for more := true; more && err == nil; {
 		more = false
-		err = rewriteSegments(ctx, e.db, func(t *tx) ([]indexSegment, func(int64) bool) {
+		err = rewriteSegments(ctx, e.db, func(t *tx) (segments []indexSegment, gone func(int64) bool) {
 			for _, segment := range loadSegments(t) {
 				remaining := queryColumn[int64](t, `SELECT seq FROM {states} WHERE seq BETWEEN $1 AND $2 ORDER BY seq`, segment.first, segment.last)
 				if n := int64(len(remaining)); n < segment.messages {

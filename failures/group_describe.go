@@ -99,7 +99,8 @@ func (g *Group) describe(t *tx, record *groupRecord, bins []*namedBin) {
 // were joined. But root's error may have occurred only in other teams' queues. Then the team gets the title of a joined
 // group from its own queues, unless root's title is just that title with more # in it.
 func (g *Group) recordVisibleToTeam(t *tx, root *groupRecord, bins []*namedBin) *groupRecord {
-	if len(g.Joined) == 0 || slices.ContainsFunc(bins, func(b *namedBin) bool { return b.group == root.ID && t.scope.has(b.source()) }) {
+	isVisibleBinOfRoot := func(b *namedBin) bool { return b.group == root.ID && t.scope.has(b.source()) }
+	if len(g.Joined) == 0 || slices.ContainsFunc(bins, isVisibleBinOfRoot) {
 		return root
 	}
 	id := slices.Min(g.Joined)

@@ -33,8 +33,8 @@ func (mg *messageGrouper) findPatterns(parsed []*parsedMessage) {
 }
 
 func (mg *messageGrouper) findPatternsOf(team string, titles []string) {
-	stored := slices.DeleteFunc(queryRecords[groupRecord](mg.t, `SELECT record FROM {groups} WHERE id IN (SELECT group_id FROM {bins} ORDER BY id DESC LIMIT $1)`, maxCompared),
-		func(g *groupRecord) bool { return !g.Joinable || g.Mixed })
+	stored := queryRecords[groupRecord](mg.t, `SELECT record FROM {groups} WHERE id IN (SELECT group_id FROM {bins} ORDER BY id DESC LIMIT $1)`, maxCompared)
+	stored = slices.DeleteFunc(stored, func(g *groupRecord) bool { return !g.Joinable || g.Mixed })
 	stored = onlyOfTeam(mg.t, stored, team)
 	for _, g := range stored {
 		titles = append(titles, g.Title)

@@ -79,9 +79,8 @@ func findGroup(t *tx, start string) (*groupRecord, error) {
 	if !groupIDPattern.MatchString(start) {
 		return nil, errorf(ErrInvalid, "a group is named by 4 to 12 characters of its id, not by %.60q: see holdfast groups", start)
 	}
-	found := slices.DeleteFunc(queryRecords[groupRecord](t, `SELECT record FROM {groups} WHERE id LIKE $1`, start+"%"), func(g *groupRecord) bool {
-		return !t.scope.hasGroup(t, g)
-	})
+	found := queryRecords[groupRecord](t, `SELECT record FROM {groups} WHERE id LIKE $1`, start+"%")
+	found = slices.DeleteFunc(found, func(g *groupRecord) bool { return !t.scope.hasGroup(t, g) })
 	switch len(found) {
 	case 0:
 		return nil, errorf(ErrNotFound, "there is no group %s: see holdfast groups", start)

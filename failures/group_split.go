@@ -149,7 +149,8 @@ func (g *Group) Label() string {
 	if g.PartBy != "" {
 		return g.Headline
 	}
-	return g.filledTitle(false)
+	const withShared = false
+	return g.filledTitle(withShared)
 }
 
 // hasOneValue reports whether g is a part of a split by a field, and no other group was joined to it. All its messages

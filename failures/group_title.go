@@ -13,7 +13,10 @@ import (
 // people. It fills in the values that help, and masks the words that the policy hides.
 
 // headline returns the title for [Group].Headline.
-func (g *Group) headline() string { return g.filledTitle(true) }
+func (g *Group) headline() string {
+	const withShared = true
+	return g.filledTitle(withShared)
+}
 
 // filledTitle puts values back into the title, at a # that has had only one value. It does so if that value is part of
 // a type's name. With withShared, it also does so if more than one failure has had the value.

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
@@ -195,7 +194,8 @@ func (s *incidentState) visible(t *tx, judged map[string]bool) (all []incident.I
 		if e.Kind == incident.BrokerLost || e.Kind == incident.WebhookFailing {
 			e.Sources = slices.DeleteFunc(e.Sources, func(in incident.Source) bool { return !t.scope.has(Source(in)) })
 		}
-		if t.scope.hasIncident(&e.Incident) && e.ClearSince.IsZero() && !e.IsReport() {
+		isOngoingProblem := e.ClearSince.IsZero() && !e.IsReport()
+		if t.scope.hasIncident(&e.Incident) && isOngoingProblem {
 			e.NotDue = e.Pending
 			e.IsEvidence = e.PartOf != "" && !e.OfConsumer()
 			e.Unchecked = e.OfQueue() && !judged[e.Key]
@@ -215,29 +215,4 @@ func (s *queueScope) hasIncident(in *incident.Incident) bool {
 		return true
 	}
 	return len(in.Sources) > 0 && s.hasAll(sourcesOfIncident(in))
-}
-
-// brakeSigns collects what a batch of messages shows about brakes. A consumer's brake pauses it when most messages
-// fail, and leaves a header on the messages that it parks around that time. The last such sign of each source queue is
-// kept.
-type brakeSigns map[Source]incident.BrakeSign
-
-func (signs brakeSigns) add(grouper *messageGrouper, b *bin, m *parsedMessage) {
-	if c := m.Capture; c != nil && c.Brake != "" && c.Reason != "" {
-		signs[grouper.sourceOf(m)] = incident.BrakeSign{At: m.failedAt.UTC(), Group: grouper.group(b.group).Root, On: c.Brake == broker.BrakeOn}
-	}
-}
-
-func (signs brakeSigns) save(t *tx) {
-	if len(signs) == 0 {
-		return
-	}
-	brakes := loadSettings[incident.Brakes](t, failuredb.SettingBrakes)[failuredb.SettingBrakes]
-	if brakes == nil {
-		brakes = incident.Brakes{}
-	}
-	for in, sign := range signs {
-		brakes.Add(incident.Source(in), sign, t.Now)
-	}
-	t.SaveSetting(failuredb.SettingBrakes, brakes)
 }

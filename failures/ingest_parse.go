@@ -41,9 +41,9 @@ const batchesPerTurn = 16
 // groupBatches groups up to [batchesPerTurn] batches, and reports whether there was something to do. cursor and end
 // name two counters: the number that was reached, and the last number to group. It parses the next batch while the
 // database writes this one.
-func groupBatches(ctx context.Context, db database, cursor, end string, afterBatch func()) (bool, error) {
+func groupBatches(ctx context.Context, db database, cursor, end string, afterBatch func()) (hadWork bool, _ error) {
 	batch, err := parseBatch(ctx, db, cursor, end, 0)
-	found := batch != nil
+	hadWork = batch != nil
 	for n := 1; batch != nil && err == nil; n++ {
 		var next *parsedBatch
 		var parsing sync.WaitGroup
@@ -61,7 +61,7 @@ func groupBatches(ctx context.Context, db database, cursor, end string, afterBat
 		}
 		batch = next
 	}
-	return found, err
+	return hadWork, err
 }
 
 // parsedBatch is the messages with the numbers from after+1 to upTo, and their part of the search index.

@@ -91,7 +91,9 @@ func (m *parsedMessage) beganAt() time.Time {
 		return m.failedAt
 	}
 	// The headers have the first error in a shorter form, so shorten the last one alike before comparing their groups.
-	if c.FirstError != c.Error && fingerprint.ID(c.FirstError) != fingerprint.ID(broker.CutText(fingerprint.CauseWithin(c.Error, maxLine), maxLine)) {
+	shortened := func(text string) string { return broker.CutText(fingerprint.CauseWithin(text, maxLine), maxLine) }
+	hadSameError := c.FirstError == c.Error || fingerprint.ID(c.FirstError) == fingerprint.ID(shortened(c.Error))
+	if !hadSameError {
 		return m.failedAt
 	}
 	return c.FirstFailedAt

@@ -81,7 +81,8 @@ func (w *incidentWatcher) answerQuestions(ctx context.Context, questions []incid
 // the server has a mirror.
 func (nt *notificationTexts) sampleErrors(ctx context.Context, e *incident.Entry, kind string, newest int64) (sample errorSample) {
 	newest = min(max(newest, 1), maxSampledDeadLetters)
-	if kind != incident.Held && nt.mirror != nil && len(e.DeadLetterQueues) > 0 {
+	areOnBroker := len(e.DeadLetterQueues) > 0
+	if kind != incident.Held && nt.mirror != nil && areOnBroker {
 		return nt.mirror.sampleErrors(ctx, e, newest)
 	}
 	var rules redact.Rules
@@ -89,7 +90,7 @@ func (nt *notificationTexts) sampleErrors(ctx context.Context, e *incident.Entry
 	err := nt.db.read(ctx, "reading titles", func(t *tx) error {
 		rules = loadPolicy(t).Hide.rules()
 		secrets = secretRule(t)
-		if kind != incident.Held && len(e.DeadLetterQueues) == 0 {
+		if kind != incident.Held && !areOnBroker {
 			sample = sampleStoredErrors(t, e, newest)
 		}
 		return nil

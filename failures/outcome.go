@@ -2,7 +2,6 @@ package failures
 
 import (
 	"cmp"
-	"math"
 	"sync"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -61,7 +60,6 @@ func recoverReplayID(t *tx, failed *parsedMessage) string {
 	if !ok {
 		return ""
 	}
-	const allSegments = math.MaxInt32
 	seqs, _ := lookUpTerms(t, []searchindex.Term{term}, failed.seq, allSegments)
 	for _, m := range loadStates(t, seqs[:min(len(seqs), maxCandidateOriginals)]) {
 		if !oneOf(m.state, Sent, NoNews) {

@@ -50,8 +50,11 @@ func (o *outcomeTracker) watchSilence(ctx context.Context) error {
 	var plans []*planRecord
 	err := o.store.db.read(ctx, "looking for finished plans", func(t *tx) error {
 		plans = slices.DeleteFunc(latestPlans(t), func(p *planRecord) bool {
-			elsewhere := slices.ContainsFunc(p.Targets, func(t Target) bool { return t.Broker != o.Name })
-			return elsewhere || !p.trial().awaitsSilence(t.Now) || p.trial().undrainedFailureQueue(t) != ""
+			usesOtherBroker := slices.ContainsFunc(p.Targets, func(t Target) bool { return t.Broker != o.Name })
+			if usesOtherBroker || !p.trial().awaitsSilence(t.Now) {
+				return true
+			}
+			return p.trial().undrainedFailureQueue(t) != "" // a failed copy would go unnoticed there
 		})
 		return nil
 	})

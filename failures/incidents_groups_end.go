@@ -1,0 +1,119 @@
+package failures
+
+import (
+	"slices"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/incident"
+)
+
+// This file ends the incident of a group (see incidents_groups.go) once the group is emptied: none of its messages
+// waits for a person, or for the outcome of a replay. Start at [incidentState.clearEmptied].
+
+// clearEmptied clears the incidents whose groups have no unfinished messages, and records those groups as emptied.
+// remaining has the groups that do have some. An incident stays if a join or a split has moved its messages to one of
+// those, or if new failures of its queues may not have been grouped yet.
+func (s *incidentState) clearEmptied(t *tx, gone []*incident.Entry, remaining []Group, now time.Time) {
+	if len(gone) == 0 {
+		return
+	}
+	var ids []string
+	for _, e := range gone {
+		ids = append(ids, e.Group)
+	}
+	for i := range remaining {
+		ids = append(ids, remaining[i].ID)
+	}
+	records := groupsByID(t, ids)
+	unseen := unseenSources(t)
+	for _, e := range gone {
+		sources := sourcesOfIncident(&e.Incident)
+		moved := slices.ContainsFunc(remaining, func(g Group) bool {
+			hasMessagesIn := func(source Source) bool { return g.Spans[source] != Span{} }
+			return records[e.Group].continuesIn(records[g.ID]) && slices.ContainsFunc(sources, hasMessagesIn)
+		})
+		mayHaveNewFailures := slices.ContainsFunc(sources, func(source Source) bool { return unseen[source] })
+		if moved || mayHaveNewFailures {
+			continue
+		}
+		ended := s.Clear(e.Key, now)
+		if ended {
+			countSilent(t, e)
+			s.emptied = append(s.emptied, emptiedGroup{e.Group, e.Team, lastFailure(t, e.Group, e.Team)})
+		}
+	}
+}
+
+// continuesIn reports whether messages of g are listed under other. That is so if other is the root of g, to which g
+// was joined, or if a split of g has made it.
+func (g *groupRecord) continuesIn(other *groupRecord) bool {
+	if g == nil || other == nil {
+		return false
+	}
+	wasSplit := g.Split > 0 || g.ByField != nil
+	isPart := wasSplit && other.WholeTitle == g.unsplitTitle()
+	return other.ID == g.Root || isPart
+}
+
+// unseenSources returns the queues whose newest failures may not have reached a group, because grouping is behind or
+// their drain fails.
+func unseenSources(t *tx) map[Source]bool {
+	oldest := oldestUnread(t)
+	behind := !oldest.IsZero() && t.Now.Sub(oldest) > notifyPollInterval
+	drainFails := map[int64]bool{}
+	for _, p := range loadDrainedQueues(t) {
+		drainFails[p.id] = p.Drained && p.Trouble != ""
+	}
+	unseen := map[Source]bool{}
+	for _, known := range t.knownSources() {
+		if behind || drainFails[known.place] {
+			unseen[known.Source] = true
+		}
+	}
+	return unseen
+}
+
+// lastFailure returns when a group has last failed in the queues of a team.
+func lastFailure(t *tx, group, team string) (last time.Time) {
+	for _, b := range binsOfGroups(t, group) {
+		if t.teamOf(b.source()) == team && b.lastAt.After(last) {
+			last = b.lastAt
+		}
+	}
+	return last
+}
+
+// countSilent notes in an ended incident how many of its replayed messages have no reported outcome, so that the
+// notification of its end claims no success for them. It leaves out those that got their state before the incident
+// began.
+func countSilent(t *tx, e *incident.Entry) {
+	ids := queryColumn[string](t, `SELECT DISTINCT g.root FROM {tallies} t JOIN {bins} b ON b.id = t.bin JOIN {groups} g ON g.id = b.group_id
+		WHERE t.state IN ('sent', 'no_news') AND t.n > 0`)
+	records := groupsByID(t, append(ids, e.Group))
+	for _, id := range ids {
+		if id != e.Group && !records[e.Group].continuesIn(records[id]) {
+			continue
+		}
+		for plan, n := range silentByPlan(t, id, e.Team, e.Since) {
+			if p, err := findPlan(t, plan); err == nil && p.Quiet {
+				e.Quiet += n
+			} else {
+				e.Unreported += n
+			}
+		}
+	}
+}
+
+// silentByPlan counts a team's replayed messages of a group that have no outcome, by plan. It counts those whose state
+// has changed since a time.
+func silentByPlan(t *tx, group, team string, since time.Time) map[int64]int64 {
+	counts := map[int64]int64{}
+	var plan, n int64
+	for _, b := range binsOfGroups(t, group) {
+		if t.teamOf(b.source()) == team {
+			t.Each(`SELECT plan_id, count(*) FROM {states} WHERE bin = $1 AND state IN ('sent', 'no_news') AND changed_at >= $2 GROUP BY plan_id`,
+				sqlArgs{b.id, microsOf(since)}, sqlArgs{&plan, &n}, func() { counts[plan] += n })
+		}
+	}
+	return counts
+}

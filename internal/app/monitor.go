@@ -13,12 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/store"
-	"github.com/holdfast-mq/holdfast/telemetry"
 )
-
-// maxResultAge is how long the last metrics are still reported while the broker does not answer. A gap in a metric
-// would restart the timer of an alert that waits for five minutes.
-const maxResultAge = 5 * time.Minute
 
 // BrokerMonitorConfig configures a [BrokerMonitor].
 type BrokerMonitorConfig struct {
@@ -198,30 +193,4 @@ func (m *BrokerMonitor) lastResult() pollResult {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.latest
-}
-
-// Metrics returns the metrics of the last successful poll. If the broker stops answering, they stay for maxResultAge.
-func (m *BrokerMonitor) Metrics() telemetry.BrokerLook {
-	last := m.lastResult()
-	metrics := telemetry.BrokerLook{ExaminedAt: last.readAllAt}
-	if last.facts == nil {
-		return metrics
-	}
-	if last.err != nil && time.Since(last.facts.Now) > maxResultAge {
-		return metrics
-	}
-	hasUsableSurvey := last.facts.Broker != nil && !last.access.readNone
-	brokerAnswered := last.facts.RabbitMQ != nil || hasUsableSurvey
-	metrics.Up = last.err == nil && brokerAnswered
-	switch {
-	case last.facts.RabbitMQ != nil:
-		metrics.Queues = queueMetrics(last.facts)
-		metrics.Nodes = nodeMetrics(last.facts)
-		metrics.Blocked = blockedConnections(last.facts)
-		metrics.Parked = m.oldestAges.ages(last.facts, time.Now())
-	case last.facts.Broker != nil:
-		metrics.Queues = surveyMetrics(last.facts.Broker)
-	}
-	metrics.Findings = countFindings(last.report)
-	return metrics
 }

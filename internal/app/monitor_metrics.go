@@ -2,6 +2,7 @@ package app
 
 import (
 	"strings"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/doctor/management"
@@ -10,6 +11,37 @@ import (
 
 // These functions turn the doctor's facts into the structs from which package telemetry exports its metrics. That
 // package calls such a snapshot a "look".
+
+// maxResultAge is how long the last metrics are still reported while the broker does not answer. A gap in a metric
+// would restart the timer of an alert that waits for five minutes.
+const maxResultAge = 5 * time.Minute
+
+// Metrics returns the metrics of the last successful poll. If the broker stops answering, they stay for maxResultAge.
+func (m *BrokerMonitor) Metrics() telemetry.BrokerLook {
+	last := m.lastResult()
+	metrics := telemetry.BrokerLook{ExaminedAt: last.readAllAt}
+	if last.facts == nil {
+		return metrics
+	}
+	if last.err != nil && time.Since(last.facts.Now) > maxResultAge {
+		return metrics
+	}
+	// Other brokers than RabbitMQ give a survey: their driver's status report about the queues.
+	hasUsableSurvey := last.facts.Broker != nil && !last.access.readNone
+	brokerAnswered := last.facts.RabbitMQ != nil || hasUsableSurvey
+	metrics.Up = last.err == nil && brokerAnswered
+	switch {
+	case last.facts.RabbitMQ != nil:
+		metrics.Queues = queueMetrics(last.facts)
+		metrics.Nodes = nodeMetrics(last.facts)
+		metrics.Blocked = blockedConnections(last.facts)
+		metrics.Parked = m.oldestAges.ages(last.facts, time.Now())
+	case last.facts.Broker != nil:
+		metrics.Queues = surveyMetrics(last.facts.Broker)
+	}
+	metrics.Findings = countFindings(last.report)
+	return metrics
+}
 
 func queueMetrics(f *doctor.Facts) []telemetry.QueueLook {
 	metrics := make([]telemetry.QueueLook, 0, len(f.RabbitMQ.Queues))

@@ -13,7 +13,6 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
@@ -21,9 +20,6 @@ const (
 	// topologyTimeout bounds a request to the management API, and topologyCacheTTL is how long all queues share its
 	// answer.
 	topologyTimeout, topologyCacheTTL = 10 * time.Second, 30 * time.Second
-
-	// checkSampleSize is how many messages of a queue `serve --check` browses.
-	checkSampleSize = 10
 
 	// nearSQSLimitBytes is the size of a body from which a parked copy on SQS may have had no room for the failure
 	// headers.
@@ -183,50 +179,6 @@ func (g *drainGuard) refused() (names []string) {
 	}
 	slices.Sort(names)
 	return names
-}
-
-// check makes the checks of drain for `serve --check`, and takes no message. It browses the first messages only where
-// that has no side effect, such as counting as a delivery.
-func (g *drainGuard) check(ctx context.Context, queue string, say func(string, ...any)) error {
-	q, err := g.admit(ctx, g.watchConsumers(queue))
-	if errors.Is(err, errUnknownConsumer) {
-		say("%s has a consumer, which may be a serve: this one will wait until it has gone", queue)
-		return nil
-	}
-	if err != nil || !q.Evidence.NeedsRecord() {
-		return err
-	}
-	depth, err := readcost.Inspect(ctx, g.driver, queue)
-	hasMessages := err == nil && depth.Messages > 0
-	if hasMessages && depth.Cost(ctx, readcost.AnyQueue).LeavesNoTrace() {
-		_, err := g.broker.Sift(ctx, queue, broker.SiftOptions{Limit: min(checkSampleSize, depth.Messages)}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
-			return broker.Action{}, g.checkMessage(q, m)
-		})
-		if !errors.Is(err, broker.ErrUnsupported) {
-			return err
-		}
-	}
-	if g.served.isDeadLetters(queue) {
-		say("nothing shows that %s is a dead-letter queue: serve will stop at the first message there that has no record of a failure", queue)
-	}
-	return nil
-}
-
-// reportLeftOut warns, for `serve --check`, of dead-letter queues that belong to a queue in the configuration, but are
-// not among drained. It returns their names.
-func (g *drainGuard) reportLeftOut(ctx context.Context, drained []string, say func(string, ...any)) (reported []string) {
-	for _, source := range g.served.Queues {
-		listing := g.catalog().Of(ctx, source.Name)
-		g.catalog().Search(ctx, &listing)
-		for _, q := range listing.Kept() {
-			isLeftOut := listing.Source != "" && !slices.Contains(drained, q.Name)
-			if isLeftOut && hasDeadLetters(ctx, g.catalog(), q) {
-				say("warning: serve leaves the dead letters of %s in %s: to take them, list that queue under dead_letters", source.Name, q.Name)
-				reported = append(reported, q.Name)
-			}
-		}
-	}
-	return reported
 }
 
 // catalog returns the cached catalog of the broker's queues, or a new one if that is too old.

@@ -2,40 +2,29 @@ package app
 
 import (
 	"context"
-	"errors"
 	"log/slog"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/operations/findings"
-	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 const (
 	queueWatchInterval = 15 * time.Second // the interval at which the failure store's server polls the watches
 	queueWatchTimeout  = 15 * time.Second // for the questions about one queue
-
-	// limitsLifetime is how long the limits of a queue that can be paused, such as its TTL, are reused. They decide
-	// whether a pause is safe.
-	limitsLifetime = time.Minute
-
-	// unwellLimitsLifetime is the same for a queue that may raise an alarm. Its limits only add a sentence to the alarm.
-	unwellLimitsLifetime = 10 * time.Minute
 )
 
 // queueWatch collects the numbers of one broker's work queues, such as their backlog and consumers. From those, the
 // failure store's server judges each queue's state, and raises alarms.
 //
 // [surveyQueues] has the steps of one poll. serve_queue_choice.go chooses the queues, serve_queue_poll.go counts them,
-// and serve_queue_dead_letters.go adds their dead letters.
+// serve_queue_limits.go looks up their limits, and serve_queue_dead_letters.go adds their dead letters.
 type queueWatch struct {
 	console.Broker // its Look returns the doctor's last poll
 	settings       watchSettings
@@ -131,39 +120,6 @@ func (s *Site) watchQueues() {
 	})
 }
 
-// isUnreachable reports whether serve has lost sight of the broker. That takes two things: none of its work queues in
-// polled has a number, and something shows that the broker or the login fails.
-func (w *queueWatch) isUnreachable(polled []incident.Queue) bool {
-	answered := slices.ContainsFunc(polled, func(q incident.Queue) bool {
-		return q.Broker == w.Name && q.Ready != incident.Unknown && !q.KeepsDeadLetters
-	})
-	if answered {
-		return false
-	}
-	if w.connectionLost || w.cannotListQueues() {
-		return true
-	}
-	refused := slices.ContainsFunc(polled, func(q incident.Queue) bool { return q.Broker == w.Name && q.Trouble == incident.Refused })
-	return w.onlyWatches && refused
-}
-
-// cannotListQueues reports whether a serve that only watches has failed to list the broker's queues. Other serves
-// notice a lost broker when they fail to take messages from it, but this one takes none.
-func (w *queueWatch) cannotListQueues() bool {
-	look := w.Look()
-	polledWithoutAPI := look.Facts != nil && look.Facts.RabbitMQ == nil
-	managementAPIFails := look.VHost != "" && (look.Err != nil || polledWithoutAPI)
-	listFails := w.names.err != nil || managementAPIFails
-	return w.onlyWatches && listFails
-}
-
-// hasLost reports whether one of the server's tasks, such as a drain, cannot connect or log in to the broker.
-func hasLost(server *failures.Server, brokerName string) bool {
-	return slices.ContainsFunc(server.TaskErrors(), func(t failures.TaskError) bool {
-		return t.Broker == brokerName && (errors.Is(t.Err, broker.ErrUnreachable) || errors.Is(t.Err, broker.ErrCredentials))
-	})
-}
-
 // surveyQueues polls all watches concurrently, and returns their queues together with the doctor's findings. failed are
 // the work queues of which the store has failed messages.
 func surveyQueues(ctx context.Context, store *failures.Store, watches []*queueWatch, failed []incident.Source) incident.Survey {
@@ -227,36 +183,5 @@ func (w *queueWatch) noteNew(all []incident.Queue, look console.Look) {
 	}
 	for name := range listedQueues(look) { // also unwatched ones, which may be recognised as work queues later
 		w.seen[name] = true
-	}
-}
-
-// addLimits looks up the limits, such as a TTL, of the queues that can be paused or may raise an alarm. They are
-// stored, so that a command with only the database can tell whether a pause would lose messages, and an alarm can say
-// what the broker will delete.
-func (w *queueWatch) addLimits(ctx context.Context, all []incident.Queue, stored storedQueues, look console.Look) {
-	ctx, cancel := context.WithTimeout(ctx, queueWatchTimeout/2)
-	defer cancel()
-	listed := listedQueues(look)
-	maps.DeleteFunc(w.limitsAt, func(name string, at time.Time) bool {
-		lifetime := unwellLimitsLifetime
-		if slices.Contains(stored.controlled, name) {
-			lifetime = min(lifetime, max(limitsLifetime, w.holdInterval)) // less often where requests cost money
-		}
-		return time.Since(at) > lifetime
-	})
-	for i, q := range all {
-		// A lookup counts as a use, and would keep a queue with x-expires from expiring.
-		wouldBeKeptAlive := listed[q.Queue] != nil && expires(listed[q.Queue])
-		wantedForAlarm := slices.Contains(stored.unwell, q.Queue) && q.Ready != incident.Unknown && !wouldBeKeptAlive
-		wanted := slices.Contains(stored.controlled, q.Queue) || wantedForAlarm
-		if _, current := w.limitsAt[q.Queue]; current || q.Trouble == incident.Unreachable || !wanted {
-			continue
-		}
-		limits := queues.GatherForPause(ctx, w.Driver, w.Rules, q.Queue)
-		if ctx.Err() != nil {
-			return
-		}
-		all[i].Limits = limits
-		w.limitsAt[q.Queue] = time.Now()
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/internal/connection/rotation"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
 // Succeed prepares svc, which has opened nothing yet, to replace previous when serve reloads its configuration. svc
@@ -43,6 +44,17 @@ func (svc *StoreService) Succeed(previous *StoreService) error {
 	}
 	svc.inherited = &StoreService{brokers: maps.Clone(previous.brokers), databases: maps.Clone(previous.databases)}
 	return nil
+}
+
+// Unopened returns a new service with svc's configuration, which can replace it by [StoreService.Succeed]. It does not
+// read the file again, which may be a pipe or have a mistake by now.
+func (svc *StoreService) Unopened() *StoreService {
+	c := *svc.Config
+	c.Brokers = nil
+	for _, b := range svc.Config.entries() {
+		c.Brokers = append(c.Brokers, b.unopened())
+	}
+	return &StoreService{Config: &c, Open: svc.Open, OpenStore: svc.OpenStore, Files: svc.Files, ForgetHeaders: dlqformat.Use(c.Headers)}
 }
 
 // keepRotated sets *url back to was if only the login has rotated, and the open client already follows that rotation.

@@ -12,7 +12,6 @@ import (
 
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
-	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
 // virtualHostList has the virtual hosts on the cluster of one entry with the setting virtual_hosts, as the management
@@ -106,17 +105,6 @@ func (s *Site) AwaitVirtualHosts(ctx context.Context, every, timeout time.Durati
 		}
 	}
 	return false
-}
-
-// Unopened returns a new service with svc's configuration, which can replace it by [StoreService.Succeed]. It does not
-// read the file again, which may be a pipe or have a mistake by now.
-func (svc *StoreService) Unopened() *StoreService {
-	c := *svc.Config
-	c.Brokers = nil
-	for _, b := range svc.Config.entries() {
-		c.Brokers = append(c.Brokers, b.unopened())
-	}
-	return &StoreService{Config: &c, Open: svc.Open, OpenStore: svc.OpenStore, Files: svc.Files, ForgetHeaders: dlqformat.Use(c.Headers)}
 }
 
 // logFoundHosts logs the virtual hosts that were added or dropped since the previous site, which may be nil.

@@ -16,7 +16,7 @@ var rowsOfReaders = map[string]string{
 	"failures/notification_errors.go":             "serve",
 	"internal/app/gather_loops.go":                "doctor",
 	"internal/app/monitor_oldest_age.go":          "serve",
-	"internal/app/serve_drain_guard.go":           "serve-check",
+	"internal/app/serve_drain_guard_check.go":     "serve-check",
 	"internal/cli/browsecmd/parked_scan.go":       "parked parked-by-name parked-from",
 	"internal/cli/browsecmd/peek.go":              "peek peek-csv",
 	"internal/cli/browsecmd/show.go":              "show",

@@ -2,6 +2,7 @@ package movecmd
 
 import (
 	"context"
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -68,7 +69,7 @@ func discard(ctx context.Context, r *cmdutil.Runtime, f *discardFlags, operands 
 	}
 
 	// If a failure store has the messages, a plan discards them.
-	run := moveRun{Runtime: r, pastVerb: "discarded", irreversible: true, exactCount: f.dryRun, isDryRun: f.dryRun}
+	run := moveRun{Runtime: r, pastVerb: "discarded"}
 	plan, err := preparePlan(ctx, session, f.planRequest(session.Queues.Named.Sources))
 	if err != nil {
 		return run.ensureJSONResult(err)
@@ -79,20 +80,20 @@ func discard(ctx context.Context, r *cmdutil.Runtime, f *discardFlags, operands 
 
 	// Count the messages on the broker, and show them.
 	findHeld(ctx, session, &f.selector, "discard").Print(r)
-	steps, goal, err := run.prepareSteps(ctx, searchOnBroker(session), &f.selector, "")
+	counted, err := f.newCounter(session).countAll(ctx)
 	if err != nil {
 		return run.ensureJSONResult(err)
 	}
 	if f.dryRun {
-		return run.printDryRun(steps, "would discard")
+		return printDiscardDryRun(r, counted)
 	}
 
 	// Ask, remove them, and print the result.
-	if err := confirmDiscard(ctx, r, steps, goal); err != nil {
+	if err := confirmDiscard(ctx, r, counted); err != nil {
 		return run.ensureJSONResult(err)
 	}
 	checker := removalChecker(session)
-	err = run.runSteps(steps, func(place triage.Place, bounds triage.Bounds) (triage.Outcome, error) {
+	err = counted.run(&run, func(place triage.Place, bounds triage.Bounds) (triage.Outcome, error) {
 		return checker.Discard(ctx, session.Driver, place, bounds)
 	})
 	if err != nil {
@@ -101,22 +102,48 @@ func discard(ctx context.Context, r *cmdutil.Runtime, f *discardFlags, operands 
 	return session.Coverage.CheckComplete()
 }
 
-// confirmDiscard asks before so many messages are removed. Other commands go ahead where there is no terminal, but a
-// discard cannot be undone, so a script must give --yes.
-func confirmDiscard(ctx context.Context, r *cmdutil.Runtime, steps []moveStep, messages int) error {
-	if messages == 0 {
+// newCounter returns a strict counter, because a discard on a broker cannot be undone. For example, of several messages
+// with one id, it would remove the first, which may be the wrong one.
+func (f *discardFlags) newCounter(session *queuesession.Session) *stepCounter {
+	return &stepCounter{
+		search:          searchOnBroker(session),
+		selector:        &f.selector,
+		style:           previewStyle{showsGroups: true, isResult: f.dryRun},
+		removes:         true,
+		countIsResult:   f.dryRun,
+		pinsWhileAsking: true,
+		ambiguousID:     func(queue string) error { return ambiguousIDError("discarded", queue) },
+	}
+}
+
+func printDiscardDryRun(r *cmdutil.Runtime, counted moveSteps) error {
+	would := triage.Outcome{Total: counted.hidden, Moved: counted.expected}
+	for _, step := range counted.steps {
+		would.Total += step.total
+	}
+	if r.JSON() {
+		return r.EmitJSON(resultLine{Type: "result", Verb: "discarded", DryRun: true, Outcome: would, Kept: would.Total})
+	}
+	_, err := fmt.Fprintf(r.Stdout, "dry run: would discard %d of %d; nothing was discarded\n", would.Moved, would.Total)
+	return err
+}
+
+// confirmDiscard asks before the messages are removed. A replay goes ahead where there is no terminal, but a discard
+// cannot be undone, so a script must give --yes.
+func confirmDiscard(ctx context.Context, r *cmdutil.Runtime, counted moveSteps) error {
+	if counted.expected == 0 {
 		return nil
 	}
 	if !r.Yes && !r.StdinTerminal {
 		return cmdutil.Usagef("nothing was discarded: there is no terminal to ask for confirmation, so give --yes")
 	}
 	var losing []string
-	for _, step := range steps {
+	for _, step := range counted.steps {
 		if step.expected > 0 {
 			losing = append(losing, step.Queue)
 		}
 	}
-	return r.Confirm(ctx, "Discard %s from %s? This cannot be undone.", textfmt.Count(messages, "message"), strings.Join(losing, ", "))
+	return r.Confirm(ctx, "Discard %s from %s? This cannot be undone.", textfmt.Count(counted.expected, "message"), strings.Join(losing, ", "))
 }
 
 // planRequest describes the same discard for messages that are in a failure store.

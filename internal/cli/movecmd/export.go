@@ -15,7 +15,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
-	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -96,7 +95,7 @@ func (f *exportFlags) exportAndRemove(ctx context.Context, session *queuesession
 		return plan.run(ctx)
 	}
 	findHeld(ctx, session, &f.selector, exportAndRemoveVerb).Print(session.Runtime)
-	return f.scanAndWrite(ctx, session, &run, "removing, once they are on disk,")
+	return f.scanAndWrite(ctx, session, &run)
 }
 
 // exportAndKeep scans the queues, also those in a store's database. If the store is behind a console, it lets the console
@@ -109,7 +108,7 @@ func (f *exportFlags) exportAndKeep(ctx context.Context, session *queuesession.S
 	if selected == "" {
 		findHeld(ctx, session, &f.selector, "export").Print(session.Runtime)
 		run := moveRun{Runtime: session.Runtime, pastVerb: "exported", readOnly: true}
-		return f.scanAndWrite(ctx, session, &run, "writing")
+		return f.scanAndWrite(ctx, session, &run)
 	}
 	if err := f.exportStored(ctx, session.Broker.Store, selected); err != nil {
 		return err
@@ -140,13 +139,26 @@ func (f *exportFlags) planRequest(sources []string) planRequest {
 	}
 }
 
-// scanAndWrite counts the messages, and then writes them. doing is the verb with which it announces each queue.
-func (f *exportFlags) scanAndWrite(ctx context.Context, session *queuesession.Session, run *moveRun, doing string) error {
-	steps, goal, err := run.prepareSteps(ctx, searchWithStore(session), &f.selector, doing)
-	if err == nil && goal == 0 {
-		noteNothingToExport(session, steps)
+func (f *exportFlags) newCounter(session *queuesession.Session) *stepCounter {
+	doing := "writing"
+	if f.remove {
+		doing = "removing, once they are on disk,"
+	}
+	return &stepCounter{
+		search:   searchWithStore(session),
+		selector: &f.selector,
+		removes:  f.remove,
+		announce: func(queue, count string) { session.Runtime.Notef("%s: %s %s failed messages", queue, doing, count) },
+	}
+}
+
+// scanAndWrite counts the messages, and then writes them.
+func (f *exportFlags) scanAndWrite(ctx context.Context, session *queuesession.Session, run *moveRun) error {
+	counted, err := f.newCounter(session).countAll(ctx)
+	if err == nil && counted.expected == 0 {
+		noteNothingToExport(session, counted.steps)
 	} else if err == nil {
-		err = f.write(ctx, session, run, steps, goal)
+		err = f.write(ctx, session, run, counted)
 	}
 	if f.file != "" { // Otherwise stdout has the messages, and a result line would spoil the export.
 		err = run.ensureJSONResult(err)
@@ -159,7 +171,7 @@ func (f *exportFlags) scanAndWrite(ctx context.Context, session *queuesession.Se
 
 // noteNothingToExport says so only if that is certain: every queue was read, and the filter could judge each message.
 func noteNothingToExport(session *queuesession.Session, steps []moveStep) {
-	if slices.ContainsFunc(steps, func(step moveStep) bool { return step.unchecked }) {
+	if slices.ContainsFunc(steps, func(step moveStep) bool { return step.hasUnchecked }) {
 		session.Coverage.Incomplete = true
 	}
 	if !session.Coverage.Incomplete {
@@ -168,27 +180,27 @@ func noteNothingToExport(session *queuesession.Session, steps []moveStep) {
 	}
 }
 
-func (f *exportFlags) write(ctx context.Context, session *queuesession.Session, run *moveRun, steps []moveStep, goal int) error {
+func (f *exportFlags) write(ctx context.Context, session *queuesession.Session, run *moveRun, counted moveSteps) error {
 	if f.remove {
-		if err := run.Confirm(ctx, "Export and remove %s?", textfmt.Count(goal, "message")); err != nil {
+		if err := run.Confirm(ctx, "Export and remove %s?", textfmt.Count(counted.expected, "message")); err != nil {
 			return err
 		}
 	}
 	onExported := run.Hiding().WatchExport()
-	for i, step := range steps {
-		steps[i].Exported = onExported
+	for i, step := range counted.steps {
+		counted.steps[i].Exported = onExported
 		if err := session.Broker.LogExport(ctx, step.Queue, step.expected); err != nil {
 			return err
 		}
 	}
 	if f.file == "" {
-		return writeToStdout(ctx, session, run, steps)
+		return writeToStdout(ctx, session, run, counted.steps)
 	}
 	out, err := cmdutil.CreatePrivateFile(f.file)
 	if err != nil {
 		return err
 	}
-	err = run.runSteps(steps, func(place triage.Place, bounds triage.Bounds) (triage.Outcome, error) {
+	err = counted.run(run, func(place triage.Place, bounds triage.Bounds) (triage.Outcome, error) {
 		return f.newChecker(session).Export(ctx, session.Broker, place, bounds, out, f.remove)
 	})
 	return errors.Join(err, out.Close())
@@ -201,18 +213,13 @@ func (f *exportFlags) newChecker(session *queuesession.Session) *moves.Checker {
 	return readingChecker(session)
 }
 
-// readingChecker is the checker of an export that removes nothing. It accepts messages that may be live work.
-func readingChecker(session *queuesession.Session) *moves.Checker {
-	return moves.New(moves.Config{Move: queues.Move{Kind: queues.Discard}, Driver: session.Driver})
-}
-
-// writeToStdout is [moveRun.runSteps] without progress or a result line, which would end up among the messages.
+// writeToStdout is [moveSteps.run] without progress or a result line, which would end up among the messages.
 func writeToStdout(ctx context.Context, session *queuesession.Session, run *moveRun, steps []moveStep) error {
 	var all triage.Outcome
 	for _, step := range steps {
 		const remove = false
 		outcome, err := readingChecker(session).Export(ctx, session.Broker, step.Place, step.Bounds, textfmt.TerminalJSON(run.Stdout), remove)
-		countMissing(&outcome, step.Bounds, step.expected, err)
+		addMissingAsGone(&outcome, step.Bounds, step.expected, err)
 		all.Add(outcome)
 		if err != nil {
 			return err

@@ -24,14 +24,11 @@ type moveRun struct {
 	replayID string // of a replay
 	from     string // where the messages wait; empty for several queues
 
-	irreversible bool // only the counted messages are moved, even without a filter
-	exactCount   bool // an estimate will not do
-	isDryRun     bool // of a discard, whose preview is then its result
-	readOnly     bool // the messages stay, so the next run begins with the same ones
-	fansOut      bool // a copy goes to every subscriber, so one that fails may still reach some
-	mayLeave     bool // the messages also leave by themselves
-	isPart       bool // the text has one result for all parts
-	byPosition   bool // a message is named by its position
+	readOnly   bool // the messages stay, so the next run begins with the same ones
+	fansOut    bool // a copy goes to every subscriber, so one that fails may still reach some
+	mayLeave   bool // the messages also leave by themselves
+	isPart     bool // the text has one result for all parts
+	byPosition bool // a message is named by its position
 
 	hidden int // messages that no scan can reach: see [queuesession.Coverage.Hidden]
 
@@ -41,7 +38,6 @@ type moveRun struct {
 	unlisted      bool           // more messages stay than it has named
 	failure       error          // the first refused permission, or else the last one
 	progress      *cmdutil.Progress
-	preview       *preview // once the count has begun
 }
 
 // maxListedMessages is how many messages of a kind the text output lists. JSON has all of them.
@@ -123,7 +119,8 @@ func (v *moveRun) finish(o triage.Outcome, err error) error {
 		v.progress.Clear()
 	}
 	stopped := errors.Is(err, context.Canceled)
-	if printErr := v.printOutcome(o, err); err == nil {
+	printErr := v.printOutcome(o, err)
+	if err == nil {
 		err = printErr
 	}
 	switch {

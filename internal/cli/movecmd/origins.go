@@ -103,3 +103,19 @@ func findIfHarmless(ctx context.Context, session *queuesession.Session, id strin
 	}
 	return triage.Find(ctx, session.Broker, triage.Place{Queue: from}, id)
 }
+
+// unknownOriginCount counts picked messages whose queue is not known. Whoever names a queue expects only its
+// messages, but in an error queue that services share, these may be anybody's.
+type unknownOriginCount int
+
+func (n *unknownOriginCount) add(m *broker.Stored) {
+	if !triage.OriginKnown(m) {
+		*n++
+	}
+}
+
+func (n *unknownOriginCount) warn(r *cmdutil.Runtime, p triage.Place) {
+	if *n > 0 && p.Of != "" {
+		r.Warnf("%s: this includes %s of unknown queues: if other services use it, too, pick yours with --header or --group", p.Queue, textfmt.Count(int(*n), "message"))
+	}
+}

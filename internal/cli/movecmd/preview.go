@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
@@ -23,20 +24,20 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// warnUnmatched warns if a filter has left out every message. That is no error, because scripts repeat filtered commands.
-func warnUnmatched(r *cmdutil.Runtime, queue string, s triage.Selection, o triage.Outcome) {
-	if !s.Empty() && o.Unmatched > o.Unchecked.Count && o.Moved+o.Refused+o.Failed+o.Gone+o.Left() == 0 {
-		r.Warnf("%s: the filter matches none of %s%s", queue, textfmt.Count(o.Unmatched-o.Unchecked.Count, "failed message"), queuesession.NoMatchHint(s))
-	}
-}
-
 // maxBodyInPreview is how many columns a preview gives to a body where the terminal does not limit them.
 const maxBodyInPreview = 200
+
+// previewStyle is how a command shows its preview.
+type previewStyle struct {
+	showsGroups bool // with one line for each group of messages that have failed for the same reason
+	isResult    bool // on stdout and not on stderr, because nothing else follows, as in a dry run
+}
 
 // preview says what a move takes: one line for each group, and for a selection also its first messages.
 type preview struct {
 	r         *cmdutil.Runtime
 	selection triage.Selection
+	isResult  bool                  // see [previewStyle]
 	groups    *groupblock.Collector // nil for a command that prints no groups
 	unread    []groupblock.Block    // the places that are only counted
 	examples  []string
@@ -51,9 +52,9 @@ type preview struct {
 	firstRefusal   string
 }
 
-func newPreview(r *cmdutil.Runtime, s triage.Selection, withGroups bool) *preview {
-	p := &preview{r: r, selection: s}
-	if withGroups {
+func newPreview(r *cmdutil.Runtime, s triage.Selection, style previewStyle) *preview {
+	p := &preview{r: r, selection: s, isResult: style.isResult}
+	if style.showsGroups {
 		p.groups = groupblock.NewCollector(r)
 	}
 	return p
@@ -132,7 +133,7 @@ func (p *preview) bodyOfCopy(m *broker.Stored) string {
 		message.Body = outgoing.FreshBody()
 	}
 	outgoing.Message = &message
-	e := hiding.Entry(&outgoing, triage.Detail{Body: true, Text: true, Bytes: 4 * maxBodyInPreview})
+	e := hiding.Entry(&outgoing, triage.Detail{Body: true, Text: true, Bytes: utf8.UTFMax * maxBodyInPreview})
 	text := cmp.Or(e.Decoded, e.BodyText)
 	if text == "" {
 		return "(" + textfmt.Count(len(message.Body), "byte") + ", not text)"
@@ -140,43 +141,42 @@ func (p *preview) bodyOfCopy(m *broker.Stored) string {
 	return render.Printable(strings.Join(strings.Fields(text), " "))
 }
 
-// output is stdout for a dry run, whose preview is its result.
-func (p *preview) output(isResult bool) io.Writer {
-	if isResult {
+func (p *preview) output() io.Writer {
+	if p.isResult {
 		return p.r.Stdout
 	}
 	return p.r.Stderr
 }
 
 // print says how the filter was understood, shows its first matches, and then the groups.
-func (p *preview) print(isResult bool) {
+func (p *preview) print() {
 	if p.r.JSON() {
 		return
 	}
-	if p.hasConditions() && (isResult || len(p.examples) > 0) {
+	if p.hasConditions() && (p.isResult || len(p.examples) > 0) {
 		p.r.Notef("selects %s", render.Printable(queuesession.FilterOf(p.selection).Describe(time.Now())))
-		p.printLines(isResult, p.examples)
+		p.printLines(p.examples)
 	}
 	if p.groups != nil {
 		blocks := append(p.groups.Blocks(), p.unread...)
-		_ = groupblock.PrintShort(&p.r.Printer, p.output(isResult), blocks) // the result line reports a closed output
+		_ = groupblock.PrintShort(&p.r.Printer, p.output(), blocks) // the result line reports a closed output
 	}
 }
 
-func (p *preview) printLines(isResult bool, lines []string) {
-	if isResult && p.r.JSON() {
+func (p *preview) printLines(lines []string) {
+	if p.isResult && p.r.JSON() {
 		return
 	}
 	for _, line := range lines {
-		fmt.Fprintln(p.output(isResult), line)
+		fmt.Fprintln(p.output(), line)
 	}
 }
 
 // printFirstBody prefers a body that looks like a wrapper, because the warning is about that one.
-func (p *preview) printFirstBody(isResult bool) {
+func (p *preview) printFirstBody() {
 	if body := cmp.Or(p.wrapperBody, p.firstBody); body != "" && !p.r.JSON() {
 		line := render.Truncate("first body: "+body, cmp.Or(p.r.TextWidth(), maxBodyInPreview))
-		p.printLines(isResult, []string{line})
+		p.printLines([]string{line})
 	}
 }
 
@@ -210,4 +210,13 @@ func isWorthPreview(session *queuesession.Session, queue string, depth broker.De
 	}
 	isCheap := !depth.Approximate && depth.Messages <= maxPreviewUnasked // Brokers with approximate counts bill each read.
 	return queuesession.CanAsk(session.Runtime) || isCheap
+}
+
+// warnUnmatched warns if a filter has left out every message. That is no error, because scripts repeat filtered commands.
+func warnUnmatched(r *cmdutil.Runtime, queue string, selection triage.Selection, o triage.Outcome) {
+	rejected := o.Unmatched - o.Unchecked.Count // The filter could not judge the unchecked ones.
+	mayMatch := o.Moved + o.Refused + o.Failed + o.Gone + o.Left()
+	if !selection.Empty() && rejected > 0 && mayMatch == 0 {
+		r.Warnf("%s: the filter matches none of %s%s", queue, textfmt.Count(rejected, "failed message"), queuesession.NoMatchHint(selection))
+	}
 }

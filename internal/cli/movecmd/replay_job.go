@@ -70,11 +70,11 @@ func newReplayJob(ctx context.Context, session *queuesession.Session, f *replayF
 	if err != nil {
 		return nil, err
 	}
-	const withGroups = true
+	style := previewStyle{showsGroups: true, isResult: f.dryRun}
 	return &replayJob{
 		Runtime: session.Runtime, session: session, flags: f, options: options, stored: stored,
 		search: searchOnBroker(session), checker: checker, watcher: watcher,
-		preview: newPreview(session.Runtime, options.Select, withGroups), expected: map[string]int{}, targets: targetCounts{},
+		preview: newPreview(session.Runtime, options.Select, style), expected: map[string]int{}, targets: targetCounts{},
 	}, nil
 }
 

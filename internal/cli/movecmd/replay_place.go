@@ -249,7 +249,7 @@ func (p *replayPart) send(ctx context.Context) error {
 	p.progress.Clear()
 	p.job.noteRemovedCopies(p, removed)
 	expired := max(outcome.Refused-p.expectedRefusals, 0) // since they were counted: they are not gone
-	countMissing(&outcome, p.options.Bounds, p.goal-expired, err)
+	addMissingAsGone(&outcome, p.options.Bounds, p.goal-expired, err)
 	return p.finish(outcome, err)
 }
 

@@ -24,15 +24,15 @@ func (j *replayJob) printPreview() {
 		j.Warnf("--to origin: every subscriber of those exchanges gets the messages again, not only this queue. " +
 			"This queue gets them only if it is bound with the keys below")
 	}
-	j.preview.print(j.flags.dryRun)
+	j.preview.print()
 	if names := j.foundDeadLetterQueues(); len(names) > 0 {
 		j.Notef("this takes the dead letters in %s", render.Printable(strings.Join(names, ", ")))
 	}
 	if goal > 0 && !j.goesOnlyToNamedQueue() {
-		j.preview.printLines(j.flags.dryRun, j.targets.lines())
+		j.preview.printLines(j.targets.lines())
 	}
 	if j.isForAPerson() && j.checker.Change == nil {
-		j.preview.printFirstBody(j.flags.dryRun)
+		j.preview.printFirstBody()
 	}
 	j.preview.warnOfWrappers()
 	j.describeRefusals(goal)

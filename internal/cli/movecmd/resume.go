@@ -96,29 +96,28 @@ func (f *resumeFlags) resumeOnBroker(ctx context.Context, session *queuesession.
 	}
 	session.Coverage.RecordOtherReaders(p.Queue, 0).Print(r)
 	v := moveRun{Runtime: r, pastVerb: "resumed", hidden: session.Coverage.Hidden(p.Queue)}
-	bounds := triage.Bounds{Select: selection, Limit: f.pick.Limit, Window: triage.WindowOf(depth), Rate: f.rate}
 	if depth.Empty() && len(selection.IDs) == 0 {
 		return v.finish(triage.Outcome{}, nil)
 	}
-	v.preview = newPreview(r, selection, false)
-	found, err := v.countMatching(ctx, b, p, depth, &bounds)
-	if err != nil {
+	step := moveStep{Place: p, Bounds: triage.Bounds{Select: selection, Limit: f.pick.Limit, Window: triage.WindowOf(depth), Rate: f.rate}}
+	preview := newPreview(r, selection, previewStyle{})
+	if _, err := step.count(ctx, b, depth, preview); err != nil {
 		return err
 	}
-	goal := found.Moved
-	if goal == 0 && len(selection.IDs) > 0 {
+	if step.expected == 0 && len(selection.IDs) > 0 {
 		return v.ensureJSONResult(queuesession.NoSuchMessage(selection.IDs))
 	}
-	v.preview.print(false)
-	r.Notef("%s: moving %s held messages back to %s", p.Queue, share(found, depth, v.hidden, bounds), q)
-	if err := checker.Expect(ctx, q, goal); err != nil {
+	preview.print()
+	r.Notef("%s: moving %s held messages back to %s", p.Queue, step.describeCount(depth, v.hidden), q)
+	if err := checker.Expect(ctx, q, step.expected); err != nil {
 		return v.ensureJSONResult(err)
 	}
-	if err := r.Confirm(ctx, "Resume %s?", textfmt.Count(goal, "message")); err != nil {
+	if err := r.Confirm(ctx, "Resume %s?", textfmt.Count(step.expected, "message")); err != nil {
 		return err
 	}
-	outcome, err := checker.Resume(ctx, b, p, q, v.withProgress(bounds, goal))
-	return warnOfLimit(v.finish(outcome, err), f.pick.Limit, outcome.Moved)
+	outcome, err := checker.Resume(ctx, b, p, q, v.withProgress(step.Bounds, step.expected))
+	err = v.finish(outcome, err)
+	return warnOfLimit(err, f.pick.Limit, outcome.Moved)
 }
 
 func resumeOnConsole(ctx context.Context, d *storesession.Session, queue string, acceptRisks []string, bounds triage.Bounds) error {
@@ -138,7 +137,8 @@ func resumeOnConsole(ctx context.Context, d *storesession.Session, queue string,
 		d.Warnf("%s", warning)
 	}
 	err = v.finish(triage.Outcome{Total: done.Count, Moved: done.Count}, nil)
-	if unseen := noteObstaclesInStore(ctx, d, queue); unseen != nil {
+	unseen := noteObstaclesInStore(ctx, d, queue)
+	if unseen != nil {
 		noteUnknownState(d.Runtime, queue, unseen)
 	}
 	return err

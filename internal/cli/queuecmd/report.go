@@ -26,7 +26,8 @@ func printReport(r *cmdutil.Runtime, queue string, report findings.QueueReport) 
 	text := reportText{queue: queue, width: r.TextWidth()}
 	for _, fact := range slices.Concat(report.Activity, report.Lagging) {
 		trimmed := strings.TrimLeft(fact, " ")
-		text.add(fact[:len(fact)-len(trimmed)], trimmed)
+		indent := fact[:len(fact)-len(trimmed)]
+		text.add(indent, trimmed)
 	}
 	if worst := report.Worst(); worst != nil {
 		text.WriteString("\n")

@@ -68,6 +68,11 @@ func (f *queueFlags) steer(ctx context.Context, d *storesession.Session, in inci
 		}
 		return d.ReportAction(string(change.Action), in.Queue, fmt.Sprintf("the max wait of %s is now %s", in.Queue, timetext.Format(q.MaxWait())))
 	}
+	return f.reportOnReplicas(ctx, d, in, change)
+}
+
+// reportOnReplicas waits until the consumers have applied a saved change, and fails if some have not.
+func (f *queueFlags) reportOnReplicas(ctx context.Context, d *storesession.Session, in incident.Source, change queuestate.Change) error {
 	s, err := awaitReplicas(ctx, d, in)
 	if err != nil {
 		return fmt.Errorf("the setting is saved, but its replicas could not be read: %w", err)
@@ -76,7 +81,8 @@ func (f *queueFlags) steer(ctx context.Context, d *storesession.Session, in inci
 		defer d.NoteObstacles(s.Obstacles(), f.on) // after the result
 	}
 	settings := strings.Join(s.Control.Settings(), ", ")
-	if s.Confirmed < s.Reporting || s.Reporting == 0 && settings != "" {
+	nobodyApplies := s.Reporting == 0 && settings != ""
+	if s.Confirmed < s.Reporting || nobodyApplies {
 		return cmdutil.Incomplete(fmt.Sprintf("the setting is saved. %s: see holdfast queue show %s", s.Confirmation(), textfmt.ShellOperands(in.Queue)))
 	}
 	return d.ReportAction(string(change.Action), in.Queue, fmt.Sprintf("%s is %s. %s", in.Queue, cmp.Or(settings, "not paused or limited"), s.Confirmation()))
@@ -162,7 +168,9 @@ func (f *queueFlags) newMute(r *cmdutil.Runtime) *cobra.Command {
 		Example: "  holdfast queue mute reports no_consumer,falling_behind",
 		Args:    storesession.ExactArgs(2),
 	}, func(c *queuestate.Change, operands []string) error {
-		for word := range strings.SplitSeq(strings.NewReplacer("-", "_", ", ", ",", " ", "_").Replace(operands[0]), ",") {
+		// This also accepts the states as a list prints them: "no consumer, falling behind".
+		states := strings.NewReplacer("-", "_", ", ", ",", " ", "_").Replace(operands[0])
+		for word := range strings.SplitSeq(states, ",") {
 			if word != "none" {
 				c.States = append(c.States, queuestate.State(word))
 			}

@@ -5,46 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
-
-	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
-	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
-
-// maxCounted bounds a list, because each queue takes several requests.
-const maxCounted = 200
-
-const countsOnly = "these are the broker's counts. For states, waits and rates, run holdfast serve, and set HOLDFAST_STORE or run holdfast login"
-
-type (
-	storeAction  = func(context.Context, *storesession.Session, []string) error
-	brokerAction = func(context.Context, *cmdutil.Runtime, []string) error
-)
-
-// orOnBroker asks the broker if there is no store.
-func (f *queueFlags) orOnBroker(r *cmdutil.Runtime, inStore storeAction, onBroker brokerAction) func(*cobra.Command, []string) error {
-	return func(cmd *cobra.Command, args []string) error {
-		d, err := f.db.Open(cmd.Context(), r)
-		if cmdutil.IsAny(err, storesession.ErrNotConfigured, failures.ErrNoStore) && r.HasBroker() && f.on == "" && f.db.URL == "" {
-			return onBroker(cmd.Context(), r, args)
-		}
-		if err != nil {
-			return err
-		}
-		defer d.Close()
-		return inStore(cmd.Context(), d, args)
-	}
-}
 
 // showOnBroker prints the counts of one queue. A person also gets the doctor's findings, and all of it within a deadline.
 // A script that asks for JSON waits for the counts.
@@ -64,11 +33,6 @@ func showOnBroker(ctx context.Context, r *cmdutil.Runtime, args []string) error 
 		return ctx.Err()
 	}
 	return late.print(r)
-}
-
-// openWithoutStore opens the broker for counting. listWithin is as in [queuesession.Options].
-func openWithoutStore(ctx context.Context, r *cmdutil.Runtime, listWithin time.Duration) (*queuesession.Session, error) {
-	return queuesession.Open(ctx, r, &queuesession.Flags{NoStore: true}, queuesession.Options{ScansOnce: true, ListWithin: listWithin})
 }
 
 func printCounts(ctx context.Context, r *cmdutil.Runtime, args []string) (err error) {
@@ -180,89 +144,4 @@ func checkExists(ctx context.Context, r *cmdutil.Runtime, c *queues.Catalog, que
 		r.Warnf("%v", &resolve.MistypedError{Name: queue, Similar: similar})
 	}
 	return nil
-}
-
-func listOnBroker(ctx context.Context, r *cmdutil.Runtime, _ []string) (err error) {
-	session, err := openWithoutStore(ctx, r, app.DefaultTimeout)
-	if err != nil {
-		return err
-	}
-	defer session.Close(ctx, &err)
-	if err := session.Resolve(ctx, queuesession.ForCounting, nil); err != nil {
-		return err
-	}
-	names, err := session.Catalog.WorkQueues(ctx)
-	if err != nil && len(names) == 0 {
-		return fmt.Errorf("%w\nto count one queue: holdfast queue show QUEUE", err)
-	}
-	var read queues.Listing
-	if err != nil {
-		read.Gaps = append(read.Gaps, queues.Gap{Why: render.FirstLine(err.Error())})
-	}
-	if len(names) > maxCounted {
-		read.Gaps = append(read.Gaps, queues.Gap{Why: fmt.Sprintf("only the first %d of %d were counted: name another with holdfast queue show", maxCounted, len(names))})
-	}
-	var listings []queues.Listing
-	for _, name := range names[:min(len(names), maxCounted)] {
-		if l := session.Catalog.Of(ctx, name); l.Source == name {
-			listings = append(listings, l)
-			read.Merge(l)
-		}
-	}
-	all := queuesession.Summarizer{Session: session}.Summarize(ctx, listings, nil)
-	if ctx.Err() != nil {
-		return ctx.Err()
-	}
-	if !r.JSON() {
-		defer r.Notef(countsOnly)
-	}
-	defer noteGaps(r, append(read.Gaps, unassigned(ctx, session.Catalog, read)...))
-	return printSummaries(r, all)
-}
-
-// unassigned names the failure queues whose messages are in no summary.
-func unassigned(ctx context.Context, c *queues.Catalog, read queues.Listing) (gaps []queues.Gap) {
-	known, _ := c.Known(ctx) // WorkQueues has reported the error
-	for _, q := range known {
-		counted := slices.ContainsFunc(read.Queues, func(other queues.FailureQueue) bool { return other.Name == q.Name })
-		if !counted && c.HasMessages(ctx, q.Name) {
-			gaps = append(gaps, queues.Gap{Queue: q.Name, Why: "only its messages say whose they are: holdfast parked --from " + textfmt.ShellWord(q.Name)})
-		}
-	}
-	return gaps
-}
-
-func printSummaries(r *cmdutil.Runtime, all []queuesession.Summary) error {
-	if len(all) == 0 {
-		r.Notef("no queue was found on this broker")
-		if app.VHostOf(r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)) != "" {
-			r.Notef("exclusive queues, streams and those that RabbitMQ has named (amq.gen-…) are not listed")
-		}
-		r.NoteEmbeddedFolder()
-		return nil
-	}
-	table := render.Table{Headers: []string{"QUEUE", "FAILED", "RETRYING", "WAITING", "ERROR"}}
-	for _, s := range all {
-		if r.JSON() {
-			if err := s.Print(r); err != nil {
-				return err
-			}
-		}
-		example := "-"
-		if len(s.Errors) > 0 {
-			example = s.Errors[0].Error
-		}
-		table.AddRow(render.Printable(s.Queue), s.FailedText(), known(s.AllRetrying()), known(s.Waiting), render.Printable(example))
-	}
-	if r.JSON() {
-		return nil
-	}
-	table.DropEmptyColumns()
-	return r.PrintTable(&table)
-}
-
-func noteGaps(r *cmdutil.Runtime, gaps []queues.Gap) {
-	for _, gap := range gaps {
-		r.Notef("not read: %s", gap)
-	}
 }

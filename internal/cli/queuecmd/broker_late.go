@@ -45,8 +45,11 @@ func (l lateCounts) probe(ctx context.Context, b app.Broker) {
 
 // hasEnded also goes by the clock, because a connection's own deadline can pass a moment before ctx is done.
 func hasEnded(ctx context.Context) bool {
-	deadline, bounded := ctx.Deadline()
-	return ctx.Err() != nil || bounded && !time.Now().Before(deadline)
+	if ctx.Err() != nil {
+		return true
+	}
+	deadline, hasDeadline := ctx.Deadline()
+	return hasDeadline && !time.Now().Before(deadline)
 }
 
 // print shows question marks for a broker that is only slow, and fails for one that has not answered.

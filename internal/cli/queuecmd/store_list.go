@@ -1,0 +1,91 @@
+package queuecmd
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
+)
+
+func (f *queueFlags) list(ctx context.Context, d *storesession.Session, _ []string) error {
+	all, err := f.statuses(ctx, d)
+	if err != nil {
+		return err
+	}
+	slices.SortStableFunc(all, dueFirst)
+	table := render.Table{Headers: []string{"QUEUE", "BROKER", "TEAM", "STATE", "WAIT", "LIMIT", "WAITING", "FAILED", "DONE/MIN", "FAILURES/MIN", "WHY"}}
+	for _, s := range all {
+		why := slices.Concat(s.Warnings, s.Control.Settings())
+		if !s.State.Well() {
+			why = []string{s.Reason}
+		}
+		if s.Due && s.Advice != "" {
+			why = []string{s.Reason + ". " + s.Advice}
+		}
+		table.AddRow(s.Queue, s.Broker, s.Team, stateText(&s), knownWait(s.WaitSeconds), knownWait(s.MaxWaitSeconds),
+			queuesession.CountText(s.Backlog), s.FailedText(), queuesession.CountText(s.DonePerMinute), queuesession.CountText(s.FailedPerMinute), strings.Join(why, "; "))
+		d.EmitIfJSON(struct {
+			storesession.LineType
+			queuestate.Status
+		}{LineType: storesession.LineType{Type: "queue"}, Status: s})
+	}
+	d.PrintRows(table, "WHY")
+	if !d.Snapshot.Served {
+		d.Warnf("no holdfast serve is running, so nothing follows the queues")
+	}
+	if d.Snapshot.MigrationPending {
+		d.Warnf("%s", failuredb.PendingMigration)
+	}
+	if len(all) == 0 {
+		return cmdutil.Incomplete("no state is known: no serve of this release has looked at such a queue yet")
+	}
+	return nil
+}
+
+func (f *queueFlags) statuses(ctx context.Context, d *storesession.Session) ([]queuestate.Status, error) {
+	if d.BrokerURL != "" {
+		return nil, cmdutil.Usagef("this command asks the failure store, and takes no --broker: choose a broker with --on NAME")
+	}
+	all, err := d.Sources.List(ctx)
+	return slices.DeleteFunc(all, func(s queuestate.Status) bool { return f.on != "" && s.Broker != f.on }), err
+}
+
+// dueFirst sorts the queues whose state has become an incident before the others.
+func dueFirst(a, b queuestate.Status) int {
+	switch {
+	case a.Due == b.Due:
+		return 0
+	case a.Due:
+		return -1
+	}
+	return 1
+}
+
+func stateText(s *queuestate.Status) string {
+	switch {
+	case !s.Watched:
+		return s.State.Label() + " (not watched)"
+	case slices.Contains(s.Control.Muted, s.State):
+		return s.State.Label() + " (muted)"
+	case s.Muted && !s.State.Well():
+		return s.State.Label() + " (no alarm)"
+	case s.Due:
+		return s.State.Label() + " (due)"
+	}
+	return s.State.Label()
+}
+
+func knownWait(seconds int64) string {
+	if seconds < 0 {
+		return "?"
+	}
+	return textfmt.Age(time.Duration(seconds) * time.Second)
+}

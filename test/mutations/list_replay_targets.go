@@ -85,9 +85,9 @@ var replayTargetMutations = []mutation{
 	{
 		name: "script-sends-wrapper", part: verbs,
 		harm: "A script replaces a dead letter by a copy of its wrapper, which the service cannot read.",
-		file: "internal/cli/movecmd/replay_place.go",
-		from: "!moves.MayBeWrapper(m) || p.job.asks() && p.wasRead",
-		to:   "!moves.MayBeWrapper(m) || p.wasRead",
+		file: "internal/cli/movecmd/replay_count.go",
+		from: "personSeesWarning := p.job.asks() && p.wasRead",
+		to:   "personSeesWarning := p.wasRead",
 		pkg:  "internal/cli", test: "TestReplay_sends_what_looks_like_a_wrapper_only_after_a_question",
 	},
 	{

@@ -100,12 +100,14 @@ func (f *answerFlags) answerStored(ctx context.Context, b *queuesession.Broker, 
 		return err
 	}
 	reply := &failures.Edit{Body: body, ContentType: f.contentType, What: "the answer"}
-	p, err := plancmd.MakePlan(ctx, d, failures.Request{Kind: failures.Answer, Filter: storebackend.NumberFilter(int64(m.Position) + 1), Edit: reply}, cmp.Or(f.why, "answered by hand"))
+	number := int64(m.Position) + 1 // See [queuesession.Broker.Sift].
+	p, err := plancmd.MakePlan(ctx, d, failures.Request{Kind: failures.Answer, Filter: storebackend.NumberFilter(number), Edit: reply}, cmp.Or(f.why, "answered by hand"))
 	if err != nil {
 		return err
 	}
 	if p.Plan.Twins > 0 { // somebody has to read the warning first
-		return errors.Join(p.Report(ctx, 0), cmdutil.Incomplete("nothing was sent: start the plan or cancel it"))
+		const noWait = 0
+		return errors.Join(p.Report(ctx, noWait), cmdutil.Incomplete("nothing was sent: start the plan or cancel it"))
 	}
 	if err := d.Plans.Start(ctx, p.Plan.ID, storebackend.StartOptions{}, d.AuditAction(f.why)); err != nil {
 		return err

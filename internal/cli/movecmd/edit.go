@@ -137,11 +137,17 @@ func (f *editFlags) editOnBroker(ctx context.Context, session *queuesession.Sess
 	return watcher.waitAndReport(ctx, session.Driver, options.ID, err)
 }
 
+// editOperands accepts a queue and an id, or else one operand that selects in the failure store: a number or a filter.
 func editOperands(cmd *cobra.Command, args []string) error {
-	if len(args) == 1 && (len(queuesession.MessageNumbers(args)) == 1 || filter.IsOperand(args[0])) && !cmd.Flags().Changed("from") && !cmd.Flags().Changed("no-store") {
+	if len(args) != 1 {
+		return queuesession.QueueAndID(cmd, args)
+	}
+	isSelection := len(queuesession.MessageNumbers(args)) == 1 || filter.IsOperand(args[0])
+	meansBroker := cmd.Flags().Changed("from") || cmd.Flags().Changed("no-store")
+	if isSelection && !meansBroker {
 		return nil
 	}
-	if len(args) == 1 && slices.ContainsFunc(cmdutil.PatchFlagNames, cmd.Flags().Changed) {
+	if slices.ContainsFunc(cmdutil.PatchFlagNames, cmd.Flags().Changed) {
 		return cmdutil.Usagef("name one message after the queue. To change many, give the same flags to holdfast replay")
 	}
 	return queuesession.QueueAndID(cmd, args)
@@ -178,7 +184,7 @@ func (f *editFlags) edit(ctx context.Context, r *cmdutil.Runtime, b app.Broker, 
 		}
 		return e, err
 	}
-	m, removed, err := checker.Edit(ctx, b, p, ref, o, compose, func() error {
+	confirm := func() error {
 		if err := queues.CheckRemoval(ctx, b, p.Queue); err != nil {
 			return err
 		}
@@ -186,7 +192,8 @@ func (f *editFlags) edit(ctx context.Context, r *cmdutil.Runtime, b app.Broker, 
 			return errDryRun
 		}
 		return r.Confirm(ctx, "Replay the edited message?")
-	})
+	}
+	m, removed, err := checker.Edit(ctx, b, p, ref, o, compose, confirm)
 	noteRemovedCopies(r, removed)
 	return m, err
 }

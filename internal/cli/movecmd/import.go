@@ -20,11 +20,17 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// importFlags are the flags of holdfast import.
+type importFlags struct {
+	where       queuesession.Flags
+	toQueue     string
+	dryRun      bool
+	acceptRisks []string
+}
+
 // NewImport returns the command holdfast import.
 func NewImport(r *cmdutil.Runtime) *cobra.Command {
-	var o triage.ImportOptions
-	var where queuesession.Flags
-	var acceptRisks []string
+	var f importFlags
 	cmd := &cobra.Command{
 		Use:   "import FILE",
 		Short: "Put exported messages back into their original queues",
@@ -38,28 +44,34 @@ func NewImport(r *cmdutil.Runtime) *cobra.Command {
 			}
 			return nil
 		},
-		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			ctx := cmd.Context()
-			session, err := queuesession.OpenBrokerOnly(ctx, r, &where)
-			if err != nil {
-				return err
-			}
-			defer session.Close(ctx, &err)
-			o.Enter = func(queue, source string) error { return beforeImport(ctx, session, queue, source) }
-			config := moves.Config{Move: queues.Move{Kind: queues.Import}, Redirected: o.Queue != "", DryRun: o.DryRun}
-			checker, err := r.NewCopyChecker(session.Driver, &where.Management, config, acceptRisks)
-			if err != nil {
-				return err
-			}
-			return importFile(ctx, r, session.Driver, checker, args[0], o)
-		},
+		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd.Context(), r, args[0]) },
 	}
-	cmd.Flags().StringVar(&o.Queue, "to-queue", "", "put them into this `QUEUE`, wherever they were")
-	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "read the file and the queues, and change nothing")
-	cmdutil.AddAcceptRisk(cmd, &acceptRisks)
-	where.AddAllowSideEffects(cmd)
-	where.Management.AddURL(cmd)
+	cmd.Flags().StringVar(&f.toQueue, "to-queue", "", "put them into this `QUEUE`, wherever they were")
+	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "read the file and the queues, and change nothing")
+	cmdutil.AddAcceptRisk(cmd, &f.acceptRisks)
+	f.where.AddAllowSideEffects(cmd)
+	f.where.Management.AddURL(cmd)
 	return cmd
+}
+
+// run imports the file at path, which holdfast export has written.
+func (f *importFlags) run(ctx context.Context, r *cmdutil.Runtime, path string) (err error) {
+	session, err := queuesession.OpenBrokerOnly(ctx, r, &f.where)
+	if err != nil {
+		return err
+	}
+	defer session.Close(ctx, &err)
+	options := triage.ImportOptions{
+		Queue:  f.toQueue,
+		DryRun: f.dryRun,
+		Enter:  func(queue, source string) error { return beforeImport(ctx, session, queue, source) },
+	}
+	config := moves.Config{Move: queues.Move{Kind: queues.Import}, Redirected: f.toQueue != "", DryRun: f.dryRun}
+	checker, err := r.NewCopyChecker(session.Driver, &f.where.Management, config, f.acceptRisks)
+	if err != nil {
+		return err
+	}
+	return importFile(ctx, r, session.Driver, checker, path, options)
 }
 
 // beforeImport gets consent to read queue. An import reads each queue that it fills, to skip the messages that are
@@ -123,7 +135,8 @@ func importFrom(ctx context.Context, r *cmdutil.Runtime, b app.Broker, checker *
 		done.Moved = 0
 		done.Queues = nil
 	}
-	if printErr := printImported(r, done, o.DryRun, err); err == nil {
+	printErr := printImported(r, done, o.DryRun, err)
+	if err == nil {
 		err = printErr
 	}
 	if err == nil && done.Bad > 0 {

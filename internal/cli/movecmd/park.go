@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -61,15 +60,17 @@ func NewPark(r *cmdutil.Runtime) *cobra.Command {
 			p.request.Queue = args[0]
 			p.request.Act = r.AuditAction(where.Why)
 			p.request.SideEffects = where.AllowSideEffects
-			if d, err := where.Console(ctx, r); err != nil {
+			console, err := where.Console(ctx, r)
+			if err != nil {
 				return err
-			} else if d != nil {
-				defer d.Close()
-				d.NoteConsole()
-				p.hasStore = true
-				return p.run(ctx, d.Holds.Parker(acceptRisks))
 			}
-			return p.runOnBroker(ctx, &where, acceptRisks)
+			if console == nil {
+				return p.runOnBroker(ctx, &where, acceptRisks)
+			}
+			defer console.Close()
+			console.NoteConsole()
+			p.hasStore = true
+			return p.run(ctx, console.Holds.Parker(acceptRisks))
 		},
 	}
 	cmd.Flags().BoolVar(&p.dryRun, "dry-run", false, "show the suspects, and park nothing")
@@ -151,10 +152,12 @@ func (p *parkRun) preview(ctx context.Context, with parker) (parking.Report, err
 		return report, err
 	}
 	p.print(report)
+	cannotConfirm := !p.Yes && !p.StdinTerminal
+	mayPark := report.Count > 0 || report.MustStop
 	switch {
 	case p.dryRun:
 		p.printDryRun(report)
-	case !p.Yes && !p.StdinTerminal && (report.Count > 0 || report.MustStop):
+	case cannotConfirm && mayPark:
 		return report, cmdutil.Usagef("nothing was parked: there is no terminal to ask for confirmation, so give --yes")
 	case report.Count == 0 && report.MustStop:
 		report, err = p.onceStopped(ctx, report, with.Preview)
@@ -202,96 +205,17 @@ func (p *parkRun) park(ctx context.Context, with parker, preview parking.Report)
 		p.printNextSteps(report)
 	}
 	report.Missing = append(preview.Missing, report.Missing...)
+	wasNeverFound := len(preview.Missing) > 0
+	wasLostSincePreview := report.Parked < report.Count || len(report.IDs) < len(preview.IDs)
 	switch {
 	case err != nil:
 		return report, err
 	case report.Refusal != "":
 		return report, p.whyNothing(report)
-	case report.Parked < report.Count || len(report.IDs) < len(preview.IDs) || goal > preview.Count:
+	case wasNeverFound || wasLostSincePreview:
 		return report, cmdutil.Incomplete(fmt.Sprintf("%d of %d were not found: a consumer has them, or has finished them. To look again: %s", goal-report.Parked, goal, p.command("park")))
 	}
 	return report, nil
-}
-
-// printNextSteps offers no replay of the healthy records: only a person knows whether their order matters.
-func (p *parkRun) printNextSteps(r parking.Report) {
-	replay := "replay " + r.ReplayFlags()
-	if p.hasStore {
-		replay += " --why fixed"
-	}
-	p.Notef("once the service is fixed:   %s", p.command(replay))
-	for _, d := range r.Displaced {
-		p.Notef("decide on %s:   %s", d.Describe(), p.command("parked --messages --group "+textfmt.ShellWord(d.Group)))
-	}
-}
-
-func describeChosen(r parking.Report) string {
-	if r.Count > cmdutil.MaxShownSuspects || r.Count != len(r.IDs) || r.Count == 0 {
-		return textfmt.Count(r.Count, "message")
-	}
-	return fmt.Sprintf("%s (%s)", textfmt.Count(r.Count, "message"), render.Printable(strings.Join(r.IDs, ", ")))
-}
-
-func (p *parkRun) whyNothing(r parking.Report) error {
-	if r.Refusal != "" {
-		return cmdutil.Usagef("nothing was parked: %s", cmdutil.WordRefusals(r.Refusal))
-	}
-	if p.request.Selects() {
-		return cmdutil.Incomplete("nothing was parked: no message that was read matches. To list the suspects: " + p.command("park --dry-run"))
-	}
-	if len(r.Suspects)+len(r.Heads) > 0 {
-		return cmdutil.Incomplete("nothing was parked: nothing shows that the service fails on one particular message. Its log says which:\n  " +
-			strings.Join(cmdutil.WaysToSelect(r, p.command), "\n  "))
-	}
-	return cmdutil.Incomplete("nothing was parked: no suspect was found. To watch longer: " + p.command("park --dry-run --observe 1m"))
-}
-
-func (p *parkRun) print(r parking.Report) {
-	if !p.JSON() {
-		p.PrintSuspects(r)
-	}
-	if len(r.Missing) > 0 && r.Count > 0 {
-		p.Warnf("no waiting message has the id %s", textfmt.Or(r.Missing))
-	}
-	for _, warning := range r.Warnings {
-		if !slices.Contains(p.warned, warning) {
-			p.warned = append(p.warned, warning)
-			p.Warnf("%s", warning)
-		}
-	}
-}
-
-func (p *parkRun) printDryRun(r parking.Report) {
-	result := "would park " + describeChosen(r)
-	switch {
-	case r.MustStop && r.Count == 0:
-		result = "would wait for the consumers to stop, and then show the message"
-	case r.MustStop:
-		result += ", once the consumers are stopped"
-	case r.Count == 0:
-		for line := range strings.SplitSeq(p.whyNothing(r).Error(), "\n") {
-			p.Notef("%s", line)
-		}
-	}
-	if r.Count > 0 {
-		p.suggestOthers(r)
-	}
-	if !p.JSON() {
-		fmt.Fprintln(p.Stdout, "dry run: "+result)
-	}
-}
-
-func (p *parkRun) suggestOthers(r parking.Report) {
-	if i := slices.IndexFunc(r.Suspects, func(s parking.Suspect) bool { return !s.Chosen }); i >= 0 {
-		p.Notef("to choose suspects yourself, name them, as in:   %s", p.command("park", r.Suspects[i].ID))
-	}
-}
-
-func (p *parkRun) command(words string, ids ...string) string {
-	if p.Namespace != app.DefaultNamespace {
-		words += " --namespace " + textfmt.ShellWord(p.Namespace)
-	}
-	return "holdfast " + words + " " + textfmt.ShellOperands(append([]string{p.request.Queue}, ids...)...)
 }
 
 // queueToParkFrom lets a topic stand for its only group, unless that also reads other topics.

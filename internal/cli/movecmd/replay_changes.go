@@ -5,7 +5,6 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/operations/patch"
-	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // replayEditor applies --set and the like to messages in a queue, and shows the first few differences.
@@ -30,12 +29,4 @@ func (e *replayEditor) change(m *broker.Stored, a broker.Action) (_ *broker.Mess
 		}
 	}
 	return edited.Message, ""
-}
-
-// warnOfEarlierEdit warns once. Only a failure store could send the original.
-func (v *replayPart) warnOfEarlierEdit(m *broker.Stored) {
-	if what := m.Message.Headers[broker.HeaderEdited]; what != nil && !v.warnedOfEdit {
-		v.warnedOfEdit = true
-		v.Warnf("an earlier edit stays in the copies, because the broker has no originals: #%d has %.200q", m.Position+1, triage.Text(what))
-	}
 }

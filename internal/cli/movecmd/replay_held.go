@@ -101,7 +101,8 @@ func (h *heldPreview) takes(m *broker.Stored) bool {
 	name := triage.Name(m)
 	h.inScan[name]++
 	isNew := h.inScan[name] > h.shown[name]
-	if isNew && !h.job.flags.dryRun && (h.room == 0 || h.sendable <= h.room) { // a dry run scans again
+	isWithinLimit := h.room == 0 || h.sendable <= h.room
+	if isNew && isWithinLimit && !h.job.flags.dryRun { // A dry run fills the preview later, in rehearseHeld.
 		h.shown[name]++
 		h.job.see(m, h.source)
 	}
@@ -128,17 +129,24 @@ func (j *replayJob) sendHeld(ctx context.Context, p *replayPart) error {
 	p.options.Bounds = p.withProgress(p.options.Bounds, p.goal)
 	outcome, err := j.checker.ReplayHeld(ctx, j.session.Holds, *p.hold, p.options)
 	p.progress.Clear()
-	switch n := p.goal - outcome.Moved - outcome.Failed - outcome.Refused; {
-	case outcome.Incomplete == moves.HoldWasChanging:
+	missed := p.goal - outcome.Moved - outcome.Failed - outcome.Refused
+	if outcome.Incomplete == moves.HoldWasChanging {
 		j.doubtHeld(*p.hold)
-	case n <= 0, err != nil:
-	case outcome.Incomplete != "": // they are hidden, and may be due much later
-		j.session.Coverage.Incomplete = true
-		j.noteHeldLeft(contents.Hold{Queue: p.hold.Queue, Source: p.hold.Source, Unread: n})
-	default:
-		j.Notef("%s: its consumer has taken %s meanwhile, and returns them itself", p.from, textfmt.Count(n, "held message"))
+	} else if missed > 0 && err == nil {
+		j.noteMissedHeld(*p.hold, missed, outcome)
 	}
 	return p.finish(outcome, err)
+}
+
+// noteMissedHeld says what has become of so many counted messages that the replay of a hold queue did not find.
+func (j *replayJob) noteMissedHeld(hold contents.Hold, missed int, outcome triage.Outcome) {
+	if outcome.Incomplete == "" {
+		j.Notef("%s: its consumer has taken %s meanwhile, and returns them itself", hold.Queue, textfmt.Count(missed, "held message"))
+		return
+	}
+	// The broker hides them from the scan, and they may be due much later.
+	j.session.Coverage.Incomplete = true
+	j.noteHeldLeft(contents.Hold{Queue: hold.Queue, Source: hold.Source, Unread: missed})
 }
 
 func (j *replayJob) leaveHeld(h contents.Hold) {

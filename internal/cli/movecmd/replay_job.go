@@ -105,7 +105,8 @@ func (j *replayJob) count(ctx context.Context) error {
 
 	// Before the checker judges the first queue, it must know what the search has seen in all of them.
 	for _, queue := range j.search.duplicates.Queues() {
-		j.checker.Selected(queue, true)
+		const mayHaveSideEffects = true // The search has already read this queue.
+		j.checker.Selected(queue, mayHaveSideEffects)
 	}
 	for _, target := range targets {
 		for _, source := range target.Sources {
@@ -126,7 +127,8 @@ func (j *replayJob) count(ctx context.Context) error {
 	if j.stored != nil { // The plan has the held messages.
 		return err
 	}
-	return errors.Join(err, j.countHolds(ctx, err != nil))
+	hasFailed := err != nil
+	return errors.Join(err, j.countHolds(ctx, hasFailed))
 }
 
 // counted is how many messages the parts that were read will send.
@@ -156,16 +158,8 @@ func (j *replayJob) ready() (parts []*replayPart, goal int) {
 // asks reports whether a person gets the question, or would without --dry-run.
 func (j *replayJob) asks() bool { return queuesession.CanAsk(j.Runtime) }
 
-// isForAPerson is false for a script, whose log should get no bodies.
-func (j *replayJob) isForAPerson() bool { return j.asks() || j.flags.dryRun }
-
 func (j *replayJob) destinations() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(j.expected)), func(queue string) bool { return j.expected[queue] == 0 })
-}
-
-func (j *replayJob) goesOnlyToNamedQueue() bool {
-	to := j.destinations()
-	return j.options.Route == triage.RouteQueue && len(to) == 1 && slices.Contains(j.Args, to[0])
 }
 
 func (j *replayJob) isBesidePlan() bool { return j.stored != nil && j.stored.start != nil }
@@ -198,16 +192,21 @@ func (j *replayJob) sendAll(ctx context.Context) (err error) {
 	for _, p := range parts {
 		done := j.total()
 		tried := done.Moved + done.Failed
-		hasTrouble := err != nil && (done.Refused == 0 || done.Failed > 0)
+		if j.options.Limit > 0 && tried >= j.options.Limit {
+			break
+		}
+		hasOnlyRefusals := done.Refused != 0 && done.Failed == 0
+		hasFailed := err != nil && !hasOnlyRefusals
+		mustStop := ctx.Err() != nil || j.isStopped(p)
 		switch {
-		case j.options.Limit > 0 && tried >= j.options.Limit:
-		case p.hold != nil && (hasTrouble || ctx.Err() != nil || j.isStopped(p)):
+		case p.hold != nil && (hasFailed || mustStop):
 			j.leaveHeld(*p.hold)
-		case ctx.Err() != nil, j.isStopped(p):
+		case mustStop:
 			err = errors.Join(err, cmdutil.Incomplete("stopped before "+p.from))
 		default:
 			p.options.Limit = max(j.options.Limit-tried, 0)
-			err = errors.Join(err, j.send(ctx, p, len(parts) > 1))
+			isAmongSeveral := len(parts) > 1
+			err = errors.Join(err, j.send(ctx, p, isAmongSeveral))
 		}
 	}
 	return err

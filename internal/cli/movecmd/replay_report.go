@@ -43,7 +43,8 @@ func (j *replayJob) describeRefusals(goal int) {
 	if n := j.preview.malformed; n > 0 && j.isForAPerson() {
 		j.Notef("this leaves %s: if the fix covers those too, add --malformed", textfmt.Count(n, "malformed message"))
 	}
-	if n := j.preview.refused; n > 0 && goal > 0 && j.asks() && !j.flags.dryRun {
+	questionFollows := goal > 0 && j.asks() && !j.flags.dryRun
+	if n := j.preview.refused; n > 0 && questionFollows {
 		j.Notef("this refuses %s. The first: %s", textfmt.Count(n, "message"), render.Printable(cmdutil.WordRefusals(j.preview.firstRefusal)))
 	}
 }
@@ -52,7 +53,9 @@ func (j *replayJob) describeRefusals(goal int) {
 func (j *replayJob) foundDeadLetterQueues() (names []string) {
 	for _, p := range j.parts {
 		isDead := p.hold == nil && j.session.Queues.Describe(p.from).Role == queues.RoleDead
-		if p.isReady && p.goal > 0 && isDead && !slices.Contains(j.Args, p.from) {
+		losesMessages := p.isReady && p.goal > 0
+		wasTyped := slices.Contains(j.Args, p.from)
+		if isDead && losesMessages && !wasTyped {
 			names = append(names, p.from)
 		}
 	}
@@ -78,7 +81,9 @@ func (j *replayJob) report(ctx context.Context, err error) error {
 	} else if err == nil { // what becomes of the others must not hide a missing one
 		err = j.checkNoneIsMissed(all)
 	}
-	if j.watcher.Following == nil && moved > 0 && !j.JSON() && j.BrokerURL == "" {
+	waits := j.watcher.Following != nil
+	canSuggest := !j.JSON() && j.BrokerURL == "" // The command would have to repeat --broker, which may have a password.
+	if moved > 0 && !waits && canSuggest {
 		j.Notef("to see any that fail again:   %s", j.followUpCommand(ctx))
 	}
 	return err
@@ -160,3 +165,11 @@ func (j *replayJob) followUpCommand(ctx context.Context) string {
 	}
 	return queuesession.SuggestedCommand(j.Runtime, verb, j.session.FlagsToRepeat(), destinations...)
 }
+
+func (j *replayJob) goesOnlyToNamedQueue() bool {
+	to := j.destinations()
+	return j.options.Route == triage.RouteQueue && len(to) == 1 && slices.Contains(j.Args, to[0])
+}
+
+// isForAPerson is false for a script, whose log should get no bodies.
+func (j *replayJob) isForAPerson() bool { return j.asks() || j.flags.dryRun }

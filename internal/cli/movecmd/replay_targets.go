@@ -25,7 +25,8 @@ func (t targetCounts) add(m *broker.Stored) {
 // lines lists the targets, the most frequent first. If there are too many, it leaves out the keys of
 // exchanges. It lists every exchange and queue, so that nobody can hide one among the rest.
 func (t targetCounts) lines() []string {
-	told, keys := t, map[broker.Target]int{}
+	told := t
+	keys := map[broker.Target]int{} // how many keys each line represents; empty unless they are left out
 	if len(t) > maxTargets {
 		told = targetCounts{}
 		for to, n := range t {

@@ -1,7 +1,6 @@
 package movecmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,14 +13,12 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
-	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
-	"github.com/holdfast-mq/holdfast/topology"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -52,13 +49,6 @@ func watchReplay(ctx context.Context, session *queuesession.Session, o *triage.R
 	o.Follow = following
 	p.Following = following
 	return p, err
-}
-
-// replayResultsLine is the last line of --output json with --wait.
-type replayResultsLine struct {
-	Type     string             `json:"type"` // always "fates"
-	ReplayID string             `json:"replay_id"`
-	Ends     map[triage.End]int `json:"ends"`
 }
 
 // addQueues records where copies that were replayed from place to queue may end up if they fail again.
@@ -98,27 +88,19 @@ func (p *replayWatcher) waitAndReport(ctx context.Context, b app.Broker, id stri
 	if err := p.awaitResults(ctx, b); err != nil {
 		return errors.Join(done, err)
 	}
-	var err error
-	if p.JSON() {
-		for _, fate := range p.Fates() {
-			fate.Error = textfmt.WithoutCredentials(fate.Error)
-			if err := p.EmitJSON(fate); err != nil {
-				return err
-			}
-		}
-		err = p.EmitJSON(replayResultsLine{"fates", id, p.Ends()})
-	} else {
-		p.printFailures()
-		_, err = fmt.Fprintf(p.Stdout, "of %s: %s\n", textfmt.Count(len(p.Fates()), "message"), resultsText(p.Ends()))
-	}
-	if err != nil {
+	if err := p.printResults(id); err != nil {
 		return err
 	}
 	p.warnUnexplained()
 	p.suggestShow(ctx, b)
-	if err = cmdutil.ReplayResultError(p.Ends(), done); err != nil {
+	if err := cmdutil.ReplayResultError(p.Ends(), done); err != nil {
 		return err
 	}
+	return p.checkOtherSubscribers()
+}
+
+// checkOtherSubscribers returns an error if copies have failed in other queues than their own, which --to origin allows.
+func (p *replayWatcher) checkOtherSubscribers() error {
 	others := p.Elsewhere()
 	if len(others) == 0 {
 		return nil
@@ -150,94 +132,32 @@ func (p *replayWatcher) awaitResults(ctx context.Context, b app.Broker) error {
 	}
 	p.Notef("waiting up to %v for their results; Ctrl-C only stops the waiting", p.wait)
 	line := p.NewProgress("", 0)
-	defer p.watchForLoops(ctx, b)()
-	defer p.watchForDelays(ctx)()
+	endLoopWatch := p.watchForLoops(ctx, b)
+	defer endLoopWatch()
+	endDelayWatch := p.watchForDelays(ctx)
+	defer endDelayWatch()
 	defer line.Clear()
-	return p.Wait(ctx, p.WithUnsettled(b, p.api), p.queues, p.wait, func() { line.Draw(func(time.Time) string { return resultsText(p.Ends()) }) })
+	redraw := func() { line.Draw(func(time.Time) string { return resultsText(p.Ends()) }) }
+	return p.Wait(ctx, p.WithUnsettled(b, p.api), p.queues, p.wait, redraw)
 }
 
-// suggestShow names the command that shows the first message that has failed again.
-func (p *replayWatcher) suggestShow(ctx context.Context, b app.Broker) {
-	if p.BrokerURL != "" { // it may have a password, and the command would not work without it
-		return
-	}
-	for _, f := range p.Fates() {
-		if f.End != triage.EndSame && f.End != triage.EndOther {
-			continue
+// watchUntilWarned calls warn after each interval, until that has warned. Call end after the wait: unless there was a
+// warning, it calls warn once more, so that a short wait gets one too.
+func watchUntilWarned(ctx context.Context, interval time.Duration, warn func(context.Context) bool) (end func()) {
+	waiting, stop := context.WithCancel(ctx)
+	found := make(chan bool, 1)
+	go func() {
+		warned := false
+		for !warned && wait.Sleep(waiting, interval) {
+			warned = warn(waiting)
 		}
-		if name := messageName(f); name != "" {
-			p.Notef("next: %s", queuesession.SuggestedCommand(p.Runtime, "show", p.locate(ctx, b, f), f.Queue, name))
-			return
-		}
-	}
-}
-
-// locate has the flags that lead to a message which has failed again.
-func (p *replayWatcher) locate(ctx context.Context, b app.Broker, f triage.Fate) queuesession.Flags {
-	parked, shares := b.ParkedPlace(f.Queue)
-	if f.Found != "" && f.Found != parked {
-		return queuesession.Flags{From: f.Found, AllowSideEffects: p.allowsSideEffects}
-	}
-	shared := topology.Namespace(p.Namespace).Parked(f.Queue, true)
-	if _, err := broker.DescribeQueue(ctx, b, parked); broker.Permanent(err) { // a consumer does not report where it parks
-		_, err = b.Depth(ctx, shared)
-		return queuesession.Flags{Shared: err == nil}
-	}
-	return queuesession.Flags{Shared: shares && parked == shared}
-}
-
-// printFailures lists the first messages that were not processed.
-func (p *replayWatcher) printFailures() {
-	listed := 0
-	for _, f := range p.Fates() {
-		if f.End == triage.EndProcessed || f.End == triage.EndTaken || f.End == triage.EndUnknown {
-			continue
-		}
-		listed++
-		if listed > maxListedMessages {
-			fmt.Fprintln(p.Stdout, "… (--output json lists all)")
-			return
-		}
-		end := resultNames[f.End]
-		if failedWithoutError(f) {
-			end = "failed again, and no new error was recorded"
-		}
-		text := fmt.Sprintf("#%d %s %s", f.Position, render.OrDash(messageName(f)), end)
-		if f.Error != "" {
-			text += ": " + textfmt.WithoutCredentials(fingerprint.Line(f.Error))
-		}
-		fmt.Fprintln(p.Stdout, render.Printable(text))
-	}
-}
-
-func failedWithoutError(f triage.Fate) bool { return f.End == triage.EndSame && f.Error == "" }
-
-func (p *replayWatcher) warnUnexplained() {
-	if slices.ContainsFunc(p.Fates(), failedWithoutError) {
-		p.Warnf("failures without a new error count as the same reason, but the cause may be different: read the service's log")
-	}
-}
-
-func messageName(f triage.Fate) string { return cmp.Or(f.ID, f.MessageID) }
-
-var resultNames = map[triage.End]string{
-	triage.EndProcessed: "processed",
-	triage.EndTaken:     "taken without a new failure",
-	triage.EndDiscarded: "discarded by its handler",
-	triage.EndSame:      "failed again for the same reason",
-	triage.EndOther:     "failed for another reason",
-	triage.EndWaiting:   "failed, and will be tried again",
-	triage.EndUnknown:   "no news",
-}
-
-// resultsText counts the results. The four main ones are listed even if they are zero.
-func resultsText(ends map[triage.End]int) string {
-	var parts []string
-	for _, end := range []triage.End{triage.EndProcessed, triage.EndTaken, triage.EndDiscarded, triage.EndSame, triage.EndOther, triage.EndWaiting, triage.EndUnknown} {
-		always := end != triage.EndTaken && end != triage.EndDiscarded && end != triage.EndWaiting
-		if n := ends[end]; n > 0 || always {
-			parts = append(parts, fmt.Sprintf("%s %d", resultNames[end], n))
+		found <- warned
+	}()
+	return func() {
+		stop()
+		warned := <-found
+		if !warned && ctx.Err() == nil {
+			warn(ctx)
 		}
 	}
-	return strings.Join(parts, ", ")
 }

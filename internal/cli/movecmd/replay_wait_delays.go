@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // delayPollInterval is well below the ten seconds of the shortest delay in the manual's recipe.
@@ -92,6 +93,16 @@ func (w *delayWatch) warnIfGrown(ctx context.Context) (warned bool) {
 		w.runtime.Notef("  to count them:   %s", queuesession.SuggestedCommand(w.runtime, "parked", queuesession.Flags{}, grown.source))
 	}
 	return true
+}
+
+// watchForDelays looks for copies that the service retries through its own delay queues. Call end after the wait.
+func (p *replayWatcher) watchForDelays(ctx context.Context) (end func()) {
+	return watchUntilWarned(ctx, delayPollInterval, func(ctx context.Context) bool {
+		if allHaveResults := p.Ends()[triage.EndUnknown] == 0; allHaveResults {
+			return false
+		}
+		return p.delays.warnIfGrown(ctx)
+	})
 }
 
 // watchDelaysOfPlan lets the plan of a replay with --wait watch the delay queues of its sources. It changes request.

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/app"
-	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/operations/parking"
@@ -22,13 +21,6 @@ func (p *replayWatcher) watchForLoops(ctx context.Context, b app.Broker) (end fu
 		return func() {}
 	}
 	return watchUntilWarned(ctx, loopLookInterval, func(ctx context.Context) bool { return p.warnOfLoops(ctx, b) })
-}
-
-// watchForDelays looks for copies that the service retries through its own delay queues. Call end after the wait.
-func (p *replayWatcher) watchForDelays(ctx context.Context) (end func()) {
-	return watchUntilWarned(ctx, delayPollInterval, func(ctx context.Context) bool {
-		return p.Ends()[triage.EndUnknown] > 0 && p.delays.warnIfGrown(ctx)
-	})
 }
 
 func (p *replayWatcher) warnOfLoops(ctx context.Context, b app.Broker) (warned bool) {
@@ -49,24 +41,4 @@ func (p *replayWatcher) warnOfLoops(ctx context.Context, b app.Broker) (warned b
 		p.Notef("  to see it:   %s", queuesession.SuggestedCommand(p.Runtime, "parked", queuesession.Flags{}, queue))
 	}
 	return warned
-}
-
-// watchUntilWarned calls warn after each interval, until that has warned. Call end after the wait: unless there was a
-// warning, it calls warn once more, so that a short wait gets one too.
-func watchUntilWarned(ctx context.Context, interval time.Duration, warn func(context.Context) bool) (end func()) {
-	waiting, stop := context.WithCancel(ctx)
-	found := make(chan bool, 1)
-	go func() {
-		warned := false
-		for !warned && wait.Sleep(waiting, interval) {
-			warned = warn(waiting)
-		}
-		found <- warned
-	}()
-	return func() {
-		stop()
-		if !<-found && ctx.Err() == nil {
-			warn(ctx)
-		}
-	}
 }

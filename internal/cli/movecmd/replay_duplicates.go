@@ -40,11 +40,25 @@ func (f *replayFlags) adviseOnQueue(v *replayPart, queue string, sources []strin
 	for _, source := range sources {
 		v.Notef("  look at the copies:   %s", command("peek", source))
 	}
-	switch o := v.outcome; {
-	case f.dryRun:
-	case o.Refused+o.Failed+o.Gone+o.Left() > 0, slices.ContainsFunc(f.selector.IDs, queuesession.IsPosition):
+	if f.dryRun {
+		return
+	}
+	unsent := v.outcome.Refused + v.outcome.Failed + v.outcome.Gone + v.outcome.Left()
+	isByPosition := slices.ContainsFunc(f.selector.IDs, queuesession.IsPosition) // The suggested command cannot repeat that.
+	if unsent > 0 || isByPosition {
 		v.Notef("  discard them, once you have replayed the rest of %s:   %s", render.Printable(v.from), command("discard", sources...))
-	default:
+	} else {
 		v.Notef("  discard them, unless somebody needs them there:   %s", command("discard", sources...))
+	}
+}
+
+// noteRemovedCopies reports the letters that have left with the copy of another. A later part no longer finds them.
+func (j *replayJob) noteRemovedCopies(sent *replayPart, removed map[string]int) {
+	noteRemovedCopies(j.Runtime, removed)
+	for _, p := range j.parts {
+		if n := removed[p.from]; n > 0 && p != sent && !p.resultPrinted {
+			p.goal = max(p.goal-n, 0)
+			p.options.Window = 0
+		}
 	}
 }

@@ -18,11 +18,14 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// In request and reply, a request that was parked never gets its reply. holdfast answer lets a person send one by hand.
+
+// answerFlags are the flags of holdfast answer.
 type answerFlags struct {
 	where       queuesession.Flags
 	body        cmdutil.BodyFlags
 	contentType string
-	typ         string
+	messageType string
 	why         string
 }
 
@@ -40,7 +43,7 @@ func NewAnswer(r *cmdutil.Runtime) *cobra.Command {
 	f.body.Add(cmd, "answer")
 	flags := cmd.Flags()
 	flags.StringVar(&f.contentType, "content-type", "", "content type of the answer; defaults to the request's")
-	flags.StringVar(&f.typ, "type", "", "message type of the answer")
+	flags.StringVar(&f.messageType, "type", "", "message type of the answer")
 	return cmd
 }
 
@@ -65,7 +68,7 @@ func (f *answerFlags) run(ctx context.Context, r *cmdutil.Runtime, typed, id str
 	if session.Broker.StoredPlace(place.Queue) != nil {
 		return f.answerStored(ctx, session.Broker, place, id, body)
 	}
-	reply := &broker.Reply{Body: body, ContentType: f.contentType, Type: f.typ}
+	reply := &broker.Reply{Body: body, ContentType: f.contentType, Type: f.messageType}
 	m, err := triage.Answer(ctx, session.Driver, place, id, reply, func(m *broker.Stored) error {
 		return confirmReply(ctx, r, m)
 	})
@@ -80,39 +83,40 @@ func confirmReply(ctx context.Context, r *cmdutil.Runtime, m *broker.Stored) err
 	return r.Confirm(ctx, "The request wants its reply in queue %q. Send it there?", m.Message.ReplyTo)
 }
 
-// answerStored answers a request that is in the failure store.
-func (f *answerFlags) answerStored(ctx context.Context, b *queuesession.Broker, at triage.Place, ref string, body []byte) error {
-	d := b.Store
-	if _, err := d.Database("an answer to a stored request", ""); err != nil {
+// answerStored answers a request that is in the failure store. It makes a plan, a stored job that holdfast serve
+// carries out.
+func (f *answerFlags) answerStored(ctx context.Context, b *queuesession.Broker, place triage.Place, id string, body []byte) error {
+	store := b.Store
+	if _, err := store.Database("an answer to a stored request", ""); err != nil {
 		return err
 	}
 	switch {
-	case f.typ != "":
+	case f.messageType != "":
 		return cmdutil.Usagef("the answer to a request in the failure store cannot have a --type")
-	case !d.Snapshot.Served:
+	case !store.Snapshot.Served:
 		return cmdutil.Incomplete("nothing was done: start holdfast serve, which sends the answer")
 	}
-	m, err := triage.Find(ctx, b, at, ref)
+	m, err := triage.Find(ctx, b, place, id)
 	if err != nil {
 		return err
 	}
-	if err := confirmReply(ctx, d.Runtime, m); err != nil {
+	if err := confirmReply(ctx, store.Runtime, m); err != nil {
 		return err
 	}
 	reply := &failures.Edit{Body: body, ContentType: f.contentType, What: "the answer"}
 	number := int64(m.Position) + 1 // See [queuesession.Broker.Sift].
-	p, err := plancmd.MakePlan(ctx, d, failures.Request{Kind: failures.Answer, Filter: storebackend.NumberFilter(number), Edit: reply}, cmp.Or(f.why, "answered by hand"))
+	plan, err := plancmd.MakePlan(ctx, store, failures.Request{Kind: failures.Answer, Filter: storebackend.NumberFilter(number), Edit: reply}, cmp.Or(f.why, "answered by hand"))
 	if err != nil {
 		return err
 	}
-	if p.Plan.Twins > 0 { // somebody has to read the warning first
+	if plan.Plan.Twins > 0 { // The caller may have an answer already, so a person must read that warning first.
 		const noWait = 0
-		return errors.Join(p.Report(ctx, noWait), cmdutil.Incomplete("nothing was sent: start the plan or cancel it"))
+		return errors.Join(plan.Report(ctx, noWait), cmdutil.Incomplete("nothing was sent: start the plan or cancel it"))
 	}
-	if err := d.Plans.Start(ctx, p.Plan.ID, storebackend.StartOptions{}, d.AuditAction(f.why)); err != nil {
+	if err := store.Plans.Start(ctx, plan.Plan.ID, storebackend.StartOptions{}, store.AuditAction(f.why)); err != nil {
 		return err
 	}
-	return p.Report(ctx, cmdutil.DefaultWait)
+	return plan.Report(ctx, cmdutil.DefaultWait)
 }
 
 func printAnswered(r *cmdutil.Runtime, m *broker.Stored) error {

@@ -69,10 +69,10 @@ func discard(ctx context.Context, r *cmdutil.Runtime, f *discardFlags, operands 
 	}
 
 	// If a failure store has the messages, a plan discards them.
-	run := moveRun{Runtime: r, pastVerb: "discarded"}
+	reporter := resultReporter{Runtime: r, pastVerb: "discarded"}
 	plan, err := preparePlan(ctx, session, f.planRequest(session.Queues.Named.Sources))
 	if err != nil {
-		return run.ensureJSONResult(err)
+		return reporter.ensureJSONResult(err)
 	}
 	if plan != nil {
 		return plan.run(ctx)
@@ -82,7 +82,7 @@ func discard(ctx context.Context, r *cmdutil.Runtime, f *discardFlags, operands 
 	findHeld(ctx, session, &f.selector, "discard").Print(r)
 	counted, err := f.newCounter(session).countAll(ctx)
 	if err != nil {
-		return run.ensureJSONResult(err)
+		return reporter.ensureJSONResult(err)
 	}
 	if f.dryRun {
 		return printDiscardDryRun(r, counted)
@@ -90,10 +90,10 @@ func discard(ctx context.Context, r *cmdutil.Runtime, f *discardFlags, operands 
 
 	// Ask, remove them, and print the result.
 	if err := confirmDiscard(ctx, r, counted); err != nil {
-		return run.ensureJSONResult(err)
+		return reporter.ensureJSONResult(err)
 	}
 	checker := removalChecker(session)
-	err = counted.run(&run, func(place triage.Place, bounds triage.Bounds) (triage.Outcome, error) {
+	err = counted.run(&reporter, func(place triage.Place, bounds triage.Bounds) (triage.Outcome, error) {
 		return checker.Discard(ctx, session.Driver, place, bounds)
 	})
 	if err != nil {

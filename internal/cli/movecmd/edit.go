@@ -25,6 +25,7 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// editFlags are the flags of holdfast edit.
 type editFlags struct {
 	changes        cmdutil.ChangeFlags
 	where          queuesession.Flags
@@ -32,7 +33,7 @@ type editFlags struct {
 	acceptRisks    []string
 	dryRun         bool
 	wait           time.Duration
-	retryPermitted bool // --retry-permitted
+	retryPermitted bool
 }
 
 // NewEdit returns the command holdfast edit.
@@ -153,6 +154,7 @@ func editOperands(cmd *cobra.Command, args []string) error {
 	return queuesession.QueueAndID(cmd, args)
 }
 
+// action describes the edit as a plan: a stored job that changes messages of the failure store.
 func (f *editFlags) action() plancmd.Action {
 	return plancmd.Action{
 		Request: failures.Request{Kind: failures.Replay, Queue: f.toQueue, RetryPermitted: f.retryPermitted, AcceptRisks: f.acceptRisks},
@@ -160,32 +162,33 @@ func (f *editFlags) action() plancmd.Action {
 	}
 }
 
-func (f *editFlags) editStored(ctx context.Context, d *storesession.Session, args []string) error {
-	a := f.action()
-	a.Filter = cmp.Or(storebackend.NumberFilter(queuesession.MessageNumbers(args)...), failures.Filter(args[0]))
-	return plancmd.Run(ctx, d, a)
+// editStored edits the stored messages that the only operand selects, which is a number or a filter.
+func (f *editFlags) editStored(ctx context.Context, store *storesession.Session, args []string) error {
+	action := f.action()
+	action.Filter = cmp.Or(storebackend.NumberFilter(queuesession.MessageNumbers(args)...), failures.Filter(args[0]))
+	return plancmd.Run(ctx, store, action)
 }
 
-// errDryRun ends a dry run.
+// errDryRun takes the place of the answer to the question in a dry run, and so ends the edit before it sends anything.
 var errDryRun = errors.New("nothing was changed")
 
-// edit composes the change, shows the difference, asks, and replays.
-func (f *editFlags) edit(ctx context.Context, r *cmdutil.Runtime, b app.Broker, p triage.Place, ref string, o triage.ReplayOptions) (*broker.Stored, error) {
-	checker, err := r.NewCopyChecker(b, &f.where.Management, moves.Config{Move: queues.Move{Kind: queues.Replay}, DryRun: f.dryRun}, f.acceptRisks)
+// edit finds the message, gets the change from the flags or the editor, shows the difference, asks, and replays.
+func (f *editFlags) edit(ctx context.Context, r *cmdutil.Runtime, driver app.Broker, place triage.Place, id string, options triage.ReplayOptions) (*broker.Stored, error) {
+	checker, err := r.NewCopyChecker(driver, &f.where.Management, moves.Config{Move: queues.Move{Kind: queues.Replay}, DryRun: f.dryRun}, f.acceptRisks)
 	if err != nil {
 		return nil, err
 	}
 	compose := func(m *broker.Stored) (triage.Edit, error) {
-		e, err := f.changes.Compose(ctx, r, m)
+		change, err := f.changes.Compose(ctx, r, m)
 		if err == nil {
 			for _, line := range f.changes.Diff {
 				r.Notef("%s", line)
 			}
 		}
-		return e, err
+		return change, err
 	}
 	confirm := func() error {
-		if err := queues.CheckRemoval(ctx, b, p.Queue); err != nil {
+		if err := queues.CheckRemoval(ctx, driver, place.Queue); err != nil {
 			return err
 		}
 		if f.dryRun {
@@ -193,8 +196,8 @@ func (f *editFlags) edit(ctx context.Context, r *cmdutil.Runtime, b app.Broker, 
 		}
 		return r.Confirm(ctx, "Replay the edited message?")
 	}
-	m, removed, err := checker.Edit(ctx, b, p, ref, o, compose, confirm)
-	noteRemovedCopies(r, removed)
+	m, removed, err := checker.Edit(ctx, driver, place, id, options, compose, confirm)
+	noteRemovedDuplicates(r, removed)
 	return m, err
 }
 
@@ -216,11 +219,11 @@ func (f *editFlags) printDryRun(r *cmdutil.Runtime, m *broker.Stored) error {
 	return r.EmitJSON(editLine{Type: "result", Verb: "edited", ID: triage.Name(m), DryRun: true, Difference: f.changes.Diff})
 }
 
-func printEdited(r *cmdutil.Runtime, m *broker.Stored, o triage.ReplayOptions) error {
+func printEdited(r *cmdutil.Runtime, m *broker.Stored, options triage.ReplayOptions) error {
 	if r.JSON() {
-		return r.EmitJSON(editLine{Type: "result", Verb: "edited", ID: triage.Name(m), ReplayID: o.ID})
+		return r.EmitJSON(editLine{Type: "result", Verb: "edited", ID: triage.Name(m), ReplayID: options.ID})
 	}
 	_, err := fmt.Fprintf(r.Stdout, "edited %s: the changed message is in %s, and the original is removed; replay id %s\n",
-		render.Printable(cmp.Or(triage.Name(m), fmt.Sprintf("#%d", m.Position+1))), render.Printable(o.Queue), o.ID)
+		render.Printable(cmp.Or(triage.Name(m), fmt.Sprintf("#%d", m.Position+1))), render.Printable(options.Queue), options.ID)
 	return err
 }

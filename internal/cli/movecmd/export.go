@@ -84,22 +84,23 @@ func export(ctx context.Context, r *cmdutil.Runtime, f *exportFlags, operands []
 	return f.exportAndKeep(ctx, session)
 }
 
-// exportAndRemove uses a plan if a failure store has the messages, because only a plan can remove them there.
+// exportAndRemove runs export --remove. If a failure store has the messages, it uses a plan, which is the store's way
+// to remove them.
 func (f *exportFlags) exportAndRemove(ctx context.Context, session *queuesession.Session) error {
-	run := moveRun{Runtime: session.Runtime, pastVerb: "exported"}
+	reporter := resultReporter{Runtime: session.Runtime, pastVerb: "exported"}
 	plan, err := preparePlan(ctx, session, f.planRequest(session.Queues.Named.Sources))
 	if err != nil {
-		return run.ensureJSONResult(fmt.Errorf("%w\nno file was written", err))
+		return reporter.ensureJSONResult(fmt.Errorf("%w\nno file was written", err))
 	}
 	if plan != nil {
 		return plan.run(ctx)
 	}
 	findHeld(ctx, session, &f.selector, exportAndRemoveVerb).Print(session.Runtime)
-	return f.scanAndWrite(ctx, session, &run)
+	return f.scanAndWrite(ctx, session, &reporter)
 }
 
-// exportAndKeep scans the queues, also those in a store's database. If the store is behind a console, it lets the console
-// export instead, so that the console checks the user's role and logs the export.
+// exportAndKeep scans the queues, also those in a store's database. If the store is behind a console, it lets the
+// console export instead, so that the console checks the user's role and logs the export.
 func (f *exportFlags) exportAndKeep(ctx context.Context, session *queuesession.Session) error {
 	selected, hasOtherQueues, err := filterForConsole(ctx, session, f.selector)
 	if err != nil {
@@ -107,8 +108,8 @@ func (f *exportFlags) exportAndKeep(ctx context.Context, session *queuesession.S
 	}
 	if selected == "" {
 		findHeld(ctx, session, &f.selector, "export").Print(session.Runtime)
-		run := moveRun{Runtime: session.Runtime, pastVerb: "exported", readOnly: true}
-		return f.scanAndWrite(ctx, session, &run)
+		reporter := resultReporter{Runtime: session.Runtime, pastVerb: "exported", keepsMessages: true}
+		return f.scanAndWrite(ctx, session, &reporter)
 	}
 	if err := f.exportStored(ctx, session.Broker.Store, selected); err != nil {
 		return err
@@ -153,15 +154,15 @@ func (f *exportFlags) newCounter(session *queuesession.Session) *stepCounter {
 }
 
 // scanAndWrite counts the messages, and then writes them.
-func (f *exportFlags) scanAndWrite(ctx context.Context, session *queuesession.Session, run *moveRun) error {
+func (f *exportFlags) scanAndWrite(ctx context.Context, session *queuesession.Session, reporter *resultReporter) error {
 	counted, err := f.newCounter(session).countAll(ctx)
 	if err == nil && counted.expected == 0 {
 		noteNothingToExport(session, counted.steps)
 	} else if err == nil {
-		err = f.write(ctx, session, run, counted)
+		err = f.write(ctx, session, reporter, counted)
 	}
 	if f.file != "" { // Otherwise stdout has the messages, and a result line would spoil the export.
-		err = run.ensureJSONResult(err)
+		err = reporter.ensureJSONResult(err)
 	}
 	if err != nil {
 		return err
@@ -180,13 +181,13 @@ func noteNothingToExport(session *queuesession.Session, steps []moveStep) {
 	}
 }
 
-func (f *exportFlags) write(ctx context.Context, session *queuesession.Session, run *moveRun, counted moveSteps) error {
+func (f *exportFlags) write(ctx context.Context, session *queuesession.Session, reporter *resultReporter, counted moveSteps) error {
 	if f.remove {
-		if err := run.Confirm(ctx, "Export and remove %s?", textfmt.Count(counted.expected, "message")); err != nil {
+		if err := reporter.Confirm(ctx, "Export and remove %s?", textfmt.Count(counted.expected, "message")); err != nil {
 			return err
 		}
 	}
-	onExported := run.Hiding().WatchExport()
+	onExported := reporter.Hiding().WatchExport()
 	for i, step := range counted.steps {
 		counted.steps[i].Exported = onExported
 		if err := session.Broker.LogExport(ctx, step.Queue, step.expected); err != nil {
@@ -194,13 +195,13 @@ func (f *exportFlags) write(ctx context.Context, session *queuesession.Session, 
 		}
 	}
 	if f.file == "" {
-		return writeToStdout(ctx, session, run, counted.steps)
+		return writeToStdout(ctx, session, reporter, counted.steps)
 	}
 	out, err := cmdutil.CreatePrivateFile(f.file)
 	if err != nil {
 		return err
 	}
-	err = counted.run(run, func(place triage.Place, bounds triage.Bounds) (triage.Outcome, error) {
+	err = counted.run(reporter, func(place triage.Place, bounds triage.Bounds) (triage.Outcome, error) {
 		return f.newChecker(session).Export(ctx, session.Broker, place, bounds, out, f.remove)
 	})
 	return errors.Join(err, out.Close())
@@ -214,17 +215,17 @@ func (f *exportFlags) newChecker(session *queuesession.Session) *moves.Checker {
 }
 
 // writeToStdout is [moveSteps.run] without progress or a result line, which would end up among the messages.
-func writeToStdout(ctx context.Context, session *queuesession.Session, run *moveRun, steps []moveStep) error {
+func writeToStdout(ctx context.Context, session *queuesession.Session, reporter *resultReporter, steps []moveStep) error {
 	var all triage.Outcome
 	for _, step := range steps {
 		const remove = false
-		outcome, err := readingChecker(session).Export(ctx, session.Broker, step.Place, step.Bounds, textfmt.TerminalJSON(run.Stdout), remove)
+		outcome, err := readingChecker(session).Export(ctx, session.Broker, step.Place, step.Bounds, textfmt.TerminalJSON(reporter.Stdout), remove)
 		addMissingAsGone(&outcome, step.Bounds, step.expected, err)
 		all.Add(outcome)
 		if err != nil {
 			return err
 		}
 	}
-	run.Notef("exported %s", textfmt.Count(all.Moved, "message"))
-	return run.checkComplete(all)
+	reporter.Notef("exported %s", textfmt.Count(all.Moved, "message"))
+	return reporter.checkComplete(all)
 }

@@ -16,11 +16,12 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// During an outage, a Holdfast consumer puts failed messages into a hold queue, from which they return by themselves. Most
-// commands leave those messages alone. This file tells the user about the ones that match, so that nobody takes an empty
-// parked queue for the end of the problem.
+// When many messages fail, a Holdfast consumer puts them into a hold queue, from which they return by themselves. Most
+// commands leave those messages alone. This file tells the user about the ones that match, so that nobody takes an
+// empty parked queue for the end of the problem.
 
-// readHold counts the held messages of q that a query selects. If it cannot, wasRead is false, and it returns a warning.
+// readHold counts the held messages of q that a query selects. If it cannot, wasRead is false, and it returns a
+// warning.
 func readHold(ctx context.Context, session *queuesession.Session, q queues.FailureQueue, query contents.HoldQuery) (hold contents.Hold, wasRead bool, warnings queuesession.Notices) {
 	// This read removes nothing, so the stricter matching of a removal does not apply.
 	query.Select.Exact = false
@@ -57,7 +58,8 @@ func findHeld(ctx context.Context, session *queuesession.Session, selector *queu
 	return notices
 }
 
-// findHeldID is [findHeld] for a command that takes one id, and has ended with err. It looks only if the id was not found.
+// findHeldID is [findHeld] for a command that takes one id, and has ended with err. It looks only if the id was not
+// found.
 func findHeldID(ctx context.Context, session *queuesession.Session, err error, verb, id string) queuesession.Notices {
 	if !errors.Is(err, triage.ErrNotFound) {
 		return nil
@@ -74,8 +76,8 @@ func findHeldID(ctx context.Context, session *queuesession.Session, err error, v
 	return notices
 }
 
-// findUncountedHolds returns a note for each source whose held messages the broker does not show. Without it, the replay
-// of a few parked messages could be taken for the end of an outage.
+// findUncountedHolds returns a note for each source whose held messages the broker does not show. Without it, the
+// replay of a few parked messages could be taken for the end of an outage.
 func findUncountedHolds(ctx context.Context, session *queuesession.Session) (notes queuesession.Notices) {
 	summarizer := queuesession.Summarizer{Session: session}
 	for _, listing := range session.Queues.Named.Listings {
@@ -109,8 +111,8 @@ func describeHeldLeft(r *cmdutil.Runtime, hold contents.Hold, selector *queueses
 	return notices
 }
 
-// commandForHeld returns the command that applies verb to the selected messages of a hold queue. holdfast resume takes the
-// name of the source, and the other commands take the hold queue as --from.
+// commandForHeld returns the command that applies verb to the selected messages of a hold queue. holdfast resume takes
+// the name of the source, and the other commands take the hold queue as --from.
 func commandForHeld(r *cmdutil.Runtime, hold contents.Hold, selector *queuesession.Selector, verb string) string {
 	if verb == "resume" && hold.Source == "" {
 		verb = "replay"

@@ -77,7 +77,8 @@ func (f *importFlags) run(ctx context.Context, r *cmdutil.Runtime, path string) 
 // beforeImport gets consent to read queue. An import reads each queue that it fills, to skip the messages that are
 // already there.
 func beforeImport(ctx context.Context, session *queuesession.Session, queue, source string) error {
-	// Unless it is one of Holdfast's own queues, it may be a work queue. The reader assumes that of the queue of --from.
+	// Unless this is one of Holdfast's own queues, it may be a work queue. The reader is that careful with the queue of
+	// --from, so pretend that the user has given that flag.
 	session.Queues.Named.From = queue
 	if parked, _ := session.Driver.ParkedPlace(source); queue == parked || queue == session.Driver.HoldPlace(source) {
 		session.Queues.Named.From = ""
@@ -90,25 +91,26 @@ func beforeImport(ctx context.Context, session *queuesession.Session, queue, sou
 	return err
 }
 
-// importFile copies a pipe to a temporary file, because an import reads its lines twice.
-func importFile(ctx context.Context, r *cmdutil.Runtime, b app.Broker, checker *moves.Checker, path string, o triage.ImportOptions) error {
+// importFile imports the file at path. An import reads its lines twice, so a pipe is first copied to a temporary file.
+func importFile(ctx context.Context, r *cmdutil.Runtime, driver app.Broker, checker *moves.Checker, path string, options triage.ImportOptions) error {
 	file, err := os.Open(path)
 	if err != nil {
 		return cmdutil.AsUsage(err)
 	}
-	defer func() { _ = file.Close() }() // it was only read
+	defer func() { _ = file.Close() }() // It was only read.
 	if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {
-		return importFrom(ctx, r, b, checker, file, o)
+		return importFrom(ctx, r, driver, checker, file, options)
 	}
-	return inputfile.Spool(file, inputfile.Line, func(copied io.ReadSeeker) error { return importFrom(ctx, r, b, checker, copied, o) })
+	return inputfile.Spool(file, inputfile.Line, func(copied io.ReadSeeker) error { return importFrom(ctx, r, driver, checker, copied, options) })
 }
 
-// importFrom goes through the file once to know what it will do, and then does it.
-func importFrom(ctx context.Context, r *cmdutil.Runtime, b app.Broker, checker *moves.Checker, file io.ReadSeeker, o triage.ImportOptions) error {
-	dry := o
+// importFrom goes through the file twice. A dry run counts the messages for the question, and the second run sends
+// them.
+func importFrom(ctx context.Context, r *cmdutil.Runtime, driver app.Broker, checker *moves.Checker, file io.ReadSeeker, options triage.ImportOptions) error {
+	dry := options
 	dry.DryRun = true
-	o.Enter = nil // to ask once is enough
-	would, err := importLines(ctx, b, checker, file, dry)
+	options.Enter = nil // The dry run gets the consent for both.
+	would, err := importLines(ctx, driver, checker, file, dry)
 	if err != nil {
 		return err
 	}
@@ -118,24 +120,24 @@ func importFrom(ctx context.Context, r *cmdutil.Runtime, b app.Broker, checker *
 			return err
 		}
 	}
-	if !o.DryRun && would.Moved > 0 {
+	if !options.DryRun && would.Moved > 0 {
 		if err := r.Confirm(ctx, "Import %s?", textfmt.Count(would.Moved, "message")); err != nil {
 			return err
 		}
 	}
-	line := r.NewProgress("imported", would.Moved)
-	o.Told = func(i triage.Imported) { line.Update(triage.Outcome{Moved: i.Moved}) }
-	o.Bad = func(n int, err error) {
-		line.Clear()
-		r.Warnf("line %d: %s", n, cmdutil.WordRefusals(err.Error()))
+	progress := r.NewProgress("imported", would.Moved)
+	options.Told = func(i triage.Imported) { progress.Update(triage.Outcome{Moved: i.Moved}) }
+	options.Bad = func(lineNumber int, err error) {
+		progress.Clear()
+		r.Warnf("line %d: %s", lineNumber, cmdutil.WordRefusals(err.Error()))
 	}
-	done, err := importLines(ctx, b, checker, file, o)
-	line.Clear()
-	if checker.TakeRefusal() != "" {
+	done, err := importLines(ctx, driver, checker, file, options)
+	progress.Clear()
+	if checker.TakeRefusal() != "" { // This is a dry run, and the real import would be refused as a whole.
 		done.Moved = 0
 		done.Queues = nil
 	}
-	printErr := printImported(r, done, o.DryRun, err)
+	printErr := printImported(r, done, options.DryRun, err)
 	if err == nil {
 		err = printErr
 	}
@@ -145,14 +147,14 @@ func importFrom(ctx context.Context, r *cmdutil.Runtime, b app.Broker, checker *
 	return err
 }
 
-func importLines(ctx context.Context, b app.Broker, checker *moves.Checker, file io.ReadSeeker, o triage.ImportOptions) (triage.Imported, error) {
+func importLines(ctx context.Context, driver app.Broker, checker *moves.Checker, file io.ReadSeeker, options triage.ImportOptions) (triage.Imported, error) {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return triage.Imported{}, err
 	}
-	return checker.Import(ctx, b, file, o)
+	return checker.Import(ctx, driver, file, options)
 }
 
-func printImported(r *cmdutil.Runtime, i triage.Imported, dry bool, err error) error {
+func printImported(r *cmdutil.Runtime, counts triage.Imported, dryRun bool, err error) error {
 	if r.JSON() {
 		line := struct {
 			Type   string `json:"type"` // always "result"
@@ -160,16 +162,16 @@ func printImported(r *cmdutil.Runtime, i triage.Imported, dry bool, err error) e
 			DryRun bool   `json:"dry_run,omitempty"`
 			triage.Imported
 			Error string `json:"error,omitempty"`
-		}{Type: "result", Verb: "imported", DryRun: dry, Imported: i}
+		}{Type: "result", Verb: "imported", DryRun: dryRun, Imported: counts}
 		if err != nil {
 			line.Error = err.Error()
 		}
 		return r.EmitJSON(line)
 	}
 	verb := "imported"
-	if dry {
+	if dryRun {
 		verb = "dry run: would import"
 	}
-	_, printErr := fmt.Fprintf(r.Stdout, "%s %d of %s, already there %d, bad %d\n", verb, i.Moved, textfmt.Count(i.Lines, "line"), i.There, i.Bad)
+	_, printErr := fmt.Fprintf(r.Stdout, "%s %d of %s, already there %d, bad %d\n", verb, counts.Moved, textfmt.Count(counts.Lines, "line"), counts.There, counts.Bad)
 	return printErr
 }

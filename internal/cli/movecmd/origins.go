@@ -42,9 +42,9 @@ func (c *originClaims) count(failureQueue, source string) int {
 	return c.counts[originClaim{failureQueue, source}]
 }
 
-// confirm asks about each of these sources that is only claimed, and returns those that the person confirms. Each gets a
-// question of its own, so that a forged one cannot pass among the others. --yes confirms none, because nobody has seen
-// them.
+// confirm asks about each of these sources that is only claimed, and returns those that the person confirms. Each gets
+// a question of its own, so that a forged one cannot pass among the others. --yes confirms none, because nobody has
+// seen them.
 func (c *originClaims) confirm(ctx context.Context, r *cmdutil.Runtime, failureQueue string, sources []string, dryRun bool) (confirmed []string) {
 	for _, source := range sources {
 		n := c.count(failureQueue, source)
@@ -104,8 +104,8 @@ func findIfHarmless(ctx context.Context, session *queuesession.Session, id strin
 	return triage.Find(ctx, session.Broker, triage.Place{Queue: from}, id)
 }
 
-// unknownOriginCount counts picked messages whose queue is not known. Whoever names a queue expects only its
-// messages, but in an error queue that services share, these may be anybody's.
+// unknownOriginCount counts the selected messages that do not say where they have failed. A user who names a source
+// expects only its messages, but in an error queue that services share, these may be anybody's.
 type unknownOriginCount int
 
 func (n *unknownOriginCount) add(m *broker.Stored) {
@@ -114,8 +114,8 @@ func (n *unknownOriginCount) add(m *broker.Stored) {
 	}
 }
 
-func (n *unknownOriginCount) warn(r *cmdutil.Runtime, p triage.Place) {
-	if *n > 0 && p.Of != "" {
-		r.Warnf("%s: this includes %s of unknown queues: if other services use it, too, pick yours with --header or --group", p.Queue, textfmt.Count(int(*n), "message"))
+func (n *unknownOriginCount) warn(r *cmdutil.Runtime, place triage.Place) {
+	if *n > 0 && place.Of != "" {
+		r.Warnf("%s: this includes %s of unknown queues: if other services use it, too, pick yours with --header or --group", place.Queue, textfmt.Count(int(*n), "message"))
 	}
 }

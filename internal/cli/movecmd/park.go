@@ -18,22 +18,28 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/parking"
 )
 
+// A consumer of another library may fail on one message for ever, and never get to those behind it. holdfast park finds
+// the suspects, and moves them to the parked queue. It gets a preview, asks, and parks. Some messages can only be read
+// or moved while the consumers are stopped, so either step may wait for that. Package parking does the work, and
+// park_print.go has the output.
+
 // maxStopWait is how long park waits for a person to stop the consumers.
 const maxStopWait = 15 * time.Minute
 
-// parker works on the broker, or through a console.
+// parker finds and parks messages, on the broker or through the API of a web console.
 type parker interface {
 	Preview(context.Context, parking.Request) (parking.Report, error)
 	Park(context.Context, parking.Request) (parking.Report, error)
 }
 
+// parkRun is one run of holdfast park.
 type parkRun struct {
 	*cmdutil.Runtime
-	request     parking.Request
-	dryRun      bool
-	hasStore    bool
-	askedToStop bool
-	warned      []string
+	request        parking.Request
+	dryRun         bool
+	hasStore       bool     // there is a failure store, so a suggested replay needs --why
+	hasAskedToStop bool     // the user was told to stop the consumers
+	warned         []string // the warnings that are printed, because a later report may repeat them
 }
 
 // NewPark returns the command holdfast park.
@@ -125,12 +131,12 @@ type parkLine struct {
 	Error string `json:"error,omitempty"`
 }
 
-func (p *parkRun) run(ctx context.Context, with parker) error {
-	report, err := p.preview(ctx, with)
+func (p *parkRun) run(ctx context.Context, parker parker) error {
+	report, err := p.preview(ctx, parker)
 	if err == nil && !p.dryRun {
-		report, err = p.park(ctx, with, report)
+		report, err = p.park(ctx, parker, report)
 	}
-	if p.askedToStop {
+	if p.hasAskedToStop {
 		p.Notef("when you have finished parking, start the consumers again")
 	}
 	if report.Parked > 0 {
@@ -146,8 +152,9 @@ func (p *parkRun) run(ctx context.Context, with parker) error {
 	return errors.Join(err, p.EmitJSON(line))
 }
 
-func (p *parkRun) preview(ctx context.Context, with parker) (parking.Report, error) {
-	report, err := with.Preview(ctx, p.request)
+// preview finds the suspects and prints them. If they show only once the consumers have stopped, it waits for that.
+func (p *parkRun) preview(ctx context.Context, parker parker) (parking.Report, error) {
+	report, err := parker.Preview(ctx, p.request)
 	if err != nil {
 		return report, err
 	}
@@ -160,23 +167,24 @@ func (p *parkRun) preview(ctx context.Context, with parker) (parking.Report, err
 	case cannotConfirm && mayPark:
 		return report, cmdutil.Usagef("nothing was parked: there is no terminal to ask for confirmation, so give --yes")
 	case report.Count == 0 && report.MustStop:
-		report, err = p.onceStopped(ctx, report, with.Preview)
-		report.Evidence = nil // it is printed
+		report, err = p.repeatUntilStopped(ctx, report, parker.Preview)
+		report.Evidence = nil // The evidence was printed with the first report.
 		p.print(report)
 	}
 	return report, err
 }
 
-// onceStopped repeats a request until the consumers are away.
-func (p *parkRun) onceStopped(ctx context.Context, report parking.Report, send func(context.Context, parking.Request) (parking.Report, error)) (_ parking.Report, err error) {
+// repeatUntilStopped sends the request, and repeats it for as long as the answer says that the consumers must stop
+// first, up to maxStopWait. report is the latest answer so far.
+func (p *parkRun) repeatUntilStopped(ctx context.Context, report parking.Report, send func(context.Context, parking.Request) (parking.Report, error)) (_ parking.Report, err error) {
 	request := p.request
 	request.Observe = 0
 	for began := time.Now(); time.Since(began) < maxStopWait; {
-		if report.MustStop && !p.askedToStop {
-			p.askedToStop = true
+		if report.MustStop && !p.hasAskedToStop {
+			p.hasAskedToStop = true
 			p.Notef("stop all consumers of %s now. Holdfast waits up to %s, and then goes on by itself", render.Printable(request.Queue), textfmt.Age(maxStopWait))
 		}
-		request.Wait = p.askedToStop
+		request.Wait = p.hasAskedToStop
 		report, err = send(ctx, request)
 		if err != nil || !report.MustStop {
 			return report, err
@@ -185,9 +193,10 @@ func (p *parkRun) onceStopped(ctx context.Context, report parking.Report, send f
 	return report, cmdutil.Incomplete("nothing was parked: the consumers still run")
 }
 
-func (p *parkRun) park(ctx context.Context, with parker, preview parking.Report) (parking.Report, error) {
+// park asks, and then parks the messages of the preview. It names them by their ids, so that it takes no others.
+func (p *parkRun) park(ctx context.Context, parker parker, preview parking.Report) (parking.Report, error) {
 	if preview.Count == 0 {
-		return preview, p.whyNothing(preview)
+		return preview, p.nothingParkedError(preview)
 	}
 	if err := p.Confirm(ctx, "Park %s?", describeChosen(preview)); err != nil {
 		return preview, err
@@ -197,8 +206,8 @@ func (p *parkRun) park(ctx context.Context, with parker, preview parking.Report)
 	p.request.MessageIDs = nil
 	p.request.Filter = ""
 	p.request.Limit = preview.Count
-	report, err := p.onceStopped(ctx, preview, with.Park)
-	report.Suspects = preview.Suspects // a search by ids does not weigh them
+	report, err := p.repeatUntilStopped(ctx, preview, parker.Park)
+	report.Suspects = preview.Suspects // A search by ids does not say why they are suspects.
 	if report.Parked > 0 && !p.JSON() {
 		fmt.Fprintf(p.Stdout, "parked %s in %s\n", textfmt.Count(report.Parked, "message"), render.Printable(report.To))
 		p.suggestOthers(preview)
@@ -211,16 +220,17 @@ func (p *parkRun) park(ctx context.Context, with parker, preview parking.Report)
 	case err != nil:
 		return report, err
 	case report.Refusal != "":
-		return report, p.whyNothing(report)
+		return report, p.nothingParkedError(report)
 	case wasNeverFound || wasLostSincePreview:
 		return report, cmdutil.Incomplete(fmt.Sprintf("%d of %d were not found: a consumer has them, or has finished them. To look again: %s", goal-report.Parked, goal, p.command("park")))
 	}
 	return report, nil
 }
 
-// queueToParkFrom lets a topic stand for its only group, unless that also reads other topics.
-func queueToParkFrom(ctx context.Context, b app.Broker, typed string) (string, error) {
-	name, err := resolve.Typed(ctx, b, typed)
+// queueToParkFrom returns the queue that a typed name means. A topic means its consumer group if it has just one, and
+// that group reads no other topics.
+func queueToParkFrom(ctx context.Context, driver app.Broker, typed string) (string, error) {
+	name, err := resolve.Typed(ctx, driver, typed)
 	switch {
 	case len(name.Groups) == 0:
 		return name.Queue, err

@@ -12,14 +12,17 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/parking"
 )
 
-func (p *parkRun) print(r parking.Report) {
+// This file has the output of holdfast park. A suspect is a message that may block its consumer. The report says which
+// suspects are chosen to be parked.
+
+func (p *parkRun) print(report parking.Report) {
 	if !p.JSON() {
-		p.PrintSuspects(r)
+		p.PrintSuspects(report)
 	}
-	if len(r.Missing) > 0 && r.Count > 0 {
-		p.Warnf("no waiting message has the id %s", textfmt.Or(r.Missing))
+	if len(report.Missing) > 0 && report.Count > 0 {
+		p.Warnf("no waiting message has the id %s", textfmt.Or(report.Missing))
 	}
-	for _, warning := range r.Warnings {
+	for _, warning := range report.Warnings {
 		if !slices.Contains(p.warned, warning) {
 			p.warned = append(p.warned, warning)
 			p.Warnf("%s", warning)
@@ -27,66 +30,70 @@ func (p *parkRun) print(r parking.Report) {
 	}
 }
 
-func (p *parkRun) printDryRun(r parking.Report) {
-	result := "would park " + describeChosen(r)
+func (p *parkRun) printDryRun(report parking.Report) {
+	result := "would park " + describeChosen(report)
 	switch {
-	case r.MustStop && r.Count == 0:
+	case report.MustStop && report.Count == 0:
 		result = "would wait for the consumers to stop, and then show the message"
-	case r.MustStop:
+	case report.MustStop:
 		result += ", once the consumers are stopped"
-	case r.Count == 0:
-		for line := range strings.SplitSeq(p.whyNothing(r).Error(), "\n") {
+	case report.Count == 0:
+		for line := range strings.SplitSeq(p.nothingParkedError(report).Error(), "\n") {
 			p.Notef("%s", line)
 		}
 	}
-	if r.Count > 0 {
-		p.suggestOthers(r)
+	if report.Count > 0 {
+		p.suggestOthers(report)
 	}
 	if !p.JSON() {
 		fmt.Fprintln(p.Stdout, "dry run: "+result)
 	}
 }
 
-// printNextSteps offers no replay of the healthy records: only a person knows whether their order matters.
-func (p *parkRun) printNextSteps(r parking.Report) {
-	replay := "replay " + r.ReplayFlags()
+// printNextSteps suggests the replay of the suspects. On Kafka, the healthy records before a suspect are parked with
+// it. It suggests no replay of those, because only a person knows whether their order matters.
+func (p *parkRun) printNextSteps(report parking.Report) {
+	replay := "replay " + report.ReplayFlags()
 	if p.hasStore {
 		replay += " --why fixed"
 	}
 	p.Notef("once the service is fixed:   %s", p.command(replay))
-	for _, d := range r.Displaced {
-		p.Notef("decide on %s:   %s", d.Describe(), p.command("parked --messages --group "+textfmt.ShellWord(d.Group)))
+	for _, displaced := range report.Displaced {
+		p.Notef("decide on %s:   %s", displaced.Describe(), p.command("parked --messages --group "+textfmt.ShellWord(displaced.Group)))
 	}
 }
 
-func (p *parkRun) suggestOthers(r parking.Report) {
-	if i := slices.IndexFunc(r.Suspects, func(s parking.Suspect) bool { return !s.Chosen }); i >= 0 {
-		p.Notef("to choose suspects yourself, name them, as in:   %s", p.command("park", r.Suspects[i].ID))
+// suggestOthers shows how to park a suspect that Holdfast has not chosen, if there is one.
+func (p *parkRun) suggestOthers(report parking.Report) {
+	if i := slices.IndexFunc(report.Suspects, func(s parking.Suspect) bool { return !s.Chosen }); i >= 0 {
+		p.Notef("to choose suspects yourself, name them, as in:   %s", p.command("park", report.Suspects[i].ID))
 	}
 }
 
-func (p *parkRun) whyNothing(r parking.Report) error {
-	if r.Refusal != "" {
-		return cmdutil.Usagef("nothing was parked: %s", cmdutil.WordRefusals(r.Refusal))
+// nothingParkedError says why no message was chosen, and what to try next.
+func (p *parkRun) nothingParkedError(report parking.Report) error {
+	if report.Refusal != "" {
+		return cmdutil.Usagef("nothing was parked: %s", cmdutil.WordRefusals(report.Refusal))
 	}
 	if p.request.Selects() {
 		return cmdutil.Incomplete("nothing was parked: no message that was read matches. To list the suspects: " + p.command("park --dry-run"))
 	}
-	if len(r.Suspects)+len(r.Heads) > 0 {
+	if len(report.Suspects)+len(report.Heads) > 0 {
 		return cmdutil.Incomplete("nothing was parked: nothing shows that the service fails on one particular message. Its log says which:\n  " +
-			strings.Join(cmdutil.WaysToSelect(r, p.command), "\n  "))
+			strings.Join(cmdutil.WaysToSelect(report, p.command), "\n  "))
 	}
 	return cmdutil.Incomplete("nothing was parked: no suspect was found. To watch longer: " + p.command("park --dry-run --observe 1m"))
 }
 
-func describeChosen(r parking.Report) string {
-	hasIDForEach := r.Count != 0 && r.Count == len(r.IDs)
-	if r.Count > cmdutil.MaxShownSuspects || !hasIDForEach {
-		return textfmt.Count(r.Count, "message")
+func describeChosen(report parking.Report) string {
+	hasIDForEach := report.Count != 0 && report.Count == len(report.IDs)
+	if report.Count > cmdutil.MaxShownSuspects || !hasIDForEach {
+		return textfmt.Count(report.Count, "message")
 	}
-	return fmt.Sprintf("%s (%s)", textfmt.Count(r.Count, "message"), render.Printable(strings.Join(r.IDs, ", ")))
+	return fmt.Sprintf("%s (%s)", textfmt.Count(report.Count, "message"), render.Printable(strings.Join(report.IDs, ", ")))
 }
 
+// command returns a command for the same queue, for the user to paste.
 func (p *parkRun) command(words string, ids ...string) string {
 	if p.Namespace != app.DefaultNamespace {
 		words += " --namespace " + textfmt.ShellWord(p.Namespace)

@@ -1,7 +1,7 @@
 package movecmd
 
-// This file decides what a command does if a failure store drains some of its queues. The rest, below, are the messages in
-// its other queues, which are still on the broker.
+// This file decides what a command does if a failure store drains some of its queues. The stored messages need a plan,
+// which is a job that the store keeps. "The rest" are the messages in the other queues, which are still on the broker.
 
 // planFacts is what [preparePlan] has found out.
 type planFacts struct {
@@ -57,7 +57,7 @@ func decidePlan(facts planFacts) planDecision {
 
 // restFacts say whether a command may send the rest itself, beside its plan.
 type restFacts struct {
-	canSend       bool // the command is able to, and the user has named the sources
+	canSend       bool // the command is a replay, and the user has named or confirmed the sources
 	isOtherBroker bool // the stored messages may be another broker's
 
 	needsApproval bool // a second person must approve each plan
@@ -68,8 +68,8 @@ type restFacts struct {
 	brokerHasDeadLetters bool
 }
 
-// allowSending is false wherever the store would control a replay, because the rest is sent at once and would bypass that.
-// It is also false if both sides have dead letters: those may be copies of each other, and nothing would notice.
+// allowSending is false wherever the store would control a replay, because the rest is sent at once and would bypass
+// that. It is also false if both sides have dead letters: those may be copies of each other, and nothing would notice.
 func (f restFacts) allowSending() bool {
 	isControlled := f.needsApproval || f.isTeamMember || f.isScheduled
 	mayHaveCopies := f.storeHasDeadLetters && f.brokerHasDeadLetters

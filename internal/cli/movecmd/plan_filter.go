@@ -11,15 +11,16 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// A plan selects by a filter, and the user has given queues and flags. The two differ in small ways: for example, a filter
-// may see values that a console hides from the command. So this file guesses a filter, and lets the store confirm that it
-// selects exactly the messages that the command has found. Failing that, it lists the messages by their numbers.
+// A plan selects by a filter, and the user has given queues and flags. The two differ in small ways: for example, a
+// filter may see values that a console hides from the command. So this file guesses a filter, and lets the store
+// confirm that it selects exactly the messages that the command has found. Failing that, it lists the messages by their
+// numbers.
 
 // maxSuggestedNumbers is how many messages a filter names one by one.
 const maxSuggestedNumbers = 100
 
-// findFilter returns the filter for exactly the messages that were found, or "" if there is none. advice is what to tell
-// the user if the plan does not run.
+// findFilter returns the filter for exactly the messages that were found, or "" if there is none. advice is what to
+// tell the user if the plan does not run.
 func (s *storeSearch) findFilter(ctx context.Context) (selected failures.Filter, advice string) {
 	store := s.Broker.Store
 	places := s.filterOfPlaces()
@@ -32,7 +33,8 @@ func (s *storeSearch) findFilter(ctx context.Context) (selected failures.Filter,
 
 	// If hidden values may change what matches, only the store, which sees them, can say that the numbers are right.
 	mayBeMisled := s.Broker.HasMaskedValues && readsContent(s.selection)
-	// Numbers cannot select held messages, which are not in the store, or the later failures of a plan that keeps trying.
+	// Numbers cannot select held messages, which are not in the store, or the later failures of a plan that keeps
+	// trying.
 	needsMoreThanNumbers := len(s.plannedHolds) > 0 || s.request.action.Schedule.KeepTrying
 	if len(s.numbers) > 1 || mayBeMisled || needsMoreThanNumbers {
 		if selected, messages := s.guessFilter(ctx, places); selected != "" {
@@ -51,8 +53,8 @@ func (s *storeSearch) findFilter(ctx context.Context) (selected failures.Filter,
 	return selected, s.request.askForReason(store, selected, len(s.numbers))
 }
 
-// filterOfPlaces selects all messages that the store has taken from the command's queues. It names the broker only if the
-// store has several.
+// filterOfPlaces selects all messages that the store has taken from the command's queues. It names the broker only if
+// the store has several.
 func (s *storeSearch) filterOfPlaces() (selected failures.Filter) {
 	for _, place := range s.stored {
 		selected = selected.And("place", s.Broker.StoredPlace(place.Queue).Queue)
@@ -65,7 +67,7 @@ func (s *storeSearch) filterOfPlaces() (selected failures.Filter) {
 }
 
 // guessFilter translates the command's flags. It returns "" if the store selects other messages with the result. The
-// filter is pinned to the present, so that it does not take messages that fail later.
+// filter is pinned to the present, so that it does not take messages that fail later, unless the plan keeps trying.
 func (s *storeSearch) guessFilter(ctx context.Context, places failures.Filter) (selected failures.Filter, messages int) {
 	store := s.Broker.Store
 	var sourcesOfHolds []string
@@ -98,8 +100,8 @@ func (s *storeSearch) limitToSources(selected failures.Filter, sources []string)
 	return selected
 }
 
-// trustedSources returns the named sources in each spelling that the stored messages use. A plan sends a message to a queue
-// that only its headers name if the filter names that queue too.
+// trustedSources returns the named sources in each spelling that the stored messages use. If only a message's headers
+// name its queue, a plan sends it there only if the filter names that queue too.
 func (s *storeSearch) trustedSources() []string {
 	if !s.request.namedSourcesOnly {
 		return nil

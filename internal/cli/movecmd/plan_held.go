@@ -18,8 +18,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// Held messages wait in a hold queue on the broker, even if a failure store drains the other failure queues of their source.
-// A replay's plan takes them along, so that they too wait for its approval. Other plans leave them, and the command says so.
+// Held messages wait in a hold queue on the broker, even if a failure store drains the other failure queues of their
+// source. A replay's plan takes them along, so that they too wait for its approval. Other plans leave them, and the
+// command says so.
 
 // findHolds counts the selected messages in the command's hold queues, if its plan may take them.
 func (s *storeSearch) findHolds(ctx context.Context) (warnings queuesession.Notices) {
@@ -27,7 +28,7 @@ func (s *storeSearch) findHolds(ctx context.Context) (warnings queuesession.Noti
 		return nil
 	}
 	query := contents.HoldQuery{Select: s.selection, Takes: contents.HasFailed}
-	query.Select.Found = nil // An id that is only held must not count as found yet.
+	query.Select.Found = nil // This scan does not count an --id as found.
 	for _, q := range s.Queues.HoldsFor(s.selection) {
 		hold, wasRead, unread := readHold(ctx, s.Session, q, query)
 		warnings = append(warnings, unread...)
@@ -76,14 +77,15 @@ func (s *storeSearch) settleHeld(ctx context.Context, selected failures.Filter) 
 	return notices
 }
 
-// noteHeldInStore is [findHeld] for a command that has not opened the broker. It goes by the counts that serve has stored.
+// noteHeldInStore is [findHeld] for a command that has not opened the broker. It goes by the counts that serve has
+// stored.
 func (req planRequest) noteHeldInStore(ctx context.Context, selected *queuesession.StoreSelection) {
 	store := selected.Store
 	root, err := filter.Parse(string(selected.Filter), time.Now())
 	if err != nil || selected.Filter.Has("number") { // A held message has no number.
 		return
 	}
-	// An older console has neither list. The user then only misses a note.
+	// An older console may lack these lists. The user then only misses a note.
 	statuses, _ := store.Sources.List(ctx)
 	names, _ := storebackend.QueueNames(ctx, store.Sources)
 	for _, status := range statuses {
@@ -99,7 +101,8 @@ func (req planRequest) noteHeldInStore(ctx context.Context, selected *queuesessi
 	}
 }
 
-// concernsQueue reports whether a filter names a queue, or selects some of its stored messages. root is the parsed filter.
+// concernsQueue reports whether a filter names a queue, or selects some of its stored messages. root is the parsed
+// filter.
 func concernsQueue(ctx context.Context, selected *queuesession.StoreSelection, root *filter.Node, names resolve.Table, status queuestate.Status) bool {
 	byNameAlone := root.Eval(func(condition *filter.Node) filter.Result {
 		switch {
@@ -120,7 +123,8 @@ func concernsQueue(ctx context.Context, selected *queuesession.StoreSelection, r
 	return err != nil || count.N > 0
 }
 
-// holdQueueOf asks the broker for the name of a source's hold queue. It returns a placeholder if there is no broker to ask.
+// holdQueueOf asks the broker for the name of a source's hold queue. It returns a placeholder if there is no broker to
+// ask.
 func holdQueueOf(ctx context.Context, r *cmdutil.Runtime, source string) string {
 	name := "HOLD_QUEUE"
 	_ = r.WithBroker(ctx, false, func(b app.Broker) error {

@@ -13,9 +13,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 )
 
-// The user types the same command whether the failed messages are on the broker or in a failure store. In the store, only a
-// plan can move them. So each command first calls preparePlan, which finds the stored messages that the command would have
-// taken, and a filter that selects exactly those. plan_decision.go then decides what happens.
+// The user types the same command whether the failed messages are on the broker or in a failure store. In the store,
+// only a plan can move them: a stored job with a filter, a reason and an audit trail. So replay, edit, discard and
+// export --remove first call preparePlan, which finds the stored messages that the command would have taken, and a
+// filter that selects exactly those. plan_decision.go then decides what happens.
 
 // preparedPlan is a plan that may run.
 type preparedPlan struct {
@@ -94,8 +95,8 @@ func preparePlan(ctx context.Context, session *queuesession.Session, request pla
 	return &preparedPlan{request: search.request, store: session.Broker.Store, filter: filter, decision: decision}, nil
 }
 
-// filterForConsole returns the filter with which a console exports the stored messages of the named queues. It returns ""
-// if there is no console, or nothing is selected there. hasOtherQueues says that some queues are on the broker.
+// filterForConsole returns the filter with which a console exports the stored messages of the named queues. It returns
+// "" if there is no console, or nothing is selected there. hasOtherQueues says that some queues are on the broker.
 func filterForConsole(ctx context.Context, session *queuesession.Session, selector queuesession.Selector) (selected failures.Filter, hasOtherQueues bool, err error) {
 	selection, err := selector.Selection()
 	if store := session.Broker.Store; err != nil || store == nil || !store.Remote() {

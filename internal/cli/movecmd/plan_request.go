@@ -57,8 +57,8 @@ func (req planRequest) runPlan(ctx context.Context, store *storesession.Session,
 	return plancmd.Run(ctx, store, req.action)
 }
 
-// canRun reports whether the audit log will get a reason, or needs none. That is not so for a script that was written for
-// a broker, and gives no --why.
+// canRun reports whether the audit log will get a reason, or needs none. That is not so for a script that was written
+// for a broker, and gives no --why.
 func (req planRequest) canRun(r *cmdutil.Runtime) bool {
 	return req.action.Why != "" || req.action.DryRun || queuesession.CanAsk(r)
 }

@@ -31,8 +31,8 @@ type storeSearch struct {
 
 func (s *storeSearch) hasMatches() bool { return len(s.numbers)+len(s.plannedHolds) > 0 }
 
-// findPlaces divides the command's queues into those that the store drains and the others. namesQueues says that the user
-// has asked for these very queues, so that one in an unreadable store is an error.
+// findPlaces divides the command's queues into those that the store drains and the others. namesQueues says that the
+// user has asked for these very queues, so that one in an unreadable store is an error.
 func (s *storeSearch) findPlaces(ctx context.Context, namesQueues bool) error {
 	targets := s.Queues.TargetsOf(s.request.sources)
 	if len(s.request.sources) == 0 {
@@ -64,9 +64,9 @@ func (s *storeSearch) findPlaces(ctx context.Context, namesQueues bool) error {
 	return nil
 }
 
-// confirmOrigins asks a person about the queues that only headers name, as [originClaims.confirm] does on a broker. A plan
-// trusts the queues that its filter names. So if the person confirms any, the request is limited to the confirmed and the
-// proven queues. hasUnconfirmed says that this leaves messages out.
+// confirmOrigins asks a person about the queues that only headers name, as [originClaims.confirm] does on a broker. A
+// plan trusts the queues that its filter names. So if the person confirms any, the request is limited to the confirmed
+// and the proven queues. hasUnconfirmed says that this leaves messages out.
 func (s *storeSearch) confirmOrigins(ctx context.Context) (hasUnconfirmed bool, err error) {
 	if !s.request.confirmsOrigins || !s.request.canRun(s.Runtime) {
 		return false, nil
@@ -99,8 +99,8 @@ func (s *storeSearch) confirmOrigins(ctx context.Context) (hasUnconfirmed bool, 
 	return len(untrusted) > 0, nil
 }
 
-// findSources returns the sources of the selected messages in a place, and adds those messages to claims. A message whose
-// source is unknown, or may be a delay queue, has the source "".
+// findSources returns the sources of the selected messages in a place, and adds those messages to claims. A message
+// whose source is unknown, or may be a delay queue, has the source "".
 func (s *storeSearch) findSources(ctx context.Context, place triage.Place, claims *originClaims) ([]string, error) {
 	sources := map[string]bool{}
 	_, err := triage.List(ctx, s.Broker, place, s.listOptions(), func(m *broker.Stored) error {

@@ -33,27 +33,28 @@ type previewStyle struct {
 	isResult    bool // on stdout and not on stderr, because nothing else follows, as in a dry run
 }
 
-// preview says what a move takes: one line for each group, and for a selection also its first messages.
+// preview shows the user which messages a command is about to take, before it asks. The command adds the messages while
+// it counts them, and then prints the preview. JSON output has no groups, examples or bodies.
 type preview struct {
 	r         *cmdutil.Runtime
 	selection triage.Selection
 	isResult  bool                  // see [previewStyle]
 	groups    *groupblock.Collector // nil for a command that prints no groups
-	unread    []groupblock.Block    // the places that are only counted
-	examples  []string
+	unread    []groupblock.Block    // a line for each queue that was counted by its depth, and not read
+	examples  []string              // the first messages that match, if the selection has conditions
 
-	// These are for a replay.
-	firstBody      string
-	wrappers       int
-	wrapperBody    string // of the first one that would be sent
-	refusedWrapper bool
-	malformed      int
-	refused        int // for other reasons
-	firstRefusal   string
+	// A replay fills the rest. A wrapper is a body that looks like a failure report with the real message inside.
+	firstBody          string // as the service would get it
+	wrappers           int    // how many would be sent
+	wrapperBody        string // the first of those
+	hasWarnedOfRefusal bool
+	malformed          int // refused because their consumer could not decode them
+	refused            int // refused for other reasons
+	firstRefusal       string
 }
 
-func newPreview(r *cmdutil.Runtime, s triage.Selection, style previewStyle) *preview {
-	p := &preview{r: r, selection: s, isResult: style.isResult}
+func newPreview(r *cmdutil.Runtime, selection triage.Selection, style previewStyle) *preview {
+	p := &preview{r: r, selection: selection, isResult: style.isResult}
 	if style.showsGroups {
 		p.groups = groupblock.NewCollector(r)
 	}
@@ -74,7 +75,8 @@ func (p *preview) add(m *broker.Stored) {
 	}
 }
 
-// hasConditions is false for a selection of whole groups, if their lines describe it.
+// hasConditions reports whether the selection needs explaining. A selection by --group alone does not if the preview
+// has a line for each group.
 func (p *preview) hasConditions() bool {
 	others := p.selection
 	if p.groups != nil {
@@ -83,6 +85,7 @@ func (p *preview) hasConditions() bool {
 	return !others.Empty()
 }
 
+// addUnread adds the messages of a queue that was counted, but not read.
 func (p *preview) addUnread(queue string, messages int, isEstimate bool) {
 	text := "in " + queue + ", not read beforehand"
 	if isEstimate {
@@ -91,7 +94,7 @@ func (p *preview) addUnread(queue string, messages int, isEstimate bool) {
 	p.unread = append(p.unread, groupblock.Block{Count: int64(messages), Headline: text})
 }
 
-// addCopy is for a message that a replay would send.
+// addCopy notes the body of a message that a replay would send.
 func (p *preview) addCopy(m *broker.Stored) {
 	if p.firstBody == "" {
 		p.firstBody = p.bodyOfCopy(m)
@@ -104,26 +107,28 @@ func (p *preview) addCopy(m *broker.Stored) {
 	}
 }
 
-func (p *preview) addRefused(f triage.Refusal) {
-	if queues.CodeOf(f.Why) == queues.Malformed {
+func (p *preview) addRefused(refusal triage.Refusal) {
+	if queues.CodeOf(refusal.Why) == queues.Malformed {
 		p.malformed++
 		return
 	}
 	p.refused++
-	p.firstRefusal = cmp.Or(p.firstRefusal, f.Why)
+	p.firstRefusal = cmp.Or(p.firstRefusal, refusal.Why)
 }
 
-// refuseWrapper says, once, why a letter in the queue's own dead-letter queue is refused.
-func (p *preview) refuseWrapper() {
-	if !p.refusedWrapper {
-		p.refusedWrapper = true
+// warnOfRefusedWrapper says, once, why a replay leaves dead letters that it would otherwise send to the owner of their
+// queue.
+func (p *preview) warnOfRefusedWrapper() {
+	if !p.hasWarnedOfRefusal {
+		p.hasWarnedOfRefusal = true
 		p.r.Warnf("some dead letters look like a wrapper around the message, so they stay unless you confirm them in a terminal. %s", wrapperAdvice)
 	}
 }
 
 const wrapperAdvice = "To send only the message, name its field with --payload-field body.FIELD"
 
-// bodyOfCopy masks twice, because a rule may name a field of the wrapper or of the message in it.
+// bodyOfCopy returns the body that a replay of m would send, on one line. It hides secret values before and after
+// unwrapping, because a rule for those may name a field of the wrapper, or of the message in it.
 func (p *preview) bodyOfCopy(m *broker.Stored) string {
 	hiding := p.r.Hiding()
 	outgoing := *hiding.Stored(m)
@@ -159,10 +164,11 @@ func (p *preview) print() {
 	}
 	if p.groups != nil {
 		blocks := append(p.groups.Blocks(), p.unread...)
-		_ = groupblock.PrintShort(&p.r.Printer, p.output(), blocks) // the result line reports a closed output
+		_ = groupblock.PrintShort(&p.r.Printer, p.output(), blocks) // If the output is closed, printing the result reports that.
 	}
 }
 
+// printLines prints text, unless that would end up among the lines of JSON on stdout.
 func (p *preview) printLines(lines []string) {
 	if p.isResult && p.r.JSON() {
 		return
@@ -172,7 +178,7 @@ func (p *preview) printLines(lines []string) {
 	}
 }
 
-// printFirstBody prefers a body that looks like a wrapper, because the warning is about that one.
+// printFirstBody shows one body. It prefers a wrapper, because [preview.warnOfWrappers] is about to warn of that.
 func (p *preview) printFirstBody() {
 	if body := cmp.Or(p.wrapperBody, p.firstBody); body != "" && !p.r.JSON() {
 		line := render.Truncate("first body: "+body, cmp.Or(p.r.TextWidth(), maxBodyInPreview))
@@ -186,10 +192,10 @@ func (p *preview) warnOfWrappers() {
 	}
 }
 
-// comparedValues returns the fields of m that s compares, for a line of a preview.
-func comparedValues(s triage.Selection, m *broker.Stored) string {
-	root, err := filter.Parse(string(queuesession.FilterOf(s)), time.Now())
-	if err != nil { // the flags allow more wildcards than a filter does
+// comparedValues returns the values of m that a selection compares, as a phrase that starts with ", where", or "".
+func comparedValues(selection triage.Selection, m *broker.Stored) string {
+	root, err := filter.Parse(string(queuesession.FilterOf(selection)), time.Now())
+	if err != nil { // The flags allow more wildcards than a filter does.
 		return ""
 	}
 	seen := filter.Message{
@@ -203,7 +209,8 @@ func comparedValues(s triage.Selection, m *broker.Stored) string {
 // maxPreviewUnasked is the longest queue that a command reads twice for a preview that nobody has to confirm.
 const maxPreviewUnasked = 1000
 
-// isWorthPreview reports whether a move should read a queue beforehand, only to show its errors. Call it after the count.
+// isWorthPreview reports whether a command should scan a queue beforehand, only to show its errors. Call it after
+// [queuesession.Reader.Count], which finds out what the scan costs.
 func isWorthPreview(session *queuesession.Session, queue string, depth broker.Depth) bool {
 	if session.Runtime.JSON() || !session.Coverage.CostOf(queue).AllowsExtraRead() {
 		return false
@@ -212,7 +219,8 @@ func isWorthPreview(session *queuesession.Session, queue string, depth broker.De
 	return queuesession.CanAsk(session.Runtime) || isCheap
 }
 
-// warnUnmatched warns if a filter has left out every message. That is no error, because scripts repeat filtered commands.
+// warnUnmatched warns if a filter has left out every message. That is no error, because scripts repeat filtered
+// commands.
 func warnUnmatched(r *cmdutil.Runtime, queue string, selection triage.Selection, o triage.Outcome) {
 	rejected := o.Unmatched - o.Unchecked.Count // The filter could not judge the unchecked ones.
 	mayMatch := o.Moved + o.Refused + o.Failed + o.Gone + o.Left()

@@ -61,7 +61,7 @@ func replay(ctx context.Context, r *cmdutil.Runtime, f *replayFlags, operands []
 	plan, err := preparePlan(ctx, session, request)
 	switch {
 	case err != nil:
-		result := moveRun{Runtime: r, pastVerb: "replayed", replayID: options.ID}
+		result := resultReporter{Runtime: r, pastVerb: "replayed", replayID: options.ID}
 		return result.ensureJSONResult(err)
 	case plan != nil:
 		err := plan.run(ctx)

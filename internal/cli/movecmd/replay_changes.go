@@ -12,9 +12,10 @@ type replayEditor struct {
 	r       *cmdutil.Runtime
 	changes patch.Patch
 	author  string
-	shown   map[int]bool // by position, because the count and the replay see the same messages
+	shown   map[int]bool // the positions whose difference is printed, since both the count and the replay edit them
 }
 
+// change is the checker's [moves.Config.Change]. It returns the message to send instead of m, or why m must stay.
 func (e *replayEditor) change(m *broker.Stored, a broker.Action) (_ *broker.Message, refusal string) {
 	edited, err := e.changes.Apply(m, e.r.Hiding().Rules)
 	if err != nil {

@@ -14,10 +14,15 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// Before a replay asks, it counts what it would send from each failure queue. It either goes by the queue's depth, or
+// rehearses: it scans the queue, and checks each message as the real replay will. A rehearsal is exact and fills the
+// preview, but is one more read, which a broker may bill or count as a delivery.
+
+// count sets the part's goal, and makes the part ready unless its queue is empty or a check fails.
 func (p *replayPart) count(ctx context.Context) error {
 	session := p.job.session
 	dryRun := p.job.flags.dryRun
-	p.job.checker.Move.Ours = p.isOurs
+	p.job.checker.Move.Ours = p.isHoldfastQueue
 	intent := queuesession.RemoveSome
 	if !dryRun {
 		intent = removalIntent(p.options.Select, p.options.Limit)
@@ -34,13 +39,13 @@ func (p *replayPart) count(ctx context.Context) error {
 	p.options.Veto = p.veto
 	p.takeUnnamedLetters(ctx, depth)
 	if dryRun {
-		return p.runDry(ctx)
+		return p.countDryRun(ctx)
 	}
 	if p.mayGoByDepth(ctx, depth) {
 		p.goal = queuesession.CapAtLimit(depth.Messages, p.options.Limit)
 		isAtLimit := p.options.Limit != 0 && p.goal >= p.options.Limit
 		p.isEstimate = depth.Approximate && !isAtLimit
-		defer p.showUnread()
+		defer p.previewUnread()
 	} else if err := p.rehearse(ctx); err != nil {
 		return err
 	}
@@ -50,8 +55,8 @@ func (p *replayPart) count(ctx context.Context) error {
 	return p.accept(ctx)
 }
 
-// veto refuses a message for the reasons that the checker does not know: the secrets of a failure store, and a wrapper in
-// a queue that the user has not named.
+// veto refuses a message for the reasons that the checker does not know: the secrets of a failure store, and a wrapper
+// in a queue that the user has not named.
 func (p *replayPart) veto(m *broker.Stored, _ broker.Action) (refusal string, err error) {
 	switch {
 	case p.job.stored != nil && moves.IsSecret(p.job.stored.secrets, m):
@@ -69,39 +74,43 @@ func (p *replayPart) isUnconfirmedWrapper(m *broker.Stored) bool {
 	return moves.MayBeWrapper(m) && !personSeesWarning
 }
 
-// takeUnnamedLetters lets the replay send the dead letters that do not say where they have failed. It does so only if the
-// user has named one source, and nobody else is known to use this dead-letter queue.
+// takeUnnamedLetters lets the replay send the dead letters that do not say where they have failed. It does so only if
+// the user has named one source, and nobody else is known to use this dead-letter queue.
 func (p *replayPart) takeUnnamedLetters(ctx context.Context, depth broker.Depth) {
 	hasOneNamedSource := p.options.Queue != "" && len(p.source.Also) == 0
 	returnsToSource := !p.options.Force && p.options.Route == triage.RouteQueue
 	if !hasOneNamedSource || !returnsToSource {
 		return
 	}
-	if p.isOurs || depth.Empty() || !p.job.session.Queues.IsOwnDeadLetterQueue(ctx, p.from, p.options.Queue, depth) {
+	if p.isHoldfastQueue || depth.Empty() || !p.job.session.Queues.IsOwnDeadLetterQueue(ctx, p.from, p.options.Queue, depth) {
 		return
 	}
-	p.source.ByTopic = strings.Contains(p.options.Queue, "/") // no other group can have left a letter that names only the topic
+	// For a queue TOPIC/GROUP, also take the dead letters that name only the topic. No other group can have left them
+	// here.
+	p.source.ByTopic = strings.Contains(p.options.Queue, "/")
 	p.options.BelongsToQueue = func(m *broker.Stored) bool {
 		if p.isUnconfirmedWrapper(m) {
-			p.job.preview.refuseWrapper()
+			p.job.preview.warnOfRefusedWrapper()
 			return false
 		}
 		return true
 	}
 }
 
-// mayGoByDepth reports whether the queue's depth will do as the count, so that the replay needs no scan before it sends.
+// mayGoByDepth reports whether the queue's depth will do as the count, so that the replay needs no scan before it
+// sends.
 func (p *replayPart) mayGoByDepth(ctx context.Context, depth broker.Depth) bool {
 	options := p.options
 	checker := p.job.checker
 	if options.Route != triage.RouteQueue { // The preview lists the exchanges, which only the messages show.
 		return false
 	}
-	if checker.MayHaveLostPlaces(ctx, p.from, options.Queue) { // Its warning must come before the question.
+	// Records that a person has parked may have lost their order, and the scan warns of that before the question.
+	if checker.MayHaveLostPlaces(ctx, p.from, options.Queue) {
 		return false
 	}
 	hasToQueue := options.Force
-	mayMixSources := hasToQueue && !p.isOurs // The checker refuses to send the messages of several sources to one queue.
+	mayMixSources := hasToQueue && !p.isHoldfastQueue // The checker refuses to send the messages of several sources to one queue.
 	if hasNoSideEffect := depth.Charge == ""; mayMixSources && hasNoSideEffect {
 		return false
 	}
@@ -121,8 +130,8 @@ func (p *replayPart) mayGoByDepth(ctx context.Context, depth broker.Depth) bool 
 	return estimateWillDo || !p.job.asks()
 }
 
-// showUnread adds a part that goes by its depth to the preview.
-func (p *replayPart) showUnread() {
+// previewUnread adds a part that goes by its depth to the preview, if it has passed the checks.
+func (p *replayPart) previewUnread() {
 	if !p.isReady {
 		return
 	}
@@ -132,16 +141,17 @@ func (p *replayPart) showUnread() {
 	}
 }
 
-// rehearse counts what would be replayed, so that the replay takes only those, and its end can be told from a stall.
+// rehearse scans the queue, and limits the part to the messages that it has selected. Those include the refused ones,
+// so that the real replay reports them.
 func (p *replayPart) rehearse(ctx context.Context) error {
 	counted := triage.Counted{}
 	p.wasRead = true
-	o := p.options
-	o.Refused = func(f triage.Refusal) {
-		counted.Add(f.Message)
-		p.job.preview.addRefused(f)
+	options := p.options
+	options.Refused = func(refusal triage.Refusal) {
+		counted.Add(refusal.Message)
+		p.job.preview.addRefused(refusal)
 	}
-	found, err := p.job.checker.Rehearse(ctx, p.job.session.Driver, p.source, o, func(m *broker.Stored) {
+	found, err := p.job.checker.Rehearse(ctx, p.job.session.Driver, p.source, options, func(m *broker.Stored) {
 		counted.Add(m)
 		p.see(m)
 	})
@@ -153,22 +163,23 @@ func (p *replayPart) rehearse(ctx context.Context) error {
 	return err
 }
 
-// runDry is the count of a dry run, and also its end.
-func (p *replayPart) runDry(ctx context.Context) error {
+// countDryRun is the rehearsal of a dry run. Nothing follows it, so it also reports each refusal, and the part's
+// result.
+func (p *replayPart) countDryRun(ctx context.Context) error {
 	session := p.job.session
 	p.wasRead = true
-	o := p.options
-	o.Refused = func(f triage.Refusal) {
-		p.onRefused(f)
-		p.job.preview.addRefused(f)
+	options := p.options
+	options.Refused = func(refused triage.Refusal) {
+		p.onRefused(refused)
+		p.job.preview.addRefused(refused)
 	}
-	outcome, err := p.job.checker.Rehearse(ctx, p.job.session.Driver, p.source, o, func(m *broker.Stored) {
+	outcome, err := p.job.checker.Rehearse(ctx, p.job.session.Driver, p.source, options, func(m *broker.Stored) {
 		p.see(m)
 		if p.JSON() {
-			_ = p.EmitJSON(p.Hiding().Entry(m, triage.Detail{})) // the result line comes whatever becomes of this one
+			_ = p.EmitJSON(p.Hiding().Entry(m, triage.Detail{})) // If the output is broken, printing the result reports that.
 		}
 	})
-	p.copiesIn = p.job.checker.TakeOtherQueues()
+	p.duplicatesIn = p.job.checker.TakeOtherQueues()
 	p.unknown.warn(p.Runtime, p.source)
 	if p.unknown > 0 {
 		p.warnOfSharedQueue(ctx, session.Catalog)
@@ -180,7 +191,7 @@ func (p *replayPart) runDry(ctx context.Context) error {
 		err = p.accept(ctx)
 	}
 	refusal := p.job.checker.TakeRefusal()
-	if refusal != "" {
+	if refusal != "" { // The real replay would be refused as a whole.
 		outcome.Refused += outcome.Moved
 	}
 	if refusal != "" || err != nil {
@@ -191,7 +202,7 @@ func (p *replayPart) runDry(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	p.resultPrinted = true
+	p.hasPrintedResult = true
 	if !p.JSON() {
 		return nil
 	}
@@ -212,24 +223,26 @@ func (p *replayPart) see(m *broker.Stored) {
 	p.job.see(m, to)
 }
 
-// warnOfEarlierEdit warns once. Only a failure store could send the original.
-func (v *replayPart) warnOfEarlierEdit(m *broker.Stored) {
-	if what := m.Message.Headers[broker.HeaderEdited]; what != nil && !v.warnedOfEdit {
-		v.warnedOfEdit = true
-		v.Warnf("an earlier edit stays in the copies, because the broker has no originals: #%d has %.200q", m.Position+1, triage.Text(what))
+// warnOfEarlierEdit warns, once, of a message that a person has edited in an earlier replay. The broker has only the
+// edited version. It would take a failure store to send the original.
+func (p *replayPart) warnOfEarlierEdit(m *broker.Stored) {
+	if what := m.Message.Headers[broker.HeaderEdited]; what != nil && !p.hasWarnedOfEdit {
+		p.hasWarnedOfEdit = true
+		p.Warnf("an earlier edit stays in the copies, because the broker has no originals: #%d has %.200q", m.Position+1, triage.Text(what))
 	}
 }
 
-// warnOfSharedQueue is for --to-queue. The checker refuses mixed origins only if the messages name them.
-func (v *replayPart) warnOfSharedQueue(ctx context.Context, catalog *queues.Catalog) {
-	if !v.options.Force || v.isOurs {
+// warnOfSharedQueue warns if --to-queue takes from a dead-letter queue that several sources use. The checker refuses to
+// mix sources, but it knows only those that the messages name.
+func (p *replayPart) warnOfSharedQueue(ctx context.Context, catalog *queues.Catalog) {
+	if !p.options.Force || p.isHoldfastQueue {
 		return
 	}
-	listed, _ := catalog.Listed(ctx, v.source.Queue)
+	listed, _ := catalog.Listed(ctx, p.source.Queue)
 	if len(listed.Sources) < 2 {
 		return
 	}
-	others := slices.DeleteFunc(slices.Clone(listed.Sources), func(source string) bool { return source == v.options.Queue })
-	v.Warnf("%s also gets the dead letters of %s. Those that do not say where they failed would go to %s too: pick yours with --filter",
-		v.source.Queue, render.Printable(strings.Join(others, ", ")), v.options.Queue)
+	others := slices.DeleteFunc(slices.Clone(listed.Sources), func(source string) bool { return source == p.options.Queue })
+	p.Warnf("%s also gets the dead letters of %s. Those that do not say where they failed would go to %s too: pick yours with --filter",
+		p.source.Queue, render.Printable(strings.Join(others, ", ")), p.options.Queue)
 }

@@ -13,52 +13,57 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 )
 
-func noteRemovedCopies(r *cmdutil.Runtime, removed map[string]int) {
+// A dead-letter exchange may put one failed message into several queues, and a replay must send it only once. The
+// checker removes such duplicates from the queues that the user has selected. This file reports that, and suggests
+// commands for the duplicates in other queues.
+
+func noteRemovedDuplicates(r *cmdutil.Runtime, removed map[string]int) {
 	for _, queue := range slices.Sorted(maps.Keys(removed)) {
 		r.Notef("%s: removed %s of the same originals, so that each is sent once", queue, textfmt.Count(removed[queue], "other dead letter"))
 	}
 }
 
-// adviseOnCopies suggests commands for the queues that still have copies of the replayed messages.
-func (f *replayFlags) adviseOnCopies(ctx context.Context, b app.Broker, v *replayPart) {
-	others := v.copiesIn
-	if v.outcome.Moved == 0 {
+// adviseOnDuplicates suggests commands for the queues that still have duplicates of the messages that a part has sent.
+func (f *replayFlags) adviseOnDuplicates(ctx context.Context, driver app.Broker, part *replayPart) {
+	others := part.duplicatesIn
+	if part.outcome.Moved == 0 {
 		return
 	}
 	for _, q := range slices.Sorted(maps.Keys(others)) {
-		if depth, err := b.Depth(ctx, q); err != nil || depth.Messages > 0 {
-			f.adviseOnQueue(v, q, slices.Sorted(slices.Values(others[q])))
+		if depth, err := driver.Depth(ctx, q); err != nil || depth.Messages > 0 {
+			f.adviseOnQueue(part, q, slices.Sorted(slices.Values(others[q])))
 		}
 	}
 }
 
-func (f *replayFlags) adviseOnQueue(v *replayPart, queue string, sources []string) {
+func (f *replayFlags) adviseOnQueue(part *replayPart, queue string, sources []string) {
 	command := func(verb string, sources ...string) string {
 		words := append([]string{verb}, f.selector.Args()...)
-		return render.Printable(queuesession.SuggestedCommand(v.Runtime, strings.Join(words, " "), queuesession.Flags{From: queue}, sources...))
+		return render.Printable(queuesession.SuggestedCommand(part.Runtime, strings.Join(words, " "), queuesession.Flags{From: queue}, sources...))
 	}
 	for _, source := range sources {
-		v.Notef("  look at the copies:   %s", command("peek", source))
+		part.Notef("  look at the copies:   %s", command("peek", source))
 	}
 	if f.dryRun {
 		return
 	}
-	unsent := v.outcome.Refused + v.outcome.Failed + v.outcome.Gone + v.outcome.Left()
+	unsent := part.outcome.Refused + part.outcome.Failed + part.outcome.Gone + part.outcome.Left()
 	isByPosition := slices.ContainsFunc(f.selector.IDs, queuesession.IsPosition) // The suggested command cannot repeat that.
 	if unsent > 0 || isByPosition {
-		v.Notef("  discard them, once you have replayed the rest of %s:   %s", render.Printable(v.from), command("discard", sources...))
+		part.Notef("  discard them, once you have replayed the rest of %s:   %s", render.Printable(part.from), command("discard", sources...))
 	} else {
-		v.Notef("  discard them, unless somebody needs them there:   %s", command("discard", sources...))
+		part.Notef("  discard them, unless somebody needs them there:   %s", command("discard", sources...))
 	}
 }
 
-// noteRemovedCopies reports the letters that have left with the copy of another. A later part no longer finds them.
-func (j *replayJob) noteRemovedCopies(sent *replayPart, removed map[string]int) {
-	noteRemovedCopies(j.Runtime, removed)
+// noteRemovedDuplicates reports the duplicates that the part sent has removed, by queue. A later part will no longer
+// find them, so it lowers that part's goal.
+func (j *replayJob) noteRemovedDuplicates(sent *replayPart, removed map[string]int) {
+	noteRemovedDuplicates(j.Runtime, removed)
 	for _, p := range j.parts {
-		if n := removed[p.from]; n > 0 && p != sent && !p.resultPrinted {
+		if n := removed[p.from]; n > 0 && p != sent && !p.hasPrintedResult {
 			p.goal = max(p.goal-n, 0)
-			p.options.Window = 0
+			p.options.Window = 0 // The depth is out of date, so the part counts its queue again.
 		}
 	}
 }

@@ -146,8 +146,8 @@ func (f *replayFlags) confirmsOrigins(sources []string) bool {
 	return !namesDestination && !f.acceptOrigin && f.to == string(triage.RouteQueue)
 }
 
-// detourArgs returns the flags that send a copy somewhere other than to its own queue, or change it. It returns none for
-// a plain replay. A suggested command that repeats them also needs --refuse-keys.
+// detourArgs returns the flags that send a copy somewhere other than to its own queue, or change it. It returns none
+// for a plain replay. A suggested command that repeats them also needs --refuse-keys.
 func (f *replayFlags) detourArgs() (args []string) {
 	if f.sendsToExchange() {
 		args = append(args, "--to origin")

@@ -15,16 +15,21 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// countHolds adds the parts for the held messages that the replay sends, and names those that it leaves. A held message
-// is still on its way to its queue, so only --from sends it elsewhere or changes it. After trouble with another place,
-// all of them stay.
-func (j *replayJob) countHolds(ctx context.Context, afterTrouble bool) (err error) {
+// When many messages fail, a Holdfast consumer puts them into a hold queue after their last attempt, and takes them
+// back by itself after some minutes. A replay sends those messages too, so that a fix reaches them at once. Their
+// consumer goes on taking messages from that queue meanwhile, so a scan may be repeated, and a message may be gone when
+// it is sent.
+
+// countHolds adds a part for each hold queue from which the replay sends messages, and names the messages that it
+// leaves. A held message is still on its way to its own queue, so a replay that redirects or changes messages leaves
+// it, unless --from names the hold queue. All of them also stay after an error in another queue.
+func (j *replayJob) countHolds(ctx context.Context, afterError bool) (err error) {
 	f := j.flags
 	switch flags := f.detourArgs(); {
 	case len(flags) > 0:
 		findHeld(ctx, j.session, &f.selector, "replay "+strings.Join(flags, " ")).Print(j.Runtime)
 		return nil
-	case afterTrouble:
+	case afterError:
 		findHeld(ctx, j.session, &f.selector, "resume").Print(j.Runtime)
 		return nil
 	}
@@ -40,27 +45,27 @@ func (j *replayJob) countHold(ctx context.Context, q queues.FailureQueue) error 
 	f := j.flags
 	seen := heldPreview{job: j, source: q.OnlySource(), room: max(j.options.Limit-j.counted(), 0), shown: map[string]int{}}
 	query := contents.HoldQuery{Select: j.options.Select, Takes: seen.takes, Begin: seen.begin}
-	query.Select.Found = nil // the replay reports the ids that it takes
-	h, wasRead, warnings := readHold(ctx, j.session, q, query)
+	query.Select.Found = nil // An --id counts as found only when the replay takes its message.
+	hold, wasRead, warnings := readHold(ctx, j.session, q, query)
 	warnings.Print(j.Runtime)
-	if h.Unsure || !wasRead {
+	if hold.Unsure || !wasRead {
 		j.session.Coverage.Incomplete = true
 	}
-	j.noteHeldLeft(h)
-	if h.Count == 0 {
+	j.noteHeldLeft(hold)
+	if hold.Count == 0 {
 		return nil
 	}
-	p := j.newPart(h.Queue)
-	p.hold = &h
-	p.source = triage.Place{Queue: h.Queue}
-	p.destinations = []string{h.Source}
-	p.isOurs = true
-	p.mayLeave = true
+	p := j.newPart(hold.Queue)
+	p.hold = &hold
+	p.source = triage.Place{Queue: hold.Queue}
+	p.destinations = []string{hold.Source}
+	p.isHoldfastQueue = true
+	p.mayLeaveByThemselves = true
 	p.wasRead = true
 	p.goal = queuesession.CapAtLimit(seen.sendable, p.options.Limit)
 	j.checker.Move.Ours = true
-	j.watcher.addParked(j.session.Driver, h.Source)
-	err := p.checkTarget(ctx, h.Source)
+	j.watcher.addParked(j.session.Driver, hold.Source)
+	err := p.checkDestination(ctx, hold.Source)
 	if err == nil && f.dryRun {
 		err = j.rehearseHeld(ctx, p)
 	} else if err == nil {
@@ -72,15 +77,17 @@ func (j *replayJob) countHold(ctx context.Context, q queues.FailureQueue) error 
 	return nil
 }
 
-// heldPreview shows each held message once, although a sweep may make the read begin again.
+// heldPreview picks the held messages that the replay takes, and adds them to the preview. The scan starts again if the
+// consumer disturbs it, so heldPreview remembers which messages it has already added.
 type heldPreview struct {
 	job    *replayJob
 	source string
-	room   int // that --limit leaves, or 0
+	room   int // how many messages --limit still allows; 0 means no limit
 
-	shown    map[string]int // by name
-	inScan   map[string]int
-	sendable int // in this scan
+	// The maps count messages by their id, which several may have.
+	shown    map[string]int // those in the preview
+	inScan   map[string]int // those that the current scan has met
+	sendable int            // their total in the current scan
 }
 
 func (h *heldPreview) begin() {
@@ -92,9 +99,9 @@ func (h *heldPreview) takes(m *broker.Stored) bool {
 	if !h.job.checker.TakesHeld(m) {
 		return false
 	}
-	o := h.job.options
-	o.Queue = h.source
-	if _, refusal := o.Copy(m); refusal != "" { // the replay reports it
+	options := h.job.options
+	options.Queue = h.source
+	if _, refusal := options.Copy(m); refusal != "" { // Take it all the same, so that the replay reports the refusal.
 		return true
 	}
 	h.sendable++
@@ -109,29 +116,30 @@ func (h *heldPreview) takes(m *broker.Stored) bool {
 	return true
 }
 
-// rehearseHeld scans only once, because it prints as it goes.
+// rehearseHeld is the dry run of a hold queue. It prints as it goes, so it does not repeat a disturbed scan. It warns
+// instead if it finds fewer messages than were counted.
 func (j *replayJob) rehearseHeld(ctx context.Context, p *replayPart) error {
 	goal := p.goal
 	p.options.Queue = p.hold.Source
 	p.options.Counted = p.hold.Taken
 	_, err := j.session.Holds.Scan(ctx, p.from, func(q readcost.Queue) (contents.HoldScan, error) {
 		p.options.Window = triage.WindowOf(q.Depth)
-		return contents.HoldScan{Done: true}, p.runDry(ctx)
+		return contents.HoldScan{Done: true}, p.countDryRun(ctx)
 	})
 	if err == nil && p.outcome.Moved+p.outcome.Refused < goal {
-		j.doubtHeld(*p.hold)
+		j.recordUnsureHold(*p.hold)
 	}
 	return err
 }
 
-// sendHeld replays the counted messages of a hold. Those that leave it meanwhile are not missing: their hold has ended.
+// sendHeld replays the counted messages of a hold queue.
 func (j *replayJob) sendHeld(ctx context.Context, p *replayPart) error {
 	p.options.Bounds = p.withProgress(p.options.Bounds, p.goal)
 	outcome, err := j.checker.ReplayHeld(ctx, j.session.Holds, *p.hold, p.options)
 	p.progress.Clear()
 	missed := p.goal - outcome.Moved - outcome.Failed - outcome.Refused
 	if outcome.Incomplete == moves.HoldWasChanging {
-		j.doubtHeld(*p.hold)
+		j.recordUnsureHold(*p.hold)
 	} else if missed > 0 && err == nil {
 		j.noteMissedHeld(*p.hold, missed, outcome)
 	}
@@ -149,13 +157,15 @@ func (j *replayJob) noteMissedHeld(hold contents.Hold, missed int, outcome triag
 	j.noteHeldLeft(contents.Hold{Queue: hold.Queue, Source: hold.Source, Unread: missed})
 }
 
-func (j *replayJob) leaveHeld(h contents.Hold) {
-	j.noteHeldLeft(contents.Hold{Queue: h.Queue, Source: h.Source, Left: h.Count})
+// leaveHeld says that the counted messages of a hold queue stay there after all.
+func (j *replayJob) leaveHeld(hold contents.Hold) {
+	j.noteHeldLeft(contents.Hold{Queue: hold.Queue, Source: hold.Source, Left: hold.Count})
 }
 
-func (j *replayJob) doubtHeld(h contents.Hold) {
+// recordUnsureHold makes the result incomplete, because a scan of the hold queue may have missed messages.
+func (j *replayJob) recordUnsureHold(hold contents.Hold) {
 	j.session.Coverage.Incomplete = true
-	j.noteHeldLeft(contents.Hold{Queue: h.Queue, Source: h.Source, Unsure: true})
+	j.noteHeldLeft(contents.Hold{Queue: hold.Queue, Source: hold.Source, Unsure: true})
 }
 
 // noteHeldLeft says which messages stay in a hold queue, and how to resume them.

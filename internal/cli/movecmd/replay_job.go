@@ -20,7 +20,8 @@ import (
 )
 
 // replayJob is one replay on a broker. [replayOnBroker] calls its steps. A source may have failed messages in several
-// queues, so the job has one [replayPart] for each. The text output has one result for all, and JSON has one for each part.
+// queues, so the job has one [replayPart] for each. The text output has one result for all, and JSON has one for each
+// part.
 type replayJob struct {
 	*cmdutil.Runtime
 	session *queuesession.Session
@@ -33,8 +34,8 @@ type replayJob struct {
 	stored  *storedPart // nil unless a failure store drains some of the queues
 
 	parts    []*replayPart
-	expected map[string]int // how many copies each destination will get
-	targets  targetCounts   // where the messages go that the count has read
+	expected map[string]int // how many copies each destination queue will get
+	targets  targetCounts   // where the copies go, for the preview
 	stopped  []string       // the destinations to which the checker allows no more copies
 }
 
@@ -96,8 +97,8 @@ func newReplayChecker(session *queuesession.Session, f *replayFlags, options tri
 	return r.NewCopyChecker(session.Driver, &f.where.Management, refusingLiveWork(session, config), f.acceptRisks)
 }
 
-// count finds the parts of the replay, and how many messages each will send. An error in one queue does not keep it from
-// the next.
+// count finds the parts of the replay, and how many messages each will send. An error in one queue does not keep it
+// from the next.
 func (j *replayJob) count(ctx context.Context) error {
 	endCount := j.checker.BeginCount()
 	defer endCount()
@@ -122,7 +123,7 @@ func (j *replayJob) count(ctx context.Context) error {
 			err = errors.Join(err, cmdutil.Incomplete("stopped before "+target.Queue))
 			continue
 		}
-		err = errors.Join(err, j.countPlace(ctx, target))
+		err = errors.Join(err, j.countQueue(ctx, target))
 	}
 	if j.stored != nil { // The plan has the held messages.
 		return err
@@ -131,7 +132,7 @@ func (j *replayJob) count(ctx context.Context) error {
 	return errors.Join(err, j.countHolds(ctx, hasFailed))
 }
 
-// counted is how many messages the parts that were read will send.
+// counted returns how many messages the parts will send that were scanned. The others know only an upper bound.
 func (j *replayJob) counted() (n int) {
 	for _, p := range j.parts {
 		if p.wasRead && p.isReady {
@@ -141,7 +142,7 @@ func (j *replayJob) counted() (n int) {
 	return n
 }
 
-// isFull reports whether --limit is reached. A part that was not read may send fewer than it has, so it does not count.
+// isFull reports whether the parts so far are sure to reach --limit, so that no further queue needs counting.
 func (j *replayJob) isFull() bool { return j.options.Limit > 0 && j.counted() >= j.options.Limit }
 
 // ready returns the parts that may be sent, and how many messages that is at most.
@@ -158,16 +159,18 @@ func (j *replayJob) ready() (parts []*replayPart, goal int) {
 // asks reports whether a person gets the question, or would without --dry-run.
 func (j *replayJob) asks() bool { return queuesession.CanAsk(j.Runtime) }
 
+// destinations returns the queues that will get at least one copy, sorted.
 func (j *replayJob) destinations() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(j.expected)), func(queue string) bool { return j.expected[queue] == 0 })
 }
 
-func (j *replayJob) isBesidePlan() bool { return j.stored != nil && j.stored.start != nil }
+func (j *replayJob) sharesQuestionWithPlan() bool { return j.stored != nil && j.stored.start != nil }
 
+// confirm asks the one question for all parts.
 func (j *replayJob) confirm(ctx context.Context) error {
 	parts, goal := j.ready()
 	isEstimate := slices.ContainsFunc(parts, func(p *replayPart) bool { return p.isEstimate })
-	if j.isBesidePlan() {
+	if j.sharesQuestionWithPlan() {
 		return j.stored.start(plancmd.Rest{Messages: goal, IsEstimate: isEstimate, Queues: j.destinations()})
 	}
 	where := "their queues"
@@ -185,10 +188,11 @@ func (j *replayJob) confirm(ctx context.Context) error {
 	return j.Confirm(ctx, "Replay %s to %s?", textfmt.Count(goal, "message"), where)
 }
 
-// sendAll sends the parts in turn. A part that fails does not stop the next.
+// sendAll sends the parts in turn. A part that fails does not stop the next, unless the checker has refused their
+// destination. After a failure, held messages stay: they return by themselves anyway.
 func (j *replayJob) sendAll(ctx context.Context) (err error) {
 	parts, _ := j.ready()
-	j.checker.TakeOtherQueues() // the count has met them, too
+	j.checker.TakeOtherQueues() // Forget the queues with duplicates that the count has met. Each part finds its own.
 	for _, p := range parts {
 		done := j.total()
 		tried := done.Moved + done.Failed
@@ -216,9 +220,10 @@ func (j *replayJob) isStopped(p *replayPart) bool {
 	return slices.ContainsFunc(p.destinations, func(queue string) bool { return slices.Contains(j.stopped, queue) })
 }
 
-// send replays one part. The checker watches one queue at a time for copies that fail again, so it checks anew among several.
+// send replays one part. The checker watches one queue at a time for copies that fail again, so if there are several
+// parts, each one starts that check anew.
 func (j *replayJob) send(ctx context.Context, p *replayPart, amongSeveral bool) (err error) {
-	j.checker.Move.Ours = p.isOurs
+	j.checker.Move.Ours = p.isHoldfastQueue
 	p.goal = queuesession.CapAtLimit(p.goal, p.options.Limit)
 	if amongSeveral {
 		err = p.expect(ctx, nil)
@@ -231,7 +236,7 @@ func (j *replayJob) send(ctx context.Context, p *replayPart, amongSeveral bool) 
 	if _, isRefused := errors.AsType[*moves.RefusedError](err); isRefused {
 		j.stopped = append(j.stopped, p.destinations...)
 	}
-	p.copiesIn = j.checker.TakeOtherQueues()
+	p.duplicatesIn = j.checker.TakeOtherQueues()
 	return p.ensureJSONResult(err)
 }
 
@@ -243,7 +248,7 @@ func (j *replayJob) total() (all triage.Outcome) {
 	return all
 }
 
-// see adds a message that will be sent to the preview.
+// see adds a message that will be sent to the preview. to is its destination queue.
 func (j *replayJob) see(m *broker.Stored, to string) {
 	j.preview.add(m)
 	j.preview.addCopy(m)

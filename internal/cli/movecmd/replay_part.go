@@ -14,53 +14,54 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// replayPart is the replay from one place.
+// replayPart is a replay's work in one failure queue. It is first counted (replay_count.go), and then checked as a
+// whole. After the job's question, it is sent: it publishes a copy of each message, and removes the original.
 type replayPart struct {
-	moveRun
+	resultReporter
 	job     *replayJob
-	source  triage.Place
-	hold    *contents.Hold // nil for any other place
+	source  triage.Place   // the failure queue, and whose messages to take there
+	hold    *contents.Hold // nil unless that is a hold queue: see replay_held.go
 	options triage.ReplayOptions
 
-	isExtra      bool     // see [queuesession.Target]
-	isOurs       bool     // a consumer of Holdfast has put the messages there
-	destinations []string // the queues that get copies
+	isExtra         bool     // a further failure queue of the source, which the user has not named
+	isHoldfastQueue bool     // it is the destination's parked or hold queue, so its service uses Holdfast
+	destinations    []string // the queues that get copies
 
 	// The count sets these.
-	isReady          bool // it may be sent
-	wasRead          bool // otherwise goal is the queue's depth
-	isEstimate       bool // and that is approximate
-	goal             int
-	counts           map[string]int // by destination
+	isReady          bool           // it has passed the checks, and may be sent
+	wasRead          bool           // the queue was scanned; otherwise goal comes from its depth
+	isEstimate       bool           // that depth is approximate
+	goal             int            // how many messages it will send
+	counts           map[string]int // the scanned messages that it will send, by destination
 	unknown          unknownOriginCount
-	expectedRefusals int
+	expectedRefusals int // how many selected messages the scan has refused
 
-	copiesIn     map[string][]string // the queues that have other letters of the same originals, with their sources
-	warnedOfEdit bool
+	duplicatesIn    map[string][]string // see replay_duplicates.go; the values are the sources of those messages
+	hasWarnedOfEdit bool
 }
 
 func (j *replayJob) newPart(from string) *replayPart {
 	p := &replayPart{job: j, options: j.options, counts: map[string]int{}}
-	p.moveRun = moveRun{Runtime: j.Runtime, pastVerb: "replayed", from: from, replayID: j.options.ID, isPart: true}
-	p.fansOut = j.options.Route == triage.RouteOrigin
+	p.resultReporter = resultReporter{Runtime: j.Runtime, pastVerb: "replayed", from: from, replayID: j.options.ID, isPart: true}
+	p.sendsToAllSubscribers = j.options.Route == triage.RouteOrigin
 	p.options.Limit = max(j.options.Limit-j.counted(), 0)
 	j.parts = append(j.parts, p)
 	return p
 }
 
-// countPlace adds the part for a parked or dead-letter queue.
-func (j *replayJob) countPlace(ctx context.Context, at queuesession.Target) error {
+// countQueue adds the part for a parked or dead-letter queue, and counts it.
+func (j *replayJob) countQueue(ctx context.Context, target queuesession.Target) error {
 	session := j.session
-	p := j.newPart(at.Queue)
-	p.isExtra = at.IsExtra
-	err := p.resolveDestinations(ctx, at)
+	p := j.newPart(target.Queue)
+	p.isExtra = target.IsExtra
+	err := p.resolveDestinations(ctx, target)
 	if j.flags.confirmsOrigins(j.options.Named) {
-		p.options.Named = j.search.claims.confirm(ctx, j.Runtime, at.Queue, p.destinations, j.flags.dryRun)
+		p.options.Named = j.search.claims.confirm(ctx, j.Runtime, target.Queue, p.destinations, j.flags.dryRun)
 	}
 	for _, to := range p.destinations {
-		j.watcher.addQueues(ctx, session.Driver, at.Place, to)
+		j.watcher.addQueues(ctx, session.Driver, target.Place, to)
 		parked, _ := session.Driver.ParkedPlace(to)
-		p.isOurs = parked == at.Queue
+		p.isHoldfastQueue = parked == target.Queue
 	}
 	if len(p.destinations) > 0 {
 		err = errors.Join(err, p.count(ctx))
@@ -70,46 +71,50 @@ func (j *replayJob) countPlace(ctx context.Context, at queuesession.Target) erro
 		return err
 	}
 	err = p.ensureJSONResult(err)
-	if at.IsExtra && err != nil && ctx.Err() == nil { // nobody has named it, so it must not stop the rest
-		j.Warnf("this leaves out the dead letters in %s: %s", at.Queue, cmdutil.WordRefusals(err.Error()))
+	if target.IsExtra && err != nil && ctx.Err() == nil { // The user has not named this queue, so a warning will do.
+		j.Warnf("this leaves out the dead letters in %s: %s", target.Queue, cmdutil.WordRefusals(err.Error()))
 		session.Coverage.Incomplete = true
 		return nil
 	}
 	return err
 }
 
-// resolveDestinations finds the queues that get copies. It leaves out those of which it returns an error.
-func (p *replayPart) resolveDestinations(ctx context.Context, at queuesession.Target) (err error) {
-	wanted := at.Sources
+// resolveDestinations sets the queues that get copies, and limits the part to their messages. A queue that cannot get
+// any is left out, and reported in the error.
+func (p *replayPart) resolveDestinations(ctx context.Context, target queuesession.Target) (err error) {
+	wanted := target.Sources
 	if p.options.Force {
 		wanted = []string{p.options.Queue}
 	}
 	for _, q := range wanted {
-		failed := p.checkTarget(ctx, q)
-		err = errors.Join(err, failed)
-		if failed == nil {
+		checkErr := p.checkDestination(ctx, q)
+		err = errors.Join(err, checkErr)
+		if checkErr == nil {
 			p.destinations = append(p.destinations, q)
 		}
 	}
-	if len(p.destinations) == 1 && len(p.options.Named) > 0 { // a queue that we have found confirms nothing
+	// options.Queue confirms a message that only claims to be from that queue. So it must come from the user, and never
+	// from a search of the messages themselves.
+	if len(p.destinations) == 1 && len(p.options.Named) > 0 {
 		p.options.Queue = p.destinations[0]
 	}
 	if len(p.destinations) > 0 && !p.options.Force {
-		at = at.WithSources(slices.Clone(p.destinations))
+		target = target.WithSources(slices.Clone(p.destinations))
 	}
-	p.source = at.Place
+	p.source = target.Place
 	return err
 }
 
-// checkTarget fails before anything moved when the target is not there.
-func (p *replayPart) checkTarget(ctx context.Context, queue string) error {
-	if p.options.Route == triage.RouteOrigin { // another queue may have taken its place
+// checkDestination returns an error if queue cannot get the copies, so that this shows before anything is sent.
+func (p *replayPart) checkDestination(ctx context.Context, queue string) error {
+	if p.options.Route == triage.RouteOrigin { // The copies go to an exchange, where another queue may have replaced this one.
 		return nil
 	}
 	if p.from == queue {
 		return cmdutil.Usagef("%s is where the messages are: name another queue to replay them to", queue)
 	}
-	if _, err := broker.DescribeQueue(ctx, p.job.session.Driver, queue); err != nil && !errors.Is(err, broker.ErrUnsupported) { // some brokers cannot count; the first copy tells then
+	// Some brokers cannot describe a queue. There, the first copy shows whether it exists.
+	if _, err := broker.DescribeQueue(ctx, p.job.session.Driver, queue); err != nil && !errors.Is(err, broker.ErrUnsupported) {
 		if errors.Is(err, broker.ErrMissing) {
 			err = fmt.Errorf("%w\nchoose the queue that the service reads with --to-queue", err)
 		}
@@ -118,7 +123,7 @@ func (p *replayPart) checkTarget(ctx context.Context, queue string) error {
 	return nil
 }
 
-// accept checks the part as a whole, together with the parts before it.
+// accept checks the part as a whole, together with the parts before it, and makes it ready to be sent.
 func (p *replayPart) accept(ctx context.Context) error {
 	if p.goal > 0 {
 		if err := queues.CheckRemoval(ctx, p.job.checker.Driver, p.from); err != nil {
@@ -135,7 +140,8 @@ func (p *replayPart) accept(ctx context.Context) error {
 	return nil
 }
 
-// expect asks the checker about each destination, which gets so many copies before those of this part.
+// expect asks the checker whether each destination can take the copies of this part. before counts the copies that
+// earlier parts will send there, and may be nil.
 func (p *replayPart) expect(ctx context.Context, before map[string]int) error {
 	for _, queue := range p.destinations {
 		if n := p.countFor(queue); n > 0 {
@@ -158,8 +164,9 @@ func (p *replayPart) send(ctx context.Context) error {
 	p.options.Bounds = p.withProgress(p.options.Bounds, p.goal)
 	outcome, removed, err := p.job.checker.Replay(ctx, p.job.session.Driver, p.source, p.options)
 	p.progress.Clear()
-	p.job.noteRemovedCopies(p, removed)
-	expired := max(outcome.Refused-p.expectedRefusals, 0) // since they were counted: they are not gone
+	p.job.noteRemovedDuplicates(p, removed)
+	// A message that has expired since the count is refused now. It is still there, and must not count as gone.
+	expired := max(outcome.Refused-p.expectedRefusals, 0)
 	addMissingAsGone(&outcome, p.options.Bounds, p.goal-expired, err)
 	return p.finish(outcome, err)
 }

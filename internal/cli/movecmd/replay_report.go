@@ -17,6 +17,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// This file has what a replay on the broker prints: the preview before its question, and the result afterwards.
+
 // printPreview prints what the replay would send, and what it leaves.
 func (j *replayJob) printPreview() {
 	parts, goal := j.ready()
@@ -38,7 +40,8 @@ func (j *replayJob) printPreview() {
 	j.describeRefusals(goal)
 }
 
-// describeRefusals comes before the question. A script gets each refusal at once anyway.
+// describeRefusals tells a person, before the question, which messages will stay. A script needs no such note, because
+// the replay follows at once, and reports each refusal.
 func (j *replayJob) describeRefusals(goal int) {
 	if n := j.preview.malformed; n > 0 && j.isForAPerson() {
 		j.Notef("this leaves %s: if the fix covers those too, add --malformed", textfmt.Count(n, "malformed message"))
@@ -49,7 +52,8 @@ func (j *replayJob) describeRefusals(goal int) {
 	}
 }
 
-// foundDeadLetterQueues returns those that lose messages, although the user has not named them.
+// foundDeadLetterQueues returns the dead-letter queues from which the replay takes messages, although the user has not
+// typed their names.
 func (j *replayJob) foundDeadLetterQueues() (names []string) {
 	for _, p := range j.parts {
 		isDead := p.hold == nil && j.session.Queues.Describe(p.from).Role == queues.RoleDead
@@ -66,7 +70,7 @@ func (j *replayJob) foundDeadLetterQueues() (names []string) {
 func (j *replayJob) report(ctx context.Context, err error) error {
 	all := j.total()
 	j.explainResult(ctx, all)
-	if j.flags.dryRun && j.stored != nil && !j.JSON() { // its one result line is for the plan, too
+	if j.flags.dryRun && j.stored != nil && !j.JSON() { // One result line covers the plan's messages too.
 		all.Moved += j.stored.messages
 		all.Total += j.stored.messages
 	}
@@ -75,10 +79,10 @@ func (j *replayJob) report(ctx context.Context, err error) error {
 	if j.flags.dryRun {
 		moved = 0
 	}
-	err = warnOfLimit(err, j.options.Limit, moved)
-	if j.isBesidePlan() { // the plan may have the ids that were not found here
+	err = addLimitAdvice(err, j.options.Limit, moved)
+	if j.sharesQuestionWithPlan() { // An --id that was not found here may be in the plan.
 		err = cmp.Or(err, j.session.Coverage.CheckComplete())
-	} else if err == nil { // what becomes of the others must not hide a missing one
+	} else if err == nil { // Check before --wait, so that good results of the other messages do not hide a missing one.
 		err = j.checkNoneIsMissed(all)
 	}
 	waits := j.watcher.Following != nil
@@ -89,6 +93,7 @@ func (j *replayJob) report(ctx context.Context, err error) error {
 	return err
 }
 
+// explainResult prints the warnings and advice for each part. all is the total of the parts.
 func (j *replayJob) explainResult(ctx context.Context, all triage.Outcome) {
 	for _, p := range j.parts {
 		if !p.isExtra && p.hold == nil {
@@ -97,19 +102,20 @@ func (j *replayJob) explainResult(ctx context.Context, all triage.Outcome) {
 		if all.Moved+all.Refused+all.Failed == 0 {
 			warnUnmatched(j.Runtime, p.from, j.options.Select, p.outcome)
 		}
-		j.flags.adviseOnCopies(ctx, j.session.Driver, p)
+		j.flags.adviseOnDuplicates(ctx, j.session.Driver, p)
 	}
 }
 
-// printResult prints nothing in text if the replay has ended before it began.
+// printResult prints one line for the whole replay, unless no part has come to a result. In JSON, each part has a line
+// of its own.
 func (j *replayJob) printResult(all triage.Outcome, err error) error {
-	summary := &moveRun{Runtime: j.Runtime, pastVerb: "replayed", replayID: j.options.ID}
+	summary := &resultReporter{Runtime: j.Runtime, pastVerb: "replayed", replayID: j.options.ID}
 	switch {
 	case j.JSON() && len(j.parts) == 0:
 		return summary.printOutcome(all, err)
 	case j.JSON():
 		return j.printMissingResults(err)
-	case !slices.ContainsFunc(j.parts, func(p *replayPart) bool { return p.resultPrinted }):
+	case !slices.ContainsFunc(j.parts, func(p *replayPart) bool { return p.hasPrintedResult }):
 		return nil
 	case j.flags.dryRun:
 		_, err = fmt.Fprintf(j.Stdout, "dry run: would replay %d of %d%s\n", all.Moved, all.Total, keptReasons(all))
@@ -118,14 +124,14 @@ func (j *replayJob) printResult(all triage.Outcome, err error) error {
 	return summary.printOutcome(all, err)
 }
 
-// printMissingResults is for the places that were counted, but not sent because of err. Scripts always get a result.
-func (j *replayJob) printMissingResults(err error) (unprinted error) {
+// printMissingResults prints the JSON result of each part that was counted, but not sent because of err.
+func (j *replayJob) printMissingResults(err error) (printErr error) {
 	for _, p := range j.parts {
-		if !p.resultPrinted && err != nil {
-			unprinted = errors.Join(unprinted, p.printOutcome(p.outcome, err))
+		if !p.hasPrintedResult && err != nil {
+			printErr = errors.Join(printErr, p.printOutcome(p.outcome, err))
 		}
 	}
-	return unprinted
+	return printErr
 }
 
 // checkNoneIsMissed returns an error if the replay has left out messages that the user may have meant.
@@ -142,9 +148,9 @@ func (j *replayJob) checkNoneIsMissed(all triage.Outcome) error {
 	return j.flags.selector.CheckAllFound()
 }
 
-// followUpCommand returns the command that lists the copies that fail again. Where those end up depends on the consumer.
-// A Holdfast consumer parks them in its own parked queue, whichever queue they were replayed from. Any other consumer
-// presumably sends them to the same dead-letter queue as before.
+// followUpCommand returns the command that lists the copies that fail again. Where those end up depends on the
+// consumer. A Holdfast consumer parks them in its own parked queue, whichever queue they were replayed from. Any other
+// consumer presumably sends them to the same dead-letter queue as before.
 func (j *replayJob) followUpCommand(ctx context.Context) string {
 	verb := "parked --replay-id " + j.options.ID
 	destinations := j.options.Named
@@ -166,10 +172,13 @@ func (j *replayJob) followUpCommand(ctx context.Context) string {
 	return queuesession.SuggestedCommand(j.Runtime, verb, j.session.FlagsToRepeat(), destinations...)
 }
 
+// goesOnlyToNamedQueue reports whether all copies go to one queue that the user has typed, so that the preview need not
+// list destinations.
 func (j *replayJob) goesOnlyToNamedQueue() bool {
 	to := j.destinations()
 	return j.options.Route == triage.RouteQueue && len(to) == 1 && slices.Contains(j.Args, to[0])
 }
 
-// isForAPerson is false for a script, whose log should get no bodies.
+// isForAPerson reports whether a person reads the preview. Otherwise it may go to a script's log, which should get no
+// bodies.
 func (j *replayJob) isForAPerson() bool { return j.asks() || j.flags.dryRun }

@@ -27,81 +27,87 @@ func addWait(cmd *cobra.Command, wait *time.Duration) {
 	cmd.Flags().Lookup("wait").NoOptDefVal = cmdutil.DefaultWait.String()
 }
 
-// replayWatcher waits for the results of replayed messages, for --wait.
+// replayWatcher carries out --wait: it finds out what becomes of each replayed message, and prints that. A Holdfast
+// consumer reports the result. For other consumers, it watches whether the copy turns up in a failure queue again.
 type replayWatcher struct {
 	*cmdutil.Runtime
-	*triage.Following
+	*triage.Following // nil without --wait
 	api               *cmdutil.ManagementFlags
 	wait              time.Duration
-	queues            []string // where copies may end up if they fail again
+	queues            []string // the failure queues in which copies may end up if they fail again
 	allowsSideEffects bool     // the user has accepted the side effects of browsing them
 	delays            delayWatch
 }
 
-// watchReplay begins to follow the replay with the id of o, if somebody wants to wait.
-func watchReplay(ctx context.Context, session *queuesession.Session, o *triage.ReplayOptions, wait time.Duration) (*replayWatcher, error) {
+// watchReplay begins to listen for the results of a replay, and sets options.Follow. Call it before any copy is sent.
+// If wait is 0, the watcher does nothing.
+func watchReplay(ctx context.Context, session *queuesession.Session, options *triage.ReplayOptions, wait time.Duration) (*replayWatcher, error) {
 	r := session.Runtime
-	p := &replayWatcher{Runtime: r, wait: wait, api: &session.Flags.Management, delays: delayWatch{runtime: r, catalog: session.Catalog}}
+	w := &replayWatcher{Runtime: r, wait: wait, api: &session.Flags.Management, delays: delayWatch{runtime: r, catalog: session.Catalog}}
 	if wait <= 0 {
-		return p, nil
+		return w, nil
 	}
-	following, err := triage.Follow(ctx, session.Driver, o.ID)
-	o.Follow = following
-	p.Following = following
-	return p, err
+	following, err := triage.Follow(ctx, session.Driver, options.ID)
+	options.Follow = following
+	w.Following = following
+	return w, err
 }
 
 // addQueues records where copies that were replayed from place to queue may end up if they fail again.
-func (p *replayWatcher) addQueues(ctx context.Context, b broker.Places, place triage.Place, queue string) {
-	if p.wait > 0 {
-		p.delays.add(ctx, queue)
+func (w *replayWatcher) addQueues(ctx context.Context, b broker.Places, place triage.Place, queue string) {
+	if w.wait > 0 {
+		w.delays.add(ctx, queue)
 	}
 	parked, _ := b.ParkedPlace(queue)
 	places := []string{parked, place.Queue}
-	if queuesession.OnKafka(p.Runtime) {
+	if queuesession.OnKafka(w.Runtime) {
+		// A copy may go through a topic of its own, and libraries name their dead-letter topics after the one they
+		// read.
 		places = append(places, queuename.AfterReplayTopic(place.Queue, queue))
 	}
 	for _, where := range places {
-		if !slices.Contains(p.queues, where) {
-			p.queues = append(p.queues, where)
+		if !slices.Contains(w.queues, where) {
+			w.queues = append(w.queues, where)
 		}
 	}
 }
 
-// addParked is addQueues for copies of held messages. queue may be empty.
-func (p *replayWatcher) addParked(b broker.Places, queue string) {
-	if parked, _ := b.ParkedPlace(queue); queue != "" && !slices.Contains(p.queues, parked) {
-		p.queues = append(p.queues, parked)
+// addParked records the parked queue of queue, to which copies of held messages go if they fail again. It does nothing
+// if queue is empty.
+func (w *replayWatcher) addParked(b broker.Places, queue string) {
+	if parked, _ := b.ParkedPlace(queue); queue != "" && !slices.Contains(w.queues, parked) {
+		w.queues = append(w.queues, parked)
 	}
 }
 
-// waitAndReport waits for the result of each message, and prints it. done is the error of the replay
-// itself.
-func (p *replayWatcher) waitAndReport(ctx context.Context, b app.Broker, id string, done error) error {
-	if p.Following == nil {
-		return done
+// waitAndReport waits for the result of each message, prints it, and returns the command's error. replayErr is the
+// error of the replay itself.
+func (w *replayWatcher) waitAndReport(ctx context.Context, driver app.Broker, replayID string, replayErr error) error {
+	if w.Following == nil {
+		return replayErr
 	}
-	defer p.Stop()
-	if ctx.Err() != nil || len(p.Fates()) == 0 {
-		return done
+	defer w.Stop()
+	if ctx.Err() != nil || len(w.Fates()) == 0 {
+		return replayErr
 	}
-	if err := p.awaitResults(ctx, b); err != nil {
-		return errors.Join(done, err)
+	if err := w.awaitResults(ctx, driver); err != nil {
+		return errors.Join(replayErr, err)
 	}
-	if err := p.printResults(id); err != nil {
+	if err := w.printResults(replayID); err != nil {
 		return err
 	}
-	p.warnUnexplained()
-	p.suggestShow(ctx, b)
-	if err := cmdutil.ReplayResultError(p.Ends(), done); err != nil {
+	w.warnUnexplained()
+	w.suggestShow(ctx, driver)
+	if err := cmdutil.ReplayResultError(w.Ends(), replayErr); err != nil {
 		return err
 	}
-	return p.checkOtherSubscribers()
+	return w.checkOtherSubscribers()
 }
 
-// checkOtherSubscribers returns an error if copies have failed in other queues than their own, which --to origin allows.
-func (p *replayWatcher) checkOtherSubscribers() error {
-	others := p.Elsewhere()
+// checkOtherSubscribers returns an error if copies have failed in other queues than their own, which --to origin
+// allows.
+func (w *replayWatcher) checkOtherSubscribers() error {
+	others := w.Elsewhere()
 	if len(others) == 0 {
 		return nil
 	}
@@ -112,37 +118,38 @@ func (p *replayWatcher) checkOtherSubscribers() error {
 	return cmdutil.WithExitCode("copies failed that went to other queues, too: "+strings.Join(failed, ", "), cmdutil.ExitFailedOtherwise)
 }
 
-// awaitResults says first what it can learn. Without a time of the user's, it does not wait for a result that it could miss.
-func (p *replayWatcher) awaitResults(ctx context.Context, b app.Broker) error {
-	hasOwnTime := cmdutil.HasWaitTime(p.Args)
-	silence := p.Silence()
-	switch why := p.WhyUnwatched(ctx, b); {
+// awaitResults tells the user what the wait can show on this broker, and then waits. If a copy could fail again unseen,
+// waiting proves little, so it waits only if the user has given --wait a time.
+func (w *replayWatcher) awaitResults(ctx context.Context, driver app.Broker) error {
+	hasOwnTime := cmdutil.HasWaitTime(w.Args)
+	silence := w.Silence() // how long a copy must go without a new failure to count as taken
+	switch why := w.WhyUnwatched(ctx, driver); {
 	case why != "" && !hasOwnTime:
-		p.Notef("consumers cannot report on this broker, and %s: check the service, and then holdfast parked", why)
+		w.Notef("consumers cannot report on this broker, and %s: check the service, and then holdfast parked", why)
 		return nil
-	case !p.GetsReports() && silence > 0:
-		p.Notef("consumers cannot report on this broker, so this watches for %v whether the copies fail again. Silence proves no success", silence)
-	case !p.GetsReports():
-		p.Notef("consumers cannot report on this broker, so only a copy that is parked again gets a result")
+	case !w.GetsReports() && silence > 0:
+		w.Notef("consumers cannot report on this broker, so this watches for %v whether the copies fail again. Silence proves no success", silence)
+	case !w.GetsReports():
+		w.Notef("consumers cannot report on this broker, so only a copy that is parked again gets a result")
 	case silence > 0:
-		p.Notef("their consumer may report nothing, so a copy counts as taken if it leaves its queue and does not fail within %v", silence)
+		w.Notef("their consumer may report nothing, so a copy counts as taken if it leaves its queue and does not fail within %v", silence)
 	}
-	if !hasOwnTime { // a copy that fails again is dead-lettered only after it has passed all delay queues
-		p.wait = max(p.wait, outcome.OutlastRetries(silence, p.delays.longestRetries)+time.Minute)
+	if !hasOwnTime { // Lengthen the default: a copy that fails again is dead-lettered only after all its retries.
+		w.wait = max(w.wait, outcome.OutlastRetries(silence, w.delays.longestRetries)+time.Minute)
 	}
-	p.Notef("waiting up to %v for their results; Ctrl-C only stops the waiting", p.wait)
-	line := p.NewProgress("", 0)
-	endLoopWatch := p.watchForLoops(ctx, b)
+	w.Notef("waiting up to %v for their results; Ctrl-C only stops the waiting", w.wait)
+	progress := w.NewProgress("", 0)
+	endLoopWatch := w.watchForLoops(ctx, driver)
 	defer endLoopWatch()
-	endDelayWatch := p.watchForDelays(ctx)
+	endDelayWatch := w.watchForDelays(ctx)
 	defer endDelayWatch()
-	defer line.Clear()
-	redraw := func() { line.Draw(func(time.Time) string { return resultsText(p.Ends()) }) }
-	return p.Wait(ctx, p.WithUnsettled(b, p.api), p.queues, p.wait, redraw)
+	defer progress.Clear()
+	redraw := func() { progress.Draw(func(time.Time) string { return resultsText(w.Ends()) }) }
+	return w.Wait(ctx, w.WithUnsettled(driver, w.api), w.queues, w.wait, redraw)
 }
 
-// watchUntilWarned calls warn after each interval, until that has warned. Call end after the wait: unless there was a
-// warning, it calls warn once more, so that a short wait gets one too.
+// watchUntilWarned calls warn after each interval, in the background, until warn returns true. Call end after the wait.
+// Unless there was a warning, end calls warn once more, so that a short wait gets one too.
 func watchUntilWarned(ctx context.Context, interval time.Duration, warn func(context.Context) bool) (end func()) {
 	waiting, stop := context.WithCancel(ctx)
 	found := make(chan bool, 1)

@@ -46,7 +46,7 @@ func (w *delayWatch) add(ctx context.Context, source string) {
 	w.sources = append(w.sources, source)
 	var retries time.Duration
 	for _, q := range w.catalog.Of(ctx, source).Queues {
-		if q.Role != queues.RoleRetry || q.Evidence == queues.EvidenceOurs { // a Holdfast consumer reports its retries
+		if q.Role != queues.RoleRetry || q.Evidence == queues.EvidenceOurs { // A Holdfast consumer reports its retries itself.
 			continue
 		}
 		retries += q.RetryDelay
@@ -61,7 +61,7 @@ func (w *delayWatch) add(ctx context.Context, source string) {
 func (w *delayWatch) poll(ctx context.Context) (grown delayCount, by int) {
 	for i, last := range w.watched {
 		depth, err := w.catalog.Driver.Depth(ctx, last.queue)
-		if err != nil { // the wait goes on, and claims nothing about this queue
+		if err != nil { // Without a count, the user only misses a warning.
 			continue
 		}
 		w.watched[i].messages = depth.Messages
@@ -72,7 +72,7 @@ func (w *delayWatch) poll(ctx context.Context) (grown delayCount, by int) {
 	return delayCount{}, 0
 }
 
-// warnIfDue is for a caller that has a faster loop of its own. It warns at most once.
+// warnIfDue polls if delayPollInterval has passed, so a faster loop may call it. It warns at most once.
 func (w *delayWatch) warnIfDue(ctx context.Context) {
 	if w.hasWarned || time.Since(w.polledAt) < delayPollInterval {
 		return
@@ -81,7 +81,7 @@ func (w *delayWatch) warnIfDue(ctx context.Context) {
 	w.hasWarned = w.warnIfGrown(ctx)
 }
 
-// warnIfGrown polls once.
+// warnIfGrown polls once, and warns if a delay queue has grown.
 func (w *delayWatch) warnIfGrown(ctx context.Context) (warned bool) {
 	grown, by := w.poll(ctx)
 	if by == 0 {
@@ -89,19 +89,19 @@ func (w *delayWatch) warnIfGrown(ctx context.Context) (warned bool) {
 	}
 	w.runtime.Warnf("%s entered the delay queue %s, so copies may have failed again. A count cannot tell them from other messages: the service's log can",
 		textfmt.Count(by, "message"), grown.queue)
-	if w.runtime.BrokerURL == "" { // it may have a password, and the command would not work without it
+	if w.runtime.BrokerURL == "" { // The command would have to repeat --broker, which may have a password.
 		w.runtime.Notef("  to count them:   %s", queuesession.SuggestedCommand(w.runtime, "parked", queuesession.Flags{}, grown.source))
 	}
 	return true
 }
 
 // watchForDelays looks for copies that the service retries through its own delay queues. Call end after the wait.
-func (p *replayWatcher) watchForDelays(ctx context.Context) (end func()) {
+func (w *replayWatcher) watchForDelays(ctx context.Context) (end func()) {
 	return watchUntilWarned(ctx, delayPollInterval, func(ctx context.Context) bool {
-		if allHaveResults := p.Ends()[triage.EndUnknown] == 0; allHaveResults {
+		if allHaveResults := w.Ends()[triage.EndUnknown] == 0; allHaveResults {
 			return false
 		}
-		return p.delays.warnIfGrown(ctx)
+		return w.delays.warnIfGrown(ctx)
 	})
 }
 
@@ -117,8 +117,8 @@ func watchDelaysOfPlan(ctx context.Context, session *queuesession.Session, reque
 	return w
 }
 
-// warnAfterPlan counts once more if the wait for a plan has ended without a result, so that a short wait gets its warning
-// too. planErr is the error of that plan.
+// warnAfterPlan counts once more if the wait for a plan has ended without a result, so that a short wait gets its
+// warning too. planErr is the error of that plan.
 func (w *delayWatch) warnAfterPlan(ctx context.Context, planErr error) {
 	if cmdutil.ExitCode(planErr) == cmdutil.ExitNoNews && !w.hasWarned {
 		w.warnIfGrown(ctx)

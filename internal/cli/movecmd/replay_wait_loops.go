@@ -12,33 +12,37 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// loopLookInterval is how long copies are without news before a wait looks for a consumer that fails on them in a loop.
-const loopLookInterval = 15 * time.Second
+// A consumer of another library may fail on a replayed copy again and again, and never dead-letter it. --wait would
+// then only say "no news". So while it waits, it also checks for such a loop, as holdfast park does.
 
-// watchForLoops looks for copies that block their consumer, and so reach no failure queue. Call end after the wait.
-func (p *replayWatcher) watchForLoops(ctx context.Context, b app.Broker) (end func()) {
-	if !parking.Supports(b) {
+// loopCheckInterval is the pause before each check.
+const loopCheckInterval = 15 * time.Second
+
+// watchForLoops starts the checks, on brokers that support them. Call end after the wait.
+func (w *replayWatcher) watchForLoops(ctx context.Context, driver app.Broker) (end func()) {
+	if !parking.Supports(driver) {
 		return func() {}
 	}
-	return watchUntilWarned(ctx, loopLookInterval, func(ctx context.Context) bool { return p.warnOfLoops(ctx, b) })
+	return watchUntilWarned(ctx, loopCheckInterval, func(ctx context.Context) bool { return w.warnOfLoops(ctx, driver) })
 }
 
-func (p *replayWatcher) warnOfLoops(ctx context.Context, b app.Broker) (warned bool) {
+// warnOfLoops checks each queue that has got a copy whose result is still unknown.
+func (w *replayWatcher) warnOfLoops(ctx context.Context, driver app.Broker) (warned bool) {
 	var silent []string
-	for _, f := range p.Fates() {
-		if f.End == triage.EndUnknown && !slices.Contains(silent, f.Queue) {
-			silent = append(silent, f.Queue)
+	for _, fate := range w.Fates() {
+		if fate.End == triage.EndUnknown && !slices.Contains(silent, fate.Queue) {
+			silent = append(silent, fate.Queue)
 		}
 	}
-	parker := parking.Parker{Checker: moves.New(moves.Config{Driver: b, Rules: p.QueueRules(b, p.api)})}
+	parker := parking.Parker{Checker: moves.New(moves.Config{Driver: driver, Rules: w.QueueRules(driver, w.api)})}
 	for _, queue := range silent {
 		report := parker.Look(ctx, queue, parking.DefaultObserve)
 		if len(report.Evidence) == 0 {
 			continue
 		}
 		warned = true
-		p.Warnf("there is no news, but the consumers of %s may be failing on a copy: %s", queue, report.Evidence[0])
-		p.Notef("  to see it:   %s", queuesession.SuggestedCommand(p.Runtime, "parked", queuesession.Flags{}, queue))
+		w.Warnf("there is no news, but the consumers of %s may be failing on a copy: %s", queue, report.Evidence[0])
+		w.Notef("  to see it:   %s", queuesession.SuggestedCommand(w.Runtime, "parked", queuesession.Flags{}, queue))
 	}
 	return warned
 }

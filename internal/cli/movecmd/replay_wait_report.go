@@ -17,6 +17,9 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// This file prints what replay --wait has learned. A [triage.Fate] is the result of one message, and its End says how
+// it went.
+
 // replayResultsLine is the last line of --output json with --wait.
 type replayResultsLine struct {
 	Type     string             `json:"type"` // always "fates"
@@ -25,84 +28,85 @@ type replayResultsLine struct {
 }
 
 // printResults prints each message's result in JSON. The text has the first failures, and the counts.
-func (p *replayWatcher) printResults(replayID string) error {
-	if !p.JSON() {
-		p.printFailures()
-		_, err := fmt.Fprintf(p.Stdout, "of %s: %s\n", textfmt.Count(len(p.Fates()), "message"), resultsText(p.Ends()))
+func (w *replayWatcher) printResults(replayID string) error {
+	if !w.JSON() {
+		w.printFailures()
+		_, err := fmt.Fprintf(w.Stdout, "of %s: %s\n", textfmt.Count(len(w.Fates()), "message"), resultsText(w.Ends()))
 		return err
 	}
-	for _, fate := range p.Fates() {
+	for _, fate := range w.Fates() {
 		fate.Error = textfmt.WithoutCredentials(fate.Error)
-		if err := p.EmitJSON(fate); err != nil {
+		if err := w.EmitJSON(fate); err != nil {
 			return err
 		}
 	}
-	return p.EmitJSON(replayResultsLine{"fates", replayID, p.Ends()})
+	return w.EmitJSON(replayResultsLine{"fates", replayID, w.Ends()})
 }
 
-// printFailures lists the first messages that were not processed.
-func (p *replayWatcher) printFailures() {
+// printFailures lists the first messages that have failed again, or that their handler has discarded.
+func (w *replayWatcher) printFailures() {
 	listed := 0
-	for _, f := range p.Fates() {
-		if f.End == triage.EndProcessed || f.End == triage.EndTaken || f.End == triage.EndUnknown {
+	for _, fate := range w.Fates() {
+		if fate.End == triage.EndProcessed || fate.End == triage.EndTaken || fate.End == triage.EndUnknown {
 			continue
 		}
 		listed++
 		if listed > maxListedMessages {
-			fmt.Fprintln(p.Stdout, "… (--output json lists all)")
+			fmt.Fprintln(w.Stdout, "… (--output json lists all)")
 			return
 		}
-		end := resultNames[f.End]
-		if failedWithoutError(f) {
+		end := resultNames[fate.End]
+		if failedWithoutError(fate) {
 			end = "failed again, and no new error was recorded"
 		}
-		text := fmt.Sprintf("#%d %s %s", f.Position, render.OrDash(messageName(f)), end)
-		if f.Error != "" {
-			text += ": " + textfmt.WithoutCredentials(fingerprint.Line(f.Error))
+		text := fmt.Sprintf("#%d %s %s", fate.Position, render.OrDash(messageName(fate)), end)
+		if fate.Error != "" {
+			text += ": " + textfmt.WithoutCredentials(fingerprint.Line(fate.Error))
 		}
-		fmt.Fprintln(p.Stdout, render.Printable(text))
+		fmt.Fprintln(w.Stdout, render.Printable(text))
 	}
 }
 
-func failedWithoutError(f triage.Fate) bool { return f.End == triage.EndSame && f.Error == "" }
+func failedWithoutError(fate triage.Fate) bool { return fate.End == triage.EndSame && fate.Error == "" }
 
-func (p *replayWatcher) warnUnexplained() {
-	if slices.ContainsFunc(p.Fates(), failedWithoutError) {
-		p.Warnf("failures without a new error count as the same reason, but the cause may be different: read the service's log")
+func (w *replayWatcher) warnUnexplained() {
+	if slices.ContainsFunc(w.Fates(), failedWithoutError) {
+		w.Warnf("failures without a new error count as the same reason, but the cause may be different: read the service's log")
 	}
 }
 
 // suggestShow names the command that shows the first message that has failed again.
-func (p *replayWatcher) suggestShow(ctx context.Context, b app.Broker) {
-	if p.BrokerURL != "" { // it may have a password, and the command would not work without it
+func (w *replayWatcher) suggestShow(ctx context.Context, driver app.Broker) {
+	if w.BrokerURL != "" { // The command would have to repeat --broker, which may have a password.
 		return
 	}
-	for _, f := range p.Fates() {
-		if f.End != triage.EndSame && f.End != triage.EndOther {
+	for _, fate := range w.Fates() {
+		if fate.End != triage.EndSame && fate.End != triage.EndOther {
 			continue
 		}
-		if name := messageName(f); name != "" {
-			p.Notef("next: %s", queuesession.SuggestedCommand(p.Runtime, "show", p.locate(ctx, b, f), f.Queue, name))
+		if name := messageName(fate); name != "" {
+			w.Notef("next: %s", queuesession.SuggestedCommand(w.Runtime, "show", w.locate(ctx, driver, fate), fate.Queue, name))
 			return
 		}
 	}
 }
 
-// locate has the flags that lead to a message which has failed again.
-func (p *replayWatcher) locate(ctx context.Context, b app.Broker, f triage.Fate) queuesession.Flags {
-	parked, shares := b.ParkedPlace(f.Queue)
-	if f.Found != "" && f.Found != parked {
-		return queuesession.Flags{From: f.Found, AllowSideEffects: p.allowsSideEffects}
+// locate returns the flags with which holdfast show finds a message that has failed again.
+func (w *replayWatcher) locate(ctx context.Context, driver app.Broker, fate triage.Fate) queuesession.Flags {
+	parked, isShared := driver.ParkedPlace(fate.Queue)
+	if fate.Found != "" && fate.Found != parked {
+		return queuesession.Flags{From: fate.Found, AllowSideEffects: w.allowsSideEffects}
 	}
-	shared := topology.Namespace(p.Namespace).Parked(f.Queue, true)
-	if _, err := broker.DescribeQueue(ctx, b, parked); broker.Permanent(err) { // a consumer does not report where it parks
-		_, err = b.Depth(ctx, shared)
+	shared := topology.Namespace(w.Namespace).Parked(fate.Queue, true)
+	// A consumer does not report where it parks. If its queue has no parked queue of its own, try the shared one.
+	if _, err := broker.DescribeQueue(ctx, driver, parked); broker.Permanent(err) {
+		_, err = driver.Depth(ctx, shared)
 		return queuesession.Flags{Shared: err == nil}
 	}
-	return queuesession.Flags{Shared: shares && parked == shared}
+	return queuesession.Flags{Shared: isShared && parked == shared}
 }
 
-func messageName(f triage.Fate) string { return cmp.Or(f.ID, f.MessageID) }
+func messageName(fate triage.Fate) string { return cmp.Or(fate.ID, fate.MessageID) }
 
 var resultNames = map[triage.End]string{
 	triage.EndProcessed: "processed",

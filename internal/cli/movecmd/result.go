@@ -16,46 +16,49 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// moveRun is the shared part of the commands that move or remove messages. They count, ask, show
-// progress, and always print a result.
-type moveRun struct {
+// resultReporter tells the user how a replay, resume, discard or export goes. It shows the progress, names the messages
+// that stay in their queue, and prints the result. If less was done than was asked, it makes the command's error.
+type resultReporter struct {
 	*cmdutil.Runtime
-	pastVerb string // what happened to a message: "replayed"
-	replayID string // of a replay
-	from     string // where the messages wait; empty for several queues
+	pastVerb string // what happens to a message, such as "replayed"
+	replayID string // empty unless this is a replay
+	from     string // the queue in which the messages wait; only a part of a replay has it
 
-	readOnly   bool // the messages stay, so the next run begins with the same ones
-	fansOut    bool // a copy goes to every subscriber, so one that fails may still reach some
-	mayLeave   bool // the messages also leave by themselves
-	isPart     bool // the text has one result for all parts
-	byPosition bool // a message is named by its position
+	// These change the output and the errors.
+
+	keepsMessages         bool // nothing is removed, so the next run begins with the same messages
+	sendsToAllSubscribers bool // a copy goes to an exchange, so a failed one may still have reached some queues
+	mayLeaveByThemselves  bool // the messages are held, and their consumer may take them, so a missing one is no error
+	isPart                bool // this is one queue of a replay, which prints one result line for all, except in JSON
+	isByPosition          bool // a message is selected by its position, such as #1
 
 	hidden int // messages that no scan can reach: see [queuesession.Coverage.Hidden]
 
-	outcome       triage.Outcome // once it is finished
-	resultPrinted bool           // the result was printed
-	reasons       []string       // that the text output has given for messages that stay
-	unlisted      bool           // more messages stay than it has named
-	failure       error          // the first refused permission, or else the last one
-	progress      *cmdutil.Progress
+	outcome          triage.Outcome // set by finish, or by a dry run
+	hasPrintedResult bool
+	reasons          []string // why messages stay, as far as the text output has said
+	hasUnlisted      bool     // the text output has said that more messages stay than it names
+	failure          error    // why a copy has failed: the first missing permission, or else the last error
+	progress         *cmdutil.Progress
 }
 
 // maxListedMessages is how many messages of a kind the text output lists. JSON has all of them.
 const maxListedMessages = 10
 
-// withProgress adds the callbacks for progress, refusals and failures to b.
-func (v *moveRun) withProgress(b triage.Bounds, goal int) triage.Bounds {
-	v.progress = v.NewProgress(v.pastVerb, goal)
-	v.byPosition = slices.ContainsFunc(b.Select.IDs, queuesession.IsPosition)
-	b.Moved = v.progress.Update
-	b.Refused = v.onRefused
-	b.Failed = v.onFailed
-	return b
+// withProgress returns bounds with callbacks that report progress, refusals and failures. goal is how many messages the
+// operation is expected to take.
+func (r *resultReporter) withProgress(bounds triage.Bounds, goal int) triage.Bounds {
+	r.progress = r.NewProgress(r.pastVerb, goal)
+	r.isByPosition = slices.ContainsFunc(bounds.Select.IDs, queuesession.IsPosition)
+	bounds.Moved = r.progress.Update
+	bounds.Refused = r.onRefused
+	bounds.Failed = r.onFailed
+	return bounds
 }
 
 // keptLine is a selected message that stays in its queue, in --output json.
 type keptLine struct {
-	Type      string      `json:"type"` // "refused", or "failed": its copy did not arrive
+	Type      string      `json:"type"` // "refused" if Holdfast will not move it, or "failed" if its copy did not arrive
 	ID        string      `json:"id,omitempty"`
 	MessageID string      `json:"message_id,omitempty"`
 	Position  int         `json:"position"`
@@ -64,36 +67,37 @@ type keptLine struct {
 	Code      queues.Code `json:"code,omitempty"` // of a refusal
 }
 
-func (v *moveRun) onRefused(f triage.Refusal) {
-	v.reportKept("refused", f.Message, f.Why)
+func (r *resultReporter) onRefused(refusal triage.Refusal) {
+	r.reportKept("refused", refusal.Message, refusal.Why)
 }
 
-func (v *moveRun) onFailed(m *broker.Stored, err error) {
-	if !cmdutil.IsAny(v.failure, broker.ErrPermission) {
-		v.failure = err
+func (r *resultReporter) onFailed(m *broker.Stored, err error) {
+	if !cmdutil.IsAny(r.failure, broker.ErrPermission) {
+		r.failure = err
 	}
-	v.reportKept("failed", m, err.Error())
+	r.reportKept("failed", m, err.Error())
 }
 
-// reportKept says why a message stays where it is. The text output has each reason once.
-func (v *moveRun) reportKept(what string, m *broker.Stored, reason string) {
+// reportKept says why a message stays in its queue. lineType is that of a [keptLine]. The text output names only the
+// first message for each reason.
+func (r *resultReporter) reportKept(lineType string, m *broker.Stored, reason string) {
 	why := cmdutil.WordRefusals(reason)
-	e := triage.NewEntry(m, triage.Detail{})
-	if v.JSON() {
-		// The result line comes whatever becomes of this one.
-		_ = v.EmitJSON(keptLine{Type: what, ID: e.ID, MessageID: e.MessageID, Position: e.Position, Key: e.Key, Why: why, Code: queues.CodeOf(reason)})
+	entry := triage.NewEntry(m, triage.Detail{})
+	if r.JSON() {
+		// If the output is broken, printing the result line reports that.
+		_ = r.EmitJSON(keptLine{Type: lineType, ID: entry.ID, MessageID: entry.MessageID, Position: entry.Position, Key: entry.Key, Why: why, Code: queues.CodeOf(reason)})
 		return
 	}
-	if v.progress != nil {
-		v.progress.Clear()
+	if r.progress != nil {
+		r.progress.Clear()
 	}
 	switch {
-	case len(v.reasons) < maxListedMessages && !slices.Contains(v.reasons, why):
-		v.reasons = append(v.reasons, why)
-		v.Notef("%s #%d %s key %q: %s", what, e.Position, render.Printable(render.OrDash(triage.Name(m))), e.Key, render.Printable(why))
-	case !v.unlisted:
-		v.unlisted = true
-		v.Notef("%s more, which are counted below (--output json lists all)", what)
+	case len(r.reasons) < maxListedMessages && !slices.Contains(r.reasons, why):
+		r.reasons = append(r.reasons, why)
+		r.Notef("%s #%d %s key %q: %s", lineType, entry.Position, render.Printable(render.OrDash(triage.Name(m))), entry.Key, render.Printable(why))
+	case !r.hasUnlisted:
+		r.hasUnlisted = true
+		r.Notef("%s more, which are counted below (--output json lists all)", lineType)
 	}
 }
 
@@ -103,7 +107,7 @@ type resultLine struct {
 	Verb     string      `json:"verb"`
 	From     string      `json:"from,omitempty"` // where they wait; empty for several queues
 	DryRun   bool        `json:"dry_run,omitempty"`
-	Refusal  queues.Code `json:"refusal,omitempty"` // of a whole dry run
+	Refusal  queues.Code `json:"refusal,omitempty"` // in a dry run, why the whole replay would be refused
 	ReplayID string      `json:"replay_id,omitempty"`
 	triage.Outcome
 	Kept  int    `json:"kept"`
@@ -111,63 +115,65 @@ type resultLine struct {
 	Error string `json:"error,omitempty"`
 }
 
-// finish prints what was done, and turns "less than was asked" into an error.
-func (v *moveRun) finish(o triage.Outcome, err error) error {
-	o.Total += v.hidden
-	v.outcome = o
-	if v.progress != nil {
-		v.progress.Clear()
+// finish prints the result of an operation that has ended with err, and returns the command's error. After an
+// interrupt, that error says how to continue.
+func (r *resultReporter) finish(o triage.Outcome, err error) error {
+	o.Total += r.hidden
+	r.outcome = o
+	if r.progress != nil {
+		r.progress.Clear()
 	}
 	stopped := errors.Is(err, context.Canceled)
-	printErr := v.printOutcome(o, err)
+	printErr := r.printOutcome(o, err)
 	if err == nil {
 		err = printErr
 	}
 	switch {
-	case stopped && cmdutil.IsAny(err, broker.ErrUnknown, broker.ErrDetached): // copies or removals are in doubt, and err says so
+	case stopped && cmdutil.IsAny(err, broker.ErrUnknown, broker.ErrDetached): // err says that a copy or a removal is in doubt, so keep it.
 		err = errors.Join(cmdutil.Incomplete("stopped after "+textfmt.Count(o.Moved, "message")), err)
-	case stopped && v.readOnly:
+	case stopped && r.keepsMessages:
 		err = cmdutil.Incomplete(fmt.Sprintf("stopped after %s; %d were not looked at; the next run begins with the first message again",
 			textfmt.Count(o.Moved, "message"), o.Left()))
 	case stopped:
 		err = cmdutil.Incomplete(fmt.Sprintf("stopped after %s; %d were not looked at; run the same command again to continue",
 			textfmt.Count(o.Moved, "message"), o.Left()))
 	case err == nil:
-		err = v.checkComplete(o)
+		err = r.checkComplete(o)
 	}
-	if err != nil && v.byPosition && o.Moved > 0 { // the same command would take other messages
+	if err != nil && r.isByPosition && o.Moved > 0 { // Running the same command again would take other messages.
 		return fmt.Errorf("%w\npositions change when messages leave: run peek first, and name the rest by their ids", err)
 	}
 	return err
 }
 
-// warnOfLimit adds to err that the same command would go beyond its limit. Many errors advise to run it again.
-func warnOfLimit(err error, limit, moved int) error {
+// addLimitAdvice adds to err how much of --limit the command has used. Many errors advise running the same command
+// again, and both runs together would then move more messages than the user has allowed.
+func addLimitAdvice(err error, limit, moved int) error {
 	if err == nil || limit == 0 || moved == 0 {
 		return err
 	}
 	return fmt.Errorf("%w\nthis run has used %d of --limit %d, and the next one counts from 0: lower the limit first", err, moved, limit)
 }
 
-// CheckComplete is an error if a command that ran to its end has done less than was asked.
-func (v *moveRun) checkComplete(o triage.Outcome) error {
+// checkComplete returns an error if an operation that has run to its end has done less than was asked.
+func (r *resultReporter) checkComplete(o triage.Outcome) error {
 	switch {
-	case cmdutil.IsAny(v.failure, broker.ErrPermission):
-		return fmt.Errorf("%s could not be sent, and nothing is lost: %w", textfmt.Count(o.Failed, "message"), v.failure)
-	case o.Failed > 0 && cmdutil.IsAboutEmbeddedBroker(v.failure):
-		return cmdutil.Incomplete(fmt.Sprintf("%s could not be sent: %v\n%s", textfmt.Count(o.Failed, "message"), v.failure, cmdutil.ErrorAdvice(v.failure)))
-	case v.fansOut && cmdutil.IsAny(v.failure, broker.ErrRefused):
+	case cmdutil.IsAny(r.failure, broker.ErrPermission):
+		return fmt.Errorf("%s could not be sent, and nothing is lost: %w", textfmt.Count(o.Failed, "message"), r.failure)
+	case o.Failed > 0 && cmdutil.IsAboutEmbeddedBroker(r.failure):
+		return cmdutil.Incomplete(fmt.Sprintf("%s could not be sent: %v\n%s", textfmt.Count(o.Failed, "message"), r.failure, cmdutil.ErrorAdvice(r.failure)))
+	case r.sendsToAllSubscribers && cmdutil.IsAny(r.failure, broker.ErrRefused):
 		return cmdutil.Incomplete(fmt.Sprintf("the copies of %s failed, so they stay. If one subscriber's queue is full, the others may have got these copies, "+
 			"and get them again with each replay: check that before you run the same command again", textfmt.Count(o.Failed, "message")))
-	case o.Failed > 0 && cmdutil.IsAny(v.failure, broker.ErrRefused):
+	case o.Failed > 0 && cmdutil.IsAny(r.failure, broker.ErrRefused):
 		return cmdutil.Incomplete(fmt.Sprintf("the broker refused %s. The target may be full, or a message too large. "+
 			"The originals are still in their queue: fix the cause, then run the same command again", textfmt.Count(o.Failed, "message")))
 	case o.Failed > 0:
-		return cmdutil.Incomplete(fmt.Sprintf("%s could not be sent: %s", textfmt.Count(o.Failed, "message"), cmdutil.ErrorAdvice(v.failure)))
-	case queuesession.TakenByOthers(o) > 0 && !v.mayLeave:
+		return cmdutil.Incomplete(fmt.Sprintf("%s could not be sent: %s", textfmt.Count(o.Failed, "message"), cmdutil.ErrorAdvice(r.failure)))
+	case queuesession.TakenByOthers(o) > 0 && !r.mayLeaveByThemselves:
 		return cmdutil.Incomplete(fmt.Sprintf("%s that had been counted could not be found: somebody else took them, or is looking at them; run the same command again to find out",
 			textfmt.Count(o.Gone, "message")))
-	case o.Incomplete != "" && !v.mayLeave:
+	case o.Incomplete != "" && !r.mayLeaveByThemselves:
 		return cmdutil.Incomplete("the result may be incomplete: " + o.Incomplete)
 	case o.Refused > 0:
 		return cmdutil.Incomplete(textfmt.Count(o.Refused, "message") + " refused and left in place")
@@ -175,43 +181,44 @@ func (v *moveRun) checkComplete(o triage.Outcome) error {
 	return nil
 }
 
-// ensureJSONResult prints the result line if the command ended before it did. Scripts always get one.
-func (v *moveRun) ensureJSONResult(err error) error {
-	if !v.JSON() || v.resultPrinted {
+// ensureJSONResult prints the JSON result line with err, unless that line is already printed. Call it where a command
+// ends early, so that a script still gets a result. It returns err.
+func (r *resultReporter) ensureJSONResult(err error) error {
+	if !r.JSON() || r.hasPrintedResult {
 		return err
 	}
-	return errors.Join(err, v.printOutcome(v.outcome, err))
+	return errors.Join(err, r.printOutcome(r.outcome, err))
 }
 
-func (v *moveRun) printOutcome(o triage.Outcome, err error) error {
-	v.resultPrinted = true
-	if v.JSON() {
+func (r *resultReporter) printOutcome(o triage.Outcome, err error) error {
+	r.hasPrintedResult = true
+	if r.JSON() {
 		line := resultLine{
-			Type: "result", Verb: v.pastVerb, From: v.from, ReplayID: v.replayID, Outcome: o, Kept: o.Kept(), Left: o.Left(),
+			Type: "result", Verb: r.pastVerb, From: r.from, ReplayID: r.replayID, Outcome: o, Kept: o.Kept(), Left: o.Left(),
 		}
 		if err != nil {
 			line.Error = err.Error()
 		}
-		return v.EmitJSON(line)
+		return r.EmitJSON(line)
 	}
-	if v.isPart {
+	if r.isPart {
 		return nil
 	}
-	text := fmt.Sprintf("%s %d, kept %d%s, failed %d", v.pastVerb, o.Moved, o.Kept(), keptReasons(o), o.Failed)
+	text := fmt.Sprintf("%s %d, kept %d%s, failed %d", r.pastVerb, o.Moved, o.Kept(), keptReasons(o), o.Failed)
 	if o.Gone > 0 {
 		text += fmt.Sprintf(", gone %d", o.Gone)
 	}
-	if v.replayID != "" {
-		text += "; replay id " + v.replayID
+	if r.replayID != "" {
+		text += "; replay id " + r.replayID
 	}
-	_, printErr := fmt.Fprintln(v.Stdout, text)
+	_, printErr := fmt.Fprintln(r.Stdout, text)
 	if o.Total == 0 && err == nil {
-		v.NoteEmbeddedFolder()
+		r.NoteEmbeddedFolder()
 	}
 	return printErr
 }
 
-// keptReasons says why messages stay, in brackets; nothing when none do.
+// keptReasons counts the messages that stay, by reason, as in " (refused 1, not matching 4)". It returns "" if none do.
 func keptReasons(o triage.Outcome) string {
 	var parts []string
 	add := func(n int, what string) {

@@ -14,8 +14,8 @@ import (
 
 // A copy that was sent before a signal can still arrive after it.
 func TestStopSaysThatCopiesAreInDoubt(t *testing.T) {
-	v := &moveRun{Runtime: &cmdutil.Runtime{Printer: cmdutil.Printer{Env: cmdutil.Env{Stdout: io.Discard}}}, pastVerb: "replayed"}
-	err := v.finish(triage.Outcome{}, errors.Join(context.Canceled, broker.ErrUnknown))
+	reporter := &resultReporter{Runtime: &cmdutil.Runtime{Printer: cmdutil.Printer{Env: cmdutil.Env{Stdout: io.Discard}}}, pastVerb: "replayed"}
+	err := reporter.finish(triage.Outcome{}, errors.Join(context.Canceled, broker.ErrUnknown))
 	var said strings.Builder
 	cmdutil.PrintError(&said, err)
 	for text, want := range map[string]bool{"stopped after 0 messages": true, "may duplicate": true, "not looked at": false} {
@@ -26,8 +26,8 @@ func TestStopSaysThatCopiesAreInDoubt(t *testing.T) {
 }
 
 func TestStopSaysThatRemovalsAreInDoubt(t *testing.T) {
-	v := &moveRun{Runtime: &cmdutil.Runtime{Printer: cmdutil.Printer{Env: cmdutil.Env{Stdout: io.Discard}}}, pastVerb: "discarded"}
-	if err := v.finish(triage.Outcome{Moved: 1}, errors.Join(context.Canceled, broker.ErrDetached)); !errors.Is(err, broker.ErrDetached) {
+	reporter := &resultReporter{Runtime: &cmdutil.Runtime{Printer: cmdutil.Printer{Env: cmdutil.Env{Stdout: io.Discard}}}, pastVerb: "discarded"}
+	if err := reporter.finish(triage.Outcome{Moved: 1}, errors.Join(context.Canceled, broker.ErrDetached)); !errors.Is(err, broker.ErrDetached) {
 		t.Errorf("the doubt is missing in: %v", err)
 	}
 }

@@ -15,9 +15,13 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// When many messages fail, a Holdfast consumer puts them into a hold queue, from which they return after some minutes.
+// holdfast resume returns them at once. Unlike a replay, it keeps their counts of attempts.
+
+// resumeFlags are the flags of holdfast resume.
 type resumeFlags struct {
 	where       queuesession.Flags
-	pick        queuesession.Selector
+	selector    queuesession.Selector
 	rate        float64
 	acceptRisks []string
 }
@@ -35,8 +39,8 @@ func NewResume(r *cmdutil.Runtime) *cobra.Command {
 	}
 	f.where.Management.AddURL(cmd)
 	cmdutil.AddAcceptRisk(cmd, &f.acceptRisks)
-	f.pick.Add(cmd, 0, "resume at most `N` messages")
-	f.pick.TrackIDs()
+	f.selector.Add(cmd, 0, "resume at most `N` messages")
+	f.selector.TrackIDs()
 	cmd.Flags().Float64Var(&f.rate, "rate", 0, "resume at most `N` messages a second; 0 is no limit")
 	cmd.Flags().BoolVar(&f.where.AllowSideEffects, "allow-side-effects", false, "continue even if browsing has side effects, such as counting as a delivery")
 	return cmd
@@ -44,7 +48,7 @@ func NewResume(r *cmdutil.Runtime) *cobra.Command {
 
 // run resumes the held messages of the queue that the user has typed.
 func (f *resumeFlags) run(ctx context.Context, r *cmdutil.Runtime, typed string) (err error) {
-	selection, err := f.pick.Selection()
+	selection, err := f.selector.Selection()
 	if err != nil {
 		return err
 	}
@@ -57,10 +61,10 @@ func (f *resumeFlags) run(ctx context.Context, r *cmdutil.Runtime, typed string)
 	}
 	if console != nil {
 		defer console.Close()
-		return resumeOnConsole(ctx, console, typed, f.acceptRisks, triage.Bounds{Select: selection, Limit: f.pick.Limit, Rate: f.rate})
+		return resumeOnConsole(ctx, console, typed, f.acceptRisks, triage.Bounds{Select: selection, Limit: f.selector.Limit, Rate: f.rate})
 	}
 
-	defer f.pick.RequireAllFound(&err)
+	defer f.selector.RequireAllFound(&err)
 	restoreSIGPIPE := cmdutil.CatchSIGPIPE()
 	defer restoreSIGPIPE()
 	session, err := queuesession.OpenBrokerOnly(ctx, r, &f.where)
@@ -82,64 +86,65 @@ func (f *resumeFlags) run(ctx context.Context, r *cmdutil.Runtime, typed string)
 	return session.Coverage.CheckComplete()
 }
 
-func (f *resumeFlags) resumeOnBroker(ctx context.Context, session *queuesession.Session, q string, selection triage.Selection) error {
+func (f *resumeFlags) resumeOnBroker(ctx context.Context, session *queuesession.Session, source string, selection triage.Selection) error {
 	r := session.Runtime
-	b := session.Driver
-	checker, err := r.NewCopyChecker(b, &f.where.Management, moves.Config{Move: queues.Move{Kind: queues.Resume, Paced: f.rate > 0, Ours: true}}, f.acceptRisks)
+	driver := session.Driver
+	checker, err := r.NewCopyChecker(driver, &f.where.Management, moves.Config{Move: queues.Move{Kind: queues.Resume, Paced: f.rate > 0, Ours: true}}, f.acceptRisks)
 	if err != nil {
 		return err
 	}
-	p := triage.Place{Queue: b.HoldPlace(q)}
-	depth, err := session.Reader.Count(ctx, b, p, removalIntent(selection, f.pick.Limit))
+	hold := triage.Place{Queue: driver.HoldPlace(source)}
+	depth, err := session.Reader.Count(ctx, driver, hold, removalIntent(selection, f.selector.Limit))
 	if err != nil {
 		return err
 	}
-	session.Coverage.RecordOtherReaders(p.Queue, 0).Print(r)
-	v := moveRun{Runtime: r, pastVerb: "resumed", hidden: session.Coverage.Hidden(p.Queue)}
+	session.Coverage.RecordOtherReaders(hold.Queue, 0).Print(r)
+	reporter := resultReporter{Runtime: r, pastVerb: "resumed", hidden: session.Coverage.Hidden(hold.Queue)}
 	if depth.Empty() && len(selection.IDs) == 0 {
-		return v.finish(triage.Outcome{}, nil)
+		return reporter.finish(triage.Outcome{}, nil)
 	}
-	step := moveStep{Place: p, Bounds: triage.Bounds{Select: selection, Limit: f.pick.Limit, Window: triage.WindowOf(depth), Rate: f.rate}}
+	step := moveStep{Place: hold, Bounds: triage.Bounds{Select: selection, Limit: f.selector.Limit, Window: triage.WindowOf(depth), Rate: f.rate}}
 	preview := newPreview(r, selection, previewStyle{})
-	if _, err := step.count(ctx, b, depth, preview); err != nil {
+	if _, err := step.count(ctx, driver, depth, preview); err != nil {
 		return err
 	}
 	if step.expected == 0 && len(selection.IDs) > 0 {
-		return v.ensureJSONResult(queuesession.NoSuchMessage(selection.IDs))
+		return reporter.ensureJSONResult(queuesession.NoSuchMessage(selection.IDs))
 	}
 	preview.print()
-	r.Notef("%s: moving %s held messages back to %s", p.Queue, step.describeCount(depth, v.hidden), q)
-	if err := checker.Expect(ctx, q, step.expected); err != nil {
-		return v.ensureJSONResult(err)
+	r.Notef("%s: moving %s held messages back to %s", hold.Queue, step.describeCount(depth, reporter.hidden), source)
+	if err := checker.Expect(ctx, source, step.expected); err != nil {
+		return reporter.ensureJSONResult(err)
 	}
 	if err := r.Confirm(ctx, "Resume %s?", textfmt.Count(step.expected, "message")); err != nil {
 		return err
 	}
-	outcome, err := checker.Resume(ctx, b, p, q, v.withProgress(step.Bounds, step.expected))
-	err = v.finish(outcome, err)
-	return warnOfLimit(err, f.pick.Limit, outcome.Moved)
+	outcome, err := checker.Resume(ctx, driver, hold, source, reporter.withProgress(step.Bounds, step.expected))
+	err = reporter.finish(outcome, err)
+	return addLimitAdvice(err, f.selector.Limit, outcome.Moved)
 }
 
-func resumeOnConsole(ctx context.Context, d *storesession.Session, queue string, acceptRisks []string, bounds triage.Bounds) error {
+// resumeOnConsole asks the web console to resume, for a user who has logged in there and has named no broker.
+func resumeOnConsole(ctx context.Context, store *storesession.Session, queue string, acceptRisks []string, bounds triage.Bounds) error {
 	if !bounds.Select.Empty() || bounds.Limit > 0 || bounds.Rate > 0 {
 		return cmdutil.Usagef("a console resumes a whole hold at once: for a filter, --limit or --rate, set HOLDFAST_BROKER")
 	}
-	d.NoteConsole()
-	if err := d.Confirm(ctx, "Resume the held messages of %s?", queue); err != nil {
+	store.NoteConsole()
+	if err := store.Confirm(ctx, "Resume the held messages of %s?", queue); err != nil {
 		return err
 	}
-	v := moveRun{Runtime: d.Runtime, pastVerb: "resumed"}
-	done, err := d.Holds.Resume(ctx, queue, acceptRisks)
+	reporter := resultReporter{Runtime: store.Runtime, pastVerb: "resumed"}
+	done, err := store.Holds.Resume(ctx, queue, acceptRisks)
 	if err != nil {
-		return v.ensureJSONResult(err)
+		return reporter.ensureJSONResult(err)
 	}
 	for _, warning := range done.Warnings {
-		d.Warnf("%s", warning)
+		store.Warnf("%s", warning)
 	}
-	err = v.finish(triage.Outcome{Total: done.Count, Moved: done.Count}, nil)
-	unseen := noteObstaclesInStore(ctx, d, queue)
-	if unseen != nil {
-		noteUnknownState(d.Runtime, queue, unseen)
+	err = reporter.finish(triage.Outcome{Total: done.Count, Moved: done.Count}, nil)
+	lookupErr := noteObstaclesInStore(ctx, store, queue)
+	if lookupErr != nil {
+		noteUnknownState(store.Runtime, queue, lookupErr)
 	}
 	return err
 }

@@ -14,69 +14,76 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// obstacleTimeout bounds each look. The resume itself is done by then.
+// A resume can succeed and still leave its queue stopped, for example because a person has paused it, or it has no
+// consumer. This file names such obstacles afterwards. holdfast serve watches the queues, and has their states in its
+// store.
+
+// obstacleTimeout bounds each lookup. The resume itself is done by then.
 const obstacleTimeout = 10 * time.Second
 
-// noteObstacles says what still stops the queue. Without serve, only its consumers can be counted.
-func noteObstacles(ctx context.Context, r *cmdutil.Runtime, b app.Broker, queue string) {
-	unseen := askStoreForObstacles(ctx, r, queue)
-	if unseen == nil {
+// noteObstacles says what still stops the queue. If serve's store cannot tell, the broker may at least show that the
+// queue has no consumer.
+func noteObstacles(ctx context.Context, r *cmdutil.Runtime, driver app.Broker, queue string) {
+	lookupErr := askStoreForObstacles(ctx, r, queue)
+	if lookupErr == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, obstacleTimeout)
 	defer cancel()
-	if depth, err := b.Depth(ctx, queue); err == nil && !depth.Blind && depth.Consumers == 0 {
+	if depth, err := driver.Depth(ctx, queue); err == nil && !depth.Blind && depth.Consumers == 0 {
 		r.Notef("%s", queuestate.WithoutConsumer(queue).Text)
 	}
-	noteUnknownState(r, queue, unseen)
+	noteUnknownState(r, queue, lookupErr)
 }
 
+// askStoreForObstacles opens the store, and prints the obstacles that it knows. The error says why it cannot tell.
 func askStoreForObstacles(ctx context.Context, r *cmdutil.Runtime, queue string) error {
 	ctx, cancel := context.WithTimeout(ctx, obstacleTimeout)
 	defer cancel()
-	store := storesession.Flags{OnlyStates: true}
-	d, err := store.Open(ctx, r)
+	flags := storesession.Flags{OnlyStates: true}
+	store, err := flags.Open(ctx, r)
 	if cmdutil.IsAny(err, storesession.ErrNotConfigured, failures.ErrNoStore) {
 		return errors.New("only serve knows. If you have one, run holdfast login or set HOLDFAST_STORE")
 	}
 	if err != nil {
 		return err
 	}
-	defer d.Close()
-	return noteObstaclesInStore(ctx, d, queue)
+	defer store.Close()
+	return noteObstaclesInStore(ctx, store, queue)
 }
 
-func noteObstaclesInStore(ctx context.Context, d *storesession.Session, queue string) error {
-	all, err := d.Sources.List(ctx)
+func noteObstaclesInStore(ctx context.Context, store *storesession.Session, queue string) error {
+	all, err := store.Sources.List(ctx)
 	if err != nil {
 		return err
 	}
 	all = slices.DeleteFunc(all, func(s queuestate.Status) bool { return s.Queue != queue })
-	ambiguous := len(all) > 1
-	all = slices.DeleteFunc(all, func(s queuestate.Status) bool { return isOtherBroker(d, s.Broker) })
+	isOnSeveralBrokers := len(all) > 1
+	all = slices.DeleteFunc(all, func(s queuestate.Status) bool { return isOtherBroker(store, s.Broker) })
 	if len(all) == 0 {
 		return errors.New("serve watches no such queue of yours")
 	}
 	for _, s := range all {
-		q, err := d.Sources.Get(ctx, s.Source)
+		detail, err := store.Sources.Get(ctx, s.Source)
 		if err != nil {
 			return err
 		}
-		obstacles := q.ObstaclesBesideHold()
-		on := ""
-		if ambiguous && len(obstacles) > 0 {
-			on = s.Broker
-			d.Notef("on the broker %s:", on)
+		obstacles := detail.ObstaclesBesideHold()
+		brokerName := ""
+		if isOnSeveralBrokers && len(obstacles) > 0 {
+			brokerName = s.Broker
+			store.Notef("on the broker %s:", brokerName)
 		}
-		d.NoteObstacles(obstacles, on)
+		store.NoteObstacles(obstacles, brokerName)
 	}
 	return nil
 }
 
-// isOtherBroker reports whether serve's broker with this name is known not to be that of the command.
-func isOtherBroker(d *storesession.Session, name string) bool {
+// isOtherBroker reports whether one of serve's brokers is known not to be the command's. That is so if the store has
+// queues of that broker, and none of them can be on the command's.
+func isOtherBroker(store *storesession.Session, name string) bool {
 	named := func(p failures.Place) bool { return p.Broker == name }
-	return d.HasBroker() && slices.ContainsFunc(d.Snapshot.Places, named) && !slices.ContainsFunc(d.Scope.Places(), named)
+	return store.HasBroker() && slices.ContainsFunc(store.Snapshot.Places, named) && !slices.ContainsFunc(store.Scope.Places(), named)
 }
 
 func noteUnknownState(r *cmdutil.Runtime, queue string, why error) {

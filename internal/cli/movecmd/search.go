@@ -27,7 +27,8 @@ type queueSearch struct {
 	duplicates queuesession.DuplicateQueues
 }
 
-// searchOnBroker leaves out the queues that a failure store has drained. Use it after [preparePlan] has dealt with those.
+// searchOnBroker leaves out the queues that a failure store has drained. Use it after [preparePlan] has dealt with
+// those.
 func searchOnBroker(session *queuesession.Session) *queueSearch {
 	return &queueSearch{Session: session, from: session.Driver}
 }
@@ -37,7 +38,8 @@ func searchWithStore(session *queuesession.Session) *queueSearch {
 	return &queueSearch{Session: session, from: session.Broker, includesStore: true}
 }
 
-// queueMatches counts the selected messages of one failure queue by their source. The key "" counts those that name none.
+// queueMatches counts the selected messages of one failure queue by their source. The key "" counts those that name
+// none.
 type queueMatches struct {
 	queue    string
 	bySource map[string]int
@@ -198,9 +200,9 @@ func (s *queueSearch) scanQueue(
 	return bySource, "", err
 }
 
-// mayHaveLiveWork reports whether a move must leave q alone, because it has selected so many messages there that have no
-// record of a failure. All such messages fall into one group, whichever service they belong to. So selecting that group
-// does not show that the user means this queue. Only --from does.
+// mayHaveLiveWork reports whether a command that removes messages must leave q alone. unrecorded counts the selected
+// messages there that have no record of a failure. Such messages share their group with those of other services, so
+// selecting that group does not show that the user means this queue. Giving --from does.
 func (s *queueSearch) mayHaveLiveWork(q queues.FailureQueue, unrecorded int) bool {
 	described := s.Queues.Describe(q.Name)
 	if isDiscovered := q.Role != ""; isDiscovered {

@@ -26,8 +26,8 @@ type stepCounter struct {
 	// countIsResult says that the command ends after the count, so an estimate will not do.
 	countIsResult bool
 
-	// pinsWhileAsking limits each step to the very messages that were counted, if a person will be asked. Other messages
-	// could take their positions while the question waits.
+	// pinsWhileAsking limits each step to the very messages that were counted, if a person will be asked. Other
+	// messages could take their positions while the question waits.
 	pinsWhileAsking bool
 
 	// ambiguousID returns the error for a queue in which different messages have one --id. If it is nil, the count goes

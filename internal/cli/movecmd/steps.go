@@ -11,9 +11,9 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// A discard or an export may work in several failure queues. It first counts the selected messages in each, so that it can
-// show them and ask once. The result is one step for each queue, and the command then runs those steps. step_counter.go
-// makes them.
+// A discard or an export may work in several failure queues. It first counts the selected messages in each, so that it
+// can show them and ask once. The result is one step for each queue, and the command then runs those steps.
+// step_counter.go makes them.
 
 // moveStep is a command's work in one queue.
 type moveStep struct {
@@ -34,8 +34,8 @@ type moveSteps struct {
 
 // count finds out how many messages the step would take, and adds them to preview. It changes nothing in the queue.
 //
-// If the step takes a whole queue, the depth is enough, unless the caller has made Counted non-nil. Otherwise count scans
-// the queue, and fills Counted, which limits the step to those very messages.
+// If the step takes a whole queue, the depth is enough, unless the caller has made Counted non-nil. Otherwise count
+// scans the queue, and fills Counted, which limits the step to those very messages.
 func (s *moveStep) count(ctx context.Context, from broker.Sifter, depth broker.Depth, preview *preview) (found triage.Outcome, err error) {
 	takesWholeQueue := s.Select.Empty() && s.Of == ""
 	if takesWholeQueue && s.Counted == nil && depth.Messages > 0 {
@@ -80,7 +80,7 @@ func (s *moveStep) describeCount(depth broker.Depth, hidden int) string {
 }
 
 // run calls do for each step, until one fails, and prints one result for all.
-func (m moveSteps) run(reporter *moveRun, do func(triage.Place, triage.Bounds) (triage.Outcome, error)) error {
+func (m moveSteps) run(reporter *resultReporter, do func(triage.Place, triage.Bounds) (triage.Outcome, error)) error {
 	var all triage.Outcome
 	var err error
 	limit := 0
@@ -95,15 +95,15 @@ func (m moveSteps) run(reporter *moveRun, do func(triage.Place, triage.Bounds) (
 	}
 	reporter.hidden = m.hidden
 	err = reporter.finish(all, err)
-	if reporter.readOnly {
+	if reporter.keepsMessages {
 		return err
 	}
-	return warnOfLimit(err, limit, all.Moved)
+	return addLimitAdvice(err, limit, all.Moved)
 }
 
-// addMissingAsGone corrects the outcome of an operation that was limited to the counted messages, and has ended with err.
-// If somebody has taken some of those, and new ones have arrived instead, the scan sees a full queue, and calls the new
-// ones unmatched. The user should hear that the counted ones are gone.
+// addMissingAsGone corrects the outcome of an operation that was limited to the counted messages, and has ended with
+// err. If somebody has taken some of those, and new ones have arrived instead, the scan sees a full queue, and calls
+// the new ones unmatched. The user should hear that the counted ones are gone.
 func addMissingAsGone(outcome *triage.Outcome, bounds triage.Bounds, expected int, err error) {
 	missing := expected - outcome.Moved - outcome.Failed - outcome.Gone
 	if bounds.Counted != nil && err == nil && missing > 0 {
@@ -122,8 +122,8 @@ func readingChecker(session *queuesession.Session) *moves.Checker {
 	return moves.New(moves.Config{Move: queues.Move{Kind: queues.Discard}, Driver: session.Driver})
 }
 
-// refusingLiveWork lets a checker refuse each message that may be live work, and no failure. The count has looked for such
-// messages too, but more can arrive after it.
+// refusingLiveWork makes a checker refuse a message without a record of a failure, if its queue may be a work queue.
+// The count may have looked for such messages too, but more can arrive after it.
 func refusingLiveWork(session *queuesession.Session, config moves.Config) moves.Config {
 	config.Describe = func(_ context.Context, queue string) queues.FailureQueue { return session.Queues.Describe(queue) }
 	config.Unrecorded = queuesession.LacksFailureRecord

@@ -11,9 +11,9 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Somebody who types "holdfast discard orders 892b338c" probably means one message. But discard takes any number of queues,
-// so it would remove every message of orders, and then fail to find a queue called 892b338c. This file finds such a stray
-// operand before anything is moved.
+// Somebody who types "holdfast discard orders 892b338c" probably means one message. But discard takes any number of
+// queues, so it would take the id for a second queue, and could remove every message of orders. This file finds such a
+// stray operand before anything is moved.
 
 // messageReference matches a number, a position or an id, as holdfast show takes them after a queue.
 var messageReference = regexp.MustCompile(`^(#?\d+|[[:xdigit:]]{8}[[:xdigit:]-]*)$`)
@@ -78,8 +78,8 @@ func isStrayInReplay(ctx context.Context, session *queuesession.Session, name st
 	return false, nil
 }
 
-// isStrayInRemoval needs proof that name is a queue, because a wrong removal cannot be undone. If that queue is deleted, or
-// hidden from the user, one of its messages in a shared failure queue is proof enough.
+// isStrayInRemoval needs proof that name is a queue, because a wrong removal loses messages. If that queue is deleted,
+// or hidden from the user, one of its messages in a shared failure queue is proof enough.
 func isStrayInRemoval(ctx context.Context, session *queuesession.Session, name string, lookupErr error) (bool, error) {
 	place := session.Queues.PlaceOf(name)
 	if mayBeShared := place.Of != ""; mayBeShared {

@@ -15,27 +15,27 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/findings"
 )
 
-// probeAfter spares the broker a request if the counts come quickly.
+// probeAfter is how long the probe waits, which saves its request if the counts come quickly.
 const probeAfter = 2 * time.Second
 
-// lateCounts answers for a queue whose counts have missed the deadline. A count takes many requests, so one more
-// request beside them tells a slow broker from one that does not answer at all.
+// lateCounts is what holdfast queue NAME prints if the counts miss the deadline. They take many requests, so the broker
+// may be merely slow, or not answer at all. A probe, one more request alongside them, tells which.
 type lateCounts struct {
 	queue  string
-	answer chan error // of that request; it stays empty if none came in time
+	answer chan error // the probe's result; it stays empty if there is none in time
 }
 
 func newLateCounts(queue string) lateCounts {
 	return lateCounts{queue: queue, answer: make(chan error, 1)}
 }
 
-// probe sends that request, unless ctx ends first.
-func (l lateCounts) probe(ctx context.Context, b app.Broker) {
+// probe asks the broker to describe the queue, unless ctx ends first.
+func (l lateCounts) probe(ctx context.Context, driver app.Broker) {
 	if !wait.Sleep(ctx, probeAfter) {
 		return
 	}
-	_, err := broker.DescribeQueue(ctx, b, l.queue)
-	if cmdutil.IsAny(err, broker.ErrConfig, broker.ErrUnsupported) { // the name may stand for groups
+	_, err := broker.DescribeQueue(ctx, driver, l.queue)
+	if cmdutil.IsAny(err, broker.ErrConfig, broker.ErrUnsupported) { // The name may be a topic's, so this is no reason to fail.
 		err = nil
 	}
 	if !hasEnded(ctx) {
@@ -43,7 +43,8 @@ func (l lateCounts) probe(ctx context.Context, b app.Broker) {
 	}
 }
 
-// hasEnded also goes by the clock, because a connection's own deadline can pass a moment before ctx is done.
+// hasEnded reports whether ctx is done, or past its deadline. A connection with the same deadline can time out a moment
+// before ctx is done.
 func hasEnded(ctx context.Context) bool {
 	if ctx.Err() != nil {
 		return true
@@ -57,7 +58,7 @@ func (l lateCounts) print(r *cmdutil.Runtime) error {
 	longer := "holdfast queue --output json " + textfmt.ShellOperands(l.queue) + " waits longer"
 	select {
 	case err := <-l.answer:
-		if errors.Is(err, broker.ErrUnreachable) { // the driver has given up sooner, and knows the address
+		if errors.Is(err, broker.ErrUnreachable) { // The driver has given up before the deadline, and its error names the address.
 			return fmt.Errorf("%s: the broker did not answer: %w\n%s", l.queue, err, longer)
 		}
 		if err != nil {

@@ -13,11 +13,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// maxCounted bounds a list, because each queue takes several requests.
+// maxCounted is the most queues that the list counts, because each takes several requests.
 const maxCounted = 200
 
 const countsOnly = "these are the broker's counts. For states, waits and rates, run holdfast serve, and set HOLDFAST_STORE or run holdfast login"
 
+// listOnBroker prints the counts of all work queues, for a user without a failure store.
 func listOnBroker(ctx context.Context, r *cmdutil.Runtime, _ []string) (err error) {
 	session, err := openWithoutStore(ctx, r, app.DefaultTimeout)
 	if err != nil {
@@ -40,7 +41,7 @@ func listOnBroker(ctx context.Context, r *cmdutil.Runtime, _ []string) (err erro
 	}
 	var listings []queues.Listing
 	for _, name := range names[:min(len(names), maxCounted)] {
-		if l := session.Catalog.Of(ctx, name); l.Source == name {
+		if l := session.Catalog.Of(ctx, name); l.Source == name { // Otherwise name is itself a failure queue.
 			listings = append(listings, l)
 			read.Merge(l)
 		}
@@ -49,6 +50,7 @@ func listOnBroker(ctx context.Context, r *cmdutil.Runtime, _ []string) (err erro
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
+	// The notes come below the table: first the gaps, and then countsOnly.
 	if !r.JSON() {
 		defer r.Notef(countsOnly)
 	}
@@ -57,12 +59,13 @@ func listOnBroker(ctx context.Context, r *cmdutil.Runtime, _ []string) (err erro
 	return printSummaries(r, all)
 }
 
-// unassigned names the failure queues whose messages are in no summary.
-func unassigned(ctx context.Context, c *queues.Catalog, read queues.Listing) (gaps []queues.Gap) {
-	known, _ := c.Known(ctx) // WorkQueues has reported the error
+// unassigned returns a gap for each failure queue that has messages, but belongs to none of the counted work queues.
+// read has the failure queues of those.
+func unassigned(ctx context.Context, catalog *queues.Catalog, read queues.Listing) (gaps []queues.Gap) {
+	known, _ := catalog.Known(ctx) // WorkQueues uses the same list, and has returned its error.
 	for _, q := range known {
 		counted := slices.ContainsFunc(read.Queues, func(other queues.FailureQueue) bool { return other.Name == q.Name })
-		if !counted && c.HasMessages(ctx, q.Name) {
+		if !counted && catalog.HasMessages(ctx, q.Name) {
 			gaps = append(gaps, queues.Gap{Queue: q.Name, Why: "only its messages say whose they are: holdfast parked --from " + textfmt.ShellWord(q.Name)})
 		}
 	}

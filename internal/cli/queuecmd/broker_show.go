@@ -15,17 +15,17 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// showOnBroker prints the counts of one queue. A person also gets the doctor's findings, and all of it within a deadline.
-// A script that asks for JSON waits for the counts.
+// showOnBroker prints the counts of one queue. A person also gets the doctor's findings, and all of it within a
+// deadline. A script that asks for JSON waits for the counts.
 func showOnBroker(ctx context.Context, r *cmdutil.Runtime, args []string) error {
 	if r.JSON() {
 		return printCounts(ctx, r, args)
 	}
-	doctor := newExamination(r)
-	inTime, cancel := context.WithDeadline(ctx, doctor.deadline)
+	exam := newExamination(r)
+	inTime, cancel := context.WithDeadline(ctx, exam.deadline)
 	defer cancel()
 	late := newLateCounts(args[0])
-	wasCounted, err := printCountsAndFindings(ctx, inTime, r, args, doctor, late)
+	wasCounted, err := printCountsAndFindings(ctx, inTime, r, args, exam, late)
 	switch {
 	case wasCounted || !hasEnded(inTime):
 		return err
@@ -48,9 +48,9 @@ func printCounts(ctx context.Context, r *cmdutil.Runtime, args []string) (err er
 	return counts.print(r)
 }
 
-// printCountsAndFindings prints nothing if inTime ends before the counts are complete. Meanwhile, late gathers what can be
-// printed instead.
-func printCountsAndFindings(ctx, inTime context.Context, r *cmdutil.Runtime, args []string, doctor *examination, late lateCounts) (wasCounted bool, err error) {
+// printCountsAndFindings prints the counts, and then what the doctor finds. inTime is ctx with the command's deadline.
+// If that passes before the counts are complete, it prints nothing, and the caller can print late instead.
+func printCountsAndFindings(ctx, inTime context.Context, r *cmdutil.Runtime, args []string, exam *examination, late lateCounts) (wasCounted bool, err error) {
 	probing, stopProbe := context.WithCancel(inTime)
 	defer stopProbe()
 	session, err := openWithoutStore(inTime, r, listWithin)
@@ -68,12 +68,12 @@ func printCountsAndFindings(ctx, inTime context.Context, r *cmdutil.Runtime, arg
 		return true, err
 	}
 	for _, s := range counts.summaries {
-		doctor.queues = append(doctor.queues, s.Queue)
-		doctor.hasBacklog = doctor.hasBacklog || s.Waiting > 0
+		exam.queues = append(exam.queues, s.Queue)
+		exam.hasBacklog = exam.hasBacklog || s.Waiting > 0
 	}
-	doctor.driver = session.Driver
-	doctor.lacksAPI = lacksManagementAPI(inTime, session.Catalog)
-	return true, doctor.print(ctx)
+	exam.driver = session.Driver
+	exam.lacksAPI = lacksManagementAPI(inTime, session.Catalog)
+	return true, exam.print(ctx)
 }
 
 // namedCounts has the counts of one queue, or of each group of a topic.
@@ -82,6 +82,7 @@ type namedCounts struct {
 	gaps      []queues.Gap
 }
 
+// countNamed counts the messages of the queue in args, which has one name.
 func countNamed(ctx context.Context, session *queuesession.Session, args []string) (namedCounts, error) {
 	if err := session.Resolve(ctx, queuesession.ForCounting, args); err != nil {
 		return namedCounts{}, err
@@ -91,7 +92,7 @@ func countNamed(ctx context.Context, session *queuesession.Session, args []strin
 		return namedCounts{}, cmdutil.Usagef("%s is a dead-letter queue: holdfast parked %s", name, textfmt.ShellOperands(name))
 	}
 	listings := slices.Clone(session.Queues.Named.Listings)
-	if listings[0].IsFinal() {
+	if listings[0].IsFinal() { // The user may have named a parked queue, so count all failure queues of its source.
 		listings[0] = session.Catalog.Of(ctx, listings[0].Source)
 	}
 	if len(listings) == 1 {
@@ -117,12 +118,13 @@ func (c namedCounts) print(r *cmdutil.Runtime) error {
 	return nil
 }
 
-// lacksManagementAPI reports whether RabbitMQ's list of queues has failed. The catalog asks for it only once.
-func lacksManagementAPI(ctx context.Context, c *queues.Catalog) bool {
-	if c.Topology == nil {
+// lacksManagementAPI reports whether RabbitMQ's management API has failed to list the queues. The catalog remembers
+// that answer, so this sends no second request.
+func lacksManagementAPI(ctx context.Context, catalog *queues.Catalog) bool {
+	if catalog.Topology == nil {
 		return false
 	}
-	_, err := c.Known(ctx)
+	_, err := catalog.Known(ctx)
 	return err != nil
 }
 
@@ -132,15 +134,16 @@ func noteFailedMessages(r *cmdutil.Runtime, s *queuesession.Summary) {
 	}
 }
 
-// checkExists only warns of a Kafka group that may be mistyped, because a new one has no offsets yet either.
-func checkExists(ctx context.Context, r *cmdutil.Runtime, c *queues.Catalog, queue string) error {
-	if _, err := broker.DescribeQueue(ctx, c.Driver, queue); err != nil && !errors.Is(err, broker.ErrUnsupported) {
+// checkExists returns an error if the broker has no such queue. A mistyped Kafka group looks like a new one, since
+// neither has offsets, so there it only warns of similar names.
+func checkExists(ctx context.Context, r *cmdutil.Runtime, catalog *queues.Catalog, queue string) error {
+	if _, err := broker.DescribeQueue(ctx, catalog.Driver, queue); err != nil && !errors.Is(err, broker.ErrUnsupported) {
 		return fmt.Errorf("%s: %w", queue, err)
 	}
 	if !queuesession.OnKafka(r) {
 		return nil
 	}
-	if similar := c.SimilarNames(ctx, queue); len(similar) > 0 {
+	if similar := catalog.SimilarNames(ctx, queue); len(similar) > 0 {
 		r.Warnf("%v", &resolve.MistypedError{Name: queue, Similar: similar})
 	}
 	return nil

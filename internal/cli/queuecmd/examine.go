@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	// answerWithin ends the counts and the doctor's work. With the start and the end of the process, the command then takes at most 15 seconds.
+	// answerWithin is the deadline of the counts and the doctor together. The help promises an answer within 15
+	// seconds, and the process needs some of that to start and end.
 	answerWithin = 14 * time.Second
 
 	// listWithin ends the wait for RabbitMQ's list of queues, and leaves time to ask the broker itself.
@@ -27,7 +28,8 @@ const (
 	noAnswerInTime = "the broker did not answer in time; holdfast doctor waits longer"
 )
 
-// examination runs the doctor for the queues whose counts the command has printed.
+// examination runs the doctor, Holdfast's checks of a broker, for the queues whose counts the command has printed. It
+// says why a queue does not move, or what it could not check before the deadline.
 type examination struct {
 	*cmdutil.Runtime
 	driver   app.Broker
@@ -42,7 +44,8 @@ func newExamination(r *cmdutil.Runtime) *examination {
 	return &examination{Runtime: r, deadline: time.Now().Add(answerWithin)}
 }
 
-// print fails only if the person interrupts it, or the output fails. What the doctor cannot see is a part of the report.
+// print runs the checks, and prints a report for each queue. A check that cannot be made is a line in the report, so
+// print fails only if the user interrupts it, or the output fails.
 func (e *examination) print(ctx context.Context) error {
 	reports := e.run(ctx)
 	if err := ctx.Err(); err != nil {
@@ -66,7 +69,7 @@ func (e *examination) run(ctx context.Context) []findings.QueueReport {
 	ctx, cancel := context.WithDeadline(ctx, e.deadline)
 	defer cancel()
 	switch {
-	case resolve.MayBeTopic(e.driver, e.queues[0]): // its groups would have replaced the name
+	case resolve.MayBeTopic(e.driver, e.queues[0]): // If the topic had consumer groups, they would have replaced its name.
 		return e.forEachQueue(func(topic string) findings.QueueReport { return e.reportOnUnreadTopic(ctx, topic) })
 	case e.lacksAPI:
 		return e.forEachQueue(func(queue string) findings.QueueReport { return e.reportWithoutAPI(ctx, queue) })
@@ -78,15 +81,15 @@ func (e *examination) run(ctx context.Context) []findings.QueueReport {
 	if err != nil {
 		return e.forEachQueue(func(string) findings.QueueReport { return uncheckedBecause(err) })
 	}
-	report := doctor.Examine(facts)
+	whole := doctor.Examine(facts)
 	wasCutShort := hasEnded(ctx)
 	return e.forEachQueue(func(queue string) findings.QueueReport {
-		r := findings.ForQueue(facts, report, vhost, queue)
+		report := findings.ForQueue(facts, whole, vhost, queue)
 		if wasCutShort {
-			r.Checked = nil // a broker that has stopped answering gets no all-clear
-			r.NotChecked = append(r.NotChecked, "the rest: "+noAnswerInTime)
+			report.Checked = nil // A broker that has stopped answering gets no all-clear.
+			report.NotChecked = append(report.NotChecked, "the rest: "+noAnswerInTime)
 		}
-		return r
+		return report
 	})
 }
 
@@ -101,7 +104,7 @@ func uncheckedBecause(err error) findings.QueueReport {
 	return findings.Unchecked(render.FirstLine(err.Error()))
 }
 
-// reportOnUnreadTopic replaces the doctor, which would take a topic without a group for a dead-letter queue.
+// reportOnUnreadTopic reports on a topic without a consumer group. The doctor would take that for a dead-letter queue.
 func (e *examination) reportOnUnreadTopic(ctx context.Context, topic string) findings.QueueReport {
 	if _, err := resolve.Groups(ctx, e.driver, topic); err != nil {
 		return uncheckedBecause(err)
@@ -112,7 +115,7 @@ func (e *examination) reportOnUnreadTopic(ctx context.Context, topic string) fin
 	return findings.QueueReport{Activity: []string{"this user sees no durable consumer of this stream"}}
 }
 
-// reportWithoutAPI has the two numbers that RabbitMQ gives to any client.
+// reportWithoutAPI reports on a RabbitMQ queue without the management API. It has the two numbers that any client gets.
 func (e *examination) reportWithoutAPI(ctx context.Context, queue string) findings.QueueReport {
 	report := findings.Unchecked("that needs RabbitMQ's management API in HOLDFAST_MANAGEMENT, and a user with the tag monitoring")
 	if depth, err := broker.DescribeQueue(ctx, e.driver, queue); err == nil {
@@ -121,6 +124,7 @@ func (e *examination) reportWithoutAPI(ctx context.Context, queue string) findin
 	return report
 }
 
+// gather collects the doctor's facts. It first says so if that takes a while.
 func (e *examination) gather(ctx context.Context) (facts *doctor.Facts, vhost string, err error) {
 	config, err := e.BrokerConfig(false)
 	if err != nil {

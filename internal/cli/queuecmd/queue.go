@@ -12,9 +12,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 )
 
+// queueFlags are the flags that holdfast queue and its subcommands share.
 type queueFlags struct {
 	db storesession.Flags
-	on string
+	on string // the name of one of serve's brokers; empty for all
 }
 
 // NewQueue returns the command holdfast queue.
@@ -63,10 +64,11 @@ type (
 	brokerAction = func(context.Context, *cmdutil.Runtime, []string) error
 )
 
-// orOnBroker asks the broker if there is no store.
+// orOnBroker returns a RunE that calls inStore. If there is no failure store, and a broker is named, it calls onBroker
+// instead.
 func (f *queueFlags) orOnBroker(r *cmdutil.Runtime, inStore storeAction, onBroker brokerAction) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		d, err := f.db.Open(cmd.Context(), r)
+		store, err := f.db.Open(cmd.Context(), r)
 		hasNoStore := cmdutil.IsAny(err, storesession.ErrNotConfigured, failures.ErrNoStore)
 		flagsMeanStore := f.on != "" || f.db.URL != ""
 		if hasNoStore && r.HasBroker() && !flagsMeanStore {
@@ -75,8 +77,8 @@ func (f *queueFlags) orOnBroker(r *cmdutil.Runtime, inStore storeAction, onBroke
 		if err != nil {
 			return err
 		}
-		defer d.Close()
-		return inStore(cmd.Context(), d, args)
+		defer store.Close()
+		return inStore(cmd.Context(), store, args)
 	}
 }
 

@@ -12,16 +12,19 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/findings"
 )
 
-// maxEvidence keeps a finding short that lists many connections or partitions. The most significant come first.
+// maxEvidence is how many pieces of evidence are printed for a finding, which may list many connections or partitions.
+// The most significant come first.
 const maxEvidence = 3
 
-// reportText sets the report about one queue for a terminal.
+// reportText lays out the doctor's report about one queue for a terminal.
 type reportText struct {
 	strings.Builder
 	queue string
 	width int // 0 is no limit
 }
 
+// printReport prints the broker's facts, the worst finding in full, a line for each other one, and what was not
+// checked.
 func printReport(r *cmdutil.Runtime, queue string, report findings.QueueReport) error {
 	text := reportText{queue: queue, width: r.TextWidth()}
 	for _, fact := range slices.Concat(report.Activity, report.Lagging) {
@@ -44,7 +47,7 @@ func printReport(r *cmdutil.Runtime, queue string, report findings.QueueReport) 
 	return err
 }
 
-// add adds nothing for an empty line.
+// add adds head, and then line, wrapped and indented to match. It adds nothing if line is empty.
 func (t *reportText) add(head, line string) { t.WriteString(render.Indented(head, line, t.width)) }
 
 func (t *reportText) addSummary(f doctor.Finding) {
@@ -63,7 +66,7 @@ func (t *reportText) addInFull(f doctor.Finding) {
 		t.add(head, step)
 		head = strings.Repeat(" ", len(head))
 	}
-	if f.Severity == doctor.Info { // the doctor is not sure, and Limits says what else looks like this
+	if f.Severity == doctor.Info { // The doctor is not sure, and Limits says what else looks like this.
 		t.add("  but    ", f.Limits)
 	}
 }

@@ -9,41 +9,42 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
-// explainStored prints the report about a queue of the failure store. The state has been printed by then, so a report
-// that cannot be had does not fail the command.
-func explainStored(ctx context.Context, d *storesession.Session, in incident.Source, doctor *examination) error {
-	if !d.Snapshot.Served && !d.Remote() {
-		return explainWithoutServe(ctx, d, in, doctor)
+// explainStored prints the doctor's report about a queue that holdfast serve watches. The queue's state is already
+// printed, so the command does not fail if it cannot get the report.
+func explainStored(ctx context.Context, store *storesession.Session, queue incident.Source, exam *examination) error {
+	if !store.Snapshot.Served && !store.Remote() {
+		return explainWithoutServe(ctx, store, queue, exam)
 	}
-	ctx, cancel := context.WithDeadline(ctx, doctor.deadline)
+	ctx, cancel := context.WithDeadline(ctx, exam.deadline)
 	defer cancel()
-	report, err := d.Sources.Report(ctx, in)
+	report, err := store.Sources.Report(ctx, queue)
 	if err != nil {
 		report = uncheckedBecause(err)
 	}
-	return printReport(d.Runtime, in.Queue, report)
+	return printReport(store.Runtime, queue.Queue, report)
 }
 
-// explainWithoutServe asks the broker, because the stored findings are as old as serve's last run.
-func explainWithoutServe(ctx context.Context, d *storesession.Session, in incident.Source, doctor *examination) error {
-	if !d.HasBroker() || isOtherBroker(d, in.Broker) {
-		return printReport(d.Runtime, in.Queue, uncheckedBecause(errors.New("no serve is running, and HOLDFAST_BROKER does not name this queue's broker")))
+// explainWithoutServe runs the doctor against the broker while no serve runs, because the stored findings are as old as
+// serve's last run.
+func explainWithoutServe(ctx context.Context, store *storesession.Session, queue incident.Source, exam *examination) error {
+	if !store.HasBroker() || isOtherBroker(store, queue.Broker) {
+		return printReport(store.Runtime, queue.Queue, uncheckedBecause(errors.New("no serve is running, and HOLDFAST_BROKER does not name this queue's broker")))
 	}
-	d.Notef("no serve is running, so the rest comes from the broker in HOLDFAST_BROKER")
+	store.Notef("no serve is running, so the rest comes from the broker in HOLDFAST_BROKER")
 	var printErr error
-	inTime, cancel := context.WithDeadline(ctx, doctor.deadline)
+	inTime, cancel := context.WithDeadline(ctx, exam.deadline)
 	defer cancel()
-	err := d.WithBroker(inTime, false, func(b app.Broker) error {
-		doctor.driver = b
-		doctor.queues = []string{in.Queue}
-		printErr = doctor.print(ctx)
+	err := store.WithBroker(inTime, false, func(driver app.Broker) error {
+		exam.driver = driver
+		exam.queues = []string{queue.Queue}
+		printErr = exam.print(ctx)
 		return nil
 	})
 	if err != nil && ctx.Err() == nil && hasEnded(inTime) {
 		err = errors.New(noAnswerInTime)
 	}
 	if err != nil {
-		return printReport(d.Runtime, in.Queue, uncheckedBecause(err))
+		return printReport(store.Runtime, queue.Queue, uncheckedBecause(err))
 	}
 	return printErr
 }

@@ -21,76 +21,84 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// confirmTimeout is how long a command waits for the replicas.
+// These subcommands change a queue's settings in the failure store. A pause, a limit and pass-brake are meant for the
+// queue's replicas: the Holdfast consumers that send reports to holdfast serve. Those confirm a change in a later
+// report, and the command waits for that. mute and accept change only serve's alarms.
+
+// confirmTimeout is how long a command waits for the replicas to confirm a change.
 const confirmTimeout = 20 * time.Second
 
-// steering completes a command whose first operand is a queue. read fills in the change from the others, and may be nil.
+// steering gives cmd the flag --why, and a RunE that changes the queue in its first operand. The command's name is the
+// action. read fills in the change from the other operands and the flags, and may be nil.
 func (f *queueFlags) steering(r *cmdutil.Runtime, cmd *cobra.Command, read func(c *queuestate.Change, operands []string) error) *cobra.Command {
 	var why string
 	cmdutil.AddWhy(cmd, &why)
-	cmd.RunE = f.db.RunE(r, func(ctx context.Context, d *storesession.Session, args []string) error {
-		change := queuestate.Change{Action: queuestate.Action(cmd.Name()), By: d.AuditAction(why).By, Why: why}
+	cmd.RunE = f.db.RunE(r, func(ctx context.Context, store *storesession.Session, args []string) error {
+		change := queuestate.Change{Action: queuestate.Action(cmd.Name()), By: store.AuditAction(why).By, Why: why}
 		if read != nil {
 			if err := read(&change, args[1:]); err != nil {
 				return cmdutil.AsUsage(err)
 			}
 		}
-		in, err := f.findOne(ctx, d, args[0])
+		queue, err := f.findOne(ctx, store, args[0])
 		if err != nil {
 			return err
 		}
-		return f.steer(ctx, d, in, change)
+		return f.steer(ctx, store, queue, change)
 	})
 	return cmd
 }
 
-func (f *queueFlags) steer(ctx context.Context, d *storesession.Session, in incident.Source, change queuestate.Change) error {
-	d.NoteConsole()
+// steer saves a change, and reports its effect.
+func (f *queueFlags) steer(ctx context.Context, store *storesession.Session, queue incident.Source, change queuestate.Change) error {
+	store.NoteConsole()
+	// The brake pauses a consumer when most messages fail. Without it, they all use up their attempts.
 	if change.Action == queuestate.PassBrake && change.For > 0 {
-		if err := d.Confirm(ctx, "Park all failing messages of %s, and discard those with sensitive keys?", in.Queue); err != nil {
+		if err := store.Confirm(ctx, "Park all failing messages of %s, and discard those with sensitive keys?", queue.Queue); err != nil {
 			return err
 		}
 	}
-	warnings, err := d.Sources.Steer(ctx, in, change)
+	warnings, err := store.Sources.Steer(ctx, queue, change)
 	if err != nil {
 		return err
 	}
 	for _, warning := range warnings {
-		d.Warnf("%s", warning)
+		store.Warnf("%s", warning)
 	}
 	if change.Action == queuestate.Mute {
-		return d.ReportAction(string(change.Action), in.Queue, fmt.Sprintf("%s has %s muted", in.Queue, textfmt.Count(len(change.States), "state")))
+		return store.ReportAction(string(change.Action), queue.Queue, fmt.Sprintf("%s has %s muted", queue.Queue, textfmt.Count(len(change.States), "state")))
 	}
 	if change.Action == queuestate.Accept {
-		q, err := d.Sources.Get(ctx, in)
+		q, err := store.Sources.Get(ctx, queue)
 		if err != nil {
 			return fmt.Errorf("the max wait is saved, but could not be read: %w", err)
 		}
-		return d.ReportAction(string(change.Action), in.Queue, fmt.Sprintf("the max wait of %s is now %s", in.Queue, timetext.Format(q.MaxWait())))
+		return store.ReportAction(string(change.Action), queue.Queue, fmt.Sprintf("the max wait of %s is now %s", queue.Queue, timetext.Format(q.MaxWait())))
 	}
-	return f.reportOnReplicas(ctx, d, in, change)
+	return f.reportOnReplicas(ctx, store, queue, change)
 }
 
 // reportOnReplicas waits until the consumers have applied a saved change, and fails if some have not.
-func (f *queueFlags) reportOnReplicas(ctx context.Context, d *storesession.Session, in incident.Source, change queuestate.Change) error {
-	s, err := awaitReplicas(ctx, d, in)
+func (f *queueFlags) reportOnReplicas(ctx context.Context, store *storesession.Session, queue incident.Source, change queuestate.Change) error {
+	detail, err := awaitReplicas(ctx, store, queue)
 	if err != nil {
 		return fmt.Errorf("the setting is saved, but its replicas could not be read: %w", err)
 	}
 	if change.Action == queuestate.Resume {
-		defer d.NoteObstacles(s.Obstacles(), f.on) // after the result
+		defer store.NoteObstacles(detail.Obstacles(), f.on) // Below the result, name whatever else still stops the queue.
 	}
-	settings := strings.Join(s.Control.Settings(), ", ")
-	nobodyApplies := s.Reporting == 0 && settings != ""
-	if s.Confirmed < s.Reporting || nobodyApplies {
-		return cmdutil.Incomplete(fmt.Sprintf("the setting is saved. %s: see holdfast queue show %s", s.Confirmation(), textfmt.ShellOperands(in.Queue)))
+	settings := strings.Join(detail.Control.Settings(), ", ")
+	nobodyApplies := detail.Reporting == 0 && settings != ""
+	if detail.Confirmed < detail.Reporting || nobodyApplies {
+		return cmdutil.Incomplete(fmt.Sprintf("the setting is saved. %s: see holdfast queue show %s", detail.Confirmation(), textfmt.ShellOperands(queue.Queue)))
 	}
-	return d.ReportAction(string(change.Action), in.Queue, fmt.Sprintf("%s is %s. %s", in.Queue, cmp.Or(settings, "not paused or limited"), s.Confirmation()))
+	return store.ReportAction(string(change.Action), queue.Queue, fmt.Sprintf("%s is %s. %s", queue.Queue, cmp.Or(settings, "not paused or limited"), detail.Confirmation()))
 }
 
-func awaitReplicas(ctx context.Context, d *storesession.Session, in incident.Source) (queuestate.Detail, error) {
+// awaitReplicas polls the store until all replicas have confirmed the queue's settings, or confirmTimeout has passed.
+func awaitReplicas(ctx context.Context, store *storesession.Session, queue incident.Source) (queuestate.Detail, error) {
 	for began := time.Now(); ; {
-		q, err := d.Sources.Get(ctx, in)
+		q, err := store.Sources.Get(ctx, queue)
 		if err != nil || q.Confirmed == q.Reporting || time.Since(began) > confirmTimeout {
 			return q, err
 		}

@@ -15,8 +15,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-func (f *queueFlags) list(ctx context.Context, d *storesession.Session, _ []string) error {
-	all, err := f.statuses(ctx, d)
+// list prints the state of each queue that holdfast serve watches, from the failure store.
+func (f *queueFlags) list(ctx context.Context, store *storesession.Session, _ []string) error {
+	all, err := f.statuses(ctx, store)
 	if err != nil {
 		return err
 	}
@@ -30,19 +31,19 @@ func (f *queueFlags) list(ctx context.Context, d *storesession.Session, _ []stri
 		if s.Due && s.Advice != "" {
 			why = []string{s.Reason + ". " + s.Advice}
 		}
-		table.AddRow(s.Queue, s.Broker, s.Team, stateText(&s), knownWait(s.WaitSeconds), knownWait(s.MaxWaitSeconds),
+		table.AddRow(s.Queue, s.Broker, s.Team, stateText(&s), waitText(s.WaitSeconds), waitText(s.MaxWaitSeconds),
 			queuesession.CountText(s.Backlog), s.FailedText(), queuesession.CountText(s.DonePerMinute), queuesession.CountText(s.FailedPerMinute), strings.Join(why, "; "))
-		d.EmitIfJSON(struct {
+		store.EmitIfJSON(struct {
 			storesession.LineType
 			queuestate.Status
 		}{LineType: storesession.LineType{Type: "queue"}, Status: s})
 	}
-	d.PrintRows(table, "WHY")
-	if !d.Snapshot.Served {
-		d.Warnf("no holdfast serve is running, so nothing follows the queues")
+	store.PrintRows(table, "WHY")
+	if !store.Snapshot.Served {
+		store.Warnf("no holdfast serve is running, so nothing follows the queues")
 	}
-	if d.Snapshot.MigrationPending {
-		d.Warnf("%s", failuredb.PendingMigration)
+	if store.Snapshot.MigrationPending {
+		store.Warnf("%s", failuredb.PendingMigration)
 	}
 	if len(all) == 0 {
 		return cmdutil.Incomplete("no state is known: no serve of this release has looked at such a queue yet")
@@ -50,11 +51,12 @@ func (f *queueFlags) list(ctx context.Context, d *storesession.Session, _ []stri
 	return nil
 }
 
-func (f *queueFlags) statuses(ctx context.Context, d *storesession.Session) ([]queuestate.Status, error) {
-	if d.BrokerURL != "" {
+// statuses returns the watched queues, or those on the broker of --on.
+func (f *queueFlags) statuses(ctx context.Context, store *storesession.Session) ([]queuestate.Status, error) {
+	if store.BrokerURL != "" {
 		return nil, cmdutil.Usagef("this command asks the failure store, and takes no --broker: choose a broker with --on NAME")
 	}
-	all, err := d.Sources.List(ctx)
+	all, err := store.Sources.List(ctx)
 	return slices.DeleteFunc(all, func(s queuestate.Status) bool { return f.on != "" && s.Broker != f.on }), err
 }
 
@@ -69,13 +71,15 @@ func dueFirst(a, b queuestate.Status) int {
 	return 1
 }
 
+// stateText returns a queue's state, and says whether it raises an alarm. A state is due once it has become an
+// incident.
 func stateText(s *queuestate.Status) string {
 	switch {
 	case !s.Watched:
 		return s.State.Label() + " (not watched)"
-	case slices.Contains(s.Control.Muted, s.State):
+	case slices.Contains(s.Control.Muted, s.State): // A person has muted it.
 		return s.State.Label() + " (muted)"
-	case s.Muted && !s.State.Well():
+	case s.Muted && !s.State.Well(): // serve is silent by itself, as for a queue without a known service.
 		return s.State.Label() + " (no alarm)"
 	case s.Due:
 		return s.State.Label() + " (due)"
@@ -83,7 +87,8 @@ func stateText(s *queuestate.Status) string {
 	return s.State.Label()
 }
 
-func knownWait(seconds int64) string {
+// waitText shows an unknown wait, which is negative, as a question mark.
+func waitText(seconds int64) string {
 	if seconds < 0 {
 		return "?"
 	}

@@ -135,8 +135,8 @@ func (b *Broker) checkReallyEmpty(place *failures.Place, onBroker int) error {
 	if onBroker > 0 && place.Refused {
 		return &inStoreError{cmdutil.Incomplete("serve refuses " + place.Queue + ", which seems to have live work: --no-store works on its messages")}
 	}
-	// The store saves a message first and parses it later, and its counters do not say from which queue the unparsed ones
-	// came. A search of all queues need not fail for them if it has other messages to show.
+	// The store saves a message first and parses it later, and its counters do not say from which queue the unparsed
+	// ones came. A search of all queues need not fail for them if it has other messages to show.
 	counters := b.Store.Snapshot.Books
 	showsOthers := b.searchesAllQueues && counters.States[failures.Waiting] != 0
 	mayHaveUnparsed := counters.Unread > 0 && !showsOthers
@@ -160,8 +160,8 @@ func IsInStoreError(err error) bool {
 // ErrStopScan ends a scan of stored messages early, without an error.
 var ErrStopScan = errors.New("enough messages")
 
-// Sift scans the messages of a queue, on the broker or in the store. A stored message has its number in the store, minus
-// one, as its position.
+// Sift scans the messages of a queue, on the broker or in the store. A stored message has its number in the store,
+// minus one, as its position.
 func (b *Broker) Sift(
 	ctx context.Context, queue string, options broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error),
 ) (sum broker.Sifted, err error) {
@@ -217,7 +217,7 @@ func (b *Broker) warnIfMasked(m *broker.Stored) {
 	}
 }
 
-// LogExport tells the store's audit log that so many messages of a queue are about to be exported. It does nothing for a
+// LogExport tells the store's audit log how many messages of a queue are about to be exported. It does nothing for a
 // queue on the broker. It fails for a store behind a console, which exports only by a filter.
 func (b *Broker) LogExport(ctx context.Context, queue string, messages int) error {
 	place := b.StoredPlace(queue)

@@ -205,8 +205,8 @@ func (b *Broker) storedSources(queue string) map[string]int {
 	return sources
 }
 
-// addStoreQueues adds the store's queues to those that the broker has listed. The broker's list can lack them, because a
-// dead-letter queue that serve drains looks like any work queue with a consumer.
+// addStoreQueues adds the store's queues to those that the broker has listed. The broker's list can lack them, because
+// a dead-letter queue that serve drains looks like any work queue with a consumer.
 func (b *Broker) addStoreQueues(listed []queues.FailureQueue) []queues.FailureQueue {
 	for _, place := range b.activePlaces() {
 		if !slices.ContainsFunc(listed, func(q queues.FailureQueue) bool { return q.Name == place.Queue }) {

@@ -62,7 +62,8 @@ func (r *Reader) countChosen(ctx context.Context, source string) (Browsable, err
 	return Browsable{Place: place, Depth: depth}, err
 }
 
-// countOther counts a further failure queue of the source. If that should not be read, it warns and returns no messages.
+// countOther counts a further failure queue of the source. If that should not be read, it warns and returns no
+// messages.
 func (r *Reader) countOther(ctx context.Context, other ListedQueue) (Browsable, error) {
 	found := other.Found
 	depth, reasonToSkip, err := r.CountDiscovered(ctx, r.broker, found, Browse)

@@ -64,7 +64,8 @@ func (s *Selector) ChooseStore(ctx context.Context, r *cmdutil.Runtime, flags *F
 		}
 	}
 
-	// An operand such as orders.* reads as a filter, which would work on every queue. The user may have meant one queue.
+	// An operand such as orders.* reads as a filter, which would work on every queue. The user may have meant one
+	// queue.
 	hasFilterOperand := len(s.filters) > 0 && !hasFilterFlag
 	if hasFilterOperand && len(queues) == 0 && flags.From == "" {
 		return nil, nil, cmdutil.Usagef("name a queue before the filter, or give it as --filter to work on every queue of the broker. If it is the name of a queue, add %s", anyQueueFilter)
@@ -149,8 +150,8 @@ func findMissingNumbers(ctx context.Context, store *storesession.Session, select
 	return warnings
 }
 
-// findSparedTopicLists explains why a move with -queue:TOPIC takes fewer messages than a list with that filter shows. On
-// Kafka, the queue */GROUP has the failures of all the group's topics, which may include TOPIC, so a move leaves it.
+// findSparedTopicLists explains why a move with -queue:TOPIC takes fewer messages than a list with that filter shows.
+// On Kafka, the queue */GROUP has the failures of all the group's topics, which may include TOPIC, so a move leaves it.
 func findSparedTopicLists(store *storesession.Session, selected failures.Filter) (notes Notices) {
 	root, err := filter.Parse(string(selected), time.Now())
 	if err != nil {

@@ -12,21 +12,21 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Coverage records what a command could not read, so that it never reports "nothing found" for "could not look". It also
-// remembers what reading each queue costs. Its methods return the notices for what they record.
+// Coverage records what a command could not read, so that it never reports "nothing found" for "could not look". It
+// also remembers what reading each queue costs. Its methods return the notices for what they record.
 type Coverage struct {
 	// Gaps are the queues that were not read, or not in full, and why. A notice or an error has reported each.
 	Gaps []queues.Gap
 
-	// Incomplete says that messages which the user may have meant were left out. A command that moves messages then fails
-	// after it has moved the others: see [Coverage.CheckComplete].
+	// Incomplete says that messages which the user may have meant were left out. A command that moves messages then
+	// fails after it has moved the others: see [Coverage.CheckComplete].
 	Incomplete bool
 
 	onRabbitMQ bool
 	reads      map[string]*queueRead // by queue
 
-	// statisticsDue is when the broker's statistics, which lag by some seconds, are newer than this command's first need
-	// of them. It is set once, so that the command waits for them only once.
+	// statisticsDue is when the broker's statistics, which lag by some seconds, are newer than this command's first
+	// need of them. It is set once, so that the command waits for them only once.
 	statisticsDue time.Time
 }
 

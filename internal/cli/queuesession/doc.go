@@ -13,5 +13,6 @@
 //  4. A [Reader] counts each queue, and gets consent if reading it has side effects.
 //  5. The command scans the queue, and asks [Coverage] whether anything was left out.
 //
-// Code that decides returns [Notices] and does not print. The step that acts on the decision prints them first.
+// Code that decides returns [Notices], and the step that acts on the decision prints them first. [Reader] and [Broker]
+// print their own, because they ask questions or run inside a scan.
 package queuesession

@@ -21,7 +21,8 @@ import (
 // describeMissing words the error of counting a place. If the queue does not exist, it adds where else to look.
 func (f *FailureQueues) describeMissing(ctx context.Context, r *cmdutil.Runtime, place triage.Place, err error) error {
 	if errors.Is(err, broker.ErrMissing) && f.hasSearchedForDeadLetters() {
-		// The driver's own text would advise declaring the parked queue, which a user without a Holdfast consumer never has.
+		// The driver's own text would advise declaring the parked queue, which a user without a Holdfast consumer never
+		// has.
 		err = fmt.Errorf("%w, and no dead-letter queue was found", broker.ErrMissing)
 	}
 	if !cmdutil.IsAny(err, broker.ErrMissing) {

@@ -12,12 +12,12 @@ import (
 // Operands are the queues that the user has named, resolved to the failure queues on which the command works.
 // [Session.Resolve] makes them.
 type Operands struct {
-	// Sources are the named work queues, as the driver spells them. It is empty if the user has named no queue, or just one
-	// dead-letter queue.
+	// Sources are the named work queues, as the driver spells them. It is empty if the user has named no queue, or just
+	// one dead-letter queue.
 	Sources []string
 
-	// From is the queue of --from. If the user has typed a single name, and the command works on a dead-letter queue for it,
-	// From is that queue, as if they had given --from.
+	// From is the queue of --from. If the user has typed a single name, and the command works on a dead-letter queue
+	// for it, From is that queue, as if they had given --from.
 	From string
 
 	// Listings has all failure queues of each name. It is empty with --from, for which nothing is looked up.

@@ -81,8 +81,8 @@ func (f *FailureQueues) SourceByName(ctx context.Context, queue string) string {
 	return source
 }
 
-// Origins counts the messages that were read in one dead-letter queue, by the queue or topic that each names. The key ""
-// counts those that name none.
+// Origins counts the messages that were read in one dead-letter queue, by the queue or topic that each names. The key
+// "" counts those that name none.
 type Origins map[string]int
 
 // NarrowCount reduces the count of a dead-letter queue to the messages of source. read are the messages that count.Read

@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Reader prepares the scan of a failure queue. It counts the messages, warns of side effects, and asks for consent where
-// consent.go says so. It prints those warnings itself, because they must come before its question.
+// Reader prepares the scan of a failure queue. It counts the messages, warns of side effects, and asks for consent
+// where consent.go says so. It prints those warnings itself, because they must come before its question.
 //
 // Its methods take the thing to count on: the driver for a move, or [Broker] to include the failure store.
 type Reader struct {
@@ -219,8 +219,8 @@ func (r *Reader) consentForDiscovered() consent {
 	return consentToAll
 }
 
-// inspect counts a discovered queue. On some brokers a consumer takes held messages for a moment to renew them, so for a
-// hold queue it waits until they are back. If they do not come back in time, it records a gap.
+// inspect counts a discovered queue. On some brokers a consumer takes held messages for a moment to renew them, so for
+// a hold queue it waits until they are back. If they do not come back in time, it records a gap.
 func (r *Reader) inspect(ctx context.Context, from broker.Sifter, found queues.FailureQueue) (readcost.Queue, error) {
 	if found.Role != queues.RoleHold || !r.holds.Swept {
 		return readcost.Inspect(ctx, from, found.Name)

@@ -6,9 +6,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
-// Flags such as --key are shorthand for a filter, and a filter matches more loosely than they once did: for example, it
-// looks into lists. A script that discards messages must not lose more of them after an upgrade. So a removal takes only
-// exact matches, and says how many more the filter would have selected.
+// Flags such as --field are shorthand for a filter, which matches loosely: for example, it looks into lists. In earlier
+// releases the flags matched exactly, and a script that discards messages must not lose more of them after an upgrade.
+// So a removal takes only exact matches, and says how many more the filter would have selected.
 
 // ForRemoval makes the flags select only what they spell exactly.
 func (s *Selector) ForRemoval() { s.inexact = &inexactMatches{byQueue: map[string]int{}} }

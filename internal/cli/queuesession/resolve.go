@@ -25,8 +25,8 @@ type NameRule struct {
 	// choose looks up one name.
 	choose func(r *resolver, ctx context.Context, name string) (choice, error)
 
-	// maxGroups is the most consumer groups by which a topic is replaced. With 0, a topic never leads to the messages of
-	// its groups, unless choose finds them.
+	// maxGroups is the most consumer groups by which a topic is replaced. With 0, a topic never leads to the messages
+	// of its groups, unless choose finds them.
 	maxGroups int
 
 	// mixesNames allows the name of a dead-letter queue beside other names.
@@ -115,7 +115,7 @@ func (r *resolver) spellOut(ctx context.Context, typed []string, maxGroups int) 
 	return names, nil
 }
 
-// add records the choice for one of so many names.
+// add records the choice for one name. names is how many the command has.
 func (r *resolver) add(name string, found choice, names int, rule NameRule) error {
 	named := &r.named
 	source := found.listing.Source // It is empty if name is a dead-letter queue's.

@@ -14,16 +14,17 @@ import (
 // These rules are for commands that may take messages out of their queues. They take no more than the user has clearly
 // asked for, and warn of the failure queues that they leave.
 var (
-	// ForRemoval takes one failure queue of each source, so that running a command twice does not empty a second one.
-	// The command must tell the user about held messages itself.
+	// ForRemoval takes one failure queue of each source: see [queues.Catalog.Choose]. A discard and an export use it,
+	// even if the export removes nothing. The command must tell the user about held messages itself.
 	ForRemoval = NameRule{choose: (*resolver).chooseToRemove}
 
 	// ForOneMessage is [ForRemoval] for a command that looks for a single message. If the chosen queue is empty, its
 	// notices also name the hold queue.
 	ForOneMessage = NameRule{choose: (*resolver).chooseForOneMessage}
 
-	// ForReplay takes all failure queues of a source, except those that may be archives: queues that get a second copy of
-	// each dead letter, or that somebody keeps as a record. The command must tell the user about held messages itself.
+	// ForReplay takes all failure queues of a source, except those that may be archives: queues that get a second copy
+	// of each dead letter, or that somebody keeps as a record. The command must tell the user about held messages
+	// itself.
 	ForReplay = NameRule{choose: (*resolver).chooseToReplay}
 )
 
@@ -35,7 +36,8 @@ func (r *resolver) chooseForOneMessage(ctx context.Context, name string) (choice
 	return r.chooseOneQueue(ctx, name, r.catalog.NotKept)
 }
 
-// gapFinder returns what else a source has, besides its parked and dead-letter queues: its hold and its delay queues.
+// gapFinder returns what a command misses that reads only a source's parked and dead-letter queues, such as the
+// messages in its hold and delay queues.
 type gapFinder func(context.Context, queues.Listing) []queues.Gap
 
 func (r *resolver) gapsExceptHold(ctx context.Context, listing queues.Listing) []queues.Gap {
@@ -173,8 +175,8 @@ func (r *resolver) sortOthersForReplay(ctx context.Context, listing queues.Listi
 	return extra, left
 }
 
-// countFailures counts the messages of q, on the broker and in the store. isRelevant is false, and n is 0, if q may be a
-// work queue, or has only the messages of other sources.
+// countFailures counts the messages of q, on the broker and in the store. isRelevant is false, and n is 0, if q may be
+// a work queue, or has only the messages of other sources.
 func (r *resolver) countFailures(ctx context.Context, source string, q queues.FailureQueue) (n int, isRelevant bool) {
 	if mayBeWorkQueue(ctx, r.catalog, r.broker, q) {
 		return 0, false

@@ -18,7 +18,8 @@ type deadLetters struct {
 	messages int
 }
 
-// newResolver returns a resolver for a RabbitMQ that has the queue orders, its parked queue, and these dead-letter queues.
+// newResolver returns a resolver for a RabbitMQ that has the queue orders, its parked queue, and these dead-letter
+// queues.
 func newResolver(t *testing.T, flags Flags, parked int, dead ...deadLetters) *resolver {
 	t.Helper()
 	driver := membroker.New()

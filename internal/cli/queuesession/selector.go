@@ -13,14 +13,14 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Selector has the flags that pick messages, such as --filter, --group and --id. It also remembers which ids have matched,
-// so that a command can name those that have not.
+// Selector has the flags that pick messages, such as --filter, --group and --id. It also remembers which ids have
+// matched, so that a command can name those that have not.
 type Selector struct {
 	IDs   []string
 	Limit int // 0 means none
 
-	// OnlyReads lets a topic in the filter also select the messages of its consumer groups. A command that moves messages
-	// leaves it off, and so takes only the queue that is spelled out.
+	// OnlyReads lets a topic in the filter also select the messages of its consumer groups. A command that moves
+	// messages leaves it off, and so takes only the queue that is spelled out.
 	OnlyReads bool
 
 	filters   []string

@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Messages can be selected in two ways: with flags such as --group, or with a filter such as 'group:5b0c body.qty>1'. The
-// failure store understands only filters. This file finds a filter among the operands, and turns flags into one.
+// Messages can be selected in two ways: with flags such as --group, or with a filter such as 'group:5b0c body.qty>1'.
+// The failure store understands only filters. This file finds a filter among the operands, and turns flags into one.
 
 // SplitOperands takes the filter out of the operands, and adds it to s. The filter is the first operand that looks like
 // one, and all after it. With --filter, all operands are queues, so that a queue can have any name.
@@ -39,8 +39,8 @@ func (s *Selector) SplitOperands(operands []string) (queues []string, err error)
 	return queues, err
 }
 
-// filterStart returns the index of the first operand that looks like a filter, or -1. A leading dash negates a filter, but
-// in the first operand it is taken for part of a queue's name.
+// filterStart returns the index of the first operand that looks like a filter, or -1. A leading dash negates a filter,
+// but in the first operand it is taken for part of a queue's name.
 func filterStart(operands []string) int {
 	for i, operand := range operands {
 		if i == 0 {

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// A command with several --id flags acts on the ids that it finds, and only then fails for the others. That way, a command
-// that was stopped halfway can simply be run again.
+// A command with several --id flags acts on the ids that it finds, and only then fails for the others. That way, a
+// command that was stopped halfway can simply be run again.
 
 // IsPosition reports whether id is a position in a queue, such as #1.
 func IsPosition(id string) bool {
@@ -29,8 +29,8 @@ func (s *Selector) recordFound(id string) {
 	}
 }
 
-// SelectionOfHeld is [Selector.Selection] for a scan of held messages that the command leaves where they are. An id that
-// matches there does not count as found, but [Selector.NotFound] then says that its message is held.
+// SelectionOfHeld is [Selector.Selection] for a scan of held messages that the command leaves where they are. An id
+// that matches there does not count as found, but [Selector.NotFound] then says that its message is held.
 func (s *Selector) SelectionOfHeld() (triage.Selection, error) {
 	selection, err := s.Selection()
 	if err != nil {
@@ -49,7 +49,8 @@ func (s *Selector) CheckAllFound() error {
 	return s.NotFound(slices.DeleteFunc(slices.Clone(s.IDs), func(id string) bool { return s.found[id] }))
 }
 
-// RequireAllFound is [Selector.CheckAllFound] for a defer. result points to the command's error, and is set if it is nil.
+// RequireAllFound is [Selector.CheckAllFound] for a defer. result points to the command's error, and is set if it is
+// nil.
 func (s *Selector) RequireAllFound(result *error) {
 	if *result == nil {
 		*result = s.CheckAllFound()

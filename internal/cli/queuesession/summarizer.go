@@ -25,8 +25,8 @@ const (
 // Summarizer makes the [Summary] of a source. It reads messages only where that has no side effect at all.
 type Summarizer struct{ *Session }
 
-// Summarize counts the messages of the source of each listing. known has the failure queues that the command has already
-// counted and shown, by name. It may be nil.
+// Summarize counts the messages of the source of each listing. known has the failure queues that the command has
+// already counted and shown, by name. It may be nil.
 func (s Summarizer) Summarize(ctx context.Context, listings []queues.Listing, known map[string]QueueCount) (all []Summary) {
 	for i, counts := range s.newCounter().Count(ctx, listings, known) {
 		summary := Summary{
@@ -80,8 +80,8 @@ func (s Summarizer) newCounter() *contents.Counter {
 	return counter
 }
 
-// addSample reads the first messages of q, if that is free. It adds their errors to summary, and returns count corrected
-// by what they show.
+// addSample reads the first messages of q, if that is free. It adds their errors to summary, and returns count
+// corrected by what they show.
 func (s Summarizer) addSample(ctx context.Context, summary *Summary, q queues.FailureQueue, count QueueCount) QueueCount {
 	depth, err := readcost.Describe(ctx, s.Driver, q.Name)
 	if err != nil || depth.Cost(ctx, q.ReadKind()).Level != readcost.Free {

@@ -26,10 +26,12 @@ type Summary struct {
 	Held     int64  `json:"held"`
 	Parked   int64  `json:"parked"` // with the dead letters
 
-	// FailedCount is Parked plus the held messages that are not Postponed. It leaves out messages that may be live work.
+	// FailedCount is Parked plus the held messages that are not Postponed. It leaves out messages that may be live
+	// work.
 	queues.FailedCount
 
-	// Unnamed are dead letters that may be this queue's, but do not say so. A replay leaves them, and so does FailedCount.
+	// Unnamed are dead letters that may be this queue's, but do not say so. A replay leaves them, and so does
+	// FailedCount.
 	Unnamed []queues.UnnamedLetters `json:"unnamed,omitempty"`
 
 	// Postponed is how many of Held wait because their handler has asked for that. They have not failed.

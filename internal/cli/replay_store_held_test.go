@@ -90,3 +90,19 @@ func TestReplay_in_a_store_sends_the_letters_of_its_own_dead_letter_queue(t *tes
 		o.want(r, cmdutil.ExitOK, "may be a wrapper", `"reason"`, "done 1")
 	})
 }
+
+func TestReplay_in_a_store_finds_the_id_of_a_held_message(t *testing.T) {
+	inBothForms(t, func(t *testing.T, o *storeFixture) {
+		o.storeFailures("the database is down")
+		o.hold("held", func(*broker.Capture) {})
+		o.serve("orders.parked")
+		o.consume(t, func(context.Context, *holdfast.Message) error { return nil })
+		o.runLine("replay orders --id held --why fixed --yes --wait", cmdutil.ExitOK, "done 1")
+		o.wantDepth("orders.hold", 0)
+
+		o.hold("second", func(*broker.Capture) {})
+		o.hold("postponed", func(c *broker.Capture) { c.Attempt = 1 })
+		o.runLine("replay orders --id second --id postponed --why fixed --yes --wait", cmdutil.ExitIncomplete, "done 1", "no such message: postponed")
+		o.wantDepth("orders.hold", 1)
+	})
+}

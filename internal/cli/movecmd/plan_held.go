@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
@@ -16,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
+	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // Held messages wait in a hold queue on the broker, even if a failure store drains the other failure queues of their
@@ -27,9 +29,16 @@ func (s *storeSearch) findHolds(ctx context.Context) (warnings queuesession.Noti
 	if !s.mayIncludeHeld() {
 		return nil
 	}
-	query := contents.HoldQuery{Select: s.selection, Takes: contents.HasFailed}
-	query.Select.Found = nil // This scan does not count an --id as found.
 	for _, q := range s.Queues.HoldsFor(s.selection) {
+		var ids []string
+		query := contents.HoldQuery{Select: s.selection, Takes: func(m *broker.Stored) bool {
+			if !contents.HasFailed(m) {
+				return false
+			}
+			ids = append(ids, idsThatName(m, s.selection.IDs)...)
+			return true
+		}}
+		query.Select.Found = nil // An --id counts as found only if the plan takes its message, which settleHeld decides.
 		hold, wasRead, unread := readHold(ctx, s.Session, q, query)
 		warnings = append(warnings, unread...)
 		if !wasRead {
@@ -39,11 +48,18 @@ func (s *storeSearch) findHolds(ctx context.Context) (warnings queuesession.Noti
 		belongsToPlan := s.Broker.IsStored(parked) || slices.Contains(s.request.sources, hold.Source)
 		if hold.Count > 0 && belongsToPlan {
 			s.plannedHolds = append(s.plannedHolds, hold)
+			s.plannedHeldIDs = append(s.plannedHeldIDs, ids...)
 		} else {
 			s.otherHolds = append(s.otherHolds, hold)
 		}
 	}
 	return warnings
+}
+
+func idsThatName(m *broker.Stored, ids []string) []string {
+	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool {
+		return !triage.Selection{IDs: []string{id}}.Match(m, time.Now())
+	})
 }
 
 func (s *storeSearch) mayIncludeHeld() bool {
@@ -66,6 +82,10 @@ func (s *storeSearch) settleHeld(ctx context.Context, selected failures.Filter) 
 	left := s.otherHolds
 	if !s.request.action.IncludeHeld {
 		left = slices.Concat(s.otherHolds, s.plannedHolds)
+	} else if s.selection.Found != nil {
+		for _, id := range s.plannedHeldIDs {
+			s.selection.Found(id)
+		}
 	}
 	for _, hold := range left {
 		if hold.Unsure {

@@ -25,8 +25,9 @@ type storeSearch struct {
 	numbers    []int64 // the store's numbers of the selected messages, ascending
 	hasUnnamed bool    // some of those are dead letters that name no queue
 
-	plannedHolds []contents.Hold // the hold queues whose failed messages a replay's plan would take
-	otherHolds   []contents.Hold
+	plannedHolds   []contents.Hold // the hold queues whose failed messages a replay's plan would take
+	plannedHeldIDs []string        // the values of --id that name those messages
+	otherHolds     []contents.Hold
 }
 
 func (s *storeSearch) hasMatches() bool { return len(s.numbers)+len(s.plannedHolds) > 0 }

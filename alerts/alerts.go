@@ -97,8 +97,10 @@ func Labels() map[string][]string {
 	}
 	all := map[string][]string{}
 	for name, labels := range used {
+		// The label "broker" is required only of the failure store's metrics. holdfast serve adds it to the others only
+		// if it watches several brokers.
 		if !strings.HasPrefix(name, "holdfast_store_") {
-			delete(labels, "broker") // optional here: holdfast serve adds it only if it has several brokers
+			delete(labels, "broker")
 		}
 		all[name] = slices.Sorted(maps.Keys(labels))
 	}

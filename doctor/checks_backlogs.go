@@ -23,6 +23,7 @@ func findBacklogs(f *Facts) (found []Finding) {
 		if q.now.Consumers == 0 || q.delta.Acked == 0 || growth < 2*minSignificantCount {
 			continue
 		}
+		// This is how long the consumers would need at their present pace, if no more messages came.
 		timeToClear := time.Duration(float64(q.interval()) * float64(q.now.Messages) / float64(q.delta.Acked))
 		if timeToClear < maxBacklogTime {
 			continue
@@ -86,9 +87,9 @@ func findFull(f *Facts) (found []Finding) {
 	return found
 }
 
-// atLimit returns the argument of the length limit that the queue has reached, or is within 10% of, and a text that
-// says how full it is. Both are empty if it has room. A queue for just one message keeps the latest on purpose, and does
-// not count.
+// atLimit returns the argument of a length limit that the queue has reached, or nearly, and a text that says how full
+// the queue is. Both are empty if it has room. A queue for just one message keeps the latest on purpose, and does not
+// count.
 func (q queueDelta) atLimit() (argument, fill string) {
 	now := q.now
 	effective := q.index.Queue(now.Name)

@@ -62,7 +62,7 @@ func findBlackHoles(_ *Facts, v *vhost) (found []Finding) {
 	for _, path := range v.paths {
 		for _, hop := range path.Hops {
 			if hop.Queue != path.Queue {
-				continue // that queue has a path of its own
+				continue // a later hop starts at another queue, and is checked with that queue's own path
 			}
 			leadsNowhere := hop.Promise == topology.BlackHole && !v.leadsToQueue(hop.Exchange)
 			if !hop.Exists || leadsNowhere {
@@ -102,7 +102,7 @@ func findLostKeys(_ *Facts, v *vhost) (found []Finding) {
 	for _, path := range v.paths {
 		for _, hop := range path.Hops {
 			if hop.Queue != path.Queue {
-				continue // that queue has a path of its own
+				continue // a later hop starts at another queue, and is checked with that queue's own path
 			}
 			if hop.Exists && len(hop.Lost) > 0 && v.leadsToQueue(hop.Exchange) {
 				found = append(found, lostKeyFinding(v, hop))
@@ -112,6 +112,7 @@ func findLostKeys(_ *Facts, v *vhost) (found []Finding) {
 	return found
 }
 
+// lostKeyFinding reports the first of hop.Lost, which are the routing keys of dead letters that reach no queue.
 func lostKeyFinding(v *vhost, hop topology.Hop) Finding {
 	severity := Error
 	limits := "messages that are published to the queue by its own name have that name as their key"
@@ -120,7 +121,7 @@ func lostKeyFinding(v *vhost, hop topology.Hop) Finding {
 	someKeysArrive := len(hop.Lost) < len(hop.Keys)
 	isEmptyDelayQueue := isDelayQueue && v.byName[hop.Queue].Messages == 0
 	switch {
-	case isDelayQueue && !hasFixedKey: // with a fixed dead-letter routing key, no CC or BCC could save the messages
+	case isDelayQueue && !hasFixedKey: // its messages keep their own keys, and we cannot see those in CC or BCC headers
 		severity = Info
 		limits = "a publisher may have given its messages more keys, in a header CC or BCC: then they arrive"
 	case someKeysArrive, isEmptyDelayQueue:
@@ -174,7 +175,7 @@ func findAtMostOnce(_ *Facts, v *vhost) (found []Finding) {
 }
 
 // findCycles finds rings of queues whose messages expire from one to the next. RabbitMQ deletes a message that goes all
-// the way round by expiry alone, without a rejection. Each ring is reported once.
+// the way round by expiry alone, without a rejection. Paths through the same queues share one finding.
 func findCycles(_ *Facts, v *vhost) (found []Finding) {
 	reported := map[string]bool{}
 	for _, path := range v.paths {
@@ -226,7 +227,7 @@ func findExpiringQueues(_ *Facts, v *vhost) (found []Finding) {
 			continue
 		}
 		if ttl, delays := effective.Number(topology.ArgMessageTTL); delays && ttl < expiresMS && v.roles[q.Name] == RoleWaiting {
-			continue // the messages of this delay queue move on before it expires
+			continue // the messages of this delay queue move on before RabbitMQ deletes the queue
 		}
 		found = append(found, Finding{
 			Severity: Warning, Subject: v.subject("queue", q.Name),

@@ -18,7 +18,8 @@ import (
 // refuses that.
 func findRefusedDeclarations(f *Facts) (found []Finding) {
 	for _, v := range f.vhosts() {
-		// HF072 reports what two manifests declare differently. Until that is fixed, we cannot know which applies.
+		// If two manifests declare something differently, we cannot know which applies. HF072 reports that, so it counts
+		// as reported from the start.
 		reported := f.conflicts()
 		report := func(kind, name, declarer string, differences []string) {
 			key := fmt.Sprintf("%s %q", kind, name)
@@ -79,8 +80,9 @@ func (f *Facts) declaredIn(m topology.Manifest, v *vhost) bool {
 }
 
 // declares returns the topology that the service's Holdfast consumer declares at startup. Two settings are copied from
-// the existing queues, so that they cause no false difference: the type of the delay queues, which the doctor does not
-// know, and a delivery limit of -1, which the driver adds where the broker needs it.
+// the existing queues, so that they cause no false difference:
+//   - the type of the delay queues (the "rungs"), which the doctor does not know;
+//   - a delivery limit of -1, which the driver adds on RabbitMQ 4 so that a quorum queue drops nothing.
 func (s *ServiceFacts) declares(v *vhost) (all topology.Topology) {
 	for _, queue := range s.Queues {
 		source := s.source(queue)

@@ -39,12 +39,12 @@ func findWaitingFailures(f *Facts) (found []Finding) {
 			}
 			severity := Warning
 			summary := fmt.Sprintf("%s here for a person", countWaiting(q.Messages, "failed message"))
-			if role == RoleStrays {
+			if role == RoleStrays { // Holdfast's queue for retries that could not be routed back
 				summary = countWaiting(q.Messages, "message") + " here that could not return from a delay, since their queue or its binding was gone, or the broker has restarted"
 			}
 			if since, known := f.waitingSince(q); known {
 				how := ", the oldest for "
-				if since.Equal(q.IdleSince) { // the last use may have been a browse, so the message can be much older
+				if since.Equal(q.IdleSince) { // we only know the queue's last use, and the message can be much older
 					how += "at least "
 				}
 				summary += how + formatAge(f.Now.Sub(since))
@@ -105,9 +105,9 @@ func (v *vhost) hasWaitingFailures(q *management.Queue) bool {
 	case !role.Kept() || q.Type == "stream":
 		return false
 	case v.hasDrainMark(q.Name):
-		return q.Ready > 0 // a failure store empties this queue, so unacknowledged messages are on their way there
+		return q.Ready > 0 // holdfast serve empties this queue into a database: unacknowledged messages are on their way
 	case role == RoleDead && hasSubscriber(q):
-		return false
+		return false // that consumer deals with them
 	default:
 		return q.Messages > 0
 	}
@@ -120,7 +120,7 @@ func browseCommand(queue string, role Role, sources []string) string {
 		return "holdfast parked " + textfmt.ShellOperands(source)
 	}
 	text := "holdfast parked --from " + textfmt.ShellWord(queue)
-	if len(sources) == 1 && role != RoleStrays { // unrouted copies come from a delay queue, but do not belong there
+	if len(sources) == 1 && role != RoleStrays { // unrouted retries come from a delay queue, but do not belong there
 		text += " " + textfmt.ShellOperands(sources[0])
 	}
 	return text
@@ -147,7 +147,7 @@ func findFillingDisks(f *Facts) (found []Finding) {
 			continue
 		}
 		hasPlenty := n.DiskFree > 3*n.DiskLimit
-		if hasPlenty || isNearDiskAlarm(n) { // HF040 or HF041 reports the latter
+		if hasPlenty || isNearDiskAlarm(n) { // HF040 and HF041 report a disk alarm, and its approach
 			continue
 		}
 		kept := f.largestFailureQueues(n.Name)
@@ -186,7 +186,7 @@ func (f *Facts) largestFailureQueues(node string) (kept []management.Queue) {
 	return kept[:min(len(kept), maxShown)]
 }
 
-// findFederated finds federation policies that match Holdfast's own exchanges or queues. They bring in the copies of
+// findFederated finds federation policies that match Holdfast's own exchanges or queues. Such a policy brings in
 // messages that failed at other sites. A consumer cannot notice that by itself, because AMQP does not show policies.
 func findFederated(f *Facts) (found []Finding) {
 	for _, v := range f.vhosts() {

@@ -42,7 +42,7 @@ var failureChecks = []Check{
 	{ID: "HF143", Title: "failure store that has outgrown SQLite", Needs: SourceFailures, Runbook: deadLetterRunbook, Find: findOutgrownSQLite},
 }
 
-// findUnbalanced reports that the store's counters do not add up, or disagree with its rows.
+// findUnbalanced reports that the store's counters (its Books) do not add up, or disagree with its rows.
 func findUnbalanced(f *Facts) []Finding {
 	s, books := f.Failures, f.Failures.Books
 	if books.Balanced() && len(s.Differences) == 0 {
@@ -66,10 +66,10 @@ func findUnbalanced(f *Facts) []Finding {
 const maxGroupingLag = 5 * time.Minute
 
 // findStuckStore finds the reasons why new failures do not show in the store: it cannot drain a queue, has stopped
-// draining one, is behind with grouping, or has no serve.
+// draining one, is behind with grouping, or no holdfast serve works on it (Served is false).
 func findStuckStore(f *Facts) (found []Finding) {
 	s := f.Failures
-	flagged := f.drainedQueues()
+	flagged := f.drainedQueues() // according to the broker, and not to the store
 	report := func(severity Severity, subject, summary, evidence string) {
 		found = append(found, Finding{
 			Severity: severity, Subject: subject, Summary: summary, Evidence: []string{evidence},
@@ -108,6 +108,7 @@ func findWaitingInStore(f *Facts) (found []Finding) {
 			summary += ", the oldest for " + formatAge(s.At.Sub(b.Oldest))
 		}
 		found = append(found, Finding{
+			// Queue is the work queue in which they failed, and Place the queue from which the store took them.
 			Severity: Warning, Subject: fmt.Sprintf("messages of %q from %q on broker %q", b.Queue, b.Place, b.Broker),
 			Summary: summary, Evidence: []string{"they are in " + s.Name},
 			Notice: "these messages have not been processed",
@@ -156,7 +157,7 @@ func (v *vhost) hasDrainMark(queue string) bool {
 	return v.index.Exchange(topology.DrainMark(queue).Name) != nil
 }
 
-// drainedQueues returns the queues that a failure store has flagged, on any broker.
+// drainedQueues returns the queues that a failure store has flagged, on RabbitMQ or on the other broker in the facts.
 func (f *Facts) drainedQueues() (queues []string) {
 	if f.Broker != nil {
 		queues = slices.Clone(f.Broker.Drained)

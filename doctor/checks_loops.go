@@ -41,7 +41,9 @@ func findLoops(f *Facts) []Finding {
 	return found
 }
 
-// findRequeueLoops finds queues whose consumers requeued messages again and again between the snapshots.
+// findRequeueLoops finds queues whose consumers requeued messages more than once between the snapshots. It excuses
+// requeues that can all be delayed retries. Those are a setting of quorum queues since RabbitMQ 4.3, and end at the
+// delivery limit.
 func findRequeueLoops(f *Facts) (found []Finding) {
 	for _, q := range f.queueDeltas() {
 		requeued := q.requeued()
@@ -70,13 +72,13 @@ func (q queueDelta) requeued() int64 {
 	if q.delta.Redelivered <= 2*q.delta.Acked {
 		return 0
 	}
-	// Each redelivered message was acknowledged, is still unacknowledged, or was requeued again. The second term keeps
-	// a restart from looking like a loop: a restarted consumer gets each of its unacknowledged messages once more.
+	// Each redelivered message was acknowledged, is still unacknowledged, or was requeued again. A restarted consumer
+	// gets each of its unacknowledged messages once more, so subtracting those keeps a restart from looking like a loop.
 	return q.delta.Redelivered - q.delta.Acked - max(q.before.Unacked, q.now.Unacked)
 }
 
 // redeliveries returns the numbers from which [requeues.DelayedRetry.Explains] decides whether the redeliveries are
-// bounded retries.
+// delayed retries.
 func (q queueDelta) redeliveries() requeues.Redeliveries {
 	return requeues.Redeliveries{
 		Count: q.requeued(), Period: q.interval(), MostDelayed: max(q.before.Delayed, q.now.Delayed), Undelayed: q.now.Ready + q.now.Unacked,
@@ -125,8 +127,7 @@ func (v *vhost) requeueRemedy(q *management.Queue) []string {
 	return append([]string{ifOneMessageFails}, v.withVHostHint(parkCommand(q.Name))...)
 }
 
-// endRequeuesRemedy says how to change the service so that a failing message no longer returns without end. retry is
-// the queue's delayed retry, a setting of quorum queues since RabbitMQ 4.3.
+// endRequeuesRemedy says how to change the service so that a failing message no longer returns without end.
 func endRequeuesRemedy(retry requeues.DelayedRetry) []string {
 	if retry.IsSet() {
 		return []string{"Then make the service use basic.reject. This queue's delayed retry and delivery limit do not apply to basic.nack."}

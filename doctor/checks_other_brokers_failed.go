@@ -30,7 +30,8 @@ func findStranded(f *Facts, s *broker.SourceSurvey) *Finding {
 		evidence = append(evidence, fmt.Sprintf("the broker stops after %d deliveries", s.NativeLimit))
 	}
 	remedy := []string{"See those that can be found, and then replay or discard them:", listParkedCommand(f, s)}
-	// On JetStream, a queue is named STREAM/CONSUMER.
+	// Only the JetStream driver reports stranded messages, and it names a queue STREAM/CONSUMER. OtherClient means that
+	// the service does not use Holdfast.
 	if stream, consumer, ok := strings.Cut(s.Queue, "/"); ok && !s.OtherClient {
 		remedy = append(remedy,
 			"Remove the limit, so that no more follow. It does not bring these back.",
@@ -84,10 +85,11 @@ func findLowDeliveryLimit(f *Facts, s *broker.SourceSurvey) *Finding {
 	attempts := (holdfast.Policy{}).Attempts()
 	whose := "the default backoff schedule"
 	if f.Service != nil && len(f.Service.Rungs) > 0 {
-		attempts = len(f.Service.Rungs) + 1 // the first attempt, and one after each delay
+		attempts = len(f.Service.Rungs) + 1 // Rungs are the delays: one attempt comes first, and one after each
 		whose = "the service's backoff schedule"
 	}
-	// On these brokers, a Holdfast consumer sends a message back as a fresh copy before it reaches the limit.
+	// On these brokers, a Holdfast consumer keeps a message from reaching the limit. It replaces the message with a
+	// fresh copy, or lets it wait in memory.
 	consumerAvoidsLimit := f.Broker.Survey.Product == "Amazon SQS" || f.Broker.Survey.Product == "Google Cloud Pub/Sub"
 	limitIsTooLow := s.NativeLimit != 0 && s.NativeLimit <= attempts
 	if s.OtherClient || consumerAvoidsLimit || !limitIsTooLow {
@@ -181,7 +183,7 @@ func parkedExpiresSoon(s *broker.SourceSurvey) bool {
 
 // findParked reports the parked messages of a queue. They become a warning once the oldest is [Limits].ParkedAge old.
 func findParked(f *Facts, s *broker.SourceSurvey) *Finding {
-	if s.Parked <= 0 || parkedExpiresSoon(s) { // HF127 reports the latter
+	if s.Parked <= 0 || parkedExpiresSoon(s) { // HF127 reports messages that expire soon
 		return nil
 	}
 	severity := Info
@@ -253,7 +255,8 @@ func isDeadLetterQueue(survey *broker.Survey, queue string) bool {
 // listParkedCommand returns the command that lists a source's parked messages.
 func listParkedCommand(f *Facts, s *broker.SourceSurvey) string {
 	text := "holdfast parked "
-	if given := f.Names.Namespaces; len(given) > 0 && given[0] != "holdfast" { // the command would find nothing in the default namespace
+	// The first namespace is the user's. Unless it is the default, the command needs it to find the parked queue.
+	if given := f.Names.Namespaces; len(given) > 0 && given[0] != "holdfast" {
 		text += "--namespace " + textfmt.ShellWord(given[0]) + " "
 	}
 	return text + textfmt.ShellOperands(s.Queue)

@@ -33,7 +33,8 @@ func findStoppedQueue(_ *Facts, s *broker.SourceSurvey) *Finding {
 }
 
 func findNoConsumer(_ *Facts, s *broker.SourceSurvey) *Finding {
-	// Consumers is -1 if the broker does not count them. HF129 reports a stopped queue.
+	// Consumers is -1 if the broker does not count them. Copies are failed messages that wait outside the queue for
+	// another try. HF129 reports a stopped queue.
 	if s.Consumers != 0 || s.Ready+s.Copies == 0 || s.Stopped != "" {
 		return nil
 	}
@@ -44,7 +45,7 @@ func findNoConsumer(_ *Facts, s *broker.SourceSurvey) *Finding {
 		Remedy:   []string{"Start the service that consumes it. If it is already running, restart it."},
 		Limits:   "a nightly job looks the same between its runs",
 	}
-	if s.Next != "" { // the driver knows the record at which another library's consumer group has stopped
+	if s.Next != "" { // on Kafka, the oldest record that another library's consumer group has not finished
 		finding.Evidence = append(finding.Evidence, s.Next)
 		finding.Remedy = []string{
 			"Start the service that consumes it. If it runs, it may keep leaving its group. " + whyMembersLeave,
@@ -133,8 +134,8 @@ func findStalledPartitions(_ *Facts, s *broker.SourceSurvey) *Finding {
 }
 
 // standingPartitions returns [Report.Standing]. It lists the partitions that have not moved, but for too short a time
-// to call them stuck. It also lists those behind an open transaction, which is no finding, because a healthy producer
-// has open transactions too.
+// to call them stuck. It also lists those whose records wait behind an open transaction. That is not a fault, because a
+// healthy producer has open transactions too.
 func (b *BrokerFacts) standingPartitions() (all []string) {
 	for i := range b.Survey.Sources {
 		s := &b.Survey.Sources[i]

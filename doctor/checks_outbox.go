@@ -14,7 +14,8 @@ import (
 // pending rows, and publishes each to its destination, such as an exchange. If that stops, the service sees no error.
 // These checks find rows that do not get out, and the reason.
 
-// findLateRows finds pending rows that are overdue, whatever the reason.
+// findLateRows finds pending rows that are overdue. It leaves those of a missing or forbidden destination to HF107. The
+// outbox counts its rows in groups, by state, destination and the class of their last failure.
 func findLateRows(f *Facts) (found []Finding) {
 	limit := f.Limits.WithDefaults().OutboxAge
 	for _, group := range f.Store.Outbox.Groups {
@@ -34,7 +35,7 @@ func findLateRows(f *Facts) (found []Finding) {
 }
 
 // isMissingOrForbidden reports whether rows failed because their destination is missing, or the relay may not write to
-// it. HF107 reports such destinations.
+// it.
 func isMissingOrForbidden(c store.Class) bool {
 	return c == store.ClassMissing || c == store.ClassPermission
 }
@@ -180,8 +181,9 @@ func findUnusableDestinations(f *Facts) (found []Finding) {
 	return found
 }
 
-// destinationRemedies has the fix for each state of a [store.Waiting]: a relay's word for why it cannot publish to the
-// destination, or the class of failure of some rows.
+// destinationRemedies has the fix for each state of a [store.Waiting]. The first four are a relay's words for why it
+// cannot publish to the destination at all. "tripped" means that it has stopped after repeated refusals. The others are
+// the classes of failure that may affect only some rows.
 var destinationRemedies = map[string]string{
 	"missing":                     classRemedies[store.ClassMissing],
 	"forbidden":                   classRemedies[store.ClassPermission],
@@ -192,8 +194,8 @@ var destinationRemedies = map[string]string{
 	string(store.ClassPermission): classRemedies[store.ClassPermission],
 }
 
-// mayBeTransient reports whether a destination has refused rows for so short a time that this may end by itself, as
-// when a queue is full for a moment, or is about to be bound.
+// mayBeTransient reports whether a destination began to refuse rows so recently that this may end by itself. A queue
+// may be full for a moment, or be about to get its binding.
 func mayBeTransient(w store.Waiting, now time.Time) bool {
 	canEndByItself := w.State == "blocked" || store.Class(w.State).OfSome()
 	return canEndByItself && now.Sub(w.Since) < maxRelaySilence

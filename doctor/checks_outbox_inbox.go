@@ -113,7 +113,8 @@ func findUnpruned(f *Facts) (found []Finding) {
 		})
 	}
 	if len(f.storedElsewhere()) > 0 {
-		return found // a failure store that we have not read may have messages of any age, which need the records
+		// Parked messages were moved into a database that we have not read. They may be of any age, and need the records.
+		return found
 	}
 	parked, where := f.oldestParked(func(string) bool { return true })
 	for _, inbox := range f.Store.Inboxes {
@@ -176,9 +177,9 @@ func findDatabaseClock(f *Facts) []Finding {
 	}}
 }
 
-// oldestParked returns the age of the oldest message that waits for a person, in a parked queue on any broker or in the
-// failure store, and says where it is. It considers only the messages of the work queues that includes accepts. Both
-// results are zero if there is no such message whose age is known.
+// oldestParked returns the age of the oldest message that waits for a person, and says where it is: in a parked queue,
+// or in the failure store, a database of failed messages. It considers only messages whose work queue passes the filter
+// includes. Both results are zero if there is no such message whose age is known.
 func (f *Facts) oldestParked(includes func(queue string) bool) (oldest time.Duration, where string) {
 	oldest, where = f.oldestStored(includes)
 	if f.Broker != nil {

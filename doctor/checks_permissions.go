@@ -19,7 +19,7 @@ func findMissingConsumerGrants(f *Facts) []Finding {
 	if f.RabbitMQ == nil || len(f.RabbitMQ.Permissions) == 0 || s.User == "" {
 		return nil
 	}
-	g, _ := f.grantsOf(s.User, s.VHost)
+	g, _ := f.grantsOf(s.User, s.VHost) // a user without permissions lacks every grant
 	evidence := g.missing(s.needs())
 	if len(evidence) == 0 {
 		return nil
@@ -44,12 +44,12 @@ func findForbiddenDefaultExchange(f *Facts) (found []Finding) {
 	}
 	g, ok := f.grantsOf(s.User, s.VHost)
 	v := f.vhost(s.VHost)
-	if !ok || v == nil || g.allow(write, "") {
+	if !ok || v == nil || g.allow(write, "") { // "" is the default exchange
 		return nil
 	}
 	for _, q := range v.queues {
-		exchange, dead := v.index.Queue(q.Name).DeadLetter()
-		if !dead || exchange != "" || !g.allow(configure, q.Name) {
+		exchange, deadLetters := v.index.Queue(q.Name).DeadLetter()
+		if !deadLetters || exchange != "" || !g.allow(configure, q.Name) {
 			continue
 		}
 		found = append(found, Finding{

@@ -12,9 +12,12 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// A policy for all queues, such as a TTL, also applies to the queues that must keep failed messages. Those are dead-
-// letter queues, and three kinds that Holdfast declares: in a parked queue messages wait for a person, in a hold queue
-// for the end of an outage, and in a delay queue for a retry. This file has the check HF028, which finds such settings.
+// A policy for all queues, such as a TTL, also applies to the queues that must keep failed messages. This file has the
+// check HF028, which finds such settings. It covers dead-letter queues, and these queues of Holdfast's:
+//   - a parked queue, in which messages wait for a person;
+//   - a hold queue, in which they wait for the end of an outage;
+//   - a delay queue ([RoleRung]), in which they wait for a retry;
+//   - the queue of retries that could not be routed back ([RoleStrays]).
 
 // findDeletingRules finds policies and arguments, such as a TTL for all queues, that let RabbitMQ delete failed
 // messages.
@@ -77,10 +80,11 @@ func (v *vhost) deletingRules(q *management.Queue) (rules []deletingRule) {
 			deletes = deletes && !isIntendedDelay
 		case topology.ArgDeliveryLimit:
 			n = deliveryLimitInForce(q)
-			isRead := role == RoleParked || role == RoleHold // the limit counts each read by a person or a consumer
+			isRead := role == RoleParked || role == RoleHold // a read that gives a message back can count as a delivery
 			deletes = n >= 0 && isRead
 		case topology.ArgMaxLength, topology.ArgMaxLengthBytes:
-			deletes = deletes && effective.Text(topology.ArgOverflow) != "reject-publish" // a refused copy loses nothing: its original stays
+			// Holdfast moves a message by publishing a copy. If that is refused, the original stays, and nothing is lost.
+			deletes = deletes && effective.Text(topology.ArgOverflow) != "reject-publish"
 		}
 		if deletes {
 			rules = append(rules, newDeletingRule(q, d.effect, d.argument, n))
@@ -89,10 +93,10 @@ func (v *vhost) deletingRules(q *management.Queue) (rules []deletingRule) {
 	return rules
 }
 
-// deliveryLimitInForce returns the delivery limit of q, or a negative number if it has none. A policy's limit of 0
-// overrides an argument of -1. It needs its own test, because Queue.DeliveryLimit is also 0 if the broker reports no
-// limit.
+// deliveryLimitInForce returns the delivery limit of q, or a negative number if it has none.
 func deliveryLimitInForce(q *management.Queue) int64 {
+	// A policy's limit of 0 overrides an argument of -1. InForce misses that, because it takes a reported limit of 0 to
+	// mean that the broker reports none.
 	if n, ok := q.Effective.Number("delivery-limit"); ok && n == 0 {
 		return 0
 	}
@@ -159,9 +163,9 @@ func (f *Facts) findOtherDeletingPolicies(v *vhost) (found []Finding) {
 	return found
 }
 
-// plannedQueues returns the parked and hold queues that the service's consumer will declare, and that do not exist yet.
-// Each has the policies that it will get, so that a harmful one is found before it deletes anything. patternErr is set
-// if the pattern of a policy could not be evaluated.
+// plannedQueues returns the queues that the service's consumer will declare and that do not exist yet, apart from delay
+// queues. Each has the policies that it will get, so that a harmful one is found before it deletes anything. patternErr
+// is set if the pattern of a policy could not be evaluated.
 func (f *Facts) plannedQueues(v *vhost) (queues []management.Queue, patternErr error) {
 	if f.Service == nil || f.Service.VHost != v.name {
 		return nil, nil
@@ -209,9 +213,9 @@ func policyRemovesMessages(q *management.Queue) bool {
 	return policies.Removals(&management.Queue{Type: q.Type, Effective: q.Effective}) != ""
 }
 
-// mergeByPolicy makes one cause one finding. If a policy deletes messages from several queues that have a finding in
-// all, it replaces those findings with one about the policy.
-func (f *Facts) mergeByPolicy(v *vhost, all []Finding) (found []Finding) {
+// mergeByPolicy gives one cause one finding. If several findings are about queues from which the same policy deletes
+// messages, it replaces them with one about that policy.
+func (f *Facts) mergeByPolicy(v *vhost, findings []Finding) (result []Finding) {
 	planned, _ := f.plannedQueues(v)   // policyBlindSpots reports the error
 	policyOf := map[string]string{}    // from a queue's subject to that of its deleting policy
 	queueNameOf := map[string]string{} // by subject
@@ -222,13 +226,13 @@ func (f *Facts) mergeByPolicy(v *vhost, all []Finding) (found []Finding) {
 		}
 	}
 	byPolicy := map[string][]Finding{} // "" has the findings that no policy causes
-	for _, finding := range all {
+	for _, finding := range findings {
 		policy := policyOf[finding.Subject]
 		byPolicy[policy] = append(byPolicy[policy], finding)
 	}
 	for policy, group := range byPolicy {
 		if policy == "" || len(group) == 1 {
-			found = append(found, group...)
+			result = append(result, group...)
 			continue
 		}
 		merged := Finding{
@@ -244,9 +248,9 @@ func (f *Facts) mergeByPolicy(v *vhost, all []Finding) (found []Finding) {
 			merged.Affects = append(merged.Affects, Head{v.name, queueNameOf[finding.Subject]})
 			merged.Evidence = truncateList(append(merged.Evidence, finding.Subject+": "+strings.Join(finding.Evidence, "; ")))
 		}
-		found = append(found, merged)
+		result = append(result, merged)
 	}
-	return found
+	return result
 }
 
 // policySubject returns the [Finding].Subject for the policy of q, its operator policy, or both.

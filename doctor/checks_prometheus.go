@@ -43,7 +43,7 @@ func findUnloadedRules(f *Facts) (found []Finding) {
 	var missing []alerts.Rule
 	anyIsLoaded := false
 	for _, r := range alerts.All() {
-		isNeeded := r.Broker || f.Prometheus.scrapesServices()
+		isNeeded := r.Broker || f.Prometheus.scrapesServices() // every site needs the rules about the broker
 		if f.Prometheus.loadedRule(r.Name) != nil {
 			anyIsLoaded = true
 		} else if isNeeded {

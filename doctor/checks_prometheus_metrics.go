@@ -20,7 +20,7 @@ func findMissingMetrics(f *Facts) (found []Finding) {
 			continue
 		}
 		labels, hasSeries := f.Prometheus.Labels[metric]
-		if finding, isExpected := missingMetricFinding(f.Prometheus, metric); !hasSeries && isExpected {
+		if finding, isRequired := missingMetricFinding(f.Prometheus, metric); !hasSeries && isRequired {
 			finding.Evidence = append(finding.Evidence, "rules that need it: "+strings.Join(rules, ", "))
 			found = append(found, finding)
 		}
@@ -71,9 +71,9 @@ func (p *PrometheusFacts) rulesUsing(metric string) (rules []string) {
 	return rules
 }
 
-// missingMetricFinding returns the finding for a metric without series. isExpected is false if no scraped process must
-// have that metric, so that its absence is no fault.
-func missingMetricFinding(p *PrometheusFacts, metric string) (_ Finding, isExpected bool) {
+// missingMetricFinding returns the finding for a metric that has no series. isRequired is true if Prometheus scrapes a
+// process that must expose this metric. Otherwise its absence is no fault.
+func missingMetricFinding(p *PrometheusFacts, metric string) (_ Finding, isRequired bool) {
 	for _, expected := range expectedMetrics {
 		if _, scraped := p.Labels[expected.marker]; !scraped || !slices.Contains(expected.metrics, metric) {
 			continue

@@ -29,7 +29,7 @@ func findStuck(f *Facts) (found []Finding) {
 		remedy := "Restart these clients. The messages that they hold return to the queue."
 		switch {
 		case len(evidence) == 0 && q.now.Unacked+q.before.Unacked > 0:
-			continue // the channels' unacknowledged messages have changed, so they have done something
+			continue // its consumers have taken messages, but no channel is seen to be stalled on them
 		case len(evidence) == 0:
 			whatConsumersDo = "have been given no message for " + formatAge(stall)
 			remedy = "Restart its consumers, unless they are busy with another queue."
@@ -82,8 +82,8 @@ func (q queueDelta) mayBeBlockedBy(ch consumerChannel) bool {
 
 // waitsBehindOtherQueues reports whether the queue may just be waiting for its turn. A worker such as Celery's consumes
 // several queues on one channel, and usually finishes messages in the order of their arrival. So slow messages of one
-// queue delay the others. The sign is that the busy channels all have several consumers, and in both snapshots had more
-// unacknowledged messages than this queue accounts for.
+// queue delay the others. Two signs must show that: each channel with unacknowledged messages has several consumers,
+// and in both snapshots the channels together had more such messages than this queue.
 func (q queueDelta) waitsBehindOtherQueues(channels []consumerChannel) bool {
 	var unackedNow, unackedBefore int64
 	for _, ch := range channels {
@@ -105,8 +105,8 @@ func sharedChannelAdvice(stall time.Duration, severity Severity) (Severity, stri
 	return severity, "See whether its consumers are busy with their other queues. If so, give this queue its own consumers. If not, restart them."
 }
 
-// consumerTimeoutAdvice is the remedy for a healthy task that outlasts RabbitMQ's consumer timeout. Its message comes
-// back whether one waits or restarts the consumer.
+// consumerTimeoutAdvice is the remedy for a healthy task that outlasts RabbitMQ's consumer timeout. Neither waiting nor
+// a restart helps such a task, because its message is delivered again either way.
 const consumerTimeoutAdvice = "If a healthy message takes longer than RabbitMQ's consumer timeout (30 minutes by default), raise that timeout: the broker delivers such a message again and again."
 
 // findOneStuck finds a stalled consumer on a queue whose other consumers work. Some messages take much
@@ -171,8 +171,9 @@ func findNothingFinished(f *Facts) (found []Finding) {
 	return found
 }
 
-// rejectsNewMessages rules out two harmless causes of deliveries without acknowledgements. A restarted consumer gets
-// only redeliveries at first. A consumer that acknowledges in batches may have done so just before the first snapshot.
+// rejectsNewMessages reports whether the consumers get messages for the first time, and are proven to reject some. That
+// rules out two harmless causes of deliveries without acknowledgements. A restarted consumer gets only redeliveries at
+// first. A consumer that acknowledges in batches may have done so just before the first snapshot.
 func (q queueDelta) rejectsNewMessages() bool {
 	firstDeliveries := q.delta.Delivered - q.delta.Redelivered
 	return firstDeliveries >= minSignificantCount && q.rejected() >= minSignificantCount

@@ -16,7 +16,7 @@ import (
 
 // findStuckDeliveries finds quorum queues with unacknowledged messages that no client has.
 func findStuckDeliveries(f *Facts) (found []Finding) {
-	if !f.canCompare() || f.traffic().interval() < minGapForRejections || !strandsDeliveries(f.RabbitMQ.Overview.Version) {
+	if !f.canCompare() || f.traffic().interval() < minGapForUnacked || !strandsDeliveries(f.RabbitMQ.Overview.Version) {
 		return nil
 	}
 	for _, v := range f.vhosts() {
@@ -42,8 +42,8 @@ func findStuckDeliveries(f *Facts) (found []Finding) {
 	return found
 }
 
-// strandsDeliveries reports whether this version of RabbitMQ has the fault. From 4.3 on, it returns such messages after
-// a minute.
+// strandsDeliveries reports whether this version of RabbitMQ leaves messages with the consumers of a killed node. From
+// 4.3 on, it returns them to the queue after a minute.
 func strandsDeliveries(version string) bool {
 	return slices.ContainsFunc([]string{"3.", "4.0.", "4.1.", "4.2."}, func(series string) bool { return strings.HasPrefix(version, series) })
 }
@@ -77,7 +77,8 @@ func unackedWithoutChannel(s *management.Snapshot, q *management.Queue, busy boo
 	}
 	n := q.Unacked
 	for i := range s.Channels {
-		if c := &s.Channels[i]; c.VHost == q.VHost { // even without a consumer: it may have polled, or cancelled one
+		// Any channel may have messages of q, since it may have polled the queue, or have cancelled its consumer.
+		if c := &s.Channels[i]; c.VHost == q.VHost {
 			n -= c.Unacked
 		}
 	}

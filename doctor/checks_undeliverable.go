@@ -17,8 +17,8 @@ func findUndeliverable(f *Facts) (found []Finding) {
 		for i := range v.queues {
 			q := &v.queues[i]
 			stuck := hasStuckDeadLetters(v.before[q.Name], q) || v.hasOverdueRetries(q)
-			if !stuck || len(v.possibleTargets[q.Name]) == 0 {
-				continue // HF001 and HF003 report a queue whose dead letters have no target at all
+			if !stuck || len(v.possibleTargets[q.Name]) == 0 { // HF001 and HF003 report dead letters without any target
+				continue
 			}
 			evidence, remedy := v.whyUndeliverable(q)
 			found = append(found, Finding{
@@ -37,7 +37,8 @@ func findUndeliverable(f *Facts) (found []Finding) {
 const deadLettersInFlight = 32
 
 // hasStuckDeadLetters reports whether the dead letters that a queue still has are stuck, and not just passing. A busy
-// queue has some in flight at every snapshot, and RabbitMQ does not count those that arrive at their target.
+// queue has some in flight at every snapshot, and no counter shows how many have reached their target. So their number
+// must not fall, and either the queue is otherwise idle, or they are too many to be in flight.
 func hasStuckDeadLetters(before, now *management.Queue) bool {
 	if before == nil || before.DeadLetter < minSignificantCount || now.DeadLetter < before.DeadLetter {
 		return false
@@ -80,7 +81,8 @@ func (v *vhost) whyUndeliverable(q *management.Queue) (evidence, remedy string) 
 			return fmt.Sprintf("they go to queue %q, which refuses messages while it is full", name), "Make room in that queue." + soon
 		}
 	}
-	// A route is proven only if the dead letters' key is known: the queue sets it, or is a delay queue of Holdfast's.
+	// A route is proven only if the dead letters' routing key is known. It is known if the queue sets it, and for
+	// Holdfast's own delay queues ([RoleRung]).
 	effective := v.index.Queue(q.Name)
 	keyIsKnown := effective.Text(topology.ArgDeadLetterKey) != "" || v.roles[q.Name] == RoleRung
 	if len(targets) == 0 || !keyIsKnown {

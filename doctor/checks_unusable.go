@@ -68,7 +68,7 @@ func (v *vhost) reachable(usable func(name string) bool) map[string]bool {
 			return
 		}
 		reached["queue "+name] = true
-		if to, dead := q.DeadLetter(); dead {
+		if to, deadLetters := q.DeadLetter(); deadLetters {
 			visitExchange(to)
 			for _, next := range v.possibleTargets[name] {
 				visitQueue(next)

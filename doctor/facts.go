@@ -25,7 +25,8 @@ type Facts struct {
 	// The doctor browses such a queue if the broker does not report that time.
 	Heads map[Head]time.Time
 
-	// Past is the broker's history of the last hour, keyed by the paths from [Facts.Open].
+	// Past has the broker's minute-by-minute history of some queues and channels. Its keys are the paths from
+	// [Facts.Open].
 	Past map[string][]management.Minute
 
 	// Loops has the queues whose consumers seem to get the same messages again and again.
@@ -39,7 +40,7 @@ type Facts struct {
 	Prometheus *PrometheusFacts
 	Broker     *BrokerFacts
 	Service    *ServiceFacts
-	Manifests  []topology.Manifest
+	Manifests  []topology.Manifest // each lists what one service declares, publishes and consumes
 
 	// Limits are the thresholds of the checks.
 	Limits Limits
@@ -60,12 +61,12 @@ type Facts struct {
 // Head identifies a RabbitMQ queue. It is named after its use in [Facts].Heads, for the message at a queue's head.
 type Head struct{ VHost, Queue string }
 
-// sources lists every source, in the order of reports.
-var sources = []Source{SourceRabbitMQ, SourceService, SourceManifests, SourceStore, SourceFailures, SourceBroker, SourcePrometheus}
+// allSources lists every source, in the order of reports.
+var allSources = []Source{SourceRabbitMQ, SourceService, SourceManifests, SourceStore, SourceFailures, SourceBroker, SourcePrometheus}
 
 func (f *Facts) availableSources() []Source {
 	var available []Source
-	for _, s := range sources {
+	for _, s := range allSources {
 		if f.has(s) {
 			available = append(available, s)
 		}
@@ -123,14 +124,15 @@ func (f *Facts) countersUnknown() bool {
 
 // Limits are the thresholds for findings. The zero value means the defaults.
 type Limits struct {
-	// ParkedAge is how old a parked message may get before it needs attention. 0 means 24 h.
+	// ParkedAge is how long a parked message, or one that a handler has set aside in the database, may wait before it
+	// needs attention. 0 means 24 h.
 	ParkedAge time.Duration
 
 	// OutboxAge is how long a row may wait in the outbox, or a transaction that wrote one may stay open. 0 means 5 min.
 	OutboxAge time.Duration
 
-	// Kept is how old published outbox rows, and inbox records that no message needs, may get before the doctor reports
-	// that nobody removes them. 0 means 9 days, because by default they are removed after 7.
+	// Kept is how old published outbox rows and unneeded inbox records may get. Beyond that, the doctor reports that
+	// nobody removes them. 0 means 9 days, because by default they are removed after 7.
 	Kept time.Duration
 
 	// ClockSkew is how far two clocks may differ. 0 means 5 s.

@@ -134,13 +134,16 @@ func (p prometheusClient) loadTargets(ctx context.Context) error {
 	}
 	for _, t := range data.Active {
 		p.facts.Targets = append(p.facts.Targets, Target{
-			Job: t.Labels["job"], Address: t.Labels["instance"], Up: t.Health != "down", LastError: t.LastError,
+			Job: t.Labels["job"], Address: t.Labels["instance"],
+			Up:        t.Health != "down", // "unknown", before the first scrape, counts as up
+			LastError: t.LastError,
 		})
 	}
 	return nil
 }
 
-// markHoldfastTargets marks the targets that have exposed Holdfast's metrics.
+// markHoldfastTargets sets [Target].Ours for the targets that have exposed the metrics of a Holdfast consumer, an
+// outbox relay or holdfast serve within the last day.
 func (p prometheusClient) markHoldfastTargets(ctx context.Context) error {
 	var data struct {
 		Result []series `json:"result"`

@@ -20,8 +20,8 @@ type StoreFacts struct {
 	Inboxes []store.InboxStatus
 	Asides  []store.AsideGroup
 
-	// Clock is how far the database's clock is ahead of this machine's, as estimated from one round trip. Known is
-	// false if it was not measured.
+	// Clock is how far the database's clock is ahead of this machine's, as estimated from one round trip. Known is true
+	// if Clock was measured.
 	Clock time.Duration
 	Known bool
 
@@ -38,8 +38,8 @@ type PrometheusFacts struct {
 	Rules   []Rule
 	Targets []Target
 
-	// Labels has an entry for each metric that Holdfast's alert rules use, unless the metric had no series within the
-	// last hour. The entry lists those labels that the rules need and that every series of the metric has.
+	// Labels maps each metric that Holdfast's alert rules use to the labels that all its series have. It lists only
+	// labels that the rules need. A metric is absent if it had no series within the last hour.
 	Labels map[string][]string
 
 	// Alertmanagers is the number of Alertmanagers to which the Prometheus sends alerts.

@@ -38,7 +38,7 @@ func LookAtStore(ctx context.Context, tables Tables, name string) (*StoreFacts, 
 	f.Outbox, errs[0] = tables.Status(ctx)
 	f.Inboxes, errs[1] = tables.Inboxes(ctx)
 	f.Asides, errs[2] = tables.AsideReasons(ctx)
-	if err := errors.Join(errs[:]...); err != nil && f.Err == nil {
+	if err := errors.Join(errs[:]...); err != nil && f.Err == nil { // otherwise f.Err already explains a failed read
 		return nil, err
 	}
 	if c, ok := tables.(remoteClock); ok {

@@ -10,8 +10,9 @@ import (
 )
 
 // An inbox is a table in which a consumer records the messages that it has processed, so that it can skip duplicates.
-// It must remember them for as long as a parked copy can be replayed, and HF110 checks that. But the records name only
-// the consumer, not its queues. This file infers which queues use which inbox.
+// A failed message is parked until a person replays it, and the inbox must keep its records for that long. The check
+// HF110 verifies this. But the records name only the consumer, not its queues. This file infers which queues use which
+// inbox.
 
 // usesInbox reports whether the messages of a queue seem to go through the inbox of a consumer. A queue that the user
 // has named counts for every inbox, unless it clearly belongs to one of them.
@@ -38,8 +39,9 @@ func (f *Facts) isNamedByUser(queue string) bool {
 
 var nameSeparators = strings.NewReplacer("_", ".", "-", ".", "/", ".", ":", ".")
 
-// belongsTo reports whether the queue's name contains the consumer's name as whole words, or the manifest of a service
-// with the consumer's name says that it consumes the queue.
+// belongsTo reports whether a queue clearly belongs to a consumer. Either its name contains the consumer's name as
+// whole words, as orders.billing contains billing. Or the service of that name lists the queue in its manifest, the
+// file that says what it consumes.
 func (f *Facts) belongsTo(queue, consumer string) bool {
 	words := func(name string) string { return "." + nameSeparators.Replace(strings.ToLower(name)) + "." }
 	return strings.Contains(words(queue), words(consumer)) || slices.ContainsFunc(f.Manifests, func(m topology.Manifest) bool {
@@ -47,14 +49,15 @@ func (f *Facts) belongsTo(queue, consumer string) bool {
 	})
 }
 
-// inboxBlindSpots lists, for [Report.Blind], the inboxes that HF110 cannot judge. Their records are younger than a
-// parked message whose queue matches no inbox, and so might use any of them.
+// inboxBlindSpots lists, for [Report.Blind], the inboxes that HF110 cannot judge. If the queue of a parked message
+// matches no inbox, it might use any of them. That matters for each inbox whose records are all younger than the
+// message.
 func (f *Facts) inboxBlindSpots() (blind []string) {
 	userNamedQueues := f.Service != nil && len(f.Service.Queues) > 0
 	if f.Store == nil || userNamedQueues {
 		return nil
 	}
-	oldest, where := f.oldestParked(func(queue string) bool {
+	oldest, where := f.oldestParked(func(queue string) bool { // among the queues that match no inbox
 		return !slices.ContainsFunc(f.Store.Inboxes, func(inbox store.InboxStatus) bool { return f.usesInbox(queue, inbox.Consumer) })
 	})
 	for _, inbox := range f.Store.Inboxes {

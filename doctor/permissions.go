@@ -9,6 +9,9 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
+// RabbitMQ gives each user three rights in a virtual host, each as a regular expression over the names of queues and
+// exchanges. This file compares them with the grants, a right on one name, that a service needs.
+
 // The rights that RabbitMQ knows.
 const (
 	configure = "configure"
@@ -24,7 +27,8 @@ func (s *ServiceFacts) needs() (all []topology.Grant) {
 	return all
 }
 
-// source describes one queue of the service, with the settings that decide what its consumer declares.
+// source describes one queue of the service, with the settings that decide what its consumer declares. It assumes that
+// the consumer uses a hold queue, in which messages wait out an outage.
 func (s *ServiceFacts) source(queue string) topology.Source {
 	return topology.Source{Queue: queue, Rungs: s.Rungs, Hold: true, SharedParked: s.SharedParked}
 }

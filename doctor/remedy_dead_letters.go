@@ -80,8 +80,8 @@ func (f *Facts) deadLetterPolicies(v *vhost, policyName string, queues []string)
 }
 
 // deadLetterPolicy returns a policy that sends the dead letters of queue to the queue "dead-letters". A queue obeys
-// only one policy, so the new one also sets what its present one does. The caller must name the policy, and anchor its
-// pattern.
+// only one policy, so the new policy copies the settings of the queue's present one. The caller must name the policy,
+// and anchor its pattern.
 func (f *Facts) deadLetterPolicy(v *vhost, queue string) management.Policy {
 	p := management.Policy{VHost: v.name, Pattern: policies.Literal(queue), ApplyTo: "queues", Definition: management.Arguments{}}
 	q := *v.byName[queue]
@@ -92,7 +92,7 @@ func (f *Facts) deadLetterPolicy(v *vhost, queue string) management.Policy {
 		p.Priority = overridePriority
 		maps.Copy(p.Definition, q.Effective)
 	}
-	p.Definition["dead-letter-exchange"] = ""
+	p.Definition["dead-letter-exchange"] = "" // the default exchange, for which the key is the name of a queue
 	p.Definition["dead-letter-routing-key"] = "dead-letters"
 	return p
 }

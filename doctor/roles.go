@@ -28,7 +28,7 @@ const (
 )
 
 // The roles of Holdfast's own queues and exchanges. When a message fails, a Holdfast consumer publishes a copy of it
-// to a delay, hold or parked queue.
+// to a delay, hold or parked queue. One more role, [topology.PlaceOrder], has no constant here.
 const (
 	RoleForeign Role = ""                           // not Holdfast's
 	RoleRung         = Role(topology.PlaceRung)     // a delay queue, in which copies wait for a retry
@@ -121,7 +121,7 @@ func (v *vhost) initialRole(q *management.Queue) Role {
 	case q.Type == "stream":
 		return RoleSource // a stream also keeps processed messages, so its messages are no sign of failures
 	case v.hasDrainMark(q.Name) && !v.isHoldfastSource(q.Name):
-		return RoleDead // it looks like a work queue only because a failure store consumes it
+		return RoleDead // its consumer is no service, but holdfast serve, which moves failed messages into a database
 	case v.isDelayQueue(q):
 		return RoleWaiting
 	case v.isReplyQueue(q):
@@ -174,20 +174,22 @@ func (v *vhost) isOrWasConsumed(queue string) bool {
 	return v.hasService(queue) || wasConsumed
 }
 
-// isPolled reports whether a queue has no subscriber, and basic.get accounts for most of its finished messages.
+// isPolled reports whether a service seems to poll a queue: it has no subscriber, and basic.get has fetched more than
+// half as many messages as were finished.
 func isPolled(q *management.Queue) bool {
 	finished := q.Totals.Finished()
 	return !hasSubscriber(q) && finished > 0 && 2*q.Totals.Fetched > finished
 }
 
-// isDelayQueue reports whether a queue exists to let its messages expire into another queue. It has a dead-letter
-// exchange, and no service has consumed it. Also, it either has a TTL, or leads to a queue that a service consumes.
+// isDelayQueue reports whether a queue exists to let its messages expire into another queue. Such a queue has a
+// dead-letter exchange, and no service has consumed it. The usual further sign is a TTL, or a route to a queue that a
+// service consumes.
 func (v *vhost) isDelayQueue(q *management.Queue) bool {
 	if !v.hasDeadLetterExchange(q.Name) || v.isOrWasConsumed(q.Name) {
 		return false
 	}
 	if v.leadsToFailures(q.Name) {
-		return false // it is a work queue whose service is down
+		return false // a queue with a dead-letter queue is a work queue, even if its service is down
 	}
 	if v.statsOff && delayNames.MatchString(q.Name) {
 		// Consumers are unknown, so go by the name. Otherwise the work queue that it leads to would pass for a
@@ -263,8 +265,8 @@ func (n Names) Role(name string) Role {
 	return RoleForeign
 }
 
-// sharesTTLWithTarget reports whether q has no TTL argument, and the same policies as a queue that may get its dead
-// letters. Its TTL then comes from a policy that covers both, so nobody meant it as a delay.
+// sharesTTLWithTarget reports whether the TTL of q comes from a policy that also covers a queue which may get its dead
+// letters. Nobody meant such a TTL as a delay.
 func (v *vhost) sharesTTLWithTarget(q *management.Queue) bool {
 	_, hasOwnTTL := q.Arguments.Number(topology.ArgMessageTTL)
 	hasPolicy := q.Policy != "" || q.Operator != ""

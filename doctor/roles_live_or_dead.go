@@ -18,8 +18,8 @@ func NamedForFailures(queue string) bool { return queuename.ForFailures(queue) }
 // LiveOrDead judges a RabbitMQ queue. If its messages are work that a service has yet to do, whyLive gives the
 // evidence. If it is a dead-letter queue, dead is true. Both results are zero if the topology does not tell.
 //
-// [Facts.RoleOf] takes a queue for dead if a failure store has flagged it as one that it empties. LiveOrDead does not,
-// so it can reveal that the store was given the wrong queue.
+// A failure store (a database of failed messages) flags each queue that it empties. [Facts.RoleOf] takes a flagged
+// queue for a dead-letter queue. LiveOrDead does not rely on that flag.
 func (f *Facts) LiveOrDead(vhost, queue string) (whyLive string, dead bool) {
 	v := f.vhost(vhost)
 	if v == nil || v.byName[queue] == nil {
@@ -48,7 +48,7 @@ func (v *vhost) liveOrDead(queue string) (whyLive string, dead bool) {
 	case len(onward) > 0:
 		return fmt.Sprintf("its own dead letters go to %s", quoteList(onward)), false
 	}
-	// A source that nobody has consumed proves nothing: it may be a delay queue, and then queue is a work queue.
+	// Only dead letters from a consumed queue count. Any other sender may be a delay queue, which leads to a work queue.
 	getsRejectedMessages := slices.ContainsFunc(v.sourcesOfDeadLetters(queue), v.isOrWasConsumed)
 	return "", v.getsOnlyUnroutable(queue) || getsRejectedMessages
 }

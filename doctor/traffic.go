@@ -37,7 +37,8 @@ func (f *Facts) traffic() traffic {
 // interval is the time from the first snapshot to the second.
 func (t traffic) interval() time.Duration { return t.latest.TakenAt.Sub(t.earlier.TakenAt) }
 
-// queueDelta is a work queue in both snapshots. delta is how much its counters have grown between them.
+// queueDelta is a work queue in both snapshots. delta is how much its counters have grown between them. It embeds its
+// virtual host and the traffic, so that a check can ask it about routes and channels too.
 type queueDelta struct {
 	*vhost
 	traffic
@@ -55,7 +56,7 @@ func (f *Facts) queueDeltas() (all []queueDelta) {
 			now := &v.queues[i]
 			before := v.before[now.Name]
 			isWorkQueue := v.roles[now.Name] == RoleSource && now.Type != "stream"
-			hasCountersInBoth := before != nil && !before.Brief && !now.Brief
+			hasCountersInBoth := before != nil && !before.Brief && !now.Brief // Brief means without statistics
 			if !isWorkQueue || !hasCountersInBoth {
 				continue
 			}
@@ -79,27 +80,28 @@ func (q queueDelta) stalled() bool {
 	return q.before.Ready > 0 && q.now.Ready >= q.before.Ready && delta.Delivered+delta.Automatic+delta.Fetched+delta.Acked == 0
 }
 
-// minGapForRejections is how far apart two snapshots must be for [queueDelta.rejected]. A queue's count of
-// unacknowledged messages can be ten seconds old, and the count in the second snapshot must not predate the first. It
-// is a second less than that, because snapshots that are taken every ten seconds are sometimes a little closer.
-const minGapForRejections = 9 * time.Second
+// minGapForUnacked is how far apart two snapshots must be for a check that compares a queue's unacknowledged messages
+// with other numbers. That count can be ten seconds old, and the one in the second snapshot must not predate the first
+// snapshot. The gap is only nine seconds, because snapshots that are taken every ten are sometimes a little closer.
+const minGapForUnacked = 9 * time.Second
 
 // rejected returns a lower bound on the messages that the queue's present consumers have rejected without a requeue.
 //
 // RabbitMQ does not count rejections. So this takes the messages that were delivered before the first snapshot, and
 // subtracts those that the second snapshot accounts for in another way. One snapshot would not do, because RabbitMQ's
-// counters are newer than its queue lengths. For the same reason, it subtracts the larger of the two lengths.
+// counters are newer than its queue lengths. For the same reason, the messages that are still in the queue count with
+// the larger of its two lengths.
 func (q queueDelta) rejected() int64 {
-	if q.interval() < minGapForRejections {
+	if q.interval() < minGapForUnacked {
 		return 0
 	}
 	was, is := q.before.Totals, q.now.Totals
-	neededAck := was.Delivered + was.Fetched - was.Grabbed
+	neededAck := was.Delivered + was.Fetched - was.Grabbed // Grabbed were fetched with auto-ack
 	stillThere := max(q.now.Messages, q.before.Messages)
 	goneFromQueue := neededAck - is.Acked - is.Redelivered - stillThere
 
-	// That alone also counts messages that somebody requeued, and that then expired or were purged. So the channels of
-	// the consumers must confirm it.
+	// goneFromQueue also includes messages that somebody requeued, and that then expired or were purged. So the
+	// consumers' channels must confirm it, by deliveries that they neither acknowledged nor still have.
 	var returnedByChannels int64
 	for _, ch := range q.consumerChannels(q.now) {
 		stillUnacked := max(ch.now.Unacked, ch.before.Unacked)

@@ -43,7 +43,8 @@ func (f *Facts) Open() (paths []string) {
 func (q queueDelta) path() string { return management.PathOfQueue(q.now.VHost, q.now.Name) }
 
 // stallDuration returns for how long consumers have finished nothing while messages waited, and how bad that is. path
-// names the history of their queue, or of one channel. finished is the present count of finished messages there.
+// names the history of their queue, or of one channel. finished is the present count of finished messages there, and
+// channels are the consumers' channels.
 //
 // A stall is a warning once it is much longer than any earlier pause in the history, and an error if it also exceeds
 // [stuckAfter]. If nothing was finished in the whole history, we do not know how long a message usually takes. Then
@@ -54,7 +55,7 @@ func (t traffic) stallDuration(path string, finished int64, channels ...consumer
 	if last < 0 || finished > past[last].Finished || past[last].Messages == 0 {
 		return t.interval(), Info // there is no history, or the stall began after its last sample
 	}
-	began := last
+	began := last // walks back to the first sample of the stall
 	for began > 0 && past[began-1].Finished == past[began].Finished && past[began-1].Messages != 0 {
 		began--
 	}

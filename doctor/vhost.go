@@ -30,7 +30,7 @@ type vhost struct {
 	holdfastSources map[string]bool              // see [vhost.isHoldfastSource]
 	roles           map[string]Role
 
-	// These say where dead letters go. See [vhost.findRoutes].
+	// These say where each queue's dead letters go. See [vhost.findRoutes].
 	possibleTargets   map[string][]string // the queues that may get them, if they have the right routing key
 	certainTargets    map[string][]string // the possible targets that depend on no unknown key
 	deadLetterTargets map[string][]string // our best estimate: the possible targets, or the certain ones
@@ -150,7 +150,7 @@ func policyDefinitionOf(e management.Exchange, policies []management.Policy) man
 }
 
 // isHoldfastSource reports whether a Holdfast consumer consumes the queue, or once did. Such a consumer binds its queue
-// to Holdfast's return exchange, through which retries come back, and that binding outlasts the consumer.
+// to the exchange through which its retries come back ([RoleReturn]). That binding outlasts the consumer.
 func (v *vhost) isHoldfastSource(name string) bool { return v.holdfastSources[name] }
 
 // hasDeadLetterExchange reports whether an argument or a policy gives the queue a dead-letter exchange.

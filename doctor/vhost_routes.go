@@ -9,11 +9,13 @@ import (
 
 // findRoutes works out which queues get the dead letters of each queue.
 //
-// A dead letter keeps its routing key, unless its queue sets another. If a queue is fed by a fanout or a wildcard,
-// those keys are unknown, so some targets are only possible. For a work queue, we count the possible targets too,
-// because whatever is bound to its dead-letter exchange is there for dead letters. That does not hold for the default
-// exchange, which leads to every queue, nor for the exchange through which a delay queue returns messages to work
-// queues. There we count only the certain targets.
+// A dead letter keeps its routing key, unless its queue sets another. The topology may not show that key. If a queue is
+// bound with order.*, a dead-letter queue that is bound with order.paid is a possible target. With #, it would be a
+// certain one.
+//
+// We normally count the possible targets too, because whatever is bound to a dead-letter exchange is there for dead
+// letters. Two exchanges also lead to work queues, so there we count only the certain targets: the default exchange,
+// and the exchange through which a delay queue returns its messages.
 func (v *vhost) findRoutes() {
 	v.possibleTargets = map[string][]string{}
 	v.certainTargets = map[string][]string{}
@@ -64,9 +66,9 @@ func (v *vhost) retryTarget(queue string) string {
 	}
 	isWorkQueue := func(next string) bool {
 		if queuename.ForFailures(next) || v.roles[next] == RoleWaiting || v.hasDrainMark(next) {
-			return false
+			return false // it has failed messages or delays them, or holdfast serve empties it into a database
 		}
-		// These two signs need no consumer, so they last while the service is down.
+		// These two signs of a work queue need no consumer, so they last while its service is down.
 		delaysPublishedMessages := hasTTL && !getsDeadLetters
 		nextHasDeadLetterRoute := len(v.onwardTargets(next)) > 0
 		if delaysPublishedMessages || nextHasDeadLetterRoute {

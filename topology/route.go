@@ -50,8 +50,8 @@ func (x *Index) Exchange(name string) *Exchange { return x.exchanges[name] }
 // From are the bindings that lead from an exchange.
 func (x *Index) From(exchange string) []*Binding { return x.from[exchange] }
 
-// To are the bindings that lead to a queue, without the one that every queue has
-// to the default exchange.
+// To returns the bindings that lead to a queue. They include its binding to the default exchange, whose Source is "",
+// if the topology lists that one, as a topology from RabbitMQ's management API does.
 func (x *Index) To(queue string) []*Binding { return x.to[queue] }
 
 // Route returns the sorted queues that get a message with this exchange and key. A key with

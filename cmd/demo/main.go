@@ -57,9 +57,9 @@ func run(flags *demorun.Flags) error {
 	})
 }
 
-// suggestedCommands returns how the user should start the demo and holdfast next. If this program was built with the
-// Makefile's flags, they use scripts/run, which passes the same flags. With other flags, Go would compile everything
-// again.
+// suggestedCommands returns the commands with which the user should start the demo and holdfast next. If this program
+// was built with the Makefile's flags, both commands use scripts/run, which passes the same flags. With other flags, Go
+// would compile everything again.
 func suggestedCommands() (demo, holdfast string) {
 	makefileFlag := debug.BuildSetting{Key: "-gcflags", Value: "all=-dwarf=false"}
 	if build, ok := debug.ReadBuildInfo(); ok && slices.Contains(build.Settings, makefileFlag) {

@@ -105,7 +105,7 @@ var (
 	errNotFound = fmt.Errorf("%w: not found", errDenied)
 )
 
-// errNoPage stands for the status 400, with which the API refuses a page beyond the last.
+// errNoPage represents the status 400, with which the API refuses a page beyond the last.
 var errNoPage = errors.New("no such page")
 
 // get requests path, which is relative to /api/, and passes a successful response to read. It turns any other status
@@ -116,7 +116,7 @@ func (c *Client) get(ctx context.Context, path string, read func(*http.Response)
 		ctx, cancel = context.WithTimeout(ctx, callTimeout)
 		defer cancel()
 	}
-	ctx, done := context.WithCancel(ctx) // send requires that ctx ends
+	ctx, done := context.WithCancel(ctx) // cancelling it releases the contexts that send derives
 	defer done()
 	resp, err := c.send(ctx, path)
 	if err != nil {

@@ -34,7 +34,7 @@ func (q *Queue) InForce() *topology.Queue {
 // policyWins reports whether RabbitMQ prefers a policy's value to the value of the queue's own argument.
 func (q *Queue) policyWins(argument string, policyValue, ownValue any) bool {
 	if argument == topology.ArgOverflow {
-		return q.Type == "quorum"
+		return q.Type == "quorum" // on a classic queue, the argument wins
 	}
 	policy, policyIsNumber := policyValue.(float64)
 	own, ownIsNumber := ownValue.(float64)

@@ -30,8 +30,9 @@ func (c *Client) Policies(ctx context.Context) ([]Policy, error) {
 }
 
 // ApplyPolicies works out which policy and which operator policy RabbitMQ applies to q, and sets q.Policy, q.Operator
-// and q.Effective. Of each kind, the first match of the highest priority wins. If both set a number, the lower one
-// applies. It fails if the result depends on a pattern that Go cannot evaluate.
+// and q.Effective. Of each kind, the first match of the highest priority wins. If both set a key, the lower number
+// applies, or the operator's value if it is not a number. ApplyPolicies fails if the result depends on a pattern that
+// Go cannot evaluate.
 func (q *Queue) ApplyPolicies(all []Policy) error {
 	isOperator := func(p Policy) bool { return p.Operator }
 	isOrdinary := func(p Policy) bool { return !p.Operator }
@@ -72,9 +73,9 @@ func winningPolicy(q *Queue, all []Policy, isCandidate func(Policy) bool) (Polic
 	return Policy{}, nil
 }
 
-// matchPattern reports whether the pattern of a policy matches name. RabbitMQ's patterns may have lookaheads, which Go's
-// lack. A policy says "all but these" by beginning with negative ones, as in ^(?!amq\.).*, so those are evaluated here.
-// A lookahead in another position can cause an error.
+// matchPattern reports whether the pattern of a policy matches name. RabbitMQ's regular expressions support lookaheads,
+// and Go's do not. A policy says "all but these" with a leading negative lookahead, as in ^(?!amq\.).*, so this
+// function evaluates those itself. A lookahead in another position can cause an error.
 func matchPattern(pattern, name string) (bool, error) {
 	excluded, rest, found := cutNegativeLookahead(pattern)
 	if !found {

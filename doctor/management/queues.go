@@ -14,7 +14,7 @@ import (
 )
 
 // A page of 500 queues with statistics costs the broker about a second, which is too slow for 10,000
-// queues. Above largeBrokerQueues, statistics are requested only for active queues, and for at most
+// queues. Above largeBrokerQueues, statistics are requested only for queues with messages or consumers, and for at most
 // maxDetailedQueues.
 var (
 	largeBrokerQueues int64 = 2000

@@ -7,8 +7,8 @@ type Snapshot struct {
 	// TakenAt is when the lists were complete, by this machine's clock.
 	TakenAt time.Time
 
-	// These three show whether the broker's clock is right. The first request took RoundTrip, and AskedAt is this
-	// machine's time halfway through it. ServerTime is the Date header of the answer, which has whole seconds.
+	// These three show whether the broker's clock is right. RoundTrip is how long the first request took, and AskedAt
+	// is this machine's time halfway through it. ServerTime is the Date header of the answer, which has whole seconds.
 	AskedAt    time.Time
 	RoundTrip  time.Duration
 	ServerTime time.Time
@@ -95,8 +95,8 @@ type Queue struct {
 	// neither ready nor unacknowledged.
 	Delayed int64
 
-	// Passing is how many of Consumers are not services. Those are Holdfast's commands and failure stores, which
-	// subscribe to read failed messages, and consumers that left some seconds ago and are still counted.
+	// Passing is how many of Consumers are not services. Those are Holdfast's readers of failed messages (see
+	// [Consumer.Passing]), and consumers that left some seconds ago and are still counted.
 	Passing int64
 
 	// Capacity is RabbitMQ's consumer capacity: the share of the time, from 0 to 1, in which the queue could deliver at
@@ -256,7 +256,7 @@ type Consumer struct {
 	Exclusive bool
 
 	// Holdfast's consumers announce these in consumer arguments. Release is the version of the service. Hold is how
-	// long a message waits between its tries during an outage.
+	// long a held message waits between its tries. A message is held if its service may be at fault, as in an outage.
 	Release string
 	Hold    time.Duration
 }

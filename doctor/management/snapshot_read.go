@@ -106,7 +106,9 @@ func (s *Snapshot) countConsumers() {
 // it.
 const scanTagPrefix = "holdfast sift "
 
-// Passing reports whether the consumer is a command or a failure store of Holdfast, and not a service.
+// Passing reports whether the consumer is not a service, but one of Holdfast's readers of failed messages: a command
+// that scans a queue, holdfast serve as it empties one into a database, or a consumer that takes its held messages
+// back.
 func (c Consumer) Passing() bool { return strings.HasPrefix(c.Tag, scanTagPrefix) }
 
 // countNonServiceConsumers fills in [Queue].Passing. The list of consumers is newer than a queue's own count, so a

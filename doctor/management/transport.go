@@ -91,9 +91,9 @@ func (c *Client) send(ctx context.Context, path string) (resp *http.Response, er
 	return resp, err
 }
 
-// sendTo sends req to one node. The API is under /api of the node's URL, unless that URL already ends in /api. Then it
-// usually means the API itself, but /api may also be the prefix of a proxy. So after a 404, sendTo tries /api/api, and
-// remembers if that works.
+// sendTo sends req to one node. The API is under /api of the node's URL. A URL that already ends in /api usually names
+// the API itself, but that /api may also be the prefix of a proxy. So after a 404, sendTo tries /api/api, and remembers
+// if that works.
 func (c *Client) sendTo(n node, req *http.Request, connectWithin time.Duration) (*http.Response, error) {
 	base := n.base.String()
 	if !strings.HasSuffix(n.base.Path, "/api") || c.apiIsPrefix.Load() {

@@ -28,8 +28,8 @@ func charge(_ context.Context, o Order, m *holdfast.Message) error {
 	return nil
 }
 
-// whenSettled returns an observer that calls done once every message is done, parked or discarded. That lets this
-// example exit. A real service would keep running.
+// whenSettled returns an observer that calls done as soon as each message has been handled, parked or discarded. That
+// lets this example exit. A real service would keep running.
 func whenSettled(messages map[string]string, done func()) holdfast.Observer {
 	var mu sync.Mutex
 	settled := map[string]bool{}

@@ -68,13 +68,13 @@ func run(ctx context.Context, dir string) error {
 	if err := c.Run(ctx); err != nil { // when ctx ends, it lets running handlers finish, and returns nil
 		return err
 	}
-	fmt.Printf("books: %+v\n", c.Books()) // how many deliveries had each outcome
-	return printParked(context.WithoutCancel(ctx), b)
+	fmt.Printf("books: %+v\n", c.Books())             // how many deliveries had each outcome
+	return printParked(context.WithoutCancel(ctx), b) // ctx has ended, since that is what stops the consumer
 }
 
 // printParked browses the parked queue, as the person on call would, and changes nothing.
 func printParked(ctx context.Context, b *jetstream.Broker) error {
-	parkedQueue, _ := b.ParkedPlace(queue) // the name of the queue with the parked messages
+	parkedQueue, _ := b.ParkedPlace(queue) // the second result says whether other queues share it
 	_, err := triage.List(ctx, b, triage.Place{Queue: parkedQueue}, triage.ListOptions{}, func(m *broker.Stored) error {
 		// Capture has what Holdfast recorded about the failure.
 		fmt.Printf("parked: %s: %s: %s\n", m.Message.ID, m.Capture.Reason, m.Capture.Error)

@@ -21,7 +21,7 @@ var (
 
 // charge is the handler. Its result decides what Holdfast does with the message. A nil result acknowledges it.
 func charge(_ context.Context, o Order, m *holdfast.Message) error {
-	err := bill(o, m.Redelivered)
+	err := bill(o, m.Redelivered) // true if Holdfast or the broker has delivered the order before
 	switch {
 	case errors.Is(err, errDeclined):
 		return holdfast.Park(fmt.Errorf("order %d: %w", o.ID, err)) // no retry will help: keep it for a person

@@ -76,9 +76,9 @@ func run(ctx context.Context, url string) error {
 	return nil
 }
 
-// whenSettled returns an observer that calls done once every message is done, parked or discarded. That lets this
-// example exit. A real service would keep running. A message can be delivered twice, so the observer tracks ids instead
-// of counting.
+// whenSettled returns an observer that calls done as soon as each message has been handled, parked or discarded. That
+// lets this example exit. A real service would keep running. A message can be delivered twice, so the observer tracks
+// ids instead of counting.
 func whenSettled(ids []string, done func()) holdfast.Observer {
 	var mu sync.Mutex
 	unsettled := map[string]bool{}

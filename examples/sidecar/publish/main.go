@@ -1,5 +1,5 @@
-// Publish is the producer for the examples of the sidecar, "holdfast consume", which hands messages to a service that
-// is not written in Go. It declares a queue on RabbitMQ, and publishes six orders to it. It does not use Holdfast.
+// Publish is the producer for the examples of the sidecar, "holdfast consume", which hands messages to a service in
+// any language. It declares a queue on RabbitMQ, and publishes six orders to it. It does not use Holdfast.
 //
 //	AMQP_URL=amqp://guest:guest@127.0.0.1:5672/ go run ./examples/sidecar/publish orders.shell
 //

@@ -54,7 +54,10 @@ type Rule struct {
 }
 
 // All returns the rules, in the order of [Rules]. It panics on an invalid file, which the tests rule out.
-var All = sync.OnceValue(func() []Rule { return append(parse(services, false), parse(Broker, true)...) })
+var All = sync.OnceValue(func() []Rule {
+	const isBrokerFile = true
+	return append(parse(services, !isBrokerFile), parse(Broker, isBrokerFile)...)
+})
 
 func parse(content []byte, isBrokerFile bool) (all []Rule) {
 	var file struct {
@@ -124,11 +127,13 @@ func (r Rule) collectLabels(used map[string]map[string]bool) map[string]map[stri
 	for i, operand := range operands {
 		markUsed(used, operand, matchedNames(groupingPattern, operand))
 		if i > 0 {
-			markUsed(used, operand, splitNames(operators[i-1][1]))
-			markUsed(used, operands[0], splitNames(operators[i-1][1]))
+			onLabels := splitNames(operators[i-1][1]) // of the operator before this operand
+			markUsed(used, operand, onLabels)
+			markUsed(used, operands[0], onLabels)
 		}
 		for _, selector := range selectorPattern.FindAllStringSubmatch(operand, -1) {
-			markUsed(used, selector[1], matchedNames(labelPattern, selector[2]))
+			metric, matchers := selector[1], selector[2]
+			markUsed(used, metric, matchedNames(labelPattern, matchers))
 		}
 	}
 	return used

@@ -18,9 +18,10 @@ const maxBacklogTime = 10 * time.Minute
 // findBacklogs finds queues that grow although their consumers work, and whose backlog would take long to clear. A
 // burst looks the same, so it warns only once the queue has grown for [maxBacklogTime].
 func findBacklogs(f *Facts) (found []Finding) {
+	const minGrowth = 10 // messages between the snapshots
 	for _, q := range f.queueDeltas() {
 		growth := q.now.Messages - q.before.Messages // not Ready: consumers without a prefetch hold the whole backlog
-		if q.now.Consumers == 0 || q.delta.Acked == 0 || growth < 2*minSignificantCount {
+		if q.now.Consumers == 0 || q.delta.Acked == 0 || growth < minGrowth {
 			continue
 		}
 		// This is how long the consumers would need at their present pace, if no more messages came.

@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/topology"
@@ -94,6 +95,7 @@ func (f *Facts) findUnfetched() (found []Finding) {
 
 // findAutoAck finds durable queues that somebody consumes without acknowledgements.
 func findAutoAck(f *Facts) (found []Finding) {
+	const shortTTL = 10 * time.Minute
 	reported := map[Head]bool{}
 	for _, c := range f.RabbitMQ.Consumers {
 		v := f.vhost(c.VHost)
@@ -107,7 +109,7 @@ func findAutoAck(f *Facts) (found []Finding) {
 		reported[Head{c.VHost, c.Queue}] = true
 		severity := Warning
 		ttl, hasTTL := v.index.Queue(c.Queue).Number(topology.ArgMessageTTL)
-		isShortLived := hasTTL && ttl <= maxBacklogTime.Milliseconds()
+		isShortLived := hasTTL && ttl <= shortTTL.Milliseconds()
 		if isShortLived && !v.hasDeadLetterExchange(c.Queue) {
 			severity = Info // the queue soon deletes these messages anyway, so auto-ack is probably deliberate
 		}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
-	"github.com/holdfast-mq/holdfast/topology"
 )
 
 // A failure store is a database into which holdfast serve moves the messages of parked and dead-letter queues. That is
@@ -69,7 +68,7 @@ const maxGroupingLag = 5 * time.Minute
 // draining one, is behind with grouping, or no holdfast serve works on it (Served is false).
 func findStuckStore(f *Facts) (found []Finding) {
 	s := f.Failures
-	flagged := f.drainedQueues() // according to the broker, and not to the store
+	flagged := f.drainedQueues() // the queues that the broker shows as drained; the store may disagree
 	report := func(severity Severity, subject, summary, evidence string) {
 		found = append(found, Finding{
 			Severity: severity, Subject: subject, Summary: summary, Evidence: []string{evidence},
@@ -149,35 +148,6 @@ func (s *FailureFacts) hasQueue(queue string) bool {
 // doctor does not know what the store calls the broker that it inspects.
 func (s *FailureFacts) drains(queue string) bool {
 	return slices.ContainsFunc(s.Places, func(p failures.Place) bool { return p.Queue == queue && p.Drained })
-}
-
-// hasDrainMark reports whether a failure store has flagged the queue as one whose messages it takes. On RabbitMQ, the
-// flag is an exchange that is named after the queue.
-func (v *vhost) hasDrainMark(queue string) bool {
-	return v.index.Exchange(topology.DrainMark(queue).Name) != nil
-}
-
-// drainedQueues returns the queues that a failure store has flagged, on RabbitMQ or on the other broker in the facts.
-func (f *Facts) drainedQueues() (queues []string) {
-	if f.Broker != nil {
-		queues = slices.Clone(f.Broker.Drained)
-	}
-	if f.RabbitMQ == nil {
-		return queues
-	}
-	for _, v := range f.vhosts() {
-		for i := range v.queues {
-			if name := v.queues[i].Name; v.hasDrainMark(name) {
-				queues = append(queues, name)
-			}
-		}
-	}
-	return queues
-}
-
-// storedElsewhere returns the flagged queues whose messages go to a failure store that the doctor has not read.
-func (f *Facts) storedElsewhere() []string {
-	return slices.DeleteFunc(f.drainedQueues(), f.Failures.hasQueue)
 }
 
 // oldestStored is [Facts.oldestParked] for the failure store alone.

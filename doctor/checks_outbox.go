@@ -197,8 +197,9 @@ var destinationRemedies = map[string]string{
 // mayBeTransient reports whether a destination began to refuse rows so recently that this may end by itself. A queue
 // may be full for a moment, or be about to get its binding.
 func mayBeTransient(w store.Waiting, now time.Time) bool {
+	const grace = time.Minute
 	canEndByItself := w.State == "blocked" || store.Class(w.State).OfSome()
-	return canEndByItself && now.Sub(w.Since) < maxRelaySilence
+	return canEndByItself && now.Sub(w.Since) < grace
 }
 
 func (f *Facts) destinationSubject(name string) string {

@@ -204,6 +204,20 @@ func (v *vhost) isDelayQueue(q *management.Queue) bool {
 
 var delayNames = regexp.MustCompile(`(?i)retry|retries|delay|wait|backoff|defer|schedul`)
 
+// sharesTTLWithTarget reports whether the TTL of q comes from a policy that also covers a queue which may get its dead
+// letters. Nobody meant such a TTL as a delay.
+func (v *vhost) sharesTTLWithTarget(q *management.Queue) bool {
+	_, hasOwnTTL := q.Arguments.Number(topology.ArgMessageTTL)
+	hasPolicy := q.Policy != "" || q.Operator != ""
+	if hasOwnTTL || !hasPolicy {
+		return false
+	}
+	return slices.ContainsFunc(v.possibleTargets[q.Name], func(name string) bool {
+		next := v.byName[name]
+		return next != nil && next.Policy == q.Policy && next.Operator == q.Operator
+	})
+}
+
 // keepsOnlyLatest reports whether a queue deletes its oldest messages when it is full, and no service is known to have
 // consumed it.
 func (v *vhost) keepsOnlyLatest(q *management.Queue) bool {
@@ -263,18 +277,4 @@ func (n Names) Role(name string) Role {
 		}
 	}
 	return RoleForeign
-}
-
-// sharesTTLWithTarget reports whether the TTL of q comes from a policy that also covers a queue which may get its dead
-// letters. Nobody meant such a TTL as a delay.
-func (v *vhost) sharesTTLWithTarget(q *management.Queue) bool {
-	_, hasOwnTTL := q.Arguments.Number(topology.ArgMessageTTL)
-	hasPolicy := q.Policy != "" || q.Operator != ""
-	if hasOwnTTL || !hasPolicy {
-		return false
-	}
-	return slices.ContainsFunc(v.possibleTargets[q.Name], func(name string) bool {
-		next := v.byName[name]
-		return next != nil && next.Policy == q.Policy && next.Operator == q.Operator
-	})
 }

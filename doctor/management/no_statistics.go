@@ -37,19 +37,15 @@ func (s *Snapshot) completeWithoutStatistics() {
 		if q.Effective != nil {
 			continue
 		}
-		const brokerNamedPolicy = true // the list of queues has that name
-		if err := q.resolvePolicies(s.Policies, brokerNamedPolicy); err != nil {
+		if err := q.applyNamedPolicy(s.Policies); err != nil {
 			s.Denied = append(s.Denied, "the limits and dead-letter routes of some queues: "+err.Error())
 		}
 	}
 }
 
-// resolvePolicies fills in q.Effective from all policies. If brokerNamedPolicy is true, q.Policy is what the broker has
-// reported, and only the operator policy has to be found by its pattern.
-func (q *Queue) resolvePolicies(all []Policy, brokerNamedPolicy bool) error {
-	if !brokerNamedPolicy {
-		return q.ApplyPolicies(all)
-	}
+// applyNamedPolicy fills in q.Effective for a queue whose policy the broker has named in q.Policy, which is empty if
+// there is none. Only the operator policy has to be found by its pattern.
+func (q *Queue) applyNamedPolicy(all []Policy) error {
 	// Offer the named policy as the only ordinary one. Its pattern is left empty, and so matches q.
 	named := Policy{VHost: q.VHost, Name: q.Policy, Definition: (&Snapshot{Policies: all}).policyDefinition(q.VHost, q.Policy)}
 	if named.Name != "" && named.Definition == nil {
@@ -64,8 +60,11 @@ func (q *Queue) resolvePolicies(all []Policy, brokerNamedPolicy bool) error {
 func (c *Client) loadPolicies(ctx context.Context, q *Queue) error {
 	all, err := c.Policies(ctx)
 	if err == nil {
-		brokerNamedPolicy := q.Policy != "" // RabbitMQ 3 leaves out even the name when it is asked for a single queue
-		err = q.resolvePolicies(all, brokerNamedPolicy)
+		if q.Policy != "" {
+			err = q.applyNamedPolicy(all)
+		} else { // RabbitMQ 3 leaves out even the name when it is asked for a single queue
+			err = q.ApplyPolicies(all)
+		}
 	}
 	if err == nil {
 		return nil

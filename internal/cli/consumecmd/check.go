@@ -66,6 +66,7 @@ func checkQueuesExist(ctx context.Context, r *cmdutil.Runtime, b app.Broker, que
 // permissions, and some nothing.
 func checkStart(ctx context.Context, r *cmdutil.Runtime, b app.Broker, q *queueFlags) error {
 	if checker, can := b.(optional.StartChecker); can {
+		// Rungs and Ladder both mean the delays of the backoff.
 		warnings, err := checker.CheckStart(ctx, broker.Subscription{Queue: q.name, Rungs: q.policy.Ladder}, q.declaration())
 		for _, text := range warnings {
 			r.Warnf("%s", text)

@@ -69,7 +69,8 @@ func (f *consumeFlags) config(flags *pflag.FlagSet, r *cmdutil.Runtime) (*consum
 		cfg.program.addFields(fields)
 	}
 	err = file.Read(content, fields)
-	lacksQueue := len(cfg.queues) == 0 && !cfg.program.hasProtocol2() // such a program may have none, and only publish
+	// A program that speaks protocol 2 needs no queue, because it may only want to publish.
+	lacksQueue := len(cfg.queues) == 0 && !cfg.program.hasProtocol2()
 	if lacksQueue && !errors.Is(err, settings.ErrSyntax) {
 		err = errors.Join(err, fmt.Errorf("%s names no queue: see docs/consume/http.md", file.Name))
 	}
@@ -118,7 +119,8 @@ func (c *consumeConfig) readQueues(v settings.Value) {
 		}
 		v.Fields(fields)
 		if err := q.validateAndFill(); err != nil {
-			for line := range strings.Lines(err.Error()) { // one line for each mistake, which names flags and not settings
+			// Each line is one mistake. Its text names flags, which must become the names of the settings.
+			for line := range strings.Lines(err.Error()) {
 				line = strings.TrimPrefix(strings.TrimSpace(line), fmt.Sprintf("holdfast: %v: ", broker.ErrConfig))
 				key.Fail("has a mistake in this entry: %s", declaration.WithSettingNames(line))
 			}
@@ -141,9 +143,9 @@ func (q *queueFlags) addBackoffAlias(fields settings.Fields) {
 	fields[alias] = fields["backoff"]
 }
 
-// refuseByName makes the error for an unknown setting of v include the setting's name. Such an error usually has only a
-// line number, because a typing error can turn a password into a name. But a program sends all its settings in one
-// line. So a name is quoted if it looks like that of a setting.
+// refuseByName makes the error for an unknown setting of v quote the setting's name. Usually that error has only a line
+// number, because a typing error can turn a password into a name. But a program sends all its settings in one line, so
+// the number would not help. Only a name that looks like that of a setting is quoted.
 func refuseByName(v settings.Value, fields settings.Fields) {
 	v.Each(func(name string, _, _ settings.Value) {
 		if fields[name] == nil && plainName.MatchString(name) {
@@ -154,8 +156,8 @@ func refuseByName(v settings.Value, fields settings.Fields) {
 
 var plainName = regexp.MustCompile(`^[a-z_]+$`)
 
-// readSetting sets a flag from its setting v. After a mistake the flag keeps its default, so that no further mistake
-// follows from it.
+// readSetting sets a flag from its setting v. The methods of v record any mistake themselves. The flag then keeps its
+// default, so that no further mistake follows from the first.
 func (q *queueFlags) readSetting(flag *pflag.Flag, v settings.Value) {
 	flag.Changed = true
 	switch list, isList := flag.Value.(pflag.SliceValue); {
@@ -164,7 +166,7 @@ func (q *queueFlags) readSetting(flag *pflag.Flag, v settings.Value) {
 	case flag.Name == "health-url":
 		q.healthURL = v.Secret()
 	case flag.Name == "backoff" && v.Empty():
-		// Its delays may have been commented out. As an empty list, it would park each message at its first failure.
+		// The delays may have been commented out. Taking that for an empty list would switch all retries off.
 		v.Fail("has no value: leave it out for the default, or write [] for one attempt")
 	case flag.Name == "backoff":
 		q.backoff = cmp.Or(strings.Join(v.Texts(), ","), "none")

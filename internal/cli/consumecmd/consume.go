@@ -22,7 +22,7 @@ type consumeFlags struct {
 	stdio     bool
 	checkOnly bool
 
-	shared     bool
+	shared     bool // --shared: all consumers keep their failed messages in one queue
 	grace      time.Duration
 	healthAddr string // --listen
 	untilIdle  time.Duration
@@ -71,7 +71,7 @@ func NewConsume(r *cmdutil.Runtime) *cobra.Command {
 func (f *consumeFlags) run(cmd *cobra.Command, r *cmdutil.Runtime) (err error) {
 	logger, mistakes := f.log.Logger(r)
 	config, err := f.config(cmd.Flags(), r)
-	if errors.Is(err, errOnlyMasked) {
+	if errors.Is(err, errOnlyMasked) { // a parent program has only wanted the credentials in one text masked
 		return nil
 	}
 	if f.stdio && mistakes == nil {
@@ -82,7 +82,7 @@ func (f *consumeFlags) run(cmd *cobra.Command, r *cmdutil.Runtime) (err error) {
 	if err := errors.Join(mistakes, err); err != nil {
 		return cmdutil.AsUsage(err)
 	}
-	if config.program.hasProtocol2() {
+	if config.program.hasProtocol2() { // false without a parent program
 		r.IgnoreSignals() // Ctrl-C reaches both processes, and the program says when to stop
 	}
 	f.release = cmp.Or(f.release, r.Getenv("HOLDFAST_RELEASE"), failures.UnknownRelease)

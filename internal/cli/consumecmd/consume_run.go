@@ -87,8 +87,8 @@ func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Br
 	err = config.run(ctx, r, outboxcmd.Sidecar{
 		Broker: b, Logger: logger, Telemetry: metrics, AwaitAttached: all.awaitAttached,
 		Consume: func(ctx context.Context) error {
-			// The outbox's relay can end this ctx. The program's queues watch the outer one, and must learn of that
-			// too.
+			// The outbox's relay can end this inner ctx. The parent program's queues watch only the outer ctx, so end
+			// that too.
 			defer context.AfterFunc(ctx, stop)()
 			return daemon.RunUntilOneEnds(ctx, work)
 		},
@@ -123,7 +123,8 @@ func (f *consumeFlags) serveHealth(config *consumeConfig, handler http.Handler, 
 	switch {
 	case len(config.queues) == 0:
 		return func() {}, nil
-	case config.program.hasProtocol2(): // each worker process of a web server starts a sidecar with the same address
+	case config.program.hasProtocol2():
+		// The parent program may be one of a web server's processes, whose sidecars all have the same address.
 		return daemon.StartHealthWhenFree(f.healthAddr, handler, logger)
 	}
 	server, err := daemon.StartHealth(f.healthAddr, handler, logger)
@@ -151,7 +152,8 @@ func (f *consumeFlags) connectQueues(ctx context.Context, r *cmdutil.Runtime, b 
 	if strings.HasPrefix(url, "amqp") {
 		config.program.replier = sidecar.NewReplier(b)
 	}
-	// If no reply can be sent, no request will run, and so a queue that has requests may pause like any other.
+	// By default, a queue that has requests does not pause, because their callers are waiting. But if no reply can be
+	// sent, no request runs and no caller gets an answer anyway. The queue may then pause like any other.
 	canReply := sync.OnceValue(func() bool { return !f.checkOnly && config.program.replier.Check() == nil })
 	for _, q := range config.queues {
 		q.hasRequests = q.hasRequests && canReply()
@@ -180,7 +182,8 @@ func (f *consumeFlags) newTracer(metrics *daemon.Metrics, exporters otlp.Exporte
 	return tracer
 }
 
-// errBraked ends a run with --until-idle that has not emptied its queue.
+// errBraked ends a run with --until-idle that has not emptied its queue, because the brake (a circuit breaker) has
+// paused the consumer.
 var errBraked = errors.New("the brake has paused the consumer, since most messages failed, and the rest are still in the queue: see holdfast parked; " +
 	"fix the cause, then run the same command again")
 

@@ -52,7 +52,7 @@ func (w *idleWatcher) start(ctx context.Context, c consumers, stop func()) {
 }
 
 // hasWorkAhead reports whether a quiet consumer is still worth waiting for. An outage or a lost connection ends by
-// itself. A pause by the brake, which comes on when most messages fail, may not end, so it counts as idle.
+// itself. The brake, which pauses the consumer when most messages fail, may never release it, so that counts as idle.
 func hasWorkAhead(h holdfast.Health) bool {
 	willRecover := !h.Ready() && h.Braked == ""
 	isPaused := h.Condition == string(condition.Paused) // as by an operator

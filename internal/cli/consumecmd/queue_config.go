@@ -69,7 +69,8 @@ func (q *queueFlags) config(handle sidecar.Handler) holdfast.ConsumerConfig {
 		Prefetch: cmp.Or(q.prefetch, q.usualPrefetch()), Declare: q.declaration(), Rate: q.rate,
 	}
 	if !q.choosesParking() {
-		cfg.Policy.Ladder = nil // the same delays, but the library parks only if the service works for other messages
+		// Ladder is the backoff. nil gives the same default delays, but leaves the parking to the library.
+		cfg.Policy.Ladder = nil
 	}
 	if q.request {
 		cfg.Answer = handle // a handler whose result is sent as the reply
@@ -129,15 +130,15 @@ func (q *queueFlags) newHealthCheck(logger *slog.Logger) (sidecar.Probe, error) 
 	return nil, nil
 }
 
-// choosesParking reports whether the user has given a setting that decides when messages are parked. If not, the
-// library parks a message after its last attempt only if the service works for others, and otherwise keeps trying it at
-// long intervals.
+// choosesParking reports whether the user has given a setting that decides when a message is parked, that is, moved to
+// the queue for failed messages. If not, the library decides after the last attempt. It parks the message if the
+// service works for other messages, and otherwise keeps trying it at long intervals.
 func (q *queueFlags) choosesParking() bool {
 	return q.backoff != "" || q.flags.Changed("exhausted") || q.choosesBrake()
 }
 
-// mayBrake reports whether the brake may pause this queue when most messages fail. If callers wait for its requests,
-// the user must have asked for that.
+// mayBrake reports whether the brake may pause this queue when most messages fail. A pause would leave the callers of
+// requests waiting, so a queue that has requests gets a brake only if the user has asked for one.
 func (q *queueFlags) mayBrake() bool { return !q.hasRequests || q.choosesBrake() }
 
 func (q *queueFlags) choosesBrake() bool {

@@ -20,7 +20,7 @@ const (
 	// trusts another process less.
 	defaultTimeout = time.Minute
 
-	// These repeat the library's default prefetch, and its limits for the prefetch and the timeout.
+	// These three equal the library's default prefetch, and its limits for the prefetch and the timeout.
 	defaultPrefetch = 100
 	maxPrefetch     = 65535
 	maxTimeout      = 24 * time.Hour
@@ -37,7 +37,7 @@ var defaultBrake = brake.Config{Share: 0.5, Probe: time.Minute}.WithDefaults()
 // --stdio, each queue has its own queueFlags, which readQueues fills from its settings.
 type queueFlags struct {
 	name      string // the name on the broker
-	givenName string // the name in the settings, which a program expects back; the embedded broker may complete name
+	givenName string // the name in the settings, which a parent program knows; it may differ on the embedded broker
 	flags     *pflag.FlagSet
 
 	// All queues of the process share these. Each may be nil.
@@ -65,7 +65,7 @@ type queueFlags struct {
 
 	healthURL string
 	rate      float64
-	brokerID  string // lets serve tell this queue from one of the same name on another broker
+	brokerID  string // lets holdfast serve tell this queue from one of the same name on another broker
 
 	worker    bool
 	batch     int

@@ -32,7 +32,7 @@ func (q *queueFlags) run(ctx context.Context, consumer queueConsumer, secrets []
 func (q *queueFlags) reachabilityProbe(secrets []string, workers *sidecar.Workers) sidecar.Probe {
 	switch {
 	case q.program != nil:
-		return func(context.Context) error { return nil } // it was ready before it started us
+		return func(context.Context) error { return nil } // a parent program is ready before it starts the sidecar
 	case workers != nil:
 		return workers.Probe
 	case q.flags.Changed("http"):
@@ -57,7 +57,8 @@ func (q *queueFlags) logWithheld(environ, secrets []string, logger *slog.Logger)
 	}
 }
 
-// warnOfOwnBackoff warns that with --backoff alone, an outage parks every message after its last attempt.
+// warnOfOwnBackoff warns if the user has given --backoff without --exhausted. During an outage, each message then goes
+// to the queue for failed messages after its last attempt. By default it would wait for the service.
 func (q *queueFlags) warnOfOwnBackoff(logger *slog.Logger) {
 	if q.backoff != "" && !q.flags.Changed("exhausted") && !q.request {
 		logger.Warn("holdfast: "+defaults.OwnBackoffWarning(q.policy.Ladder, "exhausted to hold"), "queue", q.name)

@@ -14,8 +14,8 @@ import (
 )
 
 // parentProgram is the process that has started the sidecar with --stdio, usually through the package for Python or
-// Node. [sidecar.Program] exchanges the lines with it. This type adds its settings, and tells it how the start is
-// going.
+// Node. [sidecar.Program] exchanges the lines with that process. This type adds the program's settings, and reports the
+// progress of the start, which is complete when all consumers are attached to their queues.
 type parentProgram struct {
 	*sidecar.Program
 	parent        int             // our parent's process id at the start
@@ -68,7 +68,7 @@ func (p *parentProgram) reportAway(why error) {
 	}
 }
 
-// errOnlyMasked ends a sidecar that has done all that its program wanted.
+// errOnlyMasked ends a sidecar that a program has started only to mask the credentials in one text.
 var errOnlyMasked = errors.New("the program has only asked to mask a text")
 
 // connectProgram connects to the program over stdin and stdout, and returns its settings. From then on, the command's
@@ -96,8 +96,8 @@ func (o eventObserver) Observe(e holdfast.Event) {
 }
 
 // observeQueue adds a queue to those that the program's start waits for, and returns the observer for its consumer. The
-// start waits until the consumer is attached. With --serve-required it also waits for serve's first answer, which
-// pauses or resumes the consumer.
+// start waits until the consumer is attached. With --serve-required it also waits for the first answer of holdfast
+// serve, the monitoring server, which pauses or resumes the consumer.
 func (p *parentProgram) observeQueue(serveRequired bool) holdfast.Observer {
 	attached := holdfast.Observers(p.awaitEvent(holdfast.EventAttached), holdfast.ObserverFunc(func(e holdfast.Event) {
 		if e.Kind == holdfast.EventDetached {

@@ -21,8 +21,8 @@ const (
 	awayAfter = 5 * time.Second
 
 	// After the program has crashed, the sidecar takes up to crashStopTime to settle the messages that the program was
-	// not working on. It takes them for settled once no message has arrived for crashQuietTime, and only the unanswered
-	// ones are in flight.
+	// not working on. They count as settled once no message has arrived for crashQuietTime, and only the program's
+	// unanswered messages are in flight.
 	crashStopTime  = 3 * time.Second
 	crashQuietTime = 300 * time.Millisecond
 )
@@ -44,7 +44,7 @@ func (w programWatcher) start() (end func()) {
 	if w.hasProtocol2() {
 		w.ReportStarted()
 	}
-	if len(w.consumers.list) == 0 {
+	if len(w.consumers.list) == 0 { // a program that only publishes has no queue to wait for
 		w.ReportAttached()
 	}
 	cfg := sidecar.ProgramConfig{AnswersEveryCall: w.hasProtocol2(), Publisher: w.publisher, Replier: w.replier, Stop: w.stop, Health: w.consumers.programHealth}
@@ -81,12 +81,12 @@ func (w programWatcher) watch(ctx context.Context) {
 	}
 }
 
-// followProgram ends the sidecar after its program has ended. An ordinary stop returns to the broker the messages that
-// the program did not have.
+// followProgram ends the sidecar after its program has ended. It begins an ordinary stop, which returns the waiting
+// messages to the broker.
 //
-// One of the messages that it did have may have crashed it. They must stay unsettled, so that each counts a crash, and
-// is parked after too many. The end of the grace period would return them without that count. So if there are any, the
-// process exits before then.
+// If the program has left messages unanswered, one of them may have crashed it. They must stay unsettled, so that each
+// counts a crash, and the consumer gives up on it after too many. At the end of the grace period, the stop would return
+// them without that count. So the process exits before then.
 func (w programWatcher) followProgram() {
 	unanswered, why := w.Unanswered()
 	if unanswered == 0 {

@@ -139,7 +139,7 @@ func (l terminalLog) entryOf(record slog.Record) (e terminalEntry) {
 }
 
 func isDetail(key, value string) bool {
-	isPlainReason := key == "reason" && value == string(holdfast.ReasonVerdict) // the handler itself has asked to park
+	isPlainReason := key == "reason" && value == string(holdfast.ReasonVerdict) // the handler itself has given up on the message
 	return isPlainReason || slices.Contains(detailFields, key)
 }
 

@@ -27,7 +27,7 @@ type ConfigFlags struct {
 	isServe bool
 }
 
-// AddWebhook registers --webhook. Only serve calls it.
+// AddWebhook registers --webhook. It also marks these flags as those of serve, the only command that calls it.
 func (f *ConfigFlags) AddWebhook(cmd *cobra.Command) {
 	f.isServe = true
 	cmd.Flags().StringVar(&f.webhook, "webhook", "", "announce incidents to this `URL`, such as Slack's; default $HOLDFAST_WEBHOOK")
@@ -43,8 +43,8 @@ func (f *ConfigFlags) IsSet(r *cmdutil.Runtime) bool {
 	return len(f.Ingest) > 0 || r.FlagOrEnv(f.file, cmdutil.ConfigVariables) != ""
 }
 
-// Load reads the configuration, and returns all its mistakes at once. management is the value of the flag for
-// RabbitMQ's management API. The service that Load returns has opened nothing yet.
+// Load reads the configuration, and returns all its mistakes at once. management is the URL of RabbitMQ's management
+// API, if a flag gives one. The service that Load returns has opened nothing yet.
 func (f *ConfigFlags) Load(r *cmdutil.Runtime, db cmdutil.StoreFlags, management string) (*app.StoreService, error) {
 	service, _, err := f.LoadWithFiles(r, db, management)
 	return service, err
@@ -84,14 +84,15 @@ func (f *ConfigFlags) LoadWithFiles(r *cmdutil.Runtime, db cmdutil.StoreFlags, m
 	return &app.StoreService{Config: config, Open: r.Open, OpenStore: r.OpenStore, Files: files, ForgetHeaders: dlqformat.Use(config.Headers)}, files, nil
 }
 
-// chooseDatabases sets the failure store's database from the flags, the file and the variables. It may instead leave
-// that as it is, or take the given database for the outbox that serve shows.
+// chooseDatabases sets c.Store, the failure store's database, from the flags, the file and the variables. In two cases,
+// which are explained below, it does not use the database of the flags and variables for that.
 func (f *ConfigFlags) chooseDatabases(r *cmdutil.Runtime, c *app.ServeConfig, db cmdutil.StoreFlags, webhookInFile bool) {
 	given, _ := db.Config(r) // it fails if no database is given, which is no mistake here
 	guessed := db.Guessed(r) // at most DATABASE_URL names a database
 	storeInFile := c.Store.URL != ""
 
-	// MySQL cannot hold a failure store. If serve has another one or needs none, it takes MySQL for the outbox.
+	// MySQL cannot hold a failure store, but it can hold a service's outbox, which serve shows. So MySQL is taken for
+	// the outbox if the file names a database for the store, or if serve only raises alarms.
 	ownVariable := cmdutil.StoreVariables[:1] // HOLDFAST_STORE, without DATABASE_URL
 	if f.isServe && given.IsMySQL() && r.FlagOrEnv(db.URL, ownVariable) != "" {
 		if storeInFile || c.OnlyWatches() {
@@ -133,7 +134,8 @@ func (f *ConfigFlags) addWebhook(r *cmdutil.Runtime, c *app.ServeConfig) error {
 // the file has a broker with the default name, it completes that one.
 func (f *ConfigFlags) addDefaultBroker(r *cmdutil.Runtime, c *app.ServeConfig) {
 	url := r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)
-	// Add nothing if the file covers that URL under another name, or if there is no URL and the file has other brokers.
+	// Unless --ingest needs the default broker, add nothing if the file has that URL under another name, or if there is
+	// no URL and the file has other brokers.
 	coveredByFile := slices.ContainsFunc(c.Brokers, func(b *app.ServedBroker) bool { return url == "" || b.Config.URL == url })
 	if coveredByFile && len(f.Ingest) == 0 && c.Watched().Name != app.DefaultBroker {
 		return

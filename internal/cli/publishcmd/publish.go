@@ -147,7 +147,8 @@ func (f *publishFlags) noteOtherClient(ctx context.Context, r *cmdutil.Runtime, 
 	queue, _ := broker.DescribeQueue(ctx, b, f.producer.Queue) // the message is published, so an error only costs the advice
 	consumersMissIt := queue.Unread != ""
 	othersGetIt := queue.Fanout != ""
-	// A queue that Holdfast declares, or one on its built-in broker, may only be waiting for its first consumer.
+	// With --declare, or on Holdfast's built-in broker, a queue without consumers is no sign of another client. It may
+	// be new, and still waiting for Holdfast's consumer.
 	mayAwaitHoldfast := queue.Consumers == 0 && (f.producer.Declare || usesEmbeddedBroker(r))
 	showsOtherClient := othersGetIt && !mayAwaitHoldfast
 	if consumersMissIt || showsOtherClient {

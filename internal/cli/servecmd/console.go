@@ -79,8 +79,8 @@ func (f *consoleFlags) run(ctx context.Context, r *cmdutil.Runtime, names []stri
 		return err
 	}
 	defer service.Close()
-	// Without operands, take the queues that the file lists for the primary broker. Patterns need a search of all
-	// queues.
+	// Without operands, take the queues that the file lists for the primary broker (Watched). If the file has patterns,
+	// names stays empty, so that the mirror searches for the queues.
 	if b := service.Config.Watched(); len(names) == 0 && !b.HasPatterns() {
 		for _, q := range slices.Concat(b.Queues, b.DeadLetters) {
 			names = append(names, q.Name)

@@ -34,7 +34,7 @@ func newServeCopyFolder() (string, error) {
 // newCopyFolder makes a folder in parent that only this user can read. It first deletes the folders that killed
 // processes have left there.
 func newCopyFolder(parent string) (string, error) {
-	host, _ := os.Hostname() // containers that share parent have separate process ids
+	host, _ := os.Hostname() // a process id means nothing in another container that shares the folder parent
 	prefix := "holdfast-console@" + host + "@"
 	entries, _ := os.ReadDir(parent) // MkdirTemp reports a folder that cannot be used
 	for _, entry := range entries {
@@ -62,5 +62,5 @@ func hasEnded(pid int) bool {
 		return !errors.Is(err, os.ErrPermission)
 	}
 	defer func() { _ = p.Release() }()
-	return errors.Is(p.Signal(syscall.Signal(0)), os.ErrProcessDone)
+	return errors.Is(p.Signal(syscall.Signal(0)), os.ErrProcessDone) // signal 0 only tests whether the process exists
 }

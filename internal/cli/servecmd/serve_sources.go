@@ -117,13 +117,15 @@ const headBrowseTimeout = 15 * time.Second
 // returns further queues to check, and may be nil.
 func (f *serveFlags) monitorConfig(cfg app.GatherConfig, moreQueues func() []string, logger *slog.Logger) app.BrokerMonitorConfig {
 	if !f.everyIsSet {
-		cfg.Surveys = &app.SurveyMemo{} // SQS charges for requests, so polls reuse its answers unless the user chose the interval
+		// SQS charges for each request. So polls reuse its answers for a while, unless the user has chosen the interval.
+		cfg.Surveys = &app.SurveyMemo{}
 	}
 	return app.BrokerMonitorConfig{Every: f.every, Timeout: cfg.Timeout + headBrowseTimeout, Logger: logger, Examine: newGatherFunc(cfg, moreQueues)}
 }
 
 // watchDatabases exports the metrics of the outbox's and the failure store's databases, which may be the same, until
-// stop is called. serverError returns the current error of the store's server, and is nil if this process runs none.
+// stop is called. serverError returns the current error of the server that fills the failure store. The function is nil
+// if this process runs no such server.
 func watchDatabases(r *cmdutil.Runtime, metrics *daemon.Metrics, outbox, failureStore app.StoreConfig, serverError func() error) (stop func()) {
 	databases := map[app.StoreConfig]*app.LazyStore{}
 	for _, c := range []app.StoreConfig{outbox, failureStore} {

@@ -18,7 +18,7 @@ import (
 // Serve reloads its configuration while it runs. All that it runs for one version of the configuration is a "site"
 // ([app.Site]). When the file or RabbitMQ's list of virtual hosts changes, serve opens a new site on the same
 // connections, switches its HTTP handlers to it, and stops the old one. If the new site cannot be opened, the old one
-// stays.
+// stays. A site is built from a "service" ([app.StoreService]), which has that configuration and its connections.
 
 // firstListTimeout limits the first request for RabbitMQ's virtual hosts, so that a management API that hangs delays
 // the start only briefly.
@@ -145,9 +145,8 @@ func (s *storeServer) run(ctx context.Context, files *settings.Watcher) error {
 	}
 }
 
-// followChange waits until the file or the virtual hosts change, and then tries to replace the site. It stops waiting
-// when running ends, which is the context of that site. The new site is opened with ctx, because it must outlive
-// running.
+// followChange waits until the file or the virtual hosts change, and then tries to replace the site. running is the
+// site's own context, and the wait ends with it. The new site is opened with ctx, because it must outlive the old one.
 func (s *storeServer) followChange(ctx, running context.Context, site *servedSite, files *settings.Watcher) {
 	var fileChanged, hostsChanged bool
 	_ = daemon.RunUntilOneEnds(running, []func(context.Context) error{ // neither fails
@@ -180,11 +179,11 @@ func (s *storeServer) reloadFile(ctx context.Context, old *servedSite, files *se
 	s.logger.Info("holdfast: reloaded the configuration")
 }
 
-// dropRevokedTokens ends console tokens whose files were deleted or changed, although the reload has failed. A missing
-// token file itself makes a reload fail, and the old configuration would keep that token valid.
+// dropRevokedTokens runs after a failed reload, and ends the console's login tokens whose files were deleted or
+// changed. Deleting a token's file itself makes the reload fail, and the old configuration would keep that token valid.
 func (s *storeServer) dropRevokedTokens(ctx context.Context, old *servedSite) {
 	service, revoked := old.Service.WithoutRevokedTokens()
-	if service == nil {
+	if service == nil { // no token was revoked
 		return
 	}
 	next, err := s.openSuccessor(ctx, old, service)
@@ -223,8 +222,8 @@ func (s *storeServer) openChanged(ctx context.Context, old *servedSite, files *s
 	return s.openSuccessor(ctx, old, service)
 }
 
-// openSuccessor opens the site for service, on the connections of old. If that fails, it closes those that only service
-// has.
+// openSuccessor opens the site for service, on the connections of old. If that fails, it closes the connections that
+// service does not share with old.
 func (s *storeServer) openSuccessor(ctx context.Context, old *servedSite, service *app.StoreService) (next *servedSite, err error) {
 	consoleErr := s.flags.checkConsole(&service.Config.Console.Access)
 	inheritErr := service.Succeed(old.Service) // it fails if the change needs a restart

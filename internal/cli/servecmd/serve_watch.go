@@ -17,7 +17,7 @@ func (f *serveFlags) watch(ctx context.Context, r *cmdutil.Runtime, cfg app.Gath
 		return err
 	}
 	defer metrics.Shutdown()
-	monitorConfig := f.monitorConfig(cfg, nil, logger)
+	monitorConfig := f.monitorConfig(cfg, nil, logger) // no further queues
 	if cfg.Broker.URL != "" {
 		cfg.Broker.Management = cfg.Management
 		browser, err := r.Open(ctx, cfg.Broker)
@@ -25,18 +25,18 @@ func (f *serveFlags) watch(ctx context.Context, r *cmdutil.Runtime, cfg app.Gath
 			return err
 		}
 		defer func() { _ = browser.Close() }()
-		monitorConfig.Browser = browser
+		monitorConfig.Browser = browser // reads the oldest failed message of a queue, to learn its age
 		monitorConfig.VHost = app.VHostOf(cfg.Broker.URL)
 	}
 	if cfg.Store.URL != "" {
-		closeDatabases := watchDatabases(r, metrics, cfg.Store, cfg.Store, nil)
+		closeDatabases := watchDatabases(r, metrics, cfg.Store, cfg.Store, nil) // one database, and no server that fills it
 		defer closeDatabases()
 	}
 	monitor := app.NewBrokerMonitor(monitorConfig)
 	metrics.WatchBroker(monitor.Metrics)
 	mux := monitor.Handler(metrics.Endpoint)
 	mux.HandleFunc("GET /{$}", explainNoConsole)
-	stop, _, err := f.listen(mux, nil, logger)
+	stop, _, err := f.listen(mux, nil, logger) // no console
 	if err != nil {
 		return err
 	}

@@ -14,12 +14,12 @@ import (
 // sent more than once, as when its worker dies.
 type call struct {
 	ctx      context.Context // the handler's
-	arrived  time.Time
+	arrived  time.Time       // when the handler was called; set only for workers
 	message  *holdfast.Message
 	repeated bool            // it was sent before, but its worker died or its batch was cancelled; now it runs alone
 	shared   bool            // it was last sent in a batch with other messages
-	outages  int             // how many workers have answered it with the verdict outage
-	unwatch  func() bool     // stops the function that waits for the end of ctx, such as to kill the worker
+	outages  int             // how many workers have answered that a dependency is down (the verdict outage)
+	unwatch  func() bool     // cancels what the end of ctx would trigger, such as killing the worker
 	result   chan callResult // buffered; gets one result each time that the call is queued
 
 	replies       lastReplies // used if a program answers the message as a request

@@ -8,7 +8,6 @@ import (
 	"github.com/holdfast-mq/holdfast"
 )
 
-// A service gets restartWait to come back, as after a crash that the previous message has caused.
 const (
 	// A service that is down gets restartWait to come back, since the previous message may have crashed it.
 	restartWait = 5 * time.Second

@@ -89,7 +89,8 @@ func (c *command) handle(ctx context.Context, m *holdfast.Message) (*holdfast.Re
 }
 
 // exitOutcome turns err, the result of running the command, into the handler's error. If the command could not run at
-// all, the error makes the consumer pause until probe succeeds.
+// all, the message is not to blame. It is then held, which spends no attempt, and [holdfast.Await] makes the consumer
+// pause until probe succeeds.
 func (c *command) exitOutcome(ctx context.Context, err error, stderr string) error {
 	var exit *exec.ExitError
 	switch {
@@ -99,7 +100,7 @@ func (c *command) exitOutcome(ctx context.Context, err error, stderr string) err
 		// The command succeeded, even if a child keeps its output open.
 		return nil
 	case !errors.As(err, &exit):
-		// The shell did not start: it is missing, or the system has run out of memory or processes.
+		// The shell did not start, as when it is missing, or the system has run out of memory or processes.
 		return holdfast.Await(hold.outcome(err, 0), c.probe)
 	case !exit.Exited():
 		bySignal := typedError{fmt.Errorf("the command ended by a signal (%s)", exit.ProcessState), "signal"}

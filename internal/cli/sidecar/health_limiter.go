@@ -31,13 +31,13 @@ const (
 	slowCheckMemory = 5 * time.Minute
 
 	// hungCheckAfter is how long a check may stay open before it counts as hung. A health URL's request is then
-	// cancelled, and a [Program] needs a restart. This keeps a program below twelve restarts an hour while its database
-	// does not answer.
+	// cancelled, and a [Program] needs a restart. The time is long enough to keep a program below twelve restarts an
+	// hour while its database does not answer.
 	hungCheckAfter = 5 * time.Minute
 
 	// hungCheckAfterPass replaces hungCheckAfter for a program whose check has passed before. A database failover may
-	// have left that process with connections that never answer, which a restart cures. Its hung calls would restart a
-	// program without a check about as soon.
+	// have left that process with connections that never answer, which a restart cures. A program that has no check
+	// is restarted after about the same time, because its calls hang.
 	hungCheckAfterPass = 2 * time.Minute
 )
 
@@ -101,14 +101,16 @@ func (l *checkLimiter) check(ctx context.Context) error {
 	return nil // there is no answer yet, but the service is only slow
 }
 
-// hasJustPassedLate lets a late pass answer the callers that come just after it. Those who waited for it have given up.
+// hasJustPassedLate reports whether a late pass has only just ended. The callers that waited for that check may have
+// given up by then, so its result goes to the callers that come next.
 func (l *checkLimiter) hasJustPassedLate() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return time.Since(l.latePass.at) < healthTimeout
 }
 
-// isOnlySlow reports whether a late pass excuses the open checks. It does until one of them has taken twice as long.
+// isOnlySlow reports whether a recent late pass excuses the open checks. The excuse ends when an open check has taken
+// twice as long as that pass did.
 func (l *checkLimiter) isOnlySlow() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

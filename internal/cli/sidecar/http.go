@@ -23,8 +23,8 @@ type HTTPConfig struct {
 	// connections are kept open.
 	Concurrency int
 
-	// HoldsRefused changes the verdict for a 429 or 503 without Retry-After from busy to hold, so that the message
-	// waits for as long as --hold says. It is set if the user has given that flag.
+	// HoldsRefused is set if the user has given --hold. After a 429 or 503 without Retry-After, the message then waits
+	// for that long (the verdict hold), and not for a delay that the consumer chooses (the verdict busy).
 	HoldsRefused bool
 
 	// Reply sends the body of a successful response as the reply, if the message has a reply address.
@@ -41,7 +41,7 @@ const TokenVariable = "HOLDFAST_SIDECAR_TOKEN"
 var validToken = regexp.MustCompile(`^[!-~]{16,256}$`) // printable ASCII, without spaces
 
 // HTTP returns a handler that posts each message to an endpoint, whose response gives the verdict. If the endpoint is
-// unreachable, the handler's error makes the consumer pause until the endpoint is back.
+// unreachable, the handler returns a [holdfast.Await] error, which makes the consumer pause until the endpoint is back.
 func HTTP(cfg HTTPConfig) (Handler, error) {
 	u, err := parseURL(cfg.URL)
 	switch {

@@ -65,7 +65,7 @@ func (e *endpoint) outcomeOf(resp *http.Response) error {
 		return nil
 	}
 	err := holdfast.InGroup(e.statusError(resp), resp.Header.Get("Holdfast-Group"))
-	// The header overrides what the status suggests, except that a 429 still shows a service that works.
+	// With a verdict in the header, the status says nothing about the cause. Only a 429 still shows a working service.
 	if verdictHeader == "" || resp.StatusCode == http.StatusTooManyRequests {
 		err = withStatusHint(err, resp.StatusCode)
 	}
@@ -73,7 +73,7 @@ func (e *endpoint) outcomeOf(resp *http.Response) error {
 	switch {
 	case v == busy && hasRetryAfter:
 		wait = max(wait, time.Millisecond) // the consumer would take 0 for a missing header
-	case v == busy && verdictHeader == "" && e.holdsRefused:
+	case v == busy && verdictHeader == "" && e.holdsRefused: // the user has chosen the wait, with --hold
 		v = hold
 	}
 	return v.outcome(err, wait)

@@ -21,9 +21,11 @@ import (
 // environment variable.
 type metadataField struct{ name, value string }
 
-// metadataOf returns the properties of m, in a fixed order and without empty ones. Try counts the calls within an
-// attempt, and Lap how often the message was held: put off for a long time without spending an attempt. Message-Id is
-// the id by which package inbox recognizes a duplicate.
+// metadataOf returns the properties of m, in a fixed order and without empty ones. Among them:
+//
+//   - Try counts the calls within an attempt.
+//   - Lap counts how often the message was held, that is, put off for a long time without spending an attempt.
+//   - Message-Id is the id by which package inbox recognizes a duplicate.
 func metadataOf(m *holdfast.Message) []metadataField {
 	all := []metadataField{
 		{"Attempt", strconv.Itoa(m.Attempt)},
@@ -64,8 +66,9 @@ func isTombstone(m *holdfast.Message) bool {
 	return len(m.Body) == 0 && m.Headers[broker.HeaderPrefix+"record-tombstone"] == "true"
 }
 
-// maxEncodedHeaders limits the bytes of a message's headers that become JSON, and separately of those that become
-// base64. Some libraries keep stack traces in such headers, and many servers refuse a request with 8 KB of headers.
+// maxEncodedHeaders is the room, in bytes, for all headers of a message that become JSON. Those that become base64 get
+// the same room again, and a header that does not fit is left out. Some libraries keep stack traces in such headers,
+// and many servers refuse a request with 8 KB of headers.
 const maxEncodedHeaders = 1 << 10
 
 // headersOf returns the headers of m as text, sorted by name. carries reports whether the transport, such as HTTP, can

@@ -55,7 +55,7 @@ func bodyKey(path string, logger *slog.Logger) func(*holdfast.Message) string {
 	var warn sync.Once
 	return func(m *holdfast.Message) string {
 		tree, err := content.Decode(m).Tree()
-		if key := keyInBody(tree, path); key != "" || err == nil {
+		if key := keyInBody(tree, path); key != "" || err == nil { // a readable body may simply lack the field
 			return key
 		}
 		warn.Do(func() {

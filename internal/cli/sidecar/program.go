@@ -36,8 +36,9 @@ type Program struct {
 	startedAt time.Time
 	sender    *programSender
 
-	// isolation is read-locked by each running invocation. A message that is close to being parked for its crashes
-	// takes the write lock, and so runs alone. If it crashes the program again, no other message is blamed.
+	// isolation is read-locked by each invocation, which is one run of the program's handler. The consumer gives up on
+	// a message after a few crashes. A message near that limit takes the write lock, and so runs alone. If it crashes
+	// the program again, no other message is blamed.
 	isolation sync.RWMutex
 
 	// These are for the program's own health check.
@@ -81,8 +82,8 @@ type ProgramConfig struct {
 	Stop      func()               // called when the program asks for a stop
 	Health    func() ProgramHealth // called when the program asks for the consumers' health
 
-	// ShowsFailure is called when the program is about to log a handler's failure. It reports whether the sidecar's log
-	// prints the stack trace, so that the program should not. It may be nil.
+	// ShowsFailure is called when the program is about to log a handler's failure. It returns true if the sidecar's log
+	// prints the stack trace, and the program then prints nothing. It may be nil.
 	ShowsFailure func(programHasLog bool) bool
 }
 

@@ -8,7 +8,8 @@ import (
 )
 
 // A worker that exceeds its timeout is killed. A [Program] is working on other messages too, so the sidecar asks it to
-// cancel the one invocation. The program confirms that at once, and the invocation should end soon after.
+// cancel the one invocation (run of its handler). The program confirms that at once, and the invocation should end soon
+// after. With protocol 2 (AnswersEveryCall), the program then sends a verdict. With protocol 1, it may send none.
 
 // stuckAfter is how long a program may take to confirm a cancellation. After that it counts as stuck, and is ended.
 const stuckAfter = 10 * time.Second
@@ -34,7 +35,8 @@ func (p *Program) cancel(ctx context.Context, inv *invocation, why error) {
 	if errors.Is(why, context.Canceled) { // the sidecar stops, and its grace period is over
 		return
 	}
-	// The wait has its own goroutine, because a hang must be noticed even if ctx ends first.
+	// The goroutine can outlive this function. It goes on waiting if ctx ends first. If the invocation hangs, it also
+	// marks the program as needing a restart until the invocation ends.
 	waited := make(chan struct{})
 	go func() {
 		hangs := p.awaitCancelled(inv, confirmed)
@@ -47,7 +49,8 @@ func (p *Program) cancel(ctx context.Context, inv *invocation, why error) {
 	case <-waited:
 	case <-ctx.Done():
 	}
-	// If the consumer's own timeout has ended ctx, the consumer waits only a little longer for its handler.
+	// After its own timeout, the consumer waits only a little longer for its handler. So give the invocation a short
+	// time to end.
 	if ctx.Err() != nil && errors.Is(cancelReason(ctx), errTimeout) {
 		select {
 		case <-waited:
@@ -114,9 +117,9 @@ func (p *Program) abandon(inv *invocation) {
 	inv.abandoned = true
 	for _, id := range inv.ids {
 		if c, isPending := p.pending[id]; isPending {
-			c.giveResult(&workerResponse{})
+			c.giveResult(&workerResponse{}) // without a verdict, the cancellation decides the result
 		}
-		if !p.cfg.AnswersEveryCall { // no verdict will come to free the slot
+		if !p.cfg.AnswersEveryCall { // no verdict may come, and the invocation would keep its share of the concurrency
 			p.finishLocked(id, nil)
 		}
 	}

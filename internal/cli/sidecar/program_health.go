@@ -26,7 +26,7 @@ type checkHistory struct {
 	hasPassed      bool      // at least once in this process
 	deadConnection bool      // the last check kept finding a dead connection
 	lastError      error     // the result of the last check
-	failingSince   time.Time // since when it has failed with errors that a restart may cure, or zero
+	failingSince   time.Time // since when the check has failed with errors that a restart may cure, or zero
 	broken         string    // why the program needs a restart, or ""
 }
 
@@ -43,10 +43,11 @@ func (p *Program) CheckHealth(ctx context.Context) error {
 	dead := p.checkHistory.isDeadConnection(err)
 	if dead {
 		// Report no outage. Failures in an outage spend no attempt, so the message that has broken the connection would
-		// never be parked. programLiveness asks for the restart instead.
+		// be retried for ever. programLiveness asks for the restart instead.
 		err = nil
 	}
 	hangs := p.checkLimiter.hasCheckOpenFor(p.checkHistory.hangLimit())
+	// Only a program with protocol 2 (AnswersEveryCall) understands the report.
 	if why := p.checkHistory.add(err, dead, hangs); why != "" && p.cfg.AnswersEveryCall {
 		p.reportBroken(why)
 	}
@@ -85,7 +86,7 @@ func (h *checkHistory) add(err error, deadConnection, hangs bool) (why string) {
 	h.deadConnection = deadConnection
 	h.hasPassed = h.hasPassed || err == nil
 	// A restart cures a pool whose connections have leaked, but not a server that cannot be reached. If a restart does
-	// not help, the new process never passes its check, so hasPassed prevents a second one.
+	// not help, the new process never passes its check, so hasPassed prevents a second restart.
 	restartMayCure := err != nil && h.hasPassed && !unreachableError.MatchString(err.Error())
 	if !restartMayCure {
 		h.failingSince = time.Time{}
@@ -95,7 +96,7 @@ func (h *checkHistory) add(err error, deadConnection, hangs bool) (why string) {
 	switch {
 	case hangs:
 		why = "its health check has not ended for minutes"
-	case restartMayCure && time.Since(h.failingSince) >= restartWithoutFactAfter:
+	case restartMayCure && time.Since(h.failingSince) >= restartIfFailingFor:
 		why = "its health check has failed for 30 minutes, and not for a failed connection"
 	}
 	before := h.broken
@@ -120,7 +121,7 @@ func (p *Program) runHealthCheck(ctx context.Context) error {
 	p.mu.Lock()
 	p.checks[id] = answer
 	p.mu.Unlock()
-	defer p.endCheck(id, nil)
+	defer p.endCheck(id, nil) // forgets the check if no answer has come
 	p.send(map[string]string{"check": id})
 	var givenUp <-chan time.Time
 	if !p.cfg.AnswersEveryCall {

@@ -102,7 +102,7 @@ func TestProgram_whose_check_fails_for_long_restarts_only_if_that_can_help(t *te
 			return c.failure, true
 		}
 		withCheckedProgram(t, answer, func(t *testing.T, p *checkedProgram) {
-			if p.askFor(restartWithoutFactAfter-time.Minute) == nil || p.queue.Broken() != "" {
+			if p.askFor(restartIfFailingFor-time.Minute) == nil || p.queue.Broken() != "" {
 				t.Errorf("%+v: broken early: %q", c, p.queue.Broken())
 			}
 			if p.askFor(2*time.Minute) == nil || (p.queue.Broken() != "") != c.restarts {

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 )
 
-// invocation is one run of a program's handler, with one message or a batch. It takes up one of its queue's slots until
-// each message has a verdict. Program.mu guards its fields.
+// invocation is one run of a program's handler, with one message or a batch. A queue has as many "slots" as its
+// concurrency, and an invocation takes up one until each of its messages has a verdict. Program.mu guards the fields.
 type invocation struct {
 	queue    *ProgramQueue
 	ids      []string // of its messages; the first also names the invocation
@@ -35,8 +35,8 @@ type pendingCall struct {
 // roundTrip runs the calls in one invocation, and cancels that after the timeout. Each call gets a result, unless the
 // program dies while it has the call. The caller has taken a slot of q, which is freed when the invocation ends.
 func (p *Program) roundTrip(q *ProgramQueue, calls []*call, timeout time.Duration) {
-	ctx := calls[0].ctx // the oldest call's context ends first
-	if handlercall.IsNearCrashLimit(ctx) {
+	ctx := calls[0].ctx                    // the oldest call's context ends first
+	if handlercall.IsNearCrashLimit(ctx) { // run alone, so that another crash blames no other message
 		p.isolation.Lock()
 		defer p.isolation.Unlock()
 	} else {
@@ -47,7 +47,7 @@ func (p *Program) roundTrip(q *ProgramQueue, calls []*call, timeout time.Duratio
 	if inv == nil {
 		<-q.slots
 		for _, c := range calls {
-			c.result <- callResult{} // it was not sent, and its handler finds out why
+			c.result <- callResult{} // not sent; the handler sees that its context or the program has ended
 		}
 		return
 	}
@@ -90,7 +90,8 @@ func (p *Program) deliver(resp *workerResponse) {
 	p.finishLocked(resp.ID, resp)
 }
 
-// finishLocked ends the pending call with this id, if there is one. The last call of an invocation frees its slot.
+// finishLocked ends the pending call with this id, if there is one. The last call of an invocation frees its slot. resp
+// may be nil if the invocation was abandoned.
 func (p *Program) finishLocked(id string, resp *workerResponse) {
 	c, isPending := p.pending[id]
 	if !isPending {
@@ -110,6 +111,7 @@ func (p *Program) finishLocked(id string, resp *workerResponse) {
 // giveResult passes resp to the handler that waits for c. After a cancellation, the verdict done still counts, and any
 // other is replaced by the reason for the cancellation.
 func (c pendingCall) giveResult(resp *workerResponse) {
+	// Only a program that answers every call shows whether an abandoned invocation still runs.
 	stillRuns := c.invocation.abandoned && c.invocation.queue.program.cfg.AnswersEveryCall
 	switch {
 	case c.invocation.cancelled == nil, resp.Verdict == string(done):

@@ -22,8 +22,8 @@ const (
 	// which systemd gives up on a service.
 	minProgramUptime = 3 * time.Second
 
-	// brokenCallInterval is how often a program with a dead part still gets a message. If nobody restarts it, it can so
-	// show that it works again.
+	// brokenCallInterval is how often a program with a dead part still gets a message. If nobody restarts the program,
+	// that lets it show that it works again.
 	brokenCallInterval = 30 * time.Second
 
 	hungCallReason    = "a handler has not ended after its timeout"
@@ -65,7 +65,7 @@ func (l *programLiveness) reason() string {
 // part. A result of zero or less lets it go. waitBefore also records and reports a dead part when it first finds one.
 func (l *programLiveness) waitBefore(c *call) time.Duration {
 	why, wasReported := l.findDeadPart(c)
-	if !wasReported {
+	if !wasReported { // a first suspicion must not be due to an outage
 		if why == "" {
 			return 0
 		}
@@ -126,8 +126,8 @@ func (l *programLiveness) record(c *call, resp *workerResponse) {
 	defer l.mu.Unlock()
 	if !l.failsLong && l.evidence.answers.lastFailed { // other verdicts may have come during the health check
 		l.failsLong = true
-		// Tell the program even if it stays live because it has a health check. It exits by itself only if it has no
-		// other work, such as a web server.
+		// Tell the program even if it has a health check, and so stays live (see reason). A program that only consumes
+		// then exits. One that also does other work, such as serving HTTP, goes on.
 		l.program.reportBroken(l.queue + ": " + longFailureReason)
 	}
 }
@@ -144,9 +144,9 @@ func (l *programLiveness) excuseIfOutage(ctx context.Context) bool {
 	return true
 }
 
-// watchHungCall counts the program as broken until the call ends. It does so even while the health check fails, because
-// the hung calls may have taken all connections, and so be the cause of that. A useless restart costs little, since a
-// new process makes no call until its check passes.
+// watchHungCall counts the program as broken until the call ends. A failing health check is no excuse here: the hung
+// calls may have taken all connections, and so be the reason why the check fails. A useless restart costs little, since
+// a new process makes no call until its check passes.
 func (l *programLiveness) watchHungCall(ended <-chan struct{}) {
 	l.addHungCalls(+1)
 	select {
@@ -159,7 +159,7 @@ func (l *programLiveness) watchHungCall(ended <-chan struct{}) {
 func (l *programLiveness) addHungCalls(change int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.hungCalls == 0 { // this is the first
+	if l.hungCalls == 0 { // a first call is about to count as hung
 		l.report()
 	}
 	l.hungCalls += change

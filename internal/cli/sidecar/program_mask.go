@@ -31,8 +31,8 @@ func (p *Program) mask(r *maskRequest) {
 	p.send(answer)
 }
 
-// AnswerMask serves a program that has started the sidecar only to mask one text, and so sends a maskRequest in place
-// of its settings. It does nothing for any other first line.
+// AnswerMask serves a program that has started the sidecar only to mask one text. Such a program sends a maskRequest as
+// its first line, in place of its settings. For any other first line, AnswerMask does nothing.
 func (p *Program) AnswerMask(firstLine []byte) (answered bool) {
 	in := parseProgramInput(firstLine)
 	if in.Mask == "" {

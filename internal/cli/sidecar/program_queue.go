@@ -28,7 +28,7 @@ type ProgramQueueConfig struct {
 	ReplyTo []string
 	Logger  *slog.Logger
 
-	// HealthCheck is the consumer's health check, or nil.
+	// HealthCheck is the check whose failure pauses the consumer, or nil.
 	HealthCheck Probe
 
 	// Stopping is closed once the consumer has been told to stop.
@@ -46,7 +46,7 @@ type ProgramQueue struct {
 	cfg      ProgramQueueConfig
 	name     []byte                 // cfg.Name as JSON
 	calls    *batching.Queue[*call] // collects the batches; nil without them
-	slots    chan struct{}          // a semaphore, with an entry for each running invocation
+	slots    chan struct{}          // a semaphore, with an entry for each running invocation of the program's handler
 	liveness *programLiveness
 	begun    begunRequests
 }
@@ -81,7 +81,8 @@ func (q *ProgramQueue) sendBatches() {
 			return
 		}
 		if calls[0].repeated && batching.MustGiveBack(calls[0].ctx) {
-			// Every call hangs, so the consumer wants the rest of a failed batch back, to return it to the broker.
+			// This message is from a failed batch, and would now run alone. But every call hangs at present, so the
+			// consumer returns it to the broker instead.
 			calls[0].result <- callResult{err: handlercall.ErrNotStarted}
 			continue
 		}
@@ -115,16 +116,17 @@ func (q *ProgramQueue) run(c *call) (*holdfast.Reply, error) {
 		case result.err != nil:
 			return nil, retry.outcome(result.err, 0)
 		}
+		// An empty result means that c should be sent again, unless the program has ended.
 		if _, ended := q.program.Unanswered(); ended != nil {
-			<-q.cfg.Stopping // a consumer that still runs would get the message straight back from the broker
+			<-q.cfg.Stopping // before the stop, the broker would deliver the message to us again at once
 			return nil, handlercall.ErrNotStarted
 		}
 	}
 	return nil, hold.outcome(errWorkerWaitEnded, 0)
 }
 
-// admit waits until c may be sent: while a part of the program is dead, or while the program still runs an earlier
-// delivery of the same message. If c cannot be sent, admit returns the handler's error.
+// admit waits until c may be sent. It waits while a part of the program is dead, such as its thread pool, and while the
+// program still runs an earlier delivery of the same message. If admit gives up, it returns the handler's error.
 func (q *ProgramQueue) admit(c *call) error {
 	for {
 		var earlier <-chan struct{}
@@ -150,8 +152,8 @@ func (q *ProgramQueue) admit(c *call) error {
 	}
 }
 
-// runInSlot takes a slot and runs the calls in one invocation. The consumer already limits its concurrency, so it has
-// to wait for a slot only if hung invocations have taken some.
+// runInSlot takes a slot and runs the calls in one invocation. The consumer already limits the concurrency, so a slot
+// is free unless hung invocations have taken some.
 func (q *ProgramQueue) runInSlot(calls []*call, timeout time.Duration) {
 	stopping := q.cfg.Stopping
 	if len(q.slots) < cap(q.slots) {
@@ -172,8 +174,9 @@ func (q *ProgramQueue) runInSlot(calls []*call, timeout time.Duration) {
 	}
 }
 
-// hasTimedOut reports whether the last attempt of m ended with a timeout. The messages of a batch that hangs cannot run
-// again alone in the same process. This lets the next process recognize them, and give each a batch of its own.
+// hasTimedOut reports whether the last attempt of m ended with a timeout. After a timeout, each message of a batch
+// should run again alone, but it cannot while that batch still hangs in the program. So the sidecar of the restarted
+// program recognizes such a message by its recorded error, and gives it a batch of its own.
 func hasTimedOut(m *holdfast.Message) bool {
 	lastError, _ := m.Headers[broker.HeaderError].(string)
 	return strings.Contains(lastError, errTimeout.Error())

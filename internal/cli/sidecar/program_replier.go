@@ -27,7 +27,7 @@ type Replier struct {
 }
 
 // defaultExchange makes a producer publish to RabbitMQ's nameless default exchange, where the routing key names the
-// queue. So all replies share one channel, while a producer for each caller's queue would open a channel for each.
+// queue. All replies then share one channel. A producer for each caller's queue would open many channels.
 type defaultExchange struct {
 	broker.Publisher
 	outlets broker.Outlets

@@ -27,7 +27,8 @@ const (
 	replyIfDone    replyTime = "done"    // after the verdict done
 	replyIfFailure replyTime = "failure" // after any other end; it must come first, and marks the message as a request
 
-	// replyIfRejected replaces the reply for a failure. If the request then fails, it is parked instead of discarded.
+	// replyIfRejected replaces the reply for a failure. If the request then fails, it is not discarded but parked,
+	// that is, kept for a person to look at.
 	replyIfRejected replyTime = "rejection"
 )
 
@@ -60,7 +61,7 @@ func (p *Program) reply(line *programInput) error {
 	if err := p.cfg.Replier.Check(); err != nil || line.When == replyNever {
 		return err
 	}
-	// RabbitMQ would also route the reply to the queues in these headers, which checkAddress has not seen.
+	// A reply has only one address, and these are RabbitMQ's headers for further recipients.
 	maps.DeleteFunc(line.Message.Headers, func(name, _ string) bool { return name == "CC" || name == "BCC" })
 	c, err := p.keepReply(line)
 	if err != nil || line.When != replyNow {
@@ -120,9 +121,9 @@ func (p *Program) takeReplies(c *call) lastReplies {
 	return c.replies
 }
 
-// answerCaller sends the last reply of a request whose call has ended with the result failure, which is nil for a
-// success. It returns the handler's error, which for a request is never a retry. For an event it returns failure
-// unchanged.
+// answerCaller sends the last reply of a request whose call has ended. failure is the call's error, or nil for a
+// success. answerCaller returns the handler's error, which for a request is never a retry. A message without a reply
+// for its failure is an event, and for that it returns failure unchanged.
 func (q *ProgramQueue) answerCaller(c *call, failure error) error {
 	if c.message.ReplyTo == "" {
 		return failure
@@ -140,7 +141,7 @@ func (q *ProgramQueue) answerCaller(c *call, failure error) error {
 			return nil
 		}
 		if callerStillWaits := q.sendLastReply(c, replies.ifDone); callerStillWaits {
-			q.sendLastReply(c, replies.ifFailure) // it gets an error at least
+			q.sendLastReply(c, replies.ifFailure) // an error is better than no reply
 		}
 		return nil
 	}
@@ -156,8 +157,9 @@ func (q *ProgramQueue) answerCaller(c *call, failure error) error {
 	return discard.outcome(failed, 0)
 }
 
-// sendLastReply sends a reply, and only logs a failure, because the request must not run again for that. It reports
-// whether the reply has certainly not arrived, although the caller's queue is neither gone nor full.
+// sendLastReply sends a reply. It only logs an error, because a lost reply is no reason to run the request again.
+// callerStillWaits is true if the reply has certainly not arrived, although the caller's queue is neither gone nor
+// full.
 func (q *ProgramQueue) sendLastReply(c *call, reply *workerPublication) (callerStillWaits bool) {
 	err := q.program.cfg.Replier.send(context.WithoutCancel(c.ctx), c.message, *reply)
 	if err == nil {

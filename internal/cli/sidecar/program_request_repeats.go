@@ -13,7 +13,7 @@ import (
 
 // A request that a [Program] answers must not run twice (see program_request.go), but RabbitMQ delivers it again after
 // a crash or a lost connection. If this process has answered the first delivery, the second counts as done. Any other
-// request that may have begun is parked, so that a person can decide whether to run it.
+// request that may have begun is parked: it goes to the queue for failed messages, where a person decides about it.
 
 // rememberedRequests is the least number of recent requests that a queue remembers. The redelivery of a forgotten one
 // is parked.
@@ -30,8 +30,8 @@ func mayHaveBegun(m *holdfast.Message) bool {
 	case isPositive(m.Headers[broker.HeaderCrashes]), isPositive(m.Headers["x-delivery-count"]):
 		return true
 	}
-	// Both counts are zero. That proves something only if somebody was counting: Holdfast does on a message that it has
-	// republished, and so does a quorum queue that sets x-acquired-count.
+	// Both counts are zero or missing. That clears the message only if somebody was counting. Holdfast counts on a
+	// message that it has republished, which has its version header. A quorum queue counts if it sets x-acquired-count.
 	isCounted := m.Headers[broker.HeaderVersion] != nil || m.Headers["x-acquired-count"] != nil
 	return !isCounted
 }
@@ -62,7 +62,7 @@ type begunRequests struct {
 
 func (b *begunRequests) add(m *holdfast.Message) *begunRequest {
 	request := &begunRequest{ended: make(chan struct{})}
-	if m.CorrelationID == "" { // without it, a redelivery cannot be told from a new request with the same content
+	if m.CorrelationID == "" { // a redelivery would look like a new request with the same content, so do not remember it
 		return request
 	}
 	key := keyOfRequest(m)

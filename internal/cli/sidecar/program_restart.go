@@ -1,11 +1,11 @@
 package sidecar
 
-// This file decides whether a handler's errors justify the restart of a [Program]. It asks for more evidence than the
-// replacement of a worker does, because a restart may take a web server down too. Nor can a budget limit restarts,
-// since the sidecar ends with its program, and forgets them.
+// This file decides whether a handler's errors justify the restart of a [Program]. That takes more evidence than the
+// replacement of a worker, for two reasons. The program may also be a web server, which a restart interrupts. And the
+// sidecar cannot count restarts to limit them, because it ends with its program.
 //
-// A short run of equal errors is not enough, because bad messages look the same. It takes a fact, which is an error
-// that only a new process cures, or else a very long run.
+// A short run of equal errors is not enough, because bad messages look the same. It takes an error that only a new
+// process cures, or else a very long run.
 
 import (
 	"regexp"
@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// restartWithoutFactAfter is how long everything must fail before a restart is tried without such a fact. It is
-	// shorter than the time for which failing messages are held before they are parked, two hours by default.
-	restartWithoutFactAfter = 30 * time.Minute
+	// restartIfFailingFor is how long such a run must last. While a service fails for all messages, the consumer keeps
+	// retrying them, for two hours by default. So the restart comes before the consumer gives up on them.
+	restartIfFailingFor = 30 * time.Minute
 
 	// maxTrackedErrors bounds restartEvidence.runs, which starts afresh when it is full.
 	maxTrackedErrors = 100
@@ -53,6 +53,7 @@ type restartEvidence struct {
 	startError string
 }
 
+// hasBrokenPoolFor reports whether a pool is broken, and enough messages have failed that c should not be sent.
 func (e *restartEvidence) hasBrokenPoolFor(c *call) bool {
 	return e.brokenPool && e.answers.mayBeBrokenFor(c)
 }
@@ -73,13 +74,13 @@ func (e *restartEvidence) add(c *call, resp *workerResponse, now time.Time) (ove
 	if e.answers.count == 1 {
 		e.startError = fingerprint
 	}
-	isNew := c.message.Attempt <= 1 && c.message.Lap == 0 && c.message.Try <= 1
+	isNew := c.message.Attempt <= 1 && c.message.Lap == 0 && c.message.Try <= 1 // the message's very first call
 	if !isNew || fingerprint == e.startError {
 		return false
 	}
 	run := e.runOf(fingerprint, now)
 	run.messages++
-	return run.messages >= maxFailuresInRow && now.Sub(run.began) >= restartWithoutFactAfter
+	return run.messages >= maxFailuresInRow && now.Sub(run.began) >= restartIfFailingFor
 }
 
 // endRun forgets the failures in a row, when a success or an outage shows that the process was not their cause.

@@ -36,7 +36,7 @@ type programSender struct {
 	answer    func(line any) // sends a line to the program
 
 	mu      sync.Mutex
-	latest  map[sendOrder]chan struct{} // each is closed when the next message may follow the sequence's last one
+	latest  map[sendOrder]chan struct{} // for the last message of each sequence; closed when another may follow it
 	closed  bool
 	running sync.WaitGroup // grows only under mu, before closed is set
 }
@@ -61,7 +61,7 @@ func (s *programSender) begin(line *programInput) {
 		err := s.sendAfter(ctx, previous, out, timeout)
 		s.report(line.Send, out, err)
 		if previous != nil {
-			<-previous // if this message has timed out while waiting, the next one must still not overtake the previous one
+			<-previous // even if this message has timed out, its successor must not overtake its predecessor
 		}
 	})
 }

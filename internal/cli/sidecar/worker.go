@@ -40,7 +40,7 @@ type WorkerConfig struct {
 	Batch     int
 	BatchWait time.Duration
 
-	// Timeout is how long a worker may take for a line, and StartTimeout how long to get ready.
+	// Timeout is how long a worker may take for a line, and StartTimeout how long it may take to get ready.
 	// The consumer's own timeout should be much longer, because a message also waits for its worker.
 	Timeout, StartTimeout time.Duration
 
@@ -57,9 +57,9 @@ type WorkerConfig struct {
 // the consumer pauses.
 //
 // A worker's death fails a message only if the worker had read that message, and had no other. Otherwise the message
-// goes to the next worker within the same call of Handle. So it spends no attempt because of another message in its
-// batch, or of a worker that was about to exit. Returning [holdfast.Suspect] for a whole batch would cost each innocent
-// message two attempts, and park it if the backoff schedule is short.
+// goes to the next worker within the same call of Handle. So a message spends no attempt on a neighbour in its batch,
+// or on a worker that was about to exit. Returning [holdfast.Suspect] for a whole batch would cost each innocent
+// message two attempts, which may be all that it has.
 type Workers struct {
 	cfg WorkerConfig
 	env []string // what the workers inherit from the sidecar
@@ -134,6 +134,7 @@ func (w *Workers) Handle(ctx context.Context, m *holdfast.Message) (*holdfast.Re
 			case result.err != nil:
 				return nil, retry.outcome(result.err, 0)
 			}
+			// After an outage or an empty result, the loop queues c again.
 		case <-down:
 		case <-outageWaitOver:
 		case <-ctx.Done():
@@ -151,7 +152,8 @@ func (w *Workers) queueFor(c *call) chan<- *call {
 }
 
 // waitEndedError returns the handler's error for a call whose context has ended without a verdict. The message is not
-// to blame, so it is held. If it has timed out because the workers start too slowly, the consumer also pauses.
+// to blame, so it is held: it comes back later, without spending an attempt. If it has timed out because the workers
+// start too slowly, the consumer also pauses.
 func (w *Workers) waitEndedError(ctx context.Context, c *call) error {
 	held := hold.outcome(errWorkerWaitEnded, 0)
 	if !c.repeated && errors.Is(cancelReason(ctx), errTimeout) && w.probeReady(ctx) != nil {

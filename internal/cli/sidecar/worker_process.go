@@ -18,8 +18,8 @@ const (
 	exitWait = 2 * time.Second
 
 	// outputWait is how long the output of a dead worker is read. It needs a limit, because a child that has left the
-	// worker's process group may keep the pipes open. It is less than the second for which a stopping consumer waits
-	// for its handlers.
+	// worker's process group may keep the pipes open. A stopping consumer waits one second for its cancelled handlers,
+	// so the limit is below that.
 	outputWait = 500 * time.Millisecond
 
 	// maxLogged is how much of a worker's output goes into one line of the log.
@@ -37,7 +37,7 @@ var (
 // process is one worker, from its start to its end. It reads the worker's output in goroutines of its own. Only one
 // goroutine may call awaitReady, roundTrip and stop.
 type process struct {
-	reportedOutage atomic.Bool // it has given the verdict outage, and so must be replaced
+	reportedOutage atomic.Bool // it has said that a dependency is down, and is replaced in order to reconnect
 
 	log  *slog.Logger
 	raw  io.Writer               // if set, the worker's output goes here and not to log
@@ -77,7 +77,7 @@ func startProcess(cfg WorkerConfig, env []string) (*process, error) {
 	cmd.Stdout = theirs[1]
 	cmd.Stderr = theirs[2]
 	killGroup(cmd)
-	if err == nil {
+	if err == nil { // all pipes were made
 		err = cmd.Start()
 	}
 	if err != nil {
@@ -101,7 +101,7 @@ func closeAll(files ...*os.File) {
 }
 
 // watch reads the worker's output until the worker has ended. Then it kills what remains of its process group, records
-// how it ended, and closes p.exited. p.kill ends the context alive.
+// how it ended, and closes p.exited. alive is the context that p.kill cancels.
 func (p *process) watch(alive context.Context, cmd *exec.Cmd, stdout, stderr *os.File) {
 	defer close(p.exited)
 	var readers sync.WaitGroup

@@ -23,6 +23,7 @@ func (p *process) roundTrip(calls []*call, batch bool, timeout time.Duration) (u
 	line := joinLine(p.registerCalls(calls), batch)
 	reason := errTimeout
 	if lower := handlercall.BatchTimeout(calls[0].ctx, timeout); batch && lower < timeout {
+		// The broker's own timeout leaves less time for a batch.
 		timeout = lower
 		reason = errLoweredTimeout
 	}
@@ -44,7 +45,7 @@ func (p *process) roundTrip(calls []*call, batch bool, timeout time.Duration) (u
 	if len(unanswered) == 0 {
 		return nil, true
 	}
-	unread, _ := io.Copy(io.Discard, p.stdinReadEnd)
+	unread, _ := io.Copy(io.Discard, p.stdinReadEnd) // what the dead worker has left in its stdin
 	return unanswered, unread < int64(written)
 }
 

@@ -33,8 +33,7 @@ type workerResponse struct {
 	Publications []workerPublication `json:"publish"`
 	HTTP         *httpFailure        `json:"http"`
 
-	// OwnError says that the handler of a cancelled call has raised Exception itself, which is then more than the
-	// cancellation.
+	// OwnError is set for a cancelled call if Exception is an error of the handler's own, and not just the cancellation.
 	OwnError bool `json:"own_error"`
 
 	parseErr error // why the line is invalid; if only a field has the wrong type, the other fields are still set
@@ -125,7 +124,7 @@ func (resp *workerResponse) verdict() verdict {
 }
 
 // calledBusyService reports whether the handler has failed because its own HTTP request got a 429 or 503. That turns
-// the verdict retry into busy.
+// the verdict retry into busy, so that the message comes back later without spending an attempt.
 func (resp *workerResponse) calledBusyService() bool {
 	return resp.HTTP != nil && resp.Verdict == string(retry) && verdictForStatus(resp.HTTP.Status) == busy
 }

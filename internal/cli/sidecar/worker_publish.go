@@ -63,7 +63,7 @@ func (out workerPublication) declared() (*holdfast.Declaration, error) {
 type producerKey struct{ exchange, queue, declaration string }
 
 // Publisher sends the messages that workers and programs publish. It is safe for concurrent use. With a nil Publisher,
-// the messages attached to a verdict are not sent, as the command holdfast try needs it.
+// as in the command holdfast try, the messages attached to a verdict are not sent.
 type Publisher struct {
 	// BinaryKeys says that the broker takes keys that are not text. Set it before the first message.
 	BinaryKeys bool
@@ -98,8 +98,8 @@ func (p *Publisher) publish(ctx context.Context, received *holdfast.Message, all
 	if !onKafka && slices.ContainsFunc(all, func(out workerPublication) bool { return out.BinaryKey }) {
 		return retry.outcome(typedError{errBinaryKey, "publish"}, 0)
 	}
-	// Some brokers drop a publication that a retry repeats. For that, the producer derives an id from the received
-	// message, which it finds in the context's memo. This is a new memo, because that of a batch has no message.
+	// Some brokers can drop a publication that a retry repeats, if it has the same deduplication id. The producer
+	// derives that id from the received message, which it finds in a Memo in the context.
 	memo := new(handlercall.Memo)
 	memo.Begin(received)
 	ctx = handlercall.WithMemo(ctx, memo)
@@ -111,6 +111,7 @@ func (p *Publisher) publish(ctx context.Context, received *holdfast.Message, all
 		cancel()
 		switch {
 		case errors.Is(err, broker.ErrUnreachable), errors.Is(err, broker.ErrUnknown), errors.Is(err, context.DeadlineExceeded):
+			// The broker does not answer, which is no fault of the message.
 			return outage.outcome(typedError{err, "publish"}, 0)
 		case err != nil:
 			return retry.outcome(typedError{err, "publish"}, 0)

@@ -17,12 +17,12 @@ const (
 	// maxFailuresInRow is how many different messages must fail in a row before a worker may be broken.
 	maxFailuresInRow = 3
 
-	// From its attempt number lateAttempt on, a message gets a new worker if the current one has just failed on
-	// another. Messages that failed together come back together. One of them could break the worker each time, until
-	// all are parked.
+	// Messages that failed together come back together. One of them could break the worker each time, until all have
+	// used up their attempts. So from its attempt number lateAttempt on, a message gets a new worker if the current
+	// worker has just failed on another message.
 	lateAttempt = 3
 
-	// Replacements that do not help may take replacementBurst in a row, and after that 1/replacementShare of the time.
+	// Useless replacements may at first take replacementBurst in all, and after that 1/replacementShare of the time.
 	replacementBurst = 2 * time.Second
 	replacementShare = 20
 
@@ -78,11 +78,11 @@ func (a *processAnswers) mayBeBrokenFor(c *call) bool {
 }
 
 // maySpoilProbe reports whether c needs a new worker because it is the brake's probe. The brake pauses the consumer
-// when most messages fail, and then tries single messages. A worker that an earlier failure has broken would fail them
-// all. The caller has checked that the last verdict was a failure.
+// when most messages fail, and then tries single messages, its probes. A worker that an earlier failure has broken
+// would fail them all. The caller has checked that the last verdict was a failure.
 //
-// Poison messages (the verdicts park and malformed) are the exception if the brake ignores them. A start for each would
-// delay the good messages behind them.
+// The brake may ignore poison messages (the verdicts park and malformed). If those were the worker's only failures, it
+// then stays, because a new start after each would delay the good messages behind them.
 func (a *processAnswers) maySpoilProbe(c *call) bool {
 	probe, isProbe := handlercall.BrakeProbeOf(c.ctx)
 	return isProbe && (a.failedBeyondPoison || !probe.IgnoresPoison)
@@ -128,12 +128,12 @@ func (slot *workerSlot) mustReplace(p *process, calls []*call) bool {
 	}
 	now := time.Now()
 	spoilsProbe := slices.ContainsFunc(calls, answers.maySpoilProbe)
-	isReplacement := slot.budget.lastCost > 0
+	isReplacement := slot.budget.lastCost > 0 // p has replaced a failing worker, and was not charged yet
 	if answers.curedRetry && isReplacement {
 		slot.budget.curedAt = now
 	}
 	hasLateAttempt := slices.ContainsFunc(calls, func(c *call) bool { return c.message.Attempt >= lateAttempt })
-	replace := spoilsProbe
+	replace := spoilsProbe // a probe needs no budget
 	if !spoilsProbe && slices.ContainsFunc(calls, answers.mayBeBrokenFor) {
 		lastHelped := answers.firstSucceeded || answers.curedRetry
 		affordable := slot.budget.chargeAndAllow(lastHelped, now)

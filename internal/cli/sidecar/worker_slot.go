@@ -12,9 +12,10 @@ import (
 // workerSlot is one position in the pool, in which one worker process runs after another. It has the state that passes
 // from each to the next.
 type workerSlot struct {
-	// unstable is set if a worker said that it was ready, and then failed before it had read a message. The next ones
-	// count as ready only after Workers.minUptime. Otherwise each start would end the pool's outage. Each new outage
-	// sends the waiting messages back to the broker, and a message is parked if that happens too often.
+	// unstable is set if a worker said that it was ready, and then failed before it had read a message. The next
+	// workers count as ready only after Workers.minUptime. Otherwise the consumer would resume at each start, and pause
+	// again. Each such pause can send the waiting messages back to the broker, and the consumer gives up on a message
+	// if that happens too often.
 	unstable bool
 
 	// carriedOver is a call that a worker read while it was exiting on purpose, and did not answer. The next worker of
@@ -87,7 +88,7 @@ func (w *Workers) run(ctx context.Context, slot *workerSlot) error {
 	case p.reportedOutage.Load():
 		p.log.Warn("holdfast: a worker has reported an outage; another takes its place once it is ready")
 		return nil
-	case errors.Is(p.err, context.Canceled): // see cancelReason
+	case errors.Is(p.err, context.Canceled): // the sidecar stops; a timeout would be errTimeout
 		p.log.Warn("holdfast: a busy worker was killed, because the grace period is over")
 		return nil
 	case !worked:
@@ -111,7 +112,8 @@ func (w *Workers) serve(ctx context.Context, p *process, slot *workerSlot) (work
 			return worked || time.Since(began) >= w.minUptime
 		}
 		if calls[0].repeated && batching.MustGiveBack(calls[0].ctx) {
-			// Every call hangs, so the consumer wants the rest of a failed batch back, to return it to the broker.
+			// This message is from a failed batch, and would now run alone. But every call hangs at present, so the
+			// consumer returns it to the broker instead.
 			calls[0].result <- callResult{err: handlercall.ErrNotStarted}
 			continue
 		}
@@ -137,16 +139,16 @@ func (w *Workers) serve(ctx context.Context, p *process, slot *workerSlot) (work
 	}
 }
 
-// noteUnanswered records that a worker has read c and given no verdict. It reports whether c is to blame.
+// noteUnanswered records that a worker has read c and given no verdict. It reports whether c is to blame, which a
+// message that shared its batch never is.
 func (c *call) noteUnanswered(sent time.Time, batchSize int) bool {
 	toBlame := batchSize == 1 && c.isToBlame(sent)
 	c.repeated = true
 	return toBlame
 }
 
-// isToBlame reports whether c should fail if the worker that got it at the time sent gives no verdict. It should not if
-// the worker was killed because the sidecar stops, or because c ran out of time after it had spent most of that waiting
-// for a free worker.
+// isToBlame reports whether c should fail because its worker has given no verdict. sent is when the worker got c. There
+// are two excuses: the sidecar stops, or c has timed out after spending most of its time waiting for a free worker.
 func (c *call) isToBlame(sent time.Time) bool {
 	if c.ctx.Err() == nil {
 		return true

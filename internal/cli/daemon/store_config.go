@@ -80,8 +80,11 @@ func (f *ConfigFlags) LoadWithFiles(r *cmdutil.Runtime, db cmdutil.StoreFlags, m
 	if mistakes != nil {
 		return nil, files, cmdutil.AsUsage(mistakes)
 	}
+
+	// The schema registries and the custom formats of failure headers apply to the whole process.
 	content.UseBrokerRegistries(config.Registries(primary.Config.URL))
-	return &app.StoreService{Config: config, Open: r.Open, OpenStore: r.OpenStore, Files: files, ForgetHeaders: dlqformat.Use(config.Headers)}, files, nil
+	forgetHeaders := dlqformat.Use(config.Headers)
+	return &app.StoreService{Config: config, Open: r.Open, OpenStore: r.OpenStore, Files: files, ForgetHeaders: forgetHeaders}, files, nil
 }
 
 // chooseDatabases sets c.Store, the failure store's database, from the flags, the file and the variables. In two cases,

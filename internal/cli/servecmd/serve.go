@@ -127,7 +127,8 @@ func (f *serveFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 
 // checkBrokerIsGiven fails unless a flag or a variable names a broker.
 func checkBrokerIsGiven(r *cmdutil.Runtime) error {
-	_, err := r.BrokerConfig(false)
+	const sharedParkedQueue = false // it makes no difference here
+	_, err := r.BrokerConfig(sharedParkedQueue)
 	return err
 }
 

@@ -38,7 +38,8 @@ func (f *monitorFlags) add(cmd *cobra.Command) {
 // one is named.
 func (f *monitorFlags) config(r *cmdutil.Runtime) (app.GatherConfig, error) {
 	cfg := f.baseConfig(r)
-	broker, noBrokerErr := r.BrokerConfig(false)
+	const sharedParkedQueue = false // serve has no flag --shared
+	broker, noBrokerErr := r.BrokerConfig(sharedParkedQueue)
 	var err error
 	if cfg.Management, cfg.VHost, err = f.management.Address(r, broker.URL); err != nil {
 		return cfg, err

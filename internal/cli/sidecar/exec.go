@@ -95,20 +95,20 @@ func (c *command) exitOutcome(ctx context.Context, err error, stderr string) err
 	var exit *exec.ExitError
 	switch {
 	case ctx.Err() != nil && err != nil:
-		return retry.outcome(withOutput(fmt.Errorf("the command was killed: %w", cancelReason(ctx)), stderr), 0)
+		return retry.outcome(withOutput(fmt.Errorf("the command was killed: %w", cancelReason(ctx)), stderr), noWait)
 	case err == nil, errors.Is(err, exec.ErrWaitDelay):
 		// The command succeeded, even if a child keeps its output open.
 		return nil
 	case !errors.As(err, &exit):
 		// The shell did not start, as when it is missing, or the system has run out of memory or processes.
-		return holdfast.Await(hold.outcome(err, 0), c.probe)
+		return holdfast.Await(hold.outcome(err, noWait), c.probe)
 	case !exit.Exited():
 		bySignal := typedError{fmt.Errorf("the command ended by a signal (%s)", exit.ProcessState), "signal"}
-		return retry.outcome(withOutput(bySignal, stderr), 0)
+		return retry.outcome(withOutput(bySignal, stderr), noWait)
 	}
 	code := exit.ExitCode()
 	withCode := typedError{fmt.Errorf("the command ended with exit code %d", code), fmt.Sprintf("exit %d", code)}
-	failed := verdictForExitCode(code).outcome(withOutput(withCode, stderr), 0)
+	failed := verdictForExitCode(code).outcome(withOutput(withCode, stderr), noWait)
 	if code == exitNotExecutable || code == exitNotFound {
 		return holdfast.Await(failed, c.probe)
 	}

@@ -90,7 +90,7 @@ func (e *endpoint) handle(ctx context.Context, m *holdfast.Message) (*holdfast.R
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, e.url, bytes.NewReader(m.Body))
 	if err != nil {
-		return nil, hold.outcome(withoutURL(err), 0)
+		return nil, hold.outcome(withoutURL(err), noWait)
 	}
 	setHeaders(req.Header, m)
 	for name, value := range traceOf(ctx) {

@@ -56,7 +56,7 @@ func (e *endpoint) outcomeOf(resp *http.Response) error {
 		var err error
 		if v, err = parseVerdict(verdictHeader); err != nil {
 			// Retry, even with a 2xx: the service may have meant a failure, and "done" would lose the message.
-			return retry.outcome(fmt.Errorf("the header Holdfast-Verdict: %w", err), 0)
+			return retry.outcome(fmt.Errorf("the header Holdfast-Verdict: %w", err), noWait)
 		}
 	} else if isGatewayStatus(resp.StatusCode) {
 		e.needsPing.Store(true)

@@ -114,7 +114,7 @@ func (q *ProgramQueue) run(c *call) (*holdfast.Reply, error) {
 		case errors.Is(result.err, handlercall.ErrNotStarted):
 			return nil, result.err
 		case result.err != nil:
-			return nil, retry.outcome(result.err, 0)
+			return nil, retry.outcome(result.err, noWait)
 		}
 		// An empty result means that c should be sent again, unless the program has ended.
 		if _, ended := q.program.Unanswered(); ended != nil {
@@ -122,7 +122,7 @@ func (q *ProgramQueue) run(c *call) (*holdfast.Reply, error) {
 			return nil, handlercall.ErrNotStarted
 		}
 	}
-	return nil, hold.outcome(errWorkerWaitEnded, 0)
+	return nil, hold.outcome(errWorkerWaitEnded, noWait)
 }
 
 // admit waits until c may be sent. It waits while a part of the program is dead, such as its thread pool, and while the
@@ -137,7 +137,7 @@ func (q *ProgramQueue) admit(c *call) error {
 		}
 		switch {
 		case hangs: // the earlier call may never end, so the message comes back later
-			return busy.outcome(errStillRunning, 0)
+			return busy.outcome(errStillRunning, noWait)
 		case earlier == nil && q.liveness.waitBefore(c) <= 0:
 			return nil
 		}
@@ -147,7 +147,7 @@ func (q *ProgramQueue) admit(c *call) error {
 		case <-q.cfg.Stopping:
 			return handlercall.ErrNotStarted
 		case <-c.ctx.Done():
-			return hold.outcome(errWorkerWaitEnded, 0)
+			return hold.outcome(errWorkerWaitEnded, noWait)
 		}
 	}
 }

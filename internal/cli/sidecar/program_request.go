@@ -131,7 +131,7 @@ func (q *ProgramQueue) answerCaller(c *call, failure error) error {
 	replies := q.program.takeReplies(c)
 	switch {
 	case replies.isRepeat:
-		return park.outcome(errMayHaveBegun, 0)
+		return park.outcome(errMayHaveBegun, noWait)
 	case replies.ifFailure == nil:
 		return failure
 	}
@@ -150,11 +150,11 @@ func (q *ProgramQueue) answerCaller(c *call, failure error) error {
 	}
 	q.sendLastReply(c, replies.ifFailure)
 	if replies.isRejected {
-		replies.begun.answered = false                      // a redelivery must be parked too, and not count as done
-		return park.outcome(errors.New(failure.Error()), 0) // only the text, because failure wraps another verdict
+		replies.begun.answered = false                           // a redelivery must be parked too, and not count as done
+		return park.outcome(errors.New(failure.Error()), noWait) // only the text, because failure wraps another verdict
 	}
 	failed := &RequestError{Name: replies.name, Text: errortext.CredentialsOf(c.message.Headers).Mask(failure.Error())}
-	return discard.outcome(failed, 0)
+	return discard.outcome(failed, noWait)
 }
 
 // sendLastReply sends a reply. It only logs an error, because a lost reply is no reason to run the request again.

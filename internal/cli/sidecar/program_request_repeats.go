@@ -100,5 +100,5 @@ func (r *begunRequest) awaitOutcome(cancelled <-chan struct{}) error {
 		}
 	case <-cancelled:
 	}
-	return park.outcome(errMayHaveBegun, 0)
+	return park.outcome(errMayHaveBegun, noWait)
 }

@@ -32,8 +32,11 @@ const (
 	suspect   verdict = "suspect"   // retry, and the message may have crashed the service
 )
 
+// noWait is the wait of a verdict for which the service has asked for no delay.
+const noWait time.Duration = 0
+
 // outcome wraps err, so that the consumer carries out v when a handler returns the result. For busy and retry, wait is
-// the least delay before the next call, or 0 if the service has asked for none.
+// the least delay before the next call.
 func (v verdict) outcome(err error, wait time.Duration) error {
 	switch {
 	case v == done:

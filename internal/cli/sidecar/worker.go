@@ -114,7 +114,7 @@ func (w *Workers) Handle(ctx context.Context, m *holdfast.Message) (*holdfast.Re
 		if err != nil {
 			left := w.remainingOutageWait(c)
 			if left <= 0 {
-				return nil, holdfast.Await(hold.outcome(err, 0), w.probe)
+				return nil, holdfast.Await(hold.outcome(err, noWait), w.probe)
 			}
 			down = nil // it is closed, and would end the wait at once
 			outageWaitOver = time.After(left)
@@ -132,7 +132,7 @@ func (w *Workers) Handle(ctx context.Context, m *holdfast.Message) (*holdfast.Re
 			case errors.Is(result.err, handlercall.ErrNotStarted):
 				return nil, result.err
 			case result.err != nil:
-				return nil, retry.outcome(result.err, 0)
+				return nil, retry.outcome(result.err, noWait)
 			}
 			// After an outage or an empty result, the loop queues c again.
 		case <-down:
@@ -155,7 +155,7 @@ func (w *Workers) queueFor(c *call) chan<- *call {
 // to blame, so it is held: it comes back later, without spending an attempt. If it has timed out because the workers
 // start too slowly, the consumer also pauses.
 func (w *Workers) waitEndedError(ctx context.Context, c *call) error {
-	held := hold.outcome(errWorkerWaitEnded, 0)
+	held := hold.outcome(errWorkerWaitEnded, noWait)
 	if !c.repeated && errors.Is(cancelReason(ctx), errTimeout) && w.probeReady(ctx) != nil {
 		return holdfast.Await(held, w.probeReady) // the next message would wait in vain, too
 	}

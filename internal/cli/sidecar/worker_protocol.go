@@ -157,7 +157,7 @@ func (resp *workerResponse) result(m *holdfast.Message, sendsReplies bool) (*hol
 	err = cmp.Or(resp.parseErr, err)
 	switch {
 	case err != nil:
-		return nil, retry.outcome(fmt.Errorf("the worker's answer is wrong (see docs/consume/workers.md): %w", err), 0)
+		return nil, retry.outcome(fmt.Errorf("the worker's answer is wrong (see docs/consume/workers.md): %w", err), noWait)
 	case resp.calledBusyService():
 		wait, hasRetryAfter := retryAfter(resp.HTTP.RetryAfter, time.Now())
 		if hasRetryAfter {

@@ -96,7 +96,7 @@ func (p *Publisher) publish(ctx context.Context, received *holdfast.Message, all
 	}
 	onKafka := dlqformat.IsKafkaRecord(received.Headers)
 	if !onKafka && slices.ContainsFunc(all, func(out workerPublication) bool { return out.BinaryKey }) {
-		return retry.outcome(typedError{errBinaryKey, "publish"}, 0)
+		return retry.outcome(typedError{errBinaryKey, "publish"}, noWait)
 	}
 	// Some brokers can drop a publication that a retry repeats, if it has the same deduplication id. The producer
 	// derives that id from the received message, which it finds in a Memo in the context.
@@ -112,9 +112,9 @@ func (p *Publisher) publish(ctx context.Context, received *holdfast.Message, all
 		switch {
 		case errors.Is(err, broker.ErrUnreachable), errors.Is(err, broker.ErrUnknown), errors.Is(err, context.DeadlineExceeded):
 			// The broker does not answer, which is no fault of the message.
-			return outage.outcome(typedError{err, "publish"}, 0)
+			return outage.outcome(typedError{err, "publish"}, noWait)
 		case err != nil:
-			return retry.outcome(typedError{err, "publish"}, 0)
+			return retry.outcome(typedError{err, "publish"}, noWait)
 		}
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
 func (f *fake) parkTenants() {
@@ -60,5 +61,26 @@ func TestUnchecked_messages_are_counted_and_stay_in_the_store(t *testing.T) {
 		o.runLine("discard --why test --yes"+selects, 0, uncheckedWarning[0], comparedTenant)
 		o.runLine("discard --why test --yes"+selects, 1, uncheckedWarning...)
 		o.runLine("messages", 0, "3 of 3 messages")
+	})
+}
+
+// The dead letters of mail are only counted on the broker, so the list has failures but no group.
+func TestUnchecked_messages_are_reported_if_no_failure_has_a_group(t *testing.T) {
+	inBothForms(t, func(t *testing.T, o *storeFixture) {
+		o.parkTenants()
+		o.drainOnce("orders.parked")
+		o.must(o.store.CatchUp(t.Context()))
+		mail := incident.Queue{Source: incident.Source{Broker: "main", Queue: "mail"}}
+		listing := incident.Listing{
+			Broker: "main", Complete: true, Untaken: []incident.FailureQueue{{Queue: "mail.dlq", Source: "mail", Messages: 5}},
+			Sources: map[string][]string{"mail.dlq": {"mail"}},
+		}
+		o.must(o.store.SourceQueues().Record(t.Context(), incident.Survey{Queues: []incident.Queue{mail}, Listings: []incident.Listing{listing}}))
+		for filter, answer := range map[string]string{"queue:mail OR body.tenant=east": "Matching: at least 5", "body.tenant=east": "Nothing matches"} {
+			r := o.runLine("groups "+filter, 0, answer)
+			if n := strings.Count(r.errOut, uncheckedWarning[0]); n != 1 {
+				t.Errorf("groups %s warns %d times: %s", filter, n, r.errOut)
+			}
+		}
 	})
 }

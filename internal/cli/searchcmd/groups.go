@@ -80,7 +80,7 @@ func (o overview) show(ctx context.Context, limit int) error {
 	// The warnings come after the list.
 	defer o.warnOfQueueIncidents()
 	defer o.WarnIfIncomplete()
-	if o.JSON() || list.Total > 0 { // in the default case below, listMessages gives this warning
+	if o.JSON() || list.Total > 0 || list.Failed > 0 { // in the default case below, listMessages gives this warning
 		defer storesession.WarnUnchecked(o.Runtime, list.Stored.Unchecked)
 	}
 	switch {

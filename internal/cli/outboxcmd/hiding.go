@@ -18,7 +18,7 @@ import (
 const notOnlyBody = false
 
 // maskFunc returns the function that masks a message for the command's output. Scripts need whole messages, so with
-// --body or in JSON it masks only what HOLDFAST_CONFIG asks for.
+// --body or in JSON it leaves credentials in, and masks only secret messages and what HOLDFAST_CONFIG hides.
 func maskFunc(r *cmdutil.Runtime, onlyBody bool) func(*broker.Stored) *broker.Stored {
 	if onlyBody || r.JSON() {
 		return r.Hiding().ForJSON

@@ -129,8 +129,8 @@ func (f *inboxPruneFlags) pruneEach(ctx context.Context, s store.Inbox, retentio
 	return removed, nil
 }
 
-// withOtherStoreAdvice adds advice to the error which says that some failure store empties a parked queue, but that no
-// server is filling the store that was opened.
+// withOtherStoreAdvice extends one error of OldestParked: the broker says that a failure store takes a parked queue's
+// messages, but they do not arrive in the store that the command has opened. holdfast serve may use another database.
 func withOtherStoreAdvice(err error) error {
 	if cmdutil.IsAny(err, failures.ErrConflict) {
 		return fmt.Errorf("%w. If it uses another one, name that as store.url in the file of HOLDFAST_CONFIG", err)

@@ -13,8 +13,8 @@ import (
 )
 
 // A row of the outbox fails if the relay cannot publish it. holdfast outbox rearm makes such rows pending again.
-// holdfast outbox release skips them, so that the rows which wait behind them are published. Both list the rows, ask,
-// and then change exactly the listed ones.
+// holdfast outbox release skips them, so that the rows which wait behind them are published. Both select the rows, ask,
+// and then change exactly the selected ones.
 
 // rearmFlags are the flags of rearm and of release.
 type rearmFlags struct {
@@ -103,7 +103,7 @@ func (f *rearmFlags) release(ctx context.Context, r *cmdutil.Runtime, s store.Ou
 		return err
 	}
 	unchanged := len(rows) - n
-	missingIDs := len(filter.IDs) - len(rows)
+	missingIDs := len(filter.IDs) - len(rows) // may be negative if no ids were given, which counts as none
 	text := fmt.Sprintf("released %s%s", textfmt.Count(n, "row"), movedMeanwhileSuffix(unchanged))
 	return r.PrintResult(rowsResult{"result", "released", n, unchanged}, text, unchanged, missingIDs)
 }

@@ -67,7 +67,7 @@ type relayLine struct {
 	Type         string         `json:"type"` // always "relay"
 	ID           string         `json:"id"`
 	Name         string         `json:"name"`
-	Lanes        int            `json:"lanes"` // how many it has leased
+	Lanes        int            `json:"lanes"` // how many partitions of the outbox it has leased
 	LeaseSeconds float64        `json:"lease_seconds"`
 	SeenAt       time.Time      `json:"seen_at"`
 	Closed       []store.Closed `json:"closed,omitempty"` // the destinations to which it cannot publish now

@@ -164,7 +164,7 @@ func waitIdle(ctx context.Context, relay *outbox.Relay, idleFor time.Duration) {
 		case s.Books.Claimed != claimed, s.State.Symptom() != "": // it has taken rows, or cannot work
 			claimed = s.Books.Claimed
 			idleSince = time.Time{}
-		case s.State != outbox.RelayIdle: // a claim is under way, and may find nothing: leave the clock as it is
+		case s.State != outbox.RelayIdle: // it may only be making an empty claim, so leave the clock as it is
 		case idleSince.IsZero():
 			idleSince = time.Now()
 		case time.Since(idleSince) >= idleFor:

@@ -119,7 +119,7 @@ func (f *asideReplayFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.
 
 		// Print the result also after an error, because some messages may have moved.
 		text := fmt.Sprintf("gave back %d of %s; replay id %s", done.Moved, textfmt.Count(done.Total, "message"), id)
-		notMoved := done.Gone + done.Failed
+		notMoved := done.Gone + done.Failed // somebody else has taken them, or no copy has arrived
 		missingIDs := len(filter.IDs) - done.Total
 		resultErr := r.PrintResult(asideResult{"result", f.verb, id, done}, text, notMoved, missingIDs)
 		return cmp.Or(err, resultErr)
@@ -128,8 +128,8 @@ func (f *asideReplayFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.
 
 // newChecker returns the checker that tests the target queues and each message for risks, such as a full queue.
 func (f *asideReplayFlags) newChecker(r *cmdutil.Runtime, b app.Broker) (*moves.Checker, error) {
-	// Ours says that the target's service uses Holdfast. That is known of the queue whose consumer set the message
-	// aside.
+	// Ours says that the target queue's service uses Holdfast. The service that set a message aside does, but one behind
+	// --to-queue may not.
 	config := moves.Config{Move: queues.Move{Kind: queues.Replay, Ours: f.toQueue == ""}, Redirected: f.toQueue != "", DryRun: f.dryRun}
 	return r.NewCopyChecker(b, &f.management, config, f.acceptRisks)
 }
@@ -175,7 +175,7 @@ func (f *asideReplayFlags) confirm(ctx context.Context, r *cmdutil.Runtime, chec
 	counts := map[string]int{}
 	for _, a := range rows {
 		counts[cmp.Or(f.toQueue, a.Queue)]++
-		checker.AddOrigin(ctx, f.toQueue, a.Queue)
+		checker.AddOrigin(ctx, f.toQueue, a.Queue) // to notice that --to-queue would mix several queues' messages
 	}
 	for _, queue := range slices.Sorted(maps.Keys(counts)) {
 		if err := checker.Expect(ctx, queue, counts[queue]); err != nil {

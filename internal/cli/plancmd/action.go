@@ -80,15 +80,15 @@ func Run(ctx context.Context, session *storesession.Session, a Action) (err erro
 	return errors.Join(err, restErr)
 }
 
-// leavesOutMatches reports whether p lacks messages that it should have taken: refused ones, those in another open
-// plan, or held ones that it has missed.
+// leavesOutMatches reports whether p lacks messages that it should have taken: refused ones, those in another open plan
+// (Taken), or held ones that could not be read.
 func leavesOutMatches(p *failures.Plan) bool {
 	return len(p.Refused) > 0 || len(p.Taken) > 0 || p.Held.Missed()
 }
 
-// restrictOptions allows two options of a replay only where they can work. Held messages are on the broker, so a
-// holdfast serve must have offered to send them. A "wrapper" is a dead letter that looks like an error report around
-// the real message, so a person must see the preview and be asked.
+// restrictOptions settles two options of a replay. It takes held messages, which are on the broker, only if a holdfast
+// serve has offered to send them; otherwise it calls NameHeld. It takes "wrappers", dead letters that look like an
+// error report around the real message, only if a person will see the preview and be asked.
 func (a *Action) restrictOptions(session *storesession.Session) {
 	a.IncludeHeld = a.IncludeHeld && session.Snapshot.ReplaysHeld
 	a.AcceptWrappers = a.Kind == failures.Replay && session.StdinTerminal && !session.Yes
@@ -100,7 +100,7 @@ func (a *Action) restrictOptions(session *storesession.Session) {
 // checkAction refuses, before a plan is made, an action that could not be started.
 func checkAction(session *storesession.Session, a *Action) error {
 	exportsFirst := a.BeforeStart != nil
-	if exportsFirst { // a console's export lacks the hidden values, so it is no safe copy
+	if exportsFirst { // a console does not offer that; its exports lack hidden values
 		if _, err := session.Database("export --remove", "Export the messages, and then discard them"); err != nil {
 			return err
 		}

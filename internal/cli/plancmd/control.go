@@ -57,8 +57,8 @@ func (c *planCommands) start() *cobra.Command {
 }
 
 // confirmationAcceptsOverflow reports whether the person, by confirming the start, has also accepted that the replay
-// may overflow a queue's length limit. Call it after Confirm. That lets a script pass without a question, so a script
-// accepts nothing unless it has given --yes.
+// may overflow a queue's length limit. Call it after Confirm has succeeded. Confirm asks a script no question, so a
+// script accepts the risk only with --yes.
 func (v *View) confirmationAcceptsOverflow() bool {
 	hasConfirmed := v.Yes || v.StdinTerminal
 	return queues.YesAcceptsOverflow(v.Plan.Risks(&v.Snapshot.Status)) && hasConfirmed
@@ -124,7 +124,7 @@ func (c *planCommands) undo() *cobra.Command {
 		if err := v.Report(ctx, noWait); err != nil {
 			return err
 		}
-		// A message that still counts as discarded was no longer there to bring back.
+		// Fates counts the plan's messages by state. Those that are still discarded were no longer in the store.
 		if gone := v.Plan.Fates[failures.Discarded]; gone > 0 {
 			return cmdutil.Incomplete(fmt.Sprintf("retention has already removed %s: %s", textfmt.Amount(gone, "message"), v.Command("audit --actor holdfast", "")))
 		}
@@ -145,7 +145,7 @@ func (c *planCommands) deployed() *cobra.Command {
 // announceRelease tells the plans that wait for a new release that the consumer of queue now runs one, which may start
 // them. With --broker, it tells only the plans of that broker.
 func announceRelease(ctx context.Context, session *storesession.Session, queue, release string) error {
-	scope, err := session.Scope.Limit("")
+	scope, err := session.Scope.Limit("") // a filter that has at most conditions on the broker
 	if err != nil {
 		return err
 	}

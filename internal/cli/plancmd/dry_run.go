@@ -105,6 +105,7 @@ func groupTitles(ctx context.Context, session *storesession.Session, result *fai
 // console has its own connections, but a database has none. So this opens the command's broker, if the store takes
 // messages from it.
 func askForDryRun(ctx context.Context, session *storesession.Session, r failures.Request, management *cmdutil.ManagementFlags) (result failures.DryRun, err error) {
+	// The URL shows that a drained queue is on the command's broker, or else a marker that serve has left there.
 	isOnCommandsBroker := func(p failures.Place) bool {
 		return session.Scope.Match(p) == queues.SameBroker || p.Broker == session.Scope.Marked
 	}
@@ -121,7 +122,7 @@ func askForDryRun(ctx context.Context, session *storesession.Session, r failures
 		result, err = session.Plans.DryRun(ctx, r, opened)
 		return nil
 	})
-	if openErr != nil {
+	if openErr != nil { // go on without the broker's checks
 		session.Warnf("%v", openErr)
 		return session.Plans.DryRun(ctx, r)
 	}

@@ -16,6 +16,8 @@ func writePlansCSV(ctx context.Context, session *storesession.Session, limit int
 	})
 }
 
+// writeItemsCSV lists the messages of a plan, each with what has become of it. troubled keeps only those that were
+// refused, have failed or were in doubt.
 func writeItemsCSV(ctx context.Context, v *View, troubled bool, limit int) error {
 	return v.WriteCSV(limit, func(w *csvlist.Writer) error {
 		return csvlist.Items(w, func(at failures.Paging) (failures.Page[failures.Item], error) {

@@ -89,13 +89,14 @@ func (v *View) suggestAnotherReplay(items []failures.Item) {
 			numbers = append(numbers, item.Again)
 		}
 	}
-	// If the plan has an edit that can be changed, holdfast plan edit sends them again.
+	// If the plan has an edit that can be changed, the way to send them again is holdfast plan edit instead.
 	if len(numbers) > 0 && v.Plan.Stage.Final() && !v.Plan.CanChangeEdit() {
 		v.Suggest("after a fix", v.ReplayCommand(storebackend.NumberFilter(numbers...), "--dry-run"))
 	}
 }
 
-// ItemText says what has become of a message in a plan. If another plan has changed its state, it names that plan.
+// ItemText says what has become of a message in a plan, such as "failed again, now message 57". If another plan has
+// changed the message's state, it names that plan.
 func ItemText(item failures.Item) string {
 	text := storesession.DisplayName(item.State)
 	if item.ChangedBy == item.Plan {

@@ -69,7 +69,7 @@ func (f *newPlanFlags) parseArgs(args []string) error {
 	if f.discard {
 		request.Kind = failures.Discard
 	}
-	f.edit = f.edit || len(f.changes.Args()) > 0
+	f.edit = f.edit || len(f.changes.Args()) > 0 // flags such as --set imply --edit
 	switch {
 	case len(request.Filter.Parts()) == 0 && !f.all:
 		return cmdutil.Usagef("which messages? Give a filter, such as group:5b0c, or --all")
@@ -89,7 +89,7 @@ func (f *newPlanFlags) run(ctx context.Context, session *storesession.Session) (
 		}
 	}
 	f.request.IncludeHeld = !f.discard // a replay also takes the messages that are held on the broker
-	// A dead letter that looks like an error report around the real message is sent only if a person sees the preview.
+	// A wrapper is a dead letter that looks like an error report around the real message. A person must see its preview.
 	f.request.AcceptWrappers = !f.discard && session.StdinTerminal && !session.Yes
 	v, err := MakePlan(ctx, session, f.request, f.why)
 	if err != nil {

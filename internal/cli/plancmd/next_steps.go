@@ -41,7 +41,7 @@ func (v *View) advise() {
 	if hasTroubledMessages(plan) {
 		v.Suggest("the troubles", v.subcommand("show", "--troubled"))
 	}
-	// A discard can be undone until retention removes its messages.
+	// A discard can be undone until retention removes its messages. Fates counts the plan's messages by state.
 	retention := cmp.Or(plan.KeepClosed, v.Snapshot.Policy.KeepClosed)
 	if plan.Fates[failures.Discarded] > 0 && v.Snapshot.At.Sub(plan.ChangedAt) < retention {
 		v.Suggest("undo ("+textfmt.Age(retention)+")", v.subcommand("undo"))

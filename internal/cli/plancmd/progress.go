@@ -56,7 +56,7 @@ func progressText(p *failures.Plan) string {
 	var parts []string
 	for _, s := range failures.States() {
 		name := cmp.Or(planStateNames[s], storesession.DisplayName(s))
-		// In a quiet plan, the messages without a report were consumed, and have not failed again in time.
+		// Quiet says that the copies without a report have left their queue, and have had time to fail, but did not.
 		hasNoReport := s == failures.Sent || s == failures.NoNews
 		if p.Quiet && hasNoReport {
 			name = "taken without a new failure"

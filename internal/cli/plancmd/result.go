@@ -19,9 +19,10 @@ import (
 // a store. It is nil if all have succeeded.
 func (v *View) resultError(ctx context.Context) error {
 	plan := &v.Plan
-	// ends counts the replayed messages by outcome. plan.Fates counts them by their state in the store.
+	// ends counts the replayed messages by outcome, and plan.Fates by their state in the store. The outcome is unknown
+	// if the consumer has not reported one, or still retries the message.
 	ends := map[triage.End]int{triage.EndUnknown: int(plan.Awaited() + plan.Fates[failures.NoNews])}
-	if plan.Quiet { // the copies without a report were consumed, and have not failed again in time
+	if plan.Quiet { // those without a report were consumed and have not failed since, so they count as successes
 		ends[triage.EndUnknown] = int(plan.Fates[failures.Retrying])
 	}
 	failedOtherwise, err := v.countOtherFailures(ctx)
@@ -36,7 +37,7 @@ func (v *View) resultError(ctx context.Context) error {
 		}
 	}
 	ends[triage.EndOther] = failedOtherwise
-	ends[triage.EndSame] = failed - failedOtherwise
+	ends[triage.EndSame] = failed - failedOtherwise // with the same error as the first time
 	if v.outlastsWait() && plan.Stage.Active() {
 		// A plan that still runs has no result yet, so at least one message counts as unknown.
 		ends[triage.EndUnknown] = max(ends[triage.EndUnknown]+int(plan.ToGo()), 1)
@@ -83,7 +84,7 @@ func (v *View) countOtherFailures(ctx context.Context) (n int, err error) {
 		if err != nil {
 			return 0, err
 		}
-		numbers := []int64{0} // no message has this number, but without any, the filter would select all
+		numbers := []int64{0} // matches no message; a filter without any number would select all
 		newErrors := map[int64]string{}
 		for _, item := range items.Items {
 			isResultOfThisPlan := item.ChangedBy == item.Plan

@@ -90,7 +90,7 @@ func printFirstBody(session *storesession.Session, out *render.Details, first fa
 	if first.Text == "" {
 		return
 	}
-	// MaskedByConsole keeps the store's policy from being applied a second time.
+	// MaskedByConsole flags a message to which the store's policy has been applied, so that Hiding skips that policy.
 	m := &broker.Stored{Message: &broker.Message{Body: []byte(first.Text)}, Native: map[string]string{cmdutil.MaskedByConsole: "true"}}
 	body := session.Hiding().Stored(m).Message.Body
 	oneLine := strings.Join(strings.Fields(string(body)), " ")

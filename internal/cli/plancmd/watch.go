@@ -25,8 +25,8 @@ const (
 	maxWaitForServe = 3 * time.Second
 )
 
-// Report shows the plan, and suggests what to do next. If wait is not 0, it first follows the plan, and returns an
-// error with an exit code unless all its messages have succeeded.
+// Report shows the plan, and suggests what to do next. If wait is not 0, it first follows the plan, and in the end
+// returns [View.resultError], which gives the command its exit code.
 func (v *View) Report(ctx context.Context, wait time.Duration) error {
 	err := v.refresh(ctx)
 	if err == nil && wait > 0 && v.inProgress() {
@@ -103,9 +103,10 @@ func (v *View) inProgress() bool {
 		hasFailuresToRetry := plan.Failed() > plan.GaveUp
 		return plan.ToGo()+plan.Awaited() > 0 || hasFailuresToRetry
 	}
-	// All is sent, and consumers may still report. Quiet means that the rest were consumed without a new failure.
+	// All is sent, and consumers may still report. Quiet ends that wait: the messages without a report were consumed,
+	// and have not failed again.
 	awaitsResults := plan.Stage == failures.Finished && plan.Awaited() > 0 && !plan.Quiet
-	// Some messages were in flight when the plan was interrupted, and serve will record their outcome.
+	// Some messages were in flight when the plan was paused, stopped or cancelled, and serve will record their outcome.
 	awaitsConfirms := plan.Unconfirmed > 0 && v.Snapshot.Served
 	return plan.Stage.Active() || awaitsResults || awaitsConfirms
 }
@@ -135,7 +136,8 @@ func (v *View) watch(ctx context.Context, maxIdle time.Duration) error {
 			counts = text
 			progressedAt = time.Now()
 		}
-		// The results of the last messages can take as long as those of a trial, so the default must outlast that.
+		// After the last message is sent, the plan waits for failures as long as a trial does (Silence). The default of
+		// --wait must not end before that.
 		if maxIdle == cmdutil.DefaultWait && v.Plan.Stage == failures.Finished {
 			maxIdle = max(maxIdle, v.Plan.Silence()+time.Minute)
 		}

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 )
 
-// listWithColumns prints a table of messages. Its extra columns are the fields in names, such as body.customer.id, or
-// else the fields that differ between the messages.
+// listWithColumns prints messages as a table, or as JSON lines. The table's extra columns are the fields in names, such
+// as body.customer.id, or else the fields that differ between the messages.
 func listWithColumns(ctx context.Context, session *storesession.Session, messages []failures.Summary, showStates bool, names []string) error {
 	fields, err := session.Messages.Fields(ctx, messages)
 	if err != nil {

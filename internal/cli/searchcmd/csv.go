@@ -10,9 +10,10 @@ import (
 
 // WriteMessagesCSV prints the messages that match, with the chosen fields or else those that differ.
 func WriteMessagesCSV(ctx context.Context, session *storesession.Session, f failures.Filter, chosen []string, limit int) error {
-	if _, err := f.States(); err != nil { // check f now, so that an error quotes it as it was typed
+	if _, err := f.States(); err != nil { // this parses f, so that an error quotes it as it was typed
 		return err
 	}
+	// Pinned keeps out the messages that arrive while the pages are read.
 	list := csvlist.Messages{Search: session.Messages.Search, Fields: session.Messages.Fields, Filter: f.Pinned(session.Snapshot.At, session.Snapshot.Newest), Columns: chosen}
 	return session.WriteCSV(limit, func(w *csvlist.Writer) error {
 		csvlist.AddStore(w, &session.Snapshot.Status)

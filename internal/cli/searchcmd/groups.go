@@ -91,10 +91,10 @@ func (o overview) show(ctx context.Context, limit int) error {
 		o.PrintTitle(o.headline(list))
 		o.printGroups(ctx, list)
 		o.printQueues(list)
-	case list.Failed > 0: // the brokers count failed messages, but their errors were not read
+	case list.Failed > 0: // some are in no group, such as dead letters that were only counted on the broker
 		o.PrintTitle(o.countText(list) + ".")
 	default:
-		// The empty list of messages explains why nothing matches. Do not repeat the notes that it prints.
+		// listMessages explains why nothing matches. It also prints the notes about Kafka topics, so drop them here.
 		err = listMessages(ctx, o.Session, o.filter, storesession.PageFlags{Paging: failures.Paging{Size: render.ShortList}})
 		printed := missedTopicNotes(o.Session, o.filter)
 		list.Unstored.Notes = slices.DeleteFunc(list.Unstored.Notes, func(note string) bool { return slices.Contains(printed, note) })
@@ -109,7 +109,7 @@ func (o overview) show(ctx context.Context, limit int) error {
 	o.Notef("")
 	first := list.Groups[0]
 	if first.IsOnlyHeld() { // the store has none of its messages, so groups show has nothing to add
-		if !incident.IsSecretTitle(first.Title) { // no replay sends messages with secrets
+		if !incident.IsSecretTitle(first.Title) { // a replay refuses messages that are marked as secret
 			const malformed = false
 			f := withConsumerGroupsOf(o.filter, first.Group).Without("group").And("group", first.ID)
 			suggestReplay(o.Session, "replay them", f, malformed)

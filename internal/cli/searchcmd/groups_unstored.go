@@ -69,7 +69,8 @@ func (l FailedGroups) heldByQueue() map[string]int64 {
 	return counts
 }
 
-// PrintNotes says which failed messages are in no group.
+// PrintNotes says which failed messages are in no group, such as dead letters that were counted on the broker but not
+// read.
 func (l FailedGroups) PrintNotes(session *storesession.Session) {
 	notes := l.Unstored.Notes
 	for _, note := range notes[:min(len(notes), render.ShortList)] {

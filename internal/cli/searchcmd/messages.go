@@ -75,7 +75,7 @@ type searchLine struct {
 // listMessages prints one page of the stored messages that match, and then says what the search has not covered. chosen
 // names the fields to show as columns.
 func listMessages(ctx context.Context, session *storesession.Session, f failures.Filter, page storesession.PageFlags, chosen ...string) error {
-	if _, err := f.States(); err != nil { // check f now, so that an error quotes it as it was typed
+	if _, err := f.States(); err != nil { // this parses f, so that an error quotes it as it was typed
 		return err
 	}
 	// The suggested commands and the next page must select the same messages later, when more have arrived.
@@ -138,7 +138,7 @@ func listMessages(ctx context.Context, session *storesession.Session, f failures
 // part, although holdfast groups show opens the whole group.
 func reportJoinedGroups(ctx context.Context, session *storesession.Session, f failures.Filter) {
 	for _, id := range f.Values("group") {
-		g, err := session.Groups.Get(ctx, id)
+		g, err := session.Groups.Get(ctx, id)          // for a joined group, this is the one that it has joined
 		if err != nil || strings.HasPrefix(g.ID, id) { // ignore an error: the list is right without this note
 			continue
 		}
@@ -152,7 +152,7 @@ func reportJoinedGroups(ctx context.Context, session *storesession.Session, f fa
 // reportSearchLimits says which bodies a search did not cover.
 func reportSearchLimits(session *storesession.Session, found failures.Found) {
 	storesession.WarnUnchecked(session.Runtime, found.Unchecked)
-	// If WarnUnchecked has warned, it has covered these bodies too, and named the cause.
+	// The warning above includes the unreadable bodies, and names the cause. So add this one only in its absence.
 	if found.UnreadableBodies > 0 && found.Unchecked.Count == 0 {
 		session.Warnf("bodies that could not be decoded when they were stored: %d. Once they can be, run holdfast store reread", found.UnreadableBodies)
 	}
@@ -182,8 +182,7 @@ func suggestAfterList(session *storesession.Session, shown []failures.Summary, t
 func explainEmpty(ctx context.Context, session *storesession.Session, f failures.Filter, scope coverage.Scope) error {
 	answer := scope.Empty(coverage.Messages(f != ""))
 	session.Printf("%s%s.", strings.ToUpper(answer[:1]), answer[1:])
-	// Only a user who sees the whole store can tell that it is empty. Places are the queues from which it takes
-	// messages.
+	// Only a user whose role covers the whole store can know that it is empty. Places are the queues that fill it.
 	if s := &session.Snapshot; s.Whole && len(s.Places) == 0 {
 		session.Printf("Nothing has arrived yet. To begin, name your queues in the configuration of holdfast serve.")
 	} else if s.Whole && s.Books.Arrived == 0 {

@@ -48,8 +48,8 @@ func warnIfOthersContain(ctx context.Context, session *storesession.Session, num
 	}
 }
 
-// indexedIDPrefix is the length of the one prefix by which the store finds a long id. Otherwise it finds only whole
-// ids.
+// indexedIDPrefix is how many characters of a long id the store accepts in place of the whole id. It finds no prefix of
+// another length.
 const indexedIDPrefix = 8
 
 // findMessage returns the number of the message that ref names, among those that match within. ref is an id, the start

@@ -17,8 +17,8 @@ import (
 // This file prints one message of the failure store, for holdfast show. The store gives each message a number, in
 // addition to the id that it came with.
 
-// ShowFrom shows the message that ref names, among those that the store has taken from the failure queue drained. If
-// several work queues share that queue, selected may limit the search to the messages of one.
+// ShowFrom shows the message that ref names, among those that the store has taken from one failure queue (drained). If
+// several work queues share that queue, selected.Of may limit the search to the messages of one.
 func ShowFrom(ctx context.Context, session *storesession.Session, drained *failures.Place, selected triage.Place, ref string, onlyBody bool) error {
 	within := storebackend.AndAnyOf(storebackend.QueueFilter(drained), "queue", selected.Of)
 	if selected.Of != "" && !selected.Strict {
@@ -51,7 +51,7 @@ func ShowStored(ctx context.Context, session *storesession.Session, number int64
 	case onlyBody:
 		return session.WriteBody(session.Body(&m))
 	}
-	isSecret := incident.IsSecretTitle(m.Error) // it matches sensitive_keys, so no replay sends it
+	isSecret := incident.IsSecretTitle(m.Error) // the setting sensitive_keys covers it, so a replay refuses it
 	session.Hide(&m, detail)
 	entry := storedEntry(&m)
 	if session.JSON() {
@@ -76,7 +76,7 @@ func ShowStored(ctx context.Context, session *storesession.Session, number int64
 		session.Suggest("whole body", session.Command(fmt.Sprintf("show %d --body", number), ""))
 	}
 	switch {
-	case m.State == failures.Waiting && !isSecret:
+	case m.State == failures.Waiting && !isSecret: // it has failed, and nobody has dealt with it
 		suggestReplay(session, "replay it", storebackend.NumberFilter(number), entry.Reason == broker.ReasonMalformed)
 	case m.State == failures.Discarded:
 		session.Suggest("its discard", session.Command(fmt.Sprint("plan show ", m.Plan), ""))
@@ -94,7 +94,7 @@ func storedEntry(m *storebackend.Message) triage.Entry {
 }
 
 // storedStateText names a message and its state. The caller appends the attempts and the time of the failure. After a
-// later state, such as "discarded", the words "it failed" keep that from reading as the time of the discard.
+// state such as "discarded", that would read as the time of the discard, so the text then ends in "it failed".
 func storedStateText(m failures.Message, entry triage.Entry) string {
 	text := fmt.Sprintf("message %d, %s", m.Number, storesession.DisplayName(m.State))
 	hasFailureDetails := entry.Attempt > 0 || !entry.FailedAt.IsZero()

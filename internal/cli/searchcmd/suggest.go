@@ -49,8 +49,10 @@ func (o overview) advise(ctx context.Context, g failures.Group) error {
 }
 
 // suggestReplay suggests a dry run of a replay of f. It drops any condition on the state, so that the replay takes only
-// failed messages: one that was replayed, and on which no consumer has reported, may have been processed. malformed
-// says that their consumer could not decode them, and a replay takes such messages only with --malformed.
+// failed messages. A message that was replayed before may have been processed, even if its consumer has not reported
+// that.
+//
+// malformed says that the consumer could not decode the messages. A replay takes those only with --malformed.
 func suggestReplay(session *storesession.Session, purpose string, f failures.Filter, malformed bool) {
 	var flags []string
 	if malformed {
@@ -63,9 +65,9 @@ func suggestReplay(session *storesession.Session, purpose string, f failures.Fil
 	session.Suggest(purpose, session.ReplayCommand(f, append(flags, "--dry-run")...))
 }
 
-// IsSecretGroup reports whether all messages of g match sensitive_keys, the store's rule for messages with secrets,
-// which no replay sends. Usually the group's title says so. But after the rule has changed, the title is old until the
-// store has grouped its messages again, so this also compares the rule with their queues.
+// IsSecretGroup reports whether all messages of g match sensitive_keys, the store's rule for messages with secrets. A
+// replay refuses those. Usually the group's title says so. But a new rule changes the title only when the store has
+// grouped the messages again, so this also compares the rule with their queues.
 func IsSecretGroup(session *storesession.Session, g *failures.Group) bool {
 	rule, _ := sensitive.Parse(session.Snapshot.Policy.SensitiveKeys) // the store has validated its policy
 	hasOtherQueue := slices.ContainsFunc(textfmt.LargestFirst(g.Queues), func(queue string) bool { return !rule.Covers(queue) })

@@ -49,7 +49,7 @@ func withShownConsumerGroups(session *storesession.Session, f failures.Filter, s
 	for _, m := range shown {
 		queues = append(queues, m.Queue)
 	}
-	// If no shown message has matched by its topic, add no queues: on other brokers, a slash is just a part of a name.
+	// Add no queues unless a shown message has matched by its topic. On RabbitMQ, a slash is just a part of a name.
 	if filter.NameGroups(string(f), queues) == string(f) {
 		return f
 	}

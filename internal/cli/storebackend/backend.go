@@ -50,8 +50,9 @@ type Messages interface {
 	Export(ctx context.Context, w io.Writer, f failures.Filter, numbers []int64, by failures.Act) (Exported, error)
 }
 
-// Groups lists and changes groups, which are the messages that failed for the same reason. If a group was split off by
-// the value of a field, List and Get put that value into its headline: see [failures.Groups.ShowValue].
+// Groups lists and changes groups, which are the messages that failed for the same reason. A person can split a group
+// by a field, such as body.currency. List and Get then put each part's value into its headline: see
+// [failures.Groups.ShowValue].
 type Groups interface {
 	List(ctx context.Context, f failures.Filter, limit int) (failures.GroupList, error)
 	Get(ctx context.Context, id string) (failures.Group, error)
@@ -162,8 +163,8 @@ type StartOptions struct {
 	Schedule
 }
 
-// Schedule says whether a replay waits for its consumer's next release, or repeats its first messages until they
-// succeed. With the zero value, the replay starts at once, and stops if they fail.
+// Schedule says whether a replay waits for its consumer's next release, or keeps trying until its messages succeed.
+// With the zero value, the replay starts at once, and is not repeated.
 type Schedule struct {
 	failures.RetryOptions
 	KeepTrying bool

@@ -11,7 +11,7 @@ import (
 // FilterFromArgs joins the operands of a command into one filter.
 func FilterFromArgs(args []string) failures.Filter { return failures.Filter(strings.Join(args, " ")) }
 
-// NumberFilter selects the messages with these numbers.
+// NumberFilter selects the failed messages with these numbers in the store. Without a number, it selects all of them.
 func NumberFilter(numbers ...int64) failures.Filter {
 	var parts []string
 	for _, n := range numbers {
@@ -25,7 +25,8 @@ func QueueFilter(p *failures.Place) failures.Filter {
 	return failures.Filter("").And("broker", p.Broker).And("place", p.Queue)
 }
 
-// AndAnyOf adds a condition on field for each value that is not empty.
+// AndAnyOf narrows f to the messages whose field has one of the values, and ignores empty values. It works for the
+// fields whose repetitions are alternatives in a [failures.Filter], such as queue and broker.
 func AndAnyOf(f failures.Filter, field string, values ...string) failures.Filter {
 	for _, v := range values {
 		if v != "" {

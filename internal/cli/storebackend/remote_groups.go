@@ -32,9 +32,9 @@ type remoteGroupList struct {
 	Unchecked triage.Unchecked
 }
 
-// List reads page after page, up to limit. Groups are sorted by size, so one can move to the next page between two
-// requests. List then skips its second appearance. It misses the group that has moved the other way, although Total
-// counts it.
+// List reads page after page, up to limit. Groups are sorted by size, so two can swap pages between two requests. One
+// of them then appears twice, and List skips the repetition. The other is missing from the list, although Total counts
+// it.
 func (gs remoteGroups) List(ctx context.Context, f failures.Filter, limit int) (list failures.GroupList, err error) {
 	seen := map[string]bool{}
 	for from := 0; ; {

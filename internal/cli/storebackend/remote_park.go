@@ -26,6 +26,7 @@ func (p Parker) Park(ctx context.Context, r parking.Request) (parking.Report, er
 	return p.post(ctx, "queue/park", r, "count", r.Limit, "why", r.Why)
 }
 
+// post sends the parameters that both requests share. more has further names and values, as for [params].
 func (p Parker) post(ctx context.Context, path string, r parking.Request, more ...any) (report parking.Report, err error) {
 	brokerName, err := p.holds.brokerOf(ctx, r.Queue)
 	if err != nil {

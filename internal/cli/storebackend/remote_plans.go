@@ -111,7 +111,7 @@ func (ps remotePlans) Cancel(ctx context.Context, id int64, by failures.Act) err
 }
 
 func (ps remotePlans) SetRate(ctx context.Context, id int64, rate float64, by failures.Act) error {
-	// As text, a rate of 0 is not left out.
+	// params would leave out the number 0, which lifts the limit, so pass the rate as text.
 	_, err := ps.control(ctx, id, "rate", params("rate", fmt.Sprint(rate), "why", by.Why))
 	return err
 }

@@ -43,8 +43,8 @@ func (ps remotePlans) DryRun(ctx context.Context, r failures.Request, _ ...failu
 	return would, err
 }
 
-// postRequest posts r as a form to route. The API has other routes for the edit of a single message, so such a request
-// goes to messages/NUMBER/editAction instead.
+// postRequest posts r as a form to route. The edit of a single message goes to a route of that message instead, which
+// ends in editAction, as in messages/17/plan.
 func (ps remotePlans) postRequest(ctx context.Context, r failures.Request, why, route, editAction string, result any) (err error) {
 	form := params("why", why, "rate", r.Rate, "malformed", r.Malformed, "accept_origin", r.AcceptOrigin,
 		"no_trial", r.NoTrial, "to_queue", r.Queue, "retry_permitted", r.RetryPermitted, "accept_risk", r.AcceptRisks,
@@ -70,8 +70,9 @@ func (ps remotePlans) postRequest(ctx context.Context, r failures.Request, why, 
 	return ps.api.Post(ctx, route, form, result)
 }
 
-// addHeldOptions adds the options of a replay that only newer consoles know, such as whether it also takes the messages
-// in hold queues. An older console refuses an unknown parameter, so this first checks the status.
+// addHeldOptions adds two options of a replay: whether it also takes the messages in hold queues, and dead letters that
+// look like a wrapper around the real message. An older console would refuse these parameters, so they are sent only if
+// the status says that a server can replay held messages.
 func (ps remotePlans) addHeldOptions(ctx context.Context, form url.Values, r failures.Request) error {
 	if r.Kind != failures.Replay {
 		return nil

@@ -150,7 +150,7 @@ func withUnknownWaitsIfOld(s queuestate.Status) queuestate.Status {
 
 func (s remoteSources) Steer(ctx context.Context, in incident.Source, c queuestate.Change) ([]string, error) {
 	form := params("broker", in.Broker, "queue", in.Queue, "why", c.Why)
-	if c.Action == queuestate.Limit {
+	if c.Action == queuestate.Limit { // params would leave out a rate of 0
 		form.Set("rate", fmt.Sprint(c.Rate))
 	}
 	if c.Action == queuestate.PassBrake {

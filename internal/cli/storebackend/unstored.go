@@ -14,6 +14,8 @@ import (
 // the broker for another try. After that, the list uses the counts from serve's last poll, which lack the errors.
 const heldReadWait = 30 * time.Second
 
+// Unstored describes the failed messages that are still on their broker. It passes nil to [unstored.Of] if the hold
+// queues were not read, so that serve's counts are used.
 func (gs localGroups) Unstored(ctx context.Context, f failures.Filter) (unstored.Messages, error) {
 	states, err := localSources{gs.store.SourceQueues(), gs.store}.List(ctx)
 	if err != nil {
@@ -23,8 +25,9 @@ func (gs localGroups) Unstored(ctx context.Context, f failures.Filter) (unstored
 	if err != nil {
 		return unstored.Messages{}, err
 	}
+	// A topic in f also means its consumer groups, as it does for stored messages.
 	f = unstored.WithGroups(f, states, names)
-	if !unstored.MayBeHeld(states) {
+	if !unstored.MayBeHeld(states) { // the hold queues are not worth reading
 		return unstored.Of(f, states, names, nil), nil
 	}
 	readCtx, cancel := context.WithTimeout(ctx, heldReadWait)

@@ -14,9 +14,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 )
 
-// NewErase returns the command holdfast erase, which deletes the stored messages that have a value, such as a
-// customer's address. A preview prints a hash of what it has found. With that hash, the erasure refuses to delete
-// messages that the preview did not show.
+// NewErase returns the command holdfast erase, which deletes the stored messages that contain a value, such as a
+// customer's address. A preview prints a hash of what it has found. Given that hash, the command erases nothing if the
+// matches have changed since.
 func NewErase(r *cmdutil.Runtime) *cobra.Command {
 	var db storesession.Flags
 	var yes bool

@@ -75,7 +75,7 @@ func (f *giveBackFlags) run(ctx context.Context, r *cmdutil.Runtime, filter fail
 		return err
 	}
 	if err := service.Config.FindVirtualHosts(ctx, virtualHostsTimeout); err != nil {
-		// Go on: the brokers that the file names in full still work, and messages of any other broker are refused.
+		// Go on: the brokers that are configured without a pattern still work, and messages of the others are refused.
 		r.Warnf("%v", err)
 	}
 	for _, b := range service.Config.Brokers {
@@ -148,7 +148,7 @@ func reportGiveBack(ctx context.Context, r *cmdutil.Runtime, store *failures.Sto
 	}
 	storesession.WarnUnchecked(r, triage.Unchecked(notChecked.Count()))
 	for i := range plans {
-		result.Returned += plans[i].Fates[failures.Returned]
+		result.Returned += plans[i].Fates[failures.Returned] // Fates counts a plan's messages by state
 		warnNotReturned(r, &plans[i])
 		if plans[i].LargeHeaders {
 			r.Warnf("%s", triage.LargeHeadersWarning)

@@ -10,8 +10,8 @@ import (
 )
 
 // A store that was restored from a backup has forgotten what its plans have sent since, and which logins were revoked.
-// Holdfast serve tries to notice a restore, but a long crash can look the same. With these commands, a person says
-// which it was.
+// holdfast serve tries to notice a restore, but a crash can look the same. With these commands, a person says which it
+// was.
 
 func newDeclareRestore(r *cmdutil.Runtime) *cobra.Command {
 	var db storesession.Flags

@@ -15,8 +15,9 @@ import (
 // store can take ("drain") messages from the failure queues of several brokers, and those may have queues with equal
 // names. So a name alone does not prove that stored messages come from the command's broker.
 type BrokerScope struct {
-	// Marked is the store's name for the command's broker, if the command has found out by another way than the URL:
-	// holdfast serve leaves a marker on the broker for a queue that it drains, and the command has seen one.
+	// Marked is the store's name for the command's broker, or empty. holdfast serve leaves a marker on the broker for
+	// each queue that it drains. A command that finds such a marker sets this field, because it has then recognised the
+	// broker without comparing URLs.
 	Marked string
 
 	runtime  *cmdutil.Runtime
@@ -25,7 +26,8 @@ type BrokerScope struct {
 	id       queues.BrokerID // of the command's broker; set by the first Match
 }
 
-// Match compares the command's broker with the broker of the drained queue p.
+// Match compares the command's broker with the broker of p. A place is a failure queue that the store drains, or once
+// did.
 func (b *BrokerScope) Match(p failures.Place) queues.Match {
 	if b.id == "" {
 		b.id = app.BrokerIDOf(b.runtime.FlagOrEnv(b.runtime.BrokerURL, cmdutil.BrokerVariables))
@@ -33,8 +35,9 @@ func (b *BrokerScope) Match(p failures.Place) queues.Match {
 	return b.id.Match(queues.BrokerID(p.BrokerID))
 }
 
-// Places returns the drained queues that may be on the command's broker. Another host may be the same broker behind a
-// tunnel, so its queues are included, unless some queue matches the command's broker exactly.
+// Places returns the drained queues that may be on the command's broker. A different host name may still be the same
+// broker, as through a tunnel. So the queues of other hosts are included, unless the store also knows the command's own
+// host.
 func (b *BrokerScope) Places() []failures.Place {
 	hasExactMatch := slices.ContainsFunc(b.snapshot.Places, func(p failures.Place) bool { return b.Match(p) == queues.SameBroker })
 	return slices.DeleteFunc(slices.Clone(b.snapshot.Places), func(p failures.Place) bool {
@@ -61,9 +64,9 @@ func (b *BrokerScope) Coverage(p failures.Place) Coverage {
 		return CoversAll
 	case len(s.PlaceDetails) != len(s.Places): // an older console does not say
 		return CoversNothing
-	case s.Whole:
+	case s.Whole: // the role covers all queues
 		return CoversAll
-	case b.Match(p) != queues.SameBroker: // the right queue may be another of that name, which the role hides
+	case b.Match(p) != queues.SameBroker: // the store may have a better match with that name, which the role hides
 		return CoversNothing
 	case s.PlaceDetails[slices.Index(s.Places, p)].Own:
 		return CoversAll

@@ -27,7 +27,8 @@ func (s *Session) Export(ctx context.Context, r failures.Request, file, why stri
 	return err
 }
 
-// ExportNumbers is [Session.Export] for messages of f that are already selected.
+// ExportNumbers is [Session.Export] for messages that were already selected by f, and are given by their numbers in the
+// store.
 func (s *Session) ExportNumbers(ctx context.Context, f failures.Filter, numbers []int64, file, why string) error {
 	if len(numbers) == 0 {
 		s.Notef("nothing to export")

@@ -25,7 +25,7 @@ func (s *Session) Hide(m *storebackend.Message, show triage.Detail) {
 	hiding := s.Hiding()
 	m.Entry = hiding.Entry(m.Stored, show)
 	m.Error = hiding.Text(m.Stored, m.Error)
-	if !s.JSON() {
+	if !s.JSON() { // JSON output leaves Stored out
 		m.Stored = hiding.Stored(m.Stored)
 	}
 }
@@ -62,7 +62,7 @@ func (s *Session) MaskedFields(ctx context.Context, listed []failures.Summary) (
 }
 
 // hideCredentials masks the credentials in a message from a console, for text output. The console has applied its
-// configured rules, but leaves the rest as it is, because JSON output and edits need that.
+// configured rules, but sends credentials in the clear, because JSON output and edits need the whole message.
 func (s *Session) hideCredentials(m *storebackend.Message) {
 	if m.Stored == nil || s.JSON() {
 		return

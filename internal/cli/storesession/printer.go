@@ -64,7 +64,8 @@ func (p *printer) NoteObstacles(all []queuestate.Obstacle, brokerName string) {
 			p.Notef("%s", o.Text)
 		case strings.HasPrefix(o.Verb, "queue "): // these commands go through the store, and --on picks the broker
 			p.Notef("%s: %s %s", o.Text, p.Command(o.Verb, "", cmdutil.FlagArgs("on", brokerName)...), o.Operands)
-		case brokerName != "", !p.HasBroker() && p.consoleURL == "": // it needs a certain broker, or has no way to any
+		case brokerName != "", !p.HasBroker() && p.consoleURL == "":
+			// The suggested command needs one particular broker, or the user has neither a broker nor a console.
 			p.Notef("%s, with its broker in HOLDFAST_BROKER: holdfast %s %s", o.Text, o.Verb, o.Operands)
 		default:
 			p.Notef("%s: holdfast %s %s", o.Text, o.Verb, o.Operands)

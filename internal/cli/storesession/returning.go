@@ -39,7 +39,8 @@ func (s *Session) SearchReturning(ctx context.Context, f failures.Filter) *retur
 	return list.Returning
 }
 
-// searchBroker searches the command's broker, provided that the store takes messages from it.
+// searchBroker searches the command's broker, provided that one of the failure queues from which the store takes
+// messages (its Places) is on that broker.
 func (s *Session) searchBroker(ctx context.Context, f failures.Filter) (found *returning.Matches) {
 	brokerURL := s.FlagOrEnv(s.BrokerURL, cmdutil.BrokerVariables)
 	isOnCommandsBroker := func(p failures.Place) bool { return s.Scope.Match(p) == queues.SameBroker }
@@ -50,7 +51,7 @@ func (s *Session) searchBroker(ctx context.Context, f failures.Filter) (found *r
 	if strings.HasPrefix(brokerURL, "embedded:") && !s.Snapshot.Served { // opening it would start a server
 		return returning.Unsearched("the embedded broker does not run")
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*returning.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, 2*returning.Timeout) // the list of queues and the search may each take one
 	defer cancel()
 	brokerName := s.Snapshot.Places[i].Broker
 	const sharedParked = false
@@ -108,9 +109,9 @@ func (s *Session) returningSources(ctx context.Context, b app.Broker, brokerURL,
 	return all, err
 }
 
-// sourceNames returns the work queues whose failures end up in the queues that the store drains on this broker. It
-// takes them from the broker's list (known), from the names of parked queues, and from the stored messages. complete is
-// false if none of these says whose a parked queue is, as when its name has a hash.
+// sourceNames returns the work queues whose failures end up in the store from this broker. It takes them from the
+// broker's list (known), from the names of parked queues, and from the stored messages. complete is false if the work
+// queue of some parked queue remains unknown, as when its name has a hash.
 func (s *Session) sourceNames(b app.Broker, brokerName string, known []queues.FailureQueue) (names []string, complete bool) {
 	complete = true
 	for _, p := range s.Snapshot.Places {

@@ -14,8 +14,9 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// SelectNumbers returns the numbers of the oldest messages that match; a limit of 0 takes all. It also counts, and
-// warns of, the messages that the filter could not check, such as those whose body cannot be decoded.
+// SelectNumbers returns the numbers under which the store has the oldest messages that match. A limit of 0 takes all.
+// It also returns, and warns of, the count of messages that the filter could not check, such as those whose body cannot
+// be decoded.
 func (s *Session) SelectNumbers(ctx context.Context, f failures.Filter, limit int) ([]int64, triage.Unchecked, error) {
 	ctx, collected := unchecked.Collect(ctx)
 	ctx, clearProgress := s.ShowSearch(ctx)
@@ -38,7 +39,7 @@ func WithUnchecked(result map[string]any, u triage.Unchecked) map[string]any {
 func (s *Session) SelectsExactly(ctx context.Context, f failures.Filter, numbers []int64) bool {
 	var found []int64
 	err := storebackend.EachSummary(ctx, s.Messages, f, func(m failures.Summary) { found = append(found, m.Number) })
-	slices.Reverse(found)
+	slices.Reverse(found) // they came newest first
 	return err == nil && slices.Equal(found, numbers)
 }
 

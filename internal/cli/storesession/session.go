@@ -54,7 +54,7 @@ type Session struct {
 	printer
 	storebackend.Backend
 	Snapshot storebackend.Snapshot // taken by Open; a command that waits for a plan refreshes it
-	Scope    BrokerScope
+	Scope    BrokerScope           // which of the store's queues are on the command's broker
 	Close    func()
 
 	database *failures.Store    // nil for a console
@@ -110,7 +110,8 @@ func (f *Flags) Open(ctx context.Context, r *cmdutil.Runtime) (*Session, error) 
 		s.Close()
 		return nil, err
 	}
-	// The command's output must also hide what the store's policy hides, under each spelling of a queue's name.
+	// The store's policy says which values to hide, and the command's output must obey it too. Its rules name queues,
+	// and one queue can have several spellings, such as a name and a URL.
 	r.UsePolicy(s.Snapshot.Policy)
 	if err := r.UseSpellings(func() (resolve.Table, error) { return storebackend.QueueNames(ctx, s.Sources) }); err != nil {
 		s.Close()
@@ -153,7 +154,7 @@ func (s *Session) NoteConsole() {
 }
 
 // Database returns the store itself, for work that a console does not offer. If the session goes through a console, it
-// returns the error of [storebackend.NeedsDatabase].
+// returns an error that names the work, and says what to do instead, unless that is empty.
 func (s *Session) Database(work, instead string) (*failures.Store, error) {
 	if s.database == nil {
 		return nil, storebackend.NeedsDatabase(work, instead)
@@ -173,7 +174,8 @@ func (f *Flags) RunE(r *cmdutil.Runtime, do func(ctx context.Context, s *Session
 	}
 }
 
-// ExactArgs checks the number of a command's operands. Like [cmdutil.NoArgs], it does not quote them in its error.
+// ExactArgs checks the number of a command's operands. Its error does not quote them, because one may be a URL with a
+// password.
 func ExactArgs(n int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != n {

@@ -44,7 +44,8 @@ func (s *Session) CountersText() string {
 	return fmt.Sprintf("Store: arrived %s = %s. %s", textfmt.Number(counters.Arrived), cmp.Or(strings.Join(parts, " + "), "0"), verdict)
 }
 
-// Problems returns the reasons why the store may be incomplete, or will lose something.
+// Problems returns the reasons why the store may be incomplete or will lose something, such as that no holdfast serve
+// runs.
 func (s *Session) Problems() (all []string) {
 	for _, trouble := range s.Snapshot.Troubles {
 		all = append(all, render.Printable(trouble))

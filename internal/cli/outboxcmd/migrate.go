@@ -72,8 +72,8 @@ func (f *migrateFlags) run(ctx context.Context, r *cmdutil.Runtime, s app.Store)
 	}
 	var oldServer schema.OldServer
 	pending, err := f.migrateAndCheck(schema.ReportOldServer(ctx, func(old schema.OldServer) { oldServer = old }), s)
-	// On a MySQL that is too old, the SQL functions for other languages fail, but relays and Go services work. So only
-	// --check refuses such a server.
+	// On an old MariaDB, the procedure with which other languages add rows fails, but relays and Go services work. So a
+	// server's age alone fails the command only with --check.
 	if oldServer.Fails && f.check {
 		return fmt.Errorf("%w: the server is too old: %s", store.ErrConfig, oldServer.Problem)
 	}

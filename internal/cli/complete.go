@@ -23,11 +23,11 @@ func asksForCompletion(args []string) bool {
 	return slices.Contains(args, cobra.ShellCompRequestCmd) || slices.Contains(args, cobra.ShellCompNoDescRequestCmd)
 }
 
-// addCompletion makes the shell complete queue names for cmd and its subcommands. It goes by the usage line and by the
-// names of flags, so a new command needs no entry here.
+// addCompletion makes the shell complete queue names for cmd and its subcommands. It finds out where a queue's name
+// belongs from each command's usage line and from the names of its flags, so a new command needs no entry here.
 func addCompletion(r *cmdutil.Runtime, cmd *cobra.Command) {
 	for _, name := range []string{"queue", "to-queue", "reply-to", "ingest", "from"} {
-		includeOwn := name == "from" // --from names the queue in which failed messages lie
+		includeOwn := name == "from" // --from may name one of Holdfast's own queues, such as orders.parked
 		// This fails for a flag that cmd does not have.
 		_ = cmd.RegisterFlagCompletionFunc(name, func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
 			return completionsWithPrefix(typed, "", completeQueueNames(r, cmd, includeOwn)), cobra.ShellCompDirectiveNoFileComp
@@ -85,8 +85,8 @@ func completionsWithPrefix(typed, prefix string, names []string) (words []string
 	return slices.Compact(words)
 }
 
-// asASCII turns a letter of any alphabet into 'a'. No shell needs quotes for such a letter, so it must not disqualify a
-// name.
+// asASCII turns a letter of any alphabet into 'a'. ShellWord would quote a name such as "büro", although a shell does
+// not need that.
 func asASCII(r rune) rune {
 	if unicode.IsLetter(r) {
 		return 'a'
@@ -120,6 +120,6 @@ func completeQueueNames(r *cmdutil.Runtime, cmd *cobra.Command, includeOwn bool)
 		if topology.ServerNamed(name) { // such as amq.gen-…
 			return true
 		}
-		return !includeOwn && topology.Namespace(r.Namespace).Place(name) != "" // only Holdfast's own queues have a Place
+		return !includeOwn && topology.Namespace(r.Namespace).Place(name) != "" // Place is "" for others' queues
 	})
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// flagAliases maps each alias of a flag to the name that the help shows. Both names work, on the command line and in
-// the code.
+// flagAliases maps each alias of a flag to the name that the help shows. Either name works on the command line, and in
+// a lookup such as Flags().Changed.
 var flagAliases = map[string]string{
 	"accept-charge": "allow-side-effects",
 	"health-addr":   "listen",
@@ -21,7 +21,7 @@ var flagAliases = map[string]string{
 }
 
 func addFlagAliases(cmd *cobra.Command) {
-	// In two families, --watch is a flag of its own and no alias: doctor repeats its checks, and outbox watches relays.
+	// Under holdfast doctor and holdfast outbox, --watch is a flag of its own, and no alias of --wait.
 	family, _, _ := strings.Cut(pathOf(cmd), " ")
 	visibleName := func(name string) string {
 		if name == "watch" && (family == "doctor" || family == "outbox") {

@@ -33,7 +33,7 @@ func rejectEmptyValues(cmd *cobra.Command) error {
 			continue
 		}
 		empty := f.Value.String() == ""
-		if list, ok := f.Value.(interface{ GetSlice() []string }); ok {
+		if list, ok := f.Value.(interface{ GetSlice() []string }); ok { // an empty list prints as []
 			empty = len(list.GetSlice()) == 0
 		}
 		if empty {

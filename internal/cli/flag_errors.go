@@ -31,6 +31,7 @@ func explainFlagError(cmd *cobra.Command, commandLine []string, err error) error
 	return err
 }
 
+// appliesTo reports whether the advice of u fits cmd. usual_words.go has the table of such advice.
 func (u usualFlag) appliesTo(cmd *cobra.Command) bool {
 	return u.where == pathOf(cmd) || flagNamed(cmd, u.where) != nil
 }

@@ -49,9 +49,9 @@ func addHeaderFlags(root *cobra.Command) {
 	}
 }
 
-// useHeaderFlags reads the headerFlags, or else their environment variables. It wraps cmd.RunE, so that this process
-// reads dead letters accordingly until the command ends. For that time it also applies the headers and schema
-// registries in the configuration file of holdfast serve.
+// useHeaderFlags reads the headerFlags, or else their environment variables, and wraps cmd.RunE. While the command
+// runs, this process then reads dead letters by those headers. It also uses the headers and the schema registries in
+// the file of HOLDFAST_CONFIG.
 func useHeaderFlags(cmd *cobra.Command, r *cmdutil.Runtime) error {
 	var custom dlqformat.Custom
 	for _, f := range headerFlags {
@@ -70,7 +70,7 @@ func useHeaderFlags(cmd *cobra.Command, r *cmdutil.Runtime) error {
 	}
 	if run := cmd.RunE; run != nil {
 		cmd.RunE = func(cmd *cobra.Command, args []string) error {
-			defer dlqformat.Use(custom)()
+			defer dlqformat.Use(custom)() // Use takes effect now, and returns the function that undoes it
 			config := app.ConfigIn(&settings.File{Name: r.FlagOrEnv("", cmdutil.ConfigVariables), Getenv: r.Getenv})
 			defer dlqformat.Use(config.Headers)()
 			if registries := config.Registries(r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)); registries != nil {

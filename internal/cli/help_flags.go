@@ -43,9 +43,10 @@ var commonFlagNames = map[string]string{
 // CommonFlags returns the names of the flags that most users of cmd need, or none if it has only a few flags.
 func CommonFlags(cmd *cobra.Command) []string { return strings.Fields(commonFlagNames[pathOf(cmd)]) }
 
-// flagGroups are the headings under which the help lists flags, each with the names of its flags in order. If a group
-// has a marker, it applies only to the commands that have the flag of that name, because its flags mean something else
-// in other commands.
+// flagGroups are the headings under which the help lists flags, each with the names of its flags in order.
+//
+// Some names mean different things in different commands. So a group may have a marker, and then applies only to the
+// commands that have the flag of that name. For example, --timeout is under "Retries" only if the command has --laps.
 var flagGroups = []struct{ title, marker, names string }{
 	{commonFlagsTitle, "", ""},
 	{plainFlagsTitle, "", "queue http exec worker config file dry-run why limit wait rate columns"},
@@ -79,7 +80,7 @@ func groupOf(cmd *cobra.Command, f *pflag.Flag) string {
 	}
 	for _, g := range flagGroups {
 		if g.title == selectFlagsTitle || g.title == globalFlagsTitle {
-			continue // the switch above finds their members, and their names only give the order
+			continue // the switch above decides on these two; their lists of names only sort them
 		}
 		applies := g.marker == "" || cmd.Flag(g.marker) != nil
 		if applies && slices.Contains(strings.Fields(g.names), f.Name) {

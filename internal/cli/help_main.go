@@ -41,7 +41,7 @@ func (p helpPage) writeMain() {
 func newHelpCommand(root *cobra.Command) *cobra.Command {
 	root.InitDefaultHelpCmd()
 	commands := root.Commands()
-	help := commands[len(commands)-1]
+	help := commands[len(commands)-1] // it was just appended, and sorting is turned off
 	root.RemoveCommand(help)
 	return help
 }

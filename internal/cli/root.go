@@ -60,7 +60,8 @@ func NewRoot(env Env) *cobra.Command {
 	addCommands(cmd, r)
 	rejectUnknownCommands(cmd, env.Args)
 	addHeaderFlags(cmd)
-	// Cobra keeps completion functions in a global map, so a tree that has them is never freed. Tests build many trees.
+	// Add completion only when it is needed. Cobra keeps its functions in a global map, so a tree that has them is never
+	// freed, and tests build many trees.
 	if asksForCompletion(env.Args) {
 		addCompletion(r, cmd)
 	}
@@ -72,9 +73,9 @@ func NewRoot(env Env) *cobra.Command {
 // prepareRun runs before each command. It checks the command line, and applies the environment variables that all
 // commands share.
 func prepareRun(r *cmdutil.Runtime, cmd *cobra.Command, operands, commandLine []string) error {
-	// A scan of a queue warns of the messages that its filter cannot check, such as those with an unreadable body.
+	// Print a warning when a scan of a queue cannot apply its filter to a message, as with an unreadable body.
 	cmd.SetContext(unchecked.WithWarnings(cmd.Context(), func(text string) { r.Warnf("%s", text) }))
-	// On some queues each read counts as a delivery. A session lets the scans of one command share one read.
+	// On some queues, each read counts towards a message's delivery limit. So let the scans of one command share a read.
 	cmd.SetContext(readcost.WithSession(cmd.Context()))
 	if flag := cmd.Flag("management"); flag != nil {
 		r.ManagementURL = flag.Value.String()

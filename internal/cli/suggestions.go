@@ -91,8 +91,8 @@ func commandsMeantBy(parent *cobra.Command, word string) (meant []usualCommand) 
 	return meant
 }
 
-// suggestionLines returns a complete command line for each of the commands that accepts the user's arguments. If none
-// does, it points to their help instead.
+// suggestionLines returns a complete command line for each command in meant that accepts args, the user's other
+// arguments. If no command accepts them, it points to the help of each instead.
 func suggestionLines(meant []usualCommand, args []string) string {
 	var fitting, helpLines strings.Builder
 	for _, u := range meant {
@@ -115,7 +115,7 @@ func acceptsArgs(cmd *cobra.Command, args []string) bool {
 		return false
 	}
 	operands := cmd.Flags().Args()
-	// holdfast queue NAME is valid too, but the suggestion for one queue is queue show NAME.
+	// holdfast queue NAME would be valid, but it is left out, because queue show NAME is suggested already.
 	return cmd.ValidateArgs(operands) == nil && !namesQueue(cmd, operands)
 }
 

@@ -49,12 +49,16 @@ func (n nextSteps) print(r *cmdutil.Runtime) {
 // commandBuilder completes a suggested command with the flags of parked that it must repeat to find the same messages.
 // Its methods take the command's name and own flags as words, and quote the operands for a shell.
 type commandBuilder struct {
-	namespace         string
-	noStore           bool
-	allowsSideEffects bool // the user has agreed to reads with side effects, so the command need not ask again
+	namespace string
+	noStore   bool
+
+	// allowsSideEffects says that the user has consented to reads with side effects, such as counting towards a delivery
+	// limit. The suggested command then need not ask again.
+	allowsSideEffects bool
 }
 
-// newCommandBuilder takes the user's consent as it is now. An answer during the scan may still grant it.
+// newCommandBuilder copies the session's settings as they are now. allowsSideEffects may still change in the session,
+// if the user answers a question during the scan.
 func newCommandBuilder(session *queuesession.Session) commandBuilder {
 	return commandBuilder{namespace: session.Runtime.Namespace, noStore: session.Flags.NoStore, allowsSideEffects: session.Reader.AllowsSideEffects}
 }
@@ -68,7 +72,8 @@ func (c commandBuilder) withAllFlags(words string, operands ...string) string {
 	return c.withConsent(words, operands...)
 }
 
-// withConsent builds a command that reads messages, but neither a store nor other libraries' headers, such as resume.
+// withConsent builds a command such as resume, which reads messages but takes neither --no-store nor --error-header and
+// the like.
 func (c commandBuilder) withConsent(words string, operands ...string) string {
 	if c.allowsSideEffects {
 		words += " --allow-side-effects"

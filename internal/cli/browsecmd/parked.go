@@ -67,7 +67,7 @@ func parked(ctx context.Context, r *cmdutil.Runtime, f *parkedFlags, operands []
 		return storeListing{Runtime: r, req: req, store: inStore.Store, filter: inStore.Filter}.print(ctx)
 	}
 
-	// Resolve the names.
+	// Resolve the typed names to work queues, which the code calls sources.
 	session, err := queuesession.Open(ctx, r, &f.where, queuesession.Options{ScansOnce: true})
 	if err != nil {
 		return err
@@ -78,11 +78,12 @@ func parked(ctx context.Context, r *cmdutil.Runtime, f *parkedFlags, operands []
 		return err
 	}
 	req.useResolved(session.Queues.Named)
-	if r.CSV() { // It finds and reads the queues in the same way, but has no summary and no advice.
+	if r.CSV() { // CSV takes similar steps, but has no summary and no advice.
 		return writeParkedCSV(ctx, session, req)
 	}
 
-	// Find the failure queues, and the messages that block a consumer and so have not reached one.
+	// Find the queues in which failed messages wait. Also find the suspects: messages that may be blocking a consumer,
+	// and so have reached no such queue.
 	found, err := findQueues(ctx, session, req)
 	found.notices.Print(r)
 	if err != nil {
@@ -124,8 +125,9 @@ func parked(ctx context.Context, r *cmdutil.Runtime, f *parkedFlags, operands []
 	return err
 }
 
-// chooseStore opens the failure store if the command is to list that alone, and otherwise returns nil. With no broker
-// named, it does so for a person who has logged in to a console, and for a bare holdfast parked.
+// chooseStore opens the failure store if the command should list only that, and otherwise returns nil. That requires
+// that no broker is named. Then a person who has logged in to a web console gets its store, and anybody else gets the
+// configured store if they have named neither a queue nor a filter.
 func (f *parkedFlags) chooseStore(ctx context.Context, r *cmdutil.Runtime, req *parkedRequest) (*queuesession.StoreSelection, error) {
 	onConsole, err := f.selector.SelectOnConsole(ctx, r, &f.where, req.sources)
 	if onConsole != nil || err != nil {

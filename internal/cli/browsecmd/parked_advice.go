@@ -18,9 +18,10 @@ import (
 // ifStuck introduces holdfast queue. A user who finds no failed message is often looking for why a queue does not work.
 const ifStuck = "if messages are stuck or missing"
 
+// secretsRemark is about the messages that the setting sensitive_keys declares secret.
 const secretsRemark = "no replay sends the messages that match sensitive_keys. Held ones return by themselves, and the others can only be discarded"
 
-// advisor decides on the next steps. It prints nothing, and changes nothing in the session.
+// advisor decides on the next steps, and prints nothing.
 type advisor struct {
 	session  *queuesession.Session
 	req      *parkedRequest
@@ -45,7 +46,8 @@ func (a advisor) advise(ctx context.Context, summaries []queuesession.Summary, g
 	}
 	var steps []nextStep
 	if len(groups) > 0 {
-		g := groups[max(slices.IndexFunc(groups, listedGroup.isReplayable), 0)] // the largest replayable one, or else the largest
+		// Advise on the largest group that can be replayed, or else on the largest.
+		g := groups[max(slices.IndexFunc(groups, listedGroup.isReplayable), 0)]
 		steps = append(steps, suggestion("see one", a.showCommand(g.first)))
 		if !a.req.hasFilterOtherThanGroup() { // A suggested replay would lack that filter, and take too much.
 			a.commands.allowsSideEffects = a.repeatsConsent(g) // This also holds for the steps that follow the replay.
@@ -63,9 +65,11 @@ func (a advisor) advise(ctx context.Context, summaries []queuesession.Summary, g
 	return nextSteps{steps: steps}
 }
 
-// repeatsConsent reports whether the replay of g gets --allow-side-effects. A replay that names no queue searches all
-// of them, and each such scan brings their messages closer to the delivery limit. So it gets the flag only if a queue
-// with messages of g has needed it.
+// repeatsConsent reports whether the suggested replay of g gets --allow-side-effects, with which the user consents to
+// reads that count towards a delivery limit.
+//
+// Usually the replay gets the flag if parked had that consent. But a replay that names no queue scans all of them, and
+// would spend deliveries everywhere. It gets the flag only if parked needed the consent for a queue with messages of g.
 func (a advisor) repeatsConsent(g listedGroup) bool {
 	replaySearchesAll := g.isReplayable() && a.req.searchesAll() && !a.req.isShared
 	if !a.commands.allowsSideEffects || !replaySearchesAll {
@@ -85,10 +89,10 @@ func (a advisor) newReplayAdvisor() replayAdvisor {
 // showCommand returns the holdfast show for e.
 func (a advisor) showCommand(e triage.Entry) string {
 	id, _ := newIDChooser(a.req, a.scan, a.facts).of(e)
-	source := cmp.Or(e.OriginQueue, e.Queue) // If the source is unknown, any queue name works.
+	source := cmp.Or(e.OriginQueue, e.Queue) // If the source is unknown, any queue's name will do as the operand.
 	parkedQueue, _ := a.session.Driver.ParkedPlace(source)
 	if e.Queue == parkedQueue {
-		if a.req.isShared { // Only that flag has made it the source's parked queue.
+		if a.req.isShared { // Without that flag, show would look in the source's own parked queue.
 			return a.commands.withAllFlags("show --shared", source, id)
 		}
 		return a.commands.withAllFlags("show", source, id)
@@ -99,8 +103,9 @@ func (a advisor) showCommand(e triage.Entry) string {
 	return a.commands.withAllFlags("show --from "+textfmt.ShellWord(e.Queue), source, id)
 }
 
-// showSearches reports whether holdfast show is sure to search failureQueue, given only the name of source. It is not
-// sure if reads have side effects, because show reads a hold queue only where that is harmless.
+// showSearches reports whether holdfast show is sure to search failureQueue without --from, given only the name of
+// source. It looks in the source's main failure queue, and in its hold queue, where messages wait out an outage. But it
+// skips the hold queue if reading that has side effects.
 func (a advisor) showSearches(source, failureQueue string) bool {
 	if a.commands.allowsSideEffects || !slices.Contains(a.req.sources, source) {
 		return false
@@ -111,8 +116,8 @@ func (a advisor) showSearches(source, failureQueue string) bool {
 // longRetry is a delay for which nobody wants to wait once the cause is gone.
 const longRetry = 5 * time.Minute
 
-// retrySteps returns the commands that end the wait of postponed and retrying messages. Those have not failed for good,
-// so a replay of their source leaves them alone.
+// retrySteps returns the commands that end the wait of messages that are in a delay queue, or that their handler has
+// postponed. Those have not failed for good, so a replay of their source leaves them alone.
 func (a advisor) retrySteps() (steps []nextStep) {
 	for _, source := range firstFew(sortedKeys(a.scan.postponed)) {
 		steps = append(steps, suggestion("retry now", a.commands.withConsent("resume", source)))

@@ -14,11 +14,21 @@ import (
 // error. A replay takes messages from a failure queue, such as orders.dlq, and sends them back to their source, such as
 // orders. It refuses to guess either, so the suggestion has just the flags that settle those doubts. Where a person
 // must check a guess first, the suggestion is a dry run. Start with [replayAdvisor.advise].
+//
+// These cases need care, and [groupFacts] records most of them:
+//
+//   - A sourceless message does not say in which queue it has failed.
+//   - An unrecorded message does not say that it has failed at all, so it may be ordinary work.
+//   - A group has copies if the same messages are in two failure queues.
+//   - An archive is a failure queue that may only keep copies of another queue's dead letters.
+//   - A displaced record is a healthy Kafka record that had to be parked along with a failing one.
+//   - A secret message matches the setting sensitive_keys, and is not replayed.
 
 const (
 	onceFixed = "once fixed"
 
-	// whyFlag gives the reason that a replay from the failure store needs. Only on a terminal can it ask for one.
+	// whyFlag supplies the reason for the audit log, which a replay from the failure store (Holdfast's database) needs.
+	// On a terminal the replay asks for it instead.
 	whyFlag = "--why REASON"
 )
 
@@ -76,7 +86,7 @@ func (a replayAdvisor) forGroup(ctx context.Context, g listedGroup, all []listed
 	}
 	if owner := a.ownerOfSourceless(ctx, g); owner != "" {
 		args.sources = union(g.knownSources(), []string{owner})
-		args.dryRun = !a.req.namesSources() // Only the name of their failure queue suggests that owner.
+		args.dryRun = !a.req.namesSources() // The owner is then a guess from the name of the failure queue.
 		return a.forNamedSources(g, args)
 	}
 	if !a.req.namesSources() {
@@ -90,7 +100,8 @@ func (a replayAdvisor) forGroup(ctx context.Context, g listedGroup, all []listed
 	if len(g.knownSources()) == 0 {
 		return a.forSourceless(g, args, "if they failed in ")
 	}
-	// A replay refuses --to-queue while messages with and without a source are mixed, so the former go first.
+	// The sourceless messages need --to-queue. A replay may refuse that flag while they are mixed with other sources'
+	// messages, so those go first.
 	return append(a.forKnownSources(g, args), a.forSourceless(g, args, "then, if the rest failed in ")...)
 }
 
@@ -111,7 +122,7 @@ func (a replayAdvisor) argsToFind(g listedGroup) replayArgs {
 	case a.req.isShared, slices.Contains(named, a.commands.namespace): // The shared parked queue is <namespace>.parked.
 		args.shared = true
 	case len(named) == 1 && !slices.Contains(args.sources, named[0]):
-		// The name has led to another source's messages, as a topic or another namespace's shared queue does.
+		// The typed name is not the messages' source. It may be a topic, or the shared queue of another namespace.
 		args.from = foundIn[0]
 	case len(named) == 0 && a.commands.allowsSideEffects && len(foundIn) == 1:
 		// Without --from, the replay would browse other queues too, with the same side effects.
@@ -120,8 +131,8 @@ func (a replayAdvisor) argsToFind(g listedGroup) replayArgs {
 	return args
 }
 
-// ownerOfSourceless returns the queue to which a replay sends the messages of g that name no source. That is the only
-// user of their dead-letter queue. It returns "" if there are no such messages, or if a person must choose.
+// ownerOfSourceless returns the queue to which a replay sends the sourceless messages of g: the only known user of
+// their dead-letter queue. It returns "" if there are no such messages, or if a person must choose.
 func (a replayAdvisor) ownerOfSourceless(ctx context.Context, g listedGroup) string {
 	if len(g.sourcelessIn) != 1 || len(g.possibleSources) > 0 || len(a.req.sources) > 1 {
 		return ""
@@ -153,8 +164,9 @@ func (a replayAdvisor) forKnownSources(g listedGroup, args replayArgs) []nextSte
 	return a.suggest(onceFixed, args)
 }
 
-// forNamedSources returns a replay that has sources as its operands. That leaves out possible archives, so each gets a
-// replay of its own. If some messages are in two queues, there is one replay, so that they are not sent twice.
+// forNamedSources returns a replay that has sources as its operands. Such a replay skips a queue that may be an
+// archive, so each of those gets a dry run of its own. But a group with copies gets just one replay, so that no message
+// is sent twice.
 func (a replayAdvisor) forNamedSources(g listedGroup, args replayArgs) (steps []nextStep) {
 	archives := a.archivesOf(g)
 	isOnlyInArchives := len(archives) == len(g.foundIn)
@@ -179,8 +191,8 @@ func (a replayAdvisor) archivesOf(g listedGroup) []string {
 	return slices.DeleteFunc(sortedKeys(g.foundIn), func(queue string) bool { return !a.archives[queue] })
 }
 
-// forSourceless returns a dry run for each queue in which the messages of g that name no source may have failed. That
-// queue's name completes purpose.
+// forSourceless returns a dry run for each queue in which the sourceless messages of g may have failed. Each is
+// introduced by purpose, followed by that queue's name.
 func (a replayAdvisor) forSourceless(g listedGroup, args replayArgs, purpose string) (steps []nextStep) {
 	possible := g.possibleSources
 	if len(g.sourcelessIn) > 0 && len(possible) == 0 {
@@ -202,8 +214,9 @@ func (a replayAdvisor) forSourceless(g listedGroup, args replayArgs, purpose str
 	return steps
 }
 
-// forAmbiguous returns dry runs for a group whose source may be a delay queue, or whose messages are in two queues. It
-// returns nil for other groups, and if one --from or the headers would not cover all messages.
+// forAmbiguous returns dry runs for a group that has copies, or whose recorded source may really be a delay queue. It
+// returns nil for other groups. It also returns nil if the messages are sourceless, or if they need more than one
+// --from.
 func (a replayAdvisor) forAmbiguous(g listedGroup, args replayArgs) []nextStep {
 	foundIn := sortedKeys(g.foundIn)
 	if g.hasCopies() {
@@ -244,7 +257,7 @@ func (a replayAdvisor) forUnrecorded(g listedGroup, args replayArgs) []nextStep 
 }
 
 // forAllGroups returns one replay of the named sources, if there are several groups and none needs a person's decision.
-// Malformed messages need one, unless there are no others.
+// A mix of malformed and other messages needs such a decision.
 func (a replayAdvisor) forAllGroups(all []listedGroup) []nextStep {
 	listsWholeSources := a.req.namesSources() && !a.req.namesFailureQueue && !a.req.isFiltered()
 	if len(all) == 1 || !listsWholeSources || len(a.scan.skipped()) > 0 {

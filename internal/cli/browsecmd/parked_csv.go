@@ -15,8 +15,8 @@ import (
 )
 
 // writeParkedCSV is the rest of [parked] for --output csv. Its steps run inside [cmdutil.Runtime.WriteCSV], which
-// prints the file only once they have succeeded. If just some queues fail, the file names them, and the command fails
-// after it.
+// prints the file only once they have succeeded. If only some queues cannot be read, the file is printed and names
+// them, and then the command fails.
 func writeParkedCSV(ctx context.Context, session *queuesession.Session, req *parkedRequest) error {
 	r := session.Runtime
 	var queueErrors error
@@ -27,7 +27,7 @@ func writeParkedCSV(ctx context.Context, session *queuesession.Session, req *par
 		if err != nil {
 			return err
 		}
-		scan := scanQueues(ctx, session, req, found, nil, file)
+		scan := scanQueues(ctx, session, req, found, nil, file) // CSV does not look for blocked consumers.
 		if scan.hasOnlyErrors() {
 			return scan.joinErrors()
 		}
@@ -51,7 +51,7 @@ type parkedCSV struct {
 	*messageCSV
 	listsMessages bool
 	groups        *groupblock.Collector
-	examples      map[string]string // the first error of each group, without hidden values
+	examples      map[string]string // by group id: the first error of the group, with its secrets masked
 }
 
 func newParkedCSV(w *csvlist.Writer, session *queuesession.Session, req *parkedRequest) parkedCSV {

@@ -24,11 +24,11 @@ type textFacts struct {
 	checksCopies bool            // look for the same message in two queues, which means hashing each body
 
 	failed    *groupblock.Collector
-	postponed *groupblock.Collector  // messages that are held without having failed
-	ofGroup   map[string]*groupFacts // of the failed ones, by the id of a group before it is joined with similar ones
+	postponed *groupblock.Collector  // messages that wait because their handler has asked for that
+	ofGroup   map[string]*groupFacts // by group id, before similar groups are joined; only failed messages
 	leads     groupblock.Leads       // for a group without an error: a value that most of its messages share
 
-	messageIDs map[string]int  // how many messages have each message id
+	messageIDs map[string]int  // how many messages have each message id; see [idChooser]
 	messages   []listedMessage // for the table; complete only if the request shows it
 }
 
@@ -110,8 +110,8 @@ type listedGroup struct {
 	*groupFacts
 }
 
-// isReplayable is false for displaced records, about which a person must decide first, and for a group of only secret
-// messages.
+// isReplayable reports whether a replay of g should be suggested. It should not if all messages are secret, or if the
+// group has displaced Kafka records, about which a person must decide first.
 func (g listedGroup) isReplayable() bool { return g.displaced == "" && g.secret < g.Count }
 
 // knownSources returns the work queues that the messages of g name.
@@ -162,7 +162,7 @@ func (f *groupFacts) add(failureQueue string, m *broker.Stored, e listedMessage)
 		f.sourcelessIn[failureQueue] = true
 	}
 	f.possibleSources = union(f.possibleSources, e.PossibleQueues)
-	if e.QueueHearsay {
+	if e.QueueHearsay { // The message names its source, but nothing confirms that.
 		wasDeadLetteredThere := slices.ContainsFunc(e.Deaths, func(d triage.Death) bool { return d.Queue == e.OriginQueue })
 		f.hasUnprovenSource = f.hasUnprovenSource || !wasDeadLetteredThere
 		f.mayNameDelayQueue = f.mayNameDelayQueue || triage.MayBeDelayed(m)

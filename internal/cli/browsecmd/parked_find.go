@@ -36,7 +36,7 @@ func findQueues(ctx context.Context, session *queuesession.Session, req *parkedR
 			return found, err
 		}
 	}
-	if req.isText { // JSON and CSV report each failure queue.
+	if req.isText { // JSON and CSV report each failure queue, even one that has only copies.
 		found.toRead = slices.DeleteFunc(found.toRead, func(q queuesession.ListedQueue) bool { return hasOnlyCopies(all, q) })
 	}
 	found.retries = countRetries(ctx, session.Catalog, &all)
@@ -94,7 +94,8 @@ func (f *foundQueues) addWhole(q queues.FailureQueue) {
 	f.toRead = append(f.toRead, queuesession.ListedQueue{Place: triage.Place{Queue: q.Name}, Found: q})
 }
 
-// addOnce adds q, or only its source if the queue is already there. So a queue that sources share is read once.
+// addOnce adds q. If several sources share that queue and it is already there, it only adds the source q.Of to the
+// existing entry, so that the queue is read once.
 func (f *foundQueues) addOnce(q queuesession.ListedQueue) {
 	i := slices.IndexFunc(f.toRead, func(other queuesession.ListedQueue) bool { return other.Queue == q.Queue })
 	if i < 0 {
@@ -106,8 +107,9 @@ func (f *foundQueues) addOnce(q queuesession.ListedQueue) {
 	}
 }
 
-// hasOnlyCopies reports whether the routes prove that another queue of all gets the same dead letters as q, for each
-// source for which q would be read. Reading both would count each failure twice.
+// hasOnlyCopies reports whether q is redundant, because the broker's routes send each of its dead letters to another
+// queue of all, too. Reading both would count each failure twice. If q is read for certain sources (Of and Also), that
+// must hold for each of them.
 func hasOnlyCopies(all queues.Listing, q queuesession.ListedQueue) bool {
 	if q.Of == "" {
 		return all.HasOnlyCopies(q.Found)
@@ -141,7 +143,8 @@ func countRetries(ctx context.Context, catalog *queues.Catalog, all *queues.List
 	for _, q := range waiting {
 		byQueue[q.Name] = queuesession.QueueCount{Messages: q.Messages}
 	}
-	if all.Whole { // For a named source, its summary counts these.
+	// RabbitMQ can also delay a retry inside the work queue. For a named source, the summary counts such messages.
+	if all.Whole {
 		waiting = append(waiting, catalog.DelayedInPlace(ctx)...)
 	}
 	return retryCounts{waiting: waiting, byQueue: byQueue}
@@ -156,7 +159,8 @@ func findArchives(ctx context.Context, session *queuesession.Session, req *parke
 	needsFrom := map[string]bool{}
 	for _, listing := range req.listings {
 		candidates := listing.Kept()
-		// A source's only queue may still be an archive if somebody consumes it, but reading that needs consent.
+		// A source's only queue may still be an archive if somebody consumes it. But such a queue is read only with the
+		// user's consent.
 		if len(candidates) < 2 && !session.Reader.AllowsSideEffects {
 			continue
 		}
@@ -165,6 +169,7 @@ func findArchives(ctx context.Context, session *queuesession.Session, req *parke
 		if len(archives) == 0 {
 			continue
 		}
+		// If a replay cannot choose between an archive and another queue, that other queue needs --from too.
 		best := session.Catalog.Choose(ctx, listing)
 		if needsChoice := len(best) > 1 && slices.ContainsFunc(best, isArchive); needsChoice {
 			archives = append(archives, best...)

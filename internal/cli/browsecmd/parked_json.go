@@ -32,8 +32,8 @@ type queueSummaryLine struct {
 	Type      string           `json:"type"` // always "summary"
 	Queue     string           `json:"queue"`
 	Role      queues.Role      `json:"role,omitempty"`
-	Of        string           `json:"of,omitempty"`      // the work queue whose messages were picked from it
-	Also      []string         `json:"also_of,omitempty"` // further such queues
+	Of        string           `json:"of,omitempty"`      // if work queues share Queue: the one whose messages were listed
+	Also      []string         `json:"also_of,omitempty"` // further such work queues
 	Waiting   int              `json:"waiting"`
 	Closed    int              `json:"not_looked_at,omitempty"` // skipped messages, which Waiting leaves out
 	Why       string           `json:"why,omitempty"`           // why they were skipped

@@ -83,8 +83,8 @@ func otherSourcesNotes(read *queueRead, commandToSeeAll string) (notes []string)
 	return notes
 }
 
-// waitingCopiesNotes keeps --replay-id, which asks whether a replay's copies have failed again, from giving an
-// all-clear while those copies may still be waiting in their queue.
+// waitingCopiesNotes prevents a false all-clear. --replay-id asks whether the copies that a replay has sent have failed
+// again. An empty answer proves nothing while those copies may still be waiting in their queue.
 func waitingCopiesNotes(req *parkedRequest, summaries []queuesession.Summary) (notes []string) {
 	for _, s := range summaries {
 		if s.Waiting > 0 && len(req.selection.ReplayIDs) > 0 {
@@ -106,8 +106,9 @@ func delayQueueNotes(ctx context.Context, catalog *queues.Catalog, summaries []q
 	return notes
 }
 
-// uncountedHoldNotes names the sources whose held messages could not be counted. In an outage a consumer holds most
-// failing messages and parks only samples, which could be taken for all that have failed.
+// uncountedHoldNotes names the sources whose held messages could not be counted. In an outage, a consumer puts most
+// failing messages into a hold queue to try them later, and parks only samples. The user could take those samples for
+// all that have failed.
 func uncountedHoldNotes(summaries []queuesession.Summary) (notes []string) {
 	for _, s := range summaries {
 		if s.Held != queuesession.Uncounted {
@@ -174,11 +175,12 @@ func findRemovalWarnings(ctx context.Context, session *queuesession.Session, bro
 			continue
 		}
 		removals[q.Queue] = q.Found.Removals
-		if isNamed := q.Found.Role == ""; isNamed {
+		if isNamed := q.Found.Role == ""; isNamed { // The user has named it, so no search has described it.
 			toLookUp = append(toLookUp, q.Queue)
 		}
 	}
-	lookedUp, _ := r.RemovalWarnings(ctx, &session.Flags.Management, toLookUp) // Named queues can be listed without the API.
+	// Ignore an error of the management API, because listing a named queue must work without it.
+	lookedUp, _ := r.RemovalWarnings(ctx, &session.Flags.Management, toLookUp)
 	for _, sentence := range append(cmdutil.DescribeRemovals(removals), lookedUp...) {
 		warnings.Warnf("%s", sentence)
 	}

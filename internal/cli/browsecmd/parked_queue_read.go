@@ -19,7 +19,7 @@ type queueRead struct {
 	isDoubtful bool // only its name suggests failures, so it may be a work queue
 
 	depth   broker.Depth   // without the skipped messages
-	outcome triage.Outcome // of the scan; its Total is how many messages that had to examine
+	outcome triage.Outcome // of the scan; its Total is how many messages the scan had to examine
 
 	skipped    int    // messages that could not be browsed, as when another client has them
 	whySkipped string // empty if nothing was skipped
@@ -27,7 +27,7 @@ type queueRead struct {
 
 	listed    triage.Summary            // the messages that were selected
 	bySource  map[string]*sourceSummary // the same messages, by their source
-	postponed int                       // those of them that are held without having failed
+	postponed int                       // those of them that only wait because their handler has asked for that
 }
 
 // sourceSummary counts the messages of one source in one failure queue. It is part of --output json.
@@ -74,7 +74,8 @@ func (q *queueRead) skipTaken() {
 	q.outcome.Gone = 0
 }
 
-// skipUnreachedHeld counts as skipped the messages of a hold queue that the broker has counted, but has not handed out.
+// skipUnreachedHeld is for a hold queue, in which messages wait out an outage. It counts as skipped the messages that
+// the broker has counted there, but has not handed out.
 func (q *queueRead) skipUnreachedHeld() {
 	unreached := q.depth.Messages - q.outcome.Total
 	if q.Found.Role == queues.RoleHold && q.outcome.Incomplete != "" && unreached > 0 {
@@ -115,7 +116,7 @@ func (q *queueRead) origins() queuesession.Origins {
 }
 
 // count describes the queue for the summary of its source, so it includes the messages that the filter leaves out. The
-// summary uses it instead of counting again, and so agrees with the list.
+// summary uses this instead of counting again, and so agrees with the list.
 func (q *queueRead) count() queuesession.QueueCount {
 	unread := q.unread()
 	notOwn := q.outcome.Elsewhere + q.outcome.Unknown + q.live
@@ -127,7 +128,7 @@ func (q *queueRead) count() queuesession.QueueCount {
 	if count.AtLeast && count.Messages == 0 {
 		return queuesession.QueueCount{Messages: queuesession.Uncounted}
 	}
-	// In a queue that sources may share, only a message itself says whose it is.
+	// If sources share the queue, a message that was not listed may be another source's. The count is then an upper bound.
 	sharesUnlisted := len(q.Also) > 0 && count.Read < count.Messages
 	mayShareUnread := q.Of != "" && unread > 0
 	count.AtMost = sharesUnlisted || mayShareUnread
@@ -137,10 +138,10 @@ func (q *queueRead) count() queuesession.QueueCount {
 	return count
 }
 
-// matches is [queueRead.count] for only the selected messages, of any source.
+// matches counts only the messages that the filter has selected, of any source, as an input of [contents.Failed].
 func (q *queueRead) matches(selection triage.Selection) contents.Place {
 	place := q.count().Place(q.Found.Role)
-	place.Unread = int64(q.unread()) // The count would also call those unread that do not match.
+	place.Unread = int64(q.unread()) // Place has also counted the messages that do not match as unread.
 	place.IsFiltered = !selection.Empty()
 	place.MayBeOthers = place.MayBeOthers && place.Unread > 0 && !place.IsFiltered
 	return place

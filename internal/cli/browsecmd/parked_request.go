@@ -14,10 +14,11 @@ type parkedRequest struct {
 	// dead-letter queue. The names are as typed until [parkedRequest.useResolved].
 	sources []string
 
-	// from is the queue of --from, and later [queuesession.Operands.From], which a source's name can set too.
+	// from is the one failure queue to read, or "". At first it is the queue of --from. Resolving a single name may set it
+	// too, to that name's dead-letter queue.
 	from string
 
-	// namesFailureQueue says that the user has chosen that queue: with --from, or by typing its name in place of a
+	// namesFailureQueue says that the user has chosen the queue in from: with --from, or by typing its name in place of a
 	// source.
 	namesFailureQueue bool
 
@@ -74,8 +75,8 @@ func (req *parkedRequest) hasFilterOtherThanGroup() bool {
 	return !others.Empty()
 }
 
-// showsTable reports whether the text lists single messages, if so many match. A search with a short answer does that
-// without --messages, because the user wants those very messages.
+// showsTable reports whether the text lists single messages, given the number of matches. --messages decides that.
+// Without the flag, a search with a short answer lists them, because the user wants those very messages.
 func (req *parkedRequest) showsTable(matches int) bool {
 	if req.listMessages || req.groupsOnly {
 		return req.listMessages

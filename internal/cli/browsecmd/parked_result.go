@@ -14,24 +14,24 @@ import (
 // scanResult is what holdfast parked has found in all queues, and what it has left out. It has counts and no messages,
 // and is the same for each form of output.
 type scanResult struct {
-	reads   []*queueRead               // of the queues whose scan has not failed
-	browsed []queuesession.ListedQueue // those queues, unless printing one has failed
-	errs    []error                    // one for each queue that has failed
+	reads   []*queueRead               // one for each queue that was scanned without an error
+	browsed []queuesession.ListedQueue // the same queues, except one whose summary could not be printed
+	errs    []error                    // one for each queue that could not be scanned or printed
 
-	listed      int            // selected messages, including those that a queue has given before it failed
-	postponed   map[string]int // those of them that are held without having failed, by their work queue
+	listed      int            // selected messages, including those of a scan that ended in an error
+	postponed   map[string]int // by work queue: those that only wait because their handler has asked for that
 	retries     retryCounts
 	hasSuspects bool // a consumer may be failing on a message that is in no failure queue
 
-	// A gap is a queue that was not read, or not in full. The session's coverage has the gaps that a warning, an error
-	// or the note on --limit reports. gaps has the others, which each need a note.
+	// A gap is a queue that was not read, or not in full. coverage has the gaps of which the user learns anyway, from a
+	// warning, an error or the note on --limit. gaps has the others, which each need a note.
 	coverage *queuesession.Coverage
 	gaps     []queues.Gap
 
 	notes []string // about single queues, in the order of the search and the scan
 }
 
-// hasOnlyErrors reports whether a queue has failed, and there is nothing else to show.
+// hasOnlyErrors reports whether a queue could not be read, and there is nothing else to show.
 func (s *scanResult) hasOnlyErrors() bool {
 	return len(s.errs) > 0 && s.listed == 0 && len(s.skipped()) == 0
 }
@@ -101,6 +101,7 @@ func (s *scanResult) depthOf(queue string) broker.Depth {
 
 // failed counts the selected messages that have failed, in all queues.
 func (s *scanResult) failed(selection triage.Selection) queues.FailedCount {
+	// The first place is empty. It only says whether errors or gaps may make the count too low.
 	places := []contents.Place{{IsIncomplete: len(s.errs) > 0 || len(s.gaps) > 0 || s.coverage.Incomplete}}
 	for _, read := range s.reads {
 		places = append(places, read.matches(selection))

@@ -22,15 +22,15 @@ import (
 
 // scanSink is the part of an output format that works while the queues are read.
 type scanSink interface {
-	// addMessage gets each selected message of q, and its entry without hidden values. An error ends the scan of q.
+	// addMessage gets each selected message of q. e describes it, with its secrets masked. An error ends the scan of q.
 	addMessage(q queuesession.ListedQueue, m *broker.Stored, e triage.Entry) error
 
 	// endQueue follows the messages of a queue, unless its scan has failed.
 	endQueue(read *queueRead) error
 }
 
-// scanner reads queues into a [scanResult]. It prints the session's warnings about a queue before it goes on to the
-// next, for which the session may ask a question.
+// scanner reads queues into a [scanResult]. It prints the warnings about each queue at once, because the session may
+// ask the user a question about the next queue.
 type scanner struct {
 	session *queuesession.Session
 	req     *parkedRequest
@@ -44,10 +44,10 @@ func scanQueues(ctx context.Context, session *queuesession.Session, req *parkedR
 		retries: found.retries, hasSuspects: len(suspects) > 0, postponed: map[string]int{},
 		coverage: session.Coverage, gaps: found.gaps, notes: noFailureQueueNotes(found.withoutFailureQueue),
 	}
-	if session.Catalog.CostlyList {
+	if session.Catalog.CostlyList { // Each queue takes seconds, as on SQS, so read several at once.
 		session.Broker.ReadAhead(ctx, found.toRead, req.limit)
 	}
-	// A source whose messages are still retrying, or block its consumer, may have no failure queue yet.
+	// A work queue whose messages are still retrying, or block its consumer, may have no failure queue yet.
 	mayBeMissing := len(req.sources) == 1 && len(found.retries.waiting)+len(suspects) > 0
 	s := scanner{session: session, req: req, sink: sink, result: result}
 	for _, q := range found.toRead {
@@ -92,8 +92,8 @@ func (s scanner) readQueue(ctx context.Context, q queuesession.ListedQueue) erro
 	return s.sink.endQueue(read)
 }
 
-// count starts the read of q with the number of messages that can be browsed, and of those that cannot. It may ask for
-// consent.
+// count begins the queueRead of q. It counts the messages that can be browsed, and those that cannot. If browsing has
+// side effects, it may ask the user for consent.
 func (s scanner) count(ctx context.Context, q queuesession.ListedQueue) (*queueRead, error) {
 	found := q.Found
 	found.Name = q.Queue
@@ -117,7 +117,7 @@ func (s scanner) count(ctx context.Context, q queuesession.ListedQueue) (*queueR
 // false if the user has named that very queue, and so wants to see all of it.
 func (s scanner) isDoubtful(q queuesession.ListedQueue) bool {
 	found := q.Found
-	if found.Role == "" {
+	if found.Role == "" { // The user has named either this queue, or the work queue q.Of.
 		if q.Of == "" {
 			return false
 		}
@@ -131,7 +131,8 @@ func (s scanner) browse(ctx context.Context, read *queueRead) (err error) {
 	if read.depth.Empty() {
 		return nil
 	}
-	isStored := s.session.Broker.StoredPlace(read.Queue) != nil // The store has only what serve has accepted as failed.
+	// holdfast serve may have moved the queue's messages into its database. It takes only those that have failed.
+	isStored := s.session.Broker.StoredPlace(read.Queue) != nil
 	needsRecord := read.isDoubtful && !isStored
 	options := triage.ListOptions{Select: s.req.selection, Look: s.req.limit, Window: triage.WindowOf(read.depth), Ambiguous: true}
 	read.outcome, err = triage.List(ctx, s.session.Broker, read.Place, options, func(m *broker.Stored) error {
@@ -163,9 +164,9 @@ func isPostponed(q queuesession.ListedQueue, m *broker.Stored) bool {
 	return q.Found.Role == queues.RoleHold && !contents.HasFailed(m)
 }
 
-// recordOtherReaders accounts for messages that another client has. A parked queue, or the queue that was chosen for a
-// name, should have no other reader, so that gets a warning. Other queues have consumers of their own, so their missing
-// messages only count as skipped.
+// recordOtherReaders accounts for messages that another client has. A parked queue, or the main failure queue of a
+// typed name, should have no other reader, so the user gets a warning. Other queues may have consumers of their own, so
+// their missing messages only count as skipped.
 func (s scanner) recordOtherReaders(read *queueRead) {
 	taken := queuesession.TakenByOthers(read.outcome)
 	expectsNoReader := read.Found.Role == "" || read.Found.Role == queues.RoleParked

@@ -76,7 +76,7 @@ func (l storeListing) printSource(ctx context.Context, source string) error {
 // countsText counts the failed messages. If serve watches the queue on just one broker, it adds serve's counts of those
 // that are retrying and waiting.
 func (l storeListing) countsText(ctx context.Context, source string, failed queues.FailedCount) string {
-	watched, _ := l.store.Sources.List(ctx) // An older console has no counts.
+	watched, _ := l.store.Sources.List(ctx) // Ignore an error: an older console has no such counts.
 	watched = slices.DeleteFunc(watched, func(s queuestate.Status) bool { return s.Queue != source })
 	if len(watched) != 1 {
 		return failed.FailedMessages() + " in the store"
@@ -99,13 +99,14 @@ func (l storeListing) blocks(ctx context.Context, list searchcmd.FailedGroups) (
 	return all
 }
 
-// advise returns the commands that show and replay the first group that does not match sensitive_keys.
+// advise returns the commands that show and replay one group. It takes the first that is not secret by the setting
+// sensitive_keys, because a replay refuses secret messages.
 func (l storeListing) advise(ctx context.Context, list searchcmd.FailedGroups) (steps []nextStep, err error) {
 	isSecret := func(g unstored.Group) bool { return searchcmd.IsSecretGroup(l.store, &g.Group) }
 	firstNotSecret := slices.IndexFunc(list.Groups, func(g unstored.Group) bool { return !isSecret(g) })
 	g := list.Groups[max(firstNotSecret, 0)]
 	ofGroup := l.filter.And("group", g.ID)
-	if !g.IsOnlyHeld() { // Held messages are still on the broker.
+	if !g.IsOnlyHeld() { // Held messages wait out an outage on the broker, so the store cannot show one.
 		found, err := l.store.Messages.Search(ctx, ofGroup, failures.Paging{Size: 1})
 		if err != nil {
 			return nil, err
@@ -125,7 +126,8 @@ func (l storeListing) advise(ctx context.Context, list searchcmd.FailedGroups) (
 	if g.Reasons[string(broker.ReasonMalformed)] > 0 {
 		flags = append(flags, "--malformed")
 	}
-	// Displaced Kafka records are healthy, and some may have been processed, so a person must decide about them.
+	// Displaced records are healthy Kafka records that had to be parked along with a failing one. Some may have been
+	// processed, so a person must decide about them.
 	isDisplaced := slices.ContainsFunc(queues.Displacements(), func(d queues.Displacement) bool { return d.Group() == g.ID })
 	if !isDisplaced && !isSecret(g) {
 		steps = append(steps, suggestion(onceFixed, l.store.ReplayCommand(toReplay, flags...)))

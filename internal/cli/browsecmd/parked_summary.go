@@ -23,6 +23,7 @@ func summarizeSources(ctx context.Context, session *queuesession.Session, req *p
 		return nil
 	}
 	for _, listing := range req.listings {
+		// Skip a listing of one single failure queue, as when the user has typed that queue's name.
 		if listing.Source != "" && !listing.IsFinal() {
 			all = append(all, summarizeSource(ctx, session, scan, listing))
 		}
@@ -67,7 +68,8 @@ type headlines struct {
 // lines returns a headline for each summary, and one for the whole listing unless the summaries cover it.
 func (h headlines) lines(groups []listedGroup) (all []headline) {
 	for _, s := range h.summaries {
-		// A queue that could not be counted may still have shown messages. With one source, all groups are its own.
+		// Even if the summary could not count a failure queue, the scan may have listed messages from it. If only one
+		// source was named, they are all its own, so they raise its lower bound.
 		if s.FailedAtLeast && len(s.Unnamed) == 0 && len(h.req.listings) == 1 {
 			s.Failed = max(s.Failed, countMessages(groups))
 		}
@@ -80,7 +82,7 @@ func (h headlines) lines(groups []listedGroup) (all []headline) {
 	return all
 }
 
-// countMessages returns [queuesession.Uncounted] if there are no groups.
+// countMessages sums the groups. Without groups it returns [queuesession.Uncounted], which is negative.
 func countMessages(groups []listedGroup) (n int64) {
 	for _, g := range groups {
 		n += int64(g.Count)
@@ -125,8 +127,9 @@ func (h headlines) nameTheOnlySource() bool {
 	return len(h.scan.skipped()) == 0 && !othersAreRetrying
 }
 
-// errorsWithoutGroup returns the errors that go below the headlines: those that the summaries have sampled, and those
-// of postponed messages. It leaves out repeats, and errors that one of the groups shows anyway.
+// errorsWithoutGroup returns the errors that go below the headlines. Those are the samples of the summaries, and the
+// errors with which handlers have postponed messages. It leaves out repeats, and errors that one of the groups shows
+// anyway.
 func errorsWithoutGroup(summaries []queuesession.Summary, postponed []groupblock.Block, groups []listedGroup) (all []queuesession.SummaryError) {
 	var candidates []queuesession.SummaryError
 	for _, s := range summaries {

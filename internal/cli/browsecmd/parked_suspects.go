@@ -63,7 +63,8 @@ func printSuspects(session *queuesession.Session, reports []parking.Report) (err
 	return err
 }
 
-// mayBeBlocked is false for a report that has only doubts, or Kafka records that may just be slow.
+// mayBeBlocked reports whether the report has signs of a blocked consumer. It has none if it lists only doubts, or
+// Kafka records that may just be slow (its Heads).
 func mayBeBlocked(report parking.Report) bool { return len(report.Evidence)+len(report.Suspects) > 0 }
 
 // adviseOnSuspects returns the commands that park a suspect or look closer, or else why the report is inconclusive.
@@ -71,7 +72,7 @@ func adviseOnSuspects(session *queuesession.Session, report parking.Report) (not
 	command := func(words string, ids ...string) string {
 		return newCommandBuilder(session).withConsent(words, append([]string{report.Queue}, ids...)...)
 	}
-	needsChoice := len(report.Suspects) > 0 && len(report.IDs) == 0
+	needsChoice := len(report.Suspects) > 0 && len(report.IDs) == 0 // IDs are the suspects that park would choose.
 	onRabbitMQ := session.Catalog.Topology != nil
 	switch {
 	case needsChoice && !onRabbitMQ: // On RabbitMQ, park itself lists more suspects to choose from.

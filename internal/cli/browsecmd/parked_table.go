@@ -63,7 +63,7 @@ func messageTable(rows []messageRow) *render.Table {
 	return t
 }
 
-// shortIDLength is the length of the prefix that commands and filters accept in place of a failure's id.
+// shortIDLength is the length of the prefix that commands and filters accept in place of Holdfast's id of a message.
 const shortIDLength = 8
 
 func (m messageRow) idCell() string {
@@ -94,10 +94,11 @@ func numberOrNothing(n int64) string {
 	return strconv.FormatInt(n, 10)
 }
 
-// idChooser picks the id by which the table and a suggested command name a message.
+// idChooser picks the id by which the table and a suggested command name a message. A message may have two: Holdfast's
+// own, from its failure headers, and the producer's message id.
 //
-// People know the producer's message id, because publish and the logs print it. But a producer may repeat it, and a
-// command would then take another message. So it replaces the id of the failure only if it is proven to be unique.
+// People know the message id, because holdfast publish and the logs print it. But a producer may repeat it, and a
+// command would then take another message. So Holdfast's id is used, unless the message id is proven to be unique.
 type idChooser struct {
 	messageIDs map[string]int // how many listed messages have each message id
 	hasSeenAll bool           // the listing has left nothing out
@@ -107,8 +108,8 @@ func newIDChooser(req *parkedRequest, scan *scanResult, facts *textFacts) idChoo
 	return idChooser{messageIDs: facts.messageIDs, hasSeenAll: !req.isFiltered() && !scan.hasUnread() && len(scan.coverage.Gaps) == 0}
 }
 
-// of returns the id for e, or its position if it has none. canShorten says that it is the id of a failure, and not
-// another library's, so that a prefix works too.
+// of returns the id for e, or its position if it has none. canShorten says that the id is Holdfast's own, so that a
+// prefix of it works too.
 func (c idChooser) of(e triage.Entry) (id string, canShorten bool) {
 	isUnique := c.hasSeenAll && c.messageIDs[e.MessageID] == 1
 	switch {

@@ -29,7 +29,7 @@ func (p textPrinter) print(summaries []queuesession.Summary, groups []listedGrou
 	heads := headlines{req: p.req, scan: p.scan, summaries: summaries}
 	for _, line := range heads.lines(groups) {
 		fmt.Fprintln(p.Stdout, p.Heading(render.Printable(line.text)))
-		for _, letters := range line.unnamed {
+		for _, letters := range line.unnamed { // Dead letters that do not say in which queue they have failed.
 			fmt.Fprintln(p.Stdout, "  "+render.Printable(letters.String()))
 		}
 	}
@@ -138,7 +138,7 @@ func (p textPrinter) emptyAnswer(summaries []queuesession.Summary) string {
 	subject := coverage.Messages(p.req.isFiltered())
 	mayFailElsewhere := len(p.scan.browsed) == 0 || p.scan.hasSuspects
 	if subject == coverage.Failures && mayFailElsewhere {
-		subject = coverage.Parked // It claims only that nothing is parked.
+		subject = coverage.Parked // Say only that nothing is parked, and not that nothing has failed.
 	}
 	return scope.Empty(subject)
 }

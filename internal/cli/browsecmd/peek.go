@@ -73,7 +73,7 @@ func peek(ctx context.Context, r *cmdutil.Runtime, f *peekFlags, operands []stri
 	}
 	limit := f.selector.Limit
 
-	// A person who has logged in to a console, and named no broker, gets the messages of its failure store.
+	// A person who has named no broker, but has logged in to a web console, gets the messages in that console's database.
 	inStore, err := f.selector.SelectOnConsole(ctx, r, &f.where, operands)
 	if err != nil {
 		return err
@@ -127,7 +127,7 @@ func (c peekCounts) String() string {
 }
 
 // peekAtQueues passes the selected messages of the named queue's failure queues to visit. limit is for all of them
-// together, and 0 means none.
+// together, and 0 is no limit.
 func peekAtQueues(ctx context.Context, session *queuesession.Session, selection triage.Selection, limit int, visit func(*broker.Stored) error) (counts peekCounts, err error) {
 	r := session.Runtime
 	err = session.Reader.BrowseEach(ctx, session.Queues.Named.OnlySource(), func(queue queuesession.Browsable) (done bool, err error) {
@@ -146,15 +146,15 @@ func peekAtQueues(ctx context.Context, session *queuesession.Session, selection 
 		if queue.Depth.Approximate && outcome.Left() > 0 {
 			counts.isEstimate = true
 		}
-		counts.shown += outcome.Moved // A list moves nothing, and counts there what it has shown.
-		counts.total += outcome.Total + outcome.MoreParts
+		counts.shown += outcome.Moved                     // For a list, Moved counts the messages that were shown.
+		counts.total += outcome.Total + outcome.MoreParts // A large message may be parked in several parts.
 		return false, nil
 	})
 	return counts, err
 }
 
-// printEmptyPeek says that there are no failed messages, and where peek has not looked. With JSON, the empty output is
-// the answer, so it says that only if the answer is incomplete.
+// printEmptyPeek says that there are no failed messages, and where peek has not looked. With JSON the empty output is
+// the answer, so the note appears only if that answer is incomplete.
 func printEmptyPeek(ctx context.Context, session *queuesession.Session) {
 	r := session.Runtime
 	const found = 0

@@ -51,7 +51,8 @@ func show(cmd *cobra.Command, r *cmdutil.Runtime, f *showFlags, operands []strin
 	ctx := cmd.Context()
 	id := operands[len(operands)-1]
 
-	// An id without a queue means the failure store, unless it is a position in the queue of --from.
+	// An id without a queue means the failure store, a database into which holdfast serve moves failed messages. The
+	// exception is a position, such as #1, in the queue of --from.
 	var typed string
 	if len(operands) > 1 {
 		typed = operands[0]
@@ -59,7 +60,7 @@ func show(cmd *cobra.Command, r *cmdutil.Runtime, f *showFlags, operands []strin
 		return showFromStore(cmd, r, f, id)
 	}
 
-	// Resolve the name.
+	// Resolve the name to a work queue, the source.
 	session, err := queuesession.Open(ctx, r, &f.where, queuesession.Options{ScansOnce: true})
 	if err != nil {
 		return err
@@ -78,7 +79,7 @@ func show(cmd *cobra.Command, r *cmdutil.Runtime, f *showFlags, operands []strin
 		showErr = showFromQueue(ctx, session, f, queue.Place, id)
 		return !cmdutil.IsAny(showErr, triage.ErrNotFound, failures.ErrNotFound), nil
 	})
-	if err == nil && !hasSearched { // No message waits, but a store also has those that have been dealt with.
+	if err == nil && !hasSearched { // All queues are empty, but a store also keeps replayed messages.
 		return showFromQueue(ctx, session, f, session.Queues.PlaceOf(source), id)
 	}
 	return cmp.Or(err, showErr)

@@ -20,8 +20,8 @@ const (
 // stateOf says in words what has become of m, whose entry is e. A message is parked if Holdfast has given up on it,
 // dead-lettered if the broker or another library has, and held if it has failed and waits for an outage to end.
 //
-// inHold says that m was found in a hold queue. Its headers do not always show that: Lap counts its waits there, but
-// stays 0 if the consumer's brake has held it.
+// inHold says that m was found in a hold queue, which its headers do not always show. Lap counts its waits there, but
+// stays 0 if the consumer has held it because most messages were failing (the "brake").
 func stateOf(m *broker.Stored, e triage.Entry, inHold bool) string {
 	switch {
 	case e.Reason != "":
@@ -42,8 +42,8 @@ func stateOf(m *broker.Stored, e triage.Entry, inHold bool) string {
 	return "failed" // It has failure headers, but somebody else has put it here, as an import does.
 }
 
-// reasonLabel says why m is in a failure queue. The reason "verdict" means nothing to a newcomer, so it becomes "parked
-// by the handler", or "parked by hand".
+// reasonLabel says why m is in a failure queue. The recorded reason "verdict" means nothing to a newcomer, so it
+// becomes "parked by the handler" or "parked by hand".
 func reasonLabel(m *broker.Stored, e triage.Entry) string {
 	if e.Reason == broker.ReasonVerdict {
 		return stateOf(m, e, false)

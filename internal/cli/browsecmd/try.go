@@ -60,7 +60,7 @@ func try(ctx context.Context, r *cmdutil.Runtime, f *tryFlags, operands []string
 		return err
 	}
 
-	// Start the service first. If that fails, no queue is browsed and no hidden value is revealed in vain.
+	// Start the service first. If that fails, no queue has been browsed and no masked value revealed for nothing.
 	if err := confirmRemoteService(ctx, r, f.service.URL()); err != nil {
 		return err
 	}
@@ -89,7 +89,8 @@ func try(ctx context.Context, r *cmdutil.Runtime, f *tryFlags, operands []string
 	report.More = sample.hasMore
 	stopService()
 	if !sample.hasMore {
-		f.selector.Limit = 0 // The limit has cut nothing off, so CheckAllFound may expect each --id.
+		// CheckAllFound reports an --id that has matched nothing, but only without a limit. This one has cut nothing off.
+		f.selector.Limit = 0
 	}
 	return errors.Join(report.print(r), sample.checkLeftOut(), f.selector.CheckAllFound(), reader.coverage.CheckComplete())
 }

@@ -16,9 +16,11 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// sampleReader fills the sample of holdfast try: from an export, from the failure store, or from the failure queues of
-// a named queue. The store is a database that numbers its messages from 1. There, a message's position is its number
-// minus one.
+// sampleReader fills the sample, the messages that holdfast try sends to a service. They come from an export, from the
+// failure store (Holdfast's database of failed messages), or from the failure queues of a named queue.
+//
+// A message's position counts from 0, and the store's numbers count from 1. So a stored message's position is its
+// number minus one.
 type sampleReader struct {
 	*cmdutil.Runtime
 	flags    *tryFlags
@@ -27,7 +29,7 @@ type sampleReader struct {
 	broker   *queuesession.Broker   // nil unless the messages come from queues
 }
 
-// read may return [errSampleFull].
+// read fills the sample from wherever the flags and operands say. It may return [errSampleFull], which is no failure.
 func (s *sampleReader) read(ctx context.Context, operands []string) error {
 	if s.flags.file != "" {
 		return s.readFile(ctx, operands)
@@ -122,8 +124,8 @@ func (s *sampleReader) scan(ctx context.Context, from broker.Sifter, place triag
 	return err
 }
 
-// differsFromOriginal reports whether m has come from the store, and may not be what a replay would send. A console may
-// have left out its hidden values, or it may be an edited copy that has failed again.
+// differsFromOriginal reports whether m has come from the store, and may not be what a replay would send. A web console
+// may have masked some of its values, or m may be an edited copy that has failed again.
 func (s *sampleReader) differsFromOriginal(place triage.Place, m *broker.Stored) bool {
 	if storebackend.IsMasked(m) {
 		return true
@@ -132,7 +134,8 @@ func (s *sampleReader) differsFromOriginal(place triage.Place, m *broker.Stored)
 	return isStored && m.Message.Headers[broker.HeaderEdited] != nil
 }
 
-// loadOriginal returns a stored message with its hidden values. For those a console needs --why, and logs it.
+// loadOriginal returns a stored message without masks or edits. A console reveals masked values only with --why, and
+// records that in the audit log.
 func (s *sampleReader) loadOriginal(ctx context.Context, store *storesession.Session, number int64) (*broker.Stored, error) {
 	return store.Payloads.Original(ctx, number, strings.TrimSpace(s.flags.where.Why))
 }

@@ -27,7 +27,7 @@ var errSampleFull = errors.New("the sample is full")
 // trySample keeps in memory the messages that holdfast try is going to send to a service.
 type trySample struct {
 	*cmdutil.Runtime
-	limit   int         // of selected messages, including those that are left out; 0 means none
+	limit   int         // of selected messages, including those that are left out; 0 is no limit
 	changes patch.Patch // the edits of --set and the like
 
 	messages []*broker.Stored
@@ -35,11 +35,11 @@ type trySample struct {
 	hasMore  bool // further messages match, beyond the limit
 
 	misfits int // messages that are left out because the changes do not fit them
-	secrets int // messages that are left out because they may match sensitive_keys, and so must not be sent again
+	secrets int // messages that are left out because the setting sensitive_keys may forbid sending them again
 }
 
-// add adds an edited copy of a selected message, or counts it as left out. At the limit it returns [errSampleFull], and
-// does not call load, because loading may reveal hidden values. position counts from 0.
+// add adds an edited copy of the message that load returns, or counts that message as left out. position counts from 0.
+// At the limit, add returns [errSampleFull] and does not call load, which may reveal masked values.
 func (s *trySample) add(position int, load func() (*broker.Stored, error)) error {
 	if s.limit > 0 && s.selected() == s.limit {
 		s.hasMore = true

@@ -33,14 +33,15 @@ func (f *ChangeFlags) runEditor(ctx context.Context, r *Runtime, body []byte) ([
 	if terminal, ok := r.Stdin.(*os.File); ok { // exec would drain any other reader, and leave no input for later questions
 		cmd.Stdin = terminal
 	}
-	r.editing.Store(true)
+	r.editing.Store(true) // Ctrl-C now belongs to the editor, and does not stop the command
 	defer r.editing.Store(false)
 	f.draft = path
 	editorErr := cmd.Run()
 	edited, err := inputfile.Bytes(path, inputfile.Body)
 	if editorErr != nil {
 		files, _ := os.ReadDir(dir)
-		savedNothing := bytes.Equal(edited, body) && len(files) == 1 // a second file may be the editor's backup
+		// Keep the folder if the editor has saved anything in it, whether in this file or in another.
+		savedNothing := bytes.Equal(edited, body) && len(files) == 1
 		if savedNothing {
 			f.draft = ""
 			err = os.RemoveAll(dir)
@@ -51,7 +52,7 @@ func (f *ChangeFlags) runEditor(ctx context.Context, r *Runtime, body []byte) ([
 }
 
 // CleanUpDraft removes the editor's temporary file, or tells the user how to use it again. err is the result of the
-// edit. The file goes after a success, and after a usage error that is not about the new body.
+// edit. The file is removed after a success, and after a usage error that is not about the new body.
 func (f *ChangeFlags) CleanUpDraft(r *Runtime, err error) {
 	var usage *usageError
 	switch {

@@ -69,8 +69,8 @@ func (f *ChangeFlags) Compose(ctx context.Context, r *Runtime, m *broker.Stored)
 	if edit.Body, err = f.newBody(ctx, r, m); err != nil {
 		return edit, err
 	}
-	// The program that should have written the file or the pipe may have failed. So an empty body needs --body
-	// /dev/null.
+	// An empty body may only mean that the program which should have written it has failed. So the user must ask for
+	// one with --body /dev/null.
 	if len(edit.Body) == 0 && len(m.Message.Body) > 0 && f.bodyFile != os.DevNull {
 		return edit, Usagef("the new body is empty, so nothing was changed: if you mean that, give --body %s", os.DevNull)
 	}

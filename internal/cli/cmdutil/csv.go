@@ -42,7 +42,8 @@ func (r *Runtime) WriteCSV(limit int, write func(*csvlist.Writer) error) error {
 	}
 	err := write(w)
 	progress.Clear()
-	gapsWithoutLimit := w.Gaps() // the user has asked for the limit, so only the other gaps make the command fail
+	// Reaching the limit is a gap too. But the user has asked for it, so only the other gaps make the command fail.
+	gapsWithoutLimit := w.Gaps()
 	if errors.Is(err, csvlist.ErrLimit) {
 		w.AddGap(csvlist.ErrLimit.Error())
 	} else if err != nil {

@@ -51,7 +51,9 @@ func ErrorAdvice(err error) string {
 	case errors.As(err, &refused):
 		return refusalAdvice(refused.Risk)
 	case errors.As(err, &usage), errors.As(err, &missed), IsAny(err, triage.ErrCallerGone, store.ErrDamaged):
-		return "" // these explain themselves, and may wrap a class whose advice below would be wrong
+		// These explain themselves, and may wrap an error whose advice below would be wrong. For example, ErrDamaged
+		// wraps store.ErrUnreachable, although the database answers.
+		return ""
 	case IsAboutEmbeddedBroker(err):
 		return embeddedAdvice(err)
 	case errors.Is(err, broker.ErrCredentials):

@@ -110,8 +110,8 @@ func nameField(cmd *cobra.Command, match string) string {
 	return before + name + after
 }
 
-// settingName returns the name by which the user knows a setting. That is --flag, unless cmd has no such flag, or the
-// value may have come from the file of --config. It is then the key in such a file.
+// settingName returns the name by which the user knows a setting, which is usually --flag. If cmd has no such flag, or
+// the value may have come from the file of --config, it returns the setting's key in such a file.
 func settingName(cmd *cobra.Command, flag string) string {
 	if cmd != nil && cmd.Flag(flag) != nil {
 		mayBeFromFile := !cmd.Flags().Changed(flag) && cmd.Flags().Changed("config")

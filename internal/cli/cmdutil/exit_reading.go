@@ -9,8 +9,8 @@ import (
 )
 
 // When a broker does not answer a request, the usual advice warns that a second run may duplicate messages. That is
-// wrong for a command that sends none. So Execute marks the errors of such commands, and ErrorAdvice looks for that
-// mark.
+// wrong for a command that sends none. So Execute wraps the errors of such commands in a readOnlyError, which
+// ErrorAdvice looks for.
 
 // readOnlyCommands read from a broker, and send no message to it.
 var readOnlyCommands = []string{"parked", "peek", "show", "try", "queue", "queue show", "messages", "doctor"}

@@ -23,8 +23,9 @@ import (
 // database) if the command has opened one. Text for people gets every mask. Output for programs, such as JSON and
 // --body, gets fewer, because scripts need whole messages. hiding_rules.go loads the settings.
 
-// MaskedByConsole is a key of a message's Native map. It is set if the command got the message from the API of a web
-// console, which has already masked hidden values. Native is used because it stays with the message through a scan.
+// MaskedByConsole is a key of a message's Native map, in which drivers keep their own facts. It is set if the command
+// got the message from the API of a web console, which has already masked hidden values. It is in that map so that it
+// stays with the message through a scan.
 const MaskedByConsole = "masked-by-console"
 
 // Hiding masks the messages that a command prints. Get it from [Runtime.Hiding], and use it from one goroutine at a
@@ -56,8 +57,8 @@ func (h *Hiding) MayBeSecret(m *broker.Stored) bool { return h.all.mayBeSecret(m
 // IsSecret reports whether m is known to match sensitive_keys, so that a replay refuses it.
 func (h *Hiding) IsSecret(m *broker.Stored) bool { return h.all.isSecret(m) }
 
-// rulesFor returns the rules that apply to m. If a console has masked m, it has applied the store's policy, which must
-// not be applied twice: a masked body may no longer fit its content type or encoding, and would be hidden whole.
+// rulesFor returns the rules that apply to m. If a console has masked m, the store's policy is applied already. A
+// second pass could hide the whole body, because a masked body may no longer fit its content type or encoding.
 func (h *Hiding) rulesFor(m *broker.Stored) *hidingRules {
 	if m.Native[MaskedByConsole] != "" {
 		return &h.configured
@@ -141,7 +142,7 @@ func (h *Hiding) Entry(m *broker.Stored, show triage.Detail) triage.Entry {
 	payloadView := failureView
 	if h.printer.JSON() && show.Body {
 		payloadView = h.viewForJSON(m)
-		if show.Headers { // the headers contain the errors, so more masks on the description would hide nothing
+		if show.Headers { // the headers repeat the error, so masking more of the description would be in vain
 			failureView = payloadView
 		}
 	}
@@ -156,7 +157,7 @@ func (h *Hiding) Entry(m *broker.Stored, show triage.Detail) triage.Entry {
 		return e
 	}
 	if h.MayBeSecret(m) {
-		e.Token = "" // the producer's message id
+		e.Token = "" // this is the producer's message id, which is hidden with the rest
 	}
 	return failureView.Entry(e)
 }

@@ -46,7 +46,8 @@ func (r *hidingRules) isSecret(m *broker.Stored) bool {
 
 func (r *hidingRules) mayBeSecret(m *broker.Stored) bool { return r.isUnreadable || r.isSecret(m) }
 
-// view masks m for people. If m is edited, versions are its other versions, whose hidden values its errors may quote.
+// view masks m for people. For an edit, versions has the message before or after it: the error of m may quote a hidden
+// value that only such a version has.
 func (r *hidingRules) view(m *broker.Stored, versions ...*broker.Message) *masked.Message {
 	if r.mayBeSecret(m) {
 		return masked.Entirely(m)
@@ -71,12 +72,13 @@ func (r *Runtime) Hiding() *Hiding {
 	if r.hiding == nil {
 		configured := r.configuredHiding()
 		r.hiding = &Hiding{Rules: configured.values, configured: configured, printer: &r.Printer}
-		r.UsePolicy(r.policy)
+		r.UsePolicy(r.policy) // completes the rules
 	}
 	return r.hiding
 }
 
-// UsePolicy adds the rules of a failure store that the command has opened to those of [Runtime.Hiding].
+// UsePolicy adds the rules of a failure store that the command has opened to those of [Runtime.Hiding]. Each call also
+// widens all rules anew, so it is called again with the same policy when r.widen has changed.
 func (r *Runtime) UsePolicy(p failures.Policy) {
 	r.policy = p
 	if h := r.hiding; h != nil {

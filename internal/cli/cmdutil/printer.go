@@ -132,9 +132,11 @@ func (p *Printer) WriteBody(body []byte) error {
 	return err
 }
 
-// PrintResult prints the result of a command: jsonResult with --output json, and text otherwise. It then fails the
-// command if either count is positive. unchanged counts the selected rows, as of the outbox, that the command could not
-// change. missingIDs counts the ids that the user gave and that match no suitable row.
+// PrintResult prints the result of a command: jsonResult with --output json, and text otherwise.
+//
+// The two counts are for a command that changes rows, such as those of the outbox. unchanged counts the selected rows
+// that it could not change, and missingIDs the user's ids that match no suitable row. If either is positive,
+// PrintResult returns an error after it has printed.
 func (p *Printer) PrintResult(jsonResult any, text string, unchanged, missingIDs int) error {
 	var err error
 	if p.JSON() {

@@ -15,8 +15,9 @@ func (r *Runtime) QueueRules(b app.Broker, f *ManagementFlags) queues.RulesFunc 
 	brokerURL := r.FlagOrEnv(r.BrokerURL, BrokerVariables)
 	if app.VHostOf(brokerURL) == "" { // not RabbitMQ
 		return func(ctx context.Context, queue string) queues.Rules {
-			// The limits come from the broker's status report, which is slow. They can only refuse a move to a queue
-			// without consumers, so skip the report unless the queue is known to have none.
+			// The limits come from the broker's status report, which is slow. They lead to a refusal only if messages
+			// are sent to a queue without consumers. So skip the report if the queue has consumers, or if the driver
+			// cannot tell (Blind).
 			if d, err := broker.DescribeQueue(ctx, b, queue); err != nil || d.Blind || d.Consumers > 0 {
 				return queues.Rules{}
 			}
@@ -40,8 +41,8 @@ func (r *Runtime) QueueRules(b app.Broker, f *ManagementFlags) queues.RulesFunc 
 }
 
 // WithUnsettled wraps b, if it is RabbitMQ, so that it can also report a queue's unacknowledged messages and those that
-// wait for a retry. The queue's depth leaves them out, so it asks the management API. replay --wait needs them to tell
-// whether a replayed message may still fail.
+// wait for a retry. replay --wait needs them to tell whether a replayed message may still fail. A queue's depth leaves
+// them out, so the wrapper asks the management API.
 func (r *Runtime) WithUnsettled(b app.Broker, api *ManagementFlags) broker.Sifter {
 	isRabbitMQ := app.VHostOf(r.FlagOrEnv(r.BrokerURL, BrokerVariables)) != ""
 	if !isRabbitMQ || r.RabbitMQRules == nil {

@@ -90,15 +90,14 @@ func (r *Runtime) BrokerConfig(sharedParked bool) (app.Config, error) {
 	return cfg, nil
 }
 
-// NoteEmbeddedFolder tells the user once which folder holds the command's broker, if that is an embedded one, which
-// keeps its data in a local folder. Commands call it when they have found nothing: a relative folder depends on the
-// current directory, so they may have read the wrong broker.
+// NoteEmbeddedFolder tells the user, once, in which folder the command's broker keeps its data. That applies to an
+// embedded broker, which runs inside a Holdfast program. Commands call it when they have found nothing: a relative
+// folder depends on the current directory, so they may have read the wrong broker.
 func (r *Runtime) NoteEmbeddedFolder() {
 	r.notedFolder.Do(func() { r.NoteEmbeddedFolderOf(r.FlagOrEnv(r.BrokerURL, BrokerVariables)) })
 }
 
-// NoteEmbeddedFolderOf prints that note for the broker at url, at each call. It prints nothing for another kind of
-// broker.
+// NoteEmbeddedFolderOf is [Runtime.NoteEmbeddedFolder] for the broker at url, but prints the note at each call.
 func (r *Runtime) NoteEmbeddedFolderOf(url string) {
 	if dir := app.EmbeddedFolder(url); dir != "" {
 		r.Notef("this is about the embedded broker in %s", dir)
@@ -146,7 +145,6 @@ func (r *Runtime) WithBrokerCreated(ctx context.Context, sharedParked bool, do f
 	if err != nil {
 		return err
 	}
-
 	b, err := r.Open(ctx, cfg)
 	if err != nil {
 		return err

@@ -12,8 +12,10 @@ import (
 // timeout(1) signals its command, and then the whole process group. No person is that fast.
 const duplicateSignalWindow = 100 * time.Millisecond
 
-// stopSignals delivers the signals that ask the process to stop. From the first signal on, a closed pipe no longer
-// kills the process. Ctrl-C also ends a tee(1) that takes its log, and the process must still finish its stop.
+// stopSignals delivers the signals that ask the process to stop.
+//
+// From the first signal on, it also catches SIGPIPE. If the log goes to tee(1), Ctrl-C ends that too, and the next log
+// line would kill this process in the middle of its shutdown.
 func stopSignals() <-chan os.Signal {
 	caught, signals := make(chan os.Signal, 2), make(chan os.Signal)
 	signal.Notify(caught, os.Interrupt, syscall.SIGTERM)

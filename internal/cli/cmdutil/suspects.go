@@ -62,8 +62,8 @@ func (r *Runtime) printSuspectList(messages []parking.Suspect, label func(parkin
 // WaysToSelect suggests command lines with which the user can choose a message to park. report must show at least one
 // message. command builds a line from a command's words and message ids, and adds the queue.
 //
-// A message gets a line with its own id only if it is shown alone, since the first of several is no more likely than
-// the others.
+// It suggests an actual id only if the report shows a single message. Of several, the first is no more likely to be the
+// cause than the others.
 func WaysToSelect(report parking.Report, command func(words string, ids ...string) string) (lines []string) {
 	shown := slices.Concat(report.Suspects, report.Heads)
 	if len(shown) == 1 {

@@ -73,6 +73,8 @@ func (c *Client) Stream(ctx context.Context, route string, params url.Values) (i
 	return c.send(ctx, http.MethodGet, route, params, "application/octet-stream")
 }
 
+// call sends a request, and decodes the JSON answer into result. With a nil result, it only checks that the answer is
+// JSON.
 func (c *Client) call(ctx context.Context, method, route string, params url.Values, result any) error {
 	body, err := c.send(ctx, method, route, params, "application/json")
 	if err != nil {

@@ -37,8 +37,8 @@ func IsSignedOut(err error) bool {
 	return ok && refused.Status == http.StatusUnauthorized
 }
 
-// refusal turns an unsuccessful response into an error. It quotes the response only if that is a console's JSON error.
-// Another server, such as a proxy, may repeat the request with its token.
+// refusal turns an unsuccessful response into an error. It quotes the response only if that is a console's JSON error,
+// because another server, such as a proxy, may echo the request with its token.
 func (c *Client) refusal(ctx context.Context, method string, response *http.Response) error {
 	const maxErrorBytes = 1 << 20
 	code := response.StatusCode

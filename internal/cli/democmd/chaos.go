@@ -76,7 +76,7 @@ func runChaos(ctx context.Context, r *cmdutil.Runtime, cfg chaos.Config) error {
 	}
 	cfg.URL = brokerConfig.URL
 	cfg.Namespace = brokerConfig.Namespace
-	// The child processes get this environment.
+	// The child processes inherit no variable that may have a password or a key that Holdfast uses.
 	cfg.Environ = slices.DeleteFunc(os.Environ(), func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
 		return cmdutil.IsSecretVariable(name)
@@ -96,6 +96,7 @@ func runChaos(ctx context.Context, r *cmdutil.Runtime, cfg chaos.Config) error {
 	return cmdutil.Incomplete(strings.Join(report.Problems, "\n"))
 }
 
+// newChildCommand returns a subcommand that calls run, which takes its settings from the environment.
 func newChildCommand(r *cmdutil.Runtime, name string, run func(context.Context, func(string) string, io.Writer) error) *cobra.Command {
 	return &cobra.Command{
 		Use: name, Args: cmdutil.NoArgs,

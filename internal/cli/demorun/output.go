@@ -13,7 +13,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/simulation/demo"
 )
 
-// demoRun is one run of the command.
+// demoRun is one run of the demo. It plays the scenario, a sample shop with failing orders, and prints its steps, its
+// result and the commands to try next.
 type demoRun struct {
 	Env
 	flags *Flags
@@ -22,6 +23,7 @@ type demoRun struct {
 	consoleURL, queuePageURL string // of the web console; empty without --keep
 }
 
+// config returns the settings of the scenario. store is the database into which its failed messages go.
 func (d *demoRun) config(store *failures.Store) demo.Config {
 	cfg := demo.Config{Orders: d.flags.orders, Ledger: demo.LedgerIn(d.dir), Store: store, ConsoleURL: d.consoleURL, Pace: demo.ScriptPace(), OnStep: d.printLine}
 	if d.StdoutTerminal && !d.flags.json { // a person is watching

@@ -139,7 +139,9 @@ func (f *doctorFlags) prepare(r *cmdutil.Runtime) (*doctorRun, error) {
 		return nil, err
 	}
 	d.gather, err = f.sources.config(r)
-	d.gather.Recount = !f.watch // recounting the rows of a large failure store is slow
+	// A single run also compares the counters in the database of failed messages with its rows. That takes about a second
+	// for a million rows.
+	d.gather.Recount = !f.watch
 	return d, err
 }
 

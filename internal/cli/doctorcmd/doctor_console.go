@@ -15,8 +15,8 @@ import (
 
 const sourceConsole doctor.Source = "console"
 
-// useConsole makes the run ask the console at url. It refuses --watch and --junit, which need to know which checks have
-// run, and --queue, which needs the service's login to the broker.
+// useConsole makes the run ask the console at url. Three flags do not work then: --watch and --junit need to know which
+// checks have run, and --queue needs the service's login to the broker.
 func (d *doctorRun) useConsole(url string, f *doctorFlags) (err error) {
 	if f.watch || f.junit != "" || len(f.sources.queues) > 0 {
 		return cmdutil.Usagef("--watch, --junit and --queue do not work through a console: give --broker")
@@ -35,7 +35,7 @@ func (d *doctorRun) askConsole(ctx context.Context) (rep doctor.Report, err erro
 		Error    string           `json:"error"`
 		Findings []doctor.Finding `json:"findings"`
 		Blind    []string         `json:"blind"`    // what could not be inspected
-		Standing []string         `json:"standing"` // what does not move, but may be healthy
+		Standing []string         `json:"standing"` // Kafka partitions that make no progress, but may be healthy
 		Checks   int              `json:"checks"`   // how many have run
 	}
 	ctx, cancel := context.WithTimeout(ctx, d.gather.Timeout)

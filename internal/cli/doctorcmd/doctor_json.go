@@ -14,11 +14,11 @@ type (
 		doctor.Finding
 	}
 	acceptedLine struct {
-		Type string `json:"type"` // always "accepted"
+		Type string `json:"type"` // always "accepted": a finding that the file of --baseline accepts
 		doctor.Accepted
 	}
 	staleLine struct {
-		Type string `json:"type"` // always "baseline"
+		Type string `json:"type"` // always "baseline": an entry of the baseline that has no effect
 		doctor.Stale
 	}
 	uncheckedLine struct {
@@ -53,8 +53,8 @@ func (d *doctorRun) emitReport(rep doctor.Report) error {
 	for _, text := range rep.Blind {
 		errs = append(errs, d.EmitJSON(uncheckedLine{"blind", text}))
 	}
-	// These partitions do not move, but it is too early for a finding. They get the type "blind", which scripts already
-	// know as something that could not be checked.
+	// Standing has the Kafka partitions that make no progress, but for which it is too early for a finding. They get the
+	// type "blind", which scripts already know as something that could not be checked.
 	for _, text := range rep.Standing {
 		errs = append(errs, d.EmitJSON(uncheckedLine{"blind", text}))
 	}

@@ -168,7 +168,7 @@ func doctorSummary(rep doctor.Report) string {
 	}
 	n := countBySeverity(rep)
 	found := "nothing found"
-	if len(rep.Standing) > 0 { // a partition does not move, but that may be a healthy batch or transaction
+	if len(rep.Standing) > 0 { // a Kafka partition makes no progress, but a long batch or transaction may explain that
 		found = "too early to tell"
 	}
 	if len(rep.Findings) > 0 {

@@ -52,8 +52,10 @@ func (d *doctorRun) findTargets(ctx context.Context, f *doctorFlags) (err error)
 }
 
 // targets returns base, followed by the brokers in the configuration file of holdfast serve. It ignores that file if a
-// flag picks one broker. The first target also gets the file's failure store, unless base names a database that can
-// hold one.
+// flag picks one broker.
+//
+// The file may also name a failure store, Holdfast's database of failed messages. The first target gets that store,
+// unless base already names a database that can hold one.
 func (f *sourceFlags) targets(ctx context.Context, r *cmdutil.Runtime, base app.GatherConfig) ([]app.GatherTarget, error) {
 	configFile := r.FlagOrEnv("", cmdutil.ConfigVariables)
 	flagPicksBroker := r.BrokerURL != "" || f.management.URL != ""
@@ -107,8 +109,8 @@ func (d *doctorRun) examineTargets(ctx context.Context) (doctor.Report, error) {
 	return mergeReports(d.checks, reports), nil
 }
 
-// examine runs the checks on one target, and puts that target's name before each result. If the target does not answer,
-// it returns the error together with a report that lists the target as missed.
+// examine runs the checks on one target, and puts that target's name before each finding and note. If the target does
+// not answer, it returns the error together with a report that lists the target as missed.
 func (d *doctorRun) examine(ctx context.Context, t *app.GatherTarget) (doctor.Report, error) {
 	prefix := ""
 	if t.Name != "" {
@@ -170,6 +172,7 @@ func mergeReports(checks []doctor.Check, reports []doctor.Report) doctor.Report 
 	return all
 }
 
+// union appends to list the sources of more that it lacks. It overwrites more.
 func union(list, more []doctor.Source) []doctor.Source {
 	return append(list, slices.DeleteFunc(more, func(s doctor.Source) bool { return slices.Contains(list, s) })...)
 }

@@ -139,6 +139,7 @@ func (w *doctorWatcher) reportUnchecked(text string) {
 	}
 }
 
+// finalError returns the result of the last poll, which sets the exit code.
 func (w *doctorWatcher) finalError() error {
 	if w.err != nil {
 		return w.err

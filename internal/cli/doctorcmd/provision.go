@@ -83,7 +83,7 @@ func (f *provisionFlags) needs(queues []string) (all []broker.Needs, err error) 
 	if slices.ContainsFunc(roles, func(role string) bool { return strings.HasPrefix(role, string(broker.RoleStore)) }) {
 		f.receipts = cmp.Or(f.receipts, defaultReceiptQueue)
 	}
-	if err := broker.CheckBox(cmp.Or(f.receipts, defaultReceiptQueue)); err != nil {
+	if err := broker.CheckBox(cmp.Or(f.receipts, defaultReceiptQueue)); err != nil { // validates the receipt queue's name
 		return nil, cmdutil.AsUsage(err)
 	}
 	for _, text := range roles {
@@ -94,7 +94,7 @@ func (f *provisionFlags) needs(queues []string) (all []broker.Needs, err error) 
 			n.DeadLetters = f.from
 		case n.Role != broker.RoleConsumer:
 			return nil, cmdutil.Usagef("--role must be consumer, operator or store, not %q", role)
-		case queues[0] == "":
+		case queues[0] == "": // a consumer, with only --from
 			return nil, cmdutil.Usagef("a consumer needs the name of a queue")
 		}
 		for _, queue := range queues {

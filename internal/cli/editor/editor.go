@@ -27,6 +27,7 @@ func Command(ctx context.Context, editor, path string) *exec.Cmd {
 	return cmd
 }
 
+// unixShellCommand passes path as the shell's $1, so that it needs no quoting. The second "sh" is $0.
 func unixShellCommand(ctx context.Context, editor, path string) *exec.Cmd {
 	return exec.CommandContext(ctx, "sh", "-c", editor+` "$1"`, "sh", path)
 }
@@ -40,7 +41,7 @@ func WithoutAdditions(edited, original []byte) []byte {
 		return edited
 	}
 	edited, hadBreak := bytes.CutSuffix(edited, []byte("\n"))
-	if hadBreak && !bytes.HasSuffix(original, []byte("\r")) {
+	if hadBreak && !bytes.HasSuffix(original, []byte("\r")) { // the added break may be \r\n
 		return bytes.TrimSuffix(edited, []byte("\r"))
 	}
 	return edited

@@ -42,7 +42,7 @@ func (c *Collector) Add(m *broker.Stored) {
 		s = &sample{errorLine: fingerprint.Example(hiding.Line(m))}
 		c.samples[id] = s
 	}
-	// A title has only the words that all its errors share. So the secrets of one error are enough to mask it.
+	// A group's title has only the words that all its errors share. So the secrets of one error are enough to mask it.
 	if len(s.hidden) == 0 {
 		s.hidden = hiding.Quoted(m, failure)
 	}

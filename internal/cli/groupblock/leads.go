@@ -21,7 +21,7 @@ type groupLead struct {
 	isWithheld bool
 }
 
-// Add counts the masked field values of m, unless m has an error text. e is the entry of m.
+// Add counts the masked field values of m, unless m has an error text. e describes m, and names its group.
 func (all Leads) Add(hiding *cmdutil.Hiding, m *broker.Stored, e *triage.Entry) {
 	if !columns.WantsLead(triage.Failure(m)) {
 		return

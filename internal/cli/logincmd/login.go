@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 )
 
+// answerTimeout limits how long a console may take to identify the user, or to revoke a token.
 const answerTimeout = 30 * time.Second
 
 // NewLogin returns the command holdfast login.
@@ -111,8 +112,8 @@ func showLogin(ctx context.Context, r *cmdutil.Runtime) error {
 
 // configuredConsole returns the console that commands use with this environment and directory, or "" if they use none.
 func configuredConsole(r *cmdutil.Runtime) string {
-	store, _ := new(storesession.Flags).Resolve(r) // a command that needs the store will report the error
-	consoleURL, _ := consoleapi.ParseURL(store.URL)
+	store, _ := new(storesession.Flags).Resolve(r)  // a command that needs the store will report the error
+	consoleURL, _ := consoleapi.ParseURL(store.URL) // empty if the store is a database
 	return consoleURL
 }
 

@@ -60,8 +60,8 @@ func logOut(ctx context.Context, r *cmdutil.Runtime, consoleURL string) error {
 	return r.PrintResult(map[string]string{"type": "result", "verb": "logged out", "url": consoleURL}, render.Printable("logged out of "+consoleURL), 0, 0)
 }
 
-// revoke makes the console invalidate a personal token. It does nothing for a token that is already invalid. Nor does
-// it revoke a token that is listed in the console's configuration file, which is no personal one.
+// revoke makes the console invalidate a personal token. It does nothing for a token that is already invalid, or that is
+// not personal but listed in the console's configuration file.
 func revoke(ctx context.Context, consoleURL, secret string) error {
 	consoleURL, err := consoleapi.ParseURL(consoleURL) // check it again: somebody may have edited the file of logins
 	if err != nil || secret == "" {

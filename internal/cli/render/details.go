@@ -76,7 +76,7 @@ func (d *Details) Time(name string, t, now time.Time) {
 	}
 }
 
-// Failure writes why, when and where a message failed, and its properties.
+// Failure writes why, when and where a message failed, and its properties. e describes that message.
 func (d *Details) Failure(e triage.Entry, now time.Time) {
 	label := libraryLabel(e)
 	if d.hasOpening {
@@ -87,9 +87,9 @@ func (d *Details) Failure(e triage.Entry, now time.Time) {
 	d.Field("task", e.Task)
 	switch {
 	case e.Attempt == 0: // the attempts are unknown, or the opening has them
-	case e.Library != "" || e.ID == "": // only Holdfast's own consumer counts holds and crashes
+	case e.Library != "" || e.ID == "": // it has not failed in Holdfast's consumer, which counts more
 		d.Field("counts", fmt.Sprintf("attempt %d", e.Attempt))
-	default:
+	default: // a hold (or lap) is one wait in the hold queue, during an outage
 		d.Field("counts", fmt.Sprintf("attempt %d, holds %d, crashes %d", e.Attempt, e.Lap, e.Crashes))
 	}
 	d.Time("failed", e.FailedAt, now)
@@ -150,7 +150,7 @@ func libraryLabel(e triage.Entry) string {
 }
 
 // origin writes where the message was first published, and in which queue it failed. These facts may come from headers
-// that a producer can forge, which e flags as "hearsay".
+// that a producer can forge. The Hearsay fields of e then say so, and the line gets a warning.
 func (d *Details) origin(e triage.Entry) {
 	text := fmt.Sprintf("exchange %q key %q", e.Exchange, e.Key)
 	if e.OriginKnown {

@@ -20,9 +20,9 @@ import (
 // holdfast show prints a message in three steps: Opening has what people look for first, Failure has the other facts as
 // labelled fields, and OtherHeaders has the remaining headers. Each step leaves out what the earlier ones have said.
 
-// Opening writes what follows the title of a message: what became of it, its body, and its error if the title leaves
-// some of that out. title is the line that the caller has printed, and state begins the first line, as "parked" does in
-// "parked 5m ago after 3 attempts".
+// Opening writes what follows the title of a message: what became of it, and its body. It adds the whole error, unless
+// title, which the caller has printed, is all of it. state begins the first line, as "parked" does in "parked 5m ago
+// after 3 attempts".
 func (d *Details) Opening(e triage.Entry, title, state string, show triage.Detail, now time.Time) {
 	d.hasOpening = true
 	if !e.FailedAt.IsZero() {
@@ -53,7 +53,8 @@ func (d *Details) Opening(e triage.Entry, title, state string, show triage.Detai
 // ErrorTitle returns the title of a message. line is the line of its error that names the cause, with secrets already
 // masked.
 func ErrorTitle(line string) string {
-	if strings.HasPrefix(line, fingerprint.Unexplained) { // no real error: shorten this stand-in as a list of groups does
+	// A message without an error has a placeholder. Word that as a list of failed messages does.
+	if strings.HasPrefix(line, fingerprint.Unexplained) {
 		line = fingerprint.ShortTitle(line)
 	}
 	return Printable(truncateLongValue(cmp.Or(line, "no error was recorded")))
@@ -97,8 +98,8 @@ func isAlreadyWritten(e triage.Entry, name, text string) bool {
 	}
 	switch {
 	case name == broker.HeaderVersion, name == broker.HeaderFailedAt, name == broker.HeaderFirstFailedAt:
-		// The fields represent these headers only if those are valid and describe the latest failure. They may be left
-		// from an earlier one, if another library or the broker has given up on the message since.
+		// Leave these out only if they are valid and describe the latest failure. If another library or the broker has
+		// given up on the message since, they are left from an earlier failure.
 		deadLetteredByBroker := e.Reason == "" && e.DeadLettered != ""
 		return e.CaptureError == "" && e.Library == "" && !deadLetteredByBroker
 	case name == "x-death": // RabbitMQ's list of the times that it has dead-lettered the message
@@ -106,7 +107,9 @@ func isAlreadyWritten(e triage.Entry, name, text string) bool {
 	case strings.HasPrefix(name, "x-first-death-"), strings.HasPrefix(name, "x-last-death-"):
 		return len(e.Deaths) == 1 // with several entries, these headers add which came first and last
 	}
-	if text == "" || text == redact.Mask { // two masks are equal, although the values behind them may differ
+	// Another library's header may repeat the error. An empty or masked header does not count as such a repeat, even if
+	// the error is empty or masked too.
+	if text == "" || text == redact.Mask {
 		return false
 	}
 	return text == strings.TrimSpace(e.Error) || text == strings.TrimSpace(e.Cause)

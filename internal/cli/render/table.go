@@ -27,7 +27,8 @@ type Table struct {
 // AddRow appends a row.
 func (t *Table) AddRow(cells ...string) { t.Rows = append(t.Rows, cells) }
 
-// DropColumn removes the column with this header, which must exist.
+// DropColumn removes the column with this header, which must exist. It does not adjust the indexes in Shrinkable, so
+// set those afterwards.
 func (t *Table) DropColumn(header string) {
 	i := slices.Index(t.Headers, header)
 	t.Headers = slices.Delete(t.Headers, i, i+1)
@@ -36,7 +37,7 @@ func (t *Table) DropColumn(header string) {
 	}
 }
 
-// DropEmptyColumns takes out each column that has only blanks and dashes.
+// DropEmptyColumns drops each column that has only blanks and dashes, as [Table.DropColumn] does.
 func (t *Table) DropEmptyColumns() {
 	for i, header := range slices.Backward(slices.Clone(t.Headers)) {
 		if !slices.ContainsFunc(t.Rows, func(row []string) bool { return row[i] != "" && row[i] != "-" }) {
@@ -79,8 +80,8 @@ func formatRow(cells []string, widths []int, maxWidth int) string {
 	return Truncate(strings.TrimRight(b.String(), " "), maxWidth)
 }
 
-// shrink narrows the Shrinkable columns in widths, widest first, until the last column has room. Otherwise a column of
-// long words would push it off the screen: a routing key may have 255 characters.
+// shrink narrows the Shrinkable columns in widths, widest first, until the last column has room. Otherwise one wide
+// column could push the last off the screen: a routing key may have 255 characters.
 func (t *Table) shrink(widths []int, maxWidth int) {
 	const minLastWidth, minShrunkWidth = 24, 8
 	beforeLast := 2 * (len(widths) - 1) // two spaces follow each column

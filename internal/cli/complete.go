@@ -50,6 +50,7 @@ func addCompletion(r *cmdutil.Runtime, cmd *cobra.Command) {
 // term such as queue:orders.
 func completerFor(r *cmdutil.Runtime, operands string) func(cmd *cobra.Command, args []string, typed string) []string {
 	const queueTerm = "queue:"
+	const includeOwn = false // see completeQueueNames
 	takesSeveralQueues := strings.Contains(operands, "Q…")
 	switch {
 	case strings.Contains(operands, "FILTER"):
@@ -57,14 +58,14 @@ func completerFor(r *cmdutil.Runtime, operands string) func(cmd *cobra.Command, 
 			if !strings.HasPrefix(typed, queueTerm) {
 				return nil
 			}
-			return completionsWithPrefix(typed, queueTerm, completeQueueNames(r, cmd, false))
+			return completionsWithPrefix(typed, queueTerm, completeQueueNames(r, cmd, includeOwn))
 		}
 	case takesSeveralQueues, operands == "Q", strings.HasSuffix(operands, "Q ID"):
 		return func(cmd *cobra.Command, args []string, typed string) []string {
 			if len(args) > 0 && !takesSeveralQueues {
 				return nil
 			}
-			return completionsWithPrefix(typed, "", completeQueueNames(r, cmd, false))
+			return completionsWithPrefix(typed, "", completeQueueNames(r, cmd, includeOwn))
 		}
 	}
 	return nil

@@ -27,7 +27,10 @@ func addHelp(root *cobra.Command, r *cmdutil.Runtime) {
 	help := newHelpCommand(root)
 	all := help.Flags().Bool("all", false, "list all commands")
 	root.SetHelpFunc(func(cmd *cobra.Command, _ []string) {
-		width := min(max(cmp.Or(r.TextWidth(), maxHelpWidth), minHelpWidth), maxHelpWidth)
+		width := maxHelpWidth
+		if terminalWidth := r.TextWidth(); terminalWidth != 0 {
+			width = min(max(terminalWidth, minHelpWidth), maxHelpWidth)
+		}
 		page := helpPage{cmd.OutOrStdout(), width, r.Heading}
 		if cmd.HasParent() || *all {
 			page.write(cmd)

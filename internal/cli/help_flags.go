@@ -104,10 +104,13 @@ func groupFlags(cmd *cobra.Command) (sets []*pflag.FlagSet) {
 		if g.title == commonFlagsTitle {
 			names = CommonFlags(cmd)
 		}
-		// Sort as in names, with the flags that it lacks at the end. Their index is -1, so reverse the list and sort by
-		// descending index.
-		slices.Reverse(names)
-		slices.SortStableFunc(members[g.title], func(a, b *pflag.Flag) int { return slices.Index(names, b.Name) - slices.Index(names, a.Name) })
+		rank := func(f *pflag.Flag) int {
+			if i := slices.Index(names, f.Name); i >= 0 {
+				return i
+			}
+			return len(names) // unlisted flags come last
+		}
+		slices.SortStableFunc(members[g.title], func(a, b *pflag.Flag) int { return rank(a) - rank(b) })
 		set := pflag.NewFlagSet(g.title, pflag.ContinueOnError)
 		set.SortFlags = false
 		for _, f := range members[g.title] {

@@ -154,7 +154,7 @@ func quoteValue(flag *pflag.Flag, value string) string {
 		return "URL"
 	case !plainValue.MatchString(value):
 		return "VALUE"
-	case strings.Contains(value, " "): // ShellWord would write \x20
+	case strings.Contains(value, " "): // ShellWord may write a space as \x20
 		return "'" + value + "'"
 	}
 	return textfmt.ShellWord(value)

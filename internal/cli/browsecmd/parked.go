@@ -94,7 +94,8 @@ func parked(ctx context.Context, r *cmdutil.Runtime, f *parkedFlags, operands []
 
 	// Read the queues. JSON is printed meanwhile, and for the text only facts are collected.
 	jsonLines := newJSONPrinter(r, req)
-	facts := newTextFacts(r, req, len(found.toRead), findArchives(ctx, session, req))
+	archives := findArchives(ctx, session, req)
+	facts := newTextFacts(r, req, len(found.toRead), archives)
 	var sink scanSink = facts
 	if r.JSON() {
 		sink = jsonLines

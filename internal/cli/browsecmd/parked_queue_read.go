@@ -119,16 +119,16 @@ func (q *queueRead) origins() queuesession.Origins {
 // summary uses this instead of counting again, and so agrees with the list.
 func (q *queueRead) count() queuesession.QueueCount {
 	unread := q.unread()
-	notOwn := q.outcome.Elsewhere + q.outcome.Unknown + q.live
+	notOwn := q.outcome.Elsewhere + q.outcome.Unknown + q.live // of other or unknown sources, or not failed
+	holdMayHaveMore := q.Found.Role == queues.RoleHold && q.outcome.Incomplete != "" && unread == 0
 	count := queuesession.QueueCount{
 		Messages: q.outcome.Total - notOwn + unread, Read: q.listed.Count, Postponed: q.postponed,
-		Live: q.live, IsDoubtful: q.isDoubtful, Approximate: q.depth.Approximate,
-		AtLeast: q.Found.Role == queues.RoleHold && q.outcome.Incomplete != "" && unread == 0,
+		Live: q.live, IsDoubtful: q.isDoubtful, Approximate: q.depth.Approximate, AtLeast: holdMayHaveMore,
 	}
 	if count.AtLeast && count.Messages == 0 {
 		return queuesession.QueueCount{Messages: queuesession.Uncounted}
 	}
-	// If sources share the queue, a message that was not listed may be another source's. The count is then an upper bound.
+	// If sources share the queue, a message that was not listed may be another's. The count is then an upper bound.
 	sharesUnlisted := len(q.Also) > 0 && count.Read < count.Messages
 	mayShareUnread := q.Of != "" && unread > 0
 	count.AtMost = sharesUnlisted || mayShareUnread

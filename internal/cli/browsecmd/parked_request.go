@@ -14,8 +14,8 @@ type parkedRequest struct {
 	// dead-letter queue. The names are as typed until [parkedRequest.useResolved].
 	sources []string
 
-	// from is the one failure queue to read, or "". At first it is the queue of --from. Resolving a single name may set it
-	// too, to that name's dead-letter queue.
+	// from is the one failure queue to read, or "". At first it is the queue of --from. Resolving a single name may set
+	// it too, to that name's dead-letter queue.
 	from string
 
 	// namesFailureQueue says that the user has chosen the queue in from: with --from, or by typing its name in place of a

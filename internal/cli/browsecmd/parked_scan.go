@@ -134,7 +134,10 @@ func (s scanner) browse(ctx context.Context, read *queueRead) (err error) {
 	// holdfast serve may have moved the queue's messages into its database. It takes only those that have failed.
 	isStored := s.session.Broker.StoredPlace(read.Queue) != nil
 	needsRecord := read.isDoubtful && !isStored
-	options := triage.ListOptions{Select: s.req.selection, Look: s.req.limit, Window: triage.WindowOf(read.depth), Ambiguous: true}
+	options := triage.ListOptions{
+		Select: s.req.selection, Look: s.req.limit, Window: triage.WindowOf(read.depth),
+		Ambiguous: true, // List all messages that have a selected id, and not just the first.
+	}
 	read.outcome, err = triage.List(ctx, s.session.Broker, read.Place, options, func(m *broker.Stored) error {
 		if needsRecord && queuesession.LacksFailureRecord(m) {
 			read.live++

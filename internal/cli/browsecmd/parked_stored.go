@@ -31,11 +31,12 @@ type storeListing struct {
 
 func (l storeListing) print(ctx context.Context) error {
 	asksForOneSource := len(l.req.sources) == 1 && !l.req.isFiltered() && l.req.from == ""
+	const allGroups = 0 // as a limit
 	switch {
 	case l.CSV() && l.req.listMessages:
 		return searchcmd.WriteMessagesCSV(ctx, l.store, l.filter, nil, l.req.limit)
 	case l.CSV():
-		return searchcmd.WriteGroupsCSV(ctx, l.store, l.filter, 0)
+		return searchcmd.WriteGroupsCSV(ctx, l.store, l.filter, allGroups)
 	case l.req.isText && asksForOneSource:
 		return l.printSource(ctx, l.req.sources[0])
 	}

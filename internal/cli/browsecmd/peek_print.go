@@ -96,9 +96,11 @@ func (p *peekPrinter) printTable() error {
 		return nil
 	}
 	t := render.Table{Headers: []string{"#", "ID"}}
-	for i, name := range names {
+	for _, name := range names {
 		t.Headers = append(t.Headers, render.Printable(name))
-		t.Shrinkable = append(t.Shrinkable, i+1) // the column before this one, so that all but the first and the last shrink
+	}
+	for i := 1; i < len(t.Headers)-1; i++ { // all columns but the first and the last
+		t.Shrinkable = append(t.Shrinkable, i)
 	}
 	for i, line := range p.labels {
 		cells, _ := columns.Select(p.rows[int64(i)], names)

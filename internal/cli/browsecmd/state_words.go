@@ -36,7 +36,7 @@ func stateOf(m *broker.Stored, e triage.Entry, inHold bool) string {
 		return "dead-lettered"
 	case (inHold || e.Lap > 0) && contents.HasFailed(m):
 		return stateHeld
-	case inHold, e.Lap > 0, m.Capture.Wait > 0, delayOf(m.Queue) > 0:
+	case inHold, e.Lap > 0, m.Capture.Wait > 0, delayOf(m.Queue) > 0: // It is postponed, or waits for its next attempt.
 		return stateRetrying
 	}
 	return "failed" // It has failure headers, but somebody else has put it here, as an import does.
@@ -46,7 +46,8 @@ func stateOf(m *broker.Stored, e triage.Entry, inHold bool) string {
 // becomes "parked by the handler" or "parked by hand".
 func reasonLabel(m *broker.Stored, e triage.Entry) string {
 	if e.Reason == broker.ReasonVerdict {
-		return stateOf(m, e, false)
+		const inHold = false
+		return stateOf(m, e, inHold)
 	}
 	return queuesession.ReasonLabel(e)
 }

@@ -59,7 +59,7 @@ func (s *trySample) add(position int, load func() (*broker.Stored, error)) error
 			return nil
 		}
 	}
-	s.bytes += len(m.Message.Body) + len(envelope.Append(nil, m)) + tryOverhead + len(m.Message.Headers)*tryHeaderOverhead
+	s.bytes += estimateMemory(m)
 	if s.bytes > maxTryBytes && len(s.messages) > 0 {
 		return cmdutil.Usagef("nothing was tried: these messages need more than %d MiB, so give --limit %d", maxTryBytes>>20, len(s.messages))
 	}
@@ -69,6 +69,11 @@ func (s *trySample) add(position int, load func() (*broker.Stored, error)) error
 	kept.Position = position
 	s.messages = append(s.messages, &kept)
 	return nil
+}
+
+func estimateMemory(m *broker.Stored) int {
+	headersAndProperties := len(envelope.Append(nil, m))
+	return len(m.Message.Body) + headersAndProperties + tryOverhead + len(m.Message.Headers)*tryHeaderOverhead
 }
 
 // addMisfit counts a message that the changes do not fit. It says why for the first few.

@@ -54,12 +54,13 @@ func (f *ChangeFlags) runEditor(ctx context.Context, r *Runtime, body []byte) ([
 // CleanUpDraft removes the editor's temporary file, or tells the user how to use it again. err is the result of the
 // edit. The file is removed after a success, and after a usage error that is not about the new body.
 func (f *ChangeFlags) CleanUpDraft(r *Runtime, err error) {
-	var usage *usageError
-	switch {
-	case f.draft == "": // nothing to clean up
-	case err == nil, errors.As(err, &usage) && !f.bodyRejected:
-		_ = os.RemoveAll(filepath.Dir(f.draft))
-	default:
-		r.Notef("your text is saved: to use it, add --body %s", textfmt.ShellWord(f.draft))
+	if f.draft == "" {
+		return
 	}
+	_, isUsage := errors.AsType[*usageError](err)
+	if isOtherMistake := isUsage && !f.bodyRejected; err == nil || isOtherMistake {
+		_ = os.RemoveAll(filepath.Dir(f.draft))
+		return
+	}
+	r.Notef("your text is saved: to use it, add --body %s", textfmt.ShellWord(f.draft))
 }

@@ -106,11 +106,7 @@ func (p *Printer) Ask(ctx context.Context, question string) string {
 
 // PrintTable prints a table as wide as the terminal.
 func (p *Printer) PrintTable(t *render.Table) error {
-	width := 0
-	if p.StdoutTerminal {
-		width = p.Width
-	}
-	return t.Write(p.Stdout, width, p.Heading)
+	return t.Write(p.Stdout, p.TextWidth(), p.Heading)
 }
 
 // TextWidth is how wide text may be; 0 is no limit.

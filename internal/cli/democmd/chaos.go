@@ -67,7 +67,8 @@ func NewChaos(r *cmdutil.Runtime) *cobra.Command {
 }
 
 func runChaos(ctx context.Context, r *cmdutil.Runtime, cfg chaos.Config) error {
-	brokerConfig, err := r.BrokerConfig(false)
+	const sharedParked = false
+	brokerConfig, err := r.BrokerConfig(sharedParked)
 	if err != nil {
 		return err
 	}

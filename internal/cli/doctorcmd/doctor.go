@@ -116,7 +116,9 @@ func (f *doctorFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(f.writeJUnit(rep), f.writeSARIF(rep, r.Version), f.baseline.save(r, rep), d.printReport(rep)); err != nil {
+	fileErr := errors.Join(f.writeJUnit(rep), f.writeSARIF(rep, r.Version), f.baseline.save(r, rep))
+	printErr := d.printReport(rep)
+	if err := errors.Join(fileErr, printErr); err != nil {
 		return err
 	}
 	return d.exitError(rep)

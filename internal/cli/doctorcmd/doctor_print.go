@@ -22,8 +22,8 @@ const (
 	// command line may be wider, since it is not wrapped.
 	doctorWidth = 80
 
-	// doctorIndent is the width of the labels of a finding, such as "to do", including their indent.
-	doctorIndent = 14
+	// labelWidth is the room for a finding's label, such as "to do", including the spaces around it.
+	labelWidth = 15
 )
 
 // printReport writes a report to stdout.
@@ -117,8 +117,7 @@ func (d *doctorRun) writeLabelled(b *strings.Builder, label string, texts []stri
 		if i == 0 {
 			head = label
 		}
-		// The 1 leaves a space after the longest label.
-		d.writeIndented(b, render.Pad("  "+head, doctorIndent+1), text)
+		d.writeIndented(b, render.Pad("  "+head, labelWidth), text)
 	}
 }
 

@@ -82,7 +82,8 @@ func (f *sourceFlags) service(r *cmdutil.Runtime) (app.ServiceConfig, error) {
 		return s, cmdutil.Usagef("--queue must not be empty")
 	}
 	var err error
-	if s.Rungs, err = cmdutil.ParseBackoff(f.backoff, false); err != nil {
+	const forRequests = false
+	if s.Rungs, err = cmdutil.ParseBackoff(f.backoff, forRequests); err != nil {
 		return s, err
 	}
 	switch {

@@ -38,7 +38,8 @@ func NewProvision(r *cmdutil.Runtime) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return r.WithBroker(cmd.Context(), false, func(b app.Broker) error {
+			const sharedParked = false
+			return r.WithBroker(cmd.Context(), sharedParked, func(b app.Broker) error {
 				p, canProvision := b.(broker.Provisioner)
 				if !canProvision {
 					return cmdutil.Usagef("provision is for SQS, Pub/Sub and Kafka: the manual lists the permissions for this broker")

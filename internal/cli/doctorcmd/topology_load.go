@@ -61,7 +61,8 @@ func (f *topologyFlags) loadDefinitions() (vhostTopology, error) {
 }
 
 func loadLiveTopology(ctx context.Context, r *cmdutil.Runtime, f *topologyFlags) (vhostTopology, error) {
-	cfg, _ := r.BrokerConfig(false)           // it fails without a broker's URL, but --management alone may be enough
+	const sharedParked = false
+	cfg, _ := r.BrokerConfig(sharedParked)    // it fails without a broker's URL, but --management alone may be enough
 	if managementurl.IsOtherBroker(cfg.URL) { // a topology is RabbitMQ's, so ignore the URL of any other broker
 		cfg.URL = ""
 	}

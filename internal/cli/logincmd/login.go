@@ -220,5 +220,11 @@ func (l login) print(r *cmdutil.Runtime) error {
 	if !l.ExpiresAt.IsZero() {
 		text += " Your token expires at " + render.Timestamp(l.ExpiresAt) + "."
 	}
-	return r.PrintResult(l, render.Printable(text), 0, 0)
+	return printResult(r, l, text)
+}
+
+// printResult prints jsonResult with --output json, and text otherwise.
+func printResult(r *cmdutil.Runtime, jsonResult any, text string) error {
+	const unchanged, missingIDs = 0, 0 // nothing was left undone
+	return r.PrintResult(jsonResult, render.Printable(text), unchanged, missingIDs)
 }

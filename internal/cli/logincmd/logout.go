@@ -57,7 +57,7 @@ func logOut(ctx context.Context, r *cmdutil.Runtime, consoleURL string) error {
 	if revokeErr != nil {
 		return fmt.Errorf("%w\nthe token is removed from this machine, but may still be valid: revoke it at %s/tokens", revokeErr, consoleURL)
 	}
-	return r.PrintResult(map[string]string{"type": "result", "verb": "logged out", "url": consoleURL}, render.Printable("logged out of "+consoleURL), 0, 0)
+	return printResult(r, map[string]string{"type": "result", "verb": "logged out", "url": consoleURL}, "logged out of "+consoleURL)
 }
 
 // revoke makes the console invalidate a personal token. It does nothing for a token that is already invalid, or that is

@@ -192,7 +192,7 @@ func (d *Details) Body(e triage.Entry, show triage.Detail) {
 
 // describeBody returns a line with the size and type of a body, and the bytes to show. For an encoded body, those are
 // the decoded text.
-func describeBody(e triage.Entry) (string, []byte) {
+func describeBody(e triage.Entry) (summary string, body []byte) {
 	about := []string{textfmt.Count(e.Size, "byte")}
 	for _, s := range []string{e.ContentType, e.ContentEncoding} {
 		if s != "" {

@@ -99,7 +99,7 @@ func loadHoldReaders(t *tx) map[string]string {
 	readers := map[string]string{}
 	for _, m := range queryMemos(t, memoHoldReader, `ORDER BY until_at`) { // the latest heartbeat wins
 		var brokers []string
-		t.noteDamage(memoHoldReader, json.Unmarshal([]byte(m.Value), &brokers))
+		t.failIfDamaged(memoHoldReader, json.Unmarshal([]byte(m.Value), &brokers))
 		for _, name := range brokers {
 			readers[name] = m.Key
 		}

@@ -36,7 +36,7 @@ func loadIncidents(t *tx) *incidentState {
 	s := &incidentState{stored: t.SettingTexts(failuredb.SettingIncidents, failuredb.SettingBrakes)}
 	for name, record := range s.records() {
 		s.stored[name] = cmp.Or(s.stored[name], "{}")
-		t.noteDamage(name, json.Unmarshal([]byte(s.stored[name]), record))
+		t.failIfDamaged(name, json.Unmarshal([]byte(s.stored[name]), record))
 	}
 	return s
 }

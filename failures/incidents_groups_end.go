@@ -58,7 +58,7 @@ func (g *groupRecord) continuesIn(other *groupRecord) bool {
 // unseenSources returns the queues whose newest failures may not have reached a group, because grouping is behind or
 // their drain fails.
 func unseenSources(t *tx) map[Source]bool {
-	oldest := oldestUnread(t)
+	oldest := oldestUngroupedArrival(t)
 	behind := !oldest.IsZero() && t.Now.Sub(oldest) > notifyPollInterval
 	drainFails := map[int64]bool{}
 	for _, p := range loadDrainedQueues(t) {

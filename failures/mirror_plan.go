@@ -53,8 +53,8 @@ func (ms *mirrorSender) askForOutcome(ctx context.Context, bp *batchPublisher, b
 
 func (ms *mirrorSender) hearsOutcomes(b *Broker) bool { return ms.mirror.outcomes.canWatch(b) }
 
-// fitting returns all items. Their bodies come from the scan, so the batch need not hold them in memory.
-func (*mirrorSender) fitting(items []planItem) []planItem { return items }
+// fittingInMemory returns all items. Their bodies come from the scan, so the batch need not hold them in memory.
+func (*mirrorSender) fittingInMemory(items []planItem) []planItem { return items }
 
 // finish has nothing to do, because send calls removeCopies after each batch.
 func (*mirrorSender) finish(context.Context, *batchPublisher) error { return nil }

@@ -51,7 +51,7 @@ func (s *Server) NewMirror(ctx context.Context, copies Database, brokers ...Mirr
 	s.restores.onlyWatches = true // tells the detector of restored backups that the server leaves messages on the broker
 	// Link the temporary store to the server's own, for [Store.Lasting].
 	linked := m.store.db
-	linked.ofServer = &s.store.db
+	linked.serverDB = &s.store.db
 	m.store = storeOn(linked)
 	return m, m.store, nil
 }

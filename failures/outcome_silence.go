@@ -93,7 +93,7 @@ func (o *outcomeTracker) pollSilence(ctx context.Context, p *planRecord, watch *
 func (o *outcomeTracker) markQuiet(ctx context.Context, id int64) error {
 	return o.store.db.write(ctx, "recording the silence after a plan", func(t *tx) error {
 		p, err := findPlan(t, id)
-		if err != nil || !p.trial().awaitsSilence(t.Now) || !oldestUnread(t).IsZero() {
+		if err != nil || !p.trial().awaitsSilence(t.Now) || !oldestUngroupedArrival(t).IsZero() {
 			return err
 		}
 		if _, n := p.trial().unexplainedFailures(t, p.MadeAt); n == 0 {

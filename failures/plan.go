@@ -69,15 +69,15 @@ type Plan struct {
 	Preview
 	Progress
 
-	// Held is about those of its messages that are not in the store, but wait on the broker.
+	// Held counts the plan's messages that are not in the store, but wait in a hold queue on the broker.
 	Held HeldPart `json:"held,omitzero"`
 
 	// Server names the server that carries the plan out. It has last renewed its lease at SeenAt.
 	Server string    `json:"server,omitempty"`
 	SeenAt time.Time `json:"seen_at,omitzero"`
 
-	// SideEffects says what it costs to browse the plan's queues, such as a counted delivery. Only the plans of a
-	// [Mirror] have them, because they look for their messages on the broker.
+	// SideEffects says what it costs to browse the plan's queues, such as a counted delivery. It is set in a [Mirror],
+	// a temporary store whose plans look for their messages on the broker.
 	SideEffects []string `json:"side_effects,omitempty"`
 
 	// KeepClosed is the retention for the plan's messages, in place of [Policy].KeepClosed. It is only set in a store
@@ -124,13 +124,11 @@ type Preview struct {
 	// LargeHeaders is true if one of its messages has [triage.LargeHeaders].
 	LargeHeaders bool `json:"large_headers,omitempty"`
 
-	// These count the messages that match the filter, but are not part of Total. Refused counts by reason, and Taken by
-	// the id of the open plan that has them. Beyond did not fit within the limit. Newer have arrived since the plan was
-	// made; only [Plans.Get] counts them.
-	Refused map[string]int64 `json:"refused,omitempty"`
-	Taken   map[int64]int64  `json:"taken,omitempty"`
-	Beyond  int64            `json:"beyond,omitempty"`
-	Newer   Count            `json:"newer,omitzero"`
+	// These count the messages that match the filter, but are not part of Total.
+	Refused map[string]int64 `json:"refused,omitempty"` // by reason
+	Taken   map[int64]int64  `json:"taken,omitempty"`   // by the id of the open plan that has them
+	Beyond  int64            `json:"beyond,omitempty"`  // did not fit within the limit
+	Newer   Count            `json:"newer,omitzero"`    // arrived after the plan was made; only [Plans.Get] counts them
 
 	// Unchecked counts the messages that are left out because the filter could not judge them.
 	Unchecked triage.Unchecked `json:"unchecked,omitzero"`
@@ -178,8 +176,8 @@ type Progress struct {
 	// their outcome yet. Their copies may have arrived.
 	Unconfirmed int64 `json:"unconfirmed,omitempty"`
 
-	// Quiet concerns the copies on which no consumer has reported. It is true once they have left their queue, and have
-	// had time to fail without doing so: see [triage.EndTaken]. A later failure still counts.
+	// Quiet is true once the copies on which no consumer has reported have left their queue, and have had time to fail
+	// without doing so: see [triage.EndTaken]. A later failure still counts.
 	Quiet bool `json:"quiet,omitempty"`
 
 	Trial Trial `json:"trial,omitzero"`

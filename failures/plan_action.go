@@ -23,12 +23,13 @@ type actionBuilder struct {
 	originals originalFinder
 
 	// These are read for each batch, because the policy may change after the preview.
-	secrets sensitive.Rule // the messages that no plan may send
-	hidden  redact.Rules   // the values that a change must not reveal
+	secrets   sensitive.Rule // the messages that no plan may send
+	hideRules redact.Rules   // the values that a change must not reveal
 
-	// named has the queues that the filter names, as each broker spells them. The key is the id of a message's parked
-	// or dead-letter queue, its [Place], which implies the broker. It may be nil.
-	named map[int64][]string
+	// namedQueues has the queues that the filter names, as each broker spells them. Naming a queue confirms a message's
+	// claim to have failed there. The key is the id of a message's parked or dead-letter queue, its [Place], which
+	// implies the broker. It may be nil.
+	namedQueues map[int64][]string
 }
 
 func newActionBuilder(p *planRecord) (*actionBuilder, error) {
@@ -53,9 +54,9 @@ func newActionBuilder(p *planRecord) (*actionBuilder, error) {
 
 func (b *actionBuilder) loadRules(t *tx) {
 	b.secrets = secretRule(t)
-	b.named = resolvedNamesByPlace(t, b.replay.Named)
+	b.namedQueues = resolvedNamesByPlace(t, b.replay.Named)
 	if len(b.Changes) > 0 {
-		b.hidden = loadPolicy(t).Hide.rules()
+		b.hideRules = loadPolicy(t).Hide.rules()
 	}
 }
 
@@ -84,10 +85,10 @@ func (b *actionBuilder) action(m storedMessage) (a broker.Action, refusal string
 		return a, queues.RetryPermission.Refusef("its copy goes by the default exchange, where the key cannot change, unless its library may write to the exchange of the replay")
 	}
 	// If m is an edited copy that has failed, the new edit applies to its original.
-	sent := m.unedited().Stored
-	b.applyEdit(sent, &a)
-	dlqformat.RestoreSQSNumbers(sent.Message.Headers, sent.Native)
-	return a, triage.Unreplayable(sent)
+	toSend := m.unedited().Stored
+	b.applyEdit(toSend, &a)
+	dlqformat.RestoreSQSNumbers(toSend.Message.Headers, toSend.Native)
+	return a, triage.Unreplayable(toSend)
 }
 
 // replayAction returns the action that replays m. If m is an edited copy that has failed, the action sends its unedited
@@ -95,12 +96,12 @@ func (b *actionBuilder) action(m storedMessage) (a broker.Action, refusal string
 func (b *actionBuilder) replayAction(m storedMessage) (a broker.Action, refusal string) {
 	options := b.replay
 	options.ID = b.replayIDFor(m)
-	options.Named = slices.Concat(options.Named, b.named[m.queueID])
+	options.Named = slices.Concat(options.Named, b.namedQueues[m.queueID])
 	// A dead letter that does not say where it failed goes to the only queue that uses its dead-letter queue: see
 	// plan_own_letters.go.
 	if owner := b.Owners[m.Queue]; owner != "" && triage.Source(m.Stored) == "" {
 		options.Queue = owner
-		options.BelongsToQueue = b.adopts
+		options.BelongsToQueue = b.sendsToOwner
 	}
 	a, refusal = options.Copy(m.Stored)
 	if refusal != "" || m.original == nil {
@@ -110,7 +111,7 @@ func (b *actionBuilder) replayAction(m storedMessage) (a broker.Action, refusal 
 		return a, sensitive.Refusal
 	}
 	options.Queue = a.Target.Queue
-	options.Force = true
+	options.Force = true // the original may have failed in another queue
 	a, refusal = options.Copy(m.original.Stored)
 	if refusal == "" { // the count of replays goes on from the failed copy
 		a.Stamp[broker.HeaderReplays] = triage.Replays(m.Stored) + 1

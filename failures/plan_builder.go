@@ -26,11 +26,11 @@ import (
 // no message before [Plans.Start]. It needs a reason. If it cannot take any of the messages, the
 // plan is [Cancelled], and its preview says why.
 func (ps Plans) New(ctx context.Context, r Request, by Act) (Plan, error) {
-	return ps.newOf(ctx, r, nil, by)
+	return ps.newForNumbers(ctx, r, nil, by)
 }
 
-// newOf is [Plans.New] for the messages with these numbers. If numbers is nil, the filter selects them.
-func (ps Plans) newOf(ctx context.Context, r Request, numbers []int64, by Act) (Plan, error) {
+// newForNumbers is [Plans.New] for the messages with these numbers. If numbers is nil, the filter selects them.
+func (ps Plans) newForNumbers(ctx context.Context, r Request, numbers []int64, by Act) (Plan, error) {
 	if strings.TrimSpace(by.Why) == "" {
 		return Plan{}, errorf(ErrInvalid, "a plan needs a reason, for the audit log")
 	}
@@ -58,8 +58,8 @@ func (ps Plans) builderFor(ctx context.Context, r Request, by Act) (*planBuilder
 	p := &planRecord{
 		Plan:      Plan{Request: r, Stage: Choosing, Author: by.By, Why: by.Why},
 		Secret:    randomToken(),
-		Operators: true,
-		Again:     r.Again(),
+		Operators: true,      // marks the filter as written in the present syntax
+		Again:     r.Again(), // the states, other than Waiting, in which it takes messages
 		Places:    map[int64]bool{},
 	}
 	pb, err := newPlanBuilder(p)
@@ -82,7 +82,7 @@ func (ps Plans) checkRedirect(ctx context.Context, r Request) error {
 			return err
 		}
 		var targets []Source
-		for _, b := range s.bins {
+		for _, b := range s.bins { // each bin is a set of messages from one queue that the filter may match
 			targets = append(targets, Source{b.broker, r.Queue})
 		}
 		if len(targets) == 0 || !t.scope.hasAll(targets) {
@@ -109,9 +109,9 @@ type planBuilder struct {
 	seenIdentities map[uint64]bool        // see [planBuilder.recordIdentity]
 	history        *replayHistory         // finds the dead letters that repeat one in another queue
 	origins        queues.Origins         // where the messages of a redirected replay have failed
-	patience       time.Duration          // the longest time that a message may take to fail again
+	trialTimeout   time.Duration          // the longest time that a message may take to fail again
 	limit          int                    // the most messages to take
-	tried          map[int64]changeResult // what Changes do to the current batch, by message number
+	changeResults  map[int64]changeResult // what Changes do to the current batch, by message number
 	earlierEdits   []*planRecord          // the other plans that edit; nil until a message needs them
 	holds          []holdAnswer           // the matching messages that wait on the broker: see plan_held.go
 	dry            *dryRun                // if it is set, nothing is written
@@ -136,6 +136,7 @@ func newPlanBuilder(p *planRecord) (*planBuilder, error) {
 	return pb, err
 }
 
+// loadFacts loads what the builder needs to judge messages: the names of the brokers, and the rules of the policy.
 func (pb *planBuilder) loadFacts(t *tx) {
 	for _, place := range loadDrainedQueues(t) {
 		pb.brokerNames[place.id] = place.Broker
@@ -153,6 +154,7 @@ func (pb *planBuilder) findHeld(ctx context.Context) (matches bool, err error) {
 		if len(answer.Messages) > 0 || len(answer.Refused) > 0 {
 			matches = true
 		}
+		// Let the search accept the groups that the filter names and that were found among the held messages.
 		pb.db.heldGroups = new(slices.Concat(pb.db.namedHeldGroups(), answer.Named))
 	}
 	return matches, err
@@ -181,8 +183,9 @@ func (pb *planBuilder) build(ctx context.Context, by Act) error {
 	if err != nil {
 		return err
 	}
-	selecting, unjudged := unchecked.Collect(ctx)
-	seqs, beyond, err := pb.selectMessages(selecting)
+	// The search notes in its context which messages the filter could not judge.
+	selectCtx, unjudged := unchecked.Collect(ctx)
+	seqs, beyond, err := pb.selectMessages(selectCtx)
 	pb.Unchecked = triage.Unchecked(unjudged.Count())
 	switch {
 	case err != nil:
@@ -193,12 +196,12 @@ func (pb *planBuilder) build(ctx context.Context, by Act) error {
 		return errorf(ErrInvalid, "%d messages match, and an edit or an answer is for one: name it by its number", len(seqs))
 	}
 	pb.Beyond = beyond
-	var first int64
+	var firstSeq int64
 	if len(seqs) > 0 {
-		first = seqs[0]
+		firstSeq = seqs[0]
 		pb.Newest = seqs[len(seqs)-1]
 	}
-	if err := pb.open(ctx, first, by); err != nil {
+	if err := pb.open(ctx, firstSeq, by); err != nil {
 		return err
 	}
 	err = pb.addAll(ctx, seqs)
@@ -217,13 +220,13 @@ func (pb *planBuilder) build(ctx context.Context, by Act) error {
 
 // addAll adds messages until the plan has reached its limit, and counts the rest in [Preview].Beyond.
 func (pb *planBuilder) addAll(ctx context.Context, seqs []int64) (err error) {
-	report := progressOf(ctx, min(len(seqs), pb.limit))
+	reportRead := progressReporter(ctx, min(len(seqs), pb.limit))
 	for err == nil && len(seqs) > 0 && int(pb.Total) < pb.limit {
 		// Some messages may be refused, so even a plan that lacks only a few reads a whole batch.
 		lacking := pb.limit - int(pb.Total)
 		n := min(len(seqs), max(lacking, batchLimits.Messages))
 		err = forEachBatch(ctx, pb.db, seqs[:n], func(some []storedMessage) error {
-			report(len(some))
+			reportRead(len(some))
 			if err := pb.readOriginals(ctx, some); err != nil {
 				return err
 			}
@@ -235,9 +238,9 @@ func (pb *planBuilder) addAll(ctx context.Context, seqs []int64) (err error) {
 	return err
 }
 
-// progressOf returns a function that counts the messages which were read, and reports the percentage as [WithProgress]
-// asks.
-func progressOf(ctx context.Context, total int) func(more int) {
+// progressReporter returns a function that counts the messages which were read, and reports the percentage as
+// [WithProgress] asks.
+func progressReporter(ctx context.Context, total int) func(more int) {
 	done := 0
 	return func(more int) {
 		done += more
@@ -247,17 +250,17 @@ func progressOf(ctx context.Context, total int) func(more int) {
 	}
 }
 
-// open stores the plan, still without messages. A dry run only prepares it. first is the number of the first match, to
-// which an [Edit] applies.
-func (pb *planBuilder) open(ctx context.Context, first int64, by Act) error {
+// open stores the plan, still without messages. A dry run only prepares it. firstSeq is the number of the first match,
+// to which an [Edit] applies.
+func (pb *planBuilder) open(ctx context.Context, firstSeq int64, by Act) error {
 	if pb.dry != nil {
-		return pb.db.read(ctx, dryRunOperation, func(t *tx) error { return pb.prepare(t, first) })
+		return pb.db.read(ctx, dryRunOperation, func(t *tx) error { return pb.prepare(t, firstSeq) })
 	}
-	return by.transact(ctx, pb.db, "making a plan", func(t *tx) error { return pb.begin(t, first, by) })
+	return by.transact(ctx, pb.db, "making a plan", func(t *tx) error { return pb.begin(t, firstSeq, by) })
 }
 
 // prepare initializes the preview, loads what the builder needs from the store, and checks an edit against its message.
-func (pb *planBuilder) prepare(t *tx, first int64) error {
+func (pb *planBuilder) prepare(t *tx, firstSeq int64) error {
 	if t.mirrored() && oneOf(pb.Kind, Answer, GiveBack) {
 		return errorf(ErrInvalid, "a temporary copy can only replay, edit and discard")
 	}
@@ -268,7 +271,7 @@ func (pb *planBuilder) prepare(t *tx, first int64) error {
 	pb.loadFacts(t)
 	pb.findOwners(t)
 	if pb.Edit != nil {
-		edited := loadMessages(t, []int64{first})
+		edited := loadMessages(t, []int64{firstSeq})
 		pb.findOriginals(t, edited)
 		for _, m := range edited {
 			if err := pb.Edit.check(m.unedited().Stored, pb.Kind); err != nil {
@@ -280,8 +283,8 @@ func (pb *planBuilder) prepare(t *tx, first int64) error {
 }
 
 // begin gives the plan its id, starts its hash with the request, and stores the plan and its edit.
-func (pb *planBuilder) begin(t *tx, first int64, by Act) error {
-	if err := pb.prepare(t, first); err != nil {
+func (pb *planBuilder) begin(t *tx, firstSeq int64, by Act) error {
+	if err := pb.prepare(t, firstSeq); err != nil {
 		return err
 	}
 	releaseAbandonedPlans(t, by)
@@ -293,9 +296,9 @@ func (pb *planBuilder) begin(t *tx, first int64, by Act) error {
 		pb.hash.Write([]byte(rand.Text()))
 	}
 	if e := pb.Edit; e != nil {
-		head := envelope.Append(nil, e.message())
-		t.Exec(`INSERT INTO {edits} (plan_id, seq, envelope, body) VALUES ($1, $2, $3, $4)`, pb.ID, first, head, e.Body)
-		pb.hash.Write(head)
+		encodedHeaders := envelope.Append(nil, e.message())
+		t.Exec(`INSERT INTO {edits} (plan_id, seq, envelope, body) VALUES ($1, $2, $3, $4)`, pb.ID, firstSeq, encodedHeaders, e.Body)
+		pb.hash.Write(encodedHeaders)
 		pb.hash.Write(e.Body)
 	}
 	pb.save(t)
@@ -340,9 +343,9 @@ func (pb *planBuilder) finish(t *tx, by Act) {
 	if t.mirrored() {
 		pb.adaptToMirror(t)
 	}
-	if pb.trial().applies() {
+	if pb.trial().applies() { // it will send a few messages first, and wait up to Patience for their outcomes
 		pb.PatienceChosen = pb.Patience != 0
-		pb.Patience = cmp.Or(pb.Patience, pb.patience)
+		pb.Patience = cmp.Or(pb.Patience, pb.trialTimeout)
 		pb.followRedirect(t)
 	}
 	pb.enterStage(t, Ready, by, "planned")

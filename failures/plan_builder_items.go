@@ -42,11 +42,11 @@ func (pb *planBuilder) choose(t *tx, parsed []*parsedMessage) (items []planItem)
 		return nil
 	}
 	bySeq, seqs := indexBySeq(parsed)
-	taken := owningPlans(t, seqs)
+	ownerOf := owningPlans(t, seqs)
 	messages := loadStates(t, seqs)
 	groupOfBin := pb.linkGroups(t, messages)
-	doubtful := leftInDoubt(t, seqs)
-	edited := sentEdited(t, messages)
+	wasLeftInDoubt := leftInDoubt(t, seqs)
+	wasSentEdited := sentEdited(t, messages)
 	pb.loadRules(t)
 	for _, current := range messages {
 		m := bySeq[current.seq]
@@ -56,26 +56,26 @@ func (pb *planBuilder) choose(t *tx, parsed []*parsedMessage) (items []planItem)
 			pb.Beyond++
 		case !pb.mayTake(current):
 			countText(&pb.Refused, "its state is "+string(current.state))
-		case edited[current.seq] && !pb.edits():
+		case wasSentEdited[current.seq] && !pb.edits():
 			countText(&pb.Refused, "an edited copy was sent, and this plan would send the original: edit it again")
-		case taken[current.seq] != nil && taken[current.seq].Stage.Final():
+		case ownerOf[current.seq] != nil && ownerOf[current.seq].Stage.Final():
 			// Counting it in Taken would advise people to cancel a plan that is cancelled already.
-			countText(&pb.Refused, fmt.Sprintf("plan %d is cancelled, but a copy may be on its way: try again in a moment", taken[current.seq].ID))
-		case taken[current.seq] != nil:
-			pb.Taken[taken[current.seq].ID]++
+			countText(&pb.Refused, fmt.Sprintf("plan %d is cancelled, but a copy may be on its way: try again in a moment", ownerOf[current.seq].ID))
+		case ownerOf[current.seq] != nil:
+			pb.Taken[ownerOf[current.seq].ID]++
 		default:
-			maybeSentBefore := current.state != Waiting || doubtful[current.seq]
-			repeat := maybeSentBefore && pb.Kind != Discard
-			items = append(items, pb.newItem(t, m, groupOfBin[current.bin], repeat))
+			maybeSentBefore := current.state != Waiting || wasLeftInDoubt[current.seq]
+			mayRepeat := maybeSentBefore && pb.Kind != Discard
+			items = append(items, pb.newItem(t, m, groupOfBin[current.bin], mayRepeat))
 		}
 	}
 	return items
 }
 
-func (pb *planBuilder) addSource(in Source) {
-	pb.Sources[in.Queue] = true
-	if !oneOf(in, pb.Origins...) {
-		pb.Origins = append(pb.Origins, in)
+func (pb *planBuilder) addSource(source Source) {
+	pb.Sources[source.Queue] = true
+	if !oneOf(source, pb.Origins...) {
+		pb.Origins = append(pb.Origins, source)
 	}
 }
 
@@ -91,12 +91,12 @@ func sentEdited(t *tx, messages []messageState) map[int64]bool {
 	if len(plans) == 0 {
 		return edited
 	}
-	editing := map[int64]bool{}
+	isEditingReplay := map[int64]bool{}
 	for _, p := range queryPlans(t, `WHERE id = ANY($1)`, plans) {
-		editing[p.ID] = p.Kind == Replay && p.edits()
+		isEditingReplay[p.ID] = p.Kind == Replay && p.edits()
 	}
 	for _, m := range messages {
-		edited[m.seq] = editing[m.plan]
+		edited[m.seq] = isEditingReplay[m.plan]
 	}
 	return edited
 }
@@ -118,16 +118,16 @@ func (pb *planBuilder) linkGroups(t *tx, messages []messageState) map[int64]stri
 }
 
 // newItem checks one message, and counts it in the preview. If the plan must not send it, the item has the mark
-// [Refused]. repeat says that an earlier plan may have delivered the message.
-func (pb *planBuilder) newItem(t *tx, m *parsedMessage, group string, repeat bool) planItem {
+// [Refused]. mayRepeat says that an earlier plan may have delivered the message.
+func (pb *planBuilder) newItem(t *tx, m *parsedMessage, group string, mayRepeat bool) planItem {
 	it := planItem{seq: m.seq, storedBytes: m.storedBytes}
 	storedBodySize := len(m.Message.Body) // before action applies an edit
 	a, refusal := pb.action(m.storedMessage)
-	refusal = cmp.Or(refusal, pb.tried[m.seq].refusal)
+	refusal = cmp.Or(refusal, pb.changeResults[m.seq].refusal)
 
 	// A queue's limit in bytes counts the copy, which may be larger than the stored message.
 	sentBodySize := len(m.unedited().Message.Body)
-	it.storedBytes += max(pb.tried[m.seq].growth, sentBodySize-storedBodySize, 0)
+	it.storedBytes += max(pb.changeResults[m.seq].growth, sentBodySize-storedBodySize, 0)
 
 	// A plan that keeps trying gets more messages after its preview, but must not get more targets.
 	_, isKnownTarget := pb.targetIndexes[[2]string{pb.brokerNames[m.queueID], sanitize(a.Target.Queue, maxLine)}]
@@ -135,7 +135,7 @@ func (pb *planBuilder) newItem(t *tx, m *parsedMessage, group string, repeat boo
 		refusal = cmp.Or(refusal, "it would go to a queue that was not in the preview")
 	}
 	if refusal == "" && pb.Kind == Replay {
-		refusal = pb.checkMessage(t, m, a, repeat)
+		refusal = pb.checkMessage(t, m, a, mayRepeat)
 	}
 	if refusal != "" {
 		it.mark = Refused
@@ -145,32 +145,32 @@ func (pb *planBuilder) newItem(t *tx, m *parsedMessage, group string, repeat boo
 	}
 	pb.Total++
 	pb.countEarlierEdit(t, m)
-	pb.countAdopted(m)
+	pb.countSentToOwner(m)
 	pb.Last = max(pb.Last, m.seq)
-	pb.Places[m.queueID] = true
+	pb.Places[m.queueID] = true // its copy should arrive there again if it fails
 	pb.hash.Write(binary.AppendVarint(nil, m.seq))
 	countText(&pb.Groups, group)
 	if pb.Kind != Discard {
 		it.target = pb.countTarget(pb.brokerNames[m.queueID], a, m)
 	}
-	if repeat {
+	if mayRepeat {
 		it.note = sentBeforeNote
 	}
 	hasDuplicate := pb.recordIdentity(m)
-	if hasDuplicate || repeat || m.maybeDuplicate {
+	if hasDuplicate || mayRepeat || m.maybeDuplicate {
 		pb.Twins++
 	}
 	collectsReceipts := !t.mirrored()
-	pb.patience = max(pb.patience, m.timeToFailAgain(collectsReceipts))
+	pb.trialTimeout = max(pb.trialTimeout, m.timeToFailAgain(collectsReceipts))
 	return it
 }
 
 // checkMessage applies those checks of a replay that need no broker, so that the preview shows their refusals. A server
 // checks again before it sends.
-func (pb *planBuilder) checkMessage(t *tx, m *parsedMessage, a broker.Action, repeat bool) (refusal string) {
+func (pb *planBuilder) checkMessage(t *tx, m *parsedMessage, a broker.Action, mayRepeat bool) (refusal string) {
 	move := pb.move()
 	move.Message = moves.FactsOf(m.Stored, a, pb.secrets)
-	if pb.Edit == nil && !repeat {
+	if pb.Edit == nil && !mayRepeat { // look for a duplicate of m that is sent from another dead-letter queue
 		move.Message.SentFrom = pb.history.sentFrom(t, m)
 	}
 	if move.Message.SentFrom != "" {
@@ -196,20 +196,20 @@ func (pb *planBuilder) recordIdentity(m *parsedMessage) (duplicate bool) {
 	// of replays and give-backs contain the number of the original, so "#" and that number serve as an id. A copy from
 	// another store may thus be mistaken for a duplicate of our message with that number and the same body. A needless
 	// warning is better than a missing one.
-	names := []string{m.id(), m.entry.MessageID}
+	ids := []string{m.id(), m.entry.MessageID}
 	if m.entry.MessageID == "" {
 		imported, _ := m.Message.Headers[broker.HeaderImported].(string)
-		names = []string{m.id(), fmt.Sprint("#", m.seq), imported, m.entry.ReplayID}
+		ids = []string{m.id(), fmt.Sprint("#", m.seq), imported, m.entry.ReplayID}
 	}
-	body := maphash.Bytes(pb.seed, m.Message.Body)
+	bodyHash := maphash.Bytes(pb.seed, m.Message.Body)
 	var keys []uint64
-	for _, name := range names {
+	for _, name := range ids {
 		if id, isOfPlan := parseReplayID(name); isOfPlan {
 			name = fmt.Sprint("#", id.seq)
 		} else if name == "" || name == m.entry.ReplayID { // all copies of a replay without a plan share that id
 			continue
 		}
-		key := body ^ maphash.Comparable(pb.seed, [2]string{name, m.entry.OriginQueue})
+		key := bodyHash ^ maphash.Comparable(pb.seed, [2]string{name, m.entry.OriginQueue})
 		keys = append(keys, key)
 		duplicate = duplicate || pb.seenIdentities[key]
 	}
@@ -224,7 +224,7 @@ func (pb *planBuilder) countTarget(brokerName string, a broker.Action, m *parsed
 	queue := sanitize(a.Target.Queue, maxLine)
 	i := pb.targetIndex(brokerName, queue)
 	pb.Targets[i].Count++
-	pb.Targets[i].Bytes += int64(len(m.Message.Body) + pb.tried[m.seq].growth)
+	pb.Targets[i].Bytes += int64(len(m.Message.Body) + pb.changeResults[m.seq].growth)
 	if !pb.LargeHeaders && pb.Kind != Answer {
 		pb.LargeHeaders = triage.LargeHeaders(m.Message, pb.Kind == Replay)
 	}
@@ -234,7 +234,7 @@ func (pb *planBuilder) countTarget(brokerName string, a broker.Action, m *parsed
 	if m.entry.Library != "" && triage.NeedsRetryPermission(m.Stored, a) {
 		pb.Targets[i].Republisher = cmp.Or(pb.Targets[i].Republisher, triage.Republisher(m.Stored))
 	}
-	pb.Targets[i].FailedIn = sanitize(m.entry.Release, maxName)
+	pb.Targets[i].FailedIn = sanitize(m.entry.Release, maxName) // messages come oldest first, so the newest one wins
 	return i
 }
 
@@ -254,8 +254,8 @@ func (pb *planBuilder) targetIndex(brokerName, queue string) int {
 // whether the store collects the reports of Holdfast's consumers.
 func (m *parsedMessage) timeToFailAgain(receipts bool) time.Duration {
 	e := &m.entry
-	reports := receipts && e.Reason != "" && e.ErrorType != queues.ParkedByHandType
+	expectsReport := receipts && e.Reason != "" && e.ErrorType != queues.ParkedByHandType
 	return outcome.Failure{
-		Began: cmp.Or(e.FirstFailedAt, e.Timestamp), Ended: m.failedAt, Attempts: e.Attempt, Replayed: e.Replays > 0, Reports: reports,
+		Began: cmp.Or(e.FirstFailedAt, e.Timestamp), Ended: m.failedAt, Attempts: e.Attempt, Replayed: e.Replays > 0, Reports: expectsReport,
 	}.TimeToRepeat()
 }

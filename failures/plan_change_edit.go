@@ -52,20 +52,20 @@ func (ps Plans) ChangeEdit(ctx context.Context, id int64, changes []string, by A
 	request.Edit = nil
 	request.Changes = changes
 	request.NoTrial = false
-	return ps.newOf(ctx, request, numbers, by)
+	return ps.newForNumbers(ctx, request, numbers, by)
 }
 
 // unfinishedMessages returns the numbers of the plan's messages that still need a replay: those that it has not sent,
-// and the stored copies of those that have failed again. It finds such a copy by the column again, and not by the
-// plan's filter, because the copy has a new number, and often another group.
+// and the stored copies of those that have failed again. The plan's filter may miss such a copy, which has a new
+// number, and often another group. So the query reads that number from the item's column "again".
 func (p *planRecord) unfinishedMessages(t *tx) (seqs []int64) {
 	states := []string{string(Waiting)}
-	for _, state := range p.Again {
+	for _, state := range p.Again { // the other states in which the plan takes a message
 		states = append(states, string(state))
 	}
-	all := queryColumn[int64](t, `SELECT DISTINCT s.seq FROM {items} i JOIN {states} s ON s.seq = CASE WHEN i.again > 0 THEN i.again ELSE i.seq END
+	inAnyScope := queryColumn[int64](t, `SELECT DISTINCT s.seq FROM {items} i JOIN {states} s ON s.seq = CASE WHEN i.again > 0 THEN i.again ELSE i.seq END
 		WHERE i.plan_id = $1 AND s.plan_id <> $1 AND s.state = ANY($2)`, p.ID, states)
-	for some := range slices.Chunk(all, walkStep) {
+	for some := range slices.Chunk(inAnyScope, walkStep) {
 		seqs = append(seqs, seqsInScope(t, some)...)
 	}
 	slices.Sort(seqs)

@@ -15,8 +15,8 @@ import (
 
 func (r *Request) edits() bool { return r.Edit != nil || len(r.Changes) > 0 }
 
-// parsedChanges parses Changes, and ignores an error. The result is empty if [Store.Erase] has made them unreadable, so
-// the code that sends uses [actionBuilder].changes instead.
+// parsedChanges parses Changes, for showing or comparing them. It returns an empty patch if [Store.Erase] has made them
+// unreadable. Sending must fail in that case, so it uses [actionBuilder].changes instead.
 func (r *Request) parsedChanges() patch.Patch {
 	changes, _ := patch.Parse(r.Changes)
 	return changes
@@ -34,12 +34,12 @@ func (p *planRecord) hasSent(m *broker.Stored) bool {
 	return id.plan == p.ID && id.secret == p.Secret
 }
 
-// changed returns what the plan sends for m, or why its changes do not fit.
-func (b *actionBuilder) changed(m *broker.Stored) (_ *broker.Stored, refusal string) {
+// withChanges returns what the plan sends for m, or why its changes do not fit.
+func (b *actionBuilder) withChanges(m *broker.Stored) (_ *broker.Stored, refusal string) {
 	if !b.needsChanges(m) {
 		return m, ""
 	}
-	edited, err := b.changes.Apply(m, b.hidden)
+	edited, err := b.changes.Apply(m, b.hideRules)
 	if err != nil {
 		return nil, queues.UnfitChange.Refusef("%v", err)
 	}
@@ -52,20 +52,20 @@ type changeResult struct {
 	growth  int    // of its body, in bytes; may be negative
 }
 
-// tryChanges applies the changes to a batch for the preview, and keeps the results in pb.tried. It needs no
-// transaction, so that decoding the bodies need not hold a lock.
+// tryChanges applies the changes to a batch for the preview, and keeps the results in pb.changeResults. It runs outside
+// a transaction, so that no lock is held while the bodies are decoded.
 func (pb *planBuilder) tryChanges(parsed []*parsedMessage) {
 	if len(pb.Changes) == 0 {
 		return
 	}
-	pb.tried = make(map[int64]changeResult, len(parsed))
+	pb.changeResults = make(map[int64]changeResult, len(parsed))
 	for _, m := range parsed {
-		edited, refusal := pb.changed(m.unedited().Stored)
+		edited, refusal := pb.withChanges(m.unedited().Stored)
 		result := changeResult{refusal: refusal}
 		if refusal == "" {
 			result.growth = len(edited.Message.Body) - len(m.Message.Body)
 		}
-		pb.tried[m.seq] = result
+		pb.changeResults[m.seq] = result
 	}
 }
 

@@ -25,8 +25,9 @@ func (ps Plans) Get(ctx context.Context, id int64) (found Plan, err error) {
 			found.blocked = true
 			found.Note = fmt.Sprint("is scheduled after plan ", other.ID, ", which sends to the same queue")
 		}
-		// Count the messages that have arrived since, which a condition upto: in the filter would hide. The search
-		// fails if retention has removed a group that the filter names, and then Newer stays zero.
+		// Count the matching messages that have arrived since the plan was made. A condition upto: in the filter would
+		// hide them. Newer stays zero if the plan has hit its limit, or if the search fails because retention has
+		// removed a group that the filter names.
 		if s, err := newSearch(t, p.Filter.Without("upto")); err == nil && p.Beyond == 0 {
 			found.Newer = p.countNewer(t, s)
 		}
@@ -114,13 +115,13 @@ func (p *planRecord) start(t *tx, by Act, happened string) {
 		p.Note = "is scheduled for the next release"
 		return
 	}
-	p.RoomChecked = false
-	p.Retried = 0
+	p.RoomChecked = false // a server must check the target queues again
+	p.Retried = 0         // forget the copies of an earlier trial that their consumers still retry
 	stage := Running
 	waived := p.Stage == Asked && p.Trial.Waived // see [Plans.ContinueDespiteFailures]
 	if p.trial().applies() && !waived {
 		stage = Trying
-		p.Ahead = p.trial().sentAhead(t)
+		p.Ahead = p.trial().sentAhead(t) // sent before this trial, which ignores their outcomes
 		p.Trial = Trial{Step: 1, After: p.Cursor}
 		p.held().beginTrial(t)
 	}
@@ -146,7 +147,8 @@ func (ps Plans) Approve(ctx context.Context, id int64, hash string, by Act) erro
 // Pause pauses a plan within a second. No other plan can take its messages meanwhile.
 func (ps Plans) Pause(ctx context.Context, id int64, by Act) error {
 	return ps.change(ctx, id, by, "pause", []Stage{Trying, Running, Paused}, func(t *tx, p *planRecord) error {
-		if p.Stage == Paused && !p.Waits() { // a plan that Waits would go on by itself, so it can be paused
+		// Pausing a paused plan makes sense only if it would otherwise go on by itself.
+		if p.Stage == Paused && !p.Waits() {
 			return errorf(ErrConflict, "you cannot pause plan %d, because its stage is %q", id, p.Stage)
 		}
 		p.AwaitsRelease = false
@@ -168,7 +170,7 @@ func (ps Plans) SetRate(ctx context.Context, id int64, rate float64, by Act) err
 	return ps.change(ctx, id, by, "set the rate of", []Stage{Ready, Trying, Running, Paused, Stopped}, func(t *tx, p *planRecord) error {
 		by.audit(t, Event{Action: "rate changed", Plan: id, Detail: fmt.Sprintf("from %v to %v a second", p.Rate, rate)})
 		p.Rate = rate
-		return checkRate(rate)
+		return checkRate(rate) // an error rolls the transaction back
 	})
 }
 
@@ -237,18 +239,18 @@ func (ps Plans) ContinueDespiteFailures(ctx context.Context, id int64, by Act) e
 // failed again do not count.
 func (p *planRecord) countNewer(t *tx, s *messageSearch) Count {
 	s.after = max(s.after, p.Newest)
-	unused := *s // counting uses a search up
+	freshSearch := *s // a copy, because counting moves s to its end
 	newer := s.count(t)
 	if newer.N == 0 || p.Fates[FailedAgain] == 0 {
 		return newer
 	}
-	copies := descending(queryColumn[int64](t, `SELECT again FROM {items} WHERE plan_id = $1 AND again > $2`, p.ID, s.after))
+	failedCopies := descending(queryColumn[int64](t, `SELECT again FROM {items} WHERE plan_id = $1 AND again > $2`, p.ID, s.after))
 	// Both lists are in descending order, so one pass finds the numbers that they share.
-	for matches := unused.take(t, int(newer.N)); len(matches) > 0; matches = matches[1:] {
-		for len(copies) > 0 && copies[0] > matches[0] {
-			copies = copies[1:]
+	for matches := freshSearch.take(t, int(newer.N)); len(matches) > 0; matches = matches[1:] {
+		for len(failedCopies) > 0 && failedCopies[0] > matches[0] {
+			failedCopies = failedCopies[1:]
 		}
-		if len(copies) > 0 && copies[0] == matches[0] {
+		if len(failedCopies) > 0 && failedCopies[0] == matches[0] {
 			newer.N--
 		}
 	}

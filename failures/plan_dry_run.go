@@ -105,8 +105,8 @@ func (d *dryRun) addBatch(ctx context.Context, parsed []*parsedMessage) error {
 	if err != nil || len(items) == 0 {
 		return err
 	}
-	room := Samples - len(d.sample)
-	d.sample = append(d.sample, items[:min(len(items), room)]...)
+	roomInSample := Samples - len(d.sample)
+	d.sample = append(d.sample, items[:min(len(items), roomInSample)]...)
 	d.result.Moved += int64(len(items))
 	if d.builder.Kind != Replay {
 		return nil
@@ -149,8 +149,8 @@ func (d *dryRun) checkMessages(ctx context.Context, items []planItem) error {
 	return nil
 }
 
-// checkExists returns a [refusal] if the ith target does not exist. A real plan would learn that when it sends its
-// first copy.
+// checkExists returns a [refusal] if the queue Targets[i] does not exist. It asks the broker once for each queue. A
+// real plan would learn that when it sends its first copy.
 func (d *dryRun) checkExists(ctx context.Context, i int) error {
 	target := d.builder.Targets[i]
 	if _, asked := d.missing[i]; !asked {
@@ -168,7 +168,7 @@ func (d *dryRun) checkTargets(ctx context.Context) {
 	pb := d.builder
 	for i, target := range pb.Targets {
 		if b := d.publisher.brokers[target.Broker]; b != nil {
-			target.Seen, _ = b.pollQueue(ctx, target.Queue) // Trouble has the error
+			target.Seen, _ = b.pollQueue(ctx, target.Queue) // the error is also in Seen.Trouble
 			target.Seen.At = pb.MadeAt
 		} else {
 			d.warn(fmt.Sprintf("queue %s was not checked, because this dry run cannot reach the broker %s: a plan may refuse more", target.Queue, target.Broker))
@@ -208,7 +208,7 @@ func (d *dryRun) describe(t *tx) error {
 	}
 	s, err := newSearch(t, "state:all")
 	if err == nil {
-		d.result.Sample = append([]Summary{}, s.summaries(t, seqs)...)
+		d.result.Sample = append([]Summary{}, s.summaries(t, seqs)...) // not nil, so that the JSON has a list
 	}
 	return err
 }

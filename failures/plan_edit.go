@@ -33,14 +33,14 @@ func (e *Edit) check(stored *broker.Stored, kind Kind) error {
 	if kind != Answer { // a reply does not get the encoding of its request
 		edited.ContentEncoding = m.ContentEncoding
 	}
-	err := content.Check(m, edited)
+	err := content.Check(m, edited) // the body must fit its declared compression, charset and type
 	if err == nil && kind != Answer && edited.ContentType == m.ContentType {
-		err = content.CheckEncoded(m, e.Body, e.Headers)
+		err = content.CheckEncoded(m, e.Body, e.Headers) // JSON or XML must not replace a binary format
 	}
 	if err == nil && kind != Answer {
-		err = content.CheckWrapper(stored, e.Body)
+		err = content.CheckWrapper(stored, e.Body) // of an error report, a replay sends only the message inside
 	}
-	if err == nil && edited.ContentType == "" && json.Valid(m.Body) {
+	if err == nil && edited.ContentType == "" && json.Valid(m.Body) { // undeclared JSON must stay JSON
 		err = content.CheckJSON(e.Body)
 	}
 	if err != nil {
@@ -58,9 +58,9 @@ func (e *Edit) message() *broker.Stored {
 // edit along with its message.
 func (p *planRecord) loadEdit(t *tx) {
 	if e := p.Edit; e != nil {
-		var head []byte
-		t.Each(`SELECT envelope, body FROM {edits} WHERE plan_id = $1`, sqlArgs{p.ID}, sqlArgs{&head, &e.Body}, func() {
-			m := decodeEnvelope(head, nil).Message
+		var encodedHeaders []byte
+		t.Each(`SELECT envelope, body FROM {edits} WHERE plan_id = $1`, sqlArgs{p.ID}, sqlArgs{&encodedHeaders, &e.Body}, func() {
+			m := decodeEnvelope(encodedHeaders, nil).Message
 			e.Headers = m.Headers
 			e.ContentType = m.ContentType
 			e.Key = m.Origin.Key

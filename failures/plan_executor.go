@@ -43,8 +43,8 @@ type planExecutor struct {
 
 	uncheckedTargets []Target // the queues to check before the first send; nil if that is done
 
-	// cancelPublishing closes the connections for publishing after shutdownGrace. If a broker blocks its publishers,
-	// they would otherwise send their copies long after the plan was paused or cancelled.
+	// cancelPublishing closes the connections for publishing after shutdownGrace. A connection that the broker has
+	// blocked would otherwise deliver its copies long after the plan was paused or cancelled.
 	cancelPublishing func()
 
 	inFlight []*reservedBatch // reserved and not settled, oldest first
@@ -69,14 +69,14 @@ func (e *planExecutor) carryOut(ctx context.Context) error {
 		return err
 	}
 	// After a stop, the copies in flight get some time for their confirms, and the database more time to record those.
-	publishing, cancelPublishing := context.WithCancel(ctx)
+	publishCtx, cancelPublishing := context.WithCancel(ctx)
 	defer cancelPublishing()
 	e.cancelPublishing = cancelPublishing
-	confirming, stopConfirming := wait.GracePeriod(publishing, shutdownGrace)
+	confirmCtx, stopConfirming := wait.GracePeriod(publishCtx, shutdownGrace)
 	defer stopConfirming()
-	recording, stopRecording := wait.GracePeriod(ctx, 2*shutdownGrace)
+	recordCtx, stopRecording := wait.GracePeriod(ctx, 2*shutdownGrace)
 	defer stopRecording()
-	stopPublisher := e.publisher.start(confirming)
+	stopPublisher := e.publisher.start(confirmCtx)
 	defer stopPublisher()
 	var completed *reservedBatch
 	for {
@@ -85,7 +85,7 @@ func (e *planExecutor) carryOut(ctx context.Context) error {
 		}
 		var next *reservedBatch
 		var pause time.Duration
-		err := e.db.write(recording, "carrying out a plan", func(t *tx) (err error) {
+		err := e.db.write(recordCtx, "carrying out a plan", func(t *tx) (err error) {
 			next, pause, err = e.step(t, completed)
 			return err
 		})
@@ -128,7 +128,7 @@ func (e *planExecutor) step(t *tx, completed *reservedBatch) (next *reservedBatc
 	}
 	defer p.save(t)
 	if !p.leased(t) { // the lease has run out: this server was frozen, or had no database
-		p.Trial.resetSilence()
+		p.Trial.resetSilence() // the trial must not count that time as time without failures
 	}
 	p.renewLease(t, e.lease)
 	if completed != nil {
@@ -155,7 +155,7 @@ func (e *planExecutor) step(t *tx, completed *reservedBatch) (next *reservedBatc
 	if n == 0 {
 		return nil, pause, nil
 	}
-	next = p.reserve(t, e.publisher.sender.fitting(p.itemsAfter(t, p.Reserved, n)))
+	next = p.reserve(t, e.publisher.sender.fittingInMemory(p.itemsAfter(t, p.Reserved, n)))
 	e.advanceRateLimit(p, next)
 	if p.Kind == Discard && e.publisher.sender.fromStore() { // nothing is published, so this transaction can settle it
 		return nil, time.Millisecond, p.settleBatch(t, next)
@@ -196,7 +196,7 @@ func (e *planExecutor) releaseLease(t *tx, p *planRecord) {
 	p.held().logSent(t)
 	p.Reserved = p.Cursor
 	p.Server = ""
-	p.Until = time.Time{}
+	p.Until = time.Time{} // the end of the lease
 	inDoubt := errors.Is(e.stopErr, broker.ErrUnknown)
 	if inDoubt {
 		p.Doubts++
@@ -205,7 +205,8 @@ func (e *planExecutor) releaseLease(t *tx, p *planRecord) {
 		return
 	}
 	needsPerson := broker.Permanent(e.stopErr) && !inDoubt
-	// A mirror's plan scans a queue for each try, which may count as a delivery. So a person must ask for the next.
+	// The plan of a [Mirror] scans a queue on the broker for each try, which may count as a delivery. So a person must
+	// ask for the next try.
 	scansBroker := !e.publisher.sender.fromStore()
 	switch {
 	case inDoubt && p.Doubts >= maxUnconfirmedLeases:

@@ -56,7 +56,7 @@ func (p *planRecord) firstBody(t *tx, items []planItem) (first FirstBody) {
 			sent := m.unedited().Stored
 			first = FirstBody{Text: shownBody(loadPolicy(t).Hide.rules(), sent), MayBeWrapper: moves.MayBeWrapper(sent)}
 		}
-	case p.HeldBodyRules == t.Counters[counterHideChanges]: // otherwise it may show what is hidden now
+	case p.HeldBodyRules == t.Counters[counterHideChanges]: // it was masked by the present rules for hidden values
 		first.Text = p.HeldBody
 	}
 	if !t.bodies.hasPlan(t, p) {
@@ -71,6 +71,6 @@ func shownBody(rules redact.Rules, m *broker.Stored) string {
 	copied.Message = triage.AsReplayed(m)
 	copied.Message.Broker = m.Message.Broker // it selects the schema registry for decoding
 	text := masked.Of(rules, &copied, m.Message).Body().Text
-	start := string(text[:min(len(text), maxShownBody)])
-	return strings.ToValidUTF8(strings.ReplaceAll(start, "\x00", "\uFFFD"), "\uFFFD")
+	shortened := string(text[:min(len(text), maxShownBody)])
+	return strings.ToValidUTF8(strings.ReplaceAll(shortened, "\x00", "\uFFFD"), "\uFFFD")
 }

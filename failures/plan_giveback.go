@@ -33,7 +33,7 @@ func (s *Server) GiveBackAccepting(ctx context.Context, f Filter, risks []string
 		if err != nil || id == 0 {
 			return plans, cmp.Or(err, s.clearDrainedFlags(ctx))
 		}
-		carryErr := s.Carry(ctx, id)
+		carryErr := s.Carry(ctx, id) // carries the plan out in this process
 		p, err := s.store.Plans.Get(context.WithoutCancel(ctx), id)
 		plans = append(plans, p)
 		if carryErr != nil || err != nil {
@@ -68,11 +68,11 @@ func (s *Server) nextGiveBack(ctx context.Context, f Filter, risks []string, by 
 		}
 		resumed = false
 	}
-	waiting, err := s.awaitUndrained(ctx, f)
+	anyMatch, err := s.awaitUndrained(ctx, f)
 	if err != nil {
 		return 0, false, err
 	}
-	if waiting && !resumed {
+	if anyMatch && !resumed {
 		p, err = s.store.Plans.New(ctx, Request{Kind: GiveBack, Filter: f}, by)
 		if err != nil {
 			return 0, false, err
@@ -93,19 +93,19 @@ func (ps Plans) acceptAndStart(ctx context.Context, id int64, risks []string, by
 
 // awaitUndrained checks that no server drains the queues from which the matching messages came, and reports whether any
 // match. A server that has just stopped still counts as running for a moment, so it tries for a few seconds.
-func (s *Server) awaitUndrained(ctx context.Context, f Filter) (waiting bool, err error) {
+func (s *Server) awaitUndrained(ctx context.Context, f Filter) (anyMatch bool, err error) {
 	for began := time.Now(); ; wait.Sleep(ctx, pollInterval) {
 		isLastTry := time.Since(began) > 2*heartbeatInterval // before the read, which may be slow
 		err = s.store.db.read(ctx, "looking for servers", func(t *tx) error {
-			found, err := newSearch(t, f)
+			search, err := newSearch(t, f)
 			if err != nil {
 				return err
 			}
-			waiting = len(found.bins) > 0
-			return s.checkGiveBack(t, found.bins)
+			anyMatch = len(search.bins) > 0
+			return s.checkGiveBack(t, search.bins)
 		})
 		if !errors.Is(err, ErrConflict) || isLastTry {
-			return waiting, err
+			return anyMatch, err
 		}
 	}
 }
@@ -116,16 +116,17 @@ func (s *Store) PlacesOf(ctx context.Context, f Filter) (all []Place, err error)
 		return nil, err
 	}
 	err = s.db.read(ctx, "looking for queues", func(t *tx) error {
-		found, err := newSearch(t, f)
+		search, err := newSearch(t, f)
 		if err == nil {
-			all = drainedQueuesOf(t, found.bins)
+			all = drainedQueuesOf(t, search.bins)
 		}
 		return err
 	})
 	return all, err
 }
 
-// drainedQueuesOf returns the parked and dead-letter queues from which the messages of these bins came.
+// drainedQueuesOf returns the parked and dead-letter queues from which the messages of a search came. bins are the
+// search's sets of messages, each from one such queue: see [bin].
 func drainedQueuesOf(t *tx, bins map[int64]*namedBin) []Place {
 	from := map[int64]bool{}
 	for _, b := range bins {
@@ -151,23 +152,23 @@ func (s *Server) checkGiveBack(t *tx, bins map[int64]*namedBin) error {
 // in the store.
 func (s *Server) clearDrainedFlags(ctx context.Context) error {
 	status, err := s.store.Status(ctx)
-	waiting := map[[2]string]bool{}
+	hasWaiting := map[[2]string]bool{}
 	for _, b := range status.Backlogs {
-		waiting[[2]string{b.Broker, b.Place}] = true
+		hasWaiting[[2]string{b.Broker, b.Place}] = true
 	}
 	for _, place := range status.Places {
-		if b := s.brokers[place.Broker]; b != nil && !place.Drained && !waiting[[2]string{place.Broker, place.Queue}] {
-			if failed := b.Driver.Undrain(ctx, place.Queue); failed != nil && !errors.Is(failed, broker.ErrMissing) {
-				err = errors.Join(err, fmt.Errorf("removing the mark of %s: %w", place.Queue, failed))
+		if b := s.brokers[place.Broker]; b != nil && !place.Drained && !hasWaiting[[2]string{place.Broker, place.Queue}] {
+			if undrainErr := b.Driver.Undrain(ctx, place.Queue); undrainErr != nil && !errors.Is(undrainErr, broker.ErrMissing) {
+				err = errors.Join(err, fmt.Errorf("removing the mark of %s: %w", place.Queue, undrainErr))
 			}
 		}
 	}
 	return err
 }
 
-// returnMark returns the value of [broker.HeaderImported] for a message that is given back. A value from an import or
-// an earlier give-back stays. An import that is run again looks for its value, to avoid duplicates.
-func (b *actionBuilder) returnMark(m storedMessage) string {
+// importedHeaderFor returns the value of [broker.HeaderImported] for a message that is given back. It keeps a value
+// from an import or an earlier give-back, because an import that is run again looks for its value to avoid duplicates.
+func (b *actionBuilder) importedHeaderFor(m storedMessage) string {
 	if mark, _ := m.Message.Headers[broker.HeaderImported].(string); importMarkPattern.MatchString(mark) {
 		return mark
 	}

@@ -24,8 +24,9 @@ type HeldPart struct {
 	Total int64 `json:"total,omitempty"`
 	ToGo  int64 `json:"to_go,omitempty"`
 
-	// Gone had already left their hold queue when the plan came to them. Left stay there, because the plan was told to
-	// keep trying or to wait for a release. Their consumer tries both kinds again by itself.
+	// Gone counts those that were no longer in their hold queue when the plan came to them. Left counts those that the
+	// plan leaves there, because it was told to keep trying or to wait for a release. Their consumer tries both kinds
+	// again by itself.
 	Gone int64 `json:"gone,omitempty"`
 	Left int64 `json:"left,omitempty"`
 
@@ -116,8 +117,8 @@ func (p heldView) items(t *tx, where string, args ...any) (all []heldItem) {
 func (p heldView) change(t *tx, items []heldItem, to State) {
 	numbersByOnTrial := map[bool][]int64{}
 	for _, it := range items {
-		p.count(it.state, -1)
-		p.count(to, 1)
+		p.addToCount(it.state, -1)
+		p.addToCount(to, 1)
 		if oneOf(to, States()...) { // it was sent, or has an outcome
 			it.onTrial = p.countForTrial(it, to, t.Now)
 		}
@@ -129,8 +130,8 @@ func (p heldView) change(t *tx, items []heldItem, to State) {
 	}
 }
 
-// count adds n to the plan's count for a state.
-func (p heldView) count(s State, n int64) {
+// addToCount adds n to the plan's count for a state.
+func (p heldView) addToCount(s State, n int64) {
 	switch s {
 	case Waiting:
 		p.Held.ToGo += n
@@ -219,10 +220,10 @@ func (p heldView) leaveToConsumer(t *tx) {
 	}
 }
 
-// leaveIfScheduled calls leaveToConsumer for a plan that goes on by itself. An older release, which does not know held
-// messages, may have scheduled the plan without that.
+// leaveIfScheduled calls leaveToConsumer for a plan that goes on by itself. Scheduling a plan normally does that, but
+// not in an older release of Holdfast, which does not know held messages.
 func (p heldView) leaveIfScheduled(t *tx) {
-	if p.Retry != nil || p.Release != "" {
+	if p.Retry != nil || p.Release != "" { // it keeps trying, or a new release of the consumers has started it
 		p.leaveToConsumer(t)
 	}
 }
@@ -244,7 +245,7 @@ func (p heldView) logSent(t *tx) {
 }
 
 // recount rebuilds the counts of held messages from the items, after a server of an older release has saved the plan
-// without them.
+// without them. That server has kept the counts that held and stored messages share, such as Fates.
 func (p heldView) recount(t *tx) {
 	var state string
 	var n int64
@@ -252,7 +253,7 @@ func (p heldView) recount(t *tx) {
 		p.Held.Total += n
 		switch State(state) {
 		case Waiting, heldGone, heldLeft:
-			p.count(State(state), n)
+			p.addToCount(State(state), n)
 		case FailedAgain:
 			p.HeldFailedAgain = n
 		}

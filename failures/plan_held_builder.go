@@ -10,7 +10,7 @@ import "github.com/holdfast-mq/holdfast/internal/rules/outcome"
 func (pb *planBuilder) addHeld(t *tx) {
 	taken := heldInOpenPlans(t, pb.holds)
 	var rows []sqlArgs
-	for _, answer := range reportedFirst(pb.holds) {
+	for _, answer := range withUnreportedLast(pb.holds) {
 		pb.Held.LeftOut = append(pb.Held.LeftOut, answer.LeftOut...)
 		if len(answer.Messages)+len(answer.Refused)+len(answer.LeftOut) > 0 {
 			pb.addSource(answer.Source)
@@ -27,7 +27,7 @@ func (pb *planBuilder) addHeld(t *tx) {
 				pb.Taken[otherPlan]++
 			default:
 				target := pb.countHeld(t, &answer, m)
-				number := pb.Held.Total
+				number := pb.Held.Total // countHeld has just raised it
 				rows = append(rows, sqlArgs{pb.ID, number, target, string(Waiting), false, microsOf(t.Now), m.Digest})
 			}
 		}
@@ -37,9 +37,9 @@ func (pb *planBuilder) addHeld(t *tx) {
 	}
 }
 
-// reportedFirst sorts the answers for a plan. The queues from which no consumer's report can arrive go to the end,
-// because their messages get no trial. Otherwise the order stays.
-func reportedFirst(answers []holdAnswer) []holdAnswer {
+// withUnreportedLast moves the queues from which no consumer's report can arrive to the end, because their messages get
+// no trial. Otherwise the order stays.
+func withUnreportedLast(answers []holdAnswer) []holdAnswer {
 	var reported, unreported []holdAnswer
 	for _, a := range answers {
 		if a.Unreported {
@@ -55,7 +55,7 @@ func reportedFirst(answers []holdAnswer) []holdAnswer {
 func (pb *planBuilder) countHeld(t *tx, answer *holdAnswer, m heldMessage) (target int) {
 	if pb.Total == 0 { // it is the plan's first message
 		pb.HeldBody = answer.Body
-		pb.HeldBodyRules = t.Counters[counterHideChanges]
+		pb.HeldBodyRules = t.Counters[counterHideChanges] // the version of the rules that have masked the body
 	}
 	pb.Total++
 	pb.Held.Total++
@@ -73,7 +73,8 @@ func (pb *planBuilder) countHeld(t *tx, answer *holdAnswer, m heldMessage) (targ
 	if answer.Unreported {
 		pb.Held.WithoutTrial++
 	} else {
-		pb.patience = max(pb.patience, outcome.Failure{Reports: true}.TimeToRepeat())
+		// The trial waits as long as for any message whose consumer reports its outcome.
+		pb.trialTimeout = max(pb.trialTimeout, outcome.Failure{Reports: true}.TimeToRepeat())
 	}
 	return target
 }

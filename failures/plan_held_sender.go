@@ -27,7 +27,7 @@ import (
 type heldBacklog struct {
 	target  int                    // an index into the plan's Targets
 	numbers map[heldDigest][]int64 // of the items; equal messages share a digest
-	counted triage.Counted         // the same digests, in the form that a scan needs
+	counted triage.Counted         // how many messages have each digest, in the form that a scan needs
 	count   int                    // how many are left; at 0, the executor loads the next backlog
 }
 
@@ -70,7 +70,7 @@ var errLeftHold = errors.New("it has left its hold")
 // nextHeldBatch returns the next scan, or nil if the plan has to wait. It also returns the time until the executor's
 // next step.
 func (e *planExecutor) nextHeldBatch(t *tx, p *planRecord) (*reservedBatch, time.Duration) {
-	allowed := min(p.trial().allowance(), scanSize(p))
+	allowed := min(p.trial().allowance(), scanSize(p)) // a trial lets only a few messages go at first
 	if len(e.inFlight) > 0 || allowed <= 0 {
 		return nil, pollInterval
 	}
@@ -99,8 +99,8 @@ func (bp *batchPublisher) sendHeld(ctx context.Context, b *heldBatch) {
 		return nil
 	})
 	target := bp.Targets[b.target]
-	driver, can := bp.brokers[target.Broker].unwrapped().(holdDriver)
-	if !can {
+	driver, readsHolds := bp.brokers[target.Broker].unwrapped().(holdDriver)
+	if !readsHolds {
 		b.scanErr = errorf(broker.ErrUnsupported, "this server cannot read the holds of %s", target.Broker)
 	}
 	if b.scanErr != nil {
@@ -181,15 +181,16 @@ func (b *heldBatch) finish(result triage.Outcome, err error) {
 	defer b.mu.Unlock()
 	picked := slices.Concat(slices.Collect(maps.Values(b.picked))...)
 	if _, refused := errors.AsType[*moves.RefusedError](err); refused {
-		// The checker has refused the whole replay. It is asked after a pick, so the last picked message was not sent.
+		// The checker has refused the whole replay. It judges a message after Veto has picked it, so the last picked
+		// message was not sent.
 		picked = slices.DeleteFunc(picked, func(number int64) bool { return number == b.lastPicked })
 	}
-	var outcome error
+	var pickedOutcome error
 	if result.Moved != len(picked) { // the driver does not say which have moved, so all are in doubt
-		outcome = errorf(broker.ErrUnknown, "%d of %d have left their hold: %v", result.Moved, len(picked), err)
+		pickedOutcome = errorf(broker.ErrUnknown, "%d of %d have left their hold: %v", result.Moved, len(picked), err)
 	}
 	for _, number := range picked {
-		b.outcomes[number] = outcome
+		b.outcomes[number] = pickedOutcome
 	}
 	switch {
 	case errors.Is(err, broker.ErrMissing) && len(picked) == 0:
@@ -211,7 +212,7 @@ func (b *heldBatch) finish(result triage.Outcome, err error) {
 func (p heldView) settle(t *tx, b *heldBatch) (retryErr error) {
 	retryErr = b.scanErr
 	waiting := p.items(t, `state = $2 AND number = ANY($3)`, string(Waiting), slices.Collect(maps.Keys(b.outcomes)))
-	if b.restOutcome != nil {
+	if b.restOutcome != nil { // the whole backlog has an outcome now
 		waiting = p.items(t, `state = $2 AND target = $3`, string(Waiting), b.target)
 	}
 	changes := map[State][]heldItem{}

@@ -17,8 +17,8 @@ import (
 // planned.
 type replayHistory struct {
 	brokerNames map[int64]string            // by the id of a [Place]
-	seen        map[string]*moves.Originals // by broker name
-	searched    map[[2]int64]bool           // what addReplayed has covered: a place's id, and the second of a failure
+	seen        map[string]*moves.Originals // the messages that are sent or planned, by broker name
+	searched    map[[2]int64]bool           // the pairs of a place's id and a Unix second whose duplicates are loaded
 }
 
 func newReplayHistory(brokers map[int64]string) *replayHistory {
@@ -31,10 +31,12 @@ func (h *replayHistory) sentFrom(t *tx, m *parsedMessage) string {
 	if len(h.brokerNames) < 2 || m.entry.Reason != "" { // there is no other queue, or Holdfast has parked m in just one
 		return ""
 	}
-	h.addReplayed(t, m)
+	h.loadReplayedDuplicates(t, m)
 	return h.add(m.storedMessage)
 }
 
+// add records that m is sent. If a duplicate of m from another queue is recorded already, it returns that queue
+// instead.
 func (h *replayHistory) add(m storedMessage) (sentFrom string) {
 	brokerName := h.brokerNames[m.queueID]
 	if h.seen[brokerName] == nil {
@@ -43,9 +45,9 @@ func (h *replayHistory) add(m storedMessage) (sentFrom string) {
 	return h.seen[brokerName].Plan(m.Stored)
 }
 
-// addReplayed records the possible duplicates of m that a plan has sent or will send: the messages of other dead-letter
-// queues that failed in the same second.
-func (h *replayHistory) addReplayed(t *tx, m *parsedMessage) {
+// loadReplayedDuplicates records the possible duplicates of m that a plan has sent or will send: the messages of other
+// dead-letter queues that failed in the same second.
+func (h *replayHistory) loadReplayedDuplicates(t *tx, m *parsedMessage) {
 	second := triage.FailedAt(m.Stored).Unix()
 	key := [2]int64{m.queueID, second}
 	if second <= 0 || h.searched[key] {
@@ -66,9 +68,9 @@ func (h *replayHistory) addReplayed(t *tx, m *parsedMessage) {
 }
 
 func replayedOrPlanned(t *tx, seqs []int64) (found []int64) {
-	taken := owningPlans(t, seqs)
+	ownerOf := owningPlans(t, seqs)
 	for _, m := range loadStates(t, seqs) {
-		isPlanned := taken[m.seq] != nil && taken[m.seq].Kind == Replay
+		isPlanned := ownerOf[m.seq] != nil && ownerOf[m.seq].Kind == Replay
 		if isPlanned || wasReplayed(m.state) {
 			found = append(found, m.seq)
 		}
@@ -90,9 +92,9 @@ func sentForOtherGroups(t *tx, m storedMessage) (all []sentLetter) {
 	if !moves.SharedByGroups(m.Stored) {
 		return nil
 	}
-	const anyNumber = math.MaxInt64
+	const noUpperBound = math.MaxInt64
 	sameID := searchindex.Field("id", triage.LibraryID(m.Stored))
-	seqs, _ := lookUpTerms(t, []searchindex.Term{sameID}, anyNumber, allSegments)
+	seqs, _ := lookUpTerms(t, []searchindex.Term{sameID}, noUpperBound, allSegments)
 	if len(seqs) < 2 { // one is m itself
 		return nil
 	}

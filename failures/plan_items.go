@@ -123,11 +123,11 @@ func (p *planRecord) updateItem(t *tx, before, after planItem) {
 	if before == after {
 		return
 	}
-	counts := map[Mark]*int64{InDoubt: &p.InDoubt, Repeated: &p.Repeated}
-	if n := counts[before.mark]; n != nil {
+	counterOfMark := map[Mark]*int64{InDoubt: &p.InDoubt, Repeated: &p.Repeated}
+	if n := counterOfMark[before.mark]; n != nil {
 		*n--
 	}
-	if n := counts[after.mark]; n != nil {
+	if n := counterOfMark[after.mark]; n != nil {
 		*n++
 	}
 	if after.mark == Skipped {
@@ -169,23 +169,23 @@ func withStates(t *tx, items []planItem) (all []itemWithState) {
 // owningPlans returns, by message number, the open plan that has yet to deal with each of these messages. A message
 // belongs to at most one such plan, and no other plan takes it meanwhile.
 func owningPlans(t *tx, seqs []int64) map[int64]*planRecord {
-	taken := map[int64]*planRecord{}
+	ownerOf := map[int64]*planRecord{}
 	for _, p := range openPlans(t) {
 		for _, it := range p.itemsAt(t, seqs) {
 			// A plan has dealt with its messages up to Cursor. A cancelled one keeps only those that may be in flight,
 			// which are up to Reserved.
 			isReleased := p.Stage.Final() && it.seq > p.Reserved
 			if it.seq > p.Cursor && !isReleased && p.maySend(it) {
-				taken[it.seq] = p
+				ownerOf[it.seq] = p
 			}
 		}
 	}
-	return taken
+	return ownerOf
 }
 
 // sentBeforeNote is the note of an item that an earlier plan may have delivered. Even its first copy in this plan gets
-// [broker.HeaderRepeat]. The mark [InDoubt] cannot say that: it is about this plan's own copy, and may keep the plan
-// from sending.
+// [broker.HeaderRepeat]. It is a note, and not the mark [InDoubt], because that mark is about this plan's own copy, and
+// may keep the plan from sending.
 const sentBeforeNote = "an earlier plan may have delivered it"
 
 // leftInDoubt returns the set of those messages that some plan has marked [InDoubt].

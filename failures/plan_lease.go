@@ -63,7 +63,7 @@ func (p *planRecord) takeOver(t *tx, server string) {
 	p.Token++
 	p.Server = server
 	p.Reserved = p.Cursor
-	p.Trial.resetSilence()
+	p.Trial.resetSilence() // the trial must not count the time without a server as time without failures
 }
 
 // releaseAbandonedPlans frees the messages of cancelled plans whose server has died with some in flight. A running
@@ -132,8 +132,8 @@ func isRefusal(err error) bool {
 	return is
 }
 
-// mayWorkLater reports whether a message that could not be sent should stay in its plan for another try. That is so if
-// the error is not about this message alone, or is a missing permission, which a person can grant.
+// mayWorkLater reports whether a message that could not be sent should stay in its plan for another try. It should if
+// the error would hit other messages too, or is a missing permission, which a person can grant.
 func mayWorkLater(err error) bool {
 	ofThisMessage := isRefusal(err) || broker.OfOne(err)
 	return !ofThisMessage || errors.Is(err, broker.ErrPermission)
@@ -161,9 +161,10 @@ func (p *planRecord) settleBatch(t *tx, batch *reservedBatch) (retryErr error) {
 		case err == nil:
 			arrived = append(arrived, it.message)
 		default:
-			final := p.recordSendFailure(t, it.planItem, err)
+			isGivenUp := p.recordSendFailure(t, it.planItem, err)
+			// errUnsent only says that the plan is stopping, so a real error replaces it.
 			lacksCause := retryErr == nil || errors.Is(retryErr, errUnsent)
-			if !final && lacksCause {
+			if !isGivenUp && lacksCause {
 				retryErr = err
 			}
 		}
@@ -195,7 +196,7 @@ func (p *planRecord) reloadItems(t *tx, batch *reservedBatch) []planItem {
 
 // recordSendFailure records that a message has got err instead of a confirm. It reports whether the plan is done with
 // the message. Otherwise the next lease comes to it again.
-func (p *planRecord) recordSendFailure(t *tx, it planItem, err error) (final bool) {
+func (p *planRecord) recordSendFailure(t *tx, it planItem, err error) (isGivenUp bool) {
 	switch {
 	case errors.Is(err, broker.ErrUnknown):
 		p.updateItem(t, it, it.withMark(InDoubt, err.Error()))
@@ -205,7 +206,7 @@ func (p *planRecord) recordSendFailure(t *tx, it planItem, err error) (final boo
 	case it.mark != InDoubt: // one in doubt keeps that mark, because its first copy may have arrived
 		p.updateItem(t, it, it.withMark(Skipped, err.Error()))
 	}
-	if !isRefusal(err) && !oneOf(it.seq, p.Ahead...) {
+	if !isRefusal(err) && !oneOf(it.seq, p.Ahead...) { // Ahead has the messages that the trial ignores
 		p.Trial.recordUnsent(t.Now, err)
 		// The trial must now ignore a report on the first copy, or it would count the message twice.
 		if it.mark == InDoubt {

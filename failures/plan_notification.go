@@ -8,14 +8,15 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
-// memoReleased is the kind of a [Memo] that names a finished plan which has kept trying, or has waited for a release.
-const memoReleased = "released plan"
+// memoFinishedUnattended is the kind of a [Memo], a small record that expires. It names a finished plan which has kept
+// trying, or has waited for a release.
+const memoFinishedUnattended = "released plan"
 
-// rememberResult lists a finished plan in a memo for a day, so that [resultNotifications] finds it although it is no
-// longer open.
-func (p retrySchedule) rememberResult(t *tx) {
+// listForResultNotification lists a finished plan in a memo for a day, so that [resultNotifications] finds it although
+// it is no longer open.
+func (p retrySchedule) listForResultNotification(t *tx) {
 	t.Upsert(failuredb.Row{Table: "memos", Key: "kind name", Keep: "until_at value"},
-		memoReleased, strconv.FormatInt(p.ID, 10), microsOf(t.Now.Add(day)), "")
+		memoFinishedUnattended, strconv.FormatInt(p.ID, 10), microsOf(t.Now.Add(day)), "")
 }
 
 // resultNotifications returns the notifications about plans that go on by themselves, which no person watches. One is
@@ -23,15 +24,15 @@ func (p retrySchedule) rememberResult(t *tx) {
 func resultNotifications(t *tx) (all []Notification) {
 	for _, p := range openPlans(t) {
 		// Both loops start from the notification of a stopped plan, which has the plan's owners, and reword it.
-		if at := p.Followed.GaveUpAt; t.Now.Sub(at) < day {
+		if gaveUpAt := p.Followed.GaveUpAt; t.Now.Sub(gaveUpAt) < day {
 			n := p.stopNotification(t)
 			n.Kind = "gave_up"
-			n.ID = fmt.Sprintf("gave_up/%d/%d", p.ID, at.Unix())
+			n.ID = fmt.Sprintf("gave_up/%d/%d", p.ID, gaveUpAt.Unix())
 			n.Text = fmt.Sprintf("Plan %d has given up on %s, and keeps trying any others", p.ID, textfmt.Amount(p.Followed.GaveUp, "message"))
 			all = append(all, n)
 		}
 	}
-	for _, memo := range queryMemos(t, memoReleased, `ORDER BY until_at`) {
+	for _, memo := range queryMemos(t, memoFinishedUnattended, `ORDER BY until_at`) {
 		id, _ := strconv.ParseInt(memo.Key, 10, 64) // an error gives 0, for which no plan is found
 		p, err := findPlan(t, id)
 		if err != nil {

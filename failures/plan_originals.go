@@ -27,9 +27,9 @@ const noPlan = 0
 type originalFinder struct {
 	plans map[int64]*planRecord // a cache, by id; nil for a plan that is gone
 
-	// Some consumers drop the headers of a replay, so their failed copies have no replay id. unmarked stands in for it:
-	// by the number of a failed copy, it has the plan and the message from which the copy was made. It covers all plans
-	// that edit, and the copies up to the number unmarkedUpTo.
+	// Some consumers drop the headers of a replay, so their failed copies are "unmarked": they have no replay id.
+	// unmarked maps the number of a failed copy to the plan and the message from which the copy was made. It covers all
+	// plans that edit, and the copies up to the number unmarkedUpTo.
 	unmarked     map[int64]replayID
 	unmarkedUpTo int64
 }
@@ -80,7 +80,7 @@ func (f *originalFinder) loadUnmarked(t *tx, upTo int64) {
 		return
 	}
 	f.unmarked = map[int64]replayID{}
-	f.unmarkedUpTo = t.Counters[counterGrouped]
+	f.unmarkedUpTo = t.Counters[counterGrouped] // the newest message that the store has processed
 	var id replayID
 	var failedCopy int64
 	t.Each(`SELECT plan_id, seq, again FROM {items} WHERE again > 0 AND plan_id IN (SELECT id FROM {plans} WHERE record LIKE $1 OR record LIKE $2)`,
@@ -121,19 +121,19 @@ func (f *originalFinder) find(t *tx, messages []storedMessage, exceptPlan int64,
 	f.find(t, parents, noPlan, generations-1)
 	for i, p := range senders {
 		at := slices.IndexFunc(parents, func(parent storedMessage) bool { return parent.seq == parentOf[i] })
-		if at >= 0 && p.hasMade(messages[i].Stored, parents[at]) {
+		if at >= 0 && p.isSenderOfCopy(messages[i].Stored, parents[at]) {
 			messages[i].original = new(parents[at].unedited())
 		}
 	}
 }
 
-// hasMade reports whether m is the plan's copy of parent, by making that copy again and comparing the bodies. The
-// headers of m do not prove it, because a handler may pass them on to new messages.
-func (p *planRecord) hasMade(m *broker.Stored, parent storedMessage) bool {
-	got := outcome.ValuesWithoutNotes(triage.AsReplayed(m))
-	// Earlier releases edited a failed copy, and not its original.
+// isSenderOfCopy reports whether m is the plan's copy of parent, by making that copy again and comparing the bodies.
+// The headers of m do not prove it, because a handler may pass them on to new messages.
+func (p *planRecord) isSenderOfCopy(m *broker.Stored, parent storedMessage) bool {
+	received := outcome.ValuesWithoutNotes(triage.AsReplayed(m))
+	// parent may be an edited copy itself. This release then edits its original, but earlier ones edited parent.
 	for _, from := range []*broker.Stored{parent.unedited().Stored, parent.Stored} {
-		if sent := p.copyOf(from); sent != nil && outcome.ValuesWithoutNotes(sent) == got {
+		if sent := p.copyOf(from); sent != nil && outcome.ValuesWithoutNotes(sent) == received {
 			return true
 		}
 	}
@@ -162,7 +162,7 @@ func (m storedMessage) unedited() storedMessage {
 	return m
 }
 
-// originalNumber returns [Message].Original.
+// originalNumber returns the number of the original of m if m is an edited copy, and otherwise 0.
 func originalNumber(t *tx, m storedMessage) int64 {
 	found := []storedMessage{m}
 	new(originalFinder).find(t, found, noPlan, maxEditChain)

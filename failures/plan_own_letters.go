@@ -79,11 +79,12 @@ func addOwners(t *tx, backlogs []Backlog) {
 // ownsOnEveryBroker reports whether source owns the dead-letter queue on each broker that has one of that name. It must
 // hold on all, because [planRecord].Owners records no broker.
 func ownsOnEveryBroker(t *tx, places []Place, deadLetterQueue, source string) bool {
-	return !slices.ContainsFunc(places, func(p Place) bool { return p.Queue == deadLetterQueue && !isOwnQueue(t, p, source) })
+	return !slices.ContainsFunc(places, func(p Place) bool { return p.Queue == deadLetterQueue && !ownsDeadLettersOf(t, p, source) })
 }
 
-// isOwnQueue reports whether source is in the caller's scope, and owns the dead letters of place that name no queue.
-func isOwnQueue(t *tx, place Place, source string) bool {
+// ownsDeadLettersOf reports whether source is in the caller's scope, and owns the dead letters of place that name no
+// queue.
+func ownsDeadLettersOf(t *tx, place Place, source string) bool {
 	letters := contents.DeadLetters{
 		Queue:          queues.FailureQueue{Name: place.Queue, Role: queues.RoleDead},
 		HasOtherGroups: func(source string) bool { return hasOtherGroups(t, Source{place.Broker, source}) },
@@ -107,8 +108,8 @@ func sourcesIn(t *tx, place Place) (names []string) {
 func hasOtherGroups(t *tx, source Source) bool {
 	topic, _, isGroup := strings.Cut(source.Queue, "/")
 	others := 0
-	for in := range loadSources(t, t.Now) {
-		if in.Broker == source.Broker && in.Queue != source.Queue && strings.HasPrefix(in.Queue, topic+"/") {
+	for watched := range loadSources(t, t.Now) {
+		if watched.Broker == source.Broker && watched.Queue != source.Queue && strings.HasPrefix(watched.Queue, topic+"/") {
 			others++
 		}
 	}
@@ -118,14 +119,15 @@ func hasOtherGroups(t *tx, source Source) bool {
 	return others > 1 // the name of a topic represents its only group
 }
 
-// adopts reports whether the plan sends a dead letter that names no queue to the owner of its dead-letter queue.
-func (p *planRecord) adopts(m *broker.Stored) bool {
+// sendsToOwner reports whether the plan sends a dead letter that names no queue to the owner of its dead-letter queue.
+// A dead letter that may be a wrapper, an error report around the real message, needs a person's consent.
+func (p *planRecord) sendsToOwner(m *broker.Stored) bool {
 	return p.Owners[m.Queue] != "" && (p.AcceptWrappers || !moves.MayBeWrapper(m))
 }
 
-// countAdopted records in the preview that a dead letter goes to the owner of its dead-letter queue, if it does.
-func (pb *planBuilder) countAdopted(m *parsedMessage) {
-	if m.entry.OriginQueue != "" || !pb.adopts(m.Stored) {
+// countSentToOwner records in the preview that a dead letter goes to the owner of its dead-letter queue, if it does.
+func (pb *planBuilder) countSentToOwner(m *parsedMessage) {
+	if m.entry.OriginQueue != "" || !pb.sendsToOwner(m.Stored) {
 		return
 	}
 	pb.addSource(Source{pb.brokerNames[m.queueID], pb.Owners[m.Queue]})

@@ -17,12 +17,12 @@ import (
 // renew its lease while a broker blocks.
 type batchPublisher struct {
 	*actionBuilder
-	sender       batchSender
-	db           database
-	brokers      map[string]*Broker
-	receiptQueue string         // where consumers report the outcomes of copies
-	ownSecrets   sensitive.Rule // applies in addition to the store's policy: see [planScheduler].secrets
-	dryWarn      func(Risk)     // gets the warnings in a dry run; otherwise nil
+	sender        batchSender
+	db            database
+	brokers       map[string]*Broker
+	receiptQueue  string         // where consumers report the outcomes of copies
+	serverSecrets sensitive.Rule // applies in addition to the store's policy: see [planScheduler].secrets
+	dryWarn       func(Risk)     // gets the warnings in a dry run; otherwise nil
 
 	batches  chan *reservedBatch
 	halted   atomic.Bool               // the executor is stopping, so no further message may be sent
@@ -90,7 +90,7 @@ func (bp *batchPublisher) sendOne(ctx context.Context, it planItem, m storedMess
 		done(err)
 		return err
 	case bp.Kind == GiveBack:
-		bp.couriers[brokerName].Return(m.Stored, bp.returnMark(m), done)
+		bp.couriers[brokerName].Return(m.Stored, bp.importedHeaderFor(m), done)
 	default:
 		if bp.Kind == Replay {
 			bp.sender.askForOutcome(ctx, bp, brokerName, a)
@@ -115,8 +115,8 @@ type batchSender interface {
 	// batchSize returns how many messages may be reserved now, or how long to wait.
 	batchSize(e *planExecutor, p *planRecord) (n int, wait time.Duration)
 
-	// fitting returns the first items, as many as fit into memory together.
-	fitting(items []planItem) []planItem
+	// fittingInMemory returns the first items, as many as fit into memory together.
+	fittingInMemory(items []planItem) []planItem
 
 	// send sends a batch. It closes batch.done once it has all outcomes, which may be after it returns.
 	send(ctx context.Context, bp *batchPublisher, batch *reservedBatch)
@@ -145,25 +145,27 @@ func (storeSender) askForOutcome(_ context.Context, bp *batchPublisher, _ string
 
 func (storeSender) hearsOutcomes(*Broker) bool { return true }
 
-func (storeSender) fitting(items []planItem) []planItem {
+func (storeSender) fittingInMemory(items []planItem) []planItem {
 	return items[:countFittingBatch(items, func(it planItem) int { return it.storedBytes })]
 }
 
-// finish removes from the broker the other dead letters of the originals that were sent, as after a fanout.
+// finish removes duplicates from the broker: the dead letters that a sent message has left in other queues, as after a
+// fanout.
 func (storeSender) finish(ctx context.Context, bp *batchPublisher) (err error) {
 	for _, checker := range bp.checkers {
-		_, unfinished := checker.RemoveCopies(ctx)
-		err = errors.Join(err, unfinished)
+		_, removeErr := checker.RemoveCopies(ctx)
+		err = errors.Join(err, removeErr)
 	}
 	return err
 }
 
 func (storeSender) batchSize(e *planExecutor, p *planRecord) (n int, pause time.Duration) {
-	allowed := p.trial().allowance()
+	allowed := p.trial().allowance() // a trial lets only a few messages go at first
 	for _, batch := range e.inFlight {
 		allowed -= int64(len(batch.items))
 	}
-	connecting := p.Rate > 0 && !e.connected && len(e.inFlight) > 0 // see [planExecutor].connected
+	// With a rate, the second batch waits until the first has opened the connection, or both would leave in a burst.
+	connecting := p.Rate > 0 && !e.connected && len(e.inFlight) > 0
 	busy := connecting || len(e.inFlight) == maxBatchesInFlight
 	if busy || allowed <= 0 || p.Reserved >= p.Last {
 		return 0, pollInterval

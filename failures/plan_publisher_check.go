@@ -24,13 +24,13 @@ func (bp *batchPublisher) checkedAction(ctx context.Context, brokerName string, 
 	}
 	m = m.unedited()
 	if whyRefused == "" {
-		out, whyRefused = bp.changed(m.Stored)
+		out, whyRefused = bp.withChanges(m.Stored)
 	}
-	if whyRefused == "" && out != m.Stored {
+	if whyRefused == "" && out != m.Stored { // changes were applied, so the copy gets the headers of an edit
 		bp.changes.Stamp(m.Message, a, bp.Author)
 	}
 	if whyRefused == "" && bp.Kind != Answer {
-		bp.checker(brokerName).Measure(checked, out.Message)
+		bp.checker(brokerName).Measure(checked, out.Message) // a limit in bytes applies to the edited size
 		whyRefused, err = bp.checker(brokerName).AdmitMessage(ctx, checked, a)
 	}
 	if whyRefused != "" {
@@ -44,13 +44,14 @@ func (bp *batchPublisher) checker(brokerName string) *moves.Checker {
 	if bp.checkers[brokerName] == nil {
 		b := bp.brokers[brokerName]
 		move := bp.move()
-		// A person knows that the copies may overflow a full queue. That counts as consent only if the plan has no
-		// rate. Whoever sets one relies on the service to make room, and has not agreed to lose messages.
+		// OverflowKnown means that a person was told that the copies may overflow a full queue. That counts as consent
+		// only if the plan has no rate. Whoever sets a rate relies on the service to make room, and has not agreed to
+		// lose messages.
 		if bp.OverflowKnown && !move.Paced {
 			move.Accepted = append(move.Accepted, queues.Overflow)
 		}
 		bp.checkers[brokerName] = moves.New(moves.Config{
-			Move: move, Driver: b.unwrapped(), Rules: b.Rules, Secrets: bp.ownSecrets, Stored: bp.sender.fromStore(),
+			Move: move, Driver: b.unwrapped(), Rules: b.Rules, Secrets: bp.serverSecrets, Stored: bp.sender.fromStore(),
 			DryRun: bp.dryWarn != nil, Warn: bp.dryWarn,
 		})
 	}

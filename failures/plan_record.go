@@ -36,8 +36,8 @@ type planRecord struct {
 	// Places has the ids of the parked and dead-letter queues in which the plan's copies arrive if they fail again.
 	Places map[int64]bool
 
-	// Ahead has the numbers of messages beyond Cursor whose outcomes the current trial ignores. They were sent before
-	// it began, or they are in doubt and it has already counted a failed second send.
+	// Ahead has the numbers of messages beyond Cursor whose outcomes the current trial ignores. Such a message was sent
+	// before the trial began. Or it was in doubt, sending it again has failed, and the trial has counted that failure.
 	Ahead []int64 `json:",omitempty"`
 
 	// Retried counts the trial's failed copies that their consumers are still retrying. The trial waits for those
@@ -158,16 +158,16 @@ func (p *planRecord) enterStage(t *tx, stage Stage, by Act, happened string) {
 	}
 	ranUnattended := p.Release != "" || p.Retry != nil
 	if stage == Finished && ranUnattended {
-		p.retries().rememberResult(t)
+		p.retries().listForResultNotification(t)
 	}
 	p.auditStage(t, by, happened)
 }
 
-// auditStage logs a change of stage. The event counts the messages that are to go if the plan was made or started, and
-// otherwise those that are dealt with. A passed trial also enters [Running], but is no start. It shows by having the
-// plain systemAct, without a reason.
+// auditStage logs a change of stage. If the plan was made or started, the event counts the messages that are to go.
+// Otherwise it counts those that are dealt with. A plan that passes its trial also enters [Running], which is no start:
+// by is then the plain systemAct, without a reason.
 func (p *planRecord) auditStage(t *tx, by Act, happened string) {
-	n := sum(p.Fates) - p.Followed.Retaken
+	n := sum(p.Fates) - p.Followed.Retaken // a message that the plan has tried again counts once
 	if oneOf(p.Stage, Ready, Asked, Trying, Running) && by != systemAct {
 		n = p.ToGo()
 	}
@@ -198,8 +198,8 @@ func (p *planRecord) countTransition(m messageState, to State, now time.Time) {
 	if isNewToPlan {
 		p.Trial.recordSent(now)
 	}
-	timedOutUnheard := m.state == NoNews && !m.hadOutcome
-	lacksOutcome := isNewToPlan || m.state == Sent || timedOutUnheard
+	timedOutWithoutReport := m.state == NoNews && !m.hadOutcome
+	lacksOutcome := isNewToPlan || m.state == Sent || timedOutWithoutReport
 	if lacksOutcome && !oneOf(to, Sent, NoNews) {
 		p.Trial.recordOutcome(to != Done)
 	}

@@ -70,11 +70,11 @@ func (ps Plans) AnnounceReleaseIn(ctx context.Context, in Source, release string
 	}
 	err = by.transact(ctx, ps.db, "announcing a release", func(t *tx) error {
 		plans = 0
-		names := t.queueNames()
-		isAnnounced := func(s Source) bool {
-			return names.Means(s.Broker, in.Queue, s.Queue) && oneOf(in.Broker, "", s.Broker) && t.scope.has(s)
+		spellings := t.queueNames()
+		isNamedQueue := func(s Source) bool {
+			return spellings.Means(s.Broker, in.Queue, s.Queue) && oneOf(in.Broker, "", s.Broker) && t.scope.has(s)
 		}
-		isInScopeOnBrokerOf := func(p Place) bool { return isAnnounced(Source{p.Broker, names.Queue(p.Broker, in.Queue)}) }
+		isInScopeOnBrokerOf := func(p Place) bool { return isNamedQueue(Source{p.Broker, spellings.Queue(p.Broker, in.Queue)}) }
 		// Without a broker, the queue need be in the caller's scope on just one.
 		if !t.scope.has(in) && !slices.ContainsFunc(loadDrainedQueues(t), isInScopeOnBrokerOf) {
 			return errNotYours(in.Queue)
@@ -83,7 +83,7 @@ func (ps Plans) AnnounceReleaseIn(ctx context.Context, in Source, release string
 			if !p.AwaitsRelease {
 				continue
 			}
-			if isNew := p.retries().announce(isAnnounced, release); isNew {
+			if isNew := p.retries().announce(isNamedQueue, release); isNew {
 				plans++
 				by.audit(t, Event{Action: "release announced", Plan: p.ID, Detail: release + " for " + in.Queue})
 				p.save(t)
@@ -94,13 +94,13 @@ func (ps Plans) AnnounceReleaseIn(ctx context.Context, in Source, release string
 	return plans, err
 }
 
-// announce records the release for each target that isAnnounced accepts, unless it is an old one there. It reports
-// whether it has recorded any.
-func (p retrySchedule) announce(isAnnounced func(Source) bool, release string) (isNew bool) {
+// announce records the release for each target that isNamedQueue accepts, unless the release is an old one there. It
+// reports whether it has recorded any.
+func (p retrySchedule) announce(isNamedQueue func(Source) bool, release string) (isNew bool) {
 	for i, target := range p.Targets {
 		watch := &p.Releases[i]
 		isOld := release == target.FailedIn || slices.Contains(watch.Old, release)
-		if isAnnounced(Source{target.Broker, target.Queue}) && !isOld {
+		if isNamedQueue(Source{target.Broker, target.Queue}) && !isOld {
 			watch.Announced = release
 			isNew = true
 		}
@@ -111,27 +111,27 @@ func (p retrySchedule) announce(isAnnounced func(Source) bool, release string) (
 // startIfReleased starts a waiting plan if each of its targets has a new release. Otherwise it says in Note what the
 // plan waits for.
 func (p retrySchedule) startIfReleased(t *tx) {
-	var names []string
+	var newReleases []string
 	for i, watch := range p.Releases {
 		release, waitsFor := watch.verdict(p.Targets[i].Queue)
 		if release == "" {
 			p.Note = sanitize(waitsFor, maxNote)
 			return
 		}
-		names = append(names, release)
+		newReleases = append(newReleases, release)
 	}
 	// After a failed trial, the plan must first get its failed copies back, or have something else to send.
 	sentAll := p.reachedAllStored()
-	copiesAreDue := p.awaitsCopies() && t.Now.Sub(p.ChangedAt) < returnTimeout
+	copiesAreDue := p.awaitsFailedCopies() && t.Now.Sub(p.ChangedAt) < failedCopiesTimeout
 	mustWait := sentAll || copiesAreDue
 	if p.Retry != nil && mustWait {
 		p.Note = "needs the result of its last trial"
 		return
 	}
 	p.retryAfterEachRelease(t) // an older release of Holdfast may have scheduled it without a Retry
-	slices.Sort(names)
+	slices.Sort(newReleases)
 	p.AwaitsRelease = false
-	p.Release = sanitize(strings.Join(slices.Compact(names), ", "), maxName)
+	p.Release = sanitize(strings.Join(slices.Compact(newReleases), ", "), maxName)
 	p.start(t, systemActf("release %s is deployed", p.Release), "started")
 }
 
@@ -164,8 +164,8 @@ func (w *releaseWatch) observe(running []string, err error, failedIn string) {
 	if w.Old != nil {
 		return
 	}
-	// If the failed release still runs, any other one is being rolled out, and counts as new. Otherwise the plan waits
-	// for a release after those that run now, unless one of them was announced.
+	// If the release in which the messages failed still runs, a different release beside it is being rolled out, and
+	// counts as new. Otherwise all the running releases count as old, except one that was announced.
 	w.Old = []string{failedIn}
 	if !slices.Contains(w.Running, failedIn) {
 		w.Old = slices.DeleteFunc(append(w.Old, w.Running...), func(r string) bool { return r == w.Announced })
@@ -197,7 +197,7 @@ func (s *planScheduler) watchReleases(ctx context.Context) error {
 	})
 	for _, p := range open {
 		if p.Retry != nil && p.Waits() {
-			err = errors.Join(err, s.tendWaiting(ctx, p.ID))
+			err = errors.Join(err, s.updateWaitingPlan(ctx, p.ID))
 		}
 		if p.AwaitsRelease && s.hasBrokersOf(p) {
 			err = errors.Join(err, s.pollReleases(ctx, p))

@@ -41,10 +41,10 @@ type Request struct {
 	// A [Server] must run to read them. A replay that edits or redirects leaves them out, and says so. See [HeldPart].
 	IncludeHeld bool `json:"include_held,omitempty"`
 
-	// AcceptWrappers concerns dead letters that do not say where they failed. If Filter names a queue, the plan sends
-	// it such dead letters from its own dead-letter queue: one that is named after it, and has no other known source.
-	// It refuses those that look like an error report around the real message, unless AcceptWrappers is set. Set it
-	// only if a person sees the preview.
+	// AcceptWrappers concerns dead letters that do not say where they failed. A plan sends them to a queue that Filter
+	// names, if their dead-letter queue is named after that queue and has no other known source. But it refuses those
+	// that look like a "wrapper", an error report around the real message, unless AcceptWrappers is set. Set it only if
+	// a person sees the preview.
 	AcceptWrappers bool `json:"accept_wrappers,omitempty"`
 
 	// Rate is the most messages in a second; 0 means no limit.
@@ -98,9 +98,9 @@ func checkRate(rate float64) error {
 	return nil
 }
 
-// Again returns the states, other than [Waiting], in which the plan takes messages. The filter must name them.
-// state:all does not count: with consumers that send no receipts, each success ends as [NoNews], and would be sent
-// again.
+// Again returns the states, other than [Waiting], in which the plan takes messages, and so sends them again. The filter
+// must name these states. state:all does not count: with consumers that send no receipts, each success ends as
+// [NoNews], and would be sent again.
 func (r *Request) Again() (states []State) {
 	for _, s := range []State{NoNews, Returned} {
 		if r.Kind == Replay && oneOf(string(s), r.Filter.Values("state")...) {

@@ -39,9 +39,9 @@ const (
 	maxTries         = 100
 	defaultTries     = 10
 
-	// returnTimeout is how long the trial of a new release waits for the failed copies of the previous trial to reach
-	// the store.
-	returnTimeout = time.Minute
+	// failedCopiesTimeout is how long the trial of a new release waits for the failed copies of the previous trial to
+	// reach the store.
+	failedCopiesTimeout = time.Minute
 )
 
 // Retry is the state of a replay that repeats its trial by itself. Between two trials its stage is [Paused].
@@ -113,7 +113,7 @@ func (p *planRecord) retries() retrySchedule { return retrySchedule{p} }
 
 // whyImpossible says why the plan cannot keep trying, or returns "". Such a plan must learn of each copy that fails.
 func (p retrySchedule) whyImpossible(t *tx) string {
-	allReport := !slices.ContainsFunc(p.Targets, func(to Target) bool { return !to.Ours })
+	allSendReceipts := !slices.ContainsFunc(p.Targets, func(to Target) bool { return !to.Ours })
 	switch {
 	case t.mirrored() || p.Kind != Replay:
 		return "only a replay in the store of holdfast serve can"
@@ -121,7 +121,7 @@ func (p retrySchedule) whyImpossible(t *tx) string {
 		return "it has no trial"
 	case p.redirects():
 		return "it sends to another queue, whose failures may not reach the store"
-	case p.edits() && !allReport:
+	case p.edits() && !allSendReceipts:
 		return "its consumer sends no receipts, and an edited copy that fails may not be recognised"
 	}
 	return ""
@@ -173,10 +173,10 @@ func (p retrySchedule) advance(t *tx) (decided bool) {
 		return false
 	}
 
-	// It has sent all that it has.
+	// It has sent all that it has. Copies on which no consumer reports succeed if no failure comes for long enough.
 	lacksOutcomes := tr.Heard < tr.Sent
 	if lacksOutcomes {
-		if elapsed := p.trial().trackSilence(t); !elapsed {
+		if waitedLongEnough := p.trial().trackSilence(t); !waitedLongEnough {
 			return true
 		}
 	}
@@ -199,6 +199,7 @@ func (p retrySchedule) needsPerson(t *tx) bool {
 	if !p.Retry.AfterRelease {
 		return false
 	}
+	// An item's note has the error of its failed copy, which leads to the error of the message that was replayed.
 	originalError := queryValue[string](t, `SELECT f.error FROM {items} i JOIN {facts} f ON f.seq = i.seq WHERE i.plan_id = $1 AND i.note = $2 LIMIT 1`, p.ID, p.Trial.Error)
 	return !outcome.SameCause(originalError, p.Trial.Error)
 }
@@ -234,7 +235,7 @@ func (p retrySchedule) waitingNote() string {
 	switch {
 	case !p.reachedAllStored():
 		return "tries again at " + p.Retry.NextAt.Format(time.TimeOnly) + " UTC"
-	case p.Awaited() > 0 || p.awaitsCopies():
+	case p.Awaited() > 0 || p.awaitsFailedCopies():
 		return "expects the results of its copies"
 	}
 	return "has nothing to send, and watches for new failures"
@@ -244,14 +245,14 @@ func (p retrySchedule) waitingNote() string {
 func (p retrySchedule) advanceWaiting(t *tx) {
 	retry := p.Retry
 	sentAll := p.reachedAllStored()
-	heardAll := p.Awaited() == 0 && !p.awaitsCopies()
+	heardAll := p.Awaited() == 0 && !p.awaitsFailedCopies()
 	watchesForNewer := retry.TakesNewer && !retry.AfterRelease
 	switch {
 	case t.Now.After(retry.Until):
 		p.end(t)
 	case sentAll && heardAll && !watchesForNewer:
 		p.enterStage(t, Finished, systemAct, "finished")
-	case retry.AfterRelease: // startIfReleased starts its trials
+	case retry.AfterRelease: // it waits on, until startIfReleased starts its next trial
 	case sentAll || t.Now.Before(retry.NextAt):
 		p.Note = p.waitingNote()
 	case p.Approver == "" && loadPolicy(t).Approval: // the policy has changed since its start

@@ -14,7 +14,7 @@ import (
 
 // This file adds messages to a plan that keeps trying (see [Retry]), while it waits for its next trial. These are its
 // own copies that have failed again, and newer failures that match its filter. Both have arrived after all that the
-// plan has, so they join its end, and its cursor never goes back. Start with [planScheduler.tendWaiting].
+// plan has, so they join its end, and its cursor never goes back. Start with [planScheduler.updateWaitingPlan].
 
 // followedMessages is what a plan with a [Retry] knows of the messages that have arrived since it was made.
 type followedMessages struct {
@@ -31,12 +31,13 @@ type followedMessages struct {
 	GaveUpAt time.Time
 }
 
-// awaitsCopies reports whether some copies of stored messages are known to have failed, but have not come back to the
-// plan yet.
-func (p retrySchedule) awaitsCopies() bool {
+// awaitsFailedCopies reports whether some copies of stored messages are known to have failed, but have not come back to
+// the plan yet.
+func (p retrySchedule) awaitsFailedCopies() bool {
 	return p.Fates[FailedAgain]-p.HeldFailedAgain > p.Followed.Returned
 }
 
+// followedUpTo returns the number of the last message that the plan has considered, when it was made or since.
 func (p retrySchedule) followedUpTo() int64 { return max(p.Followed.UpTo, p.Newest) }
 
 // countedOnce returns the plan with the counts that people expect, in which a message counts once however often it was
@@ -67,9 +68,9 @@ type planIntake struct {
 	more         bool            // the store has messages beyond upTo
 }
 
-// tendWaiting gives a waiting plan its new messages, and then ends it or starts its next trial if that is due. Several
-// servers may do that at once.
-func (s *planScheduler) tendWaiting(ctx context.Context, id int64) error {
+// updateWaitingPlan gives a waiting plan its new messages, and then ends it or starts its next trial if that is due.
+// Several servers may do that at once.
+func (s *planScheduler) updateWaitingPlan(ctx context.Context, id int64) error {
 	for {
 		var intake *planIntake
 		err := s.db.read(ctx, "looking for a plan's new messages", func(t *tx) error {
@@ -91,6 +92,7 @@ func (s *planScheduler) tendWaiting(ctx context.Context, id int64) error {
 
 func (p retrySchedule) nextIntake(t *tx) (*planIntake, error) {
 	intake := &planIntake{after: p.followedUpTo(), upTo: p.followedUpTo(), replayedFrom: map[int64]int64{}}
+	// counterGrouped is the newest message that the store has processed.
 	if t.Counters[counterGrouped] <= intake.after || t.Now.After(p.Retry.Until) {
 		return intake, nil
 	}
@@ -99,8 +101,8 @@ func (p retrySchedule) nextIntake(t *tx) (*planIntake, error) {
 	if err != nil {
 		return nil, err
 	}
-	if p.awaitsCopies() {
-		for _, it := range p.items(t, `again > 0`) {
+	if p.awaitsFailedCopies() {
+		for _, it := range p.items(t, `again > 0`) { // the items whose failed copy is stored
 			intake.replayedFrom[it.failedAgainSeq] = it.seq
 			if it.failedAgainSeq > intake.after && it.failedAgainSeq <= intake.upTo {
 				seqs = append(seqs, it.failedAgainSeq)
@@ -131,7 +133,7 @@ func (p retrySchedule) newerMatches(t *tx, after, upTo int64) (seqs []int64, err
 	t.scope = &queueScope{includes: func(in Source) bool {
 		return slices.ContainsFunc(p.Targets, func(to Target) bool { return in == Source{to.Broker, to.Queue} })
 	}}
-	// An age in the filter still counts from when the plan was made.
+	// upTo replaces the filter's own upper bound. An age in the filter still counts from when the plan was made.
 	s, err := newSearch(t, p.Filter.Without("upto").Pinned(p.MadeAt, upTo))
 	if errors.Is(err, ErrNotFound) { // retention has removed a group that the filter names
 		return nil, nil
@@ -160,7 +162,7 @@ func (intake *planIntake) apply(t *tx, id int64) error {
 		}
 	}
 	p.Followed.UpTo = intake.upTo
-	if p.Retry.TakesNewer && p.Newest == intake.after { // or [Preview].Newer would count them as left out
+	if p.Retry.TakesNewer && p.Newest == intake.after { // [Preview].Newer must not count these messages as left out
 		p.Newest = intake.upTo
 	}
 	if !intake.more {
@@ -226,18 +228,18 @@ func (intake *planIntake) partition(t *tx, p *planRecord) (copies, newer []*pars
 }
 
 // whyGiveUp says why the plan must not try a message, or returns "".
-func (intake *planIntake) whyGiveUp(t *tx, bounds *Retry, m *parsedMessage) string {
+func (intake *planIntake) whyGiveUp(t *tx, retry *Retry, m *parsedMessage) string {
 	// A consumer may drop the header that counts replays, so also count the plan's own chain of copies.
 	tries := 0
 	for seq := intake.replayedFrom[m.seq]; seq != 0 && tries < maxTries; seq = intake.replayedFrom[seq] {
 		tries++
 	}
 	switch {
-	case max(tries, int(m.entry.Replays)) >= bounds.Tries:
+	case max(tries, int(m.entry.Replays)) >= retry.Tries:
 		return "they have had all their tries"
-	case tries == 0 && t.Now.Sub(cmp.Or(m.firstFailedAt(), m.failedAt)) > bounds.For:
+	case tries == 0 && t.Now.Sub(cmp.Or(m.firstFailedAt(), m.failedAt)) > retry.For:
 		return "they first failed too long ago"
-	case tries == 0 || bounds.AfterRelease: // it is no copy, or [retrySchedule.needsPerson] compares the errors
+	case tries == 0 || retry.AfterRelease: // after a release, [retrySchedule.needsPerson] compares the errors
 		return ""
 	}
 	errorOf := func(seq int64) string { return queryValue[string](t, `SELECT error FROM {facts} WHERE seq = $1`, seq) }

@@ -68,7 +68,7 @@ func (p *Plan) Risks(s *Status) (all []Risk) {
 		return nil
 	}
 	for _, target := range p.Targets {
-		if !p.Sighted(target, s) {
+		if !p.Sighted(target, s) { // no usable poll: treat the queue as unknown
 			target.Seen = Sighting{}
 		}
 		all = append(all, p.risksAt(target, min(target.Count, p.ToGo()))...)
@@ -98,8 +98,8 @@ func (ps Plans) AcceptRisks(ctx context.Context, id int64, codes []string, by Ac
 	})
 }
 
-// needsCheck reports whether [planExecutor.checkTargets] is due before the plan sends.
-func (p *planRecord) needsCheck() bool {
+// needsTargetCheck reports whether [planExecutor.checkTargets] is due before the plan sends.
+func (p *planRecord) needsTargetCheck() bool {
 	return oneOf(p.Kind, Replay, GiveBack) && p.Stage.Active() && !p.RoomChecked
 }
 
@@ -120,7 +120,7 @@ func (e *planExecutor) checkTargets(ctx context.Context) error {
 	}
 	return e.db.write(ctx, "checking the queues of a plan", func(t *tx) error {
 		p, err := findPlan(t, e.id)
-		if err == nil && p.needsCheck() {
+		if err == nil && p.needsTargetCheck() {
 			p.stopIfRefused(t, targets)
 			p.save(t)
 		}
@@ -145,9 +145,9 @@ func (p *planRecord) stopIfRefused(t *tx, targets []Target) {
 			switch {
 			case overflows && !overflowAccepted:
 				reasons = append(reasons, risk.String())
-				// The check may only want a confirmation, as for a plan with a rate. A server cannot ask for one. So it
-				// stops the plan once, and takes the next start as the answer. It does the same for a limit that comes
-				// from [Broker].Limits.
+				// At the level Ask, the risk only needs a person's confirmation, as for a plan with a rate. A server
+				// cannot ask. So it stops the plan once, and takes the next start as the answer. stopsOnce asks for the
+				// same if the limit comes from [Broker].Limits.
 				if risk.Level == queues.Ask || target.Seen.stopsOnce() {
 					p.OverflowKnown = true
 				}
@@ -161,8 +161,8 @@ func (p *planRecord) stopIfRefused(t *tx, targets []Target) {
 	}
 }
 
-// leftToSend returns how many messages the ith target has yet to get. It only counts them if the queue drops messages
-// when it is full, and otherwise returns the target's total. For such a queue it may also correct target.Bytes.
+// leftToSend returns how many messages the ith target has yet to get, if that queue drops messages when it is full. It
+// may then also correct target.Bytes. For other queues it does not count, and returns the target's total.
 func (p *planRecord) leftToSend(t *tx, i int, target *Target) (left int64) {
 	rules := target.Seen.rules()
 	if !rules.DropsOldest() {
@@ -171,8 +171,8 @@ func (p *planRecord) leftToSend(t *tx, i int, target *Target) (left int64) {
 	var storedBytes int64 // with headers, unlike target.Bytes
 	t.Each(`SELECT count(*), coalesce(sum(weight), 0) FROM {items} WHERE plan_id = $1 AND seq > $2 AND target = $3 AND mark <> $4`,
 		sqlArgs{p.ID, p.Cursor, i, string(Refused)}, sqlArgs{&left, &storedBytes}, func() {})
-	headersCount := left > 0 && rules.CountsHeaders
-	if headersCount || target.Bytes == 0 { // plans of earlier releases have no Bytes
+	limitIncludesHeaders := left > 0 && rules.CountsHeaders
+	if limitIncludesHeaders || target.Bytes == 0 { // plans of earlier releases have no Bytes
 		meanSize := storedBytes / max(left, 1)
 		target.Bytes = meanSize * target.Count
 	}

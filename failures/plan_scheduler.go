@@ -32,8 +32,8 @@ func (s *planScheduler) startAll(ctx context.Context, tasks *periodicTasks, runn
 	err := s.db.read(ctx, "looking for plans", func(t *tx) error {
 		open := openPlans(t)
 		for _, p := range open {
-			// A running server would store the returned messages again at once, so [Server.GiveBack] carries those
-			// plans out.
+			// A give-back returns messages to their failure queues, from which a running server would take them again
+			// at once. So [Server.GiveBack] carries such a plan out itself.
 			isActiveGiveBack := p.Kind == GiveBack && p.Stage.Active()
 			if s.canClaim(t, p, open) && !isActiveGiveBack {
 				claimable = append(claimable, p.ID)
@@ -60,8 +60,8 @@ func (s *planScheduler) startAll(ctx context.Context, tasks *periodicTasks, runn
 	return err
 }
 
-// canClaim reports whether a plan needs an executor, and whether this server can provide it. The server need not wait
-// for the end of its own lease.
+// canClaim reports whether a plan needs an executor, and whether this server can provide it. A lease in this server's
+// own name does not stand in the way, unless the executor still runs.
 func (s *planScheduler) canClaim(t *tx, p *planRecord, open []*planRecord) bool {
 	_, runsHere := s.executing.Load(p.ID)
 	runsElsewhere := p.leased(t) && p.Server != s.serverName
@@ -92,11 +92,11 @@ func (s *planScheduler) claim(ctx context.Context, id int64) (executor *planExec
 		actions, err := newActionBuilder(p)
 		publisher := &batchPublisher{actionBuilder: actions, db: s.db, brokers: s.brokers, receiptQueue: receiptQueueName(t)}
 		executor = &planExecutor{db: s.db, id: id, token: p.Token, lease: s.lease, publisher: publisher}
-		if p.needsCheck() {
+		if p.needsTargetCheck() {
 			executor.uncheckedTargets = p.Targets
 		}
 		if p.Kind == GiveBack {
-			publisher.ownSecrets = s.secrets
+			publisher.serverSecrets = s.secrets
 		}
 		publisher.sender = s.newSender()
 		return err

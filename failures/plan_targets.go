@@ -43,8 +43,8 @@ type Sighting struct {
 	ReleaseAt time.Time `json:"release_at,omitzero"`
 }
 
-// pollFailed tells the two uses of Trouble apart. After a successful poll it repeats Rules.Unread, which says that the
-// queue's consumers would not get a replay.
+// pollFailed reports whether Trouble is the error of the poll. After a successful poll, Trouble is a copy of
+// Rules.Unread, which says why the queue's consumers would not get a replay.
 func (s *Sighting) pollFailed() bool { return s.Trouble != "" && s.Rules.Unread == "" }
 
 // withQueueStatus returns a copy of the targets, in which Seen is the stored result of each queue's last poll.
@@ -65,8 +65,8 @@ func withQueueStatus(t *tx, targets []Target) (seen []Target) {
 }
 
 // updateQueueStatus changes the stored [Sighting] of a target's queue, which all plans share.
-func updateQueueStatus(t *tx, of Target, change func(*Sighting)) {
-	target := withQueueStatus(t, []Target{{Broker: of.Broker, Queue: of.Queue}})[0]
+func updateQueueStatus(t *tx, queue Target, change func(*Sighting)) {
+	target := withQueueStatus(t, []Target{{Broker: queue.Broker, Queue: queue.Queue}})[0]
 	change(&target.Seen)
 	t.NextID(counterPlanSaves) // announces the change to whoever polls the counters
 	t.Upsert(failuredb.Row{Table: "queues", Key: "queue broker", Replace: "record"},
@@ -83,21 +83,21 @@ func (s *Sighting) emptyAt(previous time.Time) time.Time {
 
 // pollTargetQueues polls those queues of this broker whose status a preview or a trial needs, and stores the results.
 func (o *outcomeTracker) pollTargetQueues(ctx context.Context) error {
-	due := map[string]Target{}
+	dueByQueue := map[string]Target{}
 	var began time.Time
 	err := o.store.db.read(ctx, "looking for plans", func(t *tx) error {
 		began = t.Now
 		for _, p := range openPlans(t) {
 			for i, target := range withQueueStatus(t, p.Targets) {
 				if target.Broker == o.Name && p.needsQueuePoll(t, i, target.Seen.At) {
-					due[target.Queue] = target
+					dueByQueue[target.Queue] = target
 				}
 			}
 		}
 		return nil
 	})
-	for _, target := range due {
-		seen, _ := o.pollQueue(ctx, target.Queue) // Trouble has the error
+	for _, target := range dueByQueue {
+		seen, _ := o.pollQueue(ctx, target.Queue) // the error is also in seen.Trouble
 		err = o.store.db.write(ctx, "recording a check of a queue", func(t *tx) error {
 			updateQueueStatus(t, target, func(stored *Sighting) {
 				seen.At = began               // by the database's clock, and no later than the poll
@@ -140,7 +140,8 @@ func (b *Broker) pollQueue(ctx context.Context, queue string) (Sighting, error) 
 	ctx, cancel := context.WithTimeout(ctx, periodic.MaxRetryDelay)
 	defer cancel()
 	rules := b.Rules
-	// A nil function would report the limits as unknown. But addSentences adds them, from the older b.Limits.
+	// A broker may have only the older function Limits, which addSentences calls below. With nil for rules, Gather would
+	// wrongly report the limits as unknown.
 	if rules == nil && b.Limits != nil {
 		rules = func(context.Context, string) QueueRules { return QueueRules{} }
 	}

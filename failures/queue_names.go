@@ -14,7 +14,7 @@ import (
 
 // On some brokers, a queue has several spellings. A stored message has the resolved name, such as shop-orders on SQS,
 // while people write shop/orders in filters, teams and grants. A transaction cannot ask a broker. So each server looks
-// up the spellings of the queues that the store knows, and keeps them in one [Memo] for each broker.
+// up the spellings of the queues that the store knows, and stores them in one small record, a [Memo], for each broker.
 
 const (
 	// counterQueueNames counts the changes of these memos. While it is zero, as in most stores, no query is needed.
@@ -43,7 +43,7 @@ func (t *tx) queueNames() resolve.Table {
 	}
 	t.loadedNames = resolve.Table{}
 	for _, m := range queryMemos(t, storememo.QueueNames, "") {
-		t.noteDamage(storememo.QueueNames, t.loadedNames.Add(m.Key, m.Value))
+		t.failIfDamaged(storememo.QueueNames, t.loadedNames.Add(m.Key, m.Value))
 	}
 	return t.loadedNames
 }
@@ -74,16 +74,16 @@ func (s *Server) findQueueNames(ctx context.Context, b *Broker) {
 // poll looks up the names that are due, and saves the answers. If the broker fails, it saves those that it has got.
 func (f *nameFinder) poll(ctx context.Context) error {
 	var due []string
-	var isStored bool
+	var hasMemo bool
 	err := f.db.read(ctx, "listing the names of queues", func(t *tx) error {
 		due = f.dueNames(t)
-		_, isStored = t.queueNames()[f.broker]
+		_, hasMemo = t.queueNames()[f.broker]
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	if len(due) == 0 && isStored {
+	if len(due) == 0 && hasMemo {
 		return nil
 	}
 	var answers []nameAnswer
@@ -170,7 +170,7 @@ func (f *nameFinder) warnOnce(name string, err error) {
 	f.hasWarned = true
 }
 
-// applyTo updates resolved, which has the resolved name for each other spelling.
+// applyTo writes the answer into resolved, which maps each alternative spelling to the queue's resolved name.
 func (a nameAnswer) applyTo(resolved map[string]string) {
 	if a.isRefused {
 		delete(resolved, a.name)
@@ -188,32 +188,32 @@ func (a nameAnswer) applyTo(resolved map[string]string) {
 func (f *nameFinder) save(ctx context.Context, answers []nameAnswer) error {
 	return f.db.write(ctx, "recording the names of queues", func(t *tx) error {
 		before := t.queueNames()
-		was, isStored := before[f.broker]
-		known := resolve.NewKnown(f.driver)
-		maps.Copy(known.Resolved, was.Resolved)
+		previous, hasMemo := before[f.broker]
+		updated := resolve.NewKnown(f.driver)
+		maps.Copy(updated.Resolved, previous.Resolved)
 		for _, a := range answers {
-			a.applyTo(known.Resolved)
+			a.applyTo(updated.Resolved)
 		}
-		if isStored && maps.Equal(known.Resolved, was.Resolved) {
+		if hasMemo && maps.Equal(updated.Resolved, previous.Resolved) {
 			return nil
 		}
-		spareReassigned(t, f.broker, before, resolve.Table{f.broker: known})
-		setMemo(t, Memo{Kind: storememo.QueueNames, Key: f.broker, Value: t.EncodeRecord(known), Until: t.Now.Add(keepQueueNames)})
+		delayRetentionIfTeamChanges(t, f.broker, before, resolve.Table{f.broker: updated})
+		setMemo(t, Memo{Kind: storememo.QueueNames, Key: f.broker, Value: t.EncodeRecord(updated), Until: t.Now.Add(keepQueueNames)})
 		t.NextID(counterQueueNames)
 		after := resolve.Table{}
 		maps.Copy(after, before)
-		after[f.broker] = known
-		secretsChanged := noteSecrets(t, loadPolicy(t), after)
+		after[f.broker] = updated
+		secretsChanged := saveSecretsDigest(t, loadPolicy(t), after)
 		if secretsChanged {
-			hideAgain(t, systemAct)
+			reindexAfterHidingChange(t, systemAct)
 		}
 		return nil
 	})
 }
 
-// spareReassigned delays the removal of waiting messages if a new spelling gives some to another team. That team may
-// have a shorter retention, and must be warned first, as after a change of the teams.
-func spareReassigned(t *tx, brokerName string, before, after resolve.Table) {
+// delayRetentionIfTeamChanges delays the removal of waiting messages if a new spelling gives some to another team. That
+// team may have a shorter retention, and must be warned first, as after a change of the teams.
+func delayRetentionIfTeamChanges(t *tx, brokerName string, before, after resolve.Table) {
 	rules := t.rules()
 	retentions := rules.policy.retentions(Waiting)
 	if len(retentions) == 0 || !t.hasTeams() {
@@ -224,7 +224,7 @@ func spareReassigned(t *tx, brokerName string, before, after resolve.Table) {
 		return s.Broker == brokerName && index.Of(before, s.Broker, s.Queue) != index.Of(after, s.Broker, s.Queue)
 	}
 	if slices.ContainsFunc(t.knownSources(), changesTeam) {
-		spareWaiting(t, slices.Max(retentions))
+		suspendRemovalOfWaiting(t, slices.Max(retentions)) // it applies to all teams, so the longest retention counts
 	}
 }
 

@@ -14,11 +14,11 @@ import (
 
 // matchesSource tests a condition queue: on the messages of one source queue.
 func (s *messageSearch) matchesSource(c *filter.Node, source Source) bool {
-	onlyReads := s.topicGroups != nil
+	onlyReads := s.topicGroups != nil // a plan's search has no topicGroups
 	// A Kafka group that reads several topics has the queue */GROUP, and the store does not know which topics those
 	// are. So a plan with -queue:TOPIC must leave out that queue too: the negated condition counts as a match.
-	isSparedList := !onlyReads && s.names[source.Broker].HasLists && c.SparesList(source.Queue)
-	return isSparedList || c.MatchesSource(s.names, source.Broker, source.Queue) || slices.Contains(s.topicGroups[c.Value], source)
+	mayReadExcludedTopic := !onlyReads && s.names[source.Broker].HasLists && c.SparesList(source.Queue)
+	return mayReadExcludedTopic || c.MatchesSource(s.names, source.Broker, source.Queue) || slices.Contains(s.topicGroups[c.Value], source)
 }
 
 // namesExactly reports whether a condition has the name of one queue, and no pattern.

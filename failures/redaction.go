@@ -53,20 +53,20 @@ func (h Hiding) Same(a, b *broker.Message) bool {
 		}
 		return texts
 	}
-	_, _, inA := rules.Message(a)
-	_, _, inB := rules.Message(b)
-	return slices.Equal(inA, inB) && maps.Equal(hiddenHeaders(a), hiddenHeaders(b))
+	_, _, bodyValuesOfA := rules.Message(a)
+	_, _, bodyValuesOfB := rules.Message(b)
+	return slices.Equal(bodyValuesOfA, bodyValuesOfB) && maps.Equal(hiddenHeaders(a), hiddenHeaders(b))
 }
 
-// maskedError is what grouping needs of a [masked.Message]. A batch does not keep that itself, because its decoded body
-// may be large.
+// maskedError is what grouping needs of a [masked.Message]. A batch keeps this instead of the whole message, whose
+// decoded body may be large.
 type maskedError struct {
 	line      string       // the line of the error that names the cause, masked
 	quoted    redact.Words // the hidden words that the error has
 	hasHidden bool         // the message has hidden values, quoted or not
 }
 
-// mask returns the message as searches see it. It also sets the field masked.
+// mask returns the message as searches see it, without its hidden values. It also sets m.masked.
 func (m *parsedMessage) mask(rules redact.Rules) *masked.Message {
 	shown := masked.ByRules(rules, m.Stored)
 	masker := shown.ErrorMasker()
@@ -81,19 +81,19 @@ func (m *parsedMessage) asShown(shown *masked.Message) *parsedMessage {
 	if len(shown.Hidden()) == 0 {
 		return m
 	}
-	seen := *m
-	seen.Stored = shown.Stored()
-	seen.Message.Body = m.Message.Body // a library that wraps its failures is recognised by the original body
-	seen.entry = triage.NewEntry(seen.Stored, triage.Detail{NoGroup: true})
-	texts := shown.Entry(m.entry)
-	seen.entry.Error = texts.Error
-	seen.entry.Cause = texts.Cause
-	seen.entry.FirstError = texts.FirstError
-	seen.errorText = shown.Mask(m.errorText)
+	result := *m
+	result.Stored = shown.Stored()
+	result.Message.Body = m.Message.Body // a library that wraps its failures is recognised by the original body
+	result.entry = triage.NewEntry(result.Stored, triage.Detail{NoGroup: true})
+	maskedEntry := shown.Entry(m.entry)
+	result.entry.Error = maskedEntry.Error
+	result.entry.Cause = maskedEntry.Cause
+	result.entry.FirstError = maskedEntry.FirstError
+	result.errorText = shown.Mask(m.errorText)
 	if m.libraryID != "" {
-		seen.libraryID = triage.LibraryID(seen.Stored)
+		result.libraryID = triage.LibraryID(result.Stored)
 	}
-	return &seen
+	return &result
 }
 
 // summaries is [messageSearch.storedSummaries] with the errors masked. While the stored errors may be older than the

@@ -145,7 +145,7 @@ func (b Blank) mask(values []string) {
 // something to hide.
 func (g *Group) maskUntilReread(t *tx, hide Hiding) {
 	hasHidden := hide.hasRules()
-	// Take the oldest message, from the group that gave the title if that has any.
+	// Take the oldest message as a sample. If several groups were joined, prefer titleOf, the one that gave the title.
 	oldest := queryColumn[int64](t, `SELECT (SELECT seq FROM {states} s WHERE s.bin = t.bin AND s.state = t.state ORDER BY -seq DESC LIMIT 1) AS oldest
 		FROM {groups} g JOIN {bins} b ON b.group_id = g.id JOIN {tallies} t ON t.bin = b.id
 		WHERE g.root = $1 AND t.state = ANY($2) AND t.n > 0 ORDER BY g.id <> $3, oldest LIMIT 1`, g.ID, stateNames(States()), g.titleOf)
@@ -177,6 +177,7 @@ func (g *Group) maskCredentials() {
 			offsets = append(offsets, at)
 		}
 	}
+	// The ith blank belongs to the ith #.
 	for i, b := range g.Blanks[:min(len(g.Blanks), len(offsets))] {
 		b.mask(slices.DeleteFunc(slices.Collect(maps.Keys(b.Values)), func(value string) bool {
 			return !isCredential(g.Title, fingerprint.Value{At: offsets[i], Text: value})

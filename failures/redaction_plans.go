@@ -20,6 +20,7 @@ func maskItems(t *tx, items []Item) {
 	byPlan := map[int64]map[int64]string{}
 	for i, item := range items {
 		items[i].Note = textfmt.WithoutCredentials(item.Note) // an older release has left them in
+		// With another mark, the note explains that mark.
 		noteIsError := oneOf(item.Mark, "", Repeated) && !oneOf(item.Note, "", sentBeforeNote)
 		if noteIsError && t.mayHaveUnmaskedNotes(item.Plan) {
 			if byPlan[item.Plan] == nil {
@@ -47,9 +48,9 @@ func maskNotes(t *tx, plan int64, notes map[int64]string) {
 	}
 	hide := loadPolicy(t).Hide
 	var edits []*broker.Message
-	var head, body []byte
-	t.Each(`SELECT envelope, body FROM {edits} WHERE plan_id = $1`, sqlArgs{plan}, sqlArgs{&head, &body}, func() {
-		edits = append(edits, decodeEnvelope(head, body).Message)
+	var encodedHeaders, body []byte
+	t.Each(`SELECT envelope, body FROM {edits} WHERE plan_id = $1`, sqlArgs{plan}, sqlArgs{&encodedHeaders, &body}, func() {
+		edits = append(edits, decodeEnvelope(encodedHeaders, body).Message)
 	})
 	var changes patch.Patch
 	originals := map[int64]*storedMessage{}
@@ -57,23 +58,23 @@ func maskNotes(t *tx, plan int64, notes map[int64]string) {
 		changes = p.parsedChanges()
 		originals = (&actionBuilder{planRecord: p}).loadOriginals(t, slices.Sorted(maps.Keys(notes)))
 	}
-	missing := maps.Clone(notes) // in the end, those whose messages were removed
+	withoutMessage := maps.Clone(notes) // in the end, those whose messages were removed
 	for m := range eachMessage(t, slices.Sorted(maps.Keys(notes))) {
 		if original := originals[m.seq]; original != nil { // the error quotes what was sent
 			m.Stored = original.Stored
 		}
 		for _, edit := range edits {
-			edit.Broker = m.Message.Broker
+			edit.Broker = m.Message.Broker // it selects the schema registry for decoding
 		}
 		versions := edits // the edited forms of the message: written out, or made by the plan's changes
 		if changed, err := changes.Apply(m.Stored, redact.Rules{}); err == nil && len(changes) > 0 {
 			versions = []*broker.Message{changed.Message}
 		}
 		notes[m.seq] = masked.Of(hide.rules(), m.Stored, versions...).Mask(notes[m.seq])
-		delete(missing, m.seq)
+		delete(withoutMessage, m.seq)
 	}
 	if hide.hasRules() {
-		for seq := range missing { // without the message, any word may be a hidden one
+		for seq := range withoutMessage { // without the message, any word may be a hidden one
 			notes[seq] = redact.Mask
 		}
 	}

@@ -19,8 +19,9 @@ type Rescued struct {
 	// Settled counts the messages that were left out because they no longer wait.
 	Settled int64 `json:"settled"`
 
-	// Removed counts the messages of which nothing is left, if the store has removed at least that many, as by
-	// retention. Otherwise the damage may have destroyed any of them, and they are all in Unreadable.
+	// Removed counts the messages of which nothing is left, and which the store has removed on purpose, as by
+	// retention. The store only knows how many it has removed. So if more than that are missing, they are all listed in
+	// Unreadable instead.
 	Removed int64 `json:"removed"`
 
 	// Unsure counts the rescued messages whose state cannot be read. A plan may have sent them.

@@ -38,8 +38,8 @@ func (s *Store) DeclareRestore(ctx context.Context, by Act) error {
 		return err
 	}
 	return by.transact(ctx, s.db, "declaring a restore", func(t *tx) error {
-		identity.save(t) // or the next server would record this restore again
-		from := t.Counters[counterServedAt]
+		identity.save(t)                                // or the next server would record this restore again
+		from := t.Counters[counterServedAt]             // the last heartbeat of any server, which dates the backup
 		if t.Now.Sub(timeOf(from)) < heartbeatTimeout { // a server is running, so that heartbeat is not the backup's
 			from = 0
 		}
@@ -103,8 +103,8 @@ func beginRestoreWarning(t *tx, from int64) {
 
 // stopRestoredPlans stops the plans that would send without a person, because the backup does not know what they have
 // sent since.
-func stopRestoredPlans(t *tx, happened string) {
-	why := systemActf("the store %s, so this plan may have sent its messages already: check that before you start it again", happened)
+func stopRestoredPlans(t *tx, whatHappened string) {
+	why := systemActf("the store %s, so this plan may have sent its messages already: check that before you start it again", whatHappened)
 	for _, p := range openPlans(t) {
 		goesOnByItself := p.Stage.Active() || p.Waits()
 		if oneOf(p.Kind, Replay, Answer) && goesOnByItself {

@@ -33,8 +33,8 @@ func (d *restoreDetector) atStart(ctx context.Context, began time.Time) error {
 	if err := d.compareStorage(ctx, onCopy); err != nil {
 		return err
 	}
-	if d.db.Standbys.Possible() {
-		if err := d.awaitSurvivor(ctx, began); err != nil {
+	if d.db.Standbys.Possible() { // the database is PostgreSQL, which can fail over
+		if err := d.awaitSurvivingServer(ctx, began); err != nil {
 			return err
 		}
 	}
@@ -43,12 +43,12 @@ func (d *restoreDetector) atStart(ctx context.Context, began time.Time) error {
 			suspectRestore(t, from, why)
 		}
 		t.ForgetOldServers()
-		d.saveMode(t)
+		d.saveOnlyWatches(t)
 		return nil
 	})
 }
 
-func (d *restoreDetector) saveMode(t *tx) {
+func (d *restoreDetector) saveOnlyWatches(t *tx) {
 	switch {
 	case d.onlyWatches:
 		t.SetCounter(counterOnlyWatches, 1)
@@ -60,11 +60,11 @@ func (d *restoreDetector) saveMode(t *tx) {
 // suspicion judges the records of the servers that have not stopped cleanly. It says since when commits may be missing,
 // and why. why is "" if nothing suggests a loss.
 func (d *restoreDetector) suspicion(t *tx, began time.Time) (from time.Time, why string) {
-	if d.onlyWatches && !t.takesMessages() {
+	if d.onlyWatches && !t.takesMessages() { // the store has no messages to lose
 		return time.Time{}, ""
 	}
-	timeline := d.db.Standbys.Timeline()
-	var last failuredb.Server // the latest heartbeat that no stop has followed
+	timeline := d.db.Standbys.Timeline() // PostgreSQL raises this number at each failover
+	var last failuredb.Server            // the latest heartbeat that no stop has followed
 	for id, s := range t.Servers() {
 		if mayHaveLostCommits(t, s, timeline) {
 			return s.At, failoverReason(s)
@@ -106,9 +106,9 @@ func (d *restoreDetector) isPromptRestart(t *tx, last failuredb.Server, timeline
 	return silence <= limit
 }
 
-// awaitSurvivor delays a suspicion for up to survivorWait. After a slow switchover, another server may still be
+// awaitSurvivingServer delays a suspicion for up to survivorWait. After a slow switchover, another server may still be
 // running, and its heartbeat is only late. That server knows whether any of its commits are lost.
-func (d *restoreDetector) awaitSurvivor(ctx context.Context, began time.Time) error {
+func (d *restoreDetector) awaitSurvivingServer(ctx context.Context, began time.Time) error {
 	for end := time.Now().Add(survivorWait); ; {
 		why := ""
 		err := d.db.read(ctx, "checking for a restore", func(t *tx) error {

@@ -52,7 +52,7 @@ func (h serverHistory) report(t *tx, standbys *failuredb.Standbys, staying bool)
 	// Judge the others by the previous heartbeat. After an outage of the database all records are old, and their
 	// servers need time to renew them.
 	ranUntil := previous.At
-	if !staying {
+	if !staying { // a stop is recorded as a heartbeat that is too old for the server to count as running
 		ranUntil = t.Now
 		h.own.At = t.Now.Add(-failuredb.StopBackdating)
 	}
@@ -78,8 +78,8 @@ func (h serverHistory) checkFailover(t *tx) {
 		others[failuredb.OlderServer] = h.older // the failover may have lost that record too, and no warning covers it yet
 	}
 	for id, s := range others {
-		overdue := id == failuredb.OlderServer || t.Now.Sub(h.timelineSince) > heartbeatTimeout
-		if overdue && mayHaveLostCommits(t, s, h.own.Timeline) {
+		cannotNotice := id == failuredb.OlderServer || t.Now.Sub(h.timelineSince) > heartbeatTimeout
+		if cannotNotice && mayHaveLostCommits(t, s, h.own.Timeline) {
 			suspectRestore(t, s.At, failoverReason(s))
 			return
 		}
@@ -96,10 +96,10 @@ func (h serverHistory) followOlder(t *tx, previous time.Time) {
 	if h.own.Coverage == failuredb.CoversAll {
 		older.Coverage = failuredb.CoversAll // the database itself waits for a standby, whoever commits
 	}
-	isSincePrevious := !previous.IsZero() && older.At.After(previous)
-	if t.OlderServerRuns() || isSincePrevious {
+	wroteSincePreviousHeartbeat := !previous.IsZero() && older.At.After(previous)
+	if t.OlderServerRuns() || wroteSincePreviousHeartbeat {
 		t.SaveServer(older)
-	} else { // the time is an old one, as after a stop, which is backdated
+	} else { // its last heartbeat is old, as after a clean stop, which records a backdated one
 		t.RemoveServer(older.ID)
 	}
 }

@@ -33,16 +33,16 @@ func (id storageIdentity) save(t *tx) (copied bool) {
 		return false
 	}
 	setting := loadSettings[string](t, failuredb.SettingIdentity)[failuredb.SettingIdentity]
-	matches := strings.HasPrefix(setting+"/", id.value+"/") // the setting is VALUE or VALUE/TIMELINE
+	settingMatches := strings.HasPrefix(setting+"/", id.value+"/") // the setting is VALUE or VALUE/TIMELINE
 	// An older release expects the timeline in the setting, and takes an outdated one for a restore.
 	if id.timeline != 0 {
 		t.SaveSetting(failuredb.SettingIdentity, fmt.Sprintf("%s/%08X", id.value, id.timeline))
-	} else if !matches {
+	} else if !settingMatches {
 		t.SaveSetting(failuredb.SettingIdentity, id.value)
 	}
-	sum := int64(crc32.ChecksumIEEE([]byte(id.value))) + 1 // not 0, which means that none is stored
-	settingDiffers := setting != "" && !matches
-	checksumDiffers := !oneOf(t.Counters[counterStorage], 0, sum)
-	t.SetCounter(counterStorage, sum)
+	checksum := int64(crc32.ChecksumIEEE([]byte(id.value))) + 1 // not 0, which means that none is stored
+	settingDiffers := setting != "" && !settingMatches
+	checksumDiffers := !oneOf(t.Counters[counterStorage], 0, checksum)
+	t.SetCounter(counterStorage, checksum)
 	return settingDiffers || checksumDiffers
 }

@@ -61,14 +61,15 @@ func (s *Store) Prune(ctx context.Context) error {
 	})
 }
 
-// spareWaiting suspends the removal of waiting messages for the time of a [Warning], or for keep if that is shorter. So
-// a new retention removes no message before anybody was warned.
-func spareWaiting(t *tx, keep time.Duration) {
+// suspendRemovalOfWaiting keeps retention from removing waiting messages for the time of a [Warning], or for keep if
+// that is shorter. So a new retention removes no message before anybody was warned.
+func suspendRemovalOfWaiting(t *tx, keep time.Duration) {
 	t.SetCounter(counterSparedTo, microsOf(t.Now.Add(min(Warning, keep))))
 }
 
-// forEachExpiring is [forEachOverdue] for the messages whose retention in a state has ended, or ends within some time.
-// Teams may have different retentions. So it makes one pass for each retention, over the queues to which that applies.
+// forEachExpiring is [forEachOverdue] for the messages whose retention in a state ends within the given time, or has
+// ended already. Teams may have different retentions. So it makes one pass for each retention, over the queues to which
+// that applies.
 func forEachExpiring(ctx context.Context, db database, rules *storedRules, state State, within time.Duration, do func(*tx, []messageState)) error {
 	for _, keep := range rules.policy.retentions(state) {
 		view := db
@@ -114,7 +115,7 @@ func forEachOverdue(ctx context.Context, db database, state State, age time.Dura
 // deal with, the originals that a replay may need, and those that a changed policy keeps. It also spares waiting
 // messages while their limit is so new that nobody was warned.
 func removeMessages(t *tx, messages []messageState) {
-	if microsOf(t.Now) < t.Counters[counterSparedTo] {
+	if microsOf(t.Now) < t.Counters[counterSparedTo] { // see suspendRemovalOfWaiting
 		messages = slices.DeleteFunc(messages, func(m messageState) bool { return m.state == Waiting })
 	}
 	messages = withoutNeededOriginals(t, messages)
@@ -126,16 +127,16 @@ func removeMessages(t *tx, messages []messageState) {
 	policy := loadPolicy(t)
 	sources := sourcesOfBins(t, messages)
 	var due []messageState
-	var kept time.Duration // for the audit log; the same for all, unless the policy has just changed
+	var loggedRetention time.Duration // for the audit log; the same for all, unless the policy has just changed
 	for _, m := range messages {
 		keep := policy.forTeam(t.teamOf(sources[m.bin])).retentionFor(m.state)
 		if taken[m.seq] == nil && keep > 0 && t.Now.Sub(m.changedAt) >= keep {
-			kept = keep
+			loggedRetention = keep
 			due = append(due, m)
 		}
 	}
 	if len(due) > 0 {
-		removeAndLog(t, due, systemActf("retention: %s for more than %s", due[0].state, formatPeriod(kept)))
+		removeAndLog(t, due, systemActf("retention: %s for more than %s", due[0].state, formatPeriod(loggedRetention)))
 	}
 }
 
@@ -143,28 +144,29 @@ func removeMessages(t *tx, messages []messageState) {
 // number first.
 func removeAndLog(t *tx, messages []messageState, by Act) {
 	var seqs []int64
-	change := bucketCounts{}
-	samples := map[int64]int64{} // one message of each bin, for quotes below
+	countChanges := bucketCounts{}
+	samples := map[int64]int64{} // one message of each [bin], a part of a group
 	for _, m := range messages {
 		seqs = append(seqs, m.seq)
-		change[m.stateBucket]--
+		countChanges[m.stateBucket]--
 		samples[m.bin] = m.seq
 	}
-	// A title is masked by the hidden values of one of its group's messages. So do that now for each group that becomes
-	// empty.
+	// A group's title may quote hidden values, and only its messages show which words those are. So read them before
+	// they go. forgetQuotes then masks the groups that have become empty.
 	const erased = false
 	quotes := readQuotes(t, slices.Collect(maps.Values(samples)), erased)
 	for _, table := range []string{"{messages}", "{facts}", "{states}", "{edits}"} {
 		t.Exec(`DELETE FROM `+table+` WHERE seq = ANY($1)`, seqs)
 	}
 	t.Exec(`DELETE FROM {items} WHERE -seq = ANY($1)`, negated(seqs))
-	change.apply(t)
+	countChanges.apply(t)
 	forgetQuotes(t, quotes)
 	t.SetCounter(counterRemoved, t.Counters[counterRemoved]+int64(len(seqs)))
 	by.audit(t, Event{Action: "removed", Count: int64(len(seqs)), Detail: fmt.Sprintf("numbers between %d and %d", seqs[0], seqs[len(seqs)-1])})
 }
 
-// sourcesOfBins returns the source queues of some messages, by bin.
+// sourcesOfBins returns the source queues of some messages, by the id of their [bin]. The messages of a bin share their
+// group and their queues.
 func sourcesOfBins(t *tx, messages []messageState) map[int64]Source {
 	var bins []int64
 	for _, m := range messages {
@@ -223,8 +225,8 @@ func (s *Store) countExpiring(ctx context.Context, rules *storedRules) error {
 	})
 }
 
-// countExpiring returns the scope's share of the stored count.
-func (s *queueScope) countExpiring(t *tx) (n int64) {
+// shareOfExpiring returns the scope's share of the count that [Store.countExpiring] has stored.
+func (s *queueScope) shareOfExpiring(t *tx) (n int64) {
 	for _, c := range loadSettings[[]sourceCount](t, failuredb.SettingExpiring)[failuredb.SettingExpiring] {
 		if s.has(c.Source) {
 			n += c.N

@@ -62,8 +62,9 @@ func (p Policy) String() string {
 }
 
 // topicListCaveat returns a caveat to the policy's claim that secret messages are never stored, or "". Kafka's queue
-// */GROUP is also called a,b/GROUP, after the topics that it reads. A pattern cannot have a comma, so people write
-// a?b/GROUP. But a wildcard that matches only another name of a queue hides its messages, and does not drop them.
+// */GROUP has a second name, a,b/GROUP, after the topics that it reads. A pattern cannot have a comma, so people write
+// a?b/GROUP. But if a wildcard matches only such a second name, the store keeps the queue's messages, and only hides
+// them.
 func topicListCaveat(rule sensitive.Rule) string {
 	if !slices.ContainsFunc(rule.QueuePatterns(), func(p sensitive.QueuePattern) bool { return p.AsTopicList() != "" }) {
 		return ""
@@ -99,11 +100,11 @@ func (s *Store) SetPolicy(ctx context.Context, p Policy, by Act) error {
 	return by.transact(ctx, s.db, "setting the policy", func(t *tx) error {
 		was := loadPolicy(t)
 		if isShorterRetention(p.KeepWaiting, was.KeepWaiting) {
-			spareWaiting(t, p.KeepWaiting)
+			suspendRemovalOfWaiting(t, p.KeepWaiting)
 		}
-		secretsChanged := noteSecrets(t, p, t.queueNames())
+		secretsChanged := saveSecretsDigest(t, p, t.queueNames())
 		if secretsChanged || !was.Hide.equal(p.Hide) {
-			hideAgain(t, by)
+			reindexAfterHidingChange(t, by)
 		}
 		if t.EncodeRecord(was) != t.EncodeRecord(p) {
 			t.SaveSetting(failuredb.SettingPolicy, p)
@@ -182,12 +183,12 @@ func (p Policy) retentions(s State) []time.Duration {
 func (p Policy) shortestFor(t *tx, sources []Source) Policy {
 	shortest := p
 	for i, source := range sources {
-		own := p.forTeam(t.teamOf(source))
-		if i == 0 || own.KeepClosed < shortest.KeepClosed {
-			shortest.KeepClosed = own.KeepClosed
+		ofTeam := p.forTeam(t.teamOf(source))
+		if i == 0 || ofTeam.KeepClosed < shortest.KeepClosed {
+			shortest.KeepClosed = ofTeam.KeepClosed
 		}
-		if i == 0 || isShorterRetention(own.KeepWaiting, shortest.KeepWaiting) {
-			shortest.KeepWaiting = own.KeepWaiting
+		if i == 0 || isShorterRetention(ofTeam.KeepWaiting, shortest.KeepWaiting) {
+			shortest.KeepWaiting = ofTeam.KeepWaiting
 		}
 	}
 	return shortest

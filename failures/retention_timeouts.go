@@ -42,7 +42,7 @@ func (s *Store) Expire(ctx context.Context) error {
 		return nil
 	})
 	if err == nil {
-		err = makeRoom(ctx, s.db)
+		err = makeRoomForTeams(ctx, s.db)
 	}
 	if err != nil || rulesIfExpiring == nil {
 		return err

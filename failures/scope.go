@@ -106,7 +106,7 @@ func (s *queueScope) hasEvent(t *tx, e loadedEvent) bool {
 		return true
 	case len(e.sources) > 0:
 		return slices.ContainsFunc(e.sources, s.has)
-	case e.Queue != "":
+	case e.Queue != "": // the event names no broker, so the scope needs the queue on each broker that has it
 		return s.hasEverywhere(e.Queue) || s.hasAll(t.sourcesNamed(e.Queue, func(placedSource) bool { return true }))
 	case e.Plan != 0:
 		_, err := findPlanInScope(t, e.Plan)
@@ -124,8 +124,8 @@ func (s *queueScope) hasEvent(t *tx, e loadedEvent) bool {
 	return slices.ContainsFunc(binsOfGroups(t, g.Root), func(b *namedBin) bool { return s.has(b.source()) && t.predatesTeams(b) })
 }
 
-// filterStatus removes from a status what is about other queues. That includes the counters in Books, which cover the
-// whole store.
+// filterStatus removes from a status what is about other queues. It clears the counters in Books, because they cover
+// the whole store.
 func (s *queueScope) filterStatus(t *tx, status *Status) {
 	if s == nil {
 		return
@@ -135,7 +135,7 @@ func (s *queueScope) filterStatus(t *tx, status *Status) {
 	status.Backlogs = slices.DeleteFunc(status.Backlogs, func(b Backlog) bool { return !s.has(Source{b.Broker, b.Queue}) })
 	status.Places = slices.DeleteFunc(status.Places, func(p Place) bool { return status.WaitingIn(p) == 0 && !s.hasPlace(t, p) })
 	if status.Expiring > 0 {
-		status.Expiring = s.countExpiring(t)
+		status.Expiring = s.shareOfExpiring(t)
 	}
 	status.Policy = s.filterPolicy(t, status.Policy)
 }
@@ -159,15 +159,15 @@ func (s *queueScope) hasPlace(t *tx, p Place) bool {
 // filterPolicy returns the policy as the scope may see it: without the teams, and with the shortest retention that
 // applies to any of the scope's queues.
 func (s *queueScope) filterPolicy(t *tx, whole Policy) Policy {
-	var own []Source
+	var inScope []Source
 	if t.hasTeams() {
 		for _, known := range t.knownSources() {
 			if s.has(known.Source) {
-				own = append(own, known.Source)
+				inScope = append(inScope, known.Source)
 			}
 		}
 	}
-	p := whole.shortestFor(t, own)
+	p := whole.shortestFor(t, inScope)
 	p.Teams = nil
 	return p
 }

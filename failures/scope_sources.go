@@ -20,7 +20,7 @@ type placedSource struct {
 func (t *tx) knownSources() []placedSource {
 	usesCache := t.sources != nil && !t.mirrored()
 	if t.loadedSources == nil && usesCache {
-		t.loadedSources = t.sources.get(t.Counters["bins"])
+		t.loadedSources = t.sources.get(t.Counters["bins"]) // that counter has the id of the newest bin
 	}
 	if t.loadedSources != nil {
 		return t.loadedSources
@@ -90,14 +90,14 @@ func (p *planRecord) sources(t *tx) []Source {
 	// An older release has stored the queues without their brokers. Then each broker counts that the plan may have
 	// touched.
 	if len(all) == 0 {
-		brokers := map[string]bool{}
+		isTouchedBroker := map[string]bool{}
 		for _, s := range t.knownSources() {
-			brokers[s.Broker] = brokers[s.Broker] || p.Places[s.place]
+			isTouchedBroker[s.Broker] = isTouchedBroker[s.Broker] || p.Places[s.place]
 		}
 		// Sources also has the queues of the messages that the plan has left out, but Places does not show their
 		// brokers.
 		leftSomeOut := len(p.Refused)+len(p.Taken) > 0 || p.Beyond > 0
-		mayHaveTouched := func(s placedSource) bool { return leftSomeOut || brokers[s.Broker] }
+		mayHaveTouched := func(s placedSource) bool { return leftSomeOut || isTouchedBroker[s.Broker] }
 		for queue := range p.Sources {
 			all = append(all, t.sourcesNamed(queue, mayHaveTouched)...)
 		}

@@ -23,7 +23,8 @@ import (
 // messageSearch walks through the messages that match a filter, from the newest to the oldest. It may
 // go on in another transaction.
 type messageSearch struct {
-	// The filter has the bounds after, below, since and before, the terms for the index, and the conditions in scanned.
+	// The filter has the exclusive bounds for message numbers (after, below), the bounds for the time of failure
+	// (since, before), the terms for the index, and the conditions that need the message itself (scanned).
 	*parsedFilter
 
 	groups  map[string][]string // by the value of a condition group:, the ids of the groups that it selects
@@ -94,15 +95,15 @@ func (s *messageSearch) requiredGroups() []string {
 
 // parseSearch returns a search that has no buckets yet. The caller adds them with [messageSearch.findBuckets].
 func parseSearch(t *tx, f Filter) (*messageSearch, error) {
-	q, err := f.parse(t.Now)
+	parsed, err := f.parse(t.Now)
 	if err != nil {
 		return nil, err
 	}
-	if t.mayBeUnmasked() {
-		q.distrustIndex()
+	if t.mayBeUnmasked() { // the index may have words that the policy hides by now
+		parsed.distrustIndex()
 	}
 	groups := map[string][]string{}
-	for c := range q.root.Conditions() {
+	for c := range parsed.root.Conditions() {
 		if c.Is("group") {
 			g, err := findGroup(t, c.Value)
 			if errors.Is(err, ErrNotFound) && oneOf(c.Value, t.heldGroups...) {
@@ -111,19 +112,19 @@ func parseSearch(t *tx, f Filter) (*messageSearch, error) {
 			if err != nil {
 				return nil, err
 			}
-			groups[c.Value] = append(formerMembers(t, g), g.ID)
+			groups[c.Value] = append(formerMembers(t, g), g.ID) // g, and the groups that were once joined to it
 		}
 	}
 	s := &messageSearch{
-		parsedFilter: q, groups: groups, bins: map[int64]*namedBin{}, buckets: bucketCounts{},
-		cursor: min(q.below, t.Counters[counterGrouped]+1), segmentsPerRead: 1,
+		parsedFilter: parsed, groups: groups, bins: map[int64]*namedBin{}, buckets: bucketCounts{},
+		cursor: min(parsed.below, t.Counters[counterGrouped]+1), segmentsPerRead: 1,
 	}
-	if q.usesIndex() {
+	if parsed.usesIndex() {
 		s.indexCursor = s.cursor
 	} else {
-		s.pending = slices.Compact(descending(slices.Clone(q.numbers)))
+		s.pending = slices.Compact(descending(slices.Clone(parsed.numbers)))
 	}
-	if q.root.Contains(namesExactly) {
+	if parsed.root.Contains(namesExactly) {
 		s.names = t.queueNames()
 	}
 	return s, s.loadTeams(t)
@@ -192,7 +193,7 @@ func (s *messageSearch) next(t *tx, n int) []int64 {
 			n = min(n, batchLimits.Messages)
 		}
 		seqs = s.newestInBuckets(t, n)
-		s.cursor = 0
+		s.cursor = 0 // a short batch was the last
 		if len(seqs) == n {
 			s.cursor = seqs[n-1]
 		}
@@ -240,7 +241,7 @@ func (s *messageSearch) storedSummaries(t *tx, seqs []int64) (all []Summary) {
 				m.Reason = b.reason
 				m.Broker = b.broker
 				m.Place = b.drainedQueue
-				m.Undated = m.FailedAt.Equal(m.ArrivedAt)
+				m.Undated = m.FailedAt.Equal(m.ArrivedAt) // the arrival stands in for an unknown time of failure
 				all = append(all, m)
 			}
 		})
@@ -265,7 +266,7 @@ func (s *messageSearch) binMatches(c *filter.Node, b *namedBin) bool {
 	case "reason":
 		return c.Value == b.reason
 	}
-	// The remaining field is "group".
+	// The remaining field is "group". b.root is the group to which b.group was joined, or else b.group itself.
 	return oneOf(b.root, s.groups[c.Value]...) || oneOf(b.group, s.groups[c.Value]...)
 }
 

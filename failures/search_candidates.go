@@ -17,7 +17,7 @@ import (
 // index by bucket, and does not pass over the rows of other buckets.
 func (s *messageSearch) newestInBuckets(t *tx, n int) (seqs []int64) {
 	const fewBuckets = 16
-	if len(s.buckets) <= fewBuckets && t.SharesRoundTrips() {
+	if len(s.buckets) <= fewBuckets && t.SharesRoundTrips() { // the database takes several queries in one round trip
 		return s.newestOfEachBucket(t, n)
 	}
 	type head struct {
@@ -80,8 +80,8 @@ const (
 func (s *messageSearch) candidates(t *tx, n int) []int64 {
 	// A common word has many candidates in other buckets. Jump to the next message that is in a matching one.
 	if s.lastBatchMissed && len(s.pending) > n {
-		next := append(s.newestInBuckets(t, 1), 0) // the 0 ends the search if there is none
-		s.cursor = next[0] + 1
+		nextInBucket := append(s.newestInBuckets(t, 1), 0) // the 0 ends the search if there is none
+		s.cursor = nextInBucket[0] + 1
 	}
 	for len(s.pending) > 0 && s.pending[0] >= s.cursor {
 		s.pending = s.pending[1:]

@@ -20,19 +20,20 @@ func (s *messageSearch) countByBucket(t *tx) (buckets bucketCounts, more bool) {
 	if s.countableFromTallies() {
 		return s.buckets, false
 	}
+	// The filter's upper bound is near the newest message, or there is none.
 	excludesFewNewer := t.Counters[counterGrouped]-s.below < MaxCounted
 	if s.matchesWholeBuckets() && s.after == 0 && excludesFewNewer {
 		return s.countWithoutNewer(t), false
 	}
 	deadline := time.Now().Add(searchTimeout)
 	buckets = s.countFromIndex(t, deadline)
-	left := MaxCounted - int(buckets.total())
-	seqs := s.takeUntil(t, left+1, deadline) // the extra one shows whether there are more
-	if counted := seqs[:min(len(seqs), left)]; len(counted) > 0 {
+	room := MaxCounted - int(buckets.total())
+	seqs := s.takeUntil(t, room+1, deadline) // the extra one shows whether there are more
+	if counted := seqs[:min(len(seqs), room)]; len(counted) > 0 {
 		s.addCounts(t, buckets, counted)
 	}
 	maps.DeleteFunc(buckets, func(_ stateBucket, n int64) bool { return n == 0 })
-	return buckets, len(seqs) > left || !s.ended()
+	return buckets, len(seqs) > room || !s.ended()
 }
 
 // countWithoutNewer counts whole buckets, but only the numbers below s.below, which is a recent one. It subtracts the
@@ -58,19 +59,19 @@ func (s *messageSearch) countFromIndex(t *tx, deadline time.Time) bucketCounts {
 	if !s.usesIndex() || !s.needsOnlyIndexAndBuckets() {
 		return counts
 	}
-	for left := MaxCounted; left >= smallestStep && !s.ended() && time.Now().Before(deadline); {
+	for room := MaxCounted; room >= smallestStep && !s.ended() && time.Now().Before(deadline); {
 		var seqs []int64
-		for len(seqs) < left && !s.ended() {
-			seqs = append(seqs, s.candidates(t, left-len(seqs))...)
+		for len(seqs) < room && !s.ended() {
+			seqs = append(seqs, s.candidates(t, room-len(seqs))...)
 		}
-		for len(seqs) > 0 && seqs[len(seqs)-1] <= s.after {
+		for len(seqs) > 0 && seqs[len(seqs)-1] <= s.after { // drop those below the filter's lower bound
 			seqs = seqs[:len(seqs)-1]
 		}
 		if len(seqs) > 0 {
 			s.addCounts(t, counts, seqs)
-			stillLeft := MaxCounted - int(counts.total())
-			s.lastBatchMissed = stillLeft == left
-			left = stillLeft
+			roomAfter := MaxCounted - int(counts.total())
+			s.lastBatchMissed = roomAfter == room
+			room = roomAfter
 		}
 	}
 	return counts
@@ -90,6 +91,7 @@ func (s *messageSearch) addCounts(t *tx, counts bucketCounts, seqs []int64) {
 			}
 		})
 	}
+	// For the + 0, see countWithoutNewer.
 	const countListed = `SELECT bin + 0, state, count(*) FROM {states} WHERE seq = ANY($1) GROUP BY 1, 2`
 	high, low := seqs[0], seqs[len(seqs)-1]
 	gapCount := int(high-low) + 1 - len(seqs)

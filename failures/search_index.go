@@ -40,15 +40,15 @@ var unreadableBodyTerm = searchindex.Field("body", "unreadable")
 // searchableTexts returns the texts in which a search finds words. Pass them masked: call it on the result of
 // [parsedMessage.asShown], with the masked body.
 func (m *parsedMessage) searchableTexts(body []byte) []string {
-	searched := broker.CutText(string(body[:min(len(body), Searched+utf8.UTFMax)]), Searched)
+	bodyStart := broker.CutText(string(body[:min(len(body), Searched+utf8.UTFMax)]), Searched)
 	const usualTexts = 24
-	texts := append(make([]string, 0, usualTexts), searched, m.errorText)
+	texts := append(make([]string, 0, usualTexts), bodyStart, m.errorText)
 	texts = append(texts, searchedFields(&m.entry)...)
 	// The start of an id counts only if it is one word. The start of order-20481… would add the word 20.
 	if start := idPrefix(m.id()); len(searchindex.Phrase(start)) == 1 {
 		texts = append(texts, start)
 	}
-	// The nil leaves out the headers that a library wraps into the body. The body above has those, and has them masked.
+	// Some libraries wrap headers into the body. Passing nil for the body leaves those out: bodyStart has them, masked.
 	for name, v := range dlqformat.DecodedHeaders(m.Message.Headers, nil) {
 		if m.Capture != nil && broker.CaptureField(name) { // one of Holdfast's failure headers
 			continue
@@ -93,9 +93,9 @@ func (m *parsedMessage) index(postings *searchindex.Postings, rules redact.Rules
 	shown := m.mask(rules)
 	body := shown.Body()
 	for _, text := range m.asShown(shown).searchableTexts(body.Text) {
-		binary := !utf8.ValidString(text) && !mostlyText(text)
+		isBinary := !utf8.ValidString(text) && !mostlyText(text)
 		for term, length := range searchindex.Tokenize(text) {
-			if !binary || length >= minBinaryWordLength {
+			if !isBinary || length >= minBinaryWordLength {
 				postings.Add(term, m.seq)
 			}
 		}
@@ -107,7 +107,7 @@ func (m *parsedMessage) index(postings *searchindex.Postings, rules redact.Rules
 			}
 		}
 	}
-	if term, ok := m.identityTerm(); ok {
+	if term, ok := m.identityTerm(); ok { // finds the messages with the same identity, such as its copies
 		postings.Add(term, m.seq)
 	}
 	if body.Problem != nil {
@@ -192,8 +192,8 @@ func mergeSegments(ctx context.Context, db database) error {
 // rereadWithin reports whether a reread (see [Store.Reread]) has got to the middle of these segments. They must not be
 // merged then: its next batch would begin inside the result, which [saveSegment] does not allow.
 func rereadWithin(t *tx, segments []indexSegment) bool {
-	at := t.Counters[counterReread]
-	return at < t.Counters[counterRereadTo] && segments[0].first <= at && at < segments[len(segments)-1].last
+	rereadUpTo := t.Counters[counterReread]
+	return rereadUpTo < t.Counters[counterRereadTo] && segments[0].first <= rereadUpTo && rereadUpTo < segments[len(segments)-1].last
 }
 
 // compactSegment rewrites a segment without its removed messages, once they are half of it.
@@ -213,15 +213,15 @@ func containsSorted(sorted []int64, seq int64) bool {
 	return there
 }
 
-// rewriteSegments replaces the neighbouring segments that choose returns by one, without the messages that are gone. It
-// takes the lock only to write the result, and drops that if the segments have changed meanwhile.
-func rewriteSegments(ctx context.Context, db database, choose func(*tx) (segments []indexSegment, gone func(int64) bool)) error {
+// rewriteSegments replaces the neighbouring segments that choose returns by one, without the removed messages. It takes
+// the lock only to write the result, and drops that if the segments have changed meanwhile.
+func rewriteSegments(ctx context.Context, db database, choose func(*tx) (segments []indexSegment, isRemoved func(int64) bool)) error {
 	var segments []indexSegment
-	var gone func(int64) bool
+	var isRemoved func(int64) bool
 	var contents []searchindex.Segment
 	var messages int64
 	err := db.read(ctx, "reading the search index", func(t *tx) error {
-		segments, gone = choose(t)
+		segments, isRemoved = choose(t)
 		for _, segment := range segments {
 			all := make([]byte, 0, segment.size)
 			var page []byte
@@ -235,7 +235,7 @@ func rewriteSegments(ctx context.Context, db database, choose func(*tx) (segment
 		return err
 	}
 	merged := indexSegment{first: segments[0].first, last: segments[len(segments)-1].last, messages: messages}
-	pages := searchindex.Merge(contents, gone)
+	pages := searchindex.Merge(contents, isRemoved)
 	return db.write(ctx, "writing the search index", func(t *tx) error {
 		current := slices.DeleteFunc(loadSegments(t), func(segment indexSegment) bool { return segment.last < merged.first || segment.first > merged.last })
 		unchanged := slices.EqualFunc(current, segments, func(a, b indexSegment) bool { return a.id == b.id && a.first == b.first })
@@ -263,7 +263,7 @@ func lookUpTerms(t *tx, terms []searchindex.Term, below int64, maxSegments int) 
 	var hitSegments []int64
 	t.Each(`SELECT id, first_seq, `+termPageSQL+` FROM {runs} r WHERE first_seq < $2 ORDER BY first_seq DESC LIMIT $3`,
 		sqlArgs{int64(terms[0]), below, maxSegments}, sqlArgs{&id, &page.First, &page.Lists}, func() {
-			maxSegments--
+			maxSegments-- // counts down, to recognise the last row of a full result
 			if maxSegments == 0 {
 				from = page.First
 			}

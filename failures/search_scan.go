@@ -23,12 +23,12 @@ func (s *messageSearch) filterByContent(t *tx, seqs []int64) (matching []int64) 
 	if len(s.scanned) == 0 || len(seqs) == 0 {
 		return seqs
 	}
-	rest := s.eachVisible(t, seqs, func(seq int64, _ *namedBin, seen *filter.Message) {
-		switch filter.EvalAll(s.scanned, seen.Test) {
+	rest := s.eachVisible(t, seqs, func(seq int64, _ *namedBin, visible *filter.Message) {
+		switch filter.EvalAll(s.scanned, visible.Test) {
 		case filter.Yes:
 			matching = append(matching, seq)
 		case filter.Unknown:
-			t.unchecked.Add(seq, seen.Doubt)
+			t.unchecked.Add(seq, visible.Doubt) // Doubt says why the filter could not judge it
 		}
 	})
 	if len(rest) > 0 {
@@ -58,7 +58,7 @@ func (s *messageSearch) eachVisible(t *tx, seqs []int64, visit func(int64, *name
 // depends on a hidden value. Each part is decoded and masked only when a condition asks for it.
 func (s *messageSearch) visiblePart(m *parsedMessage, b *namedBin, rules redact.Rules) *filter.Message {
 	mask := masked.ByRules
-	if s.printsValues {
+	if s.printsValues { // also mask credentials within texts
 		mask = masked.Of
 	}
 	shown := sync.OnceValue(func() *masked.Message { return mask(rules, m.Stored) })

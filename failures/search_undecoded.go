@@ -34,8 +34,8 @@ var errNotIndexed = errors.New("its body could not be decoded when it was indexe
 // noteMissedByIndex adds to t.unchecked the messages that a search for words would miss in silence. If a body could not
 // be decoded, the index lacks its words, so the search never visits it.
 //
-// It reads only the newest of these messages, and leaves out those that fail another condition. So a store full of them
-// does not slow every search. The older ones all count, with the last cause that it has found.
+// It reads only the newest of these messages, so that a store full of them does not slow every search. Of those, it
+// leaves out the ones that fail another condition. It adds all older ones unread, with the last cause found.
 func (s *messageSearch) noteMissedByIndex(t *tx) {
 	const mostRead = 100
 	if t.unchecked == nil || t.unchecked.IndexRead { // nobody asks, or an earlier search has added them
@@ -50,20 +50,20 @@ func (s *messageSearch) noteMissedByIndex(t *tx) {
 		return
 	}
 	cause := errors.New("its body could not be decoded")
-	read := min(len(seqs), mostRead)
-	rest := s.eachVisible(t, seqs[:read], func(seq int64, _ *namedBin, seen *filter.Message) {
+	toRead := min(len(seqs), mostRead)
+	notLoaded := s.eachVisible(t, seqs[:toRead], func(seq int64, _ *namedBin, visible *filter.Message) {
 		result := s.root.Eval(func(c *filter.Node) filter.Result {
 			if c.Is("state", "upto", "after") { // missedByIndex has applied these, so they rule nothing out here
 				return filter.Unknown
 			}
-			return seen.Test(c)
+			return visible.Test(c)
 		})
 		if result != filter.No {
-			cause = cmp.Or(seen.Doubt, errNotIndexed)
+			cause = cmp.Or(visible.Doubt, errNotIndexed)
 			t.unchecked.Add(seq, cause)
 		}
 	})
-	for _, seq := range seqs[read-len(rest):] {
+	for _, seq := range seqs[toRead-len(notLoaded):] {
 		t.unchecked.Add(seq, cause)
 	}
 }
@@ -82,9 +82,9 @@ func (s *messageSearch) missedByIndex(t *tx) []int64 {
 		alternatives = append(alternatives, nil) // one lookup, with only the required terms
 	}
 	for _, terms := range alternatives {
-		visited, _ := lookUpTerms(t, slices.Concat(undecoded, terms, s.rarestFirst()), s.cursor, allSegments)
-		slices.Reverse(visited)
-		seqs = slices.DeleteFunc(seqs, func(seq int64) bool { return containsSorted(visited, seq) })
+		offeredByIndex, _ := lookUpTerms(t, slices.Concat(undecoded, terms, s.rarestFirst()), s.cursor, allSegments)
+		slices.Reverse(offeredByIndex) // ascending, for containsSorted
+		seqs = slices.DeleteFunc(seqs, func(seq int64) bool { return containsSorted(offeredByIndex, seq) })
 	}
 	searchCopy := *s // filterByFacts may move the cursor
 	return searchCopy.filterByFacts(t, seqs)

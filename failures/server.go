@@ -22,20 +22,20 @@ import (
 // Server does the background work of a store. It takes messages out of queues, groups them, carries out plans, sends
 // notifications, and removes old data. Several may serve one store.
 type Server struct {
-	store     *Store
-	policy    *Policy // from the configuration; may be nil
-	receipts  string  // [ServerConfig].ReceiptQueue; may be empty
-	brokers   map[string]*Broker
-	scheduler *planScheduler
-	tasks     *periodicTasks
-	work      *workWatcher
-	drains    *drainSet
-	restores  *restoreDetector // notices that the database was restored from a backup
-	incidents *incidentWatcher
+	store                  *Store
+	policy                 *Policy // from the configuration; may be nil
+	configuredReceiptQueue string  // [ServerConfig].ReceiptQueue; may be empty
+	brokers                map[string]*Broker
+	scheduler              *planScheduler
+	tasks                  *periodicTasks
+	work                   *workWatcher     // wakes the tasks that have something to do
+	drains                 *drainSet        // empties failure queues into the store
+	restores               *restoreDetector // notices that the database was restored from a backup
+	incidents              *incidentWatcher
 
 	writeAlarm *writeAlarm
 
-	history       serverHistory             // only for heartbeats, which never overlap
+	history       serverHistory             // needs no lock, because its heartbeats never overlap
 	lastHeartbeat atomic.Pointer[time.Time] // when its last heartbeat ended
 }
 
@@ -63,7 +63,7 @@ func NewServer(s *Store, c ServerConfig) (*Server, error) {
 	work := newWorkWatcher(s.db)
 	incidents := newIncidentWatcher(s.db, c, brokers, tasks.Logger)
 	return &Server{
-		store: s, policy: c.Policy, receipts: c.ReceiptQueue, brokers: brokers,
+		store: s, policy: c.Policy, configuredReceiptQueue: c.ReceiptQueue, brokers: brokers,
 		incidents: incidents, writeAlarm: newWriteAlarm(incidents),
 		scheduler: &planScheduler{
 			db: s.db, brokers: brokers, lease: c.Lease, secrets: c.Policy.secrets(),
@@ -141,7 +141,7 @@ func (s *Server) Run(ctx context.Context) error {
 	// Plans start only when each broker has its receipt queue. Consumers report there on replayed messages, and without
 	// the queue a report is lost.
 	receiptQueues.Wait()
-	hasPlans := func(w pendingWork) bool { return w.open }
+	hasPlans := func(w pendingWork) bool { return w.hasOpenPlans }
 	running.Go(func() {
 		s.whileDue(ctx, task{name: "looking for releases"}, time.Second, hasPlans, s.scheduler.watchReleases)
 	})
@@ -170,17 +170,17 @@ func (s *Server) trackOutcomes(ctx context.Context, tracker *outcomeTracker, run
 		t.broker = tracker.Name
 		running.Go(func() { s.whileDue(ctx, t, pause, due, do) })
 	}
-	start(task{name: "looking at the queues of " + tracker.Name}, pollInterval, func(w pendingWork) bool { return w.targeted[tracker.Name] }, tracker.pollTargetQueues)
-	start(task{name: "watching finished plans on " + tracker.Name}, silenceInterval, func(w pendingWork) bool { return w.silent }, tracker.watchSilence)
+	start(task{name: "looking at the queues of " + tracker.Name}, pollInterval, func(w pendingWork) bool { return w.targetedBrokers[tracker.Name] }, tracker.pollTargetQueues)
+	start(task{name: "watching finished plans on " + tracker.Name}, silenceInterval, func(w pendingWork) bool { return w.awaitsSilence }, tracker.watchSilence)
 	if len(tracker.Inboxes) > 0 {
-		start(task{name: "reading the inboxes of " + tracker.Name, ownDatabase: true}, time.Second,
-			func(w pendingWork) bool { return w.awaited }, tracker.inboxReader(tracker.perInboxFilters()...))
+		start(task{name: "reading the inboxes of " + tracker.Name, usesOtherDatabase: true}, time.Second,
+			func(w pendingWork) bool { return w.awaitsOutcomes }, tracker.inboxReader(tracker.perInboxFilters()...))
 		// This wider search also finds late copies, and those in another queue. It runs less often, because some
 		// messages stay without an outcome for weeks.
-		start(task{name: "searching the inboxes of " + tracker.Name, ownDatabase: true}, periodic.MaxRetryDelay,
-			func(w pendingWork) bool { return w.awaited || w.noNews }, tracker.inboxReader(awaitingOutcome, "state:no_news"))
+		start(task{name: "searching the inboxes of " + tracker.Name, usesOtherDatabase: true}, periodic.MaxRetryDelay,
+			func(w pendingWork) bool { return w.awaitsOutcomes || w.noNews }, tracker.inboxReader(awaitingOutcome, "state:no_news"))
 	}
-	if _, can := tracker.Driver.(broker.Collector); can && !tracker.NoReceipts {
+	if _, hasReceipts := tracker.Driver.(broker.Collector); hasReceipts && !tracker.NoReceipts {
 		receiptQueues.Add(1)
 		tracker.signalReady = sync.OnceFunc(receiptQueues.Done)
 		running.Go(func() { s.tasks.Repeat(ctx, tracker.collectTask(), 0, tracker.collectReceipts) })

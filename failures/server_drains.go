@@ -57,9 +57,9 @@ func (ds *drainSet) current() map[drainKey]*queueDrainer {
 
 // register adds the wanted queues to the store, and makes a drainer for each new one. It starts none.
 func (ds *drainSet) register(ctx context.Context) error {
-	known := ds.current()
+	drainers := ds.current()
 	for _, key := range ds.wanted() {
-		if known[key] != nil {
+		if drainers[key] != nil {
 			continue
 		}
 		intake, err := ds.store.Intake(ctx, key.broker, key.queue)
@@ -68,11 +68,11 @@ func (ds *drainSet) register(ctx context.Context) error {
 		}
 		intake.logger = ds.tasks.Logger
 		intake.db.Tables = ds.turns // so that its writes take turns with those of the other drains
-		known[key] = &queueDrainer{Intake: intake, broker: ds.brokers[key.broker], tasks: ds.tasks, turns: ds.turns}
+		drainers[key] = &queueDrainer{Intake: intake, broker: ds.brokers[key.broker], tasks: ds.tasks, turns: ds.turns}
 	}
 	ds.mu.Lock()
 	defer ds.mu.Unlock()
-	ds.drains = known
+	ds.drains = drainers
 	return nil
 }
 
@@ -83,10 +83,10 @@ func (ds *drainSet) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		wanted := ds.wanted()
 		for key, d := range ds.current() {
-			switch keep := slices.Contains(wanted, key); {
-			case keep && stops[key] == nil:
+			switch isWanted := slices.Contains(wanted, key); {
+			case isWanted && stops[key] == nil:
 				stops[key] = ds.start(ctx, d)
-			case !keep:
+			case !isWanted:
 				if stop := stops[key]; stop != nil {
 					stop()
 				}

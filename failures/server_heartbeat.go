@@ -19,22 +19,22 @@ func (s *Server) heartbeat(ctx context.Context, staying bool) error {
 	if err := s.store.db.Standbys.Refresh(ctx); err != nil {
 		return err
 	}
-	var arrived failuredb.Progress
+	var arrivalsSeen failuredb.Progress
 	var history serverHistory
 	err := s.store.db.write(ctx, "reporting", func(t *tx) error {
-		arrived = t.Progress(counterArrived)
+		arrivalsSeen = t.Progress(counterArrived)
 		t.RecordWrite()
 		history = s.history.report(t, s.store.db.Standbys, staying)
-		s.scheduler.offerHoldReads(t, staying)
+		s.scheduler.offerHoldReads(t, staying) // says whether this server can read held messages for a plan
 		queuesByError := map[string][]int64{}
 		for _, d := range s.drains.current() {
-			trouble := storedTrouble(s.tasks.ErrorOf(d.task()))
-			queuesByError[trouble] = append(queuesByError[trouble], d.queueID)
+			errorText := storedTrouble(s.tasks.ErrorOf(d.task()))
+			queuesByError[errorText] = append(queuesByError[errorText], d.queueID)
 		}
-		for trouble, ids := range queuesByError {
+		for errorText, ids := range queuesByError {
 			// An error does not overwrite another server's recent success with the same queue.
 			t.Exec(`UPDATE {places} SET seen_at = $1, trouble = $2, seen_by = $4 WHERE id = ANY($3) AND ($2 = '' OR trouble <> '' OR seen_by = $4 OR seen_at < $5)`,
-				microsOf(history.own.At), sanitize(trouble, maxNote), ids, s.Name(), microsOf(t.Now.Add(-3*heartbeatInterval)))
+				microsOf(history.own.At), sanitize(errorText, maxNote), ids, s.Name(), microsOf(t.Now.Add(-3*heartbeatInterval)))
 		}
 		return nil
 	})
@@ -46,7 +46,7 @@ func (s *Server) heartbeat(ctx context.Context, staying bool) error {
 	// others have stored. That is needless if servers wait for the standbys before they acknowledge a message, because
 	// the broker then still has what the standbys lack.
 	if !s.store.db.Standbys.Covered() {
-		s.store.db.ExpectProgress(arrived)
+		s.store.db.ExpectProgress(arrivalsSeen)
 	}
 	return nil
 }

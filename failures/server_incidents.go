@@ -26,10 +26,10 @@ type incidentWatcher struct {
 	pollBrokers func(context.Context, []incident.Source) incident.Survey // from [Server.WatchQueues]; may be nil
 
 	// watchQueues stores these. Each is nil until then.
-	withFailures atomic.Pointer[[]incident.Source]        // see [sourcesOfFailures]
-	watched      atomic.Pointer[[]incident.Source]        // the queues that have a state
-	busy         atomic.Pointer[map[incident.Source]bool] // whether each one's consumers have had messages lately
-	alarms       atomic.Pointer[judgedQueues]
+	sourcesWithFailures atomic.Pointer[[]incident.Source]        // see [sourcesOfFailures]
+	watched             atomic.Pointer[[]incident.Source]        // the queues that have a state
+	busy                atomic.Pointer[map[incident.Source]bool] // whether each one's consumers have had messages lately
+	alarms              atomic.Pointer[judgedQueues]
 
 	// clock returns the time of a transaction. Tests replace it.
 	clock func(*tx) time.Time
@@ -43,6 +43,7 @@ func newIncidentWatcher(db database, c ServerConfig, brokers map[string]*Broker,
 		texts: &notificationTexts{db: db, brokers: brokers, site: c.Site, consoleURL: c.ConsoleURL},
 		clock: func(t *tx) time.Time { return t.Now },
 	}
+	// hears reports whether the receiver gets the incidents of a team.
 	add := func(name, team string, to Notifier, hears func(string) bool) {
 		if to != nil {
 			w.receivers = append(w.receivers, &notificationSender{
@@ -83,8 +84,8 @@ func (s *Server) Alarms() map[incident.Source]string {
 	return judged.kinds
 }
 
-// keepAlarms stores the result for [Server.Alarms].
-func (w *incidentWatcher) keepAlarms(list *incident.List, sources sourceRecords) {
+// storeAlarms stores the result for [Server.Alarms].
+func (w *incidentWatcher) storeAlarms(list *incident.List, sources sourceRecords) {
 	kinds := list.Alarms()
 	for source := range sources {
 		if _, hasAlarm := kinds[source]; !hasAlarm {
@@ -100,14 +101,14 @@ func (w *incidentWatcher) watchQueues(ctx context.Context) error {
 	if w.pollBrokers == nil {
 		return nil
 	}
-	if w.withFailures.Load() == nil { // before the first poll, find out which queues to ask about
+	if w.sourcesWithFailures.Load() == nil { // before the first poll, find out which queues to ask about
 		if _, _, err := w.record(ctx, nil); err != nil {
 			return err
 		}
 	}
-	seen := w.pollBrokers(ctx, *w.withFailures.Load())
-	w.texts.hosts.Store(&seen.Hosts)
-	sources, isFirst, err := w.record(ctx, &seen)
+	survey := w.pollBrokers(ctx, *w.sourcesWithFailures.Load())
+	w.texts.hosts.Store(&survey.Hosts)
+	sources, isFirst, err := w.record(ctx, &survey)
 	if err != nil {
 		return err
 	}
@@ -118,11 +119,11 @@ func (w *incidentWatcher) watchQueues(ctx context.Context) error {
 			s.Withdraw(source, w.clock(t))
 		}
 		if isFirst {
-			s.NoteFirstLook(w.clock(t))
+			s.NoteFirstLook(w.clock(t)) // starts the wait for the report on what the first polls find
 		}
-		s.observeQueues(t, seen, sources, w.clock(t))
+		s.observeQueues(t, survey, sources, w.clock(t))
 		w.busy.Store(&s.busy)
-		w.keepAlarms(&s.List, sources)
+		w.storeAlarms(&s.List, sources)
 		w.subscribe(t, s)
 		// These name the queues whose errors should be read, to tell whether an open alarm hides another bug.
 		questions = s.Questions(w.clock(t))
@@ -147,7 +148,7 @@ func (w *incidentWatcher) record(ctx context.Context, seen *incident.Survey) (so
 			sources.save(t, minutes, now)
 			isFirst = !hadAnswers && sources.haveAnswers()
 		}
-		w.withFailures.Store(new(sourcesOfFailures(t)))
+		w.sourcesWithFailures.Store(new(sourcesOfFailures(t)))
 		w.watched.Store(new(slices.SortedFunc(maps.Keys(sources), compareSources)))
 		return nil
 	})
@@ -183,8 +184,8 @@ func (w *incidentWatcher) announce(ctx context.Context) error {
 		s.Prune(now)
 		s.observePlansAndTeams(t, now)
 		err := s.observeGroups(t, now)
-		// Decide which incidents are announced as part of another. Until the first poll, the nil map s.busy stands in
-		// for w.busy.
+		// Decide which incidents are announced as part of another. That needs the busy queues of the last poll. Before
+		// the first poll w.busy is nil, and the empty s.busy is used.
 		s.Combine(*cmp.Or(w.busy.Load(), &s.busy), now)
 		due = w.subscribe(t, s)
 		return err

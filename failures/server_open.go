@@ -24,8 +24,8 @@ func (s *Server) open(ctx context.Context) (receiptQueue string, err error) {
 			return "", nil
 		}
 		s.tasks.RecordResult(taskOpenStore, err)
-		mayPass := errors.Is(err, store.ErrUnreachable) || errors.Is(err, store.ErrBusy) || errors.Is(err, store.ErrFull)
-		if !mayPass {
+		isTemporary := errors.Is(err, store.ErrUnreachable) || errors.Is(err, store.ErrBusy) || errors.Is(err, store.ErrFull)
+		if !isTemporary {
 			return receiptQueue, err
 		}
 		wait.Sleep(ctx, periodic.RetryDelay(try))
@@ -53,8 +53,8 @@ func (s *Server) prepare(ctx context.Context, began time.Time) (receiptQueue str
 		return "", err
 	}
 	err = s.store.db.write(ctx, taskOpenStore.name, func(t *tx) error {
-		if s.receipts != "" {
-			t.SaveSettingText(failuredb.SettingReceipts, s.receipts)
+		if s.configuredReceiptQueue != "" {
+			t.SaveSettingText(failuredb.SettingReceipts, s.configuredReceiptQueue)
 		}
 		if !t.Migrated() {
 			s.tasks.Logger.Warn("holdfast: " + failuredb.PendingMigration)

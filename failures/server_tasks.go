@@ -15,7 +15,7 @@ import (
 // task identifies a background task of a server. broker and queue are set if it works on one broker or one queue.
 type task struct {
 	name, broker, queue string
-	ownDatabase         bool // it asks a database other than the store's, such as a consumer's inbox
+	usesOtherDatabase   bool // it asks a database other than the store's, such as a consumer's inbox
 }
 
 func (t task) String() string { return t.name }
@@ -27,7 +27,7 @@ type periodicTasks = periodic.Tasks[task]
 func (s *Server) currentErrors() (all []TaskError) {
 	for t, err := range s.tasks.Failing() {
 		failed := TaskError{Err: fmt.Errorf("%s: %w", t.name, err)}
-		if !isDatabaseError(err) || t.ownDatabase {
+		if !isDatabaseError(err) || t.usesOtherDatabase {
 			failed.Broker = t.broker
 			failed.Queue = t.queue
 		}

@@ -29,11 +29,11 @@ type pendingWork struct {
 
 // pendingPlans is the part of [pendingWork] that comes from plans.
 type pendingPlans struct {
-	open     bool            // some plan may still send something
-	targeted map[string]bool // the brokers to which open plans send
-	silent   bool            // a finished replay will get no reports, and is watched for new failures instead
-	awaited  bool            // a replayed message waits for its outcome
-	noNews   bool            // a replayed message has the state [NoNews]
+	hasOpenPlans    bool            // some plan may still send something
+	targetedBrokers map[string]bool // the brokers to which open plans send
+	awaitsSilence   bool            // a finished replay will get no reports, and is watched for new failures instead
+	awaitsOutcomes  bool            // a replayed message waits for its outcome
+	noNews          bool            // a replayed message has the state [NoNews]
 }
 
 // workWatcher polls the database on behalf of a server's tasks, and wakes those that have work. So an idle server costs
@@ -43,8 +43,8 @@ type workWatcher struct {
 	wake chan struct{} // see pollNow
 
 	// Only poll uses these.
-	counters map[string]int64 // as of the last poll
-	plansAt  time.Time        // when it has last read the plans
+	counters    map[string]int64 // as of the last poll
+	plansReadAt time.Time        // when it has last read the plans
 
 	mu      sync.Mutex
 	latest  pendingWork
@@ -116,7 +116,7 @@ func (w *workWatcher) poll(ctx context.Context) error {
 		return err
 	}
 	hasChanged := func(counter string) bool { return counters[counter] != w.counters[counter] }
-	if hasChanged(counterPlanSaves) || time.Since(w.plansAt) > maxPlansAge {
+	if hasChanged(counterPlanSaves) || time.Since(w.plansReadAt) > maxPlansAge {
 		err := w.db.read(ctx, operation, func(t *tx) error {
 			work.pendingPlans = loadPendingPlans(t)
 			return nil
@@ -124,7 +124,7 @@ func (w *workWatcher) poll(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		w.plansAt = time.Now()
+		w.plansReadAt = time.Now()
 	}
 	if work.holdRequests || hasChanged(counterHoldRequests) {
 		err := w.db.read(ctx, operation, func(t *tx) error {
@@ -146,13 +146,13 @@ func (w *workWatcher) poll(ctx context.Context) error {
 
 func loadPendingPlans(t *tx) pendingPlans {
 	states := loadCounts(t).States
-	pending := pendingPlans{targeted: map[string]bool{}, awaited: states[Sent]+states[Retrying] > 0, noNews: states[NoNews] > 0}
+	pending := pendingPlans{targetedBrokers: map[string]bool{}, awaitsOutcomes: states[Sent]+states[Retrying] > 0, noNews: states[NoNews] > 0}
 	for _, p := range openPlans(t) {
-		pending.open = true
+		pending.hasOpenPlans = true
 		for _, target := range p.Targets {
-			pending.targeted[target.Broker] = true
+			pending.targetedBrokers[target.Broker] = true
 		}
 	}
-	pending.silent = slices.ContainsFunc(latestPlans(t), func(p *planRecord) bool { return p.trial().awaitsSilence(t.Now) })
+	pending.awaitsSilence = slices.ContainsFunc(latestPlans(t), func(p *planRecord) bool { return p.trial().awaitsSilence(t.Now) })
 	return pending
 }

@@ -30,7 +30,7 @@ func (s *Server) WriteError() error {
 		}
 	}
 	for t, err := range failing { // A full disk may still take the small writes of the tasks above.
-		if errors.Is(err, store.ErrFull) && !t.ownDatabase {
+		if errors.Is(err, store.ErrFull) && !t.usesOtherDatabase {
 			return err
 		}
 	}
@@ -55,15 +55,15 @@ func newWriteAlarm(w *incidentWatcher) *writeAlarm {
 	host, _ := os.Hostname() // the alarm does without it
 	return &writeAlarm{
 		outage:    &incident.WriteOutage{Host: sanitize(host, maxName)},
-		receivers: receiversOfOwnTroubles(w.receivers),
+		receivers: writeAlarmReceivers(w.receivers),
 		texts:     w.texts,
 		retryAt:   map[string]time.Time{},
 	}
 }
 
-// receiversOfOwnTroubles returns who gets the alarm: the log and the common webhook. If only teams have webhooks, it
+// writeAlarmReceivers returns who gets the alarm: the log and the common webhook. If only teams have webhooks, it
 // returns theirs too, because otherwise nobody would hear.
-func receiversOfOwnTroubles(all []*notificationSender) []*notificationSender {
+func writeAlarmReceivers(all []*notificationSender) []*notificationSender {
 	common := slices.DeleteFunc(slices.Clone(all), func(r *notificationSender) bool { return r.team != "" })
 	hasWebhook := slices.ContainsFunc(common, func(r *notificationSender) bool { return r.key == receiverKey("webhook", "") })
 	if hasWebhook {
@@ -104,7 +104,7 @@ func (a *writeAlarm) announce(ctx context.Context, now time.Time) {
 	sending.Wait()
 	for i, receiver := range a.receivers {
 		for _, sent := range delivered[i] {
-			sent.of.Tell(receiver.key, sent.Told)
+			sent.of.Tell(receiver.key, sent.Told) // records in the incident what this receiver has been told
 		}
 		if len(delivered[i]) < len(due[i]) {
 			a.retryAt[receiver.key] = now.Add(digestInterval)

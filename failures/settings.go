@@ -26,7 +26,7 @@ func (t *tx) rules() *storedRules {
 	r := &storedRules{teams: &teamsRecord{}, teamBySource: map[Source]string{}}
 	texts := t.SettingTexts(failuredb.SettingPolicy, failuredb.SettingTeams)
 	if text, isStored := texts[failuredb.SettingPolicy]; isStored {
-		t.noteDamage(failuredb.SettingPolicy, json.Unmarshal([]byte(text), &r.policy))
+		t.failIfDamaged(failuredb.SettingPolicy, json.Unmarshal([]byte(text), &r.policy))
 	}
 	if text, isStored := texts[failuredb.SettingTeams]; isStored {
 		decoded, err := decodeTeams(text)
@@ -34,7 +34,7 @@ func (t *tx) rules() *storedRules {
 			r.teams = decoded
 			r.names = t.queueNames()
 		}
-		t.noteDamage(failuredb.SettingTeams, err)
+		t.failIfDamaged(failuredb.SettingTeams, err)
 	}
 	r.policy = r.policy.withDefaults()
 	r.policy.Teams = r.teams.Teams
@@ -42,8 +42,8 @@ func (t *tx) rules() *storedRules {
 	return r
 }
 
-// noteDamage fails the transaction if err, from decoding a stored record, is not nil.
-func (t *tx) noteDamage(setting string, err error) {
+// failIfDamaged fails the transaction if err, from decoding a stored record, is not nil.
+func (t *tx) failIfDamaged(setting string, err error) {
 	if err != nil {
 		t.Fail(fmt.Errorf("%w: the record %q is damaged: %s", store.ErrSchema, setting, err.Error()))
 	}
@@ -54,7 +54,7 @@ func loadSettings[T any](t *tx, names ...string) map[string]T {
 	all := map[string]T{}
 	for name, text := range t.SettingTexts(names...) {
 		var record T
-		t.noteDamage(name, json.Unmarshal([]byte(text), &record))
+		t.failIfDamaged(name, json.Unmarshal([]byte(text), &record))
 		all[name] = record
 	}
 	return all

@@ -34,7 +34,7 @@ func countDeadLetters(t *tx, all sourceRecords, listings []incident.Listing) *de
 		for _, name := range listing.Full {
 			c.full[incident.Source{Broker: listing.Broker, Queue: name}] = true
 		}
-		for _, q := range listing.Untaken {
+		for _, q := range listing.Untaken { // the dead-letter queues that the store does not drain
 			owner := incident.Source{Broker: listing.Broker, Queue: q.Source}
 			c.listed[owner] = append(c.listed[owner], q)
 		}
@@ -67,8 +67,8 @@ func (c *deadLetterCounts) of(q *queuestate.Queue, isNew bool) incident.DeadLett
 }
 
 // countStored counts each source queue's messages in the store. It includes all states, so that only a new failure
-// raises a count. It sets NoNews, so that a rise raises no alarm, if the queue has no recent failure, or the group of
-// its last one is muted.
+// raises a count. A rise should cause no alarm if the queue has no recent failure, or if the group of its last one is
+// muted. The flag NoNews says so.
 func countStored(t *tx, all sourceRecords) map[incident.Source]incident.LetterCount {
 	counts := map[incident.Source]incident.LetterCount{}
 	var source incident.Source
@@ -76,18 +76,18 @@ func countStored(t *tx, all sourceRecords) map[incident.Source]incident.LetterCo
 	t.Each(`SELECT p.broker, b.queue, CAST(sum(t.n) AS bigint), CAST(sum(CASE WHEN t.state = 'waiting' THEN t.n ELSE 0 END) AS bigint)
 		FROM {tallies} t JOIN {bins} b ON b.id = t.bin JOIN {places} p ON p.id = b.place WHERE t.n <> 0 GROUP BY p.broker, b.queue`,
 		nil, sqlArgs{&source.Broker, &source.Queue, &c.Messages, &c.Waiting}, func() { counts[source] = c })
-	var grown []incident.Source
+	var withNewFailures []incident.Source
 	for source, c := range counts {
 		if q := all[source]; q != nil && c.Messages > q.Track.StoredDeadLetters() {
-			grown = append(grown, source)
+			withNewFailures = append(withNewFailures, source)
 		}
 	}
-	if len(grown) == 0 {
+	if len(withNewFailures) == 0 {
 		return counts
 	}
 	latest := latestGroups(t)
-	muted := mutedGroups(t, latest, grown)
-	for _, source := range grown {
+	muted := mutedGroups(t, latest, withNewFailures)
+	for _, source := range withNewFailures {
 		c := counts[source]
 		c.NoNews = latest[source] == "" || muted[source]
 		counts[source] = c
@@ -117,9 +117,9 @@ func mutedGroups(t *tx, latest map[incident.Source]string, sources []incident.So
 		if latest[source] == "" {
 			continue
 		}
-		found := []Group{{ID: latest[source]}}
-		t.asTeam(t.teamOf(Source(source)), func() { describeGroups(t, found) })
-		muted[source] = found[0].Muted
+		described := []Group{{ID: latest[source]}}
+		t.asTeam(t.teamOf(Source(source)), func() { describeGroups(t, described) })
+		muted[source] = described[0].Muted
 	}
 	return muted
 }

@@ -17,7 +17,7 @@ import (
 
 // Servers poll the brokers about each source queue, which is a queue that a service consumes. Package queuestate folds
 // the polls into a record for each queue, and judges from that whether the queue is flowing, stalled and so on. This
-// file loads and saves those records, so that all servers agree.
+// file loads and saves those records, so that all servers agree. A record's Track is what the polls have shown.
 
 const (
 	// unwatchedAfter is how long a queue is still shown once the polls of its broker have stopped asking about it.
@@ -57,7 +57,7 @@ func loadSources(t *tx, now time.Time, names ...string) sourceRecords {
 	var source incident.Source
 	t.Each(`SELECT 'state', broker, queue, record FROM {source_states}`+where+` UNION ALL SELECT 'control', broker, queue, record FROM {source_controls}`+where+
 		` UNION ALL SELECT 'replica', broker, queue, record FROM {replicas}`+where, args, sqlArgs{&kind, &source.Broker, &source.Queue, &record}, func() {
-		t.noteDamage("of a source queue", addSourceRecord(all.of(source), kind, []byte(record), now))
+		t.failIfDamaged("of a source queue", addSourceRecord(all.of(source), kind, []byte(record), now))
 	})
 	return all
 }
@@ -128,7 +128,7 @@ func compareSources(a, b incident.Source) int {
 // observe adds a poll to the records. It returns a row for the table source_minutes for each queue whose minute of
 // history has ended.
 func (all sourceRecords) observe(t *tx, seen incident.Survey, now time.Time) (minutes [][]any) {
-	letters := countDeadLetters(t, all, seen.Listings)
+	deadLetters := countDeadLetters(t, all, seen.Listings)
 	for source, q := range all {
 		// A server that starts while its broker is down finds no queues, so its poll has none. Record the outage for
 		// the queues that are known.
@@ -139,13 +139,13 @@ func (all sourceRecords) observe(t *tx, seen incident.Survey, now time.Time) (mi
 	}
 	for _, polled := range seen.Queues {
 		q := all.of(polled.Source)
-		polled.DeadLetters = letters.of(q, polled.IsNew)
-		minute := q.Observe(polled, letters.stored[polled.Source].Messages, now)
+		polled.DeadLetters = deadLetters.of(q, polled.IsNew)
+		minute := q.Observe(polled, deadLetters.stored[polled.Source].Messages, now)
 		if !minute.IsEmpty() {
 			minutes = append(minutes, []any{microsOf(minute.At), minute.Done, minute.Failed, minute.Backlog, polled.Queue, polled.Broker, sanitize(minute.Release, maxName)})
 		}
 	}
-	queuestate.MarkReplaced(all)
+	queuestate.MarkReplaced(all) // flags queues with generated names whose consumer has moved on to a newer one
 	return minutes
 }
 
@@ -156,7 +156,7 @@ func (all sourceRecords) save(t *tx, minutes [][]any, now time.Time) {
 		return
 	}
 	var rows [][]any
-	changed := false // the console's open pages need an update
+	consoleNeedsUpdate := false
 	for source, q := range all {
 		if now.Sub(q.Track.AskedAt) > unservedRetention {
 			q.Track = queuestate.Track{}
@@ -164,12 +164,12 @@ func (all sourceRecords) save(t *tx, minutes [][]any, now time.Time) {
 		}
 		var noBrakes incident.Brakes
 		status, _ := q.Judge(noBrakes, now)
-		contents.CountAsPolled(&status)
+		contents.CountAsPolled(&status)                          // sets status.Failed from the last poll
 		staysWell := status.State.Well() && q.Track.Shown.Well() // as from flowing to idle
 		stateChanged := status.State != q.Track.Shown && !staysWell
 		alarmBegins := q.Track.Alarm.Since.Equal(now)
 		if stateChanged || alarmBegins || status.Failed != q.Track.ShownFailed {
-			changed = true
+			consoleNeedsUpdate = true
 		}
 		q.Track.Shown = status.State
 		q.Track.ShownFailed = status.Failed
@@ -178,7 +178,7 @@ func (all sourceRecords) save(t *tx, minutes [][]any, now time.Time) {
 	t.Exec(`DELETE FROM {source_states}`)
 	insertRows(t, "source_states", "queue broker record", rows)
 	insertRows(t, "source_minutes", "at done failed backlog queue broker release", minutes)
-	if changed {
+	if consoleNeedsUpdate {
 		t.NextID(counterSourceChanges)
 	}
 }

@@ -26,16 +26,16 @@ type sourceQueues struct{ db database }
 
 // currentSources returns the records of the watched queues with these names, or of all. It adds what the caller has
 // just seen on the brokers, and stores nothing.
-func currentSources(t *tx, seen incident.Survey, names ...string) sourceRecords {
+func currentSources(t *tx, callerSurvey incident.Survey, names ...string) sourceRecords {
 	all := loadSources(t, t.Now, names...)
 	dropped := all.dropUnwatched()
-	for _, polled := range seen.Queues {
+	for _, polled := range callerSurvey.Queues {
 		// The caller's guess that a service consumes a queue does not bring back one that servers no longer watch.
 		if polled.Guessed && slices.Contains(dropped, polled.Source) {
 			continue
 		}
 		if len(names) == 0 || slices.Contains(names, polled.Queue) {
-			all.of(polled.Source).GlanceBeside(polled, t.Now)
+			all.of(polled.Source).GlanceBeside(polled, t.Now) // keeps the servers' record where that says more
 		}
 	}
 	return all
@@ -44,13 +44,13 @@ func currentSources(t *tx, seen incident.Survey, names ...string) sourceRecords 
 func (s sourceQueues) Overview(ctx context.Context, seen incident.Survey, names ...string) (overview queuestate.Overview, err error) {
 	err = s.db.read(ctx, "listing queues and incidents", func(t *tx) error {
 		state := loadIncidents(t)
-		statuses, judged := state.observeQueues(t, seen, currentSources(t, seen, names...), t.Now)
+		statuses, verdicts := state.observeQueues(t, seen, currentSources(t, seen, names...), t.Now)
 		overview.Queues = slices.DeleteFunc(statuses, func(q queuestate.Status) bool { return !t.scope.has(Source(q.Source)) })
 		for i := range overview.Queues {
 			contents.CountAsPolled(&overview.Queues[i])
 		}
 		slices.SortStableFunc(overview.Queues, func(a, b queuestate.Status) int { return a.State.Rank() - b.State.Rank() })
-		overview.Incidents = state.visible(t, judged)
+		overview.Incidents = state.visible(t, verdicts)
 		return nil
 	})
 	return overview, err
@@ -146,7 +146,7 @@ func (s sourceQueues) Directory(ctx context.Context) (directory queuestate.Direc
 		directory = queuestate.Directory{At: t.Now, Queues: map[incident.Source]queuestate.Listing{}, BrokerIDs: map[string]queues.BrokerID{}}
 		var source incident.Source
 		var control string
-		var running, active, reported, expected, unwell, keeps int64
+		var running, active, reported, expected, unwell, keepsDeadLetters int64
 		// One query reads three tables, and each row has zeros in the columns of the other two. A queue's record is not
 		// decoded: its JSON leaves out a field that is not set, so hasField just looks for the name.
 		hasField := func(field string) string { return `, CASE WHEN record LIKE '%"` + field + `":%' THEN 1 ELSE 0 END` }
@@ -154,15 +154,15 @@ func (s sourceQueues) Directory(ctx context.Context) (directory queuestate.Direc
 			UNION ALL SELECT broker, queue, record, 0, 0, 0, 0, 0, 0 FROM {source_controls}
 			UNION ALL SELECT broker, queue, '', 0, 0`+hasField("ReportedAt")+hasField("Expected")+hasField("Unwell")+hasField("KeepsDeadLetters")+` FROM {source_states}`,
 			sqlArgs{microsOf(t.Now.Add(-queuestate.SilentAfter))},
-			sqlArgs{&source.Broker, &source.Queue, &control, &running, &active, &reported, &expected, &unwell, &keeps}, func() {
+			sqlArgs{&source.Broker, &source.Queue, &control, &running, &active, &reported, &expected, &unwell, &keepsDeadLetters}, func() {
 				listing := directory.Queues[source]
 				listing.Replicas += running
 				listing.Active += active
 				listing.HasReported = listing.HasReported || reported > 0
 				listing.Expected = listing.Expected || expected > 0
 				listing.Unwell = listing.Unwell || unwell > 0
-				listing.KeepsDeadLetters = listing.KeepsDeadLetters || keeps > 0
-				t.noteDamage("of a source queue", json.Unmarshal([]byte(cmp.Or(control, "{}")), &listing.Control))
+				listing.KeepsDeadLetters = listing.KeepsDeadLetters || keepsDeadLetters > 0
+				t.failIfDamaged("of a source queue", json.Unmarshal([]byte(cmp.Or(control, "{}")), &listing.Control))
 				directory.Queues[source] = listing
 			})
 		keys := queryColumn[string](t, `SELECT name FROM {settings} WHERE name LIKE $1`, failuredb.PrefixBrokerID+"%")

@@ -93,7 +93,7 @@ func (s *Store) status(ctx context.Context, withQueues bool) (status Status, err
 		loads := []func(){
 			func() { status.Books = loadCounts(t) },
 			func() { status.Policy = loadPolicy(t) },
-			func() { status.UnreadSince = oldestUnread(t) },
+			func() { status.UnreadSince = oldestUngroupedArrival(t) },
 			func() { open = openPlans(t) },
 		}
 		if withQueues {
@@ -105,7 +105,7 @@ func (s *Store) status(ctx context.Context, withQueues bool) (status Status, err
 		}
 		t.Together(loads...)
 		addOwners(t, status.Backlogs)
-		status.Expiring = min(status.Expiring, status.Books.States[Waiting]) // it was counted earlier
+		status.Expiring = min(status.Expiring, status.Books.States[Waiting]) // some may have left since they were counted
 		status.Served = t.Now.Sub(status.ServedAt) < heartbeatTimeout
 		for _, p := range open {
 			if t.scope.hasPlan(t, p) {
@@ -128,7 +128,7 @@ func (s *Store) Pulse(ctx context.Context) (n int64, err error) {
 			t.Counters[counterSourceChanges] + t.Counters[failuredb.CounterAudit]
 		return nil
 	})
-	// The temporary store of a mirror adds the changes in its server's store.
+	// For the temporary store of a [Mirror], changes in its server's lasting store count too.
 	if lasting := s.Lasting(); err == nil && lasting != s {
 		more, err := lasting.Pulse(ctx)
 		return n + more, err
@@ -151,8 +151,8 @@ func countByState(t *tx, query string) map[State]int64 {
 	return counts
 }
 
-// oldestUnread returns when the oldest message that is not grouped yet has arrived, or zero if there is none.
-func oldestUnread(t *tx) time.Time {
+// oldestUngroupedArrival returns when the oldest message that is not grouped yet has arrived, or zero if there is none.
+func oldestUngroupedArrival(t *tx) time.Time {
 	if t.Counters[counterGrouped] == t.Counters[counterArrived] {
 		return time.Time{}
 	}

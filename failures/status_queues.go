@@ -53,10 +53,10 @@ func storedTrouble(err error) string {
 // loadDrainedQueues returns all queues from which the store takes messages or once did, whatever the scope.
 func loadDrainedQueues(t *tx) (all []Place) {
 	var p Place
-	var seen time.Time
-	t.Each(`SELECT id, broker, queue, seen_at, trouble FROM {places} ORDER BY id`, nil, sqlArgs{&p.id, &p.Broker, &p.Queue, (*micros)(&seen), &p.Trouble}, func() {
+	var lastHeartbeat time.Time
+	t.Each(`SELECT id, broker, queue, seen_at, trouble FROM {places} ORDER BY id`, nil, sqlArgs{&p.id, &p.Broker, &p.Queue, (*micros)(&lastHeartbeat), &p.Trouble}, func() {
 		p.Trouble, p.Refused = strings.CutPrefix(p.Trouble, refusedCode)
-		p.Drained = t.Now.Sub(seen) < heartbeatTimeout
+		p.Drained = t.Now.Sub(lastHeartbeat) < heartbeatTimeout
 		all = append(all, p)
 	})
 	return all
@@ -111,8 +111,8 @@ func loadBacklogs(t *tx) (all []Backlog) {
 	return all
 }
 
-// queueIncidentTexts returns [Status].QueueIncidents. It leaves out the incidents about dead letters, whose kind is
-// Untaken. Queues that the store does not take are in [Status].LeftOut instead.
+// queueIncidentTexts returns [Status].QueueIncidents. It leaves out the kind Untaken, which is about dead letters that
+// stay on the broker: [Status].LeftOut reports those.
 func queueIncidentTexts(t *tx) (all []string) {
 	var list incident.List
 	stored := cmp.Or(t.SettingText(failuredb.SettingIncidents), "{}")
@@ -138,8 +138,8 @@ func untakenWarnings(t *tx) (all []string) {
 	incomplete := false
 	for _, memo := range queryMemos(t, storememo.Untaken, `ORDER BY name`) {
 		var scan storememo.Scan
-		damage := json.Unmarshal([]byte(memo.Value), &scan)
-		incomplete = incomplete || scan.Incomplete || damage != nil
+		decodeErr := json.Unmarshal([]byte(memo.Value), &scan)
+		incomplete = incomplete || scan.Incomplete || decodeErr != nil
 		for _, q := range scan.Queues {
 			switch {
 			case !t.scope.has(Source{memo.Key, cmp.Or(q.Source, q.Queue)}): // the caller may not see it

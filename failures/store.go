@@ -71,7 +71,7 @@ func storeOn(db database) *Store {
 // Lasting returns the store that has the states of queues, the sign-ins and the audit log. That is s itself, unless s
 // is the temporary store of [Server.NewMirror]. Then it is the server's store, limited to the same queues as s.
 func (s *Store) Lasting() *Store {
-	if s.db.ofServer == nil {
+	if s.db.serverDB == nil {
 		return s
 	}
 	return storeOn(s.db.lasting())

@@ -21,15 +21,15 @@ type database struct {
 
 	sources *sourceCache // shared by all views
 
-	ofServer *database // in the temporary store of [Server.NewMirror], the server's own; otherwise nil
+	serverDB *database // in the temporary store of [Server.NewMirror], the server's database; otherwise nil
 }
 
 // lasting returns the database of [Store.Lasting].
 func (d database) lasting() database {
-	if d.ofServer == nil {
+	if d.serverDB == nil {
 		return d
 	}
-	lasting := *d.ofServer
+	lasting := *d.serverDB
 	lasting.scope = d.scope
 	lasting.bodies = d.bodies
 	return lasting
@@ -80,7 +80,7 @@ type tx struct {
 	loadedRules   *storedRules   // see [tx.rules]
 	loadedNames   resolve.Table  // see [tx.queueNames]
 	loadedSources []placedSource // see [tx.knownSources]
-	sources       *sourceCache   // outlasts the transaction, so it is nil in a write, which may be rolled back
+	sources       *sourceCache   // shared between reads; nil in a write, whose changes may be rolled back
 }
 
 // takesMessages reports whether a failure queue was ever registered for taking its messages. It is false if the store's

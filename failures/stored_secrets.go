@@ -30,11 +30,11 @@ func hideSecrets(t *tx, messages []storedMessage) {
 		return
 	}
 	rule := secretRule(t)
-	isSecret := matchStored(t, rule)
+	isSecret := storedSecretTest(t, rule)
 	for i, m := range messages {
-		spelling := sensitive.HiddenAs(m.Stored) // the flag: the name of its queue that a rule has matched
+		flaggedAs := sensitive.HiddenAs(m.Stored) // the flag: the name of its queue that a rule has matched
 		switch {
-		case spelling != "" && !rule.Covers(spelling) && !isSecret(m):
+		case flaggedAs != "" && !rule.Covers(flaggedAs) && !isSecret(m):
 			messages[i].Stored = sensitive.HideAs(m.Stored, "")
 		case !sensitive.IsHidden(m.Stored) && isSecret(m):
 			messages[i].Stored = sensitive.HideAs(m.Stored, cmp.Or(m.Queue, "*")) // an empty name would be no flag
@@ -42,9 +42,9 @@ func hideSecrets(t *tx, messages []storedMessage) {
 	}
 }
 
-// matchStored returns a test of whether the rule covers a stored message. It also knows the other spellings of queues
-// that servers have looked up on the message's broker: see queue_names.go.
-func matchStored(t *tx, rule sensitive.Rule) func(storedMessage) bool {
+// storedSecretTest returns a test of whether the rule covers a stored message. It also knows the other spellings of
+// queues that servers have looked up on the message's broker: see queue_names.go.
+func storedSecretTest(t *tx, rule sensitive.Rule) func(storedMessage) bool {
 	byPlace := map[int64]sensitive.Rule{}
 	if len(rule.QueuePatterns()) > 0 && len(t.queueNames()) > 0 {
 		byBroker := map[string]sensitive.Rule{}
@@ -90,8 +90,9 @@ func secretsDigest(p Policy, names resolve.Table) int64 {
 	return int64(digest.Sum32()) + 1
 }
 
-// noteSecrets stores the [secretsDigest], and reports whether it has changed. The caller then calls [hideAgain].
-func noteSecrets(t *tx, p Policy, names resolve.Table) (changed bool) {
+// saveSecretsDigest stores the [secretsDigest], and reports whether it has changed. The caller then calls
+// [reindexAfterHidingChange].
+func saveSecretsDigest(t *tx, p Policy, names resolve.Table) (changed bool) {
 	digest := secretsDigest(p, names)
 	if digest == t.Counters[counterHiddenSecrets] {
 		return false
@@ -100,17 +101,18 @@ func noteSecrets(t *tx, p Policy, names resolve.Table) (changed bool) {
 	return true
 }
 
-// hideAgain has all messages grouped and indexed again, after a change of what is hidden. Both the groups and the index
-// quote errors.
-func hideAgain(t *tx, by Act) {
+// reindexAfterHidingChange has all messages grouped and indexed again, after a change of what is hidden. Both the
+// groups and the index quote errors.
+func reindexAfterHidingChange(t *tx, by Act) {
 	t.SetCounter(counterIndexedHidings, t.NextID(counterHideChanges)) // see [tx.indexedByOlderRelease]
 	if t.Counters[counterGrouped] > 0 {
 		startReread(t, by)
 	}
 }
 
-// quotesOfSecrets returns what the groups of newly hidden messages quote of them, for [forgetQuotes]. A reread moves
-// such a message from the group of its real error to that of [sensitive.HiddenError], so call this before.
+// quotesOfSecrets finds the words of newly hidden messages that their groups still show, so that [forgetQuotes] can
+// remove them. Call it before a reread moves these messages from the group of their real error to that of
+// [sensitive.HiddenError].
 func quotesOfSecrets(t *tx, parsed []*parsedMessage) (quotes []groupQuote) {
 	hidden := slices.DeleteFunc(slices.Clone(parsed), func(m *parsedMessage) bool { return sensitive.HiddenAs(m.Stored) == "" })
 	if len(hidden) == 0 {

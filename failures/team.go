@@ -145,9 +145,10 @@ func saveTeams(t *tx, p Policy, by Act) {
 	if len(was.Teams)+len(p.Teams) == 0 || t.EncodeRecord(was.Teams) == t.EncodeRecord(p.Teams) {
 		return
 	}
-	// Any change may move a queue to a shorter retention, and its team must be warned first.
+	// Any change may move a queue to a shorter retention, and its team must be warned first. The suspension applies to
+	// all teams, so it is as long as the longest retention needs.
 	if retentions := p.retentions(Waiting); len(retentions) > 0 {
-		spareWaiting(t, slices.Max(retentions))
+		suspendRemovalOfWaiting(t, slices.Max(retentions))
 	}
 	since := was.Since
 	if len(was.Teams) == 0 {
@@ -180,8 +181,8 @@ func (team Team) describe() string {
 // alarm again, and never the end of the first one. A team counts as renamed if its name is gone, and a new team has the
 // same filter.
 func followRenamedTeams(t *tx, before, after []Team) {
-	added := teamsMissingFrom(before, after)
-	for _, old := range teamsMissingFrom(after, before) {
+	added := teamsNotIn(before, after)
+	for _, old := range teamsNotIn(after, before) {
 		i := slices.IndexFunc(added, func(team Team) bool { return team.Owns == old.Owns })
 		if i < 0 {
 			continue
@@ -193,8 +194,8 @@ func followRenamedTeams(t *tx, before, after []Team) {
 	}
 }
 
-// teamsMissingFrom returns the candidates whose names are not in list.
-func teamsMissingFrom(list, candidates []Team) []Team {
+// teamsNotIn returns the candidates whose names are not in list.
+func teamsNotIn(list, candidates []Team) []Team {
 	return slices.DeleteFunc(slices.Clone(candidates), func(candidate Team) bool {
 		return slices.ContainsFunc(list, func(team Team) bool { return team.Name == candidate.Name })
 	})

@@ -25,9 +25,9 @@ const (
 	limitPollInterval = 5 * time.Second
 )
 
-// sizeRecord has the bytes of the grouped messages up to the number UpTo. It is stored as JSON. It is added up from the
-// rows from time to time, and not changed with each write. So it is right even if an older release has written those
-// rows.
+// sizeRecord has the bytes of the grouped messages up to the number UpTo, from the column weight. It is stored as JSON.
+// It is added up from the rows from time to time, and not changed with each write. So it is right even if an older
+// release has written those rows.
 type sizeRecord struct {
 	UpTo    int64
 	Removed int64 // counterRemoved when the sums began; if that has changed, they may be too high
@@ -72,13 +72,13 @@ func (p Policy) limitsSize() bool {
 func measureSizes(ctx context.Context, db database) error {
 	var sizes sizeRecord
 	changed := false
-	for first, more := true, true; more; first = false {
+	for isFirstPass, more := true, true; more; isFirstPass = false {
 		err := db.read(ctx, "measuring the teams' messages", func(t *tx) error {
 			if !loadPolicy(t).limitsSize() {
 				more = false
 				return nil
 			}
-			if first {
+			if isFirstPass {
 				sizes = loadSizes(t)
 				if removed := t.Counters[counterRemoved]; sizes.Removed != removed {
 					sizes = sizeRecord{Removed: removed}
@@ -150,7 +150,7 @@ const limitRemedy = "raise its max_size, or replay or discard messages"
 //
 // It ignores errors of the database. Storing the batch meets them too, and waits until the database works.
 func (d *queueDrainer) checkTeamLimit(ctx context.Context) (refusal error) {
-	if time.Since(d.unlimitedAt) < limitPollInterval {
+	if time.Since(d.unlimitedAt) < limitPollInterval { // no team had a limit a moment ago
 		return nil
 	}
 	var usage teamUsage

@@ -10,9 +10,9 @@ import (
 // last, because a discard can be undone as long as they are there.
 var finishedStates = []State{Done, Answered, Returned, Discarded}
 
-// makeRoom removes the oldest finished messages of each [Team] that is at its size limit, until a tenth of the limit is
-// free.
-func makeRoom(ctx context.Context, db database) error {
+// makeRoomForTeams removes the oldest finished messages of each [Team] that is at its size limit, until a tenth of the
+// limit is free.
+func makeRoomForTeams(ctx context.Context, db database) error {
 	if err := measureSizes(ctx, db); err != nil {
 		return err
 	}
@@ -78,11 +78,11 @@ func removeBytes(t *tx, seqs []int64, state State, bytes int64, by Act) (freed i
 	}
 	taken := owningPlans(t, seqs)
 	var chosen []messageState
-	var seq, weight int64
-	t.Each(`SELECT seq, weight FROM {messages} WHERE seq = ANY($1) ORDER BY seq`, sqlArgs{seqs}, sqlArgs{&seq, &weight}, func() {
+	var seq, size int64
+	t.Each(`SELECT seq, weight FROM {messages} WHERE seq = ANY($1) ORDER BY seq`, sqlArgs{seqs}, sqlArgs{&seq, &size}, func() {
 		if freed < bytes && states[seq].state == state && taken[seq] == nil {
 			chosen = append(chosen, states[seq])
-			freed += weight
+			freed += size
 		}
 	})
 	if len(chosen) > 0 {

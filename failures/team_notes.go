@@ -44,19 +44,20 @@ func notesKeys(groups []string) (keys []string) {
 // withNotesBeforeTeams adds, as the oldest entry, the notes from before the store had teams, which are in the group's
 // own record. They apply to the queues in which the group had occurred by then.
 func (all groupNotes) withNotesBeforeTeams(t *tx, g *groupRecord, bins []*namedBin) groupNotes {
-	former := sourceNotes{Notes: g.Notes}
+	beforeTeams := sourceNotes{Notes: g.Notes}
 	for _, b := range bins {
 		if t.predatesTeams(b) {
-			former.Sources = append(former.Sources, b.source())
+			beforeTeams.Sources = append(beforeTeams.Sources, b.source())
 		}
 	}
-	if len(former.Sources) == 0 || g.Notes == (Notes{}) {
+	if len(beforeTeams.Sources) == 0 || g.Notes == (Notes{}) {
 		return all
 	}
-	return append(groupNotes{former}, all...)
+	return append(groupNotes{beforeTeams}, all...)
 }
 
-// predatesTeams reports whether a bin was made before the store got its first team.
+// predatesTeams reports whether a [bin], which is a group's messages from one queue, was made before the store got its
+// first team.
 func (t *tx) predatesTeams(b *namedBin) bool { return !b.madeAt.After(t.rules().teams.Since) }
 
 // of returns the latest notes that were written for one of a team's queues.
@@ -98,30 +99,30 @@ func inheritNotes(t *tx, whole *groupRecord, part string) {
 // the caller sees the group. The caller must see all of that team's queues in the group.
 func annotateTeams(t *tx, g *groupRecord, a Annotation, by Act) error {
 	bins := binsOfGroups(t, g.Root)
-	byTeam := map[string][]Source{}
+	sourcesByTeam := map[string][]Source{}
 	for _, source := range sourcesOf(bins) {
-		byTeam[t.teamOf(source)] = append(byTeam[t.teamOf(source)], source)
+		sourcesByTeam[t.teamOf(source)] = append(sourcesByTeam[t.teamOf(source)], source)
 	}
-	maps.DeleteFunc(byTeam, func(team string, sources []Source) bool {
+	maps.DeleteFunc(sourcesByTeam, func(team string, sources []Source) bool {
 		isOtherTeam := a.Team != nil && *a.Team != team
 		return isOtherTeam || !slices.ContainsFunc(sources, t.scope.has)
 	})
-	if len(byTeam) == 0 {
+	if len(sourcesByTeam) == 0 {
 		return errorf(ErrNotFound, "group %s has not occurred in the queues of that team", g.ID)
 	}
 	stored := storedNotes(t, g.ID)
 	before := stored.withNotesBeforeTeams(t, g, bins)
-	for _, team := range slices.Sorted(maps.Keys(byTeam)) {
-		if !t.scope.hasAll(byTeam[team]) {
+	for _, team := range slices.Sorted(maps.Keys(sourcesByTeam)) {
+		if !t.scope.hasAll(sourcesByTeam[team]) {
 			return errSharedGroup(g)
 		}
 		notes := before.of(t, team)
 		detail := a.applyTo(&notes, by, t.Now)
-		stored = stored.with(byTeam[team], notes)
+		stored = stored.with(sourcesByTeam[team], notes)
 		if team != "" {
 			detail = "for " + team + ": " + detail
 		}
-		by.auditFor(t, byTeam[team], Event{Action: "group changed", Group: g.ID, Detail: detail})
+		by.auditFor(t, sourcesByTeam[team], Event{Action: "group changed", Group: g.ID, Detail: detail})
 	}
 	t.SaveSetting(failuredb.PrefixNotes+g.ID, stored)
 	return nil

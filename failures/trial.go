@@ -19,12 +19,10 @@ import (
 type Trial struct {
 	Step int `json:"step"` // 1 to 3
 
-	// Of the Sent messages, Heard have had a first outcome, and Failed have failed and not succeeded since. Error is
-	// the latest error.
-	Sent   int64  `json:"sent"`
-	Heard  int64  `json:"heard"`
-	Failed int64  `json:"failed"`
-	Error  string `json:"error,omitempty"`
+	Sent   int64  `json:"sent"`            // the messages that this trial has sent
+	Heard  int64  `json:"heard"`           // those that have had a first outcome
+	Failed int64  `json:"failed"`          // those that have failed, and not succeeded since
+	Error  string `json:"error,omitempty"` // the latest error
 
 	// Unsent is how many of Failed could not be published. They count as Sent and Heard too.
 	Unsent int64 `json:"unsent,omitempty"`
@@ -127,9 +125,9 @@ func (p trialView) allowance() int64 {
 		return 0
 	}
 	if p.Stage != Trying {
-		return math.MaxInt32
+		return math.MaxInt32 // no limit
 	}
-	if p.held().restNeedsNoTrial() { // the rest needs no trial, but the messages that were sent must pass theirs first
+	if p.held().restNeedsNoTrial() { // the rest goes all at once, so the copies that were sent must pass first
 		return 0
 	}
 	sentAfterStep := [trialSteps]int64{1, 1 + 5, 1 + 5 + p.Total/10}
@@ -145,18 +143,18 @@ func (p *planRecord) advanceStage(t *tx) {
 	if waits := p.trial().awaitRetries(t); waits {
 		return
 	}
-	if decided := p.retries().advance(t); decided {
+	if decided := p.retries().advance(t); decided { // a plan that keeps trying has its own rules
 		return
 	}
 	tr := &p.Trial
-	unheard := tr.Sent - tr.Heard
+	withoutOutcome := tr.Sent - tr.Heard
 	switch {
 	case p.reachedAll():
 		p.enterStage(t, Finished, systemAct, "finished")
 	case p.trial().failed():
 		p.enterStage(t, Stopped, systemActf("%d of %d %s: %s", tr.Failed, tr.Sent, tr.failurePhrase(), tr.Error), "stopped")
 	case p.trial().allowance() > 0: // it has more to send first
-	case tr.tolerates(tr.Failed + unheard): // the step passes even if all unheard copies fail
+	case tr.tolerates(tr.Failed + withoutOutcome): // the step passes even if all of those fail
 		p.trial().passStep(t)
 	default:
 		if elapsed := p.trial().trackSilence(t); elapsed {

@@ -28,7 +28,7 @@ func (p trialView) trackSilence(t *tx) (elapsed bool) {
 
 	// The store recognises a failed copy only when it sorts that into a group, which happens some time after its
 	// arrival. So all that has arrived during the wait must be grouped.
-	oldestUngrouped := oldestUnread(t)
+	oldestUngrouped := oldestUngroupedArrival(t)
 	allGrouped := oldestUngrouped.IsZero() || oldestUngrouped.After(end)
 	return t.Now.After(end) && allGrouped && !p.mayBeRequeued(t)
 }
@@ -36,7 +36,7 @@ func (p trialView) trackSilence(t *tx) (elapsed bool) {
 // endSilence decides a step of the trial after the wait for failures has ended without one. The step passes, unless the
 // target has had unusually many new failures, which may be copies that were not recognised.
 func (p trialView) endSilence(t *tx) {
-	queue, n := p.unexplainedFailures(t, p.ChangedAt)
+	queue, n := p.unexplainedFailures(t, p.ChangedAt) // since the plan entered its stage
 	why := systemActf("%s had %s during the trial, more than usual: its consumer reports nothing, so check whether the copies have failed",
 		queue, textfmt.Amount(n, "new failure"))
 	retriesAtIntervals := p.Retry != nil && !p.Retry.AfterRelease
@@ -69,14 +69,14 @@ func (p trialView) silence(t *tx) time.Duration {
 }
 
 func (p *Plan) silenceFor(targets []Target) time.Duration {
-	var redelivers, ownRetries time.Duration
+	var timeToDeadLetter, ownRetries time.Duration
 	for _, target := range targets {
-		if !target.Ours {
-			redelivers = max(redelivers, target.Seen.Redelivers)
+		if !target.Ours { // its consumer does not use Holdfast
+			timeToDeadLetter = max(timeToDeadLetter, target.Seen.Redelivers)
 			ownRetries = max(ownRetries, target.Seen.Rules.OwnRetries)
 		}
 	}
-	period := p.Patience + min(redelivers, outcomeTimeout)
+	period := p.Patience + min(timeToDeadLetter, outcomeTimeout)
 	if p.PatienceChosen {
 		return period
 	}

@@ -87,7 +87,7 @@ func (p *Plan) executionWarnings(s *Status) (all []string) {
 	case !s.Served:
 		all = append(all, noServerWarning+": the plan does nothing and hears nothing until you start one")
 	}
-	if p.Kind == Answer && p.Twins > 0 {
+	if p.Kind == Answer && p.Twins > 0 { // Twins counts the messages that may arrive twice
 		all = append(all, "its caller may have an answer already, because of an earlier plan or crash")
 	}
 	if p.Kind != Replay || p.Stage.Final() {
@@ -103,10 +103,10 @@ func (p *Plan) executionWarnings(s *Status) (all []string) {
 }
 
 func (p *Plan) replayWarnings(s *Status) (all []string) {
-	shouldRun := s.Served && p.Stage.Active() && !p.blocked
-	idle := min(s.At.Sub(p.SeenAt), s.At.Sub(p.ChangedAt))
-	if shouldRun && idle > heartbeatTimeout {
-		all = append(all, fmt.Sprintf("no serve has worked on this plan for %s: check that one has all its brokers, and that the database has room", textfmt.Age(idle)))
+	shouldRun := s.Served && p.Stage.Active() && !p.blocked // blocked: it waits for another plan
+	sinceLastWork := min(s.At.Sub(p.SeenAt), s.At.Sub(p.ChangedAt))
+	if shouldRun && sinceLastWork > heartbeatTimeout {
+		all = append(all, fmt.Sprintf("no serve has worked on this plan for %s: check that one has all its brokers, and that the database has room", textfmt.Age(sinceLastWork)))
 	}
 	if p.Twins > 0 {
 		all = append(all, fmt.Sprintf("%s of its messages may be second copies of others: their consumer gets both", textfmt.Number(p.Twins)))

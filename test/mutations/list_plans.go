@@ -117,8 +117,8 @@ var planMutations = []mutation{
 		name: "give-back-unconfirmed", part: plans,
 		harm: "A give-back counts a message as returned although the broker has refused it.",
 		file: "failures/plan_publisher.go",
-		from: "bp.returnMark(m), done)",
-		to:   "bp.returnMark(m), func(error) { done(nil) })",
+		from: "bp.importedHeaderFor(m), done)",
+		to:   "bp.importedHeaderFor(m), func(error) { done(nil) })",
 		pkg:  "test/failures", test: "TestPlan_keeps_a_message_whose_copy_has_not_arrived/refused/give-back",
 	},
 	{

@@ -18,14 +18,15 @@ type planRecord struct {
 	// Secret is part of each [replayID] of the plan, so that a stranger cannot forge a report on its messages.
 	Secret string
 
-	// Operators is false in a record from an older release, whose filters had no operators. There, -acme was the word
-	// acme, and no negation. See [planRecord.UnmarshalJSON].
+	// Operators is a version flag for Filter. It is false in a record from an older release, whose filters had no
+	// operators. There, -acme was the word acme, and no negation. See [planRecord.UnmarshalJSON].
 	Operators bool
 
-	// These are message numbers. The plan has dealt with its messages up to Cursor, and those from there up to Reserved
-	// may be in flight. Last is its last message. Newest is the newest message that it has considered, even if it has
-	// left that one out.
-	Cursor, Reserved, Last, Newest int64
+	// These are message numbers.
+	Cursor   int64 // the plan has dealt with its messages up to this one
+	Reserved int64 // those after Cursor, up to this one, may be in flight
+	Last     int64 // its last message
+	Newest   int64 // the newest message that it has considered, even if it has left that one out
 
 	// Again has the states, other than [Waiting], in which the plan takes a message: see [Request.Again].
 	Again []State `json:",omitempty"`

@@ -18,8 +18,9 @@ import (
 // maskedTitle is a group's title without hidden values. It is stored, because the message that shows which words are
 // hidden may be removed long before its group. The title itself must stay, since ids and patterns depend on it.
 type maskedTitle struct {
-	Of, Text    string // the title, and its masked form; Text is void once the group has another title
-	HideChanges int64  // counterHideChanges when it was masked by the group's own error
+	Of          string // the title that was masked
+	Text        string // its masked form, which is void once the group has another title
+	HideChanges int64  // the version of the rules (counterHideChanges) when it was masked by the group's own error
 }
 
 // shownTitle returns the masked title, or the title itself if it has no masked form.

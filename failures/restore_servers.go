@@ -28,8 +28,8 @@ const (
 // serverHistory is what a server remembers of its heartbeats. With it, the server keeps its own record in the store,
 // and removes those of the servers that it has outlived.
 type serverHistory struct {
-	// own is this server's last heartbeat. older is the record for the servers of older releases, as it was then.
-	own, older failuredb.Server
+	own   failuredb.Server // this server's last heartbeat
+	older failuredb.Server // the one record that represents all servers of older releases, as of that heartbeat
 
 	firstAt           time.Time // this server's first heartbeat
 	timelineSince     time.Time // when it first saw the present timeline

@@ -22,11 +22,11 @@ import (
 func Answer(ctx context.Context, s broker.Sifter, p Place, ref string, reply *broker.Reply, agree func(*broker.Stored) error) (*broker.Stored, error) {
 	// Answer scans the queue twice: to find the request, and then to reply. It counts the messages only once, because
 	// right after the first scan the broker may still be taking them back, and would report too few.
-	q, err := readcost.Inspect(ctx, s, p.Queue)
+	counted, err := readcost.Inspect(ctx, s, p.Queue)
 	if err != nil {
 		return nil, err
 	}
-	request, err := find(ctx, s, p, ref, WindowOf(q.Depth))
+	request, err := find(ctx, s, p, ref, WindowOf(counted.Depth))
 	if err != nil {
 		return nil, err
 	}
@@ -40,13 +40,13 @@ func Answer(ctx context.Context, s broker.Sifter, p Place, ref string, reply *br
 		return request, err
 	}
 	if reply.ContentType == "" {
-		// The caller can most likely read the format of its own request.
+		// The sender of the request can most likely read its format.
 		withType := *reply
 		withType.ContentType = request.Message.ContentType
 		reply = &withType
 	}
 	var replyErr error
-	bounds := Bounds{Limit: 1, Window: WindowOf(q.Depth), Failed: func(_ *broker.Stored, err error) { replyErr = err }}
+	bounds := Bounds{Limit: 1, Window: WindowOf(counted.Depth), Failed: func(_ *broker.Stored, err error) { replyErr = err }}
 	outcome, err := newQueueScan(p, bounds, func(m *broker.Stored) (broker.Action, string, error) {
 		if !sameMessage(m, request) {
 			return keepMessage, "", nil // a producer can give two requests one id, and two addresses

@@ -20,8 +20,8 @@ type Bounds struct {
 	// Rate is the most messages to move in a second; 0 means no limit.
 	Rate float64
 
-	// Moved is called with the counts so far, Refused for each refusal, and Failed for
-	// each message whose copy has failed. They may be nil and must not block.
+	// These are callbacks. Moved gets the counts so far, Refused each refusal, and Failed each message whose copy
+	// has failed. They may be nil and must not block.
 	Moved   func(Outcome)
 	Refused func(Refusal)
 	Failed  func(*broker.Stored, error)
@@ -44,7 +44,7 @@ type Bounds struct {
 // nothing: the driver finds the end of the queue.
 func WindowOf(d broker.Depth) int {
 	if d.Approximate {
-		return ^d.Messages // negative even for 0, and approximateCount can still recover the count
+		return ^d.Messages // -count-1: negative even for 0, and approximateCount can recover the count
 	}
 	return d.Messages
 }

@@ -56,19 +56,19 @@ func ParseCondition(s string) (Condition, error) {
 }
 
 // match reports whether the condition holds in a table of headers, or in a decoded body (a *content.Value).
-func (c Condition) match(in any) bool {
-	if body, ok := in.(*content.Value); ok {
-		in = body.StartOf(c.Path) // a path may leave out the root element of XML
+func (c Condition) match(container any) bool {
+	if body, ok := container.(*content.Value); ok {
+		container = body.StartOf(c.Path) // a path may leave out the root element of XML
 	}
-	return anyAt(in, c.Path, c.matchValue)
+	return anyValueAt(container, c.Path, c.matchValue)
 }
 
 // matchValue compares the condition's pattern with the value of one header, or with one value of a body.
-func (c Condition) matchValue(in any) bool {
-	v, inBody := in.(*content.Value)
+func (c Condition) matchValue(value any) bool {
+	v, inBody := value.(*content.Value)
 	switch {
 	case !inBody:
-		return c.Value.Match(textOf(in))
+		return c.Value.Match(textOf(value))
 	case v.Kind == content.Unreadable:
 		return false
 	case v.Kind == content.Null:
@@ -81,25 +81,25 @@ func (c Condition) matchValue(in any) bool {
 }
 
 // matchAll reports whether all conditions hold.
-func matchAll(all []Condition, in any) bool {
+func matchAll(all []Condition, container any) bool {
 	for _, c := range all {
-		if !c.match(in) {
+		if !c.match(container) {
 			return false
 		}
 	}
 	return true
 }
 
-// anyAt reports whether any value at path satisfies match.
-func anyAt(in any, path string, match func(any) bool) bool {
-	byName := members(in)
+// anyValueAt reports whether any value at path satisfies match.
+func anyValueAt(container any, path string, match func(any) bool) bool {
+	byName := members(container)
 	// A name may contain dots. So try each dot as the end of the first name, and then the whole path as one name.
 	for end := range len(path) {
 		if path[end] != '.' {
 			continue
 		}
 		for _, v := range membersNamed(byName, path[:end]) {
-			if anyAt(v, path[end+1:], match) {
+			if anyValueAt(v, path[end+1:], match) {
 				return true
 			}
 		}
@@ -133,7 +133,7 @@ func bodyMembers(v *content.Value) map[string]any {
 	byName := map[string]any{}
 	if name := v.UnionType(); name != "" { // a path may name the type that an Avro union has taken
 		inner := *v
-		inner.Branch = ""
+		inner.Branch = "" // the same value, but no longer as a union
 		byName[name] = &inner
 	}
 	for i, child := range v.Children {
@@ -169,7 +169,7 @@ func matchBody(fields []Condition, m *broker.Message) (filter.Result, error) {
 	if matchAll(fields, tree) {
 		return filter.Yes, nil
 	}
-	for _, c := range fields {
+	for _, c := range fields { // find out whether a condition has met an unreadable value
 		tree.At(c.Path, func(v *content.Value) {
 			if v.Kind == content.Unreadable {
 				readErr = cmp.Or(readErr, content.ErrField)

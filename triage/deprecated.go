@@ -58,7 +58,7 @@ func Redrive(ctx context.Context, s store.SetAsides, p broker.Publisher, o Redri
 		Queue: o.Queue, ID: id,
 		Failed: func(row string, err error) { failed = fmt.Errorf("%s: %w", row, err) },
 	}
-	plainPublisher := struct{ broker.Publisher }{p} // hides p's PublishMany, which each row would set up anew
+	plainPublisher := struct{ broker.Publisher }{p} // hides p's PublishMany, to avoid its setup for every single row
 	veto := options.Risks.checkForPublisher(ctx, p)
 	for i := range rows {
 		_, ofRow, err := replayAsides(ctx, s, plainPublisher, rows[i:i+1], options, veto)

@@ -13,7 +13,7 @@ import (
 type Copies map[contentHash]string
 
 // Add remembers m. If m is a copy, it returns the other queue, in which the failure was seen first.
-func (c Copies) Add(m *broker.Stored) (first string) {
+func (c Copies) Add(m *broker.Stored) (firstQueue string) {
 	id := CopyID(m)
 	if id == "" {
 		return ""

@@ -34,23 +34,23 @@ type Edit struct {
 // EditAndReplay refuses the same messages as [Replay], but accepts a message whose body
 // could not be decoded.
 func EditAndReplay(
-	ctx context.Context, b Importer, p Place, ref string, o ReplayOptions, change func(*broker.Stored) (Edit, error),
+	ctx context.Context, driver Importer, p Place, ref string, o ReplayOptions, change func(*broker.Stored) (Edit, error),
 ) (*broker.Stored, error) {
-	o.Malformed = true
-	if err := o.validate(p); err != nil {
+	o.Malformed = true // accept a body that could not be decoded, since the edit may repair it
+	if err := o.completeAndValidate(p); err != nil {
 		return nil, err
 	}
 	// The queue is scanned twice: to find the message, and then to replay it. It is counted only once, because right
 	// after the first scan the broker may still be taking its messages back, and would report too few.
-	q, err := readcost.Inspect(ctx, b, p.Queue)
+	counted, err := readcost.Inspect(ctx, driver, p.Queue)
 	if err != nil {
 		return nil, err
 	}
-	m, err := find(ctx, b, p, ref, WindowOf(q.Depth))
+	m, err := find(ctx, driver, p, ref, WindowOf(counted.Depth))
 	if err != nil {
 		return nil, err
 	}
-	run := newReplayRun(ctx, b, o, false /* dryRun */)
+	run := newReplayRun(ctx, driver, o, false /* dryRun */)
 	action, why, err := run.planCopy(m)
 	if err != nil {
 		return m, err
@@ -63,8 +63,8 @@ func EditAndReplay(
 		return m, err
 	}
 	var copyErr error
-	run.Bounds = Bounds{Limit: 1, Window: WindowOf(q.Depth), Failed: func(_ *broker.Stored, err error) { copyErr = err }}
-	outcome, err := run.send(editingSifter(b), p, func(candidate *broker.Stored) (broker.Action, string, error) {
+	run.Bounds = Bounds{Limit: 1, Window: WindowOf(counted.Depth), Failed: func(_ *broker.Stored, err error) { copyErr = err }}
+	outcome, err := run.send(editingSifter(driver), p, func(candidate *broker.Stored) (broker.Action, string, error) {
 		if !sameMessage(candidate, m) {
 			return keepMessage, "", nil
 		}
@@ -74,26 +74,26 @@ func EditAndReplay(
 	return m, editError(p, outcome, cmp.Or(copyErr, err))
 }
 
-// applyEdit asks change for the edit, and returns the edited message. It adjusts a, the action that replays m, and adds
-// a record of the edit to the headers in a.Stamp.
+// applyEdit asks change for the edit, and returns the edited message. It adjusts the action that replays m, and adds a
+// record of the edit to the headers of the copy (action.Stamp).
 //
 // It refuses an edit that would not reach the service as the person sees it. For example, if a library has wrapped the
 // message in a report, a replay sends only the payload, and a change outside that would be lost.
-func applyEdit(m *broker.Stored, a *broker.Action, change func(*broker.Stored) (Edit, error)) (*broker.Message, error) {
-	e, err := change(m)
+func applyEdit(m *broker.Stored, action *broker.Action, change func(*broker.Stored) (Edit, error)) (*broker.Message, error) {
+	changes, err := change(m)
 	if err != nil {
 		return nil, err
 	}
-	if err := content.CheckWrapper(m, e.Body); err != nil {
+	if err := content.CheckWrapper(m, changes.Body); err != nil {
 		return nil, fmt.Errorf("triage: the edit is refused: %w", err)
 	}
 	edited := *m
-	edited.Message = edit.Apply(m, a, e.Body, e.Headers)
+	edited.Message = edit.Apply(m, action, changes.Body, changes.Headers)
 	if why := Unreplayable(&edited); why != "" {
 		return nil, fmt.Errorf("triage: the edit is refused: %s", why)
 	}
-	edit.Stamp(m.Message, *a, e.What, e.By)
-	return edited.Message, content.CheckEncoded(m.Message, e.Body, e.Headers)
+	edit.Stamp(m.Message, *action, changes.What, changes.By)
+	return edited.Message, content.CheckEncoded(m.Message, changes.Body, changes.Headers)
 }
 
 // editingSifter returns a scan that publishes edited copies. A driver's own scan would copy the bytes that it has read.

@@ -169,7 +169,7 @@ func NewEntry(m *broker.Stored, show Detail) Entry {
 	if m.Capture != nil {
 		e.setCapture(m.Capture)
 	}
-	if !parkedByHoldfast(m) {
+	if !parkedByHoldfast(m) { // another library's record may then be newer than Holdfast's headers
 		e.setLibraryRecord(record)
 	}
 	if show.Headers {
@@ -255,7 +255,7 @@ func (e *Entry) setLibraryRecord(record dlqformat.Record) {
 		e.LibraryID = record.ID
 	}
 	attempts := cmp.Or(record.Attempts, countRejections(e.Deaths, e.OriginQueue))
-	if attempts > 0 || record.Library != "" {
+	if attempts > 0 || record.Library != "" { // even 0 then replaces the count from Holdfast's headers
 		e.Attempt = attempts
 	}
 	if record.Error != "" { // any error in Holdfast's headers is then from a failure before the last replay
@@ -285,8 +285,8 @@ func trimPartialRune(body []byte, cut bool) []byte {
 		return body
 	}
 	for i := 1; i < utf8.UTFMax && i <= len(body); i++ {
-		if b := body[len(body)-i:]; utf8.RuneStart(b[0]) {
-			if !utf8.FullRune(b) {
+		if tail := body[len(body)-i:]; utf8.RuneStart(tail[0]) {
+			if !utf8.FullRune(tail) {
 				return body[:len(body)-i]
 			}
 			break

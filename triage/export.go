@@ -20,8 +20,8 @@ type syncer interface{ Sync() error }
 //
 // Moved in the outcome counts the written lines, or with remove the removed messages.
 func Export(ctx context.Context, s broker.Sifter, p Place, b Bounds, w io.Writer, remove bool) (Outcome, error) {
-	disk, durable := w.(syncer)
-	if remove && !durable {
+	disk, canSync := w.(syncer)
+	if remove && !canSync {
 		return Outcome{}, ErrNotDurable
 	}
 	lines := json.NewEncoder(w)
@@ -43,7 +43,7 @@ func Export(ctx context.Context, s broker.Sifter, p Place, b Bounds, w io.Writer
 	}
 	// Each line is synced just before its message is removed. Writing all lines first would need only one sync, but
 	// then a second scan would have to recognise the written messages, and some have no id.
-	return newRemoval(p, b, func(m *broker.Stored) (broker.Action, string, error) {
+	return newRemovalScan(p, b, func(m *broker.Stored) (broker.Action, string, error) {
 		drop, why, err := b.Veto.apply(m, broker.Action{Verb: broker.VerbDrop})
 		if why != "" || err != nil {
 			return drop, why, err

@@ -19,8 +19,8 @@ var (
 // exportLines reads an export line by line. If a tool has reformatted the file as an array or as indented JSON, every
 // line would be invalid. So it checks the first line, and then returns one error that explains the mistake.
 type exportLines struct {
-	lines *inputfile.Lines
-	begun bool // the first line that is not blank has been checked
+	lines         *inputfile.Lines
+	formatChecked bool // the first line that is not blank has been checked
 
 	// readAhead returns the next line, if that has been read already.
 	readAhead func() ([]byte, error)
@@ -37,11 +37,11 @@ func (e *exportLines) next() ([]byte, error) {
 		return read()
 	}
 	line, err := e.lines.Next()
-	if e.begun {
+	if e.formatChecked {
 		return line, err
 	}
 	text := bytes.TrimSpace(line)
-	e.begun = len(text) > 0
+	e.formatChecked = len(text) > 0
 	switch {
 	case startOfArray.Match(text):
 		return nil, errExportIsArray

@@ -63,8 +63,8 @@ func filterView(m *broker.Stored, names filterNames) *filter.Message {
 	}
 }
 
-// These read the fields of an [Entry]. They come from the table in package fields, which the filters of the failure
-// store use too.
+// These functions read the fields of an [Entry] for a filter. They come from the table in package fields, which the
+// filters of the failure store use too.
 var (
 	filterFields   = fields.Readers[Entry](fields.Filter) // by the field's name in a filter
 	searchedFields = fields.Searched[Entry]()
@@ -109,7 +109,7 @@ func matchField(c *filter.Node, m *broker.Stored, entry func() *Entry, names fil
 	case "replay":
 		return c.Matches(e.ReplayID)
 	case "error":
-		return c.Matches(e.Error, e.Cause, fingerprint.RewordedLine(e.Error))
+		return c.Matches(e.Error, e.Cause, fingerprint.RewordedLine(e.Error)) // lists may show the error reworded
 	case "reason":
 		return c.Value == filter.ReasonOf(m, e.Reason)
 	}

@@ -26,8 +26,8 @@ type filterNames struct {
 	byTopic bool // see [Selection].ByTopic
 
 	// A Kafka consumer of a list or a pattern of topics has the queue */GROUP. For each name in the filter,
-	// listsReading returns those queues that read the topic of that name. Each function asks the broker once.
-	listsReading map[string]func() []string
+	// multiTopicQueues returns those queues that read the topic of that name. Each function asks the broker once.
+	multiTopicQueues map[string]func() []string
 }
 
 // resolveNames looks up the names of queues in the filter, apart from those with wildcards. It fails if a negated name
@@ -38,7 +38,7 @@ func (s Selection) resolveNames(ctx context.Context, sifter broker.Sifter) (filt
 	}
 	driver := resolve.Unwrap(sifter)
 	known := resolve.NewKnown(driver)
-	names := filterNames{table: resolve.Table{scannedBroker: known}, byTopic: s.ByTopic, listsReading: map[string]func() []string{}}
+	names := filterNames{table: resolve.Table{scannedBroker: known}, byTopic: s.ByTopic, multiTopicQueues: map[string]func() []string{}}
 	for c := range s.Filter.root.Conditions() {
 		if !c.Is("queue", "place") || c.Wild() {
 			continue
@@ -49,10 +49,10 @@ func (s Selection) resolveNames(ctx context.Context, sifter broker.Sifter) (filt
 			return names, fmt.Errorf("looking up which queue the filter leaves out with %.200s: %w", c.Text, err)
 		}
 		known.Resolved[c.Value] = queue
-		names.listsReading[c.Value] = sync.OnceValue(func() []string {
+		names.multiTopicQueues[c.Value] = sync.OnceValue(func() []string {
 			// After an error, matchesSource can still go by the topic that each message names.
-			lists, _ := resolve.ListsReading(ctx, driver, c.Value)
-			return lists
+			queuesOfTopic, _ := resolve.ListsReading(ctx, driver, c.Value)
+			return queuesOfTopic
 		})
 	}
 	return names, nil
@@ -63,15 +63,15 @@ func (n filterNames) matchesSource(c *filter.Node, source string, m *broker.Stor
 	if c.MatchesSource(n.table, scannedBroker, source) {
 		return true
 	}
-	// NAME may still be a topic, and source one of its consumer groups. That counts as a match if the condition is
-	// negated, or with byTopic.
+	// NAME may still be a topic, and source one of its consumer groups. That counts as a match with byTopic. It also
+	// counts if the condition is negated: a discard with NOT queue:orders must not take the messages of orders/billing.
 	meansOnlyItself := !c.Negated && !n.byTopic
 	if c.Wild() || meansOnlyItself {
 		return false
 	}
 	if n.table[scannedBroker].HasLists && c.MayBePartOf(source) { // source is a */GROUP, which may read the topic
-		isOfTopic := Origin(m).Exchange == resolve.TopicInList(c.Value, source)
-		return isOfTopic || slices.Contains(n.listsReading[c.Value](), source)
+		isOfTopic := Origin(m).Exchange == resolve.TopicInList(c.Value, source) // on Kafka, Exchange is the topic
+		return isOfTopic || slices.Contains(n.multiTopicQueues[c.Value](), source)
 	}
 	return n.table.IsGroupOf(scannedBroker, c.Value, source)
 }

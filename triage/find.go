@@ -15,7 +15,7 @@ import (
 // It returns [ErrNotFound], or an [AmbiguousError] if several messages fit. A crash can leave two copies of one
 // message. They count as one, and Find returns the first.
 func Find(ctx context.Context, s broker.Sifter, p Place, ref string) (*broker.Stored, error) {
-	return find(ctx, s, p, ref, 0)
+	return find(ctx, s, p, ref, 0 /* not counted yet */)
 }
 
 // find is [Find] for a caller that has counted the queue. window works as in [Bounds].
@@ -26,7 +26,7 @@ func find(ctx context.Context, s broker.Sifter, p Place, ref string, window int)
 	if ref == "" {
 		return nil, fmt.Errorf("triage: an empty id names no message")
 	}
-	f := finder{ref: ref, seen: hashesByID{}}
+	f := finder{ref: ref, seen: hashesByName{}}
 	scanned, err := List(ctx, s, p, ListOptions{Window: window}, f.visit)
 	if err != nil {
 		return nil, err
@@ -42,24 +42,24 @@ type finder struct {
 	ref   string
 	best  *broker.Stored // the first of the messages that match best so far
 	match idMatch        // how well those match
-	seen  hashesByID     // recognises a second copy of one of them
+	seen  hashesByName   // recognises a second copy of one of them
 	names []string       // a name for each of them, but not for second copies
 }
 
 func (f *finder) visit(m *broker.Stored) error {
-	fit := matchByID(m, f.ref)
-	if fit == noMatch || fit < f.match {
+	quality := matchByID(m, f.ref)
+	if quality == noMatch || quality < f.match {
 		return nil
 	}
-	if fit > f.match { // forget the worse matches
-		f.match = fit
+	if quality > f.match { // forget the worse matches
+		f.match = quality
 		f.best = nil
 		f.names = nil
 		clear(f.seen)
 	}
 	name := Name(m)
-	nameWasSeen := f.seen.has(m)
-	if m.Capture != nil && nameWasSeen && f.seen.same(m) {
+	nameWasSeen := f.seen.hasName(m)
+	if m.Capture != nil && nameWasSeen && f.seen.hasSameContent(m) {
 		return nil // a second copy of the same message
 	}
 	if m.Capture == nil || nameWasSeen {

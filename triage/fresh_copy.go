@@ -19,16 +19,17 @@ func freshCopy(m *broker.Stored, a broker.Action) *broker.Message {
 	inner, _ := m.Unwrapped()
 	unwrapped := *m
 	unwrapped.Message = new(*inner)
-	// a.Claimed is an origin from another library's headers. A producer could have forged it, so it is untrusted.
+	// a.Claimed is an origin from another library's headers. A producer could have forged it, so the copy marks it
+	// as untrusted (Hearsay).
 	unwrapped.Message.Origin = cmp.Or(a.Claimed, inner.Origin)
 	unwrapped.Hearsay = m.Hearsay || a.Claimed != broker.Origin{}
 	fresh := *unwrapped.Message
 	fresh.Body = unwrapped.FreshBody()
 	fresh.Headers = freshHeaders(&unwrapped, a.Target)
 	fresh.Wire = freshWire(m)
-	maps.Copy(fresh.Headers, wrappedHeaders(&unwrapped))
-	maps.Copy(fresh.Headers, a.Stamp)
-	if home := kafkaHome(m); home != "" {
+	maps.Copy(fresh.Headers, headersInReport(&unwrapped))
+	maps.Copy(fresh.Headers, a.Stamp) // the headers that the operation adds, such as the id of a replay
+	if home := failedPartition(m); home != "" {
 		fresh.Headers[dlqformat.KafkaHomeHeader] = home
 	}
 	return &fresh
@@ -69,21 +70,21 @@ func freshWire(m *broker.Stored) string {
 	return m.Native[dlqformat.SQSWireKey]
 }
 
-// kafkaHome returns TOPIC/PARTITION for the partition in which a Kafka record has failed, or "". The driver needs that
-// for the copy. It is usually where Holdfast first read the record. If Holdfast read it in a dead-letter topic, the
-// answer comes from the headers of the library that put it there.
-func kafkaHome(m *broker.Stored) string {
+// failedPartition returns TOPIC/PARTITION for the partition in which a Kafka record has failed, or "". The driver needs
+// that for the copy. It is usually where Holdfast first read the record. If Holdfast read it in a dead-letter topic,
+// the answer comes from the headers of the library that put it there.
+func failedPartition(m *broker.Stored) string {
 	position := dlqformat.KafkaPosition(m.Message.Headers)
 	isInSourceTopic := position.Topic == m.Message.Origin.Exchange && position.Topic != m.Queue
 	if position.Topic == "" || isInSourceTopic {
-		return position.Home()
+		return position.Home() // TOPIC/PARTITION
 	}
 	return deadLetterOf(m).KafkaSource().Home()
 }
 
-// wrappedHeaders returns the original headers of a message that a service has wrapped in a report of its failure. The
+// headersInReport returns the original headers of a message that a service has wrapped in a report of its failure. The
 // report keeps them in its body.
-func wrappedHeaders(m *broker.Stored) map[string]any {
+func headersInReport(m *broker.Stored) map[string]any {
 	if parkedByHoldfast(m) {
 		return nil
 	}

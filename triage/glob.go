@@ -60,7 +60,7 @@ func (g Glob) Match(key string) bool { return g.re != nil && g.re.MatchString(ke
 // String returns the original text of the pattern.
 func (g Glob) String() string { return g.text }
 
-func matchAny(globs []Glob, key string) (Glob, bool) {
+func firstMatch(globs []Glob, key string) (Glob, bool) {
 	for _, g := range globs {
 		if g.Match(key) {
 			return g, true

@@ -27,8 +27,8 @@ type Group struct {
 	// that value.
 	Headline string `json:"headline,omitempty"`
 
-	// Hint tells people how to get a better error text, as when the service answers with a framework's stock error page,
-	// or its library has recorded no error.
+	// Hint tells people how to get a better error text, as when the service answers with a framework's stock error
+	// page, or its library has recorded no error.
 	Hint string `json:"hint,omitempty"`
 
 	// Queues has the number of messages for each source queue. Messages without a known
@@ -44,8 +44,8 @@ type Group struct {
 	// in a value, such as a tenant's name.
 	Joined []string `json:"joined,omitempty"`
 
-	shared []fingerprint.Value // the values behind a # on which all its messages agree
-	exact  bool                // it is never merged with similar groups, as when a handler has named it
+	commonValues []fingerprint.Value // the values behind a # on which all its messages agree
+	neverJoined  bool                // it is never merged with similar groups, as when a handler has named it
 }
 
 // Groups collects groups, by their ids.
@@ -53,12 +53,12 @@ type Groups map[string]*Group
 
 // Add counts m.
 func (all Groups) Add(m *broker.Stored) {
-	cause := fingerprint.Of(Failure(m))
-	g := all[cause.ID]
+	failure := fingerprint.Of(Failure(m))
+	g := all[failure.ID]
 	if g == nil {
 		g = &Group{
-			ID: cause.ID, Title: cause.Title, Hint: fingerprint.StockPageHint(cause.Title), Queues: map[string]int{},
-			shared: cause.Values, exact: cause.Exact,
+			ID: failure.ID, Title: failure.Title, Hint: fingerprint.StockPageHint(failure.Title), Queues: map[string]int{},
+			commonValues: failure.Values, neverJoined: failure.Exact,
 		}
 		// If no known format has an error, the service may have put it into a header or a field of its own.
 		if strings.HasPrefix(Failure(m), fingerprint.Unexplained) {
@@ -67,9 +67,9 @@ func (all Groups) Add(m *broker.Stored) {
 		if g.Hint == "" && !parkedByHoldfast(m) {
 			g.Hint = dlqformat.SettingHint(deadLetterOf(m), m.DeadLettered)
 		}
-		all[cause.ID] = g
+		all[failure.ID] = g
 	}
-	g.shared = slices.DeleteFunc(g.shared, func(v fingerprint.Value) bool { return !slices.Contains(cause.Values, v) })
+	g.commonValues = slices.DeleteFunc(g.commonValues, func(v fingerprint.Value) bool { return !slices.Contains(failure.Values, v) })
 	g.Count++
 	g.Queues[Source(m)]++
 	g.addTime(jsonSafeTime(FailedAt(m)))
@@ -93,7 +93,7 @@ func (all Groups) Sorted() []*Group {
 	for _, g := range all.joined() {
 		g.Headline = g.Title
 		if g.Count > 1 {
-			g.Headline = fingerprint.Fill(g.Title, g.shared)
+			g.Headline = fingerprint.Fill(g.Title, g.commonValues)
 		}
 		sorted = append(sorted, g)
 	}
@@ -105,16 +105,16 @@ func (all Groups) Sorted() []*Group {
 func (all Groups) joined() Groups {
 	var titles []string
 	for _, g := range all {
-		if !g.exact {
+		if !g.neverJoined {
 			titles = append(titles, g.Title)
 		}
 	}
-	patterns := fingerprint.Join(titles) // by title
+	patterns := fingerprint.Join(titles) // maps a title to the pattern that it shares with similar titles
 	joined := Groups{}
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		g := all[id]
 		pattern := patterns[g.Title]
-		if pattern == "" || g.exact {
+		if pattern == "" || g.neverJoined {
 			joined[id] = g
 			continue
 		}
@@ -146,12 +146,13 @@ func failureText(m *broker.Stored, record dlqformat.Record) string {
 		return record.Error
 	case m.DeadLettered != "":
 		// The broker records no error, so the text names the task, or the queue and the message's type. It uses
-		// statedOrigin and not Source, because a group's id must not depend on whether a route could be looked up.
+		// recordedOrClaimedOrigin and not Source, because a group's id must not depend on whether a route could be
+		// looked up.
 		text := fmt.Sprintf("%s%s, from ", fingerprint.NoError, m.DeadLettered)
 		if record.Task != "" && !record.GroupedByQueue {
 			return text + record.Task
 		}
-		return fingerprint.WithMessageType(text+statedOrigin(m).Queue, cmp.Or(record.Task, typeForGroup(m.Message)))
+		return fingerprint.WithMessageType(text+recordedOrClaimedOrigin(m).Queue, cmp.Or(record.Task, typeForGroup(m.Message)))
 	case capture != nil:
 		return capture.Error
 	case m.CaptureErr != nil:

@@ -32,7 +32,7 @@ func hashContent(m *broker.Message) contentHash {
 	return contentHash(h.Sum(nil))
 }
 
-// sameMessage reports whether an operation may act on a in place of b, which it found in an earlier scan. An equal id
+// sameMessage reports whether message a is the message b that an earlier scan has found. An equal id
 // and body are not enough: a producer may send one event under several keys, or to several tenants.
 func sameMessage(a, b *broker.Stored) bool {
 	x, y := a.Message, b.Message
@@ -66,21 +66,21 @@ func countKey(m *broker.Stored) contentHash {
 	return contentHash(h.Sum(nil))
 }
 
-// hashesByID has the content of the first message of each [Name], to tell a second copy of that message from a
+// hashesByName has the content of the first message of each [Name], to tell a second copy of that message from a
 // different one with the same id. A producer can write the id of somebody else's failure on its own message.
-type hashesByID map[string]contentHash
+type hashesByName map[string]contentHash
 
-func (hashes hashesByID) has(m *broker.Stored) bool {
+func (hashes hashesByName) hasName(m *broker.Stored) bool {
 	_, known := hashes[Name(m)]
 	return known
 }
 
-func (hashes hashesByID) same(m *broker.Stored) bool {
+func (hashes hashesByName) hasSameContent(m *broker.Stored) bool {
 	return hashes[Name(m)] == hashContent(m.Message)
 }
 
-func (hashes hashesByID) add(m *broker.Stored) {
-	if !hashes.has(m) {
+func (hashes hashesByName) add(m *broker.Stored) {
+	if !hashes.hasName(m) {
 		hashes[Name(m)] = hashContent(m.Message)
 	}
 }

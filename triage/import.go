@@ -70,14 +70,14 @@ type Imported struct {
 //
 // A wrong line does not stop the others. Import returns errors of the broker, of r and of ctx, and stops at a line over
 // 256 MiB. It refuses a JSON array and indented JSON as a whole.
-func Import(ctx context.Context, b Importer, r io.Reader, o ImportOptions) (Imported, error) {
-	o.Veto = o.Risks.addCheck(ctx, o.Veto, b, queues.Move{Kind: queues.Import}, o.DryRun)
-	sending, cancel := wait.GracePeriod(ctx, confirmGrace)
+func Import(ctx context.Context, driver Importer, r io.Reader, o ImportOptions) (Imported, error) {
+	o.Veto = o.Risks.addCheck(ctx, o.Veto, driver, queues.Move{Kind: queues.Import}, o.DryRun)
+	sendCtx, cancel := wait.GracePeriod(ctx, confirmGrace)
 	defer cancel()
-	send, closePublisher := broker.PublishMany(sending, b)
+	send, closePublisher := broker.PublishMany(sendCtx, driver)
 	defer closePublisher()
 	run := &importRun{
-		importWindow: newImportWindow(o), importer: b, publish: send,
+		importWindow: newImportWindow(o), importer: driver, publish: send,
 		indexes: map[string]*queueIndex{}, usedMarks: map[string]bool{}, equalCounts: map[string]int{},
 	}
 	err := run.importLines(ctx, newExportLines(r).next)
@@ -91,7 +91,7 @@ type importRun struct {
 	importer    Importer
 	publish     broker.Send
 	indexes     map[string]*queueIndex // by queue
-	usedMarks   map[string]bool        // for markOf: the marks of earlier imports that it has given to a line
+	usedMarks   map[string]bool        // the marks of earlier imports that markOf has reused for a line
 	equalCounts map[string]int         // for markOf: how many dead letters had the same id, time and content
 }
 
@@ -102,9 +102,9 @@ func (run *importRun) importLines(ctx context.Context, next func() ([]byte, erro
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			begun := run.beginLine(ctx, line)
-			begun.number = number
-			run.add(begun, len(line))
+			started := run.beginLine(ctx, line)
+			started.number = number
+			run.add(started, len(line))
 		}
 		if errors.Is(err, io.EOF) {
 			return nil
@@ -120,7 +120,7 @@ func (run *importRun) importLines(ctx context.Context, next func() ([]byte, erro
 func (run *importRun) beginLine(ctx context.Context, line []byte) importedLine {
 	e, m, err := readEntry(line, run.Queue)
 	if err != nil {
-		return importedLine{err: err, unreadable: true}
+		return importedLine{err: err, unsendable: true}
 	}
 	queue := run.Queue
 	if queue == "" {
@@ -130,12 +130,12 @@ func (run *importRun) beginLine(ctx context.Context, line []byte) importedLine {
 	original := storedOf(e, m)
 	outgoing, action, err := importedCopy(e, m, queue)
 	if err != nil {
-		return importedLine{err: err, unreadable: true}
+		return importedLine{err: err, unsendable: true}
 	}
 	outgoing.Headers[broker.HeaderImported] = mark
 	result := importedLine{queue: queue, mark: mark}
-	// Finish the earlier lines first in two cases. If an equal line is in flight, its result decides whether this one is
-	// needed. And before the first scan of a queue, Enter may keep us waiting for a person.
+	// Finish the earlier lines first in two cases. If an equal line is in flight, its result decides whether this one
+	// is needed. And before the first scan of a queue, the callback Enter may wait for a person.
 	if run.inFlight[mark] || run.indexes[queue] == nil {
 		run.flush()
 	}
@@ -146,14 +146,15 @@ func (run *importRun) beginLine(ctx context.Context, line []byte) importedLine {
 	if result.err != nil {
 		return result
 	}
-	result.there = result.index.takeMatch(mark, e, outgoing, queue)
-	if !result.there {
+	result.alreadyThere = result.index.takeMatch(mark, e, outgoing, queue)
+	if !result.alreadyThere {
 		result.confirm, result.err = run.send(original, action, outgoing)
 	}
 	return result
 }
 
-// send publishes m as a says, unless the veto refuses the original. confirm is nil if nothing was sent.
+// send publishes m to the target of the action, unless the veto refuses the original, which is the message as it was
+// exported. confirm is nil if nothing was sent.
 func (run *importRun) send(original *broker.Stored, a broker.Action, m *broker.Message) (confirm func() error, err error) {
 	_, why, err := run.Veto.apply(original, a)
 	switch {
@@ -175,7 +176,7 @@ func (run *importRun) indexQueue(ctx context.Context, queue, source string) (*qu
 			return nil, err
 		}
 	}
-	index := &queueIndex{marks: map[string]bool{}, others: map[messageKey]int{}, returned: map[string][]messageKey{}}
+	index := &queueIndex{marks: map[string]bool{}, unmarked: map[messageKey]int{}, givenBack: map[string][]messageKey{}}
 	_, err := List(ctx, run.importer, Place{Queue: queue}, ListOptions{}, func(m *broker.Stored) error {
 		index.add(m)
 		return nil

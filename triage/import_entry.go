@@ -31,7 +31,7 @@ func readEntry(line []byte, to string) (e Entry, m *broker.Message, err error) {
 	if raw.Store != nil && bytes.Contains(line, []byte(content.Mask)) {
 		return e, nil, errMasked
 	}
-	if err := e.checkWhole(); err != nil {
+	if err := e.checkRebuildable(); err != nil {
 		return e, nil, err
 	}
 	e.restoreBinary()
@@ -52,6 +52,7 @@ func readEntry(line []byte, to string) (e Entry, m *broker.Message, err error) {
 	if e.OriginKnown && !e.QueueHearsay && !hasFailureHeaders {
 		// The line has a confirmed origin, as from the broker's own record of a dead letter. An import cannot restore
 		// that record, so keep the origin and the error in Holdfast's failure headers.
+		// For a message without failure headers, History makes new ones that name its origin.
 		capture := (&broker.Stored{Message: m}).History(broker.Target{})
 		capture.FirstFailedAt = e.FailedAt
 		capture.FailedAt = e.FailedAt
@@ -90,8 +91,8 @@ func unmarshalEntry(line []byte, e *Entry) error {
 	return json.Unmarshal(line, e)
 }
 
-// checkWhole refuses a line from which the message cannot be rebuilt.
-func (e *Entry) checkWhole() error {
+// checkRebuildable refuses a line from which the message cannot be rebuilt.
+func (e *Entry) checkRebuildable() error {
 	switch {
 	case e.Type == "message_without_hidden_values":
 		return errMasked

@@ -19,9 +19,9 @@ import (
 
 // queueIndex indexes the messages that a queue already has.
 type queueIndex struct {
-	marks    map[string]bool         // the marks of imported messages
-	others   map[messageKey]int      // counts the messages without such a mark that no line has matched yet
-	returned map[string][]messageKey // the keys of those others that a failure store gave back, by the store's mark
+	marks     map[string]bool         // the marks of imported messages
+	unmarked  map[messageKey]int      // counts the messages without such a mark that no line has matched yet
+	givenBack map[string][]messageKey // the keys of the unmarked messages that a failure store gave back, by the store's mark
 }
 
 // add indexes a message of the queue. A message with the mark of a failure store is indexed by its content too, because
@@ -33,15 +33,15 @@ func (idx *queueIndex) add(m *broker.Stored) {
 	if isMarkOfImport {
 		idx.marks[mark] = true
 		// If it has failed again since that import, a newer export of it gets the mark of the new failure.
-		if own := failureMark(NewEntry(m, Detail{}), m.Message); own != "" {
-			idx.marks[own] = true
+		if newMark := failureMark(NewEntry(m, Detail{}), m.Message); newMark != "" {
+			idx.marks[newMark] = true
 		}
 		return
 	}
 	key := messageKeyOf(NewEntry(m, Detail{}), m.Message)
-	idx.others[key]++
+	idx.unmarked[key]++
 	if mark != "" {
-		idx.returned[mark] = append(idx.returned[mark], key)
+		idx.givenBack[mark] = append(idx.givenBack[mark], key)
 	}
 }
 
@@ -51,7 +51,7 @@ func (idx *queueIndex) takeMatch(mark string, e Entry, m *broker.Message, queue 
 	if idx.marks[mark] {
 		return true
 	}
-	for _, key := range idx.returned[mark] { // the line may have kept the mark of a failure store
+	for _, key := range idx.givenBack[mark] { // the line may have kept the mark of a failure store
 		if found := idx.take(key); found {
 			return true
 		}
@@ -67,12 +67,12 @@ func (idx *queueIndex) takeMatch(mark string, e Entry, m *broker.Message, queue 
 	return idx.take(messageKeyOf(e, m))
 }
 
-// take uses up one of idx.others with this key, and reports whether there was one.
+// take uses up one of idx.unmarked with this key, and reports whether there was one.
 func (idx *queueIndex) take(key messageKey) bool {
-	if idx.others[key] == 0 {
+	if idx.unmarked[key] == 0 {
 		return false
 	}
-	idx.others[key]--
+	idx.unmarked[key]--
 	return true
 }
 
@@ -98,15 +98,15 @@ func messageKeyOf(e Entry, m *broker.Message) messageKey {
 //   - the producer's id and the time of the failure, with the number of equal lines before this one;
 //   - a hash of the whole line, which includes its position in the queue.
 func (run *importRun) markOf(line []byte, e Entry, m *broker.Message) string {
-	earlier := textOf(m.Headers[broker.HeaderImported])
+	earlierMark := textOf(m.Headers[broker.HeaderImported])
 	sum := sha256.Sum256(line)
-	own := failureMark(e, m)
+	ofFailure := failureMark(e, m)
 	switch {
-	case own != "":
-		return own
-	case earlier != "" && !run.usedMarks[earlier]: // use it only once: somebody may have copied it to other messages
-		run.usedMarks[earlier] = true
-		return earlier
+	case ofFailure != "":
+		return ofFailure
+	case earlierMark != "" && !run.usedMarks[earlierMark]: // use it only once: somebody may have copied it to other messages
+		run.usedMarks[earlierMark] = true
+		return earlierMark
 	case e.MessageID != "" && !e.FailedAt.IsZero(): // the broker records only whole seconds, so this can repeat
 		same := fmt.Sprintf("%q %d %x", e.MessageID, e.FailedAt.Unix(), hashContent(m))
 		run.equalCounts[same]++
@@ -116,7 +116,7 @@ func (run *importRun) markOf(line []byte, e Entry, m *broker.Message) string {
 }
 
 // failureMark returns a mark made of the id, the time and the content of a failure. It is empty unless the failure has
-// an id, and a time with a fraction of a second.
+// an id, and a time with a fraction of a second: a time in whole seconds could be the same for two equal messages.
 func failureMark(e Entry, m *broker.Message) string {
 	if e.ID == "" || e.FailedAt.Nanosecond() == 0 {
 		return ""

@@ -17,7 +17,8 @@ import (
 // preserveOrigin rewrites the failure headers of m if they name another origin than e. Without a confirmed origin, the
 // message counts as coming from the queue in which it was found. to is the import's destination.
 func preserveOrigin(e Entry, m *broker.Message, to string) {
-	if to != e.OriginQueue { // an operator who imports it into the queue that it names has confirmed that queue
+	// Importing a message into the queue that it names confirms that queue. Any other destination confirms nothing.
+	if to != e.OriginQueue {
 		switch {
 		case e.QueueHearsay: // its producer may have chosen the queue that it names
 			m.Origin = broker.Origin{Queue: e.Queue}
@@ -31,7 +32,7 @@ func preserveOrigin(e Entry, m *broker.Message, to string) {
 	if to == e.Queue && wasParkedWithUnreadableHeaders {
 		return // it goes back as it was, because a later version of Holdfast may be able to read its headers
 	}
-	if e.QueueHearsay && to == e.Queue && movedAfterReplay(&broker.Stored{Queue: to, Message: m}) {
+	if e.QueueHearsay && to == e.Queue && libraryGaveUpOnReplay(&broker.Stored{Queue: to, Message: m}) {
 		// A library such as Spring has recorded only Holdfast's replay exchange as the origin. Holdfast's headers for
 		// the queue and the first exchange have the real one, so those two stay. The other failure headers go, and
 		// without them a driver does not trust the two.
@@ -47,15 +48,15 @@ func preserveOrigin(e Entry, m *broker.Message, to string) {
 	// Replace the failure headers. Invalid ones (capture is nil) are removed too, because publishing could make them
 	// valid. SQS, for example, gets a binary value as base64, which may read as a number.
 	maps.DeleteFunc(m.Headers, func(name string, _ any) bool { return broker.CaptureField(name) })
-	if capture != nil {
+	if capture != nil { // keep what went wrong, with the corrected origin, and without the counts of attempts
 		capture.History(m.Origin).Each(func(name string, v any) { m.Headers[name] = v })
 	}
 }
 
-// movedAfterReplay reports whether another library has given up on a replayed copy.
-func movedAfterReplay(m *broker.Stored) bool {
+// libraryGaveUpOnReplay reports whether another library has given up on a replayed copy.
+func libraryGaveUpOnReplay(m *broker.Stored) bool {
 	claim := dlqformat.Origin(deadLetterOf(m))
-	return claim.Moved && replayedTo(m, claim) != ""
+	return claim.Moved && queueOfReplayExchange(m, claim) != ""
 }
 
 // preserveGroup keeps a dead letter without an error in its [Group]. That group comes from the broker's record, which
@@ -96,7 +97,7 @@ func correctDelayQueueOrigin(e *Entry, m *broker.Message) {
 		e.Exchange = corrected.Exchange
 		e.Key = corrected.Key
 		e.OriginKnown = corrected.Queue != ""
-		e.OriginHearsay = true
+		e.OriginHearsay = true // the route now comes from x-death, which a producer can forge
 		e.QueueHearsay = corrected.queueUnconfirmed()
 	}
 }

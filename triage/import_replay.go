@@ -33,11 +33,12 @@ func importedCopy(e Entry, m *broker.Message, queue string) (*broker.Message, br
 	}
 	m.Origin = broker.Origin{Exchange: e.Exchange, Key: e.Key, Queue: e.OriginQueue}
 	a.Fresh = true
-	a.Stamp = map[string]any{}
+	a.Stamp = map[string]any{} // guardAgainstLoss may add headers for the copy here
 	// Take the same precautions as a replay with default options.
-	if why := new(ReplayOptions).guardAgainstLoss(stored, provenance{Origin: m.Origin, known: true}, &a); why != "" {
+	if why := new(ReplayOptions).guardAgainstLoss(stored, provenance{Origin: m.Origin, hasRecord: true}, &a); why != "" {
 		return nil, a, fmt.Errorf("triage: import it to a dead-letter queue instead: %s", why)
 	}
+	// freshCopy needs these two facts to restore the message as its consumer got it.
 	stored.DeadLettered = e.DeadLettered
 	stored.Native = map[string]string{dlqformat.SQSWireKey: e.Wire}
 	return freshCopy(stored, a), a, nil

@@ -14,13 +14,13 @@ type importedLine struct {
 	index       *queueIndex  // of that queue
 	confirm     func() error // waits for the broker; nil if nothing was sent
 
-	// there says that the queue has the message already, and unreadable that the line has no message that can be sent.
-	there, unreadable bool
-	err               error
+	// alreadyThere says that the queue has the message, and unsendable that the line has no message that can be sent.
+	alreadyThere, unsendable bool
+	err                      error
 }
 
 // isBad reports whether the line has failed for a reason of its own, so that the import can go on.
-func (l importedLine) isBad() bool { return l.unreadable || broker.OfOne(l.err) }
+func (l importedLine) isBad() bool { return l.unsendable || broker.OfOne(l.err) }
 
 // importWindow lets an import publish further lines while earlier ones wait for their confirmation. Another goroutine
 // does that waiting. The results are counted and reported in the order of the lines, on the import's own goroutine.
@@ -56,7 +56,8 @@ func (w *importWindow) add(l importedLine, bytes int) {
 		w.inFlight[l.mark] = true
 	}
 	w.window.Add(l, bytes)
-	// If nothing is in flight, waiting costs nothing. After a fatal error, no further line must be sent.
+	// Wait for the result now if no confirmation is pending, since that takes no time. Also wait after a fatal error,
+	// so that it is counted before another line is sent.
 	isFatal := l.err != nil && !l.isBad()
 	if len(w.inFlight) == 0 || isFatal {
 		w.window.Wait()
@@ -73,7 +74,7 @@ func (w *importWindow) flush() {
 func (w *importWindow) countFinished() {
 	for len(w.finished) > 0 {
 		w.count(<-w.finished)
-		if w.Told != nil {
+		if w.Told != nil { // the caller's progress callback
 			w.Told(w.outcome)
 		}
 	}
@@ -85,7 +86,7 @@ func (w *importWindow) count(l importedLine) {
 	}
 	w.outcome.Lines++
 	switch {
-	case l.there:
+	case l.alreadyThere:
 		w.outcome.There++
 	case l.isBad():
 		w.outcome.Bad++

@@ -20,8 +20,8 @@ type ListOptions struct {
 	// Window works as in [Bounds].
 	Window int
 
-	// Ambiguous concerns a message that is selected by an id which a different, earlier message has too. An operation
-	// refuses such a message, and List counts it as Refused. With Ambiguous, List shows it.
+	// Ambiguous also shows a message that is selected by an id which a different, earlier message has too. Without
+	// it, [List] counts such a message as refused, as the other operations do.
 	Ambiguous bool
 }
 

@@ -17,7 +17,8 @@ import (
 // This file weighs them, and returns a provenance, which also says how far the result can be trusted. Start with
 // originOf.
 
-// PossibleSources returns the queues in which m may have failed: its [Source], or all to which its recorded route leads.
+// PossibleSources returns the queues in which m may have failed: its [Source], or all to which its recorded route
+// leads.
 func PossibleSources(m *broker.Stored) []string {
 	if source := Source(m); source != "" {
 		return []string{source}
@@ -38,11 +39,11 @@ func OriginKnown(m *broker.Stored) bool { return Source(m) != "" }
 
 // originOf returns where m comes from. All operations and the failure store use it.
 func originOf(m *broker.Stored) provenance {
-	p := statedOrigin(m)
+	p := recordedOrClaimedOrigin(m)
 	switch {
-	case p.fromLibrary:
+	case p.overridesDriver: // a library's claim has won
 		return p
-	case !p.known:
+	case !p.hasRecord:
 		return originAfterReplay(m, p)
 	case m.DeadLettered == "expired" && !parkedByHoldfast(m) && claimOf(m).Queue != p.Queue:
 		// The record is of an expiry, and no library confirms its queue, which may just be a delay queue.
@@ -54,7 +55,7 @@ func originOf(m *broker.Stored) provenance {
 
 // originAfterReplay returns the origin of a replayed copy that its consumer has itself published to the dead-letter
 // queue. Holdfast's headers still name the queue to which it was replayed, but the driver does not trust them in a
-// dead-letter queue. So they count only as much as a library's claim. For any other message, the result is p.
+// dead-letter queue. So they count only as much as a library's claim. If m is no such copy, the result is p.
 func originAfterReplay(m *broker.Stored, p provenance) provenance {
 	headers := m.Message.Headers
 	claim := dlqformat.Claim{
@@ -68,8 +69,8 @@ func originAfterReplay(m *broker.Stored, p provenance) provenance {
 	if !wasReplayed || !namesOtherQueue || isTooLong {
 		return p
 	}
-	p = movedOrigin(m, p, claim.OnKafka(deadLetterOf(m)))
-	p.routeTrust = routeUnknown
+	p = originIfMovedByLibrary(m, p, claim.OnKafka(deadLetterOf(m)))
+	p.routeTrust = routeUnknown // its consumer has published it anew
 	return p
 }
 
@@ -78,21 +79,21 @@ func originAfterReplay(m *broker.Stored, p provenance) provenance {
 // queue as the origin. That says nothing, so the origin is then unknown.
 func recordedOrigin(m *broker.Stored) provenance {
 	p := provenance{Origin: m.Message.Origin}
-	if m.Hearsay {
+	if m.Hearsay { // the driver warns that a producer may have written the origin
 		p.routeTrust = routeClaimed
 	}
 	headersNameOtherQueue := m.Capture != nil && p.Queue != m.Queue
-	p.known = headersNameOtherQueue || m.DeadLettered != ""
-	if !p.known {
+	p.hasRecord = headersNameOtherQueue || m.DeadLettered != ""
+	if !p.hasRecord {
 		p.Queue = ""
 	}
 	return p
 }
 
-// statedOrigin weighs the driver's record against the claim of another library.
-func statedOrigin(m *broker.Stored) provenance {
+// recordedOrClaimedOrigin weighs the driver's record against the claim of another library.
+func recordedOrClaimedOrigin(m *broker.Stored) provenance {
 	p := recordedOrigin(m)
-	hasTrustedHeaders := p.known && !p.routeUntrusted() && m.DeadLettered == ""
+	hasTrustedHeaders := p.hasRecord && !p.routeUntrusted() && m.DeadLettered == ""
 	seemsWrittenByHoldfast := parkedByHoldfast(m) || hasTrustedHeaders
 	// Holdfast's own copies have no x-death. If m has one, a library may have copied forged failure headers here.
 	_, hasXDeath := m.Message.Headers["x-death"]
@@ -102,7 +103,7 @@ func statedOrigin(m *broker.Stored) provenance {
 	claim := claimOf(m)
 	switch {
 	case claim.Moved: // the library says that it has published m to this queue
-		return movedOrigin(m, p, claim)
+		return originIfMovedByLibrary(m, p, claim)
 	case p.isDirect() && claim.Queue == p.Queue && claim.Exchange != "":
 		// The library rascal retries by publishing straight to the queue, so only its headers have the first route.
 		p.Exchange = claim.Exchange
@@ -112,13 +113,14 @@ func statedOrigin(m *broker.Stored) provenance {
 	return p
 }
 
-// movedOrigin returns the origin of a message whose headers claim that a library has moved it to its present queue.
+// originIfMovedByLibrary returns the origin of a message whose headers claim that a library has moved it to its present
+// queue.
 //
 // Neither the claim nor the broker's dead-letter record can be trusted alone. If the claim is true, the library has
 // copied all headers, including any record that the producer made up. If it is false, the producer has made up the
 // claim. So the claimed queue is confirmed only if the record or the dead-letter queue's name agrees with it, and no
 // other record contradicts it.
-func movedOrigin(m *broker.Stored, recorded provenance, claim dlqformat.Claim) provenance {
+func originIfMovedByLibrary(m *broker.Stored, recorded provenance, claim dlqformat.Claim) provenance {
 	// A record about one of the library's own delay queues says nothing about where the message has failed.
 	recordIsOfDelay := claim.Delays != "" && strings.HasPrefix(recorded.Queue, claim.Delays)
 	hasRecord := m.DeadLettered != "" && !recordIsOfDelay
@@ -149,7 +151,7 @@ func claimedOrigin(claim dlqformat.Claim) provenance {
 	if origin.Exchange == "" {
 		origin.Key = cmp.Or(origin.Key, origin.Queue) // on the default exchange, the key is the queue's name
 	}
-	p := provenance{Origin: origin, known: origin != broker.Origin{}, fromLibrary: true, routeTrust: routeClaimed}
+	p := provenance{Origin: origin, hasRecord: origin != broker.Origin{}, overridesDriver: true, routeTrust: routeClaimed}
 	if claim.KeyOnly { // the exchange is empty because it is not known
 		p.routeTrust = routeUnknown
 	}
@@ -160,9 +162,9 @@ func claimedOrigin(claim dlqformat.Claim) provenance {
 // key, the broker's bindings may supply the queue.
 func claimOf(m *broker.Stored) dlqformat.Claim {
 	claim := dlqformat.Origin(deadLetterOf(m))
-	// If a replayed copy fails, a library records Holdfast's replay exchange as the original one. Holdfast's own headers
-	// on the copy have the real one.
-	if queue := replayedTo(m, claim); queue != "" {
+	// If a replayed copy fails, a library records Holdfast's replay exchange as the original one. Holdfast's own
+	// headers on the copy have the real one.
+	if queue := queueOfReplayExchange(m, claim); queue != "" {
 		claim.Queue = cmp.Or(claim.Queue, queue)
 		claim.Exchange = broker.CutText(textOf(m.Message.Headers[broker.HeaderExchange]), dlqformat.MaxRoute)
 	}
@@ -170,7 +172,7 @@ func claimOf(m *broker.Stored) dlqformat.Claim {
 	if claim.ByName && len(bound) > 0 { // bindings outrank a guess from the dead-letter queue's name
 		claim.Queue = ""
 	}
-	// With Spring Cloud Stream, the dead-letter queue's name shows which of the bound queues can be meant.
+	// With Spring Cloud Stream, the dead-letter queue is named after a consumer group. Prefer the queues of that group.
 	inGroup := slices.DeleteFunc(slices.Clone(bound), func(queue string) bool { return !claim.InGroup(queue) })
 	if len(inGroup) > 0 {
 		bound = inGroup
@@ -196,9 +198,9 @@ func boundQueues(m *broker.Stored) []string {
 	return bound
 }
 
-// replayedTo returns the queue to which m was replayed, if the exchange in a library's claim is Holdfast's replay
-// exchange for that queue, <namespace>.replay.<queue>. Otherwise it returns "".
-func replayedTo(m *broker.Stored, claim dlqformat.Claim) string {
+// queueOfReplayExchange returns the queue to which m was replayed, if the exchange in a library's claim is Holdfast's
+// replay exchange for that queue, <namespace>.replay.<queue>. Otherwise it returns "".
+func queueOfReplayExchange(m *broker.Stored, claim dlqformat.Claim) string {
 	if queue := textOf(m.Message.Headers[broker.HeaderQueue]); strings.HasSuffix(claim.Exchange, ".replay."+queue) {
 		return queue
 	}

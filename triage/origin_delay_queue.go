@@ -31,15 +31,15 @@ func originAfterExpiry(m *broker.Stored, p provenance) provenance {
 			return p.expiredIn(d)
 		}
 	}
-	last := deaths[0]
-	route := expiry.Route(m.Native) // the queues to which the last expiry leads, if they were looked up
+	last := deaths[0]                       // the latest; the first test above has shown that there is one
+	expiryTargets := expiry.Route(m.Native) // the queues to which the last expiry leads, if they were looked up
 	inWorkQueues := slices.DeleteFunc(slices.Clone(deaths), func(d Death) bool { return expiry.IsDelay(d.Queue) })
-	routedHere := slices.Contains(route, m.Queue)
+	routedHere := slices.Contains(expiryTargets, m.Queue)
 	switch {
 	case routedHere && len(inWorkQueues) == 1: // an expiry has brought it here, and only one queue can be the work queue
 		return p.expiredIn(inWorkQueues[0])
-	case !routedHere && endedADelay(last.Queue, route):
-		return originAfterDelay(last, expiry.WorkQueue(m.Queue, last.Queue, route))
+	case !routedHere && expiryEndedDelay(last.Queue, expiryTargets):
+		return originAfterDelay(last, expiry.WorkQueue(m.Queue, last.Queue, expiryTargets))
 	case len(inWorkQueues) > 0: // guess the earliest queue that is not named like a delay queue
 		p = p.expiredIn(inWorkQueues[len(inWorkQueues)-1])
 	}
@@ -50,17 +50,18 @@ func originAfterExpiry(m *broker.Stored, p provenance) provenance {
 // sentByHoldfast reports whether m came to the queue of d through one of Holdfast's exchanges, as a replay or a
 // returning retry. Holdfast sends those to work queues.
 func sentByHoldfast(m *broker.Stored, d Death) bool {
-	// The names of Holdfast's exchanges begin with a namespace, which is not known here. An empty one yields their ends.
-	var unknown topology.Namespace
-	suffixes := []string{unknown.Replay(d.Queue), unknown.KeyedReturn(d.Queue), unknown.Return()}
-	ours := slices.ContainsFunc(suffixes, func(suffix string) bool { return strings.HasSuffix(d.Exchange, suffix) })
-	return m.Capture != nil && !expiry.IsDelay(d.Queue) && ours
+	// The names of Holdfast's exchanges begin with a namespace, which is not known here. An empty one yields their
+	// ends.
+	var noNamespace topology.Namespace
+	suffixes := []string{noNamespace.Replay(d.Queue), noNamespace.KeyedReturn(d.Queue), noNamespace.Return()}
+	isHoldfastExchange := slices.ContainsFunc(suffixes, func(suffix string) bool { return strings.HasSuffix(d.Exchange, suffix) })
+	return m.Capture != nil && !expiry.IsDelay(d.Queue) && isHoldfastExchange
 }
 
-// endedADelay reports whether an expiry in queue was the end of a delay, for a message that is not where that expiry
-// leads. route has the queues to which it leads. If one of them is named like a dead-letter queue, the expiry was a
-// real failure, and somebody has moved the message on from there. Without a route, the name of queue decides.
-func endedADelay(queue string, route []string) bool {
+// expiryEndedDelay reports whether an expiry in queue was the end of a delay, for a message that is not where that
+// expiry leads. route has the queues to which it leads. If one of them is named like a dead-letter queue, the expiry
+// was a real failure, and somebody has moved the message on from there. Without a route, the name of queue decides.
+func expiryEndedDelay(queue string, route []string) bool {
 	if len(route) == 0 {
 		return expiry.IsDelay(queue)
 	}
@@ -80,7 +81,7 @@ func (d Death) key() string {
 func (p provenance) expiredIn(d Death) provenance {
 	if d.Queue != p.Queue {
 		p.Origin = broker.Origin{Queue: d.Queue, Exchange: broker.CutText(d.Exchange, dlqformat.MaxRoute), Key: d.key()}
-		p.fromLibrary = true
+		p.overridesDriver = true
 		p.routeTrust = routeClaimed
 	}
 	return p
@@ -94,8 +95,8 @@ func originAfterDelay(d Death, queue string) provenance {
 		key = ""
 	}
 	return provenance{
-		Origin: broker.Origin{Queue: queue, Key: cmp.Or(key, queue)},
-		known:  true, fromLibrary: queue != "", routeTrust: routeUnknown,
+		Origin:    broker.Origin{Queue: queue, Key: cmp.Or(key, queue)},
+		hasRecord: true, overridesDriver: queue != "", routeTrust: routeUnknown,
 	}
 }
 

@@ -10,8 +10,8 @@ import (
 type provenance struct {
 	broker.Origin // Queue is empty if it is not known
 
-	known       bool // some record has an origin. If not, Exchange and Key only say how the message came to where it is
-	fromLibrary bool // the origin replaces that of the driver, as when it comes from the headers of another library
+	hasRecord       bool // some record has an origin. If not, Exchange and Key only say how the message came to where it is
+	overridesDriver bool // the origin replaces that of the driver, as when it comes from the headers of another library
 
 	routeTrust routeTrust
 	queueTrust queueTrust
@@ -39,8 +39,8 @@ func (p provenance) routeUntrusted() bool { return p.routeTrust != routeRecorded
 
 func (p provenance) queueUnconfirmed() bool { return p.queueTrust != queueConfirmed }
 
-// unconfirmedReason returns the refusal for a replay to a queue that is not confirmed.
-func (p provenance) unconfirmedReason() string {
+// unconfirmedRefusal returns the refusal for a replay to a queue that is not confirmed.
+func (p provenance) unconfirmedRefusal() string {
 	if p.queueTrust == queueMayBeDelay {
 		return queues.UnknownQueue.Refusef("it expired in %q, which may be a delay queue: name that queue if a service consumes it", p.Queue)
 	}
@@ -48,4 +48,4 @@ func (p provenance) unconfirmedReason() string {
 }
 
 // isDirect reports whether the message was published straight to its queue, through RabbitMQ's default exchange.
-func (p provenance) isDirect() bool { return p.known && p.Exchange == "" && p.Key == p.Queue }
+func (p provenance) isDirect() bool { return p.hasRecord && p.Exchange == "" && p.Key == p.Queue }

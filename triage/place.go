@@ -30,23 +30,23 @@ type Place struct {
 	Strict bool
 }
 
-// has reports whether m belongs to p. If the source of m is not certain, m belongs to p unless p is Strict. In that
-// case, unknown is true.
+// has reports whether m belongs to p. A message whose source is not certain belongs to p, unless p is Strict. unknown
+// is true if m is left out for that reason.
 func (p Place) has(m *broker.Stored) (belongs, unknown bool) {
 	if p.Of == "" {
 		return true, false
 	}
 	sources := PossibleSources(m)
-	named := slices.ContainsFunc(sources, p.names)
-	mayBeAnothers := len(sources) > 1 && named // its route leads to a source of p, but also to other queues
+	hasSourceOfPlace := slices.ContainsFunc(sources, p.includesSource)
+	mayBeAnothers := len(sources) > 1 && hasSourceOfPlace // its route leads to a source of p, but also to other queues
 	if len(sources) == 0 || mayBeAnothers {
 		return !p.Strict, p.Strict
 	}
-	return named, false
+	return hasSourceOfPlace, false
 }
 
-// names reports whether source is one of the sources of p.
-func (p Place) names(source string) bool {
+// includesSource reports whether source is one of the sources of p.
+func (p Place) includesSource(source string) bool {
 	matches := func(name string) bool {
 		sharesTopic := p.ByTopic && queuename.Overlap(name, source)
 		return name == source || sharesTopic
@@ -54,8 +54,8 @@ func (p Place) names(source string) bool {
 	return matches(p.Of) || slices.ContainsFunc(p.Also, matches)
 }
 
-// queueNames returns the driver's own spelling of each queue, which is the one that messages have in their origin.
-func queueNames(ctx context.Context, s broker.Sifter, queues []string) (names []string) {
+// driverSpellings returns the driver's own spelling of each queue, which is the one that messages have in their origin.
+func driverSpellings(ctx context.Context, s broker.Sifter, queues []string) (names []string) {
 	for _, q := range queues {
 		names = append(names, broker.QueueName(ctx, s, q))
 	}

@@ -27,7 +27,7 @@ type actionFunc func(m *broker.Stored) (a broker.Action, refusal string, err err
 var keepMessage = broker.Action{Verb: broker.VerbKeep}
 
 // queueScan is one scan of one queue. Its counts come from two sides: the driver reports what was moved (onSettled),
-// and pick counts why the other messages were not.
+// and [queueScan.pick] counts why the other messages were not.
 type queueScan struct {
 	Bounds
 	place            Place
@@ -38,23 +38,23 @@ type queueScan struct {
 	connecting       bool         // the first move was just requested, and the driver may have to connect for it
 	matcher          *matcher
 
-	seen           int        // messages that pick was shown
-	movesRequested int        // messages that act chose to copy, remove or answer
-	inexact        int        // messages that match the selection loosely, but not exactly; see [Selection].LeftOut
-	stopped        bool       // pick ended the scan
-	pickedByID     hashesByID // the messages that were picked by an id
+	seen           int          // messages that the driver has passed to [queueScan.pick]
+	movesRequested int          // messages for which the actionFunc chose a copy, removal or answer
+	inexact        int          // messages that match the selection loosely, but not exactly; see [Selection].LeftOut
+	stopped        bool         // [queueScan.pick] has ended the scan early
+	pickedByID     hashesByName // the messages that were picked by an id
 
 	mu      sync.Mutex // guards outcome while the driver runs
 	outcome Outcome
 }
 
 func newQueueScan(place Place, b Bounds, a actionFunc) *queueScan {
-	return &queueScan{Bounds: b, place: place, act: a, pickedByID: hashesByID{}}
+	return &queueScan{Bounds: b, place: place, act: a, pickedByID: hashesByName{}}
 }
 
-// newRemoval is newQueueScan for an operation that leaves no copy of the messages on the broker. It takes only exact
-// matches of the selection: see [Selection].
-func newRemoval(place Place, b Bounds, a actionFunc) *queueScan {
+// newRemovalScan is newQueueScan for an operation that leaves no copy of the messages on the broker. It takes only
+// exact matches of the selection: see [Selection].
+func newRemovalScan(place Place, b Bounds, a actionFunc) *queueScan {
 	b.Select.Exact = true
 	return newQueueScan(place, b, a)
 }
@@ -64,11 +64,11 @@ func (scan *queueScan) run(ctx context.Context, s broker.Sifter) (Outcome, error
 		return Outcome{}, err
 	}
 	if scan.Window == 0 { // the caller has not counted the queue
-		q, err := readcost.Inspect(ctx, s, scan.place.Queue)
+		counted, err := readcost.Inspect(ctx, s, scan.place.Queue)
 		if err != nil {
 			return Outcome{}, err
 		}
-		scan.Window = WindowOf(q.Depth)
+		scan.Window = WindowOf(counted.Depth)
 	}
 	if scan.Window == 0 { // the queue is empty
 		return Outcome{}, nil
@@ -78,7 +78,7 @@ func (scan *queueScan) run(ctx context.Context, s broker.Sifter) (Outcome, error
 		scan.outcome.Total = scan.scanLimit
 	}
 	scan.place.Of = broker.QueueName(ctx, s, scan.place.Of)
-	scan.place.Also = queueNames(ctx, s, scan.place.Also)
+	scan.place.Also = driverSpellings(ctx, s, scan.place.Also)
 	scan.matcher = scan.Select.compile(time.Now(), scan.Select.Exact)
 	names, err := scan.Select.resolveNames(ctx, s)
 	if err != nil {
@@ -92,21 +92,22 @@ func (scan *queueScan) run(ctx context.Context, s broker.Sifter) (Outcome, error
 		estimated = min(estimated, scan.scanLimit)
 	}
 	estimate := sift.Estimate{Messages: estimated}
-	done, err := s.Sift(ctx, scan.place.Queue, broker.SiftOptions{
+	// A driver calls Exhaustive if its scan cannot miss messages, which makes that comparison needless.
+	sifted, err := s.Sift(ctx, scan.place.Queue, broker.SiftOptions{
 		Limit: scan.scanLimit, Settled: scan.onSettled, Failed: scan.Failed, Paced: scan.Rate > 0,
 		SkipDueHolds: scan.SkipDueHolds, Exhaustive: estimate.Dismiss, Rescue: defaultRescue,
 	}, scan.pick)
 
-	scan.onSettled(done) // the final counts
+	scan.onSettled(sifted) // the final counts
 	if scan.Select.LeftOut != nil {
 		scan.Select.LeftOut(scan.place.Queue, scan.inexact)
 	}
 	if err == nil && !scan.stopped { // it ran to the end, so it should have seen all that was counted
-		scan.outcome.Gone = max(scan.outcome.Total-done.Seen, 0)
-		scan.outcome.Incomplete = estimate.Incomplete(done)
-	} else {
+		scan.outcome.Gone = max(scan.outcome.Total-sifted.Seen, 0)
+		scan.outcome.Incomplete = estimate.Incomplete(sifted)
+	} else { // it ended early, so the approximate count is the best guess of the total
 		scan.outcome.Total = max(scan.outcome.Total, estimated)
-		scan.outcome.Incomplete = done.Incomplete
+		scan.outcome.Incomplete = sifted.Incomplete
 	}
 	if scan.outcome.Unchecked.Count > 0 {
 		unchecked.Warn(ctx, scan.place.Queue+": "+scan.outcome.Unchecked.String())
@@ -126,7 +127,7 @@ func (scan *queueScan) pick(ctx context.Context, m *broker.Stored) (broker.Actio
 		return keepMessage, nil
 	}
 	scan.Select.reportFound(m)
-	isAmbiguous := scan.noteSelectedID(m)
+	isAmbiguous := scan.recordAndCheckID(m)
 	if isAmbiguous {
 		// The refusal names no position, because that changes as soon as the earlier message has left.
 		scan.refuse(m, queues.AmbiguousID.Refusef(
@@ -142,8 +143,8 @@ func (scan *queueScan) pick(ctx context.Context, m *broker.Stored) (broker.Actio
 			return keepMessage, nil
 		}
 	}
-	// Wait for the rate, and notice a cancellation, before calling act. An export's act writes the message to a file,
-	// and a stop after that would leave it both there and in its queue.
+	// Wait for the rate, and notice a cancellation, before calling scan.act. In an export, that function writes the
+	// message to a file, and a stop after that would leave it both there and in its queue.
 	if err := scan.awaitTurn(ctx); err != nil {
 		scan.stopped = true
 		return broker.Action{Verb: broker.VerbStop}, err
@@ -163,7 +164,7 @@ func (scan *queueScan) pick(ctx context.Context, m *broker.Stored) (broker.Actio
 		scan.stopped = true
 		return a, nil
 	}
-	// The next move may make up for the time that act took, so that a slow act does not lower the rate.
+	// The next move may make up for the time that scan.act took, so that a slow function does not lower the rate.
 	scan.limiter.Take(1, scan.Rate, timerSlack+time.Since(turnBegan))
 	scan.connecting = scan.movesRequested == 0
 	scan.movesRequested++
@@ -196,17 +197,17 @@ func (scan *queueScan) correctTotalForParts(m *broker.Stored) {
 	scan.outcome.Total = max(scan.outcome.Total-m.MoreParts, scan.seen)
 }
 
-// noteSelectedID remembers a message that was selected by an id. It reports whether a different, earlier message has
+// recordAndCheckID remembers a message that was selected by an id. It reports whether a different, earlier message has
 // the same id, so that the person may not have meant this one. A second copy of the same message is not ambiguous.
-func (scan *queueScan) noteSelectedID(m *broker.Stored) bool {
+func (scan *queueScan) recordAndCheckID(m *broker.Stored) bool {
 	if scan.includeAmbiguous || len(scan.Select.IDs) == 0 || m.Capture == nil {
 		return false
 	}
 	if slices.Contains(scan.Select.IDs, positionRef(m)) {
 		return false // a position names exactly one message
 	}
-	if scan.pickedByID.has(m) {
-		return !scan.pickedByID.same(m)
+	if scan.pickedByID.hasName(m) {
+		return !scan.pickedByID.hasSameContent(m)
 	}
 	scan.pickedByID.add(m)
 	return false
@@ -223,16 +224,16 @@ func (scan *queueScan) selectOrCount(m *broker.Stored) bool {
 	case !belongs:
 		scan.outcome.Elsewhere++
 	default:
-		v := scan.matcher.match(m)
-		if v.selected {
+		result := scan.matcher.match(m)
+		if result.selected {
 			return true
 		}
 		scan.outcome.Unmatched++
-		if v.inexact {
+		if result.inexact {
 			scan.inexact++
 		}
-		if v.doubt != nil {
-			scan.outcome.Unchecked.add(Unchecked{1, v.doubt.Error()})
+		if result.uncheckedCause != nil {
+			scan.outcome.Unchecked.add(Unchecked{1, result.uncheckedCause.Error()})
 		}
 	}
 	return false

@@ -66,8 +66,8 @@ func AsReplayed(m *broker.Stored) *broker.Message {
 	fresh.Wire = m.Message.Wire
 	fresh.OrderingKey = orderingkey.Of(fresh)
 	fresh.Attempt = 1
-	fresh.Try = 1
-	fresh.Lap = 0
-	fresh.Redelivered = true
+	fresh.Try = 1            // the first call of the handler within that attempt
+	fresh.Lap = 0            // it has not waited in a hold queue
+	fresh.Redelivered = true // a replayed copy counts as delivered before
 	return fresh
 }

@@ -80,8 +80,8 @@ type ReplayOptions struct {
 	// refused, because its service may have changed its namespace since. It may be nil.
 	OtherNamespace func(namespace string)
 
-	// Republished is called before a message is replayed whose library could lose the copy at its first retry: see
-	// [Republisher] and [NeedsRetryPermission]. It may be nil.
+	// Republished is called before the replay of a message whose library could lose the copy at its first retry:
+	// see [Republisher] and [NeedsRetryPermission]. It may be nil.
 	Republished func(library, queue string)
 
 	// RetryPermitted says that the service's broker user may write to Holdfast's replay exchange. A library that
@@ -106,7 +106,7 @@ func NewReplayID() string { return strings.ToLower(rand.Text()) }
 //
 // It returns the id and the outcome, even with an error of the broker or of ctx.
 func Replay(ctx context.Context, s broker.Sifter, p Place, o ReplayOptions) (string, Outcome, error) {
-	if err := o.validate(p); err != nil {
+	if err := o.completeAndValidate(p); err != nil {
 		return "", Outcome{}, err
 	}
 	r := newReplayRun(ctx, s, o, false /* dryRun */)
@@ -117,34 +117,34 @@ func Replay(ctx context.Context, s broker.Sifter, p Place, o ReplayOptions) (str
 // Rehearse is a dry run: it counts what [Replay] would do, and changes nothing. Moved is how many messages
 // would be replayed. would is called for each of them, and may be nil.
 func Rehearse(ctx context.Context, s broker.Sifter, p Place, o ReplayOptions, would func(*broker.Stored)) (Outcome, error) {
-	if err := o.validate(p); err != nil {
+	if err := o.completeAndValidate(p); err != nil {
 		return Outcome{}, err
 	}
 	r := newReplayRun(ctx, s, o, true /* dryRun */)
-	count := 0
+	wouldMove := 0
 	bounds := o.Bounds
-	bounds.Rate = 0
+	bounds.Rate = 0 // nothing is sent, so there is no rate to keep and no progress to report
 	bounds.Moved = nil
 	outcome, err := newQueueScan(p, bounds, func(m *broker.Stored) (broker.Action, string, error) {
-		if o.Limit > 0 && count >= o.Limit {
+		if o.Limit > 0 && wouldMove >= o.Limit {
 			return broker.Action{Verb: broker.VerbStop}, "", nil
 		}
 		_, why, err := r.planCopy(m)
 		if why != "" || err != nil {
 			return keepMessage, why, err
 		}
-		count++
+		wouldMove++
 		if would != nil {
 			would(m)
 		}
 		return keepMessage, "", nil
 	}).run(ctx, s)
-	outcome.Moved = count
+	outcome.Moved = wouldMove
 	return outcome, err
 }
 
-// validate fills in the defaults, including a new ID, and then checks the options.
-func (o *ReplayOptions) validate(p Place) error {
+// completeAndValidate fills in the defaults, including a new ID, and then checks the options.
+func (o *ReplayOptions) completeAndValidate(p Place) error {
 	if o.ID == "" {
 		o.ID = NewReplayID()
 	}
@@ -176,7 +176,7 @@ type replayRun struct {
 
 func newReplayRun(ctx context.Context, s broker.Sifter, o ReplayOptions, dryRun bool) *replayRun {
 	o.Queue = broker.QueueName(ctx, s, o.Queue)
-	o.Named = queueNames(ctx, s, o.Named)
+	o.Named = driverSpellings(ctx, s, o.Named)
 	o.Veto = o.Risks.addCheck(ctx, o.Veto, s, queues.Move{Kind: queues.Replay, Paced: o.Rate > 0}, dryRun)
 	return &replayRun{ReplayOptions: o, ctx: ctx, sifter: s, exchangeErrs: map[string]error{}}
 }
@@ -214,7 +214,7 @@ func (r *replayRun) planCopy(m *broker.Stored) (broker.Action, string, error) {
 	if why, err := r.probeOrigin(from.Origin); why != "" || err != nil {
 		return keepMessage, why, err
 	}
-	a, why := r.action(m, from)
+	a, why := r.copyAction(m, from)
 	if why != "" {
 		return a, why, nil
 	}
@@ -222,7 +222,7 @@ func (r *replayRun) planCopy(m *broker.Stored) (broker.Action, string, error) {
 	return r.Veto.apply(m, a)
 }
 
-// warn calls the caller's functions for the risks that do not refuse m.
+// warn calls the callbacks of o for the risks that do not refuse m.
 func (o *ReplayOptions) warn(m *broker.Stored, a broker.Action) {
 	if o.LargeHeaders != nil && LargeHeaders(m.Message, true /* fresh */) {
 		o.LargeHeaders()

@@ -16,12 +16,12 @@ func (o ReplayOptions) Copy(m *broker.Stored) (a broker.Action, refusal string) 
 	if why := o.refusal(m, from); why != "" {
 		return a, why
 	}
-	return o.action(m, from)
+	return o.copyAction(m, from)
 }
 
-// action describes the copy of a message whose origin has passed the checks. It can still refuse the message, as when
-// its time is over.
-func (o *ReplayOptions) action(m *broker.Stored, from provenance) (a broker.Action, refusal string) {
+// copyAction describes the copy of a message whose origin has passed the checks. It can still refuse the message, as
+// when its time is over.
+func (o *ReplayOptions) copyAction(m *broker.Stored, from provenance) (a broker.Action, refusal string) {
 	expiration, why := o.expiration(m)
 	if why != "" {
 		return keepMessage, why
@@ -29,15 +29,15 @@ func (o *ReplayOptions) action(m *broker.Stored, from provenance) (a broker.Acti
 	a = broker.Action{
 		Verb:       broker.VerbCopy,
 		Target:     o.target(from.Origin),
-		Fresh:      true,
+		Fresh:      true, // the copy gets all its attempts again
 		Expiration: expiration,
-		Stamp: map[string]any{
+		Stamp: map[string]any{ // headers to add to the copy
 			broker.HeaderReplayID: o.ID,
 			broker.HeaderReplays:  Replays(m) + 1,
 		},
 	}
-	maps.Copy(a.Stamp, wrappedHeaders(m))
-	if from.fromLibrary {
+	maps.Copy(a.Stamp, headersInReport(m))
+	if from.overridesDriver {
 		a.Claimed = from.Origin // the driver does not know this origin, and needs it for the copy's failure headers
 	} else if o.Route == RouteQueue {
 		a.Target.Key = m.Message.Origin.Key // the consumer sees the key, so use the one that the broker recorded

@@ -47,7 +47,7 @@ type Fate struct {
 	Before string `json:"error_before,omitempty"`
 
 	// If nobody will report on the copy, these are the queues in which it would turn up after another failure.
-	returnsTo string // a dead-letter queue, or Holdfast's parked queue
+	failsInto string // a dead-letter queue, or Holdfast's parked queue
 	hold      string // Holdfast's hold queue, where a failed message waits for a later attempt; may be empty
 }
 

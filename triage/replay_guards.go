@@ -29,28 +29,28 @@ func Unreplayable(m *broker.Stored) string {
 	}
 }
 
-// guardAgainstLoss changes a so that the copy of m is not lost if it fails again, or says why it cannot.
+// guardAgainstLoss changes the action so that the copy of m is not lost if it fails again, or says why it cannot.
 //
-// A replay delivers its copy through an exchange of Holdfast. A [Republisher] publishes its retry to that exchange,
-// and loses the message if its user may not write there. Only an administrator could look up that permission. So
-// unless o.RetryPermitted vouches for it, the copy either gets no retry, or avoids that exchange.
+// A replay delivers its copy through an exchange of Holdfast. A [Republisher] publishes its retry to that exchange, and
+// loses the message if its user may not write there. Only an administrator could look up that permission. So unless
+// o.RetryPermitted vouches for it, the copy either gets no retry, or avoids that exchange.
 func (o *ReplayOptions) guardAgainstLoss(m *broker.Stored, from provenance, a *broker.Action) (refusal string) {
 	if why := Unreplayable(m); why != "" {
 		return why
 	}
 	inner, _ := m.Unwrapped()
-	isReport := inner != m.Message                                // a library has wrapped the failed message in a report
-	originIsOfReport := m.DeadLettered != "" && !from.fromLibrary // from says where the report has failed
+	isReport := inner != m.Message                                    // a library has wrapped the failed message in a report
+	originIsOfReport := m.DeadLettered != "" && !from.overridesDriver // from says where the report has failed
 	if isReport && originIsOfReport && !o.Force {
 		return queues.UnknownQueue.Refusef("it is a library's report of a failure, and was dead-lettered itself, so the queue of the message inside is not known")
 	}
 	library := Republisher(m)
-	if library == "" || a.Target.Queue == "" || o.RetryPermitted {
+	if library == "" || a.Target.Queue == "" || o.RetryPermitted { // without a Queue, it goes to its first exchange
 		return ""
 	}
 	lastAttemptHeaders, hasComqCounter := dlqformat.LastAttempt(m.Message.Headers)
 	switch {
-	case library == handBuiltLoop: // keep the used-up counter, so that a copy which fails is dead-lettered at once
+	case library == ownRetryLoopName: // keep the used-up counter, so that a copy which fails is dead-lettered at once
 		maps.Copy(a.Stamp, dlqformat.GuessedCounters(m.Message.Headers))
 	case hasComqCounter: // keep a final count, with which the library comq rejects a failed copy and publishes no retry
 		maps.Copy(a.Stamp, lastAttemptHeaders)
@@ -63,9 +63,9 @@ func (o *ReplayOptions) guardAgainstLoss(m *broker.Stored, from provenance, a *b
 	return ""
 }
 
-// handBuiltLoop is the [Republisher] of a message that shows no known library and no delay queue, but has a retry
+// ownRetryLoopName is the [Republisher] of a message that shows no known library and no delay queue, but has a retry
 // counter of the service's own. It is worded to fit into a warning.
-const handBuiltLoop = "any service that publishes its retries to the exchange of the delivery"
+const ownRetryLoopName = "any service that publishes its retries to the exchange of the delivery"
 
 // Republisher returns the library that dead-lettered m, if that retries a message by publishing it to the exchange that
 // delivered it, as Celery does. After a replay to a queue, that is an exchange of Holdfast, to which the service may
@@ -79,16 +79,16 @@ func Republisher(m *broker.Stored) string {
 	case record.Republishes:
 		return record.Library
 	case record.Library == "" && record.Attempts > 0 && !dlqformat.WasDelayed(m.Message.Headers):
-		return handBuiltLoop
+		return ownRetryLoopName
 	}
 	return ""
 }
 
 // NeedsRetryPermission reports whether the [Republisher] of m will publish retries to an exchange of Holdfast, if the
-// copy that a describes fails.
+// copy that the action describes fails.
 func NeedsRetryPermission(m *broker.Stored, a broker.Action) bool {
-	last, _ := dlqformat.LastAttempt(a.Stamp)
+	lastAttemptHeaders, _ := dlqformat.LastAttempt(a.Stamp)
 	usesHoldfastExchange := a.Target.Queue != "" && !a.Target.Direct
-	hasRetriesLeft := last == nil && len(dlqformat.GuessedCounters(a.Stamp)) == 0 // see guardAgainstLoss
+	hasRetriesLeft := lastAttemptHeaders == nil && len(dlqformat.GuessedCounters(a.Stamp)) == 0 // see guardAgainstLoss
 	return usesHoldfastExchange && hasRetriesLeft && Republisher(m) != ""
 }

@@ -31,21 +31,21 @@ type Following struct {
 
 	mu         sync.Mutex
 	scanNumber int
-	fates      map[string]*Fate // by the copy's name; see copyID
+	fates      map[string]*Fate // by the copy's name; see copyName
 	order      []string         // those names, in the order of the replay
 	elsewhere  map[string]int   // copies that failed with other subscribers, by their queue
 	hasReports bool             // a consumer has reported
 	updated    chan struct{}    // signals a changed outcome
 
-	// For consumers that do not report. The replay fills these before Wait reads them.
-	byIdentity map[string][]string        // the copies' names by [outcome.Identity], for consumers that drop headers
-	kept       map[string]int             // how many messages the replay has left in each queue that it scanned
-	targets    map[string]*outcome.Target // the queues that got such copies, by name
-	timeToFail time.Duration              // the longest time that one of the copies may take to fail again
+	// These fields serve consumers that do not report. The replay fills them before [Following.Wait] reads them.
+	byIdentity  map[string][]string        // the copies' names by [outcome.Identity], for consumers that drop headers
+	leftInQueue map[string]int             // how many messages the replay has left in each queue that it scanned
+	targets     map[string]*outcome.Target // the queues that got such copies, by name
+	timeToFail  time.Duration              // the longest time that one of the copies may take to fail again
 
 	// A Holdfast consumer may put a failed copy into its hold queue, to try it again later. On brokers without reports,
-	// holds has the hold queue of each target. The value is true if the target is known to have such a consumer.
-	holds map[string]bool
+	// this map has the hold queue of each target. The value is true if the target is known to have such a consumer.
+	holdIsInUse map[string]bool
 }
 
 // Follow starts to follow the replay with this id ([ReplayOptions].ID). Pass the result to [ReplayOptions], and call
@@ -53,7 +53,7 @@ type Following struct {
 func Follow(ctx context.Context, s broker.Sifter, replay string) (*Following, error) {
 	f := &Following{
 		replayID: replay, stop: func() {}, fates: map[string]*Fate{}, elsewhere: map[string]int{}, updated: make(chan struct{}, 1),
-		byIdentity: map[string][]string{}, kept: map[string]int{}, targets: map[string]*outcome.Target{}, holds: map[string]bool{},
+		byIdentity: map[string][]string{}, leftInQueue: map[string]int{}, targets: map[string]*outcome.Target{}, holdIsInUse: map[string]bool{},
 	}
 	f.places, _ = s.(broker.Places)
 	if watcher, can := s.(broker.Watcher); can {
@@ -80,13 +80,13 @@ func (f *Following) beginScan() {
 	f.scanNumber++
 }
 
-// copyID returns a name for the copy of m that is unique within its replay. The caller holds the lock.
-func (f *Following) copyID(m *broker.Stored) string {
+// copyName returns a name for the copy of m that is unique within its replay. The lock is held.
+func (f *Following) copyName(m *broker.Stored) string {
 	return fmt.Sprintf("%d:%s#%d", f.scanNumber, m.Queue, m.Position+1)
 }
 
-// add follows the copy of m that goes to queue. It puts the copy's name into a header of a, by which a report or a
-// later scan identifies the copy.
+// add follows the copy of m that goes to queue. It adds a header with the copy's name to the action, by which a
+// report or a later scan identifies the copy.
 func (f *Following) add(m *broker.Stored, queue string, a broker.Action) {
 	if f == nil {
 		return
@@ -100,19 +100,19 @@ func (f *Following) add(m *broker.Stored, queue string, a broker.Action) {
 	fate.Before = latestError(m)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	name := f.copyID(m)
+	name := f.copyName(m)
 	a.Stamp[broker.HeaderWatched] = name
 	f.fates[name] = fate
 	f.order = append(f.order, name)
 	if id := outcome.Identity(m); id != "" {
 		f.byIdentity[id] = append(f.byIdentity[id], name)
 	}
-	f.expect(m, fate, a)
+	f.noteWhereFailureShows(m, fate, a)
 }
 
-// expect notes where the copy of m would turn up if it failed again. It notes nothing if its consumer will report, or
-// if the copy goes to another queue than the one in which m has failed. The lock is held.
-func (f *Following) expect(m *broker.Stored, fate *Fate, a broker.Action) {
+// noteWhereFailureShows notes where the copy of m would turn up if it failed again. It notes nothing if its consumer
+// will report, or if the copy goes to another queue than the one in which m has failed. The lock is held.
+func (f *Following) noteWhereFailureShows(m *broker.Stored, fate *Fate, a broker.Action) {
 	hold := ""
 	if f.places != nil {
 		hold = f.places.HoldPlace(fate.Queue)
@@ -122,23 +122,23 @@ func (f *Following) expect(m *broker.Stored, fate *Fate, a broker.Action) {
 	switch {
 	case !failedInHoldfast && slices.Contains(PossibleSources(m), a.Target.Queue):
 		// Another library has failed on m, and would put the copy into the same dead-letter queue.
-		fate.returnsTo = m.Queue
-		f.expectSilence(m, a)
+		fate.failsInto = m.Queue
+		f.expectFromOtherLibrary(m, a)
 	case failedInHoldfast && watchesHold && a.Target.Queue == fate.Queue:
 		// Holdfast's consumer has failed on m, but cannot report on this broker.
-		f.expectUnreported(m, fate)
+		f.expectFromHoldfast(m, fate)
 	default:
 		return
 	}
 	if watchesHold {
 		fate.hold = hold
-		f.holds[hold] = f.holds[hold] || failedInHoldfast
+		f.holdIsInUse[hold] = f.holdIsInUse[hold] || failedInHoldfast
 	}
 }
 
-// expectSilence prepares for a copy that goes to a consumer without Holdfast. It notes the target, and how long the
-// copy may take to fail again, judging by the original. The lock is held.
-func (f *Following) expectSilence(m *broker.Stored, a broker.Action) {
+// expectFromOtherLibrary prepares for a copy that goes to a consumer without Holdfast. It notes the target, and how
+// long the copy may take to fail again, judging by the original. The lock is held.
+func (f *Following) expectFromOtherLibrary(m *broker.Stored, a broker.Action) {
 	target := cmp.Or(f.targets[a.Target.Queue], &outcome.Target{Queue: a.Target.Queue})
 	target.Expires = target.Expires || a.Expiration > 0
 	f.targets[target.Queue] = target
@@ -156,7 +156,7 @@ func (f *Following) endScan(queue string, result Outcome) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.kept[queue] = result.Kept()
+	f.leftInQueue[queue] = result.Kept()
 }
 
 // forget stops following m, because its copy did not arrive.
@@ -166,7 +166,7 @@ func (f *Following) forget(m *broker.Stored) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	name := f.copyID(m)
+	name := f.copyName(m)
 	delete(f.fates, name)
 	if id := outcome.Identity(m); id != "" {
 		f.byIdentity[id] = slices.DeleteFunc(f.byIdentity[id], func(other string) bool { return other == name })
@@ -194,7 +194,7 @@ func (f *Following) handleReport(report broker.News) {
 	defer f.mu.Unlock()
 	fate := f.fates[report.Copy]
 	switch {
-	case fate == nil:
+	case fate == nil: // not a copy that is being followed
 		return
 	case fate.Queue != report.Queue: // with RouteOrigin, other subscribers get the copy too, and report on it
 		if report.Fate == broker.FatePark.String() {
@@ -224,7 +224,8 @@ func (f *Following) recordFailure(name, text string) {
 	f.recordEnd(name, end, text)
 }
 
-// recordEnd records the outcome of a copy, unless it has a final one, and wakes Wait. The lock is held.
+// recordEnd records the outcome of a copy, unless it has a final one, and wakes [Following.Wait].
+// The lock is held.
 func (f *Following) recordEnd(name string, end End, text string) {
 	fate := f.fates[name]
 	if fate == nil || fate.isFinal() {
@@ -234,7 +235,7 @@ func (f *Following) recordEnd(name string, end End, text string) {
 	fate.Error = text
 	select {
 	case f.updated <- struct{}{}:
-	default:
+	default: // a signal is pending already
 	}
 }
 
@@ -263,7 +264,7 @@ func (f *Following) Fates() []Fate {
 	defer f.mu.Unlock()
 	var all []Fate
 	for _, name := range f.order {
-		if fate := f.fates[name]; fate != nil {
+		if fate := f.fates[name]; fate != nil { // nil if its copy did not arrive
 			all = append(all, *fate)
 		}
 	}

@@ -26,9 +26,9 @@ func (o *ReplayOptions) refusal(m *broker.Stored, from provenance) string {
 		return queues.Unreplayable.Refusef("it is only a part of a large message, which can only be replayed from a queue that has all its parts")
 	case !o.Malformed && m.Capture != nil && m.Capture.Reason == broker.ReasonMalformed:
 		return queues.MalformedRefusal
-	case o.callerVouches(m, from):
+	case o.isVouchedFor(m, from):
 		return ""
-	case !from.known && (o.Route == RouteOrigin || !o.Force):
+	case !from.hasRecord && (o.Route == RouteOrigin || !o.Force): // Force supplies a queue, but no exchange
 		return queues.UnknownQueue.Refusef("nothing says where it came from")
 	case o.Route == RouteOrigin:
 		return o.originRefusal(m, from)
@@ -38,16 +38,16 @@ func (o *ReplayOptions) refusal(m *broker.Stored, from provenance) string {
 	return ""
 }
 
-// callerVouches reports whether o.BelongsToQueue confirms that m belongs to o.Queue. It asks only about a message that
+// isVouchedFor reports whether o.BelongsToQueue confirms that m belongs to o.Queue. It asks only about a message that
 // names no queue, or that names just TOPIC while o.Queue is TOPIC/GROUP.
-func (o *ReplayOptions) callerVouches(m *broker.Stored, from provenance) bool {
+func (o *ReplayOptions) isVouchedFor(m *broker.Stored, from provenance) bool {
 	isUnknown := from.Queue == "" && len(boundQueues(m)) == 0
 	lacksGroup := from.Queue != "" && strings.HasPrefix(o.Queue, from.Queue+"/")
-	callerCanVouch := o.Route == RouteQueue && o.Queue != "" && o.BelongsToQueue != nil
+	canAsk := o.Route == RouteQueue && o.Queue != "" && o.BelongsToQueue != nil
 	if !isUnknown && !lacksGroup {
 		return false
 	}
-	return callerCanVouch && o.BelongsToQueue(m)
+	return canAsk && o.BelongsToQueue(m)
 }
 
 // originRefusal says why m must not be published again to its first exchange ([RouteOrigin]).
@@ -56,7 +56,7 @@ func (o *ReplayOptions) originRefusal(m *broker.Stored, from provenance) string 
 	case from.routeTrust == routeUnknown:
 		return queues.UnusableRoute.Refusef("its consumer has published it again, so its first exchange is not known: replay it to its queue")
 	case from.queueTrust == queueMayBeDelay && o.queueRefusal(m, from) != "": // and nobody has confirmed that queue
-		return from.unconfirmedReason()
+		return from.unconfirmedRefusal()
 	case len(extraRoutingKeys(m, from.Queue)) > 0:
 		return queues.UnusableRoute.Refusef("it had several routing keys (CC), and a copy with only the first may miss its queue: replay it to its queue")
 	case from.routeUntrusted() && !o.AcceptOrigin:
@@ -65,7 +65,7 @@ func (o *ReplayOptions) originRefusal(m *broker.Stored, from provenance) string 
 	return ""
 }
 
-// queueRefusal says why m must not go to the replay's queue, or without one to the queue that m names ([RouteQueue]).
+// queueRefusal says why m must not go to o.Queue, or to its own queue if o.Queue is empty ([RouteQueue]).
 func (o *ReplayOptions) queueRefusal(m *broker.Stored, from provenance) string {
 	personConfirmsQueue := o.Queue != "" || slices.Contains(o.Named, from.Queue) || o.AcceptOrigin
 	switch {
@@ -76,7 +76,7 @@ func (o *ReplayOptions) queueRefusal(m *broker.Stored, from provenance) string {
 	case from.Queue != o.queueOf(from.Origin):
 		return queues.OtherQueue.Refusef("it belongs to queue %q", from.Queue)
 	case from.queueUnconfirmed() && !personConfirmsQueue:
-		return from.unconfirmedReason()
+		return from.unconfirmedRefusal()
 	}
 	return ""
 }
@@ -86,13 +86,13 @@ func (o *ReplayOptions) keyRefusal(m *broker.Stored, from provenance) string {
 	if len(o.RefuseKeys) == 0 {
 		return ""
 	}
-	if !from.known {
+	if !from.hasRecord {
 		return queues.RefusedKey.Refusef("its original key is not known, and may be a refused one")
 	}
 	// Test every key that any record shows, trusted or not: it is safer to refuse too much.
 	keys := append(extraRoutingKeys(m, from.Queue), from.Key, m.Message.Origin.Key, claimOf(m).Key)
 	for _, key := range keys {
-		if g, ok := matchAny(o.RefuseKeys, key); ok && key != "" {
+		if g, ok := firstMatch(o.RefuseKeys, key); ok && key != "" {
 			return queues.RefusedKey.Refusef("its key matches %q, which is refused", g)
 		}
 	}
@@ -122,7 +122,7 @@ func (r *replayRun) probeOrigin(from broker.Origin) (why string, err error) {
 	if probeErr == nil && from.Exchange == "" { // on the default exchange, the key must be an existing queue
 		_, probeErr = r.sifter.Depth(r.ctx, from.Key)
 	}
-	if probeErr != nil && !broker.Permanent(probeErr) {
+	if probeErr != nil && !broker.Permanent(probeErr) { // a passing error says nothing about the exchange
 		return "", probeErr
 	}
 	if probeErr != nil && !errors.Is(probeErr, broker.ErrUnsupported) {

@@ -64,9 +64,9 @@ func ReplayAsides(ctx context.Context, s store.SetAsides, p broker.Publisher, ro
 // replayAsides is [ReplayAsides] with a given check, so that [Redrive] can use one check for all its calls.
 func replayAsides(ctx context.Context, s store.SetAsides, p broker.Publisher, rows []store.Aside, o AsideOptions, veto Veto) (id string, done AsideOutcome, err error) {
 	o.ID = cmp.Or(o.ID, NewReplayID())
-	sending, cancel := wait.GracePeriod(ctx, confirmGrace)
+	sendCtx, cancel := wait.GracePeriod(ctx, confirmGrace)
 	defer cancel()
-	send, closePublisher := broker.PublishMany(sending, p)
+	send, closePublisher := broker.PublishMany(sendCtx, p)
 	defer closePublisher()
 	r := &asideReplay{AsideOptions: o, send: send, veto: veto, outcome: AsideOutcome{Total: len(rows)}}
 	for len(rows) > 0 && err == nil {
@@ -74,7 +74,7 @@ func replayAsides(ctx context.Context, s store.SetAsides, p broker.Publisher, ro
 		rows = rows[len(ids):]
 		err = ctx.Err()
 		if err == nil {
-			err = r.batch(ctx, s, ids)
+			err = r.replayBatch(ctx, s, ids)
 		}
 	}
 	return o.ID, r.outcome, err
@@ -102,9 +102,9 @@ type asideReplay struct {
 	fatal   error // the first error that concerns more than one message
 }
 
-// batch replays these rows. The store locks them, calls back to publish them, and removes those that were sent, all in
-// one transaction.
-func (r *asideReplay) batch(ctx context.Context, s store.SetAsides, ids []string) error {
+// replayBatch replays these rows. The store locks them, calls back to publish them, and removes those that were sent,
+// all in one transaction.
+func (r *asideReplay) replayBatch(ctx context.Context, s store.SetAsides, ids []string) error {
 	var sent []string
 	err := s.ReplayAsides(ctx, ids, func(rows []store.Aside) []string {
 		r.outcome.Gone += len(ids) - len(rows)
@@ -176,8 +176,9 @@ func (r *asideReplay) sendCopy(row store.Aside) (confirm func() error, err error
 	to := broker.Target{Queue: queue, Key: row.Key}
 	// Without failure headers, the consumer would mistake the route of this replay for the origin.
 	history := (&broker.Stored{Message: m}).History(to)
-	// The inbox recognises duplicates by its records, and keeps those back to the first failure of the oldest waiting
-	// message. If this message is parked or set aside again, they must still reach back to row.At.
+	// The inbox recognises duplicates by its records of processed messages. It keeps the records since the first
+	// failure of the oldest waiting message. If this message is parked or set aside again, they must still reach back
+	// to the time at which it was set aside (row.At).
 	history.FirstFailedAt = row.At
 	history.Each(func(name string, v any) { m.Headers[name] = v })
 	m.Headers[broker.HeaderReplayID] = r.ID

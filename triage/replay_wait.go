@@ -15,13 +15,13 @@ import (
 // that silence counts as success ([EndTaken]).
 
 const (
-	// depthPollInterval is how often Wait checks the depth of the queues while no consumer reports.
+	// depthPollInterval is how often [Following.Wait] checks the depth of the queues while no consumer reports.
 	depthPollInterval = 2 * time.Second
 
-	// maxInterimScans limits how often Wait scans the failure queues before it concludes, where a scan has a cost.
+	// maxInterimScans limits the scans of the failure queues during the wait, where a scan has a cost.
 	maxInterimScans = 2
 
-	// finalScanTimeout limits the scan at the end of Wait.
+	// finalScanTimeout limits the scan at the end of [Following.Wait].
 	finalScanTimeout = 30 * time.Second
 )
 
@@ -31,7 +31,7 @@ const (
 func (f *Following) Wait(ctx context.Context, s broker.Sifter, failureQueues []string, maxWait time.Duration, onChange func()) error {
 	w := &replayWait{
 		Following: f, sifter: s, failureQueues: failureQueues,
-		depths: map[string]int{}, watched: map[string]bool{}, uncountable: map[string]bool{},
+		depths: map[string]int{}, wouldNoticeCopy: map[string]bool{}, hasNoBacklogCount: map[string]bool{},
 		silence: outcome.Silence{SentAt: time.Now(), TimeToFail: f.Silence()},
 	}
 	ctx, cancel := context.WithTimeout(ctx, maxWait)
@@ -65,16 +65,16 @@ type replayWait struct {
 	*Following
 	sifter broker.Sifter
 
-	failureQueues []string
-	depths        map[string]int  // their depths at their last scan
-	watched       map[string]bool // true for each in which a failed copy would have been noticed
-	consumed      []string        // those that were seen with a consumer, which could take a failed copy away unseen
-	scans         int             // how many scans were made, of all these queues together
-	scanAt        time.Time       // when the last one ended
+	failureQueues   []string
+	depths          map[string]int  // their depths at their last scan
+	wouldNoticeCopy map[string]bool // true for each in which a failed copy would have been noticed
+	withConsumer    []string        // those that were seen with a consumer, which could take a failed copy away unseen
+	scans           int             // how many scans were made, of all these queues together
+	lastScanAt      time.Time       // when the last one ended
 
-	silence     outcome.Silence
-	uncountable map[string]bool // the targets whose broker never tells their backlog
-	concluded   bool            // the wait for silence is over, and further polls would show nothing
+	silence           outcome.Silence
+	hasNoBacklogCount map[string]bool // the targets whose broker never tells their backlog
+	concluded         bool            // the wait for silence is over, and further polls would show nothing
 }
 
 // poll checks the broker once, unless a consumer has reported. While the copies may still fail, it only scans the
@@ -85,18 +85,18 @@ func (w *replayWait) poll(ctx context.Context) error {
 		return nil
 	}
 	wereTaken := w.observeTargets(ctx)
-	if !wereTaken && !w.hasOutwaitedBackoff() {
+	if !wereTaken && !w.isWaitFutile() {
 		return w.scanFailureQueues(ctx, w.isDue)
 	}
-	seenHolds := w.scanHolds(ctx) // first, because a held copy may go on to be parked
-	if err := w.scanFailureQueues(ctx, func(watchedQueue) bool { return true }); err != nil {
+	fullyReadHolds := w.scanHolds(ctx) // first, because a held copy may go on to be parked
+	if err := w.scanFailureQueues(ctx, func(scanCandidate) bool { return true }); err != nil {
 		return err
 	}
 	w.concluded = true
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for name, fate := range w.fates {
-		isWatched := w.watched[fate.returnsTo] && (fate.hold == "" || seenHolds[fate.hold])
+		isWatched := w.wouldNoticeCopy[fate.failsInto] && (fate.hold == "" || fullyReadHolds[fate.hold])
 		silenceCounts := !w.hasReports && isWatched
 		if wereTaken && fate.End == EndUnknown && silenceCounts {
 			w.recordEnd(name, EndTaken, "")
@@ -109,50 +109,52 @@ func (w *replayWait) poll(ctx context.Context) error {
 // and have had enough time to fail again since.
 func (w *replayWait) observeTargets(ctx context.Context) bool {
 	var seen []outcome.Target
-	var redelivers time.Duration
+	var redeliveryTime time.Duration
 	for _, t := range w.targets {
 		depth := w.refresh(ctx, t)
 		// A client other than Holdfast may fail by not acknowledging. The broker then redelivers the copy for a while
 		// before it dead-letters it, so the silence must last that much longer.
-		if !w.hasOurConsumer(t.Queue) {
-			redelivers = max(redelivers, depth.Redelivers)
+		if !w.hasHoldfastConsumer(t.Queue) {
+			redeliveryTime = max(redeliveryTime, depth.Redelivers)
 		}
 		seen = append(seen, *t)
 	}
 	// period is how long no copy must fail after all have left their queues. The service's own retries can lengthen it.
-	period := w.silence.TimeToFail + min(redelivers, outcome.Timeout)
+	period := w.silence.TimeToFail + min(redeliveryTime, outcome.Timeout)
 	if len(seen) == 0 {
 		return false
 	}
-	passed := w.silence.Observe(time.Now(), period, seen)
-	if !passed {
+	wasSilent := w.silence.Observe(time.Now(), period, seen)
+	if !wasSilent {
 		return false
 	}
+	// QuietAt is when the targets were first seen without the copies.
 	return time.Since(w.silence.QuietAt) > outcome.OutlastRetries(period, w.longestOwnRetries(ctx))
 }
 
-// refresh asks the broker about a target queue, and updates t with the answer, which it also returns.
-func (w *replayWait) refresh(ctx context.Context, t *outcome.Target) broker.Depth {
-	depth, err := w.sifter.Depth(ctx, t.Queue)
-	t.At = time.Now()
-	t.Trouble = depth.Unread // why its consumers would not get the copies. With any Trouble, silence proves nothing
+// refresh asks the broker about a target queue, and updates target with the answer, which it also returns.
+func (w *replayWait) refresh(ctx context.Context, target *outcome.Target) broker.Depth {
+	depth, err := w.sifter.Depth(ctx, target.Queue)
+	target.At = time.Now()
+	target.Trouble = depth.Unread // why its consumers would not get the copies. With any Trouble, silence proves nothing
 	// A worker that polls never shows as a consumer, so an emptied queue may count as a sign of one. That does not
 	// apply if only Holdfast's consumers get the copies, as when they wait in a queue of their own (Detour).
-	t.OnlyHoldfastReads = depth.Detour || w.hasOurConsumer(t.Queue)
-	w.uncountable[t.Queue] = errors.Is(err, broker.ErrUnsupported)
-	t.Expires = t.Expires || depth.Keeps > 0 // Keeps is the queue's TTL
-	t.Ready = depth.Messages
-	t.Consumers = depth.Consumers
+	target.OnlyHoldfastReads = depth.Detour || w.hasHoldfastConsumer(target.Queue)
+	w.hasNoBacklogCount[target.Queue] = errors.Is(err, broker.ErrUnsupported)
+	target.Expires = target.Expires || depth.Keeps > 0 // Keeps is the queue's TTL
+	target.Ready = depth.Messages
+	target.Consumers = depth.Consumers
+	// The wait cannot end in success before TimeToFail has passed, so its first half can do without this request.
 	if time.Since(w.silence.SentAt) > w.silence.TimeToFail/2 {
-		t.Unsettled = w.isUnsettled(ctx, t.Queue)
+		target.Unsettled = w.isUnsettled(ctx, target.Queue)
 	}
 	switch {
 	case err != nil, depth.Retained: // a topic keeps consumed messages, so its depth is no backlog
-		t.Trouble = "its backlog is not known"
+		target.Trouble = "its backlog is not known"
 	case depth.Blind: // the broker does not report consumers
-		t.Consumers = -1
-	case t.Ready == 0 && t.Consumers == 0:
-		t.EmptyAt = t.At
+		target.Consumers = -1
+	case target.Ready == 0 && target.Consumers == 0:
+		target.EmptyAt = target.At
 	}
 	return depth
 }
@@ -173,5 +175,5 @@ func (w *replayWait) isUnsettled(ctx context.Context, queue string) bool {
 	if reporter, can := w.sifter.(outcome.UnsettledReporter); can {
 		return reporter.Unsettled(ctx, queue)
 	}
-	return w.hasOurConsumer(queue) && w.mayRetryUnseen(ctx, queue)
+	return w.hasHoldfastConsumer(queue) && w.mayRetryUnseen(ctx, queue)
 }

@@ -23,39 +23,41 @@ import (
 // GetsReports is false if no consumer can report on this broker.
 func (f *Following) GetsReports() bool { return f.getsReports }
 
-// WhyUnwatched says why a copy could fail again without being seen, or returns "". Then silence never ends in [EndTaken].
+// WhyUnwatched says why a copy could fail again without being seen, or returns "". Then silence never ends in
+// [EndTaken].
 func (f *Following) WhyUnwatched(ctx context.Context, s broker.Sifter) string {
-	for _, name := range slices.Sorted(maps.Keys(f.holds)) {
+	for _, name := range slices.Sorted(maps.Keys(f.holdIsInUse)) {
 		_, err := inspectHold(ctx, s, name)
-		isUnreadable := broker.Permanent(err) || errors.Is(err, errHoldCosts)
-		if f.holds[name] && isUnreadable {
+		isUnreadable := broker.Permanent(err) || errors.Is(err, errHoldReadNotAccepted)
+		if f.holdIsInUse[name] && isUnreadable {
 			return fmt.Sprintf("a copy that fails again may be held, and %s cannot be read", name)
 		}
 	}
 	return ""
 }
 
-// expectUnreported prepares for the copy of a message that Holdfast's consumer has parked or held. It notes where the
+// expectFromHoldfast prepares for the copy of a message that Holdfast's consumer has parked or held. It notes where the
 // copy would be parked, and how long it may take to fail again. The lock is held.
-func (f *Following) expectUnreported(m *broker.Stored, fate *Fate) {
-	fate.returnsTo, _ = f.places.ParkedPlace(fate.Queue)
+func (f *Following) expectFromHoldfast(m *broker.Stored, fate *Fate) {
+	fate.failsInto, _ = f.places.ParkedPlace(fate.Queue)
 	if f.targets[fate.Queue] == nil {
 		f.targets[fate.Queue] = &outcome.Target{Queue: fate.Queue}
 	}
-	f.timeToFail = max(f.timeToFail, backoffOf(m).TimeToRepeat())
+	f.timeToFail = max(f.timeToFail, timeOfAttempts(m).TimeToRepeat())
 }
 
-// hasOurConsumer reports whether queue is known to have a Holdfast consumer that cannot report.
-func (f *Following) hasOurConsumer(queue string) bool {
-	return f.places != nil && f.holds[f.places.HoldPlace(queue)]
+// hasHoldfastConsumer reports whether queue is known to have a Holdfast consumer that cannot report.
+func (f *Following) hasHoldfastConsumer(queue string) bool {
+	return f.places != nil && f.holdIsInUse[f.places.HoldPlace(queue)]
 }
 
-// backoffOf estimates how long the attempts of m took. The result only expresses that duration, as Ended minus Began.
+// timeOfAttempts estimates how long the attempts of m took. The result only expresses that duration, as Ended minus
+// Began.
 //
 // It is at least the default backoff for the number of attempts. The times in the failure headers may show less,
 // because a retry on these brokers records nothing. If they show more, they count, unless they also span a hold or an
 // earlier replay.
-func backoffOf(m *broker.Stored) outcome.Failure {
+func timeOfAttempts(m *broker.Stored) outcome.Failure {
 	capture := m.Capture
 	if capture == nil {
 		return outcome.Failure{}
@@ -85,10 +87,10 @@ func (w *replayWait) mayRetryUnseen(ctx context.Context, queue string) bool {
 	return err != nil || totals.Unsettled > 0
 }
 
-var errHoldCosts = errors.New("a read of the hold has a side effect")
+var errHoldReadNotAccepted = errors.New("a read of the hold has a side effect")
 
 // inspectHold reports whether a hold queue is certainly empty, or missing. It returns an error if the queue cannot be
-// read, or errHoldCosts if the person has not accepted the cost of that.
+// read, or errHoldReadNotAccepted if the person has not accepted the cost of that.
 func inspectHold(ctx context.Context, s broker.Sifter, name string) (isEmpty bool, err error) {
 	hold, err := readcost.Inspect(ctx, s, name)
 	switch {
@@ -97,31 +99,31 @@ func inspectHold(ctx context.Context, s broker.Sifter, name string) (isEmpty boo
 	case err != nil:
 		return false, err
 	}
-	watched := watchedQueue{hold, hold.Cost(ctx, readcost.OwnQueue)}
-	if watched.isRefused(readcost.SessionOf(ctx)) {
-		return false, errHoldCosts
+	candidate := scanCandidate{hold, hold.Cost(ctx, readcost.OwnQueue)}
+	if candidate.lacksConsent(readcost.SessionOf(ctx)) {
+		return false, errHoldReadNotAccepted
 	}
-	// A count of 0 is trusted on SQS, where it includes the messages that a consumer has hidden. Pub/Sub's count
-	// misses those. Blind, which means that the broker reports no consumers, tells SQS from the others here.
+	// A count of 0 proves an empty queue on SQS, where it includes the messages that a consumer has hidden. Pub/Sub's
+	// count misses those. SQS is recognised here by Blind, which says that the broker reports no consumers.
 	return hold.Messages == 0 && hold.Blind, nil
 }
 
 // scanHolds searches the hold queues for copies, and records those as waiting. The result is true for each hold queue
 // in which it cannot have missed a copy.
-func (w *replayWait) scanHolds(ctx context.Context) (seen map[string]bool) {
-	seen = map[string]bool{}
-	for name, hasHoldfastConsumer := range w.holds {
+func (w *replayWait) scanHolds(ctx context.Context) (fullyRead map[string]bool) {
+	fullyRead = map[string]bool{}
+	for name, isInUse := range w.holdIsInUse {
 		isEmpty, err := inspectHold(ctx, w.sifter, name)
 		if err != nil || isEmpty {
 			// A hold that the broker cannot show does not matter if no Holdfast consumer is known to fill it.
-			isIrrelevant := !hasHoldfastConsumer && errors.Is(err, broker.ErrUnsupported)
-			seen[name] = isEmpty || isIrrelevant
+			isIrrelevant := !isInUse && errors.Is(err, broker.ErrUnsupported)
+			fullyRead[name] = isEmpty || isIrrelevant
 			continue
 		}
 		result, err := List(ctx, w.sifter, Place{Queue: name}, ListOptions{}, w.noteHeld)
-		seen[name] = err == nil && result.Incomplete == "" && result.Gone == 0
+		fullyRead[name] = err == nil && result.Incomplete == "" && result.Gone == 0
 	}
-	return seen
+	return fullyRead
 }
 
 // noteHeld records m as waiting for another attempt, if it is a copy of this replay.
@@ -135,12 +137,12 @@ func (w *replayWait) noteHeld(m *broker.Stored) error {
 	return nil
 }
 
-// hasOutwaitedBackoff reports whether the wait should end on a broker that neither carries reports nor counts the
+// isWaitFutile reports whether the wait should end on a broker that neither carries reports nor counts the
 // targets' backlog, such as Pub/Sub. Nothing can show there that the copies were taken. So once they have had time to
 // fail, further polls would tell no more.
-func (w *replayWait) hasOutwaitedBackoff() bool {
+func (w *replayWait) isWaitFutile() bool {
 	for _, t := range w.targets {
-		if !w.uncountable[t.Queue] {
+		if !w.hasNoBacklogCount[t.Queue] {
 			return false
 		}
 	}

@@ -27,7 +27,7 @@ func Resume(ctx context.Context, s broker.Sifter, p Place, queue string, b Bound
 		if !heldByHoldfast(m) {
 			return keepMessage, queues.OtherQueue.Refusef("Holdfast did not hold it: %q may be somebody else's queue", m.Queue), nil
 		}
-		if recordedOrigin(m).known && m.Message.Origin.Queue != queue {
+		if recordedOrigin(m).hasRecord && m.Message.Origin.Queue != queue {
 			return keepMessage, queues.OtherQueue.Refusef("it belongs to queue %q", m.Message.Origin.Queue), nil
 		}
 		if m.OtherNamespace != "" {

@@ -33,14 +33,14 @@ type RiskOptions struct {
 	CheckedByVeto bool
 }
 
-// provenLosses are the risks that refuse a message here. Holdfast's commands also refuse others.
+// provenLosses are the risks for which this package refuses a message. Holdfast's commands refuse for more risks.
 var provenLosses = []queues.Code{queues.Overflow, queues.Expiry, queues.Superseded, queues.Unread, queues.Unreachable}
 
 // addCheck returns a veto that first asks the caller's own veto, which may be nil, and then checks the risks of each
 // message that this has allowed. move has the facts that are the same for all messages.
-func (o RiskOptions) addCheck(ctx context.Context, own Veto, driver queues.Counter, move queues.Move, dryRun bool) Veto {
+func (o RiskOptions) addCheck(ctx context.Context, callersVeto Veto, driver queues.Counter, move queues.Move, dryRun bool) Veto {
 	if o.CheckedByVeto {
-		return own
+		return callersVeto
 	}
 	accepted, acceptErr := queues.ParseCodes(o.Accept)
 	move.Accepted = accepted
@@ -54,7 +54,7 @@ func (o RiskOptions) addCheck(ctx context.Context, own Veto, driver queues.Count
 		if acceptErr != nil {
 			return "", fmt.Errorf("triage: %w", acceptErr)
 		}
-		if _, why, err := own.apply(m, a); why != "" || err != nil {
+		if _, why, err := callersVeto.apply(m, a); why != "" || err != nil {
 			return why, err
 		}
 		return check.admit(ctx, m, a)
@@ -64,7 +64,7 @@ func (o RiskOptions) addCheck(ctx context.Context, own Veto, driver queues.Count
 // checkForPublisher returns the check for a replay through p. It is nil unless p is a driver that can describe its
 // queues.
 func (o RiskOptions) checkForPublisher(ctx context.Context, p broker.Publisher) Veto {
-	if driver, is := p.(queues.Counter); is {
+	if driver, isDriver := p.(queues.Counter); isDriver {
 		return o.addCheck(ctx, nil, driver, queues.Move{Kind: queues.Replay}, false /* dryRun */)
 	}
 	return nil
@@ -88,15 +88,15 @@ type checkedTarget struct {
 
 // admit checks the copy of m, and counts it against its target unless it is refused.
 func (c *riskCheck) admit(ctx context.Context, m *broker.Stored, a broker.Action) (refusal string, err error) {
-	t, err := c.target(ctx, m, a)
+	target, err := c.target(ctx, m, a)
 	if err != nil {
 		return "", err
 	}
 	size := int64(len(m.Message.Body))
 	move := c.move
 	// The total is not known in advance, so judge the move as if it ended with this copy.
-	move.Count = t.copies + 1
-	move.Size = (t.bytes + size) / move.Count
+	move.Count = target.copies + 1
+	move.Size = (target.bytes + size) / move.Count
 	move.Ours = parkedByHoldfast(m) || move.Kind == queues.Resume // its service uses Holdfast
 	// A fresh copy starts its attempts again. It has the risks of a replay, even if an import sends it.
 	if a.Fresh {
@@ -104,22 +104,23 @@ func (c *riskCheck) admit(ctx context.Context, m *broker.Stored, a broker.Action
 	}
 	if c.inspect != nil {
 		if err := c.inspect(ctx, m, a.Target, &move.Message); err != nil {
-			return "", fmt.Errorf("triage: cannot tell whether a copy for %s is safe: %w", t.Name, err)
+			return "", fmt.Errorf("triage: cannot tell whether a copy for %s is safe: %w", target.Name, err)
 		}
 	}
-	for _, r := range queues.Check(move, queues.FailureQueue{}, t.Target) {
-		if r.Level == queues.Refuse && slices.Contains(provenLosses, r.Code) {
-			r.OfMessage = true // this check refuses one message at a time, and never the whole operation
-			return r.String(), nil
+	// The failure queue is left empty, because this check only concerns the copy and its target.
+	for _, risk := range queues.Check(move, queues.FailureQueue{}, target.Target) {
+		if risk.Level == queues.Refuse && slices.Contains(provenLosses, risk.Code) {
+			risk.OfMessage = true // this check refuses one message at a time, and never the whole operation
+			return risk.String(), nil
 		}
-		c.report(ctx, t, r)
+		c.report(ctx, target, risk)
 	}
-	refusal, err = c.room.Take(ctx, move, &t.Target)
+	refusal, err = c.room.Take(ctx, move, &target.Target)
 	if refusal == "" {
-		t.copies++
-		t.bytes += size
-		for _, r := range c.room.TakeHeadroom(move.Message) {
-			c.report(ctx, t, r)
+		target.copies++
+		target.bytes += size
+		for _, risk := range c.room.TakeHeadroom(move.Message) {
+			c.report(ctx, target, risk)
 		}
 	}
 	return refusal, err
@@ -153,7 +154,7 @@ func (c *riskCheck) report(ctx context.Context, t *checkedTarget, r queues.Risk)
 	switch {
 	case c.Warn != nil:
 		c.Warn(string(r.Code), r.Text())
-	case r.Level > queues.Note, hasUnknownLimits:
+	case r.Level > queues.Note, hasUnknownLimits: // above Note, a command would ask a person or refuse
 		slog.WarnContext(ctx, "holdfast: "+r.Text(), "risk", r.Code)
 	}
 }

@@ -18,43 +18,43 @@ import (
 
 // matcher is a compiled [Selection].
 type matcher struct {
-	names     filterNames
-	selection Selection        // for its ids, which no filter can express, because they may be positions
-	parts     []*filter.Node   // the conditions that have only one reading
-	values    []valueCondition // those with a loose and an exact reading
+	names      filterNames
+	selection  Selection        // for its ids, which no filter can express, because they may be positions
+	conditions []*filter.Node   // the conditions that have only one reading
+	values     []valueCondition // those with a loose and an exact reading
 
 	exact bool // only exact matches are selected, as for a removal
 }
 
 // valueCondition is one of the fields Keys, Error, Headers and Fields of a selection, in both of its readings.
 type valueCondition struct {
-	parts   []*filter.Node                              // the loose reading: all must match
+	loosely []*filter.Node                              // the loose reading: all must match
 	exactly func(*broker.Stored) (filter.Result, error) // the error says why a result is Unknown
 }
 
-// verdict is what a matcher says of one message.
-type verdict struct {
-	selected bool
-	inexact  bool  // it is left out only because the matcher is exact
-	doubt    error // it is left out only because a value could not be read
+// matchResult is what a matcher says of one message.
+type matchResult struct {
+	selected       bool
+	inexact        bool  // it is left out only because the matcher is exact
+	uncheckedCause error // it is left out only because a value could not be read
 }
 
 func (s Selection) compile(now time.Time, exact bool) *matcher {
 	compiled := &matcher{selection: s, exact: exact}
 	if len(s.Reasons) > 0 {
-		compiled.parts = append(compiled.parts, anyOf("reason", s.Reasons...))
+		compiled.conditions = append(compiled.conditions, anyOf("reason", s.Reasons...))
 	}
 	if len(s.Groups) > 0 {
-		compiled.parts = append(compiled.parts, anyOf("group", s.Groups...))
+		compiled.conditions = append(compiled.conditions, anyOf("group", s.Groups...))
 	}
 	if s.OlderThan != 0 {
-		compiled.parts = append(compiled.parts, timeCondition("before", now.Add(-s.OlderThan)))
+		compiled.conditions = append(compiled.conditions, timeCondition("before", now.Add(-s.OlderThan)))
 	}
 	if s.NewerThan != 0 {
-		compiled.parts = append(compiled.parts, timeCondition("since", now.Add(-s.NewerThan)))
+		compiled.conditions = append(compiled.conditions, timeCondition("since", now.Add(-s.NewerThan)))
 	}
 	if s.Filter.root != nil {
-		compiled.parts = append(compiled.parts, s.Filter.root)
+		compiled.conditions = append(compiled.conditions, s.Filter.root)
 	}
 	compiled.values = s.valueConditions(now)
 	return compiled
@@ -66,16 +66,16 @@ func (s Selection) valueConditions(now time.Time) (all []valueCondition) {
 		for _, key := range s.Keys {
 			keys.Children = append(keys.Children, globCondition("key", key, now))
 		}
-		all = append(all, valueCondition{[]*filter.Node{keys}, s.hasExactKey})
+		all = append(all, valueCondition{[]*filter.Node{keys}, s.matchKeyExactly})
 	}
 	if s.Error != "" {
-		all = append(all, valueCondition{[]*filter.Node{anyOf("error", s.Error)}, s.hasExactError})
+		all = append(all, valueCondition{[]*filter.Node{anyOf("error", s.Error)}, s.matchErrorExactly})
 	}
 	if len(s.Headers) > 0 {
-		all = append(all, valueCondition{comparisons("header.", s.Headers, now), s.hasExactHeaders})
+		all = append(all, valueCondition{comparisons("header.", s.Headers, now), s.matchHeadersExactly})
 	}
 	if len(s.Fields) > 0 {
-		all = append(all, valueCondition{comparisons("body.", s.Fields, now), s.hasExactFields})
+		all = append(all, valueCondition{comparisons("body.", s.Fields, now), s.matchFieldsExactly})
 	}
 	return all
 }
@@ -110,17 +110,17 @@ func globCondition(field string, g Glob, now time.Time) *filter.Node {
 	return n
 }
 
-func (compiled *matcher) match(m *broker.Stored) verdict {
-	if !compiled.selection.hasIDs(m) {
-		return verdict{}
+func (compiled *matcher) match(m *broker.Stored) matchResult {
+	if !compiled.selection.matchesIDs(m) {
+		return matchResult{}
 	}
-	if len(compiled.parts)+len(compiled.values) == 0 {
-		return verdict{selected: true}
+	if len(compiled.conditions)+len(compiled.values) == 0 {
+		return matchResult{selected: true}
 	}
 	// loosely and exactly are the results so far under each reading. Results are ordered No < Unknown < Yes, so min is
 	// AND, and max is OR. view.Doubt says why a filter's result is Unknown.
 	view := filterView(m, compiled.names)
-	loosely := filter.EvalAll(compiled.parts, view.Test)
+	loosely := filter.EvalAll(compiled.conditions, view.Test)
 	exactly := loosely
 	doubt := view.Doubt
 	for i := 0; i < len(compiled.values) && loosely != filter.No; i++ {
@@ -128,33 +128,33 @@ func (compiled *matcher) match(m *broker.Stored) verdict {
 		exactly = min(exactly, result)
 		doubt = cmp.Or(doubt, cause)
 		if result != filter.Yes { // an exact match is also a loose one, so only now is the filter needed
-			loosely = min(loosely, max(result, filter.EvalAll(compiled.values[i].parts, view.Test)))
+			loosely = min(loosely, max(result, filter.EvalAll(compiled.values[i].loosely, view.Test)))
 		}
 	}
 	result := loosely
 	if compiled.exact {
 		result = exactly
 	}
-	v := verdict{selected: result == filter.Yes}
+	v := matchResult{selected: result == filter.Yes}
 	v.inexact = !v.selected && loosely == filter.Yes
 	if result == filter.Unknown {
-		v.doubt = cmp.Or(doubt, view.Doubt)
+		v.uncheckedCause = cmp.Or(doubt, view.Doubt)
 	}
 	return v
 }
 
-// hasIDs reports whether m has one of s.IDs and one of s.ReplayIDs. An empty list accepts any message.
-func (s Selection) hasIDs(m *broker.Stored) bool {
+// matchesIDs reports whether m has one of s.IDs and one of s.ReplayIDs. An empty list accepts any message.
+func (s Selection) matchesIDs(m *broker.Stored) bool {
 	named := len(s.IDs) == 0 || slices.ContainsFunc(s.IDs, func(id string) bool { return matchByID(m, id) != noMatch })
 	return named && (len(s.ReplayIDs) == 0 || slices.Contains(s.ReplayIDs, ReplayID(m)))
 }
 
-func (s Selection) hasExactKey(m *broker.Stored) (filter.Result, error) {
-	_, ok := matchAny(s.Keys, Origin(m).Key)
+func (s Selection) matchKeyExactly(m *broker.Stored) (filter.Result, error) {
+	_, ok := firstMatch(s.Keys, Origin(m).Key)
 	return filter.If(ok), nil
 }
 
-func (s Selection) hasExactError(m *broker.Stored) (filter.Result, error) {
+func (s Selection) matchErrorExactly(m *broker.Stored) (filter.Result, error) {
 	record := libraryRecord(m)
 	text := record.Error + "\n" + record.Cause
 	if m.Capture != nil {
@@ -163,10 +163,10 @@ func (s Selection) hasExactError(m *broker.Stored) (filter.Result, error) {
 	return filter.If(strings.Contains(strings.ToLower(text), strings.ToLower(s.Error))), nil
 }
 
-func (s Selection) hasExactHeaders(m *broker.Stored) (filter.Result, error) {
+func (s Selection) matchHeadersExactly(m *broker.Stored) (filter.Result, error) {
 	return filter.If(matchAll(s.Headers, dlqformat.DecodedHeaders(m.Message.Headers, m.Message.Body))), nil
 }
 
-func (s Selection) hasExactFields(m *broker.Stored) (filter.Result, error) {
+func (s Selection) matchFieldsExactly(m *broker.Stored) (filter.Result, error) {
 	return matchBody(s.Fields, m.Message)
 }

@@ -21,7 +21,7 @@ type Death struct {
 
 // Deaths reads the broker's dead-letter record, latest entry first. It leaves out
 // entries that it cannot read. The record may be forged or damaged: show it to people,
-// but do not base decisions on it.
+// but do not trust it without other evidence.
 func Deaths(m *broker.Stored) []Death {
 	list, _ := typed.Plain(m.Message.Headers["x-death"]).([]any)
 	var deaths []Death

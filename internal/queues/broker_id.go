@@ -34,14 +34,14 @@ const (
 
 // Match compares two brokers. One common host is enough, because a URL need not name all nodes.
 func (id BrokerID) Match(other BrokerID) Match {
-	a := strings.Fields(string(id))
-	b := strings.Fields(string(other))
+	hashes := strings.Fields(string(id))
+	otherHashes := strings.Fields(string(other))
 	switch {
-	case len(a) == 0 || len(b) == 0:
+	case len(hashes) == 0 || len(otherHashes) == 0:
 		return UnknownBroker
-	case a[0] != b[0]:
+	case hashes[0] != otherHashes[0]: // the realms; the hosts follow
 		return OtherBroker
-	case slices.ContainsFunc(a[1:], func(host string) bool { return slices.Contains(b[1:], host) }):
+	case slices.ContainsFunc(hashes[1:], func(host string) bool { return slices.Contains(otherHashes[1:], host) }):
 		return SameBroker
 	}
 	return OtherHost

@@ -37,8 +37,8 @@ type Catalog struct {
 	// avoids the list where it can.
 	CostlyList bool
 
-	// Read reports whether a message has a record of a failure, such as x-death or Holdfast's failure headers. source
-	// is the queue in which it failed, or "" if that is not known.
+	// Read examines one message. recorded says that it has a record of a failure, such as x-death or
+	// Holdfast's failure headers. source is the queue in which it failed, or "" if that is not known.
 	Read func(*broker.Stored) (recorded bool, source string)
 
 	// Stored reports whether the messages of a queue are moved into a failure store, which is Holdfast's database of
@@ -49,9 +49,9 @@ type Catalog struct {
 	// StoredSources counts a queue's failed messages in that store by their source, with "" for unknown. It may be nil.
 	StoredSources func(queue string) map[string]int
 
-	samples sync.Map // caches the results of contents, by queue
+	samples sync.Map // the results of cachedSample, by queue
 
-	// list fills these fields once.
+	// The method list fills these fields once.
 	once    sync.Once
 	listed  []FailureQueue
 	byName  map[string]FailureQueue
@@ -60,38 +60,38 @@ type Catalog struct {
 
 // All returns every failure queue, also the empty ones. It fails if nothing could be listed. It may browse the first
 // messages of a queue whose name is the only hint of failures.
-func (c *Catalog) All(ctx context.Context) (l Listing, err error) {
+func (c *Catalog) All(ctx context.Context) (listing Listing, err error) {
 	listed, err := c.list(ctx)
 	if err != nil && len(listed) == 0 {
-		return l, err
+		return listing, err
 	}
-	l.Whole = true
-	l.addGap("", err)
+	listing.Whole = true
+	listing.addGap("", err)
 	var unexplained []string
 	for _, q := range listed {
 		if q.Role == "" && q.Evidence == EvidenceName && q.Messages > 0 { // only its name suggests failures
-			q = c.judgeByRecords(ctx, q)
+			q = c.markDeadIfAllFailed(ctx, q)
 		}
 		if q.Role != "" {
-			l.Queues = append(l.Queues, q)
+			listing.Queues = append(listing.Queues, q)
 		} else if q.Unexplained {
 			unexplained = append(unexplained, q.Name)
 		}
 	}
-	l.addUnexplained(unexplained)
-	if c.CostlyList { // the drivers of SQS and Pub/Sub do not list hold queues (see [RoleHold])
+	listing.addUnexplained(unexplained)
+	if c.CostlyList { // SQS and Pub/Sub, whose drivers list no hold queues: look one up for each parked queue
 		for _, q := range listed {
 			if q.Role == RoleParked && len(q.Sources) > 0 {
-				c.addHold(ctx, &l, q.Sources[0])
+				c.addHold(ctx, &listing, q.Sources[0])
 			}
 		}
 	}
-	return l, nil
+	return listing, nil
 }
 
-// Listed returns what the broker's list says of a queue, and asks nothing else.
+// Listed returns what the broker's list says of a queue. It makes no request apart from fetching that list once.
 func (c *Catalog) Listed(ctx context.Context, queue string) (q FailureQueue, found bool) {
-	_, _ = c.list(ctx) // fills byName; All and Of report the error
+	_, _ = c.list(ctx) // fills byName; [Catalog.All] and [Catalog.Of] return its error as a gap
 	q, found = c.byName[queue]
 	return q, found
 }
@@ -100,7 +100,7 @@ func (c *Catalog) Listed(ctx context.Context, queue string) (q FailureQueue, fou
 // The list may be partial, and come with an error.
 func (c *Catalog) list(ctx context.Context) ([]FailureQueue, error) {
 	c.once.Do(func() {
-		listed, err := c.askDriver(ctx, "")
+		listed, err := c.listByDriver(ctx, "")
 		if errors.Is(err, ErrNoList) && c.Topology != nil {
 			listed, err = c.Topology(ctx)
 		}
@@ -116,23 +116,23 @@ func (c *Catalog) list(ctx context.Context) ([]FailureQueue, error) {
 	return c.listed, c.listErr
 }
 
-// askDriver returns the failure queues that the driver lists for source, or all of them if source is "". It returns
+// listByDriver returns the failure queues that the driver lists for source, or all of them if source is "". It returns
 // [ErrNoList] if the driver cannot list queues.
-func (c *Catalog) askDriver(ctx context.Context, source string) (all []FailureQueue, err error) {
+func (c *Catalog) listByDriver(ctx context.Context, source string) (all []FailureQueue, err error) {
 	finder, can := c.Driver.(broker.FailureQueueFinder)
 	if !can {
 		return nil, ErrNoList
 	}
 	found, err := finder.FailureQueues(ctx, source)
 	for _, f := range found {
-		q := c.ownQueue(f.Queue, RoleParked, f.Sources...)
+		q := c.holdfastQueue(f.Queue, RoleParked, f.Sources...)
 		switch {
 		case f.Held:
 			q.Role = RoleHold
 		case f.Retries:
 			q.Role = RoleRetry
-		case f.ByName:
-			q = c.namedForFailures(ctx, f.Queue, f.Sources...)
+		case f.ByName: // only its name suggests failures
+			q = c.queueNamedForFailures(ctx, f.Queue, f.Sources...)
 		case !f.Parked: // the broker dead-letters into it
 			q = c.routedQueue(f.Queue, f.Sources...)
 		}
@@ -141,8 +141,8 @@ func (c *Catalog) askDriver(ctx context.Context, source string) (all []FailureQu
 	return all, err
 }
 
-// ownQueue describes a queue that Holdfast has declared.
-func (c *Catalog) ownQueue(queue string, role Role, sources ...string) FailureQueue {
+// holdfastQueue describes a queue that Holdfast has declared.
+func (c *Catalog) holdfastQueue(queue string, role Role, sources ...string) FailureQueue {
 	return FailureQueue{Broker: c.Broker, Name: queue, Role: role, Evidence: EvidenceOurs, Sources: sources}
 }
 
@@ -151,9 +151,9 @@ func (c *Catalog) routedQueue(queue string, sources ...string) FailureQueue {
 	return FailureQueue{Broker: c.Broker, Name: queue, Role: RoleDead, Evidence: EvidenceRoute, Sources: sources}
 }
 
-// namedForFailures describes a queue that is named like a dead-letter queue, while no route is known to lead there. The
-// result is Conventional if nobody would give that name to a work queue.
-func (c *Catalog) namedForFailures(ctx context.Context, queue string, sources ...string) FailureQueue {
+// queueNamedForFailures describes a queue that is named like a dead-letter queue, while no route is known to lead
+// there. The result is Conventional if nobody would give that name to a work queue.
+func (c *Catalog) queueNamedForFailures(ctx context.Context, queue string, sources ...string) FailureQueue {
 	conventional := queuename.Conventional(queue, func(owner string) bool { return c.exists(ctx, owner) })
 	if source := ParkedSource(c.Driver, queue); source != "" {
 		conventional = c.exists(ctx, source) // cars.parked may be a work queue, unless there is a queue cars
@@ -166,4 +166,4 @@ func (c *Catalog) exists(ctx context.Context, queue string) bool {
 	return err == nil
 }
 
-func (c *Catalog) stored(queue string) bool { return c.Stored != nil && c.Stored(queue) }
+func (c *Catalog) isMovedToStore(queue string) bool { return c.Stored != nil && c.Stored(queue) }

@@ -26,7 +26,7 @@ func NamedAsArchive(queue, source string) bool {
 // that they are no further failures. It considers the dead letters of l.Source, or those of all sources if l has none.
 func (l *Listing) HasOnlyCopies(q FailureQueue) bool {
 	if l.Source != "" {
-		return l.has(q.CopiesOf[l.Source])
+		return l.has(q.CopiesOf[l.Source]) // CopiesOf names the queue with the originals
 	}
 	return q.IsArchiveOf(l.has)
 }
@@ -50,14 +50,14 @@ func (c *Catalog) Rivals(ctx context.Context, l Listing, q FailureQueue) (rivals
 		sources = []string{l.Source}
 	}
 	for _, source := range sources {
-		before := len(rivals)
+		rivalsBefore := len(rivals)
 		for _, other := range l.Queues {
 			isTwin := slices.Contains(q.Twins[source], other.Name) // it gets some of the same dead letters
-			if isTwin && c.rankAsOriginal(ctx, other, source) >= c.rankAsOriginal(ctx, q, source) {
+			if isTwin && c.originalityRank(ctx, other, source) >= c.originalityRank(ctx, q, source) {
 				rivals = append(rivals, other.Name)
 			}
 		}
-		if len(rivals) == before { // q has no rival for this source
+		if len(rivals) == rivalsBefore { // q has no rival for this source
 			return nil
 		}
 	}
@@ -65,8 +65,8 @@ func (c *Catalog) Rivals(ctx context.Context, l Listing, q FailureQueue) (rivals
 	return slices.Compact(rivals)
 }
 
-// rankAsOriginal is higher for a queue that is less likely to be an archive.
-func (c *Catalog) rankAsOriginal(ctx context.Context, q FailureQueue, source string) int {
+// originalityRank is higher for a queue that is less likely to be an archive.
+func (c *Catalog) originalityRank(ctx context.Context, q FailureQueue, source string) int {
 	switch {
 	case q.Forwards, c.isConsumed(ctx, q): // its messages leave it without a replay
 		return 0
@@ -102,7 +102,7 @@ func likelySources(q FailureQueue) []string {
 }
 
 // ArchiveSign tells people why q may be an archive of another queue of l, or returns "". A replay of l.Source prefers
-// the queues without such a sign, and does not go on from those to q.
+// the queues without such a sign, and does not continue with q once it has emptied them.
 //
 // The answer must not depend on which queues are empty. Otherwise, once a replay has emptied the queue with the
 // originals, a second replay would send the archive's copies.
@@ -110,6 +110,7 @@ func (c *Catalog) ArchiveSign(ctx context.Context, l Listing, q FailureQueue) st
 	if q.Role != RoleDead {
 		return ""
 	}
+	// others are the remaining dead-letter queues of l.
 	others := slices.DeleteFunc(l.Kept(), func(other FailureQueue) bool { return other.Role != RoleDead || other.Name == q.Name })
 	isConsumed := func(queue FailureQueue) bool { return c.isConsumed(ctx, queue) }
 	switch {
@@ -117,7 +118,7 @@ func (c *Catalog) ArchiveSign(ctx context.Context, l Listing, q FailureQueue) st
 		return "somebody consumes it"
 	case q.Forwards:
 		return "its messages move on by themselves"
-	case c.sharesRoute(l.Source, q, others), len(c.Rivals(ctx, l, q)) > 0:
+	case c.sharesRouteWithRival(l.Source, q, others), len(c.Rivals(ctx, l, q)) > 0:
 		return "the same route leads to another queue"
 	case NamedAsArchive(q.Name, l.Source):
 		return "its name suggests an archive"
@@ -130,20 +131,20 @@ func (c *Catalog) ArchiveSign(ctx context.Context, l Listing, q FailureQueue) st
 // isConsumed reports whether another client uses the messages of q. Holdfast's failure store, which moves failed
 // messages into a database, does not count.
 func (c *Catalog) isConsumed(ctx context.Context, q FailureQueue) bool {
-	depth, _ := broker.DescribeQueue(ctx, c.Driver, q.Name) // the caller meets an error when it reads the queue
-	return (depth.Consumers > 0 || q.InUse != "") && !c.stored(q.Name)
+	depth, _ := broker.DescribeQueue(ctx, c.Driver, q.Name) // an error shows later, when the queue is read
+	return (depth.Consumers > 0 || q.InUse != "") && !c.isMovedToStore(q.Name)
 }
 
-// sharesRoute reports whether the broker routes dead letters both to q and to one of the others, and the names do not
-// show that q has the originals. They show that if q is named after the source, as orders.dlq is after orders, and none
-// of those others is, unless its name also suggests an archive.
-func (c *Catalog) sharesRoute(source string, q FailureQueue, others []FailureQueue) bool {
+// sharesRouteWithRival reports whether the broker routes dead letters both to q and to one of the others that may have
+// the originals. If q is named after the source, as orders.dlq is after orders, the other queue counts only if it is
+// also named after the source, and not like an archive.
+func (c *Catalog) sharesRouteWithRival(source string, q FailureQueue, others []FailureQueue) bool {
 	if q.Evidence != EvidenceRoute {
 		return false
 	}
-	isNamed := queuename.NamedAfter(q.Name, source)
+	isNamedAfterSource := queuename.NamedAfter(q.Name, source)
 	return slices.ContainsFunc(others, func(other FailureQueue) bool {
 		isRival := queuename.NamedAfter(other.Name, source) && !NamedAsArchive(other.Name, source)
-		return other.Evidence == EvidenceRoute && (!isNamed || isRival)
+		return other.Evidence == EvidenceRoute && (!isNamedAfterSource || isRival)
 	})
 }

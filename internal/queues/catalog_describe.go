@@ -13,9 +13,9 @@ import (
 func (c *Catalog) Describe(ctx context.Context, queue string) FailureQueue {
 	q := FailureQueue{Broker: c.Broker, Name: queue}
 	if queuename.ForFailures(queue) {
-		q = c.namedForFailures(ctx, queue)
+		q = c.queueNamedForFailures(ctx, queue)
 	}
-	if q.Conventional && c.CostlyList {
+	if q.Conventional && c.CostlyList { // the broker is SQS or Pub/Sub
 		return q // a name such as orders.dlq is proof enough, and listing the queues would take many requests
 	}
 	if listed, found := c.Listed(ctx, queue); found {
@@ -25,7 +25,7 @@ func (c *Catalog) Describe(ctx context.Context, queue string) FailureQueue {
 	mayFeedSecondService := q.Evidence == EvidenceRoute && c.CostlyList && !queuename.ForFailures(queue)
 	mayBeWorkQueue := q.Doubtful() || mayFeedSecondService
 	if mayBeWorkQueue && q.Live == "" {
-		q.Live = c.failurePath(ctx, queue)
+		q.Live = c.whereFailuresGo(ctx, queue)
 	}
 	if q.Live != "" { // Live says why it seems to be a work queue
 		q.Role = ""
@@ -33,12 +33,12 @@ func (c *Catalog) Describe(ctx context.Context, queue string) FailureQueue {
 	return q
 }
 
-// failurePath tells people where the failed messages of queue go, or returns "" if they go nowhere. A queue with such a
-// path is a service's work queue, and the path shows that even while the service is down.
-func (c *Catalog) failurePath(ctx context.Context, queue string) string {
-	// If the survey fails, the queue stays doubtful, and its messages must show what it is.
-	if s, _ := c.survey(ctx, queue); s.NativeLimit > 0 && s.Dead != "" {
-		return "its own dead letters go to " + s.Dead
+// whereFailuresGo tells people where the failed messages of queue go, or returns "" if it finds no such destination.
+// Having one marks queue as a service's work queue, even while the service is down.
+func (c *Catalog) whereFailuresGo(ctx context.Context, queue string) string {
+	// Unreadable settings prove nothing, so the error is ignored. The messages must then show what the queue is.
+	if settings, _ := c.survey(ctx, queue); settings.NativeLimit > 0 && settings.Dead != "" {
+		return "its own dead letters go to " + settings.Dead
 	}
 	parked, shared := c.Driver.ParkedPlace(queue)
 	depth, err := broker.DescribeQueue(ctx, c.Driver, parked)
@@ -55,9 +55,9 @@ func (c *Catalog) failurePath(ctx context.Context, queue string) string {
 // survey returns a queue's settings, such as its delivery limit (NativeLimit) and its dead-letter queue (Dead). They
 // are zero if the driver cannot report them.
 func (c *Catalog) survey(ctx context.Context, source string) (broker.SourceSurvey, error) {
-	s, can := c.Driver.(broker.Surveyor)
+	surveyor, can := c.Driver.(broker.Surveyor)
 	if !can {
 		return broker.SourceSurvey{}, nil
 	}
-	return SurveySettings(ctx, s, source)
+	return SurveySettings(ctx, surveyor, source)
 }

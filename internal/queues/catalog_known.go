@@ -21,17 +21,17 @@ func (c *Catalog) Known(ctx context.Context) ([]FailureQueue, error) {
 	return slices.DeleteFunc(slices.Clone(listed), needsNoPerson), err
 }
 
-// KnownOf replaces [Catalog.Known] on a broker that cannot list its queues. For each of the given work queues, it
-// returns Holdfast's parked queue and the dead-letter queue that its settings name. It leaves such a queue out if the
-// broker says that it does not exist, but not if the broker fails to answer.
+// KnownOf replaces [Catalog.Known] on a broker that cannot list its queues. For each of the given work queues
+// (sources), it returns Holdfast's parked queue, and the dead-letter queue that the work queue's settings name. It
+// leaves out those that the broker reports as missing. If the broker fails to answer, the queue is included.
 func (c *Catalog) KnownOf(ctx context.Context, sources []string) (all []FailureQueue, err error) {
 	for _, source := range sources {
 		l := Listing{Source: source}
 		parked, _ := c.Driver.ParkedPlace(source)
 		if _, err := broker.DescribeQueue(ctx, c.Driver, parked); !isAbsent(err) {
-			l.add(c.ownQueue(parked, RoleParked, source))
+			l.add(c.holdfastQueue(parked, RoleParked, source))
 		}
-		surveyErr := c.addSurveyed(ctx, &l)
+		surveyErr := c.addConfiguredDeadLetterQueue(ctx, &l)
 		err = cmp.Or(err, surveyErr)
 		for _, q := range l.Queues {
 			if i := slices.IndexFunc(all, func(known FailureQueue) bool { return known.Name == q.Name }); i >= 0 {
@@ -66,7 +66,7 @@ func (c *Catalog) WorkQueues(ctx context.Context) (names []string, err error) {
 			names = append(names, q.Sources...) // a failure queue reveals the work queues that feed it
 		}
 	}
-	names = slices.DeleteFunc(names, func(name string) bool { return c.byName[name].Role != "" }) // failure queues
+	names = slices.DeleteFunc(names, func(name string) bool { return c.byName[name].Role != "" }) // drop failure queues
 	slices.Sort(names)
 	return slices.Compact(names), errors.Join(err, listerErr)
 }

@@ -20,18 +20,18 @@ import (
 func (c *Catalog) Of(ctx context.Context, name string) Listing {
 	l := Listing{Source: name}
 	parked, shared := c.Driver.ParkedPlace(name)
-	parkedQueue := c.ownQueue(parked, RoleParked, name)
+	parkedQueue := c.holdfastQueue(parked, RoleParked, name)
 	parkedQueue.Shared = shared
 	_, err := broker.DescribeQueue(ctx, c.Driver, parked)
 	switch {
 	case errors.Is(err, broker.ErrUnreachable), errors.Is(err, broker.ErrCredentials):
-		l.add(parkedQueue) // the caller meets the same error when it reads that queue
+		l.add(parkedQueue) // so that reading this queue reports the same error to the person
 		l.final = true     // further lookups would fail too
 		return l
-	case err == nil, shared, c.stored(parked): // it exists, many sources share it, or a failure store has its messages
+	case err == nil, shared, c.isMovedToStore(parked): // it exists, many sources share it, or a failure store has its messages
 		l.add(parkedQueue)
 	default: // no parked queue was found, so name may not be a work queue at all
-		if itself, is := c.asFailureQueue(ctx, name); is {
+		if itself, found := c.asFailureQueue(ctx, name); found {
 			return itself
 		}
 		if !isAbsent(err) { // the parked queue may exist after all
@@ -49,31 +49,31 @@ func (c *Catalog) Of(ctx context.Context, name string) Listing {
 
 // asFailureQueue reports whether name is itself a parked queue or a dead-letter queue, and returns a listing with just
 // that queue.
-func (c *Catalog) asFailureQueue(ctx context.Context, name string) (l Listing, is bool) {
+func (c *Catalog) asFailureQueue(ctx context.Context, name string) (l Listing, isFailureQueue bool) {
 	if source := ParkedSource(c.Driver, name); source != "" {
-		return Listing{Source: source, Queues: []FailureQueue{c.ownQueue(name, RoleParked, source)}, final: true}, true
+		return Listing{Source: source, Queues: []FailureQueue{c.holdfastQueue(name, RoleParked, source)}, final: true}, true
 	}
-	if c.CostlyList && !queuename.ForFailures(name) && !c.stored(name) {
+	if c.CostlyList && !queuename.ForFailures(name) && !c.isMovedToStore(name) {
 		// On SQS and Pub/Sub, finding out would take a list of all queues. So assume a work queue for now. If it turns
 		// out to have no failure queues, asFailureQueueByContent asks again.
 		return Listing{}, false
 	}
-	q, is := c.deadLetterQueue(ctx, name)
-	if is && q.Doubtful() { // only an ambiguous name suggests failures
+	q, isFailureQueue := c.lookUpDeadLetterQueue(ctx, name)
+	if isFailureQueue && q.Doubtful() { // only an ambiguous name suggests failures
 		// Without the broker's list, nothing shows whether a service is behind a name such as payment.failed. So the
 		// queue counts only if it is named after a queue that exists.
 		if _, listed := c.Listed(ctx, name); !listed {
 			source := queuename.Source(name)
-			is = source != "" && c.exists(ctx, source)
+			isFailureQueue = source != "" && c.exists(ctx, source)
 		}
 	}
-	return Listing{Queues: []FailureQueue{q}}, is
+	return Listing{Queues: []FailureQueue{q}}, isFailureQueue
 }
 
-// deadLetterQueue reports whether a queue exists and keeps failed messages for a person. q describes the queue in
+// lookUpDeadLetterQueue reports whether a queue exists and keeps failed messages for a person. q describes the queue in
 // either case, and is zero if the broker could not find it.
-func (c *Catalog) deadLetterQueue(ctx context.Context, name string) (q FailureQueue, is bool) {
-	if c.stored(name) {
+func (c *Catalog) lookUpDeadLetterQueue(ctx context.Context, name string) (q FailureQueue, isDeadLetterQueue bool) {
+	if c.isMovedToStore(name) {
 		return FailureQueue{Broker: c.Broker, Name: name, Role: RoleDead, Evidence: EvidenceStated}, true
 	}
 	depth, err := broker.DescribeQueue(ctx, c.Driver, name)
@@ -89,16 +89,16 @@ func (c *Catalog) deadLetterQueue(ctx context.Context, name string) (q FailureQu
 // asFailureQueueByContent is the last resort for a name that has no failure queues: it may be a dead-letter queue
 // itself, whatever it is called. It then returns a listing with just that queue, and otherwise l.
 func (c *Catalog) asFailureQueueByContent(ctx context.Context, l Listing) Listing {
-	q, is := c.deadLetterQueue(ctx, l.Source)
+	q, isDeadLetterQueue := c.lookUpDeadLetterQueue(ctx, l.Source)
 	exists := q.Name != ""
 	isUndecided := q.Doubtful() && q.Live == "" // nothing proves that it has failures, or that it has live work
 	inTopology := q.Counted                     // RabbitMQ's list has it, and would have shown a dead-letter route
 	if exists && isUndecided && !inTopology {
-		q.Role = ""
-		q = c.judgeByRecords(ctx, q)
-		is = q.Role != ""
+		q.Role = "" // forget what its name suggested, so that only its messages decide
+		q = c.markDeadIfAllFailed(ctx, q)
+		isDeadLetterQueue = q.Role != ""
 	}
-	if is {
+	if isDeadLetterQueue {
 		return Listing{Queues: []FailureQueue{q}}
 	}
 	return l
@@ -106,12 +106,12 @@ func (c *Catalog) asFailureQueueByContent(ctx context.Context, l Listing) Listin
 
 // addListed adds the failure queues that the broker's list has for l.Source.
 func (c *Catalog) addListed(ctx context.Context, l *Listing) {
-	found, err := c.askDriver(ctx, l.Source)
+	found, err := c.listByDriver(ctx, l.Source)
 	if errors.Is(err, ErrNoList) {
 		c.addFromTopology(ctx, l)
 		return
 	}
-	if !isAbsent(err) {
+	if !isAbsent(err) { // a queue that does not exist cannot hide failed messages
 		l.addGap("", err)
 	}
 	for _, q := range found {
@@ -127,26 +127,27 @@ func (c *Catalog) addListed(ctx context.Context, l *Listing) {
 func (c *Catalog) addFromTopology(ctx context.Context, l *Listing) {
 	listed, err := c.list(ctx)
 	if errors.Is(err, ErrNoList) {
-		err = c.addSurveyed(ctx, l)
+		err = c.addConfiguredDeadLetterQueue(ctx, l)
 		l.addGap("", err)
 		return
 	}
 	l.addGap("", err)
 	for _, q := range listed {
-		if q.belongsTo(l.Source) {
+		if q.isFailureQueueOf(l.Source) {
 			l.add(q)
 		}
 	}
 }
 
-func (q FailureQueue) belongsTo(source string) bool {
+func (q FailureQueue) isFailureQueueOf(source string) bool {
 	getsItsFailures := q.Role != "" && slices.Contains(q.Sources, source)
 	isNamedAfterIt := q.Role == RoleDead && queuename.NamedAfter(q.Name, source)
 	return getsItsFailures || isNamedAfterIt
 }
 
-// dropUnusedParked removes the parked queue from l if it is empty, the driver has not listed it in found, and l has
-// another queue to offer. JetStream reports an empty parked queue even where Holdfast has never run.
+// dropUnusedParked removes the parked queue, which comes first in l, if it is empty and l has another queue to offer.
+// It keeps one that the driver has listed in found. JetStream reports an empty parked queue even where Holdfast has
+// never run.
 func (c *Catalog) dropUnusedParked(ctx context.Context, l *Listing, found []FailureQueue) {
 	if len(l.Kept()) < 2 || l.Queues[0].Role != RoleParked {
 		return
@@ -158,8 +159,8 @@ func (c *Catalog) dropUnusedParked(ctx context.Context, l *Listing, found []Fail
 	}
 }
 
-// addSurveyed adds the dead-letter queue that the settings of l.Source name, if there is one.
-func (c *Catalog) addSurveyed(ctx context.Context, l *Listing) error {
+// addConfiguredDeadLetterQueue adds the dead-letter queue that the settings of l.Source name, if there is one.
+func (c *Catalog) addConfiguredDeadLetterQueue(ctx context.Context, l *Listing) error {
 	survey, err := c.survey(ctx, l.Source)
 	dead := survey.Dead
 	if dead == "" {
@@ -167,7 +168,7 @@ func (c *Catalog) addSurveyed(ctx context.Context, l *Listing) error {
 	}
 	if _, err := broker.DescribeQueue(ctx, c.Driver, dead); !isAbsent(err) {
 		q := c.routedQueue(dead, l.Source)
-		q.Shared = c.isGroup(l.Source) // for TOPIC/GROUP, the group's other topics have the same dead-letter queue
+		q.Shared = c.isTopicAndGroup(l.Source) // for TOPIC/GROUP, the group's other topics have the same dead-letter queue
 		l.add(q)
 	}
 	return nil
@@ -190,7 +191,7 @@ func (c *Catalog) addGuessed(ctx context.Context, l *Listing) {
 		}
 	}
 	for _, name := range queuename.Guesses(l.Source) {
-		if q, is := c.deadLetterQueue(ctx, name); is {
+		if q, found := c.lookUpDeadLetterQueue(ctx, name); found {
 			l.add(q)
 		}
 	}
@@ -214,7 +215,7 @@ func (c *Catalog) addHold(ctx context.Context, l *Listing, source string) {
 	// leaves them out meanwhile.
 	consumerMayHaveThem := c.Topology != nil && depth.Consumers > 0
 	if !depth.Empty() || consumerMayHaveThem {
-		l.add(c.ownQueue(hold, RoleHold, source))
+		l.add(c.holdfastQueue(hold, RoleHold, source))
 	}
 }
 

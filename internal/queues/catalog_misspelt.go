@@ -36,7 +36,7 @@ func (c *Catalog) SimilarNames(ctx context.Context, name string) []string {
 	if len(similar) == 0 {
 		return nil
 	}
-	// Kafka reports a depth even for a group that has never existed, so exists proves nothing about TOPIC/GROUP.
+	// Kafka reports a depth even for a group that has never existed, so c.exists proves nothing about TOPIC/GROUP.
 	isGroup := resolve.HasTopics(c.Driver) && strings.Contains(name, "/")
 	if !isGroup && c.exists(ctx, name) {
 		return nil
@@ -44,7 +44,8 @@ func (c *Catalog) SimilarNames(ctx context.Context, name string) []string {
 	return similar
 }
 
-// knownNames returns the failure queues and the work queues, as far as the broker lists them cheaply.
+// knownNames returns the failure queues and the work queues, as far as the broker lists them cheaply. They only serve
+// as hints, so it ignores errors.
 func (c *Catalog) knownNames(ctx context.Context) (names []string) {
 	if c.CostlyList {
 		if lister, can := c.Driver.(optional.QueueLister); can {

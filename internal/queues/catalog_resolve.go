@@ -21,18 +21,18 @@ func (c *Catalog) Resolve(ctx context.Context, typed string) (resolve.Name, erro
 	if err != nil || !resolve.MayBeTopic(c.Driver, name.Queue) {
 		return name, err
 	}
-	groups := slices.Concat(name.Groups, c.groupsWithOwnQueues(ctx, name.Queue))
-	name.Groups = nil
+	groups := slices.Concat(name.Groups, c.groupsInHoldfastQueues(ctx, name.Queue))
+	name.Groups = nil // set again at the end, unless this is a topic of dead letters
 	if len(groups) == 0 {
 		return name, nil
 	}
-	ofTopic := c.Of(ctx, name.Queue)
-	if ofTopic.Source != name.Queue || c.hasMostlyFailures(ctx, name.Queue) { // it is a topic of dead letters
+	listing := c.Of(ctx, name.Queue)
+	if listing.Source != name.Queue || c.hasMostlyFailures(ctx, name.Queue) { // it is a topic of dead letters
 		return name, nil
 	}
-	for _, q := range ofTopic.Queues {
-		if q.Role == RoleDead {
-			origins := slices.Collect(maps.Keys(c.contents(ctx, q).sources))
+	for _, q := range listing.Queues {
+		if q.Role == RoleDead { // its messages may name groups that no longer exist
+			origins := slices.Collect(maps.Keys(c.cachedSample(ctx, q).sources))
 			groups = append(groups, resolve.GroupsAmong(origins, name.Queue)...)
 		}
 	}
@@ -41,24 +41,24 @@ func (c *Catalog) Resolve(ctx context.Context, typed string) (resolve.Name, erro
 	return name, nil
 }
 
-// groupsWithOwnQueues returns the groups of a topic that have messages in one of Holdfast's own queues.
-func (c *Catalog) groupsWithOwnQueues(ctx context.Context, topic string) (groups []string) {
-	listed, _ := c.list(ctx) // Of reports the error
+// groupsInHoldfastQueues returns the groups of a topic that have messages in one of Holdfast's own queues.
+func (c *Catalog) groupsInHoldfastQueues(ctx context.Context, topic string) (groups []string) {
+	listed, _ := c.list(ctx) // [Catalog.Of] returns this error as a gap
 	for _, q := range listed {
 		if q.Evidence != EvidenceOurs {
 			continue
 		}
-		sources, _ := c.sourcesOfOwn(ctx, q) // Search reports the error
-		if own := resolve.GroupsAmong(sources, topic); len(own) > 0 && c.HasMessages(ctx, q.Name) {
-			groups = append(groups, own...)
+		sources, _ := c.sourcesOfHoldfastQueue(ctx, q) // [Catalog.Search] returns this error as a gap
+		if ofTopic := resolve.GroupsAmong(sources, topic); len(ofTopic) > 0 && c.HasMessages(ctx, q.Name) {
+			groups = append(groups, ofTopic...)
 		}
 	}
 	return groups
 }
 
-// sourcesOfOwn returns the work queues whose messages go to q, which is one of Holdfast's own queues. The name of q
-// usually shows that. If the name has a hash in place of the work queue, it reads one message.
-func (c *Catalog) sourcesOfOwn(ctx context.Context, q FailureQueue) ([]string, error) {
+// sourcesOfHoldfastQueue returns the work queues whose messages go to q, which is one of Holdfast's own queues. The
+// name of q usually shows that. If the name has a hash in place of the work queue, it reads one message.
+func (c *Catalog) sourcesOfHoldfastQueue(ctx context.Context, q FailureQueue) ([]string, error) {
 	if len(q.Sources) > 0 {
 		return q.Sources, nil
 	}
@@ -72,9 +72,10 @@ func (c *Catalog) hasMostlyFailures(ctx context.Context, topic string) bool {
 	return 2*s.recorded > s.read
 }
 
-// OfForReading is [Catalog.Of] for a caller that changes no messages. It also recognises a topic of dead letters by the
-// failure headers of its records, and returns that topic. Of takes such a topic for a work queue if it has failure
-// queues of its own, as every JetStream stream has. If one of those has messages, the answer of Of stands.
+// OfForReading is [Catalog.Of] for a caller that changes no messages. [Catalog.Of] mistakes a topic of dead letters for
+// a work queue if that topic has failure queues of its own, as every JetStream stream has. OfForReading recognises such
+// a topic by the failure headers of its records, and returns the topic itself, provided that those failure queues are
+// empty.
 func (c *Catalog) OfForReading(ctx context.Context, name string) Listing {
 	l := c.Of(ctx, name)
 	if l.Source != name || !resolve.MayBeTopic(c.Driver, name) || !c.hasMostlyFailures(ctx, name) {
@@ -89,7 +90,7 @@ func (c *Catalog) OfForReading(ctx context.Context, name string) Listing {
 // IsGroupOfWork reports whether a queue is a consumer group of an ordinary topic, and not of a topic of dead letters.
 // Its messages are then live work.
 func (c *Catalog) IsGroupOfWork(ctx context.Context, queue string) bool {
-	if resolve.IsTopicList(queue) {
+	if resolve.IsTopicList(queue) { // Kafka's */GROUP: a group that reads several topics
 		return resolve.HasTopics(c.Driver)
 	}
 	topic, _, isGroup := strings.Cut(queue, "/")
@@ -100,8 +101,8 @@ func (c *Catalog) IsGroupOfWork(ctx context.Context, queue string) bool {
 	return slices.Contains(name.Groups, queue) || name.Queue == queue
 }
 
-// TopicOnlyListing returns what the listings of a topic's groups may lack: the dead-letter queues that are found under
-// the topic's own name, and a gap if some groups could not be listed.
+// TopicOnlyListing completes the listings of a topic's groups. It returns the dead-letter queues that are found under
+// the topic's own name, and a [Gap] if some groups could not be listed.
 func (c *Catalog) TopicOnlyListing(ctx context.Context, topic resolve.Name) (l Listing) {
 	for _, q := range c.Of(ctx, topic.Queue).Queues {
 		if q.Role == RoleDead {

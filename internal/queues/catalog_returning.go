@@ -12,17 +12,17 @@ import (
 // This file counts the failed messages that need no person, because they return to their work queue by themselves. They
 // wait in a delay queue between two attempts, or for longer in a hold queue.
 
-// maxRecounts bounds the requests of [Catalog.Returning]. With more queues than this, it believes the broker's list
-// where that shows a queue as empty, although the list is some seconds old.
-const maxRecounts = 200
+// maxQueuesToCount bounds the requests of [Catalog.Returning], which asks for the depth of each queue. With more queues
+// than this, it skips those that the broker's list shows as empty, although that list is some seconds old.
+const maxQueuesToCount = 200
 
 // Returning counts the messages in those queues of l that have the given role, [RoleHold] or [RoleRetry]. It returns
 // the queues that have some. If a queue cannot be counted, it uses the number from the broker's list, or else adds a
 // gap to l.
 func (c *Catalog) Returning(ctx context.Context, l *Listing, role Role) (found []FailureQueue) {
-	all := slices.DeleteFunc(slices.Clone(l.Queues), func(q FailureQueue) bool { return q.Role != role })
-	for _, q := range all {
-		if q.Counted && q.Messages == 0 && len(all) > maxRecounts {
+	withRole := slices.DeleteFunc(slices.Clone(l.Queues), func(q FailureQueue) bool { return q.Role != role })
+	for _, q := range withRole {
+		if q.Counted && q.Messages == 0 && len(withRole) > maxQueuesToCount {
 			continue
 		}
 		depth, err := c.Driver.Depth(ctx, q.Name)
@@ -78,14 +78,15 @@ func (c *Catalog) listedByTopology(ctx context.Context) []FailureQueue {
 	if c.Topology == nil {
 		return nil
 	}
-	listed, _ := c.list(ctx) // All and Of report the error
+	listed, _ := c.list(ctx) // [Catalog.All] and [Catalog.Of] return this error as a gap
 	return listed
 }
 
-// NotKept returns what a caller misses who reads only the queues of [Listing.Kept]: the gaps of l, the driver's blind
-// spots, and a gap for each hold queue or delay queue that has messages.
+// NotKept returns warnings for a caller that reads only the queues whose messages wait for a person ([Listing.Kept]).
+// They name the failed messages that it may miss: the gaps of l, those of [Catalog.AddBlindSpots], and each hold queue
+// or delay queue that has messages.
 func (c *Catalog) NotKept(ctx context.Context, l Listing) []Gap {
-	l.Gaps = slices.Clone(l.Gaps)
+	l.Gaps = slices.Clone(l.Gaps) // the appends below must not write into the caller's slice
 	c.AddBlindSpots(ctx, &l)
 	returning := slices.Concat(c.Returning(ctx, &l, RoleHold), c.Returning(ctx, &l, RoleRetry))
 	if l.Source != "" && !l.final {

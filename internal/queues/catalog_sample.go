@@ -17,16 +17,16 @@ const (
 	// sampleSize is how many messages show what a queue is for.
 	sampleSize = 10
 
-	// searchSize is how many messages of a shared queue are read to find those of one source.
-	searchSize = 1000
+	// searchSampleSize is how many messages of a shared queue are read to find those of one source.
+	searchSampleSize = 1000
 )
 
 // sample is what the first messages of a queue show.
 type sample struct {
-	read     int            // how many messages were read
-	recorded int            // how many of them have a record of a failure
-	sources  map[string]int // counts the recorded messages by the queue in which they failed, with "" for unknown
-	whole    bool           // the queue has no further messages
+	read       int            // how many messages were read
+	recorded   int            // how many of them have a record of a failure
+	sources    map[string]int // counts the recorded messages by the queue in which they failed, with "" for unknown
+	reachedEnd bool           // the queue has no further messages
 }
 
 // sample browses up to limit messages of q, and leaves them there. It reads nothing if that has side effects, or would
@@ -37,14 +37,14 @@ func (c *Catalog) sample(ctx context.Context, q FailureQueue, limit int) (s samp
 		return s, err
 	}
 	if depth.Empty() || depth.Consumers > 0 || !q.allowsSample(depth.Cost(ctx, readcost.AnyQueue)) {
-		return sample{whole: depth.Empty()}, nil
+		return sample{reachedEnd: depth.Empty()}, nil
 	}
 	options := broker.SiftOptions{Limit: limit}
-	if !depth.Approximate {
+	if !depth.Approximate { // read no more messages than were counted
 		options.Limit = min(limit, depth.Messages)
 	}
 	s.sources = map[string]int{}
-	sum, err := c.Driver.Sift(ctx, q.Name, options, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
+	summary, err := c.Driver.Sift(ctx, q.Name, options, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
 		s.read++
 		if recorded, source := c.Read(m); recorded {
 			s.recorded++
@@ -52,7 +52,7 @@ func (c *Catalog) sample(ctx context.Context, q FailureQueue, limit int) (s samp
 		}
 		return broker.Action{}, nil // keep it
 	})
-	s.whole = err == nil && s.read < limit && sum.Incomplete == ""
+	s.reachedEnd = err == nil && s.read < limit && summary.Incomplete == ""
 	return s, err
 }
 
@@ -77,13 +77,13 @@ func (s sample) mayHaveMessagesOf(source string) bool {
 	return len(s.sources) == 0 || s.hasUnknownSources() || s.hasMessagesOf(source)
 }
 
-// contents returns a sample of q, which the catalog reads only once. Its sources include those of the messages that a
-// failure store, Holdfast's database of failed messages, has taken out of q.
-func (c *Catalog) contents(ctx context.Context, q FailureQueue) sample {
+// cachedSample returns a sample of q, which the catalog reads only once. Its sources include those of the messages that
+// a failure store, Holdfast's database of failed messages, has taken out of q.
+func (c *Catalog) cachedSample(ctx context.Context, q FailureQueue) sample {
 	if known, found := c.samples.Load(q.Name); found {
 		return known.(sample)
 	}
-	s, _ := c.sample(ctx, q, searchSize) // an error leaves s.whole false
+	s, _ := c.sample(ctx, q, searchSampleSize) // an error leaves s.reachedEnd false
 	if s.sources == nil {
 		s.sources = map[string]int{}
 	}
@@ -102,7 +102,7 @@ func (c *Catalog) storedSources(queue string) map[string]int {
 // SourcesIn returns the queues in which the first messages of q have failed, with "" for unknown. It reads them only
 // where that has no side effect.
 func (c *Catalog) SourcesIn(ctx context.Context, q FailureQueue) []string {
-	return slices.Sorted(maps.Keys(c.contents(ctx, q).sources))
+	return slices.Sorted(maps.Keys(c.cachedSample(ctx, q).sources))
 }
 
 // HasOnlyFailures reports whether the first messages of a queue all have a record of a failure. It is false if none
@@ -112,18 +112,20 @@ func (c *Catalog) HasOnlyFailures(ctx context.Context, q FailureQueue) bool {
 	return err == nil && s.read > 0 && s.recorded == s.read
 }
 
-// holdsFailures reports whether q is known to have failed messages, and no live work. It reads a sample only if the
+// hasProvenFailures reports whether q is known to have failed messages, and no live work. It reads a sample only if the
 // queue's routes and name leave that in doubt.
-func (c *Catalog) holdsFailures(ctx context.Context, q FailureQueue) bool {
+func (c *Catalog) hasProvenFailures(ctx context.Context, q FailureQueue) bool {
 	return !q.Doubtful() || c.HasOnlyFailures(ctx, q)
 }
 
-// judgeByRecords returns q as a dead-letter queue if its first messages all have a record of a failure, and otherwise
-// unchanged. It does not raise q.Evidence, so each message that is taken from q must still have a record of its own.
-func (c *Catalog) judgeByRecords(ctx context.Context, q FailureQueue) FailureQueue {
+// markDeadIfAllFailed returns q as a dead-letter queue if its first messages all have a record of a failure, and
+// otherwise unchanged. It leaves q.Evidence as it is, so [Check] still demands such a record of each message that is
+// taken.
+func (c *Catalog) markDeadIfAllFailed(ctx context.Context, q FailureQueue) FailureQueue {
 	if c.HasOnlyFailures(ctx, q) {
 		q.Role = RoleDead
-		q.InUse = q.Live // a sign of a service now only means that somebody else uses these dead letters
+		// Live has a sign of a service. That no longer suggests live work, but only another user of these dead letters.
+		q.InUse = q.Live
 		q.Live = ""
 	}
 	return q

@@ -22,11 +22,12 @@ import (
 // Search adds to l the dead-letter queues that no route or name connects with any source, but that have messages of
 // l.Source. Spring's error.queue is an example. It browses them where that has no side effects.
 func (c *Catalog) Search(ctx context.Context, l *Listing) {
-	if l.Source == "" || l.final || c.CostlyList { // see [Listing.IsFinal] and [Catalog].CostlyList
+	// Skip a listing that has no source or needs nothing more ([Listing.IsFinal]), and a broker whose list is costly.
+	if l.Source == "" || l.final || c.CostlyList {
 		return
 	}
-	listed, _ := c.list(ctx) // Of has reported the error
-	c.addItself(ctx, l)
+	listed, _ := c.list(ctx) // [Catalog.Of] has returned this error as a gap
+	c.addSourceIfDeadLetterQueue(ctx, l)
 	c.addGapsOfGroups(ctx, l, listed)
 	c.addGapsOfUnrouted(ctx, l, listed)
 	for _, q := range listed {
@@ -35,13 +36,13 @@ func (c *Catalog) Search(ctx context.Context, l *Listing) {
 		if q.Role != RoleDead || hasOwner || l.has(q.Name) {
 			continue
 		}
-		s, err := c.sample(ctx, q, searchSize)
+		sampled, err := c.sample(ctx, q, searchSampleSize)
 		// If Holdfast has moved the messages of q into its database, a sample cannot show whose they are.
-		if c.stored(q.Name) || s.hasMessagesOf(l.Source) {
+		if c.isMovedToStore(q.Name) || sampled.hasMessagesOf(l.Source) {
 			q.Shared = true
 			l.add(q)
 		} else if !errors.Is(err, broker.ErrMissing) {
-			l.addGap(q.Name, cmp.Or(err, s.whyInconclusive(q, l.Source)))
+			l.addGap(q.Name, cmp.Or(err, sampled.whyInconclusive(q, l.Source)))
 		}
 	}
 }
@@ -52,7 +53,7 @@ func (s sample) whyInconclusive(q FailureQueue, source string) error {
 	switch {
 	case q.Doubtful() && s.read > 0 && s.recorded == 0: // only its name suggested failures, and its messages show none
 		return nil
-	case !s.whole:
+	case !s.reachedEnd:
 		return fmt.Errorf("it may have messages of %s, and was not read to its end", source)
 	case s.hasUnknownSources():
 		return errors.New("some of its messages do not say from which queue they came")
@@ -60,29 +61,29 @@ func (s sample) whyInconclusive(q FailureQueue, source string) error {
 	return nil
 }
 
-// addItself adds l.Source itself to l, if that is a dead-letter queue. A consumer group of a dead-letter topic, such as
-// DLQ/ops, can have failure queues of its own, so [Catalog.Of] takes it for a source.
-func (c *Catalog) addItself(ctx context.Context, l *Listing) {
+// addSourceIfDeadLetterQueue adds l.Source itself to l, if that is a dead-letter queue. A consumer group of a
+// dead-letter topic, such as DLQ/ops, can have failure queues of its own, so [Catalog.Of] takes it for a source.
+func (c *Catalog) addSourceIfDeadLetterQueue(ctx context.Context, l *Listing) {
 	if !queuename.ForFailures(l.Source) {
 		return
 	}
-	if q, is := c.deadLetterQueue(ctx, l.Source); is && c.holdsFailures(ctx, q) {
+	if q, found := c.lookUpDeadLetterQueue(ctx, l.Source); found && c.hasProvenFailures(ctx, q) {
 		l.add(q)
 	}
 }
 
-// addGapsOfGroups applies if l.Source is a topic without a consumer group. It adds a gap for each of Holdfast's own
+// addGapsOfGroups applies if l.Source is a bare topic, and not TOPIC/GROUP. It adds a gap for each of Holdfast's own
 // queues that has messages of one of the topic's groups. Those queues stay out of l, because a discard of the topic's
 // dead letters could otherwise empty them.
 func (c *Catalog) addGapsOfGroups(ctx context.Context, l *Listing, listed []FailureQueue) {
-	if c.Topology != nil || strings.Contains(l.Source, "/") {
+	if c.Topology != nil || strings.Contains(l.Source, "/") { // RabbitMQ has no groups, and TOPIC/GROUP names one
 		return
 	}
 	for _, q := range listed {
 		if q.Evidence != EvidenceOurs || l.has(q.Name) {
 			continue
 		}
-		sources, err := c.sourcesOfOwn(ctx, q)
+		sources, err := c.sourcesOfHoldfastQueue(ctx, q)
 		l.addGap(q.Name, err)
 		if groups := resolve.GroupsAmong(sources, l.Source); len(groups) > 0 && c.HasMessages(ctx, q.Name) {
 			l.addGap(q.Name, fmt.Errorf("it has messages of %s: name that queue", groups[0]))

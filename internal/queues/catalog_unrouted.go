@@ -20,11 +20,11 @@ type Unrouted struct {
 // ReadUnrouted reads the first messages of a queue with [RoleStrays], if that has no side effects. It adds the sources
 // of the messages that a failure store has moved from that queue into its database.
 func (c *Catalog) ReadUnrouted(ctx context.Context, q FailureQueue) (Unrouted, error) {
-	s, err := c.sample(ctx, q, searchSize)
+	s, err := c.sample(ctx, q, searchSampleSize)
 	// If the read has found fewer messages than were listed, another reader, such as holdfast serve, may have taken the
 	// others for a moment.
-	sawAllListed := s.whole && s.read >= q.Messages
-	s.whole = c.stored(q.Name) || sawAllListed
+	sawAllListed := s.reachedEnd && s.read >= q.Messages
+	s.reachedEnd = c.isMovedToStore(q.Name) || sawAllListed // for a queue that a store empties, the store supplies the sources
 	if s.sources == nil {
 		s.sources = map[string]int{}
 	}
@@ -34,7 +34,7 @@ func (c *Catalog) ReadUnrouted(ctx context.Context, q FailureQueue) (Unrouted, e
 
 // WasCutShort reports whether the read has ended before the queue's end and before its own limit, so that another read
 // may show more.
-func (u Unrouted) WasCutShort() bool { return !u.sample.whole && u.sample.read < searchSize }
+func (u Unrouted) WasCutShort() bool { return !u.sample.reachedEnd && u.sample.read < searchSampleSize }
 
 // Has reports whether a retry of source was seen.
 func (u Unrouted) Has(source string) bool { return u.sample.hasMessagesOf(source) }
@@ -44,7 +44,7 @@ func (u Unrouted) Has(source string) bool { return u.sample.hasMessagesOf(source
 func (u Unrouted) Describe(source string) string {
 	verb := "has"
 	if !u.Has(source) {
-		if u.sample.whole {
+		if u.sample.reachedEnd {
 			return ""
 		}
 		verb = "may have"

@@ -35,7 +35,7 @@ func Check(move Move, from FailureQueue, to Target) []Risk {
 	}
 	if move.Kind == Replay {
 		c.checkReplay()
-		c.checkRepeats()
+		c.checkRepeatedWork()
 	}
 	slices.SortStableFunc(c.risks, func(a, b Risk) int { return cmp.Compare(b.Level, a.Level) })
 	return c.risks
@@ -54,12 +54,12 @@ type checker struct {
 func (c *checker) add(r Risk) {
 	r.Queue = cmp.Or(r.Queue, c.to.Name)
 	if slices.Contains(c.move.Accepted, r.Code) && r.Code.Acceptable() {
-		r.Level = min(r.Level, Note)
+		r.Level = min(r.Level, Note) // Note is the level of a warning
 	}
 	c.risks = append(c.risks, r)
 }
 
-func (c *checker) addOfMessage(code Code, level Level, names ...string) {
+func (c *checker) addMessageRisk(code Code, level Level, names ...string) {
 	c.add(Risk{Code: code, Level: level, OfMessage: true, Names: names})
 }
 
@@ -89,12 +89,12 @@ func (c *checker) checkRoom() {
 	if !c.to.DropsOldest() {
 		return
 	}
-	room := c.room()
+	room := c.copiesThatFit()
 	surplus := c.move.Count - room
-	r := Risk{Code: Overflow, Level: Note, Detail: c.to.capacity(), N: surplus, Total: c.move.Count}
-	serviceMayMakeRoom := c.move.Paced && c.to.Consumers > 0 && room > 0
+	r := Risk{Code: Overflow, Level: Note, Detail: c.to.capacityText(), N: surplus, Total: c.move.Count}
+	serviceMayMakeRoom := c.move.Paced && c.to.Consumers > 0 && room > 0 // Paced: the move has a rate limit
 	waitingBytesUnknown := c.to.MaxBytes != nil && c.to.Ready > 0
-	roomIsGuessed := c.to.Ready < 0 || waitingBytesUnknown
+	roomIsGuessed := c.to.Ready < 0 || waitingBytesUnknown // Ready is -1 if the broker reports no depth
 	switch {
 	case surplus > 0 && !serviceMayMakeRoom:
 		r.Level = Refuse
@@ -104,9 +104,9 @@ func (c *checker) checkRoom() {
 	c.add(r)
 }
 
-// room returns how many of the copies fit. It assumes that nothing is consumed meanwhile, and that the waiting messages
-// are as large as the copies.
-func (c *checker) room() int64 {
+// copiesThatFit returns how many of the copies fit. It assumes that nothing is consumed meanwhile, and that the waiting
+// messages are as large as the copies.
+func (c *checker) copiesThatFit() int64 {
 	room := c.move.Count
 	waiting := int64(max(c.to.Ready, 0))
 	if c.to.MaxLength != nil {
@@ -122,31 +122,31 @@ func (c *checker) room() int64 {
 // broker dead-letters or deletes a message. After to.Expires, it deletes the unused queue, and dead-letters nothing.
 func (c *checker) checkExpiry() {
 	to := &c.to
-	idle := to.Consumers == 0 && to.Name != ""
+	lacksConsumer := to.Consumers == 0 && to.Name != ""
 	switch {
-	case idle && to.DeadLettersUnknown:
-		c.checkIdleLimit(to.TTL, []string{"its dead-letter exchange"}) // in place of the unknown queues behind it
-		c.checkIdleLimit(to.Expires, nil)
-	case idle:
-		c.checkIdleLimit(to.TTL, to.DeadLetters)
-		c.checkIdleLimit(to.Expires, nil)
+	case lacksConsumer && to.DeadLettersUnknown:
+		c.checkTimeLimit(to.TTL, []string{"its dead-letter exchange"}) // in place of the unknown queues behind it
+		c.checkTimeLimit(to.Expires, nil)
+	case lacksConsumer:
+		c.checkTimeLimit(to.TTL, to.DeadLetters)
+		c.checkTimeLimit(to.Expires, nil)
 	case to.TTL != nil:
-		c.add(Risk{Code: Limit, Level: Info, Detail: to.ageLimit()})
+		c.add(Risk{Code: Limit, Level: Info, Detail: to.ttlText()})
 	}
-	if !idle || !c.move.Kind.toWork() {
+	if !lacksConsumer || !c.move.Kind.feedsService() {
 		return
 	}
 	switch {
-	case c.move.Expires:
+	case c.move.Expires: // the copies keep an expiration of their own
 		c.add(Risk{Code: NoConsumer, Level: Note, Detail: "the broker deletes each copy whose expiration ends there: start the service first, or drop the expiration"})
 	case to.TTL == nil && to.Expires == nil:
 		c.add(Risk{Code: NoConsumer, Level: Note, Detail: "the messages will wait there"})
 	}
 }
 
-// checkIdleLimit judges one time limit of a target without consumers. After that time, the broker moves its messages to
+// checkTimeLimit judges one time limit of a target without consumers. After that time, the broker moves its messages to
 // the queues in deadLetters, or deletes them if there are none. limit may be nil.
-func (c *checker) checkIdleLimit(limit *time.Duration, deadLetters []string) {
+func (c *checker) checkTimeLimit(limit *time.Duration, deadLetters []string) {
 	if limit == nil {
 		return
 	}
@@ -166,9 +166,9 @@ func (c *checker) checkIdleLimit(limit *time.Duration, deadLetters []string) {
 // that only Holdfast's consumers read. With Fanout, other readers of the target's topic get them too.
 func (c *checker) checkReaders() {
 	switch {
-	case c.to.Unread != "" && c.move.Kind.toWork():
+	case c.to.Unread != "" && c.move.Kind.feedsService(): // Unread says why its consumers would not get the copies
 		c.add(Risk{Code: Unread, Level: Refuse, Detail: c.to.Unread})
-	case c.to.Detour && !c.move.Kind.toWork():
+	case c.to.Detour && !c.move.Kind.feedsService():
 		c.add(Risk{Code: OtherRule, Level: c.askIfGiveBack(Note), Detail: "the messages wait beside it, where only Holdfast sees them"})
 		return
 	case c.to.Detour && !c.move.Ours: // nothing shows that the target's service uses Holdfast
@@ -182,9 +182,9 @@ func (c *checker) checkReaders() {
 // checkRules reports the target's other rules, and says so if its limits could not be looked up.
 func (c *checker) checkRules() {
 	to := &c.to
-	if to.Unknown != "" {
+	if to.Unknown != "" { // it says why the limits are not known
 		r := Risk{Code: UnknownLimits, Level: c.askIfGiveBack(Note), Detail: to.Unknown}
-		if to.Required { // a person has said where to look them up
+		if to.Required { // a person has said where to look the limits up, and expects them to be checked
 			r.Level = Ask
 		}
 		c.add(r)
@@ -194,7 +194,7 @@ func (c *checker) checkRules() {
 	}
 	hasCapacity := to.MaxLength != nil || to.MaxBytes != nil
 	if hasCapacity && !to.DropsOldest() {
-		c.add(Risk{Code: Limit, Level: Info, Detail: "it takes no copies above " + to.capacity()})
+		c.add(Risk{Code: Limit, Level: Info, Detail: "it takes no copies above " + to.capacityText()})
 	}
 	if to.DeliveryLimit != nil {
 		c.add(Risk{Code: Limit, Level: Info, Detail: fmt.Sprintf("the broker removes a message at its delivery limit of %d", *to.DeliveryLimit)})
@@ -208,17 +208,17 @@ func (c *checker) checkCopy() {
 		return
 	}
 	if msg.Secret {
-		c.addOfMessage(Secret, Refuse)
+		c.addMessageRisk(Secret, Refuse)
 	}
 	if msg.LargeHeaders {
-		c.addOfMessage(LargeHeaders, Note)
+		c.addMessageRisk(LargeHeaders, Note)
 	}
 }
 
 // checkReplay adds the risks that only a replay has. [Move] and [Message] explain each fact.
 func (c *checker) checkReplay() {
 	move := &c.move
-	if move.Origins.mixed() {
+	if move.Origins.haveNoCommonQueue() {
 		c.add(Risk{Code: MixedOrigins, Level: Refuse, Names: move.Origins.Seen})
 	}
 	if TooManyFailures(move.FailedAgain, move.Sent) {
@@ -234,37 +234,37 @@ func (c *checker) checkReplay() {
 		c.add(Risk{Code: Unreachable, Level: Refuse, OfMessage: true, Detail: msg.Unreachable})
 	}
 	if msg.Superseded {
-		c.addOfMessage(Superseded, Refuse)
+		c.addMessageRisk(Superseded, Refuse)
 	}
 	if len(msg.Dropped) > 0 {
-		c.addOfMessage(DroppedProperty, Refuse, msg.Dropped...)
+		c.addMessageRisk(DroppedProperty, Refuse, msg.Dropped...)
 	}
 	if len(msg.LeftInWrapper) > 0 {
-		c.addOfMessage(WrapperFields, Note, msg.LeftInWrapper...)
+		c.addMessageRisk(WrapperFields, Note, msg.LeftInWrapper...)
 	}
 	if msg.Rehashed {
-		c.addOfMessage(Partitioner, Note)
+		c.addMessageRisk(Partitioner, Note)
 	}
 	if msg.StuckCounter != "" {
-		c.addOfMessage(StuckCounter, Refuse, msg.StuckCounter)
+		c.addMessageRisk(StuckCounter, Refuse, msg.StuckCounter)
 	}
 	if msg.Republisher != "" {
-		c.addOfMessage(RetryPermission, Note, msg.Republisher)
+		c.addMessageRisk(RetryPermission, Note, msg.Republisher)
 	}
 	if msg.OtherNamespace != "" {
-		c.addOfMessage(OtherNamespace, Note, msg.OtherNamespace)
+		c.addMessageRisk(OtherNamespace, Note, msg.OtherNamespace)
 	}
 }
 
-// checkRepeats checks whether the copy would repeat work: the message may have succeeded after all, or somebody may
-// have sent it again already.
-func (c *checker) checkRepeats() {
+// checkRepeatedWork checks whether the copy would repeat work: the message may have succeeded after all, or somebody
+// may have sent it again already. [Message] explains each fact.
+func (c *checker) checkRepeatedWork() {
 	msg := &c.move.Message
 	if msg.Inferred {
-		c.addOfMessage(InferredFailure, Note)
+		c.addMessageRisk(InferredFailure, Note)
 	}
 	if msg.RedrivenBy != "" {
-		c.addOfMessage(Redriven, Refuse, msg.RedrivenBy)
+		c.addMessageRisk(Redriven, Refuse, msg.RedrivenBy)
 	} else if msg.ReadBy != "" {
 		c.add(Risk{Code: ReadByOthers, Level: Note, OfMessage: true, Names: []string{msg.ReadBy}, Detail: msg.SourceSearch})
 	}
@@ -274,11 +274,12 @@ func (c *checker) checkRepeats() {
 	case msg.GoneFrom != "":
 		c.add(Risk{Code: Duplicate, Level: Refuse, OfMessage: true, Queue: msg.GoneFrom, Detail: "is no longer there, so it may have been replayed"})
 	case msg.AbsentFrom != "":
-		c.addOfMessage(MissingCopy, Note, msg.AbsentFrom)
+		c.addMessageRisk(MissingCopy, Note, msg.AbsentFrom)
 	case len(msg.AlsoIn) > 0:
-		c.addOfMessage(OtherCopies, Note, msg.AlsoIn...)
+		c.addMessageRisk(OtherCopies, Note, msg.AlsoIn...)
 	}
 }
 
-// TooManyFailures reports whether a move should stop if that many of its copies have failed.
+// TooManyFailures reports whether a move should stop: at least half of the sent copies, and minFailedAgain, have
+// failed.
 func TooManyFailures(failed, sent int64) bool { return failed >= minFailedAgain && 2*failed >= sent }

@@ -22,17 +22,17 @@ const (
 	Park                     // moves the messages that block a consumer from its work queue into its parked queue
 )
 
-// toWork reports whether a service should process the copies.
-func (k Kind) toWork() bool { return k == Replay || k == Resume }
+// feedsService reports whether a service should process the copies.
+func (k Kind) feedsService() bool { return k == Replay || k == Resume }
 
 // Move is what somebody wants to do with the messages for one target.
 type Move struct {
 	Kind Kind
 
-	// Count is how many messages it has. Size is their mean size in bytes, or 0 if that is not known yet.
+	// Count is how many messages are to move. Size is their mean size in bytes, or 0 if that is not known yet.
 	Count, Size int64
 
-	Paced   bool // it has a rate limit, so a running service can make room meanwhile
+	Paced   bool // the move has a rate limit, so a running service can make room meanwhile
 	Expires bool // its copies keep an expiration
 	Ours    bool // a Holdfast consumer of the target has had these messages, so the target's service uses Holdfast
 
@@ -86,8 +86,8 @@ type Message struct {
 	NoDeadLetterRoute bool
 
 	// On Kafka, another tool may have sent the message again already. ReadBy names a consumer group that has read past
-	// it in its dead-letter topic. The driver then searches the source topic for a later, equal record. If it finds one,
-	// RedrivenBy names that group too. Otherwise SourceSearch tells people how the search has ended.
+	// it in its dead-letter topic. The driver then searches the source topic for a later, equal record. If it finds
+	// one, RedrivenBy names that group too. Otherwise SourceSearch tells people how the search has ended.
 	ReadBy, RedrivenBy, SourceSearch string
 
 	// Rehashed says that Kafka's default partitioner chooses the partition of its copy. The topic's producers may hash
@@ -100,7 +100,8 @@ type Message struct {
 	// Capacities are the limits that depend on the route of its copy, such as those of a JetStream stream.
 	Capacities []Capacity
 
-	// Oversized says why the broker would reject its copy for its size. That loses nothing, so only a dry run refuses it.
+	// Oversized says why the broker would reject its copy for its size. That loses nothing, so only a dry run refuses
+	// it.
 	Oversized string
 
 	// Headrooms are the limits at which the broker may reject its copy.
@@ -148,10 +149,11 @@ func (o *Origins) Add(queues []string, target string) {
 		return
 	}
 	if topic, _, _ := strings.Cut(queues[0], "/"); topic == target {
-		// The message failed in TOPIC/GROUP, and its copy goes to TOPIC. That reaches every group, so they count as one.
+		// The message failed in TOPIC/GROUP, and its copy goes to TOPIC. That reaches every group, so they count as
+		// one.
 		queues = []string{target}
 	}
-	if len(o.Seen) == 0 {
+	if len(o.Seen) == 0 { // this is the first message
 		o.Common = slices.Clone(queues)
 	}
 	o.Common = slices.DeleteFunc(o.Common, func(q string) bool { return !slices.Contains(queues, q) })
@@ -163,4 +165,4 @@ func (o *Origins) Add(queues []string, target string) {
 }
 
 // mixed reports whether there is no single queue in which all the messages may have failed.
-func (o *Origins) mixed() bool { return len(o.Seen) > 0 && len(o.Common) == 0 }
+func (o *Origins) haveNoCommonQueue() bool { return len(o.Seen) > 0 && len(o.Common) == 0 }

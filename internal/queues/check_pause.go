@@ -22,23 +22,23 @@ func CheckPause(rules Rules, accepted []Code) []Risk {
 	}
 	// A limit refuses the pause only if the messages that exceed it are lost.
 	level := Refuse
-	removes := "deletes"
+	verb := "deletes"
 	if len(rules.DeadLetters) > 0 {
 		level = Note
-		removes = "dead-letters"
+		verb = "dead-letters"
 	}
 	switch {
 	case rules.DropsOldest():
-		add(Overflow, level, "the broker %s the oldest messages above %s", removes, rules.capacity())
-	case rules.capacity() != "" && rules.RefusesWhenFull:
-		add(Limit, Note, "the broker refuses publishers above %s", rules.capacity())
+		add(Overflow, level, "the broker %s the oldest messages above %s", verb, rules.capacityText())
+	case rules.capacityText() != "" && rules.RefusesWhenFull:
+		add(Limit, Note, "the broker refuses publishers above %s", rules.capacityText())
 	}
 	if rules.TTL != nil {
 		ttlLevel := level
 		if *rules.TTL >= safeTTL { // there is enough time to end the pause
 			ttlLevel = Note
 		}
-		add(Expiry, ttlLevel, "the broker %s a message that has waited for %s", removes, textfmt.Age(*rules.TTL))
+		add(Expiry, ttlLevel, "the broker %s a message that has waited for %s", verb, textfmt.Age(*rules.TTL))
 	}
 	if rules.Expires != nil { // only a warning, because a paused consumer keeps its queue in use
 		add(Limit, Note, "the broker deletes the queue if no replica runs for %s", textfmt.Age(*rules.Expires))
@@ -67,7 +67,7 @@ func GatherForPause(ctx context.Context, driver Counter, rules RulesFunc, queue 
 		return &Rules{Unknown: "the broker does not answer, or has no such queue"}
 	}
 	if surveyor, can := driver.(broker.Surveyor); can && target.Detour {
-		target.useSourceRules(ctx, surveyor)
+		target.useOwnRetention(ctx, surveyor)
 	}
 	if describer, can := driver.(BacklogDescriber); can {
 		if err := describer.DescribeBacklog(ctx, &target); err != nil {
@@ -77,12 +77,12 @@ func GatherForPause(ctx context.Context, driver Counter, rules RulesFunc, queue 
 	return &target.Rules
 }
 
-// useSourceRules sets t.TTL to the retention of the queue itself, because a pause concerns the queue's own messages.
+// useOwnRetention sets t.TTL to the retention of the queue itself, because a pause concerns the queue's own messages.
 // With t.Detour, [Gather] has reported the retention of another queue, in which replayed copies wait.
-func (t *Target) useSourceRules(ctx context.Context, surveyor broker.Surveyor) {
+func (t *Target) useOwnRetention(ctx context.Context, surveyor broker.Surveyor) {
 	source, err := SurveySettings(ctx, surveyor, t.Name)
 	if err == nil {
-		t.TTL = nil
+		t.TTL = nil // forget the other queue's retention, even if this one has none
 	}
 	if source.Retention > 0 {
 		t.TTL = &source.Retention

@@ -76,7 +76,7 @@ func TestOriginsAreMixedIfNoQueueFitsAllMessages(t *testing.T) {
 		for origins := range strings.SplitSeq(messages, ";") {
 			o.Add(strings.Fields(origins), "t")
 		}
-		if o.mixed() != want {
+		if o.haveNoCommonQueue() != want {
 			t.Errorf("%s: want %v", messages, want)
 		}
 	}

@@ -79,15 +79,15 @@ type FailureQueue struct {
 	// Unexplained says that the queue has messages, but neither a Role nor any sign of a service that consumes it.
 	Unexplained bool
 
-	// InUse is like Live, for a queue whose messages are known to have failed: it tells people why somebody else seems
+	// InUse takes the place of Live if the messages are known to have failed. It tells people why somebody else seems
 	// to use them, or is empty. Holdfast must not keep emptying such a queue into its database of failed messages.
 	InUse string
 
 	// Forwards says that its messages go on to another queue when they expire, so they may be waiting retries.
 	Forwards bool
 
-	// Messages is the count from the broker's list, which is some seconds old. Unacked is how many of those a client had
-	// received and not acknowledged. Both mean nothing unless Counted is true, as it is in RabbitMQ's list.
+	// Messages is the count from the broker's list, which is some seconds old. Unacked is how many of those a client
+	// had received and not acknowledged. Both mean nothing unless Counted is true, as it is in RabbitMQ's list.
 	Messages int
 	Unacked  int
 	Counted  bool
@@ -120,9 +120,9 @@ func (q FailureQueue) OnlySource() string {
 	return q.Sources[0]
 }
 
-// IsOwnOf reports whether q is a dead-letter queue that is named after source, and that no other queue is known to use.
-// source may be TOPIC/GROUP. It is the first test of whether dead letters that name no queue have failed in source:
-// contents.DeadLetters has the whole rule.
+// IsOwnOf reports whether q is the dead-letter queue of source alone: it is named after source, and no other queue is
+// known to use it. source may be TOPIC/GROUP. Dead letters in q that name no queue may then have failed in source;
+// package contents has the whole rule for that.
 func (q FailureQueue) IsOwnOf(source string) bool {
 	topic, _, _ := strings.Cut(source, "/")
 	named := queuename.NamedAfter(q.Name, source) || queuename.NamedAfter(q.Name, topic)

@@ -20,7 +20,7 @@ type Listing struct {
 	// Whole is true in a listing of the whole broker.
 	Whole bool
 
-	final bool // see IsFinal
+	final bool // callers should look for no further queues: see [Listing.IsFinal]
 }
 
 // Gap is a reason why a listing may lack failed messages, such as a queue that could not be read.

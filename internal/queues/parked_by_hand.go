@@ -23,20 +23,21 @@ func IsParkedByHand(m *broker.Stored) bool {
 	return m.Capture != nil && m.Capture.Reason == broker.ReasonVerdict && m.Capture.Type == ParkedByHandType
 }
 
-const parkedBy = " was parked by "
+// parkedBySeparator follows the id in the text that [CauseOfParking] writes.
+const parkedBySeparator = " was parked by "
 
 // CauseOfParking returns the cause for the failure headers: "ID was parked by BY: WHY". It has the id that the message
 // had in its work queue, so that [WasParkedAs] finds the parked copy by the same id.
 func CauseOfParking(id, by, why string) string {
-	return strings.TrimSuffix(id+parkedBy+by+": "+why, ": ")
+	return strings.TrimSuffix(id+parkedBySeparator+by+": "+why, ": ")
 }
 
-var idHeader = regexp.MustCompile(`(?i)^(x[-_])?(task|job|message|event|ce)[-_]?id$`)
+var idHeaderPattern = regexp.MustCompile(`(?i)^(x[-_])?(task|job|message|event|ce)[-_]?id$`)
 
 // HasIDInHeader reports whether m has the id in a header, where taskiq and other producers put it.
 func HasIDInHeader(m *broker.Stored, id string) bool {
 	for name, value := range m.Message.Headers {
-		if idHeader.MatchString(name) && fmt.Sprint(value) == id {
+		if idHeaderPattern.MatchString(name) && fmt.Sprint(value) == id {
 			return true
 		}
 	}
@@ -46,20 +47,21 @@ func HasIDInHeader(m *broker.Stored, id string) bool {
 // WasParkedAs reports whether m was parked by hand, and had this id when holdfast park took it. A JetStream sequence
 // number does not count as such an id, because the same number may be another message's own id.
 func WasParkedAs(m *broker.Stored, id string) bool {
-	if !IsParkedByHand(m) || !strings.Contains(m.Capture.Cause, parkedBy) {
+	if !IsParkedByHand(m) || !strings.Contains(m.Capture.Cause, parkedBySeparator) {
 		return false
 	}
 	const hashLength = 12 // on RabbitMQ, holdfast park uses a hash as the id, which may have only decimal digits
 	isSequence := len(id) < hashLength && strings.Trim(id, "0123456789") == ""
-	causeNamesIt := !isSequence && strings.HasPrefix(m.Capture.Cause, id+parkedBy)
-	return causeNamesIt || wasParkedAt(m, id) || HasIDInHeader(m, id)
+	causeNamesIt := !isSequence && strings.HasPrefix(m.Capture.Cause, id+parkedBySeparator)
+	return causeNamesIt || wasParkedAtOffset(m, id) || HasIDInHeader(m, id)
 }
 
 var partitionAndOffset = regexp.MustCompile(`^[0-9]+@[0-9]+$`)
 
-// wasParkedAt reports whether id is the PARTITION@OFFSET of a Kafka record whose cause has TOPIC-PARTITION@OFFSET.
-func wasParkedAt(m *broker.Stored, id string) bool {
-	fullID, _, _ := strings.Cut(m.Capture.Cause, parkedBy)
+// wasParkedAtOffset reports whether id is the PARTITION@OFFSET of a Kafka record whose cause has
+// TOPIC-PARTITION@OFFSET.
+func wasParkedAtOffset(m *broker.Stored, id string) bool {
+	fullID, _, _ := strings.Cut(m.Capture.Cause, parkedBySeparator)
 	return strings.HasSuffix(fullID, "-"+id) && partitionAndOffset.MatchString(id)
 }
 

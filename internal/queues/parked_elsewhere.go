@@ -15,6 +15,7 @@ import (
 // It skips the queues that many sources share, so the caller must read those.
 func CheckNotParkedElsewhere(queue string, found optional.ParkedQueues) error {
 	for _, other := range found.Others {
+		// found.Missing says that the expected parked queue does not exist.
 		if !other.Shared && (found.Missing || !other.Empty) {
 			return ParkedElsewhereError(queue, other)
 		}

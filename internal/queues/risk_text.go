@@ -93,8 +93,8 @@ func (r Risk) String() string {
 	return r.Text()
 }
 
-// capacity words the queue's limits, such as "a length of 100 or 4096 bytes". It is empty if there are none.
-func (r *Rules) capacity() string {
+// capacityText describes the queue's limits, such as "a length of 100 or 4096 bytes". It is empty if there are none.
+func (r *Rules) capacityText() string {
 	var limits []string
 	if r.MaxLength != nil {
 		limits = append(limits, fmt.Sprintf("a length of %d", *r.MaxLength))
@@ -105,6 +105,7 @@ func (r *Rules) capacity() string {
 	return strings.Join(limits, " or ")
 }
 
-func (r *Rules) ageLimit() string {
+// ttlText describes r.TTL, which must not be nil.
+func (r *Rules) ttlText() string {
 	return fmt.Sprintf("the broker removes a message that has waited for %v", *r.TTL)
 }

@@ -52,25 +52,25 @@ type Room struct {
 	// messages is then left to [Check].
 	DryRun bool
 
-	// Predicts also refuses the copies that the broker would reject. A dry run that a person has asked for sets it. The
-	// count of messages before a real move does not, because the broker will then decide.
+	// With Predicts, the room also refuses the copies that the broker would reject. It is set in a dry run that a
+	// person has asked for. It is not set in the count before a real move, because the broker will then decide.
 	Predicts bool
 
-	uses   map[limitKey]*capacityUse
-	copies map[limitKey]int64 // how many copies count against each [Headroom]
+	spaces         map[limitKey]*freeSpace
+	headroomCopies map[limitKey]int64 // how many copies count against each [Headroom]
 }
 
 // limitKey identifies a [Capacity] or a [Headroom].
 type limitKey struct{ queue, limit string }
 
-// capacityUse is the free space under one [Capacity], in its unit.
-type capacityUse struct {
-	// These are what was free at the move's first count and at its latest one, minus the copies admitted since. Only the
-	// second includes the room that consumers have made during the move.
+// freeSpace is the free space under one [Capacity], in its unit.
+type freeSpace struct {
+	// These are what was free at the move's first count and at its latest one, minus the copies admitted since. Only
+	// the second includes the room that consumers have made during the move.
 	leftOfFirstCount, leftOfLastCount int64
 
-	taken   bool      // a copy was admitted since the latest count
-	staleAt time.Time // when to count again
+	admittedSinceCount bool      // a copy was admitted since the latest count
+	staleAt            time.Time // when to count again
 }
 
 // Take reserves room for the copy of move.Message. If the copy does not fit, it returns a refusal, and the message must
@@ -79,12 +79,12 @@ func (r *Room) Take(ctx context.Context, move Move, to *Target) (refusal string,
 	if r.Predicts && move.Message.Oversized != "" {
 		return Limit.Refusef("%s", move.Message.Oversized), nil
 	}
-	all := r.capacities(move, to)
-	// No count includes the copies in flight. So only a move with a rate limit (Paced) may use the room that a service
-	// makes meanwhile.
+	limits := r.capacities(move, to)
+	// A recount misses the copies that are still in flight, so it can show too much room. Only a move with a rate
+	// limit (Paced) may therefore use the room that a service has made since the first count.
 	serviceKeepsUp := move.Paced && to.Consumers > 0
-	var uses []*capacityUse
-	for _, c := range all {
+	var spaces []*freeSpace
+	for _, c := range limits {
 		use, err := r.count(ctx, c)
 		if err != nil {
 			return "", fmt.Errorf("cannot tell whether %s has room: %w", c.Queue, err)
@@ -95,13 +95,13 @@ func (r *Room) Take(ctx context.Context, move Move, to *Target) (refusal string,
 		if !fitsNow || !mayRelyOnRoom {
 			return c.refusal(), nil
 		}
-		uses = append(uses, use)
+		spaces = append(spaces, use)
 	}
-	for i, use := range uses {
-		use.leftOfFirstCount -= all[i].Cost
+	for i, use := range spaces {
+		use.leftOfFirstCount -= limits[i].Cost
 		if !r.DryRun {
-			use.leftOfLastCount -= all[i].Cost
-			use.taken = true
+			use.leftOfLastCount -= limits[i].Cost
+			use.admittedSinceCount = true
 		}
 	}
 	return "", nil
@@ -110,14 +110,14 @@ func (r *Room) Take(ctx context.Context, move Move, to *Target) (refusal string,
 // TakeHeadroom counts a copy that [Room.Take] has admitted against each [Headroom] of its message, and returns a
 // warning for each that it may exceed.
 func (r *Room) TakeHeadroom(m Message) (risks []Risk) {
-	if r.copies == nil {
-		r.copies = map[limitKey]int64{}
+	if r.headroomCopies == nil {
+		r.headroomCopies = map[limitKey]int64{}
 	}
-	for _, room := range m.Headrooms {
-		key := limitKey{room.Queue, room.Limit}
-		r.copies[key]++
-		if r.copies[key] > room.Copies {
-			risks = append(risks, Risk{Code: LittleRoom, Level: Note, OfMessage: true, Queue: room.Queue, Detail: room.Limit})
+	for _, headroom := range m.Headrooms {
+		key := limitKey{headroom.Queue, headroom.Limit}
+		r.headroomCopies[key]++
+		if r.headroomCopies[key] > headroom.Copies {
+			risks = append(risks, Risk{Code: LittleRoom, Level: Note, OfMessage: true, Queue: headroom.Queue, Detail: headroom.Limit})
 		}
 	}
 	return risks
@@ -148,16 +148,16 @@ func (r *Room) lengthLimit(to *Target) []Capacity {
 		depth, err := r.Driver.Depth(ctx, to.Name)
 		return *to.MaxLength - int64(depth.Messages), err
 	}
-	return []Capacity{{Queue: to.Name, Limit: to.capacity(), Cost: 1, Free: free, Rejects: to.RefusesWhenFull}}
+	return []Capacity{{Queue: to.Name, Limit: to.capacityText(), Cost: 1, Free: free, Rejects: to.RefusesWhenFull}}
 }
 
 // count returns the free space under c. It asks the broker if it has no count yet, if the last one is stale, or if the
 // move's own copies have used that up.
-func (r *Room) count(ctx context.Context, c Capacity) (*capacityUse, error) {
+func (r *Room) count(ctx context.Context, c Capacity) (*freeSpace, error) {
 	key := limitKey{c.Queue, c.Limit}
-	use := r.uses[key]
+	use := r.spaces[key]
 	if use != nil {
-		moveHasFilledIt := use.taken && use.leftOfLastCount < c.Cost
+		moveHasFilledIt := use.admittedSinceCount && use.leftOfLastCount < c.Cost
 		switch {
 		case moveHasFilledIt:
 			wait.Sleep(ctx, recountInterval) // let the copies in flight arrive, so that the next count includes them
@@ -171,13 +171,13 @@ func (r *Room) count(ctx context.Context, c Capacity) (*capacityUse, error) {
 		return nil, err
 	}
 	validFor := max(recountInterval, recountFactor*time.Since(began))
-	counted := &capacityUse{leftOfFirstCount: free, leftOfLastCount: free, staleAt: time.Now().Add(min(validFor, time.Second))}
+	counted := &freeSpace{leftOfFirstCount: free, leftOfLastCount: free, staleAt: time.Now().Add(min(validFor, time.Second))}
 	if use != nil {
 		counted.leftOfFirstCount = use.leftOfFirstCount
 	}
-	if r.uses == nil {
-		r.uses = map[limitKey]*capacityUse{}
+	if r.spaces == nil {
+		r.spaces = map[limitKey]*freeSpace{}
 	}
-	r.uses[key] = counted
+	r.spaces[key] = counted
 	return counted, nil
 }

@@ -11,7 +11,8 @@ import (
 // message in the work queue, and moves it to Holdfast's parked queue. No broker knows why a consumer fails, so a driver
 // can only name suspects. This file has the request and the result of that search.
 
-// SuspectFinder is a driver that can find the messages which another client's consumer does not get past, and park them.
+// SuspectFinder is a driver that can find the messages which another client's consumer does not get past, and park
+// them.
 type SuspectFinder interface {
 	// FindSuspects removes nothing, and never takes a message from a consumer.
 	FindSuspects(ctx context.Context, s Search) (*Suspects, error)
@@ -74,7 +75,7 @@ type Suspects struct {
 	// stopped.
 	Stopped func(context.Context) (bool, error)
 
-	// Check returns the error that Park would, as far as that shows without a change. It may be nil.
+	// Check predicts the error of [Suspects].Park, as far as it can without changing anything. It may be nil.
 	Check func(context.Context) error
 
 	// Park stores a confirmed copy of each chosen message with the failure headers from captureOf, and only then lets
@@ -82,7 +83,7 @@ type Suspects struct {
 	Park func(ctx context.Context, captureOf func(Suspect) *broker.Capture) (int, error)
 }
 
-// Chosen returns the messages that Park takes.
+// Chosen returns the messages that [Suspects].Park takes.
 func (s *Suspects) Chosen() (chosen []Suspect) {
 	for _, m := range s.Messages {
 		if m.Chosen {

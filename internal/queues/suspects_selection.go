@@ -17,8 +17,8 @@ const NoPosition = -1
 // ids, if there are any, and match the filter, if there is one. Without either, the driver looks for suspects.
 type Selection struct {
 	// IDs are usually the driver's own names for messages, which a search has printed. MessageIDs are usually the
-	// producer's ids. Each list also accepts the other kind. They differ on JetStream, where a number in MessageIDs is a
-	// stream sequence only if no message has it as its id.
+	// producer's ids. Each list also accepts the other kind. They differ on JetStream, where a number in MessageIDs is
+	// a stream sequence only if no message has it as its id.
 	IDs, MessageIDs []string
 
 	// HasID reports whether other commands, such as peek, know a message by this id. It may be nil.
@@ -45,14 +45,14 @@ func (s Selection) NewPicker() *Picker {
 
 func (p *Picker) hasIDs() bool { return len(p.selection.IDs)+len(p.selection.MessageIDs) > 0 }
 
-// Pick reports whether m is selected, and then removes its ids from Wanted. ownIDs are the driver's names for m. The
+// Pick reports whether m is selected, and then removes its ids from Wanted. driverIDs are the driver's names for m. The
 // selection must not be empty.
-func (p *Picker) Pick(m *broker.Stored, ownIDs ...string) bool {
+func (p *Picker) Pick(m *broker.Stored, driverIDs ...string) bool {
 	if !p.hasIDs() {
 		return p.selection.Filter(m)
 	}
 	namesMessage := func(id string) bool {
-		if slices.Contains(ownIDs, id) {
+		if slices.Contains(driverIDs, id) {
 			return true
 		}
 		return p.selection.HasID != nil && p.selection.HasID(m, id)
@@ -64,11 +64,11 @@ func (p *Picker) Pick(m *broker.Stored, ownIDs ...string) bool {
 	if p.selection.Filter != nil && !p.selection.Filter(m) {
 		return false
 	}
-	first := p.Wanted[i]
+	matchedID := p.Wanted[i]
 	p.Wanted = slices.Delete(p.Wanted, i, i+1)
 	// Other ids of this message are found too. But if the same id was given twice, its repeat stays wanted, and takes
 	// the next message that has it.
-	p.Wanted = slices.DeleteFunc(p.Wanted, func(id string) bool { return id != first && namesMessage(id) })
+	p.Wanted = slices.DeleteFunc(p.Wanted, func(id string) bool { return id != matchedID && namesMessage(id) })
 	return true
 }
 

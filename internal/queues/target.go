@@ -69,8 +69,8 @@ type Rules struct {
 	// DeliveryLimit is the number of deliveries at which the broker removes a message.
 	DeliveryLimit *int64 `json:"delivery_limit,omitempty"`
 
-	// DeadLetters are the queues that each get a message which is rejected or expires. DeadLettersByKey returns them for
-	// one routing key, and may be nil.
+	// DeadLetters are the queues that each get a message which is rejected or expires. DeadLettersByKey returns them
+	// for one routing key, and may be nil.
 	DeadLetters      []string                  `json:"dead_letters,omitempty"`
 	DeadLettersByKey func(key string) []string `json:"-"`
 
@@ -127,7 +127,7 @@ type InspectFunc func(ctx context.Context, m *broker.Stored, to broker.Target, f
 
 // Gather collects the facts about a queue. rules may be nil. After an error, the target has only its name.
 func Gather(ctx context.Context, driver Counter, rules RulesFunc, queue string) (Target, error) {
-	return gather(ctx, driver, rules, queue, false)
+	return gather(ctx, driver, rules, queue, false /* byExchange */)
 }
 
 func gather(ctx context.Context, driver Counter, rules RulesFunc, queue string, byExchange bool) (Target, error) {
@@ -149,7 +149,7 @@ func gather(ctx context.Context, driver Counter, rules RulesFunc, queue string, 
 	t.Redelivers = depth.Redelivers
 	t.Unread = depth.Unread
 	t.Fanout = depth.Fanout
-	if t.TTL == nil && t.Expires == nil && depth.Keeps > 0 {
+	if t.TTL == nil && t.Expires == nil && depth.Keeps > 0 { // Keeps is how long the queue keeps a message
 		t.TTL = &depth.Keeps
 	}
 	if d, can := driver.(TargetDescriber); can {

@@ -5,8 +5,8 @@ var successMutations = []mutation{
 		name: "wait-overlooks-hold", part: verbs,
 		harm: "replay --wait calls a copy taken although it may be in a hold that was not read.",
 		file: "triage/replay_wait.go",
-		from: `(fate.hold == "" || seenHolds[fate.hold])`,
-		to:   "seenHolds != nil",
+		from: `(fate.hold == "" || fullyReadHolds[fate.hold])`,
+		to:   "fullyReadHolds != nil",
 		pkg:  "triage", test: "TestWait_for_our_consumer_where_it_cannot_report/hides_its_hold",
 	},
 	{

@@ -154,7 +154,7 @@ func NewEntry(m *broker.Stored, show Detail) Entry {
 		MessageType: m.Message.Type, AppID: m.Message.AppID, Timestamp: jsonSafeTime(m.Message.Timestamp),
 		Size: len(m.Message.Body), Priority: priorityOf(m), Envelope: dlqformat.EnvelopeName(m.Native),
 	}
-	if from.Queue == "" && len(boundQueues(m)) > 0 {
+	if from.Queue == "" && len(boundQueues(m)) > 0 { // the queues to which its recorded route leads
 		e.PossibleQueues = boundQueues(m)
 	}
 	if !show.NoGroup {

@@ -122,10 +122,7 @@ func (run *importRun) beginLine(ctx context.Context, line []byte) importedLine {
 	if err != nil {
 		return importedLine{err: err, unsendable: true}
 	}
-	queue := run.Queue
-	if queue == "" {
-		queue = e.Queue
-	}
+	queue := cmp.Or(run.Queue, e.Queue)
 	mark := run.markOf(line, e, m)
 	original := storedOf(e, m)
 	outgoing, action, err := importedCopy(e, m, queue)

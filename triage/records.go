@@ -73,7 +73,7 @@ func FailedAt(m *broker.Stored) (at time.Time) {
 		return at
 	}
 	libraryTime := dlqformat.Read(deadLetterOf(m)).FailedAt
-	if libraryTime.IsZero() && (dlqformat.IsKafkaRecord(m.Message.Headers) || dlqformat.KafkaSourceOf(m.Message.Headers).Topic != "") {
+	if libraryTime.IsZero() && cameFromKafka(m.Message.Headers) {
 		libraryTime = m.Message.Timestamp // on Kafka, fall back on the timestamp of the dead letter itself
 	}
 	if libraryTime.After(at) && isPlausibleTime(libraryTime) {
@@ -86,6 +86,10 @@ func FailedAt(m *broker.Stored) (at time.Time) {
 		at = deaths[0].Time
 	}
 	return at
+}
+
+func cameFromKafka(headers map[string]any) bool {
+	return dlqformat.IsKafkaRecord(headers) || dlqformat.KafkaSourceOf(headers).Topic != ""
 }
 
 // isPlausibleTime reports whether t lies after 1970, and less than a day in the future. A made-up time could otherwise

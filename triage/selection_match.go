@@ -146,7 +146,10 @@ func (compiled *matcher) match(m *broker.Stored) matchResult {
 // matchesIDs reports whether m has one of s.IDs and one of s.ReplayIDs. An empty list accepts any message.
 func (s Selection) matchesIDs(m *broker.Stored) bool {
 	named := len(s.IDs) == 0 || slices.ContainsFunc(s.IDs, func(id string) bool { return matchByID(m, id) != noMatch })
-	return named && (len(s.ReplayIDs) == 0 || slices.Contains(s.ReplayIDs, ReplayID(m)))
+	if !named {
+		return false
+	}
+	return len(s.ReplayIDs) == 0 || slices.Contains(s.ReplayIDs, ReplayID(m))
 }
 
 func (s Selection) matchKeyExactly(m *broker.Stored) (filter.Result, error) {

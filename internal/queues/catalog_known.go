@@ -28,7 +28,7 @@ func (c *Catalog) KnownOf(ctx context.Context, sources []string) (all []FailureQ
 	for _, source := range sources {
 		l := Listing{Source: source}
 		parked, _ := c.Driver.ParkedPlace(source)
-		if _, err := broker.DescribeQueue(ctx, c.Driver, parked); !isAbsent(err) {
+		if _, describeErr := broker.DescribeQueue(ctx, c.Driver, parked); !isAbsent(describeErr) {
 			l.add(c.holdfastQueue(parked, RoleParked, source))
 		}
 		surveyErr := c.addConfiguredDeadLetterQueue(ctx, &l)

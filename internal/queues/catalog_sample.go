@@ -36,8 +36,11 @@ func (c *Catalog) sample(ctx context.Context, q FailureQueue, limit int) (s samp
 	if err != nil {
 		return s, err
 	}
-	if depth.Empty() || depth.Consumers > 0 || !q.allowsSample(depth.Cost(ctx, readcost.AnyQueue)) {
-		return sample{reachedEnd: depth.Empty()}, nil
+	if depth.Empty() {
+		return sample{reachedEnd: true}, nil
+	}
+	if depth.Consumers > 0 || !q.allowsSample(depth.Cost(ctx, readcost.AnyQueue)) {
+		return sample{}, nil
 	}
 	options := broker.SiftOptions{Limit: limit}
 	if !depth.Approximate { // read no more messages than were counted

@@ -68,5 +68,5 @@ func (g *Group) withTeamPart(t *tx, b *namedBin) []*Group {
 	if !t.hasTeams() {
 		return []*Group{g}
 	}
-	return []*Group{g, g.teamPart(t.teamOf(b.source()))}
+	return []*Group{g, g.shareOfTeam(t.teamOf(b.source()))}
 }

@@ -117,7 +117,7 @@ func (s *incidentState) observeGroups(t *tx, now time.Time) error {
 	for i := range groups {
 		parts := []*Group{&groups[i]}
 		if t.hasTeams() {
-			parts = groups[i].teamParts()
+			parts = groups[i].teamShares()
 		}
 		for _, g := range parts {
 			key := g.incidentEvent("group") // the key must not depend on the kind, so "group" takes its place

@@ -168,7 +168,7 @@ func (pb *planBuilder) newItem(t *tx, m *parsedMessage, group string, mayRepeat 
 // checkMessage applies those checks of a replay that need no broker, so that the preview shows their refusals. A server
 // checks again before it sends.
 func (pb *planBuilder) checkMessage(t *tx, m *parsedMessage, a broker.Action, mayRepeat bool) (refusal string) {
-	move := pb.move()
+	move := pb.move() // the request, as package queues checks it
 	move.Message = moves.FactsOf(m.Stored, a, pb.secrets)
 	if pb.Edit == nil && !mayRepeat { // look for a duplicate of m that is sent from another dead-letter queue
 		move.Message.SentFrom = pb.history.sentFrom(t, m)

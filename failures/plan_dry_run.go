@@ -75,7 +75,7 @@ func (ps Plans) DryRun(ctx context.Context, r Request, brokers ...DryRunBroker) 
 	if r.Kind == Replay {
 		d.checkTargets(ctx)
 	}
-	err = ps.db.read(ctx, dryRunOperation, d.describe)
+	err = ps.db.read(ctx, dryRunOperation, d.completeResult)
 	return d.result, err
 }
 
@@ -188,8 +188,8 @@ func (d *dryRun) checkTargets(ctx context.Context) {
 	}
 }
 
-// describe copies the preview into the result, and adds the sample.
-func (d *dryRun) describe(t *tx) error {
+// completeResult copies the preview into the result, and adds the sample.
+func (d *dryRun) completeResult(t *tx) error {
 	pb := d.builder
 	d.result.Warnings = slices.Concat(pb.wrapperWarnings(), pb.earlierEditWarnings(), d.result.Warnings)
 	d.result.Groups = pb.Groups

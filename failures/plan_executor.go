@@ -199,7 +199,7 @@ func (e *planExecutor) releaseLease(t *tx, p *planRecord) {
 	p.Until = time.Time{} // the end of the lease
 	inDoubt := errors.Is(e.stopErr, broker.ErrUnknown)
 	if inDoubt {
-		p.Doubts++
+		p.Doubts++ // one more lease in a row that ends with messages in doubt
 	}
 	if !p.Stage.Active() || errors.Is(e.stopErr, errUnsent) {
 		return

@@ -47,6 +47,8 @@ const (
 	likePlanWithEdit    = `%"edit":%`
 )
 
+// needsBackup reports whether the plan uses a feature that an older server would drop: changes, or trying again by
+// itself.
 func (p *planRecord) needsBackup() bool {
 	return len(p.Changes) > 0 || p.Retry != nil || p.Followed.UpTo > 0
 }
@@ -87,7 +89,7 @@ func (p *planRecord) trimBrokerSuffix(suffix string) {
 func queryPlans(t *tx, rest string, args ...any) []*planRecord {
 	all := queryRecords[planRecord](t, `SELECT record FROM {plans} `+rest, args...)
 	for _, p := range all {
-		if p.hasBrokerSuffix(newerBrokerSuffix) {
+		if p.hasBrokerSuffix(newerBrokerSuffix) { // save appends this suffix last, so it comes off first
 			p.restoreFromBackup(t)
 		}
 		if p.hasBrokerSuffix(heldBrokerSuffix) && p.Held.Total == 0 { // an older server has dropped the counts

@@ -21,14 +21,16 @@ func (s *messageSearch) matchesSource(c *filter.Node, source Source) bool {
 	return mayReadExcludedTopic || c.MatchesSource(s.names, source.Broker, source.Queue) || slices.Contains(s.topicGroups[c.Value], source)
 }
 
-// namesExactly reports whether a condition has the name of one queue, and no pattern.
-func namesExactly(c *filter.Node) bool { return c.Is("queue", "place") && !c.Wild() && c.Value != "" }
+// namesExactQueue reports whether a condition has the name of one queue, and no pattern.
+func namesExactQueue(c *filter.Node) bool {
+	return c.Is("queue", "place") && !c.Wild() && c.Value != ""
+}
 
 // selectedNames returns the queues that f asks for without a wildcard. A name under two negations counts.
 func (f Filter) selectedNames() (names []string) {
 	for _, part := range f.parts() {
 		for c := range part.Conditions() {
-			selectsQueue := c.Is("queue") && namesExactly(c) && !c.Negated
+			selectsQueue := c.Is("queue") && namesExactQueue(c) && !c.Negated
 			if selectsQueue && !slices.Contains(names, c.Value) {
 				names = append(names, c.Value)
 			}

@@ -76,7 +76,7 @@ func quotingGroups(t *tx, parsed []*parsedMessage) map[int64][]string {
 		sqlArgs{seqs}, sqlArgs{&seq, &id, &root}, func() {
 			m := bySeq[seq]
 			quoting := []string{id, root, m.group.ID}
-			if id != m.group.ID && len(m.masked.quoted) > 0 {
+			if id != m.group.ID && len(m.masked.quoted) > 0 { // it is stored in another group than its error gives now
 				for _, counted := range m.countedGroups(id) {
 					quoting = append(quoting, counted.ID)
 				}
@@ -91,6 +91,7 @@ func quotingGroups(t *tx, parsed []*parsedMessage) map[int64][]string {
 // a pattern or a part of a split, loses the hidden words of each message.
 func (g *groupRecord) maskTitle(m *parsedMessage, rules redact.Rules, hideChanges int64, reread bool) {
 	mask := func(title string) {
+		// The title of a part of a split begins with labels, which are not masked.
 		labels, text := (&Group{PartBy: g.PartBy}).cutPartLabels(title)
 		g.Shown.Of = g.Title
 		g.Shown.Text = labels + masked.Of(rules, m.Stored).Mask(text)

@@ -35,7 +35,7 @@ type Rescued struct {
 // oldest first, with the name of its broker. The Position of a message is its number minus one. Rescue skips the
 // damaged parts, needs no groups, and writes nothing, not even to the audit log.
 func (s *Store) Rescue(ctx context.Context, after int64, keep func(brokerName string, m *broker.Stored) error) (Rescued, error) {
-	if !s.Whole() {
+	if !s.Whole() { // this view has only some queues
 		return Rescued{}, errorf(ErrOutside, "to rescue a store, you need all queues")
 	}
 	r := &rescuer{db: s.db, keep: keep, brokerNames: map[int64]string{}}
@@ -57,7 +57,7 @@ func (s *Store) Rescue(ctx context.Context, after int64, keep func(brokerName st
 		}
 	})
 	for ; err == nil && after < last; after += int64(batchLimits.Messages) {
-		err = r.rescueBatch(ctx, seqRange(after, last))
+		err = r.rescueBatch(ctx, seqRange(after, last)) // seqRange gives at most one batch
 	}
 	if n := int64(len(r.missingSeqs)); n <= r.counters[counterRemoved] {
 		r.Removed = n
@@ -109,7 +109,7 @@ func (r *rescuer) rescueBatch(ctx context.Context, seqs []int64) error {
 			return err
 		}
 		loaded := seqs[:len(seqs)-len(rest)]
-		if err := r.deliver(loaded, some, states); err != nil {
+		if err := r.keepWaiting(loaded, some, states); err != nil {
 			return err
 		}
 		seqs = rest
@@ -135,16 +135,16 @@ func (r *rescuer) rescueMessage(ctx context.Context, seq int64) error {
 	if err != nil {
 		return err
 	}
-	if destroyed && len(state) == 0 { // deliver would count it as missing, and so perhaps as Removed
+	if destroyed && len(state) == 0 { // keepWaiting would count it as missing, and so perhaps as Removed
 		r.Unreadable = append(r.Unreadable, seq)
 		return nil
 	}
-	return r.deliver(seqs, message, state)
+	return r.keepWaiting(seqs, message, state)
 }
 
-// deliver passes each waiting message among seqs to keep, and accounts for the other numbers. It goes by the numbers,
-// and not by the rows that were read, because SQLite may take a broken page for one with fewer rows.
-func (r *rescuer) deliver(seqs []int64, messages []storedMessage, states []messageState) error {
+// keepWaiting passes each waiting message among seqs to keep, and accounts for the other numbers. It goes by the
+// numbers, and not by the rows that were read, because SQLite may take a broken page for one with fewer rows.
+func (r *rescuer) keepWaiting(seqs []int64, messages []storedMessage, states []messageState) error {
 	messageOf := map[int64]storedMessage{}
 	stateOf := map[int64]State{}
 	for _, m := range messages {

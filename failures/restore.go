@@ -128,6 +128,7 @@ func restoredAt(t *tx) time.Time {
 func warnsOfRestore(t *tx) bool { return t.Now.Sub(restoredAt(t)) <= restoreWarningPeriod }
 
 func restoreSuspected(t *tx) bool {
+	// suspectRestore gives both counters the same time, and recordRestore clears counterSuspectedAt.
 	return t.Counters[counterRestoredAt] != 0 && t.Counters[counterRestoredAt] == t.Counters[counterSuspectedAt]
 }
 

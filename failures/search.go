@@ -124,7 +124,7 @@ func parseSearch(t *tx, f Filter) (*messageSearch, error) {
 	} else {
 		s.pending = slices.Compact(descending(slices.Clone(parsed.numbers)))
 	}
-	if parsed.root.Contains(namesExactly) {
+	if parsed.root.Contains(namesExactQueue) {
 		s.names = t.queueNames()
 	}
 	return s, s.loadTeams(t)
@@ -173,7 +173,8 @@ func (s *messageSearch) findBuckets(t *tx, andWhere string, args ...any) {
 	}
 }
 
-// mayMatchIn reports whether a message in this bin can match.
+// mayMatchIn reports whether a message in this bin can match. It tests the conditions on binFields, and assumes that
+// the others may turn out either way.
 func (s *messageSearch) mayMatchIn(b *namedBin) bool {
 	return s.allows(func(c *filter.Node) bool { return s.binMatches(c, b) }, binFields...)
 }

@@ -45,6 +45,7 @@ func NewServer(s *Store, c ServerConfig) (*Server, error) {
 	if c.Lease < time.Second {
 		return nil, errorf(ErrInvalid, "the lease must be at least a second, not %v", c.Lease)
 	}
+	// "Box" is the brokers' word for a receipt queue, on which consumers report the outcomes of replayed messages.
 	if err := broker.CheckBox(c.ReceiptQueue); c.ReceiptQueue != "" && err != nil {
 		return nil, errorf(ErrInvalid, "%v", err)
 	}

@@ -46,7 +46,7 @@ func (s *Server) heartbeat(ctx context.Context, staying bool) error {
 	// others have stored. That is needless if servers wait for the standbys before they acknowledge a message, because
 	// the broker then still has what the standbys lack.
 	if !s.store.db.Standbys.Covered() {
-		s.store.db.ExpectProgress(arrivalsSeen)
+		s.store.db.ExpectProgress(arrivalsSeen) // a later write that finds fewer arrivals reports a loss
 	}
 	return nil
 }

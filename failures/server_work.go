@@ -126,7 +126,7 @@ func (w *workWatcher) poll(ctx context.Context) error {
 		}
 		w.plansReadAt = time.Now()
 	}
-	if work.holdRequests || hasChanged(counterHoldRequests) {
+	if work.holdRequests || hasChanged(counterHoldRequests) { // a request may have ended, or a new one has come
 		err := w.db.read(ctx, operation, func(t *tx) error {
 			work.holdRequests = len(queryMemos(t, memoHoldRequest, `LIMIT 1`)) > 0
 			return nil

@@ -164,7 +164,8 @@ func (all sourceRecords) save(t *tx, minutes [][]any, now time.Time) {
 		}
 		var noBrakes incident.Brakes
 		status, _ := q.Judge(noBrakes, now)
-		contents.CountAsPolled(&status)                          // sets status.Failed from the last poll
+		contents.CountAsPolled(&status) // sets status.Failed from the last poll
+		// Shown and ShownFailed are the state and the count as of the last save.
 		staysWell := status.State.Well() && q.Track.Shown.Well() // as from flowing to idle
 		stateChanged := status.State != q.Track.Shown && !staysWell
 		alarmBegins := q.Track.Alarm.Since.Equal(now)

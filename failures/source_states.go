@@ -182,7 +182,7 @@ func (s sourceQueues) SaveReplicas(ctx context.Context, replicas []queuestate.Re
 		for _, r := range replicas {
 			r.At = t.Now.Add(-time.Since(r.At)) // from this machine's clock to the database's
 			// The id includes the queue, so that a token for one queue cannot replace a replica of another.
-			id := r.Instance + " " + r.Source.Link()
+			id := r.Instance + " " + r.Source.Link() // the link to a queue's page serves as its key
 			ids = append(ids, id)
 			rows = append(rows, []any{id, microsOf(r.At), oneIf[!r.Stopped], oneIf[r.Active && !r.Stopped], r.Source.Queue, r.Source.Broker, t.EncodeRecord(r)})
 		}

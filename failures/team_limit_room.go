@@ -25,7 +25,7 @@ func makeRoomForTeams(ctx context.Context, db database) error {
 		usage := loadUsage(t)
 		for _, team := range policy.Teams {
 			if usage.atLimit(team) {
-				excess[team.Name] = usage.bytes[team.Name] - team.MaxBytes/10*9
+				excess[team.Name] = usage.bytes[team.Name] - team.MaxBytes/10*9 // all above 90% of the limit
 			}
 		}
 		return nil
@@ -42,7 +42,7 @@ func makeRoomForTeams(ctx context.Context, db database) error {
 }
 
 // removeFinished removes finished messages of a team until it has freed that many bytes, or none is left.
-func removeFinished(ctx context.Context, db database, team string, bytes int64) error {
+func removeFinished(ctx context.Context, db database, team string, toFree int64) error {
 	for _, state := range finishedStates {
 		seqs, _, err := oldestMatches(ctx, db, Filter("").And("team", team).And("state", string(state)), math.MaxInt)
 		if err != nil {
@@ -51,11 +51,11 @@ func removeFinished(ctx context.Context, db database, team string, bytes int64) 
 		for some := range slices.Chunk(seqs, batchLimits.Messages) {
 			var freed int64
 			err := db.write(ctx, "making room for a team", func(t *tx) error {
-				freed = removeBytes(t, some, state, bytes, systemActf("max_size: team %s is at its limit, and these were %s", team, state))
+				freed = removeUntilFreed(t, some, state, toFree, systemActf("max_size: team %s is at its limit, and these were %s", team, state))
 				return nil
 			})
-			bytes -= freed
-			if err != nil || bytes <= 0 {
+			toFree -= freed
+			if err != nil || toFree <= 0 {
 				return err
 			}
 		}
@@ -63,12 +63,12 @@ func removeFinished(ctx context.Context, db database, team string, bytes int64) 
 	return nil
 }
 
-// removeBytes removes the first of these messages until it has freed that many bytes. It skips those that have left the
-// state, or that an open plan has yet to deal with.
+// removeUntilFreed removes the first of these messages until it has freed that many bytes. It skips those that have
+// left the state, or that an open plan has yet to deal with.
 //
 // If one of the messages is already gone, it assumes that another server is making room. It then removes nothing, and
 // reports all bytes as freed, so that the caller stops.
-func removeBytes(t *tx, seqs []int64, state State, bytes int64, by Act) (freed int64) {
+func removeUntilFreed(t *tx, seqs []int64, state State, bytes int64, by Act) (freed int64) {
 	states := map[int64]messageState{}
 	for _, m := range loadStates(t, seqs) {
 		states[m.seq] = m

@@ -128,8 +128,8 @@ func annotateTeams(t *tx, g *groupRecord, a Annotation, by Act) error {
 	return nil
 }
 
-// teamPart returns a team's share of g, and adds it if it is new.
-func (g *Group) teamPart(team string) *Group {
+// shareOfTeam returns a team's share of g, and adds it if it is new.
+func (g *Group) shareOfTeam(team string) *Group {
 	if g.byTeam == nil {
 		g.byTeam = map[string]*Group{}
 	}
@@ -140,8 +140,8 @@ func (g *Group) teamPart(team string) *Group {
 	return g.byTeam[team]
 }
 
-// teamParts returns the teams' shares of g that have matching messages, or all if none has.
-func (g *Group) teamParts() []*Group {
+// teamShares returns the teams' shares of g that have matching messages, or all if none has.
+func (g *Group) teamShares() []*Group {
 	all := slices.SortedFunc(maps.Values(g.byTeam), func(a, b *Group) int { return cmp.Compare(a.team, b.team) })
 	if g.Count == 0 {
 		return all
@@ -152,7 +152,7 @@ func (g *Group) teamParts() []*Group {
 // describeTeams gives each team's share of g its notes and flags, and then combines them. g is new, back or growing if
 // any share is, and muted only if all are.
 func (g *Group) describeTeams(t *tx, notes groupNotes) {
-	parts := g.teamParts()
+	parts := g.teamShares()
 	if len(parts) == 0 {
 		return
 	}

@@ -23,7 +23,7 @@ func (p trialView) trackSilence(t *tx) (elapsed bool) {
 	if p.Trial.QuietAt.IsZero() {
 		p.Trial.QuietAt = t.Now
 	}
-	end := p.Trial.QuietAt.Add(p.silence(t))
+	end := p.Trial.QuietAt.Add(p.silencePeriod(t))
 	p.Note = fmt.Sprintf("expects news; at %s UTC it takes silence for success", end.Format(time.TimeOnly))
 
 	// The store recognises a failed copy only when it sorts that into a group, which happens some time after its
@@ -53,7 +53,7 @@ func (p trialView) endSilence(t *tx) {
 
 func (p trialView) assumeSuccess(t *tx) {
 	p.Trial.Assumed = true
-	systemActf("no bad news within %v", p.silence(t)).audit(t, Event{Action: "silence taken for success", Plan: p.ID, Count: p.Trial.Sent - p.Trial.Heard})
+	systemActf("no bad news within %v", p.silencePeriod(t)).audit(t, Event{Action: "silence taken for success", Plan: p.ID, Count: p.Trial.Sent - p.Trial.Heard})
 }
 
 // Silence is how long a trial waits for an outcome before it assumes success. That is [Request].Patience, with two
@@ -63,8 +63,8 @@ func (p trialView) assumeSuccess(t *tx) {
 //     person has chosen the patience
 func (p *Plan) Silence() time.Duration { return p.silenceFor(p.Targets) }
 
-// silence is [Plan.Silence] by the latest polls of the targets.
-func (p trialView) silence(t *tx) time.Duration {
+// silencePeriod is [Plan.Silence] by the latest polls of the targets.
+func (p trialView) silencePeriod(t *tx) time.Duration {
 	return p.silenceFor(withQueueStatus(t, p.Targets))
 }
 

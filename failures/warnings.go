@@ -77,10 +77,10 @@ func (p *Plan) Warnings(s *Status) (all []string) {
 
 // executionWarnings returns the warnings about carrying the plan out, as opposed to selecting its messages.
 func (p *Plan) executionWarnings(s *Status) (all []string) {
-	isIdleDiscard := p.Kind == Discard && !p.Stage.Active()
+	isInactiveDiscard := p.Kind == Discard && !p.Stage.Active()
 	isOver := p.Stage.Final() && p.Awaited() == 0
 	switch {
-	case isIdleDiscard, isOver:
+	case isInactiveDiscard, isOver:
 		return nil
 	case p.Kind == GiveBack:
 		return []string{"only holdfast store give-back carries this plan out: if that has ended, run it again with the same filter, or cancel the plan"}

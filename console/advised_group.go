@@ -27,7 +27,7 @@ type advisedGroup struct {
 	heldExamples []failures.HeldExample
 }
 
-// Resolved reports whether somebody has marked the group as resolved, and it has not failed again since.
+// Resolved reports whether somebody has marked the group as resolved, and it has not failed again since (Back).
 func (g advisedGroup) Resolved() bool { return !g.ResolvedAt.IsZero() && !g.Back }
 
 // Lately counts the messages that have failed within 24 hours.
@@ -38,7 +38,8 @@ func (g advisedGroup) Lately() (n int64) {
 	return n
 }
 
-// Name is the group's whole title, with the values that its messages share in place of the title's # signs.
+// Name is the group's whole title. It prefers Headline, which has the values that all its messages share in place of
+// the # signs of Title.
 func (g advisedGroup) Name() string { return cmp.Or(g.Headline, g.Title, "(no error)") }
 
 // isPlanned is true if an open replay or discard has the group's messages, so that no other plan can take them.
@@ -47,7 +48,8 @@ func (g advisedGroup) isPlanned() bool { return g.Advice.Plan != 0 }
 // IsOnlyHeld is true if the store has none of the group's failed messages, and so may have no page for it.
 func (g advisedGroup) IsOnlyHeld() bool { return g.Held > 0 && g.Held == g.Count }
 
-// Page returns the link to the group's page. If all its messages are held, it links to its card on a queue's page.
+// Page returns the link to the group's page. A group that has only held messages may have no page. Its link leads to
+// the group's card on the page of the first queue that holds some.
 func (g advisedGroup) Page() string {
 	if g.IsOnlyHeld() {
 		return incident.Source(g.heldExamples[0].Source).Link() + "#g" + g.ID
@@ -63,7 +65,7 @@ func (g advisedGroup) QueuePage() string {
 	return ""
 }
 
-// sources returns the queues in which the group's messages have failed.
+// sources returns the queues in which the group's messages have failed. Spans has an entry for each.
 func (g advisedGroup) sources() (all []incident.Source) {
 	for source := range g.Spans {
 		all = append(all, incident.Source(source))
@@ -98,15 +100,15 @@ func sortByUrgency(groups []advisedGroup) {
 	slices.SortStableFunc(groups, func(a, b advisedGroup) int { return cmp.Or(b.urgency()-a.urgency(), cmp.Compare(b.Count, a.Count)) })
 }
 
-func (rc *requestContext) showSplitValues(groups []advisedGroup) {
+func (rc *requestContext) addSplitValues(groups []advisedGroup) {
 	for i := range groups {
-		rc.showSplitValue(&groups[i].Group)
+		rc.addSplitValue(&groups[i].Group)
 	}
 }
 
-// showSplitValue completes the headline of a group that was made by splitting another one by a field, such as
+// addSplitValue completes the headline of a group that was made by splitting another one by a field (PartBy), such as
 // body.currency. It adds the field's value. That value comes from a message's content, so only operators get it.
-func (rc *requestContext) showSplitValue(g *failures.Group) {
+func (rc *requestContext) addSplitValue(g *failures.Group) {
 	if g.PartBy != "" && rc.user.Role() >= Operator {
 		_ = rc.storeFor(Operator).Groups.ShowValue(rc.ctx, g) // without the value, the headline stays as it is
 	}

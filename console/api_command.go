@@ -19,19 +19,19 @@ import (
 // streamDrained sends the stored messages that holdfast serve has moved into the store from one parked or dead-letter
 // queue, without their hidden values. So the command can scan that queue as if its messages were still on the broker.
 func streamDrained(rc *requestContext) (rawResponse, error) {
-	drained := failures.Place{Broker: rc.params.text("broker"), Queue: rc.params.text("queue")}
-	if drained.Broker == "" || drained.Queue == "" {
+	failureQueue := failures.Place{Broker: rc.params.text("broker"), Queue: rc.params.text("queue")}
+	if failureQueue.Broker == "" || failureQueue.Queue == "" {
 		return nil, httpErrorf(http.StatusBadRequest, "name the broker, and the queue from which the store took the messages")
 	}
 	status, err := rc.storeFor(Reader).Status(rc.ctx)
 	// Each backlog is the messages of one source queue that came through one failure queue, its Place. The command has
 	// counted all that the user can see. So refuse, rather than send only the ones that the user operates.
 	for _, b := range status.Backlogs {
-		if b.Broker == drained.Broker && b.Place == drained.Queue && !rc.canOperate(b.Broker, b.Queue) {
+		if b.Broker == failureQueue.Broker && b.Place == failureQueue.Queue && !rc.canOperate(b.Broker, b.Queue) {
 			return nil, rc.missingRoleError(Operator, " for each queue that has messages there")
 		}
 	}
-	f := failures.Filter("").And("broker", drained.Broker).And("place", drained.Queue)
+	f := failures.Filter("").And("broker", failureQueue.Broker).And("place", failureQueue.Queue)
 	return rc.streamJSONLines("drained.jsonl", func(write func(any) error) error {
 		err := rc.scopedStore.Messages.Each(rc.ctx, f, func(number int64, m *broker.Stored) error {
 			shown := maskForExport(&status, m)
@@ -53,11 +53,11 @@ func streamDrained(rc *requestContext) (rawResponse, error) {
 // m.Native has the driver's own data, which may repeat hidden headers. So only two things are kept of it: the message's
 // routes, and the record that a rule for secrets has matched the message.
 func transferOf(number int64, m broker.Stored, hidden []string) envelope.Transfer {
-	spelling := sensitive.HiddenAs(&m)
+	secretQueueName := sensitive.HiddenAs(&m)
 	routes := expiry.WithRoute(nil, expiry.Route(m.Native))
 	m.Native = dlqformat.WithBoundQueues(routes, dlqformat.BoundQueues(m.Native))
-	head := envelope.Append(nil, sensitive.HideAs(&m, spelling))
-	return envelope.Transfer{Number: number, Broker: m.Message.Broker, Envelope: head, Body: m.Message.Body, Hidden: hidden}
+	withoutBody := envelope.Append(nil, sensitive.HideAs(&m, secretQueueName))
+	return envelope.Transfer{Number: number, Broker: m.Message.Broker, Envelope: withoutBody, Body: m.Message.Body, Hidden: hidden}
 }
 
 // fetchOriginal returns one message with its hidden values, or an error. It does not mask them, because the command
@@ -83,25 +83,25 @@ type planBody struct {
 
 // showPlanBody returns the body that a person has written for a plan: that of an edited replay, or the reply to a
 // request.
-func showPlanBody(rc *requestContext) (none planBody, err error) {
+func showPlanBody(rc *requestContext) (empty planBody, err error) {
 	p, err := rc.scopedStore.Plans.Get(rc.ctx, rc.params.number("plan"))
 	if err != nil {
-		return none, err
+		return empty, err
 	}
-	items, err := firstItem(rc.ctx, rc.scopedStore, p.ID)
+	items, err := firstPlanItem(rc.ctx, rc.scopedStore, p.ID)
 	if err != nil {
-		return none, err
+		return empty, err
 	}
 	if p.Edit == nil || len(items.Items) == 0 {
-		return none, httpErrorf(http.StatusConflict, "plan %d has no edited body, or its message has left the store", p.ID)
+		return empty, httpErrorf(http.StatusConflict, "plan %d has no edited body, or its message has left the store", p.ID)
 	}
 	status, err := rc.scopedStore.BriefStatus(rc.ctx)
 	if err != nil {
-		return none, err
+		return empty, err
 	}
 	m, err := rc.scopedStore.Messages.Get(rc.ctx, items.Items[0].Number)
 	if err != nil {
-		return none, err
+		return empty, err
 	}
 	edited := *m.Stored
 	edited.Message = content.Edited(m.Stored.Message, p.Edit.Body, p.Edit.Headers)

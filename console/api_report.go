@@ -28,7 +28,7 @@ func receiveReport(rc *requestContext) (report.Answer, error) {
 	if err != nil {
 		return report.Answer{}, err
 	}
-	directory, err := reportDirectory(rc, reportBatchTime)
+	directory, err := directoryForReport(rc, reportBatchTime)
 	if err != nil {
 		return report.Answer{}, err
 	}
@@ -43,16 +43,17 @@ func receiveReport(rc *requestContext) (report.Answer, error) {
 	if err := rc.reports.add(queuestate.Replica{Source: source, Consumer: r.Consumer}); err != nil {
 		return report.Answer{}, err
 	}
-	// The consumer has a newer version of the controls, from another serve. So the cached directory is outdated.
+	// The consumer has already applied a newer version of the controls, from another serve. So the cached directory is
+	// outdated, and is read again unless that has only just happened.
 	if r.Applied > directory.Queues[source].Version {
-		directory, err = reportDirectory(rc, report.MinInterval/2)
+		directory, err = directoryForReport(rc, report.MinInterval/2)
 	}
 	return directory.Queues[source].Answer(r.Active, directory.At), err
 }
 
-// reportDirectory returns the watched queues with their controls, at most maxAge old. Its error has no cause, so it is
+// directoryForReport returns the watched queues with their controls, at most maxAge old. Its error has no cause, so it is
 // not logged: while the database is down, the log would get a line for each report.
-func reportDirectory(rc *requestContext, maxAge time.Duration) (queuestate.Directory, error) {
+func directoryForReport(rc *requestContext, maxAge time.Duration) (queuestate.Directory, error) {
 	directory, err := rc.reports.currentDirectory(rc.ctx, maxAge)
 	if err != nil {
 		return directory, httpErrorf(http.StatusServiceUnavailable, "%v", httpErrorOf(err))
@@ -80,11 +81,11 @@ func sourceOfReport(rc *requestContext, r *report.Report, directory queuestate.D
 	possible, certain := matchBroker(r, watchedQueuesNamed(rc, r.Queue, directory), directory)
 	// The queue may be new. Serve watches a queue once its consumer reports, so try its name on every broker.
 	if !certain {
-		var anywhere []incident.Source
+		var onEveryBroker []incident.Source
 		for _, b := range rc.Brokers {
-			anywhere = append(anywhere, incident.Source{Broker: b.Name, Queue: r.Queue})
+			onEveryBroker = append(onEveryBroker, incident.Source{Broker: b.Name, Queue: r.Queue})
 		}
-		unwatched, isUnwatchedCertain := matchBroker(r, anywhere, directory)
+		unwatched, isUnwatchedCertain := matchBroker(r, onEveryBroker, directory)
 		if isUnwatchedCertain || len(possible) == 0 {
 			possible = unwatched
 		}
@@ -102,21 +103,21 @@ func sourceOfReport(rc *requestContext, r *report.Report, directory queuestate.D
 // matchBroker returns the candidates that a report may be about. A report identifies its broker by the name in serve's
 // configuration, or else by hashes of its address. If that matches some candidates, the result is certain. If the
 // hashes match none, the result has the candidates that they do not rule out.
-func matchBroker(r *report.Report, candidates []incident.Source, directory queuestate.Directory) (possible []incident.Source, certain bool) {
-	var same []incident.Source
+func matchBroker(r *report.Report, candidates []incident.Source, directory queuestate.Directory) (notRuledOut []incident.Source, certain bool) {
+	var matching []incident.Source
 	for _, source := range candidates {
 		match := queues.BrokerID(r.BrokerID).Match(directory.BrokerIDs[source.Broker])
 		switch {
 		case r.Broker == source.Broker, r.Broker == "" && match == queues.SameBroker:
-			same = append(same, source)
+			matching = append(matching, source)
 		case r.Broker == "" && match != queues.OtherBroker:
-			possible = append(possible, source)
+			notRuledOut = append(notRuledOut, source)
 		}
 	}
-	if len(same) > 0 {
-		return same, true
+	if len(matching) > 0 {
+		return matching, true
 	}
-	return possible, false
+	return notRuledOut, false
 }
 
 // watchedQueuesNamed returns the watched queues with this name, on all brokers. A serve that has just started may not

@@ -27,6 +27,7 @@ var assetTypes = map[string]string{
 	".svg": "image/svg+xml",
 }
 
+// serveAsset sends an embedded file. The browser may cache it only if the parameter "v" has the current [assetVersion].
 func serveAsset(rc *requestContext) (rawResponse, error) {
 	name := path.Join("assets", path.Base(rc.r.PathValue("file")))
 	content, err := files.ReadFile(name)

@@ -33,16 +33,16 @@ var errSignIn = httpErrorf(http.StatusUnauthorized, "sign in first; a program se
 
 // authenticate tries the proxy's headers, a bearer token and the session cookies, in that order.
 func (a *authenticator) authenticate(r *http.Request) (*principal, error) {
-	if !a.Guarded() {
+	if !a.Guarded() { // the console has no login
 		return a.authenticateLocal(r)
 	}
-	named, err := a.Proxy.authenticate(r, &a.Access)
+	proxyUser, err := a.Proxy.authenticate(r, &a.Access)
 	if err != nil {
 		return nil, err
 	}
-	if named != nil {
-		a.narrowProxyTokens(r.Context(), named)
-		return named, nil
+	if proxyUser != nil {
+		a.narrowTokensOfProxyUser(r.Context(), proxyUser)
+		return proxyUser, nil
 	}
 	if scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "bearer") {
 		return a.authenticateBearer(r.Context(), strings.TrimSpace(secret))
@@ -76,6 +76,8 @@ func (a *authenticator) authenticateLocal(r *http.Request) (*principal, error) {
 	return &principal{Name: cmp.Or(a.Local, "local"), Via: viaMachine, Permissions: []Permission{{Role: Admin}}}, nil
 }
 
+// remoteAddr returns the client's address in the form that network prefixes match: IPv4 as such, and IPv6 without a
+// zone.
 func remoteAddr(r *http.Request) netip.Addr {
 	from, _ := netip.ParseAddrPort(r.RemoteAddr) // an error gives the zero address, which is in no network
 	return from.Addr().Unmap().WithZone("")
@@ -101,7 +103,7 @@ func (p *Proxy) authenticate(r *http.Request, a *Access) (*principal, error) {
 			groups = append(groups, group)
 		}
 	}
-	return a.principalFor(names[0], domainOf(names[0]), viaProxy, groups), nil
+	return a.principalByGrants(names[0], domainOf(names[0]), viaProxy, groups), nil
 }
 
 // digest hashes a secret for comparison and storage. The time of a comparison then reveals nothing about the secret.
@@ -110,8 +112,8 @@ func digest(secret string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// authenticateToken finds the token of the configuration whose secret has this [digest].
-func (a *authenticator) authenticateToken(secretDigest string) (*principal, error) {
+// authenticateConfiguredToken finds the token of the configuration whose secret has this [digest].
+func (a *authenticator) authenticateConfiguredToken(secretDigest string) (*principal, error) {
 	for _, t := range a.Tokens {
 		if digest(t.Secret) == secretDigest {
 			return &principal{Name: t.Name, Via: viaToken, Permissions: []Permission{t.Permission}}, nil

@@ -56,13 +56,13 @@ func (c claims) verifiedEmail() string {
 	return c.text("email")
 }
 
-// complete adds the claims that the ID token c lacks and the userinfo endpoint has.
-func (c claims) complete(userinfo func() (claims, error)) error {
-	more, err := userinfo()
+// addFromUserinfo adds the claims that the ID token c lacks and the userinfo endpoint has.
+func (c claims) addFromUserinfo(fetchUserinfo func() (claims, error)) error {
+	fromUserinfo, err := fetchUserinfo()
 	if err != nil {
 		return fmt.Errorf("userinfo cannot be read: %.300q", err.Error())
 	}
-	if c.text("sub") == "" || more.text("sub") != c.text("sub") {
+	if c.text("sub") == "" || fromUserinfo.text("sub") != c.text("sub") {
 		return errors.New("userinfo describes another person than the ID token")
 	}
 	// The address may come from one source, and "verified" from the other. Drop a verification that may be about
@@ -70,11 +70,11 @@ func (c claims) complete(userinfo func() (claims, error)) error {
 	if c["email"] == nil {
 		delete(c, "email_verified")
 		delete(c, "xms_edov")
-	} else if lowerASCII(c.text("email")) != lowerASCII(more.text("email")) {
-		delete(more, "email_verified")
-		delete(more, "xms_edov")
+	} else if lowerASCII(c.text("email")) != lowerASCII(fromUserinfo.text("email")) {
+		delete(fromUserinfo, "email_verified")
+		delete(fromUserinfo, "xms_edov")
 	}
-	for name, value := range more {
+	for name, value := range fromUserinfo {
 		if c[name] == nil {
 			c[name] = value
 		}
@@ -89,40 +89,40 @@ func domainOf(email string) string {
 
 // identify makes a session from the claims of an ID token. It asks the userinfo endpoint only if the token lacks a
 // name, a verified address, or groups that a grant needs.
-func (a *Access) identify(c claims, userinfo func() (claims, error)) (session, error) {
+func (a *Access) identify(idClaims claims, fetchUserinfo func() (claims, error)) (session, error) {
 	userClaim := cmp.Or(a.OIDC.UserClaim, "email")
 	groupsClaim := cmp.Or(a.OIDC.GroupsClaim, "groups")
 	hasGroupGrants := slices.ContainsFunc(a.Grants, func(g Grant) bool { return len(g.Groups) > 0 })
-	lacksGroups := hasGroupGrants && c.at(groupsClaim) == nil
+	lacksGroups := hasGroupGrants && idClaims.at(groupsClaim) == nil
 	var userinfoErr error
-	if c.text(userClaim) == "" || c.verifiedEmail() == "" || lacksGroups {
-		userinfoErr = c.complete(userinfo)
+	if idClaims.text(userClaim) == "" || idClaims.verifiedEmail() == "" || lacksGroups {
+		userinfoErr = idClaims.addFromUserinfo(fetchUserinfo)
 	}
-	s := session{Issuer: a.OIDC.Issuer, Name: c.text(userClaim), Groups: c.list(groupsClaim), Domain: domainOf(c.verifiedEmail())}
-	s.noteUnread(userinfoErr, c.at(groupsClaim))
+	s := session{Issuer: a.OIDC.Issuer, Name: idClaims.text(userClaim), Groups: idClaims.list(groupsClaim), Domain: domainOf(idClaims.verifiedEmail())}
+	s.noteUnreadClaims(userinfoErr, idClaims.at(groupsClaim))
 	if !validName(s.Name) {
 		return session{}, errors.Join(fmt.Errorf("the provider sends no usable claim %q: ask for its scope, or set user_claim", userClaim), userinfoErr)
 	}
-	if userClaim == "email" && c.verifiedEmail() == "" {
+	if userClaim == "email" && idClaims.verifiedEmail() == "" {
 		return session{}, errors.Join(errors.New("the provider does not say that the email address is verified: "+
 			"verify it, add the claim xms_edov in Entra ID, or set user_claim to a claim that people cannot choose"), userinfoErr)
 	}
 	if hasGroupGrants && len(s.Groups) == 0 {
-		s.warnings = append(s.warnings, c.whyNoGroups(groupsClaim, userinfoErr))
+		s.warnings = append(s.warnings, idClaims.whyNoGroups(groupsClaim, userinfoErr))
 	}
 	// A private Google account keeps its verified work address after its owner has left the company. Only an account
 	// that an organisation manages has the claim hd, its hosted domain.
-	if strings.TrimSuffix(s.Issuer, "/") == googleIssuer && c.text("hd") == "" {
+	if strings.TrimSuffix(s.Issuer, "/") == googleIssuer && idClaims.text("hd") == "" {
 		s.Domain = ""
 		s.warnings = append(s.warnings, "a private Google account has signed in: the user * includes it, and *@DOMAIN does not")
 	}
 	return s, nil
 }
 
-// noteUnread records which claims may be missing only because the userinfo endpoint has failed. A sign-in takes the
-// groups and the domain that a user has lost out of their personal tokens ([authenticator.narrowTokens]), and must not
-// mistake these for lost.
-func (s *session) noteUnread(userinfoErr error, groups any) {
+// noteUnreadClaims records whether the groups or the domain may be missing only because the userinfo endpoint has
+// failed. At a sign-in, [authenticator.narrowTokens] takes a user's lost groups and domain out of their personal
+// tokens. It must not mistake an unread claim for a lost one.
+func (s *session) noteUnreadClaims(userinfoErr error, groups any) {
 	s.unreadGroups = userinfoErr != nil && groups == nil
 	s.unreadDomain = userinfoErr != nil && s.Domain == ""
 }

@@ -94,7 +94,7 @@ func TestSignInRecipes(t *testing.T) {
 			providerClient.Transport = mockProvider{key, a.OIDC.Issuer, c.token, c.userinfo}
 			a.OIDC.Issuer += slash
 			s, err := a.exchangeCode(t.Context(), url.Values{}, "")
-			if got := fmt.Sprint(a.principalFor(s.Name, s.Domain, viaOIDC, s.Groups).Role(), s.warnings, err); !strings.Contains(got, c.want) {
+			if got := fmt.Sprint(a.principalByGrants(s.Name, s.Domain, viaOIDC, s.Groups).Role(), s.warnings, err); !strings.Contains(got, c.want) {
 				t.Errorf("%+v: %s", c, got)
 			}
 		}

@@ -128,17 +128,17 @@ func (a *Access) Check() error {
 		errs.require(validName(t.Name) && !names[strings.ToLower(t.Name)], "token %d needs a name of its own, of up to 128 bytes", i+1)
 		errs.require(len(t.Secret) >= minTokenLength && !secrets[t.Secret],
 			"token %d needs a secret of its own with at least %d characters: make one with openssl rand -hex 24", i+1, minTokenLength)
-		errs.require(t.valid() || t.Role == Reporter, "token %d needs a role: reader, operator or admin, or reporter for a consumer", i+1)
+		errs.require(t.hasUserRole() || t.Role == Reporter, "token %d needs a role: reader, operator or admin, or reporter for a consumer", i+1)
 		names[strings.ToLower(t.Name)] = true
 		secrets[t.Secret] = true
 	}
 	for i, g := range a.Grants {
-		errs.require(g.valid() && len(g.Users)+len(g.Groups) > 0, "grant %d needs a role, and users or groups", i+1)
+		errs.require(g.hasUserRole() && len(g.Users)+len(g.Groups) > 0, "grant %d needs a role, and users or groups", i+1)
 	}
 	a.indexTeams(&errs) // only for its errors
-	namesUsers := a.OIDC != nil || a.Proxy != nil
-	errs.require(namesUsers || len(a.Grants) == 0, "grants are for people who sign in with OpenID Connect or through a proxy: configure one of them")
-	errs.require(!namesUsers || len(a.Grants) > 0, "nobody who signs in would have a role: add a grant")
+	hasOIDCOrProxy := a.OIDC != nil || a.Proxy != nil
+	errs.require(hasOIDCOrProxy || len(a.Grants) == 0, "grants are for people who sign in with OpenID Connect or through a proxy: configure one of them")
+	errs.require(!hasOIDCOrProxy || len(a.Grants) > 0, "nobody who signs in would have a role: add a grant")
 	errs.require(a.PublicURL == "" || a.origin() != "", "the public URL must look like https://ops.example.com/holdfast")
 	errs.require(a.PublicURL == "" || a.Guarded(), "a console with a public URL needs tokens, OpenID Connect or a proxy")
 	errs.require(a.Local == "" || validName(a.Local), "the local name must have up to 128 bytes")
@@ -175,7 +175,7 @@ func (p *Proxy) check(errs *configErrors) {
 		"with a proxy at every address, anybody could claim any name: give the proxy's own addresses")
 }
 
-func (p Permission) valid() bool { return Reader <= p.Role && p.Role <= Admin }
+func (p Permission) hasUserRole() bool { return Reader <= p.Role && p.Role <= Admin }
 
 // validName reports whether a name of a user or a token is fit for the audit log. "holdfast" is reserved, because the
 // store logs its own actions under that name.

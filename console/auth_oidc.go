@@ -57,24 +57,24 @@ func beginOIDC(rc *requestContext) (rawResponse, error) {
 	}
 	secret := randomID()
 	rc.setCookie(signInCookie, url.Values{"secret": {secret}, "back": {rc.returnPath()}}.Encode(), signInTTL)
-	to := client.AuthCodeURL(digest("state"+secret), oidc.Nonce(digest("nonce"+secret)), oauth2.S256ChallengeOption(secret))
+	providerURL := client.AuthCodeURL(digest("state"+secret), oidc.Nonce(digest("nonce"+secret)), oauth2.S256ChallengeOption(secret))
 	return func() error {
-		http.Redirect(rc.w, rc.r, to, http.StatusSeeOther)
+		http.Redirect(rc.w, rc.r, providerURL, http.StatusSeeOther)
 		return nil
 	}, nil
 }
 
 // finishOIDC checks the provider's answer against the cookie of [beginOIDC], and starts a session.
 func finishOIDC(rc *requestContext) (actionResult, error) {
-	var attempt url.Values
+	var fromCookie url.Values
 	if cookie, err := rc.r.Cookie(signInCookie); err == nil {
-		attempt, _ = url.ParseQuery(cookie.Value) // a damaged cookie has no secret, and is refused below
+		fromCookie, _ = url.ParseQuery(cookie.Value) // a damaged cookie has no secret, and is refused below
 	}
-	secret := attempt.Get("secret")
+	secret := fromCookie.Get("secret")
 	if secret == "" || rc.params.text("state") != digest("state"+secret) {
 		return actionResult{}, httpErrorf(http.StatusUnauthorized, "this sign-in has expired, or began in another browser: try again")
 	}
-	rc.setCookie(signInCookie, "", -time.Second)
+	rc.setCookie(signInCookie, "", -time.Second) // deletes it
 	s, err := rc.auth.exchangeCode(rc.ctx, rc.params.form, secret)
 	if err != nil {
 		return actionResult{}, &httpError{http.StatusUnauthorized, "the OpenID provider has not confirmed who you are; the console's log says why", err}
@@ -82,10 +82,11 @@ func finishOIDC(rc *requestContext) (actionResult, error) {
 	for _, warning := range s.warnings {
 		rc.Logger.Warn("holdfast: "+warning+"; see docs/run/access.md", "user", s.Name)
 	}
+	// The user's personal tokens must lose the groups that the user has lost.
 	if err := rc.auth.narrowTokens(rc.ctx, s, viaOIDC); err != nil {
 		return actionResult{}, err
 	}
-	return rc.startSession(randomID(), s, viaOIDC, attempt.Get("back"))
+	return rc.startSession(randomID(), s, viaOIDC, fromCookie.Get("back"))
 }
 
 // exchangeCode redeems the code in the provider's redirect, verifies the ID token, and returns who has signed in.
@@ -102,8 +103,8 @@ func (a *authenticator) exchangeCode(ctx context.Context, redirect url.Values, s
 	if err != nil {
 		return session{}, err
 	}
-	raw, _ := tokens.Extra("id_token").(string)
-	idToken, err := provider.Verifier(&oidc.Config{ClientID: client.ClientID}).Verify(ctx, raw)
+	rawIDToken, _ := tokens.Extra("id_token").(string)
+	idToken, err := provider.Verifier(&oidc.Config{ClientID: client.ClientID}).Verify(ctx, rawIDToken)
 	if err != nil {
 		return session{}, err
 	}

@@ -60,7 +60,7 @@ func (t *personalToken) belongsTo(name, via string) bool {
 
 // authenticateBearer accepts a token of the configuration, or a personal one.
 func (a *authenticator) authenticateBearer(ctx context.Context, secret string) (*principal, error) {
-	p, err := a.authenticateToken(digest(secret))
+	p, err := a.authenticateConfiguredToken(digest(secret))
 	if err == nil || !strings.HasPrefix(secret, personalTokenPrefix) {
 		return p, err
 	}
@@ -75,15 +75,15 @@ func (a *authenticator) authenticateBearer(ctx context.Context, secret string) (
 		return nil, err
 	}
 	if t.Via == viaProxy && a.Proxy != nil {
-		p = a.principalFor(t.Owner.Name, t.Owner.Domain, viaProxy, t.Owner.Groups)
+		p = a.principalByGrants(t.Owner.Name, t.Owner.Domain, viaProxy, t.Owner.Groups)
 	} else {
-		p = a.principalOf(secret, t.Owner)
+		p = a.principalOfSession(secret, t.Owner)
 	}
 	if p == nil { // the owner's way to sign in has left the configuration
 		return nil, errTokenGone
 	}
-	// If the owner had signed in with a token of the configuration, principalOf has just checked that it is still
-	// there.
+	// An owner who had signed in with a token of the configuration need not sign in again, because principalOfSession
+	// has just checked that the configuration still has that token.
 	if t.Via != viaToken && time.Since(t.SeenAt) > maxOwnerAbsence {
 		return nil, errOwnerAbsent
 	}
@@ -108,7 +108,7 @@ func (a *authenticator) ownerRecord(p *principal, secret string) session {
 	switch p.Via {
 	case viaOIDC:
 		owner.Issuer = a.OIDC.Issuer
-	case viaToken:
+	case viaToken: // p was made from one of a.Tokens, so the search finds it
 		i := slices.IndexFunc(a.Tokens, func(t Token) bool { return t.Name == p.Name })
 		owner.Proof = tokenProof(secret, a.Tokens[i].Secret)
 	}
@@ -144,7 +144,7 @@ func (a *authenticator) narrowTokens(ctx context.Context, current session, via s
 		if time.Since(t.SeenAt) > time.Hour && !current.unreadGroups {
 			t.SeenAt = time.Now().UTC()
 		}
-		if record := t.record(); record != t.memo.Value {
+		if record := t.toJSON(); record != t.memo.Value {
 			t.memo.Value = record
 			err = errors.Join(err, a.memos.Change(ctx, t.memo))
 		}
@@ -152,8 +152,8 @@ func (a *authenticator) narrowTokens(ctx context.Context, current session, via s
 	return err
 }
 
-// record returns the value of the token's memo.
-func (t *personalToken) record() string {
+// toJSON returns the value of the token's memo.
+func (t *personalToken) toJSON() string {
 	text, _ := json.Marshal(t) // it has only texts and a time
 	return string(text)
 }
@@ -164,15 +164,16 @@ type proxyVisit struct {
 	at     time.Time
 }
 
-// narrowProxyTokens calls [authenticator.narrowTokens] for a user behind a proxy, who has no sign-in at which to do it.
+// narrowTokensOfProxyUser calls [authenticator.narrowTokens] for a user behind a proxy, who has no sign-in at which to do it.
 // It does so when their groups change, and otherwise at most once a minute.
-func (a *authenticator) narrowProxyTokens(ctx context.Context, p *principal) {
+func (a *authenticator) narrowTokensOfProxyUser(ctx context.Context, p *principal) {
 	if last, seen := a.proxyVisits.Load(p.Name); seen {
 		if v := last.(proxyVisit); slices.Equal(v.groups, p.Groups) && time.Since(v.at) < time.Minute {
 			return
 		}
 	}
-	// An error does not fail this request, which may not need the database. The next request tries again.
+	// An error does not fail this request, which may not need the database. The next request tries again. The record of
+	// a proxy's user has no proof, and so needs no secret.
 	if err := a.narrowTokens(ctx, a.ownerRecord(p, ""), viaProxy); err == nil {
 		a.proxyVisits.Store(p.Name, proxyVisit{p.Groups, time.Now()})
 	}

@@ -26,17 +26,17 @@ const (
 	viaProxy   = "a proxy"
 )
 
-// principalFor gives a user, whom a provider or a proxy has named, the permissions of all grants that match.
-func (a *Access) principalFor(name, domain, via string, groups []string) *principal {
+// principalByGrants gives a user, whom a provider or a proxy has named, the permissions of all grants that match.
+func (a *Access) principalByGrants(name, domain, via string, groups []string) *principal {
 	p := &principal{Name: name, Via: via, Groups: groups, Permissions: []Permission{}, domain: domain}
-	matches := func(user string) bool {
-		if wanted, ok := strings.CutPrefix(user, "*@"); ok {
+	includesUser := func(pattern string) bool {
+		if wanted, ok := strings.CutPrefix(pattern, "*@"); ok {
 			return domain != "" && lowerASCII(wanted) == domain
 		}
-		return user == "*" || lowerASCII(user) == lowerASCII(name)
+		return pattern == "*" || lowerASCII(pattern) == lowerASCII(name)
 	}
 	for _, g := range a.Grants {
-		if slices.ContainsFunc(g.Users, matches) ||
+		if slices.ContainsFunc(g.Users, includesUser) ||
 			slices.ContainsFunc(g.Groups, func(group string) bool { return slices.Contains(groups, group) }) {
 			p.Permissions = append(p.Permissions, g.Permission)
 		}
@@ -69,6 +69,7 @@ func (p *principal) queues(role Role) (patterns []string) {
 	return patterns
 }
 
+// isReporter reports whether the sender has a consumer's token, whose one permission is the role [Reporter].
 func (p *principal) isReporter() bool {
 	return len(p.Permissions) == 1 && p.Permissions[0].Role == Reporter
 }

@@ -62,7 +62,7 @@ func (a *authenticator) authenticateSession(ctx context.Context, id string) (p *
 	if err := json.Unmarshal([]byte(memo.Value), &s); err != nil {
 		return nil, err
 	}
-	p = a.principalOf(id, s)
+	p = a.principalOfSession(id, s)
 	if p == nil {
 		return nil, errSignIn
 	}
@@ -70,14 +70,14 @@ func (a *authenticator) authenticateSession(ctx context.Context, id string) (p *
 	return p, nil
 }
 
-// principalOf gives the owner of a session the permissions of the present configuration. It returns nil if the
+// principalOfSession gives the owner of a session the permissions of the present configuration. It returns nil if the
 // configuration no longer has the token or the provider with which they have signed in. id is the salt of s.Proof.
-func (a *authenticator) principalOf(id string, s session) (p *principal) {
-	isProven := func(t Token) bool { return tokenProof(id, t.Secret) == s.Proof }
-	if i := slices.IndexFunc(a.Tokens, isProven); i >= 0 {
-		p, _ = a.authenticateToken(digest(a.Tokens[i].Secret)) // cannot fail for a token of the configuration
+func (a *authenticator) principalOfSession(id string, s session) (p *principal) {
+	matchesProof := func(t Token) bool { return tokenProof(id, t.Secret) == s.Proof }
+	if i := slices.IndexFunc(a.Tokens, matchesProof); i >= 0 {
+		p, _ = a.authenticateConfiguredToken(digest(a.Tokens[i].Secret)) // cannot fail for a token of the configuration
 	} else if a.OIDC != nil && s.Issuer == a.OIDC.Issuer {
-		p = a.principalFor(s.Name, s.Domain, viaOIDC, s.Groups)
+		p = a.principalByGrants(s.Name, s.Domain, viaOIDC, s.Groups)
 	}
 	return p
 }
@@ -86,7 +86,7 @@ func (a *authenticator) principalOf(id string, s session) (p *principal) {
 func signIn(rc *requestContext) (actionResult, error) {
 	id := randomID()
 	secret := strings.TrimSpace(rc.params.text("token"))
-	p, err := rc.auth.authenticateToken(digest(secret))
+	p, err := rc.auth.authenticateConfiguredToken(digest(secret))
 	if err != nil {
 		rc.Logger.Warn("holdfast: somebody tried a wrong token on the console", "from", rc.r.RemoteAddr)
 		return actionResult{}, httpErrorf(http.StatusUnauthorized, "this token is not known")
@@ -105,9 +105,9 @@ func signOut(rc *requestContext) (_ actionResult, err error) {
 	return actionResult{}, err
 }
 
-// startSession logs the sign-in, stores the session and sets its cookie. Its result leads to back, the page that the
-// user wanted.
-func (rc *requestContext) startSession(id string, s session, via, back string) (actionResult, error) {
+// startSession logs the sign-in, stores the session and sets its cookie. Its result leads to returnPath, the page
+// that the user wanted.
+func (rc *requestContext) startSession(id string, s session, via, returnPath string) (actionResult, error) {
 	record, err := json.Marshal(s)
 	if err == nil {
 		err = rc.Store.Record(rc.ctx, failures.Event{Action: "signed in", Detail: "with " + via}, failures.Act{By: s.Name})
@@ -118,11 +118,11 @@ func (rc *requestContext) startSession(id string, s session, via, back string) (
 	if err == nil {
 		rc.setCookie(sessionCookie, id, sessionTTL)
 	}
-	// back comes from the client. With "..", also in an escaped form, it could lead out of the console.
-	if path, _, _ := strings.Cut(back, "?"); strings.ContainsAny(path, ".%") {
-		back = ""
+	// The path comes from the client. With "..", also in an escaped form, it could lead out of the console.
+	if path, _, _ := strings.Cut(returnPath, "?"); strings.ContainsAny(path, ".%") {
+		returnPath = ""
 	}
-	return actionResult{Location: back}, err
+	return actionResult{Location: returnPath}, err
 }
 
 // setCookie sets a cookie, or deletes it if lifetime is negative. It sets no Path. So the browser takes the folder of

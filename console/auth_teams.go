@@ -43,8 +43,8 @@ func (a *Access) eachPermission(do func(holder string, p Permission)) {
 	}
 }
 
-// warnOfDoubtfulAccess logs the permissions that may cover more than was meant, and the teams that can own nothing.
-func (c *console) warnOfDoubtfulAccess() {
+// warnOfLikelyMistakesInAccess logs the permissions that may cover more than was meant, and the teams that can own nothing.
+func (c *console) warnOfLikelyMistakesInAccess() {
 	c.Access.eachPermission(func(holder string, p Permission) {
 		if len(c.Brokers) > 1 && len(p.Queues) > 0 && !slices.Contains(p.Queues, "*") {
 			c.Logger.Warn("holdfast: a role for some queues holds for their names on every broker; to limit it, give it a team instead (see docs/run/access.md)",
@@ -68,26 +68,27 @@ func (p *principal) teams(role Role) (names []string) {
 	return names
 }
 
-// sourcesFor returns a test for the queues in which the user has a role. It returns nil if they have it in all queues.
-func sourcesFor(rc *requestContext, role Role) func(failures.Source) bool {
-	granted := rc.user.queues(role)
-	if slices.Contains(granted, "*") {
+// permittedSourceTest returns a function that reports whether the user has this role in a queue. It returns nil if they
+// have the role in all queues.
+func permittedSourceTest(rc *requestContext, role Role) func(failures.Source) bool {
+	grantedPatterns := rc.user.queues(role)
+	if slices.Contains(grantedPatterns, "*") {
 		return nil
 	}
-	byPattern := rc.Store.Within(granted...)
+	byPattern := rc.Store.Within(grantedPatterns...)
 	ownTeams := rc.user.teams(role)
 
 	// A queue can have several spellings, such as a short and a full name. A grant or a team that names it exactly may
 	// use any of them. Loading the spellings takes a transaction, so it is skipped if there are only wildcard patterns.
-	exactNames := slices.DeleteFunc(slices.Clone(granted), func(name string) bool { return strings.ContainsAny(name, "*?") })
+	exactNames := slices.DeleteFunc(slices.Clone(grantedPatterns), func(name string) bool { return strings.ContainsAny(name, "*?") })
 	teamsHaveExactNames := len(ownTeams) > 0 && len(rc.teams.ExactNames()) > 0
 	var spellings resolve.Table
 	if len(exactNames) > 0 || teamsHaveExactNames {
-		spellings = rc.queueNames()
+		spellings = rc.queueSpellings()
 	}
 	return func(source failures.Source) bool {
-		isSpelling := func(name string) bool { return spellings.Means(source.Broker, name, source.Queue) }
-		if byPattern.HasSource(source) || slices.ContainsFunc(exactNames, isSpelling) {
+		namesSource := func(name string) bool { return spellings.Means(source.Broker, name, source.Queue) }
+		if byPattern.HasSource(source) || slices.ContainsFunc(exactNames, namesSource) {
 			return true
 		}
 		return len(ownTeams) > 0 && slices.Contains(ownTeams, rc.teams.Of(spellings, source.Broker, source.Queue))
@@ -98,10 +99,10 @@ func sourcesFor(rc *requestContext, role Role) func(failures.Source) bool {
 // its filters can compare bodies and headers only in the queues that the user operates.
 func (rc *requestContext) storeFor(role Role) *failures.Store {
 	scoped := rc.Store
-	if isPermitted := sourcesFor(rc, role); isPermitted != nil {
+	if isPermitted := permittedSourceTest(rc, role); isPermitted != nil {
 		scoped = scoped.WithinSources(isPermitted)
 	}
-	if isPermitted := sourcesFor(rc, Operator); isPermitted != nil {
+	if isPermitted := permittedSourceTest(rc, Operator); isPermitted != nil {
 		scoped = scoped.WithBodiesOfSources(isPermitted)
 	}
 	return scoped

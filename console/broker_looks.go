@@ -34,7 +34,7 @@ func (p *queuePoller) doctorPolls() (all []Look) {
 		}
 	}
 	if all == nil {
-		return []Look{p.doctorPoll()}
+		return []Look{p.fallbackLook()}
 	}
 	return all
 }
@@ -46,9 +46,9 @@ func (p *queuePoller) countFindings() (n int) {
 	return n
 }
 
-// unwatched returns sentences about the queues that serve does not watch. They name queues, so only a user who sees all
+// unwatchedNotes returns sentences about the queues that serve does not watch. They name queues, so only a user who sees all
 // queues gets them.
-func (p *queuePoller) unwatched(scopedStore *failures.Store) (texts []string) {
+func (p *queuePoller) unwatchedNotes(scopedStore *failures.Store) (texts []string) {
 	if !scopedStore.Whole() {
 		return nil
 	}
@@ -107,7 +107,7 @@ func (p *queuePoller) untaken(scopedStore *failures.Store) (u untakenQueues) {
 				u.Queues = append(u.Queues, untakenQueue{poll.Broker, q})
 			}
 		}
-		if poll.Unlisted == nil {
+		if poll.Unlisted == nil { // the poll has listed the queues without an error
 			continue
 		}
 		// The error may name other teams' queues, so only a user who sees all queues gets its text.
@@ -122,9 +122,9 @@ func (p *queuePoller) untaken(scopedStore *failures.Store) (u untakenQueues) {
 	return u
 }
 
-// listedQueues returns the names of the broker's queues, as RabbitMQ's management API has last listed them. It is empty
-// for other brokers.
-func (b *Broker) listedQueues() []string {
+// listedQueueNames returns the names of the broker's queues, as RabbitMQ's management API has last listed them. It is
+// empty for other brokers.
+func (b *Broker) listedQueueNames() []string {
 	if b.Look == nil {
 		return nil
 	}
@@ -144,9 +144,9 @@ func (l Look) listedQueues() map[string]*management.Queue {
 	return listed
 }
 
-// countedByQueue returns the number of messages in each queue that has some, as RabbitMQ's management API has last
+// listedMessageCounts returns the number of messages in each queue that has some, as RabbitMQ's management API has last
 // said. It is nil for other brokers.
-func (b *Broker) countedByQueue() map[string]int {
+func (b *Broker) listedMessageCounts() map[string]int {
 	if b.Look == nil {
 		return nil
 	}

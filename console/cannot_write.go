@@ -40,20 +40,21 @@ func (rc *requestContext) cannotWriteWarnings() []string {
 
 // storeWarnings says why the store may be incomplete.
 func (rc *requestContext) storeWarnings(status *failures.Status) []string {
-	return append(rc.cannotWriteWarnings(), rc.assumeServed(status).Troubles()...)
+	return append(rc.cannotWriteWarnings(), rc.statusWithRunningServer(status).Troubles()...)
 }
 
 // storeCoverage says what a list of stored messages has read and what it may lack, so that an empty list is not taken
 // for an all-clear.
 func (rc *requestContext) storeCoverage(status *failures.Status) coverage.Scope {
-	scope := coverage.OfStore(rc.assumeServed(status), rc.scopedStore.Whole())
+	scope := coverage.OfStore(rc.statusWithRunningServer(status), rc.scopedStore.Whole())
 	scope.AddGapIf(rc.cannotWrite != nil, "serve cannot write, so new failures stay in their queues")
 	return scope
 }
 
-// assumeServed corrects the store's status while the server cannot write. Such a server cannot record that it runs, so
-// the status would warn that there is no server, and that nobody drains the failure queues (its Places).
-func (rc *requestContext) assumeServed(status *failures.Status) *failures.Status {
+// statusWithRunningServer corrects the store's status while the server cannot write. Such a server cannot record that
+// it runs, so the status would warn that there is no server (Served), and that nobody drains the failure queues
+// (Places).
+func (rc *requestContext) statusWithRunningServer(status *failures.Status) *failures.Status {
 	if rc.cannotWrite == nil || status.Served {
 		return status
 	}
@@ -66,7 +67,7 @@ func (rc *requestContext) assumeServed(status *failures.Status) *failures.Status
 // withdrawGoodState turns a queue's good state into "unknown" while the server cannot write, because that state rests
 // on what the server wrote earlier.
 func (rc *requestContext) withdrawGoodState(s *queuestate.Status) {
-	if rc.cannotWrite != nil && s.State.Well() {
+	if rc.cannotWrite != nil && s.State.Well() { // such as "flowing"
 		s.State = queuestate.Unknown
 		s.Reason = "Serve cannot record what it sees"
 		s.Remark = s.Reason

@@ -34,8 +34,8 @@ type changeNotifier struct {
 	token    atomic.Pointer[string]
 }
 
-// cachedToken returns the last token without asking the store. If that is outdated, a page refreshes once more than it
-// needs to.
+// cachedToken returns the last token without asking the store, or "none" before the first poll. If the token is
+// outdated, a page refreshes once more than it needs to.
 func (cn *changeNotifier) cachedToken() string { return *cmp.Or(cn.token.Load(), new("none")) }
 
 // currentToken returns the token, and computes it again if it is older than changePollInterval. The token changes with
@@ -47,17 +47,17 @@ func (cn *changeNotifier) currentToken() string {
 		cn.polledAt = time.Now()
 		ctx, cancel := context.WithTimeout(context.Background(), changePollInterval)
 		defer cancel()
-		changes, err := cn.store.Pulse(ctx)
-		var copied failures.MirrorStatus
+		storeVersion, err := cn.store.Pulse(ctx)
+		var mirrorStatus failures.MirrorStatus
 		if cn.mirror != nil {
 			cn.mirror.Visit() // a page is open, so the mirror should count the messages that the copy lacks
-			copied = cn.mirror.Status()
+			mirrorStatus = cn.mirror.Status()
 		}
 		storeAnswers := err == nil
 		canWrite := cn.cannotWrite() == nil
-		brokers := cn.poller.digest()
+		brokerSummary := cn.poller.changeSummary()
 		minute := time.Now().Unix() / 60
-		token := digest(fmt.Sprint(changes, storeAnswers, canWrite, copied, brokers, minute))[:12]
+		token := digest(fmt.Sprint(storeVersion, storeAnswers, canWrite, mirrorStatus, brokerSummary, minute))[:12]
 		cn.token.Store(&token)
 	}
 	return cn.cachedToken()
@@ -74,6 +74,7 @@ func streamChanges(rc *requestContext) (rawResponse, error) {
 		for {
 			// Without a new deadline, the HTTP server's WriteTimeout would end the stream.
 			_ = out.SetWriteDeadline(time.Now().Add(5 * changePollInterval))
+			// "retry" makes the browser reconnect 1000 ms after the stream has ended.
 			_, err := fmt.Fprintf(rc.w, "retry: 1000\ndata: %s\n\n", rc.notifier.currentToken())
 			if err == nil {
 				err = out.Flush()

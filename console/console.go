@@ -123,18 +123,18 @@ type Outbox interface {
 // console is what all requests share. Each [requestContext] embeds it.
 type console struct {
 	Config
-	copyID    string // random; tells this temporary copy from an earlier one
-	auth      *authenticator
-	teams     *teams.Index                // finds the team that owns a queue
-	lastNames atomic.Pointer[loadedNames] // caches the spellings of the queues' names
-	poller    *queuePoller                // asks the brokers
-	notifier  *changeNotifier             // tells open pages when to refresh
-	searches  runningSearches             // those that users can follow and stop
-	reports   *reportReceiver             // takes the reports of consumers
-	retrying  retryingCache               // caches the searches of delay queues
+	copyID          string // random; tells this temporary copy from an earlier one
+	auth            *authenticator
+	teams           *teams.Index                    // finds the team that owns a queue
+	cachedSpellings atomic.Pointer[loadedSpellings] // the names by which each queue is known
+	poller          *queuePoller                    // asks the brokers
+	notifier        *changeNotifier                 // tells open pages when to refresh
+	searches        runningSearches                 // those that users can follow and stop
+	reports         *reportReceiver                 // takes the reports of consumers
+	retrying        retryingCache                   // caches the searches of delay queues
 
 	heldReads   heldReadCache // caches the reads of hold queues
-	replayLocks replayLocks
+	replayLocks replayLocks   // keep two simultaneous presses of Replay from making two plans
 
 	suspects sync.Map // caches the checks for a message that blocks a queue: incident.Source to cachedSuspects
 }
@@ -157,9 +157,10 @@ func Handler(config Config) (http.Handler, error) {
 	c := &console{Config: config, auth: &authenticator{Access: config.Access, memos: config.Store.Memos}}
 	// Access.Check has already found that there are no errors.
 	c.teams = c.Access.indexTeams(&configErrors{})
-	c.warnOfDoubtfulAccess()
+	c.warnOfLikelyMistakesInAccess()
 	c.poller = &queuePoller{
-		store: c.Store, brokers: c.Brokers, doctorPoll: c.Look, temporary: c.isTemporary(), failing: map[queueKey]bool{},
+		store: c.Store, brokers: c.Brokers, fallbackLook: c.Look, temporary: c.isTemporary(),
+		withFailures: map[queueKey]bool{},
 	}
 	c.reports = newReportReceiver(c.Store.SourceQueues(), c.Logger)
 	c.notifier = &changeNotifier{store: c.Store, poller: c.poller, mirror: c.Mirror, cannotWrite: c.cannotWriteIncident}
@@ -169,7 +170,7 @@ func Handler(config Config) (http.Handler, error) {
 	table := routes()
 	if c.Mirror != nil {
 		c.copyID = rand.Text()
-		table = append(table, copyRoutes()...)
+		table = append(table, temporaryCopyRoutes()...)
 	}
 	for _, r := range table {
 		if r.servesHTML {

@@ -22,7 +22,7 @@ func (rc *requestContext) editDiff(p *failures.Plan, status *failures.Status) ([
 	if p.Edit == nil {
 		return rc.scopedStore.Plans.SampleDiff(rc.ctx, p.ID)
 	}
-	items, err := firstItem(rc.ctx, rc.scopedStore, p.ID)
+	items, err := firstPlanItem(rc.ctx, rc.scopedStore, p.ID)
 	if err != nil || len(items.Items) == 0 {
 		return nil, err
 	}
@@ -38,11 +38,11 @@ func (rc *requestContext) editDiff(p *failures.Plan, status *failures.Status) ([
 	// The store returns the Number attributes of SQS as strings, which would look like a change.
 	dlqformat.RestoreSQSNumbers(p.Edit.Headers, m.Stored.Native)
 	edited := content.Edited(m.Stored.Message, p.Edit.Body, p.Edit.Headers)
-	changed := *m.Stored
-	changed.Message = edited
+	editedStored := *m.Stored
+	editedStored.Message = edited
 	// Each version is masked with the hidden values of both, because its error may quote either.
 	before := maskForDisplay(status, m.Stored, edited).Stored()
-	after := maskForDisplay(status, &changed, m.Stored.Message).Stored()
+	after := maskForDisplay(status, &editedStored, m.Stored.Message).Stored()
 	if p.Kind == failures.Answer { // the body is a reply to the message, so all of it is new
 		return msgdiff.All(&broker.Stored{Message: &broker.Message{}}, triage.Edit{Body: after.Message.Body}), nil
 	}

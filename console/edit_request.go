@@ -33,7 +33,7 @@ func editRequest(rc *requestContext) (failures.Request, error) {
 	edit := triage.Edit{Body: m.Stored.Message.Body, Headers: map[string]any{}}
 	maps.Copy(edit.Headers, m.Stored.Message.Headers)
 	if rc.params.form.Has("body") {
-		edit.Body = editedText(rc, m.Stored.Message)
+		edit.Body = submittedBody(rc, m.Stored.Message)
 	}
 	// Text must stay text, or a second person who has to approve the plan could not read the edit.
 	if !utf8.Valid(edit.Body) && utf8.Valid(m.Stored.Message.Body) {
@@ -45,7 +45,7 @@ func editRequest(rc *requestContext) (failures.Request, error) {
 	if edit.Body, err = content.Encode(m.Stored.Message, edit.Body, edit.Headers); err != nil {
 		return failures.Request{}, httpErrorf(http.StatusBadRequest, "%v", err)
 	}
-	summary := msgdiff.Summary(m.Stored, edit) // such as "body, header tenant"
+	summary := msgdiff.Summary(m.Stored, edit) // such as "body, header tenant"; empty if neither has changed
 	key := strings.TrimSpace(rc.params.text("key"))
 	if key == triage.Origin(m.Stored).Key {
 		key = "" // unchanged
@@ -56,7 +56,7 @@ func editRequest(rc *requestContext) (failures.Request, error) {
 		return failures.Request{}, httpErrorf(http.StatusBadRequest, "nothing was changed: to send the message as it is, replay it")
 	}
 	return failures.Request{
-		Kind: failures.Replay, Filter: withNumber("", "number", m.Number),
+		Kind: failures.Replay, Filter: andNumber("", "number", m.Number),
 		Edit: &failures.Edit{Body: edit.Body, Headers: edit.Headers, Key: key, What: summary},
 	}, nil
 }
@@ -66,16 +66,16 @@ func editRequest(rc *requestContext) (failures.Request, error) {
 // It logs an edit that replaces such values, as if they had been revealed. [editRequest] refuses an edit that changes
 // nothing, and so tells a user that they have guessed a hidden value. That must leave a trace.
 func auditHiddenEdit(rc *requestContext, m *loadedMessage) error {
-	set := strings.Join(rc.params.form["set"], "\n")
+	headersToSet := strings.Join(rc.params.form["set"], "\n")
 	bodyHasMask := m.bodyRedacted() && strings.Contains(rc.params.text("body"), redact.Mask)
-	headerHasMask := strings.Contains(set, "="+redact.Mask)
+	headerHasMask := strings.Contains(headersToSet, "="+redact.Mask)
 	if bodyHasMask || headerHasMask {
 		return httpErrorf(http.StatusBadRequest, "the edit has %s in the place of a value, and the consumer would get that: reveal the values, and edit those", redact.Mask)
 	}
 	replacesHiddenBody := m.bodyRedacted() && rc.params.form.Has("body")
 	setsHiddenHeader := slices.ContainsFunc(m.hiddenNames, func(name string) bool {
 		header, isHeader := strings.CutPrefix(name, "header ")
-		return isHeader && strings.Contains(set, header)
+		return isHeader && strings.Contains(headersToSet, header)
 	})
 	if replacesHiddenBody || setsHiddenHeader {
 		return rc.revealHiddenAs("hidden values edited", m)
@@ -83,7 +83,7 @@ func auditHiddenEdit(rc *requestContext, m *loadedMessage) error {
 	return nil
 }
 
-func editedText(rc *requestContext, m *broker.Message) []byte {
+func submittedBody(rc *requestContext, m *broker.Message) []byte {
 	if rc.isAPI {
 		return []byte(rc.params.text("body"))
 	}
@@ -93,7 +93,7 @@ func editedText(rc *requestContext, m *broker.Message) []byte {
 // editHeaders applies the parameters "remove" and "set" to headers, which is a copy of those of m.
 func editHeaders(rc *requestContext, m *broker.Message, headers map[string]any) (err error) {
 	for _, name := range rc.params.form["remove"] {
-		if err := checkHeader(m, name); err != nil {
+		if err := checkHeaderEditable(m, name); err != nil {
 			return err
 		}
 		delete(headers, name)
@@ -107,7 +107,7 @@ func editHeaders(rc *requestContext, m *broker.Message, headers map[string]any) 
 		if !ok || name == "" {
 			return httpErrorf(http.StatusBadRequest, "set a header as NAME=VALUE")
 		}
-		if err := checkHeader(m, name); err != nil {
+		if err := checkHeaderEditable(m, name); err != nil {
 			return err
 		}
 		if headers[name], err = typed.ParseLike(headers[name], value); err != nil {
@@ -117,7 +117,7 @@ func editHeaders(rc *requestContext, m *broker.Message, headers map[string]any) 
 	return nil
 }
 
-func checkHeader(m *broker.Message, name string) error {
+func checkHeaderEditable(m *broker.Message, name string) error {
 	if strings.HasPrefix(strings.ToLower(name), broker.HeaderPrefix) {
 		return httpErrorf(http.StatusBadRequest, "you can change the message's own headers, but not those of Holdfast")
 	}

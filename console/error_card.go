@@ -22,11 +22,11 @@ import (
 // rc.storeFor limits the store to the queues in which the user has a role. rc.user is who has signed in.
 
 const (
-	cardFrames     = 5    // stack frames
-	cardErrorLines = 6    // of an error without frames
-	cardBodyBytes  = 2000 // of a body, or of such an error
-	cardShared     = 3    // fields that all messages share
-	cardSample     = 30   // stored messages that are compared
+	maxCardFrames       = 5    // stack frames of an error
+	maxCardErrorLines   = 6    // of an error without frames
+	maxCardTextBytes    = 2000 // of a body, or of such an error
+	maxCardSharedFields = 3    // fields that all messages share
+	maxComparedMessages = 30   // stored messages that are compared
 )
 
 // errorSample shows one failed message of a group, and what the others share with it. Only operators get the body and
@@ -48,7 +48,7 @@ func (s errorSample) Shared(queue string) []columns.Field {
 	}
 	repeatsQueue := func(f columns.Field) bool { return f.Name == "key" && f.Values[0].Value == queue }
 	shared := slices.DeleteFunc(slices.Clone(s.Common.Shared), repeatsQueue)
-	return shared[:min(len(shared), cardShared)]
+	return shared[:min(len(shared), maxCardSharedFields)]
 }
 
 // LeadBeside returns Lead, unless [errorSample.Shared] already shows its field.
@@ -62,9 +62,9 @@ func (s errorSample) LeadBeside(queue string) *columns.Lead {
 // setError takes the stack frames from an error's text, or else its first lines. A message without an error has a
 // placeholder as its text, which is not shown.
 func (s *errorSample) setError(text string) {
-	s.Frames = fingerprint.OwnFrames(text, cardFrames)
+	s.Frames = fingerprint.OwnFrames(text, maxCardFrames)
 	if len(s.Frames) == 0 && !strings.HasPrefix(text, fingerprint.Unexplained) {
-		s.Error = truncate(cardBodyBytes, fingerprint.Excerpt(text, cardErrorLines))
+		s.Error = truncate(maxCardTextBytes, fingerprint.Excerpt(text, maxCardErrorLines))
 	}
 }
 
@@ -83,7 +83,7 @@ func (s *errorSample) setBody(text string) {
 	if json.Compact(&compact, []byte(text)) == nil {
 		text = jsonToken.ReplaceAllStringFunc(compact.String(), spaceAfterSeparator)
 	}
-	s.Body = truncate(cardBodyBytes, text)
+	s.Body = truncate(maxCardTextBytes, text)
 }
 
 // jsonToken matches a comma, a colon, or a whole string, so that the commas and colons within strings are skipped.
@@ -109,8 +109,9 @@ func (rc *requestContext) sampleOf(g *advisedGroup, f failures.Filter, status *f
 	return s, err
 }
 
-// fillFromHeld shows one of the group's held messages, and returns the fields of some for the comparison. The key of a
-// row is usually a stored message's number. Held messages have none, so they get negative keys.
+// fillFromHeld shows a held message of the group: each example replaces the one before. It returns the fields of all
+// examples that the user may see, for the comparison. The key of a row is usually a stored message's number. Held
+// messages have none, so they get negative keys.
 func (s *errorSample) fillFromHeld(rc *requestContext, g *advisedGroup) map[int64]columns.Row {
 	rows := map[int64]columns.Row{}
 	for _, example := range g.heldExamples {
@@ -128,7 +129,7 @@ func (s *errorSample) fillFromHeld(rc *requestContext, g *advisedGroup) map[int6
 
 // fillFromStore replaces s with one of the newest stored messages, and adds the fields of all of those to rows.
 func (s *errorSample) fillFromStore(rc *requestContext, f failures.Filter, status *failures.Status, rows map[int64]columns.Row) error {
-	newest, err := rc.scopedStore.Messages.List(rc.ctx, f, failures.Paging{Size: cardSample})
+	newest, err := rc.scopedStore.Messages.List(rc.ctx, f, failures.Paging{Size: maxComparedMessages})
 	if err == nil && rc.user.Role() >= Operator {
 		var stored map[int64]columns.Row
 		stored, err = rc.storeFor(Operator).Messages.Fields(rc.ctx, newest.Items)

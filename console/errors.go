@@ -30,7 +30,7 @@ func httpErrorf(status int, format string, args ...any) error {
 	return &httpError{status: status, text: fmt.Sprintf(format, args...)}
 }
 
-var statusByError = map[error]int{
+var statusBySentinel = map[error]int{
 	failures.ErrInvalid: http.StatusBadRequest, failures.ErrNotFound: http.StatusNotFound, failures.ErrConflict: http.StatusConflict,
 	failures.ErrOutside: http.StatusForbidden, failures.ErrNoStore: http.StatusServiceUnavailable,
 }
@@ -40,14 +40,14 @@ func httpErrorOf(err error) *httpError {
 	if known, ok := errors.AsType[*httpError](err); ok {
 		return known
 	}
-	for class, status := range statusByError {
-		if errors.Is(err, class) {
+	for sentinel, status := range statusBySentinel {
+		if errors.Is(err, sentinel) {
 			return &httpError{status: status, text: err.Error()}
 		}
 	}
-	for _, class := range []error{store.ErrUnreachable, store.ErrBusy, store.ErrFull, store.ErrSchema, context.DeadlineExceeded} {
-		if errors.Is(err, class) {
-			return &httpError{http.StatusServiceUnavailable, fmt.Sprintf("the database does not work now (%v); new failures stay in their queues meanwhile", class), err}
+	for _, sentinel := range []error{store.ErrUnreachable, store.ErrBusy, store.ErrFull, store.ErrSchema, context.DeadlineExceeded} {
+		if errors.Is(err, sentinel) {
+			return &httpError{http.StatusServiceUnavailable, fmt.Sprintf("the database does not work now (%v); new failures stay in their queues meanwhile", sentinel), err}
 		}
 	}
 	return &httpError{http.StatusInternalServerError, "something went wrong; the console's log says what", err}
@@ -84,9 +84,9 @@ func (rc *requestContext) respondWithError(err error) {
 // errors are returned as they are.
 func (rc *requestContext) explainNotFound(err error) error {
 	pathNamesItem := rc.r.PathValue("group")+rc.r.PathValue("number")+rc.r.PathValue("plan") != ""
-	isLink := pathNamesItem && rc.r.Method == http.MethodGet
+	asksForItem := pathNamesItem && rc.r.Method == http.MethodGet
 	hasOnlySomeQueues := rc.scopedStore != nil && !rc.scopedStore.Whole()
-	if !isLink || !hasOnlySomeQueues || !errors.Is(err, failures.ErrNotFound) {
+	if !asksForItem || !hasOnlySomeQueues || !errors.Is(err, failures.ErrNotFound) {
 		return err
 	}
 	missing, _, _ := strings.Cut(err.Error(), ": ") // the part that says what was not found

@@ -30,6 +30,7 @@ func joinGroup(rc *requestContext) (actionResult, error) {
 	})
 }
 
+// unjoinGroup undoes a join. The store calls that parting.
 func unjoinGroup(rc *requestContext) (actionResult, error) {
 	return changeGroup(rc, func(id string) error { return rc.scopedStore.Groups.Part(rc.ctx, id, rc.whoAndWhy()) })
 }
@@ -44,7 +45,7 @@ func splitGroup(rc *requestContext) (actionResult, error) {
 		}
 		return rc.scopedStore.Groups.Split(rc.ctx, id, blank, rc.whoAndWhy())
 	})
-	return actionResult{Location: "failures"}, err
+	return actionResult{Location: "failures"}, err // to the list of groups, and not to this group's page
 }
 
 // changeGroup applies change to the group that the path names, and leads back to the group's page. It changes nothing
@@ -54,6 +55,7 @@ func changeGroup(rc *requestContext, change func(id string) error) (actionResult
 	if err != nil || rc.params.err != nil {
 		return actionResult{}, err
 	}
+	// The path's id may differ from g.ID, as for a group that was joined to g. The change is for the path's group.
 	err = change(rc.r.PathValue("group"))
 	return actionResult{Location: fmt.Sprint("failures/", g.ID)}, err
 }

@@ -79,7 +79,7 @@ func newBarChart(g failures.Group) *barChart {
 	counts := g.Minutes[:] // the last two hours
 	step := time.Minute
 	switch age := time.Since(g.FirstAt); {
-	case age < 25*time.Minute:
+	case age < 25*time.Minute: // the chart then begins at least five minutes before the group does
 		counts = counts[len(counts)-30:]
 	case age > 2*time.Hour:
 		c.Unit = "hour"

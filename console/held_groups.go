@@ -25,21 +25,21 @@ const (
 	maxHeldOnlyGroups = 30
 )
 
-// addHeldIfFree adds the held messages to a list about many queues. It reads nothing, and sets LacksHeld, if a broker
+// addHeldIfCheap adds the held messages to a list about many queues. It reads nothing, and sets LacksHeld, if a broker
 // would bill the read or the holds are too large.
-func (rc *requestContext) addHeldIfFree(list *groupList, s *snapshot) error {
-	var inHolds int64
+func (rc *requestContext) addHeldIfCheap(list *groupList, s *snapshot) error {
+	var failedInHolds int64
 	for _, q := range s.queues {
-		inHolds += q.failedInHold()
+		failedInHolds += q.failedInHold()
 		isBilled := q.failedInHold() > 0 && !q.readsForFree()
-		if isBilled || inHolds > maxHeldForLists {
+		if isBilled || failedInHolds > maxHeldForLists {
 			list.LacksHeld = true
 		}
 	}
 	if list.LacksHeld {
 		return nil
 	}
-	held := rc.readHeld(list.Filter, inHolds, &s.policy)
+	held := rc.readHeld(list.Filter, failedInHolds, &s.policy)
 	list.LacksHeld = !held.complete || len(held.failedLeftOut()) > 0
 	return rc.addHeld(list, s.advisor.WithFilter(list.Filter), held.HeldCount)
 }
@@ -50,7 +50,7 @@ func (rc *requestContext) addHeld(list *groupList, advisor *advice.Advisor, held
 	if held.Total == 0 {
 		return nil
 	}
-	isCut := list.Total > len(list.Failures) // the store has more groups than the list
+	storeHasMoreGroups := list.Total > len(list.Failures)
 	list.Messages.N += held.Total
 	for rank, id := range textfmt.LargestFirst(held.Groups) {
 		i := slices.IndexFunc(list.Failures, func(g advisedGroup) bool { return g.ID == id })
@@ -58,7 +58,7 @@ func (rc *requestContext) addHeld(list *groupList, advisor *advice.Advisor, held
 			continue
 		}
 		if i < 0 {
-			g, err := rc.unlistedGroup(list.Filter, id, held.Titles[id], isCut)
+			g, err := rc.unlistedGroup(list.Filter, id, held.Titles[id], storeHasMoreGroups)
 			if err != nil {
 				return err
 			}
@@ -68,7 +68,7 @@ func (rc *requestContext) addHeld(list *groupList, advisor *advice.Advisor, held
 			i = len(list.Failures)
 			list.Failures = append(list.Failures, g)
 		}
-		list.Failures[i].addHeld(held.Examples[id], advisor)
+		list.Failures[i].includeHeld(held.Examples[id], advisor)
 	}
 	slices.SortStableFunc(list.Failures, func(a, b advisedGroup) int { return cmp.Compare(b.Count, a.Count) })
 	return nil
@@ -89,8 +89,9 @@ func (rc *requestContext) unlistedGroup(f failures.Filter, id, title string, may
 	return advisedGroup{Group: failures.Group{ID: id, Title: title}}, nil
 }
 
-// addHeld makes the counts, the times and the advice of a group include its held messages.
-func (g *advisedGroup) addHeld(examples []failures.HeldExample, advisor *advice.Advisor) {
+// includeHeld makes the counts, the times and the advice of a group include its held messages. Each example represents
+// Count of them. They count as still failed, which the store calls Waiting. A group that has no others counts as new.
+func (g *advisedGroup) includeHeld(examples []failures.HeldExample, advisor *advice.Advisor) {
 	g.Queues = cloneOrMake(g.Queues)
 	g.States = cloneOrMake(g.States)
 	g.Spans = cloneOrMake(g.Spans)

@@ -20,11 +20,11 @@ import (
 // rc.heldReads is a cache that all requests share. rc.isAPI says that the answer is JSON.
 
 const (
-	// heldCountWait is how long a page waits for a read. A slower read goes on, and the page's next update gets it.
-	heldCountWait = 3 * time.Second
+	// heldReadWait is how long a page waits for a read. A slower read goes on, and the page's next update gets it.
+	heldReadWait = 3 * time.Second
 
-	// heldCountWaitOfAPI is longer, because a program asks only once.
-	heldCountWaitOfAPI = 20 * time.Second
+	// heldReadWaitOfAPI is longer, because a program asks only once.
+	heldReadWaitOfAPI = 20 * time.Second
 
 	// A read hides the messages from their consumer while it runs. So even if the holds have changed, the next read
 	// waits heldReadPauseFactor times as long as the last one took.
@@ -44,37 +44,37 @@ type heldReadKey struct {
 // heldRead is the result of one read of some hold queues.
 type heldRead struct {
 	failures.HeldCount
-	complete bool  // it had no error, and has missed no message that a replay should take
-	inHolds  int64 // how many failed messages the holds had by the brokers' counts, when it began
+	complete      bool  // it had no error, and has missed no message that a replay should take
+	failedInHolds int64 // how many failed messages the holds had by the brokers' counts, when it began
 }
 
-// failedLeftOut returns the held messages that are in none of its groups, although they may have failed. Those that
-// their handler has only postponed do not count.
+// failedLeftOut returns the held messages that the read has put into no group. It omits the ones that a handler has
+// only postponed, because they have not failed.
 func (r heldRead) failedLeftOut() []failures.HeldLeftOut {
 	return slices.DeleteFunc(slices.Clone(r.LeftOut), func(l failures.HeldLeftOut) bool { return l.Postponed })
 }
 
-// hasAllOf reports whether the read has found every failed message in the holds, whose count is now inHolds. It is
-// false if the holds have shrunk since the read, as after a replay. Otherwise the replayed messages would seem to be
-// back.
-func (r heldRead) hasAllOf(inHolds int64) bool {
+// hasAllOf reports whether the read has found every failed message in the holds, which now have failedInHolds. It is
+// false if the holds have shrunk since the read, as after a replay, because the read still counts the replayed
+// messages.
+func (r heldRead) hasAllOf(failedInHolds int64) bool {
 	hasSeenAny := r.Total > 0 || len(r.LeftOut) > 0 // a read is also empty if no server could make it
-	return r.complete && hasSeenAny && r.inHolds <= inHolds && len(r.failedLeftOut()) == 0
+	return r.complete && hasSeenAny && r.failedInHolds <= failedInHolds && len(r.failedLeftOut()) == 0
 }
 
-// readHeld finds the held messages that match f in the user's queues. inHolds is how many failed messages the holds of
+// readHeld finds the held messages that match f in the user's queues. failedInHolds is how many failed messages the holds of
 // those queues have. For the API it reads nothing, because the API's groups count only stored messages. A program can
 // ask for the held ones separately: see [requestContext.findUnstored].
-func (rc *requestContext) readHeld(f failures.Filter, inHolds int64, policy *failures.Policy) heldRead {
-	if inHolds <= 0 || rc.isAPI {
+func (rc *requestContext) readHeld(f failures.Filter, failedInHolds int64, policy *failures.Policy) heldRead {
+	if failedInHolds <= 0 || rc.isAPI {
 		return heldRead{complete: true}
 	}
-	return rc.awaitHeld(f, inHolds, policy, heldCountWait)
+	return rc.awaitHeld(f, failedInHolds, policy, heldReadWait)
 }
 
 // awaitHeld waits for a read for up to maxWait. After that it returns the previous read, or an incomplete zero value.
-func (rc *requestContext) awaitHeld(f failures.Filter, inHolds int64, policy *failures.Policy, maxWait time.Duration) heldRead {
-	task := rc.heldReads.get(rc.storeFor(Reader).Plans, heldReadKey{rc.user.Name, f, maskingRules(policy)}, inHolds)
+func (rc *requestContext) awaitHeld(f failures.Filter, failedInHolds int64, policy *failures.Policy, maxWait time.Duration) heldRead {
+	task := rc.heldReads.get(rc.storeFor(Reader).Plans, heldReadKey{rc.user.Name, f, maskingRules(policy)}, failedInHolds)
 	select {
 	case <-task.done:
 		return task.heldRead
@@ -91,19 +91,19 @@ type heldReadCache struct {
 }
 
 // get returns the last read for key, or starts a new one in the background if the last is outdated.
-func (c *heldReadCache) get(plans failures.Plans, key heldReadKey, inHolds int64) *heldReadTask {
+func (c *heldReadCache) get(plans failures.Plans, key heldReadKey, failedInHolds int64) *heldReadTask {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	last := c.tasks[key]
+	last := c.tasks[key] // taken before the cleanup, because an expired result may still be shown during the next read
 	maps.DeleteFunc(c.tasks, func(_ heldReadKey, task *heldReadTask) bool { return task.hasExpired() })
-	if last != nil && !last.hasExpired() && last.isCurrent(inHolds) {
+	if last != nil && !last.hasExpired() && last.canBeReused(failedInHolds) {
 		return last
 	}
 	if c.tasks == nil {
 		c.tasks = map[heldReadKey]*heldReadTask{}
 	}
 	task := &heldReadTask{done: make(chan struct{})}
-	if last != nil && last.canStandIn(inHolds) {
+	if last != nil && last.canStandIn(failedInHolds) {
 		task.previous = last.heldRead
 	}
 	c.tasks[key] = task
@@ -111,9 +111,9 @@ func (c *heldReadCache) get(plans failures.Plans, key heldReadKey, inHolds int64
 		defer close(task.done)
 		began := time.Now()
 		// CountHeld has its own timeout. It must not get a request's context: that may pin one snapshot of the database
-		// ([route.inOneRead]), in which the server's answer would never appear.
+		// ([route.inOneSnapshot]), in which the server's answer would never appear.
 		count, err := plans.CountHeld(context.Background(), key.filter)
-		task.heldRead = heldRead{HeldCount: count, complete: err == nil && !count.Missed(), inHolds: inHolds}
+		task.heldRead = heldRead{HeldCount: count, complete: err == nil && !count.Missed(), failedInHolds: failedInHolds}
 		task.at = time.Now()
 		task.took = task.at.Sub(began)
 	}()
@@ -153,19 +153,19 @@ func (task *heldReadTask) hasExpired() bool {
 		return false
 	}
 	age := time.Since(task.at)
-	return age > brokerReadLifetime || (!task.complete && age > emptyReadLifetime)
+	return age > brokerReadLifetime || (!task.complete && age > shortReadLifetime)
 }
 
-// isCurrent reports whether the task still serves for holds whose count is now inHolds. It does if it is running, if
-// the count has not changed, or if the pause of [heldReadPauseFactor] is not over.
-func (task *heldReadTask) isCurrent(inHolds int64) bool {
-	return !task.hasEnded() || task.inHolds == inHolds || time.Since(task.at) < heldReadPauseFactor*task.took
+// canBeReused reports whether the task makes a new read needless, now that the holds have failedInHolds. It does if it
+// is running, if the count has not changed, or if the pause of [heldReadPauseFactor] is not over.
+func (task *heldReadTask) canBeReused(failedInHolds int64) bool {
+	return !task.hasEnded() || task.failedInHolds == failedInHolds || time.Since(task.at) < heldReadPauseFactor*task.took
 }
 
 // canStandIn reports whether the result of a task that has ended may be shown while the next one runs. An expired
 // result may still be shown for a while, unless the holds have shrunk since.
-func (task *heldReadTask) canStandIn(inHolds int64) bool {
-	isStillPlausible := task.inHolds <= inHolds && time.Since(task.at) < maxStandInAge
+func (task *heldReadTask) canStandIn(failedInHolds int64) bool {
+	isStillPlausible := task.failedInHolds <= failedInHolds && time.Since(task.at) < maxStandInAge
 	return !task.hasExpired() || isStillPlausible
 }
 

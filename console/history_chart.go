@@ -73,7 +73,7 @@ type timeSpan struct{ from, to time.Time }
 func newHistoryChart(detail *queuestate.Detail, pauses []timeSpan, now time.Time, length time.Duration) *historyChart {
 	c := &historyChart{step: length / chartColumns}
 	// A short history gets fewer and wider columns, instead of empty ones. Add 2 for a partial column at each end.
-	neededColumns := int(knownFor(detail, now)/c.step) + 2
+	neededColumns := int(historyAge(detail, now)/c.step) + 2
 	c.columns = min(max(neededColumns, minChartColumns), chartColumns)
 	lastColumn := now.Truncate(c.step)
 	c.from = lastColumn.Add(-c.step * time.Duration(c.columns-1))
@@ -109,8 +109,8 @@ func newHistoryChart(detail *queuestate.Detail, pauses []timeSpan, now time.Time
 	return c
 }
 
-// knownFor returns how far back the queue's history or its waits go. A negative wait is unknown.
-func knownFor(detail *queuestate.Detail, now time.Time) (age time.Duration) {
+// historyAge returns how far back the queue's history or its waits go. A negative wait is unknown.
+func historyAge(detail *queuestate.Detail, now time.Time) (age time.Duration) {
 	if len(detail.History) > 0 {
 		age = now.Sub(detail.History[0].At)
 	}
@@ -173,16 +173,16 @@ func (c *historyChart) column(at time.Time, text string, value, failed, top int6
 }
 
 func (c *historyChart) plotWaits(s *queuestate.Status) {
-	if len(s.RecentWaits) == 0 || slices.Max(s.RecentWaits) < 0 {
+	if len(s.RecentWaits) == 0 || slices.Max(s.RecentWaits) < 0 { // a negative wait is unknown, so none is known
 		return
 	}
 	peak := max(slices.Max(s.RecentWaits), s.MaxWaitSeconds+1) // so that the line of the max wait lies below the top
-	unit, name := waitUnit(peak)
-	peakInUnits := (peak + unit - 1) / unit // rounded up
-	units := axisTop(peakInUnits)
-	top := units * unit
+	secondsPerUnit, unitName := waitUnit(peak)
+	peakInUnits := (peak + secondsPerUnit - 1) / secondsPerUnit // rounded up
+	topInUnits := axisTop(peakInUnits)
+	top := topInUnits * secondsPerUnit
 	plot := chartPlot{
-		Name: "wait", Title: "Longest wait", Top: fmt.Sprint(units, name), Middle: fmt.Sprint(units/2, name),
+		Name: "wait", Title: "Longest wait", Top: fmt.Sprint(topInUnits, unitName), Middle: fmt.Sprint(topInUnits/2, unitName),
 		Limit: barTop(s.MaxWaitSeconds, top),
 	}
 	waits := s.RecentWaits[max(len(s.RecentWaits)-c.columns, 0):]
@@ -244,10 +244,10 @@ func countPlot(name, title string, top int64) chartPlot {
 // too.
 func axisTop(peak int64) int64 {
 	step := int64(2)
-	for (peak-1)/5 >= step {
+	for (peak-1)/5 >= step { // five steps do not reach the peak
 		step *= 10
 	}
-	return (max(peak-1, 0)/step + 1) * step
+	return (max(peak-1, 0)/step + 1) * step // rounded up to whole steps, and at least one
 }
 
 // barTop returns where a bar of the height n begins, from the top of the chart. A bar that is not empty is at least 2%

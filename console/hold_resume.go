@@ -24,21 +24,21 @@ import (
 // resumeHold finds the queue that the request names, and resumes its held messages. The queue must be among the
 // broker's source queues, or be known to have held messages.
 func resumeHold(rc *requestContext) (actionResult, error) {
-	name := rc.params.text("queue")
+	queue := rc.params.text("queue")
 	i := slices.IndexFunc(rc.Brokers, func(b Broker) bool {
-		_, hasHeld := rc.poller.holding.Load(queueKey{b.Name, name})
-		return b.Name == rc.params.text("broker") && (hasHeld || slices.Contains(b.sources(), name))
+		_, hasHeld := rc.poller.withHeld.Load(queueKey{b.Name, queue})
+		return b.Name == rc.params.text("broker") && (hasHeld || slices.Contains(b.sources(), queue))
 	})
-	if i < 0 || !rc.canOperate(rc.params.text("broker"), name) {
-		return actionResult{}, httpErrorf(http.StatusNotFound, "you have no queue %.60q on the broker %.60q", name, rc.params.text("broker"))
+	if i < 0 || !rc.canOperate(rc.params.text("broker"), queue) {
+		return actionResult{}, httpErrorf(http.StatusNotFound, "you have no queue %.60q on the broker %.60q", queue, rc.params.text("broker"))
 	}
-	return resumeOn(rc, rc.Brokers[i], name)
+	return resumeOn(rc, rc.Brokers[i], queue)
 }
 
-// resumeOn moves the messages in the hold queue of the source queue name back into that queue.
-func resumeOn(rc *requestContext, b Broker, name string) (actionResult, error) {
+// resumeOn moves the messages in the hold queue of a source queue back into that source queue.
+func resumeOn(rc *requestContext, b Broker, queue string) (actionResult, error) {
 	driver := b.Driver
-	holdQueue := triage.Place{Queue: driver.HoldPlace(name)}
+	holdQueue := triage.Place{Queue: driver.HoldPlace(queue)}
 	holds := contents.HoldsOf(driver)
 	// Other readers of the hold in this process would hide messages from the move.
 	unlock, err := holds.LockToMove(rc.ctx, holdQueue.Queue)
@@ -46,8 +46,8 @@ func resumeOn(rc *requestContext, b Broker, name string) (actionResult, error) {
 		return actionResult{}, err
 	}
 	defer unlock()
-	// busy says that another reader still has some of the messages, which the depth leaves out.
-	hold, busy, err := holds.Inspect(rc.ctx, holdQueue.Queue)
+	// If another reader still has some of the messages, the depth leaves them out.
+	hold, hasOtherReader, err := holds.Inspect(rc.ctx, holdQueue.Queue)
 	depth := hold.Depth
 	cost := hold.Cost(rc.ctx, readcost.OwnQueue)
 	switch {
@@ -55,37 +55,37 @@ func resumeOn(rc *requestContext, b Broker, name string) (actionResult, error) {
 		return actionResult{}, httpErrorf(http.StatusBadGateway, "nothing was resumed: %v", err)
 	case cost.Level == readcost.Costs: // for example, the broker counts each read as a delivery
 		return actionResult{}, httpErrorf(http.StatusConflict, "nothing was resumed, because it has a side effect: %s. To accept that: holdfast resume --allow-side-effects %s",
-			cost.Warning(), textfmt.ShellOperands(name))
-	case depth.Empty() && busy:
+			cost.Warning(), textfmt.ShellOperands(queue))
+	case depth.Empty() && hasOtherReader:
 		return actionResult{}, httpErrorf(http.StatusConflict, "nothing was resumed: %s. Try again", moves.HoldWasChanging)
 	case depth.Empty():
 		return actionResult{Location: linkAfterResume(rc, 0)}, nil
 	}
 	var warnings []string
-	if busy {
+	if hasOtherReader {
 		warnings = append(warnings, "some messages may still be held: "+moves.HoldWasChanging)
 	}
-	checker, err := checkResume(rc, b, name, depth, func(r queues.Risk) { warnings = append(warnings, r.Text()) })
+	checker, err := newResumeChecker(rc, b, queue, depth, func(r queues.Risk) { warnings = append(warnings, r.Text()) })
 	if err != nil {
 		return actionResult{}, err
 	}
-	started := failures.Event{Action: "resume started", Broker: b.Name, Queue: name, Count: int64(depth.Messages), Detail: strings.Join(warnings, "; ")}
+	started := failures.Event{Action: "resume started", Broker: b.Name, Queue: queue, Count: int64(depth.Messages), Detail: strings.Join(warnings, "; ")}
 	if err := rc.scopedStore.Record(rc.ctx, started, rc.whoAndWhy()); err != nil {
 		return actionResult{}, err
 	}
 	// The cached counts and errors of the hold are about to become wrong.
 	defer rc.poller.invalidate()
 	defer rc.heldReads.forget()
-	outcome, err := checker.Resume(rc.ctx, driver, holdQueue, name, triage.Bounds{Window: triage.WindowOf(depth)})
+	outcome, err := checker.Resume(rc.ctx, driver, holdQueue, queue, triage.Bounds{Window: triage.WindowOf(depth)})
 	if err != nil || isIncomplete(outcome) {
-		return actionResult{}, resumeError(fmt.Sprintf("resumed %d of %d messages; the others return when their hold ends", outcome.Moved, depth.Messages), name, err)
+		return actionResult{}, resumeError(fmt.Sprintf("resumed %d of %d messages; the others return when their hold ends", outcome.Moved, depth.Messages), queue, err)
 	}
 	return actionResult{Location: linkAfterResume(rc, outcome.Moved), Count: int64(outcome.Moved), Warnings: warnings}, nil
 }
 
-// checkResume returns the checker through which the messages must be moved, or an error if it refuses the move.
+// newResumeChecker returns the checker through which the messages must be moved, or an error if it refuses the move.
 // Pressing the button counts as a yes to its warnings, but does not override a refusal.
-func checkResume(rc *requestContext, b Broker, queue string, held broker.Depth, warn func(queues.Risk)) (*moves.Checker, error) {
+func newResumeChecker(rc *requestContext, b Broker, queue string, held broker.Depth, warn func(queues.Risk)) (*moves.Checker, error) {
 	accepted, err := queues.ParseCodes(rc.params.form["accept_risk"])
 	if err != nil {
 		return nil, httpErrorf(http.StatusBadRequest, "%v", err)
@@ -98,7 +98,8 @@ func checkResume(rc *requestContext, b Broker, queue string, held broker.Depth, 
 	return checker, nil
 }
 
-// isIncomplete reports whether a resume may have left messages in the hold.
+// isIncomplete reports whether a resume may have left messages in the hold. Those that were Gone may only have been
+// with another reader.
 func isIncomplete(o triage.Outcome) bool { return o.Failed+o.Refused+o.Gone > 0 || o.Incomplete != "" }
 
 // linkAfterResume leads to the queue's page, which then says how many messages were resumed.

@@ -50,13 +50,13 @@ func (rc *requestContext) runIdempotent(key string, r route) (result any, err er
 		if stored.Value == claim.Value {
 			return runClaimed(rc, claim, r)
 		}
-		var first actionResult
-		if err := json.Unmarshal([]byte(stored.Value), &first); err == nil { // the first request has finished
-			if resubmitsCancelledDraft(rc, r, first) {
+		var firstResult actionResult
+		if err := json.Unmarshal([]byte(stored.Value), &firstResult); err == nil { // the first request has finished
+			if resubmitsCancelledDraft(rc, r, firstResult) {
 				// The new key is derived from the old one, so a double click still makes only one new plan.
-				return rc.runIdempotent(fmt.Sprint(key, " after ", first.Plan), r)
+				return rc.runIdempotent(fmt.Sprint(key, " after ", firstResult.Plan), r)
 			}
-			return first, nil
+			return firstResult, nil
 		}
 		if time.Since(began) > idempotencyWait || rc.r.Context().Err() != nil {
 			return nil, httpErrorf(http.StatusConflict, "the same request is still at work, or its server has ended: see the audit log")
@@ -67,18 +67,18 @@ func (rc *requestContext) runIdempotent(key string, r route) (result any, err er
 
 // resubmitsCancelledDraft reports whether a user has made a plan (a replay or a discard), has cancelled it, and has
 // gone back to submit the same form again. They want a new plan, and not the page of the cancelled one.
-func resubmitsCancelledDraft(rc *requestContext, r route, first actionResult) bool {
+func resubmitsCancelledDraft(rc *requestContext, r route, firstResult actionResult) bool {
 	if rc.isAPI || r.path != "plans" {
 		return false
 	}
-	p, err := rc.scopedStore.Plans.Get(rc.ctx, first.Plan)
+	p, err := rc.scopedStore.Plans.Get(rc.ctx, firstResult.Plan)
 	return err == nil && p.Stage == failures.Cancelled
 }
 
 // runClaimed runs the action whose key this request has claimed. It stores the result in the claim, or frees the key.
 func runClaimed(rc *requestContext, claim failures.Memo, r route) (any, error) {
 	result, err := r.run(rc)
-	err = cmp.Or(rc.params.err, err)
+	err = cmp.Or(rc.params.err, err) // an invalid parameter counts as a failure too
 	if err != nil {
 		return nil, errors.Join(err, rc.Store.Memos.Remove(rc.ctx, claim.Kind, claim.Key))
 	}

@@ -19,26 +19,26 @@ import (
 // survey collects, for the store, what this console has just heard from the brokers and the doctor. Outdated numbers
 // count as unknown.
 func (p *queuePoller) survey(polled []queueStatus) incident.Survey {
-	seen := incident.Survey{Findings: map[string][]incident.DoctorFinding{}}
+	survey := incident.Survey{Findings: map[string][]incident.DoctorFinding{}}
 	for _, q := range polled {
 		if q.Name == "" { // the row for the messages that do not say in which queue they have failed
 			continue
 		}
 		if time.Since(q.AnsweredAt) <= pollStaleAge {
-			seen.Queues = append(seen.Queues, q.asIncidentQueue())
+			survey.Queues = append(survey.Queues, q.asIncidentQueue())
 		} else {
 			unknown := unknownQueue(queueKey{q.Broker, q.Name})
-			unknown.configured = q.configured
-			seen.Queues = append(seen.Queues, unknown.asIncidentQueue())
+			unknown.isKnownSource = q.isKnownSource
+			survey.Queues = append(survey.Queues, unknown.asIncidentQueue())
 		}
 	}
 	for _, poll := range p.doctorPolls() {
-		seen.Listings = append(seen.Listings, poll.listing())
+		survey.Listings = append(survey.Listings, poll.listing())
 		if poll.Facts != nil && poll.Err == nil {
-			seen.Findings[poll.Broker] = findings.Of(poll.Report, poll.VHost)
+			survey.Findings[poll.Broker] = findings.Of(poll.Report, poll.VHost)
 		}
 	}
-	return seen
+	return survey
 }
 
 // listing returns what the poll has found out about the broker's failure queues.
@@ -59,8 +59,8 @@ func (s *snapshot) loadStates(rc *requestContext, names ...string) ([]incident.I
 		position[q.source()] = i
 	}
 	for _, state := range overview.Queues {
-		i, polled := position[state.Source]
-		if !polled {
+		i, isListed := position[state.Source]
+		if !isListed {
 			i = len(s.queues)
 			s.queues = append(s.queues, queueStatus{Broker: state.Broker, Name: state.Queue})
 			position[state.Source] = i
@@ -75,23 +75,23 @@ func (s *snapshot) loadStates(rc *requestContext, names ...string) ([]incident.I
 			q.Hold.Held = max(state.Held, state.HeldAfterLastAttempt(), 0)
 		}
 		rc.withdrawGoodState(&state)
-		s.kept.Count(&state) // updates state.FailedCount, which may be older than a replay
+		s.storedFailures.Count(&state) // updates state.FailedCount, which may be older than a replay
 		q.FailedCount = state.FailedCount
-		rc.poller.noteHolding(&state)
-		q.incidents = nil // an earlier call may have set them
+		rc.poller.noteHolding(&state) // so that the next poll prefers a queue with held messages
+		q.incidents = nil             // an earlier call may have set them
 		q.Status = &state
 		q.BrakedBy = state.BrakedBy
-		q.takeReportedReleases(&state)
+		q.useReportedReleases(&state)
 	}
 	if rc.cannotWrite != nil {
 		overview.Incidents = slices.Insert(overview.Incidents, 0, *rc.cannotWrite)
 	}
 	s.assignIncidents(overview.Incidents, position)
-	distance := teamDistance(rc)
+	teamRank := ownTeamsFirst(rc)
 	slices.SortStableFunc(s.queues, func(a, b queueStatus) int {
-		return cmp.Or(distance(a.source())-distance(b.source()), compareUrgency(&a, &b))
+		return cmp.Or(teamRank(a.source())-teamRank(b.source()), compareUrgency(&a, &b))
 	})
-	slices.SortStableFunc(overview.Incidents, func(a, b incident.Incident) int { return distance(a.Sources...) - distance(b.Sources...) })
+	slices.SortStableFunc(overview.Incidents, func(a, b incident.Incident) int { return teamRank(a.Sources...) - teamRank(b.Sources...) })
 	return overview.Incidents, err
 }
 
@@ -113,7 +113,7 @@ func (s *snapshot) assignIncidents(all []incident.Incident, position map[inciden
 		shown := overviewIncident{Incident: inc, Due: !inc.Muted && (!inc.NotDue || hasNoServer)}
 		if q := s.queueOf(&inc, position); q != nil {
 			shown.inRow = true
-			isCurrentState := inc.OfConsumer() && !inc.Unchecked // the queue's state, and not just its last known one
+			isCurrentState := inc.OfConsumer() && !inc.Unchecked // an Unchecked one is only the last known state
 			if isCurrentState {
 				shown.Due = needsPerson(q.Status)
 			} else if shown.Due {
@@ -124,7 +124,8 @@ func (s *snapshot) assignIncidents(all []incident.Incident, position map[inciden
 	}
 }
 
-// queueOf returns nil unless the incident is about one queue that has a state.
+// queueOf returns the queue whose row can show the incident. It returns nil unless the incident is about exactly one
+// queue, and that queue has a state. A lost broker is not shown in a queue's row, even if it has only one queue.
 func (s *snapshot) queueOf(inc *incident.Incident, position map[incident.Source]int) *queueStatus {
 	if !inc.OfQueue() || inc.Kind == incident.BrokerLost || len(inc.Sources) != 1 {
 		return nil
@@ -135,33 +136,33 @@ func (s *snapshot) queueOf(inc *incident.Incident, position map[incident.Source]
 	return nil
 }
 
-// teamDistance returns a sort key that puts the user's own teams first. The key is 1 if the user has a team and all the
+// ownTeamsFirst returns a sort key that puts the user's own teams first. The key is 1 if the user has a team and all the
 // sources are known to be outside their teams, and 0 otherwise.
-func teamDistance(rc *requestContext) func(...incident.Source) int {
-	own := rc.user.teams(Reader)
+func ownTeamsFirst(rc *requestContext) func(...incident.Source) int {
+	ownTeams := rc.user.teams(Reader)
 	return func(sources ...incident.Source) int {
-		isOwn := func(source incident.Source) bool {
-			return source.Queue == "" || slices.Contains(own, rc.teamOf(source.Broker, source.Queue))
+		mayBeOwn := func(source incident.Source) bool {
+			return source.Queue == "" || slices.Contains(ownTeams, rc.teamOf(source.Broker, source.Queue))
 		}
-		if len(own) == 0 || len(sources) == 0 || slices.ContainsFunc(sources, isOwn) {
+		if len(ownTeams) == 0 || len(sources) == 0 || slices.ContainsFunc(sources, mayBeOwn) {
 			return 0
 		}
 		return 1
 	}
 }
 
-// takeReportedReleases sets the releases, or versions, of the queue's service from its consumers' reports. It does
+// useReportedReleases sets the releases, or versions, of the queue's service from its consumers' reports. It does
 // nothing unless all consumers report, since a silent one may still run the release that fails.
-func (q *queueStatus) takeReportedReleases(state *queuestate.Status) {
+func (q *queueStatus) useReportedReleases(state *queuestate.Status) {
 	if len(state.Releases) > 0 && int64(state.Reporting) >= state.Consumers {
 		q.Releases = state.Releases
 		q.releasesAt = time.Now().Add(-queuestate.SilentAfter) // a report may be that old
 	}
 }
 
-// loadStatesOfBacklogs loads the states of the queues that have a backlog. The advice on failed messages needs to know
+// loadStatesOfBackloggedQueues loads the states of the queues that have a backlog. The advice on failed messages needs to know
 // whether the brake has stopped such a queue. The brake pauses a consumer when most messages fail.
-func (s *snapshot) loadStatesOfBacklogs(rc *requestContext) (err error) {
+func (s *snapshot) loadStatesOfBackloggedQueues(rc *requestContext) (err error) {
 	var names []string
 	for _, q := range s.queues {
 		if q.Ready > 0 {

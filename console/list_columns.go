@@ -37,8 +37,8 @@ func (rc *requestContext) loadColumns(f failures.Filter, listed []failures.Summa
 		return c, httpErrorf(http.StatusBadRequest, "%v", err)
 	}
 	// With "exact", a program says that it wants only the columns that it has asked for.
-	unwanted := rc.params.flag("exact") && len(chosen) == 0 && !rc.params.flag("fields")
-	if rc.user.Role() < Operator || len(listed) == 0 || unwanted {
+	wantsNoColumns := rc.params.flag("exact") && len(chosen) == 0 && !rc.params.flag("fields")
+	if rc.user.Role() < Operator || len(listed) == 0 || wantsNoColumns {
 		return c, nil
 	}
 	rows, err := rc.storeFor(Operator).Messages.Fields(rc.ctx, listed)
@@ -90,7 +90,7 @@ func (rc *requestContext) sampleValues(l *messageList) (rows map[int64]map[strin
 		rows, err = rc.storeFor(Operator).Messages.Fields(rc.ctx, l.Messages)
 		return rows, l.Next != 0, err
 	}
-	return rc.storeFor(Operator).Messages.Sample(rc.ctx, l.Pinned)
+	return rc.storeFor(Operator).Messages.Sample(rc.ctx, l.Pinned) // the filter, without messages that have come since
 }
 
 // ShowsIDs reports whether the list needs a column of ids. The column is left out if fields tell the messages apart,

@@ -42,9 +42,9 @@ func streamCSV(rc *requestContext, name string, write func(*csvlist.Writer) erro
 	}
 }
 
-// streamMessageCSV is [streamCSV] for a list that is about all failed messages. It adds gaps if the store may lack
+// streamCSVWithStoreGaps is [streamCSV] for a list that is about all failed messages. It adds gaps if the store may lack
 // some, or if it is a temporary copy that has not read them all.
-func streamMessageCSV(rc *requestContext, name string, write func(*csvlist.Writer) error) rawResponse {
+func streamCSVWithStoreGaps(rc *requestContext, name string, write func(*csvlist.Writer) error) rawResponse {
 	addGapIfPartial := func(w *csvlist.Writer) {
 		if banner := rc.copyBanner(); banner != nil && banner.Partial() {
 			w.AddGap(coverage.PartialCopy)
@@ -56,7 +56,7 @@ func streamMessageCSV(rc *requestContext, name string, write func(*csvlist.Write
 			return err
 		}
 		if rc.Mirror == nil {
-			csvlist.AddStore(w, &status)
+			csvlist.AddStore(w, &status) // adds a gap for what the store lacks
 		}
 		addGapIfPartial(w)
 		defer addGapIfPartial(w) // a refresh of the copy may begin during the download
@@ -77,21 +77,21 @@ func messagesCSV(rc *requestContext) (rawResponse, error) {
 		// The list is read page by page, and an age such as since:2h must mean the same time for each.
 		Filter: failures.Filter(filter.FixTimes(string(rc.params.filter()), time.Now())), Columns: chosen,
 	}
-	return streamMessageCSV(rc, "messages.csv", func(w *csvlist.Writer) error { return list.Write(rc.ctx, w) }), nil
+	return streamCSVWithStoreGaps(rc, "messages.csv", func(w *csvlist.Writer) error { return list.Write(rc.ctx, w) }), nil
 }
 
 func groupsCSV(rc *requestContext) (rawResponse, error) {
 	// This search is only for its count of the messages that are stored, but not grouped yet.
-	newest, err := rc.scopedStore.Messages.List(rc.ctx, "", failures.Paging{Size: 1})
-	return streamMessageCSV(rc, "groups.csv", func(w *csvlist.Writer) error {
+	probe, err := rc.scopedStore.Messages.List(rc.ctx, "", failures.Paging{Size: 1})
+	return streamCSVWithStoreGaps(rc, "groups.csv", func(w *csvlist.Writer) error {
 		list, err := rc.scopedStore.Groups.List(rc.ctx, rc.params.filter(), csvlist.AllGroups)
 		if err != nil {
 			return err
 		}
 		for i := range list.Groups {
-			rc.showSplitValue(&list.Groups[i])
+			rc.addSplitValue(&list.Groups[i])
 		}
-		csvlist.AddUnread(w, newest.Unread)
+		csvlist.AddUnread(w, probe.Unread) // adds a gap for the ungrouped messages
 		return csvlist.Groups(w, list)
 	}), err
 }
@@ -106,10 +106,10 @@ func plansCSV(rc *requestContext) (rawResponse, error) {
 
 func planItemsCSV(rc *requestContext) (rawResponse, error) {
 	id := rc.params.number("plan")
-	onlyTroubled := !rc.params.flag("all")
+	onlyWithProblems := !rc.params.flag("all")
 	return streamCSV(rc, "plan-messages.csv", func(w *csvlist.Writer) error {
 		return csvlist.Items(w, func(p failures.Paging) (failures.Page[failures.Item], error) {
-			return rc.scopedStore.Plans.Items(rc.ctx, id, onlyTroubled, p)
+			return rc.scopedStore.Plans.Items(rc.ctx, id, onlyWithProblems, p)
 		})
 	}), nil
 }
@@ -125,7 +125,7 @@ func auditCSV(rc *requestContext) (rawResponse, error) {
 
 func queuesCSV(rc *requestContext) (rawResponse, error) {
 	page, err := showQueues(rc)
-	return streamMessageCSV(rc, "queues.csv", func(w *csvlist.Writer) error {
+	return streamCSVWithStoreGaps(rc, "queues.csv", func(w *csvlist.Writer) error {
 		w.Header("broker", "queue", "failed", "oldest", "held", "ready", "consumers", "releases", "trouble", "state")
 		for _, warning := range page.Warnings {
 			w.AddGap(warning)

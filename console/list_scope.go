@@ -25,14 +25,14 @@ func (rc *requestContext) listScope(status *failures.Status) (s coverage.Scope) 
 }
 
 // Empty returns the sentence for a list without messages.
-func (l messageList) Empty() string { return wordEmptyList(l.Scope, l.Filter) }
+func (l messageList) Empty() string { return emptyListText(l.Scope, l.Filter) }
 
 // Empty returns the sentence for a list without groups.
-func (l groupList) Empty() string { return wordEmptyList(l.Scope, l.Filter) }
+func (l groupList) Empty() string { return emptyListText(l.Scope, l.Filter) }
 
-// wordEmptyList says "no parked messages" instead of "no failed messages" for a temporary copy. Failed messages may
+// emptyListText says "no parked messages" instead of "no failed messages" for a temporary copy. Failed messages may
 // also wait in hold queues, which such a copy does not read.
-func wordEmptyList(scope coverage.Scope, filter failures.Filter) string {
+func emptyListText(scope coverage.Scope, filter failures.Filter) string {
 	if filter == "" && slices.Contains(scope.Read, temporaryCopy) {
 		return scope.Empty(coverage.Parked)
 	}

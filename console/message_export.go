@@ -35,16 +35,16 @@ func exportMessages(rc *requestContext) (rawResponse, error) {
 	return rc.streamJSONLines("messages.jsonl", func(write func(any) error) error {
 		searchCtx, uncheckedMessages := unchecked.Collect(rc.ctx)
 		err := rc.scopedStore.Messages.Export(searchCtx, rc.params.filter(), rc.whoAndWhy(), func(m *broker.Stored) error {
-			shown := maskForExport(&status, m)
+			redacted := maskForExport(&status, m)
 			// The ids and the errors come from the whole message, and the errors are then masked. The headers and the
 			// body come from the masked message.
-			line := shown.Entry(triage.NewEntry(m, triage.Detail{}))
-			payload := triage.NewEntry(shown.Stored(), triage.Detail{Headers: true, Body: true, NoGroup: true})
-			line.Headers = payload.Headers
-			line.Binary = payload.Binary
-			line.Body = payload.Body
-			line.Wire = payload.Wire
-			if len(shown.Hidden()) > 0 {
+			line := redacted.Entry(triage.NewEntry(m, triage.Detail{}))
+			redactedLine := triage.NewEntry(redacted.Stored(), triage.Detail{Headers: true, Body: true, NoGroup: true})
+			line.Headers = redactedLine.Headers
+			line.Binary = redactedLine.Binary
+			line.Body = redactedLine.Body
+			line.Wire = redactedLine.Wire
+			if len(redacted.Hidden()) > 0 {
 				line.Type = "message_without_hidden_values" // so that holdfast import does not publish the masks
 			}
 			return write(line)

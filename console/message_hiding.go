@@ -77,7 +77,8 @@ func (rc *requestContext) requestedMessage() (loadedMessage, error) {
 }
 
 // revealHidden removes the masks from m, after it has recorded that in the audit log. It is the only way to show hidden
-// values.
+// values. The user must give a reason. Without one, a message in which only credentials are masked stays as it is, and
+// any other masked message is an error.
 func (rc *requestContext) revealHidden(m *loadedMessage) error {
 	return rc.revealHiddenAs("hidden values shown", m)
 }
@@ -93,11 +94,11 @@ func (rc *requestContext) revealHiddenAs(action string, m *loadedMessage) error 
 		}
 		return httpErrorf(http.StatusBadRequest, "say why you need the hidden values, for the audit log")
 	}
-	e := failures.Event{
+	event := failures.Event{
 		Action: action, Message: m.Number, Broker: m.Broker, Queue: m.Queue, Group: m.Group, Count: 1,
 		Detail: strings.Join(m.maskedNames, ", "),
 	}
-	if err := rc.scopedStore.Record(rc.ctx, e, rc.whoAndWhy()); err != nil {
+	if err := rc.scopedStore.Record(rc.ctx, event, rc.whoAndWhy()); err != nil {
 		return err
 	}
 	m.redacted = m.Stored

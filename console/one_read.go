@@ -6,10 +6,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/sqldb"
 )
 
-// inOneRead makes all of a handler's queries use one snapshot of the database, which saves most round trips. It is for
+// inOneSnapshot makes all of a handler's queries use one snapshot of the database, which saves most round trips. It is for
 // routes that write nothing. A request with a filter keeps its separate transactions, because its search could hold the
 // connection for long.
-func (r route) inOneRead() route {
+func (r route) inOneSnapshot() route {
 	run := r.run
 	r.run = func(rc *requestContext) (result any, err error) {
 		if rc.params.filter() != "" {
@@ -22,6 +22,7 @@ func (r route) inOneRead() route {
 			rc.ctx = outer
 			err = cmp.Or(end(), err)
 		}()
+		// If a query of the shared read fails, only end reports that. The deferred function therefore prefers its error.
 		err = sqldb.Together(shared, func() (err error) {
 			result, err = run(rc)
 			return err

@@ -20,7 +20,7 @@ type jsonObject = map[string]any
 func describeAPI(*requestContext) (jsonObject, error) {
 	paths := map[string]jsonObject{}
 	schemas := schemaRegistry{}
-	for _, r := range append(routes(), copyRoutes()...) {
+	for _, r := range append(routes(), temporaryCopyRoutes()...) {
 		if !r.servesAPI {
 			continue
 		}
@@ -52,31 +52,31 @@ var pathParamPattern = regexp.MustCompile(`\{(\w+)\}`)
 
 // operation describes one route, and registers the schemas that it refers to.
 func (s schemaRegistry) operation(r route) jsonObject {
-	params := []jsonObject{} // in the path, the query or a header
-	fields := jsonObject{}   // in the body
+	outsideBody := []jsonObject{} // the parameters in the path, the query or a header
+	bodyFields := jsonObject{}
 	for _, match := range pathParamPattern.FindAllStringSubmatch(r.path, -1) {
 		name := match[1]
-		p := parameters[name]
-		params = append(params, jsonObject{
+		p := parameterSpecs[name]
+		outsideBody = append(outsideBody, jsonObject{
 			"name": name, "in": "path", "required": true, "description": p.description, "schema": jsonObject{"type": p.itemType()},
 		})
 	}
 	for _, name := range r.params {
-		p := parameters[name]
+		p := parameterSpecs[name]
 		schema := jsonObject{"type": p.itemType()}
-		maps.Copy(schema, constraints[name])
+		maps.Copy(schema, parameterConstraints[name])
 		if p.isList() {
 			schema = jsonObject{"type": "array", "items": schema}
 		}
 		schema["description"] = p.description
 		if r.method == http.MethodGet {
-			params = append(params, jsonObject{"name": name, "in": "query", "schema": schema})
+			outsideBody = append(outsideBody, jsonObject{"name": name, "in": "query", "schema": schema})
 		} else {
-			fields[name] = schema
+			bodyFields[name] = schema
 		}
 	}
 	if r.acceptsIdempotencyKey() {
-		params = append(params, jsonObject{
+		outsideBody = append(outsideBody, jsonObject{
 			"name": "Idempotency-Key", "in": "header", "schema": jsonObject{"type": "string"},
 			"description": "For 24 hours, the same request with the same key does nothing and gets the first result",
 		})
@@ -86,15 +86,15 @@ func (s schemaRegistry) operation(r route) jsonObject {
 		result = jsonObject{"description": "The result", "content": asJSON(s.schemaFor(r.result))}
 	}
 	op := jsonObject{
-		"operationId": r.spec().id, "summary": r.summary, "description": "Needs: " + r.requiredRoleText(), "parameters": params,
+		"operationId": r.spec().id, "summary": r.summary, "description": "Needs: " + r.requiredRoleText(), "parameters": outsideBody,
 		"responses": jsonObject{"200": result, "default": jsonObject{"description": "An error", "content": asJSON(s.schemaFor(reflect.TypeFor[errorResponse]()))}},
 	}
-	if len(fields) > 0 {
-		body := jsonObject{"type": "object", "properties": fields, "additionalProperties": false}
+	if len(bodyFields) > 0 {
+		body := jsonObject{"type": "object", "properties": bodyFields, "additionalProperties": false}
 		setRequired(body, r.spec().required)
 		op["requestBody"] = jsonObject{"content": asJSON(body), "required": len(r.spec().required) > 0}
 	}
-	if r.takesReport {
+	if r.takesReport { // its body is a consumer's report, and not a list of parameters
 		op["requestBody"] = jsonObject{"content": asJSON(s.schemaFor(reflect.TypeFor[report.Report]())), "required": true}
 	}
 	return op

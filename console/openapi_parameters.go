@@ -18,8 +18,8 @@ func (p parameter) isList() bool { return strings.HasSuffix(p.jsonType, "s") }
 // itemType returns the JSON type of one value.
 func (p parameter) itemType() string { return strings.TrimSuffix(p.jsonType, "s") }
 
-// parameters describes each name that a route of the API takes.
-var parameters = map[string]parameter{
+// parameterSpecs describes each name that a route of the API takes.
+var parameterSpecs = map[string]parameter{
 	"value":           {"string", "The address or id to erase; never in the URL"},
 	"confirm":         {"boolean", "Erase for good, instead of a preview"},
 	"q":               {"string", "A filter, as on the command line: queue:orders.* since:2h bank"},
@@ -95,8 +95,8 @@ var parameters = map[string]parameter{
 	"session":         {"string", "The id of a session"},
 }
 
-// constraints narrow the schemas of some parameters.
-var constraints = map[string]jsonObject{
+// parameterConstraints narrow the schemas of some parameters.
+var parameterConstraints = map[string]jsonObject{
 	"kind":       {"enum": []failures.Kind{failures.Replay, failures.Discard}},
 	"expiration": {"enum": triage.Expirations()},
 	"size":       {"minimum": 1, "maximum": maxPageSize},

@@ -35,7 +35,7 @@ func TestTheOpenAPIDocumentIsUnchanged(t *testing.T) {
 func TestEachOperationHasAnIDOfItsOwn(t *testing.T) {
 	t.Parallel()
 	ids := map[string]bool{}
-	for _, r := range append(routes(), copyRoutes()...) {
+	for _, r := range append(routes(), temporaryCopyRoutes()...) {
 		if !r.servesAPI {
 			continue
 		}

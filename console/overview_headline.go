@@ -43,8 +43,8 @@ var headlineTitles = map[string]string{
 }
 
 // chooseHeadline returns the first incident that can lead. It returns nil if there is none, or if the new group or an
-// outage should lead instead. distance is from [teamDistance], and is lower for the user's own teams.
-func (page *overviewPage) chooseHeadline(distance func(...incident.Source) int) *headline {
+// outage should lead instead. teamRank is from [ownTeamsFirst], and is lower for the user's own teams.
+func (page *overviewPage) chooseHeadline(teamRank func(...incident.Source) int) *headline {
 	i := slices.IndexFunc(page.shownIncidents, page.canLead)
 	if i < 0 {
 		return nil
@@ -58,15 +58,16 @@ func (page *overviewPage) chooseHeadline(distance func(...incident.Source) int) 
 	// A serve that only watches the queues has no store, but a temporary copy. In that, even old dead letters make a
 	// new group. So there, a minor incident does not give way to the group.
 	if page.Top != nil && (isSevere || !page.OnlyWatches) {
-		incidentDistance := distance(inc.Sources...)
-		groupDistance := distance(page.Top.sources()...)
-		if groupDistance < incidentDistance {
+		incidentRank := teamRank(inc.Sources...)
+		groupRank := teamRank(page.Top.sources()...)
+		if groupRank < incidentRank {
 			return nil
 		}
-		if groupDistance == incidentDistance && !isSevere {
+		if groupRank == incidentRank && !isSevere {
 			return nil
 		}
 	}
+	// An outage leads instead of a minor incident, unless that incident is itself about held messages.
 	if !isSevere && inc.Kind != incident.Held && len(page.DueOutages()) > 0 {
 		return nil
 	}
@@ -84,6 +85,7 @@ func (page *overviewPage) canLead(inc overviewIncident) bool {
 func (page *overviewPage) headlineOf(inc incident.Incident) *headline {
 	h := &headline{Incident: inc}
 	title := cmp.Or(headlineTitles[inc.Kind], "{queue} needs attention")
+	// A wave is a burst of new dead letters. MayBeLive means that only the queue's name suggests failures.
 	switch {
 	case inc.IsWave() && inc.MayBeLive:
 		title = "{queue} may be getting dead letters"
@@ -101,7 +103,7 @@ func (page *overviewPage) headlineOf(inc incident.Incident) *headline {
 		"{wait}", verbFor(inc.Count, "waits", "wait"),
 	).Replace(title)
 	for _, q := range page.Queues {
-		if inc.OfConsumer() && q.source() == inc.Sources[0] {
+		if inc.OfConsumer() && q.source() == inc.Sources[0] { // such an incident is the state of exactly one queue
 			h.describeQueue(q)
 		}
 	}

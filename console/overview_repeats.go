@@ -39,9 +39,9 @@ func (page *overviewPage) showPlansOnce(rc *requestContext) {
 type totalPosition string
 
 const (
-	totalInHeadline totalPosition = "headline"
-	totalInNote     totalPosition = "note"
-	totalAtGroups   totalPosition = "groups"
+	totalInHeadline  totalPosition = "headline"
+	totalInNote      totalPosition = "note"
+	totalAboveGroups totalPosition = "groups"
 )
 
 // TotalPlace says where the page shows the total. That is the headline if it has the number anyway, and usually the
@@ -56,7 +56,7 @@ func (page overviewPage) TotalPlace(isTemporary bool) totalPosition {
 	case page.Failed > 0 && page.Failed != page.Messages.N:
 		return totalInNote
 	}
-	return totalAtGroups
+	return totalAboveGroups
 }
 
 // headlineHasTotal reports whether the top of the page states the total. It must follow the branches of the template
@@ -67,6 +67,7 @@ func (page overviewPage) headlineHasTotal(isTemporary bool) bool {
 		return page.Headline.failed > 0 && page.Headline.failed == page.Failed
 	case page.Top != nil:
 		groupsHaveAll := page.Failed == page.Messages.N
+		// If the groups lack the held messages, the template shows the total in place of the groups' count.
 		statesTotalInstead := page.LacksHeld && page.HeldFailed > 0
 		return groupsHaveAll || statesTotalInstead
 	case len(page.DueOutages()) > 0: // it counts held messages

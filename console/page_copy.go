@@ -21,11 +21,11 @@ import (
 // rc.Mirror is set if the store is only a temporary copy. rc.storeFor limits the store to the queues in which the user
 // has a role.
 
-// copyRoutes exist only on a temporary copy.
-func copyRoutes() []route {
+// temporaryCopyRoutes exist only on a temporary copy.
+func temporaryCopyRoutes() []route {
 	return []route{
-		newRoute("GET /copy", Reader, showCopy, "How old and how complete the temporary copy is; only without a failure store").withPage("copy").allQueues(),
-		newRoute("POST /copy/refresh", Operator, refreshCopy, "Read the queues again, and accept the side effect for one; only without a failure store", "queue", "broker").allQueues(),
+		newRoute("GET /copy", Reader, showCopy, "How old and how complete the temporary copy is; only without a failure store").withPage("copy").requireAllQueues(),
+		newRoute("POST /copy/refresh", Operator, refreshCopy, "Read the queues again, and accept the side effect for one; only without a failure store", "queue", "broker").requireAllQueues(),
 		newRoute("POST /queue/read", Operator, readDeadLetters, "Read the dead letters of one queue into the temporary copy", "broker", "queue", "side_effects"),
 	}
 }
@@ -49,17 +49,17 @@ func showCopy(rc *requestContext) (copyPage, error) {
 // also names a broker, only that queue is read.
 func refreshCopy(rc *requestContext) (actionResult, error) {
 	queue := rc.params.text("queue")
-	if name := rc.params.text("broker"); name != "" {
+	if brokerName := rc.params.text("broker"); brokerName != "" {
 		const acceptSideEffects = true
-		err := rc.Mirror.RefreshQueues(name, []string{queue}, acceptSideEffects)
+		err := rc.Mirror.RefreshQueues(brokerName, []string{queue}, acceptSideEffects)
 		return actionResult{Location: "copy"}, err
 	}
 	err := rc.Mirror.Refresh(queue)
 	return actionResult{Location: "copy"}, err
 }
 
-// readWait is how long a request waits for a read that it has begun. The page shows the progress of a longer one.
-const readWait = 3 * time.Second
+// deadLetterReadWait is how long a request waits for a read that it has begun. The page shows the progress of a longer one.
+const deadLetterReadWait = 3 * time.Second
 
 // readDeadLetters reads the dead letters of one source queue into the copy, and leads back to that queue's page. Unlike
 // [refreshCopy], it needs a role only for that queue.
@@ -76,9 +76,9 @@ func readDeadLetters(rc *requestContext) (actionResult, error) {
 	if err := rc.Mirror.RefreshQueues(source.Broker, deadLetterQueues, acceptsSideEffects); err != nil {
 		return actionResult{}, err
 	}
-	deadline := time.Now().Add(readWait)
+	deadline := time.Now().Add(deadLetterReadWait)
 	for rc.Mirror.Status().Reading && time.Now().Before(deadline) {
-		wait.Sleep(rc.ctx, readWait/100)
+		wait.Sleep(rc.ctx, deadLetterReadWait/100)
 	}
 	return actionResult{Location: source.Link()}, nil
 }
@@ -112,22 +112,22 @@ type unreadDeadLetters struct {
 	Problems    []string // why a read has missed messages
 }
 
-// unreadOf compares the copy with the dead-letter queues of one source queue.
-func unreadOf(status failures.MirrorStatus, source *queuestate.Status) (unread unreadDeadLetters) {
+// unreadDeadLettersOf compares the copy with the dead-letter queues of one source queue.
+func unreadDeadLettersOf(status failures.MirrorStatus, source *queuestate.Status) (unread unreadDeadLetters) {
 	// The mirror may not have counted the queues yet. In that case, serve's count from the queue's state stands in.
-	isCounted := status.Messages+status.Newer > 0
+	mirrorHasCounted := status.Messages+status.Newer > 0
 	for _, q := range status.Queues {
 		if q.Broker != source.Broker || !slices.Contains(source.DeadLetterQueues, q.Queue) {
 			continue
 		}
-		isCounted = isCounted || q.Read > 0 || q.ReadAt.After(source.FailedParts.LastNewAt)
-		// Live messages are those in which the last read has found no record of a failure, so they may be ordinary
-		// work. So may the unread ones, which therefore do not count as dead letters. The copy's banner says why.
+		mirrorHasCounted = mirrorHasCounted || q.Read > 0 || q.ReadAt.After(source.FailedParts.LastNewAt)
+		// The last read has found messages without a record of a failure (Live), so the queue may have ordinary work.
+		// Its unread messages therefore do not count as dead letters. The copy's banner says why.
 		if q.Live > 0 {
-			isCounted = true
+			mirrorHasCounted = true
 			continue
 		}
-		unread.Messages += unreadIn(q)
+		unread.Messages += countMissingFromCopy(q)
 		if q.NeedsConsent {
 			unread.SideEffects = append(unread.SideEffects, q.SideEffect)
 		}
@@ -135,7 +135,7 @@ func unreadOf(status failures.MirrorStatus, source *queuestate.Status) (unread u
 			unread.Problems = append(unread.Problems, q.Problem)
 		}
 	}
-	if !isCounted {
+	if !mirrorHasCounted {
 		unread.Messages = int(source.DeadLetters)
 	}
 	return unread
@@ -164,12 +164,13 @@ func (rc *requestContext) copyBanner() *copyBanner {
 	}
 }
 
-// Partial reports whether the copy may lack messages.
+// Partial reports whether the copy may lack messages: a read is running, has missed some or has failed, or newer ones
+// have arrived.
 func (b *copyBanner) Partial() bool { return b.Reading || b.Incomplete+b.Newer > 0 || b.Problem != "" }
 
-// refuseFormOfOtherCopy refuses a form that was opened on an earlier copy, as before a restart. Each copy numbers its
+// refuseFormOfEarlierCopy refuses a form that was opened on an earlier copy, as before a restart. Each copy numbers its
 // messages and plans anew, so the form could act on other messages than the user has seen.
-func (rc *requestContext) refuseFormOfOtherCopy() error {
+func (rc *requestContext) refuseFormOfEarlierCopy() error {
 	if id := rc.params.text("copy"); id != "" && id != rc.copyID {
 		return httpErrorf(http.StatusConflict, "nothing was done: the console has begun a new copy since you opened that page, so its numbers may now mean other messages. Find the message again")
 	}

@@ -27,7 +27,7 @@ func showErase(rc *requestContext) (erasePage, error) {
 
 // eraseValue shows what an erasure would remove. With "confirm" and the hash of that preview, it erases.
 func eraseValue(rc *requestContext) (erasePage, error) {
-	page, err := showErase(rc)
+	page, err := showErase(rc) // refuses a temporary copy
 	if err != nil {
 		return page, err
 	}

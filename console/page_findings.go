@@ -16,7 +16,7 @@ type findingsPage struct {
 	Findings []doctor.Finding `json:"findings"`
 	Blind    []string         `json:"blind,omitempty"`    // what the doctor could not inspect, and why
 	Standing []string         `json:"standing,omitempty"` // Kafka partitions that have not moved, but may be well
-	Checks   int              `json:"checks"`             // how many checks have run
+	Checks   int              `json:"checks"`             // the most checks that have run on one broker
 	Map      queueMap         `json:"map"`
 }
 
@@ -26,19 +26,19 @@ func showFindings(rc *requestContext) (page findingsPage, err error) {
 		return page, err
 	}
 	doctorPolls := rc.poller.doctorPolls()
-	namesBroker := len(doctorPolls) > 1
+	showBrokerName := len(doctorPolls) > 1
 	for _, poll := range doctorPolls {
-		page.add(poll, namesBroker)
+		page.add(poll, showBrokerName)
 	}
 	slices.SortStableFunc(page.Findings, func(a, b doctor.Finding) int { return cmp.Compare(b.Severity, a.Severity) })
 	page.Map = rc.drawMap(doctorPolls, s.queues, status.Backlogs)
 	return page, nil
 }
 
-// add adds the report of one broker. With namesBroker, each of its texts begins with the broker's name.
-func (page *findingsPage) add(poll Look, namesBroker bool) {
+// add adds the report of one broker. With showBrokerName, each of its texts begins with the broker's name.
+func (page *findingsPage) add(poll Look, showBrokerName bool) {
 	prefix := ""
-	if namesBroker {
+	if showBrokerName {
 		prefix = poll.Broker + ": "
 	}
 	for _, f := range poll.Report.Findings {
@@ -55,7 +55,7 @@ func (page *findingsPage) add(poll Look, namesBroker bool) {
 	switch {
 	case poll.Facts != nil && (page.LookedAt.IsZero() || poll.Facts.Now.Before(page.LookedAt)):
 		page.LookedAt = poll.Facts.Now
-	case poll.Facts == nil && namesBroker:
+	case poll.Facts == nil && showBrokerName:
 		page.Blind = append(page.Blind, prefix+"the doctor has no answer from this broker yet")
 	}
 	if poll.Err != nil {

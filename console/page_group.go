@@ -28,8 +28,8 @@ type groupPage struct {
 	Sample     errorSample      `json:"-"`
 	Plans      []planPage       `json:"-"` // its open replays and discards, and one that has just ended
 
-	sample        map[int64]map[string]string // the fields of some messages, by number, from which Common is made
-	samplePartial bool                        // more messages may match than sample has
+	comparedFields map[int64]map[string]string // the fields of some messages, by number, from which Common is made
+	hasUncompared  bool                        // more messages may match than comparedFields has
 }
 
 // Failed counts its stored and its held messages.
@@ -51,7 +51,7 @@ func loadGroupPage(rc *requestContext, id string) (page groupPage, err error) {
 
 	readGroup := func() (err error) {
 		page.Group, err = rc.scopedStore.Groups.Get(rc.ctx, id)
-		rc.showSplitValue(&page.Group)
+		rc.addSplitValue(&page.Group)
 		return err
 	}
 	readStillFailed := func() (err error) {
@@ -76,13 +76,14 @@ func loadGroupPage(rc *requestContext, id string) (page groupPage, err error) {
 		return err
 	}
 	readMessages := func() (err error) {
-		page.List, err = rc.listMessages(ofGroup, func(l *messageList) error { return page.describeListed(rc, ofGroup, l) })
+		page.List, err = rc.listMessages(ofGroup, func(l *messageList) error { return page.addExampleAndFields(rc, ofGroup, l) })
 		page.List.Scope.AddRead("this group")
 		return err
 	}
 	// The functions take turns, so that their queries share round trips. They never run at once.
 	err = sqldb.Together(rc.ctx, readGroup, readStillFailed, readPlans, readOperated, readHistory, readMessages)
 
+	// The page counts only the messages that are still failed, also by queue and by reason.
 	for _, g := range stillFailed.Failures { // at most one
 		page.Advice = g.Advice
 		page.Waiting = g.Count - g.Held
@@ -109,9 +110,9 @@ func loadGroupPage(rc *requestContext, id string) (page groupPage, err error) {
 			page.Replayable += example.Count
 		}
 	}
-	if page.MayOperate && page.sample != nil {
-		hasMore := page.samplePartial || int64(len(page.sample)) < page.List.Count.N
-		page.Common = columns.Compare(page.sample, hasMore)
+	if page.MayOperate && page.comparedFields != nil {
+		hasMore := page.hasUncompared || int64(len(page.comparedFields)) < page.List.Count.N
+		page.Common = columns.Compare(page.comparedFields, hasMore)
 	}
 	return page, err
 }
@@ -132,19 +133,19 @@ func loadAdvisedGroup(rc *requestContext, f failures.Filter) (groupList, error) 
 		return groupList{}, err
 	}
 	list := newGroupList(s.advisor.WithFilter(f), f, groups)
-	err = rc.addHeldIfFree(&list, s)
+	err = rc.addHeldIfCheap(&list, s)
 	return list, err
 }
 
-// describeListed reads an example of the error, and the sample for Common.
-func (page *groupPage) describeListed(rc *requestContext, ofGroup failures.Filter, l *messageList) error {
+// addExampleAndFields reads an example of the error, and the fields from which Common is made.
+func (page *groupPage) addExampleAndFields(rc *requestContext, ofGroup failures.Filter, l *messageList) error {
 	return sqldb.Together(rc.ctx, func() error {
 		return page.addExample(rc, ofGroup, l.Messages)
 	}, func() (err error) {
 		if !l.MayOperate || len(l.Messages) == 0 {
 			return nil
 		}
-		page.sample, page.samplePartial, err = rc.sampleValues(l)
+		page.comparedFields, page.hasUncompared, err = rc.sampleValues(l)
 		if errors.Is(err, failures.ErrNotFound) { // the user operates only other queues
 			return nil
 		}
@@ -163,7 +164,7 @@ func (page *groupPage) addExample(rc *requestContext, ofGroup failures.Filter, a
 	if err != nil {
 		return err
 	}
-	thatMessage := withNumber(ofGroup.And("state", "all"), "number", among[i].Number)
+	thatMessage := andNumber(ofGroup.And("state", "all"), "number", among[i].Number)
 	return rc.scopedStore.Messages.Each(rc.ctx, thatMessage, func(_ int64, stored *broker.Stored) error {
 		m := maskMessage(failures.Message{Summary: among[i], Stored: stored}, &status)
 		page.Example = m.failure

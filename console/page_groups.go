@@ -22,7 +22,7 @@ import (
 // groupList is the groups of the messages that match a filter.
 type groupList struct {
 	Filter   failures.Filter `json:"filter"`
-	Failures []advisedGroup  `json:"failures"`
+	Failures []advisedGroup  `json:"failures"`       // the groups
 	Total    int             `json:"total"`          // of the groups, also those that Failures leaves out
 	Messages failures.Count  `json:"messages"`       // in all those groups
 	Next     int64           `json:"next,omitempty"` // the rank at which the next page begins, or 0
@@ -42,7 +42,7 @@ type groupList struct {
 func (rc *requestContext) listGroups(ctx context.Context, s *snapshot, f failures.Filter, limit int) (groupList, error) {
 	groups, err := rc.scopedStore.Groups.List(ctx, f, limit)
 	list := newGroupList(s.advisor.WithFilter(f), f, groups)
-	rc.showSplitValues(list.Failures)
+	rc.addSplitValues(list.Failures)
 	return list, err
 }
 
@@ -70,7 +70,7 @@ func showGroups(rc *requestContext) (groupList, error) {
 	end := len(groups.Groups)
 	groups.Groups = groups.Groups[min(from, end):]
 	list := newGroupList(s.advisor.WithFilter(rc.params.filter()), rc.params.filter(), groups)
-	rc.showSplitValues(list.Failures)
+	rc.addSplitValues(list.Failures)
 	list.Warnings = rc.listWarnings(&status)
 	list.Scope = rc.listScope(&status)
 	list.Scope.AddGapIf(list.Unchecked.Count > 0, coverage.Unchecked)
@@ -78,8 +78,8 @@ func showGroups(rc *requestContext) (groupList, error) {
 	if from < end && end < list.Total {
 		list.Next = int64(end)
 	}
-	if err == nil && from == 0 {
-		err = rc.addHeldIfFree(&list, s)
+	if err == nil && from == 0 { // held messages have no rank in the store, and are added to the first page
+		err = rc.addHeldIfCheap(&list, s)
 	}
 	if err == nil && rc.isAPI && rc.params.flag("unstored") {
 		list.Unstored, err = rc.findUnstored(s, list.Filter)
@@ -94,19 +94,19 @@ func (rc *requestContext) findUnstored(s *snapshot, f failures.Filter) (*unstore
 		return nil, err
 	}
 	var states []queuestate.Status
-	var inHolds int64
+	var failedInHolds int64
 	for _, q := range s.queues {
 		if q.Status != nil {
 			states = append(states, *q.Status)
-			inHolds += q.failedInHold()
+			failedInHolds += q.failedInHold()
 		}
 	}
-	f = unstored.WithGroups(f, states, rc.queueNames()) // a topic in f also means its consumer groups
-	var read *unstored.Read                             // without a complete read, the counts in the states are used
-	if inHolds > 0 {
-		if held := rc.awaitHeld(f, inHolds, &s.policy, heldCountWaitOfAPI); held.complete {
+	f = unstored.WithGroups(f, states, rc.queueSpellings()) // a topic in f also means its consumer groups
+	var read *unstored.Read                                 // without a complete read, the counts in the states are used
+	if failedInHolds > 0 {
+		if held := rc.awaitHeld(f, failedInHolds, &s.policy, heldReadWaitOfAPI); held.complete {
 			read = &unstored.Read{HeldCount: held.HeldCount, MayLackHolds: true}
 		}
 	}
-	return new(unstored.Of(f, states, rc.queueNames(), read)), nil
+	return new(unstored.Of(f, states, rc.queueSpellings(), read)), nil
 }

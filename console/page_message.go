@@ -40,8 +40,8 @@ type messagePage struct {
 	traceURL TraceURL
 }
 
-// stateDescriptions continue a sentence whose subject is a plan, such as a replay or a discard.
-var stateDescriptions = map[failures.State]string{
+// whatPlanDid continue a sentence whose subject is a plan, such as a replay or a discard.
+var whatPlanDid = map[failures.State]string{
 	failures.Sent:        "has replayed it",
 	failures.Retrying:    "has replayed it. The copy has failed, and its consumer will retry it",
 	failures.Done:        "has replayed it. A consumer has processed the copy, or has dropped it on purpose",
@@ -53,7 +53,7 @@ var stateDescriptions = map[failures.State]string{
 }
 
 // Fate says what a plan has done with the message. It is empty while the message is still failed.
-func (page messagePage) Fate() string { return stateDescriptions[page.State] }
+func (page messagePage) Fate() string { return whatPlanDid[page.State] }
 
 // payload is the headers and the body of a message, as text for people.
 type payload struct {
@@ -91,15 +91,16 @@ func revealMessage(rc *requestContext) (messagePage, error) {
 	return buildMessagePage(rc, rc.revealHidden)
 }
 
-// buildMessagePage loads the message that the path names. prepare may reveal its hidden values before the page is made.
-func buildMessagePage(rc *requestContext, prepare func(*loadedMessage) error) (page messagePage, err error) {
+// buildMessagePage loads the message that the path names, and calls maybeReveal on it before the page is made. The
+// parameter "found" has the search that has led here, if any.
+func buildMessagePage(rc *requestContext, maybeReveal func(*loadedMessage) error) (page messagePage, err error) {
 	status, err := rc.scopedStore.BriefStatus(rc.ctx)
 	if err != nil {
 		return page, err
 	}
 	m, err := rc.loadMessage(rc.params.number("number"), &status)
 	if err == nil {
-		err = prepare(&m)
+		err = maybeReveal(&m)
 	}
 	if err != nil {
 		return page, err
@@ -116,19 +117,19 @@ func buildMessagePage(rc *requestContext, prepare func(*loadedMessage) error) (p
 	if rc.canOperate(m.Broker, m.Queue) {
 		page.Payload = payloadOf(&m, rc.params.flag("raw"))
 		if rc.params.flag("typed") {
-			addPayload(&page.Record, &m, int(min(rc.params.number("bytes"), math.MaxInt32)))
+			addTypedContent(&page.Record, &m, int(min(rc.params.number("bytes"), math.MaxInt32)))
 		}
 	}
 	err = page.addFromGroup(rc, s, &m)
 	return page, err
 }
 
-// addFromGroup sets Title, Advice and Older. It removes plans from the snapshot's advisor.
+// addFromGroup sets Title, Advice and Older. As a side effect, s.advisor keeps only the plans that have this message.
 func (page *messagePage) addFromGroup(rc *requestContext, s *snapshot, m *loadedMessage) error {
 	// Of the open plans, the advice should only know those that have this message, and have not left it out.
 	s.advisor.Plans = slices.DeleteFunc(s.advisor.Plans, func(p failures.Plan) bool {
-		return !slices.ContainsFunc(m.Items, func(i failures.Item) bool {
-			return i.Plan == p.ID && i.Mark != failures.Refused && i.Mark != failures.Skipped
+		return !slices.ContainsFunc(m.Items, func(item failures.Item) bool {
+			return item.Plan == p.ID && item.Mark != failures.Refused && item.Mark != failures.Skipped
 		})
 	})
 	group := failures.Filter("").And("group", m.Group)
@@ -149,9 +150,9 @@ func (page *messagePage) addFromGroup(rc *requestContext, s *snapshot, m *loaded
 	return cmp.Or(err, olderErr)
 }
 
-// addPayload gives a record its typed headers and up to maxBytes of its body, without hidden values. With 0, it gives
+// addTypedContent gives a record its typed headers and up to maxBytes of its body, without hidden values. With 0, it gives
 // the whole body.
-func addPayload(record *triage.Entry, m *loadedMessage, maxBytes int) {
+func addTypedContent(record *triage.Entry, m *loadedMessage, maxBytes int) {
 	e := triage.NewEntry(m.redacted, triage.Detail{Headers: true, Body: true, Text: true, Bytes: maxBytes, NoGroup: true})
 	record.Headers = e.Headers
 	record.Binary = e.Binary
@@ -184,7 +185,7 @@ func payloadOf(m *loadedMessage, raw bool) *payload {
 	if !raw {
 		decoded := content.Decode(m.Stored.Message)
 		p.DecodedFrom = decoded.Form()
-		if decoded.Unread() != nil {
+		if decoded.Unread() != nil { // the error at which decoding has stopped
 			p.Unreadable = decoded.Unread().Error()
 		} else if decoded.Guessed && m.bodyRedacted() { // its field names come from a guessed schema
 			p.Unreadable = content.ErrGuessed.Error()
@@ -194,13 +195,13 @@ func payloadOf(m *loadedMessage, raw bool) *payload {
 		}
 	}
 	if !utf8.Valid(body) || bytes.IndexByte(body, 0) >= 0 {
-		const most = maxShownBytes / 8 // a dump takes several characters for each byte
-		p.Body = hex.Dump(body[:min(len(body), most)])
+		const maxDumpedBytes = maxShownBytes / 8 // a dump takes several characters for each byte
+		p.Body = hex.Dump(body[:min(len(body), maxDumpedBytes)])
 		p.Form = "hex"
-		p.Cut = len(body) > most
+		p.Cut = len(body) > maxDumpedBytes
 		return p
 	}
-	if indented, did := msgdiff.Indented(body); did && !raw {
+	if indented, isJSON := msgdiff.Indented(body); isJSON && !raw {
 		body = indented
 		p.Form = "JSON"
 	}

@@ -72,7 +72,7 @@ type messageList struct {
 // IncludesSent reports whether a replay of the list would send messages that were sent once already.
 func (l messageList) IncludesSent() bool {
 	replay := failures.Request{Kind: failures.Replay, Filter: l.Filter}
-	return len(replay.Again()) > 0
+	return len(replay.Again()) > 0 // the states of such messages that the filter names
 }
 
 type filterSuggestion struct {
@@ -91,14 +91,15 @@ func combineFilters(pageFilter, userFilter failures.Filter) failures.Filter {
 	return failures.Filter(strings.TrimSpace(string(pageFilter + " " + userFilter)))
 }
 
-func withNumber(f failures.Filter, field string, n int64) failures.Filter {
+// andNumber narrows f by a field that has a number as its value, as in upto:12.
+func andNumber(f failures.Filter, field string, n int64) failures.Filter {
 	return f.And(field, fmt.Sprint(n))
 }
 
-// listMessages lists the messages that match both the request's filter and pageFilter, which may be empty. describe
-// lets the caller read more about the listed messages. It is called together with the list's last queries, so that they
-// share round trips, and not at all if the first page is empty.
-func (rc *requestContext) listMessages(pageFilter failures.Filter, describe func(*messageList) error) (l messageList, err error) {
+// listMessages lists the messages that match both the request's filter and pageFilter, which may be empty. readMore may
+// add details about the listed messages. It runs together with the list's last queries, so that they share round trips.
+// It is not called if the first page is empty.
+func (rc *requestContext) listMessages(pageFilter failures.Filter, readMore func(*messageList) error) (l messageList, err error) {
 	l = messageList{
 		Filter: rc.params.filter(), UpTo: rc.params.number("upto"), Messages: []failures.Summary{},
 		AfterFirstPage: rc.params.number("from") != 0, MayOperate: rc.user.Role() >= Operator,
@@ -108,7 +109,7 @@ func (rc *requestContext) listMessages(pageFilter failures.Filter, describe func
 	}
 	f := combineFilters(pageFilter, l.Filter)
 	if rc.params.flag("exact") { // a program wants its filter as it is written, without guesses or suggestions
-		return fillList(rc, l, pageFilter, f, describe)
+		return fillList(rc, l, pageFilter, f, readMore)
 	}
 	// If the filter's comparisons match nothing, but errors have that text, the list shows those messages instead.
 	l.ErrorText, err = pasted.Resolve(rc.ctx, rc.scopedStore.Messages, f, rc.findMessages)
@@ -116,9 +117,9 @@ func (rc *requestContext) listMessages(pageFilter failures.Filter, describe func
 		return l, err
 	}
 	if !l.ErrorText.Listed {
-		return fillList(rc, l, pageFilter, f, describe)
+		return fillList(rc, l, pageFilter, f, readMore)
 	}
-	l, err = fillList(rc, l, pageFilter, l.ErrorText.Filter, describe)
+	l, err = fillList(rc, l, pageFilter, l.ErrorText.Filter, readMore)
 	l.Unchecked = l.ErrorText.Unchecked
 	if rc.isAPI { // a script could pass Pinned on to a discard, without seeing that this filter is a guess
 		l.Pinned = ""
@@ -128,14 +129,14 @@ func (rc *requestContext) listMessages(pageFilter failures.Filter, describe func
 
 // fillList searches for f, and completes l with the result. It needs pageFilter only to suggest other filters if the
 // list is empty.
-func fillList(rc *requestContext, l messageList, pageFilter, f failures.Filter, describe func(*messageList) error) (_ messageList, err error) {
+func fillList(rc *requestContext, l messageList, pageFilter, f failures.Filter, readMore func(*messageList) error) (_ messageList, err error) {
 	messages := rc.scopedStore.Messages
 	if l.UpTo != 0 {
 		// The request is for a list that was pinned earlier.
-		if l.Newer, err = messages.Count(rc.ctx, withNumber(f, "after", l.UpTo)); err != nil {
+		if l.Newer, err = messages.Count(rc.ctx, andNumber(f, "after", l.UpTo)); err != nil {
 			return l, err
 		}
-		f = withNumber(f, "upto", l.UpTo)
+		f = andNumber(f, "upto", l.UpTo)
 	}
 	searchCtx, uncheckedMessages := unchecked.Collect(rc.ctx)
 	found, err := rc.findMessages(searchCtx, f, rc.params.paging())
@@ -162,6 +163,7 @@ func fillList(rc *requestContext, l messageList, pageFilter, f failures.Filter, 
 		err = loadColumns()
 		return l, err
 	}
+	// Pin the list to the newest message of its first page. A later page without "upto" keeps the plain filter.
 	l.Pinned = f
 	if !l.AfterFirstPage {
 		l.UpTo = cmp.Or(l.UpTo, found.Items[0].Number)
@@ -177,7 +179,7 @@ func fillList(rc *requestContext, l messageList, pageFilter, f failures.Filter, 
 		l.Count.N = max(l.Count.N, int64(len(found.Items))) // a count that has run out of time may be too low
 		return err
 	}
-	err = sqldb.Together(rc.ctx, loadColumns, count, func() error { return describe(&l) })
+	err = sqldb.Together(rc.ctx, loadColumns, count, func() error { return readMore(&l) })
 	return l, err
 }
 

@@ -79,7 +79,8 @@ type outagesPage struct {
 	Watched int       `json:"-"` // how many queues have a known backlog
 }
 
-// hasOutage reports whether the page of outages lists the queue.
+// hasOutage reports whether the page of outages lists the queue. It does if the queue has held messages, if its
+// consumer has paused itself, if its broker has returned an error, or if it has messages and no consumer.
 func (q queueStatus) hasOutage() bool {
 	return q.Hold.Held > 0 || q.BrakedBy != "" || q.Trouble != "" || q.stalled()
 }
@@ -124,12 +125,12 @@ func (s *snapshot) countRetrying(rc *requestContext) (n int64) {
 			n += max(q.Status.Retrying, 0)
 		}
 	}
-	return max(n, rc.countDelayed())
+	return max(n, rc.countRetryingByDoctor())
 }
 
-// countDelayed counts the messages in the delay queues that the doctor has seen. That works only on RabbitMQ. The count
+// countRetryingByDoctor counts the messages in the delay queues that the doctor has seen. That works only on RabbitMQ. The count
 // is not by source queue, so it is 0 for a user who sees only some queues.
-func (rc *requestContext) countDelayed() (n int64) {
+func (rc *requestContext) countRetryingByDoctor() (n int64) {
 	for _, poll := range rc.poller.doctorPolls() {
 		if poll.Facts == nil || poll.Facts.RabbitMQ == nil || !rc.scopedStore.Whole() {
 			continue

@@ -23,20 +23,20 @@ import (
 type outboxPage struct {
 	There bool `json:"there"` // the database has an outbox
 
-	// Unpublished, Failed and Expired count rows, and each includes the next. Rows are the oldest failed ones that have
-	// not expired, and Relays the names of the relays that run.
+	// Failed counts some of the Unpublished rows, and Expired some of the Failed ones.
 	Unpublished int64           `json:"unpublished"`
 	Failed      int64           `json:"failed"`
 	Expired     int64           `json:"expired"`
 	Groups      []outboxGroup   `json:"groups"`
-	Rows        []outboxRow     `json:"rows"`
-	Relays      []string        `json:"relays"`
+	Rows        []outboxRow     `json:"rows"`   // the oldest failed rows that have not expired
+	Relays      []string        `json:"relays"` // the names of the relays that run
 	Warnings    []string        `json:"warnings,omitempty"`
 	SetAside    []setAsideGroup `json:"set_aside"`
 
 	MayOperate bool `json:"-"`
 }
 
+// outboxGroup counts the rows that have the same state, destination and class of failure.
 type outboxGroup struct {
 	State       store.State `json:"state"`
 	Destination string      `json:"destination"`
@@ -119,7 +119,7 @@ func (page *outboxPage) addStatus(status store.Status, now time.Time) {
 // addRows adds the oldest failed rows, and the messages that are set aside. It leaves out expired rows. They would only
 // fail again, and they stay for good, so they would keep newer rows off the page.
 func (page *outboxPage) addRows(ctx context.Context, db Outbox) error {
-	const most = 50
+	const maxRows = 50
 	var rows []store.Row
 	// A filter cannot exclude a class of failure, so each of the other classes is listed once. ClassNone is skipped
 	// too, because in a filter it means all classes.
@@ -128,7 +128,7 @@ func (page *outboxPage) addRows(ctx context.Context, db Outbox) error {
 		if g.State != store.Failed || skip[g.Class] {
 			continue
 		}
-		some, err := db.List(ctx, store.Filter{State: store.Failed, Class: g.Class, Limit: most})
+		some, err := db.List(ctx, store.Filter{State: store.Failed, Class: g.Class, Limit: maxRows})
 		if err != nil {
 			return err
 		}
@@ -136,7 +136,7 @@ func (page *outboxPage) addRows(ctx context.Context, db Outbox) error {
 		skip[g.Class] = true
 	}
 	slices.SortFunc(rows, func(a, b store.Row) int { return cmp.Compare(a.Seq, b.Seq) })
-	for i := range min(len(rows), most) {
+	for i := range min(len(rows), maxRows) {
 		r := &rows[i]
 		page.Rows = append(page.Rows, outboxRow{r.ID, r.Type, r.Destination, r.Error, r.ErrorAt, r.MaybeSent()})
 	}
@@ -149,12 +149,12 @@ func (page *outboxPage) addRows(ctx context.Context, db Outbox) error {
 
 // rearmOutboxRows makes failed rows pending again, so that a relay publishes them.
 func rearmOutboxRows(rc *requestContext) (actionResult, error) {
-	const most = 100 // because the audit log's entry names each row
+	const maxRows = 100 // because the audit log's entry names each row
 	ids := rc.params.form["row"]
-	if rc.Outbox == nil || len(ids) == 0 || len(ids) > most {
-		return actionResult{}, httpErrorf(http.StatusBadRequest, "tick 1 to %d failed rows; holdfast outbox rearm takes more", most)
+	if rc.Outbox == nil || len(ids) == 0 || len(ids) > maxRows {
+		return actionResult{}, httpErrorf(http.StatusBadRequest, "tick 1 to %d failed rows; holdfast outbox rearm takes more", maxRows)
 	}
-	f := store.Filter{IDs: ids, State: store.Failed, Limit: most}
+	f := store.Filter{IDs: ids, State: store.Failed, Limit: maxRows}
 	rows, err := rc.Outbox.List(rc.ctx, f)
 	if err == nil && len(rows) == 0 {
 		return actionResult{}, httpErrorf(http.StatusConflict, "none of these is a failed row any more")

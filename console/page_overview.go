@@ -81,7 +81,7 @@ func (page overviewPage) Rows(due bool) (rows []overviewIncident) {
 			}
 		}
 		hasSameText := func(row overviewIncident) bool { return row.Text == inc.Text }
-		if inc.Kind == incident.BrokerLost && slices.ContainsFunc(rows, hasSameText) {
+		if inc.Kind == incident.BrokerLost && slices.ContainsFunc(rows, hasSameText) { // say it only once
 			continue
 		}
 		rows = append(rows, inc)
@@ -122,7 +122,7 @@ func (page overviewPage) DueOutages() []outage {
 // headline than "the queue is failing". It is false for a queue whose consumers report to serve: that headline leads to
 // the queue's page, where they can be paused.
 func (page overviewPage) showsCauseOf(failing incident.Incident) bool {
-	const minMessages = 10
+	const minMessages = 10 // a smaller group or outage does not count as the cause
 	source := failing.Sources[0]
 	i := slices.IndexFunc(page.Queues, func(q queueStatus) bool {
 		return q.source() == source && q.Status != nil && q.Status.Reporting == 0
@@ -166,7 +166,7 @@ func showOverview(rc *requestContext) (page overviewPage, err error) {
 	page.Queues = s.queues
 	page.shownIncidents = s.incidents
 	page.Outages = groupOutages(s.queues, status.At)
-	page.Unwatched = rc.poller.unwatched(rc.scopedStore)
+	page.Unwatched = rc.poller.unwatchedNotes(rc.scopedStore)
 	page.OnlyWatches = rc.poller.onlyWatches()
 	page.Retrying = s.countRetrying(rc)
 	page.Untaken = untaken
@@ -182,8 +182,8 @@ func showOverview(rc *requestContext) (page overviewPage, err error) {
 	page.Idle = slices.DeleteFunc(slices.Clone(s.queues), func(q queueStatus) bool { return !q.stalled() })
 	slices.SortStableFunc(page.Idle, func(a, b queueStatus) int { return cmp.Compare(b.Ready, a.Ready) })
 	err = page.addGroups(rc, s)
-	nameNewGroups(page.Queues, page.Failures)
-	page.Headline = page.chooseHeadline(teamDistance(rc))
+	setNewGroupTitles(page.Queues, page.Failures)
+	page.Headline = page.chooseHeadline(ownTeamsFirst(rc))
 	page.List = newQueueList(&rc.params, page.Queues).shortened()
 	if !rc.isAPI {
 		page.showPlansOnce(rc)
@@ -191,8 +191,8 @@ func showOverview(rc *requestContext) (page overviewPage, err error) {
 	return page, err
 }
 
-// nameNewGroups gives each failing queue the title of the first group in it that is new, back or growing, for its row.
-func nameNewGroups(all []queueStatus, groups []advisedGroup) {
+// setNewGroupTitles gives each failing queue the title of the first group in it that is new, back or growing, for its row.
+func setNewGroupTitles(all []queueStatus, groups []advisedGroup) {
 	for i := range all {
 		q := &all[i]
 		if q.Status == nil || q.Status.State != queuestate.Failing {
@@ -200,7 +200,7 @@ func nameNewGroups(all []queueStatus, groups []advisedGroup) {
 		}
 		for _, g := range groups {
 			if _, failsInQueue := g.Spans[failures.Source(q.source())]; failsInQueue && g.urgency() == urgencyHigh {
-				q.newGroup = cmp.Or(q.newGroup, g.Label())
+				q.newGroupTitle = cmp.Or(q.newGroupTitle, g.Label())
 			}
 		}
 	}
@@ -212,20 +212,20 @@ const consideredGroups = 50
 
 // addGroups adds the most urgent groups, and sets Top, Recurring or LastFailure.
 func (page *overviewPage) addGroups(rc *requestContext, s *snapshot) error {
-	const shown = 10
+	const maxShown = 10
 	groups, err := rc.scopedStore.Groups.NewFirst(rc.ctx, "", consideredGroups)
 	if err != nil {
 		return err
 	}
 	page.groupList = newGroupList(s.advisor, "", groups)
-	if err := rc.addHeldIfFree(&page.groupList, s); err != nil {
+	if err := rc.addHeldIfCheap(&page.groupList, s); err != nil {
 		return err
 	}
-	distance := teamDistance(rc)
+	teamRank := ownTeamsFirst(rc)
 	slices.SortStableFunc(page.Failures, func(a, b advisedGroup) int {
-		return cmp.Or(b.urgency()-a.urgency(), distance(a.sources()...)-distance(b.sources()...), cmp.Compare(b.Count, a.Count))
+		return cmp.Or(b.urgency()-a.urgency(), teamRank(a.sources()...)-teamRank(b.sources()...), cmp.Compare(b.Count, a.Count))
 	})
-	page.Failures = page.Failures[:min(len(page.Failures), shown)]
+	page.Failures = page.Failures[:min(len(page.Failures), maxShown)]
 	if page.Total == 0 {
 		last, err := rc.scopedStore.Messages.List(rc.ctx, "state:all", failures.Paging{Size: 1})
 		for _, m := range last.Items {
@@ -233,8 +233,8 @@ func (page *overviewPage) addGroups(rc *requestContext, s *snapshot) error {
 		}
 		return err
 	}
-	rc.showSplitValues(page.Failures)
-	switch first := &page.Failures[0]; first.urgency() {
+	rc.addSplitValues(page.Failures)
+	switch first := &page.Failures[0]; first.urgency() { // Total is not 0, so there is a group
 	case urgencyHigh:
 		page.Top = first
 	case urgencyRecurring:

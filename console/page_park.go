@@ -92,7 +92,7 @@ func (rc *requestContext) runParker(run func(parking.Parker, context.Context, pa
 		Act:         rc.whoAndWhy(),
 	}
 	if !rc.isAPI {
-		request.Patience = pageStopWait
+		request.Patience = pageStopWait // how long to wait for consumers to stop
 	}
 	page.Asked = request
 	if p.err != nil {
@@ -165,23 +165,23 @@ func (page *queuePage) addSuspects(rc *requestContext) {
 		return
 	}
 	cached, _ := rc.suspects.Load(page.Source)
-	check, _ := cached.(cachedSuspects)
+	lastCheck, _ := cached.(cachedSuspects)
 	lifetime := brokerReadLifetime
-	if check.IsEmpty() {
-		lifetime = emptyReadLifetime
+	if lastCheck.IsEmpty() {
+		lifetime = shortReadLifetime
 	}
-	if time.Since(check.at) > lifetime {
+	if time.Since(lastCheck.at) > lifetime {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(rc.ctx), pollTimeout)
 		defer cancel()
 		parker := parking.Parker{Checker: moves.New(moves.Config{Driver: rc.Brokers[i].Driver, Rules: rc.Brokers[i].Rules})}
 		const noObservation = 0
-		check = cachedSuspects{parker.Look(ctx, page.Queue, noObservation), time.Now()}
-		rc.suspects.Store(page.Source, check)
+		lastCheck = cachedSuspects{parker.Look(ctx, page.Queue, noObservation), time.Now()}
+		rc.suspects.Store(page.Source, lastCheck)
 	}
 	mayBeBlocked := page.LooksUnwell() && page.Backlog != incident.Unknown
-	page.CanPark = mayBeBlocked || !check.IsEmpty()
+	page.CanPark = mayBeBlocked || !lastCheck.IsEmpty()
 	// A single check of a busy partition proves nothing, so the page needs evidence or a bad state.
-	if len(check.Evidence) > 0 || page.LooksUnwell() {
-		page.Suspects = check.Report
+	if len(lastCheck.Evidence) > 0 || page.LooksUnwell() {
+		page.Suspects = lastCheck.Report
 	}
 }

@@ -62,6 +62,7 @@ func showPermissions(rc *requestContext) (page permissionsPage, err error) {
 	for _, memo := range memos {
 		var s session
 		_ = json.Unmarshal([]byte(memo.Value), &s) // a damaged one can still be ended
+		// The record has only the session's end, from which its beginning follows.
 		page.Sessions = append(page.Sessions, sessionInfo{memo.Key, s.Name, memo.Until.Add(-sessionTTL)})
 	}
 	return page, err

@@ -58,11 +58,11 @@ func showPlan(rc *requestContext) (page planPage, err error) {
 	// A store keeps discarded messages for KeepClosed. A temporary copy removes them from the broker for good.
 	keptUntil := p.ChangedAt.Add(cmp.Or(p.KeepClosed, status.Policy.KeepClosed))
 	if rc.Mirror != nil {
-		rewordForCopy(page.Outcomes)
-	} else if p.Fates[failures.Discarded] > 0 && keptUntil.After(status.At) {
+		rewordForTemporaryCopy(page.Outcomes)
+	} else if p.Fates[failures.Discarded] > 0 && keptUntil.After(status.At) { // Fates counts its messages by state
 		page.UndoUntil = keptUntil
 	}
-	_, err = firstItem(rc.ctx, rc.storeFor(Operator), p.ID) // fails unless the user operates all the plan's queues
+	_, err = firstPlanItem(rc.ctx, rc.storeFor(Operator), p.ID) // fails unless the user operates all the plan's queues
 	page.MayOperate = err == nil
 	page.Admin = rc.user.Role() >= Admin
 	page.addTitles(rc)
@@ -82,8 +82,9 @@ func showPlan(rc *requestContext) (page planPage, err error) {
 			return page, err
 		}
 	}
+	// Warn if the first body looks like a wrapper around the real message, unless the plan already warns of Wrappers.
 	page.Warnings = append(page.Warnings, page.FirstBody.Warnings(page.Plan.Wrappers)...)
-	page.noteGrowth(rc.params.number("shown"))
+	page.warnIfLargerThanShown(rc.params.number("shown"))
 	page.Changes, err = rc.editDiff(&p, &status)
 	return page, err
 }
@@ -91,9 +92,9 @@ func showPlan(rc *requestContext) (page planPage, err error) {
 func (page *planPage) addHistoryAndItems(rc *requestContext) error {
 	const maxEvents = 20
 	id := page.Plan.ID
-	onlyTroubled := !page.All
+	onlyWithProblems := !page.All
 	history, historyErr := rc.scopedStore.Audit(rc.ctx, failures.AuditFilter{Plan: id}, failures.Paging{Size: maxEvents})
-	items, itemsErr := rc.scopedStore.Plans.Items(rc.ctx, id, onlyTroubled, rc.params.paging())
+	items, itemsErr := rc.scopedStore.Plans.Items(rc.ctx, id, onlyWithProblems, rc.params.paging())
 	page.History = history.Items
 	slices.Reverse(page.History)
 	page.Items = items.Items
@@ -101,9 +102,9 @@ func (page *planPage) addHistoryAndItems(rc *requestContext) error {
 	return cmp.Or(historyErr, itemsErr)
 }
 
-// noteGrowth adds a warning if the plan has more messages than the question before it has shown. [makePlan] does not
+// warnIfLargerThanShown adds a warning if the plan has more messages than the question before it has shown. [makePlan] does not
 // start such a plan, but leads to this page.
-func (page *planPage) noteGrowth(shown int64) {
+func (page *planPage) warnIfLargerThanShown(shown int64) {
 	if p := page.Plan; shown > 0 && p.Total > shown && p.Stage == failures.Ready {
 		page.Warnings = slices.Insert(page.Warnings, 0, fmt.Sprintf("it has not started, because it now has %d messages and you were asked about %d", p.Total, shown))
 	}
@@ -119,10 +120,10 @@ func (page *planPage) addTitles(rc *requestContext) {
 	}
 }
 
-// firstItem returns a page with at most the first message of a plan. It fails if store does not cover the plan's queues.
-func firstItem(ctx context.Context, store *failures.Store, plan int64) (failures.Page[failures.Item], error) {
-	const onlyTroubled = false
-	return store.Plans.Items(ctx, plan, onlyTroubled, failures.Paging{Size: 1})
+// firstPlanItem returns a page with at most the first message of a plan. It fails if store does not cover the plan's queues.
+func firstPlanItem(ctx context.Context, store *failures.Store, plan int64) (failures.Page[failures.Item], error) {
+	const onlyWithProblems = false
+	return store.Plans.Items(ctx, plan, onlyWithProblems, failures.Paging{Size: 1})
 }
 
 // OtherPlan describes another open plan, which has taken some of the messages that this one's filter matches.

@@ -61,7 +61,7 @@ func titleInPlan(rc *requestContext, p *failures.Plan, group string) (title stri
 	if held := p.Held.Titles[group]; err != nil && held != "" {
 		return fingerprint.ShortTitle(held), true
 	}
-	rc.showSplitValue(&g)
+	rc.addSplitValue(&g)
 	return fingerprint.ShortTitle(g.Label()), false
 }
 

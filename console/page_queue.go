@@ -69,7 +69,7 @@ func (page queuePage) IsRepaired() bool {
 	if !isEmpty || !failsByDeadLetters || len(page.Plans) == 0 {
 		return false
 	}
-	newest := page.Plans[0]
+	newest := page.Plans[0] // its tone is "good" once all its messages are done
 	return newest.Tone() == "good" && newest.Plan.MadeAt.After(page.FailedParts.LastNewAt)
 }
 
@@ -105,7 +105,7 @@ func (page queuePage) Mutes(s queuestate.State) bool { return slices.Contains(pa
 func showQueue(rc *requestContext) (page queuePage, err error) {
 	source := rc.params.source()
 	page.Hours = min(cmp.Or(rc.params.number("hours"), 1), int64(queuestate.HistoryLength.Hours()))
-	length := time.Duration(page.Hours) * time.Hour
+	chartLength := time.Duration(page.Hours) * time.Hour
 	status, err := rc.scopedStore.Status(rc.ctx)
 	if err != nil {
 		return page, err
@@ -117,7 +117,7 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 	}
 	polled := rc.poller.queues(status.Backlogs, rc.scopedStore)
 	survey := rc.poller.survey(polled)
-	page.Detail, err = rc.scopedStore.SourceQueues().Detail(rc.ctx, survey, source, length)
+	page.Detail, err = rc.scopedStore.SourceQueues().Detail(rc.ctx, survey, source, chartLength)
 	if err != nil {
 		return page, err
 	}
@@ -142,7 +142,7 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 	if i := slices.IndexFunc(polled, func(q queueStatus) bool { return q.source() == source }); i >= 0 {
 		polledQueue = polled[i]
 	}
-	err = page.addForPage(rc, &status, polledQueue, length)
+	err = page.addHTMLOnlyFields(rc, &status, polledQueue, chartLength)
 	return page, err
 }
 
@@ -158,9 +158,9 @@ func countStored(rc *requestContext, s *queuestate.Status, source incident.Sourc
 	return n
 }
 
-// addForPage adds what the API leaves out. polledQueue is what this console has heard from the broker, and length is
+// addHTMLOnlyFields adds what the API leaves out. polledQueue is what this console has heard from the broker, and length is
 // the time that the chart covers.
-func (page *queuePage) addForPage(rc *requestContext, status *failures.Status, polledQueue queueStatus, length time.Duration) error {
+func (page *queuePage) addHTMLOnlyFields(rc *requestContext, status *failures.Status, polledQueue queueStatus, length time.Duration) error {
 	if polledQueue.AnsweredAt.IsZero() { // use the backlog that serve has stored
 		polledQueue.Ready = page.Backlog
 	}
@@ -191,7 +191,7 @@ func (page *queuePage) addIncidents(all []incident.Incident) {
 		if inc.OfGroup() || !slices.Contains(inc.Sources, page.Source) { // a group of failed messages has its own card
 			continue
 		}
-		if inc.OfConsumer() {
+		if inc.OfConsumer() { // it is the queue's state
 			page.Evidence = slices.Clone(inc.Evidence)
 		} else {
 			page.Incidents = append(page.Incidents, inc)

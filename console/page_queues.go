@@ -35,8 +35,8 @@ func showQueues(rc *requestContext) (page queuesPage, err error) {
 		return page, err
 	}
 	page = queuesPage{Queues: s.queues, Places: status.Places}
-	page.Warnings = slices.Concat(rc.cannotWriteWarnings(), staleWarnings(s.queues), rc.poller.unwatched(rc.scopedStore))
-	if err := rc.nameNewGroupsFromStore(s); err != nil {
+	page.Warnings = slices.Concat(rc.cannotWriteWarnings(), staleWarnings(s.queues), rc.poller.unwatchedNotes(rc.scopedStore))
+	if err := rc.loadNewGroupTitles(s); err != nil {
 		return page, err
 	}
 	page.List = newQueueList(&rc.params, s.queues)
@@ -50,7 +50,7 @@ func showQueues(rc *requestContext) (page queuesPage, err error) {
 		switch {
 		case q.Failed > 0:
 			page.Troubled++
-		case q.Failed < 0:
+		case q.Failed < 0: // unknown
 			page.Uncounted++
 		}
 	}
@@ -62,9 +62,9 @@ func (page queuesPage) HasPlaceInTrouble() bool {
 	return slices.ContainsFunc(page.Places, func(p failures.Place) bool { return !p.Drained || p.Trouble != "" })
 }
 
-// nameNewGroupsFromStore gives the row of each failing queue an error, from the groups of stored messages. It need not
+// loadNewGroupTitles gives the row of each failing queue an error, from the groups of stored messages. It need not
 // read held messages, because the poller already has the error of one for each queue.
-func (rc *requestContext) nameNewGroupsFromStore(s *snapshot) error {
+func (rc *requestContext) loadNewGroupTitles(s *snapshot) error {
 	if rc.isAPI || !slices.ContainsFunc(s.queues, func(q queueStatus) bool { return q.Waiting > 0 }) {
 		return nil
 	}
@@ -73,7 +73,7 @@ func (rc *requestContext) nameNewGroupsFromStore(s *snapshot) error {
 	for _, g := range groups.Groups {
 		all = append(all, advisedGroup{Group: g})
 	}
-	rc.showSplitValues(all)
-	nameNewGroups(s.queues, all)
+	rc.addSplitValues(all)
+	setNewGroupTitles(s.queues, all)
 	return err
 }

@@ -2,6 +2,8 @@ package console
 
 import "net/http"
 
+// Both handlers use Lasting, which is the real store even if the pages show a temporary copy of the dead letters.
+
 // declareRestore records that the store's database was restored from a backup. That stops the plans, and ends all
 // sessions and personal tokens, since the backup has those that were revoked later.
 func declareRestore(rc *requestContext) (actionResult, error) {

@@ -48,7 +48,8 @@ func showStatus(rc *requestContext) (page statusPage, err error) {
 		page.PlaceDetails = append(page.PlaceDetails, placeDetail{p.BrokerID, rc.scopedStore.HasSource(source)})
 	}
 	if page.Whole {
-		// Messages are numbered as they arrive. Unread ones are not grouped yet, so no search finds them.
+		// Books are the store's counters. Messages are numbered as they arrive. Unread ones are not grouped yet, so no
+		// search finds them.
 		page.Newest = page.Books.Arrived - page.Books.Unread
 		return page, nil
 	}

@@ -61,8 +61,8 @@ func managedTokens(rc *requestContext) ([]personalToken, error) {
 	return slices.DeleteFunc(all, func(t personalToken) bool { return !t.belongsTo(rc.user.identity()) }), err
 }
 
-// tokenRefusal says why the user cannot create a token, or returns "" if they can.
-func tokenRefusal(rc *requestContext) string {
+// whyCannotCreateToken says why the user cannot create a token, or returns "" if they can.
+func whyCannotCreateToken(rc *requestContext) string {
 	switch {
 	case !rc.Access.Guarded():
 		return "this console has no login, so holdfast login needs no token"
@@ -76,7 +76,7 @@ func tokenRefusal(rc *requestContext) string {
 
 func showTokens(rc *requestContext) (tokenList, error) {
 	tokens, err := managedTokens(rc)
-	list := tokenList{Tokens: []tokenInfo{}, Refusal: tokenRefusal(rc)}
+	list := tokenList{Tokens: []tokenInfo{}, Refusal: whyCannotCreateToken(rc)}
 	for _, t := range tokens {
 		info := t.info()
 		info.Current = rc.user.token != nil && rc.user.token.memo.Key == info.ID
@@ -97,7 +97,7 @@ func createToken(rc *requestContext) (tokenList, error) {
 	secret := personalTokenPrefix + randomID()
 	t := personalToken{Owner: rc.auth.ownerRecord(rc.user, secret), Via: rc.user.Via, Name: name, CreatedAt: time.Now().UTC()}
 	t.SeenAt = t.CreatedAt
-	memo := failures.Memo{Kind: personalTokenKind, Key: digest(secret), Value: t.record(), Until: t.CreatedAt.AddDate(0, 0, int(days))}
+	memo := failures.Memo{Kind: personalTokenKind, Key: digest(secret), Value: t.toJSON(), Until: t.CreatedAt.AddDate(0, 0, int(days))}
 	created := failures.Event{Action: "token created", Detail: fmt.Sprintf("%s, until %s", name, memo.Until.Format(time.DateOnly))}
 	if err := rc.Store.Record(rc.ctx, created, rc.whoAndWhy()); err != nil {
 		return tokenList{}, err
@@ -111,7 +111,7 @@ func createToken(rc *requestContext) (tokenList, error) {
 }
 
 func checkNewToken(rc *requestContext, name string, days int64) error {
-	switch refusal := tokenRefusal(rc); {
+	switch refusal := whyCannotCreateToken(rc); {
 	case refusal != "":
 		return httpErrorf(http.StatusForbidden, "%s", refusal)
 	case !validName(name):

@@ -121,8 +121,8 @@ func TestAPersonalTokenFollowsTheSignInsOfItsOwner(t *testing.T) {
 	s.access.PublicURL, s.access.OIDC = "https://ops.example", &OIDC{Issuer: "https://login.example", ClientID: "c"}
 	a := &authenticator{Access: s.access, memos: s.store.Memos}
 	secret := personalTokenPrefix + randomID()
-	token := personalToken{Owner: a.ownerRecord(a.principalFor("anna", "", viaOIDC, []string{"oncall"}), secret), Via: viaOIDC, SeenAt: time.Now()}
-	if _, err := s.store.Memos.Add(t.Context(), failures.Memo{Kind: personalTokenKind, Key: digest(secret), Value: token.record(), Until: time.Now().Add(time.Hour)}); err != nil {
+	token := personalToken{Owner: a.ownerRecord(a.principalByGrants("anna", "", viaOIDC, []string{"oncall"}), secret), Via: viaOIDC, SeenAt: time.Now()}
+	if _, err := s.store.Memos.Add(t.Context(), failures.Memo{Kind: personalTokenKind, Key: digest(secret), Value: token.toJSON(), Until: time.Now().Add(time.Hour)}); err != nil {
 		t.Fatal(err)
 	}
 	s.wantRole(secret, Operator)
@@ -200,7 +200,7 @@ func TestAPersonalTokenRestsUntilItsOwnerSignsInAgain(t *testing.T) {
 	memo, _ := s.store.Memos.Get(t.Context(), personalTokenKind, digest(secret))
 	token, _ := readPersonalToken(memo)
 	token.SeenAt = time.Now().Add(-maxOwnerAbsence)
-	memo.Value = token.record()
+	memo.Value = token.toJSON()
 	if err := s.store.Memos.Change(t.Context(), memo); err != nil {
 		t.Fatal(err)
 	}

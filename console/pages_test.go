@@ -91,7 +91,7 @@ func TestAMessageSaysWhatItsPlanHasDone(t *testing.T) {
 		}
 	}
 	for _, state := range failures.States() {
-		if stateDescriptions[state] == "" && state != failures.Waiting {
+		if whatPlanDid[state] == "" && state != failures.Waiting {
 			t.Errorf("no sentence for %s", state)
 		}
 	}

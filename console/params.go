@@ -83,6 +83,7 @@ func parseParam[T any](p *params, name, want string, parse func(string) (T, erro
 	return value
 }
 
+// number reads a whole number that is not negative. It must be below 2^62, so it fits an int64 with room to add to it.
 func (p *params) number(name string) int64 {
 	bits := 62
 	if name == "plan" { // a plan's id is a 32-bit integer in the database

@@ -29,13 +29,13 @@ func makePlan(rc *requestContext) (actionResult, error) {
 		result.Location += fmt.Sprint("?shown=", shown)
 		return result, nil
 	}
-	if !isRoutine(rc.ctx, rc.scopedStore, result.Plan, shownWithoutTrial) {
+	if !mayStartWithoutPreview(rc.ctx, rc.scopedStore, result.Plan, shownWithoutTrial) {
 		return result, nil
 	}
 	// An error is not returned, because that would free the form's idempotency key, and the form could make a second plan.
 	// The user gets the preview instead, which offers the start again.
 	if err := rc.scopedStore.Plans.Start(rc.ctx, result.Plan, rc.whoAndWhy()); err == nil {
-		result.Location = rc.params.questionOrigin().page(result.Plan)
+		result.Location = rc.params.questionOrigin().pageAfterStart(result.Plan)
 	}
 	return result, nil
 }
@@ -44,9 +44,9 @@ func makePlan(rc *requestContext) (actionResult, error) {
 // then their risks, such as a missing consumer, are unknown.
 const targetPollWait = 5 * time.Second
 
-// isRoutine reports whether a new plan may start without its preview. It waits until a server has polled the plan's
+// mayStartWithoutPreview reports whether a new plan may start without its preview. It waits until a server has polled the plan's
 // queues. After an error or a timeout it returns false.
-func isRoutine(ctx context.Context, store *failures.Store, id, shownWithoutTrial int64) bool {
+func mayStartWithoutPreview(ctx context.Context, store *failures.Store, id, shownWithoutTrial int64) bool {
 	ctx, cancel := context.WithTimeout(ctx, targetPollWait)
 	defer cancel()
 	for {
@@ -59,6 +59,7 @@ func isRoutine(ctx context.Context, store *failures.Store, id, shownWithoutTrial
 		if !canRunNow || differsFromQuestion(&p, shownWithoutTrial) {
 			return false
 		}
+		// A target is a queue to which the plan sends. It is Sighted once a server has polled it for this plan.
 		awaitsPoll := slices.ContainsFunc(p.Targets, func(t failures.Target) bool { return !p.Sighted(t, &status) })
 		if !awaitsPoll {
 			// The preview warns of a body that looks like a record of a failure around the real message.
@@ -89,7 +90,7 @@ func differsFromQuestion(p *failures.Plan, shownWithoutTrial int64) bool {
 	if !isReadyReplay || editsOrRedirects || leavesOutStored || leavesOutHeld {
 		return true
 	}
-	sendsAgain := len(p.Again()) > 0
+	sendsAgain := len(p.Again()) > 0 // the filter names states of messages that were sent before
 	return sendsAgain || len(p.SideEffects) > 0
 }
 
@@ -101,6 +102,7 @@ func hasWarning(p failures.Plan, status *failures.Status) bool {
 	for i := range p.Targets {
 		p.Targets[i].FailedIn = "" // the release in which they failed; clearing it removes that warning
 	}
+	// The warnings are texts without a level, and include one for each risk. So count those that do not matter.
 	routine := 0
 	for _, r := range p.Risks(status) {
 		if r.Level == queues.Info {

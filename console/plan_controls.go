@@ -45,7 +45,8 @@ func keepTrying(rc *requestContext) (actionResult, error) {
 	})
 }
 
-// acceptAndStart records the risks that the request accepts, and then calls start.
+// acceptAndStart records the risks that the request accepts, and then calls start. One risk has a parameter of its own:
+// that the replayed messages overflow the queue's length limit.
 func acceptAndStart(rc *requestContext, start func(failures.Plans, context.Context, int64, failures.Act) error) (actionResult, error) {
 	if rc.params.flag("accept_overflow") {
 		if result, err := controlPlan(rc, failures.Plans.AcceptOverflow); err != nil {
@@ -111,9 +112,9 @@ func announceRelease(rc *requestContext) (actionResult, error) {
 	return actionResult{Location: "plans", Count: n}, err
 }
 
-// changeEdit replaces a plan that edits messages by one with other changes. If the old plan sends them to another queue
+// replaceEditPlan replaces a plan that edits messages by one with other changes. If the old plan sends them to another queue
 // than their own, so does the new one. That needs an admin, as it did for the old plan.
-func changeEdit(rc *requestContext) (actionResult, error) {
+func replaceEditPlan(rc *requestContext) (actionResult, error) {
 	old, err := rc.scopedStore.Plans.Get(rc.ctx, rc.params.number("plan"))
 	if err := cmp.Or(rc.params.err, err); err != nil {
 		return actionResult{}, err

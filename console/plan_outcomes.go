@@ -22,7 +22,8 @@ type planOutcome struct {
 	Tone    string `json:"-"` // its colour in the plan's bar: good, warn, bad or dim; empty for the part that is not done
 }
 
-// planOutcomes divides a plan's messages by what has become of them. It leaves out the outcomes without messages.
+// planOutcomes divides a plan's messages by what has become of them. p.Fates counts those that the plan has dealt with,
+// by their present state. Outcomes without messages are left out.
 func planOutcomes(p *failures.Plan) []planOutcome {
 	rest := planOutcome{"to go", p.ToGo(), "oldest first", ""}
 	if p.Stage.Final() {
@@ -96,7 +97,7 @@ func replayResult(p *failures.Plan) string {
 		add(done, "done, none failed again")
 	case p.Quiet: // the copies were consumed, and have not failed again in time
 		add(silent, "taken without a new failure")
-	case p.Awaited() > 0:
+	case p.Awaited() > 0: // some copies have no final result yet
 		add(silent, "sent, no news yet")
 	default:
 		add(silent, "sent, no news")
@@ -108,8 +109,8 @@ func replayResult(p *failures.Plan) string {
 	return cmp.Or(strings.Join(parts, ", "), textfmt.Number(p.ToGo())+" to go")
 }
 
-// rewordForCopy replaces the explanations of a plan's outcomes that would be wrong without a failure store.
-func rewordForCopy(outcomes []planOutcome) {
+// rewordForTemporaryCopy replaces the explanations of a plan's outcomes that would be wrong without a failure store.
+func rewordForTemporaryCopy(outcomes []planOutcome) {
 	meanings := map[string]string{
 		"failed again": "it is on the broker again, as a new message",
 		"discarded":    "it was removed from the broker for good",

@@ -75,7 +75,7 @@ func plannableFilter(r failures.Request) failures.Filter {
 }
 
 func showDraft(rc *requestContext) (page draftPage, err error) {
-	r := planRequest(rc)
+	r := readKindAndFilter(rc)
 	r.Filter = plannableFilter(r)
 	unread := rc.readBeforeQuestion(r)
 	s, status, err := rc.loadSnapshot()
@@ -110,7 +110,7 @@ func showDraft(rc *requestContext) (page draftPage, err error) {
 // addStored adds the stored messages. It pins the filter to the newest of them, so that the plan takes no message that
 // arrives while the user is typing.
 func (page *draftPage) addStored(rc *requestContext, s *snapshot, now time.Time) error {
-	// The searches share one record of the messages that the filter could not judge.
+	// The searches share one record of the messages that the filter could not judge. The list of groups reports them.
 	searchCtx, _ := unchecked.Collect(rc.ctx)
 	newest, err := rc.scopedStore.Messages.Search(searchCtx, page.Filter, failures.Paging{Size: failures.Samples})
 	if err != nil {
@@ -164,7 +164,7 @@ func (page draftPage) Tried() int64 { return page.Messages.N - page.Held.Without
 func (page *draftPage) addCautions(polled []queueStatus) {
 	for _, g := range page.Failures {
 		for reason := range g.Reasons {
-			page.Foreign = page.Foreign || !broker.Reason(reason).Valid()
+			page.Foreign = page.Foreign || !broker.Reason(reason).Valid() // not one of Holdfast's reasons
 		}
 	}
 	page.Holding = slices.DeleteFunc(polled, func(q queueStatus) bool {
@@ -217,7 +217,8 @@ func (page draftPage) IsNarrowed() bool {
 }
 
 // MessageRisks returns the risks that the form has a box for. The user must accept them beforehand, because a new plan
-// leaves out the messages that have such a risk.
+// leaves out the messages that have such a risk. If Holdfast has parked all the messages, the form offers only the risk
+// of overflowing the queue's length limit.
 func (page draftPage) MessageRisks() []queues.Code {
 	if page.Foreign {
 		return queues.AcceptableOfMessage()
@@ -234,9 +235,9 @@ type questionOrigin struct {
 
 func (p *params) questionOrigin() questionOrigin { return questionOrigin{p.source(), p.text("group")} }
 
-// page returns where the user goes once the plan has started: back to the origin, which shows the progress, or else to
-// the plan's own page.
-func (o questionOrigin) page(plan int64) string {
+// pageAfterStart returns where the user goes once the plan has started: back to the origin, which shows the progress,
+// or else to the plan's own page.
+func (o questionOrigin) pageAfterStart(plan int64) string {
 	switch {
 	case o.Queue != "":
 		return o.Link()

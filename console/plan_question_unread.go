@@ -31,11 +31,11 @@ type unreadQueue struct {
 // still unread. It reads nothing for a discard or an edit: on a temporary copy both destroy the originals, so they must
 // not take messages that the user has never seen.
 func (rc *requestContext) readBeforeQuestion(r failures.Request) []unreadQueue {
-	isFixed := r.Filter.Has("upto") || r.Filter.Has("number") // such a filter cannot match newly read messages
-	if rc.Mirror == nil || r.Kind != failures.Replay || wantsEdit(rc) || isFixed {
+	selectsByNumber := r.Filter.Has("upto") || r.Filter.Has("number") // such a filter cannot match newly read messages
+	if rc.Mirror == nil || r.Kind != failures.Replay || wantsEdit(rc) || selectsByNumber {
 		return nil
 	}
-	failureQueues := rc.failureQueuesOf(rc.questionSources(r.Filter))
+	failureQueues := rc.failureQueuesOf(rc.sourcesOfQuestion(r.Filter))
 	ctx, cancel := context.WithTimeout(rc.ctx, questionReadWait)
 	defer cancel()
 	for brokerName, names := range failureQueues {
@@ -62,9 +62,9 @@ func whyUnread(q failures.MirrorQueue, timedOut bool) string {
 	return cmp.Or(q.Problem, "you can read them on their queue's page")
 }
 
-// questionSources returns the source queue on whose page the user has pressed Replay, or else the source queues in
+// sourcesOfQuestion returns the source queue on whose page the user has pressed Replay, or else the source queues in
 // which f has matches.
-func (rc *requestContext) questionSources(f failures.Filter) map[incident.Source]bool {
+func (rc *requestContext) sourcesOfQuestion(f failures.Filter) map[incident.Source]bool {
 	if origin := rc.params.questionOrigin(); origin.Queue != "" {
 		return map[incident.Source]bool{origin.Source: true}
 	}

@@ -22,7 +22,7 @@ type requestReader func(*requestContext) (failures.Request, error)
 
 // createPlan makes a plan, and leads to its page. The plan does nothing until it is started.
 func (rc *requestContext) createPlan(read requestReader) (actionResult, error) {
-	r, err := read.withOptions(rc)
+	r, err := read.readWithOptions(rc)
 	if err != nil {
 		return actionResult{}, err
 	}
@@ -32,7 +32,7 @@ func (rc *requestContext) createPlan(read requestReader) (actionResult, error) {
 
 // dryRun is the handler that says what the plan would do, without making it.
 func (read requestReader) dryRun(rc *requestContext) (failures.DryRun, error) {
-	r, err := read.withOptions(rc)
+	r, err := read.readWithOptions(rc)
 	if err != nil {
 		return failures.DryRun{}, err
 	}
@@ -43,9 +43,9 @@ func (read requestReader) dryRun(rc *requestContext) (failures.DryRun, error) {
 	return rc.scopedStore.Plans.DryRun(rc.ctx, r, brokers...)
 }
 
-// withOptions returns the whole request. If an option needs an admin, it also narrows rc.scopedStore to the queues of
+// readWithOptions returns the whole request. If an option needs an admin, it also narrows rc.scopedStore to the queues of
 // which the user is an admin.
-func (read requestReader) withOptions(rc *requestContext) (failures.Request, error) {
+func (read requestReader) readWithOptions(rc *requestContext) (failures.Request, error) {
 	r, err := read(rc)
 	if err != nil {
 		return r, err
@@ -89,7 +89,7 @@ func hasReplayOptions(r *failures.Request) bool {
 
 // filterRequest is the [requestReader] for a plan of the messages that match a filter.
 func filterRequest(rc *requestContext) (failures.Request, error) {
-	r := planRequest(rc)
+	r := readKindAndFilter(rc)
 	if len(r.Filter.Parts()) == 0 {
 		return r, httpErrorf(http.StatusBadRequest, "which messages? Give a filter as q, such as group:5b0c; state:failed takes all")
 	}
@@ -105,25 +105,25 @@ func filterRequest(rc *requestContext) (failures.Request, error) {
 	return r, nil
 }
 
-// planRequest reads the kind of a plan, and the filter for its messages. It reports an error in rc.params.err.
-func planRequest(rc *requestContext) failures.Request {
+// readKindAndFilter reads the kind of a plan, and the filter for its messages. It reports an error in rc.params.err.
+func readKindAndFilter(rc *requestContext) failures.Request {
 	r := failures.Request{Kind: failures.Kind(rc.params.text("kind")), Filter: rc.params.filter()}
 	if wantsEdit(rc) {
 		r.Kind = failures.Replay
 	}
-	const most = 1000
+	const maxNumbers = 1000
 	numbers := rc.params.form["number"]
 	if len(numbers) > 0 { // numbers in a filter are alternatives, so the old ones would stay selected
 		r.Filter = r.Filter.Without("number")
 	}
-	for _, number := range numbers[:min(len(numbers), most)] {
+	for _, number := range numbers[:min(len(numbers), maxNumbers)] {
 		r.Filter = r.Filter.And("number", number)
 	}
 	switch {
 	case r.Kind != failures.Replay && r.Kind != failures.Discard:
 		rc.params.err = httpErrorf(http.StatusBadRequest, "kind must be replay or discard")
-	case len(numbers) > most:
-		rc.params.err = httpErrorf(http.StatusBadRequest, "name at most %d messages by their numbers, or use a filter", most)
+	case len(numbers) > maxNumbers:
+		rc.params.err = httpErrorf(http.StatusBadRequest, "name at most %d messages by their numbers, or use a filter", maxNumbers)
 	case rc.params.flag("ticked") && len(numbers) == 0: // the button for the ticked rows must not take the whole list
 		rc.params.err = httpErrorf(http.StatusBadRequest, "no message is ticked: go back, and tick some")
 	}
@@ -155,6 +155,6 @@ func includesHeld(rc *requestContext, r *failures.Request) bool {
 	if rc.params.text("include_held") != "" {
 		return rc.params.flag("include_held")
 	}
-	isFixed := r.Filter.Has("upto") || r.Filter.Has("place")
-	return r.Kind == failures.Replay && (!rc.isAPI || !isFixed)
+	selectsOnlyStored := r.Filter.Has("upto") || r.Filter.Has("place")
+	return r.Kind == failures.Replay && (!rc.isAPI || !selectsOnlyStored)
 }

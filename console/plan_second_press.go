@@ -20,7 +20,7 @@ import (
 // Then joined is true, and the result leads to those replays. A program always gets a plan of its own, because it goes
 // on with that plan's id.
 func createOrJoinPlan(rc *requestContext) (result actionResult, joined bool, err error) {
-	r, err := requestReader(filterRequest).withOptions(rc)
+	r, err := requestReader(filterRequest).readWithOptions(rc)
 	if err != nil {
 		return result, false, err
 	}
@@ -62,7 +62,8 @@ func earlierReplays(ctx context.Context, store *failures.Store, r failures.Reque
 	if err != nil && !errors.Is(err, failures.ErrNotFound) { // the group is gone if a replay has taken its last message
 		return nil, err
 	}
-	hasFreeMessages := dryRun.Moved > 0 || dryRun.Refusal != "" // free: no other plan has them
+	// A message is free if no other plan has it. Moved counts those, but is 0 if a Refusal would stop the whole plan.
+	hasFreeMessages := dryRun.Moved > 0 || dryRun.Refusal != ""
 	// The dry run could not judge some messages, or could not read some that are held on the broker.
 	mayHaveOthers := dryRun.Unchecked.Count > 0 || dryRun.Held.Missed()
 	if hasFreeMessages || mayHaveOthers {
@@ -99,23 +100,23 @@ func currentReplays(ctx context.Context, store *failures.Store) (replaysByID, er
 	return current, err
 }
 
-// newestCovering returns the id of the newest replay whose filter has selected all that f does, or nil. It is needed
-// once a replay has sent its messages, because a dry run then no longer reports them as taken.
+// newestCovering returns a list with the id of the newest replay that has selected every message that f selects, or
+// nil. It is needed once a replay has sent its messages, because a dry run then no longer reports them as taken.
 func (all replaysByID) newestCovering(f failures.Filter) []int64 {
 	for _, id := range slices.Backward(slices.Sorted(maps.Keys(all))) {
 		p := all[id]
 		sameSearch := p.Filter.Without("upto") == f.Without("upto")
 		tookAllMatches := p.Beyond == 0 // no limit has cut it short
-		if sameSearch && tookAllMatches && pinnedNumber(p.Filter) >= pinnedNumber(f) {
+		if sameSearch && tookAllMatches && uptoOf(p.Filter) >= uptoOf(f) {
 			return []int64{id}
 		}
 	}
 	return nil
 }
 
-// pinnedNumber returns the value of upto: in a filter, or 0. The question before a replay sets it to the number of the
+// uptoOf returns the value of upto: in a filter, or 0. The question before a replay sets it to the number of the
 // newest stored message that it has counted.
-func pinnedNumber(f failures.Filter) (newest int64) {
+func uptoOf(f failures.Filter) (newest int64) {
 	for _, value := range f.Values("upto") {
 		newest, _ = strconv.ParseInt(value, 10, 64) // the dry run has accepted the filter
 	}

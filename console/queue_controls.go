@@ -36,7 +36,8 @@ func steerQueue(action queuestate.Action) func(*requestContext) (actionResult, e
 		if err != nil {
 			return actionResult{}, err
 		}
-		// Refresh the cached controls, so that the next consumer that reports gets the change.
+		// Refresh the cached controls, so that the next consumer that reports gets the change. The change is
+		// stored, so an error here does not fail the request.
 		_, _ = rc.reports.currentDirectory(rc.ctx, 0)
 		return actionResult{Location: source.Link(), Warnings: warnings}, nil
 	}

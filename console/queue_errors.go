@@ -58,31 +58,31 @@ type unreadHeld struct {
 
 // addErrors fills page.Errors. polledQueue is what this console has heard from the broker.
 func (page *queuePage) addErrors(rc *requestContext, status *failures.Status, polledQueue queueStatus) error {
-	e := &page.Errors
-	e.Filter = rc.failedFilter(&page.Status)
+	errs := &page.Errors
+	errs.Filter = rc.failedFilter(&page.Status)
 	if rc.Mirror != nil {
-		e.Unread = unreadOf(rc.Mirror.Status(), &page.Status)
+		errs.Unread = unreadDeadLettersOf(rc.Mirror.Status(), &page.Status)
 	} else {
-		e.NotTaken = max(page.FailedParts.Unread.Failed, 0) // negative if they were not counted
+		errs.NotTaken = max(page.FailedParts.Unread.Failed, 0) // negative if they were not counted
 	}
 	// Adopted are the stored dead letters that count for the queue, although they do not name it.
-	e.NameOnlyTopic = slices.DeleteFunc(slices.Clone(page.FailedParts.Adopted), func(letters queues.UnnamedLetters) bool {
+	errs.NameOnlyTopic = slices.DeleteFunc(slices.Clone(page.FailedParts.Adopted), func(letters queues.UnnamedLetters) bool {
 		isSelectedByFilter := letters.Topic == "" || slices.Contains(rc.copiedDeadLetterQueues(&page.Status), letters.Place)
 		return isSelectedByFilter
 	})
-	polledQueue.takeReportedReleases(&page.Status)
+	polledQueue.useReportedReleases(&page.Status)
 	s, err := newSnapshot(rc, status, []queueStatus{polledQueue})
 	if err != nil {
 		return err
 	}
-	stored, err := rc.scopedStore.Groups.NewFirst(rc.ctx, e.Filter, maxErrorCards)
+	stored, err := rc.scopedStore.Groups.NewFirst(rc.ctx, errs.Filter, maxErrorCards)
 	if err != nil {
 		return err
 	}
-	groups := newGroupList(s.advisor, e.Filter, stored)
-	rc.showSplitValues(groups.Failures)
+	groups := newGroupList(s.advisor, errs.Filter, stored)
+	rc.addSplitValues(groups.Failures)
 	polledQueue.Status = &page.Status
-	held := e.readHold(rc, polledQueue, &status.Policy)
+	held := errs.readHold(rc, polledQueue, &status.Policy)
 	if err := rc.addHeld(&groups, s.advisor, held.HeldCount); err != nil {
 		return err
 	}
@@ -90,14 +90,14 @@ func (page *queuePage) addErrors(rc *requestContext, status *failures.Status, po
 	// be older than the cards. A complete read is exact. So the heading takes its number, and agrees with the cards.
 	if held.hasAllOf(polledQueue.failedInHold()) {
 		page.FailedParts.InHold = queues.CountFailed(held.Total)
-		s.kept.Count(&page.Status)
+		s.storedFailures.Count(&page.Status) // computes Status.Failed anew
 		page.AllFailed = page.Status.Failed
 	}
-	e.Count += groups.Messages.N
-	e.Groups = groups.Total
+	errs.Count += groups.Messages.N // readHold may have set it to the number of unread held messages
+	errs.Groups = groups.Total
 	sortByUrgency(groups.Failures)
-	e.noteBeginning(groups.Failures)
-	return e.addCards(rc, groups.Failures, status)
+	errs.setSinceAndRelease(groups.Failures)
+	return errs.addCards(rc, groups.Failures, status)
 }
 
 // readHold reads the queue's held messages, and records in e those that stay unread. Where the broker bills a read, it
@@ -117,9 +117,9 @@ func (e *queueErrors) readHold(rc *requestContext, q queueStatus, policy *failur
 	return held
 }
 
-// noteBeginning sets Since and Release from the first of the groups, if that one is new and its times are known. It
+// setSinceAndRelease sets Since and Release from the first of the groups, if that one is new and its times are known. It
 // does not take the oldest failure of all, since an old error would hide when the present problem began.
-func (e *queueErrors) noteBeginning(groups []advisedGroup) {
+func (e *queueErrors) setSinceAndRelease(groups []advisedGroup) {
 	if len(groups) == 0 || groups[0].Undated || !groups[0].New {
 		return
 	}

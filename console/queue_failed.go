@@ -24,15 +24,17 @@ func (rc *requestContext) failedInStore(backlogs []failures.Backlog) *contents.K
 		kept.Copies = map[incident.Source]contents.Copy{}
 		for _, q := range rc.Mirror.Status().Queues {
 			copied := incident.Source{Broker: q.Broker, Queue: q.Queue}
-			kept.Copies[copied] = contents.Copy{Unread: int64(unreadIn(q)), Live: int64(q.Live), ReadAt: q.ReadAt}
+			kept.Copies[copied] = contents.Copy{Unread: int64(countMissingFromCopy(q)), Live: int64(q.Live), ReadAt: q.ReadAt}
 		}
 	}
 	return kept
 }
 
-// unreadIn counts the messages of a queue that the copy lacks: those that the last read has missed, and newer ones. It
+// countMissingFromCopy counts the messages of a queue that the copy lacks: those that the last read has missed, and newer ones. It
 // does not count the Live ones, which that read has left out because they may be ordinary work.
-func unreadIn(q failures.MirrorQueue) int { return max(q.Messages-q.Read-q.Live, 0) + q.Newer }
+func countMissingFromCopy(q failures.MirrorQueue) int {
+	return max(q.Messages-q.Read-q.Live, 0) + q.Newer
+}
 
 // failedInAll counts the failed messages of all the user's queues, also in the failure queues that the store does not
 // take. Call it after [snapshot.loadStates].
@@ -43,9 +45,9 @@ func (s *snapshot) failedInAll(untaken untakenQueues) queues.FailedCount {
 			states = append(states, q.Status)
 		}
 	}
-	var others []contents.Untaken
+	var inUntakenQueues []contents.Untaken
 	for _, q := range untaken.Queues {
-		others = append(others, contents.Untaken{Source: incident.Source{Broker: q.Broker, Queue: q.Queue}, Messages: q.Messages, MayBeLive: q.MayBeLive})
+		inUntakenQueues = append(inUntakenQueues, contents.Untaken{Source: incident.Source{Broker: q.Broker, Queue: q.Queue}, Messages: q.Messages, MayBeLive: q.MayBeLive})
 	}
-	return s.kept.Total(states, others, len(untaken.Uncounted) > 0)
+	return s.storedFailures.Total(states, inUntakenQueues, len(untaken.Uncounted) > 0)
 }

@@ -49,7 +49,7 @@ func parseQueueOrder(name string) (queueOrder, error) {
 	if order, known := queueOrders[name]; known {
 		return order, nil
 	}
-	return nil, errors.ErrUnsupported
+	return nil, errors.ErrUnsupported // parseParam words the error that the user gets
 }
 
 // newQueueList filters, sorts and pages the queues, as the parameters say. all must have the most urgent first, which
@@ -59,7 +59,7 @@ func newQueueList(p *params, all []queueStatus) queueList {
 	words := strings.Fields(strings.ToLower(list.Match))
 	for _, q := range all {
 		list.ShowsBrokers = list.ShowsBrokers || q.Broker != all[0].Broker
-		list.ShowsFailed = list.ShowsFailed || q.Failed != 0
+		list.ShowsFailed = list.ShowsFailed || q.Failed != 0 // negative if it is unknown
 		if q.hasWords(words) {
 			list.Rows = append(list.Rows, q)
 		}

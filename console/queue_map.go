@@ -118,57 +118,57 @@ func rabbitTopologyOf(poll Look) (rabbit rabbitTopology, sources []string) {
 // drawMap maps the known queues, and on RabbitMQ all other source queues. The parameter "queue" narrows it to the names
 // that contain that text.
 func (rc *requestContext) drawMap(polls []Look, known []queueStatus, backlogs []failures.Backlog) (m queueMap) {
-	storedFrom := map[queueKey][]string{} // for each source queue, the failure queues that the store takes
+	drainedQueues := map[queueKey][]string{} // for each source queue, the failure queues that the store takes
 	for _, b := range rc.Brokers {
 		for _, name := range b.sources() {
 			parked, _ := b.Driver.ParkedPlace(name)
-			storedFrom[queueKey{b.Name, name}] = []string{parked}
+			drainedQueues[queueKey{b.Name, name}] = []string{parked}
 		}
 	}
 	for _, b := range backlogs {
-		storedFrom[queueKey{b.Broker, b.Queue}] = append(storedFrom[queueKey{b.Broker, b.Queue}], b.Place)
+		drainedQueues[queueKey{b.Broker, b.Queue}] = append(drainedQueues[queueKey{b.Broker, b.Queue}], b.Place)
 	}
-	all := map[queueKey]bool{}
+	toDraw := map[queueKey]bool{}
 	for _, q := range known {
-		all[queueKey{q.Broker, q.Name}] = true
+		toDraw[queueKey{q.Broker, q.Name}] = true
 	}
 	topologies := map[string]*rabbitTopology{}
 	for _, poll := range polls {
 		rabbit, sources := rabbitTopologyOf(poll)
 		topologies[poll.Broker] = &rabbit
 		for _, name := range sources {
-			all[queueKey{poll.Broker, name}] = true
+			toDraw[queueKey{poll.Broker, name}] = true
 		}
 	}
-	maps.DeleteFunc(all, func(key queueKey, _ bool) bool {
+	maps.DeleteFunc(toDraw, func(key queueKey, _ bool) bool {
 		return key.name == "" || !strings.Contains(key.name, rc.params.text("queue"))
 	})
 	byName := func(a, b queueKey) int { return strings.Compare(a.broker+" "+a.name, b.broker+" "+b.name) }
-	for i, key := range slices.SortedFunc(maps.Keys(all), byName) {
+	for i, key := range slices.SortedFunc(maps.Keys(toDraw), byName) {
 		if i >= maxMappedQueues {
 			m.More++
 			continue
 		}
-		namesBroker := len(rc.Brokers) > 1
-		m.addQueue(key, namesBroker, storedFrom[key], topologies[key.broker])
+		showBrokerName := len(rc.Brokers) > 1
+		m.addQueue(key, showBrokerName, drainedQueues[key], topologies[key.broker])
 	}
 	return m
 }
 
-// addQueue adds a source queue with its links. stored are its failure queues that the store takes. rabbit may be nil.
-func (m *queueMap) addQueue(key queueKey, namesBroker bool, stored []string, rabbit *rabbitTopology) {
+// addQueue adds a source queue with its links. drained are its failure queues that the store takes. rabbit may be nil.
+func (m *queueMap) addQueue(key queueKey, showBrokerName bool, drained []string, rabbit *rabbitTopology) {
 	node := mapNode{Name: key.name, Column: queueColumn}
-	if namesBroker {
+	if showBrokerName {
 		node.Note = key.broker
 	}
 	queue := m.addNode(node)
-	for _, name := range stored {
+	for _, name := range drained {
 		end := m.addNode(mapNode{Name: name, Column: failedColumn, Note: "to the store", Tone: "good"})
 		m.addLink(queue, end, "")
 	}
 	if rabbit != nil {
 		rabbit.drawExchanges(m, queue)
-		rabbit.drawFailureQueues(m, queue, stored)
+		rabbit.drawFailureQueues(m, queue, drained)
 	}
 }
 
@@ -182,13 +182,13 @@ func (t *rabbitTopology) drawExchanges(m *queueMap, queue int) {
 	}
 }
 
-// drawFailureQueues links a queue to its dead-letter and parked queues, apart from the stored ones, which the map already
-// has. If its rejected messages go nowhere, it draws a warning.
-func (t *rabbitTopology) drawFailureQueues(m *queueMap, queue int, stored []string) {
+// drawFailureQueues links a queue to its dead-letter and parked queues, apart from the drained ones, which the map
+// already has. If its rejected messages go nowhere, it draws a warning.
+func (t *rabbitTopology) drawFailureQueues(m *queueMap, queue int, drained []string) {
 	name := m.Nodes[queue].Name
-	path := t.paths[name]
+	path := t.paths[name] // its dead letters come to rest in Ends, or go round in a Cycle, as for a retry
 	for _, deadLetterQueue := range path.Ends {
-		if slices.Contains(stored, deadLetterQueue) || len(path.Hops) == 0 {
+		if slices.Contains(drained, deadLetterQueue) || len(path.Hops) == 0 {
 			continue
 		}
 		guarantee := path.Hops[0].Promise // of the dead-lettering out of this queue
@@ -201,12 +201,12 @@ func (t *rabbitTopology) drawFailureQueues(m *queueMap, queue int, stored []stri
 	}
 	parked := name + topology.ParkedSuffix
 	hasParkedQueue := t.index.Queue(parked) != nil
-	keepsFailures := hasParkedQueue || len(stored) > 0 || len(path.Ends) > 0 || path.Cycle
+	keepsFailures := hasParkedQueue || len(drained) > 0 || len(path.Ends) > 0 || path.Cycle
 	switch {
 	case t.index.Queue(name) != nil && !keepsFailures:
 		end := m.addNode(mapNode{Name: "nowhere", Column: failedColumn, Note: "rejected messages are deleted", Tone: "bad"})
 		m.addLink(queue, end, "bad")
-	case hasParkedQueue && !slices.Contains(stored, parked):
+	case hasParkedQueue && !slices.Contains(drained, parked):
 		end := m.addNode(mapNode{Name: parked, Column: failedColumn, Note: "not in the store"})
 		m.addLink(queue, end, "")
 	}

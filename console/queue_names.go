@@ -14,34 +14,34 @@ import (
 //
 // A [requestContext], rc, is one HTTP request. rc.Store is the whole failure store, whoever asks.
 
-// reuseNamesFor is how long the spellings are cached, which saves most requests a transaction. Serve itself takes a few
+// reuseSpellingsFor is how long the spellings are cached, which saves most requests a transaction. Serve itself takes a few
 // seconds to find those of a new queue.
-const reuseNamesFor = 5 * time.Second
+const reuseSpellingsFor = 5 * time.Second
 
-// loadedNames is the result of the console's last read of the spellings.
-type loadedNames struct {
+// loadedSpellings is the result of the console's last read of the spellings.
+type loadedSpellings struct {
 	table resolve.Table
 	at    time.Time
 }
 
-// queueNames returns the spellings of the queues, which stay the same throughout a request.
-func (rc *requestContext) queueNames() resolve.Table {
+// queueSpellings returns the spellings of the queues, which stay the same throughout a request.
+func (rc *requestContext) queueSpellings() resolve.Table {
 	if rc.names == nil {
-		rc.names = new(rc.loadQueueNames())
+		rc.names = new(rc.loadSpellings())
 	}
 	return *rc.names
 }
 
-// loadQueueNames returns the cached spellings, or reads them again. While the store does not answer, it returns the
-// last result, so that grants and teams keep their queues.
-func (rc *requestContext) loadQueueNames() resolve.Table {
-	last := rc.lastNames.Load()
-	if last != nil && time.Since(last.at) < reuseNamesFor {
+// loadSpellings returns the cached spellings, or reads them again. While the store does not answer, it returns the last
+// result, so that grants and teams keep their queues. If there is none, it returns an empty table.
+func (rc *requestContext) loadSpellings() resolve.Table {
+	last := rc.cachedSpellings.Load()
+	if last != nil && time.Since(last.at) < reuseSpellingsFor {
 		return last.table
 	}
 	table, err := spellings.Load(rc.ctx, rc.Store)
 	if err == nil {
-		rc.lastNames.Store(&loadedNames{table: table, at: time.Now()})
+		rc.cachedSpellings.Store(&loadedSpellings{table: table, at: time.Now()})
 	} else if last != nil {
 		return last.table
 	}
@@ -54,17 +54,18 @@ func (rc *requestContext) teamOf(broker, queue string) string {
 	if len(rc.teams.ExactNames()) == 0 {
 		return rc.teams.Of(nil, broker, queue)
 	}
-	return rc.teams.Of(rc.queueNames(), broker, queue)
+	return rc.teams.Of(rc.queueSpellings(), broker, queue)
 }
 
-// resolveQueueParam replaces the parameter "queue" by the store's own name for that source queue, so that handlers need
+// normalizeQueueParam replaces the parameter "queue" by the store's own name for that source queue, so that handlers need
 // not know its spellings.
-func (rc *requestContext) resolveQueueParam(r route) {
+func (rc *requestContext) normalizeQueueParam(r route) {
 	// This route names a failure queue, which the store knows only as serve's configuration spells it.
 	namesFailureQueue := r.path == "drained"
 	form := rc.params.form
+	// A route without the parameter "broker" cannot say on which broker to resolve the name.
 	if namesFailureQueue || !slices.Contains(r.params, "broker") || len(form["queue"]) != 1 {
 		return
 	}
-	form.Set("queue", rc.queueNames().Queue(form.Get("broker"), form.Get("queue")))
+	form.Set("queue", rc.queueSpellings().Queue(form.Get("broker"), form.Get("queue")))
 }

@@ -52,18 +52,18 @@ const (
 // queuePoller asks the brokers about their queues, while pages are requested. It is safe for concurrent use.
 type queuePoller struct {
 	counters sync.Map // a broker's name to its *contents.Counter, which counts held messages
-	holding  sync.Map // the set of queueKeys whose state has held messages; see noteHolding
+	withHeld sync.Map // the set of queueKeys whose state has held messages; see noteHolding
 
-	store      *failures.Store
-	brokers    []Broker
-	doctorPoll func() Look // Config.Look, which is used if no broker has a Look of its own
-	temporary  bool        // the console has no lasting store: see [console.isTemporary]
+	store        *failures.Store
+	brokers      []Broker
+	fallbackLook func() Look // Config.Look, which is used if no broker has a Look of its own
+	temporary    bool        // the console has no lasting store: see [console.isTemporary]
 
 	mu     sync.Mutex               // guards the rest
 	latest map[queueKey]queueStatus // the last poll's result; never changed, only replaced
 
-	// failing is the set of queues that have failed messages in the store, as pages have last seen them.
-	failing        map[queueKey]bool
+	// withFailures is the set of queues that have failed messages in the store, as pages have last seen them.
+	withFailures   map[queueKey]bool
 	startedAt      time.Time     // of the last poll; zero after invalidate
 	planEndedAt    time.Time     // the latest end of a plan that a page has seen, by the store's clock
 	staleRefreshes int           // how often old numbers were replaced; makes a page that warns of them refresh
@@ -73,13 +73,13 @@ type queuePoller struct {
 // queues returns the queues of scopedStore, those with the most failed messages first. backlogs are that store's counts
 // of its failed messages.
 func (p *queuePoller) queues(backlogs []failures.Backlog, scopedStore *failures.Store) []queueStatus {
-	p.trackFailingQueues(backlogs, scopedStore)
-	return p.merge(p.current(pollWait), backlogs, scopedStore)
+	p.trackQueuesWithFailures(backlogs, scopedStore)
+	return p.merge(p.pollIfDue(pollWait), backlogs, scopedStore)
 }
 
-// current returns the result of the last poll, and starts a new one if that is due. If the last is more than two
+// pollIfDue returns the result of the last poll, and starts a new one if that is due. If the last is more than two
 // intervals old, it waits up to maxWait for the new one.
-func (p *queuePoller) current(maxWait time.Duration) map[queueKey]queueStatus {
+func (p *queuePoller) pollIfDue(maxWait time.Duration) map[queueKey]queueStatus {
 	p.mu.Lock()
 	age := time.Since(p.startedAt)
 	if age > pollInterval && p.running == nil && len(p.brokers) > 0 {
@@ -89,7 +89,7 @@ func (p *queuePoller) current(maxWait time.Duration) map[queueKey]queueStatus {
 		}
 		p.startedAt = time.Now()
 		p.running = make(chan struct{})
-		go p.poll(maps.Clone(p.failing), reusable)
+		go p.poll(maps.Clone(p.withFailures), reusable)
 	}
 	running := p.running
 	p.mu.Unlock()
@@ -106,7 +106,7 @@ func (p *queuePoller) current(maxWait time.Duration) map[queueKey]queueStatus {
 
 // poll asks all brokers, about four queues of each at a time, and then replaces p.latest. Where a broker bills each
 // request, it takes a recent answer from reusable instead.
-func (p *queuePoller) poll(failing map[queueKey]bool, reusable map[queueKey]queueStatus) {
+func (p *queuePoller) poll(withFailures map[queueKey]bool, reusable map[queueKey]queueStatus) {
 	ctx, cancel := context.WithTimeout(context.Background(), pollTimeout)
 	defer cancel()
 	loadStatus := sync.OnceValues(func() (failures.Status, error) { return p.store.Status(ctx) })
@@ -116,8 +116,8 @@ func (p *queuePoller) poll(failing map[queueKey]bool, reusable map[queueKey]queu
 	for _, b := range p.brokers {
 		semaphore := make(chan struct{}, 4)
 		sources := b.sources()
-		holds := p.newHoldPoll(&b, errorLines(ctx, loadStatus, b.Driver))
-		for _, name := range p.queuesToPoll(b.Name, sources, failing) {
+		holds := p.newHoldPoll(&b, errorLineFunc(ctx, loadStatus, b.Driver))
+		for _, name := range p.queuesToPoll(b.Name, sources, withFailures) {
 			polls.Go(func() {
 				semaphore <- struct{}{}
 				q := reusable[queueKey{b.Name, name}]
@@ -144,20 +144,20 @@ func (p *queuePoller) poll(failing map[queueKey]bool, reusable map[queueKey]queu
 
 // queuesToPoll returns a broker's source queues, and its other queues that have failed messages. If those are too many,
 // it prefers the queues with held messages, and then those with failed ones.
-func (p *queuePoller) queuesToPoll(brokerName string, sources []string, failing map[queueKey]bool) []string {
+func (p *queuePoller) queuesToPoll(brokerName string, sources []string, withFailures map[queueKey]bool) []string {
 	names := slices.Clone(sources)
-	for key := range failing {
+	for key := range withFailures {
 		if key.broker == brokerName && !slices.Contains(sources, key.name) {
 			names = append(names, key.name)
 		}
 	}
 	priority := func(name string) int {
 		key := queueKey{brokerName, name}
-		_, hasHeld := p.holding.Load(key)
+		_, hasHeld := p.withHeld.Load(key)
 		switch {
 		case hasHeld:
 			return 0
-		case failing[key]:
+		case withFailures[key]:
 			return 1
 		}
 		return 2
@@ -166,28 +166,28 @@ func (p *queuePoller) queuesToPoll(brokerName string, sources []string, failing 
 	return names[:min(len(names), maxPolledQueues)]
 }
 
-// pollQueue asks the broker about one queue. configured says that the queue is one of [Broker.sources], and not only
+// pollQueue asks the broker about one queue. isKnownSource says that the queue is one of [Broker.sources], and not only
 // named by a failed message. Only then does it ask about held messages.
-func (b *Broker) pollQueue(ctx context.Context, name string, configured bool, holds holdPoll) queueStatus {
+func (b *Broker) pollQueue(ctx context.Context, name string, isKnownSource bool, holds holdPoll) queueStatus {
 	q := unknownQueue(queueKey{b.Name, name})
-	q.configured = configured
+	q.isKnownSource = isKnownSource
 	depth, err := b.Driver.Depth(ctx, name)
 	q.Ready, q.Consumers = incident.Numbers(depth, err)
-	q.trouble = incident.TroubleOf(err)
+	q.troubleKind = incident.TroubleOf(err)
 	q.billed = depth.Approximate && depth.Blind // SQS gives approximate counts, and reports no consumers
 	if err != nil && !errors.Is(err, broker.ErrUnsupported) {
 		q.Trouble = err.Error()
-	} else if configured {
+	} else if isKnownSource {
 		q.Hold = holds.ask(ctx, name)
 	}
 	q.AnsweredAt = time.Now()
 	return q
 }
 
-// errorLines returns a function that gives a held message's error in one line, as every user may see it. That needs the
+// errorLineFunc returns a function that gives a held message's error in one line, as every user may see it. That needs the
 // store's rules for hidden values and for secret messages, which it loads only when it is called. If they cannot be
 // loaded, it returns no text.
-func errorLines(ctx context.Context, loadStatus func() (failures.Status, error), driver any) func(*broker.Stored) string {
+func errorLineFunc(ctx context.Context, loadStatus func() (failures.Status, error), driver any) func(*broker.Stored) string {
 	return func(m *broker.Stored) string {
 		status, err := loadStatus()
 		if err != nil {
@@ -201,17 +201,17 @@ func errorLines(ctx context.Context, loadStatus func() (failures.Status, error),
 	}
 }
 
-// trackFailingQueues remembers which queues have failed messages, so that a poll need not ask the database. backlogs
+// trackQueuesWithFailures remembers which queues have failed messages, so that a poll need not ask the database. backlogs
 // cover only the queues of scopedStore, so it replaces only those.
-func (p *queuePoller) trackFailingQueues(backlogs []failures.Backlog, scopedStore *failures.Store) {
+func (p *queuePoller) trackQueuesWithFailures(backlogs []failures.Backlog, scopedStore *failures.Store) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	maps.DeleteFunc(p.failing, func(key queueKey, _ bool) bool {
+	maps.DeleteFunc(p.withFailures, func(key queueKey, _ bool) bool {
 		return scopedStore.HasSource(failures.Source{Broker: key.broker, Queue: key.name})
 	})
 	for _, b := range backlogs {
-		if b.Queue != "" && len(p.failing) < maxUnconfiguredQueues {
-			p.failing[queueKey{b.Broker, b.Queue}] = true
+		if b.Queue != "" && len(p.withFailures) < maxUnconfiguredQueues {
+			p.withFailures[queueKey{b.Broker, b.Queue}] = true
 		}
 	}
 }
@@ -220,9 +220,9 @@ func (p *queuePoller) trackFailingQueues(backlogs []failures.Backlog, scopedStor
 func (p *queuePoller) noteHolding(s *queuestate.Status) {
 	key := queueKey{s.Broker, s.Queue}
 	if s.Held > 0 || s.HeldAfterLastAttempt() > 0 {
-		p.holding.Store(key, true)
+		p.withHeld.Store(key, true)
 	} else {
-		p.holding.Delete(key)
+		p.withHeld.Delete(key)
 	}
 }
 
@@ -249,11 +249,11 @@ func (p *queuePoller) recordPlanEnd(plan *failures.Plan) bool {
 	return true
 }
 
-// digest returns a text that changes when pages should refresh: see [changeNotifier]. It leaves out the backlog, which
-// changes all the time in a queue that is well. It starts a poll if one is due, and does not wait for it.
-func (p *queuePoller) digest() string {
+// changeSummary returns a text that changes when pages should refresh: see [changeNotifier]. It leaves out the backlog,
+// which changes all the time in a queue that is well. It starts a poll if one is due, and does not wait for it.
+func (p *queuePoller) changeSummary() string {
 	var b strings.Builder
-	for _, q := range p.merge(p.current(0), nil, p.store) {
+	for _, q := range p.merge(p.pollIfDue(0), nil, p.store) {
 		failedInHold := int64(queues.Uncounted)
 		if q.Hold.failed != nil {
 			failedInHold = q.Hold.failed.Failed

@@ -47,35 +47,35 @@ type holdPoll struct {
 	counter   *contents.Counter
 	driver    broker.Places
 	listed    map[string]*management.Queue // by name, from RabbitMQ's management API; nil on other brokers
-	how       contents.HoldCount
-	errorLine func(*broker.Stored) string // see errorLines
+	options   contents.HoldCount           // how the counter may count, and what is already known
+	errorLine func(*broker.Stored) string  // see errorLineFunc
 }
 
 func (p *queuePoller) newHoldPoll(b *Broker, errorLine func(*broker.Stored) string) holdPoll {
-	h := holdPoll{driver: b.Driver, errorLine: errorLine, how: contents.HoldCount{Reading: contents.ReadOneIfBilled}}
+	h := holdPoll{driver: b.Driver, errorLine: errorLine, options: contents.HoldCount{Reading: contents.ReadOneIfBilled}}
 	// Where the broker bills each read, a console with a lasting store reads one held message, and a temporary one
 	// none.
 	if p.temporary {
-		h.how.Reading = contents.ReadUnbilled
+		h.options.Reading = contents.ReadUnbilled
 	}
 	for _, doctorPoll := range p.doctorPolls() {
 		if doctorPoll.Broker == b.Name && doctorPoll.Facts != nil && doctorPoll.Facts.RabbitMQ != nil {
 			h.listed = doctorPoll.listedQueues()
-			h.how.ListedAt = doctorPoll.Facts.RabbitMQ.AskedAt
+			h.options.ListedAt = doctorPoll.Facts.RabbitMQ.AskedAt
 		}
 	}
-	h.how.QueueNames = b.listedQueues()
+	h.options.QueueNames = b.listedQueueNames()
 	counter, _ := p.counters.LoadOrStore(b.Name, &contents.Counter{Driver: b.Driver, Holds: contents.HoldsOf(b.Driver)})
 	h.counter = counter.(*contents.Counter)
 	return h
 }
 
 // ask counts the held messages of a source queue.
-func (poll holdPoll) ask(ctx context.Context, source string) holdStatus {
-	if q := poll.listed[poll.driver.HoldPlace(source)]; q != nil {
-		poll.how.Listed = queues.FailureQueue{Messages: int(q.Messages), Unacked: int(q.Unacked), Counted: true}
+func (p holdPoll) ask(ctx context.Context, source string) holdStatus {
+	if q := p.listed[p.driver.HoldPlace(source)]; q != nil {
+		p.options.Listed = queues.FailureQueue{Messages: int(q.Messages), Unacked: int(q.Unacked), Counted: true}
 	}
-	held := poll.counter.Held(ctx, source, poll.how)
+	held := p.counter.Held(ctx, source, p.options)
 	h := holdStatus{
 		Held: max(held.Messages, 0), Refused: held.Refused, Charge: held.Charge,
 		counted: held.Messages >= 0, isGuess: held.IsGuess, failed: &held.Failed,
@@ -84,7 +84,7 @@ func (poll holdPoll) ask(ctx context.Context, source string) holdStatus {
 	if example == nil {
 		return h
 	}
-	h.Error = truncate(512, poll.errorLine(example))
+	h.Error = truncate(512, p.errorLine(example))
 	if h.Resumable() == 0 { // the example is a postponed message; Capture has its failure headers
 		h.Since = example.Capture.RefusedSince
 		return h

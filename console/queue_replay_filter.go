@@ -41,9 +41,9 @@ func (rc *requestContext) failedFilter(s *queuestate.Status) failures.Filter {
 	}
 	var ownFailureQueues []string
 	// Adopted are stored dead letters that count for the queue, although they do not name it.
-	for _, letters := range s.FailedParts.Adopted {
-		if letters.Topic == "" {
-			ownFailureQueues = append(ownFailureQueues, letters.Place)
+	for _, adopted := range s.FailedParts.Adopted {
+		if adopted.Topic == "" { // they name no queue at all; the filter leaves out those that name a topic
+			ownFailureQueues = append(ownFailureQueues, adopted.Place)
 		}
 	}
 	if len(ownFailureQueues) > 0 {
@@ -55,8 +55,8 @@ func (rc *requestContext) failedFilter(s *queuestate.Status) failures.Filter {
 }
 
 // filterOfUnnamed selects dead letters that name no queue, or only a topic, in one failure queue.
-func filterOfUnnamed(letters queues.UnnamedLetters) failures.Filter {
-	return failures.Filter("").And("place", letters.Place).And("queue", letters.Topic)
+func filterOfUnnamed(unnamed queues.UnnamedLetters) failures.Filter {
+	return failures.Filter("").And("place", unnamed.Place).And("queue", unnamed.Topic)
 }
 
 // LettersLink leads to the list of some dead letters that the queue's Replay leaves out.

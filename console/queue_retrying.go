@@ -25,18 +25,19 @@ const (
 	// read them at each update. On RabbitMQ, each read of a delay queue holds up its retries.
 	brokerReadLifetime = time.Minute
 
-	// emptyReadLifetime is shorter, because the first failures may still be on their way to the queue that was read.
-	emptyReadLifetime = 5 * time.Second
+	// shortReadLifetime is for a result that is empty or incomplete. The first failures may still be on their way to
+	// the queue that was read.
+	shortReadLifetime = 5 * time.Second
 )
 
 // lacksErrorText reports whether messages fail, and the page has no text for their error. Only the retrying messages on
 // the broker can then say why.
 func (page *queuePage) lacksErrorText() bool {
-	hasCard := func(c queuestate.Cause) bool {
+	hasErrorCard := func(c queuestate.Cause) bool {
 		return slices.ContainsFunc(page.Errors.Cards, func(card errorCard) bool { return card.ID == c.Group })
 	}
 	// Causes are the errors that the consumers report.
-	unexplained := slices.ContainsFunc(page.Causes, func(c queuestate.Cause) bool { return c.Title == "" && !hasCard(c) })
+	unexplained := slices.ContainsFunc(page.Causes, func(c queuestate.Cause) bool { return c.Title == "" && !hasErrorCard(c) })
 	attemptsFail := page.State == queuestate.Failing && !page.NewDeadLetters
 	mayHaveRetries := attemptsFail || page.Retrying > 0 || page.Held > 0
 	failsWithoutCard := mayHaveRetries && len(page.Errors.Cards) == 0
@@ -55,7 +56,7 @@ func findRetrying(rc *requestContext, queue incident.Source, policy *failures.Po
 		return &retryingMessages{Matches: returning.Unsearched("this console does not read them")}
 	}
 	b := &rc.Brokers[i]
-	toSearch := returning.Source{Broker: queue.Broker, Queue: queue.Queue, Driver: b.Driver, Listed: b.listedQueues(), Counted: b.countedByQueue()}
+	toSearch := returning.Source{Broker: queue.Broker, Queue: queue.Queue, Driver: b.Driver, Listed: b.listedQueueNames(), Counted: b.listedMessageCounts()}
 	found := &retryingMessages{Matches: returning.Search(rc.ctx, filterOfQueue(queue), policy, []returning.Source{toSearch}), At: time.Now(), rules: rules}
 	if rc.ctx.Err() == nil { // do not cache a search that was cut short
 		rc.retrying.put(queue, found)
@@ -98,7 +99,7 @@ func (c *retryingCache) get(source incident.Source, rules string) *retryingMessa
 	defer c.mu.Unlock()
 	maps.DeleteFunc(c.byQueue, func(_ incident.Source, r *retryingMessages) bool {
 		age := time.Since(r.At)
-		isOld := age > brokerReadLifetime || (r.Searched == 0 && age > emptyReadLifetime)
+		isOld := age > brokerReadLifetime || (r.Searched == 0 && age > shortReadLifetime)
 		return isOld || r.rules != rules
 	})
 	return c.byQueue[source]
@@ -119,7 +120,7 @@ type retryingError struct {
 	Text     string
 	Attempts int64 // 0 if no consumer reports them
 
-	hasText bool // Text comes from a message on the broker, and not from a consumer's report
+	isFromMessage bool // Text comes from a message on the broker, and not from a consumer's report
 }
 
 // RetryingErrors joins the errors that the consumers report (Causes) with those found in retrying messages. It leaves
@@ -143,14 +144,14 @@ func (page queuePage) RetryingErrors() (all []retryingError) {
 // the text is therefore taken to be that one's.
 func withErrorText(all []retryingError, text string) []retryingError {
 	i := slices.IndexFunc(all, func(r retryingError) bool { return r.Group == fingerprint.ID(text) })
-	if i < 0 && len(all) == 1 && !all[0].hasText {
+	if i < 0 && len(all) == 1 && !all[0].isFromMessage {
 		i = 0 // the only reported error
 	}
 	if i < 0 {
-		return append(all, retryingError{Group: fingerprint.ID(text), Text: text, hasText: true})
+		return append(all, retryingError{Group: fingerprint.ID(text), Text: text, isFromMessage: true})
 	}
 	all[i].Text = text
-	all[i].hasText = true
+	all[i].isFromMessage = true
 	return all
 }
 

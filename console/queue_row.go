@@ -103,35 +103,35 @@ func compareUrgency(a, b *queueStatus) int {
 
 var tonesWorstFirst = []string{"bad", "warn", "dim", "good"}
 
-// rowCause is what a queue's row says about it.
-type rowCause struct {
+// rowSummary is what a queue's row says about it.
+type rowSummary struct {
 	Label, Tone string // a word or two, such as the state, and its colour
 	Text, Error string // a sentence, and the error of its messages; both may be empty
 	Due         bool   // it needs a person; otherwise the text is grey
 }
 
 // Cause picks the most important thing that is known of the queue.
-func (q queueStatus) Cause() rowCause {
+func (q queueStatus) Cause() rowSummary {
 	s := q.Status
 	switch {
 	case s == nil:
-		return rowCause{Text: truncate(200, q.Trouble)}
+		return rowSummary{Text: truncate(200, q.Trouble)}
 	case !s.Watched:
-		return rowCause{Label: "not watched", Tone: "dim"}
+		return rowSummary{Label: "not watched", Tone: "dim"}
 	case needsPerson(s):
-		return q.causeOfState()
+		return q.summaryOfState()
 	case q.Hold.Held > 0 && s.State != queuestate.Paused:
-		return q.causeOfHold()
+		return q.summaryOfHold()
 	case len(q.incidents) > 0:
 		inc := q.incidents[0]
-		return rowCause{Label: inc.Label(), Tone: "warn", Text: incidentText(inc), Due: true}
+		return rowSummary{Label: inc.Label(), Tone: "warn", Text: incidentText(inc), Due: true}
 	}
-	return q.causeOfState()
+	return q.summaryOfState()
 }
 
-func (q queueStatus) causeOfState() rowCause {
+func (q queueStatus) summaryOfState() rowSummary {
 	s := q.Status
-	c := rowCause{Label: s.State.Label(), Tone: stateTone(*s), Text: s.Remark, Error: cmp.Or(q.newGroup, q.Hold.Error), Due: needsPerson(s)}
+	c := rowSummary{Label: s.State.Label(), Tone: stateTone(*s), Text: s.Remark, Error: cmp.Or(q.newGroupTitle, q.Hold.Error), Due: needsPerson(s)}
 	if s.BrakedBy != "" {
 		c.Label = incident.Label(incident.Braked) // its consumer has paused itself, because most messages fail
 	}
@@ -154,9 +154,9 @@ func (q queueStatus) causeOfState() rowCause {
 	return c
 }
 
-// causeOfHold describes a queue by its held messages, which wait on the broker for a later attempt.
-func (q queueStatus) causeOfHold() rowCause {
-	c := rowCause{Label: incident.Held, Tone: "dim", Text: textfmt.Amount(q.Hold.Held, "held message"), Error: q.Hold.Error, Due: len(q.incidents) > 0}
+// summaryOfHold describes a queue by its held messages, which wait on the broker for a later attempt.
+func (q queueStatus) summaryOfHold() rowSummary {
+	c := rowSummary{Label: incident.Held, Tone: "dim", Text: textfmt.Amount(q.Hold.Held, "held message"), Error: q.Hold.Error, Due: len(q.incidents) > 0}
 	if s := q.Status; looksUnwell(s) {
 		c.Label = s.State.Label()
 		c.Text = joinSentences(s.Remark, "It has "+c.Text)
@@ -214,7 +214,7 @@ func waitTrend(s *queuestate.Status) template.HTML {
 		x := 2 * (minutes - len(s.RecentWaits) + i)
 		y := 17 - 16*wait/top
 		if beginsLine := i == 0 || s.RecentWaits[i-1] < 0; beginsLine {
-			fmt.Fprintf(&path, "M%d %d %d %[2]d", x, y, x+1)
+			fmt.Fprintf(&path, "M%d %d %d %[2]d", x, y, x+1) // a short stroke, so that a single minute can be seen
 		} else {
 			fmt.Fprintf(&path, " %d %d", x+1, y)
 		}

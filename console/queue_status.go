@@ -53,13 +53,13 @@ type queueStatus struct {
 	// Status is the queue's state. It is nil until that is loaded, and for a name that is no queue, such as a topic's.
 	Status *queuestate.Status `json:"status,omitempty"`
 
-	releasesAt time.Time        // when Releases were seen
-	trouble    incident.Trouble // the kind of the broker's error
-	configured bool             // it is one of Broker.sources, and not only named by a failed message
-	billed     bool             // its broker is SQS, which bills each request
+	releasesAt    time.Time        // when Releases were seen
+	troubleKind   incident.Trouble // the kind of the broker's error
+	isKnownSource bool             // it is one of Broker.sources, and not only named by a failed message
+	billed        bool             // its broker is SQS, which bills each request
 
-	incidents []incident.Incident // those that need a person, other than its state
-	newGroup  string              // the title of a group that is new, back or growing
+	incidents     []incident.Incident // those that need a person, other than its state
+	newGroupTitle string              // the title of a group that is new, back or growing
 }
 
 func unknownQueue(key queueKey) queueStatus {
@@ -79,7 +79,8 @@ func (q queueStatus) source() incident.Source {
 func (q queueStatus) asIncidentQueue() incident.Queue {
 	numbers := incident.Queue{
 		Source: q.source(), Ready: q.Ready, Consumers: q.Consumers, Held: incident.Unknown, HeldFailed: q.Hold.failed,
-		Trouble: q.trouble, Guessed: !q.configured,
+		Trouble: q.troubleKind,
+		Guessed: !q.isKnownSource, // it may never have had a service that consumes it
 	}
 	if q.Hold.counted {
 		numbers.Held = q.Hold.Held
@@ -121,7 +122,7 @@ func (p *queuePoller) merge(polled map[queueKey]queueStatus, backlogs []failures
 	for _, b := range p.brokers {
 		for _, name := range b.sources() {
 			q := unknownQueue(queueKey{b.Name, name})
-			q.configured = true
+			q.isKnownSource = true
 			all[queueKey{b.Name, name}] = q
 		}
 	}

@@ -78,15 +78,15 @@ func TestAnExpiredCountOfAHoldStandsInForTheNext(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(db.Close)
-	for inHolds, want := range map[int64]int64{6000: 6000, 6100: 6000, 0: 0} {
+	for failedInHolds, want := range map[int64]int64{6000: 6000, 6100: 6000, 0: 0} {
 		expired := &heldReadTask{done: make(chan struct{}), at: time.Now().Add(-brokerReadLifetime - time.Second)}
-		expired.heldRead = heldRead{HeldCount: failures.HeldCount{HeldPart: failures.HeldPart{Total: 6000}}, complete: true, inHolds: 6000}
+		expired.heldRead = heldRead{HeldCount: failures.HeldCount{HeldPart: failures.HeldPart{Total: 6000}}, complete: true, failedInHolds: 6000}
 		close(expired.done)
 		cache := heldReadCache{tasks: map[heldReadKey]*heldReadTask{{}: expired}}
-		next := cache.get(failures.New(db).Plans, heldReadKey{}, inHolds)
+		next := cache.get(failures.New(db).Plans, heldReadKey{}, failedInHolds)
 		<-next.done
 		if next == expired || next.previous.Total != want {
-			t.Errorf("with %d in the hold, %d stand in", inHolds, next.previous.Total)
+			t.Errorf("with %d in the hold, %d stand in", failedInHolds, next.previous.Total)
 		}
 	}
 }

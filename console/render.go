@@ -111,7 +111,7 @@ func (rc *requestContext) render(status int, page string, view any) error {
 		data.Path = rc.returnPath()
 	}
 	if rc.hasAnyRole() && status < http.StatusInternalServerError {
-		addNavigationCounts(rc, &data)
+		addNavigation(rc, &data)
 		data.Outage = rc.cannotWrite
 		data.Copy = rc.copyBanner()
 		data.Temporary = rc.isTemporary()
@@ -140,7 +140,7 @@ func (rc *requestContext) returnPath() string {
 	return page
 }
 
-func addNavigationCounts(rc *requestContext, data *templateData) {
+func addNavigation(rc *requestContext, data *templateData) {
 	if rc.storeFor(Reader).Whole() {
 		data.AllQueues = true
 		data.HasOutbox = rc.Outbox != nil

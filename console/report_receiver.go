@@ -66,31 +66,31 @@ func (r *reportReceiver) currentDirectory(ctx context.Context, maxAge time.Durat
 
 // add keeps a report for the next batch. It refuses a report that comes too soon, or that would exceed the limits on
 // replicas.
-func (r *reportReceiver) add(next queuestate.Replica) error {
+func (r *reportReceiver) add(incoming queuestate.Replica) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.saveDue {
 		r.saveDue = true
 		time.AfterFunc(reportBatchTime-time.Since(r.savedAt), r.save)
 	}
-	next.At = time.Now()
-	last, known := r.latestReports[next.Source][next.Instance]
-	isTooSoon := known && next.At.Sub(last.At) < report.MinInterval/2
-	announcesStop := next.Stopped && !last.Stopped
+	incoming.At = time.Now()
+	last, known := r.latestReports[incoming.Source][incoming.Instance]
+	isTooSoon := known && incoming.At.Sub(last.At) < report.MinInterval/2
+	announcesStop := incoming.Stopped && !last.Stopped
 	if isTooSoon && !announcesStop {
 		return httpErrorf(http.StatusTooManyRequests, "a consumer may report once a second")
 	}
 	if !known {
-		if r.count >= maxReplicas || len(r.latestReports[next.Source]) >= maxReplicasOfQueue {
+		if r.count >= maxReplicas || len(r.latestReports[incoming.Source]) >= maxReplicasOfQueue {
 			return httpErrorf(http.StatusTooManyRequests, "a serve takes reports from %d consumers, and from %d of one queue", maxReplicas, maxReplicasOfQueue)
 		}
 		r.count++
 	}
-	if r.latestReports[next.Source] == nil {
-		r.latestReports[next.Source] = map[string]queuestate.Replica{}
+	if r.latestReports[incoming.Source] == nil {
+		r.latestReports[incoming.Source] = map[string]queuestate.Replica{}
 	}
-	r.latestReports[next.Source][next.Instance] = next
-	r.changed = r.changed || next.Differs(&last.Consumer)
+	r.latestReports[incoming.Source][incoming.Instance] = incoming
+	r.changed = r.changed || incoming.Differs(&last.Consumer) // last is zero for a new replica
 	return nil
 }
 

@@ -37,7 +37,7 @@ type requestContext struct {
 
 	params params // from the path, the query and the body
 
-	names *resolve.Table // see [requestContext.queueNames]
+	names *resolve.Table // see [requestContext.queueSpellings]
 
 	// cannotWrite is set if the server in this process could not write to its database when the request came.
 	cannotWrite *incident.Incident
@@ -87,7 +87,7 @@ func (rc *requestContext) handle(r route) (result any, err error) {
 	if r.takesReport {
 		return r.run(rc)
 	}
-	rc.noteVisit(r)
+	rc.noteVisit(r) // keeps a temporary copy of the failure queues up to date
 	rc.r.Body = http.MaxBytesReader(rc.w, rc.r.Body, r.maxBody())
 	if rc.params.form, err = readForm(rc.r, r.maxBody()); err != nil {
 		return nil, httpErrorf(http.StatusBadRequest, "the request cannot be read: %v", err)
@@ -97,8 +97,8 @@ func (rc *requestContext) handle(r route) (result any, err error) {
 			return nil, err
 		}
 	}
-	rc.resolveQueueParam(r)
-	if err := rc.refuseFormOfOtherCopy(); err != nil {
+	rc.normalizeQueueParam(r)
+	if err := rc.refuseFormOfEarlierCopy(); err != nil {
 		return nil, err
 	}
 	// An HTML form cannot set a header, so it has its key in the hidden field "once".
@@ -123,7 +123,7 @@ func (r route) checkParams(form url.Values) error {
 		switch {
 		case !slices.Contains(r.params, name):
 			return httpErrorf(http.StatusBadRequest, "this request takes no parameter %.60q, only these: %s", name, strings.Join(r.params, ", "))
-		case len(values) > 1 && !parameters[name].isList():
+		case len(values) > 1 && !parameterSpecs[name].isList():
 			return httpErrorf(http.StatusBadRequest, "%s takes only one value", name)
 		}
 	}
@@ -133,8 +133,8 @@ func (r route) checkParams(form url.Values) error {
 // authorize finds the sender, checks their role, and sets rc.user and rc.scopedStore. It is the only place that lets a
 // request in.
 func (rc *requestContext) authorize(r route) (err error) {
-	// A console without a login answers only on localhost, which authenticate checks. So there, even these routes call
-	// it.
+	// With a login, the routes for signing in and for the assets are open to all. Without a login, they go through
+	// authenticate too, because it refuses requests from other machines.
 	if r.role == anyone && rc.Access.Guarded() {
 		return nil
 	}

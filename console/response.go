@@ -51,6 +51,7 @@ func (rc *requestContext) relativeRoot() string {
 	return "./" + strings.Repeat("../", strings.Count(rc.r.URL.EscapedPath(), "/")-1)
 }
 
+// writeJSON sends result. It escapes the characters that a terminal would obey or not show, such as control codes.
 func (rc *requestContext) writeJSON(status int, result any) error {
 	text, err := json.Marshal(result)
 	if err != nil {

@@ -21,7 +21,7 @@ import (
 type route struct {
 	method, path string   // the path has no leading slash
 	summary      string   // for the OpenAPI document and the page of permissions
-	params       []string // those that the API accepts; [parameters] describes each
+	params       []string // those that the API accepts; [parameterSpecs] describes each
 
 	// role is the lowest that a user needs. The handler's store has only the queues for which the user has that role.
 	// With needsAllQueues, the user must have it for all queues.
@@ -56,7 +56,7 @@ func (r route) maxBody() int64 {
 }
 
 // newRoute returns a route that serves both a browser and the API. pattern is a method and a path, as in "GET /plans".
-// The methods below adjust the route, as do [route.stoppable] and [route.inOneRead].
+// The methods below adjust the route, as do [route.stoppable] and [route.inOneSnapshot].
 func newRoute[T any](pattern string, role Role, run func(*requestContext) (T, error), summary string, params ...string) route {
 	method, path, _ := strings.Cut(pattern, " /")
 	return route{
@@ -66,9 +66,9 @@ func newRoute[T any](pattern string, role Role, run func(*requestContext) (T, er
 }
 
 func (r route) withPage(page string) route { r.page = page; return r }
-func (r route) allQueues() route           { r.needsAllQueues = true; return r }
+func (r route) requireAllQueues() route    { r.needsAllQueues = true; return r }
 func (r route) forReports() route          { r.takesReport = true; return r.onlyAPI() }
-func (r route) noAPI() route               { r.servesAPI = false; return r }
+func (r route) onlyHTML() route            { r.servesAPI = false; return r }
 func (r route) onlyAPI() route             { r.servesHTML = false; return r }
 
 func routes() []route { return slices.Concat(messageRoutes(), queueRoutes(), siteRoutes()) }
@@ -86,34 +86,34 @@ func messageRoutes() []route {
 		newRoute("GET /status", Reader, showStatus, "The store's counters, queues and open plans").onlyAPI(),
 		newRoute("GET /failures", Reader, showGroups, "The groups of the messages that match", "q", "from", "size", "unstored").withPage("failures").stoppable(),
 		newRoute("GET /failures.csv", Reader, groupsCSV, "All those groups as CSV", "q").stoppable(),
-		newRoute("GET /failures/{group}", Reader, showGroup, "One group, with its messages and its history", listParams...).withPage("failure").inOneRead().stoppable(),
+		newRoute("GET /failures/{group}", Reader, showGroup, "One group, with its messages and its history", listParams...).withPage("failure").inOneSnapshot().stoppable(),
 		newRoute("POST /failures/{group}/notes", Operator, annotateGroup, "Change the notes of a group", "owner", "note", "link", "resolved", "mute", "team", "why"),
 		newRoute("POST /failures/{group}/join", Operator, joinGroup, "Show a group as part of another", "to", "why"),
 		newRoute("POST /failures/{group}/part", Operator, unjoinGroup, "Undo a join", "why"),
 		newRoute("POST /failures/{group}/split", Operator, splitGroup, "Give each value behind one #, or of a field, a group of its own", "blank", "field", "why"),
 
-		newRoute("GET /find", Reader, quickSearch, "Search all states, and open the message if there is only one", "q").stoppable().noAPI(),
+		newRoute("GET /find", Reader, quickSearch, "Search all states, and open the message if there is only one", "q").stoppable().onlyHTML(),
 		newRoute("GET /messages", Reader, showMessages, "The messages that match, newest first", listParams...).withPage("messages").stoppable(),
 		newRoute("GET /messages.csv", Reader, messagesCSV, "All those messages as CSV, without hidden values", "q", "columns").stoppable(),
 		newRoute("GET /drained", Operator, streamDrained, "For the command: the messages that serve has stored from a queue, without hidden values", "broker", "queue").onlyAPI(),
 		newRoute("GET /search", Reader, showSearch, "How far your running request with this filter has got", "q").onlyAPI(),
 		newRoute("POST /search/stop", Reader, stopSearch, "Stop your running requests with this filter", "q").onlyAPI(),
-		newRoute("GET /messages/{number}", Reader, showMessage, "One message; operators also get its headers and body", "raw", "typed", "bytes").withPage("message").inOneRead(),
+		newRoute("GET /messages/{number}", Reader, showMessage, "One message; operators also get its headers and body", "raw", "typed", "bytes").withPage("message").inOneSnapshot(),
 		newRoute("GET /messages/{number}/body", Operator, downloadBody, "The body as a file, without hidden values"),
 		newRoute("POST /messages/{number}/reveal", Operator, revealMessage, "One message with its hidden values; this is logged", "why").withPage("message"),
 		newRoute("POST /messages/{number}/original", Operator, fetchOriginal, "For the command: one whole message; this is logged if it has hidden values", "why").onlyAPI(),
-		newRoute("GET /messages/{number}/edit", Operator, showEditor, "The form for an edit").withPage("edit").noAPI(),
-		newRoute("POST /messages/{number}/edit", Operator, revealEditor, "That form with hidden values; this is logged", "why").withPage("edit").noAPI(),
+		newRoute("GET /messages/{number}/edit", Operator, showEditor, "The form for an edit").withPage("edit").onlyHTML(),
+		newRoute("POST /messages/{number}/edit", Operator, revealEditor, "That form with hidden values; this is logged", "why").withPage("edit").onlyHTML(),
 		newRoute("POST /messages/{number}/plan", Operator, planEdit, "Make a plan that replays a message with changes", editParams...),
 		newRoute("POST /export", Admin, exportMessages, "The messages that match as JSON lines, without hidden values; this is logged", "q", "why").stoppable(),
-		newRoute("POST /restore/declare", Admin, declareRestore, "Record a restore: stop the plans, and end all sessions and personal tokens", "why").allQueues(),
-		newRoute("POST /restore/dismiss", Admin, dismissRestore, "End the warning of a restore", "why").allQueues(),
-		newRoute("GET /erase", Admin, showErase, "The form for an erasure").withPage("erase").allQueues().noAPI(),
-		newRoute("POST /erase", Admin, eraseValue, "Preview or erase the data of one customer", "value", "field", "confirm", "hash", "why").withPage("erase").allQueues(),
+		newRoute("POST /restore/declare", Admin, declareRestore, "Record a restore: stop the plans, and end all sessions and personal tokens", "why").requireAllQueues(),
+		newRoute("POST /restore/dismiss", Admin, dismissRestore, "End the warning of a restore", "why").requireAllQueues(),
+		newRoute("GET /erase", Admin, showErase, "The form for an erasure").withPage("erase").requireAllQueues().onlyHTML(),
+		newRoute("POST /erase", Admin, eraseValue, "Preview or erase the data of one customer", "value", "field", "confirm", "hash", "why").withPage("erase").requireAllQueues(),
 
 		newRoute("GET /plans", Reader, showPlans, "The plans, newest first", "from", "size").withPage("plans"),
 		newRoute("GET /plans.csv", Reader, plansCSV, "All plans as CSV"),
-		newRoute("GET /plans/new", Operator, showDraft, "The form for a plan", "kind", "q", "number", "ticked", "malformed").withPage("draft").stoppable().noAPI(),
+		newRoute("GET /plans/new", Operator, showDraft, "The form for a plan", "kind", "q", "number", "ticked", "malformed").withPage("draft").stoppable().onlyHTML(),
 		newRoute("POST /plans", Operator, makePlan, "Make a plan; it does nothing until it is started", planParams...).stoppable(),
 		newRoute("POST /plans/dry-run", Operator, requestReader(filterRequest).dryRun, "What such a plan would do; it changes nothing", planParams...).stoppable().onlyAPI(),
 		newRoute("POST /messages/{number}/dry-run", Operator, requestReader(editRequest).dryRun, "The same for a message with changes", editParams...).onlyAPI(),
@@ -126,7 +126,7 @@ func messageRoutes() []route {
 			"why", "for", "tries", "interval", "after_release", "accept_overflow", "accept_risk"),
 		newRoute("POST /releases", Operator, announceRelease, "Tell scheduled plans that a release is deployed", "queue", "release", "broker", "why"),
 		newRoute("POST /plans/{plan}/approve", Operator, approvePlan, "Approve somebody else's plan, which starts it", "hash", "why"),
-		newRoute("POST /plans/{plan}/edit", Operator, changeEdit, "Cancel a replay, and plan its unsent and failed messages with other changes", "change", "why"),
+		newRoute("POST /plans/{plan}/edit", Operator, replaceEditPlan, "Cancel a replay, and plan its unsent and failed messages with other changes", "change", "why"),
 		newRoute("POST /plans/{plan}/pause", Operator, pausePlan, "Pause a plan", "why"),
 		newRoute("POST /plans/{plan}/cancel", Operator, cancelPlan, "Cancel a plan", "why"),
 		newRoute("POST /plans/{plan}/rate", Operator, setRate, "Change the rate of a plan", "rate", "why"),
@@ -164,25 +164,25 @@ func queueRoutes() []route {
 // assets.
 func siteRoutes() []route {
 	return []route{
-		newRoute("GET /outbox", Reader, showOutbox, "The outbox, and the messages that are set aside").withPage("outbox").allQueues(),
-		newRoute("POST /outbox/rearm", Operator, rearmOutboxRows, "Publish failed rows of the outbox again", "row", "why").allQueues(),
-		newRoute("GET /doctor", Reader, showFindings, "The doctor's findings, and the map of the queues", "queue").withPage("findings").allQueues(),
+		newRoute("GET /outbox", Reader, showOutbox, "The outbox, and the messages that are set aside").withPage("outbox").requireAllQueues(),
+		newRoute("POST /outbox/rearm", Operator, rearmOutboxRows, "Publish failed rows of the outbox again", "row", "why").requireAllQueues(),
+		newRoute("GET /doctor", Reader, showFindings, "The doctor's findings, and the map of the queues", "queue").withPage("findings").requireAllQueues(),
 		newRoute("GET /audit", Reader, showAudit, "Who did what, and why", "actor", "since", "plan", "group", "from", "size").withPage("audit"),
 		newRoute("GET /audit.jsonl", Reader, downloadAudit, "The same as a file of JSON lines", "actor", "since", "plan", "group"),
 		newRoute("GET /audit.csv", Reader, auditCSV, "The same as CSV", "actor", "since", "plan", "group"),
 
 		newRoute("GET /permissions", signedIn, showPermissions, "Who you are and what you may do; an admin of all queues also gets the sessions").withPage("permissions"),
-		newRoute("POST /end-session", Admin, endSession, "Sign somebody out", "session", "why").allQueues(),
+		newRoute("POST /end-session", Admin, endSession, "Sign somebody out", "session", "why").requireAllQueues(),
 		newRoute("GET /tokens", signedIn, showTokens, "Your personal tokens; an admin of all queues gets everybody's").withPage("tokens"),
 		newRoute("POST /tokens", Reader, createToken, "Create a personal token with your rights", "name", "days").withPage("tokens"),
 		newRoute("POST /tokens/revoke", signedIn, revokeToken, "Revoke a personal token of yours; an admin of all queues can revoke any", "id", "why"),
 		newRoute("GET /events", Reader, streamChanges, "Server-sent events that say when something has changed"),
 		newRoute("GET /openapi.json", signedIn, describeAPI, "This API as an OpenAPI document").onlyAPI(),
-		newRoute("POST /sign-in", anyone, signIn, "Sign in with a token", "token", "back").noAPI(),
-		newRoute("GET /sign-in", anyone, beginOIDC, "Sign in with OpenID Connect", "back").noAPI(),
-		newRoute("GET /signed-in", anyone, finishOIDC, "Where the OpenID provider sends people back").noAPI(),
-		newRoute("POST /sign-out", anyone, signOut, "End your session").noAPI(),
-		newRoute("GET /assets/{file}", anyone, serveAsset, "The style sheet, the script and the icon").noAPI(),
+		newRoute("POST /sign-in", anyone, signIn, "Sign in with a token", "token", "back").onlyHTML(),
+		newRoute("GET /sign-in", anyone, beginOIDC, "Sign in with OpenID Connect", "back").onlyHTML(),
+		newRoute("GET /signed-in", anyone, finishOIDC, "Where the OpenID provider sends people back").onlyHTML(),
+		newRoute("POST /sign-out", anyone, signOut, "End your session").onlyHTML(),
+		newRoute("GET /assets/{file}", anyone, serveAsset, "The style sheet, the script and the icon").onlyHTML(),
 	}
 }
 

@@ -177,7 +177,7 @@ func TestTheAPIDescribesItself(t *testing.T) {
 			t.Errorf("%s /%s is described as %q", r.method, r.path, got)
 		}
 		for _, name := range r.params {
-			if parameters[name].description == "" {
+			if parameterSpecs[name].description == "" {
 				t.Errorf("the parameter %s is not explained", name)
 			}
 		}

@@ -22,17 +22,17 @@ const maxMatchedFields = 8
 // matchedFields names the parts of a message that have the words of a search. It reads no hidden value. Only an
 // operator gets the names of headers and of fields in the body.
 func matchedFields(search string, m *loadedMessage, policy *failures.Policy, isOperator bool) (names []string) {
-	root, err := filter.Parse(search, time.Now())
+	parsed, err := filter.Parse(search, time.Now())
 	if search == "" || err != nil {
 		return nil
 	}
 	for name, text := range searchedProperties(m) {
-		if hasSearchedWords(root, text) {
+		if hasSearchedWords(parsed, text) {
 			names = append(names, name)
 		}
 	}
 	for name, value := range dlqformat.DecodedHeaders(m.redacted.Message.Headers, nil) {
-		if strings.HasPrefix(name, "x-holdfast-") || !hasSearchedWords(root, triage.Text(value)) {
+		if strings.HasPrefix(name, "x-holdfast-") || !hasSearchedWords(parsed, triage.Text(value)) {
 			continue
 		}
 		if isOperator {
@@ -41,12 +41,13 @@ func matchedFields(search string, m *loadedMessage, policy *failures.Policy, isO
 			names = append(names, "a header")
 		}
 	}
-	if hasSearchedWords(root, string(content.Decode(m.redacted.Message).Text)) {
+	if hasSearchedWords(parsed, string(content.Decode(m.redacted.Message).Text)) {
 		var row columns.Row
 		if isOperator {
+			// Read masks the hidden values. Its second result is the body's size.
 			row, _ = columns.Read(m.Stored, &m.entry, redact.New(policy.Hide.Headers, policy.Hide.Fields))
 		}
-		names = append(names, matchedInBody(root, row)...)
+		names = append(names, matchedInBody(parsed, row)...)
 	}
 	slices.Sort(names)
 	names = slices.Compact(names)
@@ -65,9 +66,9 @@ func searchedProperties(m *loadedMessage) map[string]string {
 }
 
 // matchedInBody names the fields of row that have the words, or else just "the body". row may be nil.
-func matchedInBody(root *filter.Node, row columns.Row) (names []string) {
+func matchedInBody(parsed *filter.Node, row columns.Row) (names []string) {
 	for name, value := range row {
-		if strings.HasPrefix(name, "body.") && hasSearchedWords(root, value) {
+		if strings.HasPrefix(name, "body.") && hasSearchedWords(parsed, value) {
 			names = append(names, name)
 		}
 	}
@@ -79,10 +80,10 @@ func matchedInBody(root *filter.Node, row columns.Row) (names []string) {
 
 // hasSearchedWords reports whether text matches one of the filter's words or phrases. It ignores words with wildcards.
 // With those, a user who may not read a body could guess it letter by letter.
-func hasSearchedWords(root *filter.Node, text string) bool {
-	texts := filter.WithLiterals([]string{text})
+func hasSearchedWords(parsed *filter.Node, text string) bool {
+	texts := filter.WithLiterals([]string{text}) // adds the other forms of the text that a search looks at
 	m := filter.Message{Texts: func() []string { return texts }, Body: func() content.Body { return content.Body{} }}
-	return root.Contains(func(node *filter.Node) bool {
+	return parsed.Contains(func(node *filter.Node) bool {
 		isPlainWords := node.Kind == filter.Words && !node.Wild()
 		return isPlainWords && m.Test(node) == filter.Yes
 	})

@@ -28,10 +28,10 @@ type runningSearch struct {
 }
 
 // runningSearches are the requests with a filter that this server is answering.
-type runningSearches struct{ keys sync.Map } // *runningSearch to searchKey
+type runningSearches struct{ keyBySearch sync.Map } // *runningSearch to searchKey
 
 func (all *runningSearches) find(key searchKey) (found []*runningSearch) {
-	for s, itsKey := range all.keys.Range {
+	for s, itsKey := range all.keyBySearch.Range {
 		if itsKey == key {
 			found = append(found, s.(*runningSearch))
 		}
@@ -67,9 +67,9 @@ func trackSearch(rc *requestContext, search func() error) error {
 	ctx, stop := context.WithCancelCause(outer)
 	s := &runningSearch{stop: stop}
 	rc.ctx = failures.WithProgress(ctx, func(percent int) { s.percent.Store(int64(percent)) })
-	rc.searches.keys.Store(s, searchKeyOf(rc))
+	rc.searches.keyBySearch.Store(s, searchKeyOf(rc))
 	defer func() {
-		rc.searches.keys.Delete(s)
+		rc.searches.keyBySearch.Delete(s)
 		rc.ctx = outer
 		stop(nil)
 	}()

@@ -24,7 +24,7 @@ const groupIDLength = 12
 func quickSearch(rc *requestContext) (actionResult, error) {
 	f, found, err := rc.searchPasted()
 	hasOneStoredMatch := err == nil && len(found.Items) == 1 && found.Next == 0
-	if hasOneStoredMatch && !comparisonLeftOut(f, found) && !rc.alsoReturning(f) {
+	if hasOneStoredMatch && !hasUnjudgedMessages(f, found) && !rc.hasMatchOnBroker(f) {
 		return actionResult{Location: fmt.Sprint("messages/", found.Items[0].Number, "?found=", url.QueryEscape(string(f)))}, nil
 	}
 	// A group is the failed messages with one error. Elsewhere the first four characters of its id name it. Here only
@@ -37,9 +37,9 @@ func quickSearch(rc *requestContext) (actionResult, error) {
 	return actionResult{Location: "messages?q=" + url.QueryEscape(string(f))}, err
 }
 
-// comparisonLeftOut reports whether a filter with operators could not judge some messages, so that its one match may
+// hasUnjudgedMessages reports whether a filter with operators could not judge some messages, so that its one match may
 // not be the only one. The list of matches says why.
-func comparisonLeftOut(f failures.Filter, found failures.Found) bool {
+func hasUnjudgedMessages(f failures.Filter, found failures.Found) bool {
 	return found.Unchecked.Count > 0 && filter.HasOperators(string(f))
 }
 
@@ -87,9 +87,9 @@ func hasPastedText(rc *requestContext, number int64) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	shown := m.redacted.Message
-	texts := []string{m.failure, m.Error, shown.ID, shown.CorrelationID, string(content.Decode(shown).Text)}
-	for _, value := range shown.Headers {
+	redacted := m.redacted.Message
+	texts := []string{m.failure, m.Error, redacted.ID, redacted.CorrelationID, string(content.Decode(redacted).Text)}
+	for _, value := range redacted.Headers {
 		texts = append(texts, triage.Text(value))
 	}
 	pasted := spacedWords(string(rc.params.filter()))

@@ -28,15 +28,17 @@ func (rc *requestContext) searchReturning(f failures.Filter, policy *failures.Po
 	return found
 }
 
+// returningSources returns the user's source queues, whose hold and delay queues are to be searched. Bodies are
+// searched only in the queues that the user operates.
 func (rc *requestContext) returningSources() (all []returning.Source) {
 	for _, b := range rc.Brokers {
-		listed := b.listedQueues()
-		counted := b.countedByQueue()
+		queueNames := b.listedQueueNames()
+		messageCounts := b.listedMessageCounts()
 		for _, queue := range b.sources() {
 			if rc.scopedStore.HasSource(failures.Source{Broker: b.Name, Queue: queue}) {
 				all = append(all, returning.Source{
-					Broker: b.Name, Queue: queue, Team: rc.teamOf(b.Name, queue), Names: rc.queueNames(), Driver: b.Driver,
-					Listed: listed, Counted: counted, Bodies: rc.canOperate(b.Name, queue),
+					Broker: b.Name, Queue: queue, Team: rc.teamOf(b.Name, queue), Names: rc.queueSpellings(), Driver: b.Driver,
+					Listed: queueNames, Counted: messageCounts, Bodies: rc.canOperate(b.Name, queue),
 				})
 			}
 		}
@@ -44,8 +46,8 @@ func (rc *requestContext) returningSources() (all []returning.Source) {
 	return all
 }
 
-// alsoReturning reports whether a search that has found one stored message has a match on a broker, too.
-func (rc *requestContext) alsoReturning(f failures.Filter) bool {
+// hasMatchOnBroker reports whether a search that has found one stored message has a match on a broker, too.
+func (rc *requestContext) hasMatchOnBroker(f failures.Filter) bool {
 	status, err := rc.scopedStore.BriefStatus(rc.ctx)
 	if err != nil {
 		return true // leads to the list of matches, which reports the error

@@ -12,10 +12,10 @@ import (
 // snapshot is what one request knows about the user's queues. It begins with the brokers' numbers and the store's
 // counts. [snapshot.loadStates] adds each queue's state, such as "stuck" or "failing".
 type snapshot struct {
-	queues  []queueStatus
-	advisor *advice.Advisor // says what to do about a group of failed messages, such as to replay it
-	kept    *contents.Kept  // the failed messages that the store has now
-	policy  failures.Policy // the store's settings, such as the values to hide
+	queues         []queueStatus
+	advisor        *advice.Advisor // says what to do about a group of failed messages, such as to replay it
+	storedFailures *contents.Kept  // the failed messages that the store has now
+	policy         failures.Policy // the store's settings, such as the values to hide
 
 	incidents []overviewIncident // set by loadStates
 }
@@ -37,12 +37,13 @@ func (rc *requestContext) snapshotOfQueue(status *failures.Status, m *failures.S
 		return newSnapshot(rc, status, nil)
 	}
 	ofQueue := rc.scopedStore.WithinSources(func(source failures.Source) bool { return source.Broker == m.Broker && source.Queue == m.Queue })
+	// The empty backlog makes the poller list the queue, even if it is not a known source queue.
 	return newSnapshot(rc, status, rc.poller.queues([]failures.Backlog{{Broker: m.Broker, Queue: m.Queue}}, ofQueue))
 }
 
 func newSnapshot(rc *requestContext, status *failures.Status, queues []queueStatus) (*snapshot, error) {
-	s := &snapshot{queues: queues, kept: rc.failedInStore(status.Backlogs), policy: status.Policy}
-	if err := s.loadStatesOfBacklogs(rc); err != nil {
+	s := &snapshot{queues: queues, storedFailures: rc.failedInStore(status.Backlogs), policy: status.Policy}
+	if err := s.loadStatesOfBackloggedQueues(rc); err != nil {
 		return nil, err
 	}
 	advisor, err := advice.Load(rc.ctx, rc.scopedStore, status)

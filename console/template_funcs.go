@@ -143,15 +143,15 @@ func splitAtDifference(text string, among []failures.Summary) [3]string {
 	sharedPrefix, sharedSuffix := len(words), len(words)
 	for i := range among {
 		other := strings.SplitAfter(among[i].Error, " ")
-		start, end := 0, 0
-		for start < min(len(words), len(other)) && words[start] == other[start] {
-			start++
+		sameAtStart, sameAtEnd := 0, 0
+		for sameAtStart < min(len(words), len(other)) && words[sameAtStart] == other[sameAtStart] {
+			sameAtStart++
 		}
-		for end < min(len(words), len(other)) && words[len(words)-1-end] == other[len(other)-1-end] {
-			end++
+		for sameAtEnd < min(len(words), len(other)) && words[len(words)-1-sameAtEnd] == other[len(other)-1-sameAtEnd] {
+			sameAtEnd++
 		}
-		sharedPrefix = min(sharedPrefix, start)
-		sharedSuffix = min(sharedSuffix, end)
+		sharedPrefix = min(sharedPrefix, sameAtStart)
+		sharedSuffix = min(sharedSuffix, sameAtEnd)
 	}
 	if sharedPrefix+sharedSuffix >= len(words) { // no word of its own is left
 		return [3]string{"", text, ""}

@@ -30,8 +30,8 @@ type advisedGroup struct {
 // Resolved reports whether somebody has marked the group as resolved, and it has not failed again since (Back).
 func (g advisedGroup) Resolved() bool { return !g.ResolvedAt.IsZero() && !g.Back }
 
-// Lately counts the messages that have failed within 24 hours.
-func (g advisedGroup) Lately() (n int64) {
+// CountLastDay counts the messages that have failed within 24 hours.
+func (g advisedGroup) CountLastDay() (n int64) {
 	for _, inHour := range g.Hours {
 		n += inHour
 	}
@@ -89,7 +89,7 @@ func (g advisedGroup) urgency() int {
 		return urgencyDormant
 	case g.New || g.Back || g.Growing:
 		return urgencyHigh
-	case g.Lately() > 0:
+	case g.CountLastDay() > 0:
 		return urgencyRecurring
 	}
 	return urgencyDormant

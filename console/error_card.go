@@ -51,8 +51,8 @@ func (s errorSample) Shared(queue string) []columns.Field {
 	return shared[:min(len(shared), maxCardSharedFields)]
 }
 
-// LeadBeside returns Lead, unless [errorSample.Shared] already shows its field.
-func (s errorSample) LeadBeside(queue string) *columns.Lead {
+// LeadUnlessShared returns Lead, unless [errorSample.Shared] already shows its field.
+func (s errorSample) LeadUnlessShared(queue string) *columns.Lead {
 	if s.Lead == nil || slices.ContainsFunc(s.Shared(queue), func(f columns.Field) bool { return f.Name == s.Lead.Field() }) {
 		return nil
 	}
@@ -68,8 +68,8 @@ func (s *errorSample) setError(text string) {
 	}
 }
 
-// Under returns the sample to show below a title. It drops Error if that would only repeat the title.
-func (s errorSample) Under(title string) errorSample {
+// WithoutRepeating returns the sample to show below a title. It drops Error if that would only repeat the title.
+func (s errorSample) WithoutRepeating(title string) errorSample {
 	if fingerprint.ShortTitle(s.Error) == fingerprint.ShortTitle(title) {
 		s.Error = ""
 	}

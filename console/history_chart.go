@@ -64,8 +64,8 @@ type chartMark struct {
 	X, Width percent
 }
 
-// IsLate is true in the right half of the chart, where a label has more room on the left of its mark.
-func (m chartMark) IsLate() bool { return m.X > 50 }
+// IsInRightHalf is true in the right half of the chart, where a label has more room on the left of its mark.
+func (m chartMark) IsInRightHalf() bool { return m.X > 50 }
 
 type timeSpan struct{ from, to time.Time }
 

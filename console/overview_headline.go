@@ -117,7 +117,7 @@ func (h *headline) describeQueue(q queueStatus) {
 	if countsFailedMessages(q.Status) && q.Failed > 0 {
 		messages := strings.Replace(q.FailedMessages(), " failed", "", 1) // "3 failed messages" becomes "3 messages"
 		h.Title = fmt.Sprintf("%s: %s failed", truncate(60, q.Name), messages)
-		h.Error = q.Cause().Error
+		h.Error = q.RowSummary().Error
 		h.failed = q.Failed
 	}
 }

@@ -44,10 +44,10 @@ const (
 	totalAboveGroups totalPosition = "groups"
 )
 
-// TotalPlace says where the page shows the total. That is the headline if it has the number anyway, and usually the
+// TotalPosition says where the page shows the total. That is the headline if it has the number anyway, and usually the
 // heading of the groups otherwise. A total needs a note of its own if it is only a lower bound, or if the groups do not
 // add up to it.
-func (page overviewPage) TotalPlace(isTemporary bool) totalPosition {
+func (page overviewPage) TotalPosition(isTemporary bool) totalPosition {
 	switch {
 	case page.FailedAtLeast:
 		return totalInNote

@@ -20,17 +20,17 @@ import (
 
 type editPage struct {
 	failures.Summary
-	Original int64    // if the message is an edited copy that has failed: the number of its original, which the form has
-	Key      string   // the routing key
-	Headers  []header // without those of Holdfast
-	Hearsay  bool     // only the message itself names the queue in which it has failed, and its producer could forge that
+	Original        int64    // if the message is an edited copy that has failed: the number of its original, which the form has
+	Key             string   // the routing key
+	Headers         []header // without those of Holdfast
+	QueueIsUnproven bool     // only the message itself names the queue in which it has failed, and its producer could forge that
 
 	Republisher string // a library, such as Celery, that needs a permission on the broker to retry the copy
 	Why         string // the reason that the user has given for revealing the hidden values
 
-	// Body is only set if it is Editable. Covered means that it has hidden values, which the user must reveal first.
-	Body              string
-	Editable, Covered bool
+	// Body is only set if it is Editable. NeedsReveal means that it has hidden values, which the user must reveal first.
+	Body                  string
+	Editable, NeedsReveal bool
 }
 
 // editableMessage loads the message that the path names, if it can still be replayed.
@@ -88,16 +88,16 @@ func revealEditor(rc *requestContext) (editPage, error) {
 }
 
 func newEditPage(m *loadedMessage) editPage {
-	page := editPage{Summary: m.Summary, Original: m.Original, Key: triage.Origin(m.Stored).Key, Covered: m.bodyRedacted()}
+	page := editPage{Summary: m.Summary, Original: m.Original, Key: triage.Origin(m.Stored).Key, NeedsReveal: m.bodyRedacted()}
 	page.Republisher = triage.Republisher(m.Stored)
-	page.Hearsay = triage.NewEntry(m.Stored, triage.Detail{}).QueueHearsay
+	page.QueueIsUnproven = triage.NewEntry(m.Stored, triage.Detail{}).QueueHearsay
 	const raw = true
 	for _, h := range payloadOf(m, raw).Headers {
 		if !strings.HasPrefix(h.Name, broker.HeaderPrefix) {
 			page.Headers = append(page.Headers, h)
 		}
 	}
-	if !page.Covered {
+	if !page.NeedsReveal {
 		if body := content.Decode(m.Stored.Message); body.Editable() {
 			page.Body, page.Editable = bodyToTextarea(body.Text)
 		}

@@ -16,17 +16,17 @@ import (
 // people have done about them. A group's messages are stored, or held: those wait on the broker for a later attempt.
 type groupPage struct {
 	advisedGroup
-	Waiting    int64            `json:"waiting"`           // its stored messages that are still failed
-	Example    string           `json:"example,omitempty"` // the whole error of a recent message
-	History    []failures.Event `json:"history"`           // from the audit log
-	List       messageList      `json:"list"`
-	Common     *columns.Common  `json:"common,omitempty"` // what the messages of List share; only for operators
-	MayOperate bool             `json:"-"`                // the user operates at least one of its queues
-	Movable    int64            `json:"-"`                // those of Waiting that the user may edit or discard
-	Replayable int64            `json:"-"`                // Movable, and the held messages that the user may replay
-	Uncounted  bool             `json:"-"`                // Replayable may lack held messages
-	Sample     errorSample      `json:"-"`
-	Plans      []planPage       `json:"-"` // its open replays and discards, and one that has just ended
+	Waiting     int64            `json:"waiting"`           // its stored messages that are still failed
+	Example     string           `json:"example,omitempty"` // the whole error of a recent message
+	History     []failures.Event `json:"history"`           // from the audit log
+	List        messageList      `json:"list"`
+	Common      *columns.Common  `json:"common,omitempty"` // what the messages of List share; only for operators
+	MayOperate  bool             `json:"-"`                // the user operates at least one of its queues
+	Movable     int64            `json:"-"`                // those of Waiting that the user may edit or discard
+	Replayable  int64            `json:"-"`                // Movable, and the held messages that the user may replay
+	MayLackHeld bool             `json:"-"`                // Replayable may lack held messages
+	Sample      errorSample      `json:"-"`
+	Plans       []planPage       `json:"-"` // its open replays and discards, and one that has just ended
 
 	comparedFields map[int64]map[string]string // the fields of some messages, by number, from which Common is made
 	hasUncompared  bool                        // more messages may match than comparedFields has
@@ -88,7 +88,7 @@ func loadGroupPage(rc *requestContext, id string) (page groupPage, err error) {
 		page.Advice = g.Advice
 		page.Waiting = g.Count - g.Held
 		page.Held = g.Held
-		page.List.BesideHeld = g.Held > 0
+		page.List.GroupHasHeld = g.Held > 0
 		page.heldExamples = g.heldExamples
 		page.Queues = g.Queues
 		page.Reasons = g.Reasons
@@ -103,7 +103,7 @@ func loadGroupPage(rc *requestContext, id string) (page groupPage, err error) {
 	if page.MayOperate {
 		page.Movable = operated.States[failures.Waiting]
 	}
-	page.Uncounted = stillFailed.LacksHeld
+	page.MayLackHeld = stillFailed.LacksHeld
 	page.Replayable = page.Movable
 	for _, example := range page.heldExamples {
 		if rc.canOperate(example.Source.Broker, example.Source.Queue) {

@@ -45,9 +45,9 @@ type messageList struct {
 	UnreadableBodies int64            `json:"unreadable_bodies,omitempty"`
 	Unchecked        triage.Unchecked `json:"unchecked,omitzero"`
 
-	// ErrorText is set if a comparison in Filter, such as code=51, is also text in some errors. The user may have
+	// FilterAsErrorText is set if a comparison in Filter, such as code=51, is also text in some errors. The user may have
 	// pasted it from one of those.
-	ErrorText pasted.Reading `json:"error_text,omitzero"`
+	FilterAsErrorText pasted.Reading `json:"error_text,omitzero"`
 
 	// Warnings name failed messages that the store may lack.
 	Warnings []string `json:"warnings,omitempty"`
@@ -66,7 +66,7 @@ type messageList struct {
 
 	AfterFirstPage bool `json:"-"`
 	MayOperate     bool `json:"-"`
-	BesideHeld     bool `json:"-"` // the group also has held messages, which a replay of the whole group takes too
+	GroupHasHeld   bool `json:"-"` // the group also has held messages, which a replay of the whole group takes too
 }
 
 // IncludesSent reports whether a replay of the list would send messages that were sent once already.
@@ -112,15 +112,15 @@ func (rc *requestContext) listMessages(pageFilter failures.Filter, readMore func
 		return fillList(rc, l, pageFilter, f, readMore)
 	}
 	// If the filter's comparisons match nothing, but errors have that text, the list shows those messages instead.
-	l.ErrorText, err = pasted.Resolve(rc.ctx, rc.scopedStore.Messages, f, rc.findMessages)
+	l.FilterAsErrorText, err = pasted.Resolve(rc.ctx, rc.scopedStore.Messages, f, rc.findMessages)
 	if err != nil {
 		return l, err
 	}
-	if !l.ErrorText.Listed {
+	if !l.FilterAsErrorText.Listed {
 		return fillList(rc, l, pageFilter, f, readMore)
 	}
-	l, err = fillList(rc, l, pageFilter, l.ErrorText.Filter, readMore)
-	l.Unchecked = l.ErrorText.Unchecked
+	l, err = fillList(rc, l, pageFilter, l.FilterAsErrorText.Filter, readMore)
+	l.Unchecked = l.FilterAsErrorText.Unchecked
 	if rc.isAPI { // a script could pass Pinned on to a discard, without seeing that this filter is a guess
 		l.Pinned = ""
 	}

@@ -89,8 +89,10 @@ func (page overviewPage) Rows(due bool) (rows []overviewIncident) {
 	return rows
 }
 
-// Unwell counts the queues that need a person.
-func (page overviewPage) Unwell() int { return countRanked(page.Queues, rankDue, rankOtherIncident) }
+// NeedingAttention counts the queues that need a person.
+func (page overviewPage) NeedingAttention() int {
+	return countRanked(page.Queues, rankDue, rankOtherIncident)
+}
 
 // NotDue counts the queues with a problem that may still be normal.
 func (page overviewPage) NotDue() int { return countRanked(page.Queues, rankNotDue) }
@@ -105,7 +107,7 @@ func (page overviewPage) Watched() int {
 func (page overviewPage) QueuesLead() bool {
 	const due = true
 	hasOtherProblem := page.Top != nil || len(page.Rows(due)) > 0
-	return page.Unwell() > 0 || !hasOtherProblem
+	return page.NeedingAttention() > 0 || !hasOtherProblem
 }
 
 // DueOutages returns the outages that need a person. A young outage may only be a restart, so it counts once one of its

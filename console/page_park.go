@@ -34,11 +34,11 @@ const (
 
 type parkPage struct {
 	parking.Report
-	Source   incident.Source `json:"-"`
-	Accepted []string        `json:"-"` // the codes of the risks that the user has accepted
-	Why      string          `json:"-"`
-	Tried    bool            `json:"-"` // the request was to park, and not only to look
-	Asked    parking.Request `json:"-"` // so that the page's forms can repeat it
+	Source         incident.Source `json:"-"`
+	Accepted       []string        `json:"-"` // the codes of the risks that the user has accepted
+	Why            string          `json:"-"`
+	WasParkRequest bool            `json:"-"` // the request was to park, and not only to look
+	Asked          parking.Request `json:"-"` // so that the page's forms can repeat it
 }
 
 // Shown returns the suspects, followed by the heads. Those are the first uncommitted records of a Kafka group that does
@@ -53,8 +53,8 @@ func (p parkPage) RefusalText() string {
 	return queues.Reword(p.Refusal, func(queues.Code) string { return "" })
 }
 
-// Acceptable returns the refusal's code if the user may accept that risk and go on, and "" otherwise.
-func (p parkPage) Acceptable() queues.Code {
+// AcceptableRisk returns the refusal's code if the user may accept that risk and go on, and "" otherwise.
+func (p parkPage) AcceptableRisk() queues.Code {
 	if code := queues.CodeOf(p.Refusal); code.Acceptable() {
 		return code
 	}
@@ -65,7 +65,7 @@ func findSuspects(rc *requestContext) (parkPage, error) { return rc.runParker(pa
 
 func parkByHand(rc *requestContext) (parkPage, error) {
 	page, err := rc.runParker(parking.Parker.Park)
-	page.Tried = true
+	page.WasParkRequest = true
 	if page.Parked > 0 { // what the console has cached about the queue is now wrong
 		rc.poller.invalidate()
 		rc.suspects.Delete(page.Source)

@@ -24,8 +24,8 @@ type routePermission struct {
 	Teams   []string `json:"teams,omitempty"`
 }
 
-// Where lists the queues and the teams. It is * for all.
-func (p routePermission) Where() string {
+// QueuesAndTeams lists the queues and the teams. It is * for all.
+func (p routePermission) QueuesAndTeams() string {
 	if slices.Contains(p.Queues, "*") {
 		return "*"
 	}

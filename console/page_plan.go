@@ -137,8 +137,8 @@ func (page planPage) LeftMalformed() int64 { return page.Plan.Refused[queues.Mal
 // RetryTerms says how long a plan that repeats its trial goes on by itself.
 func (page planPage) RetryTerms() string { return advice.RetryTerms(page.Plan) }
 
-// Refusals returns the codes of the risks that would stop the plan, and that a user may accept.
-func (page planPage) Refusals() (codes []queues.Code) {
+// AcceptableRisks returns the codes of the risks that would stop the plan, and that a user may accept.
+func (page planPage) AcceptableRisks() (codes []queues.Code) {
 	for _, r := range page.Plan.Risks(page.Status) {
 		if r.Level == queues.Refuse && r.Code.Acceptable() && !slices.Contains(codes, r.Code) {
 			codes = append(codes, r.Code)
@@ -154,12 +154,12 @@ func (page planPage) ConfirmsOverflow() bool {
 	return queues.YesAcceptsOverflow(page.Plan.Risks(page.Status))
 }
 
-// Newer returns the plan's filter without its bound on the messages' numbers, so that it also selects those that have
+// FilterWithNewer returns the plan's filter without its bound on the messages' numbers, so that it also selects those that have
 // arrived since.
-func (page planPage) Newer() failures.Filter { return page.Plan.Filter.Without("upto") }
+func (page planPage) FilterWithNewer() failures.Filter { return page.Plan.Filter.Without("upto") }
 
-// Worded returns the reason why a plan has refused a message, with its code replaced by the next step.
-func (planPage) Worded(refusal string) string { return queues.Reword(refusal, nextStepFor) }
+// WithNextStep returns the reason why a plan has refused a message, with its code replaced by the next step.
+func (planPage) WithNextStep(refusal string) string { return queues.Reword(refusal, nextStepFor) }
 
 func nextStepFor(code queues.Code) string {
 	if code.Acceptable() {

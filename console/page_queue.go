@@ -88,8 +88,8 @@ func (page queuePage) HasUrgentError() bool {
 	return page.Due || slices.ContainsFunc(page.Errors.Cards, errorCard.IsUrgent)
 }
 
-// Waits is true if the queue's problem is that its messages wait, and not that they fail.
-func (page queuePage) Waits() bool {
+// WaitIsProblem is true if the queue's problem is that its messages wait, and not that they fail.
+func (page queuePage) WaitIsProblem() bool {
 	return looksUnwell(&page.Status) && page.State != queuestate.Failing
 }
 
@@ -172,7 +172,7 @@ func (page *queuePage) addHTMLOnlyFields(rc *requestContext, status *failures.St
 		return err
 	}
 	page.Chart = newHistoryChart(&page.Detail, pauses, status.At, length)
-	page.Chart.choose(rc.params.text("chart"), page.Waits())
+	page.Chart.choose(rc.params.text("chart"), page.WaitIsProblem())
 	if err := page.addErrors(rc, status, polledQueue); err != nil {
 		return err
 	}

@@ -12,18 +12,18 @@ import (
 
 // queuesPage lists the source queues: those that services consume.
 type queuesPage struct {
-	Queues      []queueStatus    `json:"queues"`
-	Places      []failures.Place `json:"places"` // the parked and dead-letter queues from which the store takes messages
-	Warnings    []string         `json:"warnings,omitempty"`
-	List        queueList        `json:"-"` // the rows of Queues that the page shows
-	OnlyWatches bool             `json:"-"` // holdfast serve raises alarms, but stores no messages
-	Unwell      int              `json:"-"` // how many queues need attention
-	Troubled    int              `json:"-"` // how many have failed messages
-	Uncounted   int              `json:"-"` // how many may have some that could not be counted
+	Queues           []queueStatus    `json:"queues"`
+	Places           []failures.Place `json:"places"` // the parked and dead-letter queues from which the store takes messages
+	Warnings         []string         `json:"warnings,omitempty"`
+	List             queueList        `json:"-"` // the rows of Queues that the page shows
+	OnlyWatches      bool             `json:"-"` // holdfast serve raises alarms, but stores no messages
+	NeedingAttention int              `json:"-"` // how many queues need attention
+	WithFailures     int              `json:"-"` // how many have failed messages
+	Uncounted        int              `json:"-"` // how many may have some that could not be counted
 
-	// ParksOn is a broker's name if the page has a form to look for a message that blocks a queue there. A console
+	// ParkFormBroker is a broker's name if the page has a form to look for a message that blocks a queue there. A console
 	// without a failure store needs that form, because it lists no queue before the queue's first failure.
-	ParksOn string `json:"-"`
+	ParkFormBroker string `json:"-"`
 }
 
 func showQueues(rc *requestContext) (page queuesPage, err error) {
@@ -43,13 +43,13 @@ func showQueues(rc *requestContext) (page queuesPage, err error) {
 	page.OnlyWatches = rc.poller.onlyWatches()
 	isCopyOfOneBroker := rc.isTemporary() && len(rc.Brokers) == 1
 	if isCopyOfOneBroker && parking.Supports(rc.Brokers[0].Driver) && rc.user.Role() >= Operator {
-		page.ParksOn = rc.Brokers[0].Name
+		page.ParkFormBroker = rc.Brokers[0].Name
 	}
-	page.Unwell = countRanked(s.queues, rankDue, rankOtherIncident, rankPausedOrUnseen)
+	page.NeedingAttention = countRanked(s.queues, rankDue, rankOtherIncident, rankPausedOrUnseen)
 	for _, q := range s.queues {
 		switch {
 		case q.Failed > 0:
-			page.Troubled++
+			page.WithFailures++
 		case q.Failed < 0: // unknown
 			page.Uncounted++
 		}
@@ -57,8 +57,8 @@ func showQueues(rc *requestContext) (page queuesPage, err error) {
 	return page, nil
 }
 
-// HasPlaceInTrouble is true if the messages of one of Places do not reach the store.
-func (page queuesPage) HasPlaceInTrouble() bool {
+// HasUndrainedQueue is true if the messages of one of Places do not reach the store.
+func (page queuesPage) HasUndrainedQueue() bool {
 	return slices.ContainsFunc(page.Places, func(p failures.Place) bool { return !p.Drained || p.Trouble != "" })
 }
 

@@ -53,8 +53,8 @@ func hasCard(shown []planPage, plan int64) bool {
 	return slices.ContainsFunc(shown, func(card planPage) bool { return card.Plan.ID == plan })
 }
 
-// BesidePlanCards returns the page without the incidents that would repeat the card of a plan.
-func (page queuePage) BesidePlanCards() queuePage {
+// WithoutPlanIncidents returns the page without the incidents that would repeat the card of a plan.
+func (page queuePage) WithoutPlanIncidents() queuePage {
 	page.Incidents = slices.DeleteFunc(slices.Clone(page.Incidents), func(inc incident.Incident) bool { return hasCard(page.Plans, inc.Plan) })
 	return page
 }

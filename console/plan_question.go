@@ -24,18 +24,18 @@ import (
 type draftPage struct {
 	Edit bool // it is a replay with changes
 	groupList
-	Selects   string             // the filter in words
-	Sample    []failures.Summary // the newest few messages
-	Compared  map[int64]string   // their values that the filter compares, by number
-	Kind      failures.Kind
-	Malformed int64 // messages that their consumer could not decode; a replay takes those only on request
-	Again     bool  // it includes messages that were replayed before
+	Selects      string             // the filter in words
+	Sample       []failures.Summary // the newest few messages
+	Compared     map[int64]string   // their values that the filter compares, by number
+	Kind         failures.Kind
+	Malformed    int64 // messages that their consumer could not decode; a replay takes those only on request
+	IncludesSent bool  // it includes messages that were replayed before
 
-	// Foreign is true if some messages were dead-lettered by the broker or another library, and not parked by Holdfast.
-	Foreign bool
-	Held    failures.HeldCount // the held messages that it takes
-	Holding []queueStatus      // its queues that have held messages, if it leaves those alone
-	Origin  questionOrigin
+	// HasDeadLetters is true if some messages were dead-lettered by the broker or another library, and not parked by Holdfast.
+	HasDeadLetters bool
+	Held           failures.HeldCount // the held messages that it takes
+	QueuesWithHeld []queueStatus      // its queues that have held messages, if it leaves those alone
+	Origin         questionOrigin
 
 	// Unread is only set on a temporary copy. It has the failure queues with messages that the copy lacks.
 	Unread []unreadQueue
@@ -43,9 +43,9 @@ type draftPage struct {
 	TakesMalformed bool // the box for the Malformed is ticked: the link has asked for it, or there are no others
 	takesHeld      bool // it is a replay without changes, and a server can replay held messages
 
-	Policy failures.Policy
-	Admin  bool
-	Once   string // the form's idempotency key, so that a double click makes one plan
+	Policy         failures.Policy
+	Admin          bool
+	IdempotencyKey string // for the form, so that a double click makes one plan
 }
 
 // plannableFilter returns the request's filter without the states from which a plan takes nothing, so that the question
@@ -82,7 +82,7 @@ func showDraft(rc *requestContext) (page draftPage, err error) {
 	if err != nil {
 		return page, err
 	}
-	page = draftPage{Kind: r.Kind, Policy: status.Policy, Admin: rc.user.Role() >= Admin, Once: randomID(), Again: len(r.Again()) > 0}
+	page = draftPage{Kind: r.Kind, Policy: status.Policy, Admin: rc.user.Role() >= Admin, IdempotencyKey: randomID(), IncludesSent: len(r.Again()) > 0}
 	page.Unread = unread
 	page.Edit = wantsEdit(rc)
 	page.Origin = rc.params.questionOrigin()
@@ -157,17 +157,17 @@ func (page draftPage) HasOnlyMalformed() bool {
 // WellFormed is how many messages a replay takes if it leaves the malformed ones.
 func (page draftPage) WellFormed() int64 { return page.Messages.N - page.Malformed }
 
-// Tried is how many of the messages a trial can test. A replay's trial sends a few first, and stops if they fail again.
-func (page draftPage) Tried() int64 { return page.Messages.N - page.Held.WithoutTrial }
+// TrialCandidates is how many of the messages a trial can test. A replay's trial sends a few first, and stops if they fail again.
+func (page draftPage) TrialCandidates() int64 { return page.Messages.N - page.Held.WithoutTrial }
 
-// addCautions sets Foreign and Holding. It filters polled in place.
+// addCautions sets HasDeadLetters and QueuesWithHeld. It filters polled in place.
 func (page *draftPage) addCautions(polled []queueStatus) {
 	for _, g := range page.Failures {
 		for reason := range g.Reasons {
-			page.Foreign = page.Foreign || !broker.Reason(reason).Valid() // not one of Holdfast's reasons
+			page.HasDeadLetters = page.HasDeadLetters || !broker.Reason(reason).Valid() // not one of Holdfast's reasons
 		}
 	}
-	page.Holding = slices.DeleteFunc(polled, func(q queueStatus) bool {
+	page.QueuesWithHeld = slices.DeleteFunc(polled, func(q queueStatus) bool {
 		failsInQueue := func(g advisedGroup) bool { return slices.Contains(g.sources(), q.source()) }
 		return page.takesHeld || q.Hold.Held == 0 || !slices.ContainsFunc(page.Failures, failsInQueue)
 	})
@@ -177,7 +177,7 @@ func (page *draftPage) addCautions(polled []queueStatus) {
 // find a reason for a preview.
 func (page draftPage) StartsAtOnce() bool {
 	isPlanned := slices.ContainsFunc(page.Failures, advisedGroup.isPlanned)
-	isPlain := page.Kind == failures.Replay && !page.Edit && !page.Again
+	isPlain := page.Kind == failures.Replay && !page.Edit && !page.IncludesSent
 	isCountExact := !page.Messages.More && !isPlanned // another plan would keep some of the messages
 	return isPlain && isCountExact && !page.Policy.Approval
 }
@@ -220,7 +220,7 @@ func (page draftPage) IsNarrowed() bool {
 // leaves out the messages that have such a risk. If Holdfast has parked all the messages, the form offers only the risk
 // of overflowing the queue's length limit.
 func (page draftPage) MessageRisks() []queues.Code {
-	if page.Foreign {
+	if page.HasDeadLetters {
 		return queues.AcceptableOfMessage()
 	}
 	return []queues.Code{queues.Overflow}

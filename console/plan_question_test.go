@@ -144,7 +144,7 @@ func TestAYesLeadsToThePreviewIfThatHasMoreToSay(t *testing.T) {
 
 func TestTheNextStepAfterARefusalQuotesALabelOfTheForm(t *testing.T) {
 	t.Parallel()
-	draft := draftPage{Kind: failures.Replay, Foreign: true, Malformed: 1}
+	draft := draftPage{Kind: failures.Replay, HasDeadLetters: true, Malformed: 1}
 	draft.Total = 1
 	draft.Messages.N = 2
 	form := renderMain(t, "draft", draft)

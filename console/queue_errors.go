@@ -30,30 +30,30 @@ type queueErrors struct {
 	Cards  []errorCard
 	Groups int // how many errors there are, also without a card
 
-	// Count is how many messages a replay of all would take. If Uncounted is true, there may be more held ones.
-	Count     int64
-	Uncounted bool
+	// Count is how many messages a replay of all would take. If MayLackHeld is true, there may be more held ones.
+	Count       int64
+	MayLackHeld bool
 
 	// Since is when the most urgent error began, and Release is the service's version at that time. Both may be
 	// unknown.
 	Since   time.Time
 	Release string
 
-	UnreadHeld unreadHeld
-	Unread     unreadDeadLetters // dead letters that the temporary copy lacks
-	NotTaken   int64             // dead letters that are still on the broker, although there is a store
+	UnreadHeld    unreadHeld
+	NotCopied     unreadDeadLetters // dead letters that the temporary copy lacks
+	StillOnBroker int64             // dead letters that are still on the broker, although there is a store
 
-	// NameOnlyTopic are dead letters that name a topic, but not the consumer group in which they failed. They count as
+	// TopicOnlyDeadLetters are dead letters that name a topic, but not the consumer group in which they failed. They count as
 	// this queue's, because it is the topic's only group. But Filter does not select them.
-	NameOnlyTopic []queues.UnnamedLetters
+	TopicOnlyDeadLetters []queues.UnnamedLetters
 }
 
 // unreadHeld are held messages that no card counts.
 type unreadHeld struct {
-	Count   int64
-	Error   string                 // of one of them
-	IsOffer bool                   // the broker bills each read, so the page offers one instead of making it
-	LeftOut []failures.HeldLeftOut // what a read has left out, and why
+	Count      int64
+	Error      string                 // of one of them
+	OffersRead bool                   // the broker bills each read, so the page offers one instead of making it
+	LeftOut    []failures.HeldLeftOut // what a read has left out, and why
 }
 
 // addErrors fills page.Errors. polledQueue is what this console has heard from the broker.
@@ -61,12 +61,12 @@ func (page *queuePage) addErrors(rc *requestContext, status *failures.Status, po
 	errs := &page.Errors
 	errs.Filter = rc.failedFilter(&page.Status)
 	if rc.Mirror != nil {
-		errs.Unread = unreadDeadLettersOf(rc.Mirror.Status(), &page.Status)
+		errs.NotCopied = unreadDeadLettersOf(rc.Mirror.Status(), &page.Status)
 	} else {
-		errs.NotTaken = max(page.FailedParts.Unread.Failed, 0) // negative if they were not counted
+		errs.StillOnBroker = max(page.FailedParts.Unread.Failed, 0) // negative if they were not counted
 	}
 	// Adopted are the stored dead letters that count for the queue, although they do not name it.
-	errs.NameOnlyTopic = slices.DeleteFunc(slices.Clone(page.FailedParts.Adopted), func(letters queues.UnnamedLetters) bool {
+	errs.TopicOnlyDeadLetters = slices.DeleteFunc(slices.Clone(page.FailedParts.Adopted), func(letters queues.UnnamedLetters) bool {
 		isSelectedByFilter := letters.Topic == "" || slices.Contains(rc.copiedDeadLetterQueues(&page.Status), letters.Place)
 		return isSelectedByFilter
 	})
@@ -105,12 +105,12 @@ func (page *queuePage) addErrors(rc *requestContext, status *failures.Status, po
 func (e *queueErrors) readHold(rc *requestContext, q queueStatus, policy *failures.Policy) (held heldRead) {
 	inHold := q.failedInHold()
 	if inHold > 0 && !q.readsForFree() && !rc.params.flag("read") {
-		e.UnreadHeld = unreadHeld{Count: inHold, Error: q.Hold.Error, IsOffer: true}
+		e.UnreadHeld = unreadHeld{Count: inHold, Error: q.Hold.Error, OffersRead: true}
 		e.Count = inHold
 		return held
 	}
 	held = rc.readHeld(e.Filter, inHold, policy)
-	e.Uncounted = !held.complete
+	e.MayLackHeld = !held.complete
 	if leftOut := held.failedLeftOut(); !held.complete || len(leftOut) > 0 {
 		e.UnreadHeld = unreadHeld{Count: max(inHold-held.Total, 0), Error: q.Hold.Error, LeftOut: leftOut}
 	}
@@ -149,19 +149,19 @@ func (e *queueErrors) addCards(rc *requestContext, groups []advisedGroup, status
 // OffersAll reports whether the page has a button "Replay all". It needs none if there is nothing to replay, or if the
 // button of the only card takes everything.
 func (e queueErrors) OffersAll() bool {
-	mayHaveMessages := e.Count > 0 || e.Uncounted
-	oneCardHasAll := e.Groups == 1 && !e.Uncounted && !e.UnreadHeld.IsOffer
+	mayHaveMessages := e.Count > 0 || e.MayLackHeld
+	oneCardHasAll := e.Groups == 1 && !e.MayLackHeld && !e.UnreadHeld.OffersRead
 	return mayHaveMessages && !oneCardHasAll
 }
 
 // IsCounted is false if a replay of all may take another number than Count.
 func (e queueErrors) IsCounted() bool {
-	return !e.Uncounted && !e.UnreadHeld.IsOffer && !slices.ContainsFunc(e.Cards, errorCard.isPlanned)
+	return !e.MayLackHeld && !e.UnreadHeld.OffersRead && !slices.ContainsFunc(e.Cards, errorCard.isPlanned)
 }
 
 // IsPartial is true while unread messages may add to the number of any card.
 func (e queueErrors) IsPartial() bool {
-	return e.Uncounted || e.UnreadHeld.IsOffer || e.Unread.Messages > 0
+	return e.MayLackHeld || e.UnreadHeld.OffersRead || e.NotCopied.Messages > 0
 }
 
 // FullCards returns the first cards, which have a sample.
@@ -181,16 +181,16 @@ func (e queueErrors) cardsBetween(from, to int) []errorCard {
 // cardView is a card, with what its template needs to know of the page.
 type cardView struct {
 	errorCard
-	Queue      string
-	Replay     string    // the link of its button; empty if the user may not replay it, or if an open plan has its messages
-	IsOnly     bool      // the page has no "Replay all"
-	HoldEndsAt time.Time // when the queue's first held messages return, if that is known
-	IsPartial  bool      // as in [queueErrors.IsPartial]
+	Queue        string
+	Replay       string    // the link of its button; empty if the user may not replay it, or if an open plan has its messages
+	IsOnlyButton bool      // the page has no "Replay all"
+	HoldEndsAt   time.Time // when the queue's first held messages return, if that is known
+	IsPartial    bool      // as in [queueErrors.IsPartial]
 }
 
 // Card prepares one of the page's cards for its template.
 func (page queuePage) Card(c errorCard) cardView {
-	view := cardView{errorCard: c, Queue: page.Queue, IsOnly: !page.Errors.OffersAll(), IsPartial: page.Errors.IsPartial()}
+	view := cardView{errorCard: c, Queue: page.Queue, IsOnlyButton: !page.Errors.OffersAll(), IsPartial: page.Errors.IsPartial()}
 	if page.MayOperate && !c.isPlanned() {
 		view.Replay = page.ReplayLink(c.Filter)
 	}

@@ -99,7 +99,7 @@ func (q queueStatus) hasWords(words []string) bool {
 	if len(words) == 0 {
 		return true
 	}
-	texts := []string{q.Name, q.Broker, q.Cause().Label}
+	texts := []string{q.Name, q.Broker, q.RowSummary().Label}
 	if q.Status != nil {
 		texts = append(texts, q.Status.Team, string(q.Status.State))
 	}

@@ -59,8 +59,8 @@ func filterOfUnnamed(unnamed queues.UnnamedLetters) failures.Filter {
 	return failures.Filter("").And("place", unnamed.Place).And("queue", unnamed.Topic)
 }
 
-// LettersLink leads to the list of some dead letters that the queue's Replay leaves out.
-func (page queuePage) LettersLink(letters queues.UnnamedLetters) string {
+// DeadLettersLink leads to the list of some dead letters that the queue's Replay leaves out.
+func (page queuePage) DeadLettersLink(letters queues.UnnamedLetters) string {
 	return "messages?" + url.Values{"q": {string(filterOfUnnamed(letters).And("broker", page.Broker))}}.Encode()
 }
 

@@ -55,9 +55,9 @@ func (page queuePage) DoctorFindings() (all []shownFinding) {
 	return all
 }
 
-// HiddenFindings tells a user who sees only some queues that the report is left out. It is empty for those who get the
+// HiddenReportNote tells a user who sees only some queues that the report is left out. It is empty for those who get the
 // report.
-func (page queuePage) HiddenFindings() string {
+func (page queuePage) HiddenReportNote() string {
 	if page.Doctor != nil {
 		return ""
 	}
@@ -70,5 +70,5 @@ func (page queuePage) LeadsWithConsumers() bool {
 	if page.Doctor == nil {
 		return false
 	}
-	return page.Doctor.Worst() != nil || len(page.Doctor.Lagging) > 0 || page.Waits()
+	return page.Doctor.Worst() != nil || len(page.Doctor.Lagging) > 0 || page.WaitIsProblem()
 }

@@ -94,7 +94,7 @@ func compareUrgency(a, b *queueStatus) int {
 		return a.rank() - b.rank()
 	}
 	return cmp.Or(
-		slices.Index(tonesWorstFirst, a.Cause().Tone)-slices.Index(tonesWorstFirst, b.Cause().Tone),
+		slices.Index(tonesWorstFirst, a.RowSummary().Tone)-slices.Index(tonesWorstFirst, b.RowSummary().Tone),
 		a.Status.State.Rank()-b.Status.State.Rank(),
 		cmp.Compare(b.Status.WaitSeconds, a.Status.WaitSeconds),
 		cmp.Compare(b.Failed, a.Failed),
@@ -110,8 +110,8 @@ type rowSummary struct {
 	Due         bool   // it needs a person; otherwise the text is grey
 }
 
-// Cause picks the most important thing that is known of the queue.
-func (q queueStatus) Cause() rowSummary {
+// RowSummary picks the most important thing that is known of the queue.
+func (q queueStatus) RowSummary() rowSummary {
 	s := q.Status
 	switch {
 	case s == nil:

@@ -31,7 +31,7 @@ type templateData struct {
 	Params            url.Values // the query of this page
 	You               *principal // the user; nil before they have signed in
 	Access            *Access
-	Live              string // the token of the changeNotifier; empty if the browser should not update the page
+	ChangeToken       string // the token of the changeNotifier; empty if the browser should not update the page
 	View              any    // the handler's result
 
 	// These are for the navigation: the number of the doctor's findings, whether the user sees all queues, and whether
@@ -41,8 +41,8 @@ type templateData struct {
 
 	ShowsBrokers bool // there are several brokers, so pages name the broker of a queue
 
-	// Outage is set while the server in this process cannot write to its database.
-	Outage *incident.Incident
+	// CannotWrite is set while the server in this process cannot write to its database.
+	CannotWrite *incident.Incident
 
 	Copy      *copyBanner // nil unless the store is a temporary copy
 	Temporary bool        // nothing outlasts that copy: see [console.isTemporary]
@@ -65,8 +65,8 @@ func (d templateData) With(pairs ...any) string {
 	return "?" + params.Encode()
 }
 
-// Of returns the same data with another View, for a template that shows a part of the page.
-func (d templateData) Of(view any) templateData {
+// WithView returns the same data with another View, for a template that shows a part of the page.
+func (d templateData) WithView(view any) templateData {
 	d.View = view
 	return d
 }
@@ -105,14 +105,14 @@ func (rc *requestContext) render(status int, page string, view any) error {
 	data := templateData{
 		Name: rc.Name, Ask: rc.whomToAsk(), Assets: assetVersion(),
 		Page: page, Path: rc.r.URL.EscapedPath()[1:], Params: rc.r.URL.Query(),
-		You: rc.user, Access: &rc.Access, Live: rc.changeToken, View: view, ShowsBrokers: len(rc.Brokers) > 1,
+		You: rc.user, Access: &rc.Access, ChangeToken: rc.changeToken, View: view, ShowsBrokers: len(rc.Brokers) > 1,
 	}
 	if page == "sign-in" {
 		data.Path = rc.returnPath()
 	}
 	if rc.hasAnyRole() && status < http.StatusInternalServerError {
 		addNavigation(rc, &data)
-		data.Outage = rc.cannotWrite
+		data.CannotWrite = rc.cannotWrite
 		data.Copy = rc.copyBanner()
 		data.Temporary = rc.isTemporary()
 	}

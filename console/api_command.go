@@ -23,7 +23,7 @@ func streamDrained(rc *requestContext) (rawResponse, error) {
 	if failureQueue.Broker == "" || failureQueue.Queue == "" {
 		return nil, httpErrorf(http.StatusBadRequest, "name the broker, and the queue from which the store took the messages")
 	}
-	status, err := rc.storeFor(Reader).Status(rc.ctx)
+	status, err := rc.storeFor(Reader).Status(rc.ctx) // err is returned below, and then the stream is not written
 	// Each backlog is the messages of one source queue that came through one failure queue, its Place. The command has
 	// counted all that the user can see. So refuse, rather than send only the ones that the user operates.
 	for _, b := range status.Backlogs {

@@ -51,8 +51,8 @@ func receiveReport(rc *requestContext) (report.Answer, error) {
 	return directory.Queues[source].Answer(r.Active, directory.At), err
 }
 
-// directoryForReport returns the watched queues with their controls, at most maxAge old. Its error has no cause, so it is
-// not logged: while the database is down, the log would get a line for each report.
+// directoryForReport returns the watched queues with their controls, at most maxAge old. Its error has no cause, so it
+// is not logged: while the database is down, the log would get a line for each report.
 func directoryForReport(rc *requestContext, maxAge time.Duration) (queuestate.Directory, error) {
 	directory, err := rc.reports.currentDirectory(rc.ctx, maxAge)
 	if err != nil {

@@ -88,8 +88,8 @@ type Token struct {
 	Permission
 }
 
-// Grant gives a permission to some people. The user * is everybody who can sign in, and *@example.com is everybody with a
-// verified email address in that domain. The case of a user does not matter.
+// Grant gives a permission to some people. The user * is everybody who can sign in, and *@example.com is everybody with
+// a verified email address in that domain. The case of a user does not matter.
 type Grant struct {
 	Users, Groups []string
 	Permission

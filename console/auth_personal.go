@@ -128,7 +128,7 @@ func (a *authenticator) personalTokens(ctx context.Context) ([]personalToken, er
 // away the groups and the domain that they have lost, and adds none. A claim that could not be read does not count as
 // lost. If the groups could be read, it also renews SeenAt, at most once an hour.
 func (a *authenticator) narrowTokens(ctx context.Context, current session, via string) error {
-	all, err := a.personalTokens(ctx)
+	all, err := a.personalTokens(ctx) // any other error than ErrNoStore is returned at the end
 	if errors.Is(err, failures.ErrNoStore) {
 		return nil
 	}
@@ -164,8 +164,8 @@ type proxyVisit struct {
 	at     time.Time
 }
 
-// narrowTokensOfProxyUser calls [authenticator.narrowTokens] for a user behind a proxy, who has no sign-in at which to do it.
-// It does so when their groups change, and otherwise at most once a minute.
+// narrowTokensOfProxyUser calls [authenticator.narrowTokens] for a user behind a proxy, who has no sign-in at which to
+// do it. It does so when their groups change, and otherwise at most once a minute.
 func (a *authenticator) narrowTokensOfProxyUser(ctx context.Context, p *principal) {
 	if last, seen := a.proxyVisits.Load(p.Name); seen {
 		if v := last.(proxyVisit); slices.Equal(v.groups, p.Groups) && time.Since(v.at) < time.Minute {

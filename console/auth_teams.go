@@ -43,7 +43,8 @@ func (a *Access) eachPermission(do func(holder string, p Permission)) {
 	}
 }
 
-// warnOfLikelyMistakesInAccess logs the permissions that may cover more than was meant, and the teams that can own nothing.
+// warnOfLikelyMistakesInAccess logs the permissions that may cover more than was meant, and the teams that can own
+// nothing.
 func (c *console) warnOfLikelyMistakesInAccess() {
 	c.Access.eachPermission(func(holder string, p Permission) {
 		if len(c.Brokers) > 1 && len(p.Queues) > 0 && !slices.Contains(p.Queues, "*") {

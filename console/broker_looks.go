@@ -46,8 +46,8 @@ func (p *queuePoller) countFindings() (n int) {
 	return n
 }
 
-// unwatchedNotes returns sentences about the queues that serve does not watch. They name queues, so only a user who sees all
-// queues gets them.
+// unwatchedNotes returns sentences about the queues that serve does not watch. They name queues, so only a user who
+// sees all queues gets them.
 func (p *queuePoller) unwatchedNotes(scopedStore *failures.Store) (texts []string) {
 	if !scopedStore.Whole() {
 		return nil

@@ -26,7 +26,8 @@ func (c *console) cannotWriteIncident() *incident.Incident {
 	if err == nil {
 		return nil
 	}
-	return new(incident.OfWriteError("", err))
+	const noHost = ""
+	return new(incident.OfWriteError(noHost, err))
 }
 
 // cannotWriteWarnings returns the problem as a warning for the API. A page needs none, because its frame shows the

@@ -50,7 +50,10 @@ func editRequest(rc *requestContext) (failures.Request, error) {
 	if key == triage.Origin(m.Stored).Key {
 		key = "" // unchanged
 	} else if key != "" {
-		summary = strings.TrimPrefix(summary+", key", ", ")
+		if summary != "" {
+			summary += ", "
+		}
+		summary += "key"
 	}
 	if summary == "" {
 		return failures.Request{}, httpErrorf(http.StatusBadRequest, "nothing was changed: to send the message as it is, replay it")
@@ -110,7 +113,8 @@ func editHeaders(rc *requestContext, m *broker.Message, headers map[string]any) 
 		if err := checkHeaderEditable(m, name); err != nil {
 			return err
 		}
-		if headers[name], err = typed.ParseLike(headers[name], value); err != nil {
+		headers[name], err = typed.ParseLike(headers[name], value) // as the type that the header has now
+		if err != nil {
 			return httpErrorf(http.StatusBadRequest, "header %.60q keeps its type: %v; to make it text, also remove it", name, err)
 		}
 	}

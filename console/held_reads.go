@@ -62,9 +62,9 @@ func (r heldRead) hasAllOf(failedInHolds int64) bool {
 	return r.complete && hasSeenAny && r.failedInHolds <= failedInHolds && len(r.failedLeftOut()) == 0
 }
 
-// readHeld finds the held messages that match f in the user's queues. failedInHolds is how many failed messages the holds of
-// those queues have. For the API it reads nothing, because the API's groups count only stored messages. A program can
-// ask for the held ones separately: see [requestContext.findUnstored].
+// readHeld finds the held messages that match f in the user's queues. failedInHolds is how many failed messages the
+// holds of those queues have. For the API it reads nothing, because the API's groups count only stored messages. A
+// program can ask for the held ones separately: see [requestContext.findUnstored].
 func (rc *requestContext) readHeld(f failures.Filter, failedInHolds int64, policy *failures.Policy) heldRead {
 	if failedInHolds <= 0 || rc.isAPI {
 		return heldRead{complete: true}

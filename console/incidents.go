@@ -160,8 +160,8 @@ func (q *queueStatus) useReportedReleases(state *queuestate.Status) {
 	}
 }
 
-// loadStatesOfBackloggedQueues loads the states of the queues that have a backlog. The advice on failed messages needs to know
-// whether the brake has stopped such a queue. The brake pauses a consumer when most messages fail.
+// loadStatesOfBackloggedQueues loads the states of the queues that have a backlog. The advice on failed messages needs
+// to know whether the brake has stopped such a queue. The brake pauses a consumer when most messages fail.
 func (s *snapshot) loadStatesOfBackloggedQueues(rc *requestContext) (err error) {
 	var names []string
 	for _, q := range s.queues {

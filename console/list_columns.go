@@ -96,7 +96,8 @@ func (rc *requestContext) sampleValues(l *messageList) (rows map[int64]map[strin
 // ShowsIDs reports whether the list needs a column of ids. The column is left out if fields tell the messages apart,
 // and the ids say nothing. That is so if Holdfast has parked all the messages, because it then makes up their ids.
 func (l messageList) ShowsIDs() bool {
-	return len(l.Columns) == 0 || slices.ContainsFunc(l.Messages, func(m failures.Summary) bool { return !broker.Reason(m.Reason).Valid() })
+	notParkedByHoldfast := func(m failures.Summary) bool { return !broker.Reason(m.Reason).Valid() }
+	return len(l.Columns) == 0 || slices.ContainsFunc(l.Messages, notParkedByHoldfast)
 }
 
 // comparedValues returns, by message number, the values that a filter such as body.qty>3 compares. Only operators get

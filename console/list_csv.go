@@ -83,6 +83,9 @@ func messagesCSV(rc *requestContext) (rawResponse, error) {
 func groupsCSV(rc *requestContext) (rawResponse, error) {
 	// This search is only for its count of the messages that are stored, but not grouped yet.
 	probe, err := rc.scopedStore.Messages.List(rc.ctx, "", failures.Paging{Size: 1})
+	if err != nil {
+		return nil, err
+	}
 	return streamCSVWithStoreGaps(rc, "groups.csv", func(w *csvlist.Writer) error {
 		list, err := rc.scopedStore.Groups.List(rc.ctx, rc.params.filter(), csvlist.AllGroups)
 		if err != nil {
@@ -93,7 +96,7 @@ func groupsCSV(rc *requestContext) (rawResponse, error) {
 		}
 		csvlist.AddUnread(w, probe.Unread) // adds a gap for the ungrouped messages
 		return csvlist.Groups(w, list)
-	}), err
+	}), nil
 }
 
 func plansCSV(rc *requestContext) (rawResponse, error) {
@@ -125,6 +128,9 @@ func auditCSV(rc *requestContext) (rawResponse, error) {
 
 func queuesCSV(rc *requestContext) (rawResponse, error) {
 	page, err := showQueues(rc)
+	if err != nil {
+		return nil, err
+	}
 	return streamCSVWithStoreGaps(rc, "queues.csv", func(w *csvlist.Writer) error {
 		w.Header("broker", "queue", "failed", "oldest", "held", "ready", "consumers", "releases", "trouble", "state")
 		for _, warning := range page.Warnings {
@@ -145,7 +151,7 @@ func queuesCSV(rc *requestContext) (rawResponse, error) {
 			}
 		}
 		return nil
-	}), err
+	}), nil
 }
 
 // ifKnown returns an empty cell for a negative count, which means unknown.

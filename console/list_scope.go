@@ -36,5 +36,6 @@ func emptyListText(scope coverage.Scope, filter failures.Filter) string {
 	if filter == "" && slices.Contains(scope.Read, temporaryCopy) {
 		return scope.Empty(coverage.Parked)
 	}
-	return scope.Empty(coverage.Messages(filter != ""))
+	isFiltered := filter != ""
+	return scope.Empty(coverage.Messages(isFiltered))
 }

@@ -12,6 +12,9 @@ import (
 // name then says so.
 func downloadBody(rc *requestContext) (rawResponse, error) {
 	m, err := rc.requestedMessage()
+	if err != nil {
+		return nil, err
+	}
 	return func() error {
 		name := fmt.Sprintf("message-%d.bin", m.Number)
 		if m.bodyRedacted() {
@@ -20,7 +23,7 @@ func downloadBody(rc *requestContext) (rawResponse, error) {
 		rc.setAttachment(name)
 		_, _ = rc.w.Write(m.redacted.Message.Body) // an error means that the client has left
 		return nil
-	}, err
+	}, nil
 }
 
 // exportSummary is the last line of an export whose filter could not judge some messages, as with an unreadable body.
@@ -32,6 +35,9 @@ type exportSummary struct {
 // exportMessages sends the messages that match as JSON lines, without their hidden values.
 func exportMessages(rc *requestContext) (rawResponse, error) {
 	status, err := rc.scopedStore.Status(rc.ctx)
+	if err != nil {
+		return nil, err
+	}
 	return rc.streamJSONLines("messages.jsonl", func(write func(any) error) error {
 		searchCtx, uncheckedMessages := unchecked.Collect(rc.ctx)
 		err := rc.scopedStore.Messages.Export(searchCtx, rc.params.filter(), rc.whoAndWhy(), func(m *broker.Stored) error {
@@ -53,5 +59,5 @@ func exportMessages(rc *requestContext) (rawResponse, error) {
 			return err
 		}
 		return write(exportSummary{"summary", triage.Unchecked(uncheckedMessages.Count())})
-	}), err
+	}), nil
 }

@@ -6,9 +6,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/sqldb"
 )
 
-// inOneSnapshot makes all of a handler's queries use one snapshot of the database, which saves most round trips. It is for
-// routes that write nothing. A request with a filter keeps its separate transactions, because its search could hold the
-// connection for long.
+// inOneSnapshot makes all of a handler's queries use one snapshot of the database, which saves most round trips. It is
+// for routes that write nothing. A request with a filter keeps its separate transactions, because its search could hold
+// the connection for long.
 func (r route) inOneSnapshot() route {
 	run := r.run
 	r.run = func(rc *requestContext) (result any, err error) {

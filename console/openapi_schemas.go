@@ -46,7 +46,8 @@ func (s schemaRegistry) schemaRef(t reflect.Type) jsonObject {
 		fields := jsonObject{}
 		schema := jsonObject{"type": "object", "properties": fields}
 		s[name] = schema // before its fields, which may refer to it
-		setRequired(schema, s.addFields(t, fields))
+		required := s.addFields(t, fields)
+		setRequired(schema, required)
 	}
 	return jsonObject{"$ref": "#/components/schemas/" + name}
 }
@@ -57,7 +58,8 @@ func (s schemaRegistry) addFields(t reflect.Type, fields jsonObject) (required [
 	for f := range t.Fields() {
 		name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
 		if f.Anonymous && name == "" {
-			required = append(required, s.addFields(f.Type, fields)...)
+			requiredOfEmbedded := s.addFields(f.Type, fields)
+			required = append(required, requiredOfEmbedded...)
 			continue
 		}
 		if name == "-" || !f.IsExported() {

@@ -79,7 +79,8 @@ func (page *overviewPage) canLead(inc overviewIncident) bool {
 	if !inc.Due || inc.OfGroup() {
 		return false
 	}
-	return inc.Kind != incident.Failing || !page.showsCauseOf(inc.Incident)
+	isExplained := inc.Kind == incident.Failing && page.showsCauseOf(inc.Incident)
+	return !isExplained
 }
 
 func (page *overviewPage) headlineOf(inc incident.Incident) *headline {

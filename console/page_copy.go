@@ -58,7 +58,8 @@ func refreshCopy(rc *requestContext) (actionResult, error) {
 	return actionResult{Location: "copy"}, err
 }
 
-// deadLetterReadWait is how long a request waits for a read that it has begun. The page shows the progress of a longer one.
+// deadLetterReadWait is how long a request waits for a read that it has begun. The page shows the progress of a longer
+// one.
 const deadLetterReadWait = 3 * time.Second
 
 // readDeadLetters reads the dead letters of one source queue into the copy, and leads back to that queue's page. Unlike

@@ -117,7 +117,8 @@ func buildMessagePage(rc *requestContext, maybeReveal func(*loadedMessage) error
 	if rc.canOperate(m.Broker, m.Queue) {
 		page.Payload = payloadOf(&m, rc.params.flag("raw"))
 		if rc.params.flag("typed") {
-			addTypedContent(&page.Record, &m, int(min(rc.params.number("bytes"), math.MaxInt32)))
+			maxBytes := int(min(rc.params.number("bytes"), math.MaxInt32))
+			addTypedContent(&page.Record, &m, maxBytes)
 		}
 	}
 	err = page.addFromGroup(rc, s, &m)
@@ -129,7 +130,8 @@ func (page *messagePage) addFromGroup(rc *requestContext, s *snapshot, m *loaded
 	// Of the open plans, the advice should only know those that have this message, and have not left it out.
 	s.advisor.Plans = slices.DeleteFunc(s.advisor.Plans, func(p failures.Plan) bool {
 		return !slices.ContainsFunc(m.Items, func(item failures.Item) bool {
-			return item.Plan == p.ID && item.Mark != failures.Refused && item.Mark != failures.Skipped
+			isLeftOut := item.Mark == failures.Refused || item.Mark == failures.Skipped
+			return item.Plan == p.ID && !isLeftOut
 		})
 	})
 	group := failures.Filter("").And("group", m.Group)
@@ -150,8 +152,8 @@ func (page *messagePage) addFromGroup(rc *requestContext, s *snapshot, m *loaded
 	return cmp.Or(err, olderErr)
 }
 
-// addTypedContent gives a record its typed headers and up to maxBytes of its body, without hidden values. With 0, it gives
-// the whole body.
+// addTypedContent gives a record its typed headers and up to maxBytes of its body, without hidden values. With 0, it
+// gives the whole body.
 func addTypedContent(record *triage.Entry, m *loadedMessage, maxBytes int) {
 	e := triage.NewEntry(m.redacted, triage.Detail{Headers: true, Body: true, Text: true, Bytes: maxBytes, NoGroup: true})
 	record.Headers = e.Headers

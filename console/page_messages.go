@@ -45,8 +45,8 @@ type messageList struct {
 	UnreadableBodies int64            `json:"unreadable_bodies,omitempty"`
 	Unchecked        triage.Unchecked `json:"unchecked,omitzero"`
 
-	// FilterAsErrorText is set if a comparison in Filter, such as code=51, is also text in some errors. The user may have
-	// pasted it from one of those.
+	// FilterAsErrorText is set if a comparison in Filter, such as code=51, is also text in some errors. The user may
+	// have pasted it from one of those.
 	FilterAsErrorText pasted.Reading `json:"error_text,omitzero"`
 
 	// Warnings name failed messages that the store may lack.

@@ -128,8 +128,8 @@ func (s *snapshot) countRetrying(rc *requestContext) (n int64) {
 	return max(n, rc.countRetryingByDoctor())
 }
 
-// countRetryingByDoctor counts the messages in the delay queues that the doctor has seen. That works only on RabbitMQ. The count
-// is not by source queue, so it is 0 for a user who sees only some queues.
+// countRetryingByDoctor counts the messages in the delay queues that the doctor has seen. That works only on RabbitMQ.
+// The count is not by source queue, so it is 0 for a user who sees only some queues.
 func (rc *requestContext) countRetryingByDoctor() (n int64) {
 	for _, poll := range rc.poller.doctorPolls() {
 		if poll.Facts == nil || poll.Facts.RabbitMQ == nil || !rc.scopedStore.Whole() {

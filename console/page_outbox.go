@@ -121,11 +121,12 @@ func (page *outboxPage) addStatus(status store.Status, now time.Time) {
 func (page *outboxPage) addRows(ctx context.Context, db Outbox) error {
 	const maxRows = 50
 	var rows []store.Row
-	// A filter cannot exclude a class of failure, so each of the other classes is listed once. ClassNone is skipped
-	// too, because in a filter it means all classes.
-	skip := map[store.Class]bool{store.ClassExpired: true, store.ClassNone: true}
+	// A filter cannot exclude a class of failure, so each class other than ClassExpired is listed once. ClassNone is
+	// skipped too, because in a filter it means all classes.
+	isListed := map[store.Class]bool{}
 	for _, g := range page.Groups {
-		if g.State != store.Failed || skip[g.Class] {
+		isExcluded := g.Class == store.ClassExpired || g.Class == store.ClassNone
+		if g.State != store.Failed || isExcluded || isListed[g.Class] {
 			continue
 		}
 		some, err := db.List(ctx, store.Filter{State: store.Failed, Class: g.Class, Limit: maxRows})
@@ -133,7 +134,7 @@ func (page *outboxPage) addRows(ctx context.Context, db Outbox) error {
 			return err
 		}
 		rows = append(rows, some...)
-		skip[g.Class] = true
+		isListed[g.Class] = true
 	}
 	slices.SortFunc(rows, func(a, b store.Row) int { return cmp.Compare(a.Seq, b.Seq) })
 	for i := range min(len(rows), maxRows) {

@@ -29,7 +29,8 @@ type overviewPage struct {
 	Troubles []string        `json:"troubles,omitempty"` // why the store or the brokers' numbers may be incomplete
 	Status   failures.Status `json:"status"`
 
-	// FailedCount counts the failed messages of all queues, in the store and on the brokers. HeldFailed of them are held.
+	// FailedCount counts the failed messages of all queues, in the store and on the brokers. HeldFailed of them are
+	// held.
 	queues.FailedCount
 	HeldFailed int64 `json:"-"`
 
@@ -136,7 +137,8 @@ func (page overviewPage) showsCauseOf(failing incident.Incident) bool {
 	// outage.
 	outageLeads := page.Top == nil && page.Queues[i].Hold.Held >= minMessages
 	return outageLeads || slices.ContainsFunc(page.Failures, func(g advisedGroup) bool {
-		failedDuringIncident := g.Spans[failures.Source(source)].LastAt.After(failing.Since.Add(-time.Minute))
+		lastFailure := g.Spans[failures.Source(source)].LastAt
+		failedDuringIncident := lastFailure.After(failing.Since.Add(-time.Minute)) // or in the minute before it
 		return failedDuringIncident && g.urgency() == urgencyHigh && g.Queues[source.Queue] >= minMessages
 	})
 }
@@ -193,7 +195,8 @@ func showOverview(rc *requestContext) (page overviewPage, err error) {
 	return page, err
 }
 
-// setNewGroupTitles gives each failing queue the title of the first group in it that is new, back or growing, for its row.
+// setNewGroupTitles gives each failing queue the title of the first group in it that is new, back or growing, for its
+// row.
 func setNewGroupTitles(all []queueStatus, groups []advisedGroup) {
 	for i := range all {
 		q := &all[i]

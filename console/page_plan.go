@@ -102,8 +102,8 @@ func (page *planPage) addHistoryAndItems(rc *requestContext) error {
 	return cmp.Or(historyErr, itemsErr)
 }
 
-// warnIfLargerThanShown adds a warning if the plan has more messages than the question before it has shown. [makePlan] does not
-// start such a plan, but leads to this page.
+// warnIfLargerThanShown adds a warning if the plan has more messages than the question before it has shown. [makePlan]
+// does not start such a plan, but leads to this page.
 func (page *planPage) warnIfLargerThanShown(shown int64) {
 	if p := page.Plan; shown > 0 && p.Total > shown && p.Stage == failures.Ready {
 		page.Warnings = slices.Insert(page.Warnings, 0, fmt.Sprintf("it has not started, because it now has %d messages and you were asked about %d", p.Total, shown))
@@ -120,7 +120,8 @@ func (page *planPage) addTitles(rc *requestContext) {
 	}
 }
 
-// firstPlanItem returns a page with at most the first message of a plan. It fails if store does not cover the plan's queues.
+// firstPlanItem returns a page with at most the first message of a plan. It fails if store does not cover the plan's
+// queues.
 func firstPlanItem(ctx context.Context, store *failures.Store, plan int64) (failures.Page[failures.Item], error) {
 	const onlyWithProblems = false
 	return store.Plans.Items(ctx, plan, onlyWithProblems, failures.Paging{Size: 1})
@@ -154,8 +155,8 @@ func (page planPage) ConfirmsOverflow() bool {
 	return queues.YesAcceptsOverflow(page.Plan.Risks(page.Status))
 }
 
-// FilterWithNewer returns the plan's filter without its bound on the messages' numbers, so that it also selects those that have
-// arrived since.
+// FilterWithNewer returns the plan's filter without its bound on the messages' numbers, so that it also selects those
+// that have arrived since.
 func (page planPage) FilterWithNewer() failures.Filter { return page.Plan.Filter.Without("upto") }
 
 // WithNextStep returns the reason why a plan has refused a message, with its code replaced by the next step.

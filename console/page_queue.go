@@ -158,8 +158,8 @@ func countStored(rc *requestContext, s *queuestate.Status, source incident.Sourc
 	return n
 }
 
-// addHTMLOnlyFields adds what the API leaves out. polledQueue is what this console has heard from the broker, and length is
-// the time that the chart covers.
+// addHTMLOnlyFields adds what the API leaves out. polledQueue is what this console has heard from the broker, and
+// length is the time that the chart covers.
 func (page *queuePage) addHTMLOnlyFields(rc *requestContext, status *failures.Status, polledQueue queueStatus, length time.Duration) error {
 	if polledQueue.AnsweredAt.IsZero() { // use the backlog that serve has stored
 		polledQueue.Ready = page.Backlog

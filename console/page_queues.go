@@ -21,8 +21,8 @@ type queuesPage struct {
 	WithFailures     int              `json:"-"` // how many have failed messages
 	Uncounted        int              `json:"-"` // how many may have some that could not be counted
 
-	// ParkFormBroker is a broker's name if the page has a form to look for a message that blocks a queue there. A console
-	// without a failure store needs that form, because it lists no queue before the queue's first failure.
+	// ParkFormBroker is a broker's name if the page has a form to look for a message that blocks a queue there. A
+	// console without a failure store needs that form, because it lists no queue before the queue's first failure.
 	ParkFormBroker string `json:"-"`
 }
 

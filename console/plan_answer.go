@@ -32,8 +32,8 @@ func makePlan(rc *requestContext) (actionResult, error) {
 	if !mayStartWithoutPreview(rc.ctx, rc.scopedStore, result.Plan, shownWithoutTrial) {
 		return result, nil
 	}
-	// An error is not returned, because that would free the form's idempotency key, and the form could make a second plan.
-	// The user gets the preview instead, which offers the start again.
+	// An error is not returned, because that would free the form's idempotency key, and the form could make a second
+	// plan. The user gets the preview instead, which offers the start again.
 	if err := rc.scopedStore.Plans.Start(rc.ctx, result.Plan, rc.whoAndWhy()); err == nil {
 		result.Location = rc.params.questionOrigin().pageAfterStart(result.Plan)
 	}
@@ -44,8 +44,8 @@ func makePlan(rc *requestContext) (actionResult, error) {
 // then their risks, such as a missing consumer, are unknown.
 const targetPollWait = 5 * time.Second
 
-// mayStartWithoutPreview reports whether a new plan may start without its preview. It waits until a server has polled the plan's
-// queues. After an error or a timeout it returns false.
+// mayStartWithoutPreview reports whether a new plan may start without its preview. It waits until a server has polled
+// the plan's queues. After an error or a timeout it returns false.
 func mayStartWithoutPreview(ctx context.Context, store *failures.Store, id, shownWithoutTrial int64) bool {
 	ctx, cancel := context.WithTimeout(ctx, targetPollWait)
 	defer cancel()

@@ -112,8 +112,8 @@ func announceRelease(rc *requestContext) (actionResult, error) {
 	return actionResult{Location: "plans", Count: n}, err
 }
 
-// replaceEditPlan replaces a plan that edits messages by one with other changes. If the old plan sends them to another queue
-// than their own, so does the new one. That needs an admin, as it did for the old plan.
+// replaceEditPlan replaces a plan that edits messages by one with other changes. If the old plan sends them to another
+// queue than their own, so does the new one. That needs an admin, as it did for the old plan.
 func replaceEditPlan(rc *requestContext) (actionResult, error) {
 	old, err := rc.scopedStore.Plans.Get(rc.ctx, rc.params.number("plan"))
 	if err := cmp.Or(rc.params.err, err); err != nil {

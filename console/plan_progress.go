@@ -31,7 +31,8 @@ func (rc *requestContext) recentPlans(now time.Time, concerns func(*failures.Pla
 	newest, err := rc.scopedStore.Plans.List(rc.ctx, failures.Paging{Size: maxSearchedPlans})
 	for i := range newest.Items {
 		p := &newest.Items[i]
-		hasRecentResult := now.Sub(p.ChangedAt) < showResultFor && p.ToGo() < p.Total
+		hasHandledSome := p.ToGo() < p.Total
+		hasRecentResult := now.Sub(p.ChangedAt) < showResultFor && hasHandledSome
 		deservesCard := !p.Stage.Final() || (hasRecentResult && len(shown) == 0)
 		isBeingMade := p.Stage == failures.Choosing
 		if concerns(p) && deservesCard && !isBeingMade && len(shown) < maxShownPlans {

@@ -31,7 +31,8 @@ type draftPage struct {
 	Malformed    int64 // messages that their consumer could not decode; a replay takes those only on request
 	IncludesSent bool  // it includes messages that were replayed before
 
-	// HasDeadLetters is true if some messages were dead-lettered by the broker or another library, and not parked by Holdfast.
+	// HasDeadLetters is true if some messages were dead-lettered by the broker or another library, and not parked by
+	// Holdfast.
 	HasDeadLetters bool
 	Held           failures.HeldCount // the held messages that it takes
 	QueuesWithHeld []queueStatus      // its queues that have held messages, if it leaves those alone
@@ -157,7 +158,8 @@ func (page draftPage) HasOnlyMalformed() bool {
 // WellFormed is how many messages a replay takes if it leaves the malformed ones.
 func (page draftPage) WellFormed() int64 { return page.Messages.N - page.Malformed }
 
-// TrialCandidates is how many of the messages a trial can test. A replay's trial sends a few first, and stops if they fail again.
+// TrialCandidates is how many of the messages a trial can test. A replay's trial sends a few first, and stops if they
+// fail again.
 func (page draftPage) TrialCandidates() int64 { return page.Messages.N - page.Held.WithoutTrial }
 
 // addCautions sets HasDeadLetters and QueuesWithHeld. It filters polled in place.

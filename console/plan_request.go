@@ -43,8 +43,8 @@ func (read requestReader) dryRun(rc *requestContext) (failures.DryRun, error) {
 	return rc.scopedStore.Plans.DryRun(rc.ctx, r, brokers...)
 }
 
-// readWithOptions returns the whole request. If an option needs an admin, it also narrows rc.scopedStore to the queues of
-// which the user is an admin.
+// readWithOptions returns the whole request. If an option needs an admin, it also narrows rc.scopedStore to the queues
+// of which the user is an admin.
 func (read requestReader) readWithOptions(rc *requestContext) (failures.Request, error) {
 	r, err := read(rc)
 	if err != nil {

@@ -38,7 +38,8 @@ func steerQueue(action queuestate.Action) func(*requestContext) (actionResult, e
 		}
 		// Refresh the cached controls, so that the next consumer that reports gets the change. The change is
 		// stored, so an error here does not fail the request.
-		_, _ = rc.reports.currentDirectory(rc.ctx, 0)
+		const maxAge = 0
+		_, _ = rc.reports.currentDirectory(rc.ctx, maxAge)
 		return actionResult{Location: source.Link(), Warnings: warnings}, nil
 	}
 }

@@ -43,8 +43,8 @@ type queueErrors struct {
 	NotCopied     unreadDeadLetters // dead letters that the temporary copy lacks
 	StillOnBroker int64             // dead letters that are still on the broker, although there is a store
 
-	// TopicOnlyDeadLetters are dead letters that name a topic, but not the consumer group in which they failed. They count as
-	// this queue's, because it is the topic's only group. But Filter does not select them.
+	// TopicOnlyDeadLetters are dead letters that name a topic, but not the consumer group in which they failed. They
+	// count as this queue's, because it is the topic's only group. But Filter does not select them.
 	TopicOnlyDeadLetters []queues.UnnamedLetters
 }
 

@@ -30,8 +30,8 @@ func (rc *requestContext) failedInStore(backlogs []failures.Backlog) *contents.K
 	return kept
 }
 
-// countMissingFromCopy counts the messages of a queue that the copy lacks: those that the last read has missed, and newer ones. It
-// does not count the Live ones, which that read has left out because they may be ordinary work.
+// countMissingFromCopy counts the messages of a queue that the copy lacks: those that the last read has missed, and
+// newer ones. It does not count the Live ones, which that read has left out because they may be ordinary work.
 func countMissingFromCopy(q failures.MirrorQueue) int {
 	return max(q.Messages-q.Read-q.Live, 0) + q.Newer
 }
@@ -49,5 +49,6 @@ func (s *snapshot) failedInAll(untaken untakenQueues) queues.FailedCount {
 	for _, q := range untaken.Queues {
 		inUntakenQueues = append(inUntakenQueues, contents.Untaken{Source: incident.Source{Broker: q.Broker, Queue: q.Queue}, Messages: q.Messages, MayBeLive: q.MayBeLive})
 	}
-	return s.storedFailures.Total(states, inUntakenQueues, len(untaken.Uncounted) > 0)
+	mayLackQueues := len(untaken.Uncounted) > 0
+	return s.storedFailures.Total(states, inUntakenQueues, mayLackQueues)
 }

@@ -65,8 +65,9 @@ func (m *queueMap) addNode(n mapNode) int {
 	if n.Column == queueColumn {
 		row = max(m.rows[queueColumn], m.rows[failedColumn])
 	}
-	n.X = 1 + n.Column*columnStep
-	n.Y = 24 + row*rowStep
+	const leftMargin, topMargin = 1, 24
+	n.X = leftMargin + n.Column*columnStep
+	n.Y = topMargin + row*rowStep
 	m.rows[n.Column] = row + 1
 	m.Nodes = append(m.Nodes, n)
 	m.Height = max(m.Height, n.Y+rowStep)

@@ -14,8 +14,8 @@ import (
 //
 // A [requestContext], rc, is one HTTP request. rc.Store is the whole failure store, whoever asks.
 
-// reuseSpellingsFor is how long the spellings are cached, which saves most requests a transaction. Serve itself takes a few
-// seconds to find those of a new queue.
+// reuseSpellingsFor is how long the spellings are cached, which saves most requests a transaction. Serve itself takes a
+// few seconds to find those of a new queue.
 const reuseSpellingsFor = 5 * time.Second
 
 // loadedSpellings is the result of the console's last read of the spellings.
@@ -57,8 +57,8 @@ func (rc *requestContext) teamOf(broker, queue string) string {
 	return rc.teams.Of(rc.queueSpellings(), broker, queue)
 }
 
-// normalizeQueueParam replaces the parameter "queue" by the store's own name for that source queue, so that handlers need
-// not know its spellings.
+// normalizeQueueParam replaces the parameter "queue" by the store's own name for that source queue, so that handlers
+// need not know its spellings.
 func (rc *requestContext) normalizeQueueParam(r route) {
 	// This route names a failure queue, which the store knows only as serve's configuration spells it.
 	namesFailureQueue := r.path == "drained"

@@ -114,7 +114,8 @@ func (p *queuePoller) poll(withFailures map[queueKey]bool, reusable map[queueKey
 	var mu sync.Mutex
 	results := map[queueKey]queueStatus{}
 	for _, b := range p.brokers {
-		semaphore := make(chan struct{}, 4)
+		const queuesAtOnce = 4
+		semaphore := make(chan struct{}, queuesAtOnce)
 		sources := b.sources()
 		holds := p.newHoldPoll(&b, errorLineFunc(ctx, loadStatus, b.Driver))
 		for _, name := range p.queuesToPoll(b.Name, sources, withFailures) {
@@ -135,7 +136,8 @@ func (p *queuePoller) poll(withFailures map[queueKey]bool, reusable map[queueKey
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	close(p.running)
-	if staleWarnings(slices.Collect(maps.Values(p.latest))) != nil {
+	replacesStaleNumbers := staleWarnings(slices.Collect(maps.Values(p.latest))) != nil
+	if replacesStaleNumbers {
 		p.staleRefreshes++
 	}
 	p.latest = results
@@ -184,8 +186,8 @@ func (b *Broker) pollQueue(ctx context.Context, name string, isKnownSource bool,
 	return q
 }
 
-// errorLineFunc returns a function that gives a held message's error in one line, as every user may see it. That needs the
-// store's rules for hidden values and for secret messages, which it loads only when it is called. If they cannot be
+// errorLineFunc returns a function that gives a held message's error in one line, as every user may see it. That needs
+// the store's rules for hidden values and for secret messages, which it loads only when it is called. If they cannot be
 // loaded, it returns no text.
 func errorLineFunc(ctx context.Context, loadStatus func() (failures.Status, error), driver any) func(*broker.Stored) string {
 	return func(m *broker.Stored) string {
@@ -201,8 +203,8 @@ func errorLineFunc(ctx context.Context, loadStatus func() (failures.Status, erro
 	}
 }
 
-// trackQueuesWithFailures remembers which queues have failed messages, so that a poll need not ask the database. backlogs
-// cover only the queues of scopedStore, so it replaces only those.
+// trackQueuesWithFailures remembers which queues have failed messages, so that a poll need not ask the database.
+// backlogs cover only the queues of scopedStore, so it replaces only those.
 func (p *queuePoller) trackQueuesWithFailures(backlogs []failures.Backlog, scopedStore *failures.Store) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -41,7 +41,7 @@ var commandMutations = []mutation{
 		to: `if p, err := a.authenticateBearer(r.Context(), strings.TrimSpace(secret)); err == nil || len(a.Tokens) == 0 {
 	return p, err
 }
-return a.authenticateToken(digest(a.Tokens[0].Secret))`,
+return a.authenticateConfiguredToken(digest(a.Tokens[0].Secret))`,
 		pkg: "console", test: "TestOnlyAKnownTokenLetsAProgramIn",
 	},
 	{

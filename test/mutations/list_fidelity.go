@@ -54,7 +54,7 @@ var fidelityMutations = []mutation{
 		name: "console-export-damages-binary-ids", part: store,
 		harm: "An export through a console changes each property that is not UTF-8.",
 		file: "console/message_export.go",
-		from: "line.Binary = payload.Binary",
+		from: "line.Binary = redactedLine.Binary",
 		to:   "",
 		pkg:  "test/fidelity", test: "TestCopiesInMemory/export_through_a_console",
 	},

@@ -34,8 +34,9 @@ func (e *Entry) Due(receiver string) (due []Change) {
 	if !e.isSilenced() {
 		due = e.dueAlarms(told)
 	}
-	getsAlarm := told.Event != "" || len(due) > 0
-	if getsAlarm && !e.EndedAt.IsZero() && !e.IsReport() {
+	hasOrGetsAlarm := told.Event != "" || len(due) > 0
+	// An end is sent only after an alarm, and not for a mere report, such as a plan's result.
+	if hasOrGetsAlarm && !e.EndedAt.IsZero() && !e.IsReport() {
 		due = append(due, Change{ID: e.endKind() + "/" + e.ID(), Kind: e.endKind(), Told: Told{Event: e.Event, Over: true}})
 	}
 	return due
@@ -51,20 +52,20 @@ func (e *Entry) isSilenced() bool {
 // dueAlarms returns the first of these that the receiver lacks: the current event, news of dead letters and held
 // messages, or that the incident has grown.
 func (e *Entry) dueAlarms(told Told) []Change {
-	current := told
-	current.Event = e.Event
-	current.Count = e.Count
+	toldAfterwards := told
+	toldAfterwards.Event = e.Event
+	toldAfterwards.Count = e.Count
 	if e.IsWave() {
-		current.Count = e.DeadLetterRate
+		toldAfterwards.Count = e.DeadLetterRate
 	}
 	failures := e.dueFailures(told)
 	switch {
 	case told.Event != e.Event:
-		return []Change{{ID: e.eventID(), Kind: e.Kind, Told: current}}
+		return []Change{{ID: e.eventID(), Kind: e.Kind, Told: toldAfterwards}}
 	case len(failures) > 0:
 		return failures
 	case e.hasGrownFrom(told.Count):
-		return []Change{{ID: fmt.Sprint(Growing, "/", e.ID(), "/", told.Count), Kind: Growing, Told: current}}
+		return []Change{{ID: fmt.Sprint(Growing, "/", e.ID(), "/", told.Count), Kind: Growing, Told: toldAfterwards}}
 	}
 	return nil
 }
@@ -72,18 +73,18 @@ func (e *Entry) dueAlarms(told Told) []Change {
 // hasGrownFrom reports whether the failed messages have grown enough since toldCount to be announced again. It is false
 // for a backlog, which is expected to grow while nobody consumes it.
 func (e *Entry) hasGrownFrom(toldCount int64) bool {
-	if !e.ClearSince.IsZero() {
+	if !e.ClearSince.IsZero() { // the problem has gone, and the incident is about to end
 		return false
 	}
 	if e.IsWave() { // new dead letters are compared by their rate
 		return e.alarmKind() == Untaken && e.DeadLetterRate >= growthFactor*toldCount
 	}
-	countsFailures := e.OfGroup() || e.Kind == Untaken
+	countIsOfFailedMessages := e.OfGroup() || e.Kind == Untaken
 
 	// On a busy queue, failures pile up at a steady rate without anything getting worse. So expect toldCount for each
 	// minute of the incident. SteadyFor has those minutes, and is 0 on other queues.
 	atSteadyRate := toldCount * max(e.SteadyFor, 1)
-	return countsFailures && e.Count >= max(minGrown, growthFactor*atSteadyRate)
+	return countIsOfFailedMessages && e.Count >= max(minGrownCount, growthFactor*atSteadyRate)
 }
 
 // eventID is the id of the notification for Event. The events of a new or returning group and of a plan are unique.

@@ -34,6 +34,7 @@ type BrakeSign struct {
 	Detached bool  // the queue was seen without consumers
 }
 
+// expired reports whether the sign is old, and the queue's numbers have never confirmed it.
 func (s *BrakeSign) expired(now time.Time) bool {
 	return s.Peak == 0 && now.Sub(s.At) > signLifetime
 }
@@ -45,7 +46,7 @@ func (b Brakes) Add(source Source, sign BrakeSign, now time.Time) {
 	case old == nil && len(b) < maxSigns:
 		b[source.key()] = &sign
 	case old != nil && sign.At.After(old.At):
-		sign.Detached = old.Detached
+		sign.Detached = old.Detached // that is known of the queue, and not of one message
 		b[source.key()] = &sign
 	}
 }
@@ -72,9 +73,9 @@ func (b Brakes) Observe(q Queue, now time.Time) (group string, braked bool) {
 // the result of [List.Observe].
 func (b Brakes) Forget(l *List, judged map[string]bool, now time.Time) {
 	maps.DeleteFunc(b, func(queue string, sign *BrakeSign) bool {
-		key := consumerPrefix + queue
+		key := stateKeyPrefix + queue
 		isWell := judged[key] && l.Open[key] == nil
-		mayStillDetach := sign.Peak <= 0 && now.Sub(sign.At) <= detachTime
+		mayStillDetach := sign.Peak <= 0 && now.Sub(sign.At) <= detachTime // it is unconfirmed, and young
 		return isWell && !mayStillDetach
 	})
 }

@@ -39,7 +39,7 @@ func (in Incident) Ending() string {
 	if in.Dismissal != "" {
 		return in.Dismissal
 	}
-	if in.Unchecked {
+	if in.Unchecked { // set by List.Withdraw
 		return "The queue was deleted, or serve no longer watches it. Its messages may not have been processed"
 	}
 	if text, found := endings[in.Kind]; found {
@@ -71,7 +71,7 @@ func (in Incident) groupEnding() string {
 	case in.Unreported > 0:
 		return "The outcome is unknown: nobody has reported on " + textfmt.Amount(in.Unreported+in.Quiet, "replayed message") +
 			". Check the service. The filter state:no_news lists them"
-	case in.Quiet > 0:
+	case in.Quiet > 0: // replayed messages that were consumed without a report
 		return textfmt.Amount(in.Quiet, "replayed message") + " left the queue without a new failure, but nothing confirms success"
 	}
 	return "It has no failed messages left"

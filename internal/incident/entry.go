@@ -91,6 +91,6 @@ func (e *Entry) wasAnnounced() bool {
 // alarmKind is the kind that the entry's alarm has, or will have. It may differ from Kind, because a queue's state can
 // change without a new alarm.
 func (e *Entry) alarmKind() string {
-	kind, _, _ := strings.Cut(e.Event, "/")
+	kind, _, _ := strings.Cut(e.Event, "/") // an event begins with its kind
 	return kind
 }

@@ -14,8 +14,8 @@ import (
 // [List.Combine].
 
 const (
-	// sameIncident is how long after a queue's incident began its other problems count as the same incident.
-	sameIncident = 30 * time.Minute
+	// For sameIncidentWindow after a queue's incident has begun, the queue's other problems count as part of it.
+	sameIncidentWindow = 30 * time.Minute
 
 	// A new group on a busy queue waits for groupDelay, which is long enough to see whether the whole queue fails. If
 	// it does, the group waits for the queue's alarm, up to maxGroupDelay.
@@ -29,16 +29,17 @@ const (
 // Combine decides which incidents are announced as part of another. busy has a key for each watched queue, and says
 // whether its consumers have had messages lately.
 func (l *List) Combine(busy map[Source]bool, now time.Time) {
-	leaders, candidates := l.prepareLeaders()
+	leaders, candidates := l.splitLeadersAndCandidates()
 	l.coverQueueStates()
 
 	// The oldest candidate goes first, because a group that gets its own alarm may lead the later ones.
 	slices.SortStableFunc(candidates, func(a, b *Entry) int { return a.Since.Compare(b.Since) })
 	for _, e := range candidates {
 		source := e.Sources[0]
-		e.join(leaders[source], now)
-		e.delayAlarms(leaders[source], busy[source], now)
+		e.joinLeader(leaders[source], now)
+		e.deferForQueueAlarm(leaders[source], busy[source], now)
 
+		// A group with its own alarm leads if its queue is watched, or if it has led before.
 		_, isWatched := busy[source]
 		hasOwnAlarm := e.PartOf == "" && !e.Deferred
 		mayLead := isWatched || e.LeadsQueue
@@ -54,9 +55,9 @@ func (l *List) Combine(busy map[Source]bool, now time.Time) {
 	}
 }
 
-// prepareLeaders sorts the open entries that concern a single queue into the states of queues, which lead, and the
-// candidates that those may cover. It also clears PartOf where that must be decided anew.
-func (l *List) prepareLeaders() (leaders map[Source][]*Entry, candidates []*Entry) {
+// splitLeadersAndCandidates sorts the open entries that concern a single queue. The states of queues are the leaders,
+// and the entries that those may cover are the candidates. It also clears PartOf where that must be decided anew.
+func (l *List) splitLeadersAndCandidates() (leaders map[Source][]*Entry, candidates []*Entry) {
 	leaders = map[Source][]*Entry{}
 	for _, e := range l.Entries() {
 		if len(e.Sources) > 1 { // it has spread to other queues, which the alarm of one queue has not said
@@ -90,11 +91,11 @@ func (l *List) coverQueueStates() {
 		if !e.EndedAt.IsZero() || !isOfFailedMessages {
 			continue
 		}
-		if !e.wasAnnounced() || e.NamedQueues == nil {
+		if !e.wasAnnounced() || e.NamedQueues == nil { // the list follows Sources until the alarm is sent
 			e.NamedQueues = slices.Clone(e.Sources)
 		}
 		for _, source := range e.NamedQueues {
-			e.coverQueueState(l.Open[source.consumerKey()])
+			e.coverQueueState(l.Open[source.stateKey()])
 		}
 	}
 }
@@ -104,19 +105,21 @@ func (l *List) coverQueueStates() {
 func (l *List) coverWaves(group *Entry) {
 	groupIsDue := group.PartOf == "" && !group.wasAnnounced() && !group.Muted
 	for _, source := range group.NamedQueues {
-		wave := l.Open[source.consumerKey()]
+		wave := l.Open[source.stateKey()]
 		if wave == nil || !wave.IsWave() || wave.wasAnnounced() {
 			continue
 		}
-		if groupIsDue || group.isRecentFor(wave) {
+		if groupIsDue || group.mayBeSameBugAs(wave) {
 			wave.PartOf = group.ID()
 		}
 	}
 }
 
-// isRecentFor reports whether e is recent enough to be the same bug as a queue's state: it began after the queue's
-// problem, or less than queueDelay before.
-func (e *Entry) isRecentFor(state *Entry) bool { return e.Since.After(state.Began.Add(-queueDelay)) }
+// mayBeSameBugAs reports whether e is recent enough to be the same bug as a queue's state: it began after the queue's
+// problem, or less than announceDelay before.
+func (e *Entry) mayBeSameBugAs(state *Entry) bool {
+	return e.Since.After(state.Began.Add(-announceDelay))
+}
 
 // coverQueueState lets the alarm that e has sent cover a queue's state, which may be nil. On a queue with little
 // traffic, the first failure is announced long before serve sees that everything fails, and that is no second bug.
@@ -125,8 +128,8 @@ func (e *Entry) coverQueueState(state *Entry) {
 		return
 	}
 	hasAlarmed := e.wasAnnounced() && !e.Muted
-	beganTogether := e.isRecentFor(state) && !state.Began.IsZero()
-	isSmall := max(state.Count, e.Count) < minGrown
+	beganTogether := e.mayBeSameBugAs(state) && !state.Began.IsZero()
+	isSmall := max(state.Count, e.Count) < minGrownCount // with more messages, the state gets its own alarm
 	if hasAlarmed && beganTogether && isSmall {
 		state.PartOf = e.ID()
 	}
@@ -138,14 +141,14 @@ func (e *Entry) isAboutFailures() bool {
 	return e.Kind == Failing || holdsFailedMessages
 }
 
-// join makes e part of the first leader that covers it, and adds what e knows to that leader's alarm.
-func (e *Entry) join(leaders []*Entry, now time.Time) {
+// joinLeader makes e part of the first leader that covers it, and adds what e knows to that leader's alarm.
+func (e *Entry) joinLeader(leaders []*Entry, now time.Time) {
 	i := slices.IndexFunc(leaders, func(leader *Entry) bool {
 		alreadyLeads := leader.ID() == e.PartOf && !leader.Muted
 		return alreadyLeads || leader.covers(e, now)
 	})
 	if i < 0 {
-		e.outlastLeader()
+		e.regainOwnAlarm()
 		return
 	}
 	leader := leaders[i]
@@ -167,7 +170,7 @@ func (e *Entry) join(leaders []*Entry, now time.Time) {
 
 // hasOutgrown reports whether e has so many more messages than a leading group that it needs its own alarm.
 func (e *Entry) hasOutgrown(leader *Entry) bool {
-	return e.Count >= max(minGrown, growthFactor*leader.Count)
+	return e.Count >= max(minGrownCount, growthFactor*leader.Count)
 }
 
 // covers reports whether the alarm of the leader e makes an alarm for other needless.
@@ -189,14 +192,14 @@ func (e *Entry) covers(other *Entry, now time.Time) bool {
 		beganTogether := other.Since.Sub(e.Since) < groupDelay
 		return other.OfGroup() && beganTogether && !other.hasOutgrown(e)
 	}
-	return now.Sub(e.Since) < sameIncident
+	return now.Sub(e.Since) < sameIncidentWindow
 }
 
-// outlastLeader gives e its own alarm if it has no leader any more, and its problem goes on. The end of a queue's
+// regainOwnAlarm gives e its own alarm if it has no leader any more, and its problem goes on. The end of a queue's
 // incident has already mentioned its failed messages. So those get an alarm only if more keep coming.
-func (e *Entry) outlastLeader() {
+func (e *Entry) regainOwnAlarm() {
 	const stragglers = 10 // fewer further messages than this do not count as coming
-	wasLedByQueue := strings.HasPrefix(e.PartOf, consumerPrefix) || strings.HasPrefix(e.PartOf, legacyHoldPrefix)
+	wasLedByQueue := strings.HasPrefix(e.PartOf, stateKeyPrefix) || strings.HasPrefix(e.PartOf, legacyHoldPrefix)
 	wasMentioned := wasLedByQueue && e.Kind != Finding
 	needsAlarm := !wasMentioned || e.Count >= e.JoinedCount+stragglers
 	if e.ClearSince.IsZero() && needsAlarm {
@@ -204,9 +207,9 @@ func (e *Entry) outlastLeader() {
 	}
 }
 
-// delayAlarms defers the alarm of e while an alarm of its queue, which would cover it, may be about to come. On a busy
-// queue it also updates SteadyFor, so that e is not announced again for growing at a steady rate.
-func (e *Entry) delayAlarms(leaders []*Entry, busy bool, now time.Time) {
+// deferForQueueAlarm defers the alarm of e while an alarm of its queue, which would cover it, may be about to come. On
+// a busy queue it also updates SteadyFor, so that e is not announced again for growing at a steady rate.
+func (e *Entry) deferForQueueAlarm(leaders []*Entry, busy bool, now time.Time) {
 	age := now.Sub(e.Since)
 	isWorthWaitingFor := func(leader *Entry) bool {
 		if !leader.Pending || leader.Muted {

@@ -27,7 +27,7 @@ func (v Verdict) mayRepeatDeadLetters(e *Entry) bool {
 		return false
 	}
 	// Only new dead letters show why attempts fail now.
-	areComing := v.DeadLetters.Rate >= minUnread
+	areComing := v.DeadLetters.Rate >= minNewForRead // enough in five minutes to be worth a read
 	canCompareErrors := e.wasAnnounced() && len(e.NamedErrors) > 0 && areComing
 	return e.FailingCheck == failingIsKnown || canCompareErrors
 }
@@ -62,7 +62,7 @@ func (e *Entry) answerFailing(found MainError, now time.Time) {
 // newest error. Reading the dead letters meanwhile would announce the same error a second time.
 func (e *Entry) awaitsFailingAlarm() bool {
 	for _, told := range e.Told {
-		if told.Event == e.Event {
+		if told.Event == e.Event { // some receiver has got the current alarm
 			return false
 		}
 	}

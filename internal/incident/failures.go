@@ -21,18 +21,18 @@ import (
 // Where a function takes a kind, [Untaken] means the wave, and [Held] the hold.
 
 const (
-	// sameBug is how long after an alarm new failures still count as its bug. It outlasts the default backoff schedule,
+	// For sameBugWindow after an alarm, new failures still count as its bug. That outlasts the default backoff schedule,
 	// after which the messages that were failing at the alarm become dead letters.
-	sameBug = 5 * time.Minute
+	sameBugWindow = 5 * time.Minute
 
 	// When everything fails, each consumer dead-letters a few messages as samples of the error, and holds the rest.
 	// Fewer than maxSamples dead letters are taken for such samples.
 	maxSamples = 10
 
-	// Errors are read again after minUnread more failures, and not before readPause has passed, because a read hides
-	// the messages from others for a moment.
-	minUnread = 5
-	readPause = 2 * time.Minute
+	// Errors are read again after minNewForRead more failures, and not before minTimeBetweenReads has passed, because a
+	// read hides the messages from others for a moment.
+	minNewForRead       = 5
+	minTimeBetweenReads = 2 * time.Minute
 
 	// maxNamedErrors bounds the alarms of a service whose errors all differ.
 	maxNamedErrors = 10
@@ -65,7 +65,7 @@ func (f *FollowedFailures) follow(current Failures) {
 		f.ReadCount = 0
 	}
 	f.Failures = current
-	f.ReadCount = min(f.ReadCount, current.Count)
+	f.ReadCount = min(f.ReadCount, current.Count) // the count can fall, and Unread must not be negative
 }
 
 // Unread counts the failures that have come since their error was last read.
@@ -93,10 +93,10 @@ func (e *Entry) followFailures(v Verdict) {
 	}
 }
 
-// beganWithAlarm reports whether the failures began before the entry's alarm, or within sameBug after it.
+// beganWithAlarm reports whether the failures began before the entry's alarm, or within sameBugWindow after it.
 func (e *Entry) beganWithAlarm(f Failures) bool {
 	alarmAt := cmp.Or(e.DueAt, e.Since)
-	return f.Since.Before(alarmAt.Add(sameBug))
+	return f.Since.Before(alarmAt.Add(sameBugWindow))
 }
 
 // alarmIsAboutFailures is false for an alarm about a wait or a pause, or about messages that are only postponed.
@@ -110,9 +110,9 @@ func (e *Entry) alarmIsAboutFailures() bool {
 	return false
 }
 
-// isUncovered reports whether there is a wave or hold, as chosen by kind, that no alarm accounts for. After an alarm
+// lacksAlarm reports whether there is a wave or hold, as chosen by kind, that no alarm accounts for. After an alarm
 // about failures, fewer than maxSamples dead letters count as that same bug.
-func (e *Entry) isUncovered(kind string) bool {
+func (e *Entry) lacksAlarm(kind string) bool {
 	f := e.FailuresOf(kind)
 	areSamples := kind == Untaken && e.alarmIsAboutFailures() && f.Count < maxSamples
 	return !f.Since.IsZero() && !f.Since.Equal(f.Covered) && !areSamples
@@ -137,7 +137,7 @@ func (l *List) Questions(now time.Time) (all []Question) {
 			continue
 		}
 		for _, kind := range []string{Untaken, Held} {
-			if e.isUncovered(kind) || e.FailuresOf(kind).isWorthReading(now) {
+			if e.lacksAlarm(kind) || e.FailuresOf(kind).isWorthReading(now) {
 				all = append(all, Question{e, kind})
 			}
 		}
@@ -146,7 +146,7 @@ func (l *List) Questions(now time.Time) (all []Question) {
 }
 
 func (f *FollowedFailures) isWorthReading(now time.Time) bool {
-	return f.Unread() >= minUnread && now.Sub(f.ReadAt) >= readPause
+	return f.Unread() >= minNewForRead && now.Sub(f.ReadAt) >= minTimeBetweenReads
 }
 
 // MainError is the error that at least half of the read messages have. It is zero if there is no such error, or if the
@@ -173,14 +173,14 @@ func (l *List) Answer(q Question, found MainError, now time.Time) {
 	}
 
 	// Go by the time at which the failures began, unless there are errors to compare.
-	isNews := e.isUncovered(q.Kind)
+	isOtherBug := e.lacksAlarm(q.Kind)
 	if found.Title != "" && len(e.NamedErrors) > 0 {
-		isNews = !slices.Contains(e.NamedErrors, errorID(found.Title)) && len(e.NamedErrors) < maxNamedErrors
+		isOtherBug = !slices.Contains(e.NamedErrors, errorID(found.Title)) && len(e.NamedErrors) < maxNamedErrors
 	}
-	if isNews && !l.groupHasOwnAlarm(found.Group, e.Since) {
+	if isOtherBug && !l.groupHasOwnAlarm(found.Group, e.Since) {
 		f.News++
 	}
-	if found.Title != "" || isNews {
+	if found.Title != "" || isOtherBug { // their error was compared, or they were taken for another bug without one
 		f.Covered = f.Since
 	}
 	e.NoteNamed(found.Title)

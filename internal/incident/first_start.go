@@ -58,7 +58,7 @@ func (o observer) reportLeftovers(s Survey, verdicts []Verdict) {
 		return
 	}
 	l.Reported = true
-	onlyWatched := map[string]bool{}
+	onlyWatched := map[string]bool{} // by broker: serve takes none of its messages into a store
 	for _, listing := range s.Listings {
 		onlyWatched[listing.Broker] = listing.OnlyWatched
 	}
@@ -74,8 +74,8 @@ func (o observer) reportLeftovers(s Survey, verdicts []Verdict) {
 			byTeam[team] = append(byTeam[team], v)
 		}
 	}
-	for team, own := range byTeam {
-		in := leftoverReport(own)
+	for team, teamVerdicts := range byTeam {
+		in := leftoverReport(teamVerdicts)
 		in.Team = team
 		in.Owner = team
 		key := Found + "/" + team
@@ -105,6 +105,7 @@ func coversAllQueues(s Survey, verdicts []Verdict) bool {
 	return true
 }
 
+// leftoverReport words the report for some queues, and names those with the most leftovers. It reorders verdicts.
 func leftoverReport(verdicts []Verdict) Incident {
 	in := Incident{Kind: Found, Link: "queues"}
 	if len(verdicts) == 1 {

@@ -108,7 +108,8 @@ type Incident struct {
 // OfGroup reports whether the incident is about the messages of a group.
 func (in Incident) OfGroup() bool { return in.Kind == New || in.Kind == Back || in.Kind == Growing }
 
-// OfQueue reports whether the incident is found by polling a broker, and not in the failure store.
+// OfQueue reports whether the incident is found by polling a broker, and not in the failure store. That includes those
+// of [Incident.OfConsumer], and some that concern no single queue, such as a lost broker.
 func (in Incident) OfQueue() bool {
 	return in.OfConsumer() || slices.Contains([]string{Untaken, BrokerLost, Finding}, in.Kind)
 }

@@ -16,18 +16,18 @@ func (o observer) observeLegacyHold(v Verdict) {
 	if e == nil {
 		return
 	}
-	queueEntry := o.dueEntry(v.consumerKey())
+	queueEntry := o.dueEntry(v.stateKey())
 	switch {
 	case e.Pending: // it was never announced
 		delete(o.list.Open, key)
 	case queueEntry == nil:
 		delete(o.list.Open, key)
 		e.FirstKey = cmp.Or(e.FirstKey, key)
-		e.Key = v.consumerKey()
+		e.Key = v.stateKey()
 		e.Link = v.Link()
 		o.list.Open[e.Key] = e
 	case v.Unwatched:
-		o.dismiss(key, v.Dismissal)
+		o.dismissIfGiven(key, v.Dismissal)
 	case v.Held == 0:
 		o.clear(key)
 	case v.Held > 0: // otherwise their number is unknown, and the entry stays as it is

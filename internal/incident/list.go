@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	// queueDelay is how long a problem such as a doctor's finding must last before it is announced. It outlasts a
+	// announceDelay is how long a problem such as a doctor's finding must last before it is announced. It outlasts a
 	// deploy, and a dependency's restart.
-	queueDelay = 2 * time.Minute
+	announceDelay = 2 * time.Minute
 
 	// brokerDelay is how long a broker must be lost before that is announced. It outlasts the restart of a node.
 	brokerDelay = time.Minute
@@ -27,9 +27,9 @@ const (
 	// incident of a queue that no server can see for as long.
 	retention = 7 * 24 * time.Hour
 
-	// An incident is announced again at growthFactor times the announced count, and at least minGrown messages.
-	growthFactor = 10
-	minGrown     = 100
+	// An incident is announced again at growthFactor times the announced count, and at least minGrownCount messages.
+	growthFactor  = 10
+	minGrownCount = 100
 )
 
 // List has the open incidents, and those whose end is still to be announced. An entry begins with [List.Raise], and
@@ -55,10 +55,11 @@ func (l *List) Raise(key, event string, in Incident, now time.Time) {
 	}
 	e := l.Open[key]
 	if e == nil {
+		// What a poll of a broker finds may pass by itself, so it is pending at first.
 		e = &Entry{Incident: Incident{Since: now}, Key: key, Pending: in.OfQueue()}
 		l.Open[key] = e
 	}
-	in.Since = e.Since
+	in.Since = e.Since // an update keeps the incident's start
 	e.Incident = in
 	e.Event = event
 	e.ClearSince = time.Time{}
@@ -79,7 +80,7 @@ func (e *Entry) isOldEnough(now time.Time) bool {
 	case BrokerLost:
 		return now.Sub(e.Since) >= brokerDelay
 	}
-	return !e.IsWave() && now.Sub(e.Since) >= queueDelay
+	return !e.IsWave() && now.Sub(e.Since) >= announceDelay
 }
 
 // Clear notes that the subject key was seen to be well, and reports whether that ends its incident. That takes a second
@@ -150,7 +151,7 @@ func (l *List) Entries() []*Entry {
 func (l *List) Alarms() map[Source]string {
 	alarms := map[Source]string{}
 	for _, e := range l.Open {
-		isQueueState := e.OfConsumer() && e.Key == e.Sources[0].consumerKey() // not the separate entry of legacy_hold.go
+		isQueueState := e.OfConsumer() && e.Key == e.Sources[0].stateKey() // not the separate entry of legacy_hold.go
 		isAlarming := !e.Pending && !e.Muted && !e.Snoozed
 		if isQueueState && isAlarming {
 			alarms[e.Sources[0]] = e.alarmKind()
@@ -163,4 +164,5 @@ var mostUrgentFirst = []string{
 	BrokerLost, Braked, Failing, Stuck, Stalled, Paused, WebhookFailing, TeamFull, PlanStopped, Held, FallingBehind, Back, New, Growing, Approval, Untaken, Finding,
 }
 
+// rank is lower for a more urgent kind. A kind that mostUrgentFirst lacks, such as CannotWrite, has -1 and comes first.
 func (e *Entry) rank() int { return slices.Index(mostUrgentFirst, e.Kind) }

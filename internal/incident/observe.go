@@ -18,11 +18,11 @@ func (l *List) Observe(s Survey, verdicts []Verdict, teamOf func(Source) string,
 		o.observeListing(listing)
 	}
 	for _, v := range verdicts { // before any incident ends, so that its end can mention the dead letters
-		o.noteDeadLetters(v, s.Listings)
+		o.addDeadLettersToIncidents(v, s.Listings)
 	}
 	for _, v := range verdicts {
 		o.observeLegacyHold(v)
-		o.observeConsumer(v)
+		o.observeQueueState(v)
 	}
 	o.observeBrokers(s, verdicts)
 	o.reportLeftovers(s, verdicts)
@@ -72,26 +72,26 @@ func (o observer) dueEntry(key string) *Entry {
 	return nil
 }
 
-const consumerPrefix = "consumer/"
+const stateKeyPrefix = "consumer/"
 
-// consumerKey is the key of the entry for the queue's state.
-func (s Source) consumerKey() string { return consumerPrefix + s.key() }
+// stateKey is the key of the entry for the queue's state.
+func (s Source) stateKey() string { return stateKeyPrefix + s.key() }
 
-// observeConsumer raises or clears the entry for a queue's state.
-func (o observer) observeConsumer(v Verdict) {
-	key := v.consumerKey()
-	o.dismiss(key, v.Dismissal)
+// observeQueueState raises or clears the entry for a queue's state.
+func (o observer) observeQueueState(v Verdict) {
+	key := v.stateKey()
+	o.dismissIfGiven(key, v.Dismissal)
 	e := o.dueEntry(key)
 	if e != nil {
 		e.HasLost = e.HasLost || v.LostAt.After(e.Since)
 		e.Learnt = v.Learnt
 	}
-	hasCaughtUp := e != nil && v.letsEnd(e)
+	hasCaughtUp := e != nil && v.allowsEndOf(e)
 	switch {
 	case v.Unwatched:
 		delete(o.list.Open, key)
 	case v.Incident.Kind != "" && !hasCaughtUp:
-		o.raiseConsumer(v)
+		o.raiseQueueState(v)
 	case !v.Undecided:
 		o.clear(key)
 	case e == nil: // the state is unknown, which drops a pending entry, but ends no alarm
@@ -99,9 +99,9 @@ func (o observer) observeConsumer(v Verdict) {
 	}
 }
 
-// letsEnd reports whether the verdict allows the alarm of e to end. A problem that is not due, such as a short wait,
-// does not keep an alarm open. The exceptions are a pause and failed messages.
-func (v Verdict) letsEnd(e *Entry) bool {
+// allowsEndOf reports whether the verdict allows the alarm of e to end. A problem that is not due, such as a short
+// wait, does not keep an alarm open. The exceptions are a pause and failed messages.
+func (v Verdict) allowsEndOf(e *Entry) bool {
 	switch v.Incident.Kind {
 	case Paused, Failing, Untaken, Held:
 		return false
@@ -109,8 +109,9 @@ func (v Verdict) letsEnd(e *Entry) bool {
 	return !v.Due && e.Kind != Paused
 }
 
-// dismiss ends an alarm at once, without a recovery, and with why as its ending. It does nothing if why is empty.
-func (o observer) dismiss(key, why string) {
+// dismissIfGiven ends an alarm at once, without a recovery, and with why as its ending. It does nothing if why is
+// empty.
+func (o observer) dismissIfGiven(key, why string) {
 	if e := o.dueEntry(key); e != nil && why != "" {
 		e.Dismissal = why
 		e.Muted = true // a receiver that has not got the alarm yet no longer needs it
@@ -118,10 +119,10 @@ func (o observer) dismiss(key, why string) {
 	}
 }
 
-// raiseConsumer opens or updates the entry for a queue's state. A change of [Entry.Event] announces an incident again.
-// So an entry that is already due keeps its event, unless the verdict needs a new alarm.
-func (o observer) raiseConsumer(v Verdict) {
-	key := v.consumerKey()
+// raiseQueueState opens or updates the entry for a queue's state. A change of [Entry.Event] announces an incident
+// again. So an entry that is already due keeps its event, unless the verdict needs a new alarm.
+func (o observer) raiseQueueState(v Verdict) {
+	key := v.stateKey()
 	keptEvent := ""
 	if e := o.dueEntry(key); e != nil && e.PartOf == "" && !v.needsNewAlarm(e, o.now) {
 		keptEvent = e.Event
@@ -146,6 +147,7 @@ func (v Verdict) needsNewAlarm(e *Entry, now time.Time) bool {
 	if !v.Due {
 		return false
 	}
+	// An event ends with the Reminder of the verdict that it has announced.
 	if isNewReminder := !strings.HasSuffix(e.Event, v.Reminder); isNewReminder {
 		return true
 	}
@@ -153,7 +155,7 @@ func (v Verdict) needsNewAlarm(e *Entry, now time.Time) bool {
 	case Paused: // a reminder of a pause does not cover what follows the pause
 		return true
 	case FallingBehind: // work has stopped, long after this mild alarm
-		return v.Incident.StopsWork() && now.Sub(e.Since) > sameIncident
+		return v.Incident.StopsWork() && now.Sub(e.Since) > sameIncidentWindow
 	case Untaken, Held:
 		// An alarm about dead letters or held messages has not said that messages wait, or that most attempts fail
 		// with another error.
@@ -165,7 +167,7 @@ func (v Verdict) needsNewAlarm(e *Entry, now time.Time) bool {
 
 // Withdraw clears the incidents of a queue that was deleted, or is no longer watched. Their end says so.
 func (l *List) Withdraw(source Source, now time.Time) {
-	for _, key := range []string{source.consumerKey(), source.legacyHoldKey()} {
+	for _, key := range []string{source.stateKey(), source.legacyHoldKey()} {
 		if e := l.Open[key]; e != nil {
 			e.Unchecked = true
 			l.Clear(key, now)

@@ -26,7 +26,7 @@ func (o observer) observeBrokers(s Survey, verdicts []Verdict) {
 	for name, lost := range s.Unreachable {
 		if len(unanswered[name]) == 0 && !answered[name] {
 			answered[name] = !lost
-			unanswered[name] = nil
+			unanswered[name] = nil // adds the key, without any queue
 		}
 	}
 	for name, sources := range unanswered {
@@ -63,10 +63,10 @@ func (o observer) raiseLostBroker(name, text string, sources []Source) {
 		team := o.teamOf(source)
 		byTeam[team] = append(byTeam[team], source)
 	}
-	for team, own := range byTeam {
+	for team, teamQueues := range byTeam {
 		key := lostBrokerPrefix(name) + team
 		o.judged[key] = true
-		o.list.Raise(key, key, Incident{Kind: BrokerLost, Sources: own, Team: team, Owner: team, Text: text, Link: "queues"}, o.now)
+		o.list.Raise(key, key, Incident{Kind: BrokerLost, Sources: teamQueues, Team: team, Owner: team, Text: text, Link: "queues"}, o.now)
 	}
 }
 
@@ -80,13 +80,13 @@ func (o observer) observeFindings(brokerName string, findings []DoctorFinding, v
 		isWatched := slices.ContainsFunc(verdicts, func(v Verdict) bool { return v.Source == source && !v.Unwatched })
 		// If the queue's state shows the same problem, let that decide about an alarm: it knows what is normal there.
 		if isWatched && f.OfState {
-			o.addEvidence(source, f)
+			o.addToQueueIncident(source, f)
 			continue
 		}
 		in := Incident{Kind: Finding, Text: f.ID + ": " + f.Summary, Link: source.Link(), Sources: []Source{source}, Team: o.teamOf(source)}
 		in.Owner = in.Team
 		isOfUnwatchedQueue := f.Queue != "" && !isWatched
-		in.Muted = !f.Acute || isOfUnwatchedQueue
+		in.Muted = !f.Acute || isOfUnwatchedQueue // acute: work has stopped or is being lost
 		if f.Queue == "" {
 			in.Text = f.ID + ", " + f.Subject + ": " + f.Summary
 		}
@@ -99,10 +99,10 @@ func (o observer) observeFindings(brokerName string, findings []DoctorFinding, v
 	o.clearUnraised(prefix)
 }
 
-// addEvidence adds a finding to the incident of its queue, if there is one. An incident about a missing consumer gets
-// none, because the finding would only say the same.
-func (o observer) addEvidence(source Source, f DoctorFinding) {
-	if e := o.list.Open[source.consumerKey()]; e != nil && e.Kind != Stalled {
+// addToQueueIncident adds a finding to the evidence of its queue's incident, if there is one. An incident about a
+// missing consumer gets none, because the finding would only say the same.
+func (o observer) addToQueueIncident(source Source, f DoctorFinding) {
+	if e := o.list.Open[source.stateKey()]; e != nil && e.Kind != Stalled {
 		e.addEvidence(f.ID + ": " + f.Summary)
 	}
 }

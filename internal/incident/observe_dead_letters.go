@@ -16,6 +16,7 @@ func (o observer) observeListing(listing Listing) {
 	for _, q := range listing.Untaken {
 		if q.Messages > 0 && !listing.OnlyWatched {
 			key := "untaken/" + Source{listing.Broker, q.Queue}.key()
+			// The reminder belongs to the queue in which the messages failed, if that is known.
 			o.raise(key, Source{listing.Broker, cmp.Or(q.Source, q.Queue)}, listing.reminderOf(q))
 		}
 	}
@@ -67,10 +68,10 @@ func (l Listing) endingOf(queue string) string {
 	return ""
 }
 
-// noteDeadLetters records the verdict's dead letters in the open incidents that they concern. The notification that
-// ends such an incident then mentions them.
-func (o observer) noteDeadLetters(v Verdict, listings []Listing) {
-	for _, key := range []string{v.consumerKey(), v.legacyHoldKey()} {
+// addDeadLettersToIncidents records the verdict's dead letters in the open incidents that they concern. The
+// notification that ends such an incident then mentions them.
+func (o observer) addDeadLettersToIncidents(v Verdict, listings []Listing) {
+	for _, key := range []string{v.stateKey(), v.legacyHoldKey()} {
 		if e := o.list.Open[key]; e != nil {
 			e.noteDeadLetters(v.DeadLetters)
 		}
@@ -81,7 +82,7 @@ func (o observer) noteDeadLetters(v Verdict, listings []Listing) {
 	// A dead-letter queue that several queues share has its own verdict. Its new messages may come from any of them.
 	for _, listing := range listings {
 		for _, source := range listing.Sources[v.Queue] {
-			if e := o.list.Open[Source{v.Broker, source}.consumerKey()]; e != nil && listing.Broker == v.Broker {
+			if e := o.list.Open[Source{v.Broker, source}.stateKey()]; e != nil && listing.Broker == v.Broker {
 				e.DeadLettersIn = v.Queue
 				e.DeadLettersMayBeLive = v.DeadLetters.MayBeLive
 			}

@@ -18,26 +18,26 @@ import (
 // compare evaluates a comparison. One value that satisfies it is enough. But != needs some value, and none that is
 // equal.
 func (m *Message) compare(c *Node) Result {
-	var found, satisfied bool // for !=, satisfied means that a value is equal
+	var found, anyMatches bool // != is evaluated as =, and inverted at the end
 	var valueErr error
 	lookupErr := m.eachCompared(c, func(v *content.Value) {
 		found = true
-		if !satisfied {
+		if !anyMatches {
 			var err error
-			satisfied, err = c.satisfiedBy(v)
+			anyMatches, err = c.satisfiedBy(v)
 			valueErr = cmp.Or(valueErr, err)
 		}
 	})
-	if errors.Is(valueErr, content.ErrField) { // the body's own problem, if it has one, says more
+	if errors.Is(valueErr, content.ErrField) { // a field is unreadable; the body's problem may say why
 		valueErr = cmp.Or(m.Body().Problem, valueErr)
 	}
-	if err := cmp.Or(lookupErr, valueErr); err != nil && !satisfied {
+	if err := cmp.Or(lookupErr, valueErr); err != nil && !anyMatches {
 		return m.noteUnknown(err)
 	}
 	if c.operator == "!=" {
-		return If(found && !satisfied)
+		return If(found && !anyMatches)
 	}
-	return If(satisfied)
+	return If(anyMatches)
 }
 
 var errHidden = errors.New("the compared value is hidden")
@@ -50,7 +50,7 @@ var errHidden = errors.New("the compared value is hidden")
 func (m *Message) eachCompared(c *Node, visit func(*content.Value)) error {
 	isBarePath := c.source == ""
 	var found, unreadable bool
-	each := func(v *content.Value) {
+	visitReadable := func(v *content.Value) {
 		if v.Kind == content.Unreadable && isBarePath { // a header, or a field at another depth, may still answer
 			unreadable = true
 			return
@@ -59,26 +59,26 @@ func (m *Message) eachCompared(c *Node, visit func(*content.Value)) error {
 		visit(v)
 	}
 	if c.source != "body" {
-		treeOf(m.Headers(), m.Format).At(c.Name, each)
+		treeOf(m.Headers(), m.Format).At(c.Name, visitReadable)
 	}
 	if c.source == "header" {
 		return nil
 	}
-	tree, err := m.bodyTree()
-	lookIn := func(v *content.Value) {
+	tree, bodyErr := m.bodyTree()
+	followPathFrom := func(v *content.Value) {
 		// A path may leave out the root element of XML, and At then starts within that element. A bare path must not
 		// do so here, because the search at every depth gets there later.
 		skipsXMLRoot := isBarePath && v.StartOf(c.Name) != v
 		if !skipsXMLRoot {
-			v.At(c.Name, each)
+			v.At(c.Name, visitReadable)
 		}
 	}
-	lookIn(tree)
+	followPathFrom(tree)
 	if isBarePath && !found {
 		tree.Walk(func(v *content.Value) {
-			mayHaveMembers := v.Kind == content.Object || v.Kind == content.Unreadable || v.Branch != ""
+			mayHaveMembers := v.Kind == content.Object || v.Kind == content.Unreadable || v.Branch != "" // as in an Avro union
 			if mayHaveMembers {
-				lookIn(v)
+				followPathFrom(v)
 			}
 		})
 	}
@@ -86,9 +86,9 @@ func (m *Message) eachCompared(c *Node, visit func(*content.Value)) error {
 	case found:
 		return nil
 	case unreadable:
-		return cmp.Or(err, content.ErrField)
+		return cmp.Or(bodyErr, content.ErrField)
 	}
-	return err
+	return bodyErr
 }
 
 // bodyTree parses the body, at most once. If the whole body is hidden, it returns an error.
@@ -123,7 +123,7 @@ func treeOf(headers any, format func(any) string) *content.Value {
 			member.Name = name
 			v.Children = append(v.Children, member)
 		}
-	default:
+	default: // such as a number, a boolean or a time
 		return &content.Value{Kind: content.Number, Text: format(in)}
 	}
 	return v
@@ -141,7 +141,7 @@ func (n *Node) satisfiedBy(v *content.Value) (bool, error) {
 	}
 	// v is an object or a list, which can only be compared with * or null.
 	switch {
-	case n.Wild() && n.Value == "*":
+	case n.Wild() && n.Value == "*": // asks only whether the field is set
 		return true, nil
 	case n.Value == "null", strings.HasSuffix(n.Name, "*"): // a path that ends in * names no object in particular
 		return false, nil
@@ -177,7 +177,9 @@ func (n *Node) satisfiedByScalar(v *content.Value) bool {
 		}
 	}
 	order, ok := n.orderOf(text)
-	sign := "<=>"[order+1] // order is -1, 0 or 1; the operator <= accepts the signs < and =
+
+	// Turn the order (-1, 0 or 1) into its sign. An operator accepts each sign that it contains, as <= does < and =.
+	sign := "<=>"[order+1]
 	return ok && strings.IndexByte(n.operator, sign) >= 0
 }
 

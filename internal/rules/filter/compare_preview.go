@@ -23,7 +23,7 @@ func (m *Message) Compared(root *Node) string {
 			if len(items) < mostItems {
 				items = append(items, previewText(v))
 			} else {
-				items = append(items[:mostItems], "…")
+				items = append(items[:mostItems], "…") // one ellipsis, however many more there are
 			}
 		})
 		if err != nil {

@@ -23,7 +23,8 @@ var (
 		[]string{"error", "replay"},
 	)
 
-	// singleValued are the fields of which a message has only one value, and which give no alternatives if repeated.
+	// singleValued are the fields of which a message has only one value. Unlike queue:a queue:b, a repeat of such a field
+	// does not mean "either".
 	singleValued = append(fields.Names(fields.Single), "id")
 )
 
@@ -85,7 +86,7 @@ func (p *parser) countTowardsLimits(n *Node) error {
 	if n.Wild() {
 		p.wildcards += strings.Count(n.Value, "*") + strings.Count(n.Value, "?")
 	}
-	if n.Kind != Field || n.Is("error") {
+	if n.Kind != Field || n.Is("error") { // it searches a message's content
 		p.searches++
 	}
 	switch {
@@ -156,7 +157,7 @@ func (p *parser) readValue(n *Node) string {
 	n.quoted = end > 0
 	if !n.quoted {
 		end = endOfPlainValue(rest)
-		if _, isDate := n.comparedDate(rest[:end]); isDate || n.Is("since", "before") { // a time may have spaces
+		if _, isDate := n.asComparedDate(rest[:end]); isDate || n.Is("since", "before") { // a time may have spaces
 			end += len(restOfTime.FindString(rest[end:]))
 		}
 	}
@@ -181,8 +182,8 @@ func endOfPlainValue(text string) int {
 	return len(text)
 }
 
-// comparedDate reads text as a date, if n is a comparison. A text that is also a number counts as a number.
-func (n *Node) comparedDate(text string) (date time.Time, isDate bool) {
+// asComparedDate reads text as a date, if n is a comparison. A text that is also a number counts as a number.
+func (n *Node) asComparedDate(text string) (date time.Time, isDate bool) {
 	if n.Kind != Comparison || content.ParseNumber(text) != nil {
 		return time.Time{}, false
 	}

@@ -25,7 +25,7 @@ func (n *Node) finishWords() error {
 		return fmt.Errorf("%.60q has no letter or digit to search for", n.Value)
 	case len(phrase) > MaxWords:
 		return fmt.Errorf("a filter has at most %d words", MaxWords)
-	case !n.Wild():
+	case !n.Wild(): // words with wildcards are matched by their pattern instead
 		n.Phrase = phrase
 	}
 	return nil
@@ -43,7 +43,7 @@ func (n *Node) finishField(now time.Time) (err error) {
 	case n.Is("since", "before"):
 		n.Time, err = ParseTime(n.Value, now)
 	case n.Is("number", "upto", "after"):
-		const maxBits = 62
+		const maxBits = 62 // well within an int64
 		number, err := strconv.ParseUint(n.Value, 10, maxBits)
 		if err != nil {
 			return fmt.Errorf("%s takes the number of a message, not %.60q", n.Name, n.Value)
@@ -83,7 +83,7 @@ func (n *Node) finishComparison() error {
 		return fmt.Errorf("%.60s needs a path of 1 to %d names, as in body.customer.id=42", n.Text, maxDepth)
 	}
 	n.number = content.ParseNumber(n.Value)
-	n.Time, n.isDate = n.comparedDate(n.Value)
+	n.Time, n.isDate = n.asComparedDate(n.Value)
 	if n.comparesOrder() && n.number == nil && !n.isDate {
 		return fmt.Errorf("%.60s: %s needs a number or a date. %s", n.Text, n.operator, quoteHint)
 	}
@@ -97,6 +97,7 @@ func dottedPath(path string) string {
 		if name, err := strconv.Unquote(piece); err == nil {
 			return name
 		}
+		// An index: [0] becomes .0, and [] becomes nothing.
 		return strings.TrimSuffix("."+strings.Trim(piece, "[]"), ".")
 	})
 }

@@ -37,9 +37,9 @@ func isListOfTopics(value string) bool {
 
 func (n *Node) hasForeignOperator() bool {
 	value := n.Value
-	hasOwnSyntax := n.Is("group", "reason", "state", "number", "upto", "after", "since", "before")
+	takesFixedForm := n.Is("group", "reason", "state", "number", "upto", "after", "since", "before") // no free text
 	switch {
-	case pastedURL.MatchString(value), hasOwnSyntax:
+	case pastedURL.MatchString(value), takesFixedForm:
 		return false
 	case n.Kind == Words:
 		return foreignInWord.MatchString(value) || isMistypedField(value)

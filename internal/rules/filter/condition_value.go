@@ -40,7 +40,7 @@ func (n *Node) setQuotedValue(raw string) error {
 			text = unquoted
 		}
 		value.WriteString(text)
-		if isWildcard || n.isOnName() { // in the name of a queue or broker, quotes do not turn wildcards off
+		if isWildcard || n.isOnQueueOrBroker() { // in such names, quotes do not turn wildcards off
 			wild = wild || strings.ContainsAny(text, "*?")
 			expression.WriteString(n.globToRegexp(text))
 		} else {
@@ -62,9 +62,9 @@ func wrongQuotesError(raw string) error {
 func (n *Node) hasWildcards() bool {
 	switch {
 	case n.Kind == Words:
-		return !pastedURL.MatchString(n.Value) && wildWord.MatchString(withoutGoPointers(n.Value))
+		return !pastedURL.MatchString(n.Value) && wildWord.MatchString(maskGoPointers(n.Value))
 	case n.Is("type"):
-		return strings.ContainsAny(withoutGoPointers(n.Value), "*?")
+		return strings.ContainsAny(maskGoPointers(n.Value), "*?")
 	}
 	return strings.ContainsAny(n.Value, "*?")
 }
@@ -77,7 +77,8 @@ var (
 	wildWord = regexp.MustCompile(`\*|\d\?+$`)
 )
 
-func withoutGoPointers(text string) string { return goPointer.ReplaceAllString(text, "x") }
+// maskGoPointers replaces Go's pointer types by a plain letter, so that their stars are not taken for wildcards.
+func maskGoPointers(text string) string { return goPointer.ReplaceAllString(text, "x") }
 
 // These turn the wildcards that regexp.QuoteMeta has escaped into expressions. The first pair skips an escaped
 // backslash. In words, a wildcard does not reach across a space or the punctuation around a value.
@@ -98,7 +99,7 @@ func (n *Node) globToRegexp(glob string) string {
 func (n *Node) compile(expression string) (err error) {
 	// In the scripts without spaces, each character is a word of its own.
 	const wordEdge = `(?:^|$|[^\pL\pN]|[\p{Han}\p{Hiragana}\p{Katakana}\p{Thai}])`
-	if strings.Count(n.Value, "*") > MaxWildcards {
+	if strings.Count(n.Value, "*") > MaxWildcards { // the parser checks the filter's total only after this
 		return errWildcards
 	}
 	switch {
@@ -106,7 +107,7 @@ func (n *Node) compile(expression string) (err error) {
 		expression = wordEdge + `(?i:` + expression + `)` + wordEdge
 	case n.Is("error"): // any part, in any case
 		expression = `(?is)` + expression
-	case n.Kind == Comparison, n.isOnName(): // the whole value, and case matters
+	case n.Kind == Comparison, n.isOnQueueOrBroker(): // the whole value, and case matters
 		expression = `(?s)^` + expression + `$`
 	default: // the whole value, in any case
 		expression = `(?is)^` + expression + `$`

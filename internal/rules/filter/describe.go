@@ -17,7 +17,7 @@ func (n *Node) describe(negated, nested bool) string {
 	case Not:
 		return n.Children[0].describe(!negated, nested)
 	case All:
-		return n.describeList(n.merged, negated, nested)
+		return n.describeList(n.mergedChildren, negated, nested)
 	case Any:
 		return n.describeList(n.Children, negated, nested)
 	default:
@@ -39,7 +39,7 @@ func (n *Node) describeList(children []*Node, negated, nested bool) string {
 		const childIsNested = true
 		clauses = append(clauses, c.describe(negated, childIsNested))
 	}
-	if len(clauses) > maxListedNumbers && !negated && n.Values("number") != nil {
+	if len(clauses) > maxListedNumbers && !negated && n.Values("number") != nil { // number:1 OR number:2 OR …
 		return fmt.Sprintf("the number is one of the %d given", len(clauses))
 	}
 	if nested {
@@ -49,20 +49,20 @@ func (n *Node) describeList(children []*Node, negated, nested bool) string {
 }
 
 var (
-	// subjects has the words for the fields whose own names do not fit into a sentence.
-	subjects = map[string]string{
+	// fieldWords has the words for the fields whose own names do not fit into a sentence.
+	fieldWords = map[string]string{
 		"place": "parked or dead-letter queue", "key": "routing key", "replay": "replay id",
 		"upto": "number", "after": "number", "since": "failure", "before": "failure",
 	}
 
-	// relations has the words before a value, by operator or by field.
-	relations = map[string]string{
+	// relationWords has the words before a value, by operator or by field.
+	relationWords = map[string]string{
 		">": "above ", ">=": "at least ", "<": "below ", "<=": "at most ", "!=": "present and not ",
 		"upto": "at most ", "after": "above ", "since": "at or after ", "before": "before ",
 	}
 
-	// sources has the words before a comparison's path.
-	sources = map[string]string{"body": "body field ", "header": "header ", "": "body field or header "}
+	// sourceWords has the words before a comparison's path.
+	sourceWords = map[string]string{"body": "body field ", "header": "header ", "": "body field or header "}
 )
 
 func (n *Node) describeCondition(negated bool) string {
@@ -77,9 +77,9 @@ func (n *Node) describeCondition(negated bool) string {
 	case n.Is("error"):
 		return "the error" + contains + value
 	case n.Kind == Comparison:
-		return "the " + sources[n.source] + n.Name + " is " + n.describeComparison(negated)
-	case subjects[n.Name] != "":
-		return "the " + subjects[n.Name] + is + relations[n.Name] + value
+		return "the " + sourceWords[n.source] + n.Name + " is " + n.describeComparison(negated)
+	case fieldWords[n.Name] != "":
+		return "the " + fieldWords[n.Name] + is + relationWords[n.Name] + value
 	}
 	return "the " + n.Name + is + value
 }
@@ -96,9 +96,9 @@ func (n *Node) describeComparison(negated bool) string {
 	case negated && n.operator == "!=":
 		return "missing or " + n.describeValue()
 	case negated:
-		return "missing or not " + relations[n.operator] + n.describeValue()
+		return "missing or not " + relationWords[n.operator] + n.describeValue()
 	}
-	return relations[n.operator] + n.describeValue()
+	return relationWords[n.operator] + n.describeValue()
 }
 
 func (n *Node) describeValue() string {

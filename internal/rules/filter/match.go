@@ -41,7 +41,7 @@ func (n *Node) Eval(test func(*Node) Result) Result {
 	case Not:
 		return Yes - n.Children[0].Eval(test) // swaps Yes and No, and keeps Unknown
 	case All:
-		return EvalAll(n.merged, test)
+		return EvalAll(n.mergedChildren, test)
 	case Any:
 		r := No
 		for i := 0; i < len(n.Children) && r != Yes; i++ {
@@ -113,13 +113,13 @@ func (n *Node) Matches(values ...string) bool { return slices.ContainsFunc(value
 
 func (n *Node) matchesValue(value string) bool {
 	switch {
-	case value == "" && !n.isOnName():
+	case value == "" && !n.isOnQueueOrBroker(): // the message lacks the field, which not even * matches
 		return false
 	case n.Wild():
 		return n.pattern.MatchString(value)
 	case n.Is("error"):
 		return strings.Contains(strings.ToLower(value), strings.ToLower(n.Value))
-	case n.isOnName():
+	case n.isOnQueueOrBroker():
 		return value == n.Value
 	}
 	return strings.EqualFold(value, n.Value)
@@ -151,7 +151,7 @@ func (n *Node) MayBePartOf(queue string) bool {
 
 var jsonEscapes = regexp.MustCompile(`(\\(u[0-9a-fA-F]{4}|[nrt/\\]))+`)
 
-func unescaped(text string) string {
+func decodeJSONEscapes(text string) string {
 	return jsonEscapes.ReplaceAllStringFunc(text, func(escapes string) string {
 		_ = json.Unmarshal([]byte(`"`+escapes+`"`), &escapes) // the pattern takes only valid ones
 		return escapes
@@ -177,7 +177,7 @@ func (m *Message) hasWords(c *Node) Result {
 
 func (m *Message) textHasWords(c *Node, i int, text string) bool {
 	if c.Wild() {
-		return c.pattern.MatchString(unescaped(text))
+		return c.pattern.MatchString(decodeJSONEscapes(text))
 	}
 	return hasPhrase(m.wordsOf(i, text), c.Phrase)
 }
@@ -186,7 +186,7 @@ func (m *Message) textHasWords(c *Node, i int, text string) bool {
 // filter may have many conditions.
 func (m *Message) wordsOf(i int, text string) iter.Seq[searchindex.Term] {
 	const maxCachedBytes = 1 << 20
-	if len(text) > maxCachedBytes {
+	if len(text) > maxCachedBytes { // Tokenize also yields each word's length, which is dropped here
 		return func(yield func(searchindex.Term) bool) {
 			for word := range searchindex.Tokenize(text) {
 				if !yield(word) {

@@ -11,7 +11,7 @@ import (
 
 // WithLiterals returns the texts of a message, and adds further forms of them in which words are to be found.
 func WithLiterals(texts []string) []string {
-	for _, text := range texts {
+	for _, text := range texts { // does not visit the forms that it appends
 		// A list of failures rewords some errors, and people search for what it shows.
 		if line := fingerprint.RewordedLine(text); line != "" {
 			texts = append(texts, line)

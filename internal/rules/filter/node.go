@@ -30,9 +30,9 @@ type Node struct {
 	Text      string // as it was typed, with its parentheses
 	Condition        // zero unless Kind is Words, Field or Comparison
 
-	// merged is what a node of the kind All evaluates: its Children, with a repeated field such as queue:a queue:b
-	// turned into one Any.
-	merged []*Node
+	// mergedChildren is what a node of the kind All evaluates: its Children, with a repeated field such as
+	// queue:a queue:b turned into one Any.
+	mergedChildren []*Node
 }
 
 // Condition is a leaf of a filter: words, a field with its value, or a comparison.
@@ -77,9 +77,9 @@ func (n *Node) Contains(match func(*Node) bool) bool {
 // Is reports whether n is a condition on one of the fields.
 func (n *Node) Is(fields ...string) bool { return n.Kind == Field && slices.Contains(fields, n.Name) }
 
-// isOnName reports whether n is a condition on the name of a queue or broker. Case matters in those, and wildcards work
-// even in quotes.
-func (n *Node) isOnName() bool { return n.Is("queue", "place", "broker") }
+// isOnQueueOrBroker reports whether n is a condition on the name of a queue or broker. Case matters in those, and
+// wildcards work even in quotes.
+func (n *Node) isOnQueueOrBroker() bool { return n.Is("queue", "place", "broker") }
 
 // Only reports whether all conditions in n are on these fields.
 func (n *Node) Only(fields ...string) bool {

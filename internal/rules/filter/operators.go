@@ -11,8 +11,8 @@ import (
 // has stored, a search that somebody has pasted, or an argument on a command line.
 
 var (
-	// simplePart matches a part as the releases without operators read it: an optional field, and a value.
-	simplePart = regexp.MustCompile(`(?:([a-z]+):)?(` + inQuotes + `|\S+)`)
+	// legacyPart matches a part as the releases without operators read it: an optional field, and a value.
+	legacyPart = regexp.MustCompile(`(?:([a-z]+):)?(` + inQuotes + `|\S+)`)
 
 	// filterSyntax matches a text that has something of a filter, even if it is not valid.
 	filterSyntax = anyOf(
@@ -29,13 +29,13 @@ var (
 func QuoteOperators(text string) string {
 	seen := map[string]bool{} // by field
 	afterTime := false        // the part before has a time
-	return simplePart.ReplaceAllStringFunc(text, func(part string) string {
-		match := simplePart.FindStringSubmatch(part)
+	return legacyPart.ReplaceAllStringFunc(text, func(part string) string {
+		match := legacyPart.FindStringSubmatch(part)
 		field, value := match[1], match[2]
 		if isQuoted := value[0] == '"'; !isQuoted {
 			isRefusedRepeat := seen[field] && slices.Contains(singleValued, field)
 			wouldJoinTime := afterTime && restOfTime.FindString(" "+part) != "" // as in since:2026-12-27 08:00
-			if isRefusedRepeat || wouldJoinTime || !isLiteral(field, value) {
+			if isRefusedRepeat || wouldJoinTime || !meansSameUnquoted(field, value) {
 				part = prefixOf(field) + strconv.Quote(value)
 			}
 		}
@@ -47,9 +47,9 @@ func QuoteOperators(text string) string {
 
 // HasOperators reports whether a text, valid or not, has something that looks like an operator.
 func HasOperators(text string) bool {
-	return slices.ContainsFunc(simplePart.FindAllStringSubmatch(text, -1), func(match []string) bool {
+	return slices.ContainsFunc(legacyPart.FindAllStringSubmatch(text, -1), func(match []string) bool {
 		part, field, value := match[0], match[1], match[2]
-		if value[0] == '"' || isLiteral(field, value) {
+		if value[0] == '"' || meansSameUnquoted(field, value) {
 			return false
 		}
 		isFilterLike := slices.Contains(fieldNames, field) || filterSyntax.MatchString(strings.Trim(part, `()"`))

@@ -130,8 +130,8 @@ func (p *parser) all() (*Node, error) {
 	return n, err
 }
 
-// mergeRepeated fills in n.merged. Some fields may be repeated to give alternatives, as in queue:a queue:b. Others have
-// one value for each message, so that id:a id:b could match nothing, and is refused.
+// mergeRepeated fills in n.mergedChildren. Some fields may be repeated to give alternatives, as in queue:a queue:b.
+// Others have one value for each message, so that id:a id:b could match nothing, and is refused.
 func (n *Node) mergeRepeated() error {
 	firstOf := map[string]*Node{} // by field
 	for i, c := range n.Children {
@@ -151,7 +151,7 @@ func (n *Node) mergeRepeated() error {
 			}
 			firstOf[c.Name] = c
 		}
-		n.merged = append(n.merged, c)
+		n.mergedChildren = append(n.mergedChildren, c)
 	}
 	return nil
 }
@@ -192,7 +192,7 @@ func (p *parser) operand() (*Node, error) {
 	p.skipSpace()
 	start := p.at
 	p.depth++
-	n, err := p.operandNode()
+	n, err := p.negationGroupOrCondition()
 	p.depth--
 	if err != nil {
 		return nil, err
@@ -201,7 +201,7 @@ func (p *parser) operand() (*Node, error) {
 	return n, nil
 }
 
-func (p *parser) operandNode() (*Node, error) {
+func (p *parser) negationGroupOrCondition() (*Node, error) {
 	switch rest := p.rest(); {
 	case p.depth > maxDepth:
 		return nil, fmt.Errorf("a filter is nested at most %d deep", maxDepth)

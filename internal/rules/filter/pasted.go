@@ -28,7 +28,7 @@ func AsErrorText(text string) string {
 
 // rewritePasted replaces each comparison that may be pasted text. It leaves alone those that are clearly meant as one,
 // such as with "body." or "header.", or under NOT or OR.
-func rewritePasted(text string, with func(c *Node, part string) string) string {
+func rewritePasted(text string, replacement func(c *Node, part string) string) string {
 	root, err := Parse(text, time.Now())
 	if err != nil {
 		return text
@@ -36,8 +36,8 @@ func rewritePasted(text string, with func(c *Node, part string) string) string {
 	for _, c := range slices.Backward(root.Children) { // backwards, so that the offsets stay valid
 		isBareComparison := c.Kind == Comparison && c.source == ""
 		const asWords = "" // no field
-		if isBareComparison && !c.Wild() && isLiteral(asWords, c.Name) {
-			text = text[:c.start] + with(c, text[c.start:c.end]) + text[c.end:]
+		if isBareComparison && !c.Wild() && meansSameUnquoted(asWords, c.Name) {
+			text = text[:c.start] + replacement(c, text[c.start:c.end]) + text[c.end:]
 		}
 	}
 	return text

@@ -18,14 +18,14 @@ var (
 	plainPath  = regexp.MustCompile(`^[\pL\pN_.*-]+$`)
 	globText   = regexp.MustCompile(`[^*?]+`)
 
-	// openEnd matches a text that ends with a keyword, or with an operator after a space.
-	openEnd = regexp.MustCompile(`(^|[\s(!"-])(OR|AND|NOT)\s*$|\s(` + operators + `)\s*$`)
+	// endsWithOperator matches a text that ends with a keyword, or with an operator after a space.
+	endsWithOperator = regexp.MustCompile(`(^|[\s(!"-])(OR|AND|NOT)\s*$|\s(` + operators + `)\s*$`)
 )
 
 // Part writes a condition that selects this very value, with quotes if it needs them. field is empty for words, and may
 // be a path such as body.qty.
 func Part(field, value string) string {
-	if !plainValue.MatchString(value) || !isLiteral(field, value) {
+	if !plainValue.MatchString(value) || !meansSameUnquoted(field, value) {
 		value = strconv.Quote(value)
 	}
 	return prefixOf(field) + value
@@ -56,14 +56,14 @@ func prefixOf(field string) string {
 	}
 }
 
-// isLiteral reports whether a value means the same with and without quotes.
-func isLiteral(field, value string) bool {
+// meansSameUnquoted reports whether a value means the same with and without quotes.
+func meansSameUnquoted(field, value string) bool {
 	root, err := Parse(prefixOf(field)+value, time.Now())
 	if err != nil || len(root.Children) != 1 {
 		return false
 	}
 	c := root.Children[0]
-	quotesWouldEndWildcards := c.Wild() && !c.isOnName()
+	quotesWouldEndWildcards := c.Wild() && !c.isOnQueueOrBroker()
 	return c.Value == value && !quotesWouldEndWildcards
 }
 
@@ -74,7 +74,7 @@ func Append(text, part string) string {
 	const tailBytes = 8 // enough for a keyword and what comes before it
 	text = strings.TrimSpace(text)
 	tail := text[max(len(text)-tailBytes, 0):]
-	if openEnd.MatchString(tail) {
+	if endsWithOperator.MatchString(tail) {
 		if _, err := Parse(text, time.Now()); err != nil {
 			return text
 		}
@@ -106,15 +106,15 @@ func MaskValues(text string) string {
 	})
 }
 
-// rewrite replaces each condition for which with returns a text. An invalid filter stays as it is.
-func rewrite(text string, now time.Time, with func(*Node) string) string {
+// rewrite replaces each condition for which replacement returns a text. An invalid filter stays as it is.
+func rewrite(text string, now time.Time, replacement func(*Node) string) string {
 	root, err := Parse(text, now)
 	if err != nil {
 		return text
 	}
 	for _, c := range slices.Backward(slices.Collect(root.Conditions())) { // backwards, so that the offsets stay valid
-		if other := with(c); other != "" {
-			text = text[:c.start] + other + text[c.end:]
+		if replaced := replacement(c); replaced != "" {
+			text = text[:c.start] + replaced + text[c.end:]
 		}
 	}
 	return text

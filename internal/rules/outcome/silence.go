@@ -23,16 +23,16 @@ type Failure struct {
 
 // TimeToRepeat is how long a copy may take to fail in the same way.
 func (f Failure) TimeToRepeat() time.Duration {
-	isUntimed := f.Began.IsZero() || f.Ended.IsZero() || f.Replayed
+	durationIsUnknown := f.Began.IsZero() || f.Ended.IsZero() || f.Replayed
 
 	// Allow longer if the consumer should report, or if the original had retries of unknown length. By default,
 	// Celery's retries take nine minutes.
-	hasUntimedRetries := isUntimed && f.Attempts > 1
+	hadRetriesOfUnknownLength := durationIsUnknown && f.Attempts > 1
 	least := 30 * time.Second
-	if f.Reports || hasUntimedRetries {
+	if f.Reports || hadRetriesOfUnknownLength {
 		least = 5 * time.Minute
 	}
-	if isUntimed {
+	if durationIsUnknown {
 		return least
 	}
 	took := f.Ended.Sub(f.Began).Round(time.Second)
@@ -147,7 +147,7 @@ func (s Silence) whyUnconsumed(t Target) string {
 func (s *Silence) Observe(now time.Time, period time.Duration, targets []Target) (passed bool) {
 	copyMayBeLeft := false
 	for _, t := range targets {
-		notYetSeenEmpty := s.QuietAt.IsZero() && t.Ready != 0
+		notYetSeenEmpty := s.QuietAt.IsZero() && t.Ready != 0 // an unknown count is not empty
 		if t.ReportsOutcomes || s.WhyInconclusive(t) != "" || notYetSeenEmpty {
 			s.QuietAt = time.Time{}
 			return false

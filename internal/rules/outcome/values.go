@@ -21,7 +21,7 @@ import (
 // MayBeUnmarkedCopy reports whether m may be a replayed copy although it has neither a replay's headers nor a library's
 // id.
 func MayBeUnmarkedCopy(m *broker.Stored) bool {
-	inner, _ := m.Unwrapped()
+	inner, _ := m.Unwrapped() // a library may have wrapped the message in a report of its failure
 	return inner.Headers[broker.HeaderReplayID] == nil && libraryID(m.Message) == "" && Identity(m) != ""
 }
 
@@ -60,7 +60,7 @@ func digest(m *broker.Message, leaveOut func(*content.Value) bool) string {
 
 // writeCanonical writes v in a form that ignores the order of members, and how a number is written.
 func writeCanonical(w io.Writer, v *content.Value) {
-	text := cmp.Or(v.Own, v).Text
+	text := cmp.Or(v.Own, v).Text // Own is an object's single value, such as the text of an XML element
 	if v.Kind == content.Number {
 		if n := content.ParseNumber(text); n != nil {
 			text = n.String()

@@ -14,15 +14,15 @@ import (
 // Holdfast reads a queue by taking messages and giving them back, which can count towards that limit. So it must know
 // the limit, and tell people how to lift it.
 //
-// In this file, byDefault is the broker's default limit. It is absent on RabbitMQ 3, where -1 also does not mean "no
-// limit".
+// In this file, brokerDefault is the limit of a queue that states none. RabbitMQ 3 has no such default, so an absent
+// one identifies that release. It matters because -1 means "no limit" only in later releases.
 
 const deliveryLimitKey = "delivery-limit"
 
 // DeliveryLimit returns how often a message may return to a quorum queue. It is absent if there is no limit. The lowest
 // stated limit counts, because a policy beats an argument of -1, and the limit that the broker reports may be older
 // than the policy.
-func DeliveryLimit(q *management.Queue, byDefault optional.Count) optional.Count {
+func DeliveryLimit(q *management.Queue, brokerDefault optional.Count) optional.Count {
 	var stated []int64
 	if n, has := q.Arguments.Number(topology.ArgDeliveryLimit); has {
 		stated = append(stated, n)
@@ -34,9 +34,9 @@ func DeliveryLimit(q *management.Queue, byDefault optional.Count) optional.Count
 		stated = append(stated, q.DeliveryLimit)
 	}
 	if len(stated) == 0 {
-		return byDefault
+		return brokerDefault
 	}
-	if !byDefault.Known() { // RabbitMQ 3 takes -1 for 0
+	if !brokerDefault.Known() { // RabbitMQ 3 takes -1 for 0
 		return optional.Counted(max(slices.Min(stated), 0))
 	}
 	finite := slices.DeleteFunc(stated, func(n int64) bool { return n < 0 })
@@ -53,7 +53,7 @@ func DeliveryLimit(q *management.Queue, byDefault optional.Count) optional.Count
 // resets their count. In between, a message must survive a consumer's crash and one more read.
 func TooLowForHold(q *management.Queue) string {
 	const lowestSafeLimit = 2
-	source, _ := topology.KeptFor(q.Name)
+	source, _ := topology.KeptFor(q.Name) // the queue whose messages q keeps, by its name
 	isHoldQueue := q.Name == topology.Hold(source)
 	limit, has := q.Effective.Number(deliveryLimitKey)
 	isTooLow := has && limit >= 0 && limit < lowestSafeLimit
@@ -73,28 +73,28 @@ func DelaysReturns(q *management.Queue) bool {
 
 // LiftDeliveryLimit tells people how to free q of its limit. all has the broker's policies, and may be empty if those
 // cannot be listed.
-func LiftDeliveryLimit(q *management.Queue, all []management.Policy, byDefault optional.Count) string {
+func LiftDeliveryLimit(q *management.Queue, all []management.Policy, brokerDefault optional.Count) string {
 	const regular, ofOperator = false, true
-	own, ownListed := findPolicy(all, q.VHost, q.Policy, regular)
-	operator, operatorListed := findPolicy(all, q.VHost, q.Operator, ofOperator)
+	regularPolicy, regularIsListed := findPolicy(all, q.VHost, q.Policy, regular)
+	operatorPolicy, operatorIsListed := findPolicy(all, q.VHost, q.Operator, ofOperator)
 	argument, hasArgument := q.Arguments.Number(topology.ArgDeliveryLimit)
-	byPolicy, hasPolicy := q.Effective.Number(deliveryLimitKey)
-	_, operatorSetsLimit := operator.Definition.Number(deliveryLimitKey)
-	operatorMaySetLimit := q.Operator != "" && !operatorListed && hasPolicy
-	isRabbitMQ3 := !byDefault.Known()
+	limitByPolicy, policyHasLimit := q.Effective.Number(deliveryLimitKey)
+	_, operatorSetsLimit := operatorPolicy.Definition.Number(deliveryLimitKey)
+	operatorMaySetLimit := q.Operator != "" && !operatorIsListed && policyHasLimit
+	isRabbitMQ3 := !brokerDefault.Known()
 	switch {
 	case hasArgument && (argument >= 0 || isRabbitMQ3):
 		return "replace the queue by one without its argument x-delivery-limit, which no policy can lift"
-	case hasPolicy && byPolicy < 0: // a policy lifts the limit already, but has had no effect yet
+	case policyHasLimit && limitByPolicy < 0: // a policy lifts the limit already, but has had no effect yet
 		return "wait some seconds for its new policy. If that does not help, declare it with x-delivery-limit: -1"
 	case operatorSetsLimit, operatorMaySetLimit:
 		return fmt.Sprintf("have the queue exempted from any delivery-limit of operator policy %q, and then look again", q.Operator)
 	case isRabbitMQ3:
 		return fmt.Sprintf("exempt the queue from the delivery-limit of policy %q", q.Policy)
-	case q.Policy != "" && !ownListed:
+	case q.Policy != "" && !regularIsListed:
 		return fmt.Sprintf(`give the queue a copy of policy %q with a higher priority and "delivery-limit": -1`, q.Policy)
 	}
-	p := unlimitedPolicy(q, own)
+	p := unlimitedPolicy(q, regularPolicy)
 	return "add a policy on the management page, without the quotes: " + Fields(p) + ". Or run: " + Command(p)
 }
 

@@ -17,10 +17,10 @@ func TestDeliveryLimit(t *testing.T) {
 	var rabbitMQ3 optional.Count
 	rabbitMQ4 := optional.Counted(20)
 	for name, c := range map[string]struct {
-		queue     management.Queue
-		byDefault optional.Count
-		limit     int64
-		cure      string
+		queue         management.Queue
+		brokerDefault optional.Count
+		limit         int64
+		cure          string
 	}{
 		"the default":            {management.Queue{}, rabbitMQ4, 20, `'^a\.dlq$' '{"delivery-limit":-1}'`},
 		"without a shell":        {management.Queue{VHost: "/"}, rabbitMQ4, 20, `virtual host /, name unlimited-a.dlq, pattern '^a\.dlq$', apply to Quorum Queues, priority 1, definition delivery-limit = -1 (Number)`},
@@ -33,8 +33,8 @@ func TestDeliveryLimit(t *testing.T) {
 		"a policy on RabbitMQ 3": {management.Queue{Policy: "all", Effective: policy(5)}, rabbitMQ3, 5, "exempt the queue"},
 	} {
 		c.queue.Name = "a.dlq"
-		limit := DeliveryLimit(&c.queue, c.byDefault).Or(-1)
-		if cure := LiftDeliveryLimit(&c.queue, all, c.byDefault); limit != c.limit || !strings.Contains(cure, c.cure) {
+		limit := DeliveryLimit(&c.queue, c.brokerDefault).Or(-1)
+		if cure := LiftDeliveryLimit(&c.queue, all, c.brokerDefault); limit != c.limit || !strings.Contains(cure, c.cure) {
 			t.Errorf("%s: the limit is %d; %s", name, limit, cure)
 		}
 	}

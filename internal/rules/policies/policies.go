@@ -36,7 +36,7 @@ func Removals(q *management.Queue) string {
 	add(topology.ArgExpires, func(ms int64) string {
 		return fmt.Sprint("when the queue is unused for ", time.Duration(ms)*time.Millisecond)
 	})
-	if !settings.RefusesWhenFull() {
+	if !settings.RefusesWhenFull() { // a queue that refuses new messages drops no old ones
 		add(topology.ArgMaxLength, func(n int64) string { return fmt.Sprintf("above a length of %d", n) })
 		add(topology.ArgMaxLengthBytes, func(n int64) string { return fmt.Sprintf("above %d bytes", n) })
 	}
@@ -51,8 +51,8 @@ func IsFull(q *management.Queue) bool {
 
 // setBy names where the value of a setting comes from: the queue's own argument, or a policy.
 func setBy(q *management.Queue, argument string, value int64) string {
-	switch own, has := q.Arguments.Number(argument); {
-	case has && own == value:
+	switch declared, has := q.Arguments.Number(argument); {
+	case has && declared == value:
 		return "argument " + argument
 	case q.Operator == "":
 		return fmt.Sprintf("policy %q", q.Policy)

@@ -27,6 +27,7 @@ type Lister func(ctx context.Context, s broker.Sifter, p Place, depth broker.Dep
 // another library's headers, so in a shared queue such a message has an unknown source. See [Place.Strict].
 func List(ctx context.Context, s broker.Sifter, p Place, depth broker.Depth, each func(*broker.Stored) error) error {
 	// An exact count limits the scan. An approximate one cannot, but shows afterwards whether the scan has missed some.
+	// A driver whose scan misses nothing calls Exhaustive, which turns that check off.
 	var estimate sift.Estimate
 	options := broker.SiftOptions{Exhaustive: estimate.Dismiss, Rescue: rescue.Logged(rescuedEntry)}
 	if depth.Approximate {
@@ -34,7 +35,7 @@ func List(ctx context.Context, s broker.Sifter, p Place, depth broker.Depth, eac
 	} else {
 		options.Limit = depth.Messages
 	}
-	p.Of = broker.QueueName(ctx, s, p.Of)
+	p.Of = broker.QueueName(ctx, s, p.Of) // the driver's own spelling
 	done, err := s.Sift(ctx, p.Queue, options, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
 		if !p.has(m) {
 			return broker.Action{}, nil // the zero action keeps the message
@@ -55,6 +56,8 @@ func (p Place) has(m *broker.Stored) bool {
 	}
 	_, hasDeathHeader := m.Message.Headers["x-death"] // the copies that Holdfast parks have none
 	parkedByHoldfast := m.Capture != nil && !hasDeathHeader
+
+	// A source that is empty, or the parked queue itself, is unknown.
 	hasOtherSource := parkedByHoldfast && source != "" && source != m.Queue
 	return !hasOtherSource && !p.Strict
 }

@@ -35,7 +35,7 @@ func OldestParked(b Broker, list Lister, queues ...string) func(context.Context)
 			return time.Time{}, false, err
 		}
 		for _, queue := range sources {
-			if err := check.run(ctx, queue); err != nil {
+			if err := check.refuseIfParkedElsewhere(ctx, queue); err != nil {
 				return time.Time{}, false, err
 			}
 			parkedQueue, shared := b.ParkedPlace(queue)
@@ -88,12 +88,14 @@ func (r parkedReader) listIfHarmless(ctx context.Context, place Place, each func
 	if err != nil {
 		return err
 	}
+	// A scan would miss the messages that another client has taken. Without the broker's statistics, hidden is 0.
 	if hidden, _ := q.Hidden(ctx, time.Now().Add(readcost.StatisticsLag)); hidden > 0 {
 		return fmt.Errorf("another client has messages of %s", place.Queue)
 	}
 	if q.Empty() {
 		return nil
 	}
+	// From CostsIfCut on, at least a read that loses its connection counts as a delivery.
 	if cost := q.Cost(ctx, readcost.OwnQueue); cost.Level >= readcost.CostsIfCut && cost.Limit.Known() {
 		return errors.New(cost.WithRemedy(place.Queue + " was not read, because a read can count towards its delivery limit"))
 	}

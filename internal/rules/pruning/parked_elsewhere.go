@@ -19,8 +19,8 @@ type parkedQueueCheck struct {
 	warned sync.Map // has a key [2]string{text, queue} for each warning that was logged
 }
 
-// run returns an error if the failed messages of queue seem to be parked somewhere else.
-func (c *parkedQueueCheck) run(ctx context.Context, queue string) error {
+// refuseIfParkedElsewhere returns an error if the failed messages of queue seem to be parked somewhere else.
+func (c *parkedQueueCheck) refuseIfParkedElsewhere(ctx context.Context, queue string) error {
 	found, searchErr := optional.FindParkedQueues(ctx, c.broker, queue) // a failed search may still have found some
 	if err := queues.CheckNotParkedElsewhere(queue, found); err != nil {
 		return err
@@ -41,7 +41,7 @@ func (c *parkedQueueCheck) run(ctx context.Context, queue string) error {
 	if err := c.warnIfDenied(ctx, queue, searchErr); err != nil {
 		return err
 	}
-	if found.Missing {
+	if found.Missing { // no consumer with this driver's settings has a parked queue for it
 		c.warnOnce(ctx, "holdfast: this queue has no parked queue, so the inbox is pruned by age alone. If another client keeps its dead letters, raise Retention.Keep", queue)
 	}
 	return nil

@@ -16,9 +16,9 @@ var (
 	// podSuffix is what Kubernetes appends to the name of a deployment. Its alphabet has no vowels.
 	podSuffix = regexp.MustCompile(`-[bcdfghjklmnpqrstvwxz2456789]{8,10}-[bcdfghjklmnpqrstvwxz2456789]{5}\b`)
 
-	// ofOneClient matches a word for replies, a temporary queue of RabbitMQ or Celery, or characters that look
-	// generated.
-	ofOneClient = regexp.MustCompile(`(?i)repl(?:y|ies)|response|callback|^amq\.gen-|^celeryev\.|\.pidbox$|\d{3}|(?:\d+[a-z]+){2}\d|[0-9a-f]{8}`)
+	// privateQueueName matches a word for replies, a temporary queue of RabbitMQ or Celery, or characters that
+	// look generated: three digits, alternating digits and letters, or eight hex digits.
+	privateQueueName = regexp.MustCompile(`(?i)repl(?:y|ies)|response|callback|^amq\.gen-|^celeryev\.|\.pidbox$|\d{3}|(?:\d+[a-z]+){2}\d|[0-9a-f]{8}`)
 
 	// retryTopic matches the end of a name such as mails-retry-2 or mails.retry.5m, with its number and its unit.
 	retryTopic = regexp.MustCompile(`(?i)[._-]retry[._-](\d{1,9})(ms|s|m|h)?$`)
@@ -28,7 +28,9 @@ var (
 func HasUUID(name string) bool { return uuid.MatchString(name) }
 
 // SuggestsOneClient reports whether a name suggests the private queue of one client, and not a service's work queue.
-func SuggestsOneClient(name string) bool { return ofOneClient.MatchString(name) || Family(name) != "" }
+func SuggestsOneClient(name string) bool {
+	return privateQueueName.MatchString(name) || Family(name) != ""
+}
 
 // Family returns a generated name with * in place of its UUID or its pod's suffix. The queues of a service's other
 // processes have the same family. For a stable name, it returns "".

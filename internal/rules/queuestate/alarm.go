@@ -32,12 +32,13 @@ type alarm struct {
 
 func (a *alarm) isOn() bool { return !a.Since.IsZero() && a.EndedAt.IsZero() }
 
-// raise starts the alarm for a finding that is due, or keeps it on. Either way, a recovery must start again.
+// raise starts the alarm for a finding that is due, or keeps it on. Either way, a recovery must start again. limit is
+// the queue's current max wait.
 func (a *alarm) raise(f finding, backlog int64, limit time.Duration, now time.Time) {
 	if !a.isOn() {
 		*a = alarm{Since: now, Backlog: max(backlog, 0), BeganAsBreak: f.mayBeNormal && f.state != FallingBehind}
 	}
-	if !a.OnlyHeldSince.IsZero() && now.Sub(a.OnlyHeldSince) >= outageDelay {
+	if !a.OnlyHeldSince.IsZero() && now.Sub(a.OnlyHeldSince) >= outageDelay { // see OnlyHeldSince
 		a.Relapses++
 	}
 	a.DueAt = now
@@ -46,7 +47,7 @@ func (a *alarm) raise(f finding, backlog int64, limit time.Duration, now time.Ti
 	a.OnlyHeldSince = time.Time{}
 }
 
-func (a *alarm) noteDone(n int64) {
+func (a *alarm) countPollWithWork(n int64) {
 	if n > 0 && a.isOn() {
 		a.Moves++
 	}
@@ -62,18 +63,18 @@ func (a *alarm) end(now time.Time) {
 // letters, the alarm, whether the queue is well, and the waits from which the max wait is learnt.
 func (q *Queue) recordJudgement(now time.Time) {
 	t := &q.Track
-	var noBrakeSigns incident.Brakes
+	var noBrakeSigns incident.Brakes // what dead letters say of paused consumers; only callers of Judge have that
 	j := q.newJudge(noBrakeSigns, now)
-	f := j.find()
+	f := j.findByStateRules()
 	j.hold.follow(f)
 	j.wave.follow(f)
-	wait := t.Waits.longest()
-	excused := f.state == Paused || j.silence.covers(f)
+	longestWait := t.Waits.longest()
+	isPausedOrSilenced := f.state == Paused || j.silence.covers(f)
 	switch {
 	case t.NeverConsumed:
-		// The queue may be abandoned, and raises no alarm. But its wait is not excused, so it counts if the queue turns
-		// out to have a service.
-	case excused:
+		// The queue may be abandoned, and raises no alarm. But ExcusedAt stays, so the whole wait counts if the queue
+		// turns out to have a service.
+	case isPausedOrSilenced:
 		t.ExcusedAt = now
 		t.Alarm.end(now)
 	case f.due:
@@ -81,13 +82,15 @@ func (q *Queue) recordJudgement(now time.Time) {
 	case t.Alarm.isOn():
 		j.recovery.follow(f)
 	}
-	if j.current().state.Well() {
+	if j.finalFinding().state.Well() {
 		t.WellAt = now
 	}
 	if t.Alarm.isOn() {
-		t.Alarm.Peak = max(t.Alarm.Peak, wait)
+		t.Alarm.Peak = max(t.Alarm.Peak, longestWait)
 	}
-	t.Unwell = f.kind != "" && !excused
+	t.Unwell = f.kind != "" && !isPausedOrSilenced // a finding has a kind if it is a problem, due or not
+
+	// A wait that ends because its messages have vanished says nothing about which waits are normal.
 	waitMayEnd := !t.Alarm.isOn() || !j.recovery.messagesHaveVanished()
-	q.followHabit(f, excused, waitMayEnd, now)
+	q.followHabit(f, isPausedOrSilenced, waitMayEnd, now)
 }

@@ -34,14 +34,14 @@ type backlog struct {
 // arrival is N messages that were counted at one poll, at the Unix time At.
 type arrival struct{ At, N int64 }
 
-func sumOf(all []arrival) (n int64) {
+func messagesIn(all []arrival) (n int64) {
 	for _, a := range all {
 		n += a.N
 	}
 	return n
 }
 
-func (b *backlog) size() int64 { return sumOf(b.Arrivals) }
+func (b *backlog) size() int64 { return messagesIn(b.Arrivals) }
 
 // since is when the oldest message was first seen, or zero if there is none.
 func (b *backlog) since() time.Time {
@@ -72,26 +72,27 @@ type pollInfo struct {
 // update takes the backlog's new size, and how many messages were finished since the last poll, if the broker counts
 // those. With that count, messages that vanish unfinished, as by a TTL, do not shorten the wait.
 func (b *backlog) update(size int64, finished optional.Count, poll pollInfo) {
-	before := b.size()
-	shrunk := max(before-size, 0)
-	gone := finished.Or(shrunk)
+	sizeBefore := b.size()
+	shrunk := max(sizeBefore-size, 0)
+	oldestGone := finished.Or(shrunk)
 
 	// Without a counter, only a smaller size shows work. If that pace would empty the queue within its max wait, the
 	// wait begins anew. But this is a guess, which must not end an alarm.
+	// The test is size/(shrunk/took) <= limit, without divisions.
 	emptiesInTime := shrunk > 0 && float64(size)*poll.took.Seconds() <= float64(shrunk)*poll.limit.Seconds()
 	if !finished.Known() && emptiesInTime && !poll.alarmed {
-		gone = before
+		oldestGone = sizeBefore
 	}
-	if gone > 0 {
+	if oldestGone > 0 {
 		b.MovedAt = poll.now.Unix()
 	}
-	b.noteDrain(size, min(shrunk, gone), poll)
-	b.trim(gone, size)
+	b.noteDrain(size, min(shrunk, oldestGone), poll) // only the shrinking that finished messages explain
+	b.trim(oldestGone, size)
 	if arrived := size - b.size(); arrived > 0 {
 		b.Arrivals = append(b.Arrivals, arrival{poll.now.Unix(), arrived})
 	}
 	b.mergeClosest()
-	if size == 0 {
+	if size == 0 { // an empty backlog stores nothing
 		*b = backlog{}
 	}
 }
@@ -115,14 +116,14 @@ func (b *backlog) noteDrain(size, drained int64, poll pollInfo) {
 	}
 }
 
-// trim removes drop messages, the oldest first. If more than size are left, it then removes the newest.
-func (b *backlog) trim(drop, size int64) {
+// trim removes toDrop messages, the oldest first. Of the rest, it keeps the oldest for which there is room.
+func (b *backlog) trim(toDrop, room int64) {
 	var kept []arrival
 	for _, a := range b.Arrivals {
-		dropped := min(drop, a.N)
-		drop -= dropped
-		a.N = min(a.N-dropped, size)
-		size -= a.N
+		dropped := min(toDrop, a.N)
+		toDrop -= dropped
+		a.N = min(a.N-dropped, room)
+		room -= a.N
 		if a.N > 0 {
 			kept = append(kept, a)
 		}
@@ -139,12 +140,12 @@ func (b *backlog) mergeClosest() {
 		return
 	}
 	span := func(i int) int64 { return all[i+1].At - all[i-1].At }
-	best := 1
+	closest := 1
 	for i := 2; i < len(all)-1; i++ {
-		if span(i) < span(best) {
-			best = i
+		if span(i) < span(closest) {
+			closest = i
 		}
 	}
-	all[best+1].N += all[best].N
-	b.Arrivals = slices.Delete(all, best, best+1)
+	all[closest+1].N += all[closest].N
+	b.Arrivals = slices.Delete(all, closest, closest+1)
 }

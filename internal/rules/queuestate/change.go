@@ -65,7 +65,7 @@ func (c Change) Check() error {
 		return fmt.Errorf("the rate must be %v to %d messages a second, or 0 for no limit", minRate, maxRate)
 	}
 	for _, state := range c.States {
-		if !slices.Contains(Mutable(), state) {
+		if !slices.Contains(Mutable(), state) { // the states that can be muted
 			return fmt.Errorf("you can mute %s", textfmt.Or(Mutable()))
 		}
 	}
@@ -117,6 +117,7 @@ func (q *Queue) Warnings(c Change) (warnings []string, err error) {
 
 // pauseWarnings checks a pause against the queue's limits. Unknown limits are a risk too.
 func (q *Queue) pauseWarnings(c Change) (warnings []string, err error) {
+	// In these texts, "it" is serve, the monitoring server, which looks up the limits.
 	whyUnknown := "it has not looked yet, so try again shortly"
 	if len(q.Replicas.reporting()) == 0 {
 		whyUnknown = "no replica reports to serve, so it does not look, and no consumer would obey"
@@ -125,7 +126,7 @@ func (q *Queue) pauseWarnings(c Change) (warnings []string, err error) {
 	var refused RiskError
 	for _, risk := range queues.CheckPause(*limits, c.Accepted) {
 		warnings = append(warnings, risk.Detail)
-		if risk.Level >= queues.Ask {
+		if risk.Level >= queues.Ask { // more than a warning
 			refused.Risks = append(refused.Risks, risk)
 		}
 	}

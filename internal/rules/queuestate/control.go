@@ -63,7 +63,7 @@ func (c *Control) Apply(change Change, now time.Time) (action, detail string) {
 	c.By = change.By
 	switch change.Action {
 	case Pause:
-		c.PausedAt = earlier(c.PausedAt, now)
+		c.PausedAt = earlier(c.PausedAt, now) // now, unless the queue is paused already
 		c.PausedBy = change.By
 		return "queue paused", ""
 	case Resume:
@@ -108,7 +108,7 @@ func (c *Control) applyToAlarms(change Change, now time.Time) (action, detail st
 		return "incident snoozed", "for " + change.For.String()
 	default: // Mute
 		c.Muted = slices.Compact(slices.Sorted(slices.Values(change.States)))
-		names := strings.Trim(fmt.Sprint(c.Muted), "[]")
+		names := strings.Trim(fmt.Sprint(c.Muted), "[]") // separated by spaces
 		return "queue muted", cmp.Or(names, "nothing")
 	}
 }

@@ -17,16 +17,16 @@ const (
 	// its broker may leave those messages out of the count.
 	dipTime = 75 * time.Second
 
-	// markLifetime is how long the count of a dead-letter queue is kept once the broker no longer lists that queue.
-	markLifetime = time.Hour
+	// unlistedPlaceLifetime is how long the count of a dead-letter queue is kept once the broker no longer lists it.
+	unlistedPlaceLifetime = time.Hour
 )
 
 // deadLetterHistory is the stored record of a queue's dead letters.
 type deadLetterHistory struct {
-	Marks     map[string]*deadLetterMark `json:",omitempty"` // by place
-	Listed    bool                       `json:",omitempty"` // some poll has listed all of the queue's places
-	Partial   bool                       `json:",omitempty"` // the last poll may have missed some
-	CountedAt time.Time                  `json:",omitzero"`
+	Marks     map[string]*placeCounter `json:",omitempty"` // by place
+	Listed    bool                     `json:",omitempty"` // some poll has listed all of the queue's places
+	Partial   bool                     `json:",omitempty"` // the last poll may have missed some
+	CountedAt time.Time                `json:",omitzero"`
 
 	OnBroker int64     `json:",omitempty"` // the running total of new dead letters outside the failure store
 	Recent   []arrival `json:",omitempty"` // the new ones within waveWindow
@@ -43,8 +43,8 @@ type deadLetterHistory struct {
 	HourLetters, HourDone float64 `json:",omitempty"`
 }
 
-// deadLetterMark follows the number of messages in one place.
-type deadLetterMark struct {
+// placeCounter follows the number of messages in one place.
+type placeCounter struct {
 	Mark     int64     `json:",omitempty"` // messages above this count are new
 	Low      int64     `json:",omitempty"` // the lowest count since LowSince
 	LowSince time.Time `json:",omitzero"`  // since when the count has been below Mark, or zero
@@ -55,9 +55,10 @@ type deadLetterMark struct {
 	MayBeLive bool `json:",omitempty"` // only the queue's name suggests failures, so it may have live work
 }
 
-// add takes the place's current count, and returns how many messages are new. A lower count replaces Mark only after
-// dipTime. For example, if 50 falls to 0 while somebody reads the queue, the return to 50 is nothing new.
-func (m *deadLetterMark) add(count int64, now time.Time) int64 {
+// add takes the place's current count, and returns how many messages are new. Mark is a high-water mark, which a lower
+// count replaces only after dipTime. For example, if 50 falls to 0 while somebody reads the queue, the return to 50 is
+// nothing new.
+func (m *placeCounter) add(count int64, now time.Time) int64 {
 	if count < m.Mark {
 		if m.LowSince.IsZero() || count < m.Low {
 			m.Low = count
@@ -75,19 +76,19 @@ func (m *deadLetterMark) add(count int64, now time.Time) int64 {
 	return added
 }
 
-// count takes the counts of one poll. It returns how many dead letters are new, and in which places.
-func (h *deadLetterHistory) count(seen incident.DeadLetters, now time.Time) (added int64, places []string) {
+// takeCounts records the counts of one poll. It returns how many dead letters are new, and in which places.
+func (h *deadLetterHistory) takeCounts(seen incident.DeadLetters, now time.Time) (added int64, places []string) {
 	for _, c := range seen.Counts {
-		mark := h.Marks[c.Place]
-		if mark == nil {
-			mark = h.addMark(c)
+		counter := h.Marks[c.Place]
+		if counter == nil {
+			counter = h.addPlace(c)
 		}
-		mark.SeenAt = now
-		mark.Waiting = c.Waiting
-		mark.MayBeLive = c.MayBeLive
-		mark.Full = c.IsFull && c.Waiting > 0
-		n := mark.add(c.Messages, now)
-		if n == 0 || c.NoNews {
+		counter.SeenAt = now
+		counter.Waiting = c.Waiting
+		counter.MayBeLive = c.MayBeLive
+		counter.Full = c.IsFull && c.Waiting > 0
+		n := counter.add(c.Messages, now)
+		if n == 0 || c.NoNews { // NoNews: these messages failed long ago, or their error is muted
 			continue
 		}
 		added += n
@@ -105,11 +106,11 @@ func (h *deadLetterHistory) count(seen incident.DeadLetters, now time.Time) (add
 }
 
 // forgetUnlisted deals with the places that a complete list no longer has. They count as empty after dipTime, and are
-// forgotten after markLifetime.
+// forgotten after unlistedPlaceLifetime.
 func (h *deadLetterHistory) forgetUnlisted(now time.Time) {
 	for place, m := range h.Marks {
 		switch missing := now.Sub(m.SeenAt); {
-		case missing > markLifetime:
+		case missing > unlistedPlaceLifetime:
 			delete(h.Marks, place)
 		case missing > dipTime:
 			m.Waiting = 0
@@ -117,17 +118,17 @@ func (h *deadLetterHistory) forgetUnlisted(now time.Time) {
 	}
 }
 
-// addMark starts to follow a place. The messages that it has count as old, unless the place itself is new.
-func (h *deadLetterHistory) addMark(c incident.LetterCount) *deadLetterMark {
-	mark := &deadLetterMark{Mark: c.Messages}
+// addPlace starts to follow a place. The messages that it has count as old, unless the place itself is new.
+func (h *deadLetterHistory) addPlace(c incident.LetterCount) *placeCounter {
+	counter := &placeCounter{Mark: c.Messages}
 	if c.IsNew {
-		mark.Mark = 0
+		counter.Mark = 0
 	}
 	if h.Marks == nil {
-		h.Marks = map[string]*deadLetterMark{}
+		h.Marks = map[string]*placeCounter{}
 	}
-	h.Marks[c.Place] = mark
-	return mark
+	h.Marks[c.Place] = counter
+	return counter
 }
 
 // waiting counts the dead letters that are still there.
@@ -146,20 +147,20 @@ func (h *deadLetterHistory) waitingIn(places []string) (n int64) {
 	return n
 }
 
-// possiblyLive returns those of places that may have live work, because only their names suggest failures.
-func (h *deadLetterHistory) possiblyLive(places []string) []string {
+// thatMayHaveLiveWork returns those of places that may have live work, because only their names suggest failures.
+func (h *deadLetterHistory) thatMayHaveLiveWork(places []string) []string {
 	return slices.DeleteFunc(slices.Clone(places), func(place string) bool { return h.Marks[place] == nil || !h.Marks[place].MayBeLive })
 }
 
-// allMayBeLive reports whether there are places, and each may have live work.
-func (h *deadLetterHistory) allMayBeLive(places []string) bool {
-	return len(places) > 0 && len(h.possiblyLive(places)) == len(places)
+// allMayHaveLiveWork reports whether there are places, and each may have live work.
+func (h *deadLetterHistory) allMayHaveLiveWork(places []string) bool {
+	return len(places) > 0 && len(h.thatMayHaveLiveWork(places)) == len(places)
 }
 
 func (h *deadLetterHistory) allPlaces() []string { return slices.Sorted(maps.Keys(h.Marks)) }
 
-// fullPlace returns the first dead-letter queue, by name, that was at its length limit at the last count, or "".
-func (h *deadLetterHistory) fullPlace() (first string) {
+// firstFullQueue returns the first dead-letter queue, by name, that was at its length limit at the last count, or "".
+func (h *deadLetterHistory) firstFullQueue() (first string) {
 	for place, m := range h.Marks {
 		isFull := m.Full && m.SeenAt.Equal(h.CountedAt)
 		comesFirst := first == "" || place < first
@@ -178,5 +179,6 @@ func (t *Track) DeadLetterQueues() []string {
 // HasListedDeadLetters reports whether DeadLetterQueues has ever been complete.
 func (t *Track) HasListedDeadLetters() bool { return t.DeadLetterHistory.Listed }
 
-// StoredDeadLetters is how many of the queue's messages the failure store had at the last poll.
+// StoredDeadLetters is how many of the queue's messages the failure store had at the last poll. [Queue.Observe] has
+// made DeadLetters the sum of those and OnBroker.
 func (t *Track) StoredDeadLetters() int64 { return t.DeadLetters - t.DeadLetterHistory.OnBroker }

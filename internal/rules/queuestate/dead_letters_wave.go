@@ -24,10 +24,10 @@ const (
 	trickleTime  = time.Hour
 	smallWave    = 3
 
-	// A trickle has at most one dead letter for trickleShare finished messages. Where nothing counts those, it has at
-	// most uncountedTrickle within waveWindow.
-	trickleShare     = 50
-	uncountedTrickle = 12
+	// In a trickle, at least doneForEachDeadLetter messages are finished for each one that fails. Where nothing counts
+	// finished messages, a trickle has at most maxTrickleWithoutCounter dead letters within waveWindow.
+	doneForEachDeadLetter    = 50
+	maxTrickleWithoutCounter = 12
 
 	// A wave has ebbed once its rate is down to its peak divided by ebbFactor.
 	ebbFactor = 10
@@ -63,7 +63,7 @@ func (w *wave) rate(now time.Time) int64 {
 // follow takes the dead letters that are new at a poll, and begins, extends or ends a wave. done is how many messages
 // were finished since the last poll, or [incident.Unknown].
 func (h *deadLetterHistory) follow(added int64, places []string, done int64, now time.Time) {
-	decay := math.Exp(-now.Sub(h.CountedAt).Hours())
+	decay := math.Exp(-now.Sub(h.CountedAt).Hours()) // the hourly sums keep 1/e of their value each hour
 	h.CountedAt = now
 	if added == 0 && h.LastAt.IsZero() { // most queues never get a dead letter, and so store nothing more
 		return
@@ -71,33 +71,35 @@ func (h *deadLetterHistory) follow(added int64, places []string, done int64, now
 	h.HourLetters = h.HourLetters*decay + float64(added)
 	h.HourDone = h.HourDone*decay + float64(max(done, 0))
 	h.Recent = youngerThan(h.Recent, waveWindow, now)
-	countsSuccesses := done != incident.Unknown
+	successesAreCounted := done != incident.Unknown
 	if added > 0 {
 		h.Recent = append(h.Recent, arrival{now.Unix(), added})
 		h.LastAt = now
-		h.addToWave(added, places, countsSuccesses, now)
+		h.addToWave(added, places, successesAreCounted, now)
 	}
 	if w := &h.Wave; w.isOn() && done > 0 {
 		w.Done = append(w.Done, arrival{now.Unix(), done})
 	}
 	h.Wave.Done = youngerThan(h.Wave.Done, waveWindow, now)
-	h.endWave(countsSuccesses, now)
+	h.endWave(successesAreCounted, now)
 	h.lowerUsual(now)
 }
 
 // addToWave adds new dead letters to the wave. If none is on, it begins one, unless they stay within the usual trickle.
-func (h *deadLetterHistory) addToWave(added int64, places []string, countsSuccesses bool, now time.Time) {
+func (h *deadLetterHistory) addToWave(added int64, places []string, successesAreCounted bool, now time.Time) {
 	w := &h.Wave
 	switch {
 	case w.isOn():
 		w.Count += added
-	case h.recent() > h.Usual, countsSuccesses && h.hasLargeShare(): // they exceed a trickle, by number or by share
-		*w = wave{Since: now, Count: h.recent()}
+	case h.withinWindow() > h.Usual, successesAreCounted && h.exceedsTrickleShare(): // too many, by number or by share
+		*w = wave{Since: now, Count: h.withinWindow()}
 	default:
 		return
 	}
-	w.Peak = max(w.Peak, h.recent())
-	lastMinute := sumOf(youngerThan(h.Recent, time.Minute, now))
+	w.Peak = max(w.Peak, h.withinWindow())
+
+	// The wave is still busy if the last minute's rate, projected to waveWindow, has not ebbed.
+	lastMinute := messagesIn(youngerThan(h.Recent, time.Minute, now))
 	perWindow := lastMinute * int64(waveWindow/time.Minute)
 	if lastMinute >= smallWave && perWindow*ebbFactor > w.Peak {
 		w.BusyAt = now
@@ -105,15 +107,15 @@ func (h *deadLetterHistory) addToWave(added int64, places []string, countsSucces
 	w.Places = slices.Compact(slices.Sorted(slices.Values(append(w.Places, places...))))
 }
 
-// hasLargeShare reports whether the dead letters of about the last hour are too many for the finished messages: more
-// than twice the share of a trickle. On a quiet queue, they may stay within Usual although a large share fails.
-func (h *deadLetterHistory) hasLargeShare() bool {
-	return h.HourLetters >= smallWave && h.HourLetters*trickleShare/2 > h.HourDone
+// exceedsTrickleShare reports whether the dead letters of about the last hour are over 4% of the finished messages,
+// which is twice the share of a trickle. On a quiet queue, they may stay within Usual although a large share fails.
+func (h *deadLetterHistory) exceedsTrickleShare() bool {
+	return h.HourLetters >= smallWave && h.HourLetters*doneForEachDeadLetter/2 > h.HourDone
 }
 
-// quietTime returns how long no dead letter must come for the wave to end. It is longer for a sparse wave, which would
-// otherwise end in one of its gaps.
-func (h *deadLetterHistory) quietTime() time.Duration {
+// silenceThatEndsWave returns how long no dead letter must come for the wave to end. It is longer for a sparse wave,
+// which would otherwise end in one of its gaps.
+func (h *deadLetterHistory) silenceThatEndsWave() time.Duration {
 	const meanGaps = 6
 	meanGap := h.LastAt.Sub(h.Wave.Since) / time.Duration(max(h.Wave.Count-1, 1))
 	return min(max(meanGaps*meanGap, waveWindow), maxWaveQuiet)
@@ -122,28 +124,28 @@ func (h *deadLetterHistory) quietTime() time.Duration {
 // endWave ends the wave if it has fallen silent, has ebbed, or has been a mere trickle for trickleTime. It may raise
 // Usual, so that such a trickle does not alarm again. A wave stays on while a dead-letter queue is full, because new
 // dead letters cannot be counted then.
-func (h *deadLetterHistory) endWave(countsSuccesses bool, now time.Time) {
+func (h *deadLetterHistory) endWave(successesAreCounted bool, now time.Time) {
 	w := &h.Wave
-	if !w.isOn() || h.fullPlace() != "" {
+	if !w.isOn() || h.firstFullQueue() != "" {
 		return
 	}
-	isTrickle := h.waveIsTrickle(countsSuccesses)
+	isTrickle := h.waveIsTrickle(successesAreCounted)
 	switch {
-	case now.Sub(h.LastAt) >= h.quietTime(): // it has fallen silent; several small waves make a trickle
-		isSmallWave := isTrickle && w.Peak <= max(smallWave, h.Usual+1)
+	case now.Sub(h.LastAt) >= h.silenceThatEndsWave(): // it has fallen silent; several small waves make a trickle
+		isSmallWave := isTrickle && w.Peak <= max(smallWave, h.Usual+1) // Usual+1 is the least that exceeds Usual
 		if isSmallWave {
 			h.SmallWaves++
 			if h.SmallWaves >= trickleWaves {
 				h.allowTrickle(w.Peak)
 			}
 		}
-	case h.hasEbbed(countsSuccesses, now):
-		h.allowTrickle(h.recent())
+	case h.hasEbbed(successesAreCounted, now):
+		h.allowTrickle(h.withinWindow())
 
 		// Take the wave out of the hourly sums. Otherwise its large share would turn the next stray dead letter into a
 		// new wave.
-		h.HourLetters = float64(h.recent())
-		h.HourDone = float64(sumOf(w.Done))
+		h.HourLetters = float64(h.withinWindow())
+		h.HourDone = float64(messagesIn(w.Done))
 	case isTrickle && now.Sub(w.Since) >= trickleTime:
 		h.allowTrickle(min(w.Peak, h.peakByHourlyRate()))
 	default:
@@ -152,28 +154,28 @@ func (h *deadLetterHistory) endWave(countsSuccesses bool, now time.Time) {
 	w.EndedAt = now
 }
 
-func (h *deadLetterHistory) waveIsTrickle(countsSuccesses bool) bool {
-	if countsSuccesses {
-		return h.HourLetters*trickleShare <= h.HourDone
+func (h *deadLetterHistory) waveIsTrickle(successesAreCounted bool) bool {
+	if successesAreCounted {
+		return h.HourLetters*doneForEachDeadLetter <= h.HourDone
 	}
-	return h.Wave.Peak <= uncountedTrickle
+	return h.Wave.Peak <= maxTrickleWithoutCounter
 }
 
 // hasEbbed reports whether a wave that was busy has shrunk to a trickle for a whole waveWindow. A lower rate alone is
 // not enough, because it may only mean less traffic.
-func (h *deadLetterHistory) hasEbbed(countsSuccesses bool, now time.Time) bool {
+func (h *deadLetterHistory) hasEbbed(successesAreCounted bool, now time.Time) bool {
 	w := &h.Wave
-	recent := h.recent()
+	recent := h.withinWindow()
 	isTrickle := recent <= smallWave
-	if countsSuccesses {
-		isTrickle = recent*trickleShare <= sumOf(w.Done)
+	if successesAreCounted {
+		isTrickle = recent*doneForEachDeadLetter <= messagesIn(w.Done)
 	}
 	isFarBelowPeak := recent > 0 && recent*ebbFactor <= w.Peak
 	return isTrickle && isFarBelowPeak && lasted(w.BusyAt, waveWindow, now)
 }
 
-// peakByHourlyRate estimates a trickle's peak within waveWindow from its recent rate, with some room. The wave's own
-// Peak may be from its start, which may have been a real incident.
+// peakByHourlyRate estimates a trickle's peak within waveWindow: twice its mean over about the last hour, plus
+// smallWave. The wave's own Peak may be from its start, which may have been a real incident.
 func (h *deadLetterHistory) peakByHourlyRate() int64 {
 	return int64(2*h.HourLetters*waveWindow.Hours()) + smallWave
 }
@@ -187,7 +189,7 @@ func (h *deadLetterHistory) allowTrickle(peak int64) { h.Usual = max(h.Usual, al
 // is forgotten.
 func (h *deadLetterHistory) lowerUsual(now time.Time) {
 	h.DayBegan = earlier(h.DayBegan, now)
-	h.DayPeak = max(h.DayPeak, h.recent())
+	h.DayPeak = max(h.DayPeak, h.withinWindow())
 	if now.Sub(h.DayBegan) < trickleLifetime {
 		return
 	}
@@ -202,7 +204,7 @@ func (h *deadLetterHistory) lowerUsual(now time.Time) {
 	h.DayPeak = 0
 }
 
-func (h *deadLetterHistory) recent() int64 { return sumOf(h.Recent) }
+func (h *deadLetterHistory) withinWindow() int64 { return messagesIn(h.Recent) }
 
 // youngerThan returns the arrivals that are younger than age.
 func youngerThan(all []arrival, age time.Duration, now time.Time) []arrival {

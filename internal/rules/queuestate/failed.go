@@ -40,7 +40,7 @@ type DeadLetterCount struct {
 // WhyUncounted says what the number of failed messages leaves out, or is empty.
 func (s Status) WhyUncounted() string {
 	switch {
-	case s.FailedParts.InHold.FailedAtLeast:
+	case s.FailedParts.InHold.FailedAtLeast: // FailedAtLeast marks a count that lacks something
 		return "Its held messages could not be counted"
 	case !s.FailedParts.Unread.FailedAtLeast:
 		return ""
@@ -89,7 +89,7 @@ func (b *statusBuilder) describeFailed() {
 	}
 	parts.HasOtherGroups = t.HasOtherGroups
 	parts.InHold = t.HeldFailed.FailedCount
-	if b.now.Sub(t.HeldFailed.At) > freshFor+t.Every {
+	if b.now.Sub(t.HeldFailed.At) > freshFor+t.Every { // the count of the hold is too old
 		parts.InHold = queues.CountFailed(incident.Unknown)
 	}
 	b.status.FailedParts = parts
@@ -101,6 +101,7 @@ func (b *statusBuilder) describeFailed() {
 // failedParts returns the counts of dead letters at the poll of askedAt. If that poll's list of dead-letter queues was
 // incomplete, a queue that it lacks counts as unknown, and not as empty.
 func (h *deadLetterHistory) failedParts(askedAt time.Time) FailedParts {
+	// An incomplete list sets MayLackQueues only if no place is known. Otherwise it shows as unknown counts, below.
 	parts := FailedParts{
 		OnBroker: map[string]DeadLetterCount{}, LastNewAt: h.LastAt,
 		Listed: h.Listed || len(h.Marks) > 0, MayLackQueues: h.Partial && len(h.Marks) == 0,

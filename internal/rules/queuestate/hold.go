@@ -20,9 +20,9 @@ const (
 	// during which its message is not counted as held.
 	holdDelay = 2 * time.Minute
 
-	// guessDelay replaces holdDelay for a failing queue whose held messages may be ordinary retries. It lets the alarm
-	// about failures come first, although the broker's counters lag behind its depth.
-	guessDelay = holdDelay + time.Minute
+	// doubtfulHoldDelay replaces holdDelay for a failing queue whose held messages may be ordinary retries. The alarm
+	// about failures should come first there, but it rests on the broker's counters, which lag behind the queue's depth.
+	doubtfulHoldDelay = holdDelay + time.Minute
 
 	// uncountedHoldLifetime is how long a hold is remembered once nobody can count it. It outlasts the hold's incident.
 	uncountedHoldLifetime = 8 * 24 * time.Hour
@@ -57,8 +57,8 @@ type holdRules struct {
 	now     time.Time
 	fresh   bool // the broker's last answer is recent enough to judge by
 
-	maxCountAge time.Duration // how long the last count may stand in for a missing one
-	isGuess     bool          // the held messages may all be ordinary retries
+	maxCountAge          time.Duration // how long the last count may stand in for a missing one
+	mayBeOrdinaryRetries bool          // see [Track.HeldIsGuess]
 }
 
 // follow updates the record of the hold. It must run before the alarm is updated with f.
@@ -99,8 +99,8 @@ func (r *holdRules) followEmptyHold(f finding) {
 }
 
 func (r *holdRules) dueAfter(f finding) time.Duration {
-	if r.isGuess && f.kind == incident.Failing {
-		return guessDelay
+	if r.mayBeOrdinaryRetries && f.kind == incident.Failing {
+		return doubtfulHoldDelay
 	}
 	return holdDelay
 }
@@ -109,10 +109,10 @@ func (r *holdRules) dueAfter(f finding) time.Duration {
 // both. It is false if the held messages may be ordinary retries, because the alarm for f must not wait for a milder
 // one that may be wrong.
 func (r *holdRules) beginsWithHold(f finding) bool {
-	problemIsYoung := cmp.Or(f.since, r.now).After(r.hold.Since.Add(-time.Minute))
+	problemIsNotMuchOlder := cmp.Or(f.since, r.now).After(r.hold.Since.Add(-time.Minute))
 	holdIsYoung := !lasted(r.hold.Since, holdDelay, r.now)
-	beganTogether := mayComeWithHold(f) && problemIsYoung && holdIsYoung
-	return beganTogether && !r.alarm.isOn() && !r.isGuess
+	beganTogether := mayComeWithHold(f) && problemIsNotMuchOlder && holdIsYoung
+	return beganTogether && !r.alarm.isOn() && !r.mayBeOrdinaryRetries
 }
 
 // mayComeWithHold reports whether f is a problem that the cause of a hold often brings too.
@@ -127,18 +127,18 @@ func (r *holdRules) onlyHeldMessagesFail(f finding) bool {
 	if f.kind != incident.Failing || s.Held <= 0 {
 		return false
 	}
-	isQuiet := s.Held+s.Retrying+s.Backlog < minFailures
+	hasFewMessages := s.Held+s.Retrying+s.Backlog < minFailures
 	holdsMany := r.hold.Due && s.HeldAfterLastAttempt() >= minFailures
-	return isQuiet || (holdsMany && r.othersSucceedInTime())
+	return hasFewMessages || (holdsMany && r.othersSucceedInTime())
 }
 
 func (r *holdRules) othersSucceedInTime() bool {
 	return r.status.DonePerMinute > 0 && !r.timer.isLate()
 }
 
-// held returns the number of messages in the hold. If a poll could not count them, a recent count stands in. It may be
-// [incident.Unknown].
-func (r *holdRules) held() int64 {
+// latestCount returns the number of messages in the hold. If a poll could not count them, a recent count stands in. It
+// may be [incident.Unknown].
+func (r *holdRules) latestCount() int64 {
 	h := r.hold
 	if r.status.Held == incident.Unknown && r.fresh && r.now.Sub(h.CountedAt) <= r.maxCountAge {
 		return h.Count
@@ -148,22 +148,22 @@ func (r *holdRules) held() int64 {
 
 // holdsOnlyRetries reports whether the held messages are all postponed, or may be ordinary retries.
 func (r *holdRules) holdsOnlyRetries() bool {
-	return r.isGuess || r.status.HeldAfterLastAttempt() == 0
+	return r.mayBeOrdinaryRetries || r.status.HeldAfterLastAttempt() == 0
 }
 
-// orHold returns the finding about the hold in place of f, which the other rules have found. It does so if the hold
-// explains f, if the queue is merely catching up, or if the hold is due and f raises no alarm.
-func (r *holdRules) orHold(f finding) finding {
+// holdInPlaceOf takes f, which the other rules have found, and returns it or the finding about the hold. The hold wins
+// if it explains f, if the queue is merely catching up, or if the hold is due and f raises no alarm.
+func (r *holdRules) holdInPlaceOf(f finding) finding {
 	h := r.hold
 	hasRelapsed := r.alarm.isOn() && r.alarm.Relapses != 0
 	isExplained := h.Explains && mayComeWithHold(f) && !hasRelapsed
 	raisesAlarm := f.due && !r.silence.covers(f)
-	switch held := r.held(); {
+	switch held := r.latestCount(); {
 	case held == incident.Unknown:
-		return r.orUncountedHold(f)
+		return r.unknownIfHoldIsUncounted(f)
 	case held == 0, f.state == Paused:
 		return f
-	case isExplained: // even if f is due, the alarm waits until the hold is
+	case isExplained: // the alarm waits until the hold is due, even if f is due already
 		return r.holdFinding(h.Due)
 	case f.isCatchingUp(), h.Due && !raisesAlarm:
 		const due = true
@@ -172,8 +172,8 @@ func (r *holdRules) orHold(f finding) finding {
 	return f
 }
 
-// orUncountedHold keeps a queue from being called well while a hold that was due cannot be counted.
-func (r *holdRules) orUncountedHold(f finding) finding {
+// unknownIfHoldIsUncounted keeps a queue from being called well while a hold that was due cannot be counted.
+func (r *holdRules) unknownIfHoldIsUncounted(f finding) finding {
 	if h := r.hold; h.Due && h.Count > 0 && f.state.Well() {
 		return finding{state: Unknown, since: h.CountedAt, reason: "It had held messages, and serve cannot count them now"}
 	}
@@ -187,7 +187,7 @@ func (r *holdRules) holdFinding(due bool) finding {
 
 // advice suggests a replay if some held messages have certainly failed. Otherwise it is empty.
 func (r *holdRules) advice() string {
-	if r.status.HeldAfterLastAttempt() > 0 && !r.status.FailedParts.InHold.FailedAtMost {
+	if r.status.HeldAfterLastAttempt() > 0 && !r.status.FailedParts.InHold.FailedAtMost { // not just an upper bound
 		return incident.ReplayAdvice
 	}
 	return ""
@@ -196,9 +196,9 @@ func (r *holdRules) advice() string {
 // describeHold words the hold for people. It says that the queue holds messages only if those have had their last
 // attempt.
 func (r *holdRules) describeHold() string {
-	all, inHold := r.held(), r.status.FailedParts.InHold
+	all, inHold := r.latestCount(), r.status.FailedParts.InHold
 	switch {
-	case r.isGuess:
+	case r.mayBeOrdinaryRetries:
 		return "It has " + textfmt.Amount(all, "message") + " waiting for a retry"
 	case inHold.Failed == 0:
 		return "Its handler has postponed " + textfmt.Amount(all, "message")
@@ -208,15 +208,15 @@ func (r *holdRules) describeHold() string {
 	return "It holds " + textfmt.Amount(inHold.Failed, "message") + " after the last attempt"
 }
 
-// news describes the hold for the list of incidents. It is empty until the hold is due.
-func (r *holdRules) news() incident.Failures {
+// forIncidentList describes the hold. Its result is empty until the hold is due.
+func (r *holdRules) forIncidentList() incident.Failures {
 	h := r.hold
-	if !h.Due || r.held() <= 0 {
+	if !h.Due || r.latestCount() <= 0 {
 		return incident.Failures{}
 	}
-	news := incident.Failures{Since: h.Since, Count: r.held(), Text: r.describeHold(), Advice: r.advice(), AreRetries: r.holdsOnlyRetries()}
+	failures := incident.Failures{Since: h.Since, Count: r.latestCount(), Text: r.describeHold(), Advice: r.advice(), AreRetries: r.holdsOnlyRetries()}
 	if failed := r.status.HeldAfterLastAttempt(); failed > 0 {
-		news.Count = failed
+		failures.Count = failed
 	}
-	return news
+	return failures
 }

@@ -30,7 +30,7 @@ type finding struct {
 func (f finding) isCatchingUp() bool { return f.lingers && f.kind == incident.FallingBehind }
 
 // judge decides what people are told of one queue at one moment. It combines the findings of its parts, each of which
-// knows one subject. See [judge.current].
+// knows one subject. See [judge.finalFinding].
 //
 // The parts point into the queue's record, so they see what [Queue.recordJudgement] writes there. The status does not:
 // it is built once, by [Queue.newJudge].
@@ -60,17 +60,17 @@ func (q *Queue) newJudge(brakes incident.Brakes, now time.Time) *judge {
 	j.silence = silence{unwatched: !status.Watched, needsNoConsumer: t.NeverConsumed || t.Replaced, muted: q.Control.Muted}
 	timer := &waitTimer{
 		track: t, limit: j.limit,
-		isLearnt:    status.MaxWaitOrigin == Learnt,
-		isCurrent:   t.isRecent(t.Waits.CountedAt, now),
-		lastSuccess: status.LastSuccess,
+		limitIsLearnt: status.MaxWaitOrigin == Learnt,
+		isCurrent:     t.isRecent(t.Waits.CountedAt, now),
+		lastSuccess:   status.LastSuccess,
 	}
 	onlyFailuresShow := q.onlyFailuresShow(now)
 	j.rules = &stateRules{
 		track: t, control: &q.Control, status: status, reporting: b.reporting, timer: timer, now: now, fresh: j.fresh,
-		pauseIsEffective: q.pauseIsEffective(now),
-		replicasAreGone:  q.replicasAreGone(),
-		reportsCover:     q.reportsCover(),
-		onlyFailuresShow: onlyFailuresShow,
+		pauseIsEffective:      q.pauseIsEffective(now),
+		replicasAreGone:       q.replicasAreGone(),
+		reportsAreBetterCount: q.reportsAreBetterCount(),
+		onlyFailuresShow:      onlyFailuresShow,
 	}
 	j.recovery = &recoveryRules{
 		alarm: &t.Alarm, status: status, silence: j.silence, now: now, fresh: j.fresh, limit: j.limit,
@@ -81,7 +81,7 @@ func (q *Queue) newJudge(brakes incident.Brakes, now time.Time) *judge {
 	}
 	j.hold = &holdRules{
 		hold: &t.Hold, alarm: &t.Alarm, status: status, timer: timer, silence: j.silence, now: now, fresh: j.fresh,
-		maxCountAge: t.maxCountAge(), isGuess: t.HeldIsGuess,
+		maxCountAge: t.maxCountAge(), mayBeOrdinaryRetries: t.HeldIsGuess,
 	}
 	j.wave = &waveRules{
 		history: &t.DeadLetterHistory, status: status, hold: j.hold, silence: j.silence, now: now,
@@ -90,20 +90,20 @@ func (q *Queue) newJudge(brakes incident.Brakes, now time.Time) *judge {
 	return j
 }
 
-// find returns the finding of the state rules. Held messages fail again at each retry. If only those fail, the finding
-// is not due.
-func (j *judge) find() finding {
+// findByStateRules returns the finding of the state rules. Held messages fail again at each retry. If only those fail,
+// the finding is not due.
+func (j *judge) findByStateRules() finding {
 	f := j.rules.firstThatApplies()
 	f.due = f.due && !j.hold.onlyHeldMessagesFail(f)
 	return f
 }
 
-// current returns what people are told. Each step may replace the finding of the step before it.
-func (j *judge) current() finding {
-	f := j.find()
-	f = j.recovery.untilCaughtUp(f)
-	f = j.hold.orHold(f)
-	return j.wave.orDeadLetters(f)
+// finalFinding returns what people are told. Each step may replace the finding of the step before it.
+func (j *judge) finalFinding() finding {
+	f := j.findByStateRules()
+	f = j.recovery.keepDueUntilCaughtUp(f)
+	f = j.hold.holdInPlaceOf(f)
+	return j.wave.waveInPlaceOf(f)
 }
 
 // silence knows which findings of a queue raise no alarm.
@@ -116,8 +116,8 @@ type silence struct {
 // covers reports whether f raises no alarm. Dead letters (the kind Untaken) and held messages alarm even if the queue
 // needs no consumer.
 func (s silence) covers(f finding) bool {
-	isExpected := s.needsNoConsumer && f.kind != incident.Untaken && f.kind != incident.Held
-	return s.unwatched || isExpected || slices.Contains(s.muted, f.state)
+	isNormalWithoutConsumer := s.needsNoConsumer && f.kind != incident.Untaken && f.kind != incident.Held
+	return s.unwatched || isNormalWithoutConsumer || slices.Contains(s.muted, f.state)
 }
 
 // lasted reports whether something that began at since has lasted for d. A zero since means that it has not begun.

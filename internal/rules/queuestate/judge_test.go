@@ -233,9 +233,9 @@ func TestTheTurnsOfOneHeldMessageAreAnnouncedOnce(t *testing.T) {
 }
 
 func TestOnlyAKnownHoldIsAnnouncedInPlaceOfFailures(t *testing.T) {
-	for isGuess, want := range map[bool]string{false: "held", true: "failing"} {
+	for mayBeOrdinaryRetries, want := range map[bool]string{false: "held", true: "failing"} {
 		eachSeed(t, func(s *site) {
-			s.heldIsGuess = isGuess
+			s.heldIsGuess = mayBeOrdinaryRetries
 			s.run(faultAt, func(s *site) {
 				s.ready++
 				s.finish(1)

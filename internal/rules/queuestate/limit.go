@@ -36,16 +36,16 @@ func (q *Queue) limit() (time.Duration, LimitOrigin) {
 		return accepted, SetOnPage
 	}
 	twoPolls := 2 * t.Every // 0 unless the queue is polled unusually seldom
-	limit := max(q.habit().limit(), twoPolls, q.limitByRole())
-	for _, r := range q.Replicas.reporting() {
+	limit := max(q.currentHabit().limit(), twoPolls, q.limitForPlannedDelays())
+	for _, r := range q.Replicas.reporting() { // the consumers that report their handler's timeout
 		limit = max(limit, time.Duration(r.TimeoutSeconds)*time.Second)
 	}
 	return limit, Learnt
 }
 
-// limitByRole returns the max wait of a queue whose consumer delays messages on purpose, such as a retry topic. It is 0
-// for other queues, and while there is no consumer.
-func (q *Queue) limitByRole() time.Duration {
+// limitForPlannedDelays returns the max wait of a queue whose consumer delays messages on purpose, such as a retry
+// topic. It is 0 for other queues, and while there is no consumer.
+func (q *Queue) limitForPlannedDelays() time.Duration {
 	t := &q.Track
 	if t.Consumers == 0 {
 		return 0

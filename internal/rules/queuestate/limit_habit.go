@@ -22,7 +22,7 @@ type habit struct {
 	// not learnt.
 	HelpedAt time.Time `json:",omitzero"`
 
-	releasedAcceptance // the fields of release 0.0.6
+	legacyAcceptance // the fields of release 0.0.6
 }
 
 // peak is the length of one long wait, and when it or a similar one last ended.
@@ -52,19 +52,21 @@ func (h *habit) limit() time.Duration {
 	return min(limit, maxLearntLimit)
 }
 
-// forget drops the waits that have expired, and those from before a person asked to forget them.
-func (h *habit) forget(askedAt, now time.Time) {
-	h.Peaks = slices.DeleteFunc(slices.Clone(h.Peaks), func(p peak) bool { return now.Sub(p.At) > peakLifetime || !p.At.After(askedAt) })
+// forget drops the waits that have expired, and those up to forgetUpTo, which is when a person has asked to forget
+// them.
+func (h *habit) forget(forgetUpTo, now time.Time) {
+	h.Peaks = slices.DeleteFunc(slices.Clone(h.Peaks), func(p peak) bool { return now.Sub(p.At) > peakLifetime || !p.At.After(forgetUpTo) })
 }
 
 // observe takes the wait at one poll. Once a wait has ended, it learns its peak, unless that was very short or too
 // long, or somebody has helped. If mayEnd is false, the wait does not count as ended.
 func (h *habit) observe(wait time.Duration, mayEnd bool, now time.Time) {
 	h.Current = max(h.Current, wait)
-	if began := now.Add(-wait); !began.After(h.HelpedAt) {
+	if began := now.Add(-wait); !began.After(h.HelpedAt) { // the queue has got help during this wait
 		h.Current = 0
 	}
-	// The wait must have become short. Otherwise the tail of one outage would be learnt as a second long wait.
+	// A wait has ended once it is down to half its peak, and to a minute. Otherwise the tail of one outage would be
+	// learnt as a second long wait.
 	hasEnded := mayEnd && wait <= min(h.Current/2, defaultLimit/2)
 	if !hasEnded {
 		return
@@ -106,16 +108,16 @@ func (h *habit) noteHelp(at time.Time) {
 // learntRhythm returns the rhythm if that is what has raised the max wait. It returns 0 otherwise, and for a rhythm
 // that is too short to alarm even at the default limit.
 func (b *statusBuilder) learntRhythm() time.Duration {
-	h := b.habit()
+	h := b.currentHabit()
 	if b.status.MaxWaitOrigin != Learnt || h.rhythm() < defaultLimit || h.limit() != b.limit {
 		return 0
 	}
 	return h.rhythm()
 }
 
-// habit returns a copy of the habit without the waits that have expired, or that a person has asked to forget. So such
-// a request shows at once, though only the next poll stores its result.
-func (q *Queue) habit() *habit {
+// currentHabit returns a copy of the habit without the waits that have expired, or that a person has asked to forget.
+// So such a request shows at once, though only the next poll stores its result.
+func (q *Queue) currentHabit() *habit {
 	h := q.Track.Habit
 	h.forget(q.Control.ForgottenAt, q.Track.AskedAt)
 	return &h
@@ -125,7 +127,7 @@ func (q *Queue) habit() *habit {
 // expiring.
 func (h *habit) learn(p peak) {
 	for i, old := range h.Peaks {
-		if p.Wait >= old.Wait*3/4 {
+		if p.Wait >= old.Wait*3/4 { // nearly as long
 			h.Peaks[i].At = p.At
 		}
 	}

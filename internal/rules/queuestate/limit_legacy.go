@@ -2,9 +2,9 @@ package queuestate
 
 import "time"
 
-// releasedAcceptance is what release 0.0.6 stored when a person accepted a long wait as normal. Today that sets a max
+// legacyAcceptance is what release 0.0.6 stored when a person accepted a long wait as normal. Today that sets a max
 // wait instead. Only [Queue.freezeLegacyAcceptance] still writes these fields.
-type releasedAcceptance struct {
+type legacyAcceptance struct {
 	Accepted   time.Duration `json:",omitempty"` // the longest wait that a person has called normal
 	Accepting  bool          `json:",omitempty"` // the current wait is accepted too
 	AcceptedAt time.Time     `json:",omitzero"`  // the [Control.AcceptedAt] that these fields reflect
@@ -20,15 +20,15 @@ func (q *Queue) legacyAcceptedLimit() time.Duration {
 	if acceptedAt.IsZero() || q.Control.MaxWaitSeconds > 0 {
 		return 0
 	}
-	wasApplied := acceptedAt.Equal(h.AcceptedAt) // a poll has run since the acceptance
-	if h.AcceptedLimit > 0 && wasApplied {
+	polledSinceAcceptance := acceptedAt.Equal(h.AcceptedAt) // each poll copies that time
+	if h.AcceptedLimit > 0 && polledSinceAcceptance {
 		return h.AcceptedLimit
 	}
 	longest := h.Accepted
 	if h.Accepting {
 		longest = max(longest, h.Current)
 	}
-	if !wasApplied {
+	if !polledSinceAcceptance {
 		longest = max(longest, q.Track.Alarm.Peak)
 	}
 	if longest == 0 {
@@ -44,7 +44,7 @@ func (q *Queue) legacyAcceptedLimit() time.Duration {
 func (q *Queue) freezeLegacyAcceptance() {
 	h := &q.Track.Habit
 	limit := q.legacyAcceptedLimit()
-	h.releasedAcceptance = releasedAcceptance{AcceptedAt: q.Control.AcceptedAt, AcceptedLimit: limit, Accepted: h.Accepted}
+	h.legacyAcceptance = legacyAcceptance{AcceptedAt: q.Control.AcceptedAt, AcceptedLimit: limit, Accepted: h.Accepted}
 	if limit == 0 {
 		h.Accepted = 0
 	}

@@ -51,15 +51,16 @@ func (d Detail) ObstaclesBesideHold() []Obstacle {
 // pauses lists who or what has paused the consumers: an operator or their own program, their brake, and an outage.
 func (d Detail) pauses() (all []Obstacle) {
 	reporting := replicas(d.Replicas).reporting()
-	share := func(some replicas) string {
+	howMany := func(some replicas) string {
 		return fmt.Sprintf("%d of %s", len(some), textfmt.Count(len(reporting), "replica"))
 	}
-	// A replica that has not applied the current settings yet may still obey an operator's earlier pause.
+	// A paused replica was paused by its own program only if it has applied the current settings. Until then, it may
+	// still obey an operator's earlier pause.
 	selfPaused := reporting.matching(func(r Replica) bool { return r.is(condition.Paused) && r.Applied == d.Control.Version })
 	if d.Control.Paused() {
 		all = append(all, d.obstacle("queue resume", "is paused by %s. To end the pause", d.Control.PausedBy))
 	} else if len(selfPaused) > 0 {
-		all = append(all, d.obstacle("queue show", "is paused by its own program in %s. To see which", share(selfPaused)))
+		all = append(all, d.obstacle("queue show", "is paused by its own program in %s. To see which", howMany(selfPaused)))
 	}
 	if d.BrakedBy != "" {
 		const braked = "is paused by the brake, because most messages failed. Deploy a fix. "
@@ -70,7 +71,7 @@ func (d Detail) pauses() (all []Obstacle) {
 		}
 	}
 	if down := reporting.matching(Replica.waitsForDependency); len(down) > 0 {
-		all = append(all, d.obstacle("queue show", "is paused for an outage in %s, and goes on by itself afterwards. For more", share(down)))
+		all = append(all, d.obstacle("queue show", "is paused for an outage in %s, and goes on by itself afterwards. For more", howMany(down)))
 	}
 	return all
 }

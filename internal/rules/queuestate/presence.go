@@ -51,14 +51,14 @@ func (q *Queue) notePresence(hadTraffic bool, now time.Time) {
 		t.UsedAt = now
 	}
 	inUse := t.UsedAt.Sub(t.UsedSince) >= minUse && now.Sub(t.UsedAt) < recentUse
-	hasStableName := queuerole.Family(q.Queue) == ""
+	hasStableName := queuerole.Family(q.Queue) == "" // it has no UUID or pod's suffix
 	t.Expected = inUse && !t.NeverConsumed && hasStableName
 }
 
-// decideIfMissed returns the Trouble to record for a poll, and updates Expected. A deleted queue is no incident, but a
-// missing one is. If a deleted queue was in use, its producers may not have noticed that it is gone. So it counts as
-// missing for missedFor, or until somebody stops watching it.
-func (q *Queue) decideIfMissed(seen incident.Queue, now time.Time) incident.Trouble {
+// classifyMissingQueue returns the Trouble to record for a poll, and updates Expected. A deleted queue is no incident,
+// but a missing one is. If a deleted queue was in use, its producers may not have noticed that it is gone. So it counts
+// as missing for missedFor, or until somebody stops watching it.
+func (q *Queue) classifyMissingQueue(seen incident.Queue, now time.Time) incident.Trouble {
 	t := &q.Track
 	if seen.Trouble != incident.Deleted {
 		return seen.Trouble
@@ -73,18 +73,18 @@ func (q *Queue) decideIfMissed(seen incident.Queue, now time.Time) incident.Trou
 // suggestsService reports whether a queue seems to have a service, although no consumer shows. Either its backlog has
 // shrunk while the number of consumers is unknown, or the backlog is too young to be abandoned.
 func (t *Track) suggestsService(sizeBefore int64) bool {
-	shrinksUnseen := t.Consumers == incident.Unknown && t.backlog() < sizeBefore
-	return shrinksUnseen || t.backlogIsYoung()
+	shrinksWithUncountedConsumers := t.Consumers == incident.Unknown && t.backlog() < sizeBefore
+	return shrinksWithUncountedConsumers || t.backlogIsYoung()
 }
 
 // backlogIsYoung reports whether the backlog of the first poll has piled up in less than abandonedAfter, judging by the
 // pace at which it has grown since.
 func (t *Track) backlogIsYoung() bool {
-	growth := float64(t.backlog() - t.FirstBacklog)
+	grownBy := float64(t.backlog() - t.FirstBacklog)
 	grownFor := t.Waits.longest() + burstTime
 
-	// This is growth/grownFor > FirstBacklog/abandonedAfter, without divisions.
-	return growth*abandonedAfter.Seconds() > float64(t.FirstBacklog)*grownFor.Seconds()
+	// This is grownBy/grownFor > FirstBacklog/abandonedAfter, without divisions.
+	return grownBy*abandonedAfter.Seconds() > float64(t.FirstBacklog)*grownFor.Seconds()
 }
 
 // MarkReplaced sets Replaced for the queues of single processes that a deploy has left behind. Such a queue has a

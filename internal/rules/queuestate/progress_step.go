@@ -26,7 +26,8 @@ const (
 	// message fails several times.
 	failuresPerSuccess = 4
 
-	// maxOwed bounds the failures that a poll carries over ([baseline.Owed]), unless its interval had more copies.
+	// maxOwed bounds the failures that a poll carries over ([baseline.Owed]). If consumers have copied more failed
+	// messages than that since the last poll, their number is the bound.
 	maxOwed = 32
 
 	// rateWindow is how long a step counts towards the rates.
@@ -53,7 +54,7 @@ type baseline struct {
 	Owed int64 `json:",omitempty"`
 
 	// DroppedAt is the last poll at which most deliveries had vanished. A later poll that accounts for its deliveries
-	// clears it. See [baseline.droppedUntil].
+	// clears it. See [baseline.vanishedDeliveriesTo].
 	DroppedAt time.Time `json:",omitzero"`
 
 	// RedeliveredAt is the last poll at which the count of redeliveries had grown.
@@ -89,22 +90,22 @@ type step struct {
 	extraCopies int64 // copies beyond the deliveries that ended in this step
 }
 
-// grown returns by how much to exceeds from, or 0 if it does not.
-func grown(from, to int64) int64 { return max(to-from, 0) }
+// growth returns by how much to exceeds from, or 0 if it does not.
+func growth(from, to int64) int64 { return max(to-from, 0) }
 
 // stepTo estimates the successes and failures between the polls b and next. It also sets the fields of next that
 // carry over to the following poll.
 func (b *baseline) stepTo(next *baseline) step {
 	seen := b.intervalTo(next)
-	dropped, droppedAt := b.droppedUntil(next)
+	vanished, droppedAt := b.vanishedDeliveriesTo(next)
 
 	// A rejected delivery has failed if it became a dead letter, came again, or vanished. Otherwise a handler may
 	// still be working on it.
-	requeuedOrDropped := min(max(seen.redelivered, dropped-seen.deadLetters), seen.rejected)
-	failedRejections := seen.deadLetters + requeuedOrDropped
+	requeuedOrVanished := min(max(seen.redelivered, vanished-seen.deadLetters), seen.rejected)
+	failedRejections := seen.deadLetters + requeuedOrVanished
 	ended := seen.acknowledged + min(seen.rejected, failedRejections)
 
-	// Only a copy is sure to be a new failure: the store also gets old dead letters, and a replay also adds to the
+	// Only a copy is sure to be a new failure. The store also gets old dead letters, and a replay also adds to the
 	// delayed messages. So other signs count only as far as deliveries have ended, in this interval or the last.
 	delayedWithoutCopy := max(next.DelayedOrHeld-b.DelayedOrHeld-seen.copies, 0)
 	suspected := delayedWithoutCopy + failedRejections + seen.repeats
@@ -114,9 +115,10 @@ func (b *baseline) stepTo(next *baseline) step {
 	// This is negative if failures and their acknowledgements were counted at different polls.
 	succeeded := ended - failed - b.Owed
 
-	newlyUnsettled := grown(b.Unsettled, next.Unsettled)
+	newlyUnsettled := growth(b.Unsettled, next.Unsettled)
 	explainedRejections := failedRejections + next.Retrying + newlyUnsettled
 
+	// Carry over the dead letters that no delivery has confirmed yet, and the failures beyond the ended deliveries.
 	next.EarlyDeadLetters = min(suspected-confirmed, seen.newDeadLetters)
 	next.LastTaken = ended
 	next.Owed = min(max(-succeeded, 0), max(maxOwed, seen.copies))
@@ -142,13 +144,13 @@ func (b *baseline) stepTo(next *baseline) step {
 // intervalTo subtracts the counters of b from those of next, and evens out the differences between brokers.
 func (b *baseline) intervalTo(next *baseline) interval {
 	acknowledged := next.Finished.Since(b.Finished).Or(0)
-	newDeadLetters := grown(b.DeadLetters, next.DeadLetters)
+	newDeadLetters := growth(b.DeadLetters, next.DeadLetters)
 	seen := interval{
 		acknowledged:   acknowledged,
 		rejected:       max(next.Delivered-b.Delivered-acknowledged, 0),
-		redelivered:    grown(b.Redelivered, next.Redelivered),
-		copies:         grown(b.Copies, next.Copies),
-		repeats:        grown(b.Repeats, next.Repeats),
+		redelivered:    growth(b.Redelivered, next.Redelivered),
+		copies:         growth(b.Copies, next.Copies),
+		repeats:        growth(b.Repeats, next.Repeats),
 		newDeadLetters: newDeadLetters,
 		deadLetters:    newDeadLetters + b.EarlyDeadLetters,
 	}
@@ -168,32 +170,32 @@ func (b *baseline) intervalTo(next *baseline) interval {
 	return seen
 }
 
-// droppedUntil counts the deliveries between b and next that have vanished: nobody has acknowledged them, and no
-// consumer still has them. It also returns the value for next.DroppedAt.
+// vanishedDeliveriesTo counts the deliveries between b and next that have vanished: nobody has acknowledged them, and
+// no consumer still has them. It also returns the value for next.DroppedAt.
 //
-// A few seem to vanish because the counters are read at different times, and a whole batch when a consumer restarts.
-// So they count only if they are more than half of the deliveries, twice in a row.
-func (b *baseline) droppedUntil(next *baseline) (dropped int64, droppedAt time.Time) {
-	delivered := grown(b.Delivered, next.Delivered)
+// A few seem to vanish because the counters are read at different times, and a whole batch when a consumer restarts. So
+// they count only if they are more than half of the deliveries, twice in a row.
+func (b *baseline) vanishedDeliveriesTo(next *baseline) (vanished int64, droppedAt time.Time) {
+	delivered := growth(b.Delivered, next.Delivered)
 	acknowledged := next.Finished.Since(b.Finished).Or(0)
-	explained := max(acknowledged+next.Unsettled-b.Unsettled, 0)
+	acknowledgedOrInFlight := max(acknowledged+next.Unsettled-b.Unsettled, 0)
 
 	switch {
-	case delivered == 0 && explained == 0: // an idle interval does not break the row
+	case delivered == 0 && acknowledgedOrInFlight == 0: // an idle interval does not break the row
 		return 0, b.DroppedAt
-	case delivered <= 2*explained:
+	case delivered <= 2*acknowledgedOrInFlight:
 		return 0, time.Time{}
-	case next.At.Sub(b.DroppedAt) > maxGap: // the first in a row
+	case next.At.Sub(b.DroppedAt) > maxPollGap: // the first in a row
 		return 0, next.At
 	default:
-		return delivered - explained, next.At
+		return delivered - acknowledgedOrInFlight, next.At
 	}
 }
 
 // dropsRejected reports whether the broker seems to delete the messages that consumers reject. Vanished deliveries
 // do not show that if messages are also redelivered, as in a crash loop, or if some wait for a retry.
 func (b *baseline) dropsRejected(now time.Time) bool {
-	vanishedForGood := now.Sub(b.DroppedAt) < maxGap && now.Sub(b.RedeliveredAt) > maxGap
+	vanishedForGood := now.Sub(b.DroppedAt) < maxPollGap && now.Sub(b.RedeliveredAt) > maxPollGap
 	return vanishedForGood && b.awaitingRetry() == 0
 }
 

@@ -26,7 +26,8 @@ type recoveryRules struct {
 	onlyFailuresShow       bool // see [Queue.onlyFailuresShow]
 }
 
-// follow ends the open alarm if the queue has caught up, and notes in it how far the recovery has got.
+// follow ends the open alarm if the queue has caught up, and notes in it how far the recovery has got. f is what the
+// state rules have found at this poll.
 func (r *recoveryRules) follow(f finding) {
 	a := r.alarm
 	if !r.hasShortWaits(f) {
@@ -60,10 +61,10 @@ func (r *recoveryRules) lacksNumbers(f finding) bool { return f.state == Unknown
 // isWithinRaisedLimit reports whether a person has set a max wait above the one at which the alarm was last due, and
 // the wait is below it.
 func (r *recoveryRules) isWithinRaisedLimit() bool {
-	return r.status.MaxWaitOrigin != Learnt && r.limitHasRisen() && r.status.Wait() < r.limit
+	return r.status.MaxWaitOrigin != Learnt && r.limitRoseSinceAlarm() && r.status.Wait() < r.limit
 }
 
-func (r *recoveryRules) limitHasRisen() bool { return r.limit > r.alarm.Limit }
+func (r *recoveryRules) limitRoseSinceAlarm() bool { return r.limit > r.alarm.Limit }
 
 // backlogIsTooLarge reports whether the backlog is still too large for a recovery. A short wait alone proves none,
 // because a library that retries by publishing again acknowledges each failure.
@@ -77,9 +78,9 @@ func (r *recoveryRules) backlogIsTooLarge() bool {
 	return s.Backlog > max(a.Backlog*3/4, s.DonePerMinute/2)
 }
 
-// untilCaughtUp keeps an open alarm on after its cause has gone, by making the finding due. If the finding names no
-// problem, or only a backlog that shrinks, it returns one that says why the queue has not caught up.
-func (r *recoveryRules) untilCaughtUp(f finding) finding {
+// keepDueUntilCaughtUp keeps an open alarm on after its cause has gone, by making the finding due. If the finding names
+// no problem, or only a backlog that shrinks, it returns one that says why the queue has not caught up.
+func (r *recoveryRules) keepDueUntilCaughtUp(f finding) finding {
 	isExcused := f.state == Paused || r.silence.covers(f)
 	if f.due || isExcused || r.lacksNumbers(f) {
 		return f
@@ -96,11 +97,11 @@ func (r *recoveryRules) untilCaughtUp(f finding) finding {
 	return f
 }
 
-func (r *recoveryRules) messagesHaveVanished() bool { return r.vanishing().state != "" }
+func (r *recoveryRules) messagesHaveVanished() bool { return r.findingIfVanished().state != "" }
 
-// vanishing returns a finding if the messages seem to have left the queue without being processed. Otherwise its result
-// has no state.
-func (r *recoveryRules) vanishing() finding {
+// findingIfVanished returns a finding if the messages seem to have left the queue without being processed. Otherwise
+// its result has no state.
+func (r *recoveryRules) findingIfVanished() finding {
 	since := r.alarm.Since
 	switch {
 	case r.wentUnacknowledged():
@@ -113,20 +114,20 @@ func (r *recoveryRules) vanishing() finding {
 	return finding{}
 }
 
-// wentUnacknowledged reports whether the queue has no consumer, and the broker has counted no success since before the
-// alarm. It is false if the max wait has risen since the alarm was last due.
+// wentUnacknowledged reports whether the queue has no consumer, and the broker has counted no success since settleTime
+// before the alarm. It is false once the max wait has been raised, so that raising it can end the alarm.
 func (r *recoveryRules) wentUnacknowledged() bool {
 	noSuccess := r.countsAcknowledgements && r.status.LastSuccess.Before(r.alarm.Since.Add(-settleTime))
-	return r.status.Consumers == 0 && noSuccess && !r.limitHasRisen()
+	return r.status.Consumers == 0 && noSuccess && !r.limitRoseSinceAlarm()
 }
 
 // offsetsWereReset reports whether a Kafka group has had no member since before the alarm, and its offsets have moved
-// at one poll at most. A worker that only joins briefly, between polls, would move them again. It is false if the max
-// wait has risen since the alarm was last due.
+// at one poll at most. A worker that only joins briefly, between polls, would move them again. It too is false once the
+// max wait has been raised.
 func (r *recoveryRules) offsetsWereReset() bool {
 	membersLeft := r.status.Consumers == 0 && !r.consumedAt.IsZero() && r.consumedAt.Before(r.alarm.Since)
 	movedAtMostOnce := r.hasPartitions && r.alarm.Moves < 2
-	return membersLeft && movedAtMostOnce && !r.limitHasRisen()
+	return membersLeft && movedAtMostOnce && !r.limitRoseSinceAlarm()
 }
 
 const onlyFailuresText = "Messages become dead letters. Nothing says whether others succeed"
@@ -136,24 +137,24 @@ const onlyFailuresText = "Messages become dead letters. Nothing says whether oth
 func (q *Queue) onlyFailuresShow(now time.Time) bool {
 	t := &q.Track
 	countersLackSuccesses := t.Baseline != nil && !t.countsAcknowledgements()
-	hasRecentDeadLetters := now.Sub(t.DeadLetterAt) < 2*maxGap
+	hasRecentDeadLetters := now.Sub(t.DeadLetterAt) < 2*maxPollGap
 	return countersLackSuccesses && len(q.Replicas.reporting()) == 0 && hasRecentDeadLetters
 }
 
 // catchingUp returns the finding for a queue whose alarm stays on only because it has not caught up.
 func (r *recoveryRules) catchingUp() finding {
-	if f := r.vanishing(); f.state != "" {
+	if f := r.findingIfVanished(); f.state != "" {
 		return f
 	}
 	s := r.status
 	f := finding{state: FallingBehind, kind: incident.FallingBehind, since: r.alarm.Since, advice: "Wait until it has caught up", hasFigures: true}
 	switch {
 	case s.Backlog > r.alarm.Backlog && s.EmptyInSeconds == 0:
-		f.reason = "Its backlog has grown to " + r.status.backlogText() + " since the alarm" + r.status.oldestText()
+		f.reason = "Its backlog has grown to " + r.status.backlogText() + " since the alarm" + r.status.oldestWaitSentence()
 		f.remark = "Its backlog has grown since the alarm"
 		f.advice = "Check the service: a library that retries a message also acknowledges it"
 	default:
-		f.reason = "It works again, and still has " + r.status.backlogText() + r.status.oldestText()
+		f.reason = "It works again, and still has " + r.status.backlogText() + r.status.oldestWaitSentence()
 		f.remark = "It works again"
 	}
 	return f

@@ -66,9 +66,9 @@ func (r Replica) is(states ...condition.State) bool {
 	return slices.Contains(states, condition.State(r.Condition))
 }
 
-// fails reports whether the replica's calls are failing now. A consumer calls itself failing until its next success,
+// isFailingNow reports whether the replica's calls are failing. A consumer calls itself failing until its next success,
 // even if it gets no messages. So there must also be a sign that the failures go on.
-func (r Replica) fails() bool {
+func (r Replica) isFailingNow() bool {
 	failedLately := r.FailureSeconds < int64(failureLifetime.Seconds())
 	goesOn := failedLately || r.Active || r.HandedOver // HandedOver: it cannot work, and has left its Kafka group
 	return r.is(condition.Failing) && goesOn
@@ -95,8 +95,8 @@ func (all replicas) reporting() replicas {
 	return all.matching(func(r Replica) bool { return !r.Silent && !r.Stopped })
 }
 
-// conditionSince returns the earliest time at which one of the replicas entered its current condition, or else now.
-func (all replicas) conditionSince(now time.Time) time.Time {
+// earliestConditionStart returns when the first of the replicas entered its current condition, or else now.
+func (all replicas) earliestConditionStart(now time.Time) time.Time {
 	since := now
 	for _, r := range all {
 		since = earlier(since, r.timeOfAge(r.ConditionSeconds))
@@ -119,7 +119,7 @@ func (all replicas) causes() (largest []Cause) {
 	sums := map[string]report.Cause{}
 	for _, r := range all {
 		for _, c := range r.Causes {
-			c.Count += sums[c.Group].Count
+			c.Count += sums[c.Group].Count // c is a copy, and becomes the new sum
 			sums[c.Group] = c
 		}
 	}

@@ -26,7 +26,7 @@ const (
 
 // stateRules find a queue's state in its numbers and in the reports of its replicas (the consumers that report to
 // serve, the monitoring server). They write nothing. A finding is due once it has lasted long enough to be announced.
-// [judge.current] weighs it against an open alarm, held messages and new dead letters.
+// [judge.finalFinding] weighs it against an open alarm, held messages and new dead letters.
 type stateRules struct {
 	track     *Track
 	control   *Control
@@ -37,17 +37,17 @@ type stateRules struct {
 	fresh     bool // the broker's last answer is recent enough to judge by
 
 	// These are the results of the methods of [Queue] that have the same names.
-	pauseIsEffective bool // an operator has paused the queue, and it stands still
-	replicasAreGone  bool // consumers used to report, and none does now
-	reportsCover     bool // the reports count the queue's work better than the broker does
-	onlyFailuresShow bool // dead letters come, and nothing counts successes
+	pauseIsEffective      bool // an operator has paused the queue, and it stands still
+	replicasAreGone       bool // consumers used to report, and none does now
+	reportsAreBetterCount bool // the reports count the queue's work better than the broker does
+	onlyFailuresShow      bool // dead letters come, and nothing counts successes
 }
 
 // firstThatApplies tries the rules in their order. The last one applies to any queue.
 func (r *stateRules) firstThatApplies() (f finding) {
 	for _, rule := range []func() finding{
-		r.vanished, r.paused, r.braked, r.reportedSick, r.withoutNumbers,
-		r.withoutConsumer, r.requeued, r.failing, r.delayed, r.well,
+		r.queueIsMissing, r.paused, r.braked, r.reportedByReplicas, r.withoutNumbers,
+		r.withoutConsumer, r.requeued, r.failing, r.delayed, r.fallback,
 	} {
 		f = rule()
 		if f.state != "" {
@@ -57,8 +57,8 @@ func (r *stateRules) firstThatApplies() (f finding) {
 	return f
 }
 
-// vanished is the rule for a queue that its broker once had, and now reports as missing.
-func (r *stateRules) vanished() finding {
+// queueIsMissing is the rule for a queue that its broker once had, and now reports as missing.
+func (r *stateRules) queueIsMissing() finding {
 	t := r.track
 	if r.fresh || t.Trouble != incident.Missing || t.AnsweredAt.IsZero() {
 		return finding{}
@@ -112,7 +112,7 @@ func (r *stateRules) failing() finding {
 	run := &r.track.Progress.Run
 	// If the reports are the better count, go by their rates. With fewer than failuresPerSuccess failures for each
 	// success, the queue has recovered.
-	recovered := r.reportsCover && r.status.DonePerMinute*failuresPerSuccess > r.status.FailedPerMinute
+	recovered := r.reportsAreBetterCount && r.status.DonePerMinute*failuresPerSuccess > r.status.FailedPerMinute
 	if run.Failed < minFailures || recovered {
 		return finding{}
 	}
@@ -120,17 +120,17 @@ func (r *stateRules) failing() finding {
 	return finding{state: Failing, kind: incident.Failing, since: run.Since, reason: reason, hasFigures: true, due: run.hasLasted() || r.timer.isLate()}
 }
 
-// well is the last rule, and always returns a state. That is usually flowing or idle, but may be unknown, or failing
-// without being due. The first case that holds gives the reason.
-func (r *stateRules) well() finding {
+// fallback is the last rule, and always returns a state. That is usually flowing or idle, but may be unknown, or
+// failing without being due. The first case that holds gives the reason.
+func (r *stateRules) fallback() finding {
 	s := r.status
 	switch {
-	case r.track.KeepsDeadLetters && r.track.DeadLetterHistory.allMayBeLive(r.track.DeadLetterQueues()):
+	case r.track.KeepsDeadLetters && r.track.DeadLetterHistory.allMayHaveLiveWork(r.track.DeadLetterQueues()):
 		return finding{state: Idle, reason: "It has " + textfmt.Amount(s.DeadLetters, "message") + ", and its name suggests failures"}
 	case r.track.KeepsDeadLetters:
 		return finding{state: Idle, reason: "It keeps dead letters, and has " + textfmt.Amount(s.DeadLetters, "message")}
 	case s.DonePerMinute > 0 && s.Acknowledged:
-		return finding{state: Flowing, reason: "Its consumers acknowledge messages" + r.rejections()}
+		return finding{state: Flowing, reason: "Its consumers acknowledge messages" + r.rejectionsClause()}
 	case s.DonePerMinute > 0:
 		return finding{state: Flowing, reason: "Its consumers finish messages"}
 	case s.FailedPerMinute >= minFailures:
@@ -138,7 +138,7 @@ func (r *stateRules) well() finding {
 	case r.onlyFailuresShow:
 		return finding{state: Unknown, reason: onlyFailuresText}
 	case s.Backlog > 0:
-		return r.wellWithBacklog()
+		return r.fallbackWithBacklog()
 	case s.Retrying > 0 || s.Held > 0:
 		return finding{state: Idle, reason: "It has only messages that will be tried again"}
 	case s.Consumers == 0:
@@ -149,9 +149,9 @@ func (r *stateRules) well() finding {
 	return finding{state: Idle, reason: "It is empty"}
 }
 
-// rejections describes deliveries that were not acknowledged and have shown up nowhere. It only adds to the reason and
-// raises no alarm, because a service may reject unwanted messages on purpose.
-func (r *stateRules) rejections() string {
+// rejectionsClause describes deliveries that were not acknowledged and have shown up nowhere. It only adds to the
+// reason and raises no alarm, because a service may reject unwanted messages on purpose.
+func (r *stateRules) rejectionsClause() string {
 	p := &r.track.Progress
 	if !p.rejectsSteadily() {
 		return ""
@@ -160,9 +160,9 @@ func (r *stateRules) rejections() string {
 	return ", but seem to reject about " + textfmt.Number(n) + " a minute. Those are deleted, or go where serve cannot count them"
 }
 
-// wellWithBacklog is the part of [stateRules.well] for a queue that has a backlog, and no known success in the last
-// minute.
-func (r *stateRules) wellWithBacklog() finding {
+// fallbackWithBacklog is the part of [stateRules.fallback] for a queue that has a backlog, and no known success in the
+// last minute.
+func (r *stateRules) fallbackWithBacklog() finding {
 	switch s := r.status; {
 	case !s.LastSuccess.IsZero():
 		return finding{state: Flowing, reason: "A message was last " + s.DoneLabel() + " " + formatWait(r.now.Sub(s.LastSuccess)) + " ago"}

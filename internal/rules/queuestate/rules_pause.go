@@ -16,7 +16,7 @@ func (r *stateRules) paused() finding {
 	}
 	pausedFor := r.now.Sub(c.PausedAt)
 	reason := fmt.Sprintf("It was paused by %s %s ago", c.PausedBy, formatWait(pausedFor))
-	reminders := r.reminders(pausedFor)
+	reminders := r.remindersDue(pausedFor)
 	f := finding{
 		state: Paused, kind: incident.Paused, since: c.PausedAt, reason: reason,
 		due: reminders > 0, reminder: fmt.Sprint("/", c.PausedAt.Unix(), "/", reminders),
@@ -29,16 +29,16 @@ func (r *stateRules) paused() finding {
 	return f
 }
 
-// reminders returns how many reminders of a pause have become due. If messages expire, the first comes after half their
-// TTL at the latest, but not within the first minute. Each later one comes when the pause is four times as old, or
-// after a day if that is sooner.
-func (r *stateRules) reminders(pausedFor time.Duration) (n int) {
-	next := firstReminder
+// remindersDue returns how many reminders of a pause have become due. If messages expire, the first comes after half
+// their TTL at the latest, but not within the first minute. Each later one comes when the pause is four times as old,
+// or after a day if that is sooner.
+func (r *stateRules) remindersDue(pausedFor time.Duration) (n int) {
+	nextReminderAge := firstReminder
 	if l := r.track.Limits; l != nil && l.TTL != nil {
-		next = max(min(next, *l.TTL/2), time.Minute)
+		nextReminderAge = max(min(nextReminderAge, *l.TTL/2), time.Minute)
 	}
-	for ; next <= pausedFor; n++ {
-		next += min(3*next, 24*time.Hour)
+	for ; nextReminderAge <= pausedFor; n++ {
+		nextReminderAge += min(3*nextReminderAge, 24*time.Hour)
 	}
 	return n
 }
@@ -53,7 +53,9 @@ func (q *Queue) pauseIsEffective(now time.Time) bool {
 	if nobodyObeys := len(q.Replicas.reporting()) == 0 && t.Consumers != 0; nobodyObeys {
 		return false
 	}
-	stillMoves := t.MovedAfter.After(q.Control.PausedAt.Add(settleTime)) && now.Sub(t.MovedAfter) < maxGap
+
+	// MovedAfter dates the last delivery that has ended. The consumers get settleTime to obey the pause.
+	stillMoves := t.MovedAfter.After(q.Control.PausedAt.Add(settleTime)) && now.Sub(t.MovedAfter) < maxPollGap
 
 	// A broker may delete a queue that is unused for a while. To prevent that, paused consumers take a message now and
 	// then and give it back. That is no work.

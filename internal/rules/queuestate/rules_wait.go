@@ -13,13 +13,13 @@ import (
 
 // withoutConsumer is the rule for a backlog that nobody consumes.
 func (r *stateRules) withoutConsumer() finding {
-	p := r.timer.mostLate()
-	if r.status.Consumers != 0 || r.status.Backlog <= 0 || r.mayHaveUncountedConsumer(p) {
+	mostLate := r.timer.mostLate()
+	if r.status.Consumers != 0 || r.status.Backlog <= 0 || r.mayHaveUncountedConsumer(mostLate) {
 		return finding{}
 	}
-	reason := "Nobody consumes the queue, which has " + r.status.backlogText() + r.status.oldestText()
+	reason := "Nobody consumes the queue, which has " + r.status.backlogText() + r.status.oldestWaitSentence()
 	f := finding{
-		state: NoConsumer, kind: incident.Stalled, since: p.since(), reason: reason,
+		state: NoConsumer, kind: incident.Stalled, since: mostLate.since(), reason: reason,
 		hasFigures: true, due: r.timer.isLate(), mayBeNormal: true,
 	}
 	isNew := !r.track.AppearedAt.IsZero()
@@ -35,7 +35,7 @@ func (r *stateRules) mayHaveUncountedConsumer(p queuePart) bool {
 	messagesLeave := p.MovedAt > 0 && !lasted(p.stillSince(), stuckAfter, r.now)
 
 	// Nor does it count a consumer that has paused itself after many failures, and tries a message now and then.
-	messagesFail := r.track.Progress.Run.Failed >= minFailures && !lasted(r.track.MovedAfter, maxGap, r.now)
+	messagesFail := r.track.Progress.Run.Failed >= minFailures && !lasted(r.track.MovedAfter, maxPollGap, r.now)
 
 	// After a pause, consumers need a moment to come back.
 	justResumed := r.now.Sub(r.control.ResumedAt) < settleTime
@@ -73,12 +73,12 @@ func (r *stateRules) delayed() finding {
 	if r.status.Backlog <= 0 {
 		return finding{}
 	}
-	p := r.timer.mostLate()
+	mostLate := r.timer.mostLate()
 	switch {
-	case r.timer.standsStill(p):
-		return r.stuck(p)
+	case r.timer.standsStill(mostLate):
+		return r.stuck(mostLate)
 	case r.status.Wait() >= r.timer.limit:
-		return r.fallingBehind(p)
+		return r.fallingBehind(mostLate)
 	}
 	return finding{}
 }
@@ -86,12 +86,14 @@ func (r *stateRules) delayed() finding {
 // fallingBehind returns the finding for a backlog that moves too slowly.
 func (r *stateRules) fallingBehind(p queuePart) finding {
 	f := finding{state: FallingBehind, kind: incident.FallingBehind, since: p.since(), due: r.timer.isLate(), mayBeNormal: true}
-	f.reason = "It has " + r.status.backlogText() + r.status.oldestText() + ", and the limit is " + formatWait(r.timer.limit)
+	f.reason = "It has " + r.status.backlogText() + r.status.oldestWaitSentence() + ", and the limit is " + formatWait(r.timer.limit)
 	f.hasFigures = true
 	countedAt := r.track.Waits.CountedAt
 	partitions := r.track.Waits.Partitions
 	isInTime := func(part partition) bool { return part.wait(countedAt) < r.timer.limit/2 }
 	late := slices.DeleteFunc(slices.Clone(partitions), isInTime)
+
+	// The timer counts less than the whole wait while a burst is being worked off.
 	isShrinkingBurst := p.DrainedAt > 0 && r.timer.lateness(p) < p.wait(countedAt)
 	switch {
 	case !f.due && isShrinkingBurst:
@@ -122,7 +124,7 @@ func (r *stateRules) stuck(p queuePart) finding {
 		f.reason = fmt.Sprintf("An open transaction has kept %s of partition %s waiting for %s", messages, p.partition.Name, age)
 		f.advice = "Find its producer with kafka-transactions.sh describe-producers: the consumer is not at fault"
 	case r.timer.standsStillAlone(p):
-		offset := p.partition.Offset.Or(p.partition.FirstEnd)
+		offset := p.partition.Offset.Or(p.partition.FirstEnd) // without a commit, the backlog begins there
 		f.reason = fmt.Sprintf("Partition %s has stood at offset %d for %s, with %s, while others move", p.partition.Name, offset, age, messages)
 		f.advice = "Check that record with holdfast park, and the member that has the partition: more consumers do not help"
 	case r.status.DonePerMinute == incident.Unknown:

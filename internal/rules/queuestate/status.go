@@ -39,7 +39,7 @@ func (s State) Well() bool { return s == Flowing || s == Idle }
 // Label is the state for people.
 func (s State) Label() string { return strings.ReplaceAll(string(s), "_", " ") }
 
-// Mutable returns the states that a person may mute, because they are normal for some services.
+// Mutable returns the states whose alarms a person may mute, because they are normal for some services.
 func Mutable() []State { return []State{NoConsumer, Stuck, FallingBehind} }
 
 // Status is a queue as people see it, in the console, the commands and the JSON API. A count is -1 if it is not known.
@@ -134,8 +134,8 @@ func (s Status) Wait() time.Duration { return time.Duration(s.WaitSeconds) * tim
 
 func (s Status) backlogText() string { return textfmt.Amount(s.Backlog, "message") }
 
-// oldestText is a sentence to append to a reason. It is empty if no wait is known.
-func (s Status) oldestText() string {
+// oldestWaitSentence is to be appended to a reason. It is empty if no wait is known.
+func (s Status) oldestWaitSentence() string {
 	if s.WaitSeconds <= 0 {
 		return ""
 	}

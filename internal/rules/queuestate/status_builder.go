@@ -32,7 +32,7 @@ func (b *statusBuilder) describe(brakes incident.Brakes) {
 	b.status = Status{
 		Source: b.Source, Backlog: unknown, Retrying: unknown, Held: unknown, Consumers: unknown, DonePerMinute: unknown, FailedPerMinute: unknown,
 		ArrivedPerMinute: unknown, WaitSeconds: unknown, LastSuccess: b.Track.Progress.LastSuccess, Control: b.Control,
-		Watched: !b.Control.Unwatched && !b.Track.Ignored, Acknowledged: !b.reportsCover(),
+		Watched: !b.Control.Unwatched && !b.Track.Ignored, Acknowledged: !b.reportsAreBetterCount(),
 	}
 	b.limit, b.status.MaxWaitOrigin = b.Queue.limit()
 	b.status.MaxWaitSeconds = int64(b.limit.Seconds())
@@ -45,7 +45,7 @@ func (b *statusBuilder) describe(brakes incident.Brakes) {
 		b.describeWaits()
 	}
 	b.describeFailed()
-	if b.Track.Unrouted != "" {
+	if b.Track.Unrouted != "" { // a warning that retries could not return to the queue
 		b.status.Warnings = append(b.status.Warnings, b.Track.Unrouted)
 	}
 	b.describeReports()
@@ -61,7 +61,7 @@ func (b *statusBuilder) describeCounters(brakes incident.Brakes) {
 	if s.Backlog > 0 {
 		s.EmptyInSeconds = int64(t.Progress.emptyIn().Seconds())
 	}
-	if s.Consumers == incident.Unknown && b.replicasAreGone() {
+	if s.Consumers == incident.Unknown && b.replicasAreGone() { // the broker counts none, so go by the reports
 		s.Consumers = 0
 	}
 	if t.countsAcknowledgements() {
@@ -77,7 +77,7 @@ func (b *statusBuilder) describeCounters(brakes incident.Brakes) {
 		}
 	}
 	// A consumer's brake pauses it when most messages fail. Without reports, only the headers of its dead letters show
-	// that. brakes has what those have said.
+	// that. brakes has what those headers have said, and returns an empty group for a queue that is not braked.
 	if len(b.reporting) == 0 {
 		s.BrakedBy, _ = brakes.Observe(incident.Queue{Source: b.Source, Ready: t.Ready, Consumers: t.Consumers}, b.now)
 	}
@@ -119,21 +119,21 @@ func (b *statusBuilder) describeReports() {
 		s.Consumers = max(s.Consumers, int64(consuming))
 	}
 	var done, failed int64
-	var lastSuccess time.Time
+	var lastReportedSuccess time.Time
 	for _, r := range b.reporting {
 		done += r.RecentDone
 		failed += r.RecentFailed
-		lastSuccess = later(lastSuccess, r.LastSuccess())
+		lastReportedSuccess = later(lastReportedSuccess, r.LastSuccess())
 		s.BrakedBy = cmp.Or(s.BrakedBy, r.BrakedBy)
 		if r.Applied == b.Control.Version {
 			s.Confirmed++
 		}
 	}
-	s.LastSuccess = later(s.LastSuccess, lastSuccess)
-	if b.reportsCover() {
+	s.LastSuccess = later(s.LastSuccess, lastReportedSuccess)
+	if b.reportsAreBetterCount() {
 		s.DonePerMinute = done
 		s.FailedPerMinute = failed
-		s.LastSuccess = cmp.Or(lastSuccess, s.LastSuccess)
+		s.LastSuccess = cmp.Or(lastReportedSuccess, s.LastSuccess) // a later acknowledgement may have been a failure
 	}
 }
 

@@ -8,15 +8,15 @@ import (
 )
 
 const (
-	// The broker's last answer stays fresh for freshFor, or only for troubledFor if a later poll has failed.
-	freshFor    = 75 * time.Second
-	troubledFor = 20 * time.Second
+	// The broker's last answer stays fresh for freshFor, or only for freshForAfterFailure if a later poll has failed.
+	freshFor             = 75 * time.Second
+	freshForAfterFailure = 20 * time.Second
 
-	// maxGap is the longest time between two polls whose counters are compared.
-	maxGap = 2 * time.Minute
+	// maxPollGap is the longest time between two polls whose counters are compared.
+	maxPollGap = 2 * time.Minute
 
-	// minStep is the shortest such time. Several servers may poll the same queue, one just after another.
-	minStep = 5 * time.Second
+	// minPollGap is the shortest. Several servers may poll the same queue, one just after another.
+	minPollGap = 5 * time.Second
 
 	// recentMinutes is the length of [Track.RecentWaits].
 	recentMinutes = 60
@@ -104,22 +104,22 @@ type Queue struct {
 
 // fresh reports whether the broker's last answer is recent enough to judge the queue by.
 func (t *Track) fresh(now time.Time) bool {
-	age := now.Sub(t.AnsweredAt).Abs() - t.Every
+	age := now.Sub(t.AnsweredAt).Abs() - t.Every // a queue that is polled seldom gets that much more time
 	if t.Trouble != "" {
-		return age <= troubledFor
+		return age <= freshForAfterFailure
 	}
 	return age <= freshFor
 }
 
 // maxCountAge is how long a count stays current: serve's interval for the queue, plus the longest gap that is
 // tolerated.
-func (t *Track) maxCountAge() time.Duration { return maxGap + t.Every }
+func (t *Track) maxCountAge() time.Duration { return maxPollGap + t.Every }
 
 func (t *Track) isRecent(countedAt, now time.Time) bool { return now.Sub(countedAt) <= t.maxCountAge() }
 
 // backlog counts the messages that are ready or unacknowledged, and the retries that should have returned by now.
 func (t *Track) backlog() int64 {
-	n := max(t.Ready-t.Passed, 0)
+	n := max(t.Ready-t.Passed, 0) // without the old records that a Kafka group may have skipped
 	if t.Baseline != nil {
 		n += t.Baseline.Unsettled + t.Baseline.Overdue
 	}

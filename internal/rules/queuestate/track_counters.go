@@ -11,17 +11,17 @@ import (
 // the counters at one poll, and a step is the work between two polls: see progress_step.go. A zero [optional.Count] is
 // an unknown number.
 
-// advance replaces the baseline, updates the waits and the progress, and returns the step. deadLetters is the queue's
-// running total of dead letters. reported is the work since the last poll by the consumers' own reports, and its At is
-// the time of this poll.
-func (q *Queue) advance(seen incident.Queue, deadLetters int64, reported step) step {
+// advanceCounters replaces the baseline, updates the waits and the progress, and returns the step. deadLetters is the
+// queue's running total of dead letters. reported is the work since the last poll by the consumers' own reports, and
+// its At is the time of this poll.
+func (q *Queue) advanceCounters(seen incident.Queue, deadLetters int64, reported step) step {
 	t := &q.Track
 	now := reported.At
 	last := t.Baseline
 	countedAt := now.Add(-seen.TotalsAge)
 	if last != nil {
-		missingBriefly := seen.Totals == nil && now.Sub(last.At) <= maxGap
-		hardlyNewer := countedAt.Sub(last.At) < minStep
+		missingBriefly := seen.Totals == nil && now.Sub(last.At) <= maxPollGap
+		hardlyNewer := countedAt.Sub(last.At) < minPollGap
 		if missingBriefly || hardlyNewer {
 			return step{} // a later poll is compared with last
 		}
@@ -74,7 +74,7 @@ func (t *Track) arrivedIn(s step, last *baseline) int64 {
 // detection of a retry loop.
 func (t *Track) stepSince(last *baseline, poll pollInfo) (s step, finished optional.Count) {
 	next := t.Baseline
-	noWork := step{At: poll.now, Took: min(poll.took, maxGap)}
+	noWork := step{At: poll.now, Took: min(poll.took, maxPollGap)}
 	if last == nil || next == nil {
 		return noWork, optional.Count{}
 	}
@@ -94,12 +94,14 @@ func (t *Track) stepSince(last *baseline, poll pollInfo) (s step, finished optio
 	steps := t.Progress.Steps
 	ranTasksAtOnce := t.MayHoldDelayedTasks && len(steps) > 0 && s.Done > steps[len(steps)-1].Backlog
 	if ranTasksAtOnce {
-		t.Prompt = true
+		t.Prompt = true // from now on, tasks that wait here may be retries: see holdsOnlyDelayedTasks
 	}
 	if next.LastTaken > 0 {
 		t.MovedAfter = last.At
 	}
-	inRetryLoop := t.Progress.Circle.add(s, grown(last.Delayed, next.Delayed), grown(last.Published, next.Published))
+
+	// Circle is the detector of a [retryLoop].
+	inRetryLoop := t.Progress.Circle.add(s, growth(last.Delayed, next.Delayed), growth(last.Published, next.Published))
 	if inRetryLoop { // another library acknowledges each failure, and retries it through its delay queue
 		s.Failed += s.Done
 		s.Done = 0
@@ -111,8 +113,8 @@ func (t *Track) stepSince(last *baseline, poll pollInfo) (s step, finished optio
 // others.
 func (t *Track) updateWaits(s step, finished optional.Count, poll pollInfo) {
 	w := &t.Waits
-	totals := cmp.Or(t.Baseline, &baseline{})
-	if w.CountedAt.IsZero() { // the first poll
+	totals := cmp.Or(t.Baseline, &baseline{}) // all zero if the broker gives no counters
+	if w.CountedAt.IsZero() {                 // the first poll
 		w.UnsettledAtSuccess = totals.Unsettled
 		w.UsualInFlight = totals.Unsettled
 	}
@@ -126,14 +128,14 @@ func (t *Track) updateWaits(s step, finished optional.Count, poll pollInfo) {
 	// Messages that consumers keep while they finish later ones, such as scheduled tasks, do not count as waiting.
 	w.noteOvertaken(t.Ready, totals.Unsettled, s, poll.alarmed)
 	if t.holdsOnlyDelayedTasks() && s.Done > 0 {
-		w.Overtaken = totals.Unsettled
+		w.Overtaken = totals.Unsettled // the consumer works, so what it keeps is not due yet
 	}
 	size := t.Ready + totals.Unsettled - w.Overtaken
 
 	// Without a count of acknowledgements, guess whether the messages in flight are others than at the last poll.
 	if !t.countsAcknowledgements() && t.Ready == 0 {
 		guess := w.guessTurnover(size, poll.alarmed)
-		finished = cmp.Or(guess, finished)
+		finished = cmp.Or(guess, finished) // the guess wins, if there is one
 	}
 	w.Queue.update(size, finished, poll)
 	w.Overdue.update(totals.Overdue, optional.Count{}, poll) // retries that should have returned by now

@@ -41,7 +41,7 @@ func (t *Track) forgetCounters() {
 	t.Progress = progress{}
 	w.Overdue = backlog{}
 	w.Requeued = backlog{}
-	if w.Queue.wait(w.CountedAt) >= maxDrainTime {
+	if w.Queue.wait(w.CountedAt) >= maxDrainTime { // very long: more than even a burst may take
 		return
 	}
 	if last != nil && w.Queue.size() > 0 { // the wait will go on if nothing was finished during the gap
@@ -60,7 +60,8 @@ func (q *Queue) GlanceBeside(seen incident.Queue, now time.Time) {
 			seen.Held = t.Held
 			seen.HeldIsGuess = t.HeldIsGuess
 		}
-		if seen.Guessed && t.AskedAt.IsZero() { // the queue may have no service, so nothing suggests that it has a hold
+		// Nothing suggests a hold for a queue that no server has polled, and that may never have had a service.
+		if seen.Guessed && t.AskedAt.IsZero() {
 			seen.HeldFailed = &queues.FailedCount{}
 		}
 	}

@@ -31,7 +31,7 @@ func (t *Track) turnMinute(now time.Time) (ended Point) {
 func (q *Queue) addToMinute(counted, reported step, now time.Time) {
 	t := &q.Track
 	work := counted
-	if q.reportsCover() {
+	if q.reportsAreBetterCount() {
 		work = reported
 	}
 	t.Minute.Done += work.Done

@@ -10,9 +10,9 @@ import (
 // Serve, the monitoring server, polls the broker for each queue, and adds the result to the record with
 // [Queue.Observe]. A replica is a consumer that sends reports to serve.
 
-// Observe adds one poll of the broker to the queue's record. stored is the number of the queue's messages that the
+// Observe adds one poll of the broker to the queue's record. inStore is the number of the queue's messages that the
 // failure store has. If the poll begins a new minute, Observe returns the one that has ended, for the queue's history.
-func (q *Queue) Observe(seen incident.Queue, stored int64, now time.Time) (ended Point) {
+func (q *Queue) Observe(seen incident.Queue, inStore int64, now time.Time) (endedMinute Point) {
 	t := &q.Track
 
 	// These need the record as it was before this poll. Earlier polls do not count if they took the queue for a
@@ -22,24 +22,24 @@ func (q *Queue) Observe(seen incident.Queue, stored int64, now time.Time) (ended
 	sizeBefore := t.backlog()
 
 	// Take the numbers of the poll.
-	seen.Trouble = q.decideIfMissed(seen, now)
+	seen.Trouble = q.classifyMissingQueue(seen, now)
 	t.takeSettings(seen, now)
-	newDeadLetters, deadLetterPlaces := t.DeadLetterHistory.count(seen.DeadLetters, now)
-	t.noteDeadLetters(stored+t.DeadLetterHistory.OnBroker, now)
+	newDeadLetters, deadLetterPlaces := t.DeadLetterHistory.takeCounts(seen.DeadLetters, now)
+	t.setDeadLetterTotal(inStore+t.DeadLetterHistory.OnBroker, now)
 	q.upgradeRecord()
-	q.Glance(seen, now)
+	q.Glance(seen, now)                // copies the backlog, the consumers and the held messages
 	if t.Trouble == incident.Deleted { // old reports would keep serve watching the queue
 		t.ReportedAt = time.Time{}
 	}
 
 	// Work out what the consumers have done since the last poll, by their reports and by the broker's counters.
-	ended = t.turnMinute(now)
-	reported := q.takeReported(now)
-	var counted step
+	endedMinute = t.turnMinute(now)
+	byReports := q.takeReportedWork(now)
+	var byCounters step
 	switch {
 	case seen.Ready != incident.Unknown:
-		counted = q.advance(seen, t.DeadLetters, reported)
-		hadTraffic := counted.Done+counted.Arrived+reported.Done > 0
+		byCounters = q.advanceCounters(seen, t.DeadLetters, byReports)
+		hadTraffic := byCounters.Done+byCounters.Arrived+byReports.Done > 0
 		q.notePresence(hadTraffic, now)
 	case t.Trouble == incident.Uncounted: // the broker cannot count messages
 		q.updateWaitByReplicas(now)
@@ -47,28 +47,28 @@ func (q *Queue) Observe(seen incident.Queue, stored int64, now time.Time) (ended
 	if isFirstAnswer && t.AppearedAt.IsZero() { // the queue was there before serve
 		t.FirstBacklog = t.backlog()
 	}
-	showsConsumer := seen.Consumers > 0 || counted.Done != 0
+	showsConsumer := seen.Consumers > 0 || byCounters.Done != 0
 	t.NeverConsumed = mayHaveNoService && !showsConsumer && !t.suggestsService(sizeBefore)
-	if q.pauseIsEffective(now) {
+	if q.pauseIsEffective(now) { // the rates and failures from before a pause say nothing about the time after it
 		t.Progress = progress{}
 	}
-	newDeadLetters += t.uncountedDeadLetters(counted, now)
-	if newDeadLetters > 0 || t.hasCountedDeadLetters(seen) {
-		t.DeadLetterHistory.follow(newDeadLetters, deadLetterPlaces, q.doneIn(counted, reported), now)
+	newDeadLetters += t.uncountedDeadLetters(byCounters, now)
+	if newDeadLetters > 0 || t.pollCountedDeadLetters(seen) {
+		t.DeadLetterHistory.follow(newDeadLetters, deadLetterPlaces, q.successesSinceLastPoll(byCounters, byReports), now)
 	}
 
 	// Judge the queue, and record the result.
-	t.Alarm.noteDone(counted.Done)
+	t.Alarm.countPollWithWork(byCounters.Done)
 	q.recordJudgement(now)
-	t.noteAbandoned(counted.abandoned)
-	q.addToMinute(counted, reported, now)
-	return ended
+	t.noteAbandoned(byCounters.abandoned)
+	q.addToMinute(byCounters, byReports, now)
+	return endedMinute
 }
 
 // upgradeRecord converts the fields that earlier releases of Holdfast have stored.
 func (q *Queue) upgradeRecord() {
 	t := &q.Track
-	oldWaitSince := t.Progress.takeOldClocks()
+	oldWaitSince := t.Progress.takeLegacyWaitStart()
 	t.Waits.Inherited = cmp.Or(t.Waits.Inherited, oldWaitSince)
 	q.freezeLegacyAcceptance()
 	t.inheritHold()
@@ -84,14 +84,14 @@ func (t *Track) mayHaveNoService(seen incident.Queue) bool {
 // happens if a dead-letter queue is gone, or loses messages as fast as they come. They keep an alarm about new dead
 // letters (a wave) on, and begin none.
 func (t *Track) uncountedDeadLetters(counted step, now time.Time) int64 {
-	countHasStopped := now.Sub(t.DeadLetterAt) > maxGap
+	countHasStopped := now.Sub(t.DeadLetterAt) > maxPollGap
 	if t.DeadLetterHistory.Wave.isOn() && countHasStopped && t.Progress.rejectsSteadily() {
 		return counted.Unexplained
 	}
 	return 0
 }
 
-func (t *Track) hasCountedDeadLetters(seen incident.Queue) bool {
+func (t *Track) pollCountedDeadLetters(seen incident.Queue) bool {
 	return seen.DeadLetters.AreCounted() && t.Trouble != incident.Unreachable
 }
 
@@ -121,8 +121,8 @@ func (t *Track) noteAbandoned(n int64) {
 	}
 }
 
-func (t *Track) noteDeadLetters(total int64, now time.Time) {
-	if total > t.DeadLetters && !t.AnsweredAt.IsZero() {
+func (t *Track) setDeadLetterTotal(total int64, now time.Time) {
+	if total > t.DeadLetters && !t.AnsweredAt.IsZero() { // those of the first answer are not new
 		t.DeadLetterAt = now
 	}
 	t.DeadLetters = total

@@ -11,8 +11,9 @@ import (
 // and failures are exact, whereas the broker's counters only give an estimate. This file takes those counts, and
 // decides when to prefer them.
 
-// takeReported returns what the replicas have done since the last call. Of a new replica, only the last minute counts.
-func (q *Queue) takeReported(now time.Time) step {
+// takeReportedWork returns what the replicas have done since the last call. Of a new replica, only the last minute
+// counts.
+func (q *Queue) takeReportedWork(now time.Time) step {
 	const done, failed = 0, 1 // the indexes in [Track.Reported]
 	sum := step{At: now}
 	totals := map[string][2]int64{}
@@ -32,18 +33,18 @@ func (q *Queue) takeReported(now time.Time) step {
 	return sum
 }
 
-// reportsCover reports whether the replicas' reports are the better count of the queue's work: as many replicas report
-// as the broker has consumers, or some report and the broker counts no acknowledgements.
-func (q *Queue) reportsCover() bool {
+// reportsAreBetterCount reports whether the replicas' reports count the queue's work better than the broker does: as
+// many replicas report as the broker has consumers, or some report and the broker counts no acknowledgements.
+func (q *Queue) reportsAreBetterCount() bool {
 	n := int64(len(q.Replicas.reporting()))
 	return n > 0 && (n >= q.Track.Consumers || !q.Track.countsAcknowledgements())
 }
 
-// doneIn returns the successes since the last poll, from the replicas' reports or else from the broker's counters. It
-// returns [incident.Unknown] if neither counts them.
-func (q *Queue) doneIn(counted, reported step) int64 {
+// successesSinceLastPoll takes that number from the replicas' reports, or else from the broker's counters. It returns
+// [incident.Unknown] if neither counts them.
+func (q *Queue) successesSinceLastPoll(counted, reported step) int64 {
 	switch {
-	case q.reportsCover():
+	case q.reportsAreBetterCount():
 		return reported.Done
 	case q.Track.countsAcknowledgements():
 		return counted.Done

@@ -13,7 +13,7 @@ import (
 // incidents. brakes has the signs that consumers have paused themselves, and may be nil.
 func (q *Queue) Judge(brakes incident.Brakes, now time.Time) (Status, incident.Verdict) {
 	j := q.newJudge(brakes, now)
-	f := j.current()
+	f := j.finalFinding()
 	lossWarning := j.lossWarning(f)
 	j.completeStatus(f, lossWarning)
 	s := j.status
@@ -23,13 +23,13 @@ func (q *Queue) Judge(brakes incident.Brakes, now time.Time) (Status, incident.V
 	// The state may not yet show the held messages, which wait for another try after their last attempt or were
 	// postponed. But the list needs a pending incident for them already. Then a new error among the queue's stored
 	// messages waits for that alarm, and does not send its own.
-	if f.kind == "" && j.hold.held() > 0 {
+	if f.kind == "" && j.hold.latestCount() > 0 {
 		v.Incident.Kind = incident.Held
 		v.Incident.Text = j.hold.describeHold()
 	}
 	if v.Incident.Kind == incident.Held {
-		v.Incident.Count = j.hold.held()
-		v.Incident.Muted = !s.Watched
+		v.Incident.Count = j.hold.latestCount()
+		v.Incident.Muted = !s.Watched // a muted state, such as stuck, does not silence held messages
 	}
 	return *s, v
 }
@@ -42,23 +42,23 @@ func (j *judge) completeStatus(f finding, lossWarning string) {
 	s.Reason = f.reason
 	s.Muted = j.silence.covers(f)
 	s.Due = f.due && !s.Muted
-	s.NewDeadLetters = f.kind == incident.Untaken
+	s.NewDeadLetters = f.kind == incident.Untaken // the kind of incident for dead letters
 	s.Holding = f.kind == incident.Held
 	if lossWarning != "" {
 		s.Reason += ". " + lossWarning
 	}
-	s.Remark = f.withoutFigures(lossWarning)
+	s.Remark = f.reasonWithoutFigures(lossWarning)
 	s.SuggestedMaxWaitSeconds = int64(q.suggestedLimit().Seconds())
-	hasVanished := j.rules.vanished().state != ""
-	s.Acceptable = s.SuggestedMaxWaitSeconds > 0 && !hasVanished
+	queueIsMissing := j.rules.queueIsMissing().state != ""
+	s.Acceptable = s.SuggestedMaxWaitSeconds > 0 && !queueIsMissing
 	if f.kind != "" && q.Control.TakenAt.After(q.Track.WellAt) { // somebody has taken this incident, not an earlier one
 		s.TakenBy = q.Control.TakenBy
 	}
 }
 
-// withoutFigures words the reason for a list that has the figures in its columns. It keeps the warning that the broker
-// deletes messages.
-func (f finding) withoutFigures(lossWarning string) string {
+// reasonWithoutFigures words the reason for a list that has the figures in its columns. It keeps the warning that the
+// broker deletes messages.
+func (f finding) reasonWithoutFigures(lossWarning string) string {
 	text := f.reason
 	if f.hasFigures {
 		text = f.remark
@@ -72,7 +72,7 @@ func (f finding) withoutFigures(lossWarning string) string {
 // verdict describes f for the list of incidents. The status must be complete.
 func (j *judge) verdict(f finding, lossWarning string) incident.Verdict {
 	s, t := j.status, &j.queue.Track
-	hasMovedLately := j.now.Sub(t.MovedAfter) < 2*maxGap
+	hasMovedLately := j.now.Sub(t.MovedAfter) < 2*maxPollGap
 	busy := hasMovedLately || s.DonePerMinute > 0 || s.FailedPerMinute > 0
 
 	// A dead-letter queue that has its own state is not polled like a source queue, so its numbers prove no answer.
@@ -96,7 +96,7 @@ func (j *judge) verdict(f finding, lossWarning string) incident.Verdict {
 		Dismissal: j.dismissal(f),
 		Unwatched: !s.Watched,
 		Busy:      busy,
-		MayLose:   lossWarning != "" || j.rules.vanished().due,
+		MayLose:   lossWarning != "" || j.rules.queueIsMissing().due,
 		LostAt:    t.Waits.LostAt,
 
 		StandsStill: !busy && s.Wait() >= j.limit,
@@ -104,9 +104,9 @@ func (j *judge) verdict(f finding, lossWarning string) incident.Verdict {
 		Learnt:      j.learntSentence(),
 		Leftovers:   j.leftovers(f),
 
-		DeadLetters: t.DeadLetterHistory.news(j.now),
-		Wave:        j.wave.news(),
-		Hold:        j.hold.news(),
+		DeadLetters: t.DeadLetterHistory.forIncidentList(j.now),
+		Wave:        j.wave.forIncidentList(),
+		Hold:        j.hold.forIncidentList(),
 	}
 }
 
@@ -146,10 +146,10 @@ func (j *judge) reminder(f finding) string {
 	return reminder
 }
 
-// news describes the latest dead letters for the list of incidents.
-func (h *deadLetterHistory) news(now time.Time) incident.DeadLetterNews {
+// forIncidentList describes the latest dead letters.
+func (h *deadLetterHistory) forIncidentList(now time.Time) incident.DeadLetterNews {
 	return incident.DeadLetterNews{
-		LastAt: h.LastAt, Places: h.Wave.Places, Rate: h.Wave.rate(now), Ending: h.ending(), MayBeLive: h.waveMayBeLive(),
+		LastAt: h.LastAt, Places: h.Wave.Places, Rate: h.Wave.rate(now), Ending: h.describeEnd(), MayBeLive: h.waveMayBeLive(),
 	}
 }
 
@@ -159,7 +159,7 @@ func (j *judge) learntSentence() string {
 	a := &j.queue.Track.Alarm
 	why := j.status.WhyMaxWait()
 	hasRisenSinceAlarm := a.Limit > 0 && j.limit > a.Limit
-	alarmIsRecent := a.isOn() || !lasted(a.EndedAt, maxGap, j.now)
+	alarmIsRecent := a.isOn() || !lasted(a.EndedAt, maxPollGap, j.now)
 	if why != "" && hasRisenSinceAlarm && alarmIsRecent {
 		return "Its max wait was " + why + ". You can undo that on its page"
 	}
@@ -175,7 +175,7 @@ func (j *judge) leftovers(f finding) incident.Leftovers {
 		left.Backlog = max(j.status.Backlog, 0)
 	}
 	if h := &t.DeadLetterHistory; !h.Wave.isOn() { // an alarm about new dead letters also counts the old ones
-		left.MayBeLive = h.waitingIn(h.possiblyLive(h.allPlaces()))
+		left.MayBeLive = h.waitingIn(h.thatMayHaveLiveWork(h.allPlaces()))
 		left.DeadLetters = h.waiting() - left.MayBeLive
 	}
 	return left

@@ -53,7 +53,7 @@ func (j *judge) lossWithoutDeadLetterQueue(f finding) string {
 func (j *judge) riskOfWaiting() string {
 	var noneAccepted []queues.Code
 	for _, risk := range queues.CheckPause(*j.queue.Track.Limits, noneAccepted) {
-		if risk.Level == queues.Refuse && j.status.Backlog > 0 {
+		if risk.Level == queues.Refuse && j.status.Backlog > 0 { // Refuse is the gravest level
 			return "Note that " + risk.Detail
 		}
 	}

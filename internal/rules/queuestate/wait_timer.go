@@ -13,11 +13,11 @@ const stuckAfter = 75 * time.Second
 // waitTimer compares the waits of a queue's backlogs with its max wait, which is how long a message may wait. It says
 // whether the queue is late, and whether a backlog stands still. [stateRules] say why.
 type waitTimer struct {
-	track       *Track
-	limit       time.Duration // the max wait
-	isLearnt    bool          // no person has set the max wait
-	isCurrent   bool          // a server has measured the waits lately
-	lastSuccess time.Time
+	track         *Track
+	limit         time.Duration // the max wait
+	limitIsLearnt bool          // no person has set the max wait
+	isCurrent     bool          // a server has measured the waits lately
+	lastSuccess   time.Time
 }
 
 // lateness is the part of a wait that counts against the max wait. Time in which the queue was paused or muted does not
@@ -29,7 +29,7 @@ func (w *waitTimer) lateness(p queuePart) time.Duration {
 
 	// A burst that is being worked off may take up to maxDrainTime, unless a person has set the max wait. Until then,
 	// only the time since it last shrank fast enough counts.
-	if w.isLearnt && wait < maxDrainTime {
+	if w.limitIsLearnt && wait < maxDrainTime {
 		sinceDrained := t.Waits.CountedAt.Sub(time.Unix(p.DrainedAt, 0))
 		return min(wait, sinceDrained)
 	}
@@ -63,7 +63,7 @@ func (w *waitTimer) stillSince(p queuePart) time.Time {
 	if p.partition == nil {
 		return p.stillSince()
 	}
-	return earlier(p.stillSince(), later(p.since(), w.lastSuccess))
+	return earlier(p.stillSince(), later(p.since(), w.lastSuccess)) // but not before its oldest record came
 }
 
 // standsStillAlone reports whether p is a partition, and others have had successes well after p has stopped.

@@ -110,8 +110,8 @@ func (w *waits) updatePartitions(seen []optional.Partition, poll pollInfo) (left
 			p = partition{Name: current.Name, FirstEnd: current.End}
 		}
 		size := current.Backlog
-		if !current.Finished.Known() {
-			size = min(size, grown(p.FirstEnd, current.End))
+		if !current.Finished.Known() { // the group has no commit
+			size = min(size, growth(p.FirstEnd, current.End))
 		}
 		leftOut += current.Backlog - size
 		lostWaitingRecords := p.size() > 0 && deletedUnread(current.Offset, current.Finished) > deletedUnread(p.Offset, p.Finished)
@@ -129,7 +129,9 @@ func (w *waits) updatePartitions(seen []optional.Partition, poll pollInfo) (left
 
 // deletedUnread is how many records of a partition retention has deleted before the group read them. offset is that of
 // the first unfinished record that still exists, and finished counts the records that the group has finished.
-func deletedUnread(offset, finished optional.Count) int64 { return grown(finished.Or(0), offset.Or(0)) }
+func deletedUnread(offset, finished optional.Count) int64 {
+	return growth(finished.Or(0), offset.Or(0))
+}
 
 // noteOvertaken updates Overtaken. Unacknowledged messages count as overtaken once the queue has nothing ready, and two
 // polls with successes have found the same number of them. A slow consumer with a large prefetch differs: it has more
@@ -142,6 +144,7 @@ func (w *waits) noteOvertaken(ready, unsettled int64, s step, alarmed bool) {
 	if ready == 0 && unsettled == w.UnsettledAtSuccess {
 		w.Overtaken = unsettled
 	}
+	// During an alarm, this number may only fall. So messages that have piled up meanwhile still count as waiting.
 	if !alarmed || unsettled < w.UnsettledAtSuccess {
 		w.UnsettledAtSuccess = unsettled
 	}
@@ -155,7 +158,7 @@ func (w *waits) guessTurnover(inFlight int64, alarmed bool) optional.Count {
 	if inFlight < before && !alarmed { // the number has fallen again, so it was a usual one
 		w.UsualInFlight = max(before, w.UsualInFlight*9/10) // an older peak fades by a tenth
 	}
-	isUnchanged := inFlight == before
+	isUnchanged := inFlight == before // the consumers may still have the very same messages
 	growsDuringAlarm := alarmed && inFlight > before
 	isUnusuallyHigh := inFlight > w.UsualInFlight*5/4
 	if isUnchanged || growsDuringAlarm || isUnusuallyHigh {

@@ -21,12 +21,13 @@ type waveRules struct {
 	isCurrent bool // the dead letters were counted lately
 }
 
-// orDeadLetters returns the finding about a wave in place of f, which the other rules have found. f stays if it raises
-// an alarm itself, or is a pause. If new dead letters cannot be counted, the state is unknown instead of well.
-func (r *waveRules) orDeadLetters(f finding) finding {
+// waveInPlaceOf takes f, which the other rules have found, and returns it or the finding about a wave. f stays if it
+// raises an alarm itself, or is a pause. If new dead letters cannot be counted, as when their queue is full, the state
+// is unknown instead of well.
+func (r *waveRules) waveInPlaceOf(f finding) finding {
 	h := r.history
 	if !h.Wave.isOn() {
-		if f.kind == "" && f.state.Well() && h.fullPlace() != "" {
+		if f.kind == "" && f.state.Well() && h.firstFullQueue() != "" {
 			return finding{state: Unknown, since: h.CountedAt, reason: h.describeFull()}
 		}
 		return f
@@ -42,7 +43,7 @@ func (r *waveRules) orDeadLetters(f finding) finding {
 	case r.isCurrent:
 		return r.waveFinding(f)
 	case f.kind == "" || isSilenced:
-		return finding{state: Unknown, since: h.CountedAt, reason: h.describeUncounted()}
+		return finding{state: Unknown, since: h.CountedAt, reason: h.describeUnknownCount()}
 	}
 	return f
 }
@@ -67,7 +68,8 @@ func (r *waveRules) waveFinding(f finding) finding {
 	return f
 }
 
-// follow sets [wave.WasPartial] if the wave has lasted long enough to alarm, and f does not say that the queue fails.
+// follow sets [wave.WasPartial] if the wave has lasted long enough to alarm while only a part of the messages fail. If
+// most fail later, [waveRules.waveFinding] does not take that for the start of the same bug.
 func (r *waveRules) follow(f finding) {
 	if w := &r.history.Wave; w.isOn() && lasted(w.Since, waveDelay, r.now) && f.kind != incident.Failing {
 		w.WasPartial = true
@@ -77,7 +79,7 @@ func (r *waveRules) follow(f finding) {
 // sharesWaveWithHold reports whether the wave and the held messages seem to come from one bug. When everything fails, a
 // consumer dead-letters a few samples and holds the rest, and those should get one alarm.
 func (r *waveRules) sharesWaveWithHold(f finding) bool {
-	holdsFailedMessages := r.hold.held() > 0 && !r.hold.holdsOnlyRetries()
+	holdsFailedMessages := r.hold.latestCount() > 0 && !r.hold.holdsOnlyRetries()
 	nothingWorse := !f.due && f.kind != incident.Failing
 	return holdsFailedMessages && (f.kind == incident.Held || nothingWorse)
 }
@@ -91,8 +93,8 @@ func (r *waveRules) holdWithWaveFinding(f finding) finding {
 	return both
 }
 
-// news describes the wave for the list of incidents. It is empty until the wave is due.
-func (r *waveRules) news() incident.Failures {
+// forIncidentList describes the wave. Its result is empty until the wave is due.
+func (r *waveRules) forIncidentList() incident.Failures {
 	h := r.history
 	if !h.Wave.isOn() || !lasted(h.Wave.Since, waveDelay, r.now) {
 		return incident.Failures{}
@@ -101,4 +103,4 @@ func (r *waveRules) news() incident.Failures {
 }
 
 // waveMayBeLive reports whether the wave may be live work, because only the names of its queues suggest failures.
-func (h *deadLetterHistory) waveMayBeLive() bool { return h.allMayBeLive(h.Wave.Places) }
+func (h *deadLetterHistory) waveMayBeLive() bool { return h.allMayHaveLiveWork(h.Wave.Places) }

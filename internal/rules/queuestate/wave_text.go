@@ -20,16 +20,16 @@ func (h *deadLetterHistory) describe(now time.Time) string {
 	text := fmt.Sprintf("%s in the last %s", textfmt.Amount(w.Count, "new "+h.noun()), formatWait(max(now.Sub(w.Since), time.Minute)))
 	places := h.placesWithMessages()
 	switch waiting := h.waitingIn(places); {
-	case h.fullPlace() != "":
+	case h.firstFullQueue() != "":
 		text += ". " + h.describeFull()
-	case waiting == w.Count:
+	case waiting == w.Count: // as many wait as have come, so one number is enough
 		text += placesAfter(", in ", w.Places)
 	case waiting > w.Count:
 		text += ". With older ones, there are now " + textfmt.Number(waiting) + placesAfter(" in ", places)
 	default:
 		text += ". " + h.describeWaiting()
 	}
-	for _, place := range h.possiblyLive(w.Places) {
+	for _, place := range h.thatMayHaveLiveWork(w.Places) {
 		text += ". The name " + place + " suggests failures, but that queue may have live work"
 	}
 	return text
@@ -37,13 +37,13 @@ func (h *deadLetterHistory) describe(now time.Time) string {
 
 // describeBriefly words the wave without its count, which may differ from the queue's number of failed messages.
 func (h *deadLetterHistory) describeBriefly() string {
-	if h.fullPlace() != "" {
+	if h.firstFullQueue() != "" {
 		return h.describeFull()
 	}
 	return "It gets new " + h.noun() + "s"
 }
 
-func (h *deadLetterHistory) describeUncounted() string {
+func (h *deadLetterHistory) describeUnknownCount() string {
 	if h.waveMayBeLive() {
 		return "New messages came to " + joinPlaces(h.Wave.Places) + ", and serve cannot count them now"
 	}
@@ -51,7 +51,7 @@ func (h *deadLetterHistory) describeUncounted() string {
 }
 
 func (h *deadLetterHistory) describeFull() string {
-	place := h.fullPlace()
+	place := h.firstFullQueue()
 	if h.Marks[place].MayBeLive {
 		return "The queue " + place + ", whose name suggests failures, is full, so the broker may drop messages, and serve cannot count new ones"
 	}
@@ -70,9 +70,9 @@ func (h *deadLetterHistory) describeWaiting() string {
 	}
 }
 
-// ending returns the text for the end of an incident during which dead letters came. It is empty if serve has never
-// seen a new one.
-func (h *deadLetterHistory) ending() string {
+// describeEnd returns the text for the end of an incident during which dead letters came. It is empty if serve has
+// never seen a new one.
+func (h *deadLetterHistory) describeEnd() string {
 	if h.LastAt.IsZero() {
 		return ""
 	}
@@ -98,7 +98,7 @@ func (h *deadLetterHistory) advice() string {
 
 // noun is what the texts call the messages of the wave. They are not called dead letters if some may be live work.
 func (h *deadLetterHistory) noun() string {
-	if len(h.possiblyLive(h.Wave.Places)) > 0 {
+	if len(h.thatMayHaveLiveWork(h.Wave.Places)) > 0 {
 		return "message"
 	}
 	return "dead letter"

@@ -69,15 +69,15 @@ func (f *Finder) Find(ctx context.Context, driver broker.Sifter, source string, 
 		if !isLong && found.Messages == 0 {
 			break
 		}
-		depth, err := f.depth(ctx, driver, queue.name)
+		depth, err := f.inspect(ctx, driver, queue.name)
 		if err != nil {
 			return Found{}, err
 		}
-		some := Found{Messages: int64(depth.Messages)} // without a sample, all count
+		inQueue := Found{Messages: int64(depth.Messages)} // all count, unless a sample replaces this number
 		if isLong && depth.Messages != 0 {
 			switch {
 			case depth.AllowsSample(ctx):
-				some, err = sample(ctx, driver, queue.name, depth.Messages)
+				inQueue, err = sample(ctx, driver, queue.name, depth.Messages)
 			case depth.Consumers > 0:
 				err = errOtherReader
 			}
@@ -85,8 +85,8 @@ func (f *Finder) Find(ctx context.Context, driver broker.Sifter, source string, 
 		if err != nil {
 			return Found{}, err
 		}
-		found.Messages += some.Messages
-		found.Example = cmp.Or(found.Example, some.Example)
+		found.Messages += inQueue.Messages
+		found.Example = cmp.Or(found.Example, inQueue.Example)
 	}
 	return found, nil
 }
@@ -139,8 +139,8 @@ func delayOf(name, source string) (delay time.Duration, isOfSource bool) {
 	return 0, false
 }
 
-// depth counts a delay queue. A missing queue counts as empty.
-func (f *Finder) depth(ctx context.Context, driver broker.Sifter, queue string) (readcost.Queue, error) {
+// inspect counts a delay queue, and says whether it can be read safely. A missing queue counts as empty.
+func (f *Finder) inspect(ctx context.Context, driver broker.Sifter, queue string) (readcost.Queue, error) {
 	if at, missing := f.missingAt.Load(queue); missing && time.Since(at.(time.Time)) < missingPause {
 		return readcost.Queue{}, nil
 	}
@@ -169,6 +169,7 @@ func sample(ctx context.Context, driver broker.Sifter, queue string, waiting int
 	case errors.Is(err, broker.ErrPermission):
 		return Found{Messages: int64(waiting)}, nil
 	case err == nil && found.Example != nil:
+		// Project the share, but give no fewer than were seen: the queue may have grown since it was counted.
 		found.Messages = int64(max(waiting*refused/scan.Seen, refused))
 	}
 	return found, err

@@ -13,16 +13,16 @@ import (
 )
 
 const (
-	// sureSteps is how many samples with redeliveries prove a loop. The redeliveries of one restart can span two.
-	sureSteps = 3
+	// samplesThatProveLoop counts samples with redeliveries. The redeliveries of one restart can span two.
+	samplesThatProveLoop = 3
 
-	// sureRounds is how many redeliveries for each message of the queue suggest a loop, in however few samples. They
+	// manyRounds is how many redeliveries for each message of the queue suggest a loop, in however few samples. They
 	// prove it if they also outnumber the acknowledgements.
-	sureRounds = 10
+	manyRounds = 10
 )
 
-// run sums up the samples with redeliveries since the queue was last empty.
-type run struct {
+// redeliveryRun sums up the samples with redeliveries since the queue was last empty.
+type redeliveryRun struct {
 	before management.Sample // the one before the first redelivery
 	last   management.Sample // the last one with redeliveries
 	steps  int64             // how many have redeliveries
@@ -53,7 +53,7 @@ func Judge(samples []management.Sample, retry DelayedRetry) queues.Requeues {
 	areDelayedRetries := retry.Explains(Redeliveries{
 		Count: redelivered, Period: period, MostDelayed: r.mostDelayed, Undelayed: newest.Ready + newest.Unacked,
 	})
-	hasManyRounds := redelivered >= sureRounds*r.mostMessages
+	hasManyRounds := redelivered >= manyRounds*r.mostMessages
 	mostlyLoops := hasManyRounds && redelivered > acked
 	return queues.Requeues{
 		Text: fmt.Sprintf("its consumers got messages again %s in the last %s, and acknowledged %s",
@@ -65,13 +65,13 @@ func Judge(samples []management.Sample, retry DelayedRetry) queues.Requeues {
 	}
 }
 
-func latestRun(samples []management.Sample) (r run) {
+func latestRun(samples []management.Sample) (r redeliveryRun) {
 	for i := 1; i < len(samples); i++ {
 		before, s := samples[i-1], samples[i]
 		counterWasReset := s.Redelivered < before.Redelivered // by a restart of the node
 		switch {
 		case s.Messages == 0, counterWasReset:
-			r = run{}
+			r = redeliveryRun{}
 		case hasRedelivered(before, s):
 			if r.steps == 0 {
 				r.before = before
@@ -92,7 +92,7 @@ func hasRedelivered(before, s management.Sample) bool {
 	return s.Redelivered > before.Redelivered && s.Delivered > before.Delivered
 }
 
-// onlyRedelivers reports whether at least sureSteps samples have had redeliveries since the last acknowledgement.
+// onlyRedelivers reports whether enough samples to prove a loop have had redeliveries since the last acknowledgement.
 func onlyRedelivers(samples []management.Sample) bool {
 	steps := 0
 	for i := len(samples) - 1; i > 0 && samples[i].Acked == samples[i-1].Acked; i-- {
@@ -100,5 +100,5 @@ func onlyRedelivers(samples []management.Sample) bool {
 			steps++
 		}
 	}
-	return steps >= sureSteps
+	return steps >= samplesThatProveLoop
 }

@@ -73,16 +73,16 @@ func (s *Segment) cutList() []byte {
 	return list
 }
 
-// pop removes the first list, and appends its numbers to numbers. It takes only those from First up to limit,
+// popNumbers removes the first list, and appends its numbers to numbers. It takes only those from First up to limit,
 // exclusive.
-func (s *Segment) pop(numbers []int64, limit int64) []int64 {
+func (s *Segment) popNumbers(numbers []int64, limit int64) []int64 {
 	list := s.cutList()
 	atMost := min(int64(len(list)), limit-s.First) // each number takes at least one byte
 	numbers = slices.Grow(numbers, int(max(atMost, 0)))
 	for n := int64(0); ; {
 		distance, size := binary.Uvarint(list)
 		n += int64(distance)
-		if size <= 0 || n >= limit {
+		if size <= 0 || n >= limit { // size is 0 at the end of the list
 			return numbers
 		}
 		list = list[size:]
@@ -96,7 +96,7 @@ func (s *Segment) pop(numbers []int64, limit int64) []int64 {
 func (s Segment) Find(want Term, limit int64) []int64 {
 	for term, more := s.peekTerm(); more && term <= want; term, more = s.peekTerm() {
 		if term == want {
-			return s.pop(nil, limit)
+			return s.popNumbers(nil, limit)
 		}
 		s.cutList()
 	}
@@ -116,7 +116,7 @@ func Merge(segments []Segment, gone func(number int64) bool) []Page {
 		numbers = numbers[:0]
 		for i := range segments {
 			if term, more := segments[i].peekTerm(); more && term == lowest {
-				numbers = segments[i].pop(numbers, math.MaxInt64)
+				numbers = segments[i].popNumbers(numbers, math.MaxInt64)
 			}
 		}
 		w.add(lowest, slices.DeleteFunc(numbers, gone))

@@ -15,7 +15,8 @@ type Postings struct {
 	newest  []posting      // the newest posting of each list
 	earlier []posting      // all other postings
 
-	// recent caches lists, so that the words which many messages share need no lookup in the map.
+	// recent is a cache for the map lists, so that the words which many messages share need no lookup. Each term has one
+	// slot, which it shares with others.
 	recent [1024]struct {
 		term Term
 		list int32

@@ -42,7 +42,7 @@ func firstWord(text string) (term Term, length, end int) {
 	for end < len(text) {
 		// Try a table for plain ASCII first. r is 0 for a character that separates words.
 		c := text[end]
-		r, size := foldedASCII[c%utf8.RuneSelf], 1
+		r, size := foldedASCII[c%utf8.RuneSelf], 1 // the % keeps the index in range; other bytes are decoded below
 		if c >= utf8.RuneSelf || c == '\\' {
 			r, size = nextFoldedRune(text[end:])
 			if isWordAlone(r) {

@@ -30,7 +30,7 @@ func (x *Index) Add(name, owns string) error {
 	if x.Has(name) {
 		return fmt.Errorf("there are two teams named %s", name)
 	}
-	root, err := filter.Parse(owns, time.Time{})
+	root, err := filter.Parse(owns, time.Time{}) // the time is for ages, which are refused below
 	if err != nil {
 		return fmt.Errorf("the filter of team %s: %w", name, err)
 	}
@@ -75,11 +75,11 @@ func (x *Index) ExactNames() (names []string) {
 	return names
 }
 
-// Of returns the first team whose filter matches a queue, or "". names has the other spellings of queues' names.
+// Of returns the first team whose filter matches a queue, or "". spellings has the other spellings of queues' names.
 //
 // A queue whose broker is not known belongs to no team. Nor does one whose name is not known, unless one team has all
 // queues of that broker. Otherwise a team could read another team's messages.
-func (x *Index) Of(names resolve.Table, broker, queue string) string {
+func (x *Index) Of(spellings resolve.Table, broker, queue string) string {
 	if broker == "" {
 		return ""
 	}
@@ -90,7 +90,7 @@ func (x *Index) Of(names resolve.Table, broker, queue string) string {
 		if queue == "" {
 			return filter.Unknown
 		}
-		return filter.If(c.MatchesQueue(names, broker, queue))
+		return filter.If(c.MatchesQueue(spellings, broker, queue))
 	}
 	for i, root := range x.filters {
 		result := root.Eval(test)

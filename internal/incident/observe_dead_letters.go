@@ -10,6 +10,9 @@ import (
 // This file has two rules about dead letters. It reminds people of dead-letter queues whose messages the failure store
 // does not take. And it records the dead letters that come during a queue's incident, for the text of its end.
 
+// recentDeadLetter is the age up to which a dead letter counts as having just come.
+const recentDeadLetter = groupDelay
+
 // observeListing raises a reminder for each listed dead-letter queue that has messages, and clears the broker's other
 // reminders.
 func (o observer) observeListing(listing Listing) {
@@ -76,7 +79,7 @@ func (o observer) addDeadLettersToIncidents(v Verdict, listings []Listing) {
 			e.noteDeadLetters(v.DeadLetters)
 		}
 	}
-	if o.now.Sub(v.DeadLetters.LastAt) > groupDelay { // none has come lately
+	if o.now.Sub(v.DeadLetters.LastAt) > recentDeadLetter {
 		return
 	}
 	// A dead-letter queue that several queues share has its own verdict. Its new messages may come from any of them.
@@ -93,7 +96,7 @@ func (o observer) addDeadLettersToIncidents(v Verdict, listings []Listing) {
 // noteDeadLetters records the queue's own dead letters, if the incident is about them, or if some came during it or
 // just before.
 func (e *Entry) noteDeadLetters(news DeadLetterNews) {
-	if e.IsWave() || news.LastAt.After(e.Since.Add(-groupDelay)) {
+	if e.IsWave() || news.LastAt.After(e.Since.Add(-recentDeadLetter)) {
 		e.DeadLetterEnding = news.Ending
 		e.DeadLetterRate = news.Rate
 		isFailureStore := func(place string) bool { return place == "" }

@@ -30,10 +30,11 @@ func (in Incident) Label() string {
 // Where names the incident's queue, or the first few of several. It is empty for a kind that is not about particular
 // queues.
 func (in Incident) Where() string {
+	isOfNoParticularQueue := slices.Contains([]string{TeamFull, BrokerLost, WebhookFailing, Found}, in.Kind)
 	switch {
 	case in.Place != "":
 		return in.Place
-	case len(in.Sources) == 0, slices.Contains([]string{TeamFull, BrokerLost, WebhookFailing, Found}, in.Kind):
+	case len(in.Sources) == 0, isOfNoParticularQueue:
 		return ""
 	case len(in.Sources) == 1:
 		return in.Sources[0].Queue

@@ -66,7 +66,8 @@ var (
 )
 
 func (n *Node) describeCondition(negated bool) string {
-	is, contains, value := " is ", " contains ", n.describeValue()
+	value := n.describeValue()
+	is, contains := " is ", " contains "
 	if negated {
 		is = " is not "
 		contains = " does not contain "

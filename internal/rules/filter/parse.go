@@ -133,23 +133,27 @@ func (p *parser) all() (*Node, error) {
 // mergeRepeated fills in n.mergedChildren. Some fields may be repeated to give alternatives, as in queue:a queue:b.
 // Others have one value for each message, so that id:a id:b could match nothing, and is refused.
 func (n *Node) mergeRepeated() error {
-	firstOf := map[string]*Node{} // by field
+	// Both maps are by field.
+	alternatives := map[string]*Node{} // the Any node that collects the field's conditions
+	lastSingle := map[string]*Node{}   // the latest condition on a field that has one value
 	for i, c := range n.Children {
-		switch first := firstOf[c.Name]; {
+		switch {
 		case n.isLowerCaseKeyword(i):
 			return fmt.Errorf("write %s in capitals. %s", strings.ToUpper(c.Text), quoteHint)
 		case c.Is("queue", "place", "broker", "team", "group", "reason", "state", "number"):
-			if first != nil {
-				first.Children = append(first.Children, c)
-				continue
+			either := alternatives[c.Name]
+			if either == nil {
+				either = &Node{Kind: Any}
+				alternatives[c.Name] = either
+				n.mergedChildren = append(n.mergedChildren, either)
 			}
-			firstOf[c.Name] = &Node{Kind: Any, Children: []*Node{c}}
-			c = firstOf[c.Name]
+			either.Children = append(either.Children, c)
+			continue
 		case c.Is(singleValued...) && !c.quoted && !c.Wild():
-			if first != nil && !strings.EqualFold(first.Value, c.Value) {
-				return fmt.Errorf("a message must match every part: for either value, write %.60s OR %.60s", first.Text, c.Text)
+			if earlier := lastSingle[c.Name]; earlier != nil && !strings.EqualFold(earlier.Value, c.Value) {
+				return fmt.Errorf("a message must match every part: for either value, write %.60s OR %.60s", earlier.Text, c.Text)
 			}
-			firstOf[c.Name] = c
+			lastSingle[c.Name] = c
 		}
 		n.mergedChildren = append(n.mergedChildren, c)
 	}

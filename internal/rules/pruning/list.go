@@ -57,7 +57,7 @@ func (p Place) has(m *broker.Stored) bool {
 	_, hasDeathHeader := m.Message.Headers["x-death"] // the copies that Holdfast parks have none
 	parkedByHoldfast := m.Capture != nil && !hasDeathHeader
 
-	// A source that is empty, or the parked queue itself, is unknown.
-	hasOtherSource := parkedByHoldfast && source != "" && source != m.Queue
+	sourceIsKnown := source != "" && source != m.Queue // m.Queue is the parked queue itself
+	hasOtherSource := parkedByHoldfast && sourceIsKnown
 	return !hasOtherSource && !p.Strict
 }

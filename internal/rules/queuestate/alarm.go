@@ -6,6 +6,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
+// relapseAfter is how long a queue must have been well, but for its held messages, for a problem to count as a relapse.
+const relapseAfter = outageDelay
+
 // alarm is the stored record of a queue's current incident, or else of its last. It begins when a finding is due, which
 // means that it has lasted long enough to be announced. Held messages and new dead letters have their own records,
 // [hold] and [wave].
@@ -38,7 +41,7 @@ func (a *alarm) raise(f finding, backlog int64, limit time.Duration, now time.Ti
 	if !a.isOn() {
 		*a = alarm{Since: now, Backlog: max(backlog, 0), BeganAsBreak: f.mayBeNormal && f.state != FallingBehind}
 	}
-	if !a.OnlyHeldSince.IsZero() && now.Sub(a.OnlyHeldSince) >= outageDelay { // see OnlyHeldSince
+	if !a.OnlyHeldSince.IsZero() && now.Sub(a.OnlyHeldSince) >= relapseAfter {
 		a.Relapses++
 	}
 	a.DueAt = now
@@ -68,7 +71,7 @@ func (q *Queue) recordJudgement(now time.Time) {
 	f := j.findByStateRules()
 	j.hold.follow(f)
 	j.wave.follow(f)
-	longestWait := t.Waits.longest()
+
 	isPausedOrSilenced := f.state == Paused || j.silence.covers(f)
 	switch {
 	case t.NeverConsumed:
@@ -86,7 +89,7 @@ func (q *Queue) recordJudgement(now time.Time) {
 		t.WellAt = now
 	}
 	if t.Alarm.isOn() {
-		t.Alarm.Peak = max(t.Alarm.Peak, longestWait)
+		t.Alarm.Peak = max(t.Alarm.Peak, t.Waits.longest())
 	}
 	t.Unwell = f.kind != "" && !isPausedOrSilenced // a finding has a kind if it is a problem, due or not
 

@@ -63,8 +63,8 @@ type holdRules struct {
 
 // follow updates the record of the hold. It must run before the alarm is updated with f.
 func (r *holdRules) follow(f finding) {
-	h, held := r.hold, r.status.Held
-	switch {
+	h := r.hold
+	switch held := r.status.Held; {
 	case held == incident.Unknown:
 		if lasted(h.CountedAt, uncountedHoldLifetime, r.now) {
 			*h = hold{}
@@ -196,7 +196,8 @@ func (r *holdRules) advice() string {
 // describeHold words the hold for people. It says that the queue holds messages only if those have had their last
 // attempt.
 func (r *holdRules) describeHold() string {
-	all, inHold := r.latestCount(), r.status.FailedParts.InHold
+	all := r.latestCount()
+	inHold := r.status.FailedParts.InHold
 	switch {
 	case r.mayBeOrdinaryRetries:
 		return "It has " + textfmt.Amount(all, "message") + " waiting for a retry"

@@ -137,7 +137,7 @@ const onlyFailuresText = "Messages become dead letters. Nothing says whether oth
 func (q *Queue) onlyFailuresShow(now time.Time) bool {
 	t := &q.Track
 	countersLackSuccesses := t.Baseline != nil && !t.countsAcknowledgements()
-	hasRecentDeadLetters := now.Sub(t.DeadLetterAt) < 2*maxPollGap
+	hasRecentDeadLetters := now.Sub(t.DeadLetterAt) < recentActivity
 	return countersLackSuccesses && len(q.Replicas.reporting()) == 0 && hasRecentDeadLetters
 }
 

@@ -18,6 +18,9 @@ const (
 	// minPollGap is the shortest. Several servers may poll the same queue, one just after another.
 	minPollGap = 5 * time.Second
 
+	// recentActivity is how long ago a delivery or a dead letter may have been, and still count as going on.
+	recentActivity = 2 * maxPollGap
+
 	// recentMinutes is the length of [Track.RecentWaits].
 	recentMinutes = 60
 )

@@ -72,7 +72,7 @@ func (f finding) reasonWithoutFigures(lossWarning string) string {
 // verdict describes f for the list of incidents. The status must be complete.
 func (j *judge) verdict(f finding, lossWarning string) incident.Verdict {
 	s, t := j.status, &j.queue.Track
-	hasMovedLately := j.now.Sub(t.MovedAfter) < 2*maxPollGap
+	hasMovedLately := j.now.Sub(t.MovedAfter) < recentActivity
 	busy := hasMovedLately || s.DonePerMinute > 0 || s.FailedPerMinute > 0
 
 	// A dead-letter queue that has its own state is not polled like a source queue, so its numbers prove no answer.

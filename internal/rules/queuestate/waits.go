@@ -178,7 +178,8 @@ func (w *waits) noteRequeues(s step, poll pollInfo) {
 	}
 	// A busy broker may repeat old statistics, so a short time without requeues does not end an alarm.
 	quietFor := poll.now.Sub(w.RequeuedAt)
-	mayBeStale := poll.alarmed && quietFor < stuckAfter
+	const maxStaleTime = stuckAfter
+	mayBeStale := poll.alarmed && quietFor < maxStaleTime
 	var standIns int64
 	if quietFor == 0 || mayBeStale {
 		standIns = 1

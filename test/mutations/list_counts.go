@@ -22,8 +22,8 @@ var countMutations = []mutation{
 		name: "count-unknown-is-none", part: looks,
 		harm: "A queue whose held messages cannot be counted has no failed messages.",
 		file: "internal/operations/contents/failed.go",
-		from: "sum.Failed == 0 && (sum.FailedAtLeast || hasUnnamed)",
-		to:   "sum.Failed == 0 && hasUnnamed",
+		from: "sum.Failed == 0 && (sum.FailedAtLeast || hasUnassigned)",
+		to:   "sum.Failed == 0 && hasUnassigned",
 		pkg:  "internal/operations/contents", test: "TestCount_has_one_number_of_failed_messages",
 	},
 	{

@@ -71,7 +71,7 @@ type Advisor struct {
 	// nil.
 	hasEarlierRelease func(in failures.Source, release string) bool
 
-	// detail returns a queue with its history, as far as the store has it. It may be nil.
+	// detail returns a queue's state and its counts for each minute, as far as the store has them. It may be nil.
 	detail func(failures.Source) *queuestate.Detail
 }
 

@@ -15,21 +15,21 @@ type evidence struct {
 	sinceLastFailure time.Duration
 	undated          bool // some messages do not say when they failed, so sinceLastFailure means nothing
 
-	idleQueue *Queue // one of the queues that has no consumer, or whose consumer has paused itself; may be nil
+	stoppedQueue *Queue // one of the queues that has no consumer, or whose consumer has paused itself; may be nil
 
-	// failingRelease is a release in which the group has failed. It is the last one of idleQueue, or else the one that
-	// still runs in the queue with the most messages. beganInRelease is true if the group's first failure was in that
-	// release, less than a day ago.
+	// failingRelease is a release in which the group has failed. It is the last one of stoppedQueue, or else the one
+	// that still runs in the queue with the most messages. beganInRelease is true if the group's first failure was in
+	// that release, less than a day ago.
 	failingRelease string
 	beganInRelease bool
 
 	// canRollBack is true if a release before failingRelease is known.
 	canRollBack bool
 
-	// failingSource is the queue in which failingRelease still runs. againstRollback tells people why that release may
-	// not be to blame.
-	failingSource   failures.Source
-	againstRollback string
+	// failingSource is the queue in which failingRelease still runs. rollbackObjection tells people why that release
+	// may not be to blame.
+	failingSource     failures.Source
+	rollbackObjection string
 
 	// newReleases run now, in place of the releases that failed. If that is so in all of the group's queues,
 	// fixedQueues is empty. Otherwise it lists those where it is so, and they have most of the messages.
@@ -39,48 +39,49 @@ type evidence struct {
 	// alsoFailedIn is one of newReleases in which the group has failed, too.
 	alsoFailedIn string
 
-	// outage says that most of the messages were held in the broker and tried again until their consumer gave up, and
-	// parked them. Then no release is blamed.
-	outage bool
+	// wasHeldToTheEnd says that most of the messages were held in the broker and tried again until their consumer gave
+	// up, and parked them. Then no release is blamed.
+	wasHeldToTheEnd bool
 
-	// transient says that the error names a service that is down or busy. Then no release is blamed either.
-	transient bool
+	// looksTransient says that the error names a service that is down or busy. Then no release is blamed either.
+	looksTransient bool
 }
 
 func (a *Advisor) gatherEvidence(g *failures.Group) evidence {
-	var last time.Time
+	var lastFailure time.Time
 	for _, span := range g.Spans {
-		if span.LastAt.After(last) {
-			last = span.LastAt
+		if span.LastAt.After(lastFailure) {
+			lastFailure = span.LastAt
 		}
 	}
-	e := evidence{sinceLastFailure: a.Now.Sub(last), undated: g.Undated}
-	e.outage = 2*g.Reasons[string(broker.ReasonLapsExhausted)] > g.Count
-	e.transient = fingerprint.LooksTransient(g.Label())
+	e := evidence{sinceLastFailure: a.Now.Sub(lastFailure), undated: g.Undated}
+	// A lap is one wait in the hold queue.
+	e.wasHeldToTheEnd = 2*g.Reasons[string(broker.ReasonLapsExhausted)] > g.Count
+	e.looksTransient = fingerprint.LooksTransient(g.Label())
 	for _, q := range a.Queues {
 		span, failedHere := g.Spans[failures.Source{Broker: q.Broker, Queue: q.Name}]
 		if !failedHere {
 			continue
 		}
 		if q.Consumers == 0 || q.Braked {
-			e.idleQueue = &q
+			e.stoppedQueue = &q
 			e.failingRelease = KnownRelease(span.LastRelease)
 			e.canRollBack = a.canRollBack(&q, e.failingRelease)
 			break
 		}
 		a.compareReleases(&e, g, &q, span)
 	}
-	return e.keepIfTrueOfMost(g)
+	return e.forWholeGroup(g)
 }
 
 // compareReleases adds to e whether q still runs the release in which the group has last failed there. span has the
 // group's first and last failure in q.
 func (a *Advisor) compareReleases(e *evidence, g *failures.Group, q *Queue, span failures.Span) {
-	failed := KnownRelease(span.LastRelease)
-	if failed == "" || len(q.Releases) == 0 {
+	failedRelease := KnownRelease(span.LastRelease)
+	if failedRelease == "" || len(q.Releases) == 0 {
 		return
 	}
-	if !slices.Contains(q.Releases, failed) {
+	if !slices.Contains(q.Releases, failedRelease) {
 		// A poll from before the failure proves nothing, because the failing release may have been deployed since.
 		if q.ReleasesAt.After(span.LastAt) {
 			e.fixedQueues = append(e.fixedQueues, q.Name)
@@ -89,10 +90,10 @@ func (a *Advisor) compareReleases(e *evidence, g *failures.Group, q *Queue, span
 		return
 	}
 	if g.Queues[q.Name] == largestCount(g.Queues) {
-		e.failingRelease = failed
-		e.beganInRelease = span.FirstRelease == failed && a.Now.Sub(span.FirstAt) < 24*time.Hour
+		e.failingRelease = failedRelease
+		e.beganInRelease = span.FirstRelease == failedRelease && a.Now.Sub(span.FirstAt) < 24*time.Hour
 		e.failingSource = failures.Source{Broker: q.Broker, Queue: q.Name}
-		e.canRollBack = a.canRollBack(q, failed)
+		e.canRollBack = a.canRollBack(q, failedRelease)
 	}
 }
 
@@ -107,10 +108,11 @@ func (a *Advisor) canRollBack(q *Queue, release string) bool {
 	return a.hasEarlierRelease != nil && a.hasEarlierRelease(failures.Source{Broker: q.Broker, Queue: q.Name}, release)
 }
 
-// keepIfTrueOfMost judges the group as a whole, after each of its queues has added to e. For example, new releases
-// count only if they run in queues that have most of the messages.
-func (e evidence) keepIfTrueOfMost(g *failures.Group) evidence {
-	if e.outage || e.transient {
+// forWholeGroup corrects e after each of the group's queues has added to it. It blames no release for an outage. If
+// only some queues run a new release, it keeps that fact only if they have most of the messages, and the group has not
+// failed in that release too.
+func (e evidence) forWholeGroup(g *failures.Group) evidence {
+	if e.wasHeldToTheEnd || e.looksTransient {
 		e.failingRelease = ""
 		e.beganInRelease = false
 	}
@@ -157,21 +159,22 @@ func (e evidence) suspectsRelease() bool {
 // suggestsReplay reports whether the advice suggests a replay, even if only a try or only of some messages.
 func (e evidence) suggestsReplay() bool {
 	mayBeOver := e.undated || len(e.newReleases) > 0 || e.sinceLastFailure > ongoingWindow
-	return e.idleQueue == nil && mayBeOver
+	return e.stoppedQueue == nil && mayBeOver
 }
 
-// mayBeQuietSample reports whether a replay would be advised only because the group has got no new messages. That
-// proves little within sampleInterval, since the consumer may be holding the new failures instead of parking them.
-func (e evidence) mayBeQuietSample() bool {
+// reliesOnShortSilence reports whether a replay would be advised only because the group has got no new messages for
+// less than sampleInterval. That proves little: the consumer may be holding the new failures in the broker instead of
+// parking them.
+func (e evidence) reliesOnShortSilence() bool {
 	return e.suggestsReplay() && len(e.newReleases) == 0 && e.sinceLastFailure < sampleInterval
 }
 
-// blamesConsumer reports whether the consumer has paused itself because most messages fail, or the release that failed
-// has been replaced. A bad release can call good messages malformed, as when it answers 422 to everything. They then
-// need the usual advice.
+// blamesConsumer is asked about messages that their consumer has called malformed. It reports whether the consumer may
+// have been wrong: it has paused itself because most messages fail, or the release that failed has been replaced. A bad
+// release can call good messages malformed, as when it answers 422 to everything.
 func (e evidence) blamesConsumer() bool {
-	if e.idleQueue != nil {
-		return e.idleQueue.Braked
+	if e.stoppedQueue != nil {
+		return e.stoppedQueue.Braked
 	}
 	return len(e.newReleases) > 0 && e.alsoFailedIn == ""
 }

@@ -24,11 +24,11 @@ func StateName(name string) string {
 // StageName is the one word for the stage of a plan, in lists, pages and commands.
 func StageName(p failures.Plan) string {
 	switch {
-	case p.Waits():
+	case p.Waits(): // it will go on by itself, after an interval or a release
 		return "scheduled"
 	case p.Stage != failures.Finished:
 		return string(p.Stage)
-	case p.Awaited() > 0 && !p.Quiet: // it has sent its messages, and still waits for their results
+	case p.Awaited() > 0 && !p.Quiet: // some sent messages have no result yet, and may still fail
 		return "sent"
 	}
 	return "finished"
@@ -75,12 +75,12 @@ func ForPlan(p *failures.Plan) Advice {
 
 // planCovers reports whether a plan may still have at least half of a group's messages.
 func planCovers(p *failures.Plan, g *failures.Group) bool {
-	resendsOthers := len(p.Again()) > 0 // it resends messages that were replayed or returned before
+	resendsOthers := len(p.Again()) > 0 // Again lists states of messages that were replayed or returned before
 	if !sharesQueue(p, g) || p.Stage.Final() || resendsOthers {
 		return false
 	}
 	leftAtMost := min(p.Groups[g.ID], p.ToGo()) // Groups counts all its messages, also those that it has reached
-	return 2*leftAtMost >= g.Count
+	return 2*leftAtMost >= g.Count              // at least half
 }
 
 // sharesQueue reports whether a plan has messages from one of the group's queues. A plan records its source queues

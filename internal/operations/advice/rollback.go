@@ -20,24 +20,24 @@ const (
 )
 
 // againstRollback returns a sentence that says why rolling back release may not help, or "". Either the release before
-// it was failing too, or this one processes other messages well. d has the queue's counts for each minute, and messages
-// is the size of the group that has failed.
-func againstRollback(d *queuestate.Detail, release string, messages int64) string {
-	deployed := lastDeploy(d.History)
-	if deployed < 0 || d.History[deployed].Release != release {
+// it was failing too, or this one processes other messages well. queue has the counts for each minute, and groupSize
+// is the number of messages that have failed.
+func againstRollback(queue *queuestate.Detail, release string, groupSize int64) string {
+	deployed := lastDeploy(queue.History)
+	if deployed < 0 || queue.History[deployed].Release != release {
 		return ""
 	}
-	before := d.History[:deployed]
+	before := queue.History[:deployed]
 	done, failed := sumAttempts(before[max(lastDeploy(before), 0):]) // the minutes of the previous release
 	if failed >= minFailedAttempts && failed > done {
 		return "Most attempts failed before that release, so a rollback may be worse."
 	}
-	done, failed = sumAttempts(d.History[deployed+1:]) // skip the minute of the deploy, in which both releases ran
-	// While a second release runs, the successes may be that one's. If d.Acknowledged is true, they are only
+	done, failed = sumAttempts(queue.History[deployed+1:]) // skip the minute of the deploy, in which both releases ran
+	// While a second release runs, the successes may be that one's. If queue.Acknowledged is true, they are only
 	// acknowledgements, which a consumer may also send after a failure.
-	areItsSuccesses := len(d.Releases) == 1 && !d.Acknowledged
-	mostlySucceeds := done > failed && done >= successesPerFailure*messages
-	if areItsSuccesses && d.State.Well() && mostlySucceeds {
+	areItsSuccesses := len(queue.Releases) == 1 && !queue.Acknowledged
+	mostlySucceeds := done > failed && done >= successesPerFailure*groupSize
+	if areItsSuccesses && queue.State.Well() && mostlySucceeds {
 		return fmt.Sprintf("That release has done %s, so these may be wrong themselves.", textfmt.Amount(done, "other message"))
 	}
 	return ""

@@ -42,28 +42,28 @@ func (a *Advisor) advise(g *failures.Group) Advice {
 	}
 	allAreMalformed := g.Reasons[string(broker.ReasonMalformed)] == g.Count
 	if allAreMalformed && !e.blamesConsumer() {
-		return a.checkRollback(e, g).adviseMalformed()
+		return a.withRollbackObjection(e, g).adviseMalformed()
 	}
 	if e.suggestsReplay() && a.replayIsFailing(g) {
 		return Advice{Do: "Check the fix: a replay has failed again", Because: "Its consumer is still retrying the copy. If you have fixed it since, replay."}
 	}
-	if g.Undated && e.idleQueue == nil {
+	if g.Undated && e.stoppedQueue == nil {
 		return Advice{Do: "Replay once it is fixed", Because: "The messages do not say when they failed, so the fault may be old or new."}
 	}
-	if q := a.queueWithMoreHeld(g); q != nil && e.mayBeQuietSample() {
+	if q := a.queueWithMoreHeld(g); q != nil && e.reliesOnShortSilence() {
 		return Advice{
 			Do:      "Check the held messages of " + q.Name + " first",
 			Because: "It has " + textfmt.Amount(q.Held, "held message") + ", so these may be samples of a failure that goes on. Replay them once it is over.",
 		}
 	}
-	return a.checkRollback(e, g).advise()
+	return a.withRollbackObjection(e, g).advise()
 }
 
-// checkRollback adds to e what the queue's history says against a rollback. It reads that history only if the advice
-// would otherwise be a rollback.
-func (a *Advisor) checkRollback(e evidence, g *failures.Group) evidence {
+// withRollbackObjection adds to e what the queue's history says against a rollback. It reads that history only if the
+// advice would otherwise be a rollback.
+func (a *Advisor) withRollbackObjection(e evidence, g *failures.Group) evidence {
 	if e.suspectsRelease() && a.detail != nil {
-		e.againstRollback = againstRollback(a.detail(e.failingSource), e.failingRelease, g.Count)
+		e.rollbackObjection = againstRollback(a.detail(e.failingSource), e.failingRelease, g.Count)
 	}
 	return e
 }
@@ -97,7 +97,7 @@ func (a *Advisor) replayIsFailing(g *failures.Group) bool {
 // adviseMalformed is for messages that could not be decoded. It advises a rollback if the failures began in the running
 // release, but allows that the sender may have changed at the same time.
 func (e evidence) adviseMalformed() Advice {
-	if !e.suspectsRelease() || e.againstRollback != "" {
+	if !e.suspectsRelease() || e.rollbackObjection != "" {
 		return ForMalformed()
 	}
 	return Advice{
@@ -110,39 +110,41 @@ func (e evidence) adviseMalformed() Advice {
 // trialNote tells the user that a replay from the failure store (a "plan") begins with one message, as a trial.
 const trialNote = " The plan tries one message first, unless its preview says otherwise."
 
+// advise chooses between a replay, a fix and a rollback, for a group that is none of the special cases of
+// [Advisor.advise].
 func (e evidence) advise() Advice {
-	last := "The last one failed " + FormatDuration(e.sinceLastFailure) + " ago"
+	lastFailed := "The last one failed " + FormatDuration(e.sinceLastFailure) + " ago"
 	switch {
-	case e.idleQueue != nil:
-		return e.adviseIdle()
+	case e.stoppedQueue != nil:
+		return e.adviseStoppedConsumer()
 	case len(e.fixedQueues) > 0:
 		return e.advisePartialReplay()
 	case len(e.newReleases) > 0 && e.alsoFailedIn != "":
-		return Advice{Do: "Try a replay, but it also failed in " + e.alsoFailedIn, Because: last + ". Another release runs now, but this failure has also happened in that one." + trialNote}
+		return Advice{Do: "Try a replay, but it also failed in " + e.alsoFailedIn, Because: lastFailed + ". Another release runs now, but this failure has also happened in that one." + trialNote}
 	case len(e.newReleases) > 0:
-		return Advice{Do: "Replay: " + strings.Join(e.newReleases, " or ") + " runs now", Because: last + ", in a release that no longer runs." + trialNote, Replay: true}
+		return Advice{Do: "Replay: " + strings.Join(e.newReleases, " or ") + " runs now", Because: lastFailed + ", in a release that no longer runs." + trialNote, Replay: true}
 	case e.sinceLastFailure > ongoingWindow && e.failingRelease != "":
-		return Advice{Do: fmt.Sprintf("Try a replay, but %s still runs", e.failingRelease), Because: last + ", in the release that still runs." + trialNote}
+		return Advice{Do: fmt.Sprintf("Try a replay, but %s still runs", e.failingRelease), Because: lastFailed + ", in the release that still runs." + trialNote}
 	case e.sinceLastFailure > ongoingWindow:
-		return Advice{Do: "Try a replay: none for " + FormatDuration(e.sinceLastFailure), Because: last + "." + trialNote, Replay: true}
+		return Advice{Do: "Try a replay: none for " + FormatDuration(e.sinceLastFailure), Because: lastFailed + "." + trialNote, Replay: true}
 	}
-	return e.adviseOngoing(last)
+	return e.adviseOngoing(lastFailed)
 }
 
-// adviseOngoing is for a group that is still failing. last is a sentence that says when it last did.
-func (e evidence) adviseOngoing(last string) Advice {
+// adviseOngoing is for a group that is still failing. lastFailed is a sentence that says when it last did.
+func (e evidence) adviseOngoing(lastFailed string) Advice {
 	switch {
-	case e.outage:
-		return Advice{Do: "Replay when the outage is over", Because: last + ". They were held as often as their consumer allows: check what it needs." + trialNote}
-	case e.transient:
-		return Advice{Do: keepTrying, Because: last + ". The error says that another service is down or slow. " +
+	case e.wasHeldToTheEnd:
+		return Advice{Do: "Replay when the outage is over", Because: lastFailed + ". They were held as often as their consumer allows: check what it needs." + trialNote}
+	case e.looksTransient:
+		return Advice{Do: keepTrying, Because: lastFailed + ". The error says that another service is down or slow. " +
 			"With holdfast serve, a replay can keep trying until it is back."}
-	case e.againstRollback != "":
-		return Advice{Do: "Fix the messages or the service first", Because: last + ", in " + e.failingRelease + ". " + e.againstRollback, Futile: true}
+	case e.rollbackObjection != "":
+		return Advice{Do: "Fix the messages or the service first", Because: lastFailed + ", in " + e.failingRelease + ". " + e.rollbackObjection, Futile: true}
 	case e.beganInRelease && e.canRollBack:
-		return Advice{Do: fmt.Sprintf("Roll back %s first: a replay would fail", e.failingRelease), Because: last + ". It began in that release, which still runs.", Futile: true}
+		return Advice{Do: fmt.Sprintf("Roll back %s first: a replay would fail", e.failingRelease), Because: lastFailed + ". It began in that release, which still runs.", Futile: true}
 	case e.failingRelease != "":
-		return Advice{Do: fmt.Sprintf("Fix it first: %s still runs", e.failingRelease), Because: last + ", in that release. A replay would fail.", Futile: true}
+		return Advice{Do: fmt.Sprintf("Fix it first: %s still runs", e.failingRelease), Because: lastFailed + ", in that release. A replay would fail.", Futile: true}
 	}
 	return Advice{Do: "Fix it first: it failed " + FormatDuration(e.sinceLastFailure) + " ago", Because: "If you have fixed it since, replay." + trialNote}
 }
@@ -163,25 +165,26 @@ func (e evidence) advisePartialReplay() Advice {
 	}
 }
 
-// adviseIdle is for a queue whose consumer takes no messages. A consumer that has paused itself (by its "brake") may
-// look like one that is down. Just after failures, a pause is likely, so the advice is then to fix the service.
-func (e evidence) adviseIdle() Advice {
+// adviseStoppedConsumer is for a queue whose consumer takes no messages. A consumer that has paused itself (by its
+// "brake") may look like one that is down. Just after failures, a pause is likely, so the advice is then to fix the
+// service.
+func (e evidence) adviseStoppedConsumer() Advice {
 	fix := "Fix it"
 	if e.failingRelease != "" && e.canRollBack {
 		fix = "Fix or roll back " + e.failingRelease
 	}
-	if e.idleQueue.Braked {
+	if e.stoppedQueue.Braked {
 		return Advice{
-			Do:      fix + ": the brake has paused " + e.idleQueue.Name,
+			Do:      fix + ": the brake has paused " + e.stoppedQueue.Name,
 			Because: "Most messages failed. If they are wrong themselves, let them pass the brake to park the rest, and replay them with an edit.",
 		}
 	}
-	advice := Advice{Do: "Check the consumer of " + e.idleQueue.Name, Because: "It takes no messages: it is down, paused by a person, or paused by the brake because most of them failed."}
-	if e.idleQueue.Ready > 0 {
-		advice.Because += " Its backlog is " + textfmt.Number(e.idleQueue.Ready) + "."
+	advice := Advice{Do: "Check the consumer of " + e.stoppedQueue.Name, Because: "It takes no messages: it is down, paused by a person, or paused by the brake because most of them failed."}
+	if e.stoppedQueue.Ready > 0 {
+		advice.Because += " Its backlog is " + textfmt.Number(e.stoppedQueue.Ready) + "."
 	}
 	if e.sinceLastFailure <= ongoingWindow && !e.undated {
-		advice.Do = fix + ": the consumer of " + e.idleQueue.Name + " has stopped"
+		advice.Do = fix + ": the consumer of " + e.stoppedQueue.Name + " has stopped"
 	}
 	return advice
 }
@@ -189,21 +192,21 @@ func (e evidence) adviseIdle() Advice {
 // ForOutage returns the advice for messages that are held in these queues with the same error. Held messages wait in
 // the broker, and their consumer tries them again by itself.
 func ForOutage(held int64, queues []Queue, now time.Time) Advice {
-	var next time.Time
+	var nextReturn time.Time
 	for _, q := range queues {
 		if q.Consumers == 0 {
 			return Advice{Do: "Check the consumer of " + q.Name, Because: "It takes no messages now. It may be down, or paused by the brake or for the outage: its /health says which."}
 		}
-		if at := q.HoldEndsAt; at.After(now) && (next.IsZero() || at.Before(next)) {
-			next = at
+		if at := q.HoldEndsAt; at.After(now) && (nextReturn.IsZero() || at.Before(nextReturn)) {
+			nextReturn = at
 		}
 	}
 	advice := Advice{
 		Do:      "Fix the cause: they return by themselves",
 		Because: textfmt.Amount(held, "message") + " will be tried again when the hold ends. By default, one that still fails after two hours is parked.",
 	}
-	if !next.IsZero() {
-		advice.Do += " at " + next.UTC().Format("15:04") + " UTC"
+	if !nextReturn.IsZero() {
+		advice.Do += " at " + nextReturn.UTC().Format("15:04") + " UTC"
 	}
 	return advice
 }

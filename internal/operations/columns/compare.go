@@ -40,11 +40,11 @@ type fieldCounts struct {
 // countFields returns the fields that are worth showing, sorted by name, and the number of rows that were read. It
 // leaves out a field that is hidden, that fewer than a third of the rows have, or that is only bookkeeping. It also
 // leaves out the whole body if fields within it can be shown.
-func countFields(rows map[int64]Row) (all []*fieldCounts, read int64) {
+func countFields(rows map[int64]Row) (all []*fieldCounts, rowsRead int64) {
 	byName := map[string]*fieldCounts{}
 	for _, row := range rows {
 		if row != nil {
-			read++
+			rowsRead++
 		}
 		for name, value := range row {
 			if strings.HasPrefix(name, aliasPrefix) { // a second name of another field
@@ -61,26 +61,26 @@ func countFields(rows map[int64]Row) (all []*fieldCounts, read int64) {
 	}
 	all = slices.SortedFunc(maps.Values(byName), func(a, b *fieldCounts) int { return cmp.Compare(a.name, b.name) })
 	all = slices.DeleteFunc(all, func(field *fieldCounts) bool {
-		isRare := 3*field.rows < read
+		isRare := 3*field.rows < rowsRead
 		return field.hidden || isRare || isBookkeeping(field.name)
 	})
 	if slices.ContainsFunc(all, func(field *fieldCounts) bool { return strings.HasPrefix(field.name, "body.") }) {
 		all = slices.DeleteFunc(all, func(field *fieldCounts) bool { return field.name == "body" })
 	}
-	return withoutCredentials(all, byName), read
+	return withoutCredentials(all, byName), rowsRead
 }
 
-// withoutCredentials removes from all the fields that are named like a password or a token, because people paste lists
-// into chats. If the body shows such a field, the whole body is removed too. byName has every field, also one that was
-// too rare for all.
-func withoutCredentials(all []*fieldCounts, byName map[string]*fieldCounts) []*fieldCounts {
+// withoutCredentials removes from shown the fields that are named like a password or a token, because people paste
+// lists into chats. If the body has such a field without a mask, the field "body", which is its whole text, is removed
+// too. byName has every field, also one that is too rare to be shown.
+func withoutCredentials(shown []*fieldCounts, byName map[string]*fieldCounts) []*fieldCounts {
 	bodyShowsCredential := false
 	for name, field := range byName {
 		if strings.HasPrefix(name, "body.") && textfmt.IsCredentialName(name) && !field.hidden {
 			bodyShowsCredential = true
 		}
 	}
-	return slices.DeleteFunc(all, func(field *fieldCounts) bool {
+	return slices.DeleteFunc(shown, func(field *fieldCounts) bool {
 		isUnsafeBody := bodyShowsCredential && field.name == "body"
 		return textfmt.IsCredentialName(field.name) || isUnsafeBody
 	})
@@ -103,15 +103,18 @@ func Names(rows map[int64]Row, n int) (names []string) {
 // which best identifies a message. Then come those with the fewest, which sort the messages into kinds. It never picks
 // the field "type".
 func Differing(rows map[int64]Row, n int) (names []string) {
-	all, read := countFields(rows)
-	all = slices.DeleteFunc(all, func(field *fieldCounts) bool { return field.name == "type" || field.isSameInAll(read) })
+	all, rowsRead := countFields(rows)
+	all = slices.DeleteFunc(all, func(field *fieldCounts) bool { return field.name == "type" || field.isSameInAll(rowsRead) })
 	if len(all) == 0 {
 		return nil
 	}
 	slices.SortStableFunc(all, mostValuesFirst)
 	// Beyond maxFewValues, the number of values makes no difference, and the rank decides.
-	kinds := func(field *fieldCounts) int { return min(len(field.values), maxFewValues+1) }
-	slices.SortStableFunc(all[1:], func(a, b *fieldCounts) int { return cmp.Or(kinds(a)-kinds(b), a.rank()-b.rank()) })
+	cappedValueCount := func(field *fieldCounts) int { return min(len(field.values), maxFewValues+1) }
+	// The first field stays in front, and the others are sorted again, with the fewest values first.
+	slices.SortStableFunc(all[1:], func(a, b *fieldCounts) int {
+		return cmp.Or(cappedValueCount(a)-cappedValueCount(b), a.tieRank()-b.tieRank())
+	})
 	for _, field := range all[:min(len(all), n)] {
 		names = append(names, field.name)
 	}
@@ -119,15 +122,17 @@ func Differing(rows map[int64]Row, n int) (names []string) {
 }
 
 // isSameInAll reports whether all rows that were read have the field, with one value.
-func (c *fieldCounts) isSameInAll(read int64) bool { return c.rows == read && len(c.values) == 1 }
-
-func mostValuesFirst(a, b *fieldCounts) int {
-	return cmp.Or(len(b.values)-len(a.values), a.rank()-b.rank())
+func (c *fieldCounts) isSameInAll(rowsRead int64) bool {
+	return c.rows == rowsRead && len(c.values) == 1
 }
 
-// rank breaks a tie between fields, and the lower rank wins. It prefers the body to the rest, outer fields to inner
-// ones, and ids to other values.
-func (c *fieldCounts) rank() int {
+func mostValuesFirst(a, b *fieldCounts) int {
+	return cmp.Or(len(b.values)-len(a.values), a.tieRank()-b.tieRank())
+}
+
+// tieRank breaks a tie between fields, and the lower rank wins. It prefers the body to the rest (10 points), outer
+// fields to inner ones (2 for each level), and ids to other values (1).
+func (c *fieldCounts) tieRank() int {
 	rank := 2 * strings.Count(c.name, ".")
 	if !strings.HasPrefix(c.name, "body") {
 		rank += 10
@@ -175,20 +180,20 @@ type Share struct {
 }
 
 // Compare returns the fields that have one value, or a few, in all the messages. It returns nil if there are none, or
-// if fewer than two rows were read. more says that rows are only a sample.
-func Compare(rows map[int64]Row, more bool) *Common {
-	all, read := countFields(rows)
-	c := &Common{Compared: read, Sample: more || read < int64(len(rows))}
-	slices.SortStableFunc(all, func(a, b *fieldCounts) int { return cmp.Or(len(a.values)-len(b.values), a.rank()-b.rank()) })
+// if fewer than two rows were read. isSample says that rows are only a sample.
+func Compare(rows map[int64]Row, isSample bool) *Common {
+	all, rowsRead := countFields(rows)
+	c := &Common{Compared: rowsRead, Sample: isSample || rowsRead < int64(len(rows))}
+	slices.SortStableFunc(all, func(a, b *fieldCounts) int { return cmp.Or(len(a.values)-len(b.values), a.tieRank()-b.tieRank()) })
 	for _, counts := range all {
 		switch {
-		case counts.isSameInAll(read):
-			c.Shared = append(c.Shared, counts.field(read))
+		case counts.isSameInAll(rowsRead):
+			c.Shared = append(c.Shared, counts.field(rowsRead))
 		case len(counts.values) <= maxFewValues && int64(len(counts.values)) < counts.rows: // at least one value repeats
-			c.Varying = append(c.Varying, counts.field(read))
+			c.Varying = append(c.Varying, counts.field(rowsRead))
 		}
 	}
-	if read < 2 || len(c.Shared)+len(c.Varying) == 0 {
+	if rowsRead < 2 || len(c.Shared)+len(c.Varying) == 0 {
 		return nil
 	}
 	c.Shared = c.Shared[:min(len(c.Shared), maxShared)]
@@ -196,8 +201,9 @@ func Compare(rows map[int64]Row, more bool) *Common {
 	return c
 }
 
-func (c *fieldCounts) field(read int64) Field {
-	f := Field{Name: c.name, Missing: read - c.rows}
+// field returns the counts in the form that is shown to people.
+func (c *fieldCounts) field(rowsRead int64) Field {
+	f := Field{Name: c.name, Missing: rowsRead - c.rows}
 	for _, value := range textfmt.LargestFirst(c.values) {
 		f.Values = append(f.Values, Share{display(value), c.values[value]})
 	}

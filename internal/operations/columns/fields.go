@@ -68,7 +68,7 @@ const aliasPrefix = "alias:"
 func Flatten(tree *content.Value) Row {
 	values, row := map[string][]string{}, Row{}
 	if tree != nil {
-		collect(values, "body", aliasPaths{"body", "body"}, tree)
+		collectValues(values, "body", aliasPaths{"body", "body"}, tree)
 	}
 	for name, all := range values {
 		row[name] = strings.Join(all, ", ")
@@ -76,8 +76,8 @@ func Flatten(tree *content.Value) Row {
 	return row
 }
 
-// aliasPaths are the two other names of the value that [collect] has reached. The first uses the usual JSON names of
-// protobuf fields. The second differs from it only where a field has the option json_name.
+// aliasPaths are the two other names of the value that [collectValues] has reached. The first uses the usual JSON names
+// of protobuf fields. The second differs from it only where a field has the option json_name.
 type aliasPaths [2]string
 
 // enter extends the first path by the first of names, and the second path by the last.
@@ -89,8 +89,8 @@ func (a aliasPaths) enterMember(v *content.Value) aliasPaths {
 	return a.enter(append([]string{cmp.Or(v.JSONName(), v.Name)}, v.OtherNames()...)...)
 }
 
-// collect adds v and everything within it to values, under its name and under each alias that differs from that.
-func collect(values map[string][]string, name string, alias aliasPaths, v *content.Value) {
+// collectValues adds v and everything within it to values, under its name and under each alias that differs from that.
+func collectValues(values map[string][]string, name string, alias aliasPaths, v *content.Value) {
 	if len(name) > maxNameBytes {
 		return
 	}
@@ -108,14 +108,16 @@ func collect(values map[string][]string, name string, alias aliasPaths, v *conte
 	}
 	for _, child := range v.Children {
 		switch step := "." + child.Name; {
-		case v.Kind == content.List:
-			collect(values, name, alias, child)
-		case child == v.Own: // such as the text of an XML element with attributes, which v's own name has already
+		case v.Kind == content.List: // its items share the list's name
+			collectValues(values, name, alias, child)
+		case child == v.Own:
+			// v counts as this single value, such as the text of an XML element with attributes. It was added above
+			// under v's name, so the child's name is only an alias.
 			values[aliasPrefix+name+step] = append(values[aliasPrefix+name+step], child.Text)
 		case child == v.XMLRoot(): // the aliases leave the root element out
-			collect(values, name+step, alias, child)
+			collectValues(values, name+step, alias, child)
 		default:
-			collect(values, name+step, alias.enterMember(child), child)
+			collectValues(values, name+step, alias.enterMember(child), child)
 		}
 	}
 }
@@ -126,7 +128,7 @@ func Value(row Row, name string) (value string, found bool) {
 	if value, found = row[name]; found {
 		return value, true
 	}
-	name = strings.ReplaceAll(name, `"`, "")
+	name = strings.ReplaceAll(name, `"`, "") // a filter may quote the steps of a path
 	for _, name := range []string{name, aliasPrefix + name} {
 		if key, found := findKey(row, name); found {
 			return row[key], true

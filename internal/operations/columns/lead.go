@@ -117,7 +117,8 @@ func maskHiddenCopies(row Row, hidden *redact.Masker) {
 	}
 }
 
-// hasHiddenBody reports whether the whole body is masked, as that of a secret message is.
+// hasHiddenBody reports whether the whole body is masked, as that of a secret message is. It is false for a body that
+// was only not read.
 func hasHiddenBody(row Row) bool { return row["body"] != Unread && !Visible(row["body"]) }
 
 // LeadCounter counts the values of one group's messages, in bounded memory. Its zero value is ready for use.
@@ -177,7 +178,7 @@ func (c *LeadCounter) Lead(title string, total int64) *Lead {
 		value := textfmt.LargestFirst(counts)[0]
 		lead := &Lead{field: field, value: value, count: counts[value], compared: c.compared, isSample: c.compared < total}
 		isInTitle := strings.HasSuffix(title, " "+value) // the title may already end with the messages' type or task
-		if lead.isClear() && !isInTitle && lead.isBetterThan(best) {
+		if lead.isFrequentEnough() && !isInTitle && lead.isBetterThan(best) {
 			best = lead
 		}
 	}
@@ -206,7 +207,7 @@ func FindLead(title string, newest map[int64]Row, total int64) *Lead {
 	return lead
 }
 
-func (l *Lead) isClear() bool {
+func (l *Lead) isFrequentEnough() bool {
 	return l.count >= minLeadMessages && 100*l.count >= minLeadPercent*l.compared
 }
 

@@ -48,7 +48,7 @@ func ReadView(shown *masked.Message, stored *broker.Stored, e *triage.Entry) (Ro
 	entry := *e
 	entry.Key = stored.Message.Origin.Key // as the broker has it, not as a library has recorded it
 	for name, read := range propertyReaders {
-		if value := read(&entry)[0]; value != "" {
+		if value := read(&entry)[0]; value != "" { // a reader returns a list of values, and a column shows the first
 			row[name] = value
 		}
 	}

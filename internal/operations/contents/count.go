@@ -29,7 +29,7 @@ type Counter struct {
 	// queue's depth. If answered is false, Stored should not ask the broker again.
 	Stored func(ctx context.Context, queue string, answered bool) (messages int, taken bool)
 
-	refused refused.Finder // finds the messages that a busy service has postponed
+	refused refused.Finder // finds the messages in delay queues that a busy service has postponed
 }
 
 // Contents counts the messages of one source queue (a queue that a service consumes), wherever they are now. Each
@@ -57,7 +57,7 @@ type Contents struct {
 func (sum *Contents) Failed() queues.FailedCount {
 	places := []Place{{IsIncomplete: sum.Held == Uncounted || sum.Parked == Uncounted}}
 	for name, count := range sum.Places {
-		if role := sum.roles[name]; role != queues.RoleRetry {
+		if role := sum.roles[name]; role != queues.RoleRetry { // a retrying message does not count as failed
 			places = append(places, count.Place(role))
 		}
 	}
@@ -67,8 +67,8 @@ func (sum *Contents) Failed() queues.FailedCount {
 // Count returns the contents of each listing, which is a source queue with its failure queues. It counts several queues
 // at once. known has the failure queues that the caller has counted already, and may be nil.
 func (c *Counter) Count(ctx context.Context, all []queues.Listing, known map[string]QueueCount) []Contents {
-	counted := c.countParkedQueues(ctx, all, known)
-	return AtOnce(all, func(l queues.Listing) Contents { return c.countSource(ctx, l, counted) })
+	parkedCounts := c.countParkedQueues(ctx, all, known)
+	return AtOnce(all, func(l queues.Listing) Contents { return c.countSource(ctx, l, parkedCounts) })
 }
 
 // countParkedQueues counts the parked and dead-letter queues of all listings, and returns them together with known. It
@@ -78,7 +78,7 @@ func (c *Counter) countParkedQueues(ctx context.Context, all []queues.Listing, k
 	var uncounted []queues.FailureQueue
 	sourceCount := map[string]int{}
 	for _, l := range all {
-		for _, q := range l.Kept() {
+		for _, q := range l.Kept() { // its parked and dead-letter queues
 			sourceCount[q.Name]++
 			if _, counted := known[q.Name]; !counted && sourceCount[q.Name] == 1 {
 				uncounted = append(uncounted, q)
@@ -94,36 +94,36 @@ func (c *Counter) countParkedQueues(ctx context.Context, all []queues.Listing, k
 	return counts
 }
 
-func (c *Counter) countSource(ctx context.Context, l queues.Listing, known map[string]QueueCount) Contents {
+func (c *Counter) countSource(ctx context.Context, listing queues.Listing, known map[string]QueueCount) Contents {
 	sum := Contents{Waiting: Uncounted, Places: map[string]QueueCount{}, roles: map[string]queues.Role{}}
-	depth, err := c.Driver.Depth(ctx, l.Source)
+	depth, err := c.Driver.Depth(ctx, listing.Source)
 	if err == nil && !depth.Retained { // a topic retains consumed messages, so its depth is no backlog
-		c.countWaiting(ctx, &sum, l.Source, depth)
+		c.countWaiting(ctx, &sum, listing.Source, depth)
 	}
-	for _, q := range l.Queues {
-		if l.HasOnlyCopies(q) { // another queue has the same dead letters
+	for _, q := range listing.Queues {
+		if listing.HasOnlyCopies(q) { // another queue has the same dead letters
 			continue
 		}
-		count, counted := known[q.Name]
+		count, isCounted := known[q.Name]
 		switch {
-		case !counted:
+		case !isCounted:
 			count = c.Place(ctx, q)
 		case q.Role == queues.RoleHold && count.Read < count.Messages:
-			count = c.addSampleOfHold(ctx, q, count)
+			count = c.improveBySample(ctx, q, count)
 		}
 		if q.Role == queues.RoleHold && c.Holds.WasBusy(q.Name) {
 			// Another client has some of the messages, so the number would be too low. A person can ask again in a
 			// moment.
 			count = QueueCount{Messages: Uncounted}
 		}
-		if q.Role == queues.RoleDead && count.Read < count.Messages && hasOtherSource(q, l.Source) {
+		if q.Role == queues.RoleDead && count.Read < count.Messages && hasOtherSource(q, listing.Source) {
 			count.AtMost = true // the unread dead letters may be the other source's
 		}
 		sum.add(q, count)
 	}
 	isTopicOrGone := depth.Retained || isAbsent(err)
 	sum.HasNoReader = isTopicOrGone
-	c.markUncounted(ctx, &sum, l, isTopicOrGone)
+	c.markUncounted(ctx, &sum, listing, isTopicOrGone)
 	return sum
 }
 
@@ -166,7 +166,7 @@ func (sum *Contents) add(q queues.FailureQueue, count QueueCount) {
 	case queues.RoleHold:
 		sum.Held = addCounts(sum.Held, count.Messages)
 		sum.Postponed += int64(count.Postponed)
-	default:
+	default: // a parked or dead-letter queue
 		sum.Parked = addCounts(sum.Parked, count.Messages)
 		mayIncludeLiveWork := count.IsDoubtful && count.Read < count.Messages
 		mayBeTooHigh := count.AtMost || mayIncludeLiveWork
@@ -185,21 +185,21 @@ func addCounts(sum int64, n int) int64 {
 }
 
 // markUncounted replaces a 0 by [Uncounted] if it only means that no queue was found to count. People would take a 0 as
-// proof that there are no such messages.
-func (c *Counter) markUncounted(ctx context.Context, sum *Contents, l queues.Listing, isTopicOrGone bool) {
+// proof that there are no such messages. isTopicOrGone says that the source is a topic, or does not exist.
+func (c *Counter) markUncounted(ctx context.Context, sum *Contents, listing queues.Listing, isTopicOrGone bool) {
 	_, showsRetries := c.Driver.(optional.RetryPlacer)
-	mayLackRetries := isTopicOrGone || l.IsUnlisted() || !showsRetries
+	mayLackRetries := isTopicOrGone || listing.IsUnlisted() || !showsRetries
 	if sum.Retrying == 0 && mayLackRetries {
 		sum.Retrying = Uncounted
 	}
-	if sum.Held == 0 && (isTopicOrGone || !c.ShowsHold(ctx, l)) {
+	if sum.Held == 0 && (isTopicOrGone || !c.ShowsHold(ctx, listing)) {
 		sum.Held = Uncounted
 	}
-	// Gaps are the parts of the search for failure queues that have failed. IsUnlisted says that whole queues may be
-	// missing.
-	foundNoOwnQueue := isTopicOrGone || len(l.Kept()) == 0
-	gapMayHideAll := foundNoOwnQueue && len(l.Gaps) > 0
-	mayLackParked := l.IsUnlisted() || gapMayHideAll
+	// Gaps are the parts of the search for failure queues that have failed. Kept are the parked and dead-letter queues
+	// that it has found. IsUnlisted says that whole queues may be missing.
+	foundNoOwnQueue := isTopicOrGone || len(listing.Kept()) == 0
+	gapMayHideAll := foundNoOwnQueue && len(listing.Gaps) > 0
+	mayLackParked := listing.IsUnlisted() || gapMayHideAll
 	if sum.Parked == 0 && mayLackParked {
 		sum.Parked = Uncounted
 	}

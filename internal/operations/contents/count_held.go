@@ -75,12 +75,13 @@ func (c *Counter) Held(ctx context.Context, source string, how HoldCount) Held {
 	if hold.Err != nil || hold.Messages == Uncounted {
 		return held
 	}
-	held.Charge = hold.charge
-	found, err := c.refused.Find(ctx, c.Driver, source, how.QueueNames)
-	held.Refused = found.Messages
-	held.IsGuess = hold.Messages == 0 && found.IsGuess()
-	held.Example = cmp.Or(held.Example, found.Example)
-	held.Messages = int64(hold.Messages) + found.Messages
+	held.Charge = hold.readWarning
+	// A busy service also postpones messages into the delay queues, and those count as held too.
+	postponed, err := c.refused.Find(ctx, c.Driver, source, how.QueueNames)
+	held.Refused = postponed.Messages
+	held.IsGuess = hold.Messages == 0 && postponed.IsGuess()
+	held.Example = cmp.Or(held.Example, postponed.Example)
+	held.Messages = int64(hold.Messages) + postponed.Messages
 	// After an error, 0 proves nothing. But a missing permission is permanent, and an alarm about held messages would
 	// never end if their number stayed unknown.
 	if err != nil && held.Messages == 0 && !errors.Is(err, broker.ErrPermission) {
@@ -92,8 +93,8 @@ func (c *Counter) Held(ctx context.Context, source string, how HoldCount) Held {
 // holdResult is the count of a hold queue, with the values for Example and Charge of [Held].
 type holdResult struct {
 	QueueCount
-	example *broker.Stored
-	charge  string
+	example     *broker.Stored
+	readWarning string
 }
 
 // countHold counts a hold queue, and takes a sample of its messages if that is allowed and due.
@@ -109,10 +110,10 @@ func (c *Counter) countHold(ctx context.Context, how HoldCount) holdResult {
 		return holdResult{QueueCount: countForError(err)}
 	}
 	if messages != Uncounted {
-		c.Holds.remember(name, func(m *holdMemory) { m.noteCount(messages) })
+		c.Holds.updateMemory(name, func(m *holdMemory) { m.noteCount(messages) })
 	}
-	if messages <= 0 {
-		c.Holds.remember(name, func(m *holdMemory) { m.sample = holdSample{} })
+	if messages <= 0 { // empty or Uncounted, so there is nothing to sample
+		c.Holds.updateMemory(name, func(m *holdMemory) { m.sample = holdSample{} })
 		return holdResult{QueueCount: QueueCount{Messages: messages}}
 	}
 	return describeHold(ctx, q, messages, c.sampleHold(ctx, q, how.Reading))
@@ -122,7 +123,7 @@ func (c *Counter) countHold(ctx context.Context, how HoldCount) holdResult {
 // RabbitMQ's statistics show them. messages is [Uncounted] if the depth cannot be trusted.
 func (c *Counter) depthOfHold(ctx context.Context, how HoldCount) (q readcost.Queue, messages int, err error) {
 	listed := how.Listed
-	if c.Holds.recall(listed.Name).hasShrunkSince(how.ListedAt) { // the statistics may include messages that have left
+	if c.Holds.memoryOf(listed.Name).hasShrunkSince(how.ListedAt) { // the statistics may include messages that have left
 		listed.Messages = 0
 		listed.Unacked = 0
 	}
@@ -133,7 +134,7 @@ func (c *Counter) depthOfHold(ctx context.Context, how HoldCount) (q readcost.Qu
 	if err == nil && mayBeInSweep && wait.Sleep(ctx, sweepPoll) {
 		q, busy, err = c.Holds.Inspect(ctx, listed.Name)
 	}
-	if err != nil || IsShort(q) || wasNotCounted(ctx, q) {
+	if err != nil || IsShort(q) || driverSkippedCount(ctx, q) {
 		return q, Uncounted, err
 	}
 	messages = q.Messages + listed.UnackedBeyond(q.Depth) + listed.Overdue // a depth also lacks expired messages
@@ -147,13 +148,13 @@ func (c *Counter) depthOfHold(ctx context.Context, how HoldCount) (q readcost.Qu
 // has fetched. A scan that only reads gives all of it back, so the last count is still good. If the scan removes
 // messages, or there is no recent count, the depth is only a lower bound.
 func (c *Counter) countWithoutLock(ctx context.Context, name string) holdResult {
-	last := c.Holds.recall(name)
+	last := c.Holds.memoryOf(name)
 	q, err := readcost.Inspect(ctx, c.Driver, name)
 	if err != nil {
 		return holdResult{QueueCount: countForError(err)}
 	}
 	messages := q.Messages
-	mayLackSome := c.Holds.Swept || IsShort(q) || wasNotCounted(ctx, q)
+	mayLackSome := c.Holds.Swept || IsShort(q) || driverSkippedCount(ctx, q)
 	if !last.isMoving && time.Since(last.countedAt) < maxHoldSampleAge {
 		messages = max(messages, last.count)
 		mayLackSome = mayLackSome && messages == 0
@@ -161,7 +162,7 @@ func (c *Counter) countWithoutLock(ctx context.Context, name string) holdResult 
 	if messages == 0 && mayLackSome {
 		return holdResult{QueueCount: QueueCount{Messages: Uncounted}}
 	}
-	hold := describeHold(ctx, q, messages, last.sample.unlessTooOld())
+	hold := describeHold(ctx, q, messages, last.sample.orZeroIfTooOld())
 	hold.AtLeast = mayLackSome
 	return hold
 }
@@ -170,7 +171,7 @@ func (c *Counter) countWithoutLock(ctx context.Context, name string) holdResult 
 func describeHold(ctx context.Context, q readcost.Queue, messages int, sample holdSample) holdResult {
 	hold := holdResult{QueueCount: QueueCount{Messages: messages}, example: sample.example}
 	if cost := q.Cost(ctx, readcost.OwnQueue); cost.Level == readcost.Costs {
-		hold.charge = cost.Warning()
+		hold.readWarning = cost.Warning()
 	}
 	if !isBilled(ctx, q) { // one example says nothing of the others
 		hold.Read = min(sample.read, messages)
@@ -179,23 +180,25 @@ func describeHold(ctx context.Context, q readcost.Queue, messages int, sample ho
 	return hold
 }
 
-// IsShort reports whether another reader may have hidden messages from the count of q, which Pub/Sub makes by pulling
-// them.
+// IsShort reports whether the depth of q may be too low. Pub/Sub counts a queue by pulling its messages, and so misses
+// those that another reader has pulled.
 func IsShort(q readcost.Queue) bool {
 	count, knows := q.Source().(interface{ IsShort() bool })
 	return knows && count.IsShort()
 }
 
-// wasNotCounted reports whether the driver has skipped the count. On Pub/Sub, counting means pulling the messages, and
-// that may need a person's consent.
-func wasNotCounted(ctx context.Context, q readcost.Queue) bool {
+// driverSkippedCount reports whether a depth of 0 only means that the driver has not counted. On Pub/Sub, counting
+// means pulling the messages, and that may need a person's consent.
+func driverSkippedCount(ctx context.Context, q readcost.Queue) bool {
 	isEstimatedZero := q.Messages == 0 && q.Approximate
+	// Blind is set by a broker that does not report its consumers.
 	return isEstimatedZero && !q.Blind && q.Cost(ctx, readcost.OwnQueue).NeedsConsent()
 }
 
-// addSampleOfHold improves known, the count of a hold queue of which the caller has read only a few messages. If a
+// improveBySample improves known, the count of a hold queue of which the caller has read only a few messages. If a
 // sample covers more, its numbers of read and postponed messages replace those in known.
-func (c *Counter) addSampleOfHold(ctx context.Context, q queues.FailureQueue, known QueueCount) QueueCount {
+func (c *Counter) improveBySample(ctx context.Context, q queues.FailureQueue, known QueueCount) QueueCount {
+	// A sample would read no more than holdSampleSize, and is not used if the depth is only an estimate.
 	if known.Read >= holdSampleSize || known.Approximate {
 		return known
 	}

@@ -29,8 +29,8 @@ func AtOnce[Q, R any](all []Q, do func(Q) R) []R {
 	return results
 }
 
-// Place counts one failure queue, including the messages that the failure store has taken from it. A queue that does
-// not exist counts as empty.
+// Place counts the messages of one failure queue (a "place"), including those that the failure store has taken from it.
+// A queue that does not exist counts as empty.
 func (c *Counter) Place(ctx context.Context, q queues.FailureQueue) QueueCount {
 	if q.Role == queues.RoleHold {
 		return c.countHold(ctx, HoldCount{Listed: q}).QueueCount
@@ -40,6 +40,7 @@ func (c *Counter) Place(ctx context.Context, q queues.FailureQueue) QueueCount {
 	depth, err := c.Driver.Depth(ctx, q.Name)
 	if c.Stored != nil && q.Role != queues.RoleRetry {
 		if stored, taken := c.Stored(ctx, q.Name, err == nil); taken {
+			// The store's number is used even if the broker gave no depth.
 			count.Messages = int(addCounts(int64(stored), depth.Messages))
 			count.Read = max(stored, 0) // the store has read its messages, and they have failed
 			// The store leaves messages that may be live work on the broker, even if it is told to take the queue.
@@ -67,7 +68,7 @@ func countForError(err error) QueueCount {
 // count has its own timeout, so none fails for having come last.
 func (c *Counter) Places(ctx context.Context, all []queues.FailureQueue, timeout time.Duration) []QueueCount {
 	return AtOnce(all, func(q queues.FailureQueue) QueueCount {
-		if q.Counted {
+		if q.Counted { // by the broker's list of queues
 			return QueueCount{Messages: q.Messages}
 		}
 		ctx, cancel := context.WithTimeout(ctx, timeout)

@@ -6,43 +6,47 @@ import "github.com/holdfast-mq/holdfast/internal/queues"
 // store. Callers only describe what they have seen there, and [Failed] decides what counts. The zero value is an empty
 // place.
 type Place struct {
-	// These three count messages that have been read.
-	Failed  int64 // have failed in the source queue that is being counted
-	Unnamed int64 // have failed, but do not say where, and [DeadLetters.BelongTo] does not assign them to that queue
-	Live    int64 // have no record of a failure, in a queue that IsDoubtful
+	// These three count messages that have been read. A "source queue" is one that a service consumes, and the sum is
+	// usually about one of those.
+	Failed     int64 // have failed in that source queue
+	Unassigned int64 // have failed in an unknown queue, and do not count for this one; see [DeadLetters.BelongTo]
+	Live       int64 // show no sign of a failure, and so may be ordinary work; see IsDoubtful
 
 	// Unread counts the other messages, which are known only from the queue's depth.
 	Unread int64
 
-	IsDoubtful   bool // only its name suggests failures, so it may have ordinary ("live") work
+	IsDoubtful   bool // only its name suggests failures, so it may be a queue of ordinary work
 	IsFiltered   bool // only the matches of a filter count, and unread messages may not match
-	MayBeOthers  bool // some of its messages may be another queue's, or only postponed
 	IsIncomplete bool // it may have further messages, which could not be counted
+
+	// MayBeOthers says that the numbers may be too high, because they include messages other than the source queue's
+	// failures. Those may have failed in another queue, or a handler may only have postponed them.
+	MayBeOthers bool
 }
 
 // Failed adds up the failed messages in some places, and says whether the sum may be too low or too high. Commands,
 // pages and alarms all get their number of failed messages from here.
 func Failed(places ...Place) (sum queues.FailedCount) {
-	hasUnnamed := false
+	hasUnassigned := false
 	for _, p := range places {
-		n := p.Failed
-		isGuess := p.MayBeOthers
+		failed := p.Failed
+		mayBeTooHigh := p.MayBeOthers
 		if p.Unread != 0 {
 			if p.countsUnread() {
-				n += p.Unread
-				isGuess = isGuess || p.IsDoubtful
+				failed += p.Unread
+				mayBeTooHigh = mayBeTooHigh || p.IsDoubtful
 			} else {
 				sum.FailedAtLeast = true
 			}
 		}
-		sum.Failed += n
+		sum.Failed += failed
 		sum.FailedAtLeast = sum.FailedAtLeast || p.IsIncomplete
-		if isGuess && n > 0 {
+		if mayBeTooHigh && failed > 0 {
 			sum.FailedAtMost = true
 		}
-		hasUnnamed = hasUnnamed || p.Unnamed > 0
+		hasUnassigned = hasUnassigned || p.Unassigned > 0
 	}
-	if sum.Failed == 0 && (sum.FailedAtLeast || hasUnnamed) { // people would take 0 as proof that nothing has failed
+	if sum.Failed == 0 && (sum.FailedAtLeast || hasUnassigned) { // people would take 0 as proof that nothing has failed
 		return queues.CountFailed(Uncounted)
 	}
 	return sum
@@ -51,13 +55,13 @@ func Failed(places ...Place) (sum queues.FailedCount) {
 // countsUnread reports whether the unread messages count as failed. In a doubtful queue they do only if some were read,
 // and all of those have failed. Otherwise healthy work would be called failed.
 func (p Place) countsUnread() bool {
-	hasOnlyFailures := p.Failed+p.Unnamed > 0 && p.Live == 0
+	hasOnlyFailures := p.Failed+p.Unassigned > 0 && p.Live == 0
 	return !p.IsFiltered && (!p.IsDoubtful || hasOnlyFailures)
 }
 
-// onlyUnread returns the place without the messages that were read. [Failed] counts the result's unread messages if it
-// counts those of p.
-func (p Place) onlyUnread() Place {
+// unreadPart describes only the unread messages of p, for a separate sum of those. Whether they count as failed depends
+// on the messages that were read, so it is decided here, before those are left out.
+func (p Place) unreadPart() Place {
 	return Place{
 		Unread:       p.Unread,
 		IsDoubtful:   !p.countsUnread(), // with nothing read, this alone decides whether they count
@@ -66,8 +70,9 @@ func (p Place) onlyUnread() Place {
 	}
 }
 
-// Counted turns an earlier result of [Failed], perhaps from another process, into a place that can be added to others.
-func Counted(n queues.FailedCount) Place {
+// PlaceOfSum turns an earlier result of [Failed], perhaps from another process, into a place, so that it can be added
+// to other places. A sum that is [Uncounted] becomes an empty place that IsIncomplete.
+func PlaceOfSum(n queues.FailedCount) Place {
 	return Place{Failed: max(n.Failed, 0), MayBeOthers: n.FailedAtMost, IsIncomplete: n.FailedAtLeast}
 }
 
@@ -76,8 +81,9 @@ func (c QueueCount) Place(role queues.Role) Place {
 	if c.Messages == Uncounted {
 		return Place{IsIncomplete: true}
 	}
+	// Live is not subtracted, because Read and Messages do not include those messages.
 	p := Place{
-		Failed: int64(c.Read - c.Postponed - c.Unnamed), Unnamed: int64(c.Unnamed), Live: int64(c.Live), Unread: int64(max(c.Messages-c.Read, 0)),
+		Failed: int64(c.Read - c.Postponed - c.Unnamed), Unassigned: int64(c.Unnamed), Live: int64(c.Live), Unread: int64(max(c.Messages-c.Read, 0)),
 		IsDoubtful: c.IsDoubtful, MayBeOthers: c.AtMost, IsIncomplete: c.AtLeast,
 	}
 	if role == queues.RoleHold {

@@ -24,8 +24,8 @@ func TestFailed(t *testing.T) {
 		"live work among failures":             {Place{Failed: 3, Live: 1, Unread: 70, IsDoubtful: true}, "at least 3"},
 		"a doubtful queue that nobody read":    {Place{Unread: 432, IsDoubtful: true}, "?"},
 		"a doubtful queue with only failures":  {Place{Failed: 3, Unread: 4, IsDoubtful: true}, "at most 7"},
-		"letters without an origin stay apart": {Place{Failed: 6, Unnamed: 3}, "6"},
-		"but they prevent an all-clear":        {Place{Unnamed: 3}, "?"},
+		"letters without an origin stay apart": {Place{Failed: 6, Unassigned: 3}, "6"},
+		"but they prevent an all-clear":        {Place{Unassigned: 3}, "?"},
 	} {
 		if got := Failed(c.place).FailedText(); got != c.want {
 			t.Errorf("%s: %s, want %s", name, got, c.want)

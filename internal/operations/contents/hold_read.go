@@ -15,16 +15,16 @@ const maxReadToCount = 1000
 // HasFailed reports whether a message in a hold queue has failed. Otherwise it is only postponed: it waits because its
 // handler has asked for that. The answer comes from its failure headers.
 func HasFailed(held *broker.Stored) bool {
-	c := held.Capture
+	headers := held.Capture
 	switch {
-	case c == nil:
+	case headers == nil:
 		return false
-	case c.Lap == 0:
-		// Lap counts a message's holds. When most messages fail, the consumer's "brake" holds a failed message instead
-		// of parking it, and counts no lap. RefusedSince or Wait would show that the message is only postponed.
-		return c.RefusedSince.IsZero() && c.Wait == 0
+	case headers.Lap == 0:
+		// Lap counts a message's holds. It stays 0 for a failed message that the consumer's "brake" has held instead of
+		// parking it, as it does when most messages fail. A postponed message differs by its RefusedSince or Wait.
+		return headers.RefusedSince.IsZero() && headers.Wait == 0
 	}
-	return c.Attempt > 1 || c.Exhausted // it has spent attempts; Exhausted shows that if it had only one
+	return headers.Attempt > 1 || headers.Exhausted // it has spent an attempt, or its only one
 }
 
 // Hold is what [Holds.Read] has found in one hold queue.
@@ -55,34 +55,35 @@ type HoldQuery struct {
 // Read finds the held messages that a query selects, and moves none. If browsing the queue has a side effect, such as
 // counting as a delivery, it only counts the messages as unread.
 func (h *Holds) Read(ctx context.Context, q queues.FailureQueue, query HoldQuery) (found Hold, err error) {
-	var seen triage.Outcome
-	complete, err := h.Scan(ctx, q.Name, func(depth readcost.Queue) (_ HoldScan, err error) {
+	var outcome triage.Outcome
+	complete, err := h.Scan(ctx, q.Name, func(inspected readcost.Queue) (_ HoldScan, err error) {
 		if query.Begin != nil {
 			query.Begin()
 		}
-		found, seen, err = h.readOnce(ctx, q, depth, query)
-		return HoldScan{Gone: seen.Gone}, err
+		found, outcome, err = h.readOnce(ctx, q, inspected, query)
+		return HoldScan{Gone: outcome.Gone}, err
 	})
-	found.Unsure = err == nil && (!complete || seen.Incomplete != "")
+	found.Unsure = err == nil && (!complete || outcome.Incomplete != "")
 	return found, err
 }
 
-func (h *Holds) readOnce(ctx context.Context, q queues.FailureQueue, depth readcost.Queue, query HoldQuery) (found Hold, seen triage.Outcome, err error) {
+func (h *Holds) readOnce(ctx context.Context, q queues.FailureQueue, inspected readcost.Queue, query HoldQuery) (found Hold, outcome triage.Outcome, err error) {
 	found = Hold{Queue: q.Name, Source: q.OnlySource(), Taken: triage.Counted{}}
-	found.Unread = q.UnackedBeyond(depth.Depth)
+	found.Unread = q.UnackedBeyond(inspected.Depth) // another client has these, so a scan cannot read them
 	switch {
-	case depth.Empty(): // an approximate 0 is not enough, since a consumer or another count may be hiding messages
-		return found, seen, nil
-	case !depth.Cost(ctx, readcost.OwnQueue).AllowsExtraRead(): // nobody has named this queue, or accepted the cost
-		found.Unread += depth.Messages
-		return found, seen, nil
+	case inspected.Empty(): // an approximate 0 is not enough, since a consumer or another count may be hiding messages
+		return found, outcome, nil
+	case !inspected.Cost(ctx, readcost.OwnQueue).AllowsExtraRead(): // nobody has named this queue, or accepted the cost
+		found.Unread += inspected.Messages
+		return found, outcome, nil
 	}
-	options := triage.ListOptions{Select: query.Select, Window: triage.WindowOf(depth.Depth), Ambiguous: true}
+	// Ambiguous also lists a message whose id another one shares. Look limits how many messages are read.
+	options := triage.ListOptions{Select: query.Select, Window: triage.WindowOf(inspected.Depth), Ambiguous: true}
 	if query.Takes == nil {
 		options.Look = maxReadToCount
-		found.Unread += max(depth.Messages-maxReadToCount, 0)
+		found.Unread += max(inspected.Messages-maxReadToCount, 0)
 	}
-	seen, err = triage.List(ctx, h.Driver, triage.Place{Queue: q.Name}, options, func(m *broker.Stored) error {
+	outcome, err = triage.List(ctx, h.Driver, triage.Place{Queue: q.Name}, options, func(m *broker.Stored) error {
 		if m.Capture == nil || triage.Source(m) == "" { // not a held message: another application's queue may have this name
 			return nil
 		}
@@ -97,9 +98,9 @@ func (h *Holds) readOnce(ctx context.Context, q queues.FailureQueue, depth readc
 	})
 	// Where the depth is an estimate, a scan usually misses the messages that a consumer has. Count those as unread,
 	// and do not report the scan as disturbed.
-	if depth.Approximate && seen.Incomplete != "" {
-		found.Unread = max(found.Unread, depth.Messages-seen.Total, 1)
-		seen.Incomplete = ""
+	if inspected.Approximate && outcome.Incomplete != "" {
+		found.Unread = max(found.Unread, inspected.Messages-outcome.Total, 1)
+		outcome.Incomplete = ""
 	}
-	return found, seen, err
+	return found, outcome, err
 }

@@ -44,10 +44,10 @@ func (s holdSample) isCurrent(depth int) bool {
 		// the failed ones, and left postponed messages that the sample has not seen.
 		return false
 	}
-	return time.Since(s.at) < time.Duration(s.read)*pausePerMessage
+	return time.Since(s.at) < time.Duration(s.read)*pausePerMessage // the depth has changed
 }
 
-func (s holdSample) unlessTooOld() holdSample {
+func (s holdSample) orZeroIfTooOld() holdSample {
 	if time.Since(s.at) > maxHoldSampleAge {
 		return holdSample{}
 	}
@@ -57,7 +57,7 @@ func (s holdSample) unlessTooOld() holdSample {
 // sampleHold returns a new sample, or the last one if that is still current or the queue cannot be read. The caller
 // must have the queue's lock.
 func (c *Counter) sampleHold(ctx context.Context, q readcost.Queue, reading HoldReading) holdSample {
-	last := c.Holds.recall(q.Name).sample.unlessTooOld()
+	last := c.Holds.memoryOf(q.Name).sample.orZeroIfTooOld()
 	size := sampleSizeOf(ctx, q, reading)
 	if size == 0 || last.isCurrent(q.Messages) {
 		return last
@@ -77,14 +77,14 @@ func (c *Counter) sampleHold(ctx context.Context, q readcost.Queue, reading Hold
 	if err != nil || sample.read == 0 { // the count is still useful without a new sample
 		return last
 	}
-	c.Holds.remember(q.Name, func(m *holdMemory) { m.sample = sample })
+	c.Holds.updateMemory(q.Name, func(m *holdMemory) { m.sample = sample })
 	return sample
 }
 
 // isBetterExample prefers a failed message to a postponed one, whose error is not the cause of the hold. current may be
 // nil.
 func isBetterExample(m, current *broker.Stored) bool {
-	if m.Capture == nil {
+	if m.Capture == nil { // without failure headers, it has no error to show
 		return false
 	}
 	if current == nil {
@@ -106,7 +106,8 @@ func sampleSizeOf(ctx context.Context, q readcost.Queue, reading HoldReading) in
 	return 0
 }
 
-// isBilled reports whether a read of q takes many requests, each of which is paid for.
+// isBilled reports whether a read of q takes many requests, each of which is paid for, as on SQS. It infers that from a
+// depth that is only an estimate, and a read that is not free.
 func isBilled(ctx context.Context, q readcost.Queue) bool {
 	return q.Approximate && q.Cost(ctx, readcost.OwnQueue).Level != readcost.Free
 }

@@ -34,24 +34,26 @@ type HoldScan struct {
 // last inspection. busy says that another client has messages, which the depth leaves out.
 func (h *Holds) Inspect(ctx context.Context, queue string) (q readcost.Queue, busy bool, err error) {
 	if h.WasBusy(queue) {
-		return h.inspect(ctx, queue, 0)
+		return h.inspectWhenIdle(ctx, queue, 0) // ask once, without waiting
 	}
-	return h.inspect(ctx, queue, sweepPolls)
+	return h.inspectWhenIdle(ctx, queue, sweepPolls)
 }
 
-func (h *Holds) inspect(ctx context.Context, queue string, maxPolls int) (q readcost.Queue, busy bool, err error) {
+// inspectWhenIdle polls the depth until no other client has messages, but repeats the request at most maxPolls times.
+// It records for [Holds.WasBusy] whether the queue has stayed busy.
+func (h *Holds) inspectWhenIdle(ctx context.Context, queue string, maxPolls int) (q readcost.Queue, busy bool, err error) {
 	for polls := 0; ; polls++ {
 		q, err = readcost.Inspect(ctx, h.Driver, queue)
 		busy = err == nil && q.Consumers > 0 && h.Swept
 		if !busy || polls == maxPolls || !wait.Sleep(ctx, sweepPoll) {
-			h.remember(queue, func(m *holdMemory) { m.wasBusy = busy })
+			h.updateMemory(queue, func(m *holdMemory) { m.wasBusy = busy })
 			return q, busy, err
 		}
 	}
 }
 
 // WasBusy reports whether another client had messages of a hold queue when it was last inspected.
-func (h *Holds) WasBusy(queue string) bool { return h.recall(queue).wasBusy }
+func (h *Holds) WasBusy(queue string) bool { return h.memoryOf(queue).wasBusy }
 
 // Scan locks a hold queue, and calls scan with its depth. If a sweep has disturbed the scan, it calls scan again, up to
 // maxHoldScans times in all. complete is false if the last scan may still have missed messages. scan must remove no
@@ -76,13 +78,13 @@ func (h *Holds) Move(ctx context.Context, queue string, scan func(readcost.Queue
 }
 
 func (h *Holds) scanUndisturbed(ctx context.Context, queue string, scan func(readcost.Queue) (HoldScan, error)) (complete bool, err error) {
-	before, busy, err := h.inspect(ctx, queue, sweepPolls)
+	before, busy, err := h.inspectWhenIdle(ctx, queue, sweepPolls)
 	if err != nil {
 		return false, err
 	}
 	for range maxHoldScans {
 		result, err := scan(before)
-		if err != nil || result.Done || !h.Swept {
+		if err != nil || result.Done || !h.Swept { // Swept is false on a broker without sweeps
 			return err == nil, err
 		}
 		after, stillBusy, err := h.Inspect(ctx, queue)

@@ -79,6 +79,7 @@ type holdMemory struct {
 	sample    holdSample
 }
 
+// state returns the state of a queue, which it creates at the first use.
 func (h *Holds) state(queue string) *holdState {
 	s, known := h.queues.Load(queue)
 	if !known {
@@ -87,14 +88,14 @@ func (h *Holds) state(queue string) *holdState {
 	return s.(*holdState)
 }
 
-func (h *Holds) recall(queue string) holdMemory {
+func (h *Holds) memoryOf(queue string) holdMemory {
 	s := h.state(queue)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.memory
 }
 
-func (h *Holds) remember(queue string, change func(*holdMemory)) {
+func (h *Holds) updateMemory(queue string, change func(*holdMemory)) {
 	s := h.state(queue)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -120,9 +121,9 @@ func (h *Holds) LockToMove(ctx context.Context, queue string) (unlock func(), er
 	if err != nil {
 		return nil, err
 	}
-	h.remember(queue, func(m *holdMemory) { m.isMoving = true })
+	h.updateMemory(queue, func(m *holdMemory) { m.isMoving = true })
 	return func() {
-		h.remember(queue, func(m *holdMemory) {
+		h.updateMemory(queue, func(m *holdMemory) {
 			m.isMoving = false
 			m.shrankAt = time.Now()
 			m.countedAt = time.Time{} // the last count is no longer valid
@@ -134,7 +135,7 @@ func (h *Holds) LockToMove(ctx context.Context, queue string) (unlock func(), er
 // TryLock is [Holds.Lock] for a caller that must not be delayed, such as the count on which an alarm depends. It waits
 // briefly for a read, and not at all for a scan that removes messages.
 func (h *Holds) TryLock(ctx context.Context, queue string) (unlock func(), locked bool) {
-	if h.recall(queue).isMoving {
+	if h.memoryOf(queue).isMoving {
 		return nil, false
 	}
 	ctx, cancel := context.WithTimeout(ctx, maxWaitForReader)
@@ -146,14 +147,14 @@ func (h *Holds) TryLock(ctx context.Context, queue string) (unlock func(), locke
 // LastExample returns a message from a recent sample of a hold queue, or nil. A caller that could not get the lock can
 // use it instead of reading the queue.
 func (h *Holds) LastExample(queue string) *broker.Stored {
-	return h.recall(queue).sample.unlessTooOld().example
+	return h.memoryOf(queue).sample.orZeroIfTooOld().example
 }
 
 // ForgetSamples makes the next count read each hold queue again, as it should after another process has replayed the
 // messages.
 func (h *Holds) ForgetSamples() {
 	for queue := range h.queues.Range {
-		h.remember(queue.(string), func(m *holdMemory) { m.sample = holdSample{} })
+		h.updateMemory(queue.(string), func(m *holdMemory) { m.sample = holdSample{} })
 	}
 }
 

@@ -59,11 +59,11 @@ func (k *Kept) Add(b Backlog) {
 // CountAsPolled sets the number of failed messages in s from the server's last poll alone.
 func CountAsPolled(s *queuestate.Status) {
 	var k Kept
-	k.count(s, Place{Failed: s.FailedParts.InStore})
+	k.setTotals(s, Place{Failed: s.FailedParts.InStore})
 }
 
-// Count sets the current number of failed messages in s. It also lists the stored messages that name no queue: in
-// Adopted if they count for this queue, and in Unnamed if they do not.
+// Count sets the current number of failed messages in s. It also lists the stored messages that do not say in which
+// queue they have failed: in s.FailedParts.Adopted if they count for this queue, and in s.Unnamed if they do not.
 func (k *Kept) Count(s *queuestate.Status) {
 	var inStore Place
 	s.Unnamed = nil
@@ -76,34 +76,35 @@ func (k *Kept) Count(s *queuestate.Status) {
 		case NamesNoQueue(b.Queue, s.Queue):
 			s.FailedParts.Adopted = append(s.FailedParts.Adopted, letters)
 		}
-		if !k.hasCopyOf(s, b.Place) { // otherwise onBroker counts them
+		if !k.isCopiedQueueOf(s, b.Place) { // otherwise onBroker counts them
 			inStore.add(b, s)
 		}
 	}
-	k.count(s, inStore)
+	k.setTotals(s, inStore)
 }
 
-// count adds the messages on the broker and the held ones to inStore, and sets the totals in s.
-func (k *Kept) count(s *queuestate.Status, inStore Place) {
+// setTotals adds the messages on the broker and the held ones to inStore, and sets the totals in s.
+func (k *Kept) setTotals(s *queuestate.Status, inStore Place) {
 	onBroker := k.onBroker(s)
-	s.FailedCount = Failed(append(onBroker, inStore, Counted(s.FailedParts.InHold))...)
+	s.FailedCount = Failed(append(onBroker, inStore, PlaceOfSum(s.FailedParts.InHold))...)
 	var unread []Place
 	for _, p := range onBroker {
-		unread = append(unread, p.onlyUnread())
+		unread = append(unread, p.unreadPart())
 	}
 	s.FailedParts.Unread = Failed(unread...)
 }
 
+// add counts the messages of b as failures of the queue of s, or else as unassigned.
 func (p *Place) add(b Backlog, s *queuestate.Status) {
 	if countsFor(b, s) {
 		p.Failed += b.Waiting
 	} else {
-		p.Unnamed += b.Waiting
+		p.Unassigned += b.Waiting
 	}
 }
 
-// hasCopyOf reports whether the store is a temporary copy, and place is one of the dead-letter queues of s.
-func (k *Kept) hasCopyOf(s *queuestate.Status, place string) bool {
+// isCopiedQueueOf reports whether the store is a temporary copy, and place is one of the dead-letter queues of s.
+func (k *Kept) isCopiedQueueOf(s *queuestate.Status, place string) bool {
 	return k.Copies != nil && slices.Contains(s.DeadLetterQueues, place)
 }
 
@@ -111,24 +112,24 @@ func (k *Kept) hasCopyOf(s *queuestate.Status, place string) bool {
 func (k *Kept) backlogsOf(s *queuestate.Status) []Backlog {
 	onThisBroker := func(name string) incident.Source { return incident.Source{Broker: s.Broker, Queue: name} }
 	topic, _, isGroup := strings.Cut(s.Queue, "/")
-	named := k.byOrigin[s.Source]
+	naming := k.byOrigin[s.Source] // those that name this queue, or its topic
 	if isGroup {
-		named = slices.Concat(named, k.byOrigin[onThisBroker(topic)])
+		naming = slices.Concat(naming, k.byOrigin[onThisBroker(topic)])
 	}
-	all := slices.Clone(named)
+	all := slices.Clone(naming)
 	// Messages that name no queue may have failed here if their failure queue is named after this queue, or also has
 	// messages that name it.
 	for _, b := range k.byOrigin[onThisBroker("")] {
-		sharesPlaceWithNamed := slices.ContainsFunc(named, func(own Backlog) bool { return own.Place == b.Place })
-		if sharesPlaceWithNamed || queuename.NamedAfter(b.Place, s.Queue) || queuename.NamedAfter(b.Place, topic) {
+		sharesFailureQueue := slices.ContainsFunc(naming, func(other Backlog) bool { return other.Place == b.Place })
+		if sharesFailureQueue || queuename.NamedAfter(b.Place, s.Queue) || queuename.NamedAfter(b.Place, topic) {
 			all = append(all, b)
 		}
 	}
 	// Take a copied dead-letter queue whole. The broker's routes show that all its messages belong to s, even if
 	// they name one of its delay queues.
-	all = slices.DeleteFunc(all, func(b Backlog) bool { return k.hasCopyOf(s, b.Place) })
+	all = slices.DeleteFunc(all, func(b Backlog) bool { return k.isCopiedQueueOf(s, b.Place) })
 	for _, place := range s.DeadLetterQueues {
-		if k.hasCopyOf(s, place) {
+		if k.isCopiedQueueOf(s, place) {
 			all = append(all, k.byPlace[onThisBroker(place)]...)
 		}
 	}
@@ -165,7 +166,8 @@ func (k *Kept) onBroker(s *queuestate.Status) []Place {
 			copied := k.Copies[at]
 			p.Live = copied.Live
 			p.IsDoubtful = p.IsDoubtful || copied.Live > 0
-			p.Unread = max(p.Unread-p.Failed-p.Unnamed-p.Live, copied.Unread) // the poll may have counted more than the copy has
+			// What the poll has counted beyond the copy's messages is unread, unless the copy is known to be current.
+			p.Unread = max(p.Unread-p.Failed-p.Unassigned-p.Live, copied.Unread)
 			if copied.ReadAt.After(parts.LastNewAt) {
 				p.Unread = copied.Unread
 			}
@@ -188,18 +190,20 @@ func (k *Kept) Total(states []*queuestate.Status, untaken []Untaken, isUnlisted 
 	var places []Place
 	countedWithState := map[incident.Source]bool{}
 	for _, s := range states {
-		// If a server has looked for a queue's dead letters, the places of that state say whether they are complete.
+		// Once a server has looked for a queue's dead letters (Listed), onBroker says whether they are complete, and
+		// isUnlisted is ignored.
 		isUnlisted = isUnlisted && !s.FailedParts.Listed
-		places = append(places, Counted(s.FailedParts.InHold))
+		places = append(places, PlaceOfSum(s.FailedParts.InHold))
 		for _, p := range k.onBroker(s) {
-			p.Failed += p.Unnamed // for the total, it does not matter where they have failed
-			p.Unnamed = 0
+			p.Failed += p.Unassigned // for the total, it does not matter where they have failed
+			p.Unassigned = 0
 			places = append(places, p)
 		}
 		for _, name := range s.DeadLetterQueues {
 			countedWithState[incident.Source{Broker: s.Broker, Queue: name}] = true
 		}
 	}
+	// Add the stored messages. Those of a temporary copy are counted above if their queue belongs to a state.
 	for at, backlogs := range k.byPlace {
 		for _, b := range backlogs {
 			if k.Copies == nil || !countedWithState[at] {
@@ -207,6 +211,7 @@ func (k *Kept) Total(states []*queuestate.Status, untaken []Untaken, isUnlisted 
 			}
 		}
 	}
+	// Add the queues on the broker that neither of the loops above has counted.
 	for _, q := range untaken {
 		isCopied := k.Copies != nil && len(k.byPlace[q.Source]) > 0
 		if !countedWithState[q.Source] && !isCopied {

@@ -26,9 +26,10 @@ func (d DeadLetters) BelongTo(source string) bool {
 	if !d.Queue.IsOwnOf(source) || d.HasOtherGroups(source) {
 		return false
 	}
-	asMessagesSay := d.Queue
-	asMessagesSay.Sources = slices.DeleteFunc(slices.Clone(d.Sources()), func(name string) bool { return name == "" })
-	return asMessagesSay.IsOwnOf(source)
+	// The test above has used the sources that the broker's routes show. Repeat it with those that the messages name.
+	withSourcesFromMessages := d.Queue
+	withSourcesFromMessages.Sources = slices.DeleteFunc(slices.Clone(d.Sources()), func(name string) bool { return name == "" })
+	return withSourcesFromMessages.IsOwnOf(source)
 }
 
 // NamesNoQueue reports whether a dead letter leaves open if it has failed in source. origin is the queue that the dead

@@ -25,7 +25,7 @@ type ReadAhead struct {
 type prefetchedQueue struct {
 	// The results of the driver's Depth.
 	depth  broker.Depth
-	source readcost.Source
+	source readcost.Source // knows what a read of the queue costs
 	err    error
 
 	// The results of the driver's Sift. They are valid if scanned is true.
@@ -39,7 +39,7 @@ type prefetchedQueue struct {
 // messages, or all for 0. It skips that read if the queue has a consumer, or if browsing has a side effect. It changes
 // no message.
 func NewReadAhead(ctx context.Context, driver broker.Sifter, all []queues.FailureQueue, limit int) ReadAhead {
-	var bytes atomic.Int64
+	var totalBytes atomic.Int64
 	found := AtOnce(all, func(listed queues.FailureQueue) *prefetchedQueue {
 		q, err := readcost.Inspect(ctx, driver, listed.Name)
 		ahead := &prefetchedQueue{depth: q.Depth, source: q.Source(), err: err}
@@ -47,7 +47,7 @@ func NewReadAhead(ctx context.Context, driver broker.Sifter, all []queues.Failur
 			return ahead
 		}
 		if q.Approximate && q.Consumers == 0 && q.Cost(ctx, listed.ReadKind()).AllowsExtraRead() {
-			ahead.scan(ctx, driver, listed.Name, limit, &bytes)
+			ahead.scan(ctx, driver, listed.Name, limit, &totalBytes)
 		}
 		return ahead
 	})
@@ -89,7 +89,7 @@ func (r ReadAhead) Depth(ctx context.Context, driver broker.Sifter, queue string
 		return driver.Depth(ctx, queue)
 	}
 	delete(r.counts, queue)
-	readcost.Supply(ctx, queue, ahead.source)
+	readcost.Supply(ctx, queue, ahead.source) // as the driver's Depth does, for a caller that asks what a read costs
 	return ahead.depth, ahead.err
 }
 
@@ -113,7 +113,7 @@ func (r ReadAhead) Sift(
 		switch {
 		case err != nil, action.Verb == broker.VerbStop:
 			return sum, err
-		case action.Verb != broker.VerbKeep:
+		case action.Verb != broker.VerbKeep: // the scan is over, so the message can no longer be copied or removed
 			return sum, broker.ErrUnsupported
 		}
 	}

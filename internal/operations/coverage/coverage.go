@@ -51,7 +51,7 @@ const (
 	Parked                   // the messages in failure queues, if messages may also be failing elsewhere
 )
 
-// Messages returns the question of a list of messages.
+// Messages returns the question that a list of messages answers, with or without a filter.
 func Messages(filtered bool) Question {
 	if filtered {
 		return Matches
@@ -82,6 +82,7 @@ func (s Scope) Empty(q Question) string {
 	return text
 }
 
+// places names what was read, or counts it if the names would be too many.
 func (s Scope) places() string {
 	const maxNames = 3
 	if len(s.Read) > maxNames {

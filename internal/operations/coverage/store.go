@@ -7,8 +7,9 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-// The phrases for gaps (what a list has not read) that several lists share. Unread gives no number, because the
-// messages may belong to a team whose queues the reader may not see.
+// The phrases for gaps (what a list has not read) that several lists share. Unread is about stored messages that have
+// no group yet, so that no search finds them. It gives no number, because they may belong to a team whose queues the
+// reader may not see.
 const (
 	Unread      = "the store has not read its newest messages yet"
 	Unchecked   = "the filter could not check some messages"
@@ -25,11 +26,12 @@ func OfStore(status *failures.Status, whole bool) (s Scope) {
 		s.AddRead("your queues")
 	}
 	s.AddGap(Behind(status)...)
-	s.AddGap(status.LeftOut...)
+	s.AddGap(status.LeftOut...) // the store's own phrases, such as for messages that were lost in a restore
 	// Usually holdfast serve drains the failure queues (Places) into the store. If the store has such queues although
 	// no serve has ever run, a Go program fills it by [failures.Store.Intake].
 	fedByIntake := status.ServedAt.IsZero() && len(status.Places) > 0
 	s.AddGapIf(!status.Served && !fedByIntake, "no holdfast serve runs, so new failures stay in their queues")
+	// Drained says that a serve takes the queue's messages now, or tries to.
 	isNoLongerTaken := func(p failures.Place) bool { return !p.Drained && status.WaitingIn(p) > 0 }
 	s.AddGapIf(status.Served && slices.ContainsFunc(status.Places, isNoLongerTaken), "serve no longer takes the failures of some queues")
 	return s
@@ -42,7 +44,7 @@ func Behind(status *failures.Status) (gaps []string) {
 		gaps = append(gaps, Unread)
 	}
 	for _, p := range status.Places {
-		if p.Drained && p.Trouble != "" {
+		if p.Drained && p.Trouble != "" { // a server tries to take its messages, and fails
 			gaps = append(gaps, fmt.Sprintf("new failures in %s on %s do not reach the store", p.Queue, p.Broker))
 		}
 	}

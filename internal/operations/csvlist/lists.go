@@ -23,8 +23,8 @@ type Pages[T any] func(failures.Paging) (failures.Page[T], error)
 // writePages writes all pages of a list. header has the names of the columns, separated by spaces. It writes nothing if
 // the first page fails, so that a console can still answer with an error.
 func writePages[T any](w *Writer, fetch Pages[T], header string, row func(*T) []any) error {
-	for at := (failures.Paging{Size: pageSize}); ; {
-		page, err := fetch(at)
+	for paging := (failures.Paging{Size: pageSize}); ; {
+		page, err := fetch(paging)
 		if err != nil {
 			return err
 		}
@@ -39,7 +39,7 @@ func writePages[T any](w *Writer, fetch Pages[T], header string, row func(*T) []
 		if page.Next == 0 {
 			return nil
 		}
-		at.From = page.Next
+		paging.From = page.Next
 	}
 }
 
@@ -59,8 +59,8 @@ func Plans(w *Writer, fetch Pages[failures.Plan]) error {
 
 // Items writes what became of the messages of a plan.
 func Items(w *Writer, fetch Pages[failures.Item]) error {
-	return writePages(w, fetch, "number id state changed_by_plan mark new_number note", func(i *failures.Item) []any {
-		return []any{i.Number, i.ID, i.State, unlessZero(i.ChangedBy), i.Mark, unlessZero(i.Again), i.Note}
+	return writePages(w, fetch, "number id state changed_by_plan mark new_number note", func(item *failures.Item) []any {
+		return []any{item.Number, item.ID, item.State, unlessZero(item.ChangedBy), item.Mark, unlessZero(item.Again), item.Note}
 	})
 }
 

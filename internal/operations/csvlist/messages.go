@@ -77,7 +77,7 @@ func (l *Messages) writePage(ctx context.Context, w *Writer, listed []failures.S
 		if err != nil {
 			return err
 		}
-		n := countRead(listed, rows)
+		n := countWritable(listed, rows)
 		for _, m := range listed[:n] {
 			fixed := []any{m.Number, m.ID, m.State, timeUnless(m.Undated, m.FailedAt), m.Broker, m.Queue, m.Group, m.Reason, unlessZero(m.Attempts), m.Error}
 			if err := w.Row(append(fixed, FieldCells(w, rows[m.Number], l.Columns)...)...); err != nil {
@@ -89,12 +89,12 @@ func (l *Messages) writePage(ctx context.Context, w *Writer, listed []failures.S
 	return nil
 }
 
-// countRead returns how many of the listed messages can be written with these rows. It stops at the first message that
-// Fields has skipped only for its limit on bytes, which the next call will read. It takes at least one, so that the
-// caller makes progress.
-func countRead(listed []failures.Summary, rows map[int64]columns.Row) int {
+// countWritable returns how many of the listed messages can be written with these rows. It stops at the first message
+// that Fields has skipped only for its limit on bytes, which the next call will read. It takes at least one, so that
+// the caller makes progress.
+func countWritable(listed []failures.Summary, rows map[int64]columns.Row) int {
 	for i, m := range listed {
-		row, permitted := rows[m.Number]
+		row, permitted := rows[m.Number] // rows has no entry for a message that the person may not read
 		wasSkippedForNow := permitted && row == nil && m.Size <= columns.MaxBody
 		if i > 0 && wasSkippedForNow {
 			return i

@@ -91,7 +91,7 @@ func (w *Writer) write(cells []string) error {
 		if i > 0 {
 			line = append(line, ',')
 		}
-		cell = asText(cell)
+		cell = escapeForSpreadsheet(cell)
 		if strings.ContainsAny(cell, "\",;\t\r\n ") {
 			cell = `"` + strings.ReplaceAll(cell, `"`, `""`) + `"`
 		}
@@ -123,10 +123,10 @@ var (
 	formulaLike = regexp.MustCompile(`^(['\t\r\n]|[\s\p{Z}]*[-=+@＝＋－＠])`)
 )
 
-// asText puts an apostrophe before a value that a spreadsheet would run as a formula, or would change as a number, such
-// as a long id or 007. A value that already begins with an apostrophe gets another, so that a program can always remove
-// the first.
-func asText(cell string) string {
+// escapeForSpreadsheet puts an apostrophe before a value that a spreadsheet would run as a formula, or would change as
+// a number, such as a long id or 007. A value that already begins with an apostrophe gets another, so that a program
+// can always remove the first.
+func escapeForSpreadsheet(cell string) string {
 	cell = strings.ReplaceAll(strings.ToValidUTF8(cell, "\ufffd"), "\x00", "\ufffd")
 	if plainNumber.MatchString(cell) {
 		digits := len(cell) - strings.Count(cell, "-") - strings.Count(cell, ".")

@@ -57,19 +57,19 @@ func worstFirst(a, b doctor.Finding) int {
 	return cmp.Or(cmp.Compare(harmOf(a), harmOf(b)), cmp.Compare(b.Severity, a.Severity))
 }
 
-// concern decides which findings belong in the report about one queue.
-type concern struct {
+// queueScope decides which findings belong in the report about one queue.
+type queueScope struct {
 	vhost, queue  string
 	failureQueues []string // where its failed messages go
 }
 
-func (c concern) includes(f doctor.Finding) bool {
+func (c queueScope) includes(f doctor.Finding) bool {
 	switch {
 	case slices.Contains(aboutFailedMessages, f.ID): // the queue's counts already show its failed messages
 		return false
 	case slices.Contains(publishBlockChecks, f.ID), c.isAbout(f, c.queue):
 		return true
-	case f.ID == brokerProblemCheck:
+	case f.ID == brokerProblemCheck: // it names no queue, so assume that it concerns this one
 		return !c.isOtherTopic(f.Subject)
 	case slices.Contains(delayChecks, f.ID): // it may be about a failure queue, where messages are meant to wait
 		return false
@@ -77,26 +77,27 @@ func (c concern) includes(f doctor.Finding) bool {
 	return slices.ContainsFunc(c.failureQueues, func(queue string) bool { return c.isAbout(f, queue) })
 }
 
-func (c concern) isAbout(f doctor.Finding, queue string) bool {
+func (c queueScope) isAbout(f doctor.Finding, queue string) bool {
 	return QueueOf(f, c.vhost) == queue || slices.Contains(f.Affects, doctor.Head{VHost: c.vhost, Queue: queue})
 }
 
 // isOtherTopic reports whether subject is a Kafka topic that the queue does not read. A Kafka queue is named
 // TOPIC/GROUP, or */GROUP if it reads several topics. A JetStream stream is never ruled out, because Holdfast's own
 // streams serve all queues.
-func (c concern) isOtherTopic(subject string) bool {
+func (c queueScope) isOtherTopic(subject string) bool {
 	topic, isTopic := strings.CutPrefix(subject, "topic ")
-	own, _, _ := strings.Cut(c.queue, "/")
-	return isTopic && own != "*" && topic != own
+	queueTopic, _, _ := strings.Cut(c.queue, "/")
+	return isTopic && queueTopic != "*" && topic != queueTopic
 }
 
-// blindSpotsOf returns the texts that name the queue. all has a text for each thing that the doctor could not inspect.
-func blindSpotsOf(all []string, queue string) (own []string) {
+// uninspectedOf picks the texts that name the queue, and removes that name from their start. all has a text for each
+// thing that the doctor could not inspect.
+func uninspectedOf(all []string, queue string) (texts []string) {
 	name := fmt.Sprintf("queue %q", queue)
 	for _, text := range all {
 		if strings.Contains(text, name) {
-			own = append(own, strings.TrimPrefix(text, name+": "))
+			texts = append(texts, strings.TrimPrefix(text, name+": "))
 		}
 	}
-	return own
+	return texts
 }

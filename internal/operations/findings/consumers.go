@@ -30,13 +30,13 @@ type consumer struct {
 
 // count is a number about a consumer, such as "5 acknowledged" or "3 partitions". It can be added up over consumers.
 type count struct {
-	n    int64
-	what string // a participle, such as "acknowledged", or a noun in the singular
-	noun bool
+	n      int64
+	what   string // a participle, such as "acknowledged", or a noun in the singular
+	isNoun bool
 }
 
 func (c count) String() string {
-	if c.noun {
+	if c.isNoun {
 		return textfmt.Amount(c.n, c.what)
 	}
 	return textfmt.Number(c.n) + " " + c.what
@@ -136,15 +136,15 @@ func (g consumerGroup) who() string {
 // totals adds up the counts of the group's consumers. It leaves out a count that some of them lack.
 func (g consumerGroup) totals() (totals []count) {
 	for _, first := range g[0].counts {
-		total := count{what: first.what, noun: first.noun}
-		have := 0 // how many consumers have this count
+		total := count{what: first.what, isNoun: first.isNoun}
+		consumersWithCount := 0 // how many consumers have this count
 		for _, c := range g {
 			if i := slices.IndexFunc(c.counts, func(other count) bool { return other.what == first.what }); i >= 0 {
 				total.n += c.counts[i].n
-				have++
+				consumersWithCount++
 			}
 		}
-		if have == len(g) {
+		if consumersWithCount == len(g) {
 			totals = append(totals, total)
 		}
 	}

@@ -49,9 +49,9 @@ func IsOfState(f doctor.Finding) bool { return slices.Contains(shownByQueueState
 
 // QueueOf returns the queue of vhost that a finding is about, or "".
 func QueueOf(f doctor.Finding, vhost string) string {
-	var queue, in string
-	n, _ := fmt.Sscanf(f.Subject, "queue %q in virtual host %q", &queue, &in) // most name no virtual host
-	if n == 2 && in != vhost {
+	var queue, subjectVHost string
+	scannedNames, _ := fmt.Sscanf(f.Subject, "queue %q in virtual host %q", &queue, &subjectVHost) // most name no virtual host
+	if scannedNames == 2 && subjectVHost != vhost {
 		return ""
 	}
 	return queue

@@ -46,24 +46,25 @@ func ForQueue(facts *doctor.Facts, report doctor.Report, vhost, queue string) Qu
 	default:
 		return Unchecked("the doctor has no answer from this broker")
 	}
-	r.NotChecked = append(r.NotChecked, blindSpotsOf(facts.Blind, queue)...)
-	about := concern{vhost: vhost, queue: queue, failureQueues: failureQueues}
+	r.NotChecked = append(r.NotChecked, uninspectedOf(facts.Blind, queue)...)
+	scope := queueScope{vhost: vhost, queue: queue, failureQueues: failureQueues}
 	for _, f := range report.Findings {
-		if about.includes(f) {
+		if scope.includes(f) {
 			r.Findings = append(r.Findings, f)
 		}
 	}
 	slices.SortStableFunc(r.Findings, worstFirst)
-	if facts.RabbitMQ != nil && slices.ContainsFunc(r.Findings, repeatsLagging) {
+	if facts.RabbitMQ != nil && slices.ContainsFunc(r.Findings, explainsLag) {
 		r.Lagging = nil
 	}
 	r.Lagging = append(r.Lagging, undelivered...)
 	return r
 }
 
-// repeatsLagging reports whether a finding about RabbitMQ already says that messages are not finished, so that the
-// lines in Lagging add nothing. HF045 only says that the backlog grows, and not who has the messages.
-func repeatsLagging(f doctor.Finding) bool { return IsOfState(f) && f.ID != "HF045" }
+// explainsLag reports whether a finding about RabbitMQ already says that messages are not finished, so that the
+// lines in Lagging add nothing. The exception is HF045, which only says that the backlog grows, and not who has the
+// messages.
+func explainsLag(f doctor.Finding) bool { return IsOfState(f) && f.ID != "HF045" }
 
 // Unchecked returns the report about a queue that the doctor could not examine at all.
 func Unchecked(why string) QueueReport {

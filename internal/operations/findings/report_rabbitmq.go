@@ -50,10 +50,10 @@ func (q rabbitQueue) report() QueueReport {
 		return Unchecked("RabbitMQ's management API does not list this queue")
 	}
 	r := QueueReport{NotChecked: deniedLists(q.facts.RabbitMQ)}
-	moved, whyUnknown := q.movement()
+	moved, whyUnknown := q.counterGrowth()
 	if whyUnknown == "" {
 		r.Activity = q.describeTraffic(moved)
-		whyUnknown = q.whyTrafficIsUnjudged()
+		whyUnknown = q.whyDoctorSkipsTraffic()
 	}
 	r.Activity = append(r.Activity, q.describeConsumers()...)
 	r.Activity = append(r.Activity, describeRemovals(q.now)...)
@@ -97,13 +97,13 @@ func deniedLists(s *management.Snapshot) (texts []string) {
 	return slices.Compact(slices.Sorted(slices.Values(texts)))
 }
 
-// watched returns the time between the two snapshots. There must be two.
+// watched returns the time between the two snapshots. Call it only if facts.Before is set.
 func (q rabbitQueue) watched() time.Duration {
 	return q.facts.RabbitMQ.TakenAt.Sub(q.facts.Before.TakenAt)
 }
 
-// movement returns how the queue's counters have grown between the snapshots, or else why that is not known.
-func (q rabbitQueue) movement() (moved management.QueueTotals, whyUnknown string) {
+// counterGrowth returns how the queue's counters have grown between the snapshots, or else why that is not known.
+func (q rabbitQueue) counterGrowth() (moved management.QueueTotals, whyUnknown string) {
 	overview := q.facts.RabbitMQ.Overview
 	switch {
 	case overview.StatsOff, overview.RatesMode == "none":
@@ -119,13 +119,13 @@ func (q rabbitQueue) movement() (moved management.QueueTotals, whyUnknown string
 		Fetched: later.Fetched - earlier.Fetched, Acked: later.Acked - earlier.Acked, Redelivered: later.Redelivered - earlier.Redelivered,
 	}
 	if min(moved.Published, moved.Delivered, moved.Automatic, moved.Fetched, moved.Acked, moved.Redelivered) < 0 {
-		return moved, "RabbitMQ has just begun to count anew"
+		return moved, "RabbitMQ has just begun to count anew" // a counter has fallen
 	}
 	return moved, ""
 }
 
-// whyTrafficIsUnjudged says why the doctor's checks of traffic leave this queue out, or returns "".
-func (q rabbitQueue) whyTrafficIsUnjudged() string {
+// whyDoctorSkipsTraffic says why the doctor's checks of traffic leave this queue out, or returns "".
+func (q rabbitQueue) whyDoctorSkipsTraffic() string {
 	switch role := q.facts.RoleOf(q.now); {
 	case q.now.Type == "stream":
 		return "a stream keeps the messages that were read"
@@ -169,15 +169,15 @@ func (q rabbitQueue) describeLag(moved management.QueueTotals) (lines []string) 
 	case growth >= minSignificant && moved.Published > finished:
 		lines = append(lines, fmt.Sprintf("its backlog grew from %s to %s", textfmt.Number(q.before.Messages), textfmt.Number(q.now.Messages)))
 	}
-	if q.consumersHoard(finished) {
+	if q.consumersHaveWholeBacklog(finished) {
 		lines = append(lines, "its consumers have taken all waiting messages, so a further consumer would get none of them: a lower prefetch leaves them in the queue")
 	}
 	return lines
 }
 
-// consumersHoard reports whether the consumers have taken every message, and far more than they finished during the
-// watch.
-func (q rabbitQueue) consumersHoard(finished int64) bool {
+// consumersHaveWholeBacklog reports whether the consumers have taken every message, and far more than they finished
+// during the watch.
+func (q rabbitQueue) consumersHaveWholeBacklog(finished int64) bool {
 	return q.now.Ready == 0 && min(q.now.Unacked, q.before.Unacked) >= finished+minSignificant
 }
 

@@ -18,7 +18,7 @@ func (q rabbitQueue) describeConsumers() []string {
 		return nil
 	}
 	now := newClients(q.facts.RabbitMQ, q.now)
-	before := newClients(q.facts.Before, q.now)
+	before := newClients(q.facts.Before, q.now) // q.now only supplies the queue's name
 	var all []consumer
 	for _, c := range now.consumers {
 		all = append(all, now.describe(c))
@@ -47,32 +47,32 @@ type clients struct {
 }
 
 func newClients(s *management.Snapshot, q *management.Queue) clients {
-	all := clients{channels: map[string]*management.Channel{}, connections: map[string]*management.Connection{}}
+	snapshot := clients{channels: map[string]*management.Channel{}, connections: map[string]*management.Connection{}}
 	if s == nil {
-		return all
+		return snapshot
 	}
 	for _, c := range s.Consumers {
 		if c.VHost == q.VHost && c.Queue == q.Name && !c.Passing() {
-			all.consumers = append(all.consumers, c)
+			snapshot.consumers = append(snapshot.consumers, c)
 		}
 	}
 	for i := range s.Channels {
-		all.channels[s.Channels[i].Name] = &s.Channels[i]
+		snapshot.channels[s.Channels[i].Name] = &s.Channels[i]
 	}
 	for i := range s.Connections {
-		all.connections[s.Connections[i].Name] = &s.Connections[i]
+		snapshot.connections[s.Connections[i].Name] = &s.Connections[i]
 	}
-	return all
+	return snapshot
 }
 
 // countMissingIn counts the consumers that the other snapshot does not have.
-func (all clients) countMissingIn(other clients) (missing int) {
+func (snapshot clients) countMissingIn(other clients) (missing int) {
 	type identity struct{ channel, tag string }
 	there := map[identity]bool{}
 	for _, c := range other.consumers {
 		there[identity{c.Channel, c.Tag}] = true
 	}
-	for _, c := range all.consumers {
+	for _, c := range snapshot.consumers {
 		if !there[identity{c.Channel, c.Tag}] {
 			missing++
 		}
@@ -80,15 +80,15 @@ func (all clients) countMissingIn(other clients) (missing int) {
 	return missing
 }
 
-func (all clients) describe(c management.Consumer) consumer {
+func (snapshot clients) describe(c management.Consumer) consumer {
 	address, _, _ := strings.Cut(c.Channel, " -> ") // a channel's name begins with "CLIENT:PORT -> "
 	host, _, _ := net.SplitHostPort(address)        // a client inside the broker, such as a shovel, has no address
-	channel := all.channels[c.Channel]
+	channel := snapshot.channels[c.Channel]
 	described := consumer{host: host, settings: consumerSettings(c, channel)}
 	if channel == nil {
 		return described
 	}
-	if connection := all.connections[channel.Connection]; connection != nil {
+	if connection := snapshot.connections[channel.Connection]; connection != nil {
 		described.name = connection.ClientName
 	}
 	if !c.Ack || channel.Consumers != 1 { // the numbers of a channel include all its consumers
@@ -97,7 +97,7 @@ func (all clients) describe(c management.Consumer) consumer {
 	described.counts = []count{{n: channel.Unacked, what: "unacknowledged"}}
 	// This is a total, and not the growth during the watch. RabbitMQ samples a channel at other times than its queue,
 	// so the growths would not add up to the queue's.
-	if len(all.consumers) > 1 {
+	if len(snapshot.consumers) > 1 {
 		described.counts = append(described.counts, count{n: channel.Acked, what: "acknowledged so far"})
 	}
 	return described

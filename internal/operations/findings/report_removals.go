@@ -61,7 +61,7 @@ func (q rabbitQueue) describeUndelivered() []string {
 		return nil
 	}
 	role := q.facts.RoleOf(q.now)
-	moved, whyUnknown := q.movement()
+	moved, whyUnknown := q.counterGrowth()
 	isWorkQueue := role == doctor.RoleSource || role == doctor.RoleFetched
 	if whyUnknown != "" || !isWorkQueue {
 		return nil
@@ -78,20 +78,20 @@ func (q rabbitQueue) describeUndelivered() []string {
 	duringWatch := min(undelivered(q.now)-undelivered(q.before), leftUnfinished)
 	beforeWatch := min(undelivered(q.now), undelivered(q.before))
 
-	fate := "left the queue without being delivered"
-	fateDuringWatch := "left the queue in that time without being delivered"
+	happened := "left the queue without being delivered"
+	happenedDuringWatch := "left the queue in that time without being delivered"
 	causes := "A TTL of the queue or of the message, a length limit or a purge does that."
 	if refusesAtLimit(q.now) { // a refused message counts as published, although it never entered the queue
-		fate = "were neither delivered nor kept"
-		fateDuringWatch = fate + " in that time"
+		happened = "were neither delivered nor kept"
+		happenedDuringWatch = happened + " in that time"
 		causes = "RabbitMQ refuses messages while this queue is full. A TTL or a purge looks the same."
 	}
 	switch {
 	case duringWatch >= minSignificant && duringWatch > tolerance:
-		return []string{fmt.Sprintf("about %s %s", textfmt.Amount(duringWatch, "message"), fateDuringWatch), causes}
+		return []string{fmt.Sprintf("about %s %s", textfmt.Amount(duringWatch, "message"), happenedDuringWatch), causes}
 	case beforeWatch > tolerance && deletesBySetting(q.now): // without such a setting, one old purge would be reported for ever
 		return []string{fmt.Sprintf("since RabbitMQ began to count, about %s of %s published messages %s",
-			textfmt.Number(beforeWatch), textfmt.Number(q.now.Totals.Published), fate), causes}
+			textfmt.Number(beforeWatch), textfmt.Number(q.now.Totals.Published), happened), causes}
 	}
 	return nil
 }

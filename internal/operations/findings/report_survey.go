@@ -30,7 +30,7 @@ func surveyReport(survey *broker.Survey, queue string) QueueReport {
 		return Unchecked(s.Err.Error())
 	}
 	r := QueueReport{
-		Activity:   slices.Concat(describeSurveyedConsumers(s), describeTurnover(s), describeUnsettled(s), describeRedeliveries(s)),
+		Activity:   slices.Concat(describeSurveyedConsumers(s), describeMemberChanges(s), describeUnsettled(s), describeRedeliveries(s)),
 		Checked:    []string{"limits", "dead-lettering"},
 		NotChecked: slices.Concat(survey.Unknown, s.Unknown),
 		Lagging:    slices.Concat(describeOpenTransactions(s), describeStandingPartitions(s), describeReachedLimit(s), describeNoRequests(s)),
@@ -46,7 +46,7 @@ func surveyReport(survey *broker.Survey, queue string) QueueReport {
 	}
 	if s.Consumers >= 0 { // otherwise the broker does not count them
 		r.Checked = slices.Insert(r.Checked, 0, "consumers")
-	} else if s.WaitingPulls == nil {
+	} else if s.WaitingPulls == nil { // nor does it count their open requests for messages
 		r.NotChecked = append(r.NotChecked, "who consumes it: the broker does not say")
 	}
 	if s.Unwatched || mayStandStill(s) {
@@ -73,8 +73,9 @@ func describeSurveyedConsumers(s *broker.SourceSurvey) []string {
 		if client.Prefetch > 0 {
 			c.settings = fmt.Sprint("prefetch ", client.Prefetch)
 		}
+		// If the broker assigns partitions, show the count of each consumer, even if it is 0.
 		if slices.ContainsFunc(s.Clients, func(other broker.Client) bool { return other.Partitions > 0 }) {
-			c.counts = []count{{n: int64(client.Partitions), what: "partition", noun: true}}
+			c.counts = []count{{n: int64(client.Partitions), what: "partition", isNoun: true}}
 		}
 		all = append(all, c)
 	}
@@ -91,8 +92,8 @@ func describeSurveyedConsumers(s *broker.SourceSurvey) []string {
 	return nil
 }
 
-// describeTurnover reports the members of a Kafka group that have left or joined while it was watched.
-func describeTurnover(s *broker.SourceSurvey) []string {
+// describeMemberChanges reports the members of a Kafka group that have left or joined while it was watched.
+func describeMemberChanges(s *broker.SourceSurvey) []string {
 	if s.Left+s.Joined == 0 {
 		return nil
 	}
@@ -164,7 +165,7 @@ func describeStandingPartitions(s *broker.SourceSurvey) []string {
 	if more := len(s.Standing) - len(lines); more > 0 {
 		lines = append(lines, textfmt.Count(more, "other partition")+" did not move either")
 	}
-	if s.Left > 0 { // describeTurnover already suggests a cause
+	if s.Left > 0 { // describeMemberChanges already suggests a cause
 		return lines
 	}
 	return append(lines, "A slow batch looks the same, for five minutes. If the service's log shows that it fails there:",

@@ -26,27 +26,27 @@ func AddToQueues(queues []incident.Queue, r doctor.Report, vhost string) {
 	slices.SortStableFunc(harmful, worstFirst)
 	// Testing each finding against each queue would take too long, so first index them by the queues that they name.
 	// These two have positions in harmful.
-	var ofAnyQueue []int
-	ofQueue := map[string][]int{}
+	var namingNoQueue []int
+	byQueue := map[string][]int{}
 	for i, f := range harmful {
-		own := QueueOf(f, vhost)
+		subjectQueue := QueueOf(f, vhost)
 		switch {
-		case own != "":
-			ofQueue[own] = append(ofQueue[own], i)
+		case subjectQueue != "":
+			byQueue[subjectQueue] = append(byQueue[subjectQueue], i)
 		case len(f.Affects) == 0:
-			ofAnyQueue = append(ofAnyQueue, i)
+			namingNoQueue = append(namingNoQueue, i)
 		}
 		for _, affected := range f.Affects {
-			ofQueue[affected.Queue] = append(ofQueue[affected.Queue], i)
+			byQueue[affected.Queue] = append(byQueue[affected.Queue], i)
 		}
 	}
 	for i := range queues {
 		q := &queues[i]
-		about := concern{vhost: vhost, queue: q.Queue}
-		candidates := slices.Concat(ofQueue[q.Queue], ofAnyQueue)
+		scope := queueScope{vhost: vhost, queue: q.Queue}
+		candidates := slices.Concat(byQueue[q.Queue], namingNoQueue)
 		slices.Sort(candidates) // the worst first
 		for _, at := range candidates {
-			if f := harmful[at]; len(q.Findings) < maxStored && about.includes(f) {
+			if f := harmful[at]; len(q.Findings) < maxStored && scope.includes(f) {
 				q.Findings = append(q.Findings, incident.ShortFinding{ID: f.ID, Severity: f.Severity.String(), Subject: f.Subject, Summary: f.Summary})
 			}
 		}
@@ -67,12 +67,12 @@ func FromRecord(stored []incident.ShortFinding) (all []doctor.Finding) {
 func FromIncidents(incidents []incident.Incident, queue incident.Source) []doctor.Finding {
 	var texts []string
 	for _, inc := range incidents {
-		isOwn := slices.Contains(inc.Sources, queue)
-		isOfBroker := slices.Contains(inc.Sources, incident.Source{Broker: queue.Broker})
+		isOfQueue := slices.Contains(inc.Sources, queue)
+		isOfBroker := slices.Contains(inc.Sources, incident.Source{Broker: queue.Broker}) // a source without a queue
 		switch {
-		case inc.Kind != incident.Finding && isOwn: // another kind of incident has the queue's findings as its evidence
+		case inc.Kind != incident.Finding && isOfQueue: // another kind of incident has the queue's findings as its evidence
 			texts = append(texts, inc.Evidence...)
-		case isOwn, isOfBroker && slices.Contains(publishBlockChecks, idIn(inc.Text)):
+		case isOfQueue, isOfBroker && slices.Contains(publishBlockChecks, idIn(inc.Text)):
 			texts = append(texts, inc.Text)
 		}
 	}

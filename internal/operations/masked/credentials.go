@@ -18,16 +18,16 @@ import (
 // shows a credential, it also masks that value wherever else it occurs. A caller of [ByRules] thus gets the masker of
 // [Of], without reading the body a second time.
 func (m *Message) ErrorMasker() *redact.Masker {
-	var known []string
+	var credentials []string
 	for _, version := range append([]*broker.Message{m.original.Message}, m.versions...) {
 		for name, value := range version.Headers {
 			if mayQuoteData(name) {
-				known = append(known, textfmt.CredentialsIn(triage.Text(value))...)
+				credentials = append(credentials, textfmt.CredentialsIn(triage.Text(value))...)
 			}
 		}
 	}
-	slices.Sort(known)
-	return m.WithCredentials(slices.Compact(known))
+	slices.Sort(credentials)
+	return m.WithCredentials(slices.Compact(credentials))
 }
 
 // mayQuoteData reports whether a header may contain an error text or the producer's data. It is false for the headers

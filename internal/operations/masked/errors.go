@@ -24,12 +24,12 @@ var errorNameParts = []string{"err", "exception", "fault", "fail", "reason", "ca
 // data. There, an order number may equal a hidden postcode by chance, and should stay.
 type errorFinder struct {
 	*redact.Masker
-	failure  string              // the message's error text
-	maskData func(string) string // is applied to a text that is no error
+	failure       string              // the message's error text
+	maskOtherText func(string) string // is applied to a text that is no error
 }
 
 func (m *Message) errorFinder() errorFinder {
-	return errorFinder{Masker: m.Masker, failure: triage.Failure(m.original), maskData: m.MaskCredentials}
+	return errorFinder{Masker: m.Masker, failure: triage.Failure(m.original), maskOtherText: m.MaskCredentials}
 }
 
 // isErrorName reports whether a header or field is named like an error, or is configured as the place of one.
@@ -51,7 +51,7 @@ func beginsWord(name, lower string, at int) bool {
 	if at == 0 || len(lower) != len(name) { // if the lengths differ, the index does not fit name, so assume that it does
 		return true
 	}
-	followsSeparator := lower[at-1] < 'a' // such as _ - . or a digit
+	followsSeparator := lower[at-1] < 'a' // in ASCII, _ - . and the digits come before the lower-case letters
 	isCapital := name[at] != lower[at]
 	return followsSeparator || isCapital
 }
@@ -62,7 +62,7 @@ func (f errorFinder) maskText(text string, isError bool) string {
 	if isError || f.containsFailure(text) {
 		return f.Mask(text)
 	}
-	return f.maskData(text)
+	return f.maskOtherText(text)
 }
 
 func (f errorFinder) containsFailure(text string) bool {
@@ -115,10 +115,10 @@ func (m *Message) maskErrorsInBody() {
 	}
 }
 
-// maskBody masks the errors in the body, and applies maskData to its other texts.
-func (m *Message) maskBody(maskData func(string) string) (changed bool) {
+// maskBody masks the errors in the body, and applies maskOtherText to its other texts.
+func (m *Message) maskBody(maskOtherText func(string) string) (changed bool) {
 	finder := m.errorFinder()
-	finder.maskData = maskData
+	finder.maskOtherText = maskOtherText
 	const isError = false // of the body as a whole
 	if tree := m.body.BinaryTree(); tree != nil {
 		changed = finder.maskTree(tree, isError)
@@ -147,23 +147,24 @@ func (f errorFinder) maskTree(v *content.Value, isError bool) (changed bool) {
 	return changed
 }
 
-// maskErrorsInHeaders adds to changed the masked value of each header that needs one.
-func (m *Message) maskErrorsInHeaders(changed map[string]any) {
+// maskErrorsInHeaders masks hidden values and credentials within the headers' texts. It adds each header that changes
+// to maskedHeaders, which already has those that a rule hides.
+func (m *Message) maskErrorsInHeaders(maskedHeaders map[string]any) {
 	finder := m.errorFinder()
 	for name, value := range m.Headers {
 		switch {
-		case changed[name] != nil: // it is hidden as a whole
+		case maskedHeaders[name] != nil: // it is hidden as a whole
 		case name == broker.HeaderErrorSHA256: // with the error's digest, somebody could confirm a guess of what is masked
 			if m.mayMaskPartOf(finder.failure) {
-				changed[name] = redact.Mask
+				maskedHeaders[name] = redact.Mask
 			}
 		case name == broker.HeaderFirstError:
 			if shown := m.maskedFirstError(triage.Text(value)); shown != triage.Text(value) {
-				changed[name] = shown
+				maskedHeaders[name] = shown
 			}
 		case mayQuoteData(name):
 			if shown, isMasked := finder.maskHeader(value, isErrorName(name) || dlqformat.FailureField(name)); isMasked {
-				changed[name] = shown
+				maskedHeaders[name] = shown
 			}
 		}
 	}
@@ -185,7 +186,7 @@ func (f errorFinder) maskHeader(value any, isError bool) (shown any, changed boo
 		return f.maskHeader(string(plain), isError)
 	case string:
 		masked := f.maskText(plain, isError)
-		if !isError && strings.HasPrefix(masked, "{") {
+		if !isError && strings.HasPrefix(masked, "{") { // the header may be JSON with an error in one of its fields
 			text, _ := f.maskJSON([]byte(masked), isError)
 			masked = string(text)
 		}

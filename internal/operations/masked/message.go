@@ -26,9 +26,9 @@ type Message struct {
 	Headers     map[string]any // read-only
 	HiddenBytes int            // the total size of the body's hidden values
 
-	original    *broker.Stored
-	versions    []*broker.Message // the message before or after an edit
-	masksErrors bool              // there are hidden values, or may have been, that an error could quote
+	original             *broker.Stored
+	versions             []*broker.Message // the message before or after an edit
+	errorsMayQuoteHidden bool              // there are hidden values, or may have been, that an error could quote
 
 	// Searching the body for quoted values and credentials is the costliest step, and a list shows no body. So
 	// maskBodyOnce does that on demand. Call it before you read these fields.
@@ -46,11 +46,11 @@ func Of(rules redact.Rules, stored *broker.Stored, versions ...*broker.Message) 
 	if sensitive.IsHidden(stored) {
 		return Entirely(stored)
 	}
-	m, changed := read(rules, stored, versions)
+	m, maskedHeaders := collectHiddenValues(rules, stored, versions)
 	m.Masker = m.ErrorMasker()
 	m.masksCredentials = true
-	m.maskErrorsInHeaders(changed)
-	return m.withHeaders(changed)
+	m.maskErrorsInHeaders(maskedHeaders)
+	return m.withHeaders(maskedHeaders)
 }
 
 // ByRules is [Of] for searches and exports. It does not mask credentials in texts, such as the password of a URL.
@@ -60,39 +60,40 @@ func ByRules(rules redact.Rules, stored *broker.Stored, versions ...*broker.Mess
 	if sensitive.IsHidden(stored) {
 		return Entirely(stored)
 	}
-	m, changed := read(rules, stored, versions)
-	if m.masksErrors {
-		m.maskErrorsInHeaders(changed)
+	m, maskedHeaders := collectHiddenValues(rules, stored, versions)
+	if m.errorsMayQuoteHidden {
+		m.maskErrorsInHeaders(maskedHeaders)
 	}
-	return m.withHeaders(changed)
+	return m.withHeaders(maskedHeaders)
 }
 
-// read masks the hidden fields of the body, and gives all hidden values to the Masker. It also returns a mask for each
-// hidden header, by the header's name.
-func read(rules redact.Rules, stored *broker.Stored, versions []*broker.Message) (*Message, map[string]any) {
+// collectHiddenValues masks the hidden fields of the body, and gives all hidden values to the Masker. It also returns a
+// mask for each hidden header, by the header's name.
+func collectHiddenValues(rules redact.Rules, stored *broker.Stored, versions []*broker.Message) (*Message, map[string]any) {
 	m := &Message{Masker: rules.Masker(), Headers: stored.Message.Headers, original: stored, versions: versions}
 	var values []string
 	m.body, m.hiddenInBody, values = m.AddBody(stored.Message)
 	for _, value := range values {
 		m.HiddenBytes += len(value)
 	}
-	changed := m.addHeaders(rules, stored.Message)
+	maskedHeaders := m.learnHiddenHeaders(rules, stored.Message)
 	for _, version := range versions {
+		// Another version is not shown. The Masker only learns its hidden values, so the results are not needed.
 		m.AddBody(version)
-		m.addHeaders(rules, version)
+		m.learnHiddenHeaders(rules, version)
 	}
 	_, edited := m.Headers[broker.HeaderEdited]
 	mayHaveLostValue := edited && !rules.Empty() // the edit may have removed a hidden field
-	m.masksErrors = !m.Empty() || mayHaveLostValue
-	return m, changed
+	m.errorsMayQuoteHidden = !m.Empty() || mayHaveLostValue
+	return m, maskedHeaders
 }
 
 // withHeaders replaces the changed headers in a copy of the map, and records them as hidden.
-func (m *Message) withHeaders(changed map[string]any) *Message {
-	if len(changed) > 0 {
+func (m *Message) withHeaders(maskedHeaders map[string]any) *Message {
+	if len(maskedHeaders) > 0 {
 		m.Headers = maps.Clone(m.Headers)
-		for _, name := range slices.Sorted(maps.Keys(changed)) {
-			m.Headers[name] = changed[name]
+		for _, name := range slices.Sorted(maps.Keys(maskedHeaders)) {
+			m.Headers[name] = maskedHeaders[name]
 			m.hiddenHeaders = append(m.hiddenHeaders, "header "+name)
 		}
 	}
@@ -104,7 +105,7 @@ func (m *Message) maskBodyOnce() {
 		return
 	}
 	m.bodyMasked = true
-	if m.masksErrors {
+	if m.errorsMayQuoteHidden {
 		m.maskErrorsInBody()
 	}
 	if m.masksCredentials {
@@ -124,7 +125,7 @@ func (m *Message) Hidden() []string {
 	return slices.Concat(m.hiddenInBody, m.hiddenHeaders)
 }
 
-func (m *Message) bodyChanged() bool {
+func (m *Message) bodyHasMasks() bool {
 	m.maskBodyOnce()
 	return len(m.hiddenInBody) > 0
 }
@@ -133,7 +134,7 @@ func (m *Message) bodyChanged() bool {
 func Entirely(stored *broker.Stored) *Message {
 	m := &Message{
 		Masker: redact.MaskAll(sensitive.IsMarkedError), Headers: map[string]any{}, HiddenBytes: len(stored.Message.Body),
-		original: stored, masksErrors: true,
+		original: stored, errorsMayQuoteHidden: true,
 		body: content.Body{Text: []byte(redact.Mask)}, hiddenInBody: []string{redact.WholeBody}, bodyMasked: true,
 	}
 	for name := range stored.Message.Headers {
@@ -142,8 +143,9 @@ func Entirely(stored *broker.Stored) *Message {
 	return m
 }
 
-// addHeaders gives the values of the hidden headers to the Masker, and returns a mask for each of those headers.
-func (m *Message) addHeaders(rules redact.Rules, from *broker.Message) map[string]any {
+// learnHiddenHeaders gives the values of the hidden headers to the Masker, and returns a mask for each of those
+// headers.
+func (m *Message) learnHiddenHeaders(rules redact.Rules, from *broker.Message) map[string]any {
 	masks := map[string]any{}
 	for name, value := range from.Headers {
 		// A parked message has about twenty of Holdfast's failure headers. Only a rule for their name hides them, so
@@ -163,7 +165,7 @@ func (m *Message) addHeaders(rules redact.Rules, from *broker.Message) map[strin
 // [dlqformat.DecodedHeaders] does. The result is read-only.
 func (m *Message) DecodedHeaders() map[string]any {
 	decoded := dlqformat.DecodedHeaders(m.Headers, m.original.Message.Body)
-	if len(decoded) == len(m.Headers) || !m.bodyChanged() {
+	if len(decoded) == len(m.Headers) || !m.bodyHasMasks() { // no header comes from the body, or it hides nothing
 		return decoded
 	}
 	// Some headers come from the body, and that has hidden values. So take them from the masked body.
@@ -187,7 +189,7 @@ func (m *Message) Line(failure string) string { return m.Mask(fingerprint.Line(f
 
 // Entry masks the errors in an entry of the original message.
 func (m *Message) Entry(e triage.Entry) triage.Entry {
-	m.maskErrors(&e.Error, &e.FirstError, &e.Cause, &e.ErrorSHA256)
+	m.maskErrorFields(&e.Error, &e.FirstError, &e.Cause, &e.ErrorSHA256)
 	e.CaptureError = m.Mask(e.CaptureError)
 	return e
 }
@@ -197,7 +199,7 @@ func (m *Message) Stored() *broker.Stored {
 	stored := *m.original
 	stored.Message = new(*stored.Message)
 	stored.Message.Headers = maps.Clone(m.Headers)
-	if m.bodyChanged() {
+	if m.bodyHasMasks() {
 		stored.Message.Body = m.Body().Text
 	}
 	if len(m.Hidden()) > 0 {
@@ -205,15 +207,16 @@ func (m *Message) Stored() *broker.Stored {
 	}
 	if stored.Capture != nil {
 		c := new(*stored.Capture)
-		m.maskErrors(&c.Error, &c.FirstError, &c.Cause, &c.ErrorSHA256)
+		m.maskErrorFields(&c.Error, &c.FirstError, &c.Cause, &c.ErrorSHA256)
 		stored.Capture = c
 	}
 	return &stored
 }
 
-// maskErrors masks a message's three error texts. digest is the SHA-256 of the uncut text of last. It is cleared if
-// last may quote something hidden, because somebody could use it to confirm a guess of the hidden value.
-func (m *Message) maskErrors(last, first, cause, digest *string) {
+// maskErrorFields masks a message's three error texts in place: its last error, its first error, and the cause. digest
+// is the SHA-256 of the uncut last error. It is cleared if that error may quote something hidden, because somebody
+// could use it to confirm a guess of the hidden value.
+func (m *Message) maskErrorFields(last, first, cause, digest *string) {
 	if *digest != "" && m.mayMaskPartOf(*last) {
 		*digest = ""
 	}
@@ -224,13 +227,13 @@ func (m *Message) maskErrors(last, first, cause, digest *string) {
 
 // mayMaskPartOf reports whether an error text may quote a hidden value, or has a credential.
 func (m *Message) mayMaskPartOf(errorText string) bool {
-	return m.masksErrors || m.HasCredentials(errorText)
+	return m.errorsMayQuoteHidden || m.HasCredentials(errorText)
 }
 
 // maskedFirstError masks the text of the message's first error. After an edit, it hides the whole text: that may quote
 // hidden values which the edit has removed, and which the Masker therefore does not know.
 func (m *Message) maskedFirstError(text string) string {
-	if _, edited := m.Headers[broker.HeaderEdited]; edited && m.masksErrors && strings.TrimSpace(text) != "" {
+	if _, edited := m.Headers[broker.HeaderEdited]; edited && m.errorsMayQuoteHidden && strings.TrimSpace(text) != "" {
 		return redact.Mask
 	}
 	return m.Mask(text)

@@ -69,12 +69,12 @@ type Checker struct {
 	origins      queues.Origins
 	sourceIsGone map[string]bool
 
-	duplicates *duplicateTracker
-	began      time.Time
-	room       queues.Room // counts the copies against the length and size limits of their targets
-	warned     map[warningKey]bool
-	refusal    queues.Code // see [Checker.TakeRefusal]
-	growth     int64       // the bytes that an edit adds to the next message; see [Checker.Measure]
+	duplicates    *duplicateTracker
+	began         time.Time
+	room          queues.Room // counts the copies against the length and size limits of their targets
+	warned        map[warningKey]bool
+	dryRunRefusal queues.Code // see [Checker.TakeRefusal]
+	editGrowth    int64       // the bytes that an edit adds to the next message; see [Checker.Measure]
 
 	counting bool // between [Checker.BeginCount] and its end
 }
@@ -82,7 +82,7 @@ type Checker struct {
 // target is a queue that gets copies, with the progress of the part of the move that goes there.
 type target struct {
 	queues.Target
-	kind               queues.Kind // that of the move, except that an import into a work queue is a replay
+	kind               queues.Kind // the move's kind, except that an import into a work queue is a replay
 	consumedByHoldfast bool        // one of the messages shows that a Holdfast consumer has parked it from this queue
 
 	reachedAllGroups bool // a copy went to its topic, where all other groups get it too
@@ -150,10 +150,10 @@ func (c *Checker) Admit(ctx context.Context, m *broker.Stored, a broker.Action) 
 		return "", err
 	}
 	stopsIfCopiesFail := t.kind == queues.Replay && !c.DryRun && !slices.Contains(c.Move.Accepted, queues.FailingAgain)
-	if stopsIfCopiesFail {
+	if stopsIfCopiesFail { // update the counts of new failures, by which the check below may stop the move
 		removesMessage := c.Move.Kind == queues.Replay // an import does not
 		t.failures.poll(ctx, c.Driver, t, m.Queue, removesMessage)
-		t.failures.confirm(ctx, c.Driver, t, c.recogniseCopies(m, a))
+		t.failures.searchForCopies(ctx, c.Driver, t, c.recogniseCopies(m, a))
 	}
 	refusal, err = c.admit(ctx, m, a, t, c.judgeMove)
 	if refusal == "" && err == nil {
@@ -173,18 +173,19 @@ func (c *Checker) AdmitMessage(ctx context.Context, m *broker.Stored, a broker.A
 	return c.admit(ctx, m, a, t, ignoreRisksOfMove)
 }
 
-// admit checks one message, and takes room for its copy. judgeMove decides about the risks of the whole move.
-func (c *Checker) admit(ctx context.Context, m *broker.Stored, a broker.Action, t *target, judgeMove func([]queues.Risk) error) (refusal string, err error) {
+// admit is the common part of [Checker.Admit] and [Checker.AdmitMessage]. It checks one message, and counts its copy
+// against the limits of t. decideAboutMove returns an error if a risk of the whole move must end it.
+func (c *Checker) admit(ctx context.Context, m *broker.Stored, a broker.Action, t *target, decideAboutMove func([]queues.Risk) error) (refusal string, err error) {
 	move, err := c.moveWithMessage(ctx, m, a, t)
 	if err != nil {
 		return "", err
 	}
-	risks := queues.Check(move, c.source(ctx, m.Queue), t.Target)
+	risks := queues.Check(move, c.failureQueue(ctx, m.Queue), t.Target)
 	risks = append(risks, risksOfLostPlace(m, move, t.Name)...)
-	if why := c.judgeMessage(risks); why != "" {
+	if why := c.refusalOfMessage(risks); why != "" {
 		return why, nil
 	}
-	if err := judgeMove(risks); err != nil {
+	if err := decideAboutMove(risks); err != nil {
 		return "", err
 	}
 	refusal, err = c.room.Take(ctx, move, &t.Target)
@@ -197,9 +198,9 @@ func (c *Checker) admit(ctx context.Context, m *broker.Stored, a broker.Action, 
 	return refusal, err
 }
 
-// simulateRoom prepares a pass that sends nothing. The room that its copies would take in their targets is free again
-// after end.
-func (c *Checker) simulateRoom() (end func()) {
+// beginSimulatedRoom prepares a pass over the messages that sends nothing. Its copies count against the limits of their
+// targets until end is called, which restores the earlier counts.
+func (c *Checker) beginSimulatedRoom() (end func()) {
 	before := c.room
 	c.room = queues.Room{Driver: c.Driver, DryRun: true, Predicts: c.DryRun}
 	return func() { c.room = before }
@@ -208,14 +209,14 @@ func (c *Checker) simulateRoom() (end func()) {
 // TakeRefusal returns the code of the last risk that would have refused the whole move, had it not been a dry run, and
 // forgets that code. It returns "" if there was none. A risk that only needs confirmation does not count.
 func (c *Checker) TakeRefusal() queues.Code {
-	code := c.refusal
-	c.refusal = ""
+	code := c.dryRunRefusal
+	c.dryRunRefusal = ""
 	return code
 }
 
-// judgeMessage returns the text of the first risk that refuses the message. It warns of the message's risks up to that
-// one.
-func (c *Checker) judgeMessage(risks []queues.Risk) (refusal string) {
+// refusalOfMessage returns the text of the first risk that refuses the message. It warns of the message's risks up to
+// that one.
+func (c *Checker) refusalOfMessage(risks []queues.Risk) (refusal string) {
 	for _, r := range risks {
 		if !r.OfMessage {
 			continue
@@ -240,7 +241,7 @@ func (c *Checker) judgeMove(risks []queues.Risk) (refused error) {
 		case stops && !c.DryRun && refused == nil:
 			refused = &RefusedError{r}
 		case r.Level == queues.Refuse && c.DryRun:
-			c.refusal = r.Code
+			c.dryRunRefusal = r.Code
 			c.warn(r)
 		default:
 			c.warn(r)

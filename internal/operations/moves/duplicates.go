@@ -25,26 +25,27 @@ import (
 //     person has selected them. Without such a name, nothing proves that a queue ever had the dead letter, so its
 //     absence is only a warning.
 type duplicateTracker struct {
-	checker    *Checker
-	contents   map[string]map[string]bool // caches the results of originalsIn, by queue
-	removeFrom map[string]bool            // the queues from which duplicates are removed after the replay
-	consent    map[string]bool            // by queue: a person accepts the side effects of browsing it
-	others     map[string][]string        // see [Checker.TakeOtherQueues]
+	checker          *Checker
+	originalsByQueue map[string]map[string]bool // caches the results of originalsIn, by queue
+	removeFrom       map[string]bool            // the queues from which duplicates are removed after the replay
+	mayBrowseAnyway  map[string]bool            // by queue: a person accepts the side effects of browsing it
+	otherQueues      map[string][]string        // see [Checker.TakeOtherQueues]
 
 	Originals
 }
 
 func newDuplicateTracker(c *Checker) *duplicateTracker {
 	return &duplicateTracker{
-		checker: c, contents: map[string]map[string]bool{},
-		others: map[string][]string{}, removeFrom: map[string]bool{}, consent: map[string]bool{},
+		checker: c, originalsByQueue: map[string]map[string]bool{},
+		otherQueues: map[string][]string{}, removeFrom: map[string]bool{}, mayBrowseAnyway: map[string]bool{},
 	}
 }
 
-// lookUp adds to facts whether a duplicate of m was sent already, and which other queues got one.
+// lookUp adds to facts what is known about the duplicates of m: the queue from which this replay has sent one
+// (SentFrom), the other queues that got one (AlsoIn), and one of those that no longer has it (AbsentFrom and GoneFrom).
 func (dt *duplicateTracker) lookUp(ctx context.Context, m *broker.Stored, t *target, facts *queues.Message) error {
 	id, _ := originalOf(m)
-	if id == "" {
+	if id == "" { // nothing identifies the original, so compare the content
 		facts.SentFrom = cmp.Or(dt.sentFrom(contentID(m, t), m.Queue), facts.SentFrom)
 		return nil
 	}
@@ -64,27 +65,27 @@ func (dt *duplicateTracker) lookUp(ctx context.Context, m *broker.Stored, t *tar
 	}
 	facts.AlsoIn = slices.DeleteFunc(slices.Clone(deadLetterQueues), func(q string) bool { return q == m.Queue || q == origin.Queue })
 	for _, queue := range facts.AlsoIn {
-		if !slices.Contains(dt.others[queue], origin.Queue) {
-			dt.others[queue] = append(dt.others[queue], origin.Queue)
+		if !slices.Contains(dt.otherQueues[queue], origin.Queue) {
+			dt.otherQueues[queue] = append(dt.otherQueues[queue], origin.Queue)
 		}
 	}
 	if t.Name != origin.Queue { // a copy for another queue cannot repeat an earlier replay to the source
 		return nil
 	}
-	facts.AbsentFrom, err = dt.findQueueWithout(ctx, id, m.Queue, origin.Queue, facts.AlsoIn)
+	facts.AbsentFrom, err = dt.findQueueLackingDuplicate(ctx, id, m.Queue, origin.Queue, facts.AlsoIn)
 	if queuename.NamedAfter(facts.AbsentFrom, origin.Queue) { // GoneFrom refuses the message, and AbsentFrom only warns
 		facts.GoneFrom = facts.AbsentFrom
 	}
 	return err
 }
 
-// findQueueWithout returns one of others that should still have a dead letter with this id, but has none. A replay may
-// have taken it from there. from is the queue of the dead letter at hand, and source is where it has failed. The result
-// is "" if there is no such queue.
-func (dt *duplicateTracker) findQueueWithout(ctx context.Context, id, from, source string, others []string) (string, error) {
+// findQueueLackingDuplicate returns one of others that should still have a dead letter with this id, but has none. A
+// replay may have taken it from there. from is the queue of the dead letter at hand, and source is where it has failed.
+// The result is "" if there is no such queue.
+func (dt *duplicateTracker) findQueueLackingDuplicate(ctx context.Context, id, from, source string, others []string) (string, error) {
 	namedAfterSource := slices.DeleteFunc(append([]string{from}, others...), func(q string) bool { return !queuename.NamedAfter(q, source) })
-	if len(namedAfterSource) == 1 { // that queue alone shows what was replayed
-		if namedAfterSource[0] == from {
+	if len(namedAfterSource) == 1 { // one queue, such as orders.dlq, is the record of what was replayed
+		if namedAfterSource[0] == from { // the dead letter is still there, so it was not replayed
 			return "", nil
 		}
 		others = namedAfterSource
@@ -113,7 +114,7 @@ func (dt *duplicateTracker) findQueueWithout(ctx context.Context, id, from, sour
 // originalsIn browses a queue once, and returns the ids of the originals whose dead letters it has. It returns nil if
 // the queue may not be browsed.
 func (dt *duplicateTracker) originalsIn(ctx context.Context, queue string) (map[string]bool, error) {
-	if originals, known := dt.contents[queue]; known {
+	if originals, known := dt.originalsByQueue[queue]; known {
 		return originals, nil
 	}
 	var originals map[string]bool
@@ -130,7 +131,7 @@ func (dt *duplicateTracker) originalsIn(ctx context.Context, queue string) (map[
 			return nil, fmt.Errorf("looking for copies in %s: %w", queue, err)
 		}
 	}
-	dt.contents[queue] = originals
+	dt.originalsByQueue[queue] = originals
 	return originals, nil
 }
 
@@ -143,7 +144,7 @@ func (dt *duplicateTracker) scannerIfAllowed(ctx context.Context, queue string) 
 	if err != nil {
 		return nil
 	}
-	if !dt.consent[queue] {
+	if !dt.mayBrowseAnyway[queue] {
 		isHarmless := q.Consumers == 0 && q.Cost(ctx, readcost.AnyQueue).AllowsExtraRead()
 		if !isHarmless {
 			return nil
@@ -187,8 +188,8 @@ func (dt *duplicateTracker) add(m *broker.Stored, t *target) {
 // TakeOtherQueues returns the other queues into which an exchange has put the dead letters that were checked since the
 // last call. It maps each to the queues in which those messages have failed.
 func (c *Checker) TakeOtherQueues() map[string][]string {
-	others := c.duplicates.others
-	c.duplicates.others = map[string][]string{}
+	others := c.duplicates.otherQueues
+	c.duplicates.otherQueues = map[string][]string{}
 	return others
 }
 
@@ -205,7 +206,7 @@ func (c *Checker) SentBefore(ctx context.Context, m *broker.Stored, queue string
 // call it.
 func (c *Checker) Failed(m *broker.Stored) {
 	id, _ := originalOf(m)
-	c.duplicates.takeBack(id)
+	c.duplicates.undoRecord(id)
 }
 
 // ForgetSent forgets which messages were sent, so that [Checker.RemoveCopies] removes nothing. Call it if it is not

@@ -23,7 +23,7 @@ const removalGrace = 3 * time.Second
 // there. With consent, the queue may be browsed even if that has a side effect.
 func (c *Checker) Selected(queue string, consent bool) {
 	c.duplicates.removeFrom[queue] = true
-	c.duplicates.consent[queue] = consent
+	c.duplicates.mayBrowseAnyway[queue] = consent
 }
 
 // MayRemoveCopies reports whether [Checker.RemoveCopies] would scan a queue.
@@ -47,11 +47,11 @@ func (c *Checker) RemoveCopies(ctx context.Context) (removed map[string]int, err
 	errs = dt.addDeadLetterTopics(ctx)
 	removed = map[string]int{}
 	for _, queue := range slices.Sorted(maps.Keys(dt.removeFrom)) {
-		s := dt.scannerIfAllowed(ctx, queue)
-		if s == nil {
+		scanner := dt.scannerIfAllowed(ctx, queue)
+		if scanner == nil {
 			continue
 		}
-		scanned, err := s.Sift(ctx, queue, broker.SiftOptions{}, dt.dropIfDuplicate)
+		scanned, err := scanner.Sift(ctx, queue, broker.SiftOptions{}, dt.dropIfDuplicate)
 		if scanned.Dropped > 0 {
 			removed[queue] = scanned.Dropped
 		}
@@ -98,7 +98,7 @@ func (dt *duplicateTracker) addDeadLetterTopics(ctx context.Context) (errs error
 		found, err := finder.FailureQueues(ctx, topic)
 		errs = errors.Join(errs, err)
 		for _, q := range found {
-			if !q.Parked {
+			if !q.Parked { // a message that Holdfast has parked is never taken for a duplicate
 				dt.removeFrom[q.Queue] = true
 			}
 		}

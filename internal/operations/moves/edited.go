@@ -9,19 +9,19 @@ import (
 // Measure reports that an edited message, sent, takes the place of m, which must be the next message to be checked. The
 // check of a queue's limit in bytes then uses the edited size.
 func (c *Checker) Measure(m *broker.Stored, sent *broker.Message) {
-	c.growth = int64(len(sent.Body) - len(m.Message.Body))
+	c.editGrowth = int64(len(sent.Body) - len(m.Message.Body))
 }
 
-// The values for the parameter replace of withChange.
+// The values for the parameter replace of withEdit.
 const (
 	onlyMeasure = false
 	sendEdited  = true
 )
 
-// withChange wraps check so that it applies [Config].Change, and refuses a message that cannot be changed. check still
+// withEdit wraps check so that it applies [Config].Change, and refuses a message that cannot be changed. check still
 // gets the unedited message, because that identifies its duplicates. If replace is true, an admitted message is then
 // replaced by the edited one.
-func (c *Checker) withChange(check triage.Veto, replace bool) triage.Veto {
+func (c *Checker) withEdit(check triage.Veto, replace bool) triage.Veto {
 	if c.Change == nil {
 		return check
 	}

@@ -11,7 +11,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// FactsOf returns those facts for [queues.Check] that m itself shows, if a is done with it. It asks no broker.
+// FactsOf returns those facts for [queues.Check] that m itself shows. a is the action that would be applied to m, such
+// as a copy to a queue. It asks no broker.
 func FactsOf(m *broker.Stored, a broker.Action, secrets sensitive.Rule) queues.Message {
 	facts := queues.Message{
 		Secret:         IsSecret(secrets, m),
@@ -21,12 +22,12 @@ func FactsOf(m *broker.Stored, a broker.Action, secrets sensitive.Rule) queues.M
 	}
 	facts.Origins = originsOf(m, a.Target.Queue)
 	if !parkedByHoldfast(m) { // the broker or another library has dead-lettered it, perhaps in a way that a copy cannot undo
-		letter := asDeadLetter(m)
-		facts.StuckCounter = dlqformat.StuckCounter(letter)
-		payload := dlqformat.PayloadOf(letter)
+		deadLetter := asDeadLetter(m)
+		facts.StuckCounter = dlqformat.StuckCounter(deadLetter)
+		payload := dlqformat.PayloadOf(deadLetter)
 		facts.LeftInWrapper = payload.Left
 		facts.Dropped = payload.Dropped
-		if dlqformat.HidesProperties(letter, m.Native) {
+		if dlqformat.HidesProperties(deadLetter, m.Native) {
 			facts.Dropped = append(facts.Dropped, "any subject that it has in AMQP 1.0")
 		}
 	}
@@ -43,11 +44,11 @@ func originsOf(m *broker.Stored, target string) []string {
 	if sources := triage.PossibleSources(m); len(sources) > 0 {
 		return sources
 	}
-	claimed := dlqformat.Origin(asDeadLetter(m))
-	if claimed.Exchange == "" || claimed.Queue != "" || queuename.NamedAfter(m.Queue, target) {
+	route := dlqformat.Origin(asDeadLetter(m))
+	if route.Exchange == "" || route.Queue != "" || queuename.NamedAfter(m.Queue, target) {
 		return nil
 	}
-	return []string{fmt.Sprintf("the one bound to %q with %q", claimed.Exchange, claimed.Key)}
+	return []string{fmt.Sprintf("the one bound to %q with %q", route.Exchange, route.Key)}
 }
 
 // parkedByHoldfast reports whether m has Holdfast's failure headers (its Capture) with a reason for parking it.

@@ -31,24 +31,24 @@ type failureWatch struct {
 	sentAtPoll int64                   // how many copies were sent by then
 	depths     map[string]depthHistory // by watched queue
 
-	// These are two lower bounds for the number of new failures. risen sums how far a depth has risen between polls.
-	// notFallen is how far the queue that the replay is emptying is above its expected depth.
+	// These are two lower bounds for the number of new failures. totalRise sums how far a depth has risen between
+	// polls. excessDepth is how far the queue that the replay is emptying is above its expected depth.
 	//
-	// notFallen is needed because copies may fail into that same queue, and then only slow the fall of its depth. On
+	// excessDepth is needed because copies may fail into that same queue, and then only slow the fall of its depth. On
 	// RabbitMQ they do raise it, because the depth leaves out the messages that the scan has fetched.
-	risen, notFallen int64
+	totalRise, excessDepth int64
 
-	// found is how many of the replay's copies browsing has found. countAtSearch is the result of count at the last
-	// search.
-	found, countAtSearch int64
+	// copiesFound is how many of the replay's copies browsing has found. estimateAtSearch is the result of estimate at
+	// the last search.
+	copiesFound, estimateAtSearch int64
 }
 
 // depthHistory has a queue's depth at the first and the latest poll, and how many copies had been sent at the first.
 // first is negative until then.
 type depthHistory struct{ first, last, sentAtFirst int64 }
 
-// count estimates the new failures, whatever their cause.
-func (w *failureWatch) count() int64 { return max(w.risen, w.notFallen) }
+// estimate returns a lower bound for the number of new failures. They need not be copies of this replay.
+func (w *failureWatch) estimate() int64 { return max(w.totalRise, w.excessDepth) }
 
 // poll updates the estimates at most once a second, so a short move asks the broker nothing. from is the failure queue
 // in which the replayed messages were, if any, and removes says that the move takes them out of it.
@@ -66,7 +66,7 @@ func (w *failureWatch) poll(ctx context.Context, driver queues.Counter, t *targe
 	var rise int64
 	for queue, history := range w.depths {
 		depth, err := driver.Depth(ctx, queue)
-		if err != nil || depth.Approximate {
+		if err != nil || depth.Approximate { // only exact depths are compared, so stop watching this queue
 			delete(w.depths, queue)
 			continue
 		}
@@ -78,8 +78,9 @@ func (w *failureWatch) poll(ctx context.Context, driver queues.Counter, t *targe
 		history.last = messages
 		w.depths[queue] = history
 		if queue == from && removes {
-			// The depth should have fallen by what was sent, apart from the messages whose removal it does not show yet.
-			// A depth that includes the fetched messages is allowed to lag by only one poll.
+			// The depth should have fallen by what was sent, apart from the messages whose removal it does not show
+			// yet. If the first depth had all messages that were still to be sent, it includes those that the scan has
+			// fetched. Such a depth is allowed to lag by only one poll.
 			lag := int64(maxScanLag)
 			depthIncludesFetched := depth.Consumers == 0 && history.first+history.sentAtFirst >= t.expected
 			if depthIncludesFetched {
@@ -87,11 +88,11 @@ func (w *failureWatch) poll(ctx context.Context, driver queues.Counter, t *targe
 			}
 			sentSinceFirst := t.admitted - history.sentAtFirst
 			depthWithoutFailures := history.first - sentSinceFirst + lag
-			w.notFallen = min(messages, messages-depthWithoutFailures)
+			w.excessDepth = min(messages, messages-depthWithoutFailures) // at most what the queue has
 		}
 	}
 	// A rise by more than was sent comes from a scan that gives its messages back, and not from this move's failures.
-	w.risen += min(rise, sentSincePoll)
+	w.totalRise += min(rise, sentSincePoll)
 	w.sentAtPoll = t.admitted
 	w.polledAt = time.Now()
 }
@@ -110,18 +111,18 @@ func (w *failureWatch) start(driver queues.Counter, t *target, from string) {
 	}
 }
 
-// confirm browses the watched queues, and counts the replay's copies in them. It does so only if that count could stop
-// the replay, and the new failures have grown by more than a quarter since the last search.
-func (w *failureWatch) confirm(ctx context.Context, driver queues.Counter, t *target, isCopy func(*broker.Stored) bool) {
+// searchForCopies browses the watched queues, and counts the replay's copies in them. It does so only if that count
+// could stop the replay, and the new failures have grown by more than a quarter since the last search.
+func (w *failureWatch) searchForCopies(ctx context.Context, driver queues.Counter, t *target, isCopy func(*broker.Stored) bool) {
 	s, can := driver.(broker.Sifter)
-	sinceSearch := w.count() - w.countAtSearch
-	hasGrown := sinceSearch > w.countAtSearch/4
-	couldStop := queues.TooManyFailures(w.found+sinceSearch, t.admitted)
+	sinceSearch := w.estimate() - w.estimateAtSearch
+	hasGrown := sinceSearch > w.estimateAtSearch/4
+	couldStop := queues.TooManyFailures(w.copiesFound+sinceSearch, t.admitted)
 	if !can || !hasGrown || !couldStop {
 		return
 	}
 	wait.Sleep(ctx, settleTime)
-	w.countAtSearch = w.count()
+	w.estimateAtSearch = w.estimate()
 	for queue := range w.depths {
 		q, err := readcost.Inspect(ctx, s, queue)
 		if err != nil || !mayBrowse(ctx, q, queue == parkedQueue(driver, t)) {
@@ -135,7 +136,7 @@ func (w *failureWatch) confirm(ctx context.Context, driver queues.Counter, t *ta
 			}
 			return nil
 		})
-		w.found = max(w.found, found)
+		w.copiesFound = max(w.copiesFound, found)
 	}
 	wait.Sleep(ctx, settleTime)
 }
@@ -150,6 +151,7 @@ func mayBrowse(ctx context.Context, q readcost.Queue, isParkedQueue bool) bool {
 	return !cost.NeedsConsent() && !cost.Delays
 }
 
+// parkedQueue returns the queue in which a Holdfast consumer of t keeps its failed messages for a person, or "".
 func parkedQueue(driver queues.Counter, t *target) (parked string) {
 	if places, can := driver.(broker.Places); can {
 		parked, _ = places.ParkedPlace(t.Name)

@@ -28,12 +28,13 @@ func (c *Checker) target(ctx context.Context, queue string) (*target, error) {
 	return c.targets[queue], nil
 }
 
+// gather asks the broker about a queue that gets copies. It uses no cache.
 func (c *Checker) gather(ctx context.Context, queue string) (queues.Target, error) {
 	return queues.GatherForCopies(ctx, c.Driver, c.Rules, queue, c.ToOrigin)
 }
 
-// source returns what is known about a queue from which messages are taken.
-func (c *Checker) source(ctx context.Context, queue string) queues.FailureQueue {
+// failureQueue returns what is known about a queue from which messages are taken.
+func (c *Checker) failureQueue(ctx context.Context, queue string) queues.FailureQueue {
 	if c.Describe == nil {
 		return queues.FailureQueue{Name: queue, Evidence: queues.EvidenceStated}
 	}
@@ -61,16 +62,17 @@ func (c *Checker) moveSoFar(t *target) queues.Move {
 	move.Size = t.seenBytes / max(t.seen, 1)
 	move.Origins = c.origins
 	move.Sent = t.admitted
-	move.NewFailures = t.failures.count()
-	move.FailedAgain = t.failures.found
+	move.NewFailures = t.failures.estimate()
+	move.FailedAgain = t.failures.copiesFound
 	return move
 }
 
 // moveWithMessage adds m to the totals of t, and returns the move so far with the facts about m.
 func (c *Checker) moveWithMessage(ctx context.Context, m *broker.Stored, a broker.Action, t *target) (queues.Move, error) {
-	from := c.source(ctx, m.Queue)
+	from := c.failureQueue(ctx, m.Queue)
 	facts := FactsOf(m, a, c.Secrets)
-	facts.Growth = c.growth
+	facts.Growth = c.editGrowth
+	// In a queue that is only named like a dead-letter queue, a message without a record of a failure may be live work.
 	facts.Unrecorded = from.Evidence.NeedsRecord() && c.Unrecorded(m)
 	if a.Verb == broker.VerbCopy {
 		if err := c.lookUp(ctx, m, a, t, &facts); err != nil {
@@ -101,7 +103,7 @@ func (c *Checker) moveWithMessage(ctx context.Context, m *broker.Stored, a broke
 func (c *Checker) lookUp(ctx context.Context, m *broker.Stored, a broker.Action, t *target, facts *queues.Message) error {
 	// If a copy expires in its target, it is lost unless the dead-letter exchange has a route for its key.
 	if t.kind == queues.Replay && t.TTL != nil && t.DeadLettersByKey != nil {
-		key := cmp.Or(a.Target.Key, t.Name)
+		key := cmp.Or(a.Target.Key, t.Name) // a copy that goes straight to a queue has that queue's name as its key
 		if a.Target.Direct {
 			key = t.Name
 		}

@@ -18,25 +18,25 @@ func (c *Checker) TakesHeld(m *broker.Stored) bool {
 	return contents.HasFailed(m) && m.OtherNamespace == "" && !IsSecret(c.Secrets, m)
 }
 
-// ReplayHeld replays the messages in h.Taken from the hold queue to their source queue. On RabbitMQ, a running consumer
-// takes held messages for a moment, which hides them from a scan. So ReplayHeld may scan several times, and takes each
-// message once. A message that has left the hold queue meanwhile is not missing, because its consumer has returned it.
-// The outcome is Incomplete if some may still be there.
-func (c *Checker) ReplayHeld(ctx context.Context, holds *contents.Holds, h contents.Hold, o triage.ReplayOptions) (total triage.Outcome, err error) {
+// ReplayHeld replays the messages in hold.Taken from the hold queue to their source queue. On RabbitMQ, a running
+// consumer takes held messages for a moment, which hides them from a scan. So ReplayHeld may scan several times, and
+// takes each message once. A message that has left the hold queue meanwhile is not missing, because its consumer has
+// returned it. The outcome is Incomplete if some may still be there.
+func (c *Checker) ReplayHeld(ctx context.Context, holds *contents.Holds, hold contents.Hold, options triage.ReplayOptions) (total triage.Outcome, err error) {
 	c.Move.Ours = true // only a consumer of Holdfast holds messages
-	o.Queue = h.Source
-	o.Counted = h.Taken
-	o.SkipDueHolds = true
-	limit := o.Limit
-	complete, err := holds.Move(ctx, h.Queue, func(q readcost.Queue) (contents.HoldScan, error) {
-		o.Window = triage.WindowOf(q.Depth)
-		o.Limit = max(limit-total.Moved-total.Failed, 0)
-		last, _, err := c.Replay(ctx, holds.Driver, triage.Place{Queue: h.Queue}, o)
-		total = addRescan(total, last)
+	options.Queue = hold.Source
+	options.Counted = hold.Taken // take only the messages that were found before
+	options.SkipDueHolds = true  // the consumer is about to return those itself
+	limit := options.Limit       // for all scans together; 0 means none
+	complete, err := holds.Move(ctx, hold.Queue, func(q readcost.Queue) (contents.HoldScan, error) {
+		options.Window = triage.WindowOf(q.Depth)
+		options.Limit = max(limit-total.Moved-total.Failed, 0)
+		scanned, _, err := c.Replay(ctx, holds.Driver, triage.Place{Queue: hold.Queue}, options)
+		total = addRescan(total, scanned)
 		tried := total.Moved + total.Failed
-		metAll := tried+total.Refused >= h.Count
+		hasSeenAll := tried+total.Refused >= hold.Count
 		reachedLimit := limit > 0 && tried >= limit
-		return contents.HoldScan{Gone: last.Gone, Removed: last.Moved, Done: metAll || reachedLimit}, err
+		return contents.HoldScan{Gone: scanned.Gone, Removed: scanned.Moved, Done: hasSeenAll || reachedLimit}, err
 	})
 	if err == nil && !complete {
 		total.Incomplete = HoldWasChanging

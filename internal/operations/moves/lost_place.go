@@ -24,9 +24,9 @@ func risksOfLostPlace(m *broker.Stored, move queues.Move, target string) []queue
 	return []queues.Risk{{Code: queues.OtherRule, Level: queues.Note, OfMessage: true, Queue: target, Detail: text}}
 }
 
-// MayHaveLostPlaces reports whether from is the parked queue of a consumer group (queue) that does not use Holdfast, so
-// that a person has parked its records. The caller should then rehearse the replay, so that the warning comes before a
-// person confirms.
+// MayHaveLostPlaces reports whether a replay from the queue from to the consumer group queue may include such records.
+// That is so if from is the group's parked queue although the group does not use Holdfast, because then a person has
+// parked them. The caller should rehearse the replay, so that the warning comes before a person confirms.
 func (c *Checker) MayHaveLostPlaces(ctx context.Context, from, queue string) bool {
 	places, hasPlaces := c.Driver.(broker.Places)
 	_, parksByHand := c.Driver.(queues.SuspectFinder)
@@ -38,7 +38,8 @@ func (c *Checker) MayHaveLostPlaces(ctx context.Context, from, queue string) boo
 		return false
 	}
 	t, err := c.target(ctx, queue)
-	// Detour shows a consumer of Holdfast. An error is left for the replay itself to report.
+	// Detour says that replays go to a topic that only Holdfast's consumers read, so the group uses Holdfast. An error
+	// is left for the replay itself to report.
 	return err == nil && !t.Detour
 }
 

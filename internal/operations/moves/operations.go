@@ -25,7 +25,7 @@ func (c *Checker) BeginCount() (end func()) {
 	}
 	c.counting = true
 	sent := c.duplicates.snapshot()
-	freeRoom := c.simulateRoom()
+	freeRoom := c.beginSimulatedRoom()
 	return func() { // the real run sees the same messages again
 		freeRoom()
 		c.duplicates.restore(sent)
@@ -35,26 +35,26 @@ func (c *Checker) BeginCount() (end func()) {
 
 // Rehearse is [triage.Rehearse]: it counts what a replay would do. Pass its counts to [Checker.Expect]. Moved includes
 // the duplicate dead letters that [Checker.RemoveCopies] would remove.
-func (c *Checker) Rehearse(ctx context.Context, s broker.Sifter, p triage.Place, o triage.ReplayOptions, would func(*broker.Stored)) (triage.Outcome, error) {
+func (c *Checker) Rehearse(ctx context.Context, s broker.Sifter, p triage.Place, options triage.ReplayOptions, wouldMove func(*broker.Stored)) (triage.Outcome, error) {
 	defer c.BeginCount()()
-	o.Veto = chainVetoes(o.Veto, c.withChange(c.messageVeto(ctx), onlyMeasure))
+	options.Veto = chainVetoes(options.Veto, c.withEdit(c.messageVeto(ctx), onlyMeasure))
 	duplicates := 0
-	o.Refused = c.divertDuplicates(o.Refused, func(m *broker.Stored) {
+	options.Refused = c.divertDuplicates(options.Refused, func(m *broker.Stored) {
 		duplicates++
-		would(m)
+		wouldMove(m)
 	})
-	o.Risks.CheckedByVeto = true
-	outcome, err := triage.Rehearse(ctx, s, p, o, would)
+	options.Risks.CheckedByVeto = true
+	outcome, err := triage.Rehearse(ctx, s, p, options, wouldMove)
 	outcome.Refused -= duplicates
 	outcome.Moved += duplicates
 	return outcome, err
 }
 
 // Replay is [triage.Replay], followed by [Checker.RemoveCopies], whose counts it returns as removed.
-func (c *Checker) Replay(ctx context.Context, s broker.Sifter, p triage.Place, o triage.ReplayOptions) (outcome triage.Outcome, removed map[string]int, err error) {
+func (c *Checker) Replay(ctx context.Context, s broker.Sifter, p triage.Place, options triage.ReplayOptions) (outcome triage.Outcome, removed map[string]int, err error) {
 	var admitted, duplicates int
-	callersVeto := o.Veto
-	o.Veto = func(m *broker.Stored, a broker.Action) (string, error) {
+	callersVeto := options.Veto
+	options.Veto = func(m *broker.Stored, a broker.Action) (string, error) {
 		why, err := c.Admit(ctx, m, a)
 		if why == "" && err == nil {
 			admitted++
@@ -62,20 +62,20 @@ func (c *Checker) Replay(ctx context.Context, s broker.Sifter, p triage.Place, o
 		return why, err
 	}
 	if c.Change != nil {
-		o.Veto = c.withChange(o.Veto, sendEdited)
+		options.Veto = c.withEdit(options.Veto, sendEdited)
 		s = sift.EditingSifter{Sifter: s}
 	}
-	o.Veto = chainVetoes(callersVeto, o.Veto)
-	o.Refused = c.divertDuplicates(o.Refused, func(*broker.Stored) { duplicates++ })
-	callersFailed := o.Failed
-	o.Failed = func(m *broker.Stored, err error) {
+	options.Veto = chainVetoes(callersVeto, options.Veto)
+	options.Refused = c.divertDuplicates(options.Refused, func(*broker.Stored) { duplicates++ })
+	callersFailed := options.Failed
+	options.Failed = func(m *broker.Stored, err error) {
 		c.Failed(m)
 		if callersFailed != nil {
 			callersFailed(m, err)
 		}
 	}
-	o.Risks.CheckedByVeto = true
-	_, outcome, err = triage.Replay(ctx, s, p, o)
+	options.Risks.CheckedByVeto = true
+	_, outcome, err = triage.Replay(ctx, s, p, options)
 	if outcome.Moved+outcome.Failed != admitted { // some copies were neither confirmed nor rejected
 		c.ForgetSent()
 	}
@@ -90,19 +90,20 @@ func (c *Checker) Replay(ctx context.Context, s broker.Sifter, p triage.Place, o
 // Edit is [triage.EditAndReplay], followed by [Checker.RemoveCopies]. compose lets a person edit the message, which may
 // take long. So Edit checks the target again afterwards, and then calls confirm.
 func (c *Checker) Edit(
-	ctx context.Context, b triage.Importer, p triage.Place, ref string, o triage.ReplayOptions,
+	ctx context.Context, importer triage.Importer, p triage.Place, ref string, options triage.ReplayOptions,
 	compose func(*broker.Stored) (triage.Edit, error), confirm func() error,
 ) (m *broker.Stored, removed map[string]int, err error) {
-	defer c.simulateRoom()() // the message is checked before the edit, and Expect checks the target's room after it
-	o.Veto = c.messageVeto(ctx)
-	o.Risks.CheckedByVeto = true
-	m, err = triage.EditAndReplay(ctx, b, p, ref, o, func(m *broker.Stored) (triage.Edit, error) {
+	defer c.beginSimulatedRoom()() // the message is checked before the edit, and Expect checks the target's room after it
+	options.Veto = c.messageVeto(ctx)
+	options.Risks.CheckedByVeto = true
+	m, err = triage.EditAndReplay(ctx, importer, p, ref, options, func(m *broker.Stored) (triage.Edit, error) {
 		edit, err := compose(m)
 		if err == nil {
-			for _, t := range c.targets { // the check has counted the size of the original body
+			// The check has counted the original body t.seen times. Replace its size by that of the edited one.
+			for _, t := range c.targets {
 				t.seenBytes += t.seen * int64(len(edit.Body)-len(m.Message.Body))
 			}
-			err = c.Expect(ctx, o.Queue, 1)
+			err = c.Expect(ctx, options.Queue, 1)
 		}
 		if err == nil {
 			err = confirm()
@@ -116,53 +117,53 @@ func (c *Checker) Edit(
 }
 
 // Resume is [triage.Resume], which returns held messages to their queue early.
-func (c *Checker) Resume(ctx context.Context, s broker.Sifter, p triage.Place, queue string, b triage.Bounds) (triage.Outcome, error) {
-	b.Veto = c.moveVeto(ctx)
-	b.Risks.CheckedByVeto = true
-	return triage.Resume(ctx, s, p, queue, b)
+func (c *Checker) Resume(ctx context.Context, s broker.Sifter, p triage.Place, queue string, bounds triage.Bounds) (triage.Outcome, error) {
+	bounds.Veto = c.moveVeto(ctx)
+	bounds.Risks.CheckedByVeto = true
+	return triage.Resume(ctx, s, p, queue, bounds)
 }
 
 // Discard is [triage.Discard].
-func (c *Checker) Discard(ctx context.Context, s broker.Sifter, p triage.Place, b triage.Bounds) (triage.Outcome, error) {
-	b.Veto = c.moveVeto(ctx)
-	return triage.Discard(ctx, s, p, b)
+func (c *Checker) Discard(ctx context.Context, s broker.Sifter, p triage.Place, bounds triage.Bounds) (triage.Outcome, error) {
+	bounds.Veto = c.moveVeto(ctx)
+	return triage.Discard(ctx, s, p, bounds)
 }
 
 // Export is [triage.Export].
-func (c *Checker) Export(ctx context.Context, s broker.Sifter, p triage.Place, b triage.Bounds, w io.Writer, remove bool) (triage.Outcome, error) {
-	b.Veto = c.moveVeto(ctx)
-	return triage.Export(ctx, s, p, b, w, remove)
+func (c *Checker) Export(ctx context.Context, s broker.Sifter, p triage.Place, bounds triage.Bounds, w io.Writer, remove bool) (triage.Outcome, error) {
+	bounds.Veto = c.moveVeto(ctx)
+	return triage.Export(ctx, s, p, bounds, w, remove)
 }
 
 // Import is [triage.Import]. Pass the counts of a dry run to [Checker.Expect].
-func (c *Checker) Import(ctx context.Context, b triage.Importer, r io.Reader, o triage.ImportOptions) (triage.Imported, error) {
+func (c *Checker) Import(ctx context.Context, importer triage.Importer, r io.Reader, options triage.ImportOptions) (triage.Imported, error) {
 	admit := c.Admit
-	if o.DryRun {
+	if options.DryRun {
 		admit = c.AdmitMessage
-		defer c.simulateRoom()()
+		defer c.beginSimulatedRoom()()
 	}
-	o.Veto = func(m *broker.Stored, a broker.Action) (string, error) {
+	options.Veto = func(m *broker.Stored, a broker.Action) (string, error) {
 		t, err := c.target(ctx, a.Target.Queue)
 		if err != nil {
 			return "", err
 		}
 		// An import that gives messages to a consumer has the risks of a replay.
-		if a.Fresh || c.isOtherWorkQueue(t.Name, m) {
+		if a.Fresh || c.isOtherWorkQueue(t.Name, m) { // Fresh gives the copy all its attempts again
 			t.kind = queues.Replay
 		}
 		return admit(ctx, m, a)
 	}
-	o.Risks.CheckedByVeto = true
-	return triage.Import(ctx, b, r, o)
+	options.Risks.CheckedByVeto = true
+	return triage.Import(ctx, importer, r, options)
 }
 
 // isOtherWorkQueue reports whether queue is neither the one from which m was exported, nor a failure queue.
 func (c *Checker) isOtherWorkQueue(queue string, m *broker.Stored) bool {
-	return queue != m.Queue && !c.keepsFailures(queue, triage.Source(m))
+	return queue != m.Queue && !c.isFailureQueue(queue, triage.Source(m))
 }
 
-// keepsFailures reports whether queue is Holdfast's parked or hold queue for source, or is named like a failure queue.
-func (c *Checker) keepsFailures(queue, source string) bool {
+// isFailureQueue reports whether queue is Holdfast's parked or hold queue for source, or is named like a failure queue.
+func (c *Checker) isFailureQueue(queue, source string) bool {
 	if places, can := c.Driver.(broker.Places); can {
 		if parked, _ := places.ParkedPlace(source); queue == parked || queue == places.HoldPlace(source) {
 			return true
@@ -180,12 +181,12 @@ func (c *Checker) messageVeto(ctx context.Context) triage.Veto {
 }
 
 // chainVetoes asks the caller's own veto, which may be nil, and then check.
-func chainVetoes(own, check triage.Veto) triage.Veto {
-	if own == nil {
+func chainVetoes(callersVeto, check triage.Veto) triage.Veto {
+	if callersVeto == nil {
 		return check
 	}
 	return func(m *broker.Stored, a broker.Action) (string, error) {
-		if why, err := own(m, a); why != "" || err != nil {
+		if why, err := callersVeto(m, a); why != "" || err != nil {
 			return why, err
 		}
 		return check(m, a)

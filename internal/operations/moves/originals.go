@@ -65,8 +65,8 @@ func (o *Originals) record(id, queue, topic string) {
 	o.sent[id].count++
 }
 
-// takeBack undoes one call of record.
-func (o *Originals) takeBack(id string) {
+// undoRecord undoes one call of record, for a copy that has not arrived.
+func (o *Originals) undoRecord(id string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if s := o.sent[id]; s != nil && s.count > 1 {
@@ -76,6 +76,7 @@ func (o *Originals) takeBack(id string) {
 	}
 }
 
+// snapshot returns a copy of the records, for restore. It takes no lock, so call it while no replay is sending.
 func (o *Originals) snapshot() map[string]*sentOriginal {
 	sent := make(map[string]*sentOriginal, len(o.sent))
 	for id, s := range o.sent {

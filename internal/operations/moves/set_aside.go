@@ -13,7 +13,8 @@ import (
 // A consumer can set a message aside in its database until the message can be applied. This file puts the replay of
 // such messages behind the [Checker].
 
-// ReplayAsides is [triage.ReplayAsides]. A dry run leaves the rows as they are.
+// ReplayAsides is [triage.ReplayAsides], and returns the replay's id and its outcome. A dry run leaves the rows as they
+// are.
 func ReplayAsides(ctx context.Context, s store.SetAsides, p Publisher, rows []store.Aside, o triage.AsideOptions) (string, triage.AsideOutcome, error) {
 	if p.checker.DryRun {
 		s = unchangedAsides{s}

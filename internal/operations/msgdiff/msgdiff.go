@@ -24,7 +24,7 @@ func Of(m *broker.Stored, e triage.Edit) []string { return diffMessage(m, e, max
 // All is [Of] without a limit on the added lines. Somebody who approves an edit must see all of them.
 func All(m *broker.Stored, e triage.Edit) []string { return diffMessage(m, e, math.MaxInt) }
 
-func diffMessage(m *broker.Stored, e triage.Edit, mostAdded int) (lines []string) {
+func diffMessage(m *broker.Stored, e triage.Edit, maxAdded int) (lines []string) {
 	for _, name := range changedHeaders(m, e) {
 		before, had := m.Message.Headers[name]
 		after, has := e.Headers[name]
@@ -37,7 +37,7 @@ func diffMessage(m *broker.Stored, e triage.Edit, mostAdded int) (lines []string
 	}
 	oldBody := content.Decode(m.Message)
 	newBody := content.Decode(content.Edited(m.Message, e.Body, e.Headers))
-	body := diffLines(Readable(oldBody.Text), Readable(newBody.Text), mostAdded)
+	body := diffLines(Readable(oldBody.Text), Readable(newBody.Text), maxAdded)
 	if len(body) == 0 && !bytes.Equal(m.Message.Body, e.Body) { // even this change would break a signature of the body
 		body = []string{"in the body, only white space changes"}
 		if oldBody.Form()+newBody.Form() != "" { // one of the bodies was decoded, as from gzip
@@ -62,13 +62,13 @@ func Readable(body []byte) []string {
 // Indented indents a JSON body, and keeps its numbers as they are written. It returns any other body unchanged, and
 // also one that is so large or so deep that its indentation would fill the memory.
 func Indented(body []byte) (text []byte, isIndented bool) {
-	const mostBytes, mostDepth = 1 << 20, 24
-	if len(body) > mostBytes {
+	const maxBytes, maxDepth = 1 << 20, 24
+	if len(body) > maxBytes {
 		return body, false
 	}
 	depth := 0
 	quoted := false
-	for i := 0; i < len(body) && depth <= mostDepth; i++ {
+	for i := 0; i < len(body) && depth <= maxDepth; i++ {
 		switch c := body[i]; {
 		case c == '\\':
 			i++ // skip the escaped character
@@ -82,7 +82,7 @@ func Indented(body []byte) (text []byte, isIndented bool) {
 		}
 	}
 	var indented bytes.Buffer
-	if depth > mostDepth || json.Indent(&indented, body, "", "  ") != nil {
+	if depth > maxDepth || json.Indent(&indented, body, "", "  ") != nil {
 		return body, false
 	}
 	return indented.Bytes(), true
@@ -99,9 +99,9 @@ const (
 	maxHunks = 20
 )
 
-// diffLines shows each run of changed lines (a "hunk"), with some equal lines around it. It shows at most mostAdded
+// diffLines shows each run of changed lines (a "hunk"), with some equal lines around it. It shows at most maxAdded
 // added lines of each hunk.
-func diffLines(before, after []string, mostAdded int) (lines []string) {
+func diffLines(before, after []string, maxAdded int) (lines []string) {
 	for hunks := 0; ; hunks++ {
 		equalCount := 0
 		for equalCount < min(len(before), len(after)) && before[equalCount] == after[equalCount] {
@@ -120,18 +120,19 @@ func diffLines(before, after []string, mostAdded int) (lines []string) {
 		if hunks > 0 && len(equal) > contextLines {
 			lines = append(lines, "  …")
 		}
-		removed, added := len(before), len(after)
+		removed, added := len(before), len(after) // after maxHunks, all the rest is one hunk
 		if hunks < maxHunks {
 			removed, added = nextEqual(before, after)
 		}
 		contextBefore := equal[max(len(equal)-contextLines, 0):]
-		lines = slices.Concat(lines, Marked(" ", contextBefore), Marked("-", before[:removed]), prefixLines("+", after[:added], mostAdded))
+		lines = slices.Concat(lines, Marked(" ", contextBefore), Marked("-", before[:removed]), prefixLines("+", after[:added], maxAdded))
 		before = before[removed:]
 		after = after[added:]
 	}
 }
 
-// nextEqual returns the indexes of the nearest line that both sides have, or else their lengths.
+// nextEqual finds where a hunk ends. It returns the indexes of the line that both sides have and that skips the fewest
+// lines in all, or else the lengths of both sides.
 func nextEqual(before, after []string) (inBefore, inAfter int) {
 	firstInAfter := map[string]int{}
 	for j, line := range slices.Backward(after) {
@@ -151,9 +152,9 @@ func nextEqual(before, after []string) (inBefore, inAfter int) {
 // Marked puts a sign such as + before each line. After maxLines lines, it only counts the rest.
 func Marked(sign string, part []string) []string { return prefixLines(sign, part, maxLines) }
 
-func prefixLines(sign string, part []string, most int) (lines []string) {
+func prefixLines(sign string, part []string, limit int) (lines []string) {
 	for i, line := range part {
-		if i == most {
+		if i == limit {
 			return append(lines, fmt.Sprintf("%s … and %s", sign, textfmt.Count(len(part)-i, "more line")))
 		}
 		lines = append(lines, sign+" "+line)

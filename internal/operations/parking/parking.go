@@ -54,7 +54,7 @@ type Request struct {
 	Filter     string
 
 	// Some messages can only be parked while the consumers are stopped. Wait makes the request wait for that: for
-	// Patience, or for stopWait if Patience is 0.
+	// at most Patience, or stopWait if Patience is 0.
 	Wait     bool
 	Patience time.Duration
 
@@ -147,7 +147,7 @@ func (p Parker) park(ctx context.Context, req Request) (Report, error) {
 		return report, err
 	}
 	report.ParkedAt = time.Now().UTC()
-	report.Parked, err = found.Park(ctx, req.captureOf)
+	report.Parked, err = found.Park(ctx, req.failureHeadersOf)
 	return report, errors.Join(err, p.audit(ctx, "parked by hand", report, report.Parked))
 }
 
@@ -177,46 +177,46 @@ func (p Parker) find(ctx context.Context, search queues.Search) (*queues.Suspect
 	return d.FindSuspects(ctx, search)
 }
 
-// The values for the parameter parks of prepare.
+// The values for the parameter willMove of prepare.
 const (
 	forPreview = false
 	forMove    = true
 )
 
 // prepare finds and checks the messages. If req.Wait is set and the consumers must stop, it waits for that, and then
-// searches again. parks says that the move follows at once, so this is no preview.
-func (p Parker) prepare(ctx context.Context, req Request, parks bool) (Report, *queues.Suspects, error) {
-	report, found, err := p.findAndCheck(ctx, req, parks)
+// searches again. willMove says that the move follows at once, so this is no preview.
+func (p Parker) prepare(ctx context.Context, req Request, willMove bool) (Report, *queues.Suspects, error) {
+	report, found, err := p.findAndCheck(ctx, req, willMove)
 	if err != nil || !req.Wait || !report.MustStop {
 		return report, found, err
 	}
 	maxWait := cmp.Or(req.Patience, stopWait)
 	began := time.Now()
 	for time.Since(began) < maxWait && wait.Sleep(ctx, stopPoll) {
-		stopped, err := found.Stopped(ctx)
+		stopped, err := found.Stopped(ctx) // MustStop means that this function is set
 		if err != nil {
 			return report, found, err
 		}
 		if stopped {
-			return p.findAndCheck(ctx, req, parks)
+			return p.findAndCheck(ctx, req, willMove)
 		}
 	}
 	return report, found, ctx.Err()
 }
 
-func (p Parker) findAndCheck(ctx context.Context, req Request, parks bool) (Report, *queues.Suspects, error) {
+func (p Parker) findAndCheck(ctx context.Context, req Request, willMove bool) (Report, *queues.Suspects, error) {
 	selector, err := p.newSelector(req)
 	if err != nil {
 		return Report{}, nil, err
 	}
-	search := queues.Search{Queue: req.Queue, Selection: selector.Selection, Observe: req.Observe, SideEffects: req.SideEffects, Parks: parks}
+	search := queues.Search{Queue: req.Queue, Selection: selector.Selection, Observe: req.Observe, SideEffects: req.SideEffects, Parks: willMove}
 	found, err := p.find(ctx, search)
 	if err != nil {
 		return Report{}, nil, err
 	}
 	report := p.report(search.Queue, found)
 	report.Doubts = append(report.Doubts, selector.doubts()...)
-	if report.Count == 0 && !report.MustStop {
+	if report.Count == 0 && !report.MustStop { // nothing would move, so there is no risk to check
 		return report, found, nil
 	}
 	report.To, _ = p.Checker.Driver.(driver).ParkedPlace(search.Queue)
@@ -237,14 +237,14 @@ const culpritError = "parked by hand because its consumer did not get past it"
 // consumer. The healthy Kafka records that are parked with them have other groups.
 func CulpritGroup() string { return fingerprint.ID(culpritError) }
 
-// captureOf returns the failure headers for the parked copy of m. A record that was only in the way gets another error
-// text than a culprit, and so belongs to another group.
-func (r Request) captureOf(m queues.Suspect) *broker.Capture {
+// failureHeadersOf returns the failure headers for the parked copy of m. A record that was only in the way gets another
+// error text than a culprit, and so belongs to another group.
+func (r Request) failureHeadersOf(m queues.Suspect) *broker.Capture {
 	c := m.History(broker.Target{Queue: r.Queue})
 	c.Reason = broker.ReasonVerdict
 	c.Type = queues.ParkedByHandType
 	c.Error = cmp.Or(m.DisplacedError, culpritError)
-	c.ErrorSHA256 = ""
+	c.ErrorSHA256 = "" // it would be the digest of an earlier error
 	c.Cause = queues.CauseOfParking(m.ID, r.By, r.Why)
 	c.FailedAt = time.Now()
 	c.FirstFailedAt = cmp.Or(c.FirstFailedAt, c.FailedAt)

@@ -100,7 +100,7 @@ func (p Parker) report(queue string, found *queues.Suspects) Report {
 		r.Heads = append(r.Heads, p.describe(m))
 	}
 	for _, m := range found.Messages {
-		if m.Displaced != "" {
+		if m.Displaced != "" { // a healthy record, which displacedAmong sums up below
 			continue
 		}
 		r.Suspects = append(r.Suspects, p.describe(m))

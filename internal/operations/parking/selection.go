@@ -32,10 +32,10 @@ type selector struct {
 	queues.Selection
 	view func(*broker.Stored) *broker.Stored // returns the message as the filter may see it
 
-	// opposite is the negation of filter. A message matches neither if a value cannot be read or compared. unreadable
+	// negated is NOT (filter). A message matches neither of them if a value cannot be read or compared. undecided
 	// counts such messages.
-	filter, opposite triage.Selection
-	unreadable       int
+	filter, negated triage.Selection
+	undecided       int
 }
 
 func (p Parker) newSelector(r Request) (s *selector, err error) {
@@ -49,8 +49,8 @@ func (p Parker) newSelector(r Request) (s *selector, err error) {
 	}
 	s.Filter = s.matches
 	s.filter.Filter, err = triage.ParseFilter(r.Filter, time.Now())
-	// If the negation cannot be parsed, it matches everything, and no message counts as unreadable.
-	s.opposite.Filter, _ = triage.ParseFilter("NOT ("+r.Filter+")", time.Now())
+	// If the negation cannot be parsed, it matches everything, and no message counts as undecided.
+	s.negated.Filter, _ = triage.ParseFilter("NOT ("+r.Filter+")", time.Now())
 	return s, err
 }
 
@@ -59,8 +59,8 @@ func (s *selector) matches(m *broker.Stored) bool {
 	if s.filter.Match(m, time.Now()) {
 		return true
 	}
-	if !s.opposite.Match(m, time.Now()) {
-		s.unreadable++
+	if !s.negated.Match(m, time.Now()) {
+		s.undecided++
 	}
 	return false
 }
@@ -72,8 +72,8 @@ func (s *selector) hasID(m *broker.Stored, id string) bool {
 }
 
 func (s *selector) doubts() []string {
-	if s.unreadable == 0 {
+	if s.undecided == 0 {
 		return nil
 	}
-	return []string{"the filter has left out " + textfmt.Count(s.unreadable, "message") + " in which it could not read or compare a value"}
+	return []string{"the filter has left out " + textfmt.Count(s.undecided, "message") + " in which it could not read or compare a value"}
 }

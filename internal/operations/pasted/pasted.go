@@ -34,6 +34,7 @@ type Counter interface {
 // runs out of time.
 func Resolve(ctx context.Context, messages Counter, f failures.Filter, search Search) (Reading, error) {
 	asText := failures.Filter(filter.AsErrorText(string(f)))
+	// States is called only to validate the new filter.
 	if _, invalid := asText.States(); asText == f || invalid != nil { // f has no comparison, or the new filter is too long
 		return Reading{}, nil
 	}
@@ -41,7 +42,7 @@ func Resolve(ctx context.Context, messages Counter, f failures.Filter, search Se
 	if err != nil || inErrors.N == 0 {
 		return Reading{}, err
 	}
-	compared, err := search(ctx, f, failures.Paging{Size: 1})
-	matchesNothing := len(compared.Items) == 0 && compared.Next == 0
-	return Reading{Filter: asText, Count: inErrors, Listed: matchesNothing, Unchecked: compared.Unchecked}, err
+	byComparison, err := search(ctx, f, failures.Paging{Size: 1})
+	matchesNothing := len(byComparison.Items) == 0 && byComparison.Next == 0 // Next is set if the search has not finished
+	return Reading{Filter: asText, Count: inErrors, Listed: matchesNothing, Unchecked: byComparison.Unchecked}, err
 }

@@ -36,7 +36,7 @@ func (p Patch) Apply(m *broker.Stored, rules redact.Rules) (*broker.Stored, erro
 		next := *m
 		next.Message = new(*m.Message)
 		apply := c.applyToBody
-		if c.header {
+		if c.isHeader {
 			apply = c.applyToHeaders
 		}
 		if err := apply(m, &next, rules); err != nil {
@@ -55,43 +55,45 @@ func (p Patch) Stamp(m *broker.Message, a broker.Action, by string) {
 	for _, c := range p {
 		// a.Stamp has the headers that the replay sets on the copy. It may repeat the old value of one, such as a
 		// library's used-up retry counter, and that would undo the change.
-		if c.header {
+		if c.isHeader {
 			delete(a.Stamp, headerName(m, c.Path))
 		}
 	}
 	edit.Stamp(m, a, p.What(), by)
 }
 
-func (c *change) applyToBody(was, now *broker.Stored, rules redact.Rules) (err error) {
-	now.Message.Body, err = c.Apply(was.Message)
+// applyToBody writes the new body to changed, which is a copy of original. It returns an error if the edit is unsafe.
+func (c *change) applyToBody(original, changed *broker.Stored, rules redact.Rules) (err error) {
+	changed.Message.Body, err = c.Apply(original.Message) // that of content.Change
 	switch {
-	case err != nil && content.HasEncodedPayload(was):
+	case err != nil && content.HasEncodedPayload(original):
 		return fmt.Errorf("%w. Its wrapper holds the message in encoded form, which no path reaches: replace the whole body with the corrected message", err)
 	case err != nil:
 		return err
-	case (c.Verb == content.Rename || c.Verb == content.Move) && !staysHidden(was.Message, now.Message, rules):
+	case (c.Verb == content.Rename || c.Verb == content.Move) && !staysHidden(original.Message, changed.Message, rules):
 		return errReveals
-	case !rules.Empty() && content.Decode(was.Message).Form() != content.Decode(now.Message).Form():
+	case !rules.Empty() && content.Decode(original.Message).Form() != content.Decode(changed.Message).Form():
 		// The body is now decoded in another way. If an envelope is no longer opened, the rules miss the fields inside.
 		return errReveals
-	case c.leavesPayload(was, now):
+	case c.writesOutsidePayload(original, changed):
 		return dlqformat.ErrOutsidePayload
 	}
-	return content.CheckWrapper(was, now.Message.Body)
+	return content.CheckWrapper(original, changed.Message.Body)
 }
 
-// leavesPayload reports whether the change has written to a part of the body that a replay does not send.
-func (c *change) leavesPayload(was, now *broker.Stored) bool {
-	before := was.FreshBody() // the payload, which a replay sends
-	after := now.FreshBody()
+// writesOutsidePayload reports whether the change has written to a part of the body that a replay does not send.
+func (c *change) writesOutsidePayload(original, changed *broker.Stored) bool {
+	before := original.FreshBody() // the payload, which a replay sends
+	after := changed.FreshBody()
 	if bytes.Equal(before, after) { // the payload is unchanged, so any change was made outside it
-		return !bytes.Equal(was.Message.Body, now.Message.Body)
+		return !bytes.Equal(original.Message.Body, changed.Message.Body)
 	}
 	// If a wrapper's payload has fewer values after a move, the field has gone to the wrapper.
-	isWrapped := !bytes.Equal(after, now.Message.Body)
+	isWrapped := !bytes.Equal(after, changed.Message.Body)
 	return c.Verb == content.Move && isWrapped && countValues(after) < countValues(before)
 }
 
+// countValues counts the values in a body, apart from objects and nulls.
 func countValues(body []byte) (n int) {
 	if tree, _ := content.Decode(&broker.Message{Body: body}).Tree(); tree != nil {
 		tree.Walk(func(v *content.Value) {
@@ -103,13 +105,14 @@ func countValues(body []byte) (n int) {
 	return n
 }
 
-// staysHidden reports whether each value that the rules hide in the body of was is hidden in now too, and as often.
-func staysHidden(was, now *broker.Message, rules redact.Rules) bool {
-	_, _, before := rules.Message(was)
+// staysHidden reports whether each value that the rules hide in the body of original is hidden in changed too, and as
+// often.
+func staysHidden(original, changed *broker.Message, rules redact.Rules) bool {
+	_, _, before := rules.Message(original)
 	if len(before) == 0 {
 		return true
 	}
-	_, _, after := rules.Message(now)
+	_, _, after := rules.Message(changed)
 	counts := map[string]int{}
 	for _, value := range after {
 		counts[value]++
@@ -129,25 +132,25 @@ func headerName(m *broker.Message, name string) string {
 	if _, has := m.Headers[name]; has {
 		return name
 	}
-	var similar []string
+	var inOtherCase []string
 	for other := range m.Headers {
 		if strings.EqualFold(other, name) {
-			similar = append(similar, other)
+			inOtherCase = append(inOtherCase, other)
 		}
 	}
-	if len(similar) == 0 {
+	if len(inOtherCase) == 0 {
 		return name
 	}
-	return slices.Min(similar)
+	return slices.Min(inOtherCase) // the same one each time, whatever the map's order
 }
 
-func (c *change) applyToHeaders(was, now *broker.Stored, rules redact.Rules) error {
-	if inner, _ := was.Unwrapped(); inner != was.Message { // a replay sends the headers that are inside the report
+func (c *change) applyToHeaders(original, changed *broker.Stored, rules redact.Rules) error {
+	if inner, _ := original.Unwrapped(); inner != original.Message { // a replay sends the headers that are inside the report
 		return dlqformat.ErrOutsidePayload
 	}
-	m := now.Message
+	m := changed.Message
 	m.Headers = make(map[string]any, len(m.Headers)+1)
-	maps.Copy(m.Headers, was.Message.Headers)
+	maps.Copy(m.Headers, original.Message.Headers)
 	name := headerName(m, c.Path)
 	old, had := m.Headers[name]
 	err := msgdiff.CheckHeader(m, name)
@@ -161,16 +164,16 @@ func (c *change) applyToHeaders(was, now *broker.Stored, rules redact.Rules) err
 		delete(m.Headers, name)
 	case c.Verb == content.Convert:
 		m.Headers[name], err = c.convertedHeader(old)
-	default:
+	default: // a rename, since Parse refuses to move a header
 		err = renameHeader(m, name, c.Value, rules)
 	}
 	if err != nil {
 		return err
 	}
-	if !staysHidden(was.Message, m, rules) { // a header may choose the body's schema, and so the names of its fields
+	if !staysHidden(original.Message, m, rules) { // a header may choose the body's schema, and so the names of its fields
 		return errReveals
 	}
-	if content.Check(was.Message, m) != nil { // do not return that error, which may quote the body
+	if content.Check(original.Message, m) != nil { // do not return that error, which may quote the body
 		return errors.New("the body is not in the format that the headers would declare")
 	}
 	return nil

@@ -28,7 +28,7 @@ type Patch []change
 // change is one step of a patch.
 type change struct {
 	content.Change
-	header bool // Path is the name of a header, and not a path in the body
+	isHeader bool // Path is the name of a header, and not a path in the body
 }
 
 // Parse reads changes such as "set body.currency=EUR", "set body.qty:=1", "remove header.debug", "rename
@@ -67,22 +67,22 @@ func parseChange(line string) (c change, err error) {
 	}
 	part, path, _ := strings.Cut(field, ".")
 	c.Path = path
-	c.header = part == "header"
-	isKnownPart := part == "body" || c.header
+	c.isHeader = part == "header"
+	isKnownPart := part == "body" || c.isHeader
 	needsValue := c.Verb != content.Remove
 	if !isKnownPart || hasValue != needsValue {
 		return c, errors.New("write it like set body.currency=EUR, remove header.debug, rename body.zip=postcode, " +
 			"convert body.qty=number or move body.zip=body.address.zip")
 	}
-	if err := c.readValue(field); err != nil {
+	if err := c.normaliseValue(field); err != nil {
 		return c, err
 	}
 	return c, c.checkPath(c.Path)
 }
 
-// readValue checks and normalises c.Value, the text after the equals sign, whose meaning depends on the verb. field is
-// the text before it.
-func (c *change) readValue(field string) error {
+// normaliseValue checks and normalises c.Value, the text after the equals sign, whose meaning depends on the verb.
+// field is the text before it.
+func (c *change) normaliseValue(field string) error {
 	switch c.Verb {
 	case content.Set:
 		return c.checkValue()
@@ -100,7 +100,7 @@ func (c *change) readValue(field string) error {
 
 func (c *change) readNewPath() error {
 	path, inBody := strings.CutPrefix(c.Value, "body.")
-	if c.header || !inBody || path == c.Path {
+	if c.isHeader || !inBody || path == c.Path {
 		return errors.New("a field moves to another place in the body: give both whole paths, as in body.zip=body.address.zip")
 	}
 	c.Value = path
@@ -114,7 +114,7 @@ func (c *change) checkPath(path string) error {
 		return fmt.Errorf("name a field in at most %d bytes, with no space around = and no * at its end", maxPath)
 	case strings.Contains(path, "["):
 		return errors.New("name an item of a list as in body.lines.0.sku")
-	case c.header && (strings.HasPrefix(strings.ToLower(path), broker.HeaderPrefix) || broker.FailureField(path)):
+	case c.isHeader && (strings.HasPrefix(strings.ToLower(path), broker.HeaderPrefix) || broker.FailureField(path)):
 		return errors.New("you can change the message's own headers, but not those that record its failure")
 	}
 	return nil
@@ -126,12 +126,12 @@ func endsInOperator(path string) bool { return strings.ContainsAny(path[len(path
 
 // readNewName reads the target of a rename, which may be the new name alone, or its whole path.
 func (c *change) readNewName(field string) error {
-	parent := field[:strings.LastIndex(field, ".")+1]
-	if c.header {
+	parent := field[:strings.LastIndex(field, ".")+1] // with its dot, as in "body.address."
+	if c.isHeader {
 		parent = "header."
 	}
 	c.Value = strings.TrimPrefix(c.Value, parent)
-	isPathInBody := !c.header && strings.Contains(c.Value, ".") // a header's name may contain dots
+	isPathInBody := !c.isHeader && strings.Contains(c.Value, ".") // a header's name may contain dots
 	if strings.HasPrefix(c.Value, "body.") || isPathInBody {
 		return errors.New("a renamed field stays where it is, so give only its new name, or use move")
 	}
@@ -148,7 +148,7 @@ func (c *change) checkValue() error {
 		return errors.New(`JSON must follow :=, such as 1, null or "text"`)
 	}
 	c.Value = strings.TrimSpace(c.Value)
-	if c.header && strings.ContainsAny(c.Value[:1], "n[{") { // null, a list or an object
+	if c.isHeader && strings.ContainsAny(c.Value[:1], "n[{") { // null, a list or an object
 		return errors.New("a header can be set to a text, a number, true or false")
 	}
 	return nil
@@ -156,7 +156,7 @@ func (c *change) checkValue() error {
 
 // name describes a change without its value.
 func (c *change) name() string {
-	if c.header {
+	if c.isHeader {
 		return string(c.Verb) + " header." + c.Path
 	}
 	return string(c.Verb) + " body." + c.Path
@@ -184,7 +184,7 @@ func (p Patch) Lines(rules redact.Rules, withValues bool) (lines []string) {
 }
 
 func (c *change) setsHidden(rules redact.Rules) bool {
-	if c.header {
+	if c.isHeader {
 		return rules.Header(c.Path, c.Value, c.Value)
 	}
 	return rules.MayHide(c.Path, c.Value)

@@ -39,6 +39,7 @@ func (v *maskedView) Sift(
 			return broker.Action{Verb: broker.VerbKeep}, nil
 		}
 		shown := masked.ByRules(v.query.hide, m)
+		// The filter sees credentials as the store has them, but an error that is shown must have those masked too.
 		v.errorLine = func() string { return masked.Of(v.query.hide, m).Line(triage.Failure(m)) }
 		visible := shown.Stored()
 		if !bytes.Equal(visible.Message.Body, m.Message.Body) { // masking has decoded the body, so these no longer describe it

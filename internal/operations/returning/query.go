@@ -28,11 +28,11 @@ func Wanted(f failures.Filter) bool {
 
 // query is a filter of the failure store, with the store's rules for hiding, prepared for messages on a broker.
 type query struct {
-	root            *filter.Node
-	messageFilter   triage.Filter // the conditions that must be checked for each message
-	couldRevealBody bool          // it has comparisons or wildcards, by which repeated searches could spell out a body
-	hide            redact.Rules
-	secrets         sensitive.Rule
+	root              *filter.Node
+	messageFilter     triage.Filter // the conditions that must be checked for each message
+	couldSpellOutBody bool          // it has comparisons or wildcards, by which repeated searches could spell out a body
+	hide              redact.Rules
+	secrets           sensitive.Rule
 }
 
 func newQuery(f failures.Filter, policy *failures.Policy) (q query, err error) {
@@ -40,7 +40,8 @@ func newQuery(f failures.Filter, policy *failures.Policy) (q query, err error) {
 	if q.root, err = filter.Parse(string(f), now); err != nil {
 		return q, err
 	}
-	// Leave out the conditions on a whole queue (see [query.covers]), and those that only mean something in the store.
+	// Leave out the conditions on a whole queue (see [query.mayMatchSource]), and those that only mean something in the
+	// store.
 	var parts []string
 	for _, part := range q.root.Children {
 		if !part.Only("broker", "team", "queue") && !part.Only("state", "upto", "after") {
@@ -50,7 +51,7 @@ func newQuery(f failures.Filter, policy *failures.Policy) (q query, err error) {
 	if q.messageFilter, err = triage.ParseFilter(strings.Join(parts, " "), now); err != nil {
 		return q, err
 	}
-	q.couldRevealBody = q.root.Contains(func(c *filter.Node) bool {
+	q.couldSpellOutBody = q.root.Contains(func(c *filter.Node) bool {
 		hasWildcard := c.Kind == filter.Words && c.Wild()
 		return c.Kind == filter.Comparison || hasWildcard
 	})
@@ -59,8 +60,8 @@ func newQuery(f failures.Filter, policy *failures.Policy) (q query, err error) {
 	return q, err
 }
 
-// covers reports whether the filter may match messages of s, judging by its queue, broker and team alone.
-func (q *query) covers(s *Source) bool {
+// mayMatchSource reports whether the filter may match messages of s, judging by its queue, broker and team alone.
+func (q *query) mayMatchSource(s *Source) bool {
 	values := map[string]string{"broker": s.Broker, "team": s.Team}
 	return q.root.Eval(func(c *filter.Node) filter.Result {
 		switch {

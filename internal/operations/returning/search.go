@@ -98,7 +98,7 @@ func Search(ctx context.Context, f failures.Filter, policy *failures.Policy, sou
 	slots := make(chan struct{}, maxConcurrent)
 	var running sync.WaitGroup
 	for _, source := range sources {
-		if q.covers(&source) {
+		if q.mayMatchSource(&source) {
 			slots <- struct{}{}
 			running.Go(func() {
 				s.readSource(ctx, &source)
@@ -117,12 +117,12 @@ func Search(ctx context.Context, f failures.Filter, policy *failures.Policy, sou
 
 // gap is a reason why some messages were not searched. It is the key under which they are counted.
 type gap struct {
-	state, why string // state is held, retrying or waiting
-	uncounted  bool   // the number of messages is unknown, so the source queues are counted instead
+	state, why   string // state is held, retrying or waiting
+	countsQueues bool   // the number of messages is unknown, so the source queues are counted instead
 }
 
 func (g gap) describe(n int) string {
-	if g.uncounted {
+	if g.countsQueues {
 		return fmt.Sprintf("%s messages of %s (%s)", g.state, textfmt.Count(n, "queue"), g.why)
 	}
 	return fmt.Sprintf("%s (%s)", textfmt.Count(n, g.state+" message"), g.why)
@@ -137,9 +137,9 @@ type search struct {
 	skipped map[gap]int
 }
 
-// skip records that n messages, or n source queues if g is uncounted, were not searched. It ignores n if that is not
-// positive.
-func (s *search) skip(g gap, n int) {
+// recordGap records that n messages, or n source queues if g.countsQueues, were not searched. It ignores an n that is
+// not positive, so a caller may pass a difference without testing it.
+func (s *search) recordGap(g gap, n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if n > 0 {
@@ -153,13 +153,13 @@ func (s *search) readSource(ctx context.Context, source *Source) {
 	delays := refused.DelayQueues(source.Driver, source.Queue, source.Listed)
 	switch {
 	case len(delays) == 0:
-		s.skip(gap{state: retrying, why: notShown, uncounted: true}, 1)
+		s.recordGap(gap{state: retrying, why: notShown, countsQueues: true}, 1)
 	case len(delays) > 1 && source.Listed == nil: // each delay has its own queue, so those of another backoff are missed
-		s.skip(gap{state: retrying, why: "without the management API, only the default delays are known", uncounted: true}, 1)
+		s.recordGap(gap{state: retrying, why: "without the management API, only the default delays are known", countsQueues: true}, 1)
 	}
 	s.readQueues(ctx, source, retrying, delays...)
-	if depth, err := source.Driver.Depth(ctx, source.Queue); err == nil && !depth.Retained {
-		s.skip(gap{state: "waiting", why: "a search leaves backlogs alone"}, depth.Messages)
+	if depth, err := source.Driver.Depth(ctx, source.Queue); err == nil && !depth.Retained { // a topic has no backlog
+		s.recordGap(gap{state: "waiting", why: "a search leaves backlogs alone"}, depth.Messages)
 	}
 }
 
@@ -181,41 +181,44 @@ func (s *search) readQueues(ctx context.Context, source *Source, state string, n
 		}
 	}
 	if why != "" {
-		s.skip(gap{state: state, why: why, uncounted: true}, 1)
+		s.recordGap(gap{state: state, why: why, countsQueues: true}, 1)
 	}
 }
 
+// readQueue searches one hold or delay queue. state is held or retrying. It records the gaps that it can name, and
+// returns an error for any other.
 func (s *search) readQueue(ctx context.Context, source *Source, state, name string) error {
 	if source.Listed != nil && !slices.Contains(source.Listed, name) {
 		return nil // RabbitMQ logs an error for each request about a missing queue
 	}
 	unlock, err := contents.HoldsOf(source.Driver).Lock(ctx, name)
 	if err != nil {
-		s.skip(gap{state: state, why: "somebody else is reading them; search again", uncounted: true}, 1)
+		s.recordGap(gap{state: state, why: "somebody else is reading them; search again", countsQueues: true}, 1)
 		return nil
 	}
 	defer unlock()
-	depth, err := readcost.Inspect(ctx, source.Driver, name)
-	mayHaveOtherReader := depth.Consumers > 0 || depth.Messages < source.Counted[name]
+	queue, err := readcost.Inspect(ctx, source.Driver, name)
+	// A depth below the management API's number suggests that somebody has fetched messages.
+	mayHaveOtherReader := queue.Consumers > 0 || queue.Messages < source.Counted[name]
 	if err == nil && mayHaveOtherReader && wait.Sleep(ctx, otherReaderPause) {
-		depth, err = readcost.Inspect(ctx, source.Driver, name)
+		queue, err = readcost.Inspect(ctx, source.Driver, name)
 	}
 	if err != nil {
 		return err
 	}
-	s.skip(gap{state: state, why: "they have just returned, or another client has them"}, source.Counted[name]-depth.Messages)
-	if state == retrying && depth.Consumers > 0 {
-		s.skip(gap{state: state, why: "another client is reading them; search again", uncounted: true}, 1)
+	s.recordGap(gap{state: state, why: "they have just returned, or another client has them"}, source.Counted[name]-queue.Messages)
+	if state == retrying && queue.Consumers > 0 {
+		s.recordGap(gap{state: state, why: "another client is reading them; search again", countsQueues: true}, 1)
 	}
-	if depth.Empty() {
+	if queue.Empty() {
 		return nil
 	}
-	if why := s.whyNotToBrowse(source, depth.Cost(ctx, readcost.OwnQueue)); why != "" {
+	if why := s.whyNotToBrowse(source, queue.Cost(ctx, readcost.OwnQueue)); why != "" {
 		// A depth of 0 is only an estimate here, so the gap then counts this one queue instead of its messages.
-		s.skip(gap{state: state, why: why, uncounted: depth.Messages == 0}, max(depth.Messages, 1))
+		s.recordGap(gap{state: state, why: why, countsQueues: queue.Messages == 0}, max(queue.Messages, 1))
 		return nil
 	}
-	return s.browse(ctx, source, state, name, depth.Depth)
+	return s.browse(ctx, source, state, name, queue.Depth)
 }
 
 // whyNotToBrowse returns "" if a queue with this cost of reading may be searched.
@@ -225,7 +228,7 @@ func (s *search) whyNotToBrowse(source *Source, cost readcost.Cost) string {
 		return "browsing them would delay them"
 	case !cost.LeavesNoTrace():
 		return "browsing them would count as a delivery"
-	case s.couldRevealBody && !source.Bodies:
+	case s.couldSpellOutBody && !source.Bodies:
 		return "this filter needs the role operator"
 	}
 	return ""
@@ -246,17 +249,17 @@ func (s *search) browse(ctx context.Context, source *Source, state, name string,
 	s.mu.Lock()
 	s.found.Searched += view.seen - view.withheld
 	s.mu.Unlock()
-	s.skip(gap{state: state, why: "they match sensitive_keys"}, view.withheld)
-	s.skip(gap{state: state, why: "the filter could not check them"}, outcome.Unchecked.Count)
+	s.recordGap(gap{state: state, why: "they match sensitive_keys"}, view.withheld)
+	s.recordGap(gap{state: state, why: "the filter could not check them"}, outcome.Unchecked.Count)
 	switch {
 	case err != nil:
 		return err
 	case view.seen >= maxRead:
-		s.skip(gap{state: state, why: "a search reads " + textfmt.Number(maxRead) + " in each queue"}, depth.Messages-view.seen)
+		s.recordGap(gap{state: state, why: "a search reads " + textfmt.Number(maxRead) + " in each queue"}, depth.Messages-view.seen)
 	case outcome.Incomplete != "":
 		return errors.New(outcome.Incomplete)
 	case !depth.Approximate:
-		s.skip(gap{state: state, why: "they moved during the search"}, depth.Messages-view.seen)
+		s.recordGap(gap{state: state, why: "they moved during the search"}, depth.Messages-view.seen)
 	}
 	return nil
 }

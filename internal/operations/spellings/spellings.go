@@ -14,7 +14,7 @@ import (
 
 // Load returns the spellings of the queues on all brokers of a store.
 func Load(ctx context.Context, store *failures.Store) (resolve.Table, error) {
-	memos, err := store.Memos.List(ctx, storememo.QueueNames)
+	memos, err := store.Memos.List(ctx, storememo.QueueNames) // a memo is a small stored value, here one for each broker
 	names := resolve.Table{}
 	for _, m := range memos {
 		err = errors.Join(err, names.Add(m.Key, m.Value))

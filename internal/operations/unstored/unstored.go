@@ -44,7 +44,7 @@ type HeldGroup struct {
 
 // Failed counts these messages together with the stored ones of the same filter.
 func (m Messages) Failed(stored failures.Count) queues.FailedCount {
-	places := []contents.Place{{Failed: stored.N, IsIncomplete: stored.More}, contents.Counted(m.Ungrouped)}
+	places := []contents.Place{{Failed: stored.N, IsIncomplete: stored.More}, contents.PlaceOfSum(m.Ungrouped)}
 	for _, g := range m.Held {
 		places = append(places, contents.Place{Failed: g.Count})
 	}
@@ -68,15 +68,15 @@ type Read struct {
 }
 
 // silenceMeansNoMatch is asked about a queue s that the read does not mention. It returns true if none of its held
-// messages matches, and false if its hold queue may not have been read. covered says how much of s the filter selects.
+// messages matches, and false if its hold queue may not have been read. selected says how much of s the filter selects.
 // r may be nil.
-func (r *Read) silenceMeansNoMatch(s *queuestate.Status, covered filter.Result) bool {
+func (r *Read) silenceMeansNoMatch(s *queuestate.Status, selected filter.Result) bool {
 	if r == nil || s.HeldAfterLastAttempt() < 0 { // there was no read, or the hold queue could not even be counted
 		return false
 	}
 	// If the filter selects the whole queue, a read would have found any failed message in its hold queue. So if s
 	// counts some, the read has missed them.
-	mayHaveSkipped := r.MayLackHolds && covered == filter.Yes
+	mayHaveSkipped := r.MayLackHolds && selected == filter.Yes
 	return !mayHaveSkipped
 }
 
@@ -100,22 +100,22 @@ func Of(f failures.Filter, states []queuestate.Status, names resolve.Table, read
 	if err != nil || !canMatchUnstored(f) { // an invalid filter is reported by the list of stored groups
 		return Messages{}
 	}
-	c := collector{root: root, names: names, wasRead: map[failures.Source]bool{}, uncounted: map[string][]string{}}
+	c := collector{root: root, names: names, inHoldRead: map[failures.Source]bool{}, uncounted: map[string][]string{}}
 	if read != nil {
-		c.addRead(read, states)
+		c.addHeldGroups(read, states)
 	}
 	for i := range states {
 		s := &states[i]
-		covered := c.covers(s, s.Queue)
-		if covered == filter.No {
-			c.noteTopicList(s)
+		selected := c.selects(s, s.Queue)
+		if selected == filter.No {
+			c.noteMultiTopicGroup(s)
 			continue
 		}
-		if !c.wasRead[failures.Source(s.Source)] && !read.silenceMeansNoMatch(s, covered) {
-			c.addCounted(s.FailedParts.InHold, covered, "held messages", s.Queue)
+		if !c.inHoldRead[failures.Source(s.Source)] && !read.silenceMeansNoMatch(s, selected) {
+			c.addUnread(s.FailedParts.InHold, selected, "held messages", s.Queue)
 		}
-		c.addCounted(s.FailedParts.Unread, covered, "dead letters on the broker", s.Queue)
-		c.addUnnamed(s, covered)
+		c.addUnread(s.FailedParts.Unread, selected, "dead letters on the broker", s.Queue)
+		c.addUnnamed(s, selected)
 	}
 	for _, what := range slices.Sorted(maps.Keys(c.uncounted)) {
 		where := c.uncounted[what][0]

@@ -41,7 +41,7 @@ var formatOfDomain = map[string]string{
 // format returns the configured format, or else guesses it from the URL.
 func (h Hook) format() string {
 	u, err := url.Parse(h.URL)
-	if h.Format != "" || err != nil {
+	if h.Format != "" || err != nil { // Check reports an invalid URL
 		return h.Format
 	}
 	within := func(domain string) bool { return strings.HasSuffix("."+strings.ToLower(u.Hostname()), "."+domain) }
@@ -68,6 +68,7 @@ type request struct {
 	events []failures.Notification
 }
 
+// requests returns the POSTs that deliver a digest in the hook's format.
 func (h Hook) requests(d failures.Digest) []request {
 	switch h.format() {
 	case formatSlack:
@@ -104,6 +105,7 @@ func eventLine(n failures.Notification) string {
 	return strings.Join(strings.Fields(text), " ")
 }
 
+// moreLine mentions the notifications that are left for a later digest.
 func moreLine(d failures.Digest) string { return fmt.Sprintf("and %d more, which follow", d.More) }
 
 func chatText(d failures.Digest, escaper *strings.Replacer) string {

@@ -32,6 +32,7 @@ func standardKey(secret string) []byte {
 	return []byte(secret)
 }
 
+// mac returns the HMAC-SHA256 of prefix followed by body.
 func mac(key []byte, prefix string, body []byte) []byte {
 	m := hmac.New(sha256.New, key)
 	m.Write(append([]byte(prefix), body...))

@@ -55,8 +55,8 @@ func (a *Advisor) gatherEvidence(g *failures.Group) evidence {
 		}
 	}
 	e := evidence{sinceLastFailure: a.Now.Sub(lastFailure), undated: g.Undated}
-	// A lap is one wait in the hold queue.
-	e.wasHeldToTheEnd = 2*g.Reasons[string(broker.ReasonLapsExhausted)] > g.Count
+	parkedAfterLastHold := g.Reasons[string(broker.ReasonLapsExhausted)]
+	e.wasHeldToTheEnd = 2*parkedAfterLastHold > g.Count
 	e.looksTransient = fingerprint.LooksTransient(g.Label())
 	for _, q := range a.Queues {
 		span, failedHere := g.Spans[failures.Source{Broker: q.Broker, Queue: q.Name}]
@@ -91,7 +91,8 @@ func (a *Advisor) compareReleases(e *evidence, g *failures.Group, q *Queue, span
 	}
 	if g.Queues[q.Name] == largestCount(g.Queues) {
 		e.failingRelease = failedRelease
-		e.beganInRelease = span.FirstRelease == failedRelease && a.Now.Sub(span.FirstAt) < 24*time.Hour
+		beganWithinDay := a.Now.Sub(span.FirstAt) < 24*time.Hour
+		e.beganInRelease = span.FirstRelease == failedRelease && beganWithinDay
 		e.failingSource = failures.Source{Broker: q.Broker, Queue: q.Name}
 		e.canRollBack = a.canRollBack(q, failedRelease)
 	}

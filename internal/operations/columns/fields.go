@@ -129,8 +129,8 @@ func Value(row Row, name string) (value string, found bool) {
 		return value, true
 	}
 	name = strings.ReplaceAll(name, `"`, "") // a filter may quote the steps of a path
-	for _, name := range []string{name, aliasPrefix + name} {
-		if key, found := findKey(row, name); found {
+	for _, candidate := range []string{name, aliasPrefix + name} {
+		if key, found := findKey(row, candidate); found {
 			return row[key], true
 		}
 	}

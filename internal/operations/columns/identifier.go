@@ -3,8 +3,6 @@ package columns
 import (
 	"regexp"
 	"slices"
-
-	"github.com/holdfast-mq/holdfast/internal/message/redact"
 )
 
 var identifierPattern = regexp.MustCompile(`^body.*([._-](id|uuid|number)|Id|ID|Number)$`)
@@ -14,7 +12,7 @@ var identifierPattern = regexp.MustCompile(`^body.*([._-](id|uuid|number)|Id|ID|
 func Identifier(rows map[int64]Row) string {
 	all, _ := countFields(rows)
 	all = slices.DeleteFunc(all, func(field *fieldCounts) bool {
-		return !identifierPattern.MatchString(field.name) || field.values[redact.Mask] > 0
+		return !identifierPattern.MatchString(field.name) // countFields has already left out the hidden ones
 	})
 	if len(all) == 0 {
 		return ""

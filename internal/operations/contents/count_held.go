@@ -63,14 +63,14 @@ type Held struct {
 func (c *Counter) Held(ctx context.Context, source string, how HoldCount) Held {
 	how.Listed.Name = c.Driver.HoldPlace(source)
 	hold := c.countHold(ctx, how)
-	held := Held{Messages: Uncounted, Failed: Failed(hold.Place(queues.RoleHold)), Example: hold.example, Err: hold.Err}
-	if isAbsent(hold.Err) {
-		// A missing queue is empty, unless the management API lists it: RabbitMQ also calls a queue missing while its
-		// node is down.
-		held.Failed = queues.FailedCount{}
-		if how.Listed.Counted {
-			held.Failed = queues.CountFailed(Uncounted)
-		}
+	held := Held{Messages: Uncounted, Example: hold.example, Err: hold.Err}
+	switch {
+	case !isAbsent(hold.Err):
+		held.Failed = Failed(hold.Place(queues.RoleHold))
+	case how.Listed.Counted: // the management API lists it, and RabbitMQ also calls a queue missing while its node is down
+		held.Failed = queues.CountFailed(Uncounted)
+	default: // a missing queue is empty
+		held.Failed = queues.CountFailed(0)
 	}
 	if hold.Err != nil || hold.Messages == Uncounted {
 		return held
@@ -191,8 +191,8 @@ func IsShort(q readcost.Queue) bool {
 // means pulling the messages, and that may need a person's consent.
 func driverSkippedCount(ctx context.Context, q readcost.Queue) bool {
 	isEstimatedZero := q.Messages == 0 && q.Approximate
-	// Blind is set by a broker that does not report its consumers.
-	return isEstimatedZero && !q.Blind && q.Cost(ctx, readcost.OwnQueue).NeedsConsent()
+	reportsConsumers := !q.Blind // SQS does not
+	return isEstimatedZero && reportsConsumers && q.Cost(ctx, readcost.OwnQueue).NeedsConsent()
 }
 
 // improveBySample improves known, the count of a hold queue of which the caller has read only a few messages. If a

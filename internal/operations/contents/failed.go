@@ -62,12 +62,10 @@ func (p Place) countsUnread() bool {
 // unreadPart describes only the unread messages of p, for a separate sum of those. Whether they count as failed depends
 // on the messages that were read, so it is decided here, before those are left out.
 func (p Place) unreadPart() Place {
-	return Place{
-		Unread:       p.Unread,
-		IsDoubtful:   !p.countsUnread(), // with nothing read, this alone decides whether they count
-		MayBeOthers:  p.MayBeOthers || p.IsDoubtful,
-		IsIncomplete: p.IsIncomplete,
+	if !p.countsUnread() {
+		return Place{IsIncomplete: p.IsIncomplete || p.Unread != 0}
 	}
+	return Place{Unread: p.Unread, MayBeOthers: p.MayBeOthers || p.IsDoubtful, IsIncomplete: p.IsIncomplete}
 }
 
 // PlaceOfSum turns an earlier result of [Failed], perhaps from another process, into a place, so that it can be added
@@ -81,16 +79,25 @@ func (c QueueCount) Place(role queues.Role) Place {
 	if c.Messages == Uncounted {
 		return Place{IsIncomplete: true}
 	}
-	// Live is not subtracted, because Read and Messages do not include those messages.
-	p := Place{
-		Failed: int64(c.Read - c.Postponed - c.Unnamed), Unassigned: int64(c.Unnamed), Live: int64(c.Live), Unread: int64(max(c.Messages-c.Read, 0)),
-		IsDoubtful: c.IsDoubtful, MayBeOthers: c.AtMost, IsIncomplete: c.AtLeast,
+	return Place{
+		Failed:       int64(c.Read - c.Postponed - c.Unnamed), // Read does not include the Live messages
+		Unassigned:   int64(c.Unnamed),
+		Live:         int64(c.Live),
+		Unread:       int64(max(c.Messages-c.Read, 0)),
+		IsDoubtful:   c.IsDoubtful,
+		IsIncomplete: c.AtLeast,
+		MayBeOthers:  c.mayBeTooHigh(role),
 	}
-	if role == queues.RoleHold {
-		// Unread held messages count as failed, although they may be only postponed. The number is trusted if some were
-		// read, all of those have failed, and the depth is exact.
-		isTrusted := c.Read != 0 && c.Postponed <= 0 && !c.Approximate
-		p.MayBeOthers = p.Unread > 0 && !isTrusted
+}
+
+// mayBeTooHigh reports whether some messages may wrongly count as failures of the source queue.
+func (c QueueCount) mayBeTooHigh(role queues.Role) bool {
+	if role != queues.RoleHold {
+		return c.AtMost // several source queues may share a parked or dead-letter queue
 	}
-	return p
+	// A hold queue also has messages that their handler has only postponed. The unread ones count as failed, which is
+	// trusted if some were read, all of those have failed, and the depth is exact.
+	hasUnread := c.Messages > c.Read
+	isTrusted := c.Read != 0 && c.Postponed <= 0 && !c.Approximate
+	return hasUnread && !isTrusted
 }

@@ -166,10 +166,11 @@ func (k *Kept) onBroker(s *queuestate.Status) []Place {
 			copied := k.Copies[at]
 			p.Live = copied.Live
 			p.IsDoubtful = p.IsDoubtful || copied.Live > 0
-			// What the poll has counted beyond the copy's messages is unread, unless the copy is known to be current.
-			p.Unread = max(p.Unread-p.Failed-p.Unassigned-p.Live, copied.Unread)
-			if copied.ReadAt.After(parts.LastNewAt) {
+			if isCopyCurrent := copied.ReadAt.After(parts.LastNewAt); isCopyCurrent {
 				p.Unread = copied.Unread
+			} else {
+				polledBeyondCopy := p.Unread - p.Failed - p.Unassigned - p.Live
+				p.Unread = max(polledBeyondCopy, copied.Unread)
 			}
 		}
 		places = append(places, p)

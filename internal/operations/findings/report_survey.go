@@ -114,7 +114,7 @@ func describeUnsettled(s *broker.SourceSurvey) []string {
 		return []string{fmt.Sprintf("its %s is %s", s.AckWaitName, exactAge(s.AckWait))}
 	}
 	settled := "acknowledged"
-	if s.AckWaitName == "visibility timeout" { // on SQS a consumer deletes a message
+	if isOnSQS(s) {
 		settled = "deleted"
 	}
 	text := textfmt.Number(int64(s.Unsettled)) + " delivered and not " + settled
@@ -126,6 +126,9 @@ func describeUnsettled(s *broker.SourceSurvey) []string {
 	}
 	return []string{text}
 }
+
+// isOnSQS recognises SQS by its name for the ack timeout.
+func isOnSQS(s *broker.SourceSurvey) bool { return s.AckWaitName == "visibility timeout" }
 
 // exactAge formats a duration without rounding, because people compare a setting with their own configuration. It drops
 // trailing zero units, so 1h0m0s becomes 1h.
@@ -206,7 +209,7 @@ func describeRedeliveries(s *broker.SourceSurvey) (lines []string) {
 		}
 		lines = append(lines, "at least "+count+" so far: a handler has failed, or has taken longer than the "+s.AckWaitName)
 	}
-	isSQS := s.AckWaitName == "visibility timeout"
+	isSQS := isOnSQS(s)
 	if isSQS && s.AckWait == 0 {
 		lines = append(lines, "its visibility timeout is 0s, so a delivered message can come again at once, unless the consumer sets its own timeout")
 	}

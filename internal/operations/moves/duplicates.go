@@ -84,7 +84,8 @@ func (dt *duplicateTracker) lookUp(ctx context.Context, m *broker.Stored, t *tar
 // The result is "" if there is no such queue.
 func (dt *duplicateTracker) findQueueLackingDuplicate(ctx context.Context, id, from, source string, others []string) (string, error) {
 	namedAfterSource := slices.DeleteFunc(append([]string{from}, others...), func(q string) bool { return !queuename.NamedAfter(q, source) })
-	if len(namedAfterSource) == 1 { // one queue, such as orders.dlq, is the record of what was replayed
+	hasMainQueue := len(namedAfterSource) == 1
+	if hasMainQueue { // that queue, such as orders.dlq, is the record of what was replayed
 		if namedAfterSource[0] == from { // the dead letter is still there, so it was not replayed
 			return "", nil
 		}
@@ -97,7 +98,7 @@ func (dt *duplicateTracker) findQueueLackingDuplicate(ctx context.Context, id, f
 			return "", err
 		}
 		dropsMessages := t.TTL != nil || t.MaxLength != nil || t.MaxBytes != nil
-		if dropsMessages && len(namedAfterSource) != 1 { // an absence would prove nothing
+		if dropsMessages && !hasMainQueue { // an absence would prove nothing
 			continue
 		}
 		originals, err := dt.originalsIn(ctx, queue)

@@ -67,8 +67,11 @@ func (c *Checker) RemoveCopies(ctx context.Context) (removed map[string]int, err
 // the other groups still need their dead letters.
 func (c *Checker) checkAllGroupsWereReached(ctx context.Context) error {
 	describer, can := c.Driver.(queues.TargetDescriber)
+	if !can {
+		return nil
+	}
 	for _, t := range c.targets {
-		if !can || !t.reachedAllGroups {
+		if !t.reachedAllGroups {
 			continue
 		}
 		now := queues.Target{Name: t.Name, ByExchange: c.ToOrigin}

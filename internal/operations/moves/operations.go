@@ -36,7 +36,8 @@ func (c *Checker) BeginCount() (end func()) {
 // Rehearse is [triage.Rehearse]: it counts what a replay would do. Pass its counts to [Checker.Expect]. Moved includes
 // the duplicate dead letters that [Checker.RemoveCopies] would remove.
 func (c *Checker) Rehearse(ctx context.Context, s broker.Sifter, p triage.Place, options triage.ReplayOptions, wouldMove func(*broker.Stored)) (triage.Outcome, error) {
-	defer c.BeginCount()()
+	endCount := c.BeginCount()
+	defer endCount()
 	options.Veto = chainVetoes(options.Veto, c.withEdit(c.messageVeto(ctx), onlyMeasure))
 	duplicates := 0
 	options.Refused = c.divertDuplicates(options.Refused, func(m *broker.Stored) {
@@ -93,7 +94,9 @@ func (c *Checker) Edit(
 	ctx context.Context, importer triage.Importer, p triage.Place, ref string, options triage.ReplayOptions,
 	compose func(*broker.Stored) (triage.Edit, error), confirm func() error,
 ) (m *broker.Stored, removed map[string]int, err error) {
-	defer c.beginSimulatedRoom()() // the message is checked before the edit, and Expect checks the target's room after it
+	// The message is checked before the edit, and Expect checks the target's room after it.
+	freeRoom := c.beginSimulatedRoom()
+	defer freeRoom()
 	options.Veto = c.messageVeto(ctx)
 	options.Risks.CheckedByVeto = true
 	m, err = triage.EditAndReplay(ctx, importer, p, ref, options, func(m *broker.Stored) (triage.Edit, error) {
@@ -140,7 +143,8 @@ func (c *Checker) Import(ctx context.Context, importer triage.Importer, r io.Rea
 	admit := c.Admit
 	if options.DryRun {
 		admit = c.AdmitMessage
-		defer c.beginSimulatedRoom()()
+		freeRoom := c.beginSimulatedRoom()
+		defer freeRoom()
 	}
 	options.Veto = func(m *broker.Stored, a broker.Action) (string, error) {
 		t, err := c.target(ctx, a.Target.Queue)

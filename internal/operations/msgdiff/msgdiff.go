@@ -40,7 +40,8 @@ func diffMessage(m *broker.Stored, e triage.Edit, maxAdded int) (lines []string)
 	body := diffLines(Readable(oldBody.Text), Readable(newBody.Text), maxAdded)
 	if len(body) == 0 && !bytes.Equal(m.Message.Body, e.Body) { // even this change would break a signature of the body
 		body = []string{"in the body, only white space changes"}
-		if oldBody.Form()+newBody.Form() != "" { // one of the bodies was decoded, as from gzip
+		wasDecoded := oldBody.Form() != "" || newBody.Form() != "" // Form names an encoding, such as gzip
+		if wasDecoded {
 			body = []string{"in the body, only the encoding or white space changes"}
 		}
 	}

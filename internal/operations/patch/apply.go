@@ -108,16 +108,16 @@ func countValues(body []byte) (n int) {
 // staysHidden reports whether each value that the rules hide in the body of original is hidden in changed too, and as
 // often.
 func staysHidden(original, changed *broker.Message, rules redact.Rules) bool {
-	_, _, before := rules.Message(original)
-	if len(before) == 0 {
+	_, _, hiddenBefore := rules.Message(original)
+	if len(hiddenBefore) == 0 {
 		return true
 	}
-	_, _, after := rules.Message(changed)
+	_, _, hiddenAfter := rules.Message(changed)
 	counts := map[string]int{}
-	for _, value := range after {
+	for _, value := range hiddenAfter {
 		counts[value]++
 	}
-	for _, value := range before {
+	for _, value := range hiddenBefore {
 		if counts[value] == 0 {
 			return false
 		}

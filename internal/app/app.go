@@ -58,9 +58,9 @@ type Config struct {
 // Broker is all that the command line needs of a driver.
 type Broker interface {
 	broker.Broker
-	broker.Sifter
+	broker.Sifter // scans a queue, and keeps, copies or removes each message
 	broker.Publisher
-	broker.Places
+	broker.Places // names the parked queue and the hold queue of a work queue
 }
 
 // brokerOpener opens the broker of a URL.
@@ -114,5 +114,5 @@ func openerOf(url string) brokerOpener {
 // schemeOf returns the scheme of a broker's or a database's URL, without checking the rest.
 func schemeOf(url string) string {
 	scheme, _, _ := strings.Cut(url, ":")
-	return amqpurl.Scheme(strings.ToLower(scheme))
+	return amqpurl.Scheme(strings.ToLower(scheme)) // turns Celery's schemes, such as pyamqp, into amqp or amqps
 }

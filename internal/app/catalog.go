@@ -18,7 +18,7 @@ func NewCatalog(b Broker, url string, topology func(context.Context) ([]queues.F
 	c := &queues.Catalog{
 		Driver:     b,
 		CostlyList: strings.HasPrefix(url, "sqs:") || strings.HasPrefix(url, "gcppubsub:"),
-		Read:       func(m *broker.Stored) (bool, string) { return HasFailureRecord(m), triage.Source(m) },
+		Read:       func(m *broker.Stored) (bool, string) { return HasFailureRecord(m), triage.Source(m) }, // has it failed, and where
 	}
 	if VHostOf(url) != "" {
 		c.Topology = topology

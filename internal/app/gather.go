@@ -61,7 +61,8 @@ type GatherConfig struct {
 	// KnownQueues are examined if Service names none, and the driver cannot list the queues that have consumers.
 	KnownQueues []string
 
-	// Surveys lets repeated calls reuse an answer that costs money. It may be nil.
+	// Surveys lets repeated calls reuse the driver's status report on SQS, which charges for each request. It may be
+	// nil.
 	Surveys *SurveyMemo
 
 	// Recount also checks the counters of a failure store against its rows, which takes a second for a million.
@@ -111,11 +112,12 @@ type sourceProbe struct {
 	source doctor.Source
 	name   string // for people
 
-	// auxiliary is true if this source's answer does not count as a success: Gather still fails if all the others do.
+	// auxiliary is true if this source alone is not enough: Gather fails if all the other probes do, even if this one
+	// succeeds.
 	auxiliary bool
 
-	// run asks the source. Probes run concurrently, so run does not touch the facts itself: it returns a function that
-	// adds its results, which is called after all probes have ended.
+	// run asks the source. [Gather] runs the probes concurrently, so run does not touch the facts itself: it returns a
+	// function that adds its results, which Gather calls after all probes have ended.
 	run func(context.Context) (fill func(*doctor.Facts), err error)
 }
 
@@ -137,7 +139,7 @@ func Gather(ctx context.Context, cfg GatherConfig) (*doctor.Facts, error) {
 		return nil, err
 	}
 	if facts.RabbitMQ != nil { // these steps need the list of queues that a probe has fetched
-		facts.Names.Namespaces = discoverNamespaces(facts.RabbitMQ, cfg.Broker.Namespace)
+		facts.Names.Namespaces = withOtherServicesNamespaces(facts.RabbitMQ, cfg.Broker.Namespace)
 		cfg.gatherOldestAges(ctx, facts)
 		cfg.gatherHistory(ctx, facts)
 		cfg.gatherLoops(ctx, facts)
@@ -154,7 +156,7 @@ func (c GatherConfig) probes() []sourceProbe {
 	}
 	if c.Broker.URL != "" {
 		if _, isRabbit := parseAMQP(c.Broker.URL); isRabbit {
-			all = append(all, c.loginProbe())
+			all = append(all, c.loginProbe()) // RabbitMQ's other facts come from its management API
 		} else {
 			all = append(all, c.brokerProbe())
 		}
@@ -164,7 +166,7 @@ func (c GatherConfig) probes() []sourceProbe {
 		all = append(all, c.failureStoreProbe())
 	}
 	if c.Store.URL != "" {
-		all = append(all, c.optionalIfGuessed(c.databaseProbe()))
+		all = append(all, c.optionalIfFromDatabaseURL(c.databaseProbe()))
 	}
 	if c.Prometheus != "" {
 		all = append(all, c.prometheusProbe())
@@ -172,15 +174,15 @@ func (c GatherConfig) probes() []sourceProbe {
 	return all
 }
 
-// runProbes runs the probes concurrently, and then fills in f in their order. It fails as [Gather] describes.
-func runProbes(ctx context.Context, probes []sourceProbe, f *doctor.Facts) error {
+// runProbes runs the probes concurrently, and then fills in facts in their order. It fails as [Gather] describes.
+func runProbes(ctx context.Context, probes []sourceProbe, facts *doctor.Facts) error {
 	fills := make([]func(*doctor.Facts), len(probes))
 	errs := make([]error, len(probes))
-	var all sync.WaitGroup
+	var probing sync.WaitGroup
 	for i, probe := range probes {
-		all.Go(func() { fills[i], errs[i] = probe.run(ctx) })
+		probing.Go(func() { fills[i], errs[i] = probe.run(ctx) })
 	}
-	all.Wait()
+	probing.Wait()
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -188,7 +190,7 @@ func runProbes(ctx context.Context, probes []sourceProbe, f *doctor.Facts) error
 	answered := false
 	for i, probe := range probes {
 		if errs[i] == nil {
-			fills[i](f)
+			fills[i](facts)
 			answered = answered || !probe.auxiliary
 			continue
 		}
@@ -197,8 +199,8 @@ func runProbes(ctx context.Context, probes []sourceProbe, f *doctor.Facts) error
 		}
 		err := &MissedError{probe: probe, err: errs[i]}
 		failed = append(failed, err)
-		f.Blind = append(f.Blind, err.Error())
-		f.Missed = append(f.Missed, probe.source)
+		facts.Blind = append(facts.Blind, err.Error())
+		facts.Missed = append(facts.Missed, probe.source)
 	}
 	if !answered && len(failed) > 0 {
 		return errors.Join(failed...)
@@ -238,18 +240,19 @@ func (c GatherConfig) prometheusProbe() sourceProbe {
 	}}
 }
 
-// CheckReachable probes once, and returns an error for each source that does not answer or refuses the login.
-func CheckReachable(ctx context.Context, c GatherConfig) (all error) {
-	var f doctor.Facts
+// CheckReachable runs each probe in turn, and returns an error for each source that does not answer or refuses the
+// login.
+func CheckReachable(ctx context.Context, c GatherConfig) (problems error) {
+	var facts doctor.Facts
 	for _, probe := range c.withDefaults().probes() {
 		if fill, err := probe.run(ctx); err != nil {
-			all = errors.Join(all, &MissedError{probe: probe, err: err})
+			problems = errors.Join(problems, &MissedError{probe: probe, err: err})
 		} else {
-			fill(&f)
+			fill(&facts)
 		}
 	}
-	if f.Service != nil {
-		return errors.Join(all, f.Service.Login)
+	if facts.Service != nil {
+		return errors.Join(problems, facts.Service.Login) // the login's probe records a refusal there, and does not fail
 	}
-	return all
+	return problems
 }

@@ -16,11 +16,11 @@ import (
 // brokerProbe asks a broker that is not RabbitMQ for a survey: its driver's status report about the broker and some
 // queues.
 func (c GatherConfig) brokerProbe() sourceProbe {
-	return sourceProbe{source: doctor.SourceBroker, name: "the broker", run: c.Surveys.around(c.Broker.URL, c.pingBroker, c.surveyBroker)}
+	return sourceProbe{source: doctor.SourceBroker, name: "the broker", run: c.Surveys.reusingResult(c.Broker.URL, c.pingBroker, c.surveyBroker)}
 }
 
 func (c GatherConfig) surveyBroker(ctx context.Context) (fill func(*doctor.Facts), err error) {
-	if err := c.Broker.checkExists(); err != nil {
+	if err := c.Broker.checkExists(); err != nil { // opening an embedded broker would create its folder
 		return nil, err
 	}
 	b, err := c.Open(ctx, c.Broker)
@@ -34,7 +34,7 @@ func (c GatherConfig) surveyBroker(ctx context.Context) (fill func(*doctor.Facts
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
-	names, gap := c.surveyedQueues(ctx, b)
+	names, whyIncomplete := c.surveyedQueues(ctx, b)
 	survey, err := surveyor.Survey(ctx, names)
 	if err != nil {
 		return nil, classifyTimeout(ctx, err)
@@ -43,15 +43,15 @@ func (c GatherConfig) surveyBroker(ctx context.Context) (fill func(*doctor.Facts
 	c.countDeadLetters(ctx, b, &survey)
 	return func(f *doctor.Facts) {
 		f.Broker = &doctor.BrokerFacts{Product: survey.Product, Survey: survey, Drained: drained}
-		if gap != "" {
-			f.Blind = append(f.Blind, "the queues of "+survey.Product+": "+gap)
+		if whyIncomplete != "" {
+			f.Blind = append(f.Blind, "the queues of "+survey.Product+": "+whyIncomplete)
 		}
 	}, nil
 }
 
 // surveyedQueues returns the queues to examine: those that Service names, or else those that the driver or the
-// configuration knows. gap tells people why some may be missing, or is empty.
-func (c GatherConfig) surveyedQueues(ctx context.Context, b Broker) (names []string, gap string) {
+// configuration knows. whyIncomplete tells people why some may be missing, or is empty.
+func (c GatherConfig) surveyedQueues(ctx context.Context, b Broker) (names []string, whyIncomplete string) {
 	const advice = "name them with --queue"
 	if len(c.Service.Queues) > 0 {
 		names, err := resolve.WithGroups(ctx, b, c.Service.Queues)
@@ -72,7 +72,7 @@ func (c GatherConfig) surveyedQueues(ctx context.Context, b Broker) (names []str
 		return nil, advice
 	}
 	names, err := lister.Sources(ctx)
-	names = slices.DeleteFunc(names, readsFailures) // a consumer of dead letters is not a service
+	names = slices.DeleteFunc(names, isNamedForDeadLetters) // a consumer of dead letters is not a service
 	switch {
 	case err != nil:
 		return names, err.Error() + "; " + advice
@@ -83,7 +83,7 @@ func (c GatherConfig) surveyedQueues(ctx context.Context, b Broker) (names []str
 }
 
 // workQueues lists all queues of a broker such as SQS, and leaves out the parked and dead-letter queues among them.
-func workQueues(ctx context.Context, b Broker, lister optional.QueueLister) (names []string, gap string) {
+func workQueues(ctx context.Context, b Broker, lister optional.QueueLister) (names []string, whyIncomplete string) {
 	names, err := lister.QueueNames(ctx)
 	if err != nil {
 		return nil, err.Error() + "; name them with --queue"
@@ -91,12 +91,12 @@ func workQueues(ctx context.Context, b Broker, lister optional.QueueLister) (nam
 	var failureQueues []broker.FailureQueue
 	if finder, can := b.(broker.FailureQueueFinder); can {
 		if failureQueues, err = finder.FailureQueues(ctx, ""); err != nil {
-			gap = "which of them keep dead letters: " + err.Error()
+			whyIncomplete = "which of them keep dead letters: " + err.Error()
 		}
 	}
 	return slices.DeleteFunc(names, func(name string) bool {
 		return slices.ContainsFunc(failureQueues, func(q broker.FailureQueue) bool { return q.Queue == name })
-	}), gap
+	}), whyIncomplete
 }
 
 // countDeadLetters adds the depths of dead-letter queues to a survey: those of the queues that Service names, or else
@@ -118,7 +118,7 @@ func (c GatherConfig) countDeadLetters(ctx context.Context, b Broker, survey *br
 		switch depth, err := b.Depth(ctx, q.Name); {
 		case err != nil:
 			survey.Unknown = append(survey.Unknown, "the dead letters in "+q.Name+": "+err.Error())
-		case depth.Messages > strandedIn(survey, q): // otherwise the survey has reported them all
+		case depth.Messages > countAlreadyReported(survey, q): // otherwise the survey has reported them all
 			survey.DeadLetters[q.Name] = depth.Messages
 		}
 	}
@@ -134,7 +134,7 @@ func hasDeadLetters(ctx context.Context, catalog *queues.Catalog, q queues.Failu
 }
 
 // failureQueues lists the parked and dead-letter queues of the queues that Service names, or else all. The listing's
-// gaps say what may be missing from it, including failures that lie in no queue.
+// gaps say what may be missing from it, including failures that lie in no queue (blind spots).
 func (c GatherConfig) failureQueues(ctx context.Context, catalog *queues.Catalog) (listing queues.Listing) {
 	if len(c.Service.Queues) == 0 {
 		all, err := catalog.All(ctx)
@@ -152,9 +152,9 @@ func (c GatherConfig) failureQueues(ctx context.Context, catalog *queues.Catalog
 	return listing
 }
 
-// strandedIn counts the messages of q that the survey already reports under their source queue, as stranded: JetStream
-// keeps a message that has used up its deliveries in its stream.
-func strandedIn(survey *broker.Survey, q queues.FailureQueue) (n int) {
+// countAlreadyReported counts the messages of q that the survey already reports under their source queue, as stranded:
+// JetStream keeps a message that has used up its deliveries in its stream.
+func countAlreadyReported(survey *broker.Survey, q queues.FailureQueue) (n int) {
 	for _, s := range survey.Sources {
 		if q.Evidence == queues.EvidenceRoute && slices.Contains(q.Sources, s.Queue) {
 			n += len(s.Stranded)

@@ -53,14 +53,14 @@ func ConfiguredTargets(ctx context.Context, base GatherConfig, givenAPI string, 
 	}
 	// If the file has base's own broker too, that entry is merged into the first target, which stays without a name. A
 	// name would change the text of its findings, so a saved baseline of known findings would no longer match them.
-	ofBase := slices.IndexFunc(c.Brokers, func(b *ServedBroker) bool {
+	baseIndex := slices.IndexFunc(c.Brokers, func(b *ServedBroker) bool {
 		if b.Config.URL == base.Broker.URL {
 			return true
 		}
 		return base.Broker.URL == "" && b == c.Watched()
 	})
 	for i, b := range c.Brokers {
-		if i == ofBase {
+		if i == baseIndex {
 			all[0].GatherConfig = base.forBroker(b)
 			continue
 		}
@@ -97,7 +97,7 @@ func (c GatherConfig) forBroker(b *ServedBroker) GatherConfig {
 	c.Broker = b.Config
 	c.Management = b.Management
 	c.VHost = VHostOf(b.Config.URL)
-	c.KnownQueues = b.Surveyed()
+	c.KnownQueues = b.Surveyed() // the work queues of its entry; none on RabbitMQ
 	return c
 }
 

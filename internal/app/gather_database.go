@@ -26,14 +26,14 @@ func (c GatherConfig) databaseProbe() sourceProbe {
 			return nil, classifyTimeout(ctx, err)
 		}
 		defer s.Close()
-		facts, err := doctor.LookAtStore(ctx, s, name)
+		tables, err := doctor.LookAtStore(ctx, s, name)
 		if err != nil {
 			return nil, classifyTimeout(ctx, err)
 		}
 		if c.Store.IsMySQL() {
-			return fillFromMySQL(facts), nil
+			return fillFromMySQL(tables), nil
 		}
-		return c.gatherFailureStore(ctx, s, facts), nil
+		return c.gatherFailureStore(ctx, s, tables), nil
 	}}
 }
 

@@ -38,15 +38,15 @@ func (c GatherConfig) loginProbe() sourceProbe {
 		}
 		var blind []string // what could not be checked
 		if c.Service.Stored != nil {
-			stored, err := c.Service.Stored()
+			secondCopy, err := c.Service.Stored()
 			if err != nil {
 				blind = append(blind, "the second copy of the password: "+err.Error())
 			}
 			service.Stored = err == nil
-			service.StoredDiffers = service.Stored && !samePassword(login.password, stored)
+			service.StoredDiffers = service.Stored && !samePassword(login.password, secondCopy)
 		}
 		var cluster string
-		cluster, service.Login = c.login(ctx)
+		cluster, service.Login = c.login(ctx) // Login is nil if it has succeeded
 		isNeededButDown := namesQueues && errors.Is(service.Login, broker.ErrUnreachable)
 		if errors.Is(service.Login, broker.ErrConfig) || isNeededButDown {
 			return nil, service.Login
@@ -89,6 +89,7 @@ func samePassword(password, stored string) bool {
 	if parsed, isURL := parseAMQP(stored); isURL {
 		stored = parsed.password
 	}
+	// Hashes have equal lengths, without which ConstantTimeCompare returns early.
 	a, b := sha256.Sum256([]byte(password)), sha256.Sum256([]byte(stored))
 	return subtle.ConstantTimeCompare(a[:], b[:]) == 1
 }

@@ -21,7 +21,7 @@ const maxLoopRequests = 100
 // doctor's command sets. Serve does not: it follows each queue over time instead.
 func (c GatherConfig) gatherLoops(ctx context.Context, f *doctor.Facts) {
 	client, err := management.New(management.Config{URL: c.Management, VHost: c.VHost})
-	if err != nil || !c.OldestAges {
+	if err != nil || !c.OldestAges { // an error is unlikely, since the probe has just used this URL
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
@@ -57,7 +57,8 @@ func (c GatherConfig) gatherLoops(ctx context.Context, f *doctor.Facts) {
 	c.addSuspects(ctx, f, suspected)
 }
 
-// mayRequeue reports whether a work queue has had redeliveries, so that its recent past may show a loop.
+// mayRequeue reports whether a work queue has messages and has had more than one redelivery, so that its recent past
+// may show a loop.
 func mayRequeue(f *doctor.Facts, q *management.Queue) bool {
 	return f.RoleOf(q) == doctor.RoleSource && q.Messages > 0 && q.Totals.Redelivered > 1
 }
@@ -68,10 +69,10 @@ func addRequeueLoop(ctx context.Context, client *management.Client, f *doctor.Fa
 	if err != nil {
 		f.Blind = append(f.Blind, fmt.Sprintf("slow loops in queue %q: %v", q.Name, err))
 	}
-	seen := requeues.Judge(samples, requeues.DelayedRetryOf(q.InForce()))
-	isLoop := seen.Repeated && !seen.Bounded // bounded redeliveries are retries that will end at the delivery limit
+	verdict := requeues.Judge(samples, requeues.DelayedRetryOf(q.InForce()))
+	isLoop := verdict.Repeated && !verdict.Bounded // bounded redeliveries are retries that will end at the delivery limit
 	if isLoop {
-		f.Loops[doctor.Head{VHost: q.VHost, Queue: q.Name}] = doctor.Loop{Sure: seen.Sure, Evidence: []string{seen.Text}}
+		f.Loops[doctor.Head{VHost: q.VHost, Queue: q.Name}] = doctor.Loop{Sure: verdict.Sure, Evidence: []string{verdict.Text}}
 	}
 	return isLoop
 }
@@ -81,7 +82,7 @@ func addRequeueLoop(ctx context.Context, client *management.Client, f *doctor.Fa
 func (c GatherConfig) addSuspects(ctx context.Context, f *doctor.Facts, suspected map[doctor.Head]bool) {
 	var finder queues.SuspectFinder
 	var rules queues.RulesFunc
-	if len(suspected) > 0 && f.Service != nil && f.Service.Login == nil {
+	if len(suspected) > 0 && f.Service != nil && f.Service.Login == nil { // Login is the login's error
 		if b, err := c.Open(ctx, c.Broker); err == nil {
 			defer func() { _ = b.Close() }()
 			finder, _ = b.(queues.SuspectFinder)
@@ -89,7 +90,7 @@ func (c GatherConfig) addSuspects(ctx context.Context, f *doctor.Facts, suspecte
 		}
 	}
 	for queue := range suspected {
-		err := fmt.Errorf("give a broker URL for virtual host %q", queue.VHost)
+		err := fmt.Errorf("give a broker URL for virtual host %q", queue.VHost) // unless it can be searched
 		if finder != nil && queue.VHost == f.Service.VHost {
 			// Unasked keeps the search from taking a message out of a work queue.
 			err = addSuspectsOf(ctx, f, finder, queues.Search{Queue: queue.Queue, Rules: rules, Unasked: true})
@@ -112,14 +113,14 @@ func addSuspectsOf(ctx context.Context, f *doctor.Facts, finder queues.SuspectFi
 	case len(found.Messages) == 0:
 		return nil
 	}
-	at := doctor.Head{VHost: f.Service.VHost, Queue: search.Queue}
-	loop, requeued := f.Loops[at]
-	loop.Delayed = !requeued // without requeues in the statistics, the messages come back through a delay queue
+	queue := doctor.Head{VHost: f.Service.VHost, Queue: search.Queue}
+	loop, hasRequeueLoop := f.Loops[queue]
+	loop.Delayed = !hasRequeueLoop // without requeues in the statistics, the messages come back through a delay queue
 	loop.Evidence = found.Evidence
 	for _, m := range found.Messages {
 		loop.Sure = loop.Sure || m.Likely
 		loop.Evidence = append(loop.Evidence, "suspect "+m.ID+": "+m.Why)
 	}
-	f.Loops[at] = loop
+	f.Loops[queue] = loop
 	return nil
 }

@@ -24,8 +24,8 @@ type NamedQueues struct {
 // Watches reports whether Gather watches the broker for [DefaultObserve], as it does on RabbitMQ. The command then
 // tells the person why it takes a while.
 func (n NamedQueues) Watches() bool {
-	_, surveys := n.Driver.(broker.Surveyor)
-	return !surveys
+	_, isSurveyor := n.Driver.(broker.Surveyor)
+	return !isSurveyor
 }
 
 // Gather returns the facts that it has by the deadline of ctx. On RabbitMQ it asks the management API. On other brokers
@@ -58,7 +58,7 @@ func (n NamedQueues) watchRabbitMQ(ctx context.Context, f *doctor.Facts) error {
 	if err := checkSameCluster(f.RabbitMQ, clusterNameOf(ctx, n.Driver)); err != nil {
 		return err
 	}
-	f.Names.Namespaces = discoverNamespaces(f.RabbitMQ, n.Config.Namespace)
+	f.Names.Namespaces = withOtherServicesNamespaces(f.RabbitMQ, n.Config.Namespace)
 	f.Loops = map[doctor.Head]doctor.Loop{}
 	f.Past = map[string][]management.Minute{}
 	for _, name := range n.Names {
@@ -89,7 +89,7 @@ func snapshotsInTime(ctx context.Context, client *management.Client) (before, la
 
 // addHistoryOf asks for the past statistics of one queue, which tell a stuck consumer or a slow loop from normal work.
 func addHistoryOf(ctx context.Context, client *management.Client, f *doctor.Facts, queue doctor.Head) {
-	for _, path := range pathsOf(f, queue) {
+	for _, path := range historyPathsOf(f, queue) {
 		var err error
 		if f.Past[path], err = client.Past(ctx, path); err != nil {
 			f.Blind = append(f.Blind, fmt.Sprintf("queue %q: how long this has lasted: %v", queue.Queue, err))
@@ -107,16 +107,16 @@ func addHistoryOf(ctx context.Context, client *management.Client, f *doctor.Fact
 	}
 }
 
-// pathsOf returns the API paths of the history that is worth fetching for one queue and its consumers' channels. It
-// picks them from [doctor.Facts.Open], which lists the queues and channels for which two snapshots are inconclusive.
-func pathsOf(f *doctor.Facts, queue doctor.Head) []string {
-	own := map[string]bool{management.PathOfQueue(queue.VHost, queue.Queue): true}
+// historyPathsOf returns the API paths of the history that is worth fetching for one queue and its consumers' channels.
+// It picks them from [doctor.Facts.Open], which lists the queues and channels for which two snapshots are inconclusive.
+func historyPathsOf(f *doctor.Facts, queue doctor.Head) []string {
+	belongsToQueue := map[string]bool{management.PathOfQueue(queue.VHost, queue.Queue): true}
 	for _, c := range f.RabbitMQ.Consumers {
 		if c.Queue == queue.Queue {
-			own[management.PathOfChannel(c.Channel)] = true
+			belongsToQueue[management.PathOfChannel(c.Channel)] = true
 		}
 	}
-	return slices.DeleteFunc(f.Open(), func(path string) bool { return !own[path] })
+	return slices.DeleteFunc(f.Open(), func(path string) bool { return !belongsToQueue[path] })
 }
 
 // delaysMessagesOf reports whether q is a delay queue that gets the dead letters of source.

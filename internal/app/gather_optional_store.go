@@ -11,11 +11,11 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// optionalIfGuessed wraps the probe of a database that only DATABASE_URL names. That may be another program's database,
-// so a failure becomes a note in the facts, and does not fail the command.
+// optionalIfFromDatabaseURL wraps the probe of a database that only DATABASE_URL names. That may be another program's
+// database, so a failure becomes a note in the facts, and does not fail the command.
 //
 // If the database is the only source, it must answer. Even then, the absence of Holdfast's tables is only a note.
-func (c GatherConfig) optionalIfGuessed(database sourceProbe) sourceProbe {
+func (c GatherConfig) optionalIfFromDatabaseURL(database sourceProbe) sourceProbe {
 	if !c.StoreOptional {
 		return database
 	}
@@ -45,7 +45,7 @@ func (c GatherConfig) optionalIfGuessed(database sourceProbe) sourceProbe {
 func whyNotHoldfasts(fill func(*doctor.Facts)) error {
 	var f doctor.Facts
 	fill(&f)
-	if f.Failures != nil || f.Store == nil {
+	if f.Failures != nil || f.Store == nil { // it has a failure store, or is meant to get one
 		return nil
 	}
 	if errors.Is(f.Store.Err, schema.ErrAbsent) || errors.Is(f.Store.Err, store.ErrRefused) {

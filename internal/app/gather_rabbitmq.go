@@ -46,10 +46,10 @@ func (c GatherConfig) snapshot(ctx context.Context, client *management.Client) (
 	return s, classifyTimeout(ctx, err)
 }
 
-// discoverNamespaces returns the given namespace, followed by those of other services. A namespace is the prefix of the
-// names that Holdfast's consumers share. It is recognised by its queue NS.unrouted, together with its exchanges NS and
-// NS.return.
-func discoverNamespaces(s *management.Snapshot, given string) []string {
+// withOtherServicesNamespaces returns the given namespace, followed by those of other services. A namespace is the
+// prefix of the names that Holdfast's consumers share. It is recognised by its queue NS.unrouted, together with its
+// exchanges NS and NS.return.
+func withOtherServicesNamespaces(s *management.Snapshot, given string) []string {
 	type exchange struct{ vhost, name string }
 	exists := map[exchange]bool{}
 	for i := range s.Exchanges {
@@ -75,7 +75,7 @@ func discoverNamespaces(s *management.Snapshot, given string) []string {
 // gatherOldestAges fills f.Heads with the time at which the oldest message of each parked queue failed. It needs the
 // list of queues, and a successful login over AMQP.
 func (c GatherConfig) gatherOldestAges(ctx context.Context, f *doctor.Facts) {
-	if !c.OldestAges || f.Service == nil || f.Service.Login != nil {
+	if !c.OldestAges || f.Service == nil || f.Service.Login != nil { // Login is the login's error
 		return
 	}
 	b, err := c.Open(ctx, c.Broker)
@@ -83,7 +83,7 @@ func (c GatherConfig) gatherOldestAges(ctx context.Context, f *doctor.Facts) {
 		return // unlikely, since the login probe has just opened the broker
 	}
 	defer func() { _ = b.Close() }()
-	cache := oldestAgeCache{sifter: b, vhost: f.Service.VHost, asked: true}
+	cache := oldestAgeCache{sifter: b, vhost: f.Service.VHost, runByPerson: true}
 	cache.refresh(ctx, f)
 	f.Heads = map[doctor.Head]time.Time{}
 	for queue, entry := range cache.entries {

@@ -29,9 +29,9 @@ type SurveyMemo struct {
 
 type surveyFunc = func(context.Context) (func(*doctor.Facts), error)
 
-// around wraps survey so that it reuses its last result. A reused result would hide an outage, so the wrapper first
-// calls ping, which is cheap. around returns survey itself if m is nil, or the broker does not charge.
-func (m *SurveyMemo) around(brokerURL string, ping func(context.Context) error, survey surveyFunc) surveyFunc {
+// reusingResult wraps survey so that it reuses its last result. A reused result would hide an outage, so the wrapper
+// first calls ping, which is cheap. It returns survey itself if m is nil, or the broker does not charge.
+func (m *SurveyMemo) reusingResult(brokerURL string, ping func(context.Context) error, survey surveyFunc) surveyFunc {
 	if m == nil || !strings.HasPrefix(brokerURL, "sqs:") {
 		return survey
 	}

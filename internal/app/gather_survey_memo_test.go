@@ -19,7 +19,7 @@ func TestOnlyASurveyThatIsBilledAndHasWorkedIsReused(t *testing.T) {
 	}{{"sqs:eu-west-1", nil, 30}, {"sqs:eu-west-1", broker.ErrUnreachable, 120}, {"kafka://localhost", nil, 120}} {
 		synctest.Test(t, func(t *testing.T) {
 			surveys := 0
-			poll := new(SurveyMemo).around(c.url, func(context.Context) error { return nil }, func(context.Context) (func(*doctor.Facts), error) {
+			poll := new(SurveyMemo).reusingResult(c.url, func(context.Context) error { return nil }, func(context.Context) (func(*doctor.Facts), error) {
 				surveys++
 				return func(*doctor.Facts) {}, c.err
 			})
@@ -37,7 +37,7 @@ func TestOnlyASurveyThatIsBilledAndHasWorkedIsReused(t *testing.T) {
 func TestASurveyIsNotReusedInAnOutage(t *testing.T) {
 	var outage error
 	ping := func(context.Context) error { return outage }
-	poll := new(SurveyMemo).around("sqs:eu-west-1", ping, func(context.Context) (func(*doctor.Facts), error) {
+	poll := new(SurveyMemo).reusingResult("sqs:eu-west-1", ping, func(context.Context) (func(*doctor.Facts), error) {
 		return func(*doctor.Facts) {}, outage
 	})
 	for _, outage = range []error{nil, nil, broker.ErrUnreachable, broker.ErrUnreachable, nil} {
@@ -51,7 +51,7 @@ func TestARefusedPingCostsOneSurvey(t *testing.T) {
 	var refusal error
 	surveys := 0
 	ping := func(context.Context) error { return refusal }
-	poll := new(SurveyMemo).around("sqs:eu-west-1", ping, func(context.Context) (func(*doctor.Facts), error) {
+	poll := new(SurveyMemo).reusingResult("sqs:eu-west-1", ping, func(context.Context) (func(*doctor.Facts), error) {
 		surveys++
 		return func(*doctor.Facts) {}, nil
 	})

@@ -91,7 +91,7 @@ func TestNamespaces_finds_those_of_other_services(t *testing.T) {
 	for _, name := range []string{"billing.hf.unrouted", "shop.unrouted", "holdfast.unrouted", "x.unrouted", "orders"} {
 		s.Queues = append(s.Queues, management.Queue{VHost: "/", Name: name})
 	}
-	if got := discoverNamespaces(s, "holdfast"); !slices.Equal(got, []string{"holdfast", "billing.hf"}) {
+	if got := withOtherServicesNamespaces(s, "holdfast"); !slices.Equal(got, []string{"holdfast", "billing.hf"}) {
 		t.Errorf("%v", got)
 	}
 }

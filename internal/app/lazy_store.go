@@ -22,9 +22,9 @@ type LazyStore struct {
 	mu     sync.Mutex
 	opened Store
 
-	// onlyFailures is true if the database had a failure store and no outbox when it last answered. The outbox's
+	// hasOnlyFailureStore is true if the database had a failure store and no outbox when it last answered. The outbox's
 	// metrics are then left out, instead of being reported as down.
-	onlyFailures atomic.Bool
+	hasOnlyFailureStore atomic.Bool
 }
 
 func (l *LazyStore) get(ctx context.Context) (Store, error) {
@@ -50,10 +50,10 @@ func (l *LazyStore) Status(ctx context.Context) (store.Status, error) {
 	status, err := s.Status(ctx)
 	if err == nil || errors.Is(err, store.ErrSchema) { // the database has answered
 		lacksOutbox := err != nil && errors.Is(s.Check(ctx), schema.ErrAbsent)
-		onlyFailures := lacksOutbox && failures.New(s).Check(ctx) == nil
-		l.onlyFailures.Store(onlyFailures)
+		hasOnlyFailureStore := lacksOutbox && failures.New(s).Check(ctx) == nil
+		l.hasOnlyFailureStore.Store(hasOnlyFailureStore)
 	}
-	if l.onlyFailures.Load() {
+	if l.hasOnlyFailureStore.Load() {
 		return status, telemetry.ErrNoOutbox
 	}
 	return status, err
@@ -78,6 +78,7 @@ func (l *LazyStore) Failures(ctx context.Context) (telemetry.StoreLook, error) {
 	for key, waiting := range owners {
 		metrics.Owners = append(metrics.Owners, telemetry.OwnerLook{Broker: key.Broker, Queue: key.Queue, Owner: key.Owner, Waiting: waiting})
 	}
+	// With an empty survey of the brokers, the overview rests on what the store has recorded.
 	overview, err := failures.New(s).SourceQueues().Overview(ctx, incident.Survey{})
 	for _, q := range overview.Queues {
 		if q.Watched {
@@ -87,6 +88,8 @@ func (l *LazyStore) Failures(ctx context.Context) (telemetry.StoreLook, error) {
 	return metrics, err
 }
 
+// storeMetrics converts the store's status. Books are its counters, and Unread counts the messages that are stored, but
+// not yet grouped.
 func storeMetrics(status *failures.Status) telemetry.StoreLook {
 	metrics := telemetry.StoreLook{States: map[string]int64{}, Unread: status.Books.Unread, Expiring: status.Expiring}
 	for _, state := range failures.States() {
@@ -104,6 +107,7 @@ func storeMetrics(status *failures.Status) telemetry.StoreLook {
 		metrics.Queues = append(metrics.Queues, telemetry.StoredLook{Broker: p.Broker, Queue: p.Queue})
 	}
 	for _, b := range status.Backlogs {
+		// Each backlog lies in a place, and status.Places lists them all.
 		q := &metrics.Queues[index[[2]string{b.Broker, b.Place}]]
 		q.Waiting += b.Waiting
 		if !b.Oldest.IsZero() {

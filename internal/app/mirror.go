@@ -19,15 +19,15 @@ import (
 // acceptCharge allows a first read that has side effects, such as counting as a delivery.
 func (svc *StoreService) Mirror(ctx context.Context, names []string, acceptCharge bool, logger *slog.Logger) (*failures.Mirror, error) {
 	b := svc.Config.Watched() // the primary broker
-	existing := Config{URL: b.Config.URL, MustExist: true}
-	if missing, isNew := errors.AsType[*embedded.NoBrokerError](existing.checkExists()); isNew { // the path may be mistyped
+	mustExist := Config{URL: b.Config.URL, MustExist: true}
+	if missing, hasNoBroker := errors.AsType[*embedded.NoBrokerError](mustExist.checkExists()); hasNoBroker { // the path may be mistyped
 		cmp.Or(logger, slog.Default()).Warn("holdfast: the embedded broker does not exist, and is created empty", "folder", missing.Dir)
 	}
 	opened, err := svc.openDriver(ctx, b)
 	if err != nil {
 		return nil, err
 	}
-	svc.consoleBrokers = []console.Broker{{Name: b.Name, Driver: opened, Rules: b.rules(opened)}}
+	svc.consoleBrokers = []console.Broker{{Name: b.Name, Driver: opened, Rules: b.limitsLookup(opened)}}
 	if err := svc.Config.checkSensitiveKeys(opened); err != nil {
 		return nil, b.errorf("sensitive_keys: %w", err)
 	}
@@ -38,7 +38,7 @@ func (svc *StoreService) Mirror(ctx context.Context, names []string, acceptCharg
 	}
 	sources := &mirrorSources{served: b, broker: opened, names: names}
 	m, err := failures.NewMirror(ctx, failures.New(db), failures.MirrorConfig{
-		Broker: b.Name, Driver: opened, Rules: b.rules(opened), Find: sources.find, Unread: sources.unread,
+		Broker: b.Name, Driver: opened, Rules: b.limitsLookup(opened), Find: sources.find, Unread: sources.whyIncomplete,
 		AcceptCharge: acceptCharge, Policy: svc.Config.Policy, Logger: logger,
 	})
 	svc.Config.Console.Mirror = m
@@ -46,7 +46,7 @@ func (svc *StoreService) Mirror(ctx context.Context, names []string, acceptCharg
 	svc.store = failures.New(db)
 	// The watch gives the queues their states: see [StoreService.WatchForMirror].
 	b.watch = sources.newWatch(svc.consoleBrokers[0])
-	b.watch.deadLetters = func() *foundQueues { return sources.counted(m.Status()) }
-	svc.polledSources = func() []string { return sources.withHolds(m.Status()) }
+	b.watch.lastScan = func() *foundQueues { return sources.countsAsScan(m.Status()) }
+	svc.polledSources = func() []string { return sources.queuesWhoseHoldsToCount(m.Status()) }
 	return m, err
 }

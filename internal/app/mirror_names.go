@@ -15,8 +15,8 @@ import (
 // This file turns the operands of `holdfast console` into the failure queues whose messages it shows. People type what
 // they know: a work queue, a topic or a dead-letter queue.
 
-// list returns the failure queues for the names on the command line, or all if there are none. It records in s.named
-// what those names mean.
+// list returns the failure queues for the names on the command line, or all if there are none. It records in
+// s.resolvedNames what those names mean.
 func (s *mirrorSources) list(ctx context.Context, catalog *queues.Catalog) (all queues.Listing, err error) {
 	if len(s.names) == 0 {
 		all, err = catalog.All(ctx)
@@ -33,14 +33,14 @@ func (s *mirrorSources) list(ctx context.Context, catalog *queues.Catalog) (all 
 		if err != nil {
 			return all, err
 		}
-		l, err := s.lookUpName(ctx, catalog, name)
+		l, err := s.lookUpQueueOrTopic(ctx, catalog, name)
 		if err != nil {
 			return all, explainMissing(ctx, catalog, typed, err)
 		}
 		all.Merge(l)
 		named = slices.Concat(named, []string{name.Queue}, name.Groups)
 	}
-	s.named.Store(&named)
+	s.resolvedNames.Store(&named)
 	return all, nil
 }
 
@@ -56,7 +56,7 @@ func (s *mirrorSources) resolve(ctx context.Context, catalog *queues.Catalog, ty
 
 // isNamed reports whether the command line means a queue, in any spelling or by its topic.
 func (s *mirrorSources) isNamed(queue string) bool {
-	named := s.named.Load()
+	named := s.resolvedNames.Load()
 	return named != nil && slices.Contains(*named, queue)
 }
 
@@ -68,15 +68,15 @@ func explainMissing(ctx context.Context, catalog *queues.Catalog, typed string, 
 	return fmt.Errorf("%s: %w", typed, err)
 }
 
-// lookUpName returns the failure queues for one name. For a topic, those are the failure queues of its groups, and the
-// dead-letter queues that are named after the topic.
-func (s *mirrorSources) lookUpName(ctx context.Context, catalog *queues.Catalog, name resolve.Name) (all queues.Listing, err error) {
+// lookUpQueueOrTopic returns the failure queues for one name. For a topic, those are the failure queues of its groups,
+// and the dead-letter queues that are named after the topic.
+func (s *mirrorSources) lookUpQueueOrTopic(ctx context.Context, catalog *queues.Catalog, name resolve.Name) (all queues.Listing, err error) {
 	if len(name.Groups) == 0 {
 		return s.lookUp(ctx, catalog, name.Queue)
 	}
 	for _, group := range name.Groups {
 		l := catalog.Of(ctx, group)
-		catalog.Search(ctx, &l)
+		catalog.Search(ctx, &l)        // adds shared dead-letter queues, such as error.queue, that have its messages
 		catalog.AddBlindSpots(ctx, &l) // notes the failures that lie in no queue
 		all.Merge(l)
 	}
@@ -102,7 +102,7 @@ func (s *mirrorSources) lookUp(ctx context.Context, catalog *queues.Catalog, nam
 		q.Evidence = queues.EvidenceStated
 		return queues.Listing{Queues: []queues.FailureQueue{q}}, nil
 	}
-	listing = catalog.OfForReading(ctx, name)
+	listing = catalog.OfForReading(ctx, name) // its failure queues; a topic of dead letters yields itself
 	catalog.Search(ctx, &listing)
 	catalog.AddBlindSpots(ctx, &listing)
 	if len(listing.Kept()) == 0 {

@@ -16,9 +16,9 @@ func (b *ServedBroker) serveConfig(found *mirrorListing, allQueues bool) string 
 		fmt.Sprintf("    namespace: %q\n", b.Config.Namespace)
 	if allQueues {
 		text += "    queues: [\"*\"] # watches every queue, and takes what Holdfast's consumers park\n"
-	} else if len(found.consumed) > 0 {
+	} else if len(found.workQueues) > 0 {
 		text += "    queues:\n"
-		for _, queue := range found.consumed {
+		for _, queue := range found.workQueues {
 			text += fmt.Sprintf("      - %q\n", queue)
 		}
 	}

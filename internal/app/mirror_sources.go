@@ -18,11 +18,11 @@ import (
 // mirrorSources finds the failure queues whose messages `holdfast console` copies into its temporary database, the
 // mirror. The mirror calls find at each refresh.
 type mirrorSources struct {
-	served *ServedBroker
-	broker Broker
-	names  []string                 // from the command line; empty means all queues
-	named  atomic.Pointer[[]string] // what the last search has resolved them to
-	latest atomic.Pointer[mirrorListing]
+	served        *ServedBroker
+	broker        Broker
+	names         []string                 // from the command line; empty means all queues
+	resolvedNames atomic.Pointer[[]string] // what the last search has resolved them to
+	latest        atomic.Pointer[mirrorListing]
 }
 
 // mirrorListing is the result of the last search.
@@ -35,9 +35,9 @@ type mirrorListing struct {
 	failureSources                       // the work queues whose failures go to kept
 
 	// For the file that --print-config writes, each queue of kept goes into one of these.
-	consumed  []string // the work queues of parked queues, for the setting "queues"
-	drainable []string // for the setting dead_letters
-	doubtful  []string // left out, because a service may need their messages
+	workQueues []string // the work queues of parked queues, for the setting "queues"
+	drainable  []string // for the setting dead_letters
+	doubtful   []string // left out, because a service may need their messages
 }
 
 // find lists the queues to copy, and keeps the details in s.latest.
@@ -51,6 +51,7 @@ func (s *mirrorSources) find(ctx context.Context) (sources []failures.MirrorSour
 	found := &mirrorListing{kept: listing.Kept(), archives: archives, costly: catalog.CostlyList}
 	for _, q := range listing.Kept() {
 		source := mirrorSource(q)
+		// Free tells the mirror that browsing q counts towards no delivery limit.
 		source.Free = catalog.CostlyList && s.hasHarmlessDeadLetters(ctx, q)
 		sources = append(sources, source)
 		found.addSourcesOf(q, s.broker)
@@ -62,13 +63,13 @@ func (s *mirrorSources) find(ctx context.Context) (sources []failures.MirrorSour
 		case mayBeNeeded(ctx, catalog, q):
 			found.doubtful = append(found.doubtful, q.Name)
 		case isParkedQueueOfOne:
-			found.consumed = append(found.consumed, parkedFor)
+			found.workQueues = append(found.workQueues, parkedFor)
 		default:
 			found.drainable = append(found.drainable, q.Name)
 		}
 	}
 	// The other queues with failed messages become gaps: warnings that the copy lacks their messages.
-	listing.Queues = slices.DeleteFunc(listing.Queues, func(q queues.FailureQueue) bool { return s.isCountedByPages(q, found) })
+	listing.Queues = slices.DeleteFunc(listing.Queues, func(q queues.FailureQueue) bool { return s.needsNoWarning(q, found) })
 	found.gaps = append(catalog.NotKept(ctx, listing), found.gaps...)
 	s.latest.Store(found)
 	return sources, nil
@@ -83,10 +84,10 @@ func mayBeNeeded(ctx context.Context, catalog *queues.Catalog, q queues.FailureQ
 	return q.Doubtful() && !catalog.HasOnlyFailures(ctx, q)
 }
 
-// isCountedByPages reports whether the messages of q need no warning that the copy lacks them. That is so for retries,
+// needsNoWarning reports whether the messages of q need no warning that the copy lacks them. That is so for retries,
 // which have not failed for good. It is also so for the hold queue of a known work queue, which the console's pages
 // read from the broker.
-func (s *mirrorSources) isCountedByPages(q queues.FailureQueue, found *mirrorListing) bool {
+func (s *mirrorSources) needsNoWarning(q queues.FailureQueue, found *mirrorListing) bool {
 	holdsFor := func(source string) bool { return s.broker.HoldPlace(source) == q.Name }
 	isKnownHold := q.Role == queues.RoleHold && slices.ContainsFunc(found.parking, holdsFor)
 	return q.Role == queues.RoleRetry || isKnownHold
@@ -107,7 +108,8 @@ func (s *mirrorSources) leaveOutArchives(ctx context.Context, catalog *queues.Ca
 			archives = append(archives, q.Name)
 			return true
 		}
-		// original names the queue of which q seems to be an archive, if any.
+		// original names the queue of which q seems to be an archive, if any. Rivals get the same dead letters as q,
+		// and are at least as likely to have the originals.
 		original := cmp.Or(whole.OriginalByName(q), strings.Join(catalog.Rivals(ctx, whole, q), " or "))
 		if original != "" {
 			why := fmt.Sprintf("it may be an archive of %s: to read it, run holdfast console %s", original, textfmt.ShellOperands(q.Name))
@@ -150,8 +152,8 @@ func mirrorSource(q queues.FailureQueue) failures.MirrorSource {
 	return source
 }
 
-// unread tells people what the last search has left out.
-func (s *mirrorSources) unread() (all []string) {
+// whyIncomplete tells people what the last search has left out.
+func (s *mirrorSources) whyIncomplete() (all []string) {
 	found := s.latest.Load()
 	for _, gap := range found.gaps {
 		all = append(all, gap.String())

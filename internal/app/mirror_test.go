@@ -27,9 +27,9 @@ func TestPrintedConfigKeepsTheHeaderSettings(t *testing.T) {
 func TestPrintedConfigWatchesHoldfastsOwnConsumers(t *testing.T) {
 	served := &ServedBroker{Config: Config{Namespace: "holdfast"}}
 	for _, whole := range []bool{false, true} {
-		text := served.serveConfig(&mirrorListing{consumed: []string{"orders"}, drainable: []string{"mail.dlq"}}, whole)
+		text := served.serveConfig(&mirrorListing{workQueues: []string{"orders"}, drainable: []string{"mail.dlq"}}, whole)
 		b := readServeConfig(t, text).Watched()
-		if b.consumes("orders") == whole || b.watchesByPattern("shop/new.queue") != whole || !containsQueue(b.DeadLetters, "mail.dlq") {
+		if b.namesAsWorkQueue("orders") == whole || b.watchesByPattern("shop/new.queue") != whole || !containsQueue(b.DeadLetters, "mail.dlq") {
 			t.Errorf("for the whole broker: %v\n%s", whole, text)
 		}
 	}

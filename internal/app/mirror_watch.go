@@ -42,9 +42,9 @@ func (s *mirrorSources) newWatch(b console.Broker) *queueWatch {
 	return w
 }
 
-// counted gives the watch the mirror's counts of the failure queues, in the form of a scan by serve. It has no counts
-// while the mirror is reading.
-func (s *mirrorSources) counted(status failures.MirrorStatus) *foundQueues {
+// countsAsScan gives the watch the mirror's counts of the failure queues, in the form of a scan by serve. It has no
+// counts while the mirror is reading.
+func (s *mirrorSources) countsAsScan(status failures.MirrorStatus) *foundQueues {
 	if status.Reading {
 		return &foundQueues{err: errNotScanned}
 	}
@@ -59,22 +59,23 @@ func (s *mirrorSources) counted(status failures.MirrorStatus) *foundQueues {
 	}
 	for _, queue := range s.latest.Load().stored { // a serve empties these, so their counts mean nothing
 		delete(found.counts, queue)
-		found.err = errStoreTakes
+		found.err = errFilledByAnotherServe
 	}
 	return found
 }
 
-// withHolds returns the work queues whose held messages an open page of the console counts. (Holdfast's consumers hold
-// failing messages in a separate queue while their service seems to be at fault.) Where each request is paid for, it
-// returns only the queues with parked messages. For the others, pages show the count of the watch's last poll.
-func (s *mirrorSources) withHolds(status failures.MirrorStatus) []string {
+// queuesWhoseHoldsToCount returns the work queues whose held messages an open page of the console counts. (Holdfast's
+// consumers hold failing messages in a separate queue while their service seems to be at fault.) Where each request is
+// paid for, it returns only the queues with parked messages. For the others, pages show the count of the watch's last
+// poll.
+func (s *mirrorSources) queuesWhoseHoldsToCount(status failures.MirrorStatus) []string {
 	found := s.latest.Load()
 	coverage := s.served.watch.latest.Load()
 	return slices.DeleteFunc(slices.Clone(found.parking), func(source string) bool {
 		parked, _ := s.broker.ParkedPlace(source)
 		hasParked := func(q failures.MirrorQueue) bool { return q.Queue == parked && q.Read > 0 }
-		isGone := coverage != nil && !slices.Contains(coverage.examined, source)
+		isGone := coverage != nil && !slices.Contains(coverage.examined, source) // examined are known to exist
 		isNotWorthItsCost := found.costly && !slices.ContainsFunc(status.Queues, hasParked)
-		return isGone || s.served.leavesOut(source) || isNotWorthItsCost
+		return isGone || s.served.isExcludedFromWatch(source) || isNotWorthItsCost
 	})
 }

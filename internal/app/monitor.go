@@ -59,11 +59,11 @@ type pollResult struct {
 	report     doctor.Report // the doctor's findings in facts
 	err        error         // why the last poll failed; nil if it succeeded
 
-	// A broker may answer, and yet refuse to describe its queues, which access records. readAllAt is the last complete
-	// poll without such a refusal, and the metrics report it. Readiness goes by completeAt instead, because a serve that
-	// is not ready would hide the findings too.
-	access    queueAccess
-	readAllAt time.Time
+	// A broker may answer, and yet refuse to describe its queues, which access records. queuesReadableAt is the last
+	// complete poll without such a refusal, and the metrics report it. Readiness goes by completeAt instead, because a
+	// serve that is not ready would hide the findings too.
+	access           queueAccess
+	queuesReadableAt time.Time
 }
 
 // NewBrokerMonitor returns a monitor that has not polled yet.
@@ -108,7 +108,7 @@ func (m *BrokerMonitor) poll(ctx context.Context) {
 		m.recordFailure(ctx, err)
 		return
 	}
-	report := m.examine(facts)
+	report := m.runChecks(facts)
 	if facts.RabbitMQ != nil {
 		m.oldestAges.refresh(ctx, facts)
 	}
@@ -123,22 +123,22 @@ func (m *BrokerMonitor) poll(ctx context.Context) {
 		r.facts = facts
 		r.report = report
 		r.err = nil
-		r.access = r.access.after(facts.Broker)
-		if len(facts.Missed) > 0 { // some source has not answered
+		r.access = r.access.afterSurvey(facts.Broker) // whether the broker has described its queues in this poll
+		if len(facts.Missed) > 0 {                    // some source has not answered
 			return
 		}
 		r.completeAt = time.Now()
 		if r.access.err == nil {
-			r.readAllAt = r.completeAt
+			r.queuesReadableAt = r.completeAt
 		}
 	})
 	m.logAccessChange(last.access, m.lastResult().access)
 	m.logSourceChanges(last, facts)
 }
 
-// examine runs the doctor's checks. With a storeMonitor, it borrows that monitor's facts about the failure store. It
+// runChecks runs the doctor's checks. With a storeMonitor, it borrows that monitor's facts about the failure store. It
 // then drops the findings that those facts give by themselves, so that they are not reported once for each broker.
-func (m *BrokerMonitor) examine(facts *doctor.Facts) doctor.Report {
+func (m *BrokerMonitor) runChecks(facts *doctor.Facts) doctor.Report {
 	if m.cfg.storeMonitor == nil {
 		return doctor.Examine(facts)
 	}
@@ -146,9 +146,9 @@ func (m *BrokerMonitor) examine(facts *doctor.Facts) doctor.Report {
 		facts.Failures = shared.Failures
 	}
 	report := doctor.Examine(facts)
-	ofStore := doctor.Examine(&doctor.Facts{Now: facts.Now, Failures: facts.Failures})
+	storeReport := doctor.Examine(&doctor.Facts{Now: facts.Now, Failures: facts.Failures})
 	report.Findings = slices.DeleteFunc(report.Findings, func(f doctor.Finding) bool {
-		return slices.ContainsFunc(ofStore.Findings, func(other doctor.Finding) bool { return other.ID == f.ID && other.Subject == f.Subject })
+		return slices.ContainsFunc(storeReport.Findings, func(other doctor.Finding) bool { return other.ID == f.ID && other.Subject == f.Subject })
 	})
 	return report
 }

@@ -29,8 +29,8 @@ type healthResponse struct {
 // only affects readiness, because a restart would not help.
 func (m *BrokerMonitor) health(now time.Time) healthResponse {
 	last := m.lastResult()
-	longestCycle := m.cfg.Every + m.cfg.Timeout // from the end of one poll to that of the next
-	startedLately := now.Sub(last.startedAt) < longestCycle+m.cfg.Timeout
+	longestCycle := m.cfg.Every + m.cfg.Timeout                           // from the end of one poll to that of the next
+	startedLately := now.Sub(last.startedAt) < longestCycle+m.cfg.Timeout // one more timeout as a margin
 	completedLately := !last.completeAt.IsZero() && now.Sub(last.completeAt) < longestCycle
 	h := healthResponse{
 		Live:       last.startedAt.IsZero() || startedLately,
@@ -63,7 +63,7 @@ func (m *BrokerMonitor) findings() (out findingsResponse, polled bool) {
 		out.Error = last.err.Error()
 	}
 	if out.Findings == nil {
-		out.Findings = []doctor.Finding{}
+		out.Findings = []doctor.Finding{} // so that the JSON has [] instead of null
 	}
 	return out, last.facts != nil
 }
@@ -77,15 +77,15 @@ func (m *BrokerMonitor) Handler(metrics http.Handler) *http.ServeMux {
 func newMux(metrics http.Handler, health func(time.Time) healthResponse, findings func() (findingsResponse, bool)) *http.ServeMux {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", metrics)
-	answer := func(ok func(healthResponse) bool) http.HandlerFunc {
+	healthHandler := func(ok func(healthResponse) bool) http.HandlerFunc {
 		return func(w http.ResponseWriter, _ *http.Request) {
 			h := health(time.Now())
 			writeJSON(w, ok(h), h)
 		}
 	}
-	ready := answer(func(h healthResponse) bool { return h.Ready })
+	ready := healthHandler(func(h healthResponse) bool { return h.Ready })
 	mux.Handle("GET /health", ready)
-	HandleProbes(mux, ready, answer(func(h healthResponse) bool { return h.Live }))
+	HandleProbes(mux, ready, healthHandler(func(h healthResponse) bool { return h.Live }))
 	mux.HandleFunc("GET /findings", func(w http.ResponseWriter, _ *http.Request) {
 		out, polled := findings()
 		writeJSON(w, polled, out)

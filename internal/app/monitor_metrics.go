@@ -19,7 +19,7 @@ const maxResultAge = 5 * time.Minute
 // Metrics returns the metrics of the last successful poll. If the broker stops answering, they stay for maxResultAge.
 func (m *BrokerMonitor) Metrics() telemetry.BrokerLook {
 	last := m.lastResult()
-	metrics := telemetry.BrokerLook{ExaminedAt: last.readAllAt}
+	metrics := telemetry.BrokerLook{ExaminedAt: last.queuesReadableAt} // the last complete poll
 	if last.facts == nil {
 		return metrics
 	}
@@ -27,7 +27,7 @@ func (m *BrokerMonitor) Metrics() telemetry.BrokerLook {
 		return metrics
 	}
 	// Other brokers than RabbitMQ give a survey: their driver's status report about the queues.
-	hasUsableSurvey := last.facts.Broker != nil && !last.access.readNone
+	hasUsableSurvey := last.facts.Broker != nil && !last.access.noQueueReadable
 	brokerAnswered := last.facts.RabbitMQ != nil || hasUsableSurvey
 	metrics.Up = last.err == nil && brokerAnswered
 	switch {

@@ -29,9 +29,9 @@ const (
 // for a person. RabbitMQ reports that age only if the message has a timestamp, so otherwise the cache browses the
 // message. A read can count as a delivery, so the cache reads again only if that message may have left.
 type oldestAgeCache struct {
-	sifter broker.Sifter
-	vhost  string
-	asked  bool // a person has run the doctor, which allows some reads that serve would not make by itself
+	sifter      broker.Sifter
+	vhost       string
+	runByPerson bool // a person has run the doctor, which allows some reads that serve would not make by itself
 
 	mu      sync.Mutex
 	entries map[string]oldestAgeEntry
@@ -51,8 +51,9 @@ type oldestAgeEntry struct {
 	refused bool // the last try made no read, because of errCostlyRead; the age then counts from waitingSince
 }
 
-// follow returns the entry updated by the queue's latest counts. If a message has left, the entry is no longer current.
-func (e oldestAgeEntry) follow(q *management.Queue, now time.Time) oldestAgeEntry {
+// withCounts returns the entry updated by the queue's latest counts. If a message has left, the entry is no longer
+// current.
+func (e oldestAgeEntry) withCounts(q *management.Queue, now time.Time) oldestAgeEntry {
 	if e.waitingSince.IsZero() || q.Messages < e.messages || q.Totals.Acked != e.acked {
 		e.waitingSince = now
 		e.current = false
@@ -70,7 +71,7 @@ func (c *oldestAgeCache) refresh(ctx context.Context, f *doctor.Facts) {
 	ctx, cancel := context.WithTimeout(ctx, oldestAgeTimeout)
 	defer cancel()
 	for _, queue := range c.dueQueues(f, time.Now()) {
-		at, err := c.oldest(ctx, queue)
+		at, err := c.readOldestFailureTime(ctx, queue)
 		if ctx.Err() != nil {
 			return
 		}
@@ -98,7 +99,7 @@ func (c *oldestAgeCache) dueQueues(f *doctor.Facts, now time.Time) []string {
 		if q.VHost != c.vhost || !isParked(f, q) || !lacksAge {
 			continue
 		}
-		c.entries[q.Name] = before[q.Name].follow(q, now)
+		c.entries[q.Name] = before[q.Name].withCounts(q, now)
 		// A queue from which the broker itself removes messages, as by a TTL or a length limit, is read again even if
 		// its counts show no change. A new message may have replaced the oldest one, without an acknowledgement.
 		mayHaveChanged := !c.entries[q.Name].current || policies.Removals(q) != ""
@@ -118,20 +119,20 @@ func isParked(f *doctor.Facts, q *management.Queue) bool {
 
 var errCostlyRead = errors.New("reading the queue is not harmless")
 
-// oldest browses the first message of a queue, and returns when it failed. It returns errCostlyRead instead if the read
-// could do harm, or the queue is empty.
-func (c *oldestAgeCache) oldest(ctx context.Context, queue string) (at time.Time, err error) {
+// readOldestFailureTime browses the first message of a queue, and returns when it failed. It returns errCostlyRead
+// instead if the read could do harm, or the queue is empty.
+func (c *oldestAgeCache) readOldestFailureTime(ctx context.Context, queue string) (at time.Time, err error) {
 	q, err := readcost.Inspect(ctx, c.sifter, queue)
 	if err != nil {
 		return at, err
 	}
 	cost := q.Cost(ctx, readcost.OwnQueue)
 	// A person's command may make a harmless read. Serve, which nobody watches, must pass the stricter AllowsSample.
-	harmlessOnce := c.asked && cost.Level <= readcost.Harmless && cost.AllowsExtraRead()
+	personMayRead := c.runByPerson && cost.Level <= readcost.Harmless && cost.AllowsExtraRead()
 	if q.Empty() {
 		return at, errCostlyRead
 	}
-	if !harmlessOnce && !q.AllowsSample(ctx) {
+	if !personMayRead && !q.AllowsSample(ctx) {
 		return at, errCostlyRead
 	}
 	_, err = c.sifter.Sift(ctx, queue, broker.SiftOptions{Limit: 1}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {

@@ -13,17 +13,17 @@ import (
 // queueAccess says whether a broker that answers also lets the monitor see its queues. If a login loses that right, the
 // queues' metrics vanish, and their alerts could never fire. That must not pass for good health.
 type queueAccess struct {
-	everRead map[string]bool // for each queue of the last survey: whether some survey could read it
-	readNone bool            // the last survey could read no queue, and not just because of faults of the queues
+	everRead        map[string]bool // for each queue of the last survey: whether some survey could read it
+	noQueueReadable bool            // the last survey could read no queue, and not just because of faults of the queues
 
-	// err is set if readNone is true, or if a queue that was once read can no longer be. A queue that was always
+	// err is set if noQueueReadable is true, or if a queue that was once read can no longer be. A queue that was always
 	// refused is no error, because it may be another team's.
 	err error
 }
 
-// after returns the access that a new survey shows, which is the driver's status report about the queues. facts is nil
-// for RabbitMQ, or if the broker has not answered.
-func (a queueAccess) after(facts *doctor.BrokerFacts) queueAccess {
+// afterSurvey returns the access that a new survey shows, which is the driver's status report about the queues. facts
+// is nil for RabbitMQ, or if the broker has not answered.
+func (a queueAccess) afterSurvey(facts *doctor.BrokerFacts) queueAccess {
 	if facts == nil {
 		return a
 	}
@@ -43,7 +43,7 @@ func (a queueAccess) after(facts *doctor.BrokerFacts) queueAccess {
 		}
 	}
 	if !readSome && firstFailure != nil {
-		next.readNone = true
+		next.noQueueReadable = true
 		next.err = firstFailure
 	}
 	return next

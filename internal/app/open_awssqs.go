@@ -21,11 +21,11 @@ func openSQS(ctx context.Context, cfg Config) (Broker, error) {
 	if cfg.SharedParked {
 		return nil, fmt.Errorf("%w: SQS has no shared parked queue: each source has its own beside it", broker.ErrConfig)
 	}
-	conf, err := sqsConfig(cfg)
+	driverConfig, err := sqsConfig(cfg)
 	if err != nil {
 		return nil, err
 	}
-	b, err := awssqs.Open(ctx, conf)
+	b, err := awssqs.Open(ctx, driverConfig)
 	if err != nil {
 		return nil, err // avoid a typed nil in the interface
 	}
@@ -42,36 +42,36 @@ func sqsConfig(cfg Config) (awssqs.Config, error) {
 	if err != nil || strings.ContainsAny(region, "/@:") || strings.Contains(query, "@") {
 		return awssqs.Config{}, fmt.Errorf("%w: the URL of SQS is %s (yours is not shown, since it may hold a password)", broker.ErrConfig, sqsForm)
 	}
-	conf := awssqs.Config{Region: region}
+	driverConfig := awssqs.Config{Region: region}
 	for name := range settings {
-		if err := setSQSOption(&conf, name, settings.Get(name)); err != nil {
+		if err := setSQSOption(&driverConfig, name, settings.Get(name)); err != nil {
 			return awssqs.Config{}, err
 		}
 	}
 	if cfg.Namespace != DefaultNamespace {
-		conf.Namespace = cfg.Namespace
+		driverConfig.Namespace = cfg.Namespace
 	}
-	return conf, nil
+	return driverConfig, nil
 }
 
 // setSQSOption applies one parameter of the URL. The driver checks the upper bounds that the errors mention.
-func setSQSOption(conf *awssqs.Config, name, value string) (err error) {
+func setSQSOption(driverConfig *awssqs.Config, name, value string) (err error) {
 	switch name {
 	case "endpoint":
-		conf.Endpoint = value
+		driverConfig.Endpoint = value
 	case "envelopes":
-		conf.KeepEnvelopes = true
+		driverConfig.KeepEnvelopes = true
 		if value != "keep" {
 			return fmt.Errorf("%w: in the URL of SQS, envelopes can only be keep", broker.ErrConfig)
 		}
 	case "wait":
-		conf.Wait, err = time.ParseDuration(value)
-		if err != nil || conf.Wait <= 0 {
+		driverConfig.Wait, err = time.ParseDuration(value)
+		if err != nil || driverConfig.Wait <= 0 {
 			return fmt.Errorf("%w: in the URL of SQS, wait must be a time from 1s to 20s", broker.ErrConfig)
 		}
 	case "group_batch":
-		conf.GroupBatch, err = strconv.Atoi(value)
-		if err != nil || conf.GroupBatch <= 0 {
+		driverConfig.GroupBatch, err = strconv.Atoi(value)
+		if err != nil || driverConfig.GroupBatch <= 0 {
 			return fmt.Errorf("%w: in the URL of SQS, group_batch must be a number from 1 to 10", broker.ErrConfig)
 		}
 	default:

@@ -55,7 +55,8 @@ const (
 
 // storeBackend is what one kind of database provides for [OpenStore] and [StoreScript].
 type storeBackend struct {
-	open   func(context.Context) (Store, error)
+	open func(context.Context) (Store, error)
+	// script returns the SQL that creates the tables, or with down the SQL that removes them.
 	script func(down bool) (string, error)
 }
 
@@ -166,7 +167,7 @@ func (c StoreConfig) displayName() string {
 		return file
 	}
 	u, err := address.Parse(address.Database(c.URL))
-	if _, unknown := c.backend(); err != nil || unknown != nil {
+	if _, backendErr := c.backend(); err != nil || backendErr != nil {
 		return "of --store" // as in "the database of --store"
 	}
 	return u.Host + u.Path

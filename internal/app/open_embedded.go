@@ -43,8 +43,8 @@ func CheckOwnerAnswers(ctx context.Context, b Broker) error {
 	if !isEmbedded {
 		return nil
 	}
-	_, err := local.Sources(ctx) // only as a test
-	if owner, ok := errors.AsType[*embedded.OwnerError](err); ok && !owner.Ended {
+	_, err := local.Sources(ctx)                                                   // any request would do
+	if owner, ok := errors.AsType[*embedded.OwnerError](err); ok && !owner.Ended { // after an end, another process takes over
 		return err
 	}
 	return nil // the command meets any other error itself

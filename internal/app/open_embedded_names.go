@@ -20,8 +20,8 @@ import (
 // one then takes over.
 const maxOwnerChanges = 3
 
-// ownQueueSuffixes end the names of the queues that Holdfast keeps beside a service's queue.
-var ownQueueSuffixes = []string{".parked", ".hold", ".retry", ".due", ".exhausted"}
+// holdfastQueueSuffixes end the names of the queues that Holdfast keeps beside a service's queue.
+var holdfastQueueSuffixes = []string{".parked", ".hold", ".retry", ".due", ".exhausted"}
 
 // FullQueueName returns the name under which b consumes queue. Only the embedded broker changes the name. declaration
 // may be nil.
@@ -65,7 +65,7 @@ func (b *embeddedBroker) findConsumer(ctx context.Context, queue string) (string
 	if known, ok := b.fullNames.Load(queue); ok {
 		return known.(string), nil
 	}
-	sources, err := b.Sources(ctx)
+	sources, err := b.Sources(ctx) // the full names of the consumers
 	for try := 0; try < maxOwnerChanges && errors.Is(err, broker.ErrUnreachable); try++ {
 		sources, err = b.Sources(ctx)
 	}
@@ -85,12 +85,12 @@ func (b *embeddedBroker) ResolveQueue(ctx context.Context, queue string) (string
 	if !isPlainName(queue) {
 		return queue, nil
 	}
-	source, suffix := cutOwnSuffix(queue)
-	found, err := b.findConsumer(ctx, source)
-	if found == "" {
+	source, suffix := cutHoldfastSuffix(queue)
+	full, err := b.findConsumer(ctx, source)
+	if full == "" {
 		return queue, err
 	}
-	return found + suffix, nil
+	return full + suffix, nil
 }
 
 // maxUnderscores bounds the result of OtherSpellings, which doubles with each underscore.
@@ -118,9 +118,9 @@ func (*embeddedBroker) OtherSpellings(_ context.Context, queue string) ([]string
 	return names, nil
 }
 
-// cutOwnSuffix splits the name of one of Holdfast's queues, such as orders.parked. Any other name has no suffix.
-func cutOwnSuffix(queue string) (source, suffix string) {
-	if suffix := path.Ext(queue); slices.Contains(ownQueueSuffixes, suffix) {
+// cutHoldfastSuffix splits the name of one of Holdfast's queues, such as orders.parked. Any other name has no suffix.
+func cutHoldfastSuffix(queue string) (source, suffix string) {
+	if suffix := path.Ext(queue); slices.Contains(holdfastQueueSuffixes, suffix) {
 		return strings.TrimSuffix(queue, suffix), suffix
 	}
 	return queue, ""
@@ -132,17 +132,17 @@ func (b *embeddedBroker) QueueName(ctx context.Context, queue string) string {
 	if !isPlainName(queue) {
 		return queue
 	}
-	consumer, suffix := cutOwnSuffix(queue)
-	found, _ := b.findConsumer(ctx, consumer) // after an error, the caller's next request fails too
-	if found == "" {
+	workQueue, suffix := cutHoldfastSuffix(queue)
+	full, _ := b.findConsumer(ctx, workQueue) // after an error, the caller's next request fails too
+	if full == "" {
 		return queue
 	}
 	sources, err := b.Sources(ctx)
-	isOtherConsumerOfStream := func(source string) bool { return source != found && path.Dir(source) == queue }
+	isOtherConsumerOfStream := func(source string) bool { return source != full && path.Dir(source) == queue }
 	if err != nil || slices.ContainsFunc(sources, isOtherConsumerOfStream) {
 		return queue
 	}
-	return found + suffix
+	return full + suffix
 }
 
 // Declare implements [broker.Declarer].

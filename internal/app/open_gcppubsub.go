@@ -19,11 +19,11 @@ func openPubSub(ctx context.Context, cfg Config) (Broker, error) {
 	if cfg.SharedParked {
 		return nil, fmt.Errorf("%w: Pub/Sub has no shared parked subscription: each source has its own beside it", broker.ErrConfig)
 	}
-	conf, err := pubsubConfig(cfg)
+	driverConfig, err := pubsubConfig(cfg)
 	if err != nil {
 		return nil, err
 	}
-	b, err := gcppubsub.Open(ctx, conf)
+	b, err := gcppubsub.Open(ctx, driverConfig)
 	if err != nil {
 		return nil, err // avoid a typed nil in the interface
 	}
@@ -39,17 +39,17 @@ func pubsubConfig(cfg Config) (gcppubsub.Config, error) {
 	if err != nil || strings.Contains(rest, "@") {
 		return gcppubsub.Config{}, fmt.Errorf("%w: the URL of Pub/Sub is %s (yours is not shown, since it may hold a password)", broker.ErrConfig, pubsubForm)
 	}
-	conf := gcppubsub.Config{Project: strings.TrimSuffix(project, "/"), Name: cfg.Name}
+	driverConfig := gcppubsub.Config{Project: strings.TrimSuffix(project, "/"), Name: cfg.Name}
 	for name, values := range settings {
 		switch name {
 		case "mode":
-			conf.Mode = gcppubsub.Mode(values[0])
+			driverConfig.Mode = gcppubsub.Mode(values[0])
 		case "endpoint":
-			conf.Endpoint = values[0]
+			driverConfig.Endpoint = values[0]
 		case "emulator":
-			conf.Emulator = values[0]
+			driverConfig.Emulator = values[0]
 		case "replay_batch":
-			if conf.ReplayBatch, err = strconv.Atoi(values[0]); err != nil {
+			if driverConfig.ReplayBatch, err = strconv.Atoi(values[0]); err != nil {
 				return gcppubsub.Config{}, fmt.Errorf("%w: replay_batch in the URL of Pub/Sub must be a number from 1 to 1000", broker.ErrConfig)
 			}
 		default:
@@ -57,7 +57,7 @@ func pubsubConfig(cfg Config) (gcppubsub.Config, error) {
 		}
 	}
 	if cfg.Namespace != DefaultNamespace {
-		conf.Namespace = cfg.Namespace
+		driverConfig.Namespace = cfg.Namespace
 	}
-	return conf, nil
+	return driverConfig, nil
 }

@@ -13,11 +13,11 @@ import (
 )
 
 func openKafka(ctx context.Context, cfg Config) (Broker, error) {
-	conf, err := KafkaConfig(ctx, cfg)
+	driverConfig, err := KafkaConfig(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}
-	b, err := kafka.Open(ctx, conf)
+	b, err := kafka.Open(ctx, driverConfig)
 	if err != nil {
 		return nil, err // avoid a typed nil in the interface
 	}
@@ -26,22 +26,22 @@ func openKafka(ctx context.Context, cfg Config) (Broker, error) {
 
 // KafkaConfig returns the driver's configuration. It adds the two kinds of login that the driver cannot read from its
 // URL: AWS IAM, and a password that rotates in a file.
-func KafkaConfig(ctx context.Context, cfg Config) (conf kafka.Config, err error) {
+func KafkaConfig(ctx context.Context, cfg Config) (driverConfig kafka.Config, err error) {
 	if cfg.SharedParked {
-		return conf, fmt.Errorf("%w: Kafka has no shared parked topic: each source has its own", broker.ErrConfig)
+		return driverConfig, fmt.Errorf("%w: Kafka has no shared parked topic: each source has its own", broker.ErrConfig)
 	}
-	conf = kafka.Config{URL: cfg.URL, Namespace: cfg.Namespace, Name: cfg.Name}
+	driverConfig = kafka.Config{URL: cfg.URL, Namespace: cfg.Namespace, Name: cfg.Name}
 	list, _ := address.ParseList(cfg.URL)
 	if list == nil {
-		return conf, nil // the driver reports the wrong URL
+		return driverConfig, nil // the driver reports the wrong URL
 	}
 	switch {
 	case strings.EqualFold(list[0].Query().Get("sasl"), "aws_msk_iam"):
-		conf.SASL, err = mskiam.Default(ctx)
+		driverConfig.SASL, err = mskiam.Default(ctx)
 	case list[0].User != nil:
-		conf.Credentials = rotation.Credentials(cfg.URL, kafkaLogin)
+		driverConfig.Credentials = rotation.Credentials(cfg.URL, kafkaLogin)
 	}
-	return conf, err
+	return driverConfig, err
 }
 
 func kafkaLogin(url string) (user, password string, err error) {

@@ -10,17 +10,17 @@ import (
 )
 
 func openRabbitMQ(ctx context.Context, cfg Config) (Broker, error) {
-	conf := rabbitmq.Config{
+	driverConfig := rabbitmq.Config{
 		URL: cfg.URL, Namespace: cfg.Namespace, SharedParked: cfg.SharedParked, Name: cfg.Name,
 		Credentials: rotation.Credentials(cfg.URL, amqpurl.Login),
 		Management:  cfg.Management, Rescue: triage.RescueTo(cfg.RescueDir),
 	}
-	b, err := rabbitmq.Open(ctx, conf)
+	b, err := rabbitmq.Open(ctx, driverConfig)
 	if err != nil {
 		// The management URL may be the invalid part. The driver works without it, and code that needs the API reports
 		// the mistake.
-		conf.Management = ""
-		b, err = rabbitmq.Open(ctx, conf)
+		driverConfig.Management = ""
+		b, err = rabbitmq.Open(ctx, driverConfig)
 	}
 	if err != nil {
 		return nil, err // avoid a typed nil in the interface

@@ -30,8 +30,8 @@ type ManagementAPI struct {
 	Named bool
 }
 
-// rules returns the function that looks up the limits of the broker's queues.
-func (b *ServedBroker) rules(opened Broker) queues.RulesFunc {
+// limitsLookup returns the function that looks up the limits of the broker's queues.
+func (b *ServedBroker) limitsLookup(opened Broker) queues.RulesFunc {
 	if b.Management == "" {
 		return SurveyRules(opened)
 	}
@@ -58,7 +58,7 @@ func RabbitMQRules(_ Broker, api ManagementAPI) queues.RulesFunc {
 			err = applyFuturePolicies(ctx, client, &q)
 		}
 		// Unknown tells people why the limits could not be read. Unsettled says that consumers may hold messages
-		// unacknowledged, which must be assumed without an answer.
+		// unacknowledged, which must be assumed without an answer. Required says that a person relies on the check.
 		switch {
 		case !api.Named && errors.Is(err, broker.ErrUnreachable):
 			return queues.Rules{Unknown: managementurl.NotFound, Unsettled: true}
@@ -67,10 +67,10 @@ func RabbitMQRules(_ Broker, api ManagementAPI) queues.RulesFunc {
 		}
 		rules := limitsOf(q.InForce())
 		rules.Unsettled = q.Messages > 0
-		rules.Loops = loopFacts{routes: routes, api: api, queue: q.InForce()}
+		rules.Loops = loopFacts{routes: routes, api: api, queue: q.InForce()} // to detect redelivery loops
 		if _, has := q.InForce().DeadLetter(); has {
 			routes.addDeadLetters(ctx, &rules, q.InForce())
-			rules.OwnRetries = routes.ownRetryTime(ctx, &q)
+			rules.OwnRetries = routes.serviceRetryTime(ctx, &q)
 		}
 		return rules
 	}
@@ -100,7 +100,7 @@ func limitsOf(q *topology.Queue) queues.Rules {
 		rules.Expires = new(time.Duration(*ms) * time.Millisecond)
 	}
 	if q.Type == "quorum" {
-		rules.CountsHeaders = rules.MaxBytes != nil
+		rules.CountsHeaders = rules.MaxBytes != nil // its limit in bytes may include headers
 		rules.DeliveryLimit = limit(topology.ArgDeliveryLimit)
 	}
 	return rules
@@ -140,7 +140,7 @@ func SurveyRules(b Broker) queues.RulesFunc {
 		}
 		if source.Retention > 0 {
 			rules.TTL = &source.Retention
-			rules.Retention = true
+			rules.Retention = true // the broker has such a limit for every queue
 		}
 		if source.NativeLimit > 0 {
 			rules.DeliveryLimit = new(int64(source.NativeLimit))

@@ -24,8 +24,8 @@ type amqp10Clients struct {
 	readAt time.Time
 }
 
-// seen reports whether such a client was connected at any time that it has asked. It stays true, because dead letters
-// outlast their clients.
+// seen reports whether the API has ever listed such a client in an answer. It stays true, because dead letters outlast
+// their clients.
 func (c *amqp10Clients) seen(ctx context.Context) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

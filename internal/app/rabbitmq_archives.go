@@ -38,16 +38,16 @@ func markArchives(index *topology.Index, all []queues.FailureQueue) {
 // twinsOf returns the queues that get a dead letter of source together with queue. It routes the key of each binding of
 // the dead-letter exchange. A topic pattern is routed as if it were a key, in place of all the keys that match it.
 func twinsOf(index *topology.Index, source, queue string) (twins []string) {
-	from := index.Queue(source)
-	if from == nil {
+	sourceQueue := index.Queue(source)
+	if sourceQueue == nil {
 		return nil
 	}
-	exchange, has := from.DeadLetter()
+	exchange, has := sourceQueue.DeadLetter()
 	if !has {
 		return nil
 	}
 	bindings := index.From(exchange)
-	if from.Text(topology.ArgDeadLetterKey) != "" { // all dead letters get that key, so one try is enough
+	if sourceQueue.Text(topology.ArgDeadLetterKey) != "" { // all dead letters get that key, so one try is enough
 		bindings = bindings[:min(len(bindings), 1)]
 	}
 	tried := map[string]bool{}
@@ -92,26 +92,26 @@ func originalQueue(index *topology.Index, source, archive string) (original stri
 // bindings do not tell. They do not on a topic exchange, unless source sets a fixed key: a test with the text of a
 // pattern proves nothing about all the keys that it matches.
 func keysThatReach(index *topology.Index, source, queue string) (keys []string) {
-	from := index.Queue(source)
-	if from == nil {
+	sourceQueue := index.Queue(source)
+	if sourceQueue == nil {
 		return nil
 	}
-	name, has := from.DeadLetter()
-	exchange := index.Exchange(name)
+	exchangeName, has := sourceQueue.DeadLetter()
+	exchange := index.Exchange(exchangeName)
 	if !has || exchange == nil {
 		return nil
 	}
-	isPredictable := slices.Contains([]string{"fanout", "direct", "topic"}, exchange.Type) && leadsOnlyToQueues(index, name)
+	isPredictable := slices.Contains([]string{"fanout", "direct", "topic"}, exchange.Type) && leadsOnlyToQueues(index, exchangeName)
 	switch {
 	case !isPredictable:
 		return nil
-	case exchange.Type == "fanout", from.Text(topology.ArgDeadLetterKey) != "":
+	case exchange.Type == "fanout", sourceQueue.Text(topology.ArgDeadLetterKey) != "":
 		return []string{""} // the message's own key does not matter, so any key will do
-	case exchange.Type != "direct":
+	case exchange.Type != "direct": // a topic exchange
 		return nil
 	}
 	for _, b := range index.To(queue) {
-		if b.Source == name {
+		if b.Source == exchangeName {
 			keys = append(keys, b.Key)
 		}
 	}

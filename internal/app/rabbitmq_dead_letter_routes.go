@@ -83,11 +83,11 @@ func (r *deadLetterRoutes) refresh(ctx context.Context) {
 	}
 }
 
-// ownRetryTime returns how long a service without Holdfast takes over its own retries: the broker's delayed retries of
-// source, plus the TTLs of the delay queues that lead back to it. Such a service reports no success, so a replay waits
-// to see whether its messages fail again, and that wait must outlast these retries. The result is 0 while no message
-// waits for such a retry: see [queues.Rules].OwnRetries.
-func (r *deadLetterRoutes) ownRetryTime(ctx context.Context, source *management.Queue) (total time.Duration) {
+// serviceRetryTime returns how long a service without Holdfast takes over its own retries: the broker's delayed retries
+// of source, plus the TTLs of the delay queues that lead back to it. Such a service reports no success, so a replay
+// waits to see whether its messages fail again, and that wait must outlast these retries. The result is 0 while no
+// message waits for such a retry: see [queues.Rules].OwnRetries.
+func (r *deadLetterRoutes) serviceRetryTime(ctx context.Context, source *management.Queue) (total time.Duration) {
 	total = requeues.DelayedRetryOf(source.InForce()).Total()
 	anyWaiting := source.Delayed > 0
 	for name, delay := range r.currentDelays(ctx) {
@@ -108,7 +108,7 @@ func (r *deadLetterRoutes) ownRetryTime(ctx context.Context, source *management.
 }
 
 func (r *deadLetterRoutes) currentDelays(ctx context.Context) map[string]delayQueue {
-	r.current(ctx)
+	r.current(ctx) // refreshes r.delays if they are too old
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.delays

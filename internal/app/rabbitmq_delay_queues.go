@@ -21,7 +21,7 @@ var (
 // delayQueue is a queue whose messages expire into a service's work queue. Other libraries and plain clients use such
 // queues to delay retries, and producers use them to schedule messages. Holdfast's own delay queues are not meant.
 type delayQueue struct {
-	source            string        // the work queue; empty if the messages may go to several
+	source            string        // the work queue into which the messages expire; empty if they may go to several
 	ttl               time.Duration // 0 if each message has its own
 	isNamedForRetries bool
 	getsDeadLetters   bool // source dead-letters into it
@@ -30,8 +30,8 @@ type delayQueue struct {
 // hasRetries reports whether the messages are known to be retries. Otherwise a producer may have scheduled them.
 func (d delayQueue) hasRetries() bool { return d.isNamedForRetries || d.getsDeadLetters }
 
-// describe adds what d knows to the catalog's entry for the queue. The zero delayQueue adds nothing.
-func (d delayQueue) describe(q *queues.FailureQueue) {
+// addTo adds what d knows to the catalog's entry for the queue. The zero delayQueue adds nothing.
+func (d delayQueue) addTo(q *queues.FailureQueue) {
 	if !d.hasRetries() {
 		q.DelaysFor = d.source
 		return
@@ -50,24 +50,24 @@ func findDelayQueues(facts *doctor.Facts, vhost string) map[string]delayQueue {
 			targets[from] = append(targets[from], name)
 		}
 	}
-	hasService := func(name string) bool { return listed[name] != nil && isConsumed(facts, listed[name]) }
+	hasService := func(name string) bool { return listed[name] != nil && isMeantToBeConsumed(facts, listed[name]) }
 	found := map[string]delayQueue{}
 	for name, q := range listed {
-		reached := targets[name]
-		if len(reached) == 0 {
+		expiresInto := targets[name]
+		if len(expiresInto) == 0 {
 			// A work queue that was declared anew has lost its bindings, so its retries cannot return. They should
 			// still count for it, so go by the name: orders.retry belongs to orders.
-			reached = []string{retrySuffix.ReplaceAllString(name, "")}
+			expiresInto = []string{retrySuffix.ReplaceAllString(name, "")}
 		}
 		// RoleWaiting is the doctor's term for a queue whose messages expire into another.
-		if facts.RoleOf(q) != doctor.RoleWaiting || !slices.ContainsFunc(reached, hasService) {
+		if facts.RoleOf(q) != doctor.RoleWaiting || !slices.ContainsFunc(expiresInto, hasService) {
 			continue
 		}
-		if len(reached) > 1 { // a delay queue, but of no single work queue
+		if len(expiresInto) > 1 { // a delay queue, but of no single work queue
 			found[name] = delayQueue{}
 			continue
 		}
-		source := reached[0]
+		source := expiresInto[0]
 		nameWithoutSource := strings.Replace(name, source, "", 1) // the source's own name may have a word such as retry
 		milliseconds, _ := q.InForce().Number(topology.ArgMessageTTL)
 		found[name] = delayQueue{

@@ -33,7 +33,7 @@ func ListRabbitMQ(ctx context.Context, b Broker, managementURL, vhost, namespace
 	if err := checkSameCluster(facts.RabbitMQ, clusterNameOf(ctx, b)); err != nil {
 		return nil, err
 	}
-	facts.Names.Namespaces = discoverNamespaces(facts.RabbitMQ, cfg.Broker.Namespace)
+	facts.Names.Namespaces = withOtherServicesNamespaces(facts.RabbitMQ, cfg.Broker.Namespace)
 	list := newRabbitMQList(facts, vhost)
 	var found []queues.FailureQueue
 	for i := range facts.RabbitMQ.Queues {
@@ -79,16 +79,17 @@ func newRabbitMQList(facts *doctor.Facts, vhost string) *rabbitMQList {
 	return list
 }
 
-// ownRoles translates the roles of the queues that Holdfast declares. A rung is one of its delay queues, and strays are
-// copies that no binding could route.
-var ownRoles = map[doctor.Role]queues.Role{
+// holdfastQueueRoles translates the roles of the queues that Holdfast declares. A rung is one of its delay queues, and
+// strays are copies that no binding could route.
+var holdfastQueueRoles = map[doctor.Role]queues.Role{
 	doctor.RoleParked: queues.RoleParked, doctor.RoleStrays: queues.RoleStrays, doctor.RoleHold: queues.RoleHold, doctor.RoleRung: queues.RoleRetry,
 }
 
 // describe returns the catalog's entry for q.
 func (l *rabbitMQList) describe(q *management.Queue) queues.FailureQueue {
+	// q.DeadLetter counts the messages that q has dead-lettered, and that have not reached their next queue.
 	out := queues.FailureQueue{
-		Name: q.Name, Role: ownRoles[l.facts.RoleOf(q)], Messages: int(q.Messages), Unacked: int(q.Unacked), Counted: true,
+		Name: q.Name, Role: holdfastQueueRoles[l.facts.RoleOf(q)], Messages: int(q.Messages), Unacked: int(q.Unacked), Counted: true,
 		Delayed: int(q.Delayed), Overdue: int(q.DeadLetter), Full: policies.IsFull(q),
 	}
 	// The channels' counts of unacknowledged messages are fresher than the queue's, but only usable if all channels are
@@ -101,7 +102,7 @@ func (l *rabbitMQList) describe(q *management.Queue) queues.FailureQueue {
 		l.describeForeign(q, &out)
 	} else {
 		out.Evidence = queues.EvidenceOurs
-		out.Sources = l.sourceOfOwn(q, out.Role)
+		out.Sources = l.workQueueOfHoldfastQueue(q, out.Role)
 		out.Namespace = l.namespaces[q.Name]
 	}
 	if out.Role != queues.RoleRetry {
@@ -110,10 +111,10 @@ func (l *rabbitMQList) describe(q *management.Queue) queues.FailureQueue {
 	return out
 }
 
-// sourceOfOwn returns the work queue to which one of Holdfast's own queues belongs, or nil. A parked or hold queue is
-// named after it. A delay queue has it as its dead-letter routing key or, if retries keep their own key, at the end of
-// its dead-letter exchange's name.
-func (l *rabbitMQList) sourceOfOwn(q *management.Queue, role queues.Role) []string {
+// workQueueOfHoldfastQueue returns the work queue to which one of Holdfast's own queues belongs, or nil. A parked or
+// hold queue is named after it. A delay queue has it as its dead-letter routing key or, if retries keep their own key,
+// at the end of its dead-letter exchange's name.
+func (l *rabbitMQList) workQueueOfHoldfastQueue(q *management.Queue, role queues.Role) []string {
 	source, known := topology.KeptFor(q.Name)
 	if role == queues.RoleRetry {
 		source, known = q.Arguments.Text(topology.ArgDeadLetterKey)
@@ -131,7 +132,8 @@ func (l *rabbitMQList) sourceOfOwn(q *management.Queue, role queues.Role) []stri
 
 // describeForeign fills in out for a queue that Holdfast has not declared.
 func (l *rabbitMQList) describeForeign(q *management.Queue, out *queues.FailureQueue) {
-	whyLive, getsDeadLetters := l.facts.LiveOrDead(q.VHost, q.Name)
+	// signOfService tells people why a service seems to use q, or is empty.
+	signOfService, getsDeadLetters := l.facts.LiveOrDead(q.VHost, q.Name)
 	namedForFailures := queuename.ForFailures(q.Name)
 	out.Sources = l.facts.DeadLetterSources(q.VHost, q.Name)
 	// Conventional means that nobody would give this name to a work queue, as with orders.dlq.
@@ -144,16 +146,16 @@ func (l *rabbitMQList) describeForeign(q *management.Queue, out *queues.FailureQ
 	}
 	out.Role = l.foreignRole(q, out)
 	if out.Role == "" {
-		l.delays[q.Name].describe(out) // this may give it a role
+		l.delays[q.Name].addTo(out) // this may give it a role
 	}
-	out.Forwards = l.facts.RoleOf(q) == doctor.RoleWaiting
-	if out.Role == "" {
-		out.Live = whyLive
+	out.Forwards = l.facts.RoleOf(q) == doctor.RoleWaiting // its messages expire into another queue
+	if out.Role == "" {                                    // it holds no failures, so it is a work queue, unless nothing shows a service
+		out.Live = signOfService
 		_, hasDeadLetterExchange := q.InForce().DeadLetter()
 		showsService := q.Consumers != 0 || hasDeadLetterExchange || l.exists[q.Name+".parked"]
 		out.Unexplained = q.Ready > 0 && !showsService && !l.isInNamespace(q.Name)
 	} else {
-		out.InUse = whyLive
+		out.InUse = signOfService // it holds failures, but somebody else may be working on them
 	}
 }
 

@@ -44,13 +44,13 @@ func (l loopFacts) HasUnacknowledged(ctx context.Context, ready int) bool {
 
 // DelayQueues returns the queues with a TTL on a path by which the queue's dead letters come back to it.
 func (l loopFacts) DelayQueues(ctx context.Context) (delays []string) {
-	if _, deadLetters := l.queue.DeadLetter(); !deadLetters {
+	if _, hasDeadLetterExchange := l.queue.DeadLetter(); !hasDeadLetterExchange {
 		return nil
 	}
 	index := l.routes.current(ctx)
-	returns := func(h topology.Hop) bool { return slices.Contains(h.Reaches, l.queue.Name) }
+	leadsBack := func(h topology.Hop) bool { return slices.Contains(h.Reaches, l.queue.Name) }
 	for _, path := range topology.Paths(index, topology.Rules{}) {
-		if path.Queue != l.queue.Name || !slices.ContainsFunc(path.Hops, returns) {
+		if path.Queue != l.queue.Name || !slices.ContainsFunc(path.Hops, leadsBack) {
 			continue
 		}
 		for _, h := range path.Hops {

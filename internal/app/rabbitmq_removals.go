@@ -28,7 +28,7 @@ func FindRemovals(ctx context.Context, managementURL, vhost string, queues []str
 			return found, lookupErr
 		}
 		// The queue may be missing, or too new to show its policy. So match the policies against it here.
-		if len(q.Effective) == 0 {
+		if len(q.Effective) == 0 { // the settings that its policies give it
 			all, err := listPolicies()
 			err = cmp.Or(err, policies.Apply(&q, all))
 			if lookupErr != nil { // an error counts only if the queue's own lookup has failed too

@@ -20,7 +20,7 @@ type RelayRoutes struct {
 func (r RelayRoutes) ApplyTo(cfg *outbox.RelayConfig) {
 	cfg.Default.Declare = r.Declare
 	cfg.Routes = map[string]outbox.Route{}
-	change := func(lists []string, set func(*outbox.Route)) {
+	updateRoutes := func(lists []string, set func(*outbox.Route)) {
 		for _, list := range lists {
 			// The list is split here, because a slice flag would drop the destination with the empty name.
 			for destination := range strings.SplitSeq(list, ",") {
@@ -31,6 +31,6 @@ func (r RelayRoutes) ApplyTo(cfg *outbox.RelayConfig) {
 			}
 		}
 	}
-	change(r.Strict, func(route *outbox.Route) { route.Strict = true })
-	change(r.Optional, func(route *outbox.Route) { route.Optional = true })
+	updateRoutes(r.Strict, func(route *outbox.Route) { route.Strict = true })
+	updateRoutes(r.Optional, func(route *outbox.Route) { route.Optional = true })
 }

@@ -19,7 +19,7 @@ func ReadSensitiveKeys(v settings.Value) []string {
 	if v.Empty() {
 		v.Fail("has no value: list patterns, or leave it out")
 	}
-	patterns := readTexts(v)
+	patterns := readNonEmptyTexts(v)
 	if _, err := sensitive.Parse(patterns); err != nil {
 		v.Fail("cannot be used: %v", err)
 		return nil
@@ -40,7 +40,7 @@ func (c *ServeConfig) checkSensitiveKeys(driver any) error {
 // serve reports.
 func SensitiveKeysIn(file *settings.File, content []byte, driver any) (sensitive.Rule, error) {
 	var patterns []string
-	err := file.Read(content, settings.Fields{"sensitive_keys": func(v settings.Value) { patterns = readTexts(v) }})
+	err := file.Read(content, settings.Fields{"sensitive_keys": func(v settings.Value) { patterns = readNonEmptyTexts(v) }})
 	if errors.Is(err, settings.ErrSyntax) {
 		return sensitive.Rule{}, err
 	}
@@ -81,17 +81,17 @@ func readHiding(v settings.Value, h *failures.Hiding) {
 	}
 	v.Fields(settings.Fields{
 		"headers": func(v settings.Value) {
-			h.Headers = readTexts(v)
+			h.Headers = readNonEmptyTexts(v)
 			if strings.ContainsAny(strings.Join(h.Headers, ""), forbidden+" ") {
 				v.Fail("must have one whole name in each entry")
 			}
 		},
 		"fields": func(v settings.Value) {
-			h.Fields = readTexts(v)
+			h.Fields = readNonEmptyTexts(v)
 			for _, path := range h.Fields {
 				names := redact.Names(path)
 				isMalformed := len(names) == 0 || strings.ContainsAny(strings.Join(names, ""), forbidden)
-				if path != "" && isMalformed {
+				if path != "" && isMalformed { // reading an empty entry has reported it already
 					v.Fail("must have whole names joined by dots, such as customer.email")
 				}
 			}

@@ -21,8 +21,8 @@ func isAddress(q Named) bool { return strings.Contains(q.Name, ":") }
 // it. Otherwise serve would take the two for different queues, and count the messages twice. An address that cannot be
 // looked up stays, and still works.
 func (svc *StoreService) resolveAddresses(ctx context.Context, b *ServedBroker, driver Broker) {
-	_, looksUp := driver.(resolve.Driver)
-	if !looksUp || b.takesNothing || !slices.ContainsFunc(slices.Concat(b.Queues, b.DeadLetters), isAddress) {
+	_, canResolve := driver.(resolve.Driver)
+	if !canResolve || b.takesNothing || !slices.ContainsFunc(slices.Concat(b.Queues, b.DeadLetters), isAddress) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, addressLookupTimeout)
@@ -32,6 +32,7 @@ func (svc *StoreService) resolveAddresses(ctx context.Context, b *ServedBroker, 
 	if err == nil {
 		status, err = store.Status(ctx)
 	}
+	// If the store does not answer, all addresses stay, because it may know a queue by its address.
 	if err == nil || errors.Is(err, failures.ErrNoStore) {
 		b.replaceAddresses(ctx, driver, status.Places)
 	}
@@ -55,7 +56,7 @@ func (b *ServedBroker) replaceAddresses(ctx context.Context, driver Broker, drai
 		}
 		return resolved[name], nil
 	}
-	b.Queues = renamed(ctx, b.Queues, replace)
-	b.DeadLetters = renamed(ctx, b.DeadLetters, replace)
-	b.Unchecked = renamed(ctx, b.Unchecked, replace)
+	b.Queues = withResolvedNames(ctx, b.Queues, replace)
+	b.DeadLetters = withResolvedNames(ctx, b.DeadLetters, replace)
+	b.Unchecked = withResolvedNames(ctx, b.Unchecked, replace)
 }

@@ -146,16 +146,16 @@ func (b *ServedBroker) Surveyed() (queues []string) {
 		queues = append(queues, q.Name)
 	}
 	if b.finder != nil {
-		queues = append(queues, b.finder.current().sources()...) // matched by patterns, and perhaps not watched yet
+		queues = append(queues, b.finder.current().matchedWorkQueues()...) // matched by patterns, and perhaps not watched yet
 	}
 	if b.watch != nil {
-		queues = append(queues, b.watch.current().examined...)
+		queues = append(queues, b.watch.lastCoverage().examined...) // the watched queues that are known to exist
 	}
 	return slices.DeleteFunc(queues, func(name string) bool { return matchesAny(b.ignored, name) })
 }
 
-// consumes reports whether the entry says that a service consumes queue.
-func (b *ServedBroker) consumes(queue string) bool {
+// namesAsWorkQueue reports whether the entry says that a service consumes queue.
+func (b *ServedBroker) namesAsWorkQueue(queue string) bool {
 	return containsQueue(b.Queues, queue) || slices.ContainsFunc(b.Inboxes, func(in ServedInbox) bool { return in.Queue.Name == queue })
 }
 

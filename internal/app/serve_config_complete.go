@@ -28,10 +28,10 @@ func (c *ServeConfig) Complete() (mistakes error) {
 			mistakes = errors.Join(mistakes, b.errorf("this broker is configured twice (see %s): give each broker one name", other))
 		}
 		definedAt[b.Config] = b.Where
-		urlErr := b.complete()
+		urlErr := b.completeURLs()
 		mistakes = errors.Join(mistakes, urlErr, b.checkQueues(c.sourcesAt(b.Config.URL)))
 	}
-	c.chooseMode(hasExternalBroker)
+	c.chooseMode(hasExternalBroker) // whether serve only watches, or also takes messages
 	if c.Store.URL == "" && hasExternalBroker {
 		return errors.Join(mistakes, errors.New("which database should keep the messages? It will have their only copy. Set store.url or HOLDFAST_STORE to "+failureStoreForms))
 	}
@@ -54,13 +54,13 @@ func (c *ServeConfig) isUnconfigured() bool {
 }
 
 func (c *ServeConfig) checkDatabases() error {
-	_, ofStore := c.Store.backend()
-	_, ofOutbox := c.OutboxDatabase().backend()
-	return cmp.Or(c.Store.CheckForFailureStore(), ofStore, ofOutbox)
+	_, storeErr := c.Store.backend()
+	_, outboxErr := c.OutboxDatabase().backend()
+	return cmp.Or(c.Store.CheckForFailureStore(), storeErr, outboxErr)
 }
 
-// complete checks the broker's URL, and fills in that of the management API.
-func (b *ServedBroker) complete() (err error) {
+// completeURLs checks the broker's URL, and fills in that of the management API.
+func (b *ServedBroker) completeURLs() (err error) {
 	switch url := b.Config.URL; {
 	case url == invalidURL:
 		return nil
@@ -84,9 +84,9 @@ var errNoQueueName = errors.New("this is not the name of a queue")
 
 var errInternalQueue = errors.New("this queue is one of Holdfast's own, and its messages are still on their way: name the queue that the service consumes, under queues")
 
-// checkQueues refuses the names under "queues" and "dead_letters" whose messages the store must not take. sources has
-// the queues that services consume: see sourcesAt.
-func (b *ServedBroker) checkQueues(sources map[string]string) (mistakes error) {
+// checkQueues refuses the names under "queues" and "dead_letters" whose messages the store must not take. consumedAt
+// has the queues that services consume, each with the line or flag that names it.
+func (b *ServedBroker) checkQueues(consumedAt map[string]string) (mistakes error) {
 	for i, q := range slices.Concat(b.Queues, b.DeadLetters) {
 		var err error
 		isSource := i < len(b.Queues) // otherwise it is under dead_letters
@@ -99,8 +99,8 @@ func (b *ServedBroker) checkQueues(sources map[string]string) (mistakes error) {
 			err = q.errorf("%w", errInternalQueue)
 		case isSource && kind == topology.PlaceParked:
 			err = q.errorf("this is a parked queue: name the queue that the service consumes, or move this one to dead_letters")
-		case !isSource && sources[q.Name] != "":
-			err = q.errorf("a service consumes this queue (%s), and the store would take its work away: remove it from dead_letters", sources[q.Name])
+		case !isSource && consumedAt[q.Name] != "":
+			err = q.errorf("a service consumes this queue (%s), and the store would take its work away: remove it from dead_letters", consumedAt[q.Name])
 		}
 		mistakes = errors.Join(mistakes, err)
 	}

@@ -39,8 +39,8 @@ func readConsole(v settings.Value, c *console.Config, tokenFiles map[string]stri
 			for _, entry := range v.List() {
 				var g console.Grant
 				readPermission(entry, &g.Permission, settings.Fields{
-					"users":  func(v settings.Value) { g.Users = readTexts(v) },
-					"groups": func(v settings.Value) { g.Groups = readTexts(v) },
+					"users":  func(v settings.Value) { g.Users = readNonEmptyTexts(v) },
+					"groups": func(v settings.Value) { g.Groups = readNonEmptyTexts(v) },
 				})
 				access.Grants = append(access.Grants, g)
 			}
@@ -48,12 +48,13 @@ func readConsole(v settings.Value, c *console.Config, tokenFiles map[string]stri
 	})
 }
 
-// readPermission reads an entry that has a role and its scope, and also the fields in others.
-func readPermission(v settings.Value, p *console.Permission, others settings.Fields) {
-	others["role"] = func(v settings.Value) { p.Role, _ = console.ParseRole(v.Text()) } // Access.Check reports an unknown role
-	others["queues"] = func(v settings.Value) { p.Queues = readTexts(v) }
-	others["team"] = func(v settings.Value) { p.Team = v.Text() }
-	v.Fields(others)
+// readPermission reads an entry that has a role and its scope. fields has the readers of the entry's other keys, and
+// readPermission adds its own to that map.
+func readPermission(v settings.Value, p *console.Permission, fields settings.Fields) {
+	fields["role"] = func(v settings.Value) { p.Role, _ = console.ParseRole(v.Text()) } // Access.Check reports an unknown role
+	fields["queues"] = func(v settings.Value) { p.Queues = readNonEmptyTexts(v) }
+	fields["team"] = func(v settings.Value) { p.Team = v.Text() }
+	v.Fields(fields)
 }
 
 func readOIDC(v settings.Value) *console.OIDC {
@@ -62,7 +63,7 @@ func readOIDC(v settings.Value) *console.OIDC {
 		"issuer":        func(v settings.Value) { o.Issuer = v.Text() },
 		"client_id":     func(v settings.Value) { o.ClientID = v.Text() },
 		"client_secret": func(v settings.Value) { o.ClientSecret = v.Secret() },
-		"scopes":        func(v settings.Value) { o.Scopes = readTexts(v) },
+		"scopes":        func(v settings.Value) { o.Scopes = readNonEmptyTexts(v) },
 		"user_claim":    func(v settings.Value) { o.UserClaim = v.Text() },
 		"groups_claim":  func(v settings.Value) { o.GroupsClaim = v.Text() },
 	})

@@ -16,13 +16,13 @@ import (
 // This file reads serve's YAML file. Each read function reports a mistake through its [settings.Value] and goes on, so
 // that the user sees all mistakes at once, each with its line.
 
-// brokerNamePattern matches a plain name, and also ENTRY.HOST as [foundBrokerName] makes it. So a virtual host that a
+// brokerNamePattern matches a plain name, and also ENTRY.HOST as [brokerNameForHost] makes it. So a virtual host that a
 // pattern has found can later get an entry of its own, and keep its name.
 var brokerNamePattern = regexp.MustCompile(`^[a-z][a-z0-9_-]{0,62}(\.[a-z0-9_-]{1,63}|\.[a-z0-9_-]{1,48}\.[0-9a-f]{8})?$`)
 
 // Read fills c from a file, as far as it can, and returns all mistakes.
 func (c *ServeConfig) Read(file *settings.File, content []byte) error {
-	access := teamsAndConsole{config: c}
+	accessRules := teamsAndConsole{config: c}
 	c.Policy = &failures.Policy{}
 	mistakes := file.Read(content, settings.Fields{
 		"store":   c.readStore,
@@ -39,19 +39,19 @@ func (c *ServeConfig) Read(file *settings.File, content []byte) error {
 		"sensitive_keys": func(v settings.Value) { c.Policy.SensitiveKeys = ReadSensitiveKeys(v) },
 		"retention":      func(v settings.Value) { readRetention(v, &c.Policy.KeepClosed, &c.Policy.KeepWaiting) },
 		"hide":           func(v settings.Value) { readHiding(v, &c.Policy.Hide) },
-		"console":        access.readConsole,
-		"teams":          access.readTeams,
+		"console":        accessRules.readConsole,
+		"teams":          accessRules.readTeams,
 		"webhook":        func(v settings.Value) { c.Webhook = readWebhook(v) },
 		"approval":       func(v settings.Value) { c.Policy.Approval = v.Bool() },
 		"lease":          func(v settings.Value) { c.Lease = v.Duration(time.Second, 10*time.Minute) },
 		"receipt_queue": func(v settings.Value) {
 			c.ReceiptQueue = v.Text()
-			if err := broker.CheckBox(c.ReceiptQueue); err != nil {
+			if err := broker.CheckBox(c.ReceiptQueue); err != nil { // package broker calls a receipt queue a box
 				v.Fail("%v", err)
 			}
 		},
 	})
-	return errors.Join(mistakes, access.finish())
+	return errors.Join(mistakes, accessRules.finish())
 }
 
 // StoreIn returns the store that serve's file names, for other commands. It ignores mistakes in the rest of the file,
@@ -68,7 +68,7 @@ func StoreIn(file *settings.File) (StoreConfig, error) {
 	if err := c.Read(file, content); errors.Is(err, settings.ErrSyntax) || errors.Is(err, settings.ErrEmpty) { // serve reports the other mistakes
 		return StoreConfig{}, err
 	}
-	if c.Store.URL == invalidURL {
+	if c.Store.URL == invalidURL { // the file has store.url, but its value could not be read
 		c.Store.URL = ""
 		return c.Store, errors.New("store.url is empty, or names a variable or a file that this command does not have")
 	}
@@ -100,6 +100,7 @@ func (c *StoreConfig) read(v settings.Value) {
 		"schema": func(v settings.Value) { c.Schema = v.Text() },
 		"prefix": func(v settings.Value) { c.Prefix = v.Text() },
 	})
+	// An empty URL gets a default later, and v.Secret has reported the mistake behind invalidURL.
 	if _, err := c.backend(); err != nil && c.URL != "" && c.URL != invalidURL {
 		v.Fail("cannot be used: %v", err)
 	}
@@ -124,7 +125,7 @@ func (b *ServedBroker) read(v settings.Value) {
 		},
 		"unchecked_dead_letters": func(v settings.Value) { b.Unchecked = readQueues(v) },
 	})
-	b.DeadLetters = append(b.DeadLetters, b.Unchecked...)
+	b.DeadLetters = append(b.DeadLetters, b.Unchecked...) // they are dead-letter queues too, so one entry is enough
 }
 
 func readQueues(v settings.Value) (queues []Named) {
@@ -150,7 +151,7 @@ func readInbox(v settings.Value) (in ServedInbox) {
 
 // readHeaders reads the setting "headers", which names the headers in which the user's own code records a failure.
 func (c *ServeConfig) readHeaders(v settings.Value) {
-	into := func(names *[]string, check func(string) error) func(settings.Value) {
+	appendTo := func(names *[]string, check func(string) error) func(settings.Value) {
 		return func(v settings.Value) {
 			for _, entry := range v.List() {
 				name := entry.Text()
@@ -164,9 +165,9 @@ func (c *ServeConfig) readHeaders(v settings.Value) {
 	}
 	h := &c.Headers
 	v.Fields(settings.Fields{
-		"error": into(&h.Error, dlqformat.CheckName), "origin": into(&h.Origin, dlqformat.CheckName),
-		"counter": into(&h.Counter, dlqformat.CheckName), "remove": into(&h.Remove, dlqformat.CheckName),
-		"payload": into(&h.Payload, dlqformat.CheckPayload),
+		"error": appendTo(&h.Error, dlqformat.CheckName), "origin": appendTo(&h.Origin, dlqformat.CheckName),
+		"counter": appendTo(&h.Counter, dlqformat.CheckName), "remove": appendTo(&h.Remove, dlqformat.CheckName),
+		"payload": appendTo(&h.Payload, dlqformat.CheckPayload),
 	})
 }
 
@@ -179,7 +180,7 @@ func nonEmptyList(v settings.Value) []settings.Value {
 	return list
 }
 
-func readTexts(v settings.Value) (texts []string) {
+func readNonEmptyTexts(v settings.Value) (texts []string) {
 	for _, entry := range nonEmptyList(v) {
 		texts = append(texts, entry.Text())
 	}

@@ -55,8 +55,8 @@ func (m *BrokerMonitor) consoleLook(b *ServedBroker) console.Look {
 // Console returns the site's console. localUser is the name in the audit log if nobody has to sign in.
 func (s *Site) Console(ctx context.Context, localUser string) (http.Handler, error) {
 	for i, shown := range s.Service.consoleBrokers {
-		at := slices.IndexFunc(s.brokers, func(b *siteBroker) bool { return b.Name == shown.Name })
-		s.Service.consoleBrokers[i].Look = s.brokers[at].consoleLook
+		match := slices.IndexFunc(s.brokers, func(b *siteBroker) bool { return b.Name == shown.Name })
+		s.Service.consoleBrokers[i].Look = s.brokers[match].consoleLook
 	}
 	return s.Service.Console(ctx, s.brokers[0].monitor, localUser, s.logger)
 }
@@ -66,15 +66,15 @@ func (s *Site) Console(ctx context.Context, localUser string) (http.Handler, err
 func (b *siteBroker) consoleLook() console.Look {
 	look := b.monitor.consoleLook(b.ServedBroker)
 	found := b.finder.current()
-	look.Sources = found.sources() // the work queues that patterns have matched
+	look.Sources = found.matchedWorkQueues()
 	if b.watch.onlyWatches {
 		look.Sources = slices.Clone(found.parking) // no pattern takes a queue, so show those that have a parked queue
 	}
-	look.Sources = slices.DeleteFunc(look.Sources, b.leavesOut)
-	look.Unwatched = b.watch.current().gaps
+	look.Sources = slices.DeleteFunc(look.Sources, b.isExcludedFromWatch)
+	look.Unwatched = b.watch.lastCoverage().gaps // what the watch could not cover
 	look.OnlyWatches = b.watch.onlyWatches
 	look.Untaken = found.untaken
 	look.Refused = b.guard.refused()
-	look.Unlisted = found.err
+	look.Unlisted = found.err // why failure queues or their counts may be missing
 	return look
 }

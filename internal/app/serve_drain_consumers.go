@@ -34,14 +34,14 @@ type consumerWatch struct {
 	queue  string
 	api    *management.Client // tells a service from another serve; only set for a dead-letter queue on RabbitMQ
 
-	deadLetters bool // the queue is not one of Holdfast's parked queues, so a service may begin to consume it at any time
-	off         bool // nothing is checked: the broker shows no consumers, or the queue is under unchecked_dead_letters
+	isDeadLetterQueue bool // the queue is not one of Holdfast's parked queues, so a service may begin to consume it at any time
+	checksOff         bool // nothing is checked: the broker shows no consumers, or the queue is under unchecked_dead_letters
 }
 
 func (g *drainGuard) watchConsumers(queue string) *consumerWatch {
 	b := g.served
-	w := &consumerWatch{served: b, driver: g.driver, queue: queue, deadLetters: b.isDeadLetters(queue), off: containsQueue(b.Unchecked, queue)}
-	if vhost := VHostOf(b.Config.URL); vhost != "" && w.deadLetters {
+	w := &consumerWatch{served: b, driver: g.driver, queue: queue, isDeadLetterQueue: b.isDeadLetters(queue), checksOff: containsQueue(b.Unchecked, queue)}
+	if vhost := VHostOf(b.Config.URL); vhost != "" && w.isDeadLetterQueue {
 		w.api, _ = management.New(management.Config{URL: b.Management, VHost: vhost}) // without the API, other consumers stay unknown
 	}
 	return w
@@ -52,7 +52,7 @@ func (w *consumerWatch) beforeAttach(ctx context.Context) error { return w.await
 
 // beforeBatch checks a dead-letter queue again while serve consumes it, and so expects one consumer.
 func (w *consumerWatch) beforeBatch(ctx context.Context) error {
-	if !w.deadLetters {
+	if !w.isDeadLetterQueue {
 		return nil
 	}
 	return w.awaitOthers(ctx, 1)
@@ -69,9 +69,9 @@ func (w *consumerWatch) awaitOthers(ctx context.Context, ownConsumers int) error
 	}
 }
 
-// standBy waits until an unknown consumer has gone, or has turned out to be a service or a serve. The random pause
-// keeps two waiting serves from attaching at the same moment.
-func (w *consumerWatch) standBy(ctx context.Context) error {
+// awaitUnknownConsumer waits until an unknown consumer has gone, or has turned out to be a service or a serve. The
+// random pause keeps two waiting serves from attaching at the same moment.
+func (w *consumerWatch) awaitUnknownConsumer(ctx context.Context) error {
 	for wait.Sleep(ctx, browsePoll+rand.N(browseGrace)) {
 		if err := w.checkOthers(ctx, 0); !errors.Is(err, errUnknownConsumer) {
 			return err
@@ -83,22 +83,22 @@ func (w *consumerWatch) standBy(ctx context.Context) error {
 // checkOthers returns nil unless the queue has a consumer that may be a service. ownConsumers is how many of its
 // consumers belong to this serve: 0 or 1.
 func (w *consumerWatch) checkOthers(ctx context.Context, ownConsumers int) error {
-	if w.off {
+	if w.checksOff {
 		return nil
 	}
 	depth, _ := w.driver.Depth(ctx, w.queue) // the drain itself reports an error
-	w.off = depth.Blind                      // this broker does not report consumers, so there is no use in asking again
+	w.checksOff = depth.Blind                // this broker does not report consumers, so there is no use in asking again
 	if depth.Blind || depth.Consumers <= ownConsumers {
 		return nil
 	}
 	// A serve flags a queue as drained before it consumes it. The flag is read after the count, so without a flag, the
 	// consumer that was counted cannot be a serve.
 	flagged, err := w.driver.Drained(ctx, w.queue)
-	isNoServe := err == nil && !flagged
-	if isNoServe && ownConsumers == 0 {
+	cannotBeAServe := err == nil && !flagged
+	if cannotBeAServe && ownConsumers == 0 {
 		return w.refuse("somebody consumes it")
 	}
-	if !w.deadLetters {
+	if !w.isDeadLetterQueue {
 		return nil // the others are taken for serves, several of which may share a parked queue
 	}
 	return w.identify(ctx, depth.Consumers)
@@ -113,7 +113,7 @@ func (w *consumerWatch) identify(ctx context.Context, consumers int) error {
 	ctx, cancel := context.WithTimeout(ctx, browseGrace)
 	defer cancel()
 	listed, _ := w.api.Consumers(ctx, VHostOf(w.served.Config.URL), w.queue) // without an answer they stay unknown
-	isService := func(c management.Consumer) bool { return !c.Passing() }
+	isService := func(c management.Consumer) bool { return !c.Passing() }    // Passing: a serve or a command
 	switch {
 	case slices.ContainsFunc(listed, isService):
 		return w.refuse("a service consumes it")

@@ -48,7 +48,7 @@ type drainGuard struct {
 	stopped *sync.Map
 
 	mu        sync.Mutex
-	known     *queues.Catalog // cached for topologyCacheTTL
+	cached    *queues.Catalog // for topologyCacheTTL
 	fetchedAt time.Time
 }
 
@@ -59,17 +59,17 @@ func (g *drainGuard) drain(ctx context.Context, queue string, limits broker.Batc
 	if err, ok := stopped.(error); ok && !containsQueue(g.served.Unchecked, queue) {
 		return err
 	}
-	others := g.watchConsumers(queue)
+	otherConsumers := g.watchConsumers(queue)
 	for {
-		q, err := g.admit(ctx, others)
+		q, err := g.admit(ctx, otherConsumers)
 		if err == nil {
-			err = g.drainChecked(ctx, q, others, limits, keep)
+			err = g.drainChecked(ctx, q, otherConsumers, limits, keep)
 		}
 		if !errors.Is(err, errUnknownConsumer) {
 			return err
 		}
 		g.logger.Warn("holdfast: leaving a queue to its other consumer, which may be a service or a second serve", "broker", g.served.Name, "queue", queue)
-		if err := others.standBy(ctx); err != nil {
+		if err := otherConsumers.awaitUnknownConsumer(ctx); err != nil {
 			return err
 		}
 	}
@@ -124,6 +124,7 @@ func (g *drainGuard) drainChecked(
 		keepFlag = true
 		return keep(ctx, batch)
 	})
+	// An unknown consumer does not prove live work: it may be a second serve, which needs the flag.
 	if refusal != nil && !keepFlag && !errors.Is(refusal, errUnknownConsumer) {
 		err = errors.Join(err, g.driver.Undrain(ctx, q.Name))
 	}
@@ -147,16 +148,16 @@ func (g *drainGuard) checkBatch(q queues.FailureQueue, batch []*broker.Stored) e
 
 // checkMessage fails if m has no record of a failure.
 func (g *drainGuard) checkMessage(q queues.FailureQueue, m *broker.Stored) error {
-	// In a parked queue, any of Holdfast's failure headers (Capture) will do, even unreadable ones. So will a body so
-	// large that there may have been no room for them.
+	// In a parked queue, it is enough that m has the version header of Holdfast's failure headers, even if they cannot
+	// be read (CaptureErr). So is a body so large that there may have been no room for them.
 	isParkedQueue := !g.served.isDeadLetters(q.Name)
-	hasFailureHeaders := m.Capture != nil || m.CaptureErr != nil
-	seemsParked := isParkedQueue && (hasFailureHeaders || len(m.Message.Body) >= nearSQSLimitBytes)
-	return checkIngest(q, HasFailureRecord(m) || seemsParked)
+	hasVersionHeader := m.Capture != nil || m.CaptureErr != nil
+	seemsParked := isParkedQueue && (hasVersionHeader || len(m.Message.Body) >= nearSQSLimitBytes)
+	return refuseLiveWork(q, HasFailureRecord(m) || seemsParked)
 }
 
-// checkIngest fails, with advice, if a message of q seems to be live work and must not be moved into the store.
-func checkIngest(q queues.FailureQueue, hasFailureRecord bool) error {
+// refuseLiveWork fails, with advice, if a message of q seems to be live work and must not be moved into the store.
+func refuseLiveWork(q queues.FailureQueue, hasFailureRecord bool) error {
 	if err := queues.CheckTaking(q, hasFailureRecord); err != nil {
 		return fmt.Errorf("%w: serve takes nothing out of %w. Check the name. "+
 			"If all its messages have failed, list it under unchecked_dead_letters", broker.ErrConfig, err)
@@ -167,7 +168,7 @@ func checkIngest(q queues.FailureQueue, hasFailureRecord bool) error {
 // checkQueueItself fails if q has live work whatever its messages say.
 func checkQueueItself(q queues.FailureQueue) error {
 	const hasFailureRecord = true
-	return checkIngest(q, hasFailureRecord)
+	return refuseLiveWork(q, hasFailureRecord)
 }
 
 // refused returns the queues in which the guard has found a live message, and that it would refuse again.
@@ -186,10 +187,10 @@ func (g *drainGuard) catalog() *queues.Catalog {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if time.Since(g.fetchedAt) > topologyCacheTTL {
-		g.known = g.newCatalog()
+		g.cached = g.newCatalog()
 		g.fetchedAt = time.Now()
 	}
-	return g.known
+	return g.cached
 }
 
 func (g *drainGuard) newCatalog() *queues.Catalog { return g.served.catalog(g.broker, topologyTimeout) }
@@ -198,6 +199,6 @@ func (g *drainGuard) newCatalog() *queues.Catalog { return g.served.catalog(g.br
 func (g *drainGuard) useCatalog(c *queues.Catalog) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.known = c
+	g.cached = c
 	g.fetchedAt = time.Now()
 }

@@ -15,9 +15,9 @@ import (
 // checkSampleSize is how many messages of a queue `serve --check` browses.
 const checkSampleSize = 10
 
-// check makes the checks of [drainGuard.drain], and takes no message. It browses the first messages only where that has
-// no side effect, such as counting as a delivery.
-func (g *drainGuard) check(ctx context.Context, queue string, say func(string, ...any)) error {
+// dryRun makes the checks of [drainGuard.drain], and takes no message. It browses the first messages only where that
+// has no side effect, such as counting as a delivery.
+func (g *drainGuard) dryRun(ctx context.Context, queue string, say func(string, ...any)) error {
 	q, err := g.admit(ctx, g.watchConsumers(queue))
 	if errors.Is(err, errUnknownConsumer) {
 		say("%s has a consumer, which may be a serve: this one will wait until it has gone", queue)
@@ -26,10 +26,10 @@ func (g *drainGuard) check(ctx context.Context, queue string, say func(string, .
 	if err != nil || !q.Evidence.NeedsRecord() { // if the queue is known to hold failures, its messages need no check
 		return err
 	}
-	depth, err := readcost.Inspect(ctx, g.driver, queue)
-	hasMessages := err == nil && depth.Messages > 0
-	if hasMessages && depth.Cost(ctx, readcost.AnyQueue).LeavesNoTrace() {
-		_, err := g.broker.Sift(ctx, queue, broker.SiftOptions{Limit: min(checkSampleSize, depth.Messages)}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
+	inspected, err := readcost.Inspect(ctx, g.driver, queue)
+	hasMessages := err == nil && inspected.Messages > 0
+	if hasMessages && inspected.Cost(ctx, readcost.AnyQueue).LeavesNoTrace() {
+		_, err := g.broker.Sift(ctx, queue, broker.SiftOptions{Limit: min(checkSampleSize, inspected.Messages)}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
 			return broker.Action{}, g.checkMessage(q, m)
 		})
 		if !errors.Is(err, broker.ErrUnsupported) {
@@ -42,12 +42,12 @@ func (g *drainGuard) check(ctx context.Context, queue string, say func(string, .
 	return nil
 }
 
-// reportLeftOut warns of dead-letter queues that belong to a queue in the configuration, but are not among drained, the
-// queues whose messages serve will take. It returns their names.
-func (g *drainGuard) reportLeftOut(ctx context.Context, drained []string, say func(string, ...any)) (reported []string) {
+// warnOfUndrainedDeadLetters warns of dead-letter queues that belong to a queue in the configuration, but are not among
+// drained, the queues whose messages serve will take. It returns their names.
+func (g *drainGuard) warnOfUndrainedDeadLetters(ctx context.Context, drained []string, say func(string, ...any)) (reported []string) {
 	for _, source := range g.served.Queues {
 		listing := g.catalog().Of(ctx, source.Name)
-		g.catalog().Search(ctx, &listing)
+		g.catalog().Search(ctx, &listing) // adds shared dead-letter queues, such as error.queue, that have its messages
 		for _, q := range listing.Kept() {
 			isLeftOut := listing.Source != "" && !slices.Contains(drained, q.Name)
 			if isLeftOut && hasDeadLetters(ctx, g.catalog(), q) {

@@ -41,7 +41,7 @@ type foundQueues struct {
 
 	// These describe the queues that serve leaves on the broker.
 	left           []queues.FailureQueue
-	untaken        []console.Untaken    // those that have messages
+	untaken        []console.Untaken    // those of them that have messages, as the console shows them
 	counts         map[string]int64     // messages, for each that could be counted
 	uncountedSince map[string]time.Time // for each that should be countable, but is not
 	countedAt      time.Time            // when the counting began
@@ -49,9 +49,9 @@ type foundQueues struct {
 
 	unrouted []unroutedRead // retries that could not return to their queue
 
-	err     error // why queues or counts may be missing
-	listErr error // why queues may be missing
-	noList  bool  // the list has failed as a whole, and has shown no queue
+	err                error // why queues or counts may be missing
+	listErr            error // why queues may be missing
+	listFailedEntirely bool  // the list has shown no queue at all
 }
 
 // matchedQueue is a queue that serve takes because of a pattern. For a parked queue, source is the work queue that has
@@ -61,14 +61,14 @@ type matchedQueue struct{ source string }
 var errNotScanned = errors.New("serve has not listed them yet")
 
 func (f *queueFinder) current() *foundQueues {
-	return cmp.Or(f.latest.Load(), &foundQueues{err: errNotScanned, noList: true})
+	return cmp.Or(f.latest.Load(), &foundQueues{err: errNotScanned, listFailedEntirely: true})
 }
 
-// names returns the queues that patterns have matched, sorted.
-func (found *foundQueues) names() []string { return slices.Sorted(maps.Keys(found.matched)) }
+// matchedNames returns the queues that patterns have matched, sorted.
+func (found *foundQueues) matchedNames() []string { return slices.Sorted(maps.Keys(found.matched)) }
 
-// sources returns the work queues whose parked queues patterns have matched, sorted.
-func (found *foundQueues) sources() (all []string) {
+// matchedWorkQueues returns the work queues whose parked queues patterns have matched, sorted.
+func (found *foundQueues) matchedWorkQueues() (all []string) {
 	for _, q := range found.matched {
 		if q.source != "" {
 			all = append(all, q.source)
@@ -81,20 +81,20 @@ func (found *foundQueues) sources() (all []string) {
 // scan lists and counts the broker's queues, and replaces the finder's result. The list and each count have the whole
 // timeout.
 func (f *queueFinder) scan(ctx context.Context, catalog *queues.Catalog, timeout time.Duration) *foundQueues {
-	found := f.sortQueues(ctx, catalog, timeout)
+	found := f.classifyQueues(ctx, catalog, timeout)
 	f.count(ctx, found, timeout)
 	f.latest.Store(found)
 	return found
 }
 
-// sortQueues lists the failure queues, and decides for each whether serve takes or leaves it.
-func (f *queueFinder) sortQueues(ctx context.Context, catalog *queues.Catalog, timeout time.Duration) *foundQueues {
+// classifyQueues lists the failure queues, and decides for each whether serve takes or leaves it.
+func (f *queueFinder) classifyQueues(ctx context.Context, catalog *queues.Catalog, timeout time.Duration) *foundQueues {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	listed, err := f.list(ctx, catalog)
-	found := &foundQueues{matched: f.stillMatched(ctx, catalog), listErr: err, noList: err != nil && len(listed) == 0}
+	found := &foundQueues{matched: f.stillMatched(ctx, catalog), listErr: err, listFailedEntirely: err != nil && len(listed) == 0}
 	for _, q := range listed {
-		if f.served.takesNothing && f.served.leavesOutFailures(q) { // serve only watches, and not this queue
+		if f.served.takesNothing && f.served.disregardsFailureQueue(q) { // serve only watches, and not this queue
 			continue
 		}
 		found.listed = append(found.listed, q)
@@ -113,18 +113,18 @@ func (f *queueFinder) sortQueues(ctx context.Context, catalog *queues.Catalog, t
 	}
 	if err != nil { // make up for what the list may lack
 		f.addLiteralNames(ctx, found)
-		f.remember(found)
+		f.carryOverUnlisted(found)
 	}
 	f.leaveOutArchives(found)
 	found.unrouted = f.readUnrouted(ctx, catalog, listed)
-	found.deadLetterSources = f.completeSources(found)
+	found.deadLetterSources = f.allDeadLetterSources(found)
 	return found
 }
 
 // list returns the broker's failure queues. If the broker has no list, and serve only watches the queues that the
 // configuration names, it looks up the failure queues of each of those.
 func (f *queueFinder) list(ctx context.Context, catalog *queues.Catalog) ([]queues.FailureQueue, error) {
-	listed, err := catalog.Known(ctx)
+	listed, err := catalog.Known(ctx) // the failure queues that the broker lists
 	watchesByName := f.served.takesNothing && len(f.served.Queues) > 0 && !f.served.HasPatterns()
 	if !watchesByName || !errors.Is(err, queues.ErrNoList) {
 		return listed, err
@@ -157,9 +157,9 @@ func (f *queueFinder) leaveOutArchives(found *foundQueues) {
 	found.left = slices.DeleteFunc(found.left, func(q queues.FailureQueue) bool { return q.IsArchiveOf(isKnown) })
 }
 
-// remember adds the queues of the last scan that an incomplete list lacks, so that serve goes on counting them. It
-// matches none of them against a pattern, because what is known about them is old.
-func (f *queueFinder) remember(found *foundQueues) {
+// carryOverUnlisted adds the queues of the last scan that an incomplete list lacks, so that serve goes on counting
+// them. It matches none of them against a pattern, because what is known about them is old.
+func (f *queueFinder) carryOverUnlisted(found *foundQueues) {
 	before := f.current()
 	isListed := nameSet(found.listed)
 	wasLeft := nameSet(before.left)
@@ -188,12 +188,12 @@ func nameSet(all []queues.FailureQueue) map[string]bool {
 	return names
 }
 
-// completeSources returns found.deadLetterSources with two additions. It guesses a source from the name of each
+// allDeadLetterSources returns found.deadLetterSources with two additions. It guesses a source from the name of each
 // dead-letter queue that serve takes, such as orders from orders.dlq. If the list is incomplete, it also keeps the
 // sources of the last scan. A wrong guess does no harm, because serve stops watching a queue that does not exist.
-func (f *queueFinder) completeSources(found *foundQueues) []string {
+func (f *queueFinder) allDeadLetterSources(found *foundQueues) []string {
 	all := found.deadLetterSources
-	for _, name := range slices.Concat(f.named, found.names()) {
+	for _, name := range slices.Concat(f.named, found.matchedNames()) {
 		source := queuename.Source(name)
 		if source == "" || source == name {
 			continue
@@ -225,7 +225,8 @@ type failureSources struct {
 	deadLetterQueues []string // the dead-letter queues themselves, except those that may be work queues
 }
 
-// addSourcesOf adds the work queues whose failures go to the failure queue q.
+// addSourcesOf adds the work queues whose failures go to the failure queue q. The work queue of a parked queue follows
+// from its name, if that has the driver's form, and otherwise from q.Sources.
 func (s *failureSources) addSourcesOf(q queues.FailureQueue, driver Broker) {
 	if q.Role == queues.RoleDead {
 		s.deadLettering = append(s.deadLettering, q.Sources...)

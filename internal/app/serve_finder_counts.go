@@ -38,11 +38,11 @@ func (f *queueFinder) count(ctx context.Context, found *foundQueues, timeout tim
 		return
 	}
 	counter := contents.Counter{Driver: f.driver}
-	for i, count := range counter.Places(ctx, found.left, timeout) {
+	for i, count := range counter.Places(ctx, found.left, timeout) { // one count for each queue, in their order
 		q := found.left[i]
 		missing := errors.Is(count.Err, broker.ErrMissing)
 		switch {
-		case count.Messages == contents.Uncounted, missing && found.noList:
+		case count.Messages == contents.Uncounted, missing && found.listFailedEntirely:
 			// RabbitMQ also calls a queue missing while its node is down. Without a list, nothing confirms that it is
 			// gone.
 			found.noteUncounted(q.Name, count.Err, f.current())
@@ -67,10 +67,10 @@ func (found *foundQueues) addCount(q queues.FailureQueue, messages int64) {
 // serve has never had the permission to count the queue, it may be another team's, and gets no such time.
 func (found *foundQueues) noteUncounted(queue string, err error, before *foundQueues) {
 	found.err = cmp.Or(found.err, fmt.Errorf("%s: %w", queue, err))
-	since, known := before.uncountedSince[queue]
+	since, wasUncounted := before.uncountedSince[queue]
 	_, wasCounted := before.counts[queue]
 	switch {
-	case known:
+	case wasUncounted:
 		found.uncountedSince[queue] = since
 	case wasCounted, !errors.Is(err, broker.ErrPermission):
 		found.uncountedSince[queue] = time.Now()

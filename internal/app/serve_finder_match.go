@@ -21,13 +21,13 @@ func (f *queueFinder) takerOf(ctx context.Context, catalog *queues.Catalog, q qu
 			return neighbour, matchedQueue{}
 		}
 	}
-	consumed := slices.ContainsFunc(f.neighbours, func(neighbour *queueFinder) bool { return neighbour.served.consumes(q.Name) })
+	consumed := slices.ContainsFunc(f.neighbours, func(neighbour *queueFinder) bool { return neighbour.served.namesAsWorkQueue(q.Name) })
 	mayHaveLiveWork := consumed || q.Doubtful() || mayBeInUse(q) // doubtful is a name such as payment.failed
 	if f.served.takesNothing || mayHaveLiveWork {
 		return nil, matchedQueue{}
 	}
 	for _, neighbour := range f.neighbours {
-		if match, matches := neighbour.match(ctx, catalog, q); matches {
+		if match, ok := neighbour.matchPatterns(ctx, catalog, q); ok {
 			return neighbour, match
 		}
 	}
@@ -38,9 +38,9 @@ func (f *queueFinder) takerOf(ctx context.Context, catalog *queues.Catalog, q qu
 // queue, or its messages go on to another queue when they expire.
 func mayBeInUse(q queues.FailureQueue) bool { return q.Live != "" || q.InUse != "" || q.Forwards }
 
-// match reports whether a pattern of f's entry matches q. The patterns under "queues" are for work queues, and match q
-// if it is the parked queue of one. Those under dead_letters match q's own name.
-func (f *queueFinder) match(ctx context.Context, catalog *queues.Catalog, q queues.FailureQueue) (matchedQueue, bool) {
+// matchPatterns reports whether a pattern of f's entry matches q. The patterns under "queues" are for work queues, and
+// match q if it is the parked queue of one. Those under dead_letters match q's own name.
+func (f *queueFinder) matchPatterns(ctx context.Context, catalog *queues.Catalog, q queues.FailureQueue) (matchedQueue, bool) {
 	// On RabbitMQ a queue may have a * in its name. An entry that names such a queue means only that one, and is no
 	// pattern for others. failureQueueOf says which failure queue an entry would name.
 	matches := func(patterns []queuePattern, name string, failureQueueOf func(entry string) string) bool {
@@ -76,7 +76,7 @@ func (f *queueFinder) stillMatched(ctx context.Context, catalog *queues.Catalog)
 				kept[name] = match
 			}
 		} else if _, err := f.driver.Depth(ctx, name); !errors.Is(err, broker.ErrMissing) {
-			kept[name] = match
+			kept[name] = match // the list lacks it, but the broker has not said that it is gone
 		}
 	}
 	return kept
@@ -90,6 +90,7 @@ func (f *queueFinder) addLiteralNames(ctx context.Context, found *foundQueues) {
 			found.matched[queue] = match
 		}
 	}
+	// Only RabbitMQ has virtual hosts. With SharedParked, queuesToDrain has added the one parked queue already.
 	if VHostOf(f.served.Config.URL) == "" || f.served.Config.SharedParked || f.served.takesNothing {
 		return
 	}

@@ -26,7 +26,7 @@ type unroutedRead struct {
 func (f *queueFinder) readUnrouted(ctx context.Context, catalog *queues.Catalog, listed []queues.FailureQueue) (all []unroutedRead) {
 	before := f.current().unrouted
 	for _, q := range listed {
-		if q.Role != queues.RoleStrays || q.Messages == 0 {
+		if q.Role != queues.RoleStrays || q.Messages == 0 { // RoleStrays is the role of an unrouted queue
 			continue
 		}
 		i := slices.IndexFunc(before, func(last unroutedRead) bool { return last.Queue == q.Name && last.Messages == q.Messages })

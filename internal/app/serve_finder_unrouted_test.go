@@ -34,7 +34,7 @@ func TestQueueWatch_names_a_retry_that_could_not_return(t *testing.T) {
 			f := newFinderOf(b)
 			f.scan(t.Context(), catalog, time.Minute)
 			w := newQueueWatch(console.Broker{Name: "main", Driver: b, Queues: []string{"orders", "bills"}})
-			w.deadLetters = f.current
+			w.lastScan = f.current
 			_, watched := w.addDeadLetters(w.poll(t.Context(), console.Look{}, storedQueues{}), storedQueues{})
 			warnings := map[string]string{}
 			for _, seen := range watched {

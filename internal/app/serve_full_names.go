@@ -15,21 +15,21 @@ func (b *ServedBroker) useFullNames(ctx context.Context, driver Broker) {
 	if !isEmbedded || b.takesNothing {
 		return
 	}
-	b.Queues = renamed(ctx, b.Queues, embedded.SourceName)
-	deadLetters := func(ctx context.Context, name string) (string, error) {
+	b.Queues = withResolvedNames(ctx, b.Queues, embedded.SourceName)
+	fullDeadLetterName := func(ctx context.Context, name string) (string, error) {
 		// Under dead_letters, a name without a suffix such as .parked means a stream, even if a consumer has that name
 		// too.
-		if _, suffix := cutOwnSuffix(name); suffix == "" {
+		if _, suffix := cutHoldfastSuffix(name); suffix == "" {
 			return name, nil
 		}
 		return resolve.Queue(ctx, embedded, name)
 	}
-	b.DeadLetters = renamed(ctx, b.DeadLetters, deadLetters)
-	b.Unchecked = renamed(ctx, b.Unchecked, deadLetters)
+	b.DeadLetters = withResolvedNames(ctx, b.DeadLetters, fullDeadLetterName)
+	b.Unchecked = withResolvedNames(ctx, b.Unchecked, fullDeadLetterName)
 }
 
-// renamed returns a copy of entries with each name replaced by its fullName, unless that fails.
-func renamed(ctx context.Context, entries []Named, fullName func(context.Context, string) (string, error)) []Named {
+// withResolvedNames returns a copy of entries with each name replaced by its fullName, unless that fails.
+func withResolvedNames(ctx context.Context, entries []Named, fullName func(context.Context, string) (string, error)) []Named {
 	entries = slices.Clone(entries)
 	for i, entry := range entries {
 		if name, err := fullName(ctx, entry.Name); err == nil {

@@ -40,7 +40,7 @@ func (s *Site) openMirror(ctx context.Context, newFolder func() (string, error))
 		return
 	}
 	policy, err := s.Service.policyForCopy(ctx)
-	if errors.Is(err, errStoreTakes) {
+	if errors.Is(err, errFilledByAnotherServe) {
 		return
 	}
 	m := &siteMirror{}
@@ -61,11 +61,11 @@ func (s *Site) openMirror(ctx context.Context, newFolder func() (string, error))
 	s.Service.mirror = m
 }
 
-var errStoreTakes = errors.New("another serve fills the store")
+var errFilledByAnotherServe = errors.New("another serve fills the store")
 
 // policyForCopy returns the rules for the mirror: those of the file, or else those in serve's database. So the copy
-// hides the same values as the store would. It fails if the database does not answer, and with errStoreTakes if another
-// serve moves messages into it.
+// hides the same values as the store would. It fails if the database does not answer, and with errFilledByAnotherServe
+// if another serve moves messages into it.
 func (svc *StoreService) policyForCopy(ctx context.Context) (*failures.Policy, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeProbeTimeout)
 	defer cancel()
@@ -78,7 +78,7 @@ func (svc *StoreService) policyForCopy(ctx context.Context) (*failures.Policy, e
 	case err != nil && !errors.Is(err, failures.ErrNoStore):
 		return nil, err
 	case len(status.Places) > 0: // the queues from which the store has taken messages
-		return nil, errStoreTakes
+		return nil, errFilledByAnotherServe
 	}
 	return PolicyForCopy(cmp.Or(svc.Config.Policy, &status.Policy)), nil
 }
@@ -102,15 +102,15 @@ func PolicyForCopy(p *failures.Policy) *failures.Policy {
 func (s *Site) mirrorConfigs(policy *failures.Policy) (all []failures.MirrorConfig) {
 	for _, b := range s.brokers {
 		all = append(all, failures.MirrorConfig{
-			Broker: b.Name, Driver: b.guard.broker, Rules: b.rules(b.guard.broker), Find: b.findForMirror, Unread: b.unlisted,
+			Broker: b.Name, Driver: b.guard.broker, Rules: b.limitsLookup(b.guard.broker), Find: b.findForMirror, Unread: b.whyMirrorIsIncomplete,
 			Policy: policy, Logger: s.logger,
 		})
 	}
 	return all
 }
 
-// findForMirror returns the queues that the mirror should copy. It takes them from the last scan, and asks the broker
-// nothing.
+// findForMirror returns the queues that the mirror should copy: the failure queues that the last scan has left on the
+// broker, and could count. It asks the broker nothing.
 func (b *siteBroker) findForMirror(context.Context) (sources []failures.MirrorSource, err error) {
 	found := b.finder.current()
 	for _, q := range found.left {
@@ -124,8 +124,8 @@ func (b *siteBroker) findForMirror(context.Context) (sources []failures.MirrorSo
 	return sources, nil
 }
 
-// unlisted tells people why the mirror may lack messages.
-func (b *siteBroker) unlisted() (problems []string) {
+// whyMirrorIsIncomplete tells people why the mirror may lack messages.
+func (b *siteBroker) whyMirrorIsIncomplete() (problems []string) {
 	found := b.finder.current()
 	if found.err != nil {
 		problems = append(problems, "queues of "+b.Name+" may be missing: "+found.err.Error())

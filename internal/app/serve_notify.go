@@ -38,7 +38,7 @@ func (c *ServeConfig) SetWebhookURL(url string) error {
 
 // SendTestNotifications sends a test to the common webhook and to that of each team, and calls note for each that
 // accepts it. The test is an incident together with its end, so that it leaves no alert open.
-func (c *ServeConfig) SendTestNotifications(ctx context.Context, note func(format string, args ...any)) (all error) {
+func (c *ServeConfig) SendTestNotifications(ctx context.Context, note func(format string, args ...any)) (errs error) {
 	receivers := []failures.Team{{Notifier: c.Webhook}} // the common webhook, as a team without a name
 	if c.Policy != nil {
 		receivers = append(receivers, c.Policy.Teams...)
@@ -53,12 +53,12 @@ func (c *ServeConfig) SendTestNotifications(ctx context.Context, note func(forma
 			name = "the webhook of team " + team.Name
 		}
 		if err := c.sendTest(ctx, team, name); err != nil {
-			all = errors.Join(all, fmt.Errorf("%s: %w", name, err))
+			errs = errors.Join(errs, fmt.Errorf("%s: %w", name, err))
 			continue
 		}
 		note("%s took the test", name)
 	}
-	return all
+	return errs
 }
 
 func (c *ServeConfig) sendTest(ctx context.Context, team failures.Team, name string) error {
@@ -72,7 +72,7 @@ func (c *ServeConfig) sendTest(ctx context.Context, team failures.Team, name str
 	}
 	end := begin
 	end.ID = incident.Over + "/" + id
-	end.Kind = incident.Over
+	end.Kind = incident.Over // the kind of notification that ends an incident
 	end.Text = "OVER " + site + ": The test has ended"
 	return team.Notifier.Notify(ctx, failures.Digest{Events: []failures.Notification{begin, end}})
 }

@@ -49,10 +49,10 @@ func matchesAny(patterns []queuePattern, name string) bool {
 	return slices.ContainsFunc(patterns, func(p queuePattern) bool { return p.matches(name) })
 }
 
-func (p queuePattern) matches(name string) bool { return p.names(name) || p.glob.Match(name) }
+func (p queuePattern) matches(name string) bool { return p.isNameOf(name) || p.glob.Match(name) }
 
-// names reports whether the entry names exactly this queue, as it was written or as it was resolved.
-func (p queuePattern) names(queue string) bool { return p.Name == queue || p.queue() == queue }
+// isNameOf reports whether the entry names exactly this queue, as it was written or as it was resolved.
+func (p queuePattern) isNameOf(queue string) bool { return p.Name == queue || p.queue() == queue }
 
 // queue returns the resolved name, or the entry itself until that is known.
 func (p queuePattern) queue() string {
@@ -80,7 +80,7 @@ func (b *ServedBroker) isMatched(queue string) bool {
 // queues. Dead-letter queues get stricter checks for live work.
 func (b *ServedBroker) isDeadLetters(queue string) bool {
 	if match, found := b.matchOf(queue); found {
-		return match.source == ""
+		return match.source == "" // only the match of a parked queue names a work queue
 	}
 	// A queue that is neither matched nor named was matched earlier, and its drain is about to end. Its kind is no
 	// longer known, so it gets the stricter checks.

@@ -49,17 +49,17 @@ func (l watchList) ranked() []string {
 // and those whose consumers report to serve.
 func (w *queueWatch) choose(ctx context.Context, view *brokerView, stored storedQueues) watchList {
 	watched := watchList{}
-	w.names.forgetFailure()
+	w.names.retryIfNeverListed()
 	w.settings.resolveNames(ctx, w.Driver)
 	for name, why := range w.discover(ctx, view, stored) {
-		if w.matches(name) {
+		if w.matches(name) { // discover returns nothing if w.matches is nil
 			watched.add(why, name)
 		}
 	}
 	for _, name := range slices.Concat(w.drainedSources(), stored.failed) {
 		w.addFailureSource(ctx, watched, name, view)
 	}
-	// Serve has found a parked queue of these, or their consumers have reported to it.
+	// Serve has found a parked queue of each of view.Sources, and the consumers of the others have reported to it.
 	watched.add(usesHoldfast, slices.Concat(view.Sources, stored.reported)...)
 	for _, name := range w.failureSources().parking {
 		if watched[name] != 0 { // a parked queue raises the reason of a watched queue, but adds no queue
@@ -88,7 +88,7 @@ func (w *queueWatch) queuesMeantBy(ctx context.Context, name string) []string {
 // addFailureSource adds name to the list, because serve takes or has stored its failed messages. name may also be a
 // topic, or something that is no work queue.
 func (w *queueWatch) addFailureSource(ctx context.Context, to watchList, name string, view *brokerView) {
-	if q := view.listed[name]; q != nil && !isConsumed(view.Facts, q) {
+	if q := view.listed[name]; q != nil && !isMeantToBeConsumed(view.Facts, q) {
 		// It does not look like a work queue. But a work queue with a TTL looks like a delay queue once its consumer has
 		// died. So watch it, unless it is a stream, a failure queue, or a delay queue that leads to a service.
 		if q.Type != "stream" && !view.Facts.RoleOf(q).Kept() && !view.leadsToService[name] {
@@ -114,10 +114,11 @@ func (w *queueWatch) discover(ctx context.Context, view *brokerView, stored stor
 		return all
 	}
 	for name, q := range view.listed {
-		if q.Exclusive || !isConsumed(view.Facts, q) {
+		if q.Exclusive || !isMeantToBeConsumed(view.Facts, q) {
 			continue
 		}
 		hasConsumer := q.Consumers > q.Passing // other than Holdfast's own commands and serve
+		// An earlier consumer is assumed only if more messages were finished than redelivered.
 		hadConsumer := q.Totals.Finished() > q.Totals.Redelivered
 		if hasConsumer || hadConsumer {
 			all.add(hasService, name)
@@ -149,18 +150,18 @@ func (w *queueWatch) discover(ctx context.Context, view *brokerView, stored stor
 // stillTracked returns the queues of earlier polls that stay watched. While the list is incomplete, all of them stay.
 // Otherwise a queue stays if RabbitMQ still lists it, unless it has turned out to be a failure queue or a delay queue.
 func (w *queueWatch) stillTracked(view *brokerView, tracked []string) []string {
-	if w.whyUnlisted(view) != nil {
+	if w.whyListIsIncomplete(view) != nil {
 		return tracked
 	}
 	return slices.DeleteFunc(slices.Clone(tracked), func(name string) bool {
 		q := view.listed[name]
-		return q == nil || view.keepsFailures(q) || view.leadsToService[name]
+		return q == nil || view.isFailureQueue(q) || view.leadsToService[name]
 	})
 }
 
-// keepsFailures reports whether q is a failure queue. It follows the doctor, unless only an ambiguous name suggests
+// isFailureQueue reports whether q is a failure queue. It follows the doctor, unless only an ambiguous name suggests
 // that: a work queue such as payment.failed looks like a dead-letter queue once its consumer has died.
-func (v *brokerView) keepsFailures(q *management.Queue) bool {
+func (v *brokerView) isFailureQueue(q *management.Queue) bool {
 	role := v.Facts.RoleOf(q)
 	exists := func(name string) bool { return v.listed[name] != nil }
 	onlyByName := role == doctor.RoleDead && !queuename.Conventional(q.Name, exists) && len(v.Facts.DeadLetterSources(v.VHost, q.Name)) == 0
@@ -169,8 +170,8 @@ func (v *brokerView) keepsFailures(q *management.Queue) bool {
 
 var errNoQueueList = errors.New("this broker does not list them: name them under queues, or let their consumers report")
 
-// whyUnlisted says why the list of the broker's queues may be incomplete, or returns nil.
-func (w *queueWatch) whyUnlisted(view *brokerView) error {
+// whyListIsIncomplete says why the list of the broker's queues may be incomplete, or returns nil.
+func (w *queueWatch) whyListIsIncomplete(view *brokerView) error {
 	switch {
 	case w.names.listable:
 		return w.names.err
@@ -184,9 +185,9 @@ func (w *queueWatch) whyUnlisted(view *brokerView) error {
 	return nil
 }
 
-// isConsumed reports whether the doctor takes q for a queue that is meant to have a consumer, whether or not it has one
-// now. It is false for a stream, a failure queue and a delay queue, for example.
-func isConsumed(facts *doctor.Facts, q *management.Queue) bool {
+// isMeantToBeConsumed reports whether the doctor takes q for a queue that is meant to have a consumer, whether or not
+// it has one now. It is false for a stream, a failure queue and a delay queue, for example.
+func isMeantToBeConsumed(facts *doctor.Facts, q *management.Queue) bool {
 	role := facts.RoleOf(q)
 	hasReaders := role == doctor.RoleSource || role == doctor.RoleFetched || role == doctor.RoleLatest
 	return hasReaders && q.Type != "stream"
@@ -198,7 +199,7 @@ func (b *siteBroker) deadLetterSources() []string {
 	found, look := b.finder.current(), b.consoleLook()
 	all := slices.Clone(found.deadLetterSources)
 	if look.Facts != nil && look.Facts.RabbitMQ != nil {
-		for _, name := range slices.Concat(b.finder.named, found.names()) {
+		for _, name := range slices.Concat(b.finder.named, found.matchedNames()) {
 			all = append(all, look.Facts.DeadLetterSources(look.VHost, name)...)
 		}
 	}

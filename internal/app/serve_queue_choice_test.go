@@ -119,7 +119,7 @@ func TestQueueWatch_chooses_by_the_file_and_the_reports(t *testing.T) {
 		if got := namesOf(w.poll(t.Context(), console.Look{}, c.stored)); got != c.want {
 			t.Errorf("%s watches %q, want %q", c.brokers, got, c.want)
 		}
-		if got := strings.Join(slices.Sorted(slices.Values(w.current().examined)), " "); got != c.want {
+		if got := strings.Join(slices.Sorted(slices.Values(w.lastCoverage().examined)), " "); got != c.want {
 			t.Errorf("%s gives the doctor %q, want %q", c.brokers, got, c.want)
 		}
 	}
@@ -162,8 +162,8 @@ func TestQueueWatch_takes_turns_and_says_what_it_leaves_out(t *testing.T) {
 	if len(counted) != 2000 || !counted["q2002"] {
 		t.Errorf("%d queues were counted; the reporter: %v", len(counted), counted["q2002"])
 	}
-	if !strings.Contains(log.String(), "leaves out 3") || !strings.Contains(w.current().gaps[0], "q1999") {
-		t.Errorf("it shows %q, and logs %s", w.current().gaps, &log)
+	if !strings.Contains(log.String(), "leaves out 3") || !strings.Contains(w.lastCoverage().gaps[0], "q1999") {
+		t.Errorf("it shows %q, and logs %s", w.lastCoverage().gaps, &log)
 	}
 }
 
@@ -203,11 +203,11 @@ func TestQueueWatch_keeps_its_queues_while_it_cannot_list_them(t *testing.T) {
 	b.listErr = broker.ErrUnreachable
 	w := watchOf(t, `default: {}`, b)
 	stored := storedQueues{tracked: []string{"mail"}}
-	if got := namesOf(w.poll(t.Context(), console.Look{}, stored)); got != "mail" || len(w.current().gaps) != 1 {
-		t.Errorf("it watches %q, and says %q", got, w.current().gaps)
+	if got := namesOf(w.poll(t.Context(), console.Look{}, stored)); got != "mail" || len(w.lastCoverage().gaps) != 1 {
+		t.Errorf("it watches %q, and says %q", got, w.lastCoverage().gaps)
 	}
 	b.listErr = nil
-	if got := namesOf(w.poll(t.Context(), console.Look{}, stored)); got != "mail orders" || len(w.current().gaps) != 0 {
-		t.Errorf("afterwards it watches %q, and says %q", got, w.current().gaps)
+	if got := namesOf(w.poll(t.Context(), console.Look{}, stored)); got != "mail orders" || len(w.lastCoverage().gaps) != 0 {
+		t.Errorf("afterwards it watches %q, and says %q", got, w.lastCoverage().gaps)
 	}
 }

@@ -15,7 +15,7 @@ type watchCoverage struct {
 	gaps     []string // sentences for people about what is not watched
 }
 
-func (w *queueWatch) current() *watchCoverage { return cmp.Or(w.latest.Load(), &watchCoverage{}) }
+func (w *queueWatch) lastCoverage() *watchCoverage { return cmp.Or(w.latest.Load(), &watchCoverage{}) }
 
 // noteCoverage records which queues the doctor should examine, and what serve cannot watch. It logs a warning when
 // there are more such gaps than before. ranked has all queues that were chosen, also those beyond maxWatchedQueues.
@@ -29,20 +29,21 @@ func (w *queueWatch) noteCoverage(ranked []string, view *brokerView) {
 		coverage.examined = coverage.examined[:maxAskedQueues]
 		coverage.gaps = append(coverage.gaps, fmt.Sprintf("The doctor examines only %d of the %d watched queues of %s", maxAskedQueues, n, w.Name))
 	}
-	if err := w.whyUnlisted(view); err != nil && w.shouldReportUnlisted(err) {
+	if err := w.whyListIsIncomplete(view); err != nil && w.shouldReportIncompleteList(err) {
 		coverage.gaps = append(coverage.gaps, fmt.Sprintf("Some queues of %s may not be watched: %v", w.Name, err))
 	}
-	if uncounted := slices.Sorted(maps.Keys(w.deadLetters().uncountedSince)); len(uncounted) > 0 {
+	if uncounted := slices.Sorted(maps.Keys(w.lastScan().uncountedSince)); len(uncounted) > 0 {
 		coverage.gaps = append(coverage.gaps, fmt.Sprintf("Serve cannot count the dead letters in %.100q on %s, so new ones raise no alarm", uncounted[0], w.Name))
 	}
-	if len(coverage.gaps) > len(w.current().gaps) {
+	if len(coverage.gaps) > len(w.lastCoverage().gaps) {
 		w.logger.Warn("holdfast: " + strings.Join(coverage.gaps, ". "))
 	}
 	w.latest.Store(coverage)
 }
 
-// shouldReportUnlisted reports whether people should be told that the list of queues is incomplete, for the reason err.
-func (w *queueWatch) shouldReportUnlisted(err error) bool {
+// shouldReportIncompleteList reports whether people should be told that the list of queues is incomplete, for the
+// reason err.
+func (w *queueWatch) shouldReportIncompleteList(err error) bool {
 	switch {
 	case w.matches == nil: // the watch needs no list
 		return false

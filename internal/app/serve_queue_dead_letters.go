@@ -16,9 +16,9 @@ import (
 // watched with an entry appended for each such queue. addDeadLetters also sets HasOtherGroups and Unrouted on the
 // watched queues.
 func (w *queueWatch) addDeadLetters(watched []incident.Queue, stored storedQueues) (incident.Listing, []incident.Queue) {
-	found := w.deadLetters()
+	found := w.lastScan()
 	listing := incident.Listing{Broker: w.Name, Complete: found.err == nil, OnlyWatched: w.onlyWatches, Sources: map[string][]string{}}
-	listing.Refused = w.Look().Refused
+	listing.Refused = w.Look().Refused // the queues that serve does not drain, because it has met live work there
 	byTopic := watchedByTopic(watched)
 	for i, q := range watched {
 		watched[i].HasOtherGroups = hasOtherGroups(q.Queue, byTopic)
@@ -36,7 +36,7 @@ func (w *queueWatch) addDeadLetters(watched []incident.Queue, stored storedQueue
 		switch {
 		case len(owners) == 1:
 			source = owners[0]
-		case w.onlyWatches:
+		case w.onlyWatches: // it has no single owner, and so gets a state of its own
 			source = q.Name
 			listing.Sources[q.Name] = owners
 			watched = append(watched, w.entryForDeadLetterQueue(q.Name, 0))
@@ -47,7 +47,7 @@ func (w *queueWatch) addDeadLetters(watched []incident.Queue, stored storedQueue
 		}
 	}
 	// A dead-letter queue with a state of its own keeps that state while it cannot be counted.
-	for _, name := range stored.keepDeadLetters {
+	for _, name := range stored.deadLetterQueuesWithState {
 		_, counted := found.counts[name]
 		mayStillExist := !counted && !listing.Complete
 		if mayStillExist && w.onlyWatches && byTopic[name] == nil {

@@ -14,20 +14,20 @@ import (
 // queue, and try them again later. The work queue then looks empty, so each poll of a [queueWatch] counts the hold
 // queue too.
 
-// askHold counts the held messages of q. Where a count costs money, the hold queue is skipped for some polls, and q
-// gets the last count. allNames are the queues that RabbitMQ lists.
-func (w *queueWatch) askHold(ctx context.Context, q *incident.Queue, view *brokerView, allNames []string) {
+// askAboutHoldQueue counts the held messages of q. Where a count costs money, the hold queue is skipped for some polls,
+// and q gets the last count. allNames are the queues that RabbitMQ lists.
+func (w *queueWatch) askAboutHoldQueue(ctx context.Context, q *incident.Queue, view *brokerView, allNames []string) {
 	hold := w.Driver.HoldPlace(q.Queue)
 	w.mu.Lock()
 	held := w.answers[q.Queue].held
 	w.mu.Unlock()
 	if held == nil || !w.isSkipped(hold) {
-		how := contents.HoldCount{QueueNames: allNames}
+		request := contents.HoldCount{QueueNames: allNames}
 		if listed := view.listed[hold]; listed != nil {
-			how.Listed = queues.FailureQueue{Messages: int(listed.Messages), Unacked: int(listed.Unacked), Counted: true}
-			how.ListedAt = view.Facts.RabbitMQ.AskedAt
+			request.Listed = queues.FailureQueue{Messages: int(listed.Messages), Unacked: int(listed.Unacked), Counted: true}
+			request.ListedAt = view.Facts.RabbitMQ.AskedAt
 		}
-		held = new(w.counter.Held(ctx, q.Queue, how))
+		held = new(w.counter.Held(ctx, q.Queue, request))
 		w.scheduleNextQuestion(hold, incident.TroubleOf(held.Err), w.holdInterval)
 		w.keepHeld(q.Queue, held)
 	}
@@ -53,7 +53,7 @@ func (w *queueWatch) lastFailedInHold(queue string, why watchReason) *queues.Fai
 	switch held := w.answers[queue].held; {
 	case why < usesHoldfast: // it has no hold queue, as far as serve knows
 		return &queues.FailedCount{}
-	case held == nil:
+	case held == nil: // it has not been counted yet
 		return new(queues.CountFailed(queues.Uncounted))
 	default:
 		return &held.Failed

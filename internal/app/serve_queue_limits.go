@@ -16,8 +16,8 @@ const (
 	// whether a pause is safe.
 	limitsLifetime = time.Minute
 
-	// unwellLimitsLifetime is the same for a queue that may raise an alarm. Its limits only add a sentence to the alarm.
-	unwellLimitsLifetime = 10 * time.Minute
+	// alarmLimitsLifetime is the same for a queue that may raise an alarm. Its limits only add a sentence to the alarm.
+	alarmLimitsLifetime = 10 * time.Minute
 )
 
 // addLimits looks up the limits, such as a TTL, of the queues that can be paused or may raise an alarm. They are
@@ -28,7 +28,7 @@ func (w *queueWatch) addLimits(ctx context.Context, all []incident.Queue, stored
 	defer cancel()
 	listed := listedQueues(look)
 	maps.DeleteFunc(w.limitsAt, func(name string, at time.Time) bool {
-		lifetime := unwellLimitsLifetime
+		lifetime := alarmLimitsLifetime
 		if slices.Contains(stored.controlled, name) {
 			lifetime = min(lifetime, max(limitsLifetime, w.holdInterval)) // holdInterval is long where requests cost money
 		}
@@ -39,7 +39,7 @@ func (w *queueWatch) addLimits(ctx context.Context, all []incident.Queue, stored
 		wouldBeKeptAlive := listed[q.Queue] != nil && expires(listed[q.Queue])
 		wantedForAlarm := slices.Contains(stored.unwell, q.Queue) && q.Ready != incident.Unknown && !wouldBeKeptAlive
 		wanted := slices.Contains(stored.controlled, q.Queue) || wantedForAlarm
-		if _, current := w.limitsAt[q.Queue]; current || q.Trouble == incident.Unreachable || !wanted {
+		if _, isCached := w.limitsAt[q.Queue]; isCached || q.Trouble == incident.Unreachable || !wanted {
 			continue
 		}
 		limits := queues.GatherForPause(ctx, w.Driver, w.Rules, q.Queue)

@@ -41,14 +41,14 @@ func (c *queueNameCache) current(ctx context.Context, driver any) []string {
 	c.at = time.Now()
 	c.err = err
 	if err == nil || len(found) > len(c.queues) {
-		c.queues = slices.DeleteFunc(found, readsFailures)
+		c.queues = slices.DeleteFunc(found, isNamedForDeadLetters)
 	}
 	return c.queues
 }
 
-// forgetFailure lets the next call of current ask the broker at once, if the last try has failed and no older list
+// retryIfNeverListed lets the next call of current ask the broker at once, if the last try has failed and no older list
 // exists.
-func (c *queueNameCache) forgetFailure() {
+func (c *queueNameCache) retryIfNeverListed() {
 	if c.err != nil && len(c.queues) == 0 {
 		c.at = time.Time{}
 	}
@@ -63,9 +63,10 @@ func (c *queueNameCache) groupsOf(ctx context.Context, driver any, topic string)
 	return resolve.GroupsAmong(c.current(ctx, driver), topic)
 }
 
-// readsFailures reports whether a queue, or the topic of a TOPIC/GROUP, is named as a dead-letter queue. Its consumer
-// is then a job that redrives dead letters now and then, which must not be taken for a service that has stopped.
-func readsFailures(queue string) bool {
+// isNamedForDeadLetters reports whether a queue, or the topic of a TOPIC/GROUP, is named as a dead-letter queue. Its
+// consumer is then a job that redrives dead letters now and then, which must not be taken for a service that has
+// stopped.
+func isNamedForDeadLetters(queue string) bool {
 	topic, _, _ := strings.Cut(queue, "/")
 	return queuename.Unmistakable(topic)
 }

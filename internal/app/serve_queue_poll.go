@@ -59,7 +59,7 @@ func (w *queueWatch) poll(ctx context.Context, look console.Look, stored storedQ
 	maps.DeleteFunc(w.answers, func(name string, _ answer) bool { return watched[name] == 0 })
 	ranked := watched.ranked()
 	all := make([]incident.Queue, min(len(ranked), maxWatchedQueues))
-	var toAsk []*incident.Queue
+	var toAskAbout []*incident.Queue
 	for i := range all {
 		name := ranked[i]
 		q := &all[i]
@@ -69,16 +69,17 @@ func (w *queueWatch) poll(ctx context.Context, look console.Look, stored storedQ
 		q.MaxWait = w.settings.maxWaitOf(name)
 		q.Ignored = matchesAny(w.settings.ignored, name)
 		q.MayHoldDelayedTasks = view.withDelayedTasks[name]
+		// The held messages that have used up their attempts. A question may replace this number.
 		q.HeldFailed = w.lastFailedInHold(name, watched[name])
-		view.describe(q) // adds the management API's numbers
+		view.fillInNumbers(q) // from the management API
 		if w.connectionLost {
 			q.Ready = incident.Unknown // ask the driver, so that the management API's number does not hide the outage
 		}
 		if q.Ready == incident.Unknown || watched[name] >= usesHoldfast {
-			toAsk = append(toAsk, q)
+			toAskAbout = append(toAskAbout, q)
 		}
 	}
-	w.askInTurn(ctx, toAsk, watched, view)
+	w.askInTurn(ctx, toAskAbout, watched, view)
 	w.noteCoverage(ranked, view)
 	return all
 }
@@ -90,7 +91,7 @@ type askingPace struct {
 }
 
 // extraWait estimates how much longer than one interval each of n queues waits for its turn. It is 0 if one poll
-// reaches all of them.
+// reaches all of them. It assumes that a poll takes at least half of askingTime.
 func (p askingPace) extraWait(n int) time.Duration {
 	skippedPolls := time.Duration((n - 1) / p.queues)
 	timePerPoll := queueWatchInterval + max(p.took, askingTime/2)
@@ -117,9 +118,9 @@ func (w *queueWatch) askInTurn(ctx context.Context, all []*incident.Queue, watch
 			defer func() { <-semaphore }()
 			ctx, cancel := context.WithTimeout(ctx, queueWatchTimeout)
 			defer cancel()
-			w.askSource(ctx, q, watched[q.Queue], view)
+			w.askAboutWorkQueue(ctx, q, watched[q.Queue], view)
 			if watched[q.Queue] >= usesHoldfast {
-				w.askHold(ctx, q, view, allNames)
+				w.askAboutHoldQueue(ctx, q, view, allNames)
 			}
 		})
 	}
@@ -128,17 +129,17 @@ func (w *queueWatch) askInTurn(ctx context.Context, all []*incident.Queue, watch
 		w.pace = askingPace{queues: reached, took: time.Since(began)}
 	}
 	for _, q := range withoutNumbers {
-		q.Every = w.pace.extraWait(len(all)) // these get numbers only when their turn comes, and so less often
+		q.Every = w.pace.extraWait(len(all)) // added to the interval, because these get numbers only in their turn
 	}
 }
 
-// askSource counts the work queue q, and records when it did so. It also decides whether a missing queue counts as
-// deleted, which means that nobody expects it any more. A queue that the configuration names is always expected.
-func (w *queueWatch) askSource(ctx context.Context, q *incident.Queue, why watchReason, view *brokerView) {
+// askAboutWorkQueue counts the work queue q, and records when it did so. It also decides whether a missing queue counts
+// as deleted, which means that nobody expects it any more. A queue that the configuration names is always expected.
+func (w *queueWatch) askAboutWorkQueue(ctx context.Context, q *incident.Queue, why watchReason, view *brokerView) {
 	listed := view.listed[q.Queue]
 	// A question over AMQP counts as a use, and would keep a queue with x-expires from expiring.
 	if listed == nil || !expires(listed) {
-		w.countSource(ctx, q)
+		w.countWorkQueue(ctx, q)
 	}
 	// RabbitMQ also calls a queue missing while its node is down. So there, a queue of Holdfast's consumers counts as
 	// gone only if the management API confirms that. Any other queue counts as gone unless that API lists it.
@@ -156,9 +157,9 @@ func (w *queueWatch) askSource(ctx context.Context, q *incident.Queue, why watch
 	w.answers[q.Queue] = answer{at: time.Now(), exists: exists, held: w.answers[q.Queue].held}
 }
 
-// countSource asks the driver for the queue's running totals if it has those, and for its depth unless the totals
+// countWorkQueue asks the driver for the queue's running totals if it has those, and for its depth unless the totals
 // include that. If the totals fail, the queue is judged by its depth alone.
-func (w *queueWatch) countSource(ctx context.Context, q *incident.Queue) {
+func (w *queueWatch) countWorkQueue(ctx context.Context, q *incident.Queue) {
 	if counter, can := w.Driver.(optional.TotalsCounter); can {
 		if totals, err := counter.Totals(ctx, q.Queue); err == nil {
 			q.Totals = &totals

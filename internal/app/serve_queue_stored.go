@@ -12,9 +12,9 @@ type storedQueues struct {
 	tracked    []string // the work queues that have a state from earlier polls
 	reported   []string // their consumers have reported at some time
 
-	expected        []string // they would be missed if they vanished
-	unwell          []string // they may raise an alarm
-	keepDeadLetters []string // dead-letter queues that have a state of their own
+	expected                  []string // they would be missed if they vanished
+	unwell                    []string // they may raise an alarm
+	deadLetterQueuesWithState []string // dead-letter queues that have a state of their own
 }
 
 // storedOn picks the queues of one broker out of what the database knows.
@@ -29,7 +29,7 @@ func storedOn(brokerName string, directory queuestate.Directory, failed []incide
 			continue
 		}
 		if entry.KeepsDeadLetters {
-			stored.keepDeadLetters = append(stored.keepDeadLetters, source.Queue)
+			stored.deadLetterQueuesWithState = append(stored.deadLetterQueuesWithState, source.Queue)
 			continue
 		}
 		stored.tracked = append(stored.tracked, source.Queue)
@@ -42,7 +42,7 @@ func storedOn(brokerName string, directory queuestate.Directory, failed []incide
 		if entry.HasReported {
 			stored.reported = append(stored.reported, source.Queue)
 		}
-		if entry.Replicas > 0 || entry.Paused() {
+		if entry.Replicas > 0 || entry.Paused() { // Replicas are the consumers' processes that report now
 			stored.controlled = append(stored.controlled, source.Queue)
 		}
 	}

@@ -45,14 +45,14 @@ func newBrokerView(look console.Look) *brokerView {
 	}
 	// Add Holdfast's own delay queues (rungs) and hold queues to the totals of their work queue.
 	for _, q := range v.listed {
-		if source := v.totals[returnsTo(look.Facts, q)]; source != nil {
-			source.DelayedOrHeld += q.Messages
-			source.Overdue += q.DeadLetter // they have expired, but have not reached the work queue
+		if workQueueTotals := v.totals[returnsTo(look.Facts, q)]; workQueueTotals != nil {
+			workQueueTotals.DelayedOrHeld += q.Messages
+			workQueueTotals.Overdue += q.DeadLetter // they have expired, but have not reached the work queue
 			// Copies counts failures, and each publish to a delay queue is one. That is not so for a hold queue, whose
 			// messages are published again up to three times a minute. There, only the growth of DelayedOrHeld shows new
 			// failures.
 			if look.Facts.RoleOf(q) == doctor.RoleRung {
-				source.Copies += q.Totals.Published
+				workQueueTotals.Copies += q.Totals.Published
 			}
 		}
 	}
@@ -69,6 +69,8 @@ func newBrokerView(look console.Look) *brokerView {
 // yet. RabbitMQ counts neither deliveries nor acknowledgements for AMQP 1.0, so a zero would prove nothing.
 func totalsOf(q *management.Queue) *optional.Totals {
 	t := q.Totals
+	// Automatic counts the deliveries with auto-ack. Delayed are the messages that RabbitMQ itself delays before a
+	// retry.
 	totals := &optional.Totals{Delivered: t.Delivered + t.Automatic, Redelivered: t.Redelivered, Unsettled: q.Unacked, Retrying: q.Delayed, Published: t.Published}
 	if !q.Brief && t.Finished()+t.Delivered > 0 {
 		totals.Finished = optional.Counted(t.Finished())
@@ -127,8 +129,8 @@ func queuesOf(facts *doctor.Facts, vhost string) map[string]*management.Queue {
 	return listed
 }
 
-// describe fills in the numbers of q that RabbitMQ's management API has given, if they can be trusted.
-func (v *brokerView) describe(q *incident.Queue) {
+// fillInNumbers fills in the numbers of q that RabbitMQ's management API has given, if they can be trusted.
+func (v *brokerView) fillInNumbers(q *incident.Queue) {
 	listed := v.listed[q.Queue]
 	if listed == nil {
 		return
@@ -140,9 +142,10 @@ func (v *brokerView) describe(q *incident.Queue) {
 	if q.Totals != nil {
 		q.TotalsAge = time.Since(v.Facts.RabbitMQ.AskedAt)
 	}
+	// A Brief queue has no statistics, so its consumers are known only if the snapshot lists the clients.
 	countsConsumers := !listed.Brief || v.Facts.RabbitMQ.ListsClients()
 	isRecentAndComplete := q.Totals != nil && countsConsumers
-	// The driver is not asked about a queue that expires (see askSource), so there these numbers must do.
+	// The driver is not asked about a queue that expires (see askAboutWorkQueue), so there these numbers must do.
 	isUsable := isRecentAndComplete || expires(listed)
 	if v.Err == nil && isUsable {
 		q.Ready = listed.Ready

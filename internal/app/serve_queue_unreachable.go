@@ -37,8 +37,8 @@ func (w *queueWatch) cannotListQueues() bool {
 	return w.onlyWatches && listFails
 }
 
-// hasLost reports whether one of the server's tasks, such as a drain, cannot connect or log in to the broker.
-func hasLost(server *failures.Server, brokerName string) bool {
+// cannotConnect reports whether one of the server's tasks, such as a drain, cannot connect or log in to the broker.
+func cannotConnect(server *failures.Server, brokerName string) bool {
 	return slices.ContainsFunc(server.TaskErrors(), func(t failures.TaskError) bool {
 		return t.Broker == brokerName && (errors.Is(t.Err, broker.ErrUnreachable) || errors.Is(t.Err, broker.ErrCredentials))
 	})

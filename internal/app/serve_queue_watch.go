@@ -36,7 +36,7 @@ type queueWatch struct {
 	// These give the results of the last scan for failure queues.
 	drainedSources func() []string       // the work queues whose dead letters are taken
 	failureSources func() failureSources // all work queues that have a failure queue
-	deadLetters    func() *foundQueues   // the failure queues that stay on the broker, with their counts
+	lastScan       func() *foundQueues   // the failure queues that stay on the broker, with their counts
 
 	onlyWatches bool   // no message is moved into a store
 	host        string // how alarms name the broker
@@ -50,8 +50,8 @@ type queueWatch struct {
 	pace     askingPace        // how many queues one poll reaches
 	counter  *contents.Counter // counts held messages; nil before the first poll
 	names    queueNameCache
-	limitsAt map[string]time.Time // when each queue's limits were looked up
-	latest   atomic.Pointer[watchCoverage]
+	limitsAt map[string]time.Time          // when each queue's limits were looked up
+	latest   atomic.Pointer[watchCoverage] // what the last poll has covered, and what it has missed
 
 	unreachable atomic.Bool // at the last poll
 
@@ -69,8 +69,8 @@ func newQueueWatch(b console.Broker) *queueWatch {
 	return &queueWatch{
 		Broker: b, pace: askingPace{queues: maxAskedQueues}, logger: slog.New(slog.DiscardHandler),
 		drainedSources: func() []string { return nil }, failureSources: func() failureSources { return failureSources{} },
-		deadLetters: func() *foundQueues { return &foundQueues{err: errNotScanned} },
-		skipUntil:   map[string]time.Time{}, limitsAt: map[string]time.Time{}, answers: map[string]answer{},
+		lastScan:  func() *foundQueues { return &foundQueues{err: errNotScanned} },
+		skipUntil: map[string]time.Time{}, limitsAt: map[string]time.Time{}, answers: map[string]answer{},
 	}
 }
 
@@ -100,7 +100,7 @@ func (s *Site) watchQueues() {
 		w.logger = s.logger
 		w.drainedSources = b.deadLetterSources
 		w.failureSources = func() failureSources { return b.finder.current().failureSources }
-		w.deadLetters = b.finder.current
+		w.lastScan = b.finder.current
 		if b.guard.newCatalog().CostlyList {
 			w.holdInterval = minCostlyScanInterval
 		}
@@ -109,7 +109,7 @@ func (s *Site) watchQueues() {
 	}
 	s.Server.WatchQueues(func(ctx context.Context, failed []incident.Source) incident.Survey {
 		for _, w := range watches {
-			w.connectionLost = hasLost(s.Server, w.Name)
+			w.connectionLost = cannotConnect(s.Server, w.Name)
 		}
 		survey := surveyQueues(ctx, s.Service.store, watches, failed)
 		for _, w := range watches {
@@ -155,6 +155,7 @@ func surveyQueues(ctx context.Context, store *failures.Store, watches []*queueWa
 // explain the state of a watched queue. It leaves out those about ignored queues.
 func (w *queueWatch) findingsOf(look console.Look, watched []incident.Queue) []incident.DoctorFinding {
 	return slices.DeleteFunc(findings.Of(look.Report, look.VHost), func(f incident.DoctorFinding) bool {
+		// OfState says that a queue's state shows the same problem as the finding.
 		isEvidence := f.OfState && slices.ContainsFunc(watched, func(q incident.Queue) bool { return q.Queue == f.Queue })
 		matters := f.Acute || isEvidence
 		isIgnored := f.Queue != "" && matchesAny(w.settings.ignored, f.Queue)
@@ -168,9 +169,9 @@ func (w *queueWatch) noteNew(all []incident.Queue, look console.Look) {
 	for i, q := range all {
 		all[i].IsNew = w.seen != nil && !w.seen[q.Queue]
 	}
-	found := w.deadLetters()
-	lacksFailureQueues := found.err != nil && len(found.left) == 0
-	isPartial := w.whyUnlisted(&brokerView{Look: look}) != nil || lacksFailureQueues
+	lastScan := w.lastScan()
+	failureScanFailed := lastScan.err != nil && len(lastScan.left) == 0
+	isPartial := w.whyListIsIncomplete(&brokerView{Look: look}) != nil || failureScanFailed
 	if w.seen == nil && isPartial {
 		return // the queues that this list lacks would later seem new
 	}

@@ -72,12 +72,12 @@ func TestQueueWatch_gives_dead_letters_to_their_only_queue_or_a_state_of_their_o
 	finder.recount(t.Context(), time.Minute)
 	w := newQueueWatch(console.Broker{Name: "main", Driver: b})
 	w.onlyWatches = true
-	w.deadLetters = finder.current
+	w.lastScan = finder.current
 	var watched []incident.Queue
 	for _, name := range []string{"refunds/pay", "orders/ship", "orders/bill", "mail"} {
 		watched = append(watched, incident.Queue{Source: incident.Source{Broker: "main", Queue: name}})
 	}
-	listing, all := w.addDeadLetters(watched, storedQueues{keepDeadLetters: []string{"unlisted"}})
+	listing, all := w.addDeadLetters(watched, storedQueues{deadLetterQueuesWithState: []string{"unlisted"}})
 	want := []incident.FailureQueue{{Queue: "refunds-dlt", Source: "refunds/pay"}, {Queue: "orders-dlt", Source: "orders-dlt"}, {Queue: "dead", Source: "mail", Messages: 1}}
 	if !slices.Equal(listing.Untaken, want) {
 		t.Errorf("%+v", listing)
@@ -120,7 +120,7 @@ func TestQueueWatch_reports_dead_letters_that_it_can_no_longer_count(t *testing.
 	finder.neighbours = []*queueFinder{finder}
 	finder.latest.Store(&foundQueues{left: []queues.FailureQueue{{Name: "dead"}}})
 	w := newQueueWatch(console.Broker{Name: "main", Driver: b})
-	w.deadLetters = finder.current
+	w.lastScan = finder.current
 	served := &siteBroker{ServedBroker: &ServedBroker{finder: finder, watch: w}}
 	for i, step := range []struct {
 		denied   string
@@ -132,7 +132,7 @@ func TestQueueWatch_reports_dead_letters_that_it_can_no_longer_count(t *testing.
 		later := time.Now().Add(time.Hour)
 		look := telemetry.BrokerLook{ExaminedAt: later}
 		served.reportUnseenQueues(&look)
-		if gaps := w.current().gaps; len(gaps) > 0 != step.reported || look.ExaminedAt.Before(later) != step.reported {
+		if gaps := w.lastCoverage().gaps; len(gaps) > 0 != step.reported || look.ExaminedAt.Before(later) != step.reported {
 			t.Errorf("count %d has the gaps %q, and was complete at %v", i, gaps, look.ExaminedAt)
 		}
 	}

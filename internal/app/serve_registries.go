@@ -39,9 +39,9 @@ func (name unusableRegistry) Schema(context.Context, string, string) (format, te
 // broker has its own registry.
 //
 // A message that a command reads straight from a broker has no broker name, and uses the entry "". That is the registry
-// of the broker whose URL is browsed. Without such a broker, it is the default broker's, if the file gives that one no
+// of the broker at browsedURL. Without such a broker, it is the default broker's, if the file gives that one no
 // URL.
-func (c *ServeConfig) Registries(browsed string) map[string]content.Registry {
+func (c *ServeConfig) Registries(browsedURL string) map[string]content.Registry {
 	if !slices.ContainsFunc(c.Brokers, func(b *ServedBroker) bool { return b.registry != nil }) {
 		return nil
 	}
@@ -53,7 +53,7 @@ func (c *ServeConfig) Registries(browsed string) map[string]content.Registry {
 		}
 	}
 	for _, b := range c.Brokers {
-		if browsed != "" && brokerAddress(b.Config.URL) == brokerAddress(browsed) {
+		if browsedURL != "" && brokerAddress(b.Config.URL) == brokerAddress(browsedURL) {
 			all[""] = b.registry
 		}
 	}

@@ -6,9 +6,9 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor/management"
 )
 
-// releases returns a function that asks RabbitMQ which release each consumer of a queue runs, so that a replay can wait
-// for the next deploy. It returns nil without a management API.
-func (b *ServedBroker) releases() func(context.Context, string) ([]string, error) {
+// consumerReleasesLookup returns a function that asks RabbitMQ which release each consumer of a queue runs, so that a
+// replay can wait for the next deploy. It returns nil without a management API.
+func (b *ServedBroker) consumerReleasesLookup() func(context.Context, string) ([]string, error) {
 	client, err := management.New(management.Config{URL: b.Management})
 	if err != nil {
 		return nil

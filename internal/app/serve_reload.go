@@ -14,35 +14,35 @@ import (
 // inherits the known virtual hosts, and will reuse the open brokers and databases that both need. Succeed fails if the
 // change needs a restart. Afterwards, close whichever of the two is dropped with [StoreService.CloseExcept].
 func (svc *StoreService) Succeed(previous *StoreService) error {
-	was := previous.Config
-	now := svc.Config
-	now.inheritVirtualHosts(was)
-	keepRotated(&now.Store.URL, was.Store.URL)
-	for _, b := range now.Brokers {
-		for _, old := range was.Brokers {
+	oldConfig := previous.Config
+	newConfig := svc.Config
+	newConfig.inheritVirtualHosts(oldConfig)
+	keepRotated(&newConfig.Store.URL, oldConfig.Store.URL)
+	for _, b := range newConfig.Brokers {
+		for _, old := range oldConfig.Brokers {
 			if old.Name == b.Name {
 				keepRotated(&b.Config.URL, old.Config.URL)
 			}
 		}
 	}
-	for _, old := range was.Brokers {
+	for _, old := range oldConfig.Brokers {
 		// With other settings, the folder would be opened a second time. That client would connect to the server of the
 		// first, which is about to be closed.
-		isUnchanged := slices.ContainsFunc(now.Brokers, func(b *ServedBroker) bool { return b.Config == old.Config })
+		isUnchanged := slices.ContainsFunc(newConfig.Brokers, func(b *ServedBroker) bool { return b.Config == old.Config })
 		if schemeOf(old.Config.URL) == "embedded" && !isUnchanged {
 			return errors.New("an embedded broker has changed, which needs a restart")
 		}
 	}
-	if now.Store != was.Store {
+	if newConfig.Store != oldConfig.Store {
 		return errors.New("store has changed, which needs a restart")
 	}
-	if now.ReceiptQueue != was.ReceiptQueue {
+	if newConfig.ReceiptQueue != oldConfig.ReceiptQueue {
 		return errors.New("receipt_queue has changed, which needs a restart")
 	}
-	if was.Console.Access.Guarded() && !now.Console.Access.Guarded() { // the file may have been cut short by accident
+	if oldConfig.Console.Access.Guarded() && !newConfig.Console.Access.Guarded() { // the file may have been cut short by accident
 		return errors.New("the console would have no login any more, which needs a restart")
 	}
-	svc.inherited = &StoreService{brokers: maps.Clone(previous.brokers), databases: maps.Clone(previous.databases)}
+	svc.predecessor = &StoreService{brokers: maps.Clone(previous.brokers), databases: maps.Clone(previous.databases)}
 	return nil
 }
 
@@ -54,6 +54,7 @@ func (svc *StoreService) Unopened() *StoreService {
 	for _, b := range svc.Config.entries() {
 		c.Brokers = append(c.Brokers, b.unopened())
 	}
+	// dlqformat.Use registers the custom failure headers, and returns the function that undoes that.
 	return &StoreService{Config: &c, Open: svc.Open, OpenStore: svc.OpenStore, Files: svc.Files, ForgetHeaders: dlqformat.Use(c.Headers)}
 }
 

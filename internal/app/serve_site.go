@@ -48,9 +48,9 @@ type siteBroker struct {
 
 	// A receipt is a consumer's report on a replayed message. Consumers in other namespaces need a binding to send
 	// one: see [Site.bindReceipts].
-	mu         sync.Mutex
-	receiptErr error    // why the consumers of some namespace cannot send receipts
-	bound      []string // the namespaces whose consumers can; only scanLoop uses it, so it needs no lock
+	mu              sync.Mutex
+	receiptErr      error    // why the consumers of some namespace cannot send receipts
+	boundNamespaces []string // the namespaces whose consumers can; only scanLoop uses it, so it needs no lock
 }
 
 // Site opens the store and the brokers, which may be down. The site does not run yet.
@@ -62,7 +62,7 @@ func (svc *StoreService) Site(ctx context.Context, c SiteConfig) (*Site, error) 
 	if c.Previous != nil {
 		server.Succeed(c.Previous.Server) // so that it can end that server's alarm about failed writes
 	}
-	svc.Config.Console.WriteError = server.WriteError
+	svc.Config.Console.WriteError = server.WriteError // lets the console show that the store cannot be written
 	svc.Config.logFoundHosts(c.Previous, c.Logger)
 	s := &Site{Service: svc, Server: server, logger: c.Logger}
 	primary := svc.Config.Watched()
@@ -73,7 +73,7 @@ func (svc *StoreService) Site(ctx context.Context, c SiteConfig) (*Site, error) 
 		}
 	}
 	s.watchQueues()
-	s.openMirror(ctx, c.NewCopyFolder)
+	s.openMirror(ctx, c.NewCopyFolder) // the console's temporary copy of dead letters, if serve only watches
 	return s, nil
 }
 

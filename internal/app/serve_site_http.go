@@ -12,7 +12,7 @@ func (s *Site) Handler(metrics http.Handler) *http.ServeMux {
 }
 
 func (s *Site) health(now time.Time) healthResponse {
-	h := s.brokers[0].monitor.health(now)
+	h := s.brokers[0].monitor.health(now) // the primary broker
 	for _, b := range s.brokers[1:] {
 		other := b.monitor.health(now)
 		h.Live = h.Live && other.Live

@@ -60,21 +60,21 @@ var alarmStates = map[string]string{incident.Stalled: string(queuestate.NoConsum
 // that the configuration leaves out gets an entry without a state, which keeps those rules quiet.
 func (b *siteBroker) addAlarms(metrics *telemetry.BrokerLook, alarms map[incident.Source]string) {
 	vhost := VHostOf(b.Config.URL)
-	roles := map[string]string{}
+	workQueueRoles := map[string]string{}
 	for _, q := range metrics.Queues {
 		_, watched := alarms[incident.Source{Broker: b.Name, Queue: q.Queue}]
-		isWorkQueue := q.Role == string(doctor.RoleSource) || q.Role == string(doctor.RoleFetched)
+		isWorkQueue := q.Role == string(doctor.RoleSource) || q.Role == string(doctor.RoleFetched) // subscribed to, or polled
 		if q.VHost != vhost || !isWorkQueue {
 			continue
 		}
-		roles[q.Queue] = q.Role
-		if !watched && b.leavesOut(q.Queue) {
+		workQueueRoles[q.Queue] = q.Role
+		if !watched && b.isExcludedFromWatch(q.Queue) {
 			metrics.Alarms = append(metrics.Alarms, telemetry.AlarmLook{VHost: vhost, Queue: q.Queue, Role: q.Role})
 		}
 	}
 	for source, kind := range alarms {
 		if source.Broker == b.Name {
-			role := cmp.Or(roles[source.Queue], string(doctor.RoleSource))
+			role := cmp.Or(workQueueRoles[source.Queue], string(doctor.RoleSource))
 			metrics.Alarms = append(metrics.Alarms, telemetry.AlarmLook{VHost: vhost, Queue: source.Queue, Role: role, State: cmp.Or(alarmStates[kind], kind)})
 		}
 	}
@@ -95,7 +95,7 @@ func (b *siteBroker) dropFindingsThatAlarmsCover(metrics *telemetry.BrokerLook, 
 		if !findings.IsOfState(f) || queue == "" {
 			return false
 		}
-		return watched || b.leavesOut(queue)
+		return watched || b.isExcludedFromWatch(queue)
 	})
 	metrics.Findings = countFindings(report)
 }

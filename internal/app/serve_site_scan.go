@@ -22,18 +22,19 @@ const firstScanRetry = time.Second
 // server which queues the configuration's patterns match, so that the server moves their messages into the failure
 // store. It also records in the store how many failed messages remain on the broker.
 func (s *Site) scanLoop(ctx context.Context, b *siteBroker) {
+	// The recorder writes the counts of the queues that stay on the broker into the store, as small records (memos).
 	recorder := untakenRecorder{memos: s.Service.store.Memos, broker: b.ServedBroker}
 	retry := firstScanRetry
 	for {
 		catalog := b.guard.newCatalog()
 		before := b.finder.current()
 		found := b.finder.scan(ctx, catalog, b.monitor.cfg.Timeout)
-		limited, cancel := context.WithTimeout(ctx, b.monitor.cfg.Timeout)
+		bindCtx, cancel := context.WithTimeout(ctx, b.monitor.cfg.Timeout)
 		b.guard.useCatalog(catalog) // the guard checks each queue before its messages are moved
 		if ctx.Err() == nil {
 			s.logChanges(b, before, found)
-			s.Server.SetFoundQueues(b.Name, found.names())
-			s.bindReceipts(limited, b, found.namespaces)
+			s.Server.SetFoundQueues(b.Name, found.matchedNames())
+			s.bindReceipts(bindCtx, b, found.namespaces)
 		}
 		cancel()
 		pause := b.monitor.cfg.Every
@@ -68,12 +69,12 @@ func (b *siteBroker) recountUntil(ctx context.Context, end time.Time) {
 // logChanges logs the queues that the patterns have begun or ceased to match, and the first of a series of failed
 // scans.
 func (s *Site) logChanges(b *siteBroker, before, now *foundQueues) {
-	for _, queue := range now.names() {
+	for _, queue := range now.matchedNames() {
 		if _, known := before.matched[queue]; !known {
 			s.logger.Info("holdfast: taking messages out of a queue that a pattern matches", "broker", b.Name, "queue", queue)
 		}
 	}
-	for _, queue := range before.names() {
+	for _, queue := range before.matchedNames() {
 		if _, kept := now.matched[queue]; !kept {
 			s.logger.Info("holdfast: leaving a queue that is gone or in use", "broker", b.Name, "queue", queue)
 		}
@@ -90,11 +91,11 @@ func (s *Site) logChanges(b *siteBroker, before, now *foundQueues) {
 // namespace.
 func (s *Site) bindReceipts(ctx context.Context, b *siteBroker, namespaces []string) {
 	driver, isRabbitMQ := b.guard.broker.(*rabbitmq.Broker)
-	b.bound = slices.DeleteFunc(b.bound, func(bound string) bool { return !slices.Contains(namespaces, bound) })
+	b.boundNamespaces = slices.DeleteFunc(b.boundNamespaces, func(bound string) bool { return !slices.Contains(namespaces, bound) })
 	receiptQueue := sync.OnceValues(func() (string, error) { return s.Service.receiptQueue(ctx) })
-	var all error
+	var errs error
 	for _, namespace := range namespaces {
-		if !isRabbitMQ || slices.Contains(b.bound, namespace) {
+		if !isRabbitMQ || slices.Contains(b.boundNamespaces, namespace) {
 			continue
 		}
 		queue, err := receiptQueue()
@@ -102,17 +103,18 @@ func (s *Site) bindReceipts(ctx context.Context, b *siteBroker, namespaces []str
 			err = driver.CollectFrom(ctx, queue, namespace)
 		}
 		if err != nil {
-			all = errors.Join(all, fmt.Errorf("collecting receipts of the namespace %s on %s: %w", namespace, b.Name, err))
+			errs = errors.Join(errs, fmt.Errorf("collecting receipts of the namespace %s on %s: %w", namespace, b.Name, err))
 			continue
 		}
-		b.bound = append(b.bound, namespace)
+		b.boundNamespaces = append(b.boundNamespaces, namespace)
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if all != nil && b.receiptErr == nil && !errors.Is(all, failures.ErrNoStore) {
-		s.logger.Error("holdfast: replays to some queues get no receipts", "error", all)
+	// Log the first of a series of failures. At the first start, the store's tables may just not exist yet.
+	if errs != nil && b.receiptErr == nil && !errors.Is(errs, failures.ErrNoStore) {
+		s.logger.Error("holdfast: replays to some queues get no receipts", "error", errs)
 	}
-	b.receiptErr = all
+	b.receiptErr = errs
 }
 
 // receiptQueue returns the configured name of the receipt queue, or else the one that the store has chosen.
@@ -125,7 +127,7 @@ func (svc *StoreService) receiptQueue(ctx context.Context) (string, error) {
 
 // troubles returns what fails in the broker's scans: the list that its patterns need, or the binding of receipts.
 func (b *siteBroker) troubles() (all []failures.TaskError) {
-	if found := b.finder.current(); found.noList && b.HasPatterns() {
+	if found := b.finder.current(); found.listFailedEntirely && b.HasPatterns() {
 		all = append(all, failures.TaskError{Broker: b.Name, Err: fmt.Errorf("finding the queues of %s: %w", b.Name, found.err)})
 	}
 	b.mu.Lock()

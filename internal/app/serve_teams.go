@@ -33,7 +33,7 @@ func (s *teamsAndConsole) readTeams(v settings.Value) {
 	if s.where == "" {
 		s.where = v.Where() + ": teams"
 	}
-	var index teams.Index
+	var index teams.Index // only checks each team's name and filter
 	v.Each(func(name string, key, v settings.Value) {
 		team := s.readTeam(name, v)
 		if err := index.Add(name, string(team.Owns)); err != nil {
@@ -46,16 +46,16 @@ func (s *teamsAndConsole) readTeams(v settings.Value) {
 
 func (s *teamsAndConsole) readTeam(name string, v settings.Value) failures.Team {
 	team := failures.Team{Name: name}
-	groupsWith := func(role console.Role) func(settings.Value) {
+	grantToGroups := func(role console.Role) func(settings.Value) {
 		return func(v settings.Value) {
-			s.grants = append(s.grants, console.Grant{Groups: readTexts(v), Permission: console.Permission{Role: role, Team: name}})
+			s.grants = append(s.grants, console.Grant{Groups: readNonEmptyTexts(v), Permission: console.Permission{Role: role, Team: name}})
 		}
 	}
 	v.Fields(settings.Fields{
 		"owns":      func(v settings.Value) { team.Owns = failures.Filter(v.Text()) },
-		"readers":   groupsWith(console.Reader),
-		"operators": groupsWith(console.Operator),
-		"admins":    groupsWith(console.Admin),
+		"readers":   grantToGroups(console.Reader),
+		"operators": grantToGroups(console.Operator),
+		"admins":    grantToGroups(console.Admin),
 		"webhook":   func(v settings.Value) { team.Notifier = readWebhook(v) },
 		"retention": func(v settings.Value) { readRetention(v, &team.KeepClosed, &team.KeepWaiting) },
 		"max_size":  func(v settings.Value) { team.MaxBytes = readSize(v) },
@@ -65,7 +65,7 @@ func (s *teamsAndConsole) readTeam(name string, v settings.Value) failures.Team 
 
 // finish adds the teams and their grants to the console's access rules, and returns the mistakes in those rules.
 func (s *teamsAndConsole) finish() (mistakes error) {
-	if s.invalid {
+	if s.invalid { // readTeams has reported that mistake
 		return nil
 	}
 	access := &s.config.Console.Access

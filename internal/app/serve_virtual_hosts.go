@@ -69,15 +69,15 @@ func (c *ServeConfig) expandedBrokers() []*ServedBroker {
 // which management API has answered.
 func (b *ServedBroker) takesHost(host string, entries []*ServedBroker) bool {
 	id := BrokerIDOf(withVHost(b.Config.URL, host))
-	earlier := true // other comes before b in the file
+	otherComesFirst := true // until the loop reaches b
 	for _, other := range entries {
-		earlier = earlier && other != b
-		if other.Name == foundBrokerName(b.Name, host) {
+		otherComesFirst = otherComesFirst && other != b
+		if other.Name == brokerNameForHost(b.Name, host) {
 			return false
 		}
-		isOwnEntry := VHostOf(other.Config.URL) == host
-		matchesEarlier := earlier && other.hostPattern.Match(host)
-		claims := isOwnEntry || matchesEarlier
+		urlNamesHost := VHostOf(other.Config.URL) == host
+		matchesEarlier := otherComesFirst && other.hostPattern.Match(host)
+		claims := urlNamesHost || matchesEarlier
 		if claims && id.Match(BrokerIDOf(withVHost(other.Config.URL, host))) == queues.SameBroker {
 			return false
 		}
@@ -88,14 +88,14 @@ func (b *ServedBroker) takesHost(host string, entries []*ServedBroker) bool {
 // brokerFor returns a copy of the entry b for one virtual host. If b's login rotates, so does the copy's.
 func (b *ServedBroker) brokerFor(host string) *ServedBroker {
 	found := b.unopened()
-	found.Name = foundBrokerName(b.Name, host)
+	found.Name = brokerNameForHost(b.Name, host)
 	found.Where = fmt.Sprintf("%s, virtual host %q", b.Where, host)
 	found.foundHost = host
 	found.hostPattern = triage.Glob{}
 	found.hostList = nil
 	original := b.Config.URL
 	found.Config.URL = withVHost(original, host)
-	if rotation.Tracked(original) {
+	if rotation.Tracked(original) { // the URL is read again when its password changes
 		rotation.Track(found.Config.URL, func() (string, error) { return withVHost(rotation.Latest(original), host), nil })
 	}
 	return found
@@ -118,10 +118,10 @@ var (
 // maxHostStem keeps the longest broker name within the 128 bytes that the store allows for it.
 const maxHostStem = 48
 
-// foundBrokerName returns the name of the broker for a virtual host. It is stored with each message, so the rule must
+// brokerNameForHost returns the name of the broker for a virtual host. It is stored with each message, so the rule must
 // never change. If the host has characters that a name cannot have, they are replaced to make a stem. A hash then keeps
 // apart the hosts that have the same stem.
-func foundBrokerName(entry, host string) string {
+func brokerNameForHost(entry, host string) string {
 	if plainHostPattern.MatchString(host) {
 		return entry + "." + host
 	}

@@ -24,7 +24,7 @@ func TestFoundBrokersHaveStableNamesAndReachTheirHosts(t *testing.T) {
 		"/a, b@c;amqp://d?#%+":  "all.-a-b-c-amqp-d-.499bb051",
 		strings.Repeat("x", 64): "all." + strings.Repeat("x", 48) + ".7ce10097",
 	} {
-		if name := foundBrokerName("all", host); name != want || !brokerNamePattern.MatchString(name) {
+		if name := brokerNameForHost("all", host); name != want || !brokerNamePattern.MatchString(name) {
 			t.Errorf("%q is called %q, want %q, which a file must accept", host, name, want)
 		}
 		if got := VHostOf(withVHost("amqp://u:p@one,two/home?heartbeat=5", host)); got != host {

@@ -41,9 +41,9 @@ func virtualHostsAt(ctx context.Context, managementURL string) ([]string, error)
 
 // listVirtualHosts updates b.hostList. If the request fails, the list keeps its names, and gets the error.
 func (b *ServedBroker) listVirtualHosts(ctx context.Context, timeout time.Duration) {
-	limited, cancel := context.WithTimeout(ctx, timeout)
+	requestCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	names, err := virtualHostsAt(limited, b.Management)
+	names, err := virtualHostsAt(requestCtx, b.Management)
 	switch {
 	case err == nil:
 		slices.Sort(names)
@@ -54,7 +54,7 @@ func (b *ServedBroker) listVirtualHosts(ctx context.Context, timeout time.Durati
 	}
 }
 
-func (c *ServeConfig) listVirtualHosts(ctx context.Context, timeout time.Duration) (all error) {
+func (c *ServeConfig) listVirtualHosts(ctx context.Context, timeout time.Duration) (errs error) {
 	var listing sync.WaitGroup
 	for _, b := range c.Brokers {
 		if b.hostList != nil {
@@ -63,9 +63,9 @@ func (c *ServeConfig) listVirtualHosts(ctx context.Context, timeout time.Duratio
 	}
 	listing.Wait()
 	for _, b := range c.Brokers {
-		all = errors.Join(all, b.hostList.current().err)
+		errs = errors.Join(errs, b.hostList.current().err)
 	}
-	return all
+	return errs
 }
 
 // FindVirtualHosts adds a broker for each virtual host that an entry's pattern matches. Call it before any broker is

@@ -38,7 +38,7 @@ func patternOf(entry Named) queuePattern {
 	glob, _ := triage.ParseGlob(entry.Name)
 	p := queuePattern{Named: entry, glob: glob}
 	if !strings.ContainsAny(entry.Name, "*?") {
-		p.resolved = new(atomic.Pointer[string])
+		p.resolved = new(atomic.Pointer[string]) // for resolveNames to fill in; the copies of p share it
 	}
 	return p
 }
@@ -57,7 +57,7 @@ func (s *watchSettings) resolveNames(ctx context.Context, driver any) {
 	ctx, cancel := context.WithTimeout(ctx, queueWatchTimeout/2)
 	defer cancel()
 	for _, entry := range entries {
-		if entry.resolved == nil {
+		if entry.resolved == nil { // it has wildcards
 			continue
 		}
 		queue, err := resolve.Queue(ctx, driver, entry.Name)
@@ -96,7 +96,7 @@ func (s *watchSettings) readMaxWaits(v settings.Value) {
 func (s *watchSettings) maxWaitOf(queue string) (limit time.Duration) {
 	for _, entry := range s.maxWaits {
 		isFirstMatch := limit == 0 && entry.matches(queue)
-		if entry.names(queue) || isFirstMatch {
+		if entry.isNameOf(queue) || isFirstMatch {
 			limit = entry.limit
 		}
 	}
@@ -109,9 +109,9 @@ func (b *ServedBroker) watchesByPattern(queue string) bool {
 	return b.namesNoQueue() || matchesAny(b.queuePatterns, queue)
 }
 
-// leavesOut reports whether the file keeps serve from watching a queue: it is ignored, or serve only watches and the
-// setting "queues" does not choose it.
-func (b *ServedBroker) leavesOut(queue string) bool {
+// isExcludedFromWatch reports whether the file keeps serve from watching a queue: it is ignored, or serve only watches
+// and the setting "queues" does not choose it.
+func (b *ServedBroker) isExcludedFromWatch(queue string) bool {
 	isMeant := func(q Named) bool { return queuename.Overlap(b.resolvedName(q.Name), queue) }
 	chosen := b.watchesByPattern(queue) || slices.ContainsFunc(b.Queues, isMeant)
 	if matchesAny(b.ignored, queue) {
@@ -120,10 +120,10 @@ func (b *ServedBroker) leavesOut(queue string) bool {
 	return b.takesNothing && !chosen
 }
 
-// leavesOutFailures reports whether serve should disregard the failure queue q. It should if q is ignored, or if all
-// its sources are, which are the work queues whose failures go to q. It also should if it watches neither q nor any of
-// them.
-func (b *ServedBroker) leavesOutFailures(q queues.FailureQueue) bool {
+// disregardsFailureQueue reports whether serve should disregard the failure queue q. It should if q is ignored, or if
+// all its sources are, which are the work queues whose failures go to q. It also should if it watches neither q nor any
+// of them.
+func (b *ServedBroker) disregardsFailureQueue(q queues.FailureQueue) bool {
 	sources := q.Sources
 	if len(sources) == 0 {
 		sources = []string{cmp.Or(queuename.Source(q.Name), q.Name)}
@@ -131,9 +131,9 @@ func (b *ServedBroker) leavesOutFailures(q queues.FailureQueue) bool {
 	allIgnored := !slices.ContainsFunc(sources, func(name string) bool { return !matchesAny(b.ignored, name) })
 	// On Kafka and JetStream, queues are called TOPIC/GROUP, and a source that was guessed from q's name lacks the
 	// group. With a slash, it matches a pattern such as orders/*.
-	isChosen := func(name string) bool { return !b.leavesOut(name) || !b.leavesOut(name+"/") }
+	isChosen := func(name string) bool { return !b.isExcludedFromWatch(name) || !b.isExcludedFromWatch(name+"/") }
 	if matchesAny(b.ignored, q.Name) || allIgnored {
 		return true
 	}
-	return b.leavesOut(q.Name) && !slices.ContainsFunc(sources, isChosen)
+	return b.isExcludedFromWatch(q.Name) && !slices.ContainsFunc(sources, isChosen)
 }

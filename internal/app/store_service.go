@@ -29,7 +29,7 @@ type StoreService struct {
 
 	store          *failures.Store // set by Server or Mirror
 	mirror         *siteMirror     // set by Site if serve only watches; may be nil
-	inherited      *StoreService   // after a reload, has the connections of the previous service; otherwise nil
+	predecessor    *StoreService   // after a reload, has the connections of the previous service; otherwise nil
 	brokers        map[Config]Broker
 	consoleBrokers []console.Broker // the opened brokers, as the console needs them
 	polledSources  func() []string  // set by Mirror: the queues whose held messages the console's pages count
@@ -57,8 +57,8 @@ func (svc *StoreService) openDriver(ctx context.Context, b *ServedBroker) (Broke
 	if svc.brokers == nil {
 		svc.brokers = map[Config]Broker{}
 	}
-	if svc.inherited != nil && svc.inherited.brokers[c] != nil {
-		svc.brokers[c] = svc.inherited.brokers[c]
+	if svc.predecessor != nil && svc.predecessor.brokers[c] != nil {
+		svc.brokers[c] = svc.predecessor.brokers[c]
 	}
 	if svc.brokers[c] == nil {
 		opened, err := svc.Open(ctx, c)
@@ -89,8 +89,8 @@ func (svc *StoreService) openDatabase(ctx context.Context, c StoreConfig) (Store
 	if svc.databases == nil {
 		svc.databases = map[StoreConfig]Store{}
 	}
-	if svc.inherited != nil && svc.inherited.databases[c] != nil {
-		svc.databases[c] = svc.inherited.databases[c]
+	if svc.predecessor != nil && svc.predecessor.databases[c] != nil {
+		svc.databases[c] = svc.predecessor.databases[c]
 	}
 	if svc.databases[c] == nil {
 		db, err := svc.OpenStore(ctx, c)
@@ -123,28 +123,28 @@ func (svc *StoreService) Server(ctx context.Context, logger *slog.Logger) (*fail
 			return nil, fmt.Errorf("%w: start serve in a folder that it may write to, or set HOLDFAST_STORE", err)
 		}
 	}
-	db, all := svc.openStoreDatabase(ctx)
-	c := failures.ServerConfig{Policy: svc.Config.Policy, Lease: svc.Config.Lease, Logger: logger, Notifier: svc.Config.Webhook, ConsoleURL: svc.Config.Console.Access.PublicURL}
-	c.Site = svc.Config.Console.Name
-	c.ReceiptQueue = svc.Config.ReceiptQueue
+	db, openErrs := svc.openStoreDatabase(ctx)
+	serverConfig := failures.ServerConfig{Policy: svc.Config.Policy, Lease: svc.Config.Lease, Logger: logger, Notifier: svc.Config.Webhook, ConsoleURL: svc.Config.Console.Access.PublicURL}
+	serverConfig.Site = svc.Config.Console.Name
+	serverConfig.ReceiptQueue = svc.Config.ReceiptQueue
 	for _, b := range svc.Config.Brokers {
 		opened, err := svc.openBroker(ctx, b)
-		c.Brokers = append(c.Brokers, opened)
-		all = errors.Join(all, err)
+		serverConfig.Brokers = append(serverConfig.Brokers, opened)
+		openErrs = errors.Join(openErrs, err)
 	}
-	if all != nil {
-		return nil, all
+	if openErrs != nil {
+		return nil, openErrs
 	}
 	for _, b := range svc.Config.Brokers {
 		b.guard.logger = logger
 	}
-	svc.Config.linkFinders()
+	svc.Config.linkFinders() // so that only one broker takes a queue that several of them see
 	svc.store = failures.New(db)
-	server, err := failures.NewServer(svc.store, c)
+	server, err := failures.NewServer(svc.store, serverConfig)
 	if err != nil {
 		return nil, err
 	}
-	svc.logMode(logger, server, c.Brokers)
+	svc.logMode(logger, server, serverConfig.Brokers)
 	return server, nil
 }
 

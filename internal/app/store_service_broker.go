@@ -17,7 +17,7 @@ import (
 // openBroker opens b's driver, and resolves the names in its entry. It gives b a guard, which keeps serve from taking
 // live work, and a finder for its failure queues. It returns the broker as the failure store's server needs it. After
 // an error, out has as much as could be opened, so that --check can go on.
-func (svc *StoreService) openBroker(ctx context.Context, b *ServedBroker) (out failures.Broker, all error) {
+func (svc *StoreService) openBroker(ctx context.Context, b *ServedBroker) (out failures.Broker, mistakes error) {
 	b.takesNothing = svc.Config.OnlyWatches()
 	opened, err := svc.openDriver(ctx, b)
 	if err != nil {
@@ -26,7 +26,7 @@ func (svc *StoreService) openBroker(ctx context.Context, b *ServedBroker) (out f
 	if err := svc.Config.checkSensitiveKeys(opened); err != nil {
 		return out, b.errorf("sensitive_keys: %w", err)
 	}
-	forConsole := console.Broker{Name: b.Name, Driver: opened, Rules: b.rules(opened)}
+	forConsole := console.Broker{Name: b.Name, Driver: opened, Rules: b.limitsLookup(opened)}
 	forConsole.Queues = b.resolveChosenQueues(ctx, opened)
 	svc.consoleBrokers = append(svc.consoleBrokers, forConsole)
 	driver, can := opened.(failures.Driver)
@@ -34,18 +34,18 @@ func (svc *StoreService) openBroker(ctx context.Context, b *ServedBroker) (out f
 		return out, b.errorf("%w: the failure store cannot take messages out of this broker", broker.ErrUnsupported)
 	}
 	SetManagementLookups(opened, b.Management, VHostOf(b.Config.URL))
-	out = failures.Broker{Name: b.Name, Driver: driver, Rules: forConsole.Rules, Releases: b.releases()}
+	out = failures.Broker{Name: b.Name, Driver: driver, Rules: forConsole.Rules, Releases: b.consumerReleasesLookup()}
 	b.guard = &drainGuard{served: b, broker: opened, driver: driver, stopped: new(sync.Map)}
 	out.NoReceipts = !svc.Config.needsReceipts()
 	out.Drain = b.guard.drain
 	out.MissingHint = b.deadLettersHint
 	out.ID = string(BrokerIDOf(b.Config.URL))
 	b.useFullNames(ctx, opened)
-	svc.resolveAddresses(ctx, b, opened)
-	out.Queues, all = b.queuesToDrain(opened)
+	svc.resolveAddresses(ctx, b, opened) // turns SQS's ARNs and URLs into queue names
+	out.Queues, mistakes = b.queuesToDrain(opened)
 	b.finder = &queueFinder{served: b, driver: opened, named: out.Queues}
 	out.Inboxes, err = svc.openInboxes(ctx, b, opened)
-	return out, errors.Join(all, err)
+	return out, errors.Join(mistakes, err)
 }
 
 // resolveChosenQueues fills b.chosen from the names under "queues", looks them up on the broker, and returns their
@@ -65,14 +65,14 @@ func (b *ServedBroker) resolveChosenQueues(ctx context.Context, driver Broker) (
 
 // queuesToDrain returns the failure queues that the entry names, each once. To drain a queue is to move its messages
 // into the store. The queues that patterns match are added later, by the finder.
-func (b *ServedBroker) queuesToDrain(driver broker.Places) (queues []string, all error) {
+func (b *ServedBroker) queuesToDrain(driver broker.Places) (queues []string, mistakes error) {
 	if b.takesNothing {
 		return nil, nil
 	}
 	for _, q := range b.Queues {
 		parked, _ := driver.ParkedPlace(q.Name)
 		if slices.ContainsFunc(b.Queues, func(source Named) bool { return source.Name == parked }) {
-			all = errors.Join(all, q.errorf("%w: the parked queue of this queue is also named as a source", broker.ErrConfig))
+			mistakes = errors.Join(mistakes, q.errorf("%w: the parked queue of this queue is also named as a source", broker.ErrConfig))
 		}
 		queues = append(queues, parked)
 	}
@@ -82,12 +82,12 @@ func (b *ServedBroker) queuesToDrain(driver broker.Places) (queues []string, all
 	}
 	for _, q := range b.DeadLetters {
 		if isHoldQueue(driver, q.Name) {
-			all = errors.Join(all, q.errorf("%w: %w", broker.ErrConfig, errInternalQueue))
+			mistakes = errors.Join(mistakes, q.errorf("%w: %w", broker.ErrConfig, errInternalQueue))
 		}
 		queues = append(queues, q.Name)
 	}
 	slices.Sort(queues)
-	return slices.Compact(queues), all
+	return slices.Compact(queues), mistakes
 }
 
 // isHoldQueue reports whether queue is a hold queue, whose messages will return to their work queue by themselves. Each
@@ -105,18 +105,18 @@ func isHoldQueue(driver broker.Places, queue string) bool {
 }
 
 // openInboxes opens the tables in which b's consumers record the messages that they have processed. driver may be nil.
-func (svc *StoreService) openInboxes(ctx context.Context, b *ServedBroker, driver Broker) (out []failures.Inbox, all error) {
+func (svc *StoreService) openInboxes(ctx context.Context, b *ServedBroker, driver Broker) (out []failures.Inbox, errs error) {
 	for _, in := range b.Inboxes {
 		records, err := svc.openInbox(ctx, in.Store)
 		if err != nil {
-			all = errors.Join(all, in.Queue.errorf("the inbox: %w", err))
+			errs = errors.Join(errs, in.Queue.errorf("the inbox: %w", err))
 			continue
 		}
 		// If the broker is down, the name stays as it was written. The store knows a queue's other spellings too.
 		queue, _ := resolve.Queue(ctx, driver, in.Queue.Name)
 		out = append(out, failures.Inbox{Queue: queue, Consumer: in.Consumer, Records: records})
 	}
-	return out, all
+	return out, errs
 }
 
 // openInbox opens the database of a consumer's inbox. If c is zero, that is the failure store's database, with its

@@ -21,30 +21,30 @@ import (
 // Check implements `holdfast serve --check`. It connects to the database, the brokers and the inboxes, and moves no
 // message. It describes what serve would do by calling say for each line, and returns all that fails. Each step has the
 // whole timeout.
-func (svc *StoreService) Check(ctx context.Context, timeout time.Duration, say func(string, ...any)) (all error) {
-	try := func(check func(context.Context) error) {
+func (svc *StoreService) Check(ctx context.Context, timeout time.Duration, say func(string, ...any)) (problems error) {
+	runStep := func(check func(context.Context) error) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		all = errors.Join(all, check(ctx))
+		problems = errors.Join(problems, check(ctx))
 	}
-	all = svc.Config.checkFoundHosts(ctx, timeout, say)
-	try(func(ctx context.Context) error { return svc.checkStore(ctx, say) })
-	try(func(ctx context.Context) error { return svc.checkOutbox(ctx, say) })
+	problems = svc.Config.checkFoundHosts(ctx, timeout, say)
+	runStep(func(ctx context.Context) error { return svc.checkStore(ctx, say) })
+	runStep(func(ctx context.Context) error { return svc.checkOutbox(ctx, say) })
 	for _, b := range svc.Config.Brokers {
-		try(func(ctx context.Context) error { return svc.checkBroker(ctx, b, say) })
+		runStep(func(ctx context.Context) error { return svc.checkBroker(ctx, b, say) })
 	}
 	svc.Config.linkFinders()
 	for _, b := range svc.Config.Brokers {
 		switch {
 		case b.finder == nil: // it could not be opened, or does not exist yet
 		case svc.Config.OnlyWatches():
-			try(func(ctx context.Context) error { return b.checkWatched(ctx, say) })
+			runStep(func(ctx context.Context) error { return b.checkWatched(ctx, say) })
 		default:
-			try(func(ctx context.Context) error { return b.checkFound(ctx, say) })
+			runStep(func(ctx context.Context) error { return b.checkScan(ctx, say) })
 		}
 	}
-	try(func(ctx context.Context) error { return svc.Config.checkTeams(ctx, say) })
-	return all
+	runStep(func(ctx context.Context) error { return svc.Config.checkTeams(ctx, say) })
+	return problems
 }
 
 // checkStore says whether the failure store exists, and how serve would change its rules and tables.
@@ -70,7 +70,7 @@ func (svc *StoreService) checkStore(ctx context.Context, say func(string, ...any
 		return err
 	}
 	say("%s has a failure store: %s", c.displayName(), status.Policy)
-	svc.Config.reportLostBrokers(&status, say)
+	svc.Config.warnOfUnconfiguredBrokers(&status, say)
 	if svc.Config.Policy != nil && status.Policy.String() != svc.Config.Policy.String() {
 		say("serve will change that: %s", svc.Config.Policy)
 	}
@@ -112,7 +112,7 @@ func (svc *StoreService) checkStandbys(ctx context.Context, say func(string, ...
 	}
 	tables := failuredb.New(db.FailureTables())
 	standbys := tables.Standbys
-	if err := standbys.Refresh(ctx); err != nil || !standbys.Possible() {
+	if err := standbys.Refresh(ctx); err != nil || !standbys.Possible() { // SQLite cannot fail over
 		return err
 	}
 	text, warn := standbys.Describe()
@@ -121,20 +121,21 @@ func (svc *StoreService) checkStandbys(ctx context.Context, say func(string, ...
 	}
 	say("%s", text)
 	err = tables.Read(ctx, "looking for older servers", func(t *failuredb.Tx) error {
+		// With CoversFailures, this release waits for the standbys before it acknowledges a message at the broker.
 		if t.OlderServerRuns() && standbys.Coverage() == failuredb.CoversFailures {
 			say("warning: a serve of an older release runs, and waits for no standby: until you replace it, a failover loses its last failures")
 		}
 		return nil
 	})
-	if errors.Is(err, failures.ErrNoStore) {
+	if errors.Is(err, failures.ErrNoStore) { // no serve has run here yet, so no older one either
 		return nil
 	}
 	return err
 }
 
-// reportLostBrokers warns of stored messages that can no longer be replayed. They know their broker by its name, and
-// the configuration has renamed or removed it.
-func (c *ServeConfig) reportLostBrokers(status *failures.Status, say func(string, ...any)) {
+// warnOfUnconfiguredBrokers warns of stored messages that can no longer be replayed. They know their broker by its
+// name, and the configuration has renamed or removed it.
+func (c *ServeConfig) warnOfUnconfiguredBrokers(status *failures.Status, say func(string, ...any)) {
 	waiting := map[string]int64{} // failed messages, by the broker's name
 	ids := map[string]queues.BrokerID{}
 	for _, p := range status.Places { // the queues from which the store has taken messages

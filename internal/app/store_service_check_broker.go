@@ -32,17 +32,17 @@ func (svc *StoreService) checkBroker(ctx context.Context, b *ServedBroker, say f
 		inboxes, err := svc.openInboxes(ctx, b, nil)
 		return errors.Join(err, b.checkInboxes(ctx, inboxes))
 	}
-	opened, all := svc.openBroker(ctx, b)
+	opened, problems := svc.openBroker(ctx, b)
 	if opened.Driver == nil {
-		return all
+		return problems
 	}
-	all = errors.Join(all, b.checkInboxes(ctx, opened.Inboxes))
+	problems = errors.Join(problems, b.checkInboxes(ctx, opened.Inboxes))
 	probe := GatherConfig{Broker: b.Config, Management: b.Management, VHost: VHostOf(b.Config.URL), Open: svc.Open}
 	if err := CheckReachable(ctx, probe); err != nil {
-		all = errors.Join(all, b.errorf("%w", err))
+		problems = errors.Join(problems, b.errorf("%w", err))
 	}
-	all = errors.Join(all, b.checkDrains(ctx, opened, say), svc.checkGrants(ctx, b, opened))
-	return all
+	problems = errors.Join(problems, b.checkDrains(ctx, opened, say), svc.checkGrants(ctx, b, opened))
+	return problems
 }
 
 // checkGrants tests the permissions that serve needs, on a broker whose driver can do that.
@@ -53,7 +53,7 @@ func (svc *StoreService) checkGrants(ctx context.Context, b *ServedBroker, opene
 	}
 	receiptQueue := svc.Config.ReceiptQueue
 	if s, err := svc.Store(ctx); err == nil && receiptQueue == "" {
-		receiptQueue, _ = s.Box(ctx) // checkStore reports the error
+		receiptQueue, _ = s.Box(ctx) // the name that the store has chosen; checkStore reports the error
 	}
 	// Consumers report the outcome of replays on the receipt queue. A store that does not exist yet will choose a random
 	// name for it, so "new" tests the same rights.
@@ -72,22 +72,22 @@ func (svc *StoreService) checkGrants(ctx context.Context, b *ServedBroker, opene
 }
 
 // checkInboxes tests each inbox by looking up a message id that it will not have.
-func (b *ServedBroker) checkInboxes(ctx context.Context, inboxes []failures.Inbox) (all error) {
+func (b *ServedBroker) checkInboxes(ctx context.Context, inboxes []failures.Inbox) (problems error) {
 	for _, in := range inboxes {
 		if _, err := in.Records.Handled(ctx, in.Consumer, "holdfast serve --check"); err != nil && !errors.Is(err, store.ErrNotFound) {
-			all = errors.Join(all, b.errorf("the inbox of %s: %w", in.Consumer, err))
+			problems = errors.Join(problems, b.errorf("the inbox of %s: %w", in.Consumer, err))
 		}
 	}
-	return all
+	return problems
 }
 
 // checkDrains says for each of opened.Queues whether serve can empty it, and fails for a queue that is missing or seems
 // to have live work.
-func (b *ServedBroker) checkDrains(ctx context.Context, opened failures.Broker, say func(string, ...any)) (all error) {
+func (b *ServedBroker) checkDrains(ctx context.Context, opened failures.Broker, say func(string, ...any)) (problems error) {
 	for _, queue := range opened.Queues {
 		depth, err := opened.Driver.Depth(ctx, queue)
 		if err == nil || errors.Is(err, broker.ErrUnsupported) { // the latter only means that it cannot be counted
-			refusal := b.guard.check(ctx, queue, say)
+			refusal := b.guard.dryRun(ctx, queue, say) // fails if the queue seems to have live work
 			err = cmp.Or(refusal, err)
 		}
 		switch {
@@ -97,14 +97,14 @@ func (b *ServedBroker) checkDrains(ctx context.Context, opened failures.Broker, 
 			say("serve will empty %s on the broker %q, which cannot count the messages there", queue, b.Name)
 		case errors.Is(err, broker.ErrMissing):
 			hints := strings.ReplaceAll(b.deadLettersHint(queue), ". ", "\n") // a line for each sentence
-			all = errors.Join(all, b.errorf("%w: there is no queue %q. A consumer creates its parked queue when it first starts%s", broker.ErrMissing, queue, hints))
+			problems = errors.Join(problems, b.errorf("%w: there is no queue %q. A consumer creates its parked queue when it first starts%s", broker.ErrMissing, queue, hints))
 		case errors.Is(err, broker.ErrUnreachable), errors.Is(err, broker.ErrCredentials):
-			return errors.Join(all, b.errorf("%w", err)) // the other queues would say the same
+			return errors.Join(problems, b.errorf("%w", err)) // the other queues would say the same
 		default:
-			all = errors.Join(all, b.errorf("%w", err))
+			problems = errors.Join(problems, b.errorf("%w", err))
 		}
 	}
-	return all
+	return problems
 }
 
 const findQueuesHint = ". holdfast console finds and shows dead-letter queues, and its --print-config writes the file"
@@ -142,13 +142,13 @@ func (b *ServedBroker) checkWatched(ctx context.Context, say func(string, ...any
 	return nil
 }
 
-// checkFound says which queues the patterns match, and which failed messages serve leaves on the broker.
-func (b *ServedBroker) checkFound(ctx context.Context, say func(string, ...any)) error {
+// checkScan says which queues the patterns match, and which failed messages serve leaves on the broker.
+func (b *ServedBroker) checkScan(ctx context.Context, say func(string, ...any)) error {
 	found := b.finder.scan(ctx, b.guard.catalog(), DefaultTimeout)
-	all := b.checkDrains(ctx, failures.Broker{Driver: b.guard.driver, Queues: found.names()}, say)
-	reported := b.guard.reportLeftOut(ctx, slices.Concat(b.finder.named, found.names()), say)
+	problems := b.checkDrains(ctx, failures.Broker{Driver: b.guard.driver, Queues: found.matchedNames()}, say)
+	alreadyWarnedOf := b.guard.warnOfUndrainedDeadLetters(ctx, slices.Concat(b.finder.named, found.matchedNames()), say)
 	for _, q := range found.untaken {
-		if !slices.Contains(reported, q.Queue) {
+		if !slices.Contains(alreadyWarnedOf, q.Queue) {
 			say("warning: serve leaves %s in %s on the broker %q", textfmt.Amount(q.Messages, "message"), q.Queue, b.Name)
 		}
 	}
@@ -156,12 +156,12 @@ func (b *ServedBroker) checkFound(ctx context.Context, say func(string, ...any))
 	case !b.HasPatterns(): // the cases below concern only patterns
 	case errors.Is(found.err, queues.ErrNoList):
 		return b.errorf("%w: %w, so patterns find nothing: name the queues", broker.ErrConfig, found.err)
-	case found.noList && len(found.matched) == 0:
+	case found.listFailedEntirely && len(found.matched) == 0:
 		return b.errorf("patterns need a list of the queues: %w", found.err)
 	case found.err != nil:
 		say("warning: the patterns may miss queues on the broker %q: %v", b.Name, found.err)
 	case len(found.matched) == 0:
 		say("no queue on the broker %q matches a pattern yet", b.Name)
 	}
-	return all
+	return problems
 }

@@ -24,7 +24,7 @@ func (c *ServeConfig) checkTeams(ctx context.Context, say func(string, ...any)) 
 	hasQueue := map[string]bool{}
 	for _, b := range c.Brokers {
 		names := b.lookUpNames(ctx, index.ExactNames(), say)
-		for _, queue := range b.sourcesOfDrained(ctx) {
+		for _, queue := range b.workQueuesWithDrainedFailures(ctx) {
 			queue = names.Queue(b.Name, queue)
 			owner := "no team"
 			if team := index.Of(names, b.Name, queue); team != "" {
@@ -62,15 +62,15 @@ func (b *ServedBroker) lookUpNames(ctx context.Context, typed []string, say func
 	return resolve.Table{b.Name: known}
 }
 
-// sourcesOfDrained returns the work queues whose failed messages serve will take. For a dead-letter queue to which no
-// route is known, it goes by the name: orders.dlq belongs to orders, if that exists.
-func (b *ServedBroker) sourcesOfDrained(ctx context.Context) (all []string) {
+// workQueuesWithDrainedFailures returns the work queues whose failed messages serve will take. For a dead-letter queue
+// to which no route is known, it goes by the name: orders.dlq belongs to orders, if that exists.
+func (b *ServedBroker) workQueuesWithDrainedFailures(ctx context.Context) (all []string) {
 	for _, q := range b.Queues {
 		all = append(all, q.Name)
 	}
 	if b.finder != nil {
 		catalog := b.guard.catalog()
-		for _, name := range slices.Concat(b.finder.named, b.finder.current().names()) {
+		for _, name := range slices.Concat(b.finder.named, b.finder.current().matchedNames()) {
 			q, _ := catalog.Listed(ctx, name)
 			all = append(all, q.Sources...)
 			if source := queuename.Source(name); len(q.Sources) == 0 && source != "" && !slices.Contains(all, source) {

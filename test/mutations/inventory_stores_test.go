@@ -25,7 +25,7 @@ var storeInventory = inventory{
 		"internal/cli/outboxcmd/inbox.go inboxPruneFlags.pruneEach": "prune-ignores-parked",
 	},
 	harmless: map[string]string{
-		"internal/app/embedded/recovery.go Server.checkRestored":                   "it removes the description of a stream without messages",
+		"internal/app/embedded/recovery.go Server.checkLoaded":                     "it removes the description of a stream without messages",
 		"internal/app/embedded/recovery_backup.go backup.create":                   "it removes second links, before the server starts",
 		"internal/app/embedded/recovery_streams.go storedStream.removeUnsafeIndex": "it removes an index, which the server makes again from the messages",
 

@@ -78,7 +78,7 @@ var countMutations = []mutation{
 		name: "finder-forgets-queues", part: looks,
 		harm: "While the broker's list fails, serve counts no dead letters, and its console knows no queue.",
 		file: "internal/app/serve_finder.go",
-		from: "\t\tf.remember(found)\n",
+		from: "\t\tf.carryOverUnlisted(found)\n",
 		to:   "",
 		pkg:  "internal/app", test: "TestFinder_forgets_no_queue_while_the_list_fails",
 	},

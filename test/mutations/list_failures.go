@@ -229,8 +229,8 @@ var failureStoreMutations = []mutation{
 		name: "denied-queues-are-up", part: store,
 		harm: "Serve tells Prometheus that all is well while it may read no queue.",
 		file: "internal/app/monitor_queue_access.go",
-		from: "next.readNone = true",
-		to:   "next.readNone = false",
+		from: "next.noQueueReadable = true",
+		to:   "next.noQueueReadable = false",
 		pkg:  "internal/app", test: "TestQueuesThatCannotBeReadAreNoAllClear",
 	},
 	{

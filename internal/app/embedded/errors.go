@@ -78,7 +78,8 @@ func accessAdvice(dir string, err error) string {
 	if runtime.GOOS == "windows" {
 		return "; give this user full control of " + dir
 	}
-	// otherOwner is also 0 for root. A folder of root's was usually left by sudo, so it gets the advice about chown.
+	// otherOwner returns the folder's user id, or 0 if that is this user, root or unknown. A folder of root's was
+	// usually left by sudo, so it gets the advice about chown.
 	if owner := otherOwner(dir); owner != 0 {
 		return fmt.Sprintf("; the folder belongs to user %d: run this as its owner", owner)
 	}

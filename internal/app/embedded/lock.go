@@ -24,12 +24,12 @@ type dirLock struct {
 
 	hasFileIDs bool // the file system can tell the locked file from a new one of the same name
 
-	wasReleased bool // the previous server has stopped cleanly
+	lastStopWasClean bool // false at the first start in a folder
 
-	mu        sync.Mutex
-	owner     lockOwner // as last written; the zero value after release
-	written   []byte    // the file's content, or nil if that is not known
-	hasServed bool      // the server has got through its start
+	mu         sync.Mutex
+	owner      lockOwner // as last written; the zero value after release
+	written    []byte    // the file's content, or nil if that is not known
+	hasStarted bool      // the server has got through its start
 }
 
 // lockOwner is the content of the lock file, as JSON. It describes the process that runs the server.
@@ -44,12 +44,11 @@ type lockOwner struct {
 	WriteFailure string `json:"write_failure,omitempty"` // why the server cannot write, and needs a restart
 }
 
-// isPrivate reports whether the owner's server runs, and has no listener.
-func (o lockOwner) isPrivate() bool { return o.PID != 0 && !o.Starting && o.URL == "" }
+func (o lockOwner) runsWithoutListener() bool { return o.PID != 0 && !o.Starting && o.URL == "" }
 
 // lockDir takes the lock of dir, or returns an [InUseError].
 func lockDir(dir string) (*dirLock, error) {
-	isNew := isMissing(filepath.Join(dir, lockName))
+	isFirstStart := isMissing(filepath.Join(dir, lockName))
 	f, err := os.OpenFile(filepath.Join(dir, lockName), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("embedded: the folder cannot be written: %w%s", err, accessAdvice(dir, err))
@@ -70,7 +69,7 @@ func lockDir(dir string) (*dirLock, error) {
 	// The file was just opened. If it seems replaced already, this file system has no stable ids for its files.
 	l.hasFileIDs = !l.isReplaced()
 	if info, err := f.Stat(); err == nil {
-		l.wasReleased = !isNew && info.Size() == 0
+		l.lastStopWasClean = !isFirstStart && info.Size() == 0
 	}
 	if err := l.writeOwner(lockOwner{Starting: true}); err != nil {
 		return nil, errors.Join(err, l.release())
@@ -93,7 +92,7 @@ func lockFolder(dir string) (*os.File, error) {
 
 // isInPlace reports whether the folder's path still leads to the lock file and the data of this server.
 func (l *dirLock) isInPlace() bool {
-	if countMissingEntries(l.folder.Name()) != 0 {
+	if countMissingEntries(l.folder.Name()) != 0 { // the lock file or the data is gone
 		return false
 	}
 	if l.hasFileIDs && l.isReplaced() {
@@ -134,7 +133,7 @@ func (l *dirLock) writeOwner(owner lockOwner) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	owner.WriteFailure = l.owner.WriteFailure
-	return l.writeLocked(owner)
+	return l.writeOwnerLocked(owner)
 }
 
 // noteWriteFailure records in the lock file that the server cannot write, so that other processes can say why they
@@ -148,20 +147,20 @@ func (l *dirLock) noteWriteFailure(reason string) (first bool) {
 		return false
 	}
 	owner.WriteFailure = reason
-	_ = l.writeLocked(owner) // if it fails, other processes only report that this one does not answer
+	_ = l.writeOwnerLocked(owner) // if it fails, other processes only report that this one does not answer
 	return true
 }
 
-// writeLocked writes owner to the file in a single write, because other processes may be reading it. The caller holds
-// l.mu.
-func (l *dirLock) writeLocked(owner lockOwner) error {
+// writeOwnerLocked writes owner to the file in a single write, because other processes may be reading it. The caller
+// holds l.mu.
+func (l *dirLock) writeOwnerLocked(owner lockOwner) error {
 	owner.PID = os.Getpid()
 	if owner.URL == "" {
 		owner.Token = ""
 	}
 	l.owner = owner
-	l.written = nil
-	l.hasServed = l.hasServed || !owner.Starting
+	l.written = nil // unknown, until the write has succeeded
+	l.hasStarted = l.hasStarted || !owner.Starting
 	content, err := json.Marshal(owner)
 	if err == nil {
 		err = l.file.Chmod(0o600) // the token is a secret, and an existing file may have a wider mode
@@ -194,7 +193,7 @@ func (l *dirLock) release() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	// A server that never got through its start has not repaired the indexes after an unclean stop.
-	isStillUnclean := !l.wasReleased && !l.hasServed
+	isStillUnclean := !l.lastStopWasClean && !l.hasStarted
 	var content []byte
 	if l.owner.WriteFailure != "" || isStillUnclean {
 		content = []byte("{}") // no owner, but the indexes may be outdated

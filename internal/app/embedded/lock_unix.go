@@ -18,7 +18,7 @@ func tryLock(f *os.File) (bool, error) {
 			return true, nil
 		case errors.Is(err, syscall.EWOULDBLOCK):
 			return false, nil
-		case !errors.Is(err, syscall.EINTR):
+		case !errors.Is(err, syscall.EINTR): // after EINTR, try again
 			return false, err
 		}
 	}

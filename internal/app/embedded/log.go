@@ -31,21 +31,21 @@ type serverLog struct {
 	storeDir, dir  string // the folder's path as the server has it, and as the user knows it
 	onWriteFailure func(reason string)
 
-	mu      sync.Mutex
-	log     *slog.Logger // nil until the server runs
-	recent  []string
-	fatal   string   // the first fatal line
-	damage  []string // warnings from the start, which wait until log is set
-	skipped []string // the submatches of the first line that skippedConsumer matches
+	mu             sync.Mutex
+	log            *slog.Logger // nil until the server runs
+	recent         []string
+	fatal          string   // the first fatal line
+	pendingDamage  []string // warnings from the start, which wait until log is set
+	firstSkipMatch []string // the submatches of the first line that skippedConsumer matches
 }
 
 // forwardTo begins to pass lines on to log.
 func (l *serverLog) forwardTo(log *slog.Logger) {
 	l.mu.Lock()
 	l.log = log
-	damage := l.damage
+	pendingDamage := l.pendingDamage
 	l.mu.Unlock()
-	for _, line := range damage {
+	for _, line := range pendingDamage {
 		log.Warn("embedded broker: "+line, "folder", l.dir)
 	}
 }
@@ -59,15 +59,15 @@ func (*serverLog) Tracef(string, ...any) {}
 
 // Warnf keeps the line, because it may say why a stream was not read. It forwards only warnings of damage.
 func (l *serverLog) Warnf(format string, args ...any) {
-	line := l.remember(format, args)
+	line := l.formatAndKeep(format, args)
 	isDamage := damageWarnings.MatchString(line)
 	l.mu.Lock()
 	log := l.log
-	if l.skipped == nil {
-		l.skipped = skippedConsumer.FindStringSubmatch(line)
+	if l.firstSkipMatch == nil {
+		l.firstSkipMatch = skippedConsumer.FindStringSubmatch(line)
 	}
-	if isDamage && log == nil && len(l.damage) < maxRecentLines {
-		l.damage = append(l.damage, line)
+	if isDamage && log == nil && len(l.pendingDamage) < maxRecentLines {
+		l.pendingDamage = append(l.pendingDamage, line)
 	}
 	l.mu.Unlock()
 	if isDamage && log != nil {
@@ -89,7 +89,7 @@ func (l *serverLog) Fatalf(format string, args ...any) {
 }
 
 func (l *serverLog) logError(format string, args []any) string {
-	line := l.remember(format, args)
+	line := l.formatAndKeep(format, args)
 	l.mu.Lock()
 	log := l.log
 	l.mu.Unlock()
@@ -103,8 +103,8 @@ func (l *serverLog) logError(format string, args []any) string {
 	return line
 }
 
-// remember formats a line with the user's path for the folder, adds it to the recent ones, and returns it.
-func (l *serverLog) remember(format string, args []any) string {
+// formatAndKeep formats a line with the user's path for the folder, adds it to the recent ones, and returns it.
+func (l *serverLog) formatAndKeep(format string, args []any) string {
 	line := strings.TrimSpace(fmt.Sprintf(format, args...))
 	line = strings.ReplaceAll(line, l.storeDir, l.dir)
 	l.mu.Lock()
@@ -132,8 +132,8 @@ func (l *serverLog) recentLines() string {
 func (l *serverLog) firstSkippedConsumer() (stream, consumer, why string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.skipped == nil {
+	if l.firstSkipMatch == nil {
 		return "", "", ""
 	}
-	return l.skipped[1], l.skipped[2], l.skipped[3]
+	return l.firstSkipMatch[1], l.firstSkipMatch[2], l.firstSkipMatch[3]
 }

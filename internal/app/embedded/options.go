@@ -41,7 +41,7 @@ type Options struct {
 	Logger *slog.Logger
 }
 
-func (o Options) wait() time.Duration {
+func (o Options) startTimeout() time.Duration {
 	if o.Wait > 0 {
 		return o.Wait
 	}

@@ -44,9 +44,9 @@ func (p ownerProcess) String() string {
 // Explain implements [optional.ServerProcess]. It returns what is wrong with the owner, given the symptom that the
 // driver has seen, or nil if it finds nothing.
 func (p ownerProcess) Explain(symptom optional.Symptom) error {
-	now := readOwner(p.dir)
-	hasStopped := symptom == optional.Disconnected || now.Token != p.owner.Token // each start has a new token
-	if !hasStopped && symptom == optional.Unspecific {                           // the failure itself gives no hint
+	currentOwner := readOwner(p.dir)
+	hasStopped := symptom == optional.Disconnected || currentOwner.Token != p.owner.Token // each start has a new token
+	if !hasStopped && symptom == optional.Unspecific {                                    // the failure itself gives no hint
 		hasStopped = p.refusesConnections()
 	}
 	switch {
@@ -55,8 +55,8 @@ func (p ownerProcess) Explain(symptom optional.Symptom) error {
 	case hasStopped:
 		text := fmt.Sprintf("process %d has ended, or no longer runs the embedded broker on %s", p.owner.PID, p.dir)
 		return &OwnerError{PID: p.owner.PID, Ended: true, text: text}
-	case now.WriteFailure != "":
-		return p.errorf("could not write to its disk (%s), and does not recover by itself: restart process %d once there is room", now.WriteFailure, p.owner.PID)
+	case currentOwner.WriteFailure != "":
+		return p.errorf("could not write to its disk (%s), and does not recover by itself: restart process %d once there is room", currentOwner.WriteFailure, p.owner.PID)
 	case symptom == optional.OutOfStorage:
 		return p.errorf("has used up three quarters of the disk space that was free at its start: restart process %d once there is more room", p.owner.PID)
 	case symptom == optional.Silent && !p.isSelf:
@@ -88,9 +88,9 @@ func (p ownerProcess) silenceError() error {
 	return p.errorf("does not answer: if it is paused, as by Ctrl-Z or a debugger, resume it or end it")
 }
 
-// elsewhereError says that the owner runs in another container or on another machine. It gives no process id, because
-// that id means another process here, or none.
-func (p ownerProcess) elsewhereError() error {
+// otherMachineError says that the owner runs in another container or on another machine. It gives no process id,
+// because that id means another process here, or none.
+func (p ownerProcess) otherMachineError() error {
 	text := fmt.Sprintf("the embedded broker on %s cannot be reached at %s, so it seems to run in another container or on another machine: "+
 		"run this command there, or give all programs a NATS server", p.dir, p.owner.URL)
 	return &OwnerError{PID: p.owner.PID, text: text}
@@ -108,11 +108,11 @@ type refusals struct {
 	since time.Time // zero unless the last connection was refused
 }
 
-// refusalsAfter is how long refusals must last. For a moment, a process that was killed has lost its listener but not
+// minRefusalTime is how long refusals must last. For a moment, a process that was killed has lost its listener but not
 // yet its lock.
-const refusalsAfter = 3 * time.Second
+const minRefusalTime = 3 * time.Second
 
-// add records a failed connection to owner, and reports whether that owner has refused every one for refusalsAfter.
+// add records a failed connection to owner, and reports whether that owner has refused every one for minRefusalTime.
 func (r *refusals) add(owner lockOwner, err error) (hasLasted bool) {
 	switch {
 	case os.IsTimeout(err): // that is no refusal
@@ -120,7 +120,7 @@ func (r *refusals) add(owner lockOwner, err error) (hasLasted bool) {
 	case r.since.IsZero() || r.token != owner.Token:
 		*r = refusals{token: owner.Token, since: time.Now()}
 	default:
-		return time.Since(r.since) >= refusalsAfter
+		return time.Since(r.since) >= minRefusalTime
 	}
 	return false
 }

@@ -15,15 +15,15 @@ import (
 //
 //   - It deletes a stream if any step of opening it fails. listStreams refuses the causes that can be seen beforehand,
 //     and a backup undoes the others, such as a disk that is full or fails.
-//   - It skips a stream whose description it cannot read: checkRestored.
+//   - It skips a stream whose description it cannot read: checkLoaded.
 //   - It skips a consumer whose files it cannot read, and an interest stream then drops that consumer's messages:
 //     prepareConsumers.
 //   - It cuts a block off at the first damaged message: warnOfShortenedBlocks.
 //   - It goes on without a block that is missing or empty: warnOfMissingBlocks.
 
-// recoverFolder starts the server, and returns when it has read the folder. It fails if a stream or a consumer would be
-// lost.
-func (s *Server) recoverFolder() error {
+// startAndCheckFolder starts the server, and returns when it has read the folder. It fails if a stream or a consumer
+// would be lost.
+func (s *Server) startAndCheckFolder() error {
 	b := backup{dir: s.dir}
 	if _, err := b.restore(); err != nil { // if the last start was killed, its backup is still there
 		return err
@@ -40,18 +40,18 @@ func (s *Server) recoverFolder() error {
 	}
 	s.nats.Start()
 	s.warnOfShortenedBlocks(streams, b)
-	restored, err := b.restore() // the streams that the server has just deleted
+	deletedByServer, err := b.restore() // puts back the streams that it has failed to open
 	if err != nil {
 		return err
 	}
 	_ = b.remove() // some file systems cannot remove a link to an open file; the next start removes what is left
-	if len(restored) > 0 {
-		return s.unreadableStreamError(restored[0])
+	if len(deletedByServer) > 0 {
+		return s.unreadableStreamError(deletedByServer[0])
 	}
 	if err := s.checkStarted(); err != nil {
 		return err
 	}
-	return s.checkRestored(streams)
+	return s.checkLoaded(streams)
 }
 
 // prepareStreams lists the streams, and repairs what the server would skip or crash on. It changes no file unless it
@@ -62,7 +62,7 @@ func (s *Server) prepareStreams() ([]storedStream, error) {
 		return nil, err
 	}
 	for i := range streams {
-		streams[i].warnOfMissingBlocks(s.lock.wasReleased, s.logger)
+		streams[i].warnOfMissingBlocks(s.lock.lastStopWasClean, s.logger)
 		if err := streams[i].prepareConsumers(s.logger); err != nil {
 			return nil, err
 		}
@@ -84,19 +84,19 @@ func (s *Server) checkStarted() error {
 	return nil
 }
 
-// checkRestored refuses a folder with a stream or a consumer that the server has started without. The server only logs
+// checkLoaded refuses a folder with a stream or a consumer that the server has started without. The server only logs
 // that, and creating the stream again would overwrite its messages.
-func (s *Server) checkRestored(streams []storedStream) error {
-	account, err := s.nats.JszAccount(&server.JSzOptions{Account: globalAccount, Streams: true})
+func (s *Server) checkLoaded(streams []storedStream) error {
+	account, err := s.nats.JszAccount(&server.JSzOptions{Account: globalAccount, Streams: true}) // its loaded streams
 	if err != nil {
 		return fmt.Errorf("embedded: the broker on %s: %w", s.dir, err)
 	}
-	isRestored := map[string]bool{}
+	isLoaded := map[string]bool{}
 	for _, stream := range account.Streams {
-		isRestored[stream.Name] = true
+		isLoaded[stream.Name] = true
 	}
 	for _, stream := range streams {
-		if isRestored[stream.name] {
+		if isLoaded[stream.name] {
 			continue
 		}
 		if stream.hasMessages() {

@@ -106,6 +106,7 @@ func (b backup) restore() (restored []string, err error) {
 // a kill interrupts it, the next start tries again.
 func restoreStream(from, to string) error {
 	restore := func(name string) error {
+		// A file that exists was put back by an earlier try, or was not deleted.
 		if err := linkFile(filepath.Join(from, name), filepath.Join(to, name)); !errors.Is(err, fs.ErrExist) {
 			return err
 		}

@@ -23,7 +23,7 @@ const positionName = "o.dat"
 func (s *storedStream) prepareConsumers(log *slog.Logger) error {
 	consumers := map[string]bool{}
 	for name := range s.files {
-		if folder := filepath.Dir(name); filepath.Dir(folder) == consumersName {
+		if folder := filepath.Dir(name); filepath.Dir(folder) == consumersName { // name is obs/CONSUMER/FILE
 			consumers[folder] = true
 		}
 	}
@@ -39,21 +39,21 @@ func (s *storedStream) prepareConsumers(log *slog.Logger) error {
 func (s *storedStream) prepareConsumer(folder string, log *slog.Logger) error {
 	descriptionFile := filepath.Join(folder, server.JetStreamMetaFile)
 	positionFile := filepath.Join(folder, positionName)
-	description, err := s.readIfListed(descriptionFile)
+	description, err := s.readIfPresent(descriptionFile)
 	if err != nil {
 		return unreadableConsumerError(s.path(folder), err)
 	}
-	position, err := s.readIfListed(positionFile)
+	position, err := s.readIfPresent(positionFile)
 	if err != nil {
 		return unreadableConsumerError(s.path(folder), err)
 	}
 	var config server.FileConsumerInfo
-	isDescribed := json.Unmarshal(description, &config) == nil
-	isComplete := s.files[descriptionFile] != nil && s.files[filepath.Join(folder, server.JetStreamMetaFileSum)] != nil
+	isReadable := json.Unmarshal(description, &config) == nil
+	hasMetaAndSum := s.files[descriptionFile] != nil && s.files[filepath.Join(folder, server.JetStreamMetaFileSum)] != nil
 	switch {
-	case isComplete && !isDescribed && len(position) > 0: // it was in use, and its settings are lost
+	case hasMetaAndSum && !isReadable && len(position) > 0: // it was in use, and its settings are lost
 		return unreadableConsumerError(s.path(folder), fmt.Errorf("%s is damaged", server.JetStreamMetaFile))
-	case !isComplete || !isDescribed:
+	case !hasMetaAndSum || !isReadable:
 		// A crash has cut off its creation or deletion. The description must go: while an old one exists, the server
 		// writes no new one when the consumer is created again.
 		if len(position) > 0 {
@@ -71,8 +71,8 @@ func (s *storedStream) prepareConsumer(folder string, log *slog.Logger) error {
 	return s.remove(positionFile)
 }
 
-// readIfListed returns the content of a file of the stream, or nil if there is no such file.
-func (s *storedStream) readIfListed(name string) ([]byte, error) {
+// readIfPresent returns the content of a file of the stream, or nil if there is no such file.
+func (s *storedStream) readIfPresent(name string) ([]byte, error) {
 	if s.files[name] == nil {
 		return nil, nil
 	}

@@ -23,7 +23,7 @@ func (s *storedStream) warnOfMissingBlocks(stoppedCleanly bool, log *slog.Logger
 		log.Warn(text, "folder", s.path(messagesName))
 		return
 	}
-	index, _ := s.readIfListed(filepath.Join(messagesName, indexName)) // without an index, nothing can be checked
+	index, _ := s.readIfPresent(filepath.Join(messagesName, indexName)) // without an index, nothing can be checked
 	newest := s.newestBlock()
 	for _, number := range blocksWithMessages(index) {
 		name := filepath.Join(messagesName, strconv.FormatUint(number, 10)+blockSuffix)
@@ -46,6 +46,7 @@ func (s *storedStream) hasLostMessagesFolder() bool {
 	return s.files[server.JetStreamMetaFile] != nil && isMissing(s.path(messagesName)) && !isPurging
 }
 
+// newestBlock returns the highest number among the stream's blocks, whose files are named like 7.blk, or 0.
 func (s *storedStream) newestBlock() (newest uint64) {
 	for name := range s.files {
 		if number, err := strconv.ParseUint(strings.TrimSuffix(filepath.Base(name), blockSuffix), 10, 32); err == nil {

@@ -61,7 +61,7 @@ func readStreams(dir string) (streams []storedStream, err error) {
 	}
 	for _, e := range entries {
 		s := storedStream{name: e.Name(), dir: filepath.Join(dir, e.Name()), files: map[string]fs.FileInfo{}}
-		if e.Type().IsRegular() {
+		if e.Type().IsRegular() { // a stream is a folder
 			continue
 		}
 		if strings.HasPrefix(s.name, ".") {
@@ -81,7 +81,7 @@ func readStreams(dir string) (streams []storedStream, err error) {
 		}
 		streams = append(streams, s)
 	}
-	return streams, checkWritable(dir, 0)
+	return streams, checkWritable(dir, 0) // an empty file tests the permission
 }
 
 // readFolder adds the files in a folder of the stream to s.files, and those in its subfolders. It checks that each can
@@ -154,8 +154,9 @@ func (s *storedStream) remove(name string) error {
 }
 
 // removeUnsafeIndex prevents a crash at the start. A stream with scheduled messages or TTLs keeps its timers in files.
-// If one is missing or outdated, the server rebuilds it from the blocks of messages. With an index it trusts those
-// blocks, and a damaged one would crash the process. Without the index it first checks every block, as after a kill.
+// If such a file is missing or outdated, the server rebuilds it from the blocks of messages. If it finds an index, it
+// reads the blocks unchecked, and a damaged block would crash the process. Without the index it first checks every
+// block, as after a kill.
 func (s *storedStream) removeUnsafeIndex() error {
 	indexPath := filepath.Join(messagesName, indexName)
 	index := s.files[indexPath]
@@ -164,6 +165,7 @@ func (s *storedStream) removeUnsafeIndex() error {
 	if index == nil || err != nil || json.Unmarshal(description, &config) != nil {
 		return nil // there is no index, or the server skips the stream
 	}
+	// sched.db has the timers of scheduled messages, and thw.db those of TTLs.
 	for name, isUsed := range map[string]bool{"sched.db": config.AllowMsgSchedules, "thw.db": config.AllowMsgTTL} {
 		timers := s.files[filepath.Join(messagesName, name)]
 		// The server writes the timers after the index, so an older file is outdated.

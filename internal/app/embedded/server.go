@@ -27,9 +27,9 @@ type Server struct {
 	log    *serverLog
 	logger *slog.Logger
 
-	close    func() error  // calls stop once
-	displace func()        // calls stopDisplaced once
-	stopping chan struct{} // closed when close begins
+	close             func() error  // calls stop once
+	stopDisplacedOnce func()        // calls stopDisplaced once
+	stopping          chan struct{} // closed when close begins
 }
 
 // Start starts a server on dir, and creates dir with owner-only access if needed. It returns when
@@ -48,18 +48,18 @@ func Start(dir string, o Options) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	l, err := lockDir(dir)
+	lock, err := lockDir(dir)
 	if err != nil {
 		return nil, err
 	}
-	opts.StoreDir = handlePath(l.folder)
-	s := &Server{dir: dir, lock: l, logger: o.logger(), token: rand.Text(), stopping: make(chan struct{})}
+	opts.StoreDir = handlePath(lock.folder) // on Linux, this path follows the open folder, even if that is moved
+	s := &Server{dir: dir, lock: lock, logger: o.logger(), token: rand.Text(), stopping: make(chan struct{})}
 	s.log = &serverLog{storeDir: opts.StoreDir, dir: dir, onWriteFailure: s.reportWriteFailure}
 	opts.CustomClientAuthentication = tokenAuth{s.token}
 	s.close = sync.OnceValue(s.stop)
-	s.displace = sync.OnceFunc(s.stopDisplaced)
+	s.stopDisplacedOnce = sync.OnceFunc(s.stopDisplaced)
 	if s.nats, err = server.NewServer(opts); err != nil {
-		return nil, errors.Join(fmt.Errorf("embedded: the broker on %s: %w", dir, err), l.release())
+		return nil, errors.Join(fmt.Errorf("embedded: the broker on %s: %w", dir, err), lock.release())
 	}
 	s.nats.SetLogger(s.log, false, false) // no debug and no trace lines
 	if err := s.start(o); err != nil {
@@ -73,9 +73,9 @@ func Start(dir string, o Options) (*Server, error) {
 // start starts the server, waits until it is ready, and writes its address to the lock file. If it fails, the server is
 // closed, though after a timeout only once it has finished reading the folder.
 func (s *Server) start(o Options) error {
-	timeout := o.wait()
+	timeout := o.startTimeout()
 	started := make(chan error, 1)
-	go func() { started <- s.recoverFolder() }()
+	go func() { started <- s.startAndCheckFolder() }()
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	var err error
@@ -125,7 +125,7 @@ func (s *Server) stopIfDisplaced() bool {
 	if s.lock.isInPlace() && !s.isStopping() {
 		return false
 	}
-	s.displace()
+	s.stopDisplacedOnce()
 	return true
 }
 

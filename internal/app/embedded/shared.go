@@ -22,9 +22,9 @@ const (
 	// ownerPoll is how often a process tries again while the folder's owner is starting or stopping.
 	ownerPoll = 50 * time.Millisecond
 
-	// removalTime is how long a process waits if the folder is half removed. A server that started meanwhile would
+	// waitForRemoval is how long a process waits if the folder is half removed. A server that started meanwhile would
 	// create new files, and keep the removal from finishing.
-	removalTime = time.Second
+	waitForRemoval = time.Second
 )
 
 // Shared connects to the server of a folder, whichever process runs it. That process is the owner. If there is none, as
@@ -40,7 +40,7 @@ type Shared struct {
 	mu      sync.Mutex
 	options Options
 	server  *Server   // nil while another process is the owner
-	owner   lockOwner // the last other process that was the owner
+	owner   lockOwner // from the lock file of the last other process that was the owner
 }
 
 // Share connects to the server of dir, or starts it. A server that it starts always has a listener, so that other
@@ -91,12 +91,13 @@ func (s *Shared) InProcessConn() (net.Conn, error) {
 	}
 	if s.server == nil {
 		isHalfRemoved := countMissingEntries(s.dir) == 1 // of the lock file and the data, one is gone
-		if isHalfRemoved && !wait.Sleep(s.closed, removalTime) {
+		if isHalfRemoved && !wait.Sleep(s.closed, waitForRemoval) {
 			return nil, net.ErrClosed
 		}
 		if conn, err := s.dialOrStart(s.closed); conn != nil || err != nil {
 			return conn, err
 		}
+		// Neither a connection nor an error: this process has started the server.
 	}
 	return s.server.InProcessConn()
 }
@@ -114,16 +115,16 @@ func (s *Shared) ServerProcess() optional.ServerProcess { return s.process.Load(
 // dialOrStart starts the server, or connects to the owner if the folder has one. If it has started the server, it sets
 // s.server and returns no connection. It waits for an owner that is starting or stopping.
 func (s *Shared) dialOrStart(ctx context.Context) (conn net.Conn, err error) {
-	ctx, cancel := context.WithTimeout(ctx, s.options.wait())
+	ctx, cancel := context.WithTimeout(ctx, s.options.startTimeout())
 	defer cancel()
-	var refused refusals
+	var refused refusals // detects an owner in another container or on another machine
 	for {
 		s.server, err = Start(s.dir, s.options)
 		if err == nil {
 			s.process.Store(&ownerProcess{dir: s.dir, owner: lockOwner{PID: os.Getpid(), Token: s.server.token}, isSelf: true})
 		}
 		inUse, hasOwner := errors.AsType[*InUseError](err)
-		if !hasOwner || inUse.owner.isPrivate() {
+		if !hasOwner || inUse.owner.runsWithoutListener() {
 			// The server has started (err is nil), or has failed to, or its owner has no listener to connect to.
 			return nil, err
 		}
@@ -138,7 +139,7 @@ func (s *Shared) dialOrStart(ctx context.Context) (conn net.Conn, err error) {
 			}
 			if ctx.Err() == nil {
 				if hasLasted := refused.add(s.owner, err); hasLasted {
-					return nil, fmt.Errorf("embedded: %w", ownerProcess{dir: s.dir, owner: s.owner}.elsewhereError())
+					return nil, fmt.Errorf("embedded: %w", ownerProcess{dir: s.dir, owner: s.owner}.otherMachineError())
 				}
 			}
 		}

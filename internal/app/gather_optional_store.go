@@ -29,7 +29,7 @@ func (c GatherConfig) optionalIfFromDatabaseURL(database sourceProbe) sourceProb
 		}
 		if errors.Is(err, schema.ErrAbsent) {
 			err = errors.New("it has none of Holdfast's tables")
-		} else if err == nil || isOnlySource {
+		} else if err == nil || isOnlySource { // a success, or a failure that must fail the command
 			return fill, err
 		}
 		why := strings.Join(strings.Fields(err.Error()), " ") // on one line

@@ -40,7 +40,7 @@ func ListRabbitMQ(ctx context.Context, b Broker, managementURL, vhost, namespace
 		q := &facts.RabbitMQ.Queues[i]
 		if isOrdinaryQueue(q) {
 			found = append(found, list.describe(q))
-		} else if q.Type == "stream" && (queuename.Unmistakable(q.Name) || len(facts.DeadLetterSources(q.VHost, q.Name)) > 0) {
+		} else if q.Type == "stream" && seemsToGetDeadLetters(facts, q) {
 			err = errors.Join(err, fmt.Errorf("%s is a stream, which Holdfast does not read", q.Name))
 		}
 	}
@@ -48,6 +48,11 @@ func ListRabbitMQ(ctx context.Context, b Broker, managementURL, vhost, namespace
 		markArchives(topology.NewIndex(t), found)
 	}
 	return found, err
+}
+
+// seemsToGetDeadLetters goes by q's name, such as orders.dlq, and by the routes that lead to it.
+func seemsToGetDeadLetters(facts *doctor.Facts, q *management.Queue) bool {
+	return queuename.Unmistakable(q.Name) || len(facts.DeadLetterSources(q.VHost, q.Name)) > 0
 }
 
 // rabbitMQList translates the doctor's view of the queues into the catalog's. The doctor already infers each queue's

@@ -48,14 +48,18 @@ func (g *drainGuard) watchConsumers(queue string) *consumerWatch {
 }
 
 // beforeAttach checks the queue before serve begins to consume it, and so expects no consumer.
-func (w *consumerWatch) beforeAttach(ctx context.Context) error { return w.awaitOthers(ctx, 0) }
+func (w *consumerWatch) beforeAttach(ctx context.Context) error {
+	const ownConsumers = 0
+	return w.awaitOthers(ctx, ownConsumers)
+}
 
 // beforeBatch checks a dead-letter queue again while serve consumes it, and so expects one consumer.
 func (w *consumerWatch) beforeBatch(ctx context.Context) error {
 	if !w.isDeadLetterQueue {
 		return nil
 	}
-	return w.awaitOthers(ctx, 1)
+	const ownConsumers = 1
+	return w.awaitOthers(ctx, ownConsumers)
 }
 
 // awaitOthers repeats checkOthers until it passes, for up to browseGrace.

@@ -141,7 +141,8 @@ func (f *queueFinder) take(q queues.FailureQueue, match matchedQueue, found *fou
 	if !slices.Contains(f.named, q.Name) {
 		found.matched[q.Name] = match
 	}
-	if q.Namespace != "" && q.Namespace != f.served.Config.Namespace && !slices.Contains(found.namespaces, q.Namespace) {
+	isOtherNamespace := q.Namespace != "" && q.Namespace != f.served.Config.Namespace
+	if isOtherNamespace && !slices.Contains(found.namespaces, q.Namespace) {
 		found.namespaces = append(found.namespaces, q.Namespace)
 	}
 }

@@ -34,7 +34,12 @@ const IngestFlag = "--ingest"
 
 // namesNoQueue reports whether no broker's entry names a queue. Serve then watches all queues.
 func (c *ServeConfig) namesNoQueue() bool {
-	return !slices.ContainsFunc(c.Brokers, func(b *ServedBroker) bool { return !b.namesNoQueue() })
+	for _, b := range c.Brokers {
+		if !b.namesNoQueue() {
+			return false
+		}
+	}
+	return true
 }
 
 // namesNoQueue reports whether the entry has no name or pattern under "queues" and "dead_letters". Serve then takes

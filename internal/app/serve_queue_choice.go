@@ -25,10 +25,11 @@ const maxWatchedQueues = 2000
 type watchReason int
 
 const (
-	mayHaveService watchReason = iota + 1 // no service is known to consume it, so it may be abandoned
-	hasService                            // a service consumes it, or has done so
-	usesHoldfast                          // its consumers use Holdfast
-	isNamed                               // the configuration names it
+	notWatched     watchReason = iota
+	mayHaveService             // no service is known to consume it, so it may be abandoned
+	hasService                 // a service consumes it, or has done so
+	usesHoldfast               // its consumers use Holdfast
+	isNamed                    // the configuration names it
 )
 
 // watchList has the watched queues, each with the strongest reason to watch it.
@@ -62,7 +63,7 @@ func (w *queueWatch) choose(ctx context.Context, view *brokerView, stored stored
 	// Serve has found a parked queue of each of view.Sources, and the consumers of the others have reported to it.
 	watched.add(usesHoldfast, slices.Concat(view.Sources, stored.reported)...)
 	for _, name := range w.failureSources().parking {
-		if watched[name] != 0 { // a parked queue raises the reason of a watched queue, but adds no queue
+		if watched[name] != notWatched { // a parked queue raises the reason of a watched queue, but adds no queue
 			watched.add(usesHoldfast, name)
 		}
 	}
@@ -91,7 +92,8 @@ func (w *queueWatch) addFailureSource(ctx context.Context, to watchList, name st
 	if q := view.listed[name]; q != nil && !isMeantToBeConsumed(view.Facts, q) {
 		// It does not look like a work queue. But a work queue with a TTL looks like a delay queue once its consumer has
 		// died. So watch it, unless it is a stream, a failure queue, or a delay queue that leads to a service.
-		if q.Type != "stream" && !view.Facts.RoleOf(q).Kept() && !view.leadsToService[name] {
+		isStreamOrFailureQueue := q.Type == "stream" || view.Facts.RoleOf(q).Kept()
+		if !isStreamOrFailureQueue && !view.leadsToService[name] {
 			to.add(mayHaveService, name)
 		}
 		return

@@ -39,7 +39,8 @@ func (w *queueWatch) addLimits(ctx context.Context, all []incident.Queue, stored
 		wouldBeKeptAlive := listed[q.Queue] != nil && expires(listed[q.Queue])
 		wantedForAlarm := slices.Contains(stored.unwell, q.Queue) && q.Ready != incident.Unknown && !wouldBeKeptAlive
 		wanted := slices.Contains(stored.controlled, q.Queue) || wantedForAlarm
-		if _, isCached := w.limitsAt[q.Queue]; isCached || q.Trouble == incident.Unreachable || !wanted {
+		_, isCached := w.limitsAt[q.Queue]
+		if isCached || q.Trouble == incident.Unreachable || !wanted {
 			continue
 		}
 		limits := queues.GatherForPause(ctx, w.Driver, w.Rules, q.Queue)

@@ -56,7 +56,7 @@ func (w *queueWatch) poll(ctx context.Context, look console.Look, stored storedQ
 		return time.Now().After(at) || isRunning
 	})
 	watched := w.choose(ctx, view, stored)
-	maps.DeleteFunc(w.answers, func(name string, _ answer) bool { return watched[name] == 0 })
+	maps.DeleteFunc(w.answers, func(name string, _ answer) bool { return watched[name] == notWatched })
 	ranked := watched.ranked()
 	all := make([]incident.Queue, min(len(ranked), maxWatchedQueues))
 	var toAskAbout []*incident.Queue
@@ -102,7 +102,8 @@ func (p askingPace) extraWait(n int) time.Duration {
 // those that have waited longest for their turn, and leaves the rest unchanged.
 func (w *queueWatch) askInTurn(ctx context.Context, all []*incident.Queue, watched watchList, view *brokerView) {
 	slices.SortStableFunc(all, func(a, b *incident.Queue) int { return w.answers[a.Queue].at.Compare(w.answers[b.Queue].at) })
-	withoutNumbers := slices.DeleteFunc(slices.Clone(all), func(q *incident.Queue) bool { return q.Ready != incident.Unknown })
+	hasNumbers := func(q *incident.Queue) bool { return q.Ready != incident.Unknown }
+	withoutNumbers := slices.DeleteFunc(slices.Clone(all), hasNumbers)
 	allNames := slices.Collect(maps.Keys(view.listed))
 	semaphore := make(chan struct{}, maxConcurrentQuestions)
 	var asking sync.WaitGroup
@@ -143,7 +144,8 @@ func (w *queueWatch) askAboutWorkQueue(ctx context.Context, q *incident.Queue, w
 	}
 	// RabbitMQ also calls a queue missing while its node is down. So there, a queue of Holdfast's consumers counts as
 	// gone only if the management API confirms that. Any other queue counts as gone unless that API lists it.
-	needsConfirmation := view.VHost != "" && why >= usesHoldfast
+	isRabbitMQ := view.VHost != ""
+	needsConfirmation := isRabbitMQ && why >= usesHoldfast
 	gone := listed == nil
 	if needsConfirmation {
 		gone = view.lacks(q.Queue)
@@ -190,7 +192,8 @@ func (w *queueWatch) count(ctx context.Context, queue string) incident.Queue {
 	}
 	q.Ready, q.Consumers = incident.Numbers(depth, err)
 	q.Trouble = incident.TroubleOf(err)
-	w.scheduleNextQuestion(queue, q.Trouble, 0)
+	const noDelay = 0
+	w.scheduleNextQuestion(queue, q.Trouble, noDelay)
 	return q
 }
 

@@ -48,7 +48,8 @@ func (s *Site) scanLoop(ctx context.Context, b *siteBroker) {
 			retry = firstScanRetry
 		}
 		next := time.Now().Add(pause)
-		recorder.recordWithRetries(ctx, found, pause+b.monitor.cfg.Timeout, next)
+		longestInterval := pause + b.monitor.cfg.Timeout // from this scan to the end of the next
+		recorder.recordWithRetries(ctx, found, longestInterval, next)
 		b.recountUntil(ctx, next)
 		if !wait.Sleep(ctx, time.Until(next)) || ctx.Err() != nil {
 			return

@@ -45,7 +45,8 @@ func (r *untakenRecorder) record(ctx context.Context, found *foundQueues, interv
 	if string(value) == r.saved.Value && time.Until(r.saved.Until) > 2*interval {
 		return nil
 	}
-	memo := failures.Memo{Kind: storememo.Untaken, Key: r.broker.Name, Value: string(value), Until: time.Now().Add(2*interval + 5*time.Minute)}
+	const renewAfter = 5 * time.Minute // until then, the test above skips an unchanged result
+	memo := failures.Memo{Kind: storememo.Untaken, Key: r.broker.Name, Value: string(value), Until: time.Now().Add(2*interval + renewAfter)}
 	if err := r.memos.Set(ctx, memo); err != nil {
 		return err
 	}

@@ -128,7 +128,10 @@ func (b *ServedBroker) disregardsFailureQueue(q queues.FailureQueue) bool {
 	if len(sources) == 0 {
 		sources = []string{cmp.Or(queuename.Source(q.Name), q.Name)}
 	}
-	allIgnored := !slices.ContainsFunc(sources, func(name string) bool { return !matchesAny(b.ignored, name) })
+	allIgnored := true
+	for _, name := range sources {
+		allIgnored = allIgnored && matchesAny(b.ignored, name)
+	}
 	// On Kafka and JetStream, queues are called TOPIC/GROUP, and a source that was guessed from q's name lacks the
 	// group. With a slash, it matches a pattern such as orders/*.
 	isChosen := func(name string) bool { return !b.isExcludedFromWatch(name) || !b.isExcludedFromWatch(name+"/") }

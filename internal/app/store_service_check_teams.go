@@ -73,7 +73,9 @@ func (b *ServedBroker) workQueuesWithDrainedFailures(ctx context.Context) (all [
 		for _, name := range slices.Concat(b.finder.named, b.finder.current().matchedNames()) {
 			q, _ := catalog.Listed(ctx, name)
 			all = append(all, q.Sources...)
-			if source := queuename.Source(name); len(q.Sources) == 0 && source != "" && !slices.Contains(all, source) {
+			source := queuename.Source(name)
+			goesByName := len(q.Sources) == 0 && source != ""
+			if goesByName && !slices.Contains(all, source) {
 				if _, exists := catalog.Listed(ctx, source); exists {
 					all = append(all, source)
 				}

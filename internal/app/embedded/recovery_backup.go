@@ -31,8 +31,10 @@ func (b backup) path(names ...string) string {
 // disk has room, because a full disk would make the server delete streams.
 func (b backup) create(streams []storedStream) error {
 	// Windows may refuse to remove any link of a file that the server has open.
-	if runtime.GOOS != "windows" && b.link(streams) == nil {
-		return nil
+	if runtime.GOOS != "windows" {
+		if err := b.link(streams); err == nil {
+			return nil
+		}
 	}
 	if err := b.remove(); err != nil {
 		return err
@@ -91,7 +93,9 @@ func (b backup) restore() (restored []string, err error) {
 	for _, e := range streams {
 		target := filepath.Join(streamsDir(b.dir), e.Name())
 		// A stream was deleted if the backup has its description (the metadata file), and its own folder does not.
-		if isMissing(b.path(e.Name(), server.JetStreamMetaFile)) || !isMissing(filepath.Join(target, server.JetStreamMetaFile)) {
+		isBackedUp := !isMissing(b.path(e.Name(), server.JetStreamMetaFile))
+		wasDeleted := isBackedUp && isMissing(filepath.Join(target, server.JetStreamMetaFile))
+		if !wasDeleted {
 			continue
 		}
 		if err := restoreStream(b.path(e.Name()), target); err != nil {

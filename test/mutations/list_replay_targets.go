@@ -86,7 +86,7 @@ var replayTargetMutations = []mutation{
 		name: "script-sends-wrapper", part: verbs,
 		harm: "A script replaces a dead letter by a copy of its wrapper, which the service cannot read.",
 		file: "internal/cli/movecmd/replay_count.go",
-		from: "personSeesWarning := p.job.asks() && p.wasRead",
+		from: "personSeesWarning := p.job.canAskPerson() && p.wasRead",
 		to:   "personSeesWarning := p.wasRead",
 		pkg:  "internal/cli", test: "TestReplay_sends_what_looks_like_a_wrapper_only_after_a_question",
 	},

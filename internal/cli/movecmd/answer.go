@@ -48,7 +48,7 @@ func NewAnswer(r *cmdutil.Runtime) *cobra.Command {
 }
 
 // run answers the request with this id, among the failed messages of the queue that the user has typed.
-func (f *answerFlags) run(ctx context.Context, r *cmdutil.Runtime, typed, id string) (err error) {
+func (f *answerFlags) run(ctx context.Context, r *cmdutil.Runtime, queueName, id string) (err error) {
 	body, err := f.body.Read(r)
 	if err != nil {
 		return err
@@ -58,10 +58,11 @@ func (f *answerFlags) run(ctx context.Context, r *cmdutil.Runtime, typed, id str
 		return err
 	}
 	defer session.Close(ctx, &err)
-	if err := session.Resolve(ctx, queuesession.ForOneMessage, []string{typed}); err != nil {
+	if err := session.Resolve(ctx, queuesession.ForOneMessage, []string{queueName}); err != nil {
 		return err
 	}
 	place := session.Queues.PlaceOf(session.Queues.Named.OnlySource())
+	// Only the checks matter here, such as the user's consent to a read with side effects.
 	if _, err := session.Reader.CountAndCheck(ctx, session.Broker, place, queuesession.RemoveSome, id); err != nil {
 		return err
 	}
@@ -73,7 +74,7 @@ func (f *answerFlags) run(ctx context.Context, r *cmdutil.Runtime, typed, id str
 		return confirmReply(ctx, r, m)
 	})
 	if err != nil {
-		findHeldID(ctx, session, err, "answer", id).Print(r)
+		notesOnHeldID(ctx, session, err, "answer", id).Print(r)
 		return err
 	}
 	return printAnswered(r, m)
@@ -87,6 +88,7 @@ func confirmReply(ctx context.Context, r *cmdutil.Runtime, m *broker.Stored) err
 // carries out.
 func (f *answerFlags) answerStored(ctx context.Context, b *queuesession.Broker, place triage.Place, id string, body []byte) error {
 	store := b.Store
+	// This needs the store's database, and fails for a user who reaches the store through a web console.
 	if _, err := store.Database("an answer to a stored request", ""); err != nil {
 		return err
 	}
@@ -104,12 +106,14 @@ func (f *answerFlags) answerStored(ctx context.Context, b *queuesession.Broker, 
 		return err
 	}
 	reply := &failures.Edit{Body: body, ContentType: f.contentType, What: "the answer"}
-	number := int64(m.Position) + 1 // See [queuesession.Broker.Sift].
+	number := int64(m.Position) + 1 // A scan gives a stored message its number, minus one, as its position.
 	plan, err := plancmd.MakePlan(ctx, store, failures.Request{Kind: failures.Answer, Filter: storebackend.NumberFilter(number), Edit: reply}, cmp.Or(f.why, "answered by hand"))
 	if err != nil {
 		return err
 	}
-	if plan.Plan.Twins > 0 { // The caller may have an answer already, so a person must read that warning first.
+	// Twins are messages that may arrive twice. The requester may have an answer already, so a person must read the
+	// plan's warning first.
+	if plan.Plan.Twins > 0 {
 		const noWait = 0
 		return errors.Join(plan.Report(ctx, noWait), cmdutil.Incomplete("nothing was sent: start the plan or cancel it"))
 	}

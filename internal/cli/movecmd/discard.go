@@ -43,10 +43,11 @@ func NewDiscard(r *cmdutil.Runtime) *cobra.Command {
 	return cmd
 }
 
-// discard runs holdfast discard.
+// discard runs holdfast discard. The command itself removes the messages that are on the broker. Those in a failure
+// store are removed by a plan: a stored job that can be undone.
 func discard(ctx context.Context, r *cmdutil.Runtime, f *discardFlags, operands []string) (err error) {
 	// A filter or numbers without a queue mean the failure store, and need no broker.
-	inStore, typed, err := f.selector.ChooseStore(ctx, r, &f.where, operands)
+	inStore, queueNames, err := f.selector.ChooseStore(ctx, r, &f.where, operands)
 	if err != nil {
 		return err
 	}
@@ -56,15 +57,16 @@ func discard(ctx context.Context, r *cmdutil.Runtime, f *discardFlags, operands 
 	}
 
 	// Resolve the names.
-	f.selector.ForRemoval()
-	defer f.selector.RequireAllFound(&err)
-	defer func() { f.selector.TakeInexactNotices().Print(r) }() // An error may end the command before its preview.
+	f.selector.MatchExactly()
+	defer f.selector.FailForUnmatchedIDs(&err)
+	// The preview warns of the messages that match only loosely, and so stay. An error may end the command before that.
+	defer func() { f.selector.TakeInexactNotices().Print(r) }()
 	session, err := queuesession.Open(ctx, r, &f.where, queuesession.Options{})
 	if err != nil {
 		return err
 	}
 	defer session.Close(ctx, &err)
-	if err := session.Resolve(ctx, queuesession.ForRemoval, typed); err != nil {
+	if err := session.Resolve(ctx, queuesession.ForRemoval, queueNames); err != nil {
 		return err
 	}
 
@@ -79,7 +81,7 @@ func discard(ctx context.Context, r *cmdutil.Runtime, f *discardFlags, operands 
 	}
 
 	// Count the messages on the broker, and show them.
-	findHeld(ctx, session, &f.selector, "discard").Print(r)
+	notesOnHeld(ctx, session, &f.selector, "discard").Print(r)
 	counted, err := f.newCounter(session).countAll(ctx)
 	if err != nil {
 		return reporter.ensureJSONResult(err)
@@ -102,17 +104,17 @@ func discard(ctx context.Context, r *cmdutil.Runtime, f *discardFlags, operands 
 	return session.Coverage.CheckComplete()
 }
 
-// newCounter returns a strict counter, because a discard on a broker cannot be undone. For example, of several messages
-// with one id, it would remove the first, which may be the wrong one.
+// newCounter returns a strict counter, because a discard on a broker cannot be undone. For example, it refuses an id
+// that several messages have: the discard would remove the first of them, which may be the wrong one.
 func (f *discardFlags) newCounter(session *queuesession.Session) *stepCounter {
 	return &stepCounter{
-		search:          searchOnBroker(session),
-		selector:        &f.selector,
-		style:           previewStyle{showsGroups: true, isResult: f.dryRun},
-		removes:         true,
-		countIsResult:   f.dryRun,
-		pinsWhileAsking: true,
-		ambiguousID:     func(queue string) error { return ambiguousIDError("discarded", queue) },
+		search:                  searchOnBroker(session),
+		selector:                &f.selector,
+		style:                   previewStyle{showsGroups: true, isResult: f.dryRun},
+		removes:                 true,
+		countIsResult:           f.dryRun,
+		limitsToCountedIfAsking: true,
+		ambiguousID:             func(queue string) error { return ambiguousIDError("discarded", queue) },
 	}
 }
 
@@ -137,13 +139,13 @@ func confirmDiscard(ctx context.Context, r *cmdutil.Runtime, counted moveSteps) 
 	if !r.Yes && !r.StdinTerminal {
 		return cmdutil.Usagef("nothing was discarded: there is no terminal to ask for confirmation, so give --yes")
 	}
-	var losing []string
+	var affectedQueues []string
 	for _, step := range counted.steps {
 		if step.expected > 0 {
-			losing = append(losing, step.Queue)
+			affectedQueues = append(affectedQueues, step.Queue)
 		}
 	}
-	return r.Confirm(ctx, "Discard %s from %s? This cannot be undone.", textfmt.Count(counted.expected, "message"), strings.Join(losing, ", "))
+	return r.Confirm(ctx, "Discard %s from %s? This cannot be undone.", textfmt.Count(counted.expected, "message"), strings.Join(affectedQueues, ", "))
 }
 
 // planRequest describes the same discard for messages that are in a failure store.

@@ -51,7 +51,7 @@ func NewEdit(r *cmdutil.Runtime) *cobra.Command {
 		Example: "  holdfast edit orders 892b338c\n  holdfast edit orders 892b338c --body mended.json --set-header tenant=acme --yes",
 		Args:    editOperands,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 1 {
+			if len(args) == 1 { // It is a number or a filter: see editOperands.
 				return f.where.Store.RunE(r, f.editStored)(cmd, args)
 			}
 			return f.editInQueue(cmd.Context(), r, args[0], args[1])
@@ -66,19 +66,19 @@ func NewEdit(r *cmdutil.Runtime) *cobra.Command {
 	flags.BoolVar(&f.dryRun, "dry-run", false, "show the difference, and change nothing")
 	cmdutil.AddRetryPermitted(cmd, &f.retryPermitted)
 	cmdutil.AddAcceptRisk(cmd, &f.acceptRisks)
-	addWait(cmd, &f.wait)
+	addWaitFlag(cmd, &f.wait)
 	cmdutil.AddWhy(cmd, &f.where.Why)
 	return cmd
 }
 
 // editInQueue edits the message with this id, among the failed messages of the queue that the user has typed.
-func (f *editFlags) editInQueue(ctx context.Context, r *cmdutil.Runtime, typed, id string) (err error) {
+func (f *editFlags) editInQueue(ctx context.Context, r *cmdutil.Runtime, queueName, id string) (err error) {
 	session, err := queuesession.Open(ctx, r, &f.where, queuesession.Options{})
 	if err != nil {
 		return err
 	}
 	defer session.Close(ctx, &err)
-	if err := session.Resolve(ctx, queuesession.ForOneMessage, []string{typed}); err != nil {
+	if err := session.Resolve(ctx, queuesession.ForOneMessage, []string{queueName}); err != nil {
 		return err
 	}
 	source := session.Queues.Named.OnlySource()
@@ -99,7 +99,7 @@ func (f *editFlags) editInQueue(ctx context.Context, r *cmdutil.Runtime, typed, 
 
 // planRequest describes the same edit for a message that is in a failure store.
 func (f *editFlags) planRequest(source, id string) planRequest {
-	action := f.action()
+	action := f.planAction()
 	return planRequest{
 		sources:          []string{source},
 		selector:         queuesession.Selector{IDs: []string{id}},
@@ -115,20 +115,20 @@ func (f *editFlags) editOnBroker(ctx context.Context, session *queuesession.Sess
 	options := triage.ReplayOptions{Queue: source, ID: triage.NewReplayID(), RetryPermitted: f.retryPermitted}
 	if f.toQueue != "" {
 		options.Queue = f.toQueue
-		options.Force = true
+		options.Force = true // whatever the message says about its origin
 	}
 	place := session.Queues.PlaceOf(source)
 	if _, err := session.Reader.CountAndCheck(ctx, session.Driver, place, queuesession.RemoveSome, id); err != nil {
 		return err
 	}
-	watcher, err := watchReplay(ctx, session, &options, f.wait)
+	watcher, err := watchReplay(ctx, session, &options, f.wait) // It does nothing without --wait.
 	if err != nil {
 		return err
 	}
-	watcher.addQueues(ctx, session.Driver, place, options.Queue)
+	watcher.watchFailureQueues(ctx, session.Driver, place, options.Queue)
 	m, err := f.edit(ctx, r, session.Driver, place, id, options)
 	f.changes.CleanUpDraft(r, err)
-	findHeldID(ctx, session, err, "edit", id).Print(r)
+	notesOnHeldID(ctx, session, err, "edit", id).Print(r)
 	switch {
 	case errors.Is(err, errDryRun):
 		return f.printDryRun(r, m)
@@ -154,8 +154,8 @@ func editOperands(cmd *cobra.Command, args []string) error {
 	return queuesession.QueueAndID(cmd, args)
 }
 
-// action describes the edit as a plan: a stored job that changes messages of the failure store.
-func (f *editFlags) action() plancmd.Action {
+// planAction describes the edit as a plan: a stored job that changes messages of the failure store.
+func (f *editFlags) planAction() plancmd.Action {
 	return plancmd.Action{
 		Request: failures.Request{Kind: failures.Replay, Queue: f.toQueue, RetryPermitted: f.retryPermitted, AcceptRisks: f.acceptRisks},
 		Why:     f.where.Why, DryRun: f.dryRun, Management: f.where.Management, Wait: f.wait, Changes: &f.changes,
@@ -164,7 +164,7 @@ func (f *editFlags) action() plancmd.Action {
 
 // editStored edits the stored messages that the only operand selects, which is a number or a filter.
 func (f *editFlags) editStored(ctx context.Context, store *storesession.Session, args []string) error {
-	action := f.action()
+	action := f.planAction()
 	action.Filter = cmp.Or(storebackend.NumberFilter(queuesession.MessageNumbers(args)...), failures.Filter(args[0]))
 	return plancmd.Run(ctx, store, action)
 }
@@ -188,6 +188,7 @@ func (f *editFlags) edit(ctx context.Context, r *cmdutil.Runtime, driver app.Bro
 		return change, err
 	}
 	confirm := func() error {
+		// Do not promise an edit if the driver would refuse to remove the original.
 		if err := queues.CheckRemoval(ctx, driver, place.Queue); err != nil {
 			return err
 		}
@@ -196,8 +197,8 @@ func (f *editFlags) edit(ctx context.Context, r *cmdutil.Runtime, driver app.Bro
 		}
 		return r.Confirm(ctx, "Replay the edited message?")
 	}
-	m, removed, err := checker.Edit(ctx, driver, place, id, options, compose, confirm)
-	noteRemovedDuplicates(r, removed)
+	m, removedDuplicates, err := checker.Edit(ctx, driver, place, id, options, compose, confirm)
+	noteRemovedDuplicates(r, removedDuplicates)
 	return m, err
 }
 

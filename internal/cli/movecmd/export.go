@@ -45,11 +45,12 @@ func NewExport(r *cmdutil.Runtime) *cobra.Command {
 	return cmd
 }
 
+// exportAndRemoveVerb begins the command that is suggested for the held messages which export --remove leaves.
 const exportAndRemoveVerb = "export --remove --file FILE"
 
-// export runs holdfast export.
+// export runs holdfast export. A filter or numbers without a queue mean the failure store, and need no broker.
 func export(ctx context.Context, r *cmdutil.Runtime, f *exportFlags, operands []string) (err error) {
-	inStore, typed, err := f.selector.ChooseStore(ctx, r, &f.where, operands)
+	inStore, queueNames, err := f.selector.ChooseStore(ctx, r, &f.where, operands)
 	if err != nil {
 		return err
 	}
@@ -66,16 +67,17 @@ func export(ctx context.Context, r *cmdutil.Runtime, f *exportFlags, operands []
 	}
 
 	if f.remove {
-		f.selector.ForRemoval()
+		f.selector.MatchExactly()
 	}
-	defer f.selector.RequireAllFound(&err)
-	defer func() { f.selector.TakeInexactNotices().Print(r) }() // An error may end the command before its preview.
+	defer f.selector.FailForUnmatchedIDs(&err)
+	// The preview warns of the messages that match only loosely, and so stay. An error may end the command before that.
+	defer func() { f.selector.TakeInexactNotices().Print(r) }()
 	session, err := queuesession.Open(ctx, r, &f.where, queuesession.Options{})
 	if err != nil {
 		return err
 	}
 	defer session.Close(ctx, &err)
-	if err := session.Resolve(ctx, queuesession.ForRemoval, typed); err != nil {
+	if err := session.Resolve(ctx, queuesession.ForRemoval, queueNames); err != nil {
 		return err
 	}
 	if f.remove {
@@ -95,7 +97,7 @@ func (f *exportFlags) exportAndRemove(ctx context.Context, session *queuesession
 	if plan != nil {
 		return plan.run(ctx)
 	}
-	findHeld(ctx, session, &f.selector, exportAndRemoveVerb).Print(session.Runtime)
+	notesOnHeld(ctx, session, &f.selector, exportAndRemoveVerb).Print(session.Runtime)
 	return f.scanAndWrite(ctx, session, &reporter)
 }
 
@@ -106,8 +108,8 @@ func (f *exportFlags) exportAndKeep(ctx context.Context, session *queuesession.S
 	if err != nil {
 		return err
 	}
-	if selected == "" {
-		findHeld(ctx, session, &f.selector, "export").Print(session.Runtime)
+	if selected == "" { // There is no console, or it has none of the selected messages.
+		notesOnHeld(ctx, session, &f.selector, "export").Print(session.Runtime)
 		reporter := resultReporter{Runtime: session.Runtime, pastVerb: "exported", keepsMessages: true}
 		return f.scanAndWrite(ctx, session, &reporter)
 	}
@@ -187,9 +189,9 @@ func (f *exportFlags) write(ctx context.Context, session *queuesession.Session, 
 			return err
 		}
 	}
-	onExported := reporter.Hiding().WatchExport()
+	warnOfSecrets := reporter.Hiding().WatchExport()
 	for i, step := range counted.steps {
-		counted.steps[i].Exported = onExported
+		counted.steps[i].Exported = warnOfSecrets
 		if err := session.Broker.LogExport(ctx, step.Queue, step.expected); err != nil {
 			return err
 		}

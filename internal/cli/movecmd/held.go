@@ -20,8 +20,8 @@ import (
 // commands leave those messages alone. This file tells the user about the ones that match, so that nobody takes an
 // empty parked queue for the end of the problem.
 
-// readHold counts the held messages of q that a query selects. If it cannot, wasRead is false, and it returns a
-// warning.
+// readHold counts the held messages of q that a query selects. A hold queue that does not exist counts as empty. After
+// any other error, wasRead is false, and there is a warning.
 func readHold(ctx context.Context, session *queuesession.Session, q queues.FailureQueue, query contents.HoldQuery) (hold contents.Hold, wasRead bool, warnings queuesession.Notices) {
 	// This read removes nothing, so the stricter matching of a removal does not apply.
 	query.Select.Exact = false
@@ -37,16 +37,16 @@ func readHold(ctx context.Context, session *queuesession.Session, q queues.Failu
 // readHolds counts the selected messages in each hold queue of the command.
 func readHolds(ctx context.Context, session *queuesession.Session, selection triage.Selection) (holds []contents.Hold, warnings queuesession.Notices) {
 	for _, q := range session.Queues.HoldsFor(selection) {
-		hold, _, unread := readHold(ctx, session, q, contents.HoldQuery{Select: selection})
+		hold, _, readWarnings := readHold(ctx, session, q, contents.HoldQuery{Select: selection})
 		holds = append(holds, hold)
-		warnings = append(warnings, unread...)
+		warnings = append(warnings, readWarnings...)
 	}
 	return holds, warnings
 }
 
-// findHeld returns notes on the held messages that a command selects, but leaves. verb is the command that would take
-// them, with its flags.
-func findHeld(ctx context.Context, session *queuesession.Session, selector *queuesession.Selector, verb string) queuesession.Notices {
+// notesOnHeld returns notes on the held messages that a command selects, but leaves. verb is the command that would
+// take them, with its flags.
+func notesOnHeld(ctx context.Context, session *queuesession.Session, selector *queuesession.Selector, verb string) queuesession.Notices {
 	selection, err := selector.SelectionOfHeld()
 	if err != nil {
 		return nil // The command reports the mistake in its flags.
@@ -58,9 +58,9 @@ func findHeld(ctx context.Context, session *queuesession.Session, selector *queu
 	return notices
 }
 
-// findHeldID is [findHeld] for a command that takes one id, and has ended with err. It looks only if the id was not
-// found.
-func findHeldID(ctx context.Context, session *queuesession.Session, err error, verb, id string) queuesession.Notices {
+// notesOnHeldID is [notesOnHeld] for a command that takes one id, and has ended with err. It looks only if the id was
+// not found.
+func notesOnHeldID(ctx context.Context, session *queuesession.Session, err error, verb, id string) queuesession.Notices {
 	if !errors.Is(err, triage.ErrNotFound) {
 		return nil
 	}
@@ -76,11 +76,12 @@ func findHeldID(ctx context.Context, session *queuesession.Session, err error, v
 	return notices
 }
 
-// findUncountedHolds returns a note for each source whose held messages the broker does not show. Without it, the
+// notesOnUncountedHolds returns a note for each source whose held messages the broker does not show. Without it, the
 // replay of a few parked messages could be taken for the end of an outage.
-func findUncountedHolds(ctx context.Context, session *queuesession.Session) (notes queuesession.Notices) {
+func notesOnUncountedHolds(ctx context.Context, session *queuesession.Session) (notes queuesession.Notices) {
 	summarizer := queuesession.Summarizer{Session: session}
 	for _, listing := range session.Queues.Named.Listings {
+		// A final listing has just a parked queue: the user has named that, or the broker could not be asked.
 		if listing.Source != "" && !listing.IsFinal() && !summarizer.CanCountHeld(ctx, listing) {
 			notes.Notef("the held messages of %s could not be counted, and a replay leaves them. They come back by themselves", listing.Source)
 		}
@@ -114,7 +115,7 @@ func describeHeldLeft(r *cmdutil.Runtime, hold contents.Hold, selector *queueses
 // commandForHeld returns the command that applies verb to the selected messages of a hold queue. holdfast resume takes
 // the name of the source, and the other commands take the hold queue as --from.
 func commandForHeld(r *cmdutil.Runtime, hold contents.Hold, selector *queuesession.Selector, verb string) string {
-	if verb == "resume" && hold.Source == "" {
+	if verb == "resume" && hold.Source == "" { // The hold queue's name does not show the source, which resume needs.
 		verb = "replay"
 	}
 	words := append([]string{verb}, selector.Args()...)

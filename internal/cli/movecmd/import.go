@@ -64,7 +64,7 @@ func (f *importFlags) run(ctx context.Context, r *cmdutil.Runtime, path string) 
 	options := triage.ImportOptions{
 		Queue:  f.toQueue,
 		DryRun: f.dryRun,
-		Enter:  func(queue, source string) error { return beforeImport(ctx, session, queue, source) },
+		Enter:  func(queue, source string) error { return getConsentToRead(ctx, session, queue, source) },
 	}
 	config := moves.Config{Move: queues.Move{Kind: queues.Import}, Redirected: f.toQueue != "", DryRun: f.dryRun}
 	checker, err := r.NewCopyChecker(session.Driver, &f.where.Management, config, f.acceptRisks)
@@ -74,11 +74,11 @@ func (f *importFlags) run(ctx context.Context, r *cmdutil.Runtime, path string) 
 	return importFile(ctx, r, session.Driver, checker, path, options)
 }
 
-// beforeImport gets consent to read queue. An import reads each queue that it fills, to skip the messages that are
+// getConsentToRead gets consent to read queue. An import reads each queue that it fills, to skip the messages that are
 // already there.
-func beforeImport(ctx context.Context, session *queuesession.Session, queue, source string) error {
-	// Unless this is one of Holdfast's own queues, it may be a work queue. The reader is that careful with the queue of
-	// --from, so pretend that the user has given that flag.
+func getConsentToRead(ctx context.Context, session *queuesession.Session, queue, source string) error {
+	// Unless this is one of Holdfast's own queues, it may be a work queue. The reader allows for that in the queue
+	// of --from, so pretend that the user has given that flag.
 	session.Queues.Named.From = queue
 	if parked, _ := session.Driver.ParkedPlace(source); queue == parked || queue == session.Driver.HoldPlace(source) {
 		session.Queues.Named.From = ""
@@ -99,39 +99,39 @@ func importFile(ctx context.Context, r *cmdutil.Runtime, driver app.Broker, chec
 	}
 	defer func() { _ = file.Close() }() // It was only read.
 	if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {
-		return importFrom(ctx, r, driver, checker, file, options)
+		return countAndImport(ctx, r, driver, checker, file, options)
 	}
-	return inputfile.Spool(file, inputfile.Line, func(copied io.ReadSeeker) error { return importFrom(ctx, r, driver, checker, copied, options) })
+	return inputfile.Spool(file, inputfile.Line, func(copied io.ReadSeeker) error { return countAndImport(ctx, r, driver, checker, copied, options) })
 }
 
-// importFrom goes through the file twice. A dry run counts the messages for the question, and the second run sends
+// countAndImport goes through the file twice. A dry run counts the messages for the question, and the second run sends
 // them.
-func importFrom(ctx context.Context, r *cmdutil.Runtime, driver app.Broker, checker *moves.Checker, file io.ReadSeeker, options triage.ImportOptions) error {
-	dry := options
-	dry.DryRun = true
-	options.Enter = nil // The dry run gets the consent for both.
-	would, err := importLines(ctx, driver, checker, file, dry)
+func countAndImport(ctx context.Context, r *cmdutil.Runtime, driver app.Broker, checker *moves.Checker, file io.ReadSeeker, options triage.ImportOptions) error {
+	countOptions := options
+	countOptions.DryRun = true
+	options.Enter = nil // Enter asks for consent to read a queue, and the dry run gets that for both runs.
+	expected, err := importFromStart(ctx, driver, checker, file, countOptions)
 	if err != nil {
 		return err
 	}
-	for _, queue := range slices.Sorted(maps.Keys(would.Queues)) {
-		r.Notef("%s: putting back %s", queue, textfmt.Count(would.Queues[queue], "message"))
-		if err := checker.Expect(ctx, queue, would.Queues[queue]); err != nil {
+	for _, queue := range slices.Sorted(maps.Keys(expected.Queues)) {
+		r.Notef("%s: putting back %s", queue, textfmt.Count(expected.Queues[queue], "message"))
+		if err := checker.Expect(ctx, queue, expected.Queues[queue]); err != nil {
 			return err
 		}
 	}
-	if !options.DryRun && would.Moved > 0 {
-		if err := r.Confirm(ctx, "Import %s?", textfmt.Count(would.Moved, "message")); err != nil {
+	if !options.DryRun && expected.Moved > 0 {
+		if err := r.Confirm(ctx, "Import %s?", textfmt.Count(expected.Moved, "message")); err != nil {
 			return err
 		}
 	}
-	progress := r.NewProgress("imported", would.Moved)
+	progress := r.NewProgress("imported", expected.Moved)
 	options.Told = func(i triage.Imported) { progress.Update(triage.Outcome{Moved: i.Moved}) }
 	options.Bad = func(lineNumber int, err error) {
 		progress.Clear()
 		r.Warnf("line %d: %s", lineNumber, cmdutil.WordRefusals(err.Error()))
 	}
-	done, err := importLines(ctx, driver, checker, file, options)
+	done, err := importFromStart(ctx, driver, checker, file, options)
 	progress.Clear()
 	if checker.TakeRefusal() != "" { // This is a dry run, and the real import would be refused as a whole.
 		done.Moved = 0
@@ -147,7 +147,7 @@ func importFrom(ctx context.Context, r *cmdutil.Runtime, driver app.Broker, chec
 	return err
 }
 
-func importLines(ctx context.Context, driver app.Broker, checker *moves.Checker, file io.ReadSeeker, options triage.ImportOptions) (triage.Imported, error) {
+func importFromStart(ctx context.Context, driver app.Broker, checker *moves.Checker, file io.ReadSeeker, options triage.ImportOptions) (triage.Imported, error) {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return triage.Imported{}, err
 	}

@@ -23,11 +23,13 @@ type originClaim struct{ failureQueue, source string }
 // originClaims counts the messages behind each claim.
 type originClaims struct{ counts map[originClaim]int }
 
+// hasUnprovenOrigin reports whether only a header, which a producer could have set, names the queue of m.
 func hasUnprovenOrigin(m *broker.Stored) bool {
 	return triage.NewEntry(m, triage.Detail{NoGroup: true}).QueueHearsay
 }
 
-// add counts m if a person could confirm its origin. That is not so if the origin may be a delay queue.
+// add counts m if its origin is unproven, and a person could confirm it. Nobody can confirm an origin that may be a
+// delay queue, because such a queue has no consumer.
 func (c *originClaims) add(failureQueue string, m *broker.Stored) {
 	if !hasUnprovenOrigin(m) || triage.MayBeDelayed(m) {
 		return
@@ -71,26 +73,27 @@ func (c *originClaims) confirm(ctx context.Context, r *cmdutil.Runtime, failureQ
 // findSourceOfMessage returns the queue to which an edit sends one message, if the user has named only its dead-letter
 // queue. That name may suggest the source, but not a consumer group, so it reads the message if that is harmless.
 func findSourceOfMessage(ctx context.Context, session *queuesession.Session, id string) (string, error) {
-	byName := session.Queues.SourceByName(ctx, session.Queues.Named.From)
+	sourceByName := session.Queues.SourceByName(ctx, session.Queues.Named.From)
 	m, err := findIfHarmless(ctx, session, id)
 	if err != nil {
 		return "", err
 	}
 	if m != nil && triage.OriginKnown(m) {
 		source := triage.Source(m)
-		if hasUnprovenOrigin(m) && !queuename.Overlap(source, byName) {
+		if hasUnprovenOrigin(m) && !queuename.Overlap(source, sourceByName) {
 			return "", cmdutil.Usagef("its producer may have chosen the queue that it shows. If that is the right one, add --to-queue %s", render.Printable(textfmt.ShellWord(source)))
 		}
 		return source, nil
 	}
-	if byName == "" {
+	if sourceByName == "" {
 		return "", cmdutil.Usagef("which queue should get the message? Name it with --to-queue")
 	}
-	return byName, nil
+	return sourceByName, nil
 }
 
 // findIfHarmless looks for a message in the queue of --from. It returns nil and no error if it has not looked, because
-// the read would cost something. On RabbitMQ, a scan hides the messages from the next one for a moment.
+// the read would cost something. For example, a scan on RabbitMQ hides the messages for a moment, and the edit's own
+// scan could miss them.
 func findIfHarmless(ctx context.Context, session *queuesession.Session, id string) (*broker.Stored, error) {
 	isRabbitMQ := session.Catalog.Topology != nil
 	if isRabbitMQ || session.Catalog.CostlyList {
@@ -114,6 +117,7 @@ func (n *unknownOriginCount) add(m *broker.Stored) {
 	}
 }
 
+// warn warns of the counted messages, if place is meant to select only those of a named source.
 func (n *unknownOriginCount) warn(r *cmdutil.Runtime, place triage.Place) {
 	if *n > 0 && place.Of != "" {
 		r.Warnf("%s: this includes %s of unknown queues: if other services use it, too, pick yours with --header or --group", place.Queue, textfmt.Count(int(*n), "message"))

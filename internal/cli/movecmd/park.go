@@ -26,8 +26,8 @@ import (
 // maxStopWait is how long park waits for a person to stop the consumers.
 const maxStopWait = 15 * time.Minute
 
-// parker finds and parks messages, on the broker or through the API of a web console.
-type parker interface {
+// parkingService finds and parks messages, on the broker or through the API of a web console.
+type parkingService interface {
 	Preview(context.Context, parking.Request) (parking.Report, error)
 	Park(context.Context, parking.Request) (parking.Report, error)
 }
@@ -64,7 +64,7 @@ func NewPark(r *cmdutil.Runtime) *cobra.Command {
 			}
 			ctx := cmd.Context()
 			p.request.Queue = args[0]
-			p.request.Act = r.AuditAction(where.Why)
+			p.request.Act = r.AuditAction(where.Why) // who parks, and why
 			p.request.SideEffects = where.AllowSideEffects
 			console, err := where.Console(ctx, r)
 			if err != nil {
@@ -97,8 +97,8 @@ func (p *parkRun) runOnBroker(ctx context.Context, where *queuesession.Flags, ac
 		return err
 	}
 	defer session.Close(ctx, &err)
-	typed := p.request.Queue
-	if p.request.Queue, err = queueToParkFrom(ctx, session.Driver, typed); err != nil {
+	typedName := p.request.Queue
+	if p.request.Queue, err = queueToParkFrom(ctx, session.Driver, typedName); err != nil {
 		return err
 	}
 	parker, err := p.NewParker(session.Driver, &where.Management, acceptRisks)
@@ -108,7 +108,7 @@ func (p *parkRun) runOnBroker(ctx context.Context, where *queuesession.Flags, ac
 	parker.Audit = session.Broker.Audit
 	p.hasStore = session.Broker.Store != nil
 	err = p.run(ctx, parker)
-	return session.ExplainMistyped(ctx, typed, err)
+	return session.ExplainMistyped(ctx, typedName, err)
 }
 
 func (p *parkRun) setSelection(ids, filters []string) error {
@@ -131,7 +131,7 @@ type parkLine struct {
 	Error string `json:"error,omitempty"`
 }
 
-func (p *parkRun) run(ctx context.Context, parker parker) error {
+func (p *parkRun) run(ctx context.Context, parker parkingService) error {
 	report, err := p.preview(ctx, parker)
 	if err == nil && !p.dryRun {
 		report, err = p.park(ctx, parker, report)
@@ -153,7 +153,7 @@ func (p *parkRun) run(ctx context.Context, parker parker) error {
 }
 
 // preview finds the suspects and prints them. If they show only once the consumers have stopped, it waits for that.
-func (p *parkRun) preview(ctx context.Context, parker parker) (parking.Report, error) {
+func (p *parkRun) preview(ctx context.Context, parker parkingService) (parking.Report, error) {
 	report, err := parker.Preview(ctx, p.request)
 	if err != nil {
 		return report, err
@@ -178,7 +178,7 @@ func (p *parkRun) preview(ctx context.Context, parker parker) (parking.Report, e
 // first, up to maxStopWait. report is the latest answer so far.
 func (p *parkRun) repeatUntilStopped(ctx context.Context, report parking.Report, send func(context.Context, parking.Request) (parking.Report, error)) (_ parking.Report, err error) {
 	request := p.request
-	request.Observe = 0
+	request.Observe = 0 // The first preview has already watched whether the consumer moves on.
 	for began := time.Now(); time.Since(began) < maxStopWait; {
 		if report.MustStop && !p.hasAskedToStop {
 			p.hasAskedToStop = true
@@ -194,14 +194,14 @@ func (p *parkRun) repeatUntilStopped(ctx context.Context, report parking.Report,
 }
 
 // park asks, and then parks the messages of the preview. It names them by their ids, so that it takes no others.
-func (p *parkRun) park(ctx context.Context, parker parker, preview parking.Report) (parking.Report, error) {
+func (p *parkRun) park(ctx context.Context, parker parkingService, preview parking.Report) (parking.Report, error) {
 	if preview.Count == 0 {
 		return preview, p.nothingParkedError(preview)
 	}
 	if err := p.Confirm(ctx, "Park %s?", describeChosen(preview)); err != nil {
 		return preview, err
 	}
-	goal := preview.Count + len(preview.Missing)
+	wanted := preview.Count + len(preview.Missing)
 	p.request.IDs = preview.IDs
 	p.request.MessageIDs = nil
 	p.request.Filter = ""
@@ -210,7 +210,7 @@ func (p *parkRun) park(ctx context.Context, parker parker, preview parking.Repor
 	report.Suspects = preview.Suspects // A search by ids does not say why they are suspects.
 	if report.Parked > 0 && !p.JSON() {
 		fmt.Fprintf(p.Stdout, "parked %s in %s\n", textfmt.Count(report.Parked, "message"), render.Printable(report.To))
-		p.suggestOthers(preview)
+		p.suggestUnchosenSuspect(preview)
 		p.printNextSteps(report)
 	}
 	report.Missing = append(preview.Missing, report.Missing...)
@@ -222,7 +222,7 @@ func (p *parkRun) park(ctx context.Context, parker parker, preview parking.Repor
 	case report.Refusal != "":
 		return report, p.nothingParkedError(report)
 	case wasNeverFound || wasLostSincePreview:
-		return report, cmdutil.Incomplete(fmt.Sprintf("%d of %d were not found: a consumer has them, or has finished them. To look again: %s", goal-report.Parked, goal, p.command("park")))
+		return report, cmdutil.Incomplete(fmt.Sprintf("%d of %d were not found: a consumer has them, or has finished them. To look again: %s", wanted-report.Parked, wanted, p.suggestedCommand("park")))
 	}
 	return report, nil
 }

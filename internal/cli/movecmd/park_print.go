@@ -15,6 +15,7 @@ import (
 // This file has the output of holdfast park. A suspect is a message that may block its consumer. The report says which
 // suspects are chosen to be parked.
 
+// print prints the suspects of a report, and those of its warnings that are new.
 func (p *parkRun) print(report parking.Report) {
 	if !p.JSON() {
 		p.PrintSuspects(report)
@@ -43,7 +44,7 @@ func (p *parkRun) printDryRun(report parking.Report) {
 		}
 	}
 	if report.Count > 0 {
-		p.suggestOthers(report)
+		p.suggestUnchosenSuspect(report)
 	}
 	if !p.JSON() {
 		fmt.Fprintln(p.Stdout, "dry run: "+result)
@@ -57,16 +58,16 @@ func (p *parkRun) printNextSteps(report parking.Report) {
 	if p.hasStore {
 		replay += " --why fixed"
 	}
-	p.Notef("once the service is fixed:   %s", p.command(replay))
+	p.Notef("once the service is fixed:   %s", p.suggestedCommand(replay))
 	for _, displaced := range report.Displaced {
-		p.Notef("decide on %s:   %s", displaced.Describe(), p.command("parked --messages --group "+textfmt.ShellWord(displaced.Group)))
+		p.Notef("decide on %s:   %s", displaced.Describe(), p.suggestedCommand("parked --messages --group "+textfmt.ShellWord(displaced.Group)))
 	}
 }
 
-// suggestOthers shows how to park a suspect that Holdfast has not chosen, if there is one.
-func (p *parkRun) suggestOthers(report parking.Report) {
+// suggestUnchosenSuspect shows how to park a suspect that Holdfast has not chosen, if there is one.
+func (p *parkRun) suggestUnchosenSuspect(report parking.Report) {
 	if i := slices.IndexFunc(report.Suspects, func(s parking.Suspect) bool { return !s.Chosen }); i >= 0 {
-		p.Notef("to choose suspects yourself, name them, as in:   %s", p.command("park", report.Suspects[i].ID))
+		p.Notef("to choose suspects yourself, name them, as in:   %s", p.suggestedCommand("park", report.Suspects[i].ID))
 	}
 }
 
@@ -76,13 +77,13 @@ func (p *parkRun) nothingParkedError(report parking.Report) error {
 		return cmdutil.Usagef("nothing was parked: %s", cmdutil.WordRefusals(report.Refusal))
 	}
 	if p.request.Selects() {
-		return cmdutil.Incomplete("nothing was parked: no message that was read matches. To list the suspects: " + p.command("park --dry-run"))
+		return cmdutil.Incomplete("nothing was parked: no message that was read matches. To list the suspects: " + p.suggestedCommand("park --dry-run"))
 	}
 	if len(report.Suspects)+len(report.Heads) > 0 {
 		return cmdutil.Incomplete("nothing was parked: nothing shows that the service fails on one particular message. Its log says which:\n  " +
-			strings.Join(cmdutil.WaysToSelect(report, p.command), "\n  "))
+			strings.Join(cmdutil.WaysToSelect(report, p.suggestedCommand), "\n  "))
 	}
-	return cmdutil.Incomplete("nothing was parked: no suspect was found. To watch longer: " + p.command("park --dry-run --observe 1m"))
+	return cmdutil.Incomplete("nothing was parked: no suspect was found. To watch longer: " + p.suggestedCommand("park --dry-run --observe 1m"))
 }
 
 func describeChosen(report parking.Report) string {
@@ -93,8 +94,8 @@ func describeChosen(report parking.Report) string {
 	return fmt.Sprintf("%s (%s)", textfmt.Count(report.Count, "message"), render.Printable(strings.Join(report.IDs, ", ")))
 }
 
-// command returns a command for the same queue, for the user to paste.
-func (p *parkRun) command(words string, ids ...string) string {
+// suggestedCommand returns a command for the same queue, for the user to paste.
+func (p *parkRun) suggestedCommand(words string, ids ...string) string {
 	if p.Namespace != app.DefaultNamespace {
 		words += " --namespace " + textfmt.ShellWord(p.Namespace)
 	}

@@ -6,21 +6,21 @@ package movecmd
 // planFacts is what [preparePlan] has found out.
 type planFacts struct {
 	hasMatches bool // the store has selected messages, or a plan would take held ones
-	hasFilter  bool // a filter selects exactly those
-	canRun     bool // the plan has a reason or can ask for one, and the messages are known to be this broker's
+	hasFilter  bool // there is a filter that selects exactly those messages
+	canRun     bool // --why is given, not needed or can be asked for, and the messages are known to be this broker's
 
 	// advice tells the user what to do if the plan does not run.
 	advice string
 
 	leftOnBroker   string // describes the rest; empty if there is none
-	maySendRest    bool   // see [restFacts.allowSending]
+	maySendRest    bool   // see [restFacts.maySend]
 	hasUnconfirmed bool   // the filter leaves out messages whose origin nobody has confirmed
 }
 
 type planAction int
 
 const (
-	refuse          planAction = iota
+	refusePlan      planAction = iota
 	runPlan                    // and leave the rest, if there is any
 	runPlanWithRest            // the command sends the rest, after one question for both
 	sendRestOnly               // nothing in the store is selected
@@ -29,8 +29,8 @@ const (
 // planDecision is what the command does.
 type planDecision struct {
 	action  planAction
-	refusal string // with refuse, the command's error
-	leftOut string // otherwise the error with which it ends after it has succeeded; empty if it leaves nothing
+	refusal string // with refusePlan, the command's error
+	leftOut string // with other actions, what the command leaves, which it reports as an error at its end; or ""
 }
 
 func decidePlan(facts planFacts) planDecision {
@@ -47,7 +47,7 @@ func decidePlan(facts planFacts) planDecision {
 		if decision.leftOut != "" {
 			refusal += "\n" + decision.leftOut
 		}
-		return planDecision{action: refuse, refusal: refusal}
+		return planDecision{action: refusePlan, refusal: refusal}
 	}
 	if decision.leftOut == "" && facts.hasUnconfirmed {
 		decision.leftOut = "this leaves out the messages whose queue is not known, or not confirmed"
@@ -68,9 +68,9 @@ type restFacts struct {
 	brokerHasDeadLetters bool
 }
 
-// allowSending is false wherever the store would control a replay, because the rest is sent at once and would bypass
+// maySend is false wherever the store would control a replay, because the rest is sent at once and would bypass
 // that. It is also false if both sides have dead letters: those may be copies of each other, and nothing would notice.
-func (f restFacts) allowSending() bool {
+func (f restFacts) maySend() bool {
 	isControlled := f.needsApproval || f.isTeamMember || f.isScheduled
 	mayHaveCopies := f.storeHasDeadLetters && f.brokerHasDeadLetters
 	return f.canSend && !f.isOtherBroker && !isControlled && !mayHaveCopies

@@ -61,7 +61,7 @@ func TestAllowSending(t *testing.T) {
 		{"dead letters only on the broker", restFacts{canSend: true, brokerHasDeadLetters: true}, true},
 		{"dead letters on both sides", restFacts{canSend: true, storeHasDeadLetters: true, brokerHasDeadLetters: true}, false},
 	} {
-		if got := c.facts.allowSending(); got != c.want {
+		if got := c.facts.maySend(); got != c.want {
 			t.Errorf("%s: got %v", c.name, got)
 		}
 	}

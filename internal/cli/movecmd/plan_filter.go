@@ -23,12 +23,12 @@ const maxSuggestedNumbers = 100
 // tell the user if the plan does not run.
 func (s *storeSearch) findFilter(ctx context.Context) (selected failures.Filter, advice string) {
 	store := s.Broker.Store
-	places := s.filterOfPlaces()
+	inQueues := s.filterOfDrainedQueues()
 	if s.request.noPlanReason != "" {
 		return "", s.request.noPlanReason
 	}
 	if !s.hasMatches() {
-		return "", "no failed message fits. To see what the store has: " + store.Command("messages", places.And("state", "all"))
+		return "", "no failed message fits. To see what the store has: " + store.Command("messages", inQueues.And("state", "all"))
 	}
 
 	// If hidden values may change what matches, only the store, which sees them, can say that the numbers are right.
@@ -36,30 +36,32 @@ func (s *storeSearch) findFilter(ctx context.Context) (selected failures.Filter,
 	// Numbers cannot select held messages, which are not in the store, or the later failures of a plan that keeps
 	// trying.
 	needsMoreThanNumbers := len(s.plannedHolds) > 0 || s.request.action.Schedule.KeepTrying
+	// Apart from those cases, a single message is simply named by its number.
 	if len(s.numbers) > 1 || mayBeMisled || needsMoreThanNumbers {
-		if selected, messages := s.guessFilter(ctx, places); selected != "" {
-			return selected, s.request.askForReason(store, selected, messages)
+		if selected, messages := s.guessFilter(ctx, inQueues); selected != "" {
+			return selected, s.request.adviceToGiveWhy(store, selected, messages)
 		}
 	}
 	if mayBeMisled {
 		return "", "the console hides values that may change what this selects. Give the filter without the queue, as in: " +
-			store.Command("messages", places+" "+queuesession.FilterOf(s.selection))
+			store.Command("messages", inQueues+" "+queuesession.FilterOf(s.selection))
 	}
 	if len(s.numbers) > maxSuggestedNumbers {
 		return "", fmt.Sprintf("no filter selects exactly these %d messages. Take them with --limit %d at a time, or add words to this search: %s",
-			len(s.numbers), maxSuggestedNumbers, store.Command("messages", places))
+			len(s.numbers), maxSuggestedNumbers, store.Command("messages", inQueues))
 	}
 	selected = s.limitToSources(storebackend.NumberFilter(s.numbers...), s.trustedSources())
-	return selected, s.request.askForReason(store, selected, len(s.numbers))
+	return selected, s.request.adviceToGiveWhy(store, selected, len(s.numbers))
 }
 
-// filterOfPlaces selects all messages that the store has taken from the command's queues. It names the broker only if
-// the store has several.
-func (s *storeSearch) filterOfPlaces() (selected failures.Filter) {
-	for _, place := range s.stored {
+// filterOfDrainedQueues selects all messages that the store has taken from the command's queues, of which there must be
+// at least one. In a filter, "place" is the failure queue from which a message was taken. The result names the broker
+// only if the store has several.
+func (s *storeSearch) filterOfDrainedQueues() (selected failures.Filter) {
+	for _, place := range s.drained {
 		selected = selected.And("place", s.Broker.StoredPlace(place.Queue).Queue)
 	}
-	brokerName := s.Broker.StoredPlace(s.stored[0].Queue).Broker
+	brokerName := s.Broker.StoredPlace(s.drained[0].Queue).Broker
 	if slices.ContainsFunc(s.Broker.Store.Snapshot.Places, func(p failures.Place) bool { return p.Broker != brokerName }) {
 		selected = selected.And("broker", brokerName)
 	}
@@ -68,20 +70,22 @@ func (s *storeSearch) filterOfPlaces() (selected failures.Filter) {
 
 // guessFilter translates the command's flags. It returns "" if the store selects other messages with the result. The
 // filter is pinned to the present, so that it does not take messages that fail later, unless the plan keeps trying.
-func (s *storeSearch) guessFilter(ctx context.Context, places failures.Filter) (selected failures.Filter, messages int) {
+func (s *storeSearch) guessFilter(ctx context.Context, inQueues failures.Filter) (selected failures.Filter, messages int) {
 	store := s.Broker.Store
 	var sourcesOfHolds []string
 	held := 0
 	for _, hold := range s.plannedHolds {
-		places = places.And("place", hold.Queue)
+		inQueues = inQueues.And("place", hold.Queue)
 		sourcesOfHolds = append(sourcesOfHolds, hold.Source)
 		held += hold.Count
 	}
-	guess := places + " " + queuesession.FilterOf(s.selection)
+	guess := inQueues + " " + queuesession.FilterOf(s.selection)
 	if len(s.numbers) == 0 { // No stored message leads the plan to the holds, so the filter must name their sources.
 		const lastNumber = 0
 		return storebackend.AndAnyOf(guess, "queue", sourcesOfHolds...).Pinned(store.Snapshot.At, lastNumber), held
 	}
+	// Try the filter with the trusted sources, which may be none, and then with the named ones. Numbers rise, so the
+	// highest one that was found shuts out later failures.
 	for _, sources := range [][]string{s.trustedSources(), s.request.sources} {
 		candidate := s.limitToSources(guess, sources).Pinned(store.Snapshot.At, slices.Max(s.numbers))
 		if store.SelectsExactly(ctx, candidate, s.numbers) {
@@ -107,9 +111,9 @@ func (s *storeSearch) trustedSources() []string {
 		return nil
 	}
 	sources := slices.Clone(s.request.sources)
-	for stored, current := range s.Broker.OldSpellings {
+	for oldSpelling, current := range s.Broker.OldSpellings {
 		if slices.Contains(s.request.sources, current) {
-			sources = append(sources, stored)
+			sources = append(sources, oldSpelling)
 		}
 	}
 	return sources

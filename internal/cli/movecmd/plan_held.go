@@ -38,9 +38,9 @@ func (s *storeSearch) findHolds(ctx context.Context) (warnings queuesession.Noti
 			ids = append(ids, idsThatName(m, s.selection.IDs)...)
 			return true
 		}}
-		query.Select.Found = nil // An --id counts as found only if the plan takes its message, which settleHeld decides.
-		hold, wasRead, unread := readHold(ctx, s.Session, q, query)
-		warnings = append(warnings, unread...)
+		query.Select.Found = nil // An --id counts as found only if the plan takes its message, which decideOnHeld decides.
+		hold, wasRead, readWarnings := readHold(ctx, s.Session, q, query)
+		warnings = append(warnings, readWarnings...)
 		if !wasRead {
 			s.Coverage.Incomplete = true
 		}
@@ -56,6 +56,7 @@ func (s *storeSearch) findHolds(ctx context.Context) (warnings queuesession.Noti
 	return warnings
 }
 
+// idsThatName returns those values of --id that select m.
 func idsThatName(m *broker.Stored, ids []string) []string {
 	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool {
 		return !triage.Selection{IDs: []string{id}}.Match(m, time.Now())
@@ -63,21 +64,22 @@ func idsThatName(m *broker.Stored, ids []string) []string {
 }
 
 func (s *storeSearch) mayIncludeHeld() bool {
-	return s.request.action.IncludeHeld && !s.Broker.MayBeOtherBrokers
+	return s.request.action.IncludeHeld && !s.Broker.StoredMayBeFromOtherBroker
 }
 
-// settleHeld decides whether the plan with this filter takes held messages, and returns notes on those that it leaves.
-func (s *storeSearch) settleHeld(ctx context.Context, selected failures.Filter) (notices queuesession.Notices) {
+// decideOnHeld decides whether the plan with this filter takes held messages, and returns notes on those that it
+// leaves.
+func (s *storeSearch) decideOnHeld(ctx context.Context, planFilter failures.Filter) (notices queuesession.Notices) {
 	if !s.mayIncludeHeld() {
 		s.request.action.IncludeHeld = false
-		return findHeld(ctx, s.Session, &s.request.selector, s.request.heldVerb)
+		return notesOnHeld(ctx, s.Session, &s.request.selector, s.request.heldVerb)
 	}
 	hasHeld := len(s.plannedHolds) > 0
 	serveSendsHeld := s.Broker.Store.Snapshot.ReplaysHeld
 	if hasHeld && !serveSendsHeld {
 		notices.Warnf("a plan takes held messages only while a holdfast serve of this release runs")
 	}
-	namesHolds := selected.Has("place") // A list of numbers does not.
+	namesHolds := planFilter.Has("place") // A list of numbers does not.
 	s.request.action.IncludeHeld = hasHeld && serveSendsHeld && namesHolds
 	left := s.otherHolds
 	if !s.request.action.IncludeHeld {
@@ -91,13 +93,13 @@ func (s *storeSearch) settleHeld(ctx context.Context, selected failures.Filter) 
 		if hold.Unsure {
 			s.Coverage.Incomplete = true
 		}
-		hold.Left += hold.Count
+		hold.Left += hold.Count // The messages that a plan could have taken stay too.
 		notices = append(notices, describeHeldLeft(s.Runtime, hold, &s.request.selector, "resume")...)
 	}
 	return notices
 }
 
-// noteHeldInStore is [findHeld] for a command that has not opened the broker. It goes by the counts that serve has
+// noteHeldInStore is [notesOnHeld] for a command that has not opened the broker. It goes by the counts that serve has
 // stored.
 func (req planRequest) noteHeldInStore(ctx context.Context, selected *queuesession.StoreSelection) {
 	store := selected.Store
@@ -109,7 +111,7 @@ func (req planRequest) noteHeldInStore(ctx context.Context, selected *queuesessi
 	statuses, _ := store.Sources.List(ctx)
 	names, _ := storebackend.QueueNames(ctx, store.Sources)
 	for _, status := range statuses {
-		if status.Held <= 0 || !concernsQueue(ctx, selected, root, names, status) {
+		if status.Held <= 0 || !filterConcernsQueue(ctx, selected, root, names, status) {
 			continue
 		}
 		store.Notef("%s also has %s, which this plan does not take. They come back by themselves while a consumer runs", status.Queue, textfmt.Amount(status.Held, "held message"))
@@ -121,12 +123,12 @@ func (req planRequest) noteHeldInStore(ctx context.Context, selected *queuesessi
 	}
 }
 
-// concernsQueue reports whether a filter names a queue, or selects some of its stored messages. root is the parsed
-// filter.
-func concernsQueue(ctx context.Context, selected *queuesession.StoreSelection, root *filter.Node, names resolve.Table, status queuestate.Status) bool {
+// filterConcernsQueue reports whether a filter names a queue, or selects some of its stored messages. root is the
+// parsed filter.
+func filterConcernsQueue(ctx context.Context, selected *queuesession.StoreSelection, root *filter.Node, names resolve.Table, status queuestate.Status) bool {
 	byNameAlone := root.Eval(func(condition *filter.Node) filter.Result {
 		switch {
-		case condition.Is("queue"):
+		case condition.Is("queue"): // SparesList: a negated topic may be one of those in a Kafka queue */GROUP.
 			return filter.If(condition.MatchesSource(names, status.Broker, status.Queue) || condition.SparesList(status.Queue))
 		case condition.Is("broker"):
 			return filter.If(condition.Matches(status.Broker))
@@ -140,7 +142,7 @@ func concernsQueue(ctx context.Context, selected *queuesession.StoreSelection, r
 		return true
 	}
 	count, err := selected.Store.Messages.Count(ctx, selected.Filter.And("queue", status.Queue))
-	return err != nil || count.N > 0
+	return err != nil || count.N > 0 // In doubt, the user gets the note.
 }
 
 // holdQueueOf asks the broker for the name of a source's hold queue. It returns a placeholder if there is no broker to

@@ -57,7 +57,7 @@ func preparePlan(ctx context.Context, session *queuesession.Session, request pla
 	}
 	namesQueues := len(request.sources) > 0 || session.Queues.Named.From != ""
 	search := &storeSearch{Session: session, request: request, selection: selection}
-	if err := search.findPlaces(ctx, namesQueues); err != nil || len(search.stored) == 0 {
+	if err := search.divideQueues(ctx, namesQueues); err != nil || len(search.drained) == 0 {
 		return nil, err
 	}
 	hasUnconfirmed, err := search.confirmOrigins(ctx)
@@ -68,28 +68,28 @@ func preparePlan(ctx context.Context, session *queuesession.Session, request pla
 		return nil, err
 	}
 	search.findHolds(ctx).Print(session.Runtime)
-	if !search.hasMatches() && !namesQueues {
+	if !search.hasMatches() && !namesQueues { // The search of all queues goes on at the broker.
 		return nil, nil
 	}
 
 	search.request.selector.TakeInexactNotices().Print(session.Runtime)
 	filter, advice := search.findFilter(ctx)
-	search.settleHeld(ctx, filter).Print(session.Runtime)
+	search.decideOnHeld(ctx, filter).Print(session.Runtime)
 	facts := planFacts{
 		hasMatches:     search.hasMatches(),
 		hasFilter:      filter != "",
 		advice:         advice,
-		canRun:         request.canRun(session.Runtime),
+		canRun:         request.satisfiesAuditLog(session.Runtime),
 		leftOnBroker:   describeLeftOnBroker(ctx, session, search.onBroker),
-		maySendRest:    search.restFacts().allowSending(),
+		maySendRest:    search.restFacts().maySend(),
 		hasUnconfirmed: hasUnconfirmed,
 	}
-	if filter != "" && session.Broker.MayBeOtherBrokers {
+	if filter != "" && session.Broker.StoredMayBeFromOtherBroker {
 		facts.canRun = false
 		facts.advice = "the stored messages may be another broker's. If you mean them: " + request.storeCommand(session.Broker.Store, filter)
 	}
 	decision := decidePlan(facts)
-	if decision.action == refuse {
+	if decision.action == refusePlan {
 		return nil, cmdutil.Incomplete(decision.refusal)
 	}
 	return &preparedPlan{request: search.request, store: session.Broker.Store, filter: filter, decision: decision}, nil
@@ -104,7 +104,7 @@ func filterForConsole(ctx context.Context, session *queuesession.Session, select
 	}
 	named := &session.Queues.Named
 	search := &storeSearch{Session: session, request: planRequest{sources: named.Sources, selector: selector}, selection: selection}
-	if err := search.findPlaces(ctx, named.NamesQueues()); err != nil {
+	if err := search.divideQueues(ctx, named.NamesQueues()); err != nil {
 		return "", false, err
 	}
 	if err := search.findNumbers(ctx); err != nil || !search.hasMatches() {
@@ -141,7 +141,9 @@ func describeLeftOnBroker(ctx context.Context, session *queuesession.Session, on
 		return ""
 	}
 	flag := "--no-store"
-	if len(onBroker) == 1 && onBroker[0].IsExtra { // With --no-store, the command would also read the queues that serve consumes.
+	// Prefer --from for a single further queue of the source. With --no-store, the command would also read the queues
+	// that serve consumes.
+	if len(onBroker) == 1 && onBroker[0].IsExtra {
 		flag = "--from " + textfmt.ShellWord(onBroker[0].Queue)
 	}
 	return "this leaves " + strings.Join(left, ", ") + ", which the store does not take\nfor messages that are still in a queue, run your command with " + flag

@@ -28,10 +28,12 @@ type planRequest struct {
 	// confirmsOrigins lets a person confirm the queues that only headers name. See origins.go.
 	confirmsOrigins bool
 
-	// sendRest replays from the queues that the store does not drain. If it is nil, the command only names them.
+	// sendRest replays "the rest": the messages in the queues that the store does not drain. If it is nil, the command
+	// leaves those messages, and says so.
 	sendRest plancmd.RestFunc
 
-	// isStray judges an operand that seems to be no queue. It may be nil for a command that takes one queue.
+	// isStray says whether an operand that is not known as a queue is a mistake, such as a message's id: see
+	// stray_operands.go. It may be nil for a command that takes one queue.
 	isStray strayTest
 
 	// These are for the commands that are suggested to the user.
@@ -57,9 +59,9 @@ func (req planRequest) runPlan(ctx context.Context, store *storesession.Session,
 	return plancmd.Run(ctx, store, req.action)
 }
 
-// canRun reports whether the audit log will get a reason, or needs none. That is not so for a script that was written
-// for a broker, and gives no --why.
-func (req planRequest) canRun(r *cmdutil.Runtime) bool {
+// satisfiesAuditLog reports whether the audit log will get a reason, or needs none. That is not so for a script that
+// was written for a broker, and gives no --why.
+func (req planRequest) satisfiesAuditLog(r *cmdutil.Runtime) bool {
 	return req.action.Why != "" || req.action.DryRun || queuesession.CanAsk(r)
 }
 
@@ -71,8 +73,8 @@ func (req planRequest) storeCommand(store *storesession.Session, selected failur
 	return store.PlanCommand(selected, req.planArgs...)
 }
 
-// askForReason is the advice for a command that cannot run for lack of --why.
-func (req planRequest) askForReason(store *storesession.Session, selected failures.Filter, messages int) string {
+// adviceToGiveWhy is the advice for a command that cannot run for lack of --why.
+func (req planRequest) adviceToGiveWhy(store *storesession.Session, selected failures.Filter, messages int) string {
 	const ask = "the failure store needs a reason for its audit log, so give --why"
 	if req.action.Schedule.Unattended() { // holdfast plan new has no flags for a schedule, so there is nothing to suggest.
 		return ask

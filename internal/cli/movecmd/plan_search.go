@@ -16,10 +16,10 @@ import (
 // [preparePlan] calls its methods in order, and each fills some fields.
 type storeSearch struct {
 	*queuesession.Session
-	request   planRequest // confirmOrigins and settleHeld adjust this copy
+	request   planRequest // confirmOrigins and decideOnHeld adjust this copy
 	selection triage.Selection
 
-	stored   []triage.Place        // the command's queues that the store drains
+	drained  []triage.Place        // the command's queues that the store drains
 	onBroker []queuesession.Target // its other queues
 
 	numbers    []int64 // the store's numbers of the selected messages, ascending
@@ -32,9 +32,9 @@ type storeSearch struct {
 
 func (s *storeSearch) hasMatches() bool { return len(s.numbers)+len(s.plannedHolds) > 0 }
 
-// findPlaces divides the command's queues into those that the store drains and the others. namesQueues says that the
+// divideQueues divides the command's queues into those that the store drains and the others. namesQueues says that the
 // user has asked for these very queues, so that one in an unreadable store is an error.
-func (s *storeSearch) findPlaces(ctx context.Context, namesQueues bool) error {
+func (s *storeSearch) divideQueues(ctx context.Context, namesQueues bool) error {
 	targets := s.Queues.TargetsOf(s.request.sources)
 	if len(s.request.sources) == 0 {
 		all, notices, err := s.Queues.Discover(ctx)
@@ -59,7 +59,7 @@ func (s *storeSearch) findPlaces(ctx context.Context, namesQueues bool) error {
 		case place == nil:
 			s.onBroker = append(s.onBroker, target)
 		default:
-			s.stored = append(s.stored, target.Place)
+			s.drained = append(s.drained, target.Place)
 		}
 	}
 	return nil
@@ -69,13 +69,13 @@ func (s *storeSearch) findPlaces(ctx context.Context, namesQueues bool) error {
 // plan trusts the queues that its filter names. So if the person confirms any, the request is limited to the confirmed
 // and the proven queues. hasUnconfirmed says that this leaves messages out.
 func (s *storeSearch) confirmOrigins(ctx context.Context) (hasUnconfirmed bool, err error) {
-	if !s.request.confirmsOrigins || !s.request.canRun(s.Runtime) {
+	if !s.request.confirmsOrigins || !s.request.satisfiesAuditLog(s.Runtime) {
 		return false, nil
 	}
 	var claims originClaims
 	var seen, untrusted []string
 	hasConfirmed := false
-	for _, place := range s.stored {
+	for _, place := range s.drained {
 		sources, err := s.findSources(ctx, place, &claims)
 		if err != nil {
 			return false, err
@@ -87,7 +87,8 @@ func (s *storeSearch) confirmOrigins(ctx context.Context) (hasUnconfirmed bool, 
 		for _, source := range sources {
 			isProven := source != "" && claims.count(place.Queue, source) == 0
 			if !isProven && !slices.Contains(confirmed, source) {
-				untrusted = append(untrusted, source) // The filter cannot trust it in one place only.
+				// One filter covers all failure queues, so a source that is in doubt in one is left out of all.
+				untrusted = append(untrusted, source)
 			}
 		}
 	}
@@ -123,10 +124,10 @@ func (s *storeSearch) listOptions() triage.ListOptions {
 // findNumbers scans the stored places for the selected messages.
 func (s *storeSearch) findNumbers(ctx context.Context) error {
 	var numbers []int64
-	for _, place := range s.stored {
+	for _, place := range s.drained {
 		var unnamed []int64
 		outcome, err := triage.List(ctx, s.Broker, place, s.listOptions(), func(m *broker.Stored) error {
-			number := int64(m.Position) + 1
+			number := int64(m.Position) + 1 // A scan gives a stored message its number, minus one, as its position.
 			source := triage.Source(m)
 			if !s.request.namedSourcesOnly || slices.Contains(s.request.sources, source) {
 				numbers = append(numbers, number)
@@ -163,11 +164,11 @@ func (s *storeSearch) restFacts() restFacts {
 	isDeadLetterQueue := func(place triage.Place) bool { return s.Queues.Describe(place.Queue).Role == queues.RoleDead }
 	return restFacts{
 		canSend:              s.request.sendRest != nil && len(s.request.sources) > 0,
-		isOtherBroker:        s.Broker.MayBeOtherBrokers,
+		isOtherBroker:        s.Broker.StoredMayBeFromOtherBroker,
 		needsApproval:        snapshot.Policy.Approval,
-		isTeamMember:         !snapshot.Whole,
+		isTeamMember:         !snapshot.Whole, // The user's role covers only some queues.
 		isScheduled:          s.request.action.Schedule.Unattended(),
-		storeHasDeadLetters:  slices.ContainsFunc(s.stored, isDeadLetterQueue),
+		storeHasDeadLetters:  slices.ContainsFunc(s.drained, isDeadLetterQueue),
 		brokerHasDeadLetters: slices.ContainsFunc(s.onBroker, func(target queuesession.Target) bool { return isDeadLetterQueue(target.Place) }),
 	}
 }

@@ -36,21 +36,21 @@ type previewStyle struct {
 // preview shows the user which messages a command is about to take, before it asks. The command adds the messages while
 // it counts them, and then prints the preview. JSON output has no groups, examples or bodies.
 type preview struct {
-	r         *cmdutil.Runtime
-	selection triage.Selection
-	isResult  bool                  // see [previewStyle]
-	groups    *groupblock.Collector // nil for a command that prints no groups
-	unread    []groupblock.Block    // a line for each queue that was counted by its depth, and not read
-	examples  []string              // the first messages that match, if the selection has conditions
+	r            *cmdutil.Runtime
+	selection    triage.Selection
+	isResult     bool                  // see [previewStyle]
+	groups       *groupblock.Collector // nil for a command that prints no groups
+	unreadQueues []groupblock.Block    // a line for each queue that was counted by its depth, and not read
+	examples     []string              // the first messages that match, if the selection has conditions
 
 	// A replay fills the rest. A wrapper is a body that looks like a failure report with the real message inside.
-	firstBody          string // as the service would get it
-	wrappers           int    // how many would be sent
-	wrapperBody        string // the first of those
-	hasWarnedOfRefusal bool
-	malformed          int // refused because their consumer could not decode them
-	refused            int // refused for other reasons
-	firstRefusal       string
+	firstBody                 string // as the service would get it
+	wrappers                  int    // how many would be sent
+	wrapperBody               string // the first of those
+	hasWarnedOfRefusedWrapper bool
+	malformed                 int // refused because their consumer could not decode them
+	refused                   int // refused for other reasons
+	firstRefusal              string
 }
 
 func newPreview(r *cmdutil.Runtime, selection triage.Selection, style previewStyle) *preview {
@@ -78,11 +78,11 @@ func (p *preview) add(m *broker.Stored) {
 // hasConditions reports whether the selection needs explaining. A selection by --group alone does not if the preview
 // has a line for each group.
 func (p *preview) hasConditions() bool {
-	others := p.selection
+	unexplained := p.selection
 	if p.groups != nil {
-		others.Groups = nil
+		unexplained.Groups = nil
 	}
-	return !others.Empty()
+	return !unexplained.Empty()
 }
 
 // addUnread adds the messages of a queue that was counted, but not read.
@@ -91,11 +91,11 @@ func (p *preview) addUnread(queue string, messages int, isEstimate bool) {
 	if isEstimate {
 		text = "or so " + text
 	}
-	p.unread = append(p.unread, groupblock.Block{Count: int64(messages), Headline: text})
+	p.unreadQueues = append(p.unreadQueues, groupblock.Block{Count: int64(messages), Headline: text})
 }
 
-// addCopy notes the body of a message that a replay would send.
-func (p *preview) addCopy(m *broker.Stored) {
+// addBodyOfCopy notes the body of a message that a replay would send.
+func (p *preview) addBodyOfCopy(m *broker.Stored) {
 	if p.firstBody == "" {
 		p.firstBody = p.bodyOfCopy(m)
 	}
@@ -119,8 +119,8 @@ func (p *preview) addRefused(refusal triage.Refusal) {
 // warnOfRefusedWrapper says, once, why a replay leaves dead letters that it would otherwise send to the owner of their
 // queue.
 func (p *preview) warnOfRefusedWrapper() {
-	if !p.hasWarnedOfRefusal {
-		p.hasWarnedOfRefusal = true
+	if !p.hasWarnedOfRefusedWrapper {
+		p.hasWarnedOfRefusedWrapper = true
 		p.r.Warnf("some dead letters look like a wrapper around the message, so they stay unless you confirm them in a terminal. %s", wrapperAdvice)
 	}
 }
@@ -134,7 +134,7 @@ func (p *preview) bodyOfCopy(m *broker.Stored) string {
 	outgoing := *hiding.Stored(m)
 	inner, _ := outgoing.Unwrapped()
 	message := *inner
-	if inner == outgoing.Message {
+	if inner == outgoing.Message { // No library has wrapped it.
 		message.Body = outgoing.FreshBody()
 	}
 	outgoing.Message = &message
@@ -163,7 +163,7 @@ func (p *preview) print() {
 		p.printLines(p.examples)
 	}
 	if p.groups != nil {
-		blocks := append(p.groups.Blocks(), p.unread...)
+		blocks := append(p.groups.Blocks(), p.unreadQueues...)
 		_ = groupblock.PrintShort(&p.r.Printer, p.output(), blocks) // If the output is closed, printing the result reports that.
 	}
 }
@@ -198,12 +198,12 @@ func comparedValues(selection triage.Selection, m *broker.Stored) string {
 	if err != nil { // The flags allow more wildcards than a filter does.
 		return ""
 	}
-	seen := filter.Message{
+	forFilter := filter.Message{
 		Format:  triage.Text,
 		Headers: func() any { return dlqformat.DecodedHeaders(m.Message.Headers, m.Message.Body) },
 		Body:    sync.OnceValue(func() content.Body { return content.Decode(m.Message) }),
 	}
-	return render.UnlessZero(", where ", render.Printable(seen.Compared(root)))
+	return render.UnlessZero(", where ", render.Printable(forFilter.Compared(root)))
 }
 
 // maxPreviewUnasked is the longest queue that a command reads twice for a preview that nobody has to confirm.
@@ -221,9 +221,9 @@ func isWorthPreview(session *queuesession.Session, queue string, depth broker.De
 
 // warnUnmatched warns if a filter has left out every message. That is no error, because scripts repeat filtered
 // commands.
-func warnUnmatched(r *cmdutil.Runtime, queue string, selection triage.Selection, o triage.Outcome) {
-	rejected := o.Unmatched - o.Unchecked.Count // The filter could not judge the unchecked ones.
-	mayMatch := o.Moved + o.Refused + o.Failed + o.Gone + o.Left()
+func warnUnmatched(r *cmdutil.Runtime, queue string, selection triage.Selection, outcome triage.Outcome) {
+	rejected := outcome.Unmatched - outcome.Unchecked.Count // The filter could not judge the unchecked ones.
+	mayMatch := outcome.Moved + outcome.Refused + outcome.Failed + outcome.Gone + outcome.Left()
 	if !selection.Empty() && rejected > 0 && mayMatch == 0 {
 		r.Warnf("%s: the filter matches none of %s%s", queue, textfmt.Count(rejected, "failed message"), queuesession.NoMatchHint(selection))
 	}

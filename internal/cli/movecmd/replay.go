@@ -12,11 +12,12 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// replay runs holdfast replay. It finds out where the messages are. A plan sends those in a failure store, and
-// [replayOnBroker] those in queues. "A replay's path" in docs/dev/design.md names the code behind each step.
+// replay runs holdfast replay, which sends failed messages back to their queue. Those that are in a failure store (a
+// database) are sent by a plan, a stored job that holdfast serve carries out. The command itself sends those that are
+// still on the broker. "A replay's path" in docs/dev/design.md names the code behind each step.
 func replay(ctx context.Context, r *cmdutil.Runtime, f *replayFlags, operands []string) (err error) {
 	// A filter or numbers without a queue mean the failure store, and need no broker.
-	inStore, typed, err := f.selector.ChooseStore(ctx, r, &f.where, operands)
+	inStore, queueNames, err := f.selector.ChooseStore(ctx, r, &f.where, operands)
 	if err != nil {
 		return err
 	}
@@ -33,7 +34,7 @@ func replay(ctx context.Context, r *cmdutil.Runtime, f *replayFlags, operands []
 	if err != nil {
 		return err
 	}
-	defer f.selector.RequireAllFound(&err)
+	defer f.selector.FailForUnmatchedIDs(&err)
 	restoreHeaderRules := dlqformat.Use(dlqformat.Custom{Remove: f.removeHeaders})
 	defer restoreHeaderRules()
 	session, err := queuesession.Open(ctx, r, &f.where, queuesession.Options{})
@@ -41,7 +42,7 @@ func replay(ctx context.Context, r *cmdutil.Runtime, f *replayFlags, operands []
 		return err
 	}
 	defer session.Close(ctx, &err)
-	if err := session.Resolve(ctx, queuesession.ForReplay, typed); err != nil {
+	if err := session.Resolve(ctx, queuesession.ForReplay, queueNames); err != nil {
 		return err
 	}
 	destination, err := resolve.Typed(ctx, session.Driver, options.Queue)
@@ -50,12 +51,12 @@ func replay(ctx context.Context, r *cmdutil.Runtime, f *replayFlags, operands []
 	}
 	options.Queue = destination.Queue
 	options.Named = session.Queues.Named.Sources
-	findUncountedHolds(ctx, session).Print(r)
+	notesOnUncountedHolds(ctx, session).Print(r)
 
 	// Decide whether a failure store has the messages. If it has only some, the plan calls replayOnBroker for the rest.
 	request := f.planRequest(options.Named)
 	request.sendRest = func(ctx context.Context, planned int, start func(plancmd.Rest) error) error {
-		return replayOnBroker(ctx, session, f, options, &storedPart{messages: planned, start: start})
+		return replayOnBroker(ctx, session, f, options, &plannedPart{messages: planned, start: start})
 	}
 	delays := watchDelaysOfPlan(ctx, session, &request)
 	plan, err := preparePlan(ctx, session, request)
@@ -75,7 +76,7 @@ func replay(ctx context.Context, r *cmdutil.Runtime, f *replayFlags, operands []
 
 // replayOnBroker counts the messages in all their queues, shows them, asks once, sends what it has counted, and prints
 // the result. An error in one queue does not stop the others. stored is nil unless a plan sends part of the messages.
-func replayOnBroker(ctx context.Context, session *queuesession.Session, f *replayFlags, options triage.ReplayOptions, stored *storedPart) error {
+func replayOnBroker(ctx context.Context, session *queuesession.Session, f *replayFlags, options triage.ReplayOptions, stored *plannedPart) error {
 	job, err := newReplayJob(ctx, session, f, options, stored)
 	if err != nil {
 		return err

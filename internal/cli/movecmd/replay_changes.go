@@ -16,12 +16,12 @@ type replayEditor struct {
 }
 
 // change is the checker's [moves.Config.Change]. It returns the message to send instead of m, or why m must stay.
-func (e *replayEditor) change(m *broker.Stored, a broker.Action) (_ *broker.Message, refusal string) {
+func (e *replayEditor) change(m *broker.Stored, action broker.Action) (_ *broker.Message, refusal string) {
 	edited, err := e.changes.Apply(m, e.r.Hiding().Rules)
 	if err != nil {
 		return nil, err.Error()
 	}
-	e.changes.Stamp(m.Message, a, e.author)
+	e.changes.Stamp(m.Message, action, e.author) // The copy's headers will say what was changed, and by whom.
 	if len(e.shown) < failures.Samples && !e.shown[m.Position] {
 		e.shown[m.Position] = true
 		e.r.Notef("message #%d:", m.Position+1)

@@ -18,21 +18,22 @@ import (
 // rehearses: it scans the queue, and checks each message as the real replay will. A rehearsal is exact and fills the
 // preview, but is one more read, which a broker may bill or count as a delivery.
 
-// count sets the part's goal, and makes the part ready unless its queue is empty or a check fails.
+// count sets p.goal, the number of messages that the replay will send from this queue. It makes the part ready to be
+// sent, unless the queue is empty or a check fails.
 func (p *replayPart) count(ctx context.Context) error {
 	session := p.job.session
 	dryRun := p.job.flags.dryRun
-	p.job.checker.Move.Ours = p.isHoldfastQueue
-	intent := queuesession.RemoveSome
+	p.job.checker.Move.Ours = p.isHoldfastQueue // Ours says that the destination's service uses Holdfast.
+	intent := queuesession.RemoveSome           // A dry run gives every message back, so it never empties the queue.
 	if !dryRun {
 		intent = removalIntent(p.options.Select, p.options.Limit)
 	}
-	depth, err := session.Reader.CountAndCheck(ctx, session.Driver, p.source, intent, p.options.Select.IDs...)
+	depth, err := session.Reader.CountAndCheck(ctx, session.Driver, p.place, intent, p.options.Select.IDs...)
 	if err != nil {
 		return err
 	}
 	p.hidden = session.Coverage.Hidden(p.from)
-	p.options.Window = triage.WindowOf(depth)
+	p.options.Window = triage.WindowOf(depth) // Where the depth is exact, messages that arrive later stay.
 	if depth.Empty() && !dryRun {
 		return p.finish(triage.Outcome{}, nil)
 	}
@@ -45,21 +46,21 @@ func (p *replayPart) count(ctx context.Context) error {
 		p.goal = queuesession.CapAtLimit(depth.Messages, p.options.Limit)
 		isAtLimit := p.options.Limit != 0 && p.goal >= p.options.Limit
 		p.isEstimate = depth.Approximate && !isAtLimit
-		defer p.previewUnread()
+		defer p.previewUnread() // It needs the result of the checks below.
 	} else if err := p.rehearse(ctx); err != nil {
 		return err
 	}
-	if p.unknown > 0 || !p.wasRead {
+	if p.unknownOrigins > 0 || !p.wasRead {
 		p.warnOfSharedQueue(ctx, session.Catalog)
 	}
-	return p.accept(ctx)
+	return p.checkAndMakeReady(ctx)
 }
 
 // veto refuses a message for the reasons that the checker does not know: the secrets of a failure store, and a wrapper
 // in a queue that the user has not named.
 func (p *replayPart) veto(m *broker.Stored, _ broker.Action) (refusal string, err error) {
 	switch {
-	case p.job.stored != nil && moves.IsSecret(p.job.stored.secrets, m):
+	case p.job.planned != nil && moves.IsSecret(p.job.planned.secrets, m):
 		return queues.Secret.Refusef(sensitive.Refusal), nil
 	case p.isExtra && p.isUnconfirmedWrapper(m):
 		return queues.UnclearPayload.Refusef("its body looks like a wrapper around the message"), nil
@@ -70,14 +71,14 @@ func (p *replayPart) veto(m *broker.Stored, _ broker.Action) (refusal string, er
 // isUnconfirmedWrapper reports whether the body of m looks like a failure report with the real message inside, and no
 // person will confirm the replay after the preview's warning about that. The service would get the report.
 func (p *replayPart) isUnconfirmedWrapper(m *broker.Stored) bool {
-	personSeesWarning := p.job.asks() && p.wasRead
+	personSeesWarning := p.job.canAskPerson() && p.wasRead
 	return moves.MayBeWrapper(m) && !personSeesWarning
 }
 
 // takeUnnamedLetters lets the replay send the dead letters that do not say where they have failed. It does so only if
 // the user has named one source, and nobody else is known to use this dead-letter queue.
 func (p *replayPart) takeUnnamedLetters(ctx context.Context, depth broker.Depth) {
-	hasOneNamedSource := p.options.Queue != "" && len(p.source.Also) == 0
+	hasOneNamedSource := p.options.Queue != "" && len(p.place.Also) == 0
 	returnsToSource := !p.options.Force && p.options.Route == triage.RouteQueue
 	if !hasOneNamedSource || !returnsToSource {
 		return
@@ -87,7 +88,7 @@ func (p *replayPart) takeUnnamedLetters(ctx context.Context, depth broker.Depth)
 	}
 	// For a queue TOPIC/GROUP, also take the dead letters that name only the topic. No other group can have left them
 	// here.
-	p.source.ByTopic = strings.Contains(p.options.Queue, "/")
+	p.place.ByTopic = strings.Contains(p.options.Queue, "/")
 	p.options.BelongsToQueue = func(m *broker.Stored) bool {
 		if p.isUnconfirmedWrapper(m) {
 			p.job.preview.warnOfRefusedWrapper()
@@ -118,7 +119,7 @@ func (p *replayPart) mayGoByDepth(ctx context.Context, depth broker.Depth) bool 
 		return false
 	}
 	isUnfiltered := options.Select.Empty() && len(options.RefuseKeys) == 0 && checker.Change == nil
-	picksBySource := p.source.Of != ""
+	picksBySource := p.place.Of != ""
 	if !depth.Approximate {
 		return isUnfiltered && !picksBySource
 	}
@@ -127,7 +128,7 @@ func (p *replayPart) mayGoByDepth(ctx context.Context, depth broker.Depth) bool 
 	}
 	// Brokers with approximate counts bill each scan, so it is only worth one if a question needs the number.
 	estimateWillDo := isUnfiltered && depth.Messages > 0
-	return estimateWillDo || !p.job.asks()
+	return estimateWillDo || !p.job.canAskPerson()
 }
 
 // previewUnread adds a part that goes by its depth to the preview, if it has passed the checks.
@@ -137,7 +138,7 @@ func (p *replayPart) previewUnread() {
 	}
 	p.job.preview.addUnread(p.from, p.goal, p.isEstimate)
 	if len(p.destinations) == 1 {
-		p.job.targets[broker.Target{Key: p.destinations[0]}] += p.goal
+		p.job.previewTargets[broker.Target{Key: p.destinations[0]}] += p.goal
 	}
 }
 
@@ -151,13 +152,13 @@ func (p *replayPart) rehearse(ctx context.Context) error {
 		counted.Add(refusal.Message)
 		p.job.preview.addRefused(refusal)
 	}
-	found, err := p.job.checker.Rehearse(ctx, p.job.session.Driver, p.source, options, func(m *broker.Stored) {
+	found, err := p.job.checker.Rehearse(ctx, p.job.session.Driver, p.place, options, func(m *broker.Stored) {
 		counted.Add(m)
-		p.see(m)
+		p.countSendable(m)
 	})
-	p.unknown.warn(p.Runtime, p.source)
+	p.unknownOrigins.warn(p.Runtime, p.place)
 	p.job.session.Coverage.RecordScan(p.from, found).Print(p.Runtime)
-	p.options.Counted = counted
+	p.options.Counted = counted // The real replay takes no other messages.
 	p.goal = found.Moved
 	p.expectedRefusals = found.Refused
 	return err
@@ -173,22 +174,22 @@ func (p *replayPart) countDryRun(ctx context.Context) error {
 		p.onRefused(refused)
 		p.job.preview.addRefused(refused)
 	}
-	outcome, err := p.job.checker.Rehearse(ctx, p.job.session.Driver, p.source, options, func(m *broker.Stored) {
-		p.see(m)
+	outcome, err := p.job.checker.Rehearse(ctx, p.job.session.Driver, p.place, options, func(m *broker.Stored) {
+		p.countSendable(m)
 		if p.JSON() {
 			_ = p.EmitJSON(p.Hiding().Entry(m, triage.Detail{})) // If the output is broken, printing the result reports that.
 		}
 	})
 	p.duplicatesIn = p.job.checker.TakeOtherQueues()
-	p.unknown.warn(p.Runtime, p.source)
-	if p.unknown > 0 {
+	p.unknownOrigins.warn(p.Runtime, p.place)
+	if p.unknownOrigins > 0 {
 		p.warnOfSharedQueue(ctx, session.Catalog)
 	}
 	session.Coverage.RecordScan(p.from, outcome).Print(p.Runtime)
 	outcome.Total += p.hidden
 	p.goal = outcome.Moved
 	if err == nil {
-		err = p.accept(ctx)
+		err = p.checkAndMakeReady(ctx)
 	}
 	refusal := p.job.checker.TakeRefusal()
 	if refusal != "" { // The real replay would be refused as a whole.
@@ -209,40 +210,40 @@ func (p *replayPart) countDryRun(ctx context.Context) error {
 	return p.EmitJSON(resultLine{Type: "result", Verb: p.pastVerb, From: p.from, DryRun: true, Refusal: refusal, Outcome: outcome, Kept: outcome.Total, Left: outcome.Left()})
 }
 
-// see counts a message that would be sent.
-func (p *replayPart) see(m *broker.Stored) {
+// countSendable counts a message that would be sent.
+func (p *replayPart) countSendable(m *broker.Stored) {
 	p.warnOfEarlierEdit(m)
 	if p.options.BelongsToQueue == nil {
-		p.unknown.add(m)
+		p.unknownOrigins.add(m)
 	}
 	to := triage.Source(m)
 	if len(p.destinations) == 1 {
 		to = p.destinations[0]
 	}
-	p.counts[to]++
-	p.job.see(m, to)
+	p.countByDestination[to]++
+	p.job.addToPreview(m, to)
 }
 
 // warnOfEarlierEdit warns, once, of a message that a person has edited in an earlier replay. The broker has only the
 // edited version. It would take a failure store to send the original.
 func (p *replayPart) warnOfEarlierEdit(m *broker.Stored) {
-	if what := m.Message.Headers[broker.HeaderEdited]; what != nil && !p.hasWarnedOfEdit {
+	if editNote := m.Message.Headers[broker.HeaderEdited]; editNote != nil && !p.hasWarnedOfEdit {
 		p.hasWarnedOfEdit = true
-		p.Warnf("an earlier edit stays in the copies, because the broker has no originals: #%d has %.200q", m.Position+1, triage.Text(what))
+		p.Warnf("an earlier edit stays in the copies, because the broker has no originals: #%d has %.200q", m.Position+1, triage.Text(editNote))
 	}
 }
 
 // warnOfSharedQueue warns if --to-queue takes from a dead-letter queue that several sources use. The checker refuses to
 // mix sources, but it knows only those that the messages name.
 func (p *replayPart) warnOfSharedQueue(ctx context.Context, catalog *queues.Catalog) {
-	if !p.options.Force || p.isHoldfastQueue {
+	if !p.options.Force || p.isHoldfastQueue { // Force is set by --to-queue.
 		return
 	}
-	listed, _ := catalog.Listed(ctx, p.source.Queue)
+	listed, _ := catalog.Listed(ctx, p.place.Queue) // If it fails, the user only misses a warning.
 	if len(listed.Sources) < 2 {
 		return
 	}
 	others := slices.DeleteFunc(slices.Clone(listed.Sources), func(source string) bool { return source == p.options.Queue })
 	p.Warnf("%s also gets the dead letters of %s. Those that do not say where they failed would go to %s too: pick yours with --filter",
-		p.source.Queue, render.Printable(strings.Join(others, ", ")), p.options.Queue)
+		p.place.Queue, render.Printable(strings.Join(others, ", ")), p.options.Queue)
 }

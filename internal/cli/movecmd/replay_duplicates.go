@@ -25,13 +25,13 @@ func noteRemovedDuplicates(r *cmdutil.Runtime, removed map[string]int) {
 
 // adviseOnDuplicates suggests commands for the queues that still have duplicates of the messages that a part has sent.
 func (f *replayFlags) adviseOnDuplicates(ctx context.Context, driver app.Broker, part *replayPart) {
-	others := part.duplicatesIn
+	sourcesByQueue := part.duplicatesIn
 	if part.outcome.Moved == 0 {
 		return
 	}
-	for _, q := range slices.Sorted(maps.Keys(others)) {
-		if depth, err := driver.Depth(ctx, q); err != nil || depth.Messages > 0 {
-			f.adviseOnQueue(part, q, slices.Sorted(slices.Values(others[q])))
+	for _, q := range slices.Sorted(maps.Keys(sourcesByQueue)) {
+		if depth, err := driver.Depth(ctx, q); err != nil || depth.Messages > 0 { // unless it is known to be empty
+			f.adviseOnQueue(part, q, slices.Sorted(slices.Values(sourcesByQueue[q])))
 		}
 	}
 }
@@ -56,12 +56,12 @@ func (f *replayFlags) adviseOnQueue(part *replayPart, queue string, sources []st
 	}
 }
 
-// noteRemovedDuplicates reports the duplicates that the part sent has removed, by queue. A later part will no longer
-// find them, so it lowers that part's goal.
-func (j *replayJob) noteRemovedDuplicates(sent *replayPart, removed map[string]int) {
+// noteRemovedDuplicates reports the duplicates that were removed, by queue, while sentPart was sent. The part for such
+// a queue will no longer find them, so its goal is lowered.
+func (j *replayJob) noteRemovedDuplicates(sentPart *replayPart, removed map[string]int) {
 	noteRemovedDuplicates(j.Runtime, removed)
 	for _, p := range j.parts {
-		if n := removed[p.from]; n > 0 && p != sent && !p.hasPrintedResult {
+		if n := removed[p.from]; n > 0 && p != sentPart && !p.hasPrintedResult {
 			p.goal = max(p.goal-n, 0)
 			p.options.Window = 0 // The depth is out of date, so the part counts its queue again.
 		}

@@ -20,7 +20,7 @@ import (
 type replayFlags struct {
 	where          queuesession.Flags
 	selector       queuesession.Selector
-	to             string // a [triage.Route]
+	to             string // --to, a [triage.Route]: "queue" for the message's own, or "origin" for its exchange
 	toQueue        string
 	rate           float64
 	refuseKeys     []string
@@ -33,7 +33,7 @@ type replayFlags struct {
 	wait           time.Duration
 	dryRun         bool
 	changes        cmdutil.PatchFlags
-	schedule       storebackend.Schedule
+	schedule       storebackend.Schedule // --keep-trying and --after-release
 }
 
 // NewReplay returns the command holdfast replay.
@@ -67,7 +67,7 @@ func NewReplay(r *cmdutil.Runtime) *cobra.Command {
 	flags.StringVar(&f.expiration, "expiration", string(triage.ExpirationDrop), cmdutil.HelpExpiration)
 	cmdutil.AddRetryPermitted(cmd, &f.retryPermitted)
 	cmdutil.AddAcceptRisk(cmd, &f.acceptRisks)
-	addWait(cmd, &f.wait)
+	addWaitFlag(cmd, &f.wait)
 	f.changes.Add(cmd)
 	plancmd.AddScheduleFlags(cmd, &f.schedule)
 	cmd.MarkFlagsMutuallyExclusive("after-release", "wait")
@@ -127,8 +127,9 @@ func (f *replayFlags) check() error {
 	return plancmd.CheckSchedule(f.schedule)
 }
 
-// checkForStore is the check of [replayFlags.options], without the selection. A store's filter may have fields that a
-// broker does not know, and has been checked already.
+// checkForStore checks the flags of a replay that works on the failure store alone. Unlike [replayFlags.options], it
+// does not parse the selection: a store's filter may have fields that a broker does not know, and has been checked
+// already.
 func (f *replayFlags) checkForStore() error {
 	if _, err := triage.ParseRefusedKeys(f.refuseKeys); err != nil {
 		return cmdutil.AsUsage(err)
@@ -139,9 +140,9 @@ func (f *replayFlags) checkForStore() error {
 // sendsToExchange reports whether the user has given --to origin.
 func (f *replayFlags) sendsToExchange() bool { return f.to == string(triage.RouteOrigin) }
 
-// confirmsOrigins reports whether only the messages' own headers say where they go, so that a person must confirm those
-// queues. sources are the queues that the user has named.
-func (f *replayFlags) confirmsOrigins(sources []string) bool {
+// mustConfirmOrigins reports whether only the messages' own headers say where they go, so that a person must confirm
+// those queues. sources are the queues that the user has named.
+func (f *replayFlags) mustConfirmOrigins(sources []string) bool {
 	namesDestination := len(sources) > 0 || f.toQueue != ""
 	return !namesDestination && !f.acceptOrigin && f.to == string(triage.RouteQueue)
 }
@@ -174,7 +175,7 @@ func (f *replayFlags) planRequest(sources []string) planRequest {
 		sources:          sources,
 		selector:         f.selector,
 		namedSourcesOnly: len(sources) > 0 && f.toQueue == "",
-		confirmsOrigins:  f.confirmsOrigins(sources),
+		confirmsOrigins:  f.mustConfirmOrigins(sources),
 		takesUnnamed:     true,
 		planArgs:         slices.Concat(cmdutil.FlagArgs("rate", render.UnlessZero("", f.rate)), cmdutil.ReplayFlagArgs(action.Request), f.changes.Args()),
 		heldVerb:         "resume",

@@ -21,20 +21,21 @@ import (
 // it is sent.
 
 // countHolds adds a part for each hold queue from which the replay sends messages, and names the messages that it
-// leaves. A held message is still on its way to its own queue, so a replay that redirects or changes messages leaves
-// it, unless --from names the hold queue. All of them also stay after an error in another queue.
+// leaves. It leaves all held messages if the count of another queue has failed. It also leaves them if the replay
+// redirects or changes messages, because a held message is still on its way to its own queue. A hold queue that --from
+// names does not come here.
 func (j *replayJob) countHolds(ctx context.Context, afterError bool) (err error) {
 	f := j.flags
 	switch flags := f.detourArgs(); {
 	case len(flags) > 0:
-		findHeld(ctx, j.session, &f.selector, "replay "+strings.Join(flags, " ")).Print(j.Runtime)
+		notesOnHeld(ctx, j.session, &f.selector, "replay "+strings.Join(flags, " ")).Print(j.Runtime)
 		return nil
 	case afterError:
-		findHeld(ctx, j.session, &f.selector, "resume").Print(j.Runtime)
+		notesOnHeld(ctx, j.session, &f.selector, "resume").Print(j.Runtime)
 		return nil
 	}
 	for _, q := range j.session.Queues.HoldsFor(j.options.Select) {
-		if !j.isFull() {
+		if !j.hasReachedLimit() {
 			err = errors.Join(err, j.countHold(ctx, q))
 		}
 	}
@@ -43,8 +44,8 @@ func (j *replayJob) countHolds(ctx context.Context, afterError bool) (err error)
 
 func (j *replayJob) countHold(ctx context.Context, q queues.FailureQueue) error {
 	f := j.flags
-	seen := heldPreview{job: j, source: q.OnlySource(), room: max(j.options.Limit-j.counted(), 0), shown: map[string]int{}}
-	query := contents.HoldQuery{Select: j.options.Select, Takes: seen.takes, Begin: seen.begin}
+	picker := heldPicker{job: j, source: q.OnlySource(), limitLeft: max(j.options.Limit-j.exactlyCounted(), 0), shown: map[string]int{}}
+	query := contents.HoldQuery{Select: j.options.Select, Takes: picker.pick, Begin: picker.begin}
 	query.Select.Found = nil // An --id counts as found only when the replay takes its message.
 	hold, wasRead, warnings := readHold(ctx, j.session, q, query)
 	warnings.Print(j.Runtime)
@@ -57,19 +58,19 @@ func (j *replayJob) countHold(ctx context.Context, q queues.FailureQueue) error 
 	}
 	p := j.newPart(hold.Queue)
 	p.hold = &hold
-	p.source = triage.Place{Queue: hold.Queue}
+	p.place = triage.Place{Queue: hold.Queue}
 	p.destinations = []string{hold.Source}
 	p.isHoldfastQueue = true
-	p.mayLeaveByThemselves = true
+	p.isHoldQueue = true
 	p.wasRead = true
-	p.goal = queuesession.CapAtLimit(seen.sendable, p.options.Limit)
+	p.goal = queuesession.CapAtLimit(picker.sendable, p.options.Limit)
 	j.checker.Move.Ours = true
-	j.watcher.addParked(j.session.Driver, hold.Source)
+	j.watcher.watchParkedQueue(j.session.Driver, hold.Source)
 	err := p.checkDestination(ctx, hold.Source)
 	if err == nil && f.dryRun {
 		err = j.rehearseHeld(ctx, p)
 	} else if err == nil {
-		err = p.accept(ctx)
+		err = p.checkAndMakeReady(ctx)
 	}
 	if err != nil {
 		return p.ensureJSONResult(err)
@@ -77,41 +78,42 @@ func (j *replayJob) countHold(ctx context.Context, q queues.FailureQueue) error 
 	return nil
 }
 
-// heldPreview picks the held messages that the replay takes, and adds them to the preview. The scan starts again if the
-// consumer disturbs it, so heldPreview remembers which messages it has already added.
-type heldPreview struct {
-	job    *replayJob
-	source string
-	room   int // how many messages --limit still allows; 0 means no limit
+// heldPicker picks the held messages that the replay takes, and adds them to the preview. The scan starts again if the
+// consumer disturbs it, so heldPicker remembers which messages it has already added.
+type heldPicker struct {
+	job       *replayJob
+	source    string
+	limitLeft int // how many messages --limit still allows; 0 means no limit
 
 	// The maps count messages by their id, which several may have.
 	shown    map[string]int // those in the preview
 	inScan   map[string]int // those that the current scan has met
-	sendable int            // their total in the current scan
+	sendable int            // the sum of inScan
 }
 
-func (h *heldPreview) begin() {
+func (h *heldPicker) begin() {
 	h.inScan = map[string]int{}
 	h.sendable = 0
 }
 
-func (h *heldPreview) takes(m *broker.Stored) bool {
+func (h *heldPicker) pick(m *broker.Stored) bool {
 	if !h.job.checker.TakesHeld(m) {
 		return false
 	}
 	options := h.job.options
 	options.Queue = h.source
-	if _, refusal := options.Copy(m); refusal != "" { // Take it all the same, so that the replay reports the refusal.
+	// Try to build the copy. If that is refused, take the message all the same, so that the replay reports the refusal.
+	if _, refusal := options.Copy(m); refusal != "" {
 		return true
 	}
 	h.sendable++
 	name := triage.Name(m)
 	h.inScan[name]++
 	isNew := h.inScan[name] > h.shown[name]
-	isWithinLimit := h.room == 0 || h.sendable <= h.room
+	isWithinLimit := h.limitLeft == 0 || h.sendable <= h.limitLeft
 	if isNew && isWithinLimit && !h.job.flags.dryRun { // A dry run fills the preview later, in rehearseHeld.
 		h.shown[name]++
-		h.job.see(m, h.source)
+		h.job.addToPreview(m, h.source)
 	}
 	return true
 }
@@ -119,14 +121,14 @@ func (h *heldPreview) takes(m *broker.Stored) bool {
 // rehearseHeld is the dry run of a hold queue. It prints as it goes, so it does not repeat a disturbed scan. It warns
 // instead if it finds fewer messages than were counted.
 func (j *replayJob) rehearseHeld(ctx context.Context, p *replayPart) error {
-	goal := p.goal
+	countedEarlier := p.goal
 	p.options.Queue = p.hold.Source
 	p.options.Counted = p.hold.Taken
 	_, err := j.session.Holds.Scan(ctx, p.from, func(q readcost.Queue) (contents.HoldScan, error) {
 		p.options.Window = triage.WindowOf(q.Depth)
 		return contents.HoldScan{Done: true}, p.countDryRun(ctx)
 	})
-	if err == nil && p.outcome.Moved+p.outcome.Refused < goal {
+	if err == nil && p.outcome.Moved+p.outcome.Refused < countedEarlier {
 		j.recordUnsureHold(*p.hold)
 	}
 	return err
@@ -146,7 +148,7 @@ func (j *replayJob) sendHeld(ctx context.Context, p *replayPart) error {
 	return p.finish(outcome, err)
 }
 
-// noteMissedHeld says what has become of so many counted messages that the replay of a hold queue did not find.
+// noteMissedHeld says what has become of the held messages that were counted, but that the replay did not find.
 func (j *replayJob) noteMissedHeld(hold contents.Hold, missed int, outcome triage.Outcome) {
 	if outcome.Incomplete == "" {
 		j.Notef("%s: its consumer has taken %s meanwhile, and returns them itself", hold.Queue, textfmt.Count(missed, "held message"))

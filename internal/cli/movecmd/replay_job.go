@@ -31,16 +31,16 @@ type replayJob struct {
 	checker *moves.Checker
 	watcher *replayWatcher
 	preview *preview
-	stored  *storedPart // nil unless a failure store drains some of the queues
+	planned *plannedPart // nil unless a failure store drains some of the queues
 
-	parts    []*replayPart
-	expected map[string]int // how many copies each destination queue will get
-	targets  targetCounts   // where the copies go, for the preview
-	stopped  []string       // the destinations to which the checker allows no more copies
+	parts               []*replayPart
+	copiesByQueue       map[string]int // how many copies each destination queue will get
+	previewTargets      targetCounts   // where the copies go, for the preview
+	refusedDestinations []string       // the destinations to which the checker allows no more copies
 }
 
-// storedPart is the part of a replay that a plan of the failure store sends. That plan also has the held messages.
-type storedPart struct {
+// plannedPart is the part of a replay that a plan of the failure store sends. That plan also has the held messages.
+type plannedPart struct {
 	messages int
 
 	// start asks the one question for both parts, and starts the plan. It is nil in a dry run, and if there is no plan
@@ -50,14 +50,15 @@ type storedPart struct {
 	secrets sensitive.Rule // the store's rule for messages that are never sent again, which then holds on the broker too
 }
 
-func newReplayJob(ctx context.Context, session *queuesession.Session, f *replayFlags, options triage.ReplayOptions, stored *storedPart) (*replayJob, error) {
-	if stored != nil {
+func newReplayJob(ctx context.Context, session *queuesession.Session, f *replayFlags, options triage.ReplayOptions, planned *plannedPart) (*replayJob, error) {
+	if planned != nil {
 		secrets, err := sensitive.Parse(session.Broker.Store.Snapshot.Policy.SensitiveKeys)
 		if err != nil {
 			return nil, fmt.Errorf("the store's sensitive_keys: %w", err)
 		}
-		stored.secrets = secretnames.Widen(ctx, secrets, session.Driver)
-		options.Limit = max(options.Limit-stored.messages, 0) // If the plan has used up the limit, there is no job.
+		planned.secrets = secretnames.Widen(ctx, secrets, session.Driver) // to the other spellings of each queue
+		// 0 means no limit. A real limit does not fall to 0, because a plan that uses it up does not call for the rest.
+		options.Limit = max(options.Limit-planned.messages, 0)
 	}
 	checker, err := newReplayChecker(session, f, options)
 	if err != nil {
@@ -73,9 +74,9 @@ func newReplayJob(ctx context.Context, session *queuesession.Session, f *replayF
 	}
 	style := previewStyle{showsGroups: true, isResult: f.dryRun}
 	return &replayJob{
-		Runtime: session.Runtime, session: session, flags: f, options: options, stored: stored,
+		Runtime: session.Runtime, session: session, flags: f, options: options, planned: planned,
 		search: searchOnBroker(session), checker: checker, watcher: watcher,
-		preview: newPreview(session.Runtime, options.Select, style), expected: map[string]int{}, targets: targetCounts{},
+		preview: newPreview(session.Runtime, options.Select, style), copiesByQueue: map[string]int{}, previewTargets: targetCounts{},
 	}, nil
 }
 
@@ -104,7 +105,8 @@ func (j *replayJob) count(ctx context.Context) error {
 	defer endCount()
 	targets, err := j.search.replayTargets(ctx, j.options)
 
-	// Before the checker judges the first queue, it must know what the search has seen in all of them.
+	// Before the checker judges the first queue, it must know what the search has seen in all of them: the queues from
+	// which it may remove duplicates, and the sources whose messages --to-queue would mix.
 	for _, queue := range j.search.duplicates.Queues() {
 		const mayHaveSideEffects = true // The search has already read this queue.
 		j.checker.Selected(queue, mayHaveSideEffects)
@@ -116,24 +118,25 @@ func (j *replayJob) count(ctx context.Context) error {
 	}
 
 	for _, target := range targets {
-		if j.isFull() {
+		if j.hasReachedLimit() {
 			break
 		}
-		if ctx.Err() != nil { // The queue before this one may have ended without an error.
+		if ctx.Err() != nil { // The user has interrupted, perhaps between two counts, so that neither has failed.
 			err = errors.Join(err, cmdutil.Incomplete("stopped before "+target.Queue))
 			continue
 		}
 		err = errors.Join(err, j.countQueue(ctx, target))
 	}
-	if j.stored != nil { // The plan has the held messages.
+	if j.planned != nil { // The plan has the held messages.
 		return err
 	}
 	hasFailed := err != nil
 	return errors.Join(err, j.countHolds(ctx, hasFailed))
 }
 
-// counted returns how many messages the parts will send that were scanned. The others know only an upper bound.
-func (j *replayJob) counted() (n int) {
+// exactlyCounted returns how many messages the scanned parts will send. A part that goes by its queue's depth knows
+// only an upper bound, and is left out.
+func (j *replayJob) exactlyCounted() (n int) {
 	for _, p := range j.parts {
 		if p.wasRead && p.isReady {
 			n += p.goal
@@ -142,11 +145,13 @@ func (j *replayJob) counted() (n int) {
 	return n
 }
 
-// isFull reports whether the parts so far are sure to reach --limit, so that no further queue needs counting.
-func (j *replayJob) isFull() bool { return j.options.Limit > 0 && j.counted() >= j.options.Limit }
+// hasReachedLimit reports whether the parts so far are sure to reach --limit, so that no further queue needs counting.
+func (j *replayJob) hasReachedLimit() bool {
+	return j.options.Limit > 0 && j.exactlyCounted() >= j.options.Limit
+}
 
-// ready returns the parts that may be sent, and how many messages that is at most.
-func (j *replayJob) ready() (parts []*replayPart, goal int) {
+// readyParts returns the parts that may be sent, and how many messages that is at most.
+func (j *replayJob) readyParts() (parts []*replayPart, goal int) {
 	for _, p := range j.parts {
 		if p.isReady {
 			parts = append(parts, p)
@@ -156,22 +161,22 @@ func (j *replayJob) ready() (parts []*replayPart, goal int) {
 	return parts, queuesession.CapAtLimit(goal, j.options.Limit)
 }
 
-// asks reports whether a person gets the question, or would without --dry-run.
-func (j *replayJob) asks() bool { return queuesession.CanAsk(j.Runtime) }
+// canAskPerson reports whether a person gets the question, or would without --dry-run.
+func (j *replayJob) canAskPerson() bool { return queuesession.CanAsk(j.Runtime) }
 
 // destinations returns the queues that will get at least one copy, sorted.
 func (j *replayJob) destinations() []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(j.expected)), func(queue string) bool { return j.expected[queue] == 0 })
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(j.copiesByQueue)), func(queue string) bool { return j.copiesByQueue[queue] == 0 })
 }
 
-func (j *replayJob) sharesQuestionWithPlan() bool { return j.stored != nil && j.stored.start != nil }
+func (j *replayJob) sharesQuestionWithPlan() bool { return j.planned != nil && j.planned.start != nil }
 
 // confirm asks the one question for all parts.
 func (j *replayJob) confirm(ctx context.Context) error {
-	parts, goal := j.ready()
+	parts, goal := j.readyParts()
 	isEstimate := slices.ContainsFunc(parts, func(p *replayPart) bool { return p.isEstimate })
 	if j.sharesQuestionWithPlan() {
-		return j.stored.start(plancmd.Rest{Messages: goal, IsEstimate: isEstimate, Queues: j.destinations()})
+		return j.planned.start(plancmd.Rest{Messages: goal, IsEstimate: isEstimate, Queues: j.destinations()})
 	}
 	where := "their queues"
 	if to := j.destinations(); j.options.Route == triage.RouteOrigin {
@@ -191,7 +196,7 @@ func (j *replayJob) confirm(ctx context.Context) error {
 // sendAll sends the parts in turn. A part that fails does not stop the next, unless the checker has refused their
 // destination. After a failure, held messages stay: they return by themselves anyway.
 func (j *replayJob) sendAll(ctx context.Context) (err error) {
-	parts, _ := j.ready()
+	parts, _ := j.readyParts()
 	j.checker.TakeOtherQueues() // Forget the queues with duplicates that the count has met. Each part finds its own.
 	for _, p := range parts {
 		done := j.total()
@@ -200,8 +205,8 @@ func (j *replayJob) sendAll(ctx context.Context) (err error) {
 			break
 		}
 		hasOnlyRefusals := done.Refused != 0 && done.Failed == 0
-		hasFailed := err != nil && !hasOnlyRefusals
-		mustStop := ctx.Err() != nil || j.isStopped(p)
+		hasFailed := err != nil && !hasOnlyRefusals // A refused message causes an error too, but is no failure.
+		mustStop := ctx.Err() != nil || j.hasRefusedDestination(p)
 		switch {
 		case p.hold != nil && (hasFailed || mustStop):
 			j.leaveHeld(*p.hold)
@@ -216,17 +221,17 @@ func (j *replayJob) sendAll(ctx context.Context) (err error) {
 	return err
 }
 
-func (j *replayJob) isStopped(p *replayPart) bool {
-	return slices.ContainsFunc(p.destinations, func(queue string) bool { return slices.Contains(j.stopped, queue) })
+func (j *replayJob) hasRefusedDestination(p *replayPart) bool {
+	return slices.ContainsFunc(p.destinations, func(queue string) bool { return slices.Contains(j.refusedDestinations, queue) })
 }
 
 // send replays one part. The checker watches one queue at a time for copies that fail again, so if there are several
 // parts, each one starts that check anew.
 func (j *replayJob) send(ctx context.Context, p *replayPart, amongSeveral bool) (err error) {
-	j.checker.Move.Ours = p.isHoldfastQueue
+	j.checker.Move.Ours = p.isHoldfastQueue // Ours says that the destination's service uses Holdfast.
 	p.goal = queuesession.CapAtLimit(p.goal, p.options.Limit)
 	if amongSeveral {
-		err = p.expect(ctx, nil)
+		err = p.checkCopiesFit(ctx, nil)
 	}
 	if err == nil && p.hold != nil {
 		err = j.sendHeld(ctx, p)
@@ -234,7 +239,7 @@ func (j *replayJob) send(ctx context.Context, p *replayPart, amongSeveral bool) 
 		err = p.send(ctx)
 	}
 	if _, isRefused := errors.AsType[*moves.RefusedError](err); isRefused {
-		j.stopped = append(j.stopped, p.destinations...)
+		j.refusedDestinations = append(j.refusedDestinations, p.destinations...)
 	}
 	p.duplicatesIn = j.checker.TakeOtherQueues()
 	return p.ensureJSONResult(err)
@@ -248,13 +253,13 @@ func (j *replayJob) total() (all triage.Outcome) {
 	return all
 }
 
-// see adds a message that will be sent to the preview. to is its destination queue.
-func (j *replayJob) see(m *broker.Stored, to string) {
+// addToPreview adds a message that will be sent to the preview. to is its destination queue.
+func (j *replayJob) addToPreview(m *broker.Stored, to string) {
 	j.preview.add(m)
-	j.preview.addCopy(m)
+	j.preview.addBodyOfCopy(m)
 	if j.options.Route == triage.RouteOrigin {
-		j.targets.add(m)
+		j.previewTargets.add(m)
 	} else {
-		j.targets[broker.Target{Key: to}]++
+		j.previewTargets[broker.Target{Key: to}]++
 	}
 }

@@ -19,7 +19,7 @@ import (
 type replayPart struct {
 	resultReporter
 	job     *replayJob
-	source  triage.Place   // the failure queue, and whose messages to take there
+	place   triage.Place   // the failure queue, and whose messages to take there
 	hold    *contents.Hold // nil unless that is a hold queue: see replay_held.go
 	options triage.ReplayOptions
 
@@ -28,23 +28,23 @@ type replayPart struct {
 	destinations    []string // the queues that get copies
 
 	// The count sets these.
-	isReady          bool           // it has passed the checks, and may be sent
-	wasRead          bool           // the queue was scanned; otherwise goal comes from its depth
-	isEstimate       bool           // that depth is approximate
-	goal             int            // how many messages it will send
-	counts           map[string]int // the scanned messages that it will send, by destination
-	unknown          unknownOriginCount
-	expectedRefusals int // how many selected messages the scan has refused
+	isReady            bool           // it has passed the checks, and may be sent
+	wasRead            bool           // the queue was scanned; otherwise goal comes from its depth
+	isEstimate         bool           // that depth is approximate
+	goal               int            // how many messages it will send
+	countByDestination map[string]int // the scanned messages that it will send, by destination
+	unknownOrigins     unknownOriginCount
+	expectedRefusals   int // how many selected messages the scan has refused
 
-	duplicatesIn    map[string][]string // see replay_duplicates.go; the values are the sources of those messages
+	duplicatesIn    map[string][]string // for each other queue with duplicates of these messages, their sources
 	hasWarnedOfEdit bool
 }
 
 func (j *replayJob) newPart(from string) *replayPart {
-	p := &replayPart{job: j, options: j.options, counts: map[string]int{}}
+	p := &replayPart{job: j, options: j.options, countByDestination: map[string]int{}}
 	p.resultReporter = resultReporter{Runtime: j.Runtime, pastVerb: "replayed", from: from, replayID: j.options.ID, isPart: true}
 	p.sendsToAllSubscribers = j.options.Route == triage.RouteOrigin
-	p.options.Limit = max(j.options.Limit-j.counted(), 0)
+	p.options.Limit = max(j.options.Limit-j.exactlyCounted(), 0)
 	j.parts = append(j.parts, p)
 	return p
 }
@@ -55,11 +55,11 @@ func (j *replayJob) countQueue(ctx context.Context, target queuesession.Target) 
 	p := j.newPart(target.Queue)
 	p.isExtra = target.IsExtra
 	err := p.resolveDestinations(ctx, target)
-	if j.flags.confirmsOrigins(j.options.Named) {
+	if j.flags.mustConfirmOrigins(j.options.Named) { // A queue that a person confirms counts as one that they have named.
 		p.options.Named = j.search.claims.confirm(ctx, j.Runtime, target.Queue, p.destinations, j.flags.dryRun)
 	}
 	for _, to := range p.destinations {
-		j.watcher.addQueues(ctx, session.Driver, target.Place, to)
+		j.watcher.watchFailureQueues(ctx, session.Driver, target.Place, to)
 		parked, _ := session.Driver.ParkedPlace(to)
 		p.isHoldfastQueue = parked == target.Queue
 	}
@@ -83,7 +83,7 @@ func (j *replayJob) countQueue(ctx context.Context, target queuesession.Target) 
 // any is left out, and reported in the error.
 func (p *replayPart) resolveDestinations(ctx context.Context, target queuesession.Target) (err error) {
 	wanted := target.Sources
-	if p.options.Force {
+	if p.options.Force { // --to-queue
 		wanted = []string{p.options.Queue}
 	}
 	for _, q := range wanted {
@@ -101,7 +101,7 @@ func (p *replayPart) resolveDestinations(ctx context.Context, target queuesessio
 	if len(p.destinations) > 0 && !p.options.Force {
 		target = target.WithSources(slices.Clone(p.destinations))
 	}
-	p.source = target.Place
+	p.place = target.Place
 	return err
 }
 
@@ -123,26 +123,26 @@ func (p *replayPart) checkDestination(ctx context.Context, queue string) error {
 	return nil
 }
 
-// accept checks the part as a whole, together with the parts before it, and makes it ready to be sent.
-func (p *replayPart) accept(ctx context.Context) error {
+// checkAndMakeReady checks the part as a whole, together with the parts before it, and makes it ready to be sent.
+func (p *replayPart) checkAndMakeReady(ctx context.Context) error {
 	if p.goal > 0 {
 		if err := queues.CheckRemoval(ctx, p.job.checker.Driver, p.from); err != nil {
 			return err
 		}
 	}
-	if err := p.expect(ctx, p.job.expected); err != nil {
+	if err := p.checkCopiesFit(ctx, p.job.copiesByQueue); err != nil {
 		return err
 	}
 	for _, queue := range p.destinations {
-		p.job.expected[queue] += p.countFor(queue)
+		p.job.copiesByQueue[queue] += p.countFor(queue)
 	}
 	p.isReady = true
 	return nil
 }
 
-// expect asks the checker whether each destination can take the copies of this part. before counts the copies that
-// earlier parts will send there, and may be nil.
-func (p *replayPart) expect(ctx context.Context, before map[string]int) error {
+// checkCopiesFit asks the checker whether each destination can take the copies of this part. before counts the copies
+// that earlier parts will send there, and may be nil.
+func (p *replayPart) checkCopiesFit(ctx context.Context, before map[string]int) error {
 	for _, queue := range p.destinations {
 		if n := p.countFor(queue); n > 0 {
 			if err := p.job.checker.Expect(ctx, queue, queuesession.CapAtLimit(before[queue]+n, p.job.options.Limit)); err != nil {
@@ -157,14 +157,14 @@ func (p *replayPart) countFor(destination string) int {
 	if len(p.destinations) == 1 {
 		return p.goal
 	}
-	return p.counts[destination]
+	return p.countByDestination[destination]
 }
 
 func (p *replayPart) send(ctx context.Context) error {
 	p.options.Bounds = p.withProgress(p.options.Bounds, p.goal)
-	outcome, removed, err := p.job.checker.Replay(ctx, p.job.session.Driver, p.source, p.options)
+	outcome, removedDuplicates, err := p.job.checker.Replay(ctx, p.job.session.Driver, p.place, p.options)
 	p.progress.Clear()
-	p.job.noteRemovedDuplicates(p, removed)
+	p.job.noteRemovedDuplicates(p, removedDuplicates)
 	// A message that has expired since the count is refused now. It is still there, and must not count as gone.
 	expired := max(outcome.Refused-p.expectedRefusals, 0)
 	addMissingAsGone(&outcome, p.options.Bounds, p.goal-expired, err)

@@ -21,7 +21,7 @@ import (
 
 // printPreview prints what the replay would send, and what it leaves.
 func (j *replayJob) printPreview() {
-	parts, goal := j.ready()
+	parts, goal := j.readyParts()
 	if j.options.Route == triage.RouteOrigin && len(parts) > 0 {
 		j.Warnf("--to origin: every subscriber of those exchanges gets the messages again, not only this queue. " +
 			"This queue gets them only if it is bound with the keys below")
@@ -31,9 +31,9 @@ func (j *replayJob) printPreview() {
 		j.Notef("this takes the dead letters in %s", render.Printable(strings.Join(names, ", ")))
 	}
 	if goal > 0 && !j.goesOnlyToNamedQueue() {
-		j.preview.printLines(j.targets.lines())
+		j.preview.printLines(j.previewTargets.lines())
 	}
-	if j.isForAPerson() && j.checker.Change == nil {
+	if j.isForAPerson() && j.checker.Change == nil { // An edited replay has shown its differences instead.
 		j.preview.printFirstBody()
 	}
 	j.preview.warnOfWrappers()
@@ -46,7 +46,7 @@ func (j *replayJob) describeRefusals(goal int) {
 	if n := j.preview.malformed; n > 0 && j.isForAPerson() {
 		j.Notef("this leaves %s: if the fix covers those too, add --malformed", textfmt.Count(n, "malformed message"))
 	}
-	questionFollows := goal > 0 && j.asks() && !j.flags.dryRun
+	questionFollows := goal > 0 && j.canAskPerson() && !j.flags.dryRun
 	if n := j.preview.refused; n > 0 && questionFollows {
 		j.Notef("this refuses %s. The first: %s", textfmt.Count(n, "message"), render.Printable(cmdutil.WordRefusals(j.preview.firstRefusal)))
 	}
@@ -58,7 +58,7 @@ func (j *replayJob) foundDeadLetterQueues() (names []string) {
 	for _, p := range j.parts {
 		isDead := p.hold == nil && j.session.Queues.Describe(p.from).Role == queues.RoleDead
 		losesMessages := p.isReady && p.goal > 0
-		wasTyped := slices.Contains(j.Args, p.from)
+		wasTyped := slices.Contains(j.Args, p.from) // Args is the command line.
 		if isDead && losesMessages && !wasTyped {
 			names = append(names, p.from)
 		}
@@ -68,14 +68,14 @@ func (j *replayJob) foundDeadLetterQueues() (names []string) {
 
 // report prints the result, and returns the command's error. err is that of the parts.
 func (j *replayJob) report(ctx context.Context, err error) error {
-	all := j.total()
-	j.explainResult(ctx, all)
-	if j.flags.dryRun && j.stored != nil && !j.JSON() { // One result line covers the plan's messages too.
-		all.Moved += j.stored.messages
-		all.Total += j.stored.messages
+	total := j.total()
+	j.explainResult(ctx, total)
+	if j.flags.dryRun && j.planned != nil && !j.JSON() { // One result line covers the plan's messages too.
+		total.Moved += j.planned.messages
+		total.Total += j.planned.messages
 	}
-	err = errors.Join(err, j.printResult(all, err))
-	moved := all.Moved
+	err = errors.Join(err, j.printResult(total, err))
+	moved := total.Moved
 	if j.flags.dryRun {
 		moved = 0
 	}
@@ -83,7 +83,7 @@ func (j *replayJob) report(ctx context.Context, err error) error {
 	if j.sharesQuestionWithPlan() { // An --id that was not found here may be in the plan.
 		err = cmp.Or(err, j.session.Coverage.CheckComplete())
 	} else if err == nil { // Check before --wait, so that good results of the other messages do not hide a missing one.
-		err = j.checkNoneIsMissed(all)
+		err = j.checkNoneIsMissed(total)
 	}
 	waits := j.watcher.Following != nil
 	canSuggest := !j.JSON() && j.BrokerURL == "" // The command would have to repeat --broker, which may have a password.
@@ -93,13 +93,13 @@ func (j *replayJob) report(ctx context.Context, err error) error {
 	return err
 }
 
-// explainResult prints the warnings and advice for each part. all is the total of the parts.
-func (j *replayJob) explainResult(ctx context.Context, all triage.Outcome) {
+// explainResult prints the warnings and advice for each part.
+func (j *replayJob) explainResult(ctx context.Context, total triage.Outcome) {
 	for _, p := range j.parts {
 		if !p.isExtra && p.hold == nil {
-			recordAllSkipped(j.session, p.from, p.outcome).Print(j.Runtime)
+			recordIfAllSkipped(j.session, p.from, p.outcome).Print(j.Runtime)
 		}
-		if all.Moved+all.Refused+all.Failed == 0 {
+		if total.Moved+total.Refused+total.Failed == 0 {
 			warnUnmatched(j.Runtime, p.from, j.options.Select, p.outcome)
 		}
 		j.flags.adviseOnDuplicates(ctx, j.session.Driver, p)
@@ -108,20 +108,20 @@ func (j *replayJob) explainResult(ctx context.Context, all triage.Outcome) {
 
 // printResult prints one line for the whole replay, unless no part has come to a result. In JSON, each part has a line
 // of its own.
-func (j *replayJob) printResult(all triage.Outcome, err error) error {
+func (j *replayJob) printResult(total triage.Outcome, err error) error {
 	summary := &resultReporter{Runtime: j.Runtime, pastVerb: "replayed", replayID: j.options.ID}
 	switch {
 	case j.JSON() && len(j.parts) == 0:
-		return summary.printOutcome(all, err)
+		return summary.printOutcome(total, err)
 	case j.JSON():
 		return j.printMissingResults(err)
 	case !slices.ContainsFunc(j.parts, func(p *replayPart) bool { return p.hasPrintedResult }):
 		return nil
 	case j.flags.dryRun:
-		_, err = fmt.Fprintf(j.Stdout, "dry run: would replay %d of %d%s\n", all.Moved, all.Total, keptReasons(all))
+		_, err = fmt.Fprintf(j.Stdout, "dry run: would replay %d of %d%s\n", total.Moved, total.Total, keptReasons(total))
 		return err
 	}
-	return summary.printOutcome(all, err)
+	return summary.printOutcome(total, err)
 }
 
 // printMissingResults prints the JSON result of each part that was counted, but not sent because of err.
@@ -135,13 +135,13 @@ func (j *replayJob) printMissingResults(err error) (printErr error) {
 }
 
 // checkNoneIsMissed returns an error if the replay has left out messages that the user may have meant.
-func (j *replayJob) checkNoneIsMissed(all triage.Outcome) error {
+func (j *replayJob) checkNoneIsMissed(total triage.Outcome) error {
 	if !j.flags.dryRun {
 		if err := j.session.Coverage.CheckComplete(); err != nil {
 			return err
 		}
 	}
-	selected := all.Moved + all.Refused + all.Failed
+	selected := total.Moved + total.Refused + total.Failed
 	if ids := j.options.Select.IDs; len(ids) > 0 && selected == 0 {
 		return j.flags.selector.NotFound(ids)
 	}
@@ -181,4 +181,4 @@ func (j *replayJob) goesOnlyToNamedQueue() bool {
 
 // isForAPerson reports whether a person reads the preview. Otherwise it may go to a script's log, which should get no
 // bodies.
-func (j *replayJob) isForAPerson() bool { return j.asks() || j.flags.dryRun }
+func (j *replayJob) isForAPerson() bool { return j.canAskPerson() || j.flags.dryRun }

@@ -28,7 +28,7 @@ func (t targetCounts) add(m *broker.Stored) {
 // exchanges. It lists every exchange and queue, so that nobody can hide one among the rest.
 func (t targetCounts) lines() []string {
 	listed := t
-	keys := map[broker.Target]int{} // how many keys each line represents; empty unless they are left out
+	keysPerLine := map[broker.Target]int{} // how many keys each line represents; empty unless they are left out
 	if len(t) > maxTargets {
 		listed = targetCounts{}
 		for to, n := range t {
@@ -36,7 +36,7 @@ func (t targetCounts) lines() []string {
 				to.Key = ""
 			}
 			listed[to] += n
-			keys[to]++
+			keysPerLine[to]++
 		}
 	}
 	order := slices.SortedFunc(maps.Keys(listed), func(a, b broker.Target) int {
@@ -48,8 +48,8 @@ func (t targetCounts) lines() []string {
 		switch {
 		case to.Exchange == "":
 			what = fmt.Sprintf("queue %q", to.Key)
-		case len(keys) > 0:
-			what = fmt.Sprintf("exchange %q, %s", to.Exchange, textfmt.Count(keys[to], "key"))
+		case len(keysPerLine) > 0:
+			what = fmt.Sprintf("exchange %q, %s", to.Exchange, textfmt.Count(keysPerLine[to], "key"))
 		}
 		lines = append(lines, fmt.Sprintf("%6d to %s", listed[to], what))
 	}

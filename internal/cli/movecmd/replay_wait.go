@@ -22,7 +22,7 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-func addWait(cmd *cobra.Command, wait *time.Duration) {
+func addWaitFlag(cmd *cobra.Command, wait *time.Duration) {
 	cmd.Flags().DurationVar(wait, "wait", 0, "wait for this `TIME` at most, and report each message's result in the output and the exit code; --wait alone means 5m, or as long as another library takes to fail")
 	cmd.Flags().Lookup("wait").NoOptDefVal = cmdutil.DefaultWait.String()
 }
@@ -34,7 +34,7 @@ type replayWatcher struct {
 	*triage.Following // nil without --wait
 	api               *cmdutil.ManagementFlags
 	wait              time.Duration
-	queues            []string // the failure queues in which copies may end up if they fail again
+	failureQueues     []string // the failure queues in which copies may end up if they fail again
 	allowsSideEffects bool     // the user has accepted the side effects of browsing them
 	delays            delayWatch
 }
@@ -53,8 +53,8 @@ func watchReplay(ctx context.Context, session *queuesession.Session, options *tr
 	return w, err
 }
 
-// addQueues records where copies that were replayed from place to queue may end up if they fail again.
-func (w *replayWatcher) addQueues(ctx context.Context, b broker.Places, place triage.Place, queue string) {
+// watchFailureQueues records where copies that were replayed from place to queue may end up if they fail again.
+func (w *replayWatcher) watchFailureQueues(ctx context.Context, b broker.Places, place triage.Place, queue string) {
 	if w.wait > 0 {
 		w.delays.add(ctx, queue)
 	}
@@ -66,17 +66,17 @@ func (w *replayWatcher) addQueues(ctx context.Context, b broker.Places, place tr
 		places = append(places, queuename.AfterReplayTopic(place.Queue, queue))
 	}
 	for _, where := range places {
-		if !slices.Contains(w.queues, where) {
-			w.queues = append(w.queues, where)
+		if !slices.Contains(w.failureQueues, where) {
+			w.failureQueues = append(w.failureQueues, where)
 		}
 	}
 }
 
-// addParked records the parked queue of queue, to which copies of held messages go if they fail again. It does nothing
-// if queue is empty.
-func (w *replayWatcher) addParked(b broker.Places, queue string) {
-	if parked, _ := b.ParkedPlace(queue); queue != "" && !slices.Contains(w.queues, parked) {
-		w.queues = append(w.queues, parked)
+// watchParkedQueue records the parked queue of queue, to which copies of held messages go if they fail again. It does
+// nothing if queue is empty.
+func (w *replayWatcher) watchParkedQueue(b broker.Places, queue string) {
+	if parked, _ := b.ParkedPlace(queue); queue != "" && !slices.Contains(w.failureQueues, parked) {
+		w.failureQueues = append(w.failureQueues, parked)
 	}
 }
 
@@ -87,7 +87,7 @@ func (w *replayWatcher) waitAndReport(ctx context.Context, driver app.Broker, re
 		return replayErr
 	}
 	defer w.Stop()
-	if ctx.Err() != nil || len(w.Fates()) == 0 {
+	if ctx.Err() != nil || len(w.Fates()) == 0 { // There is one fate, a result, for each copy that was sent.
 		return replayErr
 	}
 	if err := w.awaitResults(ctx, driver); err != nil {
@@ -96,7 +96,7 @@ func (w *replayWatcher) waitAndReport(ctx context.Context, driver app.Broker, re
 	if err := w.printResults(replayID); err != nil {
 		return err
 	}
-	w.warnUnexplained()
+	w.warnOfFailuresWithoutError()
 	w.suggestShow(ctx, driver)
 	if err := cmdutil.ReplayResultError(w.Ends(), replayErr); err != nil {
 		return err
@@ -121,11 +121,11 @@ func (w *replayWatcher) checkOtherSubscribers() error {
 // awaitResults tells the user what the wait can show on this broker, and then waits. If a copy could fail again unseen,
 // waiting proves little, so it waits only if the user has given --wait a time.
 func (w *replayWatcher) awaitResults(ctx context.Context, driver app.Broker) error {
-	hasOwnTime := cmdutil.HasWaitTime(w.Args)
+	userGaveTime := cmdutil.HasWaitTime(w.Args)
 	silence := w.Silence() // how long a copy must go without a new failure to count as taken
-	switch why := w.WhyUnwatched(ctx, driver); {
-	case why != "" && !hasOwnTime:
-		w.Notef("consumers cannot report on this broker, and %s: check the service, and then holdfast parked", why)
+	switch whyUnwatched := w.WhyUnwatched(ctx, driver); {
+	case whyUnwatched != "" && !userGaveTime:
+		w.Notef("consumers cannot report on this broker, and %s: check the service, and then holdfast parked", whyUnwatched)
 		return nil
 	case !w.GetsReports() && silence > 0:
 		w.Notef("consumers cannot report on this broker, so this watches for %v whether the copies fail again. Silence proves no success", silence)
@@ -134,7 +134,7 @@ func (w *replayWatcher) awaitResults(ctx context.Context, driver app.Broker) err
 	case silence > 0:
 		w.Notef("their consumer may report nothing, so a copy counts as taken if it leaves its queue and does not fail within %v", silence)
 	}
-	if !hasOwnTime { // Lengthen the default: a copy that fails again is dead-lettered only after all its retries.
+	if !userGaveTime { // Lengthen the default: a copy that fails again is dead-lettered only after all its retries.
 		w.wait = max(w.wait, outcome.OutlastRetries(silence, w.delays.longestRetries)+time.Minute)
 	}
 	w.Notef("waiting up to %v for their results; Ctrl-C only stops the waiting", w.wait)
@@ -145,24 +145,25 @@ func (w *replayWatcher) awaitResults(ctx context.Context, driver app.Broker) err
 	defer endDelayWatch()
 	defer progress.Clear()
 	redraw := func() { progress.Draw(func(time.Time) string { return resultsText(w.Ends()) }) }
-	return w.Wait(ctx, w.WithUnsettled(driver, w.api), w.queues, w.wait, redraw)
+	// A copy that is unacknowledged, or waits for a retry, may still fail. WithUnsettled lets the wait count those.
+	return w.Wait(ctx, w.WithUnsettled(driver, w.api), w.failureQueues, w.wait, redraw)
 }
 
 // watchUntilWarned calls warn after each interval, in the background, until warn returns true. Call end after the wait.
 // Unless there was a warning, end calls warn once more, so that a short wait gets one too.
 func watchUntilWarned(ctx context.Context, interval time.Duration, warn func(context.Context) bool) (end func()) {
 	waiting, stop := context.WithCancel(ctx)
-	found := make(chan bool, 1)
+	hasWarned := make(chan bool, 1)
 	go func() {
 		warned := false
 		for !warned && wait.Sleep(waiting, interval) {
 			warned = warn(waiting)
 		}
-		found <- warned
+		hasWarned <- warned
 	}()
 	return func() {
 		stop()
-		warned := <-found
+		warned := <-hasWarned
 		if !warned && ctx.Err() == nil {
 			warn(ctx)
 		}

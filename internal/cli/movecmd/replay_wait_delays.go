@@ -15,9 +15,9 @@ import (
 // delayPollInterval is well below the ten seconds of the shortest delay in the manual's recipe.
 const delayPollInterval = 2 * time.Second
 
-// delayWatch counts the delay queues of services without Holdfast on RabbitMQ. Such a service retries a copy that fails
-// again through those queues, and for minutes nothing else shows that the fix has not worked. Other messages enter them
-// too, so a rising count is only worth a warning.
+// delayWatch counts the messages in the delay queues of services without Holdfast on RabbitMQ. If a replayed copy fails
+// again, such a service retries it through those queues, and for minutes nothing else shows that the fix has not
+// worked. Other messages enter them too, so a rising count is only worth a warning.
 type delayWatch struct {
 	runtime *cmdutil.Runtime
 	catalog *queues.Catalog

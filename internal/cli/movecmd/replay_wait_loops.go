@@ -36,7 +36,7 @@ func (w *replayWatcher) warnOfLoops(ctx context.Context, driver app.Broker) (war
 	}
 	parker := parking.Parker{Checker: moves.New(moves.Config{Driver: driver, Rules: w.QueueRules(driver, w.api)})}
 	for _, queue := range silent {
-		report := parker.Look(ctx, queue, parking.DefaultObserve)
+		report := parker.Look(ctx, queue, parking.DefaultObserve) // It searches for a loop, and takes no message.
 		if len(report.Evidence) == 0 {
 			continue
 		}

@@ -69,7 +69,7 @@ func (w *replayWatcher) printFailures() {
 
 func failedWithoutError(fate triage.Fate) bool { return fate.End == triage.EndSame && fate.Error == "" }
 
-func (w *replayWatcher) warnUnexplained() {
+func (w *replayWatcher) warnOfFailuresWithoutError() {
 	if slices.ContainsFunc(w.Fates(), failedWithoutError) {
 		w.Warnf("failures without a new error count as the same reason, but the cause may be different: read the service's log")
 	}
@@ -85,16 +85,16 @@ func (w *replayWatcher) suggestShow(ctx context.Context, driver app.Broker) {
 			continue
 		}
 		if name := messageName(fate); name != "" {
-			w.Notef("next: %s", queuesession.SuggestedCommand(w.Runtime, "show", w.locate(ctx, driver, fate), fate.Queue, name))
+			w.Notef("next: %s", queuesession.SuggestedCommand(w.Runtime, "show", w.flagsToShow(ctx, driver, fate), fate.Queue, name))
 			return
 		}
 	}
 }
 
-// locate returns the flags with which holdfast show finds a message that has failed again.
-func (w *replayWatcher) locate(ctx context.Context, driver app.Broker, fate triage.Fate) queuesession.Flags {
+// flagsToShow returns the flags with which holdfast show finds a message that has failed again.
+func (w *replayWatcher) flagsToShow(ctx context.Context, driver app.Broker, fate triage.Fate) queuesession.Flags {
 	parked, isShared := driver.ParkedPlace(fate.Queue)
-	if fate.Found != "" && fate.Found != parked {
+	if fate.Found != "" && fate.Found != parked { // Found is the failure queue in which the copy has turned up.
 		return queuesession.Flags{From: fate.Found, AllowSideEffects: w.allowsSideEffects}
 	}
 	shared := topology.Namespace(w.Namespace).Parked(fate.Queue, true)
@@ -122,8 +122,8 @@ var resultNames = map[triage.End]string{
 func resultsText(ends map[triage.End]int) string {
 	var parts []string
 	for _, end := range []triage.End{triage.EndProcessed, triage.EndTaken, triage.EndDiscarded, triage.EndSame, triage.EndOther, triage.EndWaiting, triage.EndUnknown} {
-		always := end != triage.EndTaken && end != triage.EndDiscarded && end != triage.EndWaiting
-		if n := ends[end]; n > 0 || always {
+		isListedIfZero := end != triage.EndTaken && end != triage.EndDiscarded && end != triage.EndWaiting
+		if n := ends[end]; n > 0 || isListedIfZero {
 			parts = append(parts, fmt.Sprintf("%s %d", resultNames[end], n))
 		}
 	}

@@ -28,7 +28,7 @@ type resultReporter struct {
 
 	keepsMessages         bool // nothing is removed, so the next run begins with the same messages
 	sendsToAllSubscribers bool // a copy goes to an exchange, so a failed one may still have reached some queues
-	mayLeaveByThemselves  bool // the messages are held, and their consumer may take them, so a missing one is no error
+	isHoldQueue           bool // a consumer may take its held messages back meanwhile, so a missing one is no error
 	isPart                bool // this is one queue of a replay, which prints one result line for all, except in JSON
 	isByPosition          bool // a message is selected by its position, such as #1
 
@@ -36,9 +36,9 @@ type resultReporter struct {
 
 	outcome          triage.Outcome // set by finish, or by a dry run
 	hasPrintedResult bool
-	reasons          []string // why messages stay, as far as the text output has said
-	hasUnlisted      bool     // the text output has said that more messages stay than it names
-	failure          error    // why a copy has failed: the first missing permission, or else the last error
+	printedReasons   []string // why messages stay, as far as the text output has said
+	hasSaidMoreStay  bool     // the text output has said that more messages stay than it names
+	copyErr          error    // why a copy has failed: the first missing permission, or else the last error
 	progress         *cmdutil.Progress
 }
 
@@ -72,31 +72,31 @@ func (r *resultReporter) onRefused(refusal triage.Refusal) {
 }
 
 func (r *resultReporter) onFailed(m *broker.Stored, err error) {
-	if !cmdutil.IsAny(r.failure, broker.ErrPermission) {
-		r.failure = err
+	if !cmdutil.IsAny(r.copyErr, broker.ErrPermission) {
+		r.copyErr = err
 	}
 	r.reportKept("failed", m, err.Error())
 }
 
 // reportKept says why a message stays in its queue. lineType is that of a [keptLine]. The text output names only the
 // first message for each reason.
-func (r *resultReporter) reportKept(lineType string, m *broker.Stored, reason string) {
-	why := cmdutil.WordRefusals(reason)
+func (r *resultReporter) reportKept(lineType string, m *broker.Stored, codedReason string) {
+	why := cmdutil.WordRefusals(codedReason)
 	entry := triage.NewEntry(m, triage.Detail{})
 	if r.JSON() {
 		// If the output is broken, printing the result line reports that.
-		_ = r.EmitJSON(keptLine{Type: lineType, ID: entry.ID, MessageID: entry.MessageID, Position: entry.Position, Key: entry.Key, Why: why, Code: queues.CodeOf(reason)})
+		_ = r.EmitJSON(keptLine{Type: lineType, ID: entry.ID, MessageID: entry.MessageID, Position: entry.Position, Key: entry.Key, Why: why, Code: queues.CodeOf(codedReason)})
 		return
 	}
 	if r.progress != nil {
 		r.progress.Clear()
 	}
 	switch {
-	case len(r.reasons) < maxListedMessages && !slices.Contains(r.reasons, why):
-		r.reasons = append(r.reasons, why)
+	case len(r.printedReasons) < maxListedMessages && !slices.Contains(r.printedReasons, why):
+		r.printedReasons = append(r.printedReasons, why)
 		r.Notef("%s #%d %s key %q: %s", lineType, entry.Position, render.Printable(render.OrDash(triage.Name(m))), entry.Key, render.Printable(why))
-	case !r.hasUnlisted:
-		r.hasUnlisted = true
+	case !r.hasSaidMoreStay:
+		r.hasSaidMoreStay = true
 		r.Notef("%s more, which are counted below (--output json lists all)", lineType)
 	}
 }
@@ -123,18 +123,18 @@ func (r *resultReporter) finish(o triage.Outcome, err error) error {
 	if r.progress != nil {
 		r.progress.Clear()
 	}
-	stopped := errors.Is(err, context.Canceled)
+	wasInterrupted := errors.Is(err, context.Canceled)
 	printErr := r.printOutcome(o, err)
 	if err == nil {
 		err = printErr
 	}
 	switch {
-	case stopped && cmdutil.IsAny(err, broker.ErrUnknown, broker.ErrDetached): // err says that a copy or a removal is in doubt, so keep it.
+	case wasInterrupted && cmdutil.IsAny(err, broker.ErrUnknown, broker.ErrDetached): // err says that a copy or a removal is in doubt, so keep it.
 		err = errors.Join(cmdutil.Incomplete("stopped after "+textfmt.Count(o.Moved, "message")), err)
-	case stopped && r.keepsMessages:
+	case wasInterrupted && r.keepsMessages:
 		err = cmdutil.Incomplete(fmt.Sprintf("stopped after %s; %d were not looked at; the next run begins with the first message again",
 			textfmt.Count(o.Moved, "message"), o.Left()))
-	case stopped:
+	case wasInterrupted:
 		err = cmdutil.Incomplete(fmt.Sprintf("stopped after %s; %d were not looked at; run the same command again to continue",
 			textfmt.Count(o.Moved, "message"), o.Left()))
 	case err == nil:
@@ -158,22 +158,22 @@ func addLimitAdvice(err error, limit, moved int) error {
 // checkComplete returns an error if an operation that has run to its end has done less than was asked.
 func (r *resultReporter) checkComplete(o triage.Outcome) error {
 	switch {
-	case cmdutil.IsAny(r.failure, broker.ErrPermission):
-		return fmt.Errorf("%s could not be sent, and nothing is lost: %w", textfmt.Count(o.Failed, "message"), r.failure)
-	case o.Failed > 0 && cmdutil.IsAboutEmbeddedBroker(r.failure):
-		return cmdutil.Incomplete(fmt.Sprintf("%s could not be sent: %v\n%s", textfmt.Count(o.Failed, "message"), r.failure, cmdutil.ErrorAdvice(r.failure)))
-	case r.sendsToAllSubscribers && cmdutil.IsAny(r.failure, broker.ErrRefused):
+	case cmdutil.IsAny(r.copyErr, broker.ErrPermission):
+		return fmt.Errorf("%s could not be sent, and nothing is lost: %w", textfmt.Count(o.Failed, "message"), r.copyErr)
+	case o.Failed > 0 && cmdutil.IsAboutEmbeddedBroker(r.copyErr):
+		return cmdutil.Incomplete(fmt.Sprintf("%s could not be sent: %v\n%s", textfmt.Count(o.Failed, "message"), r.copyErr, cmdutil.ErrorAdvice(r.copyErr)))
+	case r.sendsToAllSubscribers && cmdutil.IsAny(r.copyErr, broker.ErrRefused):
 		return cmdutil.Incomplete(fmt.Sprintf("the copies of %s failed, so they stay. If one subscriber's queue is full, the others may have got these copies, "+
 			"and get them again with each replay: check that before you run the same command again", textfmt.Count(o.Failed, "message")))
-	case o.Failed > 0 && cmdutil.IsAny(r.failure, broker.ErrRefused):
+	case o.Failed > 0 && cmdutil.IsAny(r.copyErr, broker.ErrRefused):
 		return cmdutil.Incomplete(fmt.Sprintf("the broker refused %s. The target may be full, or a message too large. "+
 			"The originals are still in their queue: fix the cause, then run the same command again", textfmt.Count(o.Failed, "message")))
 	case o.Failed > 0:
-		return cmdutil.Incomplete(fmt.Sprintf("%s could not be sent: %s", textfmt.Count(o.Failed, "message"), cmdutil.ErrorAdvice(r.failure)))
-	case queuesession.TakenByOthers(o) > 0 && !r.mayLeaveByThemselves:
+		return cmdutil.Incomplete(fmt.Sprintf("%s could not be sent: %s", textfmt.Count(o.Failed, "message"), cmdutil.ErrorAdvice(r.copyErr)))
+	case queuesession.TakenByOthers(o) > 0 && !r.isHoldQueue:
 		return cmdutil.Incomplete(fmt.Sprintf("%s that had been counted could not be found: somebody else took them, or is looking at them; run the same command again to find out",
 			textfmt.Count(o.Gone, "message")))
-	case o.Incomplete != "" && !r.mayLeaveByThemselves:
+	case o.Incomplete != "" && !r.isHoldQueue:
 		return cmdutil.Incomplete("the result may be incomplete: " + o.Incomplete)
 	case o.Refused > 0:
 		return cmdutil.Incomplete(textfmt.Count(o.Refused, "message") + " refused and left in place")

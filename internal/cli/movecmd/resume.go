@@ -47,7 +47,7 @@ func NewResume(r *cmdutil.Runtime) *cobra.Command {
 }
 
 // run resumes the held messages of the queue that the user has typed.
-func (f *resumeFlags) run(ctx context.Context, r *cmdutil.Runtime, typed string) (err error) {
+func (f *resumeFlags) run(ctx context.Context, r *cmdutil.Runtime, typedName string) (err error) {
 	selection, err := f.selector.Selection()
 	if err != nil {
 		return err
@@ -61,26 +61,26 @@ func (f *resumeFlags) run(ctx context.Context, r *cmdutil.Runtime, typed string)
 	}
 	if console != nil {
 		defer console.Close()
-		return resumeOnConsole(ctx, console, typed, f.acceptRisks, triage.Bounds{Select: selection, Limit: f.selector.Limit, Rate: f.rate})
+		return resumeOnConsole(ctx, console, typedName, f.acceptRisks, triage.Bounds{Select: selection, Limit: f.selector.Limit, Rate: f.rate})
 	}
 
-	defer f.selector.RequireAllFound(&err)
-	restoreSIGPIPE := cmdutil.CatchSIGPIPE()
+	defer f.selector.FailForUnmatchedIDs(&err)
+	restoreSIGPIPE := cmdutil.CatchSIGPIPE() // A closed pipe must not kill the command while it has messages.
 	defer restoreSIGPIPE()
 	session, err := queuesession.OpenBrokerOnly(ctx, r, &f.where)
 	if err != nil {
 		return err
 	}
 	defer session.Close(ctx, &err)
-	name, err := resolve.Typed(ctx, session.Driver, typed)
+	name, err := resolve.Typed(ctx, session.Driver, typedName)
 	if err != nil {
 		return err
 	}
-	if len(name.Groups) > 0 {
+	if len(name.Groups) > 0 { // The user has typed a topic.
 		return queuesession.ChooseGroup(name)
 	}
 	if err := f.resumeOnBroker(ctx, session, name.Queue, selection); err != nil {
-		return session.ExplainMistyped(ctx, typed, err)
+		return session.ExplainMistyped(ctx, typedName, err)
 	}
 	noteObstacles(ctx, r, session.Driver, name.Queue)
 	return session.Coverage.CheckComplete()
@@ -98,6 +98,7 @@ func (f *resumeFlags) resumeOnBroker(ctx context.Context, session *queuesession.
 	if err != nil {
 		return err
 	}
+	// Pass no count of consumers: a hold queue has one of its own, which is no sign of another reader.
 	session.Coverage.RecordOtherReaders(hold.Queue, 0).Print(r)
 	reporter := resultReporter{Runtime: r, pastVerb: "resumed", hidden: session.Coverage.Hidden(hold.Queue)}
 	if depth.Empty() && len(selection.IDs) == 0 {
@@ -113,6 +114,7 @@ func (f *resumeFlags) resumeOnBroker(ctx context.Context, session *queuesession.
 	}
 	preview.print()
 	r.Notef("%s: moving %s held messages back to %s", hold.Queue, step.describeCount(depth, reporter.hidden), source)
+	// Check that the source can take so many messages.
 	if err := checker.Expect(ctx, source, step.expected); err != nil {
 		return reporter.ensureJSONResult(err)
 	}

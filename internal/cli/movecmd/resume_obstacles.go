@@ -30,6 +30,7 @@ func noteObstacles(ctx context.Context, r *cmdutil.Runtime, driver app.Broker, q
 	}
 	ctx, cancel := context.WithTimeout(ctx, obstacleTimeout)
 	defer cancel()
+	// Blind says that the broker does not report consumers.
 	if depth, err := driver.Depth(ctx, queue); err == nil && !depth.Blind && depth.Consumers == 0 {
 		r.Notef("%s", queuestate.WithoutConsumer(queue).Text)
 	}
@@ -53,17 +54,17 @@ func askStoreForObstacles(ctx context.Context, r *cmdutil.Runtime, queue string)
 }
 
 func noteObstaclesInStore(ctx context.Context, store *storesession.Session, queue string) error {
-	all, err := store.Sources.List(ctx)
+	statuses, err := store.Sources.List(ctx)
 	if err != nil {
 		return err
 	}
-	all = slices.DeleteFunc(all, func(s queuestate.Status) bool { return s.Queue != queue })
-	isOnSeveralBrokers := len(all) > 1
-	all = slices.DeleteFunc(all, func(s queuestate.Status) bool { return isOtherBroker(store, s.Broker) })
-	if len(all) == 0 {
+	statuses = slices.DeleteFunc(statuses, func(s queuestate.Status) bool { return s.Queue != queue })
+	isOnSeveralBrokers := len(statuses) > 1
+	statuses = slices.DeleteFunc(statuses, func(s queuestate.Status) bool { return isOtherBroker(store, s.Broker) })
+	if len(statuses) == 0 {
 		return errors.New("serve watches no such queue of yours")
 	}
-	for _, s := range all {
+	for _, s := range statuses {
 		detail, err := store.Sources.Get(ctx, s.Source)
 		if err != nil {
 			return err

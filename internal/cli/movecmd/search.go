@@ -19,8 +19,8 @@ import (
 type queueSearch struct {
 	*queuesession.Session
 
-	from          broker.Sifter // what the move reads
-	includesStore bool          // from also shows the messages of a failure store
+	sifter        broker.Sifter // what the move reads
+	includesStore bool          // sifter also shows the messages of a failure store
 
 	// The scans fill these.
 	claims     originClaims
@@ -30,12 +30,12 @@ type queueSearch struct {
 // searchOnBroker leaves out the queues that a failure store has drained. Use it after [preparePlan] has dealt with
 // those.
 func searchOnBroker(session *queuesession.Session) *queueSearch {
-	return &queueSearch{Session: session, from: session.Driver}
+	return &queueSearch{Session: session, sifter: session.Driver}
 }
 
 // searchWithStore also reads the messages of a failure store.
 func searchWithStore(session *queuesession.Session) *queueSearch {
-	return &queueSearch{Session: session, from: session.Broker, includesStore: true}
+	return &queueSearch{Session: session, sifter: session.Broker, includesStore: true}
 }
 
 // queueMatches counts the selected messages of one failure queue by their source. The key "" counts those that name
@@ -65,6 +65,7 @@ func (s *queueSearch) replayTargets(ctx context.Context, options triage.ReplayOp
 	targets, err := s.findReplayTargets(ctx, options)
 	isByPosition := slices.ContainsFunc(options.Select.IDs, queuesession.IsPosition) // A position refers to the chosen queue alone.
 	return slices.DeleteFunc(targets, func(target queuesession.Target) bool {
+		// A further queue of the source is also left out if it is the replay's destination.
 		if target.IsExtra && (isByPosition || target.Queue == options.Queue) {
 			return true
 		}
@@ -102,9 +103,9 @@ func (s *queueSearch) findReplayTargets(ctx context.Context, options triage.Repl
 	return targets, err
 }
 
-// scanAll scans all failure queues, or that of --from, and calls found for each that has selected messages. It skips
-// holds and delay queues, whose messages come back by themselves.
-func (s *queueSearch) scanAll(ctx context.Context, selection triage.Selection, intent queuesession.Intent, found func(queueMatches)) error {
+// scanAll scans all failure queues, or that of --from, and calls onMatches for each that has selected messages. It
+// skips holds and delay queues, whose messages come back by themselves.
+func (s *queueSearch) scanAll(ctx context.Context, selection triage.Selection, intent queuesession.Intent, onMatches func(queueMatches)) error {
 	all, notices, err := s.Queues.Discover(ctx)
 	notices.Print(s.Runtime)
 	if err != nil {
@@ -126,7 +127,7 @@ func (s *queueSearch) scanAll(ctx context.Context, selection triage.Selection, i
 		}
 		if len(bySource) > 0 {
 			hasFoundAny = true
-			found(queueMatches{q.Name, bySource})
+			onMatches(queueMatches{q.Name, bySource})
 		}
 	}
 	if !hasFoundAny {
@@ -160,7 +161,7 @@ func (s *queueSearch) scanQueue(
 	if !s.includesStore && s.Broker.StoredPlace(q.Name) != nil {
 		return nil, "", nil
 	}
-	depth, reasonToSkip, err := s.Reader.CountDiscovered(ctx, s.from, q, intent)
+	depth, reasonToSkip, err := s.Reader.CountDiscovered(ctx, s.sifter, q, intent)
 	if queuesession.IsInStoreError(err) {
 		s.Coverage.Incomplete = true
 		return nil, err.Error(), nil
@@ -169,15 +170,15 @@ func (s *queueSearch) scanQueue(
 		return nil, reasonToSkip, err
 	}
 	bySource = map[string]int{}
-	unrecorded := 0
+	withoutFailureRecord := 0
 	var outcome triage.Outcome
 	if !depth.Empty() {
 		options := triage.ListOptions{Select: selection, Window: triage.WindowOf(depth)}
-		outcome, err = triage.List(ctx, s.from, triage.Place{Queue: q.Name}, options, func(m *broker.Stored) error {
+		outcome, err = triage.List(ctx, s.sifter, triage.Place{Queue: q.Name}, options, func(m *broker.Stored) error {
 			bySource[triage.Source(m)]++
 			s.claims.add(q.Name, m)
 			if queuesession.LacksFailureRecord(m) {
-				unrecorded++
+				withoutFailureRecord++
 			} else if s.Queues.Named.From == "" { // One queue alone has no copies in others.
 				s.duplicates.Add(m)
 			}
@@ -191,9 +192,9 @@ func (s *queueSearch) scanQueue(
 	if queuesession.BrowseForbidden(q, err) {
 		return nil, queuesession.NoPermission, nil
 	}
-	if intent != queuesession.Browse && s.mayHaveLiveWork(q, unrecorded) {
+	if intent != queuesession.Browse && s.mayHaveLiveWork(q, withoutFailureRecord) {
 		s.Runtime.Warnf("%s was left alone: it has %s with no record of a failure, which may be live work. If they have failed, name the queue with --from %s",
-			q.Name, textfmt.Count(unrecorded, "matching message"), textfmt.ShellWord(q.Name))
+			q.Name, textfmt.Count(withoutFailureRecord, "matching message"), textfmt.ShellWord(q.Name))
 		s.Coverage.Incomplete = true
 		return nil, "", err
 	}
@@ -206,16 +207,16 @@ func (s *queueSearch) scanQueue(
 func (s *queueSearch) mayHaveLiveWork(q queues.FailureQueue, unrecorded int) bool {
 	described := s.Queues.Describe(q.Name)
 	if isDiscovered := q.Role != ""; isDiscovered {
-		described.Evidence = queues.EvidenceNone
+		described.Evidence = queues.EvidenceNone // Whatever suggests a failure queue, each message needs its own record.
 	}
 	allAreRecorded := unrecorded == 0
 	return queues.CheckTaking(described, allAreRecorded) != nil
 }
 
-// recordAllSkipped makes the result incomplete if a scan has passed over every message because of its source. The user
-// has then probably named the wrong source. In the shared parked queue, other sources' messages are to be expected, so
-// those count only with --from.
-func recordAllSkipped(session *queuesession.Session, queue string, outcome triage.Outcome) (notices queuesession.Notices) {
+// recordIfAllSkipped makes the result incomplete if a scan has passed over every message because of its source. The
+// user has then probably named the wrong source. In the shared parked queue, other sources' messages are to be
+// expected, so those count only with --from.
+func recordIfAllSkipped(session *queuesession.Session, queue string, outcome triage.Outcome) (notices queuesession.Notices) {
 	skipped := outcome.Unknown
 	if session.Queues.Named.From != "" {
 		skipped += outcome.Elsewhere

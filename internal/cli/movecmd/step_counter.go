@@ -26,9 +26,9 @@ type stepCounter struct {
 	// countIsResult says that the command ends after the count, so an estimate will not do.
 	countIsResult bool
 
-	// pinsWhileAsking limits each step to the very messages that were counted, if a person will be asked. Other
+	// limitsToCountedIfAsking limits each step to the very messages that were counted, if a person will be asked. Other
 	// messages could take their positions while the question waits.
-	pinsWhileAsking bool
+	limitsToCountedIfAsking bool
 
 	// ambiguousID returns the error for a queue in which different messages have one --id. If it is nil, the count goes
 	// on, and the step takes the first of them and refuses the others.
@@ -53,7 +53,7 @@ func (c *stepCounter) countAll(ctx context.Context) (all moveSteps, err error) {
 		return moveSteps{}, err
 	}
 	for _, place := range places {
-		depth, err := search.Reader.CountAndCheck(ctx, search.from, place, intent, selection.IDs...)
+		depth, err := search.Reader.CountAndCheck(ctx, search.sifter, place, intent, selection.IDs...)
 		if err != nil {
 			return moveSteps{}, err
 		}
@@ -103,29 +103,29 @@ func removalIntent(selection triage.Selection, limit int) queuesession.Intent {
 func (c *stepCounter) countStep(ctx context.Context, step *moveStep, depth broker.Depth, preview *preview) error {
 	session := c.search.Session
 	countsAsDelivery := session.Coverage.CostOf(step.Queue).Level == readcost.Costs
-	if depth.Approximate && countsAsDelivery && !c.needsNumber(step) {
+	if depth.Approximate && countsAsDelivery && !c.needsCount(step) {
 		step.expected = max(depth.Messages, 1) // An estimate of 0 does not prove that the queue is empty.
 		step.total = depth.Messages
 		preview.addUnread(step.Queue, depth.Messages, depth.Approximate)
 		return nil
 	}
 	if c.needsScan(step, depth) {
-		step.Counted = triage.Counted{}
+		step.Counted = triage.Counted{} // A set that is not nil makes step.count scan the queue, and fill the set.
 	}
-	found, err := step.count(ctx, c.search.from, depth, preview)
+	found, err := step.count(ctx, c.search.sifter, depth, preview)
 	if err != nil {
 		return err
 	}
 	if hasAmbiguousID := found.Refused > 0; hasAmbiguousID && c.ambiguousID != nil {
 		return c.ambiguousID(step.Queue)
 	}
-	if found.Moved > 0 && c.removes {
+	if found.Moved > 0 && c.removes { // After a count, Moved is how many messages would be taken.
 		if err := queues.CheckRemoval(ctx, session.Driver, step.Queue); err != nil {
 			return err
 		}
 	}
 	session.Coverage.RecordScan(step.Queue, found).Print(session.Runtime)
-	recordAllSkipped(session, step.Queue, found).Print(session.Runtime)
+	recordIfAllSkipped(session, step.Queue, found).Print(session.Runtime)
 	if queuesession.TakenByOthers(found) > 0 {
 		session.Runtime.Warnf("%s: %s could not be looked at: another client has them unacknowledged, as a replay does", step.Queue, textfmt.Count(found.Gone, "message"))
 		session.Coverage.Incomplete = true
@@ -133,9 +133,9 @@ func (c *stepCounter) countStep(ctx context.Context, step *moveStep, depth broke
 	return nil
 }
 
-// needsNumber reports whether anything depends on how many messages the step selects. If not, the step can find its
+// needsCount reports whether anything depends on how many messages the step selects. If not, the step can find its
 // messages while it runs.
-func (c *stepCounter) needsNumber(step *moveStep) bool {
+func (c *stepCounter) needsCount(step *moveStep) bool {
 	mayAsk := c.removes && !c.search.Runtime.Yes
 	isBounded := step.Limit > 0 || len(step.Select.IDs) > 0
 	return c.countIsResult || mayAsk || isBounded
@@ -143,7 +143,7 @@ func (c *stepCounter) needsNumber(step *moveStep) bool {
 
 // needsScan reports whether the queue must be scanned even if the step takes all of it.
 func (c *stepCounter) needsScan(step *moveStep, depth broker.Depth) bool {
-	if c.pinsWhileAsking && queuesession.CanAsk(c.search.Runtime) {
+	if c.limitsToCountedIfAsking && queuesession.CanAsk(c.search.Runtime) {
 		return true
 	}
 	mustBeExact := c.countIsResult || step.Limit > 0 // The next queue gets the rest of the limit.

@@ -34,8 +34,9 @@ type moveSteps struct {
 
 // count finds out how many messages the step would take, and adds them to preview. It changes nothing in the queue.
 //
-// If the step takes a whole queue, the depth is enough, unless the caller has made Counted non-nil. Otherwise count
-// scans the queue, and fills Counted, which limits the step to those very messages.
+// If the step takes a whole queue, the depth is enough. Otherwise count scans the queue, and puts the selected messages
+// into the set s.Counted, which limits the step to those very messages. To force the scan, set s.Counted to an empty
+// set beforehand.
 func (s *moveStep) count(ctx context.Context, from broker.Sifter, depth broker.Depth, preview *preview) (found triage.Outcome, err error) {
 	takesWholeQueue := s.Select.Empty() && s.Of == ""
 	if takesWholeQueue && s.Counted == nil && depth.Messages > 0 {
@@ -80,20 +81,20 @@ func (s *moveStep) describeCount(depth broker.Depth, hidden int) string {
 }
 
 // run calls do for each step, until one fails, and prints one result for all.
-func (m moveSteps) run(reporter *resultReporter, do func(triage.Place, triage.Bounds) (triage.Outcome, error)) error {
+func (counted moveSteps) run(reporter *resultReporter, do func(triage.Place, triage.Bounds) (triage.Outcome, error)) error {
 	var all triage.Outcome
 	var err error
 	limit := 0
-	for _, step := range m.steps {
-		limit = max(limit, step.Limit) // The first step has the whole --limit, and later ones what is left of it.
-		outcome := triage.Outcome{Total: step.total}
+	for _, step := range counted.steps {
+		limit = max(limit, step.Limit)               // The first step has the whole --limit, and later ones what is left of it.
+		outcome := triage.Outcome{Total: step.total} // After an error, the remaining steps count as not reached.
 		if err == nil {
 			outcome, err = do(step.Place, reporter.withProgress(step.Bounds, step.expected))
 			addMissingAsGone(&outcome, step.Bounds, step.expected, err)
 		}
 		all.Add(outcome)
 	}
-	reporter.hidden = m.hidden
+	reporter.hidden = counted.hidden
 	err = reporter.finish(all, err)
 	if reporter.keepsMessages {
 		return err

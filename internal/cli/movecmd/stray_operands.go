@@ -22,7 +22,7 @@ var messageReference = regexp.MustCompile(`^(#?\d+|[[:xdigit:]]{8}[[:xdigit:]-]*
 type strayTest func(ctx context.Context, session *queuesession.Session, name string, lookupErr error) (isStray bool, err error)
 
 // refuseStrayOperands returns an error if one of several operands is probably no queue.
-func refuseStrayOperands(ctx context.Context, session *queuesession.Session, names []string, test strayTest) error {
+func refuseStrayOperands(ctx context.Context, session *queuesession.Session, names []string, checkStray strayTest) error {
 	if len(names) < 2 {
 		return nil
 	}
@@ -34,7 +34,7 @@ func refuseStrayOperands(ctx context.Context, session *queuesession.Session, nam
 		isStray := messageReference.MatchString(name)
 		if !isStray {
 			var err error
-			if isStray, err = test(ctx, session, name, lookupErr); err != nil {
+			if isStray, err = checkStray(ctx, session, name, lookupErr); err != nil {
 				return err
 			}
 		}
@@ -60,8 +60,8 @@ func lookUpOperand(ctx context.Context, session *queuesession.Session, name stri
 	return err
 }
 
-// isStrayInReplay needs proof that name is the id of a failed message of another operand. A replay loses nothing, and
-// scripts expect it to go on after a queue that is gone.
+// isStrayInReplay calls name stray only if it is the id of a failed message of another operand. It is lenient because a
+// replay loses nothing, and scripts expect it to go on after a queue that is gone.
 func isStrayInReplay(ctx context.Context, session *queuesession.Session, name string, lookupErr error) (bool, error) {
 	if !isNoSuchQueue(lookupErr) {
 		return false, nil // The replay reports the error.
@@ -78,12 +78,12 @@ func isStrayInReplay(ctx context.Context, session *queuesession.Session, name st
 	return false, nil
 }
 
-// isStrayInRemoval needs proof that name is a queue, because a wrong removal loses messages. If that queue is deleted,
-// or hidden from the user, one of its messages in a shared failure queue is proof enough.
+// isStrayInRemoval calls name stray unless something proves that it is a queue, because a wrong removal loses messages.
+// If that queue is deleted, or hidden from the user, one of its messages in a shared failure queue is proof enough.
 func isStrayInRemoval(ctx context.Context, session *queuesession.Session, name string, lookupErr error) (bool, error) {
 	place := session.Queues.PlaceOf(name)
 	if mayBeShared := place.Of != ""; mayBeShared {
-		place.Strict = true
+		place.Strict = true // A message with an unknown source proves nothing.
 		found, err := hasMessage(ctx, session, place, triage.Selection{})
 		return !found, err
 	}

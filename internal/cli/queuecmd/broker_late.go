@@ -15,7 +15,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/findings"
 )
 
-// probeAfter is how long the probe waits, which saves its request if the counts come quickly.
+// probeAfter is how long [lateCounts.probe] waits before it asks the broker. If the counts come sooner, it sends no
+// request.
 const probeAfter = 2 * time.Second
 
 // lateCounts is what holdfast queue NAME prints if the counts miss the deadline. They take many requests, so the broker
@@ -55,21 +56,21 @@ func hasEnded(ctx context.Context) bool {
 
 // print shows question marks for a broker that is only slow, and fails for one that has not answered.
 func (l lateCounts) print(r *cmdutil.Runtime) error {
-	longer := "holdfast queue --output json " + textfmt.ShellOperands(l.queue) + " waits longer"
+	hintToWaitLonger := "holdfast queue --output json " + textfmt.ShellOperands(l.queue) + " waits longer"
 	select {
 	case err := <-l.answer:
 		if errors.Is(err, broker.ErrUnreachable) { // The driver has given up before the deadline, and its error names the address.
-			return fmt.Errorf("%s: the broker did not answer: %w\n%s", l.queue, err, longer)
+			return fmt.Errorf("%s: the broker did not answer: %w\n%s", l.queue, err, hintToWaitLonger)
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", l.queue, err)
 		}
 	default:
-		return fmt.Errorf("%s: %w: the broker did not answer within %v\n%s", l.queue, broker.ErrUnreachable, answerWithin, longer)
+		return fmt.Errorf("%s: %w: the broker did not answer within %v\n%s", l.queue, broker.ErrUnreachable, answerWithin, hintToWaitLonger)
 	}
 	_, err := fmt.Fprintf(r.Stdout, "%s: ? failed, ? retrying, ? waiting\n", render.Printable(l.queue))
 	return errors.Join(err, printReport(r, l.queue, findings.QueueReport{NotChecked: []string{
-		fmt.Sprintf("its counts: the broker did not answer all requests within %v; %s", answerWithin, longer),
+		fmt.Sprintf("its counts: the broker did not answer all requests within %v; %s", answerWithin, hintToWaitLonger),
 		"its consumers, and why it may not move: holdfast doctor waits longer",
 	}}))
 }

@@ -16,7 +16,7 @@ import (
 // maxCounted is the most queues that the list counts, because each takes several requests.
 const maxCounted = 200
 
-const countsOnly = "these are the broker's counts. For states, waits and rates, run holdfast serve, and set HOLDFAST_STORE or run holdfast login"
+const countsOnlyNote = "these are the broker's counts. For states, waits and rates, run holdfast serve, and set HOLDFAST_STORE or run holdfast login"
 
 // listOnBroker prints the counts of all work queues, for a user without a failure store.
 func listOnBroker(ctx context.Context, r *cmdutil.Runtime, _ []string) (err error) {
@@ -32,39 +32,39 @@ func listOnBroker(ctx context.Context, r *cmdutil.Runtime, _ []string) (err erro
 	if err != nil && len(names) == 0 {
 		return fmt.Errorf("%w\nto count one queue: holdfast queue show QUEUE", err)
 	}
-	var read queues.Listing
+	var merged queues.Listing
 	if err != nil {
-		read.Gaps = append(read.Gaps, queues.Gap{Why: render.FirstLine(err.Error())})
+		merged.Gaps = append(merged.Gaps, queues.Gap{Why: render.FirstLine(err.Error())})
 	}
 	if len(names) > maxCounted {
-		read.Gaps = append(read.Gaps, queues.Gap{Why: fmt.Sprintf("only the first %d of %d were counted: name another with holdfast queue show", maxCounted, len(names))})
+		merged.Gaps = append(merged.Gaps, queues.Gap{Why: fmt.Sprintf("only the first %d of %d were counted: name another with holdfast queue show", maxCounted, len(names))})
 	}
 	var listings []queues.Listing
 	for _, name := range names[:min(len(names), maxCounted)] {
 		if l := session.Catalog.Of(ctx, name); l.Source == name { // Otherwise name is itself a failure queue.
 			listings = append(listings, l)
-			read.Merge(l)
+			merged.Merge(l)
 		}
 	}
 	all := queuesession.Summarizer{Session: session}.Summarize(ctx, listings, nil)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	// The notes come below the table: first the gaps, and then countsOnly.
+	// The notes are deferred so that they come below the table: first the gaps, and then countsOnlyNote.
 	if !r.JSON() {
-		defer r.Notef(countsOnly)
+		defer r.Notef(countsOnlyNote)
 	}
-	gaps := slices.Concat(read.Gaps, unassigned(ctx, session.Catalog, read))
+	gaps := slices.Concat(merged.Gaps, gapsOfUnassignedQueues(ctx, session.Catalog, merged))
 	defer noteGaps(r, gaps)
 	return printSummaries(r, all)
 }
 
-// unassigned returns a gap for each failure queue that has messages, but belongs to none of the counted work queues.
-// read has the failure queues of those.
-func unassigned(ctx context.Context, catalog *queues.Catalog, read queues.Listing) (gaps []queues.Gap) {
+// gapsOfUnassignedQueues returns a gap, which is a note of something that was not read, for each failure queue that has
+// messages, but belongs to none of the counted work queues. assigned has the failure queues of those work queues.
+func gapsOfUnassignedQueues(ctx context.Context, catalog *queues.Catalog, assigned queues.Listing) (gaps []queues.Gap) {
 	known, _ := catalog.Known(ctx) // WorkQueues uses the same list, and has returned its error.
 	for _, q := range known {
-		counted := slices.ContainsFunc(read.Queues, func(other queues.FailureQueue) bool { return other.Name == q.Name })
+		counted := slices.ContainsFunc(assigned.Queues, func(other queues.FailureQueue) bool { return other.Name == q.Name })
 		if !counted && catalog.HasMessages(ctx, q.Name) {
 			gaps = append(gaps, queues.Gap{Queue: q.Name, Why: "only its messages say whose they are: holdfast parked --from " + textfmt.ShellWord(q.Name)})
 		}

@@ -48,8 +48,9 @@ func printCounts(ctx context.Context, r *cmdutil.Runtime, args []string) (err er
 	return counts.print(r)
 }
 
-// printCountsAndFindings prints the counts, and then what the doctor finds. inTime is ctx with the command's deadline.
-// If that passes before the counts are complete, it prints nothing, and the caller can print late instead.
+// printCountsAndFindings prints the counts, and then the findings of the doctor, Holdfast's checks of a broker. inTime
+// is ctx with the command's deadline. If that passes before the counts are complete, it prints nothing, and
+// [lateCounts.print] can say why.
 func printCountsAndFindings(ctx, inTime context.Context, r *cmdutil.Runtime, args []string, exam *examination, late lateCounts) (wasCounted bool, err error) {
 	probing, stopProbe := context.WithCancel(inTime)
 	defer stopProbe()
@@ -88,7 +89,7 @@ func countNamed(ctx context.Context, session *queuesession.Session, args []strin
 		return namedCounts{}, err
 	}
 	name := args[0]
-	if session.Queues.Named.Listings[0].Source == "" {
+	if session.Queues.Named.Listings[0].Source == "" { // The name has one listing, or one for each group of a topic.
 		return namedCounts{}, cmdutil.Usagef("%s is a dead-letter queue: holdfast parked %s", name, textfmt.ShellOperands(name))
 	}
 	listings := slices.Clone(session.Queues.Named.Listings)
@@ -100,11 +101,11 @@ func countNamed(ctx context.Context, session *queuesession.Session, args []strin
 			return namedCounts{}, err
 		}
 	}
-	var read queues.Listing
+	var merged queues.Listing
 	for _, l := range listings {
-		read.Merge(l)
+		merged.Merge(l)
 	}
-	return namedCounts{summaries: queuesession.Summarizer{Session: session}.Summarize(ctx, listings, nil), gaps: read.Gaps}, nil
+	return namedCounts{summaries: queuesession.Summarizer{Session: session}.Summarize(ctx, listings, nil), gaps: merged.Gaps}, nil
 }
 
 func (c namedCounts) print(r *cmdutil.Runtime) error {
@@ -121,7 +122,7 @@ func (c namedCounts) print(r *cmdutil.Runtime) error {
 // lacksManagementAPI reports whether RabbitMQ's management API has failed to list the queues. The catalog remembers
 // that answer, so this sends no second request.
 func lacksManagementAPI(ctx context.Context, catalog *queues.Catalog) bool {
-	if catalog.Topology == nil {
+	if catalog.Topology == nil { // Only RabbitMQ has one.
 		return false
 	}
 	_, err := catalog.Known(ctx)

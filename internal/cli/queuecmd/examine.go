@@ -70,7 +70,7 @@ func (e *examination) run(ctx context.Context) []findings.QueueReport {
 	defer cancel()
 	switch {
 	case resolve.MayBeTopic(e.driver, e.queues[0]): // If the topic had consumer groups, they would have replaced its name.
-		return e.forEachQueue(func(topic string) findings.QueueReport { return e.reportOnUnreadTopic(ctx, topic) })
+		return e.forEachQueue(func(topic string) findings.QueueReport { return e.reportOnTopicWithoutGroup(ctx, topic) })
 	case e.lacksAPI:
 		return e.forEachQueue(func(queue string) findings.QueueReport { return e.reportWithoutAPI(ctx, queue) })
 	}
@@ -81,10 +81,10 @@ func (e *examination) run(ctx context.Context) []findings.QueueReport {
 	if err != nil {
 		return e.forEachQueue(func(string) findings.QueueReport { return uncheckedBecause(err) })
 	}
-	whole := doctor.Examine(facts)
+	brokerReport := doctor.Examine(facts)
 	wasCutShort := hasEnded(ctx)
 	return e.forEachQueue(func(queue string) findings.QueueReport {
-		report := findings.ForQueue(facts, whole, vhost, queue)
+		report := findings.ForQueue(facts, brokerReport, vhost, queue)
 		if wasCutShort {
 			report.Checked = nil // A broker that has stopped answering gets no all-clear.
 			report.NotChecked = append(report.NotChecked, "the rest: "+noAnswerInTime)
@@ -104,8 +104,9 @@ func uncheckedBecause(err error) findings.QueueReport {
 	return findings.Unchecked(render.FirstLine(err.Error()))
 }
 
-// reportOnUnreadTopic reports on a topic without a consumer group. The doctor would take that for a dead-letter queue.
-func (e *examination) reportOnUnreadTopic(ctx context.Context, topic string) findings.QueueReport {
+// reportOnTopicWithoutGroup reports on a topic without a consumer group. The doctor would take that for a dead-letter
+// queue.
+func (e *examination) reportOnTopicWithoutGroup(ctx context.Context, topic string) findings.QueueReport {
 	if _, err := resolve.Groups(ctx, e.driver, topic); err != nil {
 		return uncheckedBecause(err)
 	}
@@ -124,7 +125,7 @@ func (e *examination) reportWithoutAPI(ctx context.Context, queue string) findin
 	return report
 }
 
-// gather collects the doctor's facts. It first says so if that takes a while.
+// gather collects the doctor's facts. If that will take a while, it first tells the user.
 func (e *examination) gather(ctx context.Context) (facts *doctor.Facts, vhost string, err error) {
 	config, err := e.BrokerConfig(false)
 	if err != nil {
@@ -132,7 +133,7 @@ func (e *examination) gather(ctx context.Context) (facts *doctor.Facts, vhost st
 	}
 	named := app.NamedQueues{Driver: e.driver, Config: config, Names: e.queues}
 	switch {
-	case named.Watches():
+	case named.Watches(): // It will observe the queue for a while, as on RabbitMQ.
 		e.Notef("watching it for %v…", app.DefaultObserve)
 	case queuesession.OnKafka(e.Runtime) && e.hasBacklog:
 		e.Notef("checking its offsets, which takes up to 6s if old records wait…")

@@ -14,14 +14,14 @@ import (
 
 // queueFlags are the flags that holdfast queue and its subcommands share.
 type queueFlags struct {
-	db storesession.Flags
-	on string // the name of one of serve's brokers; empty for all
+	store      storesession.Flags
+	brokerName string // --on: the name of one of serve's brokers; empty for all
 }
 
 // NewQueue returns the command holdfast queue.
 func NewQueue(r *cmdutil.Runtime) *cobra.Command {
-	f := queueFlags{db: storesession.Flags{OnlyStates: true}}
-	show := f.orOnBroker(r, f.show, showOnBroker)
+	f := queueFlags{store: storesession.Flags{OnlyStates: true}}
+	show := f.inStoreOrOnBroker(r, f.show, showOnBroker)
 	cmd := &cobra.Command{
 		Use:     "queue [QUEUE]",
 		Aliases: []string{"queues"},
@@ -38,11 +38,11 @@ func NewQueue(r *cmdutil.Runtime) *cobra.Command {
 			if len(args) == 1 {
 				return show(cmd, args)
 			}
-			return f.orOnBroker(r, f.list, listOnBroker)(cmd, args)
+			return f.inStoreOrOnBroker(r, f.list, listOnBroker)(cmd, args)
 		},
 	}
-	f.db.Add(cmd)
-	cmd.PersistentFlags().StringVar(&f.on, "on", "", "only the queues on the broker with this `NAME` in the file of serve")
+	f.store.Add(cmd)
+	cmd.PersistentFlags().StringVar(&f.brokerName, "on", "", "only the queues on the broker with this `NAME` in the file of serve")
 	cmd.AddCommand(&cobra.Command{
 		Use:   "show QUEUE",
 		Short: "Show one queue's counts and consumers, and why it does not move",
@@ -64,13 +64,13 @@ type (
 	brokerAction = func(context.Context, *cmdutil.Runtime, []string) error
 )
 
-// orOnBroker returns a RunE that calls inStore. If there is no failure store, and a broker is named, it calls onBroker
-// instead.
-func (f *queueFlags) orOnBroker(r *cmdutil.Runtime, inStore storeAction, onBroker brokerAction) func(*cobra.Command, []string) error {
+// inStoreOrOnBroker returns a RunE that calls inStore. If there is no failure store, and a broker is named, it calls
+// onBroker instead.
+func (f *queueFlags) inStoreOrOnBroker(r *cmdutil.Runtime, inStore storeAction, onBroker brokerAction) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		store, err := f.db.Open(cmd.Context(), r)
+		store, err := f.store.Open(cmd.Context(), r)
 		hasNoStore := cmdutil.IsAny(err, storesession.ErrNotConfigured, failures.ErrNoStore)
-		flagsMeanStore := f.on != "" || f.db.URL != ""
+		flagsMeanStore := f.brokerName != "" || f.store.URL != ""
 		if hasNoStore && r.HasBroker() && !flagsMeanStore {
 			return onBroker(cmd.Context(), r, args)
 		}

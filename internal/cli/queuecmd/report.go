@@ -56,11 +56,11 @@ func (t *reportText) addSummary(f doctor.Finding) {
 
 func (t *reportText) addInFull(f doctor.Finding) {
 	t.addSummary(f)
-	seen := strings.Join(f.Evidence[:min(len(f.Evidence), maxEvidence)], "; ")
+	evidence := strings.Join(f.Evidence[:min(len(f.Evidence), maxEvidence)], "; ")
 	if more := len(f.Evidence) - maxEvidence; more > 0 {
-		seen += fmt.Sprintf("; and %d more", more)
+		evidence += fmt.Sprintf("; and %d more", more)
 	}
-	t.add("  seen   ", seen)
+	t.add("  seen   ", evidence)
 	head := "  to do  "
 	for _, step := range f.Remedy {
 		t.add(head, step)

@@ -9,11 +9,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
-// explainStored prints the doctor's report about a queue that holdfast serve watches. The queue's state is already
+// printStoredReport prints the doctor's report about a queue that holdfast serve watches. The queue's state is already
 // printed, so the command does not fail if it cannot get the report.
-func explainStored(ctx context.Context, store *storesession.Session, queue incident.Source, exam *examination) error {
-	if !store.Snapshot.Served && !store.Remote() {
-		return explainWithoutServe(ctx, store, queue, exam)
+func printStoredReport(ctx context.Context, store *storesession.Session, queue incident.Source, exam *examination) error {
+	if !store.Snapshot.Served && !store.Remote() { // No serve is running, and the command has the database itself.
+		return printReportWithoutServe(ctx, store, queue, exam)
 	}
 	ctx, cancel := context.WithDeadline(ctx, exam.deadline)
 	defer cancel()
@@ -24,9 +24,9 @@ func explainStored(ctx context.Context, store *storesession.Session, queue incid
 	return printReport(store.Runtime, queue.Queue, report)
 }
 
-// explainWithoutServe runs the doctor against the broker while no serve runs, because the stored findings are as old as
-// serve's last run.
-func explainWithoutServe(ctx context.Context, store *storesession.Session, queue incident.Source, exam *examination) error {
+// printReportWithoutServe runs the doctor against the broker while no serve runs, because the stored findings are as
+// old as serve's last run.
+func printReportWithoutServe(ctx context.Context, store *storesession.Session, queue incident.Source, exam *examination) error {
 	if !store.HasBroker() || isOtherBroker(store, queue.Broker) {
 		return printReport(store.Runtime, queue.Queue, uncheckedBecause(errors.New("no serve is running, and HOLDFAST_BROKER does not name this queue's broker")))
 	}

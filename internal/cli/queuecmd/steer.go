@@ -28,15 +28,15 @@ import (
 // confirmTimeout is how long a command waits for the replicas to confirm a change.
 const confirmTimeout = 20 * time.Second
 
-// steering gives cmd the flag --why, and a RunE that changes the queue in its first operand. The command's name is the
-// action. read fills in the change from the other operands and the flags, and may be nil.
-func (f *queueFlags) steering(r *cmdutil.Runtime, cmd *cobra.Command, read func(c *queuestate.Change, operands []string) error) *cobra.Command {
+// asSteeringCommand gives cmd the flag --why, and a RunE that changes the queue in its first operand. The command's
+// name is the action. fillChange fills in the change from the other operands and the flags, and may be nil.
+func (f *queueFlags) asSteeringCommand(r *cmdutil.Runtime, cmd *cobra.Command, fillChange func(c *queuestate.Change, operands []string) error) *cobra.Command {
 	var why string
 	cmdutil.AddWhy(cmd, &why)
-	cmd.RunE = f.db.RunE(r, func(ctx context.Context, store *storesession.Session, args []string) error {
+	cmd.RunE = f.store.RunE(r, func(ctx context.Context, store *storesession.Session, args []string) error {
 		change := queuestate.Change{Action: queuestate.Action(cmd.Name()), By: store.AuditAction(why).By, Why: why}
-		if read != nil {
-			if err := read(&change, args[1:]); err != nil {
+		if fillChange != nil {
+			if err := fillChange(&change, args[1:]); err != nil {
 				return cmdutil.AsUsage(err)
 			}
 		}
@@ -85,10 +85,10 @@ func (f *queueFlags) reportOnReplicas(ctx context.Context, store *storesession.S
 		return fmt.Errorf("the setting is saved, but its replicas could not be read: %w", err)
 	}
 	if change.Action == queuestate.Resume {
-		defer store.NoteObstacles(detail.Obstacles(), f.on) // Below the result, name whatever else still stops the queue.
+		defer store.NoteObstacles(detail.Obstacles(), f.brokerName) // Below the result, name whatever else still stops the queue.
 	}
 	settings := strings.Join(detail.Control.Settings(), ", ")
-	nobodyApplies := detail.Reporting == 0 && settings != ""
+	nobodyApplies := detail.Reporting == 0 && settings != "" // No replica reports, so none confirms the pause or limit.
 	if detail.Confirmed < detail.Reporting || nobodyApplies {
 		return cmdutil.Incomplete(fmt.Sprintf("the setting is saved. %s: see holdfast queue show %s", detail.Confirmation(), textfmt.ShellOperands(queue.Queue)))
 	}
@@ -114,14 +114,14 @@ func (f *queueFlags) newPause(r *cmdutil.Runtime) *cobra.Command {
 		Args:    storesession.ExactArgs(1),
 	}
 	risks := cmd.Flags().StringSlice("accept-risk", nil, "pause despite the risk with this `CODE`: expiry, overflow or unknown-limits")
-	return f.steering(r, cmd, func(c *queuestate.Change, _ []string) (err error) {
+	return f.asSteeringCommand(r, cmd, func(c *queuestate.Change, _ []string) (err error) {
 		c.Accepted, err = queues.ParseCodes(*risks)
 		return err
 	})
 }
 
 func (f *queueFlags) newResume(r *cmdutil.Runtime) *cobra.Command {
-	return f.steering(r, &cobra.Command{
+	return f.asSteeringCommand(r, &cobra.Command{
 		Use:   "resume QUEUE",
 		Short: "End a person's pause of a queue, and name whatever else stops it",
 		Long: "Queue resume ends the pause that a person has set, and names whatever else still stops the queue.\n" +
@@ -132,7 +132,7 @@ func (f *queueFlags) newResume(r *cmdutil.Runtime) *cobra.Command {
 }
 
 func (f *queueFlags) newLimit(r *cmdutil.Runtime) *cobra.Command {
-	return f.steering(r, &cobra.Command{
+	return f.asSteeringCommand(r, &cobra.Command{
 		Use:     "limit QUEUE RATE",
 		Short:   "Limit all consumers of a queue to RATE messages a second together; 0 ends the limit",
 		Example: "  holdfast queue limit orders 20",
@@ -154,14 +154,14 @@ func (f *queueFlags) newPassBrake(r *cmdutil.Runtime) *cobra.Command {
 		Args:    storesession.ExactArgs(1),
 	}
 	duration := cmd.Flags().Duration("for", queuestate.DefaultPassBrake, "for how long, up to 24h; 0s ends it")
-	return f.steering(r, cmd, func(c *queuestate.Change, _ []string) error {
+	return f.asSteeringCommand(r, cmd, func(c *queuestate.Change, _ []string) error {
 		c.For = *duration
 		return nil
 	})
 }
 
 func (f *queueFlags) newAccept(r *cmdutil.Runtime) *cobra.Command {
-	return f.steering(r, &cobra.Command{
+	return f.asSteeringCommand(r, &cobra.Command{
 		Use:     "accept QUEUE",
 		Short:   "Accept the wait of a queue's last alarm as normal, which sets a max wait above it",
 		Example: "  holdfast queue accept reports --why 'it runs hourly'",
@@ -170,7 +170,7 @@ func (f *queueFlags) newAccept(r *cmdutil.Runtime) *cobra.Command {
 }
 
 func (f *queueFlags) newMute(r *cmdutil.Runtime) *cobra.Command {
-	return f.steering(r, &cobra.Command{
+	return f.asSteeringCommand(r, &cobra.Command{
 		Use:     "mute QUEUE STATES",
 		Short:   "Stop announcing what is normal for a queue: no_consumer, stuck, falling_behind, or none",
 		Example: "  holdfast queue mute reports no_consumer,falling_behind",

@@ -31,7 +31,7 @@ type watchedQueues map[string][]string
 type foundQueues struct {
 	sources  []incident.Source
 	isTopic  bool     // the name is a topic's, and sources are its consumer groups
-	warnings []string // warnings: see [watchedQueues.topicListWarnings]
+	warnings []string // about Kafka groups that may read this topic among others
 }
 
 // findOne returns the queue that a command is to change. It refuses a topic, and lists its groups instead.
@@ -111,12 +111,12 @@ func (w watchedQueues) meantBy(ctx context.Context, store *storesession.Session,
 	if len(sources) > 0 {
 		return sources, nil
 	}
-	return w.meantOnOwnBroker(ctx, store, name), nil
+	return w.meantOnCommandsBroker(ctx, store, name), nil
 }
 
-// meantOnOwnBroker asks the command's broker what name means, since serve may not have looked up that spelling. A
+// meantOnCommandsBroker asks the command's broker what name means, since serve may not have looked up that spelling. A
 // person gets an answer within listWithin, and a script that asks for JSON waits.
-func (w watchedQueues) meantOnOwnBroker(ctx context.Context, store *storesession.Session, name string) (sources []incident.Source) {
+func (w watchedQueues) meantOnCommandsBroker(ctx context.Context, store *storesession.Session, name string) (sources []incident.Source) {
 	if !store.JSON() {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, listWithin)

@@ -24,6 +24,7 @@ func (f *queueFlags) list(ctx context.Context, store *storesession.Session, _ []
 	slices.SortStableFunc(all, dueFirst)
 	table := render.Table{Headers: []string{"QUEUE", "BROKER", "TEAM", "STATE", "WAIT", "LIMIT", "WAITING", "FAILED", "DONE/MIN", "FAILURES/MIN", "WHY"}}
 	for _, s := range all {
+		// The column WHY has the warnings and settings of a healthy queue, and otherwise the reason for its state.
 		why := slices.Concat(s.Warnings, s.Control.Settings())
 		if !s.State.Well() {
 			why = []string{s.Reason}
@@ -57,7 +58,7 @@ func (f *queueFlags) statuses(ctx context.Context, store *storesession.Session) 
 		return nil, cmdutil.Usagef("this command asks the failure store, and takes no --broker: choose a broker with --on NAME")
 	}
 	all, err := store.Sources.List(ctx)
-	return slices.DeleteFunc(all, func(s queuestate.Status) bool { return f.on != "" && s.Broker != f.on }), err
+	return slices.DeleteFunc(all, func(s queuestate.Status) bool { return f.brokerName != "" && s.Broker != f.brokerName }), err
 }
 
 // dueFirst sorts the queues whose state has become an incident before the others.

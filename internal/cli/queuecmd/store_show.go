@@ -26,13 +26,13 @@ func (f *queueFlags) show(ctx context.Context, store *storesession.Session, args
 		if i > 0 && !store.JSON() {
 			store.Printf("")
 		}
-		if err := showSource(ctx, store, queue); err != nil {
+		if err := showQueueState(ctx, store, queue); err != nil {
 			return err
 		}
 		if store.JSON() {
 			continue
 		}
-		if err := explainStored(ctx, store, queue, exam); err != nil {
+		if err := printStoredReport(ctx, store, queue, exam); err != nil {
 			return err
 		}
 	}
@@ -42,8 +42,9 @@ func (f *queueFlags) show(ctx context.Context, store *storesession.Session, args
 	return nil
 }
 
-// showSource prints a queue's state, its partitions, and its replicas, which are the consumers that report to serve.
-func showSource(ctx context.Context, store *storesession.Session, queue incident.Source) error {
+// showQueueState prints a queue's state, its partitions, and its replicas, which are the consumers that report to
+// serve.
+func showQueueState(ctx context.Context, store *storesession.Session, queue incident.Source) error {
 	detail, err := store.Sources.Get(ctx, queue)
 	if err != nil {
 		return err
@@ -78,7 +79,7 @@ func printStatus(store *storesession.Session, s *queuestate.Status) {
 	}
 	if !s.LastSuccess.IsZero() {
 		label := "last success"
-		if s.Acknowledged {
+		if s.Acknowledged { // Only acknowledgements are known, which prove no success.
 			label = s.DoneLabel()
 		}
 		store.Printf("%s: %s", label, store.Ago(s.LastSuccess))
@@ -124,14 +125,14 @@ func summaryOf(store *storesession.Session, s *queuestate.Status) *queuesession.
 	sum := &queuesession.Summary{
 		Waiting: s.Backlog, Retrying: s.Retrying, Held: s.Held, Postponed: s.Postponed, Parked: queuesession.Uncounted, FailedCount: s.FailedCount,
 	}
-	// The total of failed messages is exact, although Held is unknown. Either the queue has no hold queue, or it is on
-	// Pub/Sub, which gives no other numbers.
+	// If Held is unknown but the total of failed messages is exact, use the held part of that total. This happens if
+	// the queue has no hold queue, and on Pub/Sub, which gives no other numbers.
 	if s.Held < 0 && !s.FailedAtLeast {
 		sum.Held = max(s.HeldAfterLastAttempt(), 0)
 	}
 	for _, backlog := range store.Snapshot.Backlogs {
 		if backlog.Broker == s.Broker && backlog.Queue == s.Queue {
-			sum.Parked = max(sum.Parked, 0) + backlog.Waiting
+			sum.Parked = max(sum.Parked, 0) + backlog.Waiting // Parked begins as Uncounted, which is negative.
 		}
 	}
 	return sum

@@ -23,17 +23,17 @@ import (
 // and the broker alone would then show it as empty. Broker shows the stored messages as if they were still in their
 // queue. They can be read, but only a plan of the store can move them.
 //
-// broker_store.go decides whether the store has a queue. Broker is called from inside scans, so it prints its own
-// warnings.
+// The store has a record, a [failures.Place], of each queue that it drains, and broker_store.go looks that up. Broker
+// is called from inside scans, so it prints its own warnings.
 type Broker struct {
 	app.Broker
 
 	Store    *storesession.Session // nil if there is none, or it could not be opened
 	StoreErr error                 // why Store is nil
 
-	// MayBeOtherBrokers says that only a queue's name connects some stored messages with this broker. Staging often has
-	// the same names as production, so they must not be moved on that evidence.
-	MayBeOtherBrokers bool
+	// StoredMayBeFromOtherBroker says that only a queue's name connects some stored messages with this broker. Staging
+	// often has the same names as production, so they must not be moved on that evidence.
+	StoredMayBeFromOtherBroker bool
 
 	// HasMaskedValues says that the store is read through a console, which has left hidden values out of a message.
 	HasMaskedValues bool
@@ -49,7 +49,7 @@ type Broker struct {
 	countedInStore    map[string]bool            // the queues of which the user was told that the store has them
 	searchesAllQueues bool                       // the user has named no queue: see [FailureQueues.Discover]
 	hasReopenedStore  bool
-	ahead             contents.ReadAhead
+	readAhead         contents.ReadAhead
 }
 
 func newBroker(r *cmdutil.Runtime, flags *Flags, coverage *Coverage) *Broker {
@@ -83,13 +83,13 @@ func (b *Broker) ReadAhead(ctx context.Context, listed []ListedQueue, limit int)
 			onBroker = append(onBroker, q.Found)
 		}
 	}
-	b.ahead = contents.NewReadAhead(ctx, b.Broker, onBroker, limit)
+	b.readAhead = contents.NewReadAhead(ctx, b.Broker, onBroker, limit)
 }
 
 // Depth counts the messages of a queue: in the store if that drains the queue, and otherwise on the broker.
 func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) {
-	onBroker, brokerErr := b.ahead.Depth(ctx, b.Broker, queue)
-	if cmdutil.IsAny(brokerErr, broker.ErrUnreachable, broker.ErrCredentials) && b.Store == nil {
+	onBroker, brokerErr := b.readAhead.Depth(ctx, b.Broker, queue)
+	if cmdutil.IsAny(brokerErr, broker.ErrUnreachable, broker.ErrCredentials) && b.Store == nil { // Nobody can answer.
 		return onBroker, brokerErr
 	}
 	place, err := b.Locate(ctx, queue)
@@ -99,10 +99,11 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 	if place == nil {
 		return onBroker, brokerErr
 	}
-	readcost.Supply(ctx, queue, nil) // Reading the store has no side effects on the broker.
+	// Withdraw what the driver has said about the cost of reading the queue. Reading the store has no side effects.
+	readcost.Supply(ctx, queue, nil)
 	stored := b.Store.Snapshot.WaitingIn(*place)
 	if !b.countedInStore[queue] {
-		if len(b.countedInStore) == 0 {
+		if len(b.countedInStore) == 0 { // This warning is about the whole store, so it comes once.
 			b.Store.WarnIfIncomplete()
 		}
 		b.countedInStore[queue] = true
@@ -170,7 +171,7 @@ func (b *Broker) Sift(
 		return sum, err
 	}
 	if place == nil {
-		return b.ahead.Sift(ctx, b.Broker, queue, options, pick)
+		return b.readAhead.Sift(ctx, b.Broker, queue, options, pick)
 	}
 	err = b.Store.Payloads.Scan(ctx, place, func(number int64, m *broker.Stored) error {
 		if m.Queue != place.Queue && m.Queue != "" { // The scan uses a filter, in which a * in the name matches other queues.
@@ -203,10 +204,10 @@ func (b *Broker) Sift(
 
 // respellOrigin gives a stored message the driver's name for its origin, so that it matches the names of the command.
 func (b *Broker) respellOrigin(ctx context.Context, m *broker.Stored) {
-	stored := m.Message.Origin.Queue
-	if current := broker.QueueName(ctx, b.Broker, stored); current != stored {
+	storedName := m.Message.Origin.Queue
+	if current := broker.QueueName(ctx, b.Broker, storedName); current != storedName {
 		m.Message.Origin.Queue = current
-		b.OldSpellings[stored] = current
+		b.OldSpellings[storedName] = current
 	}
 }
 

@@ -63,10 +63,10 @@ func (b *Broker) Locate(ctx context.Context, queue string) (*failures.Place, err
 	if place, isKnown := b.located[queue]; isKnown {
 		return place, nil
 	}
-	taken := "a failure store has taken the messages of " + queue
+	takenText := "a failure store has taken the messages of " + queue
 	isDrained := b.IsDrained(ctx, queue)
 	if isDrained && b.flags.NoStore {
-		b.runtime.Warnf("%s, and --no-store leaves them out", taken)
+		b.runtime.Warnf("%s, and --no-store leaves them out", takenText)
 		isDrained = false
 	}
 	if isDrained && b.Store == nil && !b.hasReopenedStore { // The command needs the store now, so it is worth a longer wait.
@@ -81,12 +81,13 @@ func (b *Broker) Locate(ctx context.Context, queue string) (*failures.Place, err
 		b.recordLocated(places[0], isDrained).Print(b.runtime)
 		return &places[0], nil
 	case len(places) > 1:
-		return nil, cmdutil.Usagef("%s, on %d brokers. Name one of them: %s", taken, len(places), b.Store.Command("messages", storebackend.QueueFilter(&places[0])))
+		return nil, cmdutil.Usagef("%s, on %d brokers. Name one of them: %s", takenText, len(places), b.Store.Command("messages", storebackend.QueueFilter(&places[0])))
 	case len(places) == 0 && !isDrained:
 		b.located[queue] = nil
 		return nil, nil
 	}
-	return nil, b.notInStoreError(taken)
+	// A store has the messages, but the command cannot read them there.
+	return nil, b.notInStoreError(takenText)
 }
 
 // placesNamed returns the store's records that may be of this queue. isDrained says that the broker has serve's sign.
@@ -123,9 +124,9 @@ func (b *Broker) seemsElsewhere(place failures.Place) bool {
 // recordLocated records how far the store's answer for a queue can be trusted.
 func (b *Broker) recordLocated(place failures.Place, isDrained bool) (notices Notices) {
 	if isDrained {
-		b.Store.Scope.Marked = place.Broker
+		b.Store.Scope.Marked = place.Broker // serve's sign shows that this is the store's name for the command's broker.
 	} else if b.Store.Snapshot.WaitingIn(place) > 0 {
-		b.MayBeOtherBrokers = true
+		b.StoredMayBeFromOtherBroker = true
 		notices.Warnf("this broker does not show that serve stores the messages of %s. The stored messages are from %q, which may be another broker or virtual host; "+
 			"--no-store works on this one", place.Queue, place.Broker)
 	}
@@ -137,22 +138,22 @@ func (b *Broker) recordLocated(place failures.Place, isDrained bool) (notices No
 	return notices
 }
 
-// notInStoreError says why the messages that a store has taken cannot be found. taken begins the sentence.
-func (b *Broker) notInStoreError(taken string) error {
+// notInStoreError says why the messages that a store has taken cannot be found. takenText begins the sentence.
+func (b *Broker) notInStoreError(takenText string) error {
 	if b.Store == nil && errors.Is(b.StoreErr, storesession.ErrNotConfigured) {
-		return cmdutil.Incomplete(taken + ": " + storesession.ConfigureStoreHint + noStoreHint)
+		return cmdutil.Incomplete(takenText + ": " + storesession.ConfigureStoreHint + noStoreHint)
 	}
 	if b.Store == nil {
-		return fmt.Errorf("%s, and cannot be read: check HOLDFAST_STORE (or --store): %w", taken, b.StoreErr)
+		return fmt.Errorf("%s, and cannot be read: check HOLDFAST_STORE (or --store): %w", takenText, b.StoreErr)
 	}
 	snapshot := &b.Store.Snapshot
 	if !snapshot.Whole { // The user sees only their team's messages, so a count of zero would be wrong.
-		return cmdutil.Incomplete(taken + ", and your role may not show all of them. To see yours: " + b.Store.Command("groups", "") + noStoreHint)
+		return cmdutil.Incomplete(takenText + ", and your role may not show all of them. To see yours: " + b.Store.Command("groups", "") + noStoreHint)
 	}
 	if b.Store.Remote() && len(snapshot.PlaceDetails) < len(snapshot.Places) {
-		return cmdutil.Incomplete(taken + ", and its console runs an older Holdfast. Give a filter instead: " + b.Store.Command("groups", "") + noStoreHint)
+		return cmdutil.Incomplete(takenText + ", and its console runs an older Holdfast. Give a filter instead: " + b.Store.Command("groups", "") + noStoreHint)
 	}
-	return cmdutil.Incomplete(taken + ", but this store does not know that queue: " + storesession.ConfigureStoreHint + noStoreHint)
+	return cmdutil.Incomplete(takenText + ", but this store does not know that queue: " + storesession.ConfigureStoreHint + noStoreHint)
 }
 
 // activePlaces returns the queues that the store drains, or of which it may still have failed messages. That leaves out

@@ -29,8 +29,9 @@ func (b Browsable) PrintHeading(r *cmdutil.Runtime) {
 	}
 }
 
-// BrowseEach calls read for each failure queue of source that has messages: first the chosen one, then the others, and
-// last its hold. It stops when read is done or fails, and does not even count the remaining queues.
+// BrowseEach calls read for each failure queue of source that has messages: first the one that [Session.Resolve] has
+// chosen, then the others, and last its hold queue. It stops when read is done or fails, and does not even count the
+// remaining queues.
 func (r *Reader) BrowseEach(ctx context.Context, source string, read func(Browsable) (done bool, err error)) error {
 	counts := []func() (Browsable, error){
 		func() (Browsable, error) { return r.countChosen(ctx, source) },
@@ -84,10 +85,10 @@ func (r *Reader) countOther(ctx context.Context, other ListedQueue) (Browsable, 
 // the count suggests that there are some, and reading them is harmless. [Reader.NotBrowsed] names a hold that is left.
 func (r *Reader) countHold(ctx context.Context, hold queues.FailureQueue) (Browsable, error) {
 	q, err := r.inspect(ctx, r.broker.Broker, hold)
-	if err != nil {
+	if err != nil { // A hold that cannot be counted is skipped. The end of ctx is still an error.
 		return Browsable{}, ctx.Err()
 	}
-	if q.Messages == 0 && !contents.IsShort(q) {
+	if q.Messages == 0 && !contents.IsShort(q) { // A count is short if another reader may have hidden messages from it.
 		return Browsable{}, ctx.Err()
 	}
 	cost := q.Cost(ctx, readcost.OwnQueue)
@@ -104,7 +105,7 @@ func (r *Reader) countHold(ctx context.Context, hold queues.FailureQueue) (Brows
 // there were none, the result also names the holds and delay queues, where the user's message may still be.
 func (r *Reader) NotBrowsed(ctx context.Context, found int) (gaps []queues.Gap) {
 	for _, listing := range r.queues.Named.Listings {
-		if found == 0 {
+		if found == 0 { // NotKept adds the holds and delay queues to the listing's gaps.
 			gaps = append(gaps, r.queues.catalog.NotKept(ctx, listing)...)
 		} else {
 			gaps = append(gaps, listing.Gaps...)

@@ -57,8 +57,8 @@ func (s *Selector) ChooseStore(ctx context.Context, r *cmdutil.Runtime, flags *F
 	if !hasFilterFlag {
 		numbers = MessageNumbers(queues)
 	}
-	if s.selectsInStore(flags, queues, numbers) {
-		inStore, err = s.selectInStore(ctx, r, flags, numbers)
+	if s.meansStoreAlone(flags, queues, numbers) {
+		inStore, err = s.openStoreSelection(ctx, r, flags, numbers)
 		if inStore != nil || err != nil {
 			return inStore, nil, err
 		}
@@ -77,16 +77,16 @@ func (s *Selector) ChooseStore(ctx context.Context, r *cmdutil.Runtime, flags *F
 	return inStore, queues, err
 }
 
-// selectsInStore reports whether the user has given a filter or numbers, and nothing that refers to a broker. numbers
+// meansStoreAlone reports whether the user has given a filter or numbers, and nothing that refers to a broker. numbers
 // are those of the operands that may be numbers of stored messages.
-func (s *Selector) selectsInStore(flags *Flags, operands []string, numbers []int64) bool {
+func (s *Selector) meansStoreAlone(flags *Flags, operands []string, numbers []int64) bool {
 	namesQueue := len(numbers) < len(operands) || flags.From != ""
 	needsBroker := namesQueue || len(s.IDs) > 0 || flags.NoStore
 	return !needsBroker && len(numbers)+len(s.filters) > 0
 }
 
-// selectInStore opens the store. It returns nil and no error if there is none.
-func (s *Selector) selectInStore(ctx context.Context, r *cmdutil.Runtime, flags *Flags, numbers []int64) (*StoreSelection, error) {
+// openStoreSelection opens the store. It returns nil and no error if there is none.
+func (s *Selector) openStoreSelection(ctx context.Context, r *cmdutil.Runtime, flags *Flags, numbers []int64) (*StoreSelection, error) {
 	store, err := flags.Store.Open(ctx, r)
 	if cmdutil.IsAny(err, storesession.ErrNotConfigured, failures.ErrNoStore) {
 		return nil, nil
@@ -101,8 +101,8 @@ func (s *Selector) selectInStore(ctx context.Context, r *cmdutil.Runtime, flags 
 	}
 	r.Notef("this works on the failure store; for messages that are still in a queue, give --no-store")
 	store.WarnIfIncomplete()
-	findMissingNumbers(ctx, store, selected, numbers).Print(r)
-	findSparedTopicLists(store, selected).Print(r)
+	warningsOnMissingNumbers(ctx, store, selected, numbers).Print(r)
+	notesOnExcludedTopicLists(store, selected).Print(r)
 	return &StoreSelection{store, selected}, nil
 }
 
@@ -133,8 +133,8 @@ func allAreQueues(ctx context.Context, r *cmdutil.Runtime, names []string) bool 
 	return err == nil
 }
 
-// findMissingNumbers returns a warning for each number that the filter does not select.
-func findMissingNumbers(ctx context.Context, store *storesession.Session, selected failures.Filter, numbers []int64) (warnings Notices) {
+// warningsOnMissingNumbers returns a warning for each number that the filter does not select.
+func warningsOnMissingNumbers(ctx context.Context, store *storesession.Session, selected failures.Filter, numbers []int64) (warnings Notices) {
 	if len(numbers) == 0 {
 		return nil
 	}
@@ -150,9 +150,10 @@ func findMissingNumbers(ctx context.Context, store *storesession.Session, select
 	return warnings
 }
 
-// findSparedTopicLists explains why a move with -queue:TOPIC takes fewer messages than a list with that filter shows.
-// On Kafka, the queue */GROUP has the failures of all the group's topics, which may include TOPIC, so a move leaves it.
-func findSparedTopicLists(store *storesession.Session, selected failures.Filter) (notes Notices) {
+// notesOnExcludedTopicLists explains why a move with -queue:TOPIC takes fewer messages than a list with that filter
+// shows. On Kafka, the queue */GROUP has the failures of all the group's topics, which may include TOPIC, so a move
+// leaves it.
+func notesOnExcludedTopicLists(store *storesession.Session, selected failures.Filter) (notes Notices) {
 	root, err := filter.Parse(string(selected), time.Now())
 	if err != nil {
 		return nil // The command reports it.

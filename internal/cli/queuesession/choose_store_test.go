@@ -28,7 +28,7 @@ func TestSelectsInStore(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", c.name, err)
 		}
-		if got := selector.selectsInStore(&c.flags, rest, MessageNumbers(rest)); got != c.want {
+		if got := selector.meansStoreAlone(&c.flags, rest, MessageNumbers(rest)); got != c.want {
 			t.Errorf("%s: got %v", c.name, got)
 		}
 	}

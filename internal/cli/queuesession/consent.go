@@ -24,8 +24,8 @@ const (
 	RemoveAll
 )
 
-// needsConsent reports whether the user must agree before a place that they have named is read. They need not if the
-// command empties one of Holdfast's own queues: no message goes back, so none comes nearer to the limit.
+// needsConsent reports whether the user must agree before a queue that they have named is read. No consent is needed to
+// empty one of Holdfast's own queues: no message goes back, so none comes nearer to the delivery limit.
 func needsConsent(cost readcost.Cost, place triage.Place, intent Intent) bool {
 	emptiesOwnQueue := intent == RemoveAll && cost.Kind == readcost.OwnQueue && takesWholeQueue(place)
 	return cost.NeedsConsent() && !emptiesOwnQueue

@@ -49,7 +49,7 @@ func (s *Selector) SelectOnConsole(ctx context.Context, r *cmdutil.Runtime, flag
 // second: that would widen the selection.
 func (s *Selector) consoleFilter(ctx context.Context, store *storesession.Session, names []string, from string) (failures.Filter, error) {
 	withoutIDs := *s
-	withoutIDs.IDs = nil
+	withoutIDs.IDs = nil // They become numbers below.
 	selected, err := withoutIDs.storeFilter(nil)
 	if err != nil {
 		return "", err
@@ -88,7 +88,7 @@ func (s *Selector) numbersOfIDs(ctx context.Context, store *storesession.Session
 		if IsPosition(id) { // In the store, #7 is message number 7.
 			byID = within.And("number", id[1:])
 		}
-		found, err := store.Messages.Search(ctx, byID, failures.Paging{Size: 2})
+		found, err := store.Messages.Search(ctx, byID, failures.Paging{Size: 2}) // Two show that the id is ambiguous.
 		if err != nil {
 			return nil, err
 		}

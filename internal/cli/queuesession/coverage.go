@@ -25,8 +25,8 @@ type Coverage struct {
 	onRabbitMQ bool
 	reads      map[string]*queueRead // by queue
 
-	// statisticsDue is when the broker's statistics, which lag by some seconds, are newer than this command's first
-	// need of them. It is set once, so that the command waits for them only once.
+	// The broker's statistics lag by some seconds. statisticsDue is when they will have caught up with the moment at
+	// which this command first needed them. It is set once, so that the command waits only once.
 	statisticsDue time.Time
 }
 
@@ -78,9 +78,9 @@ func (c *Coverage) RecordScan(queue string, outcome triage.Outcome) (notices Not
 // recordCost remembers what reading a queue costs. It returns the warning about a side effect the first time.
 func (c *Coverage) recordCost(queue string, cost readcost.Cost) (notices Notices) {
 	read := c.readOf(queue)
-	wasRecorded := read.cost.Level != readcost.Free
+	hadCostBefore := read.cost.Level != readcost.Free
 	read.cost = cost
-	if wasRecorded {
+	if hadCostBefore {
 		return nil
 	}
 	if warning := cost.Warning(); warning != "" {
@@ -99,6 +99,7 @@ func (c *Coverage) CostOf(queue string) readcost.Cost { return c.readOf(queue).c
 func (c *Coverage) countHidden(ctx context.Context, q *readcost.Queue, listed queues.FailureQueue) (notices Notices) {
 	read := c.readOf(q.Name)
 	read.hidden = 0
+	// Nothing is hidden if the queue has no consumer, and the management API has counted no more than its depth.
 	depthIsWhole := listed.Counted && listed.Messages <= q.Messages && q.Consumers == 0
 	if depthIsWhole {
 		return nil
@@ -118,8 +119,8 @@ func (c *Coverage) countHidden(ctx context.Context, q *readcost.Queue, listed qu
 	return notices
 }
 
-// recordUnprovenEmpty adds a gap for a queue that looks empty, if only the missing statistics could show that another
-// reader has its messages.
+// recordUnprovenEmpty adds a gap for a queue that looks empty, although another reader may have all its messages. Only
+// the broker's statistics would show that, and they are not available.
 func (c *Coverage) recordUnprovenEmpty(ctx context.Context, q readcost.Queue) (notices Notices) {
 	gap := queues.Gap{Queue: q.Name, Why: "no message is ready, but only the management API shows those that another reader or a replay has"}
 	looksUnused := q.Empty() && q.Consumers == 0

@@ -29,14 +29,14 @@ func (d *DuplicateQueues) Add(m *broker.Stored) {
 		d.seen = triage.Copies{}
 		d.queues = map[string]bool{}
 	}
-	first := d.seen.Add(m)
-	if first == "" {
+	queueOfEarlierCopy := d.seen.Add(m)
+	if queueOfEarlierCopy == "" {
 		return
 	}
-	for _, place := range []string{first, m.Queue} {
-		d.queues[place] = true
-		if d.Preferred == "" || queuename.NamedAfter(place, triage.Source(m)) {
-			d.Preferred = place
+	for _, queue := range []string{queueOfEarlierCopy, m.Queue} {
+		d.queues[queue] = true
+		if d.Preferred == "" || queuename.NamedAfter(queue, triage.Source(m)) {
+			d.Preferred = queue
 		}
 	}
 }

@@ -29,7 +29,7 @@ func ReasonLabel(e triage.Entry) string {
 		return "(dead: " + e.DeadLettered + ")"
 	case e.Library != "":
 		return "(" + e.Library + ")"
-	case e.Lap > 0:
+	case e.Lap > 0: // Lap counts its waits in a hold queue.
 		return "(held)"
 	case e.ID != "": // It has Holdfast's failure headers, but somebody else has put it here, as an import does.
 		return "(failed)"

@@ -35,9 +35,10 @@ type FailureQueues struct {
 	discovered []queues.FailureQueue // nil until Discover has searched the broker
 }
 
-// PlaceOf returns where the command looks first for the failed messages of source.
+// PlaceOf returns where the command looks first for the failed messages of source, a work queue. A place is a failure
+// queue. If other sources may use that too, the place's field Of picks the messages of this one.
 func (f *FailureQueues) PlaceOf(source string) triage.Place {
-	if place, found := f.Named.places[source]; found {
+	if place, found := f.Named.placeBySource[source]; found {
 		return place
 	}
 	if f.Named.From != "" {
@@ -57,7 +58,7 @@ func (f *FailureQueues) TargetsOf(sources []string) (targets []Target) {
 		targets = AddTarget(targets, f.PlaceOf(source), source)
 	}
 	for _, extra := range f.Named.extra {
-		source := extra.Sources[0]
+		source := extra.Sources[0] // The resolver gives each extra queue exactly one.
 		if !slices.Contains(sources, source) {
 			continue
 		}
@@ -86,7 +87,7 @@ func (f *FailureQueues) Discover(ctx context.Context) (found []queues.FailureQue
 	}
 	f.broker.searchesAllQueues = true
 	all, err := f.catalog.All(ctx)
-	f.discovered = append([]queues.FailureQueue{}, f.broker.addStoreQueues(all.Queues)...)
+	f.discovered = append([]queues.FailureQueue{}, f.broker.addStoreQueues(all.Queues)...) // not nil, even if empty
 	f.coverage.Gaps = all.Gaps
 	if err != nil && len(f.discovered) == 0 {
 		return nil, nil, explainFailedListing(err)
@@ -180,11 +181,12 @@ func (f *FailureQueues) isOccupiedHold(ctx context.Context, q queues.FailureQueu
 // HasNoFailureQueue reports whether the source of a listing exists, and a search has found no parked or dead-letter
 // queue for it. The caller still has to name the listing's gaps.
 func (f *FailureQueues) HasNoFailureQueue(ctx context.Context, listing queues.Listing) bool {
+	// Kept returns the parked and dead-letter queues. IsUnlisted says that the search may have missed some.
 	if listing.Source == "" || len(listing.Kept()) > 0 || listing.IsUnlisted() {
 		return false
 	}
 	depth, err := broker.DescribeQueue(ctx, f.broker.Broker, listing.Source)
-	if err != nil || depth.Retained {
+	if err != nil || depth.Retained { // Messages are retained in a topic, which is no work queue.
 		return false
 	}
 	if !f.onKafka || depth.Consumers > 0 {
@@ -199,7 +201,7 @@ func (f *FailureQueues) HasNoFailureQueue(ctx context.Context, listing queues.Li
 // mayBeWorkQueue reports whether nothing but its name suggests that q is a failure queue. A queue called payment.failed
 // may just as well carry events that a service has yet to process.
 func mayBeWorkQueue(ctx context.Context, catalog *queues.Catalog, b *Broker, q queues.FailureQueue) bool {
-	if !q.Doubtful() || q.Shared {
+	if !q.Doubtful() || q.Shared { // Doubtful says that at most an ambiguous name suggests failures.
 		return false
 	}
 	return !b.IsStored(q.Name) && !catalog.HasOnlyFailures(ctx, q)

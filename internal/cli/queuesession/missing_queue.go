@@ -18,8 +18,8 @@ import (
 // A broker's "no such queue" is of little help, because the user has typed a work queue, and the missing one is a
 // failure queue whose name Holdfast has derived. This file says what has probably gone wrong.
 
-// describeMissing words the error of counting a place. If the queue does not exist, it adds where else to look.
-func (f *FailureQueues) describeMissing(ctx context.Context, r *cmdutil.Runtime, place triage.Place, err error) error {
+// wrapCountError words the error of counting a place. If the queue does not exist, it adds where else to look.
+func (f *FailureQueues) wrapCountError(ctx context.Context, r *cmdutil.Runtime, place triage.Place, err error) error {
 	if errors.Is(err, broker.ErrMissing) && f.hasSearchedForDeadLetters() {
 		// The driver's own text would advise declaring the parked queue, which a user without a Holdfast consumer never
 		// has.
@@ -64,9 +64,9 @@ func (f *FailureQueues) whereElseToLook(ctx context.Context, r *cmdutil.Runtime,
 	return hint
 }
 
-// explainMissing replaces a command's error about a missing queue, if the user has typed a topic instead of one of its
-// groups, or has misspelt a name. It returns any other error as it is.
-func (f *FailureQueues) explainMissing(ctx context.Context, err error) error {
+// explainTopicOrTypo replaces a command's error about a missing queue, if the user has typed a topic instead of one of
+// its groups, or has misspelt a name. It returns any other error as it is.
+func (f *FailureQueues) explainTopicOrTypo(ctx context.Context, err error) error {
 	if !cmdutil.IsAny(err, broker.ErrMissing, broker.ErrConfig) {
 		return err
 	}

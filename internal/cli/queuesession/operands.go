@@ -29,12 +29,12 @@ type Operands struct {
 	Notices    Notices
 	Incomplete bool // failed messages of a source are left out, and a notice says so
 
-	typed       []string                       // the names and --from, as the user has spelled them
-	topics      map[string]resolve.Name        // the names that are topics with consumer groups
-	places      map[string]triage.Place        // the chosen queue of each name, unless that is its parked queue
-	chosen      map[string]queues.FailureQueue // those queues and the extra ones, by their own names
-	extra       []Target                       // the queues among Others that the command takes, too
-	matchTopics bool                           // see [triage.Place.ByTopic]
+	typed         []string                       // the names and --from, as the user has spelled them
+	topics        map[string]resolve.Name        // the names that are topics with consumer groups
+	placeBySource map[string]triage.Place        // the chosen queue of each name, unless that is its parked queue
+	chosen        map[string]queues.FailureQueue // those queues and the extra ones, by their own names
+	extra         []Target                       // the queues among Others that the command takes, too
+	matchTopics   bool                           // see [triage.Place.ByTopic]
 }
 
 // ListedQueue is a queue to read. Found has a role only if Holdfast has found the queue, and the user has not named it.
@@ -43,7 +43,8 @@ type ListedQueue struct {
 	Found queues.FailureQueue
 }
 
-// OnlySource returns the source of a command that takes one name. It is empty if that name was a dead-letter queue's.
+// OnlySource returns the source of a command that takes one name, for which Sources has at most one element. It is
+// empty if that name was a dead-letter queue's.
 func (o *Operands) OnlySource() string { return strings.Join(o.Sources, "") }
 
 // HasTopic reports whether one of the names was a topic's.
@@ -89,9 +90,9 @@ func AddTarget(targets []Target, place triage.Place, source string) []Target {
 
 func takesWholeQueue(place triage.Place) bool { return place.Of == "" }
 
-// placeOf selects the messages of source in the failure queue q. A dead-letter queue or a shared queue may also have
-// those of other sources, so there the place picks by each message's origin.
-func placeOf(q queues.FailureQueue, source string, matchTopics bool) triage.Place {
+// placeInQueue selects the messages of source in the failure queue q. A dead-letter queue or a shared queue may also
+// have those of other sources, so there the place picks by each message's origin.
+func placeInQueue(q queues.FailureQueue, source string, matchTopics bool) triage.Place {
 	mayHaveOthers := q.Role == queues.RoleDead || q.Shared
 	if q.Name == source || !mayHaveOthers {
 		return triage.Place{Queue: q.Name}

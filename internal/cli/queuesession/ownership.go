@@ -31,7 +31,7 @@ func (f *FailureQueues) IsOwnDeadLetterQueue(ctx context.Context, queue, source 
 	deadLetters := contents.DeadLetters{
 		Queue:          q,
 		HasOtherGroups: func(source string) bool { return f.hasOtherGroups(ctx, source) },
-		Sources: func() []string {
+		Sources: func() []string { // those that the first messages name, or none to save the read
 			if routeSuffices {
 				return nil
 			}
@@ -85,13 +85,14 @@ func (f *FailureQueues) SourceByName(ctx context.Context, queue string) string {
 // "" counts those that name none.
 type Origins map[string]int
 
-// NarrowCount reduces the count of a dead-letter queue to the messages of source. read are the messages that count.Read
-// includes. unnamed are those that may belong to source, but that its replay would leave, because nothing proves it.
-func (f *FailureQueues) NarrowCount(ctx context.Context, count QueueCount, queue, source string, read Origins) (_ QueueCount, unnamed []queues.UnnamedLetters) {
-	for _, origin := range slices.Sorted(maps.Keys(read)) {
-		n := read[origin]
+// NarrowCount reduces the count of a dead-letter queue to the messages of source. origins describes the messages that
+// count.Read includes. unnamed are those that may belong to source, but that its replay would leave, because nothing
+// proves it.
+func (f *FailureQueues) NarrowCount(ctx context.Context, count QueueCount, queue, source string, origins Origins) (_ QueueCount, unnamed []queues.UnnamedLetters) {
+	for _, origin := range slices.Sorted(maps.Keys(origins)) {
+		n := origins[origin]
 		if !contents.NamesNoQueue(origin, source) {
-			if isOthers := !queuename.Overlap(origin, source); isOthers {
+			if isOfOtherSource := !queuename.Overlap(origin, source); isOfOtherSource {
 				count.Messages -= n
 				count.Read -= n
 			}

@@ -19,7 +19,8 @@ import (
 // Reader prepares the scan of a failure queue. It counts the messages, warns of side effects, and asks for consent
 // where consent.go says so. It prints those warnings itself, because they must come before its question.
 //
-// Its methods take the thing to count on: the driver for a move, or [Broker] to include the failure store.
+// The parameter from of its methods says where to count: on the driver for a move, or on [Broker] to include the
+// failure store. A named queue is one that the user has asked for, and a discovered one was found by a search.
 type Reader struct {
 	// AllowsSideEffects begins as --allow-side-effects. A yes to a question sets it, so that the user is asked once.
 	AllowsSideEffects bool
@@ -48,10 +49,10 @@ func (r *Reader) Count(ctx context.Context, from broker.Sifter, place triage.Pla
 		return q.Depth, err
 	}
 	if err != nil {
-		return q.Depth, r.queues.describeMissing(ctx, r.runtime, place, err)
+		return q.Depth, r.queues.wrapCountError(ctx, r.runtime, place, err)
 	}
 	r.coverage.countHidden(ctx, &q, r.queues.statisticsOf(ctx, place.Queue)).Print(r.runtime)
-	if q.Empty() || readcost.SessionOf(ctx).Accepts(place.Queue) {
+	if q.Empty() || readcost.SessionOf(ctx).Accepts(place.Queue) { // An earlier count may have settled the consent.
 		return q.Depth, nil
 	}
 	cost := r.costOfNamed(ctx, q)
@@ -117,6 +118,7 @@ func (r *Reader) costOfNamed(ctx context.Context, q readcost.Queue) readcost.Cos
 	}
 	cost := q.Cost(ctx, readcost.AnyQueue)
 	kindMatters := cost.Level != q.Cost(ctx, readcost.DeadLetters).Level
+	// If the user has agreed to side effects anyway, only a name such as orders.dlq is looked up.
 	isWorthLookup := !r.AllowsSideEffects || queuename.Unmistakable(q.Name)
 	if catalog := r.queues.catalog; kindMatters && catalog != nil && isWorthLookup {
 		return q.Cost(ctx, catalog.Describe(ctx, q.Name).ReadKind())
@@ -179,7 +181,8 @@ func (r *Reader) CountDiscovered(ctx context.Context, from broker.Sifter, found 
 	return q.Depth, r.admitDiscovered(ctx, q, found), nil
 }
 
-// admitDiscovered returns the reason to skip a queue. If there is none, it warns of the side effects of reading it.
+// admitDiscovered decides whether a discovered queue may be read, and may ask the user. If the queue may be read, it
+// warns of the side effects and returns "". Otherwise it returns the reason to skip the queue.
 func (r *Reader) admitDiscovered(ctx context.Context, q readcost.Queue, found queues.FailureQueue) (reasonToSkip string) {
 	read := discoveredRead{role: found.Role, consumers: q.Consumers, cost: q.Cost(ctx, found.ReadKind())}
 	if read.cost.NeedsConsent() && !read.isConsumed() && r.mayAskAboutDiscovered() {

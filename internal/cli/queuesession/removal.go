@@ -10,8 +10,8 @@ import (
 // releases the flags matched exactly, and a script that discards messages must not lose more of them after an upgrade.
 // So a removal takes only exact matches, and says how many more the filter would have selected.
 
-// ForRemoval makes the flags select only what they spell exactly.
-func (s *Selector) ForRemoval() { s.inexact = &inexactMatches{byQueue: map[string]int{}} }
+// MatchExactly makes the flags select only what they spell exactly. Call it before a discard or an export --remove.
+func (s *Selector) MatchExactly() { s.inexact = &inexactMatches{byQueue: map[string]int{}} }
 
 // TakeInexactNotices returns a warning if the scans so far have left messages that match only loosely. It does so once.
 func (s *Selector) TakeInexactNotices() (notices Notices) {

@@ -29,8 +29,8 @@ type NameRule struct {
 	// of its groups, unless choose finds them.
 	maxGroups int
 
-	// mixesNames allows the name of a dead-letter queue beside other names.
-	mixesNames bool
+	// allowsDeadLetterQueueAmongNames allows the name of a dead-letter queue beside other names.
+	allowsDeadLetterQueueAmongNames bool
 }
 
 func (rule NameRule) includesGroups() bool { return rule.maxGroups > 0 }
@@ -56,7 +56,7 @@ type resolver struct {
 func (r *resolver) resolve(ctx context.Context, rule NameRule, typed []string) (Operands, error) {
 	r.named = Operands{
 		typed:  append([]string{r.flags.From}, typed...),
-		topics: map[string]resolve.Name{}, places: map[string]triage.Place{}, chosen: map[string]queues.FailureQueue{},
+		topics: map[string]resolve.Name{}, placeBySource: map[string]triage.Place{}, chosen: map[string]queues.FailureQueue{},
 
 		// RabbitMQ, the only broker with a Topology, has no topics with groups.
 		matchTopics: rule.includesGroups() && r.catalog.Topology == nil,
@@ -115,41 +115,41 @@ func (r *resolver) spellOut(ctx context.Context, typed []string, maxGroups int) 
 	return names, nil
 }
 
-// add records the choice for one name. names is how many the command has.
-func (r *resolver) add(name string, found choice, names int, rule NameRule) error {
+// add records the choice for one name. nameCount is how many the command has.
+func (r *resolver) add(name string, found choice, nameCount int, rule NameRule) error {
 	named := &r.named
 	source := found.listing.Source // It is empty if name is a dead-letter queue's.
 	for _, q := range found.extra {
 		named.chosen[q.Name] = q
-		named.extra = append(named.extra, Target{Place: placeOf(q, source, false), Sources: []string{source}, IsExtra: true})
+		named.extra = append(named.extra, Target{Place: placeInQueue(q, source, false), Sources: []string{source}, IsExtra: true})
 	}
 	named.Listings = append(named.Listings, found.listing)
-	for _, q := range found.listing.Kept() {
+	for _, q := range found.listing.Kept() { // its parked and dead-letter queues
 		if q.Name != found.queue.Name {
-			named.Others = append(named.Others, ListedQueue{placeOf(q, source, named.matchTopics), q})
+			named.Others = append(named.Others, ListedQueue{placeInQueue(q, source, named.matchTopics), q})
 		}
 	}
 	operand := cmp.Or(source, name)
 	named.Sources = append(named.Sources, operand)
-	if !r.isAwayFromParkedQueue(found) {
+	if !r.isOtherThanParkedQueue(found) {
 		return nil
 	}
-	if source == "" && names > 1 && !rule.mixesNames {
+	if source == "" && nameCount > 1 && !rule.allowsDeadLetterQueueAmongNames {
 		return cmdutil.Usagef("%s is a dead-letter queue: name it alone, in a command of its own", name)
 	}
 	named.chosen[found.queue.Name] = found.queue
-	named.places[operand] = placeOf(found.queue, source, named.matchTopics)
-	if names == 1 {
+	named.placeBySource[operand] = placeInQueue(found.queue, source, named.matchTopics)
+	if nameCount == 1 { // The command goes on as if the user had given this queue with --from.
 		named.From = found.queue.Name
 	}
-	if names == 1 && source == "" {
+	if nameCount == 1 && source == "" {
 		named.Sources = nil
 	}
 	return nil
 }
 
-// isAwayFromParkedQueue reports whether a queue was chosen, and is not simply the parked queue of its source.
-func (r *resolver) isAwayFromParkedQueue(found choice) bool {
+// isOtherThanParkedQueue reports whether a queue was chosen, and is not simply the parked queue of its source.
+func (r *resolver) isOtherThanParkedQueue(found choice) bool {
 	source := found.listing.Source
 	parked, _ := r.broker.ParkedPlace(source)
 	isParkedQueue := source != "" && found.queue.Name == parked
@@ -161,9 +161,9 @@ func (r *resolver) isAwayFromParkedQueue(found choice) bool {
 // Candidates come from [queues.Catalog.Choose], which leaves out the queues that somebody consumes.
 func (r *resolver) pickOne(ctx context.Context, listing queues.Listing, candidates []queues.FailureQueue) (queues.FailureQueue, error) {
 	var none queues.FailureQueue
-	kept := listing.Kept()
+	failureQueues := listing.Kept()
 	switch {
-	case len(kept) == 0:
+	case len(failureQueues) == 0:
 		for _, gap := range listing.Gaps {
 			r.named.Notices.Warnf("not read: %s", gap)
 		}
@@ -177,7 +177,7 @@ func (r *resolver) pickOne(ctx context.Context, listing queues.Listing, candidat
 		}
 		return none, cmdutil.Usagef("%s has several dead-letter queues: choose one of %s with --from", listing.Source, strings.Join(names, ", "))
 	}
-	consumed := kept[0]
+	consumed := failureQueues[0] // There are failure queues but no candidate, so somebody consumes them.
 	if !r.flags.NoStore {
 		isDrained, notices := r.broker.checkDrained(ctx, consumed.Name)
 		r.named.Notices = append(r.named.Notices, notices...)

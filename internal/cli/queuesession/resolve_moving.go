@@ -12,7 +12,8 @@ import (
 )
 
 // These rules are for commands that may take messages out of their queues. They take no more than the user has clearly
-// asked for, and warn of the failure queues that they leave.
+// asked for, and warn of the failure queues that they leave. A listing has all failure queues of a source. Its Kept
+// queues are the parked and dead-letter queues, whose messages do not return by themselves.
 var (
 	// ForRemoval takes one failure queue of each source: see [queues.Catalog.Choose]. A discard and an export use it,
 	// even if the export removes nothing. The command must tell the user about held messages itself.
@@ -59,7 +60,7 @@ func (r *resolver) chooseOneQueue(ctx context.Context, name string, findGaps gap
 		return choice{}, err
 	}
 
-	isEmpty := chosen.Name != "" && !hasMessages(chosen)
+	chosenIsEmpty := chosen.Name != "" && !hasMessages(chosen)
 	var left []queues.FailureQueue
 	for _, other := range listing.Kept() {
 		if other.Name == chosen.Name {
@@ -70,7 +71,7 @@ func (r *resolver) chooseOneQueue(ctx context.Context, name string, findGaps gap
 			left = append(left, other)
 		}
 	}
-	if isEmpty {
+	if chosenIsEmpty {
 		r.withholdAllClear(left, findGaps(ctx, listing))
 	}
 	r.warnOfGroups(chosen, r.catalog.GroupsIn(ctx, chosen, listing.Source))
@@ -91,9 +92,9 @@ func (r *resolver) chooseToReplay(ctx context.Context, name string) (choice, err
 		return choice{}, err
 	}
 
-	isEmpty := chosen.Name != "" && !r.catalog.HasMessages(ctx, chosen.Name)
-	extra, left := r.sortOthersForReplay(ctx, listing, chosen)
-	if isEmpty && len(extra) == 0 {
+	chosenIsEmpty := chosen.Name != "" && !r.catalog.HasMessages(ctx, chosen.Name)
+	extra, left := r.divideOthersForReplay(ctx, listing, chosen)
+	if chosenIsEmpty && len(extra) == 0 {
 		r.withholdAllClear(left, r.gapsExceptHold(ctx, listing))
 	}
 
@@ -129,7 +130,8 @@ func (r *resolver) replayCandidates(ctx context.Context, listing queues.Listing)
 	if len(best) != 1 || !r.catalog.HasMessages(ctx, best[0].Name) {
 		return best
 	}
-	// Another queue may get the same dead letters, and be empty because they were already replayed from there.
+	// A rival is another queue that may get the same dead letters. It may be empty because they were already replayed
+	// from there, so a person must choose.
 	for _, rival := range r.catalog.Rivals(ctx, listing, best[0]) {
 		best = append(best, queues.FailureQueue{Name: rival})
 	}
@@ -141,9 +143,9 @@ func (r *resolver) hasOriginals(ctx context.Context, listing queues.Listing, q q
 	return listing.Source != "" && r.catalog.ArchiveSign(ctx, listing, q) == ""
 }
 
-// sortOthersForReplay divides the other failure queues that have messages into those that the replay takes, and those
+// divideOthersForReplay divides the other failure queues that have messages into those that the replay takes, and those
 // that it leaves with a warning.
-func (r *resolver) sortOthersForReplay(ctx context.Context, listing queues.Listing, chosen queues.FailureQueue) (extra, left []queues.FailureQueue) {
+func (r *resolver) divideOthersForReplay(ctx context.Context, listing queues.Listing, chosen queues.FailureQueue) (extra, left []queues.FailureQueue) {
 	for _, other := range listing.Kept() {
 		if other.Name == chosen.Name || listing.HasOnlyCopies(other) {
 			continue
@@ -232,7 +234,7 @@ func (r *resolver) warnOfGroups(q queues.FailureQueue, groups []string) {
 // noteDeadLetterQueue names the chosen queue, if the user has not typed it and it is not the parked queue.
 func (r *resolver) noteDeadLetterQueue(found choice) {
 	source := found.listing.Source
-	if source == "" || !r.isAwayFromParkedQueue(found) {
+	if source == "" || !r.isOtherThanParkedQueue(found) {
 		return
 	}
 	if len(found.listing.Kept()) == 1 {

@@ -13,7 +13,7 @@ import (
 // failure does, so a name stands for all failure queues to which it leads, and a topic for all its consumer groups.
 var (
 	// ForReading replaces each topic by its groups.
-	ForReading = NameRule{choose: (*resolver).chooseToRead, maxGroups: math.MaxInt, mixesNames: true}
+	ForReading = NameRule{choose: (*resolver).chooseToRead, maxGroups: math.MaxInt, allowsDeadLetterQueueAmongNames: true}
 
 	// ForReadingOne is [ForReading] for a command that takes one name. A topic with several groups keeps its name, and
 	// the failure queues of all of them are listed under it.
@@ -21,7 +21,7 @@ var (
 
 	// ForCounting is [ForReading] for a command that only counts. It accepts a source whose dead letters somebody
 	// consumes, and leaves it to the command to print the gaps of a listing.
-	ForCounting = NameRule{choose: (*resolver).chooseToCount, maxGroups: math.MaxInt, mixesNames: true}
+	ForCounting = NameRule{choose: (*resolver).chooseToCount, maxGroups: math.MaxInt, allowsDeadLetterQueueAmongNames: true}
 )
 
 func (r *resolver) chooseToRead(ctx context.Context, name string) (choice, error) {
@@ -60,9 +60,9 @@ func (r *resolver) listWithGroups(ctx context.Context, name string) queues.Listi
 // queues are found only by the topic's own name. Each of those that has messages becomes a gap in a group's listing.
 func (r *resolver) addGapsOfTopics(ctx context.Context) {
 	listings := r.named.Listings
-	var listed queues.Listing
+	var merged queues.Listing
 	for _, listing := range listings {
-		listed.Merge(listing)
+		merged.Merge(listing)
 	}
 	for _, topic := range r.named.topics {
 		firstGroup := slices.IndexFunc(listings, func(l queues.Listing) bool { return slices.Contains(topic.Groups, l.Source) })
@@ -72,7 +72,7 @@ func (r *resolver) addGapsOfTopics(ctx context.Context) {
 		ofTopic := r.catalog.TopicOnlyListing(ctx, topic)
 		gaps := ofTopic.Gaps
 		for _, q := range ofTopic.Queues {
-			isListed := slices.ContainsFunc(listed.Queues, func(other queues.FailureQueue) bool { return other.Name == q.Name })
+			isListed := slices.ContainsFunc(merged.Queues, func(other queues.FailureQueue) bool { return other.Name == q.Name })
 			if !isListed && r.catalog.HasMessages(ctx, q.Name) {
 				why := "it may have dead letters of " + topic.Queue + ": holdfast parked --from " + textfmt.ShellWord(q.Name)
 				gaps = append(gaps, queues.Gap{Queue: q.Name, Why: why})

@@ -28,15 +28,15 @@ type Selector struct {
 	keys      []string
 	errorText string
 	groups    []string
-	replays   []string
+	replayIDs []string
 	headers   []string
 	fields    []string
 	older     time.Duration
 	newer     time.Duration
 
-	found   map[string]bool // the ids that have selected a message; nil without TrackIDs
-	held    map[string]bool // the ids of held messages that the command leaves
-	inexact *inexactMatches // nil without ForRemoval
+	foundIDs map[string]bool // the ids that have selected a message; nil without TrackIDs
+	heldIDs  map[string]bool // the ids of held messages that the command leaves
+	inexact  *inexactMatches // nil without MatchExactly
 }
 
 // Add registers the flags. limit is the default of --limit.
@@ -48,7 +48,7 @@ func (s *Selector) Add(cmd *cobra.Command, limit int, limitHelp string) {
 	flags.StringVar(&s.errorText, "error", "", "only messages with this `TEXT` in their error, ignoring case")
 	flags.StringSliceVar(&s.groups, "group", nil, "only messages in this group (repeatable). Its `ID` is in the output of parked and in the service's log. It goes by the error's text, so after groups join or split, use the filter group:ID")
 	flags.StringArrayVar(&s.IDs, "id", nil, "only this message (repeatable): its `ID`, the first 8 characters of that, its message id, or its position as '#1'")
-	flags.StringSliceVar(&s.replays, "replay-id", nil, "only messages that came back after this replay (repeatable): the `ID` that replay printed")
+	flags.StringSliceVar(&s.replayIDs, "replay-id", nil, "only messages that came back after this replay (repeatable): the `ID` that replay printed")
 	flags.StringArrayVar(&s.headers, "header", nil, "only messages with this header, as `NAME=GLOB` (repeatable; all must match)")
 	flags.StringArrayVar(&s.fields, "field", nil, "only messages with this field in their decoded body, as `PATH=GLOB`: customer.id=42, lines.*.sku=A7 (repeatable; all must match)")
 	flags.DurationVar(&s.older, "older-than", 0, "only messages that failed longer ago than this `AGE`, such as 90s or 2h")
@@ -59,14 +59,14 @@ func (s *Selector) Add(cmd *cobra.Command, limit int, limitHelp string) {
 // Selection parses and checks the flags.
 func (s *Selector) Selection() (triage.Selection, error) {
 	selection := triage.Selection{
-		Error: s.errorText, Groups: s.groups, IDs: s.IDs, ReplayIDs: s.replays, OlderThan: s.older, NewerThan: s.newer,
+		Error: s.errorText, Groups: s.groups, IDs: s.IDs, ReplayIDs: s.replayIDs, OlderThan: s.older, NewerThan: s.newer,
 		ByTopic: s.OnlyReads,
 	}
 	if s.inexact != nil {
 		selection.Exact = true
 		selection.LeftOut = s.inexact.record
 	}
-	if s.found != nil {
+	if s.foundIDs != nil {
 		selection.Found = s.recordFound
 	}
 	for _, reason := range s.reasons {
@@ -131,7 +131,7 @@ func NoMatchHint(s triage.Selection) string {
 		values = append(values, c.Value.String())
 	}
 	switch {
-	case strings.Contains(strings.Join(values, ""), ","):
+	case strings.Contains(strings.Join(values, ""), ","): // Some value has a comma.
 		return "; a comma does not make a list here, so run the command once for each value"
 	case len(s.Groups) > 0 && OwnHeaderArgs() == "":
 		return "; if you listed the group with flags such as --error-header, repeat them"
@@ -153,7 +153,7 @@ func (s *Selector) Args() []string {
 		cmdutil.FlagArgs("error", s.errorText),
 		cmdutil.FlagArgs("group", s.groups...),
 		cmdutil.FlagArgs("id", ids...),
-		cmdutil.FlagArgs("replay-id", s.replays...),
+		cmdutil.FlagArgs("replay-id", s.replayIDs...),
 		cmdutil.FlagArgs("header", s.headers...),
 		cmdutil.FlagArgs("field", s.fields...),
 		cmdutil.FlagArgs("older-than", render.UnlessZero("", s.older)),

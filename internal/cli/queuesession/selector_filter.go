@@ -57,7 +57,7 @@ func filterStart(operands []string) int {
 func MessageNumbers(operands []string) (numbers []int64) {
 	for _, operand := range operands {
 		n, err := strconv.ParseInt(operand, 10, 64)
-		if err == nil && operand[0] >= '1' {
+		if err == nil && operand[0] >= '1' { // '+', '-' and '0' all sort before '1'.
 			numbers = append(numbers, n)
 		}
 	}

@@ -21,11 +21,11 @@ func IsPosition(id string) bool {
 }
 
 // TrackIDs makes the selections of s record which ids they have matched. Copies of s share that record.
-func (s *Selector) TrackIDs() { s.found = map[string]bool{} }
+func (s *Selector) TrackIDs() { s.foundIDs = map[string]bool{} }
 
 func (s *Selector) recordFound(id string) {
-	if s.found != nil {
-		s.found[id] = true
+	if s.foundIDs != nil {
+		s.foundIDs[id] = true
 	}
 }
 
@@ -36,8 +36,8 @@ func (s *Selector) SelectionOfHeld() (triage.Selection, error) {
 	if err != nil {
 		return selection, err
 	}
-	s.held = map[string]bool{}
-	selection.Found = func(id string) { s.held[id] = true }
+	s.heldIDs = map[string]bool{}
+	selection.Found = func(id string) { s.heldIDs[id] = true }
 	return selection, nil
 }
 
@@ -46,12 +46,12 @@ func (s *Selector) CheckAllFound() error {
 	if s.Limit > 0 { // The limit may have ended the command before it came to them.
 		return nil
 	}
-	return s.NotFound(slices.DeleteFunc(slices.Clone(s.IDs), func(id string) bool { return s.found[id] }))
+	return s.NotFound(slices.DeleteFunc(slices.Clone(s.IDs), func(id string) bool { return s.foundIDs[id] }))
 }
 
-// RequireAllFound is [Selector.CheckAllFound] for a defer. result points to the command's error, and is set if it is
-// nil.
-func (s *Selector) RequireAllFound(result *error) {
+// FailForUnmatchedIDs makes a command fail that has otherwise succeeded, if an --id has selected no message. Defer it,
+// with a pointer to the command's error. See [Selector.CheckAllFound].
+func (s *Selector) FailForUnmatchedIDs(result *error) {
 	if *result == nil {
 		*result = s.CheckAllFound()
 	}
@@ -62,7 +62,7 @@ func (s *Selector) RequireAllFound(result *error) {
 func (s *Selector) NotFound(ids []string) (err error) {
 	var unknown, held []string
 	for _, id := range ids {
-		if s.held[id] {
+		if s.heldIDs[id] {
 			held = append(held, id)
 		} else {
 			unknown = append(unknown, id)

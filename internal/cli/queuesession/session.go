@@ -32,7 +32,7 @@ type Session struct {
 	Coverage *Coverage      // what it has left out
 
 	listWithin     time.Duration
-	endReads       func() (warnings []string, err error)
+	endReads       func() (warnings []string, err error) // gives back the messages that scans still have
 	restoreSIGPIPE func()
 }
 
@@ -71,7 +71,7 @@ func Open(ctx context.Context, r *cmdutil.Runtime, flags *Flags, options Options
 	if url, vhost, err := flags.Management.Address(r, brokerURL(r)); err == nil { // The step that needs the API reports the error.
 		app.SetManagementLookups(s.Driver, url, vhost)
 	}
-	s.addParts()
+	s.addQueuesAndReader()
 	return s, nil
 }
 
@@ -82,7 +82,7 @@ func OpenBrokerOnly(ctx context.Context, r *cmdutil.Runtime, flags *Flags) (*Ses
 	if err := s.connect(ctx, Options{}); err != nil {
 		return nil, err
 	}
-	s.addParts()
+	s.addQueuesAndReader()
 	return s, nil
 }
 
@@ -101,7 +101,7 @@ func (s *Session) connect(ctx context.Context, options Options) (err error) {
 	return nil
 }
 
-func (s *Session) addParts() {
+func (s *Session) addQueuesAndReader() {
 	s.Queues = &FailureQueues{
 		broker: s.Broker, catalog: s.Catalog, holds: s.Holds, coverage: s.Coverage,
 		onKafka: OnKafka(s.Runtime), isParkedQueueShared: s.Flags.Shared, isAPIConfigured: s.isAPIConfigured(),
@@ -117,7 +117,7 @@ func (s *Session) addParts() {
 // adds to it if messages could not be given back.
 func (s *Session) Close(ctx context.Context, result *error) {
 	defer s.restoreSIGPIPE()
-	*result = s.Queues.explainMissing(ctx, *result)
+	*result = s.Queues.explainTopicOrTypo(ctx, *result)
 	warnings, notGivenBack := s.endReads()
 	for _, warning := range warnings {
 		s.Runtime.Warnf("%s", warning)
@@ -174,6 +174,7 @@ func (s *Session) Scope(read ...string) (scope coverage.Scope) {
 		scope.AddGap(gap.String())
 	}
 	usedStore := len(s.Broker.countedInStore) > 0
+	// Unread counts the messages that the store has saved, but not parsed yet.
 	scope.AddGapIf(usedStore && s.Broker.Store.Snapshot.Books.Unread > 0, coverage.Unread)
 	scope.AddGapIf(s.Coverage.Incomplete && len(scope.NotRead) == 0, "some messages could not be read")
 	return scope
@@ -181,7 +182,7 @@ func (s *Session) Scope(read ...string) (scope coverage.Scope) {
 
 func (s *Session) newCatalog() *queues.Catalog {
 	catalog := app.NewCatalog(s.Driver, brokerURL(s.Runtime), s.listRabbitMQ)
-	if s.Runtime.ListRabbitMQ == nil {
+	if s.Runtime.ListRabbitMQ == nil { // Nothing can ask the management API, so the catalog must not try.
 		catalog.Topology = nil
 	}
 	catalog.Stored = s.Broker.IsStored

@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	summarySample = 200    // messages that are read from each failure queue, to find its most frequent errors
-	sharedSample  = 10_000 // the same for a dead-letter queue that several consumer groups share
-	summaryErrors = 3      // errors that a summary shows of each failure queue
+	sampleSize       = 200    // messages that are read from each failure queue, to find its most frequent errors
+	sharedSampleSize = 10_000 // the same for a dead-letter queue that several consumer groups share
+	maxSummaryErrors = 3      // errors that a summary shows of each failure queue
 )
 
 // Summarizer makes the [Summary] of a source. It reads messages only where that has no side effect at all.
@@ -83,27 +83,28 @@ func (s Summarizer) newCounter() *contents.Counter {
 // addSample reads the first messages of q, if that is free. It adds their errors to summary, and returns count
 // corrected by what they show.
 func (s Summarizer) addSample(ctx context.Context, summary *Summary, q queues.FailureQueue, count QueueCount) QueueCount {
-	depth, err := readcost.Describe(ctx, s.Driver, q.Name)
-	if err != nil || depth.Cost(ctx, q.ReadKind()).Level != readcost.Free {
+	inspected, err := readcost.Describe(ctx, s.Driver, q.Name)
+	if err != nil || inspected.Cost(ctx, q.ReadKind()).Level != readcost.Free {
 		return count
 	}
-	place := placeOf(q, summary.Queue, s.Queues.Named.matchTopics)
-	options := triage.ListOptions{Look: summarySample, Window: triage.WindowOf(depth.Depth), Ambiguous: true}
+	place := placeInQueue(q, summary.Queue, s.Queues.Named.matchTopics)
+	// Look is how many messages to read. Ambiguous includes those that have the id of an earlier one.
+	options := triage.ListOptions{Look: sampleSize, Window: triage.WindowOf(inspected.Depth), Ambiguous: true}
 	isSharedByGroups := count.AtMost && q.Role == queues.RoleDead && resolve.HasTopics(s.Driver)
 	if isSharedByGroups { // Only the messages themselves say how many belong to each group.
-		options.Look = sharedSample
+		options.Look = sharedSampleSize
 	}
 	read := sample{origins: Origins{}, sizes: map[string]int{}, examples: map[string]SummaryError{}}
 	outcome, err := triage.List(ctx, s.Driver, place, options, func(m *broker.Stored) error {
 		if count.IsDoubtful && LacksFailureRecord(m) {
-			count.Live++
+			count.Live++ // Only the queue's name suggests failures, so this may be ordinary work.
 		} else {
 			read.add(m, summaryState(q, m), s.Runtime)
 		}
 		return nil
 	})
 	summary.addErrors(read)
-	if hasReadAll := err == nil && outcome.Total >= depth.Messages; hasReadAll {
+	if hasReadAll := err == nil && outcome.Total >= inspected.Messages; hasReadAll {
 		count.Newest = read.Newest
 		count.AtMost = count.AtMost && !isSharedByGroups
 	}
@@ -113,8 +114,8 @@ func (s Summarizer) addSample(ctx context.Context, summary *Summary, q queues.Fa
 
 	// A dead-letter queue may also have live work, and the failures of other sources.
 	count.Read += read.Count // count.Read already has the messages that are in a store.
-	notOwn := count.Live + outcome.Elsewhere + outcome.Unknown
-	count.Messages = max(count.Messages-notOwn, count.Read)
+	notFailuresOfSource := count.Live + outcome.Elsewhere + outcome.Unknown
+	count.Messages = max(count.Messages-notFailuresOfSource, count.Read)
 	if takesWholeQueue(place) {
 		return count
 	}
@@ -161,7 +162,7 @@ func (s *sample) add(m *broker.Stored, state string, r *cmdutil.Runtime) {
 func (s *Summary) addErrors(read sample) {
 	groups := slices.Sorted(maps.Keys(read.sizes))
 	slices.SortStableFunc(groups, func(a, b string) int { return read.sizes[b] - read.sizes[a] })
-	for _, group := range groups[:min(len(groups), summaryErrors)] {
+	for _, group := range groups[:min(len(groups), maxSummaryErrors)] {
 		if example := read.examples[group]; !slices.Contains(s.Errors, example) {
 			s.Errors = append(s.Errors, example)
 		}

@@ -48,7 +48,8 @@ type Summary struct {
 
 	Errors []SummaryError `json:"errors,omitempty"`
 
-	// HasNoReader is as in [contents.Contents].
+	// HasNoReader says that the name is a topic's, or that the broker has no such queue. An [Uncounted] number then
+	// does not mean that a count has failed.
 	HasNoReader bool `json:"-"`
 
 	mayPostponeMore bool // the unread part of the hold may add to Postponed

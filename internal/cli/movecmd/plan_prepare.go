@@ -31,8 +31,8 @@ func (p *preparedPlan) run(ctx context.Context) error {
 	var err error
 	switch p.decision.action {
 	case sendRestOnly:
-		const planned = 0
-		err = p.request.sendRest(ctx, planned, nil)
+		const messagesInPlan = 0
+		err = p.request.sendRest(ctx, messagesInPlan, nil) // There is no plan to start.
 	case runPlanWithRest:
 		p.request.action.Rest = p.request.sendRest
 		err = p.request.runPlan(ctx, p.store, p.filter)

@@ -29,14 +29,20 @@ func replay(ctx context.Context, r *cmdutil.Runtime, f *replayFlags, operands []
 		return f.planRequest(nil).runOnStore(ctx, inStore)
 	}
 
-	// Resolve the names.
+	// Check the flags.
 	options, err := f.options()
 	if err != nil {
 		return err
 	}
 	defer f.selector.FailForUnmatchedIDs(&err)
-	restoreHeaderRules := dlqformat.Use(dlqformat.Custom{Remove: f.removeHeaders})
-	defer restoreHeaderRules()
+
+	// A replay strips from each copy the headers that a failure has added. Package dlqformat keeps the names of those
+	// for the whole process, so --remove-header adds its names there until the command ends.
+	forgetRemovedHeaders := dlqformat.Use(dlqformat.Custom{Remove: f.removeHeaders})
+	defer forgetRemovedHeaders()
+
+	// Connect, and resolve the typed names: the sources, which are the work queues whose failed messages are meant,
+	// and the queue of --to-queue, if any.
 	session, err := queuesession.Open(ctx, r, &f.where, queuesession.Options{})
 	if err != nil {
 		return err
@@ -50,20 +56,21 @@ func replay(ctx context.Context, r *cmdutil.Runtime, f *replayFlags, operands []
 		return err
 	}
 	options.Queue = destination.Queue
-	options.Named = session.Queues.Named.Sources
+	sources := session.Queues.Named.Sources
+	options.Named = sources // A message's headers may be forged, but a queue that the user has named is safe to send to.
+
+	// Say so if a source may have held messages (set aside during an outage) that this broker cannot show.
 	notesOnUncountedHolds(ctx, session).Print(r)
 
-	// Decide whether a failure store has the messages. If it has only some, the plan calls replayOnBroker for the rest.
-	request := f.planRequest(options.Named)
-	request.sendRest = func(ctx context.Context, planned int, start func(plancmd.Rest) error) error {
-		return replayOnBroker(ctx, session, f, options, &plannedPart{messages: planned, start: start})
-	}
-	delays := watchDelaysOfPlan(ctx, session, &request)
+	// Decide who sends the messages: a plan, the command, or both if the store has only some of them.
+	onBroker := brokerReplay{session: session, flags: f, options: options}
+	request := f.planRequest(sources)
+	request.sendRest = onBroker.runAlongsidePlan
+	delays := watchDelaysOfPlan(ctx, session, &request) // With --wait, it warns if copies seem to be retried.
 	plan, err := preparePlan(ctx, session, request)
 	switch {
 	case err != nil:
-		result := resultReporter{Runtime: r, pastVerb: "replayed", replayID: options.ID}
-		return result.ensureJSONResult(err)
+		return reportReplayNotStarted(r, options.ID, err)
 	case plan != nil:
 		err := plan.run(ctx)
 		delays.warnAfterPlan(ctx, err)
@@ -71,25 +78,48 @@ func replay(ctx context.Context, r *cmdutil.Runtime, f *replayFlags, operands []
 	case f.schedule.Unattended():
 		return cmdutil.Usagef("nothing was done: --keep-trying and --after-release need holdfast serve, and these messages are not in its failure store")
 	}
-	return replayOnBroker(ctx, session, f, options, nil)
+	return onBroker.runAlone(ctx)
 }
 
-// replayOnBroker counts the messages in all their queues, shows them, asks once, sends what it has counted, and prints
-// the result. An error in one queue does not stop the others. stored is nil unless a plan sends part of the messages.
-func replayOnBroker(ctx context.Context, session *queuesession.Session, f *replayFlags, options triage.ReplayOptions, stored *plannedPart) error {
-	job, err := newReplayJob(ctx, session, f, options, stored)
+// reportReplayNotStarted returns err. With --output json it first prints a result line with err, for scripts.
+func reportReplayNotStarted(r *cmdutil.Runtime, replayID string, err error) error {
+	reporter := resultReporter{Runtime: r, pastVerb: "replayed", replayID: replayID}
+	return reporter.ensureJSONResult(err)
+}
+
+// brokerReplay replays the messages that are still on the broker.
+type brokerReplay struct {
+	session *queuesession.Session
+	flags   *replayFlags
+	options triage.ReplayOptions
+}
+
+// runAlone is the whole replay, for a command that needs no plan.
+func (b brokerReplay) runAlone(ctx context.Context) error { return b.run(ctx, nil) }
+
+// runAlongsidePlan is called if a failure store drains some of the queues. The user gets one question for both parts,
+// and it needs both counts. So the plan passes its own count, and a function that asks and then starts the plan. The
+// replay calls that after it has counted, and before it sends. It may be nil: see [plannedPart].
+func (b brokerReplay) runAlongsidePlan(ctx context.Context, messagesInPlan int, askAndStartPlan func(plancmd.Rest) error) error {
+	return b.run(ctx, &plannedPart{messages: messagesInPlan, askAndStart: askAndStartPlan})
+}
+
+// run counts the messages in all their queues, shows them, asks once, sends what it has counted, and prints the result.
+// An error in one queue does not stop the others. planned is nil for a replay that runs alone.
+func (b brokerReplay) run(ctx context.Context, planned *plannedPart) error {
+	job, err := newReplayJob(ctx, b.session, b.flags, b.options, planned)
 	if err != nil {
 		return err
 	}
 	countErr := job.count(ctx)
 	job.printPreview()
 	var sendErr error
-	if !f.dryRun {
+	if !b.flags.dryRun {
 		sendErr = job.confirm(ctx)
 		if sendErr == nil {
 			sendErr = job.sendAll(ctx)
 		}
 	}
 	err = job.report(ctx, errors.Join(countErr, sendErr))
-	return job.watcher.waitAndReport(ctx, session.Driver, options.ID, err) // It waits only with --wait.
+	return job.watcher.waitAndReport(ctx, b.session.Driver, b.options.ID, err) // It waits only with --wait.
 }

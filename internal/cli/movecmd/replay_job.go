@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// replayJob is one replay on a broker. [replayOnBroker] calls its steps. A source may have failed messages in several
+// replayJob is one replay on a broker. [brokerReplay.run] calls its steps. A source may have failed messages in several
 // queues, so the job has one [replayPart] for each. The text output has one result for all, and JSON has one for each
 // part.
 type replayJob struct {
@@ -43,9 +43,9 @@ type replayJob struct {
 type plannedPart struct {
 	messages int
 
-	// start asks the one question for both parts, and starts the plan. It is nil in a dry run, and if there is no plan
-	// because no stored message is selected.
-	start func(plancmd.Rest) error
+	// askAndStart asks the one question for both parts, and starts the plan. It is nil in a dry run, and if there is no
+	// plan because no stored message is selected.
+	askAndStart func(plancmd.Rest) error
 
 	secrets sensitive.Rule // the store's rule for messages that are never sent again, which then holds on the broker too
 }
@@ -169,14 +169,16 @@ func (j *replayJob) destinations() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(j.copiesByQueue)), func(queue string) bool { return j.copiesByQueue[queue] == 0 })
 }
 
-func (j *replayJob) sharesQuestionWithPlan() bool { return j.planned != nil && j.planned.start != nil }
+func (j *replayJob) sharesQuestionWithPlan() bool {
+	return j.planned != nil && j.planned.askAndStart != nil
+}
 
 // confirm asks the one question for all parts.
 func (j *replayJob) confirm(ctx context.Context) error {
 	parts, goal := j.readyParts()
 	isEstimate := slices.ContainsFunc(parts, func(p *replayPart) bool { return p.isEstimate })
 	if j.sharesQuestionWithPlan() {
-		return j.planned.start(plancmd.Rest{Messages: goal, IsEstimate: isEstimate, Queues: j.destinations()})
+		return j.planned.askAndStart(plancmd.Rest{Messages: goal, IsEstimate: isEstimate, Queues: j.destinations()})
 	}
 	where := "their queues"
 	if to := j.destinations(); j.options.Route == triage.RouteOrigin {

@@ -129,7 +129,8 @@ func (r *resultReporter) finish(o triage.Outcome, err error) error {
 		err = printErr
 	}
 	switch {
-	case wasInterrupted && cmdutil.IsAny(err, broker.ErrUnknown, broker.ErrDetached): // err says that a copy or a removal is in doubt, so keep it.
+	case wasInterrupted && cmdutil.IsAny(err, broker.ErrUnknown, broker.ErrDetached):
+		// err says that a copy or a removal is in doubt, so keep it.
 		err = errors.Join(cmdutil.Incomplete("stopped after "+textfmt.Count(o.Moved, "message")), err)
 	case wasInterrupted && r.keepsMessages:
 		err = cmdutil.Incomplete(fmt.Sprintf("stopped after %s; %d were not looked at; the next run begins with the first message again",

@@ -41,8 +41,8 @@ func (b *ServedBroker) catalog(opened Broker, timeout time.Duration) *queues.Cat
 // queue. That tells a dead letter from live work. A message that has failed in its present queue is a retry, and so
 // still live work.
 func HasFailureRecord(m *broker.Stored) bool {
-	wasParked := m.Capture != nil && m.Capture.Reason != "" // Capture has Holdfast's failure headers
-	if wasParked || m.Message.Headers[broker.HeaderImported] != nil {
+	wasParked := m.Capture != nil && m.Capture.Reason != ""           // Capture has Holdfast's failure headers
+	if wasParked || m.Message.Headers[broker.HeaderImported] != nil { // it was put back from outside the broker, as from a file
 		return true
 	}
 	if source := triage.Source(m); source != "" {

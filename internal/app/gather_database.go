@@ -67,7 +67,7 @@ func (c GatherConfig) gatherFailureStore(ctx context.Context, db Store, tables *
 		// Report the outbox if its tables exist. If they are absent, that is a fault only in a database that has no
 		// other purpose, because it neither has a failure store nor is meant to get one.
 		shouldHaveOutbox := hasNoStore && !c.ExpectFailureStore
-		if shouldHaveOutbox || !errors.Is(tables.Err, schema.ErrAbsent) {
+		if shouldHaveOutbox || !errors.Is(tables.Err, schema.ErrAbsent) { // tables.Err is from checking the outbox's tables
 			f.Store = tables
 		}
 		if err == nil {

@@ -42,7 +42,7 @@ func (c GatherConfig) loginProbe() sourceProbe {
 			if err != nil {
 				blind = append(blind, "the second copy of the password: "+err.Error())
 			}
-			service.Stored = err == nil
+			service.Stored = err == nil // there is a second copy to compare with
 			service.StoredDiffers = service.Stored && !samePassword(login.password, secondCopy)
 		}
 		var cluster string

@@ -17,8 +17,8 @@ import (
 // maxLoopRequests bounds the requests for the recent statistics of single queues.
 const maxLoopRequests = 100
 
-// gatherLoops fills f.Loops, whose keys are a virtual host and a queue. It runs only with c.OldestAges, which the
-// doctor's command sets. Serve does not: it follows each queue over time instead.
+// gatherLoops fills f.Loops, whose key, a [doctor.Head], is a virtual host and a queue. It runs only with c.OldestAges,
+// which the doctor's command sets. Serve does not: it follows each queue over time instead.
 func (c GatherConfig) gatherLoops(ctx context.Context, f *doctor.Facts) {
 	client, err := management.New(management.Config{URL: c.Management, VHost: c.VHost})
 	if err != nil || !c.OldestAges { // an error is unlikely, since the probe has just used this URL

@@ -80,8 +80,8 @@ func (s *mirrorSources) lookUpQueueOrTopic(ctx context.Context, catalog *queues.
 		catalog.AddBlindSpots(ctx, &l) // notes the failures that lie in no queue
 		all.Merge(l)
 	}
-	all.Merge(catalog.TopicOnlyListing(ctx, name))
-	if len(all.Kept()) == 0 { // Kept are the queues whose messages wait for a person
+	all.Merge(catalog.TopicOnlyListing(ctx, name)) // the dead-letter queues under the topic's own name
+	if len(all.Kept()) == 0 {                      // Kept are the queues whose messages wait for a person
 		all.Gaps = append(all.Gaps, queues.Gap{Queue: name.Queue, Why: noFailureQueue})
 	}
 	return all, nil

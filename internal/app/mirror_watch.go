@@ -32,9 +32,9 @@ func (s *mirrorSources) newWatch(b console.Broker) *queueWatch {
 	w.onlyWatches = true
 	w.failureSources = func() failureSources { return s.latest.Load().failureSources }
 	w.drainedSources = func() []string { return slices.Concat(w.failureSources().parking, w.failureSources().deadLettering) }
-	w.matches = s.served.watchesByPattern
+	w.shouldWatch = s.served.watchesByPattern
 	if len(s.names) > 0 {
-		w.matches = s.isNamed
+		w.shouldWatch = s.isNamed
 	}
 	if s.served.catalog(s.broker, DefaultTimeout).CostlyList {
 		w.holdInterval = minCostlyScanInterval // each request to this broker is paid for

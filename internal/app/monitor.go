@@ -112,7 +112,7 @@ func (m *BrokerMonitor) poll(ctx context.Context) {
 	if facts.RabbitMQ != nil {
 		m.oldestAges.refresh(ctx, facts)
 	}
-	if m.cfg.storeMonitor == nil && facts.Failures != nil && facts.Failures.Crowded() {
+	if m.cfg.storeMonitor == nil && facts.Failures != nil && facts.Failures.Crowded() { // millions of messages in SQLite
 		m.warnSQLiteOnce.Do(func() {
 			m.cfg.Logger.Warn("holdfast: the failure store has outgrown SQLite: see holdfast doctor --only HF143")
 		})

@@ -54,6 +54,7 @@ func queueMetrics(f *doctor.Facts) []telemetry.QueueLook {
 		if f.RabbitMQ.Overview.StatsOff {
 			consumers = -1 // unknown
 		}
+		// DeadLetter counts the dead letters that q keeps until their target confirms them.
 		metrics = append(metrics, telemetry.QueueLook{
 			VHost: q.VHost, Queue: q.Name, Role: string(f.RoleOf(q)),
 			Messages: q.Messages, Ready: q.Ready, Unacked: q.Unacked, Consumers: consumers, DeadLetter: q.DeadLetter,

@@ -39,16 +39,16 @@ type oldestAgeCache struct {
 
 // oldestAgeEntry is what is known about one queue.
 type oldestAgeEntry struct {
-	failedAt  time.Time // when the oldest message failed; zero if that is unknown
-	checkedAt time.Time // of the last try to read it
-	current   bool      // it was read, and no message has left since
+	failedAt   time.Time // when the oldest message failed; zero if that is unknown
+	checkedAt  time.Time // of the last try to read it
+	isUpToDate bool      // it was read, and no message has left since
 
 	// No message has left the queue since waitingSince, as far as its counts show. So the oldest message is at least
 	// that old.
 	waitingSince    time.Time
 	messages, acked int64 // the counts at the last poll
 
-	refused bool // the last try made no read, because of errCostlyRead; the age then counts from waitingSince
+	readWasSkipped bool // the last try made no read, because of errCostlyRead; the age then counts from waitingSince
 }
 
 // withCounts returns the entry updated by the queue's latest counts. If a message has left, the entry is no longer
@@ -56,7 +56,7 @@ type oldestAgeEntry struct {
 func (e oldestAgeEntry) withCounts(q *management.Queue, now time.Time) oldestAgeEntry {
 	if e.waitingSince.IsZero() || q.Messages < e.messages || q.Totals.Acked != e.acked {
 		e.waitingSince = now
-		e.current = false
+		e.isUpToDate = false
 	}
 	e.messages = q.Messages
 	e.acked = q.Totals.Acked
@@ -79,8 +79,8 @@ func (c *oldestAgeCache) refresh(ctx context.Context, f *doctor.Facts) {
 		entry := c.entries[queue]
 		entry.failedAt = at
 		entry.checkedAt = time.Now()
-		entry.current = err == nil // or else a later poll tries again
-		entry.refused = errors.Is(err, errCostlyRead)
+		entry.isUpToDate = err == nil // or else a later poll tries again
+		entry.readWasSkipped = errors.Is(err, errCostlyRead)
 		c.entries[queue] = entry
 		c.mu.Unlock()
 	}
@@ -102,7 +102,7 @@ func (c *oldestAgeCache) dueQueues(f *doctor.Facts, now time.Time) []string {
 		c.entries[q.Name] = before[q.Name].withCounts(q, now)
 		// A queue from which the broker itself removes messages, as by a TTL or a length limit, is read again even if
 		// its counts show no change. A new message may have replaced the oldest one, without an acknowledgement.
-		mayHaveChanged := !c.entries[q.Name].current || policies.Removals(q) != ""
+		mayHaveChanged := !c.entries[q.Name].isUpToDate || policies.Removals(q) != ""
 		if mayHaveChanged && now.Sub(before[q.Name].checkedAt) >= oldestAgeInterval {
 			due = append(due, q.Name)
 		}
@@ -144,7 +144,7 @@ func (c *oldestAgeCache) readOldestFailureTime(ctx context.Context, queue string
 
 // since returns the time from which the age counts, or zero if nothing is known.
 func (e oldestAgeEntry) since() time.Time {
-	if e.refused {
+	if e.readWasSkipped {
 		return e.waitingSince
 	}
 	return e.failedAt

@@ -132,18 +132,18 @@ func SurveyRules(b Broker) queues.RulesFunc {
 		if !can {
 			return queues.Rules{Unknown: "its driver cannot read the broker's limits"}
 		}
-		source, err := queues.SurveySettings(ctx, surveyor, queue)
-		err = cmp.Or(err, source.Err)
-		rules.Others = source.Risks // further rules, as texts for people
-		if source.Detour {          // replays go into another queue, which only Holdfast's consumers read
-			source.Retention = source.DetourRetention
+		settings, err := queues.SurveySettings(ctx, surveyor, queue)
+		err = cmp.Or(err, settings.Err)
+		rules.Others = settings.Risks // further rules, as texts for people
+		if settings.Detour {          // replays go into another queue, which only Holdfast's consumers read
+			settings.Retention = settings.DetourRetention
 		}
-		if source.Retention > 0 {
-			rules.TTL = &source.Retention
+		if settings.Retention > 0 {
+			rules.TTL = &settings.Retention
 			rules.Retention = true // the broker has such a limit for every queue
 		}
-		if source.NativeLimit > 0 {
-			rules.DeliveryLimit = new(int64(source.NativeLimit))
+		if settings.NativeLimit > 0 {
+			rules.DeliveryLimit = new(int64(settings.NativeLimit))
 		}
 		// A survey covers only queues that services consume. For a parked queue, or a topic without a group, these two
 		// errors are expected.

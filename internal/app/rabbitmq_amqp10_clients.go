@@ -24,9 +24,9 @@ type amqp10Clients struct {
 	readAt time.Time
 }
 
-// seen reports whether the API has ever listed such a client in an answer. It stays true, because dead letters outlast
-// their clients.
-func (c *amqp10Clients) seen(ctx context.Context) bool {
+// everSeen reports whether the API has ever listed such a client in an answer. It stays true, because dead letters
+// outlast their clients.
+func (c *amqp10Clients) everSeen(ctx context.Context) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.found && time.Since(c.readAt) > routesCacheTTL {

@@ -25,7 +25,7 @@ func SetManagementLookups(b Broker, managementURL, vhost string) {
 		routes := &deadLetterRoutes{client: client, vhost: vhost, index: topology.NewIndex(&topology.Topology{})}
 		driver.SetDeadLetterRoutes(routes.destinations)
 		clients := &amqp10Clients{client: client, vhost: vhost}
-		driver.SetLookups(rabbitmq.Lookups{BoundQueues: routes.boundQueues, HasAMQP10Clients: clients.seen})
+		driver.SetLookups(rabbitmq.Lookups{BoundQueues: routes.boundQueues, HasAMQP10Clients: clients.everSeen})
 	}
 }
 

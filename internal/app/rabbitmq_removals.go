@@ -35,6 +35,7 @@ func FindRemovals(ctx context.Context, managementURL, vhost string, queues []str
 				firstErr = cmp.Or(firstErr, err)
 			}
 		}
+		// TooLowForHold is about a delivery limit that held messages would not survive.
 		if when := cmp.Or(policies.Removals(&q), policies.TooLowForHold(&q)); when != "" {
 			found[name] = when
 		}

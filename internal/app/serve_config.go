@@ -54,9 +54,9 @@ type ServeConfig struct {
 
 	tokenFiles map[string]string // for the secret of each console token, the file from which it was read, or ""
 
-	// queuesOnlyChoose is true if the setting "queues" only chooses what is watched, and no message is moved into a
+	// queuesAreOnlyWatched is true if the setting "queues" only chooses what is watched, and no message is moved into a
 	// store.
-	queuesOnlyChoose bool
+	queuesAreOnlyWatched bool
 }
 
 // Named is a name from the configuration. Where is the file's line or the flag that has given it, and begins the errors

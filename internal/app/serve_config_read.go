@@ -51,7 +51,7 @@ func (c *ServeConfig) Read(file *settings.File, content []byte) error {
 			}
 		},
 	})
-	return errors.Join(mistakes, accessRules.finish())
+	return errors.Join(mistakes, accessRules.combineAndCheck())
 }
 
 // StoreIn returns the store that serve's file names, for other commands. It ignores mistakes in the rest of the file,

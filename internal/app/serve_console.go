@@ -37,6 +37,7 @@ func (svc *StoreService) Console(ctx context.Context, monitor *BrokerMonitor, lo
 	c.Look = func() console.Look { return monitor.consoleLook(primary) }
 	if svc.polledSources != nil { // `holdfast console`: the mirror knows the work queues
 		c.Brokers = slices.Clone(c.Brokers)
+		// That command has just one broker.
 		c.Brokers[0].Look = func() console.Look {
 			look := monitor.consoleLook(primary)
 			look.Sources = svc.polledSources()

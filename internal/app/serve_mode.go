@@ -11,7 +11,7 @@ import (
 // OnlyWatches reports whether serve only raises alarms, and moves no message from any broker into a store.
 func (c *ServeConfig) OnlyWatches() bool {
 	watchesAll := c.Webhook != nil && c.namesNoQueue()
-	return watchesAll || c.queuesOnlyChoose // see chooseMode
+	return watchesAll || c.queuesAreOnlyWatched // see chooseMode
 }
 
 // chooseMode decides what the setting "queues" means. Usually serve moves the parked messages of those queues into its
@@ -23,7 +23,7 @@ func (c *ServeConfig) chooseMode(hasExternalBroker bool) {
 		return ingests || len(b.DeadLetters)+len(b.deadLetterPatterns)+len(b.Inboxes) > 0
 	}
 	wantsStore := c.Store.URL != "" || slices.ContainsFunc(c.Brokers, asksForStore)
-	c.queuesOnlyChoose = hasExternalBroker && c.Webhook != nil && !wantsStore
+	c.queuesAreOnlyWatched = hasExternalBroker && c.Webhook != nil && !wantsStore
 	if hasExternalBroker && c.OnlyWatches() {
 		c.Store.URL = cmp.Or(c.Store.URL, WatchStore)
 	}

@@ -52,10 +52,12 @@ func matchesAny(patterns []queuePattern, name string) bool {
 func (p queuePattern) matches(name string) bool { return p.isNameOf(name) || p.glob.Match(name) }
 
 // isNameOf reports whether the entry names exactly this queue, as it was written or as it was resolved.
-func (p queuePattern) isNameOf(queue string) bool { return p.Name == queue || p.queue() == queue }
+func (p queuePattern) isNameOf(queue string) bool {
+	return p.Name == queue || p.canonicalName() == queue
+}
 
-// queue returns the resolved name, or the entry itself until that is known.
-func (p queuePattern) queue() string {
+// canonicalName returns the resolved name, or the entry itself until that is known.
+func (p queuePattern) canonicalName() string {
 	if p.resolved == nil || p.resolved.Load() == nil {
 		return p.Name
 	}

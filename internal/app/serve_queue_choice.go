@@ -53,7 +53,7 @@ func (w *queueWatch) choose(ctx context.Context, view *brokerView, stored stored
 	w.names.retryIfNeverListed()
 	w.settings.resolveNames(ctx, w.Driver)
 	for name, why := range w.discover(ctx, view, stored) {
-		if w.matches(name) { // discover returns nothing if w.matches is nil
+		if w.shouldWatch(name) { // discover returns nothing if w.shouldWatch is nil
 			watched.add(why, name)
 		}
 	}
@@ -112,7 +112,7 @@ func (w *queueWatch) addFailureSource(ctx context.Context, to watchList, name st
 // earlier polls.
 func (w *queueWatch) discover(ctx context.Context, view *brokerView, stored storedQueues) watchList {
 	all := watchList{}
-	if w.matches == nil {
+	if w.shouldWatch == nil {
 		return all
 	}
 	for name, q := range view.listed {

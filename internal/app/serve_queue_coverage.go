@@ -45,7 +45,7 @@ func (w *queueWatch) noteCoverage(ranked []string, view *brokerView) {
 // reason err.
 func (w *queueWatch) shouldReportIncompleteList(err error) bool {
 	switch {
-	case w.matches == nil: // the watch needs no list
+	case w.shouldWatch == nil: // the watch needs no list
 		return false
 	case errors.Is(err, errNotScanned): // serve has only just started
 		return false

@@ -30,8 +30,8 @@ type queueWatch struct {
 	settings       watchSettings
 	logger         *slog.Logger
 
-	// matches chooses among all queues of the broker. If it is nil, serve does not discover queues by itself.
-	matches func(queue string) bool
+	// shouldWatch chooses among all queues of the broker. If it is nil, serve does not discover queues by itself.
+	shouldWatch func(queue string) bool
 
 	// These give the results of the last scan for failure queues.
 	drainedSources func() []string       // the work queues whose dead letters are taken
@@ -85,7 +85,7 @@ func (c *ServeConfig) newQueueWatch(b *ServedBroker, opened console.Broker) *que
 		w.host = b.Name
 	}
 	if c.namesNoQueue() || len(b.queuePatterns) > 0 {
-		w.matches = b.watchesByPattern
+		w.shouldWatch = b.watchesByPattern
 	}
 	return w
 }

@@ -39,6 +39,7 @@ func (svc *StoreService) Succeed(previous *StoreService) error {
 	if newConfig.ReceiptQueue != oldConfig.ReceiptQueue {
 		return errors.New("receipt_queue has changed, which needs a restart")
 	}
+	// Guarded says that the console requires a login.
 	if oldConfig.Console.Access.Guarded() && !newConfig.Console.Access.Guarded() { // the file may have been cut short by accident
 		return errors.New("the console would have no login any more, which needs a restart")
 	}

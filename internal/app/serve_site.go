@@ -63,7 +63,7 @@ func (svc *StoreService) Site(ctx context.Context, c SiteConfig) (*Site, error) 
 		server.Succeed(c.Previous.Server) // so that it can end that server's alarm about failed writes
 	}
 	svc.Config.Console.WriteError = server.WriteError // lets the console show that the store cannot be written
-	svc.Config.logFoundHosts(c.Previous, c.Logger)
+	svc.Config.logHostChanges(c.Previous, c.Logger)
 	s := &Site{Service: svc, Server: server, logger: c.Logger}
 	primary := svc.Config.Watched()
 	s.addBroker(primary, c)

@@ -15,12 +15,12 @@ import (
 )
 
 // teamsAndConsole reads the settings "teams" and "console". A team grants roles in the console, and the console's
-// grants may name teams. Either setting may come first in the file, so finish checks them together.
+// grants may name teams. Either setting may come first in the file, so combineAndCheck checks them together.
 type teamsAndConsole struct {
 	config  *ServeConfig
 	grants  []console.Grant // from the teams' readers, operators and admins
 	invalid bool            // a team has a mistake, which was reported
-	where   string          // the line and the setting that finish blames; empty if the file has neither setting
+	where   string          // the line and the setting that combineAndCheck blames; empty if the file has neither setting
 }
 
 func (s *teamsAndConsole) readConsole(v settings.Value) {
@@ -63,14 +63,15 @@ func (s *teamsAndConsole) readTeam(name string, v settings.Value) failures.Team 
 	return team
 }
 
-// finish adds the teams and their grants to the console's access rules, and returns the mistakes in those rules.
-func (s *teamsAndConsole) finish() (mistakes error) {
+// combineAndCheck adds the teams and their grants to the console's access rules, and returns the mistakes in those
+// rules.
+func (s *teamsAndConsole) combineAndCheck() (mistakes error) {
 	if s.invalid { // readTeams has reported that mistake
 		return nil
 	}
 	access := &s.config.Console.Access
 	access.Grants = append(access.Grants, s.grants...)
-	access.Teams = nil
+	access.Teams = nil // the access rules get just each team's name and filter
 	for _, team := range s.config.Policy.Teams {
 		access.Teams = append(access.Teams, failures.Team{Name: team.Name, Owns: team.Owns})
 	}

@@ -107,8 +107,8 @@ func (s *Site) AwaitVirtualHosts(ctx context.Context, every, timeout time.Durati
 	return false
 }
 
-// logFoundHosts logs the virtual hosts that were added or dropped since the previous site, which may be nil.
-func (c *ServeConfig) logFoundHosts(previous *Site, logger *slog.Logger) {
+// logHostChanges logs the virtual hosts that were added or dropped since the previous site, which may be nil.
+func (c *ServeConfig) logHostChanges(previous *Site, logger *slog.Logger) {
 	var before []*ServedBroker
 	if previous != nil {
 		before = previous.Service.Config.Brokers
@@ -125,9 +125,9 @@ func (c *ServeConfig) logFoundHosts(previous *Site, logger *slog.Logger) {
 	logMissing("holdfast: leaving a virtual host", before, c.Brokers)
 }
 
-// checkFoundHosts is the step of `serve --check` that adds a broker for each matching virtual host, and says what it is
-// called.
-func (c *ServeConfig) checkFoundHosts(ctx context.Context, timeout time.Duration, say func(string, ...any)) error {
+// checkMatchingHosts is the step of `serve --check` that adds a broker for each matching virtual host, and says what it
+// is called.
+func (c *ServeConfig) checkMatchingHosts(ctx context.Context, timeout time.Duration, say func(string, ...any)) error {
 	err := c.FindVirtualHosts(ctx, timeout)
 	for _, b := range c.Brokers {
 		listed := b.hostList.current().names

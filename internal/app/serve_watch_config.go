@@ -20,9 +20,9 @@ import (
 
 // watchSettings are the settings of one broker that say which queues serve watches for alarms, and with which limits.
 type watchSettings struct {
-	ignored  []queuePattern // the setting "ignore"
-	maxWaits []maxWait
-	chosen   []queuePattern // the exact names under "queues"
+	ignored    []queuePattern // the setting "ignore"
+	maxWaits   []maxWait
+	exactNames []queuePattern // the exact names under "queues"
 
 	resolvedAt time.Time // when all names were last looked up
 }
@@ -50,7 +50,7 @@ func (s *watchSettings) resolveNames(ctx context.Context, driver any) {
 	if time.Since(s.resolvedAt) < time.Minute {
 		return
 	}
-	entries := slices.Concat(s.ignored, s.chosen)
+	entries := slices.Concat(s.ignored, s.exactNames)
 	for _, entry := range s.maxWaits {
 		entries = append(entries, entry.queuePattern)
 	}
@@ -73,8 +73,8 @@ func (s *watchSettings) resolveNames(ctx context.Context, driver any) {
 
 // resolvedName returns the canonical name for a name under "queues", or name itself if none is known.
 func (s *watchSettings) resolvedName(name string) string {
-	if i := slices.IndexFunc(s.chosen, func(entry queuePattern) bool { return entry.Name == name }); i >= 0 {
-		return s.chosen[i].queue()
+	if i := slices.IndexFunc(s.exactNames, func(entry queuePattern) bool { return entry.Name == name }); i >= 0 {
+		return s.exactNames[i].canonicalName()
 	}
 	return name
 }

@@ -48,16 +48,16 @@ func (svc *StoreService) openBroker(ctx context.Context, b *ServedBroker) (out f
 	return out, errors.Join(mistakes, err)
 }
 
-// resolveChosenQueues fills b.chosen from the names under "queues", looks them up on the broker, and returns their
+// resolveChosenQueues fills b.exactNames from the names under "queues", looks them up on the broker, and returns their
 // canonical names, sorted.
 func (b *ServedBroker) resolveChosenQueues(ctx context.Context, driver Broker) (names []string) {
-	b.chosen = nil
+	b.exactNames = nil
 	for _, q := range b.Queues {
-		b.chosen = append(b.chosen, patternOf(q))
+		b.exactNames = append(b.exactNames, patternOf(q))
 	}
 	b.resolveNames(ctx, driver)
-	for _, q := range b.chosen {
-		names = append(names, q.queue())
+	for _, q := range b.exactNames {
+		names = append(names, q.canonicalName())
 	}
 	slices.Sort(names)
 	return slices.Compact(names)

@@ -27,7 +27,7 @@ func (svc *StoreService) Check(ctx context.Context, timeout time.Duration, say f
 		defer cancel()
 		problems = errors.Join(problems, check(ctx))
 	}
-	problems = svc.Config.checkFoundHosts(ctx, timeout, say)
+	problems = svc.Config.checkMatchingHosts(ctx, timeout, say)
 	runStep(func(ctx context.Context) error { return svc.checkStore(ctx, say) })
 	runStep(func(ctx context.Context) error { return svc.checkOutbox(ctx, say) })
 	for _, b := range svc.Config.Brokers {

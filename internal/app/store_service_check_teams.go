@@ -54,7 +54,7 @@ func (b *ServedBroker) lookUpNames(ctx context.Context, typed []string, say func
 	known := resolve.NewKnown(b.guard.broker)
 	for _, name := range typed {
 		queue, err := resolve.Queue(ctx, b.guard.broker, name)
-		if err != nil && !resolve.IsRefusal(err) {
+		if err != nil && !resolve.IsRefusal(err) { // a refusal is an answer: no consumer could use that name
 			say("warning: %s could not be looked up on the broker %q, so its team may be another: %v", name, b.Name, err)
 		}
 		known.Resolved[name] = queue

@@ -61,7 +61,7 @@ func prepareFolder(dir string, mustExist bool) (string, error) {
 	}
 	if mustExist {
 		if countMissingEntries(dir) == len(brokerEntries) {
-			return "", &NoBrokerError{Dir: dir, folderExists: err == nil}
+			return "", &NoBrokerError{Dir: dir, folderExists: err == nil} // err is that of Stat
 		}
 		return dir, nil
 	}

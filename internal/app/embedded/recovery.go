@@ -24,7 +24,7 @@ import (
 // startAndCheckFolder starts the server, and returns when it has read the folder. It fails if a stream or a consumer
 // would be lost.
 func (s *Server) startAndCheckFolder() error {
-	b := backup{dir: s.dir}
+	b := backup{dir: s.dir}                // second hard links to the streams' files
 	if _, err := b.restore(); err != nil { // if the last start was killed, its backup is still there
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
@@ -41,11 +42,12 @@ type BatchErrors map[int]error
 
 // Error lists the errors, one on each line.
 func (e BatchErrors) Error() string {
-	text := "errors of a batch:"
+	var text strings.Builder
+	text.WriteString("errors of a batch:")
 	for _, i := range slices.Sorted(maps.Keys(e)) {
-		text += fmt.Sprintf("\n%d: %v", i, e[i])
+		fmt.Fprintf(&text, "\n%d: %v", i, e[i])
 	}
-	return text
+	return text.String()
 }
 
 // BatchConfig makes a consumer process messages in batches. Concurrency is then how many batches run at once. Prefetch
